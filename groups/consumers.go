@@ -71,10 +71,10 @@ func (c *Coordinator) ConsumerHeartbeat(
 		}
 		return err
 	}
-	err := c.update(groupID, beat)
+	err := c.updateAs(r.Principal, groupID, beat)
 	if err == nil && search != nil {
 		if err = c.runSearch(search, groupID); err == nil {
-			err = c.update(groupID, beat)
+			err = c.updateAs(r.Principal, groupID, beat)
 		}
 	}
 	if err != nil {

@@ -88,10 +88,17 @@ func (c *Coordinator) PartitionFor(groupID string) int32 {
 func (c *Coordinator) update(
 	groupID string, transition func(fx *effects, g *group) error,
 ) error {
+	return c.updateAs("", groupID, transition)
+}
+
+// updateAs is like update, for a request of a principal who may become the group's owner.
+func (c *Coordinator) updateAs(
+	principal, groupID string, transition func(fx *effects, g *group) error,
+) error {
 	if err := checkGroupID(groupID); err != nil {
 		return err
 	}
-	return c.run.Update(groupID, transition)
+	return c.run.UpdateAs(principal, groupID, transition)
 }
 
 func checkGroupID(groupID string) error {
@@ -102,15 +109,15 @@ func checkGroupID(groupID string) error {
 	return nil
 }
 
-// updateOffsets is like update but accepts the empty group ID, under which very old clients commit
-// offsets.
+// updateOffsets is like updateAs but accepts the empty group ID, under which very old clients
+// commit offsets.
 func (c *Coordinator) updateOffsets(
-	groupID string, transition func(fx *effects, g *group) error,
+	principal, groupID string, transition func(fx *effects, g *group) error,
 ) error {
 	if groupID == "" {
-		return c.run.Update(groupID, transition)
+		return c.run.UpdateAs(principal, groupID, transition)
 	}
-	return c.update(groupID, transition)
+	return c.updateAs(principal, groupID, transition)
 }
 
 // create adds a group, or fails at the memory limit. The group is removed again if it holds no
@@ -132,7 +139,7 @@ func (c *Coordinator) Join(r JoinRequest, reply func(JoinResponse)) {
 	r.InstanceID = cloneString(r.InstanceID)
 	r.Protocols = cloneProtocols(r.Protocols)
 	call := &joinCall{JoinRequest: r, reply: reply}
-	if err := c.update(r.GroupID, func(fx *effects, g *group) (err error) {
+	if err := c.updateAs(r.Principal, r.GroupID, func(fx *effects, g *group) (err error) {
 		if g == nil {
 			if r.MemberID != "" {
 				return ErrUnknownMember
@@ -212,7 +219,7 @@ func (c *Coordinator) Leave(r LeaveRequest, reply func(LeaveResponse)) {
 
 // Commit handles OffsetCommit. It replies when the offsets are durable.
 func (c *Coordinator) Commit(r CommitRequest, reply func(CommitResponse)) {
-	if err := c.updateOffsets(r.GroupID, func(fx *effects, g *group) (err error) {
+	if err := c.updateOffsets(r.Principal, r.GroupID, func(fx *effects, g *group) (err error) {
 		if g == nil {
 			if g, err = c.createForCommit(fx, &r); err != nil {
 				return err
@@ -247,7 +254,7 @@ func (c *Coordinator) Fetch(r FetchRequest) (resp FetchResponse) {
 }
 
 func (c *Coordinator) fetch(r FetchRequest) (resp FetchResponse) {
-	if err := c.updateOffsets(r.GroupID, func(_ *effects, g *group) error {
+	if err := c.updateOffsets("", r.GroupID, func(_ *effects, g *group) error {
 		if err := g.checkFetch(&r); err != nil {
 			return err
 		}

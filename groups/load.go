@@ -18,10 +18,16 @@ func (c *Coordinator) replay(
 	var err error
 	if txnLog, ok := log.(TxnOffsetsLog); ok {
 		err = txnLog.ReplayEntries(func(e *Entry) error {
+			if e.Marker == nil && s.ReplayOwner(e.Key, e.Value) {
+				return nil
+			}
 			return cmp.Or(ctx.Err(), r.applyEntry(e))
 		})
 	} else {
 		err = log.Replay(func(key, value []byte) error {
+			if s.ReplayOwner(key, value) {
+				return nil
+			}
 			return cmp.Or(ctx.Err(), r.apply(key, value))
 		})
 	}

@@ -32,6 +32,8 @@ type JoinRequest struct {
 	CanSkipAssignment bool
 	// Reason is only logged.
 	Reason string
+	// Principal is the client, who may become the owner of the group. See groups/memory.
+	Principal string
 }
 
 // JoinResponse is the response to a JoinRequest.
@@ -137,6 +139,8 @@ type CommitRequest struct {
 	// that use the consumer protocol must not send such versions.
 	BeforeMemberEpochs bool
 	Topics             []CommitTopic
+	// Principal is the client, who may become the owner of the group. See groups/memory.
+	Principal string
 }
 
 // CommitTopic is one topic of a CommitRequest.

@@ -110,7 +110,7 @@ func (r *PositionReader) Positions() (all []Position) {
 // durable. The group may have members, because none of them can be reading that topic. Its errors
 // include ErrNotRestoring and ErrTypeChanged.
 func (c *Coordinator) RestorePosition(id TopicID, p *Position, reply func(error)) {
-	if err := c.updateOffsets(string(p.Group), func(fx *effects, g *group) (err error) {
+	if err := c.updateOffsets("", string(p.Group), func(fx *effects, g *group) (err error) {
 		topics := c.o.Topics()
 		topic, isKnown := topics.Name(assignor.TopicID(id))
 		if _, isPublished := topics.Topic(topic); !isKnown || isPublished {

@@ -69,7 +69,7 @@ func (c *Coordinator) ShareHeartbeat(
 	}
 	err := r.Validate()
 	if err == nil {
-		err = c.update(groupID, beat)
+		err = c.updateAs(r.Principal, groupID, beat)
 	}
 	if err != nil {
 		reply(share.HeartbeatResponse{Err: err})

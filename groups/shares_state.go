@@ -94,7 +94,14 @@ type ShareStart struct {
 // ResetShares sets the start offsets of an empty share group, creating the group if needed. Each
 // partition may appear only once. Its errors include ErrNonEmptyGroup and share.ErrNotShareGroup.
 func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply func(error)) {
-	if err := c.update(groupID, func(fx *effects, g *group) (err error) {
+	c.ResetSharesAs("", groupID, starts, reply)
+}
+
+// ResetSharesAs is like ResetShares, for a principal who may become the group's owner.
+func (c *Coordinator) ResetSharesAs(
+	principal, groupID string, starts []ShareStart, reply func(error),
+) {
+	if err := c.updateAs(principal, groupID, func(fx *effects, g *group) (err error) {
 		if g, err = c.sharesOf(fx, g, groupID); err != nil {
 			return err
 		}

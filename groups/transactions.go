@@ -23,8 +23,9 @@ type TxnCommitRequest struct {
 	ProducerEpoch batch.ProducerEpoch
 	// Guard is passed to the log with the offsets. It lets the log reject them if the transaction has
 	// ended since the caller verified that it includes the group's partition.
-	Guard  any
-	Topics []CommitTopic
+	Guard     any
+	Topics    []CommitTopic
+	Principal string // as in CommitRequest
 }
 
 // plain converts the request to a non-transactional CommitRequest.
@@ -50,7 +51,7 @@ type Marker struct {
 // PartitionFor). The response wraps any error from the log.
 func (c *Coordinator) CommitInTransaction(r TxnCommitRequest, reply func(CommitResponse)) {
 	plain := r.plain()
-	if err := c.update(r.GroupID, func(fx *effects, g *group) (err error) {
+	if err := c.updateAs(r.Principal, r.GroupID, func(fx *effects, g *group) (err error) {
 		if g == nil {
 			if g, err = c.createForCommit(fx, plain); err != nil {
 				return err

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
+	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 )
@@ -42,6 +43,8 @@ type Options struct {
 	Authenticator *auth.Authenticator
 	// Authorizer checks permissions. nil allows everything.
 	Authorizer *authz.Authorizer
+	// Quotas tracks the usage of quotas. The default is a Meter of the server's own.
+	Quotas *quota.Meter
 	// Audit records failed logins. It may be nil.
 	Audit *audit.Log
 	// MaxReauth limits the lifetime of a SASL session; 0 means no limit.
@@ -173,7 +176,7 @@ func (o *Options) apiOptions() (api.Options, error) {
 		a.Listeners = append(a.Listeners, described)
 	}
 	a.Authenticator, a.MaxReauth = o.Authenticator, o.MaxReauth
-	a.Authorizer, a.AdminUser = o.Authorizer, o.AdminUser
+	a.Authorizer, a.AdminUser, a.Quotas = o.Authorizer, o.AdminUser, o.Quotas
 	a.CreateOffsetsTopic = o.CreateOffsetsTopic
 	a.AutoCreate = !o.NoAutoCreate
 	a.BrokerConfigs, a.FetchBytesMax = slices.Clone(o.BrokerConfigs), o.FetchBytesMax

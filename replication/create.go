@@ -26,6 +26,7 @@ type TopicSpec struct {
 	Assignment        map[int32][]int32
 	Configs           map[string]string
 	Internal          bool
+	Creator           string // the principal to whose limit the partitions count; may be empty
 }
 
 // CreatedTopic is the result of creating one topic.
@@ -177,6 +178,7 @@ func (m *Manager) planTopic(
 	image *metadata.Image, spec TopicSpec, created *CreatedTopic,
 ) (next *metadata.Image, plan topicPlan, err error) {
 	plan.create = metadata.CreateTopic{Name: spec.Name, Internal: spec.Internal, Configs: spec.Configs}
+	plan.create.Creator = m.creatorIn(image, spec.Creator)
 	if plan.create.ID = spec.ID; spec.ID == (metadata.TopicID{}) {
 		if _, err := rand.Read(plan.create.ID[:]); err != nil {
 			return nil, plan, fmt.Errorf("generate a topic ID: %w", err)
@@ -202,8 +204,9 @@ func (m *Manager) planTopic(
 	return next, plan, err
 }
 
-// checkLimit rejects plans that would raise the total number of partitions above the limit.
-// Internal topics are exempt, because they are few and consumer groups depend on them.
+// checkLimit rejects plans that would raise the total number of partitions, or those of a user,
+// above the limit. Internal topics are exempt, because they are few and consumer groups depend on
+// them.
 func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 	more := 0
 	for _, p := range plans {
@@ -216,7 +219,7 @@ func (m *Manager) checkLimit(image *metadata.Image, plans ...topicPlan) error {
 			"topics, or start the server with a higher --max-partitions",
 			ErrTooManyPartitions, has, more, m.o.PartitionsMax)
 	}
-	return nil
+	return m.checkUserLimits(image, plans)
 }
 
 // openCreated puts the partitions of a new topic into service. The caller holds admin.

@@ -7,7 +7,7 @@ import (
 
 // Errors of this package. Errors of the subpackages are wrapped and passed through.
 var (
-	// ErrTooManyPartitions means that a request would exceed Options.PartitionsMax.
+	// ErrTooManyPartitions means that a request would exceed Options.PartitionsMax, or a user's limit.
 	ErrTooManyPartitions = errors.New("too many partitions")
 	// ErrOtherNode means that the data directory belongs to another node ID, or that a single node was
 	// started on a broker's directory. Under a new ID, the partitions would have no leader.

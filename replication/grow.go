@@ -19,6 +19,7 @@ type GrowSpec struct {
 	ID         metadata.TopicID
 	Partitions int32     // the new total
 	Assignment [][]int32 // replicas of each new partition; nil lets the server choose
+	Creator    string    // the principal to whose limit the new partitions count; may be empty
 }
 
 // AddPartitions adds partitions to a topic. They are durable and open when it returns. With
@@ -169,7 +170,7 @@ func (m *Manager) planGrowth(
 		return nil, nil, fmt.Errorf("%w: %d; the maximum is %d", metadata.ErrInvalidPartitions,
 			spec.Partitions, metadata.MaxPartitionsPerTopic)
 	}
-	command := &metadata.AddPartitions{ID: t.ID, From: has}
+	command := &metadata.AddPartitions{ID: t.ID, From: has, Creator: m.creatorIn(image, spec.Creator)}
 	before, err := m.assignMore(image, spec, command)
 	if err != nil {
 		return nil, nil, err
@@ -177,7 +178,9 @@ func (m *Manager) planGrowth(
 	_, result, err := metadata.Apply(withGroups(image, before),
 		metadata.Command{AddPartitions: command})
 	if err == nil && !t.Internal {
-		more := metadata.CreateTopic{Assignment: command.Assignment, Groups: command.Groups}
+		more := metadata.CreateTopic{
+			Assignment: command.Assignment, Groups: command.Groups, Creator: command.Creator,
+		}
 		err = m.checkLimit(image, topicPlan{create: more})
 	}
 	return append(before, metadata.Command{AddPartitions: command}), result.Topic, err

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // Options configure a Manager. A zero field means its default.
@@ -67,6 +68,12 @@ type Options struct {
 	// PartitionsMax limits the total number of partitions, and thus of topics; default
 	// PartitionsMaxDefault. Existing partitions beyond the limit are still served.
 	PartitionsMax int
+	// IsSuperUser, if set, reports whether a principal is exempt from the limits of users.
+	IsSuperUser func(principal string) bool
+	// ChargeRun, if set, is timer.Options.ChargeRun under the given quotas.
+	ChargeRun func(
+		quotas map[metadata.QuotaEntity]metadata.Quotas, owner staging.Owner, bytes int,
+	) time.Duration
 	// GroupLimits bound the configs of consumer groups; default metadata.DefaultGroupLimits.
 	GroupLimits metadata.GroupLimits
 	// ShareLimits bound the configs of share groups; default metadata.DefaultShareLimits.

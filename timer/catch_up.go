@@ -293,7 +293,7 @@ func (c *catchUpReplay) finishDelivery(e entry.Entry, due UnixMs, d *staging.Dec
 		return err
 	}
 	if e.Flags.Has(entry.Recurs) && c.current.known {
-		r := cachedOptions{id: string(options.ID), recur: options.Recur, delivery: c.current}
+		r := c.s.cacheOptions(&options, c.current)
 		if !e.Flags.Has(entry.Moved) {
 			r.scheduled, err = c.s.scheduledFor(e, d)
 			r.known = true

@@ -37,6 +37,9 @@ type deferredEntry struct {
 	until Offset     // staging offset that releases a fenced entry; 0 if not fenced
 	op    staging.Op // command that an unfenced entry needs
 	sent  bool       // the command is in the staging log
+	// isCharged means that the next run is charged to the owner, whose quota allows it from allowedAt.
+	isCharged bool
+	allowedAt UnixMs
 }
 
 func newDeferredSet() *deferredSet {
@@ -231,10 +234,11 @@ func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, er
 		s.logger.Error("cannot compute the next due time of a recurring record; ending its recurrence",
 			zap.Stringer("position", e.Position), zap.Error(err))
 	}
-	if !last.hasNext {
+	if c.Due = last.next; last.hasNext {
+		s.chargeRun(e, &c, now)
+	} else {
 		c.Op = staging.OpEnd
 	}
-	c.Due = last.next
 	return c, nil
 }
 
@@ -249,7 +253,7 @@ func (s *Schedule) loadOptions(e *deferredEntry) error {
 	if err != nil {
 		return err
 	}
-	e.cachedOptions = cachedOptions{id: string(options.ID), recur: options.Recur, delivery: e.delivery}
+	e.cachedOptions = s.cacheOptions(&options, e.delivery)
 	e.scheduled, err = s.scheduledFor(e.Entry, &d)
 	e.known = err == nil
 	return err

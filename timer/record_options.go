@@ -16,9 +16,17 @@ import (
 type cachedOptions struct {
 	id        string
 	recur     staging.Recurrence
+	owner     staging.Owner
 	scheduled UnixMs // time of this occurrence by the rule, ignoring moves
 	known     bool   // if false, the options have not been read yet
 	delivery  deliveryInfo
+}
+
+// cacheOptions copies a record's options. The caller sets scheduled and known.
+func (s *Schedule) cacheOptions(o *staging.ScheduleOptions, delivery deliveryInfo) cachedOptions {
+	q := &s.step.runQuota
+	q.lastOwner = o.Owner.Copy(q.lastOwner)
+	return cachedOptions{id: string(o.ID), recur: o.Recur, owner: q.lastOwner, delivery: delivery}
 }
 
 // inFlightRecord tracks an in-flight record that has schedule options or was moved in flight.
@@ -45,7 +53,8 @@ func (s *Schedule) classify(
 	if err != nil {
 		return r, verdictDeliver, err
 	}
-	r.cachedOptions = cachedOptions{id: string(options.ID), recur: options.Recur, known: true}
+	r.cachedOptions = s.cacheOptions(&options, deliveryInfo{})
+	r.known = true
 	if r.scheduled, err = s.scheduledFor(e, d); err != nil {
 		return r, verdictDeliver, err
 	}

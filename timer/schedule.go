@@ -21,6 +21,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/sorted"
+	"github.com/chronosdb/chronosdb/timer/staging"
 	"github.com/chronosdb/chronosdb/timer/window"
 )
 
@@ -96,6 +97,9 @@ type Options struct {
 	ClockTrusted func() bool
 	// HasRoom reports whether the disks have space for deliveries, which are suspended otherwise.
 	HasRoom func() bool
+	// ChargeRun, if set, charges one run of a recurring record to its owner's quota, and returns the
+	// time until the quota allows that run. It is called under the step lock.
+	ChargeRun func(owner staging.Owner, bytes int) time.Duration
 
 	TickMs        int        // granularity of wake times; default 1
 	WheelSlots    int        // ticks that the wheel spans; default 65,536
@@ -297,6 +301,7 @@ type Schedule struct {
 		applier           *applier
 		deferred          *deferredSet
 		holds             holds
+		runQuota          runQuota
 		endAtStart        Offset      // partition-log end when this leader started
 		recoverTo         ends        // target of a postponed catch-up
 		leaderSpans       leaderSpans // delivery periods of earlier leaders

@@ -43,6 +43,8 @@ type HeartbeatRequest struct {
 	Owned []assignor.TopicPartitions
 
 	ClientID, ClientHost string
+	// Principal is the client, who may become the owner of the group. See groups/memory.
+	Principal string
 }
 
 // HeartbeatResponse is the response to a HeartbeatRequest.

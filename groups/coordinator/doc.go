@@ -23,7 +23,8 @@
 //
 // Each entity reports its memory usage. At the end of a transition, the shard charges the
 // difference to the account that all coordinators share (package memory). It releases the memory
-// when the entity is removed or the shard closes.
+// when the entity is removed or the shard closes. An entity may also have an owner, to whose limit
+// the same amounts count. owners.go has the rules and the format of the record that stores it.
 //
 // # Life cycle
 //

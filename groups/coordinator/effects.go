@@ -24,6 +24,12 @@ type Effects struct {
 	memory *memory.Account
 	// uncharged is the growth of the touched entities minus the memory already reserved for them.
 	uncharged memory.Usage
+
+	bills    interface{ billOf(id string) *bill } // the shard
+	reserved []userReservation
+	// claimant is a principal with a limit, who owns the entity with the ID claimed unless that has an
+	// owner already. It is empty if the transition has no owner to store.
+	claimant, claimed string
 }
 
 // Write is a set of records that are stored together.
@@ -93,6 +99,11 @@ func (fx *Effects) Grow(e Entity, more memory.Usage) error {
 	if more.Total() <= 0 {
 		return nil
 	}
+	if b := fx.bills.billOf(e.ID()); b != nil {
+		if err := fx.reserveFor(b.owner, e, more, false); err != nil {
+			return err
+		}
+	}
 	return fx.recordReservation(e, more, fx.memory.Reserve(more))
 }
 
@@ -111,6 +122,10 @@ func (fx *Effects) recordReservation(e Entity, more memory.Usage, isReserved boo
 
 // charge replaces the reservations with the actual growth of the entities.
 func (fx *Effects) charge() {
+	for _, r := range fx.reserved {
+		fx.memory.ChargeUser(r.owner, memory.Usage{}.Minus(r.usage))
+	}
+	fx.reserved = nil
 	if fx.uncharged != (memory.Usage{}) {
 		fx.memory.Charge(fx.uncharged)
 		fx.uncharged = memory.Usage{}

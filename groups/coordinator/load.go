@@ -67,6 +67,7 @@ func (s *Shard[E]) load() error {
 		fx.Touch(e)
 		e.Loaded(&fx)
 	}
+	s.restoreOwnersLocked(&fx)
 	s.applyEffectsLocked(&fx)
 	invariant.Check(len(fx.responses) == 0, "a replay produced %d responses", len(fx.responses))
 	s.run.o.Logger.Debug("shard loaded", zap.Int32("shard", s.partition),
@@ -81,6 +82,7 @@ func (s *Shard[E]) replay() (log Log, _ map[string]E, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("open partition %d: %w", s.partition, err)
 	}
+	s.replayedOwners = map[string]string{}
 	entities, err := s.run.o.Replay(s.ctx, s, log)
 	if err != nil {
 		err = fmt.Errorf("replay partition %d: %w", s.partition, err)

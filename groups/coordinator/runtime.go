@@ -123,10 +123,13 @@ func (r *Runtime[E]) Find(id string) E { return r.ShardFor(id).find(id) }
 // the transition.
 func (r *Runtime[E]) Add(fx *Effects, e E) error {
 	usage := e.Memory()
+	if err := fx.reserveFor(fx.claimant, e, usage, true); err != nil {
+		return err
+	}
 	if err := fx.recordReservation(e, usage, fx.memory.ReserveNew(usage)); err != nil {
 		return err
 	}
-	r.ShardFor(e.ID()).mu.slots[e.ID()] = &slot[E]{entity: e}
+	r.ShardFor(e.ID()).mu.slots[e.ID()] = &slot[E]{entity: e, bill: bill{owner: fx.claimant}}
 	fx.Touch(e)
 	return nil
 }

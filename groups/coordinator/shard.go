@@ -25,6 +25,8 @@ type Shard[E Entity] struct {
 	// writes queues the in-flight writes in log order for the completer goroutine. Only Append sends,
 	// and only if the channel is not full.
 	writes chan *inFlightWrite
+	// replayedOwners maps IDs to owners during a load. Only the loader uses it.
+	replayedOwners map[string]string
 
 	mu struct { // held across Log.Append, which does not wait for the disk
 		lockorder.Mutex[lockorder.Shard]
@@ -46,7 +48,7 @@ type slot[E Entity] struct {
 	entity  E
 	timer   clock.Timer
 	armedAt time.Time // the deadline the timer is armed for, or zero
-	charged memory.Usage
+	bill
 }
 
 func newShard[E Entity](r *Runtime[E], partition int32, leaderLog LeaderLog) *Shard[E] {
@@ -96,7 +98,11 @@ func (s *Shard[E]) Update(transition func(fx *Effects) error) error {
 	return err
 }
 
-func (s *Shard[E]) effects() Effects { return newEffects(s.run.o.Clock, s.run.o.Memory) }
+func (s *Shard[E]) effects() Effects {
+	fx := newEffects(s.run.o.Clock, s.run.o.Memory)
+	fx.bills = s
+	return fx
+}
 
 func (s *Shard[E]) availableLocked() error {
 	switch {
@@ -147,12 +153,13 @@ func (s *Shard[E]) reconcileLocked(fx *Effects, e Entity) {
 	if e.IsRemovable() {
 		sl.disarm()
 		delete(s.mu.slots, e.ID())
-		fx.uncharged = fx.uncharged.Minus(sl.charged)
+		fx.setCharge(&sl.bill, memory.Usage{})
+		if sl.mayBeStored {
+			s.forgetOwnerLocked(fx, e.ID())
+		}
 		return
 	}
-	usage := e.Memory()
-	fx.uncharged = fx.uncharged.Plus(usage).Minus(sl.charged)
-	sl.charged = usage
+	fx.setCharge(&sl.bill, e.Memory())
 	next := e.NextDeadline()
 	switch {
 	case next.IsZero():
@@ -237,7 +244,7 @@ func (s *Shard[E]) close(reason error) {
 		for _, sl := range s.mu.slots {
 			sl.disarm()
 			sl.entity.Abandon(&fx, reason)
-			fx.uncharged = fx.uncharged.Minus(sl.charged)
+			fx.setCharge(&sl.bill, memory.Usage{})
 		}
 		fx.charge()
 		if s.mu.check != nil {

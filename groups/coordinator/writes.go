@@ -20,6 +20,7 @@ type inFlightWrite struct {
 // runs its OnComplete here, which may queue more writes. The loop terminates because each rejection
 // leaves fewer requests that need a write.
 func (s *Shard[E]) applyEffectsLocked(fx *Effects) {
+	s.storeOwnerLocked(fx)
 	for len(fx.writes) > 0 {
 		w := fx.writes[0]
 		fx.writes = fx.writes[1:]

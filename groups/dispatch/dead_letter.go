@@ -38,6 +38,7 @@ type deadLetterTask struct {
 	q        *queue
 	settings Settings
 	dead     []ledger.Dead
+	worker   string // see queue.worker
 }
 
 // deadLetterLoop writes dead letters for the queue's dead records, which were rejected or have
@@ -92,6 +93,7 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 		return nil
 	}
 	task := &deadLetterTask{g: g, q: q, settings: q.settings, dead: q.ledger.Dead(lettersMax)}
+	task.worker = q.worker
 	change := changeRef{q, q.targetSerial()}
 	g.reconcileLocked(q, at)
 	if g.awaitLocked(g.d.ctx, func() bool {
@@ -107,6 +109,9 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 // offending record. That dead letter is written without the original record, so that it does not
 // block the later ones.
 func (t *deadLetterTask) write() (written int, err error) {
+	if wait := t.g.d.chargeLetters(t.worker, 0); wait > 0 && !t.g.d.sleep(wait) {
+		return 0, t.g.d.ctx.Err()
+	}
 	omitted := ""
 	if !t.settings.CopiesRecord {
 		omitted = omittedByConfig
@@ -151,8 +156,12 @@ func (t *deadLetterTask) writeBatch(
 	if err = errors.Join(w.err, err); err != nil {
 		return 0, err
 	}
-	return w.builder.Count(),
-		t.g.d.o.Host.WriteDeadLetters(t.g.d.ctx, t.settings.DeadLetterTopic, t.q.partition, built)
+	d := t.g.d
+	err = d.o.Host.WriteDeadLetters(d.ctx, t.settings.DeadLetterTopic, t.worker, t.q.partition, built)
+	if err == nil {
+		d.chargeLetters(t.worker, len(built))
+	}
+	return w.builder.Count(), err
 }
 
 // letterBuilder builds one batch of dead letters.

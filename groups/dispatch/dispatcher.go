@@ -34,13 +34,18 @@ const (
 	ledgerBytesMax = 160 << 20
 )
 
-// Options configures a Dispatcher. All fields are required.
+// Options configures a Dispatcher. All fields but the functions are required.
 type Options struct {
 	Host        Host
 	SessionsMax int
 	IsClustered bool // members may also fetch from other brokers
 	Clock       clock.Clock
 	Logger      *zap.Logger
+	// SessionsOf returns the limit on a principal's sessions, or 0 if it has none.
+	SessionsOf func(principal string) int64
+	// ChargeLetters charges the bytes of dead letters to a principal's produce quota, and returns the
+	// time until the quota allows more.
+	ChargeLetters func(principal string, bytes int) time.Duration
 }
 
 // Dispatcher serves all share groups on one broker. It creates the state of a group on demand, and
@@ -61,6 +66,7 @@ type Dispatcher struct {
 	quiesced                    atomic.Pointer[[]*quiescence] // copy-on-write under mu
 	ackLatency                  latencies
 	failures                    failures
+	users                       userSessions
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -103,6 +109,7 @@ func New(o Options) *Dispatcher {
 	d := &Dispatcher{o: o, id: rand.Uint64()}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.mu.groups, d.mu.counts = map[string]*group{}, map[string]*counts{}
+	d.users.open = map[string]int64{}
 	d.quiesced.Store(new([]*quiescence))
 	return d
 }

@@ -37,6 +37,10 @@ var topicID = assignor.TopicID{1}
 // harness has two brokers, a real coordinator on an in-memory log, and a network that delivers
 // messages only when the test tells it to. It runs in a synctest bubble.
 type harness struct {
+	// These options take effect at the next start of a node.
+	sessionsOf    func(string) int64
+	chargeLetters func(string, int) time.Duration
+
 	t          *testing.T
 	clock      bubbleClock
 	settings   dispatch.Settings
@@ -210,7 +214,7 @@ const sessionsMax = 8
 func (n *node) start() {
 	n.d = dispatch.New(dispatch.Options{
 		Host: n, SessionsMax: sessionsMax, Clock: n.w.clock, Logger: n.w.logger,
-		IsClustered: !n.isSingle,
+		IsClustered: !n.isSingle, SessionsOf: n.w.sessionsOf, ChargeLetters: n.w.chargeLetters,
 	})
 }
 
@@ -296,7 +300,7 @@ func (n *node) Exchange(ctx context.Context, group string, q *share.Exchange) (s
 	})
 }
 
-func (n *node) WriteDeadLetters(ctx context.Context, _ string, _ share.Partition, letters batch.Batch) error {
+func (n *node) WriteDeadLetters(ctx context.Context, _, _ string, _ share.Partition, letters batch.Batch) error {
 	_, err := n.send(ctx, func(reply func(share.ExchangeResponse, error)) {
 		reply(share.ExchangeResponse{}, n.w.appendLetters(letters))
 	})

@@ -27,9 +27,9 @@ type Host interface {
 	Exchange(ctx context.Context, group string, q *share.Exchange) (share.ExchangeResponse, error)
 	// WriteDeadLetters appends dead letters to a topic and returns when they are durable. All dead
 	// letters of one source partition go to the same partition of that topic. After an error, the
-	// batch may still have been appended.
+	// batch may still have been appended. worker is the principal for which the server acts, if known.
 	WriteDeadLetters(
-		ctx context.Context, topic string, source share.Partition, letters batch.Batch,
+		ctx context.Context, topic, worker string, source share.Partition, letters batch.Batch,
 	) error
 	// BroadcastProgress sends p to Dispatcher.HandleProgress on all other brokers. It does not block,
 	// and the message may be lost.

@@ -38,6 +38,9 @@ type queue struct {
 
 	sessions map[*sessionPartition]struct{}
 	sharers  int // number of sessions that currently fetch the partition
+	// worker is the principal of the session that was attached last. Dead letters count toward its
+	// quota.
+	worker string
 
 	// prevEpoch is the leader epoch whose end offset the coordinator has asked for. claimBackoff is
 	// the latest delay between attempts to claim the partition.
@@ -120,6 +123,7 @@ func (g *group) attachLocked(p *sessionPartition, at ledger.Moment) error {
 	}
 	if p.queue == nil {
 		p.queue, q.sessions[p], q.needsCheck = q, struct{}{}, true
+		q.worker = p.session.principal
 		q.sharers++
 	}
 	g.checkTokenLocked(q, at)

@@ -134,10 +134,8 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 	if old != nil {
 		g.endLocked(old, false)
 	}
-	if limit := int64(g.d.o.SessionsMax); g.d.sessions.Add(1) > limit || g.d.ctx.Err() != nil {
-		g.d.sessions.Add(-1)
-		return nil, fmt.Errorf("%w: %d sessions are open; raise --group-share-max-share-sessions",
-			ErrSessionLimit, limit)
+	if err := g.d.admit(r.Principal); err != nil {
+		return nil, err
 	}
 	g.mu.lastOwner = g.mu.lastOwner%math.MaxUint32 + 1
 	rotation := rand.New(rand.NewPCG(g.d.opened.Add(1), 0)).IntN(sessionPartitionsMax)
@@ -166,7 +164,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	s.isEnded = true
 	s.wake()
 	delete(g.mu.sessions, s.member)
-	g.d.sessions.Add(-1)
+	g.d.dismiss(s.principal)
 	for _, stop := range s.connections {
 		stop()
 	}

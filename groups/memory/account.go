@@ -45,6 +45,9 @@ type Account struct {
 	// reserveMu serializes reservations, so that two cannot take the same free memory.
 	reserveMu      lockorder.Mutex[lockorder.Leaf]
 	retained, live atomic.Int64
+	// users is guarded by reserveMu. It has at most one entry for each group and transactional ID.
+	users   map[string]Usage
+	limitOf func(principal string) int64
 
 	rejected atomic.Int64
 	// warnedAt is the time of the last warning in nanoseconds of the callers' clock, or 0. warnedCount
@@ -61,7 +64,7 @@ func NewAccount(limit int64, log *zap.Logger) *Account {
 	if log == nil {
 		log = zap.NewNop()
 	}
-	return &Account{limit: limit, log: log}
+	return &Account{limit: limit, log: log, users: map[string]Usage{}}
 }
 
 // Metrics is a snapshot of the account.
@@ -85,8 +88,7 @@ func (a *Account) used() Usage { return Usage{a.retained.Load(), a.live.Load()} 
 func (a *Account) Reserve(more Usage) bool {
 	a.reserveMu.Lock()
 	defer a.reserveMu.Unlock()
-	next := a.used().Plus(more)
-	if next.Total() > a.limit && (more.Retained > 0 || next.Live > a.limit/reservePart) {
+	if !fits(a.used(), more, a.limit, false) {
 		return false
 	}
 	a.Charge(more)
@@ -98,11 +100,21 @@ func (a *Account) Reserve(more Usage) bool {
 func (a *Account) ReserveNew(more Usage) bool {
 	a.reserveMu.Lock()
 	defer a.reserveMu.Unlock()
-	if a.used().Plus(more).Total() > a.limit-a.limit/reservePart {
+	if !fits(a.used(), more, a.limit, true) {
 		return false
 	}
 	a.Charge(more)
 	return true
+}
+
+// fits reports whether a limit has room for more memory. isNew means that the memory is for a new
+// group or transactional ID.
+func fits(used, more Usage, limit int64, isNew bool) bool {
+	next := used.Plus(more)
+	if isNew {
+		return next.Total() <= limit-limit/reservePart
+	}
+	return next.Total() <= limit || more.Retained <= 0 && next.Live <= limit/reservePart
 }
 
 // Charge adds u to the usage without checking the limit. Negative amounts release memory.

@@ -15,4 +15,7 @@
 //     amount.
 //   - Replacing state with state of about the same size is never rejected. Neither is loading
 //     stored state.
+//
+// A user may have a limit too, to which the same rules apply. Package coordinator knows which user
+// owns a group or a transactional ID.
 package memory

@@ -132,6 +132,8 @@ type HeartbeatRequest struct {
 	ClientID, ClientHost string
 	// MayRead reports whether the client may read a topic. It must not block. Nil allows all topics.
 	MayRead func(topic string) bool
+	// Principal is the client, who may become the owner of the group. See groups/memory.
+	Principal string
 }
 
 // HeartbeatResponse is a ShareGroupHeartbeat response.

@@ -70,7 +70,7 @@ func (c *Coordinator) Ready() <-chan struct{} { return c.run.Ready() }
 // serve passes a request to its transactional ID. An unknown ID is an error unless mayCreate is
 // set.
 func (c *Coordinator) serve(id string, mayCreate bool, k *call) {
-	if err := c.run.Update(id, func(fx *effects, t *transaction) error {
+	if err := c.run.UpdateAs(k.principal, id, func(fx *effects, t *transaction) error {
 		if t == nil {
 			if !mayCreate {
 				return fmt.Errorf("transactional id %q is not known: %w", id, ErrInvalidProducerIDMapping)
@@ -126,7 +126,7 @@ func (c *Coordinator) Init(r InitRequest, reply func(Response)) {
 		reject(err)
 		return
 	}
-	k := &call{reject: reject}
+	k := &call{reject: reject, principal: r.Principal}
 	k.handle = func(fx *effects, t *transaction) error {
 		next, changed, err := t.init(
 			initArgs{expected: r.Expected, timeout: r.Timeout, newID: newID}, fx.NowMs())

@@ -14,6 +14,9 @@ func (c *Coordinator) replay(
 ) (map[string]*transaction, error) {
 	byID, unknown := make(map[string]*transaction), 0
 	err := log.Replay(func(key, value []byte) error {
+		if s.ReplayOwner(key, value) {
+			return nil
+		}
 		r, err := decodeRecord(key, value)
 		switch {
 		case err != nil:

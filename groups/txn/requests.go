@@ -15,6 +15,8 @@ type InitRequest struct {
 	// Expected is the client's current producer ID and epoch, or NoProducer. The request is fenced if
 	// another producer has taken over since (KIP-360).
 	Expected Producer
+	// Principal is the client, who may become the owner of the ID. See groups/memory.
+	Principal string
 }
 
 // Response carries the producer ID and epoch that the client must use next, or NoProducer and an

@@ -39,6 +39,7 @@ type transaction struct {
 
 // call is a request for a transactional ID that may have to wait.
 type call struct {
+	principal string // set only by Init
 	// handle runs the request. It either returns an error, or responds now or after a write. errBusy
 	// means that handle must be called again when the previous transaction has completed.
 	handle func(fx *effects, t *transaction) error

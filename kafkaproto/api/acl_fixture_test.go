@@ -254,9 +254,9 @@ func (s *coordinatorSpy) ShareHeartbeat(id string, r share.HeartbeatRequest, rep
 	s.Groups.ShareHeartbeat(id, r, reply)
 }
 
-func (s *coordinatorSpy) ResetShares(id string, starts []groups.ShareStart, reply func(error)) {
+func (s *coordinatorSpy) ResetSharesAs(user, id string, starts []groups.ShareStart, reply func(error)) {
 	s.changes++
-	s.Groups.ResetShares(id, starts, reply)
+	s.Groups.ResetSharesAs(user, id, starts, reply)
 }
 
 func (s *coordinatorSpy) RemoveShares(id string, topics []assignor.TopicID, reply func(error)) {

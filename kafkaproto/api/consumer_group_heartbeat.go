@@ -47,6 +47,7 @@ func (s *Service) consumerGroupHeartbeat(
 		TopicNames:       r.SubscribedTopicNames,
 		TopicRegex:       r.SubscribedTopicRegex,
 		Assignor:         r.ServerAssignor,
+		Principal:        c.client.Principal,
 		ClientID:         c.ClientID,
 		ClientHost:       "/" + c.session.clientHost,
 	}

@@ -26,7 +26,7 @@ func TestConsumerGroupHeartbeat(t *testing.T) {
 			MemberID: "m", MemberEpoch: 4, InstanceID: new("i"), RackID: new("r"),
 			RebalanceTimeout: 20 * time.Second, TopicNames: []string{"t"}, Assignor: new("range"),
 			Owned:    []assignor.TopicPartitions{{Topic: assignor.TopicID{9}, Partitions: []int32{0, 2}}},
-			ClientID: "test-client", ClientHost: "/10.0.0.9",
+			ClientID: "test-client", ClientHost: "/10.0.0.9", Principal: "User:ANONYMOUS",
 		}
 		if version >= 1 {
 			want.TopicRegex = new("t.*")

@@ -78,7 +78,7 @@ func (s *Service) growTopic(
 		return fmt.Errorf("%w: %s is internal and its partition count cannot be changed", errInvalidTopic,
 			t.Topic)
 	}
-	spec := replication.GrowSpec{ID: topic.ID, Partitions: t.Count}
+	spec := replication.GrowSpec{ID: topic.ID, Partitions: t.Count, Creator: c.client.Principal}
 	if t.Assignment != nil {
 		spec.Assignment = make([][]int32, len(t.Assignment))
 		for i := range t.Assignment {

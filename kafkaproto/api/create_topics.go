@@ -164,7 +164,9 @@ func checkTopic(
 	if metadata.IsReservedTopic(t.Topic) {
 		return spec, fmt.Errorf("%w: %s is reserved for internal use", errInvalidTopic, t.Topic)
 	}
-	return topicSpec(t)
+	spec, err = topicSpec(t)
+	spec.Creator = c.client.Principal
+	return spec, err
 }
 
 func topicSpec(t *kmsg.CreateTopicsRequestTopic) (replication.TopicSpec, error) {

@@ -55,6 +55,7 @@ func (s *Service) initProducerID(c *call, r *kmsg.InitProducerIDRequest) (Reply,
 		TransactionalID: *r.TransactionalID,
 		Timeout:         time.Duration(r.TransactionTimeoutMillis) * time.Millisecond,
 		Expected:        producerOf(r.ProducerID, r.ProducerEpoch),
+		Principal:       c.client.Principal,
 	}, func(a txn.Response) { p.resolve(responseFor(a)) })
 	return p, nil
 }

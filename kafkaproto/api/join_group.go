@@ -29,6 +29,7 @@ const (
 //   - v7: protocol type in the response, null protocol on error; v8: reason; v9: skip assignment
 func (s *Service) joinGroup(c *call, r *kmsg.JoinGroupRequest) (Reply, error) {
 	in := groups.JoinRequest{
+		Principal:          c.client.Principal,
 		GroupID:            r.Group,
 		MemberID:           r.MemberID,
 		InstanceID:         r.InstanceID,

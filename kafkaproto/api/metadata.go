@@ -243,7 +243,7 @@ func (c *autoCreator) createMissing(r *kmsg.MetadataRequest) {
 		c.failed[*name] = errManyTopics
 		if len(specs) < autoCreateMax {
 			specs = append(specs, replication.TopicSpec{
-				Name: *name, Partitions: -1, ReplicationFactor: -1,
+				Name: *name, Partitions: -1, ReplicationFactor: -1, Creator: c.call.client.Principal,
 			})
 		}
 	}

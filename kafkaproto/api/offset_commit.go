@@ -36,6 +36,7 @@ func (s *Service) offsetCommit(c *call, r *kmsg.OffsetCommitRequest) (Reply, err
 		Generation:  r.Generation,
 		InstanceID:  r.InstanceID,
 		RetentionMs: -1,
+		Principal:   c.client.Principal,
 
 		SupportsGroupNotFound: c.Version >= commitMemberEpochs,
 		BeforeMemberEpochs:    c.Version < commitMemberEpochs,

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -48,6 +49,8 @@ type Options struct {
 	FetchSessionSlots int
 	// Authorizer checks the permissions of clients. nil allows everything.
 	Authorizer *authz.Authorizer
+	// Quotas tracks the usage of quotas. The default is a Meter of the service's own.
+	Quotas *quota.Meter
 	// AdminUser is the name of the user that --admin-password-file defines, or empty.
 	AdminUser string
 	// Authenticator checks credentials. It is required if a listener uses SASL.
@@ -66,8 +69,7 @@ type Service struct {
 
 	sessions  *fetchSessions
 	shortages shortages
-	quotas    *quota.Registry
-	began     time.Time
+	quotas    *quota.Meter
 
 	lastReassignments atomic.Pointer[imageReassignments] // a cache; see reassignments
 }
@@ -97,7 +99,7 @@ func NewService(o Options) (*Service, error) {
 	}
 	s := &Service{
 		o: o, log: o.Logger.Named("api"), list: table(),
-		quotas: quota.NewRegistry(), began: o.Clock.Now(),
+		quotas: cmp.Or(o.Quotas, quota.NewMeter(o.Clock)),
 	}
 	s.sessions = newFetchSessions(o.FetchSessionSlots, fetchSessionPartitionsMax)
 	s.rows = make(map[int16]row, len(s.list))

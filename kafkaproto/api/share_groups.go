@@ -39,7 +39,7 @@ type Shares interface {
 //   - Each partition is assigned to at least two members, if there are that many.
 func (s *Service) shareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatRequest) (Reply, error) {
 	in := share.HeartbeatRequest{
-		MemberID: r.MemberID, MemberEpoch: r.MemberEpoch, RackID: r.RackID,
+		MemberID: r.MemberID, MemberEpoch: r.MemberEpoch, RackID: r.RackID, Principal: c.client.Principal,
 		TopicNames: r.SubscribedTopicNames, ClientID: c.ClientID, ClientHost: "/" + c.session.clientHost,
 	}
 	if s.enforces() {

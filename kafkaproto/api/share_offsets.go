@@ -182,7 +182,7 @@ func (s *Service) alterShareGroupOffsets(
 				reply(err)
 				return
 			}
-			s.o.Groups.ResetShares(group, starts, func(err error) {
+			s.o.Groups.ResetSharesAs(c.client.Principal, group, starts, func(err error) {
 				auditReset(c, f.image, group, starts, err)
 				reply(err)
 			})

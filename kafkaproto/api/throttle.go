@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // A client that exceeds a quota gets its response immediately, with a throttle time. The server
@@ -31,12 +32,17 @@ func (s *Service) chargeQuota(name string, client quota.Client, amount float64) 
 
 func (c *call) quotaClient() quota.Client { return quota.ClientOf(c.client.Principal, c.ClientID) }
 
+// owner returns the client as the owner of the recurring records that it produces.
+func (c *call) owner() staging.Owner {
+	return staging.Owner{Principal: c.client.Principal, ClientID: c.ClientID}
+}
+
 func (c *call) chargeQuota(name string, amount float64) time.Duration {
 	return c.s.chargeQuota(name, c.quotaClient(), amount)
 }
 
-// uptime returns the time since the service was created.
-func (s *Service) uptime() time.Duration { return s.o.Clock.Now().Sub(s.began) }
+// uptime returns the time since the server's start.
+func (s *Service) uptime() time.Duration { return s.quotas.Now() }
 
 // Connected charges a new connection to the connection rate quota of its address and returns the
 // throttle time. The connection is not served until that time has passed.

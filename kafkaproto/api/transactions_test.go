@@ -27,6 +27,7 @@ func TestInitProducerIDOfTransactionalID(t *testing.T) {
 		r := populated(t, 22, version, [16]byte{}).(*kmsg.InitProducerIDRequest)
 		r.TransactionalID, r.TransactionTimeoutMillis = kmsg.StringPtr("x"), 60_000
 		want := txn.InitRequest{TransactionalID: "x", Timeout: time.Minute, Expected: txn.NoProducer}
+		want.Principal = "User:ANONYMOUS"
 		if version >= 3 {
 			r.ProducerID, r.ProducerEpoch = 5, 2
 			want.Expected = txn.Producer{ID: 5, Epoch: 2}

@@ -38,6 +38,7 @@ func (s *Service) txnOffsetCommit(c *call, r *kmsg.TxnOffsetCommitRequest) (Repl
 		SupportsGroupNotFound: c.Version >= txnCommitGroupNotFound,
 		ProducerID:            batch.ProducerID(r.ProducerID),
 		ProducerEpoch:         batch.ProducerEpoch(r.ProducerEpoch),
+		Principal:             c.client.Principal,
 	}
 	out := kmsg.NewPtrTxnOffsetCommitResponse()
 	out.Version = c.Version

@@ -59,8 +59,8 @@ func (g *Groups) DescribeShares(groupID string) (share.Description, error) {
 	}, g.failure()
 }
 
-// ResetShares implements api.Groups.
-func (g *Groups) ResetShares(_ string, _ []groups.ShareStart, reply func(error)) {
+// ResetSharesAs implements api.Groups.
+func (g *Groups) ResetSharesAs(_, _ string, _ []groups.ShareStart, reply func(error)) {
 	reply(g.failure())
 }
 

@@ -13,8 +13,11 @@ const (
 	// workWaitMax caps the throttle time of the request time quota, because a client does not control
 	// how long its request takes.
 	workWaitMax = time.Second
-	// waitMax caps every throttle time.
+	// waitMax caps the throttle time of a request.
 	waitMax = time.Hour
+	// runWaitMax only prevents an overflow. With a lower cap, enough recurring records would exceed
+	// any quota, because each could run once in that time.
+	runWaitMax = 10 * 365 * 24 * time.Hour
 	// bucketsMax limits the number of buckets. At the limit, empty buckets are removed. If there are
 	// none, new entities are not throttled.
 	bucketsMax = 20_000
@@ -65,7 +68,16 @@ func (b *Registry) Record(
 	if quota == metadata.QuotaRequestPercentage {
 		return min(wait, workWaitMax)
 	}
-	return wait
+	return min(wait, waitMax)
+}
+
+// RecordRun adds a future run of a recurring record to its producer's usage, and returns the time
+// until the quota allows the run.
+func (b *Registry) RecordRun(
+	limits Limits, client Client, bytes int, now time.Duration,
+) time.Duration {
+	owner, rate := resolveClient(limits, metadata.QuotaProduced, client)
+	return b.record(bucketKey{metadata.QuotaProduced, owner}, rate, float64(bytes), now)
 }
 
 // Connect records a new connection from address. A positive result means that the connection
@@ -77,7 +89,7 @@ func (b *Registry) Connect(limits Limits, address string, now time.Duration) tim
 	if wait > 0 {
 		b.refund(key, 1)
 	}
-	return wait
+	return min(wait, waitMax)
 }
 
 // refund removes the usage of a rejected attempt. Otherwise a client that keeps retrying would be
@@ -118,7 +130,7 @@ func (b *Registry) record(key bucketKey, rate, amount float64, now time.Duration
 	if over <= 0 {
 		return 0
 	}
-	return time.Duration(min(over/rate, waitMax.Seconds()) * float64(time.Second))
+	return time.Duration(min(over/rate, runWaitMax.Seconds()) * float64(time.Second))
 }
 
 // drain lowers the level by the amount allowed since the last update.

@@ -62,6 +62,8 @@ type CreateTopic struct {
 	Configs    map[string]string `json:"configs,omitempty"`
 	// Groups replaces Assignment in a cluster. It has the Raft group of each new partition.
 	Groups []ReplicaGroupID `json:"groups,omitempty"`
+	// Creator is the principal to whose limit the new partitions count. It may be empty.
+	Creator string `json:"creator,omitempty"`
 }
 
 // Partitions returns the new topic's number of partitions.
@@ -74,6 +76,8 @@ type AddPartitions struct {
 	Assignment [][]int32 `json:"assignment"` // the replica node IDs of each new partition
 	// Groups replaces Assignment in a cluster. It has the Raft group of each new partition.
 	Groups []ReplicaGroupID `json:"groups,omitempty"`
+	// Creator is the principal to whose limit the new partitions count. It may be empty.
+	Creator string `json:"creator,omitempty"`
 }
 
 // DeleteTopic removes a topic. It uses the ID, so that a delayed command cannot delete a recreated

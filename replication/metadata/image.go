@@ -23,8 +23,9 @@ type Image struct {
 	brokerConfigs  map[int32]map[string]string // by node ID, or AllBrokers
 	nextPartition  PartitionNumber
 	nextProducerID batch.ProducerID
-	starts         int32 // the number of RaiseEpochs commands
-	partitions     int   // the total over all topics
+	starts         int32              // the number of RaiseEpochs commands
+	partitions     int                // the total over all topics
+	created        table[string, int] // the sums of Topic.Creators
 
 	restore           *Restore // nil unless a restore is unfinished
 	inheritedDefaults map[string]string
@@ -105,11 +106,13 @@ func (m *Image) clone() *Image { return new(*m) }
 func (m *Image) put(t *Topic) {
 	if old := m.byID.get(t.ID); old != nil {
 		m.partitions -= len(old.Partitions)
+		m.countCreated(old, -1)
 	} else {
 		m.byCollision = m.byCollision.with(collisionKey(t.Name), t.Name)
 	}
 	m.byName, m.byID = m.byName.with(t.Name, t), m.byID.with(t.ID, t)
 	m.partitions += len(t.Partitions)
+	m.countCreated(t, 1)
 	m.trackHold(t.ID, t)
 }
 
@@ -117,6 +120,7 @@ func (m *Image) remove(t *Topic) {
 	m.byName, m.byID = m.byName.without(t.Name), m.byID.without(t.ID)
 	m.byCollision = m.byCollision.without(collisionKey(t.Name))
 	m.partitions -= len(t.Partitions)
+	m.countCreated(t, -1)
 	m.countInGroups(t.Partitions, -1)
 	m.trackHold(t.ID, nil)
 }

@@ -85,6 +85,8 @@ func LevelOf(commands []Command) (level int, config string) {
 			requireSet(GroupConfigDefs, c.SetGroupConfigs.Set)
 		case c.restoresTopic() && level < TopicRestoreLevel:
 			level, config = TopicRestoreLevel, "restoring a topic"
+		case c.SetQuotas.setsUserLimit() && level < UserLimitsLevel:
+			level, config = UserLimitsLevel, "a user's limit on partitions, sessions or memory"
 		case c.SetBrokerConfigs != nil && level < ThrottleLevel:
 			level, config = ThrottleLevel, "throttling replication"
 		case c.FinishRestore != nil && level < RestoreLevel:

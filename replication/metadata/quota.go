@@ -146,6 +146,14 @@ func (o *QuotaEntity) checkValue(name string, value float64) error {
 	case QuotaConnections:
 		known, isInteger, limit = o.IP.Given, true, math.MaxInt32
 	case QuotaRequestPercentage, QuotaMutations:
+	case QuotaPartitions, QuotaShareSessions, QuotaCoordinatorMemory:
+		if o.ClientID.Given || o.IP.Given { // A client chooses its ID, and would escape the limit.
+			return rejectQuota("%s can only be set for a user or the default user", name)
+		}
+		if value < 1 {
+			return rejectQuota("Quota %s must be at least 1", name)
+		}
+		isInteger, limit = true, 1<<53
 	default:
 		known = false
 	}

@@ -109,6 +109,9 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 	if image.topicRestores() > 0 {
 		level = max(level, TopicRestoreLevel)
 	}
+	if image.HasUserLimits() {
+		level = max(level, UserLimitsLevel)
+	}
 	return encodeSnapshot(snapshot{
 		Applied:        applied,
 		ClusterID:      image.clusterID,

@@ -142,6 +142,7 @@ func applyCreate(m *Image, c CreateTopic) (*Image, Result, error) {
 		Configs: canonical(ConfigDefsFor(c.Configs), c.Configs), Config: config,
 	}
 	next.extend(t, c.Assignment, c.Groups)
+	t.addCreator(c.Creator, c.Partitions())
 	next.put(t)
 	return next, Result{Topic: t}, nil
 }
@@ -180,6 +181,7 @@ func applyAdd(m *Image, c AddPartitions) (*Image, Result, error) {
 	t, next := *old, m.clone()
 	t.Partitions = slices.Clone(old.Partitions)
 	next.extend(&t, c.Assignment, c.Groups)
+	t.addCreator(c.Creator, wanted-has)
 	next.put(&t)
 	return next, Result{Topic: &t}, nil
 }

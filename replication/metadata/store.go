@@ -56,9 +56,11 @@ type Store struct {
 }
 
 // newerState says which of the things that an older single node would silently drop an image has.
-type newerState struct{ security, foreignConfigs bool }
+type newerState struct{ security, foreignConfigs, userLimits bool }
 
-func newerStateOf(m *Image) newerState { return newerState{m.hasSecurity(), m.hasForeignConfigs()} }
+func newerStateOf(m *Image) newerState {
+	return newerState{m.hasSecurity(), m.hasForeignConfigs(), m.HasUserLimits()}
+}
 
 // OpenStore reads the snapshot, if there is one, and applies the commands that follow it.
 func OpenStore(o StoreOptions) (*Store, error) {
@@ -243,8 +245,8 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	s.mu.applied = s.mu.log.End()
 	// An older single node skips unknown commands, and only the snapshot can stop it. The first user
 	// or ACL therefore causes a snapshot. So does deleting the last one, which permits a downgrade.
-	// The same holds for the topic configs of other brokers, and for each step in the restore of a
-	// topic.
+	// The same holds for the topic configs of other brokers, for the limits of users, and for each step
+	// in the restore of a topic.
 	if s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery) || changesRestores ||
 		newerStateOf(image) != s.mu.snapshotHas {
 		if err := s.snapshotLocked(); err != nil {

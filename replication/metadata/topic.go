@@ -55,6 +55,8 @@ type Topic struct {
 	Partitions []PartitionMeta   `json:"partitions"`         // by partition index
 	Configs    map[string]string `json:"configs,omitempty"`  // only the explicitly set configs
 	Config     TopicConfig       `json:"-"`                  // parsed, with defaults filled in
+	// Creators counts the partitions by the principal that has created them, where that is known.
+	Creators map[string]int `json:"creators,omitempty"`
 	// Restore is set from the beginning of the topic's restore until FinishTopicRestore.
 	Restore *TopicRestore `json:"restore,omitempty"`
 }

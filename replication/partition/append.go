@@ -26,6 +26,8 @@ import (
 type AppendOptions struct {
 	// Origin is the client connection. It orders the batches of producers that have no producer ID.
 	Origin *Origin
+	// Owner is the authenticated producer. The runs of its recurring records count toward its quota.
+	Owner staging.Owner
 	// Overlap lets an append that must wait for the disk or for other brokers return ErrOverlapping,
 	// and continue in the background. The caller must then call Origin.Wait before it reuses the
 	// batch's memory.
@@ -416,6 +418,9 @@ func (p *Partition) stageLocked(
 
 		JitterSeed:      uint64(p.number)<<40 + p.mu.stagedBatches,
 		CheckExtensions: p.node.CheckQueueLevel,
+	}
+	if owner := st.options.Owner; !owner.IsZero() && p.node.KeepsOwner(owner) {
+		plan.Owner = owner
 	}
 	p.mu.stagedBatches++
 	if st.txnStaged {

@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // Node holds the services and callbacks that all partitions of a node share. The node fills it in
@@ -58,6 +59,11 @@ type Node struct {
 	// CheckQueueLevel returns an error while the cluster may have brokers that cannot read extended
 	// recurrences. It runs with Partition.mu held. See staging.Plan.CheckExtensions.
 	CheckQueueLevel func() error
+	// KeepsOwner reports whether recurring records are stored with their owner. It runs with
+	// Partition.mu held.
+	KeepsOwner func(staging.Owner) bool
+	// ChargeRun is timer.Options.ChargeRun.
+	ChargeRun func(owner staging.Owner, bytes int) time.Duration
 
 	// OnFailure receives a fatal write or fsync error. The process must stop using the data directory.
 	OnFailure func(error)

@@ -312,6 +312,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 			return p.config.Load().Codec()
 		},
 		LastDeliveryMs: last,
+		ChargeRun:      p.node.ChargeRun,
 		OnNowDone:      p.onNowDone,
 		OnRebuild:      spec.reportRead,
 		OnFailure:      p.scheduleFailed,

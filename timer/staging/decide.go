@@ -23,6 +23,7 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 		Appended:  p.Now,
 		Due:       p.Now,
 		Timestamp: src.Timestamp(*rec),
+		owner:     p.Owner,
 	}
 	control, _, err := batch.ParseControl(*rec, p.Names)
 	if err != nil {
@@ -98,7 +99,7 @@ func (d *Decision) start(c *batch.Control, options *ScheduleOptions, jitter Jitt
 
 // checkLevel rejects a decision that some broker of the cluster may be unable to read.
 func (d *Decision) checkLevel(r *Recurrence, p *Plan) error {
-	if !d.isExtended || p.CheckExtensions == nil {
+	if d.version < decisionVersionExtended || p.CheckExtensions == nil {
 		return nil
 	}
 	err := p.CheckExtensions()

@@ -69,8 +69,8 @@ type Decision struct {
 	options   []byte // encoded ScheduleOptions, if any
 	id        []byte // schedule ID used or cancelled; not set by decoding
 	unchanged bool   // dropped as an unchanged declaration; not set by decoding
-	// isExtended is set if the options end with the fields of version 3.
-	isExtended bool
+	version   byte   // determines the fields that end the options; not set without options
+	owner     Owner  // stored by setOptions if the record recurs; not set by decoding
 }
 
 // setOptions encodes the schedule options into a decision under construction.
@@ -82,8 +82,13 @@ func (d *Decision) setOptionsIn(scratch []byte, opts *ScheduleOptions) error {
 		return nil
 	}
 	d.options = opts.append(scratch[:0])
-	if d.isExtended = opts.Recur.extension() != ""; d.isExtended {
-		d.options = opts.Recur.appendExtension(d.options)
+	switch {
+	case opts.Recur.recurs() && !d.owner.IsZero():
+		d.version, d.options = decisionVersionOwned, d.owner.append(opts.Recur.appendExtension(d.options))
+	case opts.Recur.extension() != "":
+		d.version, d.options = decisionVersionExtended, opts.Recur.appendExtension(d.options)
+	default:
+		d.version = decisionVersionOptions
 	}
 	d.id = opts.ID
 	if opts.Cancel != nil {
@@ -107,15 +112,17 @@ func (d *Decision) hasSuperseded() bool {
 
 // Options decodes the record's schedule options.
 func (d *Decision) Options() (ScheduleOptions, error) {
-	return decodeOptions(d.options, d.isExtended)
+	return decodeOptions(d.options, d.version)
 }
 
 const (
 	// A decision has version 1 without schedule options, and version 2 with them. It has version 3 if
-	// its recurrence has an overlap policy, jitter or a cron extension.
+	// its recurrence has an overlap policy, jitter or a cron extension, and version 4 if it names the
+	// owner of a recurring record.
 	decisionVersion         = 1
 	decisionVersionOptions  = 2
 	decisionVersionExtended = 3
+	decisionVersionOwned    = 4
 	// decisionBytes is the size of the fixed part at the end of the decision header. The fixed size
 	// lets a reader find the decision without parsing the record.
 	decisionBytes = 32
@@ -158,11 +165,7 @@ func (d Decision) append(rec []byte, body int) []byte {
 		rec = appendVarint(rec, int64(len(d.options)+optionsLengthBytes+decisionBytes))
 		rec = append(rec, d.options...)
 		rec = be.AppendUint16(rec, uint16(len(d.options)))
-		version := byte(decisionVersionOptions)
-		if d.isExtended {
-			version = decisionVersionExtended
-		}
-		rec = append(rec, version)
+		rec = append(rec, max(d.version, decisionVersionOptions))
 	}
 	rec = append(rec, byte(d.Action), byte(d.Flags), byte(d.Codec))
 	rec = be.AppendUint64(rec, uint64(d.Appended))
@@ -192,15 +195,15 @@ func decisionOf(rec []byte) (Decision, error) {
 		if [4]byte(rec[at-len(decisionPrefix):at]) != decisionPrefix {
 			return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 		}
-	case decisionVersionOptions, decisionVersionExtended:
-		d.isExtended = v[0] == decisionVersionExtended
+	case decisionVersionOptions, decisionVersionExtended, decisionVersionOwned:
+		d.version = v[0]
 		var ok bool
 		if d.options, ok = optionsBefore(rec[:at]); !ok {
 			return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 		}
 	default:
 		return Decision{}, fmt.Errorf("%w: version %d, this server knows %d; start the version"+
-			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionExtended)
+			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionOwned)
 	}
 	if d.Action > ActionDrop || d.Flags&^flagsAll != 0 ||
 		d.Codec < compression.None || d.Codec > compression.Zstd {

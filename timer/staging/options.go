@@ -30,6 +30,8 @@ type ScheduleOptions struct {
 	MessageID []byte
 	// Superseded lists the other partitions in which this record replaces or cancels a record.
 	Superseded []SupersededRef
+	// Owner is set by decoding, if the record recurs and its decision names the producer.
+	Owner StoredOwner
 }
 
 // Recurrence specifies when a recurring record is delivered. The zero value means that the record
@@ -207,8 +209,8 @@ func (r *Recurrence) readExtension(d *varint.Reader) (ok bool) {
 }
 
 // decodeOptions decodes the output of ScheduleOptions.append, followed by that of appendExtension
-// if isExtended is set. The byte slices in the result alias p.
-func decodeOptions(p []byte, isExtended bool) (ScheduleOptions, error) {
+// from version 3 on, and by the owner in version 4. The byte slices in the result alias p.
+func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 	opts := noOptions
 	if len(p) == 0 {
 		return opts, nil
@@ -244,8 +246,12 @@ func decodeOptions(p []byte, isExtended bool) (ScheduleOptions, error) {
 	if has&optSuperseded != 0 {
 		opts.Superseded = readSuperseded(&d)
 	}
+	isValid := version < decisionVersionExtended || opts.Recur.readExtension(&d)
+	if version == decisionVersionOwned {
+		opts.Owner = readOwner(&d)
+	}
 	both := optCron | optEvery
-	if isExtended && !opts.Recur.readExtension(&d) || !d.IsDone() || has&both == both {
+	if !isValid || !d.IsDone() || has&both == both {
 		return noOptions, fmt.Errorf("%w: corrupt or unsupported schedule options %x; start the version "+
 			"that wrote it, or a newer one",
 			ErrBadDecision, p[:min(len(p), 32)])

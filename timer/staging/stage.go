@@ -44,6 +44,9 @@ type Plan struct {
 	// CheckExtensions, if set, is called for each record that older versions cannot read. An error
 	// rejects the batch. Its text follows the name of the feature in a sentence.
 	CheckExtensions func() error
+	// Owner is stored with each recurring record. It must be zero while a broker may be unable to read
+	// a decision of version 4.
+	Owner Owner
 	// Transactional makes the records txn-staged, so that they take effect only when their transaction
 	// commits. See Release and Plain.
 	Transactional bool

@@ -101,6 +101,7 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	if err != nil {
 		return err
 	}
+	d.owner = options.Owner.Copy(Owner{}) // The options may be encoded again.
 	if d.clockEpoch() != 0 && c.Postpone != nil {
 		all, _ := c.Postpone(d.clockEpoch(), d.Appended)
 		d.Due = d.Due.Add(roundToInterval(all, options.Recur.Every))

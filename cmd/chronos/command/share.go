@@ -81,7 +81,9 @@ func (s *shareCommand) withRetries(ctx context.Context, try func() error) error 
 			}
 			return err
 		}
-		if problem.Status != http.StatusServiceUnavailable || s.clock.Elapsed() >= end {
+		if problem.Status == http.StatusTooManyRequests { // The user's quota paces the command.
+			end = s.clock.Elapsed() + unavailableMax
+		} else if problem.Status != http.StatusServiceUnavailable || s.clock.Elapsed() >= end {
 			problem.Detail = output.Graphic(problem.Detail) // The detail may contain a group ID.
 			return problem
 		}

@@ -34,6 +34,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
+	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -99,6 +100,7 @@ type Server struct {
 	peers        *peer.Network      // nil on a single node, like broker
 	broker       *cluster.Broker
 	replicas     *replication.Manager
+	quotas       *quota.Meter
 	memory       *memory.Account // shared by both coordinators
 	coordinators *coordinators.Coordinators
 	shares       *shares.Node
@@ -120,6 +122,7 @@ func newServer(o Options) *Server {
 	s := &Server{
 		o: o, logger: logger, clock: clock.Real(),
 		health: health.NewProbes(), registry: prometheus.NewRegistry(),
+		quotas: quota.NewMeter(clock.Real()),
 	}
 	s.config, s.closeOnce = &s.o.Config, sync.OnceValue(s.close)
 	if s.config.Dev {
@@ -353,6 +356,8 @@ func (s *Server) openStorage(ctx context.Context) error {
 		TopicDefaults:            s.config.TopicConfigs(),
 		NumPartitions:            int32(s.config.NumPartitions),
 		PartitionsMax:            int(s.config.MaxPartitions),
+		IsSuperUser:              s.access.Authorizer.IsSuperUser,
+		ChargeRun:                s.quotas.ChargeRun,
 		GroupLimits:              s.config.Consumer.Limits(),
 		ShareLimits:              s.config.Share.Limits(),
 		RetentionInterval:        s.config.RetentionCheck,
@@ -378,6 +383,7 @@ func (s *Server) openStorage(ctx context.Context) error {
 func (s *Server) openCoordinators() (err error) {
 	s.health.NotReady("recovering: consumer groups and transactions")
 	s.memory = memory.NewAccount(s.config.Groups.Memory, s.logger.Named("groups"))
+	s.memory.LimitUsers(s.memoryLimitOf)
 	o := s.config.GroupOptions()
 	o.ConsumerOf, o.ShareOf, o.Memory = s.consumerOptions, s.shareOptions, s.memory
 	s.coordinators, err = coordinators.Open(s.replicas, o, s.config.TransactionOptions(), s.o.Clock,
@@ -410,7 +416,7 @@ func (s *Server) openShares() {
 		AwaitsShards: func() bool { return s.coordinators.AwaitsShards(false) },
 		Limits:       s.config.Share.Limits(), SessionsMax: int(s.config.Share.MaxSessions),
 		CreatesTopics: s.config.Share.CreateDeadLetters, Logger: s.logger.Named("shares"),
-		DedupTTL: s.config.DedupTTL,
+		DedupTTL: s.config.DedupTTL, ChargeLetters: s.chargeLetters,
 	})
 }
 
@@ -448,6 +454,7 @@ func (s *Server) openFrontend() error {
 		Authenticator:      s.access.Authenticator,
 		Authorizer:         s.access.Authorizer,
 		Audit:              s.access.Audit,
+		Quotas:             s.quotas,
 		AdminUser:          s.config.Security.AdminUser(),
 		MaxReauth:          s.config.Security.MaxReauth,
 		Replicas:           s.replicas,

@@ -15,7 +15,7 @@ func newExporter(s *Server) *metrics.Exporter {
 			Address: s.endpoints[0].advertised(),
 			Kafka:   s.kafka.Metrics(), Replicas: replicas, Groups: s.coordinators.Groups.Metrics(),
 			Transactions: s.coordinators.Transactions.Metrics(), Memory: s.memory.Metrics(),
-			Shares:  s.shares.Metrics(),
+			Shares: s.shares.Metrics(), Users: s.userUsage(),
 			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.shares.EachGroup),
 			Now:     replicas.Clock.Server, ShareStats: s.coordinators.Groups.ShareStats(),
 		}

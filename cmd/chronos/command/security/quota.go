@@ -22,7 +22,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-const quotaHelp = `Manage Kafka's quotas. Each broker enforces them separately.
+const quotaHelp = `Manage Kafka's quotas, and the limits of users. Each broker enforces them
+separately, except --max-partitions.
 
 A quota belongs to an entity: a user, a client ID, both, or an IP address. A default applies to each
 user, client ID or address that has no quota of its own.`
@@ -39,6 +40,15 @@ var quotaKinds = []quotaKind{
 	{"request-percent", metadata.QuotaRequestPercentage, "`percent` of one processor", false},
 	{"mutation-rate", metadata.QuotaMutations, "created or deleted `partitions` per second", false},
 	{"connection-rate", metadata.QuotaConnections, "new `connections` per second of an IP", false},
+	{"max-partitions", metadata.QuotaPartitions, "`partitions` that a user may create", false},
+	{
+		"max-share-sessions", metadata.QuotaShareSessions, "a user's share `sessions` at each broker",
+		false,
+	},
+	{
+		"max-coordinator-memory", metadata.QuotaCoordinatorMemory,
+		"`bytes` of a user's groups and transactional IDs at each broker", true,
+	},
 }
 
 // quotaMax is the largest quota that Kafka's floating-point values represent exactly.
@@ -137,7 +147,12 @@ func (q entityQuotas) values() string {
 
 func (q entityQuotas) check() error {
 	_, isIP := q.Entity[metadata.QuotaIP]
+	_, isUser := q.Entity[metadata.QuotaUser]
 	for key := range q.Quotas {
+		if metadata.IsUserLimit(key) && (!isUser || len(q.Entity) > 1) {
+			return usage.Errorf("--%s is only for --user or --default-user",
+				strings.ReplaceAll(key, "_", "-"))
+		}
 		if isIP != (key == metadata.QuotaConnections) {
 			return usage.Errorf("--connection-rate is for IP addresses, and the other quotas are for " +
 				"users and client IDs")
@@ -158,6 +173,7 @@ func (c *command) newQuotaSet() *cobra.Command {
 		Use:   "set",
 		Short: "Set quotas; the entity's other quotas stay",
 		Example: "  chronos quota set --user billing --produce-rate 10MB --fetch-rate 20MB\n" +
+			"  chronos quota set --default-user --max-partitions 500\n" +
 			"  chronos quota set --default-ip --connection-rate 100",
 		Args: func(cmd *cobra.Command, args []string) (err error) {
 			q.Entity, err = flags.entity()

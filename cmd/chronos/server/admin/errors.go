@@ -65,6 +65,9 @@ func errorOf(code int16, message *string) error {
 	case code == kerr.SecurityDisabled.Code:
 		return errorf(Refused, "authorization is off, so the server has no users and no ACLs; "+
 			"chronos secure creates the settings that turn it on")
+	case code == kerr.InvalidCommitOffsetSize.Code: // OffsetCommit has no message.
+		return errorf(Refused, "the coordinator has no memory for the offsets; delete unused groups, "+
+			"or raise the quota max_coordinator_memory of the group's owner or --coordinator-memory")
 	case !isListed && err.Retriable:
 		kind = Unavailable
 	}

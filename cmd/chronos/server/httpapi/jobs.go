@@ -299,7 +299,10 @@ func (c *call) changeJob(drops bool) (any, error) {
 	change, message := c.shares.RetryJob, "job retried"
 	if drops {
 		change, message = c.shares.DropJob, "job dropped"
+	} else if err := c.checkProduceQuota(); err != nil {
+		return nil, err
 	}
+	r.Charge = c.chargeProduced
 	result, err := change(c.ctx, c.group(), r)
 	if err != nil {
 		return nil, c.refusalOf(err)

@@ -82,13 +82,31 @@ func receiptOf(r ingest.Receipt) Receipt {
 	return out
 }
 
+// chargeProduced charges bytes to the caller's produce quota, and returns how long it must wait.
+func (c *call) chargeProduced(bytes int) time.Duration {
+	if c.quota == nil {
+		return 0
+	}
+	return c.quota(c.caller.Principal, quotaClientID, bytes)
+}
+
+// checkProduceQuota refuses a request that writes records while its caller is over the quota. To
+// wait instead would hold a slot that other users need.
+func (c *call) checkProduceQuota() error {
+	wait := c.chargeProduced(0)
+	if wait <= 0 {
+		return nil
+	}
+	seconds := int(math.Ceil(wait.Seconds()))
+	c.writer.Header().Set("Retry-After", strconv.Itoa(seconds))
+	return problemf(kindThrottled, "%s is over its quota producer_byte_rate; try again in %d s",
+		c.caller.Principal, seconds)
+}
+
 // produceRecords stores one record or a batch. Like a Kafka producer's writes, it is not audited.
 func produceRecords(c *call) (any, error) {
-	if wait := c.quota(c.caller.Principal, quotaClientID, 0); wait > 0 {
-		seconds := int(math.Ceil(wait.Seconds()))
-		c.writer.Header().Set("Retry-After", strconv.Itoa(seconds))
-		return nil, problemf(kindThrottled, "%s is over its quota producer_byte_rate; try again in %d s",
-			c.caller.Principal, seconds)
+	if err := c.checkProduceQuota(); err != nil {
+		return nil, err
 	}
 	memory := &reservation{budget: c.api.producing}
 	defer memory.release()
@@ -99,6 +117,7 @@ func produceRecords(c *call) (any, error) {
 	topic := c.request.PathValue("topic")
 	result, err := c.records.Produce(c.ctx, ingest.Request{
 		Topic: topic, Records: records, MayCreate: c.mayCreateTopic,
+		Sender:  staging.Owner{Principal: c.caller.Principal, ClientID: quotaClientID},
 		Created: func() { c.audit("topic auto-created", zap.String("topic", topic)) },
 	})
 	if err != nil {
@@ -115,7 +134,7 @@ func (c *call) readRecords(memory *reservation) ([]ingest.Record, error) {
 		return nil, &http.MaxBytesError{Limit: recordsBodyBytesMax}
 	}
 	body, err := io.ReadAll(reservingReader{c.request.Body, memory})
-	c.quota(c.caller.Principal, quotaClientID, len(body))
+	c.chargeProduced(len(body))
 	switch {
 	case errors.As(err, new(*http.MaxBytesError)), errors.As(err, new(*Problem)):
 		return nil, err

@@ -323,7 +323,7 @@ func (c *call) reset(
 	if err != nil {
 		return nil, err
 	}
-	r.May = c.mayUseTopic
+	r.May, r.Principal = c.mayUseTopic, c.caller.Principal
 	moves, err := apply(c.ctx, c.group(), r)
 	if err != nil {
 		return nil, c.refusalOf(err)
@@ -427,6 +427,12 @@ func redriveShare(c *call) (any, error) {
 		return nil, err
 	}
 	options.May, options.OwnTopicsOnly = c.mayUseTopic, c.authorizer().Mode() != authz.Off
+	if !body.DryRun && options.Limit > 0 {
+		if err := c.checkProduceQuota(); err != nil {
+			return nil, err
+		}
+	}
+	options.Charge = c.chargeProduced
 	r, err := c.shares.Redrive(c.ctx, c.group(), options)
 	err = c.refusalOf(err)
 	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until, nil, r.Next, nil}

@@ -52,6 +52,7 @@ type appendRequest struct {
 	Topic     metadata.TopicID `json:"Topic"`
 	Partition int32            `json:"Partition"`
 	Batch     batch.Batch      `json:"Batch"`
+	Owner     staging.Owner    `json:"Owner,omitzero"`
 }
 
 type appendResponse struct {
@@ -71,9 +72,8 @@ func (w wireReceipt) receipt() partition.Receipt {
 
 // send has the partition's leader append a batch, and returns when the batch is durable.
 func (n *Node) send(
-	ctx context.Context, topic *metadata.Topic, index int32, b batch.Batch,
+	ctx context.Context, topic *metadata.Topic, q *appendRequest,
 ) (appendResponse, error) {
-	q := &appendRequest{topic.ID, index, b}
 	for end := n.o.Clock.Elapsed() + leaderWait; ; {
 		response, err := n.sendOnce(ctx, topic, q)
 		if errors.Is(err, errNotLeading) {
@@ -83,7 +83,7 @@ func (n *Node) send(
 			err = errorf(ErrUnavailable, "it has no leader")
 		}
 		if err != nil {
-			return appendResponse{}, fmt.Errorf("partition %s-%d: %w", topic.Name, index, err)
+			return appendResponse{}, fmt.Errorf("partition %s-%d: %w", topic.Name, q.Partition, err)
 		}
 		return response, nil
 	}
@@ -137,8 +137,9 @@ func (n *Node) append(ctx context.Context, q *appendRequest) (response appendRes
 		return response, n.explain(err)
 	}
 	receipts := make([]partition.Receipt, q.Batch.Count())
-	ack, err := p.Append(ctx, q.Batch,
-		partition.AppendOptions{Origin: partition.NewOrigin(), AllReplicas: true, Receipts: receipts})
+	ack, err := p.Append(ctx, q.Batch, partition.AppendOptions{
+		Origin: partition.NewOrigin(), Owner: q.Owner, AllReplicas: true, Receipts: receipts,
+	})
 	if err != nil {
 		return response, n.explain(err)
 	}

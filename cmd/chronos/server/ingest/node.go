@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
@@ -15,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // partitionsAtOnce limits the partitions to which one request appends concurrently.
@@ -35,6 +38,8 @@ type Options struct {
 type Node struct {
 	o      Options
 	broker *cluster.Broker // nil on a single node
+	// refusedIn is the second of the last log line about a topic that exceeds a limit.
+	refusedIn atomic.Int64
 }
 
 // Open returns a Node and, in a cluster, registers its RPC handler.
@@ -50,6 +55,8 @@ func Open(o Options) *Node {
 type Request struct {
 	Topic   string
 	Records []Record
+	// Sender owns the recurring records, and the partitions of a topic that the request creates.
+	Sender staging.Owner
 	// MayCreate returns an error unless the sender may create the topic.
 	MayCreate func() error
 	// Created is called when the request has created the topic.
@@ -89,7 +96,7 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 			for _, p := range queue {
 				var appended appendResponse
 				if err == nil {
-					appended, err = n.send(ctx, topic, index, p.batch)
+					appended, err = n.send(ctx, topic, &appendRequest{topic.ID, index, p.batch, r.Sender})
 				}
 				for i, at := range p.records {
 					if result.Receipts[at] = (Receipt{Partition: index, Err: err}); err == nil {
@@ -156,7 +163,9 @@ func (n *Node) findTopic(ctx context.Context, r *Request) (*metadata.Topic, erro
 
 // createTopic creates the request's topic, unless that topic would reject the request.
 func (n *Node) createTopic(ctx context.Context, r *Request) (*metadata.Topic, error) {
-	spec := []replication.TopicSpec{{Name: r.Topic, Partitions: -1, ReplicationFactor: -1}}
+	spec := []replication.TopicSpec{
+		{Name: r.Topic, Partitions: -1, ReplicationFactor: -1, Creator: r.Sender.Principal},
+	}
 	created := n.o.Replicas.CreateTopicsContext(ctx, spec, true)[0]
 	if created.Err == nil {
 		if _, err := n.targetOf(created.Topic).plan(r.Records); err != nil {
@@ -176,6 +185,11 @@ func (n *Node) createTopic(ctx context.Context, r *Request) (*metadata.Topic, er
 		return nil, errorf(ErrRefused, "cannot create topic %s: it differs from another topic only in "+
 			"'.' and '_'", r.Topic)
 	case errors.Is(created.Err, replication.ErrTooManyPartitions):
+		if second := int64(n.o.Clock.Elapsed()/time.Second) + 1; n.refusedIn.Swap(second) != second {
+			n.o.Logger.Info("cannot create a topic for an HTTP request", zap.String("topic", r.Topic),
+				zap.String("principal", r.Sender.Principal), zap.String("client_id", r.Sender.ClientID),
+				zap.Error(created.Err))
+		}
 		return nil, errorf(ErrRefused, "cannot create topic %s: %v", r.Topic, created.Err)
 	default:
 		return nil, errorf(ErrUnavailable, "cannot create topic %s, so nothing was stored: %v", r.Topic,

@@ -43,6 +43,7 @@ type Snapshot struct {
 	Peers        peer.Stats
 	Certificates *peer.CertificateState // nil without TLS between brokers
 	Security     Security
+	Users        []UserUsage
 }
 
 // Exporter is a prometheus.Collector that converts a Snapshot to metrics. It stores no values: the

@@ -91,6 +91,7 @@ func fullSnapshot() Snapshot {
 		Authorities: []certs.Expiry{{Flag: "--peer-ca", Name: "CN=a,O=b", Serial: "1"}},
 		Lists:       []certs.Expiry{{Flag: "--peer-crl", Name: "CN=a,O=b"}},
 	}
+	s.Users = []UserUsage{{Quota: "max_partitions", Principal: "User:CN=a,O=b\xff", Used: 1, Limit: 2}}
 	s.Cluster = &cluster.Report{
 		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true}},
 		Groups: []cluster.GroupReport{{

@@ -52,6 +52,8 @@ var (
 		"describe share group", (*Node).handleDescribe,
 	}
 	resetCall = call[[]groups.ShareStart, none]{"reset share group", (*Node).handleReset}
+	// resetAsCall is used only for a user with a limit, which needs metadata.UserLimitsLevel.
+	resetAsCall = call[resetRequest, none]{"reset share group as user", (*Node).handleResetAs}
 )
 
 // Listed is an entry in the result of List.
@@ -275,6 +277,8 @@ type Reset struct {
 	DryRun bool
 	// May is required. The caller needs Read on every selected topic.
 	May TopicCheck
+	// Principal is the caller, who may become the group's owner.
+	Principal string
 }
 
 // Move is one partition's start offset before and after a reset. From is -1 if the group had no
@@ -288,8 +292,17 @@ type Move struct {
 func (n *Node) handleReset(
 	ctx context.Context, group string, q *[]groups.ShareStart,
 ) (none, error) {
+	return n.handleResetAs(ctx, group, &resetRequest{Starts: *q})
+}
+
+type resetRequest struct {
+	Principal string              `json:"Principal"`
+	Starts    []groups.ShareStart `json:"Starts"`
+}
+
+func (n *Node) handleResetAs(ctx context.Context, group string, q *resetRequest) (none, error) {
 	return await(ctx, func(reply func(none, error)) {
-		n.o.Groups.ResetShares(group, *q, func(err error) { reply(none{}, err) })
+		n.o.Groups.ResetSharesAs(q.Principal, group, q.Starts, func(err error) { reply(none{}, err) })
 	})
 }
 
@@ -342,7 +355,11 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 	if err := n.FillLeaderEpochs(ctx, starts); err != nil {
 		return nil, err
 	}
-	_, err = resetCall.atCoordinator(ctx, n, group, &starts)
+	if n.o.Replicas.LimitOf(metadata.QuotaCoordinatorMemory, r.Principal) > 0 {
+		_, err = resetAsCall.atCoordinator(ctx, n, group, &resetRequest{r.Principal, starts})
+	} else {
+		_, err = resetCall.atCoordinator(ctx, n, group, &starts)
+	}
 	return moves, err
 }
 

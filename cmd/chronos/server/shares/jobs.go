@@ -285,6 +285,8 @@ type JobRef struct {
 	DeadLetter *LetterRef
 	// May is required. A dead job needs Read on the dead-letter topic.
 	May TopicCheck
+	// Charge applies to the retry of a dead job.
+	Charge Charge
 }
 
 func (r *JobRef) filter() Filter {
@@ -352,7 +354,9 @@ func (n *Node) RetryJob(ctx context.Context, group string, r JobRef) (JobChange,
 	if err := n.checkSelective(); err != nil {
 		return JobChange{}, err
 	}
-	run := redriveRun{deadLetters: l.letters, o: Redrive{Filter: r.filter(), Limit: 1, May: r.May}}
+	run := redriveRun{
+		deadLetters: l.letters, o: Redrive{Filter: r.filter(), Limit: 1, May: r.May, Charge: r.Charge},
+	}
 	run.scanned = 0
 	at := j.DeadLetter.LetterRef
 	switch _, err := run.step(&run.partitions[at.Partition], at.Offset, at.Offset+1); {

@@ -39,6 +39,8 @@ type Options struct {
 	// CreatesTopics enables automatic creation of missing dead-letter topics.
 	CreatesTopics bool
 	Logger        *zap.Logger
+	// ChargeLetters is dispatch.Options.ChargeLetters. It may be nil.
+	ChargeLetters func(principal string, bytes int) time.Duration
 }
 
 // Node serves the share groups of one server. It is safe for concurrent use.
@@ -60,7 +62,10 @@ func Open(o Options) *Node {
 	n.monitor, n.canceller = newMonitor(n), newCanceller(n)
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
-		IsClustered: o.Replicas.Broker() != nil,
+		IsClustered: o.Replicas.Broker() != nil, ChargeLetters: o.ChargeLetters,
+		SessionsOf: func(principal string) int64 {
+			return o.Replicas.LimitOf(metadata.QuotaShareSessions, principal)
+		},
 	})
 	if o.Replicas.Broker() != nil {
 		n.serve()
@@ -185,9 +190,9 @@ func (h host) Exchange(
 
 // WriteDeadLetters implements dispatch.Host.
 func (h host) WriteDeadLetters(
-	ctx context.Context, name string, about share.Partition, b batch.Batch,
+	ctx context.Context, name, worker string, about share.Partition, b batch.Batch,
 ) error {
-	topic, err := h.deadLetterTopic(ctx, name)
+	topic, err := h.deadLetterTopic(ctx, name, worker)
 	if err != nil {
 		return err
 	}
@@ -201,7 +206,9 @@ func keyOf(t *metadata.Topic, index int32) share.Partition {
 	return share.Partition{Topic: [16]byte(t.ID), Index: index}
 }
 
-func (n *Node) deadLetterTopic(ctx context.Context, name string) (*metadata.Topic, error) {
+// deadLetterTopic returns the topic. If it has to create it, the partitions count toward the limit
+// of the principal worker.
+func (n *Node) deadLetterTopic(ctx context.Context, name, worker string) (*metadata.Topic, error) {
 	if topic := n.o.Replicas.Image().Topic(name); topic != nil {
 		return topic, nil
 	}
@@ -209,8 +216,12 @@ func (n *Node) deadLetterTopic(ctx context.Context, name string) (*metadata.Topi
 		return nil, fmt.Errorf("%w: %s; create it with %s=true", metadata.ErrUnknownTopic, name,
 			metadata.ConfigDeadLetterQueue)
 	}
+	if worker == "" && n.o.Replicas.Image().HasUserLimits() {
+		return nil, fmt.Errorf("%w: %s; start a worker of the group, toward whose limit the topic counts",
+			metadata.ErrUnknownTopic, name)
+	}
 	created := n.o.Replicas.CreateTopicsContext(ctx, []replication.TopicSpec{{
-		Name: name, Partitions: -1, ReplicationFactor: -1,
+		Name: name, Partitions: -1, ReplicationFactor: -1, Creator: worker,
 		Configs: map[string]string{metadata.ConfigDeadLetterQueue: "true"},
 	}}, false)[0]
 	if created.Err == nil {

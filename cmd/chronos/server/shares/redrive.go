@@ -57,6 +57,8 @@ type Redrive struct {
 	// OwnTopicsOnly refuses a dead letter whose source is neither a topic that the group has state in,
 	// nor the topic of the filter. An administrator would otherwise pass every check for a forged one.
 	OwnTopicsOnly bool
+	// Charge ends the call early once the caller is over its quota.
+	Charge Charge
 }
 
 // Redriven is the result of a Redrive call.
@@ -115,7 +117,7 @@ func (n *Node) Redrive(ctx context.Context, group string, o Redrive) (Redriven, 
 			}
 		}
 		from := p.Done.Skip(at.startIn("", p.key.Index))
-		for err == nil && from < end && r.o.Limit > 0 && d.canScan() {
+		for err == nil && from < end && r.o.Limit > 0 && d.canScan() && (o.DryRun || o.Charge.add(0)) {
 			from, err = r.step(p, from, end)
 			from = p.Done.Skip(from)
 		}
@@ -395,6 +397,9 @@ func (s *redriveStep) send() error {
 			b, err := builder.Build(nil)
 			if err == nil {
 				_, err = appendCall.atLeader(s.ctx, s.n, to, &appendRequest{To: to, Batch: b})
+			}
+			if err == nil {
+				s.o.Charge.add(len(b))
 			}
 			switch isRefused := errors.Is(err, dispatch.ErrLetterRejected); {
 			case isRefused && builder.Count() > 1:
