@@ -47,7 +47,7 @@ type deadLetterTask struct {
 // loses no records.
 func (g *group) deadLetterLoop(q *queue) {
 	for pause := letterBackoffMin; ; {
-		task := g.nextDeadLetterTask(q)
+		task := g.nextAllowedTask(q)
 		if task == nil {
 			return
 		}
@@ -77,6 +77,23 @@ func (g *group) deadLetterLoop(q *queue) {
 		}
 		pause = min(2*pause, letterBackoffMax)
 	}
+}
+
+// nextAllowedTask is like nextDeadLetterTask, but first waits for the worker's quota. It waits only
+// once, so that the worker's producers cannot hold dead letters back forever.
+func (g *group) nextAllowedTask(q *queue) *deadLetterTask {
+	task := g.nextDeadLetterTask(q)
+	if task == nil || !task.settings.WritesDeadLetters {
+		return task
+	}
+	wait := g.d.chargeLetters(task.worker, 0)
+	if wait <= 0 {
+		return task
+	}
+	if !g.d.sleep(wait) {
+		return nil
+	}
+	return g.nextDeadLetterTask(q) // Another broker may lead the partition by now.
 }
 
 // nextDeadLetterTask returns the next records to dead-letter, or nil if the goroutine should exit.
@@ -109,9 +126,6 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 // offending record. That dead letter is written without the original record, so that it does not
 // block the later ones.
 func (t *deadLetterTask) write() (written int, err error) {
-	if wait := t.g.d.chargeLetters(t.worker, 0); wait > 0 && !t.g.d.sleep(wait) {
-		return 0, t.g.d.ctx.Err()
-	}
 	omitted := ""
 	if !t.settings.CopiesRecord {
 		omitted = omittedByConfig

@@ -245,8 +245,8 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	s.mu.applied = s.mu.log.End()
 	// An older single node skips unknown commands, and only the snapshot can stop it. The first user
 	// or ACL therefore causes a snapshot. So does deleting the last one, which permits a downgrade.
-	// The same holds for the topic configs of other brokers, for the limits of users, and for each step
-	// in the restore of a topic.
+	// The same holds for the topic configs of other brokers, for the limits of users, and for each
+	// step in the restore of a topic.
 	if s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery) || changesRestores ||
 		newerStateOf(image) != s.mu.snapshotHas {
 		if err := s.snapshotLocked(); err != nil {

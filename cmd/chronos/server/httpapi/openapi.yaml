@@ -1344,6 +1344,7 @@ paths:
         that immediately fails again is redriven forever. Other share groups skip the records,
         unless all_groups is true. With a filter, also pass each `next_cursor` as `cursor`. The dead
         letters that the filter does not select stay, and no later redrive sends the selected ones.
+        The records count toward the caller's quota producer_byte_rate. Above it, the status is 429.
       requestBody:
         required: true
         content:
