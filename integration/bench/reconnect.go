@@ -21,7 +21,8 @@ const (
 func (b *bench) reconnectRow() row {
 	return row{
 		name: fmt.Sprintf("reconnect %d clients", reconnectClients), run: b.runReconnect,
-		with: []string{kafkaName}, goals: []goal{relative(metricReconnect, 1, kafkaName)},
+		fresh: true, with: []string{kafkaName},
+		goals: []goal{relative(metricReconnect, 1, kafkaName)},
 	}
 }
 
@@ -34,8 +35,9 @@ func (b *bench) runReconnect(ctx context.Context, t *target) error {
 			cl.Close()
 		}
 	}()
+	login := &sharedSCRAM{user: t.security.user}
 	for range reconnectClients {
-		cl, err := kgo.NewClient(append(t.security.clientOptions(), kgo.SeedBrokers(t.addr))...)
+		cl, err := kgo.NewClient(kgo.SeedBrokers(t.addr), kgo.DialTLSConfig(t.security.tls), kgo.SASL(login))
 		if err != nil {
 			return fmt.Errorf("create a client: %w", err)
 		}
