@@ -37,6 +37,9 @@ type Request struct {
 	Authorize func(share.Partition) error
 	// Connection identifies the client connection, and is cancelled when the connection closes.
 	Connection context.Context
+	// Lease, if not 0, owns the locks of the session that the request opens. The member keeps them
+	// through a change of leader by opening a session with the same lease there.
+	Lease ledger.Owner
 	// IsFetch is true for a ShareFetch, which adds Partitions to the session and removes Forgotten.
 	IsFetch bool
 	// MayRenew allows acknowledgements that renew a lock.
@@ -62,6 +65,8 @@ func (r *Request) check() error {
 	case r.Member == "" || len(r.Member) > share.MemberIDBytesMax:
 		return fmt.Errorf("%w: the member ID has %d bytes; want 1 to %d", ErrInvalidRequest,
 			len(r.Member), share.MemberIDBytesMax)
+	case r.Lease != 0 && !r.Lease.IsLease():
+		return fmt.Errorf("%w: %d is not the ID of a lease", ErrInvalidRequest, r.Lease)
 	case r.IsFetch && r.Epoch == OpenEpoch && hasAcks:
 		return fmt.Errorf("%w: a fetch that opens a session must not contain acknowledgements",
 			ErrInvalidRequest)
@@ -133,13 +138,7 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	if err := r.check(); err != nil {
 		return nil, err
 	}
-	c := &Call{
-		Lock: d.o.Host.Settings(r.Group).Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
-		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize,
-	}
-	if c.authorize == nil {
-		c.authorize = func(share.Partition) error { return nil }
-	}
+	c := d.newCall(r)
 	if c.g = d.lock(r.Group); c.g == nil {
 		return nil, fmt.Errorf("%w: the server is shutting down", ErrNoSession)
 	}
@@ -173,6 +172,17 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 	return c, nil
 }
 
+func (d *Dispatcher) newCall(r *Request) *Call {
+	c := &Call{
+		Lock: d.o.Host.Settings(r.Group).Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
+		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize,
+	}
+	if c.authorize == nil {
+		c.authorize = func(share.Partition) error { return nil }
+	}
+	return c
+}
+
 // deny reports that the client may not read a partition of its request. The partition stays in the
 // session, so that fetching resumes if the client is granted access.
 func (c *Call) deny(o *Outcome, err error, hasAcks bool) {
@@ -200,6 +210,9 @@ func (c *Call) acknowledgeLocked(
 	p share.Partition, acks []ledger.Ack, at ledger.Moment,
 ) (changeRef, error) {
 	g := c.g
+	if err := c.adoptLocked(p, at); err != nil {
+		return changeRef{}, err
+	}
 	q := g.mu.queues[p]
 	if q == nil || g.refreshLocked(q, at) != nil || q.ledger == nil {
 		_, err := g.d.o.Host.Open(p)

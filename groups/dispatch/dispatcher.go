@@ -67,6 +67,7 @@ type Dispatcher struct {
 	ackLatency                  latencies
 	failures                    failures
 	users                       userSessions
+	settled                     settledSet
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]

@@ -71,5 +71,6 @@
 // limits and priorities to it. write.go, dead_letter.go and tags.go contain the background
 // goroutines. jobs.go serves the commands for single jobs, and failures.go remembers why jobs
 // failed. progress.go renews locks automatically, and quiesce.go prepares a leadership transfer.
-// metrics.go and report.go produce metrics and log warnings.
+// lease.go and settle.go serve workers without a session. metrics.go and report.go produce metrics
+// and log warnings.
 package dispatch

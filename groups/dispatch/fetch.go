@@ -93,6 +93,8 @@ type PollResult struct {
 	Timeout time.Duration
 	// Woken is signaled when another Poll may find more records.
 	Woken <-chan struct{}
+
+	isLoading bool // the state of a partition has not arrived from the coordinator yet
 }
 
 func (r *PollResult) limitWait(d time.Duration) { r.Timeout = min(cmp.Or(r.Timeout, d), d) }
@@ -124,6 +126,7 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 		}
 		q := c.loadedQueueLocked(p, at)
 		if q == nil {
+			found.isLoading = found.isLoading || p.isFetched
 			continue
 		}
 		if q.settings.IsPaused {

@@ -411,6 +411,7 @@ type member struct {
 	hangUp     context.CancelFunc
 	isCalling  bool
 	principal  string
+	lease      ledger.Owner
 	authorize  func(share.Partition) error
 }
 
@@ -459,7 +460,7 @@ func grow(p []byte, n int) []byte { return slices.Grow(p, n) }
 func (m *member) begin(a request, then func(result)) {
 	r := dispatch.Request{
 		Group: groupID, Member: m.id, Epoch: m.epoch, Connection: m.connection, MayRenew: true,
-		IsFetch: a.limits.Records > 0, Principal: m.principal, Authorize: m.authorize,
+		IsFetch: a.limits.Records > 0, Principal: m.principal, Authorize: m.authorize, Lease: m.lease,
 	}
 	for i, p := range m.w.parts {
 		r.Partitions = append(r.Partitions, dispatch.RequestPartition{Partition: p.key, Acks: a.acks[i]})

@@ -122,9 +122,11 @@ func (g *group) attachLocked(p *sessionPartition, at ledger.Moment) error {
 		return err
 	}
 	if p.queue == nil {
-		p.queue, q.sessions[p], q.needsCheck = q, struct{}{}, true
+		p.queue, q.sessions[p] = q, struct{}{}
 		q.worker = p.session.principal
-		q.sharers++
+		if q.needsCheck = q.needsCheck || !p.session.isBrief; p.isFetched {
+			q.sharers++
+		}
 	}
 	g.checkTokenLocked(q, at)
 	return nil
@@ -235,11 +237,11 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 		g.armLocked(q, at)
 	}
 	// A queue without sessions can be dropped once the coordinator has stored all its changes. It
-	// waits for the exclusive locks of departed members, which a new queue would start again.
+	// waits for leases and the locks of departed members, which a new queue would start again.
 	hasWork := q.isVisited
 	if q.ledger != nil {
 		hasWork = q.durableSerial < q.targetSerial() || q.isDeadLettering ||
-			q.ledger.AcquiredBy(ledger.Departed) > 0
+			q.ledger.AcquiredBy(ledger.Departed)+q.ledger.Leased() > 0
 	}
 	switch {
 	case len(q.sessions) > 0 || hasWork || q.commands > 0:

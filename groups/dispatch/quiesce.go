@@ -14,9 +14,9 @@ const quiescePoll = 5 * time.Millisecond
 // quiescence identifies one active call of Quiesce and the partitions that it has paused.
 type quiescence struct{ pick func(share.Partition) bool }
 
-// Quiesce prepares a leadership transfer, which ends all acquisition locks. It pauses delivery from
-// the partitions that pick selects until resume is called. It returns when those partitions have no
-// acquired records and all acknowledgements are durable, or when ctx ends. pick must not block.
+// Quiesce prepares a leadership transfer, which ends all locks but those of leases. It pauses
+// delivery from the partitions that pick selects until resume is called. It returns when they have
+// no other locks and all acknowledgements are durable, or when ctx ends. pick must not block.
 func (d *Dispatcher) Quiesce(ctx context.Context, pick func(share.Partition) bool) (resume func()) {
 	own := &quiescence{pick}
 	d.editQuiesced(func(all []*quiescence) []*quiescence { return append(all, own) })
@@ -24,7 +24,7 @@ func (d *Dispatcher) Quiesce(ctx context.Context, pick func(share.Partition) boo
 		isBusy = false
 		d.eachQueue(pick, func(q *queue) {
 			isBusy = isBusy ||
-				q.log.Check() == nil && (q.ledger.Acquired() > 0 || q.durableSerial < q.targetSerial())
+				q.log.Check() == nil && (!q.ledger.CanHandOver() || q.durableSerial < q.targetSerial())
 		})
 	}
 	return func() {

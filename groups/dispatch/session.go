@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -51,6 +52,8 @@ type session struct {
 	parked   *progress.Watcher // wakes the waiting fetch; nil if there is none
 	sentAt   time.Duration     // time of the last delivery
 	isEnded  bool
+	// isBrief means that the session serves one call of Dispatcher.Lease, and has no connection.
+	isBrief bool
 
 	lastRequestAt time.Duration
 	renewedAt     time.Duration // when an acknowledgement at this broker last renewed locks
@@ -137,10 +140,11 @@ func (g *group) openLocked(old *session, r *Request) (*session, error) {
 	if err := g.d.admit(r.Principal); err != nil {
 		return nil, err
 	}
-	g.mu.lastOwner = g.mu.lastOwner%math.MaxUint32 + 1
+	g.mu.lastOwner = g.mu.lastOwner%ledger.SessionOwnerMax + 1
 	rotation := rand.New(rand.NewPCG(g.d.opened.Add(1), 0)).IntN(sessionPartitionsMax)
 	s := &session{
-		member: r.Member, principal: r.Principal, owner: g.mu.lastOwner, rotation: rotation,
+		member: r.Member, principal: r.Principal, rotation: rotation,
+		owner:       cmp.Or(r.Lease, g.mu.lastOwner),
 		connections: map[context.Context]func() bool{},
 		partitions:  map[share.Partition]*sessionPartition{},
 	}
@@ -163,7 +167,10 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	}
 	s.isEnded = true
 	s.wake()
-	delete(g.mu.sessions, s.member)
+	if delete(g.mu.sessions, s.member); s.isBrief {
+		g.endBriefLocked(s)
+		return
+	}
 	g.d.dismiss(s.principal)
 	for _, stop := range s.connections {
 		stop()

@@ -35,9 +35,11 @@ const FailureBytesMax, RetryAfterMax = 2048, 24 * time.Hour
 // Failure is a member's explanation of a failed attempt. Kafka's protocol has no field for it, so
 // only the workers of the chronos command send it, as a tagged field.
 type Failure struct {
-	Reason string
+	Reason string `json:"Reason"`
 	// RetryAfter is the shortest time before the next attempt. A longer backoff still applies.
-	RetryAfter time.Duration
+	RetryAfter time.Duration `json:"RetryAfter"`
+	// IsPutOff makes a release use no attempt. The record then waits only for RetryAfter.
+	IsPutOff bool `json:"IsPutOff"`
 }
 
 // TypeOf returns the type for an offset in the range.
@@ -108,7 +110,9 @@ func (l *Ledger) Acknowledge(
 		a := &acks[i]
 		for rest := l.from(a.First); len(rest) > 0 && rest[0].offset <= a.Last; rest = rest[1:] {
 			e, t := &rest[0], a.TypeOf(rest[0].offset)
-			if !e.isHeldBy(h) || !l.apply(e, t, e.offset >= unstartedFrom, at) {
+			if e.isHeldBy(h) && t == Release && a.Failure != nil && a.Failure.IsPutOff {
+				l.rollback(e)
+			} else if !e.isHeldBy(h) || !l.apply(e, t, e.offset >= unstartedFrom, at) {
 				continue
 			}
 			if a.Failure != nil {

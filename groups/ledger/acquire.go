@@ -291,7 +291,7 @@ func (l *Ledger) Send(h Owner, ranges []Range, at Moment) {
 }
 
 func (l *Ledger) renew(e *entry, at Moment) {
-	e.until = int64(at.Running + l.rules.Lock)
+	e.until, e.isInherited = int64(at.Running+l.rules.Lock), false
 	l.lockEnd = min(l.lockEnd, e.until)
 }
 

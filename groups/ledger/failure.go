@@ -53,6 +53,10 @@ func (l *Ledger) expire(e *entry, at Moment) {
 		l.end(e, at, Departure{IsClustered: e.ending == endFailedCluster})
 		return
 	}
+	if e.isInherited {
+		l.interrupt(e, share.Orphaned)
+		return
+	}
 	l.counts.Expired++
 	l.failUnacked(e, at)
 }

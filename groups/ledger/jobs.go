@@ -36,6 +36,8 @@ type Jobs struct {
 	// For JobAcquired, Owner holds the lock for another LockLeft.
 	Owner    Owner
 	LockLeft time.Duration
+	// IsCancelled means that the acquired job is not retried if this attempt fails.
+	IsCancelled bool
 }
 
 // Next returns the first offset that the ledger has not seen. Later records are ready, unless they
@@ -49,7 +51,7 @@ func (l *Ledger) Jobs(first, end batch.Offset, at Moment) iter.Seq[Jobs] {
 			j := Jobs{First: span.First, Last: span.Last, State: JobReady, Attempts: span.Count}
 			switch {
 			case span.Phase == share.Acquired:
-				j.State, j.Owner = JobAcquired, e.owner
+				j.State, j.Owner, j.IsCancelled = JobAcquired, e.owner, e.isCancelled
 				if j.LockLeft = l.rules.Lock; e.until != never {
 					j.LockLeft = time.Duration(e.until) - at.Running
 				}

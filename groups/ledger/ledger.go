@@ -18,7 +18,7 @@ const entryBytes = 40
 // never is larger than any time or offset.
 const never = math.MaxInt64
 
-// Owner identifies the share session that holds an acquisition lock.
+// Owner identifies the share session or the lease that holds an acquisition lock.
 type Owner uint32
 
 // Departed owns the exclusive locks whose session or leader is gone. No session has this value.
@@ -48,6 +48,9 @@ type entry struct {
 	isExclusive bool
 	ending      ending
 	isCancelled bool // the record is dropped unless the current attempt succeeds
+	// isInherited means that the lease is from a previous leader, and that its worker has not been
+	// heard since. That leader may have stopped before it sent the record.
+	isInherited bool
 }
 
 func (e *entry) isReady() bool { return e.phase.AwaitsRetry() && e.until == 0 }
@@ -82,6 +85,7 @@ type Ledger struct {
 
 	held              map[Owner]int
 	locks, ready      int
+	leased            int // the locks whose owner is a lease
 	dead, done        int
 	blocked           int
 	lockEnd, firstDue int64 // lower bounds of the next lock expiry and the next retry
@@ -105,12 +109,13 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	}
 	l.setParked(state.With(share.State{Next: l.next}))
 	l.resetIndex()
-	// A crash or a leader change has ended the locks. These deliveries do not count as attempts.
+	// A crash or a leader change has ended the sessions. Their deliveries do not count as attempts.
 	l.load(l.parked.Acquired())
 	for i := range l.entries {
 		e := &l.entries[i]
-		if e.isExclusive {
+		if e.isExclusive || e.owner.IsLease() {
 			l.renew(e, at) // The previous leader may have renewed the lock until now.
+			e.isInherited, e.prevPhase, e.sentAt = true, share.Released, at.Running
 		} else {
 			l.interrupt(e, share.Orphaned)
 		}
@@ -131,7 +136,9 @@ func (l *Ledger) Configure(rules Rules) {
 func (l *Ledger) updateCounts(e *entry, by int) {
 	switch {
 	case e.phase == share.Acquired:
-		l.locks += by
+		if l.locks += by; e.owner.IsLease() {
+			l.leased += by
+		}
 		if l.held[e.owner] += by; l.held[e.owner] == 0 {
 			delete(l.held, e.owner)
 		}
@@ -267,6 +274,9 @@ func (e *entry) span() share.Span {
 	}
 	if e.phase == share.Acquired && e.isCancelled {
 		span.Due |= share.FlagCancelled
+	}
+	if e.phase == share.Acquired && e.owner.IsLease() {
+		span.Due |= clock.UnixMs(e.owner) << share.LeaseShift
 	}
 	return span
 }

@@ -51,6 +51,9 @@ func (l *Ledger) load(spans []share.Span) {
 		if span.Phase == share.Acquired {
 			e.isExclusive = span.Due&share.FlagExclusive != 0
 			e.isCancelled = span.Due&share.FlagCancelled != 0
+			if lease := Owner(span.Due >> share.LeaseShift); lease.IsLease() {
+				e.owner = lease
+			}
 		}
 		for e.offset = span.First; e.offset <= span.Last; e.offset++ {
 			loaded = append(loaded, e)

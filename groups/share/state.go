@@ -56,6 +56,10 @@ const (
 	FlagCancelled
 )
 
+// LeaseShift is the position of an acquired record's lease above its flags. The lease is a 32-bit
+// ID of the lock's owner, or 0 if the lock ends with its session.
+const LeaseShift = 8
+
 // Span is a range of consecutive records with the same phase, attempt count and due time.
 type Span struct {
 	First, Last batch.Offset
