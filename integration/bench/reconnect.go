@@ -37,7 +37,8 @@ func (b *bench) runReconnect(ctx context.Context, t *target) error {
 	}()
 	login := &sharedSCRAM{user: t.security.user}
 	for range reconnectClients {
-		cl, err := kgo.NewClient(kgo.SeedBrokers(t.addr), kgo.DialTLSConfig(t.security.tls), kgo.SASL(login))
+		cl, err := kgo.NewClient(kgo.SeedBrokers(t.addr),
+			kgo.DialTLSConfig(t.security.tls), kgo.SASL(login))
 		if err != nil {
 			return fmt.Errorf("create a client: %w", err)
 		}

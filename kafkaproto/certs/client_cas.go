@@ -77,7 +77,9 @@ func (s *Store) clientCAs() (all []*x509.Certificate) {
 }
 
 // IsClientCA reports whether a CA of --tls-client-ca has the key of c. s may be nil.
-func (s *Store) IsClientCA(c *x509.Certificate) bool { return s != nil && HasKeyOf(s.clientCAs(), c) }
+func (s *Store) IsClientCA(c *x509.Certificate) bool {
+	return s != nil && HasKeyOf(s.clientCAs(), c)
+}
 
 func (s *Store) parseClientCA(
 	file File, passwords Passwords, now time.Time,

@@ -64,7 +64,8 @@ func TestSPIFFE(t *testing.T) {
 		}
 		return rules.NameOf(must(must(create(c, nil)).TLS()).Leaf)
 	}
-	plain, short := must(ParseRules(CommonNameRule)), must(ParseRules(`RULE:^spiffe:\/\/example\.org\/ns\/(.+)\/sa\/(.+)$/$1.$2/`))
+	plain := must(ParseRules(CommonNameRule))
+	short := must(ParseRules(`RULE:^spiffe:\/\/example\.org\/ns\/(.+)\/sa\/(.+)$/$1.$2/`))
 	released := plain
 	plain.PrefersSPIFFE, short.PrefersSPIFFE = true, true
 	got := []string{
@@ -84,7 +85,8 @@ func TestSPIFFE(t *testing.T) {
 func TestAnExpiredCrossCertificateIsLeftOut(t *testing.T) {
 	old, root := caBelow(nil, "old"), caBelow(nil, "root")
 	issuer := caBelow(root, "issuer")
-	leaf, cross, stale := issue(issuer, Server, "a", 30*day), reissued(root, old, -time.Hour), reissued(issuer, root, -time.Hour)
+	leaf := issue(issuer, Server, "a", 30*day)
+	cross, stale := reissued(root, old, -time.Hour), reissued(issuer, root, -time.Hour)
 	disk := files{"key": leaf.Key, "ca": root.Cert}
 	for _, c := range []struct {
 		issuers []byte

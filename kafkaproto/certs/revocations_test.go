@@ -47,7 +47,9 @@ func clientOf(ca *Authority, name string, validFor time.Duration) Pair {
 
 // listOf returns a list that was issued age ago, and is due a day after that.
 func listOf(ca *Authority, age time.Duration, revoked ...Pair) []byte {
-	l := &x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now().Add(-age), NextUpdate: time.Now().Add(day - age)}
+	l := &x509.RevocationList{
+		Number: big.NewInt(1), ThisUpdate: time.Now().Add(-age), NextUpdate: time.Now().Add(day - age),
+	}
 	for _, pair := range revoked {
 		l.RevokedCertificateEntries = append(l.RevokedCertificateEntries,
 			x509.RevocationListEntry{SerialNumber: must(pair.TLS()).Leaf.SerialNumber, RevocationTime: l.ThisUpdate})

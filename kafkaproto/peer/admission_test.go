@@ -74,7 +74,8 @@ func TestAClientCAThatAlsoIssuesTheBrokers(t *testing.T) {
 	clients.Reload()
 	check(t, clients.State().ReloadErr)
 	admits := func(issuer *identity, change func(*x509.Certificate)) bool {
-		return own.admit([][]*x509.Certificate{{issuer.issue(t, change).parsed, issuer.parsed, policy.parsed, root.parsed}}) == nil
+		leaf := issuer.issue(t, change).parsed
+		return own.admit([][]*x509.Certificate{{leaf, issuer.parsed, policy.parsed, root.parsed}}) == nil
 	}
 	clientOnly := func(c *x509.Certificate) {
 		c.DNSNames, c.ExtKeyUsage = []string{"broker.example"}, []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}

@@ -40,7 +40,8 @@ func loadTLS(cert, key, ca []byte, now time.Time) (*credentials, certs.State, er
 		// Small first records help browsers; here they would only cost system calls.
 		DynamicRecordSizingDisabled: true,
 	}
-	return &credentials{config, authorities, verified, slices.Concat(verified...)}, expiryOf(verified), nil
+	loaded := &credentials{config, authorities, verified, slices.Concat(verified...)}
+	return loaded, expiryOf(verified), nil
 }
 
 // checkChain detects problems for which other brokers would reject this broker's certificate. It
