@@ -240,6 +240,7 @@ func TestOIDCRefusals(t *testing.T) {
 		}
 	}
 	echo := func(w http.ResponseWriter, _ *http.Request) { http.Error(w, accessToken, 500) }
+	moved := http.RedirectHandler("/me", http.StatusTemporaryRedirect).ServeHTTP
 	endless := func(w http.ResponseWriter, _ *http.Request) {
 		for _, err := fmt.Fprint(w, `{"a":"`); err == nil; {
 			_, err = fmt.Fprint(w, strings.Repeat("a", 4096))
@@ -282,7 +283,7 @@ func TestOIDCRefusals(t *testing.T) {
 		"endless UserInfo": {respond("/me", endless), 503, "too large"},
 		"token fails":      {respond("/token", echo), 503, "HTTP status 500"},
 		"endless token":    {respond("/token", endless), 503, "cannot get a token"},
-		"redirected token": {respond("/token", http.RedirectHandler("/me", 307).ServeHTTP), 503, "HTTP status 307"},
+		"redirected token": {respond("/token", moved), 503, "HTTP status 307"},
 		"endless document": {respond(discovery, endless), 503, "too large"},
 	} {
 		t.Run(name, func(t *testing.T) {
