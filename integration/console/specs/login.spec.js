@@ -64,6 +64,7 @@ test('logins hold at three brokers behind a round-robin proxy', async ({
   targets.push(...cluster.brokers.map(({ url }) => url));
   const main = page.getByRole('main');
   const singleSignOn = ui.button(page, 'Log in with single sign-on');
+  const account = page.locator('.account'); // The banner also has the time zone Grenada.
   const route = '#/topics/invoices?from=earliest';
   /** @param {string} cookie @param {string} principal */
   const expectEverywhere = async (cookie, principal) =>
@@ -131,7 +132,7 @@ test('logins hold at three brokers behind a round-robin proxy', async ({
 
   await test.step('a changed password ends a session at every broker', async () => {
     await ui.submitLogin(page, await cluster.createUser('clerk', '--read=invoices'));
-    await expect(page.getByRole('banner')).toContainText('clerk');
+    await expect(account).toContainText('clerk');
     const cookie = await cookieOf(page);
     await expectEverywhere(cookie, 'User:clerk');
     await cluster.api('POST', 'v1/users', { user: 'clerk', password: crypto.randomUUID() });
@@ -141,13 +142,13 @@ test('logins hold at three brokers behind a round-robin proxy', async ({
   await test.step('a user whose broker is killed logs in again', async () => {
     await open(page, proxy, route);
     await singleSignOn.click(); // The provider remembers the user.
-    await expect(page.getByRole('banner')).toContainText('ada');
+    await expect(account).toContainText('ada');
     const home = Number(/=(\d+)\./.exec(await cookieOf(page))?.[1]);
     targets.splice(home - 1, 1);
     await cluster.brokers[home - 1].kill();
     await open(page, proxy, '#/topics');
     await singleSignOn.click();
-    await expect(page.getByRole('banner')).toContainText('ada');
+    await expect(account).toContainText('ada');
   });
 
   const audit = fs.readFileSync(auditLog, 'utf8');
