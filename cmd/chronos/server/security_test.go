@@ -165,7 +165,7 @@ func TestSecurityWarnings(t *testing.T) {
 }
 
 func TestASuperUserWithoutCredentialsIsReported(t *testing.T) {
-	const passwordsOnly = "--tls-client-ca= --oauth-issuer= "
+	const passwordsOnly = "--tls-client-ca= --tls-crl= --oauth-issuer= "
 	for line, want := range map[string]int{
 		passwordsOnly: 0, "--admin-password-file=": 0, passwordsOnly + "--admin-password-file=": 1,
 	} {

@@ -235,9 +235,10 @@ func TestRouteMatrix(t *testing.T) {
 			}
 			x.expect(x.as("alice", line), row.allowed)
 			if pattern == "POST /v1/password" {
-				row.allowed = 503 // The administrator has a password.
+				x.expect(x.as("admin", line), 503) // Only the administrator has a password.
+			} else {
+				x.expect(x.as("admin", line), row.allowed)
 			}
-			x.expect(x.as("admin", line), row.allowed)
 			x.SetACLs(ofGroup("team", acl.Allow, row.needs)...)
 			x.expect(x.as("bob", line, "other", "team"), row.allowed)
 			x.expect(x.as("bob", line, "admins"), row.allowed)
