@@ -53,21 +53,22 @@ func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
 	}
 }
 
-// TestALongJobDoesNotHoldUpThePreferredLeader checks that leadership moves back while a job runs.
-// The worker must notice the change although its connection stays open.
+// TestALongJobDoesNotHoldUpThePreferredLeader checks that leadership moves away and back while a job
+// runs, and that the job keeps its lock. On the way back, the worker's connection stays open.
 func TestALongJobDoesNotHoldUpThePreferredLeader(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
 	c.Coordinator(harness.GroupCoordinator, d.group)
 	c.AwaitPreferred()
-	node := c.Leader(d.topic, 0)
-	c.Broker(node).Stop()
-	d.brokers = []*harness.Server{c.Broker(node%3 + 1)}
-	d.client = newClient(t, d.brokers[0].Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	j := startEndlessJob(d)
-	c.Broker(node).Up()
+	d.put("a")
+	cmd, stderr, gate := d.startJob([]string{"--count", "1"})
+	preferred := c.Broker(c.Leader(d.topic, 0))
+	preferred.Stop()
+	preferred.Up()
 	c.AwaitPreferred()
-	j.awaitKilled()
-	d.awaitLine(j.stderr, "killed and not accepted")
+	_ = gate.Close()
+	d.wantQuietEnd(cmd, stderr)
+	d.brokers = []*harness.Server{preferred}
+	d.metric(`acknowledged_records_total{group=%q,how="accepted"}`, 1)
 }

@@ -36,6 +36,8 @@ func TestShareWorkers(t *testing.T) {
 		"work-slots": testWorkSlots, "work-failures": testWorkFailures, "work-suspended": testWorkSuspended,
 		"push-statuses": testPushStatuses, "push-signal": testPushSignal, "push-outage": testPushOutage,
 		"push-timeout": testPushTimeout, "push-ordering": testPushOrdering, "push-later": testPushRetryAfterDate,
+		"push-deployment": testPushDeployment, "push-failing": testPushFailingJobs, "push-flags": testPushWithoutBrake,
+		"work-defer": testWorkDefer,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

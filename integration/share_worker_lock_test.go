@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -99,9 +101,9 @@ func TestShareWorkerKillsTheCommandOfALostLock(t *testing.T) {
 			j.awaitKilled()
 			d.metric(`acknowledged_records_total{group=%q,how="released"}`, 1)
 		},
-		"restarted-server": func(d *shareOperator) {
+		"crashed-server": func(d *shareOperator) {
 			j := startEndlessJob(d)
-			d.brokers[0].Stop()
+			d.brokers[0].Kill()
 			d.brokers[0].Up()
 			j.awaitKilled()
 			d.awaitLine(j.stderr, killed)
@@ -151,16 +153,53 @@ func TestShareWorkerOutlastsASlowServer(t *testing.T) {
 	d.metric(`acknowledged_records_total{group=%q,how="accepted"}`, 1)
 }
 
-// A frozen leader keeps its connections open while its successor hands out the record again.
+// A frozen leader keeps its connections open, and cannot say that the lock is at its successor.
 func TestShareWorkerNoticesThatAFrozenLeaderWasReplaced(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()
-	j := startEndlessJob(d)
+	d.put("a")
+	cmd, stderr, gate := d.startJob([]string{"--count", "1"})
 	leader := c.Broker(c.Leader(d.topic, 0))
 	leader.Pause()
 	defer leader.Resume()
-	d.awaitLine(j.stderr, "has become the partition's leader")
-	j.awaitKilled()
+	d.brokers = slices.DeleteFunc(slices.Clone(c.Brokers), func(b *harness.Server) bool { return b == leader })
+	d.metric("in_flight_records{group=%q}", 1)
+	_ = gate.Close()
+	d.metric(`acknowledged_records_total{group=%q,how="accepted"}`, 1)
+	leader.Resume()
+	d.wantQuietEnd(cmd, stderr)
+}
+
+// wantQuietEnd waits until a worker has ended, without an error or a lost job.
+func (d *shareOperator) wantQuietEnd(cmd *exec.Cmd, stderr *bufio.Scanner) {
+	d.t.Helper()
+	for stderr.Scan() {
+		if strings.Contains(stderr.Text(), "accepted") {
+			d.t.Errorf("the worker says %q", stderr.Text())
+		}
+	}
+	if err := cmd.Wait(); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+// One job ends while the server is down, and the other one after the restart.
+func TestShareWorkerKeepsItsJobThroughARestart(t *testing.T) {
+	t.Parallel()
+	s := harness.Start(t, harness.Options{})
+	d := newShareOperator(t, []*harness.Server{s})
+	d.put("a")
+	early, earlyLog, earlyGate := d.startJob([]string{"--count", "1"})
+	d.put("b")
+	late, lateLog, lateGate := d.startJob([]string{"--count", "1"})
+	s.Stop()
+	_ = earlyGate.Close()
+	s.Up()
+	d.wantQuietEnd(early, earlyLog)
+	_ = lateGate.Close()
+	d.wantQuietEnd(late, lateLog)
+	d.metric(`acknowledged_records_total{group=%q,how="accepted"}`, 2)
+	d.metric("delivered_records_total{group=%q}", 0)
 }

@@ -38,7 +38,8 @@ type Request struct {
 	// Connection identifies the client connection, and is cancelled when the connection closes.
 	Connection context.Context
 	// Lease, if not 0, owns the locks of the session that the request opens. The member keeps them
-	// through a change of leader by opening a session with the same lease there.
+	// through a change of leader by opening a session with the same lease there, which a
+	// ShareAcknowledge can do too.
 	Lease ledger.Owner
 	// IsFetch is true for a ShareFetch, which adds Partitions to the session and removes Forgotten.
 	IsFetch bool
@@ -116,6 +117,7 @@ type Call struct {
 	outcomes           []Outcome
 	index              map[share.Partition]int // index into outcomes
 	isFetch, isClosing bool
+	isRenewal          bool
 	// isUrgent means that the call must respond without waiting for records, for example because it
 	// has an error or the result of an acknowledgement to report.
 	isUrgent bool
@@ -175,7 +177,7 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 func (d *Dispatcher) newCall(r *Request) *Call {
 	c := &Call{
 		Lock: d.o.Host.Settings(r.Group).Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
-		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize,
+		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize, isRenewal: r.MayRenew,
 	}
 	if c.authorize == nil {
 		c.authorize = func(share.Partition) error { return nil }
@@ -304,6 +306,10 @@ func (g *group) awaitLocked(ctx context.Context, cond func() bool) {
 func (c *Call) finishOutcomeLocked(o *Outcome, canRespond bool, at ledger.Moment) {
 	if q := o.acked.queue; q != nil && q.durableSerial < o.acked.serial {
 		o.AckErr = cmp.Or(q.dropErr, fmt.Errorf("%w after %v", ErrNotStored, storeWaitMax))
+		if q.dropErr != nil && c.session.owner.IsLease() && !c.isRenewal {
+			// The member sends an acknowledgement to the next leader, and must know that it may be stored.
+			o.AckErr = fmt.Errorf("%w, because the leader has changed", ErrNotStored)
+		}
 	}
 	q := o.acquired.queue
 	if q == nil {

@@ -443,15 +443,17 @@ type result struct {
 	errs       [2]error
 	deliveries []delivery
 	bytes      int
+	lease      share.LeaseStatus
 }
 
 // request describes a ShareFetch or ShareAcknowledge.
 type request struct {
-	acks   [2][]ledger.Ack
-	limits dispatch.Limits // Records == 0 makes it a ShareAcknowledge
-	parks  bool            // wait until enough records are available
-	closes bool
-	wait   time.Duration // if not 0, parks for at most this long
+	acks           [2][]ledger.Ack
+	limits         dispatch.Limits // Records == 0 makes it a ShareAcknowledge
+	parks          bool            // wait until enough records are available
+	closes         bool
+	forbidsRenewal bool
+	wait           time.Duration // if not 0, parks for at most this long
 }
 
 func grow(p []byte, n int) []byte { return slices.Grow(p, n) }
@@ -459,7 +461,7 @@ func grow(p []byte, n int) []byte { return slices.Grow(p, n) }
 // begin sends a request. The callback receives the response on the test goroutine.
 func (m *member) begin(a request, then func(result)) {
 	r := dispatch.Request{
-		Group: groupID, Member: m.id, Epoch: m.epoch, Connection: m.connection, MayRenew: true,
+		Group: groupID, Member: m.id, Epoch: m.epoch, Connection: m.connection, MayRenew: !a.forbidsRenewal,
 		IsFetch: a.limits.Records > 0, Principal: m.principal, Authorize: m.authorize, Lease: m.lease,
 	}
 	for i, p := range m.w.parts {
@@ -506,9 +508,12 @@ func (m *member) begin(a request, then func(result)) {
 			}
 		}
 		outcomes, err := call.Finish(connection)
+		status := call.LeaseStatus()
 		m.w.events <- func() {
 			m.isCalling = false
-			then(m.w.read(outcomes, buffer, err))
+			r := m.w.read(outcomes, buffer, err)
+			r.lease = status
+			then(r)
 		}
 	}()
 	m.w.waitIdle()

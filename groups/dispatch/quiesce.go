@@ -12,27 +12,51 @@ import (
 const quiescePoll = 5 * time.Millisecond
 
 // quiescence identifies one active call of Quiesce and the partitions that it has paused.
-type quiescence struct{ pick func(share.Partition) bool }
+type quiescence struct {
+	pick       func(share.Partition) bool
+	isShutdown bool
+}
 
 // Quiesce prepares a leadership transfer, which ends all locks but those of leases. It pauses
-// delivery from the partitions that pick selects until resume is called. It returns when they have
-// no other locks and all acknowledgements are durable, or when ctx ends. pick must not block.
+// delivery from the partitions that pick selects until resume is called. It returns when no session
+// holds their records and all acknowledgements are durable, or when ctx ends. pick must not block.
 func (d *Dispatcher) Quiesce(ctx context.Context, pick func(share.Partition) bool) (resume func()) {
-	own := &quiescence{pick}
+	return d.quiesce(ctx, &quiescence{pick: pick})
+}
+
+// QuiesceForShutdown is like Quiesce for all partitions, and for good. Meanwhile, the members with
+// a lease learn that they keep their locks when their connections close.
+func (d *Dispatcher) QuiesceForShutdown(ctx context.Context) {
+	d.quiesce(ctx, &quiescence{pick: func(share.Partition) bool { return true }, isShutdown: true})
+}
+
+func (d *Dispatcher) quiesce(ctx context.Context, own *quiescence) (resume func()) {
 	d.editQuiesced(func(all []*quiescence) []*quiescence { return append(all, own) })
 	for isBusy := true; isBusy; isBusy = isBusy && ctx.Err() == nil && d.sleep(quiescePoll) {
 		isBusy = false
-		d.eachQueue(pick, func(q *queue) {
-			isBusy = isBusy ||
-				q.log.Check() == nil && (!q.ledger.CanHandOver() || q.durableSerial < q.targetSerial())
-		})
+		d.eachQueue(own.pick, func(q *queue) { isBusy = isBusy || q.log.Check() == nil && q.isBusy() })
 	}
 	return func() {
 		d.editQuiesced(func(all []*quiescence) []*quiescence {
 			return slices.DeleteFunc(all, func(one *quiescence) bool { return one == own })
 		})
-		d.eachQueue(pick, (*queue).wake)
+		d.eachQueue(own.pick, (*queue).wake)
 	}
+}
+
+// isBusy reports whether a leadership transfer should wait for q. It also waits for a session with
+// a lease, because the next leader may be of a version that ignores leases.
+func (q *queue) isBusy() bool {
+	for p := range q.sessions {
+		if p.holds() {
+			return true
+		}
+	}
+	return !q.ledger.CanHandOver() || q.durableSerial < q.targetSerial()
+}
+
+func (d *Dispatcher) isStopping() bool {
+	return slices.ContainsFunc(*d.quiesced.Load(), func(q *quiescence) bool { return q.isShutdown })
 }
 
 func (d *Dispatcher) editQuiesced(edit func([]*quiescence) []*quiescence) {

@@ -54,6 +54,9 @@ type session struct {
 	isEnded  bool
 	// isBrief means that the session serves one call of Dispatcher.Lease, and has no connection.
 	isBrief bool
+	// outlastsConnection means that the member has been told LeaseStatus.IsStopping, and goes on with
+	// its jobs if the connection breaks.
+	outlastsConnection bool
 
 	lastRequestAt time.Duration
 	renewedAt     time.Duration // when an acknowledgement at this broker last renewed locks
@@ -84,6 +87,8 @@ type sessionPartition struct {
 	claimErr  error  // error of a failed claim, not yet reported to the member
 	// hasAcked means that the member has finished a record of the partition.
 	hasAcked bool
+	// withoutInherited is the fencing token of a queue in which the member has no inherited locks.
+	withoutInherited share.Token
 }
 
 func (s *session) wake() {
@@ -97,7 +102,7 @@ func (s *session) wake() {
 func (g *group) sessionForLocked(r *Request) (s *session, err error) {
 	s = g.mu.sessions[r.Member]
 	switch {
-	case r.Epoch == OpenEpoch && !r.IsFetch:
+	case r.Epoch == OpenEpoch && !r.IsFetch && r.Lease == 0: // A lease may have locks here already.
 		return nil, fmt.Errorf("%w: only a fetch can open a session", ErrSessionEpoch)
 	case s != nil && s.principal != r.Principal && r.Epoch == OpenEpoch:
 		// Opening would end the other principal's session and release its records.
@@ -125,9 +130,10 @@ func (g *group) sessionForLocked(r *Request) (s *session, err error) {
 
 // openLocked opens a session. old is the member's existing session, or nil. A member that reopens
 // its session on the same connection keeps its records, as in Kafka. A member that uses a new
-// connection has abandoned the old session, which ends.
+// connection has abandoned the old session, which ends. So has a member with a lease, which reopens
+// only after an error, and may have missed a delivery.
 func (g *group) openLocked(old *session, r *Request) (*session, error) {
-	if old != nil && old.connections[r.Connection] != nil {
+	if old != nil && old.connections[r.Connection] != nil && r.Lease == 0 && !old.owner.IsLease() {
 		for _, p := range old.order {
 			p.setFetched(false)
 		}
@@ -185,7 +191,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 		}
 	}
 	for _, p := range s.order {
-		if p.holds() && !g.d.isDraining.Load() {
+		if p.holds() && !g.d.isDraining.Load() && (isOrderly || !s.outlastsConnection) {
 			d.HasOldest, d.HasAcknowledged = p == oldest, p.hasAcked
 			p.queue.ledger.Abandon(s.owner, at, d)
 		}

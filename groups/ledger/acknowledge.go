@@ -40,6 +40,9 @@ type Failure struct {
 	RetryAfter time.Duration `json:"RetryAfter"`
 	// IsPutOff makes a release use no attempt. The record then waits only for RetryAfter.
 	IsPutOff bool `json:"IsPutOff"`
+	// IsInterrupted is like IsPutOff for a job that may have had an effect, so that its next delivery
+	// has a count of at least 2. Only sessions send it.
+	IsInterrupted bool `json:"-"`
 }
 
 // TypeOf returns the type for an offset in the range.
@@ -112,6 +115,8 @@ func (l *Ledger) Acknowledge(
 			e, t := &rest[0], a.TypeOf(rest[0].offset)
 			if e.isHeldBy(h) && t == Release && a.Failure != nil && a.Failure.IsPutOff {
 				l.rollback(e)
+			} else if e.isHeldBy(h) && t == Release && a.Failure != nil && a.Failure.IsInterrupted {
+				l.interrupt(e, share.Orphaned)
 			} else if !e.isHeldBy(h) || !l.apply(e, t, e.offset >= unstartedFrom, at) {
 				continue
 			}

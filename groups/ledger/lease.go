@@ -1,6 +1,11 @@
 package ledger
 
-import "github.com/chronosdb/chronosdb/groups/share"
+import (
+	"iter"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
 
 // A lease is an owner that is stored with its locks. It therefore outlasts a leader, and a worker
 // that knows its ID can renew or finish those records at the next one.
@@ -16,6 +21,17 @@ func (h Owner) IsLease() bool { return h > SessionOwnerMax }
 
 // Leased returns the number of records that leases hold.
 func (l *Ledger) Leased() int { return l.leased }
+
+// Inherited yields the records that a lease has from a previous leader, and has not renewed since.
+func (l *Ledger) Inherited(h Owner) iter.Seq[batch.Offset] {
+	return func(yield func(batch.Offset) bool) {
+		for i := range l.entries {
+			if e := &l.entries[i]; e.isInherited && e.isHeldBy(h) && !yield(e.offset) {
+				return
+			}
+		}
+	}
+}
 
 // CanHandOver reports whether a change of leader would take no record from its worker, and would
 // leave no lease that its worker has not received.

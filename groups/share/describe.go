@@ -24,6 +24,7 @@ type MemberDescription struct {
 	MemberEpoch int32               `json:"MemberEpoch"`
 	TopicNames  []string            `json:"TopicNames"`
 	Assignment  assignor.Assignment `json:"Assignment"`
+	IsBraking   bool                `json:"IsBraking,omitempty"`
 }
 
 // Progress is the durable state of one partition.
@@ -41,7 +42,7 @@ func (g *Group) Describe(topics consumer.Topics) Description {
 	for _, m := range g.sorted() {
 		d.Members = append(d.Members, MemberDescription{
 			MemberID: m.id, RackID: m.rackID, ClientID: m.clientID, ClientHost: m.clientHost,
-			MemberEpoch: m.epoch, TopicNames: m.topics, Assignment: m.target,
+			MemberEpoch: m.epoch, TopicNames: m.topics, Assignment: m.target, IsBraking: m.isBraking,
 		})
 	}
 	d.Partitions = g.Progress(topics)

@@ -84,6 +84,7 @@ type member struct {
 	// overdueAt is when the member will have missed overdueBeats heartbeats.
 	overdueAt time.Time
 	isOverdue bool
+	isBraking bool // as of the last heartbeat; not stored
 	bytes     int64
 
 	// Once hasBase is set, target is the union of base and extras. base holds the member's regular
@@ -130,6 +131,8 @@ type HeartbeatRequest struct {
 	TopicNames  []string // nil if unchanged
 
 	ClientID, ClientHost string
+	// IsBraking means that the member takes the destination of its jobs for down.
+	IsBraking bool
 	// MayRead reports whether the client may read a topic. It must not block. Nil allows all topics.
 	MayRead func(topic string) bool
 	// Principal is the client, who may become the owner of the group. See groups/memory.
@@ -257,7 +260,7 @@ func (g *Group) findOrAddMember(o Options, r *HeartbeatRequest) (*member, error)
 // update copies the client details and the subscription from the request to the member.
 func (g *Group) update(m *member, r *HeartbeatRequest) {
 	before := *m
-	m.clientID, m.clientHost = r.ClientID, r.ClientHost
+	m.clientID, m.clientHost, m.isBraking = r.ClientID, r.ClientHost, r.IsBraking
 	if r.RackID != nil {
 		m.rackID = *r.RackID
 	}

@@ -66,7 +66,15 @@ func encodedBytes(r kmsg.Response) int {
 	if !ok {
 		s, _ = sizers.LoadOrStore(t, newSizer(t.Elem()))
 	}
-	return s.(*sizer).measure(reflect.ValueOf(r).UnsafePointer())
+	n := s.(*sizer).measure(reflect.ValueOf(r).UnsafePointer())
+	addTag := func(_ uint32, value []byte) { n += taggedBytes + len(value) }
+	switch r := r.(type) {
+	case *kmsg.ShareFetchResponse:
+		r.UnknownTags.Each(addTag)
+	case *kmsg.ShareAcknowledgeResponse:
+		r.UnknownTags.Each(addTag)
+	}
+	return n
 }
 
 // newSizer analyzes t. The recursion terminates because no kmsg type contains itself.
@@ -74,7 +82,7 @@ func newSizer(t reflect.Type) *sizer {
 	s := &sizer{kind: t.Kind(), size: t.Size()}
 	switch {
 	case t == reflect.TypeFor[kmsg.Tags]():
-		s.fixed = 1 // Our responses have no unknown tagged fields.
+		s.fixed = 1 // See encodedBytes for the only unknown tagged fields in our responses.
 	case s.kind == reflect.String:
 		s.fixed, s.varies = prefixBytes, true
 	case s.kind == reflect.Slice || s.kind == reflect.Pointer:

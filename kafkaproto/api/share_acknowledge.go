@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/kafkaproto/failuretag"
+	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -28,13 +29,15 @@ import (
 //   - Epoch -1 closes the session and releases the member's remaining records.
 //   - An acknowledgement batch may explain a failure and delay the retry, in a tagged field that
 //     Kafka does not have. Package failuretag defines it.
+//   - A request may name a lease, with which a member keeps its locks through a change of leader.
+//     It may then open a session with epoch 0. Package workertag defines that field.
 //
 // Version notes:
 //   - v2: lock renewal, and the lock timeout in the response
 func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Reply, error) {
 	in := dispatch.Request{
 		Group: orEmpty(r.GroupID), Member: orEmpty(r.MemberID), Epoch: r.ShareSessionEpoch,
-		Connection: c.ctx, MayRenew: r.IsRenewAck,
+		Connection: c.ctx, MayRenew: r.IsRenewAck, Lease: workertag.Lease(&r.UnknownTags),
 	}
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
@@ -57,6 +60,9 @@ func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Re
 			out.AcquisitionLockTimeoutMillis = int32(shareCall.Lock.Milliseconds())
 			outcomes, err = shareCall.Finish(w.Ctx)
 		}
+		if in.Lease != 0 {
+			setLeaseStatus(&out.UnknownTags, shareCall)
+		}
 		if err != nil {
 			out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(in.Group)), textOf(err)
 			return out, w.Ctx.Err()
@@ -69,6 +75,15 @@ func (s *Service) shareAcknowledge(c *call, r *kmsg.ShareAcknowledgeRequest) (Re
 // acknowledgeReply waits for acknowledgements that are already applied. It is a distinct type so
 // that dispatch does not authorize it again.
 type acknowledgeReply struct{ deferredReply }
+
+// setLeaseStatus responds to a request with a lease. c is nil if the request has no session.
+func setLeaseStatus(tags *kmsg.Tags, c *dispatch.Call) {
+	var status share.LeaseStatus
+	if c != nil {
+		status = c.LeaseStatus()
+	}
+	workertag.SetStatus(tags, status)
+}
 
 func ackOf(first, last int64, types []int8, tags *kmsg.Tags) ledger.Ack {
 	return ledger.Ack{

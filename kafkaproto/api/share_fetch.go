@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
+	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -56,7 +57,7 @@ func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) 
 	}
 	in := dispatch.Request{
 		Group: f.group, Member: orEmpty(r.MemberID), Epoch: r.ShareSessionEpoch, Connection: c.ctx,
-		IsFetch: true, MayRenew: r.IsRenewAck,
+		IsFetch: true, MayRenew: r.IsRenewAck, Lease: workertag.Lease(&r.UnknownTags),
 	}
 	for _, t := range r.Topics {
 		for _, p := range t.Partitions {
@@ -76,7 +77,7 @@ func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) 
 		}
 	}
 	f.shareCall, f.err = s.beginShare(c, &in)
-	f.partitions = len(in.Partitions)
+	f.partitions, f.hasLease = len(in.Partitions), in.Lease != 0
 	return f, nil
 }
 
@@ -102,6 +103,7 @@ type shareFetchReply struct {
 	limits     dispatch.Limits
 	wait       time.Duration
 	acquires   bool
+	hasLease   bool
 	partitions int
 	shareCall  *dispatch.Call
 	err        error // top-level error
@@ -137,6 +139,9 @@ func (f *shareFetchReply) AppendBody(w *Waiter, dst []byte) (_ []byte, err error
 	}
 	if f.err != nil {
 		out.ErrorCode, out.ErrorMessage = f.call.codeOf(f.err, aboutGroup(f.group)), textOf(f.err)
+	}
+	if f.hasLease {
+		setLeaseStatus(&out.UnknownTags, f.shareCall)
 	}
 	if f.add(out, outcomes, records); len(records) == 0 {
 		return w.encode(dst, out)

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -41,6 +42,7 @@ func (s *Service) shareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatReques
 	in := share.HeartbeatRequest{
 		MemberID: r.MemberID, MemberEpoch: r.MemberEpoch, RackID: r.RackID, Principal: c.client.Principal,
 		TopicNames: r.SubscribedTopicNames, ClientID: c.ClientID, ClientHost: "/" + c.session.clientHost,
+		IsBraking: workertag.IsBraking(&r.UnknownTags),
 	}
 	if s.enforces() {
 		in.MayRead = func(topic string) bool { return c.may(acl.Read, acl.OfTopic(topic)) }

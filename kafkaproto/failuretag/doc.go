@@ -7,4 +7,7 @@
 //
 //	4 bytes   the shortest time before the next attempt, in milliseconds, unsigned and big-endian
 //	the rest  the reason, in UTF-8
+//
+// Tag 17226 makes a release use no attempt. Its one byte is 1 for a job that is put off, and 2 for
+// one that is interrupted. It counts only together with the first tag.
 package failuretag

@@ -15,6 +15,8 @@ const (
 	number = 0x4348
 	// delayBytes is the size of the part before the reason.
 	delayBytes = 4
+	// The tag sparedNumber has one of these two values.
+	sparedNumber, putOff, interrupted = 0x434a, "\x01", "\x02"
 )
 
 // Set adds f to the tags of an acknowledgement batch. It rounds the delay up, so that the retry is
@@ -23,6 +25,11 @@ func Set(tags *kmsg.Tags, f ledger.Failure) {
 	delay := min(max(f.RetryAfter, 0), ledger.RetryAfterMax)
 	ms := uint32((delay + time.Millisecond - 1) / time.Millisecond)
 	tags.Set(number, append(binary.BigEndian.AppendUint32(nil, ms), f.Reason...))
+	if f.IsPutOff {
+		tags.Set(sparedNumber, []byte(putOff))
+	} else if f.IsInterrupted {
+		tags.Set(sparedNumber, []byte(interrupted))
+	}
 }
 
 // Get returns the failure in the tags of an acknowledgement batch, within the bounds of package
@@ -40,6 +47,11 @@ func Get(tags *kmsg.Tags) (f *ledger.Failure) {
 		reason := value[delayBytes:min(len(value), delayBytes+ledger.FailureBytesMax)]
 		f = &ledger.Failure{
 			Reason: strings.ToValidUTF8(string(reason), "?"), RetryAfter: min(delay, ledger.RetryAfterMax),
+		}
+	})
+	tags.Each(func(key uint32, value []byte) {
+		if key == sparedNumber && f != nil {
+			f.IsPutOff, f.IsInterrupted = string(value) == putOff, string(value) == interrupted
 		}
 	})
 	return f

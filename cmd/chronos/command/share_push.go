@@ -2,6 +2,7 @@ package command
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"strings"
 	"time"
@@ -28,8 +29,12 @@ response determines how the record is acknowledged:
   other 4xx           rejected: the record goes to the dead-letter topic if there is one
 
 A timeout or a connection error also releases the record. The worker sends the status and the end of
-the response to the broker, as the reason for a failure. After three failures in a row, it pauses
-and tries one job at a time until the endpoint works again.
+the response to the broker, as the reason for a failure. A response other than 2xx with the header
+Chronos-Defer: SECONDS puts the job off, and uses no attempt.
+
+If the worker cannot connect, or if several different jobs in a row get no response, a status that
+releases them, or 401, 403, 404, 405 or 407, it takes the endpoint for down. Until a job succeeds,
+it then puts failing jobs off without using their attempts, and rejects none for those statuses.
 
 With --secret-file, requests are signed in the Standard Webhooks format. Each line of the file has a
 secret: whsec_ followed by at least 24 bytes in base64.
@@ -47,6 +52,7 @@ type pushFlags struct {
 	workerFlags
 	url, contentType               string
 	secretFile, headerFile, caFile string
+	finalStatuses                  []int
 }
 
 func (s *shareCommand) newPush() *cobra.Command {
@@ -88,12 +94,18 @@ func (s *shareCommand) newPush() *cobra.Command {
 		"add the headers in this file, which has lines such as Authorization: Bearer TOKEN")
 	cmd.Flags().Var(flagvalue.Text(&flags.caFile, "file"), "ca-file",
 		"verify the endpoint with the CA certificates in this PEM file, instead of the system's")
+	cmd.Flags().Var(&flagvalue.Value[[]int]{
+		Target: &flags.finalStatuses, Kind: "list", Parse: push.ParseStatuses,
+		Format: func(statuses []int) string { return strings.Trim(fmt.Sprint(statuses), "[]") },
+	}, "final-statuses", "reject a job for these statuses only, such as 400,410 or 4xx or none")
+	cmd.Flags().BoolVar(&flags.hasNoBrake, "no-brake", false,
+		"never take the endpoint for down: every failure counts, and the worker does not pause")
 	return commonflag.TopicArgument(cmd, 1)
 }
 
 // options checks the URL and reads the files.
 func (f *pushFlags) options() (o push.Options, err error) {
-	o.ContentType, o.Concurrency = f.contentType, int(f.concurrency)
+	o.ContentType, o.Concurrency, o.FinalStatuses = f.contentType, int(f.concurrency), f.finalStatuses
 	if o.URL, err = push.ParseURL(f.url); err != nil {
 		return o, usage.Errorf("--url: %v", err)
 	}

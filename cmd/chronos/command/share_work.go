@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker/shell"
+	"github.com/chronosdb/chronosdb/groups/ledger"
 )
 
 const workHelp = `Join a share group, and run a command for each record of one or more topics.
@@ -33,6 +35,8 @@ determines how the record is acknowledged:
   65     rejected: the record is not redelivered, and goes to the dead-letter topic if there is one
   other  released: the record is redelivered after the group's backoff, up to its delivery limit
 
+With --defer-exit-code, that code puts the job off for --defer-for, and uses no attempt.
+
 The worker sends the exit code and the end of the output to the broker, as the reason for a failure.
 
 The worker renews the record's lock while the command runs, and does not prefetch. It reports a
@@ -40,8 +44,8 @@ failed acknowledgement on standard error. On a signal, the worker lets the comma
 leaves the group. A second signal kills the commands and their children. A command has no terminal.
 
 The command's process group is killed when the lock is lost, because another worker then gets the
-record. That happens when the worker dies, when its connection breaks, when the partition's leader
-changes, and when the lock expires without a renewal.
+record. That happens when the worker dies, when its connection breaks, and when the lock expires
+without a renewal. An orderly restart of a broker, a drain or a move does not end the lock.
 
 To avoid failing every record in the queue, the worker exits if its first job, or two records in a
 row, end with a shell's exit code 126 or 127, or if a job fails while its output pipe is closed.
@@ -62,7 +66,7 @@ func splitAtDash(cmd *cobra.Command, args []string) (names, command []string) {
 }
 
 func (s *shareCommand) newWork() *cobra.Command {
-	flags := workerFlags{concurrency: 1}
+	flags, deferral := workerFlags{concurrency: 1}, deferFlags{wait: deferForDefault}
 	cmd := &cobra.Command{
 		Use:   "work GROUP TOPIC... [flags] -- COMMAND [ARG...]",
 		Short: "Run a command for each record, as a member of a share group",
@@ -75,7 +79,7 @@ func (s *shareCommand) newWork() *cobra.Command {
 			if len(names) < 2 || len(command) == 0 {
 				return usage.Errorf("%s requires GROUP TOPIC -- COMMAND", cmd.CommandPath())
 			}
-			return flags.check(cmd, names)
+			return cmp.Or(flags.check(cmd, names), deferral.check(cmd))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			names, command := splitAtDash(cmd, args)
@@ -87,6 +91,7 @@ func (s *shareCommand) newWork() *cobra.Command {
 				return err
 			}
 			defer runner.Close()
+			runner.PutOffCode, runner.PutOffFor = int(deferral.code), deferral.wait
 			return s.runWorker(cmd, &flags, names, runner.Handle)
 		},
 	}
@@ -94,7 +99,31 @@ func (s *shareCommand) newWork() *cobra.Command {
 	s.AddBootstrapFlags(cmd, &s.bootstrap)
 	flags.register(cmd, 0,
 		"kill a command that runs for longer, and count a failed attempt; 0s means no limit")
+	deferral.register(cmd)
 	return commonflag.TopicArgument(cmd, 1)
+}
+
+// deferCodeMax is the last exit code that a shell does not use itself.
+const deferCodeMax, deferForDefault = 125, time.Minute
+
+// deferFlags holds the flags with which a command can put its job off.
+type deferFlags struct {
+	code int64
+	wait time.Duration
+}
+
+func (f *deferFlags) register(cmd *cobra.Command) {
+	cmd.Flags().Var(flagvalue.Integer(&f.code, 1, deferCodeMax), "defer-exit-code",
+		"the exit code that puts a job off without using an attempt, such as 75")
+	cmd.Flags().Var(flagvalue.Duration(&f.wait, time.Millisecond, ledger.RetryAfterMax), "defer-for",
+		"how long --defer-exit-code puts a job off")
+}
+
+func (f *deferFlags) check(cmd *cobra.Command) error {
+	if f.code == 0 && cmd.Flags().Changed("defer-for") {
+		return usage.Errorf("--defer-for needs --defer-exit-code")
+	}
+	return nil
 }
 
 // jobTimeoutMax limits --timeout.
@@ -104,6 +133,7 @@ const jobTimeoutMax = 365 * 24 * time.Hour
 type workerFlags struct {
 	count, concurrency int64
 	timeout            time.Duration
+	hasNoBrake         bool // only chronos share push has a brake
 }
 
 // register adds the flags to cmd, with the current values as their defaults.
@@ -157,7 +187,7 @@ func (s *shareCommand) runWorker(
 	group := names[0]
 	return s.workerError(group, worker.Run(cmd.Context(), worker.Options{
 		Client: client, Clock: s.clock, Group: group, Topics: names[1:], Handler: handler,
-		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count,
+		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,
 		Signals: signals, Log: cmd.ErrOrStderr(),
 		DeliveryLimit: func(ctx context.Context) int {
 			return kafkaClient{kgo: client}.deliveryLimit(ctx, group)

@@ -26,6 +26,10 @@
 //  2. A handler runs only while its record is locked. lock.go renews the locks, and cancels the
 //     handler's context when a lock is lost.
 //  3. An acknowledgement applies only to the delivery that it is about. It is not sent once its
-//     session has ended, or once the worker has received the same record again.
+//     lock has ended with its session, or once the worker has received the same record again.
 //  4. A request is cancelled only when no lock depends on it, because that ends the session.
+//  5. A job follows its partition to a new leader if the brokers honour the worker's lease. It
+//     outlives a broken connection only while no session holds its lock. See move.go.
+//  6. Failures use no attempts during an outage, and failing jobs alone do not keep the worker from
+//     trying others. See brake.go.
 package worker

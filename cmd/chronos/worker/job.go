@@ -49,11 +49,17 @@ type Result struct {
 	// WasAborted means that the handler gave up because its context had ended, or because LockEnd
 	// had passed.
 	WasAborted bool
-	// MayBeOutage means that the next job could well fail in the same way. See brake.
-	MayBeOutage bool
+	// IsPutOff makes a release use no attempt, so that the job waits only for RetryAfter.
+	// isInterrupted is the same for a job that may have had an effect. A broker that ignores leases
+	// sees an ordinary release.
+	IsPutOff, isInterrupted bool
+	// Outage says whether the next job could fail in the same way. See brake.
+	Outage Outage
 	// Fatal stops the worker after its running jobs. Run returns it.
 	Fatal error
 }
+
+func (r *Result) usesNoAttempt() bool { return r.IsPutOff || r.isInterrupted }
 
 // Tail is a writer that keeps as many of the last bytes as the reason of a failure can hold.
 type Tail struct{ kept []byte }
@@ -125,6 +131,13 @@ type job struct {
 	// all acknowledgements of a partition if one is for a lost lock, and does not tell which.
 	isAlone bool
 
+	request  *request      // in flight with an acknowledgement of the job, or nil
+	sendAt   time.Duration // the earliest time to repeat that acknowledgement
+	isLeased bool          // whether the lock outlasts its leader; see move.go
+	isAdrift bool          // whether the lock outlasts the session
+	// isInDoubt means that a broker may have applied the result without saying so.
+	isInDoubt bool
+
 	result  Result
 	reason  string
 	isFinal bool // whether the attempt is known to be the final one
@@ -154,7 +167,7 @@ func (w *worker) start(j *job) {
 func (w *worker) serveSlot(ctx context.Context) {
 	for j := range w.starts {
 		result := w.handle(j)
-		isFinal := result.Status == kgo.AckRelease && w.isFinalAttempt(ctx, j)
+		isFinal := result.Status == kgo.AckRelease && !result.IsPutOff && w.isFinalAttempt(ctx, j)
 		w.post(func() {
 			j.isFinal = isFinal
 			w.handleResult(j, result)
@@ -187,11 +200,8 @@ func (w *worker) handleResult(j *job, result Result) {
 		w.forget(j)
 		return
 	}
+	w.applyBrake(j, &result)
 	w.finish(j, result)
-	if pause := w.brake.observe(result.MayBeOutage, j.lease.deliveredAt, w.now); pause > 0 {
-		w.logf("%d jobs in a row have failed; pausing for %s, and then trying one job", w.brake.failures,
-			flagvalue.ShortDuration(pause))
-	}
 }
 
 // finish queues the acknowledgement of a job.

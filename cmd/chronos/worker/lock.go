@@ -127,8 +127,8 @@ func (w *worker) dueRenewals(s *session) (jobs []*job) {
 func (w *worker) scheduleRenewal(s *session) {
 	s.renewAt = w.now + renewalPause(s.lock)
 	for j := range s.jobs {
-		if j.needsLock() && (j.isAlone || j.phase == unconfirmed) {
-			s.renewAt = w.now
+		if j.needsLock() && (j.isAlone || j.phase == unconfirmed || j.sendAt > 0) {
+			s.renewAt = min(s.renewAt, max(j.sendAt, w.now))
 		}
 	}
 }
@@ -147,6 +147,7 @@ func (w *worker) handleRenewal(j *job, sentAt time.Duration, err error) {
 		j.hasWarned = true
 		w.logf("%s: the lock was not renewed, and the command is killed if it expires: %v", j, err)
 	}
+	j.isAdrift = j.isAdrift && hasCode(err, kerr.RequestTimedOut)
 	switch j.isAlone = false; j.phase {
 	case unconfirmed:
 		w.start(j)

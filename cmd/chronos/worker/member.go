@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -40,7 +43,7 @@ type cluster interface {
 	// metadata asks a broker, or anyBroker, about the worker's topics.
 	metadata(ctx context.Context, node int32) (*kmsg.MetadataResponse, error)
 	// stayJoined sends a heartbeat. It joins the group if the worker is not a member.
-	stayJoined(ctx context.Context) (*kmsg.ShareGroupHeartbeatResponse, error)
+	stayJoined(ctx context.Context, isBraking bool) (*kmsg.ShareGroupHeartbeatResponse, error)
 	// leave ends the membership.
 	leave(ctx context.Context) error
 }
@@ -54,14 +57,21 @@ type member struct {
 	clock     clock.Clock
 	group, id string
 	topics    []string
+	lease     ledger.Owner
 
 	// The goroutine that sends the heartbeats owns these fields until it ends.
 	coordinator *kgo.Broker // nil before the first heartbeat, and after one that has failed
 	epoch       int32
+	isBraking   bool
 }
 
 func newMember(o *Options) *member {
-	return &member{client: o.Client, clock: o.Clock, group: o.Group, topics: o.Topics, id: rand.Text()}
+	var random [4]byte
+	_, _ = rand.Read(random[:]) // It never fails.
+	return &member{
+		client: o.Client, clock: o.Clock, group: o.Group, topics: o.Topics, id: rand.Text(),
+		lease: ledger.NewLease(binary.BigEndian.Uint32(random[:])),
+	}
 }
 
 // errorForCode converts a Kafka error code to an error. If the server sent a message, the result is
@@ -90,7 +100,7 @@ func hasCode(err error, of ...*kerr.Error) bool {
 // sendHeartbeats joins the group, and keeps the membership until the main loop has ended.
 func (w *worker) sendHeartbeats(ctx context.Context) {
 	for interval := time.Duration(0); pause(w.Clock, interval, w.done); {
-		a, err := w.cluster.stayJoined(ctx)
+		a, err := w.cluster.stayJoined(ctx, w.isBraking.Load())
 		if interval = retryBackoff; err == nil {
 			interval = time.Duration(a.HeartbeatIntervalMillis) * time.Millisecond
 		}
@@ -114,7 +124,10 @@ func (w *worker) handleHeartbeat(a *kmsg.ShareGroupHeartbeatResponse, err error)
 	}
 }
 
-func (m *member) stayJoined(ctx context.Context) (*kmsg.ShareGroupHeartbeatResponse, error) {
+func (m *member) stayJoined(
+	ctx context.Context, isBraking bool,
+) (*kmsg.ShareGroupHeartbeatResponse, error) {
+	m.isBraking = isBraking
 	a, err := m.heartbeat(ctx, m.epoch)
 	if hasCode(err, kerr.UnknownMemberID, kerr.FencedMemberEpoch) {
 		m.epoch = 0
@@ -135,6 +148,9 @@ func (m *member) heartbeat(
 	r.GroupID, r.MemberID, r.MemberEpoch = m.group, m.id, epoch
 	if epoch == 0 {
 		r.SubscribedTopicNames = m.topics
+	}
+	if m.isBraking {
+		workertag.SetBraking(&r.UnknownTags)
 	}
 	if err := m.findCoordinator(ctx); err != nil {
 		return nil, err

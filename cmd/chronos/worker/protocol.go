@@ -12,7 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/failuretag"
+	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
 )
 
 // This file translates between the worker's requests and ShareFetch and ShareAcknowledge.
@@ -59,7 +61,8 @@ type response struct {
 	err        error // of the whole request
 	fetchErr   error // of the first partition that could not be fetched
 	ackErrs    map[partition]error
-	lock       time.Duration // 0 if the broker has not said
+	lock       time.Duration      // 0 if the broker has not said
+	lease      *share.LeaseStatus // nil if the broker ignores leases, or has not responded
 	deliveries []delivery
 }
 
@@ -70,7 +73,7 @@ type delivery struct {
 }
 
 // acksOf returns the acknowledgements for the jobs of r. Consecutive offsets share a batch if they
-// have the same type and no reason.
+// have the same type and no explanation.
 func acksOf(r *request) (all []partitionAcks) {
 	for _, j := range r.jobs {
 		if p := j.id().partition; len(all) == 0 || all[len(all)-1].partition != p {
@@ -80,7 +83,8 @@ func acksOf(r *request) (all []partitionAcks) {
 		if r.isRenewal {
 			status = int8(kgo.AckRenew)
 		}
-		if n := len(p.batches) - 1; n >= 0 && j.reason == "" {
+		isExplained := j.reason != "" || j.result.usesNoAttempt()
+		if n := len(p.batches) - 1; n >= 0 && !isExplained {
 			last := &p.batches[n]
 			if last.LastOffset+1 == j.Offset && last.AcknowledgeTypes[0] == status &&
 				last.UnknownTags.Len() == 0 {
@@ -89,8 +93,11 @@ func acksOf(r *request) (all []partitionAcks) {
 			}
 		}
 		b := ackBatch{FirstOffset: j.Offset, LastOffset: j.Offset, AcknowledgeTypes: []int8{status}}
-		if j.reason != "" {
-			failuretag.Set(&b.UnknownTags, ledger.Failure{Reason: j.reason, RetryAfter: j.result.RetryAfter})
+		if isExplained {
+			failuretag.Set(&b.UnknownTags, ledger.Failure{
+				Reason: j.reason, RetryAfter: j.result.RetryAfter,
+				IsPutOff: j.result.IsPutOff, IsInterrupted: j.result.isInterrupted,
+			})
 		}
 		p.batches = append(p.batches, b)
 	}
@@ -113,6 +120,7 @@ func (m *member) acknowledgeRequest(r *request) *kmsg.ShareAcknowledgeRequest {
 	out := kmsg.NewPtrShareAcknowledgeRequest()
 	out.GroupID, out.MemberID, out.ShareSessionEpoch = &m.group, &m.id, r.epoch
 	out.IsRenewAck = r.isRenewal
+	workertag.SetLease(&out.UnknownTags, m.lease)
 	for i, p := range r.acks {
 		if i == 0 || p.topic != r.acks[i-1].topic {
 			out.Topics = append(out.Topics, kmsg.ShareAcknowledgeRequestTopic{TopicID: p.topic})
@@ -131,6 +139,7 @@ func (m *member) fetchRequest(r *request) *kmsg.ShareFetchRequest {
 	out.MaxWaitMillis, out.MinBytes, out.MaxBytes = int32(r.wait.Milliseconds()), 1, fetchBytes
 	out.MaxRecords, out.BatchSize = int32(r.records), int32(r.records)
 	out.ShareAcquireMode = acquireExactly
+	workertag.SetLease(&out.UnknownTags, m.lease)
 	topics, isListed := map[[16]byte]int{}, map[partition]bool{}
 	list := func(p partition, batches []ackBatch) {
 		if _, ok := topics[p.topic]; !ok {
@@ -168,6 +177,7 @@ func (a *response) readAcknowledge(
 		return err
 	}
 	a.lock = time.Duration(in.AcquisitionLockTimeoutMillis) * time.Millisecond
+	a.lease = workertag.Status(&in.UnknownTags)
 	for _, t := range in.Topics {
 		for _, p := range t.Partitions {
 			if err := errorForCode(p.ErrorCode, p.ErrorMessage); err != nil {
@@ -183,6 +193,7 @@ func (a *response) readFetch(
 ) error {
 	in, err := r.RequestWith(ctx, broker)
 	if err == nil {
+		a.lease = workertag.Status(&in.UnknownTags)
 		err = errorForCode(in.ErrorCode, in.ErrorMessage)
 	}
 	if err != nil {

@@ -74,6 +74,9 @@ func (w *worker) settle(j *job, err error) {
 	w.forget(j)
 	outcome, isAccept := outcomes[j.result.Status], j.result.Status == kgo.AckAccept
 	_, isRefused := errors.AsType[*kerr.Error](err)
+	if j.result.usesNoAttempt() && j.isLeased {
+		outcome = "put off"
+	}
 	switch {
 	case j.ended == nil: // The job was never started.
 	case isAccept && j.isLate:
@@ -81,7 +84,7 @@ func (w *worker) settle(j *job, err error) {
 		// record.
 		w.logf("%s: finished, but probably not accepted, so the record may be redelivered or become a "+
 			"dead letter; the lock is lost: %v", j, j.lost)
-	case isRefused && !hasCode(err, kerr.RequestTimedOut):
+	case isRefused && !hasCode(err, kerr.RequestTimedOut) && !j.isInDoubt:
 		w.logf("%s: not %s: the acknowledgement was refused, and the record may be redelivered: %v", j,
 			outcome, err)
 	case err != nil:

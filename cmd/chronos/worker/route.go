@@ -89,7 +89,8 @@ func leadersOf(a *kmsg.MetadataResponse) map[partition]leader {
 
 // maybeRefresh asks for the leaders if the worker is in doubt about them.
 func (w *worker) maybeRefresh(ctx context.Context) {
-	if w.isRouted || w.isRefreshing || w.isStopping() || !w.isDue(w.refreshAt) {
+	isNeeded := !w.isStopping() || slices.ContainsFunc(w.sessions, (*session).hasLocks)
+	if w.isRouted || w.isRefreshing || !isNeeded || !w.isDue(w.refreshAt) {
 		return
 	}
 	// A doubt that arises during the request clears isRouted again.
@@ -128,15 +129,23 @@ func (w *worker) route() (placed int) {
 		}
 	}
 	for node := range byLeader {
-		if !slices.ContainsFunc(w.sessions, func(s *session) bool { return s.node == node }) {
-			w.sessions = append(w.sessions, newSession(node))
-		}
+		w.sessionWith(node)
 	}
+	w.moveJobs()
 	for _, s := range w.sessions {
 		s.wanted = byLeader[s.node]
 	}
 	w.isRouted = w.isRouted && placed == len(w.assigned)
 	return placed
+}
+
+// sessionWith returns the session with a broker, which it adds if there is none.
+func (w *worker) sessionWith(node int32) *session {
+	i := slices.IndexFunc(w.sessions, func(s *session) bool { return s.node == node })
+	if i < 0 {
+		i, w.sessions = len(w.sessions), append(w.sessions, newSession(node))
+	}
+	return w.sessions[i]
 }
 
 func (w *worker) isOverdue(s *session) bool {
@@ -175,7 +184,8 @@ func (w *worker) watchOverdue(ctx context.Context) {
 	})
 }
 
-// handleCheck applies the leaders that are newer than the known ones.
+// handleCheck applies the leaders that are newer than the known ones. The jobs that cannot move
+// away from a silent broker are lost.
 func (w *worker) handleCheck(leaders map[partition]leader) {
 	for p, l := range leaders {
 		if known, ok := w.leaders[p]; ok && l.epoch > known.epoch {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -22,7 +23,7 @@ const ConcurrencyMax = 4096
 // never is a time that does not come.
 const never time.Duration = math.MaxInt64
 
-// Options configures a worker. All fields except Count and Timeout are required.
+// Options configures a worker. All fields except Count, Timeout and HasNoBrake are required.
 type Options struct {
 	Client      *kgo.Client // created with ClientOption
 	Clock       clock.Clock
@@ -32,6 +33,7 @@ type Options struct {
 	Concurrency int           // the number of slots
 	Timeout     time.Duration // how long a handler may run, or 0 for no limit
 	Count       int64         // number of deliveries after which the worker stops, or 0 for no limit
+	HasNoBrake  bool          // makes the worker ignore Result.Outage
 	// DeliveryLimit returns the group's delivery limit, or 0 if it cannot find out.
 	DeliveryLimit func(context.Context) int
 	// Signals stops the worker. The first signal lets the running jobs finish, and a second one aborts
@@ -66,6 +68,7 @@ type worker struct {
 	starts      chan *job     // jobs for the slots' goroutines
 	goroutines  sync.WaitGroup
 	limitLookup singleflight.Group
+	isBraking   atomic.Bool // for the heartbeats
 
 	sessions   []*session
 	latest     map[recordID]*job // the latest delivery of each record that has a slot

@@ -305,12 +305,12 @@ func TestOutageCostsFewAttempts(t *testing.T) {
 			if result := s.takes(10*time.Millisecond)(ctx, j); s.Clock.Elapsed() >= end {
 				return result
 			}
-			return Result{Status: kgo.AckRelease, Summary: "down", MayBeOutage: true}
+			return Result{Status: kgo.AckRelease, Summary: "down", Outage: Unavailable}
 		})
-		if s.wait(outage); len(s.jobs()) > concurrency+brakeFailures+6+int(outage/pauseMax) {
+		if s.wait(outage); len(s.jobs()) > concurrency+unavailableJobs+6+int(outage/lonePauseMax) {
 			t.Errorf("the outage has cost %d attempts", len(s.jobs()))
 		}
-		if s.wait(pauseMax + 2*time.Second); s.count(-1, isDone) != 1500 {
+		if s.wait(lonePauseMax + 2*time.Second); s.count(-1, isDone) != 1500 {
 			t.Errorf("%d jobs are done after the outage", s.count(-1, isDone))
 		}
 		s.stop()
@@ -320,11 +320,14 @@ func TestOutageCostsFewAttempts(t *testing.T) {
 // TestRandomFaults checks that every job gets done, and that the worker keeps its rules, while
 // locks, connections and leaders are lost.
 func TestRandomFaults(t *testing.T) {
-	for seed := range seeds.First(uint64(seeds.Count(40))) {
+	for seed := range seeds.First(uint64(seeds.Count(80))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			simulate(t, 1+2*rng.IntN(2), 1+rng.IntN(12), func(s *simulation) {
 				s.Timeout = 2 * time.Second
+				for _, b := range s.brokers { // No broker keeps leases, or all do, or some.
+					b.keepsLeases = seed%4 >= 2 || seed%4 == 1 && rng.IntN(2) == 0
+				}
 				s.start(func(ctx context.Context, j *Job) Result {
 					own := rand.New(rand.NewPCG(seed, uint64(j.Offset)<<32|uint64(j.Partition)<<16|uint64(j.Delivery)))
 					if own.IntN(5) == 0 {

@@ -50,12 +50,13 @@ func (w *worker) sendNext(ctx context.Context, s *session) {
 		return
 	}
 	r := new(request)
-	r.jobs, s.finished = nextBatch(s.finished)
-	isWanted := true
+	r.jobs = w.takeResults(s)
+	// A fetch cannot open a session with acknowledgements, and would add their partitions to it.
+	mayFetch := s.epoch != 0 || len(r.jobs) == 0
 	for _, j := range r.jobs {
-		j.isLate, isWanted = j.lost != nil, isWanted && s.wanted[j.id().partition]
+		j.isLate, mayFetch = j.lost != nil, mayFetch && s.wanted[j.id().partition] && !j.isAdrift
 	}
-	if isWanted { // A fetch would add the partitions of its acknowledgements to the session.
+	if mayFetch {
 		r.records, r.wait = w.planFetch(s, len(r.jobs))
 	}
 	switch {
@@ -64,6 +65,21 @@ func (w *worker) sendNext(ctx context.Context, s *session) {
 	case len(s.wanted) == 0 && len(s.jobs) == 0 && s.epoch != 0:
 		w.send(ctx, s, closeRequest(s))
 	}
+}
+
+// takeResults removes the finished jobs for the next request from s.
+func (w *worker) takeResults(s *session) []*job {
+	var later []*job
+	due := slices.DeleteFunc(s.finished, func(j *job) bool {
+		mustWait := !w.isDue(j.sendAt)
+		if mustWait {
+			later = append(later, j)
+		}
+		return mustWait
+	})
+	batch, rest := nextBatch(due)
+	s.finished = append(rest, later...)
+	return batch
 }
 
 // nextBatch splits jobs into those for one request, in the order of the protocol, and the rest.
@@ -126,6 +142,9 @@ func (w *worker) send(ctx context.Context, s *session, r *request) {
 		r.names, s.listed = w.names, s.wanted
 	}
 	r.acks = acksOf(r)
+	for _, j := range r.jobs {
+		j.request, j.sendAt = r, 0
+	}
 	ctx, r.cancel = context.WithCancel(ctx)
 	r.sentAt, s.request = w.now, r
 	w.goroutines.Go(func() {
@@ -146,14 +165,20 @@ func (w *worker) handleResponse(s *session, r *request, a *response) {
 		// After an error it is unknown whether the broker has advanced its epoch.
 		s.epoch, s.listed = 0, nil
 		for j := range s.jobs {
-			w.void(j, a.err)
+			if !j.outlives(a) {
+				w.void(j, a.err)
+			}
 		}
 	}
 	isAmbiguous := ambiguousPartitions(r, a)
 	for _, j := range r.jobs {
+		if j.request != r {
+			continue // The job has moved to another session.
+		}
 		p := j.id().partition
 		err := cmp.Or(a.err, a.ackErrs[p])
-		switch {
+		switch j.request = nil; {
+		case w.keepTrying(j, r, a, err):
 		case isAmbiguous[p]:
 			if j.isAlone = true; !r.isRenewal {
 				s.finished = append(s.finished, j)
@@ -171,6 +196,9 @@ func (w *worker) handleResponse(s *session, r *request, a *response) {
 		w.handleFetch(s, r, a)
 	default:
 		s.hasMore = a.err == nil // An acknowledgement can make a retry or the next job of a key ready.
+	}
+	if a.lease != nil && a.err == nil {
+		w.handleLeaseStatus(s, r, a.lease)
 	}
 }
 
@@ -199,7 +227,7 @@ func (w *worker) handleFetch(s *session, r *request, a *response) {
 	asked := r.records
 	for _, d := range a.deliveries {
 		j := w.hold(s, d.Job, lease{deliveredAt: w.now, from: r.sentAt, length: s.lock})
-		switch {
+		switch j.isLeased = a.lease != nil; {
 		case errors.Is(d.err, errGap):
 			w.finish(j, Result{Status: ackGap})
 		case d.err != nil || asked == 0: // A server that ignores the strict limit returns more.

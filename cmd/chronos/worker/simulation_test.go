@@ -16,9 +16,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/failuretag"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -45,9 +47,13 @@ type simRecord struct {
 	readyAt    time.Duration
 	isDone     bool
 	failure    *ledger.Failure
+	// attempts counts the failures, and isDead means that the record was rejected or has used them up.
+	attempts            int
+	isDead, isInherited bool
 
-	isRunning bool
-	results   map[int16]kgo.AckStatus // by delivery
+	mayBeOutage bool // of the latest result, which the brake may turn into a release
+	isRunning   bool
+	results     map[int16]kgo.AckStatus // by delivery
 }
 
 type simPartition struct {
@@ -63,6 +69,11 @@ type simBroker struct {
 	isFrozen   bool
 	turn       int
 	isBreaking bool // whether the next request loses its connection
+
+	keepsLeases        bool
+	isStopping, isDown bool
+	hasWarned          bool           // whether the session knows of isStopping
+	acked              map[int32]bool // the partitions that the session has acknowledged
 }
 
 // simulation implements cluster for one topic. Broker n leads partition n at first.
@@ -79,7 +90,11 @@ type simulation struct {
 	requests, running     int
 	started               []string
 	hasLostLocks, hasLeft bool
-	responseDelay         time.Duration // added once, to the next response with records
+	isBraking             bool
+	attemptsMax           int // or 0 for no limit
+	// afterAcquire is called once, between an acquisition and its response.
+	afterAcquire  func(a *response)
+	responseDelay time.Duration // added once, to the next response with records
 }
 
 // simulate runs test in a bubble. The test starts the worker.
@@ -141,7 +156,7 @@ func (s *simulation) start(handler Handler) {
 		result = handler(ctx, j)
 		s.locked(func() {
 			s.running--
-			r.isRunning, r.results[j.Delivery] = false, result.Status
+			r.isRunning, r.results[j.Delivery], r.mayBeOutage = false, result.Status, result.Outage != 0
 		})
 		return result
 	}
@@ -200,23 +215,58 @@ func (s *simulation) wantLogged(text string, times int) {
 	})
 }
 
-// moveLocked gives a partition a new leader epoch, which ends its locks.
+// moveLocked gives a partition a new leader epoch, which ends its locks unless both leaders keep leases.
 func (s *simulation) moveLocked(p *simPartition, node int32) {
+	keeps, now := s.brokers[p.node].keepsLeases && s.brokers[node].keepsLeases, s.Clock.Elapsed()
 	p.leader, s.hasLostLocks = leader{node, p.epoch + 1}, true
 	for _, r := range p.records {
-		r.lockEnd = 0
+		if r.isInherited = keeps && r.lockEnd > now; r.isInherited {
+			r.lockEnd = now + simLock
+		} else {
+			r.lockEnd = 0
+		}
 	}
 }
 
+// keepLeases makes all brokers honour leases.
+func (s *simulation) keepLeases() {
+	for _, b := range s.brokers {
+		b.keepsLeases = true
+	}
+}
+
+func (s *simulation) leaseStatusLocked(node int32) *share.LeaseStatus {
+	b := s.brokers[node]
+	if !b.keepsLeases {
+		return nil
+	}
+	b.hasWarned = b.isStopping
+	status := &share.LeaseStatus{IsStopping: b.isStopping}
+	for i, p := range s.partitions {
+		for offset, r := range p.records {
+			if p.node == node && b.uses(i) && r.isInherited && r.lockEnd > s.Clock.Elapsed() {
+				status.Inherited = append(status.Inherited,
+					share.Lock{Partition: share.Partition{Index: int32(i)}, Offset: batch.Offset(offset)})
+			}
+		}
+	}
+	return status
+}
+
+func (b *simBroker) uses(partition int) bool {
+	return b.listed[int32(partition)] || b.acked[int32(partition)]
+}
+
 func (s *simulation) endSessionLocked(node int32) {
-	s.brokers[node].epoch, s.brokers[node].listed = 0, nil
-	for _, p := range s.partitions {
+	b := s.brokers[node]
+	for i, p := range s.partitions {
 		for _, r := range p.records[p.start:] {
-			if p.node == node && r.lockEnd != 0 {
+			if p.node == node && r.lockEnd != 0 && !b.hasWarned && (!b.keepsLeases || b.uses(i)) {
 				r.lockEnd, s.hasLostLocks = 0, true
 			}
 		}
 	}
+	b.epoch, b.listed, b.acked, b.hasWarned = 0, nil, nil, false
 }
 
 // reach waits until a broker is not frozen.
@@ -243,7 +293,8 @@ func (s *simulation) metadata(ctx context.Context, node int32) (*kmsg.MetadataRe
 	return a, err
 }
 
-func (s *simulation) stayJoined(context.Context) (*kmsg.ShareGroupHeartbeatResponse, error) {
+func (s *simulation) stayJoined(_ context.Context, isBraking bool) (*kmsg.ShareGroupHeartbeatResponse, error) {
+	s.locked(func() { s.isBraking = isBraking })
 	var all kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition
 	for i := range s.partitions {
 		all.Partitions = append(all.Partitions, int32(i))
@@ -273,6 +324,8 @@ func (s *simulation) exchange(ctx context.Context, r *request) (a response) {
 		if b.isBusy = false; a.err != nil || r.epoch == lastEpoch {
 			s.endSessionLocked(r.node)
 			a = response{err: a.err}
+		} else {
+			a.lease = s.leaseStatusLocked(r.node)
 		}
 	})
 	if a.err = s.reach(ctx, r.node); a.err != nil {
@@ -291,6 +344,10 @@ func (s *simulation) exchange(ctx context.Context, r *request) (a response) {
 			if len(a.deliveries) > 0 {
 				delay, s.responseDelay = delay+s.responseDelay, 0
 			}
+			if f := s.afterAcquire; f != nil && len(a.deliveries) > 0 {
+				s.afterAcquire = nil
+				f(&a)
+			}
 		})
 		pause(s.Clock, delay, nil)
 	}
@@ -304,14 +361,16 @@ func (s *simulation) beginLocked(r *request) response {
 		s.t.Errorf("a request has %d bytes", size)
 	}
 	switch {
-	case b.isBreaking:
+	case b.isBreaking || b.isDown:
 		b.isBreaking = false
 		return response{err: io.ErrUnexpectedEOF}
 	case r.epoch == lastEpoch:
-	case r.epoch != b.epoch || r.epoch == 0 && (r.records == 0 || len(r.acks) > 0):
+	case r.epoch == 0 && r.records == 0 && !b.keepsLeases && len(r.acks) > 0 && r.jobs[0].isLeased:
+		return response{err: kerr.InvalidShareSessionEpoch}
+	case r.epoch != b.epoch || r.epoch == 0 && (r.records == 0 && !b.keepsLeases || r.records > 0 && len(r.acks) > 0):
 		s.t.Errorf("broker %d at epoch %d gets %+v", r.node, b.epoch, r)
 	case r.epoch == 0:
-		b.listed = map[int32]bool{}
+		b.listed, b.acked = map[int32]bool{}, map[int32]bool{}
 	}
 	b.epoch++
 	for _, p := range r.added {
@@ -321,6 +380,7 @@ func (s *simulation) beginLocked(r *request) response {
 		delete(b.listed, p.index)
 	}
 	for _, acks := range r.acks {
+		b.acked[acks.index] = true
 		if err := s.acknowledgeLocked(r.node, acks); err != nil {
 			a.ackErrs[acks.partition] = err
 		}
@@ -349,16 +409,26 @@ func (s *simulation) acknowledgeLocked(node int32, acks partitionAcks) error {
 		status := kgo.AckStatus(b.AcknowledgeTypes[0])
 		for _, r := range p.records[b.FirstOffset : b.LastOffset+1] {
 			if status == kgo.AckRenew {
-				r.lockEnd = now + simLock
+				r.lockEnd, r.isInherited = now+simLock, false
 				continue
 			}
-			if want := cmp.Or(r.results[r.deliveries], kgo.AckRelease); status != want || r.isRunning {
+			r.failure = failuretag.Get(&b.UnknownTags)
+			isSpared := s.brokers[node].keepsLeases && r.failure != nil && (r.failure.IsPutOff || r.failure.IsInterrupted)
+			want := cmp.Or(r.results[r.deliveries], kgo.AckRelease)
+			if status == kgo.AckRelease && (r.mayBeOutage || isSpared && r.isInherited) {
+				want = status
+			}
+			if status != want || r.isRunning {
 				s.t.Errorf("offsets %d to %d are acknowledged as %d, but one is %+v", b.FirstOffset, b.LastOffset, status, r)
 			}
-			if r.failure = failuretag.Get(&b.UnknownTags); r.failure != nil {
+			if r.failure != nil {
 				r.readyAt = now + r.failure.RetryAfter
 			}
-			r.lockEnd, r.isDone = 0, status != kgo.AckRelease
+			if status == kgo.AckRelease && !isSpared {
+				r.attempts++
+			}
+			r.isDead = status == kgo.AckReject || s.attemptsMax > 0 && r.attempts == s.attemptsMax
+			r.lockEnd, r.isDone = 0, status != kgo.AckRelease || r.isDead
 		}
 	}
 	return nil
@@ -379,8 +449,8 @@ func (s *simulation) acquireLocked(r *request, a *response) {
 		for offset := p.start; offset < len(p.records); offset++ {
 			record := p.records[offset]
 			if b.listed[index] && p.node == r.node && len(a.deliveries) < r.records && !record.isDone &&
-				max(record.lockEnd, record.readyAt) <= now {
-				record.deliveries, record.lockEnd = record.deliveries+1, now+simLock
+				max(record.lockEnd, record.readyAt) <= now && !b.isStopping {
+				record.deliveries, record.lockEnd, record.isInherited = record.deliveries+1, now+simLock, false
 				a.deliveries = append(a.deliveries, delivery{Job: Job{
 					Record: &kgo.Record{Topic: "jobs", Partition: index, Offset: int64(offset)}, Delivery: record.deliveries,
 				}})

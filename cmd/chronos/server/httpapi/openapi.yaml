@@ -3313,6 +3313,9 @@ components:
               client_host: { type: string }
               topics: { type: array, items: { type: string }, description: The subscribed topics }
               partitions: { type: integer, description: Number of assigned partitions }
+              braking:
+                type: boolean
+                description: The member is a webhook worker that takes its endpoint for down, and puts jobs off. Absent otherwise
         partitions:
           type: array
           description: All partitions of the group's topics, sorted by topic and partition

@@ -141,6 +141,7 @@ type ShareMember struct {
 	ClientHost string   `json:"client_host"`
 	Topics     []string `json:"topics"`
 	Partitions int      `json:"partitions"`
+	IsBraking  bool     `json:"braking,omitempty"`
 }
 
 // SharePartition is a share group's progress in one partition. End and Lag are omitted while the
@@ -219,8 +220,9 @@ func describeShare(c *call) (any, error) {
 		s.DeadLetterTopic, s.HidesDeadLetterTopic = "", true
 	}
 	for _, m := range d.Members {
-		s.Members = append(s.Members,
-			ShareMember{m.ID, m.ClientID, m.Host, append([]string{}, m.Topics...), m.Partitions})
+		s.Members = append(s.Members, ShareMember{
+			m.ID, m.ClientID, m.Host, append([]string{}, m.Topics...), m.Partitions, m.IsBraking,
+		})
 	}
 	for _, p := range d.Partitions {
 		s.Lag, s.Blocked = s.Lag+max(p.Lag, 0), s.Blocked+p.Blocked

@@ -208,6 +208,7 @@ type Member struct {
 	ID, ClientID, Host string
 	Topics             []string
 	Partitions         int // number of assigned partitions
+	IsBraking          bool
 }
 
 // Describe returns a share group's members and its durable progress.
@@ -227,7 +228,7 @@ func (n *Node) describe(ctx context.Context, group string) (Description, *descri
 	}
 	for _, m := range known.Members {
 		d.Members = append(d.Members,
-			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count()})
+			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count(), m.IsBraking})
 	}
 	if d.Partitions = known.Stats; d.Partitions == nil { // An older coordinator sends states.
 		d.Partitions = n.partitionStats(ctx, group, &known.Description)

@@ -13,9 +13,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
-// A leader change releases all record locks, and clients drop their acknowledgements for the old
-// leader. Before a planned leadership transfer, the leader therefore stops delivering records and
-// waits until the acquired records are acknowledged.
+// A leader change releases the record locks of Kafka's clients, which drop their acknowledgements
+// for the old leader. Before a planned leadership transfer, the leader therefore stops delivering
+// records and waits until the acquired records are acknowledged.
 const (
 	// acknowledgementWaitMax limits the wait for acknowledgements.
 	acknowledgementWaitMax = 3 * time.Second
@@ -63,19 +63,18 @@ func (t *transfers) close() {
 // PrepareShutdown permanently stops delivering records, and waits up to acknowledgementWaitMax for
 // outstanding acknowledgements. The server must keep serving clients during the call.
 func (n *Node) PrepareShutdown() {
-	n.awaitAcknowledgements(func(share.Partition) bool { return true })
+	n.awaitAcknowledgements(n.QuiesceForShutdown)
 	n.Drain()
 }
 
-func (n *Node) awaitAcknowledgements(pick func(share.Partition) bool) (resume func()) {
+func (n *Node) awaitAcknowledgements(quiesce func(context.Context)) {
 	ctx, cancel := context.WithTimeout(n.transfers.ctx, acknowledgementWaitMax)
 	defer cancel()
-	resume = n.Quiesce(ctx, pick)
+	quiesce(ctx)
 	if ctx.Err() != nil {
 		n.o.Logger.Info("giving up leadership while share group members still hold records; those"+
-			" records will be delivered again", zap.Duration("waited", acknowledgementWaitMax))
+			" of Kafka clients will be delivered again", zap.Duration("waited", acknowledgementWaitMax))
 	}
-	return resume
 }
 
 // prepareTransfer is a cluster.TransferHook. The first call for a term starts the pause in the
@@ -98,11 +97,13 @@ func (n *Node) prepareTransfer(id metadata.ReplicaGroupID, term raftgroup.Term) 
 
 func (n *Node) pauseForTransfer(key transfer) {
 	t := n.transfers
-	resume := n.awaitAcknowledgements(func(p share.Partition) bool {
+	isInGroup := func(p share.Partition) bool {
 		topic := n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic))
 		return topic != nil && int(p.Index) < len(topic.Partitions) &&
 			topic.Partitions[p.Index].Group == key.group
-	})
+	}
+	var resume func()
+	n.awaitAcknowledgements(func(ctx context.Context) { resume = n.Quiesce(ctx, isInGroup) })
 	t.mu.Lock()
 	t.mu.isReady[key] = true
 	t.mu.Unlock()

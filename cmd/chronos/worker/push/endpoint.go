@@ -9,9 +9,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -29,6 +31,8 @@ const (
 	connectTimeout = 10 * time.Second
 	// idleTimeout closes an unused connection before a firewall is likely to forget it.
 	idleTimeout = 30 * time.Second
+	// deferHeader puts the job off, for at least deferMin. Its value is like that of Retry-After.
+	deferHeader, deferMin = "Chronos-Defer", time.Second
 )
 
 // Options configures an Endpoint.
@@ -39,8 +43,11 @@ type Options struct {
 	Header      http.Header    // from ParseHeaders, or nil
 	Secrets     [][]byte       // from ParseSecrets, or nil for requests without a signature
 	RootCAs     *x509.CertPool // nil for those of the system
-	Concurrency int
-	Clock       clock.Clock
+	// FinalStatuses, from ParseStatuses, are the only statuses that reject a job, and never count as
+	// an outage. With nil, most 4xx statuses reject it.
+	FinalStatuses []int
+	Concurrency   int
+	Clock         clock.Clock
 }
 
 // Endpoint posts jobs to one URL.
@@ -74,9 +81,16 @@ func (e *Endpoint) Close() { e.transport.CloseIdleConnections() }
 
 // Handle is a worker.Handler. It posts the job, and decides by the status of the response.
 func (e *Endpoint) Handle(ctx context.Context, j *worker.Job) worker.Result {
-	response, err := e.transport.RoundTrip(e.requestFor(j).WithContext(ctx))
+	var hasConnected atomic.Bool
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { hasConnected.Store(true) },
+	})
+	response, err := e.transport.RoundTrip(e.requestFor(j).WithContext(traced))
 	if err != nil {
-		result := worker.Result{Status: kgo.AckRelease, Summary: err.Error(), MayBeOutage: true}
+		result := worker.Result{Status: kgo.AckRelease, Summary: err.Error(), Outage: worker.Unreachable}
+		if hasConnected.Load() {
+			result.Outage = worker.Unavailable
+		}
 		if result.WasAborted = ctx.Err() != nil; result.WasAborted {
 			result.Summary = context.Cause(ctx).Error()
 		} else if errors.Is(err, io.EOF) {
@@ -85,10 +99,15 @@ func (e *Endpoint) Handle(ctx context.Context, j *worker.Job) worker.Result {
 		return result
 	}
 	defer func() { _ = response.Body.Close() }() // The status has decided the job.
-	result := resultOf(response.StatusCode)
+	result := resultOf(response.StatusCode, e.o.FinalStatuses)
 	body := io.Discard
 	if result.Status != kgo.AckAccept {
-		body, result.RetryAfter = &result.Output, retryAfter(response.Header, e.o.Clock.Now())
+		h, now := response.Header, e.o.Clock.Now()
+		body, result.RetryAfter = &result.Output, waitOf(h, "Retry-After", now)
+		if h.Get(deferHeader) != "" {
+			result.Status, result.Outage, result.IsPutOff = kgo.AckRelease, 0, true
+			result.RetryAfter = max(waitOf(h, deferHeader, now), deferMin)
+		}
 	}
 	if response.ContentLength != 0 {
 		_, _ = io.CopyN(body, response.Body, responseBodyBytesMax) // An incomplete body changes nothing.
@@ -109,30 +128,10 @@ func (e *Endpoint) requestFor(j *worker.Job) *http.Request {
 	return r
 }
 
-// resultOf decides what an HTTP status means for the job.
-func resultOf(status int) worker.Result {
-	if status/100 == 2 {
-		return worker.Result{Status: kgo.AckAccept}
-	}
-	result := worker.Result{
-		Status: kgo.AckRelease, MayBeOutage: true,
-		Summary: strings.TrimSpace("HTTP " + strconv.Itoa(status) + " " + http.StatusText(status)),
-	}
-	switch {
-	case status/100 == 3:
-		result.Summary += "; redirects are not followed"
-	case status == http.StatusRequestTimeout, status == http.StatusTooManyRequests:
-	case status/100 == 4:
-		// Wrong credentials fail every job, whereas the other statuses may be about this one.
-		result.Status, result.MayBeOutage = kgo.AckReject, status == http.StatusUnauthorized
-	}
-	return result
-}
-
-// retryAfter returns the wait that a response asks for, or 0. A date counts from the response's own
-// Date if it has one, so that the clocks of the two machines need not agree.
-func retryAfter(h http.Header, now time.Time) time.Duration {
-	text := h.Get("Retry-After")
+// waitOf returns the wait that a header of a response asks for, or 0. A date counts from the
+// response's own Date if it has one, so that the clocks of the two machines need not agree.
+func waitOf(h http.Header, name string, now time.Time) time.Duration {
+	text := h.Get(name)
 	var seconds float64
 	if strings.Trim(text, "0123456789.") == "" {
 		seconds, _ = strconv.ParseFloat(text, 64) // It gives 0 for bad syntax, and +Inf for an overflow.

@@ -68,10 +68,19 @@ func TestStatuses(t *testing.T) {
 		w.WriteHeader(status)
 		fmt.Fprint(w, "why")
 	})
+	outages := map[int]worker.Outage{}
+	for outage, statuses := range map[worker.Outage][]int{
+		worker.Suspected:   {301, 302, 303, 307, 308, 401, 403, 404, 405, 407, 500, 599, 600},
+		worker.Unavailable: {408, 429, 502, 503, 504},
+	} {
+		for _, status := range statuses {
+			outages[status] = outage
+		}
+	}
 	for want, statuses := range map[kgo.AckStatus][]int{
 		kgo.AckAccept:  {200, 202, 204, 299},
-		kgo.AckRelease: {301, 302, 303, 307, 308, 408, 429, 500, 503, 599, 600},
-		kgo.AckReject:  {400, 401, 403, 404, 409, 410, 422, 499},
+		kgo.AckRelease: {301, 302, 303, 307, 308, 408, 429, 500, 502, 503, 504, 599, 600},
+		kgo.AckReject:  {400, 401, 403, 404, 405, 407, 409, 410, 422, 499},
 	} {
 		for _, status := range statuses {
 			requests.Store(0)
@@ -79,9 +88,52 @@ func TestStatuses(t *testing.T) {
 			isExplained := strings.HasPrefix(got.Summary, fmt.Sprint("HTTP ", status)) &&
 				reflect.DeepEqual(got.Output, tailOf("why")) && got.RetryAfter == 7*time.Second
 			if got.Status != want || isExplained == (want == kgo.AckAccept) || requests.Load() != 1 ||
-				got.MayBeOutage != (want == kgo.AckRelease || status == 401) {
+				got.Outage != outages[status] {
 				t.Errorf("%d gives %+v after %d requests", status, got, requests.Load())
 			}
+		}
+	}
+}
+
+func TestFinalStatuses(t *testing.T) {
+	for list, want := range map[string]string{
+		"none": "", "404": "404", " 410, 503 ": "410 503", "4xx": "400 404 410 429", "3xx,500": "301 500",
+	} {
+		final, err := ParseStatuses(list)
+		var got []string
+		for _, status := range []int{200, 301, 400, 404, 410, 429, 500, 503} {
+			r := resultOf(status, final)
+			if r.Status == kgo.AckReject {
+				got = append(got, fmt.Sprint(status))
+			}
+			if (r.Outage != 0) != (r.Status == kgo.AckRelease) {
+				t.Errorf("with %q, %d gives %+v", list, status, r)
+			}
+		}
+		if err != nil || strings.Join(got, " ") != want {
+			t.Errorf("%q rejects %q (%v)", list, got, err)
+		}
+	}
+	for _, list := range []string{"", ",", "200", "2xx", "600", "xx", "40xx", "404;410", "none,404", "400-404"} {
+		if final, err := ParseStatuses(list); err == nil {
+			t.Errorf("%q gives %v", list, final)
+		}
+	}
+}
+
+func TestDeferHeader(t *testing.T) {
+	for value, want := range map[string]time.Duration{"90": 90 * time.Second, "0": deferMin, "later": deferMin} {
+		e := endpointOf(t, func(w http.ResponseWriter, r *http.Request) {
+			if w.Header().Set("chronos-defer", value); r.ContentLength > 0 {
+				w.WriteHeader(http.StatusConflict)
+			}
+		})
+		got := e.Handle(t.Context(), newJob("busy"))
+		if got.Status != kgo.AckRelease || !got.IsPutOff || got.RetryAfter != want || got.Outage != 0 {
+			t.Errorf("%q gives %+v", value, got)
+		}
+		if got := e.Handle(t.Context(), newJob("")); got.Status != kgo.AckAccept || got.IsPutOff {
+			t.Errorf("%q with status 200 gives %+v", value, got)
 		}
 	}
 }
@@ -105,7 +157,7 @@ func TestRetryAfter(t *testing.T) {
 		{date(-time.Minute), date(-time.Hour), 59 * time.Minute},
 		{"Fri, 31 Dec 9999 23:59:59 GMT", "", ledger.RetryAfterMax},
 	} {
-		if got := retryAfter(http.Header{"Retry-After": {c.value}, "Date": {c.date}}, testTime); got != c.want {
+		if got := waitOf(http.Header{"Wait": {c.value}, "Date": {c.date}}, "Wait", testTime); got != c.want {
 			t.Errorf("%+v gives %v", c, got)
 		}
 	}
@@ -140,7 +192,8 @@ func TestHangingEndpoint(t *testing.T) {
 		cancel()
 		<-r.Context().Done() // The worker closes the connection.
 	})
-	if got := e.Handle(ctx, newJob("")); got.Status != kgo.AckRelease || !got.WasAborted || !got.MayBeOutage {
+	if got := e.Handle(ctx, newJob("")); got.Status != kgo.AckRelease || !got.WasAborted ||
+		got.Outage != worker.Unavailable {
 		t.Errorf("%+v", got)
 	}
 }
@@ -161,7 +214,8 @@ func TestConnectionErrors(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	for e, want := range map[*Endpoint]string{trusting: "closed the connection", other: "certificate"} {
-		if got := e.Handle(t.Context(), newJob("hang up")); got.Status != kgo.AckRelease || !got.MayBeOutage ||
+		outage := map[*Endpoint]worker.Outage{trusting: worker.Unavailable, other: worker.Unreachable}[e]
+		if got := e.Handle(t.Context(), newJob("hang up")); got.Status != kgo.AckRelease || got.Outage != outage ||
 			!strings.Contains(got.Summary, want) || strings.Contains(got.Summary, "hidden") {
 			t.Errorf("%+v, want %q", got, want)
 		}

@@ -36,6 +36,11 @@ var ErrNoReader = errors.New("the output pipe of the command is closed")
 
 // Runner runs one command for each job.
 type Runner struct {
+	// PutOffCode, unless it is 0, is the exit code that puts a job off for PutOffFor. The caller may
+	// set them before the first job.
+	PutOffCode int
+	PutOffFor  time.Duration
+
 	command   []string
 	inherited []string // environment variables
 	outputs   *outputs
@@ -106,6 +111,8 @@ func (r *Runner) Handle(ctx context.Context, j *worker.Job) worker.Result {
 		result.Summary = "the output was lost: " + outputErr.Error()
 	case state.Success():
 		result.Status = kgo.AckAccept
+	case state.ExitCode() == r.PutOffCode:
+		result.IsPutOff, result.RetryAfter = true, r.PutOffFor
 	case state.ExitCode() == exitReject:
 		result.Status = kgo.AckReject
 	}

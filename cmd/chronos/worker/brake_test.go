@@ -1,0 +1,126 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func isDead(r *simRecord) bool { return r.isDead }
+
+func isAccepted(r *simRecord) bool { return r.isDone && !r.isDead }
+
+var (
+	notFound    = Result{Status: kgo.AckReject, Summary: "404", Outage: Suspected}
+	serverError = Result{Status: kgo.AckRelease, Summary: "500", Outage: Suspected}
+	unavailable = Result{Status: kgo.AckRelease, Summary: "503", Outage: Unavailable}
+	refused     = Result{Status: kgo.AckRelease, Summary: "refused", Outage: Unreachable}
+)
+
+// startFailing starts a worker whose jobs take 10 ms, and end with failure if fails says so.
+func (s *simulation) startFailing(failure Result, fails func(*Job) bool) {
+	s.keepLeases()
+	s.attemptsMax = 3
+	s.start(func(ctx context.Context, j *Job) Result {
+		if result := s.takes(10*time.Millisecond)(ctx, j); !fails(j) {
+			return result
+		}
+		return failure
+	})
+}
+
+func TestFailingJobsStallNoSoundOnes(t *testing.T) {
+	for _, c := range []struct {
+		failure     Result
+		concurrency int
+		within      time.Duration
+	}{
+		{serverError, 16, time.Second},
+		{notFound, 16, time.Second},
+		{serverError, 1, 10 * time.Second},
+		{unavailable, 16, 30 * time.Second},
+		{unavailable, 1, 30 * time.Second},
+	} {
+		t.Run(fmt.Sprint(c.failure.Summary, " ", c.concurrency), func(t *testing.T) {
+			simulate(t, 1, c.concurrency, func(s *simulation) {
+				s.put(0, 200)
+				s.startFailing(c.failure, func(j *Job) bool { return j.Offset < 100 })
+				if s.wait(c.within); s.count(0, isAccepted) != 100 {
+					t.Errorf("%d sound jobs are done", s.count(0, isAccepted))
+				}
+				if s.wait(20 * time.Second); s.count(0, isDead) != 100 || s.isBraking {
+					t.Errorf("%d failing jobs are dead; braking: %t", s.count(0, isDead), s.isBraking)
+				}
+				s.stop()
+			})
+		})
+	}
+}
+
+func TestAnOutageBuriesNoQueue(t *testing.T) {
+	const jobs, outage = 60, 20 * time.Second
+	for _, c := range []struct {
+		failure        Result
+		dead, requests int
+	}{
+		{notFound, suspectedJobs - 1, 15 * jobs},
+		{serverError, 0, 15 * jobs},
+		{unavailable, 0, 3 * jobs},
+		{refused, 0, 30},
+	} {
+		t.Run(c.failure.Summary, func(t *testing.T) {
+			simulate(t, 1, 16, func(s *simulation) {
+				s.put(0, jobs)
+				end := s.Clock.Elapsed() + outage
+				s.startFailing(c.failure, func(*Job) bool { return s.Clock.Elapsed() < end })
+				if s.wait(outage - time.Second); !s.isBraking || len(s.jobs()) > c.requests {
+					t.Errorf("braking: %t, after %d requests", s.isBraking, len(s.jobs()))
+				}
+				if s.wait(outage); s.count(0, isAccepted) != jobs-c.dead || s.isBraking {
+					t.Errorf("%d jobs are accepted; braking: %t", s.count(0, isAccepted), s.isBraking)
+				}
+				s.stop()
+				s.wantLogged("seems to be down", 1)
+				s.wantLogged("works again", 1)
+			})
+		})
+	}
+}
+
+// Neither a job from before the outage nor a brief recovery shows that the other jobs are to blame.
+func TestASingleSuccessBuriesNoQueue(t *testing.T) {
+	for name, c := range map[string]struct {
+		succeeds func(*simulation, *Job) bool
+		dead     int
+	}{
+		"a slow job": {func(s *simulation, j *Job) bool {
+			return j.Offset == 0 && pause(s.Clock, 5*time.Second, nil)
+		}, suspectedJobs - 1},
+		"a recovery": {func(_ *simulation, j *Job) bool { return j.Offset == 99 && j.Delivery == 3 }, 2 * suspectedJobs},
+	} {
+		simulate(t, 1, 4, func(s *simulation) {
+			s.put(0, 1)
+			s.startFailing(notFound, func(j *Job) bool { return !c.succeeds(s, j) })
+			s.wait(time.Second)
+			s.put(0, 99)
+			if s.wait(10 * time.Second); s.count(0, isDead) > c.dead || s.count(0, isAccepted) != 1 {
+				t.Errorf("%s: %d jobs are dead, and %d accepted", name, s.count(0, isDead), s.count(0, isAccepted))
+			}
+			s.stop()
+		})
+	}
+}
+
+func TestAFewFailingJobsUseTheirAttempts(t *testing.T) {
+	simulate(t, 1, 16, func(s *simulation) {
+		s.put(0, suspectedJobs-1)
+		s.startFailing(serverError, func(*Job) bool { return true })
+		if s.wait(time.Second); s.count(0, isDead) != suspectedJobs-1 {
+			t.Errorf("%d jobs are dead", s.count(0, isDead))
+		}
+		s.stop()
+	})
+}

@@ -1,0 +1,14 @@
+// Package workertag encodes what the workers of the chronos command and a broker tell each other
+// beyond Kafka's protocol, as tagged fields at the top level of a message. A peer that does not
+// know a tag skips it, and a value that is too short counts as absent. Numbers are big-endian.
+// Package failuretag has the fields of an acknowledgement.
+//
+// Tag 17228 in a ShareFetch or ShareAcknowledge request has the 4 bytes of the worker's lease. The
+// same tag in the response means that the broker honours the lease, and that it puts jobs off:
+//
+//	1 byte     bit 0 is set if the broker is stopping
+//	28 bytes   for each inherited lock: the topic ID, the partition and the offset
+//
+// Tag 17229 in a ShareGroupHeartbeat request is empty, and means that the worker's brake is
+// engaged.
+package workertag

@@ -1,0 +1,77 @@
+package workertag
+
+import (
+	"encoding/binary"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+const (
+	leaseNumber, brakeNumber = 0x434c, 0x434d
+	leaseBytes, lockBytes    = 4, 28
+	stoppingBit              = 1
+)
+
+func find(tags *kmsg.Tags, number uint32) (found []byte, ok bool) {
+	tags.Each(func(key uint32, value []byte) {
+		if key == number {
+			found, ok = value, true
+		}
+	})
+	return found, ok
+}
+
+// SetLease adds a lease to the tags of a request.
+func SetLease(tags *kmsg.Tags, lease ledger.Owner) {
+	tags.Set(leaseNumber, binary.BigEndian.AppendUint32(nil, uint32(lease)))
+}
+
+// Lease returns the lease in the tags of a request, or 0.
+func Lease(tags *kmsg.Tags) ledger.Owner {
+	if value, _ := find(tags, leaseNumber); len(value) >= leaseBytes {
+		return ledger.Owner(binary.BigEndian.Uint32(value))
+	}
+	return 0
+}
+
+// SetStatus adds the status of a lease to the tags of a response.
+func SetStatus(tags *kmsg.Tags, s share.LeaseStatus) {
+	value := make([]byte, 1, 1+len(s.Inherited)*lockBytes)
+	if s.IsStopping {
+		value[0] = stoppingBit
+	}
+	for _, l := range s.Inherited {
+		value = append(value, l.Partition.Topic[:]...)
+		value = binary.BigEndian.AppendUint32(value, uint32(l.Partition.Index))
+		value = binary.BigEndian.AppendUint64(value, uint64(l.Offset))
+	}
+	tags.Set(leaseNumber, value)
+}
+
+// Status returns the status in the tags of a response, or nil if the broker ignores leases.
+func Status(tags *kmsg.Tags) *share.LeaseStatus {
+	value, _ := find(tags, leaseNumber)
+	if len(value) == 0 {
+		return nil
+	}
+	s := &share.LeaseStatus{IsStopping: value[0]&stoppingBit != 0}
+	for rest := value[1:]; len(rest) >= lockBytes; rest = rest[lockBytes:] {
+		p := share.Partition{Topic: [16]byte(rest), Index: int32(binary.BigEndian.Uint32(rest[16:]))}
+		offset := batch.Offset(binary.BigEndian.Uint64(rest[20:]))
+		s.Inherited = append(s.Inherited, share.Lock{Partition: p, Offset: offset})
+	}
+	return s
+}
+
+// SetBraking marks a heartbeat as that of a worker whose brake is engaged.
+func SetBraking(tags *kmsg.Tags) { tags.Set(brakeNumber, nil) }
+
+// IsBraking reports whether a heartbeat has that mark.
+func IsBraking(tags *kmsg.Tags) bool {
+	_, ok := find(tags, brakeNumber)
+	return ok
+}
