@@ -91,6 +91,11 @@ func TestFirstUserWithALimitOwnsAGroup(t *testing.T) {
 		if w.ownerRecords() > 0 || len(w.o.Memory.Users()) > 0 {
 			t.Error("a user without a limit has become an owner")
 		}
+		stale := commitRequest("g", 1)
+		stale.Principal, stale.MemberID, stale.Generation = "User:b", "stranger", 7
+		if w.commit(stale).Get(); w.ownerRecords() > 0 || len(w.o.Memory.Users()) > 0 {
+			t.Error("a refused request has made its user the owner")
+		}
 		w.log.Reject(errors.New("the disk is full"))
 		wantErr(t, w.commitAs("User:a", "g", 0), ErrCoordinatorNotAvailable)
 		w.log.Heal()

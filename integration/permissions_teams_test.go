@@ -15,6 +15,7 @@ func (c aclCluster) testForeignRedrive() {
 		deadletter.HeaderTopic+"=foreign", deadletter.HeaderPartition+"=0", deadletter.HeaderOffset+"=0"))
 	c.expect("admin", redrive+`{"dry_run":true}`, `"targets":["ours"]`)
 	c.expect("admin", redrive+"{}", "409 Conflict", "--topic foreign")
+	c.expect("admin", "POST /v1/shares/ours/jobs/foreign/0/0/retry", "409 Conflict", "--topic foreign")
 	c.must(c.produce(c.admin, "foreign", 0, "marker"))
 	c.expect("admin", redrive+`{"topic":"foreign"}`, "200 OK")
 	c.expectValues("foreign", "marker", "forged")

@@ -67,8 +67,19 @@ func (m *Manager) ChangeACLs(plan func(acl.Set) metadata.ChangeACLs) error {
 
 // SetCredentials durably changes the credentials of a user.
 func (m *Manager) SetCredentials(change metadata.SetCredentials) error {
+	return m.SetCredentialsIf(change, func(*metadata.User) error { return nil })
+}
+
+// SetCredentialsIf is like SetCredentials, unless check refuses the user, who is nil if there is
+// none. No other change comes between the two.
+func (m *Manager) SetCredentialsIf(
+	change metadata.SetCredentials, check func(*metadata.User) error,
+) error {
 	return m.change(false, func(image *metadata.Image) (metadata.Command, error) {
 		c := metadata.Command{SetCredentials: new(change)}
+		if err := check(image.User(change.Name)); err != nil {
+			return c, err
+		}
 		if image.SaltSecret() == nil {
 			c.SetCredentials.SaltSecret = []byte(rand.Text())
 		}

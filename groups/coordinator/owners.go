@@ -35,12 +35,18 @@ type userReservation struct {
 // UpdateAs is like Update, for a request of the given principal that may need memory.
 func (r *Runtime[E]) UpdateAs(principal, id string, transition func(fx *Effects, e E) error) error {
 	s := r.ShardFor(id)
-	return s.Update(func(fx *Effects) error {
+	return s.Update(func(fx *Effects) (err error) {
 		if b := s.billOf(id); (b == nil || !b.isStored) && fx.memory.LimitOf(principal) > 0 {
 			fx.claimant, fx.claimed = principal, id
 			if b != nil && b.owner == "" {
 				b.owner = principal
 				fx.memory.ChargeUser(principal, b.charged)
+				defer func() {
+					if err != nil { // A refused request must not put others' group under its limit.
+						fx.memory.ChargeUser(principal, memory.Usage{}.Minus(b.charged))
+						b.owner, fx.claimant = "", ""
+					}
+				}()
 			}
 		}
 		return transition(fx, s.find(id))

@@ -79,6 +79,9 @@ func (g *group) deadLetterLoop(q *queue) {
 	}
 }
 
+// quotaCheckEvery is how often dead letters that wait for a quota look at it again.
+const quotaCheckEvery = 5 * time.Second
+
 // nextAllowedTask is like nextDeadLetterTask, but first waits for the worker's quota. It waits only
 // once, so that the worker's producers cannot hold dead letters back forever.
 func (g *group) nextAllowedTask(q *queue) *deadLetterTask {
@@ -87,13 +90,16 @@ func (g *group) nextAllowedTask(q *queue) *deadLetterTask {
 		return task
 	}
 	wait := g.d.chargeLetters(task.worker, 0)
-	if wait <= 0 {
-		return task
+	// The quota may be raised in the meantime, or another user's worker may take over.
+	for ; wait > 0; wait = min(wait-quotaCheckEvery, g.d.chargeLetters(task.worker, 0)) {
+		if !g.d.sleep(min(wait, quotaCheckEvery)) {
+			return nil
+		}
+		if task = g.nextDeadLetterTask(q); task == nil { // Another broker may lead the partition by now.
+			return nil
+		}
 	}
-	if !g.d.sleep(wait) {
-		return nil
-	}
-	return g.nextDeadLetterTask(q) // Another broker may lead the partition by now.
+	return task
 }
 
 // nextDeadLetterTask returns the next records to dead-letter, or nil if the goroutine should exit.

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
-	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -52,7 +51,7 @@ func (l *resetLines) take(group string, now time.Duration) (skipped int, ok bool
 func (c *call) auditCommit(
 	what, group, member string, topics []groups.CommitTopic, a groups.CommitResponse,
 ) {
-	if member != "" || a.Err != nil || c.session.isDirect || c.s.o.Authorizer.Mode() == authz.Off {
+	if member != "" || a.Err != nil || c.session.isDirect || c.s.o.Authorizer == nil {
 		return
 	}
 	var offsets []string

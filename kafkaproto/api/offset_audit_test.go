@@ -10,8 +10,7 @@ import (
 )
 
 func TestCommitsFromOutsideAGroupAreAudited(t *testing.T) {
-	b := newACLFixture(t, authz.Enforce)
-	b.grant("Read topic t", "Read group *")
+	b := newACLFixture(t, authz.Off)
 	commit := func(group, member string, offset int64) {
 		b.do(&kmsg.OffsetCommitRequest{
 			Version: 9, Group: group, MemberID: member, Generation: -1,

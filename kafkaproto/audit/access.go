@@ -15,7 +15,8 @@ import (
 const (
 	// accessPeriod is how long the repeats of a login or a read are counted before their summary.
 	accessPeriod = 10 * time.Minute
-	// userAccessesMax limits the distinct logins of one user in a period, and separately the reads.
+	// userAccessesMax limits the distinct logins of one user in a period, and separately the reads
+	// whose repeats are counted.
 	userAccessesMax = 256
 	// accessesMax limits those of all users. Reaching it ends the period, and omits nothing.
 	accessesMax = 128 * userAccessesMax
@@ -64,6 +65,8 @@ func (t *tally) add(a access) (isFirst bool) {
 	if isFirst = u.distinct < userAccessesMax; isFirst {
 		t.repeats[a] = 0
 		u.distinct++
+	} else if a.verdict == recordsRead {
+		return true // Otherwise a user could hide a read behind harmless ones.
 	} else {
 		u.omitted++
 	}

@@ -95,3 +95,13 @@ func TestManyUsersTakeBoundedMemory(t *testing.T) {
 		t.Errorf("%d accesses are kept, and %d of %d users have a line", kept, lines.Len(), users)
 	}
 }
+
+func TestNoReadHidesBehindOthers(t *testing.T) {
+	l, lines := openObserved(t, Options{Access: true})
+	for i := range userAccessesMax {
+		l.Read(alice, acl.OfTopic(strconv.Itoa(i)))
+	}
+	if l.Read(alice, acl.OfTopic("salaries")); lines.FilterField(zap.String("resource", "Topic:salaries")).Len() != 1 {
+		t.Error("the read has no line")
+	}
+}

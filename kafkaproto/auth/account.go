@@ -44,7 +44,12 @@ func (a *Authenticator) PasswordUnchanged(id Identity) bool {
 		return true
 	}
 	acc, err := a.lookup(id.Name())
-	return err == nil && acc.storedKeys() == id.storedKeys && acc.user.Serial == id.serial
+	return err == nil && id.HasPasswordOf(acc.user)
+}
+
+// HasPasswordOf reports whether id logged in with the current password of a user, who may be nil.
+func (id Identity) HasPasswordOf(u *metadata.User) bool {
+	return u != nil && u.Serial == id.serial && account{user: u}.storedKeys() == id.storedKeys
 }
 
 // storedKeys returns a value that changes whenever a password of the user changes.

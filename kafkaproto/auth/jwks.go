@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"crypto"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -101,6 +102,10 @@ func (s *keySet) fetchAfter(ctx, fetchCtx context.Context, number int64) {
 	}
 	next.number = s.started.Add(1)
 	keys, err := s.issuer.fetchKeys(fetchCtx)
+	if err == nil && len(keys) == 0 {
+		// The old keys do not stay, because the issuer may have revoked them.
+		next.keys, err = nil, errors.New("the key set has no usable signing key")
+	}
 	if err != nil {
 		err = fmt.Errorf("issuer %s: %w", s.issuer.Issuer, err)
 	}

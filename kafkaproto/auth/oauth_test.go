@@ -293,3 +293,18 @@ func FuzzToken(f *testing.F) {
 		}
 	})
 }
+
+func TestAnEmptyKeySetIsReported(t *testing.T) {
+	issuer := authtest.NewIssuer(t)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `{"keys":[{"kty":"unknown"}]}`)
+	}))
+	defer server.Close()
+	o := issuer.OAuth()
+	o.JWKSURL = server.URL
+	f := newFixture(t, auth.Options{OAuth: o})
+	err := f.tokenErr(issuer.Token("app", time.Now().Add(time.Hour)))
+	if err == nil || !auth.FailureOf(err).Temporary || f.Stats().KeysErr == nil {
+		t.Errorf("the login gives %v, and the state is %+v", err, f.Stats())
+	}
+}

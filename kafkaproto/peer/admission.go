@@ -51,11 +51,8 @@ func (c *Certificates) ExcludeClients(clients *certs.Store) {
 
 // guarded returns the certificates of a peer's chains that must not be client CAs.
 func (c *Certificates) guarded(chain []*x509.Certificate) []*x509.Certificate {
-	switch {
-	case len(c.shared) == 0 || !canServe(chain[0]):
+	if len(c.shared) == 0 || !canServe(chain[0]) {
 		return chain
-	case len(c.names) > 0:
-		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(chain), func(ca *x509.Certificate) bool {
 		return ca != chain[0] && certs.HasKeyOf(c.shared, ca)

@@ -86,7 +86,7 @@ func TestAClientCAThatAlsoIssuesTheBrokers(t *testing.T) {
 	}
 	check(t, own.PermitNames([]string{"broker.example"}))
 	if admits(shared, nil) || admits(shared, clientOnly) || !admits(shared, named("broker.example")) ||
-		len(own.State().Warnings) > 0 {
+		admits(apps, named("broker.example")) || len(own.State().Warnings) > 0 {
 		t.Errorf("with names, the wrong peers are admitted, or the state is wrong: %+v", own.State())
 	}
 }

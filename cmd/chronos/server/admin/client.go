@@ -61,6 +61,8 @@ type Node struct {
 	o        Options
 	broker   *cluster.Broker // nil on a single node
 	scanning chan struct{}   // semaphore; see scansMax
+
+	passwordChanges passwordChanges
 }
 
 // Open returns a Node and, in a cluster, registers its RPC handlers.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/accounts"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -97,29 +96,6 @@ func (c *Client) checkPassword(password string) error {
 		return errorf(Invalid, "%v", err)
 	}
 	return nil
-}
-
-// ChangeOwnPassword changes the password of the caller, who has just proved the current one. It
-// needs no permission, so it cannot use the Kafka API.
-func (c *Client) ChangeOwnPassword(password string) (SavedUser, error) {
-	name := strings.TrimPrefix(c.caller.Principal, accounts.UserPrefix)
-	if name == c.n.o.AdminUser || c.n.o.Replicas.Image().User(name) == nil {
-		return SavedUser{}, errorf(Refused, "%.100q is not a stored user; the password of admin is in "+
-			"each broker's --admin-password-file", name)
-	}
-	if err := c.checkPassword(password); err != nil {
-		return SavedUser{}, err
-	}
-	r, err := accounts.PasswordRequest(name, password)
-	if err != nil {
-		return SavedUser{}, err
-	}
-	change := metadata.SetCredentials{Name: name}
-	for _, u := range r.Upsertions {
-		change.Set = append(change.Set,
-			metadata.NewCredential(metadata.Mechanism(u.Mechanism), u.Iterations, u.Salt, u.SaltedPassword))
-	}
-	return SavedUser{User: name}, c.n.o.Replicas.SetCredentials(change)
 }
 
 // DeleteUser deletes a user and its Allow ACLs, which a later user of that name would inherit. The

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -296,6 +297,7 @@ func (c *call) changeJob(drops bool) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	r.OwnTopicsOnly = c.authorizer().Mode() != authz.Off
 	change, message := c.shares.RetryJob, "job retried"
 	if drops {
 		change, message = c.shares.DropJob, "job dropped"

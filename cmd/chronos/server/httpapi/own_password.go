@@ -21,7 +21,7 @@ func withPassword(c *call) error {
 	if c.authorizer().Mode() == authz.Off {
 		return problemf(kindRefused, "authorization is off, so there are no users")
 	}
-	if !c.caller.HasPassword() {
+	if c.caller.PasswordLogin() == nil {
 		return c.caller.Deny("send the current password in the header Authorization: Basic")
 	}
 	return nil
@@ -35,7 +35,7 @@ func changeOwnPassword(c *call, a *admin.Client) (any, error) {
 		}
 		return nil, err
 	}
-	saved, err := a.ChangeOwnPassword(body.Password)
+	saved, err := a.ChangeOwnPassword(*c.caller.PasswordLogin(), body.Password)
 	detail := "own password changed"
 	switch {
 	case err == nil:

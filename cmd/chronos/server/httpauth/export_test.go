@@ -6,8 +6,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
-// ProviderCallsMax is exported for tests.
-const ProviderCallsMax = providerCallsMax
+// These limits are exported for tests.
+const ProviderCallsMax, AddressCallsMax = providerCallsMax, addressCallsMax
 
 // Link connects g to the gates that find returns. A broker whose gate is nil does not respond.
 func (g *Gate) Link(find func(node int32) *Gate) {

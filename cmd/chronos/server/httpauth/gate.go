@@ -82,9 +82,12 @@ type Caller struct {
 // IsAnonymous reports whether the caller has not authenticated.
 func (c *Caller) IsAnonymous() bool { return c.Principal == acl.Anonymous }
 
-// HasPassword reports whether the request itself carries the caller's password.
-func (c *Caller) HasPassword() bool {
-	return c.login != nil && c.login.Mechanism != auth.OAuthBearer
+// PasswordLogin returns the caller's identity if the request itself carries its password, or nil.
+func (c *Caller) PasswordLogin() *auth.Identity {
+	if c.login == nil || c.login.Mechanism == auth.OAuthBearer {
+		return nil
+	}
+	return c.login
 }
 
 // Identify authenticates a request by its Authorization header, its session cookie or its client

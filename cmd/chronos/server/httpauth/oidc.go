@@ -83,7 +83,7 @@ func (g *Gate) FinishOIDC(w http.ResponseWriter, r *http.Request, c *Caller, b C
 	}
 	name := attemptCookie(b.State)
 	a := attempt(cookieValue(r, name))
-	id, err := g.redeem(r, a, b)
+	id, err := g.redeem(r, c, a, b)
 	if err == nil {
 		if limit := g.o.OIDC.SessionMax; limit > 0 {
 			id.Expires = g.o.Clock.Now().Add(limit)
@@ -103,7 +103,9 @@ func (g *Gate) FinishOIDC(w http.ResponseWriter, r *http.Request, c *Caller, b C
 
 // redeem returns the user who has completed an attempt. It succeeds once for each attempt, even if
 // the provider accepts a code twice.
-func (g *Gate) redeem(r *http.Request, a attempt, b Callback) (id auth.Identity, err error) {
+func (g *Gate) redeem(
+	r *http.Request, c *Caller, a attempt, b Callback,
+) (id auth.Identity, err error) {
 	o := g.o.OIDC
 	spend, redirect, ok := a.parse()
 	isOwnState := subtle.ConstantTimeCompare([]byte(a.state()), []byte(b.State)) == 1
@@ -120,7 +122,8 @@ func (g *Gate) redeem(r *http.Request, a attempt, b Callback) (id auth.Identity,
 	case b.Code == "":
 		return id, rejectf("the identity provider has sent no code")
 	}
-	if id, err = g.provider.redeem(r.Context(), a, o.RedirectURLs[redirect], b.Code); err != nil {
+	id, err = g.provider.redeem(r.Context(), c.Addr, a, o.RedirectURLs[redirect], b.Code)
+	if err != nil {
 		return id, err
 	}
 	switch response, err := g.askHome(r.Context(), string(a), spend); {

@@ -359,3 +359,31 @@ func TestAHangingProviderHoldsFewLoginsForALimitedTime(t *testing.T) {
 	}
 	s.expectRefusal(last, 503, "cannot read the identity provider's configuration")
 }
+
+func TestOneAddressCannotTakeAllTurnsAtTheProvider(t *testing.T) {
+	s := newSSO(t)
+	junk, arrived, release := s.begin(), make(chan struct{}), make(chan struct{})
+	s.change(func() {
+		s.replaced = map[string]http.HandlerFunc{"/token": func(http.ResponseWriter, *http.Request) {
+			arrived <- struct{}{}
+			<-release
+		}}
+	})
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
+	defer close(release)
+	for range httpauth.AddressCallsMax {
+		waiting.Go(func() { _, _ = s.finish(1, junk) })
+		<-arrived
+	}
+	s.change(func() { s.replaced = nil })
+	if _, refusal := s.finish(1, junk); refusal == nil || !strings.Contains(refusal.Message, "from your address") {
+		t.Errorf("one more code from the address gives %v", refusal)
+	}
+	v := s.begin()
+	r := from("127.0.0.2:1", v.cookie)
+	c, _ := s.gates[1].Identify(r)
+	if refusal := s.gates[1].FinishOIDC(httptest.NewRecorder(), r, c, v.Callback); refusal != nil {
+		t.Errorf("a login from another address gives %v", refusal)
+	}
+}

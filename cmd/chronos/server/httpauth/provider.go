@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -24,6 +26,9 @@ const (
 	// providerCallsMax limits the logins that talk to the provider at once. auth.Issuer.HTTPClient
 	// limits the time and the size of each response.
 	providerCallsMax = 16
+	// addressCallsMax limits the codes that one address has at the provider. Anyone can make codes up,
+	// and must not take all turns with them.
+	addressCallsMax = 4
 	// providerTimeout limits one step of a login, including its wait for a turn.
 	providerTimeout = 15 * time.Second
 	// discoveryFreshFor is how long the provider's endpoints are cached.
@@ -59,6 +64,23 @@ type provider struct {
 	clock      clock.Clock
 	calls      chan struct{} // a semaphore
 	discovered atomic.Pointer[discovery]
+	mu         struct {
+		lockorder.Mutex[lockorder.Leaf]
+		redeeming map[netip.Addr]int // bounded by the HTTP connections
+	}
+}
+
+// countRedeeming changes the number of codes that an address has in flight, and returns it.
+func (p *provider) countRedeeming(addr netip.Addr, by int) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.redeeming == nil {
+		p.mu.redeeming = map[netip.Addr]int{}
+	}
+	if p.mu.redeeming[addr] += by; p.mu.redeeming[addr] == 0 {
+		delete(p.mu.redeeming, addr)
+	}
+	return p.mu.redeeming[addr]
 }
 
 // discovery is what the provider's discovery document says. It is immutable.
@@ -82,13 +104,22 @@ func (p *provider) call(ctx context.Context, fn func(context.Context) error) err
 	}
 }
 
+// cached returns the provider's endpoints if they are fresh, or nil.
+func (p *provider) cached() *discovery {
+	_, now := p.clock.Read()
+	if d := p.discovered.Load(); d != nil && now < d.staleAt {
+		return d
+	}
+	return nil
+}
+
 // discover returns the provider's endpoints.
 func (p *provider) discover(ctx context.Context) (*discovery, error) {
 	const failure = "the server cannot read the identity provider's configuration"
-	_, now := p.clock.Read()
-	if d := p.discovered.Load(); d != nil && now < d.staleAt {
+	if d := p.cached(); d != nil {
 		return d, nil
 	}
+	_, now := p.clock.Read()
 	found, err := oidc.NewProvider(ctx, p.o.Issuer.URL())
 	if err != nil {
 		return nil, unusable(failure, err)
@@ -139,22 +170,28 @@ func (p *provider) config(d *discovery, redirect string) *oauth2.Config {
 
 // loginURL returns the authorization request of an attempt.
 func (p *provider) loginURL(ctx context.Context, a attempt, redirect string) (string, error) {
-	var target string
-	err := p.call(ctx, func(ctx context.Context) error {
-		d, err := p.discover(ctx)
-		if err == nil {
-			target = p.config(d, redirect).AuthCodeURL(a.state(), oidc.Nonce(a.nonce()),
-				oauth2.S256ChallengeOption(a.verifier()))
+	d := p.cached()
+	if d == nil {
+		if err := p.call(ctx, func(ctx context.Context) (err error) {
+			d, err = p.discover(ctx)
+			return err
+		}); err != nil {
+			return "", err
 		}
-		return err
-	})
-	return target, err
+	}
+	return p.config(d, redirect).AuthCodeURL(a.state(), oidc.Nonce(a.nonce()),
+		oauth2.S256ChallengeOption(a.verifier())), nil
 }
 
 // redeem exchanges the code of an attempt for the user's identity, and then forgets the tokens.
 func (p *provider) redeem(
-	ctx context.Context, a attempt, redirect, code string,
+	ctx context.Context, from netip.Addr, a attempt, redirect, code string,
 ) (id auth.Identity, err error) {
+	defer p.countRedeeming(from, -1)
+	if p.countRedeeming(from, 1) > addressCallsMax {
+		return id, refusef(http.StatusServiceUnavailable,
+			"%d logins from your address are waiting for the identity provider; try again", addressCallsMax)
+	}
 	err = p.call(ctx, func(ctx context.Context) error {
 		d, err := p.discover(ctx)
 		if err != nil {

@@ -287,6 +287,8 @@ type JobRef struct {
 	May TopicCheck
 	// Charge applies to the retry of a dead job.
 	Charge Charge
+	// OwnTopicsOnly is as in Redrive, but the topic of the job itself does not count.
+	OwnTopicsOnly bool
 }
 
 func (r *JobRef) filter() Filter {
@@ -357,7 +359,8 @@ func (n *Node) RetryJob(ctx context.Context, group string, r JobRef) (JobChange,
 	run := redriveRun{
 		deadLetters: l.letters, o: Redrive{Filter: r.filter(), Limit: 1, May: r.May, Charge: r.Charge},
 	}
-	run.scanned = 0
+	run.scanned, run.o.OwnTopicsOnly = 0, r.OwnTopicsOnly
+	run.Targets = topicsWithState(n.o.Replicas.Image(), l.known.Partitions)
 	at := j.DeadLetter.LetterRef
 	switch _, err := run.step(&run.partitions[at.Partition], at.Offset, at.Offset+1); {
 	case err != nil:
