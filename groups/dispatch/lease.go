@@ -15,6 +15,9 @@ import (
 // This file delivers records to workers that have no share session. Each delivery gets a lease of
 // its own, with which the worker later settles its records at whichever broker leads by then.
 
+// adviceWait is how much longer a request waits if it has asked the coordinator for permits.
+const adviceWait = 100 * time.Millisecond
+
 // LeaseRequest asks for records of partitions that this broker leads.
 type LeaseRequest struct {
 	Group      string
@@ -28,6 +31,9 @@ type LeaseRequest struct {
 	Wait time.Duration
 	// Peeks makes the request only wait until it could get a record, and lock nothing.
 	Peeks bool
+	// Stays is how long after the request the partitions count as fetched, so that their ready
+	// records hold back the topics of lower priority at other leaders.
+	Stays time.Duration
 }
 
 // Leased is the result of a LeaseRequest.
@@ -47,7 +53,7 @@ func (d *Dispatcher) Lease(ctx context.Context, r *LeaseRequest) (Leased, error)
 	if err != nil {
 		return Leased{}, err
 	}
-	defer c.endBrief()
+	defer c.endBrief(r.Stays)
 	l := Leased{Lease: c.session.owner, Lock: c.Lock}
 	limits := Limits{Records: r.Records, IsExact: true, MaxBytes: r.Bytes}
 	grow := func(p []byte, n int) []byte { return slices.Grow(p, n) }
@@ -60,6 +66,8 @@ func (d *Dispatcher) Lease(ctx context.Context, r *LeaseRequest) (Leased, error)
 		left := end - d.now().Running
 		if found.isLoading { // Otherwise a request that does not wait would never find a record.
 			left += storeWaitMax
+		} else if c.hasAsked {
+			left += adviceWait
 		}
 		if l.HasSome || found.IsUrgent || c.isUrgent || left <= 0 && !found.HasSome ||
 			left <= -storeWaitMax || d.ctx.Err() != nil {
@@ -115,9 +123,14 @@ func (d *Dispatcher) beginBrief(r *LeaseRequest) (*Call, error) {
 	return c, nil
 }
 
-func (c *Call) endBrief() {
+func (c *Call) endBrief(after time.Duration) {
 	c.g.mu.Lock()
 	defer c.g.unlock()
+	if after > 0 {
+		c.session.slots = 0
+		c.g.d.o.Clock.AfterFunc(after, func() { c.endBrief(0) })
+		return
+	}
 	c.g.endLocked(c.session, true)
 }
 

@@ -85,7 +85,10 @@ func TestASettlementReachesOnlyItsOwnAttempt(t *testing.T) {
 		w.settle(third, 7, ledger.Accept, nil, dispatch.Lost)
 		w.settle(third, 0, ledger.Accept, nil, dispatch.Applied)
 		w.settle(third, 0, ledger.Accept, nil, dispatch.Repeated)
-		w.settle(second, 0, ledger.Accept, nil, dispatch.Finished)
+		w.settle(third, 0, ledger.Reject, nil, dispatch.Lost)
+		w.settle(second, 0, ledger.Accept, nil, dispatch.Lost)
+		w.lead(w.parts[0], w.nodes[1])
+		w.settle(third, 0, ledger.Accept, nil, dispatch.Finished)
 	})
 }
 

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -32,7 +33,8 @@ const (
 	// Repeated means that the lease has already ended this attempt in the same way. A broker forgets
 	// that after settledMax other settlements, and a new leader never knew it.
 	Repeated Settled = "repeated"
-	// Finished means that the job needs no worker, and Lost that it waits for another or has one.
+	// Lost means that the attempt has ended in another way. Finished means that the job needs no
+	// worker, and that this broker does not know which attempt was its last.
 	Finished Settled = "finished"
 	Lost     Settled = "lost"
 	// NoRenewal means that the group's locks cannot be renewed.
@@ -58,18 +60,13 @@ func (d *Dispatcher) Settle(
 }
 
 func (g *group) settleLocked(q *queue, s *Settlement, at ledger.Moment) Settled {
-	key, job := settledKey{q.stateEpoch, s.Offset, s.Lease, s.Type}, ledger.Jobs{}
+	var job ledger.Jobs
 	for job = range q.ledger.Jobs(s.Offset, s.Offset+1, at) {
 	}
 	isHeld := s.Lease.IsLease() && job.State == ledger.JobAcquired && job.Owner == s.Lease
-	switch {
-	case isHeld && s.Type >= ledger.Accept && s.Type <= ledger.Renew:
-	case g.d.settled.has(key):
-		return Repeated
-	case job.State == ledger.JobDead, job.State == "" && s.Offset < q.ledger.Next():
-		return Finished
-	default:
-		return Lost
+	if !isHeld || s.Type < ledger.Accept || s.Type > ledger.Renew {
+		isOver := job.State == ledger.JobDead || job.State == "" && s.Offset < q.ledger.Next()
+		return g.d.settled.explain(q.stateEpoch, s, isOver)
 	}
 	acks := []ledger.Ack{{First: s.Offset, Last: s.Offset, Types: []int8{s.Type}, Failure: s.Failure}}
 	err := q.ledger.Acknowledge(s.Lease, acks, false, at, func(d time.Duration, n int) {
@@ -86,7 +83,7 @@ func (g *group) settleLocked(q *queue, s *Settlement, at ledger.Moment) Settled 
 		return LastAttempt
 	case s.Type != ledger.Renew:
 		g.d.failures.record(q, acks, at)
-		g.d.settled.add(key)
+		g.d.settled.add(q.stateEpoch, s)
 	}
 	return Applied
 }
@@ -94,31 +91,63 @@ func (g *group) settleLocked(q *queue, s *Settlement, at ledger.Moment) Settled 
 // settledMax bounds the settlements that a broker remembers.
 const settledMax = 128 << 10
 
+// settledKey names one released attempt of a job or, without a lease, its last attempt.
 type settledKey struct {
 	stateEpoch share.Token
 	offset     batch.Offset
 	lease      ledger.Owner
-	ackType    ledger.AckType
+}
+
+func keyOfSettled(stateEpoch share.Token, s *Settlement) settledKey {
+	if s.Type == ledger.Release {
+		return settledKey{stateEpoch, s.Offset, s.Lease}
+	}
+	return settledKey{stateEpoch, s.Offset, 0}
+}
+
+// settledBy says who has ended an attempt, and how.
+type settledBy struct {
+	lease    ledger.Owner
+	ackType  ledger.AckType
+	isPutOff bool
+}
+
+func (s *Settlement) by() settledBy {
+	return settledBy{s.Lease, s.Type, s.Failure != nil && s.Failure.IsPutOff}
 }
 
 // settledSet remembers recent settlements, only to tell a repetition from a stale one. When it is
 // full, it forgets the older half.
 type settledSet struct {
 	mu            lockorder.Mutex[lockorder.Leaf]
-	recent, older map[settledKey]bool
+	recent, older map[settledKey]settledBy
 }
 
-func (s *settledSet) add(key settledKey) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.recent == nil || len(s.recent) == settledMax/2 {
-		s.recent, s.older = map[settledKey]bool{}, s.recent
+func (set *settledSet) add(stateEpoch share.Token, s *Settlement) {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	if set.recent == nil || len(set.recent) == settledMax/2 {
+		set.recent, set.older = map[settledKey]settledBy{}, set.recent
 	}
-	s.recent[key] = true
+	set.recent[keyOfSettled(stateEpoch, s)] = s.by()
 }
 
-func (s *settledSet) has(key settledKey) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.recent[key] || s.older[key]
+// explain returns the result of a settlement whose lease does not hold the job. isOver means that
+// the job needs no worker. The set may have an acceptance that was never stored, so it alone does
+// not show that.
+func (set *settledSet) explain(stateEpoch share.Token, s *Settlement, isOver bool) Settled {
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	find := func(key settledKey) settledBy { return cmp.Or(set.recent[key], set.older[key]) }
+	last := find(settledKey{stateEpoch, s.Offset, 0})
+	released := find(settledKey{stateEpoch, s.Offset, s.Lease})
+	switch {
+	case !s.Lease.IsLease():
+		return Lost
+	case released == s.by(), last == s.by() && isOver:
+		return Repeated
+	case isOver && cmp.Or(last, released) == settledBy{}:
+		return Finished
+	}
+	return Lost
 }

@@ -8,7 +8,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/pull"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -35,6 +37,7 @@ func (s *Server) openKafkaForHTTP() {
 		Replicas: s.replicas, CreatesTopics: s.config.AutoCreateTopics, Clock: s.clock,
 		Logger: s.logger.Named("api"),
 	}), s.kafka.ChargeProduced)
+	s.api.UseWorkers(s.workers, s.kafka.ChargeFetched)
 	s.api.UseAdmin(admin.Open(admin.Options{
 		Replicas: s.replicas, Kafka: s.kafka.Do, Authorizer: s.access.Authorizer, Clock: s.clock,
 		OffsetsTopic: coordinators.OffsetsTopic, ChargeFetched: s.kafka.ChargeFetched,
@@ -50,4 +53,15 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(httpapi.IdentityHeader, *identity)
 	}
 	s.api.ServeHTTP(w, r)
+}
+
+// openWorkers prepares to serve the workers that pull jobs over HTTP.
+func (s *Server) openWorkers() {
+	_, connections := s.web.Connections()
+	s.workers = pull.New(pull.Options{
+		Backend: s.shares.PullBackend(), Clock: s.clock, PollsMax: httpserver.PollsFor(connections),
+		PollsOf: func(principal string) int64 {
+			return s.replicas.LimitOf(metadata.QuotaShareSessions, principal)
+		},
+	})
 }

@@ -91,6 +91,7 @@ func (s *Server) collectHealth() health.Stats {
 func (s *Server) limits() []condition.Limit {
 	coordinators, clients := s.memory.Metrics(), s.kafka.Metrics()
 	webOpen, webMax := s.web.Connections()
+	polls, pollsMax := s.workers.Polls()
 	shareStats := s.shares.Metrics()
 	return []condition.Limit{
 		{
@@ -105,6 +106,11 @@ func (s *Server) limits() []condition.Limit {
 			Used: int64(webOpen), Max: int64(webMax),
 			Suffix: "HTTP connections are open",
 			Remedy: "look for clients that leave HTTP connections open, or raise --http-max-connections",
+		},
+		{
+			Name: "http_polls", Title: "Polls of HTTP workers", Used: int64(polls), Max: int64(pollsMax),
+			Suffix: "polls of HTTP workers are waiting",
+			Remedy: "let each poll ask for more jobs, or raise --http-max-connections",
 		},
 		{
 			Name: "partitions", Title: "Partitions",

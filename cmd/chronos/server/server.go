@@ -28,6 +28,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/pull"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/memory"
@@ -104,6 +105,7 @@ type Server struct {
 	memory       *memory.Account // shared by both coordinators
 	coordinators *coordinators.Coordinators
 	shares       *shares.Node
+	workers      *pull.Node
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
 	overview     *overview.Node
@@ -216,6 +218,7 @@ func (s *Server) open(ctx context.Context) error {
 		return err
 	}
 	s.openShares()
+	s.openWorkers()
 	if s.config.FsyncMode == log.Periodic.String() {
 		s.coordinators.AbortOrphans(ctx)
 	}
@@ -530,6 +533,9 @@ func (s *Server) announce(took time.Duration) {
 // been closed.
 func (s *Server) close() error {
 	s.health.NotReady("draining")
+	if s.workers != nil {
+		s.workers.Close()
+	}
 	if s.api != nil {
 		s.api.Close()
 	}

@@ -109,7 +109,7 @@ func Default() Config {
 		DataDir:          defaults.DataDir,
 		KafkaAddr:        defaults.KafkaAddr,
 		HTTPAddr:         defaults.HTTPAddr,
-		HTTPConnections:  256,
+		HTTPConnections:  16384,
 		AutoCreateTopics: true,
 		NumPartitions:    1,
 		MaxPartitions:    replication.PartitionsMaxDefault,
@@ -169,7 +169,7 @@ func (c *Config) Register(f *pflag.FlagSet) {
 	c.registerMonitoring(f)
 	f.Var(flagvalue.Integer(&c.HTTPConnections, httpserver.ConnectionsMin, httpConnsMax),
 		"http-max-connections",
-		"maximum open HTTP connections; at the limit, the longest-idle connection is closed")
+		"maximum open HTTP connections; at the limit, a new one waits until another is idle")
 	f.Var(flagvalue.Advertised(&c.AdvertisedAddr), "advertised-addr",
 		"address advertised to Kafka clients (default: derived from --kafka-addr)")
 	f.Var(flagvalue.Integer(&c.NodeID, 0, math.MaxInt32), "node-id", "broker ID of this server")

@@ -54,6 +54,8 @@ type API struct {
 	scans chan struct{}
 	// producing limits the memory of produce requests, which take no slots.
 	producing *semaphore.Weighted
+	// pulling is the same for the bodies of workers' requests.
+	pulling *semaphore.Weighted
 	// batchReads is a semaphore for the reads of backups, which take no slots either.
 	batchReads chan struct{}
 	// batchWrites is the same for the writes of a topic's restore.
@@ -67,6 +69,7 @@ type API struct {
 		overviews  Overviews
 		records    Records
 		quota      ProduceQuota
+		workers    workers
 		admin      *admin.Node
 		backups    Backups
 		restores   TopicRestores
@@ -83,6 +86,7 @@ func New(o Options) *API {
 	a := &API{o: o, mux: http.NewServeMux(), slots: make(chan struct{}, requestsMax)}
 	a.scans = make(chan struct{}, max(1, runtime.NumCPU()/2))
 	a.producing = semaphore.NewWeighted(producingBytesMax)
+	a.pulling = semaphore.NewWeighted(pullingBytesMax)
 	a.batchReads = make(chan struct{}, batchReadsMax)
 	a.batchWrites = make(chan struct{}, batchWritesMax)
 	a.closing, a.close = context.WithCancel(context.Background())
@@ -234,7 +238,7 @@ func (a *API) checkServingLocked(rt route) error {
 
 // run applies the concurrency limits and calls the route's handler.
 func (a *API) run(c *call, rt route) (any, error) {
-	ctx, cancel := context.WithTimeout(c.request.Context(), requestTimeout)
+	ctx, cancel := context.WithTimeout(c.request.Context(), rt.timeout())
 	defer cancel()
 	defer context.AfterFunc(a.closing, cancel)()
 	if rt.scans { // Wait before taking a slot, so that queued scans do not block commands.
@@ -245,8 +249,8 @@ func (a *API) run(c *call, rt route) (any, error) {
 			return nil, a.scanWaitError()
 		}
 	}
-	// Producers, backups and a slow identity provider must not keep operators out.
-	if !rt.produces && !rt.copies && !rt.logsIn {
+	// Producers, workers, backups and a slow identity provider must not keep operators out.
+	if !rt.produces && !rt.pulls && !rt.copies && !rt.logsIn {
 		select {
 		case a.slots <- struct{}{}:
 			defer func() { <-a.slots }()
@@ -263,7 +267,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 	c.schedules, c.shares, c.ctx = a.serving.schedules, a.serving.shares, ctx
 	c.overviews, c.operations = a.serving.overviews, a.serving.operations
 	c.records, c.quota, c.backups = a.serving.records, a.serving.quota, a.serving.backups
-	c.restores = a.serving.restores
+	c.restores, c.workers = a.serving.restores, a.serving.workers
 	response, err := rt.handle(c)
 	if err != nil && rt.isCommand() {
 		c.auditFailure(err)
@@ -301,6 +305,7 @@ type call struct {
 	restores   TopicRestores
 	records    Records
 	quota      ProduceQuota
+	workers    workers
 	ctx        context.Context // ends on client disconnect, requestTimeout or Close
 	request    *http.Request
 	writer     http.ResponseWriter // only for headers
@@ -328,6 +333,7 @@ func writeJSON(w http.ResponseWriter, status int, mediaType string, value any) {
 	}
 	h := w.Header()
 	h.Set("Content-Type", mediaType)
+	h.Set("Content-Length", strconv.Itoa(body.Len())) // A flush would otherwise send chunks.
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)

@@ -54,6 +54,10 @@ func (c *call) auditRead(response any) {
 		for _, j := range r.Jobs {
 			addJob(j)
 		}
+	case *delivery:
+		for i := range r.Jobs {
+			topics = append(topics, r.Jobs[i].Topic)
+		}
 	case Job:
 		addJob(r)
 	default:

@@ -200,6 +200,13 @@ func TestRouteMatrix(t *testing.T) {
 
 		"GET /v1/topics/{topic}/records/{partition}/{offset}": {"", grant(orders, acl.Read), 503, 403, 401},
 
+		// It has no backend for workers either. TestWorkersNeedReadOnTheTopic has one.
+		"POST /v1/shares/{group}/receive":  {" {}", grant(idle, acl.Read), 503, 403, 401},
+		"POST /v1/shares/{group}/complete": {" {}", grant(idle, acl.Read), 503, 403, 401},
+		"POST /v1/shares/{group}/fail":     {" {}", grant(idle, acl.Read), 503, 403, 401},
+		"POST /v1/shares/{group}/extend":   {" {}", grant(idle, acl.Read), 503, 403, 401},
+		"POST /v1/shares/{group}/defer":    {" {}", grant(idle, acl.Read), 503, 403, 401},
+
 		"GET /v1/acls/check": {"?principal=User:a&operation=Alter&resource_type=Cluster", describe, 200, 403, 401},
 	}
 	fill := strings.NewReplacer("{topic}", "orders", "{partition}", "0", "{position}", "3.0.0", "{group}", "idle",

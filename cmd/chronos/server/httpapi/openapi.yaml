@@ -1463,6 +1463,106 @@ paths:
         "200": { $ref: "#/components/responses/JobChange" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/shares/{group}/receive:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: receiveJobs
+      x-permission: Read on the group and on the topic of each job
+      summary: Wait for jobs, and lock them
+      description: >-
+        The jobs come from the topics in which the group has state and which the caller may read. The
+        response is sent as soon as there is one. A client that disconnects costs no job an attempt.
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Receive" }
+            example: { max: 10, wait: 20s }
+      responses:
+        "200":
+          description: The jobs, or none if the wait has ended or the server is stopping
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Received" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/complete:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: completeJobs
+      x-permission: Read on the group and on the topic of each job
+      summary: Finish jobs successfully
+      description: >-
+        It is safe to repeat, at any broker.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/JobReceipts" }
+            example: { receipt: RECEIPT }
+      responses:
+        "200": { $ref: "#/components/responses/Settlement" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/fail:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: failJobs
+      x-permission: Read on the group and on the topic of each job
+      summary: Fail the attempts of jobs
+      description: >-
+        It is safe to repeat, at any broker.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/FailJobs" }
+            example: { receipt: RECEIPT, reason: The mailbox is full, retry_in: 30s }
+      responses:
+        "200": { $ref: "#/components/responses/Settlement" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/extend:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: extendJobs
+      x-permission: Read on the group and on the topic of each job
+      summary: Start the locks of jobs again
+      description: >-
+        It is safe to repeat, at any broker.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/JobReceipts" }
+            example: { receipts: [RECEIPT] }
+      responses:
+        "200": { $ref: "#/components/responses/Settlement" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/defer:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: deferJobs
+      x-permission: Read on the group and on the topic of each job
+      summary: Put jobs off without using an attempt
+      description: >-
+        It is safe to repeat, at any broker.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/DeferJobs" }
+            example: { receipt: RECEIPT, in: 5m }
+      responses:
+        "200": { $ref: "#/components/responses/Settlement" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/shares/{group}/pause:
     parameters:
       - { $ref: "#/components/parameters/groupInPath" }
@@ -1976,6 +2076,13 @@ components:
         application/json:
           schema: { $ref: "#/components/schemas/JobChange" }
           example: { done: true, state: waiting }
+    Settlement:
+      description: >-
+        One result for receipt, or results for receipts. With receipt, the results lost, invalid, foreign
+        and not_renewable are the problems lock-lost, invalid-receipt, foreign-receipt and refused.
+      content:
+        application/json:
+          schema: { $ref: "#/components/schemas/Settlement" }
     ShareSettings:
       description: The group's settings. They are durable.
       content:
@@ -3253,6 +3360,92 @@ components:
             dead-letter topic, or if a partition of that topic has no leader
         dead_is_estimate: { type: boolean, description: "The server has not read all dead letters, or their topic is compacted" }
         partial: { type: boolean, description: "A partition's leader has not responded, so ready is a lower bound" }
+    Receive:
+      type: object
+      additionalProperties: false
+      properties:
+        max: { type: integer, minimum: 1, maximum: 1000, default: 1 }
+        wait: { type: string, default: 0s, description: A duration with a unit. The server waits at most 60 s }
+        complete:
+          type: array
+          maxItems: 1000
+          items: { type: string }
+          description: Receipts of jobs to complete at once
+    Received:
+      type: object
+      required: [jobs]
+      properties:
+        lock_ms: { type: integer, description: How long the jobs are locked; absent without jobs }
+        results: { type: array, items: { $ref: "#/components/schemas/Settled" }, description: One for each receipt in complete }
+        jobs:
+          type: array
+          items:
+            type: object
+            required: [receipt, topic, partition, offset, attempt, timestamp_ms]
+            properties:
+              receipt: { type: string, description: Opaque. It names this attempt }
+              topic: { type: string }
+              partition: { type: integer }
+              offset: { type: integer }
+              attempt: { type: integer, description: "From 1, and at least 2 if a worker may have seen the job before" }
+              timestamp_ms: { type: integer }
+              deadline_ms: { type: integer }
+              id: { type: string, description: The schedule ID }
+              id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
+              key: { type: string }
+              key_base64: { type: string, description: Replaces key if it is not valid UTF-8 }
+              value: { type: string }
+              value_base64: { type: string, description: Replaces value if it is not valid UTF-8 }
+              headers:
+                type: array
+                items:
+                  type: object
+                  required: [name]
+                  properties:
+                    name: { type: string }
+                    value: { type: string }
+                    value_base64: { type: string }
+    JobReceipts:
+      type: object
+      additionalProperties: false
+      properties:
+        receipt: { type: string, description: Give either this or receipts }
+        receipts: { type: array, maxItems: 1000, items: { type: string } }
+    FailJobs:
+      type: object
+      additionalProperties: false
+      properties:
+        receipt: { type: string, description: Give either this or receipts }
+        receipts: { type: array, maxItems: 1000, items: { type: string } }
+        reason: { type: string, description: The first 2048 bytes are kept }
+        retry_in: { type: string, description: "The shortest time before the next attempt, with a unit, up to 24h. A longer backoff still applies" }
+        final: { type: boolean, description: Send the job to the dead letters at once }
+    DeferJobs:
+      type: object
+      additionalProperties: false
+      properties:
+        receipt: { type: string, description: Give either this or receipts }
+        receipts: { type: array, maxItems: 1000, items: { type: string } }
+        in: { type: string, default: 0s, description: "A duration with a unit, up to 24h" }
+    SettledResult:
+      type: string
+      x-extensible-enum: [done, repeated, finished, lost, invalid, foreign, not_renewable]
+      description: >-
+        Only done has changed something. repeated means that the same request was applied before. finished
+        means that the job needs no worker, and that the leader does not know which attempt ended it.
+    Settled:
+      type: object
+      required: [result]
+      properties:
+        result: { $ref: "#/components/schemas/SettledResult" }
+        cancelled: { type: boolean, description: "Only for an extension. The job has been cancelled, and is not retried" }
+    Settlement:
+      type: object
+      properties:
+        result: { $ref: "#/components/schemas/SettledResult" }
+        cancelled: { type: boolean, description: As in Settled }
+        results: { type: array, items: { $ref: "#/components/schemas/Settled" } }
+        lock_ms: { type: integer, description: Only for an extension. How long the jobs are locked from now }
     ShareList:
       type: object
       required: [groups]
@@ -3273,6 +3466,7 @@ components:
               limits:
                 description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group
                 $ref: "#/components/schemas/ShareLimits"
+              http_workers: { type: integer, description: "Only with counts; as in Share" }
               members: { type: integer, description: "Only with counts, like topics and jobs" }
               topics: { type: array, items: { type: string }, description: The topics in which the group has state or subscribers }
               jobs: { $ref: "#/components/schemas/JobCounts" }
@@ -3293,6 +3487,11 @@ components:
           type: boolean
           description: The group has a dead-letter topic, but the caller may not see its name
         dead_letter_topic: { type: string, description: Absent if none is configured }
+        http_workers:
+          type: integer
+          description: >-
+            The clients that wait in a poll, or have sent a worker's request in the last 30 s. They are told apart by
+            user, address and User-Agent, and are not members. Absent if there are none
         lag: { type: integer, description: The sum of the known partition lags }
         runnable:
           type: integer
@@ -3576,6 +3775,9 @@ components:
             - urn:chronosdb:problem:unknown-broker
             - urn:chronosdb:problem:cut-gone
             - urn:chronosdb:problem:diverged
+            - urn:chronosdb:problem:lock-lost
+            - urn:chronosdb:problem:invalid-receipt
+            - urn:chronosdb:problem:foreign-receipt
         title: { type: string }
         status: { type: integer }
         detail: { type: string, description: Human-readable cause and remedy }

@@ -181,6 +181,7 @@ func (c *call) addCounts(list *ShareList, page []shares.Listed) {
 		}
 		topics := slices.AppendSeq(append([]string{}, counts.Subscribed...), maps.Keys(counts.Topics))
 		g := &list.Groups[i]
+		g.HTTPWorkers = counts.HTTPWorkers
 		g.MemberCount, g.Topics = &counts.Members, slices.DeleteFunc(sortedSet(topics), isHidden)
 		g.Jobs = c.jobCounts(counts.Topics, counts.DeadLetters)
 	}

@@ -72,6 +72,12 @@ var (
 	kindJobState    = problemKind{"job-state", "The job cannot be changed now", http.StatusConflict}
 	kindSearchLimit = problemKind{"search-limit", "Too many dead letters", http.StatusConflict}
 
+	kindLockLost       = problemKind{"lock-lost", "The attempt is over", http.StatusConflict}
+	kindInvalidReceipt = problemKind{"invalid-receipt", "Not a receipt", http.StatusBadRequest}
+	kindForeignReceipt = problemKind{
+		"foreign-receipt", "A receipt of another queue", http.StatusBadRequest,
+	}
+
 	kindUnknownRecord = problemKind{"unknown-record", "No such record", http.StatusNotFound}
 	kindUnknownBroker = problemKind{"unknown-broker", "No such broker", http.StatusNotFound}
 	kindUnknownUser   = problemKind{"unknown-user", "No such user", http.StatusNotFound}
@@ -97,6 +103,7 @@ var (
 		kindUnknownJob, kindJobState, kindSearchLimit, kindUnknownRecord, kindUnknownUser,
 		kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
 		kindUnknownBroker, kindCutGone, kindDiverged,
+		kindLockLost, kindInvalidReceipt, kindForeignReceipt,
 	}
 )
 

@@ -200,7 +200,7 @@ type reservation struct {
 
 func (r *reservation) grow(bytes int) error {
 	if !r.budget.TryAcquire(int64(bytes)) {
-		return problemf(kindBusy, "too many records are in flight, so nothing was stored; try again")
+		return problemf(kindBusy, "too many requests are in flight, so nothing was stored; try again")
 	}
 	r.bytes += int64(bytes)
 	return nil

@@ -3,6 +3,7 @@ package httpapi
 import (
 	_ "embed" // the description of the API
 	"net/http"
+	"time"
 
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -16,6 +17,7 @@ type route struct {
 	mutates      bool     // changes state; see guard
 	scans        bool     // scans many records, which is CPU-intensive
 	produces     bool     // stores records, and has the limits of produce.go
+	pulls        bool     // serves a worker, and has the limits of pull.go
 	copies       bool     // carries the data of a backup, and limits its own concurrency
 	restores     bool     // has the body limit of topic_restore.go
 	reveals      bool     // returns keys or values of records, so its readers are audited
@@ -28,11 +30,21 @@ type route struct {
 }
 
 // isCommand reports whether the audit log records the route's requests as changes.
-func (r route) isCommand() bool { return r.mutates && !r.produces && !r.logsIn }
+func (r route) isCommand() bool { return r.mutates && !r.produces && !r.pulls && !r.logsIn }
+
+func (r route) timeout() time.Duration {
+	if r.pulls {
+		return waitMax + requestTimeout
+	}
+	return requestTimeout
+}
 
 func (r route) bodyBytesMax() int64 {
 	if r.produces {
 		return recordsBodyBytesMax
+	}
+	if r.pulls {
+		return pullBodyBytesMax
 	}
 	if r.restores {
 		return restoreBodyBytesMax
@@ -286,6 +298,26 @@ var routes = []route{
 	{
 		method: "POST", path: jobPath + "/retry", query: jobQuery, mutates: true,
 		check: onJob(acl.Read), handle: retryJob,
+	},
+	{
+		method: "POST", path: sharePath + "/receive", body: true, mutates: true, pulls: true,
+		reveals: true, check: onGroup(acl.Read), handle: receiveJobs,
+	},
+	{
+		method: "POST", path: sharePath + "/complete", body: true, mutates: true, pulls: true,
+		check: onGroup(acl.Read), handle: completeJobs,
+	},
+	{
+		method: "POST", path: sharePath + "/fail", body: true, mutates: true, pulls: true,
+		check: onGroup(acl.Read), handle: failJobs,
+	},
+	{
+		method: "POST", path: sharePath + "/extend", body: true, mutates: true, pulls: true,
+		check: onGroup(acl.Read), handle: extendJobs,
+	},
+	{
+		method: "POST", path: sharePath + "/defer", body: true, mutates: true, pulls: true,
+		check: onGroup(acl.Read), handle: deferJobs,
 	},
 	{
 		method: "POST", path: sharePath + "/pause", mutates: true,

@@ -85,6 +85,7 @@ type ShareListed struct {
 	Jobs        *JobCounts `json:"jobs,omitempty"`
 	MemberCount *int       `json:"members,omitempty"`
 	Topics      []string   `json:"topics,omitzero"`
+	HTTPWorkers int        `json:"http_workers,omitempty"`
 }
 
 func (c *call) shareListed(group, state string, s *shares.Settings) ShareListed {
@@ -231,6 +232,7 @@ func describeShare(c *call) (any, error) {
 		}
 		s.Partitions = append(s.Partitions, sharePartitionOf(&p))
 	}
+	s.HTTPWorkers = d.HTTPWorkers
 	s.Jobs = c.describedJobs(&d)
 	return s, nil
 }

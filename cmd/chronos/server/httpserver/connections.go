@@ -1,57 +1,82 @@
 package httpserver
 
 import (
+	"container/list"
 	"crypto/tls"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
-// connections limits the number of open HTTP connections, because each uses a file descriptor that
-// the logs may need.
-//
-// At the limit, a new connection evicts the connection that has been idle longest. A connection is
-// idle between requests and until it has sent its first request. If all connections are active, a
-// new remote connection is closed. A new loopback connection instead evicts the longest-active
-// connection, so that the local operator can always connect.
-type connections struct {
-	max     int
-	refused atomic.Int64 // number of connections closed because of the limit
+const (
+	// ConnectionsMin is the smallest connection limit, however low the file descriptor limit is.
+	ConnectionsMin = 4
+	// loopbackSpare is the number of loopback connections that are admitted beyond the limit, so that
+	// the local operator can connect.
+	loopbackSpare = 8
+	// evictAfter is how long a connection must have been idle to be evicted. A client that has just
+	// got a response is likely to be sending its next request.
+	evictAfter = time.Second
 
-	mu struct {
-		lockorder.Mutex[lockorder.HTTPConnections]
-		open map[net.Conn]connection // at most max entries
-		seq  int64                   // incremented on each state change
-	}
-}
-
-// connection is the state of one open connection.
-type connection struct {
-	idle  bool
-	since int64 // value of seq at the last state change
-}
-
-// ConnectionsMin is the smallest connection limit, however low the file descriptor limit is.
-const ConnectionsMin = 4
-
-// fdDivisor limits HTTP connections to 1/fdDivisor of the process's file descriptors.
-const fdDivisor = 8
+	// HTTP connections may use the file descriptors that are left after 1/logFDDivisor for the logs
+	// and otherFDs for Kafka clients and the rest, but at least 1/fdDivisor of them.
+	fdDivisor, logFDDivisor, otherFDs = 8, 3, 2048
+	// Long polls leave 1/unpolledDivisor of the connections to other requests. They leave at least
+	// unpolledMin, or half of a small limit.
+	unpolledDivisor, unpolledMin = 16, 64
+)
 
 // ConnectionsFor returns the configured connection limit, reduced if the file descriptor limit is
 // low.
 func ConnectionsFor(configured int64) int {
-	if limit, ok := process.FDLimit(); ok {
-		configured = min(configured, max(limit/fdDivisor, ConnectionsMin))
+	if fds, ok := process.FDLimit(); ok {
+		configured = min(configured, max(fds-fds/logFDDivisor-otherFDs, fds/fdDivisor, ConnectionsMin))
 	}
 	return int(configured)
 }
 
-func newConnections(limit int) *connections {
-	c := &connections{max: limit}
-	c.mu.open = make(map[net.Conn]connection)
+// PollsFor returns how many connections may wait in long polls.
+func PollsFor(connections int) int {
+	return connections - max(connections/unpolledDivisor, min(unpolledMin, connections/2))
+}
+
+// connections is a listener that limits the number of open HTTP connections, because each uses a
+// file descriptor that the logs may need.
+//
+// At the limit, a new connection waits, and later ones wait in the kernel's backlog. Room is made
+// only between requests: the connection that has been idle longest is evicted, and responses close
+// their connections. A connection that sends no request ends with headerTimeout.
+type connections struct {
+	net.Listener
+	max       int
+	isCrowded atomic.Bool   // a new connection is waiting
+	changed   chan struct{} // signaled when a connection closes or becomes idle
+	closed    chan struct{}
+	closeOnce sync.Once
+
+	mu struct {
+		lockorder.Mutex[lockorder.HTTPConnections]
+		// open has at most max + loopbackSpare entries. The value is nil unless the connection is idle.
+		open map[net.Conn]*list.Element
+		idle list.List // of idleConn, oldest first
+	}
+}
+
+type idleConn struct {
+	conn  net.Conn
+	since time.Time
+}
+
+func limitConnections(l net.Listener, limit int) *connections {
+	c := &connections{
+		Listener: l, max: limit, changed: make(chan struct{}, 1), closed: make(chan struct{}),
+	}
+	c.mu.open = map[net.Conn]*list.Element{}
 	return c
 }
 
@@ -62,62 +87,102 @@ func (c *connections) count() int {
 	return len(c.mu.open)
 }
 
-// onStateChange is the http.Server.ConnState hook. It runs on the connection's goroutine or on the
-// accepting goroutine.
+// Accept implements net.Listener. Only one goroutine may call it.
+func (c *connections) Accept() (net.Conn, error) {
+	conn, err := c.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	defer c.isCrowded.Store(false)
+	for wait := c.admit(conn); wait > 0; wait = c.admit(conn) {
+		c.isCrowded.Store(true)
+		select {
+		case <-c.changed:
+		case <-time.After(wait):
+		case <-c.closed:
+			_ = socketOf(conn).Close()
+			return nil, net.ErrClosed
+		}
+	}
+	return conn, nil
+}
+
+// Close implements net.Listener.
+func (c *connections) Close() error {
+	c.closeOnce.Do(func() { close(c.closed) })
+	return c.Listener.Close()
+}
+
+// admit adds a connection and returns 0, or else returns the time after which to try again.
+func (c *connections) admit(conn net.Conn) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	wait := evictAfter
+	for len(c.mu.open) >= c.max && c.mu.idle.Len() > 0 {
+		oldest, _ := c.mu.idle.Front().Value.(idleConn)
+		if left := evictAfter - time.Since(oldest.since); left > 0 {
+			wait = left
+			break
+		}
+		c.mu.idle.Remove(c.mu.idle.Front())
+		delete(c.mu.open, oldest.conn)
+		_ = socketOf(oldest.conn).Close() // The connection's goroutine then exits.
+	}
+	limit := c.max
+	if IsLoopback(conn.RemoteAddr()) {
+		limit += loopbackSpare
+	}
+	if len(c.mu.open) >= limit {
+		return wait
+	}
+	c.mu.open[conn] = nil
+	return 0
+}
+
+// socketOf returns the connection below TLS. Closing a TLS connection sends an alert, which may
+// block.
+func socketOf(conn net.Conn) net.Conn {
+	if encrypted, ok := conn.(*tls.Conn); ok {
+		return encrypted.NetConn()
+	}
+	return conn
+}
+
+// onStateChange is the http.Server.ConnState hook.
 func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if _, known := c.mu.open[conn]; !known && state != http.StateNew {
+	idle, isOpen := c.mu.open[conn]
+	if !isOpen {
 		return // The connection has been evicted.
 	}
+	if idle != nil {
+		c.mu.idle.Remove(idle)
+	}
 	switch state {
-	case http.StateNew:
-		if !c.admitLocked(conn) {
-			return
-		}
+	case http.StateNew, http.StateActive:
+		c.mu.open[conn] = nil
+		return
+	case http.StateIdle:
+		c.mu.open[conn] = c.mu.idle.PushBack(idleConn{conn, time.Now()})
 	case http.StateClosed, http.StateHijacked:
 		delete(c.mu.open, conn)
-		return
-	case http.StateActive, http.StateIdle:
 	}
-	c.mu.seq++
-	c.mu.open[conn] = connection{idle: state != http.StateActive, since: c.mu.seq}
+	select {
+	case c.changed <- struct{}{}:
+	default:
+	}
 }
 
-// admitLocked closes one connection if the limit is reached, and reports whether the new connection
-// stays open.
-func (c *connections) admitLocked(incoming net.Conn) bool {
-	if len(c.mu.open) < c.max {
-		return true
-	}
-	c.refused.Add(1)
-	victim := c.longestLocked(true)
-	if victim == nil && IsLoopback(incoming.RemoteAddr()) {
-		victim = c.longestLocked(false)
-	}
-	if victim == nil {
-		victim = incoming
-	}
-	delete(c.mu.open, victim)
-	socket := victim
-	if encrypted, ok := victim.(*tls.Conn); ok {
-		socket = encrypted.NetConn() // Closing a TLS connection sends an alert, which may block.
-	}
-	_ = socket.Close() // The connection's goroutine then exits.
-	return victim != incoming
-}
-
-// longestLocked returns the connection that has been idle longest or, if idle is false, active
-// longest. It returns nil if no connection is in that state.
-func (c *connections) longestLocked(idle bool) net.Conn {
-	var longest net.Conn
-	var since int64
-	for conn, one := range c.mu.open {
-		if one.idle == idle && (longest == nil || one.since < since) {
-			longest, since = conn, one.since
+// takingTurns makes responses close their connections while another connection waits. Busy clients
+// would otherwise keep it out for good.
+func (c *connections) takingTurns(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c.isCrowded.Load() {
+			w.Header().Set("Connection", "close")
 		}
-	}
-	return longest
+		next.ServeHTTP(w, r)
+	})
 }
 
 // IsLoopback reports whether addr is a TCP loopback address.

@@ -1,12 +1,13 @@
 package httpserver
 
 import (
-	"io"
+	"bufio"
+	"fmt"
 	"net"
 	"net/http"
-	"net/http/httptrace"
-	"runtime"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,10 +16,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 )
 
-// TestIdleConnectionsAreEvicted opens far more connections than the limit and sends nothing on
-// them. A probe must keep getting responses on its keep-alive connection.
-func TestIdleConnectionsAreEvicted(t *testing.T) {
-	const limit, silent = 8, 400
+// A client with an event loop opens all its connections before it writes to any, and keeps them open.
+func TestABurstBeyondTheLimitIsServed(t *testing.T) {
+	const limit, burst = 8, 100
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -28,49 +28,31 @@ func TestIdleConnectionsAreEvicted(t *testing.T) {
 		API: http.NotFoundHandler(),
 	})
 	defer web.Close()
-	client := &http.Client{Timeout: 30 * time.Second}
-	defer client.CloseIdleConnections()
-	reused := false
-	probe := func() {
-		t.Helper()
-		trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) { reused = c.Reused }}
-		request, err := http.NewRequestWithContext(httptrace.WithClientTrace(t.Context(), trace), "GET",
-			"http://"+listener.Addr().String()+"/health/live", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		response, err := client.Do(request)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer response.Body.Close()
-		if body, err := io.ReadAll(response.Body); string(body) != "OK\n" || err != nil {
-			t.Fatalf("%q, %v", body, err)
-		}
-	}
-	probe()
-	for i := range silent {
+	var all []net.Conn
+	for range burst {
 		conn, err := net.Dial("tcp", listener.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		for web.connections.refused.Load()+int64(web.connections.count()) < int64(i+2) {
-			runtime.Gosched() // the server has not accepted it yet
-		}
-		if i%(limit/2) > 0 {
-			continue
-		}
-		if probe(); !reused {
-			t.Fatalf("the probe had to connect again after %d silent connections", i+1)
-		}
-		if n := web.connections.count(); n > limit {
-			t.Fatalf("%d connections are open, want %d at most", n, limit)
-		}
+		all = append(all, conn)
 	}
-	if n := web.connections.refused.Load(); n < silent-2*limit {
-		t.Errorf("only %d of %d connections were evicted", n, silent)
+	var clients sync.WaitGroup
+	for i, conn := range all {
+		clients.Go(func() {
+			fmt.Fprint(conn, "GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n")
+			response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+			if err != nil {
+				t.Errorf("connection %d got no response: %v", i, err)
+				return
+			}
+			defer response.Body.Close()
+			if open, _ := web.Connections(); response.StatusCode != http.StatusOK || open > limit+loopbackSpare {
+				t.Errorf("connection %d got %s while %d were open", i, response.Status, open)
+			}
+		})
 	}
+	clients.Wait()
 }
 
 // fakeConn is a connection with a given remote address.
@@ -80,6 +62,10 @@ type fakeConn struct {
 	closed bool
 }
 
+func connFrom(ip string) *fakeConn {
+	return &fakeConn{from: &net.TCPAddr{IP: net.ParseIP(ip), Port: 1}}
+}
+
 func (c *fakeConn) RemoteAddr() net.Addr { return c.from }
 
 func (c *fakeConn) Close() error {
@@ -87,28 +73,39 @@ func (c *fakeConn) Close() error {
 	return nil
 }
 
-// TestLoopbackIsAlwaysAdmitted checks that only loopback connections are admitted while all
-// connections are active.
-func TestLoopbackIsAlwaysAdmitted(t *testing.T) {
-	from := func(ip string) *fakeConn { return &fakeConn{from: &net.TCPAddr{IP: net.ParseIP(ip), Port: 1}} }
-	c := newConnections(2)
-	first, second := from("192.0.2.1"), from("192.0.2.1")
-	for _, conn := range []*fakeConn{first, second} {
-		c.onStateChange(conn, http.StateNew)
-		c.onStateChange(conn, http.StateActive)
-	}
-	stranger, operator, last := from("192.0.2.2"), from("127.0.0.1"), from("192.0.2.3")
-	c.onStateChange(stranger, http.StateNew)
-	c.onStateChange(operator, http.StateNew)
-	if !stranger.closed || !first.closed || second.closed || operator.closed || c.count() != 2 {
-		t.Errorf("stranger %v, first %v, second %v, operator %v; %d are open",
-			stranger.closed, first.closed, second.closed, operator.closed, c.count())
-	}
-	c.onStateChange(first, http.StateClosed) // net/http reports this for the evicted connection
-	c.onStateChange(operator, http.StateActive)
-	c.onStateChange(second, http.StateIdle)
-	c.onStateChange(last, http.StateNew)
-	if !second.closed || last.closed || c.count() != 2 {
-		t.Errorf("the idle connection was not evicted: %v, %v; %d are open", second.closed, last.closed, c.count())
+func TestOnlyIdleConnectionsAreEvicted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := limitConnections(nil, 3)
+		silent, active, idle, next := connFrom("192.0.2.1"), connFrom("192.0.2.1"), connFrom("192.0.2.1"), connFrom("192.0.2.2")
+		for conn, state := range map[*fakeConn]http.ConnState{silent: http.StateNew, active: http.StateActive, idle: http.StateIdle} {
+			c.admit(conn)
+			c.onStateChange(conn, state)
+		}
+		wait := c.admit(next)
+		if wait != evictAfter || idle.closed {
+			t.Fatalf("the wait is %v; evicted just after a response: %v", wait, idle.closed)
+		}
+		time.Sleep(wait)
+		if wait = c.admit(next); wait != 0 || !idle.closed {
+			t.Fatalf("the wait is %v; evicted: %v", wait, idle.closed)
+		}
+		c.onStateChange(idle, http.StateClosed) // net/http reports this for the evicted connection
+		time.Sleep(time.Minute)
+		if c.admit(connFrom("192.0.2.3")) == 0 || silent.closed || active.closed || c.count() != 3 {
+			t.Errorf("closed: silent %v, active %v; %d are open", silent.closed, active.closed, c.count())
+		}
+		for i := range loopbackSpare + 1 {
+			if isAdmitted := c.admit(connFrom("127.0.0.1")) == 0; isAdmitted != (i < loopbackSpare) {
+				t.Errorf("local connection %d is admitted: %v", i, isAdmitted)
+			}
+		}
+	})
+}
+
+func TestPollsLeaveConnectionsForOtherRequests(t *testing.T) {
+	for connections, want := range map[int]int{ConnectionsMin: 2, 256: 192, 16384: 15360} {
+		if got := PollsFor(connections); got != want {
+			t.Errorf("%d connections allow %d polls, want %d", connections, got, want)
+		}
 	}
 }

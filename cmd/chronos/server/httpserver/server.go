@@ -64,11 +64,11 @@ func Start(l net.Listener, o Options) *Server {
 	errorLog := zap.NewStdLog(o.Logger)
 	handshakes := &handshakeLog{gate: o.Gate, others: errorLog.Writer()}
 	errorLog.SetOutput(handshakes)
-	open := newConnections(o.ConnectionsMax)
+	open := limitConnections(l, o.ConnectionsMax)
 	s := &Server{
 		listener: l, connections: open, handshakes: handshakes,
 		server: &http.Server{
-			Handler:           o.Gate.WithHSTS(newMux(&o)),
+			Handler:           open.takingTurns(o.Gate.WithHSTS(newMux(&o))),
 			MaxHeaderBytes:    headerBytesMax,
 			ReadHeaderTimeout: headerTimeout,
 			ReadTimeout:       headerTimeout,
@@ -86,7 +86,7 @@ func Start(l net.Listener, o Options) *Server {
 	// Close stops this goroutine and waits for it.
 	go func() {
 		defer close(s.done)
-		if err := s.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.server.Serve(open); !errors.Is(err, http.ErrServerClosed) {
 			o.Logger.Error("the HTTP server has failed", zap.Error(err))
 		}
 	}()

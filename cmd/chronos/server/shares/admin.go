@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/pull"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/share"
@@ -142,6 +143,8 @@ func (n *Node) listed(sent []listedGroup) (all []Listed) {
 type describeRequest struct {
 	StartsOnly bool `json:"StartsOnly"` // reduces each state to its start offset
 	Stats      bool `json:"Figures"`    // returns describeResponse.Stats instead of the states
+	// HTTPWorkers reports the group's active HTTP workers at the sender.
+	HTTPWorkers []pull.WorkerID `json:"HTTPWorkers,omitempty"`
 }
 
 // describeResponse is the coordinator's view of a share group.
@@ -152,6 +155,8 @@ type describeResponse struct {
 	Stats    []Partition            `json:"Figures,omitempty"`
 	// Redrives includes Redriven. An older coordinator does not send it.
 	Redrives map[int32]deadletter.Progress `json:"Redrives,omitempty"`
+
+	HTTPWorkers int `json:"HTTPWorkers,omitempty"`
 }
 
 func (n *Node) partitionStats(ctx context.Context, group string, d *share.Description) []Partition {
@@ -171,6 +176,7 @@ func (n *Node) handleDescribe(
 	if d.Description, err = n.o.Groups.DescribeShares(group); err != nil {
 		return d, err
 	}
+	d.HTTPWorkers = n.noteHTTPWorkers(group, q.HTTPWorkers)
 	if q.Stats {
 		d.Stats = n.partitionStats(ctx, group, &d.Description)
 		d.Partitions = nil
@@ -198,6 +204,7 @@ func (n *Node) handleDescribe(
 type Description struct {
 	State           string
 	Members         []Member
+	HTTPWorkers     int         // see Node.HTTPWorkers
 	Partitions      []Partition // sorted by topic and partition
 	DeadLetterTopic string      // empty if none is configured
 	Settings        Settings
@@ -224,7 +231,7 @@ func (n *Node) describe(ctx context.Context, group string) (Description, *descri
 	}
 	d := Description{
 		State: known.State, DeadLetterTopic: n.config(group).DeadLetterTopic,
-		Settings: n.settingsOf(group),
+		Settings: n.settingsOf(group), HTTPWorkers: known.HTTPWorkers,
 	}
 	for _, m := range known.Members {
 		d.Members = append(d.Members,

@@ -39,6 +39,7 @@ type Counts struct {
 	Topics     map[string]TopicCounts `json:"Topics"`
 	// DeadLetters is nil if it was not requested, or is unknown.
 	DeadLetters *LetterCount `json:"DeadLetters"`
+	HTTPWorkers int          `json:"HTTPWorkers,omitempty"` // see Node.HTTPWorkers
 }
 
 // TopicCounts counts a group's unfinished jobs in one topic.
@@ -162,6 +163,7 @@ func (n *Node) handleCount(ctx context.Context, _ string, q *[]CountQuery) ([]*C
 	for i, c := range all {
 		if c != nil {
 			c.Topics = CountByTopic(partitionsIn(measurements[i]))
+			c.HTTPWorkers = n.HTTPWorkers(string((*q)[i].Group))
 			c.DeadLetters = letters[string((*q)[i].Group)]
 		}
 	}

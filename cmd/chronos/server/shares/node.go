@@ -51,6 +51,8 @@ type Node struct {
 	transfers *transfers
 	canceller *canceller
 	tallies   tallies
+
+	httpWorkers httpWorkers
 	// holdingShards caches a result of shardsFor.
 	holdingShards atomic.Pointer[holdingShards]
 }

@@ -153,7 +153,7 @@ func (n *Node) serve() {
 	for _, c := range []interface{ serve(*Node) }{
 		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
 		redrivenCall, progressCall, holdsCall, visitCall, reportCall, redrivesCall, jobsCall,
-		changeJobCall, busyCall, cancelCall, countCall, resetAsCall,
+		changeJobCall, busyCall, cancelCall, countCall, leaseCall, settleCall, resetAsCall,
 	} {
 		c.serve(n)
 	}

@@ -1,0 +1,230 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"hash/crc32"
+	"io"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/pull"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+)
+
+// This file has the long poll of an HTTP worker, and what all routes for workers share.
+
+const (
+	// waitMax caps the wait of a poll. Few proxies allow a longer one.
+	waitMax = time.Minute
+	// sendTimeout is the time that a client has to read the jobs of a poll.
+	sendTimeout = 30 * time.Second
+	// pullBodyBytesMax fits pull.JobsMax receipts, or a long stack trace as a reason.
+	pullBodyBytesMax = 1 << 20
+	// pullingBytesMax limits the bodies that are being read from workers.
+	pullingBytesMax = 32 << 20
+)
+
+// workers is the backend for HTTP workers.
+type workers struct {
+	*pull.Node
+	quota ProduceQuota // charges the fetch quota
+}
+
+// UseWorkers sets the backend for HTTP workers, with the fetch quota. It must be called before
+// Open, and the node must be closed before the API.
+func (a *API) UseWorkers(node *pull.Node, quota ProduceQuota) {
+	a.serving.Lock()
+	defer a.serving.Unlock()
+	a.serving.workers = workers{node, quota}
+}
+
+// Received is the response to a poll.
+type Received struct {
+	Jobs    []ReceivedJob `json:"jobs"`
+	LockMs  int64         `json:"lock_ms,omitempty"`
+	Results []Settled     `json:"results,omitzero"` // for the receipts in complete
+}
+
+// ReceivedJob is one attempt of a job.
+type ReceivedJob struct {
+	Receipt     string       `json:"receipt"`
+	Topic       string       `json:"topic"`
+	Partition   int32        `json:"partition"`
+	Offset      batch.Offset `json:"offset"`
+	Attempt     int16        `json:"attempt"`
+	TimestampMs clock.UnixMs `json:"timestamp_ms"`
+	DeadlineMs  clock.UnixMs `json:"deadline_ms,omitempty"`
+	ID          *string      `json:"id,omitempty"` // the schedule ID
+	IDBase64    *string      `json:"id_base64,omitempty"`
+	Key         *string      `json:"key,omitempty"`
+	KeyBase64   *string      `json:"key_base64,omitempty"`
+	Value       *string      `json:"value,omitempty"`
+	ValueBase64 *string      `json:"value_base64,omitempty"`
+	Headers     []Header     `json:"headers,omitempty"`
+}
+
+func receivedJobOf(j *pull.Job, receipts pull.Receipts) ReceivedJob {
+	id, key, value := octetsOf(j.ScheduleID), octetsOf(j.Key), octetsOf(j.Value)
+	return ReceivedJob{
+		Receipt: receipts.Format(j.Receipt), Topic: j.Topic, Partition: j.Receipt.Partition.Index,
+		Offset: j.Receipt.Offset, Attempt: j.Attempt, TimestampMs: j.Timestamp, DeadlineMs: j.Deadline,
+		ID: id.Text, IDBase64: id.Base64, Key: key.Text, KeyBase64: key.Base64,
+		Value: value.Text, ValueBase64: value.Base64, Headers: headersOf(j.Headers),
+	}
+}
+
+type receiveBody struct {
+	Max      *int     `json:"max"`
+	Wait     *span    `json:"wait"`
+	Complete []string `json:"complete"`
+}
+
+// span is a duration in a worker's request. It needs a unit, because other queues count seconds
+// where this API counts milliseconds.
+type span time.Duration
+
+// UnmarshalJSON accepts a string such as "30s", or 0.
+func (s *span) UnmarshalJSON(data []byte) error {
+	text := string(data)
+	_ = json.Unmarshal(data, &text) // Any other JSON value is reported as it was written.
+	if n, err := strconv.ParseFloat(strings.TrimSpace(text), 64); err == nil && n != 0 {
+		return invalidf(`the duration %.40s has no unit; write a string such as "20s" or "500ms"`, data)
+	}
+	d, err := batch.ParseDelay(text, 0)
+	if *s = span(d); err != nil {
+		return invalidf("the duration %v", err)
+	}
+	return nil
+}
+
+// readPullBody is readBody within pullingBytesMax. A request without a body leaves into unchanged.
+func (c *call) readPullBody(into any) error {
+	if c.workers.Node == nil {
+		return problemf(kindUnavailable, "this server does not serve HTTP workers")
+	}
+	memory := &reservation{budget: c.api.pulling}
+	defer memory.release()
+	text, err := io.ReadAll(reservingReader{c.request.Body, memory})
+	switch {
+	case errors.As(err, new(*http.MaxBytesError)), errors.As(err, new(*Problem)):
+		return err
+	case err != nil:
+		return invalidf("the request cannot be read")
+	case len(text) == 0:
+		return nil
+	}
+	c.request.Body = io.NopCloser(bytes.NewReader(text))
+	return readBody(c.request, into)
+}
+
+// worker describes the caller to package pull.
+func (c *call) worker() pull.Caller {
+	client, authorizer, group := c.caller.Client, c.authorizer(), acl.OfGroup(c.group())
+	identity := client.Addr.AppendTo([]byte(client.Principal + "\n" + client.ClientID + "\n"))
+	return pull.Caller{
+		Principal: client.Principal, Worker: pull.WorkerID(crc32.ChecksumIEEE(identity)),
+		MayRead: func(topic string) bool {
+			return authorizer.Authorize(client, acl.Read, group) &&
+				authorizer.Authorize(client, acl.Read, acl.OfTopic(topic))
+		},
+	}
+}
+
+// pullProblem converts the errors of package pull.
+func (c *call) pullProblem(err error) error {
+	switch {
+	case errors.Is(err, pull.ErrNotAuthorized):
+		return c.caller.Deny(err.Error())
+	case errors.Is(err, pull.ErrUnavailable):
+		return problemf(kindUnavailable, "%v", err)
+	case errors.Is(err, pull.ErrBusy):
+		return problemf(kindBusy, "%v", err)
+	case errors.Is(err, pull.ErrUserLimit):
+		return problemf(kindRefused, "%v", err)
+	}
+	return err
+}
+
+func receiveJobs(c *call) (any, error) {
+	var body receiveBody
+	if err := c.readPullBody(&body); err != nil {
+		return nil, err
+	}
+	r := &pull.Request{Caller: c.worker(), Max: 1}
+	if body.Max != nil {
+		if r.Max = *body.Max; r.Max < 1 || r.Max > pull.JobsMax {
+			return nil, invalidf("max is %d; want 1 to %d", r.Max, pull.JobsMax)
+		}
+	}
+	if body.Wait != nil {
+		r.Wait = min(time.Duration(*body.Wait), waitMax)
+	}
+	receipts := pull.ReceiptsOf(c.group())
+	completed, err := parseReceipts(receipts, body.Complete, pull.Settlement{Type: ledger.Accept})
+	if err != nil {
+		return nil, err
+	}
+	r.Settle, r.Delay = completed.valid, c.workers.quota(r.Principal, quotaClientID, 0)
+	if r.Delay > r.Wait {
+		return nil, c.throttle(r)
+	}
+	// The server's write timeout began with the request. A test's recorder has no deadlines.
+	_ = http.NewResponseController(c.writer).SetWriteDeadline(time.Time{})
+	d, err := c.workers.Receive(c.ctx, c.group(), r)
+	_ = http.NewResponseController(c.writer).SetWriteDeadline(time.Now().Add(sendTimeout))
+	if err != nil {
+		return nil, c.pullProblem(err)
+	}
+	out := &delivery{d: d, request: c.request.Context()}
+	out.Jobs, out.LockMs = make([]ReceivedJob, len(d.Jobs)), d.Lock.Milliseconds()
+	if body.Complete != nil {
+		out.Results = completed.merge(d.Settled)
+	}
+	size := 0
+	for i := range d.Jobs {
+		out.Jobs[i], size = receivedJobOf(&d.Jobs[i], receipts), size+d.Jobs[i].Bytes()
+	}
+	if size > 0 {
+		c.workers.quota(r.Principal, quotaClientID, size)
+	}
+	return out, nil
+}
+
+// throttle refuses a poll that cannot wait for its quota. Its completions still take effect,
+// because their locks could expire meanwhile.
+func (c *call) throttle(r *pull.Request) error {
+	if _, err := c.workers.Settle(c.group(), &r.Caller, r.Settle); err != nil {
+		return c.pullProblem(err)
+	}
+	seconds := int(math.Ceil(r.Delay.Seconds()))
+	c.writer.Header().Set("Retry-After", strconv.Itoa(seconds))
+	return problemf(kindThrottled, "%s is over its quota consumer_byte_rate; try again in %d s",
+		r.Principal, seconds)
+}
+
+// delivery is a response whose jobs are put back if it cannot be sent.
+type delivery struct {
+	Received
+	d       *pull.Delivery
+	request context.Context // ends when the client disconnects
+}
+
+func (d *delivery) write(w http.ResponseWriter) {
+	isSent := d.request.Err() == nil
+	if isSent {
+		writeJSON(w, http.StatusOK, "application/json", &d.Received)
+		isSent = http.NewResponseController(w).Flush() == nil
+	} else { // A client that has only closed its sending side can still read this.
+		writeProblem(w, problemf(kindTimedOut, "the client has closed the connection"))
+	}
+	d.d.Finish(isSent)
+}
