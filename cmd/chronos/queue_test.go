@@ -152,7 +152,7 @@ func TestRefusedQueueChangesNothing(t *testing.T) {
 		"!queue creat", "!queue create", "!queue create a b", "!queue create a/b", "!queue create q --group=",
 		"!queue create __consumer_offsets", "!queue create "+strings.Repeat("q", 247),
 		"!queue create q --partitions 0", "!queue create q --partitions 1000", "!queue create q --replicas 3",
-		"!queue create q --attempts 1", "!queue create q --attempts 11",
+		"!queue create q --attempts 101", "!queue create q --lock 2h",
 		"!queue create q --backoff 5", "!queue create q --backoff 1m --backoff-max 10s",
 		"!queue create q --backoff 0 --backoff-factor 2", "!queue create q --backoff 100us",
 		"!queue create q --backoff-jitter 20%", "!queue create q --backoff-factor NaN",

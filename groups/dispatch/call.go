@@ -118,6 +118,7 @@ type Call struct {
 	index              map[share.Partition]int // index into outcomes
 	isFetch, isClosing bool
 	isRenewal          bool
+	isExact            bool // Settings.IsExact
 	// isUrgent means that the call must respond without waiting for records, for example because it
 	// has an error or the result of an acknowledgement to report.
 	isUrgent bool
@@ -175,9 +176,11 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 }
 
 func (d *Dispatcher) newCall(r *Request) *Call {
+	settings := d.o.Host.Settings(r.Group)
 	c := &Call{
-		Lock: d.o.Host.Settings(r.Group).Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
-		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize, isRenewal: r.MayRenew,
+		Lock: settings.Lock, index: map[share.Partition]int{}, isFetch: r.IsFetch,
+		isClosing: r.Epoch == CloseEpoch, authorize: r.Authorize, isExact: settings.IsExact,
+		isRenewal: r.MayRenew,
 	}
 	if c.authorize == nil {
 		c.authorize = func(share.Partition) error { return nil }

@@ -51,7 +51,7 @@ type Limits struct {
 
 func (c *Call) demand(l Limits) ledger.Demand {
 	return ledger.Demand{
-		Owner: c.session.owner, Records: l.Records, IsExact: l.IsExact,
+		Owner: c.session.owner, Records: l.Records, IsExact: l.IsExact || c.isExact,
 		NoNew: c.g.d.atMemoryLimit(),
 	}
 }
@@ -69,6 +69,9 @@ func (c *Call) available(
 	hasRecentRecords := demand.HasSome || at.Running-c.session.sentAt < largeBatchWait
 	if hasRecentRecords && !demand.IsExact && q.batchBytes >= largeBatchBytes {
 		demand.MinCredit = q.batchBytes / q.recordBytes
+	}
+	if q.isScanning && q.ledger.TakesTurns() {
+		end = min(end, q.ledger.Next()) // scanLoop reads the later records, and wakes the fetch.
 	}
 	return q.ledger.Available(demand, end)
 }
@@ -129,6 +132,7 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 			found.isLoading = found.isLoading || p.isFetched
 			continue
 		}
+		found.isLoading = found.isLoading || q.isScanning && q.ledger.TakesTurns()
 		if q.settings.IsPaused {
 			found.limitWait(pausedWait)
 		}
@@ -231,6 +235,7 @@ func (a *acquisition) acquireFrom(q *queue) {
 	var acquired []ledger.Range
 	var change changeRef
 	var firstSerial uint64
+	a.deal(q)
 	for range readsMax {
 		r, ok := a.plan(q)
 		if !ok {
@@ -242,8 +247,7 @@ func (a *acquisition) acquireFrom(q *queue) {
 			continue // Retention deleted the records after the read was planned.
 		}
 		if err != nil && len(acquired) == 0 { // Otherwise the next fetch reports the error.
-			a.c.outcome(q.partition).Err, a.c.isUrgent = err, true
-			q.unreadableUntil.Store(int64(a.c.g.d.now().Running + unreadableFor))
+			a.fail(q, err)
 		}
 		if err != nil || len(a.buffer) > a.maxBytes && before > 0 {
 			a.buffer = a.buffer[:before]
@@ -263,6 +267,12 @@ func (a *acquisition) acquireFrom(q *queue) {
 	}
 }
 
+// fail reports a failed read to the member.
+func (a *acquisition) fail(q *queue, err error) {
+	a.c.outcome(q.partition).Err, a.c.isUrgent = err, true
+	q.unreadableUntil.Store(int64(a.c.g.d.now().Running + unreadableFor))
+}
+
 // readPlan describes one log read.
 type readPlan struct {
 	from, end          batch.Offset
@@ -271,6 +281,7 @@ type readPlan struct {
 	inspection         ledger.Inspection
 	// Keys and schedule IDs are needed from tagsFrom on, and up to tagsEnd unless that is 0.
 	tagsFrom, tagsEnd batch.Offset
+	isAhead           bool // see planAheadLocked
 }
 
 // plan returns the next read of q, or false if there is nothing more to read.
@@ -291,11 +302,14 @@ func (a *acquisition) plan(q *queue) (r readPlan, ok bool) {
 	// batches. A request for one byte reads exactly one batch.
 	r.from, r.bytes = available.From, 1
 	r.tagsFrom, r.tagsEnd = available.Next, available.Next+batch.Offset(available.Records+tagsSlack)
+	if r.inspection.Lanes {
+		r.tagsFrom, r.tagsEnd = math.MaxInt64, 0 // The ledger knows the keys of the dealt records.
+	}
 	if batches := min(left, available.Contiguous*q.recordBytes) / max(q.batchBytes, 1); batches > 1 {
 		r.bytes = min(left, batches*q.batchBytes+q.batchBytes/readSlack)
 	}
 	r.bufferBytes = max(r.bytes, q.batchBytes+q.batchBytes/readSlack)
-	return r, available.Records > 0 && r.from >= a.demand.From
+	return r, available.Records > 0 && !available.NeedsDeal && r.from >= a.demand.From
 }
 
 // read appends batches to the buffer. It returns the offsets of their deliverable records, from

@@ -38,6 +38,8 @@ func TestHistories(t *testing.T) {
 		if rng.IntN(4) > 0 {
 			s.Backoff = ledger.Backoff{FirstMs: 2000, MaxMs: 12_000, Factor: 3, Jitter: float64(rng.IntN(2))}
 		}
+		more := rand.New(rand.NewPCG(seed, 2))
+		s.Keys.IsFair, s.IsExact = more.IntN(3) == 0, more.IntN(3) == 0
 		withHarness(t, s, func(w *harness) { newHistory(w, rng, seen).play() })
 	})
 	t.Logf("%d histories: %v", played, seen)
@@ -376,7 +378,7 @@ func (h *history) call(m *member, a request, waits bool) (delivered [2]int) {
 			delivered[d.part]++
 			h.delivered(m, d, eras[d.part], claims[d.part])
 		}
-		if a.limits.IsExact && len(r.deliveries) > a.limits.Records {
+		if (a.limits.IsExact || h.settings.IsExact) && len(r.deliveries) > a.limits.Records {
 			h.fail(r.deliveries[0], "got %d records with a limit of %d", len(r.deliveries), a.limits.Records)
 		}
 	}

@@ -78,6 +78,7 @@ type Settings struct {
 	ledger.Rules
 	ReadsCommitted bool
 	IsPaused       bool // members get no records
+	IsExact        bool // overrides Limits.IsExact
 	// DeadLetterTopic receives the dead letters if WritesDeadLetters is set.
 	DeadLetterTopic string
 	// CopiesRecord makes a dead letter include the original record.

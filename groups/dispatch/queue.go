@@ -80,6 +80,7 @@ type queue struct {
 	deadLettersStalled bool
 	isVisited          bool // claim the partition even without sessions
 	isScanning         bool
+	isBehind           bool // the last read ahead has not reached the end of the log
 	// The queue stays without sessions while commands are running, and until keptUntil.
 	commands  int
 	keptUntil time.Duration
@@ -237,10 +238,12 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 		g.armLocked(q, at)
 	}
 	// A queue without sessions can be dropped once the coordinator has stored all its changes. It
-	// waits for leases and the locks of departed members, which a new queue would start again.
+	// waits for leases and the locks of departed members, which a new queue would start again, and
+	// for the rate limits of keys, which it would forget.
 	hasWork := q.isVisited
 	if q.ledger != nil {
 		hasWork = q.durableSerial < q.targetSerial() || q.isDeadLettering ||
+			q.ledger.HasRecentStarts() ||
 			q.ledger.AcquiredBy(ledger.Departed)+q.ledger.Leased() > 0
 	}
 	switch {
@@ -254,7 +257,7 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 
 // needsScanner reports whether scanLoop has to be started.
 func (q *queue) needsScanner() bool {
-	return q.ledger.NeedsScan() && !q.isScanning && len(q.sessions)+q.commands > 0
+	return (q.ledger.NeedsScan() || q.isBehind) && !q.isScanning && len(q.sessions)+q.commands > 0
 }
 
 // scheduleWriteLocked adds q to the queues that the writer goroutine sends to the coordinator.

@@ -1,8 +1,6 @@
 package dispatch_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -16,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // TestQueueHistories checks the rules from 14 on under the faults of TestHistories. Its model takes the
@@ -38,6 +35,8 @@ func TestQueueHistories(t *testing.T) {
 		if rng.IntN(4) == 0 {
 			limits.Rate = []float64{0.5, 2, 20}[rng.IntN(3)]
 		}
+		limits.HasNoBurst, s.IsExact = rng.IntN(3) == 0, rng.IntN(3) == 0
+		s.Keys = randomKeyRules(rng, limits.HasNoBurst)
 		withHarness(t, s, func(w *harness) {
 			if w.policy.Limits = limits; rng.IntN(4) == 0 {
 				w.prioritize(0, 0)
@@ -49,6 +48,8 @@ func TestQueueHistories(t *testing.T) {
 	for _, what := range []string{
 		"accepted", "after its key", "expired", "skipped", "dropped", "cancelled", "retried now", "refused commands",
 		"at the concurrency limit", "refused starts", "priority probes", "pauses", "leader changes",
+		"turn probes", "at the limit of a key", "starts under the rate of a key", "adopted", "stale receipts",
+		"settled at a new leader", "put off",
 	} {
 		if played >= 100 && seen[what] == 0 {
 			t.Errorf("no history has %q", what)
@@ -75,6 +76,7 @@ type queueJob struct {
 	// isGone means that the job's end was confirmed. A fetch that begins afterwards must not get it.
 	isGone    bool
 	notBefore time.Time // confirmed by an acknowledgement with Failure.RetryAfter
+	isPutOff  bool      // confirmed, since its last delivery
 	retries   int       // RetryJob commands that were sent
 	// skippedAt is the number of claims at which the job is known to overlap an earlier run, or 0.
 	skippedAt int
@@ -86,9 +88,6 @@ func (j *queueJob) isExpired(at time.Time) bool {
 	return !j.deadline.IsZero() && at.UnixMilli() > j.deadline.UnixMilli()
 }
 
-// start is a delivery, whose acquisition lies between the request and the response.
-type start struct{ requested, received time.Time }
-
 type queueHistory struct {
 	*harness
 	rng      *rand.Rand
@@ -97,6 +96,7 @@ type queueHistory struct {
 	claims   [2]int         // counts every event that may have replaced a partition's queue
 	members  []*member
 	starts   []start
+	receipts []receipt
 	restarts []time.Time // of the coordinator
 	pauses   int         // changes of the pause
 	commands int         // in progress
@@ -108,6 +108,7 @@ func newQueueHistory(w *harness, rng *rand.Rand, seen map[string]int) *queueHist
 	for i := range 6 {
 		h.members = append(h.members, w.member(fmt.Sprint("member ", i), w.nodes[i%2]))
 	}
+	h.members[4].lease, h.members[5].lease = ledger.NewLease(1), ledger.NewLease(1)
 	w.lead(w.parts[1], w.nodes[1])
 	w.nodes[0].leads[1] = 0
 	w.onExchange = func(_ *node, q *share.Exchange) func(share.ExchangeResponse) {
@@ -148,9 +149,13 @@ func (h *queueHistory) play() {
 	for _, m := range h.members[:2] {
 		h.fetch(m, request{limits: exactly(1)}, true) // Initialize the group's state.
 	}
-	for range 300 {
+	for range 340 {
 		m := h.members[h.rng.IntN(len(h.members))]
-		switch n := h.rng.IntN(100); {
+		switch n := h.rng.IntN(114); {
+		case n >= 106:
+			h.report()
+		case n >= 100:
+			h.receive(h.parts[h.rng.IntN(2)])
 		case n < faults:
 			h.fault(m)
 		case n < 18:
@@ -260,9 +265,7 @@ func (h *queueHistory) fault(m *member) {
 }
 
 func (h *queueHistory) disconnect(m *member) {
-	for _, j := range h.all(func(j *queueJob) bool { return j.worker == m }) {
-		j.hasSession = false
-	}
+	h.endSession(m)
 	m.disconnect()
 }
 
@@ -274,7 +277,10 @@ func (h *queueHistory) work(m *member) {
 		a.wait = time.Duration(h.rng.IntN(3)) * 400 * time.Millisecond
 	}
 	a.closes = a.limits.Records == 0 && h.rng.IntN(10) == 0
-	for _, j := range h.all(func(j *queueJob) bool { return j.worker == m && j.isRunning() && j.hasSession }) {
+	for _, j := range h.all(func(j *queueJob) bool { return m.isWorkerOf(j) && j.isRunning() && j.hasSession }) {
+		if j.worker != m && (m.epoch == 0 || m.n != h.parts[j.part].leader) {
+			continue
+		}
 		ack := ledger.Ack{First: j.offset, Last: j.offset, Types: []ledger.AckType{ledger.Accept}}
 		switch kind := h.rng.IntN(12); {
 		case kind < 2 && !a.closes:
@@ -294,13 +300,16 @@ func (h *queueHistory) work(m *member) {
 // fetch sends a request, applies it and its response to the model, and returns the jobs if it waits.
 func (h *queueHistory) fetch(m *member, a request, waits bool) (got []*queueJob) {
 	h.tracef("%s sends %+v", m.id, a)
-	began, pauses, wasPaused := time.Now(), h.pauses, h.settings.IsPaused
-	gone := h.all(func(j *queueJob) bool { return j.isGone })
+	deliver, mustAdopt := h.expect(), [2]bool{}
 	var confirms [2][]func()
 	for i, acks := range a.acks {
+		mustAdopt[i] = len(acks) > 0 && m.lease != 0 && m.n == h.parts[i].leader
 		for _, ack := range acks {
 			confirms[i] = append(confirms[i], h.acknowledge(h.jobs[i][ack.First], ack, a.closes))
 		}
+	}
+	if a.closes {
+		h.closeSession(m)
 	}
 	then := func(r result) {
 		h.tracef("%s receives %+v", m.id, r)
@@ -308,8 +317,28 @@ func (h *queueHistory) fetch(m *member, a request, waits bool) (got []*queueJob)
 			for k := 0; k < len(confirms[i]) && r.ackErrs[i] == nil; k++ {
 				confirms[i][k]()
 			}
+			if mustAdopt[i] {
+				h.checkAdopted(m, h.jobs[i][a.acks[i][0].First], r.ackErrs[i])
+			}
 		}
-		for _, d := range r.deliveries {
+		if got = deliver(m, r.deliveries); h.settings.IsExact && len(got) > a.limits.Records {
+			h.fail(got[0], "%d jobs exceed the limit of the fetch", len(got))
+		}
+	}
+	if waits {
+		then(m.do(a))
+	} else {
+		m.begin(a, then)
+	}
+	return got
+}
+
+// expect is called when a request is sent. The returned function applies the deliveries of its response.
+func (h *queueHistory) expect() func(*member, []delivery) []*queueJob {
+	began, pauses, wasPaused, claims := time.Now(), h.pauses, h.settings.IsPaused, h.claims
+	gone := h.all(func(j *queueJob) bool { return j.isGone })
+	return func(m *member, deliveries []delivery) (got []*queueJob) {
+		for _, d := range deliveries {
 			j := h.jobs[d.part][d.offset]
 			switch {
 			case j == nil:
@@ -322,14 +351,22 @@ func (h *queueHistory) fetch(m *member, a request, waits bool) (got []*queueJob)
 				h.fail(j, "the job had expired before the fetch")
 			}
 			h.delivered(m, j, d.count)
-			got, h.starts = append(got, j), append(h.starts, start{began, time.Now()})
+			got = append(got, j)
+			h.starts = append(h.starts, start{j, began, time.Now(), [2]int{claims[j.part], h.claims[j.part]}})
 		}
+		return got
 	}
-	if waits {
-		then(m.do(a))
-	} else {
-		m.begin(a, then)
+}
+
+// fetchAndAccept runs up to the given number of jobs.
+func (h *queueHistory) fetchAndAccept(m *member, records int) []*queueJob {
+	var acks request
+	got := h.fetch(m, request{limits: exactly(records), wait: time.Second}, true)
+	for _, j := range got {
+		acks.acks[j.part] = append(acks.acks[j.part],
+			ledger.Ack{First: j.offset, Last: j.offset, Types: []ledger.AckType{ledger.Accept}})
 	}
+	h.fetch(m, acks, true)
 	return got
 }
 
@@ -370,6 +407,8 @@ func (h *queueHistory) mayBeSkipped(j *queueJob) bool {
 }
 
 func (h *queueHistory) delivered(m *member, j *queueJob, count int16) {
+	h.checkLease(j, count)
+	h.checkKeyConcurrency(j)
 	for _, other := range h.all(func(other *queueJob) bool { return other.part == j.part }) {
 		isRun := j.overlap == batch.OverlapSkip && other.overlap == batch.OverlapSkip
 		switch {
@@ -399,103 +438,6 @@ func (h *queueHistory) delivered(m *member, j *queueJob, count int16) {
 	}
 	j.deliveries, j.count, j.claims = j.deliveries+1, count, h.claims[j.part]
 	j.worker, j.lockEnd, j.hasSession = m, time.Now().Add(h.settings.Lock), m.epoch > 0
-}
-
-func (h *queueHistory) operate(m *member) {
-	p := h.parts[h.rng.IntN(2)]
-	jobs := h.all(func(j *queueJob) bool { return j.part == p.key.Index && !j.isGone })
-	if len(jobs) == 0 {
-		return
-	}
-	j := jobs[h.rng.IntN(1+h.rng.IntN(len(jobs)))]
-	switch kind := h.rng.IntN(20); {
-	case kind < 6:
-		h.drop(p, j)
-	case kind < 9:
-		j.notBefore, j.retries = time.Time{}, j.retries+1
-		h.command(p, "retry", j.offset, func(ctx context.Context, d *dispatch.Dispatcher) error {
-			return d.RetryJob(ctx, groupID, p.key, j.offset)
-		}, func() { h.seen["retried now"]++ })
-	case kind < 16:
-		h.cancel(p, fmt.Sprint("id ", h.rng.IntN(3)))
-	case kind < 17:
-		h.tracef("partition %d starts at %d", p.key.Index, j.offset)
-		p.start = max(p.start, j.offset)
-		for _, gone := range h.all(func(o *queueJob) bool { return o.part == j.part && o.offset < j.offset }) {
-			gone.mayHaveEnded, gone.isGone = true, true
-		}
-	case kind < 18 || h.settings.IsPaused:
-		h.seen["pauses"]++
-		h.setPaused(!h.settings.IsPaused)
-	case len(h.policy.Topics) > 0:
-		h.probePriority(m)
-	}
-}
-
-func (h *queueHistory) setPaused(on bool) {
-	h.tracef("paused: %v", on)
-	h.settings.IsPaused, h.pauses = on, h.pauses+1
-	h.fence.Add(1)
-}
-
-// command starts a command at a broker that believes it leads p. It calls confirm on success.
-func (h *queueHistory) command(
-	p *partition, what string, target any, f func(context.Context, *dispatch.Dispatcher) error, confirm func(),
-) {
-	n := h.nodes[h.rng.IntN(2)]
-	if n.leads[p.key.Index] == 0 {
-		n = p.leader
-	}
-	h.tracef("%s %v of partition %d at %s", what, target, p.key.Index, n.name)
-	h.commands++
-	d := n.d
-	go func() {
-		err := f(h.t.Context(), d)
-		h.events <- func() {
-			h.tracef("%s %v of partition %d returns %v", what, target, p.key.Index, err)
-			if h.commands--; err == nil {
-				confirm()
-			} else if errors.Is(err, ledger.ErrJobState) || errors.Is(err, ledger.ErrUnknownJob) {
-				h.seen["refused commands"]++
-			}
-		}
-	}()
-	h.waitIdle()
-}
-
-func (h *queueHistory) drop(p *partition, j *queueJob) {
-	j.mayHaveEnded = true
-	h.command(p, "drop", j.offset, func(ctx context.Context, d *dispatch.Dispatcher) error {
-		return d.DropJob(ctx, groupID, p.key, j.offset)
-	}, func() {
-		if j.isRunning() && j.hasSession && j.claims == h.claims[j.part] {
-			h.fail(j, "a job was dropped while a worker held it")
-		}
-		j.isGone = true
-		h.seen["dropped"]++
-	})
-}
-
-// cancel cancels an ID with a request that may have been under way for a while.
-func (h *queueHistory) cancel(p *partition, id string) {
-	before := time.Now().Add(-time.Duration(h.rng.IntN(2)) * 5 * time.Second)
-	named := h.all(func(j *queueJob) bool { return j.part == p.key.Index && j.name == id && j.appendedAt.Before(before) })
-	var reached []*queueJob
-	for _, j := range named {
-		if j.mayHaveEnded = true; j.deliveries > 0 {
-			reached = append(reached, j)
-		}
-	}
-	h.command(p, "cancel", id, func(ctx context.Context, d *dispatch.Dispatcher) error {
-		_, err := d.CancelJobs(ctx, groupID, p.key,
-			[]dispatch.Cancellation{{ID: []byte(id), Before: clock.ToMs(before)}}, false)
-		return err
-	}, func() {
-		for _, j := range reached {
-			j.isGone = true
-			h.seen["cancelled"]++
-		}
-	})
 }
 
 // settle ends all faults, and lets the requests in progress finish.
@@ -544,12 +486,7 @@ func (h *queueHistory) finish() {
 			h.fail(nil, "the group is stuck at %v and %v", h.state(h.parts[0]), h.state(h.parts[1]))
 		}
 		for _, m := range h.members[:2] {
-			var acks request
-			for _, j := range h.fetch(m, request{limits: exactly(100), wait: time.Second}, true) {
-				acks.acks[j.part] = append(acks.acks[j.part],
-					ledger.Ack{First: j.offset, Last: j.offset, Types: []ledger.AckType{ledger.Accept}})
-			}
-			h.fetch(m, acks, true)
+			h.fetchAndAccept(m, 100)
 		}
 		h.advance(10 * time.Millisecond)
 	}
@@ -566,7 +503,7 @@ func (h *queueHistory) finish() {
 			h.seen["skipped"]++
 		}
 	}
-	h.checkRate()
+	h.checkRates()
 }
 
 func (h *queueHistory) isDone(p *partition) bool {
@@ -576,27 +513,4 @@ func (h *queueHistory) isDone(p *partition) bool {
 		h.fail(nil, "the totals %+v do not account for the state %v", t, got.State)
 	}
 	return got.State.Len() == 0 && got.State.Next == p.end
-}
-
-// checkRate checks the starts in every interval. The limit saves up for 200 ms and one job, and each
-// new coordinator allows one job.
-func (h *queueHistory) checkRate() {
-	for i := 0; i < len(h.starts) && h.policy.Rate > 0; i++ {
-		from, started := h.starts[i].requested, 0
-		for _, s := range h.starts {
-			if s.requested.Before(from) {
-				continue
-			}
-			allowed := 1.001 + h.policy.Rate*(s.received.Sub(from).Seconds()+0.2)
-			for _, at := range h.restarts {
-				if !at.Before(from) && !at.After(s.received) {
-					allowed++
-				}
-			}
-			if started++; float64(started) > allowed {
-				h.fail(nil, "%d jobs have started between %v and %v", started, from.Sub(h.clock.began),
-					s.received.Sub(h.clock.began))
-			}
-		}
-	}
 }

@@ -31,7 +31,7 @@ func hashOf(seed maphash.Seed, text []byte) uint64 {
 // addTags adds the tags that a read asks for from a batch without job options. It decodes only as
 // much of the batch as that takes, because a batch may be many times larger than a fetch.
 func addTags(o *ledger.Offer, b batch.Batch, read readPlan) error {
-	if in := o.Inspection; !in.Keys && !(in.Names && b.IsDelivery()) {
+	if in := o.Inspection; !in.Keys && !in.Lanes && !(in.Names && b.IsDelivery()) {
 		return nil
 	}
 	from, end := max(read.from, read.tagsFrom, b.BaseOffset()), b.LastOffset()+1
@@ -55,6 +55,9 @@ func tagOf(
 ) (t ledger.Tag, ok bool) {
 	if in.Keys {
 		t.Key = hashOf(keySeed, r.Key)
+	}
+	if in.Lanes {
+		t.Lane = hashOf(keySeed, r.Key)
 	}
 	if b.HasJobOptions() || in.Names && b.IsDelivery() {
 		o := batch.ReadJobOptions(r)
@@ -101,8 +104,8 @@ func (g *group) readOffer(q *queue, r readPlan, buffer *[]byte) (o ledger.Offer,
 	return offerOf(*buffer, r, aborted, g.id)
 }
 
-// scanLoop completes the index of a queue's ledger. It runs on its own goroutine, and exits when
-// the index is complete or the queue is dropped.
+// scanLoop completes the index of a queue's ledger, and reads ahead while the queue is behind. It
+// runs on its own goroutine, and exits when both are done or the queue is dropped.
 func (g *group) scanLoop(q *queue) {
 	var buffer []byte
 	for pause := letterBackoffMin; ; {
@@ -113,7 +116,11 @@ func (g *group) scanLoop(q *queue) {
 		o, err := g.readOffer(q, r, &buffer)
 		if err == nil {
 			g.mu.Lock()
-			mustWait := q.ledger.Scan(o)
+			mustWait := !r.isAhead && q.ledger.Scan(o)
+			if r.isAhead {
+				g.reachAheadLocked(q, r, o)
+				g.reconcileLocked(q, g.d.now())
+			}
 			g.unlock()
 			if pause = letterBackoffMin; !mustWait {
 				continue
@@ -138,6 +145,10 @@ func (g *group) nextScan(q *queue) (r readPlan, ok bool) {
 	if g.refreshLocked(q, g.d.now()) == nil && q.ledger.NeedsScan() {
 		r.from, ok = q.ledger.NextScan()
 		r.end, r.inspection = q.ledger.Next(), q.ledger.Inspection()
+	}
+	if !ok && q.isBehind && q.dropErr == nil {
+		r, ok = g.planAheadLocked(q)
+		q.isBehind = ok
 	}
 	if q.isScanning = ok; !ok {
 		q.wake()

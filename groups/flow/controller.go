@@ -9,9 +9,6 @@ import (
 )
 
 const (
-	// burstTime is how long unused capacity of the rate limit is saved up. It covers the time that a
-	// leader takes to collect its permits.
-	burstTime = 200 * time.Millisecond
 	// reportLifetime is how long the permits and the ready topics of a silent leader count. A leader
 	// that has either reports at least every pollMax.
 	reportLifetime = 5 * pollMax
@@ -29,12 +26,14 @@ type Controller struct {
 	refilledAt time.Time
 	brokers    map[uint64]*broker
 	turns      uint64
+	starts     int // the sum of all reports
 	leads      map[TopicID]float64
 }
 
 type broker struct {
 	wants, permits int
 	turn           uint64 // Controller.turns when it last got permits
+	starts         int    // Controller.starts after its last report
 	ready          []TopicID
 	window         float64
 	reportedAt     time.Time
@@ -51,12 +50,17 @@ type Group struct {
 // Advise checks the starts of a report against the limits, and returns the leader's permits.
 func (c *Controller) Advise(r *Report, g Group, now time.Time) (a Advice) {
 	b := c.register(r, now)
-	c.refill(r.Rate, now)
+	c.refill(PaceOf(r.Rate, r.HasNoBurst), now)
 	overRate := r.Rate > 0 && float64(r.Starts) > c.tokens
 	overConcurrency := r.Concurrency > 0 && g.Running > r.Concurrency
 	if a.IsRefused = r.Starts > 0 && (overRate || overConcurrency); !a.IsRefused && r.Rate > 0 {
 		c.tokens -= float64(r.Starts)
 	}
+	a.OthersStarted = r.Wants > 0 && b.starts != c.starts
+	if !a.IsRefused {
+		c.starts += r.Starts
+	}
+	b.starts = c.starts
 	b.permits = min(max(b.permits-r.Starts, 0), b.wants)
 	if r.isSet() {
 		c.distribute(c.free(r.Limits, g.Running))
@@ -90,12 +94,12 @@ func (c *Controller) register(r *Report, now time.Time) *broker {
 	return b
 }
 
-func (c *Controller) refill(rate float64, now time.Time) {
+func (c *Controller) refill(p Pace, now time.Time) {
 	if c.refilledAt.IsZero() {
 		c.tokens, c.refilledAt = 1, now
 	}
 	elapsed := max(now.Sub(c.refilledAt), 0)
-	c.tokens, c.refilledAt = min(c.tokens+rate*elapsed.Seconds(), 1+rate*burstTime.Seconds()), now
+	c.tokens, c.refilledAt = min(c.tokens+p.Rate*elapsed.Seconds(), 1+p.Rate*p.Saved.Seconds()), now
 }
 
 // free returns how many more jobs the limits allow now.

@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	// A leader that waits asks the coordinator again after 1/pollDivisor of the time since it last
-	// started a job, within these bounds. The delay thus stays small compared with the jobs.
+	// A leader that waits asks the coordinator again after 1/pollDivisor of the time since the
+	// group last started a job, within these bounds. The delay thus stays small compared with the
+	// jobs. The time since the leader's own last start would grow with the number of leaders.
 	pollMin, pollMax = 5 * time.Millisecond, 100 * time.Millisecond
-	pollDivisor      = 4
+	pollDivisor      = 8
 	// adviceLifetime is the age from which an advice counts as unknown.
 	adviceLifetime = 10 * pollMax
 	// roundingSlack keeps a share from being lost to floating-point rounding.
@@ -125,6 +126,9 @@ func (g *Gate) Report(p *Policy, r *Report) {
 // Receive applies the response to the last report. a is nil if the exchange has failed.
 func (g *Gate) Receive(a *Advice, now time.Duration) {
 	if g.advice.Permits, g.reported = 0, nil; a != nil {
+		if a.OthersStarted {
+			g.startedAt = max(g.startedAt, g.advisedAt)
+		}
 		g.advice, g.hasAdvice, g.advisedAt = *a, true, now
 	}
 }

@@ -14,8 +14,9 @@ type TopicID = assignor.TopicID
 
 // Limits are a group's limits over all partitions. A zero value means no limit.
 type Limits struct {
-	Rate        float64 `json:"Rate"`        // jobs started per second
-	Concurrency int     `json:"Concurrency"` // jobs acquired at once
+	Rate        float64 `json:"Rate"`                 // jobs started per second
+	Concurrency int     `json:"Concurrency"`          // jobs acquired at once
+	HasNoBurst  bool    `json:"HasNoBurst,omitempty"` // see PaceOf
 }
 
 func (l Limits) isSet() bool { return l.Rate > 0 || l.Concurrency > 0 }
@@ -95,6 +96,9 @@ type Advice struct {
 	IsRefused bool `json:"IsRefused"`
 	// Permits is how many jobs the leader may start. It replaces the permits of earlier responses.
 	Permits int `json:"Permits"`
+	// OthersStarted means that this leader waits for permits, and that another has started a job since
+	// the last report.
+	OthersStarted bool `json:"OthersStarted,omitempty"`
 	// Ready lists the topics in which other leaders have jobs that every member could take.
 	Ready []TopicID `json:"Ready"`
 	// Leads says how far each weighted topic is ahead of the ready topic that is furthest behind.

@@ -110,7 +110,9 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 		}
 		l.setParked(l.parked.Since(start))
 		l.trimmedTo = start
-		l.trimIndex(start)
+		if l.trimIndex(start); l.lanes != nil {
+			l.lanes.dropped += int(l.totals.Dropped - before)
+		}
 	}
 	for i := 0; i < len(l.entries) && l.entries[i].offset < start; i++ {
 		if e := &l.entries[i]; e.phase.AwaitsDelivery() {

@@ -50,7 +50,7 @@ func (l *Ledger) credit(w *Demand) int {
 
 // capacity returns how many more records may be delivered for the first time.
 func (l *Ledger) capacity(w *Demand) int {
-	if w.NoNew || l.IsBackedUp() || l.index.needsKeys && !l.index.isComplete() {
+	if w.NoNew || l.lanes != nil || l.IsBackedUp() || l.index.needsKeys && !l.index.isComplete() {
 		return 0
 	}
 	return l.room()
@@ -59,7 +59,8 @@ func (l *Ledger) capacity(w *Demand) int {
 // HasReady reports whether a partition that is readable up to end has a record for a member that
 // has not reached its limits. A short wait for a scan or for the next Change does not matter.
 func (l *Ledger) HasReady(w *Demand, end batch.Offset) bool {
-	return l.ready > 0 || l.next < end && !w.NoNew && l.room() > 0
+	mayHaveTurns := l.lanes != nil && (l.lanes.inRing > 0 || l.NeedsScan() && l.Len() > l.locks)
+	return l.ready > 0 || mayHaveTurns || l.next < end && !w.NoNew && l.room() > 0
 }
 
 // isSuspect reports whether the record is suspected of crashing or hanging its worker. A suspect is
@@ -79,6 +80,8 @@ type Availability struct {
 	// CanAcquireNew means that the member could acquire undelivered records, which start at Next.
 	CanAcquireNew bool
 	Next          batch.Offset
+	// NeedsDeal means that Records is a guess, and that none can be acquired before a Deal.
+	NeedsDeal bool
 }
 
 // Available returns the records that w could acquire from a partition that is readable up to end.
@@ -86,6 +89,9 @@ func (l *Ledger) Available(w *Demand, end batch.Offset) Availability {
 	s, limit := Availability{From: l.next, Next: l.next}, min(w.Records, l.credit(w))
 	if limit <= 0 {
 		return s
+	}
+	if l.lanes != nil && l.ready == 0 {
+		return l.undealt(w, end, limit)
 	}
 	s.CanAcquireNew = l.capacity(w) > 0
 	s.Contiguous = int(max(min(end-l.next, batch.Offset(min(limit, l.capacity(w)))), 0))
@@ -158,7 +164,9 @@ func (l *Ledger) Acquire(ranges []Range, w *Demand, o Offer, at Moment) []Range 
 	t := acquisition{l: l, w: w, credit: l.credit(w), ranges: ranges, tags: o.Tags, at: at}
 	t.tagsEnd = cmp.Or(o.TagsEnd, never)
 	from := o.From
-	l.sampleAge(at)
+	if l.sampleAge(at); l.lanes != nil {
+		l.lanes.now = max(l.lanes.now, at.Running)
+	}
 	l.dropExpired(o.Tags, at)
 	for _, run := range o.Runs {
 		l.skip(from, run.First, at)
@@ -254,6 +262,9 @@ func (t *acquisition) lock(e *entry, tag *Tag) {
 	}
 	e.isExclusive = t.l.rules.LimitsConcurrency || tag != nil && (tag.Key != 0 || tag.Series != 0) ||
 		t.l.rules.OrdersByKey && t.l.index.mayHoldKey(e.offset)
+	if t.l.lanes != nil && t.l.lanes.begin(e.offset) {
+		e.isExclusive = true
+	}
 	e.phase, e.owner, e.until, e.count = share.Acquired, t.w.Owner, never, e.count+1
 	e.isDirty, t.l.isDirty = true, true
 	t.l.updateCounts(e, 1)
@@ -312,6 +323,9 @@ func (l *Ledger) RenewSince(h Owner, since time.Duration, at Moment) (hasRenewed
 func (l *Ledger) Rollback(h Owner, ranges []Range) { l.eachUnsent(h, ranges, l.rollback) }
 
 func (l *Ledger) rollback(e *entry) {
+	if l.lanes != nil && e.until == never {
+		l.lanes.refund(e.offset)
+	}
 	e.count--
 	l.move(e, e.prevPhase, 0, 0)
 }

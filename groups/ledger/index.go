@@ -13,6 +13,8 @@ type Tag struct {
 	Offset batch.Offset
 	// Records with the same Key are delivered one at a time, in offset order.
 	Key uint64
+	// Lane identifies the record's key if the keys take turns. It equals Key under ordering.
+	Lane uint64
 	// A record with a Series is dropped if it was appended while an earlier one was unfinished.
 	Series uint64
 	// Name identifies the schedule ID, and At is the record's timestamp.
@@ -78,9 +80,13 @@ type name struct {
 
 func (x *index) isComplete() bool { return x.scanFrom >= x.scanTo }
 
+func (x *index) awaitsScan(offset batch.Offset) bool {
+	return offset >= x.scanFrom && offset < x.scanTo
+}
+
 // mayHoldKey reports whether an unfinished record holds a key, or has not been scanned yet.
 func (x *index) mayHoldKey(offset batch.Offset) bool {
-	return offset >= x.scanFrom && offset < x.scanTo || x.holdings[offset].key != 0
+	return x.awaitsScan(offset) || x.holdings[offset].key != 0
 }
 
 func (x *index) bytes() int64 {

@@ -126,18 +126,21 @@ func (l *Ledger) Reach(o Offer, last batch.Offset, at Moment) {
 	var passed share.Builder
 	defer func() {
 		l.setParked(l.parked.With(passed.State(l.next)))
-		l.isDirty, l.needsSnapshot = true, true
+		l.isDirty = true
 	}()
 	l.sampleAge(at)
 	tags := tagCursor(o.Tags)
 	for _, run := range o.Runs {
 		for l.skip(l.next, min(run.First, last+1), at); l.next <= min(run.Last, last); {
-			offset := l.next
-			phase, ok := l.admit(tags.at(offset), at)
+			offset, tag := l.next, tags.at(l.next)
+			phase, ok := l.admit(tag, at)
 			if !ok {
 				return
 			}
-			passed.Add(share.Span{First: offset, Last: offset, Phase: phase})
+			span := share.Span{First: offset, Last: offset, Phase: phase}
+			if passed.Add(span); phase != share.Done {
+				l.enter(offset, &span, tag)
+			}
 		}
 	}
 	l.skip(l.next, min(o.End, last+1), at)

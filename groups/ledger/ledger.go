@@ -30,7 +30,7 @@ type entry struct {
 	offset batch.Offset
 	// until depends on the phase. For an acquired record it is the monotonic time at which the lock
 	// expires, or never until the response is sent. For a record that awaits a retry it is the due
-	// time in Unix milliseconds, or 0 once the retry is due.
+	// time in Unix milliseconds, or 0 once the retry is due, or inLine.
 	until     int64
 	sentAt    time.Duration // monotonic time of the last delivery
 	owner     Owner
@@ -69,6 +69,8 @@ type Ledger struct {
 
 	next    batch.Offset // first offset that was never delivered
 	entries []entry      // sorted by offset; Done entries stay until the next Change
+	// changedTo is next at the last Change. The next delta has all unfinished records from there on.
+	changedTo batch.Offset
 	// needsSnapshot means that parked records have changed, which a delta would not include.
 	isDirty, needsSnapshot bool
 
@@ -80,6 +82,7 @@ type Ledger struct {
 	ages       []age // ascending, and never empty
 
 	index index
+	lanes *lanes // nil unless the keys take turns
 	// deadlines has the Tag.Deadline of acquired records, until the Change that ends their delivery.
 	deadlines map[batch.Offset]clock.UnixMs
 
@@ -87,7 +90,7 @@ type Ledger struct {
 	locks, ready      int
 	leased            int // the locks whose owner is a lease
 	dead, done        int
-	blocked           int
+	blocked, lined    int   // lined counts the entries that are in line
 	lockEnd, firstDue int64 // lower bounds of the next lock expiry and the next retry
 
 	totals share.Totals
@@ -107,6 +110,7 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	if grant.Totals != nil {
 		l.totals = *grant.Totals
 	}
+	l.changedTo = l.next
 	l.setParked(state.With(share.State{Next: l.next}))
 	l.resetIndex()
 	// A crash or a leader change has ended the sessions. Their deliveries do not count as attempts.
@@ -126,8 +130,8 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 
 // Configure replaces the rules. Existing lock deadlines and backoffs do not change.
 func (l *Ledger) Configure(rules Rules) {
-	wasOrdered := l.rules.OrdersByKey
-	if l.rules = rules; rules.OrdersByKey != wasOrdered {
+	wasOrdered, keys := l.rules.OrdersByKey, l.rules.Keys
+	if l.rules = rules; rules.OrdersByKey != wasOrdered || rules.Keys != keys {
 		l.resetIndex()
 	}
 }
@@ -150,6 +154,8 @@ func (l *Ledger) updateCounts(e *entry, by int) {
 		l.dead += by
 	case e.until == 0:
 		l.ready += by
+	case e.until == inLine:
+		l.lined += by
 	default:
 		l.firstDue = min(l.firstDue, e.until)
 	}
@@ -165,6 +171,9 @@ func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
 		// The record is dropped when it is read after its deadline, and keeps its key until then.
 		until = min(until, int64(deadline)+1)
 	}
+	if l.lanes != nil {
+		until = l.reseat(e, to, until)
+	}
 	if to == share.Done || to.IsDead() {
 		l.index.finish(e.offset, l.next)
 	}
@@ -175,14 +184,17 @@ func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
 }
 
 // Tick expires the locks and ends the backoffs that are due, and makes the records ready whose keys
-// have become free. It reports whether there were any.
+// have become free. It reports whether there were any, or whether a key may get a turn again.
 func (l *Ledger) Tick(at Moment) bool {
-	hasFreed := l.endTimeouts(at)
+	hasFreed := l.tickLanes(at)
+	hasFreed = l.endTimeouts(at) || hasFreed
 	return l.unblock() || hasFreed
 }
 
 func (l *Ledger) endTimeouts(at Moment) (hasFreed bool) {
-	if hasFreed = l.loadAt() <= at.Now; hasFreed {
+	if hasFreed = l.loadAt() <= at.Now; hasFreed && l.lanes != nil {
+		l.load(l.parked.EndedBackoffs(at.Now, readyMax))
+	} else if hasFreed {
 		l.load(l.parked.Due(at.Now, readyMax))
 	}
 	if l.lockEnd > int64(at.Running) && l.firstDue > int64(at.Now) {
@@ -200,6 +212,9 @@ func (l *Ledger) endTimeouts(at Moment) (hasFreed bool) {
 			lockEnd = min(lockEnd, e.until)
 		case e.until > int64(at.Now):
 			firstDue = min(firstDue, e.until)
+		case e.until > 0 && l.lanes != nil:
+			l.move(e, e.phase, 0, 0)
+			hasFreed = true
 		case e.until > 0:
 			e.until, hasFreed = 0, true
 			l.ready++
@@ -211,11 +226,15 @@ func (l *Ledger) endTimeouts(at Moment) (hasFreed bool) {
 
 // NextTick returns the time until Tick should next be called, or false if no deadline is pending.
 func (l *Ledger) NextTick(at Moment) (time.Duration, bool) {
-	wait, due := time.Duration(l.lockEnd)-at.Running, min(clock.UnixMs(l.firstDue), l.loadAt())
+	end := time.Duration(l.lockEnd)
+	if l.lanes != nil {
+		end = min(end, l.lanes.nextAdvance())
+	}
+	wait, due := end-at.Running, min(clock.UnixMs(l.firstDue), l.loadAt())
 	if due != never {
 		wait = min(wait, due.Sub(at.Now))
 	}
-	return wait, l.lockEnd != never || due != never
+	return wait, end != never || due != never
 }
 
 // from returns the entries at and after offset.
@@ -234,8 +253,15 @@ func (l *Ledger) IsDirty() bool { return l.isDirty }
 func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
 	var change, parking share.Builder
 	isSnapshot, kept := wantSnapshot || l.needsSnapshot, l.entries[:0]
+	var passed []share.Span // the records that Reach has parked
+	if !isSnapshot && l.parked.Next > l.changedTo {
+		passed = slices.Collect(l.parked.Between(l.changedTo, l.next))
+	}
 	for _, e := range l.entries {
-		if isSnapshot || e.isDirty {
+		for ; len(passed) > 0 && passed[0].First < e.offset; passed = passed[1:] {
+			change.Add(passed[0])
+		}
+		if isSnapshot || e.isDirty || e.offset >= l.changedTo {
 			change.Add(e.span())
 		}
 		if e.phase != share.Acquired && len(l.deadlines) > 0 {
@@ -248,7 +274,10 @@ func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
 			kept = append(kept, e)
 		}
 	}
-	if cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // Free the memory after a burst of failures.
+	for _, span := range passed {
+		change.Add(span)
+	}
+	if l.changedTo = l.next; cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // Free the memory after a burst of failures.
 		kept = slices.Clone(kept)
 	}
 	l.entries, l.done, l.firstDue, l.isDirty, l.needsSnapshot = kept, 0, never, false, false
@@ -267,7 +296,7 @@ func (e *entry) span() share.Span {
 		span.Count = e.count
 	}
 	if e.phase.AwaitsRetry() {
-		span.Due = clock.UnixMs(e.until)
+		span.Due = clock.UnixMs(max(e.until, 0))
 	}
 	if e.phase == share.Acquired && e.isExclusive {
 		span.Due |= share.FlagExclusive
@@ -316,11 +345,18 @@ func (l *Ledger) Len() int { return len(l.entries) - l.done + int(l.parked.Len()
 
 // Bytes estimates the memory used by the unfinished records.
 func (l *Ledger) Bytes() int64 {
-	return int64(len(l.entries)-l.done)*entryBytes + l.parked.Bytes() + l.index.bytes()
+	bytes := int64(len(l.entries)-l.done)*entryBytes + l.parked.Bytes() + l.index.bytes()
+	if l.lanes != nil {
+		bytes += l.lanes.bytes()
+	}
+	return bytes
 }
 
 // IsFull reports whether too many records are unfinished for new records to be delivered.
-func (l *Ledger) IsFull() bool { return l.room() <= 0 }
+// A ledger that has only read far ahead is not full while it has records to deal.
+func (l *Ledger) IsFull() bool {
+	return l.room() <= 0 && (l.lanes == nil || l.ready == 0 && l.index.isComplete() && !l.hasTurns())
+}
 
 // room returns how many more records the ledger may track.
 func (l *Ledger) room() int { return l.rules.LocksMax + l.rules.WaitingMax - l.Len() }

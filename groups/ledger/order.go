@@ -19,11 +19,12 @@ const blockedEntriesMax = 32 << 10
 type Inspection struct {
 	Keys  bool // Tag.Key of every record with a key
 	Names bool // Tag.Name of every record with a schedule ID
+	Lanes bool // Tag.Lane of every record with a key
 }
 
 // Inspection returns the tags that the ledger currently needs.
 func (l *Ledger) Inspection() Inspection {
-	return Inspection{Keys: l.rules.OrdersByKey, Names: l.index.tracksNames}
+	return Inspection{Keys: l.rules.OrdersByKey, Names: l.index.tracksNames, Lanes: l.lanes != nil}
 }
 
 // IsBackedUp reports whether new records have to wait for the next Change.
@@ -37,14 +38,19 @@ func (l *Ledger) ObserveEnd(end func() batch.Offset) {
 	}
 }
 
-// HoldsKeys reports whether any unfinished record holds a key.
-func (l *Ledger) HoldsKeys() bool { return len(l.index.chains) > 0 }
+// HoldsKeys reports whether any unfinished record holds a key or waits in a lane.
+func (l *Ledger) HoldsKeys() bool {
+	return len(l.index.chains) > 0 || l.lanes != nil && len(l.lanes.byKey) > 0
+}
 
 // ForgetFinishedRuns frees the memory of finished runs, and reports whether there were any. Only
 // delivering new records would free it otherwise. A run that overlapped one of them is then
-// delivered.
+// delivered. It also forgets the starts of keys, each of which may then start one job early.
 func (l *Ledger) ForgetFinishedRuns() bool {
-	hadSome := len(l.index.finishedSeries) > 0
+	hadSome := len(l.index.finishedSeries) > 0 || l.HasRecentStarts()
+	if l.lanes != nil {
+		l.lanes.recent, l.lanes.older = nil, nil
+	}
 	l.index.forgetSeries(never)
 	return hadSome
 }
@@ -142,8 +148,10 @@ func (l *Ledger) resetIndex() {
 		holdings: map[batch.Offset]holding{}, chains: map[uint64]chain{}, series: map[uint64]series{},
 		finishedSeries: old.finishedSeries, logEnd: old.logEnd, tracksNames: old.tracksNames,
 		scanFrom: l.start(), scanTo: l.next,
-		needsKeys: l.rules.OrdersByKey || l.blocked > 0 || l.parked.Stats(never).Blocked > 0,
+		needsKeys: l.rules.OrdersByKey || l.blocked > 0 || l.parked.Stats(never).Blocked > 0 ||
+			l.rules.Keys.takeTurns(),
 	}
+	l.resetLanes()
 	maps.Copy(l.index.series, old.series)
 	for offset, h := range old.holdings {
 		if h.series != 0 {
@@ -188,9 +196,11 @@ func (l *Ledger) Scan(o Offer) (mustWait bool) {
 		}
 		isBlocked := span.Phase == share.Blocked
 		for offset := span.First; offset <= span.Last; offset++ {
-			if t := tags.at(offset); (t == nil || !x.add(t, isBlocked)) && isBlocked {
+			t := tags.at(offset)
+			if (t == nil || !x.add(t, isBlocked)) && isBlocked {
 				x.unblocked = append(x.unblocked, offset)
 			}
+			l.enter(offset, &span, t)
 		}
 	}
 	x.scanFrom = o.End

@@ -27,18 +27,22 @@ const (
 	agesMax = 4096
 )
 
-// shouldPark reports whether the record is blocked, is in its backoff, or is dead and not being
-// dead-lettered yet.
+// shouldPark reports whether the record is blocked, is in its backoff or in line, or is dead and
+// not being dead-lettered yet.
 func (e *entry) shouldPark() bool {
 	return e.phase == share.Blocked || e.phase.AwaitsRetry() && e.until != 0 ||
 		e.phase.IsDead() && !e.isDeadLettering
 }
 
 func (l *Ledger) setParked(s share.State) {
-	l.parked, l.parkedDue, l.parkedDead = s, s.FirstDue(), s.Stats(never).Dead
+	if l.parked, l.parkedDead = s, s.Stats(never).Dead; l.lanes != nil {
+		l.parkedDue = s.FirstBackoffEnd()
+	} else {
+		l.parkedDue = s.FirstDue()
+	}
 }
 
-// load moves parked records into entries. Any retries among them become ready.
+// load moves parked records into entries. Any retries among them become ready, or get in line.
 func (l *Ledger) load(spans []share.Span) {
 	if len(spans) == 0 {
 		return
@@ -56,6 +60,9 @@ func (l *Ledger) load(spans []share.Span) {
 			}
 		}
 		for e.offset = span.First; e.offset <= span.Last; e.offset++ {
+			if l.lanes != nil && span.Phase.AwaitsRetry() {
+				l.lineUp(&e, span.Due)
+			}
 			loaded = append(loaded, e)
 			l.updateCounts(&e, 1)
 		}
@@ -106,7 +113,7 @@ func (l *Ledger) unfinished(first, end batch.Offset) iter.Seq2[share.Span, *entr
 
 // loadAt returns when the next parked retries are to be loaded.
 func (l *Ledger) loadAt() clock.UnixMs {
-	if l.ready >= readyMax/2 || l.parkedDue == never {
+	if l.ready+l.lined >= readyMax/2 || l.parkedDue == never {
 		return never
 	}
 	step := clock.UnixMs(1 + l.parked.Len()/parkedPerMs)

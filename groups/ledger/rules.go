@@ -28,6 +28,7 @@ type Rules struct {
 	OrdersByKey bool
 	// LimitsConcurrency makes every lock exclusive; see entry.isExclusive.
 	LimitsConcurrency bool
+	Keys              KeyRules
 }
 
 // Backoff configures the delay before a record is retried after a release or a lock expiry.

@@ -26,7 +26,7 @@ const (
 	// state. SharePage is a page of unfinished records, without the encoded data.
 	ShareGroup     = 400
 	SharePartition = 320
-	SharePage      = 104
+	SharePage      = 120
 	// OpenTransaction is a transaction in which offsets of a group are committed.
 	OpenTransaction = 400
 	// TransactionalID is a transactional ID without an open transaction.

@@ -22,6 +22,7 @@ type page struct {
 
 	acquired, retries, dead, blocked int64        // numbers of records
 	firstDue, lastDue                clock.UnixMs // earliest and latest due time of the retries
+	firstBackoff                     clock.UnixMs // earliest due time other than 0
 }
 
 // spanCodec encodes or decodes spans, each relative to the one before.
@@ -79,7 +80,7 @@ func (p *page) all(yield func(Span) bool) {
 func newPage(spans []Span) *page {
 	p := &page{
 		spans: len(spans), first: spans[0].First, last: spans[len(spans)-1].Last,
-		firstDue: math.MaxInt64,
+		firstDue: math.MaxInt64, firstBackoff: math.MaxInt64,
 	}
 	var codec spanCodec
 	data := make([]byte, 0, 16*pageSpans)
@@ -94,6 +95,9 @@ func newPage(spans []Span) *page {
 		case span.Phase.AwaitsRetry():
 			p.retries += span.Len()
 			p.firstDue, p.lastDue = min(p.firstDue, span.Due), max(p.lastDue, span.Due)
+			if span.Due > 0 {
+				p.firstBackoff = min(p.firstBackoff, span.Due)
+			}
 		}
 	}
 	p.data = append(p.data, data...)

@@ -188,6 +188,21 @@ func (s State) Due(now clock.UnixMs, limit int64) []Span {
 		func(span Span) bool { return span.Phase.AwaitsRetry() && span.Due <= now })
 }
 
+// EndedBackoffs is like Due, but omits the records without a due time.
+func (s State) EndedBackoffs(now clock.UnixMs, limit int64) []Span {
+	return s.find(limit, func(p *page) bool { return p.firstBackoff <= now },
+		func(span Span) bool { return span.Phase.AwaitsRetry() && span.Due > 0 && span.Due <= now })
+}
+
+// FirstBackoffEnd is like FirstDue, but omits the records without a due time.
+func (s State) FirstBackoffEnd() clock.UnixMs {
+	first := clock.UnixMs(math.MaxInt64)
+	for _, p := range s.pages {
+		first = min(first, p.firstBackoff)
+	}
+	return first
+}
+
 func (s State) find(limit int64, mayHave func(*page) bool, matches func(Span) bool) (found []Span) {
 	for span := range s.inPages(mayHave) {
 		if limit <= 0 {

@@ -53,6 +53,8 @@ type ConfigDef struct {
 	level int                  // the feature level that the config requires, or 0
 	check func(v value) string // returns Kafka's reason for a rejection, or ""
 	store func(c *TopicConfig, v value)
+	// levelOf replaces level if some values need a higher level than others.
+	levelOf func(text string) int
 }
 
 // value is a parsed config value. The config's type decides which field is set besides text.

@@ -25,6 +25,10 @@ const SecurityLevel = 3
 // groups, and the overlap policy, jitter and cron extensions of recurring records.
 const QueueLevel = 3
 
+// JobsLevel is the feature level that has fairness and limits for the keys of share groups, and the
+// wider bounds of DefaultShareLimits.
+const JobsLevel = Release040Level
+
 // ScaleLevel is the feature level that allows more than 24 brokers, and more than 256 Raft groups.
 const ScaleLevel = 3
 
@@ -58,15 +62,19 @@ func checkLevel(level int) error {
 // LevelOf returns the feature level that a broker needs to apply the commands, and the name of a
 // config or feature that requires it. The level is 0 if every version can apply them.
 func LevelOf(commands []Command) (level int, config string) {
-	require := func(defs []ConfigDef, name string) {
-		if def, ok := lookup(defs, name); ok && def.level > level {
+	require := func(defs []ConfigDef, name, text string) {
+		def, ok := lookup(defs, name)
+		if ok && def.level > level {
 			level, config = def.level, name
+		}
+		if ok && def.levelOf != nil && def.levelOf(text) > level {
+			level, config = def.levelOf(text), name+"="+text
 		}
 	}
 	requireSet := func(defs []ConfigDef, set map[string]*string) {
 		for name, value := range set {
 			if value != nil {
-				require(defs, name)
+				require(defs, name, *value)
 			}
 		}
 	}
@@ -74,8 +82,8 @@ func LevelOf(commands []Command) (level int, config string) {
 		switch {
 		case c.CreateTopic != nil:
 			defs := ConfigDefsFor(c.CreateTopic.Configs)
-			for name := range c.CreateTopic.Configs {
-				require(defs, name)
+			for name, text := range c.CreateTopic.Configs {
+				require(defs, name, text)
 			}
 		case c.SetConfigs != nil:
 			requireSet(ConfigDefsFor(c.SetConfigs.Set), c.SetConfigs.Set)

@@ -301,16 +301,21 @@ const DeadLetterPrefixConfig = "errors.deadletterqueue.topic.name.prefix"
 // ShareLimits holds the server's defaults and bounds for share groups.
 type ShareLimits struct {
 	Numbers [ShareNumbers]Bounded
+	// BeforeUpgrade has the bounds that a broker below JobsLevel derives from the same flags. Such a
+	// broker would silently clamp a value outside them.
+	BeforeUpgrade [ShareNumbers]Bounded
 	// DeadLetterPrefix is the required prefix of dead-letter topic names.
 	DeadLetterPrefix string
 }
 
-// DefaultShareLimits returns Kafka's defaults.
+// DefaultShareLimits returns Kafka's defaults, with bounds for attempts and locks that suit jobs.
 func DefaultShareLimits() ShareLimits {
 	l := ShareLimits{DeadLetterPrefix: "dlq."}
 	for i, n := range ShareNumberDefs {
-		l.Numbers[i] = n.Kafka
+		l.Numbers[i], l.BeforeUpgrade[i] = n.Kafka, n.Kafka
 	}
+	l.Numbers[ShareDeliveryLimit].Min, l.Numbers[ShareDeliveryLimit].Max = 1, 100
+	l.Numbers[ShareLockDuration].Max = 60 * 60 * 1000
 	return l
 }
 
@@ -343,6 +348,19 @@ func (l *ShareLimits) Check(c *ShareConfig) error {
 	if c.DeadLetterTopic != "" && !strings.HasPrefix(c.DeadLetterTopic, l.DeadLetterPrefix) {
 		return rejectConfig("%s must begin with %q, which is the server's "+
 			"errors.deadletterqueue.topic.name.prefix", ConfigDeadLetterTopic, l.DeadLetterPrefix)
+	}
+	return nil
+}
+
+// CheckLevel returns an error if a broker of a cluster at the given feature level might not apply a
+// group's configs as they are.
+func (l *ShareLimits) CheckLevel(c *ShareConfig, level int) error {
+	for i, b := range l.BeforeUpgrade {
+		if set := c.numbers[i]; level < JobsLevel && set != 0 && (set < b.Min || set > b.Max) {
+			return fmt.Errorf("%w: share.%s must be in the range %d to %d inclusive below feature level "+
+				"%d, and the cluster is at level %d; upgrade all brokers, then run chronos cluster upgrade",
+				ErrInvalidConfig, ShareNumberDefs[i].Stem, b.Min, b.Max, JobsLevel, level)
+		}
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,12 @@ const (
 	ConfigShareConcurrency = "chronos.share.concurrency.limit"
 	ConfigSharePriority    = "chronos.share.topic.priority"
 	ConfigSharePaused      = "chronos.share.paused"
+
+	ConfigShareFairness       = "chronos.share.key.fairness.enable"
+	ConfigShareKeyConcurrency = "chronos.share.key.concurrency.limit"
+	ConfigShareKeyRate        = "chronos.share.key.rate.limit"
+	ConfigShareBurst          = "chronos.share.rate.burst.enable"
+	ConfigShareExact          = "chronos.share.record.limit.enable"
 )
 
 const (
@@ -29,6 +36,12 @@ type QueueConfig struct {
 	Rate                  float64 // jobs per second; 0 means no limit
 	Concurrency           int     // 0 means no limit
 	Priorities            []TopicPriority
+
+	IsFair         bool    // keys take turns; a limit for each key implies that
+	KeyRate        float64 // like Rate and Concurrency, for each key of a partition
+	KeyConcurrency int
+	HasNoBurst     bool // the rate limits save up no unused capacity
+	IsExact        bool // a fetch gets at most the records that it asks for
 }
 
 // TopicPriority is one item of ConfigSharePriority. Either all items have a weight, or all have
@@ -46,8 +59,8 @@ var queueConfigs = []ConfigDef{
 	{
 		Name: ConfigShareRate, Type: ConfigString, Default: "0", level: QueueLevel,
 		Doc: "How many jobs the group may start in all partitions together, such as 100/s, 30/min " +
-			"or 500/h. 0 means no limit.",
-		check: func(v value) string { _, why := parseRate(v.text); return why },
+			"or 100/10s. 0 means no limit.",
+		check: checkRate, levelOf: rateLevel,
 	},
 	{
 		Name: ConfigShareConcurrency, Type: ConfigInt, Default: "0", level: QueueLevel, check: atLeast(0),
@@ -64,6 +77,30 @@ var queueConfigs = []ConfigDef{
 		Doc: "Whether the group is paused. Its members then get no jobs, but can finish those that " +
 			"they hold.",
 	},
+	{
+		Name: ConfigShareFairness, Type: ConfigBoolean, Default: "false", level: JobsLevel,
+		Doc: "Whether the keys of a partition take turns, so that one key's backlog delays no other key.",
+	},
+	{
+		Name: ConfigShareKeyConcurrency, Type: ConfigInt, Default: "0", level: JobsLevel,
+		check: atLeast(0),
+		Doc:   "How many jobs with one key the members may hold at once in a partition. 0 means no limit.",
+	},
+	{
+		Name: ConfigShareKeyRate, Type: ConfigString, Default: "0", level: JobsLevel, check: checkRate,
+		Doc: "How many jobs with one key the group may start in a partition, such as 5/s or 100/10s. " +
+			"0 means no limit.",
+	},
+	{
+		Name: ConfigShareBurst, Type: ConfigBoolean, Default: "true", level: JobsLevel,
+		Doc: "Whether the rate limits let a group catch up after an idle time. With false, no second " +
+			"has more starts than the rate.",
+	},
+	{
+		Name: ConfigShareExact, Type: ConfigBoolean, Default: "false", level: JobsLevel,
+		Doc: "Whether a fetch gets at most the records that it asks for, as with the client setting " +
+			"share.acquire.mode=record_limit. Otherwise it gets whole batches.",
+	},
 }
 
 func queueConfigOf(values map[string]value) (c QueueConfig) {
@@ -71,6 +108,10 @@ func queueConfigOf(values map[string]value) (c QueueConfig) {
 	c.Concurrency = int(values[ConfigShareConcurrency].num)
 	c.Rate, _ = parseRate(values[ConfigShareRate].text)
 	c.Priorities, _ = parsePriorities(values[ConfigSharePriority].text)
+	c.IsFair, c.IsExact = values[ConfigShareFairness].boolean, values[ConfigShareExact].boolean
+	c.KeyConcurrency = int(values[ConfigShareKeyConcurrency].num)
+	c.KeyRate, _ = parseRate(values[ConfigShareKeyRate].text)
+	c.HasNoBurst = values[ConfigShareBurst].text == "false"
 	return c
 }
 
@@ -80,24 +121,59 @@ var rateUnits = map[string]time.Duration{
 	"h": time.Hour, "hr": time.Hour, "hour": time.Hour, "d": 24 * time.Hour, "day": 24 * time.Hour,
 }
 
-// parseRate returns jobs per second, or the reason for a rejection. A bare number is per second.
+// countedPeriod matches a period such as 10s, 500ms or 15 minutes.
+var countedPeriod = regexp.MustCompile(`^(\d{1,9}(?:\.\d{1,9})?) ?(ms|[a-z]+?)s?$`)
+
+// cutRate splits a rate into its number and its period. A bare number is per second.
+func cutRate(text string) (number, period string) {
+	number, period, ok := strings.Cut(strings.ReplaceAll(strings.ToLower(text), " per ", "/"), "/")
+	if !ok {
+		period = "s"
+	}
+	return strings.TrimSpace(number), strings.TrimSpace(period)
+}
+
+// periodSeconds returns 0 for an invalid period.
+func periodSeconds(period string) float64 {
+	parts := countedPeriod.FindStringSubmatch(period)
+	if parts == nil {
+		return rateUnits[period].Seconds()
+	}
+	count, _ := strconv.ParseFloat(parts[1], 64)
+	if parts[2] == "ms" {
+		return count / 1000
+	}
+	return count * rateUnits[parts[2]].Seconds()
+}
+
+// rateLevel returns JobsLevel for a period with a count, which older brokers cannot parse.
+func rateLevel(text string) int {
+	if _, period := cutRate(text); countedPeriod.MatchString(period) {
+		return JobsLevel
+	}
+	return QueueLevel
+}
+
+func checkRate(v value) string {
+	_, why := parseRate(v.text)
+	return why
+}
+
+// parseRate returns jobs per second, or the reason for a rejection.
 func parseRate(text string) (perSecond float64, why string) {
-	number, unit, hasUnit := strings.Cut(strings.ReplaceAll(strings.ToLower(text), " per ", "/"), "/")
-	period := time.Second
-	if hasUnit {
-		period = rateUnits[strings.TrimSpace(unit)]
+	number, period := cutRate(text)
+	seconds := periodSeconds(period)
+	jobs, err := strconv.ParseFloat(number, 64)
+	if err != nil || seconds == 0 {
+		return 0, "Value must be a number of jobs per s, min, h or d, such as 100/s, 30/min or 100/10s"
 	}
-	jobs, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
-	if err != nil || period == 0 {
-		return 0, "Value must be a number of jobs per s, min, h or d, such as 100/s or 30/min"
-	}
-	if perSecond = jobs / period.Seconds(); jobs == 0 || perSecond >= rateMin && perSecond <= rateMax {
+	if perSecond = jobs / seconds; jobs == 0 || perSecond >= rateMin && perSecond <= rateMax {
 		return perSecond, ""
 	}
 	return 0, "Value must be from 1/d to 1000000000/s, or 0 for no limit"
 }
 
-// ParseRate returns the jobs per second of a value of ConfigShareRate.
+// ParseRate returns the jobs per second of a value of ConfigShareRate or ConfigShareKeyRate.
 func ParseRate(text string) (perSecond float64, ok bool) {
 	perSecond, why := parseRate(text)
 	return perSecond, why == ""

@@ -34,11 +34,37 @@ func TestQueueConfigs(t *testing.T) {
 	}
 }
 
+func TestQueueConfigsThatTheLastReleaseCannotRead(t *testing.T) {
+	for _, c := range []struct {
+		name, value string
+		want        QueueConfig
+	}{
+		{ConfigShareFairness, "true", QueueConfig{IsFair: true}},
+		{ConfigShareExact, "true", QueueConfig{IsExact: true}},
+		{ConfigShareBurst, "FALSE", QueueConfig{HasNoBurst: true}},
+		{ConfigShareKeyConcurrency, "3", QueueConfig{KeyConcurrency: 3}},
+		{ConfigShareKeyRate, "30/min", QueueConfig{KeyRate: 0.5}},
+		{ConfigShareRate, "100/10s", QueueConfig{Rate: 10}},
+		{ConfigShareRate, "100/1s", QueueConfig{Rate: 100}},
+		{ConfigShareRate, "1/500ms", QueueConfig{Rate: 2}},
+		{ConfigShareRate, "900 per 15 Minutes", QueueConfig{Rate: 1}},
+		{ConfigShareRate, "180/1.5m", QueueConfig{Rate: 2}},
+	} {
+		if got := shareWith(t, c.name, c.value).Queue; !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s=%q gives %+v, want %+v", c.name, c.value, got, c.want)
+		}
+		if level, _ := LevelOf([]Command{setGroup("g", setOf(c.name, c.value))}); level != JobsLevel {
+			t.Errorf("%s=%q needs level %d", c.name, c.value, level)
+		}
+	}
+}
+
 func TestInvalidQueueConfigs(t *testing.T) {
 	for name, values := range map[string][]string{
 		ConfigShareOrdering:    {"", "key"},
 		ConfigShareConcurrency: {"-1", "1.5", "ten"},
 		ConfigShareRate:        {"", "-1", "NaN", "Inf", "1/", "/s", "1/ms", "1,5/s", "0.5/d", "2e9", "1/s/s"},
+		ConfigShareKeyRate:     {"1/0s", "1/-1s", "1/10", "1/10x", "1/2d"},
 		ConfigSharePriority:    {",", "a,", "a,a", "a:1,b", "a,b:1", "a:0", "a:", "a:1.5", "a:1001", "a b", "a;b"},
 	} {
 		for _, value := range values {

@@ -121,8 +121,11 @@ func TestShareBounds(t *testing.T) {
 	l := DefaultShareLimits()
 	defaults := [ShareNumbers]int64{45_000, 5000, 30_000, 5, 2000}
 	for i, def := range ShareNumberDefs {
-		b, name := def.Kafka, "share."+def.Stem
+		b, name := l.Numbers[i], "share."+def.Stem
 		for value, holds := range map[int64]int64{b.Min - 1: b.Min, b.Min: b.Min, b.Max: b.Max, b.Max + 1: b.Max} {
+			if value == 0 {
+				continue // The config itself refuses that.
+			}
 			c, want := shareWith(t, name, strconv.FormatInt(value, 10)), defaults
 			if want[i] = holds; l.Effective(c) != want {
 				t.Errorf("%s=%d: %v hold, want %v", name, value, l.Effective(c), want)
@@ -137,6 +140,25 @@ func TestShareBounds(t *testing.T) {
 	c := shareWith(t, "share.heartbeat.interval.ms", "45000")
 	if err := l.Check(c); !errors.Is(err, ErrInvalidConfig) || l.Effective(c) != defaults {
 		t.Errorf("an interval as long as the session: %v, and %v hold", err, l.Effective(c))
+	}
+}
+
+// A broker of the last release clamps the values that only this one allows by default.
+func TestWideShareBoundsNeedTheirLevel(t *testing.T) {
+	l := DefaultShareLimits()
+	for _, c := range [][2]string{
+		{"share.delivery.count.limit", "1"}, {"share.delivery.count.limit", "100"}, {"share.record.lock.duration.ms", "3600000"},
+	} {
+		config := shareWith(t, c[:]...)
+		if err := errors.Join(l.Check(config), l.CheckLevel(config, JobsLevel)); err != nil {
+			t.Errorf("%v: %v", c, err)
+		}
+		if err := l.CheckLevel(config, JobsLevel-1); !errors.Is(err, ErrInvalidConfig) || !strings.Contains(err.Error(), c[0]) {
+			t.Errorf("%v before the upgrade: %v", c, err)
+		}
+	}
+	if err := l.CheckLevel(shareWith(t, "share.delivery.count.limit", "10"), JobsLevel-1); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -77,14 +77,24 @@ func limitsText(l *httpapi.ShareLimits) string {
 		return "-"
 	}
 	var parts, topics []string
-	if rate := strings.TrimSpace(l.RateLimit); rate != "0" {
-		if _, err := strconv.ParseFloat(rate, 64); err == nil {
-			rate += "/s"
+	addLimits := func(scope, rate string, concurrency int) {
+		if rate = strings.TrimSpace(rate); rate != "0" && rate != "" {
+			if _, err := strconv.ParseFloat(rate, 64); err == nil {
+				rate += "/s"
+			}
+			parts = append(parts, scope+"rate "+rate)
 		}
-		parts = append(parts, "rate "+rate)
+		if concurrency > 0 {
+			parts = append(parts, fmt.Sprint(scope, "concurrency ", concurrency))
+		}
 	}
-	if l.ConcurrencyLimit > 0 {
-		parts = append(parts, fmt.Sprint("concurrency ", l.ConcurrencyLimit))
+	addLimits("", l.RateLimit, l.ConcurrencyLimit)
+	addLimits("key ", l.KeyRateLimit, l.KeyConcurrencyLimit)
+	if l.RateBurst != nil && !*l.RateBurst {
+		parts = append(parts, "no burst")
+	}
+	if l.KeyFairness {
+		parts = append(parts, "fair")
 	}
 	if l.KeyOrdering {
 		parts = append(parts, "ordered by key")

@@ -97,7 +97,7 @@ func (c *creation) run(cmd *cobra.Command) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()
 	p, err := c.attempt(ctx)
-	for c.isTransient(err) && c.pause(ctx) {
+	for c.o.giveWay(err) || c.isTransient(err) && c.pause(ctx) {
 		cause := err
 		if p, err = c.attempt(ctx); err != nil && ctx.Err() != nil {
 			err = cause // It says more than the timeout.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
@@ -24,7 +25,7 @@ const (
 	// backoffLimit and factorLimit are the server's limits, and partitionsLimit is Kafka's.
 	backoffLimit, factorLimit, partitionsLimit = 365 * day, 1000, 10_000
 
-	configAttempts = "share.delivery.count.limit"
+	configAttempts, configLock = "share.delivery.count.limit", "share.record.lock.duration.ms"
 )
 
 // options holds the command line of chronos queue create.
@@ -38,6 +39,13 @@ type options struct {
 	retention             time.Duration // of dead letters
 	rate                  string
 	ordered, dryRun       bool
+
+	lock           time.Duration
+	keyConcurrency int64
+	keyRate        string
+	fair, noBurst  bool
+	// isServerOld means that the server has refused a default that needs metadata.JobsLevel.
+	isServerOld bool
 }
 
 // newOptions returns the defaults. The retries outlast an outage of almost two hours. Dead letters
@@ -58,6 +66,8 @@ func (o *options) register(f *pflag.FlagSet) {
 		"replication factor of both topics (default: the server's)")
 	f.Var(flagvalue.Integer(&o.attempts, 1, math.MaxInt16), "attempts",
 		"attempts before a job is dead-lettered, within the server's bounds")
+	f.Var(flagvalue.Duration(&o.lock, time.Millisecond, day), "lock",
+		"how long a worker holds a job without renewing it (default: the server's, 30s)")
 	f.Var(flagvalue.Duration(&o.backoff, 0, backoffLimit), "backoff",
 		"wait before the first retry; 0 retries at once")
 	f.Var(number(&o.factor, 1, factorLimit), "backoff-factor", "growth of the wait with each attempt")
@@ -67,9 +77,15 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.Var(retention(&o.retention), "dead-letter-retention",
 		"how long dead letters are kept, or forever")
 	f.BoolVar(&o.ordered, "ordered", false, "run the jobs with the same key in order, one at a time")
-	f.Var(rate(&o.rate), "rate", "most jobs that the group starts, such as 100/s or 30/min")
+	f.Var(rate(&o.rate), "rate", "most jobs that the group starts, such as 30/min or 100/10s")
 	f.Var(flagvalue.Integer(&o.concurrency, 0, math.MaxInt32), "concurrency",
 		"most jobs that all workers together hold at once; 0 is no limit")
+	f.BoolVar(&o.fair, "fair", false,
+		"let the keys take turns, so that no key's backlog delays another; --ordered implies it")
+	f.Var(rate(&o.keyRate), "key-rate", "most jobs with one key that start in a partition")
+	f.Var(flagvalue.Integer(&o.keyConcurrency, 0, math.MaxInt32), "key-concurrency",
+		"most jobs with one key that run at once in a partition; 0 is no limit")
+	f.BoolVar(&o.noBurst, "no-burst", false, "never exceed a rate to catch up after an idle time")
 	commonflag.DryRun(f, &o.dryRun)
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "replication-factor" { // Kafka's tools use this name.
@@ -112,7 +128,8 @@ func rate(target *string) *flagvalue.Value[string] {
 	v := flagvalue.Text(target, "rate")
 	v.Parse = func(text string) (string, error) {
 		if _, ok := metadata.ParseRate(text); !ok {
-			return "", errors.New("want jobs per s, min, h or d, such as 100/s or 30/min, or 0 for no limit")
+			return "", errors.New(
+				"want jobs per s, min, h or d, such as 100/s, 30/min or 100/10s, or 0 for no limit")
 		}
 		return text, nil
 	}
@@ -194,8 +211,14 @@ func (o *options) groupSettings(deadLetterTopic string) []setting {
 		o.chosen("ordered", metadata.ConfigShareOrdering, o.ordered),
 		o.chosen("rate", metadata.ConfigShareRate, strings.ToLower(o.rate)),
 		o.chosen("concurrency", metadata.ConfigShareConcurrency, o.concurrency),
+		o.chosen("fair", metadata.ConfigShareFairness, o.fair),
+		o.chosen("key-rate", metadata.ConfigShareKeyRate, strings.ToLower(o.keyRate)),
+		o.chosen("key-concurrency", metadata.ConfigShareKeyConcurrency, o.keyConcurrency),
+		o.chosen("no-burst", metadata.ConfigShareBurst, !o.noBurst),
+		o.chosen("lock", configLock, o.lock),
 	}
-	return append([]setting{
+	limits = slices.DeleteFunc(limits, func(s setting) bool { return !s.isRequired })
+	return slices.Concat([]setting{
 		{name: metadata.ConfigShareOffsetReset, value: "earliest", isRequired: true},
 		{name: metadata.ConfigShareIsolation, value: "read_committed", isRequired: true},
 		{name: metadata.ConfigDeadLetterTopic, value: deadLetterTopic, isRequired: true},
@@ -204,5 +227,28 @@ func (o *options) groupSettings(deadLetterTopic string) []setting {
 		o.chosen("backoff-factor", metadata.ConfigRetryFactor, o.factor),
 		o.chosen("backoff-max", metadata.ConfigRetryMax, o.backoffMax),
 		o.chosen("backoff-jitter", metadata.ConfigRetryJitter, o.jitter),
-	}, slices.DeleteFunc(limits, func(s setting) bool { return !s.isRequired })...)
+	}, limits, o.newDefaults())
+}
+
+// newDefaults returns the defaults that need metadata.JobsLevel.
+func (o *options) newDefaults() []setting {
+	if o.isServerOld {
+		return nil
+	}
+	all := []setting{{name: metadata.ConfigShareExact, value: "true"}}
+	if o.ordered && !o.flags.Changed("fair") {
+		all = append(all, setting{name: metadata.ConfigShareFairness, value: "true"})
+	}
+	return all
+}
+
+// giveWay reports whether err may be an old server's refusal of the new defaults. Later plans then
+// omit them. The refusal names only one config, which may also be one that a flag has asked for.
+func (o *options) giveWay(err error) bool {
+	if o.isServerOld || !errors.Is(err, kerr.InvalidConfig) {
+		return false
+	}
+	o.isServerOld = strings.Contains(err.Error(), "feature level") ||
+		strings.Contains(err.Error(), "Unknown group config")
+	return o.isServerOld
 }

@@ -25,7 +25,7 @@ func (s setting) matches(value string) bool {
 	switch s.name {
 	case settingReplicas: // A cluster raises 2 to 3.
 		return value == s.value || s.value == "2" && value == "3"
-	case metadata.ConfigShareRate:
+	case metadata.ConfigShareRate, metadata.ConfigShareKeyRate:
 		want, _ := metadata.ParseRate(s.value)
 		has, _ := metadata.ParseRate(value)
 		return has == want
@@ -121,6 +121,9 @@ func planPart(name string, wanted []setting, c current, mayAdd func(setting) boo
 		// A group can have configs before it exists.
 		if !c.isSet[s.name] && (!c.exists || mayAdd(s)) {
 			p.Settings[s.name], p.Set, p.Action = s.value, append(p.Set, s.name), actionChange
+			continue
+		}
+		if _, isKnown := c.values[s.name]; !isKnown && !s.isRequired { // The server is older.
 			continue
 		}
 		if p.Settings[s.name] = c.values[s.name]; !s.matches(c.values[s.name]) {

@@ -29,8 +29,19 @@ type Share struct {
 
 // shareNumber is either a duration or a count. The other field is zero.
 type shareNumber struct {
-	time  time.Duration
-	count int64
+	time    time.Duration
+	count   int64
+	isGiven bool // the operator has set it, if only to its default
+}
+
+// given makes v note in n that it has been set.
+func given[T any](v *flagvalue.Value[T], n *shareNumber) *flagvalue.Value[T] {
+	parse := v.Parse
+	v.Parse = func(text string) (T, error) {
+		n.isGiven = true
+		return parse(text)
+	}
+	return v
 }
 
 func (n shareNumber) value() int64 { return n.time.Milliseconds() + n.count }
@@ -74,9 +85,9 @@ func (s *Share) register(f *pflag.FlagSet) {
 	eachNumber(func(i, j int, name, flag, doc string) {
 		n, maximum := &s.Numbers[i][j], metadata.ShareNumberDefs[i].HardMax
 		if strings.HasSuffix(name, ".ms") {
-			f.Var(flagvalue.Duration(&n.time, time.Millisecond, milliseconds(maximum)), flag, doc)
+			f.Var(given(flagvalue.Duration(&n.time, time.Millisecond, milliseconds(maximum)), n), flag, doc)
 		} else {
-			f.Var(flagvalue.Integer(&n.count, 1, maximum), flag, doc)
+			f.Var(given(flagvalue.Integer(&n.count, 1, maximum), n), flag, doc)
 		}
 	})
 	f.Var(flagvalue.Integer(&s.MaxSize, 1, groupSizeMax), "group-share-max-size",
@@ -93,9 +104,16 @@ func (s *Share) register(f *pflag.FlagSet) {
 
 // Limits returns the defaults and the allowed ranges of the per-group configs.
 func (s *Share) Limits() metadata.ShareLimits {
-	l := metadata.ShareLimits{DeadLetterPrefix: s.DeadLetterPrefix}
+	l := metadata.DefaultShareLimits()
+	l.DeadLetterPrefix = s.DeadLetterPrefix
 	for i, n := range s.Numbers {
 		l.Numbers[i] = metadata.Bounded{Default: n[0].value(), Min: n[1].value(), Max: n[2].value()}
+		if n[1].isGiven {
+			l.BeforeUpgrade[i].Min = n[1].value()
+		}
+		if n[2].isGiven {
+			l.BeforeUpgrade[i].Max = n[2].value()
+		}
 	}
 	return l
 }

@@ -156,7 +156,9 @@ func TestFlagNamesRoundTrip(t *testing.T) {
 	if count != len(usage.FlagNames(flags)) || count < 15 {
 		t.Errorf("%d flags registered, %d can be set", count, len(usage.FlagNames(flags)))
 	}
-	if c != Default() {
+	want := Default()
+	eachNumber(func(i, j int, _, _, _ string) { want.Share.Numbers[i][j].isGiven = true })
+	if c != want {
 		t.Errorf("defaults changed when read back: %+v", c)
 	}
 }

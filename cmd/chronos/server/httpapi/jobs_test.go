@@ -35,6 +35,14 @@ func TestJobResponses(t *testing.T) {
 			"POST " + idleLimits + ` {"rate_limit":2.5,"priorities":[],"key_ordering":false}`, "ShareSettings",
 			`{"key_ordering":false,"rate_limit":"2.5","concurrency_limit":2,"priorities":[]}`,
 		},
+		{
+			"POST " + idleLimits + ` {"key_fairness":true,"key_rate_limit":"100/10s","key_concurrency_limit":3,"rate_burst":false}`,
+			"ShareSettings", `"key_fairness":true,"key_rate_limit":"100/10s","key_concurrency_limit":3,"rate_burst":false}`,
+		},
+		{
+			"POST " + idleLimits + ` {"key_fairness":false,"key_rate_limit":0,"key_concurrency_limit":0,"rate_burst":true}`,
+			"ShareSettings", `"concurrency_limit":2,"priorities":[]}`,
+		},
 		{"POST /v1/shares/idle/resume", "ShareSettings", `"paused":false`},
 		{`POST /v1/shares/idle/redrive {"key":"secret-key"}`, "Redriven", "!matched"},
 		{`POST /v1/shares/idle/redrive {"key":"secret-key","dry_run":true}`, "Redriven", `"matched":0`},

@@ -3713,6 +3713,10 @@ components:
         key_ordering: { type: boolean, description: "Jobs with the same key in a partition run in order, one at a time" }
         rate_limit: { type: string, description: "How many jobs may start, such as 100/s or 30/min; 0 means no limit" }
         concurrency_limit: { type: integer, description: How many jobs the members may hold at once; 0 means no limit }
+        key_fairness: { type: boolean, description: The keys of a partition take turns. Absent means false }
+        key_rate_limit: { type: string, description: How many jobs with one key may start in a partition. Absent means no limit }
+        key_concurrency_limit: { type: integer, description: How many jobs with one key may run in a partition. Absent means no limit }
+        rate_burst: { type: boolean, description: The rate limits let the group catch up after an idle time. Absent means true }
         priorities:
           type: array
           description: The topics in strict order of priority, unless they have weights
@@ -3728,8 +3732,12 @@ components:
       minProperties: 1
       properties:
         key_ordering: { type: boolean }
-        rate_limit: { type: [string, number], description: "Jobs per s, min, h or d. A number is per second, and 0 removes the limit" }
+        rate_limit: { type: [string, number], description: "Jobs per period, such as 30/min or 100/10s. A number is per second, and 0 removes the limit" }
         concurrency_limit: { type: integer, minimum: 0, description: 0 removes the limit }
+        key_fairness: { type: boolean }
+        key_rate_limit: { type: [string, number], description: "Like rate_limit, for each key of a partition" }
+        key_concurrency_limit: { type: integer, minimum: 0, description: 0 removes the limit }
+        rate_burst: { type: boolean }
         priorities:
           type: array
           maxItems: 100

@@ -29,6 +29,12 @@ type ShareLimits struct {
 	RateLimit        string          `json:"rate_limit"`        // "0" means no limit
 	ConcurrencyLimit int             `json:"concurrency_limit"` // 0 means no limit
 	Priorities       []TopicPriority `json:"priorities"`
+
+	// These fields are omitted while they have their defaults.
+	KeyFairness         bool   `json:"key_fairness,omitempty"`
+	KeyRateLimit        string `json:"key_rate_limit,omitempty"`
+	KeyConcurrencyLimit int    `json:"key_concurrency_limit,omitempty"`
+	RateBurst           *bool  `json:"rate_burst,omitempty"`
 }
 
 // TopicPriority is one topic of a group's priorities. Without weights, their order is strict.
@@ -46,7 +52,14 @@ func (p TopicPriority) String() string {
 }
 
 func limitsOf(s *shares.Settings) ShareLimits {
-	l := ShareLimits{s.OrdersByKey, cmp.Or(s.RateText, "0"), s.Concurrency, []TopicPriority{}}
+	l := ShareLimits{
+		KeyOrdering: s.OrdersByKey, RateLimit: cmp.Or(s.RateText, "0"), ConcurrencyLimit: s.Concurrency,
+		Priorities:  []TopicPriority{},
+		KeyFairness: s.IsFair, KeyRateLimit: s.KeyRateText, KeyConcurrencyLimit: s.KeyConcurrency,
+	}
+	if s.HasNoBurst {
+		l.RateBurst = new(false)
+	}
 	for _, p := range s.Priorities {
 		one := TopicPriority{Topic: p.Topic}
 		if p.Weight > 0 {
@@ -58,7 +71,8 @@ func limitsOf(s *shares.Settings) ShareLimits {
 }
 
 func hasLimits(s *shares.Settings) bool {
-	return s.OrdersByKey || s.Rate > 0 || s.Concurrency > 0 || len(s.Priorities) > 0
+	return s.OrdersByKey || s.Rate > 0 || s.Concurrency > 0 || len(s.Priorities) > 0 ||
+		s.IsFair || s.KeyRate > 0 || s.KeyConcurrency > 0
 }
 
 // limitsBody changes the fields of ShareLimits that it has.
@@ -67,10 +81,18 @@ type limitsBody struct {
 	RateLimit        *rateText       `json:"rate_limit"`
 	ConcurrencyLimit *int32          `json:"concurrency_limit"`
 	Priorities       []TopicPriority `json:"priorities"`
+
+	KeyFairness         *bool     `json:"key_fairness"`
+	KeyRateLimit        *rateText `json:"key_rate_limit"`
+	KeyConcurrencyLimit *int32    `json:"key_concurrency_limit"`
+	RateBurst           *bool     `json:"rate_burst"`
 }
 
 func (b *limitsBody) restrictions() []string {
-	return []string{"key_ordering", "rate_limit", "concurrency_limit", "priorities"}
+	return []string{
+		"key_ordering", "rate_limit", "concurrency_limit", "priorities",
+		"key_fairness", "key_rate_limit", "key_concurrency_limit", "rate_burst",
+	}
 }
 
 // rateText is a rate limit in a request body: a string with a unit, or a number of jobs a second.
@@ -92,16 +114,27 @@ func (b *limitsBody) configs() (map[string]*string, error) {
 			set[name] = &value
 		}
 	}
-	if b.KeyOrdering != nil {
-		put(metadata.ConfigShareOrdering, "true", !*b.KeyOrdering)
+	putSwitch := func(name string, on *bool, byDefault bool) {
+		if on != nil {
+			put(name, strconv.FormatBool(*on), *on == byDefault)
+		}
 	}
-	if b.RateLimit != nil {
-		rate, ok := metadata.ParseRate(string(*b.RateLimit))
-		put(metadata.ConfigShareRate, string(*b.RateLimit), ok && rate == 0)
+	putLimits := func(rateName string, text *rateText, concurrencyName string, n *int32) {
+		if text != nil {
+			rate, ok := metadata.ParseRate(string(*text))
+			put(rateName, string(*text), ok && rate == 0)
+		}
+		if n != nil {
+			put(concurrencyName, strconv.Itoa(int(*n)), *n == 0)
+		}
 	}
-	if n := b.ConcurrencyLimit; n != nil {
-		put(metadata.ConfigShareConcurrency, strconv.Itoa(int(*n)), *n == 0)
-	}
+	putSwitch(metadata.ConfigShareOrdering, b.KeyOrdering, false)
+	putSwitch(metadata.ConfigShareFairness, b.KeyFairness, false)
+	putSwitch(metadata.ConfigShareBurst, b.RateBurst, true)
+	putLimits(metadata.ConfigShareRate, b.RateLimit,
+		metadata.ConfigShareConcurrency, b.ConcurrencyLimit)
+	putLimits(metadata.ConfigShareKeyRate, b.KeyRateLimit,
+		metadata.ConfigShareKeyConcurrency, b.KeyConcurrencyLimit)
 	var items []string
 	for i, p := range b.Priorities {
 		if err := metadata.ValidTopicName(p.Topic); err != nil {

@@ -117,12 +117,16 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 			WaitingMax:    n.waitingMax(group),
 			CanRenew:      !c.NoRenewal, WritesDeadLetters: c.DeadLetterTopic != "",
 			OrdersByKey: c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
+			Keys: ledger.KeyRules{
+				IsFair: c.Queue.IsFair, Concurrency: c.Queue.KeyConcurrency,
+				Pace: flow.PaceOf(c.Queue.KeyRate, c.Queue.HasNoBurst),
+			},
 			Backoff: ledger.Backoff{
 				FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
 			},
 		},
 		ReadsCommitted: c.ReadsCommitted, DeadLetterTopic: c.DeadLetterTopic,
-		CopiesRecord: !c.OmitsRecord, IsPaused: c.Queue.IsPaused,
+		CopiesRecord: !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
 	}
 }
 
@@ -174,7 +178,9 @@ func (h host) Settings(group string) dispatch.Settings {
 func (h host) Policy(group string) flow.Policy {
 	image := h.o.Replicas.Image()
 	c := &image.ShareConfig(group).Queue
-	policy := flow.Policy{Limits: flow.Limits{Rate: c.Rate, Concurrency: c.Concurrency}}
+	policy := flow.Policy{
+		Limits: flow.Limits{Rate: c.Rate, Concurrency: c.Concurrency, HasNoBurst: c.HasNoBurst},
+	}
 	for _, p := range c.Priorities {
 		if topic := image.Topic(p.Topic); topic != nil {
 			policy.Topics = append(policy.Topics, flow.Topic{ID: flow.TopicID(topic.ID), Weight: p.Weight})

@@ -11,13 +11,17 @@ import (
 // Settings are the configs that control which jobs a group starts, and when.
 type Settings struct {
 	metadata.QueueConfig
-	RateText string // the rate limit as it was set, or empty if there is no limit
+	// RateText and KeyRateText are the rate limits as they were set, or empty if there is no limit.
+	RateText, KeyRateText string
 }
 
 func (n *Node) settingsOf(group string) (s Settings) {
 	if g := n.o.Replicas.Image().Group(group); g != nil {
 		if s.QueueConfig = g.Share.Queue; s.Rate > 0 {
 			s.RateText = g.Configs[metadata.ConfigShareRate]
+		}
+		if s.KeyRate > 0 {
+			s.KeyRateText = g.Configs[metadata.ConfigShareKeyRate]
 		}
 	}
 	return s

@@ -180,6 +180,11 @@ func settingsOf(configs map[string]string) (s shares.Settings) {
 	s.RateText = configs[metadata.ConfigShareRate]
 	s.Rate, _ = metadata.ParseRate(s.RateText)
 	s.Concurrency, _ = strconv.Atoi(configs[metadata.ConfigShareConcurrency])
+	s.KeyRateText = configs[metadata.ConfigShareKeyRate]
+	s.KeyRate, _ = metadata.ParseRate(s.KeyRateText)
+	s.KeyConcurrency, _ = strconv.Atoi(configs[metadata.ConfigShareKeyConcurrency])
+	s.IsFair = configs[metadata.ConfigShareFairness] == "true"
+	s.HasNoBurst = configs[metadata.ConfigShareBurst] == "false"
 	s.IsPaused = configs[metadata.ConfigSharePaused] == "true"
 	s.OrdersByKey = configs[metadata.ConfigShareOrdering] == "true"
 	for item := range strings.SplitSeq(configs[metadata.ConfigSharePriority], ",") {

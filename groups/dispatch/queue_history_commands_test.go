@@ -1,0 +1,113 @@
+package dispatch_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// This file has the operator's part of TestQueueHistories.
+
+func (h *queueHistory) operate(m *member) {
+	p := h.parts[h.rng.IntN(2)]
+	jobs := h.all(func(j *queueJob) bool { return j.part == p.key.Index && !j.isGone })
+	if len(jobs) == 0 {
+		return
+	}
+	j := jobs[h.rng.IntN(1+h.rng.IntN(len(jobs)))]
+	switch kind := h.rng.IntN(20); {
+	case kind < 6:
+		h.drop(p, j)
+	case kind < 9:
+		j.notBefore, j.retries = time.Time{}, j.retries+1
+		h.command(p, "retry", j.offset, func(ctx context.Context, d *dispatch.Dispatcher) error {
+			return d.RetryJob(ctx, groupID, p.key, j.offset)
+		}, func() { h.seen["retried now"]++ })
+	case kind < 16:
+		h.cancel(p, fmt.Sprint("id ", h.rng.IntN(3)))
+	case kind < 17:
+		h.tracef("partition %d starts at %d", p.key.Index, j.offset)
+		p.start = max(p.start, j.offset)
+		for _, gone := range h.all(func(o *queueJob) bool { return o.part == j.part && o.offset < j.offset }) {
+			gone.mayHaveEnded, gone.isGone = true, true
+		}
+	case kind < 18 || h.settings.IsPaused:
+		h.seen["pauses"]++
+		h.setPaused(!h.settings.IsPaused)
+	case len(h.policy.Topics) > 0:
+		h.probePriority(m)
+	case kind == 19 && h.settings.Keys.IsFair:
+		h.probeTurns(p)
+	}
+}
+
+func (h *queueHistory) setPaused(on bool) {
+	h.tracef("paused: %v", on)
+	h.settings.IsPaused, h.pauses = on, h.pauses+1
+	h.fence.Add(1)
+}
+
+// command starts a command at a broker that believes it leads p. It calls confirm on success.
+func (h *queueHistory) command(
+	p *partition, what string, target any, f func(context.Context, *dispatch.Dispatcher) error, confirm func(),
+) {
+	n := h.nodes[h.rng.IntN(2)]
+	if n.leads[p.key.Index] == 0 {
+		n = p.leader
+	}
+	h.tracef("%s %v of partition %d at %s", what, target, p.key.Index, n.name)
+	h.commands++
+	d := n.d
+	go func() {
+		err := f(h.t.Context(), d)
+		h.events <- func() {
+			h.tracef("%s %v of partition %d returns %v", what, target, p.key.Index, err)
+			if h.commands--; err == nil {
+				confirm()
+			} else if errors.Is(err, ledger.ErrJobState) || errors.Is(err, ledger.ErrUnknownJob) {
+				h.seen["refused commands"]++
+			}
+		}
+	}()
+	h.waitIdle()
+}
+
+func (h *queueHistory) drop(p *partition, j *queueJob) {
+	j.mayHaveEnded = true
+	h.command(p, "drop", j.offset, func(ctx context.Context, d *dispatch.Dispatcher) error {
+		return d.DropJob(ctx, groupID, p.key, j.offset)
+	}, func() {
+		if j.isLeased() || j.isRunning() && j.hasSession && j.claims == h.claims[j.part] {
+			h.fail(j, "a job was dropped while a worker held it")
+		}
+		j.isGone = true
+		h.seen["dropped"]++
+	})
+}
+
+// cancel cancels an ID with a request that may have been under way for a while.
+func (h *queueHistory) cancel(p *partition, id string) {
+	before := time.Now().Add(-time.Duration(h.rng.IntN(2)) * 5 * time.Second)
+	named := h.all(func(j *queueJob) bool { return j.part == p.key.Index && j.name == id && j.appendedAt.Before(before) })
+	var reached []*queueJob
+	for _, j := range named {
+		if j.mayHaveEnded = true; j.deliveries > 0 {
+			reached = append(reached, j)
+		}
+	}
+	h.command(p, "cancel", id, func(ctx context.Context, d *dispatch.Dispatcher) error {
+		_, err := d.CancelJobs(ctx, groupID, p.key,
+			[]dispatch.Cancellation{{ID: []byte(id), Before: clock.ToMs(before)}}, false)
+		return err
+	}, func() {
+		for _, j := range reached {
+			j.isGone = true
+			h.seen["cancelled"]++
+		}
+	})
+}
