@@ -142,6 +142,20 @@ func TestAJobEndsWithItsLock(t *testing.T) {
 	}
 }
 
+// The worker has neither a session with the next leader, nor a free slot with which to open one.
+func TestAJobEndsAtALeaderThatIgnoresLeases(t *testing.T) {
+	simulate(t, 2, 1, func(s *simulation) {
+		s.brokers[0].keepsLeases, s.partitions[1].node = true, 0
+		s.put(0, 1)
+		s.start(s.takes(4 * simLock))
+		s.wait(time.Second)
+		s.locked(func() { s.moveLocked(s.partitions[0], 1) })
+		s.wait(2 * renewInterval)
+		s.wantLogged("the lock is lost: INVALID_SHARE_SESSION_EPOCH", 1)
+		s.stop()
+	})
+}
+
 // TestAnUnreceivedLockIsGivenUp changes the leader after an acquisition that the worker never gets.
 func TestAnUnreceivedLockIsGivenUp(t *testing.T) {
 	simulate(t, 3, 2, func(s *simulation) {
