@@ -26,7 +26,9 @@ func (w *harness) lease(records int, want string) ledger.Owner {
 	return got.Lease
 }
 
-func (w *harness) settle(lease ledger.Owner, offset batch.Offset, t ledger.AckType, f *ledger.Failure, want dispatch.Settled) {
+func (w *harness) settle(
+	lease ledger.Owner, offset batch.Offset, t ledger.AckType, f *ledger.Failure, want dispatch.Settled,
+) {
 	w.t.Helper()
 	var got []dispatch.Settled
 	p := w.parts[0]
@@ -61,7 +63,8 @@ func TestALeaseOutlastsItsLeader(t *testing.T) {
 		w.settle(lease, 0, ledger.Accept, nil, dispatch.Applied)
 		// The first leader may never have sent offset 2, so only the expiry of offset 1 is an attempt.
 		w.advance(20 * time.Second)
-		if jobs := w.listJobs(dispatch.JobQuery{Limit: 9}).Jobs; len(jobs) != 2 || jobs[0].Attempts != 1 || jobs[1].Attempts != 0 {
+		jobs := w.listJobs(dispatch.JobQuery{Limit: 9}).Jobs
+		if len(jobs) != 2 || jobs[0].Attempts != 1 || jobs[1].Attempts != 0 {
 			t.Errorf("the jobs are %+v", jobs)
 		}
 	})

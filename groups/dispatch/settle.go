@@ -41,8 +41,8 @@ const (
 	NoRenewal Settled = "no renewal"
 )
 
-// Settle applies each settlement on its own, and returns when all are durable. It is safe to repeat.
-// lock is the duration of the renewed locks.
+// Settle applies each settlement on its own, and returns when all are durable. It is safe to
+// repeat. lock is the duration of the renewed locks.
 func (d *Dispatcher) Settle(
 	ctx context.Context, groupID string, p share.Partition, all []Settlement,
 ) (results []Settled, lock time.Duration, _ error) {

@@ -25,7 +25,11 @@ func TestPolicy(t *testing.T) {
 		{"TLSv1.2", StrictSuites, []uint16{gcm, chacha, modern}, 0},
 		{"1.3", "ECDHE-RSA-AES128-GCM-SHA256", []uint16{modern}, 0},
 		{"", "ecdhe-ecdsa-aes128-sha:DHE-RSA-AES128-GCM-SHA256", []uint16{cbc, modern}, 1},
-		{"", "tls_ecdhe_ecdsa_with_chacha20_poly1305_sha256, TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA", []uint16{cbc, chacha, modern}, 0},
+		{
+			"", "tls_ecdhe_ecdsa_with_chacha20_poly1305_sha256, TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
+			[]uint16{cbc, chacha, modern},
+			0,
+		},
 		{"", "TLS_AES_256_GCM_SHA384", []uint16{modern}, 1},
 	} {
 		o.Policy = must(ParsePolicy(c.version, c.suites))
@@ -100,7 +104,8 @@ func TestAnExpiredCrossCertificateIsLeftOut(t *testing.T) {
 		s := must(Open(disk.options()))
 		state, warnings := s.State(), strings.Join(s.State().Warnings, "")
 		err := handshake(s.ServerConfig(NoClientCert), root, "a", Pair{})
-		if err != nil || state.Subject != "CN=a" || !strings.Contains(warnings, c.warning) || (warnings == "") != (c.warning == "") {
+		if err != nil || state.Subject != "CN=a" || !strings.Contains(warnings, c.warning) ||
+			(warnings == "") != (c.warning == "") {
 			t.Errorf("want %q, got %v and %+v", c.warning, err, state)
 		}
 	}
