@@ -33,6 +33,7 @@ func TestPermissionsAcrossBrokers(t *testing.T) {
 		{"foreign redrive", aclCluster.testForeignRedrive},
 		{"own password", aclCluster.testOwnPassword},
 		{"dead jobs", aclCluster.testDeadJobs},
+		{"queues", aclCluster.testQueues},
 		{"control headers", aclCluster.testControlHeaders},
 		{"produce", aclCluster.testProduce},
 		{"topics, groups and users", aclCluster.testHTTPAdmin},
@@ -204,11 +205,11 @@ func (c aclCluster) testDeadJobs() {
 	c.must(c.produce(c.admin, "dlq.dead", 0, "", deadletter.HeaderGroup+"=dead", deadletter.HeaderTopic+"=salaries",
 		deadletter.HeaderPartition+"=0", deadletter.HeaderOffset+"=0", deadletter.HeaderOmitted+"=yes",
 		deadletter.HeaderTopicID+"="+deadletter.TopicID(c.describeTopic("salaries").TopicID)))
-	c.await("admin", jobs, `"state":"dead","key":"secret"`)
+	c.await("admin", jobs, `"state_name":"dead","key":"secret"`)
 	c.createUser("clerk", "Read group dead")
 	c.expect("clerk", jobs, `{"jobs":[],"dead_letters_hidden":true}`)
 	c.setPermission("clerk", "Read topic dlq.dead", true)
-	c.await("clerk", jobs, `"state":"dead","attempts"`)
+	c.await("clerk", jobs, `"state_name":"dead","attempts"`)
 	c.expect("clerk", jobs+"?key=secret", `{"jobs":[]}`)
 	c.expect("clerk", "GET "+job, "403 Forbidden")
 	c.expect("clerk", `POST /v1/shares/dead/redrive {"key":"guess"}`, "403 Forbidden", "needs Read on topic")

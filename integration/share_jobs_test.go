@@ -173,7 +173,7 @@ func controlJobs(d *shareOperator) []func() {
 		d.wantJobs(all)
 		d.want("ready: states-0 offset 4", d.job("retry", "0/4")...)
 		d.want("which was blocked", d.job("drop", "0/1")...)
-		d.want("which was waiting", d.job("drop", "0/0")...)
+		d.want("which was retrying", d.job("drop", "0/0")...)
 		d.want("which was ready", d.job("drop", "1/1")...)
 		d.want("redriven: states-0 offset 3", d.job("retry", "0/3")...)
 		d.metric(`dropped_records_total{group=%q,reason="operator"}`, 3)

@@ -62,7 +62,7 @@ func checkWorkQueue(t *testing.T, page string, steps []manualStep) {
 	}
 	other := harness.Start(t, harness.Options{})
 	for _, s := range steps {
-		if strings.HasPrefix(s.command, "chronos share work") {
+		if strings.HasPrefix(s.command, "chronos queue work") {
 			break
 		}
 		runCommands(t, other, s.command)
@@ -78,7 +78,7 @@ func checkWorkQueue(t *testing.T, page string, steps []manualStep) {
 		})
 	}()
 	describe := slices.IndexFunc(steps, func(s manualStep) bool {
-		return strings.HasPrefix(s.command, "chronos share describe")
+		return strings.HasPrefix(s.command, "chronos queue describe")
 	})
 	if describe < 0 {
 		t.Fatal("the page does not describe the group")

@@ -12,7 +12,6 @@ import (
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -20,20 +19,25 @@ import (
 type queueSession struct {
 	*commandtest.Transcript
 	client *kgo.Client
+	server *serverProcess
 }
 
 func newQueueSession(t *testing.T, flags ...string) queueSession {
 	t.Helper()
 	r := start(t, t.TempDir(), flags...)
-	t.Cleanup(func() { r.stop(t, syscall.SIGKILL) })
-	return queueSession{&commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}, groupClient(t, r.kafka)}
+	t.Cleanup(func() {
+		if r.cmd.ProcessState == nil {
+			r.stop(t, syscall.SIGKILL)
+		}
+	})
+	return queueSession{&commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}, groupClient(t, r.kafka), r}
 }
 
 // expect runs each line, and checks that it succeeds, or fails if it begins with "!".
 func (s queueSession) expect(lines ...string) {
 	s.T.Helper()
 	roots := map[string]func(clock.Clock) *cobra.Command{
-		"queue": queue.New, "topic": commands.NewTopic, "share": commands.NewShare, "group": commands.NewGroup,
+		"queue": commands.NewQueue, "topic": commands.NewTopic, "share": commands.NewShare, "group": commands.NewGroup,
 	}
 	for _, line := range lines {
 		words := strings.Fields(strings.TrimPrefix(line, "!"))

@@ -73,11 +73,11 @@ type Change struct {
 // Apply returns the progress after a change. It does not modify p.
 func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
 	for _, s := range c.Drop.spans {
-		if p.Done.Has(s.first) {
+		if p.Done.Missing(s.first, s.end) < int64(s.end-s.first) {
 			return p, ErrDone
 		}
 		if slices.ContainsFunc(p.Claims, func(other Claim) bool {
-			return other.isLive(now) && other.Offsets.Has(s.first)
+			return other.isLive(now) && other.Offsets.Missing(s.first, s.end) < int64(s.end-s.first)
 		}) {
 			return p, ErrClaimed
 		}

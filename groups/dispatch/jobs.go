@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
@@ -15,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// This file serves the commands for single jobs, at the partition's leader. A command opens the
+// This file serves the commands for jobs, at the partition's leader. A command opens the
 // queue even if the group has no members. It returns only after the group coordinator has stored
 // its change, or has confirmed that this broker's view was current.
 
@@ -126,6 +127,39 @@ func (d *Dispatcher) DropJob(
 		}
 		return q.ledger.Drop(offset, d.now())
 	})
+}
+
+// RetryJobs ends the backoffs of the jobs at ascending offsets. It skips the other jobs.
+func (d *Dispatcher) RetryJobs(
+	ctx context.Context, groupID string, p share.Partition, offsets []batch.Offset,
+) (c ledger.Changed, err error) {
+	err = d.command(ctx, groupID, p, func(_ *group, q *queue) error {
+		c = q.ledger.RetryAll(offsets, d.now())
+		return nil
+	})
+	return c, err
+}
+
+// DropJobs drops the jobs at ascending offsets, as ledger.DropAll does. It is safe to repeat. Its
+// errors include ledger.ErrJobState, after which some of the jobs may have been dropped.
+func (d *Dispatcher) DropJobs(
+	ctx context.Context, groupID string, p share.Partition, offsets []batch.Offset, marksRunning bool,
+) (c ledger.Changed, err error) {
+	err = d.command(ctx, groupID, p, func(g *group, q *queue) (err error) {
+		// The tracked jobs go first, which makes room for the others in a full ledger.
+		tracked, _ := slices.BinarySearch(offsets, q.ledger.Next())
+		c = q.ledger.DropAll(offsets[:tracked], marksRunning, d.now())
+		for rest := offsets[tracked:]; len(rest) > 0 && err == nil; {
+			// A small ledger has no room for all of them at once.
+			n := max(1, sort.Search(len(rest), func(i int) bool { return !q.ledger.CanReach(rest[i]) }))
+			if err = g.reachLocked(ctx, q, rest[n-1]); err == nil {
+				more := q.ledger.DropAll(rest[:n], marksRunning, d.now())
+				c.Jobs, c.Running, rest = c.Jobs+more.Jobs, c.Running+more.Running, rest[n:]
+			}
+		}
+		return err
+	})
+	return c, err
 }
 
 func (q *queue) checkReadable(offset batch.Offset) error {

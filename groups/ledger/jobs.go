@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// This file lets operators inspect and control single records.
+// This file lets operators inspect and control records.
 
 // JobState is the state of an unfinished record as users see it. The texts are part of the HTTP
 // API.
@@ -111,6 +111,59 @@ func (l *Ledger) Drop(offset batch.Offset, at Moment) error {
 	return err
 }
 
+// Changed counts the records that RetryAll or DropAll has changed.
+type Changed struct {
+	Jobs int `json:"Jobs"`
+	// Running records are held by a worker. They are dropped if that attempt fails.
+	Running int `json:"Running"`
+}
+
+// RetryAll ends the backoffs of the records at ascending offsets. It skips all other records.
+func (l *Ledger) RetryAll(offsets []batch.Offset, at Moment) (c Changed) {
+	parked := slices.DeleteFunc(l.parked.Select(offsets),
+		func(s share.Span) bool { return !s.Phase.AwaitsRetry() || s.Due <= at.Now })
+	for _, offset := range offsets {
+		if e := l.entryAt(offset); e != nil && e.phase.AwaitsRetry() && e.until > int64(at.Now) {
+			l.move(e, e.phase, 0, 0)
+			c.Jobs++
+		}
+	}
+	// These stay parked until they are needed, so that a million of them take no more memory.
+	var due share.Builder
+	for _, span := range parked {
+		span.Due, c.Jobs = at.Now, c.Jobs+int(span.Last-span.First)+1
+		due.Add(span)
+		l.isDirty, l.needsSnapshot = true, true
+	}
+	l.setParked(l.parked.With(due.State(l.next)))
+	return c
+}
+
+// DropAll finishes the records at ascending offsets without delivering them. It skips the records
+// that are finished or dead, and those that a worker holds unless marksRunning is set.
+func (l *Ledger) DropAll(offsets []batch.Offset, marksRunning bool, at Moment) Changed {
+	return l.dropAll(offsets, marksRunning, share.DropOperator, at)
+}
+
+func (l *Ledger) dropAll(
+	offsets []batch.Offset, marksRunning bool, why share.DropReason, at Moment,
+) (c Changed) {
+	l.load(slices.DeleteFunc(l.parked.Select(offsets),
+		func(s share.Span) bool { return s.Phase.IsDead() }))
+	for _, offset := range offsets {
+		switch e := l.entryAt(offset); {
+		case e == nil || e.phase.IsDead():
+		case e.phase != share.Acquired:
+			l.drop(e, why, at)
+			c.Jobs++
+		case marksRunning:
+			e.isCancelled, e.isDirty, l.isDirty = true, true, true
+			c.Running++
+		}
+	}
+	return c
+}
+
 // CanReach reports whether the ledger has room for all records up to offset, and could still
 // deliver new records then.
 func (l *Ledger) CanReach(offset batch.Offset) bool {
@@ -191,17 +244,7 @@ func (l *Ledger) Cancel(byName map[uint64]Cancellation, isDryRun bool, at Moment
 		return
 	}
 	slices.Sort(offsets)
-	l.load(slices.DeleteFunc(l.parked.Select(offsets),
-		func(s share.Span) bool { return s.Phase.IsDead() }))
-	for _, offset := range offsets {
-		switch e := l.entryAt(offset); {
-		case e == nil || e.phase.IsDead():
-		case e.phase == share.Acquired:
-			e.isCancelled, e.isDirty, l.isDirty = true, true, true
-		default:
-			l.drop(e, share.DropCancelled, at)
-		}
-	}
+	l.dropAll(offsets, true, share.DropCancelled, at)
 }
 
 // pruneNames removes the finished records from index.names.

@@ -11,6 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -28,6 +30,8 @@ type Shares interface {
 	SourceTopics(ctx context.Context, group string) ([]string, error)
 	// CreatesDeadLetterTopics reports whether the server creates a missing dead-letter topic.
 	CreatesDeadLetterTopics() bool
+	// SampleKeys sees each produced batch before it is validated, and must not keep it.
+	SampleKeys(t *metadata.Topic, partition int32, b batch.Batch, clientID, principal string)
 }
 
 // ShareGroupHeartbeat (key 76) keeps a share group member (KIP-932) alive, updates its subscription

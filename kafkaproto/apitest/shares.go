@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // Shares is a fake api.Shares that rejects every session. Share sessions are tested against a real
@@ -77,3 +78,6 @@ func (Shares) FillLeaderEpochs(_ context.Context, starts []groups.ShareStart) er
 	}
 	return nil
 }
+
+// SampleKeys does nothing.
+func (Shares) SampleKeys(*metadata.Topic, int32, batch.Batch, string, string) {}

@@ -18,7 +18,7 @@ import (
 )
 
 const shareHelp = `Manage share groups. A share group is a work queue whose members acquire and
-acknowledge records individually.
+acknowledge records individually. chronos queue has most of these commands, and needs only one name.
 
 config, work and push use the Kafka protocol (--bootstrap). The other commands use the server's HTTP
 API (--http), which accepts changes only from the server's own machine, unless the server was
@@ -47,13 +47,16 @@ func NewShare(c clock.Clock) *cobra.Command {
 		RunE:  usage.HelpOrNearest,
 	}
 	s := &shareCommand{newKafkaCommand(c)}
-	jobs := sharejob.Parent{
-		Command: &s.Command, Request: s.request, OneGroup: cobra.MatchAll(oneGroup, namedGroups),
-	}
 	cmd.AddCommand(s.newList(), s.newDescribe(), s.newConfig(), s.newReset())
-	cmd.AddCommand(jobs.Commands()...)
+	cmd.AddCommand(s.jobs().Commands()...)
 	cmd.AddCommand(s.newRedrive(), s.newWork(), s.newPush())
 	return cmd
+}
+
+func (s *shareCommand) jobs() *sharejob.Parent {
+	return &sharejob.Parent{
+		Command: &s.Command, Request: s.request, OneGroup: cobra.MatchAll(oneGroup, namedGroups),
+	}
 }
 
 // namedGroups rejects an empty group ID, which usually comes from an unset shell variable.

@@ -18,18 +18,18 @@ const shareDescribeHelp = `Show the members of share groups, and their progress 
 
   START          the first offset that is not finished
   END            the offset of the next new record
-  LAG            records left to process: UNDELIVERED + IN FLIGHT + READY + WAITING + BLOCKED
+  LAG            records left to process: UNDELIVERED + RUNNING + READY + RETRYING + BLOCKED
 
 Each offset since the group started in the partition is counted in one of these columns:
 
-  IN FLIGHT      currently acquired by a member
+  RUNNING        held by a worker
   READY          failed, and available for redelivery on the next fetch
-  WAITING        failed, and waiting for the retry backoff to end
+  RETRYING       failed, and waiting for the retry backoff to end
   BLOCKED        waiting for an earlier job with the same key; shown only if that can happen
   DEAD           failed permanently, dead letter not yet written; if this stays above 0, run
                  chronos doctor
   UNDELIVERED    not yet delivered to any member
-  ACCEPTED       processed successfully
+  COMPLETED      processed successfully
   DEAD-LETTERED  failed permanently, dead letter written
   DROPPED        failed permanently, deleted, expired or cancelled, without a dead letter
   SKIPPED        offsets without a job for the group, such as transaction markers
@@ -185,8 +185,8 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 // printSharePartitions has the column BLOCKED only for a group that has or may get blocked jobs.
 func printSharePartitions(p *output.Printer, d *httpapi.Share) error {
 	head := []string{
-		"TOPIC", "PARTITION", "START", "END", "LAG", "IN FLIGHT", "READY", "WAITING", "BLOCKED", "DEAD",
-		"UNDELIVERED", "ACCEPTED", "DEAD-LETTERED", "DROPPED", "SKIPPED",
+		"TOPIC", "PARTITION", "START", "END", "LAG", "RUNNING", "READY", "RETRYING", "BLOCKED", "DEAD",
+		"UNDELIVERED", "COMPLETED", "DEAD-LETTERED", "DROPPED", "SKIPPED",
 	}
 	blocked := slices.Index(head, "BLOCKED")
 	shown := func(row []string) []string {

@@ -35,7 +35,7 @@ func (s *Server) publishHTTP() api.BrokerConfig {
 func (s *Server) openKafkaForHTTP() {
 	s.api.UseRecords(ingest.Open(ingest.Options{
 		Replicas: s.replicas, CreatesTopics: s.config.AutoCreateTopics, Clock: s.clock,
-		Logger: s.logger.Named("api"),
+		Logger: s.logger.Named("api"), SampleKeys: s.shares.SampleKeys,
 	}), s.kafka.ChargeProduced)
 	s.api.UseWorkers(s.workers, s.kafka.ChargeFetched)
 	s.api.UseAdmin(admin.Open(admin.Options{

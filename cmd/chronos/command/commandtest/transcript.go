@@ -85,12 +85,17 @@ func (s *Transcript) Run(root *cobra.Command, line ...string) error {
 	switch root.Name() {
 	case "clock", "cluster":
 		args = append(slices.Clone(line), "--http", s.Addr)
-	case "consume", "group", "produce", "queue", "topic", "txn":
+	case "consume", "group", "produce", "topic", "txn":
 		args = append(slices.Clone(line), "--bootstrap", s.Addr)
 	}
 	if len(line) > 0 && root.Name() == "schedule" && line[0] != "put" &&
 		slices.Contains(usage.CommandNames(root), line[0]) {
 		args = append([]string{line[0], "--http", s.Addr}, line[1:]...)
+	}
+	if len(line) > 0 && root.Name() == "queue" && slices.Contains(usage.CommandNames(root), line[0]) {
+		args = append([]string{line[0], "--bootstrap", s.Addr}, line[1:]...)
+	} else if root.Name() == "queue" {
+		args = append(slices.Clone(line), "--bootstrap", s.Addr)
 	}
 	if len(line) > 0 && line[0] == "put" { // Without an address, put would read the user's profiles.
 		args = append([]string{"put", "--bootstrap", s.Addr}, line[1:]...)

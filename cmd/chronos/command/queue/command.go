@@ -5,15 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -36,38 +36,20 @@ changes the setting, and exits with 1.
 Exit codes: 0 on success, 1 if the queue differs or the server rejects the request or is
 unreachable, 2 if the command line is invalid.`
 
-// timeout limits the whole command, and outlasts a leader change. retryPause is the time between
-// two attempts.
-const timeout, retryPause = 30 * time.Second, 100 * time.Millisecond
-
-// New returns the chronos queue command.
-func New(c clock.Clock) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "queue",
-		Short: "Create a job queue: a topic, a share group and a dead-letter topic",
-		Long:  "Create a job queue. Use chronos share to run its workers and to manage it.",
-		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
-		RunE:  usage.HelpOrNearest,
-	}
-	cmd.AddCommand(newCreate(c))
-	return cmd
-}
+// timeout limits the whole command, and outlasts a leader change.
+const timeout = 30 * time.Second
 
 // creation is one run of chronos queue create.
 type creation struct {
 	remote.Command
+	*queueplan.Creation
 	clock     clock.Clock
 	bootstrap remote.Broker
-	o         *options
-	admin     admin
-	// first is the first plan that was applied, in whole or in part. It is nil until then.
-	first *plan
-	// isConnected is set if the bootstrap broker has responded in the latest attempt.
-	isConnected bool
 }
 
-func newCreate(clk clock.Clock) *cobra.Command {
-	c := &creation{Command: remote.New(clk), clock: clk, o: newOptions()}
+// NewCreate returns the chronos queue create command.
+func NewCreate(clk clock.Clock) *cobra.Command {
+	c := &creation{Command: remote.New(clk), clock: clk}
 	cmd := c.NewCommand(&cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a job queue with retries and a dead-letter topic",
@@ -79,126 +61,52 @@ func newCreate(clk clock.Clock) *cobra.Command {
 			if len(args) != 1 {
 				return usage.Errorf("%s requires exactly one NAME", cmd.CommandPath())
 			}
-			return c.o.check(args[0])
+			return c.Check(args[0])
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
 	})
-	c.o.register(cmd.Flags())
+	c.Creation = queueplan.New(cmd.Flags())
 	c.AddBootstrapFlags(cmd, &c.bootstrap)
 	return commonflag.TopicArgument(cmd, 0)
 }
 
-// failure is an error that the command has found itself, and that a retry cannot cure.
-type failure struct{ error }
-
-func failuref(format string, args ...any) error { return failure{fmt.Errorf(format, args...)} }
-
 func (c *creation) run(cmd *cobra.Command) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()
-	p, err := c.attempt(ctx)
-	for c.o.giveWay(err) || c.isTransient(err) && c.pause(ctx) {
-		cause := err
-		if p, err = c.attempt(ctx); err != nil && ctx.Err() != nil {
-			err = cause // It says more than the timeout.
-		}
-	}
+	p, err := c.Run(ctx, c.clock, func() (queueplan.Cluster, error) {
+		client, err := c.bootstrap.NewClient("chronos-queue", kgo.MetadataMinAge(queueplan.RetryPause))
+		return cluster{client}, err
+	})
 	if err != nil {
 		return c.explain(cmd.Context(), err)
 	}
 	r := report{c.Printer(cmd), p, addressFlags(cmd)}
-	if p.hasConflicts() {
-		return cmp.Or(r.printConflicts(), c.explain(cmd.Context(),
-			failuref("existing settings conflict with queue %s", c.o.name)))
+	if len(p.Conflicts()) > 0 {
+		return cmp.Or(r.printConflicts(),
+			c.outcome(fmt.Errorf("existing settings conflict with queue %s", p.Topic.Name)))
 	}
-	r.plan = cmp.Or(c.first, p)
 	return r.print()
 }
 
-// isTransient reports whether a new plan may succeed. A topic that already exists, or a group that
-// has members, means that another client has acted since the plan was made. If only the
-// bootstrap broker is reachable, the cluster is about to replace a leader.
-func (c *creation) isTransient(err error) bool {
-	return kerr.IsRetriable(err) || errors.Is(err, kerr.TopicAlreadyExists) ||
-		errors.Is(err, kerr.NonEmptyGroup) || c.isConnected && isConnectionError(err)
+// cluster implements queueplan.Cluster with a Kafka client.
+type cluster struct{ *kgo.Client }
+
+// Bootstrap implements queueplan.Cluster.
+func (c cluster) Bootstrap() kmsg.Requestor { return retrying{c.SeedBrokers()[0]} }
+
+// StartOffsets implements queueplan.Cluster.
+func (c cluster) StartOffsets(ctx context.Context, topic string) (map[int32]int64, error) {
+	listed, err := kadm.NewClient(c.Client).ListStartOffsets(ctx, topic)
+	starts := map[int32]int64{}
+	listed.Each(func(o kadm.ListedOffset) { starts[o.Partition] = o.Offset })
+	return starts, cmp.Or(err, listed.Error())
 }
 
-func isConnectionError(err error) bool {
-	return err != nil && !errors.As(err, new(failure)) && !errors.As(err, new(*kerr.Error))
-}
+type retrying struct{ broker *kgo.Broker }
 
-func (c *creation) pause(ctx context.Context) bool {
-	timer := c.clock.NewTimer(retryPause)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// attempt plans what is missing, validates it, and applies it unless the plan has conflicts.
-func (c *creation) attempt(ctx context.Context) (*plan, error) {
-	// A new client has no cached brokers, leaders or coordinators that may have failed the last one.
-	client, err := c.bootstrap.NewClient("chronos-queue", kgo.MetadataMinAge(retryPause))
-	if err != nil {
-		return nil, failure{err}
-	}
-	defer client.Close()
-	c.admin = admin{client}
-	broker, err := c.admin.anyBroker(ctx)
-	if c.isConnected = err == nil; err != nil {
-		return nil, err
-	}
-	s, err := c.admin.look(ctx, c.o, broker)
-	if err != nil {
-		return nil, err
-	}
-	p := new(makePlan(c.o, &s))
-	group := output.Visible(&c.o.group, nil)
-	switch {
-	case s.deadLetterTopic == c.o.name:
-		return nil, failuref("%s is the dead-letter topic of group %s; choose another ID with --group",
-			c.o.name, group)
-	case p.hasConflicts() || !p.hasSteps():
-		return p, nil
-	case p.SetsOffsets && s.members > 0:
-		return nil, failuref("group %s has members that do not subscribe to %s, so it cannot get start "+
-			"offsets there; stop the members, or subscribe them first", group, c.o.name)
-	}
-	if err := c.validate(ctx, p); err != nil || c.o.dryRun {
-		return p, err
-	}
-	c.first = cmp.Or(c.first, p)
-	return p, c.apply(ctx, p)
-}
-
-// validate has the server check all steps of a plan.
-func (c *creation) validate(ctx context.Context, p *plan) error {
-	return inOrder(
-		func() error { return c.admin.createTopics(ctx, true, &p.Topic, &p.DeadLetters) },
-		func() error { return c.admin.setConfigs(ctx, true, p) },
-		func() error { return c.admin.validateOffsets(ctx, p) },
-	)
-}
-
-// apply runs the steps of a plan. The group's configs come before a new topic, because workers may
-// be waiting for that topic, and would otherwise start with Kafka's defaults.
-func (c *creation) apply(ctx context.Context, p *plan) error {
-	return inOrder(
-		func() error { return c.admin.createTopics(ctx, false, &p.DeadLetters) },
-		func() error { return c.admin.setConfigs(ctx, false, p) },
-		func() error { return c.admin.createTopics(ctx, false, &p.Topic) },
-		func() error { return c.admin.setOffsets(ctx, p) },
-	)
-}
-
-func inOrder(steps ...func() error) (err error) {
-	for i := 0; err == nil && i < len(steps); i++ {
-		err = steps[i]()
-	}
-	return err
+// Request implements kmsg.Requestor.
+func (b retrying) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
+	return b.broker.RetriableRequest(ctx, r)
 }
 
 // explain adds to an error what the user can do, and whether anything was changed.
@@ -206,13 +114,14 @@ func (c *creation) explain(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		err = errors.New("interrupted")
-	case errors.Is(err, kerr.InvalidConfig) && strings.Contains(err.Error(), configAttempts):
-		err = fmt.Errorf("%w; choose --attempts in that range, or change the server's "+
-			"--group-share-min-delivery-count-limit or --group-share-max-delivery-count-limit", err)
-	case isConnectionError(err) && !c.isConnected:
+	case c.IsUnreachable(err):
 		err = fmt.Errorf("%s: %w; %w", c.bootstrap.Addr, err, remote.ErrNoBroker)
 	}
-	if c.first != nil {
+	return c.outcome(err)
+}
+
+func (c *creation) outcome(err error) error {
+	if c.HasBegun() {
 		return fmt.Errorf("%w; the queue may be incomplete, so run this command again", err)
 	}
 	return fmt.Errorf("%w; nothing was changed", err)

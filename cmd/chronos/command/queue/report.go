@@ -15,25 +15,17 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
+
+const settingPartitions, settingReplicas = queueplan.SettingPartitions, queueplan.SettingReplicas
 
 // report prints a plan.
 type report struct {
 	*output.Printer
-	plan    *plan
+	plan    *queueplan.Plan
 	address string // flags for the suggested commands
-}
-
-func (r report) noun(p *part) string {
-	switch p {
-	case &r.plan.Topic:
-		return "topic"
-	case &r.plan.DeadLetters:
-		return "dead-letter topic"
-	default:
-		return "share group"
-	}
 }
 
 // print describes a plan that was applied, or that a dry run has validated.
@@ -42,45 +34,51 @@ func (r report) print() error {
 		return r.Object(r.plan)
 	}
 	var text strings.Builder
-	for _, p := range r.plan.parts() {
+	for _, p := range r.plan.Parts() {
 		r.writePart(&text, p)
 	}
 	fmt.Fprintf(&text, "\n%s\n%s\n\n", r.retries(), r.deadLetters())
 	if r.plan.DryRun {
 		fmt.Fprintln(&text, commonflag.NothingChanged)
 	} else {
-		topic, group := r.plan.Topic.Name, shellWord(r.plan.Group.Name)
+		topic, queue := r.plan.Topic.Name, r.plan.Topic.Name
+		if r.plan.Group.Name != topic {
+			queue += " --group " + shellWord(r.plan.Group.Name)
+		}
 		fmt.Fprintf(&text, "Try it:\n  echo hello | chronos produce %s%s\n", topic, r.address)
-		fmt.Fprintf(&text, "  chronos share work %s %s%s -- cat\n", group, topic, r.address)
-		fmt.Fprintf(&text, "  chronos share describe %s%s\n", group, r.address)
+		fmt.Fprintf(&text, "  chronos queue jobs %s%s\n", queue, r.address)
+		fmt.Fprintf(&text, "  chronos queue work %s%s -- ./your-program\n", queue, r.address)
 	}
 	_, err := io.WriteString(r.Out, text.String())
 	return err
 }
 
-func (r report) writePart(w io.Writer, p *part) {
-	verb := map[string]string{actionNone: "exists", actionCreate: "created", actionChange: "changed"}
-	if r.plan.DryRun {
-		verb[actionCreate], verb[actionChange] = "would create", "would change"
+func (r report) writePart(w io.Writer, p *queueplan.Part) {
+	verb := map[string]string{
+		queueplan.ActionNone: "exists", queueplan.ActionCreate: "created",
+		queueplan.ActionChange: "changed",
 	}
-	fmt.Fprintf(w, "%s: %s %s", verb[p.Action], r.noun(p), output.Visible(&p.Name, nil))
+	if r.plan.DryRun {
+		verb[queueplan.ActionCreate], verb[queueplan.ActionChange] = "would create", "would change"
+	}
+	fmt.Fprintf(w, "%s: %s %s", verb[p.Action], r.plan.Noun(p), output.Visible(&p.Name, nil))
 	if p != &r.plan.Group {
 		fmt.Fprintf(w, ", %s%s, %s", countOf(p.Settings[settingPartitions], "partition"),
-			p.remark(settingPartitions), countOf(p.Settings[settingReplicas], "replica"))
+			remark(p, settingPartitions), countOf(p.Settings[settingReplicas], "replica"))
 	} else if r.plan.SetsOffsets {
 		fmt.Fprintf(w, ", starting at the earliest job of %s", r.plan.Topic.Name)
 	}
 	fmt.Fprintln(w)
 	for _, name := range slices.Sorted(maps.Keys(p.Settings)) {
 		if name != settingPartitions && name != settingReplicas {
-			fmt.Fprintf(w, "  %s=%s%s\n", name, output.Graphic(p.Settings[name]), p.remark(name))
+			fmt.Fprintf(w, "  %s=%s%s\n", name, output.Graphic(p.Settings[name]), remark(p, name))
 		}
 	}
 }
 
 // remark points out a setting that was added to an existing resource, or that is not the default.
-func (p *part) remark(name string) string {
-	if p.Action == actionChange && slices.Contains(p.Set, name) {
+func remark(p *queueplan.Part, name string) string {
+	if p.Action == queueplan.ActionChange && slices.Contains(p.Set, name) {
 		return " (added)"
 	}
 	for _, d := range p.Differences {
@@ -108,10 +106,10 @@ func (r report) retries() string {
 	}
 	first, factor := config(metadata.ConfigRetryBackoff, "0"), config(metadata.ConfigRetryFactor, "2")
 	longest, totalMs := config(metadata.ConfigRetryMax, "3600000"), 0.0
-	for retry := 0.0; first > 0 && retry < config(configAttempts, "")-1; retry++ {
+	for retry := 0.0; first > 0 && retry < config(queueplan.ConfigAttempts, "")-1; retry++ {
 		totalMs += max(first, min(first*math.Pow(factor, retry), longest))
 	}
-	text := "A failing job gets " + countOf(r.plan.Group.Settings[configAttempts], "attempt")
+	text := "A failing job gets " + countOf(r.plan.Group.Settings[queueplan.ConfigAttempts], "attempt")
 	if totalMs == 0 {
 		return text + ", without a wait between them."
 	}
@@ -154,38 +152,30 @@ func (r report) printConflicts() error {
 
 // conflict is the JSON output for an existing setting that contradicts a required one.
 type conflict struct {
-	Resource string `json:"resource"`
-	Name     string `json:"name"`
-	Setting  string `json:"setting"`
-	Value    string `json:"value"`
-	Wanted   string `json:"wanted"`
-	Command  string `json:"command,omitempty"` // empty if no command can change the setting
+	queueplan.Conflict
+	Command string `json:"command,omitempty"` // empty if no command can change the setting
 }
 
 func (r report) conflicts() (all []conflict) {
-	for _, p := range r.plan.parts() {
-		for _, d := range p.Differences {
-			if d.IsConflict {
-				all = append(all,
-					conflict{r.noun(p), p.Name, d.Name, p.Settings[d.Name], d.Wanted, r.remedy(p, d)})
-			}
-		}
+	for _, c := range r.plan.Conflicts() {
+		all = append(all, conflict{c, r.remedy(&c)})
 	}
 	return all
 }
 
-func (r report) remedy(p *part, d difference) string {
-	config := " --config " + shellWord(d.Name+"="+d.Wanted) + r.address
-	has, _ := strconv.Atoi(p.Settings[d.Name]) // The numbers matter only for partitions.
-	switch wanted, _ := strconv.Atoi(d.Wanted); {
-	case p == &r.plan.Group:
-		return "chronos share config " + shellWord(p.Name) + config
-	case d.Name == settingReplicas, d.Name == settingPartitions && wanted < has:
+func (r report) remedy(c *queueplan.Conflict) string {
+	config := " --config " + shellWord(c.Setting+"="+c.Wanted) + r.address
+	has, _ := strconv.Atoi(c.Value) // The numbers matter only for partitions.
+	isPartitions := c.Setting == settingPartitions
+	switch wanted, _ := strconv.Atoi(c.Wanted); {
+	case c.Resource == r.plan.Noun(&r.plan.Group):
+		return "chronos share config " + shellWord(c.Name) + config
+	case c.Setting == settingReplicas, isPartitions && wanted < has:
 		return ""
-	case d.Name == settingPartitions:
-		return "chronos topic alter " + p.Name + " --partitions " + d.Wanted + r.address
+	case isPartitions:
+		return "chronos topic alter " + c.Name + " --partitions " + c.Wanted + r.address
 	default:
-		return "chronos topic alter " + p.Name + config
+		return "chronos topic alter " + c.Name + config
 	}
 }
 

@@ -1,6 +1,7 @@
 package sharejob
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"net/url"
@@ -17,6 +18,7 @@ import (
 type Filter struct {
 	flags                 *pflag.FlagSet
 	topic, key, keyBase64 string
+	id, failure           string
 	partition             int32
 	offset                int64
 }
@@ -29,12 +31,14 @@ func (f *Filter) Register(flags *pflag.FlagSet) {
 	flags.Int64Var(&f.offset, "offset", 0, "select the job at this offset of --partition")
 	flags.StringVarP(&f.key, "key", "k", "", "select the jobs with this key")
 	flags.StringVar(&f.keyBase64, "key-base64", "", "select the jobs with this binary key, in base64")
+	flags.StringVar(&f.id, "id", "", "select the jobs with this schedule ID")
+	flags.StringVar(&f.failure, "failure", "", "select the jobs whose last failure contains this text")
 }
 
 // Selected validates the flags, and returns those that were set.
 func (f *Filter) Selected() (b httpapi.JobFilter, _ error) {
 	has := f.flags.Changed
-	for _, name := range []string{"topic", "key", "key-base64"} {
+	for _, name := range []string{"topic", "key", "key-base64", "id", "failure"} {
 		if has(name) && f.flags.Lookup(name).Value.String() == "" {
 			return b, usage.Errorf("--%s is empty; give it a value, or leave it out", name)
 		}
@@ -57,6 +61,14 @@ func (f *Filter) Selected() (b httpapi.JobFilter, _ error) {
 	case has("key"):
 		b.Key = &f.key
 	}
+	if !utf8.ValidString(f.id) {
+		b.IDBase64 = new(base64.StdEncoding.EncodeToString([]byte(f.id)))
+	} else if has("id") {
+		b.ID = &f.id
+	}
+	if has("failure") {
+		b.Failure = &f.failure
+	}
 	if has("topic") {
 		b.Topic = &f.topic
 	}
@@ -69,6 +81,29 @@ func (f *Filter) Selected() (b httpapi.JobFilter, _ error) {
 	return b, nil
 }
 
+// stateFlag is the flag --state.
+type stateFlag struct {
+	flags *pflag.FlagSet
+	names []string
+}
+
+func (s *stateFlag) register(flags *pflag.FlagSet, names string) {
+	s.flags = flags
+	flags.StringSliceVar(&s.names, "state", nil, "select the jobs in these states: "+names)
+}
+
+// selected returns the names that every release knows. The server refuses an unknown one.
+func (s *stateFlag) selected() (states []string, _ error) {
+	if s.flags.Changed("state") && len(s.names) == 0 {
+		return nil, usage.Errorf("--state is empty; give it a value, or leave it out")
+	}
+	for _, name := range s.names {
+		state, _ := httpapi.ParseState(name)
+		states = append(states, cmp.Or(state, name))
+	}
+	return states, nil
+}
+
 func queryOf(b httpapi.JobFilter) url.Values {
 	query := url.Values{}
 	setIfGiven(query, "topic", b.Topic)
@@ -76,6 +111,9 @@ func queryOf(b httpapi.JobFilter) url.Values {
 	setIfGiven(query, "offset", b.Offset)
 	setIfGiven(query, "key", b.Key)
 	setIfGiven(query, "key_base64", b.KeyBase64)
+	setIfGiven(query, "id", b.ID)
+	setIfGiven(query, "id_base64", b.IDBase64)
+	setIfGiven(query, "failure", b.Failure)
 	return query
 }
 

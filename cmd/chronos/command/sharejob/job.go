@@ -18,31 +18,31 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const retryHelp = `Retry one job now. A waiting job becomes ready, and keeps its attempts. A dead
-job is redriven for this group: it is appended to its partition as a new record, and leaves the list
-of dead jobs. A job that a worker holds, or that is blocked, cannot be retried.`
+const retryHelp = `Retry one job now, or all retrying jobs that the flags select.
 
-const dropHelp = `Drop one job, so that the group never delivers it again. No later redrive sends a
-dropped dead job, although its dead letter stays in the dead-letter topic. A job that a worker
-holds cannot be dropped.`
+A retrying job becomes ready, and keeps its attempts. A dead job that is named by its place is
+redriven for this group: it is appended to its partition as a new record, and leaves the list of
+dead jobs. A job that is running or blocked cannot be retried.`
 
-// newJobCommand completes a command whose arguments name one job.
-func (s *Parent) newJobCommand(verb string, cmd *cobra.Command) *cobra.Command {
-	cmd.Use = verb + " GROUP TOPIC PARTITION OFFSET"
-	cmd.Example = "  chronos share " + verb + " mailers mails 0 1042"
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) != 4 || slices.Contains(args, "") {
-			return usage.Errorf("%s requires GROUP TOPIC PARTITION OFFSET, such as: mailers mails 0 1042; "+
-				"chronos share jobs lists them", cmd.CommandPath())
-		}
-		for i, name := range []string{"PARTITION", "OFFSET"} {
-			if _, err := strconv.ParseUint(args[2+i], 10, 63); err != nil {
-				return usage.Errorf("%s is %.40q; want a whole number from 0 on", name, args[2+i])
-			}
-		}
-		return nil
+const dropHelp = `Drop one job, or all jobs that the flags select. The group never delivers them
+again.
+
+No later redrive sends a dropped dead job, although its dead letter stays in the dead-letter topic.
+The flags select dead jobs only if --state names them. A running job that they select finishes its
+attempt, and is dropped if that fails. The command asks before it drops the jobs of a selection.`
+
+// checkJob checks the arguments GROUP TOPIC PARTITION OFFSET.
+func checkJob(cmd *cobra.Command, args []string) error {
+	if len(args) != 4 || slices.Contains(args, "") {
+		return usage.Errorf("%s requires GROUP TOPIC PARTITION OFFSET, such as: mailers mails 0 1042; "+
+			"chronos share jobs lists them", cmd.CommandPath())
 	}
-	return commonflag.TopicArgument(s.NewHTTPCommand(cmd), 1)
+	for i, name := range []string{"PARTITION", "OFFSET"} {
+		if _, err := strconv.ParseUint(args[2+i], 10, 63); err != nil {
+			return usage.Errorf("%s is %.40q; want a whole number from 0 on", name, args[2+i])
+		}
+	}
+	return nil
 }
 
 // requestJob sends a request about the job that args name. If the server's search for a dead job
@@ -76,28 +76,51 @@ func placeOf(args []string) string {
 	return fmt.Sprintf("%s-%s offset %s", output.Visible(&args[1], nil), args[2], args[3])
 }
 
-// newChange completes a command that changes one job. Its dry run shows the job's state.
-func (s *Parent) newChange(verb string, cmd *cobra.Command) *cobra.Command {
-	isDryRun, change := false, cmd.RunE
+// newChange completes a command whose RunE changes one job. With only GROUP, the command changes
+// the jobs that its flags select.
+func (s *Parent) newChange(b *bulk, cmd *cobra.Command) *cobra.Command {
+	change := cmd.RunE
+	withTopic := func(args []string) []string { // --topic can replace the argument.
+		if len(args) == 0 || !cmd.Flags().Changed("topic") {
+			return args
+		}
+		return slices.Insert(slices.Clone(args), 1, b.filter.topic)
+	}
+	cmd.Use = b.verb + " GROUP [TOPIC PARTITION OFFSET]"
+	cmd.Example = "  chronos share " + b.verb + " mailers mails 0 1042\n" +
+		"  chronos share " + b.verb + " mailers --failure timeout --dry-run"
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 1 {
+			return s.OneGroup(cmd, args)
+		}
+		for _, name := range selectingFlags {
+			if cmd.Flags().Changed(name) {
+				return usage.Errorf("--%s selects many jobs; leave out either it or the job's place", name)
+			}
+		}
+		return checkJob(cmd, withTopic(args))
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !isDryRun {
+		if len(args) == 1 {
+			return b.runSelected(cmd, args[0])
+		}
+		if args = withTopic(args); !b.body.DryRun {
 			return change(cmd, args)
 		}
 		var j httpapi.Job
 		if err := s.requestJob(cmd.Context(), "GET", args, "", &j); err != nil {
 			return err
 		}
-		return s.Printer(cmd).Result(j, "would try to %s: %s, which is %s\n%s", verb, placeOf(args),
-			j.State, commonflag.NothingChanged)
+		return s.Printer(cmd).Result(j, "would try to %s: %s, which is %s\n%s", b.verb, placeOf(args),
+			httpapi.StateName(j.State), commonflag.NothingChanged)
 	}
-	commonflag.DryRun(s.newJobCommand(verb, cmd).Flags(), &isDryRun)
-	commonflag.AcceptYes(cmd.Flags())
+	b.registerFilter(s.NewHTTPCommand(cmd).Flags())
 	return cmd
 }
 
 func (s *Parent) newRetry() *cobra.Command {
-	return s.newChange("retry", &cobra.Command{
-		Short: "Retry a waiting or dead job now", Long: retryHelp,
+	return s.newChange(&bulk{Parent: s, verb: "retry"}, &cobra.Command{
+		Short: "Retry one job or many jobs now", Long: retryHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var a httpapi.JobResponse
 			switch err := s.requestJob(cmd.Context(), "POST", args, "/retry", &a); {
@@ -114,21 +137,24 @@ func (s *Parent) newRetry() *cobra.Command {
 }
 
 func (s *Parent) newDrop() *cobra.Command {
-	return s.newChange("drop", &cobra.Command{
-		Short: "Drop a job, so that it is never delivered or redriven", Long: dropHelp,
+	return s.newChange(&bulk{Parent: s, verb: "drop"}, &cobra.Command{
+		Short: "Drop one job or many jobs, so that they never run", Long: dropHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var a httpapi.JobResponse
 			if err := s.requestJob(cmd.Context(), "DELETE", args, "", &a); err != nil {
 				return err
 			}
-			return s.Printer(cmd).Result(a, "dropped: %s, which was %s", placeOf(args), a.State)
+			return s.Printer(cmd).Result(a, "dropped: %s, which was %s", placeOf(args),
+				httpapi.StateName(a.State))
 		},
 	})
 }
 
 func (s *Parent) newShow() *cobra.Command {
 	isRaw := false
-	cmd := s.newJobCommand("job", &cobra.Command{
+	cmd := s.NewHTTPCommand(&cobra.Command{
+		Use: "job GROUP TOPIC PARTITION OFFSET", Example: "  chronos share job mailers mails 0 1042",
+		Args:  checkJob,
 		Short: "Show one job with its value and headers",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var j httpapi.Job
@@ -152,7 +178,7 @@ func (s *Parent) newShow() *cobra.Command {
 		},
 	})
 	cmd.Flags().BoolVar(&isRaw, "raw", false, "print only the raw bytes of the value")
-	return cmd
+	return commonflag.TopicArgument(cmd, 1)
 }
 
 // timeText returns "" for a time that the response does not have.
@@ -173,7 +199,7 @@ func printJob(p *output.Printer, j *httpapi.Job) error {
 	add("topic", output.NameCell(j.Topic))
 	add("partition", fmt.Sprint(j.Partition))
 	add("offset", fmt.Sprint(j.Offset))
-	add("state", j.State)
+	add("state", httpapi.StateName(j.State))
 	add("attempts", fmt.Sprint(j.Attempts))
 	add("next attempt", timeText(j.NextAttemptMs))
 	if o := j.Owner; o != nil {

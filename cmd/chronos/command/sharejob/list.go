@@ -1,9 +1,11 @@
 package sharejob
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,8 +20,8 @@ import (
 const listHelp = `List the jobs of a share group that have not succeeded. The states are:
 
   ready     available to the next worker
-  acquired  held by a worker
-  waiting   failed, and waiting for its retry
+  running   held by a worker
+  retrying  failed, and waiting for its retry
   blocked   waiting for an earlier job with the same key
   dead      failed permanently, and neither redriven nor dropped
 
@@ -38,35 +40,37 @@ var listTitles = []string{
 
 func (s *Parent) newList() *cobra.Command {
 	var f Filter
-	var states []string
-	count, cursor := listDefault, ""
+	var state stateFlag
+	count, cursor, hasValues := listDefault, "", false
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:   "jobs GROUP",
 		Short: "List the unfinished and dead jobs of a share group",
 		Long:  listHelp,
-		Example: "  chronos share jobs mailers --state waiting,dead\n" +
+		Example: "  chronos share jobs mailers --state retrying,dead\n" +
 			"  chronos share jobs mailers --key customer-7 -o json | jq .failure",
 		Args: s.OneGroup,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			selected, err := f.Selected()
+			states, stateErr := state.selected()
 			switch {
-			case err != nil:
-				return err
+			case err != nil || stateErr != nil:
+				return cmp.Or(err, stateErr)
 			case count < 1:
 				return usage.Errorf("--count is %d; want 1 or more", count)
-			case cmd.Flags().Changed("state") && len(states) == 0:
-				return usage.Errorf("--state is empty; give it a value, or leave it out")
 			}
 			query := queryOf(selected)
 			if len(states) > 0 {
 				query.Set("state", strings.Join(states, ","))
 			}
+			if hasValues {
+				query.Set("values", "true")
+			}
 			return s.list(cmd, args[0], query, cursor, count)
 		},
 	})
-	cmd.Flags().StringSliceVar(&states, "state", nil,
-		"select the jobs in these states: ready, acquired, waiting, blocked, dead")
+	state.register(cmd.Flags(), "ready, running, retrying, blocked, dead")
 	f.Register(cmd.Flags())
+	cmd.Flags().BoolVar(&hasValues, "values", false, "also show the beginning of each value")
 	cmd.Flags().IntVarP(&count, "count", "n", count, "maximum number of jobs to list (alias: --limit)")
 	commonflag.LimitAsCount(cmd.Flags())
 	cmd.Flags().StringVar(&cursor, "cursor", "",
@@ -99,11 +103,19 @@ func (s *Parent) list(
 	cmd *cobra.Command, group string, query url.Values, cursor string, count int,
 ) error {
 	p, rows := s.Printer(cmd), [][]string{listTitles}
+	hasValues := query.Has("values")
+	if hasValues {
+		rows[0] = append(slices.Clone(listTitles), "VALUE")
+	}
 	last, err := s.eachJob(cmd.Context(), group, query, cursor, count, func(j *httpapi.Job) error {
 		if p.JSON {
 			return p.Object(j)
 		}
-		rows = append(rows, listRow(j))
+		row := listRow(j)
+		if hasValues {
+			row = append(row, cmp.Or(output.Cell(j.Value, j.ValueBase64), "-"))
+		}
+		rows = append(rows, row)
 		return nil
 	})
 	switch {
@@ -125,9 +137,9 @@ func (s *Parent) list(
 
 func listRow(j *httpapi.Job) []string {
 	row := []string{
-		output.NameCell(j.Topic), fmt.Sprint(j.Partition), fmt.Sprint(j.Offset), j.State,
-		fmt.Sprint(j.Attempts), timeText(j.NextAttemptMs), output.Cell(j.Key, j.KeyBase64),
-		output.Cell(j.ID, j.IDBase64), "", "",
+		output.NameCell(j.Topic), fmt.Sprint(j.Partition), fmt.Sprint(j.Offset),
+		httpapi.StateName(j.State), fmt.Sprint(j.Attempts), timeText(j.NextAttemptMs),
+		output.Cell(j.Key, j.KeyBase64), output.Cell(j.ID, j.IDBase64), "", "",
 	}
 	if o := j.Owner; o != nil && o.ClientHost != "" {
 		row[8] = output.Cell(&o.ClientID, nil) + output.Cell(&o.ClientHost, nil)

@@ -1,12 +1,15 @@
 package commonflag
 
 import (
+	"errors"
+	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/prompt"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -53,6 +56,25 @@ func LimitAsCount(flags *pflag.FlagSet) {
 // DryRun adds --dry-run.
 func DryRun(flags *pflag.FlagSet, dryRun *bool) {
 	flags.BoolVar(dryRun, "dry-run", false, "show what would be affected, and change nothing")
+}
+
+// Yes adds -y/--yes to a command that calls Confirm without it.
+func Yes(flags *pflag.FlagSet, yes *bool) {
+	flags.BoolVarP(yes, "yes", "y", false, "do not ask for confirmation")
+}
+
+// Confirm returns nil if the user agrees to a question. Without a terminal, it asks for --yes.
+func Confirm(cmd *cobra.Command, question func() (string, error)) error {
+	in, isFile := cmd.InOrStdin().(*os.File)
+	if !isFile || !output.IsTerminal(in) {
+		return usage.Errorf("there is no terminal to ask for confirmation: add --yes, or review the " +
+			"effect first with --dry-run")
+	}
+	text, err := question()
+	if err == nil && !prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), text) {
+		err = errors.New("nothing was changed: the command was not confirmed")
+	}
+	return err
 }
 
 // AcceptYes adds -y/--yes to a command that does not ask for confirmation, so that a script can

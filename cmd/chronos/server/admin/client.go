@@ -37,6 +37,7 @@ var versions = map[kmsg.Key]int16{
 	kmsg.ConsumerGroupDescribe: 1, kmsg.OffsetFetch: 9, kmsg.OffsetCommit: 9,
 	kmsg.DescribeACLs: 3, kmsg.CreateACLs: 3, kmsg.DeleteACLs: 3,
 	kmsg.DescribeUserSCRAMCredentials: 0, kmsg.AlterUserSCRAMCredentials: 0,
+	kmsg.ShareGroupDescribe: 1, kmsg.DescribeShareGroupOffsets: 0, kmsg.AlterShareGroupOffsets: 0,
 }
 
 // Options configures a Node. Only Authorizer may be nil.

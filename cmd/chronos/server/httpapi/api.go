@@ -319,6 +319,7 @@ type call struct {
 	allows    func(name string) bool // selects the topics or groups of a list; nil selects all
 	bulk      bulkBody
 	newTopic  admin.NewTopic
+	newQueue  newQueue
 }
 
 // writeJSON sends value as the response. It ignores write errors, which the client detects itself.

@@ -60,6 +60,7 @@ type Shares interface {
 	ShowJob(ctx context.Context, group string, r shares.JobRef) (shares.Job, error)
 	RetryJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
 	DropJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
+	ChangeJobs(ctx context.Context, group string, b shares.Bulk) (shares.BulkResult, error)
 	CancelJobs(ctx context.Context, c shares.JobCancellation) (dispatch.Cancelled, error)
 	GetSettings(ctx context.Context, group string) (shares.Settings, error)
 	ChangeSettings(

@@ -35,11 +35,23 @@ func (b *resetBody) restrictions() []string {
 	return []string{"topic", "partition", "dry_run"}
 }
 
-func (b *Redrive) restrictions() []string {
-	fields := []string{"topic", "partition", "offset", "dead_from", "dead_to"}
+func (b *JobFilter) restrictions() []string {
+	fields := []string{"topic", "partition", "offset", "failure"}
 	if b.Key == nil && b.KeyBase64 == nil {
 		fields = append(fields, "key", "key_base64")
 	}
+	if b.ID == nil && b.IDBase64 == nil {
+		fields = append(fields, "id", "id_base64")
+	}
+	return fields
+}
+
+func (s *JobSelection) restrictions() []string {
+	return append(s.JobFilter.restrictions(), "state", "dry_run")
+}
+
+func (b *Redrive) restrictions() []string {
+	fields := append(b.JobFilter.restrictions(), "dead_from", "dead_to")
 	if b.DryRun {
 		return fields
 	}

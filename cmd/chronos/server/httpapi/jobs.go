@@ -24,6 +24,8 @@ type Job struct {
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 	State     string `json:"state"`
+	// StateName is the name of State that people see; see StateName.
+	StateName string `json:"state_name"`
 
 	Key       *string `json:"key,omitempty"`
 	KeyBase64 *string `json:"key_base64,omitempty"`
@@ -40,9 +42,12 @@ type Job struct {
 	Owner      *JobOwner   `json:"owner,omitempty"`
 	DeadLetter *DeadLetter `json:"dead_letter,omitempty"`
 
+	// A list has the beginning of the value on request, and then ValueBytes is its whole size.
+	Value       *string `json:"value,omitempty"`
+	ValueBase64 *string `json:"value_base64,omitempty"`
+	ValueBytes  *int    `json:"value_bytes,omitempty"`
+
 	// Only the response for a single job has these fields.
-	Value         *string  `json:"value,omitempty"`
-	ValueBase64   *string  `json:"value_base64,omitempty"`
 	Headers       []Header `json:"headers,omitempty"`
 	RecordDeleted bool     `json:"record_deleted,omitempty"`
 }
@@ -89,6 +94,11 @@ func (c *call) jobOf(j *shares.Job) Job {
 		Key: key.Text, KeyBase64: key.Base64, ID: id.Text, IDBase64: id.Base64,
 		TimestampMs: j.Timestamp, DeadlineMs: j.Deadline, Attempts: j.Attempts,
 		NextAttemptMs: j.NextAttempt, LockEndMs: j.LockEnd, Failure: j.Failure,
+		StateName: StateName(string(j.State)),
+	}
+	if v := j.Value; v != nil {
+		start := octetsOf(append([]byte{}, v.Start...))
+		out.Value, out.ValueBase64, out.ValueBytes = start.Text, start.Base64, &v.Bytes
 	}
 	if j.Member != "" {
 		out.Owner = &JobOwner{MemberID: j.Member}
@@ -113,9 +123,16 @@ type JobFilter struct {
 	Offset    *batch.Offset `json:"offset,omitempty"`
 	Key       *string       `json:"key,omitempty"`
 	KeyBase64 *string       `json:"key_base64,omitempty"`
+	ID        *string       `json:"id,omitempty"` // the schedule ID
+	IDBase64  *string       `json:"id_base64,omitempty"`
+	Failure   *string       `json:"failure,omitempty"` // a part of the reason
 }
 
 func (b *JobFilter) filter() (f shares.Filter, err error) {
+	if f.ScheduleID, err = (Octets{b.ID, b.IDBase64}).Bytes("id"); err != nil {
+		return f, err
+	}
+	f.ScheduleID, f.Failure = batch.WithoutQuotes(f.ScheduleID), *cmp.Or(b.Failure, new(""))
 	f.Partition, f.Offset = b.Partition, b.Offset
 	if b.Topic != nil {
 		f.Topic = *b.Topic
@@ -125,6 +142,10 @@ func (b *JobFilter) filter() (f shares.Filter, err error) {
 		return f, err
 	case f.Key != nil && len(f.Key) == 0:
 		return f, invalidf("key is empty; leave it out to select all keys")
+	case f.ScheduleID != nil && len(f.ScheduleID) == 0:
+		return f, invalidf("id is empty; leave it out to select all jobs")
+	case b.Failure != nil && f.Failure == "":
+		return f, invalidf("failure is empty; leave it out to select all jobs")
 	case b.Topic != nil && f.Topic == "":
 		return f, invalidf("topic is empty; leave it out to select all topics")
 	case f.Partition != nil && *f.Partition < 0:
@@ -141,13 +162,26 @@ func (b *JobFilter) filter() (f shares.Filter, err error) {
 
 var (
 	jobsQuery = []string{
-		"state", "topic", "partition", "offset", "key", "key_base64", "limit", "cursor",
+		"state", "topic", "partition", "offset", "key", "key_base64", "id", "id_base64", "failure",
+		"values", "limit", "cursor",
 	}
 	jobQuery  = []string{"dead_letter"}
 	jobStates = []ledger.JobState{
 		ledger.JobReady, ledger.JobAcquired, ledger.JobWaiting, ledger.JobBlocked, ledger.JobDead,
 	}
 )
+
+// StateName returns the name by which people know a value of Job.State.
+func StateName(state string) string {
+	switch ledger.JobState(state) {
+	case ledger.JobAcquired:
+		return "running"
+	case ledger.JobWaiting:
+		return "retrying"
+	default:
+		return state
+	}
+}
 
 // jobs parses the parameters listed in jobsQuery.
 func (q query) jobs() (jobs shares.JobQuery, err error) {
@@ -158,6 +192,7 @@ func (q query) jobs() (jobs shares.JobQuery, err error) {
 		return p
 	}
 	b := JobFilter{Topic: text("topic"), Key: text("key"), KeyBase64: text("key_base64")}
+	b.ID, b.IDBase64, b.Failure = text("id"), text("id_base64"), text("failure")
 	b.Partition = int32Param(text("partition"), "partition", &err)
 	limit := cmp.Or(int32Param(text("limit"), "limit", &err), new(int32(limitDefault)))
 	states, offset, cursor := text("state"), text("offset"), cmp.Or(text("cursor"), new(string))
@@ -166,7 +201,12 @@ func (q query) jobs() (jobs shares.JobQuery, err error) {
 		*b.Offset, err = parseOffset(*offset)
 	}
 	if err == nil && states != nil {
-		jobs.States, err = parseStates(*states)
+		jobs.States, err = parseStates(strings.Split(*states, ","))
+	}
+	if values := text("values"); values != nil {
+		if jobs.Values, err = strconv.ParseBool(*values); err != nil {
+			err = invalidf("values is %.40q; want true or false", *values)
+		}
 	}
 	if err == nil && (*limit < 1 || *limit > limitMax) {
 		err = invalidf("limit is %d; want 1 to %d", *limit, limitMax)
@@ -178,13 +218,24 @@ func (q query) jobs() (jobs shares.JobQuery, err error) {
 	return jobs, err
 }
 
-func parseStates(list string) (states []ledger.JobState, _ error) {
-	for name := range strings.SplitSeq(list, ",") {
-		state := ledger.JobState(strings.ToLower(strings.TrimSpace(name)))
-		if !slices.Contains(jobStates, state) {
-			return nil, invalidf("state is %.40q; want ready, acquired, waiting, blocked or dead", name)
+// ParseState returns the value of Job.State for either of its names.
+func ParseState(name string) (_ string, ok bool) {
+	name = strings.ToLower(strings.TrimSpace(name))
+	for _, state := range jobStates {
+		if name == string(state) || name == StateName(string(state)) {
+			return string(state), true
 		}
-		states = append(states, state)
+	}
+	return "", false
+}
+
+func parseStates(names []string) (states []ledger.JobState, _ error) {
+	for _, name := range names {
+		state, ok := ParseState(name)
+		if !ok {
+			return nil, invalidf("state is %.40q; want ready, running, retrying, blocked or dead", name)
+		}
+		states = append(states, ledger.JobState(state))
 	}
 	return states, nil
 }

@@ -1243,6 +1243,31 @@ paths:
               schema: { $ref: "#/components/schemas/BrokerList" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/queues:
+    post:
+      operationId: createQueue
+      x-permission: >-
+        Describe on the group, and the permissions of chronos queue create for the steps that are
+        missing.
+      summary: Create a job queue with retries and a dead-letter topic
+      description: >-
+        Creates what is missing of the topic, the dead-letter topic and the share group. The request
+        is safe to repeat, and never replaces a setting or moves an offset. If an existing setting
+        contradicts the request, nothing changes, and the response is 409 with `conflicts`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/NewQueue" }
+            example: { name: mails, attempts: 4, backoff: 10s }
+      responses:
+        "200":
+          description: The plan that was applied or, in a dry run, validated
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/QueuePlan" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/shares:
     get:
       operationId: listShares
@@ -1379,7 +1404,7 @@ paths:
       parameters:
         - name: state
           in: query
-          description: Filter by a comma-separated list of ready, acquired, waiting, blocked and dead
+          description: Filter by a comma-separated list of ready, running (or acquired), retrying (or waiting), blocked and dead
           schema: { type: string, minLength: 1 }
         - { $ref: "#/components/parameters/topic" }
         - { $ref: "#/components/parameters/partition" }
@@ -1389,11 +1414,21 @@ paths:
           schema: { type: integer, minimum: 0 }
         - { name: key, in: query, description: Filter by record key, schema: { type: string, minLength: 1 } }
         - { $ref: "#/components/parameters/key_base64" }
+        - { name: id, in: query, description: Filter by schedule ID, schema: { type: string, minLength: 1 } }
+        - { $ref: "#/components/parameters/id_base64" }
+        - name: failure
+          in: query
+          description: Filter by a part of the reason of the last failure, in any letter case
+          schema: { type: string, minLength: 1 }
+        - name: values
+          in: query
+          description: Include the first 256 bytes of each value. A dead job needs Read on its own topic for that
+          schema: { type: boolean, default: false }
         - { $ref: "#/components/parameters/limit" }
         - { $ref: "#/components/parameters/cursor" }
       responses:
         "200":
-          description: The jobs, without their values and headers
+          description: The jobs, without their headers
           content:
             application/json:
               schema: { $ref: "#/components/schemas/JobPage" }
@@ -1408,6 +1443,61 @@ paths:
                     next_attempt_ms: 1795543200000
                     failure: exit status 1
                 next_cursor: AAAAAAAAAAAAAAQTbWFpbHM
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/jobs/retry:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: retryJobs
+      x-permission: >-
+        Read on the group. The request affects the topics on which the caller has Read. Dead jobs
+        also need Read on the dead-letter topic.
+      summary: End the backoffs of many jobs, one step at a time
+      description: >-
+        Makes the selected retrying jobs ready. They keep their attempts. Dead jobs need a redrive.
+        One request handles up to 10,000 jobs, and is safe to repeat. Pass each `next_cursor` as
+        `cursor` until a response has none.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/JobSelection" }
+            example: { failure: timeout }
+      responses:
+        "200":
+          description: The durable result of this step
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/JobsChanged" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/shares/{group}/jobs/drop:
+    parameters:
+      - { $ref: "#/components/parameters/groupInPath" }
+    post:
+      operationId: dropJobs
+      x-permission: >-
+        Read on the group. The request affects the topics on which the caller has Read. Dead jobs
+        also need Read on the dead-letter topic.
+      summary: Drop many jobs or purge a queue, one step at a time
+      description: >-
+        Drops the selected jobs, also while workers are connected. A running job finishes its attempt,
+        and is dropped if that fails. Dead jobs are selected only if `state` names them.
+        One request handles up to 10,000 jobs, and is safe to repeat. Pass each `next_cursor` as
+        `cursor` until a response has none.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/JobSelection" }
+            example: { state: [retrying], key: customer-7, dry_run: true }
+      responses:
+        "200":
+          description: The durable result of this step
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/JobsChanged" }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/shares/{group}/jobs/{topic}/{partition}/{offset}:
@@ -3581,6 +3671,86 @@ components:
               partition: { type: integer }
               from: { type: [integer, "null"], description: null where the group had not begun }
               to: { type: integer }
+    JobSelection:
+      type: object
+      additionalProperties: false
+      properties:
+        state:
+          type: array
+          minItems: 1
+          items: { type: string, enum: [ready, running, acquired, retrying, waiting, blocked, dead] }
+          description: Filter by state. The default is retrying for a retry, and all states but dead for a drop
+        topic: { type: string, minLength: 1, description: Filter by the topic of the job's record }
+        partition: { type: integer, minimum: 0, description: Filter by its partition; requires topic }
+        offset: { type: integer, minimum: 0, description: Filter by its offset; requires partition }
+        key: { type: string, minLength: 1, description: Filter by its key }
+        key_base64: { type: string, minLength: 1, contentEncoding: base64, description: Filter by a key that is not UTF-8 }
+        id: { type: string, minLength: 1, description: Filter by its schedule ID }
+        id_base64: { type: string, minLength: 1, contentEncoding: base64, description: Filter by a schedule ID that is not UTF-8 }
+        failure: { type: string, minLength: 1, description: "Filter by a part of the reason of its last failure, in any letter case" }
+        all: { type: boolean, default: false, description: Must be true if there is no filter }
+        dry_run: { type: boolean, default: false, description: Only count the jobs }
+        cursor: { type: [string, "null"], description: The next_cursor of the previous response; requires the same filter }
+    JobsChanged:
+      type: object
+      required: [matched, changed, running]
+      properties:
+        matched: { type: integer, description: The selected jobs. Some may have finished or started before the change }
+        changed: { type: integer, description: The jobs that were made ready or dropped; 0 in a dry run }
+        running: { type: integer, description: "The selected jobs that workers hold, which are not retried" }
+        next_cursor: { type: string, description: Absent after the last step }
+    NewQueue:
+      type: object
+      description: The fields are the flags of chronos queue create, with the same defaults
+      additionalProperties: false
+      required: [name]
+      properties:
+        name: { type: string, minLength: 1, description: The name of the topic }
+        group: { type: string, minLength: 1, description: The ID of the share group; defaults to name }
+        partitions: { type: integer, minimum: 1, default: 6 }
+        replicas: { type: integer, minimum: 1, description: The replication factor of both topics }
+        attempts: { type: integer, minimum: 1, default: 10 }
+        backoff: { type: string, default: 1s, description: The wait before the first retry }
+        backoff_factor: { type: number, minimum: 1, default: 3 }
+        backoff_max: { type: string, default: 1h }
+        backoff_jitter: { type: number, minimum: 0, maximum: 1, default: 0.2 }
+        dead_letter_retention: { type: string, default: 30d, description: "A duration, or forever" }
+        ordered: { type: boolean, description: "Run the jobs with the same key in order, one at a time" }
+        rate: { type: string, description: "The most jobs that the group starts, such as 100/s" }
+        concurrency: { type: integer, minimum: 0, description: The most jobs that all workers together hold }
+        lock: { type: string, description: "How long a worker holds a job without renewing it, such as 5m" }
+        fair: { type: boolean, description: Let the keys take turns; ordered implies it }
+        key_rate: { type: string, description: The most jobs with one key that start in a partition }
+        key_concurrency: { type: integer, minimum: 0, description: The most jobs with one key that run at once in a partition }
+        no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
+        dry_run: { type: boolean, default: false, description: Only validate the plan }
+    QueuePlan:
+      type: object
+      required: [dry_run, topic, dead_letter_topic, group, sets_start_offsets]
+      properties:
+        dry_run: { type: boolean }
+        topic: { $ref: "#/components/schemas/QueuePart" }
+        dead_letter_topic: { $ref: "#/components/schemas/QueuePart" }
+        group: { $ref: "#/components/schemas/QueuePart" }
+        sets_start_offsets: { type: boolean, description: The group starts at the topic's earliest records }
+    QueuePart:
+      type: object
+      required: [name, action, settings]
+      properties:
+        name: { type: string }
+        action: { type: string, x-extensible-enum: [none, create, change] }
+        settings: { type: object, additionalProperties: { type: string }, description: The values after the plan }
+        set: { type: array, items: { type: string }, description: The settings that the plan writes }
+        differences:
+          type: array
+          description: The existing values that a new queue would not have. They stay
+          items:
+            type: object
+            required: [name, wanted, conflict]
+            properties:
+              name: { type: string }
+              wanted: { type: string }
+              conflict: { type: boolean }
     Redrive:
       type: object
       additionalProperties: false
@@ -3598,6 +3768,9 @@ components:
         offset: { type: integer, minimum: 0, description: Filter by its offset; requires partition }
         key: { type: string, minLength: 1, description: Filter by its key }
         key_base64: { type: string, minLength: 1, contentEncoding: base64, description: Filter by a key that is not UTF-8 }
+        id: { type: string, minLength: 1, description: Filter by its schedule ID }
+        id_base64: { type: string, minLength: 1, contentEncoding: base64, description: Filter by a schedule ID that is not UTF-8 }
+        failure: { type: string, minLength: 1, description: "Filter by a part of the reason of its last failure, in any letter case" }
         dead_from:
           description: Only jobs that were dead-lettered at or after this time
           $ref: "#/components/schemas/Moment"
@@ -3647,6 +3820,10 @@ components:
         partition: { type: integer }
         offset: { type: integer }
         state: { $ref: "#/components/schemas/JobState" }
+        state_name:
+          type: string
+          description: The state as the commands and the console name it
+          x-extensible-enum: [ready, running, retrying, blocked, dead]
         key: { type: string }
         key_base64: { type: string, description: Replaces key if it is not valid UTF-8 }
         id: { type: string, description: The schedule ID }
@@ -3676,7 +3853,8 @@ components:
             at_ms: { type: integer, description: When the job was dead-lettered }
             message: { type: string, description: The header __dlq.errors.message }
             unconfirmed: { type: boolean, description: "A redrive has begun to send the job, and has not finished" }
-        value: { type: string, description: Only for a single job; absent if the value is null }
+        value_bytes: { type: integer, description: "Only in a list with values: the size of the whole value" }
+        value: { type: string, description: "Absent if the value is null. A list has only its beginning, on request" }
         value_base64: { type: string, description: Replaces value if it is not valid UTF-8 }
         headers:
           type: array
@@ -3795,6 +3973,18 @@ components:
         redriven:
           description: The work that a redrive completed before it failed
           $ref: "#/components/schemas/Redriven"
+        conflicts:
+          type: array
+          description: The existing settings that keep a queue from being created
+          items:
+            type: object
+            required: [resource, name, setting, value, wanted]
+            properties:
+              resource: { type: string, x-extensible-enum: [topic, dead-letter topic, share group] }
+              name: { type: string }
+              setting: { type: string }
+              value: { type: string }
+              wanted: { type: string }
         receipts:
           description: The records of a produce request that are stored, and those that have failed
           $ref: "#/components/schemas/Receipts"

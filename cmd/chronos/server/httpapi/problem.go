@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
@@ -32,6 +33,8 @@ type Problem struct {
 	Redriven *Redriven `json:"redriven,omitempty"`
 	// Receipts says which records of a produce request are stored, and which have failed.
 	Receipts []Receipt `json:"receipts,omitempty"`
+	// Conflicts are the existing settings that keep a queue from being created.
+	Conflicts []queueplan.Conflict `json:"conflicts,omitempty"`
 }
 
 // Error returns Detail.

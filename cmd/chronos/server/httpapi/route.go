@@ -270,6 +270,10 @@ var routes = []route{
 	},
 	{method: "GET", path: "/v1/overview", check: onOverview, handle: showOverview},
 	{method: "GET", path: "/v1/brokers", check: onCluster(acl.Describe), handle: listBrokers},
+	{
+		method: "POST", path: "/v1/queues", body: true, mutates: true,
+		check: onNewQueue, handle: viaAdmin(createQueue),
+	},
 	{method: "GET", path: "/v1/shares", query: sharesQuery, check: onListedGroups, handle: listShares},
 	{
 		method: "GET", path: sharePath, monitors: true,
@@ -286,6 +290,14 @@ var routes = []route{
 	{
 		method: "GET", path: sharePath + "/jobs", query: jobsQuery, scans: true, reveals: true,
 		check: onJobs, handle: listJobs,
+	},
+	{
+		method: "POST", path: sharePath + "/jobs/retry", body: true, mutates: true, scans: true,
+		check: onGroup(acl.Read), handle: retryJobs,
+	},
+	{
+		method: "POST", path: sharePath + "/jobs/drop", body: true, mutates: true, scans: true,
+		check: onGroup(acl.Read), handle: dropJobs,
 	},
 	{
 		method: "GET", path: jobPath, query: jobQuery, scans: true, reveals: true,

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -31,6 +32,8 @@ type Options struct {
 	// Clock times the wait for a leader. The records' times come from Replicas.
 	Clock  clock.Clock
 	Logger *zap.Logger
+	// SampleKeys sees each batch before it is sent, and must not keep it. It may be nil.
+	SampleKeys func(t *metadata.Topic, partition int32, b batch.Batch, clientID, principal string)
 }
 
 // Node produces records for the HTTP clients of one server. It is safe for concurrent use, and has
@@ -95,6 +98,9 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 			var err error // After a failure no batch is sent, because it would overtake the failed one.
 			for _, p := range queue {
 				var appended appendResponse
+				if n.o.SampleKeys != nil {
+					n.o.SampleKeys(topic, index, p.batch, r.Sender.ClientID, r.Sender.Principal)
+				}
 				if err == nil {
 					appended, err = n.send(ctx, topic, &appendRequest{topic.ID, index, p.batch, r.Sender})
 				}

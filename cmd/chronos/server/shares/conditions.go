@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/keyorder"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -24,6 +25,10 @@ type report struct {
 	DeadLetters finding `json:"Letters"`
 	Limits      finding `json:"Limits"`
 	Retention   finding `json:"Retention"`
+	Stalls      finding `json:"Stalls"`
+	KeyOrder    finding `json:"KeyOrder"`
+	// Ordered lists topics whose keys the leaders have to sample; see keyWatch.
+	Ordered []string `json:"Ordered,omitempty"`
 }
 
 type receivedReport struct {
@@ -32,7 +37,8 @@ type receivedReport struct {
 }
 
 func (r *report) hasFindings() bool {
-	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count) > 0
+	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count,
+		r.Stalls.Count, r.KeyOrder.Count) > 0 || len(r.Ordered) > 0
 }
 
 func (r *report) merge(other *report) {
@@ -40,6 +46,8 @@ func (r *report) merge(other *report) {
 	r.DeadLetters.merge(other.DeadLetters)
 	r.Limits.merge(other.Limits)
 	r.Retention.merge(other.Retention)
+	r.Stalls.merge(other.Stalls)
+	r.KeyOrder.merge(other.KeyOrder)
 }
 
 func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error) {
@@ -48,9 +56,17 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 	}
 	received := receivedReport{at: n.o.Replicas.Clock().Elapsed()}
 	received.merge(q)
+	received.Ordered = q.Ordered
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
 	n.monitor.mu.reports[q.Node] = received
+	ordered := map[string]bool{}
+	for _, r := range n.monitor.mu.reports {
+		for i := 0; i < len(r.Ordered) && received.at-r.at < reportLifetime; i++ {
+			ordered[r.Ordered[i]] = true
+		}
+	}
+	n.keys.announced.Store(&ordered)
 	return none{}, nil
 }
 
@@ -85,6 +101,12 @@ func readingsOf(reports map[int32]receivedReport, now time.Duration) []condition
 		all.Retention.reading("share_retention", condition.Near, "retention is held back",
 			"run the group's workers, skip its jobs with chronos share reset, or remove an unused group "+
 				"with chronos group delete; if a coordinator is unavailable, start its broker"),
+		all.Stalls.reading("share_progress", condition.Near, "a queue makes no progress",
+			"chronos queue jobs shows why jobs fail; check the workers' logs and the endpoint of a "+
+				"webhook, and restart a worker that hangs; chronos txn list shows a transaction that holds "+
+				"jobs back"),
+		all.KeyOrder.reading("share_key_order", condition.Near,
+			"the jobs of an ordered queue can run out of order", keyorder.Remedy),
 	}
 }
 

@@ -64,8 +64,11 @@ type JobQuery struct {
 	States []ledger.JobState // empty for all
 	Limit  int
 	Cursor string
+	Values bool // sets Summary.Value
 	// Sees is required. The page leaves out the topics on which the caller lacks Read.
 	Sees TopicCheck
+	// end, unless it is 0, is the offset at which to stop in the cursor's partition.
+	end batch.Offset
 }
 
 // JobPage has the unfinished jobs by topic, partition and offset, and then the dead letters in the
@@ -100,34 +103,45 @@ func (n *Node) newJobList(ctx context.Context, group string, q JobQuery) (l *job
 
 // ListJobs returns a page of a group's jobs. It stores no state for a partition that has none.
 func (n *Node) ListJobs(ctx context.Context, group string, q JobQuery) (JobPage, error) {
-	page, err := n.listJobs(ctx, group, q)
-	if err != nil || len(page.Jobs) > 0 || page.Next != "" || q.Cursor != "" || q.Topic == "" {
-		return page, err
-	}
-	// This check comes last, because the dead jobs of a deleted topic can still be listed.
-	_, err = partitionsOf(n.o.Replicas.Image(), q.Topic, *cmp.Or(q.Partition, new(int32(-1))))
-	return page, err
-}
-
-func (n *Node) listJobs(ctx context.Context, group string, q JobQuery) (JobPage, error) {
-	at, err := parseCursor(q.Cursor)
+	l, err := n.listJobs(ctx, group, q)
 	if err != nil {
 		return JobPage{}, err
 	}
+	return l.page, nil
+}
+
+func (n *Node) listJobs(ctx context.Context, group string, q JobQuery) (*jobList, error) {
+	at, err := parseCursor(q.Cursor)
+	if err != nil {
+		return nil, err
+	}
 	l, err := n.newJobList(ctx, group, q)
-	if err == nil && (q.Cursor == "" || at.topic != "") {
+	if err == nil {
+		err = l.addPage(at)
+	}
+	if err != nil || len(l.page.Jobs) > 0 || l.page.Next != "" || q.Cursor != "" || q.Topic == "" {
+		return l, err
+	}
+	// This check comes last, because the dead jobs of a deleted topic can still be listed.
+	_, err = partitionsOf(n.o.Replicas.Image(), q.Topic, *cmp.Or(q.Partition, new(int32(-1))))
+	return l, err
+}
+
+func (l *jobList) addPage(at cursor) (err error) {
+	q := &l.q
+	if q.Cursor == "" || at.topic != "" {
 		err, at = l.addUnfinished(at), cursor{}
 	}
 	if err != nil || l.page.Next != "" || !hasState(q.States, ledger.JobDead) || !l.hasLetterTopic() {
-		return l.page, err
+		return err
 	}
 	if l.page.HidesDeadLetters = !q.Sees(acl.Read, l.DeadLetterTopic); l.page.HidesDeadLetters {
-		return l.page, nil
+		return nil
 	}
-	if l.letters, err = n.openDeadLetters(ctx, group, l.known, q.Sees); err == nil {
+	if l.letters, err = l.n.openDeadLetters(l.ctx, l.group, l.known, q.Sees); err == nil {
 		err = l.addDeadLetters(at, nil)
 	}
-	return l.page, err
+	return err
 }
 
 func (l *jobList) hasLetterTopic() bool {
@@ -146,6 +160,9 @@ func (l *jobList) addUnfinished(at cursor) error {
 			continue
 		}
 		q, ok := l.requestFor(p, from)
+		if l.q.end != 0 && at.topic == p.Topic && at.partition == p.Index {
+			q.End = min(q.End, l.q.end)
+		}
 		switch {
 		case !ok:
 			continue
@@ -160,7 +177,8 @@ func (l *jobList) addUnfinished(at cursor) error {
 		if err != nil {
 			return needsUpgrade(err)
 		}
-		for _, j := range a.Jobs {
+		// A leader of the first release applies only a part of the filter.
+		for _, j := range slices.DeleteFunc(a.Jobs, func(j listedJob) bool { return !q.hasJob(&j) }) {
 			l.page.Jobs = append(l.page.Jobs, Job{
 				Topic: p.Topic, Partition: p.Index, Job: j.Job, Summary: j.Summary,
 				Owner: l.member(j.Job.Member),
@@ -178,8 +196,8 @@ func (l *jobList) addUnfinished(at cursor) error {
 // The leader may know later states than the coordinator, such as that of an expired lock.
 func (l *jobList) requestFor(p *Partition, from batch.Offset) (q jobsRequest, ok bool) {
 	q = jobsRequest{
-		From: from, End: math.MaxInt64, States: l.q.States, Key: l.q.Key, Room: l.room,
-		Undelivered: p.End - batch.Offset(p.Undelivered),
+		From: from, End: math.MaxInt64, States: l.q.States, Content: l.q.Content, Room: l.room,
+		Undelivered: p.End - batch.Offset(p.Undelivered), Values: l.q.Values,
 	}
 	if at := l.q.Offset; at != nil {
 		q.From, q.End = max(from, *at), min(*at, math.MaxInt64-1)+1
@@ -196,7 +214,7 @@ func (l *jobList) requestFor(p *Partition, from batch.Offset) (q jobsRequest, ok
 	}
 	if tracked == 0 {
 		q.From = max(q.From, q.Undelivered)
-		return q, hasState(q.States, ledger.JobReady) && (p.End < 0 || q.From < min(p.End, q.End))
+		return q, q.hasUndelivered() && (p.End < 0 || q.From < min(p.End, q.End))
 	}
 	return q, q.From < q.End
 }
@@ -257,8 +275,11 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 	if content != nil {
 		o := batch.ReadJobOptions(*content)
 		j.Summary = Summary{Key: content.Key, ScheduleID: o.Name, Deadline: o.Deadline}
+		if l.q.Values && l.q.Sees(acl.Read, one.Topic) { // as for ShowJob
+			j.Summary.Value = excerptOf(content.Value)
+		}
 	}
-	if err != nil || !hasKey(l.q.Key, j.Summary.Key) {
+	if err != nil || !l.q.hasJob(&j) {
 		return err
 	}
 	j.Summary.Key, j.Summary.ScheduleID = bytes.Clone(j.Summary.Key), bytes.Clone(j.Summary.ScheduleID)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
@@ -19,8 +20,10 @@ import (
 const (
 	// jobReadBytes is the size of a read for a list. It is small, because the jobs may be far apart.
 	jobReadBytes = 64 << 10
-	// keyedJobsMax is the number of tracked jobs that one request compares with a key.
-	keyedJobsMax = 10_000
+	// filteredJobsMax is the number of tracked jobs that one request compares with a Content.
+	filteredJobsMax = 10_000
+	// ValueBytesMax is how much of a value a list shows.
+	ValueBytesMax = 256
 )
 
 var (
@@ -34,15 +37,38 @@ type Summary struct {
 	ScheduleID []byte       `json:"ScheduleID"`
 	Timestamp  clock.UnixMs `json:"Timestamp"`
 	Deadline   clock.UnixMs `json:"Deadline"`
+	// Value is set on request, unless the value is null. The first release does not send it.
+	Value *Excerpt `json:"Value,omitempty"`
+}
+
+// Excerpt is the beginning of a value.
+type Excerpt struct {
+	Start []byte `json:"Start"`
+	Bytes int    `json:"Bytes"` // the size of the whole value
+}
+
+// excerptOf does not cut a character in two, so that text stays text.
+func excerptOf(value []byte) *Excerpt {
+	if value == nil {
+		return nil
+	}
+	n := min(len(value), ValueBytesMax)
+	for n < len(value) && n > ValueBytesMax-utf8.UTFMax && !utf8.RuneStart(value[n]) {
+		n--
+	}
+	return &Excerpt{bytes.Clone(value[:n]), len(value)}
 }
 
 // summaryOf returns the summary of a record in b. The job options count only where the dispatcher
 // applies them, because a client may have copied their headers from another record.
-func summaryOf(b batch.Batch, r batch.Record) Summary {
+func summaryOf(b batch.Batch, r batch.Record, hasValue bool) Summary {
 	s := Summary{Key: bytes.Clone(r.Key), Timestamp: b.Timestamp(r)}
 	if b.IsDelivery() || b.HasJobOptions() {
 		o := batch.ReadJobOptions(r)
 		s.ScheduleID, s.Deadline = bytes.Clone(o.Name), o.Deadline
+	}
+	if hasValue {
+		s.Value = excerptOf(r.Value)
 	}
 	return s
 }
@@ -64,7 +90,8 @@ type jobsRequest struct {
 	From      batch.Offset      `json:"From"`
 	End       batch.Offset      `json:"End"`
 	States    []ledger.JobState `json:"States"` // empty for all
-	Key       []byte            `json:"Key"`
+	Content
+	Values bool `json:"Values,omitempty"`
 	// The jobs from Undelivered on are read from the log. The leader asks its dispatcher, which claims
 	// the partition, only if From is below that.
 	Undelivered batch.Offset `json:"Undelivered"`
@@ -92,6 +119,11 @@ func hasState(states []ledger.JobState, state ledger.JobState) bool {
 	return len(states) == 0 || slices.Contains(states, state)
 }
 
+// hasUndelivered reports whether q can select a job that the group has not looked at.
+func (q *jobsRequest) hasUndelivered() bool {
+	return hasState(q.States, ledger.JobReady) && q.Failure == ""
+}
+
 // jobScan is the state of one jobsRequest.
 type jobScan struct {
 	jobsResponse
@@ -109,8 +141,8 @@ func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jo
 	s := jobScan{jobsResponse: jobsResponse{Next: q.From, Room: q.Room}, q: q, group: group, log: l}
 	if q.From < q.Undelivered {
 		query := dispatch.JobQuery{From: q.From, States: q.States, Limit: q.Room.Jobs}
-		if q.Key != nil {
-			query.Limit = keyedJobsMax
+		if !q.Content.isEmpty() {
+			query.Limit = filteredJobsMax
 		}
 		page, err := n.Dispatcher.Jobs(ctx, group, q.Partition, query)
 		if err == nil {
@@ -122,7 +154,7 @@ func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jo
 	}
 	isCommitted := l.Settings(group).ReadsCommitted
 	end := min(q.End, l.End(isCommitted))
-	for hasState(q.States, ledger.JobReady) && max(s.Next, l.Start()) < end {
+	for q.hasUndelivered() && max(s.Next, l.Start()) < end {
 		if s.Room.isFull() {
 			return s.jobsResponse, nil
 		}
@@ -143,9 +175,9 @@ func (s *jobScan) read(at batch.Offset, isCommitted bool) (aborted []dispatch.Ab
 	return aborted, err
 }
 
-// add appends a job to the response if it has the wanted key.
+// add appends a job to the response if the request selects it.
 func (s *jobScan) add(j listedJob) {
-	if s.Next = j.Job.Offset + 1; hasKey(s.q.Key, j.Summary.Key) {
+	if s.Next = j.Job.Offset + 1; s.q.hasJob(&j) {
 		s.Jobs = append(s.Jobs, j)
 		s.Room.take(&j)
 	}
@@ -154,7 +186,9 @@ func (s *jobScan) add(j listedJob) {
 // addTracked adds the jobs of a page from the dispatcher, with the summaries of their records. It
 // adds at least the first of them, however much that costs.
 func (s *jobScan) addTracked(page *dispatch.JobPage) error {
-	jobs := slices.DeleteFunc(page.Jobs, func(j dispatch.Job) bool { return j.Offset >= s.q.End })
+	jobs := slices.DeleteFunc(page.Jobs, func(j dispatch.Job) bool {
+		return j.Offset >= s.q.End || !s.q.hasFailure(j.Failure)
+	})
 	for len(jobs) > 0 {
 		if s.Room.isFull() {
 			return nil
@@ -171,7 +205,7 @@ func (s *jobScan) addTracked(page *dispatch.JobPage) error {
 			if err := dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
 				size += sizeOf(r)
 				if len(jobs) > 0 && jobs[0].Offset == offset && (len(jobs) == left || !s.Room.isFull()) {
-					s.add(listedJob{jobs[0], summaryOf(b, r)})
+					s.add(listedJob{jobs[0], summaryOf(b, r, s.q.Values)})
 					jobs = jobs[1:]
 				}
 			}); err != nil {
@@ -214,7 +248,8 @@ func (s *jobScan) addUndelivered(end batch.Offset, isCommitted bool) error {
 			case s.Next > from && s.Room.isFull():
 				next = offset
 			default:
-				s.add(listedJob{dispatch.Job{Offset: offset, State: ledger.JobReady}, summaryOf(b, r)})
+				ready := dispatch.Job{Offset: offset, State: ledger.JobReady}
+				s.add(listedJob{ready, summaryOf(b, r, s.q.Values)})
 			}
 		})
 		s.Next, s.Room.ScanBytes = next, s.Room.ScanBytes-size

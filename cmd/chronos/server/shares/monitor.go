@@ -34,6 +34,7 @@ type monitor struct {
 
 	// Only the monitor's goroutine uses these fields.
 	trends      map[string]trend // by group
+	stalls      map[string]stall // by group
 	hadFindings bool
 
 	mu struct {
@@ -102,6 +103,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		func(a, b groups.ShareOverview) int { return strings.Compare(a.ID, b.ID) })
 	trends, lags, visits := map[string]trend{}, map[string][]groups.ShareLag{}, map[int32][]visit{}
 	var drops []drop
+	stalls, image := map[string]stall{}, n.o.Replicas.Image()
 	for i, partitions := range n.measure(m.ctx, overviews...) {
 		g := &overviews[i]
 		t := m.trends[g.ID].next(partitions, n.o.Replicas.Clock().Elapsed())
@@ -116,19 +118,26 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 			visits[leader] = append(visits[leader], visit{g.ID, led})
 		}
 		if t.stuckDeadLetters > 0 {
-			r.DeadLetters.add(stuckDeadLettersText(n.o.Replicas.Image(), g.ID, t.stuckDeadLetters))
+			r.DeadLetters.add(stuckDeadLettersText(image, g.ID, t.stuckDeadLetters))
 		}
+		a := activityOf(g, n.HTTPWorkers(g.ID), &n.config(g.ID).Queue, partitions)
+		s := m.stalls[g.ID].next(a, n.o.Replicas.Clock().Elapsed())
+		if stalls[g.ID] = s; s.isStalled() {
+			r.Stalls.add(s.text(g.ID))
+		}
+		r.Ordered = append(r.Ordered, orderedTopics(image, g.ID, partitions)...)
 		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
 	}
 	m.trends, r.Drops, r.Node = trends, dropFinding(drops), n.o.Replicas.NodeID()
+	m.stalls, r.KeyOrder = stalls, n.keys.finding(image, n.o.Replicas.Clock().Elapsed())
 	m.mu.Lock()
 	m.mu.lags, r.Retention = lags, m.mu.retention
 	m.mu.Unlock()
 	m.send(visits, &r)
 }
 
-// send sends the visit requests and the health report. It ignores errors, because the next round
-// sends them again. A broker of an older version rejects both RPCs.
+// send sends the visit requests, the samples of keys and the health report. It ignores errors,
+// because the next round sends new ones. A broker of an older version may reject the RPCs.
 func (m *monitor) send(visits map[int32][]visit, r *report) {
 	ctx, cancel := context.WithTimeout(m.ctx, monitorInterval)
 	defer cancel()
@@ -136,6 +145,10 @@ func (m *monitor) send(visits map[int32][]visit, r *report) {
 	for leader, q := range visits {
 		// The goroutine ends with ctx, and calls.Wait below waits for it.
 		calls.Go(func() { _, _ = visitCall.at(ctx, m.n, leader, "", &q) })
+	}
+	for judge, q := range m.n.takeKeySamples() {
+		// The goroutine ends with ctx, and calls.Wait below waits for it.
+		calls.Go(func() { _, _ = keysCall.at(ctx, m.n, judge, "", &q) })
 	}
 	if m.hadFindings || r.hasFindings() {
 		for _, node := range m.n.runningNodes() {

@@ -51,6 +51,7 @@ type Node struct {
 	transfers *transfers
 	canceller *canceller
 	tallies   tallies
+	keys      keyWatch
 
 	httpWorkers httpWorkers
 	// holdingShards caches a result of shardsFor.

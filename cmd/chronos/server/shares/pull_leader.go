@@ -90,7 +90,7 @@ func (r *jobReader) read(topic string, o *dispatch.Outcome, batches []byte) (err
 }
 
 func copyRecord(j *pull.Job, b batch.Batch, r batch.Record) {
-	s := summaryOf(b, r)
+	s := summaryOf(b, r, false)
 	j.Key, j.ScheduleID, j.Timestamp, j.Deadline = s.Key, s.ScheduleID, s.Timestamp, s.Deadline
 	j.Value = bytes.Clone(r.Value)
 	_ = r.EachHeader(func(name, value []byte) bool { // The batch's reader has checked the headers.

@@ -238,7 +238,7 @@ func (s *redriveStep) selectLetter(l *letter) (content *batch.Record, isSelected
 			"check that it is genuine before you grant that", ErrNotAuthorized, l.at, s.topic,
 			s.p.key.Index, op, l.Topic)
 	}
-	if s.o.Key == nil {
+	if !s.o.needsRecord() {
 		err = require(acl.Write)
 	}
 	if err == nil && l.Omitted != "" {
@@ -247,10 +247,10 @@ func (s *redriveStep) selectLetter(l *letter) (content *batch.Record, isSelected
 	if err == nil {
 		content, err = s.content(l)
 	}
-	if err != nil || s.o.Key == nil {
+	if err != nil || !s.o.needsRecord() {
 		return content, true, err
 	}
-	if content == nil || !hasKey(s.o.Key, content.Key) {
+	if content == nil || !s.o.hasRecord(content.Key, batch.ReadJobOptions(*content).Name) {
 		return nil, false, nil
 	}
 	return content, true, require(acl.Write)

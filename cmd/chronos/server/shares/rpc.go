@@ -154,6 +154,7 @@ func (n *Node) serve() {
 		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
 		redrivenCall, progressCall, holdsCall, visitCall, reportCall, redrivesCall, jobsCall,
 		changeJobCall, busyCall, cancelCall, countCall, leaseCall, settleCall, resetAsCall,
+		changeJobsCall, keysCall,
 	} {
 		c.serve(n)
 	}

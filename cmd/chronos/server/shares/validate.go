@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/share"
@@ -35,6 +36,10 @@ func validateRequest[Q any](q *envelope[Q]) (err error) {
 			if v.Group == "" || len(v.Group) > math.MaxInt16 {
 				return fmt.Errorf("%w: it has %d bytes", groups.ErrInvalidGroupID, len(v.Group))
 			}
+		}
+	case *changeJobsRequest:
+		if len(q.Offsets) > BulkMax || !slices.IsSorted(q.Offsets) {
+			return fmt.Errorf("%w: the offsets are too many, or not in order", ErrRefused)
 		}
 	case *redrivenRequest:
 		err = cmp.Or(metadata.ValidTopicName(q.Topic), validStart(q.Partition, q.Next))

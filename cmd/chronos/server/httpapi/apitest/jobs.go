@@ -129,6 +129,23 @@ func (s *Shares) DropJob(
 	return s.RetryJob(ctx, group, r)
 }
 
+// ChangeJobs implements httpapi.Shares. It only counts, two jobs at a time.
+func (s *Shares) ChangeJobs(
+	ctx context.Context, group string, b shares.Bulk,
+) (shares.BulkResult, error) {
+	page, err := s.ListJobs(ctx, group,
+		shares.JobQuery{Filter: b.Filter, States: b.States, Limit: 2, Cursor: b.Cursor, Sees: b.Sees})
+	r := shares.BulkResult{Matched: len(page.Jobs), Next: page.Next}
+	for _, j := range page.Jobs {
+		if j.State == ledger.JobAcquired {
+			r.Running++
+		} else if !b.DryRun {
+			r.Changed++
+		}
+	}
+	return r, err
+}
+
 // CancelJobs implements httpapi.Shares. It only counts.
 func (s *Shares) CancelJobs(
 	_ context.Context, c shares.JobCancellation,

@@ -1,17 +1,16 @@
-package queue
+package queueplan
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
@@ -21,13 +20,24 @@ import (
 
 const kindTopic, kindGroup = kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeGroupConfig
 
-// admin sends the command's requests. Those that any broker can serve all go to the bootstrap
-// broker, so that they see each other's effects.
-type admin struct{ client *kgo.Client }
+// Cluster sends the Kafka requests of one attempt.
+type Cluster interface {
+	// Request sends a request to the group's coordinator, or to the broker that it names.
+	kmsg.Requestor
+	// Bootstrap returns the broker that gets all other requests, so that they see each other's
+	// effects.
+	Bootstrap() kmsg.Requestor
+	// StartOffsets returns the log start offset of each partition of a topic.
+	StartOffsets(ctx context.Context, topic string) (map[int32]int64, error)
+	Close()
+}
+
+// admin sends the requests of a Creation.
+type admin struct{ client Cluster }
 
 // Request implements kmsg.Requestor.
 func (a admin) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
-	return a.client.SeedBrokers()[0].RetriableRequest(ctx, r)
+	return a.client.Bootstrap().Request(ctx, r)
 }
 
 // refusal is an error code in a response.
@@ -204,8 +214,8 @@ func (a admin) lookAtTopic(ctx context.Context, name string) (current, error) {
 			return c, err
 		}
 		replicas := a.replicationFactor(ctx, name, t.Partitions)
-		c.values[settingPartitions], c.isSet[settingPartitions] = strconv.Itoa(len(t.Partitions)), true
-		c.values[settingReplicas], c.isSet[settingReplicas] = strconv.Itoa(replicas), true
+		c.values[SettingPartitions], c.isSet[SettingPartitions] = strconv.Itoa(len(t.Partitions)), true
+		c.values[SettingReplicas], c.isSet[SettingReplicas] = strconv.Itoa(replicas), true
 	}
 	return c, nil
 }
@@ -265,20 +275,20 @@ func (a admin) deadLetterPrefix(ctx context.Context, broker int32) (string, erro
 }
 
 // createTopics creates those of the parts that do not exist, and fills in their replication factor.
-func (a admin) createTopics(ctx context.Context, validateOnly bool, parts ...*part) error {
+func (a admin) createTopics(ctx context.Context, validateOnly bool, parts ...*Part) error {
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.ValidateOnly = validateOnly
-	created := map[string]*part{}
+	created := map[string]*Part{}
 	for _, p := range parts {
-		if p.Action != actionCreate {
+		if p.Action != ActionCreate {
 			continue
 		}
 		t := kmsg.CreateTopicsRequestTopic{Topic: p.Name, ReplicationFactor: -1}
 		for _, name := range p.Set {
 			switch n, _ := strconv.Atoi(p.Settings[name]); name { // Both cases are numbers.
-			case settingPartitions:
+			case SettingPartitions:
 				t.NumPartitions = int32(n)
-			case settingReplicas:
+			case SettingReplicas:
 				t.ReplicationFactor = int16(n)
 			default:
 				t.Configs = append(t.Configs,
@@ -299,20 +309,20 @@ func (a admin) createTopics(ctx context.Context, validateOnly bool, parts ...*pa
 			return err
 		}
 		if p := created[t.Topic]; p != nil {
-			p.Settings[settingReplicas] = strconv.Itoa(int(t.ReplicationFactor))
+			p.Settings[SettingReplicas] = strconv.Itoa(int(t.ReplicationFactor))
 		}
 	}
 	return nil
 }
 
 // setConfigs writes the configs of the group, and of the topics that already exist.
-func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *plan) error {
+func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *Plan) error {
 	request := kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly}
-	for _, p := range plan.parts() {
+	for _, p := range plan.Parts() {
 		r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kindTopic, ResourceName: p.Name}
 		if p == &plan.Group {
 			r.ResourceType = kindGroup
-		} else if p.Action == actionCreate {
+		} else if p.Action == ActionCreate {
 			continue
 		}
 		for _, name := range p.Set {
@@ -336,7 +346,7 @@ func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *plan) er
 
 // validateOffsets checks that the user may set the group's start offsets. The request has no
 // validate-only mode, so it names a partition that cannot exist. Permissions are checked first.
-func (a admin) validateOffsets(ctx context.Context, p *plan) error {
+func (a admin) validateOffsets(ctx context.Context, p *Plan) error {
 	if !p.SetsOffsets {
 		return nil
 	}
@@ -348,20 +358,20 @@ func (a admin) validateOffsets(ctx context.Context, p *plan) error {
 }
 
 // setOffsets starts the group at the topic's earliest records, which also creates the group.
-func (a admin) setOffsets(ctx context.Context, p *plan) error {
+func (a admin) setOffsets(ctx context.Context, p *Plan) error {
 	if !p.SetsOffsets {
 		return nil
 	}
-	listed, err := kadm.NewClient(a.client).ListStartOffsets(ctx, p.Topic.Name)
-	if err = cmp.Or(err, listed.Error()); err != nil {
+	listed, err := a.client.StartOffsets(ctx, p.Topic.Name)
+	if err != nil {
 		return fmt.Errorf("cannot list the offsets of topic %s: %w", p.Topic.Name, err)
 	}
 	var starts []kmsg.AlterShareGroupOffsetsRequestTopicPartition
-	listed.Each(func(o kadm.ListedOffset) {
+	for _, index := range slices.Sorted(maps.Keys(listed)) {
 		starts = append(starts, kmsg.AlterShareGroupOffsetsRequestTopicPartition{
-			Partition: o.Partition, StartOffset: o.Offset,
+			Partition: index, StartOffset: listed[index],
 		})
-	})
+	}
 	// The request is unconditional, and another run may have finished the queue since the plan was
 	// made. The server refuses the request while the group has members.
 	if topics, err := a.groupTopics(ctx, p.Group.Name); err != nil ||
@@ -372,7 +382,7 @@ func (a admin) setOffsets(ctx context.Context, p *plan) error {
 }
 
 func (a admin) alterOffsets(
-	ctx context.Context, p *plan, starts []kmsg.AlterShareGroupOffsetsRequestTopicPartition,
+	ctx context.Context, p *Plan, starts []kmsg.AlterShareGroupOffsetsRequestTopicPartition,
 ) error {
 	const step = "set the start offsets of group"
 	request := kmsg.AlterShareGroupOffsetsRequest{

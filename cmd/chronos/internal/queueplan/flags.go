@@ -1,4 +1,4 @@
-package queue
+package queueplan
 
 import (
 	"errors"
@@ -25,7 +25,9 @@ const (
 	// backoffLimit and factorLimit are the server's limits, and partitionsLimit is Kafka's.
 	backoffLimit, factorLimit, partitionsLimit = 365 * day, 1000, 10_000
 
-	configAttempts, configLock = "share.delivery.count.limit", "share.record.lock.duration.ms"
+	// ConfigAttempts is the group config that limits the attempts of a job.
+	ConfigAttempts = "share.delivery.count.limit"
+	configLock     = "share.record.lock.duration.ms"
 )
 
 // options holds the command line of chronos queue create.
@@ -181,7 +183,7 @@ var deletesOnly = setting{name: metadata.ConfigCleanupPolicy, value: "delete", i
 
 func (o *options) topicSettings() []setting {
 	all := []setting{
-		o.chosen("partitions", settingPartitions, o.partitions),
+		o.chosen("partitions", SettingPartitions, o.partitions),
 		{name: metadata.ConfigRetentionWaits, value: "true", isRequired: true, isHarmless: true},
 		deletesOnly,
 	}
@@ -190,7 +192,7 @@ func (o *options) topicSettings() []setting {
 
 func (o *options) deadLetterSettings() []setting {
 	all := []setting{
-		{name: settingPartitions, value: "1"},
+		{name: SettingPartitions, value: "1"},
 		{name: metadata.ConfigDeadLetterQueue, value: "true", isRequired: true, isHarmless: true},
 		o.chosen("dead-letter-retention", metadata.ConfigRetentionMs, o.retention),
 		{name: metadata.ConfigRetentionBytes, value: "-1"}, // The server's default may be a limit.
@@ -203,7 +205,7 @@ func (o *options) replicaSettings() []setting {
 	if o.replicas == 0 {
 		return nil
 	}
-	return []setting{o.chosen("replicas", settingReplicas, o.replicas)}
+	return []setting{o.chosen("replicas", SettingReplicas, o.replicas)}
 }
 
 func (o *options) groupSettings(deadLetterTopic string) []setting {
@@ -222,7 +224,7 @@ func (o *options) groupSettings(deadLetterTopic string) []setting {
 		{name: metadata.ConfigShareOffsetReset, value: "earliest", isRequired: true},
 		{name: metadata.ConfigShareIsolation, value: "read_committed", isRequired: true},
 		{name: metadata.ConfigDeadLetterTopic, value: deadLetterTopic, isRequired: true},
-		o.chosen("attempts", configAttempts, o.attempts),
+		o.chosen("attempts", ConfigAttempts, o.attempts),
 		o.chosen("backoff", metadata.ConfigRetryBackoff, o.backoff),
 		o.chosen("backoff-factor", metadata.ConfigRetryFactor, o.factor),
 		o.chosen("backoff-max", metadata.ConfigRetryMax, o.backoffMax),

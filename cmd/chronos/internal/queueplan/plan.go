@@ -1,4 +1,4 @@
-package queue
+package queueplan
 
 import (
 	"slices"
@@ -8,7 +8,7 @@ import (
 )
 
 // A topic's partition count and replication factor are compared like its configs.
-const settingPartitions, settingReplicas = "partitions", "replicas"
+const SettingPartitions, SettingReplicas = "partitions", "replicas"
 
 // setting is a value that the command wants a topic or a group to have.
 type setting struct {
@@ -23,7 +23,7 @@ type setting struct {
 
 func (s setting) matches(value string) bool {
 	switch s.name {
-	case settingReplicas: // A cluster raises 2 to 3.
+	case SettingReplicas: // A cluster raises 2 to 3.
 		return value == s.value || s.value == "2" && value == "3"
 	case metadata.ConfigShareRate, metadata.ConfigShareKeyRate:
 		want, _ := metadata.ParseRate(s.value)
@@ -54,46 +54,46 @@ type state struct {
 
 // The actions on a part of a queue.
 const (
-	actionNone   = "none"
-	actionCreate = "create"
-	actionChange = "change"
+	ActionNone   = "none"
+	ActionCreate = "create"
+	ActionChange = "change"
 )
 
-// part is the plan for a topic or a group. It is also the JSON output.
-type part struct {
+// Part is the plan for a topic or a group. It is also the JSON output.
+type Part struct {
 	Name   string `json:"name"`
 	Action string `json:"action"`
 	// Settings holds the values that are in effect after the plan.
 	Settings map[string]string `json:"settings"`
 	// Set names the settings that the plan writes.
 	Set         []string     `json:"set,omitempty"`
-	Differences []difference `json:"differences,omitempty"`
+	Differences []Difference `json:"differences,omitempty"`
 }
 
-// difference is an existing value that the command would have set otherwise. It stays as it is.
-type difference struct {
+// Difference is an existing value that the command would have set otherwise. It stays as it is.
+type Difference struct {
 	Name       string `json:"name"`
 	Wanted     string `json:"wanted"`
 	IsConflict bool   `json:"conflict"` // the wanted value is required, so the command fails
 }
 
-// plan says how to get from a state to the queue that the flags describe.
-type plan struct {
+// Plan says how to get from a state to the queue that the flags describe.
+type Plan struct {
 	DryRun      bool `json:"dry_run"`
-	Topic       part `json:"topic"`
-	DeadLetters part `json:"dead_letter_topic"`
-	Group       part `json:"group"`
+	Topic       Part `json:"topic"`
+	DeadLetters Part `json:"dead_letter_topic"`
+	Group       Part `json:"group"`
 	// SetsOffsets is set if the group gets start offsets at the topic's earliest records.
 	SetsOffsets bool `json:"sets_start_offsets"`
 }
 
 // makePlan decides what to create and what to add. It never replaces a value that somebody has set.
 // It adds nothing to a group that has start offsets or to its topics, because they are in use.
-func makePlan(o *options, s *state) plan {
+func makePlan(o *options, s *state) Plan {
 	isQueue := slices.Contains(s.groupTopics, o.name)
 	isGroupInUse := len(s.groupTopics) > 0
 	mayAddToTopic := func(s setting) bool { return s.isHarmless && !isQueue }
-	p := plan{
+	p := Plan{
 		DryRun:      o.dryRun,
 		Topic:       planPart(o.name, o.topicSettings(), s.topic, mayAddToTopic),
 		DeadLetters: planPart(s.deadLetterTopic, o.deadLetterSettings(), s.deadLetters, mayAddToTopic),
@@ -102,16 +102,16 @@ func makePlan(o *options, s *state) plan {
 		// A subscribed member stores the start offsets with its first fetch.
 		SetsOffsets: !isQueue && !s.isSubscribed,
 	}
-	if p.SetsOffsets && p.Group.Action == actionNone {
-		p.Group.Action = actionChange
+	if p.SetsOffsets && p.Group.Action == ActionNone {
+		p.Group.Action = ActionChange
 	}
 	return p
 }
 
 // planPart compares a topic or a group with the wanted settings. mayAdd reports whether a setting
 // may replace a default of a resource that exists.
-func planPart(name string, wanted []setting, c current, mayAdd func(setting) bool) part {
-	p := part{Name: name, Action: actionNone, Settings: map[string]string{}}
+func planPart(name string, wanted []setting, c current, mayAdd func(setting) bool) Part {
+	p := Part{Name: name, Action: ActionNone, Settings: map[string]string{}}
 	for name, isSet := range c.isSet {
 		if isSet {
 			p.Settings[name] = c.values[name]
@@ -120,30 +120,58 @@ func planPart(name string, wanted []setting, c current, mayAdd func(setting) boo
 	for _, s := range wanted {
 		// A group can have configs before it exists.
 		if !c.isSet[s.name] && (!c.exists || mayAdd(s)) {
-			p.Settings[s.name], p.Set, p.Action = s.value, append(p.Set, s.name), actionChange
+			p.Settings[s.name], p.Set, p.Action = s.value, append(p.Set, s.name), ActionChange
 			continue
 		}
 		if _, isKnown := c.values[s.name]; !isKnown && !s.isRequired { // The server is older.
 			continue
 		}
 		if p.Settings[s.name] = c.values[s.name]; !s.matches(c.values[s.name]) {
-			p.Differences = append(p.Differences, difference{s.name, s.value, s.isRequired})
+			p.Differences = append(p.Differences, Difference{s.name, s.value, s.isRequired})
 		}
 	}
 	if !c.exists {
-		p.Action = actionCreate
+		p.Action = ActionCreate
 	}
 	return p
 }
 
-func (p *plan) parts() []*part { return []*part{&p.Topic, &p.DeadLetters, &p.Group} }
+// Parts returns the topic, the dead-letter topic and the group.
+func (p *Plan) Parts() []*Part { return []*Part{&p.Topic, &p.DeadLetters, &p.Group} }
 
-func (p *plan) hasSteps() bool {
-	return slices.ContainsFunc(p.parts(), func(one *part) bool { return one.Action != actionNone })
+func (p *Plan) hasSteps() bool {
+	return slices.ContainsFunc(p.Parts(), func(one *Part) bool { return one.Action != ActionNone })
 }
 
-func (p *plan) hasConflicts() bool {
-	return slices.ContainsFunc(p.parts(), func(one *part) bool {
-		return slices.ContainsFunc(one.Differences, func(d difference) bool { return d.IsConflict })
-	})
+// Noun says what one of the plan's parts is.
+func (p *Plan) Noun(one *Part) string {
+	switch one {
+	case &p.Topic:
+		return "topic"
+	case &p.DeadLetters:
+		return "dead-letter topic"
+	default:
+		return "share group"
+	}
+}
+
+// Conflict is an existing setting that contradicts a required one.
+type Conflict struct {
+	Resource string `json:"resource"`
+	Name     string `json:"name"`
+	Setting  string `json:"setting"`
+	Value    string `json:"value"`
+	Wanted   string `json:"wanted"`
+}
+
+// Conflicts returns the settings that keep the plan from being applied.
+func (p *Plan) Conflicts() (all []Conflict) {
+	for _, one := range p.Parts() {
+		for _, d := range one.Differences {
+			if d.IsConflict {
+				all = append(all, Conflict{p.Noun(one), one.Name, d.Name, one.Settings[d.Name], d.Wanted})
+			}
+		}
+	}
+	return all
 }

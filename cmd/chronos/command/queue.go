@@ -1,0 +1,203 @@
+package command
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+const queueHelp = `Create, run and manage job queues.
+
+A queue is a topic and a share group with the same name, and a dead-letter topic. If the queue was
+created with --group, give the other commands that flag too. chronos share has the same commands for
+any group and any topics, and also sets configs and offsets.
+
+create, work, push and delete use the Kafka protocol (--bootstrap). The other commands use the
+server's HTTP API (--http).
+
+Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
+line is invalid.`
+
+// NewQueue returns the chronos queue command.
+func NewQueue(c clock.Clock) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "queue",
+		Short: "Manage job queues: create, list, jobs, work, push, redrive, purge and more",
+		Long:  queueHelp,
+		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
+		RunE:  usage.HelpOrNearest,
+	}
+	s := &shareCommand{newKafkaCommand(c)}
+	cmd.AddCommand(queue.NewCreate(c), s.newQueueList(), s.newQueueDelete())
+	for _, one := range append(s.jobs().Commands(),
+		s.newDescribe(), s.newRedrive(), s.jobs().NewPurge(), s.newWork(), s.newPush()) {
+		cmd.AddCommand(s.forQueue(one))
+	}
+	return cmd
+}
+
+// queueForm says how a subcommand of chronos share becomes one of chronos queue.
+type queueForm struct {
+	arguments, short string
+	examples         []string // each follows the queue's name
+}
+
+var queueForms = map[string]queueForm{
+	"describe": {"", "Show the workers of a queue, and its progress by partition", []string{""}},
+	"jobs": {
+		"", "List the unfinished and dead jobs of a queue",
+		[]string{" --state retrying,dead", " --failure timeout --values"},
+	},
+	"job":     {" PARTITION OFFSET", "", []string{" 0 1042"}},
+	"retry":   {" [PARTITION OFFSET]", "", []string{" 0 1042", " --failure timeout", " --all"}},
+	"drop":    {" [PARTITION OFFSET]", "", []string{" 0 1042", " --key customer-7 --dry-run"}},
+	"pause":   {"", "Stop handing out the jobs of a queue", []string{""}},
+	"resume":  {"", "Hand out the jobs of a paused queue again", []string{""}},
+	"redrive": {"", "Send dead jobs back to the queue", []string{" --dry-run", " --key customer-7"}},
+	"purge":   {"", "", []string{" --dry-run", " --dead --yes"}},
+	"work": {
+		" [flags] -- COMMAND [ARG...]", "Run a command for each job",
+		[]string{" -- ./send-mail", " --concurrency 8 --timeout 5m -- ./send-mail"},
+	},
+	"push": {
+		" --url URL", "Post each job to an HTTP endpoint",
+		[]string{" --url http://127.0.0.1:3000/mails"},
+	},
+}
+
+// forQueue makes a subcommand of chronos share take the name of a queue in place of GROUP and
+// TOPIC.
+func (s *shareCommand) forQueue(cmd *cobra.Command) *cobra.Command {
+	verb, group, check, run := cmd.Name(), "", cmd.Args, cmd.RunE
+	form, examples := queueForms[verb], []string{}
+	for _, rest := range form.examples {
+		examples = append(examples, "  chronos queue "+verb+" mails"+rest)
+	}
+	cmd.Use, cmd.Example = verb+" NAME"+form.arguments, strings.Join(examples, "\n")
+	cmd.Short = cmp.Or(form.short, cmd.Short)
+	cmd.Long = strings.ReplaceAll(cmd.Long, "chronos share job", "chronos queue job")
+	cmd.Flags().Var(flagvalue.Name(&group), "group", "ID of the queue's share group (default NAME)")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if !isQueueLine(cmd, args) {
+			return usage.Errorf("%s requires NAME%s; chronos queue list shows the queues",
+				cmd.CommandPath(), strings.Replace(form.arguments, " [flags]", "", 1))
+		}
+		return check(cmd, shareArguments(cmd, cmp.Or(group, args[0]), args))
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name, group := args[0], cmp.Or(group, args[0])
+		selects := slices.Contains([]string{"jobs", "retry", "drop", "redrive", "purge"}, verb)
+		if selects && len(args) == 1 && !cmd.Flags().Changed("topic") {
+			if err := s.selectTopic(cmd, name, group); err != nil {
+				return err
+			}
+		}
+		return run(cmd, shareArguments(cmd, group, args))
+	}
+	return cmd
+}
+
+// isQueueLine checks the number of arguments, because the errors of chronos share name others.
+func isQueueLine(cmd *cobra.Command, args []string) bool {
+	if len(args) == 0 || args[0] == "" {
+		return false
+	}
+	switch cmd.Name() {
+	case "work":
+		return cmd.ArgsLenAtDash() == 1 && len(args) > 1
+	case "push":
+		return len(args) == 1 && cmd.Flags().Changed("url")
+	case "job":
+		return len(args) == 3
+	case "retry", "drop":
+		return len(args) == 1 || len(args) == 3
+	default:
+		return len(args) == 1
+	}
+}
+
+// shareArguments replaces NAME with GROUP, and with TOPIC if the command needs one.
+func shareArguments(cmd *cobra.Command, group string, args []string) []string {
+	isWorker := cmd.Name() == "work" || cmd.Name() == "push"
+	if isWorker || len(args) > 1 && !cmd.Flags().Changed("topic") {
+		return append([]string{group}, args...)
+	}
+	return append([]string{group}, args[1:]...)
+}
+
+// selectTopic sets --topic if the group also serves other queues, whose jobs the command must not
+// touch, or if --partition needs it. A redrive is cheaper without a filter.
+func (s *shareCommand) selectTopic(cmd *cobra.Command, name, group string) error {
+	if name == group && !cmd.Flags().Changed("partition") {
+		var d httpapi.Share
+		if err := s.request(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d); err != nil {
+			return err
+		}
+		isOurs := func(p httpapi.SharePartition) bool { return p.Topic == name }
+		all := len(d.Partitions)
+		if others := len(slices.DeleteFunc(d.Partitions, isOurs)); others == 0 || others == all {
+			return nil
+		}
+	}
+	return cmd.Flags().Set("topic", name)
+}
+
+func (s *shareCommand) newQueueList() *cobra.Command {
+	return s.NewHTTPCommand(&cobra.Command{
+		Use:     "list",
+		Short:   "List the queues, with the number of jobs in each state",
+		Example: "  chronos queue list\n  chronos queue list -o json | jq .jobs.ready",
+		Args:    usage.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var all []httpapi.ShareListed
+			var unreachable []int32
+			for query := (url.Values{"counts": {"true"}}); ; {
+				var page httpapi.ShareList
+				err := s.request(cmd.Context(), "GET", "/v1/shares?"+query.Encode(), nil, &page)
+				if err != nil {
+					return err
+				}
+				all, unreachable = append(all, page.Groups...), append(unreachable, page.Unreachable...)
+				if query.Set("cursor", page.NextCursor); page.NextCursor == "" {
+					break
+				}
+			}
+			if len(unreachable) > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "chronos: warning: broker %d does not respond, so queues "+
+					"or counts may be missing\n", unreachable[0])
+			}
+			return printQueues(s.Printer(cmd), all)
+		},
+	})
+}
+
+func printQueues(p *output.Printer, all []httpapi.ShareListed) error {
+	if len(all) == 0 && !p.JSON {
+		return p.Result(nil, "there are no queues; chronos queue create NAME creates one")
+	}
+	head := []string{
+		"QUEUE", "WORKERS", "READY", "RUNNING", "RETRYING", "BLOCKED", "DEAD", "PAUSED", "LIMITS",
+	}
+	return printRows(p, all, head, func(g httpapi.ShareListed) []string {
+		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
+		row := []string{output.NameCell(string(id)), "-", "-", "-", "-", "-", "-"}
+		if j := g.Jobs; j != nil && g.MemberCount != nil {
+			workers := int64(*g.MemberCount + g.HTTPWorkers)
+			for i, n := range []*int64{&workers, &j.Ready, &j.Running, &j.Retrying, &j.Blocked, j.Dead} {
+				row[1+i] = offsetCell(n)
+			}
+		}
+		return append(row, map[bool]string{false: "no", true: "yes"}[g.Paused], limitsText(g.Limits))
+	})
+}

@@ -1,0 +1,326 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+const queueDeleteHelp = `Delete a queue with all its jobs: the topic, the dead-letter topic, and the
+share group with its configs. Stop the workers first.
+
+The command keeps a topic that another group reads or writes its dead letters to, and says so. It
+also keeps a share group that reads other topics, with its dead-letter topic. It cannot see
+HTTP workers, consumers without a group, or groups that the ACLs hide from you.
+
+The group is deleted last, so you can run an interrupted command again.`
+
+// queuePart is the JSON output of chronos queue delete for one topic or group.
+type queuePart struct {
+	DryRun   bool   `json:"dry_run"`
+	Resource string `json:"resource"`
+	Name     string `json:"name"`
+	Deleted  bool   `json:"deleted"`
+	Reason   string `json:"reason,omitempty"` // why the part is kept
+	// detail describes what a deletion destroys. apply is nil if the part needs no change.
+	detail string
+	apply  func(context.Context) error
+}
+
+func (q *queuePart) text(deleted, kept string) string {
+	name := q.Resource + " " + output.Visible(&q.Name, nil)
+	if q.Deleted {
+		return deleted + ": " + name + q.detail
+	}
+	return kept + ": " + name + ", because " + q.Reason
+}
+
+func (s *shareCommand) newQueueDelete() *cobra.Command {
+	var cmd *cobra.Command
+	group, dryRun, yes := "", false, false
+	cmd = s.newAdminCommand(&cobra.Command{
+		Use:     "delete NAME",
+		Short:   "Delete a queue with its jobs and dead letters",
+		Long:    queueDeleteHelp,
+		Example: "  chronos queue delete mails --dry-run\n  chronos queue delete mails --yes",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) != 1 || args[0] == "" {
+				return usage.Errorf("%s requires NAME; chronos queue list shows the queues",
+					cmd.CommandPath())
+			}
+			return nil
+		},
+	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+		parts, err := admin.planQueueDeletion(ctx, args[0], cmp.Or(group, args[0]))
+		if err == nil && !dryRun && !yes {
+			err = confirmQueueDeletion(cmd, parts)
+		}
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), kafkaTimeout) // The user has taken time.
+		defer cancel()
+		for _, part := range parts {
+			text := part.text("would delete", "would keep")
+			if part.DryRun = dryRun; !dryRun {
+				text = part.text("deleted", "kept")
+			}
+			if part.apply != nil && !dryRun {
+				err = part.apply(ctx)
+			}
+			if err != nil {
+				return err
+			}
+			if err := p.Result(part, "%s", text); err != nil {
+				return err
+			}
+		}
+		if dryRun {
+			return commonflag.EndDryRun(p)
+		}
+		return nil
+	})
+	cmd.Flags().Var(flagvalue.Name(&group), "group", "ID of the queue's share group (default NAME)")
+	commonflag.DryRun(cmd.Flags(), &dryRun)
+	commonflag.Yes(cmd.Flags(), &yes)
+	return cmd
+}
+
+func confirmQueueDeletion(cmd *cobra.Command, parts []queuePart) error {
+	err := commonflag.Confirm(cmd, func() (text string, _ error) {
+		for _, part := range parts {
+			text += part.text("to delete", "to keep") + "\n"
+		}
+		return text + "Delete this queue?", nil
+	})
+	if err != nil && !errors.As(err, new(*usage.Error)) {
+		return commandErrorf("%v", err)
+	}
+	return err
+}
+
+// groupUse says which topics a group uses.
+type groupUse struct {
+	isShare         bool
+	members         int
+	reads           []string
+	deadLetterTopic string
+	configs         []string // the names of those that are set
+	// err is why the other fields are incomplete.
+	err error
+}
+
+// planQueueDeletion returns the parts of a queue in the order of their deletion.
+func (c kafkaClient) planQueueDeletion(
+	ctx context.Context, name, group string,
+) (parts []queuePart, _ error) {
+	uses, err := c.groupUses(ctx)
+	own, id := uses[group], output.Visible(&group, nil)
+	switch {
+	case err != nil:
+		return nil, err
+	case own == nil || !own.isShare:
+		return nil, commandErrorf("there is no share group %s; chronos queue list shows the queues", id)
+	case own.err != nil:
+		return nil, groupError(group, own.err)
+	case own.members > 0:
+		return nil, commandErrorf("group %s has %s; stop them first, or use chronos queue purge", id,
+			output.CountOf(int64(own.members), "worker"))
+	case len(own.reads) > 0 && !slices.Contains(own.reads, name):
+		return nil, commandErrorf("group %s does not read a topic %s, but %s; name that topic and add "+
+			"--group, or use chronos group delete", id, output.Visible(&name, nil), own.reads[0])
+	}
+	delete(uses, group)
+	topics := []queuePart{{Resource: "topic", Name: name}}
+	if len(own.reads) == 0 { // A topic of this name, if there is one, is not the queue's.
+		topics = nil
+	}
+	last := queuePart{Resource: "share group", Name: group, Deleted: true}
+	last.apply = func(ctx context.Context) error { return c.deleteShareGroup(ctx, group, own.configs) }
+	others := slices.DeleteFunc(own.reads, func(topic string) bool { return topic == name })
+	if len(others) > 0 {
+		last.Deleted, last.Reason = false, "it also reads "+strings.Join(others, ", ")
+		last.apply = func(ctx context.Context) error { return c.leaveTopic(ctx, group, name) }
+	} else if own.deadLetterTopic != "" && own.deadLetterTopic != name {
+		topics = append(topics, queuePart{Resource: "dead-letter topic", Name: own.deadLetterTopic})
+	}
+	for _, part := range topics {
+		if exists, err := c.planTopicDeletion(ctx, &part, uses); err != nil {
+			return nil, err
+		} else if exists {
+			parts = append(parts, part)
+		}
+	}
+	return append(parts, last), nil
+}
+
+func (c kafkaClient) planTopicDeletion(
+	ctx context.Context, part *queuePart, others map[string]*groupUse,
+) (exists bool, _ error) {
+	listed, err := c.ListTopics(ctx, part.Name)
+	if err = cmp.Or(err, listed[part.Name].Err); errors.Is(err, kerr.UnknownTopicOrPartition) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	for _, group := range slices.Sorted(maps.Keys(others)) {
+		switch use, id := others[group], output.Visible(&group, nil); {
+		case slices.Contains(use.reads, part.Name):
+			part.Reason = fmt.Sprintf("group %s reads it", id)
+		case use.deadLetterTopic == part.Name:
+			part.Reason = fmt.Sprintf("group %s writes its dead letters to it", id)
+		case use.err != nil:
+			part.Reason = fmt.Sprintf("group %s cannot be inspected, and may use it", id)
+		default:
+			continue
+		}
+		part.Reason += "; chronos topic delete deletes it"
+		return true, nil
+	}
+	described, _, err := c.describeTopics(ctx, []string{part.Name})
+	for _, d := range described {
+		if records := retainedOffsets(d.Partitions); records != nil {
+			part.detail = ", " + output.CountOf(*records, "record")
+		}
+		if d.pending != nil && *d.pending > 0 {
+			part.detail += ", " + output.CountOf(*d.pending, "scheduled job")
+		}
+	}
+	name := part.Name
+	part.Deleted, part.apply = true, func(ctx context.Context) error {
+		response, err := c.DeleteTopic(ctx, name)
+		if response.Err != nil {
+			return topicError(name, response.Err, response.ErrMessage)
+		}
+		return err
+	}
+	return true, err
+}
+
+// groupUses returns the topics of all groups, by group ID.
+func (c kafkaClient) groupUses(ctx context.Context) (map[string]*groupUse, error) {
+	all, err := c.groups(ctx, nil, nil)
+	uses := map[string]*groupUse{}
+	var consumers, sharers []string
+	for _, g := range all {
+		if uses[g.Group] = (&groupUse{isShare: g.Type == "share"}); uses[g.Group].isShare {
+			sharers = append(sharers, g.Group)
+		} else {
+			consumers = append(consumers, g.Group)
+		}
+	}
+	if err == nil && len(sharers) > 0 {
+		err = cmp.Or(c.addShareTopics(ctx, sharers, uses), c.addShareConfigs(ctx, sharers, uses))
+	}
+	if err != nil || len(consumers) == 0 {
+		return uses, err
+	}
+	lags, err := c.groupLags(ctx, consumers...)
+	for group, l := range lags {
+		uses[group].reads, uses[group].err = slices.Collect(maps.Keys(l.Lag)), l.Error()
+	}
+	return uses, err
+}
+
+func (c kafkaClient) addShareTopics(
+	ctx context.Context, groups []string, uses map[string]*groupUse,
+) error {
+	described, err := (&kmsg.ShareGroupDescribeRequest{GroupIDs: groups}).RequestWith(ctx, c.kgo)
+	if err != nil {
+		return err
+	}
+	var request kmsg.DescribeShareGroupOffsetsRequest
+	for _, g := range described.Groups {
+		use := uses[g.GroupID]
+		use.members, use.err = len(g.Members), kerr.ErrorForCode(g.ErrorCode)
+		for _, m := range g.Members {
+			use.reads = append(use.reads, m.SubscribedTopicNames...)
+		}
+		request.Groups = append(request.Groups,
+			kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.GroupID})
+	}
+	offsets, err := request.RequestWith(ctx, c.kgo)
+	for i := 0; err == nil && i < len(offsets.Groups); i++ {
+		g := &offsets.Groups[i]
+		use := uses[g.GroupID]
+		use.err = cmp.Or(use.err, kerr.ErrorForCode(g.ErrorCode))
+		for _, t := range g.Topics {
+			use.reads = append(use.reads, t.Topic)
+		}
+	}
+	return err
+}
+
+func (c kafkaClient) addShareConfigs(
+	ctx context.Context, groups []string, uses map[string]*groupUse,
+) error {
+	var request kmsg.DescribeConfigsRequest
+	for _, group := range groups {
+		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+		})
+	}
+	response, err := request.RequestWith(ctx, c.kgo)
+	for i := 0; err == nil && i < len(response.Resources); i++ {
+		r := &response.Resources[i]
+		use := uses[r.ResourceName]
+		use.err = cmp.Or(use.err, kerr.ErrorForCode(r.ErrorCode))
+		for _, config := range r.Configs {
+			if config.Source == kmsg.ConfigSourceGroupConfig {
+				use.configs = append(use.configs, config.Name)
+			}
+			if config.Name == metadata.ConfigDeadLetterTopic {
+				use.deadLetterTopic = *cmp.Or(config.Value, new(""))
+			}
+		}
+	}
+	return err
+}
+
+// deleteShareGroup also resets the configs, which would otherwise apply to a new queue.
+func (c kafkaClient) deleteShareGroup(ctx context.Context, group string, configs []string) error {
+	if len(configs) > 0 {
+		if err := c.alterGroup(ctx, group, nil, configs); err != nil {
+			return err
+		}
+	}
+	response, err := c.DeleteGroup(ctx, group)
+	if response.Err != nil {
+		return groupError(group, response.Err)
+	}
+	return err
+}
+
+// leaveTopic deletes a share group's state in a topic, which may have been deleted.
+func (c kafkaClient) leaveTopic(ctx context.Context, group, topic string) error {
+	response, err := (&kmsg.DeleteShareGroupOffsetsRequest{
+		GroupID: group, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}},
+	}).RequestWith(ctx, c.kgo)
+	if err != nil {
+		return err
+	}
+	err = kerr.ErrorForCode(response.ErrorCode)
+	for _, t := range response.Topics {
+		if t.ErrorCode != kerr.UnknownTopicOrPartition.Code {
+			err = cmp.Or(err, kerr.ErrorForCode(t.ErrorCode))
+		}
+	}
+	if err != nil {
+		return groupError(group, err)
+	}
+	return nil
+}

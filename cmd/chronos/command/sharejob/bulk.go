@@ -1,0 +1,169 @@
+package sharejob
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+)
+
+const purgeHelp = `Drop all unfinished jobs of a queue, while its workers stay connected.
+
+A running job finishes its attempt, and is dropped if that fails. Workers can start jobs while the
+command runs, and it may also drop jobs that arrive meanwhile. To prevent the first, pause the
+queue.
+
+Dead jobs stay, unless --dead is given. Scheduled jobs belong to the topic, and stay too; chronos
+schedule cancel cancels them. No record is deleted, so other groups are not affected.`
+
+// selectingFlags are the flags that make no sense for a single job.
+var selectingFlags = []string{
+	"state", "partition", "offset", "key", "key-base64", "id", "failure", "all",
+}
+
+// bulk is one run of a command that retries or drops many jobs.
+type bulk struct {
+	*Parent
+	verb   string
+	filter Filter
+	state  stateFlag
+	yes    bool
+	body   httpapi.JobSelection
+}
+
+// bulkResult is the JSON output.
+type bulkResult struct {
+	DryRun bool `json:"dry_run"`
+	httpapi.JobsChanged
+}
+
+func (b *bulk) registerFilter(flags *pflag.FlagSet) {
+	if b.verb == "drop" {
+		b.state.register(flags, "ready, running, retrying, blocked, dead")
+	} else {
+		b.state.register(flags, "retrying")
+	}
+	b.filter.Register(flags)
+	flags.BoolVar(&b.body.All, "all", false, "select all jobs, without a filter")
+	b.registerGuards(flags)
+}
+
+func (b *bulk) registerGuards(flags *pflag.FlagSet) {
+	commonflag.DryRun(flags, &b.body.DryRun)
+	commonflag.Yes(flags, &b.yes)
+}
+
+// runSelected changes the jobs that the flags select.
+func (b *bulk) runSelected(cmd *cobra.Command, group string) (err error) {
+	if b.body.JobFilter, err = b.filter.Selected(); err != nil {
+		return err
+	}
+	if b.body.States, err = b.state.selected(); err != nil {
+		return err
+	}
+	// A topic alone is what remains of a single job whose partition and offset were forgotten.
+	if b.body.JobFilter == (httpapi.JobFilter{Topic: b.body.Topic}) && b.body.States == nil &&
+		!b.body.All {
+		return usage.Errorf("%s requires the place of a job, a filter such as --key, or --all; "+
+			"chronos %s jobs lists the jobs", cmd.CommandPath(), cmd.Parent().Name())
+	}
+	return b.run(cmd, group)
+}
+
+func (b *bulk) run(cmd *cobra.Command, group string) error {
+	ctx, p := cmd.Context(), b.Printer(cmd)
+	if b.body.DryRun {
+		r, err := b.steps(ctx, group, true)
+		if err != nil {
+			return err
+		}
+		return p.Result(r, "would %s: %s\n%s", b.verb, jobsText(r.Matched-r.Running, r.Running),
+			commonflag.NothingChanged)
+	}
+	if b.verb == "drop" && !b.yes {
+		if err := commonflag.Confirm(cmd, func() (string, error) {
+			r, err := b.steps(ctx, group, true)
+			return fmt.Sprintf("to drop from %s: %s\nDrop these jobs?", output.Visible(&group, nil),
+				jobsText(r.Matched-r.Running, r.Running)), err
+		}); err != nil {
+			return err
+		}
+	}
+	r, err := b.steps(ctx, group, false)
+	if err != nil && r.Matched == 0 {
+		return err
+	} else if err != nil {
+		err = fmt.Errorf("%w; run the command again for the remaining jobs", err)
+	}
+	done := map[string]string{"retry": "ready", "drop": "dropped"}[b.verb]
+	return errors.Join(err, p.Result(r, "%s: %s", done, jobsText(r.Changed, r.Running)))
+}
+
+func jobsText(jobs, running int) string {
+	text := output.CountOf(int64(jobs), "job")
+	if running > 0 {
+		text += fmt.Sprintf("; %d running, without a retry", running)
+	}
+	return text
+}
+
+// steps sends requests until the last one, and returns their sum.
+func (b *bulk) steps(ctx context.Context, group string, isDryRun bool) (sum bulkResult, _ error) {
+	body := b.body
+	body.DryRun, sum.DryRun = isDryRun, isDryRun
+	for {
+		var a httpapi.JobsChanged
+		if err := b.Request(ctx, "POST", httpapi.SharePath(group)+"/jobs/"+b.verb, body, &a); err != nil {
+			return sum, err
+		}
+		sum.Matched, sum.Changed = sum.Matched+a.Matched, sum.Changed+a.Changed
+		if sum.Running, body.Cursor = sum.Running+a.Running, a.NextCursor; body.Cursor == "" {
+			return sum, nil
+		}
+	}
+}
+
+// NewPurge returns the command that drops all jobs of a group, or of its --topic.
+func (s *Parent) NewPurge() *cobra.Command {
+	b, topic, hasDead := &bulk{Parent: s, verb: "drop"}, "", false
+	cmd := s.NewHTTPCommand(&cobra.Command{
+		Use: "purge GROUP", Short: "Drop all unfinished jobs", Long: purgeHelp, Args: s.OneGroup,
+		Example: "  chronos queue purge mails --dry-run\n  chronos queue purge mails --dead --yes",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if b.body.All = true; cmd.Flags().Changed("topic") {
+				b.body.Topic = &topic
+			}
+			if hasDead {
+				b.body.States = []string{"ready", "running", "retrying", "blocked", "dead"}
+			}
+			if err := b.run(cmd, args[0]); err != nil {
+				return err
+			}
+			s.noteScheduled(cmd, cmp.Or(topic, args[0]))
+			return nil
+		},
+	})
+	cmd.Flags().BoolVar(&hasDead, "dead", false, "also drop the dead jobs")
+	cmd.Flags().StringVarP(&topic, "topic", "t", "", "drop only the jobs of this topic")
+	b.registerGuards(cmd.Flags())
+	return cmd
+}
+
+// noteScheduled says that jobs are still to come. It is silent if it cannot count them.
+func (s *Parent) noteScheduled(cmd *cobra.Command, topic string) {
+	var counts httpapi.Counts
+	path := "/v1/schedules/count?topic=" + url.QueryEscape(topic)
+	if s.Client().Call(cmd.Context(), "GET", path, nil, &counts) == nil && counts.Pending > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "kept: %s; chronos schedule cancel --topic %s cancels them\n",
+			output.CountOf(counts.Pending, "scheduled job"), topic)
+	}
+}

@@ -1,0 +1,170 @@
+package queueplan
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// RetryPause is the time between two attempts.
+const RetryPause = 100 * time.Millisecond
+
+// Creation is one request for a queue.
+type Creation struct {
+	o       *options
+	clock   clock.Clock
+	connect func() (Cluster, error)
+	admin   admin
+	// first is the first plan that was applied, in whole or in part. It is nil until then.
+	first *Plan
+	// isConnected is set if the bootstrap broker has responded in the latest attempt.
+	isConnected bool
+}
+
+// New adds the settings of a queue to flags. The caller sets them, and then calls Check and Run.
+func New(flags *pflag.FlagSet) *Creation {
+	c := &Creation{o: newOptions()}
+	c.o.register(flags)
+	return c
+}
+
+// Check validates the queue's name and the combination of the flags.
+func (c *Creation) Check(name string) error { return c.o.check(name) }
+
+// Group returns the ID of the queue's share group, after Check.
+func (c *Creation) Group() string { return c.o.group }
+
+// failure is an error that the creation has found itself, and that a retry cannot cure.
+type failure struct{ error }
+
+func failuref(format string, args ...any) error { return failure{fmt.Errorf(format, args...)} }
+
+// IsRefusal reports whether Run has failed because of what exists, and not because of a request.
+func IsRefusal(err error) bool { return errors.As(err, new(failure)) }
+
+// Run creates what is missing, and tries again after a transient error until ctx ends. It applies
+// nothing of a plan that has conflicts. An error has Kafka's error code if there is one.
+func (c *Creation) Run(
+	ctx context.Context, clk clock.Clock, connect func() (Cluster, error),
+) (*Plan, error) {
+	c.clock, c.connect = clk, connect
+	p, err := c.attempt(ctx)
+	for c.o.giveWay(err) || c.isTransient(err) && c.pause(ctx) {
+		cause := err
+		if p, err = c.attempt(ctx); err != nil && ctx.Err() != nil {
+			err = cause // It says more than the timeout.
+		}
+	}
+	switch {
+	case errors.Is(err, kerr.InvalidConfig) && strings.Contains(err.Error(), ConfigAttempts):
+		return nil, fmt.Errorf("%w; choose --attempts in that range, or change the server's "+
+			"--group-share-min-delivery-count-limit or --group-share-max-delivery-count-limit", err)
+	case err != nil:
+		return nil, err
+	case len(p.Conflicts()) > 0:
+		return p, nil
+	}
+	return cmp.Or(c.first, p), nil
+}
+
+// HasBegun reports whether Run may have changed something.
+func (c *Creation) HasBegun() bool { return c.first != nil }
+
+// IsUnreachable reports whether Run has failed with err because no broker responds.
+func (c *Creation) IsUnreachable(err error) bool { return isConnectionError(err) && !c.isConnected }
+
+// isTransient reports whether a new plan may succeed. A topic that already exists, or a group that
+// has members, means that another client has acted since the plan was made. If only the
+// bootstrap broker is reachable, the cluster is about to replace a leader.
+func (c *Creation) isTransient(err error) bool {
+	return kerr.IsRetriable(err) || errors.Is(err, kerr.TopicAlreadyExists) ||
+		errors.Is(err, kerr.NonEmptyGroup) || c.isConnected && isConnectionError(err)
+}
+
+// isConnectionError reports whether a request has got no response.
+func isConnectionError(err error) bool {
+	return err != nil && !IsRefusal(err) && !errors.As(err, new(*kerr.Error))
+}
+
+func (c *Creation) pause(ctx context.Context) bool {
+	timer := c.clock.NewTimer(RetryPause)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// attempt plans what is missing, validates it, and applies it unless the plan has conflicts.
+func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
+	// A new client has no cached brokers, leaders or coordinators that may have failed the last one.
+	client, err := c.connect()
+	if err != nil {
+		return nil, failure{err}
+	}
+	defer client.Close()
+	c.admin = admin{client}
+	broker, err := c.admin.anyBroker(ctx)
+	if c.isConnected = err == nil; err != nil {
+		return nil, err
+	}
+	s, err := c.admin.look(ctx, c.o, broker)
+	if err != nil {
+		return nil, err
+	}
+	p := new(makePlan(c.o, &s))
+	group := output.Visible(&c.o.group, nil)
+	switch {
+	case s.deadLetterTopic == c.o.name:
+		return nil, failuref("%s is the dead-letter topic of group %s; choose another ID with --group",
+			c.o.name, group)
+	case len(p.Conflicts()) > 0 || !p.hasSteps():
+		return p, nil
+	case p.SetsOffsets && s.members > 0:
+		return nil, failuref("group %s has members that do not subscribe to %s, so it cannot get start "+
+			"offsets there; stop the members, or subscribe them first", group, c.o.name)
+	}
+	if err := c.validate(ctx, p); err != nil || c.o.dryRun {
+		return p, err
+	}
+	c.first = cmp.Or(c.first, p)
+	return p, c.apply(ctx, p)
+}
+
+// validate has the server check all steps of a plan.
+func (c *Creation) validate(ctx context.Context, p *Plan) error {
+	return inOrder(
+		func() error { return c.admin.createTopics(ctx, true, &p.Topic, &p.DeadLetters) },
+		func() error { return c.admin.setConfigs(ctx, true, p) },
+		func() error { return c.admin.validateOffsets(ctx, p) },
+	)
+}
+
+// apply runs the steps of a plan. The group's configs come before a new topic, because workers may
+// be waiting for that topic, and would otherwise start with Kafka's defaults.
+func (c *Creation) apply(ctx context.Context, p *Plan) error {
+	return inOrder(
+		func() error { return c.admin.createTopics(ctx, false, &p.DeadLetters) },
+		func() error { return c.admin.setConfigs(ctx, false, p) },
+		func() error { return c.admin.createTopics(ctx, false, &p.Topic) },
+		func() error { return c.admin.setOffsets(ctx, p) },
+	)
+}
+
+func inOrder(steps ...func() error) (err error) {
+	for i := 0; err == nil && i < len(steps); i++ {
+		err = steps[i]()
+	}
+	return err
+}

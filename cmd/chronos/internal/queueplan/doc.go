@@ -1,0 +1,8 @@
+// Package queueplan sets up a job queue: a topic, a dead-letter topic and a share group. It serves
+// chronos queue create and POST /v1/queues, which differ only in how they reach the Kafka handlers.
+//
+// A creation keeps no state of its own. It reads what exists (kafka.go), compares that with what
+// the flags ask for (flags.go, plan.go), has the server validate the missing steps, and applies
+// them (creation.go). Each step is atomic, and the group's start offsets come last. A run that is
+// interrupted therefore leaves a subset of the queue, which the next run completes.
+package queueplan
