@@ -28,6 +28,7 @@ type quickStart struct {
 	probe    string   // command that fails if a required program is missing
 	debian   string   // packages that provide the required programs
 	check    string   // command that checks the types, unless the compiler does
+	worker   string   // command that starts the HTTP worker, if the page has one
 }
 
 var quickStarts = []quickStart{
@@ -37,12 +38,12 @@ var quickStarts = []quickStart{
 		probe:    "command -v javac && command -v mvn", debian: "default-jdk-headless maven",
 	},
 	{
-		language: "python", shown: []string{"quickstart.py"},
+		language: "python", shown: []string{"quickstart.py", "worker.py"}, worker: "python3 worker.py",
 		probe: "python3 -c 'import ensurepip'", debian: "python3-venv",
-		check: ".venv/bin/pip install --quiet --no-compile mypy==2.5.0 && .venv/bin/mypy --strict quickstart.py",
+		check: ".venv/bin/pip install --quiet --no-compile mypy==2.5.0 && .venv/bin/mypy --strict *.py",
 	},
 	{
-		language: "node", shown: []string{"quickstart.js"},
+		language: "node", shown: []string{"quickstart.js", "worker.js"}, worker: "node worker.js",
 		probe: "command -v node && command -v npm", debian: "npm",
 		check: "npm run check",
 	},
@@ -96,25 +97,15 @@ func TestQuickStarts(t *testing.T) {
 	for _, q := range quickStarts {
 		t.Run(q.language, func(t *testing.T) {
 			t.Parallel()
-			if err := exec.Command("sh", "-c", q.probe).Run(); err != nil {
-				harness.Missing(t, "%s: %v (Debian: apt-get install %s)", q.probe, err, q.debian)
-			}
-			blocks := consoleBlock.FindAllStringSubmatch(read(t, q.page()), -1)
+			q.need(t)
+			text, _, _ := strings.Cut(read(t, q.page()), workerHeading)
+			blocks := consoleBlock.FindAllStringSubmatch(text, -1)
 			if len(blocks) == 0 {
 				t.Fatalf("%s has no console block", q.page())
 			}
-			var script, want string
-			for _, block := range append(blocks, blocks[len(blocks)-1]) {
-				for line := range strings.Lines(block[1]) {
-					if text, isCommand := strings.CutPrefix(strings.TrimLeft(line, " "), "$ "); isCommand {
-						script += text
-					} else {
-						want += text
-					}
-				}
-			}
+			script, want := transcript(append(blocks, blocks[len(blocks)-1]))
 			server, dir := harness.Start(t, harness.Options{}), copyExample(t, q)
-			if got := shell(t, server, dir, script); got != want {
+			if got := shell(t, server, dir, script); !matches(got, want) {
 				t.Errorf("the commands of %s printed\n%s\nwant\n%s", q.page(), got, want)
 			}
 			list := `"$CHRONOS" schedule list --topic quickstart-reminders --http ` + server.HTTPAddr() + " 2>&1"
@@ -126,6 +117,33 @@ func TestQuickStarts(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (q quickStart) need(t *testing.T) {
+	t.Helper()
+	if err := exec.Command("sh", "-c", q.probe).Run(); err != nil {
+		harness.Missing(t, "%s: %v (Debian: apt-get install %s)", q.probe, err, q.debian)
+	}
+}
+
+// transcript splits matches of consoleBlock into their commands and their output.
+func transcript(blocks [][]string) (script, output string) {
+	for _, block := range blocks {
+		for line := range strings.Lines(block[1]) {
+			if text, isCommand := strings.CutPrefix(strings.TrimLeft(line, " "), "$ "); isCommand {
+				script += text
+			} else {
+				output += text
+			}
+		}
+	}
+	return script, output
+}
+
+// matches compares an output with that on a page, where the line "..." stands for any lines.
+func matches(got, want string) bool {
+	pattern := strings.ReplaceAll(regexp.QuoteMeta(want), `\.\.\.`+"\n", `(.*\n)*`)
+	return regexp.MustCompile(`\A` + pattern + `\z`).MatchString(got)
 }
 
 // copyExample returns a temporary directory with the example at its path in the repository. The

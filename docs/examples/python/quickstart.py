@@ -77,8 +77,9 @@ def work() -> None:
     """Fails the first attempt at a job, and returns after the second attempt."""
     worker = ShareConsumer({
         "bootstrap.servers": BOOTSTRAP,
-        "group.id": "quickstart-workers",
+        "group.id": JOBS,
         "share.acknowledgement.mode": "explicit",
+        "max.poll.records": 1,  # The lock of a job runs from the poll, also while the job waits.
     })
     worker.subscribe([JOBS])
     done = False
@@ -87,14 +88,18 @@ def work() -> None:
             done = job.delivery_count() != 1
             print(f"attempt {job.delivery_count()}: {text(job)}: {'done' if done else 'failed'}")
             worker.acknowledge(job, AcknowledgeType.ACCEPT if done else AcknowledgeType.RELEASE)
-        for error in worker.commit_sync().values():
-            if error:
-                raise KafkaException(error)
+            for error in worker.commit_sync().values():
+                if error:
+                    raise KafkaException(error)
     worker.close()
 
 
 def main() -> None:
-    producer = Producer({"bootstrap.servers": BOOTSTRAP, "message.timeout.ms": 30_000})
+    producer = Producer({
+        "bootstrap.servers": BOOTSTRAP,
+        "message.timeout.ms": 30_000,
+        "partitioner": "murmur2_random",  # Puts a key in the same partition as HTTP and Java do.
+    })
     schedule(producer)
     consume()
     send(producer, JOBS, "send the newsletter", {"chronos-schedule-delay": "1s"})

@@ -1,0 +1,53 @@
+// A queue worker that pulls jobs over HTTP, with only the standard library.
+import { setTimeout as sleep } from "node:timers/promises";
+
+/** @typedef {{receipt: string, attempt: number, value: string}} Job */
+
+const URLS = (process.env.CHRONOS_URLS || "http://127.0.0.1:8080").split(",");
+const QUEUE = "quickstart-mails";
+const CONCURRENCY = 4;
+let broker = 0;
+let stopping = false;
+
+/** @param {Job} job Put your work here. An exception fails the attempt. */
+async function handle(job) {
+  const { to, seconds } = JSON.parse(job.value);
+  console.log(`attempt ${job.attempt}: mail to ${to}`);
+  if (!to.includes("@")) throw new Error(`${to} is not an address`);
+  await sleep(seconds * 1000);
+}
+
+/** @type {(route: string, body: object) => Promise<{jobs?: Job[], lock_ms?: number}>} */
+async function post(route, body) {
+  for (let next = broker; !(stopping && route === "receive"); broker = next) {
+    const [status, text] = await fetch(`${URLS[next]}/v1/shares/${QUEUE}/${route}`, {
+      method: "POST", headers: { "Content-Type": "application/json" },
+      body: JSON.stringify(body), signal: AbortSignal.timeout(10_000),
+    }).then(async (r) => [r.status, await r.text()]).catch((e) => [503, e.cause ?? e]);
+    if (status === 200) return JSON.parse(text);
+    if (status < 500 && status !== 429) throw new Error(`${route}: ${status} ${text}`);
+    console.error(`${route} at ${URLS[next]}: ${text}; trying again`);
+    next = (next + 1) % URLS.length;
+    await sleep(1000);
+  }
+  return {};
+}
+
+/** @returns {Promise<void>} Runs one job at a time, until the worker stops. */
+async function work() {
+  while (!stopping) {
+    const { jobs: [job] = [], lock_ms = 0 } = await post("receive", { wait: "5s" });
+    if (!job) continue;
+    /** @type {(route: string, reason?: string) => Promise<unknown>} */
+    const settle = (route, reason) =>
+      post(route, { receipt: job.receipt, reason }).catch((e) => console.error(`${e}`));
+    const extending = setInterval(() => settle("extend"), lock_ms / 3);
+    await handle(job).finally(() => clearInterval(extending))
+      .then(() => settle("complete"), (e) => settle("fail", `${e}`.slice(0, 2048)));
+  }
+}
+
+const stop = () => (stopping = true);
+process.once("SIGINT", stop).once("SIGTERM", stop);
+const loops = await Promise.allSettled(Array.from({ length: CONCURRENCY }, () => work().finally(stop)));
+for (const loop of loops) if (loop.status === "rejected") throw loop.reason;
