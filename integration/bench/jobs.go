@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"sync"
 	"time"
@@ -23,11 +24,13 @@ const (
 	// peerJobRate sizes the backlog of a peer, and peerAcceptMin the lead time of its delayed jobs.
 	peerJobRate, peerJobsMin, peerAcceptMin = 20_000, 1000, 5000
 	orderedKeys                             = 100_000
+	// httpJobRate sizes the backlog of the HTTP worker.
+	httpJobRate = 60_000
 )
 
 // jobRows compares share groups with the job queues on Redis, and ordering by key with none.
 func (b *bench) jobRows() []row {
-	const leadGoal, orderedGoal = 5, 0.5
+	const leadGoal, httpGoal, orderedGoal = 5, 2, 0.5
 	peers := []string{bullMQName, asynqName}
 	return []row{
 		{name: "enqueue", run: b.runEnqueue, with: peers, fresh: true},
@@ -40,6 +43,15 @@ func (b *bench) jobRows() []row {
 		{
 			name: "lateness at " + unitRate.format(jobDueRate), with: peers, fresh: true,
 			run: bind(b.runJobLateness, b.dueAt(jobDueRate)),
+		},
+		{
+			name: "over HTTP, a Node.js worker", run: b.runHTTPWorker, fresh: true,
+			with:  []string{bullMQName},
+			goals: []goal{relative(metricRate, httpGoal, bullMQName)},
+		},
+		{
+			name: "over HTTP, 64 callers enqueue single jobs", run: b.runSingleEnqueue, fresh: true,
+			with: []string{bullMQName},
 		},
 		{
 			name: "ordered by " + formatCount(orderedKeys) + " keys", run: b.runOrdered, fresh: true,
@@ -67,11 +79,53 @@ func (b *bench) runJobs(ctx context.Context, t *target) error {
 	if _, _, err := b.callDriver(ctx, t, "enqueue", "--jobs", jobs); err != nil {
 		return err
 	}
+	return b.workOff(ctx, t, jobs)
+}
+
+// workOff measures the driver's workers on a backlog.
+func (b *bench) workOff(ctx context.Context, t *target, jobs int) error {
 	flushDisk()
 	r, used, err := b.callDriver(ctx, t, "work", "--jobs", jobs)
 	b.record(metricRate, sample{records: float64(r.Jobs), elapsed: r.Elapsed}.rate(), unitRate)
 	b.recordCPU(used, float64(jobs)) // The CPU time also covers the jobs that are not timed.
 	return err
+}
+
+// runHTTPWorker compares a Node.js process that pulls jobs over HTTP with BullMQ's worker.
+func (b *bench) runHTTPWorker(ctx context.Context, t *target) error {
+	if t.kind == kindRedis {
+		return b.runJobs(ctx, t)
+	}
+	f := fillSpec{records: max(int(httpJobRate*b.seconds), peerJobsMin), size: jobBytes, evenly: true}
+	if err := t.createQueue(ctx); err != nil {
+		return err
+	}
+	if err := b.fill(ctx, t, driverQueue, f); err != nil {
+		return err
+	}
+	return b.workOff(ctx, t, f.records)
+}
+
+// runSingleEnqueue measures callers in one Node.js process that each wait for one job at a time.
+func (b *bench) runSingleEnqueue(ctx context.Context, t *target) error {
+	if t.kind != kindRedis {
+		if err := t.createQueue(ctx); err != nil {
+			return err
+		}
+	}
+	r, used, err := b.callDriver(ctx, t, "add", "--seconds", (b.warmUp() + b.length()).Seconds())
+	b.recordThroughput(sample{records: float64(r.Jobs), elapsed: r.Elapsed, used: used})
+	return err
+}
+
+// createQueue creates the drivers' queue with the defaults that a user gets.
+func (t *target) createQueue(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, t.launch.Binary, "queue", "create", driverQueue,
+		"--bootstrap", t.addr)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", cmd, err, out)
+	}
+	return nil
 }
 
 func (b *bench) runOrdered(ctx context.Context, t *target) error {

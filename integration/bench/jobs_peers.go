@@ -28,6 +28,14 @@ import (
 //
 // --producers is the number of concurrent enqueue calls, and --batch that of the jobs in one of
 // BullMQ's calls. --workers is the number of workers, and each runs --concurrency jobs at once.
+//
+// The rows over HTTP run integration/bullmq/chronos.js against ChronosDB. It has the command work,
+// where a poll asks for --batch jobs. It shares one more command with BullMQ's driver:
+//
+//	add      is like enqueue, but each of the --producers waits for one job at a time
+
+// driverQueue is the name of the queue in the JavaScript drivers.
+const driverQueue = "bench"
 
 // driverResult is the output of a driver.
 type driverResult struct {
@@ -40,7 +48,9 @@ type driverResult struct {
 // driverTuning has the flags with which each peer did best. BullMQ starts delayed jobs sooner with
 // a lower concurrency than a backlog needs.
 var driverTuning = map[string]map[string]string{
+	chronosName: {"add": "--producers 64", "work": "--concurrency 256 --batch 128"},
 	bullMQName: {
+		"add":     "--producers 64",
 		"enqueue": "--producers 4 --batch 250",
 		"work":    "--workers 1 --concurrency 256",
 		"delay":   "--producers 4 --batch 250 --workers 1 --concurrency 16",
@@ -91,6 +101,9 @@ func (b *bench) driver(name string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the driver of %s: %w", name, err)
 	}
+	if name == chronosName { // This driver needs no packages.
+		return []string{"node", filepath.Join(root, "integration", "bullmq", "chronos.js")}, nil
+	}
 	source := filepath.Join(root, "integration", strings.ToLower(name))
 	path := filepath.Join(b.dir, name)
 	line, setup := []string{path}, exec.Command("go", "build", "-o", path, ".")
@@ -98,7 +111,8 @@ func (b *bench) driver(name string) ([]string, error) {
 		line = []string{"node", filepath.Join(path, "driver.js")}
 		setup = exec.Command("npm", "ci", "--omit=dev", "--ignore-scripts", "--prefer-offline",
 			"--no-audit", "--no-fund")
-		setup.Dir, err = path, copyFiles(path, source, "driver.js", "package.json", "package-lock.json")
+		setup.Dir, err = path, copyFiles(path, source, "package.json", "package-lock.json",
+			"driver.js", "load.js")
 	}
 	if err != nil {
 		return nil, err
@@ -119,17 +133,21 @@ func copyFiles(to, from string, names ...string) error {
 	return err
 }
 
-// callDriver runs one command of a peer's driver. The usage has the CPU time of Redis.
+// callDriver runs one command of a target's driver. The usage has the server's CPU time.
 func (b *bench) callDriver(
 	ctx context.Context, t *target, command string, flags ...any,
 ) (r driverResult, u usage, _ error) {
-	line, err := b.driver(t.name)
+	name, addr, tuning := t.name, t.addr, b.driverFlags
+	if t.kind == kindChronos {
+		name, addr, tuning = chronosName, t.web, ""
+	}
+	line, err := b.driver(name)
 	if err != nil {
 		return r, u, err
 	}
 	line = slices.Concat(line,
-		[]string{command, t.addr, "--payload", string(b.contents(jobBytes)[0])},
-		strings.Fields(fmt.Sprintln(flags...)+driverTuning[t.name][command]+" "+b.driverFlags))
+		[]string{command, addr, "--payload", string(b.contents(jobBytes)[0])},
+		strings.Fields(fmt.Sprintln(flags...)+driverTuning[name][command]+" "+tuning))
 	before, err := harness.CPU(t.Pid())
 	if err != nil {
 		return r, u, err

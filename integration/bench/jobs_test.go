@@ -2,6 +2,8 @@ package main
 
 import (
 	"os/exec"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -10,25 +12,34 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
-// TestJobPeers runs each row of the peers once, at a small size. The workloads check that every job
+// TestJobPeers runs each row that has a driver once, at a small size. The workloads check that every job
 // runs once and not early.
 func TestJobPeers(t *testing.T) {
 	seeds.Long(t)
 	for _, s := range servers {
-		if s.kind != kindRedis {
+		if s.kind != kindRedis && s.name != chronosName {
 			continue
 		}
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			for _, program := range map[string][]string{
-				bullMQName: {"redis-server", "npm"}, asynqName: {"redis-server"},
+				bullMQName: {"redis-server", "npm"}, asynqName: {"redis-server"}, chronosName: {"node"},
 			}[s.name] {
 				if _, err := exec.LookPath(program); err != nil {
 					harness.Missing(t, "%s is missing; install Debian's package of that name", program)
 				}
 			}
 			b := newTestBench(t, "-redis", "-seconds=0.05", "-due-for=100ms", "-dir", t.TempDir())
-			for _, r := range b.jobRows()[:3] {
+			if s.name == chronosName {
+				t.Cleanup(func() { _ = harness.RemoveBinary() }) // A leftover file changes no result.
+				if err := b.prepareBinaries(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for _, r := range b.jobRows() {
+				if !slices.Contains(r.with, s.name) && (s.name != chronosName || !strings.HasPrefix(r.name, "over HTTP")) {
+					continue
+				}
 				target, err := b.start(s, r)
 				if err != nil {
 					t.Fatal(err)

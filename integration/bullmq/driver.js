@@ -1,35 +1,14 @@
 // Generates the benchmark's job loads with BullMQ. integration/bench runs this program, and its
 // jobs_peers.go describes the commands, the flags and the output.
 import { once } from "node:events";
-import { parseArgs } from "node:util";
 
 import { Queue, Worker } from "bullmq";
 
-const QUEUE = "bench";
-const NANOS_PER_MS = 1e6;
+import { NANOS_PER_MS, QUEUE, callConcurrently, fail, main, now, timeMiddle } from "./load.js";
 
-/**
- * @typedef {object} Load
- * @property {{host: string, port: number}} connection
- * @property {string} payload
- * @property {number} jobs
- * @property {number} seconds
- * @property {number} rate
- * @property {number} lead
- * @property {number} batch
- * @property {number} producers
- * @property {number} workers
- * @property {number} concurrency
- */
-
+/** @typedef {import("./load.js").Load} Load */
+/** @typedef {import("./load.js").Result} Result */
 /** @typedef {{payload: string, due?: number}} Data */
-
-/** @typedef {{jobs?: number, elapsed?: number, overran?: number, late?: number[]}} Result */
-
-/** @returns {number} Unix milliseconds, with a fraction */
-function now() {
-  return performance.timeOrigin + performance.now();
-}
 
 /**
  * Adds jobs with addBulk, from several connections, until it has added load.jobs or load.seconds
@@ -101,11 +80,7 @@ async function runJobs(load, onStart) {
  * @returns {Promise<Result>}
  */
 async function work(load) {
-  const confirmed = await runJobs(load, () => {});
-  const first = Math.floor(load.jobs / 10);
-  const last = load.jobs - first - 1;
-  const elapsed = Math.round((confirmed[last] - confirmed[first]) * NANOS_PER_MS);
-  return { jobs: last - first, elapsed };
+  return timeMiddle(await runJobs(load, () => {}));
 }
 
 /**
@@ -127,53 +102,18 @@ async function delay(load) {
 }
 
 /**
- * @param {unknown} error
- * @returns {never}
+ * Adds single jobs through one Queue, as the request handlers of a web server do.
+ * @param {Load} load
+ * @returns {Promise<Result>}
  */
-function fail(error) {
-  console.error(error);
-  process.exit(1);
+async function add(load) {
+  const queue = new Queue(QUEUE, { connection: load.connection });
+  await queue.waitUntilReady();
+  const result = await callConcurrently(load, () => {
+    return queue.add(QUEUE, { payload: load.payload }, { removeOnComplete: true });
+  });
+  await queue.close();
+  return result;
 }
 
-/**
- * @param {string} fallback
- * @returns {{type: "string", default: string}}
- */
-function flag(fallback) {
-  return { type: "string", default: fallback };
-}
-
-const { values, positionals } = parseArgs({
-  allowPositionals: true,
-  options: {
-    payload: flag(""),
-    jobs: flag("Infinity"),
-    seconds: flag("Infinity"),
-    rate: flag("1"),
-    lead: flag("0"),
-    batch: flag("1"),
-    producers: flag("1"),
-    workers: flag("1"),
-    concurrency: flag("1"),
-  },
-});
-/** @type {Record<string, (load: Load) => Promise<Result>>} */
-const commands = { enqueue, work, delay };
-const [command, address] = positionals;
-if (positionals.length !== 2 || !Object.hasOwn(commands, command)) {
-  fail("usage: node driver.js enqueue|work|delay HOST:PORT [flags]");
-}
-const [host, port] = address.split(":");
-const result = await commands[command]({
-  connection: { host, port: Number(port) },
-  payload: values.payload,
-  jobs: Number(values.jobs),
-  seconds: Number(values.seconds),
-  rate: Number(values.rate),
-  lead: Number(values.lead),
-  batch: Number(values.batch),
-  producers: Number(values.producers),
-  workers: Number(values.workers),
-  concurrency: Number(values.concurrency),
-});
-console.log(JSON.stringify(result));
+await main({ add, enqueue, work, delay });
