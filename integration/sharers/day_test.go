@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -21,7 +22,7 @@ import (
 )
 
 var dayLength = flag.Duration("sharers.day", 10*time.Second,
-	"minimum length of TestADayOfAQueue; its events repeat once for each full minute")
+	"minimum length of TestADayOfAQueue; its events repeat once for each full minute, and HTTP jobs then take 90 s")
 
 const (
 	deadLetterTopic = "dlq." + queueName
@@ -40,6 +41,7 @@ type day struct {
 	producer *kgo.Client
 	workers  []*dayWorker
 	log      runLog
+	mails    *mailQueue
 
 	// While the traffic runs, its goroutine owns jobs and partitions.
 	stopTraffic func()
@@ -48,7 +50,7 @@ type day struct {
 }
 
 // TestADayOfAQueue checks that everyday operation loses no job and dead-letters only the jobs that fail. It prints
-// how many jobs ran twice, and why.
+// how many jobs ran twice, and why. On a second queue, no long job of the quick starts' HTTP workers may run twice.
 func TestADayOfAQueue(t *testing.T) {
 	needAll(t)
 	t.Parallel()
@@ -57,8 +59,9 @@ func TestADayOfAQueue(t *testing.T) {
 		name string
 		run  func()
 	}{
-		{"an orderly deployment", func() { d.deploy(syscall.SIGTERM) }},
+		{"an orderly deployment", func() { d.mails.deploy(); d.deploy(syscall.SIGTERM) }},
 		{"a rolling restart", d.restartBrokers},
+		{"a move and a drain", d.moveAndDrain},
 		{"the addition of a partition", func() { d.addPartition(); d.startTraffic() }},
 		{"a deployment that kills", func() { d.deploy(syscall.SIGKILL) }},
 		{"scaling to zero and back", d.scaleToZeroAndBack},
@@ -68,16 +71,24 @@ func TestADayOfAQueue(t *testing.T) {
 	for i, event := range events {
 		t.Logf("%5.1f s: %s", time.Since(began).Seconds(), event.name)
 		d.log.locked(func() { d.log.event = event.name })
+		if i == len(events)-1 {
+			d.mails.windDown() // The last event concerns only the Kafka workers.
+		}
 		event.run()
 		<-time.After(*dayLength*time.Duration(i+1)/time.Duration(len(events)) - time.Since(began))
 	}
 	d.scaleToZero()
 	d.checkDeadLetters()
 	d.report(time.Since(began))
+	d.mails.check()
 }
 
 func startDay(t *testing.T) *day {
 	d := &day{t: t, java: buildJava(t), cluster: startThree(t), partitions: queuePartitions}
+	if isLongDay() {
+		d.cluster.Join(serverFlags...) // With a fourth broker, a move copies replicas.
+	}
+	d.mails = startMailQueue(d)
 	d.log = runLog{event: "the start", runs: map[string][]*dayWorker{}, repeats: map[string]int{}}
 	d.producer = newProducer(t, d.cluster.Addrs(), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	admin := kadm.NewClient(d.producer)
@@ -92,13 +103,20 @@ func startDay(t *testing.T) *day {
 	group.configure("share.record.lock.duration.ms", "10000")
 	group.configure("chronos.share.retry.backoff.ms", "100")
 	// The group keeps share.auto.offset.reset=latest, which must not skip the jobs of added partitions.
-	binary, err := harness.Binary()
-	must(t, err)
-	run(t, binary, "share", "reset", queueName, "--topic", queueName, "--to-earliest",
-		"--http", d.cluster.Broker(1).HTTPAddr())
+	d.chronos("share", "reset", queueName, "--topic", queueName, "--to-earliest")
 	d.startTraffic()
 	d.scaleUp()
+	d.mails.awaitWorking()
 	return d
+}
+
+func isLongDay() bool { return *dayLength >= time.Minute }
+
+// chronos runs a command against the first broker.
+func (d *day) chronos(args ...string) {
+	binary, err := harness.Binary()
+	must(d.t, err)
+	run(d.t, binary, append(args, "--bootstrap", d.cluster.Broker(1).Addr())...)
 }
 
 func (d *day) produce(partition int) {
@@ -171,6 +189,17 @@ func (d *day) restartBrokers() {
 	d.cluster.AwaitPreferred()
 }
 
+// moveAndDrain moves all partitions of the HTTP workers' queue to one leader, and then drains that broker.
+func (d *day) moveAndDrain() {
+	to, nodes, leader := []string{}, d.cluster.Nodes(), int(d.cluster.Leader(mailQueueName, 0))
+	for i := range 3 {
+		to = append(to, fmt.Sprint(nodes[(leader+i)%len(nodes)]))
+	}
+	d.chronos("topic", "move", mailQueueName, "--partition", "0,1,2", "--to", strings.Join(to, ","))
+	d.chronos("cluster", "drain", to[0])
+	d.chronos("cluster", "drain", to[0], "--undo")
+}
+
 // addPartition stops the traffic, and replaces the producer by one that knows the new partition.
 func (d *day) addPartition() {
 	d.stopTraffic()
@@ -194,7 +223,7 @@ func (d *day) addPartition() {
 func (d *day) scaleToZero() {
 	d.stopTraffic()
 	d.flush()
-	d.awaitLag(0)
+	d.awaitLag(queueName, 0)
 	d.stopWorkers(d.workers, syscall.SIGTERM)
 	d.workers = nil
 	for _, job := range d.jobs {
@@ -212,14 +241,14 @@ func (d *day) scaleToZeroAndBack() {
 	for range jobsPerBurst {
 		d.produce(d.partitions - 1)
 	}
-	d.awaitLag(jobsPerBurst)
+	d.awaitLag(queueName, jobsPerBurst)
 	d.startTraffic()
 	d.scaleUp()
 }
 
-func (d *day) awaitLag(want int) {
+func (d *day) awaitLag(name string, want int) {
 	must(d.t, harness.Eventually(workMax, func() error {
-		response, err := http.Get("http://" + d.cluster.Broker(1).HTTPAddr() + "/v1/shares/" + queueName)
+		response, err := http.Get("http://" + d.cluster.Broker(1).HTTPAddr() + "/v1/shares/" + name)
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,6 @@
 // also enables TestOrderAndLimitsSurviveKills, and TestADayOfAQueue, whose length -sharers.day
 // sets.
 //
-// The tests need Python 3 with pip, and a JDK and Maven for Java. They download the client
-// libraries.
+// The tests need Python 3 with pip, a JDK and Maven for Java, and Node.js for the day. They
+// download the client libraries.
 package sharers

@@ -62,7 +62,7 @@ func TestOrderAndLimitsSurviveKills(t *testing.T) {
 		d.cluster.AwaitInSync()
 	}
 	d.awaitJobs(len(records))
-	d.awaitLag(0)
+	d.awaitLag(queueName, 0)
 	var runs []timing
 	d.log.locked(func() { runs = slices.Clone(d.log.timings) })
 	slices.SortFunc(runs, func(a, b timing) int { return cmp.Compare(a.start, b.start) })
