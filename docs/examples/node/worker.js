@@ -49,5 +49,6 @@ async function work() {
 
 const stop = () => (stopping = true);
 process.once("SIGINT", stop).once("SIGTERM", stop);
-const loops = await Promise.allSettled(Array.from({ length: CONCURRENCY }, () => work().finally(stop)));
-for (const loop of loops) if (loop.status === "rejected") throw loop.reason;
+const loops = Array.from({ length: CONCURRENCY }, () => work().finally(stop));
+await Promise.allSettled(loops); // If one loop fails, the others finish their jobs.
+await Promise.all(loops);
