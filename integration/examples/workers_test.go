@@ -48,7 +48,7 @@ func startWorker(t *testing.T, q quickStart, urls ...string) (*exec.Cmd, *bufio.
 	t.Cleanup(cancel)
 	program, file, _ := strings.Cut(q.worker, " ")
 	cmd := exec.CommandContext(ctx, program, file)
-	cmd.Dir, cmd.Env = filepath.Join(root, q.dir()), append(os.Environ(), "CHRONOS_URLS="+strings.Join(urls, ","))
+	cmd.Dir, cmd.Env = filepath.Join(root, q.dir()), append(os.Environ(), "BROKER_URLS="+strings.Join(urls, ","))
 	output, err := cmd.StdoutPipe()
 	if err == nil {
 		cmd.Stderr = cmd.Stdout

@@ -129,7 +129,7 @@ func (q *mailQueue) startWorker(line []string, first int) {
 		urls = append(urls, "http://"+brokers[(first+i)%len(brokers)].HTTPAddr())
 	}
 	w := &mailWorker{cmd: exec.CommandContext(t.Context(), line[0], line[1:]...), working: make(chan struct{})}
-	w.cmd.Env = append(os.Environ(), "CHRONOS_URLS="+strings.Join(urls, ","))
+	w.cmd.Env = append(os.Environ(), "BROKER_URLS="+strings.Join(urls, ","))
 	output, err := w.cmd.StdoutPipe()
 	must(t, err)
 	w.cmd.Stderr = w.cmd.Stdout

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 /** @typedef {{receipt: string, attempt: number, value: string}} Job */
 
-const URLS = (process.env.CHRONOS_URLS || "http://127.0.0.1:8080").split(",");
+const URLS = (process.env.BROKER_URLS || "http://127.0.0.1:8080").split(",");
 const QUEUE = "quickstart-mails";
 const CONCURRENCY = 4;
 let broker = 0;

@@ -7,7 +7,7 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-URLS = (os.environ.get("CHRONOS_URLS") or "http://127.0.0.1:8080").split(",")
+URLS = (os.environ.get("BROKER_URLS") or "http://127.0.0.1:8080").split(",")
 QUEUE, CONCURRENCY = "quickstart-mails", 4
 broker, stopping = 0, threading.Event()
 
