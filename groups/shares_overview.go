@@ -13,6 +13,7 @@ type ShareOverview struct {
 	Members    int
 	Subscribed []string // the topics that its members subscribe to and may read
 	Partitions []share.Progress
+	IsBraking  bool // see share.Group.IsBraking
 }
 
 // ShareLag is the lag of a share group in one partition. Unknown values are -1.
@@ -27,8 +28,10 @@ func (g *group) appendShareOverview(all []ShareOverview) []ShareOverview {
 	if g.shares == nil {
 		return all
 	}
-	return append(all,
-		ShareOverview{g.id, g.shares.Size(), g.shares.Subscribed(), g.shares.Progress(g.env.o.Topics())})
+	return append(all, ShareOverview{
+		g.id, g.shares.Size(), g.shares.Subscribed(), g.shares.Progress(g.env.o.Topics()),
+		g.shares.IsBraking(),
+	})
 }
 
 // ShareOverviews returns the share groups that are loaded here, in no order.

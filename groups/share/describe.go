@@ -27,6 +27,16 @@ type MemberDescription struct {
 	IsBraking   bool                `json:"IsBraking,omitempty"`
 }
 
+// IsBraking reports whether a member takes the destination of its jobs for down.
+func (g *Group) IsBraking() bool {
+	for _, m := range g.members {
+		if m.isBraking {
+			return true
+		}
+	}
+	return false
+}
+
 // Progress is the durable state of one partition.
 type Progress struct {
 	Partition Partition `json:"Partition"`

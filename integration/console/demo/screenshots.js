@@ -84,7 +84,7 @@ export async function takeManualImages(site, dir) {
   await page.getByText(/^\d+ Show the queues/).waitFor();
   await save('overview', 940);
   await open(page, site, '#/queues/webhooks?state=dead');
-  await save('queue', 700);
+  await save('queue', 1100);
   await open(page, site, '#/pending/new?topic=reports');
   await page.getByLabel('Value').fill('{"report": "daily-sales"}');
   await page.getByLabel('Cron', { exact: true }).check();

@@ -39,17 +39,16 @@ test('the commands for topics, records, groups and queues', async ({ page, deplo
   await ui.refresh(page);
   await expect(ui.rows(page)).toHaveCount(1);
 
-  const [create, add, work] = await suggested('#/queues');
-  await server.shell(`${create} && ${add}`);
-  await (await expectOutput(work)).stop();
+  await server.shell((await suggested('#/queues'))[0]);
+  await ui.visit(page, '#/queues');
+  await expect(ui.rows(page)).toHaveCount(1);
 
   const group = `it's "$HOME" & more`;
   await server.chronos(['queue', 'create', 'tasks', `--group=${group}`]);
   const route = `#/queues/${encodeURIComponent(group)}`;
   await server.shell((await suggested(route, 'Jobs'))[0]);
-  await expectOutput((await suggested(route, 'Workers'))[0]);
-  await ui.refresh(page);
-  await expect(ui.rows(ui.card(page, 'Workers'))).toHaveCount(1);
+  await ui.visit(page, route);
+  await expect(ui.rows(ui.card(page, 'Jobs'))).toHaveCount(1);
 });
 
 test('the commands for pending records and for security', async ({ page, server }) => {

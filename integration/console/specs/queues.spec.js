@@ -17,7 +17,7 @@ test('a queue shows its jobs in every state, and retries, drops and redrives the
     await open(page, server);
     await expect(ui.fact(page, 'Dead jobs')).toHaveText(/^4 /);
     await ui.link(page, 'Show the queues').click();
-    await expect(ui.cells(page, 'mails')).toHaveText([/mails/, 'Active', '1', '2', '1', '1', '4']);
+    await expect(ui.cells(page, 'mails')).toHaveText('mails Active 1 0 2 1 1 1 4'.split(' '));
     await ui.link(page, 'mails').click();
     await expect(jobs).toHaveCount(9);
     const keys = { Ready: 'max zoe', Running: 'kim', Retrying: 'ann', Blocked: 'ann' };

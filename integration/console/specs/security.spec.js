@@ -146,6 +146,7 @@ test('a restricted user sees and changes only what the ACLs allow', async ({ pag
     // The queue is ordered by key, so the page must not claim that it has no limits.
     await expect(ui.card(page, 'Limits')).toContainText('DescribeConfigs');
     await expect(ui.card(page, 'Limits')).not.toContainText(/Off|No limit/);
+    await expect(ui.card(page, 'Retry policy')).toContainText('DescribeConfigs');
     await expectDenied('Pause queue', 'Pause queue', /AlterConfigs/);
     expect((await secure.api('GET', 'v1/shares/orders-mail/limits')).paused).toBe(false);
     await ui.button(page, 'Drop orders-mail/0/8').click();

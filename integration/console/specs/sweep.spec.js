@@ -100,8 +100,15 @@ test('the pages of queues, groups, the cluster and security', async ({ page, sec
   await logIn(page, secure, secure.admin);
   await open(page, secure);
   await sweep(page, {
-    ...plain(`queues queues/${queue}/${queue}/0/2 groups cluster`),
-    [`queues/${queue}`]: ['Pause queue', 'Redrive dead jobs', 'Edit limits', /^Drop/],
+    queues: ['Create a queue'],
+    ...plain(`queues/${queue}/${queue}/0/2 groups cluster`),
+    [`queues/${queue}`]: [
+      'Pause queue',
+      'Redrive dead jobs',
+      'Edit limits',
+      'Drop all',
+      /^Drop order/,
+    ],
     security: ['Add a user', 'Change password of reader', 'Delete reader'],
     'security/acls': ['Add ACLs', /^Delete/],
     'groups/analytics-export': ['Reset offsets'],

@@ -163,7 +163,7 @@ func (b *JobFilter) filter() (f shares.Filter, err error) {
 var (
 	jobsQuery = []string{
 		"state", "topic", "partition", "offset", "key", "key_base64", "id", "id_base64", "failure",
-		"values", "limit", "cursor",
+		"values", "first_per_partition", "limit", "cursor",
 	}
 	jobQuery  = []string{"dead_letter"}
 	jobStates = []ledger.JobState{
@@ -203,10 +203,11 @@ func (q query) jobs() (jobs shares.JobQuery, err error) {
 	if err == nil && states != nil {
 		jobs.States, err = parseStates(strings.Split(*states, ","))
 	}
-	if values := text("values"); values != nil {
-		if jobs.Values, err = strconv.ParseBool(*values); err != nil {
-			err = invalidf("values is %.40q; want true or false", *values)
-		}
+	if err == nil {
+		jobs.Values, err = q.boolean("values")
+	}
+	if err == nil {
+		jobs.FirstPerPartition, err = q.boolean("first_per_partition")
 	}
 	if err == nil && (*limit < 1 || *limit > limitMax) {
 		err = invalidf("limit is %d; want 1 to %d", *limit, limitMax)

@@ -1300,6 +1300,11 @@ paths:
       operationId: describeShare
       x-permission: Describe on the group and on the topics of its members
       summary: Show a share group's members and its progress in each partition
+      parameters:
+        - name: details
+          in: query
+          description: Add the scheduled jobs, the retry policies and the history. This asks every broker
+          schema: { type: boolean, default: false }
       responses:
         "200":
           description: The group's durable state
@@ -1420,6 +1425,10 @@ paths:
           in: query
           description: Filter by a part of the reason of the last failure, in any letter case
           schema: { type: string, minLength: 1 }
+        - name: first_per_partition
+          in: query
+          description: List only the first matching job of each partition, and no dead letters. This finds the oldest job
+          schema: { type: boolean, default: false }
         - name: values
           in: query
           description: Include the first 256 bytes of each value. A dead job needs Read on its own topic for that
@@ -3450,6 +3459,20 @@ components:
             dead-letter topic, or if a partition of that topic has no leader
         dead_is_estimate: { type: boolean, description: "The server has not read all dead letters, or their topic is compacted" }
         partial: { type: boolean, description: "A partition's leader has not responded, so ready is a lower bound" }
+        scheduled:
+          type: integer
+          description: The pending records of the group's topics. Only in a list with counts, or with details; absent if 0
+    RetryPolicy:
+      type: object
+      description: The values in effect, after all defaults and overrides
+      required: [attempts, lock_ms, backoff_ms, backoff_factor, backoff_max_ms, backoff_jitter]
+      properties:
+        attempts: { type: integer }
+        lock_ms: { type: integer }
+        backoff_ms: { type: integer, description: The wait before the first retry }
+        backoff_factor: { type: number }
+        backoff_max_ms: { type: integer }
+        backoff_jitter: { type: number, description: The largest fraction by which a wait is extended }
     Receive:
       type: object
       additionalProperties: false
@@ -3556,6 +3579,7 @@ components:
               limits:
                 description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group
                 $ref: "#/components/schemas/ShareLimits"
+              braking: { type: boolean, description: "Only with counts; absent unless a member's brake is engaged" }
               http_workers: { type: integer, description: "Only with counts; as in Share" }
               members: { type: integer, description: "Only with counts, like topics and jobs" }
               topics: { type: array, items: { type: string }, description: The topics in which the group has state or subscribers }
@@ -3573,6 +3597,42 @@ components:
         limits:
           description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group
           $ref: "#/components/schemas/ShareLimits"
+        unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
+        sources:
+          type: array
+          description: Only with details. The group's topics that the caller may describe
+          items:
+            type: object
+            required: [topic, scheduled]
+            properties:
+              topic: { type: string }
+              scheduled: { type: integer, description: The topic's pending records }
+              retry:
+                description: Absent if the caller lacks DescribeConfigs on the group or on the topic
+                $ref: "#/components/schemas/RetryPolicy"
+        history:
+          type: object
+          description: >-
+            Only with details, and if the caller may describe all of the group's topics. It covers up to ten minutes,
+            and starts again when the group's coordinator restarts or changes
+          required: [step_ms, points]
+          properties:
+            step_ms: { type: integer }
+            points:
+              type: array
+              description: Oldest first. The rates are in jobs per second
+              items:
+                type: object
+                required: [at_ms, ready, running, retrying, blocked, completed_rate, dead_rate, dropped_rate]
+                properties:
+                  at_ms: { type: integer }
+                  ready: { type: integer }
+                  running: { type: integer }
+                  retrying: { type: integer }
+                  blocked: { type: integer }
+                  completed_rate: { type: number }
+                  dead_rate: { type: number }
+                  dropped_rate: { type: number }
         dead_letter_topic_hidden:
           type: boolean
           description: The group has a dead-letter topic, but the caller may not see its name

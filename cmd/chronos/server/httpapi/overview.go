@@ -61,6 +61,8 @@ type JobCounts struct {
 	DeadIsEstimate bool   `json:"dead_is_estimate,omitempty"`
 	// IsPartial means that Ready leaves out a partition whose leader has not responded.
 	IsPartial bool `json:"partial,omitempty"`
+	// Scheduled is counted only for a list with counts, and for a Share with details.
+	Scheduled int64 `json:"scheduled,omitempty"`
 }
 
 func (c *call) jobCounts(
@@ -171,7 +173,7 @@ func (c *call) addCounts(list *ShareList, page []shares.Listed) {
 			})
 		}
 	}
-	all, unreachable := c.shares.Count(c.ctx, queries)
+	all, pending, unreachable := c.countWithPending(queries)
 	list.Unreachable = sortedSet(append(list.Unreachable, unreachable...))
 	isHidden := func(topic string) bool { return !c.seesTopic(acl.Describe, topic) }
 	for i, l := range page {
@@ -183,7 +185,10 @@ func (c *call) addCounts(list *ShareList, page []shares.Listed) {
 		g := &list.Groups[i]
 		g.HTTPWorkers = counts.HTTPWorkers
 		g.MemberCount, g.Topics = &counts.Members, slices.DeleteFunc(sortedSet(topics), isHidden)
-		g.Jobs = c.jobCounts(counts.Topics, counts.DeadLetters)
+		g.Jobs, g.IsBraking = c.jobCounts(counts.Topics, counts.DeadLetters), counts.IsBraking
+		for _, topic := range g.Topics {
+			g.Jobs.Scheduled += pending[topic]
+		}
 	}
 }
 

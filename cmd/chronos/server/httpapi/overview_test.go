@@ -70,7 +70,7 @@ func TestSharePages(t *testing.T) {
 		x.expect(x.as("admin", "GET /v1/shares?"+query), 400, want)
 	}
 	x.shares.Fail(1, errFailed)
-	x.expect(x.as("admin", "GET /v1/shares?counts=true"), 200, `"unreachable":[2]`)
+	x.expect(x.as("admin", "GET /v1/shares?counts=true"), 200, `"unreachable":[2,3]`) // The overview lacks 3.
 
 	x.SetACLs(grant(acl.OfGroup("idle"), acl.Describe)...) // A cursor must not name a hidden group.
 	x.expect(x.as("alice", "GET /v1/shares?limit=1"), 200, "idle", "!next_cursor")

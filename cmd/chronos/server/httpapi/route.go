@@ -276,7 +276,7 @@ var routes = []route{
 	},
 	{method: "GET", path: "/v1/shares", query: sharesQuery, check: onListedGroups, handle: listShares},
 	{
-		method: "GET", path: sharePath, monitors: true,
+		method: "GET", path: sharePath, query: []string{"details"}, monitors: true,
 		check: onGroup(acl.Describe), handle: describeShare,
 	},
 	{

@@ -86,6 +86,7 @@ type ShareListed struct {
 	MemberCount *int       `json:"members,omitempty"`
 	Topics      []string   `json:"topics,omitzero"`
 	HTTPWorkers int        `json:"http_workers,omitempty"`
+	IsBraking   bool       `json:"braking,omitempty"` // only in a list; Share has it for each member
 }
 
 func (c *call) shareListed(group, state string, s *shares.Settings) ShareListed {
@@ -133,6 +134,11 @@ type Share struct {
 	Runnable *int64 `json:"runnable,omitempty"`
 	// HidesDeadLetterTopic is set if the group has a dead-letter topic that the caller may not see.
 	HidesDeadLetterTopic bool `json:"dead_letter_topic_hidden,omitempty"`
+
+	// Only a request for details gets these fields.
+	Sources     []ShareSource `json:"sources,omitempty"`
+	History     *ShareHistory `json:"history,omitempty"`
+	Unreachable []int32       `json:"unreachable,omitempty"`
 }
 
 // ShareMember is a member of a share group.
@@ -205,6 +211,10 @@ func (c *call) hideTopics(d *shares.Description) error {
 }
 
 func describeShare(c *call) (any, error) {
+	hasDetails, err := c.query.boolean("details")
+	if err != nil {
+		return nil, err
+	}
 	d, err := c.shares.Describe(c.ctx, c.group())
 	if err != nil {
 		return nil, err
@@ -233,7 +243,9 @@ func describeShare(c *call) (any, error) {
 		s.Partitions = append(s.Partitions, sharePartitionOf(&p))
 	}
 	s.HTTPWorkers = d.HTTPWorkers
-	s.Jobs = c.describedJobs(&d)
+	if s.Jobs = c.describedJobs(&d); hasDetails {
+		c.addDetails(&s, &d)
+	}
 	return s, nil
 }
 

@@ -30,6 +30,8 @@ type CountQuery struct {
 	Unfinished bool   `json:"Unfinished"`
 	// DeadLetters needs Read on the group's dead-letter topic.
 	DeadLetters bool `json:"DeadLetters"`
+	// Details asks for Counts.Retries and Counts.History. The first release ignores it.
+	Details bool `json:"Details,omitempty"`
 }
 
 // Counts holds the numbers of one group.
@@ -40,6 +42,11 @@ type Counts struct {
 	// DeadLetters is nil if it was not requested, or is unknown.
 	DeadLetters *LetterCount `json:"DeadLetters"`
 	HTTPWorkers int          `json:"HTTPWorkers,omitempty"` // see Node.HTTPWorkers
+	IsBraking   bool         `json:"IsBraking,omitempty"`
+
+	// Retries has an entry for each topic of the group.
+	Retries map[string]RetryPolicy `json:"Retries,omitempty"`
+	History []Point                `json:"History,omitempty"` // one for each HistoryStep, oldest first
 }
 
 // TopicCounts counts a group's unfinished jobs in one topic.
@@ -147,8 +154,12 @@ func (n *Node) handleCount(ctx context.Context, _ string, q *[]CountQuery) ([]*C
 		if !ok {
 			continue
 		}
-		if all[i] = (&Counts{Members: g.Members, Subscribed: g.Subscribed}); one.Unfinished {
+		all[i] = &Counts{Members: g.Members, Subscribed: g.Subscribed, IsBraking: g.IsBraking}
+		if one.Unfinished {
 			measured[i] = g
+		}
+		if one.Details {
+			all[i].Retries, all[i].History = n.retryPolicies(&g), n.monitor.historyOf(g.ID).points()
 		}
 		if one.DeadLetters {
 			letterTopics[g.ID] = n.o.Replicas.Image().Topic(n.config(g.ID).DeadLetterTopic)

@@ -65,6 +65,8 @@ type JobQuery struct {
 	Limit  int
 	Cursor string
 	Values bool // sets Summary.Value
+	// FirstPerPartition selects only the first matching job of each partition, and no dead letter.
+	FirstPerPartition bool
 	// Sees is required. The page leaves out the topics on which the caller lacks Read.
 	Sees TopicCheck
 	// end, unless it is 0, is the offset at which to stop in the cursor's partition.
@@ -132,7 +134,8 @@ func (l *jobList) addPage(at cursor) (err error) {
 	if q.Cursor == "" || at.topic != "" {
 		err, at = l.addUnfinished(at), cursor{}
 	}
-	if err != nil || l.page.Next != "" || !hasState(q.States, ledger.JobDead) || !l.hasLetterTopic() {
+	if err != nil || l.page.Next != "" || q.FirstPerPartition ||
+		!hasState(q.States, ledger.JobDead) || !l.hasLetterTopic() {
 		return err
 	}
 	if l.page.HidesDeadLetters = !q.Sees(acl.Read, l.DeadLetterTopic); l.page.HidesDeadLetters {
@@ -178,7 +181,13 @@ func (l *jobList) addUnfinished(at cursor) error {
 			return needsUpgrade(err)
 		}
 		// A leader of the first release applies only a part of the filter.
-		for _, j := range slices.DeleteFunc(a.Jobs, func(j listedJob) bool { return !q.hasJob(&j) }) {
+		a.Jobs = slices.DeleteFunc(a.Jobs, func(j listedJob) bool { return !q.hasJob(&j) })
+		if l.q.FirstPerPartition {
+			if a.Room.Jobs = l.room.Jobs - len(a.Jobs); len(a.Jobs) > 0 {
+				a.Next = batch.NoOffset
+			}
+		}
+		for _, j := range a.Jobs {
 			l.page.Jobs = append(l.page.Jobs, Job{
 				Topic: p.Topic, Partition: p.Index, Job: j.Job, Summary: j.Summary,
 				Owner: l.member(j.Job.Member),
@@ -198,6 +207,9 @@ func (l *jobList) requestFor(p *Partition, from batch.Offset) (q jobsRequest, ok
 	q = jobsRequest{
 		From: from, End: math.MaxInt64, States: l.q.States, Content: l.q.Content, Room: l.room,
 		Undelivered: p.End - batch.Offset(p.Undelivered), Values: l.q.Values,
+	}
+	if l.q.FirstPerPartition {
+		q.Room.Jobs = 1
 	}
 	if at := l.q.Offset; at != nil {
 		q.From, q.End = max(from, *at), min(*at, math.MaxInt64-1)+1

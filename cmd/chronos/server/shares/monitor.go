@@ -40,6 +40,7 @@ type monitor struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		lags      map[string][]groups.ShareLag // by group; each round replaces the map
+		histories map[string]history           // like lags
 		retention finding                      // from the last retention pass
 		reports   map[int32]receivedReport     // latest report of each broker
 	}
@@ -103,11 +104,13 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		func(a, b groups.ShareOverview) int { return strings.Compare(a.ID, b.ID) })
 	trends, lags, visits := map[string]trend{}, map[string][]groups.ShareLag{}, map[int32][]visit{}
 	var drops []drop
+	histories := make(map[string]history, len(overviews))
 	stalls, image := map[string]stall{}, n.o.Replicas.Image()
 	for i, partitions := range n.measure(m.ctx, overviews...) {
 		g := &overviews[i]
 		t := m.trends[g.ID].next(partitions, n.o.Replicas.Clock().Elapsed())
 		trends[g.ID], lags[g.ID] = t, lagsOf(partitions)
+		histories[g.ID] = m.historyOf(g.ID).next(partitions, n.o.Replicas.Clock().Elapsed())
 		if len(t.backlogs) > 0 && g.Members > 1 {
 			// It fails only if the group has moved to another broker or was deleted.
 			_ = n.o.Groups.AssignIdleShareMembers(g.ID, t.backlogs)
@@ -131,7 +134,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 	m.trends, r.Drops, r.Node = trends, dropFinding(drops), n.o.Replicas.NodeID()
 	m.stalls, r.KeyOrder = stalls, n.keys.finding(image, n.o.Replicas.Clock().Elapsed())
 	m.mu.Lock()
-	m.mu.lags, r.Retention = lags, m.mu.retention
+	m.mu.lags, m.mu.histories, r.Retention = lags, histories, m.mu.retention
 	m.mu.Unlock()
 	m.send(visits, &r)
 }

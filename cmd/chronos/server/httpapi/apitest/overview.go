@@ -41,6 +41,12 @@ func (s *Shares) Count(
 		if left := g.deadLetters[g.next:]; q.DeadLetters {
 			c.DeadLetters = &shares.LetterCount{Count: int64(len(left) - strings.Count(left, "o"))}
 		}
+		if q.Details {
+			c.Retries, c.History = map[string]shares.RetryPolicy{}, []shares.Point{{Ready: 7}, {Ready: 8}}
+			for topic := range c.Topics {
+				c.Retries[topic] = shares.RetryPolicy{Attempts: 5}
+			}
+		}
 		all[string(q.Group)] = c
 	}
 	return all, nil

@@ -95,6 +95,32 @@ function frame({ from, step, steps }, top, format, labelsMax, shapes, interactio
   );
 }
 
+/** A line chart covers at least this much time, so that its first points are not wide. */
+const chartMsMin = 60_000;
+
+/**
+ * Turns points in time into the series of a line chart.
+ * @template {string} Field
+ * @param {object} history
+ * @param {number} history.step_ms
+ * @param {({at_ms: number} & Partial<Record<NoInfer<Field>, number>>)[]} history.points
+ * @param {number} now
+ * @param {string} label
+ * @param {[name: string, color: number, field: Field][]} lines
+ */
+export function chartOf({ step_ms: step, points }, now, label, lines) {
+  const last = points.at(-1)?.at_ms ?? now;
+  const from = Math.min(points[0]?.at_ms ?? now, last - chartMsMin);
+  const steps = Math.round((last - from) / step) + 1;
+  const byStep = new Map(points.map((point) => [Math.round((point.at_ms - from) / step), point]));
+  const series = lines.map(([name, color, field]) => ({
+    name,
+    color,
+    values: Array.from({ length: steps }, (_, i) => byStep.get(i)?.[field]),
+  }));
+  return { label, from, step, steps, series };
+}
+
 /**
  * Draws a line for each series. The lines have gaps where values are missing.
  * @param {Chart} chart

@@ -18,15 +18,26 @@ const path = '/v1/shares/{group}/jobs/{topic}/{partition}/{offset}';
 
 /** @type {Record<string, [label: string, tone: ui.Tone]>} */
 export const jobStates = {
+  scheduled: ['Scheduled', 'plain'],
   ready: ['Ready', 'plain'],
-  acquired: ['Running', 'info'],
-  waiting: ['Retrying', 'warn'],
+  running: ['Running', 'info'],
+  retrying: ['Retrying', 'warn'],
   blocked: ['Blocked', 'plain'],
   dead: ['Dead', 'bad'],
 };
 
-/** @param {Job} job */
-export const stateBadge = ({ state }) => ui.badge(...(jobStates[state] ?? [state, 'plain']));
+/** The API's JSON, and links from the first release, have other names for two states. */
+const stateAliases = new Map([
+  ['acquired', 'running'],
+  ['waiting', 'retrying'],
+]);
+
+/** @param {string} name */
+export const stateOf = (name) => stateAliases.get(name) ?? name;
+
+/** @param {{state: string}} job */
+export const stateBadge = ({ state }) =>
+  ui.badge(...(jobStates[stateOf(state)] ?? [state, 'plain']));
 
 /** @param {{topic: string, partition: number, offset: number}} job */
 export const jobName = ({ topic, partition, offset }) => `${topic}/${partition}/${offset}`;
@@ -63,7 +74,7 @@ export function jobButtons(group, job, isInList) {
   const retry = act(async () => {
     finish(await post(`${path}/retry`, params));
     return state === 'dead'
-      ? `Job ${name} was queued again, as a new job. When a worker finishes it, it counts as succeeded.`
+      ? `Job ${name} was queued again, as a new job. When a worker finishes it, it counts as completed.`
       : `Job ${name} is ready for a worker.`;
   });
   const drop = () =>
@@ -162,7 +173,7 @@ export async function jobPage({ params: [group = '', topic, partition, offset], 
     };
   } catch (error) {
     if (!(error instanceof Problem) || error.kind !== 'unknown-job') throw error;
-    const text = 'It has succeeded, or it was dropped or redriven.';
+    const text = 'It was completed, dropped or redriven.';
     const body = h('div', { class: 'card' }, ui.empty('This job is not in the queue.', text));
     return { title: 'Job not in the queue', parents, body };
   }

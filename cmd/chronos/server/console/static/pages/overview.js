@@ -1,7 +1,7 @@
 // The overview: health, traffic, lateness, pending records, the last backup and limits.
 
 import { get, pageSize } from '../lib/api.js';
-import { lineChart } from '../lib/charts.js';
+import { chartOf, lineChart } from '../lib/charts.js';
 import { h } from '../lib/dom.js';
 import { current, href, refresh } from '../lib/location.js';
 import { compact, count, duration, plural, second, size, sum } from '../lib/numbers.js';
@@ -15,10 +15,6 @@ import { noPendingRecords, scheduleButton } from './pending_actions.js';
 /** @typedef {import('../lib/api.js').Schemas['Overview']} Overview */
 /** @typedef {import('../lib/api.js').Schemas['LastBackup']} LastBackup */
 /** @typedef {NonNullable<Overview['traffic']>} Traffic */
-/** @typedef {Traffic['points'][number]} Point */
-
-/** The charts cover at least this much time, so that a new server's first points are not wide. */
-const chartMsMin = 60_000;
 
 /** The headline figures cover this much time. */
 const recentMs = 10_000;
@@ -108,25 +104,6 @@ function conditionNotice({ name, broker, level, what, do: remedy, seconds }) {
     h('p', {}, 'What to do: ', printable(remedy, 1000)),
     h('p', { class: 'hint' }, `${name}${where}${since}`),
   );
-}
-
-/**
- * @param {Traffic} traffic
- * @param {number} now
- * @param {string} label
- * @param {[name: string, color: number, field: keyof Point][]} lines
- */
-function chartOf({ step_ms: step, points }, now, label, lines) {
-  const last = points.at(-1)?.at_ms ?? now;
-  const from = Math.min(points[0]?.at_ms ?? now, last - chartMsMin);
-  const steps = Math.round((last - from) / step) + 1;
-  const byStep = new Map(points.map((point) => [Math.round((point.at_ms - from) / step), point]));
-  const series = lines.map(([name, color, field]) => ({
-    name,
-    color,
-    values: Array.from({ length: steps }, (_, i) => byStep.get(i)?.[field]),
-  }));
-  return { label, from, step, steps, series };
 }
 
 /**

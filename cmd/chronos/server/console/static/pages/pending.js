@@ -114,9 +114,10 @@ function cancelAll(filter, { records }) {
  */
 function moveAll(filter, { records }, isNow) {
   const label = isNow ? `Deliver ${records} now` : `Move ${records}`;
+  const usesRuns = 'For a recurring record, this uses up the next run. It is not an extra run.';
   ask({
     title: `${label}?`,
-    body: [describe(filter), !isNow && actions.dueFields()],
+    body: [describe(filter), isNow ? h('p', {}, usesRuns) : actions.dueFields()],
     confirm: label,
     run: (values, progress) =>
       changeAll(isNow ? 'Released' : 'Moved', progress, (previous) => {

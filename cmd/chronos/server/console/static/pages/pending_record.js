@@ -37,10 +37,16 @@ function buttons({ topic, partition, position, due_ms: due, recurrence }) {
         return `The record is now due on ${dateTime(moved)}, ${relative(moved)}.`;
       },
     });
+  const usesRun =
+    'This uses up the next run of this recurring record, so nothing is delivered on ' +
+    `${dateTime(due)}. For an extra run, schedule a separate record instead.`;
   const deliver = () =>
     ask({
       title: 'Deliver this record now?',
-      body: h('p', {}, `${dueNow} Consumers will see it at once, unless the topic is paused.`),
+      body: [
+        h('p', {}, `${dueNow} Consumers will see it at once, unless the topic is paused.`),
+        recurrence && ui.notice('warn', 'recurring', usesRun),
+      ],
       confirm: 'Deliver now',
       async run() {
         checked(await post(`${path}/now`, params));

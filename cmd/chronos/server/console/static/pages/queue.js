@@ -1,133 +1,163 @@
-// One share group: its jobs, workers and limits.
+// One share group: its counts, charts, workers, retry policy and limits.
 
-import { get, ifAllowed, search } from '../lib/api.js';
+import { Problem, get, ifAllowed } from '../lib/api.js';
+import { chartOf, lineChart } from '../lib/charts.js';
 import { h } from '../lib/dom.js';
-import { field, filters, input } from '../lib/forms.js';
-import { href, withQuery } from '../lib/location.js';
-import { count, sum } from '../lib/numbers.js';
+import { href } from '../lib/location.js';
+import { compact, count, duration, plural, second } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
-import { dataOf, shellWord, userText } from '../lib/text.js';
-import { time } from '../lib/time.js';
+import { userText } from '../lib/text.js';
+import { now, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
-import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge } from './job.js';
+import { jobHref, jobName } from './job.js';
 import { limitsButton, pauseButton, prioritiesOf, redriveButton } from './queue_actions.js';
-import { deadCount, queueBadge, readyCount } from './queues.js';
-import { refusalOf } from './records.js';
+import { filterOf, isSearch, jobsCard, totalOf } from './queue_jobs.js';
+import { brakeBadge, deadCount, queueBadge, readyCount, scheduledCount } from './queues.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {import('../lib/text.js').Data} Data */
-
-/** The list of jobs is short, so that the workers and the limits are not far below. */
-const jobsPageSize = 15;
 
 /** The page shows this many workers and topics. */
 const workersMax = 50;
 const topicsMax = 10;
 
-/** @param {Schemas['Share']} share */
-function headlines({ jobs, partitions }) {
-  const accepted = sum(partitions.map((partition) => partition.accepted ?? 0));
-  return ui.figures([
+/**
+ * Finds the oldest job that is due and not finished. It is the first job of some partition.
+ * @param {Data} group
+ * @returns {Promise<{job?: Schemas['Job'] | undefined, isPartial: boolean}>}
+ */
+async function oldestJob(group) {
+  const query = { group, state: 'ready,running,retrying,blocked', first_per_partition: true };
+  try {
+    const page = await get('/v1/shares/{group}/jobs', query);
+    const [job] = page.jobs
+      .filter((one) => (one.timestamp_ms ?? 0) > 0)
+      .sort((a, b) => (a.timestamp_ms ?? 0) - (b.timestamp_ms ?? 0));
+    return { job, isPartial: !!page.next_cursor };
+  } catch (error) {
+    if (!(error instanceof Problem)) throw error;
+    return { isPartial: true }; // The list of jobs reports the cause.
+  }
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Share']} share
+ * @param {Awaited<ReturnType<typeof oldestJob>>} oldest
+ */
+function oldestFigure(group, { lag }, { job, isPartial }) {
+  const label = 'Oldest job';
+  if (!job) return { label, value: '–', note: isPartial || lag > 0 ? 'not known' : 'none is due' };
+  const seconds = Math.floor((now() - (job.timestamp_ms ?? 0)) / second);
+  const age = seconds < 1 ? '< 1 s' : duration(seconds * second);
+  const note = ui.link(jobHref(group, job), 'Show the job');
+  return { label, value: `${isPartial ? 'at least ' : ''}${age}`, note };
+}
+
+/**
+ * @param {Schemas['Share']} share
+ * @param {ReturnType<typeof oldestFigure>} oldest
+ */
+function headlines(share, oldest) {
+  const { jobs } = share;
+  const dropped = totalOf(share, 'dropped');
+  const figures = ui.figures([
+    { label: 'Scheduled', value: scheduledCount(jobs), note: 'not yet due' },
     { label: 'Ready', value: readyCount(jobs), note: 'waiting for a worker' },
     { label: 'Running', value: count(jobs?.running), note: 'held by a worker' },
     { label: 'Retrying', value: count(jobs?.retrying), note: 'waiting for a retry' },
-    !!jobs?.blocked && {
-      label: 'Blocked',
-      value: count(jobs.blocked),
-      note: 'waiting for their key',
-    },
+    { label: 'Blocked', value: count(jobs?.blocked), note: 'waiting for their key' },
+    oldest,
     {
       label: 'Dead',
       value: deadCount(jobs),
       note: 'will not be retried',
       tone: !!jobs?.dead && 'bad',
     },
-    { label: 'Succeeded', value: count(accepted), note: 'accepted by a worker' },
+    { label: 'Completed', value: count(totalOf(share, 'accepted')), note: 'in total' },
+    {
+      label: 'Dropped',
+      value: count(dropped),
+      note: 'such as expired jobs',
+      tone: dropped > 0 && 'warn',
+    },
   ]);
+  figures.classList.add('nine');
+  return figures;
 }
 
-/**
- * @param {Data} group
- * @param {Schemas['Job'][]} jobs
- */
-function jobList(group, jobs) {
-  const when = (/** @type {Schemas['Job']} */ job) =>
-    time(job.dead_letter?.at_ms ?? job.next_attempt_ms ?? job.timestamp_ms);
-  const name = (/** @type {Schemas['Job']} */ job) => {
-    const key = dataOf(job.key, job.key_base64);
-    return ui.stacked(ui.link(jobHref(group, job), jobName(job)), key && userText(key, 40));
-  };
-  return ui.table(jobs, (job) => jobHref(group, job), [
-    ['Job', name],
-    ['State', stateBadge],
-    ['Attempts', (job) => job.attempts, 'number'],
-    ['Time', when],
-    ['Last failure', (job) => userText(failureOf(job)?.replace(/\s+/g, ' '), 100), 'wide'],
-    ['Actions', (job) => ui.row(jobButtons(group, job, true)), 'actions'],
+/** @param {NonNullable<Schemas['Share']['history']>} history */
+function charts(history) {
+  const unfinished = chartOf(history, now(), 'Unfinished jobs', [
+    ['Ready', 0, 'ready'],
+    ['Running', 4, 'running'],
+    ['Retrying', 2, 'retrying'],
+    ['Blocked', 6, 'blocked'],
   ]);
-}
-
-/**
- * @param {Data} group
- * @param {Schemas['Share']} share
- * @param {Schemas['JobPage']} page
- * @param {Record<string, string>} query
- * @returns {import('../lib/dom.js').Child}
- */
-function foundJobs(group, share, page, { state, key }) {
-  const topic = shellWord(share.partitions[0]?.topic ?? 'TOPIC', 'TOPIC');
-  const none = page.next_cursor
-    ? ui.empty('No match so far.', 'The next page continues the search.')
-    : state || key
-      ? ui.empty('No job matches.', 'Jobs that have succeeded are counted, but not listed.')
-      : ui.empty(
-          'All jobs are finished.',
-          'Jobs that have succeeded are counted, but not listed. This command adds a job:',
-          `echo hello | chronos produce ${topic}`,
-        );
-  const hidden = 'Dead jobs are hidden, because they need Read on the dead-letter topic.';
-  return [
-    page.jobs.length > 0 ? jobList(group, page.jobs) : none,
-    page.dead_letters_hidden && ui.padded(ui.muted(hidden)),
-    ui.pager(page.next_cursor),
-  ];
-}
-
-/**
- * @param {Record<string, string>} query
- * @param {import('../lib/dom.js').Child} content
- */
-function jobsCard({ state = '', key }, content) {
-  /** @type {[string, string][]} */
-  const states = [
-    ['', 'All'],
-    ...Object.entries(jobStates).map(
-      ([name, [label]]) => /** @type {[string, string]} */ ([name, label]),
-    ),
-  ];
-  const tabs = ui.choice(
-    'State of the jobs',
-    states.map(([name, label]) => [label, withQuery({ state: name }), name === state]),
+  const finished = chartOf(history, now(), 'Finished jobs per second', [
+    ['Completed', 1, 'completed_rate'],
+    ['Dead', 3, 'dead_rate'],
+    ['Dropped', 2, 'dropped_rate'],
+  ]);
+  return ui.columns(
+    ui.card('Unfinished jobs', false, lineChart(unfinished, compact)),
+    ui.card('Finished jobs', ui.muted('per second'), lineChart(finished, compact)),
   );
-  const form = filters('Filter', field('Key', input('key', { value: key })));
-  return ui.card('Jobs', tabs, ui.padded(form), content);
 }
 
-/**
- * @param {Data} group
- * @param {Schemas['Share']} share
- */
-function workersCard(group, { members, partitions }) {
+/** @param {Schemas['Share']} share */
+function workersCard({ members, http_workers: httpWorkers = 0 }) {
   const list = ui.table(members.slice(0, workersMax), (m) => m.member_id, [
-    ['Client', (m) => userText(m.client_id, 60)],
+    ['Client', (m) => ui.row(userText(m.client_id, 60), m.braking && brakeBadge())],
     ['Host', (m) => m.client_host.replace(/^\//, '')],
     ['Partitions', (m) => count(m.partitions), 'number'],
   ]);
-  const topic = shellWord(partitions[0]?.topic ?? 'TOPIC', 'TOPIC');
-  const command = `chronos share work ${shellWord(group, 'GROUP')} ${topic} -- cat`;
-  const none = ui.empty('No worker is connected.', 'This worker prints each job:', command);
-  const note = members.length > workersMax && ui.muted(`first ${workersMax} of ${members.length}`);
-  return ui.card('Workers', note, members.length > 0 ? list : none);
+  // A worker as an example would complete the queue's real jobs without doing their work.
+  const none = ui.empty(
+    'No worker is connected.',
+    'A worker pulls jobs over HTTP or with a Kafka client. ' +
+      'These commands explain how to run a program or call a webhook for each job:',
+    'chronos queue work --help',
+    'chronos queue push --help',
+  );
+  const overHTTP = `${plural(httpWorkers, 'worker')} pulled jobs over HTTP in the last 30 seconds.`;
+  return ui.card(
+    'Workers',
+    members.length > workersMax && ui.muted(`first ${workersMax} of ${members.length}`),
+    httpWorkers > 0 && ui.padded(overHTTP),
+    members.length > 0 ? list : httpWorkers === 0 && none,
+  );
+}
+
+/** @param {Schemas['RetryPolicy']} policy */
+function backoffOf({ attempts, backoff_ms: first, backoff_factor: factor, backoff_max_ms: max }) {
+  if (attempts === 1) return ui.muted('There is no retry');
+  if (first === 0) return ui.muted('None');
+  if (factor === 1 || max <= first) return duration(first);
+  const growth = `then ${factor} times as long each time, up to ${duration(max)}`;
+  return `${duration(first)} at first, ${growth}`;
+}
+
+/** @param {Schemas['Share']} share */
+function retryCard({ sources = [] }) {
+  const known = sources.flatMap(({ topic, retry }) => (retry ? { topic, retry } : []));
+  const isUniform = new Set(sources.map(({ retry }) => JSON.stringify(retry))).size === 1;
+  const policies = known.slice(0, isUniform ? 1 : topicsMax).map(({ topic, retry }) =>
+    ui.facts({
+      Topic: !isUniform && topic,
+      Attempts: count(retry.attempts),
+      'Wait for a retry': backoffOf(retry),
+      Jitter:
+        retry.backoff_ms * retry.backoff_jitter > 0 &&
+        `A wait is up to ${Math.round(100 * retry.backoff_jitter)} % longer`,
+      Lock: `${duration(retry.lock_ms)}, unless the worker extends it`,
+    }),
+  );
+  const none =
+    sources.length > 0
+      ? ui.empty('The retry policy is hidden.', 'It needs DescribeConfigs on the group and topic.')
+      : ui.empty('The queue has no topic yet.');
+  return ui.card('Retry policy', false, policies.length > 0 ? policies : none);
 }
 
 /**
@@ -158,6 +188,12 @@ async function settingsCard(group, share, visit) {
     ui.facts({
       Rate: limits && limits.rate_limit !== '0' ? limits.rate_limit : noLimit(),
       'Jobs at once': limits?.concurrency_limit ? count(limits.concurrency_limit) : noLimit(),
+      'Rate for each key': limits?.key_rate_limit ?? noLimit(),
+      'Jobs at once for each key': limits?.key_concurrency_limit
+        ? count(limits.key_concurrency_limit)
+        : noLimit(),
+      Bursts: limits?.rate_burst === false && 'A rate never catches up after an idle time',
+      Fairness: limits?.key_fairness ? 'The keys take turns' : ui.muted('Off'),
       'Order by key': limits?.key_ordering ? 'One job at a time for each key' : ui.muted('Off'),
       Priorities: limits?.priorities.length ? prioritiesOf(limits) : ui.muted('None'),
       'Dead letters': dead
@@ -168,13 +204,20 @@ async function settingsCard(group, share, visit) {
 }
 
 /** @param {Schemas['Share']} share */
-function warnings({ partitions, unknown_lag_partitions: unknown }) {
+function warnings({ members, partitions, unknown_lag_partitions: unknown }) {
   const [drop] = partitions
     .flatMap(({ topic, partition, last_drop: last }) => (last ? { topic, partition, ...last } : []))
     .sort((a, b) => b.at_ms - a.at_ms);
   const incomplete =
     'The leaders of some partitions did not respond, so the counts may be too low.';
+  const braking = members.filter((member) => member.braking).length;
+  const brake =
+    'The endpoint seems to be down, ' +
+    `so the brake is engaged at ${plural(braking, 'webhook worker')}. ` +
+    'Jobs are put off without using attempts, and their last failure says why. ' +
+    'Deliveries resume when the endpoint recovers.';
   return [
+    braking > 0 && ui.notice('bad', 'brake', brake),
     !!unknown && ui.notice('warn', 'unknown', incomplete),
     drop &&
       ui.notice(
@@ -208,14 +251,12 @@ function topicsOf({ partitions }) {
 
 /** @type {import('../lib/page.js').Page} */
 export async function queuePage({ params: [group = ''], query, visit }) {
-  const { state, key, cursor = '' } = query;
-  const fetchJobs = (/** @type {string} */ cursor) =>
-    get('/v1/shares/{group}/jobs', { group, state, key, cursor, limit: jobsPageSize });
-  const [share, page] = await Promise.all([
-    get('/v1/shares/{group}', { group }),
-    search(cursor, fetchJobs, (found) => found.jobs).catch(refusalOf),
+  const share = await get('/v1/shares/{group}', { group, details: true });
+  const [jobs, oldest, settings] = await Promise.all([
+    jobsCard(group, share, query),
+    oldestJob(group),
+    settingsCard(group, share, visit),
   ]);
-  const isRefused = page instanceof Node;
   return {
     title: group,
     parents: [['Queues', href(['queues'])]],
@@ -226,12 +267,14 @@ export async function queuePage({ params: [group = ''], query, visit }) {
       pauseButton(group, share.paused ?? false),
     ],
     body: [
+      ui.partial(share),
       warnings(share),
-      headlines(share),
-      jobsCard(query, isRefused ? page : foundJobs(group, share, page, query)),
-      ui.columns(workersCard(group, share), await settingsCard(group, share, visit)),
+      headlines(share, oldestFigure(group, share, oldest)),
+      share.history && charts(share.history),
+      jobs.card,
+      ui.columns(retryCard(share), settings),
+      workersCard(share),
     ],
-    // A search by key reads many records, so it is not repeated by itself.
-    ...(key && !isRefused ? {} : { refreshMs: relaxed }),
+    ...(isSearch(filterOf(query)) && !jobs.isRefused ? {} : { refreshMs: relaxed }),
   };
 }

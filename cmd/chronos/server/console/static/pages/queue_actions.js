@@ -6,13 +6,13 @@ import { h } from '../lib/dom.js';
 import { checkbox, field, input } from '../lib/forms.js';
 import { count, plural } from '../lib/numbers.js';
 import { printable } from '../lib/text.js';
-import { button } from '../lib/widgets.js';
+import { button, columns } from '../lib/widgets.js';
 
 /** @typedef {import('../lib/text.js').Data} Data */
 /** @typedef {import('../lib/api.js').Schemas['ShareLimits']} Limits */
 
 /** A redrive processes this many dead letters in one request. */
-const redriveBatchSize = 500;
+export const redriveBatchSize = 500;
 
 /**
  * @param {Data} group
@@ -37,7 +37,7 @@ export function pauseButton(group, isPaused) {
 }
 
 /** @param {Data} group */
-async function redrive(group) {
+export async function redrive(group) {
   const path = '/v1/shares/{group}/redrive';
   // Without until, a job that fails again at once would be redriven forever.
   const { until } = await post(path, { group }, { dry_run: true });
@@ -99,27 +99,31 @@ function parsePriorities(text) {
 /** @param {Data} group */
 async function editLimits(group) {
   const { limits } = await get('/v1/shares/{group}/limits', { group });
-  const rate = {
-    value: limits.rate_limit === '0' ? '' : limits.rate_limit,
-    placeholder: 'No limit',
-  };
-  const atOnce = {
-    value: limits.concurrency_limit || '',
-    placeholder: 'No limit',
-    type: 'number',
-    min: 0,
-  };
+  const rate = (/** @type {string} */ name, /** @type {string | undefined} */ value) =>
+    input(name, { value: value === '0' ? '' : value, placeholder: 'No limit' });
+  const atOnce = (/** @type {string} */ name, /** @type {number | undefined} */ value) =>
+    input(name, { value: value || '', placeholder: 'No limit', type: 'number', min: 0 });
   ask({
     title: 'Edit the limits',
     body: [
-      field('Rate', input('rate', rate), 'How many jobs may start, such as 100/s or 30/min.'),
-      field('Jobs at once', input('concurrency', atOnce), 'For all workers together.'),
+      columns(
+        field('Rate', rate('rate', limits.rate_limit), 'Such as 100/s, 30/min or 100/10s.'),
+        field(
+          'Jobs at once',
+          atOnce('concurrency', limits.concurrency_limit),
+          'For all workers together.',
+        ),
+        field('Rate for each key', rate('key_rate', limits.key_rate_limit)),
+        field('Jobs at once for each key', atOnce('key_concurrency', limits.key_concurrency_limit)),
+      ),
       field(
         'Priorities',
         input('priorities', { value: prioritiesOf(limits), placeholder: 'None' }),
         'Topics in strict order (urgent, bulk), or with weights (urgent:3, bulk:1).',
       ),
       checkbox('Run one job at a time for each key', 'ordering', limits.key_ordering),
+      checkbox('Let the keys take turns', 'fairness', limits.key_fairness ?? false),
+      checkbox('Let a rate catch up after an idle time', 'burst', limits.rate_burst ?? true),
     ],
     confirm: 'Save',
     async run(values) {
@@ -128,6 +132,10 @@ async function editLimits(group) {
         concurrency_limit: Number(values('concurrency')),
         priorities: parsePriorities(values('priorities')),
         key_ordering: values('ordering') !== '',
+        key_rate_limit: values('key_rate').trim() || '0',
+        key_concurrency_limit: Number(values('key_concurrency')),
+        key_fairness: values('fairness') !== '',
+        rate_burst: values('burst') !== '',
       };
       await post('/v1/shares/{group}/limits', { group }, changed);
       return 'The limits are saved.';

@@ -7,14 +7,20 @@ import { count } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
 import { dataOf, printable, userText } from '../lib/text.js';
 import * as ui from '../lib/widgets.js';
+import { createQueueButton } from './queue_create.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 
-/** @param {{paused?: boolean, state: string}} group */
-export function queueBadge({ paused, state }) {
+/** @param {{paused?: boolean, state: string, http_workers?: number}} group */
+export function queueBadge({ paused, state, http_workers: httpWorkers }) {
   if (paused) return ui.badge('Paused', 'warn');
-  return state === 'Stable' ? ui.badge('Active', 'good') : ui.badge('No workers');
+  return state === 'Stable' || httpWorkers ? ui.badge('Active', 'good') : ui.badge('No workers');
 }
+
+export const brakeBadge = () => ui.badge('Endpoint down', 'bad');
+
+/** @param {Schemas['JobCounts'] | undefined} jobs */
+export const scheduledCount = (jobs) => count(jobs && (jobs.scheduled ?? 0));
 
 /** @param {Schemas['JobCounts'] | undefined} jobs */
 export const deadCount = (jobs) => `${jobs?.dead_is_estimate ? 'about ' : ''}${count(jobs?.dead)}`;
@@ -39,30 +45,35 @@ export async function queuesPage({ query: { search, cursor } }) {
           topics.some((topic) => topic !== name) && printable(topics.join(', ')),
         ),
     ],
-    ['State', queueBadge],
-    ['Workers', (g) => count(g.members), 'number'],
+    ['State', (g) => (g.braking && !g.paused ? brakeBadge() : queueBadge(g))],
+    [
+      'Workers',
+      (g) => count(g.http_workers ? g.http_workers + (g.members ?? 0) : g.members),
+      'number',
+    ],
+    ['Scheduled', (g) => scheduledCount(g.jobs), 'number'],
     ['Ready', (g) => readyCount(g.jobs), 'number'],
     ['Running', (g) => count(g.jobs?.running), 'number'],
     ['Retrying', (g) => ui.flagged(g.jobs?.retrying, 'warn'), 'number'],
+    ['Blocked', (g) => count(g.jobs?.blocked), 'number'],
     ['Dead', dead, 'number'],
   ]);
   const none = search
     ? ui.empty('No queue matches.')
     : ui.empty(
         'There are no queues.',
-        'These commands create a queue, add a job, and start a worker:',
+        'Create one here, or in a terminal:',
         'chronos queue create mails',
-        'echo hello | chronos produce mails',
-        'chronos share work mails mails -- cat',
       );
   return {
     title: 'Queues',
     summary:
       'Each job goes to one worker, and is retried if it fails. Kafka calls a queue a share group.',
+    actions: createQueueButton(),
     body: [
       ui.partial(page),
       searchFilter(search),
-      ui.card('Share groups', false, groups.length > 0 ? list : none, ui.pager(page.next_cursor)),
+      ui.card('By name', false, groups.length > 0 ? list : none, ui.pager(page.next_cursor)),
     ],
     refreshMs: relaxed,
   };

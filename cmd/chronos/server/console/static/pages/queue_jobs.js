@@ -1,0 +1,203 @@
+// The jobs on a queue's page, with their filters.
+
+import { get, search } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { field, filters, input } from '../lib/forms.js';
+import { href, withQuery } from '../lib/location.js';
+import { count, plural, size, sum } from '../lib/numbers.js';
+import { bytesOf, dataOf, shellWord, userText } from '../lib/text.js';
+import { time } from '../lib/time.js';
+import * as ui from '../lib/widgets.js';
+import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge, stateOf } from './job.js';
+import { recordLink, recurrenceOf } from './pending_actions.js';
+import { bulkButtons } from './queue_bulk.js';
+import { refusalOf } from './records.js';
+
+/** @typedef {import('../lib/api.js').Schemas} Schemas */
+/** @typedef {import('../lib/text.js').Data} Data */
+/** @typedef {import('../lib/dom.js').Child} Child */
+/** @typedef {ReturnType<typeof filterOf>} Filter */
+
+/** The list of jobs is short, so that the workers and the limits are not far below. */
+const jobsPageSize = 15;
+
+/** The list shows this many characters of a value. */
+const valueCharactersMax = 80;
+
+/** @param {Record<string, string>} query */
+export function filterOf({ state, key, id, failure }) {
+  return {
+    state: state ? stateOf(state) : undefined,
+    key: key || undefined,
+    id: id || undefined,
+    failure: failure?.trim() || undefined,
+  };
+}
+
+/** A search reads many records, so it is not repeated by itself. @param {Filter} filter */
+export const isSearch = ({ key, id, failure }) => Boolean(key ?? id ?? failure);
+
+/**
+ * @param {Schemas['Share']} share
+ * @param {'accepted' | 'dead_lettered' | 'dropped'} name
+ */
+export const totalOf = ({ partitions }, name) => sum(partitions.map((one) => one[name] ?? 0));
+
+/** @param {Schemas['Job']} job */
+function valueOf(job) {
+  const value = dataOf(job.value, job.value_base64);
+  if (!value) return userText(value);
+  const isCut = value.length > valueCharactersMax || bytesOf(value).length < (job.value_bytes ?? 0);
+  const start = h('code', {}, userText(value, valueCharactersMax));
+  return [start, isCut && ui.muted(` ${size(job.value_bytes)}`)];
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Job'][]} jobs
+ */
+function jobList(group, jobs) {
+  const when = (/** @type {Schemas['Job']} */ job) =>
+    time(job.dead_letter?.at_ms ?? job.next_attempt_ms ?? job.timestamp_ms);
+  const name = (/** @type {Schemas['Job']} */ job) => {
+    const [key, id] = [dataOf(job.key, job.key_base64), dataOf(job.id, job.id_base64)];
+    const note = [key && userText(key, 40), key && id && ', ', id && ['ID ', userText(id, 40)]];
+    return ui.stacked(ui.link(jobHref(group, job), jobName(job)), note);
+  };
+  const content = (/** @type {Schemas['Job']} */ job) => {
+    const failure = failureOf(job)?.replace(/\s+/g, ' ');
+    const reason = failure && h('div', {}, ui.muted('Failed: '), userText(failure, 100));
+    return [h('div', {}, valueOf(job)), reason];
+  };
+  return ui.table(jobs, (job) => jobHref(group, job), [
+    ['Job', name],
+    ['State', stateBadge],
+    ['Attempts', (job) => job.attempts, 'number'],
+    ['Time', when],
+    ['Value and last failure', content, 'wide'],
+    ['Actions', (job) => ui.row(jobButtons(group, job, true)), 'actions'],
+  ]);
+}
+
+/**
+ * Says why a list without a filter is empty.
+ * @param {Schemas['Share']} share
+ */
+function noJobs(share) {
+  const { jobs, partitions } = share;
+  if (jobs && jobs.ready + jobs.running + jobs.retrying + jobs.blocked > 0) {
+    return ui.empty('No job can be listed.', 'The list needs Read on the topic of the jobs.');
+  }
+  if (jobs?.scheduled) return ui.empty('No job is due yet.');
+  const [completed, dropped] = [totalOf(share, 'accepted'), totalOf(share, 'dropped')];
+  if (completed + dropped + totalOf(share, 'dead_lettered') > 0) {
+    const totals = `Completed: ${count(completed)}. Dropped: ${count(dropped)}.`;
+    return ui.empty('No job is waiting.', `${totals} These jobs are counted, but not listed.`);
+  }
+  const topic = shellWord(partitions[0]?.topic ?? 'TOPIC', 'TOPIC');
+  const command = `echo hello | chronos produce ${topic}`;
+  return ui.empty('The queue has had no job yet.', 'This command adds one:', command);
+}
+
+/** @param {string | undefined} next the cursor of the next page */
+function noMatch(next) {
+  return next
+    ? ui.empty('No match so far.', 'The next page continues the search.')
+    : ui.empty('No job matches.', 'Completed and dropped jobs are counted, but not listed.');
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Share']} share
+ * @param {Filter} filter
+ * @param {string} cursor
+ * @returns {Promise<{content: Child, actions?: Child}>}
+ */
+async function dueJobs(group, share, filter, cursor) {
+  const fetchPage = (/** @type {string} */ cursor) =>
+    get('/v1/shares/{group}/jobs', { group, ...filter, cursor, values: true, limit: jobsPageSize });
+  const page = await search(cursor, fetchPage, (found) => found.jobs);
+  const isWhole = !filter.state && !isSearch(filter) && !cursor && !page.next_cursor;
+  const none = isWhole ? noJobs(share) : noMatch(page.next_cursor);
+  const hidden = 'Dead jobs are hidden, because they need Read on the dead-letter topic.';
+  const scheduled = filter.state || filter.failure ? 0 : share.jobs?.scheduled;
+  const later = `The queue also has ${plural(scheduled ?? 0, 'scheduled job')}.`;
+  return {
+    actions: (page.jobs.length > 0 || !!page.next_cursor) && bulkButtons(group, filter),
+    content: [
+      page.jobs.length > 0 ? jobList(group, page.jobs) : none,
+      page.dead_letters_hidden && ui.padded(ui.muted(hidden)),
+      !!scheduled && ui.padded(ui.link(withQuery({ state: 'scheduled' }), later)),
+      ui.pager(page.next_cursor),
+    ],
+  };
+}
+
+/**
+ * Lists the pending records of one of the queue's topics.
+ * @param {Schemas['Share']} share
+ * @param {Filter} filter
+ * @param {Record<string, string>} query
+ * @returns {Promise<{content: Child, actions?: Child}>}
+ */
+async function scheduledJobs({ sources = [] }, { key, id }, query) {
+  const topics = sources.filter((one) => one.scheduled > 0).map((one) => one.topic);
+  const topic = topics.find((one) => one === query['topic']) ?? topics[0];
+  if (!topic) return { content: ui.empty('No job is scheduled.') };
+  const wanted = { topic, key, id, order: 'due', limit: jobsPageSize };
+  const fetchPage = (/** @type {string} */ cursor) => get('/v1/schedules', { ...wanted, cursor });
+  const page = await search(query['cursor'] ?? '', fetchPage, (found) => found.schedules);
+  const list = ui.table(page.schedules, (r) => `${r.partition} ${r.position}`, [
+    ['Job', recordLink],
+    ['State', () => stateBadge({ state: 'scheduled' })],
+    ['Due', (r) => time(r.due_ms)],
+    ['Key', (r) => userText(dataOf(r.key, r.key_base64), 40)],
+    ['Repeats', (r) => (r.recurrence ? recurrenceOf(r.recurrence) : ui.muted('–'))],
+    ['Size', (r) => size(r.bytes), 'number'],
+  ]);
+  const choice = ui.choice(
+    'Topic of the jobs',
+    topics.map((one) => [one, withQuery({ topic: one }), one === topic]),
+  );
+  return {
+    actions: ui.linkButton('Move or cancel many', href(['pending'], { topic, key, id }), 'small'),
+    content: [
+      topics.length > 1 && ui.padded(choice),
+      ui.partial(page),
+      page.schedules.length > 0 ? list : noMatch(page.next_cursor),
+      ui.pager(page.next_cursor),
+    ],
+  };
+}
+
+/**
+ * @param {Data} group
+ * @param {Schemas['Share']} share
+ * @param {Record<string, string>} query
+ */
+export async function jobsCard(group, share, query) {
+  const filter = filterOf(query);
+  const isScheduled = filter.state === 'scheduled';
+  const found = await (
+    isScheduled
+      ? scheduledJobs(share, filter, query)
+      : dueJobs(group, share, filter, query['cursor'] ?? '')
+  ).catch(refusalOf);
+  const isRefused = found instanceof Node;
+  const tabs = ui.choice(
+    'State of the jobs',
+    ['', ...Object.keys(jobStates)].map((state) => [
+      jobStates[state]?.[0] ?? 'All',
+      withQuery({ state, topic: undefined }),
+      state === (filter.state ?? ''),
+    ]),
+  );
+  const form = filters(
+    'Filter',
+    field('Key', input('key', { value: filter.key })),
+    field('Schedule ID', input('id', { value: filter.id })),
+    !isScheduled && field('Failure contains', input('failure', { value: filter.failure })),
+  );
+  const tools = h('div', { class: 'padded toolbar' }, form, !isRefused && found.actions);
+  return { isRefused, card: ui.card('Jobs', tabs, tools, isRefused ? found : found.content) };
+}
