@@ -12,7 +12,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/pull"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -96,7 +98,7 @@ type span time.Duration
 func (s *span) UnmarshalJSON(data []byte) error {
 	text := string(data)
 	_ = json.Unmarshal(data, &text) // Any other JSON value is reported as it was written.
-	if n, err := strconv.ParseFloat(strings.TrimSpace(text), 64); err == nil && n != 0 {
+	if strings.Trim(text, " 0123456789.") == "" && strings.ContainsAny(text, "123456789") {
 		return invalidf(`the duration %.40s has no unit; write a string such as "20s" or "500ms"`, data)
 	}
 	d, err := batch.ParseDelay(text, 0)
@@ -120,6 +122,12 @@ func (c *call) readPullBody(into any) error {
 	case err != nil:
 		return invalidf("the request cannot be read")
 	case len(text) == 0:
+		return nil
+	}
+	// Garbage is most of the cost of idle polls, because each collection scans all their stacks. A
+	// plain body therefore takes a shortcut, and readBody explains what is wrong with any other.
+	if c.request.Header.Get("Content-Type") == "application/json" && text[0] == '{' &&
+		utf8.Valid(text) && strictjson.Decode(text, into) == nil {
 		return nil
 	}
 	c.request.Body = io.NopCloser(bytes.NewReader(text))

@@ -42,6 +42,9 @@ func keepGroupEscaped(r *http.Request) *http.Request {
 	path := r.URL.EscapedPath()
 	if strings.HasPrefix(path, sharesPrefix) || strings.HasPrefix(path, groupsPrefix) ||
 		strings.HasPrefix(path, usersPrefix) {
+		if path == r.URL.Path {
+			return r
+		}
 		r = r.Clone(r.Context())
 		r.URL.Path, r.URL.RawPath = path, ""
 	}
