@@ -161,7 +161,8 @@ func (p *puller) testLimits() {
 // testPriorities has a worker that holds no poll while it works, so no leader has a waiting fetch.
 func (p *puller) testPriorities() {
 	p.expect(0, "queue create urgent --group ranked --partitions 1", "")
-	if status, text := p.send(p.t.Context(), p.next(), "limits", `{"priorities":[{"topic":"urgent"},{"topic":"ranked"}]}`); status != 200 {
+	const ranking = `{"priorities":[{"topic":"urgent"},{"topic":"ranked"}]}`
+	if status, text := p.send(p.t.Context(), p.next(), "limits", ranking); status != 200 {
 		p.t.Fatal(text)
 	}
 	for i := range 6 {

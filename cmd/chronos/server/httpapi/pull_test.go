@@ -66,7 +66,9 @@ func (b *endlessJobs) Settle(_ context.Context, _ int32, _ string, all []pull.Se
 
 func newWorkersNode(t *testing.T, mode authz.Mode, quota httpapi.ProduceQuota) (secureNode, *endlessJobs) {
 	x, backend := newSecureNode(t, mode), &endlessJobs{result: dispatch.Applied}
-	n := pull.New(pull.Options{Backend: backend, Clock: clock.Real(), PollsMax: 9, PollsOf: func(string) int64 { return 0 }})
+	n := pull.New(pull.Options{
+		Backend: backend, Clock: clock.Real(), PollsMax: 9, PollsOf: func(string) int64 { return 0 },
+	})
 	t.Cleanup(n.Close)
 	x.api.UseWorkers(n, quota)
 	return x, backend
@@ -85,7 +87,8 @@ func TestWorkersGetDistinctResults(t *testing.T) {
 		status int
 		want   string
 	}{
-		{"receive", "", 200, `"attempt":2,"timestamp_ms":0,"id":"id","key_base64":"/w==","value":"mail","headers":[{"name":"h"`},
+		{"receive", "", 200, `"attempt":2,"timestamp_ms":0,"id":"id",` +
+			`"key_base64":"/w==","value":"mail","headers":[{"name":"h"`},
 		{`receive {"wait":"1h","complete":["x","RECEIPT"]}`, dispatch.Lost, 200, `[{"result":"invalid"},{"result":"lost"}]`},
 		{`receive {"wait":0,"complete":[]}`, "", 200, `"lock_ms":60000,"results":[]`},
 		{`receive {"wait":20}`, "", 400, "has no unit"},

@@ -76,8 +76,11 @@ func (c *fakeConn) Close() error {
 func TestOnlyIdleConnectionsAreEvicted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := limitConnections(nil, 3)
-		silent, active, idle, next := connFrom("192.0.2.1"), connFrom("192.0.2.1"), connFrom("192.0.2.1"), connFrom("192.0.2.2")
-		for conn, state := range map[*fakeConn]http.ConnState{silent: http.StateNew, active: http.StateActive, idle: http.StateIdle} {
+		silent, active := connFrom("192.0.2.1"), connFrom("192.0.2.1")
+		idle, next := connFrom("192.0.2.1"), connFrom("192.0.2.2")
+		for conn, state := range map[*fakeConn]http.ConnState{
+			silent: http.StateNew, active: http.StateActive, idle: http.StateIdle,
+		} {
 			c.admit(conn)
 			c.onStateChange(conn, state)
 		}

@@ -283,8 +283,9 @@ func (c *cluster) work(ctx context.Context, n *pull.Node, rng *rand.Rand) {
 
 func TestReceipts(t *testing.T) {
 	mails := pull.ReceiptsOf("mails")
-	r := pull.Receipt{Partition: share.Partition{Topic: [16]byte{1, 15: 2}, Index: 3}, Offset: 4, Lease: ledger.NewLease(5)}
-	const text = "AQEAAAAAAAAAAAAAAAAAAAIAAAADAAAAAAAAAASAAAAF8_r_6WkJX7jpw-e0" // Workers hold receipts through an upgrade.
+	r := pull.Receipt{Partition: share.Partition{Topic: [16]byte{1, 15: 2}, Index: 3}, Offset: 4}
+	r.Lease = ledger.NewLease(5)
+	const text = "AQEAAAAAAAAAAAAAAAAAAAIAAAADAAAAAAAAAASAAAAF8_r_6WkJX7jpw-e0" // Receipts outlast an upgrade.
 	if got, err := mails.Parse(text + "\r\n"); got != r || err != nil || mails.Format(r) != text {
 		t.Fatalf("got %v, %v from %s", got, err, mails.Format(r))
 	}
