@@ -138,3 +138,14 @@ func TestASessionWithALeaseKeepsItsLocksAtTheNextLeader(t *testing.T) {
 		w.lease(2, "1-1:2")
 	})
 }
+
+func TestALateCompletionOfTheLastAttemptIsLost(t *testing.T) {
+	s := defaults()
+	s.DeliveryLimit = 1
+	withHarness(t, s, func(w *harness) {
+		w.parts[0].deliver(keyed("-")...)
+		lease := w.lease(1, "0-0:1")
+		w.advance(31 * time.Second)
+		w.settle(lease, 0, ledger.Accept, nil, dispatch.Lost)
+	})
+}

@@ -223,6 +223,9 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 	}
 	if l := q.ledger; l != nil {
 		g.counts.add(l.TakeCounts())
+		for _, e := range l.TakeExpired() {
+			g.d.settled.add(q.stateEpoch, &Settlement{Lease: e.Lease, Offset: e.Offset, Type: expiry})
+		}
 		g.d.bytes.Add(l.Bytes() - q.bytes)
 		q.bytes = l.Bytes()
 		g.reportLocked(q, at)

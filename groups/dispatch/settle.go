@@ -91,7 +91,10 @@ func (g *group) settleLocked(q *queue, s *Settlement, at ledger.Moment) Settled 
 // settledMax bounds the settlements that a broker remembers.
 const settledMax = 128 << 10
 
-// settledKey names one released attempt of a job or, without a lease, its last attempt.
+// expiry is the type under which a broker remembers an expired lock.
+const expiry ledger.AckType = -1
+
+// settledKey names one released or expired attempt of a job or, without a lease, its last one.
 type settledKey struct {
 	stateEpoch share.Token
 	offset     batch.Offset
@@ -99,7 +102,7 @@ type settledKey struct {
 }
 
 func keyOfSettled(stateEpoch share.Token, s *Settlement) settledKey {
-	if s.Type == ledger.Release {
+	if s.Type == ledger.Release || s.Type == expiry {
 		return settledKey{stateEpoch, s.Offset, s.Lease}
 	}
 	return settledKey{stateEpoch, s.Offset, 0}

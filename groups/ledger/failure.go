@@ -53,6 +53,9 @@ func (l *Ledger) expire(e *entry, at Moment) {
 		l.end(e, at, Departure{IsClustered: e.ending == endFailedCluster})
 		return
 	}
+	if e.owner.IsLease() {
+		l.expired = append(l.expired, Expiry{e.offset, e.owner})
+	}
 	if e.isInherited {
 		l.interrupt(e, share.Orphaned)
 		return

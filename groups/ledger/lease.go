@@ -43,3 +43,15 @@ func (l *Ledger) CanHandOver() bool {
 	}
 	return true
 }
+
+// Expiry is a lock of a lease that has expired.
+type Expiry struct {
+	Offset batch.Offset
+	Lease  Owner
+}
+
+// TakeExpired returns the expiries since its last call.
+func (l *Ledger) TakeExpired() (all []Expiry) {
+	all, l.expired = l.expired, nil
+	return all
+}

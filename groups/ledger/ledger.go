@@ -96,6 +96,8 @@ type Ledger struct {
 	totals share.Totals
 	counts Counts
 	report *Report
+
+	expired []Expiry // until TakeExpired
 }
 
 // New builds a ledger from the state that the coordinator has granted. It discards the state at and

@@ -146,7 +146,9 @@ func (s *shareCommand) selectTopic(cmd *cobra.Command, name, group string) error
 		}
 		isOurs := func(p httpapi.SharePartition) bool { return p.Topic == name }
 		all := len(d.Partitions)
-		if others := len(slices.DeleteFunc(d.Partitions, isOurs)); others == 0 || others == all {
+		drops := cmd.Name() == "purge" || cmd.Name() == "drop"
+		others := len(slices.DeleteFunc(d.Partitions, isOurs))
+		if others == 0 || others == all && !drops {
 			return nil
 		}
 	}

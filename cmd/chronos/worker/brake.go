@@ -75,6 +75,10 @@ type verdict struct {
 }
 
 func (b *brake) observe(o outcome, now time.Duration) (v verdict) {
+	if o.outage == 0 && !o.isAccepted && b.isEngaged {
+		b.pause = 0 // A proxy can refuse one job by itself, so only a success ends the outage.
+		return v
+	}
 	if o.outage == 0 {
 		return verdict{hasReleased: b.observeSuccess(o)}
 	}

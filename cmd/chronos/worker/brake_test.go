@@ -124,3 +124,16 @@ func TestAFewFailingJobsUseTheirAttempts(t *testing.T) {
 		s.stop()
 	})
 }
+
+func TestARefusedJobDoesNotEndAnOutage(t *testing.T) {
+	var b brake
+	fail := func(offset int64, outage Outage, at time.Duration) verdict {
+		return b.observe(outcome{id: recordID{offset: offset}, outage: outage, canPutOff: true, deliveredAt: at}, at)
+	}
+	for offset := range int64(100) {
+		fail(offset, Suspected, time.Second)
+	}
+	if fail(100, 0, 2*time.Second); fail(50, Suspected, 3*time.Second).putOff == 0 {
+		t.Error("after one response with status 413, the next 404 rejects its job")
+	}
+}

@@ -42,6 +42,11 @@ type Delivery struct {
 // Finish must be called once, after the attempt to send the jobs. If that has failed, it makes the
 // jobs ready again, and they lose no attempt.
 func (d *Delivery) Finish(isSent bool) {
+	d.release(isSent)
+	d.g.leave(d.caller, true)
+}
+
+func (d *Delivery) release(isSent bool) {
 	if d.queue != nil {
 		d.g.n.mu.Lock()
 		d.queue.heldBytes -= bytesOf(d.Jobs)
@@ -51,7 +56,6 @@ func (d *Delivery) Finish(isSent bool) {
 	if !isSent {
 		d.g.putBack(d.Jobs)
 	}
-	d.g.leave(d.caller, true)
 }
 
 // Receive waits for jobs in the topics of a group that the caller may read.
@@ -61,6 +65,9 @@ func (n *Node) Receive(ctx context.Context, groupID string, r *Request) (*Delive
 	}
 	g, err := n.enter(groupID, &r.Caller, true)
 	if err != nil {
+		if len(r.Settle) > 0 { // The limits on polls must not make finished jobs run again.
+			_, _ = n.Settle(groupID, &r.Caller, r.Settle) // The worker gets err, and may repeat them.
+		}
 		return nil, err
 	}
 	d := &Delivery{g: g, caller: &r.Caller}
@@ -76,6 +83,9 @@ func (n *Node) Receive(ctx context.Context, groupID string, r *Request) (*Delive
 	return d, nil
 }
 
+// heldMax is how long a poll's jobs may wait for its settlements, while their locks run.
+const heldMax = time.Second
+
 // settleWhileReceiving lets the settlements and the acquisition share a commit.
 func (g *group) settleWhileReceiving(ctx context.Context, r *Request, d *Delivery) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -90,7 +100,12 @@ func (g *group) settleWhileReceiving(ctx context.Context, r *Request, d *Deliver
 		settled <- err
 	}()
 	err := g.receive(ctx, r, d)
-	return cmp.Or(<-settled, err)
+	receivedAt := g.n.now()
+	if err = cmp.Or(<-settled, err); err == nil && g.n.now()-receivedAt > heldMax {
+		d.release(false)
+		d.Jobs, d.queue = nil, nil
+	}
+	return err
 }
 
 // receive sets the jobs of d, if there are any in time.

@@ -47,10 +47,12 @@ func activityOf(
 		a.finished += p.Totals.Accepted + p.Totals.DeadLettered + p.Totals.Dropped
 		// A partition without a leader has a condition of its own.
 		if p.Undelivered >= 0 && (httpWorkers > 0 || slices.Contains(g.Subscribed, p.Topic)) {
-			a.ready += p.Ready + p.Undelivered
+			if a.ready += p.Ready + p.Undelivered; g.IsBraking {
+				a.ready += p.Waiting + p.Acquired // The brake puts each job off as soon as it is ready.
+			}
 		}
 	}
-	if a.ready == 0 {
+	if a.ready == 0 || g.IsBraking {
 		return a
 	}
 	a.running = map[attempt]bool{}

@@ -36,6 +36,7 @@ func TestStall(t *testing.T) {
 		"HTTP":                {func(r *queueRound, _ int) { r.Members, r.Subscribed, r.httpWorkers = 0, nil, 1 }, 60, 999},
 		"quick failures":      {func(r *queueRound, s int) { r.hold(s) }, 60, 999},
 		"a job finishes":      {func(r *queueRound, s int) { r.Totals.Accepted = int64(max(s-99, 0)) }, 60, 99},
+		"a brake":             {func(r *queueRound, _ int) { r.IsBraking, r.Undelivered, r.Waiting = true, 0, 5 }, 60, 999},
 		"no workers":          {func(r *queueRound, _ int) { r.Members = 0 }, never, never},
 		"another topic":       {func(r *queueRound, _ int) { r.Subscribed = []string{"other"} }, never, never},
 		"only waiting jobs":   {func(r *queueRound, _ int) { r.Undelivered, r.Waiting, r.Blocked = 0, 5, 5 }, never, never},
