@@ -188,7 +188,8 @@ func receiveJobs(c *call) (any, error) {
 	// The server's write timeout began with the request. A test's recorder has no deadlines.
 	_ = http.NewResponseController(c.writer).SetWriteDeadline(time.Time{})
 	d, err := c.workers.Receive(c.ctx, c.group(), r)
-	_ = http.NewResponseController(c.writer).SetWriteDeadline(time.Now().Add(sendTimeout))
+	deadline := clock.Real().Now().Add(sendTimeout) // The kernel knows no other clock.
+	_ = http.NewResponseController(c.writer).SetWriteDeadline(deadline)
 	if err != nil {
 		return nil, c.pullProblem(err)
 	}

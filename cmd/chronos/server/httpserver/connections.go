@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const (
@@ -54,6 +55,7 @@ func PollsFor(connections int) int {
 type connections struct {
 	net.Listener
 	max       int
+	clock     clock.Clock
 	isCrowded atomic.Bool   // a new connection is waiting
 	changed   chan struct{} // signaled when a connection closes or becomes idle
 	closed    chan struct{}
@@ -69,12 +71,13 @@ type connections struct {
 
 type idleConn struct {
 	conn  net.Conn
-	since time.Time
+	since time.Duration
 }
 
 func limitConnections(l net.Listener, limit int) *connections {
 	c := &connections{
 		Listener: l, max: limit, changed: make(chan struct{}, 1), closed: make(chan struct{}),
+		clock: clock.Real(),
 	}
 	c.mu.open = map[net.Conn]*list.Element{}
 	return c
@@ -96,10 +99,13 @@ func (c *connections) Accept() (net.Conn, error) {
 	defer c.isCrowded.Store(false)
 	for wait := c.admit(conn); wait > 0; wait = c.admit(conn) {
 		c.isCrowded.Store(true)
+		timer := c.clock.NewTimer(wait)
 		select {
 		case <-c.changed:
-		case <-time.After(wait):
+			timer.Stop()
+		case <-timer.C():
 		case <-c.closed:
+			timer.Stop()
 			_ = socketOf(conn).Close()
 			return nil, net.ErrClosed
 		}
@@ -120,7 +126,7 @@ func (c *connections) admit(conn net.Conn) time.Duration {
 	wait := evictAfter
 	for len(c.mu.open) >= c.max && c.mu.idle.Len() > 0 {
 		oldest, _ := c.mu.idle.Front().Value.(idleConn)
-		if left := evictAfter - time.Since(oldest.since); left > 0 {
+		if left := evictAfter - (c.clock.Elapsed() - oldest.since); left > 0 {
 			wait = left
 			break
 		}
@@ -164,7 +170,7 @@ func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 		c.mu.open[conn] = nil
 		return
 	case http.StateIdle:
-		c.mu.open[conn] = c.mu.idle.PushBack(idleConn{conn, time.Now()})
+		c.mu.open[conn] = c.mu.idle.PushBack(idleConn{conn, c.clock.Elapsed()})
 	case http.StateClosed, http.StateHijacked:
 		delete(c.mu.open, conn)
 	}

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // A client with an event loop opens all its connections before it writes to any, and keeps them open.
@@ -88,12 +89,12 @@ func TestOnlyIdleConnectionsAreEvicted(t *testing.T) {
 		if wait != evictAfter || idle.closed {
 			t.Fatalf("the wait is %v; evicted just after a response: %v", wait, idle.closed)
 		}
-		time.Sleep(wait)
+		advance(wait)
 		if wait = c.admit(next); wait != 0 || !idle.closed {
 			t.Fatalf("the wait is %v; evicted: %v", wait, idle.closed)
 		}
 		c.onStateChange(idle, http.StateClosed) // net/http reports this for the evicted connection
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if c.admit(connFrom("192.0.2.3")) == 0 || silent.closed || active.closed || c.count() != 3 {
 			t.Errorf("closed: silent %v, active %v; %d are open", silent.closed, active.closed, c.count())
 		}
@@ -112,3 +113,6 @@ func TestPollsLeaveConnectionsForOtherRequests(t *testing.T) {
 		}
 	}
 }
+
+// advance moves the fake time of a synctest bubble.
+func advance(d time.Duration) { <-clock.Real().NewTimer(d).C() }

@@ -137,7 +137,7 @@ func (c *cluster) Lease(ctx context.Context, node int32, _ string, q *pull.Lease
 	for timeout := time.After(q.Wait); ; {
 		got, changed, err := c.tryLease(node, q)
 		if len(got.Jobs) > 0 {
-			time.Sleep(commitTime)
+			advance(commitTime)
 		}
 		if got.HasSome || err != nil {
 			return got, err
@@ -177,7 +177,7 @@ func (c *cluster) tryLease(node int32, q *pull.LeaseRequest) (got pull.Leased, c
 }
 
 func (c *cluster) Settle(_ context.Context, node int32, _ string, all []pull.Settlement) (s pull.Settled, err error) {
-	time.Sleep(commitTime)
+	advance(commitTime)
 	c.do(func() {
 		c.settles++
 		for _, one := range all {
@@ -249,3 +249,6 @@ func accept(jobs ...pull.Job) (all []pull.Settlement) {
 	}
 	return all
 }
+
+// advance moves the fake time of a synctest bubble.
+func advance(d time.Duration) { <-clock.Real().NewTimer(d).C() }

@@ -25,7 +25,7 @@ func TestIdlePollsShareOnePeekAndAreServedInOrder(t *testing.T) {
 		for range 200 {
 			polls = append(polls, start(n, long(5)))
 		}
-		time.Sleep(29 * time.Second)
+		advance(29 * time.Second)
 		c.do(func() {
 			if c.takes > partitions || c.peeks > 10*partitions {
 				t.Errorf("idle polls have caused %d takes and %d peeks", c.takes, c.peeks)
@@ -36,7 +36,7 @@ func TestIdlePollsShareOnePeekAndAreServedInOrder(t *testing.T) {
 		c.await(polls[1], 1).Finish(true)
 		c.enqueue(2, 1)
 		c.await(polls[2], 1).Finish(true)
-		time.Sleep(30*time.Second + time.Second/2)
+		advance(30*time.Second + time.Second/2)
 		c.await(polls[3], 0)
 	})
 }
@@ -83,7 +83,7 @@ func TestAJobThatReachesNoWorkerLosesNoAttempt(t *testing.T) {
 		synctest.Wait()
 		c.want(0, 1, 1)
 		p.hangUp() // in the middle of the take
-		time.Sleep(time.Second)
+		advance(time.Second)
 		c.want(1, 0, 0)
 		c.await(start(n, long(1)), 1).Finish(false)
 		c.want(1, 0, 0)
@@ -94,7 +94,7 @@ func TestAPollThatIsDueDuringItsTakeGetsTheJobs(t *testing.T) {
 	withCluster(t, func(c *cluster) {
 		n, _ := c.broker(9)
 		p := start(n, long(1))
-		time.Sleep(time.Minute - commitTime/2)
+		advance(time.Minute - commitTime/2)
 		c.enqueue(0, 1)
 		c.await(p, 1).Finish(true)
 	})
@@ -157,7 +157,7 @@ func TestAPollCompletesJobsBeforeItEnds(t *testing.T) {
 		r.Settle, r.Delay = accept(first.Jobs...), 10*time.Second
 		second := start(n, r)
 		c.enqueue(1, 1)
-		time.Sleep(r.Delay - time.Millisecond)
+		advance(r.Delay - time.Millisecond)
 		c.want(1, 0, 1)
 		if c.await(second, 1).Finish(true); !slices.Equal(second.Settled.Results, []dispatch.Settled{dispatch.Applied}) {
 			t.Errorf("got %v", second.Settled)
@@ -200,7 +200,7 @@ func TestLimits(t *testing.T) {
 			t.Errorf("beyond the broker's limit: %v", p.err)
 		}
 		second.hangUp()
-		time.Sleep(2*pull.RefreshEvery + time.Second)
+		advance(2*pull.RefreshEvery + time.Second)
 		c.do(func() {
 			if !slices.Equal(c.workers, []pull.WorkerID{7}) {
 				t.Errorf("the reported workers are %v", c.workers)
@@ -216,7 +216,7 @@ func TestUnsentJobsAreBounded(t *testing.T) {
 		c.do(func() { c.jobs[0] = []job{{bytes: 32 << 20}, {}} })
 		slow := c.await(start(n, long(1)), 1)
 		next := start(n, long(1))
-		time.Sleep(time.Second)
+		advance(time.Second)
 		c.want(1, 1, 1)
 		slow.Finish(true)
 		c.await(next, 1).Finish(true)
@@ -245,10 +245,10 @@ func TestHistories(t *testing.T) {
 					c.do(func() { c.leaders[index], c.losesResponses = []int32{-1, 1, 2, 3}[node], more%2 })
 				}
 				jobs += more
-				time.Sleep(time.Duration(rng.IntN(100)) * time.Millisecond)
+				advance(time.Duration(rng.IntN(100)) * time.Millisecond)
 			}
 			c.do(func() { c.leaders = [partitions]int32{3, 1, 1} })
-			time.Sleep(pull.RefreshEvery + 3*time.Second)
+			advance(pull.RefreshEvery + 3*time.Second)
 			if ready, locked, attempts := c.count(); ready+locked > 0 || attempts != jobs {
 				t.Errorf("seed %d: %d jobs are ready and %d locked; %d jobs had %d attempts", seed, ready, locked, jobs, attempts)
 			}
