@@ -65,7 +65,8 @@ func (h *queueHistory) receive(p *partition) {
 		got, err = d.Lease(ctx, r)
 		return err
 	}, func() {
-		worker, deliveries := &member{id: "a lease", lease: got.Lease, epoch: 1}, h.read(got.Outcomes, got.Batches, nil).deliveries
+		worker := &member{id: "a lease", lease: got.Lease, epoch: 1}
+		deliveries := h.read(got.Outcomes, got.Batches, nil).deliveries
 		h.tracef("lease %d receives %v", got.Lease, deliveries)
 		for _, j := range deliver(worker, deliveries) {
 			h.receipts = append(h.receipts, receipt{j, worker, j.deliveries})
@@ -115,7 +116,8 @@ func (h *queueHistory) settling(r receipt, s dispatch.Settlement) func(dispatch.
 			h.seen["stale receipts"]++
 		case !isApplied:
 			// A renewal may be overtaken by the worker's next settlement.
-			if isHeld && time.Now().Before(lockEnd) && result != dispatch.Repeated && (s.Type != ledger.Renew || j.worker == r.worker) {
+			if isHeld && time.Now().Before(lockEnd) && result != dispatch.Repeated &&
+				(s.Type != ledger.Renew || j.worker == r.worker) {
 				h.fail(j, "the lease has lost its job: %s", result)
 			}
 		case s.Type == ledger.Renew && j.worker == r.worker && j.isRunning():

@@ -14,8 +14,8 @@
 // written. A Suspect record may be crashing its workers and is delivered alone.
 //
 // A record whose key belongs to an earlier unfinished record is Blocked instead of being delivered.
-// It becomes Released when that record is Done or dead (see index.go and order.go). If the keys take
-// turns, a Released record also waits for the turn of its key (see turns.go and lanes.go).
+// It becomes Released when that record is Done or dead (see index.go and order.go). If the keys
+// take turns, a Released record also waits for the turn of its key (see turns.go and lanes.go).
 //
 // A [Ledger] has no mutex, reads no clock and does no I/O. It tracks only unfinished records, which
 // have been delivered but are not Done. A record that keeps failing therefore does not block later

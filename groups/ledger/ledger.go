@@ -279,7 +279,8 @@ func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
 	for _, span := range passed {
 		change.Add(span)
 	}
-	if l.changedTo = l.next; cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // Free the memory after a burst of failures.
+	l.changedTo = l.next
+	if cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // Free the memory after a burst of failures.
 		kept = slices.Clone(kept)
 	}
 	l.entries, l.done, l.firstDue, l.isDirty, l.needsSnapshot = kept, 0, never, false, false

@@ -26,8 +26,8 @@ func TestAMillionKeysTakeBoundedMemory(t *testing.T) {
 		}
 		w, first := Demand{Owner: 1, Sharers: 1, Records: 1000}, batch.Offset(accepted)
 		l.Deal(&w, 1000, at)
-		got := l.Acquire(nil, &w, Offer{From: first, End: first + 1000, Runs: []Run{{first, first + 999, true}}, Inspection: l.Inspection()}, at)
-		l.Send(1, got, at)
+		o := Offer{From: first, End: first + 1000, Runs: []Run{{first, first + 999, true}}, Inspection: l.Inspection()}
+		l.Send(1, l.Acquire(nil, &w, o, at), at)
 		if err := ack(l, 1, first, first+999, Accept); err != nil {
 			t.Fatal(err)
 		}
