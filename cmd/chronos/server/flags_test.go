@@ -116,7 +116,7 @@ func shareFlagCases() []flagCase {
 		{metadata.ShareSessionTimeout, "session-timeout", "ms", [3]int{51_000, 41_000, 71_000}},
 		{metadata.ShareHeartbeatInterval, "heartbeat-interval", "ms", [3]int{7000, 3000, 17_000}},
 		{metadata.ShareLockDuration, "record-lock-duration", "ms", [3]int{20_000, 2000, 90_000}},
-		{metadata.ShareDeliveryLimit, "delivery-count-limit", "", [3]int{6, 1, 12}},
+		{metadata.ShareDeliveryLimit, "delivery-count-limit", "", [3]int{6, 3, 12}},
 		{metadata.ShareRecordLocks, "partition-max-record-locks", "", [3]int{500, 50, 5000}},
 	} {
 		for i, value := range n.values {

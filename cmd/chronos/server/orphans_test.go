@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"testing"
 
 	"go.uber.org/zap"
@@ -48,7 +49,7 @@ func newStorageWithLogger(t *testing.T, logger *zap.Logger) *Server {
 			t.Error(err)
 		}
 	})
-	if err := s.openStorage(t.Context()); err != nil {
+	if err := errors.Join(s.openAccess(), s.openStorage(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	<-s.coordinators.Groups.Ready()

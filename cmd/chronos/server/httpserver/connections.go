@@ -71,7 +71,7 @@ type connections struct {
 
 type idleConn struct {
 	conn  net.Conn
-	since time.Duration
+	since time.Time
 }
 
 func limitConnections(l net.Listener, limit int) *connections {
@@ -126,7 +126,7 @@ func (c *connections) admit(conn net.Conn) time.Duration {
 	wait := evictAfter
 	for len(c.mu.open) >= c.max && c.mu.idle.Len() > 0 {
 		oldest, _ := c.mu.idle.Front().Value.(idleConn)
-		if left := evictAfter - (c.clock.Elapsed() - oldest.since); left > 0 {
+		if left := evictAfter - c.clock.Now().Sub(oldest.since); left > 0 {
 			wait = left
 			break
 		}
@@ -170,7 +170,7 @@ func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 		c.mu.open[conn] = nil
 		return
 	case http.StateIdle:
-		c.mu.open[conn] = c.mu.idle.PushBack(idleConn{conn, c.clock.Elapsed()})
+		c.mu.open[conn] = c.mu.idle.PushBack(idleConn{conn, c.clock.Now()})
 	case http.StateClosed, http.StateHijacked:
 		delete(c.mu.open, conn)
 	}
