@@ -218,7 +218,6 @@ func (s *Server) open(ctx context.Context) error {
 		return err
 	}
 	s.openShares()
-	s.openWorkers()
 	if s.config.FsyncMode == log.Periodic.String() {
 		s.coordinators.AbortOrphans(ctx)
 	}
@@ -444,6 +443,7 @@ func (s *Server) storageFailed(err error) {
 // openFrontend starts the Kafka listeners. It runs last, so that during a long recovery clients get
 // a refused connection and retry instead of waiting for a response.
 func (s *Server) openFrontend() error {
+	s.openWorkers()
 	if err := s.access.UseMetadata(s.replicas.Image); err != nil {
 		return err
 	}
