@@ -2,6 +2,7 @@ package sharers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"strings"
@@ -74,7 +75,7 @@ func (q keyedQueue) work(workers int, records int32, run func(r *kgo.Record) boo
 			}
 		})
 	}
-	if all.Wait(); context.Cause(ctx) != context.Canceled {
+	if all.Wait(); !errors.Is(context.Cause(ctx), context.Canceled) {
 		q.tb.Fatal("the workers have not finished in time")
 	}
 }

@@ -49,7 +49,7 @@ func (a *Authenticator) CheckPrincipal(principal string) error {
 	case !isGroup:
 		return errors.New("a principal must begin with User: or Group:, in this letter case")
 	case name == acl.Wildcard:
-		return errors.New("Group:* is not a wildcard; User:* matches all clients")
+		return errors.New("the name Group:* is not a wildcard; User:* matches all clients")
 	case a == nil || !slices.ContainsFunc(a.issuers, func(i *Issuer) bool {
 		return i.o.GroupsClaim != "" && strings.HasPrefix(name, i.o.Prefix)
 	}):

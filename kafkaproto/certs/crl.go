@@ -20,8 +20,8 @@ const (
 type crl struct {
 	// signed has the deprecated type, because x509.ParseRevocationList refuses version 1, which
 	// "openssl ca -gencrl" writes by default.
-	signed        *pkix.CertificateList //nolint:staticcheck // See above.
-	issuer, keyID []byte                // in DER; keyID may be empty
+	signed        *pkix.CertificateList
+	issuer, keyID []byte // in DER; keyID may be empty
 	serials       map[string]bool
 
 	// signer is the CA whose signature has been verified. It is nil until a chain shows an
@@ -59,7 +59,7 @@ func parseCRLs(text []byte) (all []*crl, _ error) {
 }
 
 func (l *crl) parse(der []byte) (rest []byte, err error) {
-	l.signed = &pkix.CertificateList{} //nolint:staticcheck // See the field.
+	l.signed = &pkix.CertificateList{}
 	if rest, err = asn1.Unmarshal(der, l.signed); err != nil {
 		return nil, errors.New("it is damaged, or is no revocation list")
 	}

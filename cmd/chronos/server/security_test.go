@@ -2,7 +2,7 @@ package server
 
 import (
 	"crypto"
-	"crypto/rand"
+	cryptorand "crypto/rand"
 	"crypto/x509"
 	"errors"
 	"math/big"
@@ -76,7 +76,7 @@ func secureServer(t *testing.T, more string) *Server {
 	})
 	utf16 := []byte("\xff\xfep\x00w\x00\r\x00\n\x00")
 	signer, signerErr := ca.TLS()
-	crl, crlErr := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{
+	crl, crlErr := x509.CreateRevocationList(cryptorand.Reader, &x509.RevocationList{
 		Number: big.NewInt(1), NextUpdate: time.Now().Add(time.Hour),
 	}, signer.Leaf, signer.PrivateKey.(crypto.Signer))
 	err = errors.Join(err, signerErr, crlErr)
