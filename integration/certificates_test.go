@@ -4,7 +4,7 @@ import (
 	"bufio"
 	"crypto"
 	"crypto/ed25519"
-	"crypto/rand"
+	cryptorand "crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -60,7 +60,7 @@ func (ca *companyCA) write(name string, data []byte, err error) {
 // issue returns a certificate with a SPIFFE ID and no subject.
 func (ca *companyCA) issue(name string, serial int64) tls.Certificate {
 	public, key, _ := ed25519.GenerateKey(nil) // The system's randomness does not fail.
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+	der, err := x509.CreateCertificate(cryptorand.Reader, &x509.Certificate{
 		SerialNumber: big.NewInt(serial), NotBefore: ca.pair.Leaf.NotBefore, NotAfter: ca.pair.Leaf.NotAfter,
 		URIs: []*url.URL{{Scheme: "spiffe", Host: "example", Path: "/" + name}},
 	}, ca.pair.Leaf, public, ca.pair.PrivateKey)
@@ -71,7 +71,7 @@ func (ca *companyCA) issue(name string, serial int64) tls.Certificate {
 }
 
 func (ca *companyCA) revoke(serial int64) {
-	der, err := x509.CreateRevocationList(rand.Reader, &x509.RevocationList{
+	der, err := x509.CreateRevocationList(cryptorand.Reader, &x509.RevocationList{
 		Number: big.NewInt(serial), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour),
 		RevokedCertificateEntries: []x509.RevocationListEntry{{SerialNumber: big.NewInt(serial), RevocationTime: time.Now()}},
 	}, ca.pair.Leaf, ca.pair.PrivateKey.(crypto.Signer))

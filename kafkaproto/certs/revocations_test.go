@@ -2,7 +2,7 @@ package certs
 
 import (
 	"crypto"
-	"crypto/rand"
+	cryptorand "crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -58,7 +58,7 @@ func listOf(ca *Authority, age time.Duration, revoked ...Pair) []byte {
 }
 
 func signList(ca *Authority, l *x509.RevocationList) []byte {
-	der := must(x509.CreateRevocationList(rand.Reader, l, ca.certificate, ca.key.(crypto.Signer)))
+	der := must(x509.CreateRevocationList(cryptorand.Reader, l, ca.certificate, ca.key.(crypto.Signer)))
 	return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der})
 }
 
