@@ -175,7 +175,7 @@ func TestStateExpiresAtTheTimeOfItsFlag(t *testing.T) {
 		"--offsets-retention-check-interval=12h --transaction-check-interval=12h --max-clock-jump=0s")})
 	s.clock = manual
 	t.Cleanup(func() { _ = s.close() })
-	if err := s.openStorage(t.Context()); err != nil {
+	if err := errors.Join(s.openAccess(), s.openStorage(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	<-s.coordinators.Groups.Ready()
