@@ -200,7 +200,13 @@ func (p *puller) testLeaderChanges() {
 	p.down = p.c.Leader("long", 0)
 	p.c.Broker(p.down).Kill()
 	p.settle("complete", job, "", 200, `"done"`)
-	p.receive("{}", "")
+	await(p.t, "a poll after the election", func() (string, bool) { // A broker may not know the new leader yet.
+		status, text := p.send(p.t.Context(), p.next(), "receive", "{}")
+		if status != http.StatusServiceUnavailable && text != "{\"jobs\":[]}\n" {
+			p.t.Fatalf("after its completion, the job's queue gives %d %s", status, text)
+		}
+		return text, status == http.StatusOK
+	})
 	p.c.Broker(p.down).Up()
 	p.c.AwaitPreferred()
 	p.settle("complete", job, "", 200, `"result"`)

@@ -173,7 +173,7 @@ var (
 	templateLabel = regexp.MustCompile(`(?:\$labels\.|\{\{)(\w+)`)
 	promOperators = []string{"and", "or", "unless", "offset"}
 	// freeLabels have values that users choose.
-	freeLabels = []string{"job", "instance", "topic", "group", "consumergroup", "backups"}
+	freeLabels = []string{"subject", "job", "instance", "topic", "group", "consumergroup", "backups"}
 )
 
 // exportedSeries has the values of each label of each metric.
