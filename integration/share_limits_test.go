@@ -45,9 +45,9 @@ func TestShareConfigsAreBounded(t *testing.T) {
 	q := newRawQueue(t, sharedAddr(t))
 	for _, c := range [][2]string{
 		{"share.record.lock.duration.ms", "999"},
-		{"share.record.lock.duration.ms", "3600001"},
-		{"share.delivery.count.limit", "0"},
-		{"share.delivery.count.limit", "101"},
+		{"share.record.lock.duration.ms", "60001"},
+		{"share.delivery.count.limit", "1"},
+		{"share.delivery.count.limit", "11"},
 		{"share.partition.max.record.locks", "99"},
 		{"share.session.timeout.ms", "44999"},
 		{"share.heartbeat.interval.ms", "15001"},

@@ -28,9 +28,6 @@ func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnl
 		if err == nil {
 			err = cmp.Or(m.o.GroupLimits.Check(next.Group.Config), m.o.ShareLimits.Check(&next.Group.Share))
 		}
-		if err == nil && m.broker != nil {
-			err = m.o.ShareLimits.CheckLevel(&next.Group.Share, image.Level())
-		}
 		return c, err
 	}, nil)
 }

@@ -271,5 +271,5 @@ func TestHangingIssuerCostsBoundedTime(t *testing.T) {
 	defer server.Close()
 	f := newFixture(t, auth.Options{OAuth: &auth.OAuth{Issuer: server.URL, Audience: "a"}})
 	f.wantLogin(f.sign(authtest.NewIssuer(t), `"iss":"`+server.URL+`"`), "!cannot fetch")
-	f.wantCause(f.Stats().KeysErr, "deadline")
+	f.wantCause(f.Stats().KeysErr, "Client.Timeout") // net/http words the rest in two ways.
 }

@@ -301,22 +301,28 @@ const DeadLetterPrefixConfig = "errors.deadletterqueue.topic.name.prefix"
 // ShareLimits holds the server's defaults and bounds for share groups.
 type ShareLimits struct {
 	Numbers [ShareNumbers]Bounded
-	// BeforeUpgrade has the bounds that a broker below JobsLevel derives from the same flags. Such a
-	// broker would silently clamp a value outside them.
-	BeforeUpgrade [ShareNumbers]Bounded
+	// Wide has the bounds of a group that sets ConfigShareWideBounds.
+	Wide [ShareNumbers]Bounded
 	// DeadLetterPrefix is the required prefix of dead-letter topic names.
 	DeadLetterPrefix string
 }
 
-// DefaultShareLimits returns Kafka's defaults, with bounds for attempts and locks that suit jobs.
+// DefaultShareLimits returns Kafka's defaults, and wide bounds for attempts and locks.
 func DefaultShareLimits() ShareLimits {
 	l := ShareLimits{DeadLetterPrefix: "dlq."}
 	for i, n := range ShareNumberDefs {
-		l.Numbers[i], l.BeforeUpgrade[i] = n.Kafka, n.Kafka
+		l.Numbers[i], l.Wide[i] = n.Kafka, n.Kafka
 	}
-	l.Numbers[ShareDeliveryLimit].Min, l.Numbers[ShareDeliveryLimit].Max = 1, 100
-	l.Numbers[ShareLockDuration].Max = 60 * 60 * 1000
+	l.Wide[ShareDeliveryLimit].Min, l.Wide[ShareDeliveryLimit].Max = 1, 100
+	l.Wide[ShareLockDuration].Max = 60 * 60 * 1000
 	return l
+}
+
+func (l *ShareLimits) boundsOf(c *ShareConfig) *[ShareNumbers]Bounded {
+	if c.Queue.HasWideBounds {
+		return &l.Wide
+	}
+	return &l.Numbers
 }
 
 // Validate rejects defaults that are outside their bounds or conflict with each other.
@@ -336,7 +342,7 @@ func (l *ShareLimits) Validate() error {
 
 // Check returns a *ConfigError if a group's configs are outside the bounds.
 func (l *ShareLimits) Check(c *ShareConfig) error {
-	for i, b := range l.Numbers {
+	for i, b := range l.boundsOf(c) {
 		if set := c.numbers[i]; set != 0 && (set < b.Min || set > b.Max) {
 			return rejectConfig("share.%s must be in the range %d to %d inclusive.",
 				ShareNumberDefs[i].Stem, b.Min, b.Max)
@@ -352,19 +358,6 @@ func (l *ShareLimits) Check(c *ShareConfig) error {
 	return nil
 }
 
-// CheckLevel returns an error if a broker of a cluster at the given feature level might not apply a
-// group's configs as they are.
-func (l *ShareLimits) CheckLevel(c *ShareConfig, level int) error {
-	for i, b := range l.BeforeUpgrade {
-		if set := c.numbers[i]; level < JobsLevel && set != 0 && (set < b.Min || set > b.Max) {
-			return fmt.Errorf("%w: share.%s must be in the range %d to %d inclusive below feature level "+
-				"%d, and the cluster is at level %d; upgrade all brokers, then run chronos cluster upgrade",
-				ErrInvalidConfig, ShareNumberDefs[i].Stem, b.Min, b.Max, JobsLevel, level)
-		}
-	}
-	return nil
-}
-
 // Effective returns the values that apply to a group, like GroupLimits.Effective.
 func (l *ShareLimits) Effective(c *ShareConfig) [ShareNumbers]int64 {
 	n := l.clamp(c)
@@ -376,7 +369,7 @@ func (l *ShareLimits) Effective(c *ShareConfig) [ShareNumbers]int64 {
 }
 
 func (l *ShareLimits) clamp(c *ShareConfig) (n [ShareNumbers]int64) {
-	for i, b := range l.Numbers {
+	for i, b := range l.boundsOf(c) {
 		n[i] = min(max(cmp.Or(c.numbers[i], b.Default), b.Min), b.Max)
 	}
 	return n

@@ -22,6 +22,7 @@ const (
 	ConfigShareKeyRate        = "chronos.share.key.rate.limit"
 	ConfigShareBurst          = "chronos.share.rate.burst.enable"
 	ConfigShareExact          = "chronos.share.record.limit.enable"
+	ConfigShareWideBounds     = "chronos.share.wide.bounds.enable"
 )
 
 const (
@@ -42,6 +43,7 @@ type QueueConfig struct {
 	KeyConcurrency int
 	HasNoBurst     bool // the rate limits save up no unused capacity
 	IsExact        bool // a fetch gets at most the records that it asks for
+	HasWideBounds  bool // see ShareLimits.Wide
 }
 
 // TopicPriority is one item of ConfigSharePriority. Either all items have a weight, or all have
@@ -101,6 +103,11 @@ var queueConfigs = []ConfigDef{
 		Doc: "Whether a fetch gets at most the records that it asks for, as with the client setting " +
 			"share.acquire.mode=record_limit. Otherwise it gets whole batches.",
 	},
+	{
+		Name: ConfigShareWideBounds, Type: ConfigBoolean, Default: "false", level: JobsLevel,
+		Doc: "Whether the group may have 1 to 100 attempts and locks of up to an hour, in place of " +
+			"Kafka's bounds. A bound that the operator has set still applies.",
+	},
 }
 
 func queueConfigOf(values map[string]value) (c QueueConfig) {
@@ -111,6 +118,7 @@ func queueConfigOf(values map[string]value) (c QueueConfig) {
 	c.IsFair, c.IsExact = values[ConfigShareFairness].boolean, values[ConfigShareExact].boolean
 	c.KeyConcurrency = int(values[ConfigShareKeyConcurrency].num)
 	c.KeyRate, _ = parseRate(values[ConfigShareKeyRate].text)
+	c.HasWideBounds = values[ConfigShareWideBounds].boolean
 	c.HasNoBurst = values[ConfigShareBurst].text == "false"
 	return c
 }

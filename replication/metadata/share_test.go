@@ -143,22 +143,17 @@ func TestShareBounds(t *testing.T) {
 	}
 }
 
-// A broker of the last release clamps the values that only this one allows by default.
-func TestWideShareBoundsNeedTheirLevel(t *testing.T) {
+func TestWideShareBoundsAreAChoiceOfTheGroup(t *testing.T) {
 	l := DefaultShareLimits()
 	for _, c := range [][2]string{
-		{"share.delivery.count.limit", "1"}, {"share.delivery.count.limit", "100"}, {"share.record.lock.duration.ms", "3600000"},
+		{"share.delivery.count.limit", "1"},
+		{"share.delivery.count.limit", "100"},
+		{"share.record.lock.duration.ms", "3600000"},
 	} {
-		config := shareWith(t, c[:]...)
-		if err := errors.Join(l.Check(config), l.CheckLevel(config, JobsLevel)); err != nil {
-			t.Errorf("%v: %v", c, err)
+		plain, wide := shareWith(t, c[:]...), shareWith(t, c[0], c[1], ConfigShareWideBounds, "true")
+		if l.Check(plain) == nil || l.Check(wide) != nil || l.Effective(plain) == l.Effective(wide) {
+			t.Errorf("%v: %v without the config, and %v with it", c, l.Check(plain), l.Check(wide))
 		}
-		if err := l.CheckLevel(config, JobsLevel-1); !errors.Is(err, ErrInvalidConfig) || !strings.Contains(err.Error(), c[0]) {
-			t.Errorf("%v before the upgrade: %v", c, err)
-		}
-	}
-	if err := l.CheckLevel(shareWith(t, "share.delivery.count.limit", "10"), JobsLevel-1); err != nil {
-		t.Error(err)
 	}
 }
 

@@ -57,7 +57,7 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 
 // openWorkers prepares to serve the workers that pull jobs over HTTP.
 func (s *Server) openWorkers() {
-	_, connections := s.web.Connections()
+	connections := httpserver.WorkersFor(s.config.HTTPWorkers)
 	s.workers = pull.New(pull.Options{
 		Backend: s.shares.PullBackend(), Clock: s.clock, PollsMax: httpserver.PollsFor(connections),
 		PollsOf: func(principal string) int64 {

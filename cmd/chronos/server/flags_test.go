@@ -42,6 +42,7 @@ func flagCases(dir string) []flagCase {
 		{"http-allow-remote-writes", "true", "api.o.AllowRemoteWrites", true, ""},
 		{"http-allow-remote-reads", "false", "api.o.LocalReads", true, ""},
 		{"metrics-addr", "localhost:0", "monitoring.connections.max", 9, ""},
+		{"http-max-worker-connections", "8", "workers.o.PollsMax", 4, ""},
 		{"http-max-connections", "9", "web.connections.max", 9, ""},
 		{"advertised-addr", "b.test:1", "kafka.o.Listeners.0.Advertised", "b.test:1", "PLAINTEXT://b.test:1"},
 		{"node-id", "7", "replicas.o.NodeID", 7, "7"},
@@ -116,7 +117,7 @@ func shareFlagCases() []flagCase {
 		{metadata.ShareSessionTimeout, "session-timeout", "ms", [3]int{51_000, 41_000, 71_000}},
 		{metadata.ShareHeartbeatInterval, "heartbeat-interval", "ms", [3]int{7000, 3000, 17_000}},
 		{metadata.ShareLockDuration, "record-lock-duration", "ms", [3]int{20_000, 2000, 90_000}},
-		{metadata.ShareDeliveryLimit, "delivery-count-limit", "", [3]int{6, 3, 12}},
+		{metadata.ShareDeliveryLimit, "delivery-count-limit", "", [3]int{6, 1, 12}},
 		{metadata.ShareRecordLocks, "partition-max-record-locks", "", [3]int{500, 50, 5000}},
 	} {
 		for i, value := range n.values {

@@ -20,7 +20,7 @@ func (s *Server) openMonitoring(web httpserver.Options) error {
 	if err != nil {
 		return fmt.Errorf("%w; choose another address with --metrics-addr", err)
 	}
-	web.API, web.MonitorsOnly = s.api.Monitoring(), true
+	web.API, web.MonitorsOnly, web.IsWork = s.api.Monitoring(), true, nil
 	s.monitoring = httpserver.Start(listener, web)
 	return nil
 }

@@ -110,7 +110,7 @@ func (s *Server) limits() []condition.Limit {
 		{
 			Name: "http_polls", Title: "Polls of HTTP workers", Used: int64(polls), Max: int64(pollsMax),
 			Suffix: "polls of HTTP workers are waiting",
-			Remedy: "let each poll ask for more jobs, or raise --http-max-connections",
+			Remedy: "let each poll ask for more jobs, or raise --http-max-worker-connections",
 		},
 		{
 			Name: "partitions", Title: "Partitions",

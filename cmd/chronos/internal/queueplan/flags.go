@@ -238,6 +238,11 @@ func (o *options) newDefaults() []setting {
 		return nil
 	}
 	all := []setting{{name: metadata.ConfigShareExact, value: "true"}}
+	kafka := metadata.DefaultShareLimits().Numbers
+	if b := kafka[metadata.ShareDeliveryLimit]; o.attempts < b.Min || o.attempts > b.Max ||
+		o.lock.Milliseconds() > kafka[metadata.ShareLockDuration].Max {
+		all = append(all, setting{name: metadata.ConfigShareWideBounds, value: "true"})
+	}
 	if o.ordered && !o.flags.Changed("fair") {
 		all = append(all, setting{name: metadata.ConfigShareFairness, value: "true"})
 	}

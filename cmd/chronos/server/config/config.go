@@ -31,6 +31,7 @@ type Config struct {
 	HTTPLocalReads   bool   // the HTTP API shows other machines only what monitoring needs
 	MetricsAddr      string // host:port to listen on for monitoring alone; none if empty
 	HTTPConnections  int64  // maximum number of open HTTP connections
+	HTTPWorkers      int64  // the same, for the connections that produce or pull jobs
 	AdvertisedAddr   string // host:port for clients; derived from KafkaAddr if empty
 	AutoCreateTopics bool
 	NumPartitions    int64  // default partition count of a new topic
@@ -109,7 +110,8 @@ func Default() Config {
 		DataDir:          defaults.DataDir,
 		KafkaAddr:        defaults.KafkaAddr,
 		HTTPAddr:         defaults.HTTPAddr,
-		HTTPConnections:  16384,
+		HTTPConnections:  256,
+		HTTPWorkers:      16384,
 		AutoCreateTopics: true,
 		NumPartitions:    1,
 		MaxPartitions:    replication.PartitionsMaxDefault,
@@ -170,6 +172,9 @@ func (c *Config) Register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Integer(&c.HTTPConnections, httpserver.ConnectionsMin, httpConnsMax),
 		"http-max-connections",
 		"maximum open HTTP connections; at the limit, a new one waits until another is idle")
+	f.Var(flagvalue.Integer(&c.HTTPWorkers, httpserver.ConnectionsMin, httpConnsMax),
+		"http-max-worker-connections",
+		"maximum further HTTP connections that have produced records or pulled jobs")
 	f.Var(flagvalue.Advertised(&c.AdvertisedAddr), "advertised-addr",
 		"address advertised to Kafka clients (default: derived from --kafka-addr)")
 	f.Var(flagvalue.Integer(&c.NodeID, 0, math.MaxInt32), "node-id", "broker ID of this server")

@@ -23,12 +23,10 @@ func resolve(args string, environ ...string) (Config, error) {
 	return c, err
 }
 
-// An operator who has raised a bound for the last release keeps it before the upgrade, even if it
-// equals the default.
-func TestGivenShareBoundsApplyBeforeTheUpgrade(t *testing.T) {
-	for args, want := range map[string]int64{"--log-level=info": 10, "--group-share-max-delivery-count-limit=100": 100} {
+func TestAGivenShareBoundAlsoLimitsWideBounds(t *testing.T) {
+	for args, want := range map[string]int64{"--log-level=info": 100, "--group-share-max-delivery-count-limit=10": 10} {
 		c, err := resolve(args)
-		if got := c.Share.Limits().BeforeUpgrade[metadata.ShareDeliveryLimit]; err != nil || got.Max != want || got.Min != 2 {
+		if got := c.Share.Limits().Wide[metadata.ShareDeliveryLimit]; err != nil || got.Max != want || got.Min != 1 {
 			t.Errorf("%s gives %+v, %v", args, got, err)
 		}
 	}
@@ -44,8 +42,8 @@ func TestContradictingLimitsNameBothFlags(t *testing.T) {
 			"--group-consumer-max-heartbeat-interval (15s)",
 		"--group-share-min-delivery-count-limit=6": "--group-share-min-delivery-count-limit (6) must not exceed " +
 			"--group-share-delivery-count-limit (5)",
-		"--group-share-record-lock-duration=2h": "--group-share-record-lock-duration (2h) must not exceed " +
-			"--group-share-max-record-lock-duration (1h)",
+		"--group-share-record-lock-duration=2m": "--group-share-record-lock-duration (2m) must not exceed " +
+			"--group-share-max-record-lock-duration (1m)",
 		"--group-share-min-session-timeout=1s --group-share-session-timeout=5s": "--group-share-heartbeat-interval " +
 			"(5s) must be less than --group-share-session-timeout (5s)",
 		"--group-consumer-min-session-timeout=1s --group-consumer-session-timeout=4s": "-heartbeat-interval (5s) " +

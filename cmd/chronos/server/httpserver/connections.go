@@ -24,8 +24,8 @@ const (
 	// got a response is likely to be sending its next request.
 	evictAfter = time.Second
 
-	// HTTP connections may use the file descriptors that are left after 1/logFDDivisor for the logs
-	// and otherFDs for Kafka clients and the rest, but at least 1/fdDivisor of them.
+	// HTTP connections may use 1/fdDivisor of the file descriptors. Those of workers may use what is
+	// left after 1/logFDDivisor for the logs and otherFDs for the rest, if that is more.
 	fdDivisor, logFDDivisor, otherFDs = 8, 3, 2048
 	// Long polls leave 1/unpolledDivisor of the connections to other requests. They leave at least
 	// unpolledMin, or half of a small limit.
@@ -35,6 +35,14 @@ const (
 // ConnectionsFor returns the configured connection limit, reduced if the file descriptor limit is
 // low.
 func ConnectionsFor(configured int64) int {
+	if fds, ok := process.FDLimit(); ok {
+		configured = min(configured, max(fds/fdDivisor, ConnectionsMin))
+	}
+	return int(configured)
+}
+
+// WorkersFor is like ConnectionsFor, for the connections of workers.
+func WorkersFor(configured int64) int {
 	if fds, ok := process.FDLimit(); ok {
 		configured = min(configured, max(fds-fds/logFDDivisor-otherFDs, fds/fdDivisor, ConnectionsMin))
 	}
@@ -66,6 +74,8 @@ type connections struct {
 		// open has at most max + loopbackSpare entries. The value is nil unless the connection is idle.
 		open map[net.Conn]*list.Element
 		idle list.List // of idleConn, oldest first
+		// workers has the connections that have left open, and end only with idleTimeout.
+		workers map[net.Conn]struct{}
 	}
 }
 
@@ -79,7 +89,7 @@ func limitConnections(l net.Listener, limit int) *connections {
 		Listener: l, max: limit, changed: make(chan struct{}, 1), closed: make(chan struct{}),
 		clock: clock.Real(),
 	}
-	c.mu.open = map[net.Conn]*list.Element{}
+	c.mu.open, c.mu.workers = map[net.Conn]*list.Element{}, map[net.Conn]struct{}{}
 	return c
 }
 
@@ -159,8 +169,11 @@ func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	idle, isOpen := c.mu.open[conn]
-	if !isOpen {
-		return // The connection has been evicted.
+	if !isOpen { // The connection has been evicted, or is a worker's.
+		if state == http.StateClosed || state == http.StateHijacked {
+			delete(c.mu.workers, conn)
+		}
+		return
 	}
 	if idle != nil {
 		c.mu.idle.Remove(idle)
@@ -174,17 +187,40 @@ func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 	case http.StateClosed, http.StateHijacked:
 		delete(c.mu.open, conn)
 	}
+	c.signal()
+}
+
+func (c *connections) signal() {
 	select {
 	case c.changed <- struct{}{}:
 	default:
 	}
 }
 
+// promote moves an active connection to the workers, unless they have reached their limit. It
+// reports whether the connection is a worker's.
+func (c *connections) promote(conn net.Conn, limit int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, isOpen := c.mu.open[conn]; isOpen && len(c.mu.workers) < limit {
+		delete(c.mu.open, conn)
+		c.mu.workers[conn] = struct{}{}
+		c.signal()
+	}
+	_, isWorker := c.mu.workers[conn]
+	return isWorker
+}
+
+// connKey is the context key of a request's connection.
+type connKey struct{}
+
 // takingTurns makes responses close their connections while another connection waits. Busy clients
-// would otherwise keep it out for good.
-func (c *connections) takingTurns(next http.Handler) http.Handler {
+// would otherwise keep it out for good. Workers make room by moving to their own limit.
+func (c *connections) takingTurns(next http.Handler, o *Options) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if c.isCrowded.Load() {
+		conn, _ := r.Context().Value(connKey{}).(net.Conn)
+		isWorker := o.IsWork != nil && o.IsWork(r) && c.promote(conn, o.WorkersMax)
+		if c.isCrowded.Load() && !isWorker {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)

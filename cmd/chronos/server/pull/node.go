@@ -159,7 +159,7 @@ func (n *Node) enter(groupID string, c *Caller, isPoll bool) (*group, error) {
 			groupsMax)
 	case isPoll && n.mu.polls >= n.o.PollsMax:
 		return nil, fmt.Errorf("%w: %d polls are waiting; let each poll ask for more jobs, or raise "+
-			"--http-max-connections and the file descriptor limit", ErrBusy, n.mu.polls)
+			"--http-max-worker-connections and the file descriptor limit", ErrBusy, n.mu.polls)
 	case userLimit > 0 && n.mu.pollsBy[c.Principal] >= userLimit:
 		return nil, fmt.Errorf("%w: %s has %d at this broker, and its quota max_share_sessions is %d; "+
 			"let each poll ask for more jobs, or raise the quota",
