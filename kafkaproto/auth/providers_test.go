@@ -2,8 +2,10 @@ package auth_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -271,5 +273,7 @@ func TestHangingIssuerCostsBoundedTime(t *testing.T) {
 	defer server.Close()
 	f := newFixture(t, auth.Options{OAuth: &auth.OAuth{Issuer: server.URL, Audience: "a"}})
 	f.wantLogin(f.sign(authtest.NewIssuer(t), `"iss":"`+server.URL+`"`), "!cannot fetch")
-	f.wantCause(f.Stats().KeysErr, "Client.Timeout") // net/http words the rest in two ways.
+	if timeout, ok := errors.AsType[net.Error](f.Stats().KeysErr); !ok || !timeout.Timeout() {
+		t.Errorf("want a timeout: %v", f.Stats().KeysErr)
+	}
 }
