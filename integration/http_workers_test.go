@@ -165,9 +165,14 @@ func (p *puller) testPriorities() {
 	if status, text := p.send(p.t.Context(), p.next(), "limits", ranking); status != 200 {
 		p.t.Fatal(text)
 	}
+	for range 9 {
+		p.enqueue("urgent", `{"value":"urgent"}`)
+	}
+	for range 3 { // A topic holds others back only once a worker has fetched from its leader.
+		p.settle("complete", p.receive(`{"wait":"1m"}`, "urgent:1")[0], "", 200, `"done"`)
+	}
 	for i := range 6 {
 		p.enqueue("ranked", fmt.Sprintf(`{"partition":%d,"value":"bulk"}`, i))
-		p.enqueue("urgent", `{"value":"urgent"}`)
 	}
 	for _, value := range []string{"urgent", "bulk"} {
 		for range 6 {
