@@ -58,6 +58,14 @@ func TestBreaches(t *testing.T) {
 
 // Few keys match a known partitioner by chance, so the fleets have all sizes.
 func TestFleetThatAgreesIsNotReported(t *testing.T) {
+	for i := range 200 {
+		s := Sample{}
+		s.produce("a", byLastByte, fmt.Sprint("a", i), 1, 6)
+		s.produce("b", byLastByte, fmt.Sprint("b", i), 1, 6)
+		if b := s.Judge(6); b != nil {
+			t.Fatalf("two clients with one key each: %v", b)
+		}
+	}
 	all := map[string]partitioner{"java": java, "librdkafka": librdkafka, "sarama": sarama, "own": byLastByte}
 	for name, p := range all {
 		for _, partitions := range []int{2, 6} {
