@@ -51,8 +51,8 @@ func TestFailingJobsStallNoSoundOnes(t *testing.T) {
 				if s.wait(c.within); s.count(0, isAccepted) != 100 {
 					t.Errorf("%d sound jobs are done", s.count(0, isAccepted))
 				}
-				if s.wait(20 * time.Second); s.count(0, isDead) != 100 || s.isBraking {
-					t.Errorf("%d failing jobs are dead; braking: %t", s.count(0, isDead), s.isBraking)
+				if s.wait(20 * time.Second); s.count(0, isDead) != 100 || s.braking() {
+					t.Errorf("%d failing jobs are dead; braking: %t", s.count(0, isDead), s.braking())
 				}
 				s.stop()
 			})
@@ -76,11 +76,11 @@ func TestAnOutageBuriesNoQueue(t *testing.T) {
 				s.put(0, jobs)
 				end := s.Clock.Elapsed() + outage
 				s.startFailing(c.failure, func(*Job) bool { return s.Clock.Elapsed() < end })
-				if s.wait(outage - time.Second); !s.isBraking || len(s.jobs()) > c.requests {
-					t.Errorf("braking: %t, after %d requests", s.isBraking, len(s.jobs()))
+				if s.wait(outage - time.Second); !s.braking() || len(s.jobs()) > c.requests {
+					t.Errorf("braking: %t, after %d requests", s.braking(), len(s.jobs()))
 				}
-				if s.wait(outage); s.count(0, isAccepted) != jobs-c.dead || s.isBraking {
-					t.Errorf("%d jobs are accepted; braking: %t", s.count(0, isAccepted), s.isBraking)
+				if s.wait(outage); s.count(0, isAccepted) != jobs-c.dead || s.braking() {
+					t.Errorf("%d jobs are accepted; braking: %t", s.count(0, isAccepted), s.braking())
 				}
 				s.stop()
 				s.wantLogged("seems to be down", 1)
@@ -136,4 +136,10 @@ func TestARefusedJobDoesNotEndAnOutage(t *testing.T) {
 	if fail(100, 0, 2*time.Second); fail(50, Suspected, 3*time.Second).putOff == 0 {
 		t.Error("after one response with status 413, the next 404 rejects its job")
 	}
+}
+
+// braking returns what the last heartbeat has said.
+func (s *simulation) braking() (is bool) {
+	s.locked(func() { is = s.isBraking })
+	return is
 }
