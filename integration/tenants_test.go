@@ -161,6 +161,15 @@ func (c aclCluster) testMemoryLimit() {
 	reset := func(user, group string) string {
 		return c.send(c.Brokers[0], user, "POST /v1/groups/"+group+`/reset {"to":"earliest","topic":"a.orders"}`)
 	}
+	// A shard that returns to the restarted broker would take a part of the user's memory with it.
+	c.must(harness.Eventually(testMax, func() error {
+		for _, p := range c.describeTopic("__consumer_offsets").Partitions {
+			if p.Leader != p.Replicas[0] {
+				return fmt.Errorf("shard %d is not at its preferred leader", p.Partition)
+			}
+		}
+		return nil
+	}))
 	var group, response string
 	for i := 0; !strings.HasPrefix(response, "409"); i++ {
 		if group = fmt.Sprint("a-", i); i == 50 {

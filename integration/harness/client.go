@@ -38,7 +38,8 @@ func Quick(pause time.Duration, more ...kgo.Opt) []kgo.Opt {
 // DialClient is a dialer for kgo in tests that kill servers. If a server dies before its first
 // response on a connection, kgo blames its own settings and gives up, as it does with Kafka. The
 // connection therefore reports the death of its server as a reset, which kgo retries. It hides
-// nothing that a running server or an orderly stop does.
+// nothing that a running server does, and nothing of this version's orderly stop. The stop of an
+// earlier release leaves requests unanswered, and so counts as a death.
 func DialClient(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := (&net.Dialer{Timeout: dialMax}).DialContext(ctx, network, addr)
 	if p, ok := processes.Load(addr); ok && err == nil {
@@ -77,7 +78,7 @@ type mortalConn struct {
 // Read implements net.Conn.
 func (c mortalConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if errors.Is(err, io.EOF) && !c.server.isStopping.Load() {
+	if errors.Is(err, io.EOF) && (c.server.launch.isReleased || !c.server.isStopping.Load()) {
 		select {
 		case <-c.server.exited:
 			return n, os.NewSyscallError("read", syscall.ECONNRESET)

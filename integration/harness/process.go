@@ -37,7 +37,8 @@ type Launch struct {
 	Ready    func() error
 	StopCode int // expected exit code after SIGTERM
 
-	transport http.RoundTripper // nil for plain HTTP
+	transport  http.RoundTripper // nil for plain HTTP
+	isReleased bool              // Binary is an earlier release
 }
 
 // Process is a running program in its own process group. It is not safe for concurrent use.

@@ -109,8 +109,11 @@ func (s *Server) AddArgs(args ...string) {
 	}
 }
 
-// UseBinary sets the program for the following starts.
-func (s *Server) UseBinary(path string) { s.launch.Binary = path }
+// UseBinary sets the program for the following starts. Any other than Binary is an earlier release.
+func (s *Server) UseBinary(path string) {
+	current, _ := Binary() // Prepare has reported any error.
+	s.launch.Binary, s.launch.isReleased = path, path != current
+}
 
 // HTTPAddr returns the address of /health and /metrics.
 func (s *Server) HTTPAddr() string { return s.launch.HTTPAddr }
