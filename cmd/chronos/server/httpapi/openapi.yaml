@@ -3478,7 +3478,7 @@ components:
       additionalProperties: false
       properties:
         max: { type: integer, minimum: 1, maximum: 1000, default: 1 }
-        wait: { type: string, default: 0s, description: A duration with a unit. The server waits at most 60 s }
+        wait: { type: string, default: 0s, description: A duration with a unit. The server waits at most 60 s. A wait of 10 s or more may end up to 1 s early }
         complete:
           type: array
           maxItems: 1000

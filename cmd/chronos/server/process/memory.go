@@ -14,6 +14,7 @@ import (
 // memoryStats holds the Go runtime's memory statistics, in bytes.
 type memoryStats struct {
 	live      int64 // live heap after the last collection
+	stacks    int64 // the part of the stacks that a collection scans
 	nonHeap   int64 // stacks and runtime metadata, which also count toward the limit
 	heap      int64 // heap obtained from the OS: live objects, garbage and free space
 	allocated int64 // cumulative allocations since the process started
@@ -31,12 +32,14 @@ func readMemory() memoryStats {
 		{Name: "/memory/classes/heap/unused:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"},
 		{Name: "/gc/heap/allocs:bytes"},
+		{Name: "/gc/scan/stack:bytes"},
 	}
 	metrics.Read(samples)
 	value := func(i int) int64 { return int64(samples[i].Value.Uint64()) }
 	heap := value(3) + value(4) + value(5)
 	return memoryStats{
 		live: value(0), nonHeap: value(1) - value(2) - heap, heap: heap, allocated: value(6),
+		stacks: value(7),
 	}
 }
 

@@ -16,9 +16,9 @@ const (
 	// doubled. Under load, most of the heap is request buffers, which are bounded and expensive to
 	// double.
 	softLimitBytes = 320 << 20
-	// liveHeapFactor is the minimum ratio of the limit to the live heap. With a limit close to the
-	// live heap, the garbage collector would use half of the CPU time.
-	liveHeapFactor = 1.25
+	// The limit leaves room for garbage of at least 1/scannedPerGarbage of what a collection scans:
+	// the live heap and the stacks. With less, the garbage collector would use half of the CPU time.
+	scannedPerGarbage = 4
 	// containerSpare reserves 1/containerSpare of a container's memory for pages that the Go runtime
 	// does not count, such as those of the executable.
 	containerSpare = 8
@@ -93,7 +93,7 @@ func softLimitFor(m memoryStats, container int64) int64 {
 	if container > 0 {
 		least = min(least, container-container/containerSpare)
 	}
-	return max(least, int64(liveHeapFactor*float64(m.live))+m.nonHeap)
+	return max(least, m.needed()+(m.live+m.stacks)/scannedPerGarbage)
 }
 
 // Close stops the limiter and removes the limit that it has set.

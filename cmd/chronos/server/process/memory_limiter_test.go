@@ -23,6 +23,9 @@ func TestMemoryLimiter(t *testing.T) {
 			t.Errorf("%+v: the limit is %d", c, got)
 		}
 	}
+	if got := softLimitFor(memoryStats{live: 200 << 20, stacks: 80 << 20, nonHeap: 200 << 20}, 0); got != 470<<20 {
+		t.Errorf("with the stacks of many connections, the limit is %d", got)
+	}
 	t.Setenv("GOMEMLIMIT", "")
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)

@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 func TestIdlePollsShareOnePeekAndAreServedInOrder(t *testing.T) {
@@ -302,4 +303,64 @@ func TestReceipts(t *testing.T) {
 			t.Errorf("%q: %v", one, err)
 		}
 	}
+}
+
+func TestLongPollsEndTogetherAndNeverLate(t *testing.T) {
+	for wait, early := range map[time.Duration]time.Duration{time.Minute: time.Second, 9 * time.Second: 0} {
+		withCluster(t, func(c *cluster) {
+			n, _ := c.broker(99)
+			var all sync.WaitGroup
+			ends := make([]time.Duration, 10)
+			for i := range ends {
+				_, began := clock.Real().Read()
+				p := start(n, pull.Request{Caller: anyone(), Max: 1, Wait: wait})
+				all.Go(func() {
+					<-p.done
+					if _, ends[i] = clock.Real().Read(); ends[i] > began+wait || ends[i] < began+wait-early {
+						t.Errorf("a wait of %s has taken %s", wait, ends[i]-began)
+					}
+				})
+				advance(100 * time.Millisecond)
+			}
+			if all.Wait(); early > 0 && len(slices.Compact(ends)) > 2 {
+				t.Errorf("the polls of one second have ended at %v", ends)
+			}
+		})
+	}
+}
+
+func TestARefusedPollStillCompletesItsJobs(t *testing.T) {
+	withCluster(t, func(c *cluster) {
+		n, _ := c.broker(1)
+		c.enqueue(0, 1)
+		p := c.await(start(n, long(1)), 1)
+		p.Finish(true)
+		start(n, long(1))
+		r := long(1)
+		r.Settle = accept(p.Jobs...)
+		refused := start(n, r)
+		if <-refused.done; !errors.Is(refused.err, pull.ErrBusy) {
+			t.Errorf("a poll beyond the limit: %v", refused.err)
+		}
+		c.want(0, 0, 1)
+	})
+}
+
+func TestJobsDoNotWaitLongForTheSettlementsOfTheirPoll(t *testing.T) {
+	withCluster(t, func(c *cluster) {
+		n, _ := c.broker(9)
+		c.enqueue(0, 1)
+		p := c.await(start(n, long(1)), 1)
+		p.Finish(true)
+		c.do(func() { c.leaders[0] = -1 })
+		c.enqueue(1, 1)
+		r := long(1)
+		r.Settle = accept(p.Jobs...)
+		slow := start(n, r)
+		advance(2 * time.Second)
+		c.want(0, 2, 2)
+		c.do(func() { c.leaders[0] = 1 })
+		c.await(slow, 0)
+		c.want(1, 0, 1)
+	})
 }

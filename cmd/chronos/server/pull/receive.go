@@ -14,6 +14,9 @@ const (
 	JobsMax = 1000
 	// shortWait is the wait below which a poll asks every leader. A longer one relies on peeks.
 	shortWait = time.Second
+	// A wait of at least longWait ends at a multiple of waitStep, and so up to that much early. An
+	// idle broker then wakes once for many polls, which costs a fraction of waking for each.
+	longWait, waitStep = 10 * time.Second, time.Second
 	// outageAfter is how long all leaders must have failed for a long poll to end with their error.
 	outageAfter = 10 * time.Second
 )
@@ -112,6 +115,9 @@ func (g *group) settleWhileReceiving(ctx context.Context, r *Request, d *Deliver
 func (g *group) receive(ctx context.Context, r *Request, d *Delivery) error {
 	n := g.n
 	end := n.now() + r.Wait
+	if r.Wait-r.Delay >= longWait {
+		end -= (end%waitStep + waitStep) % waitStep // The clock may count from any value.
+	}
 	if r.Delay > 0 && !g.delay(ctx, r.Delay) {
 		return nil
 	}
