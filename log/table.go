@@ -19,7 +19,8 @@ const (
 	// page.
 	tableTailMax = 256
 	// tableBlock is the number of remaining entries at which a binary search reads them all at once.
-	tableBlock = 256
+	// Checking more entries would cost more than the reads that it saves, which hit the same page.
+	tableBlock = 32
 )
 
 // The kinds of table. The kind is part of each entry's checksum.

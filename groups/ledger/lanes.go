@@ -18,7 +18,7 @@ const (
 	// startsMax is how many keys' starts are remembered at least. Twice as many may be.
 	startsMax = 100_000
 	// A key's turn takes up to 1/turnsPerDeal of a deal.
-	turnsPerDeal = 16
+	turnsPerDeal = 8
 )
 
 // KeyRules says how the keys of a partition share the workers. Each limit implies IsFair.
