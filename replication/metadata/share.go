@@ -344,8 +344,12 @@ func (l *ShareLimits) Validate() error {
 func (l *ShareLimits) Check(c *ShareConfig) error {
 	for i, b := range l.boundsOf(c) {
 		if set := c.numbers[i]; set != 0 && (set < b.Min || set > b.Max) {
-			return rejectConfig("share.%s must be in the range %d to %d inclusive.",
-				ShareNumberDefs[i].Stem, b.Min, b.Max)
+			advice := ""
+			if wide := l.Wide[i]; set >= wide.Min && set <= wide.Max {
+				advice = fmt.Sprintf(" The group config %s=true allows %d.", ConfigShareWideBounds, set)
+			}
+			return rejectConfig("share.%s must be in the range %d to %d inclusive.%s",
+				ShareNumberDefs[i].Stem, b.Min, b.Max, advice)
 		}
 	}
 	if n := l.clamp(c); n[ShareHeartbeatInterval] >= n[ShareSessionTimeout] {

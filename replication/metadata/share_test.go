@@ -153,6 +153,8 @@ func TestWideShareBoundsAreAChoiceOfTheGroup(t *testing.T) {
 		plain, wide := shareWith(t, c[:]...), shareWith(t, c[0], c[1], ConfigShareWideBounds, "true")
 		if l.Check(plain) == nil || l.Check(wide) != nil || l.Effective(plain) == l.Effective(wide) {
 			t.Errorf("%v: %v without the config, and %v with it", c, l.Check(plain), l.Check(wide))
+		} else if !strings.Contains(l.Check(plain).Error(), ConfigShareWideBounds+"=true allows "+c[1]) {
+			t.Errorf("the refusal does not name the config: %v", l.Check(plain))
 		}
 	}
 }
