@@ -94,8 +94,9 @@ func TestAJobThatReachesNoWorkerLosesNoAttempt(t *testing.T) {
 func TestAPollThatIsDueDuringItsTakeGetsTheJobs(t *testing.T) {
 	withCluster(t, func(c *cluster) {
 		n, _ := c.broker(9)
-		p := start(n, long(1))
-		advance(time.Minute - commitTime/2)
+		const wait = 9 * time.Second // A longer one has no exact end.
+		p := start(n, pull.Request{Caller: anyone(), Max: 1, Wait: wait})
+		advance(wait - commitTime/2)
 		c.enqueue(0, 1)
 		c.await(p, 1).Finish(true)
 	})
