@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,8 +20,7 @@ const (
 	// page.
 	tableTailMax = 256
 	// tableBlock is the number of remaining entries at which a binary search reads them all at once.
-	// Checking more entries would cost more than the reads that it saves, which hit the same page.
-	tableBlock = 32
+	tableBlock = 256
 )
 
 // The kinds of table. The kind is part of each entry's checksum.
@@ -287,35 +287,55 @@ func (t *table) searchFile(f vfs.LogFile, n int, match func(e entry) bool) (int,
 			lo = mid // not mid+1: the block must include the entry before the result
 		}
 	}
-	block, err := t.read(f, lo, hi-lo)
+	p, err := t.readBytes(f, lo, hi-lo)
 	if err != nil {
 		return 0, entry{}, err
 	}
-	k := sort.Search(len(block), func(k int) bool { return match(block[k]) })
-	if k == 0 {
-		return lo, entry{}, nil // only when lo is 0
+	// Verifying the whole block would cost more than reading it.
+	var before entry // stays empty only when lo is 0
+	k := sort.Search(hi-lo, func(k int) bool {
+		e, bad := t.decode(p[k*entryBytes:], lo+k)
+		if err = cmp.Or(err, bad); err != nil || match(e) {
+			return true
+		}
+		before = e
+		return false
+	})
+	if err != nil {
+		return 0, entry{}, err
 	}
-	return lo + k, block[k-1], nil
+	return lo + k, before, nil
 }
 
 // read returns n entries from the file, starting at entry first, and verifies their checksums.
 func (t *table) read(f vfs.LogFile, first, n int) ([]entry, error) {
+	p, err := t.readBytes(f, first, n)
+	if err != nil {
+		return nil, err
+	}
+	entries := make([]entry, n)
+	for i := range entries {
+		if entries[i], err = t.decode(p[i*entryBytes:], first+i); err != nil {
+			return nil, err
+		}
+	}
+	return entries, nil
+}
+
+func (t *table) readBytes(f vfs.LogFile, first, n int) ([]byte, error) {
 	p := make([]byte, n*entryBytes)
 	if k, err := f.ReadAt(p, int64(first)*entryBytes); k < len(p) {
 		return nil, fmt.Errorf("%w: %s: read of entry %d: %w", errBadIndex, t.path, first, err)
 	}
-	entries := make([]entry, n)
-	for i := range entries {
-		q := p[i*entryBytes : (i+1)*entryBytes]
-		if binary.BigEndian.Uint32(q[12:]) != t.sum(first+i, q[:12]) {
-			return nil, fmt.Errorf("%w: %s: entry %d fails its checksum", errBadIndex, t.path, first+i)
-		}
-		entries[i] = entry{
-			key:   int64(binary.BigEndian.Uint64(q)),
-			value: binary.BigEndian.Uint32(q[8:]),
-		}
+	return p, nil
+}
+
+// decode verifies and returns the entry at the start of p, which has the given number.
+func (t *table) decode(p []byte, number int) (entry, error) {
+	if binary.BigEndian.Uint32(p[12:]) != t.sum(number, p[:12]) {
+		return entry{}, fmt.Errorf("%w: %s: entry %d fails its checksum", errBadIndex, t.path, number)
 	}
-	return entries, nil
+	return entry{key: int64(binary.BigEndian.Uint64(p)), value: binary.BigEndian.Uint32(p[8:])}, nil
 }
 
 // encode returns the file bytes of entries, the first of which is number first.
