@@ -19,6 +19,7 @@ type receipt struct {
 	job        *queueJob
 	worker     *member // has only a lease
 	deliveries int
+	ends       *int // counts the settlements that end the attempt
 }
 
 // isWorkerOf reports whether m may acknowledge j.
@@ -69,7 +70,7 @@ func (h *queueHistory) receive(p *partition) {
 		deliveries := h.read(got.Outcomes, got.Batches, nil).deliveries
 		h.tracef("lease %d receives %v", got.Lease, deliveries)
 		for _, j := range deliver(worker, deliveries) {
-			h.receipts = append(h.receipts, receipt{j, worker, j.deliveries})
+			h.receipts = append(h.receipts, receipt{j, worker, j.deliveries, new(int)})
 		}
 	})
 }
@@ -106,7 +107,9 @@ func (h *queueHistory) settling(r receipt, s dispatch.Settlement) func(dispatch.
 	retries, isAlone := j.retries, h.commands == 0
 	if !isStale && s.Type != ledger.Renew {
 		j.worker, j.mayHaveEnded = nil, j.mayHaveEnded || s.Type != ledger.Release
+		*r.ends++
 	}
+	ends := *r.ends
 	return func(result dispatch.Settled) {
 		isApplied := result == dispatch.Applied || result == dispatch.LastAttempt
 		switch {
@@ -115,8 +118,8 @@ func (h *queueHistory) settling(r receipt, s dispatch.Settlement) func(dispatch.
 		case isStale:
 			h.seen["stale receipts"]++
 		case !isApplied:
-			// A renewal may be overtaken by the worker's next settlement.
-			if isHeld && time.Now().Before(lockEnd) && result != dispatch.Repeated &&
+			// A settlement may be overtaken by the next one that ends the attempt.
+			if isHeld && time.Now().Before(lockEnd) && result != dispatch.Repeated && *r.ends == ends &&
 				(s.Type != ledger.Renew || j.worker == r.worker) {
 				h.fail(j, "the lease has lost its job: %s", result)
 			}
