@@ -105,3 +105,20 @@ func (b Batch) HasJobOptions() bool {
 	return b.BaseSequence() == jobOptionsSequence && b.ProducerID() == NoProducerID ||
 		b.IsForOneShareGroup()
 }
+
+// jobNamesSequence is the base sequence of a batch without job options in which a record has a
+// schedule ID. It uses the same field as redriveSequence, for the same reason.
+const jobNamesSequence Sequence = -0x4e414d45
+
+// WithJobNames returns o for a batch in which a record has a schedule ID.
+func (o BuilderOptions) WithJobNames() BuilderOptions {
+	o = o.NoProducer()
+	o.BaseSequence = jobNamesSequence
+	return o
+}
+
+// MayHaveJobNames reports whether the batch was built with WithJobNames or has job options. Older
+// releases deliver records with schedule IDs in batches that have neither mark.
+func (b Batch) MayHaveJobNames() bool {
+	return b.BaseSequence() == jobNamesSequence && b.ProducerID() == NoProducerID || b.HasJobOptions()
+}

@@ -32,12 +32,14 @@ type DeliveryBuilder struct {
 	max     UnixMs
 	// hasJobOptions is set once the batch has a record that share groups must inspect.
 	hasJobOptions bool
+	hasJobNames   bool // a record has a schedule ID
 }
 
 // Reset starts a new batch with delivery time now.
 func (d *DeliveryBuilder) Reset(now UnixMs) {
 	d.buf = beginBatch(d.buf[:0])
 	d.count, d.base, d.max, d.hasJobOptions = 0, now, math.MinInt64, false
+	d.hasJobNames = false
 }
 
 // Add appends the verified staged record rec, with stamp as its delivery timestamp. It returns
@@ -76,6 +78,7 @@ func (d *DeliveryBuilder) Add(
 	d.max = max(d.max, timestamp)
 	d.hasJobOptions = d.hasJobOptions || options.HasExpire() ||
 		options.Recur.Overlap != batch.OverlapAllow
+	d.hasJobNames = d.hasJobNames || len(options.ID) > 0
 	return true, nil
 }
 
@@ -217,6 +220,8 @@ func (d *DeliveryBuilder) Build(
 	}
 	if f = f.noProducer(); d.hasJobOptions {
 		f.sequence = batch.BuilderOptions{}.WithJobOptions().BaseSequence
+	} else if d.hasJobNames {
+		f.sequence = batch.BuilderOptions{}.WithJobNames().BaseSequence
 	}
 	return f.seal(p), nil
 }

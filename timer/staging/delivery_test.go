@@ -88,7 +88,7 @@ func TestDeliveredRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !out.IsDelivery() || out.ProducerID() != -1 || out.ProducerEpoch() != -1 ||
-		out.BaseSequence() != -1 {
+		!out.MayHaveJobNames() || out.HasJobOptions() {
 		t.Fatalf("attributes %#x, producer %d", out.Attributes(), out.ProducerID())
 	}
 	if out.MaxTimestamp() != due+3 || out.TimestampType() != batch.CreateTime {
