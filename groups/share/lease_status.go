@@ -10,6 +10,8 @@ type LeaseStatus struct {
 	// Inherited lists locks that the lease has from a previous leader, and has not renewed since. The
 	// member gives up those for which it has no job.
 	Inherited []Lock
+	// Cancelled lists the lease's locks whose jobs have been cancelled. Only a renewal gets them.
+	Cancelled []Lock
 }
 
 // Lock names a locked record.

@@ -21,6 +21,7 @@ type page struct {
 	first, last batch.Offset
 
 	acquired, retries, dead, blocked int64        // numbers of records
+	unread                           int64        // not included in blocked
 	firstDue, lastDue                clock.UnixMs // earliest and latest due time of the retries
 	firstBackoff                     clock.UnixMs // earliest due time other than 0
 }
@@ -88,6 +89,8 @@ func newPage(spans []Span) *page {
 		switch data = codec.append(data, span); {
 		case span.Phase == Acquired:
 			p.acquired += span.Len()
+		case span.IsUnread():
+			p.unread += span.Len()
 		case span.Phase == Blocked:
 			p.blocked += span.Len()
 		case span.Phase.IsDead():
@@ -152,7 +155,7 @@ func (b *Builder) State(next batch.Offset) State {
 	s := State{Next: next, pages: b.pages}
 	for _, p := range s.pages {
 		s.spans += p.spans
-		s.records += p.acquired + p.retries + p.dead + p.blocked
+		s.records += p.acquired + p.retries + p.dead + p.blocked + p.unread
 		s.acquired += p.acquired
 		s.bytes += memory.SharePage + int64(cap(p.data))
 	}

@@ -71,6 +71,18 @@ type Span struct {
 // Len returns the number of records in the span.
 func (s Span) Len() int64 { return int64(s.Last-s.First) + 1 }
 
+// unreadMark is the Span.Due of an unread span.
+const unreadMark clock.UnixMs = 1
+
+// UnreadSpan returns the span of offsets that the group has not read, although it has dropped a
+// later one. Version 0.3.0 takes them for blocked records, and frees each that waits for no key.
+func UnreadSpan(first, last batch.Offset) Span {
+	return Span{First: first, Last: last, Phase: Blocked, Due: unreadMark}
+}
+
+// IsUnread reports whether the span is a result of UnreadSpan, or a part of one.
+func (s Span) IsUnread() bool { return s.Phase == Blocked && s.Due == unreadMark }
+
 func (s Span) sameState(other Span) bool {
 	return s.Phase == other.Phase && s.Count == other.Count && s.Due == other.Due
 }
@@ -156,7 +168,7 @@ func (s State) String() string {
 	return fmt.Sprint(s.Next, slices.Collect(NewState(s.Next, slices.Collect(s.All())...).All()))
 }
 
-// Len returns the number of records that were delivered and are not done.
+// Len returns the number of records below Next that are not done.
 func (s State) Len() int64 { return s.records }
 
 // Bytes is the memory that the state takes, which is a little more than its stored size.
@@ -174,6 +186,11 @@ func (s State) Start() batch.Offset {
 func (s State) Acquired() []Span {
 	return s.find(s.records, func(p *page) bool { return p.acquired > 0 },
 		func(span Span) bool { return span.Phase == Acquired })
+}
+
+// HasUnread reports whether any span is unread.
+func (s State) HasUnread() bool {
+	return slices.ContainsFunc(s.pages, func(p *page) bool { return p.unread > 0 })
 }
 
 // Dead returns the first records that are waiting for their dead letters, up to limit.
@@ -286,7 +303,7 @@ func (s State) Since(first batch.Offset) State {
 // Stats counts the unfinished records of a State.
 type Stats struct {
 	Acquired int64 `json:"Held"`
-	Ready    int64 `json:"Ready"`   // available for redelivery
+	Ready    int64 `json:"Ready"`   // available for redelivery, or unread
 	Waiting  int64 `json:"Waiting"` // in their retry backoff
 	Dead     int64 `json:"Dead"`    // waiting for their dead letters
 	// Blocked records wait for an earlier record with the same key.
@@ -297,7 +314,7 @@ type Stats struct {
 func (s State) Stats(now clock.UnixMs) (t Stats) {
 	for _, p := range s.pages {
 		t.Acquired, t.Dead, t.Blocked = t.Acquired+p.acquired, t.Dead+p.dead, t.Blocked+p.blocked
-		switch {
+		switch t.Ready += p.unread; {
 		case p.lastDue <= now:
 			t.Ready += p.retries
 		case p.firstDue <= now:

@@ -40,6 +40,9 @@ const (
 	DropCancelled
 	// DropOperator means that an operator dropped this one record.
 	DropOperator
+	// DropDuplicate means that the group keeps its jobs unique, and that an earlier record with the
+	// same schedule ID was unfinished.
+	DropDuplicate
 )
 
 // IsRequested reports whether a user has asked for such drops. They are counted and logged, but are
@@ -47,14 +50,14 @@ const (
 func (r DropReason) IsRequested() bool { return r >= DropExpired }
 
 // DropReasons is the number of reasons.
-const DropReasons = int(DropOperator) + 1
+const DropReasons = int(DropDuplicate) + 1
 
 // String returns the name that logs, metrics and the HTTP API use.
 // The text is part of the HTTP API and the metric labels and must not be reworded.
 func (r DropReason) String() string {
 	return [DropReasons]string{
 		"rejected", "delivery_limit", "retention", "compaction", "reset", "truncation",
-		"expired", "overlap", "cancelled", "operator",
+		"expired", "overlap", "cancelled", "operator", "duplicate",
 	}[r]
 }
 

@@ -23,6 +23,7 @@ const (
 	ConfigShareBurst          = "chronos.share.rate.burst.enable"
 	ConfigShareExact          = "chronos.share.record.limit.enable"
 	ConfigShareWideBounds     = "chronos.share.wide.bounds.enable"
+	ConfigShareUnique         = "chronos.share.unique.enable"
 )
 
 const (
@@ -44,6 +45,7 @@ type QueueConfig struct {
 	HasNoBurst     bool // the rate limits save up no unused capacity
 	IsExact        bool // a fetch gets at most the records that it asks for
 	HasWideBounds  bool // see ShareLimits.Wide
+	IsUnique       bool // a partition has one unfinished job for each schedule ID
 }
 
 // TopicPriority is one item of ConfigSharePriority. Either all items have a weight, or all have
@@ -108,6 +110,11 @@ var queueConfigs = []ConfigDef{
 		Doc: "Whether the group may have 1 to 100 attempts and locks of up to an hour, in place of " +
 			"Kafka's bounds. A bound that the operator has set still applies.",
 	},
+	{
+		Name: ConfigShareUnique, Type: ConfigBoolean, Default: "false", level: JobsLevel,
+		Doc: "Whether a job is dropped if it arrives while another job with its schedule ID is " +
+			"unfinished in the same partition.",
+	},
 }
 
 func queueConfigOf(values map[string]value) (c QueueConfig) {
@@ -119,6 +126,7 @@ func queueConfigOf(values map[string]value) (c QueueConfig) {
 	c.KeyConcurrency = int(values[ConfigShareKeyConcurrency].num)
 	c.KeyRate, _ = parseRate(values[ConfigShareKeyRate].text)
 	c.HasWideBounds = values[ConfigShareWideBounds].boolean
+	c.IsUnique = values[ConfigShareUnique].boolean
 	c.HasNoBurst = values[ConfigShareBurst].text == "false"
 	return c
 }

@@ -40,6 +40,7 @@ func TestQueueConfigsThatTheLastReleaseCannotRead(t *testing.T) {
 		want        QueueConfig
 	}{
 		{ConfigShareFairness, "true", QueueConfig{IsFair: true}},
+		{ConfigShareUnique, "true", QueueConfig{IsUnique: true}},
 		{ConfigShareExact, "true", QueueConfig{IsExact: true}},
 		{ConfigShareBurst, "FALSE", QueueConfig{HasNoBurst: true}},
 		{ConfigShareKeyConcurrency, "3", QueueConfig{KeyConcurrency: 3}},
