@@ -28,7 +28,7 @@ var layers = map[string]int{
 
 	"timer/dues":    3,
 	"timer/staging": 4, "timer/index": 4, "timer/window": 4, "timer/dedup": 4, "timer/idfilter": 4,
-	"timer/timertest": 4, "timer/sorted": 4, "timer/budget": 4,
+	"timer/timertest": 4, "timer/sorted": 4, "timer/budget": 4, "timer/history": 4,
 	"timer": 5,
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -31,6 +32,7 @@ type applier struct {
 	p     index.PartitionNumber
 
 	changeBuffer
+	recorder
 	count   outcomeCounts
 	paused  bool  // set and cleared by pause and resume commands
 	lookups int64 // number of ID lookups in the index
@@ -106,8 +108,11 @@ type outcomeCounts struct {
 	moved                        int64
 }
 
-func newApplier(ix index.Index, p index.PartitionNumber) *applier {
-	return &applier{index: ix, p: p, base: noBase, changeBuffer: newChangeBuffer()}
+func (s *Schedule) newApplier() *applier {
+	return &applier{
+		index: s.index, p: s.partition, base: noBase, changeBuffer: newChangeBuffer(),
+		recorder: recorder{journal: s.step.journal},
+	}
 }
 
 // applyStaged applies a staged batch and returns the number of its due-now records, whose delivery
@@ -128,7 +133,7 @@ func (ap *applier) applyStaged(b batch.Batch) (dueNow int, err error) {
 		switch {
 		case d.Action == staging.ActionDrop:
 		case d.Action == staging.ActionCancel:
-			err = ap.cancel(&d)
+			err = ap.cancel(&d, e.Offset)
 		case known:
 			err = ap.addWithOptions(state.ApplyTo(e), &d)
 			ap.reschedule(e.Position, state.Scheduled)
@@ -156,13 +161,17 @@ func (ap *applier) append(e entry.Entry) {
 	}
 }
 
-// cancel applies a cancellation record.
-func (ap *applier) cancel(d *staging.Decision) error {
+// cancel applies a cancellation record, which has the staging offset at.
+func (ap *applier) cancel(d *staging.Decision, at Offset) error {
 	options, err := d.Options()
 	if err != nil {
 		return err
 	}
+	if ap.beginStaged(history.Cancelled, options.Cancel, d, at); len(options.Superseded) > 0 {
+		ap.cause.Flags |= history.Forwarded
+	}
 	removed, err := ap.supersede(d, options.Cancel)
+	ap.finishCancel()
 	ap.count.cancelled += removed
 	if removed == 0 && len(options.Superseded) == 0 { // Otherwise another partition counts it.
 		ap.count.noOps++
@@ -186,11 +195,13 @@ func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
 		return err
 	}
 	if e.Flags.Has(entry.HasID) {
+		ap.beginStaged(history.Replaced, options.ID, d, e.Offset)
 		removed, err := ap.supersede(d, options.ID)
 		if err != nil {
 			return err
 		}
 		ap.count.replaced += removed
+		ap.noteAccepted(&e)
 	}
 	if ap.isDelivered != nil && ap.isDelivered(e.Position) {
 		if !e.Flags.Has(entry.Recurs) {
@@ -279,6 +290,7 @@ func (ap *applier) removeByID(id string) (removed bool, err error) {
 	if err != nil || !ok {
 		return false, err
 	}
+	ap.noteEffect(&e)
 	ap.ids[id] = idChange{deleted: true}
 	if !ap.mayDrop(e) {
 		e.Flags |= entry.CancelledInFlight
@@ -389,7 +401,8 @@ func (ap *applier) commitWithOptions(e entry.Entry, id string, cancelled bool) {
 
 // length returns the number of buffered index operations.
 func (ap *applier) length() int {
-	return len(ap.add) + len(ap.remove) + len(ap.update) + len(ap.ids) + len(ap.overrides)
+	return len(ap.add) + len(ap.remove) + len(ap.update) + len(ap.ids) + len(ap.overrides) +
+		ap.journal.Operations()
 }
 
 // moveTo moves the buffered operations into the empty change c, updates the pending counts in a,

@@ -28,21 +28,24 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 	if err != nil {
 		return nil, err
 	}
+	if _, err := ap.applyHistory(b); err != nil {
+		return nil, err
+	}
 	for i := range commands {
 		if ap.states.Covers(&commands[i], b.BaseOffset()) {
 			continue
 		}
-		if !commands[i].Op.IsOperatorOp() {
-			if err := ap.applyCommand(&commands[i]); err != nil {
-				return nil, err
-			}
-			continue
+		if ap.beginCommand(&commands[i], b); commands[i].Op.IsOperatorOp() {
+			var outcome Outcome
+			outcome, err = ap.operatorCommand(&commands[i])
+			outcomes = append(outcomes, outcome)
+		} else {
+			err = ap.applyCommand(&commands[i])
 		}
-		outcome, err := ap.operatorCommand(&commands[i])
 		if err != nil {
 			return nil, err
 		}
-		outcomes = append(outcomes, outcome)
+		ap.finishCommand(&commands[i])
 	}
 	return outcomes, nil
 }
@@ -62,6 +65,7 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 		return err // The record has been cancelled or replaced.
 	}
 	id := string(c.ID)
+	ap.noteEffect(&e)
 	ap.mayDrop(e)
 	ap.releaseDueNow(e) // The record expired, or a follower saw the command before the delivery.
 	ap.drop(e)
@@ -123,6 +127,7 @@ func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
 
 // cancelEntry cancels a record on behalf of an operator.
 func (ap *applier) cancelEntry(e entry.Entry, id string) Outcome {
+	ap.noteEffect(&e)
 	ap.unmapID(id, e)
 	done := true
 	if ap.mayDrop(e) {
@@ -150,6 +155,7 @@ func (ap *applier) move(e entry.Entry, c *staging.Command) (Outcome, error) {
 		ap.count.moved++
 		return OutcomeDone, nil
 	}
+	ap.noteEffect(&e)
 	scheduled := e.Due
 	if e.Flags.Has(entry.Moved) {
 		ov, ok, err := ap.override(e.Position)

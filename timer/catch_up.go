@@ -25,6 +25,9 @@ const (
 
 // catchUp replays both logs into the index, from the offsets in found up to the high watermarks.
 func (s *Schedule) catchUp(found index.Applied, to ends) error {
+	if err := s.loadJournal(&found); err != nil {
+		return err
+	}
 	// A crash may have interrupted cleaning, so correct the entries' byte positions before reading any
 	// record. Skip the correction if this process began it, because its cleaning pass is still
 	// running, or has failed in a segment swap that only a restart completes.
@@ -90,13 +93,14 @@ func (c *catchUpReplay) replayStagingLog() error {
 
 // replayDeliveries applies the deliveries in the part of the partition log that the index lacks.
 func (c *catchUpReplay) replayDeliveries() error {
-	if c.applied.Pending > 0 {
+	if c.applied.Pending > 0 || c.applier.journal.IsUndecided() {
 		err := eachDeliveryBatch(c.partitionLog, c.loaded.PartitionLog, c.to.partitionLog,
 			c.deliveredBatch)
 		if err != nil {
 			return err
 		}
 	}
+	c.applier.journal.Decide()
 	c.applied.PartitionLog = c.to.partitionLog
 	return c.apply()
 }
@@ -173,6 +177,9 @@ func (c *catchUpReplay) settlement(b batch.Batch) error {
 	if err != nil {
 		return err
 	}
+	if err := c.noteSettlement(b, &settled); err != nil {
+		return err
+	}
 	c.applied.SettledTo = max(c.applied.SettledTo, settled.SettledTo)
 	deletedBelow := max(c.partitionLog.Start(), c.partitionLog.GapsBelow())
 	if settled.SettledTo <= c.loaded.PartitionLog || deletedBelow <= c.loaded.PartitionLog {
@@ -203,6 +210,7 @@ func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
 	c.current = deliveryInfoOf(b)
 	defer func() { c.current = deliveryInfo{} }()
 	err := staging.EachDelivered(b, func(d staging.Delivered) error {
+		c.applier.noteDelivered(&d, c.current.at)
 		// Even if the due-time header is missing or came from the producer, a due-time override may
 		// locate the entry.
 		found, err := c.applyDelivery(entry.Key{Due: d.Due, Position: d.Position})
@@ -357,7 +365,5 @@ func (c *catchUpReplay) apply() error {
 	if c.incremental {
 		c.applied.DueNowFrom = c.s.step.dueNowUncommitted.Low(c.applied.Staging)
 	}
-	applied := c.s.step.deferred.resumePoint(c.applied)
-	change.Applied = &applied
-	return c.index.Apply(c.partition, change)
+	return c.s.storeChange(change, &c.applied)
 }

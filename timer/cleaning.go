@@ -137,6 +137,9 @@ type lastPass struct {
 	// batch headers and message IDs.
 	overhead int64
 	at       UnixMs
+	// archives is the part of overhead that history takes. Each pass copies it, so as much garbage may
+	// collect before the next one.
+	archives int64
 	// full holds the record counts of the segments that contained only pending records after the pass,
 	// by segment end offset.
 	full map[Offset]uint64
@@ -184,9 +187,14 @@ func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 	}
 	bytes, to := s.sealedBelow(bound)
 	last := &s.cleaning.last
-	if since := int64(s.wall() - last.at); since < 0 || since > max(overheadMs, r.IDTTLMs) {
-		last.overhead = 0
+	neededMs := max(overheadMs, r.IDTTLMs)
+	if last.archives > 0 {
+		neededMs = max(neededMs, s.o.HistoryMs()/historySlackPart)
 	}
+	if since := int64(s.wall() - last.at); since < 0 || since > neededMs {
+		last.overhead, last.archives = 0, 0
+	}
+	bytes -= last.archives
 	pending := s.stats.pendingBytes.Load()
 	return to, to > s.stagingLog.Start() && bytes > pending/10*18+last.overhead+r.SlackBytes
 }
@@ -219,6 +227,9 @@ type cleaner struct {
 	keep         staging.CleanFilter
 	pendingBytes int64  // size of the records in keep.Pending
 	statesEnd    Offset // end offset of the last batch of record states
+	seal         []byte // for the batches of record states
+	firstArchive Offset // see history.State
+	archives     int64  // size of the archives that were kept
 
 	consideredTo Offset // end of the last segment considered for rewriting
 	needed       Offset // first offset that must be kept
@@ -247,6 +258,11 @@ func (c *cleaner) prepare() (ready bool, err error) {
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
 	if err := c.flushIndex(); err != nil {
 		return false, err
+	}
+	if c.r.Append != nil {
+		if c.seal, err = c.s.archiveHistory(c.pace); err != nil {
+			return false, err
+		}
 	}
 	c.loadRetained()
 	if err := c.scanPending(snapshot); err != nil || c.r.Append == nil {
@@ -346,7 +362,7 @@ func (c *cleaner) appendStates(states *staging.States) (err error) {
 	}
 	b := staging.Settlement{SettledTo: c.asOf.SettledTo, States: *states}.Build(c.s.wall())
 	states.Records = states.Records[:0]
-	c.statesEnd, err = c.r.Append(b)
+	c.statesEnd, err = c.r.Append(staging.WithHistory(b, c.seal))
 	return err
 }
 
@@ -365,6 +381,8 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 		ttl := time.Duration(min(c.r.IDTTLMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 		c.keep.IDsAfter = c.s.o.Clock.NowFor(ttl) - UnixMs(c.r.IDTTLMs)
 	}
+	journal, _ := c.s.journalState()
+	c.keep.ArchivesFrom, c.firstArchive = c.s.archivesFrom(&journal), journal.FirstArchive
 	// A merged segment may get the end offset of an old segment. Clear the counts now, so that an
 	// interrupted pass leaves no stale counts.
 	c.previousFull, c.s.cleaning.last.full = c.s.cleaning.last.full, nil
@@ -383,6 +401,7 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 	last := &c.s.cleaning.last
 	bytes, _ := c.s.sealedBelow(c.to)
 	last.overhead, last.at, last.full = max(0, bytes-c.pendingBytes), c.s.wall(), c.full
+	last.archives = c.archives
 	c.copies.Trim(c.to, func(r sorted.Range) int {
 		return int(c.pendingIn(log.SealedSegment{Base: r.From, End: r.To}))
 	})
@@ -394,6 +413,9 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 // unneeded returns the end offset of the leading segments that can be deleted without being read.
 func (c *cleaner) unneeded() Offset {
 	end := min(c.to, c.r.IDsFrom, c.keep.OpenFrom)
+	if c.firstArchive > 0 {
+		end = min(end, c.firstArchive)
+	}
 	for _, last := range c.keep.Producers {
 		if last.LastOffset >= 0 {
 			end = min(end, last.LastOffset)
@@ -448,6 +470,9 @@ func (c *cleaner) filter(dst []byte, b batch.Batch, floor compaction.MinKeep) ([
 	}
 	if left.Records > 0 && left.Changed {
 		g.shorter = append(g.shorter, b.BaseOffset())
+	}
+	if left.IsArchive {
+		c.archives += int64(len(b))
 	}
 	g.records += uint64(left.Records)
 	g.changed, g.other = g.changed || left.Changed, g.other || left.Other

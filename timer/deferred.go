@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/staging"
 	"github.com/chronosdb/chronosdb/timer/window"
 )
@@ -153,7 +154,7 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 	if len(st.deferred.needCommand) == 0 || s.mustWait(now) {
 		return false, nil
 	}
-	st.command = st.command[:0]
+	st.command, st.missedRuns = st.command[:0], history.Payload{}
 	n := min(len(st.deferred.needCommand), commandsMax)
 	for _, p := range st.deferred.needCommand[:n] {
 		e, ok := st.deferred.entries[p]
@@ -168,10 +169,12 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 		if err != nil {
 			return false, err
 		}
+		s.noteMissedRuns(e, &c, now)
 		st.command = append(st.command, c)
 	}
 	if len(st.command) > 0 {
-		_, err := s.o.Sink.Command(staging.BuildCommands(now, st.command))
+		b := staging.WithHistory(staging.BuildCommands(now, st.command), s.takeMissedRuns())
+		_, err := s.o.Sink.Command(b)
 		if log.IsTransient(err) {
 			s.retryLater(now, err)
 			return false, nil
@@ -200,6 +203,9 @@ type lastRun struct {
 	run     deliveredRun
 	next    UnixMs
 	hasNext bool
+	// regular is the next due time after a prompt delivery, or entry.Never. It is set on demand.
+	regular    UnixMs
+	hasRegular bool
 }
 
 // commandFor builds the command that expires a deferred record, ends it, or sets its next due time.
@@ -225,7 +231,7 @@ func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, er
 	run, last := deliveredRun{e.recur, e.Occurrence, e.scheduled, delivered}, &s.step.lastRun
 	var err error
 	if run != last.run {
-		last.run = run
+		*last = lastRun{run: run}
 		last.next, last.hasNext, err = e.recur.Next(e.Occurrence+1, e.scheduled, delivered)
 	}
 	if err != nil {

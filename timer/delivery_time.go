@@ -130,7 +130,7 @@ func (s *Schedule) findDeliveries(a *index.Applied, count int64) error {
 	for span := Offset(firstSearchSpan); count > 0; span *= 8 {
 		from := max(a.PartitionLog-span, first)
 		s.step.deferred = newDeferredSet()
-		f := deliveryFinder{s: s, applier: newApplier(s.index, s.partition)}
+		f := deliveryFinder{s: s, applier: s.newApplier()}
 		if err := eachDeliveryBatch(s.partitionLog, from, a.PartitionLog, f.scanBatch); err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -31,6 +32,9 @@ func (s *Schedule) rebuild(to ends) error {
 	s.o.OnRebuild(int(s.stagingLog.Size()), 0)
 	r := rebuilder{
 		replay: s.newReplay(all, to), delivered: entry.NewSet(), states: staging.NewKnownStates(),
+		restorer: history.Restorer{
+			Journal: s.step.journal, To: history.Ends{Staging: to.staging, PartitionLog: to.partitionLog},
+		},
 	}
 	r.initApplier()
 
@@ -39,6 +43,8 @@ func (s *Schedule) rebuild(to ends) error {
 	if err := r.readSettlements(); err != nil {
 		return err
 	}
+	// A replica may have cleaned records that ended after the leader's last archive.
+	r.applier.isUnsure = r.restorer.Finish() || r.wasCleaned && s.o.Replicated
 	if err := r.readDeliveries(); err != nil {
 		return err
 	}
@@ -66,11 +72,18 @@ type rebuilder struct {
 	replay
 	delivered *entry.Set
 	states    *staging.KnownStates
+
+	restorer   history.Restorer
+	wasCleaned bool // a cleaning of the staging log has begun
 }
 
-// readSettlements collects the settled positions and the record states of all settlements.
+// readSettlements collects the settled positions and the record states of all settlements. It
+// also restores the archived history.
 func (r *rebuilder) readSettlements() error {
 	collect := func(b batch.Batch) error {
+		if staging.IsArchive(b) {
+			return r.restoreHistory(b, &staging.Settlement{})
+		}
 		settled, err := staging.ReadSettlement(b)
 		if err != nil {
 			return err
@@ -78,11 +91,11 @@ func (r *rebuilder) readSettlements() error {
 		settled.Each(r.delivered.Add)
 		r.states.Add(&settled.States)
 		r.applied.SettledTo = max(r.applied.SettledTo, min(settled.SettledTo, r.applied.PartitionLog))
-		return nil
+		return r.restoreHistory(b, &settled)
 	}
 	from, to := r.stagingLog.Start(), r.to.staging
 	return r.stagingLog.Headers(from, to, func(h batch.Batch, _ int) error {
-		if h.Kind() != batch.KindSettlement {
+		if h.Kind() != batch.KindSettlement && !staging.IsArchive(h) {
 			return nil
 		}
 		return r.stagingLog.Batches(h.BaseOffset(), h.LastOffset()+1, collect)
@@ -93,10 +106,15 @@ func (r *rebuilder) readSettlements() error {
 func (r *rebuilder) readDeliveries() error {
 	from, to := r.applied.SettledTo, r.applied.PartitionLog
 	return eachDeliveryBatch(r.partitionLog, from, to, func(b batch.Batch) error {
-		return staging.EachDelivered(b, func(d staging.Delivered) error {
+		err := staging.EachDelivered(b, func(d staging.Delivered) error {
 			r.delivered.Add(d.Position)
+			r.applier.noteDelivered(&d, deliveryInfoOf(b).at)
 			return nil
 		})
+		if err != nil {
+			return err
+		}
+		return r.applyIfFull()
 	})
 }
 
@@ -117,7 +135,9 @@ func (r *rebuilder) stagingBatch(b batch.Batch) (err error) {
 	switch b.Kind() {
 	case batch.KindSettlement, batch.KindMessageIDs, batch.KindTransaction:
 	case batch.KindCommand:
-		err = r.commands(b, r.apply)
+		if !staging.IsArchive(b) {
+			err = r.commands(b, r.apply)
+		}
 	case batch.KindStaged:
 		var dueNow int
 		dueNow, err = r.applier.applyStaged(b)
@@ -125,14 +145,21 @@ func (r *rebuilder) stagingBatch(b batch.Batch) (err error) {
 	default:
 		err = staging.UnknownKind(b)
 	}
-	if err != nil || !r.isFull() {
+	if err != nil {
 		return err
+	}
+	return r.applyIfFull()
+}
+
+func (r *rebuilder) applyIfFull() error {
+	if !r.isFull() {
+		return nil
 	}
 	return r.apply()
 }
 
 // apply writes the buffered changes without storing Applied.
-func (r *rebuilder) apply() error { return r.index.Apply(r.partition, r.nextChange()) }
+func (r *rebuilder) apply() error { return r.s.storeChange(r.nextChange(), nil) }
 
 // finishRebuild stores Applied, which marks the index as complete.
 func (s *Schedule) finishRebuild(a index.Applied) error {
@@ -142,6 +169,5 @@ func (s *Schedule) finishRebuild(a index.Applied) error {
 		s.logger.Info("schedule index is built", zap.Int64("pending", a.Pending),
 			zap.Int64("staging", int64(a.Staging)), zap.Int64("visible", int64(a.PartitionLog)))
 	}
-	stored := s.step.deferred.resumePoint(a)
-	return s.index.Apply(s.partition, &index.Change{Applied: &stored})
+	return s.storeChange(&index.Change{}, &a)
 }

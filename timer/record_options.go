@@ -35,6 +35,9 @@ type inFlightRecord struct {
 	sentAs      entry.Key // key at the time of the delivery
 	cachedOptions
 	cancelled bool // cancelled or replaced in flight
+	// offset and dueAs are the delivered record's offset, and the due time in its header.
+	offset Offset
+	dueAs  UnixMs
 }
 
 // optionsRecord is a record with schedule options in the delivery batch being built.
@@ -138,8 +141,13 @@ func (s *Schedule) trackInFlight(due []entry.Entry, info deliveryInfo) {
 		r := &s.step.withOptions[i]
 		e := due[r.at]
 		r.delivery, r.delivery.due = info, e.Due
-		s.step.inFlight[e.Position] = &inFlightRecord{
+		f := &inFlightRecord{
 			Entry: e, sentAs: e.Key, cachedOptions: r.cachedOptions,
+			offset: info.base + Offset(r.at), dueAs: r.scheduled,
 		}
+		if e.HasOverride() {
+			f.dueAs = e.Due
+		}
+		s.step.inFlight[e.Position] = f
 	}
 }

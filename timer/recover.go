@@ -17,6 +17,9 @@ import (
 // fewer, larger files need less compaction.
 const recoverOperationsMax = 500_000
 
+// journalOperationsMax limits the events of one such change to 8 MiB.
+const journalOperationsMax = 65_536
+
 // recoverAll recovers an unreplicated partition up to the ends of its logs.
 func (s *Schedule) recoverAll() error {
 	// The index may only apply data below the high watermarks. Without replication, that is all
@@ -52,6 +55,7 @@ func (s *Schedule) recover(to ends) error {
 
 // recoverFrom is recover for the result of Index.Load.
 func (s *Schedule) recoverFrom(found index.Applied, ok bool, to ends) (err error) {
+	s.resetJournal()
 	switch {
 	case !ok: // The partition is new, the index was lost, or a rebuild was interrupted.
 		err = s.rebuild(to)
@@ -104,7 +108,7 @@ func (s *Schedule) initStep() {
 	s.nowDone.Store(int64(st.dueNow.Low(st.applied.Staging)))
 
 	st.suspended = st.applied.Paused // The window is empty and needs no rewind.
-	st.applier = newApplier(s.index, s.partition)
+	st.applier = s.newApplier()
 	st.applier.onDrop, st.applier.onDueNowDone = s.dropFromMemory, s.releaseDueNow
 	st.applier.onMove, st.applier.paused = s.rekey, st.applied.Paused
 	st.applier.onStaged, st.applier.deferred = s.noteStaged, s.deferredAt
@@ -135,12 +139,14 @@ func (s *Schedule) newReplay(from index.Applied, to ends) replay {
 
 // initApplier gives the replay its own applier, which has no callbacks into the in-memory state.
 func (r *replay) initApplier() {
-	r.applier = newApplier(r.index, r.partition)
+	r.applier = r.s.newApplier()
 	r.applier.paused = r.applied.Paused
 }
 
 // isFull reports whether enough operations are buffered for one change.
-func (r *replay) isFull() bool { return r.applier.length() >= r.changeMax }
+func (r *replay) isFull() bool {
+	return r.applier.length() >= r.changeMax || r.applier.journal.Operations() >= journalOperationsMax
+}
 
 // nextChange moves the buffered operations into a change, which the caller must apply.
 func (r *replay) nextChange() *index.Change {

@@ -29,8 +29,7 @@ func (s *Schedule) setRelocation(moving index.Relocation) error {
 		return s.step.failed
 	}
 	s.step.applied.Relocation, s.step.hasCleaned = moving, true
-	applied := s.step.deferred.resumePoint(s.step.applied)
-	if err := s.index.Apply(s.partition, &index.Change{Applied: &applied}); err != nil {
+	if err := s.storeChange(&index.Change{}, &s.step.applied); err != nil {
 		return s.failLocked(err)
 	}
 	return nil

@@ -81,6 +81,7 @@ func (s *Schedule) resetMemory() {
 	st.window = window.New(s.o.WindowMax, s.o.WheelSlots, s.o.TickMs)
 	st.deferred, st.inFlight = newDeferredSet(), map[entry.Position]*inFlightRecord{}
 	st.dueNow, st.dueNowUncommitted = window.Outstanding{}, window.Outstanding{}
+	s.resetJournal()
 	s.readAhead.reset()
 	s.shares.entries.Hold(0)
 	s.shares.flight.Hold(0)

@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/sorted"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -46,7 +47,7 @@ var (
 
 // Sink appends the batches that a schedule produces. Both methods set the base offset and leader
 // epoch of b in place, and return the new log end offset. b is only valid during the call. The
-// methods run under the step lock, so they must not wait for a step.
+// methods may run under the step lock, so they must not wait for a step.
 //
 // After a transient error, such as log.ErrNoSpace, the schedule retries later. Any other error
 // except ErrFenced and ErrNotLeader fails the schedule.
@@ -100,6 +101,8 @@ type Options struct {
 	// ChargeRun, if set, charges one run of a recurring record to its owner's quota, and returns the
 	// time until the quota allows that run. It is called under the step lock.
 	ChargeRun func(owner staging.Owner, bytes int) time.Duration
+	// HistoryMs returns how long history is kept. If it is nil or returns 0, history is off.
+	HistoryMs func() int64
 
 	TickMs        int        // granularity of wake times; default 1
 	WheelSlots    int        // ticks that the wheel spans; default 65,536
@@ -184,6 +187,9 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.Alarms == nil {
 		o.Alarms = alarm.NewSet(o.Clock)
+	}
+	if o.HistoryMs == nil {
+		o.HistoryMs = func() int64 { return 0 }
 	}
 	if o.HasRoom == nil {
 		o.HasRoom = func() bool { return true }
@@ -314,6 +320,10 @@ type Schedule struct {
 		// hasCleaned is set once cleaning in this process has stored a relocation (see relocate.go). A
 		// relocation in the index is then not a leftover of a crash.
 		hasCleaned bool
+
+		journal      *history.Journal
+		isJournalNew bool            // history has begun again, and the index has not been flushed since
+		missedRuns   history.Payload // for the batch of commands being built
 
 		untrusted bool // the clock is not trusted
 		suspended bool // deliveries are paused, the clock is untrusted, or the disk is full
@@ -494,8 +504,7 @@ func (s *Schedule) checkpointLocked() error {
 	}
 	st.applied.SettledTo = max(st.applied.SettledTo, s.SettledTo())
 	st.applied.DueNowFrom = st.dueNowUncommitted.Low(st.applied.Staging)
-	applied := st.deferred.resumePoint(st.applied)
-	if err := s.index.Apply(s.partition, &index.Change{Applied: &applied}); err != nil {
+	if err := s.storeChange(&index.Change{}, &st.applied); err != nil {
 		return s.failLocked(err)
 	}
 	return nil

@@ -18,7 +18,7 @@ func (s *Schedule) SettledTo() Offset { return Offset(s.settledTo.Load()) }
 
 // Settle builds a settlement, which is a staging-log batch that lists the positions delivered
 // between SettledTo and upTo. upTo must not exceed the partition log's high watermark. Settle waits
-// for the current step.
+// for the current step, and appends the archives of history through the Sink.
 //
 // The caller appends the batch to the staging log, and SettledTo advances once a step finds it
 // below the high watermark. The batch size is limited, so the returned offset may be less than
@@ -58,9 +58,14 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 		raise(&s.settledTo, settledTo)
 		return nil, settledTo, nil
 	}
+	seal, err := s.archiveHistory(func(int) error { return nil })
+	if err != nil {
+		return nil, from, err
+	}
 	s.stats.settled.Add(int64(len(delivered)))
 	now := clock.ToMs(s.o.Clock.Now())
-	return staging.NewSettlement(settledTo, delivered).Build(now), settledTo, nil
+	settled = staging.NewSettlement(settledTo, delivered).Build(now)
+	return staging.WithHistory(settled, seal), settledTo, nil
 }
 
 // commitUpTo applies the committed deliveries below upTo to the index, and appends the commands

@@ -72,17 +72,16 @@ func (s *Schedule) applyBuffered(before index.Applied) (worked bool, err error) 
 	st.applied.SettledTo = max(st.applied.SettledTo, s.SettledTo())
 	st.applied.DueNowFrom = st.dueNowUncommitted.Low(st.applied.Staging)
 	st.applied.Paused = st.applier.paused
-	applied := st.deferred.resumePoint(st.applied)
-	c.Applied = &applied
-	if err := s.index.Apply(s.partition, c); err != nil {
+	st.journal.Decide() // A record with a delivery in flight is still in the index.
+	if err := s.storeChange(c, &st.applied); err != nil {
 		return false, err
 	}
 	// Release the fence only after the index is updated, so that a concurrent lookup finds an ID in at
 	// least one of them.
-	s.fence.release(applied.Staging)
+	s.fence.release(st.applied.Staging)
 	s.committedTo.Store(int64(st.applied.PartitionLog))
 	s.futures.resolve()
-	if applied.Staging > before.Staging && s.index.IsBehind() {
+	if st.applied.Staging > before.Staging && s.index.IsBehind() {
 		st.tailAt = max(st.tailAt, s.o.Clock.Elapsed()) + time.Duration(c.Len())*tailPace
 	}
 	return true, nil
@@ -151,7 +150,8 @@ func (s *Schedule) applyBatch(b batch.Batch) error {
 			return err
 		}
 		raise(&s.settledTo, settled.SettledTo)
-		return nil
+		_, err = s.step.applier.applyHistory(b)
+		return err
 	case batch.KindMessageIDs, batch.KindTransaction: // These do not affect the schedule.
 		return nil
 	case batch.KindStaged:
@@ -207,6 +207,9 @@ func (s *Schedule) commitTracked(k entry.Key) error {
 		return fmt.Errorf("%w: delivery %s committed but was not in flight", index.ErrFailed, k.Position)
 	}
 	delete(st.inFlight, k.Position)
+	st.applier.noteDelivered(&staging.Delivered{
+		ID: []byte(f.id), Position: k.Position, Due: f.dueAs, Offset: f.offset,
+	}, f.delivery.at)
 	if f.Flags.Has(entry.Recurs) && !f.cancelled {
 		st.deferred.put(deferredEntry{
 			Entry: f.Entry, cachedOptions: f.cachedOptions, op: staging.OpNext,

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -180,16 +181,22 @@ func (v *partitionVerification) checkContent(kind progress.LogKind, b log.BatchA
 		return staging.InspectRecords(b.Batch, func(staging.Record) error { return nil })
 	case batch.KindSettlement:
 		_, _, err := staging.InspectSettlement(b.Batch)
-		return err
+		return errors.Join(err, checkHistory(b.Batch))
 	case batch.KindCommand:
 		_, err := staging.ReadCommands(b.Batch)
-		return err
+		return errors.Join(err, checkHistory(b.Batch))
 	case batch.KindMessageIDs:
 		return dedup.Each(b.Batch, func([]byte, batch.UnixMs) error { return nil })
 	default:
 		return fmt.Errorf("%w: the batch at offset %d has an unknown kind", log.ErrCorrupt,
 			b.Batch.BaseOffset())
 	}
+}
+
+// checkHistory verifies the history in a command or settlement batch.
+func checkHistory(b batch.Batch) error {
+	_, err := history.ReadPayload(staging.HistoryOf(b), b.BaseOffset())
+	return err
 }
 
 // checkSnapshotEnd verifies that the snapshot is not ahead of a log.

@@ -46,6 +46,7 @@ type TopicConfig struct {
 	ScheduleMaxDelayMs int64  // how far ahead a due time may lie
 	ScheduleMaxPending int64  // the limit on pending records in each partition
 	ScheduleHeaderTs   string // an alias of chronos-schedule-ts, or empty
+	HistoryMs          int64  // how long history is kept; 0 turns it off
 
 	Retry              Retry // the default for the topic's share groups
 	AcceptsDeadLetters bool

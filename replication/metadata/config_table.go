@@ -8,6 +8,7 @@ const (
 	ConfigDedupTTL             = "chronos.dedup.ttl.ms"
 	ConfigScheduleEnable       = "chronos.schedule.enable"
 	ConfigScheduleHeaderTs     = "chronos.schedule.header.ts"
+	ConfigScheduleHistory      = "chronos.schedule.history.ms"
 	ConfigScheduleMaxDelay     = "chronos.schedule.max.delay.ms"
 	ConfigScheduleMaxPending   = "chronos.schedule.max.pending"
 	ConfigCleanupPolicy        = "cleanup.policy"
@@ -108,6 +109,13 @@ var chronosConfigs = []ConfigDef{
 			"time under another name. It is also removed on delivery. Empty means no alias.",
 		check: headerName,
 		store: func(c *TopicConfig, v value) { c.ScheduleHeaderTs = v.text },
+	},
+	{
+		Name: ConfigScheduleHistory, Type: ConfigLong, Default: "604800000", level: Release040Level,
+		Doc: "How long the events of schedule IDs and the attempts of jobs are kept, in milliseconds. " +
+			"The default is seven days, and 0 turns history off.",
+		check: between(0, dedupTTLMax),
+		store: func(c *TopicConfig, v value) { c.HistoryMs = v.num },
 	},
 	{
 		Name: ConfigScheduleMaxDelay, Type: ConfigLong, Default: "315360000000",

@@ -101,6 +101,8 @@ func TestConfigValues(t *testing.T) {
 		{"chronos.schedule.header.ts", "", ok},
 		{"chronos.schedule.header.ts", "chronos-x", "Value must not begin with chronos-, which is a reserved prefix"},
 		{"chronos.schedule.header.ts", strings.Repeat("x", 256), "Value must have at most 255 bytes"},
+		{"chronos.schedule.history.ms", "0", ok},
+		{"chronos.schedule.history.ms", "-1", "Value must be at least 0"},
 		{"chronos.schedule.max.pending", "0", ok},
 		{"chronos.schedule.max.pending", "-1", "Value must be at least 0"},
 		{"cleanup.policy", "compact", ok},

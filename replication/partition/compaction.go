@@ -169,7 +169,7 @@ const stagingSegmentBytesMax = 64 << 20
 
 // CleanStaging removes the data that no pending record needs from the staging log, once that data
 // is about as large as the pending records. Batches after the last checkpoint are left for a later
-// pass.
+// pass. It also deletes expired history.
 func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error {
 	s := p.staging.Load()
 	if s == nil {
@@ -181,6 +181,9 @@ func (p *Partition) CleanStaging(throttle Throttle, quit <-chan struct{}) error 
 	// The schedule would remove expired message IDs by the node's clock.
 	if p.closed.Load() || p.inSnapshotTransfer() || p.isTopicHeld() {
 		return nil
+	}
+	if err := s.schedule.ExpireHistory(); err != nil {
+		return fmt.Errorf("expire the history of partition %s: %w", p.Name(), err)
 	}
 	r := p.cleanRequest(s, throttle, quit)
 	if r.KeepFrom == 0 {

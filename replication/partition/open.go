@@ -311,6 +311,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 		Codec: func() (compression.Codec, compression.Level, bool) {
 			return p.config.Load().Codec()
 		},
+		HistoryMs:      func() int64 { return p.config.Load().HistoryMs },
 		LastDeliveryMs: last,
 		ChargeRun:      p.node.ChargeRun,
 		OnNowDone:      p.onNowDone,

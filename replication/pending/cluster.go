@@ -94,6 +94,7 @@ func NewCluster(b *cluster.Broker, n Node, pausesAtOnce int) *Cluster {
 	pauseOp.serve(c)
 	overdueOp.serve(c)
 	expiredOp.serve(c)
+	historyOp.serve(c)
 	return c
 }
 

@@ -134,17 +134,11 @@ func (e fanOut[Q, A]) gatherSome(
 	ctx context.Context, c *Cluster, s scope, body Q, skip []int32,
 ) (responses []A, unreachable []int32, _ error) {
 	g, err := e.begin(ctx, c, s, body)
+	if err == nil {
+		g.skipped = slices.Clone(skip)
+		err = g.runPartial(ctx, partialTimeout)
+	}
 	if err != nil {
-		return nil, nil, err
-	}
-	g.isPartial, g.skipped = true, slices.Clone(skip)
-	short, cancel := context.WithTimeout(ctx, partialTimeout)
-	defer cancel()
-	err = c.broker.Retry(short, partialTimeout, func() bool { return g.round(short) })
-	if short.Err() != nil {
-		err = ctx.Err()
-	}
-	if err = cmp.Or(g.err, err); err != nil {
 		return nil, nil, err
 	}
 	for id := range g.remaining {
@@ -152,6 +146,18 @@ func (e fanOut[Q, A]) gatherSome(
 	}
 	slices.Sort(unreachable)
 	return g.responses, slices.Compact(unreachable), nil
+}
+
+// runPartial collects the responses that arrive within the timeout.
+func (g *gathering[Q, A]) runPartial(ctx context.Context, timeout time.Duration) error {
+	g.isPartial = true
+	short, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := g.b.Retry(short, timeout, func() bool { return g.round(short) })
+	if short.Err() != nil {
+		err = ctx.Err()
+	}
+	return cmp.Or(g.err, err)
 }
 
 // blamedFor returns the leader of a Raft group that has not responded. If the group has no working
@@ -204,6 +210,7 @@ type gathering[Q, A any] struct {
 
 	isPartial bool    // a partial result will do
 	skipped   []int32 // the brokers that are not called any more
+	older     []int32 // those of them that do not know the operation
 }
 
 func (g *gathering[Q, A]) plan(image *metadata.Image) error {
@@ -268,7 +275,9 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 			}
 		case g.isPartial &&
 			(ctx.Err() != nil || call.IsRefusedByOlderVersion() || errors.Is(err, ErrUnavailable)):
-			g.skipped = append(g.skipped, nodes[i])
+			if g.skipped = append(g.skipped, nodes[i]); call.IsRefusedByOlderVersion() {
+				g.older = append(g.older, nodes[i])
+			}
 		case g.name == browseOp.name && call.IsRefusedByOlderVersion():
 			g.err = fmt.Errorf("%w: broker %d runs an older version of chronos, which cannot select "+
 				"recurring records; upgrade that broker", ErrUnavailable, nodes[i])

@@ -70,14 +70,17 @@ func (a Aux) Apply(c *AuxChange) error {
 // Scan calls fn for each pair in key order, starting at from, until fn returns false. Both slices
 // are only valid during the call.
 func (a Aux) Scan(from []byte, fn func(key, value []byte) bool) error {
-	if err := a.ix.check(); err != nil {
+	return a.ix.scanPairs(a.auxKey(nil, from), endOfSpace(spaceAux, a.p), fn)
+}
+
+// scanPairs passes the keys in [lower, upper) to fn, without their keyspace and partition.
+func (ix *Pebble) scanPairs(lower, upper []byte, fn func(key, value []byte) bool) error {
+	if err := ix.check(); err != nil {
 		return err
 	}
-	lower := a.auxKey(nil, from)
-	upper := endOfSpace(spaceAux, a.p)
-	it, err := dbOf(a.ix).NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := dbOf(ix).NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return a.ix.handleError("scan", err)
+		return ix.handleError("scan", err)
 	}
 	for ok := it.First(); ok; ok = it.Next() {
 		v, err := it.ValueAndErr()
@@ -85,7 +88,7 @@ func (a Aux) Scan(from []byte, fn func(key, value []byte) bool) error {
 			break // Close returns the error as well.
 		}
 	}
-	return a.ix.handleError("scan", it.Close())
+	return ix.handleError("scan", it.Close())
 }
 
 // Drop deletes all keys in the keyspace.

@@ -6,7 +6,8 @@ import "github.com/cockroachdb/pebble/v2"
 func (ix *Pebble) Drop(p PartitionNumber) error {
 	ix.filters.drop(p)
 	return ix.Summary(p).reset(func() error {
-		return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceSummary)
+		return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceSummary,
+			spaceHistory)
 	})
 }
 
@@ -18,7 +19,8 @@ func (ix *Pebble) Purge(p PartitionNumber) error {
 	}
 	ix.filters.drop(p)
 	ix.summaries.remove(p)
-	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux, spaceSummary)
+	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux, spaceSummary,
+		spaceHistory)
 }
 
 // dropUsed deletes the partition's keys in the given keyspaces, skipping empty ones. After each

@@ -47,6 +47,7 @@ type Change struct {
 	Rekeyed         int
 	RemoveRecurring []entry.Key
 	merged          []entry.Key
+	history         historyChange
 	// Applied is stored unless it is nil. A rebuild omits it until the last change, so that an
 	// incomplete index is rebuilt again.
 	Applied *Applied
@@ -131,7 +132,9 @@ type Index interface {
 	Override(p PartitionNumber, first entry.Position) (ov Override, ok bool, err error)
 	// Snapshot returns a view of the partition's current state. The caller must close it.
 	Snapshot(p PartitionNumber) (Snapshot, error)
-	// Drop deletes the partition's entries, ID mappings, overrides and Applied.
+	// History returns a reader of the keys that Change.SetHistory has written.
+	History(p PartitionNumber) History
+	// Drop deletes the partition's entries, ID mappings, overrides, history and Applied.
 	Drop(p PartitionNumber) error
 	// Flush makes all changes so far durable.
 	Flush() error

@@ -19,6 +19,7 @@ const (
 	spaceOverrides byte = 4 // partition, epoch, offset -> Override
 	spaceAux       byte = 5 // partition, any bytes -> see Aux
 	spaceSummary   byte = 6 // partition -> stamp, dues.Summary
+	spaceHistory   byte = 7 // partition, any bytes -> see package history
 )
 
 const (

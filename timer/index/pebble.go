@@ -306,7 +306,7 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	if err := ix.check(); err != nil {
 		return err
 	}
-	b := dbOf(ix).NewBatchWithSize(256 + (c.Len()+len(c.IDs))*EntryBytesUsual)
+	b := dbOf(ix).NewBatchWithSize(256 + (c.Len()+len(c.IDs))*EntryBytesUsual + c.history.bytes)
 	var k, to [entryKeyBytesMax]byte
 	if c.RemoveFrom.Less(c.RemoveTo) {
 		from, to := appendEntryKey(k[:0], p, c.RemoveFrom), appendEntryKey(to[:0], p, c.RemoveTo)
@@ -330,6 +330,9 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	}
 	if err := putOverrides(b, p, c.Overrides); err != nil {
 		return ix.handleError("place", err)
+	}
+	if err := putHistory(b, p, &c.history); err != nil {
+		return ix.handleError("store history", err)
 	}
 	if c.Applied != nil {
 		var v [appliedBytes]byte

@@ -13,13 +13,15 @@ import (
 // state is a checkpoint of a pending record that replaces the commands about it.
 
 // CleanFilter selects the data that survives a cleaning of the staging log: pending records,
-// unexpired message IDs, batches of open transactions, and each producer's last batch, even if it
-// becomes empty.
+// unexpired message IDs and history, batches of open transactions, and each producer's last batch,
+// even if it becomes empty.
 type CleanFilter struct {
 	Pending   *roaring64.Bitmap // staging offsets of the pending records
 	Producers map[batch.ProducerID]compaction.LastRecord
 	// IDsAfter is the expiry cutoff. Message IDs appended after it are kept.
 	IDsAfter UnixMs
+	// ArchivesFrom is the time from which the archives of history are kept.
+	ArchivesFrom UnixMs
 	// OpenFrom is the first offset of any open transaction. Transactional batches are kept from there
 	// on.
 	OpenFrom Offset
@@ -30,6 +32,8 @@ type Remainder struct {
 	Records int  // pending records kept
 	Other   bool // other needed data was kept
 	Changed bool // the batch was modified or dropped
+	// IsArchive is set if the batch is an archive of history, and was kept.
+	IsArchive bool
 }
 
 // Append appends the needed part of b to dst. It has no other side effects.
@@ -50,6 +54,9 @@ func (f *CleanFilter) Append(
 		}
 	case batch.KindSettlement, batch.KindCommand:
 		// These batches have been applied, and the record states preserve their effect.
+		if IsArchive(b) && b.MaxTimestamp() >= f.ArchivesFrom {
+			dst, left.Other, left.IsArchive = append(dst, b...), true, true
+		}
 	default:
 		err = UnknownKind(b)
 	}

@@ -243,6 +243,8 @@ type Delivered struct {
 	// control headers. On other records a producer may have set it, so it is only a hint.
 	Due    UnixMs
 	HasDue bool
+	Offset Offset // in the partition log
+	ID     []byte // the schedule ID, if any; valid during the call
 }
 
 // EachDelivered calls fn for every record of a delivery batch whose CRC was checked. It rejects a
@@ -269,19 +271,23 @@ func EachDelivered(b batch.Batch, fn func(d Delivered) error) error {
 		if err != nil {
 			return fmt.Errorf("offset %d: %w", b.BaseOffset()+Offset(rec.OffsetDelta), err)
 		}
+		d.Offset = b.BaseOffset() + Offset(rec.OffsetDelta)
 		if err := fn(d); err != nil {
 			return err
 		}
 	}
 }
 
-// deliveredOf reads the position, which is the last header, and the due time before it.
+// deliveredOf reads the position, which is the last header, and the due time and ID before it.
 func deliveredOf(rec batch.Record) (d Delivered, err error) {
 	var lastKey, lastValue, due []byte
 	if err := rec.EachHeader(func(key, value []byte) bool {
 		lastKey, lastValue = key, value
-		if string(key) == batch.HeaderScheduledFor {
+		switch string(key) {
+		case batch.HeaderScheduledFor:
 			due = value
+		case batch.HeaderJobName:
+			d.ID = value
 		}
 		return true
 	}); err != nil {

@@ -109,8 +109,9 @@ func TestDeliveredRecord(t *testing.T) {
 		t.Fatalf("delivered\n%+v\nwant\n%+v", got, want)
 	}
 	positions := []Delivered{
-		{entry.Position{Epoch: 56, Offset: 1234, Occurrence: 0}, due, true},
-		{entry.Position{Epoch: 56, Offset: 1235, Occurrence: 0}, 17, true}, // from the producer's own header
+		{Position: entry.Position{Epoch: 56, Offset: 1234}, Due: due, HasDue: true},
+		// This due time is from the producer's own header.
+		{Position: entry.Position{Epoch: 56, Offset: 1235}, Due: 17, HasDue: true, Offset: 1},
 	}
 	var got []Delivered
 	err = EachDelivered(out, func(d Delivered) error { got = append(got, d); return nil })

@@ -56,14 +56,22 @@ func (f frame) noProducer() frame {
 // sealValue builds a staging-log batch with timestamp now and a single record that has only a
 // value.
 func sealValue(kind batch.Kind, now UnixMs, value []byte) batch.Batch {
-	p := beginBatch(make([]byte, 0, batch.HeaderBytes+len(value)+16))
-	p = appendVarint(p, int64(3+1+prefixedBytes(value)+1))
-	p = append(p, 0, 0, 0) // attributes, timestamp delta, offset delta
-	p = appendBytes(p, nil)
-	p = appendBytes(p, value)
-	p = appendVarint(p, 0)
+	return singleFrame(kind, now).sealRecord(nil, value)
+}
+
+func singleFrame(kind batch.Kind, now UnixMs) frame {
 	f := frame{attributes: kind.Attributes(), count: 1, baseTimestamp: now, maxTimestamp: now}
-	return f.noProducer().seal(p)
+	return f.noProducer()
+}
+
+// sealRecord builds a batch with a single record that has no headers.
+func (f frame) sealRecord(key, value []byte) batch.Batch {
+	p := beginBatch(make([]byte, 0, batch.HeaderBytes+len(key)+len(value)+24))
+	p = appendVarint(p, int64(3+prefixedBytes(key)+prefixedBytes(value)+1))
+	p = append(p, 0, 0, 0) // attributes, timestamp delta, offset delta
+	p = appendBytes(p, key)
+	p = appendBytes(p, value)
+	return f.seal(appendVarint(p, 0))
 }
 
 var (

@@ -108,9 +108,9 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	case h.Kind() == batch.KindStaged, held:
 		err = staging.InspectRecords(h, d.staged)
 	case h.Kind() == batch.KindSettlement:
-		err = d.settlement(h)
+		err = errors.Join(d.settlement(h), d.historyOf(h))
 	case h.Kind() == batch.KindCommand:
-		err = d.stagingCommands(h)
+		err = errors.Join(d.stagingCommands(h), d.historyOf(h))
 	case h.Kind() == batch.KindMessageIDs:
 		err = dedup.Each(h, d.messageID)
 	case commands:

@@ -1,0 +1,111 @@
+package partition
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/history"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// This file reads the history of schedule IDs, and stores the notes of share groups with it.
+
+// History returns the events of a schedule ID in this partition, including those of every
+// acknowledged request and of every delivery that consumers can see.
+func (p *Partition) History(ctx context.Context, id string) (timer.History, error) {
+	s := p.staging.Load()
+	if s == nil {
+		return timer.History{Since: p.HistorySince()}, nil
+	}
+	// The index applies only durable deliveries, and the next fsync may be a long time away.
+	if p.node.FsyncMode == log.Periodic && s.schedule.Stats().InFlight > 0 {
+		if err := p.flushLogs(); err != nil {
+			return timer.History{}, err
+		}
+	}
+	if err := p.UpdateIndex(ctx, id); err != nil {
+		return timer.History{}, err
+	}
+	p.advanceSchedule(s)
+	return s.schedule.History(id)
+}
+
+// HistorySince returns the start of the period that the partition's history and notes cover.
+func (p *Partition) HistorySince() clock.UnixMs {
+	if s := p.Schedule(); s != nil {
+		return s.HistorySince()
+	}
+	return clock.ToMs(p.node.Clock.Now()) - clock.UnixMs(p.config.Load().HistoryMs)
+}
+
+// AppendNotes appends notes to the staging log, unless history is off. They are committed with the
+// next group commit, for which it does not wait. After an error, some of them may be stored.
+func (p *Partition) AppendNotes(notes []history.Note) error {
+	if len(notes) == 0 || p.config.Load().HistoryMs == 0 {
+		return nil
+	}
+	for i := range notes {
+		if n := len(notes[i].Data); n > history.NoteBytesMax {
+			return fmt.Errorf("%w: a note for partition %s has %d bytes; the limit is %d",
+				batch.ErrInvalid, p.Name(), n, history.NoteBytesMax)
+		}
+	}
+	if err := p.checkLeader(p.LeaderEpoch()); err != nil {
+		return err
+	}
+	if err := p.checkRoom(recordsRefusedFrom); err != nil {
+		return err
+	}
+	if _, err := p.ensureStaging(); err != nil {
+		return err
+	}
+	payload := history.Payload{Type: history.NewEvents}
+	for i := range notes {
+		raw := notes[i].Raw()
+		if payload.Add(&raw); payload.Len() < history.PayloadBytesUsual && i < len(notes)-1 {
+			continue
+		}
+		b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), nil)
+		if _, err := (sink{p}).Command(staging.WithHistory(b, payload.Take())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Notes returns the newest notes of an offset, oldest first. It waits until the notes that were
+// appended before the call are committed and readable.
+func (p *Partition) Notes(
+	ctx context.Context, offset batch.Offset,
+) (notes []history.Note, isTruncated bool, _ error) {
+	s := p.staging.Load()
+	if err := p.checkLeader(p.LeaderEpoch()); err != nil || s == nil {
+		return nil, false, err
+	}
+	if end := int64(s.log.End()); p.hw[progress.Staging].Load() < end {
+		ok, err := p.await(ctx.Done(), func() bool { return p.hw[progress.Staging].Load() >= end })
+		if err != nil {
+			return nil, false, err
+		}
+		if !ok {
+			return nil, false, p.notesError(ctx)
+		}
+	}
+	if err := p.UpdateIndex(ctx, ""); err != nil {
+		return nil, false, err
+	}
+	return s.schedule.Notes(offset)
+}
+
+// notesError returns the reason why a wait for notes has ended early.
+func (p *Partition) notesError(ctx context.Context) error {
+	if ctx.Err() != nil || p.closed.Load() {
+		return p.interruptedError(ctx)
+	}
+	return fmt.Errorf("%w: %s", ErrNotLeader, p.Name())
+}
