@@ -82,8 +82,9 @@ func offerOf(p []byte, read readPlan, aborted []Aborted, group string) (ledger.O
 		if in >= 0 || b.IsControl() || b.Count() == 0 {
 			continue
 		}
+		run := ledger.Run{First: b.BaseOffset(), Last: b.LastOffset(), IsAnonymous: !b.MayHaveJobNames()}
 		if b.Count() == int(b.LastOffsetDelta())+1 && !b.HasJobOptions() {
-			o.Runs = append(o.Runs, ledger.Run{First: b.BaseOffset(), Last: b.LastOffset()})
+			o.Runs = append(o.Runs, run)
 			if err := addTags(&o, b, read); err != nil {
 				return o, err
 			}
@@ -99,7 +100,8 @@ func offerOf(p []byte, read readPlan, aborted []Aborted, group string) (ledger.O
 			if n := len(o.Runs) - 1; n >= 0 && !o.Runs[n].EndsBatch && o.Runs[n].Last+1 == offset {
 				o.Runs[n].Last++
 			} else {
-				o.Runs = append(o.Runs, ledger.Run{First: offset, Last: offset})
+				run.First, run.Last = offset, offset
+				o.Runs = append(o.Runs, run)
 			}
 		}); err != nil {
 			return o, err

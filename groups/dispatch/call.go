@@ -235,7 +235,6 @@ func (c *Call) acknowledgeLocked(
 		g.reconcileLocked(q, at)
 		return changeRef{}, fmt.Errorf("share group %q: %w", g.id, err)
 	}
-	g.d.failures.record(q, acks, at)
 	if own := s.partitions[p]; own != nil && heldFor >= 0 {
 		own.hasAcked, s.lastAcked = own.hasAcked || hasFinished, own
 		g.progressLocked(s, heldFor, c.Lock, at)

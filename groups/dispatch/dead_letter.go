@@ -39,6 +39,7 @@ type deadLetterTask struct {
 	settings Settings
 	dead     []ledger.Dead
 	worker   string // see queue.worker
+	reasons  reasons
 }
 
 // deadLetterLoop writes dead letters for the queue's dead records, which were rejected or have
@@ -57,7 +58,8 @@ func (g *group) deadLetterLoop(q *queue) {
 		}
 		g.mu.Lock()
 		q.deadLettersStalled = err != nil && pause == letterBackoffMax
-		q.ledger.Archive(task.dead[:written], task.settings.WritesDeadLetters, g.d.now())
+		q.ledger.Archive(task.dead[:written], task.settings.WritesDeadLetters,
+			task.settings.DeadLetterTopic, g.d.now())
 		q.wake()
 		g.reconcileLocked(q, g.d.now())
 		g.unlock()
@@ -116,7 +118,7 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 		return nil
 	}
 	task := &deadLetterTask{g: g, q: q, settings: q.settings, dead: q.ledger.Dead(lettersMax)}
-	task.worker = q.worker
+	task.worker, task.reasons = q.worker, reasons{g: g, q: q}
 	change := changeRef{q, q.targetSerial()}
 	g.reconcileLocked(q, at)
 	if g.awaitLocked(g.d.ctx, func() bool {
@@ -230,7 +232,7 @@ func (w *letterBuilder) add(r batch.Record, omitted string) {
 		Message: deadletter.Exhausted, Omitted: omitted, TopicID: deadletter.TopicID(p.Topic),
 	}
 	if !w.isKeyed { // The topic may have refused the dead letter because of the reason's size.
-		l.Reason = w.g.d.failures.reason(failureKey{w.q.stateEpoch, d.Offset}, d.Count)
+		l.Reason = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)
 	}
 	if d.Phase == share.Rejected {
 		l.Message = deadletter.Rejected

@@ -65,7 +65,7 @@ type Dispatcher struct {
 	isDraining, isFull          atomic.Bool
 	quiesced                    atomic.Pointer[[]*quiescence] // copy-on-write under mu
 	ackLatency                  latencies
-	failures                    failures
+	journal                     journal
 	users                       userSessions
 	settled                     settledSet
 
@@ -84,6 +84,7 @@ type Dispatcher struct {
 type group struct {
 	d      *Dispatcher
 	id     string
+	digest groupDigest // set with counts, by the first granted claim
 	counts *counts
 
 	// mu guards the group's sessions, queues and ledgers. It is never held during I/O. After a change
@@ -109,6 +110,8 @@ type group struct {
 func New(o Options) *Dispatcher {
 	d := &Dispatcher{o: o, id: rand.Uint64()}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
+	d.journal.ctx, d.journal.cancel = context.WithCancel(context.Background())
+	d.journal.backlogs = map[share.Partition]*backlog{}
 	d.mu.groups, d.mu.counts = map[string]*group{}, map[string]*counts{}
 	d.users.open = map[string]int64{}
 	d.quiesced.Store(new([]*quiescence))
@@ -119,9 +122,11 @@ func New(o Options) *Dispatcher {
 // does not count as a failed attempt for the records that its member holds.
 func (d *Dispatcher) Drain() { d.isDraining.Store(true) }
 
-// Close fails all calls and waits for the background goroutines. It has nothing to flush, because
-// every change reported to a client is already durable.
+// Close fails all calls and waits for the background goroutines. Every change reported to a client
+// is already durable, so only the events of jobs remain to be written.
 func (d *Dispatcher) Close() {
+	defer d.journal.cancel()
+	defer d.o.Clock.AfterFunc(closeWaitMax, d.journal.cancel).Stop()
 	d.Drain()
 	d.mu.Lock()
 	d.mu.isClosed = true

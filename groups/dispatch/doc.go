@@ -47,9 +47,9 @@
 //
 // A Call runs on its caller's goroutine. A group has at most one writer goroutine, which combines
 // the changes of all members into one exchange. A queue has at most one goroutine that writes dead
-// letters, and one that reads the keys of its unfinished records. All start on demand and exit when
-// they have no work. A timer per queue expires locks and ends retry backoffs. A timer per group
-// makes it ask for permits.
+// letters, and one that reads the keys of its unfinished records. A partition has at most one that
+// writes the events of its jobs. All start on demand and exit when they have no work. A timer per
+// queue expires locks and ends retry backoffs. A timer per group makes it ask for permits.
 //
 // group.mu guards the sessions, queues and ledgers of a group, and is never held during I/O.
 // queue.readMu serializes the fetches that read one queue. The lock order is queue.readMu,
@@ -69,8 +69,9 @@
 // dispatcher.go, session.go and queue.go hold the state, and host.go declares the interfaces to the
 // broker. call.go, fetch.go and batches.go serve a request, and throttle.go applies the group's
 // limits and priorities to it. write.go, dead_letter.go and tags.go contain the background
-// goroutines. jobs.go serves the commands for single jobs, and failures.go remembers why jobs
-// failed. progress.go renews locks automatically, and quiesce.go prepares a leadership transfer.
+// goroutines. jobs.go serves the commands for single jobs. journal.go and note.go store the
+// failures and outcomes of jobs, and job_history.go reads them. progress.go renews locks
+// automatically, and quiesce.go prepares a leadership transfer.
 // lease.go and settle.go serve workers without a session. metrics.go and report.go produce metrics
 // and log warnings.
 package dispatch

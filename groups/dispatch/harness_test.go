@@ -206,7 +206,8 @@ type node struct {
 	d     *dispatch.Dispatcher
 	leads [2]batch.LeaderEpoch // epoch in which the broker believes it leads, or 0
 
-	isSingle bool // the broker runs as a single node from its next start
+	isSingle   bool // the broker runs as a single node from its next start
+	isCrashing atomic.Bool
 }
 
 const sessionsMax = 8
@@ -218,8 +219,15 @@ func (n *node) start() {
 	})
 }
 
-// crash restarts the broker, which leads its partitions again in a new epoch.
+// crash is like restart, but loses the events that the broker has not written.
 func (n *node) crash() {
+	n.isCrashing.Store(true)
+	defer n.isCrashing.Store(false)
+	n.restart()
+}
+
+// restart restarts the broker, which leads its partitions again in a new epoch.
+func (n *node) restart() {
 	n.d.Close()
 	n.w.waitIdle()
 	n.leads = [2]batch.LeaderEpoch{}
@@ -232,6 +240,7 @@ func (n *node) crash() {
 }
 
 func (n *node) Open(key share.Partition) (dispatch.Log, error) {
+	n.w.fence.Load()
 	if n.leads[key.Index] == 0 || key.Index >= n.w.partitions {
 		return nil, errNotLeader
 	}

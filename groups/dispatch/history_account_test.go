@@ -165,3 +165,23 @@ func (h *history) loggedDrops() map[delivery]bool {
 	}
 	return named
 }
+
+func (h *history) account(d delivery, r *record, isLogged bool) {
+	switch {
+	case !r.isDeliverable:
+	case r.letters == 0 && r.mayBeAccepted:
+		h.seen["accepted"]++
+	case r.letters == 0 && !isLogged:
+		h.fail(d, "the record was dropped without a log warning")
+	case r.letters == 0 && r.isDeleted:
+		h.seen["deleted"]++
+	case r.letters == 0 && h.settings.WritesDeadLetters:
+		h.fail(d, "the record was neither accepted nor dead-lettered")
+	case r.mayBeRejected:
+		h.seen["rejected"]++
+	case r.count == h.settings.DeliveryLimit:
+		h.seen["exhausted"]++
+	default:
+		h.fail(d, "the record was lost")
+	}
+}

@@ -45,7 +45,8 @@ func TestHistories(t *testing.T) {
 	t.Logf("%d histories: %v", played, seen)
 	for _, what := range []string{
 		"accepted", "redelivered", "rejected", "exhausted", "refused", "timed out", "leader changes", "deleted",
-		"orderly stops", "added partitions", "periods without workers",
+		"orderly stops", "added partitions", "periods without workers", "history: completed", "history: dead",
+		"history: dropped", "history: lock_expired", "history: worker_lost", "history: released",
 	} {
 		if played >= 100 && seen[what] == 0 {
 			t.Errorf("no history has %s", what)
@@ -77,6 +78,9 @@ type record struct {
 	mayBeSpared                  bool // its last delivery may not count as an attempt
 	isFinished, isAccepted       bool // confirmed by a response or a dead letter
 	deliveries, letters          int
+
+	hasID bool
+	acks  []*sentAck
 }
 
 // partitionModel is the model of one partition. An era is the time from one granted claim to the
@@ -96,6 +100,7 @@ type history struct {
 	members      []*member
 	believedHeld map[*member]map[delivery]bool // the records that each member believes it holds
 	trace        []string
+	reasons      int
 }
 
 func newHistory(w *harness, rng *rand.Rand, seen map[string]int) *history {
@@ -129,7 +134,7 @@ func (h *history) play() {
 	faults := h.rng.IntN(12) // percentage of steps
 	h.partitions = 1 + h.rng.Int32N(2)
 	h.call(h.members[0], request{limits: exactly(1)}, true) // Initialize the group's state.
-	for range 250 {
+	for step := range 250 {
 		m := h.members[h.rng.IntN(len(h.members))]
 		switch n := h.rng.IntN(100); {
 		case n < faults:
@@ -155,6 +160,9 @@ func (h *history) play() {
 			}
 		}
 		h.checkAccounts()
+		if h.markWritten(); step%50 == 49 {
+			h.checkJobHistories()
+		}
 	}
 	h.finish()
 }
@@ -165,11 +173,14 @@ func (h *history) produce(p *partition) {
 	if kind < 2 {
 		p.transact(n, kind == 0)
 		isDeliverable = kind == 0 || !h.settings.ReadsCommitted
+	} else if kind > 3 {
+		p.deliverNamed(n)
 	} else {
 		p.produce(n)
 	}
 	for offset := first; offset < p.end; offset++ {
-		b.records = append(b.records, &record{isDeliverable: isDeliverable && offset < first+batch.Offset(n), era: 1})
+		isJob := isDeliverable && offset < first+batch.Offset(n)
+		b.records = append(b.records, &record{isDeliverable: isJob, era: 1, hasID: kind > 3})
 	}
 	if removed := first + batch.Offset(h.rng.IntN(n)); kind == 2 {
 		p.compact(removed)
@@ -399,7 +410,8 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack, closes boo
 		mustCount = mustCount && r.isHeld() && r.owner == m && r.isLockCertain
 		mustFail = mustFail || r.isHeld() && r.owner != m && r.isLockCertain && r.owner.n == m.n
 	})
-	deliveries := map[delivery]int{}
+	h.explain(acks)
+	deliveries, confirmEvents := map[delivery]int{}, h.expectEvents(m, part, acks, mustCount && !closes)
 	eachAck(part, acks, func(d delivery, t ledger.AckType) {
 		r := h.of(d)
 		_, hi := h.backoff(h.settings.DeliveryLimit)
@@ -427,6 +439,7 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack, closes boo
 		}
 	})
 	return func(err error) {
+		confirmEvents(err)
 		eachAck(part, acks, func(d delivery, t ledger.AckType) {
 			r, isRefused := h.of(d), errors.Is(err, ledger.ErrNotHeld) || errors.Is(err, ledger.ErrInvalidAck)
 			switch lo, _ := h.backoff(r.attempt[0]); {
@@ -562,6 +575,10 @@ func (h *history) finish() {
 		}
 	}
 	h.checkAccounts()
+	h.checkJobHistories()
+	for _, p := range h.parts[:h.partitions] {
+		h.checkOutcomes(p, 1)
+	}
 	logged := h.loggedDrops()
 	for i, b := range h.models {
 		for offset, r := range b.records {
@@ -571,25 +588,5 @@ func (h *history) finish() {
 		if s := h.state(h.parts[i]); s.Len() > 0 || s.Next != h.parts[i].end {
 			h.t.Fatalf("partition %d ends at %d, and its state is %+v", i, h.parts[i].end, s)
 		}
-	}
-}
-
-func (h *history) account(d delivery, r *record, isLogged bool) {
-	switch {
-	case !r.isDeliverable:
-	case r.letters == 0 && r.mayBeAccepted:
-		h.seen["accepted"]++
-	case r.letters == 0 && !isLogged:
-		h.fail(d, "the record was dropped without a log warning")
-	case r.letters == 0 && r.isDeleted:
-		h.seen["deleted"]++
-	case r.letters == 0 && h.settings.WritesDeadLetters:
-		h.fail(d, "the record was neither accepted nor dead-lettered")
-	case r.mayBeRejected:
-		h.seen["rejected"]++
-	case r.count == h.settings.DeliveryLimit:
-		h.seen["exhausted"]++
-	default:
-		h.fail(d, "the record was lost")
 	}
 }

@@ -36,8 +36,8 @@ type Host interface {
 	BroadcastProgress(group string, p Progress)
 }
 
-// Log gives access to a partition during one leader epoch. Only Read and InitialOffset block on
-// disk I/O.
+// Log gives access to a partition during one leader epoch. Only Read, InitialOffset, AppendNotes
+// and Notes block on disk I/O.
 type Log interface {
 	Topic() string
 	LeaderEpoch() batch.LeaderEpoch
@@ -58,6 +58,13 @@ type Log interface {
 	// batch if there is a record between from and End. If isCommitted is set, it also returns the
 	// aborted transactions.
 	Read(dst []byte, from batch.Offset, maxBytes int, isCommitted bool) ([]byte, []Aborted, error)
+	// StoresNotes reports whether the topic keeps a history. Otherwise notes are not stored.
+	StoresNotes() bool
+	// AppendNotes stores notes with the partition, and returns when Notes includes them. After an
+	// error, any of them may still be stored.
+	AppendNotes(ctx context.Context, notes []Note) error
+	// Notes returns the notes of a key that the partition still has, oldest first.
+	Notes(ctx context.Context, key int64) ([][]byte, error)
 	// Served adds the size of a response to the partition's metrics.
 	Served(bytes, records int)
 	// Watch wakes w when the readable end of the log exceeds the given offset, or when Check would

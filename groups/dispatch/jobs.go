@@ -40,7 +40,7 @@ type Job struct {
 	// and the lock stays until it expires.
 	Member  string       `json:"Member"`
 	LockEnd clock.UnixMs `json:"LockEnd"`
-	// Failure is the worker's reason for the last failed attempt, if this broker knows it.
+	// Failure is the worker's reason for the last failed attempt, if it has sent one.
 	Failure string `json:"Failure"`
 }
 
@@ -65,10 +65,18 @@ type JobPage struct {
 func (d *Dispatcher) Jobs(
 	ctx context.Context, groupID string, p share.Partition, query JobQuery,
 ) (page JobPage, err error) {
+	var failed reasons
 	err = d.command(ctx, groupID, p, func(g *group, q *queue) error {
-		page = g.jobsLocked(q, query)
+		page, failed = g.jobsLocked(q, query), reasons{g: g, q: q}
 		return nil
 	})
+	for i := 0; i < len(page.Jobs) && err == nil; i++ {
+		if j := &page.Jobs[i]; j.State == ledger.JobAcquired {
+			j.Failure = failed.of(ctx, j.Offset, j.Attempts-1)
+		} else if j.State != ledger.JobBlocked {
+			j.Failure = failed.of(ctx, j.Offset, j.Attempts)
+		}
+	}
 	return page, err
 }
 
@@ -86,16 +94,14 @@ func (g *group) jobsLocked(q *queue, query JobQuery) JobPage {
 			continue
 		}
 		j := Job{State: jobs.State, Attempts: jobs.Attempts, NextAttempt: jobs.NextAttempt}
-		failed := jobs.Attempts
 		if jobs.State == ledger.JobAcquired {
 			j.Member, j.LockEnd = members[jobs.Owner], at.Now+clock.UnixMs(jobs.LockLeft.Milliseconds())
-			failed--
 		}
 		for ; page.Next <= jobs.Last; page.Next++ {
 			if len(page.Jobs) >= query.Limit {
 				return page
 			}
-			j.Offset, j.Failure = page.Next, g.d.failures.reason(failureKey{q.stateEpoch, page.Next}, failed)
+			j.Offset = page.Next
 			page.Jobs = append(page.Jobs, j)
 		}
 	}

@@ -29,6 +29,7 @@ type partition struct {
 	reads       atomic.Int64
 	startsAtEnd bool   // a new group starts at the log end
 	onFirst     func() // called by InitialOffset
+	notes       noteStore
 }
 
 type abortedTxn struct {
@@ -81,6 +82,8 @@ func (p *partition) deliver(jobs ...jobSpec) {
 	o := batch.BuilderOptions{BaseOffset: p.end, BaseTimestamp: now, Attributes: batch.AttrDelivery}.NoProducer()
 	if slices.ContainsFunc(jobs, func(j jobSpec) bool { return !j.deadline.IsZero() || j.overlap != batch.OverlapAllow }) {
 		o = o.WithJobOptions()
+	} else if slices.ContainsFunc(jobs, func(j jobSpec) bool { return j.name != "" }) {
+		o = o.WithJobNames()
 	}
 	b := batch.NewBuilder(o)
 	for i, j := range jobs {

@@ -504,6 +504,7 @@ func (h *queueHistory) finish() {
 		}
 	}
 	h.checkRates()
+	h.checkJobHistories()
 }
 
 func (h *queueHistory) isDone(p *partition) bool {

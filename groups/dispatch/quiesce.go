@@ -19,7 +19,8 @@ type quiescence struct {
 
 // Quiesce prepares a leadership transfer, which ends all locks but those of leases. It pauses
 // delivery from the partitions that pick selects until resume is called. It returns when no session
-// holds their records and all acknowledgements are durable, or when ctx ends. pick must not block.
+// holds their records and all acknowledgements and events are stored, or when ctx ends. pick must
+// not block.
 func (d *Dispatcher) Quiesce(ctx context.Context, pick func(share.Partition) bool) (resume func()) {
 	return d.quiesce(ctx, &quiescence{pick: pick})
 }
@@ -35,6 +36,7 @@ func (d *Dispatcher) quiesce(ctx context.Context, own *quiescence) (resume func(
 	for isBusy := true; isBusy; isBusy = isBusy && ctx.Err() == nil && d.sleep(quiescePoll) {
 		isBusy = false
 		d.eachQueue(own.pick, func(q *queue) { isBusy = isBusy || q.log.Check() == nil && q.isBusy() })
+		isBusy = isBusy || d.journal.isWriting(own.pick)
 	}
 	return func() {
 		d.editQuiesced(func(all []*quiescence) []*quiescence {

@@ -82,7 +82,6 @@ func (g *group) settleLocked(q *queue, s *Settlement, at ledger.Moment) Settled 
 	case s.Type == ledger.Renew && job.IsCancelled:
 		return LastAttempt
 	case s.Type != ledger.Renew:
-		g.d.failures.record(q, acks, at)
 		g.d.settled.add(q.stateEpoch, s)
 	}
 	return Applied

@@ -214,7 +214,7 @@ func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment)
 	case q.dropErr != nil:
 	case grant.Verdict == share.Granted:
 		if g.counts == nil {
-			g.counts = g.d.countsOf(g.id)
+			g.counts, g.digest = g.d.countsOf(g.id), digestOf(g.id)
 		}
 		q.settings, q.token, q.stateEpoch = q.log.Settings(g.id), grant.FencingToken, grant.StateEpoch
 		q.ledger = ledger.New(&grant, q.log.End(false), q.settings.Rules, at)
@@ -262,6 +262,9 @@ func (g *group) handleVerdictLocked(
 	switch verdict {
 	case share.Granted:
 		q.durableSerial, q.confirmed = max(q.durableSerial, serial), q.requests
+		if events := q.ledger.TakeEvents(at); len(events) > 0 {
+			g.d.record(q.partition, q.log, author{g.digest, q.stateEpoch, q.log.LeaderEpoch()}, events)
+		}
 		g.reconcileLocked(q, at)
 	case share.Retry:
 		// The change may be stored, lost or still in flight. Sending the full state with a higher serial

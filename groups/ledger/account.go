@@ -72,7 +72,8 @@ func (l *Ledger) openReport() *Report {
 	return l.report
 }
 
-func reasonOf(dead share.Phase) share.DropReason {
+// ReasonOf returns why a record is in a dead phase.
+func ReasonOf(dead share.Phase) share.DropReason {
 	if dead == share.Rejected {
 		return share.DropRejected
 	}
@@ -90,6 +91,7 @@ func (l *Ledger) countDropped(first, last batch.Offset, why share.DropReason, at
 	l.counts.Archived, l.counts.Dropped[why] = l.counts.Archived+n, l.counts.Dropped[why]+n
 	l.totals.AddDropped(n, share.Drop{At: at.Now, Offset: last, Reason: why})
 	l.openReport().Dropped[why].add(first, last)
+	l.events.add(Event{First: first, Last: last, At: at.Now, Kind: EventDropped, Why: why})
 }
 
 // Trim drops the records below the log start offset that were waiting for a delivery or a retry. It
@@ -154,18 +156,22 @@ func (l *Ledger) Dead(limit int) (first []Dead) {
 }
 
 // Archive finishes records returned by the last call of Dead. haveLetters means that their dead
-// letters are durable. Otherwise the group no longer writes dead letters, and the records count as
-// dropped.
-func (l *Ledger) Archive(dead []Dead, haveLetters bool, at Moment) {
+// letters are durable in topic. Otherwise the group no longer writes dead letters, and the records
+// count as dropped.
+func (l *Ledger) Archive(dead []Dead, haveLetters bool, topic string, at Moment) {
 	for _, d := range dead {
 		e := &l.from(d.Offset)[0]
 		if !haveLetters {
-			l.drop(e, reasonOf(d.Phase), at)
+			l.drop(e, ReasonOf(d.Phase), at)
 			continue
 		}
 		l.move(e, share.Done, 0, 0)
 		l.counts.Archived++
 		l.counts.DeadLettered++
 		l.totals.DeadLettered++
+		l.events.add(Event{
+			First: d.Offset, Last: d.Offset, At: at.Now, Text: topic, Attempt: d.Count,
+			Kind: EventDeadLettered, Why: ReasonOf(d.Phase),
+		})
 	}
 }

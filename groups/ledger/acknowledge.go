@@ -110,14 +110,16 @@ func (l *Ledger) Acknowledge(
 		}
 	}
 	for i := range acks {
-		a := &acks[i]
+		a, reason := &acks[i], acks[i].Failure.reason()
 		for rest := l.from(a.First); len(rest) > 0 && rest[0].offset <= a.Last; rest = rest[1:] {
 			e, t := &rest[0], a.TypeOf(rest[0].offset)
 			if e.isHeldBy(h) && t == Release && a.Failure != nil && a.Failure.IsPutOff {
 				l.rollback(e)
+				l.record(e, EventPutOff, reason, at)
 			} else if e.isHeldBy(h) && t == Release && a.Failure != nil && a.Failure.IsInterrupted {
 				l.interrupt(e, share.Orphaned)
-			} else if !e.isHeldBy(h) || !l.apply(e, t, e.offset >= unstartedFrom, at) {
+				l.record(e, EventPutOff, reason, at)
+			} else if !e.isHeldBy(h) || !l.apply(e, t, reason, e.offset >= unstartedFrom, at) {
 				continue
 			}
 			if a.Failure != nil {
@@ -196,11 +198,12 @@ func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset) error {
 }
 
 // apply applies an acknowledgement to one record and reports whether that counts as progress.
-func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool {
+func (l *Ledger) apply(e *entry, t AckType, reason string, mayBeUnstarted bool, at Moment) bool {
 	switch t {
 	case Accept:
 		l.counts.Accepted++
 		l.totals.Accepted++
+		l.record(e, EventAccepted, "", at)
 		l.move(e, share.Done, 0, 0)
 	case Release:
 		l.counts.Released++
@@ -208,9 +211,11 @@ func (l *Ledger) apply(e *entry, t AckType, mayBeUnstarted bool, at Moment) bool
 			e.releasedOnClose, l.isDirty = true, true
 			return false
 		}
+		l.record(e, EventReleased, reason, at)
 		l.fail(e, share.Released, at)
 	case Reject:
 		l.counts.Rejected++
+		l.record(e, EventRejected, reason, at)
 		l.giveUp(e, share.Rejected, at)
 	case Renew:
 		// Lock deadlines are not stored, but the write makes a deposed leader notice that it is fenced.

@@ -136,6 +136,7 @@ type Offer struct {
 type Run struct {
 	First, Last batch.Offset
 	EndsBatch   bool
+	IsAnonymous bool // none of the records has a schedule ID
 }
 
 // Range is a range of acquired records that have the same delivery count.
@@ -153,6 +154,7 @@ type acquisition struct {
 	tags    tagCursor
 	tagsEnd batch.Offset
 	at      Moment
+	run     Run
 }
 
 // Acquire locks records of an offer for a member, appends them to ranges, and subtracts them from
@@ -170,7 +172,7 @@ func (l *Ledger) Acquire(ranges []Range, w *Demand, o Offer, at Moment) []Range 
 	l.dropExpired(o.Tags, at)
 	for _, run := range o.Runs {
 		l.skip(from, run.First, at)
-		from = max(from, run.First)
+		from, t.run = max(from, run.First), run
 		if !t.acquireRetries(from, run.Last) || !t.acquireNew(run.Last) ||
 			run.EndsBatch && w.Records <= 0 {
 			return t.ranges
@@ -266,7 +268,7 @@ func (t *acquisition) lock(e *entry, tag *Tag) {
 		e.isExclusive = true
 	}
 	e.phase, e.owner, e.until, e.count = share.Acquired, t.w.Owner, never, e.count+1
-	e.isDirty, t.l.isDirty = true, true
+	e.isDirty, t.l.isDirty, e.isAnonymous = true, true, t.run.IsAnonymous
 	t.l.updateCounts(e, 1)
 	t.credit, t.w.Records, t.w.HasSome = t.credit-1, t.w.Records-1, true
 	i, count := len(t.ranges)-1, t.l.deliveryCount(e)

@@ -61,6 +61,7 @@ func (l *Ledger) expire(e *entry, at Moment) {
 		return
 	}
 	l.counts.Expired++
+	l.record(e, EventLockExpired, "", at)
 	l.failUnacked(e, at)
 }
 
@@ -108,7 +109,7 @@ func (l *Ledger) giveUp(e *entry, phase share.Phase, at Moment) {
 	if l.rules.WritesDeadLetters {
 		l.move(e, phase, 0, 0)
 	} else {
-		l.drop(e, reasonOf(phase), at)
+		l.drop(e, ReasonOf(phase), at)
 	}
 }
 
@@ -189,11 +190,13 @@ func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 func (l *Ledger) abandonCurrent(e *entry, at Moment, d Departure) {
 	switch {
 	case e.releasedOnClose && d.Records == 1:
+		l.record(e, EventReleased, "", at)
 		l.fail(e, share.Released, at)
 	case d.IsOrderly && e.prevPhase == share.Released: // Assume a deployment the first time.
 		l.interrupt(e, share.Orphaned)
 		return
 	default:
+		l.record(e, EventWorkerLost, "", at)
 		l.failUnacked(e, at)
 	}
 	if !e.phase.AwaitsRetry() || e.count+1 < l.rules.DeliveryLimit {

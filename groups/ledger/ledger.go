@@ -51,6 +51,7 @@ type entry struct {
 	// isInherited means that the lease is from a previous leader, and that its worker has not been
 	// heard since. That leader may have stopped before it sent the record.
 	isInherited bool
+	isAnonymous bool // the record is known to have no schedule ID
 }
 
 func (e *entry) isReady() bool { return e.phase.AwaitsRetry() && e.until == 0 }
@@ -96,6 +97,7 @@ type Ledger struct {
 	totals share.Totals
 	counts Counts
 	report *Report
+	events events
 
 	expired []Expiry // until TakeExpired
 }
@@ -279,7 +281,7 @@ func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
 	for _, span := range passed {
 		change.Add(span)
 	}
-	l.changedTo = l.next
+	l.changedTo, l.events.changed = l.next, len(l.events.all)
 	if cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // Free the memory after a burst of failures.
 		kept = slices.Clone(kept)
 	}
@@ -352,7 +354,7 @@ func (l *Ledger) Bytes() int64 {
 	if l.lanes != nil {
 		bytes += l.lanes.bytes()
 	}
-	return bytes
+	return bytes + l.events.bytes
 }
 
 // IsFull reports whether too many records are unfinished for new records to be delivered.

@@ -31,7 +31,7 @@ func snapshot(l *Ledger) share.State {
 func acquire(l *Ledger, h Owner, records int) (got []Range) {
 	w := Demand{Owner: h, Sharers: 1, Records: records, IsExact: true}
 	if s := l.Available(&w, end); s.Records > 0 {
-		got = l.Acquire(nil, &w, Offer{From: s.From, End: end, Runs: []Run{{s.From, end - 1, true}}}, Moment{})
+		got = l.Acquire(nil, &w, Offer{From: s.From, End: end, Runs: oneBatch(s.From, end-1)}, Moment{})
 	}
 	l.Send(h, got, Moment{})
 	return got
@@ -87,7 +87,7 @@ func TestTheAgeOfTheOldestRecordOutlastsManyOthers(t *testing.T) {
 	l := open(share.State{}, end, rules)
 	for i := range batch.Offset(3 * agesMax) {
 		at, w := Moment{Running: time.Duration(i) * time.Second}, Demand{Owner: 1, Records: 1}
-		l.Send(1, l.Acquire(nil, &w, Offer{From: i, End: i + 1, Runs: []Run{{i, i, true}}}, at), at)
+		l.Send(1, l.Acquire(nil, &w, Offer{From: i, End: i + 1, Runs: oneBatch(i, i)}, at), at)
 		if i != 100 && ack(l, 1, i, i, Accept) != nil {
 			t.Fatalf("offset %d cannot be accepted", i)
 		}
@@ -223,7 +223,7 @@ func TestAnOverlappingRunIsSkippedWhileTheIndexIsRebuilt(t *testing.T) {
 		} {
 			l, w := open(share.State{}, end, rules), Demand{Owner: 1, Records: 9}
 			offer := func(first, last batch.Offset) Offer {
-				o := Offer{From: first, End: last + 1, Runs: []Run{{first, last, true}}, Inspection: l.Inspection()}
+				o := Offer{From: first, End: last + 1, Runs: oneBatch(first, last), Inspection: l.Inspection()}
 				for offset := first; offset <= last; offset++ {
 					o.Tags = append(o.Tags, Tag{Offset: offset, Series: 1})
 				}
@@ -248,4 +248,8 @@ func TestAnOverlappingRunIsSkippedWhileTheIndexIsRebuilt(t *testing.T) {
 			}
 		}
 	}
+}
+
+func oneBatch(first, last batch.Offset) []Run {
+	return []Run{{First: first, Last: last, EndsBatch: true}}
 }

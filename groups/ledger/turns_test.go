@@ -18,7 +18,7 @@ func TestAMillionKeysTakeBoundedMemory(t *testing.T) {
 	l, at, most := open(share.State{}, end, r), Moment{Running: time.Second}, int64(0)
 	for accepted := 0; accepted < 1_000_000; {
 		for l.ReadAhead() > 0 {
-			o := Offer{From: l.next, End: l.next + 2000, Runs: []Run{{l.next, l.next + 1999, true}}, Inspection: l.Inspection()}
+			o := Offer{From: l.next, End: l.next + 2000, Runs: oneBatch(l.next, l.next+1999), Inspection: l.Inspection()}
 			for offset := o.From; offset < o.End; offset++ {
 				o.Tags = append(o.Tags, Tag{Offset: offset, Lane: uint64(offset) + 1})
 			}
@@ -26,7 +26,7 @@ func TestAMillionKeysTakeBoundedMemory(t *testing.T) {
 		}
 		w, first := Demand{Owner: 1, Sharers: 1, Records: 1000}, batch.Offset(accepted)
 		l.Deal(&w, 1000, at)
-		o := Offer{From: first, End: first + 1000, Runs: []Run{{first, first + 999, true}}, Inspection: l.Inspection()}
+		o := Offer{From: first, End: first + 1000, Runs: oneBatch(first, first+999), Inspection: l.Inspection()}
 		l.Send(1, l.Acquire(nil, &w, o, at), at)
 		if err := ack(l, 1, first, first+999, Accept); err != nil {
 			t.Fatal(err)

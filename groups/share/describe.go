@@ -42,6 +42,8 @@ type Progress struct {
 	Partition Partition `json:"Partition"`
 	State     State     `json:"State"`
 	Totals    Totals    `json:"Totals"`
+	// StateEpoch is 0 for an added partition without a stored state, and from an older release.
+	StateEpoch Token `json:"Round,omitempty"`
 }
 
 // Describe returns a description of the group. It shows the target assignments, which members may
@@ -71,7 +73,7 @@ func (g *Group) Progress(topics consumer.Topics) (all []Progress) {
 		if !s.exists {
 			continue
 		}
-		if all = append(all, Progress{p, s.State, s.Totals}); !isListed[p.Topic] {
+		if all = append(all, Progress{p, s.State, s.Totals, s.stateEpoch}); !isListed[p.Topic] {
 			all, isListed[p.Topic] = append(all, g.added(topics, p.Topic)...), true
 		}
 	}

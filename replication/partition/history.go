@@ -78,23 +78,27 @@ func (p *Partition) AppendNotes(notes []history.Note) error {
 	return nil
 }
 
-// Notes returns the newest notes of an offset, oldest first. It waits until the notes that were
-// appended before the call are committed and readable.
+// AwaitNotes waits until the notes that were appended before the call are committed.
+func (p *Partition) AwaitNotes(ctx context.Context) error {
+	s := p.staging.Load()
+	if s == nil {
+		return nil
+	}
+	end := int64(s.log.End())
+	ok, err := p.await(ctx.Done(), func() bool { return p.hw[progress.Staging].Load() >= end })
+	if err == nil && !ok {
+		return p.notesError(ctx)
+	}
+	return err
+}
+
+// Notes returns the newest committed notes of an offset, oldest first.
 func (p *Partition) Notes(
 	ctx context.Context, offset batch.Offset,
 ) (notes []history.Note, isTruncated bool, _ error) {
 	s := p.staging.Load()
 	if err := p.checkLeader(p.LeaderEpoch()); err != nil || s == nil {
 		return nil, false, err
-	}
-	if end := int64(s.log.End()); p.hw[progress.Staging].Load() < end {
-		ok, err := p.await(ctx.Done(), func() bool { return p.hw[progress.Staging].Load() >= end })
-		if err != nil {
-			return nil, false, err
-		}
-		if !ok {
-			return nil, false, p.notesError(ctx)
-		}
 	}
 	if err := p.UpdateIndex(ctx, ""); err != nil {
 		return nil, false, err

@@ -1,11 +1,19 @@
 package shares
 
 import (
+	"cmp"
+	"context"
+	"time"
+
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	idhistory "github.com/chronosdb/chronosdb/timer/history"
 )
+
+// notesWaitMax is how long a read of notes waits for the partition's index.
+const notesWaitMax = 2 * time.Second
 
 // leaderLog implements dispatch.Log for a partition during one leader epoch.
 type leaderLog struct {
@@ -77,6 +85,30 @@ func (l *leaderLog) Read(
 		aborted = append(aborted, dispatch.Aborted(t))
 	}
 	return dst, aborted, err
+}
+
+func (l *leaderLog) StoresNotes() bool { return l.p.Config().HistoryMs > 0 }
+
+func (l *leaderLog) AppendNotes(ctx context.Context, notes []dispatch.Note) error {
+	all, now := make([]idhistory.Note, len(notes)), l.n.now()
+	for i, note := range notes {
+		all[i] = idhistory.Note{Offset: batch.Offset(note.Key), Time: now, Data: note.Data}
+	}
+	if err := l.p.AppendNotes(all); err != nil {
+		return err
+	}
+	// Another leader may have replaced the notes in the meantime.
+	return cmp.Or(l.p.AwaitNotes(ctx), l.Check())
+}
+
+func (l *leaderLog) Notes(ctx context.Context, key int64) (all [][]byte, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, notesWaitMax)
+	defer cancel()
+	notes, _, err := l.p.Notes(ctx, batch.Offset(key))
+	for _, note := range notes {
+		all = append(all, note.Data)
+	}
+	return all, err
 }
 
 func (l *leaderLog) Served(bytes, records int) { l.p.CountFetched(bytes, records) }

@@ -178,6 +178,7 @@ type redriveRecord struct {
 	to         share.Partition
 	offset, at batch.Offset // of the original record, and of the dead letter
 	hasOptions bool         // see package job
+	messageID  string
 }
 
 // endRun ends the current run before an offset. It leaves out a run that would only add a gap.
@@ -257,7 +258,8 @@ func (s *redriveStep) selectLetter(l *letter) (content *batch.Record, isSelected
 }
 
 func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic) redriveRecord {
-	fields := deadletter.Copy(r, deadletter.ID(s.group, s.p.key, l.at), s.n.now())
+	id := deadletter.ID(s.group, s.p.key, l.at)
+	fields := deadletter.Copy(r, id, s.n.now())
 	options := batch.ReadJobOptions(r)
 	hasOptions := len(options.Name) > 0 || options.Deadline != 0
 	// With the topic's custom due-time header, the scheduler would deliver the record in a new batch,
@@ -271,7 +273,7 @@ func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic)
 		fields.Headers = append(fields.Headers,
 			batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
 	}
-	return redriveRecord{fields, topic, keyOf(topic, l.Partition), l.Offset, l.at, hasOptions}
+	return redriveRecord{fields, topic, keyOf(topic, l.Partition), l.Offset, l.at, hasOptions, id}
 }
 
 // checkSend returns an error if another redrive's claim forbids sending the record.
@@ -396,7 +398,9 @@ func (s *redriveStep) send() error {
 			}
 			b, err := builder.Build(nil)
 			if err == nil {
-				_, err = appendCall.atLeader(s.ctx, s.n, to, &appendRequest{To: to, Batch: b})
+				_, err = appendCall.atLeader(s.ctx, s.n, to, &appendRequest{
+					To: to, Batch: b, Originals: originalsOf(s.group, records[:builder.Count()]),
+				})
 			}
 			if err == nil {
 				s.o.Charge.add(len(b))

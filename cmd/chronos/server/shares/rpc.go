@@ -154,7 +154,7 @@ func (n *Node) serve() {
 		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
 		redrivenCall, progressCall, holdsCall, visitCall, reportCall, redrivesCall, jobsCall,
 		changeJobCall, busyCall, cancelCall, countCall, leaseCall, settleCall, resetAsCall,
-		changeJobsCall, keysCall,
+		changeJobsCall, keysCall, storedJobsCall, jobHistoriesCall,
 	} {
 		c.serve(n)
 	}
@@ -174,6 +174,7 @@ type appendRequest struct {
 	To            share.Partition `json:"To"`
 	Batch         batch.Batch     `json:"Batch"`
 	IsDeadLetters bool            `json:"IsLetters"`
+	Originals     *originals      `json:"Originals,omitempty"` // an older leader ignores them
 }
 
 // permanentErrors lists the append errors that a batch's content causes, which a retry cannot fix.
@@ -204,7 +205,10 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 	}
 	select {
 	case <-ack.Done():
-		_, err = ack.Result()
+		appended, err := ack.Result()
+		if err == nil && q.Originals != nil {
+			n.recordRedrives(p, q, appended.BaseOffset)
+		}
 		return none{}, err
 	case <-ctx.Done():
 		return none{}, ctx.Err()
