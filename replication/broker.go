@@ -33,10 +33,16 @@ func (m *Manager) Broker() *cluster.Broker { return m.broker }
 func (m *Manager) knowsConfigs() bool { return m.broker == nil || m.broker.Serves() }
 
 // CheckQueueLevel returns an error below metadata.QueueLevel. A single node has no feature level.
-func (m *Manager) CheckQueueLevel() error {
-	if level := m.Image().Level(); m.broker != nil && level < metadata.QueueLevel {
+func (m *Manager) CheckQueueLevel() error { return m.requireLevel(metadata.QueueLevel) }
+
+// CheckRunControls is like CheckQueueLevel, for the extra runs, the maximum lateness and the years
+// of recurring records.
+func (m *Manager) CheckRunControls() error { return m.requireLevel(metadata.Release040Level) }
+
+func (m *Manager) requireLevel(needed int) error {
+	if level := m.Image().Level(); m.broker != nil && level < needed {
 		return fmt.Errorf("needs feature level %d, and the cluster is at level %d; upgrade all brokers,"+
-			" then run chronos cluster upgrade", metadata.QueueLevel, level)
+			" then run chronos cluster upgrade", needed, level)
 	}
 	return nil
 }

@@ -210,7 +210,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		RequestCheckpoint: m.keeper.requestCheckpoint,
 		RequestIDSave:     m.saver.request, RequestPropagation: m.propagator.request,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, CheckQueueLevel: m.CheckQueueLevel,
-		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun,
+		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, CheckRunControls: m.CheckRunControls,
 	}
 }
 

@@ -57,6 +57,8 @@ type applier struct {
 	// onMove, if set, is called when an operator changes the due time of an indexed entry. It returns
 	// true if the entry is in flight or deferred and must not enter the window again.
 	onMove func(e, moved entry.Entry) bool
+	// onFlags, if set, is called when an operator pauses or resumes an indexed entry.
+	onFlags func(e entry.Entry)
 	// onDueNowDone, if set, is called when a producer no longer needs to wait for a due-now record of
 	// an earlier batch.
 	onDueNowDone func(o Offset)

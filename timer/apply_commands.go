@@ -52,9 +52,11 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 
 // applyCommand applies a command that the leader or another partition issued.
 func (ap *applier) applyCommand(c *staging.Command) error {
-	// The operations from OpReplacedElsewhere on come from other partitions.
-	if c.Op >= staging.OpReplacedElsewhere {
+	if c.Op.IsPropagated() {
 		return ap.applyPropagated(c)
+	}
+	if c.Op == staging.OpSkip {
+		return ap.skip(c)
 	}
 	find := ap.find // A delivery counts even if the record has been moved since.
 	if c.Op == staging.OpExpire {
@@ -121,6 +123,8 @@ func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
 		return OutcomeDelivering, nil
 	case c.Op == staging.OpMove:
 		return ap.move(e, c)
+	case c.Op == staging.OpPauseRecord, c.Op == staging.OpResumeRecord:
+		return ap.setPaused(e, c.Op == staging.OpPauseRecord), nil
 	}
 	return ap.cancelEntry(e, string(c.ID)), nil
 }
@@ -128,23 +132,26 @@ func (ap *applier) operatorCommand(c *staging.Command) (Outcome, error) {
 // cancelEntry cancels a record on behalf of an operator.
 func (ap *applier) cancelEntry(e entry.Entry, id string) Outcome {
 	ap.noteEffect(&e)
-	ap.unmapID(id, e)
-	done := true
-	if ap.mayDrop(e) {
-		ap.releaseDueNow(e)
-		ap.drop(e)
-	} else {
-		// The delivery is in flight and cannot be stopped. Only later occurrences are cancelled.
-		done = e.Flags.Has(entry.Recurs)
-		e.Flags |= entry.CancelledInFlight
-		ap.setFlags(e)
-	}
-	if !done {
+	if !ap.end(e, id) {
 		ap.count.noOps++
 		return OutcomeDelivering
 	}
 	ap.count.cancelled++
 	return OutcomeDone
+}
+
+// end removes a record, and reports whether that prevented a delivery.
+func (ap *applier) end(e entry.Entry, id string) bool {
+	ap.unmapID(id, e)
+	if ap.mayDrop(e) {
+		ap.releaseDueNow(e)
+		ap.drop(e)
+		return true
+	}
+	// The delivery is in flight and cannot be stopped. Only later occurrences are cancelled.
+	e.Flags |= entry.CancelledInFlight
+	ap.setFlags(e)
+	return e.Flags.Has(entry.Recurs)
 }
 
 // move changes a record's due time, even if its delivery is in flight or committed. A replay of the
@@ -167,10 +174,21 @@ func (ap *applier) move(e entry.Entry, c *staging.Command) (Outcome, error) {
 		}
 		scheduled = ov.Scheduled
 	}
+	if ap.setDue(e, c, scheduled) || e.Flags.Has(entry.Committed) {
+		ap.count.noOps++
+		return OutcomeDelivering, nil
+	}
+	ap.count.moved++
+	return OutcomeDone, nil
+}
+
+// setDue gives an entry the due time of c, and the time from which its following run is computed.
+// stays is true if the entry is in flight or waits for its next due time.
+func (ap *applier) setDue(e entry.Entry, c *staging.Command, scheduled UnixMs) (stays bool) {
 	moved := e
 	moved.Due = c.Due
 	moved.Flags = moved.Flags&^(entry.DueNow|entryStays) | entry.Moved
-	stays := ap.onMove != nil && ap.isInMemory(e) && ap.onMove(e, moved)
+	stays = ap.onMove != nil && ap.isInMemory(e) && ap.onMove(e, moved)
 	if !stays {
 		ap.releaseDueNow(e) // A record in flight is released when its delivery commits.
 	}
@@ -181,10 +199,5 @@ func (ap *applier) move(e entry.Entry, c *staging.Command) (Outcome, error) {
 	}
 	ap.track(moved, string(c.ID))
 	ap.overrides[e.First()] = index.Override{Key: moved.Key, Scheduled: scheduled}
-	if stays || e.Flags.Has(entry.Committed) {
-		ap.count.noOps++
-		return OutcomeDelivering, nil
-	}
-	ap.count.moved++
-	return OutcomeDone, nil
+	return stays
 }

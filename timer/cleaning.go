@@ -524,7 +524,7 @@ func (c *cleaner) replaced(Offset, Offset) error {
 func stateOf(in index.Snapshot, e entry.Entry) (staging.RecordState, error) {
 	r := staging.RecordState{
 		Key: e.Key, Scheduled: e.Due, Moved: e.Flags.Has(entry.Moved),
-		Committed: e.Flags.Has(entry.Committed),
+		Committed: e.Flags.Has(entry.Committed), Paused: e.Flags.Has(entry.Paused),
 	}
 	if !r.Moved {
 		return r, nil

@@ -38,6 +38,8 @@ type deferredEntry struct {
 	until Offset     // staging offset that releases a fenced entry; 0 if not fenced
 	op    staging.Op // command that an unfenced entry needs
 	sent  bool       // the command is in the staging log
+	// skipped is set if op is staging.OpSkip.
+	skipped skippedRuns
 	// isCharged means that the next run is charged to the owner, whose quota allows it from allowedAt.
 	isCharged bool
 	allowedAt UnixMs
@@ -208,12 +210,15 @@ type lastRun struct {
 	hasRegular bool
 }
 
-// commandFor builds the command that expires a deferred record, ends it, or sets its next due time.
+// commandFor builds the command that a deferred record waits for.
 func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, error) {
 	if !e.known {
 		if err := s.loadOptions(e); err != nil {
 			return staging.Command{}, err
 		}
+	}
+	if e.op == staging.OpSkip {
+		return s.skipCommand(e), nil
 	}
 	c := staging.Command{Op: e.op, Key: e.Key, ID: []byte(e.id)}
 	if c.Op != staging.OpNext {

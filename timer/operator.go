@@ -90,7 +90,7 @@ func newCommandFutures() *commandFutures {
 func (s *Schedule) CommandsAppended(base, end Offset, commands []staging.Command) *CommandFuture {
 	var hashes []uint64
 	for i := range commands {
-		if op := commands[i].Op; op == staging.OpCancel || op == staging.OpMove {
+		if op := commands[i].Op; op.IsOperatorOp() && op != staging.OpPause && op != staging.OpResume {
 			hashes = append(hashes, hashPosition(commands[i].Key.Position))
 		}
 	}

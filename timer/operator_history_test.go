@@ -118,7 +118,7 @@ func (h *optionsHistory) applyCommand(o *sentCommand, held map[string]*modelReco
 	}
 	a := h.target(o.Key)
 	switch {
-	case a == nil || a.removed:
+	case a == nil || a.removed, o.Op == staging.OpPauseRecord, o.Op == staging.OpResumeRecord:
 	case a.every > 0 && o.Op == staging.OpMove:
 		if a.moves == nil {
 			a.moves = map[entry.Occurrence][]UnixMs{}

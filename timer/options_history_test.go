@@ -33,6 +33,9 @@ type modelRecord struct {
 	jitter  UnixMs // length of the jitter window; due and first include the offset once it is drawn
 	overlap batch.Overlap
 	removed bool // a later record or command removed this record
+	// skips is set if the record has a maximum lateness or was ever paused.
+	skips       bool
+	maxLateness UnixMs
 	commandEffects
 	*sentCommand // set if this is an operator command
 }
@@ -458,7 +461,7 @@ func (h *optionsHistory) verify() {
 		case a.every > 0:
 			pending++
 			waits[Offset(o)] = a
-			if n == 0 && a.due <= now && len(a.moves) == 0 {
+			if n == 0 && a.due <= now && len(a.moves) == 0 && !a.skips {
 				h.t.Fatalf("record %q due %d was not delivered at %d", a.value, a.due, now)
 			}
 		case n == 1:
@@ -495,7 +498,7 @@ func (h *optionsHistory) verifyRuns(delivered map[entry.Position]consumedRun) {
 	for p, r := range delivered {
 		a := h.byName[r.value]
 		next, ok := delivered[entry.Position{Epoch: p.Epoch, Offset: p.Offset, Occurrence: p.Occurrence + 1}]
-		if !ok || a.every == 0 || len(a.moves) > 0 || r.due == 0 || next.due == 0 {
+		if !ok || a.every == 0 || len(a.moves) > 0 || a.skips || r.due == 0 || next.due == 0 {
 			continue
 		}
 		latest := r.due + (max(r.due, h.made[p])-r.due)/a.every*a.every + a.every

@@ -44,11 +44,13 @@ type inFlightRecord struct {
 type optionsRecord struct {
 	at int // index in the batch
 	cachedOptions
-	hash  uint64 // hash of the schedule ID
-	until Offset // staging offset that releases the record, if it is fenced
+	hash    uint64 // hash of the schedule ID
+	until   Offset // staging offset that releases the record, if it is fenced
+	skipped skippedRuns
 }
 
-// classify decides whether a due record with schedule options is delivered, fenced or expired.
+// classify decides whether a due record with schedule options is delivered, fenced, expired or
+// skipped.
 func (s *Schedule) classify(
 	e entry.Entry, d *staging.Decision, now UnixMs,
 ) (r optionsRecord, v verdict, err error) {
@@ -75,13 +77,16 @@ func (s *Schedule) classify(
 	if now > options.Expire {
 		return r, verdictExpire, nil
 	}
+	if r.skipped = runsToSkip(e, &r.cachedOptions, now); r.skipped.cause != staging.CauseNone {
+		return r, verdictSkip, nil
+	}
 	return r, verdictDeliver, nil
 }
 
 // scheduledFor returns the time for which an occurrence was scheduled, ignoring moves.
 func (s *Schedule) scheduledFor(e entry.Entry, d *staging.Decision) (UnixMs, error) {
 	switch {
-	case e.Occurrence == 0:
+	case e.Occurrence == 0 && (!e.Flags.Has(entry.Moved) || !e.Flags.Has(entry.Recurs)):
 		return d.Due, nil
 	case !e.Flags.Has(entry.Moved):
 		return e.Due, nil
@@ -90,7 +95,7 @@ func (s *Schedule) scheduledFor(e entry.Entry, d *staging.Decision) (UnixMs, err
 	if err == nil && !ok {
 		err = fmt.Errorf("%w: moved record %s has no due-time override", index.ErrFailed, e.Position)
 	}
-	return ov.Scheduled, err
+	return d.Scheduled(e.Occurrence, ov.Scheduled), err
 }
 
 // verdict is the action to take for a due record.
@@ -100,6 +105,7 @@ const (
 	verdictDeliver verdict = iota
 	verdictFence           // wait for an unapplied cancellation, replacement or move
 	verdictExpire
+	verdictSkip // the run is paused or too late
 )
 
 // deferEntry moves e, the first ready entry, from the window to the deferred set.
@@ -108,6 +114,8 @@ func (s *Schedule) deferEntry(e entry.Entry, r optionsRecord, v verdict) {
 	deferred := deferredEntry{Entry: e, cachedOptions: r.cachedOptions, op: staging.OpExpire}
 	if v == verdictFence {
 		deferred.until = r.until
+	} else if v == verdictSkip {
+		deferred.op, deferred.skipped = staging.OpSkip, r.skipped
 	}
 	st.window.Skip()
 	st.deferred.put(deferred)

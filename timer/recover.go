@@ -112,6 +112,7 @@ func (s *Schedule) initStep() {
 	st.applier.onDrop, st.applier.onDueNowDone = s.dropFromMemory, s.releaseDueNow
 	st.applier.onMove, st.applier.paused = s.rekey, st.applied.Paused
 	st.applier.onStaged, st.applier.deferred = s.noteStaged, s.deferredAt
+	st.applier.onFlags = s.updateFlags
 	if st.role == roleFollower {
 		s.publishAsFollower()
 		return

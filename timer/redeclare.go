@@ -86,9 +86,9 @@ func (s *Schedule) EachContinuedJob(
 	return nil
 }
 
-// continuedJobLocked returns the state of the job with the given ID. ok is false if d continues no
-// job in this partition. If the content changes, it holds the job's next run. The caller has the
-// step lock.
+// continuedJobLocked returns the state of the job with the given ID. ok is false if d neither
+// continues a job in this partition nor replaces a paused one. If the content changes, it holds the
+// job's next run. The caller has the step lock.
 func (s *Schedule) continuedJobLocked(
 	id string, d staging.Declaration,
 ) (job staging.Running, ok bool, err error) {
@@ -109,38 +109,43 @@ func (s *Schedule) continuedJobLocked(
 	}
 	// A record with headers that only an older version accepted matches no new declaration.
 	earlier, parseErr := r.Declaration(&options)
+	isPaused := e.Flags.Has(entry.Paused)
+	restarted := staging.Running{IsPaused: true, Restarts: true}
 	if continues := parseErr == nil && d.Continues(earlier); !continues {
-		return job, false, nil
+		return restarted, isPaused, nil
 	}
-	next, ok, err := s.nextRun(e, &r.Decision, options.Recur)
-	if err != nil || !ok || d.Content == earlier.Content {
-		// No hold is needed. IsSame is meaningful only if ok is true and err is nil.
-		return staging.Running{IsSame: true}, ok, err
+	scheduled, err := s.scheduledFor(e, &r.Decision)
+	if err != nil {
+		return job, false, err
+	}
+	next, ok := s.nextRun(e, scheduled, options.Recur)
+	if !ok {
+		return restarted, isPaused, nil
+	}
+	if d.Content == earlier.Content {
+		return staging.Running{IsSame: true}, true, nil // No hold is needed.
 	}
 	s.hold(next)
 	return staging.Running{
 		Due: max(next.Due, 0), Left: max(options.Recur.Count-int32(next.Occurrence), 0),
 		Cron: options.Recur.Cron, Tz: options.Recur.Tz, Jitter: options.Recur.Jitter,
-		IsMoved: e.Flags.Has(entry.Moved) && next.Occurrence == e.Occurrence,
+		IsMoved:  e.Flags.Has(entry.Moved) && next.Occurrence == e.Occurrence && e.Due != scheduled,
+		IsPaused: isPaused,
 	}, true, nil
 }
 
 // nextRun returns the first run of a recurring record that is not in the partition log yet. ok is
 // false after the last run.
 func (s *Schedule) nextRun(
-	e entry.Entry, d *staging.Decision, r staging.Recurrence,
-) (next entry.Key, ok bool, err error) {
+	e entry.Entry, scheduled UnixMs, r staging.Recurrence,
+) (next entry.Key, ok bool) {
 	next = e.Key
-	scheduled, err := s.scheduledFor(e, d)
-	if err != nil {
-		return next, false, err
-	}
 	flight := s.step.inFlight[e.Position]
 	if flight == nil && !e.Flags.Has(entry.Committed) {
 		if !e.Flags.Has(entry.Moved) {
 			next.Due = scheduled // For a first due time in the past, e.Due is the append time.
 		}
-		return next, true, nil
+		return next, true
 	}
 	delivered := s.wall()
 	if flight != nil {
@@ -150,7 +155,7 @@ func (s *Schedule) nextRun(
 	}
 	next.Occurrence++
 	next.Due, ok, _ = r.Next(next.Occurrence, scheduled, delivered) // An error ends the job.
-	return next, ok, nil
+	return next, ok
 }
 
 // hold holds a run back for holdTime. A producer that keeps retrying a rejected batch cannot extend

@@ -18,6 +18,8 @@ const skipLogInterval = time.Minute
 type runQuota struct {
 	lastOwner staging.Owner // see staging.StoredOwner.Copy
 	logFrom   time.Duration // a Clock.Elapsed value
+	// lateLogFrom is like logFrom, for the runs that are too late.
+	lateLogFrom time.Duration
 }
 
 // chargeRun charges the run that c schedules. If the owner's quota does not allow the run by its
@@ -36,7 +38,7 @@ func (s *Schedule) chargeRun(e *deferredEntry, c *staging.Command, now UnixMs) {
 		return
 	}
 	due, ok, _ := e.recur.Next(e.Occurrence+1, e.scheduled, e.allowedAt) // An error ends the record.
-	if c.Due = due; !ok {
+	if c.Due, c.Cause = due, staging.CauseOverQuota; !ok {
 		c.Op = staging.OpEnd
 	}
 	if q, elapsed := &s.step.runQuota, s.o.Clock.Elapsed(); elapsed >= q.logFrom {

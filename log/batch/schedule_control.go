@@ -18,8 +18,9 @@ const maxIDBytes = 255
 //
 //   - At most one of HasTs, HasDelay and Cron is set.
 //   - Every and Cron exclude each other.
-//   - Tz requires Cron, or an Every of whole days, which then are calendar days.
-//   - Count, Until and Overlap require Cron or Every. Expire excludes both.
+//   - Tz requires Cron, or an Every of whole days, which then are calendar days, or a local time.
+//   - Count, Until, Overlap and MaxLateness require Cron or Every. Expire excludes both.
+//   - Start requires Cron.
 //   - Cancel excludes everything but MessageID.
 type Control struct {
 	// These flags report whether Due, Delay, Expire, Count, Until and Jitter are set. Due comes from
@@ -27,6 +28,8 @@ type Control struct {
 	HasTs, HasDelay, HasExpire, HasCount, HasUntil, HasJitter bool
 	// Due is the time of chronos-schedule-ts.
 	Due UnixMs
+	// LocalDue is that time as if it were in UTC if it was a local time, and otherwise 0.
+	LocalDue UnixMs
 	// Delay is the duration of chronos-schedule-delay: not negative, and in whole
 	// milliseconds, rounded up, because nothing may be delivered early. A negative value gives 0.
 	Delay time.Duration
@@ -44,6 +47,10 @@ type Control struct {
 	Every time.Duration
 	// Until is the time after which a recurring record has no more occurrences.
 	Until UnixMs
+	// Start is the time before which a cron has no occurrences; 0 is none.
+	Start UnixMs
+	// MaxLateness is the delay beyond which a run is skipped, in whole milliseconds; 0 is none.
+	MaxLateness time.Duration
 	// Count is the number of occurrences of a recurring record, at least 1.
 	Count int32
 	// Overlap is the overlap policy of a recurring record.
@@ -62,6 +69,8 @@ type Control struct {
 	// nulls are the kinds of the null headers, which count as absent. lenient are those of the other
 	// values that Normalize rewrites.
 	nulls, lenient controlKind
+	// local are the kinds of the times that ResolveLocal has yet to convert.
+	local controlKind
 }
 
 // Overlap says what a share group does with a run of a recurring job while an earlier run is
@@ -151,7 +160,8 @@ func endReason(end, due UnixMs) string {
 // ParseControl parses the control headers of a record. present reports whether there are any. The
 // error is a *ControlError for a rejected header, or ErrInvalid for malformed framing. ParseControl
 // does not limit how far ahead a due time is, and does not interpret cron expressions or time
-// zones. A known header with a null value counts as absent, except for a cancellation.
+// zones. A known header with a null value counts as absent, except for a cancellation. The times
+// are valid only after ResolveLocal.
 func ParseControl(r Record, names ControlNames) (c Control, present bool, err error) {
 	at := 0
 	first := names.firstByte()
@@ -187,10 +197,16 @@ func ParseControl(r Record, names ControlNames) (c Control, present bool, err er
 			return Control{}, true, err
 		}
 	}
+	if c.local != 0 {
+		if c.Tz == nil {
+			return Control{}, true, seen.noZone
+		}
+		seen.kinds &^= kindTz // The zone needs no recurrence.
+	}
 	if err := seen.check(); err != nil {
 		return Control{}, true, err
 	}
-	if c.Tz != nil && c.Every%day != 0 {
+	if c.Tz != nil && c.Every%day != 0 && c.local == 0 {
 		return Control{}, true, reject([]byte(HeaderScheduleTz), "has no effect on an interval that is "+
 			"not a whole number of days; write days, like P1D, or leave the zone out")
 	}
@@ -205,8 +221,12 @@ func (c *Control) apply(kind controlKind, name, value []byte, seen *seenHeaders)
 	if err := seen.add(kind, name); err != nil {
 		return err
 	}
-	if reason := c.set(kind, value); reason != "" {
+	switch reason := c.set(kind, value); {
+	case reason == "":
+	case !c.setLocal(kind, value):
 		return reject(name, reason)
+	case seen.noZone == nil:
+		seen.noZone = reject(name, reason+", or name the zone in "+HeaderScheduleTz)
 	}
 	return nil
 }
@@ -225,6 +245,10 @@ func (c *Control) set(kind controlKind, v []byte) (reason string) {
 	case kindUntil:
 		c.HasUntil = true
 		c.Until, reason = c.timeOf(kind, v, parseEnd)
+	case kindStart:
+		c.Start, reason = c.timeOf(kind, v, parseEnd)
+	case kindLateness:
+		c.MaxLateness, reason = parseLateness(v)
 	case kindCount:
 		c.HasCount = true
 		c.Count, reason = parseCount(v)

@@ -20,7 +20,8 @@ var validValues = map[string]string{
 	HeaderScheduleCancel: "order-7", HeaderScheduleExpireTs: "1767225600001",
 	HeaderScheduleCron: "30 9 * * MON-FRI", HeaderScheduleEvery: "1m", HeaderScheduleTz: "Europe/Berlin",
 	HeaderScheduleCount: "3", HeaderScheduleUntil: "1767225600001", HeaderMessageID: "m-1",
-	HeaderScheduleOverlap: "Skip", HeaderScheduleJitter: "30s",
+	HeaderScheduleOverlap: "Skip", HeaderScheduleJitter: "30s", HeaderScheduleStart: aTime,
+	HeaderScheduleMaxLateness: "5m",
 }
 
 func validHeaders(names ...string) (hs []Header) {
@@ -161,7 +162,9 @@ func TestControlContradictions(t *testing.T) {
 		{[]string{HeaderScheduleEvery, HeaderScheduleCron}, HeaderScheduleEvery, "with chronos-schedule-cron; write one"},
 		{[]string{HeaderScheduleTz}, HeaderScheduleTz, "comes without chronos-schedule-cron or chronos-schedule-every"},
 		{[]string{HeaderScheduleTz, HeaderScheduleEvery}, HeaderScheduleTz, "not a whole number of days"},
-		{[]string{HeaderScheduleTs, HeaderScheduleTz}, HeaderScheduleTz, "write the zone into the time"},
+		{[]string{HeaderScheduleTs, HeaderScheduleTz}, HeaderScheduleTz, "write the time without its offset"},
+		{[]string{HeaderScheduleEvery, HeaderScheduleStart}, HeaderScheduleStart, "write chronos-schedule-ts"},
+		{[]string{HeaderScheduleTs, HeaderScheduleMaxLateness}, HeaderScheduleMaxLateness, "chronos-schedule-expire-ts"},
 		{[]string{HeaderScheduleCount}, HeaderScheduleCount, "write chronos-schedule-cron or chronos-schedule-every"},
 		{[]string{HeaderScheduleDelay, HeaderScheduleCount}, HeaderScheduleCount, "comes without a recurrence"},
 		{[]string{HeaderScheduleTs, HeaderScheduleUntil}, HeaderScheduleUntil, "comes without a recurrence"},
@@ -223,6 +226,7 @@ func TestControlCombinations(t *testing.T) {
 		isValid := times <= 1 && !(has(HeaderScheduleCron) && has(HeaderScheduleEvery)) &&
 			(has(HeaderScheduleCron) || !has(HeaderScheduleTz)) && // every is a minute here
 			(recurs || !has(HeaderScheduleCount) && !has(HeaderScheduleUntil) && !has(HeaderScheduleOverlap)) &&
+			(recurs || !has(HeaderScheduleMaxLateness)) && (has(HeaderScheduleCron) || !has(HeaderScheduleStart)) &&
 			!(recurs && has(HeaderScheduleExpireTs)) &&
 			(!has(HeaderScheduleCancel) || set&^(kindCancel|kindMessageID) == 0)
 		c, present, err := controlOf(t, ControlNames{}, validHeaders(names...)...)

@@ -21,6 +21,9 @@ const (
 	HeaderScheduleOverlap  = "chronos-schedule-overlap"
 	HeaderScheduleJitter   = "chronos-schedule-jitter"
 	HeaderMessageID        = "chronos-message-id"
+
+	HeaderScheduleStart       = "chronos-schedule-start"
+	HeaderScheduleMaxLateness = "chronos-schedule-max-lateness"
 )
 
 // The headers that the server adds at delivery. From a client they are plain headers.

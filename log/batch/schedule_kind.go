@@ -19,6 +19,8 @@ const (
 	kindOverlap
 	kindJitter
 	kindMessageID
+	kindStart
+	kindLateness
 
 	// kindTime is the set of headers that determine the first due time. A record may have only one.
 	kindTime = kindTs | kindDelay | kindCron
@@ -31,7 +33,7 @@ var controlHeaders = [...]string{
 	HeaderScheduleTs, HeaderScheduleDelay, HeaderScheduleID, HeaderScheduleCancel,
 	HeaderScheduleExpireTs, HeaderScheduleCron, HeaderScheduleEvery, HeaderScheduleTz,
 	HeaderScheduleCount, HeaderScheduleUntil, HeaderScheduleOverlap, HeaderScheduleJitter,
-	HeaderMessageID,
+	HeaderMessageID, HeaderScheduleStart, HeaderScheduleMaxLateness,
 }
 
 // header returns the name of the first kind of a set.
@@ -61,6 +63,8 @@ func (names ControlNames) usualKind(name []byte) controlKind {
 type seenHeaders struct {
 	kinds controlKind
 	time  []byte // time is the name of the kindTime header, as the producer spelled it.
+	// noZone rejects the first local time, unless the record turns out to have a zone.
+	noZone error
 }
 
 // add records a header. It rejects a duplicate, and a second header for the due time, because
@@ -70,7 +74,11 @@ func (s *seenHeaders) add(kind controlKind, name []byte) error {
 		return reject(name, "is there twice; write it once")
 	}
 	if other := s.kinds & kindTime; other != 0 && kind&kindTime != 0 {
-		return reject(name, "comes with "+s.nameOf(other)+"; write one of the two")
+		advice := "; write one of the two"
+		if other|kind == kindTs|kindCron {
+			advice += ", or " + HeaderScheduleStart + " for the time at which a cron starts"
+		}
+		return reject(name, "comes with "+s.nameOf(other)+advice)
 	}
 	s.kinds |= kind
 	if kind&kindTime != 0 {
@@ -130,7 +138,15 @@ var dependencies = [...]struct {
 }{
 	{
 		kindTz, kindRecurring, "comes without " + HeaderScheduleCron + " or " + HeaderScheduleEvery +
-			", which alone need a zone; write the zone into the time itself, or leave it out",
+			", and no time is local; write the time without its offset, or leave the zone out",
+	},
+	{
+		kindStart, kindCron, "comes without " + HeaderScheduleCron + "; write " + HeaderScheduleTs +
+			" for the first time of any other record",
+	},
+	{
+		kindLateness, kindRecurring, "comes without a recurrence whose runs it could skip; write " +
+			HeaderScheduleExpireTs + " for a single record",
 	},
 	{kindCount, kindRecurring, "comes without" + wantRecurring},
 	{kindUntil, kindRecurring, "comes without" + wantRecurring},

@@ -122,8 +122,9 @@ func (k controlKind) isAbsentIfNull() bool { return k != 0 && k != kindCancel }
 const nullCancelReason = "is null; write the schedule ID to cancel, or leave the header out"
 
 // Normalize returns the headers h, from which c was parsed with names, in the form that every
-// version reads as c. It removes null control headers, and writes times and delays that only this
-// version accepts as decimal milliseconds. It returns h itself if there is nothing to change.
+// version reads as c. It removes null control headers and a zone that only local times needed, and
+// writes times and delays that only this version accepts as decimal milliseconds. It returns h
+// itself if there is nothing to change.
 func (c *Control) Normalize(h RawHeaders, names ControlNames) RawHeaders {
 	if c.lenient|c.nulls == 0 {
 		return h
@@ -131,10 +132,11 @@ func (c *Control) Normalize(h RawHeaders, names ControlNames) RawHeaders {
 	out := RawHeaders{Bytes: make([]byte, 0, len(h.Bytes))}
 	_ = h.Each(func(name, value []byte) bool { // ParseControl has checked the framing.
 		if names.Match(name) {
-			if value == nil {
+			kind := names.kindOf(name)
+			if value == nil || kind&c.lenient == kindTz {
 				return true
 			}
-			if kind := names.kindOf(name); kind&c.lenient != 0 {
+			if kind&c.lenient != 0 {
 				value = strconv.AppendInt(nil, c.millisecondsOf(kind), 10)
 			}
 		}
@@ -147,14 +149,8 @@ func (c *Control) Normalize(h RawHeaders, names ControlNames) RawHeaders {
 
 // millisecondsOf returns the value of a header that holds a time or the delay.
 func (c *Control) millisecondsOf(kind controlKind) int64 {
-	switch kind {
-	case kindTs:
-		return int64(c.Due)
-	case kindExpire:
-		return int64(c.Expire)
-	case kindUntil:
-		return int64(c.Until)
-	default:
+	if kind == kindDelay {
 		return c.Delay.Milliseconds()
 	}
+	return int64(*c.instant(kind))
 }

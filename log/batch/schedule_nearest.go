@@ -34,6 +34,8 @@ var synonyms = map[string]string{
 	"end": HeaderScheduleUntil, "till": HeaderScheduleUntil, "stop": HeaderScheduleUntil,
 	"concurrency": HeaderScheduleOverlap, "overlap-policy": HeaderScheduleOverlap,
 	"spread": HeaderScheduleJitter, "window": HeaderScheduleJitter, "jitter-ms": HeaderScheduleJitter,
+	"from": HeaderScheduleStart, "begin": HeaderScheduleStart, "start-ts": HeaderScheduleStart,
+	"lateness": HeaderScheduleMaxLateness, "grace": HeaderScheduleMaxLateness,
 }
 
 // nearestHeader returns the control header to suggest for an unknown name that satisfies

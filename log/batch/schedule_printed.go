@@ -109,7 +109,7 @@ func offsetOf(s string) (offset, mistake string) {
 	case s == "" && suffix != "":
 		return "", " names its zone but has no UTC offset"
 	case s == "":
-		return "", " has no time zone"
+		return "", noZoneMistake
 	case s == "Z", s == "z", number == "":
 		return "Z", ""
 	case isDigits(s[:1]):

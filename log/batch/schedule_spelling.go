@@ -122,6 +122,10 @@ func tailKind(tail []byte) controlKind {
 		return kindOverlap
 	case "jitter":
 		return kindJitter
+	case "start":
+		return kindStart
+	case "max-lateness":
+		return kindLateness
 	default:
 		return 0
 	}

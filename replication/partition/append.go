@@ -28,6 +28,8 @@ type AppendOptions struct {
 	Origin *Origin
 	// Owner is the authenticated producer. The runs of its recurring records count toward its quota.
 	Owner staging.Owner
+	// ExtraRun, if set, makes the batch's record an extra run of a recurring record.
+	ExtraRun *staging.ExtraRun
 	// Overlap lets an append that must wait for the disk or for other brokers return ErrOverlapping,
 	// and continue in the background. The caller must then call Origin.Wait before it reuses the
 	// batch's memory.
@@ -416,8 +418,10 @@ func (p *Partition) stageLocked(
 		Split:          true,
 		InlineDue:      st.inlineDueNow && !isRecovering && !schedule.IsPaused(),
 
-		JitterSeed:      uint64(p.number)<<40 + p.mu.stagedBatches,
-		CheckExtensions: p.node.CheckQueueLevel,
+		JitterSeed:       uint64(p.number)<<40 + p.mu.stagedBatches,
+		CheckExtensions:  p.node.CheckQueueLevel,
+		CheckRunControls: p.node.CheckRunControls,
+		ExtraRun:         st.options.ExtraRun,
 	}
 	if owner := st.options.Owner; !owner.IsZero() && p.node.KeepsOwner(owner) {
 		plan.Owner = owner

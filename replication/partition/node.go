@@ -59,6 +59,8 @@ type Node struct {
 	// CheckQueueLevel returns an error while the cluster may have brokers that cannot read extended
 	// recurrences. It runs with Partition.mu held. See staging.Plan.CheckExtensions.
 	CheckQueueLevel func() error
+	// CheckRunControls is the same for staging.Plan.CheckRunControls.
+	CheckRunControls func() error
 	// KeepsOwner reports whether recurring records are stored with their owner. It runs with
 	// Partition.mu held.
 	KeepsOwner func(staging.Owner) bool

@@ -172,6 +172,12 @@ func (c *Cluster) Get(topic string, index int32, p entry.Position) (Record, erro
 // Execute runs the function Execute on the partition's leader. After ErrUnavailable it is unknown
 // whether the command has taken effect.
 func (c *Cluster) Execute(ctx context.Context, o Command) (Result, error) {
+	// An older leader would report an unknown operation as its own fault.
+	if level := c.node.Image().Level(); o.Op >= PauseRecord && level < metadata.Release040Level {
+		return Result{}, fmt.Errorf("%w: pausing or resuming a record needs feature level %d, and the "+
+			"cluster is at level %d; upgrade all brokers, then run chronos cluster upgrade",
+			ErrUnavailable, metadata.Release040Level, level)
+	}
 	return callLeader(ctx, c, executeOp, o)
 }
 

@@ -21,6 +21,9 @@ const (
 	Cancel Op = iota + 1 // removes the record, with all future occurrences
 	Move                 // changes the due time of the next occurrence only
 	Now                  // makes the record due immediately
+	// PauseRecord makes a recurring record skip its runs until ResumeRecord.
+	PauseRecord
+	ResumeRecord
 )
 
 // Command is an operator's request to change one pending record.
@@ -48,6 +51,7 @@ const (
 	reasonNotPending = "it is not pending: it was delivered, cancelled or replaced, has expired, or " +
 		"never existed"
 	reasonChanged = "it was repeatedly changed by concurrent requests"
+	reasonPaused  = "it is paused, so it would skip the run; resume it, or trigger an extra run"
 )
 
 // Execute applies a command to one pending record, and waits until it is durable and in effect. It
@@ -57,11 +61,14 @@ const (
 // The error is ErrInvalidDue, ErrUnavailable, metadata.ErrUnknownTopic, ctx.Err(), or
 // ErrUnknownPartition, ErrStorage, ErrClosed or *OfflineError of package partition.
 func Execute(ctx context.Context, n Node, o Command) (Result, error) {
-	if o.Op < Cancel || o.Op > Now {
+	if o.Op < Cancel || o.Op > ResumeRecord {
 		return Result{}, fmt.Errorf("unknown operation %d on a pending record", o.Op)
 	}
 	if err := awaitRecovery(ctx, n, o.Topic, o.Partition); err != nil {
 		return Result{}, err
+	}
+	if o.Op >= PauseRecord {
+		return setPaused(ctx, n, o)
 	}
 	for range executeTriesMax {
 		part, e, err := find(n, o.Topic, o.Partition, o.Position)
@@ -71,7 +78,11 @@ func Execute(ctx context.Context, n Node, o Command) (Result, error) {
 		if err != nil {
 			return Result{}, err
 		}
-		c, needed, err := o.toStaging(part, e, clock.ToMs(n.Clock().Now()))
+		now := clock.ToMs(n.Clock().Now())
+		if e.Flags.Has(entry.Paused) && (o.Op == Now || o.Op == Move && o.Due <= now) {
+			return Result{Reason: reasonPaused}, nil
+		}
+		c, needed, err := o.toStaging(part, e, now)
 		if errors.Is(err, errNoLongerPending) {
 			continue
 		}

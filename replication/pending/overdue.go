@@ -269,6 +269,7 @@ func (q *overdueRequest) scan(
 		case limit < 0:
 			result.Next = e.Key
 			return false
+		case e.Flags.Has(entry.Paused): // It skips its runs by itself.
 		case e.Epoch < epoch:
 			result.HasFound = true
 			visit(e)

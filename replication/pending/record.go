@@ -48,6 +48,12 @@ type Record struct {
 	Jitter  staging.Jitter `json:"Jitter,omitzero"`
 	// Scheduled is the time from which the next run is computed, if a move has changed Due.
 	Scheduled timer.UnixMs `json:"Scheduled,omitempty"`
+	// MaxLateness is the delay beyond which a run is skipped, or 0.
+	MaxLateness time.Duration `json:"MaxLateness,omitempty"`
+	// Paused is set if the record skips its runs, including the one at Due, until it is resumed.
+	Paused bool `json:"Paused,omitempty"`
+	// IsTopicPaused is set, only by Get, if the deliveries of the record's partition are paused.
+	IsTopicPaused bool `json:"IsTopicPaused,omitempty"`
 }
 
 // Recurs reports whether r is a recurring record.
@@ -89,7 +95,8 @@ func read(part *partition.Partition, e entry.Entry) (Record, staging.Record, err
 		Appended: staged.Decision.Appended, Created: staged.Decision.Timestamp,
 		Cron: options.Recur.Cron, Tz: options.Recur.Tz, Every: options.Recur.Every,
 		Count: options.Recur.Count, Overlap: options.Recur.Overlap, Jitter: options.Recur.Jitter,
-		Bytes: int32(len(staged.Record.Key) + len(staged.Record.Value)),
+		Bytes:       int32(len(staged.Record.Key) + len(staged.Record.Value)),
+		MaxLateness: options.Recur.MaxLateness, Paused: e.Flags.Has(entry.Paused),
 	}
 	if options.HasExpire() {
 		r.Expire = options.Expire
@@ -99,12 +106,14 @@ func read(part *partition.Partition, e entry.Entry) (Record, staging.Record, err
 	}
 	switch {
 	case !r.Recurs():
-	case e.Occurrence == 0 && staged.Decision.Due != e.Due:
-		r.Scheduled = staged.Decision.Due
 	case e.Flags.Has(entry.Moved):
-		if r.Scheduled, err = part.Schedule().Scheduled(e); err != nil {
+		override, err := part.Schedule().Scheduled(e)
+		if err != nil {
 			return Record{}, staged, part.ScheduleError(err)
 		}
+		r.Scheduled = staged.Decision.Scheduled(e.Occurrence, override)
+	case e.Occurrence == 0 && staged.Decision.Due != e.Due:
+		r.Scheduled = staged.Decision.Due
 	}
 	return r, staged, nil
 }
@@ -131,7 +140,7 @@ func Get(
 	if part.Schedule().Delivering([]entry.Entry{e})[0] {
 		r.State = StateDelivering
 	}
-	r.Value = staged.Record.Value
+	r.Value, r.IsTopicPaused = staged.Record.Value, part.IsPaused()
 	left := staged.Record.Headers.Count - 1 // The last header is internal.
 	err = staged.Record.EachHeader(func(key, value []byte) bool {
 		if left--; left < 0 {

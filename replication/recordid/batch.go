@@ -52,7 +52,7 @@ func OfRecords(
 			return n, err
 		}
 		names := validator.ControlNames(cfg)
-		control, _, err := batch.ParseControl(rec, names)
+		control, err := staging.ParseControl(rec, names)
 		if err == nil && recurs {
 			rec.Headers = control.Normalize(rec.Headers, names) // It is compared with a staged record.
 			err = n.Declarations.Add(rec, &control, cfg.ScheduleHeaderTs)

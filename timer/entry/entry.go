@@ -35,10 +35,12 @@ const (
 	CancelledInFlight
 	// HasOptions marks a record with schedule options that must be read at delivery.
 	HasOptions
-	// Moved marks a record whose due time was changed by a move command.
+	// Moved marks a record whose current run a command has moved, skipped to, paused or resumed.
 	Moved
+	// Paused marks a recurring record that skips its runs until an operator resumes it.
+	Paused
 
-	AllFlags = Moved<<1 - 1
+	AllFlags = Paused<<1 - 1
 )
 
 // Has reports whether any of the given flags is set.

@@ -20,6 +20,7 @@ type Cron struct {
 	days             uint32
 	months           uint16
 	weekdays         uint8
+	years            yearSet
 	// These fields are the items of the day of month and of the day of week that use L, W or #.
 	dayItems     []cron.DomConstraint
 	weekdayItems []cron.DowConstraint
@@ -69,19 +70,43 @@ func parseUncached(text, zone string) (Cron, error) {
 		location, err := zoneOf(zone)
 		return Cron{grid: grid, zone: location}, err
 	}
-	fields, problem := splitText(text)
+	own, problem := translate(text)
 	if problem != "" {
 		return Cron{}, &Error{Reason: quoted(text) + problem}
 	}
+	c, problem := parseFields(own)
+	if problem == "" {
+		var err error
+		if c.zone, err = zoneOf(zone); err != nil {
+			return Cron{}, err
+		}
+		return c, nil
+	}
+	if own == text {
+		if advice := eventBridgeAdvice(text); advice != "" {
+			problem = " is not a cron, whose six fields start with the second; " + advice
+		}
+	}
+	return Cron{}, &Error{Reason: quoted(text) + problem}
+}
+
+// parseFields parses a translated expression. problem is as in splitText.
+func parseFields(text string) (_ Cron, problem string) {
+	text, years, problem := cutYears(text)
+	if problem != "" {
+		return Cron{}, problem
+	}
+	fields, problem := splitText(text)
+	if problem != "" {
+		return Cron{}, problem
+	}
 	parsed, err := grammar.Parse(strings.Join(fields, " "))
 	if err != nil {
-		return Cron{}, &Error{
-			Reason: quoted(text) + " is not a cron (" + parserMessage(err) + ")" + wantCron,
-		}
+		return Cron{}, " is not a cron (" + parserMessage(err) + ")" + wantCron
 	}
 	spec, ok := parsed.(*cron.SpecSchedule)
 	if !ok { // splitText has already rejected the other kinds of schedule.
-		return Cron{}, &Error{Reason: quoted(text) + " is not a cron" + wantCron}
+		return Cron{}, " is not a cron" + wantCron
 	}
 	c := Cron{
 		seconds:       spec.Second &^ star,
@@ -90,6 +115,7 @@ func parseUncached(text, zone string) (Cron, error) {
 		days:          uint32(spec.Dom &^ star),
 		months:        uint16(spec.Month &^ star),
 		weekdays:      uint8(spec.Dow &^ star),
+		years:         years,
 		dayItems:      spec.DomConstraints,
 		weekdayItems:  spec.DowConstraints,
 		anyDay:        spec.Dom&star != 0,
@@ -99,19 +125,12 @@ func parseUncached(text, zone string) (Cron, error) {
 	if len(fields) >= minFields {
 		c.wildcardHours = isWildcard(fields[len(fields)-hourFromEnd]) // The parser misses "*/2".
 	}
-	if problem := c.neverMatches(); problem != "" {
-		return Cron{}, &Error{Reason: quoted(text) + problem}
-	}
-	c.zone, err = zoneOf(zone)
-	if err != nil {
-		return Cron{}, err
-	}
-	return c, nil
+	return c, c.neverMatches()
 }
 
 // neverMatches returns an error text if none of the selected days exists in any selected month, and
-// otherwise "". Every other expression matches within 40 years, the longest time between two 29ths
-// of February on the same day of the week.
+// otherwise "". Every other expression without years matches within 40 years, the longest time
+// between two 29ths of February on the same day of the week.
 func (c *Cron) neverMatches() string {
 	if !c.anyWeekday {
 		return "" // Each month has each day of the week, and in some years five times.

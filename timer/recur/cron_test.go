@@ -100,7 +100,7 @@ func TestParseRejects(t *testing.T) {
 		{"", "", `"" has no fields; write five fields (minute hour day month weekday), like`},
 		{"  ", "", "has no fields"},
 		{"* * * *", "", "has 4 fields; write"},
-		{"* * * * * * *", "", "has 7 fields; write"}, // No year.
+		{"* * * * * * * *", "", "has 8 fields; write"},
 		{"60 * * * *", "", "above maximum (59)"},
 		{"* 24 * * *", "", "above maximum (23)"},
 		{"* * 0 * *", "", "below minimum (1)"},

@@ -72,18 +72,24 @@ func hasWeekdayExtension(weekdays string) bool { return strings.ContainsAny(week
 // week, and L or # in the day of week. With both signs, a numbered day is rejected. With one, it
 // has cron's meaning and causes a warning, because other schedulers write it that way too.
 
-// Warning returns a warning about a valid expression whose numbered days of the week may be meant
-// as in Quartz, and otherwise "".
+// Warning returns a warning about a valid, normalized expression that may be meant as in
+// EventBridge, or whose numbered days of the week may be meant as in Quartz. The warning has the
+// expression with that meaning. For any other expression it returns "".
 func Warning(text string) string {
 	if !strings.ContainsAny(text, "?Ll#") {
 		return ""
+	}
+	if advice := eventBridgeAdvice(text); advice != "" {
+		return quoted(text) + " looks like EventBridge's, but runs with its first field as the second " +
+			"and its last as the day of the week; " + advice
 	}
 	days, weekdays := dayFields(text)
 	if days != "?" && !hasWeekdayExtension(weekdays) {
 		return ""
 	}
 	if difference := quartzDifference(weekdays); difference != "" {
-		return quoted(text) + " runs by cron's numbers for the days of the week: " + difference
+		return quoted(text) + " runs by cron's numbers for the days of the week: " + difference +
+			quartzAdvice(text)
 	}
 	return ""
 }

@@ -55,7 +55,6 @@ func TestInvalidExtensions(t *testing.T) {
 		"0 15 10 ? * 6L":       "day 6 is SAT in cron, but FRI in Quartz",
 		"15 10 ? * 7l":         "day 7 is SUN in cron, but SAT in Quartz",
 		"0 15 10 ? * FRIL,1-2": "day 1 is MON in cron, but SUN in Quartz",
-		"0 15 10 ? * 6#3 2030": "has 7 fields; write it without the year, and with names for the days of the week",
 		"0 15 10 ? * L":        "is not a day of the week; write SAT",
 		"0 9 * * FRI#0":        "must be 1-5",
 		"0 9 * * FRI#6":        "must be 1-5",

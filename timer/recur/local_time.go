@@ -61,6 +61,22 @@ func reached(zone *time.Location, t instant) localTime {
 	return latest
 }
 
+// AtLocal returns the instant at which the clocks of a zone show wall, a time after 1970 that is
+// given as if it were in UTC. As for a cron, a time that a transition skips is the first instant
+// after the gap, and a repeated time is the first of the two. Any error is an *Error.
+func AtLocal(wall UnixMs, zone string) (UnixMs, error) {
+	location, err := zoneOf(zone)
+	if err != nil {
+		return 0, err
+	}
+	w := localTime(wall / 1000)
+	t := first(location, w)
+	if spanAt(location, t).localAt(t) != w {
+		return UnixMs(t) * 1000, nil
+	}
+	return UnixMs(t)*1000 + wall%1000, nil
+}
+
 // first returns the first instant whose local time is w or later.
 func first(zone *time.Location, w localTime) instant {
 	from := instant(w) - maxOffset

@@ -104,6 +104,13 @@ func (c *Cron) nextLocal(from localTime) (localTime, bool) {
 func (c *Cron) nextDay(from localTime) (localTime, bool) {
 	year, month, day := time.Unix(int64(from)*secondsPerDay, 0).UTC().Date()
 	for year <= lastYear {
+		if !c.years.has(year) {
+			if year >= yearMax {
+				break
+			}
+			year, month, day = year+1, time.January, 1
+			continue
+		}
 		if m := nextBit(uint64(c.months), int(month)); m != int(month) {
 			if m < 0 { // No later month of this year matches.
 				year, m = year+1, nextBit(uint64(c.months), 1)

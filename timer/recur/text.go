@@ -41,13 +41,10 @@ func splitText(text string) (fields []string, problem string) {
 		return nil, " has no fields" + wantCron
 	case strings.HasPrefix(fields[0], "TZ="), strings.HasPrefix(fields[0], "CRON_TZ="):
 		return nil, " has a time zone in it; write that as chronos-schedule-tz"
-	case fields[0] == "@every":
+	case fields[0] == "@every", strings.HasPrefix(fields[0], "rate("):
 		return nil, " is an interval; write it as chronos-schedule-every"
 	case fields[0][0] == '@' && len(fields) == 1:
 		return fields, ""
-	case len(fields) == maxFields+1:
-		return nil, " has 7 fields; write it without the year, and with names for the days of the week," +
-			" which Quartz numbers differently"
 	case len(fields) < minFields || len(fields) > maxFields:
 		return nil, " has " + strconv.Itoa(len(fields)) + " fields" + wantCron
 	}
@@ -62,12 +59,6 @@ func splitText(text string) (fields []string, problem string) {
 	}
 	fields[last] = withParserSpelling(fields[last])
 	return fields, ""
-}
-
-// Normalize returns the spelling of a producer's expression that Parse accepts in every version.
-// The parser takes any capital H for a request to hash the field, even the one in THU.
-func Normalize(text string) string {
-	return strings.ReplaceAll(strings.ReplaceAll(text, "THU", "Thu"), "H", "h")
 }
 
 // fieldProblem returns the reason to reject a field, or "". fromEnd is 1 for the last field.

@@ -42,14 +42,29 @@ const (
 	// OpCancelledElsewhere removes a record whose ID was cancelled in another partition.
 	OpCancelledElsewhere Op = 9
 
-	opLast = OpCancelledElsewhere
+	// Version 0.3.0 cannot read the remaining operations, which apply to recurring records.
+
+	// OpPauseRecord makes a record skip its runs. Operators issue it.
+	OpPauseRecord Op = 10
+	// OpResumeRecord ends the pause of a record. Operators issue it.
+	OpResumeRecord Op = 11
+	// OpSkip skips the runs before Due, which becomes the time of the same occurrence. It removes the
+	// record if Due is entry.Never.
+	OpSkip Op = 12
+
+	opLast = OpSkip
 )
 
 // IsOperatorOp reports whether the operation is one that operators issue.
-func (op Op) IsOperatorOp() bool { return op >= OpCancel && op <= OpResume }
+func (op Op) IsOperatorOp() bool {
+	return op >= OpCancel && op <= OpResume || op == OpPauseRecord || op == OpResumeRecord
+}
+
+// IsPropagated reports whether the operation comes from another partition.
+func (op Op) IsPropagated() bool { return op == OpReplacedElsewhere || op == OpCancelledElsewhere }
 
 // HasDue reports whether the operation uses Command.Due.
-func (op Op) HasDue() bool { return op == OpNext || op == OpMove }
+func (op Op) HasDue() bool { return op == OpNext || op == OpMove || op == OpSkip }
 
 // String returns the operation's name. The text is part of the output format of chronos log and
 // must not be reworded.
@@ -73,6 +88,12 @@ func (op Op) String() string {
 		return "replaced elsewhere"
 	case OpCancelledElsewhere:
 		return "cancelled elsewhere"
+	case OpPauseRecord:
+		return "pause record"
+	case OpResumeRecord:
+		return "resume record"
+	case OpSkip:
+		return "skip"
 	default:
 		return fmt.Sprintf("Verb(%d)", uint8(op))
 	}
@@ -84,9 +105,11 @@ func (op Op) String() string {
 type Command struct {
 	Op  Op        `json:"Verb"`
 	Key entry.Key `json:"Key"` // the record's key in the index
-	// Due is the new due time for OpNext and OpMove.
+	// Due is the new due time for OpNext, OpMove and OpSkip.
 	Due UnixMs `json:"Due"`
 	ID  []byte `json:"ID"` // the record's schedule ID, if any
+	// Cause is the reason why runs before Due are skipped. No propagated command has one.
+	Cause Cause `json:"-"`
 }
 
 const (
@@ -105,7 +128,7 @@ func BuildCommands(now UnixMs, commands []Command) batch.Batch {
 	value = binary.AppendUvarint(value, uint64(len(commands)))
 	for i := range commands {
 		c := &commands[i]
-		value = append(value, byte(c.Op))
+		value = append(value, byte(c.Op)|byte(c.Cause)<<causeShift)
 		value = binary.AppendVarint(value, int64(c.Key.Due))
 		value = binary.AppendUvarint(value, uint64(c.Key.Epoch))
 		value = binary.AppendUvarint(value, uint64(c.Key.Offset))
@@ -140,13 +163,14 @@ func ReadCommands(b batch.Batch) ([]Command, error) {
 	commands := make([]Command, d.Unsigned(uint64(len(v))/commandBytesMin))
 	for i := range commands {
 		c := &commands[i]
-		c.Op = Op(d.Byte())
+		first := d.Byte()
+		c.Op, c.Cause = Op(first&(1<<causeShift-1)), Cause(first>>causeShift)
 		c.Key.Due = UnixMs(d.Signed())
 		c.Key.Epoch = batch.LeaderEpoch(d.Unsigned(math.MaxInt32))
 		c.Key.Offset = Offset(d.Unsigned(math.MaxInt64))
 		c.Key.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
 		c.ID = d.Text(CommandIDMax)
-		if c.Op < OpNext || c.Op > opLast {
+		if c.Op < OpNext || c.Op > opLast || c.Cause > CauseOverQuota {
 			return bad()
 		}
 		if c.Op.HasDue() {

@@ -13,6 +13,18 @@ import (
 // headers that the server acts on. A decision is the header in which the leader stores a staged
 // record's action, due time and options.
 
+// ParseControl is like batch.ParseControl, but also resolves local times.
+func ParseControl(rec batch.Record, names batch.ControlNames) (batch.Control, error) {
+	c, _, err := batch.ParseControl(rec, names)
+	if err != nil {
+		return c, err
+	}
+	if err := c.ResolveLocal(recur.AtLocal); err != nil {
+		return batch.Control{}, ruleError(batch.HeaderScheduleTz, err)
+	}
+	return c, nil
+}
+
 // decide validates the control headers of one record of src, and determines its action, due time
 // and schedule options. It may set info.Warning. The decision is valid until the next call.
 // decide also normalizes the record's headers, which brokers of any version may parse again.
@@ -25,7 +37,7 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 		Timestamp: src.Timestamp(*rec),
 		owner:     p.Owner,
 	}
-	control, _, err := batch.ParseControl(*rec, p.Names)
+	control, err := ParseControl(*rec, p.Names)
 	if err != nil {
 		return d, err
 	}
@@ -58,19 +70,29 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 	if options.Recur.Cron != "" && info.Warning == "" {
 		info.Warning = recur.Warning(options.Recur.Cron)
 	}
-	jitter := drawJitter(control.Jitter, rec, p)
-	if control.Recurs() {
+	return d, d.schedule(&control, &options, drawJitter(control.Jitter, rec, p), p)
+}
+
+// schedule sets the due time and the options of a record that is not a cancellation.
+func (d *Decision) schedule(
+	c *batch.Control, options *ScheduleOptions, jitter Jitter, p *Plan,
+) (err error) {
+	if c.Recurs() {
 		options.Recur.Jitter = jitter // A single record needs only its due time.
+	} else if r := p.ExtraRun; r != nil && len(r.ID) > 0 && c.Schedules() && c.ID == nil {
+		options.ExtraRunOf, options.Recur.Overlap = r.ID, r.Overlap
 	}
-	if job, ok := p.Running[string(control.ID)]; ok {
-		err = d.continueJob(job, &options)
+	job, isPending := p.Running[string(c.ID)]
+	if isPending && !job.Restarts {
+		err = d.continueJob(job, options)
 	} else {
-		err = d.start(&control, &options, jitter, p)
+		err = d.start(c, options, jitter, p)
 	}
-	if err != nil || !control.Recurs() {
-		return d, err
+	if err != nil {
+		return err
 	}
-	return d, d.checkLevel(&options.Recur, p)
+	d.inheritPause(&job, options)
+	return d.checkLevel(options, p)
 }
 
 // start sets the first due time and the options of a record that continues no job.
@@ -98,7 +120,13 @@ func (d *Decision) start(c *batch.Control, options *ScheduleOptions, jitter Jitt
 }
 
 // checkLevel rejects a decision that some broker of the cluster may be unable to read.
-func (d *Decision) checkLevel(r *Recurrence, p *Plan) error {
+func (d *Decision) checkLevel(options *ScheduleOptions, p *Plan) error {
+	if d.version == decisionVersionControls && p.CheckRunControls != nil {
+		if err := p.CheckRunControls(); err != nil {
+			header, what := options.runControl()
+			return headerError(header, what+err.Error())
+		}
+	}
 	if d.version < decisionVersionExtended || p.CheckExtensions == nil {
 		return nil
 	}
@@ -106,7 +134,7 @@ func (d *Decision) checkLevel(r *Recurrence, p *Plan) error {
 	if err == nil {
 		return nil
 	}
-	header := r.extension()
+	header := options.Recur.extension()
 	what := "on a recurring record, the header "
 	if header == batch.HeaderScheduleCron {
 		what = "an expression with L, W or # "
@@ -136,7 +164,7 @@ func firstDue(c *batch.Control, r *Recurrence, now UnixMs) (UnixMs, error) {
 	if err != nil {
 		return 0, ruleError(batch.HeaderScheduleCron, err)
 	}
-	due, ok := cron.Next(now)
+	due, ok := cron.Next(max(now, c.Start-1))
 	if !ok {
 		return 0, headerError(batch.HeaderScheduleCron,
 			"has no future occurrence; write a cron expression that has one")
@@ -153,11 +181,13 @@ func firstDue(c *batch.Control, r *Recurrence, now UnixMs) (UnixMs, error) {
 // that occurrences keep their local time of day. Without an explicit first time, the rule is
 // anchored at now, which is not itself an occurrence.
 func (r *Recurrence) byCalendar(c *batch.Control, now UnixMs) (err error) {
-	first := now
-	if c.HasTs || c.HasDelay {
+	first, zone := now, r.Tz
+	if c.LocalDue != 0 {
+		first, zone = c.LocalDue, "" // The later runs keep this time even if a gap shifts the first.
+	} else if c.HasTs || c.HasDelay {
 		first = c.DueAt(now)
 	}
-	r.Cron, err = recur.EveryDays(int(r.Every/(24*time.Hour)), first, r.Tz)
+	r.Cron, err = recur.EveryDays(int(r.Every/(24*time.Hour)), first, zone)
 	r.Every = 0
 	return err
 }
@@ -188,6 +218,8 @@ func tooFar(c *batch.Control, due UnixMs, p *Plan) error {
 	case due.Sub(p.Now) <= p.MaxDelay:
 		header, due = batch.HeaderScheduleJitter, due.Add(c.Jitter)
 	case c.HasTs:
+	case c.Start > p.Now:
+		header = batch.HeaderScheduleStart
 	case c.HasDelay:
 		header = batch.HeaderScheduleDelay
 	case c.Every > 0:

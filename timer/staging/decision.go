@@ -44,6 +44,8 @@ const (
 	// FlagQuotedIDs makes a replacement or cancellation also match the quoted form of the ID, which
 	// older versions stored.
 	FlagQuotedIDs
+	// FlagPaused marks a recurring record that starts paused, because it replaces a paused one.
+	FlagPaused
 )
 
 // flagsClockEpoch masks the number of the clock epoch (the period between two clock steps) in which
@@ -54,7 +56,7 @@ const flagsClockEpoch DecisionFlags = 0xf0
 // clockEpochShift is the bit offset of flagsClockEpoch.
 const clockEpochShift = 4
 
-const flagsAll = FlagControl | FlagDueNow | FlagQuotedIDs | flagsClockEpoch
+const flagsAll = FlagControl | FlagDueNow | FlagQuotedIDs | FlagPaused | flagsClockEpoch
 
 // Decision is the leader's interpretation of a record's control headers, made once when the record
 // is accepted and stored as its last header. Replay uses only the decision, and never the other
@@ -83,6 +85,12 @@ func (d *Decision) setOptionsIn(scratch []byte, opts *ScheduleOptions) error {
 	}
 	d.options = opts.append(scratch[:0])
 	switch {
+	case opts.hasRunControl():
+		if len(d.options) == 0 {
+			d.options = append(d.options, 0) // An extra run may have none of the other fields.
+		}
+		d.options = opts.appendRunControls(d.owner.append(opts.Recur.appendExtension(d.options)))
+		d.version = decisionVersionControls
 	case opts.Recur.recurs() && !d.owner.IsZero():
 		d.version, d.options = decisionVersionOwned, d.owner.append(opts.Recur.appendExtension(d.options))
 	case opts.Recur.extension() != "":
@@ -118,11 +126,12 @@ func (d *Decision) Options() (ScheduleOptions, error) {
 const (
 	// A decision has version 1 without schedule options, and version 2 with them. It has version 3 if
 	// its recurrence has an overlap policy, jitter or a cron extension, and version 4 if it names the
-	// owner of a recurring record.
+	// owner of a recurring record. Version 5 has the options of run_controls.go.
 	decisionVersion         = 1
 	decisionVersionOptions  = 2
 	decisionVersionExtended = 3
 	decisionVersionOwned    = 4
+	decisionVersionControls = 5
 	// decisionBytes is the size of the fixed part at the end of the decision header. The fixed size
 	// lets a reader find the decision without parsing the record.
 	decisionBytes = 32
@@ -195,7 +204,8 @@ func decisionOf(rec []byte) (Decision, error) {
 		if [4]byte(rec[at-len(decisionPrefix):at]) != decisionPrefix {
 			return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 		}
-	case decisionVersionOptions, decisionVersionExtended, decisionVersionOwned:
+	case decisionVersionOptions, decisionVersionExtended, decisionVersionOwned,
+		decisionVersionControls:
 		d.version = v[0]
 		var ok bool
 		if d.options, ok = optionsBefore(rec[:at]); !ok {
@@ -203,7 +213,7 @@ func decisionOf(rec []byte) (Decision, error) {
 		}
 	default:
 		return Decision{}, fmt.Errorf("%w: version %d, this server knows %d; start the version"+
-			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionOwned)
+			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionControls)
 	}
 	if d.Action > ActionDrop || d.Flags&^flagsAll != 0 ||
 		d.Codec < compression.None || d.Codec > compression.Zstd {

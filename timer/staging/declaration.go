@@ -14,12 +14,13 @@ import (
 // Declaration describes a job (a recurring record with a schedule ID) as its producer sent it.
 // Brokers exchange it as JSON. timer/DESIGN.md explains how a repeated declaration is handled.
 type Declaration struct {
-	// Rule is a digest of the interval or cron, the zone, the count and the end.
+	// Rule is a digest of the interval or cron, the zone, the count, the start and the end.
 	Rule string `json:"rule"`
 	// First is the time of chronos-schedule-ts, or entry.Never.
 	First UnixMs `json:"first"`
-	// Content is a digest of the key, the value, the headers that are delivered, the overlap policy
-	// and the jitter window. It is empty if a batch declares the ID with different contents.
+	// Content is a digest of the key, the value, the headers that are delivered, the overlap policy,
+	// the jitter window and the maximum lateness. It is empty if a batch declares the ID with different
+	// contents.
 	Content string `json:"content"`
 }
 
@@ -37,7 +38,10 @@ func ruleDigest(c *batch.Control) string {
 	p = append(appendQuoted(p, c.Tz), ' ')
 	p = append(strconv.AppendInt(p, int64(c.Count), 10), ' ')
 	p = append(strconv.AppendBool(p, c.HasUntil), ' ')
-	return hexOf(sha256.Sum256(strconv.AppendInt(p, int64(c.Until), 10)))
+	if p = strconv.AppendInt(p, int64(c.Until), 10); c.Start != 0 {
+		p = strconv.AppendInt(append(p, ' '), int64(c.Start), 10)
+	}
+	return hexOf(sha256.Sum256(p))
 }
 
 // appendQuoted is like strconv.AppendQuote, but faster for text that needs no escapes.
@@ -81,6 +85,9 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 	if c.Overlap != batch.OverlapAllow || c.Jitter != 0 {
 		content.Write(fmt.Appendf(nil, "%s %d", c.Overlap, c.Jitter))
 	}
+	if c.MaxLateness != 0 {
+		content.Write(fmt.Appendf(nil, " late %d", c.MaxLateness))
+	}
 	d.Content = hexOf([sha256.Size]byte(content.Sum(scratch[:0])))
 	return d, err
 }
@@ -88,7 +95,7 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 // Declaration returns the declaration of a staged recurring record with the given options.
 func (r *Record) Declaration(options *ScheduleOptions) (Declaration, error) {
 	rec := withoutDecision(r.Record, &r.Decision)
-	c, _, err := batch.ParseControl(rec, options.controlNames())
+	c, err := ParseControl(rec, options.controlNames())
 	if err != nil {
 		return Declaration{}, err
 	}
@@ -108,9 +115,12 @@ func withoutDecision(rec batch.Record, d *Decision) batch.Record {
 }
 
 // Declarations maps the schedule IDs of one batch to their declarations. An ID maps to the zero
-// Declaration if the batch ends the running job, through a cancellation, a delay, or records with
-// different rules.
+// Declaration if the batch ends the running job, through a cancellation or a single record.
 type Declarations map[string]Declaration
+
+// restarting continues no job, and so can only inherit a pause. It stands for a declaration with a
+// delay, and for records with different rules in one batch.
+var restarting = Declaration{Rule: "restart", First: entry.Never}
 
 // Add adds the next record of the batch.
 func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader string) error {
@@ -118,16 +128,19 @@ func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader strin
 	case c.Cancel != nil:
 		all[string(c.Cancel)] = Declaration{}
 	case c.ID == nil:
-	case !c.Recurs() || c.HasDelay:
+	case !c.Recurs():
 		all[string(c.ID)] = Declaration{}
 	default:
 		d, err := declarationOf(rec, c, timeHeader)
 		if err != nil {
 			return err
 		}
-		if before, ok := all[string(c.ID)]; ok && (d.Rule != before.Rule || d.First != before.First) {
-			d = Declaration{}
-		} else if ok && d.Content != before.Content {
+		switch before, ok := all[string(c.ID)]; {
+		case ok && before == Declaration{}:
+			d = before
+		case c.HasDelay, ok && (d.Rule != before.Rule || d.First != before.First):
+			d = restarting
+		case ok && d.Content != before.Content:
 			d.Content = ""
 		}
 		all[string(c.ID)] = d
@@ -155,7 +168,7 @@ func DeclarationsOf(b batch.Batch) (Declarations, error) {
 		c := batch.Control{ID: options.ID, Cancel: options.Cancel}
 		if e.Flags.Has(entry.Recurs) {
 			// A record with headers that only an earlier version accepted just replaces the job.
-			if parsed, _, err := batch.ParseControl(rec, options.controlNames()); err == nil {
+			if parsed, err := ParseControl(rec, options.controlNames()); err == nil {
 				c = parsed
 			}
 		}
@@ -181,6 +194,17 @@ type Running struct {
 	// Jitter is the job's jitter. Due includes its offset, unless an operator has set Due (IsMoved).
 	Jitter  Jitter `json:"jitter,omitzero"`
 	IsMoved bool   `json:"moved,omitempty"`
+	// IsPaused is set if an operator has paused the job. Restarts is then set, and no other field is,
+	// if the declaration does not continue the job.
+	IsPaused bool `json:"paused,omitempty"`
+	Restarts bool `json:"restarts,omitempty"`
+}
+
+// inheritPause keeps a paused job paused when a declaration replaces it.
+func (d *Decision) inheritPause(job *Running, options *ScheduleOptions) {
+	if job.IsPaused && options.Recur.recurs() {
+		d.Flags |= FlagPaused
+	}
 }
 
 // Check validates a Running that another broker has sent.

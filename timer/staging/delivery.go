@@ -78,7 +78,7 @@ func (d *DeliveryBuilder) Add(
 	d.max = max(d.max, timestamp)
 	d.hasJobOptions = d.hasJobOptions || options.HasExpire() ||
 		options.Recur.Overlap != batch.OverlapAllow
-	d.hasJobNames = d.hasJobNames || len(options.ID) > 0
+	d.hasJobNames = d.hasJobNames || len(options.JobName()) > 0
 	return true, nil
 }
 
@@ -155,9 +155,9 @@ func (d *DeliveryBuilder) headers(
 // appendJobHeaders appends the headers that pass schedule options on to share groups, and adds
 // their number to count.
 func appendJobHeaders(dst []byte, count int, options *ScheduleOptions) ([]byte, int) {
-	if len(options.ID) > 0 {
+	if id := options.JobName(); len(id) > 0 {
 		// An older version may have stored the ID with its quotes.
-		dst = appendBytes(appendText(dst, batch.HeaderJobName), batch.WithoutQuotes(options.ID))
+		dst = appendBytes(appendText(dst, batch.HeaderJobName), batch.WithoutQuotes(id))
 		count++
 	}
 	if options.HasExpire() {

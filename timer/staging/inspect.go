@@ -30,7 +30,12 @@ func (f DecisionFlags) String() string {
 	for _, flag := range []struct {
 		bit  DecisionFlags
 		name string
-	}{{FlagControl, "control"}, {FlagDueNow, "due-now"}, {FlagQuotedIDs, "quoted-ids"}} {
+	}{
+		{FlagControl, "control"},
+		{FlagDueNow, "due-now"},
+		{FlagQuotedIDs, "quoted-ids"},
+		{FlagPaused, "paused"},
+	} {
 		if f&flag.bit != 0 {
 			names = append(names, flag.name)
 			f &^= flag.bit

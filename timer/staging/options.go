@@ -32,6 +32,9 @@ type ScheduleOptions struct {
 	Superseded []SupersededRef
 	// Owner is set by decoding, if the record recurs and its decision names the producer.
 	Owner StoredOwner
+	// ExtraRunOf is the schedule ID of the recurring record of which this single record is an extra
+	// run. Recur then has only that record's overlap policy, and ID is empty.
+	ExtraRunOf []byte
 }
 
 // Recurrence specifies when a recurring record is delivered. The zero value means that the record
@@ -45,6 +48,8 @@ type Recurrence struct {
 
 	Overlap batch.Overlap
 	Jitter  Jitter
+	// MaxLateness is the delay beyond which a run is skipped, in whole milliseconds; 0 means no limit.
+	MaxLateness time.Duration
 }
 
 // recurs reports whether r is the rule of a recurring record.
@@ -138,7 +143,8 @@ func (opts *ScheduleOptions) HasExpire() bool { return opts.Expire != entry.Neve
 // isNone reports whether no option is set.
 func (opts *ScheduleOptions) isNone() bool {
 	return opts.ID == nil && opts.Cancel == nil && opts.Expire == entry.Never &&
-		!opts.Recur.recurs() && opts.TimeHeader == nil && opts.MessageID == nil
+		!opts.Recur.recurs() && opts.TimeHeader == nil && opts.MessageID == nil &&
+		opts.ExtraRunOf == nil
 }
 
 // optionBytesMax limits the size of the encoded options, and so of each string in them.
@@ -205,11 +211,12 @@ func (r *Recurrence) readExtension(d *varint.Reader) (ok bool) {
 	r.Overlap = batch.Overlap(d.Unsigned(uint64(batch.OverlapSkip)))
 	r.Jitter.Window = time.Duration(d.Unsigned(everyMsMax)) * time.Millisecond
 	r.Jitter.Offset = time.Duration(d.Unsigned(everyMsMax)) * time.Millisecond
-	return r.recurs() && r.Jitter.isValid()
+	return r.Jitter.isValid()
 }
 
 // decodeOptions decodes the output of ScheduleOptions.append, followed by that of appendExtension
-// from version 3 on, and by the owner in version 4. The byte slices in the result alias p.
+// from version 3 on, by the owner from version 4 on, and by that of appendRunControls in version 5.
+// The byte slices in the result alias p.
 func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 	opts := noOptions
 	if len(p) == 0 {
@@ -247,8 +254,14 @@ func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 		opts.Superseded = readSuperseded(&d)
 	}
 	isValid := version < decisionVersionExtended || opts.Recur.readExtension(&d)
-	if version == decisionVersionOwned {
+	if version >= decisionVersionOwned {
 		opts.Owner = readOwner(&d)
+	}
+	if version == decisionVersionControls {
+		opts.readRunControls(&d)
+	}
+	if version >= decisionVersionExtended {
+		isValid = isValid && opts.Recur.recurs() == (opts.ExtraRunOf == nil)
 	}
 	both := optCron | optEvery
 	if !isValid || !d.IsDone() || has&both == both {
@@ -273,7 +286,7 @@ func optionsFrom(c *batch.Control, find func(id string) []SupersededRef) Schedul
 	}
 	opts.Recur.Cron = recur.Normalize(string(c.Cron))
 	opts.Recur.Tz, opts.Recur.Every = string(c.Tz), c.Every
-	opts.Recur.Count, opts.Recur.Overlap = c.Count, c.Overlap
+	opts.Recur.Count, opts.Recur.Overlap, opts.Recur.MaxLateness = c.Count, c.Overlap, c.MaxLateness
 	if c.HasUntil {
 		opts.Recur.Until = c.Until
 	}

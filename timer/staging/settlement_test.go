@@ -87,8 +87,8 @@ func settlementWith(value []byte) batch.Batch {
 
 func settlementOfStates() Settlement {
 	return Settlement{SettledTo: 7, States: States{AsOf: 99, Paused: true, Records: []RecordState{
-		{entry.Key{Due: testNow, Position: at(1, 5, 0)}, testNow - 7, true, false},
-		{entry.Key{Due: -3, Position: at(2, 1<<40, 9)}, -3, false, true},
+		{entry.Key{Due: testNow, Position: at(1, 5, 0)}, testNow - 7, true, false, true},
+		{entry.Key{Due: -3, Position: at(2, 1<<40, 9)}, -3, false, true, false},
 	}}}
 }
 
@@ -103,7 +103,7 @@ func TestStatesRoundTrip(t *testing.T) {
 func TestInspectStates(t *testing.T) {
 	got, err := InspectStates(settlementOfStates().Build(testNow))
 	want := States{AsOf: 99, Paused: true, Records: []RecordState{
-		{Key: entry.Key{Due: testNow, Position: at(1, 5, 0)}, Scheduled: testNow - 7, Moved: true},
+		{Key: entry.Key{Due: testNow, Position: at(1, 5, 0)}, Scheduled: testNow - 7, Moved: true, Paused: true},
 		{Key: entry.Key{Due: -3, Position: at(2, 1<<40, 9)}, Scheduled: -3, Committed: true},
 	}}
 	if err != nil || !reflect.DeepEqual(got, want) {

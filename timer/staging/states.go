@@ -17,6 +17,7 @@ type RecordState struct {
 	Scheduled UnixMs // time of this occurrence by the rule, ignoring moves
 	Moved     bool   // the due time was changed by a move
 	Committed bool   // delivered, and waiting for the next due time
+	Paused    bool   // an operator has paused the record
 }
 
 // flags returns the entry flags that cannot be derived from the decision.
@@ -26,6 +27,9 @@ func (r *RecordState) flags() (f entry.Flags) {
 	}
 	if r.Committed {
 		f |= entry.Committed
+	}
+	if r.Paused {
+		f |= entry.Paused
 	}
 	return f
 }
@@ -86,6 +90,7 @@ func readStates(d *varint.Reader) (s States) {
 		r.Occurrence = entry.Occurrence(d.Unsigned(math.MaxInt32))
 		has := entry.Flags(d.Byte())
 		r.Moved, r.Committed = has.Has(entry.Moved), has.Has(entry.Committed)
+		r.Paused = has.Has(entry.Paused)
 		r.Scheduled = r.Due + UnixMs(d.Signed())
 		d.Require(has == r.flags())
 	}
@@ -137,8 +142,7 @@ func (ks *KnownStates) IsPaused() bool { return ks.paused }
 // Covers reports whether the known states already include the effect of command c at the given
 // staging offset.
 func (ks *KnownStates) Covers(c *Command, at Offset) bool {
-	// The operations from OpReplacedElsewhere on are propagated from other partitions.
-	if ks == nil || c.Op >= OpReplacedElsewhere {
+	if ks == nil || c.Op.IsPropagated() {
 		return false // The position of a propagated command is a bound and identifies no record.
 	}
 	if c.Op == OpPause || c.Op == OpResume {
@@ -150,6 +154,6 @@ func (ks *KnownStates) Covers(c *Command, at Offset) bool {
 // ApplyTo applies the state to an entry that was derived from the record's decision.
 func (r *RecordState) ApplyTo(e entry.Entry) entry.Entry {
 	e.Key = r.Key
-	e.Flags = e.Flags&^entry.DueNow | r.flags()
+	e.Flags = e.Flags&^(entry.DueNow|entry.Paused) | r.flags()
 	return e
 }

@@ -108,11 +108,13 @@ func (i *Info) release(d *Decision, c *Commit) error {
 		d.setClockEpoch(c.ClockEpoch) // Treat the record as sent now with its remaining delay.
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
-	if job, ok := c.Running[string(options.ID)]; ok {
+	job, isPending := c.Running[string(options.ID)]
+	if isPending && !job.Restarts {
 		if err := d.continueJob(job, &options); err != nil {
 			return err
 		}
 	}
+	d.inheritPause(&job, &options)
 	i.countUntrusted(d)
 	options.Superseded = nil // The txn-staged references only served EarlierInTxn.
 	if options.findSuperseded(c.FindSuperseded); len(options.Superseded) > 0 || d.hasSuperseded() {

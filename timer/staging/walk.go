@@ -60,7 +60,10 @@ func (w *Walker) Next() (e entry.Entry, d Decision, ok bool, err error) {
 	if d.Flags&FlagDueNow != 0 {
 		e.Flags |= entry.DueNow
 	}
-	if len(d.options) > 0 && d.options[0] != optMessageID {
+	if d.Flags&FlagPaused != 0 {
+		e.Flags |= entry.Paused
+	}
+	if len(d.options) > 0 && (d.options[0] != optMessageID || d.version == decisionVersionControls) {
 		e.Flags |= entry.HasOptions
 		if has := d.options[0]; has&optID != 0 {
 			e.Flags |= entry.HasID

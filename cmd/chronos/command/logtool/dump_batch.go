@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -178,6 +179,9 @@ func (d *dumper) scheduleOptions(dec staging.Decision) (fields []dumpField) {
 	if len(t.ID) > 0 {
 		fields = append(fields, kv("id", d.text(t.ID)))
 	}
+	if len(t.ExtraRunOf) > 0 {
+		fields = append(fields, kv("extra_run_of", d.text(t.ExtraRunOf)))
+	}
 	if len(t.Cancel) > 0 {
 		fields = append(fields, kv("cancel", d.text(t.Cancel)))
 	}
@@ -203,6 +207,9 @@ func (d *dumper) scheduleOptions(dec staging.Decision) (fields []dumpField) {
 	if j := r.Jitter; j.Window > 0 {
 		fields = append(fields, kv("jitter", j.Window.String()), kv("jitter_offset", j.Offset.String()))
 	}
+	if r.MaxLateness > 0 {
+		fields = append(fields, kv("max_lateness", r.MaxLateness.String()))
+	}
 	return fields
 }
 
@@ -223,7 +230,10 @@ func (d *dumper) stagingCommands(b batch.Batch) error {
 		if len(c.ID) > 0 {
 			fields = append(fields, kv("id", d.text(c.ID)))
 		}
-		if c.Op.HasDue() {
+		if c.Cause != staging.CauseNone {
+			fields = append(fields, kv("cause", c.Cause.String()))
+		}
+		if c.Op.HasDue() && c.Due != entry.Never {
 			fields = append(fields, kv("next", output.Timestamp(c.Due)), kv("next_ms", c.Due))
 		}
 		if err := d.out.line(dumpLine{kind: "command", depth: 2, fields: fields}); err != nil {
@@ -274,10 +284,14 @@ func (d *dumper) pendingStates(b batch.Batch) error {
 		if err != nil {
 			return err
 		}
-		err = d.out.line(dumpLine{kind: "standing", depth: 4, fields: []dumpField{
+		fields := []dumpField{
 			kv("position", r.Position.String()), kv("due", output.Timestamp(r.Due)),
 			kv("scheduled", output.Timestamp(r.Scheduled)), kv("moved", r.Moved), kv("landed", r.Committed),
-		}})
+		}
+		if r.Paused {
+			fields = append(fields, kv("paused", true))
+		}
+		err = d.out.line(dumpLine{kind: "standing", depth: 4, fields: fields})
 	}
 	return err
 }

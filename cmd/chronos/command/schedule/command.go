@@ -45,7 +45,7 @@ func newFor(c clock.Clock, interactive func() bool) *cobra.Command {
 	}
 	s := &scheduleCommand{Command: remote.New(c), interactive: interactive}
 	cmd.AddCommand(s.newPut(), s.newList(), s.newGet(), s.newCount(), s.newCancel(), s.newMove(),
-		s.newNow(), s.newPause(), s.newResume())
+		s.newNow(), s.newTrigger(), s.newPause(), s.newResume())
 	return cmd
 }
 

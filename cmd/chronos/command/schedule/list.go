@@ -117,9 +117,17 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 func listRow(p *output.Printer, one httpapi.Schedule) []string {
 	return []string{
 		one.Topic, strconv.Itoa(int(one.Partition)), one.Position, output.Timestamp(one.DueMs),
-		p.TimeUntil(one.DueMs), one.State, output.Cell(one.ID, one.IDBase64),
+		p.TimeUntil(one.DueMs), stateOf(&one), output.Cell(one.ID, one.IDBase64),
 		output.Cell(one.Key, one.KeyBase64), strconv.Itoa(int(one.Bytes)), recurs(one.Recurrence),
 	}
+}
+
+// stateOf returns the state that tables show.
+func stateOf(one *httpapi.Schedule) string {
+	if one.Paused {
+		return "paused"
+	}
+	return one.State
 }
 
 func (s *scheduleCommand) newGet() *cobra.Command {
@@ -196,7 +204,7 @@ func printRecord(p *output.Printer, one httpapi.Schedule) error {
 		{"topic", one.Topic},
 		{"partition", strconv.Itoa(int(one.Partition))},
 		{"position", one.Position},
-		{"state", one.State},
+		{"state", stateOf(&one)},
 		{"due", output.Timestamp(one.DueMs) + ", " + due},
 		{"recurs", recurs(one.Recurrence)},
 		{"expires", expires},
@@ -205,6 +213,9 @@ func printRecord(p *output.Printer, one httpapi.Schedule) error {
 		{"id", output.Visible(one.ID, one.IDBase64)},
 		{"key", output.Visible(one.Key, one.KeyBase64)},
 		{"bytes", strconv.Itoa(int(one.Bytes))},
+	}
+	if r := one.Recurrence; r != nil && r.Warning != "" {
+		rows = append(rows, []string{"warning", r.Warning})
 	}
 	shown := rows[:0]
 	for _, row := range rows {
@@ -277,6 +288,10 @@ func recurs(r *httpapi.Recurrence) string {
 	}
 	if r.JitterMs > 0 {
 		text += ", jitter " + flagvalue.ShortDuration(time.Duration(r.JitterMs)*time.Millisecond)
+	}
+	if r.MaxLatenessMs > 0 {
+		limit := time.Duration(r.MaxLatenessMs) * time.Millisecond
+		text += ", max lateness " + flagvalue.ShortDuration(limit)
 	}
 	if r.Overlap != "" {
 		text += ", overlap " + output.Visible(&r.Overlap, nil)

@@ -12,7 +12,7 @@ import (
 // operation describes a command that changes pending records: cancel, move or now. It applies to a
 // single record or to a selection.
 type operation struct {
-	use, short, example string
+	use, short, long, example string
 
 	method, path string // the HTTP method and path suffix for a single record
 	bulkPath     string // the HTTP path for a selection
@@ -38,7 +38,7 @@ func (s *scheduleCommand) newCancel() *cobra.Command {
 
 func (s *scheduleCommand) newNow() *cobra.Command {
 	return s.newOperation(operation{
-		use: "now", short: "Deliver pending records now",
+		use: "now", short: "Deliver pending records now", long: nowHelp,
 		example: "  chronos schedule now orders 0 3.1042.0",
 		method:  "POST", path: "/now", bulkPath: "/v1/schedules/move", done: "rescheduled for now",
 		doing: "deliver now",
@@ -76,6 +76,7 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:     o.use + " (TOPIC PARTITION POSITION | --topic TOPIC ...)",
 		Short:   o.short,
+		Long:    o.long,
 		Example: o.example,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var body map[string]any
@@ -93,6 +94,9 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 				if dryRun {
 					return s.dryRun(cmd, o, args, nil, body)
 				}
+				if o.use == "now" {
+					s.noteUsedRun(cmd, args, nil)
+				}
 				return s.applyOne(cmd, o, [3]string(args), body)
 			}
 			switch {
@@ -106,6 +110,9 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 				if err := s.confirm(cmd, o, &sel); err != nil {
 					return err
 				}
+			}
+			if o.use == "now" {
+				s.noteUsedRun(cmd, nil, selected)
 			}
 			return s.applyBulk(cmd, o, selected, body)
 		},
@@ -146,27 +153,28 @@ func (s *scheduleCommand) applyOne(
 }
 
 func (s *scheduleCommand) newPause() *cobra.Command {
-	return s.newTopicOperation("pause", "Pause the deliveries of a topic until it is resumed",
-		"deliveries of %s are paused; due records wait until you resume")
+	return s.newTopicOperation("pause", "Pause a topic or one recurring record until it is resumed",
+		pauseHelp, "deliveries of %s are paused; due records wait until you resume")
 }
 
 func (s *scheduleCommand) newResume() *cobra.Command {
-	return s.newTopicOperation("resume", "Resume the deliveries of a paused topic",
-		"deliveries of %s are resumed; overdue records are delivered now")
+	return s.newTopicOperation("resume", "Resume a paused topic or recurring record",
+		resumeHelp, "deliveries of %s are resumed; overdue records are delivered now")
 }
 
-func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Command {
+func (s *scheduleCommand) newTopicOperation(verb, short, long, done string) *cobra.Command {
+	id := ""
 	cmd := s.NewHTTPCommand(&cobra.Command{
-		Use:     verb + " TOPIC",
-		Short:   short,
-		Example: "  chronos schedule " + verb + " orders",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) != 1 {
-				return usage.Errorf("%s requires exactly one TOPIC", cmd.CommandPath())
-			}
-			return nil
-		},
+		Use:   verb + " TOPIC [--id ID]",
+		Short: short,
+		Long:  long,
+		Example: "  chronos schedule " + verb + " orders\n" +
+			"  chronos schedule " + verb + " --topic reports --id monthly",
+		Args: oneTopic,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("id") { // An empty ID must not affect the whole topic.
+				return s.pauseRecord(cmd, verb, args[0], id)
+			}
 			var resp httpapi.TopicResponse
 			err := s.Client().Call(cmd.Context(), "POST", topicPath(args[0], verb), nil, &resp)
 			if err != nil {
@@ -175,5 +183,6 @@ func (s *scheduleCommand) newTopicOperation(verb, short, done string) *cobra.Com
 			return s.Printer(cmd).Result(resp, done, resp.Topic)
 		},
 	})
+	cmd.Flags().StringVar(&id, "id", "", verb+" only the recurring record with this schedule ID")
 	return commonflag.TopicArgument(cmd, 0)
 }

@@ -33,11 +33,15 @@ a duplicate of an earlier --message-id, or keeps an identical recurring record w
 // them.
 var putHeaders = []struct{ flag, header, usage string }{
 	{"in", batch.HeaderScheduleDelay, "deliver after this delay: 90s, 1h30m, PT15M or milliseconds"},
-	{"at", batch.HeaderScheduleTs, "deliver at this time: RFC 3339 with a zone or Unix milliseconds"},
-	{"cron", batch.HeaderScheduleCron, "repeat on a cron expression of 5 or 6 fields"},
+	{
+		"at", batch.HeaderScheduleTs,
+		"deliver at this time: RFC 3339 with a zone, Unix milliseconds, or a local time in --tz",
+	},
+	{"cron", batch.HeaderScheduleCron, "repeat on a cron expression of 5 to 7 fields, or cron(...)"},
+	{"start", batch.HeaderScheduleStart, "deliver no run of --cron before this time"},
 	{
 		"tz", batch.HeaderScheduleTz,
-		"time zone of --cron, or of days in --every, such as Europe/Berlin (default: UTC)",
+		"time zone of --cron, days in --every and local times, such as Europe/Berlin (default: UTC)",
 	},
 	{"every", batch.HeaderScheduleEvery, "repeat at this interval: a duration as in --in"},
 	{"count", batch.HeaderScheduleCount, "maximum number of deliveries of a recurring record"},
@@ -46,6 +50,7 @@ var putHeaders = []struct{ flag, header, usage string }{
 		"overlap", batch.HeaderScheduleOverlap,
 		"what a share group does with a run while an earlier one is unfinished: allow, wait or skip",
 	},
+	{"max-lateness", batch.HeaderScheduleMaxLateness, "skip a run that is later than this duration"},
 	{"jitter", batch.HeaderScheduleJitter, "deliver later by a random part of this duration"},
 	{"id", batch.HeaderScheduleID, "schedule ID, used to replace or cancel the record"},
 	{"expire", batch.HeaderScheduleExpireTs, "drop the record if it is not delivered by this time"},

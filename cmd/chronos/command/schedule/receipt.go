@@ -42,7 +42,7 @@ func printReceipt(
 		return p.Result(a, "accepted in %s-%d", a.Topic, a.Partition)
 	}
 	if r.Recurrence != nil && a.Ignored == "" {
-		if warning := recur.Warning(r.Recurrence.Cron); warning != "" {
+		if warning := r.Recurrence.Warning; warning != "" {
 			defer fmt.Fprintf(notices, "warning: %s\n", warning)
 		}
 	}
@@ -78,6 +78,8 @@ func newReceipt(a remote.Accepted, record batch.RecordFields) (receipt, error) {
 		r.Recurrence = &httpapi.Recurrence{
 			Cron: string(c.Cron), Tz: string(c.Tz), EveryMs: c.Every.Milliseconds(), Count: c.Count,
 			UntilMs: c.Until, JitterMs: c.Jitter.Milliseconds(),
+			MaxLatenessMs: c.MaxLateness.Milliseconds(),
+			Warning:       recur.Warning(recur.Normalize(string(c.Cron))),
 		}
 	}
 	if c.Overlap != batch.OverlapAllow {
@@ -103,8 +105,7 @@ func controlOf(headers []batch.Header) (batch.Control, error) {
 	if err != nil {
 		return batch.Control{}, err
 	}
-	c, _, err := batch.ParseControl(record, batch.ControlNames{})
-	return c, err
+	return staging.ParseControl(record, batch.ControlNames{})
 }
 
 // dueText formats a due time and its distance from now.

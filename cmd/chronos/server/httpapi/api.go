@@ -320,6 +320,8 @@ type call struct {
 	bulk      bulkBody
 	newTopic  admin.NewTopic
 	newQueue  newQueue
+
+	idempotencyKey string // of an extra run
 }
 
 // writeJSON sends value as the response. It ignores write errors, which the client detects itself.

@@ -13,7 +13,9 @@ import (
 type CommandResponse struct {
 	Done   bool         `json:"done"`
 	Reason string       `json:"reason,omitempty"` // why Done is false, such as "delivered already"
-	DueMs  timer.UnixMs `json:"due_ms,omitempty"` // new due time after a successful move
+	DueMs  timer.UnixMs `json:"due_ms,omitempty"` // new due time after a successful move or resume
+	// Duplicate is set if an extra run was dropped, because the topic has its idempotency key.
+	Duplicate bool `json:"duplicate,omitempty"`
 }
 
 // TopicResponse reports whether a topic's deliveries are paused.

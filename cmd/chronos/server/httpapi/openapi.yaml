@@ -325,6 +325,97 @@ paths:
       operationId: deliverNow
       x-permission: Write and Read on the topic
       summary: Make one pending record due now
+      description: On a recurring record, this uses up the next run. A paused record is not changed.
+      responses:
+        "200": { $ref: "#/components/responses/Order" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/{topic}/{partition}/{position}/pause:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+      - { $ref: "#/components/parameters/partitionInPath" }
+      - { $ref: "#/components/parameters/positionInPath" }
+    post:
+      operationId: pauseSchedule
+      x-permission: Write and Read on the topic
+      summary: Pause one recurring record
+      description: The record skips its runs until it is resumed, and stays paused if it is declared again.
+      responses:
+        "200": { $ref: "#/components/responses/Order" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/pause:
+    post:
+      operationId: pauseScheduleById
+      x-permission: Write and Read on the topic
+      summary: Pause one recurring record, by its schedule ID
+      description: The record skips its runs until it is resumed, and stays paused if it is declared again.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RecordId" }
+            example: { topic: orders, id: monthly-report }
+      responses:
+        "200": { $ref: "#/components/responses/Order" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/{topic}/{partition}/{position}/resume:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+      - { $ref: "#/components/parameters/partitionInPath" }
+      - { $ref: "#/components/parameters/positionInPath" }
+    post:
+      operationId: resumeSchedule
+      x-permission: Write and Read on the topic
+      summary: Resume one recurring record
+      description: The record continues with its next regular run, whose time is due_ms.
+      responses:
+        "200": { $ref: "#/components/responses/Order" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/resume:
+    post:
+      operationId: resumeScheduleById
+      x-permission: Write and Read on the topic
+      summary: Resume one recurring record, by its schedule ID
+      description: The record continues with its next regular run, whose time is due_ms.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RecordId" }
+            example: { topic: orders, id: monthly-report }
+      responses:
+        "200": { $ref: "#/components/responses/Order" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/{topic}/{partition}/{position}/trigger:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+      - { $ref: "#/components/parameters/partitionInPath" }
+      - { $ref: "#/components/parameters/positionInPath" }
+    post:
+      operationId: triggerSchedule
+      x-permission: Write and Read on the topic
+      summary: Deliver an extra run of one recurring record
+      description: The record's timetable and count do not change, and it may be paused. The run counts toward the caller's quota.
+      responses:
+        "200": { $ref: "#/components/responses/Order" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/schedules/trigger:
+    post:
+      operationId: triggerScheduleById
+      x-permission: Write and Read on the topic
+      summary: Deliver an extra run of one recurring record, by its schedule ID
+      description: The record's timetable and count do not change, and it may be paused. The run counts toward the caller's quota.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Trigger" }
+            example: { topic: orders, id: monthly-report }
       responses:
         "200": { $ref: "#/components/responses/Order" }
         default: { $ref: "#/components/responses/Problem" }
@@ -2586,11 +2677,14 @@ components:
               description: What a share group does with a run while an earlier run is unfinished. Absent for allow.
             jitter_ms: { type: integer, description: Length of the jitter window }
             jitter_offset_ms: { type: integer, description: The delay within that window that due_ms and every later run include }
+            max_lateness_ms: { type: integer, description: A run that is later than this is skipped }
+            warning: { type: string, description: "Present if cron may be meant in another dialect; has the equivalent expression" }
+        paused: { type: boolean, description: "The recurring record skips its runs, including the one at due_ms" }
         next_runs_ms:
           type: array
           maxItems: 5
           items: { type: integer }
-          description: The next due times of a recurring record, beginning with due_ms
+          description: The next due times of a recurring record, beginning with due_ms. Absent while it is paused
         bytes: { type: integer, description: Size of key and value }
         value: { type: string, description: "Absent in lists, and if the value is null" }
         value_base64: { type: string, description: Replaces value if it is not valid UTF-8 }
@@ -2652,10 +2746,12 @@ components:
         cancel: { type: string, description: Cancels the pending record with this schedule ID }
         cron: { type: string }
         every: { type: string, description: A duration of 100ms or more }
-        tz: { type: string, description: An IANA time zone }
+        tz: { type: string, description: "An IANA time zone, also for times without an offset" }
         count: { type: [integer, string], minimum: 1 }
         until: { $ref: "#/components/schemas/Moment" }
         overlap: { type: string, description: "allow, wait or skip" }
+        start: { $ref: "#/components/schemas/Moment" }
+        max_lateness: { type: string, description: "A duration of 1s or more, beyond which a run is skipped" }
     Preview:
       type: object
       required: [runs_ms]
@@ -2820,7 +2916,31 @@ components:
       properties:
         done: { type: boolean }
         reason: { type: string, description: "Why done is false, such as: delivered already" }
-        due_ms: { type: integer, description: The new due time after a successful move }
+        due_ms: { type: integer, description: The new due time after a successful move or resume }
+        duplicate: { type: boolean, description: The topic already has the idempotency key of an extra run }
+    RecordId:
+      type: object
+      additionalProperties: false
+      required: [topic]
+      description: One of id and id_base64 is required
+      properties:
+        topic: { type: string }
+        id: { type: string, description: The schedule ID of a recurring record }
+        id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
+    Trigger:
+      type: object
+      additionalProperties: false
+      required: [topic]
+      description: One of id and id_base64 is required
+      properties:
+        topic: { type: string }
+        id: { type: string, description: The schedule ID of a recurring record }
+        id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
+        idempotency_key:
+          type: string
+          minLength: 1
+          maxLength: 255
+          description: The run's message ID, which makes a retry safe. The topic must have deduplication on
     Many:
       type: object
       required: [matched, done, unchanged, not_pending]

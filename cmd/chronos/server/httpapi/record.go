@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/recur"
 )
 
 // Schedule is the JSON form of a pending record, which is scheduled but not yet delivered. Times
@@ -17,6 +18,8 @@ type Schedule struct {
 	Partition int32  `json:"partition"`
 	Position  string `json:"position"` // identifies the record within its partition
 	State     string `json:"state"`    // "pending", or "delivering" when it is too late to change
+	// Paused is set for a recurring record that skips its runs, and so has no NextRunsMs.
+	Paused bool `json:"paused,omitempty"`
 
 	Due        string       `json:"due,omitempty"` // RFC 3339; omitted after the year 9999
 	DueMs      timer.UnixMs `json:"due_ms"`
@@ -49,6 +52,10 @@ type Recurrence struct {
 	// JitterMs is the length of the jitter window. Each run is due JitterOffsetMs after its time.
 	JitterMs       int64 `json:"jitter_ms,omitempty"`
 	JitterOffsetMs int64 `json:"jitter_offset_ms,omitempty"`
+	// MaxLatenessMs is the delay beyond which a run is skipped.
+	MaxLatenessMs int64 `json:"max_lateness_ms,omitempty"`
+	// Warning says that Cron may be meant in another dialect.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Header is a header of a record.
@@ -77,10 +84,13 @@ func scheduleOf(r pending.Record, now timer.UnixMs) Schedule {
 		s.ID, s.IDBase64 = id.Text, id.Base64
 	}
 	if r.Recurs() {
-		s.NextRunsMs = r.NextRuns(now)
+		if s.Paused = r.Paused; !r.Paused {
+			s.NextRunsMs = r.NextRuns(now)
+		}
 		s.Recurrence = &Recurrence{
 			Cron: r.Cron, Tz: r.Tz, EveryMs: r.Every.Milliseconds(), Count: r.Count, UntilMs: r.Until,
 			JitterMs: r.Jitter.Window.Milliseconds(), JitterOffsetMs: r.Jitter.Offset.Milliseconds(),
+			MaxLatenessMs: r.MaxLateness.Milliseconds(), Warning: recur.Warning(r.Cron),
 		}
 		if r.Overlap != batch.OverlapAllow {
 			s.Recurrence.Overlap = r.Overlap.String()

@@ -110,6 +110,30 @@ var routes = []route{
 		check: onTopic(changesRecords...), handle: deliverNow,
 	},
 	{
+		method: "POST", path: schedulePath + "/pause", mutates: true,
+		check: onTopic(changesRecords...), handle: pauseRecord.byPosition,
+	},
+	{
+		method: "POST", path: "/v1/schedules/pause", body: true, mutates: true,
+		check: onRecordID, handle: pauseRecord.byID,
+	},
+	{
+		method: "POST", path: schedulePath + "/resume", mutates: true,
+		check: onTopic(changesRecords...), handle: resumeRecord.byPosition,
+	},
+	{
+		method: "POST", path: "/v1/schedules/resume", body: true, mutates: true,
+		check: onRecordID, handle: resumeRecord.byID,
+	},
+	{
+		method: "POST", path: schedulePath + "/trigger", mutates: true,
+		check: onTopic(changesRecords...), handle: triggerRun.byPosition,
+	},
+	{
+		method: "POST", path: "/v1/schedules/trigger", body: true, mutates: true,
+		check: onTriggeredID, handle: triggerRun.byID,
+	},
+	{
 		method: "POST", path: "/v1/schedules/cancel", body: true, mutates: true,
 		check: onBulkCancel, handle: cancelMany,
 	},

@@ -51,6 +51,8 @@ var scheduleOptions = []struct {
 	{"count", batch.HeaderScheduleCount, true},
 	{"until", batch.HeaderScheduleUntil, true},
 	{"overlap", batch.HeaderScheduleOverlap, false},
+	{"start", batch.HeaderScheduleStart, true},
+	{"max_lateness", batch.HeaderScheduleMaxLateness, false},
 }
 
 var recordFields = []string{

@@ -41,7 +41,7 @@ var appendMethod = cluster.Method[appendRequest, appendResponse]{
 	},
 	CheckRequest: func(q *appendRequest) error {
 		if len(q.Batch) < batch.HeaderBytes || q.Batch.Count() < 1 || q.Batch.Count() > RecordsMax ||
-			q.Batch.ProducerID() != batch.NoProducerID {
+			q.Batch.ProducerID() != batch.NoProducerID || q.ExtraRun != nil && !q.ExtraRun.IsValid() {
 			return fmt.Errorf("%w: the batch is not one of an HTTP request", ErrInvalid)
 		}
 		return nil
@@ -53,6 +53,8 @@ type appendRequest struct {
 	Partition int32            `json:"Partition"`
 	Batch     batch.Batch      `json:"Batch"`
 	Owner     staging.Owner    `json:"Owner,omitzero"`
+	// ExtraRun needs metadata.Release040Level, because an older leader would ignore it.
+	ExtraRun *staging.ExtraRun `json:"ExtraRun,omitempty"`
 }
 
 type appendResponse struct {
@@ -139,6 +141,7 @@ func (n *Node) append(ctx context.Context, q *appendRequest) (response appendRes
 	receipts := make([]partition.Receipt, q.Batch.Count())
 	ack, err := p.Append(ctx, q.Batch, partition.AppendOptions{
 		Origin: partition.NewOrigin(), Owner: q.Owner, AllReplicas: true, Receipts: receipts,
+		ExtraRun: q.ExtraRun,
 	})
 	if err != nil {
 		return response, n.explain(err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -43,6 +44,7 @@ type Node struct {
 	broker *cluster.Broker // nil on a single node
 	// refusedIn is the second of the last log line about a topic that exceeds a limit.
 	refusedIn atomic.Int64
+	warnedIn  atomic.Int64 // the same for a warning about a cron expression
 }
 
 // Open returns a Node and, in a cluster, registers its RPC handler.
@@ -64,6 +66,8 @@ type Request struct {
 	MayCreate func() error
 	// Created is called when the request has created the topic.
 	Created func()
+	// ExtraRun is set by the function ExtraRun.
+	ExtraRun *staging.ExtraRun
 }
 
 // Receipt is the outcome for one record. If Err is nil, the outcome is durable.
@@ -82,6 +86,9 @@ type Result struct {
 // Produce stores the records of a request. If it returns an error, it has stored none.
 func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 	topic, err := n.findTopic(ctx, &r)
+	if err == nil && r.ExtraRun != nil {
+		err = n.prepareExtraRun(&r.Records[0], topic)
+	}
 	if err != nil {
 		return Result{}, err
 	}
@@ -102,7 +109,8 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 					n.o.SampleKeys(topic, index, p.batch, r.Sender.ClientID, r.Sender.Principal)
 				}
 				if err == nil {
-					appended, err = n.send(ctx, topic, &appendRequest{topic.ID, index, p.batch, r.Sender})
+					q := &appendRequest{topic.ID, index, p.batch, r.Sender, r.ExtraRun}
+					appended, err = n.send(ctx, topic, q)
 				}
 				for i, at := range p.records {
 					if result.Receipts[at] = (Receipt{Partition: index, Err: err}); err == nil {
@@ -116,13 +124,30 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 	}
 	_ = senders.Wait() // The errors are in the receipts.
 	result.Warnings = slices.Concat(warnings...)
+	n.logCronWarning(&r, result.Warnings)
 	return result, nil
+}
+
+// logCronWarning repeats a warning about a cron expression in the server's log, because programs
+// seldom read the warnings of a successful response.
+func (n *Node) logCronWarning(r *Request, warnings []string) {
+	i := slices.IndexFunc(warnings, func(w string) bool {
+		return strings.HasPrefix(w, batch.HeaderScheduleCron)
+	})
+	if i < 0 {
+		return
+	}
+	if second := int64(n.o.Clock.Elapsed()/time.Second) + 1; n.warnedIn.Swap(second) != second {
+		n.o.Logger.Warn("HTTP request accepted with a warning", zap.String("topic", r.Topic),
+			zap.String("principal", r.Sender.Principal), zap.String("warning", warnings[i]))
+	}
 }
 
 func (n *Node) targetOf(topic *metadata.Topic) *target {
 	t := &target{
 		name: topic.Name, partitions: int32(len(topic.Partitions)), config: n.o.Replicas.ConfigOf(topic),
 		now: n.o.Replicas.ClockState().Now, checkLevel: n.o.Replicas.CheckQueueLevel,
+		checkRunControls: n.o.Replicas.CheckRunControls,
 	}
 	t.spare = rand.Int32N(t.partitions)
 	for tried := int32(1); tried < t.partitions && !n.hasLeader(topic, t.spare); tried++ {

@@ -25,6 +25,8 @@ type target struct {
 	now   clock.UnixMs
 	// checkLevel is staging.Plan.CheckExtensions.
 	checkLevel func() error
+	// checkRunControls is staging.Plan.CheckRunControls.
+	checkRunControls func() error
 }
 
 // parcel is one batch for a partition.
@@ -179,6 +181,7 @@ func (t *target) parseControl(b batch.Batch) (c batch.Control, _ error) {
 	_, _, err = staging.Stage(nil, b, staging.Plan{
 		Now: t.now, MaxDelay: max(time.Duration(maxDelayMs)*time.Millisecond, 1), // 0 is no limit.
 		InflateLimit: len(b), Names: names, CheckExtensions: t.checkLevel,
+		CheckRunControls: t.checkRunControls,
 	})
 	return c, err
 }

@@ -311,9 +311,15 @@ func (s *Schedules) Execute(ctx context.Context, o pending.Command) (pending.Res
 	if i < 0 {
 		return pending.Result{Reason: "no longer pending"}, nil
 	}
-	if o.Op == pending.Move {
-		s.mu.records[i].Due = max(o.Due, clock.ToMs(s.clock.Now()))
-	} else {
+	switch r := &s.mu.records[i]; o.Op {
+	case pending.Move:
+		r.Due = max(o.Due, clock.ToMs(s.clock.Now()))
+	case pending.PauseRecord, pending.ResumeRecord:
+		if !r.Recurs() {
+			return pending.Result{Reason: pending.ReasonNotRecurring}, nil
+		}
+		r.Paused = o.Op == pending.PauseRecord
+	default:
 		s.mu.records = slices.Delete(s.mu.records, i, i+1)
 	}
 	return pending.Result{Done: true}, nil

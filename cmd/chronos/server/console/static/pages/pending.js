@@ -155,6 +155,7 @@ function bulkButtons(filter) {
 function list(records) {
   const marks = (/** @type {Schemas['Schedule']} */ record) => [
     record.recurrence && ui.badge([icon('repeat'), 'Recurring'], 'info'),
+    record.paused && ui.badge('Paused', 'warn'),
     record.state === 'delivering' && ui.badge('Delivering', 'good'),
   ];
   return ui.table(records, (r) => `${r.topic} ${r.partition} ${r.position}`, [

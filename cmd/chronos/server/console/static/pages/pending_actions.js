@@ -51,10 +51,15 @@ export function recordLink(record) {
   return ui.link(to, userText(nameOf(record), 60));
 }
 
-/** @param {NonNullable<Schedule['recurrence']>} recurrence */
-export function recurrenceOf({ cron, tz, every_ms: every = 0 }) {
-  if (!cron) return `every ${duration(every)}`;
-  return ui.stacked(h('code', {}, userText(cron)), tz || 'UTC');
+/**
+ * @param {NonNullable<Schedule['recurrence']>} recurrence
+ * @param {boolean} [isPaused]
+ */
+export function recurrenceOf({ cron, tz, every_ms: every = 0 }, isPaused) {
+  const rule = cron
+    ? ui.stacked(h('code', {}, userText(cron)), tz || 'UTC')
+    : `every ${duration(every)}`;
+  return isPaused ? ui.row(rule, ui.badge('Paused', 'warn')) : rule;
 }
 
 /**

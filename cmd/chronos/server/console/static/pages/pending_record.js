@@ -23,7 +23,47 @@ function checked(result) {
 }
 
 /** @param {Schemas['Schedule']} record */
-function buttons({ topic, partition, position, due_ms: due, recurrence }) {
+function recurringButtons({ topic, partition, position, paused }) {
+  const params = { topic, partition, position };
+  const trigger = () =>
+    ask({
+      title: 'Deliver an extra run now?',
+      body: h('p', {}, 'Consumers will see it at once. The timetable and the count do not change.'),
+      confirm: 'Deliver extra run',
+      async run() {
+        checked(await post(`${path}/trigger`, params));
+        return 'An extra run was delivered.';
+      },
+    });
+  const pause = () =>
+    ask({
+      title: 'Pause this record?',
+      body: h('p', {}, 'It skips its runs until you resume it, even if it is declared again.'),
+      confirm: 'Pause record',
+      async run() {
+        checked(await post(`${path}/pause`, params));
+        return 'The record is paused.';
+      },
+    });
+  const resume = () =>
+    ask({
+      title: 'Resume this record?',
+      body: h('p', {}, 'It continues with its next regular run. Skipped runs are not delivered.'),
+      confirm: 'Resume record',
+      async run() {
+        const { due_ms: due } = checked(await post(`${path}/resume`, params));
+        return `The record is resumed.${due ? ` Its next run is on ${dateTime(due)}.` : ''}`;
+      },
+    });
+  return [
+    paused ? ui.button('Resume', resume) : ui.button('Pause', pause),
+    ui.button('Extra run', trigger),
+  ];
+}
+
+/** @param {Schemas['Schedule']} record */
+function buttons(record) {
+  const { topic, partition, position, due_ms: due, recurrence, paused } = record;
   const params = { topic, partition, position };
   const dueNow = `The record is due on ${dateTime(due)}, ${relative(due)}.`;
   const move = () =>
@@ -39,7 +79,7 @@ function buttons({ topic, partition, position, due_ms: due, recurrence }) {
     });
   const usesRun =
     'This uses up the next run of this recurring record, so nothing is delivered on ' +
-    `${dateTime(due)}. For an extra run, schedule a separate record instead.`;
+    `${dateTime(due)}. To keep that run, choose "Extra run" instead.`;
   const deliver = () =>
     ask({
       title: 'Deliver this record now?',
@@ -68,8 +108,8 @@ function buttons({ topic, partition, position, due_ms: due, recurrence }) {
       },
     });
   return [
-    ui.button('Move', move),
-    ui.button('Deliver now', deliver),
+    ...(recurrence ? recurringButtons(record) : []),
+    ...(paused ? [] : [ui.button('Move', move), ui.button('Deliver now', deliver)]),
     ui.button('Cancel record', cancel, 'danger'),
   ];
 }
@@ -78,7 +118,7 @@ function buttons({ topic, partition, position, due_ms: due, recurrence }) {
 function details(record) {
   const { topic, recurrence, next_runs_ms: runs } = record;
   return ui.facts({
-    Due: time(record.due_ms),
+    Due: record.paused ? 'Not while the record is paused' : time(record.due_ms),
     Topic: ui.link(href(['topics', topic]), topic),
     Partition: record.partition,
     Key: userText(dataOf(record.key, record.key_base64), 1000),
@@ -88,6 +128,7 @@ function details(record) {
     Repeats: recurrence && recurrenceOf(recurrence),
     'Maximum runs': recurrence?.count && count(recurrence.count),
     Until: recurrence?.until_ms && time(recurrence.until_ms),
+    'Maximum lateness': recurrence?.max_lateness_ms && duration(recurrence.max_lateness_ms),
     Overlap: recurrence?.overlap,
     Jitter: recurrence?.jitter_ms && duration(recurrence.jitter_ms),
     'Next runs': runs && ui.lines(runs.map(time)),
@@ -105,12 +146,17 @@ export async function pendingRecordPage({ params: [name = '', partition, positio
   try {
     const record = await get(path, { topic, partition, position });
     const isPending = record.state === 'pending';
+    const waiting = record.paused ? ui.badge('Paused', 'warn') : ui.badge('Pending', 'info');
+    const warning = record.recurrence?.warning;
     return {
       title: nameOf(record),
       parents,
-      badges: isPending ? ui.badge('Pending', 'info') : ui.badge('Delivering', 'good'),
+      badges: isPending ? waiting : ui.badge('Delivering', 'good'),
       actions: isPending && buttons(record),
-      body: payload(record, details(record)),
+      body: [
+        warning && ui.notice('warn', 'dialect', printable(warning, 500)),
+        payload(record, details(record)),
+      ],
       refreshMs: relaxed,
     };
   } catch (error) {

@@ -152,7 +152,7 @@ async function scheduledJobs({ sources = [] }, { key, id }, query) {
     ['State', () => stateBadge({ state: 'scheduled' })],
     ['Due', (r) => time(r.due_ms)],
     ['Key', (r) => userText(dataOf(r.key, r.key_base64), 40)],
-    ['Repeats', (r) => (r.recurrence ? recurrenceOf(r.recurrence) : ui.muted('–'))],
+    ['Repeats', (r) => (r.recurrence ? recurrenceOf(r.recurrence, r.paused) : ui.muted('–'))],
     ['Size', (r) => size(r.bytes), 'number'],
   ]);
   const choice = ui.choice(

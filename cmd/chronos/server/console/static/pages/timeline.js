@@ -153,7 +153,7 @@ function recurringCard({ schedules, next_cursor: next }) {
       : ui.muted('This is the last run.');
   const list = ui.table(schedules, (s) => `${s.topic} ${s.partition} ${s.position}`, [
     ['Record', (s) => ui.stacked(recordLink(s), s.topic)],
-    ['Schedule', (s) => s.recurrence && recurrenceOf(s.recurrence)],
+    ['Schedule', (s) => s.recurrence && recurrenceOf(s.recurrence, s.paused)],
     ['Next run', (s) => time(s.due_ms)],
     ['Later runs', later, 'wide'],
   ]);

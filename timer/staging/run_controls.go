@@ -1,0 +1,65 @@
+package staging
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/recur"
+	"github.com/chronosdb/chronosdb/timer/varint"
+)
+
+// This file has the options that need a decision of version 5.
+
+// ExtraRun makes a single record a run of a recurring record. Share groups treat it like the other
+// runs, but it does not replace the recurring record. Brokers exchange it as JSON.
+type ExtraRun struct {
+	ID      []byte        `json:"id"` // the recurring record's schedule ID
+	Overlap batch.Overlap `json:"overlap"`
+}
+
+// IsValid reports whether a decision can store r.
+func (r *ExtraRun) IsValid() bool {
+	return len(r.ID) <= CommandIDMax && r.Overlap <= batch.OverlapSkip
+}
+
+// JobName returns the schedule ID under which the record is delivered. It may be empty.
+func (opts *ScheduleOptions) JobName() []byte {
+	if len(opts.ExtraRunOf) > 0 {
+		return opts.ExtraRunOf
+	}
+	return opts.ID
+}
+
+// runControl returns the header that asks for an option of this file, and the start of a sentence
+// about it. Both are empty if there is no such option.
+func (opts *ScheduleOptions) runControl() (header, what string) {
+	switch {
+	case opts.Recur.MaxLateness != 0:
+		return batch.HeaderScheduleMaxLateness, "the header "
+	case len(opts.ExtraRunOf) > 0:
+		return batch.HeaderScheduleID, "an extra run "
+	case recur.HasYears(opts.Recur.Cron):
+		return batch.HeaderScheduleCron, "an expression with a year other than * "
+	default:
+		return "", ""
+	}
+}
+
+func (opts *ScheduleOptions) hasRunControl() bool {
+	header, _ := opts.runControl()
+	return header != ""
+}
+
+// appendRunControls appends the fields that follow the owner in a decision of version 5.
+func (opts *ScheduleOptions) appendRunControls(dst []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(opts.Recur.MaxLateness.Milliseconds()))
+	return append(binary.AppendUvarint(dst, uint64(len(opts.ExtraRunOf))), opts.ExtraRunOf...)
+}
+
+func (opts *ScheduleOptions) readRunControls(d *varint.Reader) {
+	opts.Recur.MaxLateness = time.Duration(d.Unsigned(everyMsMax)) * time.Millisecond
+	if id := d.Text(CommandIDMax); len(id) > 0 {
+		opts.ExtraRunOf = id
+	}
+}
