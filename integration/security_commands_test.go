@@ -168,6 +168,7 @@ func (w *workstation) withFewRights() {
 	for _, line := range []string{"doctor", "cluster wait", "cluster status --watch", "schedule pause invoices"} {
 		w.expect(1, line, "User:billing")
 	}
+	w.applyWithFewRights()
 }
 
 func (w *workstation) withCertificateAndToken(issuer *authtest.Issuer) {

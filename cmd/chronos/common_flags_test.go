@@ -36,6 +36,9 @@ func TestShorthandsAreConsistent(t *testing.T) {
 			} else if first.value != f.Shorthand {
 				t.Errorf("--%s has the shorthand %q in %s, but %q in %s", f.Name, first.value, first.path, f.Shorthand, path)
 			}
+			if path == "chronos apply" && f.Shorthand == "f" {
+				return // It follows kubectl apply -f, and consume follows kcat -f.
+			}
 			if first, ok := names[f.Shorthand]; !ok {
 				names[f.Shorthand] = use{f.Name, path}
 			} else if f.Shorthand != "" && first.value != f.Name {

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/apply"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/cluster"
@@ -54,7 +55,8 @@ func newRoot() *cobra.Command {
 	topic.AddCommand(backup.NewTopicRestore(c))
 	group("Topics and consumers", topic, commands.NewGroup(c), commands.NewTxn(c))
 	group("Job queues", commands.NewQueue(c), commands.NewShare(c))
-	group("Operations", cluster.New(c), backup.New(c), backup.NewRestore(c), commands.NewClock(c))
+	group("Operations", apply.New(c), cluster.New(c), backup.New(c), backup.NewRestore(c),
+		commands.NewClock(c))
 	group("Diagnostics", doctor.New(c), logtool.New(), bench.New(c))
 	group("Security", security.Commands(c)...)
 	root.AddCommand(profile.New(), newVersion())

@@ -73,10 +73,7 @@ func NewCreate(clk clock.Clock) *cobra.Command {
 func (c *creation) run(cmd *cobra.Command) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()
-	p, err := c.Run(ctx, c.clock, func() (queueplan.Cluster, error) {
-		client, err := c.bootstrap.NewClient("chronos-queue", kgo.MetadataMinAge(queueplan.RetryPause))
-		return cluster{client}, err
-	})
+	p, err := c.Run(ctx, c.clock, Connector(c.bootstrap, "chronos-queue"))
 	if err != nil {
 		return c.explain(cmd.Context(), err)
 	}
@@ -86,6 +83,14 @@ func (c *creation) run(cmd *cobra.Command) error {
 			c.outcome(fmt.Errorf("existing settings conflict with queue %s", p.Topic.Name)))
 	}
 	return r.print()
+}
+
+// Connector returns the function with which a queueplan.Creation gets its Kafka clients.
+func Connector(bootstrap remote.Broker, clientID string) func() (queueplan.Cluster, error) {
+	return func() (queueplan.Cluster, error) {
+		client, err := bootstrap.NewClient(clientID, kgo.MetadataMinAge(queueplan.RetryPause))
+		return cluster{client}, err
+	}
 }
 
 // cluster implements queueplan.Cluster with a Kafka client.

@@ -123,6 +123,9 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.o.dryRun && c.o.declared.earlier != nil {
+		s.assume(c.o.declared.earlier)
+	}
 	p := new(makePlan(c.o, &s))
 	group := output.Visible(&c.o.group, nil)
 	switch {
@@ -148,6 +151,7 @@ func (c *Creation) validate(ctx context.Context, p *Plan) error {
 		func() error { return c.admin.createTopics(ctx, true, &p.Topic, &p.DeadLetters) },
 		func() error { return c.admin.setConfigs(ctx, true, p) },
 		func() error { return c.admin.validateOffsets(ctx, p) },
+		func() error { return c.admin.addPartitions(ctx, true, &p.Topic) },
 	)
 }
 
@@ -159,6 +163,7 @@ func (c *Creation) apply(ctx context.Context, p *Plan) error {
 		func() error { return c.admin.setConfigs(ctx, false, p) },
 		func() error { return c.admin.createTopics(ctx, false, &p.Topic) },
 		func() error { return c.admin.setOffsets(ctx, p) },
+		func() error { return c.admin.addPartitions(ctx, false, &p.Topic) },
 	)
 }
 

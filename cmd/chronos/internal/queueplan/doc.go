@@ -5,4 +5,7 @@
 // the flags ask for (flags.go, plan.go), has the server validate the missing steps, and applies
 // them (creation.go). Each step is atomic, and the group's start offsets come last. A run that is
 // interrupted therefore leaves a subset of the queue, which the next run completes.
+//
+// chronos apply uses the same steps for the topics and queues of a file (declare.go). The values
+// that a file names replace the existing ones.
 package queueplan

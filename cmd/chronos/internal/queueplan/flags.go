@@ -48,6 +48,8 @@ type options struct {
 	fair, noBurst  bool
 	// isServerOld means that the server has refused a default that needs metadata.JobsLevel.
 	isServerOld bool
+	// declared is the zero value unless the settings come from a file.
+	declared declaration
 }
 
 // newOptions returns the defaults. The retries outlast an outage of almost two hours. Dead letters
@@ -174,7 +176,11 @@ func (o *options) chosen(flag, name string, value any) setting {
 	case float64:
 		value = metadata.FormatDouble(v)
 	}
-	return setting{name: name, value: fmt.Sprint(value), isRequired: o.flags.Changed(flag)}
+	s := setting{name: name, value: fmt.Sprint(value), isRequired: o.flags.Changed(flag)}
+	if s.isRequired {
+		s.key = flag
+	}
+	return s
 }
 
 // deletesOnly is required of both topics, because compaction would remove all but the last job of

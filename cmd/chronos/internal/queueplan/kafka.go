@@ -79,6 +79,11 @@ func (a admin) anyBroker(ctx context.Context) (int32, error) {
 
 // look reads the state of a queue, and the given broker's dead-letter prefix.
 func (a admin) look(ctx context.Context, o *options, broker int32) (s state, err error) {
+	if o.declared.isTopicOnly {
+		s.group.exists, s.deadLetters.exists = true, true // So nothing is planned for them.
+		s.topic, err = a.lookAtTopic(ctx, o.name)
+		return s, err
+	}
 	if err := a.lookAtMembers(ctx, o, &s); err != nil {
 		return s, err
 	}
@@ -283,7 +288,7 @@ func (a admin) createTopics(ctx context.Context, validateOnly bool, parts ...*Pa
 		if p.Action != ActionCreate {
 			continue
 		}
-		t := kmsg.CreateTopicsRequestTopic{Topic: p.Name, ReplicationFactor: -1}
+		t := kmsg.CreateTopicsRequestTopic{Topic: p.Name, NumPartitions: -1, ReplicationFactor: -1}
 		for _, name := range p.Set {
 			switch n, _ := strconv.Atoi(p.Settings[name]); name { // Both cases are numbers.
 			case SettingPartitions:
@@ -310,6 +315,10 @@ func (a admin) createTopics(ctx context.Context, validateOnly bool, parts ...*Pa
 		}
 		if p := created[t.Topic]; p != nil {
 			p.Settings[SettingReplicas] = strconv.Itoa(int(t.ReplicationFactor))
+			p.created = map[string]string{}
+			for _, config := range t.Configs {
+				p.created[config.Name] = *cmp.Or(config.Value, new(""))
+			}
 		}
 	}
 	return nil
@@ -326,6 +335,9 @@ func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *Plan) er
 			continue
 		}
 		for _, name := range p.Set {
+			if name == SettingPartitions {
+				continue
+			}
 			r.Configs = append(r.Configs,
 				kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: new(p.Settings[name])})
 		}
@@ -340,6 +352,23 @@ func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *Plan) er
 	for i := 0; err == nil && i < len(response.Resources); i++ {
 		r := &response.Resources[i]
 		err = refused("configure "+nounOf(r.ResourceType), r.ResourceName, r.ErrorCode, r.ErrorMessage)
+	}
+	return err
+}
+
+// addPartitions raises the partition count of an existing topic, if the plan does.
+func (a admin) addPartitions(ctx context.Context, validateOnly bool, p *Part) error {
+	if p.Action != ActionChange || !slices.Contains(p.Set, SettingPartitions) {
+		return nil
+	}
+	count, _ := strconv.Atoi(p.Settings[SettingPartitions]) // The flag has parsed it.
+	request := kmsg.NewPtrCreatePartitionsRequest()
+	request.ValidateOnly = validateOnly
+	request.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: p.Name, Count: int32(count)}}
+	response, err := request.RequestWith(ctx, a)
+	for i := 0; err == nil && i < len(response.Topics); i++ {
+		t := &response.Topics[i]
+		err = refused("add partitions to topic", t.Topic, t.ErrorCode, t.ErrorMessage)
 	}
 	return err
 }

@@ -19,6 +19,10 @@ type setting struct {
 	// isHarmless is set if the config can be added to a topic that has records, because it cannot
 	// delete any.
 	isHarmless bool
+	// key is the flag, or the config of a file, that asks for the value. It is empty if none does.
+	key string
+	// replaces is set if the value takes the place of an existing one, which only a file asks for.
+	replaces bool
 }
 
 func (s setting) matches(value string) bool {
@@ -29,6 +33,9 @@ func (s setting) matches(value string) bool {
 		want, _ := metadata.ParseRate(s.value)
 		has, _ := metadata.ParseRate(value)
 		return has == want
+	case metadata.ConfigScheduleHeaderTs, metadata.ConfigSharePriority,
+		metadata.ConfigDeadLetterTopic:
+		return value == s.value
 	default:
 		return strings.EqualFold(value, s.value)
 	}
@@ -68,6 +75,11 @@ type Part struct {
 	// Set names the settings that the plan writes.
 	Set         []string     `json:"set,omitempty"`
 	Differences []Difference `json:"differences,omitempty"`
+
+	wanted []setting
+	before current
+	// created holds the configs that the server reports for a topic that the plan creates.
+	created map[string]string
 }
 
 // Difference is an existing value that the command would have set otherwise. It stays as it is.
@@ -87,20 +99,21 @@ type Plan struct {
 	SetsOffsets bool `json:"sets_start_offsets"`
 }
 
-// makePlan decides what to create and what to add. It never replaces a value that somebody has set.
-// It adds nothing to a group that has start offsets or to its topics, because they are in use.
+// makePlan decides what to create and what to add. Unless a file asks for a value, it never
+// replaces one that somebody has set, and it adds nothing to a group that has start offsets or to
+// its topics, because they are in use.
 func makePlan(o *options, s *state) Plan {
 	isQueue := slices.Contains(s.groupTopics, o.name)
 	isGroupInUse := len(s.groupTopics) > 0
 	mayAddToTopic := func(s setting) bool { return s.isHarmless && !isQueue }
+	topic, deadLetters, group := o.wanted(s.deadLetterTopic)
 	p := Plan{
 		DryRun:      o.dryRun,
-		Topic:       planPart(o.name, o.topicSettings(), s.topic, mayAddToTopic),
-		DeadLetters: planPart(s.deadLetterTopic, o.deadLetterSettings(), s.deadLetters, mayAddToTopic),
-		Group: planPart(o.group, o.groupSettings(s.deadLetterTopic), s.group,
-			func(setting) bool { return !isGroupInUse }),
+		Topic:       planPart(o.name, topic, s.topic, mayAddToTopic),
+		DeadLetters: planPart(s.deadLetterTopic, deadLetters, s.deadLetters, mayAddToTopic),
+		Group:       planPart(o.group, group, s.group, func(setting) bool { return !isGroupInUse }),
 		// A subscribed member stores the start offsets with its first fetch.
-		SetsOffsets: !isQueue && !s.isSubscribed,
+		SetsOffsets: !isQueue && !s.isSubscribed && !o.declared.isTopicOnly,
 	}
 	if p.SetsOffsets && p.Group.Action == ActionNone {
 		p.Group.Action = ActionChange
@@ -112,6 +125,7 @@ func makePlan(o *options, s *state) Plan {
 // may replace a default of a resource that exists.
 func planPart(name string, wanted []setting, c current, mayAdd func(setting) bool) Part {
 	p := Part{Name: name, Action: ActionNone, Settings: map[string]string{}}
+	p.wanted, p.before = wanted, c
 	for name, isSet := range c.isSet {
 		if isSet {
 			p.Settings[name] = c.values[name]
@@ -119,7 +133,8 @@ func planPart(name string, wanted []setting, c current, mayAdd func(setting) boo
 	}
 	for _, s := range wanted {
 		// A group can have configs before it exists.
-		if !c.isSet[s.name] && (!c.exists || mayAdd(s)) {
+		isAdded := !c.isSet[s.name] && (!c.exists || mayAdd(s))
+		if isAdded || s.takesPlaceIn(c) {
 			p.Settings[s.name], p.Set, p.Action = s.value, append(p.Set, s.name), ActionChange
 			continue
 		}

@@ -47,6 +47,11 @@ func (c *Command) NewCommand(cmd *cobra.Command) *cobra.Command {
 func (c *Command) NewHTTPCommand(cmd *cobra.Command) *cobra.Command {
 	c.addresses.register(c.NewCommand(cmd), "Kafka addresses of brokers to ask for the HTTP address "+
 		"(default: "+profile.BootstrapEnv+" or the profile)")
+	return c.AddHTTPFlag(cmd)
+}
+
+// AddHTTPFlag adds --http to a command that has the flags of AddBootstrapFlags. It returns cmd.
+func (c *Command) AddHTTPFlag(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().Var(flagvalue.HTTPAddress(&c.addresses.http), "http",
 		"address of the HTTP API; not needed if bootstrap brokers are set (default "+
 			defaults.HTTPAddr+")")

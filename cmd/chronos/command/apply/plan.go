@@ -1,0 +1,308 @@
+package apply
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/recur"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+const (
+	actionPrune = "prune"
+	kindRecord  = "recurring record"
+)
+
+// change is a difference between the file and the server. It is also the JSON output.
+type change struct {
+	Action string `json:"action"` // create, change or prune
+	Kind   string `json:"kind"`
+	Name   string `json:"name"`            // of the topic or the group, or the schedule ID
+	Topic  string `json:"topic,omitempty"` // of a recurring record, or of a group's new offsets
+	Line   int    `json:"line,omitempty"`
+	Edits  []edit `json:"settings,omitempty"`
+	// Restarts is set if a changed record loses its next run and its count.
+	Restarts bool `json:"restarts,omitempty"`
+}
+
+// edit is a change of one setting. A nil value is absent.
+type edit struct {
+	Name string  `json:"name"`
+	From *string `json:"from"`
+	To   *string `json:"to"`
+}
+
+// pending is a record that the server has.
+type pending struct {
+	jobID
+	partition int32
+	position  string
+	fields    batch.RecordFields
+}
+
+// owner returns the name of the file that has declared the record, or "". A record with the
+// server's headers is a consumer's copy of a delivery, which has the owner's header too.
+func (p *pending) owner() string {
+	if valueOf(p.fields, batch.HeaderPosition) != nil {
+		return ""
+	}
+	return string(valueOf(p.fields, headerOwner))
+}
+
+// step is one request that changes the server. One of resource, record and pruned is set.
+type step struct {
+	resource  *resource
+	record    *record
+	partition int32 // for record
+	pruned    *pending
+	changes   []change
+}
+
+// plan holds the steps in their order, and what the comparison has found.
+type plan struct {
+	steps            []step
+	unchanged        int // entries of the file
+	errors, warnings problems
+}
+
+// addResource adds the dry run of a topic or a queue.
+func (p *plan) addResource(s *resource, dry *queueplan.Plan, f *file) {
+	for _, c := range dry.Conflicts() {
+		remedy := "a queue needs that value, so change it with chronos topic alter"
+		switch {
+		case c.Setting == queueplan.SettingPartitions:
+			remedy = "a topic cannot lose partitions, so write " + c.Value
+		case c.Setting == queueplan.SettingReplicas:
+			remedy = "write " + c.Value + ", or change them with chronos topic replicas"
+		case c.Resource == dry.Noun(&dry.Group):
+			remedy = "a queue needs that value, so change it with chronos share config"
+		}
+		p.errors.add(s.lineOf(s.creation.KeyIn(c.Setting)), "%s %s has %s=%s, not %s; %s", c.Resource,
+			c.Name, c.Setting, c.Value, c.Wanted, remedy)
+	}
+	isShared := false
+	for _, other := range f.resources {
+		if s.isQueue && other.name == dry.DeadLetters.Name {
+			p.errors.add(other.line, "%s is the dead-letter topic of the queue on line %d, which "+
+				"declares it; remove this entry", other.name, s.line)
+		}
+		isShared = isShared || s.sharesGroupWith(other)
+	}
+	for _, part := range dry.Parts() {
+		if isShared && part != &dry.Topic { // The other queue may name the config.
+			continue
+		}
+		for _, name := range part.Kept() {
+			p.warnings.add(s.line, "%s %s keeps %s=%s, which the file does not set", dry.Noun(part),
+				part.Name, name, part.Settings[name])
+		}
+	}
+	t := &dry.Topic
+	if t.Action == queueplan.ActionChange && slices.Contains(t.Set, queueplan.SettingPartitions) {
+		p.warnings.add(s.lineOf("partitions"), "with more partitions, keys of %s map to other "+
+			"partitions, so new records can overtake older ones with the same key", t.Name)
+	}
+	if changes := changesOf(s, dry); len(changes) > 0 {
+		p.steps = append(p.steps, step{resource: s, changes: changes})
+	} else {
+		p.unchanged++
+	}
+}
+
+func changesOf(s *resource, q *queueplan.Plan) (all []change) {
+	for _, part := range q.Parts() {
+		if part.Action == queueplan.ActionNone {
+			continue
+		}
+		c := change{Action: part.Action, Kind: q.Noun(part), Name: part.Name, Line: s.line}
+		if part == &q.Group && q.SetsOffsets {
+			c.Topic = q.Topic.Name
+		}
+		for _, name := range part.Set {
+			e := edit{Name: name, To: new(part.Settings[name])}
+			if before := part.Before(name); before != "" {
+				e.From = &before
+			}
+			c.Edits = append(c.Edits, e)
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// destination is what the plan needs to know of a recurring record's topic.
+type destination struct {
+	values   map[string]string // the configs after the file's topics and queues were applied
+	mayWrite bool
+	now      clock.UnixMs // the server's time
+	// level returns the cluster's feature level. It is 0 for a single node, and if it is unknown.
+	level func() int
+}
+
+func (d *destination) require(needed int) func() error {
+	return func() error {
+		if level := d.level(); level > 0 && level < needed {
+			return fmt.Errorf("needs feature level %d, and the cluster is at level %d; upgrade all "+
+				"brokers, then run chronos cluster upgrade", needed, level)
+		}
+		return nil
+	}
+}
+
+// limit returns the value of a numeric config, or the largest number if the server has none.
+func (d *destination) limit(name string) int64 {
+	if n, err := strconv.ParseInt(d.values[name], 10, 64); err == nil {
+		return n
+	}
+	return math.MaxInt64
+}
+
+// addRecord compares a recurring record with the pending record that has its ID, which may be nil.
+func (p *plan) addRecord(one *record, old *pending, to *destination, adopts bool) {
+	want, err := jobOf(one.fields)
+	if err != nil {
+		p.errors = append(p.errors, one.problemOf(err))
+		return
+	}
+	if warning := recur.Warning(string(want.control.Cron)); warning != "" {
+		p.warnings.add(one.lineOf("cron"), "cron: %s", warning)
+	}
+	c := change{
+		Action: queueplan.ActionCreate, Kind: kindRecord, Name: one.id, Topic: one.topic, Line: one.line,
+	}
+	s := step{record: one, partition: remote.PartitionAny}
+	before, continues := batch.RecordFields{}, false
+	if old == nil && want.hasEnded(to.now) {
+		p.warnings.add(one.line, "%q has ended, so its entry can be removed", one.id)
+		p.unchanged++
+		return
+	}
+	if old != nil {
+		if owner := old.owner(); owner != string(valueOf(one.fields, headerOwner)) && !adopts {
+			p.errors.add(one.lineOf("id"), "%s has a pending record with the ID %q, which %s; choose "+
+				"another ID, or take the record over with --adopt", one.topic, one.id, ownerText(owner))
+			return
+		}
+		has, err := jobOf(old.fields) // The server also replaces a record that it cannot parse.
+		continues = err == nil && want.Continues(has.Declaration)
+		if continues && want.Content == has.Content {
+			p.unchanged++
+			return
+		}
+		if bytes.Equal(one.fields.Key, old.fields.Key) {
+			s.partition = old.partition
+		}
+		c.Action, c.Restarts, before = queueplan.ActionChange, !continues, old.fields
+	}
+	p.checkRecord(one, &want, to, continues)
+	c.Edits = editsOf(before, one.fields, want)
+	s.changes = []change{c}
+	p.steps = append(p.steps, s)
+}
+
+func ownerText(owner string) string {
+	if owner == "" {
+		return "no file has declared"
+	}
+	return fmt.Sprintf("belongs to the file with the name %q", owner)
+}
+
+// checkRecord reports why a topic would reject a record, or would not schedule it.
+func (p *plan) checkRecord(one *record, want *job, to *destination, continues bool) {
+	if !to.mayWrite {
+		p.errors.add(one.lineOf("topic"), "you may not write to %s; an administrator can grant the "+
+			"permission with chronos acl create", one.topic)
+	}
+	if to.values[metadata.ConfigScheduleEnable] == "false" {
+		p.errors.add(one.lineOf("topic"), "%s has %s=false, so it would deliver the record only once",
+			one.topic, metadata.ConfigScheduleEnable)
+	}
+	if one.fields.Key == nil && strings.Contains(to.values[metadata.ConfigCleanupPolicy], "compact") {
+		p.errors.add(one.line, `%s is compacted, so the record needs a "key"`, one.topic)
+	}
+	if limit := to.limit(metadata.ConfigMaxMessageBytes); int64(want.bytes) > limit {
+		p.errors.add(one.lineOf("value"), "the record has %s, and %s has %s=%d",
+			output.CountOf(int64(want.bytes), "byte"), one.topic, metadata.ConfigMaxMessageBytes, limit)
+	}
+	ms := min(to.limit(metadata.ConfigScheduleMaxDelay), math.MaxInt64/int64(time.Millisecond))
+	leader := staging.Plan{
+		Now: to.now, MaxDelay: max(time.Duration(ms)*time.Millisecond, 1), // 0 would be no limit.
+		CheckExtensions:  to.require(metadata.QueueLevel),
+		CheckRunControls: to.require(metadata.Release040Level),
+	}
+	if continues { // The record keeps its next run, so its times are not checked again.
+		leader.Now, leader.MaxDelay = longAgo, 0
+	} else if want.hasEnded(to.now) {
+		p.errors.add(one.line, "the last run of %q would be in the past; to end the pending record, "+
+			"remove its entry and use --prune", one.id)
+		return
+	}
+	if err := stage(one.fields, leader); err != nil {
+		p.errors = append(p.errors, one.problemOf(err))
+	} else if want.control.HasCount && !want.hasStart() {
+		p.warnings.add(one.lineOf("count"), "after its last run, an apply would start %q again; to "+
+			`prevent that, add "start" to a cron, or "at" to an interval`, one.id)
+	}
+}
+
+// editsOf lists the differences between two records, except for other spellings of the same option.
+func editsOf(before, after batch.RecordFields, want job) (all []edit) {
+	add := func(name string, from, to []byte) {
+		if (from == nil) != (to == nil) || !bytes.Equal(from, to) {
+			all = append(all, edit{name, textOf(from), textOf(to)})
+		}
+	}
+	names := map[string]bool{}
+	for _, h := range slices.Concat(before.Headers, after.Headers) {
+		names[h.Key] = h.Key != batch.HeaderScheduleID
+	}
+	isNew := before.Headers == nil
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		from, to := valueOf(before, name), valueOf(after, name)
+		switch key := keyOf(name); {
+		case !names[name], isNew && name == headerOwner:
+		case key == "":
+			add("header "+name, from, to)
+		default:
+			reverted, err := jobOf(withHeader(after, name, from))
+			if err != nil || reverted.Declaration != want.Declaration {
+				add(key, from, to)
+			}
+		}
+	}
+	add("key", before.Key, after.Key)
+	if !isNew || len(after.Value) > 0 {
+		add("value", before.Value, after.Value)
+	}
+	return all
+}
+
+func textOf(value []byte) *string {
+	if value == nil {
+		return nil
+	}
+	return new(string(value))
+}
+
+// addPruned adds the removal of the file's own records among those that it does not declare.
+func (p *plan) addPruned(name string, undeclared []*pending) {
+	for _, old := range undeclared {
+		if name != "" && old.owner() == name {
+			p.steps = append(p.steps, step{pruned: old, changes: []change{
+				{Action: actionPrune, Kind: kindRecord, Name: old.id, Topic: old.topic},
+			}})
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package apply
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// recordOf reads a recurring record of the file with the given name.
+func recordOf(t *testing.T, name, keys string) *record {
+	t.Helper()
+	return mustRead(t, "name: "+name+"\nschedules: [{id: job, topic: t, "+keys+"}]").records[0]
+}
+
+func pendingOf(one *record) *pending { return &pending{jobID: one.jobID, fields: one.fields} }
+
+// summaryOf plans a record at noon on 15 June 2030, in a cluster at feature level 3.
+func summaryOf(one *record, old *pending, adopts bool, configs ...string) string {
+	to := &destination{
+		values: map[string]string{}, mayWrite: true, level: func() int { return 3 },
+		now: clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),
+	}
+	for _, config := range configs {
+		name, value, _ := strings.Cut(config, "=")
+		to.values[name] = value
+	}
+	var p plan
+	p.addRecord(one, old, to, adopts)
+	switch {
+	case len(p.errors) > 0:
+		return "error: " + p.errors[0].Message
+	case len(p.steps) == 0:
+		return "nothing"
+	}
+	c := p.steps[0].changes[0]
+	text := c.Action
+	if c.Restarts {
+		text = "restart"
+	}
+	for _, e := range c.Edits {
+		text += " " + e.Name
+	}
+	return text
+}
+
+func TestRecordsAreComparedAsTheServerDoes(t *testing.T) {
+	for _, c := range []struct{ before, after, want string }{
+		{"", "every: 1h, value: a", "create every value"},
+		{"every: 1h, overlap: skip", "overlap: SKIP, every: PT60M", "nothing"},
+		{"every: 1h, header: {a: 1, b: 2}", "every: 1h, header: {b: 2, a: 1}, overlap: allow", "nothing"},
+		{"every: 1h, until: 2031-01-01T01:00:00+01:00", "every: 1h, until: 2031-01-01T00:00:00Z", "nothing"},
+		{"every: 1h, value: a", "every: 60m, value: b", "change value"},
+		{"every: 1h, header: {a: 1}", "every: 1h, key: '', jitter: 1m", "change header a jitter key"},
+		{"every: 1h", "every: 2h", "restart every"},
+		{"every: 1h, count: 3", "cron: '@daily'", "restart count cron every"},
+		{"cron: '@daily', tz: CET", "cron: '@daily', tz: CET, start: '2031-01-01T09:00'", "restart start"},
+		{"every: 1h", "every: 1h, max-lateness: 5m", "error: max-lateness: "},
+
+		// A record that has had its last run must not start again.
+		{"", "cron: '@daily', until: 2030-06-15T23:00:00Z", "nothing"},
+		{"", "cron: '@daily', until: 2030-06-16T00:00:00Z", "create cron until"},
+		{"", "every: 1h, at: 2030-01-01T00:00:00Z, until: 2030-06-01T00:00:00Z", "nothing"},
+		{"", "every: 1d, at: 2030-06-13T00:00:00Z, count: 3", "nothing"},
+		{"", "every: 1d, at: 2030-06-13T00:00:00Z, count: 4", "create count every at"},
+		{"", "every: 1d, at: 2030-06-15T13:00:00Z, count: 1", "create count every at"},
+		{"", "cron: '@daily', start: 2030-06-13T00:00:00Z, count: 3", "nothing"},
+		{"", "cron: '@daily', start: 2030-06-13T00:00:00Z, count: 4", "create count cron start"},
+		{"cron: '@daily'", "cron: '@daily', until: 2030-01-01T00:00:00Z", "error: the last run"},
+	} {
+		var old *pending
+		if c.before != "" {
+			old = pendingOf(recordOf(t, "a", c.before))
+		}
+		got := summaryOf(recordOf(t, "a", c.after), old, false)
+		isSameError := strings.HasPrefix(c.want, "error") && strings.HasPrefix(got, c.want)
+		if got != c.want && !isSameError {
+			t.Errorf("{%s} to {%s}: %s, want %s", c.before, c.after, got, c.want)
+		}
+	}
+}
+
+func TestTopicsRejectRecordsBeforeAnyChange(t *testing.T) {
+	for config, want := range map[string]string{
+		"chronos.schedule.enable=false":   "only once",
+		"cleanup.policy=compact,delete":   `needs a "key"`,
+		"max.message.bytes=100":           "max.message.bytes=100",
+		"chronos.schedule.max.delay.ms=0": "every: asks for",
+	} {
+		if got := summaryOf(recordOf(t, "a", "every: 1h"), nil, false, config); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", config, got)
+		}
+	}
+}
+
+func TestOwners(t *testing.T) {
+	mine := recordOf(t, "a", "every: 1h")
+	byHand, forwarded := pendingOf(mine), pendingOf(mine)
+	byHand.fields = withHeader(mine.fields, headerOwner, nil)
+	forwarded.fields = withHeader(mine.fields, batch.HeaderPosition, []byte("0.1.2"))
+	others := []*pending{pendingOf(recordOf(t, "ab", "every: 1h")), byHand}
+	for _, old := range others {
+		if got := summaryOf(mine, old, false); !strings.Contains(got, "--adopt") {
+			t.Errorf("the record of %q is taken: %s", old.owner(), got)
+		}
+		if got := summaryOf(mine, old, true); got != "change header "+headerOwner {
+			t.Errorf("--adopt with the record of %q: %s", old.owner(), got)
+		}
+	}
+	own := pendingOf(mine)
+	for name, want := range map[string]int{"a": 1, "": 0} {
+		var p plan
+		p.addPruned(name, append([]*pending{own, forwarded}, others...))
+		if len(p.steps) != want || want == 1 && p.steps[0].pruned != own {
+			t.Errorf("the file %q prunes %v", name, p.steps)
+		}
+	}
+}

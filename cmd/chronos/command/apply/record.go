@@ -1,0 +1,268 @@
+package apply
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/recur"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+const (
+	// headerOwner holds the name of the file that has declared a recurring record.
+	headerOwner = "chronos-declared-by"
+	// longAgo is the time at which a file is checked by itself, so that no end time has passed.
+	longAgo clock.UnixMs = 1_000_000_000_000
+	// countedRunsMax bounds the runs of a cron that are computed to find its last one.
+	countedRunsMax = 100_000
+)
+
+// options maps keys to control headers. It leaves out the flags that make no sense in a file that
+// is applied again: a delay would restart the record, and a message ID would drop its changes.
+var options = func() map[string]string {
+	all := schedule.Options()
+	maps.DeleteFunc(all, func(key, _ string) bool {
+		return key == "in" || key == "expire" || key == "message-id"
+	})
+	return all
+}()
+
+// keyOf returns the key that sets a control header, or "".
+func keyOf(header string) string {
+	for key, name := range options {
+		if name == header {
+			return key
+		}
+	}
+	return ""
+}
+
+// jobID identifies a recurring record.
+type jobID struct{ topic, id string }
+
+// record is a recurring record of the file.
+type record struct {
+	entry
+	jobID
+	fields batch.RecordFields
+}
+
+func (r *reader) record(item *yaml.Node) {
+	keys := slices.Concat([]string{"topic", "key", "value", "header"},
+		slices.Sorted(maps.Keys(options)))
+	one, before := &record{entry: entry{line: item.Line, lines: map[string]int{}}}, len(r.problems)
+	one.fields.Value = []byte{}
+	for _, f := range r.fields(item, "id, topic and cron", foldKey) {
+		switch one.lines[f.key] = f.line; {
+		case !slices.Contains(keys, f.key):
+			r.unknown(f, keys)
+		case f.key == "header":
+			r.headers(one, f)
+		default:
+			r.option(one, f)
+		}
+	}
+	if resolved(item).Kind != yaml.MappingNode {
+		return
+	}
+	for _, key := range []string{"id", "topic"} {
+		if one.lines[key] == 0 {
+			r.add(one.line, "the key %q is missing", key)
+		}
+	}
+	if one.lines["cron"] == 0 && one.lines["every"] == 0 {
+		r.add(one.line, `a recurring record needs the key "cron" or "every"`)
+	} else {
+		r.checkOptions(one)
+	}
+	isSame := func(other *record) bool { return other.jobID == one.jobID }
+	if i := slices.IndexFunc(r.records, isSame); i >= 0 && one.id != "" {
+		r.add(one.lineOf("id"), "line %d already declares the ID %q in this topic", r.records[i].line,
+			one.id)
+	}
+	one.isBroken = len(r.problems) > before
+	r.records = append(r.records, one)
+}
+
+func (r *reader) option(one *record, f field) {
+	text, ok := r.text(f)
+	isDuration := slices.Contains([]string{"every", "jitter", "max-lateness"}, f.key)
+	switch {
+	case !ok:
+	case f.key == "topic":
+		r.isTopicName(f.key, text, f.line)
+		one.topic = text
+	case f.key == "key":
+		one.fields.Key = []byte(text)
+	case f.key == "value":
+		one.fields.Value = []byte(text)
+	case isDuration && strings.Trim(text, "0") != "" && strings.Trim(text, "0123456789") == "":
+		// A header would take it for milliseconds, but people who write 3600 mean an hour.
+		r.add(f.line, "%s: %s has no unit; write one, as in %[2]ss or %[2]sms", f.key, text)
+	default:
+		if f.key == "id" {
+			one.id = string(batch.WithoutQuotes([]byte(text)))
+		}
+		one.fields = withHeader(one.fields, options[f.key], []byte(text))
+	}
+}
+
+func (r *reader) headers(one *record, section field) {
+	for _, f := range r.pairs(section, "content-type", func(name string) string { return name }) {
+		text, ok := r.text(f)
+		switch name := []byte(f.key); {
+		case !ok:
+		case keyOf(f.key) != "":
+			r.add(f.line, "header %s: write the key %q instead", f.key, keyOf(f.key))
+		case f.key == "", f.key == headerOwner, batch.IsControlHeader(name), batch.IsServerHeader(name),
+			batch.IsJobHeader(name):
+			r.add(f.line, "header %q: this name is reserved; choose another", f.key)
+		default:
+			one.fields = withHeader(one.fields, f.key, []byte(text))
+		}
+	}
+}
+
+func (one *record) setOwner(name string) {
+	one.fields = withHeader(one.fields, headerOwner, []byte(name))
+}
+
+// standIns are valid values that replace a rejected recurrence, which other options depend on.
+var standIns = map[string]string{
+	batch.HeaderScheduleCron: "0 0 * * *", batch.HeaderScheduleEvery: "1d",
+}
+
+// checkOptions reports the options that any server would reject. The server's code stops at the
+// first, so each rejected option is replaced or left out, and the check is repeated.
+func (r *reader) checkOptions(one *record) {
+	fields, isReported := one.fields, map[string]bool{}
+	for key, header := range options { // A rejected key has no header.
+		if text := standIns[header]; one.lines[key] != 0 && text != "" && valueOf(fields, header) == nil {
+			fields, isReported[header] = withHeader(fields, header, []byte(text)), true
+		}
+	}
+	for range len(options) {
+		err := stage(fields, staging.Plan{Now: longAgo})
+		rejected, isOption := errors.AsType[*batch.ControlError](err)
+		if err == nil || isOption && isReported[rejected.Header] {
+			return
+		}
+		if r.problems = append(r.problems, one.problemOf(err)); !isOption {
+			return
+		}
+		var value []byte
+		if text := standIns[rejected.Header]; text != "" {
+			value = []byte(text)
+		}
+		fields, isReported[rejected.Header] = withHeader(fields, rejected.Header, value), true
+	}
+}
+
+// problemOf converts an error that names control headers to one that names keys.
+func (one *record) problemOf(err error) problem {
+	p := problem{one.line, err.Error()}
+	if rejected, ok := errors.AsType[*batch.ControlError](err); ok {
+		p = problem{one.lineOf(keyOf(rejected.Header)), rejected.Error()}
+	}
+	for key, header := range options {
+		p.Message = strings.ReplaceAll(p.Message, header, key)
+	}
+	return p
+}
+
+// valueOf returns the value of a header, or nil.
+func valueOf(fields batch.RecordFields, name string) []byte {
+	for _, h := range fields.Headers {
+		if h.Key == name {
+			return h.Value
+		}
+	}
+	return nil
+}
+
+// withHeader returns a copy of a record in which a header is set, or removed if value is nil.
+func withHeader(fields batch.RecordFields, name string, value []byte) batch.RecordFields {
+	fields.Headers = slices.DeleteFunc(slices.Clone(fields.Headers),
+		func(h batch.Header) bool { return h.Key == name })
+	if value != nil {
+		fields.Headers = append(fields.Headers, batch.Header{Key: name, Value: value})
+	}
+	return fields
+}
+
+func encode(fields batch.RecordFields) (batch.Batch, error) {
+	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
+	if err := builder.Append(fields); err != nil {
+		return nil, err
+	}
+	return builder.Build(nil)
+}
+
+// stage checks a new recurring record with the code of a partition's leader.
+func stage(fields batch.RecordFields, leader staging.Plan) error {
+	b, err := encode(fields)
+	if err != nil {
+		return err
+	}
+	leader.InflateLimit = len(b)
+	_, _, err = staging.Stage(nil, b, leader)
+	return err
+}
+
+// job is a record as the server compares it with a pending one.
+type job struct {
+	staging.Declaration // the zero value for a record that does not recur
+	control             batch.Control
+	bytes               int
+}
+
+func jobOf(fields batch.RecordFields) (j job, _ error) {
+	b, err := encode(fields)
+	if err != nil {
+		return j, err
+	}
+	parsed, _, err := batch.ParseRecord(b.Records())
+	if err != nil {
+		return j, err
+	}
+	if j.control, err = staging.ParseControl(parsed, batch.ControlNames{}); err != nil {
+		return j, err
+	}
+	all := staging.Declarations{}
+	err = all.Add(parsed, &j.control, "")
+	j.Declaration, j.bytes = all[string(j.control.ID)], len(b)
+	return j, err
+}
+
+// hasEnded reports whether the record's timetable has no run left. The server forgets a record
+// after its last run, and would start it again.
+func (j *job) hasEnded(now clock.UnixMs) bool {
+	c := j.control
+	c.HasUntil = false
+	next, err := staging.FirstDue(&c, now) // The file was checked, so only the years can be over.
+	if err != nil || j.control.HasUntil && j.control.Until < max(next, now) {
+		return true
+	}
+	if !c.HasCount || !j.hasStart() {
+		return false
+	}
+	if c.Every > 0 {
+		return int64(now-c.Due)/c.Every.Milliseconds() >= int64(c.Count-1) && now > c.Due
+	}
+	cron, err := recur.Parse(string(c.Cron), string(c.Tz))
+	run, ok := c.Start-1, err == nil && c.Count <= countedRunsMax
+	for i := int32(0); ok && i < c.Count && run < now; i++ {
+		run, ok = cron.Next(run)
+	}
+	return ok && run < now
+}
+
+// hasStart reports whether the times of the runs are the same whenever the record is declared.
+func (j *job) hasStart() bool { return j.control.HasTs || j.control.Start != 0 }

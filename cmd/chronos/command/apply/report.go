@@ -1,0 +1,123 @@
+package apply
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+)
+
+// report prints a run. It is also the JSON output.
+type report struct {
+	Name      string   `json:"name,omitempty"`
+	DryRun    bool     `json:"dry_run"`
+	Changes   []change `json:"changes"` // after a failure, those that have taken effect
+	Unchanged int      `json:"unchanged"`
+	Warnings  problems `json:"warnings,omitempty"`
+	Errors    problems `json:"errors,omitempty"`
+
+	printer *output.Printer
+	path    string
+}
+
+// newReport prints the warnings and errors of a plan to notices.
+func newReport(
+	printer *output.Printer, notices io.Writer, path, name string, dryRun bool, p *plan,
+) *report {
+	r := &report{
+		Name: name, DryRun: dryRun, Changes: []change{}, Unchanged: p.unchanged,
+		Warnings: p.warnings.sorted(), Errors: p.errors.sorted(), printer: printer, path: path,
+	}
+	all := slices.Clone(r.Errors)
+	for _, w := range r.Warnings {
+		all.add(w.Line, "warning: %s", w.Message)
+	}
+	for _, one := range all.sorted() {
+		fmt.Fprintf(notices, "%s: %s\n", r.place(one.Line), output.Graphic(one.Message))
+	}
+	return r
+}
+
+func (r *report) place(line int) string {
+	if line == 0 {
+		return r.path
+	}
+	return fmt.Sprintf("%s:%d", r.path, line)
+}
+
+func (c *change) subject() string {
+	text := c.Kind + " " + output.NameCell(c.Name)
+	if c.Kind == kindRecord {
+		text += " in " + c.Topic
+	}
+	return text
+}
+
+var pastTense = map[string]string{
+	queueplan.ActionCreate: "created", queueplan.ActionChange: "changed", actionPrune: "pruned",
+}
+
+func (r *report) add(changes []change) error {
+	if r.Changes = append(r.Changes, changes...); r.printer.JSON {
+		return nil
+	}
+	var text strings.Builder
+	for _, c := range changes {
+		verb, remark := pastTense[c.Action], ""
+		if r.DryRun {
+			verb = "would " + c.Action
+		}
+		switch {
+		case c.Restarts:
+			remark = ", which starts afresh"
+		case c.Kind == kindRecord && c.Action == queueplan.ActionChange:
+			remark = ", which keeps its next run"
+		case c.Kind != kindRecord && c.Topic != "":
+			remark = ", starting at the earliest job of " + c.Topic
+		}
+		fmt.Fprintf(&text, "%s: %s%s\n", verb, c.subject(), remark)
+		for _, e := range c.Edits {
+			values := shown(e.To)
+			if c.Action == queueplan.ActionChange {
+				values = shown(e.From) + " -> " + values
+			}
+			fmt.Fprintf(&text, "  %s: %s\n", output.Graphic(e.Name), values)
+		}
+	}
+	_, err := io.WriteString(r.printer.Out, text.String())
+	return err
+}
+
+func shown(value *string) string {
+	if value == nil {
+		return "(none)"
+	}
+	return output.NameCell(*value)
+}
+
+// finish ends the output, and returns the error of the run.
+func (r *report) finish(err error) error {
+	switch {
+	case r.printer.JSON:
+		if err != nil && len(r.Errors) == 0 {
+			r.Errors.add(0, "%s", usage.OneLine(err))
+		}
+		return cmp.Or(err, r.printer.Object(r))
+	case err != nil:
+		return err
+	}
+	summary := output.CountOf(int64(len(r.Changes)), "change")
+	if len(r.Changes) == 0 {
+		summary = "no changes"
+	}
+	if summary += fmt.Sprintf(", %d unchanged", r.Unchanged); r.DryRun {
+		summary += "\n" + commonflag.NothingChanged
+	}
+	return r.printer.Result(nil, "%s", summary)
+}
