@@ -66,7 +66,7 @@ func cancelJobs(d *shareOperator) []func() {
 		wantBoth("0/1:waiting")
 		d.schedule(1, "e", "e")
 		worker, _, _ := d.startJob([]string{"--count", "1"})
-		d.want("0 dropped; 1 running", cancel("e")...)
+		d.want("1 dropped; 1 running, without a retry "+d.group+": 1 running "+billing.group+": 1 ready", cancel("e")...)
 		_ = worker.Process.Kill()
 		_ = worker.Wait()
 		d.awaitJobs("0/1:waiting")
@@ -74,11 +74,10 @@ func cancelJobs(d *shareOperator) []func() {
 }
 
 // testResentCancellation sends one batch twice, as a producer does after an error. The first time,
-// the group has no backoff in its configs, and so the cancellation does not look for its jobs.
+// the group does not read the topic yet, and so the cancellation does not find its job.
 func testResentCancellation(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers, "chronos.share.retry.backoff.ms=600000")
 	d.schedule(1, "x", "a1")
-	d.work(exitWithSuffix, "a1")
 	id, epoch, err := d.client.ProducerID(testContext(t))
 	if err != nil {
 		t.Fatal(err)
@@ -106,10 +105,9 @@ func testResentCancellation(t *testing.T, brokers []*harness.Server) {
 		})
 		return warning
 	}
-	d.configure("chronos.share.retry.backoff.ms=0")
 	send()
+	d.work(exitWithSuffix, "a1")
 	d.wantJobs("1/0:waiting")
-	d.configure("chronos.share.retry.backoff.ms=600000")
 	d.schedule(1, "x", "b1")
 	d.work(exitWithSuffix, "b1")
 	if warning := send(); strings.Contains(warning, `"x"`) || !strings.Contains(warning, `"y"`) {

@@ -117,7 +117,7 @@ func TestJobControl(t *testing.T) {
 	onNodeAndCluster(t, func(q watchedQueue) {
 		var stories [][]func()
 		for name, story := range map[string]func(*shareOperator) []func(){
-			"states": controlJobs, "redrives": redriveSelectively, "cancels": cancelJobs,
+			"states": controlJobs, "redrives": redriveSelectively, "cancels": cancelJobs, "backlog": cancelInBacklog,
 		} {
 			d := *q.shareOperator
 			d.group, d.topic = name, name

@@ -282,6 +282,7 @@ type readPlan struct {
 	// Keys and schedule IDs are needed from tagsFrom on, and up to tagsEnd unless that is 0.
 	tagsFrom, tagsEnd batch.Offset
 	isAhead           bool // see planAheadLocked
+	isForNames        bool // see planNamesLocked
 }
 
 // plan returns the next read of q, or false if there is nothing more to read.
@@ -304,6 +305,8 @@ func (a *acquisition) plan(q *queue) (r readPlan, ok bool) {
 	r.tagsFrom, r.tagsEnd = available.Next, available.Next+batch.Offset(available.Records+tagsSlack)
 	if r.inspection.Lanes {
 		r.tagsFrom, r.tagsEnd = math.MaxInt64, 0 // The ledger knows the keys of the dealt records.
+	} else if r.inspection.Unique && q.ledger.NeedsScan() {
+		r.tagsFrom = 0 // A retry may finish before the scan has found its schedule ID.
 	}
 	if batches := min(left, available.Contiguous*q.recordBytes) / max(q.batchBytes, 1); batches > 1 {
 		r.bytes = min(left, batches*q.batchBytes+q.batchBytes/readSlack)

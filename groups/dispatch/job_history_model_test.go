@@ -166,7 +166,8 @@ func (h *queueHistory) checkJobHistories() {
 			isPossible, isListed := map[string]bool{
 				"expired": !j.deadline.IsZero() && j.isExpired(got.At.Time()), "overlap": h.mayBeSkipped(j),
 				"cancelled": j.name != "" && j.mayHaveEnded, "operator": j.mayHaveEnded, "retention": j.offset < p.start,
-				"rejected": j.deliveries > 0 && j.mayHaveEnded, "delivery_limit": j.deliveries > 0, "duplicate": j.name != "",
+				"rejected": j.deliveries > 0 && j.mayHaveEnded, "delivery_limit": j.deliveries > 0,
+				"duplicate": j.mayBeDuplicate || h.settings.IsUnique && h.mayBeSkipped(j),
 			}[got.Why]
 			if got.State == dispatch.FateCompleted {
 				isPossible = j.deliveries > 0 && j.mayHaveEnded

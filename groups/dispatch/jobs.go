@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sort"
 	"time"
@@ -59,6 +58,8 @@ type JobPage struct {
 	// The group has not looked at the records from Undelivered up to End yet. They count as ready.
 	Undelivered batch.Offset `json:"Undelivered"`
 	End         batch.Offset `json:"End"`
+	// It has not read the listed offsets from Unread on either, so some of them may not be jobs.
+	Unread batch.Offset `json:"Unread"`
 }
 
 // Jobs lists the unfinished records that the group has looked at, in offset order.
@@ -81,7 +82,10 @@ func (d *Dispatcher) Jobs(
 }
 
 func (g *group) jobsLocked(q *queue, query JobQuery) JobPage {
-	page := JobPage{Undelivered: q.ledger.Next(), End: q.log.End(q.settings.ReadsCommitted)}
+	page := JobPage{
+		Undelivered: q.ledger.Horizon(), End: q.log.End(q.settings.ReadsCommitted),
+		Unread: q.ledger.Next(),
+	}
 	members, at, examined := map[ledger.Owner]string{}, g.d.now(), 0
 	for p := range q.sessions {
 		members[p.session.owner] = p.session.member
@@ -115,7 +119,7 @@ func (d *Dispatcher) RetryJob(
 	ctx context.Context, groupID string, p share.Partition, offset batch.Offset,
 ) error {
 	return d.command(ctx, groupID, p, func(g *group, q *queue) error {
-		if offset >= q.ledger.Next() {
+		if q.ledger.IsUnread(offset) {
 			return q.checkReadable(offset)
 		}
 		return q.ledger.Retry(offset)
@@ -210,48 +214,6 @@ func (g *group) awaitIndexLocked(ctx context.Context, q *queue) error {
 	return cmp.Or(q.dropErr, ctx.Err())
 }
 
-// Cancellation selects the jobs that were scheduled with an ID, and were delivered to their
-// partition before a time.
-type Cancellation struct {
-	ID     []byte       `json:"ID"`
-	Before clock.UnixMs `json:"Before"`
-}
-
-// Cancelled counts the jobs that a Cancellation has reached.
-type Cancelled struct {
-	Dropped int `json:"Dropped"`
-	// Running jobs are held by a worker. They are not retried if that attempt fails.
-	Running int `json:"Running"`
-}
-
-// CancelJobs drops the selected unfinished jobs, and returns a result for each cancellation. It
-// does not reach the records that the group has not looked at yet. It is safe to repeat. The first
-// call for a queue reads all its unfinished records, and that continues in the background if ctx
-// ends.
-func (d *Dispatcher) CancelJobs(
-	ctx context.Context, groupID string, p share.Partition, all []Cancellation, isDryRun bool,
-) ([]Cancelled, error) {
-	byName := map[uint64]ledger.Cancellation{}
-	for _, c := range all {
-		name := hashOf(nameSeed, c.ID)
-		byName[name] = ledger.Cancellation{Before: max(byName[name].Before, c.Before)}
-	}
-	results := make([]Cancelled, len(all))
-	return results, d.command(ctx, groupID, p, func(g *group, q *queue) error {
-		q.ledger.TrackNames()
-		if err := g.awaitIndexLocked(ctx, q); err != nil {
-			return err
-		}
-		counted := maps.Clone(byName)
-		q.ledger.Cancel(counted, isDryRun, d.now())
-		for i, c := range all {
-			one := counted[hashOf(nameSeed, c.ID)]
-			results[i] = Cancelled{one.Dropped, one.Running}
-		}
-		return nil
-	})
-}
-
 // command runs f under group.mu with the loaded queue of a partition, and then waits for the
 // coordinator. If another claim or a reset has outdated the queue, it starts again with a new one.
 // After ErrNotStored, the change may still take effect.
@@ -281,7 +243,7 @@ func (d *Dispatcher) tryCommand(
 	q.commands++
 	defer func() {
 		at := d.now()
-		q.commands, q.keptUntil = q.commands-1, at.Running+keptFor
+		q.commands, q.keptUntil = q.commands-1, max(q.keptUntil, at.Running+keptFor)
 		g.reconcileLocked(q, at)
 	}()
 	g.checkTokenLocked(q, d.now())

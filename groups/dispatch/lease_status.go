@@ -2,8 +2,9 @@ package dispatch
 
 import "github.com/chronosdb/chronosdb/groups/share"
 
-// inheritedMax limits the inherited locks that one response lists.
-const inheritedMax = 256
+// inheritedMax limits the inherited locks that one response lists, and cancelledMax the
+// cancelled ones, of which a worker of the chronos command cannot hold more.
+const inheritedMax, cancelledMax = 256, 4096
 
 // LeaseStatus returns what the response must tell a member whose session has a lease. The caller
 // calls it after Finish.
@@ -16,6 +17,9 @@ func (c *Call) LeaseStatus() (status share.LeaseStatus) {
 	}
 	s.outlastsConnection = g.d.isStopping()
 	status.IsStopping = s.outlastsConnection
+	if c.isRenewal {
+		status.Cancelled = c.cancelledLocked()
+	}
 	for _, p := range s.order {
 		if !p.holds() || p.withoutInherited == p.queue.token || c.authorize(p.partition) != nil {
 			continue
@@ -32,4 +36,18 @@ func (c *Call) LeaseStatus() (status share.LeaseStatus) {
 		}
 	}
 	return status
+}
+
+func (c *Call) cancelledLocked() (all []share.Lock) {
+	for _, p := range c.session.order {
+		if !p.holds() || c.authorize(p.partition) != nil {
+			continue
+		}
+		for offset := range p.queue.ledger.Cancelled(c.session.owner) {
+			if len(all) < cancelledMax {
+				all = append(all, share.Lock{Partition: p.partition, Offset: offset})
+			}
+		}
+	}
+	return all
 }

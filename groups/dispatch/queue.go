@@ -81,11 +81,12 @@ type queue struct {
 	isVisited          bool // claim the partition even without sessions
 	isScanning         bool
 	isBehind           bool // the last read ahead has not reached the end of the log
+	mayIndexNames      bool // the ledgers use less than namesBytesMax
 	// The queue stays without sessions while commands are running, and until keptUntil.
 	commands  int
 	keptUntil time.Duration
 
-	reportAt, fullLogAt time.Duration // earliest times of the next warnings; see report.go
+	reportAt, fullLogAt, unsearchedLogAt time.Duration // earliest times of the next warnings
 
 	timer   clock.Timer
 	armedAt time.Duration // when the timer fires, or 0
@@ -211,7 +212,8 @@ func (q *queue) saveMemory(used int64) bool {
 	if used >= ledgerBytesMax/2 && q.ledger.HoldsKeys() {
 		q.settings.WaitingMax = min(q.settings.WaitingMax, ledger.WaitingMaxSmall)
 	}
-	return used >= ledgerBytesMax && q.ledger.ForgetFinishedRuns()
+	q.mayIndexNames = used < namesBytesMax
+	return used >= ledgerBytesMax && (q.ledger.ForgetNames() || q.ledger.ForgetFinishedRuns())
 }
 
 // reconcileLocked starts the work that follows from a change of the queue. It updates the metrics,
@@ -242,11 +244,11 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 	}
 	// A queue without sessions can be dropped once the coordinator has stored all its changes. It
 	// waits for leases and the locks of departed members, which a new queue would start again, and
-	// for the rate limits of keys, which it would forget.
+	// for the rate limits of keys and a search for duplicates, which it would forget.
 	hasWork := q.isVisited
 	if q.ledger != nil {
 		hasWork = q.durableSerial < q.targetSerial() || q.isDeadLettering ||
-			q.ledger.HasRecentStarts() ||
+			q.ledger.HasRecentStarts() || q.isScanning && q.settings.IsUnique ||
 			q.ledger.AcquiredBy(ledger.Departed)+q.ledger.Leased() > 0
 	}
 	switch {
@@ -260,7 +262,11 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 
 // needsScanner reports whether scanLoop has to be started.
 func (q *queue) needsScanner() bool {
-	return (q.ledger.NeedsScan() || q.isBehind) && !q.isScanning && len(q.sessions)+q.commands > 0
+	if q.isScanning || len(q.sessions)+q.commands == 0 {
+		return false
+	}
+	_, needsNames := q.planNamesLocked()
+	return q.ledger.NeedsScan() || q.isBehind || needsNames
 }
 
 // scheduleWriteLocked adds q to the queues that the writer goroutine sends to the coordinator.

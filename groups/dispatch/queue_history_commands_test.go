@@ -48,8 +48,8 @@ func (h *queueHistory) operate(m *member) {
 
 func (h *queueHistory) setPaused(on bool) {
 	h.tracef("paused: %v", on)
-	h.settings.IsPaused, h.pauses = on, h.pauses+1
-	h.fence.Add(1)
+	h.pauses++
+	h.harness.setPaused(on)
 }
 
 // command starts a command at a broker that believes it leads p. It calls confirm on success.
@@ -94,18 +94,29 @@ func (h *queueHistory) drop(p *partition, j *queueJob) {
 func (h *queueHistory) cancel(p *partition, id string) {
 	before := time.Now().Add(-time.Duration(h.rng.IntN(2)) * 5 * time.Second)
 	named := h.all(func(j *queueJob) bool { return j.part == p.key.Index && j.name == id && j.appendedAt.Before(before) })
-	var reached []*queueJob
+	var delivered []*queueJob
 	for _, j := range named {
-		if j.mayHaveEnded = true; j.deliveries > 0 {
-			reached = append(reached, j)
+		if j.mayHaveEnded, j.mayBeCancelled = true, true; j.deliveries > 0 {
+			delivered = append(delivered, j)
 		}
 	}
+	// A server confirms its leadership first. The harness does not, so a deposed leader misses jobs.
+	reached, leader := named, p.leader.d
 	h.command(p, "cancel", id, func(ctx context.Context, d *dispatch.Dispatcher) error {
+		if d != leader {
+			reached = nil
+		}
 		_, err := d.CancelJobs(ctx, groupID, p.key,
 			[]dispatch.Cancellation{{ID: []byte(id), Before: clock.ToMs(before)}}, false)
 		return err
 	}, func() {
 		for _, j := range reached {
+			if j.isCancelled = true; !j.isGone && j.deliveries == 0 {
+				h.seen["cancelled in the backlog"]++
+			}
+			j.isGone = true
+		}
+		for _, j := range delivered {
 			j.isGone = true
 			h.seen["cancelled"]++
 		}

@@ -37,6 +37,7 @@ func TestQueueHistories(t *testing.T) {
 		}
 		limits.HasNoBurst, s.IsExact = rng.IntN(3) == 0, rng.IntN(3) == 0
 		s.Keys = randomKeyRules(rng, limits.HasNoBurst)
+		s.IsUnique = seed%3 == 0
 		withHarness(t, s, func(w *harness) {
 			if w.policy.Limits = limits; rng.IntN(4) == 0 {
 				w.prioritize(0, 0)
@@ -49,7 +50,7 @@ func TestQueueHistories(t *testing.T) {
 		"accepted", "after its key", "expired", "skipped", "dropped", "cancelled", "retried now", "refused commands",
 		"at the concurrency limit", "refused starts", "priority probes", "pauses", "leader changes",
 		"turn probes", "at the limit of a key", "starts under the rate of a key", "adopted", "stale receipts",
-		"settled at a new leader", "put off",
+		"settled at a new leader", "put off", "cancelled in the backlog", "duplicates", "after its ID",
 	} {
 		if played >= 100 && seen[what] == 0 {
 			t.Errorf("no history has %q", what)
@@ -80,6 +81,9 @@ type queueJob struct {
 	retries   int       // RetryJob commands that were sent
 	// skippedAt is the number of claims at which the job is known to overlap an earlier run, or 0.
 	skippedAt int
+	// mayBeCancelled means that a cancellation was sent, and isCancelled that it was confirmed.
+	mayBeCancelled, isCancelled bool
+	mayBeDuplicate              bool
 }
 
 func (j *queueJob) isRunning() bool { return j.worker != nil && time.Now().Before(j.lockEnd) }
@@ -210,9 +214,9 @@ func (h *queueHistory) produce(p *partition) {
 func (h *queueHistory) append(p *partition, specs ...jobSpec) {
 	jobs := &h.jobs[p.key.Index]
 	for i, s := range specs {
-		*jobs = append(*jobs, &queueJob{
-			jobSpec: s, part: p.key.Index, offset: p.end + batch.Offset(i), appendedAt: time.Now(),
-		})
+		j := &queueJob{jobSpec: s, part: p.key.Index, offset: p.end + batch.Offset(i), appendedAt: time.Now()}
+		j.mayBeDuplicate = h.mayBeDuplicate(j)
+		*jobs = append(*jobs, j)
 	}
 	if len(specs) > 0 {
 		h.tracef("partition %d gets %v at %d", p.key.Index, specs, p.end)
@@ -381,7 +385,7 @@ func (h *queueHistory) acknowledge(j *queueJob, a ledger.Ack, closes bool) func(
 		case a.Types[0] != ledger.Release:
 			j.isGone = true
 			for _, next := range later {
-				if next != nil && j.overlap == batch.OverlapSkip && next.overlap == batch.OverlapSkip {
+				if next != nil && h.excludes(j, next) && !h.mayHaveFreedID(j) {
 					next.skippedAt = claims
 				}
 			}
@@ -398,7 +402,8 @@ func (h *queueHistory) sharesKey(a, b *queueJob) bool {
 }
 
 func (h *queueHistory) mayBeFinished(j *queueJob) bool {
-	return j.mayHaveEnded || j.count >= h.settings.DeliveryLimit || j.isExpired(time.Now()) || h.mayBeSkipped(j)
+	return j.mayHaveEnded || j.count >= h.settings.DeliveryLimit || j.isExpired(time.Now()) || h.mayBeSkipped(j) ||
+		j.mayBeDuplicate && j.deliveries == 0
 }
 
 func (h *queueHistory) mayBeSkipped(j *queueJob) bool {
@@ -410,7 +415,7 @@ func (h *queueHistory) delivered(m *member, j *queueJob, count int16) {
 	h.checkLease(j, count)
 	h.checkKeyConcurrency(j)
 	for _, other := range h.all(func(other *queueJob) bool { return other.part == j.part }) {
-		isRun := j.overlap == batch.OverlapSkip && other.overlap == batch.OverlapSkip
+		isRun := h.excludes(other, j) && !(other.offset < j.offset && h.mayHaveFreedID(other))
 		switch {
 		case !isRun && !h.sharesKey(j, other):
 		case other.isRunning():
@@ -419,6 +424,8 @@ func (h *queueHistory) delivered(m *member, j *queueJob, count int16) {
 			h.fail(j, "offset %d has overtaken the job", other.offset)
 		case other.offset < j.offset && !h.mayBeFinished(other):
 			h.fail(j, "offset %d is unfinished", other.offset)
+		case other.offset < j.offset && other.deliveries > 0 && h.isUnique(j) && isRun:
+			h.seen["after its ID"]++
 		case other.offset < j.offset && other.deliveries > 0:
 			h.seen["after its key"]++
 		}
@@ -501,6 +508,8 @@ func (h *queueHistory) finish() {
 			h.seen["expired"]++
 		case h.mayBeSkipped(j):
 			h.seen["skipped"]++
+		case j.mayBeDuplicate:
+			h.seen["duplicates"]++
 		}
 	}
 	h.checkRates()

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"hash/maphash"
 	"slices"
 
@@ -70,6 +71,10 @@ func tagOf(
 		if b.HasJobOptions() && b.IsDelivery() { // A redriven run was asked for, and overlaps nothing.
 			addOverlap(&t, o)
 		}
+		if in.Unique {
+			t.Name = cmp.Or(t.Name, t.Series)
+			t.Series = t.Name
+		}
 	}
 	ok = t != ledger.Tag{}
 	t.Offset = offset
@@ -104,8 +109,9 @@ func (g *group) readOffer(q *queue, r readPlan, buffer *[]byte) (o ledger.Offer,
 	return offerOf(*buffer, r, aborted, g.id)
 }
 
-// scanLoop completes the index of a queue's ledger, and reads ahead while the queue is behind. It
-// runs on its own goroutine, and exits when both are done or the queue is dropped.
+// scanLoop completes the index of a queue's ledger, reads ahead while the queue is behind, and
+// looks for duplicates in the backlog. It runs on its own goroutine, and exits when all is done or
+// the queue is dropped.
 func (g *group) scanLoop(q *queue) {
 	var buffer []byte
 	for pause := letterBackoffMin; ; {
@@ -115,14 +121,7 @@ func (g *group) scanLoop(q *queue) {
 		}
 		o, err := g.readOffer(q, r, &buffer)
 		if err == nil {
-			g.mu.Lock()
-			mustWait := !r.isAhead && q.ledger.Scan(o)
-			if r.isAhead {
-				g.reachAheadLocked(q, r, o)
-				g.reconcileLocked(q, g.d.now())
-			}
-			g.unlock()
-			if pause = letterBackoffMin; !mustWait {
+			if pause = letterBackoffMin; !g.applyScan(q, r, o) {
 				continue
 			}
 		}
@@ -138,6 +137,24 @@ func (g *group) scanLoop(q *queue) {
 	}
 }
 
+// applyScan passes the result of a read to the ledger. See ledger.Scan for mustWait.
+func (g *group) applyScan(q *queue, r readPlan, o ledger.Offer) (mustWait bool) {
+	g.mu.Lock()
+	defer g.unlock()
+	switch {
+	case r.isAhead:
+		g.reachAheadLocked(q, r, o)
+	case r.isForNames:
+		q.ledger.AddNames(o)
+		q.wake() // Nobody has to wait for the end of this search.
+		g.notifyWaitersLocked()
+	default:
+		return q.ledger.Scan(o)
+	}
+	g.reconcileLocked(q, g.d.now())
+	return false
+}
+
 // nextScan returns the next read of scanLoop, or false if the goroutine should exit.
 func (g *group) nextScan(q *queue) (r readPlan, ok bool) {
 	g.mu.Lock()
@@ -146,13 +163,20 @@ func (g *group) nextScan(q *queue) (r readPlan, ok bool) {
 		r.from, ok = q.ledger.NextScan()
 		r.end, r.inspection = q.ledger.Next(), q.ledger.Inspection()
 	}
-	if !ok && q.isBehind && q.dropErr == nil {
+	// Fetches do not read ahead while this goroutine runs, so that goes before a search.
+	search, needsNames := q.planNamesLocked()
+	if !ok && (q.isBehind || needsNames) && q.dropErr == nil {
 		r, ok = g.planAheadLocked(q)
 		q.isBehind = ok
 	}
+	if !ok {
+		r, ok = search, needsNames
+	}
 	if q.isScanning = ok; !ok {
 		q.wake()
-		g.notifyWaitersLocked()
+		if g.notifyWaitersLocked(); q.settings.IsUnique {
+			g.reconcileLocked(q, g.d.now()) // The queue may have stayed only for this goroutine.
+		}
 	}
 	return r, ok
 }

@@ -122,8 +122,10 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 		}
 	}
 	if start > l.next {
-		l.countDropped(l.next, start-1, share.DropRetention, at)
-		l.next, l.isDirty = start, true
+		for span := range l.unreadIn(l.next, start) {
+			l.countDropped(span.First, span.Last, share.DropRetention, at)
+		}
+		l.advance(start)
 	}
 	if l.totals.Dropped == before {
 		return false

@@ -195,8 +195,10 @@ func (l *Ledger) skip(from, end batch.Offset, at Moment) {
 		}
 	}
 	if end > l.next {
-		l.totals.Skipped += int64(end - l.next)
-		l.next, l.isDirty = end, true
+		for span := range l.unreadIn(l.next, end) {
+			l.totals.Skipped += span.Len()
+		}
+		l.advance(end)
 	}
 }
 
@@ -215,6 +217,7 @@ func (t *acquisition) acquireRetries(first, last batch.Offset) bool {
 		}
 		if tag != nil && tag.Series != 0 {
 			t.l.index.addRun(tag) // The run may finish before a scan has reached it.
+			t.l.findDuplicates(tag)
 		}
 		isSuspect := e.isSuspect()
 		if !t.canAcquire() || isSuspect && t.w.HasSome {
@@ -263,7 +266,8 @@ func (t *acquisition) lock(e *entry, tag *Tag) {
 		t.l.deadlines[e.offset] = min(tag.Deadline, never-1)
 	}
 	e.isExclusive = t.l.rules.LimitsConcurrency || tag != nil && (tag.Key != 0 || tag.Series != 0) ||
-		t.l.rules.OrdersByKey && t.l.index.mayHoldKey(e.offset)
+		t.l.rules.OrdersByKey && t.l.index.mayHoldKey(e.offset) ||
+		t.l.rules.IsUnique && t.l.index.holdings[e.offset].series != 0
 	if t.l.lanes != nil && t.l.lanes.begin(e.offset) {
 		e.isExclusive = true
 	}

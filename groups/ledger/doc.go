@@ -17,6 +17,9 @@
 // It becomes Released when that record is Done or dead (see index.go and order.go). If the keys
 // take turns, a Released record also waits for the turn of its key (see turns.go and lanes.go).
 //
+// A cancelled record and a duplicate become Done at once, even before the group has read them (see
+// cancel.go, unique.go and unread.go).
+//
 // A [Ledger] has no mutex, reads no clock and does no I/O. It tracks only unfinished records, which
 // have been delivered but are not Done. A record that keeps failing therefore does not block later
 // records. [Ledger.Change] returns the changes to store, and ../dispatch/DESIGN.md explains which

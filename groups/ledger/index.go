@@ -5,7 +5,7 @@ import (
 )
 
 // These are the approximate sizes of the index's elements, with the overhead of their maps.
-const holdingBytes, chainBytes, seriesBytes, offsetBytes, nameBytes = 48, 80, 64, 8, 24
+const holdingBytes, chainBytes, seriesBytes, offsetBytes = 48, 80, 64, 8
 
 // Tag holds what the ledger needs to know of a record's content. The hashes are 0 if they do not
 // apply.
@@ -39,11 +39,6 @@ type index struct {
 	finishedSeries []seriesEnd
 	logEnd         batch.Offset
 
-	// names lists the records with a schedule ID if tracksNames is set. It includes finished records
-	// until it is pruned.
-	names       []name
-	tracksNames bool
-
 	// The unfinished records from scanFrom up to scanTo are not in the index yet. needsKeys means that
 	// no new record can be delivered before they are.
 	scanFrom, scanTo batch.Offset
@@ -60,7 +55,8 @@ type chain struct {
 	blocked []batch.Offset
 }
 
-// series is the state of one recurring job whose overlapping runs are dropped.
+// series is the state of one recurring job whose overlapping runs are dropped, or of one schedule
+// ID in a group with unique jobs.
 type series struct {
 	unfinished int32
 	// skipBelow is where the log ended when the last run finished.
@@ -70,12 +66,6 @@ type series struct {
 type seriesEnd struct {
 	series    uint64
 	skipBelow batch.Offset
-}
-
-type name struct {
-	offset batch.Offset
-	hash   uint64
-	at     batch.UnixMs
 }
 
 func (x *index) isComplete() bool { return x.scanFrom >= x.scanTo }
@@ -91,8 +81,7 @@ func (x *index) mayHoldKey(offset batch.Offset) bool {
 
 func (x *index) bytes() int64 {
 	return int64(len(x.holdings)*holdingBytes + len(x.chains)*chainBytes +
-		(len(x.series)+len(x.finishedSeries))*seriesBytes + (x.chained+len(x.unblocked))*offsetBytes +
-		len(x.names)*nameBytes)
+		(len(x.series)+len(x.finishedSeries))*seriesBytes + (x.chained+len(x.unblocked))*offsetBytes)
 }
 
 // overlaps reports whether a run was appended while an earlier run of its series was unfinished.
@@ -107,9 +96,6 @@ func (x *index) overlaps(t *Tag) bool {
 // add enters an unfinished record. If mayBlock is set and another record holds its key, the record
 // is queued behind that one, and add returns true.
 func (x *index) add(t *Tag, mayBlock bool) (isBlocked bool) {
-	if t.Name != 0 {
-		x.names = append(x.names, name{t.Offset, t.Name, t.At})
-	}
 	if t.Series != 0 {
 		x.addRun(t)
 	}

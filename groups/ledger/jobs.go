@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -40,11 +39,12 @@ type Jobs struct {
 	IsCancelled bool
 }
 
-// Next returns the first offset that the ledger has not seen. Later records are ready, unless they
-// turn out to be blocked.
+// Next returns the first offset that the ledger has not read. Later records are ready, unless they
+// turn out to be blocked, or have been dropped below the Horizon.
 func (l *Ledger) Next() batch.Offset { return l.next }
 
-// Jobs yields the unfinished records from first up to end. The ledger must not change meanwhile.
+// Jobs yields the unfinished records from first up to end, and the unread offsets below the
+// Horizon. The ledger must not change meanwhile.
 func (l *Ledger) Jobs(first, end batch.Offset, at Moment) iter.Seq[Jobs] {
 	return func(yield func(Jobs) bool) {
 		for span, e := range l.unfinished(first, end) {
@@ -63,6 +63,11 @@ func (l *Ledger) Jobs(first, end batch.Offset, at Moment) iter.Seq[Jobs] {
 				j.State, j.NextAttempt = JobWaiting, span.Due
 			}
 			if !yield(j) {
+				return
+			}
+		}
+		for span := range l.unreadIn(first, min(end, l.Horizon())) {
+			if !yield(Jobs{First: span.First, Last: span.Last, State: JobReady}) {
 				return
 			}
 		}
@@ -154,9 +159,13 @@ func (l *Ledger) dropAll(
 		switch e := l.entryAt(offset); {
 		case e == nil || e.phase.IsDead():
 		case e.phase != share.Acquired:
+			if why == share.DropCancelled {
+				l.freeID(offset)
+			}
 			l.drop(e, why, at)
 			c.Jobs++
 		case marksRunning:
+			l.freeID(offset)
 			e.isCancelled, e.isDirty, l.isDirty = true, true, true
 			c.Running++
 		}
@@ -197,67 +206,4 @@ func (l *Ledger) Reach(o Offer, last batch.Offset, at Moment) {
 		}
 	}
 	l.skip(l.next, min(o.End, last+1), at)
-}
-
-// TrackNames makes the index include schedule IDs. Cancel needs that, and a complete index.
-func (l *Ledger) TrackNames() {
-	if !l.index.tracksNames {
-		l.index.tracksNames = true
-		l.resetIndex()
-	}
-}
-
-// Cancellation selects the records of one name that have a timestamp before Before. Cancel counts
-// them in the other fields.
-type Cancellation struct {
-	Before           clock.UnixMs
-	Dropped, Running int
-}
-
-// Cancel drops the selected unfinished records. A record that a member holds is dropped only if its
-// attempt does not succeed. A dry run only counts.
-func (l *Ledger) Cancel(byName map[uint64]Cancellation, isDryRun bool, at Moment) {
-	// The loop visits the whole backlog, and this filter is many times cheaper than a map lookup.
-	var mayMatch [1 << 14]bool
-	for hash := range byName {
-		mayMatch[hash%uint64(len(mayMatch))] = true
-	}
-	var offsets []batch.Offset
-	for _, n := range l.index.names {
-		if !mayMatch[n.hash%uint64(len(mayMatch))] {
-			continue
-		}
-		c, ok := byName[n.hash]
-		if !ok || n.at >= c.Before {
-			continue
-		}
-		for span := range l.unfinished(n.offset, n.offset+1) {
-			if span.Phase == share.Acquired {
-				c.Running++
-			} else if !span.Phase.IsDead() {
-				c.Dropped++
-			}
-		}
-		byName[n.hash], offsets = c, append(offsets, n.offset)
-	}
-	if isDryRun {
-		return
-	}
-	slices.Sort(offsets)
-	l.dropAll(offsets, true, share.DropCancelled, at)
-}
-
-// pruneNames removes the finished records from index.names.
-func (l *Ledger) pruneNames() {
-	rest := l.index.names
-	slices.SortFunc(rest, func(a, b name) int { return cmp.Compare(a.offset, b.offset) })
-	var kept []name
-	for span := range l.unfinished(0, l.next) {
-		for ; len(rest) > 0 && rest[0].offset <= span.Last; rest = rest[1:] {
-			if rest[0].offset >= span.First {
-				kept = append(kept, rest[0])
-			}
-		}
-	}
-	l.index.names = kept
 }

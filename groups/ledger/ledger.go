@@ -68,7 +68,7 @@ type Ledger struct {
 	rules Rules
 	rand  *rand.Rand
 
-	next    batch.Offset // first offset that was never delivered
+	next    batch.Offset // first offset that the ledger has not read
 	entries []entry      // sorted by offset; Done entries stay until the next Change
 	// changedTo is next at the last Change. The next delta has all unfinished records from there on.
 	changedTo batch.Offset
@@ -81,6 +81,11 @@ type Ledger struct {
 	parkedDead int64
 	trimmedTo  batch.Offset
 	ages       []age // ascending, and never empty
+
+	unread unread
+	names  nameIndex
+	// duplicates lists unread records that the next Tick drops.
+	duplicates []batch.Offset
 
 	index index
 	lanes *lanes // nil unless the keys take turns
@@ -114,8 +119,8 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	if grant.Totals != nil {
 		l.totals = *grant.Totals
 	}
+	l.setParked(l.loadUnread(state.With(share.State{Next: l.next})))
 	l.changedTo = l.next
-	l.setParked(state.With(share.State{Next: l.next}))
 	l.resetIndex()
 	// A crash or a leader change has ended the sessions. Their deliveries do not count as attempts.
 	l.load(l.parked.Acquired())
@@ -134,8 +139,12 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 
 // Configure replaces the rules. Existing lock deadlines and backoffs do not change.
 func (l *Ledger) Configure(rules Rules) {
-	wasOrdered, keys := l.rules.OrdersByKey, l.rules.Keys
-	if l.rules = rules; rules.OrdersByKey != wasOrdered || rules.Keys != keys {
+	old := l.rules
+	if l.rules = rules; rules.IsUnique != old.IsUnique {
+		l.ForgetNames() // The search has not looked for duplicates.
+	}
+	if rules.OrdersByKey != old.OrdersByKey || rules.Keys != old.Keys ||
+		rules.IsUnique != old.IsUnique {
 		l.resetIndex()
 	}
 }
@@ -192,6 +201,8 @@ func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
 func (l *Ledger) Tick(at Moment) bool {
 	hasFreed := l.tickLanes(at)
 	hasFreed = l.endTimeouts(at) || hasFreed
+	hasFreed = l.dropDuplicates(at) || hasFreed
+	l.pruneNames()
 	return l.unblock() || hasFreed
 }
 
@@ -281,6 +292,7 @@ func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
 	for _, span := range passed {
 		change.Add(span)
 	}
+	readFrom := l.changedTo
 	l.changedTo, l.events.changed = l.next, len(l.events.all)
 	if cap(kept) > 2*(len(kept)+l.rules.LocksMax) { // Free the memory after a burst of failures.
 		kept = slices.Clone(kept)
@@ -290,9 +302,9 @@ func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
 		l.setParked(l.parked.With(more))
 	}
 	if isSnapshot {
-		return l.parked.With(change.State(l.next)), true
+		return l.withUnread(l.parked.With(change.State(l.next)), true, readFrom), true
 	}
-	return change.State(l.next), false
+	return l.withUnread(change.State(l.next), false, readFrom), false
 }
 
 func (e *entry) span() share.Span {
@@ -350,7 +362,8 @@ func (l *Ledger) Len() int { return len(l.entries) - l.done + int(l.parked.Len()
 
 // Bytes estimates the memory used by the unfinished records.
 func (l *Ledger) Bytes() int64 {
-	bytes := int64(len(l.entries)-l.done)*entryBytes + l.parked.Bytes() + l.index.bytes()
+	bytes := int64(len(l.entries)-l.done)*entryBytes + l.parked.Bytes() + l.index.bytes() +
+		l.unread.state.Bytes() + int64(l.names.count)*nameBytes
 	if l.lanes != nil {
 		bytes += l.lanes.bytes()
 	}

@@ -212,11 +212,11 @@ func TestBrokersScheduleFinalAttemptsApart(t *testing.T) {
 
 // The run at offset 1 is appended before the one at offset 0 finishes, and the one at 2 afterwards.
 func TestAnOverlappingRunIsSkippedWhileTheIndexIsRebuilt(t *testing.T) {
-	ordered := rules
-	ordered.OrdersByKey = true
+	ordered, unique := rules, rules
+	ordered.OrdersByKey, unique.IsUnique = true, true
 	for cause, reset := range map[string]func(*Ledger){
-		"cancellation": (*Ledger).TrackNames,
-		"ordering":     func(l *Ledger) { l.Configure(ordered) },
+		"unique jobs": func(l *Ledger) { l.Configure(unique) },
+		"ordering":    func(l *Ledger) { l.Configure(ordered) },
 	} {
 		for _, order := range [][]string{
 			{"finish", "reset", "scan"}, {"reset", "finish", "scan"}, {"reset", "scan", "finish"},

@@ -20,11 +20,16 @@ type Inspection struct {
 	Keys  bool // Tag.Key of every record with a key
 	Names bool // Tag.Name of every record with a schedule ID
 	Lanes bool // Tag.Lane of every record with a key
+	// Unique sets Tag.Series and Tag.Name to the same value in every record that has either.
+	Unique bool
 }
 
 // Inspection returns the tags that the ledger currently needs.
 func (l *Ledger) Inspection() Inspection {
-	return Inspection{Keys: l.rules.OrdersByKey, Names: l.index.tracksNames, Lanes: l.lanes != nil}
+	return Inspection{
+		Keys: l.rules.OrdersByKey, Names: l.rules.IsUnique, Lanes: l.lanes != nil,
+		Unique: l.rules.IsUnique,
+	}
 }
 
 // IsBackedUp reports whether new records have to wait for the next Change.
@@ -34,13 +39,14 @@ func (l *Ledger) IsBackedUp() bool { return l.blocked >= blockedEntriesMax }
 func (l *Ledger) ObserveEnd(end func() batch.Offset) {
 	if x := &l.index; len(x.series) > 0 {
 		x.logEnd = end()
-		x.forgetSeries(l.next)
+		x.forgetSeries(l.decidedTo())
 	}
 }
 
-// HoldsKeys reports whether any unfinished record holds a key or waits in a lane.
+// HoldsKeys reports whether any unfinished record holds a key or a unique ID, or waits in a lane.
 func (l *Ledger) HoldsKeys() bool {
-	return len(l.index.chains) > 0 || l.lanes != nil && len(l.lanes.byKey) > 0
+	return len(l.index.chains) > 0 || l.lanes != nil && len(l.lanes.byKey) > 0 ||
+		l.rules.IsUnique && len(l.index.series) > 0
 }
 
 // ForgetFinishedRuns frees the memory of finished runs, and reports whether there were any. Only
@@ -67,19 +73,21 @@ func (l *Ledger) admit(t *Tag, at Moment) (_ share.Phase, ok bool) {
 		l.index.needsKeys = true
 		return 0, false
 	}
-	l.next, l.isDirty = l.next+1, true
+	l.advance(l.next + 1)
+	phase := share.Released
 	switch {
 	case t == nil:
 	case t.isExpired(at):
 		l.countDropped(t.Offset, t.Offset, share.DropExpired, at)
 		return share.Done, true
 	case l.index.overlaps(t):
-		l.countDropped(t.Offset, t.Offset, share.DropOverlap, at)
+		l.countDropped(t.Offset, t.Offset, l.overlapReason(), at)
 		return share.Done, true
 	case l.index.add(t, true):
-		return share.Blocked, true
+		phase = share.Blocked
 	}
-	return share.Released, true
+	l.findDuplicates(t)
+	return phase, true
 }
 
 // dropExpired drops the expired blocked records among tags. Each would otherwise need a read of its
@@ -118,9 +126,6 @@ func (l *Ledger) unblock() (hasFreed bool) {
 			}
 		}
 	}
-	if len(x.names) > 2*l.Len()+readyMax {
-		l.pruneNames()
-	}
 	return hasFreed
 }
 
@@ -140,16 +145,16 @@ func (l *Ledger) trimIndex(start batch.Offset) {
 	}
 }
 
-// resetIndex removes the keys and names from the index, which then needs a scan. It keeps the runs,
+// resetIndex removes the keys from the index, which then needs a scan. It keeps the runs,
 // because the scan cannot restore one that finishes before the scan reaches it.
 func (l *Ledger) resetIndex() {
 	old := l.index
 	l.index = index{
 		holdings: map[batch.Offset]holding{}, chains: map[uint64]chain{}, series: map[uint64]series{},
-		finishedSeries: old.finishedSeries, logEnd: old.logEnd, tracksNames: old.tracksNames,
+		finishedSeries: old.finishedSeries, logEnd: old.logEnd,
 		scanFrom: l.start(), scanTo: l.next,
 		needsKeys: l.rules.OrdersByKey || l.blocked > 0 || l.parked.Stats(never).Blocked > 0 ||
-			l.rules.Keys.takeTurns(),
+			l.rules.Keys.takeTurns() || l.rules.IsUnique,
 	}
 	l.resetLanes()
 	maps.Copy(l.index.series, old.series)
@@ -161,10 +166,8 @@ func (l *Ledger) resetIndex() {
 }
 
 // NeedsScan reports whether the index has to be completed with NextScan and Scan. A group that uses
-// no keys and no cancellations never needs that.
-func (l *Ledger) NeedsScan() bool {
-	return !l.index.isComplete() && (l.index.needsKeys || l.index.tracksNames)
-}
+// no keys and no unique jobs never needs that.
+func (l *Ledger) NeedsScan() bool { return !l.index.isComplete() && l.index.needsKeys }
 
 // NextScan returns the offset from which Scan needs an offer, or false if the index is complete.
 func (l *Ledger) NextScan() (batch.Offset, bool) {
@@ -197,6 +200,10 @@ func (l *Ledger) Scan(o Offer) (mustWait bool) {
 		isBlocked := span.Phase == share.Blocked
 		for offset := span.First; offset <= span.Last; offset++ {
 			t := tags.at(offset)
+			if t != nil && e != nil && e.isCancelled && l.rules.IsUnique {
+				t.Series = 0 // See freeID.
+			}
+			l.findDuplicates(t)
 			if (t == nil || !x.add(t, isBlocked)) && isBlocked {
 				x.unblocked = append(x.unblocked, offset)
 			}

@@ -11,6 +11,10 @@ import (
 // store large states.
 const WaitingMax, WaitingMaxSmall = 2_000_000, 20_000
 
+// BacklogMax is the usual Rules.BacklogMax, and stays below the number of records that a stored
+// state can have. BacklogMaxSmall goes with WaitingMaxSmall.
+const BacklogMax, BacklogMaxSmall = 4_000_000, 100_000
+
 // Rules is the delivery configuration of a group for one topic.
 type Rules struct {
 	Lock          time.Duration // acquisition lock timeout
@@ -19,6 +23,8 @@ type Rules struct {
 	// WaitingMax is how many records may be blocked, or wait for a retry or a dead letter. No new
 	// records are delivered while LocksMax + WaitingMax records are unfinished.
 	WaitingMax int
+	// BacklogMax is how many unfinished and unread records may come before one that is cancelled.
+	BacklogMax int
 	CanRenew   bool
 	// WritesDeadLetters means that a rejected or exhausted record is written to the dead-letter topic
 	// before it is archived.
@@ -29,6 +35,8 @@ type Rules struct {
 	// LimitsConcurrency makes every lock exclusive; see entry.isExclusive.
 	LimitsConcurrency bool
 	Keys              KeyRules
+	// IsUnique drops a record that was appended while one with its schedule ID was unfinished.
+	IsUnique bool
 }
 
 // Backoff configures the delay before a record is retried after a release or a lock expiry.

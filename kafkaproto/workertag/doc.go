@@ -9,6 +9,9 @@
 //	1 byte     bit 0 is set if the broker is stopping
 //	28 bytes   for each inherited lock: the topic ID, the partition and the offset
 //
+// Tag 17230 in the response to a renewal has the same 28 bytes for each lock whose job has been
+// cancelled.
+//
 // Tag 17229 in a ShareGroupHeartbeat request is empty, and means that the worker's brake is
 // engaged.
 package workertag

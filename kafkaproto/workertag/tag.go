@@ -12,6 +12,7 @@ import (
 
 const (
 	leaseNumber, brakeNumber = 0x434c, 0x434d
+	cancelledNumber          = 0x434e
 	leaseBytes, lockBytes    = 4, 28
 	stoppingBit              = 1
 )
@@ -44,12 +45,19 @@ func SetStatus(tags *kmsg.Tags, s share.LeaseStatus) {
 	if s.IsStopping {
 		value[0] = stoppingBit
 	}
-	for _, l := range s.Inherited {
+	tags.Set(leaseNumber, appendLocks(value, s.Inherited))
+	if len(s.Cancelled) > 0 {
+		tags.Set(cancelledNumber, appendLocks(nil, s.Cancelled))
+	}
+}
+
+func appendLocks(value []byte, locks []share.Lock) []byte {
+	for _, l := range locks {
 		value = append(value, l.Partition.Topic[:]...)
 		value = binary.BigEndian.AppendUint32(value, uint32(l.Partition.Index))
 		value = binary.BigEndian.AppendUint64(value, uint64(l.Offset))
 	}
-	tags.Set(leaseNumber, value)
+	return value
 }
 
 // Status returns the status in the tags of a response, or nil if the broker ignores leases.
@@ -58,13 +66,20 @@ func Status(tags *kmsg.Tags) *share.LeaseStatus {
 	if len(value) == 0 {
 		return nil
 	}
-	s := &share.LeaseStatus{IsStopping: value[0]&stoppingBit != 0}
-	for rest := value[1:]; len(rest) >= lockBytes; rest = rest[lockBytes:] {
+	cancelled, _ := find(tags, cancelledNumber)
+	return &share.LeaseStatus{
+		IsStopping: value[0]&stoppingBit != 0,
+		Inherited:  readLocks(value[1:]), Cancelled: readLocks(cancelled),
+	}
+}
+
+func readLocks(value []byte) (locks []share.Lock) {
+	for rest := value; len(rest) >= lockBytes; rest = rest[lockBytes:] {
 		p := share.Partition{Topic: [16]byte(rest), Index: int32(binary.BigEndian.Uint32(rest[16:]))}
 		offset := batch.Offset(binary.BigEndian.Uint64(rest[20:]))
-		s.Inherited = append(s.Inherited, share.Lock{Partition: p, Offset: offset})
+		locks = append(locks, share.Lock{Partition: p, Offset: offset})
 	}
-	return s
+	return locks
 }
 
 // SetBraking marks a heartbeat as that of a worker whose brake is engaged.

@@ -42,6 +42,10 @@ func NewQueue(c clock.Clock) *cobra.Command {
 	cmd.AddCommand(queue.NewCreate(c), s.newQueueList(), s.newQueueDelete())
 	for _, one := range append(s.jobs().Commands(),
 		s.newDescribe(), s.newRedrive(), s.jobs().NewPurge(), s.newWork(), s.newPush()) {
+		// The workers of chronos share were released without this, and keep their default.
+		if f := one.Flags().Lookup(stopCancelledFlag); f != nil && f.Value.Set("true") == nil {
+			f.DefValue = "true"
+		}
 		cmd.AddCommand(s.forQueue(one))
 	}
 	return cmd

@@ -96,6 +96,9 @@ func limitsText(l *httpapi.ShareLimits) string {
 	if l.KeyFairness {
 		parts = append(parts, "fair")
 	}
+	if l.Unique {
+		parts = append(parts, "unique")
+	}
 	if l.KeyOrdering {
 		parts = append(parts, "ordered by key")
 	}

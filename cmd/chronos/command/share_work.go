@@ -129,11 +129,14 @@ func (f *deferFlags) check(cmd *cobra.Command) error {
 // jobTimeoutMax limits --timeout.
 const jobTimeoutMax = 365 * 24 * time.Hour
 
+const stopCancelledFlag = "stop-cancelled"
+
 // workerFlags holds the flags that chronos share work and chronos share push have in common.
 type workerFlags struct {
 	count, concurrency int64
 	timeout            time.Duration
 	hasNoBrake         bool // only chronos share push has a brake
+	stopsCancelled     bool
 }
 
 // register adds the flags to cmd, with the current values as their defaults.
@@ -143,6 +146,8 @@ func (f *workerFlags) register(cmd *cobra.Command, timeoutMin time.Duration, tim
 	cmd.Flags().Var(flagvalue.Duration(&f.timeout, timeoutMin, jobTimeoutMax), "timeout", timeoutUsage)
 	cmd.Flags().Int64VarP(&f.count, "count", "n", 0,
 		"stop after this many deliveries, whatever their outcome")
+	cmd.Flags().BoolVar(&f.stopsCancelled, stopCancelledFlag, false,
+		"abort a running job when it is cancelled, instead of letting it finish")
 }
 
 // check validates the flags, and the arguments GROUP TOPIC...
@@ -188,7 +193,7 @@ func (s *shareCommand) runWorker(
 	return s.workerError(group, worker.Run(cmd.Context(), worker.Options{
 		Client: client, Clock: s.clock, Group: group, Topics: names[1:], Handler: handler,
 		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,
-		Signals: signals, Log: cmd.ErrOrStderr(),
+		Signals: signals, Log: cmd.ErrOrStderr(), StopsCancelled: f.stopsCancelled,
 		DeliveryLimit: func(ctx context.Context) int {
 			return kafkaClient{kgo: client}.deliveryLimit(ctx, group)
 		},

@@ -18,7 +18,7 @@ import (
 const summaryBytesMax = 512
 
 // Handler processes a job. It is called concurrently, and must return soon after ctx ends. That
-// happens when the lock is lost, at the timeout, and at a second signal.
+// happens when the lock is lost, at the timeout, at a second signal, and at a cancellation.
 type Handler func(ctx context.Context, j *Job) Result
 
 // Job is one delivery of a record.
@@ -126,6 +126,7 @@ type job struct {
 	lease       lease
 	hasWarned   bool  // about a failed renewal
 	lost        error // why the lock is lost, or nil
+	isCancelled bool  // the broker has said that it will not retry the job
 	isVoid      bool  // no acknowledgement may be sent; see rule 3 in the package comment
 	// isAlone means that the job shares no request with another job of its partition. A broker refuses
 	// all acknowledgements of a partition if one is for a lost lock, and does not tell which.
@@ -149,6 +150,7 @@ func (j *job) id() recordID { return recordID{partition{j.TopicID, j.Partition},
 var (
 	errTimedOut    = errors.New("the job has timed out")
 	errInterrupted = errors.New("interrupted by a second signal")
+	errCancelled   = errors.New("cancelled")
 )
 
 // start hands a job to a slot's goroutine. Rule 1 guarantees room in the channel.
@@ -200,8 +202,24 @@ func (w *worker) handleResult(j *job, result Result) {
 		w.forget(j)
 		return
 	}
-	w.applyBrake(j, &result)
+	if result.WasAborted && j.isCancelled && w.StopsCancelled {
+		j.isFinal, result.Summary = false, errCancelled.Error() // That is no sign of an outage.
+	} else {
+		w.applyBrake(j, &result)
+	}
 	w.finish(j, result)
+}
+
+// noteCancellation applies a broker's notice that a job has been cancelled. j may be nil.
+func (w *worker) noteCancellation(j *job) {
+	if j == nil || j.phase != running || j.isCancelled {
+		return
+	}
+	if j.isCancelled = true; w.StopsCancelled {
+		j.cancel(errCancelled)
+	} else {
+		w.logf("%s: cancelled; it may finish, but is not retried", j)
+	}
 }
 
 // finish queues the acknowledgement of a job.

@@ -111,6 +111,10 @@ func (w *worker) handleLeaseStatus(s *session, r *request, status *share.LeaseSt
 			j.isAdrift = true
 		}
 	}
+	for _, l := range status.Cancelled {
+		id := recordID{partition{l.Partition.Topic, l.Partition.Index}, int64(l.Offset)}
+		w.noteCancellation(w.latest[id])
+	}
 	// The worker has no job for a lock whose delivery it has not received, or has aborted.
 	for _, l := range status.Inherited {
 		id := recordID{partition{l.Partition.Topic, l.Partition.Index}, int64(l.Offset)}

@@ -77,6 +77,9 @@ func (w *worker) settle(j *job, err error) {
 	if j.result.usesNoAttempt() && j.isLeased {
 		outcome = "put off"
 	}
+	if j.isCancelled && !isAccept {
+		outcome = "dropped"
+	}
 	switch {
 	case j.ended == nil: // The job was never started.
 	case isAccept && j.isLate:

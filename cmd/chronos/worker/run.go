@@ -23,7 +23,7 @@ const ConcurrencyMax = 4096
 // never is a time that does not come.
 const never time.Duration = math.MaxInt64
 
-// Options configures a worker. All fields except Count, Timeout and HasNoBrake are required.
+// Options configures a worker. All fields except Count, Timeout and the flags are required.
 type Options struct {
 	Client      *kgo.Client // created with ClientOption
 	Clock       clock.Clock
@@ -34,6 +34,8 @@ type Options struct {
 	Timeout     time.Duration // how long a handler may run, or 0 for no limit
 	Count       int64         // number of deliveries after which the worker stops, or 0 for no limit
 	HasNoBrake  bool          // makes the worker ignore Result.Outage
+	// StopsCancelled aborts a running job when a renewal shows that it has been cancelled.
+	StopsCancelled bool
 	// DeliveryLimit returns the group's delivery limit, or 0 if it cannot find out.
 	DeliveryLimit func(context.Context) int
 	// Signals stops the worker. The first signal lets the running jobs finish, and a second one aborts

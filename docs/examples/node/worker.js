@@ -9,15 +9,15 @@ const CONCURRENCY = 4;
 let broker = 0;
 let stopping = false;
 
-/** @param {Job} job Put your work here. An exception fails the attempt. */
-async function handle(job) {
+/** @type {(job: Job, signal: AbortSignal) => Promise<void>} Put your work here. An exception fails the attempt. */
+async function handle(job, signal) {
   const { to, seconds } = JSON.parse(job.value);
   console.log(`attempt ${job.attempt}: mail to ${to}`);
   if (!to.includes("@")) throw new Error(`${to} is not an address`);
-  await sleep(seconds * 1000);
+  await sleep(seconds * 1000, undefined, { signal }); // A cancellation of the job aborts the signal.
 }
 
-/** @type {(route: string, body: object) => Promise<{jobs?: Job[], lock_ms?: number}>} */
+/** @type {(route: string, body: object) => Promise<{jobs?: Job[], lock_ms?: number, cancelled?: boolean}>} */
 async function post(route, body) {
   for (let next = broker; !(stopping && route === "receive"); broker = next) {
     const [status, text] = await fetch(`${URLS[next]}/v1/shares/${QUEUE}/${route}`, {
@@ -38,11 +38,12 @@ async function work() {
   while (!stopping) {
     const { jobs: [job] = [], lock_ms = 0 } = await post("receive", { wait: "5s" });
     if (!job) continue;
-    /** @type {(route: string, reason?: string) => Promise<unknown>} */
+    /** @type {(route: string, reason?: string) => Promise<{cancelled?: boolean} | void>} */
     const settle = (route, reason) =>
       post(route, { receipt: job.receipt, reason }).catch((e) => console.error(`${e}`));
-    const extending = setInterval(() => settle("extend"), lock_ms / 3);
-    await handle(job).finally(() => clearInterval(extending))
+    const abort = new AbortController();
+    const extending = setInterval(() => settle("extend").then((r) => r && r.cancelled && abort.abort()), lock_ms / 3);
+    await handle(job, abort.signal).finally(() => clearInterval(extending))
       .then(() => settle("complete"), (e) => settle("fail", `${e}`.slice(0, 2048)));
   }
 }

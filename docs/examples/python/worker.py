@@ -11,13 +11,14 @@ URLS = (os.environ.get("BROKER_URLS") or "http://127.0.0.1:8080").split(",")
 QUEUE, CONCURRENCY = "quickstart-mails", 4
 broker, stopping = 0, threading.Event()
 
-def handle(job: dict[str, Any]) -> None:
+def handle(job: dict[str, Any], cancelled: threading.Event) -> None:
     """Put your work here. An exception fails the attempt."""
     mail = json.loads(job["value"])
     logging.info("attempt %d: mail to %s", job["attempt"], mail["to"])
     if "@" not in mail["to"]:
         raise ValueError(f"{mail['to']} is not an address")
-    time.sleep(mail["seconds"])
+    if cancelled.wait(mail["seconds"]):
+        raise RuntimeError("cancelled")
 
 def post(route: str, **body: str) -> Any:
     global broker
@@ -46,9 +47,11 @@ def work() -> None:
         while not stopping.is_set():
             received = post("receive", wait="5s")
             for job in received["jobs"]:
-                running = runner.submit(handle, job)
+                cancelled = threading.Event()
+                running = runner.submit(handle, job, cancelled)
                 while wait([running], received["lock_ms"] / 3000).not_done:
-                    post("extend", receipt=job["receipt"])
+                    if (post("extend", receipt=job["receipt"]) or {}).get("cancelled"):
+                        cancelled.set()
                 if error := running.exception():
                     post("fail", receipt=job["receipt"], reason=repr(error)[:2048])
                 else:

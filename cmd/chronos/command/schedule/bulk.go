@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/schollz/progressbar/v3"
@@ -88,13 +89,32 @@ func (s *scheduleCommand) applyBulk(
 	return p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs))
 }
 
-// jobsText returns a line about the jobs that a cancellation reaches, or "" for nil.
+var jobStates = [...]string{"ready", "running", "retrying", "blocked"}
+
+// jobsText returns the lines about the jobs that a cancellation reaches, or "" for nil.
 func jobsText(verb string, jobs *httpapi.CancelledJobs) string {
 	if jobs == nil {
 		return ""
 	}
-	return fmt.Sprintf("\njobs in share groups: %d %s; %d running, without a retry", jobs.Dropped,
+	text := fmt.Sprintf("\njobs in share groups: %d %s; %d running, without a retry", jobs.Dropped,
 		verb, jobs.Running)
+	for _, q := range jobs.Queues {
+		var found []string
+		for i, count := range []int{q.Ready, q.Running, q.Retrying, q.Blocked} {
+			if count > 0 {
+				found = append(found, fmt.Sprint(count, " ", jobStates[i]))
+			}
+		}
+		if len(found) > 0 {
+			text += fmt.Sprintf("\n  %s: %s", output.Visible(q.Group, q.GroupBase64),
+				strings.Join(found, ", "))
+		}
+	}
+	if jobs.Unsearched > 0 {
+		text += fmt.Sprintf("\nnot searched: the newest %d records of a backlog that is too long; run "+
+			"the command again when the queue is shorter", jobs.Unsearched)
+	}
+	return text
 }
 
 // run sends one request per page until the selection is exhausted.

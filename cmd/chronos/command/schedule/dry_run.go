@@ -127,7 +127,7 @@ func (s *scheduleCommand) previewJobs(
 	if errors.As(err, &problem) && strings.HasSuffix(problem.Type, ":unknown-path") {
 		return nil // An older server cancels no jobs.
 	}
-	if jobs != (httpapi.CancelledJobs{}) {
+	if !jobs.IsEmpty() {
 		v.Jobs = &jobs
 	}
 	return err

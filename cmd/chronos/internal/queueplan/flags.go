@@ -46,6 +46,7 @@ type options struct {
 	keyConcurrency int64
 	keyRate        string
 	fair, noBurst  bool
+	unique         bool
 	// isServerOld means that the server has refused a default that needs metadata.JobsLevel.
 	isServerOld bool
 	// declared is the zero value unless the settings come from a file.
@@ -90,6 +91,8 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Integer(&o.keyConcurrency, 0, math.MaxInt32), "key-concurrency",
 		"most jobs with one key that run at once in a partition; 0 is no limit")
 	f.BoolVar(&o.noBurst, "no-burst", false, "never exceed a rate to catch up after an idle time")
+	f.BoolVar(&o.unique, "unique", false,
+		"drop a job while another with its schedule ID is unfinished; --partitions then defaults to 1")
 	commonflag.DryRun(f, &o.dryRun)
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "replication-factor" { // Kafka's tools use this name.
@@ -164,6 +167,9 @@ func (o *options) check(name string) error {
 		return usage.Errorf("--backoff %s is longer than --backoff-max %s; change one of them",
 			flagvalue.SpanText(o.backoff), flagvalue.SpanText(o.backoffMax))
 	}
+	if o.unique && !o.flags.Changed("partitions") {
+		o.partitions = 1 // Jobs are unique within a partition, and producers choose that by the key.
+	}
 	o.backoffMax = max(o.backoffMax, o.backoff)
 	return nil
 }
@@ -223,6 +229,7 @@ func (o *options) groupSettings(deadLetterTopic string) []setting {
 		o.chosen("key-rate", metadata.ConfigShareKeyRate, strings.ToLower(o.keyRate)),
 		o.chosen("key-concurrency", metadata.ConfigShareKeyConcurrency, o.keyConcurrency),
 		o.chosen("no-burst", metadata.ConfigShareBurst, !o.noBurst),
+		o.chosen("unique", metadata.ConfigShareUnique, o.unique),
 		o.chosen("lock", configLock, o.lock),
 	}
 	limits = slices.DeleteFunc(limits, func(s setting) bool { return !s.isRequired })

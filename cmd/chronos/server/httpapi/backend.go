@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
-	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -61,7 +60,7 @@ type Shares interface {
 	RetryJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
 	DropJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
 	ChangeJobs(ctx context.Context, group string, b shares.Bulk) (shares.BulkResult, error)
-	CancelJobs(ctx context.Context, c shares.JobCancellation) (dispatch.Cancelled, error)
+	CancelJobs(ctx context.Context, c shares.JobCancellation) ([]shares.GroupCancelled, error)
 	GetSettings(ctx context.Context, group string) (shares.Settings, error)
 	ChangeSettings(
 		ctx context.Context, group string, set map[string]*string,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -38,6 +39,23 @@ type BulkResponse struct {
 type CancelledJobs struct {
 	Dropped int `json:"dropped"`
 	Running int `json:"running"` // they are not retried if their attempt fails
+	// Unsearched counts the newest records of the backlogs that are too long to search completely.
+	Unsearched int `json:"unsearched,omitempty"`
+	// Queues has the groups that have such jobs or records, and that the caller may describe.
+	Queues []CancelledInQueue `json:"queues,omitempty"`
+}
+
+// IsEmpty reports whether the cancellation has searched everything, and has found no job.
+func (j *CancelledJobs) IsEmpty() bool { return j.Dropped+j.Running+j.Unsearched == 0 }
+
+// CancelledInQueue counts the jobs of one share group by the state in which they were found.
+type CancelledInQueue struct {
+	GroupID
+	Ready      int `json:"ready"`
+	Running    int `json:"running"`
+	Retrying   int `json:"retrying"`
+	Blocked    int `json:"blocked"`
+	Unsearched int `json:"unsearched,omitempty"`
 }
 
 // cancelJobs returns nil unless f selects by nothing but a schedule ID and a place.
@@ -45,10 +63,19 @@ func (c *call) cancelJobs(f *pending.Filter, isDryRun bool) (*CancelledJobs, err
 	if f.ID == "" || f.Key != nil || f.DueFrom != 0 || f.DueTo != 0 || f.Recurring {
 		return nil, nil //nolint:nilnil // The response then has no counts.
 	}
-	jobs, err := c.shares.CancelJobs(c.ctx, shares.JobCancellation{
+	groups, err := c.shares.CancelJobs(c.ctx, shares.JobCancellation{
 		Topic: f.Topic, Partition: f.Partition, ID: []byte(f.ID), DryRun: isDryRun,
 	})
-	return &CancelledJobs{jobs.Dropped, jobs.Running}, err
+	jobs := &CancelledJobs{}
+	for _, g := range groups {
+		jobs.Dropped, jobs.Running = jobs.Dropped+g.Dropped, jobs.Running+g.Running
+		if jobs.Unsearched += g.Unsearched; c.sees(acl.Describe, acl.OfGroup(g.Group)) {
+			jobs.Queues = append(jobs.Queues, CancelledInQueue{
+				groupIDOf(g.Group), g.Ready, g.Running, g.Retrying, g.Blocked, g.Unsearched,
+			})
+		}
+	}
+	return jobs, err
 }
 
 // countCancellableJobs is the dry run of a cancellation's effect on share groups.
@@ -128,7 +155,7 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	// The jobs come last, so that a record that was delivered meanwhile counts as a job.
 	if err == nil && op == pending.Cancel && next == "" {
 		var jobs *CancelledJobs
-		if jobs, err = c.cancelJobs(&f, false); jobs != nil && *jobs != (CancelledJobs{}) {
+		if jobs, err = c.cancelJobs(&f, false); jobs != nil && !jobs.IsEmpty() {
 			response.Jobs = jobs
 			fields = append(fields, zap.Int("dropped_jobs", jobs.Dropped),
 				zap.Int("running_jobs", jobs.Running))

@@ -2960,6 +2960,21 @@ components:
       properties:
         dropped: { type: integer, description: "Jobs that were waiting for a retry, a key or a worker" }
         running: { type: integer, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
+        unsearched: { type: integer, description: The newest records of backlogs that are too long to search completely. Absent means none }
+        queues:
+          type: array
+          description: The jobs by the state in which they were found, for each group that has any and that the caller may describe
+          items:
+            type: object
+            required: [ready, running, retrying, blocked]
+            properties:
+              group: { type: string }
+              group_base64: { type: string, description: The ID of the group if it is not text }
+              ready: { type: integer, description: Includes the jobs in the backlog and those of a paused group }
+              running: { type: integer }
+              retrying: { type: integer }
+              blocked: { type: integer }
+              unsearched: { type: integer }
     Topic:
       type: object
       required: [topic, paused]
@@ -3902,6 +3917,7 @@ components:
         fair: { type: boolean, description: Let the keys take turns; ordered implies it }
         key_rate: { type: string, description: The most jobs with one key that start in a partition }
         key_concurrency: { type: integer, minimum: 0, description: The most jobs with one key that run at once in a partition }
+        unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished; partitions then defaults to 1 }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         dry_run: { type: boolean, default: false, description: Only validate the plan }
     QueuePlan:
@@ -4075,6 +4091,7 @@ components:
         key_rate_limit: { type: string, description: How many jobs with one key may start in a partition. Absent means no limit }
         key_concurrency_limit: { type: integer, description: How many jobs with one key may run in a partition. Absent means no limit }
         rate_burst: { type: boolean, description: The rate limits let the group catch up after an idle time. Absent means true }
+        unique: { type: boolean, description: A job is dropped while another with its schedule ID is unfinished in its partition. Absent means false }
         priorities:
           type: array
           description: The topics in strict order of priority, unless they have weights
@@ -4096,6 +4113,7 @@ components:
         key_rate_limit: { type: [string, number], description: "Like rate_limit, for each key of a partition" }
         key_concurrency_limit: { type: integer, minimum: 0, description: 0 removes the limit }
         rate_burst: { type: boolean }
+        unique: { type: boolean }
         priorities:
           type: array
           maxItems: 100

@@ -35,6 +35,7 @@ type ShareLimits struct {
 	KeyRateLimit        string `json:"key_rate_limit,omitempty"`
 	KeyConcurrencyLimit int    `json:"key_concurrency_limit,omitempty"`
 	RateBurst           *bool  `json:"rate_burst,omitempty"`
+	Unique              bool   `json:"unique,omitempty"`
 }
 
 // TopicPriority is one topic of a group's priorities. Without weights, their order is strict.
@@ -56,6 +57,7 @@ func limitsOf(s *shares.Settings) ShareLimits {
 		KeyOrdering: s.OrdersByKey, RateLimit: cmp.Or(s.RateText, "0"), ConcurrencyLimit: s.Concurrency,
 		Priorities:  []TopicPriority{},
 		KeyFairness: s.IsFair, KeyRateLimit: s.KeyRateText, KeyConcurrencyLimit: s.KeyConcurrency,
+		Unique: s.IsUnique,
 	}
 	if s.HasNoBurst {
 		l.RateBurst = new(false)
@@ -72,7 +74,7 @@ func limitsOf(s *shares.Settings) ShareLimits {
 
 func hasLimits(s *shares.Settings) bool {
 	return s.OrdersByKey || s.Rate > 0 || s.Concurrency > 0 || len(s.Priorities) > 0 ||
-		s.IsFair || s.KeyRate > 0 || s.KeyConcurrency > 0
+		s.IsFair || s.KeyRate > 0 || s.KeyConcurrency > 0 || s.IsUnique
 }
 
 // limitsBody changes the fields of ShareLimits that it has.
@@ -86,12 +88,13 @@ type limitsBody struct {
 	KeyRateLimit        *rateText `json:"key_rate_limit"`
 	KeyConcurrencyLimit *int32    `json:"key_concurrency_limit"`
 	RateBurst           *bool     `json:"rate_burst"`
+	Unique              *bool     `json:"unique"`
 }
 
 func (b *limitsBody) restrictions() []string {
 	return []string{
 		"key_ordering", "rate_limit", "concurrency_limit", "priorities",
-		"key_fairness", "key_rate_limit", "key_concurrency_limit", "rate_burst",
+		"key_fairness", "key_rate_limit", "key_concurrency_limit", "rate_burst", "unique",
 	}
 }
 
@@ -130,6 +133,7 @@ func (b *limitsBody) configs() (map[string]*string, error) {
 	}
 	putSwitch(metadata.ConfigShareOrdering, b.KeyOrdering, false)
 	putSwitch(metadata.ConfigShareFairness, b.KeyFairness, false)
+	putSwitch(metadata.ConfigShareUnique, b.Unique, false)
 	putSwitch(metadata.ConfigShareBurst, b.RateBurst, true)
 	putLimits(metadata.ConfigShareRate, b.RateLimit,
 		metadata.ConfigShareConcurrency, b.ConcurrencyLimit)

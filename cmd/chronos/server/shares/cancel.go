@@ -10,14 +10,16 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // This file cancels, by schedule ID, the unfinished jobs of all share groups in a topic. A sweep
-// asks the coordinators which partitions have unfinished jobs, and then calls those leaders.
+// asks the coordinators which groups read the topic's partitions, and then calls the leaders.
 
 const (
 	// sweepCallsMax limits the calls that one step of a sweep runs at once.
@@ -35,7 +37,31 @@ var (
 func mayHoldJobs(c *metadata.ShareConfig, topic metadata.Retry) bool {
 	q := &c.Queue
 	return c.OverrideRetry(topic).BackoffMs > 0 || q.OrdersByKey || q.IsPaused || q.Rate > 0 ||
-		q.Concurrency > 0 || len(q.Priorities) > 0
+		q.Concurrency > 0 || len(q.Priorities) > 0 || q.IsFair || q.KeyRate > 0 ||
+		q.KeyConcurrency > 0 || q.IsUnique || q.IsExact // chronos queue create always sets the last.
+}
+
+// plainTopics returns the topics of a group's sorted partitions that mayHoldJobs does not select.
+func plainTopics(image *metadata.Image, group string, partitions []measurement) (names []string) {
+	for i := range partitions {
+		topic := image.Topic(partitions[i].Topic)
+		if topic != nil && (i == 0 || topic.Name != partitions[i-1].Topic) &&
+			!mayHoldJobs(image.ShareConfig(group), topic.Config.Retry) {
+			names = append(names, topic.Name)
+		}
+	}
+	return names
+}
+
+// hasPlainGroups reports whether a group may read the topic that mayHoldJobs does not select. Such
+// a group can still have a backlog. A single node need not wait for the monitor's report, because
+// asking its own coordinator is cheap.
+func (n *Node) hasPlainGroups(image *metadata.Image, topic string) bool {
+	if n.o.Replicas.Broker() == nil {
+		return image.Topic(n.o.OffsetsTopic) != nil
+	}
+	announced := n.plainTopics.Load()
+	return announced != nil && (*announced)[topic]
 }
 
 // holdingShards lists the coordinator shards with a group whose own configs may keep a job waiting.
@@ -76,26 +102,46 @@ type JobCancellation struct {
 	DryRun    bool
 }
 
+// GroupCancelled is the result of a cancellation in one group.
+type GroupCancelled struct {
+	Group string
+	dispatch.Cancelled
+}
+
 // CancelJobs drops the jobs with a schedule ID that wait in any share group, and keeps the running
-// ones from being retried. It is safe to repeat.
-func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (dispatch.Cancelled, error) {
+// ones from being retried. It returns the groups in which it has found something, sorted by ID. It
+// is safe to repeat.
+func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (all []GroupCancelled, _ error) {
 	results, err := n.sweep(ctx, func() ([]busyPartition, error) {
 		return n.findAllBusy(ctx, c.Topic, c.Partition)
 	}, cancelRequest{
 		Cancellations: []dispatch.Cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: c.DryRun,
+		isByGroup: true,
 	})
-	return results[0], err
+	for _, group := range slices.Sorted(maps.Keys(results)) {
+		if found := results[group][0]; found != (dispatch.Cancelled{}) {
+			all = append(all, GroupCancelled{group, found})
+		}
+	}
+	return all, err
 }
 
-// sweep returns one result for each cancellation of q, also after an error.
+// sweepResults has one result for each cancellation of a request. The key is the group, or empty
+// unless the request has isByGroup.
+type sweepResults map[string][]dispatch.Cancelled
+
+// sweep also returns its results after an error.
 func (n *Node) sweep(
 	ctx context.Context, find func() ([]busyPartition, error), q cancelRequest,
-) ([]dispatch.Cancelled, error) {
-	clock, sum := n.o.Replicas.Clock(), make([]dispatch.Cancelled, len(q.Cancellations))
+) (sweepResults, error) {
+	clock, sum := n.o.Replicas.Clock(), sweepResults{}
 	for end := clock.Elapsed() + sweepRetriesFor; ; {
-		for i := range sum { // The next attempt counts these again.
-			if sum[i].Running = 0; q.IsDryRun {
-				sum[i].Dropped = 0
+		if q.IsDryRun {
+			clear(sum)
+		}
+		for _, results := range sum {
+			for i := range results { // The next attempt counts these again.
+				results[i].Running, results[i].Unsearched = 0, 0
 			}
 		}
 		busy, err := find()
@@ -133,7 +179,8 @@ func inParallel[T, R any](items []T, f func(T) (R, error)) ([]R, error) {
 	return results, calls.Wait()
 }
 
-// busyRequest asks in which partitions of a topic the groups of some shards have unfinished jobs.
+// busyRequest asks in which partitions of a topic the groups of some shards
+// may have unfinished jobs.
 type busyRequest struct {
 	Shards []share.Partition `json:"Shards"`
 	Topic  share.Partition   `json:"Topic"` // Index is -1 for all partitions
@@ -142,6 +189,8 @@ type busyRequest struct {
 type busyPartition struct {
 	Group     []byte          `json:"Group"`
 	Partition share.Partition `json:"Partition"`
+	// IdleTo, if set, means that the group has no unfinished job unless the log ends after it.
+	IdleTo *batch.Offset `json:"IdleTo,omitempty"`
 }
 
 // findBusy fails unless every shard responds that may have a group with waiting jobs.
@@ -154,8 +203,21 @@ func (n *Node) findBusy(ctx context.Context, name string, index int32) ([]busyPa
 	}), err
 }
 
-// findAllBusy also asks about the other groups, in which a worker's Retry-After or a former backoff
-// can keep a job waiting. Like findBusy, it fails only for a shard that shardsFor returns.
+// findPlainBusy returns what it can find out about the groups that findBusy leaves out.
+func (n *Node) findPlainBusy(ctx context.Context, name string) []busyPartition {
+	image := n.o.Replicas.Image()
+	topic := image.Topic(name)
+	if topic == nil || topic.Config.Retry.BackoffMs > 0 || !n.hasPlainGroups(image, name) {
+		return nil
+	}
+	found, _ := n.askShards(ctx, keysOf(image.Topic(n.o.OffsetsTopic)), topic, -1)
+	return slices.DeleteFunc(found, func(p busyPartition) bool {
+		return mayHoldJobs(image.ShareConfig(string(p.Group)), topic.Config.Retry)
+	})
+}
+
+// findAllBusy also asks about the other groups, in which a job can wait in a backlog or for a
+// worker's Retry-After. Like findBusy, it fails only for a shard that shardsFor returns.
 func (n *Node) findAllBusy(ctx context.Context, name string, index int32) ([]busyPartition, error) {
 	image := n.o.Replicas.Image()
 	topic, offsets := image.Topic(name), image.Topic(n.o.OffsetsTopic)
@@ -189,40 +251,76 @@ func (n *Node) askShards(
 func (n *Node) handleBusy(ctx context.Context, _ string, q *busyRequest) ([]busyPartition, error) {
 	found, err := inParallel(q.Shards, func(shard share.Partition) (busy []busyPartition, _ error) {
 		overviews, err := n.o.Groups.ConfirmedShareOverviews(ctx, shard.Index)
-		for _, g := range overviews {
-			for _, p := range g.Partitions {
-				isSelected := p.Partition == q.Topic || p.Partition.Topic == q.Topic.Topic && q.Topic.Index < 0
-				if isSelected && p.State.Len() > p.State.Stats(math.MaxInt64).Dead {
-					busy = append(busy, busyPartition{[]byte(g.ID), p.Partition})
-				}
-			}
+		for i := range overviews {
+			busy = append(busy, busyOf(n.o.Replicas.Image(), &overviews[i], q.Topic)...)
 		}
 		return busy, err
 	})
 	return slices.Concat(found...), err
 }
 
+// busyOf returns the selected partitions that a group reads.
+func busyOf(
+	image *metadata.Image, g *groups.ShareOverview, selected share.Partition,
+) (busy []busyPartition) {
+	add := func(p share.Partition, idleTo *batch.Offset) {
+		if p == selected || p.Topic == selected.Topic && selected.Index < 0 {
+			busy = append(busy, busyPartition{[]byte(g.ID), p, idleTo})
+		}
+	}
+	for _, p := range g.Partitions {
+		switch {
+		case p.Partition.Topic != selected.Topic:
+		case p.State.Len() > p.State.Stats(math.MaxInt64).Dead:
+			add(p.Partition, nil)
+		default:
+			add(p.Partition, new(p.State.Next))
+		}
+	}
+	if image.ShareConfig(g.ID).LookbackMs() != metadata.ResetToLatest {
+		for _, p := range unfetched(image, g) {
+			add(p, new(batch.Offset))
+		}
+	}
+	return busy
+}
+
 type cancelRequest struct {
 	Partitions    []busyPartition         `json:"Partitions"`
 	Cancellations []dispatch.Cancellation `json:"Cancellations"`
 	IsDryRun      bool                    `json:"IsDryRun"`
+	// isByGroup keeps the results of the groups apart, at the cost of a call for each.
+	isByGroup bool
 }
 
 // cancelAtLeaders adds the results to sum.
 func (n *Node) cancelAtLeaders(
-	ctx context.Context, busy []busyPartition, q cancelRequest, sum []dispatch.Cancelled,
+	ctx context.Context, busy []busyPartition, q cancelRequest, sum sweepResults,
 ) error {
-	byLeader := map[int32][]busyPartition{}
-	for _, p := range busy {
-		leader := n.leaderOf(p.Partition)
-		byLeader[leader] = append(byLeader[leader], p)
+	type target struct {
+		leader int32
+		group  string
 	}
-	results, err := inParallel(slices.Collect(maps.Keys(byLeader)),
-		func(leader int32) ([]dispatch.Cancelled, error) {
-			return cancelCall.at(ctx, n, leader, "",
-				&cancelRequest{byLeader[leader], q.Cancellations, q.IsDryRun})
-		})
-	addCancelled(sum, results)
+	byTarget := map[target][]busyPartition{}
+	for _, p := range busy {
+		to := target{leader: n.leaderOf(p.Partition)}
+		if q.isByGroup {
+			to.group = string(p.Group)
+		}
+		byTarget[to] = append(byTarget[to], p)
+	}
+	targets := slices.Collect(maps.Keys(byTarget))
+	results, err := inParallel(targets, func(to target) ([]dispatch.Cancelled, error) {
+		request := q
+		request.Partitions = byTarget[to]
+		return cancelCall.at(ctx, n, to.leader, "", &request)
+	})
+	for i, to := range targets {
+		if sum[to.group] == nil {
+			sum[to.group] = make([]dispatch.Cancelled, len(q.Cancellations))
+		}
+		addCancelled(sum[to.group], results[i])
+	}
 	return err
 }
 
@@ -232,20 +330,38 @@ func (n *Node) handleCancel(
 	sum = make([]dispatch.Cancelled, len(q.Cancellations))
 	for some := range slices.Chunk(q.Partitions, sweepCallsMax) { // Each call has a large result.
 		results, err := inParallel(some, func(p busyPartition) ([]dispatch.Cancelled, error) {
-			return n.Dispatcher.CancelJobs(ctx, string(p.Group), p.Partition, q.Cancellations, q.IsDryRun)
+			return n.cancelIn(ctx, p, q)
 		})
-		if addCancelled(sum, results); err != nil {
+		if addCancelled(sum, results...); err != nil {
 			return sum, leaderError(err)
 		}
 	}
 	return sum, nil
 }
 
-func addCancelled(sum []dispatch.Cancelled, results [][]dispatch.Cancelled) {
+// cancelIn opens no queue for a group that has neither unfinished jobs nor a backlog.
+func (n *Node) cancelIn(
+	ctx context.Context, p busyPartition, q *cancelRequest,
+) ([]dispatch.Cancelled, error) {
+	led, err := n.leading(p.Partition)
+	if err == nil { // A deposed leader would overlook the jobs that its successor has appended.
+		err = led.InEpoch(led.LeaderEpoch()).Confirm(ctx)
+	}
+	if err != nil || p.IdleTo != nil && led.HighWatermark() <= *p.IdleTo {
+		return nil, err
+	}
+	results, err := n.Dispatcher.CancelJobs(ctx, string(p.Group), p.Partition, q.Cancellations,
+		q.IsDryRun)
+	if p.IdleTo != nil && errors.Is(err, dispatch.ErrNotSubscribed) {
+		return nil, nil // The members have left before their first fetch.
+	}
+	return results, err
+}
+
+func addCancelled(sum []dispatch.Cancelled, results ...[]dispatch.Cancelled) {
 	for _, result := range results {
 		for i := range min(len(sum), len(result)) {
-			sum[i].Dropped += result[i].Dropped
-			sum[i].Running += result[i].Running
+			sum[i].Add(result[i])
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
@@ -20,6 +21,8 @@ const (
 	cancelBatchesMax, cancelIDsMax = 20_000, 500_000
 	// sweepIDsMax limits the IDs of one sweep, and so the size of its RPCs.
 	sweepIDsMax = 8192
+	// plainSweepMax is how long a producer waits for the groups that mayHoldJobs does not select.
+	plainSweepMax = 2 * time.Second
 )
 
 var errTooManyCancellations = errors.New("too many cancellations are in progress")
@@ -63,7 +66,9 @@ func (c *canceller) close() {
 
 // afterAppend is a partition.JobCanceller.
 func (c *canceller) afterAppend(appended partition.Cancellations) *progress.Ack {
-	if image := c.n.o.Replicas.Image(); len(c.n.shardsFor(image, image.Topic(appended.Topic))) == 0 {
+	image := c.n.o.Replicas.Image()
+	if len(c.n.shardsFor(image, image.Topic(appended.Topic))) == 0 &&
+		!c.n.hasPlainGroups(image, appended.Topic) {
 		return appended.Append
 	}
 	b := cancellingBatch{appended, progress.NewAck(progress.AppendResult{})}
@@ -129,9 +134,8 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 		}
 	}
 	var results []dispatch.Cancelled
-	find := func() ([]busyPartition, error) { return c.n.findBusy(c.ctx, topic, -1) }
 	for some := range slices.Chunk(all, sweepIDsMax) {
-		reached, err := c.n.sweep(c.ctx, find, cancelRequest{Cancellations: some})
+		reached, err := c.cancelSome(topic, some)
 		if err != nil {
 			for _, b := range batches {
 				c.finish(b, progress.AppendResult{}, notCancelled(cmp.Or(c.ctx.Err(), err)))
@@ -143,13 +147,34 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 	for _, b := range batches {
 		result, _ := b.Append.Result()
 		for i, id := range b.IDs {
-			if results[i] != (dispatch.Cancelled{}) {
+			if results[i].Dropped+results[i].Running > 0 {
 				result.Warnings = partition.WithoutWarningFor(result.Warnings, id)
 			}
+		}
+		if len(b.IDs) > 0 && results[0].Unsearched > 0 {
+			result.Warnings = append(slices.Clip(result.Warnings), fmt.Sprintf("the cancellation did not "+
+				"reach the newest %d records of a share group's backlog", results[0].Unsearched))
 		}
 		results = results[len(b.IDs):]
 		c.finish(b, result, nil)
 	}
+}
+
+// cancelSome returns one result for each cancellation. It fails only for the groups that
+// mayHoldJobs selects, so that the producers of other topics do not depend on the coordinators.
+func (c *canceller) cancelSome(
+	topic string, some []dispatch.Cancellation,
+) ([]dispatch.Cancelled, error) {
+	q, results := cancelRequest{Cancellations: some}, make([]dispatch.Cancelled, len(some))
+	sum, err := c.n.sweep(c.ctx,
+		func() ([]busyPartition, error) { return c.n.findBusy(c.ctx, topic, -1) }, q)
+	if err == nil {
+		ctx, cancel := context.WithTimeout(c.ctx, plainSweepMax)
+		defer cancel()
+		_ = c.n.cancelAtLeaders(ctx, c.n.findPlainBusy(ctx, topic), q, sum)
+	}
+	addCancelled(results, sum[""])
+	return results, err
 }
 
 func (c *canceller) finish(b cancellingBatch, result progress.AppendResult, err error) {

@@ -29,6 +29,8 @@ type report struct {
 	KeyOrder    finding `json:"KeyOrder"`
 	// Ordered lists topics whose keys the leaders have to sample; see keyWatch.
 	Ordered []string `json:"Ordered,omitempty"`
+	// Plain lists the topics of the groups that mayHoldJobs does not select; see hasPlainGroups.
+	Plain []string `json:"Plain,omitempty"`
 }
 
 type receivedReport struct {
@@ -38,7 +40,7 @@ type receivedReport struct {
 
 func (r *report) hasFindings() bool {
 	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count,
-		r.Stalls.Count, r.KeyOrder.Count) > 0 || len(r.Ordered) > 0
+		r.Stalls.Count, r.KeyOrder.Count) > 0 || len(r.Ordered)+len(r.Plain) > 0
 }
 
 func (r *report) merge(other *report) {
@@ -56,16 +58,20 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 	}
 	received := receivedReport{at: n.o.Replicas.Clock().Elapsed()}
 	received.merge(q)
-	received.Ordered = q.Ordered
+	received.Ordered, received.Plain = q.Ordered, q.Plain
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
 	n.monitor.mu.reports[q.Node] = received
-	ordered := map[string]bool{}
+	ordered, plain := map[string]bool{}, map[string]bool{}
 	for _, r := range n.monitor.mu.reports {
 		for i := 0; i < len(r.Ordered) && received.at-r.at < reportLifetime; i++ {
 			ordered[r.Ordered[i]] = true
 		}
+		for i := 0; i < len(r.Plain) && received.at-r.at < reportLifetime; i++ {
+			plain[r.Plain[i]] = true
+		}
 	}
+	n.plainTopics.Store(&plain)
 	n.keys.announced.Store(&ordered)
 	return none{}, nil
 }

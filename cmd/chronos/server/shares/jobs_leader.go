@@ -193,8 +193,17 @@ func (s *jobScan) addTracked(page *dispatch.JobPage) error {
 		if s.Room.isFull() {
 			return nil
 		}
-		if _, err := s.read(jobs[0].Offset, false); err != nil {
+		first, hasUnread := jobs[0].Offset, page.Unread < page.Undelivered
+		aborted, err := s.read(first, hasUnread && s.log.Settings(s.group).ReadsCommitted)
+		if err == nil && hasUnread {
+			jobs, err = s.withoutNonJobs(jobs, page.Unread, aborted)
+		}
+		if err != nil {
 			return err
+		}
+		if len(jobs) == 0 || jobs[0].Offset != first {
+			s.Next = first + 1
+			continue
 		}
 		left := len(jobs)
 		for b := range dispatch.Batches(s.buffer) {
@@ -220,6 +229,27 @@ func (s *jobScan) addTracked(page *dispatch.JobPage) error {
 	}
 	s.Next = page.Next
 	return nil
+}
+
+// withoutNonJobs removes the offsets from unread on for which s.buffer shows that they are not
+// jobs. The buffer is the result of a read at the first offset.
+func (s *jobScan) withoutNonJobs(
+	jobs []dispatch.Job, unread batch.Offset, aborted []dispatch.Aborted,
+) ([]dispatch.Job, error) {
+	runs, err := dispatch.JobRuns(s.buffer, aborted, s.group)
+	end := jobs[0].Offset + 1
+	for b := range dispatch.Batches(s.buffer) {
+		end = b.LastOffset() + 1
+	}
+	return slices.DeleteFunc(jobs, func(j dispatch.Job) bool {
+		if j.Offset < unread || j.Offset >= end {
+			return false
+		}
+		for len(runs) > 0 && runs[0].Last < j.Offset {
+			runs = runs[1:]
+		}
+		return len(runs) == 0 || j.Offset < runs[0].First
+	}), err
 }
 
 // addUndelivered does one read of the records that the group has not looked at, up to end.

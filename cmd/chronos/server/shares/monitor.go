@@ -129,6 +129,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 			r.Stalls.add(s.text(g.ID))
 		}
 		r.Ordered = append(r.Ordered, orderedTopics(image, g.ID, partitions)...)
+		r.Plain = append(r.Plain, plainTopics(image, g.ID, partitions)...)
 		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
 	}
 	m.trends, r.Drops, r.Node = trends, dropFinding(drops), n.o.Replicas.NodeID()

@@ -56,6 +56,8 @@ type Node struct {
 	httpWorkers httpWorkers
 	// holdingShards caches a result of shardsFor.
 	holdingShards atomic.Pointer[holdingShards]
+	// plainTopics has the topics of report.Plain, from all brokers.
+	plainTopics atomic.Pointer[map[string]bool]
 }
 
 // Open starts a Node and, in a cluster, registers its RPC handlers. The Node must be closed before
@@ -116,8 +118,10 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 			DeliveryLimit: int16(numbers[metadata.ShareDeliveryLimit]),
 			LocksMax:      int(numbers[metadata.ShareRecordLocks]),
 			WaitingMax:    n.waitingMax(group),
+			BacklogMax:    n.backlogMax(group),
 			CanRenew:      !c.NoRenewal, WritesDeadLetters: c.DeadLetterTopic != "",
 			OrdersByKey: c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
+			IsUnique: c.Queue.IsUnique,
 			Keys: ledger.KeyRules{
 				IsFair: c.Queue.IsFair, Concurrency: c.Queue.KeyConcurrency,
 				Pace: flow.PaceOf(c.Queue.KeyRate, c.Queue.HasNoBurst),
@@ -139,6 +143,18 @@ func (n *Node) waitingMax(group string) int {
 		return ledger.WaitingMaxSmall
 	}
 	return ledger.WaitingMax
+}
+
+// backlogMax returns how far a cancellation reaches into the backlog of one partition. The first
+// release cannot read a state with unread records.
+func (n *Node) backlogMax(group string) int {
+	switch {
+	case n.mayHaveOldBrokers():
+		return 0
+	case len(group) > share.LargeStateIDBytesMax:
+		return ledger.BacklogMaxSmall
+	}
+	return ledger.BacklogMax
 }
 
 func (n *Node) mayHaveOldBrokers() bool {

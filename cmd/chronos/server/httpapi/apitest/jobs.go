@@ -149,17 +149,21 @@ func (s *Shares) ChangeJobs(
 // CancelJobs implements httpapi.Shares. It only counts.
 func (s *Shares) CancelJobs(
 	_ context.Context, c shares.JobCancellation,
-) (found dispatch.Cancelled, _ error) {
+) (all []shares.GroupCancelled, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, g := range s.mu.groups {
-		for _, j := range g.jobs {
+	for _, id := range slices.Sorted(maps.Keys(s.mu.groups)) {
+		found := shares.GroupCancelled{Group: id}
+		for _, j := range s.mu.groups[id].jobs {
 			if j.Topic == c.Topic && slices.Equal(j.ScheduleID, c.ID) {
-				found.Dropped++
+				found.Add(dispatch.Cancelled{Dropped: 1, Retrying: 1})
 			}
 		}
+		if found.Dropped > 0 {
+			all = append(all, found)
+		}
 	}
-	return found, s.failureLocked()
+	return all, s.failureLocked()
 }
 
 // GetSettings implements httpapi.Shares.
@@ -200,6 +204,7 @@ func settingsOf(configs map[string]string) (s shares.Settings) {
 	s.KeyRateText = configs[metadata.ConfigShareKeyRate]
 	s.KeyRate, _ = metadata.ParseRate(s.KeyRateText)
 	s.KeyConcurrency, _ = strconv.Atoi(configs[metadata.ConfigShareKeyConcurrency])
+	s.IsUnique = configs[metadata.ConfigShareUnique] == "true"
 	s.IsFair = configs[metadata.ConfigShareFairness] == "true"
 	s.HasNoBurst = configs[metadata.ConfigShareBurst] == "false"
 	s.IsPaused = configs[metadata.ConfigSharePaused] == "true"

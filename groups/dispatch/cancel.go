@@ -1,0 +1,158 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// This file cancels jobs by their schedule IDs, which it first has to find in the log.
+
+const (
+	// namesBytesMax is the memory of all ledgers from which none indexes further schedule IDs. It is
+	// below half of ledgerBytesMax, where ledgers with keys begin to save memory.
+	namesBytesMax = 72 << 20
+	// searchKeptFor is keptFor after a search of the backlog, which is expensive to repeat.
+	searchKeptFor = 10 * time.Minute
+)
+
+// Cancellation selects the jobs that were scheduled with an ID, and were delivered to their
+// partition before a time.
+type Cancellation struct {
+	ID     []byte       `json:"ID"`
+	Before clock.UnixMs `json:"Before"`
+}
+
+// Cancelled counts the jobs that a Cancellation has reached.
+type Cancelled struct {
+	Dropped int `json:"Dropped"`
+	// Running jobs are held by a worker. They are not retried if that attempt fails.
+	Running int `json:"Running"`
+	// These divide Dropped by the jobs' states. Version 0.3.0 does not send them.
+	Ready    int `json:"Ready,omitempty"`
+	Retrying int `json:"Retrying,omitempty"`
+	Blocked  int `json:"Blocked,omitempty"`
+	// Unsearched counts the offsets at the end of a backlog that is too long to search completely.
+	Unsearched int `json:"Unsearched,omitempty"`
+}
+
+// Add adds the counts of other to c.
+func (c *Cancelled) Add(other Cancelled) {
+	c.Dropped, c.Running, c.Ready = c.Dropped+other.Dropped, c.Running+other.Running,
+		c.Ready+other.Ready
+	c.Retrying, c.Blocked = c.Retrying+other.Retrying, c.Blocked+other.Blocked
+	c.Unsearched += other.Unsearched
+}
+
+// CancelJobs drops the selected unfinished jobs, including those in the backlog, and returns a
+// result for each cancellation. It is safe to repeat. The first call for a queue reads its
+// unfinished records and its backlog. If ctx ends, the next call continues there.
+func (d *Dispatcher) CancelJobs(
+	ctx context.Context, groupID string, p share.Partition, all []Cancellation, isDryRun bool,
+) (results []Cancelled, err error) {
+	byName := map[uint64]ledger.Cancellation{}
+	for _, c := range all {
+		name := hashOf(nameSeed, c.ID)
+		byName[name] = ledger.Cancellation{Before: max(byName[name].Before, c.Before)}
+	}
+	results = make([]Cancelled, len(all))
+	for isDone := false; !isDone && err == nil; {
+		var counted map[uint64]ledger.Cancellation
+		unsearched := 0
+		err = d.command(ctx, groupID, p, func(g *group, q *queue) error {
+			end := q.log.End(false)
+			more, err := g.searchLocked(ctx, q, byName, end)
+			if err == nil {
+				counted, unsearched = maps.Clone(byName), g.unsearchedLocked(q, end)
+				isDone = q.ledger.Cancel(counted, more, isDryRun, d.now())
+			}
+			return err
+		})
+		for i, c := range all {
+			one := counted[hashOf(nameSeed, c.ID)]
+			results[i].Running, results[i].Unsearched = 0, 0 // Each round counts these again.
+			results[i].Add(Cancelled{
+				Dropped: one.Ready + one.Retrying + one.Blocked, Running: one.Running, Ready: one.Ready,
+				Retrying: one.Retrying, Blocked: one.Blocked, Unsearched: unsearched,
+			})
+		}
+	}
+	return results, err
+}
+
+// searchLocked completes the ledger's index of schedule IDs up to end. If memory is short, it
+// instead returns the tags of the remaining records that byName has. It releases group.mu while it
+// reads.
+func (g *group) searchLocked(
+	ctx context.Context, q *queue, byName map[uint64]ledger.Cancellation, end batch.Offset,
+) (more []ledger.Tag, _ error) {
+	var buffer []byte
+	var moreFrom, moreTo batch.Offset // the offsets that more covers
+	for l := q.ledger; ; {
+		if l.NamesEnd() < moreFrom { // The ledger has forgotten its index.
+			more, moreFrom, moreTo = nil, 0, 0
+		}
+		indexed := l.NamesEnd()
+		from, ok := l.NextSearch(max(indexed, moreTo), end)
+		if !ok {
+			return more, nil
+		}
+		r := readPlan{from: from, end: end, inspection: l.NameInspection()}
+		g.unlock()
+		o, err := g.readOffer(q, r, &buffer)
+		g.mu.Lock()
+		at := g.d.now()
+		if err = cmp.Or(g.refreshLocked(q, at), err); err != nil {
+			return nil, err
+		}
+		if moreTo == 0 && q.mayIndexNames {
+			l.AddNames(o)
+			q.keptUntil = at.Running + searchKeptFor
+			g.reconcileLocked(q, at)
+		} else {
+			if moreTo == 0 {
+				moreFrom = indexed
+			}
+			for _, t := range o.Tags {
+				if _, isWanted := byName[t.Name]; isWanted && t.Name != 0 {
+					more = append(more, t)
+				}
+			}
+			moreTo = o.End
+		}
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// unsearchedLocked returns the number of offsets below end that a cancellation cannot reach.
+func (g *group) unsearchedLocked(q *queue, end batch.Offset) int {
+	count, now := int(max(end-q.ledger.SearchEnd(), 0)), g.d.now().Running
+	if count > 0 && now >= q.unsearchedLogAt {
+		q.unsearchedLogAt = now + fullEvery
+		g.logger(q).Warn("cancellations do not reach the newest jobs of a share group's backlog; run "+
+			"more workers or remove an unused group, and with a limit of 0, run chronos cluster upgrade",
+			zap.Int("limit", q.settings.BacklogMax), zap.Int("records", count))
+	}
+	return count
+}
+
+// planNamesLocked returns the next read that looks for duplicates in the backlog, or false if there
+// is none to make.
+func (q *queue) planNamesLocked() (r readPlan, ok bool) {
+	if !q.settings.IsUnique || !q.mayIndexNames || q.dropErr != nil {
+		return r, false
+	}
+	r.end, r.inspection, r.isForNames = q.log.End(false), q.ledger.NameInspection(), true
+	r.from, ok = q.ledger.NextDuplicateSearch(r.end)
+	return r, ok
+}

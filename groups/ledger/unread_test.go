@@ -1,0 +1,44 @@
+package ledger
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+// Version 0.3.0 takes unread records for blocked ones, and may deliver a later one first.
+func TestUnreadRecordsBeforeADeliveredOneAreBlocked(t *testing.T) {
+	retry := share.Span{First: 2, Last: 2, Phase: share.Released, Count: 1}
+	l := open(share.NewState(7, share.UnreadSpan(0, 1), retry, share.UnreadSpan(4, 5)), end, rules)
+	if l.Next() != 4 || l.Horizon() != 7 || !l.NeedsScan() {
+		t.Fatalf("the ledger has read up to %d of %d", l.Next(), l.Horizon())
+	}
+	l.Scan(Offer{End: 4, Runs: []Run{{First: 0, Last: 3}}})
+	l.Tick(Moment{})
+	if got, want := acquire(l, 1, 6), []Range{{0, 1, 1}, {2, 2, 2}, {4, 5, 1}, {7, 7, 1}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestOneChangeDropsABoundedNumberOfUnreadRecords(t *testing.T) {
+	r := rules
+	r.BacklogMax = BacklogMax
+	l, stored := open(share.State{}, end, r), share.State{}
+	tags := make([]Tag, unreadDropsMax+1)
+	for i := range tags {
+		tags[i] = Tag{Offset: batch.Offset(1 + i), Name: 1}
+	}
+	for _, want := range []int{unreadDropsMax, 1} {
+		byName := map[uint64]Cancellation{1: {Before: 1}}
+		if isDone := l.Cancel(byName, tags, false, Moment{}); byName[1].Ready != want || isDone != (want == 1) {
+			t.Fatalf("got %+v and %v, want %d", byName[1], isDone, want)
+		}
+		change, _ := l.Change(false)
+		stored = stored.With(change)
+	}
+	if want := share.NewState(unreadDropsMax+2, share.UnreadSpan(0, 0)); stored.String() != want.String() {
+		t.Errorf("the state is %v", stored)
+	}
+}
