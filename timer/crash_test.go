@@ -16,9 +16,9 @@ import (
 
 var crashSeed = flag.Uint64("timer.seed", 0, "seed of the one random history to run; 0 runs many")
 
-// history drives one partition through random restarts, power cuts, retention and clock steps, and
+// plainHistory drives one partition through random restarts, power cuts, retention and clock steps, and
 // tracks which records were acknowledged.
-type history struct {
+type plainHistory struct {
 	*fixture
 	rng *rand.Rand
 
@@ -31,10 +31,10 @@ type history struct {
 	cleanings int
 }
 
-func newHistory(t *testing.T, seed uint64) *history {
+func newHistory(t *testing.T, seed uint64) *plainHistory {
 	rng := rand.New(rand.NewPCG(seed, 99))
 	windowMax := []int{0, 50, 500}[rng.IntN(3)]
-	return &history{
+	return &plainHistory{
 		fixture: newFixture(t, Options{WindowMax: windowMax, Resources: resourcesFor(seed)}), rng: rng,
 		durable: make(map[string]UnixMs), staged: make(map[string]UnixMs),
 		aged: make(map[string]bool),
@@ -42,7 +42,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 }
 
 // step performs one random action.
-func (s *history) step() {
+func (s *plainHistory) step() {
 	switch p := s.rng.IntN(103); {
 	case p >= 100:
 		s.clean()
@@ -76,7 +76,7 @@ func (s *history) step() {
 }
 
 // clean runs a cleaning pass, either interleaved with other actions or ended by a power cut.
-func (s *history) clean() {
+func (s *plainHistory) clean() {
 	if s.rng.IntN(2) == 0 && s.cleanWithCrash(1+s.rng.IntN(100), s.rng.Float64(), s.rng) {
 		s.reopened()
 		return
@@ -111,7 +111,7 @@ func (s *history) clean() {
 	s.flush()
 }
 
-func (s *history) write() {
+func (s *plainHistory) write() {
 	waits := make([]UnixMs, 1+s.rng.IntN(20))
 	for i := range waits {
 		switch s.rng.IntN(5) {
@@ -134,21 +134,21 @@ func (s *history) write() {
 }
 
 // flush makes both logs durable and runs a step.
-func (s *history) flush() {
+func (s *plainHistory) flush() {
 	s.commit()
 	s.acknowledge()
 	s.runOnce()
 }
 
 // acknowledge marks all staged records as durable.
-func (s *history) acknowledge() {
+func (s *plainHistory) acknowledge() {
 	for v, due := range s.staged {
 		s.durable[v] = due
 	}
 	clear(s.staged)
 }
 
-func (s *history) settle() {
+func (s *plainHistory) settle() {
 	b, _, err := s.s.Settle(s.partitionLog.FlushedEnd())
 	s.must(err)
 	if b != nil {
@@ -158,7 +158,7 @@ func (s *history) settle() {
 }
 
 // retain simulates retention by deleting the settled deliveries.
-func (s *history) retain() {
+func (s *plainHistory) retain() {
 	s.must(s.partitionLog.Roll())
 	to := s.s.SettledTo()
 	if to <= s.partitionLog.Start() || to > s.partitionLog.FlushedEnd() {
@@ -182,13 +182,13 @@ func (s *history) retain() {
 }
 
 // powerCut simulates a crash, which may lose unflushed records.
-func (s *history) powerCut(keep float64) {
+func (s *plainHistory) powerCut(keep float64) {
 	s.crash(keep, s.rng)
 	s.reopened()
 }
 
 // reopened updates the model after a power cut and checks that no acknowledged record was lost.
-func (s *history) reopened() {
+func (s *plainHistory) reopened() {
 	s.crashes++
 	kept := make(map[string]bool)
 	err := s.staging.Batches(s.staging.Start(), s.staging.End(), func(b batch.Batch) error {
@@ -219,7 +219,7 @@ func (s *history) reopened() {
 }
 
 // rebuildIndex drops the index and reopens the schedule.
-func (s *history) rebuildIndex() {
+func (s *plainHistory) rebuildIndex() {
 	s.flush()
 	s.must(s.s.Close())
 	s.must(s.index.Drop(5))
@@ -228,7 +228,7 @@ func (s *history) rebuildIndex() {
 	s.checkNowDone()
 }
 
-func (s *history) lastDue() (last UnixMs) {
+func (s *plainHistory) lastDue() (last UnixMs) {
 	for _, due := range s.durable {
 		last = max(last, due)
 	}
@@ -237,7 +237,7 @@ func (s *history) lastDue() (last UnixMs) {
 
 // checkNowDone checks that all due-now records below NowDone are delivered, and that NowDone has
 // reached the first undelivered one.
-func (s *history) checkNowDone() {
+func (s *plainHistory) checkNowDone() {
 	delivered := make(map[entry.Position]bool)
 	for _, r := range s.delivered() {
 		delivered[r.position] = true
@@ -271,7 +271,7 @@ func (s *history) checkNowDone() {
 
 // verify checks an idle schedule. Each durable record that is due was delivered once, no
 // unacknowledged record was delivered, and the index equals a rebuilt one.
-func (s *history) verify() {
+func (s *plainHistory) verify() {
 	now := clock.ToMs(s.clock.Now())
 	seen := make(map[string]bool)
 	for _, r := range s.delivered() {

@@ -77,6 +77,7 @@
 //	settle.go, delivery_scan.go          settlements, and finding deliveries in the log
 //	cleaning.go, relocate.go             reclaiming space in the staging log
 //	pending.go, ids.go, update_index.go  queries
+//	history_*.go                         the events of schedule IDs; see package history
 //	operator.go, metrics.go              outcomes of operator commands, and statistics
 //
 // Package entry defines positions, keys and index entries, and package staging encodes the batches.

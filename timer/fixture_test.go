@@ -40,10 +40,11 @@ type fixture struct {
 	s                     *Schedule
 
 	deliverErr error // if set, the next Deliver returns it
-	commandErr error // if set, the next Command returns it
+	commandErr error // if set, the next Command that is no archive returns it
 	beforeSend func()
 	onDeliver  func(d staging.Delivered, value string) // called for each delivered record
 	onBatch    func(b batch.Batch)                     // called for each delivery batch
+	onCommand  func(b batch.Batch)                     // called after the schedule has appended commands
 	latestMs   UnixMs
 	idsFrom    Offset // CleanRequest.IDsFrom
 	done       []Offset
@@ -167,11 +168,14 @@ func (w *fixture) crash(keep float64, rng *rand.Rand) {
 
 // Command appends a command.
 func (w *fixture) Command(b batch.Batch) (Offset, error) {
-	if err := w.commandErr; err != nil {
+	if err := w.commandErr; err != nil && !staging.IsArchive(b) {
 		w.commandErr = nil
 		return 0, err
 	}
 	_, end, err := w.staging.Append(b, w.epoch)
+	if err == nil && w.onCommand != nil {
+		w.onCommand(b)
+	}
 	return end, err
 }
 

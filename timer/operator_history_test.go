@@ -37,10 +37,11 @@ type operatorState struct {
 	count      map[string]int
 }
 
-// requiredOutcomes lists the command outcomes that the histories must cover.
+// requiredOutcomes lists the command outcomes and the events of IDs that the histories must cover.
 var requiredOutcomes = []string{
 	"cancel done", "cancel not pending", "cancel delivering", "move done", "move not pending",
-	"move delivering", "pause done", "resume done",
+	"move delivering", "pause done", "resume done", "accepted event", "replaced event", "moved event",
+	"cancelled event", "cancel_missed event", "expired event", "delivered event", "ended event", "runs_missed event",
 }
 
 func (a *modelRecord) resetEffects() {

@@ -51,6 +51,7 @@ type optionsHistory struct {
 	aged     map[entry.Position]string
 	made     map[entry.Position]UnixMs // when each delivery was made
 	operator operatorState
+	witness  witness
 	count    struct{ crashes, rebuilds, expired, repeated, aged, cleanings, runs int }
 
 	untrusted bool // the clock is not trusted
@@ -63,8 +64,9 @@ func newOptionsHistory(t *testing.T, seed uint64) *optionsHistory {
 	}
 	h.fixture = newFixture(t, Options{
 		WindowMax: []int{0, 20, 200}[rng.IntN(3)], ClockTrusted: func() bool { return !h.untrusted },
-		Resources: resourcesFor(seed),
+		Resources: resourcesFor(seed), HistoryMs: keepAWeek,
 	})
+	h.startWitness()
 	h.fixture.onDeliver = h.checkDelivery
 	h.fixture.onBatch = h.checkJobOptions
 	h.idsFrom = 0
@@ -102,6 +104,7 @@ func (h *optionsHistory) checkDelivery(d staging.Delivered, value string) {
 		h.t.Fatalf("pos %v: record %q is due at %d, which is not on its grid %d + n*%d", d.Position, value, d.Due,
 			a.first, a.every)
 	}
+	h.witnessDelivery(d, a.id)
 }
 
 // checkJobOptions checks what share groups read from a delivery batch.
@@ -218,7 +221,9 @@ func (h *optionsHistory) acceptDueTimes(b batch.Batch, all []*modelRecord) {
 	}
 }
 
-func (h *optionsHistory) anID() string { return fmt.Sprintf("id-%d", h.rng.IntN(8)) }
+const modelIDs = 8
+
+func (h *optionsHistory) anID() string { return fmt.Sprintf("id-%d", h.rng.IntN(modelIDs)) }
 
 // pad extends tl.log to the given offset, to account for settlements and commands.
 func (h *optionsHistory) pad(to Offset) {
@@ -256,7 +261,9 @@ func (h *optionsHistory) replayModel() {
 
 func (h *optionsHistory) step() {
 	defer h.collectOutcomes()
-	switch p := h.rng.IntN(124); {
+	switch p := h.rng.IntN(126); {
+	case p >= 124:
+		h.handOver()
 	case p >= 120:
 		h.clean()
 	case p >= 116:
@@ -408,6 +415,7 @@ func (h *optionsHistory) powerCut(keep float64) {
 
 func (h *optionsHistory) afterCrash() {
 	h.count.crashes++
+	h.witnessCrash()
 	h.pad(h.staging.End())
 	h.log = h.log[:h.staging.End()]
 	h.replayModel()
@@ -547,6 +555,7 @@ func TestRandomOptionsHistories(t *testing.T) {
 			}
 			h.latestMs = max(h.latestMs, h.now()+10_000)
 			h.quiesce()
+			h.verifyHistory()
 			h.clock.Set(max(h.now(), h.latestMs).Time())
 			for range 8 { // Let every recurring record reach its last delivery.
 				h.latestMs = max(h.latestMs, h.now()+10_000)
@@ -554,6 +563,10 @@ func TestRandomOptionsHistories(t *testing.T) {
 			}
 			if n := h.s.Pending(); n != 0 {
 				t.Fatalf("%d pending at the end", n)
+			}
+			h.verifyHistory()
+			for kind, n := range h.witness.kinds {
+				outcomes[kind.String()+" event"] += n
 			}
 			paths.add(h.reached)
 			sum.crashes += h.count.crashes

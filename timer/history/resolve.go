@@ -19,7 +19,7 @@ func Resolve(raw []Event, isInFlight func(p entry.Position) bool) []Event {
 	for _, d := range deliveries {
 		delivered[d.Position] = d.Due
 	}
-	changes = withoutLateMoves(changes, delivered)
+	changes = withoutLateMoves(withoutStaleMoves(changes), delivered)
 	r := resolver{
 		records: map[entry.Position]Flags{},
 		isSent: func(p entry.Position) bool {
@@ -73,6 +73,22 @@ func split(raw []Event) (changes, deliveries []Event) {
 	return changes, deliveries
 }
 
+// withoutStaleMoves removes the moves that found no record because it had another due time.
+func withoutStaleMoves(changes []Event) []Event {
+	dues := map[entry.Position]UnixMs{}
+	kept := changes[:0]
+	for _, e := range changes {
+		if due, ok := dues[e.Position]; ok && e.Kind == Moved && e.Flags.Has(NotFound) && e.Due != due {
+			continue
+		}
+		if e.Kind == Accepted || e.Kind.hasNewDue() {
+			dues[e.Position] = cmp.Or(e.NewDue, e.Due)
+		}
+		kept = append(kept, e)
+	}
+	return kept
+}
+
 // withoutLateMoves keeps those moves of a delivered run that lead to its delivery's due time.
 func withoutLateMoves(changes []Event, delivered map[entry.Position]UnixMs) (kept []Event) {
 	before := map[entry.Position]UnixMs{} // the due time before the changes seen so far
@@ -114,7 +130,7 @@ func leadsTo(e, d *Event) bool {
 		return false
 	}
 	return e.Position.Occurrence < d.Position.Occurrence || e.Position == d.Position &&
-		(e.Kind == Moved || e.Kind == RunSkipped || e.Kind == Resumed && e.Time <= d.Time)
+		(e.Kind.hasNewDue() || e.Kind == Resumed && e.Time <= d.Time)
 }
 
 func isIndependent(e, d *Event) bool {

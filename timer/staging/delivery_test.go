@@ -109,7 +109,7 @@ func TestDeliveredRecord(t *testing.T) {
 		t.Fatalf("delivered\n%+v\nwant\n%+v", got, want)
 	}
 	positions := []Delivered{
-		{Position: entry.Position{Epoch: 56, Offset: 1234}, Due: due, HasDue: true},
+		{Position: entry.Position{Epoch: 56, Offset: 1234}, Due: due, HasDue: true, ID: []byte("x")},
 		// This due time is from the producer's own header.
 		{Position: entry.Position{Epoch: 56, Offset: 1235}, Due: 17, HasDue: true, Offset: 1},
 	}
