@@ -37,7 +37,7 @@ func (n *node) wantEvents(id, want string) {
 	}
 }
 
-func (n *node) sendTo(index int32, headers ...string) {
+func (n *node) sendHeaders(index int32, headers ...string) {
 	n.t.Helper()
 	p, err := n.Partition(n.topic.ID, index)
 	if err != nil {
@@ -57,6 +57,9 @@ func (n *node) appendNote(offset batch.Offset, text string) {
 
 func (n *node) wantNotes(offset batch.Offset, want string) {
 	n.t.Helper()
+	if err := n.part().AwaitNotes(n.t.Context()); err != nil {
+		n.t.Fatal(err)
+	}
 	notes, _, err := n.part().Notes(n.t.Context(), offset)
 	var texts []string
 	for _, note := range notes {
@@ -70,16 +73,16 @@ func (n *node) wantNotes(offset batch.Offset, want string) {
 func TestHistoryFollowsAnIDThroughPartitions(t *testing.T) {
 	n := startNode(t)
 	n.grow(3)
-	n.sendTo(0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1h")
+	n.sendHeaders(0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1h")
 	n.advance(time.Second)
-	n.sendTo(1, batch.HeaderScheduleID, `"a"`, batch.HeaderScheduleDelay, "1h")
+	n.sendHeaders(1, batch.HeaderScheduleID, `"a"`, batch.HeaderScheduleDelay, "1h")
 	if h := n.historyOf("a"); len(h.Pending) != 1 || h.Pending[0].Partition != 1 {
 		t.Errorf("the pending records are %+v", h.Pending)
 	}
 	n.advance(time.Second)
-	n.sendTo(2, batch.HeaderScheduleCancel, "a")
+	n.sendHeaders(2, batch.HeaderScheduleCancel, "a")
 	n.advance(time.Second)
-	n.sendTo(2, batch.HeaderScheduleCancel, "a")
+	n.sendHeaders(2, batch.HeaderScheduleCancel, "a")
 	n.wantEvents(`"a"`, "accepted/0 accepted/1 replaced/0 cancelled/1 cancel_missed/2")
 
 	takeOffline(n.part())
@@ -101,7 +104,7 @@ func TestHistoryAndNotesSurviveDeletionAndALostIndex(t *testing.T) {
 	n.wantNotes(0, "")
 	n.appendNote(0, "first") // The partition has no staging log yet.
 	n.wantNotes(0, "first")
-	n.sendTo(0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1s")
+	n.sendHeaders(0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1s")
 	for range 20 {
 		n.put(rec{strings.Repeat("x", 7000), at(1000)})
 	}
@@ -129,9 +132,9 @@ func TestHistoryAndNotesSurviveDeletionAndALostIndex(t *testing.T) {
 
 func TestHistoryAndNotesSurviveFailovers(t *testing.T) {
 	c := startTrio(t)
-	c.leader.sendTo(0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1s")
+	c.leader.sendHeaders(0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1s")
 	c.leader.advance(time.Second)
-	c.leader.sendTo(0, batch.HeaderScheduleCancel, "a")
+	c.leader.sendHeaders(0, batch.HeaderScheduleCancel, "a")
 	c.leader.appendNote(0, "why")
 	c.leader.idle()
 	c.catchUp()

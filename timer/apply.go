@@ -204,6 +204,9 @@ func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
 		}
 		ap.count.replaced += removed
 		ap.noteAccepted(&e)
+	} else if len(options.ExtraRunOf) > 0 {
+		ap.beginStaged(history.ExtraRun, options.ExtraRunOf, d, e.Offset)
+		ap.noteEffect(&e)
 	}
 	if ap.isDelivered != nil && ap.isDelivered(e.Position) {
 		if !e.Flags.Has(entry.Recurs) {

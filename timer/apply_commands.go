@@ -42,10 +42,12 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 		} else {
 			err = ap.applyCommand(&commands[i])
 		}
+		if err == nil {
+			err = ap.finishCommand(&commands[i])
+		}
 		if err != nil {
 			return nil, err
 		}
-		ap.finishCommand(&commands[i])
 	}
 	return outcomes, nil
 }

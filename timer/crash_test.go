@@ -16,8 +16,8 @@ import (
 
 var crashSeed = flag.Uint64("timer.seed", 0, "seed of the one random history to run; 0 runs many")
 
-// plainHistory drives one partition through random restarts, power cuts, retention and clock steps, and
-// tracks which records were acknowledged.
+// plainHistory drives one partition through random restarts, power cuts, retention and clock steps,
+// and tracks which records were acknowledged.
 type plainHistory struct {
 	*fixture
 	rng *rand.Rand

@@ -19,13 +19,13 @@ type recorder struct {
 	isUnsure bool
 	// cause is the event of the current record or command, without the record that it affects. Its
 	// Kind is 0 if there is nothing to report.
-	cause     history.Raw
-	hadEffect bool
+	cause    history.Raw
+	hasFound bool // the cause has found its record
 }
 
 // begin sets the cause for a record or command with the given schedule ID, which may be empty.
 func (r *recorder) begin(id []byte, e history.Event) {
-	r.cause, r.hadEffect = history.Raw{Event: e, ID: batch.WithoutQuotes(id)}, false
+	r.cause, r.hasFound = history.Raw{Event: e, ID: batch.WithoutQuotes(id)}, false
 	if len(id) == 0 {
 		r.cause.Kind = 0
 	}
@@ -37,7 +37,7 @@ func (r *recorder) begin(id []byte, e history.Event) {
 // noteEffect reports that the cause affects the record of e. For a cancellation it does not matter
 // whether a delivery is in flight, because history.Resolve compares it with the deliveries.
 func (r *recorder) noteEffect(e *entry.Entry) {
-	if r.hadEffect = true; r.cause.Kind == 0 {
+	if r.hasFound = true; r.cause.Kind == 0 {
 		return
 	}
 	event := r.cause
@@ -56,15 +56,15 @@ func (r *recorder) beginStaged(kind history.Kind, id []byte, d *staging.Decision
 
 // noteAccepted reports the staged record of the current cause.
 func (r *recorder) noteAccepted(e *entry.Entry) {
-	if r.cause.Kind != 0 {
-		r.cause.Kind = history.Accepted
-		r.noteEffect(e)
+	if r.cause.Kind = history.Accepted; e.Flags.Has(entry.Paused) {
+		r.cause.Flags |= history.WhilePaused
 	}
+	r.noteEffect(e)
 }
 
 // finishCancel reports the current cancellation if it has found no record.
 func (r *recorder) finishCancel() {
-	if !r.hadEffect && r.cause.Kind != 0 {
+	if !r.hasFound && r.cause.Kind != 0 {
 		r.cause.Kind = history.CancelMissed
 		r.journal.Add(&r.cause)
 	}
@@ -86,19 +86,35 @@ func (r *recorder) beginCommand(c *staging.Command, b batch.Batch) {
 		e.Kind, e.Flags = history.Replaced, history.Elsewhere
 	case c.Op == staging.OpCancelledElsewhere:
 		e.Kind, e.Flags = history.Cancelled, history.Elsewhere
+	case c.Op == staging.OpPauseRecord:
+		e.Kind, e.Flags = history.Paused, history.ByOperator|history.Recurs
+	case c.Op == staging.OpResumeRecord:
+		e.Kind, e.Flags = history.Resumed, history.ByOperator|history.Recurs
+	case c.Op == staging.OpSkip:
+		if e.Kind, e.Flags = history.RunSkipped, history.Recurs; c.Due != entry.Never {
+			e.NewDue = c.Due
+		}
+		if c.Cause == staging.CausePaused {
+			e.Flags |= history.WhilePaused
+		}
 	}
 	r.begin(c.ID, e)
 }
 
 // finishCommand reports a command that has found no record, if only a rebuild may lack the record.
-func (ap *applier) finishCommand(c *staging.Command) {
-	if ap.hadEffect || ap.cause.Kind == 0 || ap.isDelivered == nil {
-		return
+func (ap *applier) finishCommand(c *staging.Command) error {
+	if ap.hasFound || ap.cause.Kind == 0 || ap.isDelivered == nil ||
+		!ap.isUnsure && (c.Op != staging.OpMove || !ap.isDelivered(c.Key.Position)) {
+		return nil
 	}
-	if ap.isUnsure || c.Op == staging.OpMove && ap.isDelivered(c.Key.Position) {
-		ap.cause.Flags |= history.NotFound
-		ap.noteEffect(&entry.Entry{Key: c.Key})
+	// A record with an override is in the index, so the command had an outdated key.
+	if _, isIndexed, err := ap.override(c.Key.Position); err != nil ||
+		isIndexed && !c.Op.IsPropagated() {
+		return err
 	}
+	ap.cause.Flags |= history.NotFound
+	ap.noteEffect(&entry.Entry{Key: c.Key})
+	return nil
 }
 
 // applyHistory passes the payload of a command or settlement batch to the journal, and returns it.
@@ -124,8 +140,8 @@ func (s *Schedule) noteMissedRuns(e *deferredEntry, c *staging.Command, now Unix
 	if e.op != staging.OpNext || e.id == "" || !s.isHistoryOn() {
 		return
 	}
+	isOverQuota := c.Cause == staging.CauseOverQuota
 	// A cron has at most one run a second, so a prompt delivery cannot pass the next one.
-	isOverQuota := last.hasNext && (c.Op == staging.OpEnd || c.Due != last.next)
 	late, period := last.run.delivered.Sub(e.scheduled), cmp.Or(e.recur.Every, time.Second)
 	if !isOverQuota && late < period {
 		return

@@ -88,6 +88,7 @@ type life struct {
 	key       entry.Key
 	scheduled UnixMs
 	isSent    bool // the run of key is delivered
+	isPaused  bool
 }
 
 func (l *life) add(kind history.Kind, flags history.Flags, at Offset, newDue UnixMs) {
@@ -123,7 +124,7 @@ func (l *life) stage(a *modelRecord, at Offset) {
 		if l.record != nil {
 			l.end(history.Replaced, 0, at)
 		}
-		l.record, l.scheduled, l.isSent = a, a.first, false
+		l.record, l.scheduled, l.isSent, l.isPaused = a, a.first, false, false
 		l.key = entry.Key{Due: a.staged, Position: entry.Position{Epoch: a.epoch, Offset: at}}
 		l.add(history.Accepted, 0, at, 0)
 	}
@@ -143,6 +144,14 @@ func (l *life) command(c *staging.Command, at Offset) {
 	case c.Key.Due != l.key.Due:
 	case c.Op == staging.OpExpire:
 		l.end(history.Expired, 0, at)
+	case c.Op == staging.OpSkip:
+		l.skip(c, at)
+	case c.Op == staging.OpPauseRecord && !l.isPaused:
+		l.add(history.Paused, history.ByOperator, at, 0)
+		l.isPaused = true
+	case c.Op == staging.OpResumeRecord && l.isPaused:
+		l.add(history.Resumed, history.ByOperator, at, 0)
+		l.isPaused = false
 	case c.Op == staging.OpCancel:
 		l.end(history.Cancelled, history.ByOperator, at)
 	case c.Op == staging.OpMove && c.Due != l.key.Due:
@@ -151,6 +160,30 @@ func (l *life) command(c *staging.Command, at Offset) {
 		}
 		l.key.Due = c.Due
 	}
+}
+
+func (l *life) skip(c *staging.Command, at Offset) {
+	flags := history.Recurs
+	if c.Cause == staging.CausePaused {
+		flags |= history.WhilePaused
+	}
+	if last := &l.events[len(l.events)-1]; last.Kind == history.RunSkipped && last.Flags == flags {
+		last.NewDue = c.Due
+	} else {
+		l.add(history.RunSkipped, flags, at, c.Due)
+	}
+	l.key.Due, l.scheduled = c.Due, c.Due
+}
+
+// isSameHistory ignores the order of a delivery and a pause or resumption, which the logs do not show.
+func isSameHistory(got, want []history.Event) bool {
+	for _, kinds := range [][]history.Kind{{history.Delivered}, {history.Paused, history.Resumed}} {
+		isLeftOut := func(e history.Event) bool { return slices.Contains(kinds, e.Kind) }
+		if !slices.Equal(slices.DeleteFunc(slices.Clone(got), isLeftOut), slices.DeleteFunc(slices.Clone(want), isLeftOut)) {
+			return false
+		}
+	}
+	return true
 }
 
 // trueHistory returns the events of an ID. Only its deliveries have times.
@@ -196,7 +229,7 @@ func (h *optionsHistory) verifyHistory() {
 					got.Events[i].Time = 0
 				}
 			}
-			if want := h.trueHistory(id); !slices.Equal(got.Events, want) || got.Since != h.now()-weekMs {
+			if want := h.trueHistory(id); !isSameHistory(got.Events, want) || got.Since != h.now()-weekMs {
 				h.t.Fatalf("%s has this history of %s since %d ms ago:\n%s\nwant:\n%s", name, id, h.now()-got.Since,
 					formatEvents(got.Events), formatEvents(want))
 			}

@@ -19,12 +19,17 @@ func newHistoryFixture(t *testing.T) *fixture { return newFixture(t, Options{His
 // submit appends a record with headers given as name, value, name, value. It does not flush.
 func (w *fixture) submit(headers ...string) {
 	w.t.Helper()
+	w.submitAs(nil, headers...)
+}
+
+func (w *fixture) submitAs(extra *staging.ExtraRun, headers ...string) {
+	w.t.Helper()
 	r := clientRecord{Value: "v"}
 	for pair := range slices.Chunk(headers, 2) {
 		r.Headers = append(r.Headers, header(pair[0], pair[1]))
 	}
 	p := plan()
-	p.Now = w.s.wall()
+	p.Now, p.ExtraRun = w.s.wall(), extra
 	b, info, err := staging.Stage(nil, clientBatch(w.t, compression.None, r), p)
 	w.must(err)
 	_, end, err := w.staging.Append(b, w.epoch)
@@ -119,6 +124,34 @@ func TestHistoryOutlivesItsSources(t *testing.T) {
 	h, err := w.s.History("sent")
 	if w.must(err); h.Events[1].Lateness() != 250 {
 		t.Errorf("the delivery is %+v", h.Events[1])
+	}
+}
+
+func TestHistoryOfAControlledJob(t *testing.T) {
+	w := newHistoryFixture(t)
+	w.submit(batch.HeaderScheduleID, "job", batch.HeaderScheduleEvery, "1000", batch.HeaderScheduleMaxLateness, "1s",
+		batch.HeaderScheduleUntil, fmt.Sprint(int64(testNow+5000)))
+	w.idle()
+	for _, op := range []staging.Op{staging.OpPauseRecord, staging.OpPauseRecord, staging.OpResumeRecord} {
+		w.operate(staging.Command{Op: op, Key: w.dump()[0].Key, ID: []byte("job")})
+		if w.idle(); op == staging.OpPauseRecord {
+			w.elapse(1000)
+		}
+	}
+	w.submitAs(&staging.ExtraRun{ID: []byte("job")}, batch.HeaderScheduleDelay, "0")
+	w.idle()
+	w.elapse(1000)
+	w.elapse(9000)
+	for _, change := range []func(){w.idle, w.deleteSources} {
+		change()
+		w.wantStory("job", "accepted@0 paused@0 run_skipped@2000 resumed@2000 extra_run@2000 delivered@2000 "+
+			"delivered@3000 run_skipped@12000 ended@12000")
+	}
+	h, err := w.s.History("job")
+	w.must(err)
+	if e := h.Events; len(e) != 9 || e[2].NewDue-e[2].Due != 2000 || !e[2].Flags.Has(history.WhilePaused) ||
+		e[5].Flags != history.Extra || e[6].Flags != history.Recurs || e[7].Flags != history.Recurs {
+		t.Errorf("the events are\n%s", formatEvents(e))
 	}
 }
 

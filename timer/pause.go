@@ -16,12 +16,14 @@ import (
 // setPaused pauses or resumes a recurring record. A delivery in flight is not affected. The entry
 // gets a due-time override, so that cleaning writes its state before it deletes the command.
 func (ap *applier) setPaused(e entry.Entry, isPaused bool) Outcome {
+	ap.hasFound = true
 	if !e.Flags.Has(entry.Recurs) {
 		return OutcomeNotPending
 	}
 	if e.Flags.Has(entry.Paused) == isPaused {
 		return OutcomeDone
 	}
+	ap.noteEffect(&e)
 	if !e.HasOverride() {
 		ap.overrides[e.First()] = index.Override{Key: e.Key, Scheduled: e.Due}
 	}
@@ -41,8 +43,10 @@ func (ap *applier) skip(c *staging.Command) error {
 	switch {
 	case err != nil || !ok || e.Flags.Has(entry.CancelledInFlight):
 	case c.Due == entry.Never:
+		ap.noteEffect(&e)
 		ap.end(e, string(c.ID))
 	default:
+		ap.noteEffect(&e)
 		ap.setDue(e, c, c.Due)
 	}
 	return err

@@ -127,6 +127,7 @@ func runPauseHistory(t *testing.T, seed uint64) (pausedAtEnd int) {
 	if n := h.s.Pending(); n != 0 {
 		t.Fatalf("%d pending at the end", n)
 	}
+	h.verifyHistory()
 	return pausedAtEnd
 }
 

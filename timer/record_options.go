@@ -15,6 +15,7 @@ import (
 // which saves a second read of the staging log.
 type cachedOptions struct {
 	id        string
+	extraOf   string // the ID of the job of which this is an extra run
 	recur     staging.Recurrence
 	owner     staging.Owner
 	scheduled UnixMs // time of this occurrence by the rule, ignoring moves
@@ -26,7 +27,10 @@ type cachedOptions struct {
 func (s *Schedule) cacheOptions(o *staging.ScheduleOptions, delivery deliveryInfo) cachedOptions {
 	q := &s.step.runQuota
 	q.lastOwner = o.Owner.Copy(q.lastOwner)
-	return cachedOptions{id: string(o.ID), recur: o.Recur, owner: q.lastOwner, delivery: delivery}
+	return cachedOptions{
+		id: string(o.ID), extraOf: string(o.ExtraRunOf), recur: o.Recur, owner: q.lastOwner,
+		delivery: delivery,
+	}
 }
 
 // inFlightRecord tracks an in-flight record that has schedule options or was moved in flight.

@@ -208,7 +208,7 @@ func (s *Schedule) commitTracked(k entry.Key) error {
 	}
 	delete(st.inFlight, k.Position)
 	st.applier.noteDelivered(&staging.Delivered{
-		ID: []byte(f.id), Position: k.Position, Due: f.dueAs, Offset: f.offset,
+		ID: []byte(f.id + f.extraOf), Position: k.Position, Due: f.dueAs, Offset: f.offset,
 	}, f.delivery.at)
 	if f.Flags.Has(entry.Recurs) && !f.cancelled {
 		st.deferred.put(deferredEntry{

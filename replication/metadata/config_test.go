@@ -58,7 +58,7 @@ func TestConfigDefaultsAreKafkas(t *testing.T) {
 		TimestampBeforeMaxMs: math.MaxInt64, TimestampAfterMaxMs: 3600000, MinInsyncReplicas: 1,
 		DeleteRetentionMs: 86400000, MaxCompactionLagMs: math.MaxInt64, MinCleanableDirtyRatio: 0.5,
 		DedupEnable: true, ScheduleEnable: true, ScheduleMaxDelayMs: 3650 * 24 * 3600 * 1000,
-		ScheduleMaxPending: math.MaxInt64, Retry: Retry{MaxMs: 3_600_000, Factor: 2},
+		ScheduleMaxPending: math.MaxInt64, HistoryMs: 604800000, Retry: Retry{MaxMs: 3_600_000, Factor: 2},
 	}
 	if c != want {
 		t.Fatalf("defaults are\n%+v, want\n%+v", c, want)

@@ -83,9 +83,9 @@ const (
 	NotFound
 	// OverQuota marks the RunsMissed that a quota has caused.
 	OverQuota
-	// WhilePaused marks the RunSkipped of a paused record.
+	// WhilePaused marks the RunSkipped of a paused record, and the Accepted of one that starts paused.
 	WhilePaused
-	// Extra marks the Delivered of an extra run.
+	// Extra marks the events of an extra run.
 	Extra
 )
 

@@ -8,8 +8,8 @@ import (
 )
 
 // This file turns raw events into what happened. A replay of the staging log cannot tell whether a
-// cancellation or a move came before the delivery, so the deliveries decide that here. No rule
-// within a partition depends on the events' times, because a clock may step back.
+// cancellation or a move came before the delivery, so the deliveries decide that here. The events'
+// times decide only what the logs leave open, because a clock may step back.
 
 // Resolve returns the history of one ID in one partition, oldest first. raw may have any order and
 // duplicates. isInFlight reports whether a delivery has been appended and is not in raw yet.
@@ -34,6 +34,9 @@ func Resolve(raw []Event, isInFlight func(p entry.Position) bool) []Event {
 		case e.hasRecord() && (e.Flags.Has(Recurs) || e.Position.Occurrence > 0):
 			r.records[e.Position.First()] |= Recurs
 		}
+	}
+	for i := range deliveries {
+		deliveries[i].Flags |= r.records[deliveries[i].Position.First()]
 	}
 	for _, e := range interleave(changes, deliveries) {
 		r.add(e)
@@ -115,8 +118,9 @@ func interleave(changes, deliveries []Event) (all []Event) {
 				n = i + 1
 			}
 		}
-		// The order of the delivery and these changes does not matter, so their times decide.
-		for n < len(changes) && changes[n].Time < d.Time && isIndependent(&changes[n], &d) {
+		// An extra run is independent of its job, so the times decide.
+		for n < len(changes) && changes[n].Time < d.Time &&
+			(changes[n].Kind == ExtraRun || d.Flags.Has(Extra)) {
 			n++
 		}
 		all, changes = append(append(all, changes[:n]...), d), changes[n:]
@@ -131,11 +135,6 @@ func leadsTo(e, d *Event) bool {
 	}
 	return e.Position.Occurrence < d.Position.Occurrence || e.Position == d.Position &&
 		(e.Kind.hasNewDue() || e.Kind == Resumed && e.Time <= d.Time)
-}
-
-func isIndependent(e, d *Event) bool {
-	return e.Kind == ExtraRun || e.Kind == Paused || e.Kind == Resumed ||
-		e.Kind == RunSkipped && e.Position.First() != d.Position.First()
 }
 
 // resolver follows the pending record of an ID through its events.
@@ -178,7 +177,10 @@ func (r *resolver) add(e Event) {
 			return
 		}
 	}
-	r.emit(e)
+	if r.emit(e); e.Kind == RunSkipped && e.NewDue == 0 {
+		e.Kind, e.Flags = Ended, Recurs
+		r.emit(e)
+	}
 }
 
 // mayBePending reports whether a command fits the pending record.
