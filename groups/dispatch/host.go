@@ -58,6 +58,8 @@ type Log interface {
 	// batch if there is a record between from and End. If isCommitted is set, it also returns the
 	// aborted transactions.
 	Read(dst []byte, from batch.Offset, maxBytes int, isCommitted bool) ([]byte, []Aborted, error)
+	// HasSchedule returns false if no record of the partition can have a schedule ID.
+	HasSchedule() bool
 	// StoresNotes reports whether the topic keeps a history. Otherwise notes are not stored.
 	StoresNotes() bool
 	// AppendNotes stores notes with the partition, and returns when Notes includes them. After an

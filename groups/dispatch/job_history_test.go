@@ -276,6 +276,22 @@ func TestCostOfAcceptances(t *testing.T) {
 	})
 }
 
+func TestPartitionWithoutScheduleStoresOnlyReasons(t *testing.T) {
+	withHarness(t, ordered(), func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.notes.change(func(s *noteStore) { s.lacksSchedule = true })
+		p.produce(3)
+		m.fetch(3, "0-2:1")
+		m.ack(ledger.Reject, 0, 0)
+		m.ack(ledger.Release, 1, 1)
+		must(0, w.dropJob(1))
+		w.advance(time.Second)
+		if m.explain(ledger.Release, 2, "why"); p.notes.appends != 1 {
+			t.Errorf("there are %d appends", p.notes.appends)
+		}
+	})
+}
+
 func TestStormOfFailuresIsBounded(t *testing.T) {
 	seeds.Long(t)
 	const jobs, rounds = 1000, 12

@@ -65,7 +65,7 @@ func (s *eventSet) size() int64 {
 // record takes events that the coordinator has confirmed. It does not block.
 func (d *Dispatcher) record(p share.Partition, log Log, by author, events []ledger.Event) {
 	storesNotes := log.StoresNotes()
-	if !storesNotes { // There is no history, and only the reasons are of use.
+	if !storesNotes || !log.HasSchedule() { // No job has a history, so only the reasons are of use.
 		events = slices.DeleteFunc(events,
 			func(e ledger.Event) bool { return e.Text == "" || !e.Kind.IsOfAttempt() })
 	}

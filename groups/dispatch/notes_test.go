@@ -19,12 +19,18 @@ type noteStore struct {
 	// isOff simulates a topic without history. While isFailing is set, appends fail, but are stored if
 	// keepsFailed is set too.
 	isOff, isFailing, keepsFailed bool
+	lacksSchedule                 bool
 }
 
 func (s *noteStore) change(f func(*noteStore)) {
 	s.Lock()
 	defer s.Unlock()
 	f(s)
+}
+
+func (l *leaderLog) HasSchedule() (has bool) {
+	l.p.notes.change(func(s *noteStore) { has = !s.lacksSchedule })
+	return has
 }
 
 func (l *leaderLog) StoresNotes() (stores bool) {

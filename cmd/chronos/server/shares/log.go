@@ -87,6 +87,8 @@ func (l *leaderLog) Read(
 	return dst, aborted, err
 }
 
+func (l *leaderLog) HasSchedule() bool { return l.p.Schedule() != nil }
+
 func (l *leaderLog) StoresNotes() bool { return l.p.Config().HistoryMs > 0 }
 
 func (l *leaderLog) AppendNotes(ctx context.Context, notes []dispatch.Note) error {
