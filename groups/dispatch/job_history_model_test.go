@@ -147,7 +147,8 @@ func (w *harness) checkOutcomes(p *partition, firstEpoch batch.LeaderEpoch) {
 		counts[j.State]++
 	}
 	lost := []int64{t.DeadLettered - counts[dispatch.FateDead], t.Dropped - counts[dispatch.FateDropped]}
-	if counts[dispatch.FateCompleted] > t.Accepted || slices.Min(lost) < 0 || p.epoch == firstEpoch && slices.Max(lost) > 0 {
+	if counts[dispatch.FateCompleted] > t.Accepted || slices.Min(lost) < 0 ||
+		p.epoch == firstEpoch && slices.Max(lost) > 0 {
 		w.t.Fatalf("partition %d has the totals %+v, but the outcomes %v", p.key.Index, t, counts)
 	}
 }
