@@ -21,8 +21,8 @@
 // A field is a comma-separated list of items. An item is *, a value or a range, with an optional
 // step after a slash: "*/15", "9-17", "MON-FRI", "10/20" (starting at 10), "1,15". A range may wrap
 // around ("22-2", "FRI-MON"). "?" means the same as "*". The descriptors @hourly, @daily
-// (@midnight), @weekly, @monthly and @yearly (@annually) can replace the fields. The extension H, and
-// an embedded time zone or interval are rejected.
+// (@midnight), @weekly, @monthly and @yearly (@annually) can replace the fields. The extension H,
+// and an embedded time zone or interval are rejected.
 //
 // Quartz's seven fields, which end with a year, and EventBridge's "cron(minute hour day month
 // weekday year)" have the meaning of their dialect: the days of the week count from 1 for Sunday.

@@ -19,8 +19,8 @@ type Declaration struct {
 	// First is the time of chronos-schedule-ts, or entry.Never.
 	First UnixMs `json:"first"`
 	// Content is a digest of the key, the value, the headers that are delivered, the overlap policy,
-	// the jitter window and the maximum lateness. It is empty if a batch declares the ID with different
-	// contents.
+	// the jitter window and the maximum lateness. It is empty if a batch declares the ID with
+	// different contents.
 	Content string `json:"content"`
 }
 

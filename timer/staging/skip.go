@@ -17,7 +17,8 @@ const (
 	CauseTooLate Cause = 1
 	// CausePaused means that the record was paused. It goes with OpSkip.
 	CausePaused Cause = 2
-	// CauseOverQuota means that the owner's quota allowed no earlier run. It goes with OpNext or OpEnd.
+	// CauseOverQuota means that the owner's quota allowed no earlier run. It goes with OpNext or
+	// OpEnd.
 	CauseOverQuota Cause = 3
 )
 
