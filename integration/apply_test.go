@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
@@ -147,6 +148,25 @@ func TestApplyPrunesOnlyItsOwnRecords(t *testing.T) {
 		t.Errorf("the pending records are %s", got)
 	}
 	w.expect(0, "topic describe b", "")
+}
+
+// TestApplyLeavesAnOperatorsWorkAlone pauses a record, and triggers a run that waits in its queue.
+func TestApplyLeavesAnOperatorsWorkAlone(t *testing.T) {
+	t.Parallel()
+	w := startPipeline(t)
+	start := time.Now().AddDate(1, 0, 0).Format(time.DateOnly) + "T09:00"
+	text := "name: a\nqueues: [{name: q, unique: on}]\nschedules:\n" +
+		"  - {id: a, topic: q, cron: 'cron(0 10 * * ? *)', tz: Asia/Tokyo, " +
+		"start: '" + start + "', max-lateness: 5m, value: one}"
+	w.apply(0, text, "", "chronos.share.unique.enable: true")
+	w.expect(0, "schedule trigger --topic q --id a", "")
+	w.expect(0, "schedule pause --topic q --id a", "")
+	w.apply(0, text, "", "no changes")
+	text = strings.Replace(text, "5m, value: one", "300s, value: two", 1)
+	w.apply(0, text, "", "next run\n  value: one -> two\n1 change")
+	w.expect(0, "schedule list -o json", `"paused":true`)
+	w.apply(0, "name: a\nschedules: []", "--prune", "pruned")
+	w.expect(0, "queue work q -n 1 -- cat", "one")
 }
 
 func TestApplyCompletesAKilledRun(t *testing.T) {
