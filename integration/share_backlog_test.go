@@ -34,7 +34,7 @@ func cancelInBacklog(d *shareOperator) []func() {
 		d.schedule(0, "d", "e0")
 		d.wantJobs("0/0:ready 0/1:ready 0/4:ready 0/6:ready")
 	}, func() {
-		d.work(exitWithSuffix, "a0", "t0", "c0", "e0")
+		d.work(exitWithSuffix, "a0", "c0", "e0", "t0")
 		d.wantJobs("")
 	}}
 }

@@ -133,3 +133,11 @@ func TestJobsHideWhatTheCallerMayNotSee(t *testing.T) {
 	x.SetACLs(append(group, grant(acl.OfTopic("orders"), acl.Read)...)...)
 	x.expect(x.as("alice", "GET "+idleJobs), 200, `"owner":{"member_id":"m-1"}`)
 }
+
+func TestACancellationNamesOnlyTheGroupsThatTheCallerMayDescribe(t *testing.T) {
+	x := newSecureNode(t, authz.Enforce)
+	const line = "GET /v1/schedules/jobs?topic=orders&id=invoice-7"
+	x.expect(x.as("admin", line), 200, `"dropped":1`, `"group":"idle"`)
+	x.SetACLs(grant(acl.OfTopic("orders"), acl.Read)...)
+	x.expect(x.as("alice", line), 200, `"dropped":1`, "!idle")
+}

@@ -56,9 +56,9 @@ func plainTopics(image *metadata.Image, group string, partitions []measurement) 
 // hasPlainGroups reports whether a group may read the topic that mayHoldJobs does not select. Such
 // a group can still have a backlog. A single node need not wait for the monitor's report, because
 // asking its own coordinator is cheap.
-func (n *Node) hasPlainGroups(image *metadata.Image, topic string) bool {
+func (n *Node) hasPlainGroups(topic string) bool {
 	if n.o.Replicas.Broker() == nil {
-		return image.Topic(n.o.OffsetsTopic) != nil
+		return n.monitor.isAwake.Load()
 	}
 	announced := n.plainTopics.Load()
 	return announced != nil && (*announced)[topic]
@@ -207,7 +207,7 @@ func (n *Node) findBusy(ctx context.Context, name string, index int32) ([]busyPa
 func (n *Node) findPlainBusy(ctx context.Context, name string) []busyPartition {
 	image := n.o.Replicas.Image()
 	topic := image.Topic(name)
-	if topic == nil || topic.Config.Retry.BackoffMs > 0 || !n.hasPlainGroups(image, name) {
+	if topic == nil || topic.Config.Retry.BackoffMs > 0 || !n.hasPlainGroups(name) {
 		return nil
 	}
 	found, _ := n.askShards(ctx, keysOf(image.Topic(n.o.OffsetsTopic)), topic, -1)

@@ -68,7 +68,7 @@ func (c *canceller) close() {
 func (c *canceller) afterAppend(appended partition.Cancellations) *progress.Ack {
 	image := c.n.o.Replicas.Image()
 	if len(c.n.shardsFor(image, image.Topic(appended.Topic))) == 0 &&
-		!c.n.hasPlainGroups(image, appended.Topic) {
+		!c.n.hasPlainGroups(appended.Topic) {
 		return appended.Append
 	}
 	b := cancellingBatch{appended, progress.NewAck(progress.AppendResult{})}

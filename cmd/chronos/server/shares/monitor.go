@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
@@ -31,6 +32,8 @@ type monitor struct {
 	cancel context.CancelFunc
 	done   sync.WaitGroup
 	wakeUp chan struct{}
+	// isAwake is false while the broker has no share groups.
+	isAwake atomic.Bool
 
 	// Only the monitor's goroutine uses these fields.
 	trends      map[string]trend // by group
@@ -82,6 +85,8 @@ func (m *monitor) wake() {
 }
 
 func (m *monitor) runWhileNeeded() {
+	m.isAwake.Store(true)
+	defer m.isAwake.Store(false)
 	clock := m.n.o.Replicas.Clock()
 	for isNeeded := true; isNeeded && m.ctx.Err() == nil; {
 		began := clock.Elapsed()
