@@ -54,8 +54,9 @@ func (s *bulkTotals) add(a httpapi.BulkResponse) {
 
 // applyBulk applies an operation to a selection and prints the totals.
 func (s *scheduleCommand) applyBulk(
-	cmd *cobra.Command, o operation, selected, body map[string]any,
+	cmd *cobra.Command, o operation, sel *selection, body map[string]any,
 ) error {
+	selected := sel.params()
 	m := &bulkOperation{client: s.Client(), path: o.bulkPath, body: maps.Clone(selected)}
 	maps.Copy(m.body, body)
 	if o.use == "now" {
@@ -76,6 +77,9 @@ func (s *scheduleCommand) applyBulk(
 		return err
 	}
 	p := s.Printer(cmd)
+	if m.sum.Matched == 0 && m.sum.Jobs == nil && !p.JSON {
+		defer fmt.Fprint(cmd.ErrOrStderr(), historyHint(sel))
+	}
 	text := fmt.Sprintf("%s: %d of %d matching record", o.done, m.sum.Done, m.sum.Matched)
 	if m.sum.Matched != 1 {
 		text += "s"

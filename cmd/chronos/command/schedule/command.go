@@ -38,14 +38,14 @@ func New(c clock.Clock) *cobra.Command { return newFor(c, isInteractive) }
 func newFor(c clock.Clock, interactive func() bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "schedule",
-		Short: "Manage scheduled records: put, list, get, count, cancel, move, now, pause, resume",
+		Short: "Manage scheduled records, and show what happened to a schedule ID",
 		Long:  scheduleHelp,
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	s := &scheduleCommand{Command: remote.New(c), interactive: interactive}
-	cmd.AddCommand(s.newPut(), s.newList(), s.newGet(), s.newCount(), s.newCancel(), s.newMove(),
-		s.newNow(), s.newTrigger(), s.newPause(), s.newResume())
+	cmd.AddCommand(s.newPut(), s.newList(), s.newGet(), s.newCount(), s.newHistory(), s.newCancel(),
+		s.newMove(), s.newNow(), s.newTrigger(), s.newPause(), s.newResume())
 	return cmd
 }
 

@@ -47,6 +47,9 @@ func (s *scheduleCommand) newList() *cobra.Command {
 			for _, topic := range l.client.PausedTopics(cmd.Context(), f.topic) {
 				fmt.Fprintln(cmd.ErrOrStderr(), remote.PausedNote(topic))
 			}
+			if l.limit == limit && !l.printer.JSON { // Nothing was listed.
+				fmt.Fprint(cmd.ErrOrStderr(), historyHint(&f))
+			}
 			if next != "" {
 				fmt.Fprintf(cmd.ErrOrStderr(),
 					"there are more records: raise --count, or continue with --cursor %s\n", next)

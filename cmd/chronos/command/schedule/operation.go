@@ -114,7 +114,7 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 			if o.use == "now" {
 				s.noteUsedRun(cmd, nil, selected)
 			}
-			return s.applyBulk(cmd, o, selected, body)
+			return s.applyBulk(cmd, o, &sel, body)
 		},
 	})
 	if o.register != nil {

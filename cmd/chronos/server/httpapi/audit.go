@@ -60,6 +60,10 @@ func (c *call) auditRead(response any) {
 		}
 	case Job:
 		addJob(r)
+	case History:
+		for i := range r.Topics {
+			topics = append(topics, r.Topics[i].Topic)
+		}
 	default:
 		log.Read(c.caller.Client, c.resource)
 	}

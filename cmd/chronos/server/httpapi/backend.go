@@ -24,6 +24,7 @@ type Schedules interface {
 	PendingTimeline(
 		ctx context.Context, topic string, allows pending.TopicFilter, r pending.TimeRange,
 	) (pending.Timeline, error)
+	HistoryOf(context.Context, pending.HistoryQuery) ([]pending.History, error)
 	GetPending(
 		topic string, partition int32, p entry.Position,
 	) (pending.Record, error)
@@ -61,6 +62,9 @@ type Shares interface {
 	DropJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
 	ChangeJobs(ctx context.Context, group string, b shares.Bulk) (shares.BulkResult, error)
 	CancelJobs(ctx context.Context, c shares.JobCancellation) ([]shares.GroupCancelled, error)
+	QueueHistories(
+		ctx context.Context, histories []pending.History, allowsGroup func(string) bool,
+	) shares.QueueHistories
 	GetSettings(ctx context.Context, group string) (shares.Settings, error)
 	ChangeSettings(
 		ctx context.Context, group string, set map[string]*string,

@@ -95,6 +95,8 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	response := CommandResponse{Done: result.Done, Reason: result.Reason}
 	if result.Done {
 		response.DueMs = due
+	} else if result.Reason == pending.ReasonNotPending {
+		response.Reason += historyAdvice
 	}
 	return response, nil
 }

@@ -236,6 +236,34 @@ paths:
               example: { runs_ms: [1795595400000, 1795681800000] }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/schedules/history:
+    get:
+      operationId: showHistory
+      x-permission: >-
+        Read on the topic. A queue is included with Describe on its group, and the reasons of a dead job with Read on
+        its dead-letter topic
+      summary: Show what has happened to the records with a schedule ID
+      description: >-
+        The parameter id or id_base64 is required. Without topic, all permitted topics are searched. An unknown ID
+        and an unavailable partition both give status 200; see searched and incomplete.
+      parameters:
+        - { $ref: "#/components/parameters/topic" }
+        - { $ref: "#/components/parameters/id" }
+        - { $ref: "#/components/parameters/id_base64" }
+      responses:
+        "200":
+          description: The history
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/History" }
+              example:
+                id: invoice-7
+                summary: No record with this ID was found in the period that history covers.
+                topics: []
+                searched: { topics: 1, since: "2026-11-17T17:00:00.000Z", since_ms: 1794934800000 }
+                incomplete: false
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/schedules/jobs:
     get:
       operationId: countCancellableJobs
@@ -4063,6 +4091,144 @@ components:
               value: { type: string }
               value_base64: { type: string }
         record_deleted: { type: boolean, description: "Only for a single job: its key, value and headers no longer exist" }
+    History:
+      type: object
+      required: [summary, topics, searched, incomplete]
+      properties:
+        id: { type: string }
+        id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
+        summary: { type: string, description: "One sentence for people, whose wording may change" }
+        topics:
+          type: array
+          description: The topics that have events or a pending record with the ID, by name
+          items: { $ref: "#/components/schemas/TopicHistory" }
+        searched:
+          type: object
+          required: [topics]
+          properties:
+            topics: { type: integer, description: The number of searched topics }
+            topics_off: { type: integer, description: Those of them that keep no history }
+            since: { type: string, description: since_ms in RFC 3339 }
+            since_ms: { type: integer, description: The start of the longest history among the topics }
+            latest_since_ms: { type: integer, description: "The start of the shortest history, if it differs" }
+        incomplete: { type: boolean, description: A part of the history could not be read; gaps says which and why }
+        gaps:
+          type: array
+          items:
+            type: object
+            required: [topic, part, cause]
+            properties:
+              topic: { type: string }
+              partition: { type: integer, description: Absent if whole queues may be missing }
+              part: { type: string, x-extensible-enum: [events, queues] }
+              cause: { type: string }
+        omitted_gaps: { type: integer, description: The number of gaps beyond the first 20 }
+    TopicHistory:
+      type: object
+      required: [topic, fate, summary, pending, events, queues]
+      properties:
+        topic: { type: string }
+        fate:
+          type: string
+          description: >-
+            The fate of the latest record with the ID. After a delivery, it is the state of the job if that is the same
+            in all queues, and otherwise delivered
+          x-extensible-enum:
+            [scheduled, recurring, paused, cancelled, expired, ended, delivered, ready, running, retrying, blocked, dead,
+             completed, dropped, unknown]
+        summary: { type: string, description: The fate as a sentence }
+        history_off: { type: boolean, description: The topic keeps no history }
+        since_ms: { type: integer, description: The start of the period that the history covers }
+        truncated: { type: boolean, description: "The ID has too many events, so the oldest are left out" }
+        pending:
+          type: array
+          description: The records with the ID that are pending now
+          items:
+            type: object
+            required: [partition, position, due_ms]
+            properties:
+              partition: { type: integer }
+              position: { type: string }
+              due_ms: { type: integer }
+              recurring: { type: boolean }
+              paused: { type: boolean, description: The recurring record skips its runs }
+              overdue: { type: boolean }
+              topic_paused: { type: boolean, description: "The record is overdue, and its topic is paused" }
+        events: { type: array, description: Oldest first, items: { $ref: "#/components/schemas/HistoryEvent" } }
+        queues: { type: array, items: { $ref: "#/components/schemas/QueueHistory" } }
+    HistoryEvent:
+      type: object
+      required: [type, description, at_ms, partition]
+      properties:
+        type:
+          type: string
+          x-extensible-enum:
+            [accepted, replaced, moved, cancelled, cancel_missed, expired, delivered, ended, skipped, paused, resumed,
+             extra_run, unknown]
+        description: { type: string, description: The event in words }
+        at_ms: { type: integer }
+        partition: { type: integer }
+        position: { type: string, description: The position of the record }
+        recurring: { type: boolean }
+        due_ms: { type: integer, description: "The due time; the new one for a move, and the first of skipped runs" }
+        previous_due_ms: { type: integer, description: The due time before a move }
+        offset: { type: integer, description: The offset of a delivery }
+        lateness_ms: { type: integer, description: The time from due_ms to the delivery }
+        run: { type: integer, description: "The number of a recurring record's delivery, from 1" }
+        next_due_ms: { type: integer, description: The due time of the run that follows the skipped ones }
+        why: { type: string, description: Why runs were skipped, x-extensible-enum: [too_late, paused, quota, missed] }
+    QueueHistory:
+      type: object
+      required: [jobs]
+      properties:
+        group: { type: string }
+        group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
+        paused: { type: boolean }
+        jobs:
+          type: array
+          description: The job of each delivery, followed by its redriven copies
+          items: { $ref: "#/components/schemas/JobHistory" }
+    JobHistory:
+      type: object
+      required: [partition, offset, delivery_offset, state, summary, attempts, failures]
+      properties:
+        partition: { type: integer }
+        offset: { type: integer }
+        delivery_offset: { type: integer, description: The offset of the delivery; a redriven copy has a later offset }
+        run: { type: integer, description: As in the delivery's event }
+        state:
+          type: string
+          description: >-
+            not_read means that the queue started after the job. unknown means that the queue is past the job, but has
+            no outcome for it
+          x-extensible-enum: [ready, running, retrying, blocked, dead, completed, dropped, not_read, unknown]
+        why:
+          type: string
+          description: Why the job is dead or was dropped
+          x-extensible-enum:
+            [cancelled, expired, overlap, duplicate, operator, retention, compaction, rejected, delivery_limit]
+        summary: { type: string, description: The state as a sentence }
+        at_ms: { type: integer, description: The time of the outcome }
+        attempts: { type: integer, description: "The attempts so far, including a running or successful one" }
+        next_attempt_ms: { type: integer }
+        cancelled: { type: boolean, description: "The job is running, and will not be retried" }
+        before_reset: { type: boolean, description: The outcome is older than the last reset of the queue's offsets }
+        dead_letter_topic: { type: string }
+        redriven_ms: { type: integer, description: When the dead job was redriven }
+        failures:
+          type: array
+          description: The newest failed attempts, oldest first
+          items:
+            type: object
+            required: [attempt, at_ms, cause, description]
+            properties:
+              attempt: { type: integer }
+              at_ms: { type: integer }
+              cause: { type: string, x-extensible-enum: [released, rejected, lock_expired, worker_lost] }
+              description: { type: string, description: The cause as a sentence }
+              reason: { type: string, description: The worker's text }
+        omitted_failures: { type: integer, description: The number of older failed attempts }
+        reasons_hidden: { type: boolean, description: "The job is dead, and the caller may not read its dead letter" }
     JobChange:
       type: object
       required: [done, state]

@@ -145,7 +145,7 @@ func problemOf(err error) *Problem {
 	case errors.Is(err, ingest.ErrUnavailable):
 		return problemf(kindUnavailable, "%v", err)
 	case errors.Is(err, pending.ErrNotPending):
-		return problemf(kindNotPending, "%v", err)
+		return problemf(kindNotPending, "%v%s", err, historyAdvice)
 	case errors.Is(err, metadata.ErrUnknownTopic), errors.Is(err, metadata.ErrUnknownTopicID),
 		errors.Is(err, partition.ErrUnknownPartition):
 		return problemf(kindUnknown, "%v", err)

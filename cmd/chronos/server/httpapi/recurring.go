@@ -154,7 +154,7 @@ func (c *call) trigger(at recordRef) (response CommandResponse, _ error) {
 	job, err := c.schedules.GetPending(at.topic, at.partition, at.position)
 	switch {
 	case errors.Is(err, pending.ErrNotPending):
-		return CommandResponse{Reason: pending.ReasonNotPending}, nil
+		return CommandResponse{Reason: pending.ReasonNotPending + historyAdvice}, nil
 	case err != nil:
 		return response, err
 	case !job.Recurs():

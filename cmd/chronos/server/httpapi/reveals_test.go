@@ -7,7 +7,7 @@ import (
 )
 
 // mayHoldRecords reports whether a part of openapi.yaml has raw bytes, or a field for a record's key or value. Such a
-// field always has a twin for bytes that are not UTF-8.
+// field always has a twin for bytes that are not UTF-8. The reasons of failed attempts often quote their record.
 func (d *apiSpec) mayHoldRecords(t *testing.T, node any) bool {
 	t.Helper()
 	switch node := d.resolve(t, node).(type) {
@@ -16,7 +16,7 @@ func (d *apiSpec) mayHoldRecords(t *testing.T, node any) bool {
 	case map[string]any:
 		for name, child := range node {
 			isRaw := strings.Contains(name, "/") && name != "application/json" && name != "application/yaml"
-			if isRaw || name == "key_base64" || name == "value_base64" || d.mayHoldRecords(t, child) {
+			if isRaw || name == "key_base64" || name == "value_base64" || name == "failures" || d.mayHoldRecords(t, child) {
 				return true
 			}
 		}

@@ -96,6 +96,10 @@ var routes = []route{
 		query: []string{"topic", "partition", "id", "id_base64"},
 		check: onQueriedTopics(acl.Read), handle: countCancellableJobs,
 	},
+	{
+		method: "GET", path: HistoryPath, query: []string{"topic", "id", "id_base64"}, reveals: true,
+		check: onQueriedTopics(acl.Read), handle: showHistory,
+	},
 	{method: "GET", path: schedulePath, reveals: true, check: onTopic(acl.Read), handle: getSchedule},
 	{
 		method: "DELETE", path: schedulePath, mutates: true,

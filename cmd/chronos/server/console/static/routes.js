@@ -4,6 +4,7 @@ import { empty, link } from './lib/widgets.js';
 import { aclsPage } from './pages/acls.js';
 import { clusterPage } from './pages/cluster.js';
 import { groupPage, groupsPage } from './pages/groups.js';
+import { historyPage } from './pages/history.js';
 import { jobPage } from './pages/job.js';
 import { loginPage } from './pages/login.js';
 import { overviewPage } from './pages/overview.js';
@@ -27,6 +28,7 @@ const routes = {
   pending: pendingPage,
   'pending/new': schedulePage,
   'pending/*/*/*': pendingRecordPage,
+  history: historyPage,
   queues: queuesPage,
   'queues/*': queuePage,
   'queues/*/*/*/*': jobPage,

@@ -10,6 +10,7 @@ import { preference, setPreference } from './lib/preferences.js';
 import { userText } from './lib/text.js';
 import { browserZone, zone, zones } from './lib/time.js';
 import { button, link, linkButton, row } from './lib/widgets.js';
+import { historySearch } from './pages/history_links.js';
 
 /** @typedef {import('./lib/api.js').Schemas['Session']} Session */
 
@@ -20,6 +21,7 @@ const sections = [
   ['', 'Overview', 'overview'],
   ['timeline', 'Timeline', 'timeline'],
   ['pending', 'Pending records', 'clock'],
+  ['history', 'History', 'search'],
   ['queues', 'Queues', 'queue'],
   ['topics', 'Topics', 'topic'],
   ['groups', 'Consumer groups', 'group'],
@@ -93,6 +95,7 @@ export function showSidebar(session) {
   patch(find('#sidebar'), [
     h('button', { class: 'button skip', onclick: () => find('h1').focus() }, 'Skip to content'),
     h('a', { class: 'brand', href: '#/' }, logo, 'ChronosDB'),
+    historySearch(),
     h('button', menu, icon('menu'), 'Menu'),
     h('div', { class: 'drawer' }, h('nav', { 'aria-label': 'Main' }, links), settings),
   ]);

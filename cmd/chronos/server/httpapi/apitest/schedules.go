@@ -26,6 +26,8 @@ type Schedules struct {
 	// Unreachable is copied into every result that can be partial.
 	Unreachable []int32
 	Report      *cluster.Report // nil for a single node
+	// Histories holds the results of HistoryOf, by topic and ID.
+	Histories map[[2]string]pending.History
 
 	clock clock.Clock
 	mu    struct {

@@ -18,6 +18,9 @@ import (
 // Shares is an in-memory httpapi.Shares. The record at offset n has the timestamp TimeZero plus n
 // seconds.
 type Shares struct {
+	// Histories is the result of QueueHistories.
+	Histories shares.QueueHistories
+
 	mu struct {
 		sync.Mutex
 		groups  map[string]*shareGroup

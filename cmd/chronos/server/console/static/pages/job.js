@@ -9,6 +9,7 @@ import { payload } from '../lib/payload.js';
 import { dataOf, printable, userText } from '../lib/text.js';
 import { time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+import { idWithHistory } from './history_links.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {Schemas['Job']} Job */
@@ -122,7 +123,7 @@ function details(job) {
       ui.link(href(['topics', letter.topic, letter.partition, letter.offset]), jobName(letter)),
     Topic: ui.link(href(['topics', topic]), topic),
     Key: userText(dataOf(job.key, job.key_base64), 1000),
-    'Schedule ID': id && userText(id, 1000),
+    'Schedule ID': id && idWithHistory(id, topic),
     Created: job.timestamp_ms && time(job.timestamp_ms),
     Expires: job.deadline_ms && time(job.deadline_ms),
   });
@@ -173,7 +174,11 @@ export async function jobPage({ params: [group = '', topic, partition, offset], 
     };
   } catch (error) {
     if (!(error instanceof Problem) || error.kind !== 'unknown-job') throw error;
-    const text = 'It was completed, dropped or redriven.';
+    const text = [
+      'It was completed, dropped or redriven. If it has a schedule ID, its ',
+      ui.link(href(['history'], { topic: printable(topic ?? '', 300) }), 'history'),
+      ' says which.',
+    ];
     const body = h('div', { class: 'card' }, ui.empty('This job is not in the queue.', text));
     return { title: 'Job not in the queue', parents, body };
   }

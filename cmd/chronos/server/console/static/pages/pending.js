@@ -11,6 +11,7 @@ import { live, relaxed } from '../lib/page.js';
 import { dataOf, userText } from '../lib/text.js';
 import { dateTime, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+import { historyHref } from './history_links.js';
 import * as actions from './pending_actions.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
@@ -175,7 +176,11 @@ function nothingFound({ topic, ...rest }, page) {
   if (page.next_cursor) return ui.empty('No match so far.', 'The next page continues the search.');
   if (Object.values(rest).every((value) => value === undefined))
     return actions.noPendingRecords(topic);
-  return ui.empty('No pending record matches.', ui.link(href(['pending']), 'Clear the filters'));
+  const { id_prefix: id } = rest;
+  return ui.empty('No pending record matches.', [
+    id && [ui.link(historyHref(id, topic), 'See what happened to this ID'), h('br')],
+    ui.link(href(['pending']), 'Clear the filters'),
+  ]);
 }
 
 /**

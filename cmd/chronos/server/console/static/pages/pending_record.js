@@ -10,6 +10,7 @@ import { payload } from '../lib/payload.js';
 import { dataOf, printable, userText } from '../lib/text.js';
 import { dateTime, relative, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+import { idWithHistory } from './history_links.js';
 import { dueFields, dueOf, nameOf, recurrenceOf } from './pending_actions.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
@@ -122,7 +123,7 @@ function details(record) {
     Topic: ui.link(href(['topics', topic]), topic),
     Partition: record.partition,
     Key: userText(dataOf(record.key, record.key_base64), 1000),
-    'Schedule ID': userText(dataOf(record.id, record.id_base64), 1000),
+    'Schedule ID': idWithHistory(dataOf(record.id, record.id_base64), topic),
     Accepted: time(record.appended_ms),
     Expires: record.expire_ms && time(record.expire_ms),
     Repeats: recurrence && recurrenceOf(recurrence),
@@ -165,6 +166,7 @@ export async function pendingRecordPage({ params: [name = '', partition, positio
       'It was delivered, cancelled or replaced, or it has expired. ' +
       'Each run of a recurring record has its own page.';
     const ways = ui.row(
+      ui.linkButton('Look up its schedule ID', href(['history'], { topic })),
       ui.linkButton('Read the delivered records', href(['topics', topic])),
       ui.linkButton('List the pending records', href(['pending'], { topic })),
     );

@@ -8,6 +8,7 @@ import { count, plural, size, sum } from '../lib/numbers.js';
 import { bytesOf, dataOf, shellWord, userText } from '../lib/text.js';
 import { time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+import { historyHref } from './history_links.js';
 import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge, stateOf } from './job.js';
 import { recordLink, recurrenceOf } from './pending_actions.js';
 import { bulkButtons } from './queue_bulk.js';
@@ -61,7 +62,8 @@ function jobList(group, jobs) {
     time(job.dead_letter?.at_ms ?? job.next_attempt_ms ?? job.timestamp_ms);
   const name = (/** @type {Schemas['Job']} */ job) => {
     const [key, id] = [dataOf(job.key, job.key_base64), dataOf(job.id, job.id_base64)];
-    const note = [key && userText(key, 40), key && id && ', ', id && ['ID ', userText(id, 40)]];
+    const history = id && ['ID ', ui.link(historyHref(id, job.topic), userText(id, 40))];
+    const note = [key && userText(key, 40), key && id && ', ', history];
     return ui.stacked(ui.link(jobHref(group, job), jobName(job)), note);
   };
   const content = (/** @type {Schemas['Job']} */ job) => {
@@ -99,11 +101,16 @@ function noJobs(share) {
   return ui.empty('The queue has had no job yet.', 'This command adds one:', command);
 }
 
-/** @param {string | undefined} next the cursor of the next page */
-function noMatch(next) {
-  return next
-    ? ui.empty('No match so far.', 'The next page continues the search.')
-    : ui.empty('No job matches.', 'Completed and dropped jobs are counted, but not listed.');
+/**
+ * @param {string | undefined} next the cursor of the next page
+ * @param {string | undefined} id
+ */
+function noMatch(next, id) {
+  if (next) return ui.empty('No match so far.', 'The next page continues the search.');
+  return ui.empty('No job matches.', [
+    'Completed and dropped jobs are counted, but not listed.',
+    id && [' ', ui.link(historyHref(id), 'See what happened to this ID')],
+  ]);
 }
 
 /**
@@ -118,7 +125,7 @@ async function dueJobs(group, share, filter, cursor) {
     get('/v1/shares/{group}/jobs', { group, ...filter, cursor, values: true, limit: jobsPageSize });
   const page = await search(cursor, fetchPage, (found) => found.jobs);
   const isWhole = !filter.state && !isSearch(filter) && !cursor && !page.next_cursor;
-  const none = isWhole ? noJobs(share) : noMatch(page.next_cursor);
+  const none = isWhole ? noJobs(share) : noMatch(page.next_cursor, filter.id);
   const hidden = 'Dead jobs are hidden, because they need Read on the dead-letter topic.';
   const scheduled = filter.state || filter.failure ? 0 : share.jobs?.scheduled;
   const later = `The queue also has ${plural(scheduled ?? 0, 'scheduled job')}.`;
@@ -164,7 +171,7 @@ async function scheduledJobs({ sources = [] }, { key, id }, query) {
     content: [
       topics.length > 1 && ui.padded(choice),
       ui.partial(page),
-      page.schedules.length > 0 ? list : noMatch(page.next_cursor),
+      page.schedules.length > 0 ? list : noMatch(page.next_cursor, id),
       ui.pager(page.next_cursor),
     ],
   };

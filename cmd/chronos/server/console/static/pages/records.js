@@ -9,6 +9,7 @@ import { payload } from '../lib/payload.js';
 import { dataOf, printable, shellWord, userText } from '../lib/text.js';
 import { time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+import { idWithHistory } from './history_links.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {Record<string, string>} Query */
@@ -171,10 +172,12 @@ export async function recordPage({ params: [name = '', partition, offset] }) {
   const topic = printable(name, 300);
   const path = '/v1/topics/{topic}/records/{partition}/{offset}';
   const record = await get(path, { topic, partition, offset });
+  const id = record.headers?.find((header) => header.name === 'chronos-job-name');
   const details = ui.facts({
     Timestamp: time(record.timestamp_ms),
     Partition: record.partition,
     Key: userText(dataOf(record.key, record.key_base64), 1000),
+    'Schedule ID': id && idWithHistory(dataOf(id.value, id.value_base64), topic),
     Size: size(record.bytes),
   });
   const cut =

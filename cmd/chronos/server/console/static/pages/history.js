@@ -1,0 +1,272 @@
+// What has happened to a schedule ID: its fate, its events, and its jobs in each queue.
+
+import { get } from '../lib/api.js';
+import { h } from '../lib/dom.js';
+import { field, filters, input, refusedFilter, topicField } from '../lib/forms.js';
+import { href } from '../lib/location.js';
+import { count, duration, plural } from '../lib/numbers.js';
+import { relaxed } from '../lib/page.js';
+import { dataOf, printable, userText } from '../lib/text.js';
+import { dateTime, relative, time } from '../lib/time.js';
+import * as ui from '../lib/widgets.js';
+import { historyHref } from './history_links.js';
+import { jobStates } from './job.js';
+
+/** @typedef {import('../lib/api.js').Schemas} Schemas */
+/** @typedef {Schemas['TopicHistory']} Story */
+/** @typedef {Schemas['HistoryEvent']} Step */
+/** @typedef {Schemas['JobHistory']} Job */
+/** @typedef {import('../lib/dom.js').Child} Child */
+
+/**
+ * The fates, the types of events and the states of jobs.
+ * @type {Record<string, [label: string, tone: ui.Tone]>}
+ */
+const looks = {
+  ...jobStates,
+  scheduled: ['Scheduled', 'info'],
+  recurring: ['Recurring', 'info'],
+  accepted: ['Accepted', 'plain'],
+  replaced: ['Replaced', 'plain'],
+  moved: ['Moved', 'plain'],
+  paused: ['Paused', 'warn'],
+  resumed: ['Resumed', 'plain'],
+  extra_run: ['Extra run', 'plain'],
+  skipped: ['Skipped', 'warn'],
+  cancelled: ['Cancelled', 'warn'],
+  cancel_missed: ['Cancellation', 'plain'],
+  expired: ['Expired', 'bad'],
+  delivered: ['Delivered', 'good'],
+  ended: ['Ended', 'plain'],
+  failed: ['Failed', 'warn'],
+  completed: ['Completed', 'good'],
+  dropped: ['Dropped', 'warn'],
+  not_read: ['Not read', 'plain'],
+  unknown: ['Unknown', 'plain'],
+};
+
+/** The states in which a job has a page of its own. */
+const listedStates = ['ready', 'running', 'retrying', 'blocked', 'dead'];
+
+const sentenceMax = 2000;
+const reasonMax = 10_000;
+
+/** @param {string} name */
+const badge = (name) => ui.badge(...(looks[name] ?? [name, 'plain']));
+
+/** @param {Job} job */
+const jobBadge = ({ state, why }) => badge(why === 'cancelled' ? why : state);
+
+/** @param {Schemas['QueueHistory']} queue */
+const nameOf = (queue) => dataOf(queue.group, queue.group_base64) ?? '';
+
+/**
+ * @typedef {object} Line one row of a table
+ * @property {number | undefined} at
+ * @property {Child} badge
+ * @property {Child} text
+ * @property {Child} [note]
+ */
+
+/** @param {Line[]} lines */
+function tableOf(lines) {
+  const numbered = lines.map((line, index) => ({ ...line, index }));
+  return ui.table(numbered, (line) => line.index, [
+    ['Time', (line) => time(line.at)],
+    ['Event', (line) => line.badge],
+    ['Details', (line) => ui.stacked(line.text, line.note), 'widest'],
+  ]);
+}
+
+/**
+ * Returns the present state of a delivery's job in each queue.
+ * @param {Story} story
+ * @param {Step} step
+ */
+function outcomesOf({ queues }, { partition, offset }) {
+  return queues.flatMap((queue) => {
+    const isOurs = (/** @type {Job} */ job) =>
+      job.partition === partition && job.delivery_offset === offset;
+    const job = queue.jobs.filter(isOurs).at(-1);
+    return job ? h('div', {}, 'In queue ', userText(nameOf(queue), 40), ': ', jobBadge(job)) : [];
+  });
+}
+
+/**
+ * @param {Story} story
+ * @param {Step} step
+ * @returns {Line}
+ */
+function lineOf(story, step) {
+  const { partition, offset, due_ms: due, next_due_ms: next, previous_due_ms: previous } = step;
+  const record = href(['topics', story.topic, partition, offset ?? 0]);
+  const note = [
+    due !== undefined && `Due ${dateTime(due)}`,
+    next !== undefined && `, with the following run on ${dateTime(next)}`,
+    previous !== undefined && `, instead of ${dateTime(previous)}`,
+    step.lateness_ms !== undefined && `, delivered ${duration(step.lateness_ms)} late`,
+    due !== undefined && '. ',
+    `Partition ${partition}`,
+    offset !== undefined && [', ', ui.link(record, `offset ${offset}`)],
+    '.',
+  ];
+  const text = [step.description, outcomesOf(story, step)];
+  return { at: step.at_ms, badge: badge(step.type), text, note };
+}
+
+/**
+ * @param {string} topic
+ * @param {import('../lib/text.js').Data} group
+ * @param {Job} job
+ * @returns {Line[]}
+ */
+function jobLines(topic, group, job) {
+  const { partition, offset, dead_letter_topic: letters, next_attempt_ms: next } = job;
+  const place = `${job.run ? `Run ${job.run}, partition` : 'Partition'} ${partition}, offset ${offset}.`;
+  const failures = job.failures.map(({ at_ms: at, attempt, description, reason }) => ({
+    at,
+    badge: badge('failed'),
+    text: [
+      `Attempt ${attempt}: ${description}`,
+      reason && h('pre', { class: 'reason' }, printable(reason, reasonMax, true)),
+    ],
+  }));
+  const page = href(['queues', group, topic, partition, offset]);
+  const note = [
+    place,
+    !!job.omitted_failures &&
+      ` Earlier failures that are not kept: ${count(job.omitted_failures)}.`,
+    next !== undefined && ` The next attempt is on ${dateTime(next)}, ${relative(next)}.`,
+    letters && [' Its dead letter is in ', ui.link(href(['topics', letters]), letters), '.'],
+    job.reasons_hidden && ' Its reasons need Read on the dead-letter topic.',
+    listedStates.includes(job.state) && !job.redriven_ms && [' ', ui.link(page, 'Open the job')],
+  ];
+  return [...failures, { at: job.at_ms, badge: jobBadge(job), text: job.summary, note }];
+}
+
+/** @param {Story} story */
+function fateCard({ topic, fate, summary, pending }) {
+  const runs = pending.map(({ partition, position, due_ms: due, recurring }) =>
+    h(
+      'p',
+      {},
+      `${recurring ? 'The next run' : 'It'} is due on ${dateTime(due)}, ${relative(due)}. `,
+      ui.link(href(['pending', topic, partition, position]), 'Open the pending record'),
+    ),
+  );
+  return h(
+    'div',
+    { class: 'card fate' },
+    ui.row(badge(fate), ui.muted('in topic ', ui.link(href(['topics', topic]), topic))),
+    h('p', {}, h('strong', {}, printable(summary, sentenceMax))),
+    runs,
+  );
+}
+
+/** @param {Story} story */
+function storyOf(story) {
+  const { topic, events, since_ms: since } = story;
+  const period = story.truncated
+    ? 'Only the newest events are kept'
+    : since !== undefined && `History since ${dateTime(since)}`;
+  const none = story.history_off
+    ? 'This topic keeps no history.'
+    : 'History has no event of this record.';
+  const list = events.length > 0 ? tableOf(events.map((e) => lineOf(story, e))) : ui.empty(none);
+  const queues = story.queues.map((queue) => {
+    const name = nameOf(queue);
+    const aside = ui.row(
+      queue.paused && badge('paused'),
+      ui.link(href(['queues', name]), 'Open the queue'),
+    );
+    const lines = queue.jobs.flatMap((job) => jobLines(topic, name, job));
+    return ui.card(`Attempts in queue ${printable(name)}`, aside, tableOf(lines));
+  });
+  return h(
+    'div',
+    { class: 'stack story', 'data-key': `topic ${topic}` },
+    fateCard(story),
+    ui.card(`Events in topic ${topic}`, ui.muted(period), list),
+    queues,
+  );
+}
+
+/** @param {Schemas['History']} history */
+function gapsOf({ incomplete, gaps = [], omitted_gaps: more }) {
+  const lines = gaps.map(({ topic, partition, part, cause }) => {
+    const place = partition === undefined ? `topic ${topic}` : `partition ${topic}-${partition}`;
+    return `The ${part} of ${place} cannot be read: ${printable(cause, 500)}`;
+  });
+  if (more) lines.push(`${count(more)} more parts cannot be read.`);
+  const title = h('strong', {}, 'This answer is incomplete.');
+  return incomplete && ui.notice('warn', 'incomplete', title, ui.lines(lines));
+}
+
+/**
+ * @param {Schemas['History']} history
+ * @param {string | undefined} topic
+ */
+function nothingFound({ id, id_base64: base64, summary, searched }, topic) {
+  const { topics, topics_off: off = 0, since_ms: since, latest_since_ms: latest } = searched;
+  const text = [
+    since !== undefined && [
+      `The history of ${plural(topics - off, 'topic')} was searched. `,
+      latest === undefined
+        ? `It begins on ${dateTime(since)}. `
+        : `Depending on the topic, it begins between ${dateTime(since)} and ${dateTime(latest)}. `,
+    ],
+    off > 0 && `History is off in ${plural(off, 'topic')}. `,
+    'The ID must match exactly, including its letter case. A key is not a schedule ID.',
+  ];
+  const ways = ui.row(
+    topic && ui.linkButton('Search all topics', historyHref(dataOf(id, base64) ?? '')),
+    id && ui.linkButton('Find pending IDs that start with it', href(['pending'], { topic, id })),
+  );
+  return h('div', { class: 'card', 'data-key': 'none' }, ui.empty(summary, text), ways);
+}
+
+/**
+ * A pasted ID often has white space around it, but a real one may have that too.
+ * @param {string | undefined} id
+ * @param {string | undefined} base64
+ * @param {string | undefined} topic
+ */
+async function lookUp(id, base64, topic) {
+  const path = '/v1/schedules/history';
+  const exact = await get(path, id ? { id, topic } : { id_base64: base64, topic });
+  const trimmed = id?.trim();
+  if (exact.topics.length > 0 || !trimmed || trimmed === id) return exact;
+  return get(path, { id: trimmed, topic });
+}
+
+/** @type {import('../lib/page.js').Page} */
+export async function historyPage({ query: { id, id_base64: base64, topic: typed } }) {
+  const topic = typed?.trim() || undefined;
+  const form = filters(
+    'Show history',
+    field('Schedule ID', input('id', { value: id })),
+    topicField(topic, { placeholder: 'All topics' }),
+  );
+  if (!id && !base64) {
+    const text = 'The history shows whether its record was delivered, and what each queue did.';
+    const hint = h('div', { class: 'card' }, ui.empty('Enter a schedule ID.', text));
+    return { title: 'History', body: [form, hint] };
+  }
+  try {
+    const history = await lookUp(id, base64, topic);
+    const { topics, summary } = history;
+    return {
+      title: dataOf(history.id, history.id_base64) ?? '',
+      parents: [['History', href(['history'])]],
+      summary: topics.length > 1 && summary,
+      body: [
+        form,
+        gapsOf(history),
+        topics.length > 0 ? topics.map(storyOf) : nothingFound(history, topic),
+      ],
+      refreshMs: relaxed,
+    };
+  } catch (error) {
+    return { title: 'History', body: [form, refusedFilter(error)] };
+  }
+}

@@ -1,0 +1,107 @@
+// The search for a schedule ID, and the page with its history.
+
+import { expect, expectAccessible, expectNoOverflow, open, test } from '../support/fixtures.js';
+import * as ui from '../support/locators.js';
+import { produce } from '../support/seeds.js';
+
+/** @typedef {import('../support/servers.js').Deployment} Deployment */
+
+/**
+ * Takes the next job of the queue mails, and fails it with the reason or else completes it.
+ * @param {Deployment} server
+ * @param {string} [reason]
+ */
+async function attempt(server, reason) {
+  const { jobs } = await server.api('POST', 'v1/shares/mails/receive', { wait: '30s' });
+  const route = `v1/shares/mails/${reason ? 'fail' : 'complete'}`;
+  await server.api('POST', route, { receipt: jobs[0].receipt, reason });
+}
+
+test('the ID alone leads to its history', async ({ page, server }) => {
+  /** @param {string} id */
+  const lookUp = async (id) => {
+    await page.getByRole('search').getByRole('textbox').fill(id);
+    await page.keyboard.press('Enter');
+    await expect(ui.title(page)).toHaveText(id.trim());
+  };
+  const main = page.getByRole('main');
+  const events = (topic = 'mails') => ui.rows(ui.card(page, `Events in topic ${topic}`));
+  const attempts = ui.rows(ui.card(page, 'Attempts in queue mails'));
+  await server.chronos('queue create mails --partitions 1 --attempts 3 --backoff 1ms');
+  await open(page, server, '#/topics');
+
+  await test.step('a job that was completed after two failures', async () => {
+    await produce(server, 'mails', [{ value: 'x', schedule: { id: 'invoice-7', in: '0s' } }]);
+    await attempt(server, '<b>busy</b>');
+    await attempt(server, 'red\x1b[31m');
+    await attempt(server);
+    await lookUp(' invoice-7 ');
+    await expect(main).toContainText('queue mails was completed after 2 failed attempts.');
+    await expect(events()).toHaveText([/Accepted/, /Delivered.*Completed.* late.*offset 0/]);
+    await expect(attempts).toHaveText([/<b>busy<\/b>/, /red\\x1B\[31m/, /Completed/]);
+    await expectAccessible(page);
+    await page.setViewportSize({ width: 360, height: 740 });
+    await expectNoOverflow(page);
+    await ui.link(page, 'offset 0').click();
+    await ui.link(page, 'Show history').click();
+    await expect(ui.title(page)).toHaveText('invoice-7');
+  });
+
+  await test.step('a dead job and its history link to each other', async () => {
+    await produce(server, 'mails', [{ value: 'x', schedule: { id: 'charge-8', in: '0s' } }]);
+    for (const reason of ['one', 'two', 'three']) await attempt(server, reason);
+    await lookUp('charge-8');
+    await expect(attempts).toHaveText([/one/, /two/, /three/, /Dead.*Its dead letter is in/]);
+    await ui.link(page, 'Open the job').click();
+    await ui.link(page, 'Show history').click();
+    await expect(main).toContainText('is dead after 3 failed attempts');
+  });
+
+  await test.step('an ID can have any characters, and be in several topics', async () => {
+    for (const id of ['..', `a/b 'c' "d" (e)#f?g=h&i+j%2F@k:<l>`]) {
+      for (const topic of ['offers', 'orders']) {
+        await produce(server, topic, [{ value: 'x', schedule: { id, in: '1h' } }]);
+      }
+      await server.api('POST', 'v1/schedules/cancel', { topic: 'offers', id });
+      await lookUp(id);
+      await expect(main).toContainText('2 topics have a record with this ID.');
+      await expect(events('offers')).toHaveText([/Accepted/, /Cancelled/]);
+      await ui.link(page, 'Open the pending record').click();
+      await ui.link(page, 'Show history').click();
+      await expect(main).toContainText('The record is scheduled');
+      await expect(ui.title(page)).toHaveText(id);
+    }
+  });
+
+  await test.step('an ID that is not UTF-8 is reached by its link', async () => {
+    const headers = [
+      { name: 'chronos-schedule-id', value_base64: '/wA=' },
+      { name: 'chronos-schedule-delay', value: '1h' },
+    ];
+    await produce(server, 'bytes', [{ value: 'x', headers }]);
+    await ui.visit(page, '#/pending?topic=bytes');
+    await ui.link(page, '\\xFF\\x00').click();
+    await ui.link(page, 'Show history').click();
+    await expect(events('bytes')).toHaveText([/Accepted/]);
+  });
+
+  await test.step('a recurring record shows its runs, including skipped ones', async () => {
+    const schedule = { id: 'report', every: '200ms' };
+    await produce(server, 'reports', [{ value: 'x', schedule }]);
+    await lookUp('report');
+    await expect(main).toContainText(/Run \d+ was appended/);
+    await server.api('POST', 'v1/schedules/pause', { topic: 'reports', id: 'report' });
+    await expect(main).toContainText('its last run was skipped, because the record was paused');
+    await expect(events('reports').last()).toContainText('Skipped');
+  });
+
+  await test.step('an unknown ID gets the period that history covers', async () => {
+    await lookUp('Invoice-7');
+    await expect(main).toContainText(/No record with this ID was found.*begins/);
+    await ui.visit(page, '#/history?id=invoice-7&topic=orders');
+    await ui.link(page, 'Search all topics').click();
+    await expect(events()).toHaveCount(2);
+    await ui.visit(page, '#/history?id=invoice-7&topic=nowhere');
+    await expect(main).toContainText(/unknown topic/i);
+  });
+});
