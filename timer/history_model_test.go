@@ -15,7 +15,10 @@ import (
 // This file compares the history of each ID of an optionsHistory with what really happened. Unlike
 // the schedule, the model knows the true order of all appends to both logs.
 
-const weekMs = 7 * 24 * 3_600_000
+const (
+	modelIDs = 8
+	weekMs   = 7 * 24 * 3_600_000
+)
 
 func keepAWeek() int64 { return weekMs }
 
@@ -23,7 +26,6 @@ func keepAWeek() int64 { return weekMs }
 type witness struct {
 	commands   map[Offset][]staging.Command
 	deliveries map[entry.Position]*witnessedDelivery // a later one replaces one that a crash lost
-	kinds      map[history.Kind]int                  // the events that were compared
 }
 
 type witnessedDelivery struct {
@@ -33,10 +35,8 @@ type witnessedDelivery struct {
 }
 
 func (h *optionsHistory) startWitness() {
-	h.witness = witness{
-		commands: map[Offset][]staging.Command{}, deliveries: map[entry.Position]*witnessedDelivery{},
-		kinds: map[history.Kind]int{},
-	}
+	h.witness = witness{map[Offset][]staging.Command{}, map[entry.Position]*witnessedDelivery{}}
+	h.operator.count = map[string]int{}
 	h.onCommand = func(b batch.Batch) {
 		commands, err := staging.ReadCommands(slices.Clone(b))
 		h.must(err)
@@ -225,7 +225,7 @@ func (h *optionsHistory) verifyHistory() {
 			got, err := s.History(id)
 			h.must(err)
 			for i := range got.Events {
-				if h.witness.kinds[got.Events[i].Kind]++; got.Events[i].Kind != history.Delivered {
+				if h.operator.count[got.Events[i].Kind.String()+" event"]++; got.Events[i].Kind != history.Delivered {
 					got.Events[i].Time = 0
 				}
 			}

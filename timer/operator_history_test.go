@@ -150,9 +150,6 @@ func (h *optionsHistory) collectOutcomes() {
 			continue
 		}
 		o.outcome, o.applied = out[0], true
-		if h.operator.count == nil {
-			h.operator.count = map[string]int{}
-		}
 		h.operator.count[o.Op.String()+" "+o.outcome.String()]++
 	}
 	if len(left) != len(h.operator.open) {

@@ -100,6 +100,7 @@ func (h *optionsHistory) checkDelivery(d staging.Delivered, value string) {
 	case a.every == 0 && now < a.due:
 		h.t.Fatalf("record %q due %d is delivered at %d", value, a.due, now)
 	case a.every > 0 && slices.Contains(a.moves[d.Position.Occurrence], d.Due):
+	case a.skips && d.Position.Occurrence == 0 && d.Due == a.staged: // A resumed run in the past is due at its append.
 	case a.every > 0 && (d.Due < a.first || (d.Due-a.first)%a.every != 0):
 		h.t.Fatalf("pos %v: record %q is due at %d, which is not on its grid %d + n*%d", d.Position, value, d.Due,
 			a.first, a.every)
@@ -220,8 +221,6 @@ func (h *optionsHistory) acceptDueTimes(b batch.Batch, all []*modelRecord) {
 		a.staged, a.epoch = a.due, h.epoch
 	}
 }
-
-const modelIDs = 8
 
 func (h *optionsHistory) anID() string { return fmt.Sprintf("id-%d", h.rng.IntN(modelIDs)) }
 
@@ -565,9 +564,6 @@ func TestRandomOptionsHistories(t *testing.T) {
 				t.Fatalf("%d pending at the end", n)
 			}
 			h.verifyHistory()
-			for kind, n := range h.witness.kinds {
-				outcomes[kind.String()+" event"] += n
-			}
 			paths.add(h.reached)
 			sum.crashes += h.count.crashes
 			sum.rebuilds += h.count.rebuilds

@@ -45,7 +45,9 @@ type chunk struct {
 }
 
 // NewJournal returns an empty journal. While isOn returns false, it discards new events.
-func NewJournal(store Store, isOn func() bool) *Journal { return &Journal{store: store, isOn: isOn} }
+func NewJournal(store Store, isOn func() bool) *Journal {
+	return &Journal{store: store, isOn: isOn}
+}
 
 // Load reads the stored journal, for an index that has the given stamp and has applied the logs up
 // to applied. If another version has changed the index, history begins again at now, and isNew is

@@ -39,7 +39,9 @@ func TestResolve(t *testing.T) {
 		"accepted:1 delivered:1 cancel_missed:0": {
 			accepted, at(2, Cancelled, 1, 0), at(9, Delivered, 1, 0), at(2, CancelMissed, 0, 0), accepted,
 		},
-		"accepted:1 delivered:1 accepted:2": {accepted, at(2, Accepted, 2, 0), at(2, Replaced, 1, 0), at(9, Delivered, 1, 0)},
+		"accepted:1 delivered:1 accepted:2": {
+			accepted, at(2, Accepted, 2, 0), at(2, Replaced, 1, 0), at(9, Delivered, 1, 0),
+		},
 		"accepted:1 moved:1 40-50 delivered:1": {
 			from(accepted, 40, 0), from(at(2, Moved, 1, NotFound), 40, 50), from(at(3, Moved, 1, NotFound), 30, 50),
 			from(at(4, Moved, 1, 0), 50, 60), at(9, Delivered, 1, 0),
