@@ -182,4 +182,3 @@ func (s *Schedule) expireHistory(maxBytes int64) error {
 	// Until the start of a new history is durable, each crash makes it begin again.
 	return s.index.Flush()
 }
-
