@@ -78,13 +78,9 @@ type skippedRuns struct {
 
 // runsToSkip decides whether the run of a due record is skipped. If the run is too late, a later
 // one that is still within the limit is kept.
-func runsToSkip(e entry.Entry, r *cachedOptions, now UnixMs) skippedRuns {
+func runsToSkip(e entry.Entry, r *cachedOptions, due, now UnixMs) skippedRuns {
 	if e.Flags.Has(entry.Paused) {
 		return skippedRuns{staging.CausePaused, now}
-	}
-	due := r.scheduled // For a first due time in the past, e.Due is the append time.
-	if e.Flags.Has(entry.Moved) {
-		due = e.Due
 	}
 	if limit := r.recur.MaxLateness; limit > 0 && now > due.Add(limit) {
 		return skippedRuns{staging.CauseTooLate, now.Add(-limit - time.Millisecond)}

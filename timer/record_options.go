@@ -81,7 +81,8 @@ func (s *Schedule) classify(
 	if now > options.Expire {
 		return r, verdictExpire, nil
 	}
-	if r.skipped = runsToSkip(e, &r.cachedOptions, now); r.skipped.cause != staging.CauseNone {
+	r.skipped = runsToSkip(e, &r.cachedOptions, d.DueOf(e), now)
+	if r.skipped.cause != staging.CauseNone {
 		return r, verdictSkip, nil
 	}
 	return r, verdictDeliver, nil

@@ -56,9 +56,7 @@ func (d *DeliveryBuilder) Add(
 	if err != nil {
 		return false, err
 	}
-	if e.HasOverride() {
-		dec.Due = e.Due // The record was moved, or this is a later occurrence.
-	}
+	dec.Due = dec.DueOf(e)
 	timestamp := dec.Timestamp
 	if dec.Flags&FlagControl != 0 {
 		timestamp = stamp

@@ -52,3 +52,16 @@ func (d Decision) Scheduled(n entry.Occurrence, override UnixMs) UnixMs {
 	}
 	return override
 }
+
+// DueOf returns the time for which the current run of an entry is due. That of a first run may be
+// before its key's time, and a pause and a resume must not change it.
+func (d Decision) DueOf(e entry.Entry) UnixMs {
+	switch {
+	case !e.HasOverride():
+		return d.Due
+	case e.Flags.Has(entry.Recurs):
+		return d.Scheduled(e.Occurrence, e.Due)
+	default:
+		return e.Due
+	}
+}
