@@ -151,3 +151,18 @@ func TestHistoryAndNotesSurviveFailovers(t *testing.T) {
 		f.wantNotes(0, "why")
 	}
 }
+
+func TestNotesDoNotHideAMissedPause(t *testing.T) {
+	n := startWide(t, 2)
+	if err := n.at(0).Pause(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+	notes := []history.Note{{Data: []byte("why")}}
+	if err := n.at(1).AppendNotes(notes); !errors.Is(err, partition.ErrStorage) {
+		t.Errorf("notes before the pause: %v", err)
+	}
+	n.restart()
+	if err := n.at(1).AppendNotes(notes); err != nil || !n.at(1).IsPaused() {
+		t.Errorf("after a restart, paused is %v: %v", n.at(1).IsPaused(), err)
+	}
+}

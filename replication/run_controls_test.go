@@ -221,3 +221,19 @@ func TestExtraRunLeavesItsJobAlone(t *testing.T) {
 		n.wantAll("extra", "job")
 	})
 }
+
+func TestJobStaysPausedWhileAnotherPartitionIsOffline(t *testing.T) {
+	for index := range int32(2) {
+		n := startWide(t, 3)
+		n.sendAcked(2, "single", inAMinute)
+		n.sendAcked(0, "job", everyMinute, "chronos-schedule-id=job")
+		n.advance(time.Minute)
+		n.steer(pending.PauseRecord)
+		takeOffline(n.at(2))
+		n.sendAcked(index, "new", everyMinute, "chronos-schedule-id=job")
+		n.restart()
+		if n.idle(); !n.job().Paused || n.job().Partition != index {
+			t.Errorf("after a declaration in partition %d, the job is %+v", index, n.job())
+		}
+	}
+}

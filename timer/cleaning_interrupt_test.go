@@ -40,7 +40,7 @@ func (w *fixture) stageValues(values []string, waits []UnixMs) {
 func (w *fixture) settleAll(to Offset) {
 	w.t.Helper()
 	for w.s.SettledTo() < to {
-		b, _, err := w.s.Settle(to)
+		b, _, err := w.s.Settle(to, nil)
 		w.must(err)
 		if b == nil {
 			return

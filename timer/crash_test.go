@@ -149,7 +149,7 @@ func (s *plainHistory) acknowledge() {
 }
 
 func (s *plainHistory) settle() {
-	b, _, err := s.s.Settle(s.partitionLog.FlushedEnd())
+	b, _, err := s.s.Settle(s.partitionLog.FlushedEnd(), nil)
 	s.must(err)
 	if b != nil {
 		_, _, err = s.staging.Append(b, s.epoch)

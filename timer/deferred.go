@@ -218,7 +218,7 @@ func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, er
 		}
 	}
 	if e.op == staging.OpSkip {
-		return s.skipCommand(e), nil
+		return s.skipCommand(e, now), nil
 	}
 	c := staging.Command{Op: e.op, Key: e.Key, ID: []byte(e.id)}
 	if c.Op != staging.OpNext {

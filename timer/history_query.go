@@ -44,6 +44,7 @@ func (s *Schedule) viewJournal() (v journalView, _ error) {
 		}
 		s.publishPending()
 	}
+	s.rewindJournal()
 	v.State = st.journal.State
 	v.since = max(v.Since, min(s.historyFrom(), s.wall()))
 	for p, f := range st.inFlight {

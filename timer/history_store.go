@@ -46,6 +46,16 @@ func (s *Schedule) loadJournal(a *index.Applied) error {
 	return err
 }
 
+// rewindJournal corrects a start of history that a wrong clock has put in the future. The caller
+// has the step lock.
+func (s *Schedule) rewindJournal() {
+	st := &s.step
+	if now := s.wall(); st.journal.IsAhead(now) && s.o.ClockTrusted() {
+		st.journal.Rewind(now)
+		st.isJournalNew = true
+	}
+}
+
 func stampOf(a *index.Applied) history.Stamp {
 	return history.Stamp{Staging: a.Staging, Pending: a.Pending}
 }
@@ -60,6 +70,7 @@ func (s *Schedule) storeChange(c *index.Change, a *index.Applied) error {
 		st.journal.Advance(stampOf(a), history.Ends{Staging: a.Staging, PartitionLog: a.PartitionLog})
 	}
 	if st.role != roleIdle { // An idle schedule may not have loaded its journal.
+		s.rewindJournal()
 		if err := st.journal.Flush(c); err != nil {
 			return err
 		}
@@ -71,6 +82,7 @@ func (s *Schedule) storeChange(c *index.Change, a *index.Applied) error {
 func (s *Schedule) journalState() (history.State, history.Ends) {
 	s.step.Lock()
 	defer s.step.Unlock()
+	s.rewindJournal()
 	a := &s.step.applied
 	return s.step.journal.State, history.Ends{Staging: a.Staging, PartitionLog: a.PartitionLog}
 }
@@ -90,6 +102,9 @@ func (s *Schedule) archiveHistory(pace func(bytes int) error) (seal []byte, err 
 		}
 		if s.o.AwaitSink != nil {
 			s.o.AwaitSink()
+		}
+		if !s.o.HasRoom() { // The reserve is for the settlement.
+			return log.ErrNoSpace
 		}
 		_, err := s.o.Sink.Command(staging.BuildArchive(now, p))
 		return err
@@ -157,11 +172,12 @@ func (s *Schedule) expireHistory(maxBytes int64) error {
 	}
 	st := &s.step
 	st.Lock()
+	s.rewindJournal()
 	journal, state, isNew := st.journal, st.journal.State, st.isJournalNew
 	st.Unlock()
 	cutoff := s.historyFrom()
 	overdue := cutoff - UnixMs(s.o.HistoryMs()/historySlackPart)
-	x, ok, err := state.PlanExpiry(s.index.History(s.partition), cutoff, overdue, maxBytes)
+	x, ok, err := state.PlanExpiry(s.index.History(s.partition), s.wall(), cutoff, overdue, maxBytes)
 	if err != nil || !ok && !isNew {
 		return err
 	}

@@ -60,7 +60,7 @@ func (w *fixture) deleteSources() {
 func (w *fixture) deleteDeliveries() {
 	w.t.Helper()
 	w.must(w.partitionLog.Roll())
-	b, to, err := w.s.Settle(w.partitionLog.End())
+	b, to, err := w.s.Settle(w.partitionLog.End(), nil)
 	w.must(err)
 	if b != nil {
 		_, _, err = w.staging.Append(b, w.epoch)
@@ -410,4 +410,53 @@ func TestManyRunsAreCutOff(t *testing.T) {
 	if last := h.Events[len(h.Events)-1]; !h.IsTruncated || len(h.Events) >= 300 || last.Position.Occurrence != 299 {
 		t.Errorf("%d events end with %+v; truncated: %v", len(h.Events), last, h.IsTruncated)
 	}
+}
+
+func TestCatchUpFindsTheRunsOfAJobThatASkipHasEnded(t *testing.T) {
+	w := newHistoryFixture(t)
+	w.submit(batch.HeaderScheduleID, "job", batch.HeaderScheduleEvery, "1000", batch.HeaderScheduleMaxLateness, "1s",
+		batch.HeaderScheduleUntil, fmt.Sprint(int64(testNow+2500)))
+	w.idle()
+	w.must(w.s.Checkpoint(true))
+	w.elapse(1000)
+	w.elapse(9000)
+	w.crash(0, rand.New(rand.NewPCG(1, 1)))
+	w.wantStory("job", "accepted@0 delivered@1000 run_skipped@10000 ended@10000")
+}
+
+func TestArchivesStopForAShutdownOrAFullDisk(t *testing.T) {
+	hasRoom, fillsUp := true, false
+	w := newFixture(t, Options{HistoryMs: keepAWeek, HasRoom: func() bool {
+		had := hasRoom
+		hasRoom = hasRoom && !fillsUp
+		return had
+	}})
+	w.submitID("a", "100")
+	w.elapse(100)
+	quit := make(chan struct{})
+	close(quit)
+	if b, to, err := w.s.Settle(w.partitionLog.End(), quit); b != nil || to != 0 || err != nil || w.archives() != 0 {
+		t.Errorf("a shutdown settles up to %d, with %d archives: %v", to, w.archives(), err)
+	}
+	fillsUp = true
+	if w.deleteDeliveries(); w.archives() != 0 || len(w.delivered()) != 0 {
+		t.Errorf("there are %d archives and %d deliveries", w.archives(), len(w.delivered()))
+	}
+	w.wantSince(w.rebuiltCopy(), 101)
+}
+
+func TestHistoryRecoversFromAClockThatWasAhead(t *testing.T) {
+	w := newHistoryFixture(t)
+	w.clock.Set((testNow + 52*weekMs).Time())
+	w.asOlderVersion(func() { w.submitID("old", "1h") })
+	w.deleteSources()
+	w.wantSince(w.rebuiltCopy(), 52*weekMs)
+	w.clock.Set(testNow.Time())
+	w.wantSince(w.s, 0)
+	w.elapse(100)
+	w.submitID("a", "1h")
+	w.deleteSources()
+	w.elapse(100)
+	w.wantSince(w.rebuiltCopy(), 0)
+	w.wantStory("a", "accepted@100")
 }

@@ -100,7 +100,6 @@ func (h *optionsHistory) checkDelivery(d staging.Delivered, value string) {
 	case a.every == 0 && now < a.due:
 		h.t.Fatalf("record %q due %d is delivered at %d", value, a.due, now)
 	case a.every > 0 && slices.Contains(a.moves[d.Position.Occurrence], d.Due):
-	case a.skips && d.Position.Occurrence == 0 && d.Due == a.staged: // A resumed run in the past is due at its append.
 	case a.every > 0 && (d.Due < a.first || (d.Due-a.first)%a.every != 0):
 		h.t.Fatalf("pos %v: record %q is due at %d, which is not on its grid %d + n*%d", d.Position, value, d.Due,
 			a.first, a.every)
@@ -351,7 +350,7 @@ func (h *optionsHistory) clean() {
 }
 
 func (h *optionsHistory) settle() {
-	b, _, err := h.s.Settle(h.partitionLog.FlushedEnd())
+	b, _, err := h.s.Settle(h.partitionLog.FlushedEnd(), nil)
 	h.must(err)
 	if b != nil {
 		_, _, err = h.staging.Append(b, h.epoch)

@@ -89,13 +89,30 @@ func runsToSkip(e entry.Entry, r *cachedOptions, due, now UnixMs) skippedRuns {
 }
 
 // skipCommand builds the command for a record that was deferred to skip its run.
-func (s *Schedule) skipCommand(e *deferredEntry) staging.Command {
-	elapsed := s.o.Clock.Elapsed()
-	if e.skipped.cause == staging.CauseTooLate && elapsed >= s.step.runQuota.lateLogFrom {
+func (s *Schedule) skipCommand(e *deferredEntry, now UnixMs) staging.Command {
+	skip := func(upTo UnixMs) staging.Command {
+		return e.recur.Skip(e.Key, e.id, e.scheduled, upTo, e.skipped.cause)
+	}
+	if e.skipped.cause == staging.CausePaused {
+		s.charge(e, skipBytes+len(e.id), now)
+		return skip(max(e.skipped.upTo, e.allowedAt-1))
+	}
+	if elapsed := s.o.Clock.Elapsed(); elapsed >= s.step.runQuota.lateLogFrom {
 		s.step.runQuota.lateLogFrom = elapsed + skipLogInterval
 		s.logger.Warn("a recurring record skips a run that is later than its maximum lateness",
 			zap.Stringer("position", e.Position), zap.Int64("due_ms", int64(e.Due)),
 			zap.Duration("max_lateness", e.recur.MaxLateness))
 	}
-	return e.recur.Skip(e.Key, e.id, e.scheduled, e.skipped.upTo, e.skipped.cause)
+	// Bisect for the newest run that is due. The oldest run within the limit could be too late again
+	// by the time the command is durable, and so could each one after it.
+	c := skip(e.skipped.upTo)
+	for low, high := e.skipped.upTo, now; c.Due <= now && high-low > 1; {
+		middle := low + (high-low)/2
+		if later := skip(middle); later.Due <= now {
+			c, low = later, middle
+		} else {
+			high = middle
+		}
+	}
+	return c
 }

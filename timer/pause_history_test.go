@@ -169,3 +169,39 @@ func TestFollowerKeepsAPauseBetweenTwoRuns(t *testing.T) {
 	}
 	w.checkIndex()
 }
+
+// Each command takes longer than a period to become durable.
+func TestSlowSkipCatchesUp(t *testing.T) {
+	w := newFixture(t, Options{})
+	w.submit(batch.HeaderScheduleEvery, "1000", batch.HeaderScheduleMaxLateness, "10m")
+	w.idle()
+	var runs []UnixMs
+	w.onDeliver = func(d staging.Delivered, _ string) { runs = append(runs, d.Due-testNow) }
+	w.advance(660_500)
+	for range 2 {
+		w.commit()
+		for range 10 {
+			w.runOnce()
+		}
+		w.advance(1500)
+	}
+	if len(runs) != 1 || runs[0] != 660_000 {
+		t.Errorf("the runs are %v, want the newest one that was due", runs)
+	}
+}
+
+func TestPauseKeepsAFirstDueTimeInThePast(t *testing.T) {
+	w := newHistoryFixture(t)
+	w.submit(batch.HeaderScheduleID, "job", batch.HeaderScheduleEvery, "1000", batch.HeaderScheduleTs,
+		fmt.Sprint(int64(testNow-300)))
+	first := entry.Key{Due: testNow, Position: entry.Position{Epoch: w.epoch}}
+	for _, op := range []staging.Op{staging.OpPauseRecord, staging.OpResumeRecord} {
+		w.operate(staging.Command{Op: op, Key: first, ID: []byte("job")})
+	}
+	var due UnixMs
+	w.onDeliver = func(d staging.Delivered, _ string) { due = d.Due }
+	w.idle()
+	if w.wantStory("job", "accepted@0 paused@0 resumed@0 delivered@0"); due != testNow-300 {
+		t.Errorf("the run was scheduled for %d, want -300", due-testNow)
+	}
+}

@@ -50,6 +50,7 @@ type optionsRecord struct {
 	cachedOptions
 	hash    uint64 // hash of the schedule ID
 	until   Offset // staging offset that releases the record, if it is fenced
+	due     UnixMs // the time in the header of the delivered record
 	skipped skippedRuns
 }
 
@@ -63,7 +64,7 @@ func (s *Schedule) classify(
 		return r, verdictDeliver, err
 	}
 	r.cachedOptions = s.cacheOptions(&options, deliveryInfo{})
-	r.known = true
+	r.known, r.due = true, d.DueOf(e)
 	if r.scheduled, err = s.scheduledFor(e, d); err != nil {
 		return r, verdictDeliver, err
 	}
@@ -81,7 +82,7 @@ func (s *Schedule) classify(
 	if now > options.Expire {
 		return r, verdictExpire, nil
 	}
-	r.skipped = runsToSkip(e, &r.cachedOptions, d.DueOf(e), now)
+	r.skipped = runsToSkip(e, &r.cachedOptions, r.due, now)
 	if r.skipped.cause != staging.CauseNone {
 		return r, verdictSkip, nil
 	}
@@ -154,13 +155,9 @@ func (s *Schedule) trackInFlight(due []entry.Entry, info deliveryInfo) {
 		r := &s.step.withOptions[i]
 		e := due[r.at]
 		r.delivery, r.delivery.due = info, e.Due
-		f := &inFlightRecord{
+		s.step.inFlight[e.Position] = &inFlightRecord{
 			Entry: e, sentAs: e.Key, cachedOptions: r.cachedOptions,
-			offset: info.base + Offset(r.at), dueAs: r.scheduled,
+			offset: info.base + Offset(r.at), dueAs: r.due,
 		}
-		if e.HasOverride() {
-			f.dueAs = e.Due
-		}
-		s.step.inFlight[e.Position] = f
 	}
 }

@@ -100,7 +100,7 @@ func TestOpenPostponesDeliveries(t *testing.T) {
 	w.idle()
 	w.opts.Recoveries = withoutOpenWork()
 	w.crash(0, nil)
-	settlement, to, err := w.s.Settle(w.partitionLog.End())
+	settlement, to, err := w.s.Settle(w.partitionLog.End(), nil)
 	if !w.s.IsRecovering() || settlement != nil || to != 0 || err != nil {
 		t.Fatalf("recovering: %v; settled to %d: %v", w.s.IsRecovering(), to, err)
 	}

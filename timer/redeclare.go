@@ -118,6 +118,9 @@ func (s *Schedule) continuedJobLocked(
 	if err != nil {
 		return job, false, err
 	}
+	if r.Decision.DueOf(e) != e.Due {
+		e.Flags &^= entry.Moved // At most a pause has set the flag.
+	}
 	next, ok := s.nextRun(e, scheduled, options.Recur)
 	if !ok {
 		return restarted, isPaused, nil

@@ -14,6 +14,9 @@ import (
 // skipLogInterval is the minimum time between a schedule's log lines about skipped runs.
 const skipLogInterval = time.Minute
 
+// skipBytes is about what a skipped run of a paused record writes, apart from its ID.
+const skipBytes = 64
+
 // runQuota is the state of this file. The step lock guards it.
 type runQuota struct {
 	lastOwner staging.Owner // see staging.StoredOwner.Copy
@@ -22,18 +25,22 @@ type runQuota struct {
 	lateLogFrom time.Duration
 }
 
+// charge charges the command of a deferred record to its owner, and sets e.allowedAt.
+func (s *Schedule) charge(e *deferredEntry, bytes int, now UnixMs) {
+	// The command is built again if its append fails.
+	if e.owner.IsZero() || s.o.ChargeRun == nil || e.isCharged {
+		return
+	}
+	e.isCharged = true
+	if wait := s.o.ChargeRun(e.owner, bytes); wait > 0 {
+		e.allowedAt = now.Add(wait)
+	}
+}
+
 // chargeRun charges the run that c schedules. If the owner's quota does not allow the run by its
 // due time, c gets the first occurrence that it does allow, as after an outage.
 func (s *Schedule) chargeRun(e *deferredEntry, c *staging.Command, now UnixMs) {
-	if e.owner.IsZero() || s.o.ChargeRun == nil {
-		return
-	}
-	if !e.isCharged { // The command is built again if its append fails.
-		e.isCharged = true
-		if wait := s.o.ChargeRun(e.owner, int(e.Length)); wait > 0 {
-			e.allowedAt = now.Add(wait)
-		}
-	}
+	s.charge(e, int(e.Length), now)
 	if c.Due >= e.allowedAt {
 		return
 	}

@@ -100,3 +100,29 @@ func TestRunIsChargedAfterALostCommand(t *testing.T) {
 		t.Errorf("%d charges and %d runs, want a charge by each leader and one run", charged, len(w.delivered()))
 	}
 }
+
+func TestSkipsOfAPausedRecordAreCharged(t *testing.T) {
+	for wait, want := range map[time.Duration]int{0: 20, time.Second: 2} {
+		charged := 0
+		w := newFixture(t, Options{ChargeRun: func(_ staging.Owner, bytes int) time.Duration {
+			charged += bytes
+			return wait
+		}})
+		p := plan()
+		p.Owner = staging.Owner{Principal: "User:a"}
+		staged, _, err := staging.Stage(nil, clientBatch(t, compression.None,
+			clientRecord{Value: "v", Headers: []batch.Header{header(batch.HeaderScheduleEvery, "100")}}), p)
+		w.must(err)
+		_, _, err = w.staging.Append(staged, w.epoch)
+		w.must(err)
+		w.idle()
+		w.operate(staging.Command{Op: staging.OpPauseRecord, Key: w.dump()[0].Key})
+		before := w.staging.End()
+		for range 20 {
+			w.elapse(100)
+		}
+		if skips := int(w.staging.End() - before); skips != want || charged != want*skipBytes {
+			t.Errorf("with a wait of %v, %d skips are charged with %d bytes; want %d", wait, skips, charged, want)
+		}
+	}
+}

@@ -330,13 +330,13 @@ func TestSettlement(t *testing.T) {
 	w.idle()
 	w.advance(20)
 	w.runOnce()
-	if b, _, err := w.s.Settle(w.partitionLog.FlushedEnd()); err != nil || b != nil {
+	if b, _, err := w.s.Settle(w.partitionLog.FlushedEnd(), nil); err != nil || b != nil {
 		t.Fatalf("a delivery in flight was settled: %v", err)
 	}
 	// Settle does not depend on a step having seen the high watermark.
 	end, err := w.partitionLog.Flush()
 	w.must(err)
-	b, settledTo, err := w.s.Settle(end)
+	b, settledTo, err := w.s.Settle(end, nil)
 	if err != nil || b == nil || settledTo != end {
 		t.Fatalf("Settle = %v, %d, %v", b, settledTo, err)
 	}
@@ -356,7 +356,7 @@ func TestSettlement(t *testing.T) {
 	w.plain()
 	w.idle()
 	w.must(w.s.Checkpoint(false))
-	b, settledTo, err = w.s.Settle(w.partitionLog.End())
+	b, settledTo, err = w.s.Settle(w.partitionLog.End(), nil)
 	if err != nil || b != nil || settledTo != end+1 {
 		t.Fatalf("nothing to settle, but %v, %d, %v", b, settledTo, err)
 	}
@@ -384,7 +384,7 @@ func TestADeliveryThatAgedOutIsNotRepeated(t *testing.T) {
 		w.idle()
 		w.plain()
 		w.idle()
-		b, settledTo, err := w.s.Settle(w.partitionLog.End())
+		b, settledTo, err := w.s.Settle(w.partitionLog.End(), nil)
 		w.must(err)
 		_, _, err = w.staging.Append(b, w.epoch)
 		w.must(err)

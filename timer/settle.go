@@ -24,7 +24,10 @@ func (s *Schedule) SettledTo() Offset { return Offset(s.settledTo.Load()) }
 // below the high watermark. The batch size is limited, so the returned offset may be less than
 // upTo. In that case, call Settle again when SettledTo has reached it. If there is nothing to
 // settle, the batch is nil and SettledTo has already advanced to the returned offset.
-func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, err error) {
+// If quit is closed during the archives, the batch is nil and SettledTo stays.
+func (s *Schedule) Settle(
+	upTo Offset, quit <-chan struct{},
+) (settled batch.Batch, settledTo Offset, err error) {
 	s.settling.Lock()
 	defer s.settling.Unlock()
 	from := s.SettledTo()
@@ -58,8 +61,18 @@ func (s *Schedule) Settle(upTo Offset) (settled batch.Batch, settledTo Offset, e
 		raise(&s.settledTo, settledTo)
 		return nil, settledTo, nil
 	}
-	seal, err := s.archiveHistory(func(int) error { return nil })
-	if err != nil {
+	seal, err := s.archiveHistory(func(int) error {
+		select {
+		case <-quit:
+		case <-s.stop:
+		default:
+			return nil
+		}
+		return errClosing
+	})
+	if errors.Is(err, errClosing) {
+		return nil, from, nil
+	} else if err != nil {
 		return nil, from, err
 	}
 	s.stats.settled.Add(int64(len(delivered)))

@@ -148,7 +148,7 @@ func (p *Partition) beforeAdvancingStart(to batch.Offset, quit <-chan struct{}) 
 // returns false if that is not possible yet, or if quit is closed.
 func (p *Partition) settle(s *stagingState, to batch.Offset, quit <-chan struct{}) (bool, error) {
 	for s.schedule.SettledTo() < to {
-		b, upTo, err := s.schedule.Settle(to)
+		b, upTo, err := s.schedule.Settle(to, quit)
 		if err != nil {
 			return false, fmt.Errorf("settle deliveries of partition %s: %w", p.Name(), err)
 		}

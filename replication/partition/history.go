@@ -3,6 +3,7 @@ package partition
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -43,8 +44,9 @@ func (p *Partition) HistorySince() clock.UnixMs {
 	return clock.ToMs(p.node.Clock.Now()) - clock.UnixMs(p.config.Load().HistoryMs)
 }
 
-// AppendNotes appends notes to the staging log, unless history is off. They are committed with the
-// next group commit, for which it does not wait. After an error, some of them may be stored.
+// AppendNotes appends notes to the staging log, unless history is off. It requests a group commit,
+// which costs an fsync unless other appends share it, and does not wait for it. After an error,
+// some of the notes may be stored.
 func (p *Partition) AppendNotes(notes []history.Note) error {
 	if len(notes) == 0 || p.config.Load().HistoryMs == 0 {
 		return nil
@@ -60,6 +62,12 @@ func (p *Partition) AppendNotes(notes []history.Note) error {
 	}
 	if err := p.checkRoom(recordsRefusedFrom); err != nil {
 		return err
+	}
+	// Only an empty staging log shows that the partition has missed the pause of its topic.
+	isPaused := func(q *Partition) bool { return q != nil && q.IsPaused() }
+	if p.IsStagingEmpty() && slices.ContainsFunc(p.siblings().all(), isPaused) {
+		return fmt.Errorf("%w: partition %s lacks the pause of its topic; pause the topic again",
+			ErrStorage, p.Name())
 	}
 	if _, err := p.ensureStaging(); err != nil {
 		return err

@@ -54,10 +54,10 @@ func (p *Partition) lockIDs(
 	return func() {}, err
 }
 
-// findContinuedJobs sets n.Running to the jobs that the batch continues. It leaves the field empty
-// if a partition is offline or its leader runs an older version. That partition may have accepted a
+// findContinuedJobs sets n.Running to the jobs that the batch continues. It continues none if a
+// partition is offline or its leader runs an older version. That partition may have accepted a
 // cancellation that has not reached the job yet. Continuing the job would then be unsafe, so the
-// batch replaces it.
+// batch replaces it. An offline partition does not keep the batch from inheriting a pause.
 func (p *Partition) findContinuedJobs(
 	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
@@ -71,8 +71,11 @@ func (p *Partition) findContinuedJobs(
 	ids = slices.DeleteFunc(ids, func(id string) bool {
 		return !isHere[id] && n.Superseded[id] == nil
 	})
-	if len(ids) == 0 || len(n.Offline) > 0 {
+	if len(ids) == 0 {
 		return nil
+	}
+	if len(n.Offline) > 0 {
+		return p.findPausedJobs(ctx, b, n, ids)
 	}
 	// The first request has no declarations and is only a barrier. It waits until earlier
 	// cancellations have reached the partitions that have the jobs. responses is nil after an error,
@@ -90,6 +93,27 @@ func (p *Partition) findContinuedJobs(
 	return err
 }
 
+// findPausedJobs sets n.Running to the paused jobs that the batch replaces in the partitions that
+// are online.
+func (p *Partition) findPausedJobs(
+	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
+) error {
+	check := p.node.CheckRunControls
+	if mayBePaused := check == nil || check() == nil; !mayBePaused {
+		return nil // Below this feature level, no job is paused.
+	}
+	q := &recordid.Declared{
+		IDs: ids, Declarations: slices.Repeat([]staging.Declaration{staging.Restarting}, len(ids)),
+	}
+	// This request holds no run, so it also serves as the barrier.
+	if _, err := p.broadcastDeclared(ctx, b, q); err != nil {
+		return err
+	}
+	responses, err := p.broadcastDeclared(ctx, b, q)
+	n.Continue(ids, responses)
+	return err
+}
+
 // endUnusedHolds lifts the holds on the jobs that the batch did not replace after all. A retried or
 // rejected batch replaces no job, and neither does a duplicate record. The caller still has the
 // batch's ID locks, so no other batch depends on these holds.
@@ -98,7 +122,7 @@ func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appen
 	staged := slices.Sorted(slices.Values(st.stagedIDs))
 	for id, job := range st.scheduleIDs.Running {
 		if _, isStaged := slices.BinarySearch(staged, staging.HashIDString(id)); !isStaged &&
-			!job.IsSame {
+			!job.IsSame && !job.Restarts {
 			q.IDs = append(q.IDs, id)
 		}
 	}
@@ -153,8 +177,11 @@ func respondToDeclared(
 	}
 	hashes := recordid.Hashes(q.IDs)
 	response := &recordid.Continued{Jobs: map[int][]staging.Running{}}
+	// A request that continues no job does not depend on the cancellations of an offline partition.
+	continuesNone := len(q.Declarations) > 0 && !slices.ContainsFunc(q.Declarations,
+		func(d staging.Declaration) bool { return d != staging.Restarting })
 	for _, p := range parts {
-		if p == nil || p.staging.Load() == nil {
+		if p == nil || p.staging.Load() == nil || continuesNone && p.closed.Load() {
 			continue
 		}
 		if q.EndHolds {

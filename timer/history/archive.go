@@ -64,7 +64,7 @@ func (j *Journal) Apply(p *Payload, at Offset, time UnixMs) {
 			})
 		}
 	case Seal:
-		j.archived, j.archivedSince = j.archived.union(p.To), max(j.archivedSince, p.Since)
+		j.archived, j.archivedSince = j.archived.union(p.To), p.sinceAfter(j.archivedSince, time)
 		if j.archived.reaches(j.candidateEnds) {
 			j.unarchived, j.candidate, j.candidateEnds = j.candidate, j.next, j.have
 		}
@@ -72,6 +72,15 @@ func (j *Journal) Apply(p *Payload, at Offset, time UnixMs) {
 			j.unarchived = j.next
 		}
 	}
+}
+
+// sinceAfter returns the Since of the seals up to p, which has the given time. A seal overrules
+// the earlier ones if they are ahead of it, because they come from a wrong clock.
+func (p *Payload) sinceAfter(earlier, time UnixMs) UnixMs {
+	if earlier > time+skewMaxMs {
+		return p.Since
+	}
+	return max(earlier, p.Since)
 }
 
 // Restorer refills an empty journal from the archives, for a rebuild of the index. It is given
@@ -82,6 +91,7 @@ type Restorer struct {
 
 	hasBegun bool
 	sealed   Ends
+	since    UnixMs // of the seals
 	// unsealed has the ends of what settlements without a seal have allowed to be deleted. The next
 	// two fields have the time of the latest such settlement for each log.
 	unsealed                  Ends
@@ -97,8 +107,7 @@ func (r *Restorer) Add(p *Payload, at Offset, time UnixMs) {
 	}
 	r.hasBegun, j.archivedAt = true, max(j.archivedAt, p.Previous)
 	if p.Type == Seal {
-		r.sealed = r.sealed.union(p.To)
-		j.LoseBefore(p.Since)
+		r.sealed, r.since = r.sealed.union(p.To), p.sinceAfter(r.since, time)
 		return
 	}
 	j.FirstArchive, j.archivedAt = cmp.Or(j.FirstArchive, at), time
@@ -126,6 +135,7 @@ func (r *Restorer) Finish() (wasCleanedUnsealed bool) {
 	j := r.Journal
 	j.have = Ends{min(r.sealed.Staging, r.To.Staging), min(r.sealed.PartitionLog, r.To.PartitionLog)}
 	j.archived, j.unarchived, j.candidate = j.have, j.next, j.next
+	j.LoseBefore(r.since)
 	if r.unsealed.PartitionLog > r.sealed.PartitionLog {
 		j.LoseBefore(r.partitionLogAt + 1)
 	}

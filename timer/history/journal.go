@@ -1,6 +1,9 @@
 package history
 
-import "encoding/binary"
+import (
+	"cmp"
+	"encoding/binary"
+)
 
 // This file writes the journal. A chunk is a few consecutive events under one key. Its outline has
 // the hashes of their IDs. A run is a range of chunks whose hashes are written once more, divided
@@ -24,6 +27,10 @@ const (
 
 	// bytesPerOperation converts buffered events to index operations of about the same cost.
 	bytesPerOperation = 128
+
+	// skewMaxMs is how far the clocks of replicas may differ. A time that is further in the future
+	// comes from a wrong clock.
+	skewMaxMs = 60_000
 )
 
 // Journal collects the events that a schedule finds in its logs, and writes them with the index
@@ -67,6 +74,15 @@ func (j *Journal) Load(stamp Stamp, applied Ends, now UnixMs) (isNew bool, err e
 // LoseBefore notes that events before the given time may be missing.
 func (j *Journal) LoseBefore(t UnixMs) { j.Since = max(j.Since, t) }
 
+// IsAhead reports whether a wrong clock has left a start of history that is after now.
+func (s *State) IsAhead(now UnixMs) bool { return max(s.Since, s.archivedSince) > now+skewMaxMs }
+
+// Rewind lowers the start of history to now, which must be trusted. Whatever was lost has happened
+// before now, even if it had a later time.
+func (j *Journal) Rewind(now UnixMs) {
+	j.Since, j.archivedSince = min(j.Since, now), min(j.archivedSince, now)
+}
+
 // Add adds an event, unless the journal already has that part of the logs.
 func (j *Journal) Add(r *Raw) {
 	if !j.have.covers(&r.Event) {
@@ -91,7 +107,8 @@ func (j *Journal) add(r *Raw) {
 	c.events, c.latest = r.append(c.events), max(c.latest, r.Time)
 	c.outline = binary.BigEndian.AppendUint32(c.outline, hashOf(r.ID)|r.Kind.class())
 	j.buffered += len(c.events) - before
-	if r.Kind == Cancelled || r.Kind == Replaced || r.Kind == Ended || r.Kind == Expired {
+	if r.Kind == Cancelled || r.Kind == Replaced || r.Kind == Ended || r.Kind == Expired ||
+		r.Kind == RunSkipped && r.NewDue == 0 {
 		j.undecided = 1
 	}
 }
@@ -205,24 +222,58 @@ type Expiry struct {
 
 // PlanExpiry returns the leading chunks that have only events before cutoff, or that exceed
 // maxBytes. Each deletion costs the index the same, so ok is false until the first chunk is older
-// than overdue or the journal is too large.
+// than overdue or the journal is too large. Events from the future expire with the chunk that
+// follows them.
 func (s *State) PlanExpiry(
-	store Store, cutoff, overdue UnixMs, maxBytes int64,
+	store Store, now, cutoff, overdue UnixMs, maxBytes int64,
 ) (x Expiry, ok bool, err error) {
 	x.from, x.to = s.first, s.first
 	if s.bytes > maxBytes {
 		maxBytes -= maxBytes / 8
 	}
+	var (
+		ahead  []seq // the chunks after x.to, which all have events from the future
+		bytes  int64
+		failed error
+	)
 	err = eachOutline(store, s.first, s.next, func(first seq, outline []byte) bool {
-		latest := UnixMs(binary.BigEndian.Uint64(outline))
-		if s.bytes-x.bytes <= maxBytes && (latest >= cutoff || first == s.first && latest >= overdue) {
+		latest, fits := UnixMs(binary.BigEndian.Uint64(outline)), s.bytes-x.bytes <= maxBytes
+		bytes += int64(binary.BigEndian.Uint32(outline[8:]))
+		if latest > now+skewMaxMs {
+			if ahead, latest = append(ahead, first), 0; fits {
+				return true
+			}
+		}
+		if fits && (latest >= cutoff || x.to == x.from && latest >= overdue) {
+			return false
+		}
+		if latest, failed = latestUpTo(store, ahead, latest, now+skewMaxMs); failed != nil ||
+			fits && latest >= cutoff {
 			return false
 		}
 		x.to = first + seq(len(outline)-outlineHeaderBytes)/hashBytes
-		x.bytes, x.latest = x.bytes+int64(binary.BigEndian.Uint32(outline[8:])), max(x.latest, latest)
+		x.bytes, x.latest, ahead = bytes, max(x.latest, latest), ahead[:0]
 		return true
 	})
+	err = cmp.Or(err, failed)
 	return x, x.to > x.from && err == nil, err
+}
+
+// latestUpTo raises latest to the times of the events in the given chunks that are not after limit.
+func latestUpTo(store Store, chunks []seq, latest, limit UnixMs) (UnixMs, error) {
+	raise := func(r *Raw) error {
+		if r.Time <= limit {
+			latest = max(latest, r.Time)
+		}
+		return nil
+	}
+	for _, first := range chunks {
+		err := store.Get(seqKey(tableChunks, first), func(p []byte) error { return eachRaw(p, raise) })
+		if err != nil {
+			return 0, err
+		}
+	}
+	return latest, nil
 }
 
 // Expire deletes a prefix that was planned for this journal. The caller then calls Flush.

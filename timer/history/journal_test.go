@@ -87,7 +87,7 @@ func checkJournal(t *testing.T, total, changeMax int) (*Journal, *memory) {
 		}
 		nextCheck += total / 6
 		cutoff := UnixMs(n - total/4)
-		x, ok, err := j.PlanExpiry(m, cutoff, cutoff, 1<<40)
+		x, ok, err := j.PlanExpiry(m, UnixMs(n), cutoff, cutoff, 1<<40)
 		if must(t, err); ok {
 			j.Expire(m, x)
 			must(t, j.Flush(m))
@@ -207,4 +207,21 @@ func FuzzPayload(f *testing.F) {
 			}))
 		})
 	})
+}
+
+func TestEventsFromTheFutureExpireWithTheNextChunk(t *testing.T) {
+	const future = 1 << 40
+	j, m := newJournal()
+	for _, times := range [][]int{{future}, {20, future}, {10}, {future}, {50}} {
+		for _, n := range times {
+			j.Add(nth(n, 1))
+		}
+		must(t, j.Flush(m))
+	}
+	for cutoff, want := range map[UnixMs]Expiry{5: {}, 15: {}, 30: {to: 4, latest: 20}, 60: {to: 6, latest: 50}} {
+		x, ok, err := j.PlanExpiry(m, 100, cutoff, cutoff, 1<<40)
+		if must(t, err); x.to != want.to || x.latest != want.latest || ok != (want.to > 0) {
+			t.Errorf("the expiry before %d is %+v, want %+v", cutoff, x, want)
+		}
+	}
 }

@@ -118,9 +118,9 @@ func withoutDecision(rec batch.Record, d *Decision) batch.Record {
 // Declaration if the batch ends the running job, through a cancellation or a single record.
 type Declarations map[string]Declaration
 
-// restarting continues no job, and so can only inherit a pause. It stands for a declaration with a
-// delay, and for records with different rules in one batch.
-var restarting = Declaration{Rule: "restart", First: entry.Never}
+// Restarting continues no job, and so can only inherit a pause. It stands for a declaration with a
+// delay, for records with different rules in one batch, and for any while a partition is offline.
+var Restarting = Declaration{Rule: "restart", First: entry.Never}
 
 // Add adds the next record of the batch.
 func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader string) error {
@@ -139,7 +139,7 @@ func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader strin
 		case ok && before == Declaration{}:
 			d = before
 		case c.HasDelay, ok && (d.Rule != before.Rule || d.First != before.First):
-			d = restarting
+			d = Restarting
 		case ok && d.Content != before.Content:
 			d.Content = ""
 		}
