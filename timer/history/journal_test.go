@@ -225,3 +225,19 @@ func TestEventsFromTheFutureExpireWithTheNextChunk(t *testing.T) {
 		}
 	}
 }
+
+func TestASealOverrulesOneFromTheFuture(t *testing.T) {
+	for earlier, want := range map[UnixMs]UnixMs{1 << 40: 10, 30: 30} {
+		follower, _ := newJournal()
+		rebuilt, _ := newJournal()
+		r := Restorer{Journal: rebuilt}
+		for _, since := range []UnixMs{earlier, 10} {
+			seal := Payload{Type: Seal, Since: since}
+			follower.Apply(&seal, 0, since+50)
+			r.Add(&seal, 0, since+50)
+		}
+		if r.Finish(); rebuilt.Since != want || follower.archivedSince != want {
+			t.Errorf("the seals begin at %d and %d, want %d", rebuilt.Since, follower.archivedSince, want)
+		}
+	}
+}
