@@ -167,6 +167,7 @@ func TestApplyLeavesAnOperatorsWorkAlone(t *testing.T) {
 	w.expect(0, "schedule list -o json", `"paused":true`)
 	w.apply(0, "name: a\nschedules: []", "--prune", "pruned")
 	w.expect(0, "queue work q -n 1 -- cat", "one")
+	w.apply(0, "name: a\nqueues: [{name: q, unique: on, partitions: 2}]", "", "unique only within each of the 2 partitions")
 }
 
 func TestApplyCompletesAKilledRun(t *testing.T) {

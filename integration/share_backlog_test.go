@@ -1,7 +1,10 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -58,6 +61,42 @@ func testCancellationInAPlainGroup(d *shareOperator) {
 	})
 }
 
+func testCancellationWithoutTheTopicsBackoff(d *shareOperator) {
+	d.must("topic", "alter", d.topic, "--config", "chronos.share.retry.backoff.ms=600000")
+	d.configure("chronos.share.retry.backoff.ms=0")
+	testCancellationInAPlainGroup(d)
+}
+
+// The queue has no job, and one of its partitions has no leader. The test uses the route that
+// only sweeps, because a produced cancellation also looks for pending records in that partition.
+func TestASweepSurvivesAnIdlePartitionsOutage(t *testing.T) {
+	t.Parallel()
+	q := newWatchedQueue(t, 3)
+	q.topic += "-unreplicated"
+	q.must("topic", "create", q.topic, "--partitions", "3", "--replicas", "1",
+		"--config", "chronos.share.retry.backoff.ms=600000")
+	q.schedule(0, "x", "a0")
+	q.schedule(1, "y", "b0")
+	q.work(exitWithSuffix, "a0", "b0")
+	leader, other := q.cluster.Leader(q.topic, 0), q.cluster.Leader(q.topic, 1)
+	if leader == other {
+		t.Fatal("both partitions have the same leader")
+	}
+	q.cluster.Broker(other).Kill()
+	q.retry(func() error { // The coordinator shards of that broker have to move first.
+		resp, err := http.Get("http://" + q.cluster.Broker(leader).HTTPAddr() + "/v1/schedules/jobs?id=x&topic=" + q.topic)
+		if err != nil {
+			return err
+		}
+		body, err := io.ReadAll(resp.Body)
+		_ = resp.Body.Close()
+		if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), `"incomplete"`) {
+			return errors.Join(err, fmt.Errorf("%s: %s", resp.Status, body))
+		}
+		return nil
+	})
+}
+
 func testCancellationStopsAJob(d *shareOperator) {
 	d.schedule(0, "x", "a0")
 	worker, lines, _ := d.startJob([]string{"--count", "1", "--stop-cancelled"})
@@ -89,6 +128,7 @@ func TestCancelledAndUniqueJobs(t *testing.T) {
 	onNodeAndCluster(t, func(q watchedQueue) {
 		for name, test := range map[string]func(*shareOperator){
 			"plain": testCancellationInAPlainGroup, "running": testCancellationStopsAJob, "unique": testUniqueQueue,
+			"override": testCancellationWithoutTheTopicsBackoff,
 		} {
 			q.t.Run(name, func(t *testing.T) { test(newShareOperator(t, q.brokers)) })
 		}

@@ -18,7 +18,7 @@ import (
 
 const (
 	// namesBytesMax is the memory of all ledgers from which none indexes further schedule IDs. It is
-	// below half of ledgerBytesMax, where ledgers with keys begin to save memory.
+	// below half of ledgerBytesMax, because ledgers with keys may take the other half.
 	namesBytesMax = 72 << 20
 	// searchKeptFor is keptFor after a search of the backlog, which is expensive to repeat.
 	searchKeptFor = 10 * time.Minute

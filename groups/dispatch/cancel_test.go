@@ -253,3 +253,78 @@ func TestUniqueJobsForgetTheFinishedOnes(t *testing.T) {
 		}
 	})
 }
+
+// A producer sends a cancellation and two jobs in one batch, so the jobs arrive before the sweep.
+func TestAJobThatFollowsACancellationIsNoDuplicate(t *testing.T) {
+	for _, first := range []string{"retrying", "finishing", "unread"} {
+		t.Run(first, func(t *testing.T) {
+			withHarness(t, unique(), func(w *harness) {
+				m, p := w.joined(1)[0], w.parts[0]
+				if p.deliver(named("a")...); first != "unread" {
+					m.receive("0-0:1")
+				}
+				w.advance(time.Millisecond)
+				before := clock.ToMs(time.Now())
+				done := m.n.d.ExpectCancellations(topicName, []string{"a"}, before)
+				p.deliver(named("aa")...)
+				switch first {
+				case "retrying":
+					m.ack(ledger.Release, 0, 0)
+					m.receive("1-1:1")
+				case "finishing":
+					m.ack(ledger.Accept, 0, 0)
+				case "unread":
+					w.cancel("other")
+					m.fetch(1, "0-0:1")
+				}
+				if err := w.run(func() error {
+					_, err := m.n.d.CancelJobs(w.t.Context(), groupID, p.key,
+						[]dispatch.Cancellation{{ID: []byte("a"), Before: before}}, false)
+					return err
+				}); err != nil {
+					t.Fatal(err)
+				}
+				if done(); first != "retrying" {
+					m.receive("1-1:1")
+				}
+				m.ack(ledger.Accept, 1, 1)
+				m.receive("")
+				if got := m.n.d.Metrics().Groups[groupID].Dropped[share.DropDuplicate]; got != 1 {
+					t.Errorf("%d duplicates were dropped, want 1", got)
+				}
+			})
+		})
+	}
+}
+
+func TestARedrivenJobIsNoDuplicate(t *testing.T) {
+	withHarness(t, unique(), func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.deliver(named("a")...)
+		p.appendJobs(true, named("aaab"))
+		w.wantCancelled(dispatch.Cancelled{Dropped: 1, Ready: 1}, "b")
+		m.fetch(1, "0-0:1")
+		m.receive("1-3:1")
+	})
+}
+
+func TestTheIndexOfIDsHoldsUpNoQueue(t *testing.T) {
+	s := ordered()
+	s.WaitingMax = ledger.WaitingMax
+	withHarness(t, s, func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.deliver(slices.Repeat([]jobSpec{{key: "k", name: "a"}}, 2)...)
+		m.fetch(1, "0-0:1")
+		p.deliver(slices.Repeat(named("b"), 1000)...)
+		w.cancel("other")
+		d := m.n.d
+		d.LeaveMemory(80<<20 + d.Bytes() - 1000) // Only the index is above the mark.
+		if got := d.WaitingMax(groupID, p.key); got != ledger.WaitingMax {
+			t.Errorf("the queue may park %d records", got)
+		}
+		d.LeaveMemory(160<<20 - 24_000)
+		if got := d.WaitingMax(groupID, p.key); got != ledger.WaitingMaxSmall {
+			t.Errorf("above the mark, the queue may park %d records", got)
+		}
+	})
+}

@@ -68,6 +68,11 @@ type Dispatcher struct {
 	journal                     journal
 	users                       userSessions
 	settled                     settledSet
+	expected                    expectedCancellations
+	// namesBytes is the part of bytes that the indexes of schedule IDs take. They can be rebuilt, so
+	// they hold up no group. isShedding is set while a goroutine frees them.
+	namesBytes atomic.Int64
+	isShedding atomic.Bool
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -238,9 +243,17 @@ func (d *Dispatcher) sleep(pause time.Duration) bool {
 }
 
 // atMemoryLimit reports whether the ledgers have reached ledgerBytesMax. It logs one warning, and
-// warns again only after the usage has fallen below half of the limit.
+// warns again only after the usage has fallen below half of the limit. The indexes of schedule IDs
+// do not count, and are freed instead, also in idle queues.
 func (d *Dispatcher) atMemoryLimit() bool {
-	bytes := d.bytes.Load()
+	bytes, names := d.bytes.Load(), d.namesBytes.Load()
+	if bytes >= ledgerBytesMax && names > 0 && !d.isShedding.Swap(true) {
+		d.spawn(func() {
+			defer d.isShedding.Store(false)
+			d.Refresh()
+		})
+	}
+	bytes -= names
 	if bytes >= ledgerBytesMax && !d.isFull.Swap(true) {
 		d.o.Logger.Warn("share groups receive no new records because acquired and retrying records "+
 			"have reached the memory limit; run chronos share describe to find the responsible group",

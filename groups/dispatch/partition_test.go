@@ -77,13 +77,19 @@ type jobSpec struct {
 }
 
 // deliver appends a batch as scheduled delivery would.
-func (p *partition) deliver(jobs ...jobSpec) {
+func (p *partition) deliver(jobs ...jobSpec) { p.appendJobs(false, jobs) }
+
+func (p *partition) appendJobs(isRedrive bool, jobs []jobSpec) {
 	now := clock.ToMs(time.Now())
 	o := batch.BuilderOptions{BaseOffset: p.end, BaseTimestamp: now, Attributes: batch.AttrDelivery}.NoProducer()
 	if slices.ContainsFunc(jobs, func(j jobSpec) bool { return !j.deadline.IsZero() || j.overlap != batch.OverlapAllow }) {
 		o = o.WithJobOptions()
 	} else if slices.ContainsFunc(jobs, func(j jobSpec) bool { return j.name != "" }) {
 		o = o.WithJobNames()
+	}
+	if isRedrive {
+		o.Attributes = 0
+		o = o.WithJobOptions()
 	}
 	b := batch.NewBuilder(o)
 	for i, j := range jobs {

@@ -53,6 +53,7 @@ type queue struct {
 	token, stateEpoch share.Token
 	hasTotals         bool  // the coordinator's version stores share.Totals
 	bytes             int64 // ledger memory included in Dispatcher.bytes
+	namesBytes        int64 // and in Dispatcher.namesBytes
 	// recordBytes and batchBytes are the average sizes in the last read, or 0 before the first read.
 	recordBytes, batchBytes int
 
@@ -194,7 +195,7 @@ func (g *group) refreshLocked(q *queue, at ledger.Moment) error {
 		return nil
 	}
 	q.settings = q.log.Settings(g.id)
-	hasShrunk := q.saveMemory(g.d.bytes.Load())
+	hasShrunk := q.saveMemory(g.d.bytes.Load(), g.d.namesBytes.Load())
 	q.ledger.Configure(q.settings.Rules)
 	q.ledger.ObserveEnd(func() batch.Offset { return q.log.End(false) })
 	hasFreed := q.ledger.Tick(at)
@@ -206,10 +207,10 @@ func (g *group) refreshLocked(q *queue, at ledger.Moment) error {
 }
 
 // saveMemory keeps the queue's index from stopping all groups, given the bytes that all ledgers
-// use. It reports whether it has freed memory.
-func (q *queue) saveMemory(used int64) bool {
+// use, and how many of those are for schedule IDs. It reports whether it has freed memory.
+func (q *queue) saveMemory(used, names int64) bool {
 	// A healthy group reads far ahead in search of free keys, and would take all memory that it can.
-	if used >= ledgerBytesMax/2 && q.ledger.HoldsKeys() {
+	if used-names >= ledgerBytesMax/2 && q.ledger.HoldsKeys() {
 		q.settings.WaitingMax = min(q.settings.WaitingMax, ledger.WaitingMaxSmall)
 	}
 	q.mayIndexNames = used < namesBytesMax
@@ -229,7 +230,8 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 			g.d.settled.add(q.stateEpoch, &Settlement{Lease: e.Lease, Offset: e.Offset, Type: expiry})
 		}
 		g.d.bytes.Add(l.Bytes() - q.bytes)
-		q.bytes = l.Bytes()
+		g.d.namesBytes.Add(l.NamesBytes() - q.namesBytes)
+		q.bytes, q.namesBytes = l.Bytes(), l.NamesBytes()
 		g.reportLocked(q, at)
 		if l.IsDirty() {
 			g.scheduleWriteLocked(q)
@@ -322,6 +324,7 @@ func (g *group) dropLocked(q *queue, reason error) {
 	}
 	g.flushReportLocked(q)
 	g.d.bytes.Add(-q.bytes)
+	g.d.namesBytes.Add(-q.namesBytes)
 	delete(g.mu.queues, q.partition)
 	g.notifyWaitersLocked()
 }

@@ -71,7 +71,7 @@ func tagOf(
 		if b.HasJobOptions() && b.IsDelivery() { // A redriven run was asked for, and overlaps nothing.
 			addOverlap(&t, o)
 		}
-		if in.Unique {
+		if in.Unique && b.IsDelivery() {
 			t.Name = cmp.Or(t.Name, t.Series)
 			t.Series = t.Name
 		}

@@ -41,6 +41,11 @@ func (l *Ledger) Cancel(
 	var found []name
 	for hash := range byName {
 		found = slices.AppendSeq(found, l.names.find(hash, 0))
+		if l.rules.IsUnique {
+			for n := range l.names.find(redriven(hash), 0) {
+				found = append(found, name{hash, n.offset, n.at})
+			}
+		}
 	}
 	for _, t := range more {
 		if t.Offset >= l.names.end && t.Offset < l.SearchEnd() {
@@ -73,6 +78,7 @@ func (l *Ledger) Cancel(
 		slices.Sort(backlog)
 		l.dropAll(tracked, true, share.DropCancelled, at)
 		l.dropUnread(backlog, share.DropCancelled, at)
+		l.spareLater(byName)
 	}
 	return isDone
 }

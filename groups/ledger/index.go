@@ -61,6 +61,7 @@ type series struct {
 	unfinished int32
 	// skipBelow is where the log ended when the last run finished.
 	skipBelow batch.Offset
+	at        batch.UnixMs // the Tag.At of the latest run
 }
 
 type seriesEnd struct {
@@ -118,7 +119,7 @@ func (x *index) add(t *Tag, mayBlock bool) (isBlocked bool) {
 func (x *index) addRun(t *Tag) {
 	if h := x.holdings[t.Offset]; h.series == 0 {
 		s := x.series[t.Series]
-		s.unfinished++
+		s.unfinished, s.at = s.unfinished+1, max(s.at, t.At)
 		x.series[t.Series], x.holdings[t.Offset] = s, holding{h.key, t.Series}
 	}
 }
@@ -133,7 +134,7 @@ func (x *index) finish(offset, next batch.Offset) {
 	delete(x.holdings, offset)
 	if h.series != 0 {
 		s := x.series[h.series]
-		x.series[h.series] = series{s.unfinished - 1, x.logEnd}
+		x.series[h.series] = series{s.unfinished - 1, x.logEnd, s.at}
 		x.finishedSeries = append(x.finishedSeries, seriesEnd{h.series, x.logEnd})
 		x.forgetSeries(next)
 	}

@@ -86,6 +86,7 @@ type Ledger struct {
 	names  nameIndex
 	// duplicates lists unread records that the next Tick drops.
 	duplicates []batch.Offset
+	expects    Expectation // may be nil
 
 	index index
 	lanes *lanes // nil unless the keys take turns
@@ -363,7 +364,7 @@ func (l *Ledger) Len() int { return len(l.entries) - l.done + int(l.parked.Len()
 // Bytes estimates the memory used by the unfinished records.
 func (l *Ledger) Bytes() int64 {
 	bytes := int64(len(l.entries)-l.done)*entryBytes + l.parked.Bytes() + l.index.bytes() +
-		l.unread.state.Bytes() + int64(l.names.count)*nameBytes
+		l.unread.state.Bytes() + l.NamesBytes()
 	if l.lanes != nil {
 		bytes += l.lanes.bytes()
 	}

@@ -25,6 +25,10 @@ type name struct {
 	at     batch.UnixMs
 }
 
+// redriven returns the hash under which a unique queue indexes a redriven record, so that a search
+// for duplicates does not find it.
+func redriven(hash uint64) uint64 { return ^hash }
+
 func (n name) compare(other name) int {
 	return cmp.Or(cmp.Compare(n.hash, other.hash), cmp.Compare(n.offset, other.offset))
 }
@@ -79,6 +83,9 @@ func (x *nameIndex) find(hash uint64, from batch.Offset) iter.Seq[name] {
 // NamesEnd returns the offset up to which the ledger knows the schedule IDs.
 func (l *Ledger) NamesEnd() batch.Offset { return l.names.end }
 
+// NamesBytes returns the part of Bytes that ForgetNames frees.
+func (l *Ledger) NamesBytes() int64 { return int64(l.names.count) * nameBytes }
+
 // SearchEnd returns the offset from which the backlog is too long for a record to be dropped.
 func (l *Ledger) SearchEnd() batch.Offset {
 	return max(l.Horizon(), l.next+batch.Offset(l.rules.BacklogMax-l.Len()))
@@ -113,8 +120,12 @@ func (l *Ledger) AddNames(o Offer) {
 		if t.Name == 0 || t.Offset < x.end || t.Offset >= end {
 			continue
 		}
-		run = append(run, name{t.Name, t.Offset, t.At})
-		if l.rules.IsUnique && t.Offset >= l.next && l.index.overlaps(t) {
+		hash := t.Name
+		if l.rules.IsUnique && t.Series == 0 {
+			hash = redriven(hash)
+		}
+		run = append(run, name{hash, t.Offset, t.At})
+		if l.rules.IsUnique && t.Offset >= l.next && l.overlaps(t) {
 			l.duplicates = append(l.duplicates, t.Offset)
 		}
 	}

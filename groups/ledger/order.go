@@ -20,7 +20,8 @@ type Inspection struct {
 	Keys  bool // Tag.Key of every record with a key
 	Names bool // Tag.Name of every record with a schedule ID
 	Lanes bool // Tag.Lane of every record with a key
-	// Unique sets Tag.Series and Tag.Name to the same value in every record that has either.
+	// Unique sets Tag.Series and Tag.Name to the same value in every delivery that has either. A
+	// redriven record has no Series.
 	Unique bool
 }
 
@@ -80,7 +81,7 @@ func (l *Ledger) admit(t *Tag, at Moment) (_ share.Phase, ok bool) {
 	case t.isExpired(at):
 		l.countDropped(t.Offset, t.Offset, share.DropExpired, at)
 		return share.Done, true
-	case l.index.overlaps(t):
+	case l.overlaps(t):
 		l.countDropped(t.Offset, t.Offset, l.overlapReason(), at)
 		return share.Done, true
 	case l.index.add(t, true):

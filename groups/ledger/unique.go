@@ -12,6 +12,34 @@ import (
 // which can take hours. The ledger therefore also drops a duplicate in the backlog, as soon as it
 // tracks the first job and has the duplicate's name.
 
+// Expectation reports whether a cancellation of a name is in progress that selects a record with
+// the timestamp earlier, and spares one with the timestamp later.
+type Expectation func(name uint64, earlier, later batch.UnixMs) bool
+
+// Expect tells the ledger how to learn of the cancellations that have not reached Cancel yet.
+func (l *Ledger) Expect(e Expectation) { l.expects = e }
+
+func (l *Ledger) isCancelledBetween(name uint64, earlier, later batch.UnixMs) bool {
+	return l.rules.IsUnique && l.expects != nil && l.expects(name, earlier, later)
+}
+
+// overlaps reports whether a new record has to be dropped because of an earlier one. A job is no
+// duplicate of one that is about to be cancelled, or neither would run.
+func (l *Ledger) overlaps(t *Tag) bool {
+	return l.index.overlaps(t) && !l.isCancelledBetween(t.Series, l.index.series[t.Series].at, t.At)
+}
+
+// spareLater keeps a job that has finished just ahead of its cancellation from making duplicates of
+// the records that the cancellation spares.
+func (l *Ledger) spareLater(byName map[uint64]Cancellation) {
+	for hash, c := range byName {
+		if s, ok := l.index.series[hash]; ok && l.rules.IsUnique && s.at < c.Before {
+			s.skipBelow = 0
+			l.index.series[hash] = s
+		}
+	}
+}
+
 func (l *Ledger) overlapReason() share.DropReason {
 	if l.rules.IsUnique {
 		return share.DropDuplicate
@@ -25,7 +53,9 @@ func (l *Ledger) findDuplicates(t *Tag) {
 		return
 	}
 	for n := range l.names.find(t.Series, l.next) {
-		l.duplicates = append(l.duplicates, n.offset)
+		if !l.isCancelledBetween(t.Series, t.At, n.at) {
+			l.duplicates = append(l.duplicates, n.offset)
+		}
 	}
 }
 
@@ -71,6 +101,6 @@ func (l *Ledger) freeID(offset batch.Offset) {
 		delete(x.holdings, offset)
 	}
 	s := x.series[h.series]
-	x.series[h.series] = series{s.unfinished - 1, s.skipBelow}
+	x.series[h.series] = series{s.unfinished - 1, s.skipBelow, s.at}
 	x.finishedSeries = append(x.finishedSeries, seriesEnd{h.series, x.logEnd})
 }

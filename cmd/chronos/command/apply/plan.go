@@ -114,6 +114,9 @@ func (p *plan) addResource(s *resource, dry *queueplan.Plan, f *file) {
 		p.warnings.add(s.lineOf("partitions"), "with more partitions, keys of %s map to other "+
 			"partitions, so new records can overtake older ones with the same key", t.Name)
 	}
+	if warning := dry.UniqueWarning(); warning != "" {
+		p.warnings.add(s.lineOf("unique"), "jobs are %s", warning)
+	}
 	if changes := changesOf(s, dry); len(changes) > 0 {
 		p.steps = append(p.steps, step{resource: s, changes: changes})
 	} else {

@@ -38,10 +38,8 @@ func (r report) print() error {
 		r.writePart(&text, p)
 	}
 	fmt.Fprintf(&text, "\n%s\n%s\n\n", r.retries(), r.deadLetters())
-	if n := r.plan.Topic.Settings[settingPartitions]; n != "1" &&
-		r.plan.Group.Settings[metadata.ConfigShareUnique] == "true" {
-		fmt.Fprintf(&text, "Jobs are unique only within each of the %s partitions, so give all jobs "+
-			"with one ID the same key.\n\n", n)
+	if warning := r.plan.UniqueWarning(); warning != "" {
+		fmt.Fprintf(&text, "Jobs are %s.\n\n", warning)
 	}
 	if r.plan.DryRun {
 		fmt.Fprintln(&text, commonflag.NothingChanged)

@@ -84,6 +84,9 @@ func (s *scheduleCommand) applyBulk(
 	if m.sum.Matched != 1 {
 		text += "s"
 	}
+	if m.sum.Matched == 0 && m.sum.Jobs != nil {
+		text = "no record with this ID is waiting for its due time"
+	}
 	if m.sum.Unchanged > 0 {
 		text += fmt.Sprintf("; %d already had that due time", m.sum.Unchanged)
 	}
@@ -117,6 +120,10 @@ func jobsText(verb string, jobs *httpapi.CancelledJobs) string {
 	if jobs.Unsearched > 0 {
 		text += fmt.Sprintf("\nnot searched: the newest %d records of a backlog that is too long; run "+
 			"the command again when the queue is shorter", jobs.Unsearched)
+	}
+	if jobs.Incomplete != "" {
+		text += "\nincomplete: other jobs may have been missed (" + output.Graphic(jobs.Incomplete) +
+			"); run the command again later"
 	}
 	return text
 }

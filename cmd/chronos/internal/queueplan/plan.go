@@ -190,3 +190,13 @@ func (p *Plan) Conflicts() (all []Conflict) {
 	}
 	return all
 }
+
+// UniqueWarning completes "jobs are" for a unique queue with several partitions, or returns "".
+func (p *Plan) UniqueWarning() string {
+	n := p.Topic.Settings[SettingPartitions]
+	if n == "1" || p.Group.Settings[metadata.ConfigShareUnique] != "true" {
+		return ""
+	}
+	return "unique only within each of the " + n + " partitions, so give all jobs with one ID the " +
+		"same key"
+}

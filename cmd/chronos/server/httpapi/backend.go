@@ -61,7 +61,7 @@ type Shares interface {
 	RetryJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
 	DropJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
 	ChangeJobs(ctx context.Context, group string, b shares.Bulk) (shares.BulkResult, error)
-	CancelJobs(ctx context.Context, c shares.JobCancellation) ([]shares.GroupCancelled, error)
+	CancelJobs(ctx context.Context, c shares.JobCancellation) (shares.CancelResult, error)
 	QueueHistories(
 		ctx context.Context, histories []pending.History, allowsGroup func(string) bool,
 	) shares.QueueHistories

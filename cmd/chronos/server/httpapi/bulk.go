@@ -41,12 +41,16 @@ type CancelledJobs struct {
 	Running int `json:"running"` // they are not retried if their attempt fails
 	// Unsearched counts the newest records of the backlogs that are too long to search completely.
 	Unsearched int `json:"unsearched,omitempty"`
+	// Incomplete, if set, says why the cancellation may have missed other jobs.
+	Incomplete string `json:"incomplete,omitempty"`
 	// Queues has the groups that have such jobs or records, and that the caller may describe.
 	Queues []CancelledInQueue `json:"queues,omitempty"`
 }
 
 // IsEmpty reports whether the cancellation has searched everything, and has found no job.
-func (j *CancelledJobs) IsEmpty() bool { return j.Dropped+j.Running+j.Unsearched == 0 }
+func (j *CancelledJobs) IsEmpty() bool {
+	return j.Dropped+j.Running+j.Unsearched == 0 && j.Incomplete == ""
+}
 
 // CancelledInQueue counts the jobs of one share group by the state in which they were found.
 type CancelledInQueue struct {
@@ -63,11 +67,18 @@ func (c *call) cancelJobs(f *pending.Filter, isDryRun bool) (*CancelledJobs, err
 	if f.ID == "" || f.Key != nil || f.DueFrom != 0 || f.DueTo != 0 || f.Recurring {
 		return nil, nil //nolint:nilnil // The response then has no counts.
 	}
-	groups, err := c.shares.CancelJobs(c.ctx, shares.JobCancellation{
+	r, err := c.shares.CancelJobs(c.ctx, shares.JobCancellation{
 		Topic: f.Topic, Partition: f.Partition, ID: []byte(f.ID), DryRun: isDryRun,
 	})
 	jobs := &CancelledJobs{}
-	for _, g := range groups {
+	if r.Missed != nil {
+		jobs.Incomplete = shares.MissedText(r.Missed)
+	}
+	if r.Missed != nil && !isDryRun {
+		c.api.o.Logger.Warn("a cancellation may have missed jobs in share groups; repeat it later",
+			zap.String("topic", f.Topic), zap.String("remote", c.request.RemoteAddr), zap.Error(r.Missed))
+	}
+	for _, g := range r.Groups {
 		jobs.Dropped, jobs.Running = jobs.Dropped+g.Dropped, jobs.Running+g.Running
 		if jobs.Unsearched += g.Unsearched; c.sees(acl.Describe, acl.OfGroup(g.Group)) {
 			jobs.Queues = append(jobs.Queues, CancelledInQueue{

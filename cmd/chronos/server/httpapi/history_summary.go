@@ -210,10 +210,8 @@ func (j *JobHistory) predicate(isQueuePaused bool) string {
 	case j.Cancelled:
 		text += ", but was cancelled and will not be retried"
 	case j.fate() == eventCancelled:
+		// A job without attempts may have run, and have been put off or interrupted.
 		text = "was cancelled" + cmp.Or(after, " before it was completed")
-		if j.Attempts == 0 {
-			text = "was cancelled before it ran"
-		}
 	case j.RedrivenMs != 0:
 		text = "was dead" + after + ", and was redriven"
 	}

@@ -52,7 +52,7 @@ func TestTheFateIsThatOfTheLatestRecord(t *testing.T) {
 		fate, text string
 	}{
 		{delivered, nil, "delivered", "The record was delivered."},
-		{delivered, jobs{{State: "dropped", Why: "cancelled"}}, "cancelled", "queue a was cancelled before it ran."},
+		{delivered, jobs{{State: "dropped", Why: "cancelled"}}, "cancelled", "queue a was cancelled before it was completed."},
 		{delivered, jobs{{State: "dropped", Why: "duplicate"}}, "dropped", "an earlier job with this ID was unfinished."},
 		{delivered, jobs{{State: "running", IsCancelled: true}}, "running", "cancelled and will not be retried."},
 		{delivered, jobs{{State: "dead", Why: "rejected", Failures: failure}}, "dead", "a worker rejected it."},

@@ -51,6 +51,7 @@ func TestJobResponses(t *testing.T) {
 		{"POST " + idleLimits + ` {"unique":true}`, "ShareSettings", `"unique":true`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"invoice-7"}`, "Many", `"jobs":{"dropped":1,`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"invoice-7","key":"k"}`, "Many", "!jobs"},
+		{`POST /v1/schedules/cancel {"topic":"orders","id":"missed"}`, "Many", `"running":0,"incomplete":"`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"id-1"}`, "Many", "!jobs"},
 		{`POST /v1/schedules/move {"topic":"orders","id":"invoice-7","in":"1h"}`, "Many", "!jobs"},
 	} {

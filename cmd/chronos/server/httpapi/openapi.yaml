@@ -2989,6 +2989,7 @@ components:
         dropped: { type: integer, description: "Jobs that were waiting for a retry, a key or a worker" }
         running: { type: integer, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
         unsearched: { type: integer, description: The newest records of backlogs that are too long to search completely. Absent means none }
+        incomplete: { type: string, description: Why the cancellation may have missed other jobs. Repeat it later. Absent if it is complete }
         queues:
           type: array
           description: The jobs by the state in which they were found, for each group that has any and that the caller may describe

@@ -92,7 +92,7 @@ var routes = []route{
 		check: onQueriedTopics(acl.Describe), handle: previewSchedule,
 	},
 	{
-		method: "GET", path: "/v1/schedules/jobs",
+		method: "GET", path: "/v1/schedules/jobs", scans: true,
 		query: []string{"topic", "partition", "id", "id_base64"},
 		check: onQueriedTopics(acl.Read), handle: countCancellableJobs,
 	},

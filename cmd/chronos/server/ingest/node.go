@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -124,15 +125,16 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 	}
 	_ = senders.Wait() // The errors are in the receipts.
 	result.Warnings = slices.Concat(warnings...)
-	n.logCronWarning(&r, result.Warnings)
+	n.logWarning(&r, result.Warnings)
 	return result, nil
 }
 
-// logCronWarning repeats a warning about a cron expression in the server's log, because programs
-// seldom read the warnings of a successful response.
-func (n *Node) logCronWarning(r *Request, warnings []string) {
+// logWarning repeats a warning about a cron expression or an incomplete cancellation in the
+// server's log, because programs seldom read the warnings of a successful response.
+func (n *Node) logWarning(r *Request, warnings []string) {
 	i := slices.IndexFunc(warnings, func(w string) bool {
-		return strings.HasPrefix(w, batch.HeaderScheduleCron)
+		return strings.HasPrefix(w, batch.HeaderScheduleCron) ||
+			strings.HasPrefix(w, shares.MissedWarning)
 	})
 	if i < 0 {
 		return

@@ -1,8 +1,10 @@
 package shares
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -26,6 +28,8 @@ const (
 	sweepCallsMax = 64
 	// A failed sweep is repeated for sweepRetriesFor, which covers most elections.
 	sweepRetriesFor, sweepRetryInterval = 3 * time.Second, 100 * time.Millisecond
+	// outageFor is how long sweeps do not wait for idle partitions after one has given up on them.
+	outageFor = 10 * time.Second
 )
 
 var (
@@ -108,33 +112,63 @@ type GroupCancelled struct {
 	dispatch.Cancelled
 }
 
+// CancelResult is the result of CancelJobs.
+type CancelResult struct {
+	Groups []GroupCancelled // those in which it has found something, sorted by ID
+	// Missed, if not nil, is why the cancellation may not have reached some backlogs or plain groups.
+	Missed error
+}
+
 // CancelJobs drops the jobs with a schedule ID that wait in any share group, and keeps the running
-// ones from being retried. It returns the groups in which it has found something, sorted by ID. It
-// is safe to repeat.
-func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (all []GroupCancelled, _ error) {
-	results, err := n.sweep(ctx, func() ([]busyPartition, error) {
-		return n.findAllBusy(ctx, c.Topic, c.Partition)
+// ones from being retried. It is safe to repeat.
+func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (r CancelResult, _ error) {
+	results := sweepResults{}
+	missed, err := n.sweep(ctx, func() (busy []busyPartition, err error) {
+		busy, r.Missed, err = n.findAllBusy(ctx, c.Topic, c.Partition)
+		// A claim would store the start offset. The monitor does that soon if there is a backlog.
+		return slices.DeleteFunc(busy, func(p busyPartition) bool {
+			return c.DryRun && p.IsUnfetched
+		}), err
 	}, cancelRequest{
 		Cancellations: []dispatch.Cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: c.DryRun,
 		isByGroup: true,
-	})
+	}, results)
 	for _, group := range slices.Sorted(maps.Keys(results)) {
 		if found := results[group][0]; found != (dispatch.Cancelled{}) {
-			all = append(all, GroupCancelled{group, found})
+			r.Groups = append(r.Groups, GroupCancelled{group, found})
 		}
 	}
-	return all, err
+	r.Missed = cmp.Or(r.Missed, missed, n.checkBacklogVersions(c.Topic))
+	return r, err
+}
+
+var errIgnoresBacklogs = errors.New("runs an older version, which ignores jobs in a backlog")
+
+// checkBacklogVersions returns an error if a broker of version 0.3.0 or earlier leads a partition
+// of the topic or a coordinator shard.
+func (n *Node) checkBacklogVersions(topic string) error {
+	b, image := n.o.Replicas.Broker(), n.o.Replicas.Image()
+	if b == nil || image.Level() >= metadata.Release040Level {
+		return nil
+	}
+	led := append(keysOf(image.Topic(topic)), keysOf(image.Topic(n.o.OffsetsTopic))...)
+	for node := range n.byLeader(led) {
+		if s := b.View().Broker(node); s != nil && s.IsAlive && s.Level < metadata.Release040Level {
+			return fmt.Errorf("broker %d %w", node, errIgnoresBacklogs)
+		}
+	}
+	return nil
 }
 
 // sweepResults has one result for each cancellation of a request. The key is the group, or empty
 // unless the request has isByGroup.
 type sweepResults map[string][]dispatch.Cancelled
 
-// sweep also returns its results after an error.
+// sweep adds its results to sum, also after an error. See cancelAtLeaders for missed.
 func (n *Node) sweep(
-	ctx context.Context, find func() ([]busyPartition, error), q cancelRequest,
-) (sweepResults, error) {
-	clock, sum := n.o.Replicas.Clock(), sweepResults{}
+	ctx context.Context, find func() ([]busyPartition, error), q cancelRequest, sum sweepResults,
+) (missed, err error) {
+	clock := n.o.Replicas.Clock()
 	for end := clock.Elapsed() + sweepRetriesFor; ; {
 		if q.IsDryRun {
 			clear(sum)
@@ -144,19 +178,23 @@ func (n *Node) sweep(
 				results[i].Running, results[i].Unsearched = 0, 0
 			}
 		}
-		busy, err := find()
-		if err == nil {
-			err = n.cancelAtLeaders(ctx, busy, q, sum)
+		var busy []busyPartition
+		if busy, err = find(); err == nil {
+			missed, err = n.cancelAtLeaders(ctx, busy, q, sum)
 		}
-		if err == nil || clock.Elapsed() >= end {
-			return sum, err
+		now := clock.Elapsed()
+		if err == nil && (missed == nil || int64(now) < n.outageUntil.Load()) || now >= end {
+			if missed != nil {
+				n.outageUntil.Store(int64(now + outageFor))
+			}
+			return missed, err
 		}
 		pause := clock.NewTimer(sweepRetryInterval)
 		select {
 		case <-pause.C():
 		case <-ctx.Done():
 			pause.Stop()
-			return sum, err
+			return missed, err
 		}
 	}
 }
@@ -191,6 +229,8 @@ type busyPartition struct {
 	Partition share.Partition `json:"Partition"`
 	// IdleTo, if set, means that the group has no unfinished job unless the log ends after it.
 	IdleTo *batch.Offset `json:"IdleTo,omitempty"`
+	// IsUnfetched means that the group has no start offset in the partition yet.
+	IsUnfetched bool `json:"IsUnfetched,omitempty"`
 }
 
 // findBusy fails unless every shard responds that may have a group with waiting jobs.
@@ -203,37 +243,42 @@ func (n *Node) findBusy(ctx context.Context, name string, index int32) ([]busyPa
 	}), err
 }
 
-// findPlainBusy returns what it can find out about the groups that findBusy leaves out.
-func (n *Node) findPlainBusy(ctx context.Context, name string) []busyPartition {
+// findPlainBusy returns the groups that findBusy leaves out, as far as it can after an error.
+func (n *Node) findPlainBusy(ctx context.Context, name string) ([]busyPartition, error) {
 	image := n.o.Replicas.Image()
 	topic := image.Topic(name)
-	if topic == nil || topic.Config.Retry.BackoffMs > 0 || !n.hasPlainGroups(name) {
-		return nil
+	if topic == nil || !n.hasPlainGroups(name) {
+		return nil, nil
 	}
-	found, _ := n.askShards(ctx, keysOf(image.Topic(n.o.OffsetsTopic)), topic, -1)
+	ctx, cancel := context.WithTimeout(ctx, plainSweepMax)
+	defer cancel()
+	found, err := n.askShards(ctx, keysOf(image.Topic(n.o.OffsetsTopic)), topic, -1)
 	return slices.DeleteFunc(found, func(p busyPartition) bool {
 		return mayHoldJobs(image.ShareConfig(string(p.Group)), topic.Config.Retry)
-	})
+	}), err
 }
 
 // findAllBusy also asks about the other groups, in which a job can wait in a backlog or for a
-// worker's Retry-After. Like findBusy, it fails only for a shard that shardsFor returns.
-func (n *Node) findAllBusy(ctx context.Context, name string, index int32) ([]busyPartition, error) {
+// worker's Retry-After. Like findBusy, it fails only for a shard that shardsFor returns. missed is
+// the error of another shard.
+func (n *Node) findAllBusy(
+	ctx context.Context, name string, index int32,
+) (_ []busyPartition, missed, _ error) {
 	image := n.o.Replicas.Image()
 	topic, offsets := image.Topic(name), image.Topic(n.o.OffsetsTopic)
 	if topic == nil || offsets == nil {
-		return nil, nil
+		return nil, nil, nil
 	}
 	required := n.shardsFor(image, topic)
 	found, err := n.askShards(ctx, required, topic, index)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, sweepRetriesFor)
 	defer cancel()
-	others, _ := n.askShards(ctx, slices.DeleteFunc(keysOf(offsets),
+	others, missed := n.askShards(ctx, slices.DeleteFunc(keysOf(offsets),
 		func(shard share.Partition) bool { return slices.Contains(required, shard) }), topic, index)
-	return append(found, others...), nil
+	return append(found, others...), missed, nil
 }
 
 // askShards returns the responses that it has got, also after an error.
@@ -263,23 +308,23 @@ func (n *Node) handleBusy(ctx context.Context, _ string, q *busyRequest) ([]busy
 func busyOf(
 	image *metadata.Image, g *groups.ShareOverview, selected share.Partition,
 ) (busy []busyPartition) {
-	add := func(p share.Partition, idleTo *batch.Offset) {
+	add := func(p share.Partition, idleTo *batch.Offset, isUnfetched bool) {
 		if p == selected || p.Topic == selected.Topic && selected.Index < 0 {
-			busy = append(busy, busyPartition{[]byte(g.ID), p, idleTo})
+			busy = append(busy, busyPartition{[]byte(g.ID), p, idleTo, isUnfetched})
 		}
 	}
 	for _, p := range g.Partitions {
 		switch {
 		case p.Partition.Topic != selected.Topic:
 		case p.State.Len() > p.State.Stats(math.MaxInt64).Dead:
-			add(p.Partition, nil)
+			add(p.Partition, nil, false)
 		default:
-			add(p.Partition, new(p.State.Next))
+			add(p.Partition, new(p.State.Next), false)
 		}
 	}
 	if image.ShareConfig(g.ID).LookbackMs() != metadata.ResetToLatest {
 		for _, p := range unfetched(image, g) {
-			add(p, new(batch.Offset))
+			add(p, new(batch.Offset), true)
 		}
 	}
 	return busy
@@ -293,42 +338,59 @@ type cancelRequest struct {
 	isByGroup bool
 }
 
-// cancelAtLeaders adds the results to sum.
+// cancelAtLeaders adds the results to sum. It fails only for a partition with unfinished jobs.
+// missed is the error of an idle one, on whose leader version 0.3.0 did not depend.
 func (n *Node) cancelAtLeaders(
 	ctx context.Context, busy []busyPartition, q cancelRequest, sum sweepResults,
-) error {
+) (missed, _ error) {
 	type target struct {
 		leader int32
 		group  string
+		isIdle bool
+	}
+	type outcome struct {
+		results []dispatch.Cancelled
+		missed  error
 	}
 	byTarget := map[target][]busyPartition{}
 	for _, p := range busy {
-		to := target{leader: n.leaderOf(p.Partition)}
+		to := target{leader: n.leaderOf(p.Partition), isIdle: p.IdleTo != nil}
 		if q.isByGroup {
 			to.group = string(p.Group)
 		}
 		byTarget[to] = append(byTarget[to], p)
 	}
 	targets := slices.Collect(maps.Keys(byTarget))
-	results, err := inParallel(targets, func(to target) ([]dispatch.Cancelled, error) {
+	outcomes, err := inParallel(targets, func(to target) (outcome, error) {
 		request := q
 		request.Partitions = byTarget[to]
-		return cancelCall.at(ctx, n, to.leader, "", &request)
+		results, err := cancelCall.at(ctx, n, to.leader, "", &request)
+		if to.isIdle {
+			return outcome{results, err}, nil
+		}
+		return outcome{results: results}, err
 	})
 	for i, to := range targets {
 		if sum[to.group] == nil {
 			sum[to.group] = make([]dispatch.Cancelled, len(q.Cancellations))
 		}
-		addCancelled(sum[to.group], results[i])
+		addCancelled(sum[to.group], outcomes[i].results)
+		missed = cmp.Or(missed, outcomes[i].missed)
 	}
-	return err
+	return missed, err
 }
 
 func (n *Node) handleCancel(
 	ctx context.Context, _ string, q *cancelRequest,
-) (sum []dispatch.Cancelled, err error) {
-	sum = make([]dispatch.Cancelled, len(q.Cancellations))
-	for some := range slices.Chunk(q.Partitions, sweepCallsMax) { // Each call has a large result.
+) ([]dispatch.Cancelled, error) {
+	ends, unconfirmed := n.confirmedEnds(ctx, q.Partitions)
+	// This opens no queue for a group that has neither unfinished jobs nor a backlog.
+	busy := slices.DeleteFunc(slices.Clone(q.Partitions), func(p busyPartition) bool {
+		end, ok := ends[p.Partition]
+		return !ok || p.IdleTo != nil && end <= *p.IdleTo
+	})
+	sum := make([]dispatch.Cancelled, len(q.Cancellations))
+	for some := range slices.Chunk(busy, sweepCallsMax) { // Each call has a large result.
 		results, err := inParallel(some, func(p busyPartition) ([]dispatch.Cancelled, error) {
 			return n.cancelIn(ctx, p, q)
 		})
@@ -336,20 +398,45 @@ func (n *Node) handleCancel(
 			return sum, leaderError(err)
 		}
 	}
-	return sum, nil
+	return sum, unconfirmed
 }
 
-// cancelIn opens no queue for a group that has neither unfinished jobs nor a backlog.
+// confirmedEnds returns the high watermarks of the partitions whose leadership it can confirm, and
+// the error of another. A deposed leader would overlook the jobs that its successor has appended.
+func (n *Node) confirmedEnds(
+	ctx context.Context, busy []busyPartition,
+) (map[share.Partition]batch.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, plainSweepMax)
+	defer cancel()
+	ends := map[share.Partition]batch.Offset{}
+	for _, p := range busy {
+		ends[p.Partition] = 0
+	}
+	keys := slices.Collect(maps.Keys(ends))
+	found, err := inParallel(keys, func(key share.Partition) (batch.Offset, error) {
+		led, err := n.leading(key)
+		if err == nil {
+			err = led.InEpoch(led.LeaderEpoch()).Confirm(ctx)
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = fmt.Errorf("%w: a partition's replicas have not confirmed its leader", ErrUnavailable)
+		}
+		if err != nil {
+			return batch.NoOffset, err
+		}
+		return led.HighWatermark(), nil
+	})
+	for i, key := range keys {
+		if ends[key] = found[i]; found[i] == batch.NoOffset {
+			delete(ends, key)
+		}
+	}
+	return ends, err
+}
+
 func (n *Node) cancelIn(
 	ctx context.Context, p busyPartition, q *cancelRequest,
 ) ([]dispatch.Cancelled, error) {
-	led, err := n.leading(p.Partition)
-	if err == nil { // A deposed leader would overlook the jobs that its successor has appended.
-		err = led.InEpoch(led.LeaderEpoch()).Confirm(ctx)
-	}
-	if err != nil || p.IdleTo != nil && led.HighWatermark() <= *p.IdleTo {
-		return nil, err
-	}
 	results, err := n.Dispatcher.CancelJobs(ctx, string(p.Group), p.Partition, q.Cancellations,
 		q.IsDryRun)
 	if p.IdleTo != nil && errors.Is(err, dispatch.ErrNotSubscribed) {

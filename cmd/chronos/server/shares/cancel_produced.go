@@ -21,9 +21,12 @@ const (
 	cancelBatchesMax, cancelIDsMax = 20_000, 500_000
 	// sweepIDsMax limits the IDs of one sweep, and so the size of its RPCs.
 	sweepIDsMax = 8192
-	// plainSweepMax is how long a producer waits for the groups that mayHoldJobs does not select.
+	// plainSweepMax limits each step of a sweep whose failure need not fail the producer.
 	plainSweepMax = 2 * time.Second
 )
+
+// MissedWarning begins the warning that a producer gets for an incomplete cancellation.
+const MissedWarning = "the cancellation may have missed jobs in share groups"
 
 var errTooManyCancellations = errors.New("too many cancellations are in progress")
 
@@ -48,6 +51,8 @@ type canceller struct {
 type cancellingBatch struct {
 	partition.Cancellations
 	ack *progress.Ack
+	// swept ends the dispatcher's expectation of the cancellations.
+	swept func()
 }
 
 func newCanceller(n *Node) *canceller {
@@ -71,20 +76,39 @@ func (c *canceller) afterAppend(appended partition.Cancellations) *progress.Ack 
 		!c.n.hasPlainGroups(appended.Topic) {
 		return appended.Append
 	}
-	b := cancellingBatch{appended, progress.NewAck(progress.AppendResult{})}
+	b := cancellingBatch{
+		appended, progress.NewAck(progress.AppendResult{}),
+		c.n.ExpectCancellations(appended.Topic, appended.IDs, appended.Before),
+	}
+	if err := c.start(b); err != nil {
+		b.swept()
+		b.ack.Complete(notCancelled(err))
+	}
+	return b.ack
+}
+
+func (c *canceller) start(b cancellingBatch) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.ctx.Err() != nil:
-		b.ack.Complete(notCancelled(c.ctx.Err()))
+		return c.ctx.Err()
 	case c.mu.batches >= cancelBatchesMax || c.mu.ids >= cancelIDsMax:
-		b.ack.Complete(notCancelled(errTooManyCancellations))
-	default:
-		c.mu.batches, c.mu.ids = c.mu.batches+1, c.mu.ids+len(b.IDs)
-		// close stops this goroutine and waits for it.
-		c.running.Go(func() { c.run(b) })
+		return errTooManyCancellations
 	}
-	return b.ack
+	c.mu.batches, c.mu.ids = c.mu.batches+1, c.mu.ids+len(b.IDs)
+	// close stops this goroutine and waits for it.
+	c.running.Go(func() { c.run(b) })
+	return nil
+}
+
+// MissedText describes why a cancellation is incomplete. It hides the text of an unexpected cause,
+// which may contain file paths.
+func MissedText(cause error) string {
+	if IsTransient(cause) || errors.Is(cause, errIgnoresBacklogs) {
+		return cause.Error()
+	}
+	return "a group coordinator or a partition leader has failed or has not responded in time"
 }
 
 // notCancelled hides the identity of the cause, which would select another error code, and the text
@@ -127,6 +151,9 @@ func (c *canceller) run(b cancellingBatch) {
 
 // sweep cancels the jobs of committed batches, and completes their acks.
 func (c *canceller) sweep(topic string, batches []cancellingBatch) {
+	if len(batches) == 0 {
+		return
+	}
 	var all []dispatch.Cancellation
 	for _, b := range batches {
 		for _, id := range b.IDs {
@@ -134,15 +161,16 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 		}
 	}
 	var results []dispatch.Cancelled
+	missed := c.n.checkBacklogVersions(topic)
 	for some := range slices.Chunk(all, sweepIDsMax) {
-		reached, err := c.cancelSome(topic, some)
+		reached, missedSome, err := c.cancelSome(topic, some)
 		if err != nil {
 			for _, b := range batches {
 				c.finish(b, progress.AppendResult{}, notCancelled(cmp.Or(c.ctx.Err(), err)))
 			}
 			return
 		}
-		results = append(results, reached...)
+		results, missed = append(results, reached...), cmp.Or(missed, missedSome)
 	}
 	for _, b := range batches {
 		result, _ := b.Append.Result()
@@ -155,6 +183,10 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 			result.Warnings = append(slices.Clip(result.Warnings), fmt.Sprintf("the cancellation did not "+
 				"reach the newest %d records of a share group's backlog", results[0].Unsearched))
 		}
+		if missed != nil { // The API that has received the batch logs this with the client.
+			result.Warnings = append(slices.Clip(result.Warnings),
+				fmt.Sprintf("%s (%s); send it again later", MissedWarning, MissedText(missed)))
+		}
 		results = results[len(b.IDs):]
 		c.finish(b, result, nil)
 	}
@@ -162,24 +194,29 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 
 // cancelSome returns one result for each cancellation. It fails only for the groups that
 // mayHoldJobs selects, so that the producers of other topics do not depend on the coordinators.
+// missed is the cause of any other failure.
 func (c *canceller) cancelSome(
 	topic string, some []dispatch.Cancellation,
-) ([]dispatch.Cancelled, error) {
-	q, results := cancelRequest{Cancellations: some}, make([]dispatch.Cancelled, len(some))
-	sum, err := c.n.sweep(c.ctx,
-		func() ([]busyPartition, error) { return c.n.findBusy(c.ctx, topic, -1) }, q)
-	if err == nil {
-		ctx, cancel := context.WithTimeout(c.ctx, plainSweepMax)
-		defer cancel()
-		_ = c.n.cancelAtLeaders(ctx, c.n.findPlainBusy(ctx, topic), q, sum)
+) (_ []dispatch.Cancelled, missed, err error) {
+	q, sum := cancelRequest{Cancellations: some}, sweepResults{}
+	missed, err = c.n.sweep(c.ctx,
+		func() ([]busyPartition, error) { return c.n.findBusy(c.ctx, topic, -1) }, q, sum)
+	if err != nil {
+		return nil, nil, err
 	}
+	plain, unasked := c.n.findPlainBusy(c.ctx, topic)
+	ctx, cancel := context.WithTimeout(c.ctx, plainSweepMax)
+	defer cancel()
+	idle, busy := c.n.cancelAtLeaders(ctx, plain, q, sum)
+	results := make([]dispatch.Cancelled, len(some))
 	addCancelled(results, sum[""])
-	return results, err
+	return results, cmp.Or(missed, unasked, busy, idle), nil
 }
 
 func (c *canceller) finish(b cancellingBatch, result progress.AppendResult, err error) {
 	c.mu.Lock()
 	c.mu.batches, c.mu.ids = c.mu.batches-1, c.mu.ids-len(b.IDs)
 	c.mu.Unlock()
+	b.swept()
 	b.ack.CompleteWith(result, err)
 }

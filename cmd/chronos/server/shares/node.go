@@ -56,6 +56,8 @@ type Node struct {
 	httpWorkers httpWorkers
 	// holdingShards caches a result of shardsFor.
 	holdingShards atomic.Pointer[holdingShards]
+	// outageUntil is a monotonic time; see outageFor.
+	outageUntil atomic.Int64
 	// plainTopics has the topics of report.Plain, from all brokers.
 	plainTopics atomic.Pointer[map[string]bool]
 }

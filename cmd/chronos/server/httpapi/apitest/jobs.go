@@ -146,10 +146,13 @@ func (s *Shares) ChangeJobs(
 	return r, err
 }
 
+// MissedID is a schedule ID whose cancellation is incomplete.
+const MissedID = "missed"
+
 // CancelJobs implements httpapi.Shares. It only counts.
 func (s *Shares) CancelJobs(
 	_ context.Context, c shares.JobCancellation,
-) (all []shares.GroupCancelled, _ error) {
+) (r shares.CancelResult, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(s.mu.groups)) {
@@ -160,10 +163,13 @@ func (s *Shares) CancelJobs(
 			}
 		}
 		if found.Dropped > 0 {
-			all = append(all, found)
+			r.Groups = append(r.Groups, found)
 		}
 	}
-	return all, s.failureLocked()
+	if string(c.ID) == MissedID {
+		r.Missed = shares.ErrUnavailable
+	}
+	return r, s.failureLocked()
 }
 
 // GetSettings implements httpapi.Shares.
