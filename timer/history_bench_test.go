@@ -72,7 +72,6 @@ func BenchmarkHistoryLookup(b *testing.B) {
 	}
 	slices.Sort(took)
 	b.ReportMetric(took[len(took)*99/100].Seconds()*1000, "p99-ms")
-	took = nil
 	runtime.GC()
 	runtime.GC() // The second collection empties the pools.
 	var stats runtime.MemStats

@@ -25,7 +25,7 @@ func FuzzNote(f *testing.F) {
 		{by, ledger.Event{First: 70, Last: 70, At: 999, Text: "no", Attempt: 2, Kind: ledger.EventRejected}},
 	}
 	if got := appendNotes(nil, 65, events, wholeText); len(got) != 1 || string(got[0].Data) != stored {
-		f.Fatalf("the notes are %q", got)
+		f.Fatalf("the notes are %+v", got)
 	}
 	f.Add([]byte(stored))
 	f.Add([]byte(stored[:len(stored)-1]))

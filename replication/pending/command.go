@@ -125,6 +125,7 @@ func (o Command) toStaging(
 		if c.Due == e.Due {
 			return c, false, nil
 		}
+	case PauseRecord, ResumeRecord: // setPaused builds these commands.
 	}
 	r, _, err := read(part, e)
 	c.ID = []byte(r.ID)
