@@ -44,7 +44,7 @@ func NewQueue(c clock.Clock) *cobra.Command {
 		s.newDescribe(), s.newRedrive(), s.jobs().NewPurge(), s.newWork(), s.newPush()) {
 		// The workers of chronos share were released without this, and keep their default.
 		if f := one.Flags().Lookup(stopCancelledFlag); f != nil && f.Value.Set("true") == nil {
-			f.DefValue = "true"
+			f.DefValue, f.Usage = "true", f.Usage+"; --"+stopCancelledFlag+"=false turns this off"
 		}
 		cmd.AddCommand(s.forQueue(one))
 	}
