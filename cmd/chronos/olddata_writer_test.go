@@ -187,6 +187,19 @@ func (w *dataWriter) plain() {
 // produce sends a batch as it is to partition 0 and returns its offset.
 func (c *dataClient) produce(b oldBatch) int64 {
 	c.t.Helper()
+	// In a cluster that has just grown, leaderships are still moving to their preferred brokers.
+	for ctx := c.timeoutCtx(); ; <-clock.Real().NewTimer(20 * time.Millisecond).C() {
+		offset, err := c.produceOnce(b)
+		if err == nil {
+			return offset
+		} else if !errors.Is(err, kerr.NotLeaderForPartition) || ctx.Err() != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+func (c *dataClient) produceOnce(b oldBatch) (int64, error) {
+	c.t.Helper()
 	topics, err := c.admin.ListTopics(c.timeoutCtx(), b.Topic)
 	if err != nil {
 		c.t.Fatal(err)
@@ -202,10 +215,7 @@ func (c *dataClient) produce(b oldBatch) int64 {
 		c.t.Fatal(err)
 	}
 	out := result.Topics[0].Partitions[0]
-	if err := kerr.ErrorForCode(out.ErrorCode); err != nil {
-		c.t.Fatal(err)
-	}
-	return out.BaseOffset
+	return out.BaseOffset, kerr.ErrorForCode(out.ErrorCode)
 }
 
 // compacted fills a compacted topic and waits until compaction has run at least once.
