@@ -37,7 +37,14 @@ func TestFullDiskIsReported(t *testing.T) {
 		t.Errorf("the metric says %v of a full disk, want 2", level)
 	}
 	value := strings.Repeat("x", 900<<10) // more than the space that a new segment reserves
-	p := produceRaw(t, conn, topic, encode(t, harness.PlainBatch(time.Now().UnixMilli(), harness.Record(value))))
+	large := encode(t, harness.PlainBatch(time.Now().UnixMilli(), harness.Record(value)))
+	p := produceRaw(t, conn, topic, large)
+	if p.ErrorCode == 0 { // Preparing the journal met the full disk at the same time, and that freed some space.
+		awaitLog(t, s, "cannot prepare a commit journal file")
+		disk.Leave(0)
+		awaitHealth(t, s, "disk_space: the disk is full")
+		p = produceRaw(t, conn, topic, large)
+	}
 	if p.ErrorCode != kerr.KafkaStorageError.Code || strings.Contains(text(p.ErrorMessage), disk.Dir) ||
 		!strings.Contains(text(p.ErrorMessage), "disk of the server is full") {
 		t.Errorf("produce to a full disk returned %v, %s", kerr.ErrorForCode(p.ErrorCode), text(p.ErrorMessage))
