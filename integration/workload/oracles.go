@@ -46,7 +46,7 @@ func (w *World) Verify() {
 	w.Check(w.Tracker.verify(reads))
 	w.verifyCopies(reads)
 	if w.shares != nil {
-		w.Await(func() error { return w.shares.checkAllAccepted(reads) })
+		w.Await(func() error { return w.shares.checkAllAccepted(reads, w.Tracker.mayBeDropped) })
 	}
 	w.logStats(reads)
 }

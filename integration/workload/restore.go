@@ -255,7 +255,8 @@ func (r *Restored) verifyJobs(reads []history.Read) {
 		}
 	}
 	r.joinSharers(jobs)
-	r.Await(func() error { return r.shares.checkAllAccepted(reads) })
+	mayBeDropped := func(key history.Key) bool { return r.after.entries[key].mayBeDropped }
+	r.Await(func() error { return r.shares.checkAllAccepted(reads, mayBeDropped) })
 }
 
 func (r *Restored) damage(reads []history.Read) (d Damage) {

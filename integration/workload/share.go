@@ -132,11 +132,15 @@ func (h *shareHistory) confirm(records []*kgo.Record) (isAny bool) {
 }
 
 // checkAllAccepted returns an error unless the member has accepted exactly the given records.
-func (h *shareHistory) checkAllAccepted(reads []history.Read) error {
+// Only a cancelled one may be missing.
+func (h *shareHistory) checkAllAccepted(
+	reads []history.Read, mayBeDropped func(history.Key) bool,
+) error {
 	h.Lock()
 	defer h.Unlock()
 	for _, r := range reads {
-		if j := h.jobs[recordKey{r.Partition, r.Offset}]; !j.isAccepted || j.key != r.Key {
+		j, isKnown := h.jobs[recordKey{r.Partition, r.Offset}]
+		if isKnown && j.key != r.Key || !j.isAccepted && !mayBeDropped(r.Key) {
 			return violated("Q", "the share group has not accepted %+v; it knows %+v", r, j)
 		}
 	}

@@ -46,6 +46,9 @@ type entry struct {
 	mayEnd   bool
 	endedMs  int64
 	replaces *history.Key // nil unless the record is a replacement
+	// mayBeDropped is set before a cancellation is sent, which also reaches a delivered record that
+	// waits in a share group.
+	mayBeDropped bool
 }
 
 type recordKey struct {
@@ -94,6 +97,12 @@ func (b *Tracker) change(key history.Key, change func(*entry)) {
 	b.Lock()
 	defer b.Unlock()
 	change(b.entries[key])
+}
+
+func (b *Tracker) mayBeDropped(key history.Key) bool {
+	b.Lock()
+	defer b.Unlock()
+	return b.entries[key] != nil && b.entries[key].mayBeDropped
 }
 
 // Succeed records a successful operation of the given kind.
