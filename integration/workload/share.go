@@ -17,6 +17,7 @@ const (
 	accepts = "accepts" // a kind of operation whose progress is tracked
 	// The member releases one in releaseEvery records at its first delivery.
 	releaseEvery = 7
+	lockDuration = 3 * time.Second // as in ShareFlags
 )
 
 // ShareFlags are the server flags that StartSharers needs. The delivery limit is high, so that
@@ -32,6 +33,7 @@ type job struct {
 	key         history.Key
 	isAccepted  bool // at its last delivery
 	isConfirmed bool // a broker has confirmed that
+	confirmedAt time.Time
 }
 
 // shareHistory records the deliveries to the share group (oracle Q).
@@ -96,7 +98,10 @@ func (h *shareHistory) deliver(r *kgo.Record) error {
 	defer h.Unlock()
 	before, isKnown := h.jobs[at]
 	h.jobs[at] = now
-	switch {
+	switch fetchedAt := r.AcquisitionDeadline().Add(-lockDuration); {
+	case before.isConfirmed && before.key == read.Key && fetchedAt.Before(before.confirmedAt):
+		// The lock had expired, and the client's prefetch had the record again before the acceptance.
+		h.jobs[at] = before
 	case before.isConfirmed:
 		return violated("Q", "%+v has delivery %d after its acceptance was confirmed", read,
 			r.DeliveryCount())
@@ -123,7 +128,10 @@ func (h *shareHistory) confirm(records []*kgo.Record) (isAny bool) {
 	for _, r := range records {
 		at := recordKey{r.Partition, r.Offset}
 		if j := h.jobs[at]; j.isAccepted && h.isAcked[r.Partition] {
-			j.isConfirmed, isAny = true, true
+			if !j.isConfirmed {
+				j.isConfirmed, j.confirmedAt = true, time.Now()
+			}
+			isAny = true
 			h.jobs[at] = j
 		}
 	}
