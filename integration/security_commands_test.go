@@ -59,6 +59,7 @@ func (w *workstation) command(line string) *exec.Cmd {
 	line = os.Expand(line, func(name string) string { return w.vars[name] })
 	cmd := exec.CommandContext(ctx, w.binary, strings.Fields(line)...)
 	cmd.Dir, cmd.Env = w.dir, []string{"HOME=" + w.dir, "PATH=" + os.Getenv("PATH")}
+	cmd.Env = append(cmd.Env, "CHRONOS_MUTANT="+os.Getenv("CHRONOS_MUTANT")) // See package mutants.
 	cmd.Stdin = strings.NewReader("hello\n")
 	return cmd
 }
