@@ -1,11 +1,8 @@
 package replication
 
 import (
-	"cmp"
-	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -23,13 +20,12 @@ type housekeeper struct {
 	reclaim chan struct{} // capacity 1; requests a retention check ahead of its time
 	quit    chan struct{}
 	done    sync.WaitGroup
-	tail    atomic.Int64 // bytes appended to all logs since their checkpoints
 	flushes atomic.Int64 // index flush requests since flushing began; 0 if idle
+	tails   tails
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		requested map[*partition.Partition]struct{} // partitions that need a checkpoint
-		dirty     map[*partition.Partition]struct{} // partitions written since their checkpoint
 	}
 }
 
@@ -37,60 +33,7 @@ func newHousekeeper(m *Manager) *housekeeper {
 	k := &housekeeper{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
 	k.reclaim = make(chan struct{}, 1)
 	k.mu.requested = map[*partition.Partition]struct{}{}
-	k.mu.dirty = map[*partition.Partition]struct{}{}
 	return k
-}
-
-// checkpointAge is the longest time between an append and the partition's next checkpoint. With
-// many partitions, even short tails add up to a long recovery.
-const checkpointAge = time.Minute
-
-// addTail adjusts the number of bytes that crash recovery would have to read. The argument is
-// negative after a checkpoint. It never blocks.
-func (k *housekeeper) addTail(bytes int64) {
-	if n := k.tail.Add(bytes); bytes > 0 && n >= k.m.o.TailBytesMax {
-		k.notify()
-	}
-}
-
-// requestLongest requests checkpoints once the total tail has reached TailBytesMax. It picks the
-// partitions with the longest tails, until half of the limit remains.
-func (k *housekeeper) requestLongest() {
-	if k.tail.Load() < k.m.o.TailBytesMax {
-		return
-	}
-	type tail struct {
-		p     *partition.Partition
-		bytes int64
-	}
-	var all []tail
-	sum := int64(0)
-	for _, p := range k.m.partitions() { // Partition locks precede k.mu in the lock order.
-		t := tail{p, p.TailBytes()}
-		sum += t.bytes
-		all = append(all, t)
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	slices.SortFunc(all, func(a, b tail) int { return cmp.Compare(b.bytes, a.bytes) })
-	for _, t := range all {
-		if sum <= k.m.o.TailBytesMax/2 {
-			return
-		}
-		sum -= t.bytes
-		k.mu.requested[t.p] = struct{}{}
-	}
-}
-
-// markDirty records a partition's first append after a checkpoint. It never blocks.
-func (k *housekeeper) markDirty(p *partition.Partition) {
-	k.mu.Lock()
-	first := len(k.mu.dirty) == 0
-	k.mu.dirty[p] = struct{}{}
-	k.mu.Unlock()
-	if first {
-		k.notify()
-	}
 }
 
 func (k *housekeeper) notify() {
@@ -134,46 +77,30 @@ func (k *housekeeper) stop() {
 func (k *housekeeper) run() {
 	check := k.m.o.Clock.NewTimer(k.m.o.RetentionInterval)
 	defer check.Stop()
-	age := k.m.o.Clock.NewTimer(checkpointAge)
-	age.Stop() // The timer runs only while a partition is dirty.
-	defer age.Stop()
-	armed := false
+	round, trickle := newIdleTimer(k.m.o.Clock, tailRound), newIdleTimer(k.m.o.Clock, trickleInterval)
+	defer round.Stop()
+	defer trickle.Stop()
 	for {
+		round.armIf(k.tails.bytes.Load() > 0)
+		trickle.armIf(k.needsTrickle())
 		select {
 		case <-k.quit:
 			return
 		case <-k.wake:
-			k.requestLongest()
 			k.checkpoints()
-		case <-age.C():
-			armed = false
-			k.requestDirty()
-			k.checkpoints()
+			k.keepPace()
+		case <-round.C():
+			round.isArmed = false
+			k.ageTails()
+		case <-trickle.C():
+			trickle.isArmed = false
+			k.trickle()
 		case <-k.reclaim:
 			k.retention()
 		case <-check.C():
 			k.retention()
 			check.Reset(k.m.o.RetentionInterval)
 		}
-		if !armed && k.hasDirty() {
-			age.Reset(checkpointAge)
-			armed = true
-		}
-	}
-}
-
-func (k *housekeeper) hasDirty() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return len(k.mu.dirty) > 0
-}
-
-// requestDirty requests a checkpoint of every dirty partition.
-func (k *housekeeper) requestDirty() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for p := range k.mu.dirty {
-		k.mu.requested[p] = struct{}{}
 	}
 }
 
@@ -183,19 +110,20 @@ func (k *housekeeper) checkpoints() {
 	k.mu.Lock()
 	requested := k.mu.requested
 	k.mu.requested = map[*partition.Partition]struct{}{}
-	for p := range requested {
-		delete(k.mu.dirty, p)
-	}
 	k.mu.Unlock()
 	for p := range requested {
-		if err := p.Checkpoint(k.quit); err != nil {
-			p.JobFailed("checkpoint", err)
-		}
+		k.checkpoint(p)
 	}
 	if len(requested) == 0 {
 		return
 	}
 	k.flushIndex()
+}
+
+func (k *housekeeper) checkpoint(p *partition.Partition) {
+	if err := p.Checkpoint(k.quit); err != nil {
+		p.JobFailed("checkpoint", err)
+	}
 }
 
 // flushIndex makes the index durable on a separate goroutine. On a full disk the flush waits for

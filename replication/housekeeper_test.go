@@ -2,7 +2,6 @@ package replication
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,66 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
-
-// TestTailsOfAllPartitionsAreBounded exceeds TailBytesMax across several partitions. Only the
-// partitions with the longest tails may be checkpointed.
-func TestTailsOfAllPartitionsAreBounded(t *testing.T) {
-	n := startNode(t)
-	n.Manager.o.TailBytesMax = 1 << 20
-	topic, err := n.CreateTopic(TopicSpec{Name: "many", Partitions: 5, ReplicationFactor: -1}, false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range int32(5) {
-		p, err := n.Partition(topic.ID, i)
-		if err != nil {
-			t.Fatal(err)
-		}
-		b := n.batch(-1, -1, rec{value: fmt.Sprintf("%0*d", int(i+1)*70_000, 0)})
-		if _, err := p.Append(t.Context(), b, partition.AppendOptions{Origin: partition.NewOrigin()}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	n.idle()
-	k := n.Manager.keeper
-	sum := k.tail.Load()
-	if sum < 1<<20 {
-		t.Fatalf("the tails have %d bytes together, the test needs more", sum)
-	}
-	select {
-	case <-k.wake:
-	default:
-		t.Error("the housekeeper was not woken")
-	}
-	k.requestLongest()
-	var wanted []int32
-	for p := range k.mu.requested {
-		wanted = append(wanted, p.Index())
-	}
-	slices.Sort(wanted)
-	if !slices.Equal(wanted, []int32{3, 4}) {
-		t.Errorf("checkpoints of %v, want those of the two longest, 3 and 4", wanted)
-	}
-	k.checkpoints()
-	left := int64(0)
-	for _, p := range n.partitions() {
-		left += p.TailBytes()
-	}
-	if k.tail.Load() != left || left > 1<<19+1<<18 || left == 0 {
-		t.Errorf("%d bytes are counted, the partitions have %d", k.tail.Load(), left)
-	}
-	if k.mu.requested = nil; k.tail.Load() < 1<<20 {
-		if k.requestLongest(); len(k.mu.requested) != 0 {
-			t.Error("checkpoints of tails that are short enough")
-		}
-	}
-	if err := n.Manager.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if k.tail.Load() != 0 {
-		t.Errorf("%d bytes are left when all is closed", k.tail.Load())
-	}
-}
 
 // countingFS counts the open segment files of partitions.
 type countingFS struct {
@@ -162,7 +101,7 @@ func TestHousekeepingOnAFullDisk(t *testing.T) {
 	}
 	k := n.Manager.keeper
 	for range 2 {
-		k.requestDirty()
+		k.requestCheckpoint(n.part())
 		k.checkpoints()
 		n.sendIDs(n.part().LogEnd(), fmt.Sprint("id", n.part().LogEnd()))
 	}

@@ -81,9 +81,9 @@ type Options struct {
 	// RetentionInterval is the interval between retention checks; default 5 minutes, like Kafka's
 	// log.retention.check.interval.ms.
 	RetentionInterval time.Duration
-	// TailBytesMax limits the total bytes that all logs have beyond their checkpoints, which crash
-	// recovery must read. At the limit, the logs with the longest tails are checkpointed. The default
-	// is 1 GiB.
+	// TailBytesMax is the target for the total bytes that all logs have beyond their checkpoints,
+	// which crash recovery must read. Above it, the logs with the longest tails are checkpointed. With
+	// many busy partitions, the total can reach four times the target. The default is 1 GiB.
 	TailBytesMax int64
 	// OpenCatchUpMax limits the records that Open replays into the schedule index; default 32,768.
 	// The schedules that exceed it catch up in the background.

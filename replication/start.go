@@ -206,9 +206,8 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Alarms: alarm.NewSet(m.guard), Schedules: timer.NewResources(m.o.ScheduleLimits),
 		Background: m.background, Reserve: m.reserve,
 		OnFailure: m.fail, OnOffline: m.takeOffline,
-		OnFirstAppend: m.keeper.markDirty, OnTail: m.keeper.addTail,
-		RequestCheckpoint: m.keeper.requestCheckpoint,
-		RequestIDSave:     m.saver.request, RequestPropagation: m.propagator.request,
+		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
+		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, CheckQueueLevel: m.CheckQueueLevel,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, CheckRunControls: m.CheckRunControls,
 	}

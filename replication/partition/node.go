@@ -74,7 +74,6 @@ type Node struct {
 
 	// The following callbacks may run with Partition.mu held, and must not block.
 
-	OnFirstAppend      func(*Partition) // the first append since the last checkpoint
 	OnTail             func(int64)      // a change in the bytes that recovery would replay
 	RequestCheckpoint  func(*Partition) // requests a call of Checkpoint
 	RequestIDSave      func(*Partition) // requests a call of SaveIDs

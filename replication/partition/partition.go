@@ -118,6 +118,7 @@ type Partition struct {
 		untrusted           untrustedRange
 		stagedBatches       uint64 // gives each batch its own jitter
 		sinceCheckpoint     int64  // bytes appended to either log
+		tailAge             tailAge
 		checkpointRequested bool
 		checkpointedEnds    [2]batch.Offset
 		bounds              boundsState
