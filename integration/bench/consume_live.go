@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// These workloads read a log as applications do: while it is written, just afterwards, or after the
-// page cache has lost it.
+// These workloads read a log as applications do: while it is written, or after the page cache has
+// lost it.
 
 const (
 	metricProduced = "producer's rate"
@@ -18,14 +19,6 @@ const (
 	// livePartitions and liveBytes describe the topics of these workloads.
 	livePartitions, liveBytes = 8, 1024
 )
-
-// The records per second that a consumer is expected to read from memory and from a cold disk.
-const warmRate, coldRate = 900_000, 600_000
-
-// backlogFill returns records that take the length of a run to read at the given rate.
-func (b *bench) backlogFill(rate float64) fillSpec {
-	return fillSpec{records: int(rate * b.seconds), size: liveBytes, evenly: true}
-}
 
 // withLiveTopic calls run with a new topic, and deletes the topic afterwards.
 func withLiveTopic(ctx context.Context, t *target, run func(topic string) error) error {
@@ -73,27 +66,19 @@ func (b *bench) runTogether(ctx context.Context, t *target) error {
 	})
 }
 
-// runJustWritten measures the first consumer of a backlog, which starts as soon as the producer has
-// finished.
-func (b *bench) runJustWritten(ctx context.Context, t *target) error {
-	return withLiveTopic(ctx, t, func(topic string) error {
-		f := b.backlogFill(warmRate)
-		if err := b.fill(ctx, t, topic, f); err != nil {
-			return err
-		}
-		s, err := consume(ctx, t, topic, f.records)
-		b.recordThroughput(s)
-		return err
-	})
-}
-
 // runColdCatchUp measures a consumer that reads a backlog from the disk, and the latency of a
 // producer that writes to the same topic meanwhile.
 func (b *bench) runColdCatchUp(ctx context.Context, t *target) error {
 	return withLiveTopic(ctx, t, func(topic string) error {
-		f := b.backlogFill(coldRate)
+		const expected = 600_000 // records per second
+		f := fillSpec{records: int(expected * b.seconds), size: liveBytes, evenly: true}
 		if err := b.fill(ctx, t, topic, f); err != nil {
 			return err
+		}
+		if t.kind == kindChronos { // It has a cache of its own.
+			if err := cmp.Or(t.Stop(), t.start()); err != nil {
+				return err
+			}
 		}
 		flushDisk()
 		if err := evictFromCache(t.dir); err != nil {

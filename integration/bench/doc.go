@@ -2,6 +2,7 @@
 // docs/performance.md has the results and the commands that produce them.
 //
 //	go run ./integration/bench -list
+//	go run ./integration/bench -only 'sustained/volume' -kafka -seconds 10
 //	go run ./integration/bench -only 'peers/consume' -kafka -nats
 //	go run ./integration/bench -only 'peers/produce' -against ../release/chronos
 //	go run ./integration/bench -only 'cluster/busy' -profile perf.data
@@ -12,7 +13,7 @@
 // names a workload, the servers to compare chronos with, and the goals for the metrics. All rows
 // are reached from rows.go. To add a measurement, write a workload and add a row. The producer,
 // its records and the client options come from cmd/chronos/command/bench/load, which chronos bench
-// also uses.
+// also uses. The sustained and storage rows have cheaper clients (flood.go, backlog.go).
 //
 // The driver (driver.go) measures each selected row in rounds. A round runs the workload once on
 // every server, because rates on a shared machine are comparable only within the same minute. The

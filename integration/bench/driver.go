@@ -92,7 +92,7 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 		defer func(disk string) { b.dir, err = disk, errors.Join(err, remove()) }(b.dir)
 		b.dir = dir
 	}
-	b.report.stalls = append(b.report.stalls, stallFraction(b.warmUp()))
+	b.report.stalls = append(b.report.stalls, stallFraction(min(b.warmUp(), time.Second)))
 	for _, s := range servers {
 		if s.kind == kindKafka && !r.fresh { // The JVM needs a run to compile the hot paths.
 			if err := b.runOnce(ctx, r, s); err != nil {
@@ -100,6 +100,7 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 			}
 		}
 	}
+	stolen := map[string][]string{}
 	for round := 0; round < b.runs && (round == 0 || !r.once); round++ {
 		if r.diskValueBytes > 0 {
 			gauges, err := b.diskGauges(r.diskValueBytes)
@@ -113,8 +114,14 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 				return fmt.Errorf("%s, run %d: %w", s.name, round+1, err)
 			}
 			b.report.add(r, s.name, b.metrics)
+			stolen[s.name] = append(stolen[s.name], unitPercent.format(b.stolen))
 		}
 	}
+	var cells []string
+	for _, s := range servers {
+		cells = append(cells, s.name+" "+strings.Join(stolen[s.name], ", "))
+	}
+	b.report.stolen = append(b.report.stolen, []string{r.name, strings.Join(cells, "; ")})
 	return nil
 }
 
@@ -170,7 +177,9 @@ func (b *bench) runWorkload(ctx context.Context, r row, t *target) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout+10*b.length()+r.extraTime)
 	defer cancel()
 	b.metrics = nil
+	began, before := time.Now(), stealTime()
 	err := r.run(ctx, t)
+	b.stolen = (stealTime() - before).Seconds() / time.Since(began).Seconds()
 	if err == nil {
 		return checkMetrics(b.metrics)
 	}

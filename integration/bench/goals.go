@@ -116,6 +116,7 @@ func beatsKafka(metric string, factor float64) goal {
 // checkGoal returns the line of the goal table for one goal of a result.
 func (rs *report) checkGoal(r *result, g goal) []string {
 	ours, threshold, basis := r.values.median(chronosName), g.value, "median"
+	ratio := "" // of the two medians
 	if g.worst {
 		ours, basis = slices.Max(r.values[chronosName]), "worst run"
 	}
@@ -123,8 +124,9 @@ func (rs *report) checkGoal(r *result, g goal) []string {
 		basis = fmt.Sprintf("%g x %s", g.value, cmp.Or(g.row, g.server))
 		base := rs.find(cmp.Or(g.row, r.row), g.metric)
 		if base == nil || len(base.values[g.server]) == 0 {
-			return []string{r.name(), r.unit.format(ours), basis, "", "not measured"}
+			return []string{r.name(), r.unit.format(ours), basis, "", "not measured", ""}
 		}
+		ratio = fmt.Sprintf("%.2f", quotient(ours, base.values.median(g.server)))
 		if threshold *= base.values.median(g.server); threshold < g.floor {
 			threshold, basis = g.floor, "the floor of "+basis
 		}
@@ -136,5 +138,5 @@ func (rs *report) checkGoal(r *result, g goal) []string {
 	if ours != threshold && (ours < threshold) == r.unit.isHigherBetter() {
 		verdict = "MISSED"
 	}
-	return []string{r.name(), r.unit.format(ours), basis, r.unit.format(threshold), verdict}
+	return []string{r.name(), r.unit.format(ours), basis, r.unit.format(threshold), verdict, ratio}
 }

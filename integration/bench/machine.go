@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,6 +83,18 @@ func stallFraction(length time.Duration) float64 {
 	}
 	spinners.Wait()
 	return float64(stalled.Load()) / float64(length) / float64(threads)
+}
+
+// stealTime returns the time for which the host has withheld the average CPU, or 0 without /proc.
+func stealTime() time.Duration {
+	const column, tick = 8, 10 * time.Millisecond
+	raw, _ := os.ReadFile("/proc/stat")
+	fields := strings.Fields(string(raw))
+	if len(fields) <= column {
+		return 0
+	}
+	ticks, _ := strconv.Atoi(fields[column])
+	return time.Duration(ticks) * tick / time.Duration(runtime.NumCPU())
 }
 
 // awaitQuiet waits for background work from the previous run to finish, such as file deletion. It

@@ -29,6 +29,7 @@ var roles = map[string]func(args []string) error{
 type bench struct {
 	options
 	out    io.Writer
+	home   string           // the working directory on the local disk; a row may point dir elsewhere
 	values map[int][][]byte // cached record values, by size
 	nats   string           // path of the NATS binary; empty until it is built
 	kafka  string           // Kafka's class path; empty until the jars are fetched
@@ -39,6 +40,7 @@ type bench struct {
 
 	shared   map[string]*target // servers that keep running between runs, by name
 	metrics  []metric           // recorded by the current run
+	stolen   float64            // the share of the CPUs that the host withheld during the current run
 	report   report
 	profiles int // the number of profiles recorded so far
 }
@@ -82,6 +84,7 @@ func run() error {
 	if b.dir, err = os.MkdirTemp(b.dir, "chronos-bench-"); err != nil {
 		return fmt.Errorf("create the working directory: %w", err)
 	}
+	b.home = b.dir
 
 	began := time.Now()
 	fmt.Fprintf(b.out, "chronos bench, %s, %s, %s, %d CPUs, %d runs of %g s each\n",

@@ -44,6 +44,7 @@ type unit int
 const (
 	unitCount unit = iota
 	unitRate
+	unitByteRate
 	unitKept // the fraction of a rate that remains
 	unitTime
 	unitMicros
@@ -54,12 +55,14 @@ const (
 	unitGauge // a gauge is printed only in the table of bottlenecks
 )
 
-func (u unit) isHigherBetter() bool { return u == unitRate || u == unitKept }
+func (u unit) isHigherBetter() bool { return u == unitRate || u == unitByteRate || u == unitKept }
 
 func (u unit) format(v float64) string {
 	switch u {
 	case unitRate:
 		return formatCount(v) + "/s"
+	case unitByteRate:
+		return fmt.Sprintf("%.0f MB/s", v/1e6)
 	case unitTime:
 		return fmt.Sprintf("%.2f ms", v*1e3)
 	case unitMicros:

@@ -20,6 +20,8 @@ type options struct {
 	driverFlags           string
 	runs                  int
 	seconds               float64
+	sustained             time.Duration   // the length of a sustained run
+	given                 map[string]bool // the flags on the command line
 	list, quick, markdown bool
 	dir, tmpfs            string
 	plot, profile         string
@@ -32,6 +34,7 @@ type options struct {
 		burst, batches int
 	}
 	reminders reminderOptions
+	storage   storageOptions
 	cluster   struct{ partitions, beside, idle, pending, missedMiB int }
 	operate   struct{ movedMB, regrouped, drained int }
 	console   struct {
@@ -57,7 +60,8 @@ func (o *options) register(f *flag.FlagSet) {
 	f.StringVar(&o.driverFlags, "redis-tuning", "",
 		"flags that override the tuning of BullMQ and asynq, such as '--workers 4 --concurrency 64'")
 	f.IntVar(&o.runs, "runs", 0, "runs per row and server (default 3, or 6 with -against)")
-	f.Float64Var(&o.seconds, "seconds", 5, "length of one run in seconds, without the warm-up")
+	f.Float64Var(&o.seconds, "seconds", 5,
+		"length of one run in seconds, without the warm-up; unless given, a sustained run takes 90")
 	f.BoolVar(&o.quick, "quick", false, "one run of at most 1 s at small sizes; results are rough")
 	f.BoolVar(&o.markdown, "markdown", false, "print the tables as Markdown")
 	f.StringVar(&o.dir, "dir", "", "a directory on the disk to measure (default: $TMPDIR)")
@@ -67,6 +71,7 @@ func (o *options) register(f *flag.FlagSet) {
 		"profile one run of each row with perf, into this `file`, then file.2 and so on")
 
 	o.reminders.register(f)
+	o.storage.register(f)
 	s, c := &o.schedules, &o.cluster
 	s.pending, s.rates = intList{1_000_000, 10_000_000}, intList{1_000, 50_000}
 	f.Var(&s.pending, "pending", "comma-separated record counts of the node/pending rows")
@@ -98,6 +103,8 @@ func (o *options) parse(args []string) error {
 	f := flag.NewFlagSet("bench", flag.ExitOnError)
 	o.register(f)
 	_ = f.Parse(args) // Parse exits on an error.
+	o.given = map[string]bool{}
+	f.Visit(func(given *flag.Flag) { o.given[given.Name] = true })
 	if o.against != "" {
 		o.runs = cmp.Or(o.runs, 2*comparedRuns) // one full cycle of runOrder
 	}
@@ -109,6 +116,7 @@ func (o *options) parse(args []string) error {
 	if o.quick {
 		o.seconds = min(o.seconds, 1)
 		o.reminders.shrink()
+		o.storage.shrink()
 		s.pending = intList{min(s.pending[0], 100_000)}
 		s.burst, s.batches = min(s.burst, 100_000), min(s.batches, 50)
 		s.length, s.spread = min(s.length, time.Second), min(s.spread, 2*time.Second)
@@ -120,11 +128,14 @@ func (o *options) parse(args []string) error {
 		o.console.pending = min(o.console.pending, 100_000)
 		o.console.partitions = min(o.console.partitions, 100)
 	}
+	if o.sustained = sustainedLength; o.quick || o.given["seconds"] {
+		o.sustained = time.Duration(o.seconds * float64(time.Second))
+	}
 	switch {
 	case f.NArg() != 0:
 		return fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case min(o.runs, s.burst, s.batches, c.beside, c.idle, c.pending, c.missedMiB) < 1,
-		!o.reminders.isValid(),
+		!o.reminders.isValid(), !o.storage.isValid(),
 		min(op.movedMB, op.regrouped, op.drained) < 1, o.seconds <= 0, min(s.length, s.spread) <= 0:
 		return errors.New("counts, sizes and durations must be greater than 0")
 	case c.partitions < clusterPartitions:

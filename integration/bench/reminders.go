@@ -14,6 +14,7 @@ const (
 	metricReadBytes  = "bytes read per byte delivered"
 	metricOtherTimer = "another topic's timers, p99"
 	metricLateness   = "lateness"
+	metricLateToLoad = "lateness to the load's duration"
 )
 
 // reminderOptions holds the sizes of the reminders suite.
@@ -100,7 +101,8 @@ func (b *bench) idRows() (rows []row) {
 	extra := time.Duration(b.reminders.bulkIDs) * timeoutPerPending
 	return append(rows, row{
 		name: "after a load of IDs, a delay of 50 ms", run: b.runDelayAfterLoad,
-		fresh: true, once: true, extraTime: extra, goals: []goal{absolute(metricLateness, 0.7)},
+		fresh: true, once: true, extraTime: extra,
+		goals: []goal{absolute(metricLateness, 0.7), absolute(metricLateToLoad, 0.05)},
 	}, row{
 		name: "after a load of IDs, SIGKILL", run: b.runKillAfterLoad,
 		fresh: true, once: true, extraTime: extra, goals: []goal{absolute(metricDelivered, 2)},

@@ -148,15 +148,18 @@ func (b *bench) loadIDs(ctx context.Context, t *target) (topic string, err error
 
 // runDelayAfterLoad measures the lateness of a short delay that follows a bulk load.
 func (b *bench) runDelayAfterLoad(ctx context.Context, t *target) error {
+	began := time.Now()
 	topic, err := b.loadIDs(ctx, t)
 	if err != nil {
 		return err
 	}
+	took := time.Since(began)
 	late, err := readLateness(ctx, t, topic, 1, nil)
 	if err != nil {
 		return err
 	}
 	b.recordTime(metricLateness, late.max)
+	b.record(metricLateToLoad, late.max.Seconds()/took.Seconds(), unitRatio)
 	return b.checkCounts(ctx, t, topic, 1, b.reminders.bulkIDs)
 }
 

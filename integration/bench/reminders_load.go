@@ -10,7 +10,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
@@ -165,22 +164,19 @@ func checkNumbered(records int, want func(i int) (dueMs int64, value []byte)) de
 func (b *bench) checkCounts(
 	ctx context.Context, t *target, topic string, readable, pending int,
 ) error {
-	if err := b.awaitPending(ctx, t, pending); err != nil {
-		return err
+	if t.kind == kindChronos {
+		if err := b.awaitPending(ctx, t, pending); err != nil {
+			return err
+		}
 	}
 	cl, err := t.client()
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic)
-	if err = cmp.Or(err, ends.Error()); err != nil {
-		return fmt.Errorf("list the offsets of %s: %w", topic, err)
-	}
-	sum := 0
-	ends.Each(func(o kadm.ListedOffset) { sum += int(o.Offset) })
-	if sum != readable {
+	sum, err := sumOffsets(ctx, cl, topic, latest)
+	if err == nil && sum != int64(readable) {
 		return fmt.Errorf("%s has %d readable records, want %d", topic, sum, readable)
 	}
-	return nil
+	return err
 }

@@ -76,6 +76,7 @@ type report struct {
 	gauges    map[string]series // by row
 	discarded []string          // one line for each row that failed or was skipped
 	stalls    []float64         // the stallFraction before each row
+	stolen    [][]string        // for each row, its name and the steal time of its runs
 	runs      int
 	disturbed int // runs that started while the machine was busy
 }
@@ -125,7 +126,7 @@ func (rs *report) add(row row, server string, metrics []metric) {
 func (b *bench) printReport() error {
 	rs := &b.report
 	for _, t := range []*table{
-		rs.goalTable(), rs.bottleneckTable(), rs.metricTable(), rs.verdictTable(),
+		rs.goalTable(), rs.bottleneckTable(), rs.metricTable(), rs.verdictTable(), rs.stealTable(),
 	} {
 		if len(t.rows) > 1 {
 			b.print(t)
@@ -169,8 +170,14 @@ func (rs *report) metricTable() *table {
 	return t
 }
 
+func (rs *report) stealTable() *table {
+	t := newTable("Steal time", "row", "share of the CPUs that the host withheld, in each run")
+	t.rows = append(t.rows, rs.stolen...)
+	return t
+}
+
 func (rs *report) goalTable() *table {
-	t := newTable("Goals", "row", "chronos", "goal", "threshold", "")
+	t := newTable("Goals", "row", "chronos", "goal", "threshold", "", "ratio")
 	for _, r := range rs.all {
 		for _, g := range r.goals {
 			if g.metric == r.metric {

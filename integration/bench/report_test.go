@@ -59,7 +59,7 @@ func TestReportShowsALoss(t *testing.T) {
 	if got := rs.metricTable().rows[1]; !slices.Equal(got, want) {
 		t.Errorf("metrics are %q, want %q", got, want)
 	}
-	want = []string{"a < b: p50", "20", "10 x Kafka", "1", "MISSED"}
+	want = []string{"a < b: p50", "20", "10 x Kafka", "1", "MISSED", "2.00"}
 	if got := rs.goalTable().rows[1]; !slices.Equal(got, want) {
 		t.Errorf("goals are %q, want %q", got, want)
 	}

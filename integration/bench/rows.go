@@ -23,6 +23,8 @@ const (
 
 	suiteReminders = "reminders/" // scheduled records and IDs as applications use them
 	suiteStalls    = "stalls/"    // the log on the emulated volume
+	suiteSustained = "sustained/" // producers at full speed, compared with Kafka
+	suiteStorage   = "storage/"   // backlogs, checkpoints, disk space and starts
 )
 
 // clusterPartitions makes each of three brokers the leader of two partitions.
@@ -55,6 +57,13 @@ type row struct {
 	volumeBytes int64
 }
 
+// limitsMemory reports whether a goal concerns the server's memory, which a large cache would fill.
+func (r row) limitsMemory() bool {
+	return slices.ContainsFunc(r.goals, func(g goal) bool {
+		return g.metric == metricPeak || g.metric == metricResident || g.metric == metricGrowth
+	})
+}
+
 // Common values of row.with.
 var (
 	withDrop     = []string{dropName}
@@ -71,6 +80,8 @@ func (b *bench) rows() (all []row) {
 			all = append(all, r)
 		}
 	}
+	add(suiteSustained, b.sustainedRows())
+	add(suiteStorage, b.storageRows())
 	add(suitePeers, b.peerLiveRows(), b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
 	add(suiteReminders, b.scatteredRows(), b.idRows(), b.nineOClockRows())
@@ -113,10 +124,6 @@ func (b *bench) peerLiveRows() []row {
 			diskValueBytes: liveBytes, goals: []goal{beatsKafka(metricRate, 2)},
 		},
 		{
-			name: "backlog just written", run: b.runJustWritten, with: kafka,
-			goals: []goal{beatsKafka(metricRate, 1.2)},
-		},
-		{
 			name: "backlog on disk, beside a producer", run: b.runColdCatchUp, with: kafka,
 			goals: []goal{beatsKafka(metricRate, 1)},
 		},
@@ -129,7 +136,7 @@ func (b *bench) peerLogRows() []row {
 		if partitions == 1 { // A NATS stream has no partitions.
 			with = slices.Concat(with, withNATS)
 		}
-		if size < liveBytes || partitions >= 100 { // The client can be the limit.
+		if size < liveBytes { // The client can be the limit.
 			with = slices.Concat(with, withDrop)
 		}
 		return b.produceRow(plainCase(size, partitions), with, beatsKafka(metricRate, factor))
@@ -139,7 +146,7 @@ func (b *bench) peerLogRows() []row {
 			relative(metricCPU, 0.67, kafkaName))
 	}
 	return []row{
-		produce(1024, 1, 2), produce(1024, 8, 2), produce(1024, 100, 2), produce(1024, 1000, 2),
+		produce(1024, 1, 2), produce(1024, 8, 2),
 		produce(100, 1, 1.2), produce(100, 8, 1.2), produce(100, 100, 1.2), consume(1024), consume(100),
 		{
 			name: "sync produce", run: b.runSync,
@@ -159,12 +166,8 @@ func (b *bench) peerLogRows() []row {
 			name: "1000 idle consumers", with: withDefaults,
 			run: bind(b.runIdle, idleCase{partitions: 1, consumers: 1000}),
 		},
-		// These rows come late because they leave Kafka with a hundred internal partitions.
+		// This row comes late because it leaves Kafka with a hundred internal partitions.
 		b.shareRow(justWritten, 1.2),
-		{
-			name: "Kafka's perf tools", run: b.runPerfTools, with: []string{kafkaName},
-			goals: []goal{beatsKafka(metricToolProduce, 1), beatsKafka(metricToolConsume, 1)},
-		},
 		{
 			name: "new server", run: b.runFootprint, with: withDefaults, fresh: true,
 			goals: []goal{absolute(metricDisk, 50e6)},
@@ -235,20 +238,7 @@ func (b *bench) produceRows() (rows []row) {
 	add(c)
 	c.partitions, c.codec = 1, benchCodecs[1]
 	add(c, absolute(metricRate, 400_000))
-
-	for _, size := range []int64{1e9, 10e9, 30e9} {
-		rows = append(rows, row{
-			name: fmt.Sprintf("long log, %d GB", size/1e9), run: bind(b.runLongLog, size), with: withDrop,
-			goals: []goal{rateOfRow(0.8, suiteNode+"long log, 1 GB")}, extraTime: 15 * time.Minute,
-		})
-		if b.quick {
-			return rows
-		}
-	}
-	return append(rows, row{
-		name: "sustained writes", run: b.runSustained, with: withDrop, fresh: true, once: true,
-		goals: []goal{relative(metricRate, 0.75, dropName)}, extraTime: sustainedMax,
-	})
+	return rows
 }
 
 func (b *bench) resourceRows() []row {
@@ -367,17 +357,19 @@ func (b *bench) pendingRow(records int, ids bool) row {
 
 func (b *bench) clusterLoadRows() []row {
 	s, single := b.cluster, []string{singleName}
-	produce := func(size int) row {
-		r := b.produceRow(plainCase(size, clusterPartitions), withKafka,
-			relative(metricRate, 1.5, kafkaName))
-		r.diskValueBytes *= 3 // The replicas share one disk.
-		return r
+	callers := func(partitions int) row {
+		return row{
+			name: fmt.Sprintf("%d callers, %s", callerCount, partitionCount(partitions)),
+			run:  bind(b.runCallers, idCase{withoutIDs, partitions}), with: withKafka,
+			goals: []goal{relative(metricRate, 1, kafkaName)},
+		}
 	}
 	ahead := relative(metricRate, 1.2, kafkaName)
 	near := []goal{relative(metricP50, 1.5, singleName), relative(metricP99, 3, singleName)}
 	steady, name := bind(b.runSteady, trafficRate), fmt.Sprintf("%d records/s on ", trafficRate)
 	return []row{
-		produce(1024), produce(100),
+		callers(clusterPartitions), callers(96),
+		b.produceRow(plainCase(100, clusterPartitions), withKafka, relative(metricRate, 1.5, kafkaName)),
 		b.consumeRow(1024, withKafka, ahead), b.consumeRow(100, withKafka, ahead),
 		{
 			name: name + "disk", run: steady, with: withKafka,

@@ -127,7 +127,7 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 	if err = errors.Join(dirErr, err); err != nil {
 		return nil, err
 	}
-	t := &target{server: s, addr: addrs[0], web: addrs[1], dir: dir}
+	t := &target{server: s, addr: addrs[0], web: addrs[1], dir: dir, onVolume: r.volumeBytes > 0}
 	if r.suite == suiteSecure {
 		if t.security, err = newSecurity(b.dir); err != nil {
 			return nil, err
@@ -142,6 +142,9 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 		}
 		l.Args = []string{"serve", "--data-dir", dir, "--kafka-addr", t.addr, "--http-addr", t.web}
 		l.Args = append(l.Args, r.args...)
+		if r.limitsMemory() { // An older binary ignores the variable, but would refuse the flag.
+			l.Env = []string{"CHRONOS_CACHE_MEMORY=16MiB"}
+		}
 		if !s.syncs {
 			l.Args = append(l.Args, "--fsync-mode", "periodic")
 		}

@@ -19,8 +19,7 @@ const (
 	metricP50ToWrite = "p50 to a bare synced write"
 	metricP99ToWrite = "p99 to a bare synced write"
 
-	smallBatchBytes  = 16 << 10 // the default batch size of the Java client
-	volumeSpareBytes = 1 << 30  // room for the commit journal and for preallocated files
+	volumeSpareBytes = 1 << 30 // room for the commit journal and for preallocated files
 )
 
 // stallRows look for stalls of the log on the emulated volume.
@@ -33,11 +32,18 @@ func (b *bench) stallRows() []row {
 			volumeBytes: volumeSpareBytes + int64(bytes*b.seconds),
 		}
 	}
+	beside := func(name string, isCold bool) row {
+		r := onVolume("25 MB/s beside a lagging consumer, "+name, bind(b.runBesideLagging, isCold), 0,
+			absolute(metricP99ToWrite, 10))
+		r.volumeBytes += backlogVolume(b.storage.behindMB)
+		return r
+	}
 	return []row{
 		onVolume(baseline, bind(b.runAfterTimestamp, 0), 300e6),
 		onVolume("produce, a future timestamp", bind(b.runAfterTimestamp, 5*time.Minute), 300e6,
 			rateOfRow(0.95, suiteStalls+baseline)),
 		onVolume("produce at 25 MB/s", b.runPacedBatches, 200e6, absolute(metricP99ToWrite, 4)),
+		beside("cached", false), beside("cold", true),
 		onVolume("a request for 32 partitions", bind(b.runWideRequests, 32), 20e6,
 			absolute(metricP50ToWrite, 1.5)),
 	}
@@ -88,40 +94,82 @@ func (b *bench) runAfterTimestamp(ctx context.Context, t *target, ahead time.Dur
 	return cmp.Or(err, afterErr, b.checkCounts(ctx, t, topic, partitions+acked, 0))
 }
 
-// runPacedBatches measures the produce latency at a fifth of the volume's bandwidth, from each
-// record's planned send time. It lasts three times as long as other runs, because write-back begins
-// only when enough memory is dirty.
+// runPacedBatches lasts three times as long as other runs, because write-back begins only when
+// enough memory is dirty.
 func (b *bench) runPacedBatches(ctx context.Context, t *target) error {
-	const partitions, step = 100, smallBatchBytes * time.Second / 25_000_000
 	bare, err := timeOverwrites(b.dir)
 	if err != nil {
 		return err
 	}
+	return b.paceDuring(ctx, t, bare, func() error { return wait(ctx, 3*b.length()) })
+}
+
+// runBesideLagging measures the produce latency while a consumer reads the backlog of another
+// topic, which was either just written or is only on the disk.
+func (b *bench) runBesideLagging(ctx context.Context, t *target, isCold bool) error {
+	bare, err := timeOverwrites(b.dir)
+	if err != nil {
+		return err
+	}
+	f, err := b.newBacklog(ctx, t, int64(b.storage.behindMB)*1e6)
+	if err == nil && isCold {
+		if err = t.Stop(); err == nil {
+			err = t.startCold()
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return b.paceDuring(ctx, t, bare, func() error {
+		rate, err := readBacklog(ctx, t, f.topic, backlogCase.partitions)
+		b.record("consumer's rate", rate, unitByteRate)
+		return err
+	})
+}
+
+// paceDuring produces at a fifth of the volume's bandwidth. It records the latency of the records
+// that are planned during the call of do, from their planned send times.
+func (b *bench) paceDuring(
+	ctx context.Context, t *target, bare time.Duration, do func() error,
+) error {
+	const partitions, step = 100, smallBatchBytes * time.Second / 25_000_000
 	topic, err := b.newWarmTopic(ctx, t, partitions)
 	if err != nil {
 		return err
 	}
-	warm := int(b.warmUp() / step)
-	took := make([]time.Duration, warm+1+int(3*b.length()/step))
-	values, began := b.contents(smallBatchBytes), time.Now()
+	cl, err := roundRobinClient(t, topic)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	var acked []timing
 	var sleepErr error
-	err = fillEvenly(ctx, t, topic, &load.Producer{
-		Values: values, Limit: len(took),
+	values, began := b.contents(smallBatchBytes), time.Now()
+	p := &load.Producer{
+		Client: cl, Values: values,
 		Prepare: func(i int, r *kgo.Record) {
 			r.Key = binary.BigEndian.AppendUint32(nil, uint32(i))
 			sleepErr = cmp.Or(sleepErr, sleepUntil(began.Add(time.Duration(i)*step)))
 		},
 		Observe: func(r *kgo.Record, _ error) {
-			i := binary.BigEndian.Uint32(r.Key)
-			took[i] = time.Since(began) - time.Duration(i)*step
+			planned := began.Add(time.Duration(binary.BigEndian.Uint32(r.Key)) * step)
+			acked = append(acked, timing{planned.UnixNano(), time.Since(planned)})
 		},
-	})
-	if err := errors.Join(err, sleepErr); err != nil {
-		return err
 	}
-	slices.Sort(took[warm:])
-	b.recordAgainstWrite(summarize(took[warm:]), bare)
-	return b.checkCounts(ctx, t, topic, partitions+len(took), 0)
+	p.Start(ctx)
+	err = wait(ctx, min(b.warmUp(), sustainedWarmUp))
+	from := time.Now()
+	err = cmp.Or(err, do())
+	to := time.Now()
+	if err = errors.Join(err, p.Finish(ctx)); err != nil || sleepErr != nil {
+		return errors.Join(err, sleepErr)
+	}
+	l, ok := between(acked, from, to)
+	if !ok {
+		return errors.New("no record was produced during the measurement")
+	}
+	b.recordAgainstWrite(l, bare)
+	return b.checkCounts(ctx, t, topic, partitions+len(acked), 0)
 }
 
 // runWideRequests sends one request at a time, with a small record for each partition. It encodes

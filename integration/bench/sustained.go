@@ -5,103 +5,155 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
+
+	"github.com/chronosdb/chronosdb/integration/bench/volume"
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// A sustained run ends when it has reached both sustainedLength and sustainedBytes.
 const (
-	sustainedLength = 60 * time.Second
-	sustainedBytes  = 20e9
-	sustainedWindow = 5 * time.Second
-	sustainedMax    = 5 * time.Minute  // ends the run on a slow machine
-	sustainedDrop   = 20 * time.Second // ends the run on the drop server
+	metricAckRate = "rate without the final write-back"
+	metricWritten = "disk bytes per payload byte"
+
+	sustainedLength = 90 * time.Second // unless -seconds is given
+	sustainedWarmUp = 2 * time.Second
+	jvmWarmUps      = 3   // how many times as long a JVM warms up, because it compiles meanwhile
+	diskShareMax    = 0.6 // of the free space, which a run on the local disk may fill
 )
 
-var retainedTopic = topicSpec{partitions: 1, schedules: true, forever: true}
+// source produces until the time is over or its values reach bytesMax, and returns their bytes.
+type source func(ctx context.Context, length time.Duration, bytesMax int64) (int64, error)
 
-// runLongLog grows a log to at least size bytes, and then measures a producer that appends to it.
-// Runs on the same server reuse the log.
-func (b *bench) runLongLog(ctx context.Context, t *target, size int64) error {
-	c := plainCase(1024, 1)
-	if t.kind == kindDrop {
-		return b.runProduce(ctx, t, c)
+// sustainedRows write at full speed, with the requests that Java producers send.
+func (b *bench) sustainedRows() []row {
+	const writtenMax = 1.15
+	toKafka := func(factor float64) goal { return relative(metricRate, factor, kafkaName) }
+	local := func(name string, run workload, goals ...goal) row {
+		return row{
+			name: name, run: run, goals: goals, with: []string{kafkaName}, fresh: true,
+			once: !b.given["runs"], extraTime: 2 * b.sustained,
+		}
 	}
-	free, freeErr := freeBytes(b.dir)
-	written, err := t.diskBytes()
-	if err = errors.Join(freeErr, err); err != nil {
-		return err
+	onVolume := func(name string, run workload, goals ...goal) row {
+		r := local("volume, "+name, run, append(goals, toKafka(0.95))...)
+		r.volumeBytes = b.sustainedVolume()
+		return r
 	}
-	if free+written < 2*size {
-		return fmt.Errorf("%w: needs %d GB of free space", errSkipped, 2*size/1e9)
+	small := func(partitions, clients int) workload {
+		return bind(b.runFlood, floodCase{partitions, clients, smallBatchBytes})
 	}
-	if t.longTopic == "" {
-		t.longTopic, err = t.newTopic(ctx, retainedTopic)
-		written = 0
+	once := absolute(metricWritten, writtenMax)
+	three := local("three brokers, 96 partitions", small(96, 4), toKafka(1.5))
+	three.brokers = clusterSize
+	for node := 1; node <= clusterSize; node++ {
+		three.goals = append(three.goals, absolute(writtenBy(node), writtenMax))
 	}
-	if missing := int(size-written) / c.size; err == nil && missing > 0 {
-		err = b.fill(ctx, t, t.longTopic, fillSpec{records: missing, size: c.size})
+	return []row{
+		onVolume("12 partitions", small(12, 4), once),
+		onVolume("100 partitions", small(100, 16), once),
+		onVolume("1000 partitions", small(1000, 16), once),
+		onVolume("Java producer", b.runJavaProducer, relative(metricAckRate, 0.95, kafkaName)),
+		local("local, 100 partitions", small(100, 16), toKafka(0.9)),
+		local("local, 1000 partitions", small(1000, 16), toKafka(2)),
+		local("local, large batches", bind(b.runFlood, floodCase{100, 16, 1_000_000}), toKafka(0.9)),
+		three,
 	}
-	if err != nil {
-		return err
-	}
-	return b.measureProduce(ctx, t, t.longTopic, c)
 }
 
-// runSustained produces for long enough to show what a short run hides: write-back, segment rolls
-// and a full disk cache. When a topic takes a third of the free space, the producer moves to a new
-// one. The full topic is deleted at the next move, because the client may still buffer its records.
-func (b *bench) runSustained(ctx context.Context, t *target) error {
-	free, err := freeBytes(b.dir)
-	if err != nil || free < 2*sustainedBytes {
-		return cmp.Or(err, fmt.Errorf("%w: needs %g GB of free space", errSkipped, 2*sustainedBytes/1e9))
-	}
-	c, limit := plainCase(1024, 1), sustainedMax
-	if t.kind == kindDrop {
-		limit = sustainedDrop
-	}
-	topic, err := t.newTopic(ctx, retainedTopic)
+func writtenBy(node int) string { return fmt.Sprintf("%s, broker %d", metricWritten, node) }
+
+// volumeCapacity returns the bytes that the volume can write in the given time.
+func volumeCapacity(d time.Duration) int64 { return int64(d.Seconds() * volume.BytesPerSecond) }
+
+// sustainedVolume returns the size of a volume that a sustained run does not come close to filling.
+func (b *bench) sustainedVolume() int64 {
+	return 2*volumeSpareBytes + volumeCapacity(b.sustained+jvmWarmUps*sustainedWarmUp)
+}
+
+func (b *bench) runFlood(ctx context.Context, t *target, c floodCase) error {
+	f, err := b.newFlood(ctx, t, c, nil)
 	if err != nil {
+		return err
+	}
+	defer f.close()
+	if err := b.measureSustained(ctx, t, f.run, t.kind == kindKafka && !t.onVolume); err != nil {
+		return err
+	}
+	return b.checkCounts(ctx, t, f.topic, int(f.acked.Load()), 0)
+}
+
+// measureSustained warms a server up, and then measures from the first request until all data is
+// on the disk.
+func (b *bench) measureSustained(ctx context.Context, t *target, run source, isJVM bool) error {
+	warmUp := min(sustainedWarmUp, b.sustained)
+	if isJVM {
+		warmUp *= jvmWarmUps
+	}
+	// The limit in bytes keeps the disk from filling. On the volume it also keeps Kafka from accepting
+	// more than it can write back in the given time.
+	produce := func(length time.Duration) (payload int64, acked time.Duration, err error) {
+		limit := volumeCapacity(length)
+		if !t.onVolume {
+			if limit, err = freeBytes(t.dir); err != nil || limit == 0 {
+				return 0, 0, cmp.Or(err, fmt.Errorf("%w: it needs Linux", errSkipped))
+			}
+			limit = int64(diskShareMax*float64(limit)) / int64(len(t.nodes()))
+		}
+		began := time.Now()
+		payload, err = run(ctx, length, limit)
+		if acked = time.Since(began); !t.syncs {
+			flushDisk()
+		}
+		return payload, acked, err
+	}
+	flushDisk()
+	if _, _, err := produce(warmUp); err != nil {
+		return err
+	}
+	before, beforeErr := t.usage()
+	writtenBefore, err := t.writtenBytes()
+	if err = errors.Join(beforeErr, err); err != nil {
 		return err
 	}
 	began := time.Now()
-	p, err := b.startProducing(ctx, t, topic, c)
-	if err != nil {
+	payload, acked, err := produce(b.sustained)
+	took := time.Since(began)
+	written, writtenErr := t.writtenBytes()
+	after, afterErr := t.usage()
+	if err = errors.Join(err, writtenErr, afterErr); err != nil {
 		return err
 	}
-	defer p.Client.Close()
-	var total, window sample
-	var rates []float64
-	var written, inTopic int64
-	topics := []string{topic}
-	for err == nil && total.elapsed < limit &&
-		(total.elapsed < sustainedLength || written < sustainedBytes) {
-		if inTopic > free/3 {
-			if topic, err = t.newTopic(ctx, retainedTopic); err != nil {
-				break
-			}
-			p.SetTopic(topic)
-			if topics, inTopic = append(topics, topic), 0; len(topics) > 2 {
-				err = t.deleteTopic(ctx, topics[len(topics)-3])
-			}
-			continue
+	b.record(metricRate, float64(payload)/took.Seconds(), unitByteRate)
+	b.record(metricAckRate, float64(payload)/acked.Seconds(), unitByteRate)
+	for i := range written {
+		name := metricWritten
+		if t.brokers != nil {
+			name = writtenBy(i + 1)
 		}
-		window, err = measureNow(ctx, t.usage, sustainedWindow,
-			func() float64 { return float64(p.Acked()) })
-		rates = append(rates, window.rate())
-		total.records, total.elapsed = float64(p.Acked()), time.Since(began)
-		written = int64(total.records) * int64(c.size)
-		inTopic += int64(window.records) * int64(c.size)
+		b.record(name, float64(written[i]-writtenBefore[i])/float64(payload), unitRatio)
 	}
-	if err = errors.Join(err, p.Finish(ctx)); err != nil {
-		return err
+	b.recordCPU(after.minus(before), float64(payload/liveBytes))
+	b.recordUsage(after.minus(before))
+	fmt.Fprintf(b.out, "%s took %.1f GB in %.1f s.\n", t.name, float64(payload)/1e9, took.Seconds())
+	return nil
+}
+
+// writtenBytes returns the bytes that each node has written. On the volume they come from the
+// device, and so include the file system's journal. The local disk has other users.
+func (t *target) writtenBytes() (all []int64, err error) {
+	if t.onVolume {
+		device, ok := readDevice(t.dir)
+		if !ok {
+			return nil, errors.New("the volume's device has no counters")
+		}
+		return []int64{int64(device.writtenBytes)}, nil
 	}
-	fmt.Fprintf(b.out, "sustained writes: %s received %d GB in %.0f s\n", t.name, written/1e9,
-		total.elapsed.Seconds())
-	total.used, err = t.usage()
-	b.record(metricRate, total.rate(), unitRate)
-	b.record("slowest 5 s", slices.Min(rates), unitRate)
-	b.record("fastest 5 s", slices.Max(rates), unitRate)
-	b.recordCPU(total.used, total.records)
-	return err
+	for _, n := range t.nodes() {
+		written, err := harness.Written(n.Pid())
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, written)
+	}
+	return all, nil
 }

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -42,8 +44,8 @@ type target struct {
 	security  *security                    // nil for plaintext
 	restarted func(nodes ...*target) error // if set, start calls it with the new process
 
-	topic     int    // number of topics created so far
-	longTopic string // the topic that the long log rows keep growing
+	topic    int  // number of topics created so far
+	onVolume bool // whether dir is on the emulated volume
 }
 
 // start starts or restarts the process and waits until it is ready.
@@ -98,7 +100,8 @@ func (t *target) client(opts ...kgo.Opt) (*kgo.Client, error) {
 type topicSpec struct {
 	partitions int
 	schedules  bool
-	forever    bool // disables time-based retention
+	forever    bool               // disables time-based retention
+	configs    map[string]*string // further topic configs
 }
 
 // newTopic creates a topic and returns its name. The drop server needs only the name, which
@@ -116,6 +119,7 @@ func (t *target) newTopic(ctx context.Context, spec topicSpec) (string, error) {
 	defer cl.Close()
 	enabled, never := strconv.FormatBool(spec.schedules), "-1"
 	configs := map[string]*string{}
+	maps.Copy(configs, spec.configs)
 	if spec.forever {
 		configs[configRetention] = &never
 	}
@@ -157,6 +161,23 @@ func (t *target) deleteTopic(ctx context.Context, topic string) error {
 		return fmt.Errorf("delete %s: %w", topic, err)
 	}
 	return nil
+}
+
+// The timestamps that ask for the first offset of a partition, and for its end.
+const earliest, latest = -2, -1
+
+// sumOffsets returns the sum of the earliest or the latest offsets of a topic's partitions.
+func sumOffsets(ctx context.Context, cl *kgo.Client, topic string, at int) (sum int64, _ error) {
+	list := kadm.NewClient(cl).ListEndOffsets
+	if at == earliest {
+		list = kadm.NewClient(cl).ListStartOffsets
+	}
+	offsets, err := list(ctx, topic)
+	if err = cmp.Or(err, offsets.Error()); err != nil {
+		return 0, fmt.Errorf("list the offsets of %s: %w", topic, err)
+	}
+	offsets.Each(func(o kadm.ListedOffset) { sum += o.Offset })
+	return sum, nil
 }
 
 // usage holds cumulative resource counters, or the difference between two readings.

@@ -13,9 +13,11 @@ const Argument = "volume"
 var ErrUnavailable = errors.New(
 	"the emulated volume needs Linux, root, FUSE, a loop device and mkfs.ext4")
 
+// BytesPerSecond is the bandwidth of a volume.
+const BytesPerSecond = 125_000_000
+
 const (
 	operationsPerSecond = 3000
-	bytesPerSecond      = 125_000_000
 	latency             = time.Millisecond
 	operationBytesMax   = 256 << 10             // a larger request counts as several operations
 	creditMax           = 10 * time.Millisecond // the unused capacity that an idle volume saves
@@ -28,6 +30,6 @@ type limiter struct{ operations, bytes time.Duration }
 func (l *limiter) admit(now time.Duration, size int) time.Duration {
 	operations := time.Duration((size + operationBytesMax - 1) / operationBytesMax)
 	l.operations = max(l.operations, now-creditMax) + operations*time.Second/operationsPerSecond
-	l.bytes = max(l.bytes, now-creditMax) + time.Duration(size)*time.Second/bytesPerSecond
+	l.bytes = max(l.bytes, now-creditMax) + time.Duration(size)*time.Second/BytesPerSecond
 	return max(now, l.operations, l.bytes) + latency
 }

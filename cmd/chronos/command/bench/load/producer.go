@@ -53,7 +53,6 @@ type Producer struct {
 	// overlap.
 	Observe func(r *kgo.Record, err error)
 
-	topic  atomic.Pointer[string] // nil means the client's default topic
 	stop   atomic.Bool
 	done   sync.WaitGroup
 	acked  atomic.Int64
@@ -65,9 +64,6 @@ func (p *Producer) Start(ctx context.Context) { p.done.Go(func() { p.Run(ctx) })
 
 // Stop makes Run return before its next record.
 func (p *Producer) Stop() { p.stop.Store(true) }
-
-// SetTopic sends the following records to another topic.
-func (p *Producer) SetTopic(topic string) { p.topic.Store(&topic) }
 
 // Acked returns the number of acknowledged records.
 func (p *Producer) Acked() int64 { return p.acked.Load() }
@@ -109,9 +105,6 @@ func (p *Producer) Run(ctx context.Context) {
 		r := &slab[0]
 		slab = slab[1:]
 		r.Value = p.Values[i%len(p.Values)]
-		if topic := p.topic.Load(); topic != nil {
-			r.Topic = *topic
-		}
 		if p.Headers != nil {
 			r.Headers = p.Headers()
 		}

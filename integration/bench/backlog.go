@@ -1,0 +1,156 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+const (
+	metricShared    = "in shared files"
+	metricColdTopic = "whole topic, shared to unshared"
+	metricColdOne   = "one partition, shared to unshared"
+)
+
+// readBacklog reads the first partitions of a topic from start to end, with the fetch sizes of the
+// Java consumer, and returns the bytes of values per second. It decodes only the batches' headers.
+func readBacklog(ctx context.Context, t *target, topic string, partitions int) (float64, error) {
+	cl, err := t.client()
+	if err != nil {
+		return 0, err
+	}
+	defer cl.Close()
+	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, topic)
+	if err = cmp.Or(err, ends.Error()); err != nil {
+		return 0, fmt.Errorf("list the offsets of %s: %w", topic, err)
+	}
+	w, err := dialWire(ctx, t.addr)
+	if err != nil {
+		return 0, err
+	}
+	defer w.Close()
+	req := harness.FetchRequest(topic, 0, javaPartitionBytes, time.Second)
+	req.MaxBytes = javaFetchBytes
+	open := slices.Repeat(req.Topics[0].Partitions, partitions)
+	var records int64
+	for i := range open {
+		open[i].Partition = int32(i)
+		records += ends[topic][int32(i)].Offset
+	}
+	next, began := make([]int64, partitions), time.Now()
+	for len(open) > 0 {
+		req.Topics[0].Partitions = open
+		resp := kmsg.FetchResponse{Version: req.Version}
+		if err := cmp.Or(ctx.Err(), w.send(req)); err != nil {
+			return 0, err
+		}
+		if err := cmp.Or(w.receive(&resp), advance(next, &resp)); err != nil {
+			return 0, fmt.Errorf("read %s: %w", topic, err)
+		}
+		// As in the Java consumer, the partitions that got data move to the end.
+		var waiting, served []kmsg.FetchRequestTopicPartition
+		for _, p := range open {
+			if at := next[p.Partition]; at == p.FetchOffset {
+				waiting = append(waiting, p)
+			} else if p.FetchOffset = at; at < ends[topic][p.Partition].Offset {
+				served = append(served, p)
+			}
+		}
+		open = slices.Concat(waiting, served)
+	}
+	return float64(records*liveBytes) / time.Since(began).Seconds(), nil
+}
+
+// advance moves each partition's next offset past its complete batches, which must have no gaps.
+func advance(next []int64, resp *kmsg.FetchResponse) error {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+				return fmt.Errorf("partition %d: %w", p.Partition, err)
+			}
+			for raw := p.RecordBatches; len(raw) >= batchHeaderBytes; {
+				size := batchLengthFrom + int(binary.BigEndian.Uint32(raw[batchLengthAt:]))
+				if size > len(raw) {
+					break
+				}
+				if base := int64(binary.BigEndian.Uint64(raw)); base != next[p.Partition] {
+					return fmt.Errorf("partition %d has offset %d, want %d", p.Partition, base,
+						next[p.Partition])
+				}
+				next[p.Partition] += 1 + int64(binary.BigEndian.Uint32(raw[batchLastDeltaAt:]))
+				raw = raw[size:]
+			}
+		}
+	}
+	return kerr.ErrorForCode(resp.ErrorCode)
+}
+
+// runBehind measures the first consumer of a backlog that was just written.
+func (b *bench) runBehind(ctx context.Context, t *target) error {
+	f, err := b.newBacklog(ctx, t, int64(b.storage.behindMB)*1e6)
+	if err != nil {
+		return err
+	}
+	reads := 1
+	if t.kind == kindKafka { // The JVM has to warm up, and the page cache has the backlog anyway.
+		reads += jvmWarmUps
+	}
+	var rate float64
+	for ; reads > 0 && err == nil; reads-- {
+		rate, err = readBacklog(ctx, t, f.topic, backlogCase.partitions)
+	}
+	b.record(metricRate, rate, unitByteRate)
+	return err
+}
+
+// startCold starts a stopped server, after dropping its files from the page cache.
+func (t *target) startCold() error {
+	flushDisk()
+	if err := evictFromCache(t.dir); err != nil {
+		return err
+	}
+	return t.start()
+}
+
+// runColdReads reads a backlog from the disk, first from shared files and then from its segments.
+func (b *bench) runColdReads(ctx context.Context, t *target) error {
+	f, err := b.newBacklog(ctx, t, int64(b.storage.coldMB)*1e6)
+	if err = cmp.Or(err, t.Stop()); err != nil {
+		return err
+	}
+	read := func(name string, partitions int) (rate float64) {
+		if err == nil {
+			err = t.startCold()
+		}
+		if err == nil {
+			rate, err = readBacklog(ctx, t, f.topic, partitions)
+			err = errors.Join(err, t.Stop())
+		}
+		b.record(name, rate, unitByteRate)
+		return rate
+	}
+	all, one := read("whole topic, shared", backlogCase.partitions), read("one partition, shared", 1)
+	shared, _ := dirBytes(filepath.Join(t.dir, "shared")) // An older server has no such directory.
+	b.record(metricShared, float64(shared)/float64(f.acked.Load()*liveBytes), unitKept)
+	if err == nil && shared > 0 {
+		unshare := exec.CommandContext(ctx, t.launch.Binary, "log", "unshare", "--data-dir", t.dir)
+		if out, err := unshare.CombinedOutput(); err != nil {
+			return fmt.Errorf("chronos log unshare: %w\n%s", err, out)
+		}
+	}
+	b.record(metricColdTopic, all/read("whole topic, unshared", backlogCase.partitions), unitKept)
+	b.record(metricColdOne, one/read("one partition, unshared", 1), unitKept)
+	return err
+}
