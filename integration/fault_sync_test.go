@@ -163,7 +163,7 @@ const (
 func TestSlowSyncs(t *testing.T) {
 	t.Parallel()
 	harness.NeedStrace(t)
-	s := harness.Start(t, harness.Options{})
+	s := harness.Start(t, harness.Options{Args: smallCache})
 	topic := createTopic(t, s.Addr(), failPartitions)
 	produceSync(t, newClient(t, s.Addr(), kgo.DefaultProduceTopic(topic)), &kgo.Record{Value: []byte("warm")})
 	before, err := harness.Resident(s.Process().Pid())

@@ -59,11 +59,14 @@ func TestManyHotPartitions(t *testing.T) {
 // largeMemoryMax is the bound of resident memory under load.
 const largeMemoryMax = 400_000_000
 
+// smallCache is for tests of the memory beside the cache, whose default depends on the machine.
+var smallCache = []string{"--cache-memory", "16MiB"}
+
 // TestLargeRequestsTakeBoundedMemory sends requests of 60 MB over many connections at once. The
 // server must queue them and stay below largeMemoryMax.
 func TestLargeRequestsTakeBoundedMemory(t *testing.T) {
 	const partitions, connections = 60, 24
-	server := harness.Start(t, harness.Options{})
+	server := harness.Start(t, harness.Options{Args: smallCache})
 	topic := createTopic(t, server.Addr(), partitions)
 	frame := largeFrame(t, topic, partitions, 1_000_000)
 	deadline, _ := testContext(t).Deadline()

@@ -23,12 +23,6 @@ const (
 	smallChunkBytesMax = 2 << 10
 )
 
-// chunkMemory is the backing memory of a chunk. It is reused for later chunks of the same size.
-type chunkMemory struct {
-	bytes []byte          // aligned for direct I/O
-	huge  *vfs.HugeBuffer // keeps the huge page that contains bytes reachable; may be nil
-}
-
 // chunk holds a byte range of a segment in memory. It is either dirty, or has been written back and
 // is cached for readers. It starts at a multiple of vfs.DirectAlign, because it is written with
 // direct I/O.
@@ -38,8 +32,8 @@ type chunkMemory struct {
 // of that partial block.
 type chunk struct {
 	buffers *Buffers
-	memory  *chunkMemory
-	buf     []byte // memory.bytes; its full length counts against the limit
+	memory  chunkMemory
+	buf     []byte // aligned for direct I/O; its full length counts against the limit
 	pos     int64  // file position of buf[0]
 	from    int64  // file position of the first new byte, after the copied block
 	fill    int64  // file position after the last byte; guarded by Log.mu until sealed
@@ -47,6 +41,11 @@ type chunk struct {
 
 	refs  atomic.Int32 // 1 for the segment plus 1 per reader or commit
 	state chunkState   // guarded by Buffers.mu
+
+	// These fields are set when the chunk enters a chunkQueue. Buffers.mu guards the links.
+	seg          *segment
+	by           writtenRange
+	older, newer *chunk
 }
 
 // acquire pins the chunk's memory. It returns false if the memory has already been freed.
@@ -66,7 +65,7 @@ func (c *chunk) acquire() bool {
 func (c *chunk) release() {
 	if c.refs.Add(-1) == 0 {
 		c.buffers.free(c.memory)
-		c.memory, c.buf = nil, nil
+		c.memory, c.buf = chunkMemory{}, nil
 	}
 }
 
@@ -100,19 +99,21 @@ func alignDown(n int64) int64 { return n &^ (vfs.DirectAlign - 1) }
 // the end of the segment; earlier bytes are in the file. The slice is immutable.
 func (s *segment) chunks() []*chunk {
 	if w := s.chunkList.Load(); w != nil {
-		return *w
+		return slices.Clip(*w)
 	}
 	return nil
 }
 
-// addChunk appends c to the segment's chunks. The caller holds Log.mu.
+// addChunk appends c to the segment's chunks. The caller holds Log.mu. Successive lists share their
+// array: chunks leave only at the front, so no reader has seen the element after the end.
 func (s *segment) addChunk(c *chunk) {
 	for {
 		old := s.chunkList.Load()
-		list := []*chunk{c}
+		var list []*chunk
 		if old != nil {
-			list = append(append(make([]*chunk, 0, len(*old)+1), *old...), c)
+			list = *old
 		}
+		list = append(list, c)
 		if s.chunkList.CompareAndSwap(old, &list) {
 			return
 		}
@@ -128,8 +129,8 @@ func (s *segment) dropChunk(c *chunk) {
 		if old == nil {
 			return
 		}
-		i := slices.Index(*old, c)
-		if i < 0 {
+		i := chunkAt(*old, c.from)
+		if i < 0 || (*old)[i] != c {
 			return
 		}
 		var next *[]*chunk

@@ -139,8 +139,7 @@ func TestChunksAreDroppedInOrder(t *testing.T) {
 	// Goroutine X has evicted list[0] and goroutine Y has evicted list[1]. Y drops its chunk first.
 	b.mu.Lock()
 	for _, c := range list {
-		c.state = chunkDropped
-		b.mu.recent -= int64(len(c.buf))
+		b.mu.recent.remove(c)
 	}
 	b.mu.Unlock()
 	s.dropChunk(list[1])
@@ -246,7 +245,11 @@ func TestCacheDropsChunksOfDeletedSegments(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := len(b.mu.cached); n > 50 {
+	n := 0
+	for c := b.mu.recent.oldest; c != nil; c = c.newer {
+		n++
+	}
+	if n > 50 {
 		t.Errorf("%d entries are kept for %d bytes of recent chunks", n, b.Stats().RecentBytes)
 	}
 }
@@ -262,8 +265,7 @@ func TestTruncateDuringEviction(t *testing.T) {
 	s := l.set.Load().active()
 	b.mu.Lock()
 	for _, c := range s.chunks() {
-		c.state = chunkDropped
-		b.mu.recent -= int64(len(c.buf))
+		b.mu.recent.remove(c)
 	}
 	b.mu.Unlock()
 	if err := l.Truncate(0); err != nil {

@@ -82,6 +82,7 @@
 //	recovery_point.go, epochs.go               the recovery-point and leader-epochs files
 //	segment.go, cursor.go, table.go, index.go  one segment and its two indexes
 //	chunk.go, buffers.go, buffered.go          segment bytes in memory
+//	memory.go, arena.go                        the memory of chunks
 //	recent.go, readahead.go                    bytes that are kept or read ahead for consumers
 //	append.go, follower.go                     leader and follower appends; Reset
 //	flush.go, journaled.go, shortage.go        write-back and checkpoints of one log

@@ -50,6 +50,8 @@ type Options struct {
 	// Buffers holds appended data until it is written back to the segments with direct I/O. If it is
 	// nil, each append writes through the page cache.
 	Buffers *Buffers
+	// Cached keeps the log's newest bytes in the cache of BuffersOptions.CacheBytesMax.
+	Cached bool
 
 	// Journal is the commit journal, through which a Committer makes appends durable before they reach
 	// the segments. Open replays the log's entries from it. Without Buffers, it is used only for that

@@ -12,11 +12,68 @@ import (
 // as long.
 const consumerExpiry = time.Second
 
-// cachedChunk is a clean chunk that is kept for readers. Eviction is FIFO across all logs.
-type cachedChunk struct {
-	seg   *segment
-	chunk *chunk
-	by    writtenRange
+// chunkQueue lists clean chunks, which are kept for readers, from the oldest to the newest. It is
+// linked through the chunks, so that no operation on it allocates or scans.
+type chunkQueue struct {
+	oldest, newest   *chunk
+	bytes, heapBytes int64 // memory of the chunks, and the part of it that is in the Go heap
+	limit, heapLimit int64
+	addedBytes       int64  // memory that was added since the last check for idleness
+	oldestAtExpiry   *chunk // oldest at the last Buffers.expire
+}
+
+func (q *chunkQueue) push(c *chunk) {
+	if c.older = q.newest; c.older != nil {
+		c.older.newer = c
+	} else {
+		q.oldest = c
+	}
+	q.newest, c.state = c, chunkCached
+	q.addedBytes += int64(len(c.buf))
+	q.count(c, 1)
+}
+
+func (q *chunkQueue) remove(c *chunk) {
+	if c.older != nil {
+		c.older.newer = c.newer
+	} else {
+		q.oldest = c.newer
+	}
+	if c.newer != nil {
+		c.newer.older = c.older
+	} else {
+		q.newest = c.older
+	}
+	c.older, c.newer, c.state = nil, nil, chunkDropped
+	q.count(c, -1)
+}
+
+func (q *chunkQueue) count(c *chunk, sign int64) {
+	q.bytes += sign * int64(len(c.buf))
+	if c.memory.heap != nil {
+		q.heapBytes += sign * int64(len(c.buf))
+	}
+}
+
+// excess returns how far the queue exceeds its limits.
+func (q *chunkQueue) excess() int64 { return max(q.bytes-q.limit, q.heapBytes-q.heapLimit, 0) }
+
+// evictTo removes the oldest chunks until at most n bytes remain, and appends them to evicted.
+func (q *chunkQueue) evictTo(n int64, evicted []*chunk) []*chunk {
+	for q.bytes > n {
+		evicted = append(evicted, q.oldest)
+		q.remove(q.oldest)
+	}
+	return evicted
+}
+
+// queueLocked returns the queue for the clean chunks of a log. All of them use the same one, so
+// that a segment's chunks are evicted in file order.
+func (b *Buffers) queueLocked(l *Log) *chunkQueue {
+	if l.o.Cached && b.o.CacheBytesMax > 0 {
+		return &b.mu.cache
+	}
+	return &b.mu.recent
 }
 
 // writtenRange is the offsets [first, end) that one write-back made durable in a log's segments.
@@ -38,67 +95,93 @@ func (l *Log) expectConsumer(next Offset) { l.consumerAt.Store(int64(next) + 1) 
 // cached chunks if the cache exceeds its limit.
 func (b *Buffers) markClean(s *segment, chunks []*chunk, by writtenRange) {
 	b.mu.Lock()
+	q := b.queueLocked(by.log)
 	for _, c := range chunks {
 		if c.state != chunkDirty {
 			continue // dropped with its segment
 		}
-		c.state = chunkCached
 		b.mu.dirtyBytes -= int64(len(c.buf))
-		b.mu.recent += int64(len(c.buf))
-		b.mu.cached = append(b.mu.cached, cachedChunk{s, c, by})
+		c.seg, c.by = s, by
+		q.push(c)
 	}
-	evicted := b.evictLocked(b.mu.servesConsumers)
+	evicted := b.evictLocked(q, b.mu.servesConsumers, nil)
+	b.planSpareLocked()
 	b.admitLocked()
 	b.mu.Unlock()
 	dropEvicted(evicted)
 }
 
-// evictLocked reduces the cache to RecentBytesMax. The caller passes the result to dropEvicted
-// after it has unlocked mu.
+// planSpareLocked keeps more memory ready while the cache fills, because a burst of appends that
+// finds none evicts chunks.
+func (b *Buffers) planSpareLocked() {
+	q := &b.mu.cache
+	b.spareBytes.Store(max(min(q.bytes, q.limit-q.bytes, spareBytesMax), spareBytesMin))
+}
+
+// evictLocked reduces a queue to its limits, and appends the chunks to evicted. The caller passes
+// the result to dropEvicted after it has unlocked mu.
 //
-// A large commit can exceed that limit on its own, and its records would leave memory before they
-// became visible. If mayWait is set, eviction therefore stops at a chunk that a consumer will read
-// next, for as long as the excess fits into ConsumerBytesMax.
-func (b *Buffers) evictLocked(mayWait bool) (evicted []cachedChunk) {
-	for b.mu.recent > b.o.RecentBytesMax && len(b.mu.cached) > 0 {
-		k := b.mu.cached[0]
-		switch {
-		case k.chunk.state == chunkDropped:
-			b.mu.dropped--
-		case mayWait && k.by.isAwaited() && b.consumerBytesLocked() <= b.o.ConsumerBytesMax:
+// A large commit can exceed a small limit on its own, and its records would leave memory before
+// they became visible. If mayWait is set, eviction therefore stops at a chunk that a consumer will
+// read next, for as long as the excess fits into ConsumerBytesMax.
+func (b *Buffers) evictLocked(q *chunkQueue, mayWait bool, evicted []*chunk) []*chunk {
+	for q.excess() > 0 {
+		if mayWait && q.oldest.by.isAwaited() && b.consumerBytesLocked() <= b.o.ConsumerBytesMax {
 			b.requestExpiry()
-			return evicted
-		default:
-			k.chunk.state = chunkDropped
-			b.mu.recent -= int64(len(k.chunk.buf))
-			evicted = append(evicted, k)
+			break
 		}
-		b.mu.cached[0] = cachedChunk{}
-		b.mu.cached = b.mu.cached[1:]
+		evicted = append(evicted, q.oldest)
+		q.remove(q.oldest)
 	}
 	return evicted
 }
 
-func dropEvicted(evicted []cachedChunk) {
-	for _, k := range evicted {
-		k.seg.dropChunk(k.chunk)
+func dropEvicted(evicted []*chunk) {
+	for _, c := range evicted {
+		c.seg.dropChunk(c)
 	}
 }
 
-// forgetDroppedLocked counts a cached chunk that was dropped out of order, and removes the entries
-// of such chunks once they make up half of the cache's list.
-func (b *Buffers) forgetDroppedLocked() {
-	if b.mu.dropped++; 2*b.mu.dropped > len(b.mu.cached) {
-		b.mu.cached = slices.DeleteFunc(b.mu.cached, func(k cachedChunk) bool {
-			return k.chunk.state == chunkDropped
-		})
-		b.mu.dropped = 0
+// evictForReuse evicts n bytes from the cache, and reports whether it has. A cache that is still
+// small enough for the Go heap keeps its chunks.
+func (b *Buffers) evictForReuse(n int64) bool {
+	b.mu.Lock()
+	q := &b.mu.cache
+	evicted := q.evictTo(max(q.bytes-n, q.heapLimit), nil)
+	b.mu.Unlock()
+	dropEvicted(evicted)
+	return len(evicted) > 0
+}
+
+// resizeCache sets the cache's limit. If checksIdle is set, it also empties the cache if little was
+// added since the last check. It reports whether it has evicted chunks.
+func (b *Buffers) resizeCache(limit int64, checksIdle bool) bool {
+	b.mu.Lock()
+	q := &b.mu.cache
+	q.limit = limit
+	evicted := b.evictLocked(q, b.mu.servesConsumers, nil)
+	if checksIdle {
+		if q.addedBytes < idleBytes {
+			evicted = q.evictTo(0, evicted)
+		}
+		q.addedBytes = 0
 	}
+	b.planSpareLocked()
+	b.mu.Unlock()
+	dropEvicted(evicted)
+	return len(evicted) > 0
+}
+
+// CacheLimit returns how large the cache of the logs with Options.Cached may be at present.
+func (b *Buffers) CacheLimit() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.cache.limit
 }
 
 // consumerBytesLocked returns the memory that counts against ConsumerBytesMax.
 func (b *Buffers) consumerBytesLocked() int64 {
-	return max(b.mu.recent-b.o.RecentBytesMax, 0) + b.mu.windowCount*windowBytes
+	return b.mu.recent.excess() + b.mu.cache.excess() + b.mu.windowCount*windowBytes
 }
 
 // serveConsumers allows the use of ConsumerBytesMax. The caller runs loadLoop and expire.
@@ -132,8 +215,11 @@ func (b *Buffers) expire() (isHeld bool) {
 	for _, w := range b.mu.windows {
 		w.idle = true
 	}
-	evicted := b.evictLocked(b.oldestCachedLocked() != b.mu.oldestAtExpiry)
-	b.mu.oldestAtExpiry = b.oldestCachedLocked()
+	var evicted []*chunk
+	for _, q := range []*chunkQueue{&b.mu.recent, &b.mu.cache} {
+		evicted = b.evictLocked(q, q.oldest != q.oldestAtExpiry, evicted)
+		q.oldestAtExpiry = q.oldest
+	}
 	isHeld = b.consumerBytesLocked() > 0 || len(b.mu.spare) > 0
 	b.mu.Unlock()
 	dropEvicted(evicted)
@@ -141,13 +227,6 @@ func (b *Buffers) expire() (isHeld bool) {
 		memory.Free()
 	}
 	return isHeld
-}
-
-func (b *Buffers) oldestCachedLocked() *chunk {
-	if len(b.mu.cached) == 0 {
-		return nil
-	}
-	return b.mu.cached[0].chunk
 }
 
 // expiryLoop calls Buffers.expire periodically while memory is held for consumers, until Close.

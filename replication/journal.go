@@ -61,7 +61,10 @@ func (m *Manager) openJournal() error {
 	if err := j.Recovered(); err != nil {
 		return err
 	}
-	m.buffers, err = log.NewBuffers(log.BuffersOptions{Background: m.background, Reserve: m.reserve})
+	m.buffers, err = log.NewBuffers(log.BuffersOptions{
+		Background: m.background, Reserve: m.reserve,
+		CacheBytesMax: m.o.CacheBytes, CacheRoom: m.o.CacheRoom,
+	})
 	return err
 }
 

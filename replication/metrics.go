@@ -57,6 +57,7 @@ type Metrics struct {
 	Schedules        timer.Stats  // summed over all partitions
 	Commits          log.CommitterStats
 	Buffers          log.BuffersStats // zero in periodic mode
+	CacheLimit       int64            // current limit of the cache for consumers, in bytes
 	Journal          journal.Stats    // zero in periodic mode
 
 	RecoveringPartitions int // partitions whose schedule index is catching up after the start
@@ -108,7 +109,7 @@ func (m *Manager) Metrics() Metrics {
 		s.Repairs = m.broker.Repairs()
 	}
 	if m.buffers != nil {
-		s.Buffers = m.buffers.Stats()
+		s.Buffers, s.CacheLimit = m.buffers.Stats(), m.buffers.CacheLimit()
 	}
 	if m.journal != nil {
 		s.Journal = m.journal.Stats()

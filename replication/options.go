@@ -93,6 +93,11 @@ type Options struct {
 	// CompactionInterval is how long the cleaner sleeps when there is nothing to compact; default 15
 	// seconds, like Kafka's log.cleaner.backoff.ms.
 	CompactionInterval time.Duration
+	// CacheBytes limits the memory that keeps the newest records of partitions for consumers. By
+	// default, they share 16 MiB with all other logs.
+	CacheBytes int64
+	// CacheRoom returns how much memory the process can spare for that cache. It may be nil.
+	CacheRoom func() int64
 	// CompactionMapBytes limits the key map of a compaction; default 128 MiB, like
 	// log.cleaner.dedupe.buffer.size. A compaction takes several passes if its keys do not fit. The
 	// map is allocated only during a compaction.

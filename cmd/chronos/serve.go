@@ -55,6 +55,7 @@ func newServe() *cobra.Command {
 			defer stop()
 			// Restore default handling after the first signal, so that a second one ends the process.
 			context.AfterFunc(ctx, stop)
+			c.CacheMemory = process.CacheBytes(c.CacheMemory, logger)
 			process.SpareProcessors()
 			vfs.GrowFDTable()
 			return serve(ctx, server.Options{Config: c, Banner: cmd.OutOrStdout(), Logger: logger})

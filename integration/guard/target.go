@@ -35,8 +35,9 @@ type target struct {
 
 // newTarget prepares a server in dir. files is its file descriptor limit, or 0.
 func newTarget(dir string, files int, secure bool) (t target, err error) {
+	// The scenarios' memory limits apply beside the cache, whose default depends on the machine.
 	t.launch, t.addr, err = harness.ServeLaunch(filepath.Join(dir, "data"), "--log-level", "warn",
-		"--log-format", "console")
+		"--log-format", "console", "--cache-memory", "16MiB")
 	if err == nil && secure {
 		err = t.secure(dir)
 	}

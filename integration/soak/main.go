@@ -14,8 +14,11 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// serverArgs make retention run often enough to take effect during a soak test.
-var serverArgs = []string{"--retention-check-interval", "1s", "--log-level", "warn"}
+// serverArgs make retention run often enough to take effect during a soak test. The cache is
+// small, so that it is full before the baseline of the memory is taken.
+var serverArgs = []string{
+	"--retention-check-interval", "1s", "--log-level", "warn", "--cache-memory", "16MiB",
+}
 
 func main() {
 	minutes := flag.Float64("minutes", 10, "how long the load lasts")

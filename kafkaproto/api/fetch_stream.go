@@ -101,17 +101,18 @@ func (s *stream) add(p []byte) error {
 	return s.send(p)
 }
 
-// fill reads the whole extent, sending each part before it reads the next.
+// fill reads the whole extent, sending each part before it reads the next. Small pieces from the
+// cache are joined until the part is full, because a write for each would cost more than the copy.
 func (s *stream) fill(records *partition.Extent) (err error) {
-	for records.Bytes() > 0 {
-		if len(s.part) > joinBytesMax {
+	for isJoining := false; records.Bytes() > 0; {
+		if !isJoining && len(s.part) > joinBytesMax {
 			if err := s.flush(); err != nil {
 				return err
 			}
 		}
 		began := s.w.Clock.Now()
 		prepared := records.Prepared()
-		if prepared == nil {
+		if isJoining = prepared != nil; !isJoining && len(s.part) <= joinBytesMax {
 			if s.part, err = records.Next(s.part); err != nil {
 				return fmt.Errorf("%w: %w", ErrUnfinished, err)
 			}

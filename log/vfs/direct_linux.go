@@ -91,6 +91,20 @@ func mapHuge() (page, mapping []byte) {
 	return page, mapping
 }
 
+// populate faults a page in, and reports whether the kernel could. Unlike a fault in Go code, a
+// slow system call does not hold up the garbage collector, and with it every goroutine.
+func populate(page []byte) bool { return unix.Madvise(page, unix.MADV_POPULATE_WRITE) == nil }
+
+// discard frees the bytes [from, to) of a huge page, and reports whether it has. The kernel would
+// round a range that is not made of its own pages up into bytes that are in use.
+func discard(page []byte, from, to int64) bool {
+	if (from|to)%int64(unix.Getpagesize()) != 0 {
+		return false
+	}
+	_ = unix.Madvise(page, unix.MADV_NOHUGEPAGE) // The kernel would otherwise fill the gap again.
+	return unix.Madvise(page[from:to], unix.MADV_DONTNEED) == nil
+}
+
 // unmap releases a mapping from mapHuge, which cannot fail.
 func unmap(mapping []byte) { _ = unix.Munmap(mapping) }
 

@@ -19,6 +19,10 @@ func reserves(string) (bool, error) { return false, nil }
 // mapHuge is for Linux; elsewhere callers fall back to the Go heap.
 func mapHuge() (page, mapping []byte) { return nil, nil }
 
+func populate([]byte) bool { return false }
+
+func discard([]byte, int64, int64) bool { return false }
+
 func unmap([]byte) {}
 
 // readDirect is for Linux; elsewhere all reads go through the page cache.

@@ -1,6 +1,9 @@
 package vfs
 
-import "runtime"
+import (
+	"runtime"
+	"sync/atomic"
+)
 
 // HugeBytes is the size of a HugeBuffer: one huge page of the usual processors.
 const HugeBytes = 2 << 20
@@ -12,9 +15,25 @@ const HugeBytes = 2 << 20
 // slices of it are still in use.
 type HugeBuffer struct {
 	bytes   []byte
-	mapping []byte // contains bytes; nil if they are in the Go heap
+	mapping *hugeMapping // contains bytes; nil if they are in the Go heap
 	cleanup runtime.Cleanup
 }
+
+// hugeMapping is separate from its HugeBuffer, so that the cleanup does not keep that reachable.
+type hugeMapping struct {
+	all       []byte
+	discarded int64
+}
+
+func (m *hugeMapping) free() {
+	unmap(m.all)
+	mappedBytes.Add(m.discarded - HugeBytes)
+}
+
+var mappedBytes atomic.Int64
+
+// MappedBytes returns the memory of the process's HugeBuffers that the Go runtime does not count.
+func MappedBytes() int64 { return mappedBytes.Load() }
 
 // NewHugeBuffer returns HugeBytes of zeroed memory. It falls back to AlignedBuffer if mmap fails or
 // the system is not Linux.
@@ -23,9 +42,26 @@ func NewHugeBuffer() *HugeBuffer {
 	if mapping == nil {
 		return &HugeBuffer{bytes: AlignedBuffer(HugeBytes)}
 	}
-	b := &HugeBuffer{bytes: bytes, mapping: mapping}
-	b.cleanup = runtime.AddCleanup(b, unmap, mapping)
+	b := &HugeBuffer{bytes: bytes, mapping: &hugeMapping{all: mapping}}
+	b.cleanup = runtime.AddCleanup(b, (*hugeMapping).free, b.mapping)
+	mappedBytes.Add(HugeBytes)
 	return b
+}
+
+// Touch makes the memory of a new buffer resident, so that no later access waits for the system.
+func (b *HugeBuffer) Touch() {
+	if b.mapping == nil || !populate(b.bytes) {
+		clear(b.bytes)
+	}
+	runtime.KeepAlive(b)
+}
+
+// Discard returns the bytes [from, to) to the system. They must not be used or discarded again.
+func (b *HugeBuffer) Discard(from, to int64) {
+	if b.mapping != nil && discard(b.bytes, from, to) {
+		b.mapping.discarded += to - from
+		mappedBytes.Add(from - to)
+	}
 }
 
 // Free returns the memory to the system now. The garbage collector may not run for minutes, because
@@ -33,7 +69,7 @@ func NewHugeBuffer() *HugeBuffer {
 func (b *HugeBuffer) Free() {
 	if b.mapping != nil {
 		b.cleanup.Stop()
-		unmap(b.mapping)
+		b.mapping.free()
 	}
 	b.bytes, b.mapping = nil, nil
 }

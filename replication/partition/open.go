@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -178,7 +179,9 @@ func (p *Partition) openLog(
 		FS: p.node.FS, Clock: p.node.Clock, Logger: p.Logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
 		Journal: p.node.Journal, Buffers: p.node.Buffers,
-		Name: name, DirState: dirState, CleanShutdown: spec.CleanShutdown,
+		// No consumer lags in a staging log or an internal topic.
+		Cached: kind == progress.PartitionLog && !strings.HasPrefix(p.topic, "__"),
+		Name:   name, DirState: dirState, CleanShutdown: spec.CleanShutdown,
 		EpochsWithBatches: p.isReplica(), EpochLimit: epochLimit,
 		OnRecover: func(b batch.Batch) error {
 			first = min(first, b.BaseOffset())

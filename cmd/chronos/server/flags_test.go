@@ -61,6 +61,7 @@ func flagCases(dir string) []flagCase {
 		{"journal-size", "96MiB", "replicas.o.JournalBytes", 96 << 20, "100663296"},
 		{"retention-check-interval", "7m", "replicas.o.RetentionInterval", 7 * time.Minute, "420000"},
 		{"compaction-check-interval", "9s", "replicas.o.CompactionInterval", 9 * time.Second, "9000"},
+		{"cache-memory", "40MiB", "replicas.o.CacheBytes", 40 << 20, "41943040"},
 		{"compaction-memory", "3MiB", "replicas.o.CompactionMapBytes", 3 << 20, "3145728"},
 		{"max-downtime", "30h", "replicas.o.MaxDowntime", 30 * time.Hour, "108000000"},
 		{"compaction-bytes-per-second", "5MB", "replicas.o.CompactionBytesPerSecond", 5_000_000, "5000000.0"},

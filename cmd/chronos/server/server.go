@@ -363,6 +363,8 @@ func (s *Server) openStorage(ctx context.Context) error {
 		GroupLimits:              s.config.Consumer.Limits(),
 		ShareLimits:              s.config.Share.Limits(),
 		RetentionInterval:        s.config.RetentionCheck,
+		CacheBytes:               s.config.CacheMemory,
+		CacheRoom:                process.CacheRoom(),
 		CompactionInterval:       s.config.CompactionCheck,
 		CompactionMapBytes:       s.config.CompactionMemory,
 		CompactionBytesPerSecond: s.config.CompactionRate,

@@ -44,6 +44,7 @@ resources:
     cpu: "1"
     memory: 2Gi
   limits:
+    # A broker sizes its cache from this limit: 512 MiB of 2Gi. Without a limit, it uses the node's memory.
     memory: 2Gi
 
 # required: two brokers never share a node. preferred: they may, so one node's failure can stop the cluster.

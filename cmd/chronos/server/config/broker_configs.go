@@ -71,6 +71,7 @@ func flagConfigs() []flagConfig {
 		{"chronos.max.clock.jump.ms", "max-clock-jump", long},
 		{"chronos.max.downtime.ms", "max-downtime", long},
 		{metadata.ConfigDedupTTL, "dedup-ttl", long},
+		{"chronos.cache.memory.bytes", "cache-memory", long},
 		{"chronos.coordinator.memory.bytes", "coordinator-memory", long},
 	}
 	for _, t := range new(Consumer).durationFlags() {

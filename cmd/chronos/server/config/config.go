@@ -46,6 +46,7 @@ type Config struct {
 	MaxClockJump     time.Duration // largest trusted forward clock jump; 0 is unlimited
 	MaxDowntime      time.Duration // longest trusted downtime at startup; 0 is unlimited
 	RetentionCheck   time.Duration // interval between checks for expired segments
+	CacheMemory      int64         // bytes cached for consumers; serve replaces 0 by its default
 	CompactionCheck  time.Duration // interval between checks for logs to compact
 	CompactionMemory int64         // bytes for the key map of a compaction
 	CompactionRate   int64         // bytes per second; 0 is unlimited
@@ -88,6 +89,7 @@ const (
 	downtimeMax      = 100 * 365 * 24 * time.Hour
 	retentionMin     = 10 * time.Millisecond
 	retentionMax     = 24 * time.Hour
+	cacheMemoryMax   = 1 << 40
 	compactionMin    = 10 * time.Millisecond
 	compactionMax    = time.Hour
 	compactionMapMin = 1 << 20
@@ -203,6 +205,7 @@ func (c *Config) Register(f *pflag.FlagSet) {
 		"compaction-check-interval",
 		"interval between checks for logs to compact and for finished scheduled records to\nremove "+
 			"from disk")
+	c.registerCache(f)
 	f.Var(flagvalue.Size(&c.CompactionMemory, compactionMapMin, compactionMapMax), "compaction-memory",
 		"memory for the key map of log compaction; keys that do not fit need more passes")
 	f.Var(flagvalue.Size(&c.CompactionRate, 0, compactionRate), "compaction-bytes-per-second",
@@ -240,6 +243,12 @@ func (c *Config) registerConnections(f *pflag.FlagSet) {
 		"maximum open Kafka connections per remote IP address; more are refused; 0 is unlimited")
 	f.Var(flagvalue.Duration(&c.MaxIdle, time.Second, expirationMax), "connections-max-idle",
 		"time after which a Kafka connection without a request in flight is closed")
+}
+
+func (c *Config) registerCache(f *pflag.FlagSet) {
+	f.Var(flagvalue.Size(&c.CacheMemory, 0, cacheMemoryMax), "cache-memory",
+		"memory that keeps the newest records for consumers; 0 means a third of the\ncontainer's or "+
+			"machine's memory above 512MiB, from 16MiB to 1GiB")
 }
 
 func (c *Config) registerScrub(f *pflag.FlagSet) {

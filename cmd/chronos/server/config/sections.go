@@ -16,7 +16,7 @@ var HelpSections = []usage.Section{
 		"tick-ms", "wheel-size", "max-clock-jump", "max-downtime", "dedup-*",
 	}},
 	{Title: "Storage and durability", Flags: []string{
-		"fsync-*", "segment-size", "journal-size", "scrub-*",
+		"fsync-*", "segment-size", "journal-size", "cache-memory", "scrub-*",
 	}},
 	{Title: "Retention and compaction", Flags: []string{"retention-*", "compaction-*"}},
 	{Title: "Listeners and TLS", Flags: []string{

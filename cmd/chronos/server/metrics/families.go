@@ -155,6 +155,12 @@ var chronosFamilies = []family{
 		},
 	},
 	{
+		"chronos_cache_limit_bytes", "Current limit of the memory that keeps the newest records for " +
+			"consumers: --cache-memory, or less while the server needs the memory.",
+		prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.CacheLimit) }),
+	},
+	{
 		"chronos_buffer_waiting_appends", "Appends waiting for free space in the write buffers.",
 		prometheus.GaugeValue, "",
 		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Buffers.Waiting) }),

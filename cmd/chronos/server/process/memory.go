@@ -9,6 +9,8 @@ import (
 	"runtime/metrics"
 	"strconv"
 	"strings"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // memoryStats holds the Go runtime's memory statistics, in bytes.
@@ -18,6 +20,7 @@ type memoryStats struct {
 	nonHeap   int64 // stacks and runtime metadata, which also count toward the limit
 	heap      int64 // heap obtained from the OS: live objects, garbage and free space
 	allocated int64 // cumulative allocations since the process started
+	mapped    int64 // buffers and cache of the logs, which the Go runtime does not count
 }
 
 // needed returns the memory that garbage collection cannot free.
@@ -39,7 +42,7 @@ func readMemory() memoryStats {
 	heap := value(3) + value(4) + value(5)
 	return memoryStats{
 		live: value(0), nonHeap: value(1) - value(2) - heap, heap: heap, allocated: value(6),
-		stacks: value(7),
+		stacks: value(7), mapped: vfs.MappedBytes(),
 	}
 }
 
@@ -57,6 +60,18 @@ func goMemoryLimit() int64 {
 // containerMemory returns the lowest memory limit of the process's cgroup and its ancestors, or 0
 // if there is none. The kernel kills the process above this limit.
 func containerMemory() int64 { return cgroupMemory(os.DirFS("/")) }
+
+// machineMemory returns the machine's memory, or 0 if it is unknown.
+func machineMemory(root fs.FS) int64 {
+	text, _ := fs.ReadFile(root, "proc/meminfo") // Only Linux has it.
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == "MemTotal:" {
+			kib, _ := strconv.ParseInt(fields[1], 10, 64)
+			return kib << 10
+		}
+	}
+	return 0
+}
 
 // noCgroupLimit is above every real limit. Cgroup v1 represents "unlimited" as a number near 2^63.
 const noCgroupLimit = 1 << 60

@@ -87,11 +87,11 @@ func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
 
 // softLimitFor returns the soft memory limit for the current usage. The kernel kills a process that
 // exceeds its container's memory, so a small container lowers the limit to trigger a collection
-// first.
+// first. The memory that the logs have mapped is not available to the heap.
 func softLimitFor(m memoryStats, container int64) int64 {
 	least := int64(softLimitBytes)
 	if container > 0 {
-		least = min(least, container-container/containerSpare)
+		least = min(least, container-container/containerSpare-m.mapped)
 	}
 	return max(least, m.needed()+(m.live+m.stacks)/scannedPerGarbage)
 }
