@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"runtime"
@@ -15,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-var historyIDs = flag.Int("timer.history.ids", 1_000_000, "number of IDs in the benchmarks of history")
+var historyIDs = flag.Int("timer.history.ids", 0, "number of IDs in the benchmarks of history, if not the default")
 
 func newHistoryBench(b *testing.B, keepMs int64) *bench {
 	w := newBench(b)
@@ -57,7 +58,7 @@ func (w *bench) applyAndDeliver() {
 // BenchmarkHistoryLookup looks IDs up in one partition, after all were accepted and delivered. It
 // also reports the live heap. Run it with each -timer.history.ids in a process of its own.
 func BenchmarkHistoryLookup(b *testing.B) {
-	w, n := newHistoryBench(b, weekMs), *historyIDs
+	w, n := newHistoryBench(b, weekMs), cmp.Or(*historyIDs, 1_000_000)
 	for from := 0; from < n; from += 100_000 {
 		w.stageIDs(from, min(from+100_000, n))
 		w.applyAndDeliver()
@@ -80,18 +81,20 @@ func BenchmarkHistoryLookup(b *testing.B) {
 }
 
 // BenchmarkHistoryCost measures the schedule's work for records with an ID, from their staged batch
-// to their committed delivery, without and with history.
+// to their committed delivery, without and with history. Each ID costs random reads of the index even
+// without history, so a million take minutes.
 func BenchmarkHistoryCost(b *testing.B) {
+	n := cmp.Or(*historyIDs, 100_000)
 	for _, keepMs := range []int64{0, weekMs} {
 		b.Run(fmt.Sprint("history=", keepMs > 0), func(b *testing.B) {
 			for range b.N {
 				b.StopTimer()
 				w := newHistoryBench(b, keepMs)
-				w.stageIDs(0, *historyIDs)
+				w.stageIDs(0, n)
 				b.StartTimer()
 				w.applyAndDeliver()
 			}
-			perRecord(b, *historyIDs)
+			perRecord(b, n)
 		})
 	}
 }
