@@ -152,6 +152,9 @@ func (p *Partition) appendPrepared(
 	}
 	defer st.releaseBuffer()
 
+	if st.cancelMs != 0 {
+		defer p.expectCancellations(st)()
+	}
 	ack, err := p.checkAndAppend(ctx, b, st)
 	st.stagedBuffer.Release()
 	if err == nil && st.cancelMs != 0 {

@@ -22,19 +22,34 @@ type Cancellations struct {
 	Append *progress.Ack
 }
 
-// JobCanceller returns an ack that completes after c.Append, when the jobs have been cancelled too.
-// That may be c.Append itself. It must not block. It is also called for a retried batch.
-type JobCanceller func(c Cancellations) *progress.Ack
+// JobCanceller cancels jobs. Its methods must not block, and are also called for a retried batch.
+type JobCanceller interface {
+	// BeforeAppend is called before the batch's other records can be delivered, so c.Append is nil.
+	// done is called after AfterAppend, or after the append has failed.
+	BeforeAppend(c Cancellations) (done func())
+	// AfterAppend returns an ack that completes after c.Append, when the jobs have been cancelled too.
+	// That may be c.Append itself.
+	AfterAppend(c Cancellations) *progress.Ack
+}
 
 // SetJobCanceller sets the canceller of all partitions. It may be called at any time.
 func (n *Node) SetJobCanceller(c JobCanceller) { n.canceller.Store(&c) }
+
+// expectCancellations announces the cancellations of a batch that is about to be appended.
+func (p *Partition) expectCancellations(st *appendState) (done func()) {
+	c := p.node.canceller.Load()
+	if c == nil {
+		return func() {}
+	}
+	return (*c).BeforeAppend(Cancellations{p.Topic(), st.scheduleIDs.Cancelled, st.cancelMs, nil})
+}
 
 func (p *Partition) cancelJobs(ack *progress.Ack, st *appendState) *progress.Ack {
 	cancel := p.node.canceller.Load()
 	if cancel == nil {
 		return ack
 	}
-	return (*cancel)(Cancellations{p.Topic(), st.scheduleIDs.Cancelled, st.cancelMs, ack})
+	return (*cancel).AfterAppend(Cancellations{p.Topic(), st.scheduleIDs.Cancelled, st.cancelMs, ack})
 }
 
 const noEffect = "had no effect"

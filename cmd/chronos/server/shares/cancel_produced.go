@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
@@ -23,6 +25,9 @@ const (
 	sweepIDsMax = 8192
 	// plainSweepMax limits each step of a sweep whose failure need not fail the producer.
 	plainSweepMax = 2 * time.Second
+	// retryAwaitedFor is the default delivery.timeout.ms of Kafka's producer. awaitedIDsMax limits the
+	// IDs of failed batches that are expected again.
+	retryAwaitedFor, awaitedIDsMax = 2 * time.Minute, 100_000
 )
 
 // MissedWarning begins the warning that a producer gets for an incomplete cancellation.
@@ -38,6 +43,8 @@ type canceller struct {
 	ctx     context.Context // close cancels it.
 	cancel  context.CancelFunc
 	running sync.WaitGroup
+
+	awaitedIDs atomic.Int64 // see expectRetry
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -69,11 +76,22 @@ func (c *canceller) close() {
 	c.running.Wait()
 }
 
-// afterAppend is a partition.JobCanceller.
-func (c *canceller) afterAppend(appended partition.Cancellations) *progress.Ack {
+func (c *canceller) mayHaveJobs(topic string) bool {
 	image := c.n.o.Replicas.Image()
-	if len(c.n.shardsFor(image, image.Topic(appended.Topic))) == 0 &&
-		!c.n.hasPlainGroups(appended.Topic) {
+	return len(c.n.shardsFor(image, image.Topic(topic))) > 0 || c.n.hasPlainGroups(topic)
+}
+
+// BeforeAppend implements partition.JobCanceller.
+func (c *canceller) BeforeAppend(arrived partition.Cancellations) (done func()) {
+	if !c.mayHaveJobs(arrived.Topic) {
+		return func() {}
+	}
+	return c.n.ExpectCancellations(arrived.Topic, arrived.IDs, arrived.Before)
+}
+
+// AfterAppend implements partition.JobCanceller.
+func (c *canceller) AfterAppend(appended partition.Cancellations) *progress.Ack {
+	if !c.mayHaveJobs(appended.Topic) {
 		return appended.Append
 	}
 	b := cancellingBatch{
@@ -81,7 +99,7 @@ func (c *canceller) afterAppend(appended partition.Cancellations) *progress.Ack 
 		c.n.ExpectCancellations(appended.Topic, appended.IDs, appended.Before),
 	}
 	if err := c.start(b); err != nil {
-		b.swept()
+		c.expectRetry(c.n.o.Replicas.Clock(), b)
 		b.ack.Complete(notCancelled(err))
 	}
 	return b.ack
@@ -217,6 +235,25 @@ func (c *canceller) finish(b cancellingBatch, result progress.AppendResult, err 
 	c.mu.Lock()
 	c.mu.batches, c.mu.ids = c.mu.batches-1, c.mu.ids-len(b.IDs)
 	c.mu.Unlock()
-	b.swept()
+	if err != nil {
+		c.expectRetry(c.n.o.Replicas.Clock(), b)
+	} else {
+		b.swept()
+	}
 	b.ack.CompleteWith(result, err)
+}
+
+// expectRetry keeps expecting the cancellations of a failed batch for a while. A unique job that
+// follows them would otherwise be dropped as a duplicate of the job that the retry then cancels.
+func (c *canceller) expectRetry(by clock.Clock, b cancellingBatch) {
+	ids, swept := int64(len(b.IDs)), b.swept
+	end := func() {
+		c.awaitedIDs.Add(-ids)
+		swept()
+	}
+	if c.awaitedIDs.Add(ids) > awaitedIDsMax {
+		end()
+	} else {
+		by.AfterFunc(retryAwaitedFor, end) // It only frees memory, so close need not stop it.
+	}
 }

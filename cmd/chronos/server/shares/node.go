@@ -79,7 +79,7 @@ func Open(o Options) *Node {
 		o.Replicas.Broker().SetTransferHook(n.prepareTransfer)
 	}
 	n.monitor.start()
-	o.Replicas.SetJobCanceller(n.canceller.afterAppend)
+	o.Replicas.SetJobCanceller(n.canceller)
 	return n
 }
 
