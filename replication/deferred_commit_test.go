@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/history"
 )
 
 // TestARequestWaitsForOneCommit uses a clock that moves only while all goroutines wait, so any
@@ -46,5 +47,40 @@ func TestARequestWaitsForOneCommit(t *testing.T) {
 			t.Errorf("the requests were delayed by %v", d)
 		}
 		<-last.Done() // A request that is held up elsewhere still gets its commit.
+	})
+}
+
+func TestNotesShareTheNextCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startOverlapping(t, 2)
+		produce := func() {
+			ack, err := f.parts[1].Append(t.Context(), f.batch(-1, 0, rec{value: "plain"}), partition.AppendOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			<-ack.Done()
+		}
+		if produce(); f.parts[0].EnsureSchedule() != nil {
+			t.Fatal("cannot create the schedule")
+		}
+		for _, isIdle := range []bool{false, true} {
+			synctest.Wait()
+			before, due, done := f.committer.Stats().Commits, make(chan struct{}), make(chan error, 1)
+			if err := f.parts[0].AppendNotes([]history.Note{{Data: []byte("why")}}); err != nil {
+				t.Fatal(err)
+			}
+			go func() { done <- f.parts[0].AwaitNotes(t.Context(), due) }()
+			if synctest.Wait(); len(done) > 0 || f.committer.Stats().Commits != before {
+				t.Fatal("the notes have started a commit")
+			}
+			if isIdle {
+				close(due)
+			} else {
+				produce()
+			}
+			if synctest.Wait(); len(done) == 0 || <-done != nil || f.committer.Stats().Commits != before+1 {
+				t.Fatalf("idle %v: the notes were not stored by one commit", isIdle)
+			}
+		}
 	})
 }

@@ -57,7 +57,7 @@ func (n *node) appendNote(offset batch.Offset, text string) {
 
 func (n *node) wantNotes(offset batch.Offset, want string) {
 	n.t.Helper()
-	if err := n.part().AwaitNotes(n.t.Context()); err != nil {
+	if err := n.part().AwaitNotes(n.t.Context(), n.t.Context().Done()); err != nil {
 		n.t.Fatal(err)
 	}
 	notes, _, err := n.part().Notes(n.t.Context(), offset)

@@ -203,7 +203,7 @@ func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
 			return err
 		}
 		ap.count.replaced += removed
-		ap.noteAccepted(&e)
+		ap.noteAccepted(&e, &options)
 	} else if len(options.ExtraRunOf) > 0 {
 		ap.beginStaged(history.ExtraRun, options.ExtraRunOf, d, e.Offset)
 		ap.noteEffect(&e)

@@ -55,7 +55,10 @@ func (r *recorder) beginStaged(kind history.Kind, id []byte, d *staging.Decision
 }
 
 // noteAccepted reports the staged record of the current cause.
-func (r *recorder) noteAccepted(e *entry.Entry) {
+func (r *recorder) noteAccepted(e *entry.Entry, o *staging.ScheduleOptions) {
+	if o.HasExpire() {
+		r.cause.Expire = o.Expire
+	}
 	if r.cause.Kind = history.Accepted; e.Flags.Has(entry.Paused) {
 		r.cause.Flags |= history.WhilePaused
 	}

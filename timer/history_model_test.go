@@ -127,6 +127,7 @@ func (l *life) stage(a *modelRecord, at Offset) {
 		l.record, l.scheduled, l.isSent, l.isPaused = a, a.first, false, false
 		l.key = entry.Key{Due: a.staged, Position: entry.Position{Epoch: a.epoch, Offset: at}}
 		l.add(history.Accepted, 0, at, 0)
+		l.events[len(l.events)-1].Expire = a.expire
 	}
 }
 

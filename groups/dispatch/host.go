@@ -63,10 +63,11 @@ type Log interface {
 	// StoresNotes reports whether the topic keeps a history. Otherwise notes are not stored.
 	StoresNotes() bool
 	// AppendNotes stores notes with the partition, and returns when Notes includes them. After an
-	// error, any of them may still be stored.
-	AppendNotes(ctx context.Context, notes []Note) error
-	// Notes returns the notes of a key that the partition still has, oldest first.
-	Notes(ctx context.Context, key int64) ([][]byte, error)
+	// error, any of them may still be stored. Until due is closed, it may wait for a commit to share.
+	AppendNotes(ctx context.Context, notes []Note, due <-chan struct{}) error
+	// Notes returns the notes of a key that the partition still has, oldest first. isCut means that
+	// the oldest are left out, because there are too many.
+	Notes(ctx context.Context, key int64) (notes [][]byte, isCut bool, _ error)
 	// Served adds the size of a response to the partition's metrics.
 	Served(bytes, records int)
 	// Watch wakes w when the readable end of the log exceeds the given offset, or when Check would

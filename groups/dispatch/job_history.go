@@ -51,6 +51,10 @@ type JobHistory struct {
 	NextAttempt clock.UnixMs `json:"NextAttempt"` // set for FateRetrying
 	// IsCancelled means that the running job is not retried.
 	IsCancelled bool `json:"IsCancelled"`
+	// CancelledAs is the state in which a cancellation found the job that it has dropped.
+	CancelledAs Fate `json:"CancelledAs,omitempty"`
+	// MayLackEvents means that a limit has cost events of this job or of its neighbours.
+	MayLackEvents bool `json:"MayLackEvents,omitempty"`
 	// IsBeforeReset means that the group's offsets were reset after the outcome.
 	IsBeforeReset bool `json:"IsBeforeReset"`
 	// DeadLetterTopic is set once the dead letter is written.
@@ -166,7 +170,7 @@ func (j *JobHistory) setOutcome(e *ledger.Event) {
 	case ledger.EventDeadLettered:
 		j.State, j.Why, j.DeadLetterTopic = FateDead, e.Why.String(), e.Text
 	default:
-		j.State, j.Why = FateDropped, e.Why.String()
+		j.State, j.Why, j.CancelledAs = FateDropped, e.Why.String(), Fate(e.Text)
 	}
 }
 
@@ -184,12 +188,14 @@ func (d *Dispatcher) JobHistories(
 			d.awaitEvent(ctx, string(jobs[i].Group), p, jobs[i].Job.Offset)
 		}
 	}
+	d.journal.hurry(p) // A crash should not take back what a user has seen.
 	var block []event
+	isCut := false
 	all := make([]JobHistory, len(jobs))
 	for i := range jobs {
 		offset, group := jobs[i].Job.Offset, digestOf(string(jobs[i].Group))
 		if i == 0 || outcomesKey(offset) != outcomesKey(jobs[i-1].Job.Offset) {
-			if block, err = d.blockEvents(ctx, p, log, offset); err != nil {
+			if block, isCut, err = d.blockEvents(ctx, p, log, offset); err != nil {
 				return nil, err
 			}
 		}
@@ -200,23 +206,25 @@ func (d *Dispatcher) JobHistories(
 			}
 		}
 		all[i] = jobs[i].with(own)
+		all[i].MayLackEvents = isCut || d.journal.mayHaveLost(p, offset)
 	}
 	return all, log.Check()
 }
 
-// blockEvents returns the events of all keys that an offset has.
+// blockEvents returns the events of all keys that an offset has. If isCut is set, the oldest are
+// left out.
 func (d *Dispatcher) blockEvents(
 	ctx context.Context, p share.Partition, log Log, offset batch.Offset,
-) (all []event, _ error) {
+) (all []event, isCut bool, _ error) {
 	for _, key := range [...]int64{attemptsKey(offset), outcomesKey(offset), retentionKey(offset)} {
-		events, err := d.events(ctx, p, log, key)
+		events, isKeyCut, err := d.events(ctx, p, log, key)
 		if err != nil {
-			return nil, fmt.Errorf("read the events of offset %d of %s-%d: %w", offset, log.Topic(),
-				p.Index, err)
+			return nil, false, fmt.Errorf("read the events of offset %d of %s-%d: %w", offset,
+				log.Topic(), p.Index, err)
 		}
-		all = append(all, events...)
+		all, isCut = append(all, events...), isCut || isKeyCut
 	}
-	return all, nil
+	return all, isCut, nil
 }
 
 // isTruncated reports whether the log has lost the record that an offset had in a leader epoch. The
@@ -243,7 +251,8 @@ func (d *Dispatcher) awaitEvent(
 // this broker leads. It does not block.
 func (d *Dispatcher) RecordRedrives(groupID string, p share.Partition, events []ledger.Event) {
 	if log, err := d.o.Host.Open(p); err == nil {
-		d.record(p, log, author{group: digestOf(groupID), leaderEpoch: log.LeaderEpoch()}, events)
+		by := author{group: digestOf(groupID), leaderEpoch: log.LeaderEpoch()}
+		d.record(groupID, p, log, by, events)
 	}
 }
 
@@ -267,7 +276,7 @@ func (r *reasons) of(ctx context.Context, offset batch.Offset, attempt int16) st
 		r.key, r.events = key, r.g.d.journal.unwritten(r.q.partition, key)
 	default:
 		r.key = key
-		r.events, r.err = r.g.d.events(ctx, r.q.partition, r.q.log, key)
+		r.events, _, r.err = r.g.d.events(ctx, r.q.partition, r.q.log, key)
 		if r.err != nil && ctx.Err() == nil && r.q.log.Check() == nil {
 			r.g.logger(r.q).Warn("cannot read why jobs have failed", zap.Error(r.err))
 		}

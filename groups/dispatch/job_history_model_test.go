@@ -15,7 +15,7 @@ import (
 // happened to it. A history must never be false. It may lack only the events of a leader's last moments.
 
 // writtenAfter is the time within which a healthy leader writes an event.
-const writtenAfter = 101 * time.Millisecond
+const writtenAfter = 1001 * time.Millisecond
 
 // sentAck is an acknowledgement that a member has sent for a record.
 type sentAck struct {

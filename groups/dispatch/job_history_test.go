@@ -97,6 +97,11 @@ func TestReasonsOutliveTheirLeader(t *testing.T) {
 	for name, replace := range map[string]func(w *harness){
 		"restart": func(w *harness) { w.nodes[0].restart() },
 		"crash":   func(w *harness) { w.advance(writtenAfter); w.nodes[0].crash() },
+		"lookup": func(w *harness) {
+			w.jobHistories(w.parts[0])
+			w.advance(101 * time.Millisecond)
+			w.nodes[0].crash()
+		},
 		"transfer": func(w *harness) {
 			must(0, w.run(func() error {
 				w.nodes[0].d.Quiesce(w.t.Context(), func(share.Partition) bool { return true })
@@ -270,7 +275,7 @@ func TestCostOfAcceptances(t *testing.T) {
 		for first := batch.Offset(1024); first < 2048; first += 64 {
 			m.ack(ledger.Accept, first, first+63)
 		}
-		if w.advance(time.Second); p.notes.appends != 2 || p.notes.bytes > 1024 {
+		if w.advance(writtenAfter); p.notes.appends != 2 || p.notes.bytes > 1024 {
 			t.Errorf("1,024 jobs with IDs have caused %d appends of %d bytes", p.notes.appends, p.notes.bytes)
 		}
 	})
@@ -332,5 +337,98 @@ func TestStormOfFailuresIsBounded(t *testing.T) {
 				t.Errorf("the first reason has %d bytes, and the last %d", len(first), len(last))
 			}
 		})
+	})
+}
+
+func TestEventsAreWrittenOnceASecond(t *testing.T) {
+	withHarness(t, defaults(), func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.deliverNamed(60)
+		for offset := range batch.Offset(60) {
+			m.fetch(1, fmt.Sprintf("%d-%[1]d:1", offset))
+			m.ack(ledger.Accept, offset, offset)
+			w.advance(49 * time.Millisecond)
+		}
+		if p.notes.appends != 3 {
+			t.Errorf("three seconds of jobs have caused %d appends", p.notes.appends)
+		}
+	})
+}
+
+func TestATransferDoesNotWaitForACommitToShare(t *testing.T) {
+	withHarness(t, defaults(), func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.notes.change(func(s *noteStore) { s.isIdle = true })
+		p.deliverNamed(2)
+		m.fetch(2, "0-1:1")
+		m.ack(ledger.Accept, 0, 0)
+		m.ack(ledger.Accept, 1, 1)
+		go w.nodes[0].d.QuiesceForShutdown(t.Context())
+		if w.advance(200 * time.Millisecond); p.notes.appends != 2 {
+			t.Errorf("there are %d appends", p.notes.appends)
+		}
+	})
+}
+
+func TestLostEventsAreReported(t *testing.T) {
+	// The first size exceeds the limit of the journal after several changes, and the second that of the ledger.
+	for name, perChange := range map[string]batch.Offset{"journal": 1000, "ledger": 9000} {
+		t.Run(name, func(t *testing.T) {
+			s := ordered()
+			s.LocksMax = 10_000
+			withHarness(t, s, func(w *harness) {
+				m, p := w.joined(1)[0], w.parts[0]
+				p.notes.change(func(s *noteStore) { s.isFailing = true })
+				p.produce(9001)
+				m.fetch(9000, "0-8999:1")
+				padding, a := strings.Repeat("x", 2040), request{}
+				for at := range batch.Offset(9000) {
+					a.acks[0] = append(a.acks[0], ledger.Ack{
+						First: at, Last: at, Types: []ledger.AckType{ledger.Release},
+						Failure: &ledger.Failure{Reason: fmt.Sprint(at, padding)},
+					})
+					if (at+1)%perChange == 0 {
+						m.want(m.do(a), "")
+						a = request{}
+					}
+				}
+				all := w.jobHistories(p)
+				for _, j := range all[:9000] {
+					if len(j.Failures) == 0 && !j.MayLackEvents {
+						t.Fatalf("the loss is not reported for %+v", j)
+					}
+				}
+				logged := w.logs.FilterMessageSnippet("history of some jobs is incomplete").All()
+				if all[9000].MayLackEvents || len(logged) != 1 ||
+					logged[0].ContextMap()["group"] != groupID || logged[0].ContextMap()["topic"] != topicName {
+					t.Errorf("the last job is %+v, and the log has %v", all[9000], logged)
+				}
+				p.notes.change(func(s *noteStore) { s.isCut = true })
+				if got := must(p.leader.d.JobHistories(t.Context(), p.key, w.storedJobs(p)[9000:])); !got[0].MayLackEvents {
+					t.Errorf("notes that are left out are not reported for %+v", got[0])
+				}
+			})
+		})
+	}
+}
+
+func TestHistoryShowsWhatACancellationFound(t *testing.T) {
+	withHarness(t, ordered(), func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.deliver(jobSpec{name: "a", key: "k"}, jobSpec{name: "b", key: "k"}, jobSpec{name: "c"})
+		m.fetch(9, "0-0:1 2-2:1")
+		m.ack(ledger.Release, 2, 2)
+		p.deliver(jobSpec{name: "d"})
+		w.advance(time.Millisecond)
+		w.cancel("a", "b", "c", "d")
+		m.ack(ledger.Release, 0, 0)
+		w.nodes[0].restart()
+		var got []dispatch.Fate
+		for _, j := range w.jobHistories(p) {
+			got = append(got, j.CancelledAs)
+		}
+		if fmt.Sprint(got) != "[running blocked retrying ready]" {
+			t.Errorf("the cancellation found %v", got)
+		}
 	})
 }

@@ -21,9 +21,11 @@ const (
 	// journalBytesMax limits the memory of the unwritten events. eventOverhead is what each needs in
 	// addition to ledger.Event.Bytes.
 	journalBytesMax, eventOverhead = 16 << 20, 64
-	// noteInterval is the shortest time between two writes to a partition. noteBackoffMax bounds the
-	// delay before a failed write is retried.
-	noteInterval, noteBackoffMax = 100 * time.Millisecond, 10 * time.Second
+	// noteInterval is the time between two writes to a partition, and how long a write may wait for a
+	// commit to share. In a hurry, the time between two writes is notePauseMin.
+	noteInterval, notePauseMin = time.Second, 100 * time.Millisecond
+	// noteBackoffMax bounds the delay before a failed write is retried.
+	noteBackoffMax = 10 * time.Second
 	// closeWaitMax is how long Close waits for the last writes.
 	closeWaitMax = time.Second
 	// A broker writes reasonRate bytes of reasons per second, after a burst of reasonBurst. Beyond
@@ -39,6 +41,7 @@ type journal struct {
 	mu       lockorder.Mutex[lockorder.Leaf]
 	backlogs map[share.Partition]*backlog
 	bytes    int64
+	losses   losses
 	// reasonsPaidAt is the time at which reasonRate has made up for the reasons written so far.
 	reasonsPaidAt time.Duration
 }
@@ -48,11 +51,25 @@ type journal struct {
 type backlog struct {
 	older, recent        *eventSet
 	isWriting, isFailing bool
+	// endWait, if not nil, ends the current noteInterval.
+	endWait context.CancelFunc
+	latest  source // of the last event
+}
+
+// source names a queue in the log.
+type source struct{ group, topic string }
+
+// hurry has the events written without the wait that saves commits. b may be nil.
+func (b *backlog) hurry() {
+	if b != nil && b.endWait != nil {
+		b.endWait()
+	}
 }
 
 type eventSet struct {
 	byKey map[int64][]event
 	bytes int64
+	span  ledger.Loss // what losing the set would cost
 }
 
 func (s *eventSet) size() int64 {
@@ -63,19 +80,30 @@ func (s *eventSet) size() int64 {
 }
 
 // record takes events that the coordinator has confirmed. It does not block.
-func (d *Dispatcher) record(p share.Partition, log Log, by author, events []ledger.Event) {
+func (d *Dispatcher) record(
+	groupID string, p share.Partition, log Log, by author, events []ledger.Event,
+) {
 	storesNotes := log.StoresNotes()
 	if !storesNotes || !log.HasSchedule() { // No job has a history, so only the reasons are of use.
 		events = slices.DeleteFunc(events,
 			func(e ledger.Event) bool { return e.Text == "" || !e.Kind.IsOfAttempt() })
 	}
-	if len(events) > 0 && d.journal.add(p, by, events, storesNotes) {
+	if len(events) == 0 {
+		return
+	}
+	starts, lost := d.journal.add(p, source{groupID, log.Topic()}, by, events, storesNotes)
+	if starts {
 		d.spawn(func() { d.noteLoop(p) })
+	}
+	for _, l := range lost {
+		d.lose(l)
 	}
 }
 
-// add reports whether the caller has to start noteLoop.
-func (j *journal) add(p share.Partition, by author, events []ledger.Event, writes bool) bool {
+// add reports whether the caller has to start noteLoop, and what the memory limit has cost.
+func (j *journal) add(
+	p share.Partition, from source, by author, events []ledger.Event, writes bool,
+) (starts bool, lost []loss) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	b := j.backlogs[p]
@@ -83,10 +111,11 @@ func (j *journal) add(p share.Partition, by author, events []ledger.Event, write
 		b = &backlog{}
 		j.backlogs[p] = b
 	}
-	if b.recent == nil {
+	if b.latest = from; b.recent == nil {
 		b.recent = &eventSet{byKey: map[int64][]event{}}
 	}
 	for _, e := range events {
+		b.recent.span.Add(ledger.Loss{Events: 1, First: e.First, Last: e.Last})
 		for last := e.Last; e.First <= last; e.First = e.Last + 1 {
 			key, blockLast := keyOfEvent(&e)
 			e.Last = min(last, blockLast)
@@ -95,14 +124,19 @@ func (j *journal) add(p share.Partition, by author, events []ledger.Event, write
 			j.bytes += e.Bytes() + eventOverhead
 		}
 	}
-	starts := writes && !b.isWriting
+	if b.recent.bytes*int64(len(j.backlogs)) > journalBytesMax/4 {
+		b.hurry() // Waiting must not cost events.
+	}
+	starts = writes && !b.isWriting
 	if b.isWriting = b.isWriting || writes; b.older == nil && b.recent.bytes > journalBytesMax/2 {
 		j.shiftLocked(b) // The limit must not cost the latest events.
 	}
 	for j.bytes > journalBytesMax {
-		j.forgetLocked()
+		if l := j.forgetLocked(); l.Events > 0 {
+			lost = append(lost, l)
+		}
 	}
-	return starts
+	return starts, lost
 }
 
 // shiftLocked removes b.older, and puts b.recent in its place.
@@ -111,8 +145,9 @@ func (j *journal) shiftLocked(b *backlog) {
 	b.older, b.recent = b.recent, nil
 }
 
-// forgetLocked loses the older events of the partition that has the most.
-func (j *journal) forgetLocked() {
+// forgetLocked loses the older events of the partition that has the most. It reports no loss for a
+// topic without history, whose events are never written.
+func (j *journal) forgetLocked() (l loss) {
 	largest, bytes := share.Partition{}, int64(0)
 	for p, b := range j.backlogs {
 		if n := b.older.size() + b.recent.size(); n > bytes {
@@ -120,17 +155,21 @@ func (j *journal) forgetLocked() {
 		}
 	}
 	b := j.backlogs[largest]
+	if b.older != nil && b.isWriting {
+		l = loss{largest, b.latest, b.older.span}
+	}
 	if j.shiftLocked(b); b.older == nil && !b.isWriting {
 		delete(j.backlogs, largest)
 	}
+	return l
 }
 
 // next returns the events to write. If there are none, it returns nil, and noteLoop must exit.
-func (j *journal) next(p share.Partition) *eventSet {
+func (j *journal) next(p share.Partition, endWait context.CancelFunc) *eventSet {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	b := j.backlogs[p]
-	if b.older == nil {
+	if b.endWait = endWait; b.older == nil {
 		j.shiftLocked(b)
 	}
 	if b.older == nil {
@@ -152,30 +191,40 @@ func (j *journal) finish(p share.Partition, s *eventSet, hasFailed bool) {
 // noteLoop writes the events of a partition. It runs on its own goroutine, and exits when there are
 // no more. When the dispatcher closes, it writes the rest without a pause.
 func (d *Dispatcher) noteLoop(p share.Partition) {
-	for pause := noteInterval; ; d.sleep(pause) {
-		s := d.journal.next(p)
-		if s == nil {
-			return
+	for pause, goesOn := notePauseMin, true; goesOn; {
+		interval, endWait := context.WithCancel(d.ctx)
+		timer := d.o.Clock.AfterFunc(noteInterval, endWait)
+		if s := d.journal.next(p, endWait); s == nil {
+			goesOn = false
+		} else if pause, goesOn = d.writeNotes(p, s, interval.Done(), pause); goesOn {
+			d.sleep(pause)
+			<-interval.Done()
 		}
-		log, err := d.o.Host.Open(p)
-		if err != nil { // Only the leader can write, so the events are lost.
-			d.journal.finish(p, s, false)
-			continue
-		}
-		err = log.AppendNotes(d.journal.ctx, d.encode(s))
-		switch d.journal.finish(p, s, err != nil); {
-		case err == nil:
-			pause = noteInterval
-		case d.ctx.Err() != nil:
-			return
-		case pause < noteBackoffMax && 2*pause >= noteBackoffMax:
-			d.o.Logger.Warn("cannot store the failures and outcomes of jobs; will retry",
-				zap.String("topic", log.Topic()), zap.Int32("partition", p.Index), zap.Error(err))
-			fallthrough
-		default:
-			pause = min(2*pause, noteBackoffMax)
-		}
+		timer.Stop()
+		endWait()
 	}
+}
+
+// writeNotes makes one attempt. Given the pause before it, it returns the pause after it.
+func (d *Dispatcher) writeNotes(
+	p share.Partition, s *eventSet, due <-chan struct{}, pause time.Duration,
+) (_ time.Duration, goesOn bool) {
+	log, err := d.o.Host.Open(p)
+	if err != nil { // Only the leader can write, so the events are lost.
+		d.journal.finish(p, s, false)
+		return pause, true
+	}
+	err = log.AppendNotes(d.journal.ctx, d.encode(s), due)
+	switch d.journal.finish(p, s, err != nil); {
+	case err == nil:
+		return notePauseMin, true
+	case d.ctx.Err() != nil:
+		return pause, false
+	case pause < noteBackoffMax && 2*pause >= noteBackoffMax:
+		d.o.Logger.Warn("cannot store the failures and outcomes of jobs; will retry",
+			zap.String("topic", log.Topic()), zap.Int32("partition", p.Index), zap.Error(err))
+	}
+	return min(2*pause, noteBackoffMax), true
 }
 
 func (d *Dispatcher) encode(s *eventSet) (notes []Note) {
@@ -205,7 +254,15 @@ func (j *journal) spend(bytes int, now time.Duration) bool {
 	return true
 }
 
-// isWriting reports whether a picked partition has events that will soon be written.
+// hurry ends the waits of a partition's events.
+func (j *journal) hurry(p share.Partition) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.backlogs[p].hurry()
+}
+
+// isWriting reports whether a picked partition has events that will soon be written, and hurries
+// those.
 func (j *journal) isWriting(pick func(share.Partition) bool) bool {
 	var busy []share.Partition
 	j.mu.Lock()
@@ -215,7 +272,11 @@ func (j *journal) isWriting(pick func(share.Partition) bool) bool {
 		}
 	}
 	j.mu.Unlock()
-	return slices.ContainsFunc(busy, pick)
+	busy = slices.DeleteFunc(busy, func(p share.Partition) bool { return !pick(p) })
+	for _, p := range busy {
+		j.hurry(p)
+	}
+	return len(busy) > 0
 }
 
 // unwritten returns a copy of the events in memory that have a key.
@@ -233,14 +294,15 @@ func (j *journal) unwritten(p share.Partition, key int64) (events []event) {
 }
 
 // events returns the stored and the unwritten events of a key, oldest first. An event that is being
-// written, or whose write was repeated, may appear twice. After an error, some are missing.
+// written, or whose write was repeated, may appear twice. After an error, or if isCut is set, some
+// are missing.
 func (d *Dispatcher) events(
 	ctx context.Context, p share.Partition, log Log, key int64,
-) (events []event, _ error) {
+) (events []event, isCut bool, _ error) {
 	unwritten := d.journal.unwritten(p, key) // A later look would miss what is written meanwhile.
-	stored, err := log.Notes(ctx, key)
+	stored, isCut, err := log.Notes(ctx, key)
 	for i := 0; i < len(stored) && err == nil; i++ {
 		events, err = readNote(events, key, stored[i])
 	}
-	return append(events, unwritten...), err
+	return append(events, unwritten...), isCut, err
 }

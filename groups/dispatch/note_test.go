@@ -48,10 +48,10 @@ func TestDeadLetterKeepsItsReasonInAStorm(t *testing.T) {
 	d := New(Options{Clock: stoppedClock{}})
 	d.journal.spend(reasonBurst, 0)
 	text := strings.Repeat("x", ledger.FailureBytesMax)
-	d.journal.add(share.Partition{}, author{}, []ledger.Event{
+	d.journal.add(share.Partition{}, source{}, author{}, []ledger.Event{
 		{Text: text, Kind: ledger.EventReleased}, {Text: text, Kind: ledger.EventRejected, IsForLetter: true},
 	}, true)
-	got, err := readNote(nil, 1, d.encode(d.journal.next(share.Partition{}))[0].Data)
+	got, err := readNote(nil, 1, d.encode(d.journal.next(share.Partition{}, nil))[0].Data)
 	if err != nil || got[0].Text != text[:shortReasonBytes]+"…" || got[1].Text != text {
 		t.Errorf("got %+v, %v", got, err)
 	}
@@ -80,10 +80,10 @@ func benchmarkAcceptance(b *testing.B, size batch.Offset, hasID bool) {
 		}
 		l.Change(false)
 		if events := l.TakeEvents(at); len(events) > 0 {
-			d.journal.add(share.Partition{}, author{}, events, true)
+			d.journal.add(share.Partition{}, source{}, author{}, events, true)
 		}
 		if hasID && l.Next()%500 == 0 {
-			s := d.journal.next(share.Partition{})
+			s := d.journal.next(share.Partition{}, nil)
 			for _, n := range d.encode(s) {
 				bytes += len(n.Data)
 			}

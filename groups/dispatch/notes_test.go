@@ -20,6 +20,8 @@ type noteStore struct {
 	// keepsFailed is set too.
 	isOff, isFailing, keepsFailed bool
 	lacksSchedule                 bool
+	// isIdle simulates a single node without a commit to share, and isCut a key with too many notes.
+	isIdle, isCut bool
 }
 
 func (s *noteStore) change(f func(*noteStore)) {
@@ -38,7 +40,11 @@ func (l *leaderLog) StoresNotes() (stores bool) {
 	return stores
 }
 
-func (l *leaderLog) AppendNotes(_ context.Context, notes []dispatch.Note) (err error) {
+func (l *leaderLog) AppendNotes(_ context.Context, notes []dispatch.Note, due <-chan struct{}) (err error) {
+	waits := false
+	if l.p.notes.change(func(s *noteStore) { waits = s.isIdle }); waits {
+		<-due
+	}
 	if l.Check() != nil || l.epoch < l.p.epoch || l.n.isCrashing.Load() {
 		return errNotLeader
 	}
@@ -62,9 +68,9 @@ func (l *leaderLog) AppendNotes(_ context.Context, notes []dispatch.Note) (err e
 	return err
 }
 
-func (l *leaderLog) Notes(_ context.Context, key int64) (notes [][]byte, _ error) {
-	l.p.notes.change(func(s *noteStore) { notes = slices.Clone(s.byKey[key]) })
-	return notes, nil
+func (l *leaderLog) Notes(_ context.Context, key int64) (notes [][]byte, isCut bool, _ error) {
+	l.p.notes.change(func(s *noteStore) { notes, isCut = slices.Clone(s.byKey[key]), s.isCut })
+	return notes, isCut, nil
 }
 
 // jobHistories returns the history of each offset of a partition, without waiting for a change in flight.

@@ -264,7 +264,11 @@ func (g *group) handleVerdictLocked(
 	case share.Granted:
 		q.durableSerial, q.confirmed = max(q.durableSerial, serial), q.requests
 		if events := q.ledger.TakeEvents(at); len(events) > 0 {
-			g.d.record(q.partition, q.log, author{g.digest, q.stateEpoch, q.log.LeaderEpoch()}, events)
+			by := author{g.digest, q.stateEpoch, q.log.LeaderEpoch()}
+			g.d.record(g.id, q.partition, q.log, by, events)
+		}
+		if lost := q.ledger.TakeLoss(); lost.Events > 0 && q.log.StoresNotes() {
+			g.d.lose(loss{q.partition, source{g.id, q.log.Topic()}, lost})
 		}
 		g.reconcileLocked(q, at)
 	case share.Retry:

@@ -82,16 +82,36 @@ func ReasonOf(dead share.Phase) share.DropReason {
 
 // drop finishes a record that was neither accepted nor dead-lettered.
 func (l *Ledger) drop(e *entry, why share.DropReason, at Moment) {
+	l.dropFrom(JobAcquired, e, why, at)
+}
+
+// dropFrom is drop for a record in a given state, which only the event of a cancellation keeps.
+func (l *Ledger) dropFrom(state JobState, e *entry, why share.DropReason, at Moment) {
 	l.move(e, share.Done, 0, 0)
-	l.countDropped(e.offset, e.offset, why, at)
+	l.countDroppedFrom(state, e.offset, e.offset, why, at)
+}
+
+// cancelledStates has the Event.Text of a cancellation. The texts are stored.
+var cancelledStates = map[JobState]string{
+	JobReady: "ready", JobWaiting: "retrying", JobBlocked: "blocked", JobAcquired: "running",
 }
 
 func (l *Ledger) countDropped(first, last batch.Offset, why share.DropReason, at Moment) {
+	l.countDroppedFrom(JobReady, first, last, why, at)
+}
+
+func (l *Ledger) countDroppedFrom(
+	state JobState, first, last batch.Offset, why share.DropReason, at Moment,
+) {
+	text := ""
+	if why == share.DropCancelled {
+		text = cancelledStates[state]
+	}
 	n := int64(last-first) + 1
 	l.counts.Archived, l.counts.Dropped[why] = l.counts.Archived+n, l.counts.Dropped[why]+n
 	l.totals.AddDropped(n, share.Drop{At: at.Now, Offset: last, Reason: why})
 	l.openReport().Dropped[why].add(first, last)
-	l.events.add(Event{First: first, Last: last, At: at.Now, Kind: EventDropped, Why: why})
+	l.events.add(Event{First: first, Last: last, At: at.Now, Kind: EventDropped, Why: why, Text: text})
 }
 
 // Trim drops the records below the log start offset that were waiting for a delivery or a retry. It

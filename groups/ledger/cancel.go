@@ -53,6 +53,7 @@ func (l *Ledger) Cancel(
 		}
 	}
 	var tracked, backlog []batch.Offset
+	states := map[batch.Offset]JobState{} // of tracked; dropAll would find each retry ready
 	isDone = true
 	for _, n := range found {
 		c, ok := byName[n.hash]
@@ -63,7 +64,7 @@ func (l *Ledger) Cancel(
 		case n.offset < l.next:
 			for j := range l.Jobs(n.offset, n.offset+1, at) {
 				c.count(j.State)
-				tracked = append(tracked, n.offset)
+				tracked, states[n.offset] = append(tracked, n.offset), j.State
 			}
 		case !l.IsUnread(n.offset):
 		case !isDryRun && len(backlog)+len(l.unread.dropped) >= unreadDropsMax:
@@ -76,7 +77,7 @@ func (l *Ledger) Cancel(
 	if !isDryRun {
 		slices.Sort(tracked)
 		slices.Sort(backlog)
-		l.dropAll(tracked, true, share.DropCancelled, at)
+		l.dropAll(tracked, states, true, share.DropCancelled, at)
 		l.dropUnread(backlog, share.DropCancelled, at)
 		l.spareLater(byName)
 	}

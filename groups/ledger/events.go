@@ -35,7 +35,8 @@ func (k EventKind) IsOfAttempt() bool { return k >= EventReleased }
 type Event struct {
 	First, Last batch.Offset
 	At          clock.UnixMs
-	// Text is the worker's reason, or the topic of a dead letter.
+	// Text is the worker's reason, the topic of a dead letter, or the state in which a cancellation
+	// has found the record.
 	Text string
 	// Copy is the offset at which a redriven record was appended, or 0 if that is unknown.
 	Copy    batch.Offset
@@ -58,6 +59,28 @@ type events struct {
 	all     []Event
 	changed int // how many of them Change has covered
 	bytes   int64
+	lost    Loss
+}
+
+// Loss counts lost events, and bounds the offsets that they were about.
+type Loss struct {
+	Events      int64
+	First, Last batch.Offset
+}
+
+// Add adds other, which must not be empty, to l.
+func (l *Loss) Add(other Loss) {
+	if l.Events == 0 {
+		*l = other
+		return
+	}
+	*l = Loss{l.Events + other.Events, min(l.First, other.First), max(l.Last, other.Last)}
+}
+
+// TakeLoss returns the events that were lost to the memory limit since the last call.
+func (l *Ledger) TakeLoss() (lost Loss) {
+	lost, l.events.lost = l.events.lost, Loss{}
+	return lost
 }
 
 func (s *events) add(e Event) {
@@ -70,6 +93,8 @@ func (s *events) add(e Event) {
 	}
 	if s.bytes < eventBytesMax {
 		s.all, s.bytes = append(s.all, e), s.bytes+e.Bytes()
+	} else {
+		s.lost.Add(Loss{1, e.First, e.Last})
 	}
 }
 

@@ -147,11 +147,12 @@ func (l *Ledger) RetryAll(offsets []batch.Offset, at Moment) (c Changed) {
 // DropAll finishes the records at ascending offsets without delivering them. It skips the records
 // that are finished or dead, and those that a worker holds unless marksRunning is set.
 func (l *Ledger) DropAll(offsets []batch.Offset, marksRunning bool, at Moment) Changed {
-	return l.dropAll(offsets, marksRunning, share.DropOperator, at)
+	return l.dropAll(offsets, nil, marksRunning, share.DropOperator, at)
 }
 
 func (l *Ledger) dropAll(
-	offsets []batch.Offset, marksRunning bool, why share.DropReason, at Moment,
+	offsets []batch.Offset, states map[batch.Offset]JobState, marksRunning bool,
+	why share.DropReason, at Moment,
 ) (c Changed) {
 	l.load(slices.DeleteFunc(l.parked.Select(offsets),
 		func(s share.Span) bool { return s.Phase.IsDead() }))
@@ -162,7 +163,7 @@ func (l *Ledger) dropAll(
 			if why == share.DropCancelled {
 				l.freeID(offset)
 			}
-			l.drop(e, why, at)
+			l.dropFrom(states[offset], e, why, at)
 			c.Jobs++
 		case marksRunning:
 			l.freeID(offset)

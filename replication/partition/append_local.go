@@ -151,13 +151,24 @@ func (s sink) Command(b batch.Batch) (batch.Offset, error) {
 func (s sink) append(
 	kind progress.LogKind, b batch.Batch, allowed func() bool, onAppended func(base, end batch.Offset),
 ) (batch.Offset, error) {
+	end, reached, err := s.appendQuietly(kind, b, allowed, onAppended)
+	if err == nil {
+		s.p.notifyAppended(kind, reached)
+	}
+	return end, err
+}
+
+// appendQuietly is append without the call of notifyAppended, whose argument it returns.
+func (s sink) appendQuietly(
+	kind progress.LogKind, b batch.Batch, allowed func() bool, onAppended func(base, end batch.Offset),
+) (batch.Offset, []progress.QueuedAck, error) {
 	p := s.p
 	if p.node.Buffers != nil && !p.node.Manual {
 		// Reserving memory here could deadlock: producers blocked at the gate may hold all reservations
 		// while they wait for this delivery. Waiting for write-back is safe, because write-back does not
 		// depend on producers.
 		if err := p.node.Buffers.AwaitWriteBack(); err != nil {
-			return 0, p.appendError(err)
+			return 0, nil, p.appendError(err)
 		}
 	}
 	if kind == progress.PartitionLog {
@@ -169,16 +180,16 @@ func (s sink) append(
 	p.mu.Lock()
 	if err := p.checkWritableLocked(); err != nil {
 		p.mu.Unlock()
-		return 0, err
+		return 0, nil, err
 	}
 	if allowed != nil && !allowed() {
 		p.mu.Unlock()
-		return 0, timer.ErrFenced
+		return 0, nil, timer.ErrFenced
 	}
 	base, end, err := p.logOf(kind).Append(b, p.LeaderEpoch())
 	if err != nil {
 		p.mu.Unlock()
-		return 0, p.appendError(err)
+		return 0, nil, p.appendError(err)
 	}
 	if onAppended != nil {
 		onAppended(base, end)
@@ -188,8 +199,7 @@ func (s sink) append(
 	}
 	reached := p.appendedLocked(kind, len(b), end)
 	p.mu.Unlock()
-	p.notifyAppended(kind, reached)
-	return end, nil
+	return end, reached, nil
 }
 
 // appendBookkeeping appends to the staging log a batch that preserves information before its

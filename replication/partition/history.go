@@ -44,9 +44,8 @@ func (p *Partition) HistorySince() clock.UnixMs {
 	return clock.ToMs(p.node.Clock.Now()) - clock.UnixMs(p.config.Load().HistoryMs)
 }
 
-// AppendNotes appends notes to the staging log, unless history is off. It requests a group commit,
-// which costs an fsync unless other appends share it, and does not wait for it. After an error,
-// some of the notes may be stored.
+// AppendNotes appends notes to the staging log, unless history is off. The caller must then call
+// AwaitNotes. After an error, some of the notes may be stored.
 func (p *Partition) AppendNotes(notes []history.Note) error {
 	if len(notes) == 0 || p.config.Load().HistoryMs == 0 {
 		return nil
@@ -79,21 +78,52 @@ func (p *Partition) AppendNotes(notes []history.Note) error {
 			continue
 		}
 		b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), nil)
-		if _, err := (sink{p}).Command(staging.WithHistory(b, payload.Take())); err != nil {
+		if err := p.appendNoteBatch(staging.WithHistory(b, payload.Take())); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// AwaitNotes waits until the notes that were appended before the call are committed.
-func (p *Partition) AwaitNotes(ctx context.Context) error {
+// appendNoteBatch adds a batch to the next group commit without starting one, if that is possible.
+// A Raft group commits every append, and the other fsync modes sync each log separately.
+func (p *Partition) appendNoteBatch(b batch.Batch) (err error) {
+	if p.isReplica() || p.node.FsyncMode != log.Batch {
+		_, err = sink{p}.Command(b)
+		return err
+	}
+	_, _, err = sink{p}.appendQuietly(progress.Staging, b, nil, func(_, end batch.Offset) {
+		p.mu.notesEnd = end
+		p.participantOf(progress.Staging).AddToCommit()
+	})
+	return err
+}
+
+// commitNotes starts the commit of the notes that are waiting for one.
+func (p *Partition) commitNotes() {
+	p.mu.Lock()
+	isWaiting := int64(p.mu.notesEnd) > p.hw[progress.Staging].Load()
+	p.mu.Unlock()
+	if isWaiting {
+		p.node.Committer.Wake()
+	}
+}
+
+// AwaitNotes waits until the notes that were appended before the call are committed. If no other
+// append has caused that by the time due is closed, it starts a commit.
+func (p *Partition) AwaitNotes(ctx context.Context, due <-chan struct{}) error {
 	s := p.staging.Load()
 	if s == nil {
 		return nil
 	}
 	end := int64(s.log.End())
-	ok, err := p.await(ctx.Done(), func() bool { return p.hw[progress.Staging].Load() >= end })
+	isCommitted := func() bool { return p.hw[progress.Staging].Load() >= end }
+	epoch := p.LeaderEpoch()
+	ok, err := p.await(due, isCommitted)
+	if err == nil && !ok && p.checkLeader(epoch) == nil {
+		p.commitNotes()
+		ok, err = p.await(ctx.Done(), isCommitted)
+	}
 	if err == nil && !ok {
 		return p.notesError(ctx)
 	}

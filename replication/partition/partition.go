@@ -110,6 +110,8 @@ type Partition struct {
 		// unapplied counts the staged records that the schedule has not applied yet.
 		unapplied      progress.Unapplied
 		lastDeliveryMs clock.UnixMs
+		// notesEnd is the staging offset after the last notes that were appended without a commit.
+		notesEnd batch.Offset
 		// idsFrom holds, for each log, the first offset that may have the only logged copy of a message
 		// ID, or producers.NoIDs.
 		idsFrom [2]batch.Offset

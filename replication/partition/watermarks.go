@@ -213,6 +213,9 @@ func (p *Partition) awaitStaging(
 func (p *Partition) awaitDurable(
 	kind progress.LogKind, l *log.Log, end batch.Offset, quit <-chan struct{},
 ) (bool, error) {
+	if kind == progress.Staging {
+		p.commitNotes() // They may be all that is uncommitted below end.
+	}
 	return p.await(quit, func() bool {
 		return l.FlushedEnd() >= end && p.hw[kind].Load() >= int64(end)
 	})

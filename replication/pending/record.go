@@ -65,6 +65,11 @@ func (r *Record) NextRuns(now timer.UnixMs) []timer.UnixMs {
 		cmp.Or(r.Expire, entry.Never))
 }
 
+// CountRuns is staging.Recurrence.CountRuns for the record's rule.
+func (r *Record) CountRuns(from, before timer.UnixMs, budget *int) int {
+	return r.rule().CountRuns(from, before, budget)
+}
+
 func (r *Record) rule() staging.Recurrence {
 	return staging.Recurrence{
 		Cron: r.Cron, Tz: r.Tz, Every: r.Every, Count: r.Count, Until: cmp.Or(r.Until, entry.Never),

@@ -87,6 +87,8 @@ const (
 	WhilePaused
 	// Extra marks the events of an extra run.
 	Extra
+	// hasExpire is set only in the encoding, if Event.Expire follows.
+	hasExpire
 )
 
 // Has reports whether any flag of mask is set.
@@ -105,6 +107,8 @@ type Event struct {
 	// NewDue is the new due time of a Moved. RunsMissed and RunSkipped cover the runs from Due on and
 	// before NewDue, which is the next run, or 0 if there is none.
 	NewDue UnixMs `json:"NewDue"`
+	// Expire is the expiry time of an Accepted, or 0 if the record has none.
+	Expire UnixMs `json:"Expire,omitempty"`
 	// Offset is the partition-log offset of a Delivered. For the other kinds it is the staging offset
 	// of the record or command that caused the event.
 	Offset Offset `json:"Offset"`

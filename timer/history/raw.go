@@ -67,7 +67,11 @@ func (k Kind) class() uint32 {
 func hashOf(id []byte) uint32 { return uint32(xxhash.Sum64(id)) &^ classMask }
 
 func (r *Raw) append(dst []byte) []byte {
-	dst = binary.AppendUvarint(append(dst, byte(r.Kind)), uint64(r.Flags))
+	flags := r.Flags
+	if r.Expire != 0 {
+		flags |= hasExpire
+	}
+	dst = binary.AppendUvarint(append(dst, byte(r.Kind)), uint64(flags))
 	dst = append(binary.AppendUvarint(dst, uint64(len(r.ID))), r.ID...)
 	dst = binary.AppendVarint(dst, int64(r.Time))
 	dst = binary.AppendUvarint(dst, uint64(r.Offset))
@@ -80,6 +84,9 @@ func (r *Raw) append(dst []byte) []byte {
 	dst = binary.AppendVarint(dst, int64(r.Due-r.Time))
 	if r.Kind.hasNewDue() {
 		dst = binary.AppendVarint(dst, int64(r.NewDue-r.Due))
+	}
+	if r.Expire != 0 {
+		dst = binary.AppendVarint(dst, int64(r.Expire-r.Due))
 	}
 	return dst
 }
@@ -101,6 +108,9 @@ func eachRaw(p []byte, fn func(r *Raw) error) error {
 		}
 		if r.Kind.hasNewDue() {
 			r.NewDue = r.Due + UnixMs(d.Signed())
+		}
+		if r.Flags.Has(hasExpire) {
+			r.Flags, r.Expire = r.Flags&^hasExpire, r.Due+UnixMs(d.Signed())
 		}
 		if d.Failed() || r.Kind < Accepted || r.Kind > noted {
 			return errMalformed

@@ -103,6 +103,26 @@ func (r Recurrence) Next(n entry.Occurrence, before, now UnixMs) (due UnixMs, ok
 	return due + offset, ok && due <= r.Until, nil
 }
 
+// CountRuns counts the run that is due at from, and the later ones before a time. Each run of a
+// cron expression takes one from budget. It returns 0 if it cannot tell.
+func (r Recurrence) CountRuns(from, before UnixMs, budget *int) (n int) {
+	rule, err := r.rule()
+	if err != nil || !r.recurs() || before <= from {
+		return 0
+	}
+	if r.Cron == "" {
+		return int((before-from-1)/UnixMs(r.Every.Milliseconds())) + 1
+	}
+	offset := UnixMs(r.Jitter.Offset.Milliseconds())
+	for due, ok := from-offset, true; ok && due < before-offset; n++ {
+		if *budget--; *budget < 0 {
+			return 0
+		}
+		due, ok = rule.NextAfterDelivery(due, due)
+	}
+	return n
+}
+
 // runsMax is the number of due times that Runs returns at most.
 const runsMax = 5
 

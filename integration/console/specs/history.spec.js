@@ -92,7 +92,30 @@ test('the ID alone leads to its history', async ({ page, server }) => {
     await expect(main).toContainText(/Run \d+ was appended/);
     await server.api('POST', 'v1/schedules/pause', { topic: 'reports', id: 'report' });
     await expect(main).toContainText('its last run was skipped, because the record was paused');
-    await expect(events('reports').last()).toContainText('Skipped');
+    await expect(events('reports').last()).toContainText(/Skipped\s*\d+ runs? w/);
+  });
+
+  await test.step('a cancellation says what it found', async () => {
+    await produce(server, 'mails', [{ value: 'x', schedule: { id: 'backlog-9', in: '0s' } }]);
+    await lookUp('backlog-9');
+    await expect(main).toContainText('waits for a worker');
+    await produce(server, 'mails', [{ schedule: { cancel: 'backlog-9' } }]);
+    await expect(main).toContainText('was cancelled while it waited in the backlog.');
+    await expect(events().last()).toContainText('and cancelled the job in queue mails.');
+  });
+
+  await test.step('an expired record has its expiry time and the cause', async () => {
+    const headers = [
+      { name: 'chronos-schedule-id', value: 'offer-10' },
+      { name: 'chronos-schedule-delay', value: '1s' },
+      { name: 'chronos-schedule-expire-ts', value: `${Date.now() + 3000}` },
+    ];
+    await server.chronos('schedule pause offers');
+    await produce(server, 'offers', [{ value: 'x', headers }]);
+    await expect.poll(Date.now).toBeGreaterThan(Number(headers[2]?.value));
+    await server.chronos('schedule resume offers');
+    await lookUp('offer-10');
+    await expect(events('offers').last()).toContainText(/Expired.*held up.*Expiry time/);
   });
 
   await test.step('an unknown ID gets the period that history covers', async () => {

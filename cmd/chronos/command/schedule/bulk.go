@@ -93,7 +93,25 @@ func (s *scheduleCommand) applyBulk(
 	if m.sum.NotPending > 0 {
 		text += fmt.Sprintf("; %d were no longer pending", m.sum.NotPending)
 	}
-	return p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs))
+	if err := p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs)); err != nil {
+		return err
+	}
+	return checkComplete(cmd.ErrOrStderr(), m.sum.Jobs)
+}
+
+// checkComplete fails if a cancellation may have missed a job. During a rolling upgrade it only
+// warns, because every cancellation is incomplete then, and scripts must keep working.
+func checkComplete(warnings io.Writer, jobs *httpapi.CancelledJobs) error {
+	const text = "the cancellation is incomplete, so a job with this ID may still run; repeat it "
+	switch {
+	case jobs == nil || jobs.Incomplete == "" && jobs.Unsearched == 0:
+		return nil
+	case jobs.Upgrading:
+		fmt.Fprintln(warnings, "warning: "+text+"after the upgrade")
+		return nil
+	default:
+		return errors.New(text + "later")
+	}
 }
 
 var jobStates = [...]string{"ready", "running", "retrying", "blocked"}

@@ -190,6 +190,9 @@ func eventRow(e *httpapi.HistoryEvent) []string {
 	if e.PreviousDueMs != 0 {
 		details += " It was due at " + output.Timestamp(e.PreviousDueMs) + "."
 	}
+	if e.ExpireMs != 0 {
+		details += " Expiry time: " + output.Timestamp(e.ExpireMs) + "."
+	}
 	if e.NextDueMs != 0 {
 		details += " The following run was set for " + output.Timestamp(e.NextDueMs) + "."
 	}

@@ -91,7 +91,7 @@ func TestScheduleOperations(t *testing.T) {
 		"cancel --topic orders --yes",
 		"list",
 	} {
-		if err := s.run(strings.Fields(line)...); err != nil {
+		if err := s.run(strings.Fields(line)...); (err != nil) != strings.HasSuffix(line, "missed") {
 			t.Errorf("%s: %v", line, err)
 		}
 	}

@@ -43,6 +43,8 @@ type CancelledJobs struct {
 	Unsearched int `json:"unsearched,omitempty"`
 	// Incomplete, if set, says why the cancellation may have missed other jobs.
 	Incomplete string `json:"incomplete,omitempty"`
+	// Upgrading means that the only cause of Incomplete is a broker of an older version.
+	Upgrading bool `json:"upgrading,omitempty"`
 	// Queues has the groups that have such jobs or records, and that the caller may describe.
 	Queues []CancelledInQueue `json:"queues,omitempty"`
 }
@@ -73,6 +75,7 @@ func (c *call) cancelJobs(f *pending.Filter, isDryRun bool) (*CancelledJobs, err
 	jobs := &CancelledJobs{}
 	if r.Missed != nil {
 		jobs.Incomplete = shares.MissedText(r.Missed)
+		jobs.Upgrading = r.IsUpgrading
 	}
 	if r.Missed != nil && !isDryRun {
 		c.api.o.Logger.Warn("a cancellation may have missed jobs in share groups; repeat it later",

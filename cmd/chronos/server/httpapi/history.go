@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // HistoryPath is the path of the history of a schedule ID. The ID is a query parameter, because
@@ -16,12 +17,8 @@ const HistoryPath = "/v1/schedules/history"
 // historyAdvice follows each message that a record is not pending.
 const historyAdvice = "; chronos schedule history shows what happened to a schedule ID"
 
-const (
-	// historyGapsMax limits the gaps that a response lists. A lost broker can cause thousands.
-	historyGapsMax = 20
-	// scheduleIDBytesMax is the limit of the header chronos-schedule-id.
-	scheduleIDBytesMax = 255
-)
+// historyGapsMax limits the gaps that a response lists. A lost broker can cause thousands.
+const historyGapsMax = 20
 
 func showHistory(c *call) (any, error) {
 	body, err := c.query.filter()
@@ -34,9 +31,9 @@ func showHistory(c *call) (any, error) {
 		return nil, err
 	case f.ID == "":
 		return nil, invalidf("id is required; give the schedule ID as id or id_base64")
-	case len(f.ID) > scheduleIDBytesMax:
+	case len(f.ID) > staging.CommandIDMax:
 		return nil, invalidf("id has %d bytes, but a schedule ID has at most %d", len(f.ID),
-			scheduleIDBytesMax)
+			staging.CommandIDMax)
 	}
 	topics, err := c.schedules.HistoryOf(c.ctx,
 		pending.HistoryQuery{ID: f.ID, Topic: f.Topic, Allows: c.allows})
@@ -124,6 +121,9 @@ func (c *call) topicHistoryOf(
 			}
 		}
 	}
+	t.explainExpiries()
+	t.explainCancellations()
+	t.countSkippedRuns(found.Pending)
 	t.Fate, t.Summary = t.summarize()
 	return t
 }
@@ -151,7 +151,8 @@ func (c *call) jobHistoryOf(
 		Attempts: found.Attempts, NextAttemptMs: found.NextAttempt, Cancelled: found.IsCancelled,
 		BeforeReset: found.IsBeforeReset, DeadLetterTopic: found.DeadLetterTopic,
 		RedrivenMs: found.RedrivenAt, Failures: []FailedAttempt{},
-		OmittedFailures: found.OmittedFailures,
+		OmittedFailures: found.OmittedFailures, CancelledAs: string(found.CancelledAs),
+		Incomplete: found.MayLackEvents,
 	}
 	// As in a list of jobs, what a dead letter says needs Read on its topic.
 	if j.DeadLetterTopic != "" && !c.seesTopic(acl.Read, j.DeadLetterTopic) {

@@ -10,7 +10,7 @@ import (
 func eventOf(e history.Event) HistoryEvent {
 	out := HistoryEvent{
 		Type: e.Kind.String(), AtMs: e.Time, Partition: e.Partition, Position: e.Position.String(),
-		Recurring: e.Flags.Has(history.Recurs), DueMs: e.Due,
+		Recurring: e.Flags.Has(history.Recurs), DueMs: e.Due, ExpireMs: e.Expire,
 	}
 	by := "A producer"
 	if e.Flags.Has(history.ByOperator) {

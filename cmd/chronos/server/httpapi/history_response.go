@@ -73,6 +73,8 @@ type HistoryEvent struct {
 
 	DueMs         clock.UnixMs `json:"due_ms,omitempty"`
 	PreviousDueMs clock.UnixMs `json:"previous_due_ms,omitempty"` // of a move
+	// ExpireMs is the expiry time of an accepted or expired record, if it has one and that is known.
+	ExpireMs clock.UnixMs `json:"expire_ms,omitempty"`
 
 	// Only a delivery has these fields. Run counts from 1, and needs a recurring record.
 	Offset     *int64 `json:"offset,omitempty"`
@@ -82,6 +84,7 @@ type HistoryEvent struct {
 	// Only skipped runs have these fields. They were due from DueMs on, and before NextDueMs.
 	NextDueMs clock.UnixMs `json:"next_due_ms,omitempty"`
 	Why       string       `json:"why,omitempty"`
+	Runs      int          `json:"runs,omitempty"` // 0 if their number is not known
 }
 
 // QueueHistory has the jobs that the deliveries have become in one share group.
@@ -106,13 +109,16 @@ type JobHistory struct {
 
 	Attempts        int16        `json:"attempts"`
 	NextAttemptMs   clock.UnixMs `json:"next_attempt_ms,omitempty"`
-	Cancelled       bool         `json:"cancelled,omitempty"` // it is running, and is not retried
+	Cancelled       bool         `json:"cancelled,omitempty"`    // it is running, and is not retried
+	CancelledAs     string       `json:"cancelled_as,omitempty"` // the state that a cancellation found
 	BeforeReset     bool         `json:"before_reset,omitempty"`
 	DeadLetterTopic string       `json:"dead_letter_topic,omitempty"`
 	RedrivenMs      clock.UnixMs `json:"redriven_ms,omitempty"`
 
 	Failures        []FailedAttempt `json:"failures"` // oldest first
 	OmittedFailures int             `json:"omitted_failures,omitempty"`
+	// Incomplete is set if a limit may have cost the job failures or its outcome.
+	Incomplete bool `json:"incomplete,omitempty"`
 	// ReasonsHidden is set if the job is dead, and the caller may not read its dead letter.
 	ReasonsHidden bool `json:"reasons_hidden,omitempty"`
 }

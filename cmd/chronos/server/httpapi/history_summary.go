@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 )
 
 // This file words a history, so that the command and the console tell the same story. A sentence
@@ -22,6 +24,8 @@ const (
 	eventDelivered = "delivered"
 	eventEnded     = "ended"
 	eventSkipped   = "skipped"
+
+	eventCancelMissed = "cancel_missed"
 
 	fateScheduled = "scheduled"
 	fateRecurring = "recurring"
@@ -161,7 +165,8 @@ func (t *TopicHistory) jobsOf(delivery *HistoryEvent) (fate, clause string) {
 		return fate, ", and " + clauses[0]
 	}
 	if more := len(clauses) - namesInSentenceMax; more > 0 {
-		clauses = append(clauses[:namesInSentenceMax], "it is also in "+countOf(more, "other queue"))
+		clauses = append(clauses[:namesInSentenceMax],
+			"it is also in "+output.CountOf(int64(more), "other queue"))
 	}
 	return fate, ": " + strings.Join(clauses, "; ")
 }
@@ -191,7 +196,7 @@ func (j *JobHistory) fate() string {
 func (j *JobHistory) predicate(isQueuePaused bool) string {
 	after, paused := "", ""
 	if n := len(j.Failures) + j.OmittedFailures; n > 0 {
-		after = " after " + countOf(n, "failed attempt")
+		after = " after " + output.CountOf(int64(n), "failed attempt")
 	}
 	if isQueuePaused {
 		paused = ", but the queue is paused"
@@ -209,6 +214,8 @@ func (j *JobHistory) predicate(isQueuePaused bool) string {
 	switch {
 	case j.Cancelled:
 		text += ", but was cancelled and will not be retried"
+	case cancelledStates[j.CancelledAs] != "":
+		text = "was cancelled while it " + cancelledStates[j.CancelledAs] + after
 	case j.fate() == eventCancelled:
 		// A job without attempts may have run, and have been put off or interrupted.
 		text = "was cancelled" + cmp.Or(after, " before it was completed")
@@ -221,7 +228,18 @@ func (j *JobHistory) predicate(isQueuePaused bool) string {
 	if j.BeforeReset {
 		text += " (before the queue was reset)"
 	}
-	return cmp.Or(text, "has an outcome that is not known")
+	if text = cmp.Or(text, "has an outcome that is not known"); j.Incomplete {
+		text += " (its history may be incomplete, because the queue had too many events)"
+	}
+	return text
+}
+
+// cancelledStates explains the values of JobHistory.CancelledAs.
+var cancelledStates = map[string]string{
+	"ready":    "waited in the backlog",
+	"retrying": "waited for a retry",
+	"blocked":  "was blocked by an earlier job",
+	"running":  "was running, and was not retried",
 }
 
 // endCauses explains the values of JobHistory.Why.
@@ -250,11 +268,4 @@ var failureCauses = map[string]string{
 	"rejected":     "The worker rejected the job, which rules out a retry.",
 	"lock_expired": "The worker did not finish before its lock expired.",
 	"worker_lost":  "The worker left or was disconnected.",
-}
-
-func countOf(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return strconv.Itoa(n) + " " + noun + "s"
 }

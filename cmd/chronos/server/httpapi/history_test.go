@@ -53,6 +53,8 @@ func TestTheFateIsThatOfTheLatestRecord(t *testing.T) {
 	}{
 		{delivered, nil, "delivered", "The record was delivered."},
 		{delivered, jobs{{State: "dropped", Why: "cancelled"}}, "cancelled", "queue a was cancelled before it was completed."},
+		{delivered, jobs{{State: "dropped", Why: "cancelled", CancelledAs: "ready"}}, "cancelled", "it waited in the backlog."},
+		{delivered, jobs{{State: "unknown", MayLackEvents: true}}, "delivered", "the queue had too many events)."},
 		{delivered, jobs{{State: "dropped", Why: "duplicate"}}, "dropped", "an earlier job with this ID was unfinished."},
 		{delivered, jobs{{State: "running", IsCancelled: true}}, "running", "cancelled and will not be retried."},
 		{delivered, jobs{{State: "dead", Why: "rejected", Failures: failure}}, "dead", "a worker rejected it."},
@@ -157,4 +159,37 @@ func TestHistoryFollowsTheACLs(t *testing.T) {
 		x.expect(x.as("alice", "GET "+httpapi.HistoryPath+"?id=x"), 200, step.want...)
 	}
 	wantTexts(t, x.CloseAudit(), "resource=Topic:orders verdict=read", "!secret")
+}
+
+func TestHistoryExplainsItsEvents(t *testing.T) {
+	const hour = clock.UnixMs(3_600_000)
+	type events = []history.Event
+	start := clock.ToMs(epoch.Truncate(time.Hour))
+	accepted := history.Event{Kind: history.Accepted, Due: start, Expire: start + hour}
+	skipped := history.Event{Kind: history.RunSkipped, Due: start, NewDue: start + 3*hour}
+	cancelled := dispatch.JobHistory{State: "dropped", Why: "cancelled", At: 5}
+	for _, test := range []struct {
+		events events
+		rule   pending.Record
+		want   string
+	}{
+		{events: events{accepted, {Kind: history.Expired, Due: start}}, want: "deliveries were held up"},
+		{events: events{accepted, {Kind: history.Expired, Due: start + 2*hour}}, want: "was after its expiry time"},
+		{events{skipped}, pending.Record{Every: 3 * time.Hour}, "1 run was skipped"},
+		{events{skipped}, pending.Record{Cron: "*/20 * * * *"}, "9 runs were skipped"},
+		{events{{Kind: history.Moved, Due: 1, NewDue: start}, skipped}, pending.Record{Every: time.Hour}, "One or more"},
+		{events: events{skipped}, want: "One or more"},
+		{events: events{{Kind: history.Delivered}, {Kind: history.CancelMissed, Time: 5}}, want: "the job in queue a."},
+		{events: events{{Kind: history.Delivered}, {Kind: history.CancelMissed, Time: 6}}, want: "It applies to"},
+	} {
+		x := newNode(t, 0, false)
+		if x.setHistory(test.events, cancelled); test.rule.Recurs() {
+			test.rule.Topic, test.rule.ID, test.rule.Due = "orders", "x", start+9*hour
+			x.schedules.Add(test.rule)
+		}
+		last := x.history("id=x").Topics[0].Events[len(test.events)-1]
+		if !strings.Contains(last.Description, test.want) || (last.Type == "expired") != (last.ExpireMs == accepted.Expire) {
+			t.Errorf("got %+v, want %q", last, test.want)
+		}
+	}
 }

@@ -2990,6 +2990,7 @@ components:
         running: { type: integer, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
         unsearched: { type: integer, description: The newest records of backlogs that are too long to search completely. Absent means none }
         incomplete: { type: string, description: Why the cancellation may have missed other jobs. Repeat it later. Absent if it is complete }
+        upgrading: { type: boolean, description: The cancellation is incomplete only because a broker runs an older version }
         queues:
           type: array
           description: The jobs by the state in which they were found, for each group that has any and that the caller may describe
@@ -4173,10 +4174,12 @@ components:
         recurring: { type: boolean }
         due_ms: { type: integer, description: "The due time; the new one for a move, and the first of skipped runs" }
         previous_due_ms: { type: integer, description: The due time before a move }
+        expire_ms: { type: integer, description: "The expiry time of an accepted or expired record, while history has its acceptance" }
         offset: { type: integer, description: The offset of a delivery }
         lateness_ms: { type: integer, description: The time from due_ms to the delivery }
         run: { type: integer, description: "The number of a recurring record's delivery, from 1" }
         next_due_ms: { type: integer, description: The due time of the run that follows the skipped ones }
+        runs: { type: integer, description: The number of skipped runs. Absent if it is not known }
         why: { type: string, description: Why runs were skipped, x-extensible-enum: [too_late, paused, quota, missed] }
     QueueHistory:
       type: object
@@ -4229,6 +4232,11 @@ components:
               description: { type: string, description: The cause as a sentence }
               reason: { type: string, description: The worker's text }
         omitted_failures: { type: integer, description: The number of older failed attempts }
+        cancelled_as:
+          type: string
+          description: The state in which a cancellation found the job that it dropped
+          x-extensible-enum: [ready, retrying, blocked, running]
+        incomplete: { type: boolean, description: A limit may have cost the job failures or its outcome }
         reasons_hidden: { type: boolean, description: "The job is dead, and the caller may not read its dead letter" }
     JobChange:
       type: object

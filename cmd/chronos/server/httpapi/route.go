@@ -98,7 +98,7 @@ var routes = []route{
 	},
 	{
 		method: "GET", path: HistoryPath, query: []string{"topic", "id", "id_base64"}, reveals: true,
-		check: onQueriedTopics(acl.Read), handle: showHistory,
+		scans: true, check: onQueriedTopics(acl.Read), handle: showHistory,
 	},
 	{method: "GET", path: schedulePath, reveals: true, check: onTopic(acl.Read), handle: getSchedule},
 	{

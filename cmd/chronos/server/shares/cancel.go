@@ -117,6 +117,8 @@ type CancelResult struct {
 	Groups []GroupCancelled // those in which it has found something, sorted by ID
 	// Missed, if not nil, is why the cancellation may not have reached some backlogs or plain groups.
 	Missed error
+	// IsUpgrading means that the only cause of Missed is a broker of an older version.
+	IsUpgrading bool
 }
 
 // CancelJobs drops the jobs with a schedule ID that wait in any share group, and keeps the running
@@ -139,6 +141,7 @@ func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (r CancelResul
 		}
 	}
 	r.Missed = cmp.Or(r.Missed, missed, n.checkBacklogVersions(c.Topic))
+	r.IsUpgrading = errors.Is(r.Missed, errIgnoresBacklogs)
 	return r, err
 }
 

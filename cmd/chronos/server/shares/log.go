@@ -91,7 +91,9 @@ func (l *leaderLog) HasSchedule() bool { return l.p.Schedule() != nil }
 
 func (l *leaderLog) StoresNotes() bool { return l.p.Config().HistoryMs > 0 }
 
-func (l *leaderLog) AppendNotes(ctx context.Context, notes []dispatch.Note) error {
+func (l *leaderLog) AppendNotes(
+	ctx context.Context, notes []dispatch.Note, due <-chan struct{},
+) error {
 	all, now := make([]idhistory.Note, len(notes)), l.n.now()
 	for i, note := range notes {
 		all[i] = idhistory.Note{Offset: batch.Offset(note.Key), Time: now, Data: note.Data}
@@ -100,17 +102,17 @@ func (l *leaderLog) AppendNotes(ctx context.Context, notes []dispatch.Note) erro
 		return err
 	}
 	// Another leader may have replaced the notes in the meantime.
-	return cmp.Or(l.p.AwaitNotes(ctx), l.Check())
+	return cmp.Or(l.p.AwaitNotes(ctx, due), l.Check())
 }
 
-func (l *leaderLog) Notes(ctx context.Context, key int64) (all [][]byte, _ error) {
+func (l *leaderLog) Notes(ctx context.Context, key int64) (all [][]byte, isCut bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, notesWaitMax)
 	defer cancel()
-	notes, _, err := l.p.Notes(ctx, batch.Offset(key))
+	notes, isCut, err := l.p.Notes(ctx, batch.Offset(key))
 	for _, note := range notes {
 		all = append(all, note.Data)
 	}
-	return all, err
+	return all, isCut, err
 }
 
 func (l *leaderLog) Served(bytes, records int) { l.p.CountFetched(bytes, records) }

@@ -106,6 +106,7 @@ function lineOf(story, step) {
     previous !== undefined && `, instead of ${dateTime(previous)}`,
     step.lateness_ms !== undefined && `, delivered ${duration(step.lateness_ms)} late`,
     due !== undefined && '. ',
+    step.expire_ms !== undefined && `Expiry time ${dateTime(step.expire_ms)}. `,
     `Partition ${partition}`,
     offset !== undefined && [', ', ui.link(record, `offset ${offset}`)],
     '.',
