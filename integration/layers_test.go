@@ -23,7 +23,8 @@ var layers = map[string]int{
 	"log/compression": 0, "log/base/bufpool": 0, "log/base/exactjson": 0, "log/background": 0,
 	"log/space": 0,
 
-	"log/batch": 1, "log/journal": 1, "timer/wheel": 1, "timer/recur": 1, "timer/varint": 1, "timer/alarm": 1,
+	"log/batch": 1, "log/journal": 1, "log/shared": 1,
+	"timer/wheel": 1, "timer/recur": 1, "timer/varint": 1, "timer/alarm": 1,
 	"log": 2, "timer/entry": 2,
 
 	"timer/dues":    3,

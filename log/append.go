@@ -231,14 +231,19 @@ func (l *Log) trimZerosLocked(s *segment) error {
 // writeLocked appends stamped batches to the active segment and makes them visible to readers.
 func (l *Log) writeLocked(p []byte, end Offset) error {
 	active := l.set.Load().active()
-	put := l.writeThroughLocked
-	if l.o.Buffers != nil {
+	put, isShared := l.writeThroughLocked, l.sharesAppendsLocked()
+	if isShared {
+		put = l.copyLocked
+	} else if l.o.Buffers != nil {
 		put = l.bufferLocked
 	}
 	if err := put(active, p); err != nil {
 		return err
 	}
 	pos := active.size.Load()
+	if isShared {
+		l.awaitSharingLocked(active, int64(len(p)), end)
+	}
 	for rest := p; len(rest) > 0; {
 		b := batch.Batch(rest[:batch.Batch(rest).Length()])
 		if err := active.observeLocked(b, pos, l.mu.indexBytes); err != nil {

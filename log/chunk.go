@@ -6,6 +6,7 @@ import (
 	"sort"
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -200,11 +201,7 @@ func (s *segment) readWritten(p []byte, pos int64) (int, error) {
 	if n := s.copyFromWindows(p, pos); n > 0 {
 		return n, nil
 	}
-	f, err := s.file()
-	if err != nil {
-		return 0, err
-	}
-	return f.ReadAt(p, pos)
+	return s.readFiles(p, pos, shared.Cached)
 }
 
 // readPiece reads from one chunk, or from the file up to the first chunk.

@@ -24,7 +24,10 @@ type commitPart struct {
 	pinned      []*chunk        // chunks that the entries' payloads point into
 	bytes       int64
 	direct      bool // the bytes go to the segment; the journal gets a reference
+	mayShare    bool // the log's appends are suited to shared files
+	isShared    bool // the bytes are in shared files; the journal gets references
 	partial     bool // more bytes remain for another commit
+	hasRest     bool // those bytes are on the other side of a shared range's boundary
 	inJournal   bool // the entries are durable in the journal
 }
 
@@ -42,9 +45,11 @@ func (p partLimits) segments(name string) int {
 // beginCommit collects the unflushed bytes of the log, up to upTo if that is not nil. It returns
 // nil if there are none. Otherwise it returns with l.committing held, and the caller must end the
 // part with finish, postpone or abandon.
-func (l *Log) beginCommit(upTo *endPosition, limits partLimits) (*commitPart, error) {
+func (l *Log) beginCommit(
+	by *CommitParticipant, upTo *endPosition, limits partLimits,
+) (*commitPart, error) {
 	l.committing.Lock()
-	p, err := l.takePart(upTo, limits)
+	p, err := l.takePart(by, upTo, limits)
 	if p == nil {
 		l.committing.Unlock()
 		return nil, err
@@ -55,13 +60,15 @@ func (l *Log) beginCommit(upTo *endPosition, limits partLimits) (*commitPart, er
 	return p, nil
 }
 
-func (l *Log) takePart(upTo *endPosition, limits partLimits) (*commitPart, error) {
+func (l *Log) takePart(
+	by *CommitParticipant, upTo *endPosition, limits partLimits,
+) (*commitPart, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.writableLocked(); err != nil {
 		return nil, err
 	}
-	p := &commitPart{log: l, from: l.committing.at, to: l.endPositionLocked().position}
+	p := &commitPart{log: l, participant: by, from: l.committing.at, to: l.endPositionLocked().position}
 	if upTo != nil && upTo.truncations == l.truncations.Load() && upTo.offset < p.to.offset {
 		p.to = upTo.position
 	}
@@ -70,6 +77,13 @@ func (l *Log) takePart(upTo *endPosition, limits partLimits) (*commitPart, error
 	}
 	if l.mu.syncedTo.offset > p.from.offset {
 		p.from = l.mu.syncedTo
+	}
+	p.limitByRunsLocked(limits.segments(l.o.Name) / 2)
+	if p.isShared {
+		return p, nil
+	}
+	if p.to.offset <= l.FlushedEnd() {
+		return nil, nil // Only a shared write is missing, and its end requests another commit.
 	}
 	if p.to.offset <= p.from.offset {
 		// A write-back has already made the bytes durable. An empty journal entry is enough to record
@@ -80,7 +94,8 @@ func (l *Log) takePart(upTo *endPosition, limits partLimits) (*commitPart, error
 		return p, nil
 	}
 	p.collectLocked(limits.segments(l.o.Name))
-	p.direct = p.bytes >= limits.directBytes
+	l.notePartLocked(p.bytes)
+	p.direct = p.direct || p.bytes >= limits.directBytes
 	if p.direct {
 		if err := l.sealChunkLocked(); err != nil {
 			p.unpin()
@@ -138,18 +153,8 @@ func (p *commitPart) collectLocked(limit int) {
 		}
 		e := p.entry(s.base, first, end)
 		e.Position, e.Length = lo, uint32(hi-lo)
-		list := s.chunks()
-		for k := chunkAt(list, lo); lo < hi; k++ {
-			c, to := list[k], hi
-			if k+1 < len(list) {
-				to = min(hi, list[k+1].from)
-			}
-			c.refs.Add(1) // safe: the segment holds a reference to every dirty chunk
-			p.pinned = append(p.pinned, c)
-			e.Payload = append(e.Payload, c.bytes(lo, to))
-			p.bytes += to - lo
-			lo = to
-		}
+		e.Payload, p.pinned = s.pinDirty(nil, p.pinned, lo, hi)
+		p.bytes += hi - lo
 		p.entries = append(p.entries, e)
 		if len(p.entries) >= limit && s.base != p.to.segment {
 			p.to, p.partial = position{offset: Offset(s.end.Load()), segment: s.base, pos: s.size.Load()},
@@ -159,6 +164,21 @@ func (p *commitPart) collectLocked(limit int) {
 	}
 }
 
+// pinDirty appends the bytes [lo, hi) of the segment to pieces, and their pinned chunks to pinned.
+// The caller holds Log.mu, and the bytes have not been written back.
+func (s *segment) pinDirty(pieces [][]byte, pinned []*chunk, lo, hi int64) ([][]byte, []*chunk) {
+	list := s.chunks()
+	for k := chunkAt(list, lo); lo < hi; k++ {
+		c, to := list[k], hi
+		if k+1 < len(list) {
+			to = min(hi, list[k+1].from)
+		}
+		c.refs.Add(1) // safe: the segment holds a reference to every dirty chunk
+		pieces, pinned, lo = append(pieces, c.bytes(lo, to)), append(pinned, c), to
+	}
+	return pieces, pinned
+}
+
 // entryBytes returns the size of the part's entries in a journal record.
 func (p *commitPart) entryBytes() int {
 	sum := 0
@@ -166,6 +186,8 @@ func (p *commitPart) entryBytes() int {
 		n := 0
 		if e.Kind == journal.Inline {
 			n = int(e.Length)
+		} else if e.Kind == journal.Shared {
+			n = journal.PlaceBytes
 		}
 		sum += journal.EntryBytes(e.Log, n)
 	}

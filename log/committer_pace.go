@@ -26,6 +26,7 @@ func (c *Committer) commitPaced(p *pacer) bool {
 		return true
 	}
 	if !c.isDirty() {
+		c.endDeferral()
 		return true
 	}
 	if wait := p.admit(machineTime()); wait > 0 && !c.sleepOn(clock.Real(), wait) {
@@ -54,4 +55,24 @@ func (c *Committer) isDirty() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.mu.queue) > 0
+}
+
+// endDeferral lets the next DirtySoon start another timer. The logs of the earlier calls may all be
+// waiting for a shared write, so that no commit follows.
+func (c *Committer) endDeferral() {
+	c.mu.Lock()
+	c.endDeferralLocked()
+	isDirty := len(c.mu.queue) > 0
+	c.mu.Unlock()
+	if isDirty {
+		c.Wake()
+	}
+}
+
+func (c *Committer) endDeferralLocked() {
+	if c.mu.deferral != nil {
+		c.mu.deferral.Stop()
+		c.mu.deferral = nil
+		c.o.Sharing.wakeWriter() // The timer would have done that.
+	}
 }

@@ -3,7 +3,7 @@ package log
 import (
 	"errors"
 	"fmt"
-	"math"
+	"slices"
 	"time"
 )
 
@@ -34,8 +34,11 @@ func (c *Committer) handleShortage(err error) {
 
 // resumeAfterShortage ends a shortage, if there is one and all dirty data can be written back.
 func (c *Committer) resumeAfterShortage() {
-	if c.o.Buffers.shortageErr() != nil &&
-		c.writeBackLogs(c.dirtiestLogs(math.MaxInt64), writeBackGoal{}) && c.failure() == nil {
+	if c.o.Buffers.shortageErr() == nil {
+		return
+	}
+	dirty := slices.DeleteFunc(c.logs(), func(l *Log) bool { return l.dirtyBytes.Load() == 0 })
+	if c.writeBackLogs(dirty, writeBackGoal{}) && c.failure() == nil {
 		c.o.Buffers.resumeAppends()
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -81,7 +82,7 @@ func (c *compactor) swap(w *cleanedSegment, run segmentRun) error {
 		if err := s.retire(); err != nil {
 			return l.fail(err)
 		}
-		for _, path := range []string{s.index.path, s.times.path, s.path} {
+		for _, path := range s.paths() {
 			originals = append(originals, d.fs.PathBase(path))
 		}
 	}
@@ -110,6 +111,7 @@ func (s *segment) retire() error {
 	if _, err := s.file(); err != nil {
 		return err
 	}
+	s.extents.Load().Retire()
 	s.repair.Lock() // a concurrent index rebuild would overwrite the new segment's index
 	defer s.repair.Unlock()
 	s.index.replaced.Store(true)
@@ -177,7 +179,7 @@ func (d *swapDir) finish(name swapName, files []string) error {
 
 // replaces reports whether file belongs to a segment that the swap supersedes.
 func (s swapName) replaces(file string) bool {
-	for _, suffix := range []string{logSuffix, indexSuffix, timesSuffix} {
+	for _, suffix := range []string{logSuffix, indexSuffix, timesSuffix, shared.MapSuffix} {
 		if stem, ok := strings.CutSuffix(file, suffix); ok {
 			base, ok := parseSegmentName(stem + logSuffix)
 			return ok && base >= s.base && base < s.end

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -28,7 +29,9 @@ func isLogFile(name string) bool {
 	case recoveryPointName, epochsName, unreplayedName, compactionName:
 		return true
 	}
-	suffixes := []string{logSuffix, indexSuffix, timesSuffix, cleanedSuffix, swapSuffix, ".tmp"}
+	suffixes := []string{
+		logSuffix, indexSuffix, timesSuffix, shared.MapSuffix, cleanedSuffix, swapSuffix, ".tmp",
+	}
 	return slices.ContainsFunc(suffixes, func(s string) bool { return strings.HasSuffix(name, s) })
 }
 

@@ -18,9 +18,11 @@ const (
 	formatPrefix = "chronosdb "
 	// formatVersion is the newest data directory format that this program supports. It is increased
 	// when an older release could misread data that a newer release writes.
-	formatVersion = 5
-	// singleNodeText and brokerText are the two contents of the FORMAT file that this program writes.
-	// A single node uses nothing from version 5. It records version 4, so that it can be downgraded.
+	formatVersion = 6
+	// These are the contents of the FORMAT file that this program writes. A directory records the lowest
+	// version that it needs, so that it can be downgraded: 4 for a single node, 5 for a broker, and 6
+	// for either once it has had a shared file.
+	sharedText     = formatPrefix + "6\n"
 	singleNodeText = formatPrefix + "4\n"
 	brokerText     = BrokerFormat + "\n"
 	// BrokerFormat is the line in the FORMAT file of a broker in a cluster, without its newline.
@@ -53,10 +55,14 @@ func OpenDir(fs vfs.FS, dir string, now time.Time) (*Dir, error) {
 // Close unlocks the directory.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// MarkCluster raises the directory's format version to BrokerFormat. It must be called before any
-// cluster data is written.
+// MarkCluster raises the directory's format version to at least BrokerFormat. It must be called
+// before any cluster data is written.
 func MarkCluster(fs vfs.FS, dir string) error {
-	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(brokerText))
+	path := fs.PathJoin(dir, formatName)
+	if p, err := fs.ReadFile(path); string(p) == sharedText || err != nil && !isNotExist(err) {
+		return err
+	}
+	return fs.WriteFileAtomic(path, []byte(brokerText))
 }
 
 // makeDir durably creates dir and its missing parents.
@@ -79,7 +85,7 @@ func makeDir(fs vfs.FS, dir string) error {
 }
 
 // checkFormat validates the format version. It writes version 4 (singleNodeText) if the directory
-// is new or has a version below 4. Only MarkCluster writes version 5.
+// is new or has a version below 4. It keeps versions 5 and 6.
 func checkFormat(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, formatName)
 	p, err := fs.ReadFile(path)
@@ -90,7 +96,7 @@ func checkFormat(fs vfs.FS, dir string) error {
 		return err
 	}
 	err = validateFormat(path, p)
-	if err != nil || string(p) == singleNodeText || string(p) == brokerText {
+	if err != nil || slices.Contains([]string{singleNodeText, brokerText, sharedText}, string(p)) {
 		return err
 	}
 	// Data in an older format needs no conversion. Raise the version, so that the older release cannot

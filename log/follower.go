@@ -222,5 +222,6 @@ func (l *Log) replaceSegmentsLocked(s *segment, at recoveryPoint) (old []*segmen
 	l.flushed.Store(int64(at.offset))
 	l.mu.sealedAt, l.mu.syncedTo, l.committing.at = at, at.position(), at.position()
 	l.mu.dirty = nil
+	l.dropRunsLocked()
 	return old
 }

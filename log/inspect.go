@@ -111,6 +111,9 @@ func openInspectedSegment(fs vfs.FS, path string) (*segment, *inspectedFile, err
 		return nil, nil, err
 	}
 	s := newSegment(fs, fs.PathDir(path), base)
+	if _, err := fs.Stat(s.mapPath()); !isNotExist(err) && fs.PathBase(path) == fs.PathBase(s.path) {
+		s.ensureExtents(nil)
+	}
 	s.path = path
 	s.open.file = f
 	s.size.Store(f.size)

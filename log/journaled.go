@@ -118,6 +118,7 @@ func (l *Log) beginWriteBack(goal writeBackGoal) (_ *writeBack, err error) {
 	switch {
 	case goal.maySpill:
 		isDone, err = l.spillLocked()
+		isDone = isDone || l.awaitedBytes.Load() > 0 // A write-back would write those bytes twice.
 	case goal.upTo > 0: // finish may still have to sync the recovery state
 		isDone = !l.needsWriteBack(goal.upTo)
 	}

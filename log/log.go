@@ -28,7 +28,9 @@ type Log struct {
 	start      atomic.Int64                  // stored under flushing
 	recovery   atomic.Pointer[recoveryPoint] // stored under flushing
 	dirtyBytes atomic.Int64                  // memory of the chunks that await write-back
-	lastBlock  atomic.Pointer[lastBlock]     // stored under flushing; may be nil or outdated
+	// awaitedBytes is the size of the appends that wait for a shared file; stored under mu.
+	awaitedBytes atomic.Int64
+	lastBlock    atomic.Pointer[lastBlock] // stored under flushing; may be nil or outdated
 	// lastBlockFails is set if the last append failed because the segment's last block was unreadable.
 	lastBlockFails atomic.Bool
 	flushed        atomic.Int64               // lowered only by Truncate and Reset
@@ -82,6 +84,7 @@ type Log struct {
 		syncedTo     position      // the segment files are durable up to here
 		journaled    journalUsage  // the log's entries in the commit journal
 		inJournalTo  endPosition   // end of the last commit that was copied into the journal
+		sharing      logSharing    // the appends on their way to shared files
 		epochsDirty  bool          // the epochs file is stale; see Options.EpochsWithBatches
 		rewrites     int64         // see Rewrites
 		instance     string        // identifies this Open in Frozen.Generation; set on first use
@@ -176,6 +179,7 @@ func (l *Log) Close() error {
 		return ErrClosed
 	}
 	l.mu.closed = true
+	l.dropRunsLocked()
 	l.mu.detached = safe && !l.mu.journaled.needs(l.mu.journaled.newest)
 	l.trimActiveLocked(err)
 	for _, s := range l.set.Load().list {

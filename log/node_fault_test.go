@@ -295,7 +295,7 @@ func TestKillBeforeJournalRecord(t *testing.T) {
 	var p *commitPart
 	var err error
 	lockorder.Detached(func() { // the commit never ends, and keeps its lock
-		p, err = n.logs[0].beginCommit(nil, partLimits{directBytes: 1, recordBytes: 1 << 20})
+		p, err = n.logs[0].beginCommit(nil, nil, partLimits{directBytes: 1, recordBytes: 1 << 20})
 	})
 	if err != nil {
 		t.Fatal(err)

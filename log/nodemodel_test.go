@@ -75,12 +75,19 @@ type nodeModel struct {
 	crashed   *vfs.Crash // set when OnSync has cut the power
 	killed    bool       // set when the process has died
 	scarce    bool       // disk space or file descriptors are limited
+
+	shares  bool         // the logs use shared files; see sharing_model_test.go
+	writing *sharedWrite // a shared write that has begun, or nil
+	isCalm  bool         // the disk does not count as busy
+	isIdle  bool         // everything is due to be unshared
 }
 
 // errKilled is returned by every file operation of a killed process.
 var errKilled = errors.New("killed")
 
-func runNode(t *testing.T, seed uint64) {
+func runNode(t *testing.T, seed uint64) { runNodeWith(t, seed, false) }
+
+func runNodeWith(t *testing.T, seed uint64, shares bool) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	m := &nodeModel{
 		t: t, rng: rng, seed: seed, disk: vfs.NewCrash(seed),
@@ -88,6 +95,9 @@ func runNode(t *testing.T, seed uint64) {
 	}
 	m.fileBytes = alignUp(int64(16<<10 + rng.IntN(200<<10)))
 	m.o = CommitterOptions{Mode: Mode(rng.IntN(2)), Manual: true, DirectBytes: int64(1 + rng.IntN(30_000))}
+	if m.shares = shares; shares {
+		m.o.Mode = Batch
+	}
 	for i := range 1 + rng.IntN(4) {
 		m.logs = append(m.logs, &nodeLog{name: fmt.Sprintf("topics/p%d", i), cut: -1})
 	}
@@ -108,10 +118,15 @@ func runNode(t *testing.T, seed uint64) {
 		if t.Failed() {
 			return
 		}
-		m.step()
+		if m.step(); shares && rng.IntN(3) == 0 {
+			m.stepSharing()
+		}
 	}
 	m.reopen()
 	m.restartIfDown()
+	if shares && !t.Failed() {
+		m.checkNothingLeaks()
+	}
 }
 
 func (m *nodeModel) fail(format string, args ...any) {
@@ -306,6 +321,9 @@ func (m *nodeModel) append(n *nodeLog) {
 }
 
 func (m *nodeModel) commit() {
+	if m.writing != nil && m.o.Sharing.queued.Load() >= sharedWriteBytesMin {
+		m.finishWrite() // The commit would start another write, and wait for this one.
+	}
 	m.trace("commit")
 	_, err := m.c.CommitOnce()
 	m.failed("commit", err)
@@ -348,6 +366,7 @@ func (m *nodeModel) reopen() {
 	if m.scarce {
 		m.toggleShortage()
 	}
+	m.finishWrite()
 	m.trace("close and open")
 	for _, n := range m.logs {
 		if m.crashed != nil || m.killed {
@@ -408,10 +427,13 @@ func (m *nodeModel) open() {
 	if m.journal == nil {
 		m.o.Buffers = nil
 	}
+	if m.shares && m.failed("open shared files", m.openSharing(fs)) {
+		return
+	}
 	for _, n := range m.logs {
 		o := Options{
 			FS: fs, Journal: m.journal, Name: n.name, Buffers: m.buffers, SegmentBytes: m.segment,
-			IndexIntervalBytes: 300,
+			IndexIntervalBytes: 300, Sharing: m.o.Sharing,
 		}
 		if m.journal == nil {
 			o.Buffers = nil
@@ -420,6 +442,7 @@ func (m *nodeModel) open() {
 		if m.failed("open "+n.name, err) {
 			return
 		}
+		n.log.AllowSharing(true)
 		m.opened(n)
 		if m.t.Failed() {
 			return

@@ -57,6 +57,9 @@ type Options struct {
 	// the segments. Open replays the log's entries from it. Without Buffers, it is used only for that
 	// replay.
 	Journal *journal.Journal
+	// Sharing lets a busy disk store appends in shared files; see Log.AllowSharing. Every log that may
+	// have such data needs it while a Committer collects those files. It may be nil.
+	Sharing *Sharing
 	// Name is the log's name in the journal: its path in the data directory.
 	Name string
 

@@ -157,6 +157,9 @@ func (s Stored) overwrite(t *storedSegment, at boundary, patch []byte) error {
 		}
 		err = errors.Join(err, f.Close())
 	}
+	if err == nil {
+		err = t.extents.Load().Repair(patch, at.pos)
+	}
 	if err != nil {
 		return fmt.Errorf("repair segment %s at byte %d: %w", t.path, at.pos, err)
 	}

@@ -14,6 +14,9 @@ import (
 
 // finish makes the recovered data and state durable, and publishes them.
 func (r *recovery) finish() error {
+	if err := r.cutExtents(); err != nil {
+		return err
+	}
 	if err := r.makeDurable(); err != nil {
 		return err
 	}

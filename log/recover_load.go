@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/shared"
 )
 
 // This file is the first stage of recovery. The recovery state is the content of the recovery-point
@@ -84,6 +86,9 @@ func (r *recovery) findSegments(names []string) {
 			_, exists := slices.BinarySearch(names, r.l.o.FS.PathBase(t.path))
 			t.mu.loaded = !exists // An index without a file is known to be empty.
 		}
+		if _, exists := slices.BinarySearch(names, r.l.o.FS.PathBase(s.mapPath())); exists {
+			s.ensureExtents(r.l.o.Sharing)
+		}
 		r.segments = append(r.segments, s)
 	}
 	slices.SortFunc(r.segments, func(a, b *segment) int { return cmp.Compare(a.base, b.base) })
@@ -116,7 +121,7 @@ func (r *recovery) loadCompaction() error {
 }
 
 // removeStrays deletes the files that a crash can leave: temporary files of atomic writes, and
-// indexes of deleted segments.
+// indexes and extent maps of deleted segments.
 func (r *recovery) removeStrays(names []string) error {
 	has := map[string]bool{}
 	for _, s := range r.segments {
@@ -124,7 +129,7 @@ func (r *recovery) removeStrays(names []string) error {
 	}
 	for _, name := range names {
 		stray := strings.HasSuffix(name, ".tmp")
-		for _, suffix := range []string{indexSuffix, timesSuffix} {
+		for _, suffix := range []string{indexSuffix, timesSuffix, shared.MapSuffix} {
 			if stem, ok := strings.CutSuffix(name, suffix); ok && !has[stem+logSuffix] {
 				_, stray = parseSegmentName(stem + logSuffix)
 			}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/shared"
 )
 
 // This file replays the commit journal into a log's segments. The commit journal is the write-ahead
@@ -86,6 +87,7 @@ func (r *recovery) syncStateBeforeRecycle() error {
 func (r *recovery) replayJournal() error {
 	p := &replay{
 		r: r, flushed: r.state.flushed, wrote: map[Offset]*segment{}, lengths: map[Offset]int64{},
+		extents: map[Offset][]shared.Extent{},
 	}
 	if !r.hasState {
 		if err := p.lookAhead(); err != nil || len(r.segments) == 0 {
@@ -138,6 +140,8 @@ type replay struct {
 	// concurrently with the journal write, and may not have completed.
 	refs  []journal.Entry
 	wrote map[Offset]*segment // segments that need a sync, by base offset
+	// extents holds the ranges that the entries place in shared files, by the segment's base offset.
+	extents map[Offset][]shared.Extent
 	// newest is the last entry seen. lengths has the final length of each segment that the entries
 	// show to be sealed, by base offset.
 	newest  journal.Entry
@@ -200,7 +204,11 @@ func (p *replay) apply(seq journal.Sequence, e journal.Entry) error {
 	if p.isApplied(e) {
 		return nil
 	}
-	if err := p.write(e); err != nil {
+	put := p.write
+	if e.Kind == journal.Shared {
+		put = p.place
+	}
+	if err := put(e); err != nil {
 		return err
 	}
 	p.flushedTo(Offset(e.End))
@@ -324,6 +332,9 @@ func (p *replay) isIntact(e journal.Entry) (bool, error) {
 
 // sync makes the replayed data and the segments' directory entries durable.
 func (p *replay) sync() error {
+	if err := p.restoreExtents(); err != nil {
+		return err
+	}
 	if err := p.trimSealed(); err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -42,6 +43,11 @@ func (l *Log) BatchesInBackground(from, to Offset, fn func(b batch.Batch) error)
 // readInBackground reads an aligned range of a segment's file with direct I/O, and returns the
 // number of bytes read. A read that reaches the end of the file fails, so only that number matters.
 func (l *Log) readInBackground(s *segment, p []byte, pos int64) (n int64) {
+	if found, err := s.extents.Load().Find(pos, pos+int64(len(p))); err != nil || len(found) > 0 {
+		// The page cache serves the neighbors of these bytes to the readers of other logs.
+		got, _ := s.readFiles(p, pos, shared.Cached)
+		return int64(got)
+	}
 	f, err := s.file()
 	if err != nil {
 		return 0

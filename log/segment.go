@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -44,6 +45,10 @@ type segment struct {
 	index *table // base offset of a batch -> its position
 	times *table // greatest timestamp before a batch -> its offset minus base
 
+	// extents lists the ranges that are in shared files. It is nil if there never were any, and is
+	// stored under Log.mu.
+	extents atomic.Pointer[shared.Map]
+
 	hint      atomic.Pointer[boundary] // where the last read ended; checked before use
 	chunkList atomic.Pointer[[]*chunk] // bytes in memory, by position; nil if there are none
 	ahead     atomic.Pointer[Buffers]  // holds the segment's windows; nil if it never had any
@@ -72,6 +77,7 @@ type segment struct {
 		chunk     *chunk // receives the next append; nil if a new chunk is needed
 		reserved  int64  // position up to which disk space is preallocated
 		step      int64  // size of the last preallocation
+		sharedTo  int64  // end of the last append that went to a shared file, or 0
 	}
 }
 
@@ -126,6 +132,7 @@ func (s *segment) release() {
 	}
 	s.dropChunks()
 	s.dropWindows(0, math.MaxInt64)
+	s.extents.Load().Release()
 	s.open.Lock()
 	defer s.open.Unlock()
 	if s.open.file != nil {
@@ -159,7 +166,7 @@ func (s *segment) file() (vfs.LogFile, error) {
 
 // corrupt returns a CorruptError for position pos of the segment file.
 func (s *segment) corrupt(pos int64, err error) error {
-	return &CorruptError{File: s.path, Position: pos, Err: err}
+	return &CorruptError{File: s.path, Position: pos, Err: s.extents.Load().Explain(pos, err)}
 }
 
 // mayHaveGaps reports whether compaction may have left gaps or empty batches in the segment.
@@ -191,7 +198,7 @@ func (s *segment) close() {
 	s.release()
 }
 
-// removeFiles deletes the segment's three files. Readers that have the segment pinned and open can
+// removeFiles deletes the segment's files. Readers that have the segment pinned and open can
 // continue.
 func (s *segment) removeFiles() error {
 	s.open.Lock()
@@ -199,14 +206,23 @@ func (s *segment) removeFiles() error {
 	s.open.Unlock()
 	s.index.removed.Store(true)
 	s.times.removed.Store(true)
+	s.extents.Load().Retire()
 	// Remove the .log file last. As long as it exists, recovery finds the segment and removes all
-	// three files.
-	for _, path := range []string{s.index.path, s.times.path, s.path} {
+	// its files.
+	for _, path := range s.paths() {
 		if err := s.fs.Remove(path); err != nil && !isNotExist(err) {
 			return fmt.Errorf("remove %s: %w", path, err)
 		}
 	}
 	return nil
+}
+
+// paths returns the paths of the segment's files. The .log file is the last.
+func (s *segment) paths() []string {
+	if s.extents.Load() == nil {
+		return []string{s.index.path, s.times.path, s.path}
+	}
+	return []string{s.index.path, s.times.path, s.mapPath(), s.path}
 }
 
 // errRemoved returns the error for reading a file that retention or a truncation has deleted.

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -134,6 +136,9 @@ func (s Stored) findInDir(from Offset) (*storedSegment, error) {
 		return nil, io.EOF
 	}
 	t.segment = newSegment(s.fs, s.dir, base)
+	if slices.Contains(names, s.fs.PathBase(t.mapPath())) {
+		t.ensureExtents(nil)
+	}
 	compacted, _, err := loadCompaction(s.fs, s.dir)
 	if err != nil {
 		return nil, err
@@ -171,13 +176,16 @@ func (t *storedSegment) read(pos, n int64) (p []byte, err error) {
 
 // readDisk returns n bytes at a position, or fewer if the file ends.
 func (t *storedSegment) readDisk(pos, n int64) ([]byte, error) {
-	p := make([]byte, 0, n)
+	p, length := make([]byte, n), 0
 	err := t.limiter.Do(int(n), func(from, to int) error {
-		piece, err := t.disk.Read(pos+int64(from), int64(to-from))
-		p = append(p, piece...)
+		got, err := t.extents.Load().ReadAt(t.disk, p[from:to], pos+int64(from), shared.Uncached)
+		length += got
 		return err
 	})
-	return p, err
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return p[:length], err
 }
 
 // batchAt reads and validates the batch at boundary at.

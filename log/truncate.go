@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -52,6 +53,9 @@ func (l *Log) Truncate(to Offset) error {
 	if _, err := l.flushLocked(flushOptions{}); err != nil {
 		return err
 	}
+	if files.extents, err = files.segment.extents.Load().PrepareCut(cut.pos); err != nil {
+		return fmt.Errorf("truncate log %s: %w", l.dir, wrapMapError(err))
+	}
 	// New records will reuse these offsets, and must not count as compacted.
 	clean := l.swapping.state
 	clean.cleanTo = min(clean.cleanTo, cut.offset)
@@ -77,6 +81,7 @@ type truncationFiles struct {
 	segment *segment // contains the truncation point; pinned
 	file    vfs.LogFile
 	dir     *swapDir
+	extents *shared.Replacement // the segment's map without the removed bytes; may be nil
 }
 
 // openForTruncation opens the log's directory and the segment that contains cut, the truncation
@@ -103,6 +108,7 @@ func (l *Log) openForTruncation(cut recoveryPoint) (*truncationFiles, error) {
 }
 
 func (files *truncationFiles) close() {
+	files.extents.Abandon()
 	files.dir.close()
 	files.segment.release()
 }
@@ -160,6 +166,7 @@ func (l *Log) truncateLocked(files *truncationFiles, cut recoveryPoint) error {
 	s.size.Store(cut.pos)
 	s.end.Store(int64(noOffset))
 	s.dropChunks()
+	l.dropRunsLocked()
 	l.mu.sealedAt = cut
 	if l.committing.at.offset >= cut.offset { // if equal, it may be the start of a removed segment
 		l.committing.at = cut.position()
@@ -177,7 +184,7 @@ func (l *Log) truncateLocked(files *truncationFiles, cut recoveryPoint) error {
 	if err := files.file.SyncData(); err != nil {
 		return fmt.Errorf("fdatasync segment %s: %w", s.path, err)
 	}
-	if err := files.dir.sync(); err != nil {
+	if err := s.cutExtentsLocked(files.extents, cut.pos, files.dir); err != nil {
 		return err
 	}
 	l.dropDirtyLocked(s)
@@ -230,7 +237,7 @@ func (l *Log) resumeLocked(s *segment, p recoveryPoint) {
 	s.maxKnown.Store(true)
 	s.tail.firstTime = p.firstTime
 	s.tail.zeroTail = false
-	s.tail.chunk, s.tail.reserved, s.tail.step = nil, 0, 0
+	s.tail.chunk, s.tail.reserved, s.tail.step, s.tail.sharedTo = nil, 0, 0, 0
 	// Force an index entry for the next batch, wherever the last entry is. An extra entry is harmless.
 	s.tail.indexed = p.pos - l.o.IndexIntervalBytes
 	if p.pos == 0 {

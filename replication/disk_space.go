@@ -42,7 +42,8 @@ func (m *Manager) openReserve(fsys vfs.FS) (err error) {
 func shareOf(path string, category pebblevfs.DiskWriteCategory, canPreallocate bool) space.Share {
 	top, _, _ := strings.Cut(path, "/")
 	switch {
-	case strings.Contains(path, "/"+datadir.Sorted+"/"), top == datadir.Journal && canPreallocate:
+	case strings.Contains(path, "/"+datadir.Sorted+"/"), top == datadir.Journal && canPreallocate,
+		top == datadir.Shared:
 		return space.ShareNone
 	case category == "pebble-compaction", strings.HasSuffix(path, ".cleaned"):
 		return space.ShareHalf

@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const (
@@ -64,6 +65,17 @@ func (m *Manager) openJournal() error {
 	m.buffers, err = log.NewBuffers(log.BuffersOptions{
 		Background: m.background, Reserve: m.reserve,
 		CacheBytesMax: m.o.CacheBytes, CacheRoom: m.o.CacheRoom,
+	})
+	return err
+}
+
+// openSharing opens the node's shared files. A broker writes them only at a feature level at
+// which it can no longer be rolled back.
+func (m *Manager) openSharing() (err error) {
+	m.sharing, err = log.OpenSharing(log.SharingOptions{
+		FS: m.o.FS, DataDir: m.o.DataDir, LogsDir: m.o.FS.PathJoin(m.o.DataDir, datadir.Topics),
+		Reserve: m.reserve, Logger: m.o.Logger, Manual: m.o.Manual, Tuning: m.o.Sharing,
+		IsAllowed: func() bool { return m.requireLevel(metadata.Release040Level) == nil },
 	})
 	return err
 }

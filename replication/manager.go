@@ -42,7 +42,8 @@ type Manager struct {
 	store         *metadata.Store
 	index         *index.Pebble
 	journal       *journal.Journal // nil in periodic mode
-	buffers       *log.Buffers     // nil in periodic mode
+	sharing       *log.Sharing
+	buffers       *log.Buffers // nil in periodic mode
 	background    *background.Limiter
 	committer     *log.Committer
 	node          *partition.Node

@@ -37,6 +37,8 @@ type Options struct {
 	// JournalBytes is the total size of the commit journal's files; default 256 MiB. Periodic mode
 	// uses no journal.
 	JournalBytes int64
+	// Sharing lets tests reach the shared files with little data.
+	Sharing log.SharingTuning
 	// DiskReserve is the size of the node's space.Reserve, or DiskReserveAuto. The default, 0, keeps
 	// none, so that a full disk stops all writes.
 	DiskReserve int64

@@ -115,9 +115,16 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	if err := m.openJournal(); err != nil {
 		return err
 	}
+	if err := m.openSharing(); err != nil {
+		return err
+	}
+	if err := m.makeTopicsDir(); err != nil {
+		return err
+	}
 	m.committer = log.NewCommitter(log.CommitterOptions{
 		Mode: m.o.FsyncMode, Interval: m.o.FsyncInterval, Clock: m.o.Clock,
 		Manual: m.o.Manual, OnFailure: m.fail, Journal: m.journal, Buffers: m.buffers,
+		Sharing: m.sharing,
 	})
 	m.keeper = newHousekeeper(m)
 	m.cleaner = newCleaner(m)
@@ -128,9 +135,6 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	m.reopener = newReopener(m)
 	m.node = m.newPartitionNode()
 	m.incoming = m.newIntakeDisk()
-	if err := m.makeTopicsDir(); err != nil {
-		return err
-	}
 	if m.broker != nil {
 		err = m.broker.Open(m.node, m.store, &host{m, map[metadata.TopicID]bool{}}, m.cleanShutdown)
 	} else {
@@ -204,7 +208,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
 		Validator: validator.New(m.o.Clock), Recoveries: timer.NewRecoveries(m.o.OpenCatchUpMax),
 		Alarms: alarm.NewSet(m.guard), Schedules: timer.NewResources(m.o.ScheduleLimits),
-		Background: m.background, Reserve: m.reserve,
+		Background: m.background, Reserve: m.reserve, Sharing: m.sharing,
 		OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
 		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,

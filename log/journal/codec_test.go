@@ -132,7 +132,7 @@ func TestEntryCodec(t *testing.T) {
 				t.Fatalf("the first %d of %d bytes: %v", n, len(p), err)
 			}
 		}
-		for _, kind := range []byte{0, 3, 255} {
+		for _, kind := range []byte{0, 4, 255} {
 			p[0] = kind
 			if _, _, err := decodeEntry(p); !errors.Is(err, errEntry) {
 				t.Errorf("kind %d: %v", kind, err)

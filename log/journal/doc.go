@@ -12,7 +12,7 @@
 //   - A commit record is the result of one [Journal.Commit]: entries of several logs under one
 //     checksum.
 //   - An entry either holds a log's bytes ([Inline]) or identifies batches that were written
-//     directly to the segment ([Ref]).
+//     directly to the segment ([Ref]) or to a shared file ([Shared]).
 //   - The sequence numbers the commit records without gaps, across files and restarts.
 //   - A record is released once its entries are durable in their segments. It is then no longer
 //     needed.

@@ -16,6 +16,8 @@ const (
 	recordHeaderBytes = 40
 	// entryHeaderBytes is the size of the header before an entry's log name and payload.
 	entryHeaderBytes = 1 + 2 + 4*8 + 4 + 4
+	// PlaceBytes is the size of the place that a Shared entry has instead of a payload.
+	PlaceBytes = 8 + 4 + 4
 )
 
 // recordHeader is the header of a commit record.
@@ -90,7 +92,15 @@ const (
 	// Ref entries refer to bytes that were written directly to the segment, in parallel with the
 	// record.
 	Ref
+	// Shared entries refer to bytes in a shared file, which were durable before the record was written.
+	Shared
 )
+
+// Place is where the bytes of a Shared entry are. Package log/shared defines the fields.
+type Place struct {
+	File        uint64
+	At, Padding uint32
+}
 
 // Entry is the part of a commit that belongs to one segment of one log.
 type Entry struct {
@@ -107,6 +117,8 @@ type Entry struct {
 	Length uint32
 	// Digest identifies the batches of a Ref entry. Package log computes it.
 	Digest uint32
+	// Place locates the data of a Shared entry.
+	Place Place
 	// Payload holds the data of an inline entry as consecutive chunks.
 	Payload [][]byte
 }
@@ -114,6 +126,9 @@ type Entry struct {
 // encodedBytes returns the size of the entry in a record.
 func (e *Entry) encodedBytes() int {
 	n := entryHeaderBytes + len(e.Log)
+	if e.Kind == Shared {
+		n += PlaceBytes
+	}
 	for _, chunk := range e.Payload {
 		n += len(chunk)
 	}
@@ -123,12 +138,12 @@ func (e *Entry) encodedBytes() int {
 // check rejects an entry that could not be decoded again.
 func (e *Entry) check() error {
 	switch {
-	case e.Kind != Inline && e.Kind != Ref:
+	case e.Kind < Inline || e.Kind > Shared:
 		return fmt.Errorf("entry of log %q has kind %d", e.Log, e.Kind)
 	case e.Log == "" || len(e.Log) > LogNameBytesMax:
 		return fmt.Errorf("entry has a log name of %d bytes, 1 to %d are allowed", len(e.Log),
 			LogNameBytesMax)
-	case e.Kind == Ref && len(e.Payload) > 0:
+	case e.Kind != Inline && len(e.Payload) > 0:
 		return fmt.Errorf("entry of log %q is by reference and has a payload", e.Log)
 	}
 	return nil
@@ -153,6 +168,10 @@ func (e *Entry) appendTo(p []byte) []byte {
 	p = be.AppendUint32(p, length)
 	p = be.AppendUint32(p, e.Digest)
 	p = append(p, e.Log...)
+	if e.Kind == Shared {
+		p = be.AppendUint64(p, e.Place.File)
+		p = be.AppendUint32(be.AppendUint32(p, e.Place.At), e.Place.Padding)
+	}
 	for _, chunk := range e.Payload {
 		p = append(p, chunk...)
 	}
@@ -177,10 +196,7 @@ func decodeEntry(p []byte) (Entry, []byte, error) {
 	}
 	name := int(be.Uint16(p[1:]))
 	rest := p[entryHeaderBytes:]
-	payload := 0
-	if e.Kind == Inline {
-		payload = int(e.Length)
-	}
+	payload := entrySpan(p) - entryHeaderBytes - name
 	if name+payload > len(rest) {
 		return Entry{}, nil, fmt.Errorf("%w: its length is %d bytes, %d are left", errEntry, name+payload,
 			len(rest))
@@ -188,6 +204,8 @@ func decodeEntry(p []byte) (Entry, []byte, error) {
 	e.Log = string(rest[:name])
 	if e.Kind == Inline {
 		e.Payload = [][]byte{rest[name : name+payload]}
+	} else if q := rest[name:]; e.Kind == Shared {
+		e.Place = Place{File: be.Uint64(q), At: be.Uint32(q[8:]), Padding: be.Uint32(q[12:])}
 	}
 	if err := e.check(); err != nil {
 		return Entry{}, nil, fmt.Errorf("%w: %w", errEntry, err)
@@ -204,6 +222,8 @@ func entrySpan(p []byte) int {
 	n := entryHeaderBytes + int(be.Uint16(p[1:]))
 	if Kind(p[0]) == Inline {
 		n += int(be.Uint32(p[35:]))
+	} else if Kind(p[0]) == Shared {
+		n += PlaceBytes
 	}
 	return n
 }

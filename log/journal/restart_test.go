@@ -248,7 +248,7 @@ func TestCommitRejectsInvalidEntries(t *testing.T) {
 		err     error
 	}{
 		"none":     {nil, nil},
-		"kind":     {[]Entry{{Kind: 3, Log: "a"}}, nil},
+		"kind":     {[]Entry{{Kind: 4, Log: "a"}}, nil},
 		"no name":  {[]Entry{{Kind: Ref}}, nil},
 		"name":     {[]Entry{{Kind: Ref, Log: long + "x"}}, nil},
 		"payload":  {[]Entry{{Kind: Ref, Log: "a", Payload: [][]byte{{1}}}}, nil},

@@ -70,6 +70,15 @@ func (u *Uncached) Read(pos, n int64) ([]byte, error) {
 	return p[min(pos-from, end):end], nil
 }
 
+// ReadAt implements io.ReaderAt.
+func (u *Uncached) ReadAt(p []byte, pos int64) (int, error) {
+	got, err := u.Read(pos, int64(len(p)))
+	if err == nil && len(got) < len(p) {
+		err = io.EOF
+	}
+	return copy(p, got), err
+}
+
 // Close closes the file.
 func (u *Uncached) Close() error { return u.file.Close() }
 

@@ -14,6 +14,7 @@ const (
 	Metadata = "metadata"
 	Index    = "index"
 	Journal  = "journal"
+	Shared   = "shared"
 	Topics   = "topics"
 	Groups   = "groups" // the Raft logs of a broker's Raft groups
 )

@@ -40,6 +40,7 @@ type Node struct {
 	ProducerIDExpiration time.Duration
 
 	Committer  *log.Committer
+	Sharing    *log.Sharing     // shared with Committer; may be nil
 	Journal    *journal.Journal // shared with Committer; nil in periodic fsync mode
 	Buffers    *log.Buffers     // shared with Committer; nil in periodic fsync mode
 	Background *background.Limiter

@@ -178,7 +178,7 @@ func (p *Partition) openLog(
 	l, err := log.Open(dir, log.Options{
 		FS: p.node.FS, Clock: p.node.Clock, Logger: p.Logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
-		Journal: p.node.Journal, Buffers: p.node.Buffers,
+		Journal: p.node.Journal, Buffers: p.node.Buffers, Sharing: p.node.Sharing,
 		// No consumer lags in a staging log or an internal topic.
 		Cached: kind == progress.PartitionLog && !strings.HasPrefix(p.topic, "__"),
 		Name:   name, DirState: dirState, CleanShutdown: spec.CleanShutdown,

@@ -241,10 +241,12 @@ func (p *Partition) applySegmentConfig(kind progress.LogKind, l *log.Log) {
 	}
 }
 
-// SetLimits sets the size and age at which a log rolls its segments.
+// SetLimits sets the size and age at which a log rolls its segments, and where it stores them.
 func SetLimits(kind progress.LogKind, l *log.Log, c *metadata.TopicConfig) {
 	l.SetTopicLimits(segmentBytes(kind, c), segmentMs(c))
 	l.SetTopicPacing(c.SegmentJitterMs, c.IndexIntervalBytes)
+	// Staging logs and compacted logs are read and rewritten soon, which scattered bytes would slow.
+	l.AllowSharing(kind == progress.PartitionLog && !c.CleanupCompact)
 }
 
 // segmentBytes returns the size at which a segment is rolled.

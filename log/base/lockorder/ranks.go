@@ -81,6 +81,11 @@ type (
 	LogSwapping one
 	// Commit is log.Committer.commit. It serializes group commits.
 	Commit one
+	// SharedTaking is log.Sharing.taking. It is held while one write to a shared file collects the
+	// bytes of many logs and allocates their space.
+	SharedTaking one
+	// SharedWriting is shared.Store.writing. It is held while a shared file is created.
+	SharedWriting one
 	// LogCommitting is log.CommitParticipant.busy and log.Log.committing. A group commit acquires both
 	// for each dirty log, in queue order, and holds them until it has notified that log's owner.
 	LogCommitting severalUnder[Commit]
