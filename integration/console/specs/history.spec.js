@@ -52,6 +52,7 @@ test('the ID alone leads to its history', async ({ page, server }) => {
     for (const reason of ['one', 'two', 'three']) await attempt(server, reason);
     await lookUp('charge-8');
     await expect(attempts).toHaveText([/one/, /two/, /three/, /Dead.*Its dead letter is in/]);
+    await expect(main).toContainText('Last failure in queue mails: three');
     await ui.link(page, 'Open the job').click();
     await ui.link(page, 'Show history').click();
     await expect(main).toContainText('is dead after 3 failed attempts');

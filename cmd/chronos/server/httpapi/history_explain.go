@@ -103,5 +103,9 @@ func (t *TopicHistory) countSkippedRuns(records []pending.Record) {
 			e.Description = fmt.Sprintf("%s %s skipped%s.", output.CountOf(int64(e.Runs), "run"), verb,
 				skipCauses[e.Why])
 		}
+		if limit := records[at].MaxLateness; e.Why == "too_late" && limit > 0 {
+			e.Description += fmt.Sprintf(" That limit is %s. The topic was paused, or the server was "+
+				"down or behind.", output.Distance(limit.Milliseconds()))
+		}
 	}
 }

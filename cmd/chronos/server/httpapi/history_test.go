@@ -176,6 +176,7 @@ func TestHistoryExplainsItsEvents(t *testing.T) {
 		{events: events{accepted, {Kind: history.Expired, Due: start}}, want: "deliveries were held up"},
 		{events: events{accepted, {Kind: history.Expired, Due: start + 2*hour}}, want: "was after its expiry time"},
 		{events{skipped}, pending.Record{Every: 3 * time.Hour}, "1 run was skipped"},
+		{events{skipped}, pending.Record{Every: time.Hour, MaxLateness: time.Minute}, "That limit is 1m."},
 		{events{skipped}, pending.Record{Cron: "*/20 * * * *"}, "9 runs were skipped"},
 		{events{{Kind: history.Moved, Due: 1, NewDue: start}, skipped}, pending.Record{Every: time.Hour}, "One or more"},
 		{events: events{skipped}, want: "One or more"},

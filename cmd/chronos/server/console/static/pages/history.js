@@ -36,7 +36,7 @@ const looks = {
   cancelled: ['Cancelled', 'warn'],
   cancel_missed: ['Cancellation', 'plain'],
   expired: ['Expired', 'bad'],
-  delivered: ['Delivered', 'good'],
+  delivered: ['Delivered to topic', 'plain'],
   ended: ['Ended', 'plain'],
   failed: ['Failed', 'warn'],
   completed: ['Completed', 'good'],
@@ -47,6 +47,16 @@ const looks = {
 
 /** The states in which a job has a page of its own. */
 const listedStates = ['ready', 'running', 'retrying', 'blocked', 'dead'];
+
+/**
+ * Says whose due time an event has, where that is not obvious.
+ * @type {Record<string, string>}
+ */
+const dueLabels = {
+  replaced: 'The replaced record was due',
+  skipped: 'The first skipped run was due',
+  moved: 'The new due time is',
+};
 
 const sentenceMax = 2000;
 const reasonMax = 10_000;
@@ -101,7 +111,7 @@ function lineOf(story, step) {
   const { partition, offset, due_ms: due, next_due_ms: next, previous_due_ms: previous } = step;
   const record = href(['topics', story.topic, partition, offset ?? 0]);
   const note = [
-    due !== undefined && `Due ${dateTime(due)}`,
+    due !== undefined && `${dueLabels[step.type] ?? 'Due'} ${dateTime(due)}`,
     next !== undefined && `, with the following run on ${dateTime(next)}`,
     previous !== undefined && `, instead of ${dateTime(previous)}`,
     step.lateness_ms !== undefined && `, delivered ${duration(step.lateness_ms)} late`,
@@ -138,15 +148,31 @@ function jobLines(topic, group, job) {
     !!job.omitted_failures &&
       ` Earlier failures that are not kept: ${count(job.omitted_failures)}.`,
     next !== undefined && ` The next attempt is on ${dateTime(next)}, ${relative(next)}.`,
-    letters && [' Its dead letter is in ', ui.link(href(['topics', letters]), letters), '.'],
+    letters && [
+      ' Its dead letter is in topic ',
+      ui.link(href(['topics', letters]), letters),
+      ', which keeps failed jobs so that they can be sent again.',
+    ],
     job.reasons_hidden && ' Its reasons need Read on the dead-letter topic.',
     listedStates.includes(job.state) && !job.redriven_ms && [' ', ui.link(page, 'Open the job')],
   ];
   return [...failures, { at: job.at_ms, badge: jobBadge(job), text: job.summary, note }];
 }
 
+/**
+ * Shows why the latest job of a queue has failed, unless it has succeeded since.
+ * @param {Schemas['QueueHistory']} queue
+ */
+function lastFailure(queue) {
+  const job = queue.jobs.at(-1);
+  const failure = job?.state === 'completed' ? undefined : job?.failures.at(-1);
+  if (!failure) return [];
+  const cause = userText(failure.reason || failure.description, 200);
+  return h('p', {}, 'Last failure in queue ', userText(nameOf(queue), 40), ': ', cause);
+}
+
 /** @param {Story} story */
-function fateCard({ topic, fate, summary, pending }) {
+function fateCard({ topic, fate, summary, pending, queues }) {
   const runs = pending.map(({ partition, position, due_ms: due, recurring }) =>
     h(
       'p',
@@ -160,6 +186,7 @@ function fateCard({ topic, fate, summary, pending }) {
     { class: 'card fate' },
     ui.row(badge(fate), ui.muted('in topic ', ui.link(href(['topics', topic]), topic))),
     h('p', {}, h('strong', {}, printable(summary, sentenceMax))),
+    queues.flatMap(lastFailure),
     runs,
   );
 }
@@ -169,7 +196,7 @@ function storyOf(story) {
   const { topic, events, since_ms: since } = story;
   const period = story.truncated
     ? 'Only the newest events are kept'
-    : since !== undefined && `History since ${dateTime(since)}`;
+    : since !== undefined && `Events before ${dateTime(since)} are not kept`;
   const none = story.history_off
     ? 'This topic keeps no history.'
     : 'History has no event of this record.';

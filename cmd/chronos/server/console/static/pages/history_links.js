@@ -35,7 +35,7 @@ export function historySearch() {
     go(historyHref(valuesOf(form)('sought')));
     form.reset();
   };
-  const control = input('sought', { placeholder: 'Schedule ID', enterkeyhint: 'search' });
+  const control = input('sought', { placeholder: 'Schedule ID of a job', enterkeyhint: 'search' });
   return h(
     'form',
     { class: 'lookup', role: 'search', onsubmit },

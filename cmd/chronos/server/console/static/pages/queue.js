@@ -78,7 +78,7 @@ function headlines(share, oldest) {
     {
       label: 'Dropped',
       value: count(dropped),
-      note: 'such as expired jobs',
+      note: 'such as cancelled or expired jobs',
       tone: dropped > 0 && 'warn',
     },
   ]);
