@@ -67,7 +67,8 @@ func volumeCapacity(d time.Duration) int64 { return int64(d.Seconds() * volume.B
 
 // sustainedVolume returns the size of a volume that a sustained run does not come close to filling.
 func (b *bench) sustainedVolume() int64 {
-	return 2*volumeSpareBytes + volumeCapacity(b.sustained+jvmWarmUps*sustainedWarmUp)
+	const warmUpMax = 2 * jvmWarmUps * sustainedWarmUp // Kafka and its producer
+	return 2*volumeSpareBytes + volumeCapacity(b.sustained+warmUpMax)
 }
 
 func (b *bench) runFlood(ctx context.Context, t *target, c floodCase) error {
@@ -76,19 +77,19 @@ func (b *bench) runFlood(ctx context.Context, t *target, c floodCase) error {
 		return err
 	}
 	defer f.close()
-	if err := b.measureSustained(ctx, t, f.run, t.kind == kindKafka && !t.onVolume); err != nil {
+	if err := b.measureSustained(ctx, t, f.run, 0); err != nil {
 		return err
 	}
 	return b.checkCounts(ctx, t, f.topic, int(f.acked.Load()), 0)
 }
 
 // measureSustained warms a server up, and then measures from the first request until all data is
-// on the disk.
-func (b *bench) measureSustained(ctx context.Context, t *target, run source, isJVM bool) error {
-	warmUp := min(sustainedWarmUp, b.sustained)
-	if isJVM {
-		warmUp *= jvmWarmUps
+// on the disk. The source consists of the given number of JVMs.
+func (b *bench) measureSustained(ctx context.Context, t *target, run source, jvms int) error {
+	if t.kind == kindKafka {
+		jvms += len(t.nodes())
 	}
+	warmUp := min(sustainedWarmUp, b.sustained) * time.Duration(max(1, jvms*jvmWarmUps))
 	// The limit in bytes keeps the disk from filling. On the volume it also keeps Kafka from accepting
 	// more than it can write back in the given time.
 	produce := func(length time.Duration) (payload int64, acked time.Duration, err error) {
