@@ -151,7 +151,7 @@ func (b *bench) runOnce(ctx context.Context, r row, s server) (err error) {
 		}
 		b.shared[s.name] = t
 	}
-	quiet, err := awaitQuiet(ctx, 4*b.length())
+	quiet, err := awaitQuiet(ctx, min(4*b.length(), 20*time.Second))
 	if err != nil {
 		return err
 	}
