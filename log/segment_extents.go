@@ -89,7 +89,7 @@ func sharedEnd(pos int64, extents []shared.Extent) int64 {
 }
 
 // ownBlocks returns the whole blocks that a write-back of the bytes [from, to) must write: those
-// with a byte outside the extents, and the last one, which gives the file its length.
+// with a byte outside the extents.
 func ownBlocks(from, to int64, extents []shared.Extent) (blocks []blockRange) {
 	add := func(from, to int64) {
 		r, last := blockRange{alignDown(from), alignUp(to)}, len(blocks)-1
@@ -108,6 +108,24 @@ func ownBlocks(from, to int64, extents []shared.Extent) (blocks []blockRange) {
 		}
 		from = e.End()
 	}
-	add(min(from, to-1), to)
+	if from < to {
+		add(from, to)
+	}
 	return blocks
+}
+
+// extendOverExtents gives the segment's file its length if the last bytes are in a shared file.
+// Truncate would do that too, but may free the space that later appends have preallocated.
+func (s *segment) extendOverExtents(f vfs.LogFile, length int64) error {
+	if s.extents.Load() == nil {
+		return nil
+	}
+	size, err := f.Size()
+	if err == nil && size < length {
+		_, err = f.WriteAt([]byte{0}, length-1)
+	}
+	if err != nil {
+		return fmt.Errorf("extend segment %s: %w", s.path, err)
+	}
+	return nil
 }

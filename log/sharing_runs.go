@@ -184,7 +184,7 @@ func (p *commitPart) sharedEntry(r *run) journal.Entry {
 
 // freeShared hands the active segment's chunks to the cache if all their bytes are committed in
 // shared files. It skips a log that is being written back, which frees them too. The last chunk
-// stays, so that a write-back has the block that gives the segment file its length.
+// stays for the next append.
 func (l *Log) freeShared() {
 	if !l.flushing.TryLock() {
 		return
