@@ -22,11 +22,13 @@ const (
 	// These are the contents of the FORMAT file that this program writes. A directory records the lowest
 	// version that it needs, so that it can be downgraded: 4 for a single node, 5 for a broker, and 6
 	// for either once it has had a shared file.
-	sharedText     = formatPrefix + "6\n"
+	sharedText     = SharedFormat + "\n"
 	singleNodeText = formatPrefix + "4\n"
 	brokerText     = BrokerFormat + "\n"
 	// BrokerFormat is the line in the FORMAT file of a broker in a cluster, without its newline.
 	BrokerFormat = formatPrefix + "5"
+	// SharedFormat is that line for any node that may have shared files.
+	SharedFormat = formatPrefix + "6"
 )
 
 // Dir is a data directory that this process has locked.

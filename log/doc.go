@@ -44,7 +44,8 @@
 // bytes of all dirty logs, writes them to the journal, and reports each log's new flushed end. It
 // writes the chunks back later, when dirty memory or the journal nears its limit. A log with many
 // new bytes is committed directly instead: its bytes go to the segment at once, and the journal
-// stores only a reference to them.
+// stores only a reference to them. While the disk is saturated, the bytes of many logs go to a
+// shared file and stay there; see package log/shared.
 //
 // A log without [Buffers] writes each append through the page cache, and a commit syncs its segment
 // files. Periodic mode works this way.
@@ -53,7 +54,8 @@
 //
 // A Log has no goroutines. A Committer runs one that commits and, if it has a journal, one for
 // write-back, one that prepares huge pages, two that read ahead for consumers, and one that frees
-// their memory. The main locks of a Log, in acquisition order, are:
+// their memory. With [Sharing], it also runs the writers and the collector of shared files. The
+// main locks of a Log, in acquisition order, are:
 //
 //   - compacting, held for a whole Compact or Rewrite;
 //   - swapping, held while segments are replaced or removed;
@@ -88,6 +90,8 @@
 //	flush.go, journaled.go, shortage.go        write-back and checkpoints of one log
 //	spill.go                                   freeing dirty memory without a sync
 //	commit*.go, writeback.go, mode.go          group commit and background write-back
+//	sharing*.go, segment_extents.go            writing, reading and freeing shared files
+//	unshare*.go                                copying shared bytes into their segments
 //	idle_confirm.go, pace.go                   confirmation and pacing of commits
 //	read.go, extent.go, scan.go, times.go      reads by offset and by timestamp
 //	frozen.go                                  a view that later changes do not affect, for backups

@@ -96,14 +96,19 @@ func (w *segmentWalker) step() (more bool, err error) {
 		return false, nil
 	}
 	var ioErr *readError
-	if !errors.As(err, &ioErr) {
+	if errors.As(err, &ioErr) {
+		return w.skipCorruption(at, err)
+	}
+	// Zeros in an extent are not a tail: a shared file has lost those bytes.
+	extents := w.seg.extents.Load()
+	if found, _ := extents.Find(at, at+1); len(found) == 0 { // A failure shows in onlyZeros.
 		zero, zeroErr := onlyZeros(w.seg, w.file, at)
 		if zeroErr == nil && zero {
 			w.sum.ZeroTail = w.sum.Bytes - at
 			return false, nil
 		}
 	}
-	return w.skipCorruption(at, err)
+	return w.skipCorruption(at, extents.Explain(at, err))
 }
 
 func (w *segmentWalker) accept(b batch.Batch, at int64) error {

@@ -65,6 +65,8 @@ type verification struct {
 	dir   string
 	state recoveryState
 	sum   VerifySummary
+	// isSharedOnly skips the segments that have no bytes in shared files.
+	isSharedOnly bool
 
 	epochs    epochs
 	gapsBelow Offset
@@ -117,7 +119,12 @@ func (v *verification) run() error {
 	}
 	v.dropBelowStart()
 	v.checkFirst()
-	for i := range v.bases {
+	for i, base := range v.bases {
+		if v.isSharedOnly {
+			if _, err := v.o.FS.Stat(newSegment(v.o.FS, v.dir, base).mapPath()); isNotExist(err) {
+				continue
+			}
+		}
 		if err := v.segment(i); err != nil {
 			return err
 		}

@@ -39,6 +39,13 @@ func (s *segment) readFiles(p []byte, pos int64, access shared.Access) (int, err
 		return 0, err
 	}
 	extents := s.extents.Load()
+	if _, isInspected := f.(*inspectedFile); isInspected && extents != nil {
+		// Another process may unshare the bytes and remove their file after the map was read. The read
+		// below then sees the new map.
+		if n, err := extents.ReadAt(f, p, pos, shared.Complete); err == nil {
+			return n, nil
+		}
+	}
 	n, err := extents.ReadAt(f, p, pos, access)
 	if extents != nil && s.isClosed() { // The map may have been deleted with the log's directory.
 		return 0, fmt.Errorf("read segment %s: %w", s.path, ErrClosed)

@@ -136,8 +136,12 @@ func adviseFormat(o *Options, err error) error {
 	}
 	if _, statErr := datadir.ReadIdentity(o.FS,
 		o.FS.PathJoin(o.DataDir, datadir.Broker)); statErr == nil {
+		line := log.BrokerFormat
+		if _, statErr := o.FS.Stat(o.FS.PathJoin(o.DataDir, datadir.Shared)); statErr == nil {
+			line = log.SharedFormat
+		}
 		return fmt.Errorf("%w; if no newer chronos has used this broker's directory, FORMAT is corrupt:"+
-			" replace its content with the line %q", err, log.BrokerFormat)
+			" replace its content with the line %q", err, line)
 	}
 	_, statErr := o.FS.Stat(o.FS.PathJoin(o.DataDir, datadir.Metadata))
 	if errors.Is(statErr, fs.ErrNotExist) {

@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 )
 
-// journalRef is a journal entry that refers to bytes which were written directly to a segment.
+// journalRef is a journal entry that refers to bytes in a segment or in a shared file.
 type journalRef struct {
 	sequence journal.Sequence
 	entry    journal.Entry
@@ -31,7 +31,7 @@ func (j *journalInspection) read(ctx context.Context, dir string) error {
 	return journal.Inspect(j.v.o.FS, dir, func(r journal.Record) error {
 		for _, e := range r.Entries {
 			j.last[e.Log] = r.Sequence
-			if e.Kind == journal.Ref && e.Length > 0 {
+			if e.Kind != journal.Inline && e.Length > 0 {
 				j.refs = append(j.refs, journalRef{r.Sequence, e})
 			}
 		}
@@ -42,13 +42,13 @@ func (j *journalInspection) read(ctx context.Context, dir string) error {
 // checkRefs verifies that the segments contain the referenced bytes. It skips bytes that a log's
 // recovery-point file already covers, because the verification of the log checks those. It also
 // skips each log's newest record, whose commit a crash may have interrupted before it was
-// acknowledged.
+// acknowledged. Shared bytes were durable before their record was written.
 func (j *journalInspection) checkRefs(ctx context.Context, onFinding func(log.Finding)) error {
 	for _, ref := range j.refs {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if ref.sequence == j.last[ref.entry.Log] {
+		if ref.entry.Kind == journal.Ref && ref.sequence == j.last[ref.entry.Log] {
 			continue
 		}
 		dir := j.logDir(ref.entry.Log)
@@ -65,9 +65,12 @@ func (j *journalInspection) checkRefs(ctx context.Context, onFinding func(log.Fi
 			"bytes at this position, but they are not there", batch.ErrCorrupt, ref.sequence,
 			ref.entry.First,
 			ref.entry.End-1, ref.entry.Length)
+		pos := ref.entry.Position
+		if ref.entry.Kind == journal.Shared {
+			pos, what = int64(ref.entry.Place.At), fmt.Errorf("log %s: %w", ref.entry.Log, what)
+		}
 		onFinding(log.Finding{
-			Severity: log.SeverityCorrupt, File: path, Position: ref.entry.Position,
-			Err: errors.Join(what, err),
+			Severity: log.SeverityCorrupt, File: path, Position: pos, Err: errors.Join(what, err),
 		})
 	}
 	return nil

@@ -19,19 +19,19 @@ import (
 
 const logHelp = `Inspect the files of a data directory.
 
-Both commands are read-only and take no lock, so they can run while a server uses the directory.
-Writes in progress are not reported as corruption.`
+dump and verify are read-only and take no lock, so they can run while a server uses the directory.
+Writes in progress are not reported as corruption. unshare changes the directory of a stopped server.`
 
 // New returns the chronos log command.
 func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
-		Short: "Inspect the files of a data directory: dump, verify",
+		Short: "Inspect the files of a data directory: dump, verify, unshare",
 		Long:  logHelp,
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	cmd.AddCommand(newLogDump(), newLogVerify())
+	cmd.AddCommand(newLogDump(), newLogVerify(), newLogUnshare())
 	return cmd
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/txnindex"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -24,6 +26,7 @@ const logDumpHelp = `Print files of a data directory as text.
 
 PATH is one of:
   - a segment (*.log, *.swap) or an index (*.index, *.timeindex)
+  - a shared file (*.shared), or the map of a segment's bytes in such files (*.extents)
   - a recovery-point, leader-epochs or compaction file
   - a producer snapshot (producers) or a metadata snapshot
   - a commit journal file, or journal entries saved for a later replay (unreplayed)
@@ -216,10 +219,11 @@ func (d *dumper) subdirectory(dir string) error {
 }
 
 // isPartOfDataDir reports whether the dump descends into the subdirectory name of dir. It excludes
-// directories without logs, such as the schedule index.
+// directories without logs, such as the schedule index. The batches of shared files appear in their
+// segments.
 func (d *dumper) isPartOfDataDir(dir, name string) bool {
 	if d.exists(dir, "FORMAT") {
-		return name != "index"
+		return name != datadir.Index && name != datadir.Shared
 	}
 	return name == datadir.Staging || name == metadata.LogName ||
 		d.fs.PathBase(dir) == datadir.Topics || d.fs.PathBase(dir) == datadir.Groups
@@ -246,6 +250,10 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 		return (*dumper).segment
 	case log.IsIndexName(name):
 		return (*dumper).index
+	case strings.HasSuffix(name, shared.MapSuffix):
+		return (*dumper).extents
+	case isSharedName(name):
+		return (*dumper).sharedFile
 	case name == log.RecoveryPointName:
 		return (*dumper).recoveryPoint
 	case name == log.EpochsName:

@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/shared"
 )
 
 // journal dumps the records of the commit journal in dir. If only is not empty, it dumps just the
@@ -74,25 +75,32 @@ func (d *dumper) unreplayed(path string) error {
 
 // journalEntry dumps an entry that is stored in file at or after the byte position at.
 func (d *dumper) journalEntry(file string, at int64, s journal.Sequence, e journal.Entry) error {
-	err := d.out.line(dumpLine{kind: "commit-entry", depth: 2, fields: []dumpField{
+	line := dumpLine{kind: "commit-entry", depth: 2, fields: []dumpField{
 		kv("sequence", s), kv("way", journalKindName(e.Kind)), kv("log", e.Log), kv("segment", e.Segment),
 		kv("position", e.Position), kv("first", e.First), kv("end", e.End),
 		kv("bytes", e.Length), kv("digest", fmt.Sprintf("%08x", e.Digest)),
-	}})
+	}}
+	if e.Kind == journal.Shared {
+		line.fields = append(line.fields, kv("shared_file", shared.FileID(e.Place.File).Name()),
+			kv("shared_byte", e.Place.At), kv("padding", e.Place.Padding))
+	}
+	err := d.out.line(line)
 	if err == nil && d.o.records {
 		err = d.journalBatches(log.BatchAt{File: file, Position: at}, e)
 	}
 	return err
 }
 
-// journalKindName names how an entry's data was written: inline in the journal, or directly to the
-// segment.
+// journalKindName names how an entry's data was written: inline in the journal, directly to the
+// segment, or to a shared file.
 func journalKindName(k journal.Kind) string {
 	switch k {
 	case journal.Inline:
 		return "inline"
 	case journal.Ref:
 		return "direct"
+	case journal.Shared:
+		return "shared"
 	default:
 		return fmt.Sprintf("Kind(%d)", k)
 	}

@@ -122,13 +122,32 @@ var chronosFamilies = []family{
 	},
 	{
 		"chronos_commit_way_bytes_total", "Bytes made durable, by write path: inline in the commit " +
-			"journal, or direct to the segment.", prometheus.CounterValue, "way",
+			"journal, direct to the segment, or to a shared file.", prometheus.CounterValue, "way",
 		func(s Snapshot) map[string]float64 {
 			c := s.Replicas.Commits
 			return map[string]float64{
 				"inline": float64(c.InlineBytes), "direct": float64(c.DirectBytes),
+				"shared": float64(c.SharedBytes),
 			}
 		},
+	},
+	{
+		"chronos_shared_file_bytes",
+		"Size of the finished shared files, in which a busy node stores records.",
+		prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.SharedFileBytes) }),
+	},
+	{
+		"chronos_shared_live_bytes",
+		"Bytes of the finished shared files that partitions still need.",
+		prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.SharedLiveBytes) }),
+	},
+	{
+		"chronos_unshared_bytes_total",
+		"Bytes copied from shared files to their log segments.",
+		prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.UnsharedBytes) }),
 	},
 	{
 		"chronos_drains_total",
