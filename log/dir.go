@@ -19,9 +19,9 @@ const (
 	// formatVersion is the newest data directory format that this program supports. It is increased
 	// when an older release could misread data that a newer release writes.
 	formatVersion = 6
-	// These are the contents of the FORMAT file that this program writes. A directory records the lowest
-	// version that it needs, so that it can be downgraded: 4 for a single node, 5 for a broker, and 6
-	// for either once it has had a shared file.
+	// These are the contents of the FORMAT file that this program writes. A directory records the
+	// lowest version that it needs, so that it can be downgraded: 4 for a single node, 5 for a broker,
+	// and 6 for either once it has had a shared file.
 	sharedText     = SharedFormat + "\n"
 	singleNodeText = formatPrefix + "4\n"
 	brokerText     = BrokerFormat + "\n"

@@ -18,8 +18,8 @@ import (
 
 // InspectRef reports whether the log in dir holds exactly the intact batches that the reference e
 // describes. Missing or different batches in the segment are not an error, but a failure to open or
-// read it is. path is the segment's path, or that of the shared file for a Shared entry, and is also
-// set on error.
+// read it is. path is the segment's path, or that of the shared file for a Shared entry, and is
+// also set on error.
 func InspectRef(fs vfs.FS, dir string, e journal.Entry) (intact bool, path string, err error) {
 	if e.Kind == journal.Shared {
 		return inspectShared(fs, dir, e)

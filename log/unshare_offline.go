@@ -25,8 +25,8 @@ const (
 	offlineParallel = 16
 )
 
-// OfflineUnshare moves all bytes of a locked data directory out of its shared files. The owner calls
-// Check, and then Run.
+// OfflineUnshare moves all bytes of a locked data directory out of its shared files. The owner
+// calls Check, and then Run.
 type OfflineUnshare struct {
 	FS      vfs.FS
 	DataDir string

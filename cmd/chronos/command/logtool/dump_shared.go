@@ -29,8 +29,10 @@ func (d *dumper) extents(path string) error {
 			return err
 		}
 		if !isValid {
-			return d.finding(log.Finding{Severity: log.SeverityInfo, File: path, Position: at, Err: errors.New(
-				"the server ignores this entry, which is corrupt or was left by a crash")})
+			return d.finding(log.Finding{
+				Severity: log.SeverityInfo, File: path, Position: at,
+				Err: errors.New("the server ignores this entry, which is corrupt or was left by a crash"),
+			})
 		}
 		return d.out.line(dumpLine{kind: "extent", depth: 1, fields: []dumpField{
 			kv("byte", at), kv("position", e.Pos), kv("bytes", e.Length),

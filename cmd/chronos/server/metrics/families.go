@@ -11,7 +11,7 @@ import (
 
 // families lists all metrics except the histograms and the Go runtime and process metrics.
 var families = slices.Concat(chronosFamilies, clusterFamilies, conditionFamilies, shareFamilies,
-	preparationFamilies, userFamilies,
+	preparationFamilies, userFamilies, sharedFileFamilies,
 	securityFamilies, certificateFamilies, kafkaFamilies)
 
 // chronosFamilies covers requests, storage, scheduling and the coordinators.
@@ -130,24 +130,6 @@ var chronosFamilies = []family{
 				"shared": float64(c.SharedBytes),
 			}
 		},
-	},
-	{
-		"chronos_shared_file_bytes",
-		"Size of the finished shared files, in which a busy node stores records.",
-		prometheus.GaugeValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.SharedFileBytes) }),
-	},
-	{
-		"chronos_shared_live_bytes",
-		"Bytes of the finished shared files that partitions still need.",
-		prometheus.GaugeValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.SharedLiveBytes) }),
-	},
-	{
-		"chronos_unshared_bytes_total",
-		"Bytes copied from shared files to their log segments.",
-		prometheus.CounterValue, "",
-		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Commits.UnsharedBytes) }),
 	},
 	{
 		"chronos_drains_total",
