@@ -10,17 +10,24 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
-// commitDelay is the longest time for which a busy leader withholds an empty append.
-const commitDelay = 3 * time.Millisecond
+// commitDelay returns the longest time for which a busy leader on a broker in the given rack
+// withholds an empty append. Consumers wait for it on followers, which they use only with racks.
+func commitDelay(rack string) time.Duration {
+	if rack != "" {
+		return 3 * time.Millisecond
+	}
+	return 25 * time.Millisecond
+}
 
 // commitDelayer is a Transport that halves the messages of a busy Raft group.
 //
 // After each commit, Raft sends its followers an append without entries, and they respond to it.
 // The next append with entries has the commit index too. So while such appends are less than
-// commitDelay apart, the delayer withholds an empty append, and drops it when the next append to
+// the delay apart, the delayer withholds an empty append, and drops it when the next append to
 // that follower is sent. To Raft this is a late or a lost message, and no producer waits for it.
 type commitDelayer struct {
 	next  raftgroup.Transport
+	delay time.Duration
 	clock clock.Clock
 	owner sync.Locker // guards the fields below; the caller of Send holds it
 
@@ -32,13 +39,16 @@ type commitDelayer struct {
 // delayedFollower is a commitDelayer's state for one recipient.
 type delayedFollower struct {
 	appendedAt time.Duration      // the running time at the last append with entries
-	isBusy     bool               // that append came within commitDelay of the one before
+	isBusy     bool               // that append came within the delay of the one before
 	withheld   *raftgroup.Message // an empty append, which has no buffers to release
 }
 
-func newCommitDelayer(next raftgroup.Transport, c clock.Clock, owner sync.Locker) *commitDelayer {
+func newCommitDelayer(
+	next raftgroup.Transport, delay time.Duration, c clock.Clock, owner sync.Locker,
+) *commitDelayer {
 	d := &commitDelayer{
-		next: next, clock: c, owner: owner, followers: map[raftgroup.MemberID]*delayedFollower{},
+		next: next, delay: delay, clock: c, owner: owner,
+		followers: map[raftgroup.MemberID]*delayedFollower{},
 	}
 	d.timer = c.AfterFunc(time.Hour, d.flush)
 	d.timer.Stop()
@@ -55,10 +65,10 @@ func (d *commitDelayer) Send(m *raftgroup.Message) {
 	_, now := d.clock.Read()
 	f := d.followers[m.To]
 	if f == nil {
-		f = &delayedFollower{appendedAt: now - commitDelay}
+		f = &delayedFollower{appendedAt: now - d.delay}
 		d.followers[m.To] = f
 	}
-	left := f.appendedAt + commitDelay - now
+	left := f.appendedAt + d.delay - now
 	f.withheld = nil
 	switch {
 	case len(body.GetEntries()) > 0:
@@ -74,10 +84,10 @@ func (d *commitDelayer) Send(m *raftgroup.Message) {
 // armTimer sets the timer to the earliest deadline of a withheld append, so that a busy follower
 // cannot postpone the append for another one.
 func (d *commitDelayer) armTimer(now time.Duration) {
-	left := commitDelay
+	left := d.delay
 	for _, f := range d.followers {
 		if f.withheld != nil {
-			left = min(left, f.appendedAt+commitDelay-now)
+			left = min(left, f.appendedAt+d.delay-now)
 		}
 	}
 	if left > 0 { // Otherwise the timer has expired, and flush is about to run.

@@ -20,7 +20,7 @@ func (s *sentNames) Send(m *raftgroup.Message) { *s = append(*s, fmt.Sprint(m.Co
 
 func TestCommitDelayer(t *testing.T) {
 	// In a script, A and B are appends with entries for two followers, and a and b are empty appends.
-	// h is a heartbeat for the first follower. Each dot is a third of commitDelay.
+	// h is a heartbeat for the first follower. Each dot is a third of the delay.
 	for _, c := range []struct{ name, script, want string }{
 		{"a quiet group withholds nothing", "Aa...Aa", "0 1 5 6"},
 		{"the next append replaces an empty one", "Aa.Aa.Aa.A...", "0 1 3 6 9"},
@@ -34,13 +34,13 @@ func TestCommitDelayer(t *testing.T) {
 	} {
 		var sent sentNames
 		clk := clock.NewManual(time.Unix(0, 0))
-		d := newCommitDelayer(&sent, clk, &sync.Mutex{})
+		d := newCommitDelayer(&sent, 3*time.Millisecond, clk, &sync.Mutex{})
 		for i, step := range c.script {
 			body := &pb.Message{Type: pb.MsgApp.Enum()}
 			m := &raftgroup.Message{To: 1, Count: raftgroup.Offset(i), Body: &raftgroup.Raft{Message: body}}
 			switch step {
 			case '.':
-				clk.Advance(commitDelay / 3)
+				clk.Advance(time.Millisecond)
 				continue
 			case 'h':
 				body.Type = pb.MsgHeartbeat.Enum()

@@ -23,6 +23,7 @@ type Member struct {
 	runner
 	id   metadata.ReplicaGroupID
 	self metadata.Member
+	rack string // of this broker
 	// origin is set only on a successor: a first member of a Raft group that a regroup has created.
 	origin metadata.Origin
 	// rebuild is the incarnation of a member that was rebuilt on the same disk, and otherwise 0. It is
@@ -73,7 +74,8 @@ func (m *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options
 	}
 	o.HoldsMarks = func() bool { return m.node.CommitHold.Defers(m) }
 	if !m.node.Manual {
-		o.Transport = newCommitDelayer(o.Transport, clock.Real(), &m.owner)
+		o.Transport = newCommitDelayer(o.Transport, commitDelay(m.rack), clock.Real(), &m.owner)
+		o.CombinesMarks = true
 	}
 	err := m.open(disk, name, limits, o)
 	if corruption != nil {

@@ -176,6 +176,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error)
 			continue
 		}
 		m := NewMember(b.node)
+		m.rack = b.o.Rack
 		if m.id = g.ID; slices.Contains(g.Origin.Successors(), own) {
 			m.origin = g.Origin
 		}

@@ -61,7 +61,8 @@
 // # Files
 //
 //   - API and main loop: interfaces.go, options.go, mailbox.go, group.go, ready.go, open.go.
-//   - Replication: lead.go, follow.go, catch_up.go, replicas.go, read_index.go, standing.go.
+//   - Replication: lead.go, combine.go, follow.go, catch_up.go, replicas.go, read_index.go,
+//     standing.go.
 //   - Storage: mark.go, marks.go, raft_log*.go, record.go, compact.go, inspect.go.
 //   - Snapshots: snapshot.go, snapshot_fetch.go, snapshot_source.go.
 //   - Membership and elections: members.go, configuration.go, election.go, peers.go.

@@ -51,6 +51,7 @@ type leaderState struct {
 	lastAtPrevTick Index
 	inSync         []MemberID // shared with Status, so never modified in place
 	members        memberProgress
+	combining      combining
 }
 
 func (g *Group) isLeader() bool { return g.raft.BasicStatus().RaftState == raft.StateLeader }
@@ -177,7 +178,7 @@ func (g *Group) propose() {
 	slices.Sort(appended)
 	st.unmarked, st.unmarkedBytes = slices.Compact(appended), st.unmarkedBytes+bytes
 	g.pacing.written += bytes
-	if len(st.unmarked) == 0 {
+	if len(st.unmarked) == 0 || g.awaitsMoreAppends() {
 		return
 	}
 	deltas := g.deltasOf(st.unmarked)
@@ -192,7 +193,9 @@ func (g *Group) propose() {
 	}
 	if len(deltas) == 0 { // The previous mark already covers these appends.
 		g.mailbox.release(st.unmarkedBytes)
-	} else if g.raft.Propose(encodeMark(deltas, st.unmarkedBytes)) != nil {
+	} else if g.raft.Propose(encodeMark(deltas, st.unmarkedBytes)) == nil {
+		g.noteProposal()
+	} else {
 		return
 	}
 	st.unmarked, st.unmarkedBytes = st.unmarked[:0], 0
@@ -224,6 +227,7 @@ func (g *Group) onApplied(m *mark) {
 	g.leader.progressAt = g.now
 	if g.leader.leads && m.term() == g.leader.term {
 		g.mailbox.release(m.batchBytes)
+		g.timeCommit(m)
 	}
 	if m.members != nil && g.leader.leads {
 		g.updateISR() // Otherwise new voters would be out of sync until the next tick.

@@ -81,6 +81,8 @@ type Options struct {
 	// HoldsMarks, if not nil, returns true while no mark may be proposed. The host calls Flushed when
 	// that ends. It must not block.
 	HoldsMarks func() bool
+	// CombinesMarks lets a leader wait for the commit of a small mark before it proposes the next one.
+	CombinesMarks bool
 	// Replaces, if not nil, reports whether one member is the replacement of another. A member is then
 	// removed only in favor of its replacement, or by Membership.IssuedBelow, and is never demoted. A
 	// desired membership that drops it otherwise must predate that member, and is ignored.
@@ -112,7 +114,8 @@ type Options struct {
 
 	Host      Host
 	Transport Transport
-	// Now returns the wall-clock time. It is used only to detect clock skew between members.
+	// Now returns the wall-clock time. It is used only to detect clock skew between members, and to
+	// time commits for CombinesMarks.
 	Now    func() clock.UnixMs
 	Logger *zap.Logger
 

@@ -94,7 +94,7 @@ func simulate(t *testing.T, seed uint64) map[string]int {
 	return simulateWith(t, seed, nil).totals
 }
 
-func simulateWith(t *testing.T, seed uint64, limits *rates) *world {
+func simulateWith(t *testing.T, seed uint64, limits *rates, prepare ...func(*world)) *world {
 	t.Helper()
 	return inWorld(t, seed, []int{3, 3, 3, 5, 1}[seed%5], func(w *world) {
 		s := &simulation{world: w, images: map[MemberID]*vfs.Crash{}, faultInterval: 40 << w.rng.IntN(3)}
@@ -103,6 +103,9 @@ func simulateWith(t *testing.T, seed uint64, limits *rates) *world {
 			for _, n := range w.up() {
 				w.restart(n)
 			}
+		}
+		for _, p := range prepare {
+			p(w)
 		}
 		w.want(w.nodes[0].first...)
 		for range 4000 {

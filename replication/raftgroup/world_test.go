@@ -34,6 +34,7 @@ type world struct {
 	isUnchecked bool
 	replaces    func(later, earlier MemberID) bool
 	prefers     bool   // Options.PreferLeaders for nodes that start from now on
+	combines    bool   // Options.CombinesMarks, likewise
 	rates       *rates // if not nil, nodes that start from now on have a throttle
 
 	nodes   []*node // indexed by member ID minus 1
