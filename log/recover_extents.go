@@ -47,8 +47,8 @@ func (p *replay) restoreExtents() error {
 			return wrapReadError(err)
 		}
 		size, err := f.Size()
-		if end := extents[len(extents)-1].End(); err == nil && size < end {
-			err = f.Truncate(end)
+		if err == nil { // After a failed sync, even a sufficient length may not be durable.
+			err = f.Truncate(max(size, extents[len(extents)-1].End()))
 		}
 		if err != nil {
 			return fmt.Errorf("extend segment %s: %w", s.path, err)

@@ -78,8 +78,8 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 	store, err := shared.Open(shared.Options{
 		FS: o.FS, DataDir: o.DataDir, LogsDir: o.LogsDir, Reserve: o.Reserve, Manual: o.Manual,
 		FileBytes: o.Tuning.FileBytes,
-		Unmapped: func(dir string, names []string) shared.Span {
-			return unreplayedFiles(o.FS, dir, names)
+		Unmapped: func(dir string, names []string) (string, shared.Span) {
+			return o.FS.PathJoin(dir, unreplayedName), unreplayedFiles(o.FS, dir, names)
 		},
 		BeforeFirstWrite: func() error {
 			return o.FS.WriteFileAtomic(o.FS.PathJoin(o.DataDir, formatName), []byte(sharedText))

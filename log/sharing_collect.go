@@ -23,7 +23,7 @@ const (
 	// idleAfter is the time without a shared write after which all shared files are unshared.
 	idleAfter = 5 * time.Minute
 	// unshareRetry is the pause before the next attempt on a file that could not be emptied, for
-	// example because a backup or an offline partition holds it.
+	// example because of a read error.
 	unshareRetry = time.Minute
 	// unshareParallel is how many logs are unshared concurrently.
 	unshareParallel = 4
@@ -83,6 +83,7 @@ func (c *Committer) CollectOnce() (didWork bool, err error) {
 	if s.o.Reserve != nil {
 		u := s.o.Reserve.Usage()
 		situation.IsLow, situation.Room = u.Level != space.Ample, u.Free/4
+		situation.IsSpent = u.Level >= space.HalfSpent
 	}
 	plan := shared.Plan(files, situation)
 	if len(plan) == 0 {

@@ -75,6 +75,14 @@ func (m *Manager) Retain() error {
 	return nil
 }
 
+// CollectShared removes the unused shared files, and unshares one batch of those that are due. It
+// returns how many bytes it has copied, even with an error. It requires Options.Manual.
+func (m *Manager) CollectShared() (copied int64, err error) {
+	before := m.committer.Stats().UnsharedBytes
+	_, err = m.committer.CollectOnce()
+	return m.committer.Stats().UnsharedBytes - before, err
+}
+
 // CompactAll compacts every eligible partition. It requires Options.Manual.
 func (m *Manager) CompactAll() { m.cleaner.compactAll() }
 

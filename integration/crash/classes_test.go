@@ -65,6 +65,9 @@ func classNamed(name string) *class {
 
 // random picks a class at random, by weight.
 func (w *world) random() *class {
+	if w.o.sharing != nil && w.rng.IntN(4) == 0 {
+		return &sharingClasses[w.rng.IntN(len(sharingClasses))]
+	}
 	sum := 0
 	for _, c := range classes {
 		sum += c.weight

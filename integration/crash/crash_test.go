@@ -67,6 +67,7 @@ func runSeeds(t *testing.T, seeds []uint64, fraction float64) totals {
 		wg.Go(func() {
 			for seed := range next {
 				w := newWorld(seed)
+				w.mayShare()
 				err := w.run(func() error { return w.history(fraction) })
 				mu.Lock()
 				sum.add(&w.totals)

@@ -10,6 +10,9 @@
 // every point of a few histories, TestPoints tries some points of many histories, and TestFewPoints
 // uses fixed seeds.
 //
+// Half of the journaled histories with seeds from 1000 on use shared files, which they also unshare
+// and truncate. TestFewSharedPoints runs fixed ones.
+//
 // TestEveryFault makes each write, sync and directory operation of a history fail in turn, with EIO
 // or ENOSPC. The torn-write tests try every prefix of the last batch. The corruption tests zero
 // blocks and flip bits in each kind of file.

@@ -55,6 +55,7 @@ func TestEveryFault(t *testing.T) {
 		for _, b := range diskFaults {
 			for nth := 1; ; nth++ {
 				w := newWorld(seed)
+				w.mayShare()
 				w.test = t.Name()
 				hit := false
 				err := w.run(func() (err error) {
@@ -152,7 +153,7 @@ func (w *world) checkFailed() error {
 			return fmt.Errorf("log %d has failed and was flushed from %d to %d: %w", i, flushed, l.FlushedEnd(), err)
 		}
 	}
-	if failed == 0 {
+	if failed == 0 && !w.hasSharingFailed() {
 		return errors.New("the disk failed, but every log still accepts writes")
 	}
 	return nil

@@ -35,12 +35,14 @@ type nodeOptions struct {
 	// any log, as package replication does. Otherwise each log replays its entries when it is opened.
 	replays bool
 	salt    func() uint64
+	sharing *log.SharingTuning // nil without shared files
 }
 
 // node is one simulated process: its logs and their shared journal, buffers and committer.
 type node struct {
 	journal      *journal.Journal // nil, unless journaled
 	buffers      *log.Buffers     // nil if plain
+	sharing      *log.Sharing     // nil without shared files
 	logs         [logCount]*log.Log
 	participants [logCount]*log.CommitParticipant
 	committer    *log.Committer
@@ -56,6 +58,7 @@ func openNode(fs vfs.FS, o nodeOptions, flushed func(i int, end log.Offset)) (*n
 	}
 	n.committer = log.NewCommitter(log.CommitterOptions{
 		Mode: o.mode, Manual: true, Journal: n.journal, Buffers: n.buffers, DirectBytes: directBytes,
+		Sharing: n.sharing,
 	})
 	for i, l := range n.logs {
 		n.participants[i] = n.committer.Join(l, func(end log.Offset) {
@@ -97,14 +100,23 @@ func (n *node) open(fs vfs.FS, o nodeOptions) (err error) {
 			return err
 		}
 	}
-	for i := range n.logs {
-		n.logs[i], err = log.Open(logDir(i), log.Options{
-			FS: fs, SegmentBytes: segmentBytes, IndexIntervalBytes: indexBytes, Buffers: n.buffers,
-			Journal: n.journal, Name: logName(i),
+	if o.sharing != nil {
+		n.sharing, err = log.OpenSharing(log.SharingOptions{
+			FS: fs, DataDir: "/data", LogsDir: "/data/topics/t", Manual: true, Tuning: *o.sharing,
 		})
 		if err != nil {
 			return err
 		}
+	}
+	for i := range n.logs {
+		n.logs[i], err = log.Open(logDir(i), log.Options{
+			FS: fs, SegmentBytes: segmentBytes, IndexIntervalBytes: indexBytes, Buffers: n.buffers,
+			Journal: n.journal, Name: logName(i), Sharing: n.sharing,
+		})
+		if err != nil {
+			return err
+		}
+		n.logs[i].AllowSharing(true)
 	}
 	if n.journal != nil {
 		return n.journal.Recovered() // A second call has no effect.

@@ -95,8 +95,8 @@ func (w *world) checkRecovery(left *vfs.Crash, promises [logCount]promise, neste
 		}
 		promises[i] = promises[i].afterRead(l)
 	}
-	if !nested {
-		return nil
+	if err := w.checkCollection(n, promises); err != nil || !nested {
+		return firstOf(broken, err)
 	}
 	return w.checkAfterRecovery(left, n, promises)
 }

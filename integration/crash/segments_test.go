@@ -74,7 +74,7 @@ func readSegments(fs vfs.FS, dir string) ([]stored, error) {
 		if len(all) > 0 && all[len(all)-1].end != base {
 			return nil, fmt.Errorf("%s follows offset %d", name, all[len(all)-1].end)
 		}
-		p, err := readFile(fs, name)
+		p, err := readSegment(fs, name)
 		if err != nil {
 			return nil, err
 		}

@@ -36,6 +36,8 @@ type world struct {
 	batchID uint64
 	nowMs   int64
 	epoch   int32
+	// isCalm stops the sharing of appends, and isIdle makes all shared files due for unsharing.
+	isCalm, isIdle bool
 
 	// hook is the state of the crash points. It has a mutex because several goroutines perform file
 	// operations.

@@ -51,7 +51,11 @@ var agendas = exploration{
 	},
 }
 
-func historyOfSchedules(seed uint64, ops int) (totals, error) { return newPlanner(seed).history(ops) }
+func historyOfSchedules(seed uint64, ops int) (totals, error) {
+	p := newPlanner(seed)
+	p.mayShare(seed)
+	return p.history(ops)
+}
 
 // TestAgenda runs random histories of the planner workload against an independent model.
 func TestAgenda(t *testing.T) {

@@ -47,10 +47,12 @@ func historyOfACluster(seed uint64, ops int) (totals, error) {
 	size := []int{3, 3, 5}[seed%3]
 	if seed%2 == 0 {
 		p := newPlanner(seed)
+		p.mayShare(seed)
 		p.replicate(size)
 		return p.history(ops)
 	}
 	tr := newTraffic(seed, seed%8 == 1)
+	tr.mayShare(seed)
 	tr.replicate(size)
 	return tr.history(2 * ops)
 }

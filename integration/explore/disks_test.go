@@ -115,6 +115,9 @@ func newDiskScenario(o *scenario, size int) *diskScenario {
 func (d *diskScenario) afterRound() {
 	d.watch()
 	for _, m := range d.up() {
+		if d.sharer != nil && d.sharer.oneIn(10) {
+			m.collect()
+		}
 		if m.m.KeepReserve(); m.m.Disk().Level == space.Exhausted {
 			d.fail("broker %d has spent its reserve: %+v", m.id, m.m.Disk())
 		}
@@ -275,8 +278,12 @@ func (d *diskScenario) free() {
 
 func historyOfSmallDisks(seed uint64, ops int) (totals, error) {
 	o := newScenario(seed)
+	o.sharer = newSharer(seed)
 	err := o.run(func() {
 		d := newDiskScenario(o, 3+int(seed%3/2))
+		if d.sharer != nil {
+			d.shareFirst()
+		}
 		for _, m := range d.machines {
 			m.leave(d.rng.Int64N(3 << 20))
 		}

@@ -22,6 +22,10 @@
 // Two seeds in five give the schedules tiny limits (schedule_limits_test.go), so that faults also
 // hit sorted copies, records that are loaded ahead, and exhausted shares.
 //
+// Two in five seeds from 1000 on use shared files (sharing_test.go). Their nodes start and stop
+// sharing, and unshare files with a crash armed. Their fleets also lose and repair such files.
+// TestFewSharedHistories runs fixed ones, and requires each of these events.
+//
 // # Workloads
 //
 // In the traffic workload (traffic*_test.go), producers with and without IDs send plain, scheduled

@@ -121,6 +121,7 @@ func (e *exploration) runHere(t *testing.T, list string, ops int) {
 		cryptotest.SetGlobalRandom(t, seed) // Raft draws its election timeouts from crypto/rand.
 		one, err := e.runOne(seed, ops)
 		sum.add(totals{sortedWrites: sortedFiles.writes.Swap(0), sortedReads: sortedFiles.reads.Swap(0)})
+		sum.add(totals{sharedWrites: sharedFiles.opened.Swap(0), sharedTails: sharedFiles.cutTails.Swap(0)})
 		sum.add(one)
 		if err != nil {
 			t.Error(err)

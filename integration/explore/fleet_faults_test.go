@@ -187,6 +187,8 @@ var fileKinds = []struct {
 	{"flips in the journal", 2, ".journal"},
 	{"flips in indexes", 2, "index"},
 	{"flips in segments", 6, ".log"},
+	{"flips in shared files", 6, ".shared"},
+	{"flips in extent maps", 2, ".extents"},
 	{"flips in snapshots", 2, "/producers"},
 	{"flips in other files", 2, "/"},
 }
@@ -219,7 +221,9 @@ func faultMinima() []minimum {
 		all = append(all, minimum{one.counted, 0.01 * float64(one.weight), 0})
 	}
 	for _, kind := range fileKinds {
-		all = append(all, minimum{kind.counted, 0.005 * float64(kind.weight), 0})
+		if kind.part != ".shared" && kind.part != ".extents" { // The first seeds have no such files.
+			all = append(all, minimum{kind.counted, 0.005 * float64(kind.weight), 0})
+		}
 	}
 	return all
 }

@@ -391,6 +391,7 @@ func (o *scenario) history(size, ops int) (totals, error) {
 				choice -= fleetOps[i].weight
 			}
 			fleetOps[i].do(o)
+			o.stepSharing()
 			o.totals[operations]++
 			o.rounds(o.rng.IntN(4))
 		}

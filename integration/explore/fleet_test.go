@@ -53,6 +53,7 @@ type fleet struct {
 	afterRound  func()
 	scrubEvery  time.Duration // 0: brokers do not scrub
 	diskReserve int64         // 0: brokers keep none
+	sharer      *sharer       // nil unless the brokers use shared files
 	driver      *cluster      // nil unless the workload of a world drives the fleet
 
 	tasks   []*task
@@ -186,7 +187,7 @@ func (f *fleet) add() *machine {
 	m.node = newNode(f.rng.Uint64(), replication.Options{
 		NodeID: m.id, Clock: m.clock, JournalBytes: 8 * 64 << 10, WheelSize: 512, MaxClockJump: time.Minute,
 		Logger: f.logger.With(zap.Int32("broker", m.id)), ScrubInterval: f.scrubEvery,
-		ScheduleLimits: scheduleLimitsOf(f.seed), DiskReserve: f.diskReserve,
+		ScheduleLimits: scheduleLimitsOf(f.seed), DiskReserve: f.diskReserve, Sharing: f.sharer.tuning(),
 	})
 	f.machines = append(f.machines, m)
 	return m

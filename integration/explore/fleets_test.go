@@ -50,7 +50,9 @@ func fleetsWithFaults() *exploration {
 }
 
 func historyOfAFleet(seed uint64, ops int) (totals, error) {
-	return newScenario(seed).history([]int{3, 3, 3, 4}[seed%4], ops)
+	o := newScenario(seed)
+	o.sharer = newSharer(seed)
+	return o.history([]int{3, 3, 3, 4}[seed%4], ops)
 }
 
 // TestFleets explores random histories of whole brokers.

@@ -72,7 +72,7 @@ func (n *node) mount(fs *vfs.Crash) {
 // beginProcess begins a process, whose disk can be given faults before it opens anything.
 func (n *node) beginProcess() {
 	n.disk = vfs.NewFaulty(n.fs)
-	n.proc = &processFS{FS: n.disk}
+	n.proc = &processFS{FS: n.disk, raw: n.fs}
 	n.killing = false
 }
 

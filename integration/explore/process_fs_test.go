@@ -15,6 +15,7 @@ import (
 // keep running in the test. Reads are harmless, and remain allowed.
 type processFS struct {
 	vfs.FS
+	raw   vfs.FS       // the same files without faults
 	mu    sync.RWMutex // held for reading while an operation runs
 	ended bool
 }
@@ -74,7 +75,8 @@ func (l *processFS) OpenLog(name string) (vfs.LogFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return processLog{f, l}, nil
+	countIfShared(name)
+	return processLog{f, l, name}, nil
 }
 
 func (l *processFS) Lock(name string) (c io.Closer, err error) {
@@ -151,6 +153,7 @@ func (f processFile) SyncTo(length int64) (full bool, err error) {
 type processLog struct {
 	vfs.LogFile
 	proc *processFS
+	name string
 }
 
 func (f processLog) WriteAt(p []byte, off int64) (n int, err error) {
@@ -162,6 +165,7 @@ func (f processLog) WriteAt(p []byte, off int64) (n int, err error) {
 }
 
 func (f processLog) Truncate(size int64) error {
+	f.proc.countIfSharedTail(f.name, size)
 	return f.proc.do(func() error { return f.LogFile.Truncate(size) })
 }
 

@@ -76,11 +76,15 @@ var historiesOnABadDisk = func() exploration {
 }()
 
 func historyOnAGoodDisk(seed uint64, ops int) (totals, error) {
-	return newTraffic(seed, false).history(ops)
+	tr := newTraffic(seed, false)
+	tr.mayShare(seed)
+	return tr.history(ops)
 }
 
 func historyOnABadDisk(seed uint64, ops int) (totals, error) {
-	return newTraffic(seed, true).history(ops)
+	tr := newTraffic(seed, true)
+	tr.mayShare(seed)
+	return tr.history(ops)
 }
 
 // TestHistories explores random histories.

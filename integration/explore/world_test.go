@@ -27,6 +27,7 @@ const (
 type world struct {
 	*node
 	cluster *cluster // nil for a single node
+	sharer  *sharer  // nil unless the history uses shared files
 	rng     *rand.Rand
 	clock   *clock.Manual
 	load    workload
@@ -224,6 +225,9 @@ func doOneOf[L workload](w *world, load L, ops []op[L]) {
 	draw(w, load, ops)
 	if w.cluster != nil && w.oneIn(3) {
 		draw(w, w.cluster, clusterOps)
+	}
+	if w.sharer != nil && w.sharer.oneIn(8) {
+		w.runOrRestart(w.stepSharing)
 	}
 }
 

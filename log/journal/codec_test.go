@@ -118,13 +118,14 @@ func TestEntryCodec(t *testing.T) {
 			Digest: math.MaxUint32,
 		},
 		{Kind: Ref, Log: "\x00/\xff", Segment: -1, Position: -2, First: math.MinInt64, End: -4},
+		{Kind: Shared, Log: "s", Position: 2, End: 4, Length: 9, Place: Place{File: math.MaxUint64, At: 5, Padding: 6}},
 	} {
 		p := e.appendTo(nil)
 		if len(p) != e.encodedBytes() || entrySpan(p) != len(p) {
 			t.Errorf("encoded %d bytes, encodedBytes = %d, entrySpan = %d", len(p), e.encodedBytes(), entrySpan(p))
 		}
 		got, rest, err := decodeEntry(append(slices.Clone(p), 1, 2, 3))
-		if err != nil || got.text() != stored(e) || len(rest) != 3 {
+		if err != nil || got.text() != stored(e) || got.Place != e.Place || len(rest) != 3 {
 			t.Errorf("%.200s became %.200s, %d bytes left, %v", stored(e), got.text(), len(rest), err)
 		}
 		for n := range len(p) {

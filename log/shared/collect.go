@@ -128,7 +128,7 @@ func (s *Store) walkLog(dir string, found map[string]Span) error {
 			found[s.o.FS.PathJoin(dir, name)] = allFiles
 		}
 	}
-	s.pin(dir, s.o.Unmapped(dir, names))
+	s.pin(s.o.Unmapped(dir, names))
 	return nil
 }
 
@@ -140,7 +140,7 @@ func (s *Store) count(stale Span, now time.Duration) error {
 		}
 		s.counted.hasWalked = true
 	}
-	live, pinned, err := s.references(stale)
+	live, held, pinned, err := s.references(stale)
 	if err != nil {
 		return err
 	}
@@ -165,16 +165,20 @@ func (s *Store) count(stale Span, now time.Duration) error {
 		if err != nil {
 			return fmt.Errorf("measure a shared file: %w", err)
 		}
-		files = append(files, known[id].recounted(id, info.Size(), live[id], now))
+		u := known[id].recounted(id, info.Size(), live[id], now)
+		u.IsHeld = isPinned || held[id]
+		files = append(files, u)
 	}
 	slices.SortFunc(files, func(a, b Usage) int { return cmp.Compare(a.ID, b.ID) })
 	s.counted.files = files
 	return nil
 }
 
-// references returns how many bytes of each of the given files the maps refer to, and the pinned
-// files.
-func (s *Store) references(files Span) (live map[FileID]int64, pinned []Span, _ error) {
+// references returns how many bytes of each of the given files the maps refer to, the files of the
+// maps that cannot be unshared, and the pinned files.
+func (s *Store) references(files Span) (
+	live map[FileID]int64, held map[FileID]bool, pinned []Span, _ error,
+) {
 	s.mu.Lock()
 	all := slices.Collect(maps.Keys(s.mu.maps))
 	closed, pinned := maps.Clone(s.mu.closed), slices.Collect(maps.Values(s.mu.pins))
@@ -185,19 +189,21 @@ func (s *Store) references(files Span) (live map[FileID]int64, pinned []Span, _ 
 		}
 	}
 	slices.SortFunc(all, func(a, b *Map) int { return cmp.Compare(a.path, b.path) })
-	live = map[FileID]int64{}
+	live, held = map[FileID]int64{}, map[FileID]bool{}
 	for _, m := range all {
 		extents, err := m.InFiles(files)
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, nil, err
 		}
+		isHeld := m.store == nil || m.isRetired()
 		for _, e := range extents {
 			live[e.File] += e.Length + e.Padding
+			held[e.File] = held[e.File] || isHeld
 		}
 	}
 	// A power failure must not restore a deleted log without its shared files.
 	if err := s.o.FS.SyncDir(s.o.LogsDir); err != nil {
-		return nil, nil, err
+		return nil, nil, nil, err
 	}
-	return live, pinned, nil
+	return live, held, pinned, nil
 }

@@ -199,6 +199,13 @@ func (m *Map) Retire() {
 	if file != nil {
 		_ = file.Close() // It was only opened.
 	}
+	m.store.markStale(m.span())
+}
+
+func (m *Map) isRetired() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.mu.isRetired
 }
 
 // Release ends the use of the map. Unless it is retired, its file keeps referring to the shared

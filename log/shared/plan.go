@@ -24,7 +24,10 @@ type Usage struct {
 	ID         FileID
 	Size, Live int64
 	DeadSince  time.Duration // when dead bytes were first counted, if there are any
-	RetryAt    time.Duration // before which Plan does not choose the file
+	RetryAt    time.Duration // before which Plan does not choose the file; 0 if it never has
+	// IsHeld says that unsharing the open logs cannot free the file: a log that is not open, or a
+	// removed segment that still has a reader, refers to it.
+	IsHeld bool
 }
 
 func (u Usage) dead() int64 { return u.Size - u.Live }
@@ -41,13 +44,20 @@ func (u Usage) recounted(id FileID, size, live int64, now time.Duration) Usage {
 // Situation is what Plan knows about the node.
 type Situation struct {
 	Now    time.Duration
-	IsIdle bool  // the disk has had bandwidth to spare for some time
-	IsLow  bool  // the disk is short of space
-	Room   int64 // the space that copies may take; the first file of a plan may exceed it
+	IsIdle bool // the disk has had bandwidth to spare for some time
+	IsLow  bool // the disk is short of space
+	// IsSpent says that half of the disk reserve is used.
+	IsSpent bool
+	Room    int64 // the space that copies may take; the first file of a plan may exceed it
 }
 
 // Plan returns the files to unshare next, in ascending order.
 func Plan(files []Usage, s Situation) (plan []Usage) {
+	files = slices.DeleteFunc(slices.Clone(files), func(u Usage) bool { return u.IsHeld })
+	if s.IsSpent && slices.ContainsFunc(files, func(u Usage) bool { return u.RetryAt > 0 }) {
+		// Earlier copies have freed nothing. Those of further files could use up the reserve.
+		files = slices.DeleteFunc(files, func(u Usage) bool { return u.RetryAt == 0 })
+	}
 	var size, dead int64
 	for _, u := range files {
 		size, dead = size+u.Size, dead+u.dead()

@@ -105,6 +105,7 @@ func (m *Map) readFromFile(
 		case !errors.Is(k.err, io.EOF):
 			return k.begin, fmt.Errorf("read shared file %s at byte %d: %w", path, k.at, k.err)
 		case access == Complete:
+			m.store.markStale(Span{k.id, k.id}) // The next plan must know what the file has lost.
 			return k.begin, fmt.Errorf("shared file %s is missing, or ends before byte %d", path,
 				k.at+int64(len(k.dst)))
 		default:

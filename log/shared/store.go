@@ -27,8 +27,8 @@ type Options struct {
 	// LogsDir has one subdirectory for each log that may have a map.
 	LogsDir string
 	// Unmapped returns the files to which a log's directory refers in other ways than by its maps.
-	// names lists that directory.
-	Unmapped func(dir string, names []string) Span
+	// They are kept for as long as path exists. names lists the directory.
+	Unmapped func(dir string, names []string) (path string, files Span)
 	// BeforeFirstWrite is called until it succeeds, before the store creates anything.
 	BeforeFirstWrite func() error
 	Reserve          *space.Reserve // Reserve may be nil.
@@ -60,7 +60,7 @@ type Store struct {
 
 		maps   map[*Map]bool   // the maps of open segments
 		closed map[string]Span // the other maps, by path
-		pins   map[string]Span // files that are kept while a log's directory exists, by directory
+		pins   map[string]Span // files that are kept while a path exists, by that path
 
 		fileBytes, liveBytes int64 // as of the last count
 	}
@@ -157,21 +157,19 @@ func (s *Store) unregister(m *Map, isRetired bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.mu.maps, m)
-	if isRetired {
-		s.mu.stale = s.mu.stale.With(span)
-	} else if span != (Span{}) {
+	if s.mu.stale = s.mu.stale.With(span); !isRetired && span != (Span{}) {
 		s.mu.closed[m.path] = span
 	}
 }
 
-func (s *Store) pin(dir string, files Span) {
+func (s *Store) pin(path string, files Span) {
 	if s == nil || files == (Span{}) {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	files.Last = min(files.Last, s.mu.unborn)
-	s.mu.pins[dir] = s.mu.pins[dir].With(files)
+	s.mu.pins[path] = s.mu.pins[path].With(files)
 }
 
 func (s *Store) markStale(files Span) {
