@@ -68,7 +68,8 @@ func (l *Log) takePart(
 	if err := l.writableLocked(); err != nil {
 		return nil, err
 	}
-	p := &commitPart{log: l, participant: by, from: l.committing.at, to: l.endPositionLocked().position}
+	p := &commitPart{log: l, participant: by, from: l.committing.at}
+	p.to = l.endPositionLocked().position
 	if upTo != nil && upTo.truncations == l.truncations.Load() && upTo.offset < p.to.offset {
 		p.to = upTo.position
 	}
@@ -83,7 +84,7 @@ func (l *Log) takePart(
 		return p, nil
 	}
 	if p.to.offset <= l.FlushedEnd() {
-		return nil, nil // Only a shared write is missing, and its end requests another commit.
+		return nil, nil // Only a shared write is missing, and its end requests a commit.
 	}
 	if p.to.offset <= p.from.offset {
 		// A write-back has already made the bytes durable. An empty journal entry is enough to record

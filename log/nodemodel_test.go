@@ -451,6 +451,10 @@ func (m *nodeModel) open() {
 	if !early && m.failed("recovered", m.journal.Recovered()) {
 		return
 	}
+	m.startCommitter()
+}
+
+func (m *nodeModel) startCommitter() {
 	m.c = NewCommitter(m.o)
 	for _, n := range m.logs {
 		n.participant = m.c.Join(n.log, func(end Offset) {

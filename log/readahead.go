@@ -117,7 +117,7 @@ func (w *window) load() {
 func (w *window) read() ([]byte, bool) {
 	first := alignDown(w.from.pos)
 	p := w.memory.Bytes()[:alignUp(w.to.pos)-first]
-	n := w.log.readInBackground(w.seg, p, first)
+	n := w.seg.readInBackground(p, first, w.log.o.Buffers.limiter().DoLast)
 	return p[w.from.pos-first : w.to.pos-first], first+n >= w.to.pos
 }
 

@@ -35,14 +35,17 @@ func (l *Log) BatchesInBackground(from, to Offset, fn func(b batch.Batch) error)
 		if size > len(block) {
 			block = vfs.AlignedBuffer(size)
 		}
-		return first+l.readInBackground(s, block[:size], first) >= end &&
+		return first+s.readInBackground(block[:size], first, l.o.Buffers.limiter().Do) >= end &&
 			copy(p, block[pos-first:]) == len(p)
 	}, fn)
 }
 
 // readInBackground reads an aligned range of a segment's file with direct I/O, and returns the
 // number of bytes read. A read that reaches the end of the file fails, so only that number matters.
-func (l *Log) readInBackground(s *segment, p []byte, pos int64) (n int64) {
+// limited is a method of the limiter.
+func (s *segment) readInBackground(
+	p []byte, pos int64, limited func(n int, op func(from, to int) error) error,
+) (n int64) {
 	if found, err := s.extents.Load().Find(pos, pos+int64(len(p))); err != nil || len(found) > 0 {
 		// The page cache serves the neighbors of these bytes to the readers of other logs.
 		got, _ := s.readFiles(p, pos, shared.Cached)
@@ -52,7 +55,7 @@ func (l *Log) readInBackground(s *segment, p []byte, pos int64) (n int64) {
 	if err != nil {
 		return 0
 	}
-	_ = l.o.Buffers.limiter().Do(len(p), func(from, to int) error {
+	_ = limited(len(p), func(from, to int) error {
 		got, err := f.ReadDirect(p[from:to], pos+int64(from))
 		n += int64(got)
 		return err

@@ -5,6 +5,7 @@ import (
 	"math"
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/shared"
@@ -48,6 +49,9 @@ type segment struct {
 	// extents lists the ranges that are in shared files. It is nil if there never were any, and is
 	// stored under Log.mu.
 	extents atomic.Pointer[shared.Map]
+	// limiter makes the reads of consumers take turns at the disk, through gate. It may be nil.
+	limiter atomic.Pointer[background.Limiter]
+	gate    background.Gate
 
 	hint      atomic.Pointer[boundary] // where the last read ended; checked before use
 	chunkList atomic.Pointer[[]*chunk] // bytes in memory, by position; nil if there are none

@@ -46,11 +46,22 @@ func (s *segment) readFiles(p []byte, pos int64, access shared.Access) (int, err
 			return n, nil
 		}
 	}
-	n, err := extents.ReadAt(f, p, pos, access)
+	n, err := extents.ReadAt(gatedFile{s, f}, p, pos, access)
 	if extents != nil && s.isClosed() { // The map may have been deleted with the log's directory.
 		return 0, fmt.Errorf("read segment %s: %w", s.path, ErrClosed)
 	}
 	return n, err
+}
+
+// gatedFile is a segment's own file, whose cold reads leave room for commits.
+type gatedFile struct {
+	s *segment
+	f vfs.LogFile
+}
+
+// ReadAt implements io.ReaderAt.
+func (g gatedFile) ReadAt(p []byte, pos int64) (int, error) {
+	return g.s.gate.ReadAt(g.s.limiter.Load(), g.f, p, pos)
 }
 
 func (s *segment) isClosed() bool {

@@ -87,6 +87,9 @@ func (l *Log) pin(o Offset) (*segment, error) {
 			return nil, l.outOfRange(o)
 		}
 		if s := set.list[i]; s.acquire() {
+			if l.o.Cached && s.limiter.Load() == nil {
+				s.limiter.Store(l.o.Buffers.limiter())
+			}
 			return s, nil
 		}
 		// The log has released the segment. Retry if the set was replaced. Otherwise the log is closed.

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/shared"
@@ -27,11 +28,12 @@ type SharingOptions struct {
 	DataDir string
 	LogsDir string // LogsDir is the parent of all logs that may share.
 	// IsAllowed reports whether the node may write shared files. It must not block. Default: it may.
-	IsAllowed func() bool
-	Reserve   *space.Reserve // Reserve may be nil.
-	Logger    *zap.Logger
-	Manual    bool // Manual must equal CommitterOptions.Manual.
-	Tuning    SharingTuning
+	IsAllowed  func() bool
+	Reserve    *space.Reserve      // Reserve may be nil.
+	Background *background.Limiter // Background limits cold reads. It may be nil.
+	Logger     *zap.Logger
+	Manual     bool // Manual must equal CommitterOptions.Manual.
+	Tuning     SharingTuning
 }
 
 // SharingTuning lets tests reach the shared files with little data. The zero value is for servers.
@@ -77,14 +79,15 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	store, err := shared.Open(shared.Options{
 		FS: o.FS, DataDir: o.DataDir, LogsDir: o.LogsDir, Reserve: o.Reserve, Manual: o.Manual,
-		FileBytes: o.Tuning.FileBytes,
+		FileBytes: o.Tuning.FileBytes, Logger: o.Logger, Background: o.Background,
 		Unmapped: func(dir string, names []string) (string, shared.Span) {
 			return o.FS.PathJoin(dir, unreplayedName), unreplayedFiles(o.FS, dir, names)
 		},
-		BeforeFirstWrite: func() error {
-			return o.FS.WriteFileAtomic(o.FS.PathJoin(o.DataDir, formatName), []byte(sharedText))
-		},
+		BeforeFirstWrite: func() error { return markShared(o.FS, o.DataDir) },
 	})
+	if err == nil && !store.IsEmpty() { // An operator may have replaced a corrupt FORMAT file.
+		err = markShared(o.FS, o.DataDir)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -93,8 +96,16 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 	}, nil
 }
 
-// unreplayedFiles returns the shared files that a log's saved journal entries refer to. If those are
-// unreadable, they may refer to any file.
+// markShared raises the directory's format to the version that has shared files.
+func markShared(fs vfs.FS, dir string) error {
+	if isShared, err := HasSharedFormat(fs, dir); err == nil && isShared {
+		return fs.SyncDir(dir) // A killed process may have renamed the file.
+	}
+	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(sharedText))
+}
+
+// unreplayedFiles returns the shared files that a log's saved journal entries refer to. If those
+// are unreadable, they may refer to any file.
 func unreplayedFiles(fs vfs.FS, dir string, names []string) (files shared.Span) {
 	if !slices.Contains(names, unreplayedName) {
 		return files
@@ -138,8 +149,8 @@ func (c *Committer) setSharing(isBusy bool) {
 	s := c.o.Sharing
 	isOn := isBusy && c.o.Journal != nil && c.o.Mode == Batch &&
 		(s.o.IsAllowed == nil || s.o.IsAllowed())
-	if isOn && s.o.Reserve != nil {
-		u := s.o.Reserve.Usage()
+	if isOn {
+		u := s.o.Reserve.Usage() // A node without a reserve does not know its free space.
 		hasRoom := u.Free > 2*c.o.Buffers.o.DirtyBytesMax || s.o.Tuning.IsBusy != nil
 		isOn = s.o.Reserve.CanPreallocate() && u.Level == space.Ample && hasRoom
 	}

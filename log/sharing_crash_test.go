@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
+	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -109,7 +110,11 @@ func TestAMapIsDurableBeforeItsFilesAreRemoved(t *testing.T) {
 		n.restart()
 		if isKilled {
 			n.fs.Add(vfs.Fault{Op: vfs.OpSyncDir, Glob: sharedLogDir(0), Err: errKilled})
-			if err := n.logs[0].Unshare(); !errors.Is(err, errKilled) {
+			all := unshareRequest{
+				files: shared.AllFiles(), wants: func(shared.Extent) bool { return true },
+				onStep: func(int) bool { return true },
+			}
+			if err := n.logs[0].unshare(all); !errors.Is(err, errKilled) {
 				t.Fatalf("unshare: %v", err)
 			}
 			n.leftClosed = 0

@@ -9,11 +9,12 @@ import "time"
 const (
 	// loadWindow is the period over which the load is measured.
 	loadWindow = 250 * time.Millisecond
-	// The disk is saturated if, for saturatedWindows periods, commits ran for busyShare of the time and
-	// had saturatedCommitBytes of costly bytes on average.
+	// The disk is saturated if, for saturatedWindows periods, commits ran for busyShare of the time
+	// and had saturatedCommitBytes of costly bytes on average.
 	saturatedWindows, busyShare, saturatedCommitBytes = 2, 0.7, 96 << 10
-	// calmTime is how long the load must stay below half of the saturating rate before sharing ends.
-	calmTime = 2 * time.Second
+	// Sharing ends after calmTime below half of the saturating rate, or with commits of less than
+	// calmCommitBytes. The second shows that something else had slowed the disk.
+	calmTime, calmCommitBytes = time.Second, 160 << 10
 	// fewLogs is the most logs whose direct writes in one commit are as cheap as one shared write.
 	fewLogs = 8
 )
@@ -24,25 +25,30 @@ type loadGauge struct {
 	commits, bytes int64
 	saturated      int           // how many periods in a row were saturated
 	rate           float64       // bytes per second that saturated the disk
+	recentRate     float64       // bytes per second in the last period
 	until          time.Duration // the disk counts as busy up to here
 }
 
 // observe records a commit, of which costlyBytes are written twice or need many syncs unless they
 // are shared.
 func (g *loadGauge) observe(began, ended time.Duration, costlyBytes int64) {
-	g.busy, g.commits, g.bytes = g.busy+ended-began, g.commits+1, g.bytes+costlyBytes
+	g.busy, g.bytes = g.busy+ended-began, g.bytes+costlyBytes
+	if costlyBytes > 0 {
+		g.commits++
+	}
 	period := ended - g.began
 	if period < loadWindow {
 		return
 	}
 	rate := float64(g.bytes) / period.Seconds()
+	g.recentRate = rate
 	switch {
 	case g.isBusy(ended):
-		// Sharing has made room on the disk, so only the rate says whether the load has passed.
-		if rate >= g.rate/2 {
+		// Sharing has made room on the disk, so the share of busy time says nothing.
+		if rate >= g.rate/2 && g.bytes >= g.commits*calmCommitBytes {
 			g.until = ended + calmTime
 		}
-	case g.busy.Seconds() >= busyShare*period.Seconds() && g.bytes >= g.commits*saturatedCommitBytes:
+	case g.busy.Seconds() >= busyShare*period.Seconds() && g.bytes > g.commits*saturatedCommitBytes:
 		if g.saturated++; g.saturated == saturatedWindows {
 			g.saturated, g.rate, g.until = 0, rate, ended+calmTime
 		}

@@ -239,7 +239,7 @@ func TestFutileUnsharingDoesNotFillTheDisk(t *testing.T) {
 }
 
 func TestLoadGauge(t *testing.T) {
-	const ms, large = time.Millisecond, 128 << 10
+	const ms, large = time.Millisecond, 512 << 10
 	type phase struct {
 		lasts, commit, pause time.Duration
 		bytes                int64
@@ -252,7 +252,10 @@ func TestLoadGauge(t *testing.T) {
 		"small commits": {{time.Second, ms, 0, 64 << 10, false}},
 		"spare time":    {{time.Second, 6 * ms, 4 * ms, large, false}},
 		"relieved":      {saturating, {5 * time.Second, ms, 9 * ms, large * 6 / 10, true}},
-		"load passes":   {saturating, {1500 * ms, ms, 9 * ms, large / 4, true}, {time.Second, ms, 9 * ms, large / 4, false}},
+		"load passes": {
+			saturating, {500 * ms, ms, 19 * ms, large / 2, true}, {time.Second, ms, 19 * ms, large / 2, false},
+		},
+		"disk was slow": {saturating, {2 * time.Second, ms, ms, large / 5, false}},
 		"load ends":     {saturating, {3 * time.Second, ms, 3 * time.Second, 0, false}},
 	} {
 		var g loadGauge
@@ -266,4 +269,42 @@ func TestLoadGauge(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAnUnreadableMapKeepsOnlyItsOwnFiles(t *testing.T) {
+	n := newSharedNode(t)
+	n.write(3, 3000, 0)
+	_, err := n.logs[0].Flush()
+	n.must(err)
+	n.collect(false)
+	kept := n.files()
+	n.write(3, 3000, 1)
+	n.fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: firstMapOf(0), Err: vfs.ErrIO})
+	n.expire(1)
+	n.c.o.Sharing.store.Seal()
+	n.closeLog(0) // This makes the collector count its files again.
+	if n.collect(false); !slices.Equal(n.files(), kept) {
+		t.Fatalf("the files are %v, want %v", n.files(), kept)
+	}
+	n.fs.Clear()
+	n.openLog(0)
+	n.checkUnshares()
+}
+
+func TestALateReaderDoesNotHideTheFilesOfALaterOpen(t *testing.T) {
+	n := newSharedNode(t)
+	n.write(3, 3000, 0)
+	n.collect(false)
+	reader, err := n.logs[0].pin(0)
+	n.must(err)
+	n.closeLog(0)
+	n.openLog(0)
+	n.write(3, 3000, 0, 1)
+	n.closeLog(0)
+	reader.release()
+	n.collect(false)
+	n.expire(1) // Only the newer file is counted.
+	n.collect(false)
+	n.openLog(0)
+	n.check()
 }

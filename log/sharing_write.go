@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -17,9 +18,12 @@ import (
 const (
 	// sharedWriters is how many writes may be in flight.
 	sharedWriters = 4
-	// A write takes no further log once it has sharedWriteBytesMax. It overlaps with another write
-	// only if it has sharedWriteBytesMin, because each costs a sync and a journal record.
+	// A write overlaps with another one only if it has sharedWriteBytesMin, because each costs a sync
+	// and a journal record.
 	sharedWriteBytesMin, sharedWriteBytesMax = 256 << 10, 4 << 20
+	// A write takes no further log once it has the bytes of sharedWriteTime at the recent rate. Every
+	// other operation on the disk waits behind the writes in flight.
+	sharedWriteTime = 12 * time.Millisecond
 	// idsPerSequence turns a journal sequence into the lowest ID of a new shared file. Fewer files
 	// are created between two journal records, so the ID of a lost file is never used again.
 	idsPerSequence = 1 << 8
@@ -117,6 +121,9 @@ func (s *Sharing) takeLogs() []*Log {
 	limit := min(sharedWriteBytesMax, s.store.FileBytes()/2)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if rate := s.mu.gauge.recentRate; rate > 0 {
+		limit = min(limit, max(int64(rate*sharedWriteTime.Seconds()), 4*sharedWriteBytesMin))
+	}
 	if len(s.mu.queue) == 0 || s.mu.inFlight > 0 && s.queued.Load() < sharedWriteBytesMin {
 		return nil
 	}
@@ -161,6 +168,9 @@ func (c *Committer) finishSharedWrite(w *sharedWrite) {
 		pinned.release()
 	}
 	if IsTransient(w.err) {
+		s.mu.Lock()
+		s.mu.gauge = loadGauge{} // The disk must be found saturated again.
+		s.mu.Unlock()
 		s.isOn.Store(false)
 		s.o.Logger.Warn("cannot write a shared file; writing the segments instead", zap.Error(w.err))
 	} else if w.err != nil {

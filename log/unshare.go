@@ -26,15 +26,6 @@ type unshareRequest struct {
 	onStep func(bytes int) bool       // returns false to stop
 }
 
-// Unshare moves all of the log's bytes from shared files into its own files. It fails if a shared
-// file has lost any of them. It must not run concurrently with appends.
-func (l *Log) Unshare() error {
-	return l.unshare(unshareRequest{
-		files: shared.AllFiles(), wants: func(shared.Extent) bool { return true },
-		onStep: func(int) bool { return true },
-	})
-}
-
 // unshare continues after a segment that fails, and returns all errors.
 func (l *Log) unshare(r unshareRequest) (errs error) {
 	for _, s := range l.set.Load().list {
@@ -91,13 +82,14 @@ func (u *unsharer) run() error {
 // l.swapping or l.flushing.
 func (u *unsharer) checkLocked() error {
 	set := u.l.set.Load()
-	if i := set.find(u.s.base); i < 0 || set.list[i] != u.s || u.l.truncations.Load() != u.truncations {
+	i := set.find(u.s.base)
+	if i < 0 || set.list[i] != u.s || u.l.truncations.Load() != u.truncations {
 		return errUnshareStale
 	}
 	return u.l.writable()
 }
 
-// coverByState makes both checkpoint slots of the recovery state cover the segment up to a position.
+// coverByState makes both checkpoint slots of the recovery state cover the segment up to end.
 // No replay can then restore an extent below it, whose shared file may be gone by then.
 func (u *unsharer) coverByState(end int64) error {
 	l := u.l

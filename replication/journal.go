@@ -75,7 +75,8 @@ func (m *Manager) openSharing() (err error) {
 	m.sharing, err = log.OpenSharing(log.SharingOptions{
 		FS: m.o.FS, DataDir: m.o.DataDir, LogsDir: m.o.FS.PathJoin(m.o.DataDir, datadir.Topics),
 		Reserve: m.reserve, Logger: m.o.Logger, Manual: m.o.Manual, Tuning: m.o.Sharing,
-		IsAllowed: func() bool { return m.requireLevel(metadata.Release040Level) == nil },
+		Background: m.background,
+		IsAllowed:  func() bool { return m.requireLevel(metadata.Release040Level) == nil },
 	})
 	return err
 }

@@ -45,7 +45,7 @@ type Limiter struct {
 		commitBytes int           // the moving average of the commits' sizes
 		inFlight    int
 		hurries     int
-		waiting     []*turn // in order of arrival; at most one for each goroutine
+		waiting     []*turn // in the order of their grants; at most one for each goroutine
 	}
 }
 
@@ -53,6 +53,7 @@ type Limiter struct {
 type turn struct {
 	bytes   int // what the caller has left, and once granted, what it may transfer
 	granted chan struct{}
+	yields  bool // it is a consumer's read, which lets all other turns go first
 }
 
 // NewLimiter returns a limiter that measures the disk with c.
@@ -66,12 +67,18 @@ func NewLimiter(c clock.Clock) *Limiter {
 // Do transfers n bytes in pieces. It waits for a turn before each call of op, which reads or writes
 // the bytes [from, to), and returns op's first error. All pieces but the last are multiples of
 // 128 KiB. op must not call Do.
-func (l *Limiter) Do(n int, op func(from, to int) error) error {
+func (l *Limiter) Do(n int, op func(from, to int) error) error { return l.do(n, false, op) }
+
+// DoLast is like Do for the reads of consumers. They would take any share of the disk, and commits
+// stop if write-back or the journal falls behind, so all other waiting work goes first.
+func (l *Limiter) DoLast(n int, op func(from, to int) error) error { return l.do(n, true, op) }
+
+func (l *Limiter) do(n int, yields bool, op func(from, to int) error) error {
 	if l == nil && n > 0 {
 		return op(0, n)
 	}
 	for from := 0; from < n; {
-		bytes := l.acquire(n - from)
+		bytes := l.acquire(n-from, yields)
 		began := l.now()
 		err := op(from, from+bytes)
 		l.release(bytes, l.now()-began)
@@ -143,12 +150,16 @@ func (l *Limiter) now() time.Duration {
 }
 
 // acquire waits for a turn, and returns how many of n bytes it covers.
-func (l *Limiter) acquire(n int) int {
-	t := &turn{bytes: n, granted: make(chan struct{})}
+func (l *Limiter) acquire(n int, yields bool) int {
+	t := &turn{bytes: n, granted: make(chan struct{}), yields: yields}
 	l.mu.Lock()
-	l.mu.waiting = append(l.mu.waiting, t)
+	at := len(l.mu.waiting)
+	for !yields && at > 0 && l.mu.waiting[at-1].yields {
+		at--
+	}
+	l.mu.waiting = slices.Insert(l.mu.waiting, at, t)
 	l.admitLocked()
-	mustWait := len(l.mu.waiting) > 0
+	mustWait := slices.Contains(l.mu.waiting, t)
 	l.mu.Unlock()
 	if mustWait {
 		defer l.clock.AfterFunc(waitMax, func() { l.force(t) }).Stop()

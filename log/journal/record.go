@@ -92,7 +92,7 @@ const (
 	// Ref entries refer to bytes that were written directly to the segment, in parallel with the
 	// record.
 	Ref
-	// Shared entries refer to bytes in a shared file, which were durable before the record was written.
+	// Shared entries refer to bytes in a shared file, which are durable before the record is.
 	Shared
 )
 

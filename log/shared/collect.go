@@ -9,16 +9,27 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // This file finds out which bytes of the shared files are still needed. There are no reference
 // counts that a crash or a bug could leave wrong: when a map loses extents, the files that it may
 // have used are counted again from all maps, and only such a count lets a file be removed.
 
+// recountAfter is the time after which an unreadable map is tried again.
+const recountAfter = time.Minute
+
 // Collect removes the files that nothing refers to, and returns the other finished files in
 // ascending order. The caller may change their RetryAt. After an error, the next call tries again.
 func (s *Store) Collect(now time.Duration) ([]Usage, error) {
 	err := s.forgetDeletedLogs()
+	if c := &s.counted; now >= c.recountAt {
+		s.markStale(c.unsure)
+		c.unsure = Span{}
+	}
 	stale := s.takeStale()
 	if err == nil && stale != (Span{}) {
 		err = s.count(stale, now)
@@ -57,7 +68,8 @@ func (s *Store) takeStale() (stale Span) {
 		limit = s.mu.open[0]
 	}
 	stale, s.mu.stale = s.mu.stale, Span{}
-	if open := (Span{max(stale.First, limit), min(stale.Last, s.mu.unborn-1)}); open.First <= open.Last {
+	open := Span{max(stale.First, limit), min(stale.Last, s.mu.unborn-1)}
+	if open.First <= open.Last {
 		s.mu.stale = open
 	}
 	if stale.Last = min(stale.Last, limit-1); stale.First == 0 || stale.First > stale.Last {
@@ -97,8 +109,12 @@ func (s *Store) walk() error {
 	found := map[string]Span{}
 	for _, name := range logs {
 		dir := s.o.FS.PathJoin(s.o.LogsDir, name)
-		if err := s.walkLog(dir, found); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := s.walkLog(dir, found); vfs.IsShortage(err) {
 			return fmt.Errorf("look for references in %s: %w", dir, err)
+		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			s.o.Logger.Warn("cannot read a log's directory; keeping the shared files that exist now",
+				zap.String("dir", dir), zap.Error(err))
+			s.pin(dir, allFiles)
 		}
 	}
 	s.mu.Lock()
@@ -140,7 +156,7 @@ func (s *Store) count(stale Span, now time.Duration) error {
 		}
 		s.counted.hasWalked = true
 	}
-	live, held, pinned, err := s.references(stale)
+	live, held, pinned, err := s.references(stale, now)
 	if err != nil {
 		return err
 	}
@@ -176,7 +192,7 @@ func (s *Store) count(stale Span, now time.Duration) error {
 
 // references returns how many bytes of each of the given files the maps refer to, the files of the
 // maps that cannot be unshared, and the pinned files.
-func (s *Store) references(files Span) (
+func (s *Store) references(files Span, now time.Duration) (
 	live map[FileID]int64, held map[FileID]bool, pinned []Span, _ error,
 ) {
 	s.mu.Lock()
@@ -186,14 +202,20 @@ func (s *Store) references(files Span) (
 	for path, span := range closed {
 		if span.overlaps(files) {
 			all = append(all, OpenMap(s.o.FS, path, nil))
+			all[len(all)-1].setStored(span)
 		}
 	}
 	slices.SortFunc(all, func(a, b *Map) int { return cmp.Compare(a.path, b.path) })
 	live, held = map[FileID]int64{}, map[FileID]bool{}
 	for _, m := range all {
 		extents, err := m.InFiles(files)
-		if err != nil {
+		if vfs.IsShortage(err) {
 			return nil, nil, nil, err
+		} else if err != nil {
+			s.o.Logger.Warn("cannot read an extent map; keeping the shared files that it may need",
+				zap.Error(err))
+			pinned = append(pinned, m.span())
+			s.counted.unsure, s.counted.recountAt = s.counted.unsure.With(files), now+recountAfter
 		}
 		isHeld := m.store == nil || m.isRetired()
 		for _, e := range extents {

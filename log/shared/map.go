@@ -10,6 +10,7 @@ import (
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -27,6 +28,8 @@ type Map struct {
 	fs    vfs.FS
 	path  string
 	store *Store // nil for a map that no collector needs to know
+
+	gate background.Gate
 
 	// changes counts the events after which a file that a reader was about to open may be gone.
 	changes atomic.Int64

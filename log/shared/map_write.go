@@ -28,10 +28,13 @@ func syncError(path string, err error) error {
 	return fmt.Errorf("sync %s: %w", path, err)
 }
 
-// Sync makes the pending extents durable in the map's file. isNew reports that it has created the
-// file. m may be nil.
-func (m *Map) Sync() (isNew bool, err error) {
+// Sync makes the pending extents that begin below a position durable in the map's file. Those that
+// end above it stay pending. isNew reports that it has created the file. m may be nil.
+func (m *Map) Sync(limit int64) (isNew bool, err error) {
 	pending := m.Pending()
+	for len(pending) > 0 && pending[len(pending)-1].Pos >= limit {
+		pending = pending[:len(pending)-1]
+	}
 	if len(pending) == 0 {
 		return false, nil
 	}
@@ -40,7 +43,9 @@ func (m *Map) Sync() (isNew bool, err error) {
 	var salt uint32
 	err = m.withFile(func(f *mapFile) {
 		last, number = f.last()
-		salt = f.salt
+		if salt = f.salt; f.err == nil {
+			m.setStored(Span{f.first.File, last.File})
+		}
 	})
 	if isNew = number < 0; err == nil && isNew {
 		r := &Replacement{m: m}
@@ -54,6 +59,9 @@ func (m *Map) Sync() (isNew bool, err error) {
 	}
 	if err != nil {
 		return false, err
+	}
+	if pending[len(pending)-1].End() > limit {
+		pending = pending[:len(pending)-1]
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -131,7 +139,7 @@ func (m *Map) PrepareDrop(dropped []Extent) (*Replacement, error) {
 }
 
 // Restore adds the extents that the commit journal has kept during a crash. It always replaces the
-// file, whose newest entries may exist only in the page cache. The map must have no pending extents.
+// file, whose newest entries may exist only in the page cache. No extents may be pending.
 func (m *Map) Restore(journaled []Extent) error {
 	r, err := m.prepare(Span{}, func(stored []Extent) (merged []Extent) {
 		all := slices.Concat(stored, journaled)

@@ -13,8 +13,7 @@ import (
 
 const (
 	// pieceBytesMax is the largest single read, and readsMax the most that all large reads of a node
-	// have in flight. Their product is what a commit may find before it at the disk. A cloud volume
-	// needs four reads in flight to reach its operations per second.
+	// have in flight. A cloud volume needs four to reach its operations per second.
 	pieceBytesMax, readsMax = 128 << 10, 6
 	// ancestorsMax is how far above its log the data directory may be.
 	ancestorsMax = 3
@@ -96,7 +95,7 @@ func (m *Map) readFromFile(
 	}
 	defer file.Close()
 	pieces := divide(own, file, p, pos, extents)
-	m.store.readAll(pieces)
+	m.readAll(pieces, access)
 	for _, k := range pieces {
 		switch {
 		case k.n == len(k.dst):
@@ -136,12 +135,20 @@ func divide(own, file io.ReaderAt, p []byte, pos int64, extents []Extent) (piece
 	return pieces
 }
 
-// readAll performs the reads. s may be nil. A lookup of one header does not wait for a turn,
-// because an append may need it.
-func (s *Store) readAll(pieces []piece) {
+// readAll performs the reads. A lookup of one header does not wait for a turn, because an append
+// may need it.
+func (m *Map) readAll(pieces []piece, access Access) {
+	s := m.store
+	read := func(k *piece) {
+		if s == nil || k.id == 0 || access == Uncached { // The caller limits these.
+			k.n, k.err = k.file.ReadAt(k.dst, k.at)
+		} else {
+			k.n, k.err = m.gate.ReadAt(s.o.Background, k.file, k.dst, k.at)
+		}
+	}
 	if s == nil || s.o.Manual || len(pieces) <= 2 {
 		for i := range pieces {
-			pieces[i].read()
+			read(&pieces[i])
 		}
 		return
 	}
@@ -151,15 +158,13 @@ func (s *Store) readAll(pieces []piece) {
 		readers.Go(func() { // exits when no piece is left
 			for i := next.Add(1); i <= int64(len(pieces)); i = next.Add(1) {
 				s.reads <- struct{}{}
-				pieces[i-1].read()
+				read(&pieces[i-1])
 				<-s.reads
 			}
 		})
 	}
 	readers.Wait()
 }
-
-func (k *piece) read() { k.n, k.err = k.file.ReadAt(k.dst, k.at) }
 
 type reader interface {
 	io.ReaderAt

@@ -1,12 +1,17 @@
 package shared
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
 	"sync"
+	"time"
 
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -31,9 +36,11 @@ type Options struct {
 	Unmapped func(dir string, names []string) (path string, files Span)
 	// BeforeFirstWrite is called until it succeeds, before the store creates anything.
 	BeforeFirstWrite func() error
-	Reserve          *space.Reserve // Reserve may be nil.
-	FileBytes        int64          // FileBytes replaces the size that follows from the reserve.
-	Manual           bool           // Manual makes reads sequential, so that tests are repeatable.
+	Logger           *zap.Logger
+	Background       *background.Limiter // Background limits cold reads. It may be nil.
+	Reserve          *space.Reserve      // Reserve may be nil.
+	FileBytes        int64               // FileBytes replaces the size that the reserve gives.
+	Manual           bool                // Manual makes reads sequential, so that tests are repeatable.
 }
 
 // Store owns the shared files of a data directory. It has no goroutine. Begin may be called from
@@ -68,11 +75,15 @@ type Store struct {
 	counted struct { // belongs to the caller of Collect
 		files     []Usage // ascending
 		hasWalked bool    // the maps of the logs that are not open are known
+		// unsure are the files that an unreadable map may refer to. They are counted again at recountAt.
+		unsure    Span
+		recountAt time.Duration
 	}
 }
 
 // Open returns the store of a data directory. It creates nothing.
 func Open(o Options) (*Store, error) {
+	o.Logger = cmp.Or(o.Logger, zap.NewNop())
 	s := &Store{o: o, dir: o.FS.PathJoin(o.DataDir, DirName), reads: make(chan struct{}, readsMax)}
 	s.mu.maps, s.mu.closed, s.mu.pins = map[*Map]bool{}, map[string]Span{}, map[string]Span{}
 	ids, err := s.list()
@@ -158,7 +169,8 @@ func (s *Store) unregister(m *Map, isRetired bool) {
 	defer s.mu.Unlock()
 	delete(s.mu.maps, m)
 	if s.mu.stale = s.mu.stale.With(span); !isRetired && span != (Span{}) {
-		s.mu.closed[m.path] = span
+		// A reader may release the map of an earlier Open after that of a later one.
+		s.mu.closed[m.path] = s.mu.closed[m.path].With(span)
 	}
 }
 
@@ -168,7 +180,7 @@ func (s *Store) pin(path string, files Span) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	files.Last = min(files.Last, s.mu.unborn)
+	files.Last = max(min(files.Last, s.mu.unborn-1), files.First)
 	s.mu.pins[path] = s.mu.pins[path].With(files)
 }
 
