@@ -42,9 +42,14 @@ func parseFileName(name string) (slot uint32, ok bool) {
 // zeros is the buffer with which new files are filled.
 var zeros = vfs.AlignedBuffer(1 << 20)
 
-// fill extends the file to size with zeros and syncs it, which also detects a full disk early.
-func (f *file) fill(size int64, limiter *background.Limiter) error {
+// fill extends the file to size with zeros and syncs it, which also detects a full disk early. It
+// stops at a smaller size that isEnough accepts.
+func (f *file) fill(size int64, limiter *background.Limiter, isEnough func(size int64) bool) error {
 	for pos := f.size; pos < size; pos += int64(len(zeros)) {
+		if isEnough(pos) {
+			size = pos
+			break
+		}
 		n := min(size-pos, int64(len(zeros)))
 		err := limiter.Do(int(n), func(from, to int) error {
 			return f.log.WriteDirect(zeros[from:to], pos+int64(from))

@@ -70,6 +70,12 @@ func (j *Journal) stopAwaitingLocked() {
 // mayGrow reports whether the disk has space to spare. A larger journal is only faster.
 func (j *Journal) mayGrow() bool { return j.o.Reserve.Level() == space.Ample }
 
+// isEnough reports whether a file that is being filled should stay at the given size, because a
+// commit will soon need it. It grows further when it is recycled.
+func (j *Journal) isEnough(size int64) bool {
+	return !j.o.Manual && size >= j.o.FileBytesMin && j.isNearlyFull.Load()
+}
+
 // grow extends a free file to the given size, unless it is that large already. The new blocks are
 // durable before a header includes them. On a full disk the file keeps its size, so that recycling
 // a file never depends on free space.
@@ -77,7 +83,7 @@ func (j *Journal) grow(f *file, size int64) error {
 	if size <= f.size || !j.mayGrow() {
 		return nil
 	}
-	err := f.fill(size, j.o.Background)
+	err := f.fill(size, j.o.Background, j.isEnough)
 	if !vfs.IsShortage(err) {
 		return err
 	}

@@ -163,3 +163,25 @@ func TestACrashWhileAFileGrows(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowGrowthDelaysNoCommit(t *testing.T) {
+	const least = 1 << 20
+	synctest.Test(t, func(t *testing.T) {
+		fs := vfs.NewFaulty(newFS(t, 1))
+		o := testOptions(fs)
+		o.FileBytesMin, o.FileBytes, o.FilesMax, o.Manual = least, 4*least, 8, false
+		g := &growing{t: t, j: start(t, o)}
+		defer g.j.Close()
+		// The third file should get twice the size, but its first zeros take until the second is nearly full.
+		slow := make(chan struct{})
+		fs.Add(vfs.Fault{Op: vfs.OpWrite, Glob: fileName(2), Times: 1, Before: func(string) { <-slow }})
+		g.commit(9+8, 1, least/10, false)
+		close(slow)
+		g.commit(2, 1, least/10, false)
+		info, err := fs.Stat(fs.PathJoin(testDir, fileName(2)))
+		must(t, err)
+		if s := g.j.Stats(); info.Size() != least || s.Waits > 0 {
+			t.Errorf("the third file has %d bytes, want %d and no wait: %+v", info.Size(), least, s)
+		}
+	})
+}

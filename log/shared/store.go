@@ -39,7 +39,7 @@ type Options struct {
 	Logger           *zap.Logger
 	Background       *background.Limiter // Background limits cold reads. It may be nil.
 	Reserve          *space.Reserve      // Reserve may be nil.
-	FileBytes        int64               // FileBytes replaces the size that the reserve gives.
+	FileBytes        int64               // FileBytes is for tests; 0 is the default.
 	Manual           bool                // Manual makes reads sequential, so that tests are repeatable.
 }
 
