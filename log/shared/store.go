@@ -40,7 +40,7 @@ type Options struct {
 	Background       *background.Limiter // Background limits cold reads. It may be nil.
 	Reserve          *space.Reserve      // Reserve may be nil.
 	FileBytes        int64               // FileBytes is for tests; 0 is the default.
-	Manual           bool                // Manual makes reads sequential, so that tests are repeatable.
+	Manual           bool                // Manual makes reads sequential, for repeatable tests.
 }
 
 // Store owns the shared files of a data directory. It has no goroutine. Begin may be called from
