@@ -273,6 +273,8 @@ func TestLoadGauge(t *testing.T) {
 
 func TestAnUnreadableMapKeepsOnlyItsOwnFiles(t *testing.T) {
 	n := newSharedNode(t)
+	n.write(1, 300, 2)
+	n.checkUnshares() // The first count takes a closed map to refer to any file, until it has read it.
 	n.write(3, 3000, 0)
 	_, err := n.logs[0].Flush()
 	n.must(err)
