@@ -60,6 +60,7 @@ func limitMemory(t *testing.T, launch *harness.Launch, limit int) {
 		if match == nil {
 			continue
 		}
+		//nolint:usetesting // The directory is a cgroup.
 		dir, err := os.MkdirTemp(filepath.Join(version.root, string(match[1])), "chronos-test-")
 		if err != nil {
 			break
