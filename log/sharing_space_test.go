@@ -68,6 +68,10 @@ func TestWhatIsNotShared(t *testing.T) {
 func TestSharingRaisesTheFormatForGood(t *testing.T) {
 	n := newSharedNode(t)
 	n.write(1, 300, 0)
+	if isShared, err := HasSharedFormat(n.disk.CrashClone(0, nil), "/data"); !isShared {
+		t.Fatalf("the format is not durable after the first shared write: %v", err)
+	}
+	n.must(storeFormat(n.disk, "/data")) // An operator replaces the file, and the next start raises it again.
 	n = n.afterPowerCut(0)
 	n.must(checkFormat(n.disk, "/data"))
 	n.must(MarkCluster(n.disk, "/data"))
