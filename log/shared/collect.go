@@ -63,12 +63,12 @@ func (s *Store) takeStale() (stale Span) {
 		s.counted.files, s.mu.finished = append(s.counted.files, s.mu.finished...), nil
 		slices.SortFunc(s.counted.files, func(a, b Usage) int { return cmp.Compare(a.ID, b.ID) })
 	}
-	limit := s.mu.unborn
+	limit := s.mu.nextID
 	if len(s.mu.open) > 0 {
 		limit = s.mu.open[0]
 	}
 	stale, s.mu.stale = s.mu.stale, Span{}
-	open := Span{max(stale.First, limit), min(stale.Last, s.mu.unborn-1)}
+	open := Span{max(stale.First, limit), min(stale.Last, s.mu.nextID-1)}
 	if open.First <= open.Last {
 		s.mu.stale = open
 	}

@@ -62,7 +62,7 @@ type Store struct {
 		lockorder.Mutex[lockorder.Leaf]
 		open     []FileID // the files that may still get references, ascending
 		finished []Usage  // the files that have left open since the last count
-		unborn   FileID   // no file has this or a higher ID
+		nextID   FileID   // no file has this or a higher ID
 		stale    Span     // the files whose references must be counted again
 
 		maps   map[*Map]bool   // the maps of open segments
@@ -94,7 +94,7 @@ func Open(o Options) (*Store, error) {
 	if len(ids) > 0 {
 		s.writing.next, s.mu.stale = ids[len(ids)-1]+1, allFiles
 	}
-	s.mu.unborn = s.writing.next
+	s.mu.nextID = s.writing.next
 	return s, nil
 }
 
@@ -180,7 +180,7 @@ func (s *Store) pin(path string, files Span) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	files.Last = max(min(files.Last, s.mu.unborn-1), files.First)
+	files.Last = max(min(files.Last, s.mu.nextID-1), files.First)
 	s.mu.pins[path] = s.mu.pins[path].With(files)
 }
 

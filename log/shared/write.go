@@ -71,7 +71,7 @@ func (s *Store) createLocked(size int64, floor FileID) (err error) {
 	f := &openFile{id: id, path: s.pathOf(id), size: size}
 	s.writing.next = id + 1
 	s.mu.Lock()
-	s.mu.open, s.mu.unborn = append(s.mu.open, id), id+1
+	s.mu.open, s.mu.nextID = append(s.mu.open, id), id+1
 	s.mu.Unlock()
 	f.refs.Store(1)
 	if f.file, err = s.o.FS.OpenLog(f.path); err == nil {
