@@ -176,11 +176,11 @@ func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
 
 // setReplicas sets the replicas, and finds those that are in sync and those that are offline.
 func (p *placement) setReplicas(v *cluster.View, replicas []int32) {
-	inSync := v.Leadership(p.group).InSync
+	l := v.Leadership(p.group)
 	p.replicas, p.inSync, p.offline = replicas, nil, nil
 	for _, node := range replicas {
 		switch {
-		case slices.Contains(inSync, node) && !v.Hangs(node):
+		case l.ShowsInSync(node) && !v.Hangs(node):
 			p.inSync = append(p.inSync, node)
 		case !v.IsAlive(node) || v.Hangs(node):
 			p.offline = append(p.offline, node)

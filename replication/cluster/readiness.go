@@ -41,7 +41,7 @@ func (v *View) trackCatchUp(older *View) {
 			goal = catchUpGoal{l.Term, v.memberState(l.Node, id).Last}
 			v.goals[id] = goal
 		}
-		isInSync := l.IsConfirmed && slices.Contains(l.InSync, v.Self) && own.Term == l.Term &&
+		isInSync := l.IsConfirmed && l.ShowsInSync(v.Self) && own.Term == l.Term &&
 			own.Last >= goal.last && own.Condition < raftgroup.Copying
 		if isInSync || g == nil || !slices.Contains(g.Nodes(), v.Self) {
 			delete(v.goals, id)

@@ -203,7 +203,7 @@ func (v *View) reportGroup(g *metadata.ReplicaGroup) GroupReport {
 			IsLeaving: slices.Contains(g.Leaving, member) || slices.Contains(g.Demoting, node),
 		}
 		// The leader may notice a failed member slightly later than this broker does.
-		m.IsInSync = m.IsAlive && !m.DiskHangs && r.Node != NoNode && slices.Contains(r.InSync, node)
+		m.IsInSync = m.IsAlive && !m.DiskHangs && r.Node != NoNode && r.ShowsInSync(node)
 		if m.IsInSync {
 			alive++
 		} else if state.Term != 0 && !m.IsJoining && !m.IsLeaving {

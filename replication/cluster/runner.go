@@ -98,7 +98,8 @@ func (r *runner) advance() (wantsCommit bool, err error) {
 	s, prev := r.Status(), &r.owner.lastStatus
 	if s.Term != prev.Term || s.Leader != prev.Leader || s.Leads != prev.Leads ||
 		s.Condition != prev.Condition || s.Changing != prev.Changing || s.Seal != prev.Seal ||
-		s.QuorumLevel != prev.QuorumLevel || !slices.Equal(s.InSync, prev.InSync) {
+		s.QuorumLevel != prev.QuorumLevel || !slices.Equal(s.InSync, prev.InSync) ||
+		!slices.Equal(s.Promoting, prev.Promoting) {
 		r.onStatus()
 	}
 	r.owner.lastStatus = s

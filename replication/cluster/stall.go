@@ -121,6 +121,7 @@ func (b *Broker) addLeaderState(state *MemberState, s *raftgroup.Status) {
 	}
 	b.leading[state.Group] = l
 	state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
+	state.Promoting = nodesOf(s.Promoting)
 	if state.Removed = membersOf(s.Removed); state.Group != metadata.MetadataGroup {
 		state.CaughtUp = membersOf(s.CaughtUp)
 	}

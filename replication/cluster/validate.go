@@ -143,6 +143,7 @@ func (m *MemberState) validate() error {
 		validRange("leader", m.Leader, NoNode, math.MaxInt32),
 		validRange("last index", m.Last, 0, raftgroup.Index(math.MaxInt64)),
 		validNodes("voters", m.Voters), validNodes("in-sync replicas", m.InSync),
+		validNodes("new voters", m.Promoting),
 		validNodes("awaited voters", m.AwaitsVoters), m.Sealed.validate(),
 		validRange("number of changing members", max(len(m.CaughtUp), len(m.Removed)), 0, trackedMax),
 		validRange("number of offline partitions", m.OfflineCount, len(m.Offline), math.MaxInt32))

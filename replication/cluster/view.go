@@ -71,9 +71,10 @@ type MemberState struct {
 	Last   raftgroup.Index `json:"Last"`
 	Voters []int32         `json:"Voters,omitempty"`
 	InSync []int32         `json:"InSync,omitempty"`
-	// CaughtUp and Removed are the fields of the same names in a leader's raftgroup.Status.
-	CaughtUp []metadata.Member `json:"CaughtUp,omitempty"`
-	Removed  []metadata.Member `json:"Removed,omitempty"`
+	// These three are the fields of the same names in a leader's raftgroup.Status.
+	Promoting []int32           `json:"Promoting,omitempty"`
+	CaughtUp  []metadata.Member `json:"CaughtUp,omitempty"`
+	Removed   []metadata.Member `json:"Removed,omitempty"`
 	// Sealed is the report of a sealed member. Such a member gives neither Term nor Leader.
 	Sealed *SealReport `json:"Sealed,omitempty"`
 	// AwaitsVoters are the brokers that must respond before this member votes again.
@@ -149,6 +150,13 @@ type Leadership struct {
 	// accept writes. Otherwise InSync contains only the leader.
 	IsConfirmed bool
 	InSync      []int32
+	promoting   []int32
+}
+
+// ShowsInSync reports whether clients and operators see a node in the ISR. They take a full ISR to
+// mean that the leader may fail, which is not true before a promotion is complete.
+func (l Leadership) ShowsInSync(node int32) bool {
+	return slices.Contains(l.InSync, node) && !slices.Contains(l.promoting, node)
 }
 
 // Leadership returns the leadership of a Raft group.
@@ -332,6 +340,7 @@ func viewOf(image *metadata.Image, self int32, all map[int32]*brokerStatus, now 
 				continue // It no longer learns who leads.
 			}
 			l := Leadership{Node: m.Leader, Term: m.Term, IsConfirmed: m.Leads, InSync: m.InSync}
+			l.promoting = m.Promoting
 			// Trust a follower's report of a leader that this broker cannot reach, unless that leader is
 			// known to be down or hung. A member whose own disk hangs may report a stale leader.
 			if leader := all[m.Leader]; m.Leader == NoNode || n.DiskHangs || leader != nil &&

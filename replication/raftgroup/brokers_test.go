@@ -143,6 +143,38 @@ func TestNewVotersAreInSyncAtOnce(t *testing.T) {
 	})
 }
 
+// TestPromotedVotersOutliveTheLeader loses the first voter at the earliest moment at which operators
+// see a full ISR. Each message takes one tick.
+func TestPromotedVotersOutliveTheLeader(t *testing.T) {
+	inWorld(t, 1, 1, func(w *world) {
+		first := w.elect(1)
+		w.add(nil)
+		w.add(nil)
+		w.want(1, 2, 3)
+		for ticks := 0; len(first.Status().InSync)-len(first.Status().Promoting) < 3; ticks++ {
+			if ticks > stallTicks {
+				w.fail("the promotion does not end")
+			}
+			w.tickWithOneHop()
+		}
+		w.network = nil
+		w.isolate(1)
+		w.until("another leads", func() bool { return w.node(2).Status().Leads || w.node(3).Status().Leads })
+	})
+}
+
+func (w *world) tickWithOneHop() {
+	sent := w.network
+	w.network = nil
+	for _, m := range sent {
+		w.deliver(m)
+	}
+	for _, n := range w.up() {
+		n.Tick()
+		w.must(n, n.advance(-1))
+	}
+}
+
 // TestCorruptionCountsOnceOthersVote checks that only a sole voter tolerates an offline partition.
 // If it kept leading after other voters joined, the partition would stay unavailable.
 func TestCorruptionCountsOnceOthersVote(t *testing.T) {
@@ -177,15 +209,7 @@ func TestCorruptionWaitsForEndOfChange(t *testing.T) {
 		w.add(nil)
 		w.want(1, 2, 3)
 		for range stallTicks {
-			sent := w.network
-			w.network = nil
-			for _, m := range sent {
-				w.deliver(m)
-			}
-			for _, n := range w.up() {
-				n.Tick()
-				w.must(n, n.advance(-1))
-			}
+			w.tickWithOneHop()
 		}
 		w.until("another leads", func() bool { return w.leader() != nil && w.leader() != first })
 		w.mustCommit(2, 3)

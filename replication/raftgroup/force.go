@@ -143,7 +143,7 @@ func (g *Group) writeForcedSnapshot(s *RaftSnapshot, term Term, isCopying bool) 
 	g.health.fault, g.health.abstainsUntil, g.barrier = Healthy, 0, startupBarrier{}
 	g.tiebreak = tiebreak{allowedAt: g.now + silenceTicks}
 	for _, p := range g.peers {
-		p.applied = 0
+		p.applied, p.votesFrom = 0, 0
 	}
 	g.replicas = newReplicaWork()
 	g.replicas.truncateAll = !isCopying

@@ -101,6 +101,9 @@ type Status struct {
 	Voters, Learners []MemberID
 	// InSync is the ISR: the voters that have recently been caught up. Only the leader sets it.
 	InSync []MemberID
+	// Promoting lists the new voters in InSync that may not know yet that the joint configuration has
+	// ended. They store every commit, but their election would still need the former voters.
+	Promoting []MemberID
 	// CaughtUp lists the learners that could be promoted. Removed lists the members of the desired
 	// Membership, leaving or not, that the Raft group has durably removed, and the leaving ones that
 	// it never had. Only the leader sets them.
@@ -147,7 +150,7 @@ func (g *Group) publish() {
 		Leads: g.leader.leads, Applied: applied.index, Last: g.marks.last(),
 		Voters: applied.voters(), Learners: applied.learners(), Changing: applied.isJoint(),
 		InSync: g.leader.inSync, IsDispensable: g.isDispensable(), WrongEpoch: g.health.wrongEpoch,
-		Seal: g.sealStatus(),
+		Seal: g.sealStatus(), Promoting: g.promoting(),
 	}
 	status.CaughtUp, status.Removed = g.leader.members.caughtUp, g.leader.members.removed
 	if status.IsCopyPaused = g.copying > 0 && g.health.isCopyPaused; g.leader.leads {

@@ -233,6 +233,7 @@ func (g *Group) onApplied(m *mark) {
 		g.updateISR() // Otherwise new voters would be out of sync until the next tick.
 	}
 	if m.members != nil && m.index() > g.openedAt {
+		g.trackPromotions(m.index())
 		s := g.marks.applied
 		g.o.Logger.Info("replica group membership changed", zap.Any("voters", s.voters()),
 			zap.Any("learners", s.learners()), zap.Bool("joint", s.isJoint()))

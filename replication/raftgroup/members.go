@@ -200,6 +200,32 @@ func (g *Group) isRemovalDurable(id MemberID) bool {
 	})
 }
 
+// trackPromotions notes the voters that a joint configuration adds, and then the entry that ends
+// it. at is the index of the change that has just been applied.
+func (g *Group) trackPromotions(at Index) {
+	s := g.marks.applied
+	for _, id := range without(s.voters(), []MemberID{g.o.ID}) {
+		isNew := s.isJoint() && !slices.Contains(s.members.VotersOutgoing, uint64(id))
+		p := g.peer(id)
+		if isNew {
+			p.votesFrom = at + 1 // This estimate stays if a snapshot replaces the end.
+		} else if p.isNewVoter {
+			p.votesFrom = at
+		}
+		p.isNewVoter = isNew
+	}
+}
+
+// promoting returns Status.Promoting.
+func (g *Group) promoting() (ids []MemberID) {
+	for _, id := range g.leader.inSync {
+		if p := g.peers[id]; p != nil && p.applied < p.votesFrom {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // memberProgress is what a leader reports about a change of members. See Status.
 type memberProgress struct{ caughtUp, removed []MemberID }
 

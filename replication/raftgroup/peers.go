@@ -27,6 +27,9 @@ type peer struct {
 	count        Offset // its highest reported Raft log length (Message.Count)
 	applied      Index
 	served       servedCopy
+	// votesFrom is the entry that the peer must apply before it can replace a former voter.
+	votesFrom  Index
+	isNewVoter bool // the applied joint configuration promotes it
 
 	// ahead holds samples of the local receive time minus the peer's send time. Each is an upper bound
 	// on how far the local clock is ahead. theirAheadMs is the peer's bound for the opposite
