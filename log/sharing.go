@@ -83,10 +83,10 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 		Unmapped: func(dir string, names []string) (string, shared.Span) {
 			return o.FS.PathJoin(dir, unreplayedName), unreplayedFiles(o.FS, dir, names)
 		},
-		BeforeFirstWrite: func() error { return markShared(o.FS, o.DataDir) },
+		BeforeFirstWrite: func() error { return MarkShared(o.FS, o.DataDir) },
 	})
 	if err == nil && !store.IsEmpty() { // An operator may have replaced a corrupt FORMAT file.
-		err = markShared(o.FS, o.DataDir)
+		err = MarkShared(o.FS, o.DataDir)
 	}
 	if err != nil {
 		return nil, err
@@ -96,8 +96,8 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 	}, nil
 }
 
-// markShared raises the directory's format to the version that has shared files.
-func markShared(fs vfs.FS, dir string) error {
+// MarkShared raises the directory's format to the version that has shared files and tiering.
+func MarkShared(fs vfs.FS, dir string) error {
 	if isShared, err := HasSharedFormat(fs, dir); err == nil && isShared {
 		return fs.SyncDir(dir) // A killed process may have renamed the file.
 	}

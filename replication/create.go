@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -27,6 +28,8 @@ type TopicSpec struct {
 	Configs           map[string]string
 	Internal          bool
 	Creator           string // the principal to whose limit the partitions count; may be empty
+
+	remoteErr error // see prepareSpecs
 }
 
 // CreatedTopic is the result of creating one topic.
@@ -58,6 +61,7 @@ func (m *Manager) CreateTopics(specs []TopicSpec, validateOnly bool) []CreatedTo
 func (m *Manager) CreateTopicsContext(
 	ctx context.Context, specs []TopicSpec, validateOnly bool,
 ) []CreatedTopic {
+	specs = m.prepareSpecs(ctx, specs, validateOnly)
 	created := make([]CreatedTopic, len(specs))
 	if m.broker != nil {
 		m.createInCluster(ctx, specs, validateOnly, created)
@@ -193,7 +197,8 @@ func (m *Manager) planTopic(
 		err = m.checkLimit(image, plan)
 	}
 	if err == nil {
-		_, err = result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
+		c, configErr := result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
+		err = cmp.Or(configErr, spec.remoteErr, c.CheckRemote())
 	}
 	if err == nil {
 		created.Topic = result.Topic

@@ -26,6 +26,10 @@ func (m *Manager) ConfigOf(t *metadata.Topic) metadata.TopicConfig {
 	if t.Restore != nil {
 		c.HeldAt = t.Restore.TakenAt
 	}
+	if c.Remote.Generation = t.RemoteGeneration; c.Remote.IsEnabled {
+		c.Remote.Area = metadata.RemoteArea(m.store.Image().ClusterID(), t)
+		c.CleanupCompact = false // A startup default may ask for it.
+	}
 	return c
 }
 
@@ -76,15 +80,15 @@ func (m *Manager) independentDefaults() map[string]string {
 // already conflicted with the startup defaults, the check omits them, as mergeConfig does.
 func (m *Manager) checkChange(before, next *metadata.Image, id metadata.TopicID) error {
 	t := next.TopicByID(id)
-	_, err := t.EffectiveConfig(next.Defaults(), m.startupDefaults())
+	c, err := t.EffectiveConfig(next.Defaults(), m.startupDefaults())
 	if err == nil {
-		return nil
+		return c.CheckRemote()
 	}
 	if _, was := before.TopicByID(id).EffectiveConfig(before.Defaults(),
 		m.startupDefaults()); was != nil {
-		_, err = t.EffectiveConfig(next.Defaults(), m.independentDefaults())
+		c, err = t.EffectiveConfig(next.Defaults(), m.independentDefaults())
 	}
-	return err
+	return cmp.Or(err, c.CheckRemote())
 }
 
 // BrokerChange is an atomic change of dynamic broker configs.

@@ -24,6 +24,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/reassign"
 	"github.com/chronosdb/chronosdb/replication/scrub"
+	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -60,6 +61,7 @@ type Manager struct {
 	broker        *cluster.Broker   // nil on a single node
 	leaders       *pending.Cluster  // routes admin operations; nil on a single node
 	reassigner    *reassign.Service // nil on a single node
+	remote        *tier.Service
 	cuts          *cutter.Service
 	incoming      *intake.Disk // writes the topics that are being restored
 	intake        *intake.Service

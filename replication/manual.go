@@ -75,6 +75,25 @@ func (m *Manager) Retain() error {
 	return nil
 }
 
+// UploadOnce runs one round of uploads and local retention in each tiered partition, and reports
+// whether any has committed. It requires Options.Manual.
+func (m *Manager) UploadOnce() (worked bool, err error) {
+	for _, p := range m.remotePartitions() {
+		hasCommitted, uploadErr := p.Upload(context.Background())
+		worked, err = worked || hasCommitted, errors.Join(err, uploadErr)
+	}
+	return worked, err
+}
+
+// CollectRemote scrubs and collects the objects of each tiered partition, and purges those of
+// deleted topics. It requires Options.Manual.
+func (m *Manager) CollectRemote() (err error) {
+	for _, p := range m.remotePartitions() {
+		err = errors.Join(err, p.Collect(context.Background()))
+	}
+	return errors.Join(err, m.remote.Purge(context.Background()))
+}
+
 // CollectShared removes the unused shared files, and unshares one batch of those that are due. It
 // returns how many bytes it has copied, even with an error. It requires Options.Manual.
 func (m *Manager) CollectShared() (copied int64, err error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
+	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -112,6 +113,8 @@ type Options struct {
 	ScrubInterval time.Duration
 	// ScrubBytesPerSecond limits the read rate of the scrub; default ScrubRateDefault.
 	ScrubBytesPerSecond int64
+	// Remote configures tiered storage. The zero value has no store.
+	Remote tier.Config
 	// Broker makes the node part of a cluster, and is nil for a single node. Open joins the cluster
 	// and starts the Broker, and Close closes it.
 	Broker *cluster.Broker
@@ -248,7 +251,7 @@ func (o *Options) Validate() error {
 	if err := errors.Join(o.GroupLimits.Validate(), o.ShareLimits.Validate()); err != nil {
 		return fmt.Errorf("replication: %w", err)
 	}
-	if _, err := metadata.ParseConfigs(o.TopicDefaults); err != nil {
+	if err := metadata.CheckDefaults(o.TopicDefaults); err != nil {
 		return fmt.Errorf("replication: TopicDefaults: %w", err)
 	}
 	return nil

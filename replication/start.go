@@ -133,6 +133,7 @@ func (m *Manager) open(ctx context.Context) (err error) {
 		(*partition.Partition).Propagate)
 	m.propagator.isConcurrent = m.broker != nil
 	m.reopener = newReopener(m)
+	m.remote = m.newRemote()
 	m.node = m.newPartitionNode()
 	m.incoming = m.newIntakeDisk()
 	if m.broker != nil {
@@ -178,6 +179,7 @@ func (m *Manager) serve() {
 	m.clocks.start()
 	m.keeper.start()
 	m.cleaner.start()
+	m.startRemote()
 	if !m.o.Manual {
 		m.scrubber.Start()
 	}
@@ -208,7 +210,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Committer: m.committer, Journal: m.journal, Buffers: m.buffers, Index: m.index,
 		Validator: validator.New(m.o.Clock), Recoveries: timer.NewRecoveries(m.o.OpenCatchUpMax),
 		Alarms: alarm.NewSet(m.guard), Schedules: timer.NewResources(m.o.ScheduleLimits),
-		Background: m.background, Reserve: m.reserve, Sharing: m.sharing,
+		Background: m.background, Reserve: m.reserve, Sharing: m.sharing, Tier: m.remote,
 		OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
 		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,

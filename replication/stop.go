@@ -44,6 +44,9 @@ func (m *Manager) closeComponents() error {
 	if m.broker != nil {
 		errs = append(errs, m.broker.Close())
 	}
+	if m.remote != nil {
+		m.remote.Close()
+	}
 	if m.incoming != nil {
 		m.incoming.Close()
 	}

@@ -32,7 +32,8 @@ func (m *Manager) ChangeConfigs(
 ) error {
 	var t *metadata.Topic
 	var set map[string]*string
-	err := m.change(validateOnly, func(image *metadata.Image) (c metadata.Command, err error) {
+	isProbed := false
+	plan := func(image *metadata.Image) (c metadata.Command, err error) {
 		if t = image.TopicByID(id); t == nil {
 			return c, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, id)
 		}
@@ -44,8 +45,20 @@ func (m *Manager) ChangeConfigs(
 		if err == nil {
 			err = m.checkChange(image, next, id)
 		}
+		turnsTieringOn := next.TopicByID(id).Config.Remote.IsEnabled && !t.Config.Remote.IsEnabled
+		if err == nil && turnsTieringOn && !isProbed {
+			err = errNeedsProbe
+		}
 		return c, err
-	}, func(r metadata.Result) { m.configure(r.Topic) })
+	}
+	onCommit := func(r metadata.Result) { m.configure(r.Topic) }
+	err := m.change(validateOnly, plan, onCommit)
+	if errors.Is(err, errNeedsProbe) {
+		if err = m.prepareRemote(context.Background(), validateOnly); err == nil {
+			isProbed = true
+			err = m.change(validateOnly, plan, onCommit)
+		}
+	}
 	if err == nil && !validateOnly {
 		warnIgnored(m, t.Name, set)
 	}

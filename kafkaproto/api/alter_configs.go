@@ -206,7 +206,7 @@ func (a alteration) renameToTopicConfigs() error {
 			text = *op.value
 		}
 		def, value, found := metadata.DefaultFor(op.name, text)
-		if !found || def.ReadOnly {
+		if !found || def.TopicOnly {
 			readOnly = append(readOnly, op.name)
 			continue
 		}

@@ -102,7 +102,7 @@ func (s *Service) throttlesOf(node int32) (out []configEntry) {
 // time.
 func isTopicDefault(name string) bool {
 	def, _, found := metadata.DefaultFor(name, "")
-	return found && !def.ReadOnly && brokerName(def) == name
+	return found && !def.TopicOnly && brokerName(def) == name
 }
 
 // synonymConfigs returns the broker configs that topic and group configs fall back to.

@@ -194,7 +194,7 @@ func (s *Service) configEntries(
 			continue
 		}
 		c := configEntry{
-			name: def.Name, doc: s.docOf(def), kind: def.Type, readOnly: def.ReadOnly,
+			name: def.Name, doc: s.docOf(def), kind: def.Type,
 			synonyms: s.brokerSynonyms(def), value: def.Default,
 			source: kmsg.ConfigSourceDefaultConfig,
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 const (
@@ -191,7 +192,7 @@ func (f *fetchReply) AppendBody(w *Waiter, dst []byte) ([]byte, error) {
 		}
 		w.rollBack(reserved)
 		dst = w.Shrink(dst[:start])
-		if err := p.park(f.minBytes - g.counted); err != nil {
+		if err := p.park(f.minBytes-g.counted, g.downloads); err != nil {
 			return dst, err
 		}
 	}
@@ -238,9 +239,9 @@ type fetchWait struct {
 }
 
 // park waits until the partitions have gained the missing number of bytes since the last pass,
-// max_wait expires, or the server drains. The watcher counts the appended bytes, so no data is read
-// again until there is enough.
-func (p *fetchWait) park(missing int) error {
+// a download ends, max_wait expires, or the server drains. The watcher counts the appended bytes,
+// so no data is read again until there is enough.
+func (p *fetchWait) park(missing int, downloads []*tier.PendingError) error {
 	began := p.w.Clock.Now()
 	defer func() { p.w.parked += p.w.Clock.Now().Sub(began) }()
 	if p.watcher == nil {
@@ -248,6 +249,10 @@ func (p *fetchWait) park(missing int) error {
 		p.timeout = p.w.arm(p.f.wait)
 	}
 	p.watcher.Need(int64(missing))
+	for _, d := range downloads {
+		stop := d.Notify(p.watcher.Wake)
+		defer stop()
+	}
 	for i := range p.f.partitions {
 		part := &p.f.partitions[i]
 		if part.watched != nil && part.watched != part.found {

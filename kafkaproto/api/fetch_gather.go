@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // fetchPass is one pass over all partitions of a fetch. It encodes a complete response, which is
@@ -29,6 +31,8 @@ type fetchPass struct {
 	// counted is the total that is compared with min_bytes. It equals bytes, except that a full
 	// partition contributes its whole limit.
 	counted int
+	// downloads has at most one entry for each partition whose records are in remote storage.
+	downloads []*tier.PendingError
 }
 
 // gather runs one pass and appends the resulting response to dst.
@@ -164,7 +168,8 @@ func (g *fetchPass) partition(
 func (g *fetchPass) refuse(
 	out *fetchedPartition, t *fetchTopic, topic *metadata.Topic, err error,
 ) {
-	g.final = true
+	// A client repeats a failed fetch at once, so an outage of remote storage waits for max_wait.
+	g.final = g.final || !errors.Is(err, tier.ErrUnavailable)
 	out.code = g.f.call.codeOf(err, aboutPartition(t.name, t.id, out.index))
 	hint := out.code == kerr.NotLeaderForPartition.Code || out.code == kerr.FencedLeaderEpoch.Code
 	if !hint || g.f.version < fetchLeaderHint || topic == nil {
@@ -297,6 +302,13 @@ func (g *fetchPass) readNonEmpty(
 	before := len(g.e.dst)
 	for range emptyRunsMax {
 		g.e.dst, state, err = p.found.Read(g.e.dst, r)
+		if errors.Is(err, tier.ErrUnavailable) {
+			p.above = noOffset // An append cannot help this fetch.
+		}
+		if download := tier.AsPending(err); download != nil {
+			g.downloads = append(g.downloads, download)
+			return state, nil
+		}
 		if err != nil {
 			return state, err
 		}

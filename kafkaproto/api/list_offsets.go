@@ -1,7 +1,9 @@
 package api
 
 import (
+	"context"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // The special timestamps of ListOffsets, and the versions that introduced them.
@@ -31,48 +34,80 @@ const (
 //   - The latest offset is the high watermark, or the last stable offset for read_committed.
 //   - A timestamp selects the first record at or after it. If there is none, the offset is -1
 //     without an error.
-//   - There is no tiered storage. The earliest local offset equals the earliest offset, and the
-//     tiered offsets are -1.
+//   - Without tiered storage, the earliest local offset equals the earliest offset, and the tiered
+//     offsets are -1. A search of remote records that outlasts the timeout gets a retriable error.
 //   - A duplicate partition gets INVALID_REQUEST.
 //   - Only the leader serves this request, regardless of the replica ID.
 //
 // Version notes:
-//   - v2: isolation level; v4: leader epochs; v6: flexible; v10: timeout (unused, since the request
-//     never waits)
+//   - v2: isolation level; v4: leader epochs; v6: flexible; v10: timeout
 //   - A special timestamp in a version that predates it gets UNSUPPORTED_VERSION
 func (s *Service) listOffsets(c *call, r *kmsg.ListOffsetsRequest) (Reply, error) {
-	return deferredReply(func(*Waiter) (kmsg.Response, error) {
-		out := kmsg.NewPtrListOffsetsResponse()
-		out.Version = c.Version
-		image := s.o.Replicas.Image()
-		requested := countPartitions(r)
-		for i := range r.Topics {
-			t := &r.Topics[i]
-			topic, topicErr := c.authorizedTopic(acl.Describe, image, false, t.Topic, [16]byte{})
-			to := kmsg.NewListOffsetsResponseTopic()
-			to.Topic = t.Topic
-			for j := range t.Partitions {
-				p := &t.Partitions[j]
-				err := topicErr
-				if requested[topicPartition{t.Topic, p.Partition}] > 1 && !isDenial(err) {
-					err = fmt.Errorf("%w: partition %d appears twice in the request", errInvalidRequest,
-						p.Partition)
-				}
-				found := partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
-				if err == nil {
-					found, err = s.listOffset(r, topic, p)
-				}
-				po := kmsg.NewListOffsetsResponseTopicPartition()
-				po.Partition = p.Partition
-				po.ErrorCode = c.codeOf(err, aboutPartition(t.Topic, [16]byte{}, p.Partition))
-				po.Offset, po.Timestamp = int64(found.Offset), int64(found.Timestamp)
-				po.LeaderEpoch = int32(found.Epoch)
-				to.Partitions = append(to.Partitions, po)
-			}
-			out.Topics = append(out.Topics, to)
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
+		timeout := remoteSearchTimeout
+		if r.Version >= listOffsetsTimeoutVersion && r.TimeoutMillis > 0 {
+			timeout = min(timeout, time.Duration(r.TimeoutMillis)*time.Millisecond)
+		}
+		ctx, cancel := context.WithTimeout(w.Ctx, timeout)
+		defer cancel()
+		var out *kmsg.ListOffsetsResponse
+		err := tier.Await(ctx, func() (pending error) {
+			out, pending = s.listAllOffsets(c, r, false)
+			return pending
+		})
+		if err != nil {
+			out, _ = s.listAllOffsets(c, r, true)
 		}
 		return out, nil
 	}), nil
+}
+
+const (
+	// remoteSearchTimeout is well below the request timeouts of clients. The downloads go on, so a retry
+	// continues the search.
+	remoteSearchTimeout       = 8 * time.Second
+	listOffsetsTimeoutVersion = 10
+)
+
+// listAllOffsets makes one pass over the partitions, so that their downloads run in parallel. Unless
+// the pass is the last, it returns a pending download instead of a complete response.
+func (s *Service) listAllOffsets(
+	c *call, r *kmsg.ListOffsetsRequest, isLast bool,
+) (out *kmsg.ListOffsetsResponse, pending error) {
+	out = kmsg.NewPtrListOffsetsResponse()
+	out.Version = c.Version
+	image := s.o.Replicas.Image()
+	requested := countPartitions(r)
+	for i := range r.Topics {
+		t := &r.Topics[i]
+		topic, topicErr := c.authorizedTopic(acl.Describe, image, false, t.Topic, [16]byte{})
+		to := kmsg.NewListOffsetsResponseTopic()
+		to.Topic = t.Topic
+		for j := range t.Partitions {
+			p := &t.Partitions[j]
+			err := topicErr
+			if requested[topicPartition{t.Topic, p.Partition}] > 1 && !isDenial(err) {
+				err = fmt.Errorf("%w: partition %d appears twice in the request", errInvalidRequest,
+					p.Partition)
+			}
+			found := partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
+			if err == nil {
+				found, err = s.listOffset(r, topic, p)
+			}
+			if tier.AsPending(err) != nil && !isLast {
+				pending = err
+				continue
+			}
+			po := kmsg.NewListOffsetsResponseTopicPartition()
+			po.Partition = p.Partition
+			po.ErrorCode = c.codeOf(err, aboutPartition(t.Topic, [16]byte{}, p.Partition))
+			po.Offset, po.Timestamp = int64(found.Offset), int64(found.Timestamp)
+			po.LeaderEpoch = int32(found.Epoch)
+			to.Partitions = append(to.Partitions, po)
+		}
+		out.Topics = append(out.Topics, to)
+	}
+	return out, pending
 }
 
 type topicPartition struct {
@@ -129,12 +164,5 @@ func (s *Service) listOffset(
 	if err := part.CheckEpoch(batch.LeaderEpoch(p.CurrentLeaderEpoch)); err != nil {
 		return notFound, err
 	}
-	ts := p.Timestamp
-	switch ts {
-	case timestampLatestTiered, timestampEarliestPendingLoad:
-		return notFound, nil
-	case timestampEarliestLocal:
-		ts = timestampEarliest
-	}
-	return part.OffsetForTime(ts, r.IsolationLevel == 1)
+	return part.OffsetForTime(p.Timestamp, r.IsolationLevel == 1)
 }

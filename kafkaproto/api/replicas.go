@@ -149,8 +149,7 @@ type Partition interface {
 	LeaderEpoch() batch.LeaderEpoch
 	// CheckEpoch validates the client's leader epoch. -1 skips the check.
 	CheckEpoch(current batch.LeaderEpoch) error
-	// OffsetForTime serves ListOffsets. ts is -1 (latest), -2 (earliest), -3 (max timestamp) or a time
-	// in Unix milliseconds.
+	// OffsetForTime serves ListOffsets. ts is a special timestamp, or a time in Unix milliseconds.
 	OffsetForTime(ts int64, readCommitted bool) (partition.FoundOffset, error)
 	// EpochEnd serves OffsetForLeaderEpoch.
 	EpochEnd(e batch.LeaderEpoch) (batch.LeaderEpoch, batch.Offset)
@@ -170,6 +169,8 @@ type Watcher interface {
 	// Need sets how many more bytes must arrive before the watcher wakes. Call it before Watch.
 	Need(bytes int64)
 	C() <-chan struct{}
+	// Wake signals C without blocking.
+	Wake()
 }
 
 // Groups is the subset of groups.Coordinator that this package uses.

@@ -79,7 +79,7 @@ func (w *watcher) Need(bytes int64) { w.need.Store(bytes) }
 
 func (w *watcher) C() <-chan struct{} { return w.c }
 
-func (w *watcher) wake() {
+func (w *watcher) Wake() {
 	select {
 	case w.c <- struct{}{}:
 	default:
@@ -272,7 +272,7 @@ func (p *Partition) commitLocked() {
 	p.mu.acks = nil
 	for w, above := range p.mu.watchers {
 		if p.mu.hw > above && w.need.Add(-passed) <= 0 {
-			w.wake()
+			w.Wake()
 		}
 	}
 }
@@ -328,7 +328,7 @@ func (p *Partition) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for w := range p.mu.watchers {
-		w.wake()
+		w.Wake()
 	}
 }
 
@@ -339,7 +339,7 @@ func (p *Partition) Watch(w api.Watcher, above batch.Offset) {
 	own := w.(*watcher)
 	p.mu.watchers[own] = above
 	if p.mu.hw > above {
-		own.wake()
+		own.Wake()
 	}
 }
 
@@ -402,7 +402,9 @@ func (p *Partition) OffsetForTime(ts int64, _ bool) (partition.FoundOffset, erro
 	switch ts {
 	case partition.LatestTimestamp:
 		return partition.FoundOffset{Offset: p.mu.hw, Timestamp: -1, Epoch: epoch}, nil
-	case partition.EarliestTimestamp:
+	case partition.LatestTieredTimestamp, partition.EarliestPendingTimestamp:
+		return partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}, nil
+	case partition.EarliestTimestamp, partition.EarliestLocalTimestamp:
 		return partition.FoundOffset{Offset: p.mu.start, Timestamp: -1, Epoch: epoch}, nil
 	case partition.MaxTimestamp:
 		ts = int64(p.mu.hw-1) * 1000

@@ -62,6 +62,10 @@ func (s *memStore) Put(ctx context.Context, key string, data []byte) error {
 	})
 }
 
+func (s *memStore) GetRange(context.Context, string, int64, int) ([]byte, error) {
+	panic("backups read whole objects")
+}
+
 func (s *memStore) PutIfAbsent(ctx context.Context, key string, data []byte) error {
 	return s.do(ctx, "put", key, func() error {
 		if _, ok := s.objects[key]; ok {

@@ -11,7 +11,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
-const version = 1
+// Bounds have versionTiered only if they have a Tier, which needs feature level 4.
+const version, versionTiered = 1, 2
 
 // ErrFormat means that encoded bounds are malformed or have an unknown version.
 var ErrFormat = errors.New(
@@ -19,7 +20,7 @@ var ErrFormat = errors.New(
 
 // Bounds are the leader's decisions for one partition. The zero value suits a new partition.
 type Bounds struct {
-	// Start is the log start offset of the partition log.
+	// Start is the first offset of the local partition log. Without a Tier, clients see it too.
 	Start batch.Offset
 	// CompactableTo is the offset up to which the partition log may be compacted. Below it, the
 	// staging log has a settlement for every delivery and a copy of every message ID.
@@ -36,6 +37,7 @@ type Bounds struct {
 	// AppendedBy is an upper bound on the append times of the batches after the last sample, up to the
 	// Raft entry that carries these bounds. It is 0 if unknown.
 	AppendedBy dedup.UnixMs
+	Tier       Tier
 }
 
 // Append appends the encoded bounds to p. The encoding is never empty.
@@ -44,7 +46,11 @@ func (b *Bounds) Append(p []byte) []byte {
 	if b.HasUnpropagated {
 		unpropagated = b.UnpropagatedFrom + 1
 	}
-	p = append(p, version)
+	if b.Tier.Area == "" {
+		p = append(p, version)
+	} else {
+		p = b.Tier.append(append(p, versionTiered))
+	}
 	for _, n := range [...]batch.Offset{b.Start, b.CompactableTo, b.CleanableTo, unpropagated} {
 		p = binary.AppendUvarint(p, uint64(n))
 	}
@@ -62,6 +68,10 @@ func Check(p []byte, logEnd, stagingEnd batch.Offset) error {
 		return fmt.Errorf("%w: the bounds %d, %d and %d lie beyond the log ends %d and %d", ErrFormat,
 			b.Start, b.CompactableTo, b.CleanableTo, logEnd, stagingEnd)
 	}
+	if b.Tier.Next() > logEnd {
+		return fmt.Errorf("%w: the remote records end at %d, beyond the log end %d", ErrFormat,
+			b.Tier.Next(), logEnd)
+	}
 	return err
 }
 
@@ -69,8 +79,12 @@ func Check(p []byte, logEnd, stagingEnd batch.Offset) error {
 func Read(p []byte) (Bounds, error) {
 	d := varint.NewReader(p)
 	offset := func() batch.Offset { return batch.Offset(d.Unsigned(math.MaxInt64)) }
-	d.Require(d.Byte() == version)
-	b := Bounds{Start: offset(), CompactableTo: offset(), CleanableTo: offset()}
+	var b Bounds
+	if v := d.Byte(); v != version {
+		d.Require(v == versionTiered)
+		b.Tier = readTier(&d)
+	}
+	b.Start, b.CompactableTo, b.CleanableTo = offset(), offset(), offset()
 	if unpropagated := offset(); unpropagated > 0 {
 		b.HasUnpropagated, b.UnpropagatedFrom = true, unpropagated-1
 	}

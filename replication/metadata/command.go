@@ -24,6 +24,7 @@ type Command struct {
 	ChangeACLs          *ChangeACLs          `json:"change_acls,omitempty"`
 	SetBrokerConfigs    *SetBrokerConfigs    `json:"set_broker_configs,omitempty"`
 	FinishRestore       *FinishRestore       `json:"finish_restore,omitempty"`
+	ForgetArea          *ForgetArea          `json:"forget_area,omitempty"`
 
 	BeginTopicRestore  *BeginTopicRestore  `json:"begin_topic_restore,omitempty"`
 	PublishTopic       *PublishTopic       `json:"publish_topic,omitempty"`

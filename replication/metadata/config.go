@@ -53,6 +53,8 @@ type TopicConfig struct {
 	// RetentionWaitsForShares makes retention keep the records that a share group has not finished.
 	RetentionWaitsForShares bool
 
+	Remote RemoteConfig
+
 	// HeldAt is not a config. It is the time of the backup while the topic's restore is unfinished,
 	// and otherwise 0.
 	HeldAt clock.UnixMs
@@ -109,6 +111,7 @@ func ParseConfigs(set map[string]string) (TopicConfig, error) {
 		return c, rejectConfig("conflict topic config setting %s (%d) > %s (%d)",
 			ConfigMinCompactionLag, c.MinCompactionLagMs, ConfigMaxCompactionLag, c.MaxCompactionLagMs)
 	}
+	c.resolveRemote()
 	return c, nil
 }
 

@@ -43,8 +43,8 @@ type ConfigDef struct {
 	// Synonyms are the broker configs that supply the default, highest precedence first
 	// (org.apache.kafka.server.config.ServerTopicConfigSynonyms).
 	Synonyms []BrokerSynonym
-	// ReadOnly configs accept their default only, as they would need tiered storage.
-	ReadOnly bool
+	// TopicOnly configs have a default that no server setting can change.
+	TopicOnly bool
 	// Hidden configs are described only where they are set.
 	Hidden bool
 	// Ignored configs are accepted for the sake of older clients and other brokers, and mean nothing.
@@ -93,9 +93,6 @@ func (def *ConfigDef) parse(text string) (value, error) {
 	v, err := def.read(strings.TrimSpace(text))
 	if err != nil {
 		return value{}, err
-	}
-	if def.ReadOnly && v.text != def.Default {
-		return value{}, errNoTiers
 	}
 	if def.check == nil {
 		return v, nil
@@ -189,10 +186,6 @@ func (def *ConfigDef) checkList(v value) error {
 func (def *ConfigDef) reject(text, why string) error {
 	return rejectConfig("Invalid value %s for configuration %s: %s", text, def.Name, why)
 }
-
-// errNoTiers is Kafka's error for a broker without tiered storage.
-var errNoTiers = rejectConfig("Tiered Storage functionality is disabled in the broker. " +
-	"Topic cannot be configured with remote log storage.")
 
 // atLeast and between are Kafka's ConfigDef.Range.
 func atLeast(lo int64) func(value) string { return between(lo, math.MaxInt64) }

@@ -45,6 +45,7 @@ const (
 	ConfigRemoteCopyDisable    = "remote.log.copy.disable"
 	ConfigRemoteDelete         = "remote.log.delete.on.disable"
 	ConfigRemoteStorageEnable  = "remote.storage.enable"
+	ConfigRemoteTakeover       = "chronos.remote.takeover"
 	ConfigRetentionBytes       = "retention.bytes"
 	ConfigRetentionMs          = "retention.ms"
 	ConfigRetentionWaits       = "chronos.share.retention.wait"
@@ -70,8 +71,6 @@ const (
 	decompressedBytesMax = 1<<31 - 9
 	// maxLong is Kafka's way of writing "never".
 	maxLong = "9223372036854775807"
-	// noTiers ends the description of each config for tiered storage.
-	noTiers = " Accepted without effect: there is no tiered storage."
 	// noReplicas ends the description of the throttle configs that reassignment tools set temporarily.
 	noReplicas = " Accepted without effect: the brokers' rates apply to all copies of replicas."
 )
@@ -96,6 +95,13 @@ var chronosConfigs = []ConfigDef{
 		Synonyms: []BrokerSynonym{{Name: ConfigDedupTTL}},
 		check:    between(dedupTTLMin, dedupTTLMax),
 		store:    func(c *TopicConfig, v value) { c.DedupTTLMs = v.num },
+	},
+	{
+		Name: ConfigRemoteTakeover, Type: ConfigBoolean, Default: "false", level: TierLevel,
+		Hidden: true, TopicOnly: true,
+		Doc: "Confirms that no other server uses the topic's remote objects. A partition may then " +
+			"adopt a manifest from the store, and delete the objects of another history.",
+		store: func(c *TopicConfig, v value) { c.Remote.TakesOver = v.boolean },
 	},
 	{
 		Name: ConfigScheduleEnable, Type: ConfigBoolean, Default: "true",
@@ -248,13 +254,15 @@ var fileConfigs = []ConfigDef{
 	},
 	{
 		Name: ConfigLocalRetentionBytes, Type: ConfigLong, Default: "-2",
-		Doc:      "How many bytes of a tiered partition are kept locally." + noTiers,
+		Doc:      "How many bytes of a tiered partition are kept locally. -2 means retention.bytes.",
 		Synonyms: []BrokerSynonym{{Name: "log.local.retention.bytes", Default: "-2"}},
+		store:    func(c *TopicConfig, v value) { c.Remote.LocalBytes = v.num },
 		check:    atLeast(-2),
 	},
 	{
 		Name: ConfigLocalRetentionMs, Type: ConfigLong, Default: "-2",
-		Doc:      "How long records of a tiered partition are kept locally." + noTiers,
+		Doc:      "How long records of a tiered partition are kept locally. -2 means retention.ms.",
+		store:    func(c *TopicConfig, v value) { c.Remote.LocalMs = v.num },
 		Synonyms: []BrokerSynonym{{Name: "log.local.retention.ms", Default: "-2"}},
 		check:    atLeast(-2),
 	},
@@ -363,29 +371,35 @@ var moreCleanupConfigs = []ConfigDef{
 var remoteConfigs = []ConfigDef{
 	{
 		Name: ConfigRemoteCopyLagBytes, Type: ConfigLong, Default: "-1",
-		Doc: "How many bytes must follow a segment before it is copied to remote storage." +
-			noTiers,
+		Doc: "How many bytes must follow a segment before it is copied to remote storage, unless " +
+			"remote.copy.lag.ms is reached first. -1 means local.retention.bytes.",
+		store:    func(c *TopicConfig, v value) { c.Remote.LagBytes = v.num },
 		Synonyms: []BrokerSynonym{{Name: "log.remote.copy.lag.bytes", Default: "-1"}},
 		check:    atLeast(-1),
 	},
 	{
 		Name: ConfigRemoteCopyLagMs, Type: ConfigLong, Default: "0",
-		Doc:      "The age at which a segment is copied to remote storage." + noTiers,
+		Doc: "The age at which a segment is copied to remote storage, unless " +
+			"remote.copy.lag.bytes is reached first. -1 means local.retention.ms.",
+		store:    func(c *TopicConfig, v value) { c.Remote.LagMs = v.num },
 		Synonyms: []BrokerSynonym{{Name: "log.remote.copy.lag.ms", Default: "0"}},
 		check:    atLeast(-1),
 	},
 	{
 		Name: ConfigRemoteCopyDisable, Type: ConfigBoolean, Default: "false",
-		Doc: "Whether copying to remote storage is disabled." + noTiers,
+		Doc:   "Whether copying to remote storage is disabled. Remote records stay readable.",
+		store: func(c *TopicConfig, v value) { c.Remote.IsCopyDisabled = v.boolean },
 	},
 	{
 		Name: ConfigRemoteDelete, Type: ConfigBoolean, Default: "false",
-		Doc: "Whether remote data is deleted when tiered storage is disabled." + noTiers,
+		Doc:   "Whether remote data is deleted when tiered storage is disabled.",
+		store: func(c *TopicConfig, v value) { c.Remote.DeletesOnDisable = v.boolean },
 	},
 	{
-		Name: ConfigRemoteStorageEnable, Type: ConfigBoolean, Default: "false", ReadOnly: true,
-		Doc: "Whether old segments move to remote storage. There is no tiered storage, so only false " +
-			"is accepted.",
+		Name: ConfigRemoteStorageEnable, Type: ConfigBoolean, Default: "false", TopicOnly: true,
+		Doc:     "Whether old records move to the server's --remote-storage.",
+		levelOf: levelOfRemote,
+		store:   func(c *TopicConfig, v value) { c.Remote.IsEnabled = v.boolean },
 	},
 }
 

@@ -53,3 +53,13 @@ func (t *Topic) EffectiveConfig(defaults ...map[string]string) (TopicConfig, err
 	maps.Copy(set, t.Configs)
 	return ParseConfigs(set)
 }
+
+// CheckDefaults validates defaults of topic configs.
+func CheckDefaults(defaults map[string]string) error {
+	c, err := ParseConfigs(defaults)
+	if err == nil && (c.Remote.IsEnabled || c.Remote.TakesOver) {
+		return rejectConfig("%s and %s cannot be defaults; set them on each topic",
+			ConfigRemoteStorageEnable, ConfigRemoteTakeover)
+	}
+	return err
+}

@@ -31,6 +31,8 @@ type Image struct {
 	inheritedDefaults map[string]string
 	truncations       []Truncation // oldest first
 
+	retiredAreas []string // one for each tiered topic that is not purged from the store yet
+
 	incoming []*Topic               // the topics whose files are being restored
 	held     table[TopicID, *Topic] // the topics in byID that have a Restore
 

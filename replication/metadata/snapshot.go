@@ -31,6 +31,7 @@ type snapshot struct {
 	Restore           *Restore          `json:"restore,omitempty"`
 	InheritedDefaults map[string]string `json:"inherited_defaults,omitempty"`
 	Truncations       []Truncation      `json:"truncations,omitempty"`
+	RetiredAreas      []string          `json:"retired_areas,omitempty"`
 
 	ACLs           []acl.Rule `json:"acls,omitempty"`
 	Users          []*User    `json:"users,omitempty"`
@@ -127,6 +128,7 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 		Starts:         image.starts,
 		BrokerConfigs:  image.brokerConfigs,
 		Restore:        image.restore,
+		RetiredAreas:   image.retiredAreas,
 
 		InheritedDefaults: image.inheritedDefaults, Truncations: image.truncations,
 
@@ -169,7 +171,7 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	for _, t := range snap.Topics {
 		image.put(t)
 	}
-	image.incoming = snap.Incoming
+	image.incoming, image.retiredAreas = snap.Incoming, snap.RetiredAreas
 	for _, g := range snap.Groups {
 		if err := image.restoreGroup(g); err != nil {
 			return nil, 0, err

@@ -41,6 +41,8 @@ func Apply(m *Image, c Command) (*Image, Result, error) {
 		return applyACLs(m, *c.ChangeACLs)
 	case c.FinishRestore != nil:
 		return applyFinishRestore(m)
+	case c.ForgetArea != nil:
+		return applyForgetArea(m, *c.ForgetArea)
 	case c.restoresTopic():
 		return applyTopicRestore(m, &c)
 	case c.RaiseEpochs != nil:
@@ -141,6 +143,9 @@ func applyCreate(m *Image, c CreateTopic) (*Image, Result, error) {
 		Name: c.Name, ID: c.ID, Internal: c.Internal,
 		Configs: canonical(ConfigDefsFor(c.Configs), c.Configs), Config: config,
 	}
+	if err := next.switchRemote(&Topic{}, t); err != nil {
+		return m, Result{}, err
+	}
 	next.extend(t, c.Assignment, c.Groups)
 	t.addCreator(c.Creator, c.Partitions())
 	next.put(t)
@@ -193,6 +198,7 @@ func applyDelete(m *Image, c DeleteTopic) (*Image, Result, error) {
 	}
 	next := m.clone()
 	next.remove(t)
+	next.retireArea(t)
 	next.deleted = m.deleted.with(t.ID, t)
 	return next, Result{Topic: t}, nil
 }
@@ -216,13 +222,16 @@ func applyConfigs(m *Image, c SetConfigs) (*Image, Result, error) {
 	t := *old
 	t.Configs, t.Config = canonical(ConfigDefsFor(configs), configs), parsed
 	next := m.clone()
+	if err := next.switchRemote(old, &t); err != nil {
+		return m, Result{}, err
+	}
 	next.put(&t)
 	return next, Result{Topic: &t}, nil
 }
 
 func applyDefaults(m *Image, c SetDefaults) (*Image, Result, error) {
 	defaults := withChanges(m.defaults, c.Set)
-	if _, err := ParseConfigs(defaults); err != nil {
+	if err := CheckDefaults(defaults); err != nil {
 		return m, Result{}, err
 	}
 	next := m.clone()

@@ -59,6 +59,8 @@ type Topic struct {
 	Creators map[string]int `json:"creators,omitempty"`
 	// Restore is set from the beginning of the topic's restore until FinishTopicRestore.
 	Restore *TopicRestore `json:"restore,omitempty"`
+	// RemoteGeneration counts how often tiering has been turned on or off.
+	RemoteGeneration int64 `json:"remote_generation,omitempty"`
 }
 
 // MaxTopicNameBytes is Kafka's limit on a topic name, which leaves room for a partition suffix in a

@@ -120,8 +120,8 @@ func (p *Partition) Checkpoint(quit <-chan struct{}) error {
 	if p.closed.Load() {
 		return nil
 	}
-	if p.LogStart() > p.log.Start() {
-		return ignoreNotCheckpointed(p.advanceStartLocked(p.LogStart(), quit))
+	if p.LocalStart() > p.log.Start() {
+		return ignoreNotCheckpointed(p.advanceStartLocked(p.LocalStart(), quit))
 	}
 	return p.checkpointLocked(quit)
 }

@@ -42,17 +42,25 @@ func (p *Partition) EnforceRetention(shareLimit batch.Offset, quit <-chan struct
 	p.mu.producerState.Expire(now, p.node.ProducerIDExpiration)
 	p.mu.Unlock()
 	if !p.isLeader.Load() { // The leader decides the log start offset.
-		return ignoreNotCheckpointed(p.advanceStartLocked(p.LogStart(), quit))
+		return ignoreNotCheckpointed(p.advanceStartLocked(p.LocalStart(), quit))
 	}
 	if !cfg.RetentionWaitsForShares {
 		shareLimit = math.MaxInt64
 	}
-	to := p.retentionPointLocked(cfg, shareLimit)
-	if to = max(to, p.LogStart()); to <= p.log.Start() {
-		return nil
+	return p.retainLocked(p.retentionPointLocked(cfg, shareLimit), quit)
+}
+
+// retainLocked deletes the records below expired, and the local copies that a tiered partition does
+// not keep. The caller holds work.
+func (p *Partition) retainLocked(expired batch.Offset, quit <-chan struct{}) error {
+	to := max(expired, p.LocalStart(), p.trimPoint())
+	if to > p.log.Start() {
+		if settled, err := p.settleBelow(to, quit); err != nil || !settled {
+			return err
+		}
 	}
-	if settled, err := p.settleBelow(to, quit); err != nil || !settled {
-		return err
+	if err := p.hideLocked(expired, quit); err != nil {
+		return ignoreNotCheckpointed(err)
 	}
 	return ignoreNotCheckpointed(p.advanceStartLocked(to, quit))
 }
@@ -77,8 +85,8 @@ func (p *Partition) retentionPointLocked(c *metadata.TopicConfig, limit batch.Of
 	}
 	// Only durable deliveries may be settled. If a crash kept a settlement and lost its delivery, the
 	// record would be lost.
-	now := clock.Unadvanced(p.node.Clock).NowFor(durationOfMs(max(policy.Ms, 0)))
-	return p.log.RetentionPoint(policy, now, min(limit, p.durableEnd(progress.PartitionLog, p.log)))
+	now := p.retentionTime(policy.Ms)
+	return p.expiredBelowLocked(policy, now, min(limit, p.durableEnd(progress.PartitionLog, p.log)))
 }
 
 // settleBelow prepares the removal of the partition log below to. It writes the settlements of the
@@ -129,7 +137,7 @@ func (p *Partition) beforeAdvancingStart(to batch.Offset, quit <-chan struct{}) 
 		}
 		return p.checkpointLocked(quit)
 	}
-	if to > p.LogStart() {
+	if to > p.LocalStart() {
 		err := p.proposeBounds(p.LeaderEpoch(), func(b *bounds.Bounds) { b.Start = max(b.Start, to) })
 		if err != nil {
 			return err
@@ -230,6 +238,23 @@ func (p *Partition) DeleteRecords(ctx context.Context, before batch.Offset) (bat
 // deleteLocked deletes the records below an offset between the log start and the high watermark.
 // The caller holds work.
 func (p *Partition) deleteLocked(ctx context.Context, before batch.Offset) error {
+	if before > p.log.Start() {
+		if err := p.settleForDeletion(ctx, before); err != nil {
+			return err
+		}
+	}
+	err := p.hideLocked(before, ctx.Done())
+	if err == nil {
+		err = p.advanceStartLocked(before, ctx.Done())
+	}
+	if err = ignoreNotCheckpointed(err); err != nil || p.LogStart() < before {
+		return p.deletionError(ctx, err)
+	}
+	return nil
+}
+
+// settleForDeletion settles the local records below an offset. The caller holds work.
+func (p *Partition) settleForDeletion(ctx context.Context, before batch.Offset) error {
 	// If the offset is inside a batch, the entire batch is settled.
 	batchEnd := before
 	if before < p.log.End() {
@@ -254,10 +279,6 @@ func (p *Partition) deleteLocked(ctx context.Context, before batch.Offset) error
 		settled, err = p.settleBelow(batchEnd, ctx.Done())
 	}
 	if !settled || err != nil {
-		return p.deletionError(ctx, err)
-	}
-	if err := ignoreNotCheckpointed(p.advanceStartLocked(before, ctx.Done())); err != nil ||
-		p.LogStart() < before {
 		return p.deletionError(ctx, err)
 	}
 	return nil

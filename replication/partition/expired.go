@@ -18,7 +18,7 @@ func (p *Partition) Expired() (expired, all int64) {
 	if c := p.config.Load(); c.CleanupDelete {
 		policy := log.RetentionPolicy{Ms: c.RetentionMs, Bytes: c.RetentionBytes}
 		now := clock.ToMs(clock.Unadvanced(p.node.Clock).Now())
-		point = max(point, p.log.RetentionPoint(policy, now, end))
+		point = max(point, p.expiredBelowLocked(policy, now, end))
 	}
 	return int64(point - start), int64(end - start)
 }

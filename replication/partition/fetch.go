@@ -80,7 +80,8 @@ func (e *Extent) Prepared() []byte {
 
 // Read appends complete batches to dst, from r.From up to the high watermark. An offset between the
 // high watermark and the log end returns no batches. An offset outside the log returns
-// log.ErrOffsetOutOfRange, together with a valid FetchState.
+// log.ErrOffsetOutOfRange, together with a valid FetchState. So does a read that waits for remote
+// storage, with a *tier.PendingError.
 func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	if r.AnyReplica && p.isReplica() && !p.isLeader.Load() {
 		return p.readAsFollower(dst, r)
@@ -166,9 +167,9 @@ func (p *Partition) readBelow(
 	if r.From >= bound {
 		return dst, state, nil
 	}
-	found, err := p.readLog(dst, r, bound)
+	found, err := p.readEitherTier(dst, r, bound)
 	if err != nil {
-		return dst, state, p.readError(err)
+		return dst, state, err
 	}
 	if err := check(); err != nil {
 		found.release()
@@ -254,6 +255,13 @@ func (p *Partition) EpochEnd(e batch.LeaderEpoch) (batch.LeaderEpoch, batch.Offs
 	if e > p.LeaderEpoch() {
 		return -1, -1
 	}
+	// The local log forgets old epochs. Without the manifest, its result is too high, which makes no
+	// client truncate.
+	if s := p.tierState(); s.HasRecords() {
+		if epoch, end, ok := p.Remote().EpochEnd(s, e); ok {
+			return epoch, end
+		}
+	}
 	// Read the log end first, because a concurrent append may belong to a later epoch.
 	if end := p.log.End(); e > p.log.LastEpoch() {
 		// No record has been written in epoch e or later. A client can still know the epoch from
@@ -265,9 +273,12 @@ func (p *Partition) EpochEnd(e batch.LeaderEpoch) (batch.LeaderEpoch, batch.Offs
 
 // Special timestamps of ListOffsets.
 const (
-	LatestTimestamp   = -1
-	EarliestTimestamp = -2
-	MaxTimestamp      = -3
+	LatestTimestamp          = -1
+	EarliestTimestamp        = -2
+	MaxTimestamp             = -3
+	EarliestLocalTimestamp   = -4
+	LatestTieredTimestamp    = -5
+	EarliestPendingTimestamp = -6
 )
 
 // FoundOffset is the result of ListOffsets. Offset is -1 if no record matches.
@@ -280,7 +291,7 @@ type FoundOffset struct {
 var nothingFound = FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
 
 // OffsetForTime finds the first record at or after a timestamp. ts may also be one of the special
-// timestamps.
+// timestamps. A search of remote records may return a *tier.PendingError; see tier.Await.
 func (p *Partition) OffsetForTime(ts int64, readCommitted bool) (FoundOffset, error) {
 	bound := p.HighWatermark()
 	if readCommitted {
@@ -304,10 +315,18 @@ func (p *Partition) findOffset(ts int64, bound batch.Offset) (FoundOffset, error
 	case LatestTimestamp:
 		return FoundOffset{Offset: bound, Timestamp: -1, Epoch: p.LeaderEpoch()}, nil
 	case EarliestTimestamp:
-		start := p.LogStart()
-		epoch, err := p.epochAt(start)
-		return FoundOffset{Offset: start, Timestamp: -1, Epoch: epoch}, err
-	case MaxTimestamp:
+		return p.withEpoch(p.LogStart(), -1, true, nil)
+	case EarliestLocalTimestamp:
+		return p.withEpoch(p.LocalStart(), -1, true, nil)
+	case LatestTieredTimestamp, EarliestPendingTimestamp:
+		offset := p.tieredOffset(ts)
+		return p.withEpoch(offset, -1, offset >= 0, nil)
+	}
+	return p.searchBothTiers(ts, bound)
+}
+
+func (p *Partition) searchLocal(ts int64, bound batch.Offset) (FoundOffset, error) {
+	if ts == MaxTimestamp {
 		return p.withEpoch(p.log.MaxTimestamp(bound))
 	}
 	return p.withEpoch(p.log.OffsetForTime(clock.UnixMs(ts), bound))
@@ -332,6 +351,9 @@ func (p *Partition) withEpoch(
 
 // epochAt returns the leader epoch of the batch at an offset, or the current epoch at the log end.
 func (p *Partition) epochAt(offset batch.Offset) (batch.LeaderEpoch, error) {
+	if remote := p.Remote(); remote != nil && offset < p.log.Start() {
+		return remote.EpochAt(p.tierState(), offset), nil
+	}
 	epoch := p.LeaderEpoch()
 	if offset >= p.log.End() {
 		return epoch, nil

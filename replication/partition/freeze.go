@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // This file has a partition's part in the cut that a backup reads. ../backup/DESIGN.md explains the
@@ -106,6 +107,8 @@ type Frozen struct {
 	// Producers is the producer snapshot, or nil if both logs are.
 	Producers []byte
 	Partition *Partition
+	// Tier describes the records below the partition log. Its Area is empty without tiering.
+	Tier tier.State
 
 	epoch     batch.LeaderEpoch
 	ends      raftgroup.Ends
@@ -120,7 +123,7 @@ func (p *Partition) Freeze() *Frozen {
 	if p.checkWritableLocked() != nil {
 		return nil
 	}
-	f := &Frozen{Partition: p, epoch: p.LeaderEpoch(), ends: p.endsLocked()}
+	f := &Frozen{Partition: p, epoch: p.LeaderEpoch(), ends: p.endsLocked(), Tier: p.tierState()}
 	if f.ends == (raftgroup.Ends{}) {
 		return f
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/alarm"
@@ -46,6 +47,7 @@ type Node struct {
 	Background *background.Limiter
 	Reserve    *space.Reserve // may be nil
 	Index      *index.Pebble
+	Tier       *tier.Service
 	Validator  *validator.Validator
 
 	Recoveries *timer.Recoveries

@@ -71,6 +71,9 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 		return nil, err
 	}
 	stagingLog, err := p.openExistingStaging(r, &spec)
+	if err == nil && !spec.Empty {
+		err = p.openTier()
+	}
 	switch {
 	case err != nil:
 	case p.isReplica():
@@ -177,7 +180,7 @@ func (p *Partition) openLog(
 	first := batch.Offset(math.MaxInt64) // the first offset that log.Open has replayed
 	l, err := log.Open(dir, log.Options{
 		FS: p.node.FS, Clock: p.node.Clock, Logger: p.Logger(),
-		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(cfg),
+		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(kind, cfg),
 		Journal: p.node.Journal, Buffers: p.node.Buffers, Sharing: p.node.Sharing,
 		// No consumer lags in a staging log or an internal topic.
 		Cached: kind == progress.PartitionLog && !strings.HasPrefix(p.topic, "__"),

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
@@ -51,7 +52,11 @@ type Partition struct {
 	rebuildSeq atomic.Int64
 	// abortCompaction asks a running compaction to stop, because the logs are about to be replaced.
 	abortCompaction atomic.Bool
-	committedStart  atomic.Int64 // a copy of mu.bounds.committed.Start
+	committedStart  atomic.Int64 // the local start that is decided, but perhaps not applied
+
+	tiered   atomic.Pointer[tier.State]     // the committed state, or nil
+	remote   atomic.Pointer[tier.Partition] // see ensureRemote
+	uploaded prefixSize                     // guarded by work
 
 	// propagating is held while cancellations and replacements are sent to other partitions, which
 	// includes waiting for their commit.
@@ -182,11 +187,14 @@ func (p *Partition) LastStable() batch.Offset {
 	if first >= highWatermark {
 		return highWatermark
 	}
-	return min(max(first, p.LogStart()), highWatermark)
+	return min(max(first, p.LocalStart(), p.LogStart()), highWatermark)
 }
 
-// LogStart returns the first offset of the partition log that still exists.
-func (p *Partition) LogStart() batch.Offset {
+// LogStart returns the first offset that clients can read, from either tier.
+func (p *Partition) LogStart() batch.Offset { return p.tierState().Start }
+
+// LocalStart returns the first offset of the partition log on this node's disk.
+func (p *Partition) LocalStart() batch.Offset {
 	return max(p.log.Start(), batch.Offset(p.committedStart.Load()))
 }
 
@@ -220,6 +228,9 @@ func (p *Partition) SetConfig(c metadata.TopicConfig) {
 	if c.DedupTTLMs == 0 {
 		c.DedupTTLMs = p.node.DedupTTL.Milliseconds()
 	}
+	if c.Remote.IsEnabled {
+		p.ensureRemote()
+	}
 	old := p.config.Swap(&c)
 	if p.log != nil {
 		p.applySegmentConfig(progress.PartitionLog, p.log)
@@ -243,7 +254,7 @@ func (p *Partition) applySegmentConfig(kind progress.LogKind, l *log.Log) {
 
 // SetLimits sets the size and age at which a log rolls its segments, and where it stores them.
 func SetLimits(kind progress.LogKind, l *log.Log, c *metadata.TopicConfig) {
-	l.SetTopicLimits(segmentBytes(kind, c), segmentMs(c))
+	l.SetTopicLimits(segmentBytes(kind, c), segmentMs(kind, c))
 	l.SetTopicPacing(c.SegmentJitterMs, c.IndexIntervalBytes)
 	// Staging logs and compacted logs are read and rewritten soon, which scattered bytes would slow.
 	l.AllowSharing(kind == progress.PartitionLog && !c.CleanupCompact)
@@ -254,14 +265,20 @@ func segmentBytes(kind progress.LogKind, c *metadata.TopicConfig) int64 {
 	if kind == progress.Staging {
 		return min(c.SegmentBytes, stagingSegmentBytesMax)
 	}
+	if c.Remote.IsEnabled {
+		return segmentLimit(c.SegmentBytes, c.Remote.LocalBytes, localSegmentBytesMin)
+	}
 	return c.SegmentBytes
 }
 
 // segmentMs returns the age at which a segment is rolled. Compaction skips the active segment, so
 // max.compaction.lag.ms also bounds the age (Kafka's LogConfig.maxSegmentMs).
-func segmentMs(c *metadata.TopicConfig) int64 {
+func segmentMs(kind progress.LogKind, c *metadata.TopicConfig) int64 {
 	if c.CleanupCompact {
 		return min(c.SegmentMs, c.MaxCompactionLagMs)
+	}
+	if c.Remote.IsEnabled && kind == progress.PartitionLog {
+		return segmentLimit(c.SegmentMs, c.Remote.LocalMs, localSegmentMsMin)
 	}
 	return c.SegmentMs
 }

@@ -141,6 +141,10 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.nowDone, p.mu.bounds.proposed = nowDone, committed
+	if p.mu.bounds.committedText == "" { // A forced recovery may have lost the bounds.
+		p.mu.bounds.proposed.Tier = p.lostTier()
+		p.publishTier(p.mu.bounds.proposed.Tier)
+	}
 	p.epoch.Store(int32(epoch))
 	return nil
 }
@@ -270,13 +274,13 @@ func (p *Partition) position() raftgroup.Position {
 	defer p.mu.Unlock()
 	s := &p.mu.bounds
 	if !p.isLeader.Load() { // A Raft group is adopting the logs of a former single node.
-		s.proposed.Start = p.log.Start()
+		s.proposed.Start = max(p.log.Start(), s.proposed.Tier.Start)
 	}
 	s.proposed.UnpropagatedFrom = p.resumeOffsetLocked()
 	s.proposed.HasUnpropagated = s.proposed.UnpropagatedFrom != staging.MaxOffset
 	s.proposed.AppendTimes = p.mu.appendTimes
 	s.proposed.AppendedBy = p.appendedByLocked(s.proposed.AppendedBy)
-	var buf [64]byte
+	var buf [256]byte
 	if text := s.proposed.Append(buf[:0]); string(text) != s.proposedText {
 		s.proposedText = string(text)
 	}
@@ -340,6 +344,7 @@ func (p *Partition) commitBoundsLocked(text string) error {
 		return fmt.Errorf("partition %s: %w", p.Name(), err)
 	}
 	s.committed, s.committedText = b, text
+	p.publishTier(b.Tier)
 	p.committedStart.Store(int64(b.Start))
 	p.wakeWaitersLocked()
 	if !p.isLeader.Load() && b.Start > p.log.Start() {

@@ -94,6 +94,19 @@ func (d *dir) Get(ctx context.Context, key string) (io.ReadCloser, error) {
 	return object, err
 }
 
+func (d *dir) GetRange(ctx context.Context, key string, at int64, n int) ([]byte, error) {
+	object, err := d.Get(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	defer object.Close()
+	data := make([]byte, n)
+	if n, err = object.(io.ReaderAt).ReadAt(data, at); err != nil && !errors.Is(err, io.EOF) {
+		return nil, fileError("read", filepath.Join(d.root, key), err)
+	}
+	return data[:n], nil
+}
+
 func (d *dir) Delete(ctx context.Context, key string) error {
 	return d.do(ctx, "delete", key, func(file string) error {
 		err := d.fs.Remove(file)

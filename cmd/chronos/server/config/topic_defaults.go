@@ -21,7 +21,7 @@ func configPairs(target *string) *flagvalue.Value[string] {
 		Parse: func(text string) (string, error) {
 			set, err := parsePairs(text)
 			if err == nil {
-				_, err = metadata.ParseConfigs(set)
+				err = metadata.CheckDefaults(set)
 			}
 			return text, err
 		},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -13,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 )
 
-var errNoRanges = errors.New("the response broke off, and the server cannot send the rest")
+var errNoRanges = errors.New("the server cannot send the rest of the object from a given byte")
 
 func (b *bucket) Get(ctx context.Context, key string) (io.ReadCloser, error) {
 	if err := store.CheckKey(key); err != nil {
@@ -24,6 +25,40 @@ func (b *bucket) Get(ctx context.Context, key string) (io.ReadCloser, error) {
 		return nil, b.fail(ctx, opRead, key, err)
 	}
 	return d, nil
+}
+
+func (b *bucket) GetRange(ctx context.Context, key string, at int64, n int) ([]byte, error) {
+	if err := store.CheckKey(key); err != nil {
+		return nil, err
+	}
+	var o minio.GetObjectOptions
+	if err := o.SetRange(at, at+int64(max(n, 1))-1); err != nil {
+		return nil, err
+	}
+	var data []byte
+	err := b.retry(ctx, attemptsMax, func() error {
+		body, info, header, err := b.client.GetObject(ctx, b.name, b.prefix+key, o)
+		if data = nil; responseOf(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		if at > 0 && !startsAt(header, at) {
+			return errNoRanges
+		}
+		if data = make([]byte, n); info.Size >= 0 {
+			data = data[:min(int64(n), info.Size)]
+		}
+		_, err = io.ReadFull(body, data)
+		return err
+	})
+	return data, b.fail(ctx, opRead, key, err)
+}
+
+func startsAt(response http.Header, at int64) bool {
+	return strings.HasPrefix(response.Get("Content-Range"), fmt.Sprintf("bytes %d-", at))
 }
 
 // download reads an object. If the response breaks off, it requests the rest of the same version.
@@ -53,8 +88,7 @@ func (d *download) request() error {
 	}
 	if d.offset == 0 {
 		d.etag, d.size = info.ETag, info.Size
-	} else if info.ETag != d.etag ||
-		!strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", d.offset)) {
+	} else if info.ETag != d.etag || !startsAt(header, d.offset) {
 		return errors.Join(errNoRanges, body.Close())
 	}
 	d.body = body

@@ -21,7 +21,7 @@ const (
 	// stallMax is how long a request may go without sending or receiving a byte. The whole request
 	// has no limit, because a large object takes long on a slow link.
 	stallMax     = time.Minute
-	idleConnsMax = 64
+	idleConnsMax = 128
 	idleConnTime = 15 * time.Second
 	// listStartBytes is the part of a response in which the root element of a list must begin.
 	listStartBytes = 512

@@ -1,0 +1,137 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/tier"
+)
+
+// This file connects tiered storage to the node's partitions, metadata and peers.
+
+// probeTimeout limits a probe of the store, well within the timeout of default admin clients.
+const probeTimeout = 12 * time.Second
+
+type probeRequest struct {
+	Token string `json:"Token"`
+}
+
+var probeMethod = cluster.Method[probeRequest, struct{}]{
+	Name: "probe remote storage", Timeout: probeTimeout / 2,
+}
+
+// Remote returns the node's remote storage.
+func (m *Manager) Remote() *tier.Service { return m.remote }
+
+func (m *Manager) newRemote() *tier.Service {
+	return tier.New(tier.Options{
+		Config: m.o.Remote, Clock: m.o.Clock, Logger: m.o.Logger, Manual: m.o.Manual,
+		Partitions: m.remotePartitions, RetiredAreas: m.retiredAreas, ForgetArea: m.forgetArea,
+	})
+}
+
+func (m *Manager) startRemote() {
+	if m.remote.Start(); m.broker == nil {
+		return
+	}
+	probeMethod.Serve(m.broker, func(ctx context.Context, r *probeRequest) (struct{}, error) {
+		if m.o.Manual {
+			ctx = context.WithoutCancel(ctx)
+		}
+		return struct{}{}, m.remote.AnswerProbe(ctx, m.ClusterID(), r.Token)
+	})
+}
+
+func (m *Manager) remotePartitions() (all []*tier.Partition) {
+	for _, p := range m.partitions() {
+		if remote := p.Remote(); remote != nil {
+			all = append(all, remote)
+		}
+	}
+	return all
+}
+
+// retiredAreas leaves the purges of a cluster to its controller. Two at once would be harmless.
+func (m *Manager) retiredAreas() []string {
+	if m.broker != nil && m.broker.View().Controller() != m.o.NodeID {
+		return nil
+	}
+	return m.Image().RetiredAreas()
+}
+
+func (m *Manager) forgetArea(_ context.Context, area string) error {
+	return m.change(false, func(*metadata.Image) (metadata.Command, error) {
+		return metadata.Command{ForgetArea: &metadata.ForgetArea{Area: area}}, nil
+	}, nil)
+}
+
+// prepareRemote must succeed before a topic turns tiering on. It checks that all running brokers can
+// use one store. The caller must hold no lock.
+func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
+	if m.o.Remote.Open == nil {
+		return metadata.ErrNoRemoteStorage
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	err := m.requireLevel(metadata.TierLevel)
+	if err == nil {
+		err = m.remote.Probe(ctx, m.ClusterID(), func(token string) error {
+			return m.probeOthers(ctx, token)
+		})
+	}
+	if err == nil && !validateOnly && m.broker == nil { // The feature level protects a cluster.
+		err = log.MarkShared(m.o.FS, m.o.DataDir)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %s=true: %s", metadata.ErrInvalidConfig,
+			metadata.ConfigRemoteStorageEnable, err.Error())
+	}
+	return nil
+}
+
+func (m *Manager) probeOthers(ctx context.Context, token string) error {
+	if m.broker == nil {
+		return nil
+	}
+	var nodes []int32
+	var calls []*cluster.Call[struct{}]
+	for _, other := range m.broker.View().Brokers {
+		if other.IsAlive && other.Node != m.o.NodeID {
+			nodes = append(nodes, other.Node)
+			calls = append(calls, probeMethod.Begin(m.broker, other.Node, &probeRequest{token}))
+		}
+	}
+	var first error
+	for i, call := range calls {
+		if _, err := call.Wait(ctx); err != nil && first == nil {
+			first = fmt.Errorf("broker %d: %w", nodes[i], err)
+		}
+	}
+	return first
+}
+
+// errNeedsProbe interrupts a valid change of configs, so that prepareRemote runs without a lock.
+var errNeedsProbe = errors.New("the remote storage has not been probed")
+
+// prepareSpecs returns a copy of specs in which each new tiered topic has the result of one probe.
+// An application that creates its existing topics at each start does not wait for the store.
+func (m *Manager) prepareSpecs(
+	ctx context.Context, specs []TopicSpec, validateOnly bool,
+) []TopicSpec {
+	prepare := sync.OnceValue(func() error { return m.prepareRemote(ctx, validateOnly) })
+	specs = slices.Clone(specs)
+	for i, spec := range specs {
+		isTiered := metadata.EnablesRemote(spec.Configs[metadata.ConfigRemoteStorageEnable])
+		if isTiered && m.Image().Topic(spec.Name) == nil {
+			specs[i].remoteErr = prepare()
+		}
+	}
+	return specs
+}

@@ -1,0 +1,222 @@
+package tier
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// This file deletes the objects that a partition has stopped referring to.
+
+const (
+	// listingMax limits the objects of one partition that a collection handles: 64 TiB of full ones.
+	listingMax = 1 << 22
+	// selectionMax limits the names in one selection. The others wait for the next collection.
+	selectionMax = 200_000
+	// collectIntervalMax also is the interval for a partition in which nothing changes.
+	collectIntervalMax = 6 * time.Hour
+	// collectRetry limits the pause after a collection that has failed or found damage.
+	collectRetry = 5 * time.Minute
+)
+
+// collector is the state of a partition's collections. The goroutine that has set isBusy owns it.
+type collector struct {
+	isBusy    atomic.Bool
+	hasRun    bool
+	lastAt    time.Duration
+	cleanRoot string // the root under which the last collection has left no garbage
+	samples   uint64
+}
+
+// selection is a stored list of garbage. Its age survives restarts and changes of the leader.
+type selection struct {
+	At    clock.UnixMs `json:"at"`
+	Names []string     `json:"names,omitempty"`
+	// Objects counts the objects of a retired area, all of which are selected.
+	Objects int `json:"objects,omitempty"`
+
+	name string // empty if the selection is only in memory
+}
+
+var errForked = errors.New("the store has objects of another history of this partition, as after " +
+	"a forced recovery or from a copied data directory; when no other server uses them, set " +
+	metadata.ConfigRemoteTakeover + "=true on the topic")
+
+func (s *Service) collectInterval() time.Duration {
+	return min(s.o.DeleteDelay/4, collectIntervalMax)
+}
+
+func (s *Service) isRipe(sel *selection) bool {
+	return int64(s.o.Clock.NowFor(s.o.DeleteDelay)-sel.At) >= s.o.DeleteDelay.Milliseconds()
+}
+
+func (p *Partition) isCollectionDue(now time.Duration) bool {
+	c, o, interval := &p.collector, p.outline.Load(), p.s.collectInterval()
+	if o == nil || o.state.Root == "" {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.collectErr != nil || len(p.mu.damage) > 0 {
+		interval = min(interval, collectRetry)
+	} else if c.cleanRoot == o.state.Root {
+		interval = collectIntervalMax
+	}
+	return !c.hasRun || now-c.lastAt >= interval
+}
+
+// Collect scrubs the partition's objects, and deletes the garbage that is old enough. Only the
+// service calls it, except in manual mode.
+func (p *Partition) Collect(ctx context.Context) error {
+	f, err := p.log.Facts()
+	if f == nil || f.State.Root == "" || f.hasHole() {
+		return err
+	}
+	c := &p.collector
+	c.cleanRoot = ""
+	err = p.collect(ctx, f)
+	c.hasRun, c.lastAt = true, p.s.o.Clock.Elapsed()
+	p.report("the cleanup of remote storage", &p.mu.collectErr, err)
+	return err
+}
+
+func (p *Partition) collect(ctx context.Context, f *Facts) error {
+	folder, err := p.s.folder(ctx, Prefix(f.State.Area, p.index))
+	if err != nil {
+		return err
+	}
+	all, err := folder.list(ctx)
+	if err != nil {
+		return err
+	}
+	referenced, err := p.scrub(ctx, folder, f.State, all)
+	if err != nil {
+		return err // What an unreadable list refers to is unknown.
+	}
+	if isForked(all) && !f.Config.TakesOver {
+		return errForked
+	}
+	garbage := garbageIn(all, f.State.Root, referenced)
+	if len(garbage) == 0 {
+		p.collector.cleanRoot = f.State.Root
+	}
+	root := parseName(f.State.Root).Stamp
+	selections, err := p.s.readSelections(ctx, folder, all, root)
+	for i := 0; err == nil && i < len(selections); i++ {
+		err = p.s.applySelection(ctx, folder, selections[i], garbage)
+	}
+	if err != nil || len(garbage) == 0 {
+		return err
+	}
+	names := slices.Sorted(maps.Keys(garbage))
+	return p.s.putSelection(ctx, folder, root, selection{Names: names[:min(len(names), selectionMax)]})
+}
+
+// applySelection takes a selection's names out of garbage. If the selection is old enough, it
+// deletes those objects, and then the selection.
+func (s *Service) applySelection(
+	ctx context.Context, f Folder, sel *selection, garbage map[string]bool,
+) error {
+	var names []string
+	for _, name := range sel.Names {
+		if garbage[name] { // A forced recovery can bring back a root that refers to it.
+			names = append(names, name)
+			delete(garbage, name)
+		}
+	}
+	if !s.isRipe(sel) {
+		return nil
+	}
+	if err := s.deleteAll(ctx, f, names...); err != nil {
+		return err
+	}
+	return s.dropSelection(ctx, f, sel)
+}
+
+// readSelections returns a folder's selections up to a stamp. It deletes a damaged one, whose
+// objects are then selected again.
+func (s *Service) readSelections(
+	ctx context.Context, f Folder, all listing, limit Stamp,
+) (selections []*selection, _ error) {
+	if sel, ok := s.unstored.Load(f.Prefix); ok {
+		selections = append(selections, sel.(*selection))
+	}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if !strings.HasSuffix(name, kindGarbage) {
+			continue
+		}
+		if n := parseName(name); n.kind == "" || n.compare(limit) > 0 {
+			continue
+		}
+		sel := &selection{name: name}
+		_, err := f.readIndex(ctx, name, 0, all[name], sel)
+		if err == nil {
+			selections = append(selections, sel)
+		} else if errors.Is(err, ErrDamaged) {
+			err = s.dropSelection(ctx, f, sel)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return selections, nil
+}
+
+// putSelection keeps a selection in memory if the store is full, because only deletions can help.
+func (s *Service) putSelection(ctx context.Context, f Folder, stamp Stamp, sel selection) error {
+	sel.At = clock.ToMs(s.o.Clock.Now())
+	data, err := json.Marshal(sel)
+	if err == nil {
+		err = f.Store.Put(ctx, f.Prefix+stamp.name(kindGarbage, data), data)
+	}
+	if errors.Is(err, store.ErrFull) {
+		s.unstored.LoadOrStore(f.Prefix, &sel)
+	}
+	return storeError(err)
+}
+
+func (s *Service) dropSelection(ctx context.Context, f Folder, sel *selection) error {
+	if sel.name == "" {
+		s.unstored.Delete(f.Prefix)
+		return nil
+	}
+	return s.deleteAll(ctx, f, sel.name)
+}
+
+func (s *Service) deleteAll(ctx context.Context, f Folder, names ...string) error {
+	g := s.newGroup(ctx)
+	for i := 0; i < len(names) && g.ctx.Err() == nil; i++ {
+		g.run(func() error {
+			err := f.Store.Delete(g.ctx, f.Prefix+names[i])
+			if err == nil {
+				s.counters.deletedObjects.Add(1)
+			}
+			return err
+		})
+	}
+	return storeError(errors.Join(g.Wait(), ctx.Err()))
+}
+
+func (f Folder) list(ctx context.Context) (listing, error) {
+	all := listing{}
+	for o, err := range f.Store.List(ctx, f.Prefix) {
+		if len(all) == listingMax {
+			err = fmt.Errorf("%s has more than %d objects", f.Prefix, listingMax)
+		}
+		if err != nil {
+			return nil, storeError(err)
+		}
+		all[strings.TrimPrefix(o.Key, f.Prefix)] = o.Bytes
+	}
+	return all, nil
+}

@@ -1,0 +1,132 @@
+package tier
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// quietWaitMax is how long records wait for a full object, unless the topic asks for a lag.
+const quietWaitMax = time.Hour
+
+// Facts describe a partition at its leader.
+type Facts struct {
+	Epoch  batch.LeaderEpoch
+	Config metadata.RemoteConfig
+	// State is committed. Before the first upload it has only Start, the log start offset.
+	State                 State
+	LocalStart, GapsBelow batch.Offset
+	// Stable is the offset below which records are committed, durable, and in no open transaction.
+	Stable batch.Offset
+	// Unwanted is the offset below which local retention would delete if all were uploaded.
+	Unwanted batch.Offset
+	// Lagged is the offset below which remote.copy.lag.* allows uploads.
+	Lagged batch.Offset
+	// WaitingBytes is the size of the local batches from State.Next on.
+	WaitingBytes int64
+}
+
+// hasHole reports whether visible records are in neither tier, as far as the State knows.
+func (f *Facts) hasHole() bool { return f.State.Next() < f.LocalStart }
+
+// upload says what a round uploads: all records below atLeast, and full objects below atMost.
+type upload struct{ atLeast, atMost batch.Offset }
+
+// planUpload returns the zero value if nothing is due. waited is how long the leader has seen
+// records without uploading any. It stands in for timestamps that are missing or in the future.
+func planUpload(f *Facts, waited time.Duration, objectBytes int) upload {
+	c, next := &f.Config, f.State.Next()
+	u := upload{min(f.Unwanted, f.Stable), min(max(f.Lagged, f.Unwanted), f.Stable)}
+	isOld := c.LocalMs >= 0 && waited.Milliseconds() > c.LocalMs
+	isQuiet := !c.HasLag() && waited > quietWaitMax
+	switch {
+	case isOld || isQuiet:
+		u = upload{f.Stable, f.Stable}
+	case c.HasLag():
+		u.atLeast = u.atMost // It is the end of a segment.
+	}
+	isDue := u.atLeast > next || f.WaitingBytes > int64(objectBytes)
+	if !isDue || c.IsCopyDisabled || u.atMost <= next {
+		return upload{}
+	}
+	return u
+}
+
+// Retention is a topic's total retention at one moment. A negative limit is none.
+type Retention struct {
+	Ms, Bytes int64
+	Now       clock.UnixMs
+	// Limit is the offset from which records must stay.
+	Limit batch.Offset
+	// WaitingBytes is Facts.WaitingBytes. Records that are in both tiers count once.
+	WaitingBytes int64
+}
+
+func (r *Retention) hasExpired(t clock.UnixMs) bool {
+	return r.Ms >= 0 && r.Now > t && int64(r.Now-t) > r.Ms
+}
+
+// expiredBelow returns the offset below which retention deletes remote records. entries may lack
+// the newest objects, or all of them.
+func expiredBelow(s State, entries []Entry, r Retention) batch.Offset {
+	if r.hasExpired(s.AgesFrom) && s.End <= r.Limit {
+		return s.Next()
+	}
+	entries = endingAbove(entries, s.Start)
+	point, excess := s.Start, total(entries).Bytes+r.WaitingBytes-r.Bytes
+	for _, e := range entries {
+		isExcess := r.Bytes >= 0 && excess >= e.Bytes
+		if e.End > r.Limit || !(isExcess || r.hasExpired(e.AgesFrom)) {
+			break
+		}
+		point, excess = e.End, excess-e.Bytes
+	}
+	return point
+}
+
+// listing has the size of each object in a Folder, by name.
+type listing map[string]int64
+
+// garbageIn returns the objects that neither a committed root nor any later one refers to. A later
+// root adds only objects with its own stamp, which is higher.
+func garbageIn(all listing, root string, referenced map[string]bool) map[string]bool {
+	garbage, limit := map[string]bool{}, parseName(root).Stamp
+	for name := range all {
+		n := parseName(name)
+		isSelection := n.kind == kindGarbage && !n.isPartial
+		if n.kind != "" && !isSelection && !referenced[name] && n.compare(limit) <= 0 {
+			garbage[name] = true
+		}
+	}
+	return garbage
+}
+
+// isForked reports whether two histories have written to a Folder. Within one history, a leader
+// continues from the last committed serial, so a later epoch never has a lower one.
+func isForked(all listing) bool {
+	stamps := map[Stamp]bool{}
+	for name := range all {
+		if n := parseName(name); n.kind != "" {
+			stamps[n.Stamp] = true
+		}
+	}
+	serial := int64(0)
+	for _, s := range slices.SortedFunc(maps.Keys(stamps), Stamp.compare) {
+		if s.Serial < serial {
+			return true
+		}
+		serial = s.Serial
+	}
+	return false
+}
+
+func highestSerial(all listing) (serial int64) {
+	for name := range all {
+		serial = max(serial, parseName(name).Serial)
+	}
+	return serial
+}

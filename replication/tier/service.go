@@ -1,0 +1,281 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+)
+
+// These are the defaults of Config.
+const (
+	CacheBytesDefault  = 256 << 20
+	DeleteDelayDefault = 24 * time.Hour
+)
+
+const (
+	// tickInterval is how often each leader looks for work.
+	tickInterval = time.Second
+	// These limit the partitions of a node that upload and collect at once.
+	roundsMax, collectionsMax = 16, 2
+	// buffersMax limits the data objects that a node uploads at once.
+	buffersMax = 6
+	// requestsMax limits the parallel requests of one round or collection.
+	requestsMax = 8
+)
+
+// Config is what an operator chooses. A zero field means its default.
+type Config struct {
+	// Open connects to the store. It is first called when the store is needed, and is repeated until it
+	// succeeds. It is nil if the server has no remote storage.
+	Open func(context.Context) (store.Store, error)
+	// CacheBytes limits the downloads in memory. Uploads use up to half as much, or one object.
+	CacheBytes int64
+	// DeleteDelay is how long an object stays after nothing refers to it.
+	DeleteDelay time.Duration
+	Sizes       Sizes
+}
+
+// Options connect a Service to its node.
+type Options struct {
+	Config
+	Clock  clock.Clock
+	Logger *zap.Logger
+	// Manual starts no goroutines. Reads call the store directly, and the caller runs Upload, Collect
+	// and Purge.
+	Manual bool
+	// Partitions returns the open partitions that use the store, or have used it.
+	Partitions func() []*Partition
+	// RetiredAreas returns the areas that this node should purge, and ForgetArea drops an empty one.
+	RetiredAreas func() []string
+	ForgetArea   func(ctx context.Context, area string) error
+}
+
+// Service is the remote storage of one node. It owns the store, the caches and the goroutines.
+type Service struct {
+	o       Options
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+	done    sync.WaitGroup
+	needed  chan struct{} // capacity 1; see Activate
+	store   store.Store   // guarded by opening
+	opening *semaphore.Weighted
+
+	// Blocks have their own cache, so that they cannot evict the indexes that lead to them.
+	indexes, blocks *cache
+
+	rounds, collections, buffers *semaphore.Weighted
+	spareBuffers                 sync.Pool
+
+	// unstored has at most one *selection for each folder, by prefix. See putSelection.
+	unstored sync.Map
+
+	counters struct {
+		uploadedBytes, uploadErrors, downloadedBytes, downloadErrors, deletedObjects atomic.Int64
+	}
+}
+
+// New returns a service that does not touch the store yet. The caller must close it.
+func New(o Options) *Service {
+	o.CacheBytes, o.Sizes = cmp.Or(o.CacheBytes, CacheBytesDefault), cmp.Or(o.Sizes, DefaultSizes)
+	o.DeleteDelay, o.Clock = cmp.Or(o.DeleteDelay, DeleteDelayDefault), clock.Unadvanced(o.Clock)
+	s := &Service{
+		o: o, needed: make(chan struct{}, 1), opening: semaphore.NewWeighted(1),
+		rounds: semaphore.NewWeighted(roundsMax), collections: semaphore.NewWeighted(collectionsMax),
+		buffers: semaphore.NewWeighted(min(max(o.CacheBytes/int64(2*o.Sizes.ObjectBytes), 1), buffersMax)),
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.indexes, s.blocks = newCache(s, o.CacheBytes/4), newCache(s, o.CacheBytes-o.CacheBytes/4)
+	s.spareBuffers.New = func() any { return new(make([]byte, 0, o.Sizes.ObjectBytes+footerBytesUsual)) }
+	if o.Open != nil {
+		s.Activate()
+	}
+	return s
+}
+
+// Activate tells a service without a store that it has tiered partitions, whose problem it must
+// report. Until then such a service costs nothing. It never blocks.
+func (s *Service) Activate() {
+	select {
+	case s.needed <- struct{}{}:
+	default:
+	}
+}
+
+// Start begins the background work.
+func (s *Service) Start() {
+	if !s.o.Manual {
+		s.done.Go(s.run)
+	}
+}
+
+// Close ends the background work, and waits for it.
+func (s *Service) Close() {
+	s.cancel()
+	s.done.Wait()
+}
+
+func (s *Service) run() {
+	select {
+	case <-s.needed:
+	case <-s.ctx.Done():
+		return
+	}
+	s.done.Go(s.runPurges)
+	for s.pause(tickInterval) {
+		for _, p := range s.o.Partitions() {
+			s.startJobs(p)
+		}
+	}
+}
+
+// pause returns false if the service closes first.
+func (s *Service) pause(d time.Duration) bool {
+	t := s.o.Clock.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C():
+	case <-s.ctx.Done():
+	}
+	return s.ctx.Err() == nil
+}
+
+// startJobs gives a partition at most one goroutine for uploads, and one for a collection. Both jobs
+// report their own errors.
+func (s *Service) startJobs(p *Partition) {
+	if p.uploader.isBusy.CompareAndSwap(false, true) {
+		s.done.Go(func() {
+			defer p.uploader.isBusy.Store(false)
+			for hasCommitted := true; hasCommitted && s.ctx.Err() == nil; {
+				hasCommitted, _ = p.Upload(s.ctx)
+				hasCommitted = hasCommitted && p.hasBacklog()
+			}
+		})
+	}
+	if !p.collector.isBusy.Load() && p.isCollectionDue(s.o.Clock.Elapsed()) {
+		p.collector.isBusy.Store(true)
+		s.done.Go(func() {
+			defer p.collector.isBusy.Store(false)
+			if s.collections.Acquire(s.ctx, 1) == nil {
+				defer s.collections.Release(1)
+				_ = p.Collect(s.ctx)
+			}
+		})
+	}
+}
+
+// hasBacklog reports whether the last round began with more than one object to upload.
+func (p *Partition) hasBacklog() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.waitingBytes > int64(p.s.o.Sizes.ObjectBytes)
+}
+
+func (s *Service) runPurges() {
+	// The first pause is short, so that frequent restarts do not prevent purges.
+	interval := min(max(s.collectInterval(), tickInterval), time.Hour)
+	for d := min(interval, time.Minute); s.pause(d); d = interval {
+		if err := s.Purge(s.ctx); err != nil && s.ctx.Err() == nil {
+			s.o.Logger.Warn("cannot remove deleted topics from remote storage; will retry", zap.Error(err))
+		}
+	}
+}
+
+// Store returns the store, and connects to it if necessary.
+func (s *Service) Store(ctx context.Context) (store.Store, error) {
+	if s.o.Open == nil {
+		return nil, storeError(errNoStore)
+	}
+	if err := s.opening.Acquire(ctx, 1); err != nil {
+		return nil, storeError(err)
+	}
+	defer s.opening.Release(1)
+	if s.store == nil {
+		opened, err := s.o.Open(ctx)
+		if err != nil {
+			return nil, storeError(err)
+		}
+		s.store = opened
+	}
+	return s.store, nil
+}
+
+func (s *Service) folder(ctx context.Context, prefix string) (Folder, error) {
+	opened, err := s.Store(ctx)
+	return Folder{opened, prefix}, err
+}
+
+func (s *Service) download(d download) (value any, _ error) {
+	ctx, cancel := context.WithTimeout(s.ctx, downloadTimeout)
+	defer cancel()
+	f, err := s.folder(ctx, d.key.prefix)
+	if err == nil {
+		value, err = d.load(ctx, f)
+	}
+	if err != nil {
+		s.counters.downloadErrors.Add(1)
+		return nil, err
+	}
+	s.counters.downloadedBytes.Add(d.bytes)
+	return value, nil
+}
+
+func (s *Service) takeBuffer(ctx context.Context) (*[]byte, error) {
+	if err := s.buffers.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	return s.spareBuffers.Get().(*[]byte), nil
+}
+
+func (s *Service) returnBuffer(buffer *[]byte) {
+	s.spareBuffers.Put(buffer)
+	s.buffers.Release(1)
+}
+
+// group runs requests in parallel, or in manual mode on the caller's goroutine. The first error
+// ends its context.
+type group struct {
+	*errgroup.Group
+	ctx      context.Context
+	isManual bool
+}
+
+func (s *Service) newGroup(ctx context.Context) group {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(requestsMax)
+	return group{g, ctx, s.o.Manual}
+}
+
+func (g group) run(request func() error) {
+	if !g.isManual {
+		g.Go(request)
+	} else if err := request(); err != nil {
+		g.Go(func() error { return err })
+		<-g.ctx.Done()
+	}
+}
+
+// Stats counts a node's use of the store since its start. CacheBytes is a current size.
+type Stats struct {
+	UploadedBytes, UploadErrors     int64
+	DownloadedBytes, DownloadErrors int64
+	DeletedObjects, CacheBytes      int64
+}
+
+// Stats returns the counters.
+func (s *Service) Stats() Stats {
+	c := &s.counters
+	return Stats{
+		UploadedBytes: c.uploadedBytes.Load(), UploadErrors: c.uploadErrors.Load(),
+		DownloadedBytes: c.downloadedBytes.Load(), DownloadErrors: c.downloadErrors.Load(),
+		DeletedObjects: c.deletedObjects.Load(), CacheBytes: s.indexes.size() + s.blocks.size(),
+	}
+}

@@ -1,0 +1,291 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+const (
+	// roundObjectsMax limits the data objects of one commit, and so the work that a failure undoes.
+	roundObjectsMax = 8
+	// retryMax limits the pause after failed rounds.
+	retryMax = 15 * time.Second
+	// readBytesMax limits one read of the local log, so that commits get their turn at the disk.
+	readBytesMax = 1 << 20
+	// footerBytesUsual is the room that an upload's buffer has for the footer.
+	footerBytesUsual = 64 << 10
+)
+
+// uploader is the state of a partition's uploads. The goroutine that has set isBusy owns it.
+type uploader struct {
+	isBusy  atomic.Bool
+	waiting stopwatch // runs while stable records are not uploaded
+	// shortAt is a bound below which the waiting records have not filled an object.
+	shortAt        batch.Offset
+	pause, retryAt time.Duration // the backoff; pause is 0 after a success
+}
+
+var errStaleConfig = errors.New("the partition has remote records, but this server's metadata " +
+	"does not know of them; if this lasts, set " + metadata.ConfigRemoteStorageEnable + "=true again")
+
+// Upload runs one round of the leader's work, and then local retention. It reports whether the
+// round has committed. Only the service calls it, except in manual mode.
+func (p *Partition) Upload(ctx context.Context) (hasCommitted bool, _ error) {
+	u := &p.uploader
+	f, err := p.log.Facts()
+	if f == nil && err == nil {
+		p.resign()
+		return false, nil
+	}
+	if err == nil {
+		plan := p.plan(f)
+		if p.s.o.Clock.Elapsed() < u.retryAt && !p.s.o.Manual {
+			return false, nil
+		}
+		hasCommitted, err = p.round(ctx, f, plan)
+	}
+	if errors.Is(err, ErrSuperseded) {
+		return false, nil
+	}
+	problem := err
+	if err != nil {
+		u.pause = min(max(2*u.pause, tickInterval), retryMax)
+		u.retryAt = p.s.o.Clock.Elapsed() + u.pause
+		p.s.counters.uploadErrors.Add(1)
+	} else if u.pause = 0; f.awaitsTransaction() {
+		problem = fmt.Errorf("a transaction is still open at offset %d", f.Stable)
+	}
+	p.report("the upload to remote storage", &p.mu.uploadErr, problem)
+	p.log.Trim(ctx)
+	return hasCommitted, err
+}
+
+// awaitsTransaction reports whether only an open transaction holds up local retention.
+func (f *Facts) awaitsTransaction() bool {
+	return f.Unwanted > f.Stable && f.State.Next() >= f.Stable && !f.Config.IsCopyDisabled
+}
+
+// resign forgets what only a leader knows.
+func (p *Partition) resign() {
+	p.outline.Store(nil)
+	p.uploader.waiting = stopwatch{}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.waitingBytes, p.mu.overdue = 0, stopwatch{}
+	p.mu.uploadErr, p.mu.collectErr, p.mu.damage = nil, nil, nil
+}
+
+// plan decides what is due, and updates the status.
+func (p *Partition) plan(f *Facts) (plan upload) {
+	u, now := &p.uploader, p.s.o.Clock.Elapsed()
+	u.waiting.set(f.Stable > f.State.Next(), now)
+	if f.Config.IsEnabled {
+		plan = planUpload(f, u.waiting.read(now), p.s.o.Sizes.ObjectBytes)
+	}
+	if plan.atLeast <= f.State.Next() && plan.atMost == u.shortAt {
+		plan = upload{}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.waitingBytes = f.WaitingBytes
+	p.mu.overdue.set(plan != upload{} || f.awaitsTransaction() || u.pause > 0, now)
+	return plan
+}
+
+func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, error) {
+	s := f.State
+	switch {
+	case s.Generation > f.Config.Generation:
+		return false, errStaleConfig
+	case s.Area != "" && s.Generation < f.Config.Generation: // Tiering was turned off.
+		p.resign()
+		return p.commit(ctx, f, State{})
+	case !f.Config.IsEnabled:
+		return false, nil
+	}
+	o, repairs := p.outlineOf(s), p.repairable(f)
+	isEmptied := !s.HasRecords() && s.Bytes > 0
+	hasWork := plan != upload{} || len(repairs) > 0 || isEmptied
+	isKnown := o.state.Root == s.Root && o.state.Area != ""
+	if s.Area == "" {
+		isKnown = f.LocalStart == 0 // No record can be missing.
+	}
+	if isKnown && !hasWork && !o.hasObjectBelow(s.Start) && !f.hasHole() {
+		return false, nil
+	}
+	if err := p.s.rounds.Acquire(ctx, 1); err != nil {
+		return false, err
+	}
+	defer p.s.rounds.Release(1)
+	folder, err := p.s.folder(ctx, Prefix(cmp.Or(s.Area, f.Config.Area), p.index))
+	// After a failure, this cheap request also saves reading the local log in vain.
+	if err == nil && (!s.HasRecords() || p.uploader.pause > 0) {
+		err = checkMarker(ctx, folder)
+	}
+	if err != nil {
+		return false, err
+	}
+	if s.Area == "" {
+		return p.begin(ctx, f, folder)
+	}
+	if f.hasHole() {
+		return p.adopt(ctx, f, folder, HoleError(s.Next(), f.LocalStart))
+	}
+	if !isKnown {
+		if o, err = p.loadOutline(ctx, folder, s, nil); errors.Is(err, ErrDamaged) {
+			return p.adopt(ctx, f, folder, fmt.Errorf("%w; %s", err, adoptAdvice(s.End)))
+		}
+	}
+	if err != nil || !hasWork && !o.hasObjectBelow(s.Start) {
+		return false, err
+	}
+	return p.edit(ctx, f, folder, o, plan, repairs)
+}
+
+// edit uploads objects, stores the manifest that lists them, and commits it.
+func (p *Partition) edit(
+	ctx context.Context, f *Facts, folder Folder, o *outline, plan upload, repairs []Entry,
+) (bool, error) {
+	s := f.State
+	s.GapsBelow = max(s.GapsBelow, f.GapsBelow)
+	e := newEdit(folder, s, o.manifest, f.Epoch, p.s.o.Sizes)
+	err := p.putObjects(ctx, f, e, plan)
+	if err == nil {
+		err = p.repair(ctx, f, e, repairs)
+	}
+	if err == nil && o.hasObjectBelow(s.Start) {
+		if err = e.TrimPage(ctx); errors.Is(err, ErrDamaged) {
+			err = nil // The scrub reports the page, and retention drops it as a whole.
+		}
+	}
+	isSame := e.state.End == s.End && e.next.total().Bytes == s.Bytes && len(repairs) == 0
+	if err != nil || isSame {
+		return false, err
+	}
+	next, err := e.Save(ctx, p.topic)
+	if err == nil {
+		_, err = p.commit(ctx, f, next)
+	}
+	if err != nil {
+		return false, err
+	}
+	if next.End > s.End {
+		p.uploader.waiting = stopwatch{}
+	}
+	p.forgetDamage(repairs...)
+	_, err = p.loadOutline(ctx, folder, next, &e.next)
+	return true, err
+}
+
+func (p *Partition) commit(ctx context.Context, f *Facts, next State) (bool, error) {
+	if err := p.log.Commit(ctx, f, next); err != nil {
+		return false, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.overdue = stopwatch{}
+	return true, nil
+}
+
+// loadOutline publishes the outline of s. m is its manifest, or nil if that has to be read.
+func (p *Partition) loadOutline(
+	ctx context.Context, f Folder, s State, m *manifest,
+) (_ *outline, err error) {
+	if !s.HasRecords() {
+		m = &manifest{}
+	} else if m == nil {
+		if m, err = f.readList(ctx, rootOf(s)); err != nil {
+			return nil, err
+		}
+	}
+	o, old := &outline{manifest: m, state: s}, p.outlineOf(s)
+	if len(m.Pages) > 0 && len(old.Pages) > 0 && old.Pages[0] == m.Pages[0] {
+		o.oldest = old.oldest
+	} else if len(m.Pages) > 0 {
+		switch page, err := f.readList(ctx, m.Pages[0]); {
+		case errors.Is(err, ErrDamaged):
+			o.oldest = m.Pages[:1]
+		case err != nil:
+			return nil, err
+		default:
+			o.oldest = page.Objects
+		}
+	}
+	p.outline.Store(o)
+	return o, nil
+}
+
+// putObjects reads the due records, stores them in parallel, and appends them to the edit.
+func (p *Partition) putObjects(ctx context.Context, f *Facts, e *Edit, plan upload) (err error) {
+	var objects []*Object
+	puts, left, size := p.s.newGroup(ctx), f.WaitingBytes, p.s.o.Sizes.ObjectBytes
+	for from := f.State.Next(); from < plan.atMost && len(objects) < roundObjectsMax; {
+		isOptional := from >= plan.atLeast
+		if isOptional && left <= int64(size) {
+			break
+		}
+		var buffer *[]byte
+		if buffer, err = p.s.takeBuffer(puts.ctx); err != nil {
+			break
+		}
+		var o *Object
+		o, err = p.readObject(*buffer, from, plan.atMost, size)
+		if err == nil && isOptional && o.End >= plan.atMost && o.Bytes < int64(size/2) {
+			p.uploader.shortAt, o.Bytes = plan.atMost, 0 // The other waiting records are not stable.
+		}
+		if err != nil || o.Bytes == 0 {
+			p.s.returnBuffer(buffer)
+			break
+		}
+		objects, from, left = append(objects, o), o.End, left-o.Bytes
+		puts.run(func() error {
+			defer p.s.returnBuffer(buffer)
+			return p.putObject(puts.ctx, f, e, o)
+		})
+	}
+	err = cmp.Or(puts.Wait(), err)
+	for i := 0; err == nil && i < len(objects); i++ {
+		err = e.Append(objects[i])
+	}
+	return err
+}
+
+// readObject reads local batches into buffer, up to an offset or a size.
+func (p *Partition) readObject(buffer []byte, from, to batch.Offset, size int) (*Object, error) {
+	for next := from; next < to && len(buffer) < size; {
+		more, err := p.log.Read(buffer, ReadRequest{
+			From: next, Bound: to, MaxBytes: min(size-len(buffer), readBytesMax),
+			MinOne: len(buffer) == 0 || size-len(buffer) > readBytesMax,
+		})
+		if err != nil {
+			return nil, err
+		}
+		if isTooLarge := len(more) > size && len(buffer) > 0; isTooLarge || len(more) == len(buffer) {
+			break
+		}
+		for b := range batchesIn(more[len(buffer):], next, to) {
+			next = b.LastOffset() + 1
+		}
+		buffer = more
+	}
+	return NewObject(buffer, from, p.s.o.Sizes)
+}
+
+func (p *Partition) putObject(ctx context.Context, f *Facts, e *Edit, o *Object) error {
+	aborted, err := p.log.Aborted(f, o.Base, o.End)
+	if err == nil {
+		err = o.Put(ctx, e.Folder, e.Stamp, aborted, clock.ToMs(p.s.o.Clock.Now()))
+	}
+	if err == nil {
+		p.s.counters.uploadedBytes.Add(o.Bytes)
+	}
+	return err
+}
