@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -56,6 +57,7 @@ func newServe() *cobra.Command {
 			// Restore default handling after the first signal, so that a second one ends the process.
 			context.AfterFunc(ctx, stop)
 			c.CacheMemory = process.CacheBytes(c.CacheMemory, logger)
+			c.Remote.CacheBytes = cmp.Or(c.Remote.CacheBytes, process.RemoteCacheBytes())
 			process.SpareProcessors()
 			vfs.GrowFDTable()
 			return serve(ctx, server.Options{Config: c, Banner: cmd.OutOrStdout(), Logger: logger})

@@ -371,6 +371,7 @@ func (s *Server) openStorage(ctx context.Context) error {
 
 		ScrubInterval:       s.config.ScrubInterval,
 		ScrubBytesPerSecond: s.config.ScrubRate,
+		Remote:              s.config.RemoteOptions(),
 
 		Logger:         s.logger.Named("replication"),
 		OnFailure:      s.storageFailed,

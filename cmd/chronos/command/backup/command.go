@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/location"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -99,7 +100,7 @@ func locationOf(cmd *cobra.Command, args []string) (string, error) {
 		return "", usage.Errorf("%s requires a LOCATION, such as /mnt/backups or s3://BUCKET/PREFIX; "+
 			"give it as the argument, or set %s", cmd.CommandPath(), locationEnv)
 	default:
-		if _, err := parseLocation(fromEnv); err != nil {
+		if _, err := location.Parse(fromEnv); err != nil {
 			return "", usage.Errorf("environment variable %s: %v", locationEnv, err)
 		}
 		return fromEnv, nil

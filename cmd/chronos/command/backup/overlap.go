@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/location"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 )
@@ -17,7 +18,7 @@ func checkOutsideDataDir(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	for _, dir := range ancestorsOf(directoryOf(text)) {
+	for _, dir := range location.Ancestors(directoryOf(text)) {
 		if exists(dir, "LOCK") && exists(dir, datadir.Journal) && exists(dir, datadir.Topics) {
 			return usage.Errorf("LOCATION is in the data directory %s, so the backups would be lost with "+
 				"it; name a directory on another disk, or s3://BUCKET/PREFIX", dir)
@@ -27,8 +28,8 @@ func checkOutsideDataDir(cmd *cobra.Command, args []string) error {
 }
 
 // checkApart refuses a restore whose LOCATION and data directory contain each other.
-func checkApart(location, dataDir string) error {
-	from, to := ancestorsOf(directoryOf(location)), ancestorsOf(dataDir)
+func checkApart(text, dataDir string) error {
+	from, to := location.Ancestors(directoryOf(text)), location.Ancestors(dataDir)
 	switch {
 	case len(from) == 0 || len(to) == 0:
 		return nil
@@ -45,32 +46,8 @@ func checkApart(location, dataDir string) error {
 
 // directoryOf returns "" unless a LOCATION is a directory. openStore reports an invalid one.
 func directoryOf(text string) string {
-	l, _ := parseLocation(text)
-	return l.dir
-}
-
-// ancestorsOf returns the real path of a directory that need not exist, and then those of its
-// parents. It returns nil for "", and if the working directory is unknown.
-func ancestorsOf(dir string) (all []string) {
-	path, err := filepath.Abs(dir)
-	if dir == "" || err != nil {
-		return nil
-	}
-	for path = realPath(path); !slices.Contains(all, path); path = filepath.Dir(path) {
-		all = append(all, path)
-	}
-	return all
-}
-
-// realPath resolves the symbolic links in the part of an absolute path that exists.
-func realPath(path string) string {
-	if resolved, err := filepath.EvalSymlinks(path); err == nil {
-		return resolved
-	}
-	if parent := filepath.Dir(path); parent != path {
-		return filepath.Join(realPath(parent), filepath.Base(path))
-	}
-	return path
+	l, _ := location.Parse(text)
+	return l.Dir
 }
 
 func exists(dir, name string) bool {

@@ -89,6 +89,7 @@ func (c *Config) BrokerConfigs() []api.BrokerConfig {
 	d := Default()
 	flags, defaults, given := c.flags(), d.flags(), strings.Fields(c.given)
 	out := slices.Concat(c.listenerConfigs(), fixedShareConfigs())
+	out = append(out, c.Remote.brokerConfig())
 	if length := c.Security.PasswordMinLength; length > 0 {
 		out = append(out, api.BrokerConfig{
 			Name: api.PasswordLengthConfig, Type: metadata.ConfigInt, Set: true,

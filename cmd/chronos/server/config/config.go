@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // Config holds all settings of a server. Each setting has a flag, a CHRONOS_ environment variable
@@ -59,6 +60,7 @@ type Config struct {
 	Groups           Groups
 	Producers        Producers
 	Cluster          Cluster
+	Remote           Remote
 	Security         Security
 	MaxConnections   int64 // limit on Kafka connections; the longest-idle one is evicted
 	MaxPerAddress    int64 // limit on Kafka connections per remote IP; 0 is unlimited
@@ -137,6 +139,7 @@ func Default() Config {
 		Groups:           defaultGroups(),
 		Producers:        defaultProducers(),
 		Cluster:          Cluster{Weight: weightDefault},
+		Remote:           Remote{DeleteDelay: tier.DeleteDelayDefault},
 		Security:         defaultSecurity(),
 		MaxConnections:   kafkaproto.ConnectionsMaxDefault,
 		Consumer:         defaultConsumer(),
@@ -154,7 +157,7 @@ func (c *Config) Check() error {
 	if c.Dev && c.Cluster.IsEnabled() {
 		return usage.Errorf("--dev runs a single node; remove either --dev or --peer-addr")
 	}
-	return cmp.Or(c.checkCluster(), c.checkSecurity())
+	return cmp.Or(c.checkCluster(), c.checkSecurity(), c.checkRemote())
 }
 
 // Register adds a flag for each field of c, with the field's current value as the default. --help
@@ -262,6 +265,7 @@ func (c *Config) registerComponents(f *pflag.FlagSet) {
 	c.registerDev(f)
 	c.Security.register(f)
 	c.Cluster.register(f)
+	c.Remote.register(f)
 	c.Groups.register(f)
 	c.Consumer.register(f)
 	c.Producers.register(f)

@@ -19,6 +19,7 @@ var HelpSections = []usage.Section{
 		"fsync-*", "segment-size", "journal-size", "cache-memory", "scrub-*",
 	}},
 	{Title: "Retention and compaction", Flags: []string{"retention-*", "compaction-*"}},
+	{Title: "Tiered storage", Flags: []string{"remote-*", "s3-*"}},
 	{Title: "Listeners and TLS", Flags: []string{
 		"kafka-protocol", "listeners", "advertised-listeners", "http-protocol", "tls-*", "insecure",
 	}},

@@ -5,6 +5,8 @@ import (
 	"os"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 const (
@@ -15,6 +17,8 @@ const (
 	cacheBytesMin, cacheDefaultMax = 16 << 20, 1 << 30
 	// buffersBytes is the most that the logs map apart from the cache.
 	buffersBytes = 144 << 20
+	// The cache of remote records gets half that share, because it is on the heap and makes garbage.
+	remoteCacheShare, remoteCacheMin = 2 * cacheShare, 32 << 20
 )
 
 // CacheBytes returns the size of the cache for a value of --cache-memory, in which 0 means the
@@ -32,6 +36,18 @@ func CacheBytes(configured int64, logger *zap.Logger) int64 {
 		return room
 	}
 	return configured
+}
+
+// RemoteCacheBytes returns the default of --remote-cache-size.
+func RemoteCacheBytes() int64 {
+	return remoteCacheBytes(lowestLimit(memoryLimit(), goMemoryLimit()))
+}
+
+func remoteCacheBytes(limit int64) int64 {
+	if limit == 0 {
+		return tier.CacheBytesDefault
+	}
+	return min(max((limit-serverBytes)/remoteCacheShare, remoteCacheMin), tier.CacheBytesDefault)
 }
 
 // CacheRoom returns a function that tells how much memory the cache can have beside the current

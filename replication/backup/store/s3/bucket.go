@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -42,6 +43,21 @@ type Options struct {
 	metadataTimeout time.Duration // replaces the constant in tests
 }
 
+// Check refuses malformed options. It reads neither the environment nor the network.
+func (o Options) Check() error {
+	if err := s3utils.CheckValidBucketName(o.Bucket); err != nil {
+		return fmt.Errorf("%q is not the name of a bucket: %w", o.Bucket, err)
+	}
+	endpoint, err := parseEndpoint(cmp.Or(strings.TrimSpace(o.Endpoint), amazonEndpoint))
+	if err == nil {
+		_, err = lookupOf(o.Addressing, endpoint)
+	}
+	if err == nil {
+		_, err = newServerEncryption(o.Encryption, o.KMSKey)
+	}
+	return err
+}
+
 // bucket implements store.Store. Only isUnconditional changes after Open.
 type bucket struct {
 	client     *minio.Core
@@ -67,8 +83,8 @@ func Open(ctx context.Context, o Options) (store.Store, error) {
 	if err := store.CheckPrefix(b.prefix); err != nil {
 		return nil, err
 	}
-	if err := s3utils.CheckValidBucketName(o.Bucket); err != nil {
-		return nil, fmt.Errorf("%q is not the name of a bucket: %w", o.Bucket, err)
+	if err := o.Check(); err != nil {
+		return nil, err
 	}
 	s, err := loadSettings(o)
 	if err != nil {
