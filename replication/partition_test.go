@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // node is a Manual Manager with one topic, on a file system that can simulate a power cut.
@@ -29,6 +30,7 @@ type node struct {
 	topic *metadata.Topic
 	// diskReserve applies to openOver.
 	diskReserve int64
+	tiering     tier.Config
 }
 
 func startNode(t *testing.T) *node {
@@ -48,7 +50,7 @@ func startNode(t *testing.T) *node {
 
 func (n *node) open() {
 	n.t.Helper()
-	m, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true})
+	m, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, Remote: n.tiering})
 	if err != nil {
 		n.t.Fatalf("open: %v", err)
 	}

@@ -72,8 +72,8 @@ func (m *Manager) forgetArea(_ context.Context, area string) error {
 	}, nil)
 }
 
-// prepareRemote must succeed before a topic turns tiering on. It checks that all running brokers can
-// use one store. The caller must hold no lock.
+// prepareRemote must succeed before a topic turns tiering on. It checks that all running brokers
+// can use one store. The caller must hold no lock.
 func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
 	if m.o.Remote.Open == nil {
 		return metadata.ErrNoRemoteStorage

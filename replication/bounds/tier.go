@@ -25,7 +25,8 @@ type Tier struct {
 	Start, End batch.Offset
 	// GapsBelow is the offset below which the log was compacted before it was tiered.
 	GapsBelow batch.Offset
-	// Root is the name of the manifest, which includes its digest. It is empty before the first upload.
+	// Root is the name of the manifest, which includes its digest. It is empty before the first
+	// upload.
 	Root      string
 	RootBytes int64
 	// These are the totals of the manifest, so that they are known during an outage.

@@ -82,8 +82,8 @@ func (l tierLog) Commit(ctx context.Context, f *tier.Facts, next tier.State) err
 	}
 	if next.Area != "" {
 		next.Start = max(next.Start, now.Start)
-		if localStart > max(next.Next(), f.LocalStart) { // A deletion has passed a first or adopted state.
-			return tier.ErrSuperseded
+		if localStart > max(next.Next(), f.LocalStart) {
+			return tier.ErrSuperseded // A deletion has passed a first or adopted state.
 		}
 	}
 	err := p.commitTierLocked(f.Epoch, next, ctx.Done())

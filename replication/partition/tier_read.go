@@ -92,8 +92,8 @@ func (p *Partition) tieredOffset(ts int64) batch.Offset {
 	return nothingFound.Offset
 }
 
-// ReadRemote appends batches that the frozen state has only in remote storage, from Tier.Start up to
-// the start of the partition log. Like Partition.Read, it may return a *tier.PendingError.
+// ReadRemote appends batches that the frozen state has only in remote storage, from Tier.Start up
+// to the start of the partition log. Like Partition.Read, it may return a *tier.PendingError.
 func (f *Frozen) ReadRemote(dst []byte, from batch.Offset, maxBytes int) ([]byte, error) {
 	dst, _, err := f.Partition.Remote().Read(f.Tier, dst, tier.ReadRequest{
 		From: from, Bound: f.Tier.End, MaxBytes: maxBytes, MinOne: true,

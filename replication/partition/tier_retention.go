@@ -34,8 +34,8 @@ func (p *Partition) localPoint(ms, bytes int64, bound batch.Offset) batch.Offset
 	return p.log.RetentionPoint(log.RetentionPolicy{Ms: ms, Bytes: bytes}, p.retentionTime(ms), bound)
 }
 
-// trimPoint returns the offset below which local retention deletes. All visible records below it are
-// in a committed manifest.
+// trimPoint returns the offset below which local retention deletes. All visible records below it
+// are in a committed manifest.
 func (p *Partition) trimPoint() batch.Offset {
 	s, c := p.tierState(), p.config.Load().Remote
 	if proposed, _ := p.proposedTier(); proposed != s || !c.IsEnabled || c.Generation != s.Generation {
@@ -54,8 +54,8 @@ func (p *Partition) trimPoint() batch.Offset {
 	return max(point, aged)
 }
 
-// expiredBelowLocked returns the offset below which a policy deletes in both tiers, up to bound. The
-// caller holds work.
+// expiredBelowLocked returns the offset below which a policy deletes in both tiers, up to bound.
+// The caller holds work.
 func (p *Partition) expiredBelowLocked(
 	policy log.RetentionPolicy, now clock.UnixMs, bound batch.Offset,
 ) batch.Offset {

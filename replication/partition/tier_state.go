@@ -109,7 +109,9 @@ func (p *Partition) commitTierLocked(
 		p.installTierLocked(s)
 		return nil
 	}
-	err := p.proposeBounds(epoch, func(b *bounds.Bounds) { b.Tier, b.Start = s, max(b.Start, s.Start) })
+	err := p.proposeBounds(epoch, func(b *bounds.Bounds) {
+		b.Tier, b.Start = s, max(b.Start, s.Start)
+	})
 	if err != nil {
 		return err
 	}

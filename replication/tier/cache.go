@@ -97,7 +97,8 @@ func (c *cache) get(d download) (any, error) {
 	c.mu.bytes += it.bytes
 	c.mu.downloads++
 	c.mu.Unlock()
-	go func() { // It ends with the service's context, and touches only the store and the cache.
+	// It ends with the service's context. Nothing waits, because it touches no local data.
+	go func() {
 		defer wake()
 		value, err := c.s.download(d)
 		c.finish(it, value, err)

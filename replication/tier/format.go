@@ -82,7 +82,8 @@ type Entry struct {
 	Name string       `json:"name"`
 	Base batch.Offset `json:"base"`
 	End  batch.Offset `json:"end"`
-	// Bytes is the size of the batches. IndexBytes is the size of the footer after them, or of the page.
+	// Bytes is the size of the batches. IndexBytes is the size of the footer after them, or of the
+	// page.
 	Bytes      int64        `json:"bytes"`
 	IndexBytes int64        `json:"index_bytes"`
 	MaxTime    clock.UnixMs `json:"max_time"`

@@ -12,8 +12,8 @@ import (
 // purgeBatchMax limits the names that a purge holds in memory.
 const purgeBatchMax = 1000
 
-// Purge deletes the areas of topics that were deleted or have turned tiering off, once the delay has
-// passed. Only the service calls it, except in manual mode.
+// Purge deletes the areas of topics that were deleted or have turned tiering off, once the delay
+// has passed. Only the service calls it, except in manual mode.
 func (s *Service) Purge(ctx context.Context) error {
 	var errs []error
 	for _, area := range s.o.RetiredAreas() {

@@ -124,7 +124,9 @@ func (f Folder) scrubList(ctx context.Context, e Entry) (*manifest, error) {
 
 // scrubObjects verifies one random block, and all of each object that is under suspicion. It begins
 // with the newest objects, which can still be uploaded again.
-func (p *Partition) scrubObjects(ctx context.Context, f Folder, objects []Entry, all listing) error {
+func (p *Partition) scrubObjects(
+	ctx context.Context, f Folder, objects []Entry, all listing,
+) error {
 	known := p.damagedEntries()
 	for _, e := range known {
 		if !slices.Contains(objects, e) {

@@ -75,8 +75,8 @@ func (v view) first(from, to batch.Offset, since clock.UnixMs) (Found, error) {
 	return found, nil
 }
 
-// greatestInList raises t to the greatest timestamp in a range. It reads only the pages, footers and
-// blocks that the ends of the range cut.
+// greatestInList raises t to the greatest timestamp in a range. It reads only the pages, footers
+// and blocks that the ends of the range cut.
 func (v view) greatestInList(
 	list Entry, from, to batch.Offset, t clock.UnixMs,
 ) (clock.UnixMs, error) {

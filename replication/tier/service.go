@@ -34,8 +34,8 @@ const (
 
 // Config is what an operator chooses. A zero field means its default.
 type Config struct {
-	// Open connects to the store. It is first called when the store is needed, and is repeated until it
-	// succeeds. It is nil if the server has no remote storage.
+	// Open connects to the store. It is first called when the store is needed, and is repeated until
+	// it succeeds. It is nil if the server has no remote storage.
 	Open func(context.Context) (store.Store, error)
 	// CacheBytes limits the downloads in memory. Uploads use up to half as much, or one object.
 	CacheBytes int64
@@ -87,14 +87,17 @@ type Service struct {
 func New(o Options) *Service {
 	o.CacheBytes, o.Sizes = cmp.Or(o.CacheBytes, CacheBytesDefault), cmp.Or(o.Sizes, DefaultSizes)
 	o.DeleteDelay, o.Clock = cmp.Or(o.DeleteDelay, DeleteDelayDefault), clock.Unadvanced(o.Clock)
+	buffers := min(max(o.CacheBytes/int64(2*o.Sizes.ObjectBytes), 1), buffersMax)
 	s := &Service{
 		o: o, needed: make(chan struct{}, 1), opening: semaphore.NewWeighted(1),
 		rounds: semaphore.NewWeighted(roundsMax), collections: semaphore.NewWeighted(collectionsMax),
-		buffers: semaphore.NewWeighted(min(max(o.CacheBytes/int64(2*o.Sizes.ObjectBytes), 1), buffersMax)),
+		buffers: semaphore.NewWeighted(buffers),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.indexes, s.blocks = newCache(s, o.CacheBytes/4), newCache(s, o.CacheBytes-o.CacheBytes/4)
-	s.spareBuffers.New = func() any { return new(make([]byte, 0, o.Sizes.ObjectBytes+footerBytesUsual)) }
+	s.spareBuffers.New = func() any {
+		return new(make([]byte, 0, o.Sizes.ObjectBytes+footerBytesUsual))
+	}
 	if o.Open != nil {
 		s.Activate()
 	}
@@ -148,8 +151,8 @@ func (s *Service) pause(d time.Duration) bool {
 	return s.ctx.Err() == nil
 }
 
-// startJobs gives a partition at most one goroutine for uploads, and one for a collection. Both jobs
-// report their own errors.
+// startJobs gives a partition at most one goroutine for uploads, and one for a collection. Both
+// jobs report their own errors.
 func (s *Service) startJobs(p *Partition) {
 	if p.uploader.isBusy.CompareAndSwap(false, true) {
 		s.done.Go(func() {
