@@ -84,9 +84,10 @@ func (p *Partition) searchBothTiers(ts int64, bound batch.Offset) (FoundOffset, 
 // tieredOffset returns the offset for LatestTieredTimestamp or EarliestPendingTimestamp, or -1.
 func (p *Partition) tieredOffset(ts int64) batch.Offset {
 	switch s := p.tierState(); {
+	case !p.config.Load().Remote.IsEnabled: // The state is cleared a little later.
 	case ts == LatestTieredTimestamp:
 		return s.End - 1
-	case p.config.Load().Remote.IsEnabled:
+	case s.End > 0 || s.Start >= p.LocalStart(): // Otherwise the end of the uploads is unknown.
 		return s.Next()
 	}
 	return nothingFound.Offset
