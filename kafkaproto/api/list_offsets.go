@@ -50,30 +50,45 @@ func (s *Service) listOffsets(c *call, r *kmsg.ListOffsetsRequest) (Reply, error
 		}
 		ctx, cancel := context.WithTimeout(w.Ctx, timeout)
 		defer cancel()
-		var out *kmsg.ListOffsetsResponse
-		err := tier.Await(ctx, func() (pending error) {
-			out, pending = s.listAllOffsets(c, r, false)
-			return pending
+		out, lookups := s.planLookups(c, r)
+		tier.AwaitAll(ctx, w.Drain, len(lookups), func(i int) error {
+			l := &lookups[i]
+			if l.err == nil || tier.AsPending(l.err) != nil {
+				var found partition.FoundOffset
+				found, l.err = s.listOffset(r, l.topic, l.in)
+				l.out.Offset, l.out.Timestamp = int64(found.Offset), int64(found.Timestamp)
+				l.out.LeaderEpoch = int32(found.Epoch)
+			}
+			return l.err
 		})
-		if err != nil {
-			out, _ = s.listAllOffsets(c, r, true)
+		for _, l := range lookups {
+			l.out.ErrorCode = c.codeOf(l.err, aboutPartition(l.name, [16]byte{}, l.in.Partition))
 		}
 		return out, nil
 	}), nil
 }
 
 const (
-	// remoteSearchTimeout is well below the request timeouts of clients. The downloads go on, so a retry
-	// continues the search.
+	// remoteSearchTimeout is well below the request timeouts of clients. The downloads go on, so a
+	// retry continues the search.
 	remoteSearchTimeout       = 8 * time.Second
 	listOffsetsTimeoutVersion = 10
 )
 
-// listAllOffsets makes one pass over the partitions, so that their downloads run in parallel. Unless
-// the pass is the last, it returns a pending download instead of a complete response.
-func (s *Service) listAllOffsets(
-	c *call, r *kmsg.ListOffsetsRequest, isLast bool,
-) (out *kmsg.ListOffsetsResponse, pending error) {
+// offsetLookup is one partition of a ListOffsets request.
+type offsetLookup struct {
+	name  string
+	topic *metadata.Topic
+	in    *kmsg.ListOffsetsRequestTopicPartition
+	out   *kmsg.ListOffsetsResponseTopicPartition
+	err   error
+}
+
+// planLookups returns a response without offsets, and the lookups that complete it. A lookup has an
+// error if its partition is refused.
+func (s *Service) planLookups(
+	c *call, r *kmsg.ListOffsetsRequest,
+) (out *kmsg.ListOffsetsResponse, lookups []offsetLookup) {
 	out = kmsg.NewPtrListOffsetsResponse()
 	out.Version = c.Version
 	image := s.o.Replicas.Image()
@@ -83,31 +98,20 @@ func (s *Service) listAllOffsets(
 		topic, topicErr := c.authorizedTopic(acl.Describe, image, false, t.Topic, [16]byte{})
 		to := kmsg.NewListOffsetsResponseTopic()
 		to.Topic = t.Topic
+		to.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
 		for j := range t.Partitions {
-			p := &t.Partitions[j]
+			p, po := &t.Partitions[j], &to.Partitions[j]
 			err := topicErr
 			if requested[topicPartition{t.Topic, p.Partition}] > 1 && !isDenial(err) {
 				err = fmt.Errorf("%w: partition %d appears twice in the request", errInvalidRequest,
 					p.Partition)
 			}
-			found := partition.FoundOffset{Offset: -1, Timestamp: -1, Epoch: -1}
-			if err == nil {
-				found, err = s.listOffset(r, topic, p)
-			}
-			if tier.AsPending(err) != nil && !isLast {
-				pending = err
-				continue
-			}
-			po := kmsg.NewListOffsetsResponseTopicPartition()
-			po.Partition = p.Partition
-			po.ErrorCode = c.codeOf(err, aboutPartition(t.Topic, [16]byte{}, p.Partition))
-			po.Offset, po.Timestamp = int64(found.Offset), int64(found.Timestamp)
-			po.LeaderEpoch = int32(found.Epoch)
-			to.Partitions = append(to.Partitions, po)
+			po.Partition, po.Offset, po.Timestamp, po.LeaderEpoch = p.Partition, -1, -1, -1
+			lookups = append(lookups, offsetLookup{t.Topic, topic, p, po, err})
 		}
 		out.Topics = append(out.Topics, to)
 	}
-	return out, pending
+	return out, lookups
 }
 
 type topicPartition struct {
