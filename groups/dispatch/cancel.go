@@ -107,7 +107,7 @@ func (g *group) searchLocked(
 		}
 		r := readPlan{from: from, end: end, inspection: l.NameInspection()}
 		g.unlock()
-		o, err := g.readOffer(q, r, &buffer)
+		o, err := g.awaitOffer(ctx, q, r, &buffer)
 		g.mu.Lock()
 		at := g.d.now()
 		if err = cmp.Or(g.refreshLocked(q, at), err); err != nil {

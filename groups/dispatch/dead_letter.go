@@ -56,6 +56,9 @@ func (g *group) deadLetterLoop(q *queue) {
 		if task.settings.WritesDeadLetters && written > 0 {
 			written, err = task.write()
 		}
+		if isDownloading(err) && g.d.ctx.Err() == nil {
+			continue // copyRecords has waited.
+		}
 		g.mu.Lock()
 		q.deadLettersStalled = err != nil && pause == letterBackoffMax
 		q.ledger.Archive(task.dead[:written], task.settings.WritesDeadLetters,
@@ -72,7 +75,7 @@ func (g *group) deadLetterLoop(q *queue) {
 			g.d.o.Logger.Warn("cannot write dead letters to the dead-letter topic; will retry",
 				zap.String("group", g.id), zap.String("topic", q.log.Topic()),
 				zap.Int32("partition", q.partition.Index),
-				zap.String("dead_letter_topic", task.settings.DeadLetterTopic), zap.Error(err))
+				zap.String("dead_letter_topic", task.settings.DeadLetterTopic), zap.Error(causeOf(err)))
 		}
 		if !g.d.sleep(pause) {
 			return
@@ -170,7 +173,9 @@ func (t *deadLetterTask) writeBatch(
 	for w.canAdd() {
 		if omitted != "" {
 			w.add(batch.Record{}, omitted)
-		} else if err := w.copyRecords(); err != nil {
+		} else if err := w.copyRecords(); asRemote(err) != nil && w.builder.Count() > 0 {
+			break // The next batch continues here.
+		} else if err != nil {
 			return 0, err
 		}
 	}
@@ -206,7 +211,10 @@ func (w *letterBuilder) canAdd() bool {
 func (w *letterBuilder) copyRecords() (err error) {
 	first, left := w.dead[0].Offset, len(w.dead)
 	// A limit of one byte reads exactly one batch.
-	w.buffer, _, err = w.q.log.Read(w.buffer[:0], first, 1, false)
+	err = w.g.d.AwaitRead(w.g.d.ctx, func() (err error) {
+		w.buffer, _, err = w.q.log.Read(w.buffer[:0], first, 1, false)
+		return err
+	})
 	if err != nil && first >= w.q.log.Start() {
 		return err
 	}

@@ -73,5 +73,5 @@
 // failures and outcomes of jobs, and job_history.go reads them. progress.go renews locks
 // automatically, and quiesce.go prepares a leadership transfer.
 // lease.go and settle.go serve workers without a session. metrics.go and report.go produce metrics
-// and log warnings.
+// and log warnings. remote.go waits for records in remote storage.
 package dispatch

@@ -73,6 +73,9 @@ func (c *Call) available(
 	if q.isScanning && q.ledger.TakesTurns() {
 		end = min(end, q.ledger.Next()) // scanLoop reads the later records, and wakes the fetch.
 	}
+	if q.remote.isActive {
+		return q.availableLocally(*demand, end)
+	}
 	return q.ledger.Available(demand, end)
 }
 
@@ -92,12 +95,12 @@ type PollResult struct {
 	// records, which means that this fetch is a prefetch. The client sends its acknowledgements only
 	// after the response, and the fetch may need exactly those acknowledgements to free locks. The
 	// timeout is therefore short, and grows with the time since the last delivery. It is also set
-	// while the group is paused, and while another topic has priority.
+	// while the group is paused, while another topic has priority, and early in a download.
 	Timeout time.Duration
 	// Woken is signaled when another Poll may find more records.
 	Woken <-chan struct{}
 
-	isLoading bool // the state of a partition has not arrived from the coordinator yet
+	isLoading bool // the state of a partition or a download is about to arrive
 }
 
 func (r *PollResult) limitWait(d time.Duration) { r.Timeout = min(cmp.Or(r.Timeout, d), d) }
@@ -133,6 +136,10 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 			continue
 		}
 		found.isLoading = found.isLoading || q.isScanning && q.ledger.TakesTurns()
+		if left := q.remote.readyUntil - at.Running; q.remote.isActive && left > 0 {
+			found.isLoading = true
+			found.limitWait(left)
+		}
 		if q.settings.IsPaused {
 			found.limitWait(pausedWait)
 		}
@@ -246,6 +253,10 @@ func (a *acquisition) acquireFrom(q *queue) {
 		if err != nil && r.from < q.log.Start() {
 			continue // Retention deleted the records after the read was planned.
 		}
+		if remote := asRemote(err); remote != nil {
+			a.c.g.deferRemote(q, remote)
+			continue
+		}
 		if err != nil && len(acquired) == 0 { // Otherwise the next fetch reports the error.
 			a.fail(q, err)
 		}
@@ -339,6 +350,9 @@ func (a *acquisition) lock(
 	defer g.unlock()
 	if !a.c.session.fetches(q) || g.isSuspended(q) {
 		return nil, 0
+	}
+	if !q.remote.isActive {
+		q.remote.readyUntil = 0
 	}
 	records, batches := 0, 0
 	for _, run := range o.Runs {

@@ -37,7 +37,8 @@ type Host interface {
 }
 
 // Log gives access to a partition during one leader epoch. Only Read, InitialOffset, AppendNotes
-// and Notes block on disk I/O.
+// and Notes block on disk I/O. Read and InitialOffset return a *RemoteError instead of waiting for
+// remote storage.
 type Log interface {
 	Topic() string
 	LeaderEpoch() batch.LeaderEpoch

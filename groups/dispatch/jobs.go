@@ -194,7 +194,7 @@ func (g *group) reachLocked(ctx context.Context, q *queue, offset batch.Offset) 
 		r := readPlan{from: l.Next(), inspection: l.Inspection()}
 		r.readsCommitted, r.end = q.settings.ReadsCommitted, q.log.End(q.settings.ReadsCommitted)
 		g.unlock()
-		o, err := g.readOffer(q, r, &buffer)
+		o, err := g.awaitOffer(ctx, q, r, &buffer)
 		g.mu.Lock()
 		at := g.d.now()
 		if err = cmp.Or(g.refreshLocked(q, at), err, ctx.Err()); err != nil {

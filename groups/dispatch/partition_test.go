@@ -30,6 +30,7 @@ type partition struct {
 	startsAtEnd bool   // a new group starts at the log end
 	onFirst     func() // called by InitialOffset
 	notes       noteStore
+	withheld    atomic.Pointer[withholding]
 }
 
 type abortedTxn struct {
@@ -164,6 +165,9 @@ func (l *leaderLog) InitialOffset(string) (batch.Offset, error) {
 	if l.p.onFirst != nil {
 		l.p.onFirst()
 	}
+	if err := l.p.withheld.Load().check(0); err != nil {
+		return 0, err
+	}
 	if l.p.startsAtEnd {
 		return l.p.end, nil
 	}
@@ -204,6 +208,9 @@ func (l *leaderLog) Read(
 	l.p.reads.Add(1)
 	if from < l.p.start {
 		return dst, nil, errors.New("out of range")
+	}
+	if err := l.p.withheld.Load().check(from); err != nil {
+		return dst, nil, err
 	}
 	before := len(dst)
 	for _, b := range l.p.batches {

@@ -56,6 +56,7 @@ type queue struct {
 	namesBytes        int64 // and in Dispatcher.namesBytes
 	// recordBytes and batchBytes are the average sizes in the last read, or 0 before the first read.
 	recordBytes, batchBytes int
+	remote                  remoteWait
 
 	// serial is the serial number of the last change collected from the ledger. durableSerial is that
 	// of the last change that the coordinator has stored.

@@ -119,7 +119,13 @@ func (g *group) scanLoop(q *queue) {
 		if !ok {
 			return
 		}
-		o, err := g.readOffer(q, r, &buffer)
+		o, err := g.awaitOffer(g.d.ctx, q, r, &buffer)
+		if isDownloading(err) && g.d.ctx.Err() == nil {
+			if r.isAhead {
+				q.unreadableUntil.Store(int64(g.d.now().Running + DownloadWaitMax + unreadableFor))
+			}
+			continue
+		}
 		if err == nil {
 			if pause = letterBackoffMin; !g.applyScan(q, r, o) {
 				continue
@@ -128,7 +134,7 @@ func (g *group) scanLoop(q *queue) {
 		q.unreadableUntil.Store(int64(g.d.now().Running + pause + unreadableFor))
 		if err != nil && pause > letterBackoffMin && q.log.Check() == nil {
 			g.logger(q).Warn("a share group receives no new jobs from a partition because the keys of its "+
-				"unfinished jobs cannot be read; will retry", zap.Error(err))
+				"unfinished jobs cannot be read; will retry", zap.Error(causeOf(err)))
 		}
 		if !g.d.sleep(pause) {
 			return
@@ -143,6 +149,7 @@ func (g *group) applyScan(q *queue, r readPlan, o ledger.Offer) (mustWait bool) 
 	defer g.unlock()
 	switch {
 	case r.isAhead:
+		q.unreadableUntil.Store(0)
 		g.reachAheadLocked(q, r, o)
 	case r.isForNames:
 		q.ledger.AddNames(o)

@@ -142,7 +142,7 @@ func (g *group) reportFlowLocked(starts int, at ledger.Moment) *flow.Report {
 // hasReadyLocked reports whether q has records that its sessions could fetch.
 func (g *group) hasReadyLocked(q *queue, demand *ledger.Demand, at ledger.Moment) bool {
 	return q.ledger != nil && q.sharers > 0 && !g.isSuspended(q) && q.log.Check() == nil &&
-		int64(at.Running) >= q.unreadableUntil.Load() &&
+		int64(at.Running) >= q.unreadableUntil.Load() && !q.isHeldByRemote(*demand, at) &&
 		q.ledger.HasReady(demand, q.log.End(q.settings.ReadsCommitted))
 }
 

@@ -50,6 +50,8 @@ func (a *acquisition) deal(q *queue) {
 		o, err := g.readOffer(q, r, buffer)
 		if g.mu.Lock(); err == nil {
 			g.reachAheadLocked(q, r, o)
+		} else if asRemote(err) != nil {
+			q.isBehind = true // scanLoop waits for the records.
 		} else {
 			a.fail(q, err)
 		}

@@ -127,7 +127,12 @@ func (g *group) buildClaims(x *exchange) {
 	for i, q := range x.claiming {
 		if q.initialOffset == batch.NoOffset {
 			first, err := q.log.InitialOffset(g.id)
-			if err != nil {
+			if remote := asRemote(err); remote != nil {
+				first = batch.NoOffset // A group that has a state does not need it.
+				g.mu.Lock()
+				g.warnRemoteLocked(q, remote)
+				g.unlock()
+			} else if err != nil {
 				g.mu.Lock()
 				g.failClaimLocked(q, err)
 				g.unlock()
@@ -137,9 +142,10 @@ func (g *group) buildClaims(x *exchange) {
 		}
 		claiming = append(claiming, q)
 		x.Claims = append(x.Claims, share.Claim{
-			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: q.initialOffset,
-			Number:    x.number,
-			PrevEpoch: epochEnd(q.log, x.prevEpochs[i]),
+			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: max(q.initialOffset, 0),
+			LacksStart: q.initialOffset == batch.NoOffset,
+			Number:     x.number,
+			PrevEpoch:  epochEnd(q.log, x.prevEpochs[i]),
 		})
 	}
 	x.claiming = claiming

@@ -44,6 +44,9 @@ type Claim struct {
 	// claim.
 	Number uint64       `json:"Number"`
 	Start  batch.Offset `json:"Start"` // used if the partition has no state yet
+	// LacksStart means that the leader is still searching remote storage for Start. All brokers of a
+	// cluster with tiered storage know this field.
+	LacksStart bool `json:"LacksStart,omitempty"`
 	// PrevEpoch is set when the claim is retried after NeedsEpochEnd.
 	PrevEpoch *EpochEnd `json:"Former"`
 }
@@ -194,6 +197,8 @@ func (g *Group) claim(c Claim, topics consumer.Topics, newToken func() Token, is
 		return Grant{Verdict: Retry}
 	case s == nil && g.isAdded(c.Partition):
 		return Grant{StateEpoch: newToken(), FencingToken: newToken()}
+	case s == nil && c.LacksStart:
+		return Grant{Verdict: Retry}
 	case s == nil:
 		return Grant{State: State{Next: c.Start}, StateEpoch: newToken(), FencingToken: newToken()}
 	case c.LeaderEpoch < s.leaderEpoch:

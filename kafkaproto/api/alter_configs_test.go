@@ -305,7 +305,7 @@ func TestDescribeConfigsDetails(t *testing.T) {
 		{"chronos.schedule.enable", "false", kmsg.ConfigTypeBoolean, false, []synonym{
 			{"chronos.schedule.enable", "false", static},
 		}},
-		{"remote.storage.enable", "false", kmsg.ConfigTypeBoolean, true, nil},
+		{"remote.storage.enable", "false", kmsg.ConfigTypeBoolean, false, nil},
 		{"confluent.tier.enable", "true", kmsg.ConfigTypeString, false, []synonym{
 			{"confluent.tier.enable", "true", dynamic},
 		}},

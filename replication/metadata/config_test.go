@@ -59,6 +59,7 @@ func TestConfigDefaultsAreKafkas(t *testing.T) {
 		DeleteRetentionMs: 86400000, MaxCompactionLagMs: math.MaxInt64, MinCleanableDirtyRatio: 0.5,
 		DedupEnable: true, ScheduleEnable: true, ScheduleMaxDelayMs: 3650 * 24 * 3600 * 1000,
 		ScheduleMaxPending: math.MaxInt64, HistoryMs: 604800000, Retry: Retry{MaxMs: 3_600_000, Factor: 2},
+		Remote: RemoteConfig{LocalMs: 604800000, LocalBytes: -1, LagBytes: -1},
 	}
 	if c != want {
 		t.Fatalf("defaults are\n%+v, want\n%+v", c, want)
@@ -78,7 +79,7 @@ func TestConfigTableIsComplete(t *testing.T) {
 			t.Errorf("%s is documented by %q", def.Name, def.Doc)
 		}
 		// The description of a config without effect must say so.
-		if def.store == nil && !strings.Contains(def.Doc, "without effect") && !def.ReadOnly {
+		if def.store == nil && !strings.Contains(def.Doc, "without effect") {
 			t.Errorf("%s does nothing and does not say so", def.Name)
 		}
 		if def.Default != "" && def.Normalize(def.Default) != def.Default {
@@ -198,10 +199,7 @@ func TestConfigValues(t *testing.T) {
 		{"remote.log.delete.on.disable", "true", ok},
 		{"remote.log.delete.on.disable", "no", "Expected value to be either true or false"},
 		{"remote.log.delete.on.disable", "false", ok},
-		{
-			"remote.storage.enable", "true", "Tiered Storage functionality is disabled in the broker. " +
-				"Topic cannot be configured with remote log storage.",
-		},
+		{"remote.storage.enable", "true", ok},
 		{"remote.storage.enable", "false", ok},
 		{"retention.bytes", "-9223372036854775808", ok},
 		{"retention.bytes", "9223372036854775808", "Not a number of type LONG"},

@@ -122,7 +122,7 @@ func (c *Client) outage() string {
 	if c.partial().Unreachable != nil {
 		return "its leader has not responded, or runs an older version of chronos"
 	}
-	return "it has no leader, or its leader is busy"
+	return "it has no leader, or its leader is busy or waits for remote storage"
 }
 
 // callPeer calls another broker, unless that broker is down or has already failed this client.

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 const (
@@ -24,6 +25,9 @@ const (
 	// A scan stops when it has read and decompressed scanBytesMax, or after scanTime. It reads at
 	// least once, so that a reader always advances.
 	scanBytesMax, scanTime = 256 << 20, 700 * time.Millisecond
+	// A page waits for remote storage for pageDownloadWait, which leaves scanTime within readWait. A
+	// request without a partial result waits for downloadWait.
+	pageDownloadWait, downloadWait = 450 * time.Millisecond, changeWait * 4 / 5
 )
 
 // scanMethod reads records from the partitions that a broker leads.
@@ -106,6 +110,16 @@ type scanner struct {
 	deadline time.Duration // in the elapsed time of clock
 	bytes    int           // read and decompressed
 	buffer   []byte
+	pending  error // a download that the page lacks
+}
+
+// skip notes why a partition has not been read to the end.
+func (s *scanner) skip(err error) {
+	if tier.AsPending(err) == nil {
+		s.Unavailable++
+		return
+	}
+	s.pending, s.HasMore, s.IsLimited = err, !s.q.IsLast, true
 }
 
 func (s *scanner) isLate() bool { return s.clock.Elapsed() > s.deadline }
@@ -127,10 +141,26 @@ func (s *scanner) worstRank() int64 {
 	return s.Records[s.q.Limit-1].Rank
 }
 
-// scan runs at the leader. It reads the partitions in the order of their first batches' timestamps,
+// scan runs at the leader. It starts again after a download, so that it waits without a slot.
+func (n *Node) scan(ctx context.Context, q *scanRequest) (r scanResponse, err error) {
+	wait := pageDownloadWait
+	if q.IsWhole {
+		wait = downloadWait
+	}
+	downloads, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	_ = tier.Await(downloads, func() error { // The response says what it lacks.
+		s := &scanner{q: q, clock: n.o.Clock}
+		r, err = n.scanOnce(ctx, s)
+		return s.pending
+	})
+	return r, err
+}
+
+// scanOnce reads the partitions in the order of their first batches' timestamps,
 // so it can skip most of them once the page is full.
-func (n *Node) scan(ctx context.Context, q *scanRequest) (scanResponse, error) {
-	s := &scanner{q: q, clock: n.o.Clock}
+func (n *Node) scanOnce(ctx context.Context, s *scanner) (scanResponse, error) {
+	q := s.q
 	s.Next = map[int32]batch.Offset{}
 	spans, toFind := s.spansOf(n)
 	if len(spans)+len(toFind) == 0 {
@@ -159,7 +189,7 @@ func (n *Node) scan(ctx context.Context, q *scanRequest) (scanResponse, error) {
 		if err := read(one); errors.Is(err, log.ErrOffsetOutOfRange) {
 			s.HasMore = !q.IsLast
 		} else if err != nil {
-			s.Unavailable++
+			s.skip(err)
 		}
 		s.trim(q)
 	}
@@ -207,7 +237,7 @@ func (s *scanner) findTime(all []span) (spans []span) {
 		}
 		var err error
 		if one.from, err = offsetAt(one.p, s.q.Time, true); err != nil {
-			s.Unavailable++
+			s.skip(err)
 			continue
 		}
 		if s.Next[one.p.Index()] = one.from; one.from < one.end {

@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // surveyMethod asks a broker for the state of the partitions that it leads.
@@ -79,30 +80,38 @@ func offsetAt(p *partition.Partition, time int64, isCommitted bool) (batch.Offse
 
 // survey runs at the leader.
 func (n *Node) survey(ctx context.Context, q *surveyRequest) (response surveyResponse, _ error) {
+	var ids []metadata.TopicID
+	var indexes []int32
 	for _, t := range q.Topics {
 		for _, index := range t.Indexes {
-			if err := ctx.Err(); err != nil {
-				return surveyResponse{}, err
-			}
-			response.States = append(response.States, n.stateOf(t.ID, index, q.Time))
+			ids, indexes = append(ids, t.ID), append(indexes, index)
 		}
 	}
-	return response, nil
+	downloads, cancel := context.WithTimeout(ctx, downloadWait)
+	defer cancel()
+	response.States = make([]*partitionState, len(ids))
+	tier.AwaitAll(downloads, nil, len(ids), func(i int) (err error) {
+		if ctx.Err() == nil {
+			response.States[i], err = n.stateOf(ids[i], indexes[i], q.Time)
+		}
+		return err
+	})
+	return response, ctx.Err()
 }
 
-func (n *Node) stateOf(id metadata.TopicID, index int32, time int64) *partitionState {
+func (n *Node) stateOf(id metadata.TopicID, index int32, time int64) (*partitionState, error) {
 	p, err := n.led(id, index)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	s := &partitionState{Start: p.LogStart(), Bytes: p.DiskBytes(), IsPaused: p.IsPaused()}
 	if s.At, err = offsetAt(p, time, false); err != nil {
-		return nil
+		return nil, err
 	}
 	if s.End = p.HighWatermark(); p.Schedule() != nil {
 		s.Pending = p.Schedule().Pending()
 	}
-	return s
+	return s, nil
 }
 
 // byLeader groups partitions by their leaders. It leaves out those that have none, and records

@@ -44,6 +44,7 @@ func IsTransient(err error) bool {
 	return slices.ContainsFunc([]error{
 		ErrUnavailable, cluster.ErrNoResponse, cluster.ErrNoMetadataQuorum, partition.ErrNotLeader,
 		groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading, groups.ErrNotCoordinator,
+		errRemote,
 	}, func(transient error) bool { return errors.Is(err, transient) })
 }
 
@@ -344,6 +345,9 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		m := Move{image.TopicByID(metadata.TopicID(key.Topic)).Name, key.Index, batch.NoOffset, 0}
 		first, hasFirst := firsts[key]
 		target, hasTarget := targets[key]
+		if hasFirst && !hasTarget && r.Time >= 0 && topicOf(image, key).Config.Remote.IsEnabled {
+			return nil, fmt.Errorf("search %s-%d: %w", m.Topic, m.Index, errRemote)
+		}
 		if !hasFirst || !hasTarget {
 			return nil, noLeader(m.Topic, m.Index)
 		}

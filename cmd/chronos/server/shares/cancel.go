@@ -368,7 +368,7 @@ func (n *Node) cancelAtLeaders(
 		request := q
 		request.Partitions = byTarget[to]
 		results, err := cancelCall.at(ctx, n, to.leader, "", &request)
-		if to.isIdle {
+		if to.isIdle && !errors.Is(err, errRemote) { // Only a backlog needs remote storage.
 			return outcome{results, err}, nil
 		}
 		return outcome{results: results}, err

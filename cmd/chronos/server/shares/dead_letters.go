@@ -45,13 +45,12 @@ type readRequest struct {
 
 // handleRead reads batches from a partition that this node leads. It returns no data if the offset
 // is out of range.
-func (n *Node) handleRead(_ context.Context, _ string, q *readRequest) ([]byte, error) {
+func (n *Node) handleRead(ctx context.Context, _ string, q *readRequest) ([]byte, error) {
 	p, err := n.leading(q.Partition)
 	if err != nil {
 		return nil, err
 	}
-	batches, _, err := (&leaderLog{n, p, p.LeaderEpoch()}).Read(nil, q.From,
-		min(q.MaxBytes, readBytesMax), false)
+	batches, err := n.readBatches(ctx, p, q.From, min(q.MaxBytes, readBytesMax))
 	if errors.Is(err, log.ErrOffsetOutOfRange) {
 		return nil, nil
 	}

@@ -131,6 +131,7 @@ type jobScan struct {
 	group  string
 	log    dispatch.Log
 	buffer []byte
+	await  func(read func() error) error // waits for downloads
 }
 
 func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jobsResponse, error) {
@@ -139,6 +140,9 @@ func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jo
 		return jobsResponse{}, leaderError(err)
 	}
 	s := jobScan{jobsResponse: jobsResponse{Next: q.From, Room: q.Room}, q: q, group: group, log: l}
+	downloads, cancel := context.WithTimeout(ctx, dispatch.DownloadWaitMax)
+	defer cancel()
+	s.await = func(read func() error) error { return n.Dispatcher.AwaitRead(downloads, read) }
 	if q.From < q.Undelivered {
 		query := dispatch.JobQuery{From: q.From, States: q.States, Limit: q.Room.Jobs}
 		if !q.Content.isEmpty() {
@@ -149,7 +153,7 @@ func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jo
 			err = s.addTracked(&page)
 		}
 		if err != nil || s.Next < min(page.Undelivered, q.End) {
-			return s.jobsResponse, leaderError(err)
+			return s.finish(leaderError(err))
 		}
 	}
 	isCommitted := l.Settings(group).ReadsCommitted
@@ -159,16 +163,27 @@ func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jo
 			return s.jobsResponse, nil
 		}
 		if err := s.addUndelivered(end, isCommitted); err != nil {
-			return s.jobsResponse, err
+			return s.finish(err)
 		}
 	}
 	s.Next = batch.NoOffset
 	return s.jobsResponse, nil
 }
 
+// finish ends the page early if remote storage has supplied only some of its records.
+func (s *jobScan) finish(err error) (jobsResponse, error) {
+	if errors.Is(err, errRemote) && s.Next > s.q.From {
+		s.Room.ScanBytes, err = 0, nil
+	}
+	return s.jobsResponse, err
+}
+
 // read fills s.buffer from an offset on. The buffer is empty if retention has passed the offset.
 func (s *jobScan) read(at batch.Offset, isCommitted bool) (aborted []dispatch.Aborted, err error) {
-	s.buffer, aborted, err = s.log.Read(s.buffer[:0], at, jobReadBytes, isCommitted)
+	err = s.await(func() (err error) {
+		s.buffer, aborted, err = s.log.Read(s.buffer[:0], at, jobReadBytes, isCommitted)
+		return err
+	})
 	if s.Room.ScanBytes -= readBytesMin; err != nil && at < s.log.Start() {
 		s.buffer, err = s.buffer[:0], nil
 	}

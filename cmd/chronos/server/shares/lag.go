@@ -98,14 +98,18 @@ func (t offsetTable) want(p share.Partition, times ...int64) {
 	}
 }
 
-// fill looks up the offsets in t, with one request per leader and timestamp.
+// fill looks up the offsets in t, with one request per leader and timestamp. It does not wait for
+// remote storage, because the monitor measures all groups at once.
 func (n *Node) fill(ctx context.Context, t offsetTable) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	var calls sync.WaitGroup
 	for time, offsets := range t {
 		// The goroutine ends with ctx, and calls.Wait below waits for it.
-		calls.Go(func() { maps.Copy(offsets, n.Offsets(ctx, slices.Collect(maps.Keys(offsets)), time)) })
+		calls.Go(func() {
+			q := offsetsRequest{Partitions: slices.Collect(maps.Keys(offsets)), Time: time}
+			maps.Copy(offsets, n.askOffsets(ctx, q))
+		})
 	}
 	calls.Wait()
 }

@@ -3,12 +3,15 @@ package shares
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/tier"
 	idhistory "github.com/chronosdb/chronosdb/timer/history"
 )
 
@@ -20,6 +23,36 @@ type leaderLog struct {
 	n     *Node
 	p     *partition.Partition
 	epoch batch.LeaderEpoch
+	// searchedAt is the time of the first InitialOffset. A search for a time that moves on could need
+	// another download at each attempt.
+	searchedAt clock.UnixMs
+}
+
+// errRemote matches every *dispatch.RemoteError.
+var errRemote error = &dispatch.RemoteError{}
+
+// convert turns an error of remote storage into the dispatcher's form.
+func (l *leaderLog) convert(err error) error {
+	if !errors.Is(err, tier.ErrUnavailable) {
+		return err
+	}
+	remote := &dispatch.RemoteError{Cause: err, LocalStart: l.p.LocalStart()}
+	if pending := tier.AsPending(err); pending != nil {
+		remote.Notify = pending.Notify
+	}
+	return remote
+}
+
+// readBatches reads up to the high watermark, and waits for a download.
+func (n *Node) readBatches(
+	ctx context.Context, p *partition.Partition, from batch.Offset, maxBytes int,
+) (batches []byte, err error) {
+	l := &leaderLog{n: n, p: p, epoch: p.LeaderEpoch()}
+	err = n.Dispatcher.AwaitRead(ctx, func() (err error) {
+		batches, _, err = l.Read(nil, from, maxBytes, false)
+		return err
+	})
+	return batches, err
 }
 
 func (l *leaderLog) Topic() string { return l.p.Topic() }
@@ -45,7 +78,9 @@ func (l *leaderLog) Settings(group string) dispatch.Settings {
 
 func (l *leaderLog) InitialOffset(group string) (batch.Offset, error) {
 	c := l.n.config(group)
-	return offsetAt(l.p, resetTime(c, l.n.now()), c.ReadsCommitted)
+	l.searchedAt = cmp.Or(l.searchedAt, l.n.now())
+	first, err := offsetAt(l.p, resetTime(c, l.searchedAt), c.ReadsCommitted)
+	return first, l.convert(err)
 }
 
 // offsetAt is like Partition.OffsetForTime, but returns the end offset if no record matches. It
@@ -84,7 +119,7 @@ func (l *leaderLog) Read(
 	for _, t := range state.Aborted {
 		aborted = append(aborted, dispatch.Aborted(t))
 	}
-	return dst, aborted, err
+	return dst, aborted, l.convert(err)
 }
 
 func (l *leaderLog) HasSchedule() bool { return l.p.Schedule() != nil }

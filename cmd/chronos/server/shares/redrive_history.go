@@ -1,6 +1,8 @@
 package shares
 
 import (
+	"context"
+
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -32,10 +34,12 @@ func originalsOf(group string, records []redriveRecord) *originals {
 
 // recordRedrives records that the batch of q was appended at an offset. It reads the batch back,
 // because the partition leaves out the duplicates. Their offsets are unknown.
-func (n *Node) recordRedrives(p *partition.Partition, q *appendRequest, at batch.Offset) {
+func (n *Node) recordRedrives(
+	ctx context.Context, p *partition.Partition, q *appendRequest, at batch.Offset,
+) {
 	copies := map[string]batch.Offset{}
 	// After a failed read, the history says that the jobs were redriven, but cannot follow them.
-	batches, _, _ := (&leaderLog{n, p, p.LeaderEpoch()}).Read(nil, at, 1, false)
+	batches, _ := n.readBatches(ctx, p, at, 1)
 	for b := range dispatch.Batches(batches) {
 		_ = dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
 			_ = r.EachHeader(func(name, value []byte) bool {

@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
@@ -54,6 +55,7 @@ var wireErrors = []cluster.WireError{
 	{Name: "the dead letter is done", Err: deadletter.ErrDone},
 	{Name: "the dead letter is claimed", Err: deadletter.ErrClaimed},
 	{Name: "the redrives are too fragmented", Err: deadletter.ErrFragmented},
+	{Name: "remote storage has not supplied the records", Err: errRemote},
 }
 
 func (c call[Q, A]) method() cluster.Method[envelope[Q], A] {
@@ -207,7 +209,7 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 	case <-ack.Done():
 		appended, err := ack.Result()
 		if err == nil && q.Originals != nil {
-			n.recordRedrives(p, q, appended.BaseOffset)
+			n.recordRedrives(ctx, p, q, appended.BaseOffset)
 		}
 		return none{}, err
 	case <-ctx.Done():
@@ -219,22 +221,30 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 type offsetsRequest struct {
 	Partitions []share.Partition `json:"Partitions"`
 	Time       int64             `json:"Time"`
+	// Waits lets a search of remote records wait for its downloads.
+	Waits bool `json:"Waits,omitempty"`
 }
 
 // handleOffsets returns one offset per partition, or batch.NoOffset if the lookup fails.
 func (n *Node) handleOffsets(
-	_ context.Context, _ string, q *offsetsRequest,
+	ctx context.Context, _ string, q *offsetsRequest,
 ) ([]batch.Offset, error) {
 	offsets := make([]batch.Offset, len(q.Partitions))
-	for i, key := range q.Partitions {
-		p, err := n.leading(key)
+	ctx, cancel := context.WithTimeout(ctx, dispatch.DownloadWaitMax)
+	defer cancel()
+	if !q.Waits {
+		cancel()
+	}
+	tier.AwaitAll(ctx, nil, len(offsets), func(i int) error {
+		p, err := n.leading(q.Partitions[i])
 		if err == nil {
 			offsets[i], err = offsetAt(p, q.Time, false)
 		}
 		if err != nil {
 			offsets[i] = batch.NoOffset
 		}
-	}
+		return err
+	})
 	return offsets, nil
 }
 
@@ -243,14 +253,19 @@ func (n *Node) handleOffsets(
 func (n *Node) Offsets(
 	ctx context.Context, partitions []share.Partition, time int64,
 ) map[share.Partition]batch.Offset {
-	byLeader := n.byLeader(partitions)
+	return n.askOffsets(ctx, offsetsRequest{partitions, time, time >= 0})
+}
+
+func (n *Node) askOffsets(ctx context.Context, q offsetsRequest) map[share.Partition]batch.Offset {
+	byLeader := n.byLeader(q.Partitions)
 	leaders := slices.Collect(maps.Keys(byLeader))
 	responses := make([][]batch.Offset, len(leaders))
 	var calls sync.WaitGroup
 	for i, leader := range leaders {
 		// Ask concurrently so that a hung leader does not delay the others, and wait below.
 		calls.Go(func() {
-			responses[i], _ = offsetsCall.at(ctx, n, leader, "", &offsetsRequest{byLeader[leader], time})
+			responses[i], _ = offsetsCall.at(ctx, n, leader, "",
+				&offsetsRequest{byLeader[leader], q.Time, q.Waits})
 		})
 	}
 	calls.Wait()
