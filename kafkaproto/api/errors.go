@@ -165,6 +165,7 @@ var mappings = []mapping{
 	{metadata.ErrInvalidPartitions, kerr.InvalidPartitions},
 	{metadata.ErrInvalidReplicationFactor, kerr.InvalidReplicationFactor},
 	{metadata.ErrInvalidReplicaAssignment, kerr.InvalidReplicaAssignment},
+	{metadata.ErrNoRemoteStorage, kerr.InvalidConfig},
 	{metadata.ErrInvalidConfig, kerr.InvalidConfig},
 	{metadata.ErrInvalidQuota, kerr.InvalidRequest},
 	{metadata.ErrInvalidCredential, kerr.UnacceptableCredential},

@@ -200,6 +200,9 @@ func TestConfigValues(t *testing.T) {
 		{"remote.log.delete.on.disable", "no", "Expected value to be either true or false"},
 		{"remote.log.delete.on.disable", "false", ok},
 		{"remote.storage.enable", "true", ok},
+		{"remote.storage.enable", "no", "Expected value to be either true or false"},
+		{"chronos.remote.takeover", "true", ok},
+		{"chronos.remote.takeover", "no", "Expected value to be either true or false"},
 		{"remote.storage.enable", "false", ok},
 		{"retention.bytes", "-9223372036854775808", ok},
 		{"retention.bytes", "9223372036854775808", "Not a number of type LONG"},
@@ -304,7 +307,9 @@ func TestConfigsReachTheirFields(t *testing.T) {
 				n++
 			}
 		}
-		if want := map[string]int{ConfigCleanupPolicy: 2}[def.Name]; n != max(want, 1) {
+		// The local retention follows the total one by default.
+		want := map[string]int{ConfigCleanupPolicy: 2, ConfigRetentionMs: 2, ConfigRetentionBytes: 2}[def.Name]
+		if n != max(want, 1) {
 			t.Errorf("%s changes %d fields", def.Name, n)
 		}
 	}

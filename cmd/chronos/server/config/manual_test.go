@@ -39,7 +39,7 @@ func TestManualListsTheFlags(t *testing.T) {
 }
 
 // TestManualListsTopicConfigs checks that every topic config is in exactly one row of the manual's
-// table. Configs that have no effect or are read-only must be in the corresponding rows.
+// table. Configs that have no effect must be in the corresponding row, and none is read-only.
 func TestManualListsTopicConfigs(t *testing.T) {
 	page := configurationPage(t)
 	rows := map[string]string{} // row title by config name
@@ -62,9 +62,8 @@ func TestManualListsTopicConfigs(t *testing.T) {
 		switch row := rows[def.Name]; {
 		case row == "":
 			t.Errorf("%s is not in the table", def.Name)
-		case strings.HasPrefix(row, "accepted without effect") != idle,
-			strings.HasPrefix(row, "read-only") != def.ReadOnly:
-			t.Errorf("%s is listed under %q; read-only: %v, without effect: %v", def.Name, row, def.ReadOnly, idle)
+		case strings.HasPrefix(row, "accepted without effect") != idle, strings.HasPrefix(row, "read-only"):
+			t.Errorf("%s is listed under %q; without effect: %v", def.Name, row, idle)
 		}
 	}
 }
