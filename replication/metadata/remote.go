@@ -23,7 +23,7 @@ type RemoteConfig struct {
 // HasLag reports whether uploads wait. Reaching either limit ends the wait.
 func (c *RemoteConfig) HasLag() bool { return c.LagMs != 0 && c.LagBytes != 0 }
 
-// RemoteArea returns the prefix of a topic's objects. It is new each time that tiering is turned on.
+// RemoteArea returns the prefix of a topic's objects. It is new whenever tiering is turned on.
 func RemoteArea(clusterID string, t *Topic) string {
 	return fmt.Sprintf("%s/%s-%d", clusterID, t.ID, t.RemoteGeneration)
 }
