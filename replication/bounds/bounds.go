@@ -46,7 +46,7 @@ func (b *Bounds) Append(p []byte) []byte {
 	if b.HasUnpropagated {
 		unpropagated = b.UnpropagatedFrom + 1
 	}
-	if b.Tier.Area == "" {
+	if b.Tier == (Tier{}) {
 		p = append(p, version)
 	} else {
 		p = b.Tier.append(append(p, versionTiered))

@@ -17,7 +17,8 @@ const (
 // Tier describes the records of a partition in remote storage. It is zero for a partition without
 // tiering. Every offset from Start up to Bounds.Start must be reachable from Root.
 type Tier struct {
-	// Area and Generation are those that the topic had when this state began.
+	// Area and Generation are those that the topic had when this state began. After tiering is
+	// turned off, only Generation is set, which fences a leader with older metadata.
 	Area       string
 	Generation int64
 	// Start is the log start offset that clients see. End is the offset after the last uploaded batch,
@@ -60,6 +61,6 @@ func readTier(d *varint.Reader) Tier {
 		RootBytes: int64(d.Unsigned(IndexBytesMax)), Bytes: number(),
 		MaxTime: batch.UnixMs(d.Signed()), AgesFrom: batch.UnixMs(d.Signed()),
 	}
-	d.Require(t.Area != "")
+	d.Require(t.Area != "" || t.Generation > 0 && t == Tier{Generation: t.Generation})
 	return t
 }

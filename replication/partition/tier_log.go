@@ -32,6 +32,9 @@ func (l tierLog) Facts() (*tier.Facts, error) {
 	if !f.Config.IsEnabled {
 		return f, nil
 	}
+	if proposed, _ := p.proposedTier(); f.State.Area == "" {
+		f.State.Generation = proposed.Generation
+	}
 	f.Unwanted = p.localPoint(f.Config.LocalMs, f.Config.LocalBytes, durable)
 	if f.Config.HasLag() {
 		f.Lagged = p.localPoint(f.Config.LagMs, f.Config.LagBytes, durable)

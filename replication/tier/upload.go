@@ -107,7 +107,7 @@ func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, err
 		return false, errStaleConfig
 	case s.Area != "" && s.Generation < f.Config.Generation: // Tiering was turned off.
 		p.resign()
-		return p.commit(ctx, f, State{})
+		return p.commit(ctx, f, State{Generation: f.Config.Generation})
 	case !f.Config.IsEnabled:
 		return false, nil
 	}
