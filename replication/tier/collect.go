@@ -85,6 +85,10 @@ func (p *Partition) Collect(ctx context.Context) error {
 	c := &p.collector
 	c.cleanRoot = ""
 	err = p.collect(ctx, f)
+	if now, _ := p.log.Facts(); now == nil || now.Epoch != f.Epoch {
+		p.forgetDamage(p.damagedEntries()...) // Another leader may have collected what seems missing.
+		return nil
+	}
 	c.hasRun, c.lastAt = true, p.s.o.Clock.Elapsed()
 	p.report("the cleanup of remote storage", &p.mu.collectErr, err)
 	return err
