@@ -141,9 +141,12 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.nowDone, p.mu.bounds.proposed = nowDone, committed
-	if p.mu.bounds.committedText == "" { // A forced recovery may have lost the bounds.
-		p.mu.bounds.proposed.Tier = p.lostTier()
-		p.publishTier(p.mu.bounds.proposed.Tier)
+	// A forced recovery may have lost the bounds, or kept some that are older than the log.
+	lost := p.lostTier()
+	if lost.Area != "" && committed.Tier.Area == "" && committed.Start < p.log.Start() {
+		lost.Start = committed.Start
+		p.mu.bounds.proposed.Tier = lost
+		p.publishTier(lost)
 	}
 	p.epoch.Store(int32(epoch))
 	return nil
