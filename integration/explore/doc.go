@@ -84,6 +84,12 @@
 // working, and a deletion must reach a follower that has fallen behind. TestFewSmallDisks runs
 // fixed seeds, and TestSmallDisks runs random seeds (-disks.seeds).
 //
+// tier_test.go gives a fleet a tiered topic, and a store that fails, fills up, stalls, loses
+// responses and carries requests out late. Fetches and earliest offsets are compared with a model
+// (tier_model_test.go), and no garbage may remain. TestFewTieredFleets runs fixed seeds, and
+// TestTieredFleets runs random seeds (-tier.seeds). tier_rules_test.go and tier_recovery_test.go
+// have a short history for each ordering rule.
+//
 // The type cluster (cluster*_test.go) runs either workload on a fleet of three or five brokers. The
 // world's node is the leader, and the workload treats a leader change as a crash. Followers run
 // their background jobs, crash, and lose or fill their disks. Messages are dropped, delayed and

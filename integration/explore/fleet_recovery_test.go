@@ -490,8 +490,8 @@ func (o *scenario) upgrade(at *machine, lost ...*machine) (from int, err error) 
 	return from, err
 }
 
-// bootstrapAtLevel2 writes what an older version writes before it opens its first group.
-func bootstrapAtLevel2(m *machine) error {
+// bootstrapAtLevel writes what an older version writes before it opens its first group.
+func bootstrapAtLevel(m *machine, level int) error {
 	m.isSingle = true
 	m.f.start(m)
 	m.f.stop(m)
@@ -507,7 +507,7 @@ func bootstrapAtLevel2(m *machine) error {
 	identity := datadir.Identity{ClusterID: store.Image().ClusterID(), Node: m.id, Incarnation: 1}
 	return errors.Join(log.MarkCluster(m.fs, dataDir), m.fs.WriteFileAtomic(dataDir+"/broker", identity.Encode()),
 		store.Bootstrap(metadata.Bootstrap{
-			Level: 2, Broker: self,
+			Level: level, Broker: self,
 			Groups: []metadata.ReplicaGroup{{Members: members, InitialMembers: members, AdoptTerm: 1 << 16}},
 		}), store.Close())
 }
@@ -518,7 +518,7 @@ func inFleetAtLevel2(t *testing.T, raisedTo int, history func(o *scenario, m []*
 	t.Helper()
 	inScenario(t, func(o *scenario) {
 		first := o.add()
-		if err := bootstrapAtLevel2(first); err != nil {
+		if err := bootstrapAtLevel(first, 2); err != nil {
 			o.fail("bootstrap: %w", err)
 		}
 		o.start(first)

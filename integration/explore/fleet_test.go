@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // roundsMax is the number of rounds after which a wait times out.
@@ -54,6 +55,7 @@ type fleet struct {
 	scrubEvery  time.Duration // 0: brokers do not scrub
 	diskReserve int64         // 0: brokers keep none
 	sharer      *sharer       // nil unless the brokers use shared files
+	remote      tier.Config   // zero unless the brokers have remote storage
 	driver      *cluster      // nil unless the workload of a world drives the fleet
 
 	tasks   []*task
@@ -187,7 +189,7 @@ func (f *fleet) add() *machine {
 	m.node = newNode(f.rng.Uint64(), replication.Options{
 		NodeID: m.id, Clock: m.clock, JournalBytes: 8 * 64 << 10, WheelSize: 512, MaxClockJump: time.Minute,
 		Logger: f.logger.With(zap.Int32("broker", m.id)), ScrubInterval: f.scrubEvery,
-		ScheduleLimits: scheduleLimitsOf(f.seed), DiskReserve: f.diskReserve, Sharing: f.sharer.tuning(),
+		ScheduleLimits: scheduleLimitsOf(f.seed), DiskReserve: f.diskReserve, Sharing: f.sharer.tuning(), Remote: f.remote,
 	})
 	f.machines = append(f.machines, m)
 	return m
