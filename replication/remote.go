@@ -82,7 +82,7 @@ func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
 	defer cancel()
 	err := m.requireLevel(metadata.TierLevel)
 	if err == nil {
-		err = m.remote.Probe(ctx, m.ClusterID(), func(token string) error {
+		err = m.remote.Probe(ctx, m.ClusterID(), usesRemote(m.Image()), func(token string) error {
 			return m.probeOthers(ctx, token)
 		})
 	}
@@ -94,6 +94,15 @@ func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
 			metadata.ConfigRemoteStorageEnable, err.Error())
 	}
 	return nil
+}
+
+func usesRemote(image *metadata.Image) bool {
+	for t := range image.EachTopic() {
+		if t.Config.Remote.IsEnabled {
+			return true
+		}
+	}
+	return len(image.RetiredAreas()) > 0
 }
 
 func (m *Manager) probeOthers(ctx context.Context, token string) error {

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -209,10 +210,9 @@ func TestTierRefusesAnotherStore(t *testing.T) {
 		t.Fatalf("the upload gives %v, and has written %q", err, other.Keys(""))
 	}
 	n.wantFrom(0)
-	other.SetHook(tiertest.Down)
 	spec := TopicSpec{Name: "u", Partitions: 1, ReplicationFactor: -1, Configs: n.Image().Topic("t").Configs}
 	if _, err := n.CreateTopic(spec, false); !errors.Is(err, metadata.ErrInvalidConfig) {
-		t.Fatalf("creating a topic during an outage gives %v", err)
+		t.Fatalf("creating another topic gives %v", err)
 	}
 }
 
@@ -260,14 +260,17 @@ func TestTierReportsAndRepairsDamage(t *testing.T) {
 func TestTierAdoptsAManifest(t *testing.T) {
 	for _, isMissing := range []bool{false, true} {
 		n := startTierNode(t)
-		n.spill(50)
-		n.deleteBelow(5, 5)
-		n.spill(50)
+		n.spill(100)
+		n.deleteBelow(4, 4)
+		n.upload()
+		n.deleteBelow(5, 5) // This drops no object.
+		n.upload()
 		path := n.partDir() + "/" + datadir.Tier
 		if n.must(n.fs.WriteFileAtomic(path, []byte("garbled"))); isMissing {
 			n.must(n.fs.Remove(path))
 		}
 		n.restart()
+		n.wantRetriable(5, "remote storage")
 		n.write(50)
 		before := n.bucket.Keys("")
 		if n.tryUpload() == nil {
@@ -283,4 +286,38 @@ func TestTierAdoptsAManifest(t *testing.T) {
 		n.wantFrom(5)
 		n.wantNoGarbage()
 	}
+}
+
+func TestTierRationsSmallObjects(t *testing.T) {
+	n := startTierNode(t)
+	n.set(metadata.ConfigLocalRetentionMs, "60000")
+	for range 120 {
+		n.append(stamped(t, n.clock.Now().Add(-time.Hour), -1, -1, rec{value: "late"}))
+		n.advance(time.Second)
+		n.upload()
+	}
+	n.clock.Advance(time.Minute)
+	if n.upload(); len(n.bucket.Keys(".data")) > 40 || n.part().DiskBytes() > 0 {
+		t.Fatalf("there are %d objects and %d local bytes", len(n.bucket.Keys(".data")), n.part().DiskBytes())
+	}
+}
+
+func TestTierTakesAnUnmountedShareForAnOutage(t *testing.T) {
+	n := startTierNode(t)
+	n.spill(60)
+	share := map[string][]byte{}
+	for _, key := range n.bucket.Keys("") {
+		share[key] = n.bucket.Peek(key)
+		n.bucket.Poke(key, nil)
+	}
+	n.write(60)
+	if n.tryUpload() == nil || n.CollectRemote() == nil || n.state().Damage != "" {
+		t.Fatalf("the status is %+v", n.state())
+	}
+	n.wantRetriable(0, "--remote-storage")
+	for _, key := range append(n.bucket.Keys(""), slices.Collect(maps.Keys(share))...) {
+		n.bucket.Poke(key, share[key])
+	}
+	n.spill(0)
+	n.wantFrom(0)
 }

@@ -54,9 +54,11 @@ type Partition struct {
 	abortCompaction atomic.Bool
 	committedStart  atomic.Int64 // the local start that is decided, but perhaps not applied
 
-	tiered   atomic.Pointer[tier.State]     // the committed state, or nil
-	remote   atomic.Pointer[tier.Partition] // see ensureRemote
-	uploaded prefixSize                     // guarded by work
+	tiered atomic.Pointer[tier.State]     // the committed state, or nil
+	remote atomic.Pointer[tier.Partition] // see ensureRemote
+	// isStartInDoubt is set while a single node cannot tell a lost state from one that never existed.
+	isStartInDoubt atomic.Bool
+	uploaded       prefixSize // guarded by work
 
 	// propagating is held while cancellations and replacements are sent to other partitions, which
 	// includes waiting for their commit.

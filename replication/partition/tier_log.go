@@ -36,6 +36,7 @@ func (l tierLog) Facts() (*tier.Facts, error) {
 		f.State.Generation = proposed.Generation
 	}
 	f.Unwanted = p.localPoint(f.Config.LocalMs, f.Config.LocalBytes, durable)
+	f.Excess = p.localPoint(-1, f.Config.LocalBytes, durable)
 	if f.Config.HasLag() {
 		f.Lagged = p.localPoint(f.Config.LagMs, f.Config.LagBytes, durable)
 	}

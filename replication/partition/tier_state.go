@@ -53,6 +53,7 @@ func (p *Partition) publishTier(s tier.State) {
 	}
 	p.ensureRemote()
 	p.tiered.Store(new(s))
+	p.isStartInDoubt.Store(false)
 }
 
 // lostTier returns the state of a partition that may have lost its own. Reads below the local log
@@ -78,6 +79,7 @@ func (p *Partition) openTier() error {
 		return err
 	}
 	p.installTierLocked(s)
+	p.isStartInDoubt.Store(s.Area == "" && p.lostTier().Area != "")
 	return p.node.FS.SyncDir(p.dir) // A killed process may have renamed the file.
 }
 

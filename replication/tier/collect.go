@@ -96,6 +96,9 @@ func (p *Partition) Collect(ctx context.Context) error {
 
 func (p *Partition) collect(ctx context.Context, f *Facts) error {
 	folder, err := p.s.folder(ctx, Prefix(f.State.Area, p.index))
+	if err == nil {
+		err = checkMarker(ctx, folder)
+	}
 	if err != nil {
 		return err
 	}

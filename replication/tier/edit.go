@@ -20,19 +20,7 @@ type Edit struct {
 	next  manifest
 }
 
-// BeginEdit reads the manifest of s, if s still needs any of its objects.
-func BeginEdit(
-	ctx context.Context, f Folder, s State, epoch batch.LeaderEpoch, sizes Sizes,
-) (_ *Edit, err error) {
-	m := &manifest{}
-	if s.HasRecords() {
-		if m, err = f.readList(ctx, rootOf(s)); err != nil {
-			return nil, err
-		}
-	}
-	return newEdit(f, s, m, epoch, sizes), nil
-}
-
+// newEdit continues from s, whose manifest is m.
 func newEdit(f Folder, s State, m *manifest, epoch batch.LeaderEpoch, sizes Sizes) *Edit {
 	e := &Edit{Folder: f, Stamp: Stamp{epoch, parseName(s.Root).Serial + 1}, state: s, sizes: sizes}
 	if s.HasRecords() {

@@ -73,7 +73,7 @@ func NewObject(batches []byte, base batch.Offset, sizes Sizes) (*Object, error) 
 
 func (o *Object) add(b batch.Batch, blockBytes int64) {
 	if n := len(o.epochs); n == 0 || o.epochs[n-1].Epoch < b.LeaderEpoch() {
-		o.epochs = append(o.epochs, epochStart{b.LeaderEpoch(), o.End})
+		o.epochs = append(o.epochs, epochStart{b.LeaderEpoch(), max(o.End, b.BaseOffset())})
 	}
 	size := int64(len(b))
 	if n := len(o.blocks); n == 0 || o.blocks[n-1].Bytes+size > blockBytes {

@@ -13,6 +13,22 @@ import (
 // quietWaitMax is how long records wait for a full object, unless the topic asks for a lag.
 const quietWaitMax = time.Hour
 
+// ration limits the commits that carry less than a full object, which old timestamps or a short
+// local.retention.ms would ask for every second. It is the time at which all of it is back.
+type ration time.Duration
+
+const rationBurst, rationInterval = 32, time.Minute
+
+func (r ration) allows(now time.Duration) bool {
+	return time.Duration(r)-now < rationBurst*rationInterval
+}
+
+func (r *ration) spend(now time.Duration) {
+	if r.allows(now) {
+		*r = max(*r, ration(now)) + ration(rationInterval)
+	}
+}
+
 // Facts describe a partition at its leader.
 type Facts struct {
 	Epoch  batch.LeaderEpoch
@@ -22,8 +38,9 @@ type Facts struct {
 	LocalStart, GapsBelow batch.Offset
 	// Stable is the offset below which records are committed, durable, and in no open transaction.
 	Stable batch.Offset
-	// Unwanted is the offset below which local retention would delete if all were uploaded.
-	Unwanted batch.Offset
+	// Unwanted is the offset below which local retention would delete if all were uploaded. Excess is
+	// the same for local.retention.bytes alone.
+	Unwanted, Excess batch.Offset
 	// Lagged is the offset below which remote.copy.lag.* allows uploads.
 	Lagged batch.Offset
 	// WaitingBytes is the size of the local batches from State.Next on.
@@ -38,7 +55,7 @@ type upload struct{ atLeast, atMost batch.Offset }
 
 // planUpload returns the zero value if nothing is due. waited is how long the leader has seen
 // records without uploading any. It stands in for timestamps that are missing or in the future.
-func planUpload(f *Facts, waited time.Duration, objectBytes int) upload {
+func planUpload(f *Facts, waited time.Duration, objectBytes int, maySendLittle bool) upload {
 	c, next := &f.Config, f.State.Next()
 	u := upload{min(f.Unwanted, f.Stable), min(max(f.Lagged, f.Unwanted), f.Stable)}
 	isOld := c.LocalMs >= 0 && waited.Milliseconds() > c.LocalMs
@@ -48,6 +65,9 @@ func planUpload(f *Facts, waited time.Duration, objectBytes int) upload {
 		u = upload{f.Stable, f.Stable}
 	case c.HasLag():
 		u.atLeast = u.atMost // It is the end of a segment.
+	}
+	if !maySendLittle {
+		u.atLeast = min(u.atLeast, f.Excess)
 	}
 	isDue := u.atLeast > next || f.WaitingBytes > int64(objectBytes)
 	if !isDue || c.IsCopyDisabled || u.atMost <= next {

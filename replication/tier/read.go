@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const (
-	// A sequential reader gets aheadFactor times what it has read, up to aheadBytesMax, in advance.
+	// A sequential reader gets aheadFactor times what it has read in about the last aheadPeriod, up to
+	// aheadBytesMax, in advance. It thus uses the blocks before they can be evicted.
+	aheadPeriod   = unusedKeep / aheadFactor
 	aheadFactor   = 4
 	aheadBytesMax = 48 << 20
 	// streaksMax is the number of sequential readers that a partition recognizes.
@@ -189,7 +192,10 @@ func (g *gathered) readObject(v view, e Entry) error {
 
 // take copies batches from a block, and reports whether all have fitted.
 func (g *gathered) take(data []byte, bound batch.Offset) bool {
-	for b := range batchesIn(data, g.From, bound) {
+	for b := range batchesIn(data, g.From, g.Bound) {
+		if b.BaseOffset() >= bound && g.bytes > 0 { // An adopted object may end in a compaction gap.
+			return false
+		}
 		if isForced := g.MinOne && g.bytes == 0; g.bytes+len(b) > g.MaxBytes && !isForced {
 			return false
 		}
@@ -201,22 +207,25 @@ func (g *gathered) take(data []byte, bound batch.Offset) bool {
 // streak is a run of reads in which each began where the previous one ended.
 type streak struct {
 	next  batch.Offset
-	bytes int64
+	bytes int64 // read recently
+	at    time.Duration
 }
 
 // extendStreak notes a read, and returns how many bytes its reader should get in advance.
 func (p *Partition) extendStreak(from, next batch.Offset, bytes int) (ahead int64) {
+	now := p.s.o.Clock.Elapsed()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range p.mu.streaks {
 		if s := &p.mu.streaks[i]; s.next == from && s.bytes > 0 {
-			s.next, s.bytes = next, s.bytes+int64(bytes)
-			return min(aheadFactor*s.bytes, aheadBytesMax)
+			recent := int64(float64(s.bytes) * max(1-float64(now-s.at)/float64(aheadPeriod), 0))
+			*s = streak{next, recent + int64(bytes), now}
+			return min(aheadFactor*recent, aheadBytesMax)
 		}
 	}
 	if bytes > 0 {
 		copy(p.mu.streaks[1:], p.mu.streaks[:])
-		p.mu.streaks[0] = streak{next, int64(bytes)}
+		p.mu.streaks[0] = streak{next, int64(bytes), now}
 	}
 	return 0
 }

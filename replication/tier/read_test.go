@@ -31,6 +31,7 @@ type readFixture struct {
 	t        *testing.T
 	bucket   *tiertest.Store
 	states   []State // after each object
+	newest   *manifest
 	requests atomic.Int64
 }
 
@@ -75,8 +76,8 @@ func (f *readFixture) addObject(s State) State {
 		data = append(data, b...)
 	}
 	ctx := f.t.Context()
-	e, err := BeginEdit(ctx, Folder{f.bucket, Prefix(s.Area, 0)}, s, 0, testSizes)
-	f.must(err)
+	e := newEdit(Folder{f.bucket, Prefix(s.Area, 0)}, s, f.newest, 0, testSizes)
+	f.newest = &e.next
 	o, err := NewObject(data, s.End, testSizes)
 	f.must(err)
 	f.must(errors.Join(o.Put(ctx, e.Folder, e.Stamp, nil, 0), e.Append(o)))
@@ -164,5 +165,28 @@ func TestAFailureIsSharedAndThenRetried(t *testing.T) {
 		f.bucket.SetHook(nil)
 		f.s.pause(2 * failureKeep)
 		f.must(f.await(0))
+	})
+}
+
+func TestASlowReaderGetsNothingInAdvance(t *testing.T) {
+	withObjects(t, 3, 8<<20, func(f *readFixture) {
+		for at := range batch.Offset(8) {
+			f.must(f.await(at))
+			f.s.pause(unusedKeep)
+		}
+		if f.requests.Load() != 10 {
+			f.t.Fatalf("8 blocks took %d requests", f.requests.Load())
+		}
+	})
+}
+
+func TestCloseLeavesAHungJobBehind(t *testing.T) {
+	withObjects(t, 0, 8<<20, func(f *readFixture) {
+		mounted, began := make(chan struct{}), f.s.o.Clock.Elapsed()
+		defer close(mounted)
+		f.s.done.Go(func() { <-mounted })
+		if f.s.Close(); f.s.o.Clock.Elapsed()-began != closeWaitMax {
+			f.t.Fatal("Close has not waited for the job")
+		}
 	})
 }

@@ -3,6 +3,7 @@ package tier
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,7 @@ const (
 const (
 	// tickInterval is how often each leader looks for work.
 	tickInterval = time.Second
+	closeWaitMax = 5 * time.Second
 	// These limit the partitions of a node that upload and collect at once.
 	roundsMax, collectionsMax = 16, 2
 	// buffersMax limits the data objects that a node uploads at once.
@@ -120,10 +122,15 @@ func (s *Service) Start() {
 	}
 }
 
-// Close ends the background work, and waits for it.
+// Close ends the background work, and waits for it. It leaves behind a job that hangs in a network
+// file system, because a closed partition accepts no commit.
 func (s *Service) Close() {
 	s.cancel()
-	s.done.Wait()
+	ctx, ended := context.WithTimeout(context.Background(), closeWaitMax)
+	defer ended()
+	// This goroutine ends with the last job.
+	go func() { s.done.Wait(); ended() }()
+	<-ctx.Done()
 }
 
 func (s *Service) run() {
@@ -222,6 +229,9 @@ func (s *Service) download(d download) (value any, _ error) {
 	f, err := s.folder(ctx, d.key.prefix)
 	if err == nil {
 		value, err = d.load(ctx, f)
+	}
+	if errors.Is(err, ErrDamaged) {
+		err = cmp.Or(checkMarker(ctx, f), err) // A wrong store lacks every object.
 	}
 	if err != nil {
 		s.counters.downloadErrors.Add(1)

@@ -28,6 +28,7 @@ const (
 type uploader struct {
 	isBusy  atomic.Bool
 	waiting stopwatch // runs while stable records are not uploaded
+	ration  ration
 	// shortAt is a bound below which the waiting records have not filled an object.
 	shortAt        batch.Offset
 	pause, retryAt time.Duration // the backoff; pause is 0 after a success
@@ -88,7 +89,7 @@ func (p *Partition) plan(f *Facts) (plan upload) {
 	u, now := &p.uploader, p.s.o.Clock.Elapsed()
 	u.waiting.set(f.Stable > f.State.Next(), now)
 	if f.Config.IsEnabled {
-		plan = planUpload(f, u.waiting.read(now), p.s.o.Sizes.ObjectBytes)
+		plan = planUpload(f, u.waiting.read(now), p.s.o.Sizes.ObjectBytes, u.ration.allows(now))
 	}
 	if plan.atLeast <= f.State.Next() && plan.atMost == u.shortAt {
 		plan = upload{}
@@ -118,7 +119,7 @@ func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, err
 	if s.Area == "" {
 		isKnown = f.LocalStart == 0 // No record can be missing.
 	}
-	if isKnown && !hasWork && !o.hasObjectBelow(s.Start) && !f.hasHole() {
+	if isKnown && !hasWork && !p.mustRecordStart(o, s) && !f.hasHole() {
 		return false, nil
 	}
 	if err := p.s.rounds.Acquire(ctx, 1); err != nil {
@@ -127,7 +128,7 @@ func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, err
 	defer p.s.rounds.Release(1)
 	folder, err := p.s.folder(ctx, Prefix(cmp.Or(s.Area, f.Config.Area), p.index))
 	// After a failure, this cheap request also saves reading the local log in vain.
-	if err == nil && (!s.HasRecords() || p.uploader.pause > 0) {
+	if err == nil && (!isKnown || !s.HasRecords() || p.uploader.pause > 0) {
 		err = checkMarker(ctx, folder)
 	}
 	if err != nil {
@@ -144,10 +145,17 @@ func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, err
 			return p.adopt(ctx, f, folder, fmt.Errorf("%w; %s", err, adoptAdvice(s.End)))
 		}
 	}
-	if err != nil || !hasWork && !o.hasObjectBelow(s.Start) {
+	if err != nil || !hasWork && !p.mustRecordStart(o, s) {
 		return false, err
 	}
 	return p.edit(ctx, f, folder, o, plan, repairs)
+}
+
+// mustRecordStart reports whether a deletion needs a new manifest. Even if it drops no object, an
+// adoption must not bring the records back.
+func (p *Partition) mustRecordStart(o *outline, s State) bool {
+	return o.hasObjectBelow(s.Start) ||
+		(s.HasRecords() && o.Start < s.Start && p.uploader.ration.allows(p.s.o.Clock.Elapsed()))
 }
 
 // edit uploads objects, stores the manifest that lists them, and commits it.
@@ -167,15 +175,22 @@ func (p *Partition) edit(
 		}
 	}
 	isSame := e.state.End == s.End && e.next.total().Bytes == s.Bytes && len(repairs) == 0
-	if err != nil || isSame {
+	isStartRecorded := !s.HasRecords() || o.Start >= s.Start
+	if err != nil || (isSame && isStartRecorded) {
 		return false, err
 	}
 	next, err := e.Save(ctx, p.topic)
+	if err == nil {
+		err = checkMarker(ctx, folder) // The directory of a share stays writable when it is unmounted.
+	}
 	if err == nil {
 		_, err = p.commit(ctx, f, next)
 	}
 	if err != nil {
 		return false, err
+	}
+	if isForced := f.Excess > s.Next(); !isForced && !p.hasBacklog() {
+		p.uploader.ration.spend(p.s.o.Clock.Elapsed())
 	}
 	if next.End > s.End {
 		p.uploader.waiting = stopwatch{}
