@@ -25,6 +25,7 @@ type probeRequest struct {
 
 var probeMethod = cluster.Method[probeRequest, struct{}]{
 	Name: "probe remote storage", Timeout: probeTimeout / 2,
+	Errors: []cluster.WireError{{Name: "remote storage", Err: tier.ErrUnavailable}},
 }
 
 // Remote returns the node's remote storage.
