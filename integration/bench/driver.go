@@ -158,6 +158,12 @@ func (b *bench) runOnce(ctx context.Context, r row, s server) (err error) {
 	if b.report.runs++; !quiet {
 		b.report.disturbed++
 	}
+	if r.suite == suiteTier {
+		if b.store, err = startSlowStore(b.home); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, b.store.close()) }()
+	}
 	if r.fresh { // A fresh server starts after the wait, because its start may be timed.
 		if t, err = b.start(s, r); err != nil {
 			return err

@@ -39,6 +39,7 @@ type bench struct {
 	drivers map[string][]string
 
 	shared   map[string]*target // servers that keep running between runs, by name
+	store    *slowStore         // of the current run, in the tier rows
 	metrics  []metric           // recorded by the current run
 	stolen   float64            // the share of the CPUs that the host withheld during the current run
 	report   report

@@ -25,6 +25,7 @@ const (
 	suiteStalls    = "stalls/"    // the log on the emulated volume
 	suiteSustained = "sustained/" // producers at full speed, compared with Kafka
 	suiteStorage   = "storage/"   // backlogs, checkpoints, disk space and starts
+	suiteTier      = "tier/"      // tiered storage, with a slow store
 )
 
 // clusterPartitions makes each of three brokers the leader of two partitions.
@@ -89,6 +90,7 @@ func (b *bench) rows() (all []row) {
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteOperate, b.operateRows())
 	add(suiteBackup, b.backupRows())
+	add(suiteTier, b.tierProduceRows(), b.tierRows())
 	add(suiteSecure, b.secureRows())
 	add(suiteJobs, b.jobRows())
 	add(suiteConsole, b.consoleRows())

@@ -145,6 +145,9 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 		if r.limitsMemory() { // An older binary ignores the variable, but would refuse the flag.
 			l.Env = []string{"CHRONOS_CACHE_MEMORY=16MiB"}
 		}
+		if r.suite == suiteTier {
+			b.store.configure(l)
+		}
 		if !s.syncs {
 			l.Args = append(l.Args, "--fsync-mode", "periodic")
 		}

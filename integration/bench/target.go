@@ -163,14 +163,17 @@ func (t *target) deleteTopic(ctx context.Context, topic string) error {
 	return nil
 }
 
-// The timestamps that ask for the first offset of a partition, and for its end.
-const earliest, latest = -2, -1
+// The timestamps that ask for the first offset of a partition, the first local one, and its end.
+const earliest, earliestLocal, latest = -2, -4, -1
 
-// sumOffsets returns the sum of the earliest or the latest offsets of a topic's partitions.
+// sumOffsets returns the sum of one kind of offset of a topic's partitions.
 func sumOffsets(ctx context.Context, cl *kgo.Client, topic string, at int) (sum int64, _ error) {
 	list := kadm.NewClient(cl).ListEndOffsets
-	if at == earliest {
+	switch at {
+	case earliest:
 		list = kadm.NewClient(cl).ListStartOffsets
+	case earliestLocal:
+		list = kadm.NewClient(cl).ListLocalLogStartOffsets
 	}
 	offsets, err := list(ctx, topic)
 	if err = cmp.Or(err, offsets.Error()); err != nil {
