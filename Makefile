@@ -34,7 +34,7 @@ test: ## run the quick tests; needs only Go
 	@.ci/test quick $(ARGS)
 
 test-all: test ## also run larger counts, simulations, crashes, Java, quick starts, pipelines, packages, browser
-	@.ci/test units simulations fleets servers sharers libraries languages pipelines packages kubernetes browser $(ARGS)
+	@.ci/test units simulations fleets servers sharers libraries languages pipelines tiers packages kubernetes browser $(ARGS)
 
 race: ## run the server's quick tests under the race detector
 	@.ci/test race $(ARGS)

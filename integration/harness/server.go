@@ -109,6 +109,9 @@ func (s *Server) AddArgs(args ...string) {
 	}
 }
 
+// AddEnv adds NAME=VALUE pairs to the environment of the following starts.
+func (s *Server) AddEnv(pairs ...string) { s.launch.Env = append(s.launch.Env, pairs...) }
+
 // UseBinary sets the program for the following starts. Any other than Binary is an earlier release.
 func (s *Server) UseBinary(path string) {
 	current, _ := Binary() // Prepare has reported any error.

@@ -36,6 +36,9 @@ type Server struct {
 	Endpoint string
 	// Admin may do everything, and Reader may only read and list.
 	Admin, Reader Keys
+
+	launch  harness.Launch
+	process *harness.Process
 }
 
 // Start starts a server, which is killed when the test ends. It skips the test if SeaweedFS is not
@@ -70,15 +73,38 @@ func Start(tb testing.TB) *Server {
 	}
 	// By default a bucket gets seven volumes at once, which the tests do not need.
 	env := append(s.Env(Keys{}), "HOME="+dir, "WEED_MASTER_VOLUME_GROWTH_COPY_1=1")
-	process, err := harness.Launch{Binary: weed, Args: args, Env: env}.Spawn()
+	s.launch = harness.Launch{Binary: weed, Args: args, Env: env}
+	tb.Cleanup(s.Kill)
+	s.Up(tb)
+	return s
+}
+
+// Kill ends the server with SIGKILL. SeaweedFS does not sync, but the page cache keeps its writes.
+func (s *Server) Kill() {
+	if s.process != nil {
+		s.process.Kill()
+		s.process = nil
+	}
+}
+
+// Up starts a killed server on its data and ports, and waits until it takes data.
+func (s *Server) Up(tb testing.TB) {
+	tb.Helper()
+	process, err := s.launch.Spawn()
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(process.Kill)
+	s.process = process
+	s.AwaitWritable(tb)
+}
+
+// AwaitWritable waits until the server takes data. Only the first write of a new server is prompt,
+// so a call after Start waits for the end of the delay.
+func (s *Server) AwaitWritable(tb testing.TB) {
+	tb.Helper()
 	if err := s.createBucket(tb.Context()); err != nil {
-		tb.Fatalf("SeaweedFS has not become ready: %v\n%s", err, process.Logs())
+		tb.Fatalf("SeaweedFS has not become ready: %v\n%s", err, s.process.Logs())
 	}
-	return s
 }
 
 func freePort(tb testing.TB) string {
@@ -101,12 +127,17 @@ func (s *Server) users() []byte {
 		"reader", s.Reader.ID, s.Reader.Secret, `"Read", "List"`)
 }
 
-// createBucket creates Bucket, and waits until it takes data.
-func (s *Server) createBucket(ctx context.Context) error {
-	client, err := minio.New(strings.TrimPrefix(s.Endpoint, "http://"), &minio.Options{
+// Client returns a client of the user Admin.
+func (s *Server) Client() (*minio.Client, error) {
+	return minio.New(strings.TrimPrefix(s.Endpoint, "http://"), &minio.Options{
 		Creds:  credentials.NewStaticV4(s.Admin.ID, s.Admin.Secret, ""),
 		Region: "us-east-1", MaxRetries: 1,
 	})
+}
+
+// createBucket creates Bucket, and waits until it takes data.
+func (s *Server) createBucket(ctx context.Context) error {
+	client, err := s.Client()
 	if err != nil {
 		return err
 	}

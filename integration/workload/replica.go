@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,8 +25,9 @@ type Replica struct {
 // ReadReplica reads a partition from one broker, as a client in that broker's rack. Corrupt data in
 // a response is recorded as a violation at once. Other errors may be transient.
 func (w *World) ReadReplica(node int32, topic string, partition int32) (r Replica, err error) {
+	var wait time.Duration
 	for next, epoch := int64(0), int32(0); ; {
-		req := harness.FetchRequest(topic, next, fetchBytes, 0)
+		req := harness.FetchRequest(topic, next, fetchBytes, wait)
 		req.Rack, req.IsolationLevel = fmt.Sprint("r", node), 1
 		req.Topics[0].Partitions[0].Partition = partition
 		resp, err := harness.RoundTrip[*kmsg.FetchResponse](w.Broker(node).Addr(), req, w.Timeout)
@@ -57,7 +59,9 @@ func (w *World) ReadReplica(node int32, topic string, partition int32) (r Replic
 		if after >= p.HighWatermark {
 			return r, nil
 		}
-		if after == next {
+		if after == next && next < p.LastStableOffset && wait == 0 {
+			wait = RequestTimeout // The broker is downloading remote records.
+		} else if after == next {
 			return r, fmt.Errorf(
 				"no records at offset %d: the last stable offset is %d, and the high watermark %d",
 				next, p.LastStableOffset, p.HighWatermark)
