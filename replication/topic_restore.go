@@ -82,6 +82,13 @@ func (m *Manager) BeginTopicRestore(
 	ctx context.Context, spec *intake.Spec, validateOnly bool,
 ) (begun BegunRestore, _ error) {
 	rooms := m.rooms(ctx)
+	// A resumed restore does not wait for the store.
+	var remoteErr error
+	isTiered := metadata.EnablesRemote(spec.Configs[metadata.ConfigRemoteStorageEnable])
+	if known, err := findRestore(m.Image(), spec); known.Topic == nil && err == nil && isTiered &&
+		m.o.Remote.Open != nil {
+		remoteErr = m.prepareRemote(ctx, validateOnly)
+	}
 	plan := func(image *metadata.Image) (commands []metadata.Command, err error) {
 		if begun, err = findRestore(image, spec); begun.Topic != nil || err != nil {
 			return nil, err
@@ -95,7 +102,8 @@ func (m *Manager) BeginTopicRestore(
 			return nil, err
 		}
 		begun.Topic = result.Topic
-		_, err = result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
+		config, err := result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
+		err = cmp.Or(err, remoteErr, config.CheckRemote())
 		return []metadata.Command{c}, cmp.Or(err, checkRoom(result.Topic, spec, rooms))
 	}
 	err := m.changeIncoming(ctx, validateOnly, plan, nil)
@@ -175,6 +183,11 @@ func (m *Manager) restoredConfigs(image *metadata.Image, spec *intake.Spec) map[
 		}
 	}
 	maps.Copy(configs, spec.Configs)
+	delete(configs, metadata.ConfigRemoteTakeover) // That consent was about the source's objects.
+	if name := metadata.ConfigRemoteStorageEnable; m.o.Remote.Open == nil &&
+		metadata.EnablesRemote(configs[name]) {
+		delete(configs, name)
+	}
 	return configs
 }
 

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 
@@ -46,6 +47,9 @@ func (m *Manager) ChangeConfigs(
 			err = m.checkChange(image, next, id)
 		}
 		turnsTieringOn := next.TopicByID(id).Config.Remote.IsEnabled && !t.Config.Remote.IsEnabled
+		if turnsTieringOn && t.MayHaveTwin {
+			c.SetConfigs.RemoteOwner = image.ClusterID() + "/" + rand.Text()
+		}
 		if err == nil && turnsTieringOn && !isProbed {
 			err = errNeedsProbe
 		}

@@ -32,6 +32,7 @@ func conform(t *testing.T, open func(name string) store.Store) {
 	}{
 		{"objects and lists", checkLists},
 		{"objects", checkObjects},
+		{"ranges", checkRanges},
 		{"bad keys", checkBadKeys},
 		{"one winner", checkOneWinner},
 		{"canceled", checkCanceled},
@@ -119,6 +120,25 @@ func TestBucket(t *testing.T) {
 			}
 		}
 	})
+}
+
+func checkRanges(t *testing.T, open func() store.Store) {
+	s, ctx := open(), t.Context()
+	_, err := s.GetRange(ctx, "a/b", 0, 1)
+	wantError(t, err, store.ErrNotFound, "a/b")
+	for _, size := range []int{0, 10, 5 << 20} {
+		data := make([]byte, size)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(data)
+		must(t, s.Put(ctx, "a/b", data))
+		for _, at := range []int{0, 1, size * 3 / 4, size, size + 1} {
+			for _, n := range []int{0, 1, 1 << 20} {
+				got, err := s.GetRange(ctx, "a/b", int64(at), n)
+				if err != nil || !bytes.Equal(got, data[min(at, size):min(at+n, size)]) {
+					t.Errorf("a read of %d bytes from byte %d of %d returns %d bytes and %v", n, at, size, len(got), err)
+				}
+			}
+		}
+	}
 }
 
 func checkObjects(t *testing.T, open func() store.Store) {

@@ -40,6 +40,8 @@ type CreateOptions struct {
 	ChangeKey bool
 	// Exclude has the patterns of the topics to leave out; see cut.Matches.
 	Exclude []string
+	// LocalOnly leaves out the records that are only in remote storage.
+	LocalOnly bool
 	// AllowPartial stores a partial backup if partitions are still unavailable after Timeout.
 	AllowPartial bool
 	// AcceptRollback allows a cut that is behind the previous backup.
@@ -101,7 +103,7 @@ type creation struct {
 	// Only the caller's goroutine changes these fields.
 	marker   marker
 	newestID string // the newest backup that existed before the current cut was taken
-	// earlier has the newest intact backup, and if that is partial, then the newest complete one.
+	// earlier has the newest intact backup, and then the newest complete one if that is another.
 	earlier        []*Manifest
 	compresses     bool
 	checkedThrough string
@@ -213,17 +215,17 @@ func (c *creation) inspect(ctx context.Context) (err error) {
 		} else if err != nil && !errors.Is(err, ErrNoBackup) {
 			return err
 		}
-		if n := len(c.earlier); n > 0 && !c.earlier[n-1].IsPartial() {
+		if n := len(c.earlier); n > 0 && c.earlier[n-1].isComplete() {
 			break
 		}
 	}
 	return c.checkKeys()
 }
 
-// addEarlier adds a backup to c.earlier, unless it is a second partial one.
+// addEarlier adds a backup to c.earlier, unless it is a second incomplete one.
 func (c *creation) addEarlier(ctx context.Context, e entry) error {
 	if len(c.earlier) > 0 {
-		if b, err := loadSummary(ctx, c.s, e); err != nil || b.IsPartial() {
+		if b, err := loadSummary(ctx, c.s, e); err != nil || !b.isComplete() {
 			return err
 		}
 	}
@@ -252,9 +254,18 @@ func (c *creation) previous() *Manifest {
 
 // reusableCopies returns the newest copy of each partition that is encrypted like this backup.
 func (c *creation) reusableCopies() map[partitionKey]Partition {
-	return newestCopies(slices.DeleteFunc(slices.Clone(c.earlier), func(m *Manifest) bool {
+	usable := slices.DeleteFunc(slices.Clone(c.earlier), func(m *Manifest) bool {
 		return c.o.Full || m.KeyID != keysOf(c.s).id()
-	}))
+	})
+	copies := newestCopies(usable)
+	if len(usable) > 1 && !c.o.LocalOnly {
+		for key, whole := range byKey(usable[1].Partitions) {
+			if copies[key].IsLocalOnly {
+				copies[key] = whole
+			}
+		}
+	}
+	return copies
 }
 
 // run takes cuts until one is stored completely.
@@ -342,6 +353,9 @@ func (c *creation) accept(taken *cut.Cut) (*Manifest, error) {
 	c.compresses = c.o.Compression.appliesTo(image)
 	m := outline(taken, id)
 	m.ExcludedTopics, m.milestones = excluded, milestonesOf(image)
+	if c.o.LocalOnly {
+		omitRemote(taken, m)
+	}
 	// One manifest of format 2 would stop the backups and prunes of the older version.
 	if m.IsPartial() && mayRollBack(image) && !c.compresses && keysOf(c.s) == nil {
 		return nil, fmt.Errorf("%w: it lacks %s, and a partial backup needs feature level %d; to back up "+

@@ -41,7 +41,7 @@ type metadataLine struct {
 
 // version returns the lowest format version whose readers understand a manifest.
 func (m *Manifest) version() int {
-	if m.IsPartial() || m.KeyID != "" {
+	if !m.isComplete() || m.KeyID != "" {
 		return formatVersion
 	}
 	for _, c := range chunksOf(m.Partitions) {

@@ -76,7 +76,7 @@ func checkNotBehind(taken *cut.Cut, now milestones, earlier []*Manifest) error {
 			case l.End < then.End:
 				return behind("%s of %s ends at offset %d, and in the backup at %d", logNames[kind],
 					old.Name(), l.End, then.End)
-			case l.End == then.End && l.Start < l.End:
+			case l.End == then.End && l.HasLast():
 				if fixed := fixedChunks(then, l); len(fixed) > 0 && fixed[len(fixed)-1].Last != l.Last {
 					return behind("%s of %s has other records below offset %d", logNames[kind], old.Name(),
 						l.End)

@@ -53,6 +53,8 @@ type Summary struct {
 	PartitionCount int `json:"partitions"`
 	// MissingPartitions counts the partitions that were unavailable. It makes the backup partial.
 	MissingPartitions int `json:"missing_partitions,omitempty"`
+	// LocalOnlyPartitions counts the partitions whose remote records were left out on request.
+	LocalOnlyPartitions int `json:"local_only_partitions,omitempty"`
 	// Bytes is the size of all batches, and NewBytes that of the batches that this backup has added.
 	Bytes    int64 `json:"bytes"`
 	NewBytes int64 `json:"new_bytes"`
@@ -70,6 +72,11 @@ type Summary struct {
 // IsPartial reports whether the backup lacks partitions that were unavailable.
 func (s Summary) IsPartial() bool { return s.MissingPartitions > 0 }
 
+// IsLocalOnly reports whether the backup lacks records that were only in remote storage.
+func (s Summary) IsLocalOnly() bool { return s.LocalOnlyPartitions > 0 }
+
+func (s Summary) isComplete() bool { return !s.IsPartial() && !s.IsLocalOnly() }
+
 // Partition is one partition in a backup.
 type Partition struct {
 	Topic   string           `json:"topic"`
@@ -77,6 +84,8 @@ type Partition struct {
 	Index   int32            `json:"index"`
 	// IsMissing is set if the partition was unavailable. Its logs are then empty.
 	IsMissing bool `json:"missing,omitempty"`
+	// IsLocalOnly is set if the partition had earlier records in remote storage.
+	IsLocalOnly bool `json:"local_only,omitempty"`
 	// Producers is a producer snapshot at the ends of both logs. It is empty if both end at 0.
 	Producers []byte `json:"producers,omitempty"`
 	// Logs is indexed by progress.LogKind. A partition without a staging log has the zero value there.
@@ -91,6 +100,8 @@ type Log struct {
 	GapsBelow batch.Offset `json:"gaps_below,omitempty"`
 	// Generation is set only in the progress, if all chunks come from that cut.Log.Generation.
 	Generation string `json:"generation,omitempty"`
+	// Remote is that of the cut. The chunks have those records too.
+	Remote cut.Remote `json:"remote,omitzero"`
 	// Chunks is in offset order, and is empty if Start equals End. The first chunk ends above Start,
 	// and may have batches below it. The last chunk ends at End.
 	Chunks []Chunk `json:"chunks,omitempty"`

@@ -50,6 +50,10 @@ func Open(ctx context.Context, s store.Store, id string, o OpenOptions) (*Opened
 	if len(m.ExcludedTopics) > 0 {
 		b.Notes = append(b.Notes, "The backup has left out these topics: "+joinSome(m.ExcludedTopics)+".")
 	}
+	if m.IsLocalOnly() {
+		b.Notes = append(b.Notes, "The backup was taken with --local-only, so these partitions lack "+
+			"their older records: "+joinSome(m.localOnly())+". chronos backup list shows other backups.")
+	}
 	switch b.Close, err = protect(ctx, s, id, o); {
 	case err == nil:
 	case ctx.Err() != nil, errors.Is(err, ErrNoBackup):

@@ -57,10 +57,16 @@ func earlierLog(old Partition, now *cut.Partition, kind progress.LogKind) Log {
 
 // emptyCopy returns a copy of the log that has nothing yet.
 func emptyCopy(now cut.Log) Log {
-	return Log{Start: now.Start, End: now.Start, GapsBelow: now.GapsBelow, Generation: now.Generation}
+	return Log{
+		Start: now.Start, End: now.Start, GapsBelow: now.GapsBelow, Generation: now.Generation,
+		Remote: now.Remote,
+	}
 }
 
 func (p planner) continued(now cut.Log, old Log) Log {
+	if now.Remote.End > 0 && old.Start > now.Start { // The copy has left the remote records out.
+		return emptyCopy(now)
+	}
 	l := Log{Start: max(old.Start, now.Start), GapsBelow: max(old.GapsBelow, now.GapsBelow)}
 	if old.Generation == now.Generation {
 		l.Generation = now.Generation
@@ -75,6 +81,10 @@ func (p planner) continued(now cut.Log, old Log) Log {
 	if old.End < now.End {
 		chunks = p.withoutTinyRun(chunks, l.GapsBelow)
 	}
+	if n := len(chunks); n > 0 && chunks[n-1].End == now.End && !now.HasLast() &&
+		old.Remote != now.Remote {
+		chunks = chunks[:n-1] // Only a read can show that the history is the same.
+	}
 	if len(chunks) == 0 || old.End > now.End || p.isBloated(chunks, now) {
 		return emptyCopy(now)
 	}
@@ -85,10 +95,10 @@ func (p planner) continued(now cut.Log, old Log) Log {
 	if l.GapsBelow > last.End && l.Generation == "" {
 		return emptyCopy(now)
 	}
-	if last.End == now.End && last.Last != now.Last {
+	if last.End == now.End && now.HasLast() && last.Last != now.Last {
 		return emptyCopy(now)
 	}
-	l.End, l.Chunks = last.End, slices.Clip(chunks)
+	l.End, l.Chunks, l.Remote = last.End, slices.Clip(chunks), now.Remote
 	return l
 }
 

@@ -23,7 +23,7 @@ type PruneOptions struct {
 	// Clock is the real clock by default.
 	Clock clock.Clock
 	// Keep is the number of newest backups to keep. Damaged backups do not count, and partial ones
-	// count only against older partial ones.
+	// count only against older partial ones. The same goes for local-only ones.
 	Keep int
 	// KeepFor keeps the backups that are at most this old.
 	KeepFor time.Duration
@@ -260,6 +260,8 @@ func (p *pruning) selectBackups(ctx context.Context) (err error) {
 			r.Warnings = append(r.Warnings, fmt.Errorf("backup %s is damaged: %w", e.id, m.Damage))
 		} else if m.IsPartial() {
 			newer.partial++
+		} else if m.IsLocalOnly() {
+			newer.localOnly++
 		} else {
 			newer.complete++
 		}
@@ -272,7 +274,7 @@ func (p *pruning) selectBackups(ctx context.Context) (err error) {
 }
 
 // intactCounts counts backups that have all their chunks.
-type intactCounts struct{ complete, partial int }
+type intactCounts struct{ complete, partial, localOnly int }
 
 // isOld reports whether neither Keep nor KeepFor keeps a backup. Only complete backups displace one
 // that is complete, or that is damaged and may have been.
@@ -280,6 +282,9 @@ func (p *pruning) isOld(b Summary, newer intactCounts) bool {
 	successors := newer.complete
 	if b.IsPartial() {
 		successors += newer.partial
+	}
+	if b.IsLocalOnly() {
+		successors += newer.localOnly
 	}
 	isRecent := p.o.KeepFor > 0 && clock.ToMs(p.o.Clock.Now()).Sub(b.TakenAt) <= p.o.KeepFor
 	return successors >= max(1, p.o.Keep) && !isRecent

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // partialPatience limits the attempts at a partial cut, which begin after the timeout.
@@ -61,6 +62,29 @@ func exclude(taken *cut.Cut, image *metadata.Image, patterns []string) (names []
 	})
 	taken.Metadata, err = image.Encode()
 	return names, err
+}
+
+// omitRemote lets the logs of a cut start where those of the brokers do, and notes that in the
+// cut's outline.
+func omitRemote(taken *cut.Cut, m *Manifest) {
+	taken.Partitions = slices.Clone(taken.Partitions)
+	for i := range taken.Partitions {
+		if l := &taken.Partitions[i].Logs[progress.PartitionLog]; l.Remote.End > 0 {
+			l.Start, l.Bytes, l.Remote = l.Remote.End, l.LocalBytes, cut.Remote{}
+			m.Partitions[i].IsLocalOnly = true
+			m.LocalOnlyPartitions++
+		}
+	}
+}
+
+// localOnly names the partitions whose remote records the backup has left out.
+func (m *Manifest) localOnly() (names []string) {
+	for _, p := range m.Partitions {
+		if p.IsLocalOnly {
+			names = append(names, p.Name())
+		}
+	}
+	return names
 }
 
 // unmatched returns a warning for each pattern that has excluded nothing. That is no error, because

@@ -43,6 +43,9 @@ func leastNewBytes(taken *cut.Cut, previous *Manifest, stored inventory) (needed
 	for _, p := range taken.Partitions {
 		for kind, now := range p.Logs {
 			old := earlier[partitionKey{p.TopicID, p.Index}].Logs[kind]
+			if now.Remote.End > 0 {
+				now.Bytes = now.LocalBytes // The size of the rest is only an upper bound.
+			}
 			// A continued copy omits the batches that an earlier leader has deleted or compacted.
 			isExact := old.Start <= now.Start && old.GapsBelow <= now.GapsBelow
 			if isExact && !counted[now] {

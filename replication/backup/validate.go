@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // validate checks everything that a reader of the manifest with this ID relies on.
@@ -16,6 +17,9 @@ func (m *Manifest) validate(id string) error {
 	for _, p := range m.Partitions {
 		if err := metadata.ValidTopicName(p.Topic); err != nil {
 			return err
+		}
+		if l := p.Logs[progress.PartitionLog]; l.Remote.End > l.End { // The progress may have that.
+			return fmt.Errorf("the remote records of %s end after its log", p.Name())
 		}
 	}
 	if m.KeyID == "" { // Otherwise unseal does this.
@@ -91,6 +95,9 @@ var logNames = [2]string{"the log", "the staging log"}
 func (l Log) validate() error {
 	if l.Start < 0 || l.End < l.Start || l.GapsBelow < 0 {
 		return fmt.Errorf("start %d, end %d or gap limit %d is invalid", l.Start, l.End, l.GapsBelow)
+	}
+	if end := l.Remote.End; end != 0 && end <= l.Start {
+		return fmt.Errorf("its remote records end at offset %d, but it starts at %d", end, l.Start)
 	}
 	next := l.Start
 	for i, c := range l.Chunks {

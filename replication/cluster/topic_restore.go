@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -178,7 +179,8 @@ func (m *Member) restoredSource(r *metadata.RestoredLogs) (raftgroup.Source, err
 			if partition.IsTransient(err) {
 				return raftgroup.Source{}, err
 			}
-			at = partition.RestoredPosition(snapshot.Data, replica.Log(progress.PartitionLog).Start())
+			start := replica.Log(progress.PartitionLog).Start()
+			at = partition.RestoredPosition(snapshot.Data, start, bounds.Tier{})
 		}
 		at.Ends = ends
 		positions[raftgroup.PartitionID(number)] = at

@@ -16,6 +16,8 @@ const (
 	Restore = "restore"
 	// Downloads is the directory in which an update of a restore collects its new chunks.
 	Downloads = "downloads"
+	// Uploads is the directory in which a restore notes what it has put into remote storage.
+	Uploads = "uploads"
 )
 
 // ErrRestoreUnfinished means that a restore into the data directory was interrupted.
@@ -37,6 +39,8 @@ type RestoreState struct {
 	// Newest is the highest ID of a backup from which the logs may have batches. Later backups have
 	// higher IDs, even if the server's clock was set back.
 	Newest string `json:"newest"`
+	// HasUploaded is set if Uploads describes this backup, and remote storage has all its objects.
+	HasUploaded bool `json:"uploaded,omitempty"`
 }
 
 // ReadRestore returns the state of the restore in a data directory, or nil if there is none.
@@ -73,10 +77,10 @@ func (r *RestoreState) Write(fsys vfs.FS, dir string) error {
 	return fsys.WriteFileAtomic(fsys.PathJoin(dir, Restore), append(data, '\n'))
 }
 
-// RemoveRestore durably removes Downloads and Restore. No restore changes the directory afterwards.
+// RemoveRestore durably removes the entries of a restore. None changes the directory afterwards.
 func RemoveRestore(fsys vfs.FS, dir string) error {
 	err := errors.Join(fsys.RemoveAll(fsys.PathJoin(dir, Downloads)),
-		fsys.RemoveAll(fsys.PathJoin(dir, Restore)))
+		fsys.RemoveAll(fsys.PathJoin(dir, Uploads)), fsys.RemoveAll(fsys.PathJoin(dir, Restore)))
 	if err == nil {
 		err = fsys.SyncDir(dir)
 	}

@@ -96,6 +96,8 @@ type PurgedTopic struct {
 type SetConfigs struct {
 	ID  TopicID            `json:"id"`
 	Set map[string]*string `json:"set"`
+	// RemoteOwner may be set if the change turns tiering on.
+	RemoteOwner string `json:"remote_owner,omitempty"`
 }
 
 // SetDefaults changes the cluster-wide defaults of topic configs. A nil value restores the server's

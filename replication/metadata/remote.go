@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,7 +26,7 @@ func (c *RemoteConfig) HasLag() bool { return c.LagMs != 0 && c.LagBytes != 0 }
 
 // RemoteArea returns the prefix of a topic's objects. It is new whenever tiering is turned on.
 func RemoteArea(clusterID string, t *Topic) string {
-	return fmt.Sprintf("%s/%s-%d", clusterID, t.ID, t.RemoteGeneration)
+	return fmt.Sprintf("%s/%s-%d", cmp.Or(t.RemoteOwner, clusterID), t.ID, t.RemoteGeneration)
 }
 
 // EnablesRemote reports whether a value of remote.storage.enable means true.
@@ -105,6 +106,7 @@ func (m *Image) switchRemote(old, t *Topic) error {
 	}
 	m.retireArea(old)
 	t.RemoteGeneration++
+	t.RemoteOwner = ""
 	return nil
 }
 

@@ -225,6 +225,9 @@ func applyConfigs(m *Image, c SetConfigs) (*Image, Result, error) {
 	if err := next.switchRemote(old, &t); err != nil {
 		return m, Result{}, err
 	}
+	if c.RemoteOwner != "" && !old.Config.Remote.IsEnabled {
+		t.RemoteOwner = c.RemoteOwner
+	}
 	next.put(&t)
 	return next, Result{Topic: &t}, nil
 }

@@ -61,6 +61,10 @@ type Topic struct {
 	Restore *TopicRestore `json:"restore,omitempty"`
 	// RemoteGeneration counts how often tiering has been turned on or off.
 	RemoteGeneration int64 `json:"remote_generation,omitempty"`
+	// RemoteOwner takes the place of the cluster's ID in the area of a restored topic.
+	RemoteOwner string `json:"remote_owner,omitempty"`
+	// MayHaveTwin is set if another restore may have given the same IDs to its cluster and this topic.
+	MayHaveTwin bool `json:"may_have_twin,omitempty"`
 }
 
 // MaxTopicNameBytes is Kafka's limit on a topic name, which leaves room for a partition suffix in a

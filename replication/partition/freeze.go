@@ -124,6 +124,9 @@ func (p *Partition) Freeze() *Frozen {
 		return nil
 	}
 	f := &Frozen{Partition: p, epoch: p.LeaderEpoch(), ends: p.endsLocked(), Tier: p.tierState()}
+	if p.isStartInDoubt.Load() {
+		f.Tier = p.lostTier() // The backup must not pass for a complete one.
+	}
 	if f.ends == (raftgroup.Ends{}) {
 		return f
 	}
@@ -141,6 +144,11 @@ func (p *Partition) Freeze() *Frozen {
 		AbortedEnd:    p.aborted.Load().End(),
 		TxnStagedFrom: min(p.mu.producerState.TxnStaged.From(), p.resumeOffsetLocked()),
 	}
+	if f.HasRemoteRange() {
+		// This replica's index may lack transactions with remote records, so a restore must look for
+		// markers in the whole log.
+		at.AbortedEnd = end
+	}
 	if at.IDsFrom[progress.PartitionLog] != producers.NoIDs {
 		now := max(clock.ToMs(p.node.Clock.Now()), p.ids.Stats().LatestMs)
 		at.AppendTimes = slices.Clone(p.mu.appendTimes).Add(end, now, p.config.Load().DedupTTLMs)
@@ -148,6 +156,15 @@ func (p *Partition) Freeze() *Frozen {
 	f.Producers = producers.EncodeSnapshot(p.mu.producerState, at)
 	return f
 }
+
+// HasRemoteRange reports whether some visible records are only in remote storage.
+func (f *Frozen) HasRemoteRange() bool {
+	l := f.Logs[progress.PartitionLog]
+	return l != nil && f.Tier.Area != "" && f.Tier.Start < l.Start
+}
+
+// IsTierCurrent reports whether the partition still refers to the objects of Tier.
+func (f *Frozen) IsTierCurrent() bool { return f.Partition.tierState() == f.Tier }
 
 // BeginConfirm asks a quorum whether this node still leads. Partitions of one Raft group share the
 // request if all begin before any calls Confirm.

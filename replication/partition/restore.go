@@ -21,10 +21,10 @@ import (
 // snapshot. The partition is not open.
 
 // RestoredPosition returns the position with which a Raft group takes over a partition. snapshot is
-// the producer snapshot at the ends of the logs, and start is the log start offset.
-func RestoredPosition(snapshot []byte, start batch.Offset) raftgroup.Position {
+// the producer snapshot at the ends of the logs, and start is that of the local log.
+func RestoredPosition(snapshot []byte, start batch.Offset, remote bounds.Tier) raftgroup.Position {
 	at := producers.ResumeReplay(snapshot).Snapshot
-	b := bounds.Bounds{Start: start, AppendTimes: at.AppendTimes}
+	b := bounds.Bounds{Start: start, AppendTimes: at.AppendTimes, Tier: remote}
 	if at.TxnStagedFrom != staging.MaxOffset {
 		// The offset may be that of an open transaction. Repeating a propagation is harmless.
 		b.HasUnpropagated, b.UnpropagatedFrom = true, at.TxnStagedFrom
@@ -46,6 +46,10 @@ func RestoreAborted(
 	x, err := txnindex.Open(fsys, dir, old.Snapshot.AbortedEnd)
 	if err == nil && x.End() < end {
 		err = extendAborted(ctx, x, l, old, end)
+	}
+	if err == nil && x.End() < end && end == l.End() { // See Freeze. This saves a second scan.
+		x.Add(txnindex.Txn{Producer: batch.NoProducerID, First: end - 1, Marker: end - 1})
+		err = x.Save()
 	}
 	if err == nil && x.End() != end { // The records of the last aborted transaction have left the log.
 		x, err = txnindex.Open(fsys, dir, end)

@@ -102,13 +102,28 @@ type Log struct {
 	End   batch.Offset `json:"end"`
 	// GapsBelow is the offset below which compaction may have removed records.
 	GapsBelow batch.Offset `json:"gaps_below,omitempty"`
-	// Bytes is the size of the batches that end above Start.
+	// Bytes is the size of the batches that end above Start. With Remote, it may be too high.
 	Bytes int64 `json:"bytes"`
 	// Generation is set for a compacted log. It stays the same until the log is compacted again, or is
 	// read from another replica or process.
 	Generation string `json:"generation,omitempty"`
-	// Last identifies the batch that ends at End. It is zero if the log is empty.
-	Last BatchID `json:"last,omitzero"`
+	// Last identifies the batch that ends at End. It is zero if the broker's own log is empty.
+	Last   BatchID `json:"last,omitzero"`
+	Remote Remote  `json:"remote,omitzero"`
+	// LocalBytes is set with Remote. It is the size of the batches from Remote.End on.
+	LocalBytes int64 `json:"local_bytes,omitempty"`
+}
+
+// HasLast reports whether Last is known.
+func (l Log) HasLast() bool { return max(l.Start, l.Remote.End) < l.End }
+
+// Remote describes the first part of a log, which its broker has only in remote storage. It is zero
+// if there is no such part.
+type Remote struct {
+	// End is the start of the broker's own log.
+	End batch.Offset `json:"end"`
+	// Root names the manifest in remote storage. Equal names mean equal batches.
+	Root string `json:"root"`
 }
 
 // BatchID tells a batch from others that a different history has put at the same offset.

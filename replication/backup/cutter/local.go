@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 const (
@@ -157,6 +158,9 @@ func (l *localCuts) describe(f frozenPartition) (cut.Partition, error) {
 			continue
 		}
 		described, err := describeLog(frozen)
+		if err == nil && kind == int(progress.PartitionLog) && f.HasRemoteRange() {
+			described, err = withRemoteRange(described, frozen, f.Tier)
+		}
 		if err != nil {
 			return p, f.ReadError(err)
 		}

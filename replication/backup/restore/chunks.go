@@ -101,6 +101,13 @@ func (f *fetcher) advance(done, total int64) int64 {
 	return p.Done
 }
 
+// expect adds to the bytes that will be fetched.
+func (f *fetcher) expect(bytes int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.progress.Total += bytes
+}
+
 // read returns the verified content of a chunk. Only a read from the store ends with ctx.
 func (f *fetcher) read(ctx context.Context, c backup.Chunk, buf []byte) ([]byte, error) {
 	if f.isDownloaded(c) {
@@ -256,12 +263,13 @@ type manifestFile struct {
 	Summary    backup.Summary     `json:"summary"`
 	Metadata   []byte             `json:"metadata"`
 	Partitions []backup.Partition `json:"partitions"`
+	Defaults   map[string]string  `json:"topic_defaults,omitempty"`
 }
 
 // saveManifest adds the manifest to the downloads, which then suffice to finish the update.
 func (f *fetcher) saveManifest(ctx context.Context) error {
 	m := f.manifest
-	data, err := json.Marshal(manifestFile{m.Summary, m.Metadata, m.Partitions})
+	data, err := json.Marshal(manifestFile{m.Summary, m.Metadata, m.Partitions, m.TopicDefaults})
 	if err != nil {
 		return fmt.Errorf("encode the manifest: %w", err)
 	}
@@ -281,5 +289,7 @@ func savedManifest(ctx context.Context, downloads store.Store) (*backup.Manifest
 	if err := errors.Join(json.NewDecoder(file).Decode(&m), file.Close()); err != nil {
 		return nil, fmt.Errorf("read the manifest in %s: %w", downloads, err)
 	}
-	return &backup.Manifest{Summary: m.Summary, Metadata: m.Metadata, Partitions: m.Partitions}, nil
+	return &backup.Manifest{
+		Summary: m.Summary, Metadata: m.Metadata, Partitions: m.Partitions, TopicDefaults: m.Defaults,
+	}, nil
 }

@@ -23,9 +23,10 @@ import (
 
 // site runs brokers on an in-memory network in simulated time.
 type site struct {
-	t     *testing.T
-	peers map[int32]string
-	disks map[int32]*vfs.Crash
+	t      *testing.T
+	peers  map[int32]string
+	disks  map[int32]*vfs.Crash
+	bucket store.Store // may be nil
 
 	mu      sync.Mutex
 	brokers map[string]*broker // by peer address
@@ -61,7 +62,7 @@ func (s *site) nodes() []int32 { return slices.Sorted(maps.Keys(s.peers)) }
 func (s *site) restore(from store.Store, id string, nodes ...int32) (r *Result) {
 	for _, node := range nodes {
 		r = must(Run(s.t.Context(), from, Options{
-			FS: s.disks[node], DataDir: dataDir, BackupID: id, NodeID: node, Peers: s.peers,
+			FS: s.disks[node], DataDir: dataDir, BackupID: id, NodeID: node, Peers: s.peers, Remote: s.bucket,
 		}))
 		s.disks[node] = s.disks[node].Crash(0, nil)
 	}
@@ -102,6 +103,7 @@ func (s *site) launch(node int32) *broker {
 		b.m, b.err = replication.OpenContext(ctx, replication.Options{
 			Broker: b.Broker, NodeID: node, DataDir: dataDir, FS: s.disks[node], Clock: o.Clock, WheelSize: 512,
 			JournalBytes: 8 * 64 << 10, CompactionMapBytes: 1 << 20, OnFailure: func(err error) { b.failed <- err },
+			Remote: tiering(s.bucket),
 		})
 		if b.err == nil {
 			if b.err = b.AwaitReady(ctx); b.err == nil {

@@ -75,6 +75,9 @@ func followOnce(ctx context.Context, s store.Store, o *Options, last *Result) (*
 // cause is a change at the source or the store, and the standby keeps what it has.
 func isMisconfigured(err error) bool {
 	return slices.ContainsFunc(
-		[]error{ErrUnknownTopic, ErrOtherCluster, store.ErrDenied, backup.ErrNewerFormat, backup.ErrKey},
+		[]error{
+			ErrUnknownTopic, ErrOtherCluster, ErrRemoteInUse, store.ErrDenied, backup.ErrNewerFormat,
+			backup.ErrKey,
+		},
 		func(target error) bool { return errors.Is(err, target) })
 }

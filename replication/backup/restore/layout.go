@@ -28,6 +28,8 @@ type layout struct {
 	digest   string
 	replicas []*replica
 	notes    []string
+	// recovery changes when a forced recovery gives the source another history.
+	recovery metadata.DiskIncarnation
 }
 
 // replica is a partition that the data directory must have.
@@ -35,6 +37,10 @@ type replica struct {
 	*backup.Partition
 	meta   metadata.PartitionMeta
 	config *metadata.TopicConfig
+	// whole is the partition log of a tiered partition, or nil. Logs then has only the local part.
+	whole *backup.Log
+	// uploads describes the other part, once that is in remote storage.
+	uploads uploads
 
 	// steps has the plan for each log. The zero value writes the log into an empty directory.
 	steps [2]step
@@ -72,7 +78,8 @@ func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
 	} else {
 		placeOnNode(&c)
 	}
-	l := &layout{manifest: m}
+	l := &layout{manifest: m, recovery: source.RecoveryIncarnation()}
+	remoteNotes := detachFromSource(c.Topics, o)
 	if l.image, err = source.Restored(c); err != nil {
 		return nil, err
 	}
@@ -82,8 +89,12 @@ func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.Remote != nil {
+		encoded = fmt.Appendf(encoded, "%q", o.Remote)
+	}
 	sum := sha256.Sum256(fmt.Appendf(encoded, "%q %q", m.ClusterID, o.Name))
 	l.digest, l.notes = base64.RawURLEncoding.EncodeToString(sum[:16]), notesOn(source, l.image)
+	l.notes = append(l.notes, remoteNotes...)
 	return l, l.addReplicas(o.NodeID)
 }
 
@@ -189,7 +200,11 @@ func (l *layout) addReplicas(node int32) error {
 			return fmt.Errorf("the producer snapshot of partition %s in backup %s is corrupt, or does not "+
 				"match its logs; restore another backup", p.Name(), l.manifest.ID)
 		}
-		l.replicas = append(l.replicas, &replica{Partition: p, meta: meta, config: configs[t.ID]})
+		one := &replica{Partition: p, meta: meta, config: configs[t.ID]}
+		if t.Config.Remote.IsEnabled {
+			one.keepOnlyTail()
+		}
+		l.replicas = append(l.replicas, one)
 	}
 	return nil
 }
@@ -244,6 +259,9 @@ func (l *layout) result(state *datadir.RestoreState) *Result {
 	}
 	for _, p := range l.replicas {
 		r.Bytes += sizeOf(p.Logs[0].Chunks) + sizeOf(p.Logs[1].Chunks)
+		if p.whole != nil {
+			r.RemoteBytes += sizeOf(p.whole.Chunks) - sizeOf(p.Logs[0].Chunks)
+		}
 	}
 	return r
 }

@@ -19,11 +19,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup"
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 const dataDir = "/data"
@@ -52,7 +54,7 @@ func inBubble(t *testing.T, test func(*testing.T)) {
 
 // node is a single node in manual mode.
 type node struct {
-	hasLostData bool
+	hasLostData, isLocalOnly bool
 	*replication.Manager
 	t     *testing.T
 	fs    *vfs.Crash
@@ -60,12 +62,27 @@ type node struct {
 	logs  *observer.ObservedLogs
 }
 
-func tryNode(t *testing.T, fs *vfs.Crash, now time.Time) (n *node, err error) {
+func tryNode(t *testing.T, fs *vfs.Crash, now time.Time) (*node, error) {
+	return tryTieredNode(t, fs, now, nil)
+}
+
+// tiering returns the config for a bucket, which may be nil.
+func tiering(bucket store.Store) tier.Config {
+	if bucket == nil {
+		return tier.Config{}
+	}
+	return tier.Config{
+		Open: func(context.Context) (store.Store, error) { return bucket, nil }, DeleteDelay: time.Second,
+		Sizes: tier.Sizes{ObjectBytes: 9000, BlockBytes: 5000, PageObjects: 3},
+	}
+}
+
+func tryTieredNode(t *testing.T, fs *vfs.Crash, now time.Time, bucket store.Store) (n *node, err error) {
 	core, logs := observer.New(zap.WarnLevel)
 	n = &node{t: t, fs: fs, clock: clock.NewManual(now), logs: logs}
 	n.Manager, err = replication.Open(replication.Options{
 		DataDir: dataDir, FS: fs, Clock: n.clock, Manual: true, JournalBytes: 8 * 64 << 10, WheelSize: 512,
-		CompactionMapBytes: 1 << 20, Logger: zap.New(core),
+		CompactionMapBytes: 1 << 20, Logger: zap.New(core), Remote: tiering(bucket),
 	})
 	return n, err
 }
@@ -133,15 +150,18 @@ func (n *node) advance(d time.Duration) {
 	check(n.RunUntilIdle())
 }
 
-func (n *node) backUp(s store.Store) string {
+func (n *node) backUp(s store.Store) string { return must(n.tryBackUp(n.Cuts(), s)).ID }
+
+func (n *node) tryBackUp(from cut.Source, s store.Store) (*backup.Result, error) {
 	n.clock.Advance(time.Second)
-	return must(backup.Create(n.t.Context(), n.Cuts(), s, backup.CreateOptions{
+	return backup.Create(n.t.Context(), from, s, backup.CreateOptions{
 		Clock: n.clock, Workers: 1, ChunkBytes: 12000, Compression: backup.CompressAlways, AcceptRollback: n.hasLostData,
+		LocalOnly: n.isLocalOnly,
 		Wait: func(_ context.Context, d time.Duration) error {
 			n.advance(d)
 			return nil
 		},
-	})).ID
+	})
 }
 
 // visible returns what a read_committed consumer sees. Of a compacted topic it returns the last value
@@ -150,8 +170,11 @@ func visible(p *partition.Partition, isCompacted bool) (texts []string) {
 	data, state, err := p.Read(nil, partition.FetchRead{From: p.LogStart(), CurrentEpoch: -1, LastFetchedEpoch: -1})
 	check(err)
 	for from := state.LogStart; from < state.LastStable; {
-		data, state, err = p.Read(data[:0], partition.FetchRead{
-			From: from, MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1, ReadCommitted: true,
+		err = tier.Await(context.Background(), func() (err error) {
+			data, state, err = p.Read(data[:0], partition.FetchRead{
+				From: from, MaxBytes: 1 << 20, MinOne: true, CurrentEpoch: -1, LastFetchedEpoch: -1, ReadCommitted: true,
+			})
+			return err
 		})
 		if check(err); len(data) == 0 {
 			break
@@ -200,9 +223,9 @@ func (n *node) contents() string {
 }
 
 // future starts a node on a copy of a disk, and returns its contents once all records are due.
-func future(t *testing.T, fs *vfs.Crash, now time.Time) string {
+func future(t *testing.T, fs *vfs.Crash, now time.Time, bucket store.Store) string {
 	t.Helper()
-	n := must(tryNode(t, fs.CrashClone(0, nil), now))
+	n := must(tryTieredNode(t, fs.CrashClone(0, nil), now, bucket))
 	defer n.Close()
 	if n.Image().Restore() != nil {
 		if warnings := n.logs.FilterMessageSnippet("rebuilding").All(); len(warnings) > 0 {
@@ -219,6 +242,7 @@ type history struct {
 	*node
 	rng     *rand.Rand
 	store   store.Store
+	bucket  store.Store // the remote storage of the node and of its restores, or nil
 	objects *vfs.Faulty
 	backups []snapshot
 	serial  int
@@ -231,8 +255,12 @@ type snapshot struct {
 	at         time.Time
 }
 
-func newHistory(t *testing.T, seed uint64) *history {
-	h := &history{node: must(tryNode(t, vfs.NewCrash(seed), began)), rng: rand.New(rand.NewPCG(seed, 1))}
+func newHistory(t *testing.T, seed uint64) *history { return newHistoryWith(t, seed, nil) }
+
+func newHistoryWith(t *testing.T, seed uint64, bucket store.Store) *history {
+	h := &history{
+		node: must(tryTieredNode(t, vfs.NewCrash(seed), began, bucket)), rng: rand.New(rand.NewPCG(seed, 1)), bucket: bucket,
+	}
 	t.Cleanup(func() { check(h.Close()) })
 	h.objects = vfs.NewFaulty(vfs.NewCrash(1))
 	h.store = store.NewDir(h.objects, "/backups")
@@ -283,21 +311,22 @@ func (h *history) step() {
 func (h *history) grow(steps int) snapshot {
 	for range steps {
 		h.step()
+		h.upload()
 	}
 	s := snapshot{id: h.backUp(h.store), at: h.clock.Now()}
-	s.future = future(h.t, h.fs, s.at)
+	s.future = future(h.t, h.fs, s.at, h.bucket)
 	h.backups = append(h.backups, s)
 	return s
 }
 
 func (h *history) restore(fs vfs.FS, id string) (*Result, error) {
-	return Run(h.t.Context(), h.store, Options{FS: fs, DataDir: dataDir, BackupID: id, Workers: 1})
+	return Run(h.t.Context(), h.store, Options{FS: fs, DataDir: dataDir, BackupID: id, Workers: 1, Remote: h.bucket})
 }
 
 // want checks that a disk has exactly the given backup.
 func (h *history) want(fs *vfs.Crash, s snapshot) {
 	h.t.Helper()
-	if got := future(h.t, fs, s.at); got != s.future {
+	if got := future(h.t, fs, s.at, h.bucket); got != s.future {
 		short := strings.NewReplacer(strings.Repeat("0", 1996), "")
 		h.t.Fatalf("backup %s is restored as\n%s\nwant\n%s", s.id, short.Replace(got), short.Replace(s.future))
 	}

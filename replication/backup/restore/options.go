@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
@@ -27,6 +28,8 @@ var (
 	ErrOlderBackup = errors.New("the newest backup is older than the data directory")
 	// ErrPartial means that the backup lacks a partition that the restore needs.
 	ErrPartial = errors.New("the backup is partial")
+	// ErrRemoteInUse means that another restore has the same place in remote storage.
+	ErrRemoteInUse = errors.New("another restore uses the same part of the remote storage")
 	// ErrNoSpace means that the directory's file system is too small for the restore.
 	ErrNoSpace = errors.New("not enough free disk space")
 )
@@ -56,6 +59,9 @@ type Options struct {
 	Peers map[int32]string
 	// Name distinguishes clusters that are restored from the same backup with the same peers.
 	Name string
+	// Remote is the remote storage of the new server. It gets the records that the source had only in
+	// its own. If it is nil, all records go to DataDir, and tiering is turned off.
+	Remote store.Store
 	// Workers is the number of chunks that are fetched, and held in memory, at once; default 8. With
 	// 1, everything happens on the caller's goroutine.
 	Workers int
@@ -102,6 +108,8 @@ type Result struct {
 	// Partitions and Bytes describe the share of this data directory.
 	Partitions int
 	Bytes      int64
+	// RemoteBytes is the size of the further batches of those partitions in remote storage.
+	RemoteBytes int64
 	// FetchedBytes is the size of the chunks that this run has read from the store.
 	FetchedBytes int64
 	// IsUpdate is set if the directory had an earlier restore, and IsUnchanged if that was this one.

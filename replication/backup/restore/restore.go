@@ -74,6 +74,8 @@ type run struct {
 	isClean bool
 	// isOlder is set if the logs may have batches from a later backup.
 	isOlder bool
+	// remote is nil until the remote storage has all that the backup needs.
+	remote *remoteArea
 }
 
 func (r *run) path(names ...string) string {
@@ -142,8 +144,8 @@ func (r *run) inspect(onlyForward bool) (_ *Result, err error) {
 	return nil, nil
 }
 
-// prepareUpdate plans the changes to an earlier restore. If that is complete, it also downloads all
-// that the changes need.
+// prepareUpdate plans the changes to an earlier restore. If that is complete, it also uploads and
+// downloads all that the changes need.
 func (r *run) prepareUpdate(ctx context.Context) error {
 	if err := r.chunks.findDownloads(ctx); err != nil {
 		return err
@@ -152,6 +154,9 @@ func (r *run) prepareUpdate(ctx context.Context) error {
 		return err
 	}
 	if err := r.checkResources(ctx); err != nil || !r.isClean {
+		return err
+	}
+	if err := r.upload(ctx); err != nil {
 		return err
 	}
 	err := r.eachReplica(ctx, func(ctx context.Context, p *replica) error {
@@ -216,7 +221,7 @@ func (r *run) write(ctx context.Context) (*Result, error) {
 	m, fsys, dir := r.manifest, r.o.FS, r.o.DataDir
 	state := &datadir.RestoreState{
 		Backup: m.ID, Source: m.ClusterID, ClusterID: r.digest, Node: r.o.NodeID, Digest: r.digest,
-		Newest: m.ID, TakenAt: m.TakenAt,
+		Newest: m.ID, TakenAt: m.TakenAt, HasUploaded: r.remote != nil || r.hadUploaded(),
 	}
 	if !r.image.IsCluster() {
 		state.ClusterID = cluster.NewClusterID()
@@ -227,9 +232,11 @@ func (r *run) write(ctx context.Context) (*Result, error) {
 	for _, step := range []func() error{
 		ctx.Err,
 		func() error { return state.Write(fsys, dir) },
+		func() error { return r.upload(ctx) },
 		r.removeUnwanted,
 		r.makePartitionDirs,
 		func() error { return r.eachReplica(r.writing(ctx), r.writeNamedPartition) },
+		r.writeTierStates,
 		func() error { return r.writeMetadata(state.ClusterID) },
 		func() error { return fsys.SyncDir(dir) },
 		func() error {
@@ -244,6 +251,10 @@ func (r *run) write(ctx context.Context) (*Result, error) {
 	}
 	result := r.result(state)
 	result.IsUpdate, result.FetchedBytes = r.before != nil, r.chunks.advance(0, 0)
+	if err := r.collect(ctx); err != nil {
+		result.Notes = append(result.Notes, fmt.Sprintf("Objects of earlier backups stay in remote "+
+			"storage for now (%v).", err))
+	}
 	return result, nil
 }
 

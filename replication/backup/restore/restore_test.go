@@ -224,7 +224,7 @@ func TestChosenTopics(t *testing.T) {
 		!strings.Contains(fmt.Sprint(r.Notes), "dlq.plain") {
 		t.Errorf("the result is %+v", r)
 	}
-	for line := range strings.Lines(future(t, disk, s.at)) {
+	for line := range strings.Lines(future(t, disk, s.at, nil)) {
 		if !strings.Contains(s.future, line) {
 			t.Errorf("the source does not have %s", line)
 		}

@@ -217,7 +217,7 @@ func (r *run) writeMetadata(clusterID string) error {
 			disk.Positions[p.meta.Group] = map[raftgroup.PartitionID]raftgroup.Position{}
 		}
 		disk.Positions[p.meta.Group][raftgroup.PartitionID(p.meta.Number)] = partition.RestoredPosition(
-			p.Producers, p.Logs[progress.PartitionLog].Start)
+			p.Producers, p.Logs[progress.PartitionLog].Start, p.uploads.State)
 	}
 	return disk.Write()
 }

@@ -96,6 +96,8 @@ func (c *command) newCreate() *cobra.Command {
 		"how long to wait without progress, as for a starting server or a partition's leader")
 	flags.StringArrayVar(&excluded, "exclude-topic", nil,
 		"leave out this `topic`, in whose name * stands for any characters; may be repeated")
+	flags.BoolVar(&o.LocalOnly, "local-only", false,
+		"leave out the records that tiered topics have only in remote storage")
 	flags.VarP(flagvalue.OneOf(&compression, "auto", "zstd", "none"), "compression", "z",
 		"auto is zstd, except for a cluster below feature level 4")
 	flags.Var(flagvalue.Duration(&o.CheckWithin, time.Second, math.MaxInt64), "check-within",
@@ -192,6 +194,9 @@ func (c *command) printCreated(
 	}
 	if len(r.Excluded) > 0 {
 		contents += "; left out " + count(len(r.Excluded), "topic")
+	}
+	if r.IsLocalOnly() {
+		contents += "; left out the remote records of " + count(r.LocalOnlyPartitions, "partition")
 	}
 	return c.Printer(cmd).Result(
 		created{

@@ -19,7 +19,7 @@ const listHelp = `List the backups in a location, oldest first.
 
 SIZE is the data that a restore writes. Backups share most of it, and NEW is what the previous backup
 did not have. STORED is SIZE after compression. The counts include the internal topics. NOTES marks
-the partial, encrypted and pinned backups. This command does not check the data.
+the partial, local-only, encrypted and pinned backups. This command does not check the data.
 The exit code is 1 if the description of a backup is damaged.`
 
 // listed is a backup in JSON output.
@@ -98,6 +98,9 @@ func notesOf(b backup.Summary) string {
 	var notes []string
 	if b.IsPartial() {
 		notes = append(notes, "partial")
+	}
+	if b.IsLocalOnly() {
+		notes = append(notes, "local-only")
 	}
 	if b.KeyID != "" {
 		notes = append(notes, "encrypted")

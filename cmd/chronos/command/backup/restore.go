@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -32,6 +33,9 @@ for each broker, with its --node-id and the same --backup, --peers, --topic and 
 With --follow, the command keeps the directory at the newest backup, for a standby site. Add
 --http-addr to monitor it.
 
+For tiered topics, give the --remote-storage of the new server. Their older records then go there.
+Without it, all records go to the directory, and tiering is turned off.
+
 ` + locationHelp
 
 // restoration holds the command line of chronos restore.
@@ -42,6 +46,7 @@ type restoration struct {
 	nodeID        int64
 	cluster       config.Cluster
 	topics        []string
+	remoteStorage string
 	follows       bool
 	skipIfStarted bool
 }
@@ -89,6 +94,8 @@ func (r *restoration) register(flags *pflag.FlagSet) {
 		"all brokers of the new cluster, as 1@host:9093,2@host:9093,3@host:9093")
 	flags.Var(flagvalue.Text(&r.o.Name, "name"), "name",
 		"a name that distinguishes two clusters with the same backup and --peers")
+	flags.Var(flagvalue.Optional(flagvalue.Text(&r.remoteStorage, "LOCATION")), "remote-storage",
+		"the remote storage of the new server, for the older records of tiered topics")
 	flags.BoolVar(&r.follows, "follow", false, "keep running, and restore each new backup")
 	r.followFlags.register(flags)
 	flags.BoolVar(&r.skipIfStarted, "skip-if-started", false,
@@ -153,7 +160,7 @@ func (r *restoration) check(cmd *cobra.Command, args []string) (err error) {
 	case len(r.o.Peers) > 0 && r.o.Peers[r.o.NodeID] == "":
 		return usage.Errorf("--peers does not list --node-id %d; correct one of them", r.nodeID)
 	}
-	return checkApart(args[0], r.o.DataDir)
+	return cmp.Or(checkApart(args[0], r.o.DataDir), r.checkRemote(args[0]))
 }
 
 func (r *restoration) run(cmd *cobra.Command, location string) error {
@@ -165,6 +172,9 @@ func (r *restoration) run(cmd *cobra.Command, location string) error {
 		return err
 	}
 	s, err := openStore(cmd.Context(), r.clock, location, r.s3)
+	if err == nil {
+		err = r.openRemote(cmd.Context())
+	}
 	if err != nil {
 		return err
 	}

@@ -29,6 +29,7 @@ type restored struct {
 	IsUnchanged  bool           `json:"unchanged"`
 	Notes        []string       `json:"notes,omitempty"`
 	ServeCommand string         `json:"serve_command"`
+	RemoteBytes  int64          `json:"remote_bytes,omitempty"`
 }
 
 // skipped is the JSON output for a directory on which a server has run.
@@ -40,7 +41,7 @@ type skipped struct {
 func (r *restoration) restoredOf(result *restore.Result) restored {
 	return restored{
 		result.Backup, r.o.DataDir, result.ClusterID, result.Topics, result.Partitions, result.Bytes,
-		result.FetchedBytes, result.IsUnchanged, result.Notes, serveCommand(r.o),
+		result.FetchedBytes, result.IsUnchanged, result.Notes, serveCommand(r.o), result.RemoteBytes,
 	}
 }
 
@@ -67,6 +68,9 @@ func (r *restoration) printRestored(
 		fmt.Sprintf("fetched %s in %s; the data is as of %s, %s ago",
 			flagvalue.RoundedSize(result.FetchedBytes), roughly(took), output.Timestamp(b.TakenAt),
 			ageOf(b, p.Now)),
+	}
+	if result.RemoteBytes > 0 {
+		lines[0] += ", and " + flagvalue.RoundedSize(result.RemoteBytes) + " in remote storage"
 	}
 	for _, note := range result.Notes {
 		lines = append(lines, "note: "+output.Graphic(note))
@@ -103,6 +107,9 @@ func takeoverAdvice(o restore.Options) string {
 // serveCommand returns the command line that starts a server on a restored directory.
 func serveCommand(o restore.Options) string {
 	line := "chronos serve --data-dir " + shellWord(o.DataDir)
+	if o.Remote != nil {
+		line += " --remote-storage " + shellWord(o.Remote.String())
+	}
 	if len(o.Peers) > 0 || int64(o.NodeID) != config.Default().NodeID {
 		line += fmt.Sprintf(" --node-id %d", o.NodeID)
 	}

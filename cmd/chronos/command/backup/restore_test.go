@@ -131,3 +131,11 @@ func TestRestoreMistakes(t *testing.T) {
 		t.Error("a mistake has left files:", entries, err)
 	}
 }
+
+func TestRestoreChecksTheRemoteStorage(t *testing.T) {
+	dir := t.TempDir()
+	line := "restore " + dir + "/backups --data-dir " + dir + "/data --remote-storage "
+	expect(t, line+dir+"/data/remote", 2, "--remote-storage is in --data-dir")
+	expect(t, line+dir+"/backups", 2, "--remote-storage is in LOCATION")
+	expect(t, line+"s3://", 2, "--remote-storage: ")
+}

@@ -113,6 +113,10 @@ func intactLine(b backup.Summary) string {
 		return fmt.Sprintf("backup %s is intact, but partial: it lacks %s", b.ID,
 			count(b.MissingPartitions, "partition"))
 	}
+	if b.IsLocalOnly() {
+		return fmt.Sprintf("backup %s is intact, but lacks the remote records of %s", b.ID,
+			count(b.LocalOnlyPartitions, "partition"))
+	}
 	return fmt.Sprintf("backup %s is intact", b.ID)
 }
 

@@ -3332,8 +3332,14 @@ components:
               gaps_below: { type: integer, description: Compaction may have removed records below this offset }
               bytes: { type: integer }
               generation: { type: string, description: Changes whenever a compacted log is rewritten }
+              remote:
+                description: Present if the records from start up to this end are only in remote storage; bytes may then be too high
+                type: object
+                required: [end, root]
+                properties: { end: { type: integer }, root: { type: string } }
+              local_bytes: { type: integer, description: "With remote, the size of the other records" }
               last:
-                description: The batch that ends at end
+                description: The batch that ends at end, unless it is only in remote storage
                 type: object
                 required: [epoch, crc]
                 properties: { epoch: { type: integer }, crc: { type: integer } }

@@ -165,6 +165,39 @@ func TestDownloadContinuesAfterABreak(t *testing.T) {
 	wantError(t, err, "replaced while it was being read")
 }
 
+func TestGetRange(t *testing.T) {
+	m, s := openMock(t)
+	m.set("a", "abcdefgh")
+	want := func(at int64, n int, text string, script ...http.HandlerFunc) {
+		t.Helper()
+		m.play(script...)
+		if got, err := s.GetRange(t.Context(), "a", at, n); err != nil || string(got) != text {
+			t.Errorf("%d bytes from byte %d are %q (%v), want %q", n, at, got, err, text)
+		}
+	}
+	ignoreRange := func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Del("Range")
+		m.serve(w, r)
+	}
+	want(0, 1, "a")
+	want(6, 5, "gh")
+	want(8, 1, "")
+	want(2, 3, "cde", m.breakOff(1), m.breakOff(0), refuse(503, "SlowDown"))
+	want(0, 2, "ab", ignoreRange)
+
+	m.play(slices.Repeat([]http.HandlerFunc{ignoreRange}, attemptsMax)...)
+	_, err := s.GetRange(t.Context(), "a", 2, 3)
+	wantError(t, err, "from a given byte")
+	m.play(slices.Repeat([]http.HandlerFunc{m.breakOff(1)}, attemptsMax)...)
+	if got, err := s.GetRange(t.Context(), "a", 2, 3); err == nil {
+		t.Errorf("a network failure looks like the short object %q", got)
+	}
+	m.play()
+	if _, err := s.GetRange(t.Context(), "b", 0, 1); !errors.Is(err, store.ErrNotFound) {
+		t.Errorf("a missing object gives %v", err)
+	}
+}
+
 func TestListIsCompleteOrFails(t *testing.T) {
 	m, s := openMock(t)
 	want := []string{"a", "b", "c", "d/e", "f", "g"}

@@ -46,12 +46,18 @@ type node struct {
 
 func startNode(t *testing.T) *node {
 	t.Helper()
+	return startNodeIn(t, t.TempDir(), "")
+}
+
+func startNodeIn(t *testing.T, dataDir, remoteStorage string) *node {
+	t.Helper()
 	kafka, kafkaErr := net.Listen("tcp", "127.0.0.1:0")
 	web, webErr := net.Listen("tcp", "127.0.0.1:0")
 	n := &node{T: t}
 	n.must(errors.Join(kafkaErr, webErr))
 	o := server.Options{Config: config.Default(), KafkaListener: kafka, HTTPListener: web}
-	o.Config.DataDir, o.Config.JournalBytes, o.Config.RetentionCheck = t.TempDir(), 16<<20, 20*time.Millisecond
+	o.Config.DataDir, o.Config.JournalBytes, o.Config.RetentionCheck = dataDir, 16<<20, 20*time.Millisecond
+	o.Config.Remote.Location = remoteStorage
 	s, err := server.Start(t.Context(), o)
 	n.must(err)
 	t.Cleanup(func() { n.must(s.Close()) })
@@ -93,7 +99,10 @@ func (n *node) run(line string) string {
 	root, c, out := &cobra.Command{Use: "chronos", SilenceUsage: true}, clock.Real(), new(bytes.Buffer)
 	root.AddCommand(backupcommand.New(c), backupcommand.NewRestore(c), commands.NewTopic(c), commands.NewConsume(c),
 		commands.NewShare(c), schedule.New(c), commands.NewQueue(c))
-	root.SetArgs(append(strings.Fields(line), "--bootstrap", n.kafka))
+	if !strings.Contains(line, "--data-dir") {
+		line += " --bootstrap " + n.kafka
+	}
+	root.SetArgs(strings.Fields(line))
 	root.SetOut(out)
 	root.SetErr(out)
 	ctx, cancel := context.WithTimeout(n.Context(), patience) // An open transaction blocks a consumer.

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const (
@@ -80,6 +81,11 @@ func (s *source) restore(ctx context.Context, from store.Store, o Options) (*Res
 	}
 	if err := begin(); err != nil || r.IsUnchanged { // Most refusals need no data from the backup.
 		return r, err
+	}
+	if name := metadata.ConfigRemoteStorageEnable; s.topic.Config.Remote.IsEnabled &&
+		!metadata.EnablesRemote(r.Configs[name]) {
+		r.Notes = append(r.Notes, "The server has no remote storage, so the topic is not tiered, and "+
+			"keeps all its records on the disks.")
 	}
 	partitions, positions, err := s.read(ctx, from, &o, r)
 	if err != nil {
