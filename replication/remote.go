@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,7 @@ func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
 	defer cancel()
 	err := m.requireLevel(metadata.TierLevel)
 	if err == nil {
-		err = m.remote.Probe(ctx, m.ClusterID(), usesRemote(m.Image()), func(token string) error {
+		err = m.remote.Probe(ctx, m.ClusterID(), usedArea(m.Image()), func(token string) error {
 			return m.probeOthers(ctx, token)
 		})
 	}
@@ -97,13 +98,14 @@ func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
 	return nil
 }
 
-func usesRemote(image *metadata.Image) bool {
+// usedArea returns an area that may have objects, or "".
+func usedArea(image *metadata.Image) string {
 	for t := range image.EachTopic() {
 		if t.Config.Remote.IsEnabled {
-			return true
+			return metadata.RemoteArea(image.ClusterID(), t)
 		}
 	}
-	return len(image.RetiredAreas()) > 0
+	return cmp.Or(image.RetiredAreas()...)
 }
 
 func (m *Manager) probeOthers(ctx context.Context, token string) error {

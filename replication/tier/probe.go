@@ -37,17 +37,19 @@ func checkShared(ctx context.Context, s store.Store, key string) error {
 }
 
 // Probe checks the store before a topic starts to use it. askOthers must have every other broker
-// call AnswerProbe with the token. isInUse says that the cluster has objects, so that a store
-// without the marker is the wrong one.
+// call AnswerProbe with the token. usedArea is empty, or an area in which the cluster has objects.
+// A store without its marker is the wrong one. After a restore, that is not the cluster's marker.
 func (s *Service) Probe(
-	ctx context.Context, clusterID string, isInUse bool, askOthers func(token string) error,
+	ctx context.Context, clusterID, usedArea string, askOthers func(token string) error,
 ) error {
 	return s.withProbe(ctx, clusterID, func(f Folder, token string) error {
 		if err := askOthers(token); err != nil {
 			return err
 		}
-		if isInUse {
-			return checkMarker(ctx, f)
+		if usedArea != "" {
+			if err := checkMarker(ctx, Folder{f.Store, usedArea + "/"}); err != nil {
+				return err
+			}
 		}
 		return PutMarker(ctx, f.Store, clusterID)
 	})

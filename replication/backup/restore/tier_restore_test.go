@@ -63,6 +63,7 @@ func TestTieredRestoresBesideTheirSource(t *testing.T) {
 	n := must(tryTieredNode(t, disk, s.at, bucket))
 	defer n.Close()
 	must(n.FinishRestore(t.Context(), replication.FinishOptions{}))
+	n.create("new", 1, "remote.storage.enable=true")
 	n.spill(20)
 	n.collect()
 	if got := len(visible(n.first(), false)); got != 60 || n.first().LocalStart() <= 40 {
