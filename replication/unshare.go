@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // UnshareOptions configure Unshare. All fields are required.
@@ -32,7 +33,7 @@ type UnshareOptions struct {
 
 // Unshare gives the data directory of a stopped node the format that has no shared files. It can
 // be repeated after any interruption, and a server can open the directory at every step. It copies
-// nothing if a segment with shared bytes is corrupt.
+// nothing if a segment with shared bytes is corrupt, or if a topic is tiered.
 func Unshare(ctx context.Context, o UnshareOptions) (wasShared bool, err error) {
 	if err := log.InspectFormat(o.FS, o.DataDir); err != nil {
 		return false, err
@@ -48,6 +49,13 @@ func Unshare(ctx context.Context, o UnshareOptions) (wasShared bool, err error) 
 	if err := emptyJournal(o); err != nil {
 		return true, err
 	}
+	image, err := metadata.Inspect(o.FS, o.FS.PathJoin(o.DataDir, datadir.Metadata))
+	if err == nil {
+		err = image.CheckUntiered()
+	}
+	if err != nil {
+		return true, err
+	}
 	u, err := checkShared(ctx, o)
 	if err == nil {
 		err = u.Run(ctx)
@@ -56,7 +64,30 @@ func Unshare(ctx context.Context, o UnshareOptions) (wasShared bool, err error) 
 		return true, err
 	}
 	_, err = o.FS.Stat(o.FS.PathJoin(o.DataDir, datadir.Broker))
-	return true, log.LowerFormat(o.FS, o.DataDir, !errors.Is(err, fs.ErrNotExist))
+	isBroker := !errors.Is(err, fs.ErrNotExist)
+	if !isBroker { // The feature level keeps an older version away from a broker.
+		if err := forgetTiers(o, u.Logs); err != nil {
+			return true, err
+		}
+	}
+	return true, log.LowerFormat(o.FS, o.DataDir, isBroker)
+}
+
+// forgetTiers removes the traces of tiering that was turned off. An older version drops the topics'
+// generations, so a partition's outdated state could pass as current after the next upgrade.
+func forgetTiers(o UnshareOptions, partitionDirs []string) error {
+	for _, dir := range partitionDirs {
+		err := o.FS.Remove(o.FS.PathJoin(dir, datadir.Tier))
+		if err == nil {
+			err = o.FS.SyncDir(dir)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return metadata.Condense(metadata.StoreOptions{
+		FS: o.FS, Dir: o.FS.PathJoin(o.DataDir, datadir.Metadata), Clock: o.Clock, Logger: zap.NewNop(),
+	})
 }
 
 // emptyJournal replays the commit journal as a start does, and removes its files. After a crash,

@@ -66,6 +66,7 @@ func VerifyPartition(dir string, o PartitionVerifyOptions) (sums []log.VerifySum
 	}
 	v.checkDelivered(sums)
 	v.checkTxnIndex()
+	v.checkTier(sums[0])
 	return sums, nil
 }
 

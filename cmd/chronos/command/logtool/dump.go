@@ -29,6 +29,7 @@ PATH is one of:
   - a shared file (*.shared), or the map of a segment's bytes in such files (*.extents)
   - a recovery-point, leader-epochs or compaction file
   - a producer snapshot (producers) or a metadata snapshot
+  - a tiered partition's record of its remote objects (remote)
   - a commit journal file, or journal entries saved for a later replay (unreplayed)
   - in a cluster, the files broker and metadata/applied, or a Raft log in groups
   - a directory with such files: a partition, its staging log, metadata, the journal, or a whole
@@ -264,6 +265,8 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 		return (*dumper).unreplayed
 	case name == datadir.ProducerSnapshot:
 		return (*dumper).producers
+	case name == datadir.Tier:
+		return (*dumper).tier
 	case name == txnindex.Name:
 		return (*dumper).txnIndex
 	case name == datadir.Broker:

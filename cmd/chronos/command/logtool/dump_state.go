@@ -16,6 +16,16 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
 
+// tier dumps a single node's record of a partition's remote objects.
+func (d *dumper) tier(path string) error {
+	s, err := datadir.ReadTier(d.fs, d.fs.PathDir(path))
+	if err != nil {
+		return d.reportCorrupt(path, err)
+	}
+	return d.header("remote", path, kv("area", s.Area), kv("start", s.Start), kv("end", s.End),
+		kv("bytes", s.Bytes), kv("manifest", s.Root))
+}
+
 // producers dumps a producer snapshot.
 func (d *dumper) producers(path string) error {
 	s, err := inspect.Producers(d.fs, path)

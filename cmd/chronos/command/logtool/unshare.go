@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -18,7 +19,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const logUnshareHelp = `Convert the data directory of a stopped server to the format of version 0.3.0.
@@ -26,6 +29,7 @@ const logUnshareHelp = `Convert the data directory of a stopped server to the fo
 A busy server writes the records of many partitions to shared files, which raises the data format
 to 6. This command checks those records, copies them into their segments, removes the shared files,
 and lowers the format to 4, or to 5 for a broker. It copies nothing if records are corrupt or lost.
+Tiered storage raises the format too, and must first be turned off for every topic.
 
 The command removes the shared files as it goes, so it needs free space for only one of them. You
 can interrupt it and run it again. Run it as the user who owns the directory.`
@@ -76,8 +80,19 @@ func unshare(ctx context.Context, dataDir string, out, progress io.Writer) error
 		return err
 	case wasShared:
 		_, err = fmt.Fprintf(out, "%s has no shared files, and its format is lowered\n", dataDir)
+		err = errors.Join(err, printRetiredAreas(fsys, dataDir, out))
 	default:
 		_, err = fmt.Fprintf(out, "%s has no shared files; there is nothing to do\n", dataDir)
 	}
+	return err
+}
+
+func printRetiredAreas(fsys vfs.FS, dataDir string, out io.Writer) error {
+	image, err := metadata.Inspect(fsys, filepath.Join(dataDir, datadir.Metadata))
+	if err != nil || len(image.RetiredAreas()) == 0 {
+		return err
+	}
+	_, err = fmt.Fprintf(out, "version 0.3.0 does not clean up remote storage; delete these unused "+
+		"prefixes there:\n  %s/\n", strings.Join(image.RetiredAreas(), "/\n  "))
 	return err
 }

@@ -30,7 +30,7 @@ indexes, the leader epochs and the recovery-point file with the batches. For eac
 compares the scheduling decisions in the staging log, the deliveries and the producer snapshot with
 both logs. It also checks the metadata, the commit journal and its references to segments, the
 checksums of the schedule index and, in a cluster, the Raft logs. Batches in shared files are
-checked as part of their segments.
+checked as part of their segments. Of a tiered partition, only the local files are checked.
 
 The command changes nothing. It prints each finding with its file, byte position and severity, and
 exits with code 1 if it finds corruption. The severities are:
