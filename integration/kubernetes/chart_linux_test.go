@@ -129,6 +129,9 @@ func TestBadValuesAreRefused(t *testing.T) {
 		{"a", "backup.enabled=true", `backup.location is ""`},
 		{"a", "backup.enabled=true,backup.location=/backups2", "a directory below /backups"},
 		{"a", "backup.enabled=true,backup.location=/backups/a", "needs a volume"},
+		{"a", "remoteStorage.location=/data/cold", "a directory below /remote"},
+		{"a", "remoteStorage.location=/remote", "name a ReadWriteMany claim"},
+		{"a", "remoteStorage.location=s3://b,config.remote-storage=x", "controls the flag --remote-storage"},
 		{"a", "backup.keep=3", "keep"},
 		{"a", "restore.location=s3://b/a", "restore.backup is required"},
 		{"a", "updateStrategy.rollingUpdate.maxUnavailable=2", "or set it to 1"},
@@ -159,9 +162,26 @@ func TestConfigBecomesFlags(t *testing.T) {
 		`"--auto-create-topics=false"`, `"--max-request-bytes=10000000"`,
 		`"--topic-defaults=retention.ms=86400000 cleanup.policy=compact,delete"`,
 		"advertised-listeners: external=broker-11.example.com:443",
+		`"--remote-storage=s3://example-records/second"`, `"--s3-endpoint=https://storage.example"`, `"--s3-sse=AES256"`,
+		`envFrom: [{"secretRef":{"name":"record-keys"}}]`, "value: /secrets/remote-ca/ca.crt", `"secretName":"8"`,
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the manifests lack %s", want)
+		}
+	}
+}
+
+// A restore without the store would turn tiering off, and put all records on the brokers' volumes.
+func TestARestoreGetsTheRemoteStorage(t *testing.T) {
+	t.Parallel()
+	need(t, "helm")
+	out, err := home(t.TempDir()).run("helm", "template", absolute(t, chart), "-f", absolute(t, "testdata/trial.yaml"))
+	must(t, err)
+	for text, want := range map[string]int{
+		"--remote-storage=/remote/trial": 2, `"mountPath":"/remote"`: 2, `"claimName":"records"`: 1,
+	} {
+		if got := strings.Count(out, text); got != want {
+			t.Errorf("the manifests have %s %d times, want %d", text, got, want)
 		}
 	}
 }

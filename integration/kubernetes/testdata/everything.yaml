@@ -38,3 +38,9 @@ backupStorage:
   serviceAccountName: s3-role
   env: [{name: AWS_REGION, value: eu-west-1}]
   caSecret: "7"
+remoteStorage:
+  location: s3://example-records/second
+  credentialsSecret: record-keys
+  endpoint: https://storage.example
+  sse: AES256
+  caSecret: "8"

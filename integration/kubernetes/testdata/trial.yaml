@@ -7,3 +7,4 @@ serviceMonitor: {enabled: true}
 backup: {enabled: true, location: /backups/second}
 restore: {location: /backups/first, backup: "1"}
 backupStorage: {claimName: backups}
+remoteStorage: {location: /remote/trial, claimName: records}

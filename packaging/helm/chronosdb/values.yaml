@@ -39,6 +39,18 @@ storage:
   size: 20Gi
   className: "" # the default is the default storage class
 
+# The store of tiered topics. For a role instead of the Secret, set serviceAccountName below.
+remoteStorage:
+  location: "" # s3://bucket/prefix, or a directory below /remote with claimName
+  credentialsSecret: "" # its keys become variables: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  endpoint: "" # the URL of storage other than Amazon's
+  region: ""
+  addressing: "" # the style of the bucket's address: auto, path or virtual
+  sse: "" # server-side encryption: AES256, aws:kms or aws:kms:dsse
+  sseKmsKey: ""
+  caSecret: "" # ca.crt, for an endpoint whose certificate is from a private CA
+  claimName: "" # an existing ReadWriteMany PersistentVolumeClaim, which is mounted at /remote
+
 resources:
   requests:
     cpu: "1"

@@ -16,6 +16,8 @@
 {{- if ne .Values.external.type "None" }}
   {{- $owned = concat $owned (list "listeners" "advertised-listeners") }}
 {{- end }}
+{{- $remote := include "chronosdb.remote" . | fromJson }}
+{{- $owned = concat $owned (keys $remote.flags) }}
 {{- range $flag, $value := .Values.config }}
   {{- if not (regexMatch "^[a-z][-a-z]*$" $flag) }}
     {{- fail (printf "config has the key %q: name a flag without its leading hyphens, as in num-partitions" $flag) }}
@@ -45,7 +47,7 @@
   {{- end }}
 {{- end }}
 {{- range concat (.Values.extraVolumes | default list) (.Values.backup.extraVolumes | default list) }}
-  {{- if has .name (list "data" "config" "tls" "peer" "admin" "backup" "backups" "backup-key" "storage-ca") }}
+  {{- if or (has .name (list "data" "config" "tls" "peer" "admin" "backup" "backups" "backup-key" "storage-ca")) (and $remote.volumes (eq .name "remote-storage")) }}
     {{- fail (printf "the chart has a volume named %s: give the one in extraVolumes another name" .name) }}
   {{- end }}
 {{- end }}
@@ -74,6 +76,14 @@
 {{- end }}
 {{- if and .Values.serviceMonitor.enabled .Values.security.enabled (not .Values.serviceMonitor.userSecret) }}
   {{- fail "Prometheus needs a login: run chronos user create prometheus --monitor, put username and password into a Secret, and name it in serviceMonitor.userSecret" }}
+{{- end }}
+
+{{- with get $remote.flags "remote-storage" }}
+  {{- if not (regexMatch "^(?i:s3)://[^/]|^/remote(/|$)" .) }}
+    {{- fail (printf "remoteStorage.location is %q: set it to s3://BUCKET/PREFIX, or to a directory below /remote" .) }}
+  {{- else if and (hasPrefix "/" .) (not $.Values.remoteStorage.claimName) }}
+    {{- fail "remoteStorage.location is a directory, which needs a volume: name a ReadWriteMany claim in remoteStorage.claimName" }}
+  {{- end }}
 {{- end }}
 
 {{- $locations := dict }}

@@ -10,6 +10,7 @@ The container that runs chronos restore: once before a broker, or for ever in a 
 {{- define "chronosdb.restoreContainer" -}}
 {{- $root := .storage.root }}
 {{- $restore := $root.Values.restore }}
+{{- $remote := include "chronosdb.remote" $root | fromJson }}
 {{- $isStandby := include "chronosdb.isStandby" $root }}
 - name: {{ empty $isStandby | ternary "restore" "standby" }}
   args:
@@ -31,6 +32,9 @@ The container that runs chronos restore: once before a broker, or for ever in a 
     - --peers={{ .peers }}
     {{- if not $isStandby }}
     - --skip-if-started
+    {{- end }}
+    {{- with get $remote.flags "remote-storage" }}
+    - {{ print "--remote-storage=" . | quote }}
     {{- end }}
     {{- with $restore.name }}
     - {{ print "--name=" . | quote }}
@@ -54,6 +58,6 @@ The container that runs chronos restore: once before a broker, or for ever in a 
     failureThreshold: 3
   {{- end }}
   {{- $env := list (dict "name" "NODE_ID" "valueFrom" .nodeID) }}
-  {{- $mounts := prepend ($restore.extraVolumeMounts | default list) (dict "name" "data" "mountPath" "/data") }}
+  {{- $mounts := prepend (concat $remote.mounts ($restore.extraVolumeMounts | default list)) (dict "name" "data" "mountPath" "/data") }}
   {{- include "chronosdb.storageContainer" (dict "storage" .storage "pod" $root.Values "env" $env "mounts" $mounts) | nindent 2 }}
 {{- end }}

@@ -10,6 +10,7 @@
 {{- $storage := dict "root" . "location" $restore.location "keySecret" $restore.keySecret "readOnly" true }}
 {{- $isStandby := include "chronosdb.isStandby" . }}
 {{- $nodeID := dict "fieldRef" (dict "fieldPath" "metadata.labels['apps.kubernetes.io/pod-index']") }}
+{{- $remote := include "chronosdb.remote" . | fromJson }}
 {{- $peers := list }}
 {{- range $id := until (int (empty $restore.location | ternary (min 3 .Values.replicas) .Values.replicas)) }}
   {{- $peers = append $peers (printf "%d@%s-%d.%s:9093" $id $name $id $domain) }}
@@ -107,6 +108,9 @@ spec:
             - --listeners=external=sasl_ssl://0.0.0.0:9094
             - --config=/config/chronos/$(POD_NAME).yaml
             {{- end }}
+            {{- range $flag, $value := $remote.flags }}
+            - {{ printf "--%s=%s" $flag $value | quote }}
+            {{- end }}
             {{- /* In a shared file, a bad flag would also stop the pods that an update has not reached. */}}
             {{- range $flag, $value := .Values.config }}
             - {{ printf "--%s=%s" $flag (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
@@ -122,10 +126,10 @@ spec:
             {{- end }}
             - name: XDG_CONFIG_HOME # Commands read chronos/profiles.yaml below it.
               value: /config
-            {{- with .Values.env }}
+            {{- with concat $remote.env (.Values.env | default list) }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          {{- with .Values.envFrom }}
+          {{- with concat $remote.envFrom (.Values.envFrom | default list) }}
           envFrom: {{ toJson . }}
           {{- end }}
           ports:
@@ -159,7 +163,7 @@ spec:
             {{- range $secrets }}
             - {name: {{ . }}, mountPath: /secrets/{{ . }}, readOnly: true}
             {{- end }}
-            {{- range .Values.extraVolumeMounts }}
+            {{- range concat $remote.mounts (.Values.extraVolumeMounts | default list) }}
             - {{ toJson . }}
             {{- end }}
         {{- end }}
@@ -178,7 +182,7 @@ spec:
         {{- if $restore.location }}
         {{- include "chronosdb.storageVolumes" $storage | nindent 8 }}
         {{- end }}
-        {{- range .Values.extraVolumes }}
+        {{- range concat $remote.volumes (.Values.extraVolumes | default list) }}
         - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
