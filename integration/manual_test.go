@@ -85,6 +85,8 @@ func TestManual(t *testing.T) {
 			switch filepath.Base(path) {
 			case "work-queues.md":
 				checkWorkQueue(t, string(page), steps)
+			case "tiered-storage.md": // A directory stands in for the bucket in the page's configuration file.
+				runManual(t, slices.Insert(steps, 0, manualStep{command: "export CHRONOS_REMOTE_STORAGE=$PWD/remote\n"}))
 			case "README.md":
 				checkDemo(t, runManual(t, steps))
 			default:
