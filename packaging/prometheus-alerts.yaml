@@ -42,8 +42,8 @@ groups:
       # has the conditions of one server, and the second those that every broker reports.
       - alert: ChronosDBConditionFailing
         expr: |
-          chronos_condition{condition!~"partitions|brokers|metadata_quorum|addresses|disk_stall|offline_partitions|clock|restore|leaderless_partitions|unwritable_partitions|insync_replicas|share_dead_letters|share_unfinished_jobs"} >= 2
-          or max by (job, condition) (chronos_condition{condition=~"partitions|brokers|metadata_quorum|addresses"}) >= 2
+          chronos_condition{condition!~"partitions|brokers|metadata_quorum|addresses|disk_stall|offline_partitions|clock|restore|leaderless_partitions|unwritable_partitions|insync_replicas|share_dead_letters|share_unfinished_jobs|remote_uploads|remote_reads"} >= 2
+          or max by (job, condition) (chronos_condition{condition=~"partitions|brokers|metadata_quorum|addresses|remote_uploads|remote_reads"}) >= 2
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -54,8 +54,8 @@ groups:
 
       - alert: ChronosDBConditionWarning
         expr: |
-          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|corruption|tls_certificate|peer_certificate|brokers|broker_disks|racks|share_dropped_jobs"} == 1
-          or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order"}) == 1
+          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|corruption|tls_certificate|peer_certificate|brokers|broker_disks|racks|share_dropped_jobs|remote_uploads|remote_cleanup"} == 1
+          or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|remote_cleanup"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -95,6 +95,15 @@ groups:
         annotations:
           summary: "Partitions are offline on {{ $labels.instance }}: {{ $value }}."
           remedy: Run "chronos doctor", which names the partitions and says how to repair them.
+
+      # After an hour the condition is failing, and ChronosDBConditionFailing takes over.
+      - alert: ChronosDBUploadsStalled
+        expr: max by (job) (chronos_condition{condition="remote_uploads"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Tiered topics of {{ $labels.job }} cannot upload, so their records fill the disks.
+          remedy: Run "chronos doctor", which prints the cause. Uploads resume without a restart.
 
       - alert: ChronosDBDiskHangs
         expr: chronos_disk_stall_seconds > 0

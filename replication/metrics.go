@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/scrub"
+	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
@@ -59,6 +60,7 @@ type Metrics struct {
 	Buffers          log.BuffersStats // zero in periodic mode
 	CacheLimit       int64            // current limit of the cache for consumers, in bytes
 	Journal          journal.Stats    // zero in periodic mode
+	Remote           tier.Stats
 
 	RecoveringPartitions int // partitions whose schedule index is catching up after the start
 }
@@ -84,6 +86,7 @@ type TopicMetrics struct {
 	partition.Traffic
 	LogBytes int64 // size of the partition logs
 	Segments int
+	Remote   *RemoteTotals // nil unless this node leads a tiered partition
 	// Due is a histogram of the pending records by time until due. At most metricsScanMax entries are
 	// counted across all topics, and the remainder is estimated. Due has no buckets if the topic never
 	// had a scheduled record.
@@ -103,7 +106,7 @@ type topicParts struct {
 func (m *Manager) Metrics() Metrics {
 	s := Metrics{
 		PartitionsMax: m.o.PartitionsMax, Commits: m.committer.Stats(), Clock: m.ClockState(),
-		IndexBytes: m.index.DiskBytes(),
+		IndexBytes: m.index.DiskBytes(), Remote: m.remote.Stats(),
 	}
 	if s.Scrub = m.ScrubReport(); m.broker != nil {
 		s.Repairs = m.broker.Repairs()
@@ -129,6 +132,7 @@ func (m *Manager) Metrics() Metrics {
 	for _, t := range topics {
 		one := TopicMetrics{Topic: t.topic.Name, Traffic: t.past}
 		for _, p := range t.parts {
+			one.Remote = one.Remote.Plus(m.RemoteReportOf(p).Totals())
 			schedule := m.countedSchedule(p)
 			if addMetrics(&s, &one, p, schedule != nil); schedule == nil {
 				continue
@@ -267,6 +271,7 @@ func (t *TopicMetrics) add(o TopicMetrics) {
 	t.LogBytes += o.LogBytes
 	t.Segments += o.Segments
 	t.Due.Add(o.Due)
+	t.Remote = t.Remote.Plus(o.Remote)
 }
 
 // addStats adds one partition's counters and gauges to a sum.

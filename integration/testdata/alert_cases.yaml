@@ -676,3 +676,26 @@ tests:
       - {series: 'chronos_backup_last_success_timestamp_seconds{job="never", instance="1"}', values: 0x200}
     promql_expr_test:
       - {expr: *firing, eval_time: 190m, exp_samples: []}
+
+  - name: ChronosDBUploadsStalled fires once for all brokers, until the condition is failing
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="remote_uploads"}', values: 1x60 2x10}
+      - {series: 'chronos_condition{job="c", instance="2", condition="remote_uploads"}', values: 1x71}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBUploadsStalled", severity="warning", job="c"}'}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBConditionFailing", severity="critical", job="c", condition="remote_uploads"}'}
+
+  - name: ChronosDBUploadsStalled is quiet for a short outage
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="remote_uploads"}', values: 0 1x3 0x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - {expr: *firing, eval_time: 10m, exp_samples: []}

@@ -429,6 +429,18 @@ func TestPendingCountNeedsDescribe(t *testing.T) {
 	}
 }
 
+func TestRemoteStateNeedsDescribeOnTheCluster(t *testing.T) {
+	b := newACLFixture(t, authz.Enforce)
+	r := b.request(kmsg.DescribeConfigs, -1).(*kmsg.DescribeConfigsRequest)
+	r.Resources[0].ConfigNames = []string{metadata.StateRemote}
+	for rule, want := range map[string]int{"Describe topic t": 0, "Describe cluster": 1} {
+		b.grant("DescribeConfigs topic t", rule)
+		if out := b.expect(r).(*kmsg.DescribeConfigsResponse); len(out.Resources[0].Configs) != want {
+			t.Errorf("with %s: %s", rule, asJSON(out))
+		}
+	}
+}
+
 func TestCollisionDoesNotNameOtherTopic(t *testing.T) {
 	b, _ := newRealACLFixture(t)
 	b.as(root).topic("a.b", 1)

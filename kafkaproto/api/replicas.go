@@ -70,6 +70,8 @@ type Replicas interface {
 	NewWatcher(committed bool) Watcher
 	// CountPending counts the pending records in each partition of a topic, on all brokers.
 	CountPending(ctx context.Context, topic string) ([]pending.Count, error)
+	// RemoteReports describes the tiered partitions of a topic that this node leads.
+	RemoteReports(topic string) map[int32]*replication.RemoteReport
 	// ClockState returns the state of the clock that schedules records.
 	ClockState() replication.ClockState
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"encoding/json"
 	"slices"
 	"strconv"
 
@@ -16,7 +17,7 @@ import (
 // omitted if a partition is unavailable, or if the client lacks Describe, which the HTTP API
 // requires for the same counts.
 func (s *Service) topicState(c *call, topic string, names []string) []configEntry {
-	var out []configEntry
+	out := s.remoteState(c, topic, names)
 	add := func(name string, value int64, doc string) {
 		out = append(out, configEntry{
 			name: name, value: strconv.FormatInt(value, 10), doc: doc, kind: metadata.ConfigLong,
@@ -48,4 +49,19 @@ func (s *Service) topicState(c *call, topic string, names []string) []configEntr
 	add(metadata.StatePending, pending, "The number of pending records.")
 	add(metadata.StatePaused, paused, "The number of partitions whose deliveries are paused.")
 	return out
+}
+
+// remoteState needs the permission of DescribeLogDirs, because it has sizes and can name the store.
+func (s *Service) remoteState(c *call, topic string, names []string) []configEntry {
+	const flexibleVersion = 4 // Earlier versions limit a value to 32 KiB.
+	if !slices.Contains(names, metadata.StateRemote) || c.Version < flexibleVersion ||
+		!c.may(acl.Describe, acl.OfCluster()) {
+		return nil
+	}
+	value, _ := json.Marshal(s.o.Replicas.RemoteReports(topic)) // It has only numbers and strings.
+	return []configEntry{{
+		name: metadata.StateRemote, value: string(value), kind: metadata.ConfigString,
+		doc:    "The sizes and uploads of the tiered partitions that this broker leads.",
+		source: kmsg.ConfigSourceDefaultConfig, readOnly: true,
+	}}
 }

@@ -426,3 +426,6 @@ func (r *Replicas) Of(name string, index int32) *Partition {
 	invariant.Check(err == nil, "the test did not create partition %d of topic %s", index, name)
 	return p
 }
+
+// RemoteReports implements api.Replicas. No partition is tiered.
+func (r *Replicas) RemoteReports(string) map[int32]*replication.RemoteReport { return nil }

@@ -129,3 +129,7 @@ const (
 	StatePending = "chronos.state.pending.records"
 	StatePaused  = "chronos.state.paused.partitions"
 )
+
+// StateRemote is like those names. Its value is JSON that describes the tiered partitions which the
+// responding broker leads.
+const StateRemote = "chronos.state.remote.partitions"

@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -41,6 +42,8 @@ type topicPartition struct {
 	Start  int64    `json:"start"` // log start offset, or -1 if Error is set
 	End    int64    `json:"end"`   // end offset (exclusive), or -1 if Error is set
 	Error  string   `json:"error,omitempty"`
+	// Tiers is nil without tiering, and if the leader does not report them.
+	Tiers *replication.RemoteReport `json:"tiers,omitempty"`
 }
 
 func (t *topicCommand) newDescribe() *cobra.Command {
@@ -122,6 +125,7 @@ func (c kafkaClient) describeTopics(
 		}
 		all = append(all, d)
 	}
+	c.addTiers(ctx, all)
 	return all, rejected, nil
 }
 
@@ -187,7 +191,10 @@ func printTopic(p *output.Printer, d *topicDescribed) error {
 	if len(rows[len(rows)-1]) > len(rows[0]) {
 		rows[0] = slices.Insert(rows[0], 2, "REPLICAS", "IN SYNC")
 	}
-	if err := p.Table(rows); err != nil || !d.Paused {
+	if err := p.Table(rows); err != nil {
+		return err
+	}
+	if err := printTiers(p, d); err != nil || !d.Paused {
 		return err
 	}
 	return p.Result(nil, "%s", remote.PausedNote(d.Topic))

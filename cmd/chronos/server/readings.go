@@ -83,6 +83,8 @@ func (s *Server) collectHealth() health.Stats {
 		offlineReading(s.replicas.OfflinePartitions()),
 		s.backlog.reading(partition, backlog, now),
 	}
+	readsFail := s.remoteReads.update(s.replicas.Remote().Stats().DownloadErrors, now, false)
+	f.Others = append(f.Others, remoteReadings(s.replicas.RemoteProblems(), readsFail)...)
 	return f
 }
 

@@ -111,6 +111,7 @@ type Server struct {
 	overview     *overview.Node
 	refused      struct{ space, fds growthTracker } // used only by collectHealth
 	backlog      backlogTracker                     // used only by collectHealth
+	remoteReads  growthTracker                      // used only by collectHealth
 	stopTicking  func()                             // stops the stall timer; nil on a broker
 	served       chan struct{}                      // closed when kafka.Serve has returned
 	serveErr     error                              // set before served is closed

@@ -92,7 +92,8 @@ func withoutUnit(def *metadata.ConfigDef, text string) string {
 	}
 	var d time.Duration
 	var size int64
-	isRetention := def.Name == metadata.ConfigRetentionMs || def.Name == metadata.ConfigRetentionBytes
+	name := strings.TrimPrefix(def.Name, "local.")
+	isRetention := name == metadata.ConfigRetentionMs || name == metadata.ConfigRetentionBytes
 	switch word := strings.ToLower(text); {
 	case isRetention && (word == "forever" || word == "unlimited"):
 		return "-1"

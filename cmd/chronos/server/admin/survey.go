@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -38,6 +39,8 @@ type partitionState struct {
 	Bytes    int64        `json:"Bytes,omitempty"`
 	Pending  int64        `json:"Pending,omitempty"`
 	IsPaused bool         `json:"IsPaused,omitempty"`
+
+	Tiers *replication.RemoteReport `json:"Tiers,omitempty"`
 }
 
 // partitionID names a partition of a topic in the metadata.
@@ -108,6 +111,7 @@ func (n *Node) stateOf(id metadata.TopicID, index int32, time int64) (*partition
 	if s.At, err = offsetAt(p, time, false); err != nil {
 		return nil, err
 	}
+	s.Tiers = n.o.Replicas.RemoteReportOf(p)
 	if s.End = p.HighWatermark(); p.Schedule() != nil {
 		s.Pending = p.Schedule().Pending()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -35,6 +36,8 @@ type TopicSummary struct {
 	Bytes             *int64 `json:"bytes,omitempty"`
 	UnderReplicated   int    `json:"under_replicated"`
 	Offline           int    `json:"offline"`
+
+	Tiers *replication.RemoteTotals `json:"tiers,omitempty"`
 }
 
 // TopicDetail is a topic with one page of its partitions.
@@ -55,6 +58,8 @@ type TopicPartition struct {
 	End       *batch.Offset `json:"end,omitempty"`
 	Bytes     *int64        `json:"bytes,omitempty"`
 	Pending   *int64        `json:"pending,omitempty"`
+
+	Tiers *replication.RemoteReport `json:"tiers,omitempty"`
 }
 
 // NewTopic is a request to create a topic.
@@ -143,6 +148,7 @@ func detailOf(
 	s := TopicSummary{Topic: *t.Topic, Partitions: len(t.Partitions), Internal: t.IsInternal}
 	partitions := make([]TopicPartition, len(t.Partitions))
 	var pending, records, bytes int64
+	var tiers *replication.RemoteTotals
 	isComplete := true
 	for i, p := range t.Partitions {
 		to := &partitions[i]
@@ -162,15 +168,16 @@ func detailOf(
 			continue
 		}
 		if to.Start, to.End, to.Pending = &state.Start, &state.End, &state.Pending; seesBytes {
-			to.Bytes = &state.Bytes
+			to.Bytes, to.Tiers = &state.Bytes, state.Tiers
 		}
 		s.Paused = s.Paused || state.IsPaused
 		pending, bytes = pending+state.Pending, bytes+state.Bytes
 		records += int64(state.End - state.Start)
+		tiers = tiers.Plus(state.Tiers.Totals())
 	}
 	if isComplete {
 		if s.Pending, s.Records = &pending, &records; seesBytes {
-			s.Bytes = &bytes
+			s.Bytes, s.Tiers = &bytes, tiers
 		}
 	}
 	return TopicDetail{Summary: s, Partitions: partitions}

@@ -60,7 +60,8 @@ func (c *Config) checkRemote() error {
 	}
 	result, timer := make(chan error, 1), clock.Real().NewTimer(directoryWait)
 	defer timer.Stop()
-	go func() { // It ends when the file system responds.
+	// This goroutine ends when the file system responds. The select waits for it, up to the timer.
+	go func() {
 		_, err := r.locate(dataDir)
 		result <- err
 	}()

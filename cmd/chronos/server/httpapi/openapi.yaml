@@ -2407,6 +2407,15 @@ components:
         bytes: { type: integer, description: "Disk use on the leaders, including pending records" }
         under_replicated: { type: integer, description: Partitions with a leader and a replica out of sync }
         offline: { type: integer, description: Partitions without a leader }
+        tiers: { $ref: "#/components/schemas/TopicTiers" }
+    TopicTiers:
+      type: object
+      description: Present only for a tiered topic, and for a caller who may describe the cluster
+      required: [remote_bytes, upload_lag_bytes, upload_overdue_ms]
+      properties:
+        remote_bytes: { type: integer }
+        upload_lag_bytes: { type: integer }
+        upload_overdue_ms: { type: integer, description: The maximum of the partitions }
     NewTopic:
       type: object
       additionalProperties: false
@@ -2442,6 +2451,21 @@ components:
         end: { type: integer, description: The high watermark }
         bytes: { type: integer }
         pending: { type: integer }
+        tiers: { $ref: "#/components/schemas/PartitionTiers" }
+    PartitionTiers:
+      type: object
+      description: Present only for a tiered topic, and for a caller who may describe the cluster
+      required: [local_start, local_bytes, remote_end, remote_bytes, upload_lag_bytes, upload_overdue_ms]
+      properties:
+        local_start: { type: integer, description: The first offset on the leader's disk }
+        local_bytes: { type: integer, description: "Disk use on the leader, including pending records" }
+        remote_end: { type: integer, description: The offset from which uploads continue }
+        remote_bytes: { type: integer, description: "The records in remote storage, of which some are also local" }
+        upload_lag_bytes: { type: integer, description: The records that are not uploaded yet }
+        upload_overdue_ms: { type: integer, description: How long an upload has been due without progress }
+        upload_problem: { type: string, description: Why uploads make no progress }
+        cleanup_problem: { type: string, description: Why old objects are not deleted }
+        damage: { type: string, description: Which remote records cannot be read }
     TopicConfigs:
       type: object
       required: [configs]

@@ -83,7 +83,7 @@ func fullSnapshot() Snapshot {
 				Topic: "t", Due: pending.Histogram{
 					Pending: 3, Buckets: []pending.Bucket{{Pending: 1}, {Pending: 2}},
 				},
-			}, {Topic: replication.OtherTopics}},
+			}, {Topic: replication.OtherTopics, Remote: &replication.RemoteTotals{}}},
 		},
 	}
 	s.Security.TLS, s.Kafka.Listeners = &certs.State{}, []kafkaproto.ListenerStats{{Name: "default"}}

@@ -49,3 +49,11 @@ func TestAnOversizedCacheIsReduced(t *testing.T) {
 		t.Errorf("the cache has %d of %d bytes, with %d warnings", got, limit, logs.Len())
 	}
 }
+
+func TestTheRemoteCacheFollowsTheMemory(t *testing.T) {
+	for limit, want := range map[int64]int64{0: 256, 256: 32, 512: 32, 1280: 128, 2048: 256, 65536: 256} {
+		if got := remoteCacheBytes(limit << 20); got != want<<20 {
+			t.Errorf("%d MiB of memory give %d bytes, want %d MiB", limit, got, want)
+		}
+	}
+}

@@ -24,6 +24,7 @@ function partitionsTab({ summary: { topic }, partitions, next_cursor: next }) {
         p.in_sync.includes(node) ? ui.badge(node) : ui.badge(`${node} out of sync`, 'warn'),
       ),
     );
+  const isTiered = partitions.some((p) => p.tiers);
   const list = ui.table(partitions, (p) => p.partition, [
     [
       'Partition',
@@ -34,9 +35,46 @@ function partitionsTab({ summary: { topic }, partitions, next_cursor: next }) {
     ['Start offset', (p) => count(p.start), 'number'],
     ['End offset', (p) => count(p.end), 'number'],
     ['Pending', (p) => count(p.pending), 'number'],
-    ['Size', (p) => size(p.bytes), 'number'],
+    [isTiered ? 'Local size' : 'Size', (p) => size(p.bytes), 'number'],
+    isTiered && ['Remote size', (p) => size(p.tiers?.remote_bytes), 'number'],
+    isTiered && ['Upload lag', (p) => size(p.tiers?.upload_lag_bytes), 'number'],
   ]);
-  return ui.card('Partitions', false, list, ui.pager(next));
+  return [tierNotices(partitions), ui.card('Partitions', false, list, ui.pager(next))];
+}
+
+/** An upload that has been due for this long is late. */
+const overdueMsMin = 10_000;
+
+const tierProblems = /** @type {const} */ ([
+  ['damage', 'bad', 'Remote records are damaged'],
+  ['upload_problem', 'warn', 'Uploads are stalled'],
+  ['cleanup_problem', 'warn', 'Old objects cannot be deleted'],
+]);
+
+/** @param {Schemas['TopicPartition'][]} partitions */
+function tierNotices(partitions) {
+  return tierProblems.map(([key, tone, title]) => {
+    const [first, ...others] = partitions.filter((p) => p.tiers?.[key]);
+    if (!first) return false;
+    const more = others.length > 0 ? ` and ${count(others.length)} more` : '';
+    const cause = printable(first.tiers?.[key] ?? '', 1000);
+    return ui.notice(tone, key, `${title} in partition ${first.partition}${more}: ${cause}`);
+  });
+}
+
+/** @param {Schemas['TopicSummary']} summary */
+function sizeFigures({ bytes, tiers }) {
+  const isLate = tiers !== undefined && tiers.upload_overdue_ms >= overdueMsMin;
+  return [
+    { label: tiers ? 'Local size' : 'Size', value: size(bytes), note: 'of one replica' },
+    tiers && { label: 'Remote size', value: size(tiers.remote_bytes), note: 'in remote storage' },
+    tiers && {
+      label: 'Upload lag',
+      value: size(tiers.upload_lag_bytes),
+      note: isLate ? `overdue by ${duration(tiers.upload_overdue_ms)}` : 'not uploaded yet',
+      tone: isLate && /** @type {const} */ ('warn'),
+    },
+  ];
 }
 
 /**
@@ -167,7 +205,7 @@ export async function topicPage(context) {
           value: count(summary.partitions),
           note: `${plural(summary.replication_factor, 'replica')} of each`,
         },
-        { label: 'Size', value: size(summary.bytes), note: 'of one replica' },
+        ...sizeFigures(summary),
       ]),
       ui.choice(
         'Parts of the topic',

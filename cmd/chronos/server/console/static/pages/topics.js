@@ -11,9 +11,10 @@ import { relaxed } from '../lib/page.js';
 import * as ui from '../lib/widgets.js';
 
 /** @param {import('../lib/api.js').Schemas['TopicSummary']} summary */
-export function topicBadges({ internal, paused, under_replicated: behind, offline }) {
+export function topicBadges({ internal, paused, under_replicated: behind, offline, tiers }) {
   return [
     internal && ui.badge('Internal'),
+    tiers !== undefined && ui.badge('Tiered', 'info'),
     paused && ui.badge('Paused', 'warn'),
     behind > 0 && ui.badge(`${count(behind)} under-replicated`, 'warn'),
     offline > 0 && ui.badge(`${count(offline)} offline`, 'bad'),
