@@ -33,6 +33,19 @@ type flagCase struct {
 // boundHTTPAddr stands for the address of the HTTP listener, whose port the system chooses.
 const boundHTTPAddr = "the bound HTTP address"
 
+func remoteFlagCases(dir string) []flagCase {
+	return []flagCase{
+		{"remote-storage", dir, "config.Remote.Location", dir, "true"},
+		{"remote-delete-delay", "7h", "replicas.o.Remote.DeleteDelay", 7 * time.Hour, ""},
+		{"remote-cache-size", "7MiB", "replicas.o.Remote.CacheBytes", 7 << 20, ""},
+		{"s3-endpoint", "localhost:1", "config.Remote.S3.Endpoint", "localhost:1", ""},
+		{"s3-region", "r", "config.Remote.S3.Region", "r", ""},
+		{"s3-addressing", "path", "config.Remote.S3.Addressing", "path", ""},
+		{"s3-sse", "aws:kms", "config.Remote.S3.Encryption", "aws:kms", ""},
+		{"s3-sse-kms-key", "k", "config.Remote.S3.KMSKey", "k", ""},
+	}
+}
+
 // flagCases returns a case for each flag of `chronos serve` on a single node.
 func flagCases(dir string) []flagCase {
 	return append([]flagCase{
@@ -169,7 +182,7 @@ func TestEveryFlagOfABrokerIsUsed(t *testing.T) {
 // TestEveryFlagIsUsed checks that each flag's value reaches its component and appears in
 // DescribeConfigs. The values come from a configuration file, which also covers --config.
 func TestEveryFlagIsUsed(t *testing.T) {
-	all, file := flagCases(t.TempDir()), ""
+	all, file := append(flagCases(t.TempDir()), remoteFlagCases(t.TempDir())...), ""
 	const ofTLS = "see TestBrokersWithCertificatesTalkTLS"
 	rows := map[string]string{
 		"config": "the file", "peer-cert": ofTLS, "peer-key": ofTLS, "peer-ca": ofTLS, "peer-password-file": ofTLS,
