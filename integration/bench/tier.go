@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -167,7 +168,13 @@ func (b *bench) runTierLatency(ctx context.Context, h tieredTopic) error {
 		return d.Seconds()
 	}
 	idle := func() error { return wait(ctx, b.length()) }
+	syscall.Sync() // The store shares the disk, and its write-back would delay the commits.
 	usual := p99("baseline p99", idle)
+	b.store.isDown.Store(true)
+	before := b.store.requests.Load()
+	b.record(metricOutageP99, p99("p99 in an outage", idle)/usual, unitRatio)
+	b.recordCount("refused requests", int(b.store.requests.Load()-before))
+	b.store.isDown.Store(false)
 	replay := p99("p99 beside a replay", func() (err error) {
 		for began := time.Now(); err == nil && time.Since(began) < b.length(); {
 			_, err = readBacklog(ctx, h.t, h.topic, h.partitions)
@@ -175,10 +182,6 @@ func (b *bench) runTierLatency(ctx context.Context, h tieredTopic) error {
 		return err
 	})
 	b.record(metricReplayP99, replay/usual, unitRatio)
-	b.store.isDown.Store(true)
-	before := b.store.requests.Load()
-	b.record(metricOutageP99, p99("p99 in an outage", idle)/usual, unitRatio)
-	b.recordCount("refused requests", int(b.store.requests.Load()-before))
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 )
 
@@ -54,10 +55,19 @@ type item struct {
 	isUsed  bool
 }
 
+// blockData is a value whose memory is reused, because a replay would otherwise keep the garbage
+// collector busy. The cache has one reference, and gives another to each reader that is not ahead.
+type blockData struct {
+	batches []byte
+	*bufpool.Ref
+}
+
 // download describes a value that a reader wants.
 type download struct {
 	key   itemKey
 	bytes int64
+	// memory is what the value occupies.
+	memory int64
 	// isAhead is set if the reader does not need the value yet. Such downloads get half of the cache.
 	isAhead bool
 	load    func(context.Context, Folder) (any, error)
@@ -79,9 +89,12 @@ func (c *cache) get(d download) (any, error) {
 	c.mu.Lock()
 	if it := c.findLocked(d, now); it != nil {
 		defer c.mu.Unlock()
+		if b, ok := it.value.(blockData); ok && !d.isAhead {
+			b.Retain()
+		}
 		return it.value, it.err
 	}
-	it := &item{key: d.key, bytes: d.bytes + itemBytes}
+	it := &item{key: d.key, bytes: d.memory + itemBytes}
 	if !c.makeRoomLocked(it.bytes, d.isAhead, now) {
 		c.mu.Unlock()
 		if d.isAhead {
@@ -141,6 +154,9 @@ func (c *cache) useLocked(it *item) {
 }
 
 func (c *cache) removeLocked(it *item) {
+	if b, ok := it.value.(blockData); ok {
+		b.Release()
+	}
 	c.mu.used.Remove(it.element)
 	delete(c.mu.items, it.key)
 	c.mu.bytes -= it.bytes

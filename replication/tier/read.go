@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"math/bits"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -45,7 +47,8 @@ func cached[T any](
 ) (T, error) {
 	value, err := c.get(download{
 		key: itemKey{v.prefix, name, at}, bytes: bytes, isAhead: v.isAhead,
-		load: func(ctx context.Context, f Folder) (any, error) { return load(ctx, f) },
+		memory: 1 << bits.Len64(uint64(max(bytes, 1)-1)), // as bufpool rounds it
+		load:   func(ctx context.Context, f Folder) (any, error) { return load(ctx, f) },
 	})
 	typed, _ := value.(T)
 	return typed, err
@@ -61,9 +64,13 @@ func (v view) footer(e Entry) (*footer, error) {
 		func(ctx context.Context, f Folder) (*footer, error) { return f.readFooter(ctx, e) })
 }
 
-func (v view) block(e Entry, b block) ([]byte, error) {
+// block returns a verified block. Unless the view is ahead, the caller must release it.
+func (v view) block(e Entry, b block) (blockData, error) {
 	return cached(v, v.s.blocks, e.Name, b.At, b.Bytes,
-		func(ctx context.Context, f Folder) ([]byte, error) { return f.readBlock(ctx, e, b) })
+		func(ctx context.Context, f Folder) (blockData, error) {
+			data, err := f.readBlock(ctx, e, b)
+			return blockData{data, bufpool.NewRef(data)}, err
+		})
 }
 
 // objects yields the data objects that end above from, and have a timestamp of at least since. It
@@ -178,7 +185,8 @@ func (g *gathered) readObject(v view, e Entry) error {
 		if err != nil && g.bytes == 0 {
 			return fmt.Errorf("offsets %d to %d: %w", g.From, min(b.End, e.End)-1, err)
 		}
-		if err != nil || !g.take(data, bound) {
+		hasRoom := err == nil && g.take(data.batches, bound)
+		if data.Release(); !hasRoom {
 			break
 		}
 	}

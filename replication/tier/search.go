@@ -132,9 +132,10 @@ func (v view) eachRecord(
 	if err != nil {
 		return err
 	}
+	defer data.Release()
 	var r batch.Reader
 	defer r.Close()
-	for b := range batchesIn(data, from, min(to, e.End)) {
+	for b := range batchesIn(data.batches, from, min(to, e.End)) {
 		if b.MaxTimestamp() < since || b.Count() == 0 {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -100,7 +101,7 @@ func (d *dir) GetRange(ctx context.Context, key string, at int64, n int) ([]byte
 		return nil, err
 	}
 	defer object.Close()
-	data := make([]byte, n)
+	data := bufpool.Get(n)
 	if n, err = object.(io.ReaderAt).ReadAt(data, at); err != nil && !errors.Is(err, io.EOF) {
 		return nil, fileError("read", filepath.Join(d.root, key), err)
 	}

@@ -30,7 +30,7 @@ type Store interface {
 	// Get opens an object. The error is ErrNotFound if there is none.
 	Get(ctx context.Context, key string) (io.ReadCloser, error)
 	// GetRange reads n bytes from an offset, or fewer if the object ends first. The error is
-	// ErrNotFound if there is no object.
+	// ErrNotFound if there is no object. The caller owns the result, and may give it to bufpool.
 	GetRange(ctx context.Context, key string, at int64, n int) ([]byte, error)
 	// List yields the objects whose keys begin with prefix, in any order. The prefix is empty or ends
 	// with a slash. The sequence ends after an error.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 )
 
@@ -48,7 +49,7 @@ func (b *bucket) GetRange(ctx context.Context, key string, at int64, n int) ([]b
 		if at > 0 && !startsAt(header, at) {
 			return errNoRanges
 		}
-		if data = make([]byte, n); info.Size >= 0 {
+		if data = bufpool.Get(n); info.Size >= 0 {
 			data = data[:min(int64(n), info.Size)]
 		}
 		_, err = io.ReadFull(body, data)

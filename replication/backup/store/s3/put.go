@@ -8,6 +8,8 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"runtime"
+	"slices"
 
 	"github.com/minio/minio-go/v7"
 
@@ -100,9 +102,18 @@ func (b *bucket) checkWriter(ctx context.Context, key, writer string) error {
 	return nil
 }
 
+// hashStepBytes takes about 0.1 ms.
+const hashStepBytes = 64 << 10
+
+// contentMD5 yields often. Otherwise a broker's parallel uploads would occupy all its threads for
+// whole time slices, during which no commit begins.
 func contentMD5(data []byte) string {
-	sum := md5.Sum(data)
-	return base64.StdEncoding.EncodeToString(sum[:])
+	sum := md5.New()
+	for step := range slices.Chunk(data, hashStepBytes) {
+		sum.Write(step)
+		runtime.Gosched()
+	}
+	return base64.StdEncoding.EncodeToString(sum.Sum(nil))
 }
 
 // upload sends one PUT request.
