@@ -45,10 +45,15 @@ func (b *bench) tierProduceRows() (rows []row) {
 			name: name + "off", run: bind(b.runFlood, c), fresh: true, once: !b.given["runs"],
 			extraTime: 2 * b.sustained, volumeBytes: b.sustainedVolume(),
 		}
-		on := off
-		on.name, on.run = name+"on", bind(b.runTieredFlood, c)
-		on.goals = []goal{rateOfRow(0.9, suiteTier+off.name)}
-		rows = append(rows, off, on)
+		on := func(suffix string, localBytes int) row {
+			r := off
+			r.name, r.goals = name+suffix, []goal{rateOfRow(0.9, suiteTier+off.name)}
+			r.run = func(ctx context.Context, t *target) error {
+				return b.runTieredFlood(ctx, t, c, localBytes)
+			}
+			return r
+		}
+		rows = append(rows, off, on("on, 1 GiB local", 1<<30), on("on, 32 MiB local", tierLocalBytes))
 	}
 	return rows
 }
@@ -79,12 +84,8 @@ func (b *bench) tierRows() []row {
 	}
 }
 
-func (b *bench) newTieredFlood(ctx context.Context, t *target, c floodCase) (*flood, error) {
-	return b.newFlood(ctx, t, c, tieredConfigs("local.retention.bytes", tierLocalBytes))
-}
-
-func (b *bench) runTieredFlood(ctx context.Context, t *target, c floodCase) error {
-	f, err := b.newTieredFlood(ctx, t, c)
+func (b *bench) runTieredFlood(ctx context.Context, t *target, c floodCase, localBytes int) error {
+	f, err := b.newFlood(ctx, t, c, tieredConfigs("local.retention.bytes", localBytes))
 	if err != nil {
 		return err
 	}
@@ -113,7 +114,8 @@ func (b *bench) withHistory(partitions int, run func(context.Context, tieredTopi
 			return err
 		}
 		defer cl.Close()
-		f, err := b.newTieredFlood(ctx, t, floodCase{partitions, 4, 256 << 10})
+		f, err := b.newFlood(ctx, t, floodCase{partitions, 4, 256 << 10},
+			tieredConfigs("local.retention.bytes", tierLocalBytes))
 		if err != nil {
 			return err
 		}
@@ -169,6 +171,7 @@ func (b *bench) runTierLatency(ctx context.Context, h tieredTopic) error {
 	}
 	idle := func() error { return wait(ctx, b.length()) }
 	syscall.Sync() // The store shares the disk, and its write-back would delay the commits.
+	p99("p99 after the filling", func() error { return wait(ctx, 4*b.length()) })
 	usual := p99("baseline p99", idle)
 	b.store.isDown.Store(true)
 	before := b.store.requests.Load()
