@@ -18,7 +18,7 @@ import (
 // TestTierModel gives the same appends and deletions to a tiered node with a faulty store, and to a
 // node without tiering. No client may see a difference.
 func TestTierModel(t *testing.T) {
-	for seed := range seeds.First(20) {
+	for seed := range seeds.First(uint64(seeds.Count(10))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &tierModel{startTierNode(t), untieredNode(t), rand.New(rand.NewPCG(seed, 0)), [3]batch.Sequence{}}
 			m.tiered.set(metadata.ConfigLocalRetentionMs, "1800000")

@@ -72,7 +72,7 @@ func TestRemoteGenerationsAndRetiredAreas(t *testing.T) {
 	created, internal := create("a", 1, tieredWith("")), create("b", 1, tieredWith(""))
 	internal.CreateTopic.Internal = true
 	id, m := created.CreateTopic.ID, newImage()
-	set := func(pairs ...string) Command { return Command{SetConfigs: &SetConfigs{id, setOf(pairs...)}} }
+	set := func(pairs ...string) Command { return Command{SetConfigs: &SetConfigs{ID: id, Set: setOf(pairs...)}} }
 	first := RemoteArea("", &Topic{ID: id, RemoteGeneration: 1})
 	second := RemoteArea("", &Topic{ID: id, RemoteGeneration: 3})
 	for i, step := range []struct {
@@ -86,7 +86,10 @@ func TestRemoteGenerationsAndRetiredAreas(t *testing.T) {
 		{Command{SetDefaults: &SetDefaults{setOf(ConfigRemoteStorageEnable, "true")}}, ErrInvalidConfig, 1, nil},
 		{set(ConfigRemoteCopyDisable, "true"), nil, 1, nil},
 		{set(ConfigRemoteStorageEnable, "false"), ErrInvalidConfig, 1, nil},
-		{Command{SetConfigs: &SetConfigs{id, map[string]*string{ConfigRemoteStorageEnable: nil}}}, ErrInvalidConfig, 1, nil},
+		{
+			Command{SetConfigs: &SetConfigs{ID: id, Set: map[string]*string{ConfigRemoteStorageEnable: nil}}},
+			ErrInvalidConfig, 1, nil,
+		},
 		{set(ConfigRemoteStorageEnable, "false", ConfigRemoteDelete, "true"), nil, 2, []string{first}},
 		{set(ConfigRemoteStorageEnable, "true"), nil, 3, []string{first}},
 		{grow(id, 1, 1), nil, 3, []string{first}},
