@@ -16,6 +16,8 @@ const (
 	// unusedKeep is how long a download is safe from eviction before its first use. Without it, many
 	// readers could evict each other's blocks forever.
 	unusedKeep = 10 * time.Second
+	// contestedKeep replaces it if another reader would have to wait, because the first may be gone.
+	contestedKeep = 2 * time.Second
 	// failureKeep is how long readers get a download's error before it is repeated.
 	failureKeep = time.Second
 	// roomRetry is how long a reader waits if the cache has no room.
@@ -165,14 +167,15 @@ func (c *cache) removeLocked(it *item) {
 
 func (c *cache) makeRoomLocked(bytes int64, isAhead bool, now time.Duration) bool {
 	oldest := func(l *list.List) *item { return l.Front().Value.(*item) }
-	for c.mu.unused.Len() > 0 && now-oldest(&c.mu.unused).doneAt > unusedKeep {
+	bytesMax, slots, keep := max(c.bytesMax, bytes), downloadsMax, contestedKeep
+	if isAhead {
+		bytesMax, slots, keep = c.bytesMax/2, downloadsMax/2, unusedKeep
+	}
+	isFull := func() bool { return c.mu.bytes-c.mu.usedBytes+bytes > bytesMax }
+	for isFull() && c.mu.unused.Len() > 0 && now-oldest(&c.mu.unused).doneAt > keep {
 		c.useLocked(oldest(&c.mu.unused))
 	}
-	bytesMax, slots := max(c.bytesMax, bytes), downloadsMax
-	if isAhead {
-		bytesMax, slots = c.bytesMax/2, downloadsMax/2
-	}
-	if c.mu.bytes-c.mu.usedBytes+bytes > bytesMax || c.mu.downloads >= slots {
+	if isFull() || c.mu.downloads >= slots {
 		return false
 	}
 	for c.mu.bytes+bytes > c.bytesMax && c.mu.used.Len() > 0 {

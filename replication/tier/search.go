@@ -36,11 +36,13 @@ func (p *Partition) OffsetForTime(s State, end batch.Offset, since clock.UnixMs)
 // MaxTimestamp finds the first record from s.Start up to end that has the greatest timestamp, if
 // that is at least since. Like Read, it may return a *PendingError.
 func (p *Partition) MaxTimestamp(s State, end batch.Offset, since clock.UnixMs) (Found, error) {
-	if s.MaxTime < since && end <= s.End {
-		return notFound, nil
+	// The record with the manifest's greatest timestamp is usually visible, and takes only one block.
+	found, err := p.OffsetForTime(s, end, max(s.MaxTime, since))
+	if err != nil || found != notFound || s.MaxTime <= since {
+		return found, err
 	}
 	greatest := since
-	err := p.withView(s, end, func(v view) (err error) {
+	err = p.withView(s, end, func(v view) (err error) {
 		greatest, err = v.greatestInList(rootOf(v.state), s.Start, end, since)
 		return err
 	})

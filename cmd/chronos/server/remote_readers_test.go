@@ -34,7 +34,7 @@ type coldServer struct {
 	partitions int32
 }
 
-// startCold starts a server whose cache holds only three blocks, of two records each.
+// startCold starts a server whose cache holds only two blocks, of two records each.
 func startCold(t *testing.T, partitions int32) *coldServer {
 	seeds.Long(t)
 	t.Parallel()

@@ -149,9 +149,13 @@ func (n *Node) scan(ctx context.Context, q *scanRequest) (r scanResponse, err er
 	}
 	downloads, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
+	furthest := 0
 	_ = tier.Await(downloads, func() error { // The response says what it lacks.
 		s := &scanner{q: q, clock: n.o.Clock}
-		r, err = n.scanOnce(ctx, s)
+		// A busy cache may have evicted what an earlier attempt has read.
+		if page, pageErr := n.scanOnce(ctx, s); s.pending == nil || s.bytes >= furthest {
+			r, err, furthest = page, pageErr, s.bytes
+		}
 		return s.pending
 	})
 	return r, err
