@@ -82,6 +82,7 @@ func (p *Partition) Collect(ctx context.Context) error {
 	if f == nil || f.State.Root == "" || f.hasHole() {
 		return err
 	}
+	p.enterEpoch(f.Epoch)
 	c := &p.collector
 	c.cleanRoot = ""
 	err = p.collect(ctx, f)

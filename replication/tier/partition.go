@@ -49,6 +49,7 @@ type Partition struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		streaks      [streaksMax]streak
+		epoch        batch.LeaderEpoch // to which the status belongs
 		waitingBytes int64
 		overdue      stopwatch
 		// These are the results of the last upload round and the last collection.

@@ -47,6 +47,7 @@ func (p *Partition) Upload(ctx context.Context) (hasCommitted bool, _ error) {
 		return false, nil
 	}
 	if err == nil {
+		p.enterEpoch(f.Epoch)
 		plan := p.plan(f)
 		if p.s.o.Clock.Elapsed() < u.retryAt && !p.s.o.Manual {
 			return false, nil
@@ -82,6 +83,15 @@ func (p *Partition) resign() {
 	defer p.mu.Unlock()
 	p.mu.waitingBytes, p.mu.overdue = 0, stopwatch{}
 	p.mu.uploadErr, p.mu.collectErr, p.mu.damage = nil, nil, nil
+}
+
+// enterEpoch drops the upload status of an earlier leadership, whose end no round may have seen.
+func (p *Partition) enterEpoch(epoch batch.LeaderEpoch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if epoch > p.mu.epoch {
+		p.mu.epoch, p.mu.waitingBytes, p.mu.overdue, p.mu.uploadErr = epoch, 0, stopwatch{}, nil
+	}
 }
 
 // plan decides what is due, and updates the status.
