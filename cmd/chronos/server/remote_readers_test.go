@@ -42,12 +42,12 @@ func startCold(t *testing.T, partitions int32) *coldServer {
 	t.Cleanup(cancel)
 	s, c := &coldServer{t: t, ctx: ctx, partitions: partitions}, config.Default()
 	c.DataDir, c.JournalBytes, c.KafkaAddr, c.HTTPAddr = t.TempDir(), 16<<20, "127.0.0.1:0", "127.0.0.1:0"
-	c.Remote.Override = &tier.Config{
+	remote := tier.Config{
 		Open: s.store.Open, CacheBytes: 1 << 20,
 		Sizes: tier.Sizes{ObjectBytes: 450 << 10, BlockBytes: 250 << 10, PageObjects: 2},
 	}
 	var err error
-	s.Server, err = server.Start(ctx, server.Options{Config: c})
+	s.Server, err = server.Start(ctx, server.Options{Config: c}.WithRemote(remote))
 	s.check(err)
 	t.Cleanup(func() { _ = s.Close() })
 	s.AwaitCoordinators(ctx)

@@ -41,6 +41,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // DrainTimeout is how long Close waits for requests in flight. The client of a request that takes
@@ -76,6 +77,8 @@ type Options struct {
 	// this broker. The server acknowledges no more writes, so the caller should exit or close it.
 	// OnFailure runs on a goroutine of the server and must not wait for Close.
 	OnFailure func(error)
+
+	remote *tier.Config // replaces Config.Remote in tests
 }
 
 // Server is a running single node or broker. Its methods are safe for concurrent use.
@@ -372,7 +375,7 @@ func (s *Server) openStorage(ctx context.Context) error {
 
 		ScrubInterval:       s.config.ScrubInterval,
 		ScrubBytesPerSecond: s.config.ScrubRate,
-		Remote:              s.config.RemoteOptions(),
+		Remote:              *cmp.Or(s.o.remote, new(s.config.RemoteOptions())),
 
 		Logger:         s.logger.Named("replication"),
 		OnFailure:      s.storageFailed,

@@ -25,8 +25,6 @@ type Remote struct {
 	S3          location.S3
 	DeleteDelay time.Duration
 	CacheBytes  int64 // serve replaces 0 by its default
-	// Override has no flag. It lets a test supply its own store.
-	Override *tier.Config
 }
 
 const (
@@ -92,9 +90,6 @@ func (r Remote) locate(dataDir string) (location.Location, error) {
 
 // RemoteOptions returns the settings of tiered storage. It does not call the store.
 func (c *Config) RemoteOptions() tier.Config {
-	if c.Remote.Override != nil {
-		return *c.Remote.Override
-	}
 	r, dataDir := c.Remote, c.DataDir
 	o := tier.Config{CacheBytes: r.CacheBytes, DeleteDelay: r.DeleteDelay}
 	if r.Location != "" {
