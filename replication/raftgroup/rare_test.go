@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -246,6 +247,22 @@ func TestLogStartsInsideBatchAfterCrash(t *testing.T) {
 		_, err := f.resetStaleLogs(0, r, chunk)
 		if w.must(n, err); r.logs[partitionLog].End() != 100 {
 			w.fail("the log ends at %d, not at the base offset of the source's first batch", r.logs[partitionLog].End())
+		}
+	})
+}
+
+func TestCopyOfATrimmedLogWastesOneBatch(t *testing.T) {
+	withLeader(t, 3, func(w *world, leader *node) {
+		w.write(leader, 200)
+		r, chunk := leader.parts[0], &Chunk{}
+		l := r.logs[partitionLog]
+		w.must(leader, l.AdvanceStart(l.End()/2))
+		req := &ChunkRequest{}
+		req.To[partitionLog] = l.End()
+		buffer, err := readChunkBatches(chunk, r, req, 1<<20)
+		defer buffer.Release()
+		if w.must(leader, err); len(chunk.Batches) != batch.Batch(chunk.Batches).Length() {
+			w.fail("the chunk that makes the requester empty its log has %d bytes", len(chunk.Batches))
 		}
 	})
 }

@@ -100,6 +100,9 @@ func readChunkBatches(
 		if l == nil || err != nil || len(chunk.Batches) > 0 || req.From[kind] >= req.To[kind] {
 			continue
 		}
+		if req.From[kind] < l.Start() {
+			maxBytes = 1 // The requester will probably empty its log, and discard this chunk.
+		}
 		buffer.Release()
 		buf := bufpool.Get(int(min(int64(maxBytes), l.Size())))
 		buffer, chunk.Kind = bufpool.NewRef(buf), kind
