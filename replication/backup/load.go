@@ -73,9 +73,9 @@ func damagedSummary(id string, damage error) Summary {
 	return Summary{ID: id, TakenAt: at, Damage: damage}
 }
 
-// Load returns a validated manifest. An empty ID means the newest complete backup, or the newest
-// partial one if there is no other. If that one is damaged, Load fails instead of returning older
-// data. An encrypted backup needs a store from WithKeys.
+// Load returns a validated manifest. An empty ID means the newest complete backup, or else the
+// newest local-only one, or else the newest partial one. If that one is damaged, Load fails instead
+// of returning older data. An encrypted backup needs a store from WithKeys.
 //
 // Errors: ErrNoBackup, ErrNewerFormat, ErrKey, ErrDamaged, and those of the store.
 func Load(ctx context.Context, s store.Store, id string) (*Manifest, error) {
@@ -93,32 +93,39 @@ func NewestID(ctx context.Context, s store.Store) (string, error) {
 }
 
 // resolveID returns the ID of an existing backup. An empty ID is resolved as for Load, and skipped
-// is then the newest partial backup that has been passed over.
-func resolveID(ctx context.Context, s store.Store, id string) (resolved, skipped string, _ error) {
+// then has the newer backups that have been passed over, the newest first.
+func resolveID(
+	ctx context.Context, s store.Store, id string,
+) (resolved string, skipped []Summary, _ error) {
 	entries, err := openBackups(ctx, s)
 	if err != nil {
-		return "", "", err
+		return "", nil, err
 	}
 	newest := entries[len(entries)-1].id
 	if id != "" {
 		id = strings.TrimSpace(id)
 		if !slices.ContainsFunc(entries, func(e entry) bool { return e.id == id }) {
-			return "", "", fmt.Errorf("%w: %s has no backup %q; the newest is %s, and "+
+			return "", nil, fmt.Errorf("%w: %s has no backup %q; the newest is %s, and "+
 				"\"chronos backup list\" shows all", ErrNoBackup, s, id, newest)
 		}
-		return id, "", nil
+		return id, nil, nil
 	}
 	for _, e := range slices.Backward(entries) {
 		switch b, err := loadSummary(ctx, s, e); {
 		case err != nil:
-			return "", "", err
-		case b.IsPartial():
-			skipped = max(skipped, e.id)
+			return "", nil, err
+		case !b.isComplete():
+			skipped = append(skipped, b)
 		case b.ID != "":
 			return e.id, skipped, nil
 		}
 	}
-	return newest, "", nil
+	for i, b := range skipped {
+		if !b.IsPartial() {
+			return b.ID, skipped[:i], nil
+		}
+	}
+	return newest, nil, nil
 }
 
 func loadUnsealed(ctx context.Context, s store.Store, id string) (*Manifest, error) {

@@ -43,9 +43,13 @@ func Open(ctx context.Context, s store.Store, id string, o OpenOptions) (*Opened
 		return nil, err
 	}
 	b := &Opened{Manifest: m}
-	if skipped != "" {
-		b.Notes = append(b.Notes, fmt.Sprintf("The newer backup %s is partial, so it is used only if "+
-			"--backup names it.", skipped))
+	if len(skipped) > 0 {
+		kind := "local-only"
+		if skipped[0].IsPartial() {
+			kind = "partial"
+		}
+		b.Notes = append(b.Notes, fmt.Sprintf("The newer backup %s is %s, so it is used only if "+
+			"--backup names it.", skipped[0].ID, kind))
 	}
 	if len(m.ExcludedTopics) > 0 {
 		b.Notes = append(b.Notes, "The backup has left out these topics: "+joinSome(m.ExcludedTopics)+".")
