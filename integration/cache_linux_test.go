@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
@@ -47,9 +49,68 @@ func TestTheDefaultCacheFitsASmallContainer(t *testing.T) {
 	}
 }
 
+// TestTieringFitsASmallContainer replays more partitions than the remote cache has blocks, beside a
+// producer at full speed.
+func TestTieringFitsASmallContainer(t *testing.T) {
+	seeds.Long(t)
+	const limit, partitions, topic = 512_000_000, 50, "tiered"
+	launch, addr, err := harness.ServeLaunch(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	launch.Args = append(launch.Args, "--remote-storage", t.TempDir())
+	if !limitMemory(t, &launch, limit) {
+		t.Skip("the test needs a cgroup")
+	}
+	p, err := launch.Start()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Kill()
+	admin := kadm.NewClient(newClient(t, addr))
+	configs := map[string]*string{"remote.storage.enable": new("true"), "local.retention.bytes": new("1")}
+	if _, err := admin.CreateTopic(testContext(t), partitions, 1, configs, topic); err != nil {
+		t.Fatal(err)
+	}
+	records := flood(t, addr, topic, partitions, 16, 200_000_000)
+	err = harness.Eventually(2*testMax, func() error {
+		starts, err := admin.ListLocalLogStartOffsets(t.Context(), topic)
+		starts.Each(func(o kadm.ListedOffset) {
+			if o.Offset < int64(records/partitions/2) {
+				err = fmt.Errorf("the local log still starts at %+v", o)
+			}
+		})
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var clients sync.WaitGroup
+	clients.Go(func() { flood(t, addr, topic, partitions, 16, 200_000_000) })
+	ctx, cancel := context.WithTimeout(t.Context(), 3*testMax)
+	defer cancel()
+	for range 4 {
+		cl := newClient(t, addr, kgo.ConsumeTopics(topic))
+		clients.Go(func() {
+			for left := 2 * records; left > 0 && !t.Failed(); {
+				fetches := cl.PollFetches(ctx)
+				if left -= fetches.NumRecords(); fetches.Err() != nil {
+					t.Errorf("%d records are unread: %v", left, fetches.Err())
+				}
+			}
+		})
+	}
+	clients.Wait()
+	peak, err := harness.Peak(p.Pid())
+	t.Logf("peak of resident memory: %d MB", peak/1_000_000)
+	if err != nil { // The peak includes the executable's pages, which the kernel can reclaim.
+		t.Fatalf("the server was killed: %v\n%s", err, p.Logs())
+	}
+}
+
 // limitMemory puts a launch into a new cgroup below that of the test. Where the test may not create
 // one, it only tells the server the limit.
-func limitMemory(t *testing.T, launch *harness.Launch, limit int) {
+func limitMemory(t *testing.T, launch *harness.Launch, limit int) (isEnforced bool) {
 	t.Helper()
 	own, _ := os.ReadFile("/proc/self/cgroup")
 	for _, version := range []struct{ line, root, file string }{
@@ -72,10 +133,11 @@ func limitMemory(t *testing.T, launch *harness.Launch, limit int) {
 		}
 		launch.Args = append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, dir, launch.Binary}, launch.Args...)
 		launch.Binary = "/bin/sh"
-		return
+		return true
 	}
 	t.Log("no cgroup can be created, so the server gets its limit from GOMEMLIMIT")
 	launch.Env = append(launch.Env, fmt.Sprintf("GOMEMLIMIT=%d", limit*3/4))
+	return false
 }
 
 // flood produces about the given bytes as records of 1,000 bytes, in batches of 16 KiB. It returns

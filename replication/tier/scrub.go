@@ -186,15 +186,15 @@ func (p *Partition) IntactBelow(localStart batch.Offset) batch.Offset {
 // repair uploads objects again.
 func (p *Partition) repair(ctx context.Context, f *Facts, e *Edit, objects []Entry) error {
 	for _, old := range objects {
-		buffer, err := p.s.takeBuffer(ctx)
+		buffer, err := p.s.buffers.take(ctx)
 		if err != nil {
 			return err
 		}
-		o, err := p.readObject(*buffer, max(old.Base, f.State.Start), old.End, math.MaxInt32)
+		o, err := p.readObject(buffer, max(old.Base, f.State.Start), old.End, math.MaxInt32)
 		if err == nil {
 			err = p.putObject(ctx, f, e, o)
 		}
-		if p.s.returnBuffer(buffer); err == nil {
+		if p.s.buffers.put(buffer); err == nil {
 			err = e.replace(ctx, o.Entry)
 		}
 		if err != nil {

@@ -28,8 +28,6 @@ const (
 	closeWaitMax = 5 * time.Second
 	// These limit the partitions of a node that upload and collect at once.
 	roundsMax, collectionsMax = 16, 2
-	// buffersMax limits the data objects that a node uploads at once.
-	buffersMax = 6
 	// requestsMax limits the parallel requests of one round or collection.
 	requestsMax = 8
 )
@@ -74,8 +72,8 @@ type Service struct {
 	// Blocks have their own cache, so that they cannot evict the indexes that lead to them.
 	indexes, blocks *cache
 
-	rounds, collections, buffers *semaphore.Weighted
-	spareBuffers                 sync.Pool
+	rounds, collections *semaphore.Weighted
+	buffers             *buffers
 
 	// unstored has at most one *selection for each folder, by prefix. See putSelection.
 	unstored sync.Map
@@ -89,17 +87,13 @@ type Service struct {
 func New(o Options) *Service {
 	o.CacheBytes, o.Sizes = cmp.Or(o.CacheBytes, CacheBytesDefault), cmp.Or(o.Sizes, DefaultSizes)
 	o.DeleteDelay, o.Clock = cmp.Or(o.DeleteDelay, DeleteDelayDefault), clock.Unadvanced(o.Clock)
-	buffers := min(max(o.CacheBytes/int64(2*o.Sizes.ObjectBytes), 1), buffersMax)
 	s := &Service{
 		o: o, needed: make(chan struct{}, 1), opening: semaphore.NewWeighted(1),
 		rounds: semaphore.NewWeighted(roundsMax), collections: semaphore.NewWeighted(collectionsMax),
-		buffers: semaphore.NewWeighted(buffers),
+		buffers: newBuffers(o.Config),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.indexes, s.blocks = newCache(s, o.CacheBytes/4), newCache(s, o.CacheBytes-o.CacheBytes/4)
-	s.spareBuffers.New = func() any {
-		return new(make([]byte, 0, o.Sizes.ObjectBytes+footerBytesUsual))
-	}
 	if o.Open != nil {
 		s.Activate()
 	}
@@ -141,6 +135,7 @@ func (s *Service) run() {
 	}
 	s.done.Go(s.runPurges)
 	for s.pause(tickInterval) {
+		s.buffers.shrink()
 		for _, p := range s.o.Partitions() {
 			s.startJobs(p)
 		}
@@ -239,18 +234,6 @@ func (s *Service) download(d download) (value any, _ error) {
 	}
 	s.counters.downloadedBytes.Add(d.bytes)
 	return value, nil
-}
-
-func (s *Service) takeBuffer(ctx context.Context) (*[]byte, error) {
-	if err := s.buffers.Acquire(ctx, 1); err != nil {
-		return nil, err
-	}
-	return s.spareBuffers.Get().(*[]byte), nil
-}
-
-func (s *Service) returnBuffer(buffer *[]byte) {
-	s.spareBuffers.Put(buffer)
-	s.buffers.Release(1)
 }
 
 // group runs requests in parallel, or in manual mode on the caller's goroutine. The first error

@@ -257,22 +257,22 @@ func (p *Partition) putObjects(ctx context.Context, f *Facts, e *Edit, plan uplo
 		if isOptional && left <= int64(size) {
 			break
 		}
-		var buffer *[]byte
-		if buffer, err = p.s.takeBuffer(puts.ctx); err != nil {
+		var buffer []byte
+		if buffer, err = p.s.buffers.take(puts.ctx); err != nil {
 			break
 		}
 		var o *Object
-		o, err = p.readObject(*buffer, from, plan.atMost, size)
+		o, err = p.readObject(buffer, from, plan.atMost, size)
 		if err == nil && isOptional && o.End >= plan.atMost && o.Bytes < int64(size/2) {
 			p.uploader.shortAt, o.Bytes = plan.atMost, 0 // The other waiting records are not stable.
 		}
 		if err != nil || o.Bytes == 0 {
-			p.s.returnBuffer(buffer)
+			p.s.buffers.put(buffer)
 			break
 		}
 		objects, from, left = append(objects, o), o.End, left-o.Bytes
 		puts.run(func() error {
-			defer p.s.returnBuffer(buffer)
+			defer p.s.buffers.put(buffer)
 			return p.putObject(puts.ctx, f, e, o)
 		})
 	}
