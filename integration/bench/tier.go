@@ -266,8 +266,12 @@ func (b *bench) runTierCollection(ctx context.Context, h tieredTopic) error {
 }
 
 func (b *bench) runTierMemory(ctx context.Context, h tieredTopic) error {
+	// Both peaks must include a producer beside a full remote cache.
+	if _, err := readBacklog(ctx, h.t, h.topic, h.partitions); err != nil {
+		return err
+	}
 	var peaks []float64
-	for _, megabytes := range []int{b.tieredMB, 10 * b.tieredMB} {
+	for _, megabytes := range []int{b.tieredMB * 5 / 4, 10 * b.tieredMB} {
 		if err := b.growTo(ctx, h, megabytes); err != nil {
 			return err
 		}
