@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -182,6 +183,7 @@ func (s *site) awaitInSync(at int32) {
 func (s *site) leader(topic string, index int) (p *partition.Partition) {
 	s.t.Helper()
 	s.until("the partition has a leader", func() bool {
+		synctest.Wait() // A transfer that has begun at this instant would depose the leader during a read.
 		return slices.ContainsFunc(s.nodes(), func(node int32) bool {
 			b := s.broker(node)
 			if b == nil || !b.hasStarted() || b.m == nil {
