@@ -26,7 +26,7 @@ func loadSpec(t *testing.T) *apiSpec {
 	t.Helper()
 	d := &apiSpec{root: parseSpec(t), schemas: jsonschema.NewCompiler()}
 	d.schemas.DefaultDraft(jsonschema.Draft2020)
-	if err := d.schemas.AddResource("openapi.yaml", makeStrict(parseSpec(t))); err != nil {
+	if err := d.schemas.AddResource("file:///openapi.yaml", makeStrict(parseSpec(t))); err != nil {
 		t.Fatal(err)
 	}
 	return d
@@ -101,7 +101,7 @@ func (d *apiSpec) schema(t *testing.T, keys ...string) *jsonschema.Schema {
 	for i, key := range keys {
 		keys[i] = strings.NewReplacer("~", "~0", "/", "~1", "{", "%7B", "}", "%7D").Replace(key)
 	}
-	compiled, err := d.schemas.Compile("openapi.yaml#/" + strings.Join(keys, "/"))
+	compiled, err := d.schemas.Compile("file:///openapi.yaml#/" + strings.Join(keys, "/"))
 	if err != nil {
 		t.Fatalf("schema %v: %v", keys, err)
 	}
