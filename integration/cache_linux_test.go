@@ -60,7 +60,7 @@ func TestTieringFitsASmallContainer(t *testing.T) {
 	}
 	launch.Args = append(launch.Args, "--remote-storage", t.TempDir())
 	if !limitMemory(t, &launch, limit) {
-		t.Skip("the test needs a cgroup")
+		harness.Skip(t, "this user cannot create a cgroup with a memory limit")
 	}
 	p, err := launch.Start()
 	if err != nil {
@@ -103,7 +103,8 @@ func TestTieringFitsASmallContainer(t *testing.T) {
 	clients.Wait()
 	peak, err := harness.Peak(p.Pid())
 	t.Logf("peak of resident memory: %d MB", peak/1_000_000)
-	if err != nil { // The peak includes the executable's pages, which the kernel can reclaim.
+	// The kernel enforces the limit. The peak is no measure of it, because it includes the executable's pages.
+	if err != nil {
 		t.Fatalf("the server was killed: %v\n%s", err, p.Logs())
 	}
 }
