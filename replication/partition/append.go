@@ -158,7 +158,7 @@ func (p *Partition) appendPrepared(
 	ack, err := p.checkAndAppend(ctx, b, st)
 	st.stagedBuffer.Release()
 	if err == nil && st.cancelMs != 0 {
-		ack = p.cancelJobs(ack, st)
+		return p.cancelJobs(ack, st)
 	}
 	return ack, err
 }
@@ -227,8 +227,9 @@ func (p *Partition) checkAndAppend(
 // stored, the plain part is appended. gate applies if the producer state has none for the batch.
 func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *producers.Gate) attempt {
 	original, err := p.checkSequenceLocked(b, st)
-	if original != nil && original.CancelMs != 0 {
-		st.cancelMs = original.CancelMs // A retry spares the jobs that were scheduled in between.
+	if original != nil && st.cancelMs != 0 {
+		entry := *original
+		st.original = &entry
 	}
 	switch {
 	case err != nil:

@@ -1,12 +1,18 @@
 package partition
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // This file passes a batch's cancellations on to share groups, in which a delivered record may wait
@@ -44,12 +50,42 @@ func (p *Partition) expectCancellations(st *appendState) (done func()) {
 	return (*c).BeforeAppend(Cancellations{p.Topic(), st.scheduleIDs.Cancelled, st.cancelMs, nil})
 }
 
-func (p *Partition) cancelJobs(ack *progress.Ack, st *appendState) *progress.Ack {
+func (p *Partition) cancelJobs(ack *progress.Ack, st *appendState) (_ *progress.Ack, err error) {
 	cancel := p.node.canceller.Load()
 	if cancel == nil {
-		return ack
+		return ack, nil
 	}
-	return (*cancel).AfterAppend(Cancellations{p.Topic(), st.scheduleIDs.Cancelled, st.cancelMs, ack})
+	c := Cancellations{p.Topic(), st.scheduleIDs.Cancelled, st.cancelMs, ack}
+	if st.original != nil { // A retry spares the jobs that were sent after its original.
+		if c.Before, err = p.cancelTimeOf(st.original); err != nil {
+			return nil, p.readError(err)
+		}
+	}
+	if c.Before == 0 {
+		p.Logger().Warn("a retried cancellation is too old to be applied to the jobs of share groups",
+			zap.Int("ids", len(c.IDs)))
+		return ack, nil
+	}
+	return (*cancel).AfterAppend(c), nil
+}
+
+// cancelTimeOf returns Cancellations.Before for a stored batch. After a restart or a leader change,
+// only the batch's records have that time. The result is 0 if cleaning has removed them.
+func (p *Partition) cancelTimeOf(e *producers.Entry) (at clock.UnixMs, _ error) {
+	if e.CancelMs != 0 || e.Kind != progress.Staging {
+		return e.CancelMs, nil
+	}
+	stored, err := readStaged(p.logOf(progress.Staging), e.Base)
+	if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, producers.ErrInvalidTxnState) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	err = staging.InspectRecords(stored, func(r staging.Record) error {
+		at = r.Decision.Appended
+		return nil
+	})
+	return at, err
 }
 
 const noEffect = "had no effect"

@@ -64,6 +64,8 @@ type appendState struct {
 	checkedAt   clock.UnixMs    // the time of the last check of the message IDs
 	cancelMs    clock.UnixMs    // Cancellations.Before, or 0 if the batch cannot cancel jobs
 	clockEpoch  uint8           // the clock guard's epoch at the append
+	// original is a copy of the stored batch's entry, if a batch that can cancel jobs is a retry.
+	original *producers.Entry
 }
 
 // checkHeader runs the checks that do not need to read the records.
