@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,8 @@ func (s *Server) openPeers() error {
 	s.broker = cluster.New(cluster.Options{
 		Node: int32(s.config.NodeID), PeerAddr: s.config.AdvertisedPeerAddr(), ClientAddr: clientAddr,
 		Rack: c.Rack, Weight: int32(c.Weight), Peers: peers, Join: c.JoinList(), Security: security,
-		AcceptLoss: c.AcceptLoss, Network: s.peers, Clock: s.o.Clock, Logger: logger,
+		AcceptLoss: c.AcceptLoss, Network: cmp.Or[cluster.Network](s.o.peerNetwork, s.peers),
+		Clock: s.o.Clock, Logger: logger,
 	})
 	s.peers.Identify(s.broker)
 	s.peers.Start(s.broker.Receive, s.broker.Gone)

@@ -41,7 +41,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // DrainTimeout is how long Close waits for requests in flight. The client of a request that takes
@@ -78,7 +77,9 @@ type Options struct {
 	// OnFailure runs on a goroutine of the server and must not wait for Close.
 	OnFailure func(error)
 
-	remote *tier.Config // replaces Config.Remote in tests
+	// Tests set these fields.
+	tuneStorage func(*replication.Options)
+	peerNetwork cluster.Network
 }
 
 // Server is a running single node or broker. Its methods are safe for concurrent use.
@@ -341,7 +342,7 @@ func (s *Server) openStorage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.replicas, err = replication.OpenContext(ctx, replication.Options{
+	o := replication.Options{
 		Broker:                   s.broker,
 		DataDir:                  s.config.DataDir,
 		NodeID:                   int32(s.config.NodeID),
@@ -375,13 +376,16 @@ func (s *Server) openStorage(ctx context.Context) error {
 
 		ScrubInterval:       s.config.ScrubInterval,
 		ScrubBytesPerSecond: s.config.ScrubRate,
-		Remote:              *cmp.Or(s.o.remote, new(s.config.RemoteOptions())),
+		Remote:              s.config.RemoteOptions(),
 
 		Logger:         s.logger.Named("replication"),
 		OnFailure:      s.storageFailed,
 		OnOpenProgress: s.recovering,
-	})
-	if err != nil {
+	}
+	if s.o.tuneStorage != nil {
+		s.o.tuneStorage(&o)
+	}
+	if s.replicas, err = replication.OpenContext(ctx, o); err != nil {
 		return s.dataDirError(err)
 	}
 	return s.openCoordinators()
