@@ -66,23 +66,52 @@ func cleanPEM(text []byte) []byte {
 }
 
 // checkWhole returns an error if a PEM block cannot be decoded. Parsing skips such a block, so a
-// damaged or partly written file could be valid but lack a CA.
-func (f File) checkWhole() error {
-	const begin = "-----BEGIN"
-	pieces := bytes.Split(cleanPEM(f.Text), []byte(begin))
-	line := 1 + bytes.Count(pieces[0], []byte("\n"))
-	for i, piece := range pieces[1:] {
-		block, _ := pem.Decode(append([]byte(begin), piece...))
-		switch before := pieces[i]; {
-		case block == nil && !bytes.Contains(piece, []byte("-----END")):
-			return fmt.Errorf("%s ends within a PEM block; write the whole file", f.Name)
-		case block == nil, len(before) > 0 && before[len(before)-1] != '\n':
-			return fmt.Errorf("%s has a PEM block, number %d near line %d, that cannot be decoded; copy "+
-				"it again", f.Name, i+1, line)
+// damaged or partly written file could be valid but lack a CA. The damaged blocks that the accepted
+// files have too are no error.
+func (f File) checkWhole(accepted ...File) error {
+	isAccepted := map[string]bool{}
+	for _, other := range accepted {
+		for _, b := range other.damagedBlocks() {
+			isAccepted[b.text] = true
 		}
-		line += bytes.Count(piece, []byte("\n"))
+	}
+	for _, b := range f.damagedBlocks() {
+		switch {
+		case isAccepted[b.text]:
+		case !b.hasEnd:
+			return fmt.Errorf("%s ends within a PEM block; write the whole file", f.Name)
+		default:
+			return fmt.Errorf("%s has a PEM block, number %d near line %d, that cannot be decoded; copy "+
+				"it again", f.Name, b.number, b.line)
+		}
 	}
 	return nil
+}
+
+// damagedBlock is a PEM block that parsing skips, although it is not in a comment.
+type damagedBlock struct {
+	text         string
+	number, line int
+	hasEnd       bool
+}
+
+func (f File) damagedBlocks() (all []damagedBlock) {
+	const begin = "-----BEGIN"
+	pieces, line := strings.Split(string(cleanPEM(f.Text)), begin), 1
+	for i, piece := range pieces[1:] {
+		line += strings.Count(pieces[i], "\n")
+		prefix := pieces[i][strings.LastIndexByte(pieces[i], '\n')+1:]
+		block, _ := pem.Decode([]byte(begin + piece))
+		switch mark := strings.TrimSpace(prefix); {
+		case block != nil && prefix == "":
+		case strings.HasPrefix(mark, "#"):
+		case block == nil && mark != "": // This is prose, or each line has another comment mark.
+		default:
+			text, _, hasEnd := strings.Cut(piece, "-----END")
+			all = append(all, damagedBlock{text, i + 1, line, hasEnd})
+		}
+	}
+	return all
 }
 
 // pemBlocks returns the blocks whose type ends in kind. tool is the openssl subcommand to suggest

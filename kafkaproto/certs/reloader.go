@@ -123,18 +123,25 @@ func (r *Reloader[T]) load(now time.Time) (isNew bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// This check comes first, so that it also reports a file that the start has accepted in part.
+	// Damage that the start has accepted is reported, but must not keep a renewal from being loaded.
+	var damage error
+	inUse := r.current.Load().files
 	for _, f := range files {
 		if err := f.checkWhole(); err != nil {
-			return false, err
+			if fresh := f.checkWhole(inUse...); fresh != nil {
+				return false, fresh
+			}
+			damage = err
 		}
 	}
 	sameText := func(a, b File) bool { return bytes.Equal(a.Text, b.Text) }
-	if slices.EqualFunc(files, r.current.Load().files, sameText) {
-		return false, nil
+	if slices.EqualFunc(files, inUse, sameText) {
+		return false, damage
 	}
-	err = r.activate(files, now)
-	return err == nil, err
+	if err := r.activate(files, now); err != nil {
+		return false, err
+	}
+	return true, damage
 }
 
 func (r *Reloader[T]) activate(files []File, now time.Time) error {

@@ -61,6 +61,38 @@ func TestNoCAOfABundleIsDropped(t *testing.T) {
 	wantError(t, s.State().ReloadErr, "cannot be decoded")
 }
 
+func TestWhatTheStartAcceptsStopsNoRenewal(t *testing.T) {
+	ca, retired, added := newCA(), newCA().Cert, newCA().Cert
+	behind := func(mark string) (text []byte) {
+		for line := range bytes.Lines(retired) {
+			text = append(append(text, mark...), line...)
+		}
+		return text
+	}
+	for name, c := range map[string]struct {
+		text       []byte
+		isReported bool
+	}{
+		"a comment":           {behind("#"), false},
+		"an indented comment": {behind("  # "), false},
+		"another mark":        {behind("; "), false},
+		"the first line only": {slices.Concat([]byte("#"), retired), false},
+		"prose":               {[]byte("Paste from -----BEGIN to -----END here.\n"), false},
+		"an indented block":   {behind("  "), true},
+		"a damaged block":     {slices.Concat(retired[:60], []byte("!"), retired[61:]), true},
+	} {
+		first, renewed := issue(ca, Server, "a", day), issue(ca, Server, "b", day)
+		disk := files{"crt": first.Cert, "key": first.Key, "ca": slices.Concat(ca.Cert, c.text)}
+		s := must(Open(disk.options()))
+		disk["crt"], disk["key"], disk["ca"] = renewed.Cert, renewed.Key, slices.Concat(disk["ca"], added)
+		s.Reload()
+		err := handshake(s.ServerConfig(RequiredClientCert), ca, "b", issue(ca, Client, "c", day))
+		if reported := s.State().ReloadErr; err != nil || len(s.clientCAs()) != 2 || (reported != nil) != c.isReported {
+			t.Errorf("%s: %v, with %d authorities; the reload reports %v", name, err, len(s.clientCAs()), reported)
+		}
+	}
+}
+
 func TestAChainMayHaveAnyOrder(t *testing.T) {
 	ca, stranger := newCA(), must(NewAuthority("stranger", time.Now(), day))
 	leaf := issue(ca, Server, "a", day)
