@@ -20,7 +20,9 @@ func (s *Server) openMonitoring(web httpserver.Options) error {
 	if err != nil {
 		return fmt.Errorf("%w; choose another address with --metrics-addr", err)
 	}
-	web.API, web.MonitorsOnly, web.IsWork = s.api.Monitoring(), true, nil
+	web.API, web.MonitorsOnly = s.api.Monitoring(), true
+	// The workers' share of the file descriptors belongs to the other port.
+	web.ConnectionsMax = httpserver.ConnectionsFor(int64(web.ConnectionsMax))
 	s.monitoring = httpserver.Start(listener, web)
 	return nil
 }

@@ -304,8 +304,9 @@ func (s *Server) openWeb() error {
 	web := httpserver.Options{
 		Gate: s.gate, TLS: s.access.HTTPS(), Certificates: s.access.TLS,
 		Health: s.health, Metrics: s.registry, API: http.HandlerFunc(s.serveAPI),
-		ConnectionsMax: httpserver.ConnectionsFor(s.config.HTTPConnections), IsWork: httpapi.IsWork,
-		WorkersMax: httpserver.WorkersFor(s.config.HTTPWorkers), Logger: s.logger.Named("http"),
+		ConnectionsMax: httpserver.ConnectionsFor(s.config.HTTPConnections) +
+			httpserver.WorkersFor(s.config.HTTPWorkers),
+		Logger: s.logger.Named("http"),
 	}
 	s.web = httpserver.Start(listener, web)
 	return s.openMonitoring(web)

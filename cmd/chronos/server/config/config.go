@@ -32,7 +32,7 @@ type Config struct {
 	HTTPLocalReads   bool   // the HTTP API shows other machines only what monitoring needs
 	MetricsAddr      string // host:port to listen on for monitoring alone; none if empty
 	HTTPConnections  int64  // maximum number of open HTTP connections
-	HTTPWorkers      int64  // the same, for the connections that produce or pull jobs
+	HTTPWorkers      int64  // further connections, most of which may poll for jobs
 	AdvertisedAddr   string // host:port for clients; derived from KafkaAddr if empty
 	AutoCreateTopics bool
 	NumPartitions    int64  // default partition count of a new topic
@@ -176,10 +176,10 @@ func (c *Config) Register(f *pflag.FlagSet) {
 	c.registerMonitoring(f)
 	f.Var(flagvalue.Integer(&c.HTTPConnections, httpserver.ConnectionsMin, httpConnsMax),
 		"http-max-connections",
-		"maximum open HTTP connections; at the limit, a new one waits until another is idle")
+		"maximum open HTTP connections, in addition to --http-max-worker-connections")
 	f.Var(flagvalue.Integer(&c.HTTPWorkers, httpserver.ConnectionsMin, httpConnsMax),
 		"http-max-worker-connections",
-		"maximum further HTTP connections that have produced records or pulled jobs")
+		"maximum further HTTP connections; this number also limits the polls for jobs")
 	f.Var(flagvalue.Advertised(&c.AdvertisedAddr), "advertised-addr",
 		"address advertised to Kafka clients (default: derived from --kafka-addr)")
 	f.Var(flagvalue.Integer(&c.NodeID, 0, math.MaxInt32), "node-id", "broker ID of this server")

@@ -9,7 +9,6 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -237,14 +236,4 @@ func (d *delivery) write(w http.ResponseWriter) {
 		writeProblem(w, problemf(kindTimedOut, "the client has closed the connection"))
 	}
 	d.d.Finish(isSent)
-}
-
-// IsWork reports whether a request produces records or pulls jobs. Applications hold many
-// connections for those.
-func IsWork(r *http.Request) bool {
-	switch path.Base(r.URL.Path) {
-	case "records", "receive", "complete", "fail", "extend", "defer":
-		return r.Method == http.MethodPost
-	}
-	return false
 }

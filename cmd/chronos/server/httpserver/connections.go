@@ -59,7 +59,9 @@ func PollsFor(connections int) int {
 //
 // At the limit, a new connection waits, and later ones wait in the kernel's backlog. Room is made
 // only between requests: the connection that has been idle longest is evicted, and responses close
-// their connections. A connection that sends no request ends with headerTimeout.
+// their connections. A connection that sends no request ends with headerTimeout. Nothing tells
+// what a connection is for until its first request, so all kinds share one limit: a smaller one for
+// new connections would let a pool of unused ones hold up the health probes.
 type connections struct {
 	net.Listener
 	max       int
@@ -74,8 +76,6 @@ type connections struct {
 		// open has at most max + loopbackSpare entries. The value is nil unless the connection is idle.
 		open map[net.Conn]*list.Element
 		idle list.List // of idleConn, oldest first
-		// workers has the connections that have left open, and end only with idleTimeout.
-		workers map[net.Conn]struct{}
 	}
 }
 
@@ -89,7 +89,7 @@ func limitConnections(l net.Listener, limit int) *connections {
 		Listener: l, max: limit, changed: make(chan struct{}, 1), closed: make(chan struct{}),
 		clock: clock.Real(),
 	}
-	c.mu.open, c.mu.workers = map[net.Conn]*list.Element{}, map[net.Conn]struct{}{}
+	c.mu.open = map[net.Conn]*list.Element{}
 	return c
 }
 
@@ -169,10 +169,7 @@ func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	idle, isOpen := c.mu.open[conn]
-	if !isOpen { // The connection has been evicted, or is a worker's.
-		if state == http.StateClosed || state == http.StateHijacked {
-			delete(c.mu.workers, conn)
-		}
+	if !isOpen { // The connection has been evicted.
 		return
 	}
 	if idle != nil {
@@ -187,40 +184,17 @@ func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 	case http.StateClosed, http.StateHijacked:
 		delete(c.mu.open, conn)
 	}
-	c.signal()
-}
-
-func (c *connections) signal() {
 	select {
 	case c.changed <- struct{}{}:
 	default:
 	}
 }
 
-// promote moves an active connection to the workers, unless they have reached their limit. It
-// reports whether the connection is a worker's.
-func (c *connections) promote(conn net.Conn, limit int) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if _, isOpen := c.mu.open[conn]; isOpen && len(c.mu.workers) < limit {
-		delete(c.mu.open, conn)
-		c.mu.workers[conn] = struct{}{}
-		c.signal()
-	}
-	_, isWorker := c.mu.workers[conn]
-	return isWorker
-}
-
-// connKey is the context key of a request's connection.
-type connKey struct{}
-
 // takingTurns makes responses close their connections while another connection waits. Busy clients
-// would otherwise keep it out for good. Workers make room by moving to their own limit.
-func (c *connections) takingTurns(next http.Handler, o *Options) http.Handler {
+// would otherwise keep it out for good.
+func (c *connections) takingTurns(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		conn, _ := r.Context().Value(connKey{}).(net.Conn)
-		isWorker := o.IsWork != nil && o.IsWork(r) && c.promote(conn, o.WorkersMax)
-		if c.isCrowded.Load() && !isWorker {
+		if c.isCrowded.Load() {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)

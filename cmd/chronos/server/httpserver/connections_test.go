@@ -116,17 +116,3 @@ func TestPollsLeaveConnectionsForOtherRequests(t *testing.T) {
 
 // advance moves the fake time of a synctest bubble.
 func advance(d time.Duration) { <-clock.Real().NewTimer(d).C() }
-
-func TestWorkersHaveALimitOfTheirOwn(t *testing.T) {
-	c := limitConnections(nil, 1)
-	first, second, third := connFrom("192.0.2.1"), connFrom("192.0.2.1"), connFrom("192.0.2.1")
-	if c.admit(first) != 0 || !c.promote(first, 1) || c.admit(second) != 0 {
-		t.Fatal("a worker's connection keeps another out")
-	}
-	if c.promote(second, 1) || c.admit(third) == 0 {
-		t.Fatal("a limit is exceeded")
-	}
-	if c.onStateChange(first, http.StateClosed); !c.promote(second, 1) || c.admit(third) != 0 {
-		t.Error("a closed connection still counts")
-	}
-}

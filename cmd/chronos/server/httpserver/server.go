@@ -53,10 +53,6 @@ type Options struct {
 	Certificates *certs.Store
 	// MonitorsOnly leaves out the console.
 	MonitorsOnly bool
-	// After a request that IsWork selects, a connection counts towards WorkersMax instead of
-	// ConnectionsMax. IsWork may be nil.
-	IsWork     func(*http.Request) bool
-	WorkersMax int
 }
 
 // Start serves on the listener in the background, and takes ownership of the listener.
@@ -72,16 +68,13 @@ func Start(l net.Listener, o Options) *Server {
 	s := &Server{
 		listener: l, connections: open, handshakes: handshakes,
 		server: &http.Server{
-			Handler:           open.takingTurns(o.Gate.WithHSTS(newMux(&o)), &o),
+			Handler:           open.takingTurns(o.Gate.WithHSTS(newMux(&o))),
 			MaxHeaderBytes:    headerBytesMax,
 			ReadHeaderTimeout: headerTimeout,
 			ReadTimeout:       headerTimeout,
 			WriteTimeout:      writeTimeout,
 			IdleTimeout:       idleTimeout,
 			ErrorLog:          errorLog,
-			ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-				return context.WithValue(ctx, connKey{}, conn)
-			},
 			ConnState: func(conn net.Conn, state http.ConnState) {
 				endHandshake(conn, state)
 				o.watchCertificate(conn, state)
