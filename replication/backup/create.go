@@ -350,14 +350,14 @@ func (c *creation) accept(taken *cut.Cut) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.compresses = c.o.Compression.appliesTo(image)
+	c.compresses = c.o.Compression.appliesTo(taken, image)
 	m := outline(taken, id)
 	m.ExcludedTopics, m.milestones = excluded, milestonesOf(image)
 	if c.o.LocalOnly {
 		omitRemote(taken, m)
 	}
 	// One manifest of format 2 would stop the backups and prunes of the older version.
-	if m.IsPartial() && mayRollBack(image) && !c.compresses && keysOf(c.s) == nil {
+	if m.IsPartial() && needsFormat1(taken, image) && !c.compresses && keysOf(c.s) == nil {
 		return nil, fmt.Errorf("%w: it lacks %s, and a partial backup needs feature level %d; to back up "+
 			"the rest, pin the last backup, and leave their topics out with --exclude-topic",
 			cut.ErrUnavailable, joinSome(m.Missing()), formatLevel)

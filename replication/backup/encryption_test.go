@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -195,6 +196,6 @@ func TestABackupHasTheLowestFormat(t *testing.T) {
 	for level, want := range map[int]bool{3: false, 4: true} {
 		image, _, err := metadata.Apply(w.image, metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: level}})
 		w.must(err)
-		equal(t, "compresses", CompressAuto.appliesTo(image), want)
+		equal(t, "compresses", CompressAuto.appliesTo(&cut.Cut{}, image), want)
 	}
 }

@@ -97,6 +97,13 @@ func NewestID(ctx context.Context, s store.Store) (string, error) {
 func resolveID(
 	ctx context.Context, s store.Store, id string,
 ) (resolved string, skipped []Summary, _ error) {
+	return resolveFor(ctx, s, id, "")
+}
+
+// resolveFor is like resolveID. If topic is not empty, it judges each backup by that topic alone.
+func resolveFor(
+	ctx context.Context, s store.Store, id, topic string,
+) (resolved string, skipped []Summary, _ error) {
 	entries, err := openBackups(ctx, s)
 	if err != nil {
 		return "", nil, err
@@ -111,7 +118,7 @@ func resolveID(
 		return id, nil, nil
 	}
 	for _, e := range slices.Backward(entries) {
-		switch b, err := loadSummary(ctx, s, e); {
+		switch b, err := loadSummaryFor(ctx, s, e, topic); {
 		case err != nil:
 			return "", nil, err
 		case !b.isComplete():
@@ -126,6 +133,31 @@ func resolveID(
 		}
 	}
 	return newest, nil, nil
+}
+
+// loadSummaryFor is like loadSummary. If topic is not empty, the result has only the ID and counts
+// what that topic lacks. It is zero if the backup does not have the topic.
+func loadSummaryFor(ctx context.Context, s store.Store, e entry, topic string) (Summary, error) {
+	if topic == "" {
+		return loadSummary(ctx, s, e)
+	}
+	m, err := loadManifest(ctx, s, e.id)
+	if errors.Is(err, ErrNoBackup) { // A prune has just deleted it.
+		return Summary{}, nil
+	} else if err != nil {
+		return Summary{}, err
+	}
+	b := Summary{MissingPartitions: len(m.Missing(topic))}
+	for _, p := range m.Partitions {
+		if p.Topic != topic {
+			continue
+		}
+		b.ID = m.ID
+		if p.IsLocalOnly {
+			b.LocalOnlyPartitions++
+		}
+	}
+	return b, nil
 }
 
 func loadUnsealed(ctx context.Context, s store.Store, id string) (*Manifest, error) {

@@ -20,6 +20,9 @@ type OpenOptions struct {
 	Lock  LockOptions
 	// OnLocked, if not nil, is called repeatedly during the wait for a prune. The error names it.
 	OnLocked func(error)
+	// Topic, if not empty, makes Open choose among the backups that have this topic, and ignore what
+	// they lack of other topics. If none has all its partitions, Open takes the newest of all.
+	Topic string
 }
 
 // Opened is a backup that is being read.
@@ -34,7 +37,7 @@ type Opened struct {
 // Open is Load for a caller that goes on to read chunks. It takes a shared lock, with which every
 // prune keeps the backup. If the store refuses the lock, Open succeeds and says so in a note.
 func Open(ctx context.Context, s store.Store, id string, o OpenOptions) (*Opened, error) {
-	id, skipped, err := resolveID(ctx, s, id)
+	id, skipped, err := resolveFor(ctx, s, id, o.Topic)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -27,22 +28,23 @@ type Compression int
 const (
 	CompressNever Compression = iota
 	CompressAlways
-	// CompressAuto compresses unless the cluster can still return to a version that reads only
-	// format 1. Such a version may also still run its standby, or its next backup.
+	// CompressAuto compresses unless the server runs, or can still return to, a version that reads
+	// only format 1. Such a version may also still run its standby, or its next backup.
 	CompressAuto
 )
 
 // formatLevel is the first feature level of a version that reads format 2.
 const formatLevel = metadata.Release040Level
 
-// mayRollBack reports whether a cluster can still return to a version that reads only format 1.
-func mayRollBack(image *metadata.Image) bool {
-	return image.IsCluster() && image.Level() < formatLevel
+// needsFormat1 reports whether a server runs a version that reads only format 1, or is part of a
+// cluster that can still return to one.
+func needsFormat1(taken *cut.Cut, image *metadata.Image) bool {
+	return taken.IsFromOldServer || image.IsCluster() && image.Level() < formatLevel
 }
 
-func (c Compression) appliesTo(image *metadata.Image) bool {
+func (c Compression) appliesTo(taken *cut.Cut, image *metadata.Image) bool {
 	if c == CompressAuto {
-		return !mayRollBack(image)
+		return !needsFormat1(taken, image)
 	}
 	return c == CompressAlways
 }

@@ -41,6 +41,21 @@ func TestAnUnavailablePartitionYieldsAPartialBackup(t *testing.T) {
 	equal(t, "bytes read once the partition is back", w.create().ReadBytes, 0)
 }
 
+func TestABackupIsChosenByWhatItHasOfATopic(t *testing.T) {
+	w := newWorld(t)
+	w.createTopic("gone", 1)
+	w.createTopic("whole", 1)
+	first := w.create()
+	w.apply(metadata.Command{DeleteTopic: &metadata.DeleteTopic{ID: w.image.Topic("gone").ID}})
+	second, third := w.create(), w.createPartial("orders-0")
+	for topic, want := range map[string]string{"gone": first.ID, "orders": second.ID, "whole": third.ID} {
+		b, err := Open(t.Context(), w.store, "", OpenOptions{Clock: w.clock, Topic: topic})
+		w.must(err)
+		b.Close()
+		equal(t, topic, b.ID, want)
+	}
+}
+
 func TestAPartitionThatReturnsInTimeIsInTheBackup(t *testing.T) {
 	w := newWorld(t)
 	w.onCall = func(string) error {

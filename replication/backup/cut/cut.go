@@ -78,6 +78,8 @@ type Cut struct {
 	TopicDefaults map[string]string `json:"topic_defaults,omitempty"`
 	// Partitions has every partition of the metadata, ordered by topic name and index.
 	Partitions []Partition `json:"partitions"`
+	// IsFromOldServer means that the server runs version 0.3.0. The client sets it.
+	IsFromOldServer bool `json:"-"`
 }
 
 // Partition is one partition in a cut.

@@ -163,10 +163,12 @@ func TestTieredLocalOnlyBackups(t *testing.T) {
 	if len(kept) != 2 || kept[0].ID != complete.id || kept[1].ID != newest {
 		t.Errorf("a prune keeps %+v", kept)
 	}
-	chosen := must(backup.Open(t.Context(), h.store, "", backup.OpenOptions{Clock: h.clock}))
-	chosen.Close()
-	if chosen.ID != complete.id || !strings.Contains(fmt.Sprint(chosen.Notes), newest+" is local-only") {
-		t.Errorf("a restore takes %s instead of %s, and notes %q", chosen.ID, complete.id, chosen.Notes)
+	for _, topic := range []string{"", "plain"} {
+		chosen := must(backup.Open(t.Context(), h.store, "", backup.OpenOptions{Clock: h.clock, Topic: topic}))
+		chosen.Close()
+		if chosen.ID != complete.id || !strings.Contains(fmt.Sprint(chosen.Notes), newest+" is local-only") {
+			t.Errorf("a restore of %q takes %s instead of %s, and notes %q", topic, chosen.ID, complete.id, chosen.Notes)
+		}
 	}
 	h.isLocalOnly = false
 	if r := must(h.tryBackUp(h.Cuts(), h.store)); r.ReadBytes > 0 || r.Bytes != kept[0].Bytes {

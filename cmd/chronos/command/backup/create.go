@@ -99,7 +99,7 @@ func (c *command) newCreate() *cobra.Command {
 	flags.BoolVar(&o.LocalOnly, "local-only", false,
 		"leave out the records that tiered topics have only in remote storage")
 	flags.VarP(flagvalue.OneOf(&compression, "auto", "zstd", "none"), "compression", "z",
-		"auto is zstd, except for a cluster below feature level 4")
+		"auto is zstd, except for a server of version 0.3.0 or a cluster below feature level 4")
 	flags.Var(flagvalue.Duration(&o.CheckWithin, time.Second, math.MaxInt64), "check-within",
 		"the period in which the backups check all the data that they reuse")
 	flags.BoolVar(&o.ChangeKey, "change-key", false,

@@ -31,9 +31,9 @@ func (s *source) Take(ctx context.Context, mayLack ...string) (*cut.Cut, error) 
 	isFirst := !s.isReached.Load()
 	taken := new(cut.Cut)
 	err := s.client.Call(ctx, http.MethodPost, httpapi.TakePath(mayLack), nil, taken)
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && len(mayLack) > 0 &&
-		p.Status == http.StatusBadRequest {
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusBadRequest {
 		// A broker of version 0.3 takes only complete cuts.
+		taken.IsFromOldServer = true
 		err = s.client.Call(ctx, http.MethodPost, httpapi.CutsPath, nil, taken)
 	}
 	err = s.classify(ctx, err)

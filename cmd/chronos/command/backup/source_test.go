@@ -99,17 +99,36 @@ func TestCreateWaitsForAStartingServer(t *testing.T) {
 	expect(t, "backup create "+dir+" --timeout 1s --http "+addr, 1, "no progress for 1s", "is the server running?")
 }
 
-func TestAnOlderBrokerCanExcludeTopics(t *testing.T) {
-	n, dir := startNode(t, t.TempDir()), t.TempDir()
-	n.produce("orders", "precious")
-	n.produce("scratch", "worthless")
-	addr := proxyTo(n, func(w http.ResponseWriter, r *http.Request) bool {
+// asVersion030 returns the address of a proxy that takes cuts as that version does.
+func asVersion030(n *node) string {
+	return proxyTo(n, func(w http.ResponseWriter, r *http.Request) bool {
 		isUnknown := r.URL.Query().Has("may_lack")
 		if isUnknown {
 			refuse(w, 400, "invalid", "this route takes no parameters")
 		}
 		return isUnknown
 	})
+}
+
+func TestAnOlderNodeGetsBackupsThatItCanRead(t *testing.T) {
+	n := startNode(t, t.TempDir())
+	for range 20 {
+		n.produce("orders", "precious")
+	}
+	old := asVersion030(n)
+	for flags, wantCompressed := range map[string]bool{n.addr: true, old: false, old + " -z zstd": true} {
+		b := expectJSON[created](t, "backup create "+t.TempDir()+" --http "+flags, 0)
+		if isCompressed := b.StoredBytes < b.ReadBytes; isCompressed != wantCompressed {
+			t.Errorf("--http %s: %d bytes are stored as %d", flags, b.ReadBytes, b.StoredBytes)
+		}
+	}
+}
+
+func TestAnOlderBrokerCanExcludeTopics(t *testing.T) {
+	n, dir := startNode(t, t.TempDir()), t.TempDir()
+	n.produce("orders", "precious")
+	n.produce("scratch", "worthless")
+	addr := asVersion030(n)
 	expect(t, "backup create "+dir+" --exclude-topic scr* --http "+addr, 0, "1 topic, 1 partition", "left out 1 topic")
 	expect(t, "restore "+dir+" --data-dir "+t.TempDir(), 0, "1 topic, 1 partition", "left out these topics: scratch")
 }

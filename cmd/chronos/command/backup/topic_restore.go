@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -21,7 +20,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/restore"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 )
 
 const topicRestoreHelp = `Restore one topic from a backup into a running server or cluster.
@@ -61,7 +59,7 @@ func NewTopicRestore(c clock.Clock) *cobra.Command {
 	flags := cmd.Flags()
 	flags.Var(flagvalue.Text(&r.o.As, "topic"), "as", "restore the topic under this name")
 	flags.Var(backupID(&r.backupID), "backup",
-		"the backup to restore from (default: the newest that has the topic)")
+		"the backup to restore from (default: the newest that has the whole topic)")
 	flags.BoolVar(&r.o.SkipsGroups, "no-groups", false,
 		"leave out the positions of consumer groups and share groups")
 	flags.Var(flagvalue.RateLimit(&r.o.Rate), "rate",
@@ -136,12 +134,10 @@ func (r *topicRestoration) restore(
 	id := r.backupID
 	if id == "" && unfinished != nil { // A newer backup must not get in the way of a resumption.
 		id = unfinished.Backup
-	} else if id == "" {
-		if id, err = newestWith(ctx, s, r.o.Topic); err != nil {
-			return nil, err
-		}
 	}
-	b, err := backup.Open(ctx, s, id, r.sharedLock(m))
+	o := r.sharedLock(m)
+	o.Topic = r.o.Topic
+	b, err := backup.Open(ctx, s, id, o)
 	if err != nil {
 		return nil, err
 	}
@@ -153,27 +149,6 @@ func (r *topicRestoration) restore(
 		result.Notes = append(result.Notes, b.Notes...)
 	}
 	return result, err
-}
-
-// newestWith returns the ID of the newest backup that has all partitions of a topic, or "". The
-// newest backup of all may be from after the topic's deletion.
-func newestWith(ctx context.Context, s store.Store, topic string) (string, error) {
-	all, err := backup.List(ctx, s)
-	if err != nil {
-		return "", err
-	}
-	isOfTopic := func(p backup.Partition) bool { return p.Topic == topic }
-	for _, summary := range slices.Backward(all) {
-		m, err := backup.Load(ctx, s, summary.ID)
-		switch {
-		case errors.Is(err, backup.ErrNoBackup): // A prune has just deleted it.
-		case err != nil:
-			return "", err
-		case slices.ContainsFunc(m.Partitions, isOfTopic) && len(m.Missing(topic)) == 0:
-			return m.ID, nil
-		}
-	}
-	return "", nil
 }
 
 func (r *topicRestoration) abort(cmd *cobra.Command) error {

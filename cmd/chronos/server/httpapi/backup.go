@@ -124,11 +124,9 @@ func onCut(handle func(*call, cut.ID) (any, error)) func(*call) (any, error) {
 // mayLackParameter has the patterns of cut.Source.Take, separated by commas.
 const mayLackParameter = "may_lack"
 
-// TakePath returns the path and the query of the POST request for a cut.
+// TakePath returns the path and the query of the POST request for a cut. The query is never empty,
+// so that a client recognizes version 0.3.0, which rejects it.
 func TakePath(mayLack []string) string {
-	if len(mayLack) == 0 {
-		return CutsPath
-	}
 	return CutsPath + "?" + url.Values{mayLackParameter: {strings.Join(mayLack, ",")}}.Encode()
 }
 
