@@ -31,13 +31,20 @@ const (
 	// A job is put off for half as long as the outage has lasted, within these bounds. The probes
 	// thus get past the failing jobs to those that are untried.
 	putOffMin, putOffMax = time.Second, 5 * time.Minute
+	// No failure counts until both the outage and the job's own failures have lasted for grace. After
+	// that, one failure counts in each of these periods.
+	grace                            = 30 * time.Second
+	suspectedEvery, unavailableEvery = 2 * time.Second, 30 * time.Second
 	// failedMax bounds the failed jobs that the brake remembers.
 	failedMax = 1 << 16
 )
 
 // brake tells an outage of the jobs' destination from jobs that fail by their own fault. It engages
-// when several different jobs fail in a row, and the next job that works releases it. Meanwhile a
-// failure uses no attempt, and a destination that is unavailable gets only rounds of probes.
+// when several different jobs fail in a row, and the next job that works releases it. Meanwhile most
+// failures use no attempt, and a destination that is unavailable gets only rounds of probes.
+//
+// A queue that has only failing jobs looks like an outage that never ends. Some failures therefore
+// count, at a rate that does not depend on the length of the queue.
 //
 // All times of a job are those of its delivery. A slow job that began before an outage thus says
 // nothing about it.
@@ -54,6 +61,9 @@ type streak struct {
 	since     time.Duration
 	jobs      map[recordID]bool // until the brake engages
 	isEngaged bool
+
+	countsFrom   time.Duration // when the next failure may count, although the brake is engaged
+	hasForgotten bool          // brake.failed has overflowed, so a job may be older than it says
 
 	pause, resumeAt time.Duration // pause is 0 unless the worker is slowed down
 	probes, probed  int           // the size of the round, and its failures so far
@@ -87,9 +97,16 @@ func (b *brake) observe(o outcome, now time.Duration) (v verdict) {
 		b.isEngaged = b.count(o)
 		v.hasEngaged = b.isEngaged
 	}
-	if o.outage == Unreachable {
+	if v.hasEngaged || o.outage == Unreachable {
+		b.countsFrom = now + grace
+	}
+	switch {
+	case o.outage == Unreachable:
 		v.putOff = putOffMin
-	} else if b.isEngaged {
+	case !b.isEngaged:
+	case b.mayBlame(o, now):
+		b.blame(o, now)
+	default:
 		v.putOff = min(max((now-b.since)/2, putOffMin), putOffMax)
 	}
 	switch {
@@ -100,6 +117,22 @@ func (b *brake) observe(o outcome, now time.Duration) (v verdict) {
 		v.hasPaused = b.countProbe(o.outage == Unreachable || !o.canPutOff, now)
 	}
 	return v
+}
+
+// mayBlame reports whether a failure counts although the brake is engaged.
+func (b *brake) mayBlame(o outcome, now time.Duration) bool {
+	hasHadGrace := b.hasForgotten || o.deliveredAt-b.failed[o.id] >= grace
+	return hasHadGrace && now >= b.countsFrom
+}
+
+// blame notes a failure that counts. Jobs that were put off together return together, so unused
+// periods are saved up for as long as a job can be put off.
+func (b *brake) blame(o outcome, now time.Duration) {
+	period := suspectedEvery
+	if o.outage == Unavailable {
+		period = unavailableEvery
+	}
+	b.countsFrom = max(b.countsFrom, now-putOffMax) + period
 }
 
 func (b *brake) observeSuccess(o outcome) (hasReleased bool) {
@@ -118,7 +151,10 @@ func (b *brake) remember(o outcome) bool {
 	if first, ok := b.failed[o.id]; ok {
 		return first > b.workedAt || o.outage == Unreachable
 	}
-	if b.failed == nil || len(b.failed) == failedMax {
+	if len(b.failed) == failedMax {
+		b.failed, b.hasForgotten = nil, true
+	}
+	if b.failed == nil {
 		b.failed = map[recordID]time.Duration{}
 	}
 	b.failed[o.id] = o.deliveredAt

@@ -90,6 +90,54 @@ func TestAnOutageBuriesNoQueue(t *testing.T) {
 	}
 }
 
+func TestAQueueOfFailingJobsEndsInTheDeadLetters(t *testing.T) {
+	for _, c := range []struct {
+		failure Result
+		jobs    int
+		within  time.Duration
+	}{
+		{notFound, 30, 2 * time.Minute},
+		{serverError, 30, 5 * time.Minute},
+		{unavailable, 4, 10 * time.Minute},
+	} {
+		t.Run(c.failure.Summary, func(t *testing.T) {
+			simulate(t, 1, 16, func(s *simulation) {
+				s.put(0, c.jobs)
+				s.startFailing(c.failure, func(*Job) bool { return true })
+				if s.wait(c.within); s.count(0, isDead) != c.jobs {
+					t.Errorf("%d jobs are dead after %d requests", s.count(0, isDead), len(s.jobs()))
+				}
+				s.put(0, c.jobs) // These meet an engaged brake, and must still survive a short outage.
+				if s.wait(grace); s.count(0, isDead) != c.jobs {
+					t.Errorf("%d of the later jobs are dead", s.count(0, isDead)-c.jobs)
+				}
+				s.stop()
+			})
+		})
+	}
+}
+
+func TestALongOutageCostsFewAttempts(t *testing.T) {
+	const lasts = 2 * time.Minute
+	for outage, want := range map[Outage]int{Suspected: 9 + 46, Unavailable: 2 + 4, Unreachable: 0} {
+		for _, jobs := range []int64{100, failedMax + 1} {
+			var b brake
+			counted := 0
+			for at := time.Second; at <= time.Second+lasts; at += time.Minute {
+				for offset := range jobs {
+					o := outcome{id: recordID{offset: offset}, outage: outage, canPutOff: true, deliveredAt: at}
+					if b.observe(o, at).putOff == 0 {
+						counted++
+					}
+				}
+			}
+			if counted != want {
+				t.Errorf("outage %d with %d jobs: %d failures count, want %d", outage, jobs, counted, want)
+			}
+		}
+	}
+}
+
 // Neither a job from before the outage nor a brief recovery shows that the other jobs are to blame.
 func TestASingleSuccessBuriesNoQueue(t *testing.T) {
 	for name, c := range map[string]struct {

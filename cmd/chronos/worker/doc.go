@@ -30,6 +30,6 @@
 //  4. A request is cancelled only when no lock depends on it, because that ends the session.
 //  5. A job follows its partition to a new leader if the brokers honour the worker's lease. It
 //     outlives a broken connection only while no session holds its lock. See move.go.
-//  6. Failures use no attempts during an outage, and failing jobs alone do not keep the worker from
-//     trying others. See brake.go.
+//  6. Failures use no attempts during a short outage, and few during a long one. Failing jobs do
+//     not keep the worker from trying others, and reach the dead letters in the end. See brake.go.
 package worker

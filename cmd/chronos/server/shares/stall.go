@@ -44,7 +44,10 @@ func activityOf(
 	}
 	for i := range partitions {
 		p := &partitions[i]
-		a.finished += p.Totals.Accepted + p.Totals.DeadLettered + p.Totals.Dropped
+		a.finished += p.Totals.Accepted
+		if !g.IsBraking { // The few jobs that a brake gives up must not hide a long outage.
+			a.finished += p.Totals.DeadLettered + p.Totals.Dropped
+		}
 		// A partition without a leader has a condition of its own.
 		if p.Undelivered >= 0 && (httpWorkers > 0 || slices.Contains(g.Subscribed, p.Topic)) {
 			if a.ready += p.Ready + p.Undelivered; g.IsBraking {

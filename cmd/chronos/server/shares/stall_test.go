@@ -48,6 +48,9 @@ func TestStall(t *testing.T) {
 		"a rate of 1/min":     {func(r *queueRound, _ int) { r.config.Rate = 1.0 / 60 }, 180, 999},
 		"one long job":        {func(r *queueRound, _ int) { r.hold(7) }, never, never},
 		"long jobs that fail": {func(r *queueRound, s int) { r.hold(s / 90) }, never, never},
+		"a brake that gives up jobs": {func(r *queueRound, s int) {
+			r.IsBraking, r.Totals.DeadLettered = true, int64(s/2)
+		}, 60, 999},
 		"a long job after a stall": {func(r *queueRound, s int) {
 			if s >= 100 {
 				r.hold(7)

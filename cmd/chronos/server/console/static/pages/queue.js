@@ -214,7 +214,7 @@ function warnings({ members, partitions, unknown_lag_partitions: unknown }) {
   const brake =
     'The endpoint seems to be down, ' +
     `so the brake is engaged at ${plural(braking, 'webhook worker')}. ` +
-    'Jobs are put off without using attempts, and their last failure says why. ' +
+    'Most jobs are put off without using attempts, and their last failure says why. ' +
     'Deliveries resume when the endpoint recovers.';
   return [
     braking > 0 && ui.notice('bad', 'brake', brake),
