@@ -298,14 +298,14 @@ func (g *group) tickConsumers(fx *effects) {
 	g.consumersChanged(fx, epoch, records, func(*effects, bool) {})
 }
 
-// applyConsumers replays a consumer group record. It counts and skips records of unknown types.
+// applyConsumers replays a consumer group record, or notes that its type is unknown.
 func (r *replayer) applyConsumers(key, value []byte) error {
 	id, ours, err := consumer.GroupOf(key)
 	if err != nil {
 		return err
 	}
 	if !ours {
-		r.unknown++
+		r.unknown.Add(key, value)
 		return nil
 	}
 	g := r.groups[id]

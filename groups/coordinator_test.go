@@ -156,6 +156,29 @@ func TestBadRecord(t *testing.T) {
 	})
 }
 
+func TestARecordOfALaterVersionStopsTheLoadUnlessItIsDeleted(t *testing.T) {
+	later := coordinator.Record{Key: []byte{0x43, 0x05, 0, 1, 'g'}, Value: []byte{0, 0}}
+	offset := offsetRecord("g", topicPartition{"orders", 0}, &committed{topicID: TopicID{1}, expires: noExpiry})
+	offset.Value[1] = valueVersionMax + 1
+	for _, r := range []coordinator.Record{later, offset} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newHarness(t)
+			w.log.Fill(r)
+			w.Load()
+			w.WaitIdle()
+			everyRequest(w, ErrCoordinatorNotAvailable)
+			before := w.C.LoadError()
+			w.log.Fill(later, coordinator.Record{Key: later.Key})
+			w.Advance(time.Second)
+			if after := w.C.LoadError(); before == nil || after != nil {
+				t.Errorf("the load error is %v, and then %v", before, after)
+			}
+			w.mustCommit(commitRequest("g", 1))
+			w.Close()
+		})
+	}
+}
+
 // Close fails all waiting requests and all later ones.
 func TestClose(t *testing.T) {
 	withHarness(t, nil, func(w *harness) {

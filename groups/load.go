@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"context"
 
-	"go.uber.org/zap"
-
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
+
+// LoadError returns why a shard has failed to load, or nil if none has.
+func (c *Coordinator) LoadError() error { return c.run.LoadError() }
 
 // replay builds the groups of one shard.
 func (c *Coordinator) replay(
@@ -31,20 +32,16 @@ func (c *Coordinator) replay(
 			return cmp.Or(ctx.Err(), r.apply(key, value))
 		})
 	}
-	if r.unknown > 0 {
-		c.env.log.Warn("records of unknown kinds were skipped", zap.Int("records", r.unknown))
-	}
 	c.open[s.Partition()] = r.open
-	return r.groups, err
+	return r.groups, cmp.Or(err, r.unknown.Err())
 }
 
 // replayer rebuilds groups from records.
 type replayer struct {
-	env    *env
-	groups map[string]*group
-	open   openTransactions
-	// unknown counts records of kinds this version does not know.
-	unknown int
+	env     *env
+	groups  map[string]*group
+	open    openTransactions
+	unknown coordinator.UnknownRecords
 }
 
 // applyEntry applies a record or a marker.

@@ -23,6 +23,7 @@ const (
 	offsetValuePlain    = 3
 	offsetValueTopicID  = 4 // the first version with a topic ID
 	metadataValue       = 3
+	valueVersionMax     = 4 // of both values
 )
 
 // errRecord is wrapped by all errors from decoding a stored record.
@@ -149,8 +150,8 @@ type decodedRecord struct {
 	known, isOffset, tombstone bool
 }
 
-// decodeRecord decodes one record of the offsets topic. An unknown key version is not an error,
-// because later releases may add record types.
+// decodeRecord decodes one record of the offsets topic. An unknown key version is left to the
+// caller, because other packages have further record types.
 func decodeRecord(key, value []byte) (decodedRecord, error) {
 	if len(key) < 2 {
 		return decodedRecord{}, fmt.Errorf("key of %d bytes: %w", len(key), errRecord)
@@ -163,6 +164,15 @@ func decodeRecord(key, value []byte) (decodedRecord, error) {
 	default:
 		return decodedRecord{}, nil
 	}
+}
+
+// readValue refuses a later version, which kmsg would read as the latest that it knows.
+func readValue(v interface{ ReadFrom([]byte) error }, value []byte) error {
+	if len(value) >= 2 && binary.BigEndian.Uint16(value) > valueVersionMax {
+		return fmt.Errorf("the value has the unknown version %d; start the version that wrote it, or a "+
+			"newer one", binary.BigEndian.Uint16(value))
+	}
+	return v.ReadFrom(value)
 }
 
 func decodeOffset(key, value []byte) (decodedRecord, error) {
@@ -178,7 +188,7 @@ func decodeOffset(key, value []byte) (decodedRecord, error) {
 		return s, nil
 	}
 	v := kmsg.NewOffsetCommitValue()
-	if err := v.ReadFrom(value); err != nil {
+	if err := readValue(&v, value); err != nil {
 		return decodedRecord{}, fmt.Errorf("offset of group %q for %s-%d: %w: %w",
 			k.Group, k.Topic, k.Partition, errRecord, err)
 	}
@@ -206,7 +216,7 @@ func decodeMetadata(key, value []byte) (decodedRecord, error) {
 		return s, nil
 	}
 	v := kmsg.NewGroupMetadataValue()
-	if err := v.ReadFrom(value); err != nil {
+	if err := readValue(&v, value); err != nil {
 		return decodedRecord{}, fmt.Errorf("metadata of group %q: %w: %w", k.Group, errRecord, err)
 	}
 	s.metadata = &v

@@ -152,6 +152,18 @@ func (r *Runtime[E]) UpdateAll(transition func(fx *Effects, e E)) error {
 	return first
 }
 
+// LoadError returns why a shard has failed to load, or nil if none has.
+func (r *Runtime[E]) LoadError() (err error) {
+	for _, s := range r.Shards() {
+		s.mu.Lock()
+		if err == nil && errors.Is(s.availableLocked(), ErrNotAvailable) {
+			err = s.mu.loadErr
+		}
+		s.mu.Unlock()
+	}
+	return err
+}
+
 // Visit calls visit for every entity that is loaded, in no order, and returns how many shards are
 // not loaded. It holds the lock of the entity's shard meanwhile, so visit must be quick and must
 // not call the coordinator.

@@ -396,3 +396,17 @@ func TestRestart(t *testing.T) {
 		}
 	})
 }
+
+func TestARecordOfALaterVersionStopsTheLoadUnlessItIsDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, later := newHarness(t), coordinator.Record{Key: []byte{0, 99}, Value: []byte{0}}
+		w.log.Fill(later)
+		w.Load()
+		defer w.Close()
+		w.WaitIdle()
+		everyRequest(w, "x", coordinator.ErrNotAvailable)
+		w.log.Fill(later, coordinator.Record{Key: later.Key})
+		w.Advance(time.Second)
+		w.mustInit("x")
+	})
+}

@@ -1,18 +1,20 @@
 package txn
 
 import (
+	"cmp"
 	"context"
-
-	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 )
+
+// LoadError returns why a shard has failed to load, or nil if none has.
+func (c *Coordinator) LoadError() error { return c.run.LoadError() }
 
 // replay builds the transactions of one shard.
 func (c *Coordinator) replay(
 	ctx context.Context, s *shard, log coordinator.Log,
 ) (map[string]*transaction, error) {
-	byID, unknown := make(map[string]*transaction), 0
+	byID, unknown := make(map[string]*transaction), coordinator.UnknownRecords{}
 	err := log.Replay(func(key, value []byte) error {
 		if s.ReplayOwner(key, value) {
 			return nil
@@ -22,7 +24,7 @@ func (c *Coordinator) replay(
 		case err != nil:
 			return err
 		case !r.known:
-			unknown++
+			unknown.Add(key, value)
 		case r.metadata == nil:
 			delete(byID, r.id)
 		default:
@@ -30,8 +32,5 @@ func (c *Coordinator) replay(
 		}
 		return ctx.Err()
 	})
-	if unknown > 0 {
-		c.log.Warn("records of unknown kinds were skipped", zap.Int("records", unknown))
-	}
-	return byID, err
+	return byID, cmp.Or(err, unknown.Err())
 }

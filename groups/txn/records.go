@@ -63,7 +63,7 @@ type decodedRecord struct {
 }
 
 // decodeRecord decodes one record of the transaction state topic. As in the offsets topic, an
-// unknown key version is not an error.
+// unknown key version is left to the caller.
 func decodeRecord(key, value []byte) (decodedRecord, error) {
 	if len(key) < 2 {
 		return decodedRecord{}, fmt.Errorf("key of %d bytes: %w", len(key), errRecord)

@@ -82,10 +82,27 @@ func (s *Server) collectHealth() health.Stats {
 		clockReading(s.replicas.ClockState()),
 		offlineReading(s.replicas.OfflinePartitions()),
 		s.backlog.reading(partition, backlog, now),
+		s.coordinatorsReading(),
 	}
 	readsFail := s.remoteReads.update(s.replicas.Remote().Stats().DownloadErrors, now, false)
 	f.Others = append(f.Others, remoteReadings(s.replicas.RemoteProblems(), readsFail)...)
 	return f
+}
+
+// coordinatorsReading reports stored state that a coordinator cannot load. An offline partition has
+// that effect too, but has its own condition and remedy.
+func (s *Server) coordinatorsReading() condition.Reading {
+	r := condition.Reading{Name: "coordinators"}
+	what, err := "groups", s.coordinators.Groups.LoadError()
+	if err == nil {
+		what, err = "transactions", s.coordinators.Transactions.LoadError()
+	}
+	if err == nil || offlineReading(s.replicas.OfflinePartitions()).Level == condition.Failing {
+		return r
+	}
+	r.Level, r.Summary = condition.Failing, "some "+what+" cannot be loaded: "+err.Error()
+	r.Remedy = "if a newer version has used this data, start that version; otherwise check the disk"
+	return r
 }
 
 // limits returns the usage of the resources that clients can exhaust. Each entry becomes a health
