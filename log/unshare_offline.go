@@ -231,6 +231,13 @@ func HasSharedFormat(fs vfs.FS, dir string) (bool, error) {
 	return strings.TrimSuffix(string(p), "\n") == SharedFormat, err
 }
 
+// NeedsMigration reports whether a start would raise the format of a data directory that
+// InspectFormat has accepted.
+func NeedsMigration(fs vfs.FS, dir string) (bool, error) {
+	p, err := fs.ReadFile(fs.PathJoin(dir, formatName))
+	return !slices.Contains([]string{singleNodeText, brokerText, sharedText}, string(p)), err
+}
+
 // LowerFormat records that a data directory has no shared files, and no reference to one.
 func LowerFormat(fs vfs.FS, dir string, isBroker bool) error {
 	if isBroker {

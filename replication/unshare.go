@@ -19,7 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// UnshareOptions configure Unshare. All fields are required.
+// UnshareOptions configure Unshare. All fields but OnObstacles are required.
 type UnshareOptions struct {
 	FS      vfs.FS
 	DataDir string
@@ -29,6 +29,8 @@ type UnshareOptions struct {
 	Partitions func() (map[string]string, error)
 	// OnProgress reports how many bytes of shared files have been emptied.
 	OnProgress func(done, total int64)
+	// OnObstacles gets the reasons, if any, for which version 0.3.0 will refuse a single node.
+	OnObstacles func([]string)
 }
 
 // Unshare gives the data directory of a stopped node the format that has no shared files. It can
@@ -43,8 +45,10 @@ func Unshare(ctx context.Context, o UnshareOptions) (wasShared bool, err error) 
 		return false, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if isShared, err := log.HasSharedFormat(o.FS, o.DataDir); err != nil || !isShared {
+	if isShared, err := log.HasSharedFormat(o.FS, o.DataDir); err != nil {
 		return false, err
+	} else if !isShared {
+		return false, condenseMetadata(ctx, o)
 	}
 	if err := emptyJournal(o); err != nil {
 		return true, err
@@ -70,6 +74,9 @@ func Unshare(ctx context.Context, o UnshareOptions) (wasShared bool, err error) 
 			return true, err
 		}
 	}
+	if err := condenseMetadata(ctx, o); err != nil {
+		return true, err
+	}
 	return true, log.LowerFormat(o.FS, o.DataDir, isBroker)
 }
 
@@ -85,9 +92,7 @@ func forgetTiers(o UnshareOptions, partitionDirs []string) error {
 			return err
 		}
 	}
-	return metadata.Condense(metadata.StoreOptions{
-		FS: o.FS, Dir: o.FS.PathJoin(o.DataDir, datadir.Metadata), Clock: o.Clock, Logger: zap.NewNop(),
-	})
+	return nil
 }
 
 // emptyJournal replays the commit journal as a start does, and removes its files. After a crash,

@@ -1,8 +1,6 @@
 package metadata
 
 import (
-	"fmt"
-
 	"github.com/chronosdb/chronosdb/log/base/exactjson"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
@@ -137,10 +135,8 @@ type Result struct {
 // encode returns the command as JSON. Commands are rare, and a readable log helps debugging.
 func (c Command) encode() ([]byte, error) { return exactjson.Marshal(c) }
 
-func decodeCommand(p []byte) (Command, error) {
-	var c Command
-	if err := exactjson.Unmarshal(p, &c); err != nil {
-		return c, fmt.Errorf("%w: %w", ErrCorruptCommand, err)
-	}
-	return c, nil
+// decodeCommand refuses a command that has an unknown type or field.
+func decodeCommand(p []byte) (c Command, err error) {
+	err = exactjson.UnmarshalStrict(p, &c)
+	return c, err
 }

@@ -56,16 +56,3 @@ func checkForeignConfigs(defs []ConfigDef, set map[string]string) error {
 	}
 	return nil
 }
-
-// hasForeignConfigs reports whether a topic has a config of another broker that version 0.3.0
-// does not know.
-func (m *Image) hasForeignConfigs() bool {
-	for t := range m.EachTopic() {
-		for name := range t.Configs {
-			if name == ConfigTimestampDifference || strings.HasPrefix(name, confluentPrefix) {
-				return true
-			}
-		}
-	}
-	return false
-}

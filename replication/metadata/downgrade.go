@@ -3,7 +3,115 @@ package metadata
 import (
 	"errors"
 	"fmt"
+	"slices"
 )
+
+// storedLevels has the feature levels that a version needs to read the snapshot of a single node,
+// and the commands that follow it.
+type storedLevels struct{ snapshot, commands int }
+
+func (l *storedLevels) add(commands ...Command) {
+	level, _ := LevelOf(commands)
+	l.commands = max(l.commands, level)
+}
+
+// needsSnapshot reports whether the snapshot admits a version that would skip a command, as those
+// before 0.5.0 do, or keeps out one that could read the image.
+func (l *storedLevels) needsSnapshot(image *Image) bool {
+	return l.commands > l.snapshot || l.snapshot > 0 && image.neededLevel() < l.snapshot
+}
+
+// statedLevel returns the feature level in the image's snapshot. A single node has none, but states
+// one so that an older version refuses to start, instead of dropping what it does not know.
+func (m *Image) statedLevel() int {
+	level := m.level
+	if m.hasSecurity() {
+		level = max(level, SecurityLevel)
+	}
+	if len(m.brokerConfigs) > 0 {
+		level = max(level, ThrottleLevel)
+	}
+	if m.restore != nil {
+		level = max(level, RestoreLevel)
+	}
+	if m.topicRestores() > 0 {
+		level = max(level, TopicRestoreLevel)
+	}
+	if m.HasUserLimits() {
+		level = max(level, UserLimitsLevel)
+	}
+	return level
+}
+
+// neededLevel returns the feature level of the oldest version that opens the image's snapshot.
+// Every version refuses a snapshot with a config that it does not know.
+func (m *Image) neededLevel() int {
+	level := m.statedLevel()
+	for c := range m.eachConfig {
+		if level = max(level, c.level); level == FeatureLevel {
+			break
+		}
+	}
+	return level
+}
+
+// storedConfig is a config that is set.
+type storedConfig struct {
+	// remedy is the format of the command that deletes it. It takes owner and name.
+	remedy, owner, name string
+	level               int
+}
+
+func (m *Image) eachConfig(yield func(storedConfig) bool) {
+	each := func(remedy, owner string, defs []ConfigDef, set map[string]string) bool {
+		for name, text := range set {
+			if level, _ := configLevel(defs, name, text); !yield(storedConfig{remedy, owner, name, level}) {
+				return false
+			}
+		}
+		return true
+	}
+	for _, g := range m.groups {
+		if !each("chronos share config %q --default %s", g.ID, GroupConfigDefs, g.Configs) {
+			return
+		}
+	}
+	for t := range m.EachTopic() {
+		if !each("chronos topic alter %s --default %s", t.Name, ConfigDefsFor(t.Configs), t.Configs) {
+			return
+		}
+	}
+	each("%s --delete-config %s", alterDefaults, ConfigDefsFor(m.defaults), m.defaults)
+}
+
+const alterDefaults = "kafka-configs --alter --entity-type brokers --entity-default"
+
+// DowngradeObstacles describes what version 0.3.0 would refuse or lose of a single node's image.
+func (m *Image) DowngradeObstacles() (all []string) {
+	for c := range m.eachConfig {
+		if c.level >= Release040Level {
+			all = append(all, "a config is newer; run: "+fmt.Sprintf(c.remedy, c.owner, c.name))
+		}
+	}
+	for name, text := range m.inheritedDefaults {
+		_, isStored := m.defaults[name]
+		if level, _ := configLevel(ConfigDefs, name, text); !isStored && level < Release040Level {
+			all = append(all, fmt.Sprintf("a restore has inherited a default; run: %s --add-config "+
+				"'%s=[%s]'", alterDefaults, name, text))
+		}
+	}
+	if m.HasUserLimits() {
+		all = append(all, "a user has a limit on partitions, sessions or memory; delete that quota")
+	}
+	if m.topicRestores() > 0 {
+		all = append(all, "a topic is being restored; finish or abort that")
+	}
+	if len(m.truncations) > 0 {
+		all = append(all, "the node was restored after a loss of records, so consumers could skip new ones")
+	}
+	slices.Sort(all)
+	return all
+}
 
 // CheckUntiered returns an error for each topic whose tiering configs version 0.3.0 would refuse.
 func (m *Image) CheckUntiered() error {
@@ -22,10 +130,13 @@ func (m *Image) CheckUntiered() error {
 	return errors.Join(all...)
 }
 
-// Condense replaces the commands of a stopped single node by a snapshot. An older version skips the
-// commands that it rejects, so it would lose a topic that was created with tiering, and would give
-// the partitions of later topics other numbers.
-func Condense(o StoreOptions) (err error) {
+// Condense replaces the commands of a stopped single node by a snapshot, because a version before
+// 0.5.0 skips the commands that it rejects. The versions below the given feature level refuse it.
+func Condense(o StoreOptions, level int) (err error) {
+	dir := o.FS.PathJoin(o.Dir, LogName)
+	if names, err := o.FS.List(dir); err != nil || len(names) == 0 { // OpenStore would create it.
+		return errors.Join(err, fmt.Errorf("the metadata log %s is missing; put it back", dir))
+	}
 	s, err := OpenStore(o)
 	if err != nil {
 		return err
@@ -33,5 +144,12 @@ func Condense(o StoreOptions) (err error) {
 	defer func() { err = errors.Join(err, s.Close()) }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.snapshotLocked()
+	if s.mu.applied < s.mu.snapshotEnd {
+		return fmt.Errorf("the metadata log %s is older than its snapshot; put the newer one back", dir)
+	}
+	data, err := encodeAtLevel(s.Image(), s.mu.applied, max(level, s.Image().statedLevel()))
+	if err != nil {
+		return err
+	}
+	return s.replaceCommandsLocked(data, s.mu.applied)
 }

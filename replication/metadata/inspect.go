@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/exactjson"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -53,23 +54,12 @@ func InspectSnapshot(fsys vfs.FS, path string) (text []byte, applied batch.Offse
 
 // InspectCommands calls fn with the offset and the JSON of each command in a batch.
 func InspectCommands(b batch.Batch, fn func(o batch.Offset, text []byte) error) error {
-	r, err := batch.NewReader(b, maxCommandBytes)
-	if err != nil {
-		return fmt.Errorf("%w: batch at offset %d: %w", ErrCorruptCommand, b.BaseOffset(), err)
-	}
-	defer r.Close()
-	for {
-		rec, ok, err := r.Next()
-		if err != nil || !ok {
-			return err
+	return eachCommand(b, func(o batch.Offset, text []byte) error {
+		if err := exactjson.Unmarshal(text, new(Command)); err != nil {
+			return fmt.Errorf("command at offset %d: %w: %w", o, ErrCorruptCommand, err)
 		}
-		if _, err := decodeCommand(rec.Value); err != nil {
-			return fmt.Errorf("command at offset %d: %w", b.BaseOffset(), err)
-		}
-		if err := fn(b.BaseOffset()+batch.Offset(rec.OffsetDelta), hideSecrets(rec.Value)); err != nil {
-			return err
-		}
-	}
+		return fn(o, hideSecrets(text))
+	})
 }
 
 // InspectApplied reads a broker's file AppliedName: the commands below the offset are committed.
@@ -109,10 +99,13 @@ func Inspect(fsys vfs.FS, dir string) (*Image, error) {
 		path := fsys.PathJoin(logDir, name)
 		_, err := log.InspectSegment(path, log.SegmentInspection{
 			FS: fsys, OnBatch: func(b log.BatchAt) error {
-				return eachCommand(b.Batch, func(o batch.Offset, c Command) {
-					if o >= applied && o < committed {
-						image = applyOrSkip(image, c)
+				return eachCommand(b.Batch, func(o batch.Offset, text []byte) error {
+					if o < applied || o >= committed {
+						return nil
 					}
+					r, err := replayCommand(image, o, text)
+					image = r.image
+					return err
 				})
 			},
 		})
@@ -121,13 +114,4 @@ func Inspect(fsys vfs.FS, dir string) (*Image, error) {
 		}
 	}
 	return image, nil
-}
-
-// applyOrSkip returns the image after a command. It skips a rejected command, as the server did.
-func applyOrSkip(image *Image, c Command) *Image {
-	next, _, err := Apply(image, c)
-	if err != nil {
-		return image
-	}
-	return next
 }

@@ -36,8 +36,8 @@ const ScaleLevel = 3
 // removed.
 const OperationsLevel = 3
 
-// RaiseLevel raises the feature level. It is a command of its own because an older program stops at
-// an unknown command, but ignores an unknown field of a known one.
+// RaiseLevel raises the feature level. It is a command of its own because a version before 0.5.0
+// stops at an unknown command, but ignores an unknown field of a known one.
 type RaiseLevel struct {
 	Level int `json:"level"`
 }
@@ -59,16 +59,25 @@ func checkLevel(level int) error {
 	return nil
 }
 
+// configLevel returns the feature level that a config needs, and whether its name or name=value
+// needs it.
+func configLevel(defs []ConfigDef, name, text string) (level int, what string) {
+	def, ok := lookup(defs, name)
+	switch {
+	case !ok:
+		return 0, name
+	case def.levelOf != nil && def.levelOf(text) > def.level:
+		return def.levelOf(text), name + "=" + text
+	}
+	return def.level, name
+}
+
 // LevelOf returns the feature level that a broker needs to apply the commands, and the name of a
 // config or feature that requires it. The level is 0 if every version can apply them.
 func LevelOf(commands []Command) (level int, config string) {
 	require := func(defs []ConfigDef, name, text string) {
-		def, ok := lookup(defs, name)
-		if ok && def.level > level {
-			level, config = def.level, name
-		}
-		if ok && def.levelOf != nil && def.levelOf(text) > level {
-			level, config = def.levelOf(text), name+"="+text
+		if needed, what := configLevel(defs, name, text); needed > level {
+			level, config = needed, what
 		}
 	}
 	requireSet := func(defs []ConfigDef, set map[string]*string) {

@@ -53,6 +53,9 @@ type snapshot struct {
 
 	Drained []int32                   `json:"drained,omitempty"`
 	Removed map[int32]DiskIncarnation `json:"removed,omitempty"`
+
+	// unknown names a field that this version lacks. Such a snapshot can be shown, but not used.
+	unknown error
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -83,6 +86,9 @@ func decodeSnapshot(p []byte) (s snapshot, err error) {
 	if err != nil {
 		return s, err
 	}
+	if s.unknown = exactjson.UnmarshalStrict(data, &s); s.unknown == nil {
+		return s, nil
+	}
 	if err := exactjson.Unmarshal(data, &s); err != nil {
 		return s, fmt.Errorf("%w: %w", ErrCorruptSnapshot, err)
 	}
@@ -91,27 +97,14 @@ func decodeSnapshot(p []byte) (s snapshot, err error) {
 
 // encodeImage returns the snapshot of an image that reflects the commands below applied.
 func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
-	level := image.level
-	if image.hasSecurity() {
-		// A single node has no feature level. Its snapshot states one so that an older program refuses
-		// to start, instead of dropping the users and ACLs.
-		level = max(level, SecurityLevel)
-	}
+	return encodeAtLevel(image, applied, image.statedLevel())
+}
+
+// encodeAtLevel is like encodeImage, for a snapshot that the versions below a feature level refuse.
+func encodeAtLevel(image *Image, applied batch.Offset, level int) ([]byte, error) {
 	var nextReplicaGroup ReplicaGroupID
 	if image.level >= OperationsLevel {
 		nextReplicaGroup = image.nextReplicaGroup
-	}
-	if len(image.brokerConfigs) > 0 {
-		level = max(level, ThrottleLevel)
-	}
-	if image.restore != nil {
-		level = max(level, RestoreLevel)
-	}
-	if image.topicRestores() > 0 {
-		level = max(level, TopicRestoreLevel)
-	}
-	if image.HasUserLimits() {
-		level = max(level, UserLimitsLevel)
 	}
 	return encodeSnapshot(snapshot{
 		Applied:        applied,
@@ -152,6 +145,9 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	}
 	if err := checkLevel(snap.Level); err != nil {
 		return nil, 0, err
+	}
+	if snap.unknown != nil {
+		return nil, 0, notUnderstood(snap.unknown)
 	}
 	image := newImage()
 	image.clusterID, image.node = snap.ClusterID, snap.Node
@@ -200,7 +196,7 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 // restoreCluster sets the fields that only a cluster has.
 func (m *Image) restoreCluster(snap *snapshot) {
 	if len(snap.Brokers) == 0 {
-		snap.Level = 0 // This is a single node; see encodeImage.
+		snap.Level = 0 // This is a single node; see statedLevel.
 	}
 	m.level, m.version, m.lastIncarnation = snap.Level, snap.Version, snap.LastIncarnation
 	m.recoveryIncarnation = snap.RecoveryIncarnation

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 	"sync/atomic"
 
 	"go.uber.org/zap"
@@ -49,17 +48,9 @@ type Store struct {
 		// snapshotEnd.
 		applied, snapshotEnd batch.Offset
 		file                 appliedFile
-		failed               error // the first write error; the log's end is unknown after it
-		// snapshotHas describes the snapshot of a single node.
-		snapshotHas newerState
+		failed               error        // the first write error; the log's end is unknown after it
+		levels               storedLevels // only a single node uses them
 	}
-}
-
-// newerState says which of the things that an older single node would silently drop an image has.
-type newerState struct{ security, foreignConfigs, userLimits bool }
-
-func newerStateOf(m *Image) newerState {
-	return newerState{m.hasSecurity(), m.hasForeignConfigs(), m.HasUserLimits()}
 }
 
 // OpenStore reads the snapshot, if there is one, and applies the commands that follow it.
@@ -80,7 +71,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open metadata log: %w", err)
 	}
-	s.mu.log, s.mu.snapshotHas = l, newerStateOf(image)
+	s.mu.log, s.mu.levels.snapshot = l, image.neededLevel()
 	// Sync the commands that a crash left in the page cache before applying them. A command that was
 	// applied and then lost in another crash could cause a producer ID to be allocated twice.
 	if _, err := l.Flush(); err != nil {
@@ -147,49 +138,31 @@ func (s *Store) replay(
 	if from >= to {
 		return image, nil
 	}
-	var unknown error
 	err = s.mu.log.Batches(from, to, func(b batch.Batch) error {
-		err := eachCommand(b, func(offset batch.Offset, c Command) {
+		return eachCommand(b, func(offset batch.Offset, text []byte) error {
 			if offset < from {
-				return // The snapshot already covers this command.
+				return nil // The snapshot already covers this command.
 			}
-			// Apply is deterministic, so a command that it rejects now was also rejected originally.
-			next, _, err := Apply(image, c)
-			if image = next; err == nil && c.Proposal != nil {
-				onApplied(c.Proposal)
+			r, err := replayCommand(image, offset, text)
+			if err != nil {
+				return err
 			}
-			if s.o.Replicated && err != nil && !errors.Is(err, ErrVersionConflict) {
-				unknown = err
+			image = r.image
+			s.mu.levels.add(r.command)
+			switch p := r.command.Proposal; {
+			case p != nil && r.conflict == nil:
+				onApplied(p)
+			case p == nil && r.conflict != nil:
+				s.o.Logger.Warn("a metadata command has no effect, because an older version wrote it after "+
+					"skipping an earlier one", zap.Int64("offset", int64(offset)), zap.Error(r.conflict))
 			}
+			return nil
 		})
-		return cmp.Or(err, unknown)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("replay metadata log: %w", err)
+		return nil, fmt.Errorf("replay metadata log %s: %w", s.o.FS.PathJoin(s.o.Dir, LogName), err)
 	}
 	return image, nil
-}
-
-func eachCommand(b batch.Batch, apply func(batch.Offset, Command)) error {
-	r, err := batch.NewReader(b, maxCommandBytes)
-	if err != nil {
-		return fmt.Errorf("%w: batch at offset %d: %w", ErrCorruptCommand, b.BaseOffset(), err)
-	}
-	defer r.Close()
-	for {
-		rec, ok, err := r.Next()
-		if err != nil {
-			return fmt.Errorf("%w: batch at offset %d: %w", ErrCorruptCommand, b.BaseOffset(), err)
-		}
-		if !ok {
-			return nil
-		}
-		c, err := decodeCommand(rec.Value)
-		if err != nil {
-			return fmt.Errorf("command at offset %d: %w", b.BaseOffset(), err)
-		}
-		apply(b.BaseOffset()+batch.Offset(rec.OffsetDelta), c)
-	}
 }
 
 // maxCommandBytes bounds one command; the largest is a topic of MaxPartitionsPerTopic partitions.
@@ -239,16 +212,11 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	if err := s.writeLocked(accepted); err != nil {
 		return nil, fmt.Errorf("write metadata command: %w", err)
 	}
-	changesRestores := image.topicRestores() != s.Image().topicRestores() ||
-		slices.ContainsFunc(accepted, func(c Command) bool { return c.restoresTopic() })
 	s.image.Store(image)
 	s.mu.applied = s.mu.log.End()
-	// An older single node skips unknown commands, and only the snapshot can stop it. The first user
-	// or ACL therefore causes a snapshot. So does deleting the last one, which permits a downgrade.
-	// The same holds for the topic configs of other brokers, for the limits of users, and for each
-	// step in the restore of a topic.
-	if s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery) || changesRestores ||
-		newerStateOf(image) != s.mu.snapshotHas {
+	s.mu.levels.add(accepted...)
+	isLong := s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery)
+	if isLong || s.mu.levels.needsSnapshot(image) {
 		if err := s.snapshotLocked(); err != nil {
 			s.o.Logger.Warn("cannot write the metadata snapshot; the metadata log keeps growing",
 				zap.Error(err))
@@ -304,7 +272,7 @@ func (s *Store) snapshotLocked() error {
 	}
 	err = s.replaceCommandsLocked(data, s.mu.applied)
 	if s.mu.snapshotEnd == s.mu.applied {
-		s.mu.snapshotHas = newerStateOf(s.Image())
+		s.mu.levels = storedLevels{snapshot: s.Image().neededLevel()}
 	}
 	return err
 }

@@ -39,9 +39,26 @@ func Marshal(v any) ([]byte, error) {
 }
 
 // Unmarshal is json.Unmarshal.
-func Unmarshal(text []byte, v any) error {
+func Unmarshal(text []byte, v any) error { return unmarshalWith(json.Unmarshal, text, v) }
+
+// UnmarshalStrict is like Unmarshal, but fails if the text has a field that v lacks.
+func UnmarshalStrict(text []byte, v any) error { return unmarshalWith(decodeStrict, text, v) }
+
+func decodeStrict(text []byte, v any) error {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	if err := d.Decode(v); err != nil {
+		return err
+	}
+	if rest := bytes.TrimSpace(text[d.InputOffset():]); len(rest) > 0 {
+		return fmt.Errorf("json: %d bytes follow the value", len(rest))
+	}
+	return nil
+}
+
+func unmarshalWith(decode func([]byte, any) error, text []byte, v any) error {
 	if !bytes.Contains(text, []byte(escape)) {
-		return json.Unmarshal(text, v)
+		return decode(text, v)
 	}
 	text = escapes.ReplaceAllFunc(text, func(match []byte) []byte {
 		if digits, ok := bytes.CutPrefix(match, []byte(escape)); ok {
@@ -49,7 +66,7 @@ func Unmarshal(text []byte, v any) error {
 		}
 		return match
 	})
-	err := json.Unmarshal(text, v)
+	err := decode(text, v)
 	if err == nil {
 		replaceStrings(reflect.ValueOf(v).Elem(), restore)
 	}

@@ -31,6 +31,9 @@ to 6. This command checks those records, copies them into their segments, remove
 and lowers the format to 4, or to 5 for a broker. It copies nothing if records are corrupt or lost.
 Tiered storage raises the format too, and must first be turned off for every topic.
 
+Run the command before each downgrade of a single node to 0.3.0, whatever the format. It rewrites
+the metadata so that 0.3.0 either keeps everything or refuses to start, and prints the reasons.
+
 The command removes the shared files as it goes, so it needs free space for only one of them. You
 can interrupt it and run it again. Run it as the user who owns the directory.`
 
@@ -59,13 +62,14 @@ func unshare(ctx context.Context, dataDir string, out, progress io.Writer) error
 		return fmt.Errorf("%s belongs to user %d, whose server could not use files that root creates; "+
 			"run this command with sudo -u '#%[2]d'", dataDir, format.Uid)
 	}
-	fsys := vfs.OS()
+	fsys, obstacles := vfs.OS(), []string(nil)
 	wasShared, err := replication.Unshare(ctx, replication.UnshareOptions{
 		FS: fsys, DataDir: dataDir, Clock: clock.Real(),
 		Partitions: func() (map[string]string, error) {
 			fmt.Fprintln(progress, "checking the segments that have records in shared files")
 			return inspect.Partitions(fsys, dataDir)
 		},
+		OnObstacles: func(all []string) { obstacles = all },
 		OnProgress: func(done, total int64) {
 			fmt.Fprintf(progress, "emptied %d of %d MiB of shared files\n", done>>20, total>>20)
 		},
@@ -82,7 +86,12 @@ func unshare(ctx context.Context, dataDir string, out, progress io.Writer) error
 		_, err = fmt.Fprintf(out, "%s has no shared files, and its format is lowered\n", dataDir)
 		err = errors.Join(err, printRetiredAreas(fsys, dataDir, out))
 	default:
-		_, err = fmt.Fprintf(out, "%s has no shared files; there is nothing to do\n", dataDir)
+		_, err = fmt.Fprintf(out, "%s has no shared files; there is nothing to do for its records\n",
+			dataDir)
+	}
+	if len(obstacles) > 0 {
+		fmt.Fprintf(progress, "warning: version 0.3.0 will refuse this directory; start this version, "+
+			"remove these obstacles, and run this command again:\n  %s\n", strings.Join(obstacles, "\n  "))
 	}
 	return err
 }

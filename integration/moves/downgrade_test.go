@@ -1,0 +1,157 @@
+package moves
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// commit040 is version 0.4.0.
+const commit040 = "366f4d8ac58e141b48afac434e442d07aa6e5e28"
+
+// downgrade is a single node with records, pending records, a queue, offsets and settings.
+type downgrade struct {
+	tierOperator
+	current, released string
+}
+
+func newDowngrade(t *testing.T, commit string) downgrade {
+	released, c := buildReleased(t, commit), harness.PrepareSingle(t)
+	current, err := harness.Binary()
+	d := downgrade{tierOperator{newBusyWorld(t, c), c.Broker(1)}, current, released}
+	d.Must(err)
+	d.run("queue create jobs --partitions 1 --rate 3000/min --attempts 3 --backoff 1h")
+	d.run("topic create orders --partitions 2 --config retention.ms=-1 --config chronos.schedule.history.ms=5000")
+	d.run("schedule put --topic orders --id reminder --in 1000h --value v")
+	d.run("schedule put --topic orders --id report --every 1000h --value v")
+	cl := d.Client()
+	for i := range 20 {
+		d.Must(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Value: []byte("exit 65")},
+			&kgo.Record{Topic: "orders", Key: fmt.Append(nil, i), Value: fmt.Append(nil, "order ", i)}).FirstErr())
+	}
+	d.run("consume orders --group billing -n 7")
+	d.run("quota set --default-user --produce-rate 100MB")
+	d.rejectJob(1)
+	return d
+}
+
+// ask uses the released command, which both servers understand.
+func (d downgrade) ask(words string) []string {
+	d.Helper()
+	ctx, cancel := context.WithTimeout(d.T.Context(), *timeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, d.released, strings.Fields(words)...)
+	cmd.Env = append(cmd.Environ(), "CHRONOS_BOOTSTRAP="+d.s.Addr())
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		d.T.Fatalf("%s: %v: %s", cmd, err, out)
+	}
+	return slices.Sorted(strings.Lines(string(out)))
+}
+
+// rejectJob expects the nth job to be the next one, and to become the nth dead letter.
+func (d downgrade) rejectJob(n int) {
+	d.Helper()
+	if out := fmt.Sprint(d.ask("share work jobs jobs -n 1 -- sh")); !strings.Contains(out, fmt.Sprint("offset ", n-1, ",")) {
+		d.T.Errorf("job %d is not the next: %s", n, out)
+	}
+	d.ask(fmt.Sprint("consume dlq.jobs -n ", n))
+}
+
+// state returns everything that the node has acknowledged.
+func (d downgrade) state() map[string]string {
+	d.Helper()
+	all, request := map[string]string{}, kmsg.NewPtrDescribeConfigsRequest()
+	request.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: 32, ResourceName: "jobs"}} // a group
+	for _, topic := range []string{"orders", "jobs", "dlq.jobs"} {
+		all[topic] = fmt.Sprint(d.ask("consume " + topic + ` --until end -f %p,%o,%T,%k,%s,%h\n`))
+		request.Resources = append(request.Resources,
+			kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic})
+	}
+	response, err := request.RequestWith(d.T.Context(), d.Client())
+	d.Must(err)
+	for _, r := range response.Resources {
+		for _, c := range r.Configs {
+			if c.Value != nil && c.Source != kmsg.ConfigSourceDefaultConfig {
+				all[r.ResourceName+" "+c.Name] = *c.Value
+			}
+		}
+	}
+	for _, words := range []string{"schedule list --topic orders", "group describe billing", "quota list"} {
+		all[words] = fmt.Sprint(d.ask(words))
+	}
+	return all
+}
+
+func (d downgrade) startAs(binary string) {
+	d.s.UseBinary(binary)
+	d.s.Up()
+}
+
+// wantKept starts the released version after stop, and then this one again.
+func (d downgrade) wantKept(stop func()) {
+	want := d.state()
+	if want["jobs chronos.share.rate.limit"] != "3000/min" || want["orders retention.ms"] != "-1" {
+		d.T.Fatalf("the state lacks settings: %q", want)
+	}
+	stop()
+	for i, binary := range []string{d.released, d.current} {
+		if d.startAs(binary); !maps.Equal(d.state(), want) {
+			d.T.Fatalf("%s has\n%q, want\n%q", binary, d.state(), want)
+		}
+		d.rejectJob(2 + i)
+		want = d.state()
+		d.s.Stop()
+	}
+}
+
+func (d downgrade) wantRefused(reason string) {
+	d.Helper()
+	d.s.UseBinary(d.released)
+	if err := d.s.TryUp(); err == nil || !strings.Contains(err.Error(), reason) {
+		d.T.Fatalf("the released version does not refuse the directory with %q: %v", reason, err)
+	}
+}
+
+func TestDowngradeTo040KeepsEverything(t *testing.T) {
+	t.Parallel()
+	d := newDowngrade(t, commit040)
+	d.wantKept(d.s.Stop)
+}
+
+func TestDowngradeTo030KeepsEverythingOrIsRefused(t *testing.T) {
+	t.Parallel()
+	d := newDowngrade(t, unsortedCommit)
+	unshare := "log unshare --data-dir " + d.s.DataDir()
+	d.s.Kill()
+	d.wantRefused("chronos.share.record.limit.enable")
+	d.chronos(0, unshare, "--default chronos.share.record.limit.enable", "orders --default chronos.schedule.history.ms")
+	d.wantRefused("feature level 4")
+
+	// Version 0.4.0 leaves the commands with the deleted configs in the log.
+	d.startAs(buildReleased(t, commit040))
+	d.run("share config jobs --default chronos.share.record.limit.enable")
+	d.run("topic alter orders --default chronos.schedule.history.ms")
+	d.wantKept(func() {
+		d.s.Stop()
+		if out := d.chronos(0, unshare); strings.Contains(out, "refuse") {
+			t.Error(out)
+		}
+	})
+
+	d.s.Up()
+	d.run("schedule pause --topic orders --id report")
+	d.run("schedule put --topic jobs --id late --every 1000h --max-lateness 1m --value v")
+	d.s.Stop()
+	d.chronos(0, unshare, "topic orders has had recurring records", "topic jobs has had recurring records")
+	d.wantRefused("feature level 4")
+}
