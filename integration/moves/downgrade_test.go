@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -31,14 +32,16 @@ func newDowngrade(t *testing.T, commit string) downgrade {
 	d.Must(err)
 	d.run("queue create jobs --partitions 1 --rate 3000/min --attempts 3 --backoff 1h")
 	d.run("topic create orders --partitions 2 --config retention.ms=-1 --config chronos.schedule.history.ms=5000")
-	d.run("schedule put --topic orders --id reminder --in 1000h --value v")
-	d.run("schedule put --topic orders --id report --every 1000h --value v")
+	d.run("schedule put --topic orders --id reminder --in 1000h20m --value v")
+	d.run("schedule put --topic orders --id report --every 1000h20m --value v")
 	cl := d.Client()
 	for i := range 20 {
 		d.Must(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Value: []byte("exit 65")},
 			&kgo.Record{Topic: "orders", Key: fmt.Append(nil, i), Value: fmt.Append(nil, "order ", i)}).FirstErr())
 	}
-	d.run("consume orders --group billing -n 7")
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, 3, -1)
+	d.Must(d.Admin.CommitAllOffsets(t.Context(), "billing", offsets))
 	d.run("quota set --default-user --produce-rate 100MB")
 	d.rejectJob(1)
 	return d
@@ -139,6 +142,7 @@ func TestDowngradeTo030KeepsEverythingOrIsRefused(t *testing.T) {
 
 	// Version 0.4.0 leaves the commands with the deleted configs in the log.
 	d.startAs(buildReleased(t, commit040))
+	d.run("topic alter orders --config chronos.schedule.history.ms=6000 --config max.message.bytes=70000")
 	d.run("share config jobs --default chronos.share.record.limit.enable")
 	d.run("topic alter orders --default chronos.schedule.history.ms")
 	d.wantKept(func() {
@@ -150,7 +154,7 @@ func TestDowngradeTo030KeepsEverythingOrIsRefused(t *testing.T) {
 
 	d.s.Up()
 	d.run("schedule pause --topic orders --id report")
-	d.run("schedule put --topic jobs --id late --every 1000h --max-lateness 1m --value v")
+	d.run("schedule put --topic jobs --id late --every 1000h20m --max-lateness 1m --value v")
 	d.s.Stop()
 	d.chronos(0, unshare, "topic orders has had recurring records", "topic jobs has had recurring records")
 	d.wantRefused("feature level 4")

@@ -40,8 +40,8 @@ const (
 )
 
 // brake tells an outage of the jobs' destination from jobs that fail by their own fault. It engages
-// when several different jobs fail in a row, and the next job that works releases it. Meanwhile most
-// failures use no attempt, and a destination that is unavailable gets only rounds of probes.
+// when several different jobs fail in a row, and the next job that works releases it. Meanwhile
+// most failures use no attempt, and a destination that is unavailable gets only rounds of probes.
 //
 // A queue that has only failing jobs looks like an outage that never ends. Some failures therefore
 // count, at a rate that does not depend on the length of the queue.
