@@ -62,6 +62,10 @@ type pruning struct {
 	// damaged has the checksums for which damage is recorded, except those of kept chunks.
 	damaged    map[string]bool
 	unfinished []string // the keys of temporary files
+	// unnamed has the chunks that no manifest has named so far, by checksum. manifestTimes has the
+	// manifests, by ID. Both have the times of the store's clock.
+	unnamed, manifestTimes map[string]time.Time
+	lonePins               []string // the pinned IDs without a manifest
 }
 
 // Prune deletes old backups, and the chunks that no other backup needs. It always keeps the newest
@@ -83,7 +87,7 @@ func Prune(ctx context.Context, s store.Store, o PruneOptions) (*Pruned, error) 
 	if err != nil {
 		return nil, err
 	}
-	p := &pruning{s: s, o: o}
+	p := &pruning{s: s, o: o, unnamed: map[string]time.Time{}, manifestTimes: map[string]time.Time{}}
 	if o.DryRun {
 		err = p.runDry(ctx)
 	} else {
@@ -177,6 +181,7 @@ func (p *pruning) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	p.keepForMissingManifests()
 	if !isResumable {
 		first = append(first, progressKey)
 	}
@@ -210,6 +215,7 @@ func (p *pruning) listObjects(ctx context.Context) (chunkList, error) {
 			return listed, fmt.Errorf("list the chunks: %w", err)
 		}
 		listed.add(object)
+		p.noteObject(object)
 		if p.isLocked && isUnfinished(object.Key) {
 			// Other processes write locks, the marker, pins and records of damage even now.
 			mayBeInUse := strings.HasPrefix(object.Key, lockPrefix) ||
@@ -243,6 +249,7 @@ func (p *pruning) selectBackups(ctx context.Context) (err error) {
 			return err
 		}
 		m.IsPinned = e.isPinned
+		p.noteNamed(m)
 		switch {
 		case m.IsPinned || !p.isOld(m.Summary, newer):
 		case p.beingRead[e.id]:
@@ -303,6 +310,7 @@ func (p *pruning) keepProgress(ctx context.Context) (isResumable bool, err error
 	if err != nil {
 		return false, err
 	}
+	p.noteNamed(saved)
 	if len(saved.Partitions) == 0 || clock.ToMs(p.o.Clock.Now()).Sub(saved.TakenAt) > progressKeptFor {
 		return false, nil
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -92,6 +93,24 @@ func TestPruneWithADamagedManifest(t *testing.T) {
 	_, err = w.prune(1)
 	w.must(err)
 	equal(t, "backups and chunks", [2]int{len(w.ids()), len(w.store.keys(chunkPrefix))}, [2]int{1, 2})
+}
+
+func TestPruneKeepsTheChunksOfAMissingManifest(t *testing.T) {
+	for _, hidden := range [][]int{{0}, {1}, {2}, {3}, {1, 2, 3}} {
+		w := newWorld(t)
+		ids := w.history(4)
+		w.store.set(pinKey(ids[0]), nil)
+		before := maps.Clone(w.store.objects)
+		for _, i := range hidden {
+			delete(w.store.objects, manifestKey(ids[i]))
+		}
+		_, err := w.prune(3)
+		w.must(err)
+		for _, i := range hidden {
+			w.store.objects[manifestKey(ids[i])] = before[manifestKey(ids[i])]
+			w.checkBackup(ids[i])
+		}
+	}
 }
 
 func TestPruneDoesNotCountAnIncompleteBackup(t *testing.T) {

@@ -201,10 +201,9 @@ func (r *run) collect(ctx context.Context) error {
 	for _, node := range slices.Sorted(maps.Keys(r.o.Peers)) {
 		var c claim
 		switch err := getJSON(ctx, a.store, a.claimKey(node), &c); {
-		case errors.Is(err, store.ErrNotFound):
-		case err != nil:
+		case err != nil && !errors.Is(err, store.ErrNotFound):
 			return err
-		case c.Digest != r.digest:
+		case c.Digest != r.digest: // A broker whose claim is missing may have any backup.
 			differs[node] = true
 		}
 	}

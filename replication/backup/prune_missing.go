@@ -1,0 +1,57 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/backup/store"
+)
+
+// This file keeps the chunks of a backup whose manifest is missing during a prune.
+
+func (p *pruning) noteObject(o store.Object) {
+	if sum, ok := sumOfKey(o.Key); ok {
+		p.unnamed[sum] = o.Modified
+	}
+	if id, ok := idOfKey(o.Key); ok {
+		p.manifestTimes[id] = o.Modified
+	}
+	id, isPin := idOfPinKey(o.Key)
+	if isPin && !slices.ContainsFunc(p.entries, func(e entry) bool { return e.id == id }) {
+		p.lonePins = append(p.lonePins, id)
+	}
+}
+
+func (p *pruning) noteNamed(m *Manifest) {
+	for _, c := range chunksOf(m.Partitions) {
+		delete(p.unnamed, c.SHA256)
+	}
+}
+
+// keepForMissingManifests keeps a chunk that no manifest names for as long as the options would keep
+// a backup that has stored it.
+func (p *pruning) keepForMissingManifests() {
+	for _, id := range p.lonePins {
+		p.result.Warnings = append(p.result.Warnings, fmt.Errorf("no chunk is deleted, because the "+
+			"pinned backup %s may need any of them; put %s back, or delete %s", id, manifestKey(id),
+			pinKey(id)))
+		clear(p.unneeded)
+		clear(p.damaged)
+	}
+	var intact []time.Time
+	for _, b := range p.result.Kept {
+		if b.Damage == nil {
+			intact = append(intact, p.manifestTimes[b.ID])
+		}
+	}
+	slices.SortFunc(intact, time.Time.Compare)
+	for sum, at := range p.unnamed {
+		older, _ := slices.BinarySearchFunc(intact, at, time.Time.Compare)
+		if !p.isOld(Summary{TakenAt: clock.ToMs(at)}, intactCounts{complete: len(intact) - older}) {
+			delete(p.unneeded, sum)
+			delete(p.damaged, sum)
+		}
+	}
+}
