@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,6 +39,9 @@ func (m *Manager) newRemote() *tier.Service {
 }
 
 func (m *Manager) startRemote() {
+	if len(m.Image().RetiredAreas()) > 0 {
+		m.remote.Activate()
+	}
 	if m.remote.Start(); m.broker == nil {
 		return
 	}
@@ -98,14 +100,14 @@ func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
 	return nil
 }
 
-// usedArea returns an area that may have objects, or "".
+// usedArea returns the area of a tiered topic, or "". The operator may have deleted a retired one.
 func usedArea(image *metadata.Image) string {
 	for t := range image.EachTopic() {
 		if t.Config.Remote.IsEnabled {
 			return metadata.RemoteArea(image.ClusterID(), t)
 		}
 	}
-	return cmp.Or(image.RetiredAreas()...)
+	return ""
 }
 
 func (m *Manager) probeOthers(ctx context.Context, token string) error {

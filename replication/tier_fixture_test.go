@@ -26,8 +26,9 @@ const tierDelay = time.Hour
 // object four, a page twelve, and a segment sixteen.
 type tierNode struct {
 	*node
-	bucket *tiertest.Store
-	sent   []string // by offset, as long as only write appends
+	bucket  *tiertest.Store
+	sent    []string // by offset, as long as only write appends
+	history string   // makes the records differ after a return to a copy
 }
 
 func startTierNode(t *testing.T) *tierNode {
@@ -56,7 +57,7 @@ func (n *tierNode) write(batches int) {
 	n.t.Helper()
 	for range batches {
 		n.clock.Advance(time.Second)
-		n.sent = append(n.sent, padded(len(n.sent)))
+		n.sent = append(n.sent, padded(fmt.Sprint("#", len(n.sent), n.history)))
 		n.append(n.batch(-1, -1, rec{value: n.sent[len(n.sent)-1]}))
 	}
 	n.idle()

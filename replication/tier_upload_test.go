@@ -265,6 +265,7 @@ func TestTierAdoptsAManifest(t *testing.T) {
 		n.upload()
 		n.deleteBelow(5, 5) // This drops no object.
 		n.upload()
+		n.setFile(datadir.TierCopy, nil)
 		path := n.partDir() + "/" + datadir.Tier
 		if n.must(n.fs.WriteFileAtomic(path, []byte("garbled"))); isMissing {
 			n.must(n.fs.Remove(path))

@@ -84,12 +84,14 @@ func Unshare(ctx context.Context, o UnshareOptions) (wasShared bool, err error) 
 // generations, so a partition's outdated state could pass as current after the next upgrade.
 func forgetTiers(o UnshareOptions, partitionDirs []string) error {
 	for _, dir := range partitionDirs {
-		err := o.FS.Remove(o.FS.PathJoin(dir, datadir.Tier))
-		if err == nil {
-			err = o.FS.SyncDir(dir)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
+		for _, name := range []string{datadir.TierCopy, datadir.Tier} {
+			err := o.FS.Remove(o.FS.PathJoin(dir, name))
+			if err == nil {
+				err = o.FS.SyncDir(dir)
+			}
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
 		}
 	}
 	return nil

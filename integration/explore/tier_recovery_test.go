@@ -1,11 +1,13 @@
 package explore
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
@@ -62,6 +64,50 @@ func TestTieredRecoveryFromAStaleSurvivor(t *testing.T) {
 		d.wipeOthers()
 		d.recoverFirst()
 		d.takeOver()
+		d.discardOtherHistory(lost.models[0].batches, lost.models[0].state.End)
+	})
+}
+
+// discardOtherHistory requires that the collector keeps the batches that a lost history had uploaded up to an offset.
+// It then deletes their objects, as an operator would.
+func (d *tiering) discardOtherHistory(lost []batch.Batch, end batch.Offset) {
+	d.extend(20)
+	for range 3 {
+		d.wantError(d.collect(d.awaitLeader(0), 0, 0).err, "only copy")
+		d.rounds(deleteDelayRounds)
+	}
+	for _, b := range lost {
+		has := func(key string) bool { return bytes.Contains(d.store.Peek(key), b) }
+		if b.LastOffset() < end && !slices.ContainsFunc(d.store.Keys(".data"), has) {
+			d.fail("offset %d of the lost history is gone", b.BaseOffset())
+		}
+	}
+	for _, key := range d.garbage(0) {
+		d.store.Poke(key, nil)
+	}
+}
+
+// The only replica starts again at offset 0, and later deletes more offsets than it had before.
+func TestTieredTakeoverAfterALostDisk(t *testing.T) {
+	withStore(t, func(d *tiering) {
+		d.form(d.add())
+		d.main = d.create(d.machines[0], onBrokers("single", 3)).ID
+		d.converge()
+		d.models = [4]tieredLog{}
+		d.enable()
+		d.extend(12)
+		lost, m := d.models[0], d.machines[2]
+		d.wipe(m)
+		d.totals[recoveries]++
+		d.models[0], m.flags.AcceptLoss = tieredLog{}, true
+		d.converge()
+		d.uploadAll(0)
+		d.wantError(d.collect(m, 0, 0).err, "(offsets 0 to 29)")
+		d.set(metadata.ConfigRemoteTakeover + "=true")
+		d.write(0, 14)
+		d.must(d.deleteRecords(m, 0, 13*bulkRecords))
+		d.discardOtherHistory(lost.batches, lost.state.End)
+		d.verifyTier(0)
 	})
 }
 
@@ -128,7 +174,7 @@ func TestTieredRecoveryWhileTheLostBrokersRun(t *testing.T) {
 		})
 		d.wipeOthers()
 		d.set(metadata.ConfigRemoteTakeover + "=true")
-		d.collectAll(0)
+		d.discardOtherHistory(lost.models[0].batches, lost.models[0].state.End)
 		d.set(metadata.ConfigRemoteTakeover + "=false")
 		d.wantReadable(m[0], 0)
 	})

@@ -23,12 +23,12 @@ var oldTiersCommit = flag.String("oldtiers.commit", "", "the commit whose server
 const tieredTopic = "tiered"
 
 // startTiered starts a node whose data and store are in dir.
-func startTiered(t *testing.T, dir string) (*busyWorld, *harness.Server) {
+func startTiered(t *testing.T, dir string, flags ...string) (*busyWorld, *harness.Server) {
 	c := harness.PrepareSingle(t)
-	c.Brokers[0] = harness.Prepare(t, harness.Options{DataDir: filepath.Join(dir, "data"), Args: []string{
+	c.Brokers[0] = harness.Prepare(t, harness.Options{DataDir: filepath.Join(dir, "data"), Args: append([]string{
 		"--remote-storage", filepath.Join(dir, "store"), "--journal-size", "64MiB", "--max-downtime", "0",
 		"--topic-defaults", "retention.ms=-1",
-	}})
+	}, flags...)})
 	return newBusyWorld(t, c), c.Broker(1)
 }
 

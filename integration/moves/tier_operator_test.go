@@ -161,7 +161,7 @@ func TestTiersAndTheWayBack(t *testing.T) {
 	o.fill()
 	s.Kill()
 	o.chronos(0, "log unshare"+dir, "format is lowered", "delete these unused prefixes")
-	if left := o.files(s, "topics/*/remote"); len(left) > 0 {
+	if left := o.files(s, "topics/*/remote*"); len(left) > 0 {
 		t.Errorf("left after unsharing: %q", left)
 	}
 	o.s = harness.Prepare(t, harness.Options{DataDir: s.DataDir()})
@@ -182,6 +182,7 @@ func checkTierFile(o tierOperator, file string) {
 	o.chronos(0, "log dump "+dir, "start=0 end=1 bytes=", ".manifest")
 	state, err := datadir.ReadTier(vfs.OS(), dir)
 	o.Must(err)
+	o.Must(os.Remove(filepath.Join(dir, datadir.TierCopy)))
 	o.Must(os.Truncate(file, 20))
 	o.chronos(1, verify, file, "checksum")
 	o.chronos(1, "log dump "+file, "checksum")

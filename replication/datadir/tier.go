@@ -16,6 +16,9 @@ import (
 // Tier is the file in a partition's directory in which a single node keeps its bounds.Tier.
 const Tier = "remote"
 
+// TierCopy is written after Tier, and replaces it if that is missing, corrupt or older.
+const TierCopy = "remote-copy"
+
 func encodeTier(t bounds.Tier) []byte {
 	p := (&bounds.Bounds{Tier: t}).Append(nil)
 	return binary.BigEndian.AppendUint32(p, crc32.Checksum(p, crc32.MakeTable(crc32.Castagnoli)))
@@ -26,9 +29,18 @@ func WriteTier(fsys vfs.FS, dir string, t bounds.Tier) error {
 	return fsys.WriteFileAtomic(fsys.PathJoin(dir, Tier), encodeTier(t))
 }
 
+// WriteTierCopy durably replaces the file TierCopy.
+func WriteTierCopy(fsys vfs.FS, dir string, t bounds.Tier) error {
+	return fsys.WriteFileAtomic(fsys.PathJoin(dir, TierCopy), encodeTier(t))
+}
+
 // ReadTier reads the file Tier. The result is zero if there is none.
 func ReadTier(fsys vfs.FS, dir string) (bounds.Tier, error) {
-	path := fsys.PathJoin(dir, Tier)
+	return ReadTierFile(fsys, fsys.PathJoin(dir, Tier))
+}
+
+// ReadTierFile is like ReadTier, for the path of either file.
+func ReadTierFile(fsys vfs.FS, path string) (bounds.Tier, error) {
 	data, err := fsys.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return bounds.Tier{}, nil

@@ -86,7 +86,8 @@ func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedDir, error) {
 
 // dirVerification is the state of one call of Verify.
 type dirVerification struct {
-	o VerifyOptions
+	o          VerifyOptions
+	partitions map[string]partitionDir // set by plan
 
 	out struct { // locked while a callback runs
 		lockorder.Mutex[lockorder.Files]
@@ -166,6 +167,7 @@ func (v *dirVerification) plan() ([]verifyJob, error) {
 		}
 		jobs = append(jobs, own...)
 	}
+	v.partitions = expected.partitions
 	for _, name := range names {
 		dir := path(v.o.DataDir, datadir.Topics, name)
 		job := verifyJob{name: expected.partitions[name].name, dir: dir, read: v.partition}
@@ -286,6 +288,8 @@ func (v *dirVerification) partition(
 		FS: v.o.FS, OnFinding: onFinding, OnBytes: v.read,
 		OnBatch: func(log.BatchAt) error { return ctx.Err() },
 		Await:   func() { v.awaitServer(ctx) },
+
+		TierGeneration: tierGeneration(v.partitions[v.o.FS.PathBase(dir)].topic),
 	})
 }
 

@@ -31,8 +31,9 @@ type layout struct {
 
 // partitionDir identifies the partition that a directory belongs to.
 type partitionDir struct {
-	name string // topic and partition
-	meta *metadata.PartitionMeta
+	name  string // topic and partition
+	meta  *metadata.PartitionMeta
+	topic *metadata.Topic
 }
 
 // isBroker reports whether a data directory belongs to a broker of a cluster.
@@ -76,7 +77,7 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 			}
 			if ok || !image.IsCluster() {
 				subdir := datadir.WithIncarnation(stem, incarnation)
-				f.partitions[subdir] = partitionDir{fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i]}
+				f.partitions[subdir] = partitionDir{fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i], t}
 			} else if len(suffixes) > 0 && image.Level() >= metadata.OperationsLevel {
 				f.departed[datadir.PartitionDir(t.ID, int32(i))] = true
 				f.left[fmt.Sprint(t.Partitions[i].Group)] = true

@@ -32,6 +32,8 @@ type PartitionVerifyOptions struct {
 	OnBytes func(n int64)
 	// Await is passed on as log.VerifyOptions.Await.
 	Await func()
+	// TierGeneration is the generation of a topic that is known to be tiered, or 0.
+	TierGeneration int64
 }
 
 // VerifyPartition checks the files of a partition's directory against each other: both logs, the

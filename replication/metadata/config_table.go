@@ -100,7 +100,7 @@ var chronosConfigs = []ConfigDef{
 		Name: ConfigRemoteTakeover, Type: ConfigBoolean, Default: "false", level: TierLevel,
 		Hidden: true, TopicOnly: true,
 		Doc: "Confirms that no other server uses the topic's remote objects. A partition may then " +
-			"adopt a manifest from the store, and delete the objects of another history.",
+			"adopt a manifest from the store, and clean up beside the objects of another history.",
 		store: func(c *TopicConfig, v value) { c.Remote.TakesOver = v.boolean },
 	},
 	{

@@ -86,9 +86,6 @@ func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
 	if r.AnyReplica && p.isReplica() && !p.isLeader.Load() {
 		return p.readAsFollower(dst, r)
 	}
-	if err := p.checkStartIsKnown(r.From); err != nil {
-		return dst, FetchState{}, err
-	}
 	// The three offsets only increase. Reading them in this order keeps LogStart <= LastStable <=
 	// HighWatermark without a lock.
 	state := FetchState{LogStart: p.LogStart(), LeaderEpoch: p.LeaderEpoch()}

@@ -124,9 +124,6 @@ func (p *Partition) Freeze() *Frozen {
 		return nil
 	}
 	f := &Frozen{Partition: p, epoch: p.LeaderEpoch(), ends: p.endsLocked(), Tier: p.tierState()}
-	if p.isStartInDoubt.Load() {
-		f.Tier = p.lostTier() // The backup must not pass for a complete one.
-	}
 	if f.ends == (raftgroup.Ends{}) {
 		return f
 	}

@@ -56,9 +56,9 @@ type Partition struct {
 
 	tiered atomic.Pointer[tier.State]     // the committed state, or nil
 	remote atomic.Pointer[tier.Partition] // see ensureRemote
-	// isStartInDoubt is set while a single node cannot tell a lost state from one that never existed.
-	isStartInDoubt atomic.Bool
-	uploaded       prefixSize // guarded by work
+	// isTierMissing is tier.Facts.IsStateMissing. tierFilesDiffer is set until both are written again.
+	isTierMissing, tierFilesDiffer atomic.Bool
+	uploaded                       prefixSize // guarded by work
 
 	// propagating is held while cancellations and replacements are sent to other partitions, which
 	// includes waiting for their commit.

@@ -26,6 +26,7 @@ func (l tierLog) Facts() (*tier.Facts, error) {
 	if p.checkServing(f.Epoch) != nil {
 		return nil, nil
 	}
+	f.IsStateMissing, f.Committed = p.isTierMissing.Load(), p.HighWatermark()
 	durable := p.durableEnd(progress.PartitionLog, p.log)
 	f.Stable = min(p.LastStable(), durable)
 	f.LocalStart, f.GapsBelow, f.Lagged = p.LocalStart(), p.log.GapsBelow(), math.MaxInt64

@@ -20,14 +20,6 @@ func (p *Partition) tierError(err error) error {
 	return fmt.Errorf("%w: partition %s: %w", ErrStorage, p.Name(), err)
 }
 
-func (p *Partition) checkStartIsKnown(from batch.Offset) error {
-	if !p.isStartInDoubt.Load() || from >= p.LocalStart() || !p.config.Load().Remote.IsEnabled {
-		return nil
-	}
-	return p.tierError(fmt.Errorf("%w: it has not been checked for older records yet",
-		tier.ErrUnavailable))
-}
-
 // readEitherTier reads locally, and continues remotely if local retention was first.
 func (p *Partition) readEitherTier(
 	dst []byte, r FetchRead, bound batch.Offset,

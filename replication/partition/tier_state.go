@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
-// This file stores a partition's tier.State: in the bounds of a replica, and in a file on a single
+// This file stores a partition's tier.State: in the bounds of a replica, and in two files on a single
 // node. Only the holder of work proposes a change.
 
 // Remote returns the partition's remote side, or nil if the partition has never been tiered.
@@ -53,7 +53,6 @@ func (p *Partition) publishTier(s tier.State) {
 	}
 	p.ensureRemote()
 	p.tiered.Store(new(s))
-	p.isStartInDoubt.Store(false)
 }
 
 // lostTier returns the state of a partition that may have lost its own. Reads below the local log
@@ -65,21 +64,41 @@ func (p *Partition) lostTier() tier.State {
 	return tier.State{}
 }
 
-// openTier reads the file of a single node. A replica needs it only for its first Raft group.
+// openTier reads the files of a single node. A replica needs them only for its first Raft group.
 func (p *Partition) openTier() error {
 	if p.config.Load().Remote.Generation == 0 {
 		return nil
 	}
-	s, err := datadir.ReadTier(p.node.FS, p.dir)
-	if errors.Is(err, log.ErrCorrupt) {
-		p.Logger().Error("the partition's record of its remote objects is corrupt", zap.Error(err))
-		s, err = p.lostTier(), nil
+	var states [2]tier.State
+	isCorrupt := false
+	for i, name := range [...]string{datadir.Tier, datadir.TierCopy} {
+		var err error
+		states[i], err = datadir.ReadTierFile(p.node.FS, p.node.FS.PathJoin(p.dir, name))
+		if errors.Is(err, log.ErrCorrupt) {
+			p.Logger().Error("the partition's record of its remote objects is corrupt", zap.Error(err))
+			isCorrupt = true
+		} else if err != nil {
+			return err
+		}
 	}
-	if p.mu.bounds.proposed.Tier = s; err != nil || p.isReplica() {
-		return err
+	if states[1].Generation > max(states[0].Generation, p.config.Load().Remote.Generation) {
+		states[1] = tier.State{} // A downgrade by version 0.4.0 resets the generation, but keeps the copy.
+	}
+	s, lost := tier.Newer(states[0], states[1]), p.lostTier()
+	isLost := s.Area == "" && s.Generation < lost.Generation
+	if isLost && (isCorrupt || !p.isReplica()) {
+		s = lost
+	}
+	if p.mu.bounds.proposed.Tier = s; p.isReplica() {
+		return nil
+	}
+	if !isLost && s != states[0] {
+		p.Logger().Warn("the file remote is missing, corrupt or outdated; using its second copy",
+			zap.String("dir", p.dir))
 	}
 	p.installTierLocked(s)
-	p.isStartInDoubt.Store(s.Area == "" && p.lostTier().Area != "")
+	p.isTierMissing.Store(isLost && !isCorrupt)
+	p.tierFilesDiffer.Store(!isLost && states[0] != states[1])
 	return p.node.FS.SyncDir(p.dir) // A killed process may have renamed the file.
 }
 
@@ -106,6 +125,9 @@ func (p *Partition) commitTierLocked(
 		if err := datadir.WriteTier(p.node.FS, p.dir, s); err != nil {
 			return fmt.Errorf("record the remote objects of partition %s: %w", p.Name(), err)
 		}
+		// The first file has committed the state. completeTierLocked repeats a failed copy.
+		p.tierFilesDiffer.Store(datadir.WriteTierCopy(p.node.FS, p.dir, s) != nil)
+		p.isTierMissing.Store(false)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.installTierLocked(s)
@@ -123,9 +145,28 @@ func (p *Partition) commitTierLocked(
 	return nil
 }
 
+// completeTierLocked writes a single node's files if they differ. It also records that a log which
+// does not start at 0 has uploaded nothing, because a start would take it for one with a lost state.
+// The caller holds work.
+func (p *Partition) completeTierLocked(start batch.Offset) {
+	s, localStart := p.proposedTier()
+	c := p.config.Load().Remote
+	isNew := c.IsEnabled && s.Area == "" && s.Generation < c.Generation && max(start, localStart) > 0
+	if isNew {
+		s.Generation = c.Generation
+	}
+	if isNew || p.tierFilesDiffer.Load() {
+		// A full disk must not stop the deletion that follows. The next call tries again.
+		_ = p.commitTierLocked(p.LeaderEpoch(), s, nil)
+	}
+}
+
 // hideLocked commits the log start offset of a tiered partition, before anything below it is
 // deleted in either tier. The caller holds work.
 func (p *Partition) hideLocked(to batch.Offset, quit <-chan struct{}) error {
+	if !p.isReplica() {
+		p.completeTierLocked(to)
+	}
 	s, _ := p.proposedTier()
 	if s.Area == "" || to <= p.LogStart() {
 		return nil

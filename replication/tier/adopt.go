@@ -1,12 +1,9 @@
 package tier
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"go.uber.org/zap"
 
@@ -16,9 +13,6 @@ import (
 
 // This file gives a partition its first State, and a new one after it has lost its own.
 
-// candidatesMax limits the copies of manifests that an adoption tries.
-const candidatesMax = 32
-
 // HoleError describes visible offsets that are in neither tier, as far as a partition knows.
 func HoleError(from, to batch.Offset) error {
 	return fmt.Errorf("%w: the partition has no manifest for the offsets from %d up to %d; %s",
@@ -26,25 +20,27 @@ func HoleError(from, to batch.Offset) error {
 }
 
 func adoptAdvice(end batch.Offset) string {
-	return fmt.Sprintf("set %s=true on the topic to adopt the newest manifest in the store, or delete"+
-		" the records before offset %d", metadata.ConfigRemoteTakeover, end)
+	return fmt.Sprintf("set %s=true on the topic to adopt this log's manifest from the store, or"+
+		" give up the records before offset %d with DeleteRecords", metadata.ConfigRemoteTakeover, end)
 }
 
 // begin commits a State without records. Objects in the folder show that an earlier State was lost.
 // The start is then unknown, so the offsets below the local log become a hole.
-func (p *Partition) begin(ctx context.Context, f *Facts, folder Folder) (bool, error) {
+func (p *Partition) begin(ctx context.Context, f *Facts, folder Folder, isDue bool) (bool, error) {
 	all, err := folder.list(ctx)
 	if err != nil {
 		return false, err
 	}
-	s := State{Area: f.Config.Area, Generation: f.Config.Generation, Start: f.State.Start}
+	s := State{Area: f.Config.Area, Generation: f.Config.Generation, Start: f.LocalStart}
 	if highestSerial(all) > 0 {
 		s.Start = 0
+	} else if p.uploader.surveyed = f.tenure(); !isDue && f.LocalStart == 0 {
+		return false, nil
 	}
 	return p.commit(ctx, f, s)
 }
 
-// adopt continues from the newest manifest that reaches the local log, if the operator has allowed
+// adopt continues from a manifest of the history of the local log, if the operator has allowed
 // it. Otherwise it returns cause.
 func (p *Partition) adopt(ctx context.Context, f *Facts, folder Folder, cause error) (bool, error) {
 	if !f.Config.TakesOver {
@@ -54,14 +50,25 @@ func (p *Partition) adopt(ctx context.Context, f *Facts, folder Folder, cause er
 	if err != nil {
 		return false, err
 	}
-	m, err := p.findManifest(ctx, f, folder, all)
+	c := comparison{p: p, f: f, folder: folder, all: all}
+	m, err := c.findManifest(ctx)
 	if err != nil {
 		return false, err
 	}
 	s := f.State
 	s.Start = max(s.Start, min(m.Start, f.LocalStart))
 	s.End, s.GapsBelow = f.LocalStart, min(m.GapsBelow, f.LocalStart)
-	e := newEdit(folder, s, m, f.Epoch, p.s.o.Sizes)
+	adopted := *f
+	adopted.State, c.f, c.m = s, &adopted, m.manifest
+	lastOwn, err := c.lastOwn(ctx, m)
+	if err != nil {
+		return false, err
+	}
+	found, err := c.foreignAfter(ctx, lastOwn)
+	if err != nil {
+		return false, err
+	}
+	e := newEdit(folder, s, m.withForeign(p.foreign(f, m.manifest).with(found)), f.Epoch, p.s.o.Sizes)
 	e.Stamp.Serial = max(e.Stamp.Serial, highestSerial(all)+1)
 	if err = e.truncate(ctx, s.End); err == nil {
 		s, err = e.Save(ctx, p.topic)
@@ -73,44 +80,6 @@ func (p *Partition) adopt(ctx context.Context, f *Facts, folder Folder, cause er
 		zap.Int64("end", int64(s.End)))
 	p.viewed.Store(nil)
 	return p.commit(ctx, f, s)
-}
-
-func (p *Partition) findManifest(
-	ctx context.Context, f *Facts, folder Folder, all listing,
-) (*manifest, error) {
-	if f.State.Start >= f.LocalStart { // All visible records are local.
-		return &manifest{}, nil
-	}
-	local, err := p.log.Read(nil, ReadRequest{From: f.LocalStart, Bound: f.Stable, MinOne: true})
-	if err != nil {
-		return nil, err
-	}
-	epoch := f.Epoch
-	if len(local) > 0 {
-		epoch = batch.Batch(local).LeaderEpoch()
-	}
-	var names []string
-	stamps := map[string]Stamp{}
-	for name := range all {
-		if n := parseName(name); n.kind == kindManifest && !n.isPartial {
-			names, stamps[name] = append(names, name), n.Stamp
-		}
-	}
-	slices.SortFunc(names, func(a, b string) int {
-		return cmp.Or(stamps[b].compare(stamps[a]), strings.Compare(a, b))
-	})
-	for _, name := range names[:min(len(names), candidatesMax)] {
-		root := Entry{Name: strings.TrimSuffix(name, copySuffix), IndexBytes: all[name]}
-		switch m, err := folder.readList(ctx, root); {
-		case errors.Is(err, ErrDamaged):
-		case err != nil:
-			return nil, err
-		case max(m.total().End, m.Start) >= f.LocalStart && m.epochAt(f.LocalStart-1) <= epoch:
-			return m, nil
-		}
-	}
-	return nil, damaged("no manifest in %s/%s reaches the local log; put the objects back, or delete"+
-		" the records before offset %d", folder.Store, folder.Prefix, max(f.LocalStart, f.State.End))
 }
 
 // truncate drops the offsets from end on, which the local log may have from another history.

@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,10 +14,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// This file deletes the objects that a partition has stopped referring to.
+// This file deletes the objects whose records a partition has deleted, or has stored again.
 
 const (
 	// listingMax limits the objects of one partition that a collection handles: 64 TiB of full ones.
@@ -36,6 +36,8 @@ type collector struct {
 	lastAt    time.Duration
 	cleanRoot string // the root under which the last collection has left no garbage
 	samples   uint64
+	// loggedForeign is the number of foreign objects that the log has last named.
+	loggedForeign int
 }
 
 // selection is a stored list of garbage. Its age survives restarts and changes of the leader.
@@ -45,12 +47,9 @@ type selection struct {
 	// Objects counts the objects of a retired area, all of which are selected.
 	Objects int `json:"objects,omitempty"`
 
-	name string // empty if the selection is only in memory
+	name   string // empty if the selection is only in memory
+	isRipe bool   // whether the delay had passed when the selection was read
 }
-
-var errForked = errors.New("the store has objects of another history of this partition, as after " +
-	"a forced recovery or from a copied data directory; when no other server uses them, set " +
-	metadata.ConfigRemoteTakeover + "=true on the topic")
 
 func (s *Service) collectInterval() time.Duration {
 	return min(s.o.DeleteDelay/4, collectIntervalMax)
@@ -90,6 +89,9 @@ func (p *Partition) Collect(ctx context.Context) error {
 		p.forgetDamage(p.damagedEntries()...) // Another leader may have collected what seems missing.
 		return nil
 	}
+	if errors.Is(err, ErrSuperseded) {
+		return nil
+	}
 	c.hasRun, c.lastAt = true, p.s.o.Clock.Elapsed()
 	p.report("the cleanup of remote storage", &p.mu.collectErr, err)
 	return err
@@ -107,27 +109,85 @@ func (p *Partition) collect(ctx context.Context, f *Facts) error {
 	if err != nil {
 		return err
 	}
-	referenced, err := p.scrub(ctx, folder, f.State, all)
+	m, referenced, err := p.scrub(ctx, folder, f.State, all)
 	if err != nil {
 		return err // What an unreadable list refers to is unknown.
 	}
-	if isForked(all) && !f.Config.TakesOver {
-		return errForked
+	root, c := parseName(f.State.Root).Stamp, comparison{p, f, folder, all, m}
+	selections, err := p.s.readSelections(ctx, folder, all, root)
+	if err != nil {
+		return err
 	}
+	p.noteForeign(f, spansFrom(outOfOrder(all, referenced, p.foreign(f, m)), all))
 	garbage := garbageIn(all, f.State.Root, referenced)
 	if len(garbage) == 0 {
 		p.collector.cleanRoot = f.State.Root
 	}
-	root := parseName(f.State.Root).Stamp
-	selections, err := p.s.readSelections(ctx, folder, all, root)
+	if err := c.keepUnproven(ctx, garbage, selections); err != nil {
+		return err
+	}
+	foreign, kept := p.foreign(f, m), listing{}
+	for name, size := range all {
+		if !referenced[name] && foreign.has(parseName(name).Stamp) {
+			kept[name] = size
+			delete(garbage, name)
+		}
+	}
+	problem := c.reportForeign(ctx, kept.after(Stamp{}, nil))
+	if problem != nil && !f.Config.TakesOver {
+		return problem // The other history may need the objects from before the two have parted.
+	}
 	for i := 0; err == nil && i < len(selections); i++ {
 		err = p.s.applySelection(ctx, folder, selections[i], garbage)
 	}
-	if err != nil || len(garbage) == 0 {
+	if err == nil && len(garbage) > 0 {
+		names := slices.Sorted(maps.Keys(garbage))
+		err = p.s.putSelection(ctx, folder, root, selection{Names: names[:min(len(names), selectionMax)]})
+	}
+	return cmp.Or(err, problem)
+}
+
+// keepUnproven takes the data objects out of garbage whose records are neither deleted nor stored
+// twice. It reads an object before its selection, and again before its deletion.
+func (c comparison) keepUnproven(
+	ctx context.Context, garbage map[string]bool, selections []*selection,
+) error {
+	isWaiting := map[string]bool{}
+	for _, sel := range selections {
+		for _, name := range sel.Names {
+			_, isRepeated := isWaiting[name]
+			isWaiting[name] = !sel.isRipe && !isRepeated
+		}
+	}
+	foreign := c.p.foreign(c.f, c.m)
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(garbage)), func(name string) bool {
+		n := parseName(name)
+		return isWaiting[name] || !n.isData() || foreign.has(n.Stamp)
+	})
+	g, verdicts := c.p.s.newGroup(ctx), make([]verdict, len(names))
+	for i := 0; i < len(names) && g.ctx.Err() == nil; i++ {
+		g.run(func() (err error) {
+			verdicts[i], err = c.judge(g.ctx, names[i])
+			return err
+		})
+	}
+	if err := cmp.Or(g.Wait(), ctx.Err()); err != nil {
 		return err
 	}
-	names := slices.Sorted(maps.Keys(garbage))
-	return p.s.putSelection(ctx, folder, root, selection{Names: names[:min(len(names), selectionMax)]})
+	var found []string
+	for i, v := range verdicts {
+		switch v {
+		case belowStart, storedTwice:
+		case unreadable: // It has a stamp of this history, whose root has replaced or dropped it.
+		case otherRecords:
+			found = append(found, names[i])
+			delete(garbage, names[i])
+		case stillLocal, undecided:
+			delete(garbage, names[i])
+		}
+	}
+	c.p.noteForeign(c.f, spansFrom(found, c.all))
+	return nil
 }
 
 // applySelection takes a selection's names out of garbage. If the selection is old enough, it
@@ -142,7 +202,7 @@ func (s *Service) applySelection(
 			delete(garbage, name)
 		}
 	}
-	if !s.isRipe(sel) {
+	if !sel.isRipe {
 		return nil
 	}
 	if err := s.deleteAll(ctx, f, names...); err != nil {
@@ -157,7 +217,7 @@ func (s *Service) readSelections(
 	ctx context.Context, f Folder, all listing, limit Stamp,
 ) (selections []*selection, _ error) {
 	if sel, ok := s.unstored.Load(f.Prefix); ok {
-		selections = append(selections, sel.(*selection))
+		selections = append(selections, new(*sel.(*selection)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if !strings.HasSuffix(name, kindGarbage) {
@@ -176,6 +236,9 @@ func (s *Service) readSelections(
 		if err != nil {
 			return nil, err
 		}
+	}
+	for _, sel := range selections {
+		sel.isRipe = s.isRipe(sel)
 	}
 	return selections, nil
 }

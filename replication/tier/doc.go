@@ -8,7 +8,9 @@
 //	format.go, object.go, edit.go   the objects, and how a manifest changes
 //	policy.go                       what to upload, expire and collect, without I/O
 //	service.go, partition.go        goroutines, and the state in memory
-//	upload.go, adopt.go             the leader's writes
+//	upload.go, adopt.go, shorten.go the leader's writes
+//	foreign.go, candidates.go       telling this log's objects from those of another history
 //	collect.go, scrub.go            deleting garbage and finding damage
 //	read.go, search.go, cache.go    reads
+//	reader.go, inspect.go           reads without the caches
 package tier

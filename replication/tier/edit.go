@@ -20,9 +20,13 @@ type Edit struct {
 	next  manifest
 }
 
-// newEdit continues from s, whose manifest is m.
+// newEdit continues from s, whose manifest is m, or nil if it has none.
 func newEdit(f Folder, s State, m *manifest, epoch batch.LeaderEpoch, sizes Sizes) *Edit {
-	e := &Edit{Folder: f, Stamp: Stamp{epoch, parseName(s.Root).Serial + 1}, state: s, sizes: sizes}
+	e := &Edit{Folder: f, state: s, sizes: sizes}
+	if m != nil {
+		e.next.Foreign = m.Foreign
+	}
+	e.Stamp = e.next.Foreign.next(parseName(s.Root).Stamp, epoch)
 	if s.HasRecords() {
 		e.next.Epochs = slices.Clone(m.Epochs[max(m.epochsUpTo(s.Start)-1, 0):])
 		e.next.Pages = slices.Clone(endingAbove(m.Pages, s.Start))

@@ -35,6 +35,13 @@ func damaged(format string, args ...any) error {
 	return fmt.Errorf("%w: %w: %s", ErrUnavailable, ErrDamaged, fmt.Sprintf(format, args...))
 }
 
+func ignoreDamage(err error) error {
+	if errors.Is(err, ErrDamaged) {
+		return nil
+	}
+	return err
+}
+
 // PendingError means that a read needs a download, which goes on in the background.
 type PendingError struct{ done context.Context }
 

@@ -64,6 +64,8 @@ type parsedName struct {
 	isPartial    bool
 }
 
+func (n parsedName) isData() bool { return n.kind == kindData && !n.isPartial }
+
 func parseName(name string) parsedName {
 	m := namePattern.FindStringSubmatch(name)
 	if m == nil {
@@ -125,9 +127,16 @@ type manifest struct {
 	Epochs    []epochStart `json:"epochs,omitempty"`
 	Pages     []Entry      `json:"pages,omitempty"`
 	Objects   []Entry      `json:"objects,omitempty"`
+	// Foreign has the stamps that other histories have used. Every later manifest repeats them.
+	Foreign spans `json:"foreign,omitempty"`
 }
 
 func (m *manifest) total() Entry { return total(slices.Concat(m.Pages, m.Objects)) }
+
+func (m manifest) withForeign(all spans) *manifest {
+	m.Foreign = all
+	return &m
+}
 
 // epochsUpTo counts the epochs that start at or below an offset.
 func (m *manifest) epochsUpTo(o batch.Offset) int {

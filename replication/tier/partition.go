@@ -55,6 +55,8 @@ type Partition struct {
 		// These are the results of the last upload round and the last collection.
 		uploadErr, collectErr error
 		damage                []damage // at most damageMax
+		found                 spans    // see noteForeign
+		foundIn               tenure
 	}
 }
 
@@ -65,19 +67,21 @@ type outline struct {
 	state State
 	// oldest has the objects of the first page, or that page if it cannot be read.
 	oldest []Entry
+	// isLost is set if the root, which has no visible records, cannot be read.
+	isLost bool
 }
 
 func (o *outline) entries() []Entry {
 	return slices.Concat(o.oldest, o.Pages[min(len(o.Pages), 1):], o.Objects)
 }
 
+// first returns the oldest object, or the zero value.
+func (o *outline) first() Entry { return cmp.Or(cmp.Or(o.oldest...), cmp.Or(o.Objects...)) }
+
 // hasObjectBelow reports whether the first object lies wholly below an offset.
 func (o *outline) hasObjectBelow(start batch.Offset) bool {
-	first := o.oldest
-	if len(first) == 0 {
-		first = o.Objects
-	}
-	return len(first) > 0 && first[0].End <= start
+	first := o.first()
+	return first.Name != "" && first.End <= start
 }
 
 // stopwatch measures for how long a condition has held.

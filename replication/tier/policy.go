@@ -1,8 +1,10 @@
 package tier
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -36,6 +38,10 @@ type Facts struct {
 	// State is committed. Before the first upload it has only Start, the log start offset.
 	State                 State
 	LocalStart, GapsBelow batch.Offset
+	// IsStateMissing is set while a single node cannot tell a lost State from one that never existed.
+	IsStateMissing bool
+	// Committed is the high watermark.
+	Committed batch.Offset
 	// Stable is the offset below which records are committed, durable, and in no open transaction.
 	Stable batch.Offset
 	// Unwanted is the offset below which local retention would delete if all were uploaded. Excess is
@@ -46,6 +52,14 @@ type Facts struct {
 	// WaitingBytes is the size of the local batches from State.Next on.
 	WaitingBytes int64
 }
+
+// tenure is one leadership in one area.
+type tenure struct {
+	area  string
+	epoch batch.LeaderEpoch
+}
+
+func (f *Facts) tenure() tenure { return tenure{f.Config.Area, f.Epoch} }
 
 // hasHole reports whether visible records are in neither tier, as far as the State knows.
 func (f *Facts) hasHole() bool { return f.State.Next() < f.LocalStart }
@@ -111,8 +125,22 @@ func expiredBelow(s State, entries []Entry, r Retention) batch.Offset {
 // listing has the size of each object in a Folder, by name.
 type listing map[string]int64
 
+// after returns the names that have a higher epoch or serial than a root, sorted by stamp.
+func (all listing) after(root Stamp, except spans) []string {
+	stamps := map[string]Stamp{}
+	for name := range all {
+		n := parseName(name)
+		if isLater := n.Epoch > root.Epoch || n.Serial > root.Serial; isLater && !except.has(n.Stamp) {
+			stamps[name] = n.Stamp
+		}
+	}
+	return slices.SortedFunc(maps.Keys(stamps), func(a, b string) int {
+		return cmp.Or(stamps[a].compare(stamps[b]), strings.Compare(a, b))
+	})
+}
+
 // garbageIn returns the objects that neither a committed root nor any later one refers to. A later
-// root adds only objects with its own stamp, which is higher.
+// root adds only objects with its own stamp, which is higher. They may still be foreign.
 func garbageIn(all listing, root string, referenced map[string]bool) map[string]bool {
 	garbage, limit := map[string]bool{}, parseName(root).Stamp
 	for name := range all {
@@ -125,23 +153,28 @@ func garbageIn(all listing, root string, referenced map[string]bool) map[string]
 	return garbage
 }
 
-// isForked reports whether two histories have written to a Folder. Within one history, a leader
-// continues from the last committed serial, so a later epoch never has a lower one.
-func isForked(all listing) bool {
-	stamps := map[Stamp]bool{}
+// outOfOrder returns the data objects that cannot be of the same history as the referenced ones. A
+// leader continues from the last committed serial, so a later epoch never has a lower one.
+func outOfOrder(all listing, referenced map[string]bool, known spans) (names []string) {
+	own := map[batch.LeaderEpoch]span{}
+	for name := range referenced {
+		n := parseName(name)
+		s := cmp.Or(own[n.Epoch], span{First: n.Serial})
+		own[n.Epoch] = span{n.Epoch, min(s.First, n.Serial), max(s.Last, n.Serial)}
+	}
 	for name := range all {
-		if n := parseName(name); n.kind != "" {
-			stamps[n.Stamp] = true
+		n := parseName(name)
+		if referenced[name] || !n.isData() || known.has(n.Stamp) {
+			continue
+		}
+		for _, s := range own {
+			if n.Epoch < s.Epoch && n.Serial > s.First || n.Epoch > s.Epoch && n.Serial < s.Last {
+				names = append(names, name)
+				break
+			}
 		}
 	}
-	serial := int64(0)
-	for _, s := range slices.SortedFunc(maps.Keys(stamps), Stamp.compare) {
-		if s.Serial < serial {
-			return true
-		}
-		serial = s.Serial
-	}
-	return false
+	return names
 }
 
 func highestSerial(all listing) (serial int64) {
@@ -149,4 +182,17 @@ func highestSerial(all listing) (serial int64) {
 		serial = max(serial, parseName(name).Serial)
 	}
 	return serial
+}
+
+// Newer returns the later of two States of one partition, or a if neither is later.
+func Newer(a, b State) State {
+	order := cmp.Or(cmp.Compare(a.Generation, b.Generation), cmp.Compare(len(a.Area), len(b.Area)),
+		cmp.Compare(parseName(a.Root).Serial, parseName(b.Root).Serial))
+	if order < 0 {
+		a, b = b, a
+	}
+	if a.Area == b.Area {
+		a.Start = max(a.Start, b.Start)
+	}
+	return a
 }

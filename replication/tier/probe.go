@@ -17,9 +17,30 @@ const (
 	markerText = "ChronosDB keeps the remote records of one cluster below this prefix.\n"
 )
 
-// PutMarker makes a store the remote storage of a cluster.
+// PutMarker makes a store the remote storage of a cluster. It leaves an existing marker alone,
+// because some stores allow only one write a second to a key.
 func PutMarker(ctx context.Context, s store.Store, clusterID string) error {
-	return storeError(s.Put(ctx, clusterID+"/"+markerName, []byte(markerText)))
+	key := clusterID + "/" + markerName
+	if checkShared(ctx, s, key) == nil {
+		return nil
+	}
+	err := s.Put(ctx, key, []byte(markerText))
+	if err != nil && checkShared(ctx, s, key) == nil { // Another broker was first.
+		return nil
+	}
+	return storeError(err)
+}
+
+// ensureMarker lets only one of a node's parallel probes write the marker.
+func (s *Service) ensureMarker(ctx context.Context, f Folder, clusterID string) error {
+	if checkMarker(ctx, f) == nil {
+		return nil
+	}
+	if err := s.marking.Acquire(ctx, 1); err != nil {
+		return storeError(err)
+	}
+	defer s.marking.Release(1)
+	return PutMarker(ctx, f.Store, clusterID)
 }
 
 func checkMarker(ctx context.Context, f Folder) error {
@@ -51,7 +72,7 @@ func (s *Service) Probe(
 				return err
 			}
 		}
-		return PutMarker(ctx, f.Store, clusterID)
+		return s.ensureMarker(ctx, f, clusterID)
 	})
 }
 

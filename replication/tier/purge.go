@@ -1,8 +1,10 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -21,9 +23,20 @@ func (s *Service) Purge(ctx context.Context) error {
 		if isEmpty && err == nil {
 			err = s.o.ForgetArea(ctx, area)
 		}
-		errs = append(errs, err)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("prefix %s: %w", area, err))
+		}
 	}
+	s.purgeErr.Store(new(cmp.Or(errs...)))
 	return errors.Join(errs...)
+}
+
+// PurgeProblem says why the last purge has left the objects of a retired area. It may be empty.
+func (s *Service) PurgeProblem() string {
+	if err := s.purgeErr.Load(); err != nil && *err != nil {
+		return (*err).Error()
+	}
+	return ""
 }
 
 func (s *Service) purge(ctx context.Context, area string) (isEmpty bool, _ error) {
@@ -56,7 +69,7 @@ func (s *Service) purge(ctx context.Context, area string) (isEmpty bool, _ error
 			if err := s.dropSelection(ctx, f, sel); err != nil {
 				return false, err
 			}
-		case !s.isRipe(sel):
+		case !sel.isRipe:
 			return false, nil
 		case objects > 0:
 			return false, s.deletePartitions(ctx, f)

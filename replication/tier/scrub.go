@@ -58,11 +58,11 @@ func (p *Partition) damagedEntries() (entries []Entry) {
 	return entries
 }
 
-// scrub compares a listing with the manifest of s, and verifies a sample. It returns the names of
-// all objects that s refers to.
+// scrub compares a listing with the manifest of s, and verifies a sample. It returns that manifest,
+// and the names of all objects that s refers to.
 func (p *Partition) scrub(
 	ctx context.Context, f Folder, s State, all listing,
-) (map[string]bool, error) {
+) (*manifest, map[string]bool, error) {
 	referenced := map[string]bool{}
 	list := func(e Entry) (*manifest, error) {
 		referenced[e.Name], referenced[e.Name+copySuffix] = true, true
@@ -73,14 +73,14 @@ func (p *Partition) scrub(
 		m, err = p.restoreRoot(ctx, f, s, err)
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var objects []Entry
 	for _, e := range m.Pages {
 		page, err := list(e)
 		if err != nil {
 			p.noteDamage(e, fmt.Errorf("offsets %d to %d: %w", e.Base, e.End-1, err))
-			return nil, err
+			return nil, nil, err
 		}
 		p.forgetDamage(e)
 		objects = append(objects, page.Objects...)
@@ -90,7 +90,7 @@ func (p *Partition) scrub(
 	for _, e := range objects {
 		referenced[e.Name] = true
 	}
-	return referenced, p.scrubObjects(ctx, f, objects, all)
+	return m, referenced, p.scrubObjects(ctx, f, objects, all)
 }
 
 // restoreRoot stores the manifest again if it is in memory. Otherwise it returns cause.

@@ -77,6 +77,8 @@ type Service struct {
 
 	// unstored has at most one *selection for each folder, by prefix. See putSelection.
 	unstored sync.Map
+	purgeErr atomic.Pointer[error]
+	marking  *semaphore.Weighted // see ensureMarker
 
 	counters struct {
 		uploadedBytes, uploadErrors, downloadedBytes, downloadErrors, deletedObjects atomic.Int64
@@ -90,7 +92,7 @@ func New(o Options) *Service {
 	s := &Service{
 		o: o, needed: make(chan struct{}, 1), opening: semaphore.NewWeighted(1),
 		rounds: semaphore.NewWeighted(roundsMax), collections: semaphore.NewWeighted(collectionsMax),
-		buffers: newBuffers(o.Config),
+		buffers: newBuffers(o.Config), marking: semaphore.NewWeighted(1),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.indexes, s.blocks = newCache(s, o.CacheBytes/4), newCache(s, o.CacheBytes-o.CacheBytes/4)
@@ -100,8 +102,8 @@ func New(o Options) *Service {
 	return s
 }
 
-// Activate tells a service without a store that it has tiered partitions, whose problem it must
-// report. Until then such a service costs nothing. It never blocks.
+// Activate tells a service without a store that it has tiered partitions or retired areas, whose
+// problem it must report. Until then such a service costs nothing. It never blocks.
 func (s *Service) Activate() {
 	select {
 	case s.needed <- struct{}{}:
@@ -187,8 +189,10 @@ func (p *Partition) hasBacklog() bool {
 func (s *Service) runPurges() {
 	// The first pause is short, so that frequent restarts do not prevent purges.
 	interval := min(max(s.collectInterval(), tickInterval), time.Hour)
-	for d := min(interval, time.Minute); s.pause(d); d = interval {
+	for d := min(interval, time.Minute); s.pause(d); {
+		d = interval
 		if err := s.Purge(s.ctx); err != nil && s.ctx.Err() == nil {
+			d = min(interval, collectRetry)
 			s.o.Logger.Warn("cannot remove deleted topics from remote storage; will retry", zap.Error(err))
 		}
 	}

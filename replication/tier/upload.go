@@ -32,6 +32,9 @@ type uploader struct {
 	// shortAt is a bound below which the waiting records have not filled an object.
 	shortAt        batch.Offset
 	pause, retryAt time.Duration // the backoff; pause is 0 after a success
+	surveyed       tenure
+	// hasLeftovers is set if a failed round may have left objects, which only a later root frees.
+	hasLeftovers bool
 }
 
 var errStaleConfig = errors.New("the partition has remote records, but this server's metadata " +
@@ -123,13 +126,14 @@ func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, err
 		return false, nil
 	}
 	o, repairs := p.outlineOf(s), p.repairable(f)
-	isEmptied := !s.HasRecords() && s.Bytes > 0
+	isEmptied, isSurveyed := !s.HasRecords() && s.Bytes > 0, p.uploader.surveyed == f.tenure()
 	hasWork := plan != upload{} || len(repairs) > 0 || isEmptied
 	isKnown := o.state.Root == s.Root && o.state.Area != ""
 	if s.Area == "" {
 		isKnown = f.LocalStart == 0 // No record can be missing.
 	}
-	if isKnown && !hasWork && !p.mustRecordStart(o, s) && !f.hasHole() {
+	isIdle := func() bool { return !hasWork && !p.mustRecordStart(o, s) && !p.needsRoot(f, o) }
+	if isKnown && isSurveyed && !f.hasHole() && isIdle() {
 		return false, nil
 	}
 	if err := p.s.rounds.Acquire(ctx, 1); err != nil {
@@ -138,14 +142,14 @@ func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, err
 	defer p.s.rounds.Release(1)
 	folder, err := p.s.folder(ctx, Prefix(cmp.Or(s.Area, f.Config.Area), p.index))
 	// After a failure, this cheap request also saves reading the local log in vain.
-	if err == nil && (!isKnown || !s.HasRecords() || p.uploader.pause > 0) {
+	if err == nil && (!isKnown || !isSurveyed || !s.HasRecords() || p.uploader.pause > 0) {
 		err = checkMarker(ctx, folder)
 	}
 	if err != nil {
 		return false, err
 	}
-	if s.Area == "" {
-		return p.begin(ctx, f, folder)
+	if s.Area == "" || f.IsStateMissing {
+		return p.begin(ctx, f, folder, hasWork)
 	}
 	if f.hasHole() {
 		return p.adopt(ctx, f, folder, HoleError(s.Next(), f.LocalStart))
@@ -155,7 +159,10 @@ func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, err
 			return p.adopt(ctx, f, folder, fmt.Errorf("%w; %s", err, adoptAdvice(s.End)))
 		}
 	}
-	if err != nil || !hasWork && !p.mustRecordStart(o, s) {
+	if err == nil && (!isSurveyed || o.isLost) {
+		err = p.survey(ctx, f, folder, o)
+	}
+	if err != nil || isIdle() {
 		return false, err
 	}
 	return p.edit(ctx, f, folder, o, plan, repairs)
@@ -168,16 +175,28 @@ func (p *Partition) mustRecordStart(o *outline, s State) bool {
 		(s.HasRecords() && o.Start < s.Start && p.uploader.ration.allows(p.s.o.Clock.Elapsed()))
 }
 
+// needsRoot reports whether the cleanup needs a new manifest, even if it has the same records.
+func (p *Partition) needsRoot(f *Facts, o *outline) bool {
+	hasDeletedLeftovers := p.uploader.hasLeftovers && f.State.Start > f.State.End
+	hasNewForeign := len(p.foreign(f, o.manifest)) > len(o.Foreign)
+	return hasDeletedLeftovers || hasNewForeign || o.isLost || p.mustShorten(o, f.State)
+}
+
 // edit uploads objects, stores the manifest that lists them, and commits it.
 func (p *Partition) edit(
 	ctx context.Context, f *Facts, folder Folder, o *outline, plan upload, repairs []Entry,
 ) (bool, error) {
 	s := f.State
 	s.GapsBelow = max(s.GapsBelow, f.GapsBelow)
-	e := newEdit(folder, s, o.manifest, f.Epoch, p.s.o.Sizes)
+	e := newEdit(folder, s, o.withForeign(p.foreign(f, o.manifest)), f.Epoch, p.s.o.Sizes)
+	needsRoot, hadLeftovers := p.needsRoot(f, o), p.uploader.hasLeftovers
+	p.uploader.hasLeftovers = true
 	err := p.putObjects(ctx, f, e, plan)
 	if err == nil {
 		err = p.repair(ctx, f, e, repairs)
+	}
+	if err == nil && p.mustShorten(o, s) {
+		err = p.shorten(ctx, e, o.first())
 	}
 	if err == nil && o.hasObjectBelow(s.Start) {
 		if err = e.TrimPage(ctx); errors.Is(err, ErrDamaged) {
@@ -186,7 +205,8 @@ func (p *Partition) edit(
 	}
 	isSame := e.state.End == s.End && e.next.total().Bytes == s.Bytes && len(repairs) == 0
 	isStartRecorded := !s.HasRecords() || o.Start >= s.Start
-	if err != nil || (isSame && isStartRecorded) {
+	if err != nil || (isSame && isStartRecorded && !needsRoot) {
+		p.uploader.hasLeftovers = hadLeftovers || err != nil
 		return false, err
 	}
 	next, err := e.Save(ctx, p.topic)
@@ -199,6 +219,7 @@ func (p *Partition) edit(
 	if err != nil {
 		return false, err
 	}
+	p.uploader.hasLeftovers = false
 	if isForced := f.Excess > s.Next(); !isForced && !p.hasBacklog() {
 		p.uploader.ration.spend(p.s.o.Clock.Elapsed())
 	}
@@ -224,14 +245,17 @@ func (p *Partition) commit(ctx context.Context, f *Facts, next State) (bool, err
 func (p *Partition) loadOutline(
 	ctx context.Context, f Folder, s State, m *manifest,
 ) (_ *outline, err error) {
-	if !s.HasRecords() {
-		m = &manifest{}
-	} else if m == nil {
-		if m, err = f.readList(ctx, rootOf(s)); err != nil {
-			return nil, err
-		}
+	if m == nil && s.Root != "" {
+		m, err = f.readList(ctx, rootOf(s))
 	}
-	o, old := &outline{manifest: m, state: s}, p.outlineOf(s)
+	isLost := errors.Is(err, ErrDamaged) && !s.HasRecords()
+	if err != nil && !isLost {
+		return nil, err
+	}
+	if !s.HasRecords() {
+		m = &manifest{Foreign: cmp.Or(m, &manifest{}).Foreign}
+	}
+	o, old := &outline{manifest: m, state: s, isLost: isLost}, p.outlineOf(s)
 	if len(m.Pages) > 0 && len(old.Pages) > 0 && old.Pages[0] == m.Pages[0] {
 		o.oldest = old.oldest
 	} else if len(m.Pages) > 0 {
@@ -243,6 +267,9 @@ func (p *Partition) loadOutline(
 		default:
 			o.oldest = page.Objects
 		}
+	}
+	if first := o.first(); first != old.first() && first.Base == s.Start {
+		p.viewed.Store(nil) // An earlier root may name an object that shorten has replaced.
 	}
 	p.outline.Store(o)
 	return o, nil

@@ -85,7 +85,10 @@ func (s *Server) collectHealth() health.Stats {
 		s.coordinatorsReading(),
 	}
 	readsFail := s.remoteReads.update(s.replicas.Remote().Stats().DownloadErrors, now, false)
-	f.Others = append(f.Others, remoteReadings(s.replicas.RemoteProblems(), readsFail)...)
+	f.Others = append(f.Others, remoteReadings(s.replicas.RemoteProblems(), storeProblems{
+		readsFail: readsFail, purge: s.replicas.Remote().PurgeProblem(),
+		location: s.config.Remote.LocationProblem(),
+	})...)
 	return f
 }
 

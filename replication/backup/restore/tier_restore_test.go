@@ -123,7 +123,7 @@ func TestTieredStandby(t *testing.T) {
 	h, bucket := newTieredHistory(t, 1)
 	h.spill(60)
 	first, disk := h.grow(0), vfs.NewCrash(1)
-	failAfter(bucket, 11)
+	failAfter(bucket, 12)
 	if _, err := h.restore(disk, ""); err == nil {
 		t.Fatal("the restore succeeds during an outage")
 	}

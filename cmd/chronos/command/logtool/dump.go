@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 const logDumpHelp = `Print files of a data directory as text.
@@ -30,6 +31,8 @@ PATH is one of:
   - a recovery-point, leader-epochs or compaction file
   - a producer snapshot (producers) or a metadata snapshot
   - a tiered partition's record of its remote objects (remote)
+  - from remote storage, a data object (*.data), a partition's directory of them, or a manifest
+    (*.manifest), which prints the objects that it lists in the order of their offsets
   - a commit journal file, or journal entries saved for a later replay (unreplayed)
   - in a cluster, the files broker and metadata/applied, or a Raft log in groups
   - a directory with such files: a partition, its staging log, metadata, the journal, or a whole
@@ -181,6 +184,8 @@ func (d *dumper) directory(dir string) error {
 			return err
 		case info.IsDir() && d.isPartOfDataDir(dir, name):
 			err = d.subdirectory(path)
+		case tier.IsManifestName(name), name == datadir.TierCopy: // They would repeat other files.
+			continue
 		case !info.IsDir() && dumperOf(d.fs, path) != nil && !log.IsIndexName(name):
 			err = d.file(path)
 		default:
@@ -265,8 +270,12 @@ func dumperOf(fsys vfs.FS, path string) func(d *dumper, path string) error {
 		return (*dumper).unreplayed
 	case name == datadir.ProducerSnapshot:
 		return (*dumper).producers
-	case name == datadir.Tier:
+	case name == datadir.Tier, name == datadir.TierCopy:
 		return (*dumper).tier
+	case tier.IsDataName(name):
+		return (*dumper).object
+	case tier.IsManifestName(name):
+		return (*dumper).manifest
 	case name == txnindex.Name:
 		return (*dumper).txnIndex
 	case name == datadir.Broker:

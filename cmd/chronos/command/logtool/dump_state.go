@@ -18,7 +18,7 @@ import (
 
 // tier dumps a single node's record of a partition's remote objects.
 func (d *dumper) tier(path string) error {
-	s, err := datadir.ReadTier(d.fs, d.fs.PathDir(path))
+	s, err := datadir.ReadTierFile(d.fs, path)
 	if err != nil {
 		return d.reportCorrupt(path, err)
 	}

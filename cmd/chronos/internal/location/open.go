@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -99,6 +100,16 @@ func (l Location) Check(f S3) error {
 		return usage.Errorf("%s is a file; %s", l.Dir, locationForms)
 	}
 	return nil
+}
+
+// MissingScheme returns a warning if a location is a directory, but the settings suggest a bucket.
+func MissingScheme(text string, f S3) string {
+	l, _ := Parse(text) // A malformed location has no directory.
+	if f == (S3{}) || l.Dir == "" || filepath.IsAbs(l.Dir) || strings.HasPrefix(text, ".") {
+		return ""
+	}
+	return fmt.Sprintf("the location %s has no s3://, so it is a local directory, and the --s3- "+
+		"settings do not apply to it", l.Dir)
 }
 
 // Open opens the store. It changes nothing there.

@@ -88,6 +88,9 @@ func (r Remote) locate(dataDir string) (location.Location, error) {
 	return l, l.Check(r.S3)
 }
 
+// LocationProblem is empty unless the location looks like a bucket without its s3://.
+func (r Remote) LocationProblem() string { return location.MissingScheme(r.Location, r.S3) }
+
 // RemoteOptions returns the settings of tiered storage. It does not call the store.
 func (c *Config) RemoteOptions() tier.Config {
 	r, dataDir := c.Remote, c.DataDir
