@@ -165,6 +165,11 @@ func (g *Group) Replay(key, value []byte) (err error) {
 	if err == nil && (!k.Ok() || b != nil && !b.Ok()) {
 		err = fmt.Errorf("truncated key or value: %w", errRecord)
 	}
+	// The decoders of states and totals check their own ends.
+	hasMoreFields := b != nil && len(b.Src) > 0 && (kind == kindGroup || kind == kindMember)
+	if err == nil && (len(k.Src) > 0 || hasMoreFields) {
+		err = fmt.Errorf("unknown fields; start the version that wrote them: %w", errRecord)
+	}
 	if err != nil {
 		return fmt.Errorf("group %q: record of kind %d: %w", g.id, kind, err)
 	}

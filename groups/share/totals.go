@@ -108,7 +108,8 @@ func readTotals(b []byte) (t Totals, err error) {
 	} {
 		*n = int64(r.next(math.MaxInt64))
 	}
-	if t.LastDrop.Reason = DropReason(r.next(uint64(DropReasons - 1))); r.isBad {
+	t.LastDrop.Reason = DropReason(r.next(uint64(DropReasons - 1)))
+	if r.isBad || len(r.rest) > 0 {
 		return Totals{}, fmt.Errorf("cannot decode the partition totals: %w", errRecord)
 	}
 	return t, nil
