@@ -81,6 +81,8 @@ func TestPermanentFailuresAreExplained(t *testing.T) {
 		is         error
 	}{
 		{403, "AccessDenied", "need the permission s3:PutObject", store.ErrDenied},
+		{403, "InvalidObjectState", "has archived the object; restore it", store.ErrDenied},
+		{403, "AccountProblem", "403 AccountProblem", store.ErrDenied},
 		{400, "ExpiredToken", "session token", store.ErrDenied},
 		{403, "QuotaExceeded", "QuotaExceeded", store.ErrFull},
 		{507, "XMinioStorageFull", "XMinioStorageFull", store.ErrFull},
@@ -94,6 +96,9 @@ func TestPermanentFailuresAreExplained(t *testing.T) {
 		m.play(nil, refuse(c.status, c.code))
 		err := s.PutIfAbsent(t.Context(), "a", []byte("data"))
 		wantError(t, err, c.text)
+		if c.code != "AccessDenied" && strings.Contains(err.Error(), "need the permission") {
+			t.Errorf("%s blames the permissions: %v", c.code, err)
+		}
 		for _, kind := range []error{store.ErrDenied, store.ErrFull, store.ErrNotFound, store.ErrExists} {
 			if errors.Is(err, kind) != errors.Is(c.is, kind) {
 				t.Errorf("%s gives %v, want %v", c.code, err, c.is)

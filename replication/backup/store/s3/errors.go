@@ -120,6 +120,9 @@ func (b *bucket) explainResponse(op operation, r minio.ErrorResponse) error {
 	case "ExpiredToken", "InvalidToken", "TokenRefreshRequired":
 		return fmt.Errorf("%w: the session token that goes with %s has expired or is invalid",
 			store.ErrDenied, b.source)
+	case "InvalidObjectState":
+		return fmt.Errorf("%w: %s has archived the object; restore it to a storage class that can be "+
+			"read at once, and remove the rule that archives objects", store.ErrDenied, b.endpoint)
 	case "RequestTimeTooSkewed":
 		return fmt.Errorf("this machine's clock is too far from that of %s; set the clock", b.endpoint)
 	}
@@ -142,6 +145,8 @@ func (b *bucket) explainResponse(op operation, r minio.ErrorResponse) error {
 			"is enabled and in the bucket's region", b.endpoint, response)
 	case demandsVirtualStyle(r) && b.lookup != minio.BucketLookupDNS:
 		return fmt.Errorf("%s returned %s; use --s3-addressing virtual", b.endpoint, response)
+	case r.StatusCode == http.StatusForbidden && !isAboutPermissions(r):
+		return fmt.Errorf("%w: %s returned %s", store.ErrDenied, b.endpoint, response)
 	case r.StatusCode == http.StatusForbidden && op == opWrite:
 		return fmt.Errorf("%w: either the credentials from %s need the permission %s, or %s; %s "+
 			"returned %s", store.ErrDenied, b.source, op.action, b.encryption.policyAdvice(), b.endpoint,
@@ -161,6 +166,11 @@ func (b *bucket) explainResponse(op operation, r minio.ErrorResponse) error {
 			b.endpoint, response, b.region)
 	}
 	return fmt.Errorf("%s returned %s", b.endpoint, response)
+}
+
+// isAboutPermissions is false for the other causes of a 403, such as a suspended account.
+func isAboutPermissions(r minio.ErrorResponse) bool {
+	return r.Code == "AccessDenied" || r.Code == "Forbidden"
 }
 
 // demandsVirtualStyle reports whether a server has refused the bucket's name in the path.
