@@ -75,3 +75,33 @@ func TestADetourCountsItsWholeGroup(t *testing.T) {
 		t.Errorf("the warnings are %q", got)
 	}
 }
+
+func TestAMoveThatWouldWaitForAFullDiskIsRefused(t *testing.T) {
+	move := func(partitions []uint64, to ...int32) placement.Move {
+		return placement.Move{Group: 1, Partitions: partitions, From: []int32{1, 2, 3}, To: to}
+	}
+	one, all := []uint64{0}, []uint64{0, 1, 2, 3}
+	frees20 := placement.Move{Group: 2, From: []int32{2, 3, 1}, To: []int32{2}}
+	for name, c := range map[string]struct {
+		moves     []placement.Move
+		free      int64
+		isRefused bool
+	}{
+		"a split without a new broker":  {[]placement.Move{move(one, 1)}, 0, true},
+		"a split that keeps the member": {[]placement.Move{move(one, 4, 2, 3)}, 0, true},
+		"a split after a detour":        {[]placement.Move{move(one, 1, 2, 4)}, 0, false},
+		"a group that drops the member": {[]placement.Move{move(all, 1)}, 0, false},
+		"a group that keeps the member": {[]placement.Move{move(all, 4, 2, 3)}, 0, false},
+		"a group that keeps only it":    {[]placement.Move{move(all, 3)}, 0, true},
+		"another move makes room":       {[]placement.Move{move(one, 1), frees20}, 15 * mib, false},
+		"another move makes too little": {[]placement.Move{move(one, 1), frees20}, 0, true},
+	} {
+		s := surveyOf(100 * mib)
+		s.disks[3] = cluster.DiskSpace{Total: 100 * mib, Free: c.free}
+		s.lacksRoom = func(node int32, _ metadata.ReplicaGroupID) bool { return node == 3 }
+		err := newForecast(newLayout(newImage(t, 5)), s).add(c.moves).checkBlocked(c.moves, metadata.OperationMove)
+		if errors.Is(err, ErrRefused) != c.isRefused {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

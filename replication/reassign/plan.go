@@ -80,7 +80,7 @@ func (s *Service) start(ctx context.Context, r request) (plan *Plan, _ error) {
 		if same != nil {
 			moves = unfinishedMoves(l, same)
 		} else if err = cmp.Or(err, checkGroupCount(l, moves),
-			f.check(f.add(moves).sortedTargets(), r.kind)); err != nil {
+			f.check(f.add(moves).sortedTargets(), r.kind), f.checkBlocked(moves, r.kind)); err != nil {
 			return nil, err
 		}
 		plan = present(d, f, r, moves)
@@ -240,6 +240,9 @@ func present(d *draft, f *forecast, r request, moves []placement.Move) *Plan {
 	plan.Racks = rackChanges(d.layout, plan.Moves, r.brokers)
 	plan.Warnings = slices.Concat(rackWarnings(d.image, plan.Moves, r.brokers), f.spaceWarnings(),
 		f.detourWarnings(), d.warnings)
+	if nodes := f.blockedBy(moves); len(nodes) > 0 {
+		plan.Warnings = append(plan.Warnings, "some moves will wait: "+blockedText(nodes))
+	}
 	return plan
 }
 

@@ -47,6 +47,7 @@ func (s *step) steerGroup(g *metadata.ReplicaGroup) {
 	case g.IsChanging(): // A cancellation, or a change of members that stands in the way of a split.
 		s.changeMembers(g, g.Nodes(), g.ReplicationFactor)
 	case len(partial) > 0:
+		s.noteBlocked(g, true, partial...)
 		s.split(g, partial)
 	case g.IsTemporary:
 		s.merge(g)
@@ -111,6 +112,7 @@ func (s *step) move(g *metadata.ReplicaGroup, t task) {
 	m := t.move()
 	if !slices.Equal(g.Nodes(), m.To) || g.IsChanging() {
 		s.wait(t.operation, s.changeMembers(g, m.To, m.ReplicationFactor))
+		s.noteBlocked(g, false, t)
 		return
 	}
 	if next := *g; g.ReplicationFactor != m.ReplicationFactor {

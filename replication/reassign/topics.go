@@ -81,6 +81,9 @@ func (s *Service) SetReplicationFactor(
 				return nil, nil, overlapError(moving.operation, "is moving "+name.String())
 			}
 		}
+		if factor < cluster.ReplicationFactorOf(l.image, t) {
+			c = d.withoutFullDisks()
+		}
 		moves, err := placement.PlanReplicas(c, t.ID, factor)
 		if err != nil {
 			return nil, nil, fmt.Errorf("%w: %w", metadata.ErrInvalidReplicationFactor, err)
