@@ -275,6 +275,7 @@ func (a *acquisition) acquireFrom(q *queue) {
 		o := a.c.outcome(q.partition)
 		o.Acquired, o.From, o.To, o.acquired, o.Err = acquired, start, len(a.buffer), change, nil
 		o.firstSerial = firstSerial
+		q.log.Acquired(a.c.g.id, acquired[len(acquired)-1].Last)
 	}
 }
 
@@ -332,7 +333,8 @@ func (a *acquisition) read(q *queue, r readPlan) (o ledger.Offer, err error) {
 	before := len(a.buffer)
 	a.buffer = a.grow(a.buffer, r.bufferBytes)
 	var aborted []Aborted
-	if a.buffer, aborted, err = q.log.Read(a.buffer, r.from, r.bytes, r.readsCommitted); err != nil {
+	a.buffer, aborted, err = q.log.ReadFor(a.c.g.id, a.buffer, r.from, r.bytes, r.readsCommitted)
+	if err != nil {
 		a.buffer = a.buffer[:before]
 		return o, err
 	}

@@ -59,6 +59,13 @@ type Log interface {
 	// batch if there is a record between from and End. If isCommitted is set, it also returns the
 	// aborted transactions.
 	Read(dst []byte, from batch.Offset, maxBytes int, isCommitted bool) ([]byte, []Aborted, error)
+	// ReadFor is Read for a group's fetch, which can go on with other partitions. Remote storage keeps
+	// the batches in memory until the group reads later ones, or has acquired its last remote record.
+	ReadFor(
+		group string, dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
+	) ([]byte, []Aborted, error)
+	// Acquired reports the last offset that a group has acquired after a ReadFor.
+	Acquired(group string, last batch.Offset)
 	// HasSchedule returns false if no record of the partition can have a schedule ID.
 	HasSchedule() bool
 	// StoresNotes reports whether the topic keeps a history. Otherwise notes are not stored.

@@ -229,3 +229,11 @@ func (l *leaderLog) Read(
 	}
 	return dst, aborted, l.Check()
 }
+
+func (l *leaderLog) ReadFor(
+	_ string, dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
+) ([]byte, []dispatch.Aborted, error) {
+	return l.Read(dst, from, maxBytes, isCommitted)
+}
+
+func (l *leaderLog) Acquired(string, batch.Offset) {}

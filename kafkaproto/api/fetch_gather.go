@@ -208,7 +208,7 @@ func (g *fetchPass) read(
 	}
 	p.found, p.above = part, max(p.read.From, end)
 	r := p.read
-	r.AnyReplica = g.f.rack != ""
+	r.AnyReplica, r.Reader = g.f.rack != "", tier.Reader{Gone: g.w.Ctx.Done()}
 	if isRedirected {
 		end = r.From
 	}

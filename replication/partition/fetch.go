@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
 // FetchRead is the part of a Fetch request that concerns one partition.
@@ -29,6 +30,8 @@ type FetchRead struct {
 	// ExtentBytesMin is the size from which the batches may be returned as an Extent, to be read
 	// later. 0 disables extents.
 	ExtentBytesMin int
+	// Reader says who reads, for the cache of remote storage.
+	Reader tier.Reader
 }
 
 // EpochEnd is the end offset of a leader epoch in this log.
@@ -83,6 +86,9 @@ func (e *Extent) Prepared() []byte {
 // log.ErrOffsetOutOfRange, together with a valid FetchState. So does a read that waits for remote
 // storage, with a *tier.PendingError.
 func (p *Partition) Read(dst []byte, r FetchRead) ([]byte, FetchState, error) {
+	if remote := p.Remote(); remote != nil && r.From >= p.LocalStart() {
+		remote.EndTurn(r.Reader)
+	}
 	if r.AnyReplica && p.isReplica() && !p.isLeader.Load() {
 		return p.readAsFollower(dst, r)
 	}

@@ -42,7 +42,7 @@ func (p *Partition) readEitherTier(
 		return found, p.tierError(tier.HoleError(s.Next(), p.LocalStart()))
 	}
 	dst, aborted, err := p.Remote().Read(s, dst, tier.ReadRequest{
-		From: r.From, Bound: bound, MaxBytes: r.MaxBytes, MinOne: r.MinOne,
+		From: r.From, Bound: bound, MaxBytes: r.MaxBytes, MinOne: r.MinOne, Reader: r.Reader,
 	})
 	found = foundBatches{dst: dst}
 	for i := 0; r.ReadCommitted && i < len(aborted); i++ {

@@ -3,10 +3,12 @@ package tier
 import (
 	"container/list"
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/batch"
 )
 
 const (
@@ -31,14 +33,20 @@ const (
 type cache struct {
 	s        *Service
 	bytesMax int64
+	retry    atomic.Pointer[PendingError] // see nextRetry
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		items map[itemKey]*item
-		// A finished item is in one of these lists, the oldest first.
+		// A finished item is in one of these lists, the oldest first, unless a turn holds it.
 		unused, used     list.List
 		bytes, usedBytes int64
 		downloads        int
+
+		// Only the cache of blocks has turns.
+		readers            map[Reader]*readerState
+		claimed, heldBytes int64
+		forgotAt           time.Duration
 	}
 }
 
@@ -53,7 +61,10 @@ type item struct {
 	value   any
 	err     error         // a *PendingError during the download
 	doneAt  time.Duration // by Clock.Elapsed
-	element *list.Element // nil during the download
+	element *list.Element
+	holder  *turn
+	end     batch.Offset // of a block
+	isDone  bool
 	isUsed  bool
 }
 
@@ -70,14 +81,26 @@ type download struct {
 	bytes int64
 	// memory is what the value occupies.
 	memory int64
-	// isAhead is set if the reader does not need the value yet. Such downloads get half of the cache.
+	// end is the end offset of a block.
+	end batch.Offset
+	access
+	load func(context.Context, Folder) (any, error)
+}
+
+// access says on whose behalf a value is wanted.
+type access struct {
+	// isAhead is set if the reader does not need the value yet. Such downloads get half of the room.
 	isAhead bool
-	load    func(context.Context, Folder) (any, error)
+	// isSpare is set if the reader already has other records to return.
+	isSpare bool
+	// lacksTurn limits a Reader to what is cached.
+	lacksTurn bool
+	turn      *turn
 }
 
 func newCache(s *Service, bytes int64) *cache {
 	c := &cache{s: s, bytesMax: bytes}
-	c.mu.items = map[itemKey]*item{}
+	c.mu.items, c.mu.readers = map[itemKey]*item{}, map[Reader]*readerState{}
 	return c
 }
 
@@ -89,22 +112,29 @@ func (c *cache) get(d download) (any, error) {
 	}
 	now := c.s.o.Clock.Elapsed()
 	c.mu.Lock()
-	if it := c.findLocked(d, now); it != nil {
+	bytes, holder := d.memory+itemBytes, d.turn
+	if !c.mayHoldLocked(holder, bytes) {
+		holder = nil
+	}
+	if it := c.findLocked(d, holder, now); it != nil {
 		defer c.mu.Unlock()
 		if b, ok := it.value.(blockData); ok && !d.isAhead {
 			b.Retain()
 		}
 		return it.value, it.err
 	}
-	it := &item{key: d.key, bytes: d.memory + itemBytes}
-	if !c.makeRoomLocked(it.bytes, d.isAhead, now) {
+	// A block that is neither needed now nor held could be evicted before its reader comes.
+	isRisky := d.turn != nil && holder == nil && (d.isAhead || d.isSpare)
+	if d.lacksTurn || isRisky || !c.makeRoomLocked(bytes, d.isAhead, holder, now) {
 		c.mu.Unlock()
 		if d.isAhead {
 			return nil, ErrUnavailable
 		}
-		done, wake := context.WithCancel(context.Background())
-		c.s.o.Clock.AfterFunc(roomRetry, wake)
-		return nil, &PendingError{done}
+		return nil, c.nextRetry()
+	}
+	it := &item{key: d.key, bytes: bytes, end: d.end}
+	if holder != nil {
+		c.holdLocked(holder, it)
 	}
 	done, wake := context.WithCancel(context.Background())
 	pending := &PendingError{done}
@@ -121,13 +151,28 @@ func (c *cache) get(d download) (any, error) {
 	return nil, pending
 }
 
-func (c *cache) findLocked(d download, now time.Duration) *item {
+// nextRetry returns an error that wakes its reader within roomRetry.
+func (c *cache) nextRetry() *PendingError {
+	if retry := c.retry.Load(); retry != nil && retry.done.Err() == nil {
+		return retry
+	}
+	done, wake := context.WithCancel(context.Background())
+	c.s.o.Clock.AfterFunc(roomRetry, wake)
+	retry := &PendingError{done}
+	c.retry.Store(retry)
+	return retry
+}
+
+func (c *cache) findLocked(d download, holder *turn, now time.Duration) *item {
 	it := c.mu.items[d.key]
 	switch {
-	case it == nil || it.element == nil:
+	case it == nil || !it.isDone || it.holder != nil:
+	case it.err == nil && holder != nil:
+		c.holdLocked(holder, it)
 	case it.err != nil && now-it.doneAt > failureKeep:
 		c.removeLocked(it)
 		return nil
+	case d.lacksTurn && c == c.s.indexes: // Waiting partitions must not displace the others' indexes.
 	case !d.isAhead || it.isUsed:
 		c.useLocked(it)
 	}
@@ -139,10 +184,25 @@ func (c *cache) finish(it *item, value any, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.downloads--
-	it.value, it.err, it.doneAt, it.element = value, err, now, c.mu.unused.PushBack(it)
-	if err != nil {
+	it.value, it.err, it.doneAt, it.isDone = value, err, now, true
+	switch {
+	case err != nil && it.holder != nil:
+		c.releaseLocked(it.holder, func(held *item) bool { return held == it })
+	case err != nil:
 		c.useLocked(it)
+	case it.holder == nil:
+		it.element = c.mu.unused.PushBack(it)
 	}
+}
+
+func (c *cache) unlistLocked(it *item) {
+	if it.isUsed {
+		c.mu.used.Remove(it.element)
+		c.mu.usedBytes -= it.bytes
+	} else if it.element != nil {
+		c.mu.unused.Remove(it.element)
+	}
+	it.isUsed, it.element = false, nil
 }
 
 func (c *cache) useLocked(it *item) {
@@ -150,7 +210,7 @@ func (c *cache) useLocked(it *item) {
 		c.mu.used.MoveToBack(it.element)
 		return
 	}
-	c.mu.unused.Remove(it.element)
+	c.unlistLocked(it)
 	it.isUsed, it.element = true, c.mu.used.PushBack(it)
 	c.mu.usedBytes += it.bytes
 }
@@ -159,17 +219,25 @@ func (c *cache) removeLocked(it *item) {
 	if b, ok := it.value.(blockData); ok {
 		b.Release()
 	}
-	c.mu.used.Remove(it.element)
+	c.unlistLocked(it)
 	delete(c.mu.items, it.key)
 	c.mu.bytes -= it.bytes
-	c.mu.usedBytes -= it.bytes
 }
 
-func (c *cache) makeRoomLocked(bytes int64, isAhead bool, now time.Duration) bool {
+func (c *cache) makeRoomLocked(bytes int64, isAhead bool, holder *turn, now time.Duration) bool {
 	oldest := func(l *list.List) *item { return l.Front().Value.(*item) }
 	bytesMax, slots, keep := max(c.bytesMax, bytes), downloadsMax, contestedKeep
 	if isAhead {
-		bytesMax, slots, keep = c.bytesMax/2, downloadsMax/2, unusedKeep
+		var r *readerState
+		if holder != nil {
+			r = holder.reader
+		}
+		bytesMax, slots, keep = c.limitLocked(r), downloadsMax/2, unusedKeep
+	}
+	for c.mu.heldBytes+bytes > bytesMax {
+		if isAhead || !c.preemptLocked(holder, now) {
+			return false
+		}
 	}
 	isFull := func() bool { return c.mu.bytes-c.mu.usedBytes+bytes > bytesMax }
 	for isFull() && c.mu.unused.Len() > 0 && now-oldest(&c.mu.unused).doneAt > keep {

@@ -42,6 +42,7 @@ type Partition struct {
 
 	outline atomic.Pointer[outline] // nil until the leader has read the manifest
 	viewed  atomic.Pointer[State]   // see withView
+	turns   atomic.Int32            // of all readers; it spares local reads the cache's lock
 
 	uploader  uploader
 	collector collector

@@ -32,22 +32,26 @@ type ReadRequest struct {
 	MaxBytes    int
 	// MinOne returns the first batch even if it is larger than MaxBytes.
 	MinOne bool
+	Reader Reader
 }
 
 // view reads the objects of one State through the caches. Its errors may be a *PendingError.
 type view struct {
-	s       *Service
-	state   State
-	prefix  string
-	isAhead bool
+	s      *Service
+	state  State
+	prefix string
+	access
 }
 
 func cached[T any](
-	v view, c *cache, name string, at, bytes int64, load func(context.Context, Folder) (T, error),
+	v view, c *cache, name string, b block, load func(context.Context, Folder) (T, error),
 ) (T, error) {
+	if c == v.s.indexes {
+		v.turn = nil // A turn holds only blocks.
+	}
 	value, err := c.get(download{
-		key: itemKey{v.prefix, name, at}, bytes: bytes, isAhead: v.isAhead,
-		memory: 1 << bits.Len64(uint64(max(bytes, 1)-1)), // as bufpool rounds it
+		key: itemKey{v.prefix, name, b.At}, bytes: b.Bytes, end: b.End, access: v.access,
+		memory: 1 << bits.Len64(uint64(max(b.Bytes, 1)-1)), // as bufpool rounds it
 		load:   func(ctx context.Context, f Folder) (any, error) { return load(ctx, f) },
 	})
 	typed, _ := value.(T)
@@ -55,18 +59,18 @@ func cached[T any](
 }
 
 func (v view) list(e Entry) (*manifest, error) {
-	return cached(v, v.s.indexes, e.Name, 0, e.IndexBytes,
+	return cached(v, v.s.indexes, e.Name, block{Bytes: e.IndexBytes},
 		func(ctx context.Context, f Folder) (*manifest, error) { return f.readList(ctx, e) })
 }
 
 func (v view) footer(e Entry) (*footer, error) {
-	return cached(v, v.s.indexes, e.Name, 0, e.IndexBytes,
+	return cached(v, v.s.indexes, e.Name, block{Bytes: e.IndexBytes},
 		func(ctx context.Context, f Folder) (*footer, error) { return f.readFooter(ctx, e) })
 }
 
 // block returns a verified block. Unless the view is ahead, the caller must release it.
 func (v view) block(e Entry, b block) (blockData, error) {
-	return cached(v, v.s.blocks, e.Name, b.At, b.Bytes,
+	return cached(v, v.s.blocks, e.Name, b,
 		func(ctx context.Context, f Folder) (blockData, error) {
 			data, err := f.readBlock(ctx, e, b)
 			return blockData{data, bufpool.NewRef(data)}, err
@@ -136,13 +140,21 @@ func (p *Partition) withView(s State, end batch.Offset, read func(view) error) e
 }
 
 // Read appends batches of one object to dst, and returns the aborted transactions that overlap
-// them. It never blocks: the error is a *PendingError while the first batch is being downloaded.
+// them. It never blocks: the error is a *PendingError while the first batch is being downloaded,
+// or the partition waits for its turn.
 func (p *Partition) Read(s State, dst []byte, r ReadRequest) ([]byte, []Aborted, error) {
 	if r.MaxBytes <= 0 && !r.MinOne {
 		return dst, nil, nil
 	}
 	got := gathered{ReadRequest: r, dst: dst, next: r.From}
+	var a access
+	takesTurns := r.Reader != Reader{} && !p.s.o.Manual
+	if takesTurns {
+		a.turn = p.s.blocks.beginRead(r.Reader, p, r.From)
+		a.lacksTurn = a.turn == nil
+	}
 	err := p.withView(s, r.From+1, func(v view) error {
+		v.access = a
 		for e, err := range v.objects(r.From, anyTime) {
 			if err == nil {
 				err = got.readObject(v, e)
@@ -155,6 +167,9 @@ func (p *Partition) Read(s State, dst []byte, r ReadRequest) ([]byte, []Aborted,
 		}
 		return HoleError(r.From, s.End)
 	})
+	if takesTurns {
+		p.s.blocks.endRead(r.Reader, a.turn, err)
+	}
 	return got.dst, got.aborted, err
 }
 
@@ -181,6 +196,7 @@ func (g *gathered) readObject(v view, e Entry) error {
 		if g.bytes > 0 && (g.next >= bound || b.Bytes > int64(g.MaxBytes-g.bytes)) {
 			break
 		}
+		v.isSpare = g.bytes > 0
 		data, err := v.block(e, b)
 		if err != nil && g.bytes == 0 {
 			return fmt.Errorf("offsets %d to %d: %w", g.From, min(b.End, e.End)-1, err)
@@ -240,7 +256,7 @@ func (p *Partition) extendStreak(from, next batch.Offset, bytes int) (ahead int6
 
 // readAhead starts the downloads of the next bytes from an offset, as far as the cache has room.
 func (v view) readAhead(from, bound batch.Offset, bytes int64) {
-	if bytes == 0 || v.s.o.Manual {
+	if bytes == 0 || v.lacksTurn || v.s.o.Manual {
 		return
 	}
 	v.isAhead = true

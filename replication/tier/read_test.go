@@ -44,7 +44,7 @@ func withObjects(t *testing.T, objects int, cacheBytes int64, test func(f *readF
 		})
 		f.Partition = s.NewPartition(nil, "t", 0)
 		for state := (State{Area: "c/t"}); len(f.states) < objects; f.states = append(f.states, state) {
-			state = f.addObject(state)
+			state = f.addBatches(state, 8, 1, 16_000)
 		}
 		f.bucket.SetHook(func(_ context.Context, _, _ string, do func() error) error {
 			f.requests.Add(1)
@@ -65,14 +65,17 @@ func (f *readFixture) must(err error) {
 	}
 }
 
-func (f *readFixture) addObject(s State) State {
+// addBatches adds an object.
+func (f *readFixture) addBatches(s State, batches, records, valueBytes int) State {
 	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
-	f.must(builder.Append(batch.RecordFields{Value: make([]byte, 16_000)}))
+	for range records {
+		f.must(builder.Append(batch.RecordFields{Value: make([]byte, valueBytes)}))
+	}
 	b, err := builder.Build(nil)
 	f.must(err)
 	var data []byte
-	for i := range batch.Offset(8) {
-		b.SetBaseOffset(s.End + i)
+	for i := range batches {
+		b.SetBaseOffset(s.End + batch.Offset(i*records))
 		data = append(data, b...)
 	}
 	ctx := f.t.Context()

@@ -111,10 +111,28 @@ func (l *leaderLog) End(isCommitted bool) batch.Offset {
 
 func (l *leaderLog) Read(
 	dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
+) ([]byte, []dispatch.Aborted, error) {
+	return l.read(tier.Reader{}, dst, from, maxBytes, isCommitted)
+}
+
+func (l *leaderLog) ReadFor(
+	group string, dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
+) ([]byte, []dispatch.Aborted, error) {
+	return l.read(tier.Reader{Group: group, Topic: l.Topic()}, dst, from, maxBytes, isCommitted)
+}
+
+func (l *leaderLog) Acquired(group string, last batch.Offset) {
+	if remote := l.p.Remote(); remote != nil && last+1 >= l.p.LocalStart() {
+		remote.EndTurn(tier.Reader{Group: group, Topic: l.Topic()})
+	}
+}
+
+func (l *leaderLog) read(
+	who tier.Reader, dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
 ) (_ []byte, aborted []dispatch.Aborted, err error) {
 	dst, state, err := l.p.Read(dst, partition.FetchRead{
 		From: from, MaxBytes: maxBytes, MinOne: true, ReadCommitted: isCommitted,
-		CurrentEpoch: l.epoch, LastFetchedEpoch: batch.NoLeaderEpoch,
+		CurrentEpoch: l.epoch, LastFetchedEpoch: batch.NoLeaderEpoch, Reader: who,
 	})
 	for _, t := range state.Aborted {
 		aborted = append(aborted, dispatch.Aborted(t))
