@@ -7,6 +7,8 @@
 //
 //	go test ./integration/moves -v -run GrowAndShrink -timeout 1h -moves.rounds 5 -moves.kills 4
 //
+// The tests named TestRecovery follow the manual's recovery procedures.
+//
 // TestRollback and TestReleasedRemindersAreSortedAndDelivered each build a release from the Git
 // history, and are skipped in a clone that lacks its commit.
 package moves

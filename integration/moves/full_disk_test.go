@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -30,6 +31,7 @@ type smallDisks struct {
 	*world
 	disks  []*harness.SmallDisk
 	client *kgo.Client
+	bulks  map[string][]*kgo.Record // as first acknowledged
 }
 
 func newSmallDisks(t *testing.T) *smallDisks {
@@ -42,7 +44,7 @@ func newSmallDisks(t *testing.T) *smallDisks {
 	c := harness.PrepareCluster(t, dirs, append(slices.Clone(serverFlags), "--journal-size", "64MiB")...)
 	c.UpAll()
 	w.Connect(c)
-	w.client = w.Client()
+	w.client, w.bulks = w.Client(), map[string][]*kgo.Record{}
 	return w
 }
 
@@ -57,7 +59,36 @@ func bulkOf(topic string) (records []*kgo.Record) {
 
 func (w *smallDisks) createBulk(topic string) {
 	w.Create(topic)
-	w.ProduceAll(w.client, bulkOf(topic))
+	w.bulks[topic] = bulkOf(topic)
+	w.ProduceAll(w.client, w.bulks[topic])
+}
+
+// wantBulk checks that every replica of a topic has the records of createBulk.
+func (w *smallDisks) wantBulk(topic string) {
+	w.Helper()
+	w.Await(func() error {
+		got, err := w.ReadAll(topic)
+		for _, want := range w.bulks[topic] {
+			if err == nil && !slices.ContainsFunc(got, func(r *kgo.Record) bool {
+				return r.Partition == want.Partition && r.Offset == want.Offset && bytes.Equal(r.Value, want.Value)
+			}) {
+				err = fmt.Errorf("%s-%d lacks the record at offset %d", topic, want.Partition, want.Offset)
+			}
+		}
+		return err
+	})
+}
+
+// awaitRefusal waits until a change that needs a full disk is refused. Replica groups fall behind one by one.
+func (w *smallDisks) awaitRefusal(words string) {
+	w.Helper()
+	w.Await(func() error {
+		out, err := w.outcome(w.spawn(1, words+" --dry-run"))
+		if err == nil || !strings.Contains(out, "add a broker and give it those replicas with chronos topic move") {
+			return fmt.Errorf("chronos %s is not refused: %s", words, out)
+		}
+		return nil
+	})
 }
 
 // kafka runs a command that uses the Kafka protocol.
@@ -203,8 +234,14 @@ func TestFullDisks(t *testing.T) {
 		w.AwaitProgress()
 		w.createBulk("new")
 		w.awaitLeftBehind(3)
+		w.awaitRefusal("topic replicas moved 1")
 		w.run("topic move moved --partition 0,1,2,3,4,5 --to 1,2,%d", w.join())
 		w.expectFreed()
+		w.disks[2].DropBallast()
+		w.run("topic replicas moved 1 --yes")
+		w.awaitSettled()
+		w.wantBulk("moved")
+		w.wantBulk("new")
 	})
 }
 

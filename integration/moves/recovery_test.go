@@ -1,0 +1,382 @@
+package moves
+
+import (
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+// These tests follow the manual's recovery procedures that need no remote storage. After each, they let the
+// collectors run, and compare all that was acknowledged. TestFullDisks has the remedies for a full disk.
+
+func TestRecoveryOfANode(t *testing.T) {
+	follow(t, harness.PrepareSingle(t, siteFlags...), []procedure{
+		{"copy the directory to a healthy disk after a crash", moveToAnotherDisk},
+		{"rebuild derived files", rebuildDerivedFiles},
+		{"return to a copy, and back", returnToACopy},
+		{"restore a topic under another name", restoreUnderAnotherName},
+		{"restore a deleted topic", restoreDeletedTopic},
+		{"restore a node with an offline partition", restoreAfterCorruption},
+		{"repair a damaged backup", repairBackup},
+		{"accept a server that is behind its backups", acceptRollback},
+		{"take over with a standby", takeOver},
+		{"save the records of an offline partition", saveRecords},
+	})
+}
+
+func TestRecoveryOfABroker(t *testing.T) {
+	follow(t, harness.PrepareCluster(t, make([]string, 3), siteFlags...), []procedure{
+		{"repair a batch and a Raft log", repairReplicas},
+		{"replace a disk with corrupt metadata", replaceDisk},
+		{"accept the loss of an only replica", acceptLoss},
+		{"end a second cluster", endSecondCluster},
+		{"remove a dead broker", removeDeadBroker},
+	})
+}
+
+func TestRecoveryOfACluster(t *testing.T) {
+	follow(t, harness.PrepareCluster(t, make([]string, 3), siteFlags...), []procedure{
+		{"restore all brokers from copies", restoreFromCopies},
+		{"recover from the loss of a majority", recoverMajority},
+		{"restore a deleted topic", restoreDeletedTopic},
+		{"restore a cluster", restoreCluster},
+		{"take over with a majority of a standby", takeOver},
+	})
+}
+
+func moveToAnotherDisk(s *site) {
+	b := s.Broker(1)
+	b.Kill()
+	dir := s.copyOf(b)
+	s.Must(os.RemoveAll(filepath.Join(dir, "reserve")))
+	s.replace(b, dir)
+	b.Up()
+}
+
+func rebuildDerivedFiles(s *site) {
+	b := s.Broker(1)
+	b.Stop()
+	s.Must(os.RemoveAll(filepath.Join(b.DataDir(), "index")))
+	for _, path := range s.files(b, "topics/*/0*index") {
+		s.Must(os.WriteFile(path, []byte("not an index"), 0o600))
+	}
+	b.Up()
+}
+
+// returnToACopy also checks that the directory which the operator has moved away still has the later records.
+func returnToACopy(s *site) {
+	b := s.Broker(1)
+	b.Stop()
+	monday, atMonday := s.copyOf(b), s.remember()
+	b.Up()
+	s.write()
+	b.Stop()
+	old, atOld := s.copyOf(b), s.remember()
+	s.replace(b, monday)
+	atMonday()
+	b.Up()
+	s.write()
+	s.collect()
+	s.compare(busyTopic)
+	s.compareState()
+	b.Stop()
+	s.replace(b, old)
+	atOld()
+	b.Up()
+}
+
+func restoreUnderAnotherName(s *site) {
+	s.do(0, fmt.Sprintf("topic restore %s %s --as monday --no-groups", busyTopic, s.backUp()))
+	s.collect()
+	s.compare("monday")
+	s.do(0, "topic delete monday --yes")
+}
+
+func restoreDeletedTopic(s *site) {
+	location := s.backUp()
+	s.do(0, "topic delete --yes "+busyTopic)
+	s.do(0, fmt.Sprintf("topic restore %s %s", busyTopic, location))
+	s.do(0, "restore finish --overdue deliver --topic "+busyTopic)
+}
+
+func restoreAfterCorruption(s *site) {
+	b, location := s.Broker(1), s.backUp()
+	b.Stop()
+	s.corruptRecord(b, s.next)
+	s.chronos(1, "log verify --data-dir "+b.DataDir())
+	s.restore(location, s.newestBackup(location))
+}
+
+// repairBackup puts a damaged chunk back, and then replaces it by a new backup, which a prune must keep whole.
+func repairBackup(s *site) {
+	location, chunk := s.backUp(), ""
+	s.Must(filepath.WalkDir(filepath.Join(location, "chunks"), func(path string, e fs.DirEntry, err error) error {
+		if err == nil && !e.IsDir() {
+			chunk = path
+		}
+		return err
+	}))
+	for _, code := range []int{1, 0, 1} {
+		s.flip(chunk, 20)
+		s.chronos(code, "backup verify "+location)
+	}
+	s.do(0, "backup create --rate 0 --keep 1 "+location)
+	s.Broker(1).Kill()
+	s.restore(location, s.newestBackup(location))
+}
+
+// acceptRollback checks that the pinned backup keeps the records that the server has lost.
+func acceptRollback(s *site) {
+	b := s.Broker(1)
+	b.Stop()
+	monday := s.copyOf(b)
+	b.Up()
+	s.write()
+	location := s.backUp()
+	pinned := s.newestBackup(location)
+	b.Stop()
+	s.replace(b, monday)
+	b.Up()
+	s.do(1, "backup create "+location, "--accept-rollback")
+	s.chronos(0, "backup pin "+location)
+	s.do(0, "backup create --rate 0 --accept-rollback --keep 1 "+location)
+	b.Stop()
+	s.restore(location, pinned)
+}
+
+// takeOver loses the primary and the storage. The third broker of a standby starts empty.
+func takeOver(s *site) {
+	location := s.backUp()
+	binary, err := harness.Binary()
+	s.Must(err)
+	var dirs []string
+	var followers []*harness.Process
+	for _, node := range s.Nodes()[:len(s.Nodes())/2+1] {
+		dir := filepath.Join(s.TempDir(), "standby")
+		args := strings.Fields(s.restoreWords(location, node, dir) + " --follow --interval 500ms")
+		p, err := harness.Launch{Binary: binary, Args: args}.Spawn()
+		s.Must(err)
+		defer killIfRunning(p)
+		dirs, followers = append(dirs, dir), append(followers, p)
+	}
+	awaitNewest := func() {
+		id := s.newestBackup(location)
+		for _, p := range followers {
+			s.awaitText(p.Logs, id)
+		}
+	}
+	awaitNewest()
+	s.write()
+	s.do(0, "backup create --rate 0 "+location)
+	awaitNewest()
+	s.each((*harness.Server).Kill)
+	s.each((*harness.Server).Wipe)
+	for i, p := range followers {
+		s.Must(p.Stop())
+		s.replace(s.Brokers[i], dirs[i])
+		s.Brokers[i].Spawn()
+	}
+	for i := range followers {
+		s.Brokers[i].AwaitUp()
+	}
+	s.finishRestore()
+}
+
+func (s *site) awaitText(read func() string, want string) {
+	s.Helper()
+	s.Await(func() error {
+		if text := read(); !strings.Contains(text, want) {
+			return fmt.Errorf("no %q in:\n%s", want, text)
+		}
+		return nil
+	})
+}
+
+// saveRecords checks that the dump has every record but the corrupt one, including those that only the
+// journal had at a crash.
+func saveRecords(s *site) {
+	b := s.Broker(1)
+	recreate := func() {
+		s.do(0, "topic delete --yes "+busyTopic)
+		s.do(0, fmt.Sprintf("topic create %s --partitions %d", busyTopic, busyPartitions))
+		for _, offsets := range s.acked {
+			clear(offsets)
+		}
+		s.rounds = 0
+	}
+	recreate() // This keeps the dump small, and its values valid text.
+	s.next = 0
+	s.write()
+	s.write()
+	b.Stop()
+	b.Up()
+	s.write()
+	b.Kill()
+	s.corruptRecord(b, 1)
+	b.Up()
+	if _, err := s.ReadAll(busyTopic); err == nil {
+		s.Fatal("the corrupt partition is served")
+	}
+	b.Stop()
+	saved := map[string]int{}
+	out := s.chronos(1, "log dump --records --value-bytes 1000000000 -o json "+b.DataDir(), "round-1.", "round-3.")
+	isPartition := false
+	for line := range strings.Lines(out) {
+		var r struct{ Kind, File, Value string }
+		if json.Unmarshal([]byte(line), &r) == nil && r.File != "" {
+			isPartition = strings.HasPrefix(r.File, filepath.Join(b.DataDir(), "topics"))
+		} else if isPartition {
+			saved[r.Value]++
+		}
+	}
+	for n, want := range map[uint64]int{1: busyPartitions - 1, 2: busyPartitions, 3: busyPartitions} {
+		if got := saved[string(busyValue(n))]; got < want {
+			s.Errorf("the dump has record %d of %d partitions, want %d", n, got, want)
+		}
+	}
+	b.Up()
+	recreate()
+}
+
+func repairReplicas(s *site) {
+	s.compare(busyTopic) // Every replica has the newest record.
+	s.Broker(1).Stop()
+	s.corruptRecord(s.Broker(1), s.next)
+	s.Broker(1).Up()
+	s.compare(busyTopic)
+	s.do(0, "cluster wait")
+	s.Broker(2).Stop()
+	s.flip(s.files(s.Broker(2), "groups/[1-9]*/*.log")[0], 70)
+	s.Broker(2).Up()
+}
+
+func replaceDisk(s *site) {
+	b := s.Broker(3)
+	b.Stop()
+	s.flip(filepath.Join(b.DataDir(), "broker"), 10)
+	if err := b.TryUp(); err == nil || !strings.Contains(err.Error(), "empty data directory") {
+		s.Fatalf("the start does not advise an empty directory: %v", err)
+	}
+	b.Wipe()
+	b.Up()
+	s.do(0, "cluster wait")
+}
+
+// acceptLoss also takes a partial backup meanwhile, which must have the other topics whole.
+func acceptLoss(s *site) {
+	b, location := s.Broker(3), s.TempDir()
+	s.do(0, "topic create scratch --replicas 1 --partitions 6")
+	s.do(0, "cluster wait")
+	b.Kill()
+	b.Wipe()
+	if err := b.TryUp(); err == nil || !strings.Contains(err.Error(), "--accept-loss") {
+		s.Fatalf("the empty directory is not refused: %v", err)
+	}
+	s.do(0, "backup create --rate 0 --exclude-topic scratch "+location) // This waits for the elections.
+	s.write()
+	out := s.do(1, "backup create --rate 0 --timeout 5s "+location, "created partial backup ")
+	_, out, _ = strings.Cut(out, "created partial backup ")
+	b.AddArgs("--accept-loss")
+	b.Up()
+	b.AddArgs("--accept-loss=false")
+	s.do(0, "cluster wait")
+	s.do(0, fmt.Sprintf("topic restore %s %s --as saved --no-groups --backup %s", busyTopic, location,
+		strings.Fields(out)[0]))
+	s.compare("saved")
+	s.do(0, "topic delete saved --yes")
+	s.do(0, "topic delete scratch --yes")
+}
+
+func endSecondCluster(s *site) {
+	s.each((*harness.Server).Kill)
+	s.Broker(1).Wipe()
+	second := harness.Start(s.T, harness.Options{Args: harness.BrokerArgs(1, s.PeerAddrs[0])})
+	s.Broker(2).Spawn()
+	s.Broker(3).Spawn()
+	s.awaitText(func() string { _, body := second.Health(); return body }, "other_cluster")
+	second.Stop()
+	s.Broker(2).AwaitUp()
+	s.Broker(3).AwaitUp()
+	s.Broker(1).Up()
+}
+
+func removeDeadBroker(s *site) {
+	s.Join(siteFlags...)
+	s.operator().awaitAllUp()
+	s.Broker(3).Kill()
+	s.Forget(3)
+	s.operator().run("cluster remove 3 --yes")
+}
+
+// restoreFromCopies expects all that the newest copy has.
+func restoreFromCopies(s *site) {
+	copies := map[*harness.Server]string{}
+	for _, node := range []int32{3, 2, 1} {
+		b := s.Broker(node)
+		s.write()
+		s.awaitReplicated()
+		b.Stop()
+		copies[b] = s.copyOf(b)
+		b.Up()
+		s.do(0, "cluster wait")
+	}
+	s.each((*harness.Server).Kill)
+	s.each(func(b *harness.Server) { s.replace(b, copies[b]) })
+	s.each(func(b *harness.Server) {
+		b.Spawn()
+		s.Await(func() error { _, err := s.operator().status(1); return err })
+	})
+	s.recoverCluster("")
+	s.each((*harness.Server).AwaitUp)
+	s.do(0, "cluster wait")
+	s.do(0, "group reset g --shift-by 0")
+}
+
+// awaitReplicated waits until every broker has all that was acknowledged, so that no loss is excused.
+func (s *site) awaitReplicated() {
+	s.compare(busyTopic)
+	s.Await(func() error {
+		_, err := s.ReadAll("__consumer_offsets")
+		return err
+	})
+}
+
+// recoverCluster repeats the command until the survivor has seen which brokers are there.
+func (s *site) recoverCluster(flags string) {
+	o := s.operator()
+	s.Await(func() error {
+		out, err := o.outcome(o.spawn(1, "cluster recover --accept-loss "+flags))
+		if err == nil {
+			s.LogStep("%s", out)
+		}
+		return err
+	})
+}
+
+// recoverMajority starts the empty brokers before the recovery, as Kubernetes does.
+func recoverMajority(s *site) {
+	s.awaitReplicated()
+	for _, b := range s.Brokers[1:] {
+		b.Kill()
+	}
+	for _, b := range s.Brokers[1:] {
+		b.Wipe()
+		b.Spawn()
+	}
+	s.recoverCluster("--lost 2,3")
+	s.each((*harness.Server).AwaitUp)
+	s.do(0, "cluster wait")
+}
+
+func restoreCluster(s *site) {
+	location := s.backUp()
+	s.each((*harness.Server).Kill)
+	s.restore(location, s.newestBackup(location))
+	s.operator().run("cluster balance --yes")
+}
