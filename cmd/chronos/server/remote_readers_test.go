@@ -325,3 +325,26 @@ func TestRedriveOfARemoteDeadLetter(t *testing.T) {
 	s.call("POST /v1/shares/q/redrive {}", 200, "")
 	s.call(`POST /v1/shares/q/receive {"wait":"30s"}`, 200, `"value":"content"`)
 }
+
+// Both readers take half a block at a time, from more partitions than the cache has blocks.
+func TestSmallFetchesDownloadABacklogOnce(t *testing.T) {
+	s := startCold(t, 8)
+	downloaded := func() (bytes float64) {
+		_, text, _ := strings.Cut(s.call("GET /metrics", 200, ""), "\nchronos_remote_downloaded_bytes_total ")
+		_, err := fmt.Sscan(text, &bytes)
+		s.check(err)
+		return bytes
+	}
+	s.call(`POST /v1/shares/g/reset {"topic":"cold","to":"earliest"}`, 200, "")
+	for name, options := range map[string][]kgo.Opt{
+		"consumer": {kgo.FetchMaxPartitionBytes(3 * coldBytes / 2)},
+		"worker":   {kgo.ShareGroup("g"), kgo.ShareMaxRecords(1)},
+	} {
+		before := downloaded()
+		s.consume(s.client(append(options, kgo.ConsumeTopics("cold"))...), "cold", 0, s.partitions*coldRecords)
+		ratio := (downloaded() - before) / float64(s.partitions*coldRecords*coldBytes)
+		if t.Logf("the %s has downloaded the backlog %.2f times", name, ratio); ratio > 1.5 {
+			t.Fail()
+		}
+	}
+}
