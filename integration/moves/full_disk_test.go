@@ -214,6 +214,7 @@ func TestFullDisks(t *testing.T) {
 		w.kafka("topic alter expired --config retention.ms=1")
 		w.expectFreed()
 		w.Must(w.client.Flush(w.Ctx))
+		w.kafka("topic alter expired --config retention.ms=-1") // The flushed records must not free the next full disk.
 
 		w.fillAll()
 		w.Broker(1).Kill()
