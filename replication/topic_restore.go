@@ -125,7 +125,7 @@ func findRestore(image *metadata.Image, spec *intake.Spec) (BegunRestore, error)
 			t.Restore.Backup)
 	default:
 		return BegunRestore{}, fmt.Errorf("%w: %s; restore it under another name with --as, or delete "+
-			"it first. If a client has created it automatically, stop that client too",
+			"it with its records first. If a client has created it automatically, stop that client too",
 			metadata.ErrTopicExists, t.Name)
 	}
 }

@@ -134,7 +134,8 @@ func (s Space) Reading() Reading {
 		Summary: fmt.Sprintf("the disk is nearly full: %s of %s are free",
 			flagvalue.RoundedSize(s.Free), flagvalue.RoundedSize(s.Total)),
 		Remedy: "shorten a retention, delete records or a topic, or free space on the disk of the data " +
-			"directory; a full disk refuses records until then, but loses none",
+			"directory; a shorter retention also deletes unread records; " +
+			"a full disk refuses records until then, but loses none",
 	}
 	switch {
 	case s.Level == space.Exhausted:

@@ -103,6 +103,7 @@ func readingsOf(reports map[int32]receivedReport, now time.Duration) []condition
 		all.Limits.reading("share_unfinished_jobs", condition.Failing,
 			"the limit of unfinished jobs is reached",
 			"fix the cause of the job failures, or lower the group's retry backoff or delivery limit; "+
+				"a job at that limit is dropped unless the group has a dead-letter topic; "+
 				"chronos share describe shows the states of the jobs"),
 		all.Retention.reading("share_retention", condition.Near, "retention is held back",
 			"run the group's workers, skip its jobs with chronos share reset, or remove an unused group "+
