@@ -56,6 +56,7 @@ func (c *compactor) swap(w *cleanedSegment, run segmentRun) error {
 	if err := l.writable(); err != nil {
 		return err
 	}
+	l.o.Inventory.Save() // An older recovery state would replay the journal into the new segment.
 	// Open all files first, so that running out of file descriptors only postpones the swap. The
 	// segments are pinned, so their files stay open.
 	for _, s := range run.segments {

@@ -131,6 +131,9 @@ func (r *recovery) create() error {
 		return &CorruptError{File: path, Err: fmt.Errorf("the segment is missing; the log had flushed"+
 			" offsets %d to %d", r.state.start, r.state.flushed)}
 	}
+	if err := r.removeOrphanMaps(r.orphanMaps...); err != nil {
+		return err
+	}
 	for _, s := range r.segments {
 		s.release()
 	}

@@ -18,10 +18,11 @@ const (
 	formatPrefix = "chronosdb "
 	// formatVersion is the newest data directory format that this program supports. It is increased
 	// when an older release could misread data that a newer release writes.
-	formatVersion = 6
+	formatVersion = 7
 	// These are the contents of the FORMAT file that this program writes. A directory records the
 	// lowest version that it needs, so that it can be downgraded: 4 for a single node, 5 for a broker,
-	// and 6 for either once it has had a shared file.
+	// and 6 for either once it has had a shared file. See MarkUnreplayed for 7.
+	unreplayedText = formatPrefix + "7\n"
 	sharedText     = SharedFormat + "\n"
 	singleNodeText = formatPrefix + "4\n"
 	brokerText     = BrokerFormat + "\n"
@@ -67,6 +68,19 @@ func MarkCluster(fs vfs.FS, dir string) error {
 	return fs.WriteFileAtomic(path, []byte(brokerText))
 }
 
+// MarkUnreplayed keeps older versions away from a directory for as long as it has files in
+// inventory.UnreplayedDir, whose records they would overlook.
+func MarkUnreplayed(fs vfs.FS, dir string, hasFiles bool) error {
+	path := fs.PathJoin(dir, formatName)
+	if p, err := fs.ReadFile(path); err != nil || (string(p) == unreplayedText) == hasFiles {
+		return err
+	}
+	if hasFiles {
+		return fs.WriteFileAtomic(path, []byte(unreplayedText))
+	}
+	return fs.WriteFileAtomic(path, []byte(sharedText))
+}
+
 // makeDir durably creates dir and its missing parents.
 func makeDir(fs vfs.FS, dir string) error {
 	if _, err := fs.Stat(dir); err == nil {
@@ -87,7 +101,7 @@ func makeDir(fs vfs.FS, dir string) error {
 }
 
 // checkFormat validates the format version. It writes version 4 (singleNodeText) if the directory
-// is new or has a version below 4. It keeps versions 5 and 6.
+// is new or has a version below 4. It keeps higher versions.
 func checkFormat(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, formatName)
 	p, err := fs.ReadFile(path)
@@ -98,7 +112,8 @@ func checkFormat(fs vfs.FS, dir string) error {
 		return err
 	}
 	err = validateFormat(path, p)
-	if err != nil || slices.Contains([]string{singleNodeText, brokerText, sharedText}, string(p)) {
+	current := []string{singleNodeText, brokerText, sharedText, unreplayedText}
+	if err != nil || slices.Contains(current, string(p)) {
 		return err
 	}
 	// Data in an older format needs no conversion. Raise the version, so that the older release cannot

@@ -203,6 +203,11 @@ func (l *Log) enterEpochLocked(e LeaderEpoch) error {
 		l.mu.epochsDirty = true
 	}
 	l.flushing.file.needsDirSync.Store(false) // A first append has synced the directory above.
+	if first {
+		if l.noteState(recoveryState{}); !l.journaling() { // Otherwise the journal shows the log's use.
+			l.o.Inventory.Save()
+		}
+	}
 	return nil
 }
 

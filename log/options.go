@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -60,7 +61,9 @@ type Options struct {
 	// Sharing lets a busy disk store appends in shared files; see Log.AllowSharing. Every log that may
 	// have such data needs it while a Committer collects those files. It may be nil.
 	Sharing *Sharing
-	// Name is the log's name in the journal: its path in the data directory.
+	// Inventory lets Open and Replay detect missing and outdated files. It may be nil.
+	Inventory *inventory.Inventory
+	// Name is the log's name in the journal and the inventory: its path in the data directory.
 	Name string
 
 	// DirState describes the log's directory. Default: DirUnknown.

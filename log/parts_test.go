@@ -307,7 +307,7 @@ func TestOpenDir(t *testing.T) {
 	}
 	for text, want := range map[string]error{
 		"chronosdb 1\n": nil, "chronosdb 2\n": nil, "chronosdb 3\n": nil, "chronosdb 4\n": nil,
-		"chronosdb 7\n": ErrFormatNewer, "chronosdb 0\n": ErrFormatUnknown,
+		"chronosdb 8\n": ErrFormatNewer, "chronosdb 0\n": ErrFormatUnknown,
 		"": ErrFormatUnknown, "kafka 1\n": ErrFormatUnknown, "chronosdb 1x\n": ErrFormatUnknown,
 	} {
 		if err := fs.WriteFileAtomic("/var/lib/chronos/FORMAT", []byte(text)); err != nil {

@@ -52,6 +52,9 @@ func (r *recovery) run() error {
 		return err
 	}
 	if empty {
+		if err := r.checkUnused(); err != nil && !r.hasState {
+			return err
+		}
 		return r.create()
 	}
 	// Validate every batch from the recovery point on, and truncate a torn tail.
@@ -85,8 +88,12 @@ type recovery struct {
 	// entries with its name belong to a deleted log.
 	fresh bool
 	// untouched means that the directory has no log files, because nothing was ever appended.
-	untouched     bool
-	hasUnreplayed bool // the unreplayed file exists
+	untouched  bool
+	hasEntries bool   // the commit journal is known to have entries of this log
+	unreplayed string // the path of the file with saved journal entries, if there is one
+	// orphanMaps has the paths of the extent maps without a segment. They cannot be rebuilt, so they
+	// stay until the log has proved complete without them.
+	orphanMaps []string
 	// unreplayedBad means that the unreplayed file is corrupt or unreadable.
 	unreplayedBad bool
 	// confirmed is the journal sequence up to which all directly written data is known to have been

@@ -14,6 +14,9 @@ import (
 
 // finish makes the recovered data and state durable, and publishes them.
 func (r *recovery) finish() error {
+	if err := r.removeOrphanMaps(r.orphanMaps...); err != nil {
+		return err
+	}
 	if err := r.cutExtents(); err != nil {
 		return err
 	}
@@ -224,4 +227,8 @@ func (r *recovery) publish() {
 	// The previous process may have died between a roll and its directory sync, so the next flush
 	// syncs the directory.
 	l.mu.dirDirty = r.hasState && !l.journaling() && last.base != r.state.recovery.segment
+	if !r.untouched {
+		l.noteState(l.flushing.file.synced)
+		l.noteMapsLocked()
+	}
 }

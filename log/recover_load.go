@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	"go.uber.org/zap"
-
-	"github.com/chronosdb/chronosdb/log/shared"
 )
 
 // This file is the first stage of recovery. The recovery state is the content of the recovery-point
@@ -26,25 +24,20 @@ func (r *recovery) load() error {
 	fs, dir := r.l.o.FS, r.l.dir
 	r.l.swapping.stored = true // a missing compaction file represents the zero state
 	if r.untouched = r.l.o.DirState == DirEmpty; r.untouched {
-		return nil
+		return r.checkUnused()
 	}
 	names, err := fs.List(dir)
-	if isNotExist(err) {
-		r.untouched = true
-		if err := makeDir(fs, dir); err != nil || r.l.o.DirState == DirInDurableParent {
-			return err // makeDir has synced the parent
-		}
-	} else if err != nil {
+	if err != nil && !isNotExist(err) {
 		return fmt.Errorf("list: %w", wrapReadError(err))
 	}
+	r.findUnreplayed(names)
 	if r.untouched = !slices.ContainsFunc(names, isLogFile); r.untouched {
-		return r.syncUntouchedDir()
+		return r.loadUntouched(isNotExist(err))
 	}
 	if err := r.loadState(); err != nil {
 		return err
 	}
 	r.hasEpochsFile = slices.Contains(names, epochsName)
-	r.hasUnreplayed = slices.Contains(names, unreplayedName)
 	if r.epochs, r.epochsKnown, err = loadEpochs(fs, dir); err != nil {
 		return err
 	}
@@ -57,7 +50,23 @@ func (r *recovery) load() error {
 		}
 	}
 	r.findSegments(names)
+	if err := r.checkFiles(names); err != nil {
+		return err
+	}
 	return r.removeStrays(names)
+}
+
+// loadUntouched prepares the directory of a log that has no files.
+func (r *recovery) loadUntouched(isMissing bool) error {
+	if err := r.checkUnused(); err != nil {
+		return err
+	}
+	if isMissing {
+		if err := makeDir(r.l.o.FS, r.l.dir); err != nil || r.l.o.DirState == DirInDurableParent {
+			return err // makeDir has synced the parent
+		}
+	}
+	return r.syncUntouchedDir()
 }
 
 // loadState reads the newest intact slot of the recovery-point file, if there is one.
@@ -121,24 +130,30 @@ func (r *recovery) loadCompaction() error {
 }
 
 // removeStrays deletes the files that a crash can leave: temporary files of atomic writes, and
-// indexes and extent maps of deleted segments.
+// indexes of deleted segments.
 func (r *recovery) removeStrays(names []string) error {
-	has := map[string]bool{}
-	for _, s := range r.segments {
-		has[r.l.o.FS.PathBase(s.path)] = true
-	}
 	for _, name := range names {
-		stray := strings.HasSuffix(name, ".tmp")
-		for _, suffix := range []string{indexSuffix, timesSuffix, shared.MapSuffix} {
-			if stem, ok := strings.CutSuffix(name, suffix); ok && !has[stem+logSuffix] {
-				_, stray = parseSegmentName(stem + logSuffix)
-			}
-		}
-		if !stray {
+		_, isOrphan := r.orphanOf(name)
+		if !isOrphan && !strings.HasSuffix(name, ".tmp") {
 			continue
 		}
-		if err := r.l.o.FS.Remove(r.l.o.FS.PathJoin(r.l.dir, name)); err != nil {
+		if path := r.l.o.FS.PathJoin(r.l.dir, name); isMapName(name) {
+			r.orphanMaps = append(r.orphanMaps, path)
+		} else if err := r.l.o.FS.Remove(path); err != nil {
 			return fmt.Errorf("remove a file left by a crash: %w", err)
+		}
+	}
+	return nil
+}
+
+// removeOrphanMaps deletes some or all of r.orphanMaps.
+func (r *recovery) removeOrphanMaps(paths ...string) error {
+	for _, path := range slices.Clone(paths) {
+		if i := slices.Index(r.orphanMaps, path); i >= 0 {
+			r.orphanMaps = slices.Delete(r.orphanMaps, i, i+1)
+			if err := r.l.o.FS.Remove(path); err != nil {
+				return fmt.Errorf("remove a file left by a crash: %w", err)
+			}
 		}
 	}
 	return nil

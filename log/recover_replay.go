@@ -21,8 +21,8 @@ import (
 // Replay durably applies a log's commit journal entries to its segments, without opening the log.
 // Calling it for every log lets the owner recycle the journal even if some logs are never opened.
 //
-// If the log is unreadable or has no intact recovery state, Replay saves the entries in the log's
-// directory instead. A later Open replays them or reports why it cannot. Except for invalid
+// If the log is unreadable, incomplete or has no intact recovery state, Replay saves the entries in
+// a file instead. A later Open replays them or reports why it cannot. Except for invalid
 // options, every error wraps ErrNotReplayed.
 func Replay(dir string, o Options) error {
 	o.EnsureDefaults()
@@ -30,10 +30,12 @@ func Replay(dir string, o Options) error {
 		return err
 	}
 	l := &Log{dir: dir, o: o}
-	r := &recovery{l: l}
+	r := &recovery{l: l, hasEntries: true}
 	err := r.replayOnly()
 	if isUnreadable(err) {
 		err = r.saveUnreplayed(err)
+	} else if err == nil && r.hasState {
+		l.noteState(l.flushing.file.synced)
 	}
 	if err = errors.Join(err, r.abandon()); err != nil && !errors.Is(err, ErrNotReplayed) {
 		err = replayError(err)
@@ -87,7 +89,7 @@ func (r *recovery) syncStateBeforeRecycle() error {
 func (r *recovery) replayJournal() error {
 	p := &replay{
 		r: r, flushed: r.state.flushed, wrote: map[Offset]*segment{}, lengths: map[Offset]int64{},
-		extents: map[Offset][]shared.Extent{},
+		extents: map[Offset][]shared.Extent{}, tail: tailCheck{r: r},
 	}
 	if !r.hasState {
 		if err := p.lookAhead(); err != nil || len(r.segments) == 0 {
@@ -117,7 +119,7 @@ func (p *replay) run() error {
 		r.l.counters.replayedEntries.Add(int64(p.entries))
 		r.state.flushed, r.state.journalFrom = p.flushed, p.last+1
 	}
-	if !r.hasState || p.entries == 0 && !r.hasUnreplayed {
+	if !r.hasState || p.entries == 0 && r.unreplayed == "" {
 		return nil // without a recovery state, the scan reads the whole log
 	}
 	if err := r.l.flushing.file.write(r.state, true); err != nil {
@@ -133,6 +135,7 @@ func (p *replay) run() error {
 // segment.
 type replay struct {
 	r       *recovery
+	tail    tailCheck
 	entries int
 	last    journal.Sequence
 	flushed Offset // flushed end according to the recovery state and the entries so far
@@ -182,6 +185,9 @@ func replayError(err error) error { return fmt.Errorf("%w: %w", ErrNotReplayed, 
 // The journal record proves that all earlier offsets were flushed, because a log's commit starts
 // only after its previous commit is durable.
 func (p *replay) apply(seq journal.Sequence, e journal.Entry) error {
+	if err := p.tail.add(seq, e); err != nil {
+		return err
+	}
 	if seq != p.last {
 		p.refs = nil
 		p.flushedTo(Offset(e.First))
@@ -272,6 +278,9 @@ func (p *replay) segment(base Offset) (*segment, error) {
 		return r.segments[i], nil
 	}
 	s := r.newSegment(base)
+	if err := r.removeOrphanMaps(s.mapPath()); err != nil {
+		return nil, err
+	}
 	if _, err := s.file(); err != nil {
 		return nil, wrapReadError(err)
 	}

@@ -66,12 +66,7 @@ func (r *recovery) dropBelowStart() error {
 		r.segments = r.segments[1:]
 		r.changed = true
 	}
-	if first := r.segments[0]; first.base > r.state.start {
-		path := segmentPath(r.l.o.FS, r.l.dir, r.state.start)
-		return &CorruptError{File: path, Err: fmt.Errorf("the segment with offset %d is missing; the"+
-			" first one is %s", r.state.start, first.path)}
-	}
-	return nil
+	return r.checkStart(r.state.start)
 }
 
 // beginScan decides where the scan begins, prepares the segments before it, and returns the index
@@ -85,7 +80,10 @@ func (r *recovery) beginScan() (int, error) {
 		r.l.o.Logger.Error("no valid recovery point; scanning the whole log",
 			zap.String("dir", r.l.dir), zap.Error(r.noStateError()))
 		base, replayed := r.segments[0].base, r.state
-		r.state = recoveryState{start: base, flushed: max(base, replayed.flushed)}
+		noted, _ := r.l.notedState()
+		r.state = recoveryState{
+			start: max(base, noted.start), flushed: max(base, replayed.flushed, noted.flushed),
+		}
 		r.state.journalFrom = replayed.journalFrom
 		r.state.recovery = recoveryPoint{offset: base, segment: base, maxTime: noTime, firstTime: noTime}
 		r.next = base
@@ -176,9 +174,7 @@ func (r *recovery) scanSegment(s *segment, pos int64) (corruption, err error) {
 		return nil, fmt.Errorf("segment %s: %w", s.path, err)
 	}
 	if size < pos {
-		// A crash cannot cause this, because the file was synced up to the recovery point.
-		return nil, s.corrupt(size, fmt.Errorf("%w: the file ends at byte %d, the recovery point is at"+
-			" byte %d", batch.ErrShort, size, pos))
+		return nil, s.endsEarly(size, pos)
 	}
 	sc := &scanner{seg: s, pos: pos, size: size}
 	for {
@@ -200,6 +196,13 @@ func (r *recovery) scanSegment(s *segment, pos int64) (corruption, err error) {
 			return nil, err
 		}
 	}
+}
+
+// endsEarly describes a file that ends before the recovery point. A crash cannot cause this, because
+// the file was synced up to there.
+func (s *segment) endsEarly(size, pos int64) error {
+	return s.corrupt(size, fmt.Errorf("%w: the file ends at byte %d, the recovery point is at byte %d",
+		batch.ErrShort, size, pos))
 }
 
 // errBeyondFlushed stops the scan of a journaled log at its recorded flushed end. Later bytes were

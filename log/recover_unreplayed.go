@@ -3,6 +3,7 @@ package log
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -21,27 +22,47 @@ const unreplayedName = "unreplayed"
 
 func (l *Log) unreplayedPath() string { return l.o.FS.PathJoin(l.dir, unreplayedName) }
 
-// saveUnreplayed durably copies the log's journal entries into its directory, after a fault that
-// affects only this log. The journal can then be recycled, and the next Open replays the copy. An
-// existing copy is left unchanged.
-func (r *recovery) saveUnreplayed(cause error) error {
-	l := r.l
-	l.o.Logger.Error("the log is corrupt or unreadable; saving its commit journal entries in its "+
-		"directory for a later replay", zap.String("dir", l.dir), zap.Error(cause))
-	_, err := l.o.FS.Stat(l.unreplayedPath())
-	switch {
-	case isNotExist(err):
-		err = l.o.Journal.SaveUnreplayed(l.o.Name, l.unreplayedPath())
-	case err == nil:
-		// An earlier run made the copy, and may have died before it synced the directory.
-		if err = l.o.FS.SyncDir(l.dir); err == nil && r.unreplayedBad {
-			err = r.checkNotInJournal()
-		}
+// findUnreplayed sets r.unreplayed. names lists the log's directory. If both places have a file,
+// the one in that directory was written first, and has all entries.
+func (r *recovery) findUnreplayed(names []string) {
+	if o := &r.l.o; slices.Contains(names, unreplayedName) {
+		r.unreplayed = r.l.unreplayedPath()
+	} else if o.Inventory.HasUnreplayed(o.Name) {
+		r.unreplayed = o.Inventory.UnreplayedPath(o.Name)
+	}
+}
+
+// saveUnreplayed durably copies the log's journal entries, after a fault that affects only this
+// log. The journal can then be recycled, and the next Open replays the copy. The copy goes outside
+// the log's directory if an operator may have to replace that.
+func (r *recovery) saveUnreplayed(cause error) (err error) {
+	o := &r.l.o
+	o.Logger.Error("the log is incomplete, corrupt or unreadable; saving its commit journal entries "+
+		"for a later replay", zap.String("dir", r.l.dir), zap.Error(cause))
+	if o.Inventory.HasUnreplayed(o.Name) || o.Inventory != nil && errors.Is(cause, ErrCorrupt) {
+		err = o.Inventory.AddUnreplayed(o.Name, r.saveEntries)
+	} else {
+		err = r.saveEntries(r.l.unreplayedPath())
+	}
+	if err == nil && r.unreplayedBad {
+		err = r.checkNotInJournal()
 	}
 	if err != nil {
 		return replayError(errors.Join(cause, err))
 	}
 	return nil
+}
+
+// saveEntries leaves an existing copy unchanged.
+func (r *recovery) saveEntries(path string) error {
+	o := &r.l.o
+	if _, err := o.FS.Stat(path); isNotExist(err) {
+		return o.Journal.SaveUnreplayed(o.Name, path)
+	} else if err != nil {
+		return err
+	}
+	// An earlier run made the copy, and may have died before it synced the directory.
+	return o.FS.SyncDir(o.FS.PathDir(path))
 }
 
 // checkNotInJournal returns an error if the journal has entries of this log. It is called when the
@@ -51,7 +72,7 @@ func (r *recovery) checkNotInJournal() error {
 	l := r.l
 	return l.o.Journal.Replay(l.o.Name, 0, func(journal.Sequence, journal.Entry) error {
 		return fmt.Errorf("%s cannot be read, and the commit journal also has entries of this log; "+
-			"repair the disk, or remove the file if the journal has the same entries", l.unreplayedPath())
+			"repair the disk, or remove the file if the journal has the same entries", r.unreplayed)
 	})
 }
 
@@ -81,7 +102,7 @@ func (r *recovery) replayEntries(fn func(s journal.Sequence, e journal.Entry) er
 	if err != nil {
 		return err
 	}
-	r.hasUnreplayed, r.confirmed = saved.Found, saved.Confirmed
+	r.confirmed = saved.Confirmed
 	if l.o.Journal == nil || r.fresh {
 		return nil
 	}
@@ -97,11 +118,11 @@ func (r *recovery) replayEntries(fn func(s journal.Sequence, e journal.Entry) er
 func (r *recovery) replaySaved(fn func(s journal.Sequence, e journal.Entry) error) (
 	journal.Saved, error,
 ) {
-	if !r.hasUnreplayed {
+	if r.unreplayed == "" {
 		return journal.Saved{}, nil
 	}
 	l, fnErr := r.l, error(nil) // the first error of fn
-	saved, err := journal.ReplaySaved(l.o.FS, l.unreplayedPath(), r.state.journalFrom,
+	saved, err := journal.ReplaySaved(l.o.FS, r.unreplayed, r.state.journalFrom,
 		func(s journal.Sequence, e journal.Entry) error {
 			fnErr = fn(s, e)
 			return fnErr
@@ -124,13 +145,18 @@ func (r *recovery) replaySaved(fn func(s journal.Sequence, e journal.Entry) erro
 // removeUnreplayed deletes the unreplayed file. The segments and a durable recovery state must
 // already cover its entries.
 func (r *recovery) removeUnreplayed() error {
-	if !r.hasUnreplayed {
+	if r.unreplayed == "" {
 		return nil
+	}
+	r.l.noteState(r.l.flushing.file.synced)
+	r.l.o.Inventory.Save()
+	if err := r.l.o.Inventory.RemoveUnreplayed(r.l.o.Name); err != nil {
+		return err
 	}
 	if err := r.l.o.FS.Remove(r.l.unreplayedPath()); err != nil && !isNotExist(err) {
 		return fmt.Errorf("remove the file of unreplayed journal entries: %w", err)
 	}
-	r.hasUnreplayed = false
+	r.unreplayed = ""
 	return r.l.o.FS.SyncDir(r.l.dir)
 }
 

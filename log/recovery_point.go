@@ -148,6 +148,8 @@ type recoveryFile struct {
 	synced   recoveryState // the last state known to be synced
 	nextSlot [2]int        // next slot (0 or 1) of the checkpoint pair and the flush pair
 	corrupt  bool          // the file was not empty, but had no intact slot
+
+	hasBadSlot bool // a slot that has been written was not intact
 }
 
 // loadRecoveryFile opens the recovery-point file in dir and loads its newest state. found is false
@@ -170,6 +172,8 @@ func loadRecoveryFile(fs vfs.FS, dir string) (rf *recoveryFile, found bool, err 
 	for i := range slotCount {
 		s, ok := decodeSlot(p[i*slotBytes : (i+1)*slotBytes])
 		if !ok {
+			isWritten := binary.BigEndian.Uint64(p[i*slotBytes:]) != 0
+			rf.hasBadSlot = rf.hasBadSlot || isWritten
 			continue
 		}
 		seqs[i] = s.seq

@@ -69,6 +69,7 @@ func (l *Log) AdvanceStart(to Offset) error {
 	if err != nil {
 		return err
 	}
+	l.o.Inventory.Save() // An older recovery state would bring deleted records back.
 	return l.removeSegments(removed)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/space"
@@ -34,6 +35,10 @@ type SharingOptions struct {
 	Logger     *zap.Logger
 	Manual     bool // Manual must equal CommitterOptions.Manual.
 	Tuning     SharingTuning
+
+	// These are passed on to shared.Options.
+	HasUnaccountedLogs func() bool
+	Inventory          *inventory.Inventory
 }
 
 // SharingTuning lets tests reach the shared files with little data. The zero value is for servers.
@@ -80,6 +85,7 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 	store, err := shared.Open(shared.Options{
 		FS: o.FS, DataDir: o.DataDir, LogsDir: o.LogsDir, Reserve: o.Reserve, Manual: o.Manual,
 		FileBytes: o.Tuning.FileBytes, Logger: o.Logger, Background: o.Background,
+		HasUnaccountedLogs: o.HasUnaccountedLogs, Inventory: o.Inventory,
 		Unmapped: func(dir string, names []string) (string, shared.Span) {
 			return o.FS.PathJoin(dir, unreplayedName), unreplayedFiles(o.FS, dir, names)
 		},
@@ -95,6 +101,9 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 		o: o, store: store, wake: make(chan struct{}, 1), wrote: make(chan struct{}, 1),
 	}, nil
 }
+
+// Sizes returns the size of the shared files, and how much of it the logs are known to need.
+func (s *Sharing) Sizes() (files, live int64) { return s.store.Sizes() }
 
 // MarkShared raises the directory's format to the version that has shared files and tiering.
 func MarkShared(fs vfs.FS, dir string) error {

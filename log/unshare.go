@@ -179,5 +179,6 @@ func (u *unsharer) drop(extents []shared.Extent) error {
 		without.Abandon()
 		return l.handleError(err)
 	}
+	l.saveMapsLocked()
 	return nil
 }

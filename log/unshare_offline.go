@@ -96,7 +96,14 @@ func (u OfflineUnshare) settle(dir string, hasSaved bool) error {
 	if hasSaved {
 		step = r.replayOnly
 	}
-	return errors.Join(step(), r.abandon())
+	err := step()
+	if err == nil && len(r.orphanMaps) > 0 {
+		err = (&tailCheck{r: r}).begin()
+	}
+	if err == nil {
+		err = r.removeOrphanMaps(r.orphanMaps...)
+	}
+	return errors.Join(err, r.abandon())
 }
 
 // Run copies the extents into their segments, and removes the maps and the shared files. The commit
@@ -225,10 +232,10 @@ func copyExtents(s *segment, extents []shared.Extent) error {
 	return f.SyncData()
 }
 
-// HasSharedFormat reports whether a data directory has SharedFormat.
+// HasSharedFormat reports whether a data directory has at least SharedFormat.
 func HasSharedFormat(fs vfs.FS, dir string) (bool, error) {
 	p, err := fs.ReadFile(fs.PathJoin(dir, formatName))
-	return strings.TrimSuffix(string(p), "\n") == SharedFormat, err
+	return strings.TrimSuffix(string(p), "\n") == SharedFormat || string(p) == unreplayedText, err
 }
 
 // NeedsMigration reports whether a start would raise the format of a data directory that

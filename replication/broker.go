@@ -185,6 +185,7 @@ func (h *host) Siblings(id metadata.TopicID, g metadata.ReplicaGroupID) (*partit
 
 // ApplyImage implements cluster.Host.
 func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
+	h.noteMetadata()
 	h.followRestore(image) // A new broker learns of the restore together with its first partitions.
 	h.incoming.Follow(image.Incoming())
 	old := h.Image()

@@ -8,18 +8,14 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 )
 
-// cleanStopFile records that all logs were closed cleanly, and the number of metadata commands at
-// that time. Every start of a single node begins with a metadata command, even in a version that
-// ignores this file. The file is therefore valid for the next start only, and need not be removed.
-const cleanStopFile = "clean-stop"
+// cleanStopFile need not be removed on a single node. Every start begins with a metadata command,
+// even in a version that ignores this file, so the file is valid for the next start only.
+const cleanStopFile = datadir.CleanStop
 
-// cleanStopText returns the content of cleanStopFile. It is part of the on-disk format and must not
-// be reworded.
-func cleanStopText(end batch.Offset) string {
-	return fmt.Sprintf("closed cleanly after %d metadata commands\n", end)
-}
+func cleanStopText(end batch.Offset) string { return fmt.Sprintf(datadir.CleanStopText, end) }
 
 // wasStoppedCleanly reports whether the previous run closed all logs, which means that they are
 // durable. It must be called before the first metadata command of this run.

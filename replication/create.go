@@ -349,14 +349,12 @@ func (m *Manager) makeDirs(plans []topicPlan) error {
 	return nil
 }
 
-// removeDirs removes the empty directories of a failed plan. Leftovers are harmless, because the
-// next start removes them.
+// removeDirs removes the empty directories of a failed plan. Leftovers are harmless.
 func (m *Manager) removeDirs(p topicPlan) {
 	for i := range p.dirs {
 		dir := m.partitionDir(p.create.ID, int32(p.first+i))
 		if err := m.o.FS.Remove(dir); err != nil {
-			m.o.Logger.Warn(
-				"cannot remove the directory of a topic that was not created; the next start removes it",
+			m.o.Logger.Warn("cannot remove the directory of a topic that was not created",
 				zap.String("folder", dir), zap.Error(err))
 			return
 		}

@@ -9,6 +9,8 @@ import (
 var (
 	// ErrTooManyPartitions means that a request would exceed Options.PartitionsMax, or a user's limit.
 	ErrTooManyPartitions = errors.New("too many partitions")
+	// ErrIncomplete means that a start has refused to replay the commit journal.
+	ErrIncomplete = errors.New("the server was not stopped cleanly, and files are missing or outdated")
 	// ErrOtherNode means that the data directory belongs to another node ID, or that a single node was
 	// started on a broker's directory. Under a new ID, the partitions would have no leader.
 	ErrOtherNode = errors.New("data directory of another node")

@@ -67,8 +67,7 @@ func (m *Manager) AddPartitions(
 		create: metadata.CreateTopic{ID: spec.ID, Assignment: command.Assignment}, first: first,
 	}
 	plans := []topicPlan{plan}
-	// As with a new topic, a crash before the command leaves empty directories, which the next start
-	// removes.
+	// As with a new topic, a crash before the command leaves empty directories, which are harmless.
 	err = m.makeDirs(plans)
 	var r metadata.Result
 	if err == nil {

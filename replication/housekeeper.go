@@ -81,6 +81,7 @@ func (k *housekeeper) run() {
 	defer round.Stop()
 	defer trickle.Stop()
 	for {
+		k.m.inventory.Save() // Checkpoints change it.
 		round.armIf(k.tails.bytes.Load() > 0)
 		trickle.armIf(k.needsTrickle())
 		select {

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"strings"
 
@@ -31,34 +30,24 @@ const (
 //
 // Periodic fsync mode uses no journal, but an earlier run in another mode may have left one.
 func (m *Manager) openJournal() error {
-	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Journal)
-	if m.o.FsyncMode == log.Periodic {
-		_, err := m.o.FS.Stat(dir)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("stat the commit journal: %w", err)
+	o, isPeriodic := m.journalOptions(), m.o.FsyncMode == log.Periodic
+	if isPeriodic || m.acceptsLoss() {
+		if err := m.emptyJournal(o, m.deadLogs()); err != nil {
+			return err
 		}
 	}
-	j, err := journal.Open(journal.Options{
-		FS: m.o.FS, Dir: dir, FileBytes: m.o.JournalBytes / journalFiles &^ (journalAlign - 1),
-		FilesMax: journalFiles, Manual: m.o.Manual, Logger: m.o.Logger, Background: m.background,
-		Reserve: m.reserve,
-	})
+	err := m.forgetDeadLogs()
+	if err == nil && m.acceptsLoss() {
+		err = m.giveUpPartitions()
+	}
+	if err != nil || isPeriodic {
+		return err
+	}
+	j, err := m.replayJournal(o, m.deadLogs())
 	if err != nil {
 		return err
 	}
-	if err := m.replay(j); err != nil {
-		return errors.Join(err, j.Close())
-	}
-	if m.o.FsyncMode == log.Periodic {
-		return j.Close()
-	}
 	m.journal = j
-	if err := cluster.MarkTornWrites(cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir}, j); err != nil {
-		return err
-	}
 	if err := j.Recovered(); err != nil {
 		return err
 	}
@@ -69,20 +58,71 @@ func (m *Manager) openJournal() error {
 	return err
 }
 
+func (m *Manager) journalOptions() journal.Options {
+	return journal.Options{
+		FS: m.o.FS, Dir: m.o.FS.PathJoin(m.o.DataDir, datadir.Journal),
+		FileBytes: m.o.JournalBytes / journalFiles &^ (journalAlign - 1),
+		FilesMax:  journalFiles, Manual: m.o.Manual, Logger: m.o.Logger, Background: m.background,
+		Reserve: m.reserve, Inventory: m.inventory,
+	}
+}
+
+// replayJournal opens the commit journal, and makes its records unnecessary.
+func (m *Manager) replayJournal(o journal.Options, isDead func(string) bool) (*journal.Journal, error) {
+	j, err := journal.Open(o)
+	if err != nil {
+		return nil, err
+	}
+	if err = m.checkBeforeReplay(j, isDead); err == nil {
+		err = m.replay(j, isDead)
+	}
+	if err == nil {
+		err = cluster.MarkTornWrites(cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir}, j)
+	}
+	if err == nil {
+		err = m.markUnreplayed()
+	}
+	if err != nil {
+		return nil, errors.Join(err, j.Close())
+	}
+	return j, nil
+}
+
+// emptyJournal replays the commit journal, if there is one, and removes its files.
+func (m *Manager) emptyJournal(o journal.Options, isDead func(string) bool) error {
+	if _, err := o.FS.Stat(o.Dir); errors.Is(err, fs.ErrNotExist) && !m.acceptsLoss() {
+		return nil
+	}
+	j, err := m.replayJournal(o, isDead)
+	if err != nil {
+		return err
+	}
+	return j.Discard()
+}
+
+// markUnreplayed prevents a downgrade that would lose saved journal entries. An older broker learns
+// from its Raft log that they are missing.
+func (m *Manager) markUnreplayed() error {
+	if m.broker != nil {
+		return nil
+	}
+	return log.MarkUnreplayed(m.o.FS, m.o.DataDir, m.inventory.HasAnyUnreplayed())
+}
+
 // openSharing opens the node's shared files. A broker writes them only at a feature level at
 // which it can no longer be rolled back.
 func (m *Manager) openSharing() (err error) {
 	m.sharing, err = log.OpenSharing(log.SharingOptions{
 		FS: m.o.FS, DataDir: m.o.DataDir, LogsDir: m.o.FS.PathJoin(m.o.DataDir, datadir.Topics),
 		Reserve: m.reserve, Logger: m.o.Logger, Manual: m.o.Manual, Tuning: m.o.Sharing,
-		Background: m.background,
-		IsAllowed:  func() bool { return m.requireLevel(metadata.Release040Level) == nil },
+		Background: m.background, Inventory: m.inventory, HasUnaccountedLogs: m.hasUnaccountedLogs,
+		IsAllowed: func() bool { return m.requireLevel(metadata.Release040Level) == nil },
 	})
 	return err
 }
 
 // replay restores each log from its entries in the journal.
-func (m *Manager) replay(j *journal.Journal) error {
+func (m *Manager) replay(j *journal.Journal, isDead func(string) bool) error {
 	names := j.Logs()
 	if len(names) == 0 {
 		return nil
@@ -95,7 +135,7 @@ func (m *Manager) replay(j *journal.Journal) error {
 	}
 	for _, name := range names {
 		group.Go(func() error {
-			err := m.replayLog(j, name)
+			err := m.replayLog(j, name, isDead(name))
 			progress.done(name, 0)
 			return err
 		})
@@ -106,13 +146,14 @@ func (m *Manager) replay(j *journal.Journal) error {
 	return err
 }
 
-// replayLog replays one log. It skips a log without a directory, which belongs to a deleted topic.
-func (m *Manager) replayLog(j *journal.Journal, name string) error {
+// replayLog replays one log. The files of a dead log may be gone, wholly or in part.
+func (m *Manager) replayLog(j *journal.Journal, name string, isDead bool) error {
 	dir := m.o.FS.PathJoin(append([]string{m.o.DataDir}, strings.Split(name, "/")...)...)
-	if _, err := m.o.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+	o := log.Options{FS: m.o.FS, Journal: j, Name: name, Logger: m.o.Logger}
+	if !isDead {
+		o.Inventory = m.inventory
+	} else if _, err := m.o.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
-	} else if err != nil {
-		return fmt.Errorf("%w: log %s: %w", log.ErrNotReplayed, name, err)
 	}
-	return log.Replay(dir, log.Options{FS: m.o.FS, Journal: j, Name: name, Logger: m.o.Logger})
+	return log.Replay(dir, o)
 }

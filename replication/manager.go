@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/replication/backup/cutter"
@@ -40,6 +41,7 @@ type Manager struct {
 	reads         *scrub.ReadWatch // tracks the failed reads of o.FS
 	reserve       *space.Reserve   // nil without Options.DiskReserve
 	diskKeeper    *diskKeeper
+	inventory     *inventory.Inventory
 	store         *metadata.Store
 	index         *index.Pebble
 	journal       *journal.Journal // nil in periodic mode
@@ -54,6 +56,7 @@ type Manager struct {
 	clocks        *clockKeeper
 	keeper        *housekeeper
 	cleaner       *cleaner
+	eraser        *eraser
 	saver         *worker // saves message IDs to the index
 	propagator    *worker // propagates cancellations and replacements
 	reopener      *reopener
@@ -79,6 +82,8 @@ type Manager struct {
 		slots   map[metadata.TopicID][]slot
 		retired retiredMetrics
 		closed  bool
+		// isServing means that the start has tried to open every partition.
+		isServing bool
 	}
 	ids struct { // the unused producer IDs of the current block
 		lockorder.Mutex[lockorder.ProducerIDs]
@@ -191,6 +196,7 @@ func (m *Manager) proposeAll(commands []metadata.Command) ([]metadata.Result, er
 	results, err := m.store.ProposeAll(commands)
 	switch {
 	case err == nil:
+		m.noteMetadata()
 	case errors.Is(err, metadata.ErrClosed):
 		m.fail(err)
 	case log.IsTransient(err):

@@ -118,6 +118,8 @@ type Options struct {
 	// Broker makes the node part of a cluster, and is nil for a single node. Open joins the cluster
 	// and starts the Broker, and Close closes it.
 	Broker *cluster.Broker
+	// AcceptLoss lets a single node go on without the files that are missing or outdated.
+	AcceptLoss bool
 	// Logger receives the log output, which is discarded by default.
 	Logger *zap.Logger
 	// OnFailure is called once, when a write or fsync error has made the data directory unusable. The

@@ -447,7 +447,8 @@ func TestCorruptionTakesOnePartitionOffline(t *testing.T) {
 	}
 }
 
-func TestEmptyStrayDirectoriesAreRemoved(t *testing.T) {
+// The directory may belong to an unused partition that outdated metadata does not know.
+func TestEmptyStrayDirectoriesStay(t *testing.T) {
 	n := startNode(t)
 	stray := n.partitionDir(metadata.TopicID{1}, 0)
 	if err := n.fs.MkdirAll(stray, 0o755); err != nil {
@@ -455,8 +456,8 @@ func TestEmptyStrayDirectoriesAreRemoved(t *testing.T) {
 	}
 	n.restart()
 	names, err := n.fs.List("/data/topics")
-	if err != nil || len(names) != 1 {
-		t.Fatalf("directories are %v, %v; want only the topic's", names, err)
+	if err != nil || len(names) != 2 {
+		t.Fatalf("directories are %v, %v; want the topic's and the other", names, err)
 	}
 }
 

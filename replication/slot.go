@@ -97,6 +97,7 @@ func (m *Manager) markOpenFailed(o openTask, err error) {
 		// Report corruption, so that the Raft group stops waiting and repairs or rebuilds the replica.
 		err = fmt.Errorf("%w: reads keep failing: %w", log.ErrCorrupt, err)
 	}
+	err = m.adviseOffline(m.dirOf(o), err)
 	if !partition.IsTransient(err) { // The retry loop logs transient errors, once for all partitions.
 		m.o.Logger.Error("partition is offline", zap.String("partition", name), zap.Error(err))
 	}
@@ -107,12 +108,12 @@ func (m *Manager) markOpenFailed(o openTask, err error) {
 	}
 }
 
-// isDirEmpty reports whether a partition's directory is empty, which means that it was never used.
+// isDirEmpty reports whether a partition's directory is empty. Its log checks that it may be.
 // Directories are created before their topic, so a missing directory was removed externally.
 func (m *Manager) isDirEmpty(dir string) (empty bool, err error) {
 	names, err := m.o.FS.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("its directory %s is missing; restore it, or delete the topic: %w", dir, err)
+		err = fmt.Errorf("its directory %s is missing: %w", dir, err)
 	}
 	return err == nil && len(names) == 0, err
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -61,7 +63,7 @@ func OpenContext(ctx context.Context, o Options) (*Manager, error) {
 func (m *Manager) storeOptions(isReplicated bool) metadata.StoreOptions {
 	o := metadata.StoreOptions{
 		FS: m.o.FS, Dir: m.o.FS.PathJoin(m.o.DataDir, datadir.Metadata), Clock: m.o.Clock,
-		Logger: m.o.Logger, Replicated: isReplicated,
+		Logger: m.o.Logger, Replicated: isReplicated, AcceptLoss: m.acceptsLoss(),
 	}
 	if isReplicated {
 		o.SnapshotEvery = m.broker.SnapshotEvery()
@@ -79,22 +81,21 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 	if err = m.checkMembership(); err == nil && m.broker != nil {
 		err = adviseRestored(restored, m.joinCluster(ctx))
 	}
-	isUntouched := false
 	if err == nil {
-		isUntouched, err = m.claimRestored()
+		m.cleanShutdown, err = m.claimRestored()
 	}
 	if err == nil {
 		err = m.guardClock()
 	}
 	if err == nil {
-		m.store, err = metadata.OpenStore(m.storeOptions(m.broker != nil))
+		err = m.openStore()
 	}
 	if err != nil {
 		return err
 	}
 	m.image.Store(m.store.Image())
 	m.followRestore(m.store.Image())
-	m.cleanShutdown = isUntouched || m.wasStoppedCleanly() // before this run's first command
+	m.cleanShutdown = m.cleanShutdown || m.wasStoppedCleanly() // before this run's first command
 	if m.broker != nil {
 		return m.removeCleanStop()
 	}
@@ -102,24 +103,16 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 }
 
 func (m *Manager) open(ctx context.Context) (err error) {
-	path := m.o.FS.PathJoin
 	m.mu.slots = map[metadata.TopicID][]slot{}
 	m.scrubber = m.newScrubber()
 	if err := m.openMetadata(ctx); err != nil {
 		return err
 	}
-	m.index, err = index.Open(m.o.FS, path(m.o.DataDir, datadir.Index), m.o.Logger)
-	if err != nil {
-		return err
-	}
-	if err := m.openJournal(); err != nil {
-		return err
-	}
-	if err := m.openSharing(); err != nil {
-		return err
-	}
-	if err := m.makeTopicsDir(); err != nil {
-		return err
+	m.noteMetadata()
+	for _, step := range []func() error{m.makeTopicsDir, m.openJournal, m.openIndex, m.openSharing} {
+		if err := step(); err != nil {
+			return err
+		}
 	}
 	m.committer = log.NewCommitter(log.CommitterOptions{
 		Mode: m.o.FsyncMode, Interval: m.o.FsyncInterval, Clock: m.o.Clock,
@@ -144,6 +137,7 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	m.saveInventory()
 	m.serve()
 	return nil
 }
@@ -153,8 +147,13 @@ func (m *Manager) openSingleNode() error {
 	if err := m.purgeDeleted(); err != nil {
 		return err
 	}
-	if err := m.removeStrayDirs(); err != nil {
+	unknown, err := m.contents().UnknownPartitions(m.store.Image())
+	if err != nil {
 		return err
+	}
+	for _, path := range unknown {
+		m.o.Logger.Warn("this directory belongs to no topic and is left in place",
+			zap.String("folder", path))
 	}
 	m.incoming.Follow(m.store.Image().Incoming())
 	m.openTopics()
@@ -162,11 +161,14 @@ func (m *Manager) openSingleNode() error {
 		return err
 	}
 	m.image.Store(m.store.Image())
-	return nil
+	return m.markUnreplayed()
 }
 
 // serve starts the schedules and the background jobs, after the partitions have been recovered.
 func (m *Manager) serve() {
+	m.mu.Lock()
+	m.mu.isServing = true
+	m.mu.Unlock()
 	m.diskKeeper = startDiskKeeper(m)
 	m.propagateAtStart(m.partitions()...)
 	m.saver.start()
@@ -179,6 +181,7 @@ func (m *Manager) serve() {
 	m.clocks.start()
 	m.keeper.start()
 	m.cleaner.start()
+	m.eraser = startEraser(m)
 	m.startRemote()
 	if !m.o.Manual {
 		m.scrubber.Start()
@@ -211,7 +214,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Validator: validator.New(m.o.Clock), Recoveries: timer.NewRecoveries(m.o.OpenCatchUpMax),
 		Alarms: alarm.NewSet(m.guard), Schedules: timer.NewResources(m.o.ScheduleLimits),
 		Background: m.background, Reserve: m.reserve, Sharing: m.sharing, Tier: m.remote,
-		OnFailure: m.fail, OnOffline: m.takeOffline,
+		Inventory: m.inventory, OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
 		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, CheckQueueLevel: m.CheckQueueLevel,

@@ -56,6 +56,9 @@ func (m *Manager) closeComponents() error {
 	if m.cleaner != nil {
 		m.cleaner.stop()
 	}
+	if m.eraser != nil {
+		m.eraser.stop()
+	}
 	if m.clocks != nil {
 		m.clocks.stop()
 	}
@@ -82,6 +85,9 @@ func (m *Manager) closeComponents() error {
 	if m.store != nil {
 		end = m.store.End()
 		errs = append(errs, m.store.Close())
+	}
+	if m.opened {
+		m.saveInventory()
 	}
 	if m.guard != nil {
 		m.clocks.saveOrWarn()

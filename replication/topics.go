@@ -175,30 +175,3 @@ func (m *Manager) purge(t *metadata.Topic) error {
 	_, err := m.propose(metadata.Command{PurgedTopic: &metadata.PurgedTopic{ID: t.ID}})
 	return err
 }
-
-// removeStrayDirs removes the empty directories that remain if the node crashed before it committed
-// their topic. It never removes a directory that has content.
-func (m *Manager) removeStrayDirs() error {
-	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)
-	names, err := m.o.FS.List(dir)
-	if err != nil {
-		return fmt.Errorf("list %s: %w", dir, err)
-	}
-	known := map[string]bool{}
-	for _, t := range append(m.store.Image().Topics(), m.store.Image().Incoming()...) {
-		for i := range t.Partitions {
-			known[m.partitionDir(t.ID, int32(i))] = true
-		}
-	}
-	for _, name := range names {
-		path := m.o.FS.PathJoin(dir, name)
-		if known[path] {
-			continue
-		}
-		if err := m.o.FS.Remove(path); err != nil {
-			m.o.Logger.Warn("this directory belongs to no topic and is left in place",
-				zap.String("folder", path), zap.Error(err))
-		}
-	}
-	return nil
-}

@@ -8,13 +8,10 @@ import (
 	"os"
 	"slices"
 
-	"go.uber.org/zap"
-
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -25,7 +22,7 @@ type UnshareOptions struct {
 	DataDir string
 	Clock   clock.Clock
 	// Partitions maps the directories in datadir.Topics to the names of their partitions. It omits
-	// those that the next start removes.
+	// those that the next start removes, and fails if any path is missing or outdated.
 	Partitions func() (map[string]string, error)
 	// OnProgress reports how many bytes of shared files have been emptied.
 	OnProgress func(done, total int64)
@@ -45,6 +42,10 @@ func Unshare(ctx context.Context, o UnshareOptions) (wasShared bool, err error) 
 		return false, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
+	names, err := o.Partitions()
+	if err != nil {
+		return false, adviseUnshare(err)
+	}
 	if isShared, err := log.HasSharedFormat(o.FS, o.DataDir); err != nil {
 		return false, err
 	} else if !isShared {
@@ -60,7 +61,7 @@ func Unshare(ctx context.Context, o UnshareOptions) (wasShared bool, err error) 
 	if err != nil {
 		return true, err
 	}
-	u, err := checkShared(ctx, o)
+	u, err := checkShared(ctx, o, names)
 	if err == nil {
 		err = u.Run(ctx)
 	}
@@ -99,34 +100,25 @@ func forgetTiers(o UnshareOptions, partitionDirs []string) error {
 
 // emptyJournal replays the commit journal as a start does, and removes its files. After a crash,
 // an older version would read their released records too, and reject those for shared files.
-func emptyJournal(o UnshareOptions) error {
-	dir := o.FS.PathJoin(o.DataDir, datadir.Journal)
-	if _, err := o.FS.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	j, err := journal.Open(journal.Options{FS: o.FS, Dir: dir, Manual: true})
-	if err != nil {
+func emptyJournal(o UnshareOptions) (err error) {
+	m := &Manager{o: Options{FS: o.FS, DataDir: o.DataDir, Clock: o.Clock, Manual: true}}
+	m.o.EnsureDefaults()
+	if m.inventory, err = inventory.Read(o.FS, o.DataDir, m.o.Logger); err != nil {
 		return err
 	}
-	m := &Manager{o: Options{FS: o.FS, DataDir: o.DataDir, Logger: zap.NewNop()}}
-	for _, name := range j.Logs() {
-		if err := m.replayLog(j, name); err != nil {
-			return errors.Join(err, j.Close())
-		}
+	if m.inventory.HasAnyUnreplayed() {
+		return fmt.Errorf("%s has records that are not in their partitions yet; start this version "+
+			"once, and stop it", o.FS.PathJoin(o.DataDir, inventory.UnreplayedDir))
 	}
-	if err := cluster.MarkTornWrites(cluster.Disk{FS: o.FS, Dir: o.DataDir}, j); err != nil {
-		return errors.Join(err, j.Close())
-	}
-	return j.Discard()
+	// The caller has checked that only dead logs lack files, so the replay need not check again.
+	return m.emptyJournal(m.journalOptions(), func(string) bool { return true })
 }
 
 // checkShared returns the unsharing of all partitions, or the faults that prevent it.
-func checkShared(ctx context.Context, o UnshareOptions) (log.OfflineUnshare, error) {
+func checkShared(
+	ctx context.Context, o UnshareOptions, names map[string]string,
+) (log.OfflineUnshare, error) {
 	u := log.OfflineUnshare{FS: o.FS, DataDir: o.DataDir, OnProgress: o.OnProgress}
-	names, err := o.Partitions()
-	if err != nil {
-		return u, err
-	}
 	for subdir := range names {
 		u.Logs = append(u.Logs, o.FS.PathJoin(o.DataDir, datadir.Topics, subdir))
 	}
@@ -141,8 +133,12 @@ func checkShared(ctx context.Context, o UnshareOptions) (log.OfflineUnshare, err
 		}
 	}
 	if err := errors.Join(faults...); err != nil {
-		return u, fmt.Errorf("%w\nnothing was copied; put the files back from a copy, or start this "+
-			"version and let it repair the partitions or delete their topics", err)
+		return u, adviseUnshare(err)
 	}
 	return u, nil
+}
+
+func adviseUnshare(err error) error {
+	return fmt.Errorf("%w\nnothing was copied; put the files back from a copy, or start this "+
+		"version and let it repair the partitions or delete their topics", err)
 }

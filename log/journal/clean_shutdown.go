@@ -48,7 +48,12 @@ func (o *Options) loadClean() (cleanShutdown, bool, error) {
 }
 
 func (o *Options) storeClean(m cleanShutdown) error {
-	return o.FS.WriteFileAtomic(o.FS.PathJoin(o.Dir, cleanName), m.encode())
+	o.Inventory.Save() // It takes over from the records as the evidence of what the logs have.
+	err := o.FS.WriteFileAtomic(o.FS.PathJoin(o.Dir, cleanName), m.encode())
+	if err == nil {
+		o.saveRow(m.generation)
+	}
+	return err
 }
 
 // removeClean durably removes the clean-shutdown file. This must precede the first commit, or the

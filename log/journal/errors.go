@@ -22,6 +22,9 @@ var (
 	ErrTooLarge = errors.New("commit is too large for one record")
 	// ErrCorrupt is wrapped by every CorruptError.
 	ErrCorrupt = errors.New("commit journal is corrupt")
+	// ErrMissing follows the path of a file that Check has not found as the last run left it.
+	ErrMissing = errors.New("is missing or an older copy, and the server was not stopped cleanly, so " +
+		"it may have the only copy of acknowledged records")
 	// ErrNotRecovered: Commit was called before Recovered.
 	ErrNotRecovered = errors.New("commit journal recovery has not finished")
 )

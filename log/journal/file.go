@@ -22,6 +22,9 @@ type file struct {
 	torn       int64    // the header copy that a full disk may have torn, otherwise 0
 	pos        int64    // where the next record goes; current file only, owned by Commit
 	last       Sequence // sequence of the newest record, or 0
+
+	isBlank   bool // no record has been written since the file was created or erased
+	mustErase bool // see Journal.Erase
 }
 
 // suffix ends the name of every file of a journal.
@@ -50,12 +53,8 @@ func (f *file) fill(size int64, limiter *background.Limiter, isEnough func(size 
 			size = pos
 			break
 		}
-		n := min(size-pos, int64(len(zeros)))
-		err := limiter.Do(int(n), func(from, to int) error {
-			return f.log.WriteDirect(zeros[from:to], pos+int64(from))
-		})
-		if err != nil {
-			return fmt.Errorf("fill %s: %w", f.path, err)
+		if err := f.writeZeros(pos, size, limiter); err != nil {
+			return err
 		}
 	}
 	if err := f.log.Sync(); err != nil {
@@ -63,6 +62,27 @@ func (f *file) fill(size int64, limiter *background.Limiter, isEnough func(size 
 	}
 	f.size = size
 	return nil
+}
+
+// writeZeros writes one buffer of zeros at pos, but not beyond end.
+func (f *file) writeZeros(pos, end int64, limiter *background.Limiter) error {
+	err := limiter.Do(int(min(end-pos, int64(len(zeros)))), func(from, to int) error {
+		return f.log.WriteDirect(zeros[from:to], pos+int64(from))
+	})
+	if err != nil {
+		return fmt.Errorf("fill %s: %w", f.path, err)
+	}
+	return nil
+}
+
+// erase overwrites the records of earlier generations.
+func (f *file) erase(limiter *background.Limiter) error {
+	for pos := int64(firstRecord); pos < f.size; pos += int64(len(zeros)) {
+		if err := f.writeZeros(pos, f.size, limiter); err != nil {
+			return err
+		}
+	}
+	return f.log.SyncData()
 }
 
 // writeHeader durably starts generation h of the file, which invalidates the records of earlier

@@ -22,10 +22,6 @@ type Record struct {
 func Inspect(fs vfs.FS, dir string, fn func(Record) error) (err error) {
 	o := Options{FS: fs, Dir: dir}
 	o.EnsureDefaults()
-	names, err := fs.List(dir)
-	if err != nil {
-		return err
-	}
 	m, isClean, err := o.loadClean()
 	if err != nil {
 		return err
@@ -44,37 +40,47 @@ func Inspect(fs vfs.FS, dir string, fn func(Record) error) (err error) {
 		}
 		return fn(r)
 	}}
-	defer func() {
-		for _, f := range s.files {
-			err = errors.Join(err, f.log.Close())
-		}
-	}()
-	for _, name := range names {
-		slot, ok := parseFileName(name)
-		if !ok {
-			continue
-		}
-		f := &file{path: fs.PathJoin(dir, name), slot: slot}
-		raw, err := fs.Open(f.path)
-		if err != nil {
-			return err
-		}
-		f.log = readOnly{raw}
-		intact, err := f.loadHeader()
-		if err != nil {
-			return errors.Join(err, raw.Close())
-		}
-		if !intact {
-			if err := errors.Join(f.checkIncomplete(), raw.Close()); err != nil {
-				return err
-			}
-			continue
-		}
-		s.files = append(s.files, f)
+	s.files, err = inspectFiles(&o)
+	defer func() { err = errors.Join(err, closeAll(s.files)) }()
+	if err != nil {
+		return err
+	}
+	for _, f := range s.files {
 		isClean = isClean && m.generation >= f.header.generation && m.next >= f.header.minSequence
 	}
 	if isClean {
 		s.clean, s.released = true, m.next-1
 	}
 	return s.run()
+}
+
+// inspectFiles opens the files with an intact header read-only. The caller closes them, also after
+// an error.
+func inspectFiles(o *Options) (files []*file, _ error) {
+	names, err := o.FS.List(o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		slot, ok := parseFileName(name)
+		if !ok {
+			continue
+		}
+		f := &file{path: o.FS.PathJoin(o.Dir, name), slot: slot}
+		raw, err := o.FS.Open(f.path)
+		if err != nil {
+			return files, err
+		}
+		f.log = readOnly{raw}
+		intact, err := f.loadHeader()
+		if err != nil {
+			return files, errors.Join(err, raw.Close())
+		}
+		if intact {
+			files = append(files, f)
+		} else if err := errors.Join(f.checkIncomplete(), raw.Close()); err != nil {
+			return files, err
+		}
+	}
+	return files, nil
 }

@@ -87,6 +87,8 @@ func (j *Journal) open() (err error) {
 			return err
 		}
 	}
+	// A new journal continues the generations, so that Check recognizes the one that it replaced.
+	j.mu.generation = max(j.mu.generation, uint64(j.o.Inventory.Number(InventoryRow)))
 	for _, f := range incomplete {
 		j.o.Logger.Info("removing an incompletely created commit journal file",
 			zap.String("file", f.path))

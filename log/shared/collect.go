@@ -30,6 +30,10 @@ func (s *Store) Collect(now time.Duration) ([]Usage, error) {
 		s.markStale(c.unsure)
 		c.unsure = Span{}
 	}
+	if has := s.o.HasUnaccountedLogs; has != nil && has() != s.counted.isWaiting {
+		s.counted.isWaiting = !s.counted.isWaiting
+		s.markStale(s.earlier)
+	}
 	stale := s.takeStale()
 	if err == nil && stale != (Span{}) {
 		err = s.count(stale, now)
@@ -199,6 +203,9 @@ func (s *Store) references(files Span, now time.Duration) (
 	all := slices.Collect(maps.Keys(s.mu.maps))
 	closed, pinned := maps.Clone(s.mu.closed), slices.Collect(maps.Values(s.mu.pins))
 	s.mu.Unlock()
+	if s.counted.isWaiting {
+		pinned = append(pinned, s.earlier)
+	}
 	for path, span := range closed {
 		if span.overlaps(files) {
 			all = append(all, OpenMap(s.o.FS, path, nil))
@@ -209,6 +216,10 @@ func (s *Store) references(files Span, now time.Duration) (
 	live, held = map[FileID]int64{}, map[FileID]bool{}
 	for _, m := range all {
 		extents, err := m.InFiles(files)
+		if isOpen := m.store != nil && !m.isRetired(); isOpen && err == nil && len(extents) == 0 &&
+			m.span().overlaps(files) {
+			_, err = s.o.FS.Stat(s.o.FS.PathDir(m.path)) // The log may have been moved while it is open.
+		}
 		if vfs.IsShortage(err) {
 			return nil, nil, nil, err
 		} else if err != nil {

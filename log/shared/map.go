@@ -173,6 +173,17 @@ func (m *Map) Find(from, to int64) (found []Extent, err error) {
 	return found, err
 }
 
+// StoredEnd returns the position after the last extent in the map's file, or 0. m may be nil.
+func (m *Map) StoredEnd() (end int64, err error) {
+	if m != nil {
+		err = m.withFile(func(f *mapFile) {
+			last, _ := f.last()
+			end = last.End()
+		})
+	}
+	return end, err
+}
+
 // InFiles returns the extents in the given files. m may be nil.
 func (m *Map) InFiles(files Span) (found []Extent, err error) {
 	if m == nil || !m.span().overlaps(files) {

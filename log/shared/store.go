@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -23,6 +24,9 @@ const (
 	fileBytesMin, fileBytesMax, reserveDivisor = 4 << 20, 64 << 20, 4
 
 	dirPerm = 0o750
+
+	// idsReserved is how many file IDs one write of the inventory reserves.
+	idsReserved = 1000
 )
 
 // Options configures a Store.
@@ -34,6 +38,11 @@ type Options struct {
 	// Unmapped returns the files to which a log's directory refers in other ways than by its maps.
 	// They are kept for as long as path exists. names lists the directory.
 	Unmapped func(dir string, names []string) (path string, files Span)
+	// HasUnaccountedLogs reports whether maps may be missing from LogsDir. The files of earlier runs
+	// are kept meanwhile. It may be nil.
+	HasUnaccountedLogs func() bool
+	// Inventory keeps a new file from getting the name of one that is away. It may be nil.
+	Inventory *inventory.Inventory
 	// BeforeFirstWrite is called until it succeeds, before the store creates anything.
 	BeforeFirstWrite func() error
 	Logger           *zap.Logger
@@ -48,6 +57,7 @@ type Options struct {
 type Store struct {
 	o       Options
 	dir     string
+	earlier Span          // the files of earlier runs
 	reads   chan struct{} // has an element for each read in flight
 	buffers sync.Pool     // of *vfs.HugeBuffer, for writes
 
@@ -74,6 +84,7 @@ type Store struct {
 
 	counted struct { // belongs to the caller of Collect
 		files     []Usage // ascending
+		isWaiting bool    // the earlier files are kept for unaccounted logs
 		hasWalked bool    // the maps of the logs that are not open are known
 		// unsure are the files that an unreadable map may refer to. They are counted again at recountAt.
 		unsure    Span
@@ -93,7 +104,9 @@ func Open(o Options) (*Store, error) {
 	s.writing.next = 1
 	if len(ids) > 0 {
 		s.writing.next, s.mu.stale = ids[len(ids)-1]+1, allFiles
+		s.earlier = Span{ids[0], ids[len(ids)-1]}
 	}
+	s.writing.next = max(s.writing.next, FileID(o.Inventory.Number(DirName)))
 	s.mu.nextID = s.writing.next
 	return s, nil
 }

@@ -68,6 +68,10 @@ func (s *Store) createLocked(size int64, floor FileID) (err error) {
 		s.writing.hasDir = true
 	}
 	id := max(s.writing.next, floor)
+	if v := s.o.Inventory; int64(id) >= v.Number(DirName) {
+		v.Set(DirName, int64(id)+idsReserved)
+		v.Save()
+	}
 	f := &openFile{id: id, path: s.pathOf(id), size: size}
 	s.writing.next = id + 1
 	s.mu.Lock()

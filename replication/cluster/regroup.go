@@ -146,6 +146,7 @@ func (b *Broker) readSourceRaftLog(
 func raftLogOptions(n *partition.Node, name string) log.Options {
 	return log.Options{
 		FS: n.FS, Clock: n.Clock, Logger: n.Logger, Journal: n.Journal, Buffers: n.Buffers, Name: name,
+		Inventory: n.Inventory,
 	}
 }
 

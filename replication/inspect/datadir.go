@@ -62,6 +62,7 @@ func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedDir, error) {
 		o.Clock = clock.Real()
 	}
 	v := &dirVerification{o: o}
+	v.out.isCorrupt = map[string]bool{}
 	if err := log.InspectFormat(o.FS, o.DataDir); err != nil {
 		return nil, err
 	}
@@ -80,7 +81,9 @@ func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedDir, error) {
 	for _, job := range jobs {
 		group.Go(func() error { return v.run(ctx, job) })
 	}
-	err = group.Wait()
+	if err = group.Wait(); err == nil {
+		v.reportMissing()
+	}
 	return v.out.dirs, err
 }
 
@@ -91,7 +94,8 @@ type dirVerification struct {
 
 	out struct { // locked while a callback runs
 		lockorder.Mutex[lockorder.Files]
-		dirs []VerifiedDir
+		dirs      []VerifiedDir
+		isCorrupt map[string]bool // the files that have been reported as such
 	}
 }
 
@@ -110,6 +114,9 @@ type verifyRead func(
 func (v *dirVerification) report(f log.Finding) {
 	v.out.Lock()
 	defer v.out.Unlock()
+	if f.Severity == log.SeverityCorrupt {
+		v.out.isCorrupt[f.File] = true
+	}
 	if v.o.OnFinding != nil {
 		v.o.OnFinding(f)
 	}

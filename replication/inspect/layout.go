@@ -148,9 +148,13 @@ func (f *layout) whyDeleted(subdir string) string {
 }
 
 // Partitions maps each directory in datadir.Topics to its topic and partition, or to its own name
-// if the metadata does not know it. It omits the directories that are being removed.
+// if the metadata does not know it. It omits the directories that are being removed. It fails if
+// a path is missing or outdated, and so needs a stopped node.
 func Partitions(fsys vfs.FS, dataDir string) (map[string]string, error) {
 	expected, err := expectedLayout(fsys, dataDir)
+	if err == nil {
+		err = checkComplete(fsys, dataDir, expected)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -39,3 +39,6 @@ var (
 	// ErrClosed means that the store was closed or has failed.
 	ErrClosed = errors.New("metadata store is closed")
 )
+
+// ErrOutdated follows the path of metadata that does not describe the rest of its data directory.
+var ErrOutdated = errors.New("is missing, incomplete or an older copy")

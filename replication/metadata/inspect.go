@@ -70,6 +70,19 @@ func InspectApplied(fsys vfs.FS, path string) (batch.Offset, error) {
 	return (&appliedFile{fs: fsys, path: path}).read()
 }
 
+// InspectEnd returns what Store.End would return for a metadata directory, as far as it is intact.
+func InspectEnd(fsys vfs.FS, dir string) batch.Offset {
+	sum, _ := log.Verify(fsys.PathJoin(dir, LogName), log.VerifyOptions{FS: fsys})
+	_, snapshotEnd, _ := InspectSnapshot(fsys, fsys.PathJoin(dir, snapshotFile))
+	if sum.Start > snapshotEnd {
+		return snapshotEnd
+	}
+	if applied, err := InspectApplied(fsys, fsys.PathJoin(dir, AppliedName)); err == nil {
+		return max(min(applied, sum.End), snapshotEnd)
+	}
+	return sum.End
+}
+
 // Inspect reads the image from a metadata directory. It writes nothing and takes no lock, so it may
 // miss commands that a running server is writing. On a broker it applies only committed commands.
 func Inspect(fsys vfs.FS, dir string) (*Image, error) {

@@ -32,6 +32,8 @@ type StoreOptions struct {
 	Replicated bool
 	// SnapshotEvery overrides the constant of the same name, if it is not 0.
 	SnapshotEvery int
+	// AcceptLoss lets a single node go on from its snapshot if the log ends before it.
+	AcceptLoss bool
 }
 
 // Store holds the local command log and the image that results from it.
@@ -98,8 +100,14 @@ func (s *Store) recover(image *Image, snapshotEnd batch.Offset) (err error) {
 	switch {
 	case s.o.Replicated && end == snapshotEnd:
 	case l.Start() > snapshotEnd:
-		return fmt.Errorf("%w: the metadata log begins at %d but the snapshot ends at %d",
-			ErrCorruptCommand, l.Start(), snapshotEnd)
+		return fmt.Errorf("%w: the metadata log begins at %d but %s ends at %d; put the original back, "+
+			"or restore a backup", ErrCorruptCommand, l.Start(), s.snapshotPath(), snapshotEnd)
+	case end < snapshotEnd && s.o.AcceptLoss:
+		if end, err = snapshotEnd, l.Reset(snapshotEnd); err != nil {
+			return err
+		}
+	case end < snapshotEnd:
+		return fmt.Errorf("%s %w: its log ends before its snapshot", s.o.Dir, ErrOutdated)
 	case l.End() < end:
 		return fmt.Errorf("%w: the metadata log ends at %d, and was applied up to %d; start this broker"+
 			" with an empty data directory", ErrCorruptCommand, l.End(), end)

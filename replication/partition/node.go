@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -43,7 +44,8 @@ type Node struct {
 	Committer  *log.Committer
 	Sharing    *log.Sharing     // shared with Committer; may be nil
 	Journal    *journal.Journal // shared with Committer; nil in periodic fsync mode
-	Buffers    *log.Buffers     // shared with Committer; nil in periodic fsync mode
+	Inventory  *inventory.Inventory
+	Buffers    *log.Buffers // shared with Committer; nil in periodic fsync mode
 	Background *background.Limiter
 	Reserve    *space.Reserve // may be nil
 	Index      *index.Pebble

@@ -155,14 +155,23 @@ func (p *Partition) beginReplay(empty bool) (*producers.Replay, error) {
 	return producers.ResumeReplay(data), nil
 }
 
+// logName returns a log's name in the commit journal and the inventory.
+func (p *Partition) logName(kind progress.LogKind) string {
+	name := datadir.Topics + "/" + p.node.FS.PathBase(p.dir)
+	if kind == progress.Staging {
+		name += "/" + datadir.Staging
+	}
+	return name
+}
+
 // openLog opens one of the two logs and replays its tail into the producer state. It syncs the
 // recovered batches, so that the high watermark can start at the log end.
 func (p *Partition) openLog(
 	kind progress.LogKind, r *producers.Replay, spec *Spec,
 ) (*log.Log, error) {
-	dir, name := p.dir, datadir.Topics+"/"+p.node.FS.PathBase(p.dir)
+	dir, name := p.dir, p.logName(kind)
 	if kind == progress.Staging {
-		dir, name = p.node.FS.PathJoin(p.dir, datadir.Staging), name+"/"+datadir.Staging
+		dir = p.node.FS.PathJoin(p.dir, datadir.Staging)
 	}
 	// A crash may have interrupted the creation of a staging directory.
 	dirState := log.DirInDurableParent
@@ -182,6 +191,7 @@ func (p *Partition) openLog(
 		FS: p.node.FS, Clock: p.node.Clock, Logger: p.Logger(),
 		SegmentBytes: segmentBytes(kind, cfg), SegmentMs: segmentMs(kind, cfg),
 		Journal: p.node.Journal, Buffers: p.node.Buffers, Sharing: p.node.Sharing,
+		Inventory: p.node.Inventory,
 		// No consumer lags in a staging log or an internal topic.
 		Cached: kind == progress.PartitionLog && !strings.HasPrefix(p.topic, "__"),
 		Name:   name, DirState: dirState, CleanShutdown: spec.CleanShutdown,
@@ -236,6 +246,9 @@ func (p *Partition) catchUp(
 }
 
 func (p *Partition) openExistingStaging(r *producers.Replay, spec *Spec) (*log.Log, error) {
+	if p.node.Inventory.Has(p.logName(progress.Staging)) {
+		return p.openLog(progress.Staging, r, spec)
+	}
 	if spec.Empty {
 		return nil, nil
 	}

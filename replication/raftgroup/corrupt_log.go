@@ -37,7 +37,8 @@ func openDespiteCorruption(o Options) (*Group, error) {
 		}
 	}
 	// A crash may have left a part of the new log.
-	if err := errors.Join(fs.RemoveAll(o.Dir), fs.SyncDir(fs.PathDir(o.Dir))); err != nil {
+	if err := errors.Join(fs.RemoveAll(o.Dir), fs.SyncDir(fs.PathDir(o.Dir)),
+		o.Log.Inventory.Forget(o.Log.Name), o.Log.Inventory.Sync()); err != nil {
 		return nil, fmt.Errorf("replace the corrupt Raft log in %s: %w", o.Dir, err)
 	}
 	g, err := open(o, (*Group).createStale)

@@ -80,7 +80,7 @@ func (s *Server) collectHealth() health.Stats {
 	f.Others = []condition.Reading{
 		readErrorsReading(scrubbed), corruptionReading(scrubbed, s.replicas.Broker() != nil),
 		clockReading(s.replicas.ClockState()),
-		offlineReading(s.replicas.OfflinePartitions()),
+		offlineReading(s.replicas.OfflinePartitions()), cleanupReading(s.replicas.CleanupProblem()),
 		s.backlog.reading(partition, backlog, now),
 		s.coordinatorsReading(),
 	}
@@ -185,6 +185,18 @@ func restoreReading(restore *metadata.Restore) condition.Reading {
 		r.Level = condition.Failing
 		r.Summary = fmt.Sprintf("deliveries and retention are held: the data was restored from the "+
 			"backup %s, taken at %s", restore.Backup, restore.TakenAt.Time().UTC().Format(time.RFC3339))
+	}
+	return r
+}
+
+// cleanupReading reports deleted data that stays on a disk.
+func cleanupReading(problem error) condition.Reading {
+	r := condition.Reading{
+		Name:   "disk_cleanup",
+		Remedy: "remove the cause, which the log names; then restart the node if a topic's files stay",
+	}
+	if problem != nil {
+		r.Level, r.Summary = condition.Near, "deleted data stays on the disk: "+problem.Error()
 	}
 	return r
 }

@@ -346,6 +346,7 @@ func (s *Server) openStorage(ctx context.Context) error {
 	o := replication.Options{
 		Broker:                   s.broker,
 		DataDir:                  s.config.DataDir,
+		AcceptLoss:               s.config.Cluster.AcceptLoss,
 		NodeID:                   int32(s.config.NodeID),
 		FS:                       s.o.FS,
 		Clock:                    s.o.Clock,

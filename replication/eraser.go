@@ -1,0 +1,102 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/space"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/index"
+)
+
+// eraseInterval is how often the eraser runs. Each run writes back all logs, and writes up to the
+// size of the commit journal.
+const eraseInterval = time.Hour
+
+// eraser removes the copies of deleted data that would otherwise stay until new data replaces them:
+// records in the commit journal, and the IDs of deleted topics in the index. It keeps no state on
+// disk, so it first runs soon after each start.
+type eraser struct {
+	m       *Manager
+	cancel  context.CancelFunc
+	done    sync.WaitGroup
+	problem atomic.Pointer[error]
+	deleted []*metadata.Topic // the topics that were not purged yet at the previous run
+}
+
+func startEraser(m *Manager) *eraser {
+	ctx, cancel := context.WithCancel(context.Background())
+	e := &eraser{m: m, cancel: cancel}
+	if !m.o.Manual {
+		// stop ends this goroutine and waits for it.
+		e.done.Go(func() { e.run(ctx) })
+	}
+	return e
+}
+
+func (e *eraser) stop() {
+	e.cancel()
+	e.done.Wait()
+}
+
+func (e *eraser) run(ctx context.Context) {
+	soon := min(e.m.o.RetentionInterval, eraseInterval)
+	t := e.m.o.Clock.NewTimer(soon)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C():
+		}
+		if e.erase(ctx) == nil {
+			t.Reset(eraseInterval)
+		} else {
+			t.Reset(soon)
+		}
+	}
+}
+
+func (e *eraser) erase(ctx context.Context) error {
+	m, image := e.m, e.m.Image()
+	err := errors.Join(m.forgetDeadLogs(), m.committer.EraseJournal())
+	if m.reserve.Level() == space.Ample { // Otherwise a compaction may block, and health has the cause.
+		err = errors.Join(err, m.index.EraseOthers(ctx, usedNumbers(image)))
+	}
+	if i := slices.IndexFunc(e.deleted, func(t *metadata.Topic) bool {
+		return image.IsDeleted(t.ID)
+	}); i >= 0 {
+		err = fmt.Errorf("a node has not removed the files of topic %s", e.deleted[i].Name)
+	}
+	e.deleted = image.Deleted()
+	e.problem.Store(&err)
+	return err
+}
+
+// usedNumbers returns the numbers of all partitions and that of the next one, in ascending order.
+func usedNumbers(image *metadata.Image) []index.PartitionNumber {
+	numbers := []index.PartitionNumber{index.PartitionNumber(image.NextPartition())}
+	for t := range image.EachTopic() {
+		for _, p := range t.Partitions {
+			numbers = append(numbers, index.PartitionNumber(p.Number))
+		}
+	}
+	slices.Sort(numbers)
+	return numbers
+}
+
+// CleanupProblem returns why deleted data stays on a disk, or nil.
+func (m *Manager) CleanupProblem() error {
+	if files, live := m.sharing.Sizes(); files > live && m.hasUnaccountedLogs() {
+		return errors.New("the shared files are kept while a partition is offline")
+	}
+	if problem := m.eraser.problem.Load(); problem != nil {
+		return *problem
+	}
+	return nil
+}

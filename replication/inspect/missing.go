@@ -1,0 +1,120 @@
+package inspect
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/inventory"
+	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// findMissing runs the checks of a start for missing and outdated paths. It reads each piece of
+// evidence before the files that it describes, which only move on while a server runs.
+func findMissing(fsys vfs.FS, dataDir string) (found []log.Finding) {
+	add := func(name string, err error) {
+		f := log.Finding{Severity: log.SeverityCorrupt, File: fsys.PathJoin(dataDir, name), Err: err}
+		if corrupt, ok := errors.AsType[*log.CorruptError](err); ok {
+			f.File, f.Position, f.Err = corrupt.File, corrupt.Position, corrupt.Err
+		}
+		if err != nil {
+			found = append(found, f)
+		}
+	}
+	v, err := inventory.Read(fsys, dataDir, zap.NewNop())
+	if add(inventory.FileName, err); err != nil {
+		return found
+	}
+	journalDir := fsys.PathJoin(dataDir, datadir.Journal)
+	isClean, err := journal.Check(journal.Options{FS: fsys, Dir: journalDir, Inventory: v})
+	if errors.Is(err, journal.ErrMissing) { // Whoever reads the journal reports its other faults.
+		add(datadir.Journal, err)
+	}
+	logs := map[string][]log.JournalEntry{}
+	if !isClean {
+		logs = entriesByLog(fsys, journalDir)
+	}
+	end := metadata.InspectEnd(fsys, fsys.PathJoin(dataDir, datadir.Metadata))
+	image, err := metadata.Inspect(fsys, fsys.PathJoin(dataDir, datadir.Metadata))
+	if add(datadir.Metadata, err); err != nil {
+		return found
+	}
+	contents := datadir.Contents{FS: fsys, Dir: dataDir, Inventory: v}
+	if !isBroker(fsys, dataDir) || v.Get(datadir.Metadata) != nil {
+		add(datadir.Metadata, contents.CheckMetadata(image, end, isClean))
+	}
+	self, _ := datadir.ReadIdentity(fsys, fsys.PathJoin(dataDir, datadir.Broker))
+	isDead := contents.DeadLogs(image, end, self.Node)
+	names := slices.AppendSeq(v.Names(), maps.Keys(logs))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if datadir.IsLogName(name) && !isDead(name) {
+			o := log.Options{FS: fsys, Name: name, Inventory: v}
+			add(name, log.Check(fsys.PathJoin(dataDir, name), o, logs[name]))
+		}
+	}
+	return found
+}
+
+// entriesByLog returns the intact entries of the commit journal, without their payloads.
+func entriesByLog(fsys vfs.FS, dir string) map[string][]log.JournalEntry {
+	logs := map[string][]log.JournalEntry{}
+	err := journal.Inspect(fsys, dir, func(r journal.Record) error {
+		for _, e := range r.Entries {
+			e.Payload = nil
+			logs[e.Log] = append(logs[e.Log], log.JournalEntry{Sequence: r.Sequence, Entry: e})
+		}
+		return nil
+	})
+	if err != nil {
+		return nil // The logs would be blamed for the gaps.
+	}
+	return logs
+}
+
+// reportMissing reports what findMissing finds twice, because a running server may have changed the
+// files during one pass. It leaves out the files that have a finding already.
+func (v *dirVerification) reportMissing() {
+	first := slices.DeleteFunc(findMissing(v.o.FS, v.o.DataDir), func(f log.Finding) bool {
+		return v.out.isCorrupt[f.File]
+	})
+	if len(first) == 0 {
+		return
+	}
+	isRepeated := map[string]bool{}
+	for _, f := range findMissing(v.o.FS, v.o.DataDir) {
+		isRepeated[f.String()] = true
+	}
+	for _, f := range first {
+		if isRepeated[f.String()] {
+			v.report(f)
+		}
+	}
+}
+
+// checkComplete returns an error if a path of a stopped node is missing or outdated.
+func checkComplete(fsys vfs.FS, dataDir string, expected layout) (err error) {
+	for _, f := range findMissing(fsys, dataDir) {
+		what := f.File
+		if p, ok := expected.partitions[fsys.PathBase(fsys.PathDir(f.File))]; ok {
+			what = fmt.Sprintf("partition %s: %s at byte %d", p.name, f.File, f.Position)
+		}
+		err = errors.Join(err, fmt.Errorf("%s: %w", what, f.Err))
+	}
+	for _, subdir := range slices.Sorted(maps.Keys(expected.partitions)) {
+		path := fsys.PathJoin(dataDir, datadir.Topics, subdir)
+		if _, statErr := fsys.Stat(path); errors.Is(statErr, fs.ErrNotExist) {
+			err = errors.Join(err, fmt.Errorf("partition %s: its directory %s is missing",
+				expected.partitions[subdir].name, path))
+		}
+	}
+	return err
+}

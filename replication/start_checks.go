@@ -1,0 +1,195 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/inventory"
+	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/index"
+)
+
+// This file checks at a start that the parts of the data directory belong together. Each log checks
+// its own files. DELETIONS.md has the design.
+
+func (m *Manager) contents() datadir.Contents {
+	return datadir.Contents{FS: m.o.FS, Dir: m.o.DataDir, Inventory: m.inventory}
+}
+
+// acceptsLoss reports whether this start gives up what is missing. A broker never does, because it
+// would forget its votes and acknowledgements.
+func (m *Manager) acceptsLoss() bool { return m.o.AcceptLoss && m.broker == nil }
+
+// openStore opens the metadata, unless it or the commit journal is missing or outdated.
+func (m *Manager) openStore() (err error) {
+	if m.inventory, err = inventory.Read(m.o.FS, m.o.DataDir, m.o.Logger); err != nil {
+		return err
+	}
+	isClean, err := journal.Check(m.journalOptions())
+	if err := m.refuse(err); err != nil {
+		return err
+	}
+	options := m.storeOptions(m.broker != nil)
+	_, err = m.o.FS.Stat(m.o.FS.PathJoin(options.Dir, metadata.LogName))
+	if errors.Is(err, fs.ErrNotExist) && m.broker == nil && !m.cleanShutdown {
+		// Opening would create a directory in the place of the original.
+		if err := m.refuse(m.contents().CheckMetadata(nil, 0, isClean)); err != nil {
+			return err
+		}
+	}
+	if m.store, err = metadata.OpenStore(options); err != nil || m.broker != nil {
+		return m.refuse(err)
+	}
+	return m.refuse(m.contents().CheckMetadata(m.store.Image(), m.store.End(), isClean))
+}
+
+// refuse adds the remedies to the error of a check, or drops it if the operator accepts the loss.
+func (m *Manager) refuse(err error) error {
+	giveUp := "restore a backup, or start once with --accept-loss to go on without what it had"
+	switch {
+	case !errors.Is(err, journal.ErrMissing) && !errors.Is(err, metadata.ErrOutdated):
+		return err
+	case m.acceptsLoss():
+		m.o.Logger.Error("giving up data because of --accept-loss", zap.Error(err))
+		m.inventory.Set(datadir.Metadata)
+		return m.rebuildIndex()
+	case m.broker != nil:
+		giveUp = "move the data directory away, and start this broker with an empty data directory"
+	}
+	return fmt.Errorf("%w. Put the original back, and start again. If it is lost, %s", err, giveUp)
+}
+
+// checkBeforeReplay refuses a start after a crash if a log without other replicas lacks files. The
+// operator is likely to copy the whole partition or directory again. If the journal had been
+// replayed and reused, that copy would overwrite the only one of the newest records.
+func (m *Manager) checkBeforeReplay(j *journal.Journal, isDead func(string) bool) error {
+	journaled := j.Logs()
+	if len(journaled) == 0 || m.o.AcceptLoss {
+		return nil
+	}
+	names := slices.Concat(m.inventory.Names(), journaled)
+	slices.Sort(names)
+	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		return !datadir.IsLogName(name) || isDead(name) ||
+			datadir.Replicas(m.store.Image(), m.o.NodeID, name) != 1
+	})
+	faults := make([]error, len(names))
+	m.inParallel(len(names), openParallelMax, func(i int) {
+		_, hasEntries := slices.BinarySearch(journaled, names[i])
+		o := log.Options{FS: m.o.FS, Name: names[i], Inventory: m.inventory}
+		faults[i] = log.CheckFiles(m.o.FS.PathJoin(m.o.DataDir, names[i]), o, hasEntries)
+	})
+	for _, fault := range faults {
+		if first, ok := errors.AsType[*log.CorruptError](fault); ok {
+			return fmt.Errorf("%w: %s: %s. Put the originals back, and start again; chronos doctor "+
+				"--data-dir lists all such paths. If they are lost, start once with --accept-loss",
+				ErrIncomplete, first.File, first.Err.Error())
+		}
+	}
+	return nil
+}
+
+// adviseOffline adds the remedies to the reason why the partition in dir has failed to open.
+func (m *Manager) adviseOffline(dir string, err error) error {
+	if corruptionOf(err) == nil {
+		return err
+	}
+	giveUp := "To give up the partition's records, delete the topic, or move " + dir +
+		" away and start once with --accept-loss"
+	if m.broker != nil {
+		giveUp = "The broker heals from another replica; without one, delete the topic to give it up"
+	}
+	return fmt.Errorf("%w. If files were moved or replaced, stop the server and put back "+
+		"this partition's originals, and no others. %s", err, giveUp)
+}
+
+// giveUpPartitions lets the partitions whose directories are missing, empty or outdated go on with
+// what they have. It follows the replay, and the commit journal must be empty.
+func (m *Manager) giveUpPartitions() error {
+	for _, t := range m.store.Image().Topics() {
+		for i := range t.Partitions {
+			if err := m.o.FS.MkdirAll(m.partitionDir(t.ID, int32(i)), 0o755); err != nil {
+				return err
+			}
+		}
+	}
+	for _, name := range m.inventory.Names() {
+		if !datadir.IsLogName(name) {
+			continue
+		}
+		dir, o := m.o.FS.PathJoin(m.o.DataDir, name), log.Options{FS: m.o.FS, Name: name}
+		o.Inventory = m.inventory
+		cause := log.Check(dir, o, nil)
+		// A log that would stay offline anyway keeps its journal entries.
+		if o.Inventory = nil; !errors.Is(cause, log.ErrCorrupt) || log.Check(dir, o, nil) != nil {
+			continue
+		}
+		m.o.Logger.Error("giving up data because of --accept-loss", zap.Error(cause))
+		if err := errors.Join(m.rebuildIndex(), m.inventory.Forget(name)); err != nil {
+			return err
+		}
+	}
+	return errors.Join(m.o.FS.SyncDir(m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)), m.inventory.Sync())
+}
+
+func (m *Manager) indexDir() string { return m.o.FS.PathJoin(m.o.DataDir, datadir.Index) }
+
+func (m *Manager) rebuildIndex() error { return index.RequestRebuild(m.o.FS, m.indexDir()) }
+
+// openIndex opens the schedule index, and wipes it unless it was built from these logs.
+func (m *Manager) openIndex() (err error) {
+	if index.IsForeign(m.o.FS, m.indexDir(), m.inventory) {
+		m.o.Logger.Warn("the schedule index is an older copy or belongs to other logs; rebuilding it",
+			zap.String("dir", m.indexDir()))
+		if err := m.rebuildIndex(); err != nil {
+			return err
+		}
+	}
+	m.index, err = index.Open(m.o.FS, m.indexDir(), m.o.Logger)
+	return err
+}
+
+// saveInventory stores the inventory, with a new stamp for the index.
+func (m *Manager) saveInventory() { m.index.Restamp(m.inventory, m.o.Clock.Now().UnixNano()) }
+
+func (m *Manager) noteMetadata() { m.contents().NoteMetadata(m.store.Image(), m.store.End()) }
+
+// deadLogs returns datadir.Contents.DeadLogs for the latest metadata.
+func (m *Manager) deadLogs() func(name string) bool {
+	end := m.store.End() // The image must not be older.
+	return m.contents().DeadLogs(m.store.Image(), end, m.o.NodeID)
+}
+
+// forgetDeadLogs drops what the inventory has of deleted logs.
+func (m *Manager) forgetDeadLogs() (err error) {
+	names := m.inventory.Names() // A log is in the metadata before it gets a row.
+	isDead := m.deadLogs()
+	for _, name := range names {
+		if isDead(name) {
+			err = errors.Join(err, m.inventory.Forget(name))
+		}
+	}
+	return err
+}
+
+// hasUnaccountedLogs reports whether a partition's files may be away, so that nobody knows which
+// shared files it needs.
+func (m *Manager) hasUnaccountedLogs() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for _, slots := range m.mu.slots {
+		for _, s := range slots {
+			if s.offline != nil && !s.needsReopen() {
+				return true
+			}
+		}
+	}
+	return !m.mu.isServing || m.inventory.HasAnyUnreplayed()
+}
