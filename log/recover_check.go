@@ -132,7 +132,8 @@ func (r *recovery) checkSegment(o Offset) error {
 	return err
 }
 
-// checkBatches verifies that the segments have all batches from at up to an offset, and advances at.
+// checkBatches verifies that the segments have all batches from at up to an offset, and advances
+// at.
 func (r *recovery) checkBatches(at *position, end Offset) error {
 	var sc *scanner
 	for at.offset < end {

@@ -198,8 +198,8 @@ func (r *recovery) scanSegment(s *segment, pos int64) (corruption, err error) {
 	}
 }
 
-// endsEarly describes a file that ends before the recovery point. A crash cannot cause this, because
-// the file was synced up to there.
+// endsEarly describes a file that ends before the recovery point. A crash cannot cause this,
+// because the file was synced up to there.
 func (s *segment) endsEarly(size, pos int64) error {
 	return s.corrupt(size, fmt.Errorf("%w: the file ends at byte %d, the recovery point is at byte %d",
 		batch.ErrShort, size, pos))

@@ -63,9 +63,9 @@ func (e *eraser) run(ctx context.Context) {
 }
 
 func (e *eraser) erase(ctx context.Context) error {
-	m, image := e.m, e.m.Image()
+	m, image := e.m, e.m.store.Image()
 	err := errors.Join(m.forgetDeadLogs(), m.committer.EraseJournal())
-	if m.reserve.Level() == space.Ample { // Otherwise a compaction may block, and health has the cause.
+	if m.reserve.Level() == space.Ample { // A compaction needs space, and health asks for it.
 		err = errors.Join(err, m.index.EraseOthers(ctx, usedNumbers(image)))
 	}
 	if i := slices.IndexFunc(e.deleted, func(t *metadata.Topic) bool {

@@ -68,7 +68,9 @@ func (m *Manager) journalOptions() journal.Options {
 }
 
 // replayJournal opens the commit journal, and makes its records unnecessary.
-func (m *Manager) replayJournal(o journal.Options, isDead func(string) bool) (*journal.Journal, error) {
+func (m *Manager) replayJournal(
+	o journal.Options, isDead func(string) bool,
+) (*journal.Journal, error) {
 	j, err := journal.Open(o)
 	if err != nil {
 		return nil, err

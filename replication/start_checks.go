@@ -136,7 +136,8 @@ func (m *Manager) giveUpPartitions() error {
 			return err
 		}
 	}
-	return errors.Join(m.o.FS.SyncDir(m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)), m.inventory.Sync())
+	topics := m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)
+	return errors.Join(m.o.FS.SyncDir(topics), m.inventory.Sync())
 }
 
 func (m *Manager) indexDir() string { return m.o.FS.PathJoin(m.o.DataDir, datadir.Index) }

@@ -50,27 +50,7 @@ func (m *Manager) closeComponents() error {
 	if m.incoming != nil {
 		m.incoming.Close()
 	}
-	if m.reopener != nil {
-		m.reopener.stop()
-	}
-	if m.cleaner != nil {
-		m.cleaner.stop()
-	}
-	if m.eraser != nil {
-		m.eraser.stop()
-	}
-	if m.clocks != nil {
-		m.clocks.stop()
-	}
-	if m.keeper != nil {
-		m.keeper.stop()
-	}
-	if m.saver != nil {
-		m.saver.stop()
-	}
-	if m.propagator != nil {
-		m.propagator.stop()
-	}
+	m.stopJobs()
 	errs = append(errs, m.closePartitions())
 	if m.committer != nil {
 		errs = append(errs, m.committer.Close())
@@ -103,6 +83,31 @@ func (m *Manager) closeComponents() error {
 		errs = append(errs, m.dir.Close())
 	}
 	return errors.Join(errs...)
+}
+
+// stopJobs stops the background jobs that open has created.
+func (m *Manager) stopJobs() {
+	if m.reopener != nil {
+		m.reopener.stop()
+	}
+	if m.cleaner != nil {
+		m.cleaner.stop()
+	}
+	if m.eraser != nil {
+		m.eraser.stop()
+	}
+	if m.clocks != nil {
+		m.clocks.stop()
+	}
+	if m.keeper != nil {
+		m.keeper.stop()
+	}
+	if m.saver != nil {
+		m.saver.stop()
+	}
+	if m.propagator != nil {
+		m.propagator.stop()
+	}
 }
 
 // closeParallelMax bounds how many partitions are closed concurrently. Each close needs a few

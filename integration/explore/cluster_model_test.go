@@ -7,7 +7,10 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -160,7 +163,12 @@ func (c *cluster) probe(n *machine, check func(m *replication.Manager) error) {
 // makeSingle turns the data directory of a broker into that of a single node with the same topics.
 func makeSingle(o replication.Options, image *metadata.Image) error {
 	dir := dataDir + "/" + datadir.Metadata
-	if err := errors.Join(o.FS.RemoveAll(dir), o.FS.Remove(dataDir+"/"+datadir.Broker)); err != nil {
+	v, err := inventory.Read(o.FS, dataDir, zap.NewNop())
+	if err != nil {
+		return err
+	}
+	v.Set(datadir.Metadata, 1) // The new metadata has fewer commands.
+	if err := errors.Join(v.Sync(), o.FS.RemoveAll(dir), o.FS.Remove(dataDir+"/"+datadir.Broker)); err != nil {
 		return err
 	}
 	store, err := metadata.OpenStore(metadata.StoreOptions{FS: o.FS, Dir: dir, Clock: o.Clock})

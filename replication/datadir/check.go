@@ -28,16 +28,20 @@ type Contents struct {
 	Inventory *inventory.Inventory
 }
 
-// CheckMetadata returns metadata.ErrOutdated unless a single node's metadata, which has end commands,
-// is current. image is nil if there is no metadata. isJournalClean comes from journal.Check.
-func (c Contents) CheckMetadata(image *metadata.Image, end batch.Offset, isJournalClean bool) error {
+// CheckMetadata returns metadata.ErrOutdated unless a single node's metadata, which has end
+// commands, is current. image is nil if there is no metadata. isJournalClean comes from
+// journal.Check.
+func (c Contents) CheckMetadata(
+	image *metadata.Image, end batch.Offset, isJournalClean bool,
+) error {
 	path := c.FS.PathJoin(c.Dir, Metadata)
 	noted, stopped := batch.Offset(c.Inventory.Number(Metadata)), batch.Offset(-1)
 	if text, err := c.FS.ReadFile(c.FS.PathJoin(c.Dir, CleanStop)); err == nil && noted == 0 {
 		_, _ = fmt.Sscanf(string(text), CleanStopText, &stopped) // A corrupt file proves nothing.
 	}
 	if had := max(noted, stopped); end < had {
-		return fmt.Errorf("%s %w: it has %d of at least %d commands", path, metadata.ErrOutdated, end, had)
+		return fmt.Errorf("%s %w: it has %d of at least %d commands",
+			path, metadata.ErrOutdated, end, had)
 	}
 	if c.Inventory.Get(clusterRow(image)) != nil || end == stopped && isJournalClean {
 		return nil // Unknown directories are leftovers.
@@ -65,8 +69,8 @@ func (c Contents) NoteMetadata(image *metadata.Image, end batch.Offset) {
 	c.Inventory.Save()
 }
 
-// UnknownPartitions returns the paths of the partition directories that have files, and belong to no
-// topic. A crash leaves only empty ones, during the creation of a topic.
+// UnknownPartitions returns the paths of the partition directories that have files, and belong to
+// no topic. A crash leaves only empty ones, during the creation of a topic.
 func (c Contents) UnknownPartitions(image *metadata.Image) (paths []string, _ error) {
 	dir := c.FS.PathJoin(c.Dir, Topics)
 	names, err := c.FS.List(dir)
@@ -96,8 +100,8 @@ func IsLogName(name string) bool {
 }
 
 // DeadLogs returns a function that reports whether the log with a name has been deleted, has moved
-// away from the node, or has been replaced by a rebuilt replica. The image has at least end commands.
-// If it is outdated, no log counts as dead.
+// away from the node, or has been replaced by a rebuilt replica. The image has at least end
+// commands. If it is outdated, no log counts as dead.
 func (c Contents) DeadLogs(image *metadata.Image, end batch.Offset, node int32) func(string) bool {
 	isCurrent := int64(end) >= c.Inventory.Number(Metadata)
 	newest := map[string]map[string]metadata.DiskIncarnation{}
@@ -123,7 +127,8 @@ func splitLogName(name string) (parent, dir string) {
 	return parent, dir
 }
 
-// Replicas returns the number of replicas of the log with a name, or 0 if the node has none of them.
+// Replicas returns the number of replicas of the log with a name, or 0 if the node has none of
+// them.
 func Replicas(image *metadata.Image, node int32, name string) int {
 	parent, dir := splitLogName(name)
 	var group metadata.ReplicaGroupID

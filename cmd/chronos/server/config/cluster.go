@@ -59,8 +59,8 @@ func (c *Cluster) register(f *pflag.FlagSet) {
 			"act as a broker")
 	f.Lookup("peer-allow-plaintext").NoOptDefVal = "true"
 	f.Var(flagvalue.Boolean(&c.AcceptLoss), "accept-loss",
-		"allow an empty data directory to replace this broker's previous one, even if\npartitions are "+
-			"lost")
+		"go on without files that are missing or outdated, or let an empty data\ndirectory replace "+
+			"this broker's previous one, even if records are lost")
 	f.Lookup("accept-loss").NoOptDefVal = "true"
 }
 
