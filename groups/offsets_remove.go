@@ -237,7 +237,8 @@ func (g *group) forgetTopic(fx *effects, name string, id TopicID) {
 	if g.state == Dead {
 		return
 	}
-	g.forgetDeletedShares(fx)
+	// A lagging broker may have the state of other topics that its metadata lacks yet.
+	g.forgetShares(fx, func(other assignor.TopicID) bool { return other == assignor.TopicID(id) })
 	keys := g.offsets.keys(func(k topicPartition) bool {
 		c, ok := g.offsets.get(k)
 		return k.topic == name && (!ok || isSameTopic(c.topicID, id))

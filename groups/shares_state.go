@@ -167,14 +167,21 @@ func (c *Coordinator) RemoveShares(groupID string, topics []assignor.TopicID, re
 	}
 }
 
-// forgetDeletedShares deletes the share group's state for topics that no longer exist.
+// forgetDeletedShares deletes the share group's state for topics that no longer exist. It needs
+// metadata that is at least as new as that state, as during a load.
 func (g *group) forgetDeletedShares(fx *effects) {
 	topics := g.env.o.Topics()
-	if g.shares == nil || topics == (noTopics{}) {
+	if topics == (noTopics{}) {
 		return
 	}
-	g.storeShares(fx, g.shares.Remove(func(id assignor.TopicID) bool {
+	g.forgetShares(fx, func(id assignor.TopicID) bool {
 		_, exists := topics.Name(id)
 		return !exists
-	}), func(*effects, error) {})
+	})
+}
+
+func (g *group) forgetShares(fx *effects, isDeleted func(assignor.TopicID) bool) {
+	if g.shares != nil {
+		g.storeShares(fx, g.shares.Remove(isDeleted), func(*effects, error) {})
+	}
 }

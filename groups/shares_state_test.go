@@ -156,8 +156,10 @@ func TestShareStateOfDeletedTopicsIsRemoved(t *testing.T) {
 		w.work(ordersAt(0))
 		w.work(share.Partition{Topic: jobs.ID})
 		w.setTopic("jobs", assignor.Topic{})
+		w.setTopic("orders", assignor.Topic{}) // A topic that lagging metadata lacks is not deleted.
 		wantErr(t, w.C.ForgetTopic("jobs", TopicID(jobs.ID)), nil)
 		w.WaitIdle()
+		w.setTopic("orders", orders)
 		w.wantStarts(1000)
 
 		w.Close()

@@ -42,6 +42,7 @@ type VerifySummary struct {
 	FlushedEnd       Offset
 	RecoveryPoint    Offset
 	End              Offset // End is the offset after the last intact batch.
+	GapsBelow        Offset // Compaction may have removed batches below it.
 	Segments         int
 	Batches          int64
 	Records          int64
@@ -107,7 +108,7 @@ func (v *verification) run() error {
 	}
 	v.readEpochs()
 	if state, known, err := loadCompaction(v.o.FS, v.dir); err == nil && known {
-		v.gapsBelow = state.gapsBelow
+		v.gapsBelow, v.sum.GapsBelow = state.gapsBelow, state.gapsBelow
 	}
 	v.readUnreplayed()
 	if len(v.bases) == 0 {

@@ -51,6 +51,9 @@ func (m *Manager) requireLevel(needed int) error {
 // directory as a single node, because the tails of its logs may be uncommitted, and the other
 // replicas may have advanced.
 func (m *Manager) checkMembership() error {
+	if err := datadir.CheckIdentityExists(m.o.FS, m.o.DataDir); err != nil {
+		return err
+	}
 	if m.broker != nil {
 		if m.o.FsyncMode == log.Periodic {
 			return errors.New("a broker in a cluster must sync writes before it acknowledges them; use an " +
@@ -90,16 +93,11 @@ func corruptionOf(offline error) error {
 // joinCluster joins an existing cluster or bootstraps a new one. A bootstrap keeps any data that
 // the node has written as a single node.
 func (m *Manager) joinCluster(ctx context.Context) error {
-	has := func(name string) bool {
-		_, err := m.o.FS.Stat(m.o.FS.PathJoin(m.o.DataDir, name))
-		return !errors.Is(err, fs.ErrNotExist)
-	}
-	entry, err := m.broker.Join(ctx, m.disk(), has(datadir.Metadata))
-	if err == nil && entry == cluster.MustBootstrap && has(datadir.Metadata) {
+	entry, err := m.broker.Join(ctx, m.disk(), m.has(datadir.Metadata))
+	if err == nil && entry == cluster.MustBootstrap && m.has(datadir.Metadata) {
 		err = m.checkpointAsSingleNode()
 	}
-	if err != nil ||
-		entry != cluster.MustBootstrap && !m.broker.IsBootstrapping(has(datadir.Groups)) {
+	if err != nil || entry != cluster.MustBootstrap && !m.broker.IsBootstrapping(m.isPastBootstrap()) {
 		return err
 	}
 	store, err := metadata.OpenStore(m.storeOptions(false))
@@ -123,8 +121,8 @@ func (m *Manager) adviseBroker(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; but this is a broker: if other brokers have replicas, do not restore a "+
-		"backup or an old copy; move the directory away and start with an %s, which is rebuilt from them",
-		err, advice)
+		"backup or an old copy; move the directory away and start with an %s, which is rebuilt from "+
+		"them. If files were only moved or replaced, put the originals back instead", err, advice)
 }
 
 // adviseFormat adds the remedy to an error about the file FORMAT of a broker. That file has no
@@ -291,7 +289,7 @@ func (h *host) retire(id metadata.TopicID, index int32) {
 }
 
 // makeReplicaDirs durably creates the missing partition directories. It also recreates a directory
-// that was removed externally, because the Raft group detects the missing data.
+// that was removed externally, because the log and the Raft group detect the missing data.
 func (h *host) makeReplicaDirs(todo []openTask) error {
 	if len(todo) == 0 {
 		return nil
@@ -341,7 +339,7 @@ func (h *host) findInherited(todo []openTask) error {
 }
 
 // removeFiles removes the index entries of the given partitions, and their directories from all
-// disk incarnations. The partitions must be closed.
+// disk incarnations that the metadata has issued. The partitions must be closed.
 func (h *host) removeFiles(all []openTask) error {
 	if len(all) == 0 {
 		return nil
@@ -353,8 +351,9 @@ func (h *host) removeFiles(all []openTask) error {
 		toRemove[datadir.PartitionDir(o.topic.ID, o.index)] = true
 		errs = append(errs, h.index.Purge(index.PartitionNumber(o.topic.Partitions[o.index].Number)))
 	}
+	next := h.store.Image().NextIncarnation()
 	for _, name := range names {
-		if toRemove[datadir.WithoutIncarnation(name)] {
+		if toRemove[datadir.WithoutIncarnation(name)] && datadir.IncarnationOf(name) < next {
 			errs = append(errs, h.o.FS.RemoveAll(h.o.FS.PathJoin(dir, name)))
 		}
 	}

@@ -69,8 +69,7 @@ func (h *host) findDeparted(image *metadata.Image) (departed []departedDir, _ er
 		id, i, ok := datadir.ParsePartitionDir(name)
 		t := image.TopicByID(id)
 		if ok && t != nil && int(i) < len(t.Partitions) &&
-			h.broker.Member(t.Partitions[i].Group) == nil &&
-			datadir.IncarnationOf(name) < image.NextIncarnation() {
+			h.broker.Member(t.Partitions[i].Group) == nil && h.broker.KnowsDir(image, name) {
 			departed = append(departed, departedDir{h.o.FS.PathJoin(topics, name), t.Partitions[i].Number})
 		}
 	}

@@ -74,6 +74,7 @@ func (m *Manager) openInto(o openTask, spec partition.Spec) {
 	spec.Topic, spec.Index, spec.Meta = t.Name, o.index, t.Partitions[o.index]
 	if spec.Dir, spec.Siblings = m.dirOf(o), s.siblings; s.member != nil {
 		spec.Group = s.member
+		spec.IsOnlyReplica = m.store.Image().ReplicaGroup(spec.Meta.Group).HasOneReplica()
 	}
 	var err error
 	if !spec.Empty {

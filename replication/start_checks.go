@@ -36,15 +36,18 @@ func (m *Manager) openStore() (err error) {
 	if err := m.refuse(err); err != nil {
 		return err
 	}
-	options := m.storeOptions(m.broker != nil)
+	if m.broker != nil {
+		return m.openBrokerStore()
+	}
+	options := m.storeOptions(false)
 	_, err = m.o.FS.Stat(m.o.FS.PathJoin(options.Dir, metadata.LogName))
-	if errors.Is(err, fs.ErrNotExist) && m.broker == nil && !m.cleanShutdown {
+	if errors.Is(err, fs.ErrNotExist) && !m.cleanShutdown {
 		// Opening would create a directory in the place of the original.
 		if err := m.refuse(m.contents().CheckMetadata(nil, 0, isClean)); err != nil {
 			return err
 		}
 	}
-	if m.store, err = metadata.OpenStore(options); err != nil || m.broker != nil {
+	if m.store, err = metadata.OpenStore(options); err != nil {
 		return m.refuse(err)
 	}
 	return m.refuse(m.contents().CheckMetadata(m.store.Image(), m.store.End(), isClean))

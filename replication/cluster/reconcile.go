@@ -211,6 +211,9 @@ func (b *Broker) openMember(m *Member, g *metadata.ReplicaGroup, image *metadata
 		return err
 	}
 	dir, o := raftLogDir(g.ID, m.rebuild), b.groupOptions(g.ID, image, m.self)
+	if err := b.checkRaftLog(g, dir); err != nil {
+		return err
+	}
 	b.addInheritance(&o, m, image)
 	addRestoredLogs(&o, m, g)
 	// A member that is reopened after a repair may have entries in the commit journal, so its Raft
@@ -243,8 +246,7 @@ func (b *Broker) removeOldRaftLogs(
 	dir := b.disk.FS.PathJoin(b.disk.Dir, datadir.Groups)
 	names, err := b.disk.FS.List(dir)
 	for _, name := range names {
-		stem := datadir.WithoutIncarnation(name)
-		if stem == fmt.Sprint(id) && name != datadir.WithIncarnation(stem, rebuild) {
+		if datadir.WithoutIncarnation(name) == fmt.Sprint(id) && datadir.IncarnationOf(name) < rebuild {
 			err = errors.Join(err, b.disk.FS.RemoveAll(b.disk.FS.PathJoin(dir, name)))
 		}
 	}
@@ -252,6 +254,12 @@ func (b *Broker) removeOldRaftLogs(
 		return nil
 	}
 	return err
+}
+
+// KnowsDir reports whether image has issued the incarnation of a partition's or Raft log's
+// directory. An older image does not list that member, which is no proof that it has left.
+func (b *Broker) KnowsDir(image *metadata.Image, name string) bool {
+	return max(datadir.IncarnationOf(name), b.identity().Incarnation) < image.NextIncarnation()
 }
 
 // removeUnlistedRaftLogs removes the Raft logs of the groups that this broker has left, and of
@@ -266,7 +274,7 @@ func (b *Broker) removeUnlistedRaftLogs(image *metadata.Image) error {
 		number, parseErr := strconv.ParseUint(datadir.WithoutIncarnation(name), 10, 32)
 		id := metadata.ReplicaGroupID(number)
 		if parseErr == nil && id < image.NextReplicaGroup() && b.runnerOf(id) == nil &&
-			!b.awaitsSuccessor(id) && datadir.IncarnationOf(name) < image.NextIncarnation() {
+			!b.awaitsSuccessor(id) && b.KnowsDir(image, name) {
 			err = errors.Join(err, b.disk.FS.RemoveAll(b.disk.FS.PathJoin(dir, name)))
 		}
 	}

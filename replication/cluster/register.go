@@ -42,8 +42,8 @@ func NewClusterID() string {
 
 // IsBootstrapping reports whether a crash has interrupted Bootstrap. The metadata store is then not
 // replicated yet.
-func (b *Broker) IsBootstrapping(hasGroups bool) bool {
-	return b.identity().Incarnation == firstIncarnation && !hasGroups
+func (b *Broker) IsBootstrapping(isFinished bool) bool {
+	return b.identity().Incarnation == firstIncarnation && !isFinished
 }
 
 // Bootstrap creates a cluster with this broker as its only member, and keeps any topics that a

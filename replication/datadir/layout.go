@@ -67,6 +67,7 @@ func WithoutIncarnation(dir string) string {
 // IncarnationOf returns the incarnation in a name from WithIncarnation, or 0 if it has none.
 func IncarnationOf(dir string) metadata.DiskIncarnation {
 	_, suffix, _ := strings.Cut(dir, ".")
+	suffix, _, _ = strings.Cut(suffix, ".")             // A corrupt Raft log has a second suffix.
 	incarnation, _ := strconv.ParseUint(suffix, 10, 32) // The result is 0 without a number.
 	return metadata.DiskIncarnation(incarnation)
 }

@@ -8,9 +8,13 @@ import (
 	"maps"
 	"slices"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
@@ -25,6 +29,7 @@ func (v *dirVerification) planBroker(expected *layout, present []string) ([]veri
 	if _, err := datadir.ReadIdentity(fsys, path); err != nil {
 		v.report(log.Finding{Severity: log.SeverityCorrupt, File: path, Err: err})
 	}
+	v.checkApplied()
 	dir := fsys.PathJoin(v.o.DataDir, datadir.Groups)
 	names, err := fsys.List(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -110,4 +115,37 @@ func (o *raftLogVerification) record(w *raftgroup.RecordInfo) {
 			}
 		}
 	}
+}
+
+// checkApplied reports a missing file that says how many of a broker's commands are committed.
+func (v *dirVerification) checkApplied() {
+	fsys, dir := v.o.FS, v.o.FS.PathJoin(v.o.DataDir, datadir.Metadata)
+	noted, err := inventory.Read(fsys, v.o.DataDir, zap.NewNop())
+	path := fsys.PathJoin(dir, metadata.AppliedName)
+	if _, statErr := fsys.Stat(path); err != nil || !errors.Is(statErr, fs.ErrNotExist) {
+		return
+	}
+	// A new broker has only its snapshot at first, and an unfinished bootstrap has no Raft log.
+	_, end, _ := metadata.InspectSnapshot(fsys, fsys.PathJoin(dir, metadata.SnapshotName))
+	if int64(end) < noted.Number(datadir.Metadata) && noted.Has(datadir.Groups+"/0") {
+		v.report(log.Finding{Severity: log.SeverityCorrupt, File: path, Err: fs.ErrNotExist})
+	}
+}
+
+// onlyReplica verifies a partition that no other broker has. Unlike a single node, a broker needs a
+// producer snapshot that covers the deleted batches. Other replicas lack it during a transfer.
+func (v *dirVerification) onlyReplica(
+	ctx context.Context, dir string, onFinding func(log.Finding),
+) ([]log.VerifySummary, error) {
+	sums, err := v.partition(ctx, dir, onFinding)
+	path := v.o.FS.PathJoin(dir, datadir.ProducerSnapshot)
+	data, _ := v.o.FS.ReadFile(path) // It is read last, so that it cannot be older than the logs.
+	ends := producers.ResumeReplay(data).Snapshot.Ends
+	for kind, sum := range sums {
+		if dropped := max(sum.Start, sum.GapsBelow); ends[kind] < dropped {
+			onFinding(log.Finding{Severity: log.SeverityCorrupt, File: path, Err: fmt.Errorf(
+				"the producer snapshot is missing, or does not cover %s below offset %d", sum.Dir, dropped)})
+		}
+	}
+	return sums, err
 }

@@ -69,6 +69,9 @@ func Verify(ctx context.Context, o VerifyOptions) ([]VerifiedDir, error) {
 	if _, err := datadir.ReadFinishedRestore(o.FS, o.DataDir); err != nil {
 		return nil, err
 	}
+	if err := datadir.CheckIdentityExists(o.FS, o.DataDir); err != nil {
+		return nil, err
+	}
 	jobs, err := v.plan()
 	if err != nil {
 		return nil, err
@@ -179,6 +182,9 @@ func (v *dirVerification) plan() ([]verifyJob, error) {
 		dir := path(v.o.DataDir, datadir.Topics, name)
 		job := verifyJob{name: expected.partitions[name].name, dir: dir, read: v.partition}
 		job.logs = []string{job.dir, path(job.dir, datadir.Staging)}
+		if expected.partitions[name].group.HasOneReplica() {
+			job.read = v.onlyReplica
+		}
 		if job.name == "" {
 			job.name = name
 			v.report(log.Finding{

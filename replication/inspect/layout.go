@@ -34,6 +34,7 @@ type partitionDir struct {
 	name  string // topic and partition
 	meta  *metadata.PartitionMeta
 	topic *metadata.Topic
+	group *metadata.ReplicaGroup // nil on a single node
 }
 
 // isBroker reports whether a data directory belongs to a broker of a cluster.
@@ -77,7 +78,9 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 			}
 			if ok || !image.IsCluster() {
 				subdir := datadir.WithIncarnation(stem, incarnation)
-				f.partitions[subdir] = partitionDir{fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i], t}
+				f.partitions[subdir] = partitionDir{
+					fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i], t, image.ReplicaGroup(id),
+				}
 			} else if len(suffixes) > 0 && image.Level() >= metadata.OperationsLevel {
 				f.departed[datadir.PartitionDir(t.ID, int32(i))] = true
 				f.left[fmt.Sprint(t.Partitions[i].Group)] = true

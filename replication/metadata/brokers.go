@@ -356,3 +356,8 @@ func (m *Image) ReplicaGroups() []*ReplicaGroup {
 		return cmp.Compare(a.ID, b.ID)
 	})
 }
+
+// HasOneReplica reports whether no other broker could rebuild a member. g may be nil.
+func (g *ReplicaGroup) HasOneReplica() bool {
+	return g != nil && len(g.Members)+len(g.Leaving) == 1 && len(g.Joining) == 0
+}

@@ -3,6 +3,7 @@ package partition
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/log"
@@ -389,7 +390,11 @@ func (p *Partition) TimesAt(offset batch.Offset) (first, largest clock.UnixMs, o
 
 // ReadAll passes every batch from an offset up to the high watermark to fn.
 func (p *Partition) ReadAll(from batch.Offset, fn func(b batch.Batch) error) error {
-	return p.log.Batches(from, p.HighWatermark(), fn)
+	err := p.log.Batches(from, p.HighWatermark(), fn)
+	if p.isReplica() && errors.Is(err, log.ErrCorrupt) {
+		return p.readError(err) // Another replica takes over, and this one is repaired.
+	}
+	return err
 }
 
 // readable returns the end of the readable range for each isolation level.

@@ -33,6 +33,8 @@ type Spec struct {
 	Siblings *Siblings
 	// Group replicates the partition. It is nil on a single node.
 	Group RaftGroup
+	// IsOnlyReplica is set if Group has no other member, which could send a snapshot transfer.
+	IsOnlyReplica bool
 	// Empty is set if the partition's directory is empty because it was never written to.
 	Empty bool
 	// CleanShutdown is set if the previous run closed the logs, and they have not been opened since.

@@ -83,6 +83,8 @@ func (p *Partition) openAsFollower(r *producers.Replay, stagingLog *log.Log, spe
 	}
 	if p.hasSnapshotFor(r) {
 		err = p.rebuildFollowerState(r, r.Snapshot.Ends, false)
+	} else if spec.IsOnlyReplica {
+		err = p.lostSnapshot() // A blank replica would stop all partitions of its Raft group.
 	} else {
 		err = p.openAborted(0)
 	}

@@ -15,13 +15,13 @@ import (
 //
 // A mark is a Raft entry that holds the new end offsets of some partitions, but not their batches.
 
-// corruptSuffix is added to the name of the directory with the corrupt log. While that directory
+// CorruptSuffix is added to the name of the directory with the corrupt log. While that directory
 // exists, the new log is not durable yet.
-const corruptSuffix = ".corrupt"
+const CorruptSuffix = ".corrupt"
 
 // openDespiteCorruption is Open for Options.SurvivesCorruptLog.
 func openDespiteCorruption(o Options) (*Group, error) {
-	fs, corruptDir := o.Log.FS, o.Dir+corruptSuffix
+	fs, corruptDir := o.Log.FS, o.Dir+CorruptSuffix
 	if _, statErr := fs.Stat(corruptDir); statErr != nil {
 		_, dirErr := fs.Stat(o.Dir)
 		g, err := openIntact(o)

@@ -196,7 +196,7 @@ func checkNewMember(o *Options) error {
 func (g *Group) checkReplicas(durable Index) error {
 	l := &g.marks
 	keep, missingErr := g.lastWithBatches()
-	if missingErr != nil && keep < durable {
+	if missingErr != nil && keep < durable || errors.Is(missingErr, errUnknownPartition) {
 		errors.As(missingErr, &g.health.wrongEpoch)
 		g.setFault(Corrupt, missingErr)
 		return nil
@@ -219,6 +219,10 @@ func (g *Group) checkReplicas(durable Index) error {
 	return nil
 }
 
+// errUnknownPartition cannot result from a crash, because the metadata of a partition is durable
+// before its first mark. Dropping that mark would truncate the partition when it is known again.
+var errUnknownPartition = errors.New("is missing from the metadata")
+
 // lastWithBatches returns the last Raft index up to which the partitions' logs have the batches of
 // all marks. The index is valid even with an error: the error then describes the data that is
 // missing for the next index.
@@ -229,6 +233,8 @@ func (g *Group) lastWithBatches() (Index, error) {
 		switch {
 		case g.skipsPartition(id):
 			return nil
+		case r == nil && !g.o.Host.IsOffline(id):
+			return fmt.Errorf("partition %d %w", id, errUnknownPartition)
 		case r == nil:
 			return fmt.Errorf("partition %d is missing", id)
 		case r.IsBlank():

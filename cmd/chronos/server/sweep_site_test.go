@@ -48,6 +48,8 @@ type site struct {
 	servers int
 	disk    *vfs.Crash
 	isBusy  atomic.Bool // sends appends to shared files
+	// acceptsLoss gives server 1 the flag --accept-loss.
+	acceptsLoss bool
 
 	// These fields belong to one run.
 	store     *tiertest.Store
@@ -137,7 +139,7 @@ func (s *site) options(id int) server.Options {
 	}
 	if id == 1 {
 		core, logs := observer.New(zap.WarnLevel)
-		o.Logger, s.logs = zap.New(core), logs
+		o.Logger, s.logs, c.Cluster.AcceptLoss = zap.New(core), logs, s.acceptsLoss
 	}
 	return o.Simulated(s, func(o *replication.Options) {
 		s.brokers.Store(addrOf(peerPorts+id).String(), o.Broker)
@@ -183,9 +185,12 @@ func (s *site) said() string {
 }
 
 // call sends "METHOD PATH BODY" to server 1, and decodes the response unless into is nil.
-func (s *site) call(line string, into any) error {
+func (s *site) call(line string, into any) error { return s.callServer(1, line, into) }
+
+func (s *site) callServer(id int, line string, into any) error {
 	words := append(strings.SplitN(line, " ", 3), "")
-	r, err := http.NewRequest(words[0], fmt.Sprint("http://", addrOf(httpPorts+1), words[1]), strings.NewReader(words[2]))
+	url := fmt.Sprint("http://", addrOf(httpPorts+id), words[1])
+	r, err := http.NewRequest(words[0], url, strings.NewReader(words[2]))
 	if err != nil {
 		return err
 	}

@@ -115,6 +115,11 @@ func (w *sweep) try(s *site, a accident, original *vfs.Crash) {
 		s.undo(a, original)
 	}
 	s.start()
+	w.checkEverything(s)
+}
+
+// checkEverything expects the running servers to have all that was acknowledged.
+func (w *sweep) checkEverything(s *site) {
 	wrong, failed := w.observe(s, patience)
 	if len(wrong)+len(failed) == 0 {
 		wrong = s.use(w.want)

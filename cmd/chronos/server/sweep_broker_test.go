@@ -1,0 +1,88 @@
+package server_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+)
+
+// TestBrokerKeepsItsOnlyReplicas has the accidents that the sweep cannot judge, because they involve several paths or
+// are never undone.
+func TestBrokerKeepsItsOnlyReplicas(t *testing.T) {
+	w := newSweep(t, 3)
+	after := func(stop, names string, test func(s *site, all []accident)) {
+		t.Run(names, func(t *testing.T) {
+			withSite(t, w.servers, w.disks[stop], func(s *site) {
+				pass(time.Until(w.ended))
+				all := w.find(s, stop, strings.Split(names, ", "))
+				for _, a := range all {
+					s.happen(a, w.older)
+				}
+				test(s, all)
+				w.checkEverything(s)
+			})
+		})
+	}
+	for _, name := range []string{"missing groups:2", "missing groups:2:N.log", "older metadata", "missing metadata"} {
+		after("clean", name, func(s *site, _ []accident) { s.followAdvice() })
+	}
+	// A directory of version 0.4.0 has no inventory.
+	for _, names := range []string{"older metadata, missing inventory", "missing metadata, missing groups"} {
+		after("killed", names, func(s *site, all []accident) {
+			s.start()
+			s.stop()
+			for _, a := range all {
+				s.undo(a, w.disks["killed"])
+			}
+			s.start()
+		})
+	}
+	after("clean", "missing topics:sole-0:producers", func(s *site, all []accident) {
+		s.start()
+		pass(collectTime)
+		_, err := s.ask("records young") // It is in the same Raft group.
+		s.check(err)
+		s.stop()
+		s.undo(all[0], w.disks["clean"])
+		s.start()
+	})
+}
+
+func (w *sweep) find(s *site, stop string, names []string) []accident {
+	found := slices.DeleteFunc(slices.Clone(w.accidents[stop]), func(a accident) bool {
+		return !slices.Contains(names, a.way+" "+strings.TrimPrefix(a.label, "data:"))
+	})
+	if len(found) != len(names) {
+		s.t.Fatalf("found only %v", found)
+	}
+	return found
+}
+
+// followAdvice expects a refused start, and gives the path up as the message says.
+func (s *site) followAdvice() {
+	s.start()
+	if s.stop(); !strings.Contains(s.said(), "start once with --accept-loss and run chronos cluster recover") {
+		s.t.Fatalf("the broker says:\n%s", s.said())
+	}
+	s.acceptsLoss = true
+	var starting sync.WaitGroup
+	defer starting.Wait()
+	starting.Go(s.start) // Without its metadata, the broker is ready only after the recovery.
+	pass(2 * collectTime)
+	var plan httpapi.RecoveryPlan
+	// The start of server 1 would wait for this request on a mutex, and that stops the simulated time.
+	s.check(s.callServer(2, "POST /v1/cluster/recover {}", &plan))
+	s.check(s.callServer(2, fmt.Sprintf(`POST /v1/cluster/recover {"plan_id":%q,"accept_loss":true}`, plan.ID), nil))
+	starting.Wait()
+	s.stop()
+	s.acceptsLoss = false
+	s.start()
+	if pass(collectTime); strings.Contains(s.said(), "chronos.remote.takeover") { // The Raft log named the manifest.
+		s.check(s.call(`POST /v1/topics/tiered/configs {"set":{"chronos.remote.takeover":"true"}}`, nil))
+	}
+}
