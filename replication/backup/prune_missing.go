@@ -30,8 +30,8 @@ func (p *pruning) noteNamed(m *Manifest) {
 	}
 }
 
-// keepForMissingManifests keeps a chunk that no manifest names for as long as the options would keep
-// a backup that has stored it.
+// keepForMissingManifests keeps a chunk that no manifest names for as long as the options would
+// keep a backup that has stored it.
 func (p *pruning) keepForMissingManifests() {
 	for _, id := range p.lonePins {
 		p.result.Warnings = append(p.result.Warnings, fmt.Errorf("no chunk is deleted, because the "+

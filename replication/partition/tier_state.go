@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
-// This file stores a partition's tier.State: in the bounds of a replica, and in two files on a single
-// node. Only the holder of work proposes a change.
+// This file stores a partition's tier.State: in the bounds of a replica, and in two files on a
+// single node. Only the holder of work proposes a change.
 
 // Remote returns the partition's remote side, or nil if the partition has never been tiered.
 func (p *Partition) Remote() *tier.Partition { return p.remote.Load() }
@@ -82,7 +82,7 @@ func (p *Partition) openTier() error {
 		}
 	}
 	if states[1].Generation > max(states[0].Generation, p.config.Load().Remote.Generation) {
-		states[1] = tier.State{} // A downgrade by version 0.4.0 resets the generation, but keeps the copy.
+		states[1] = tier.State{} // A downgrade by 0.4.0 resets the generation, but keeps the copy.
 	}
 	s, lost := tier.Newer(states[0], states[1]), p.lostTier()
 	isLost := s.Area == "" && s.Generation < lost.Generation
@@ -146,8 +146,8 @@ func (p *Partition) commitTierLocked(
 }
 
 // completeTierLocked writes a single node's files if they differ. It also records that a log which
-// does not start at 0 has uploaded nothing, because a start would take it for one with a lost state.
-// The caller holds work.
+// does not start at 0 has uploaded nothing, because a start would take it for one with a lost
+// state. The caller holds work.
 func (p *Partition) completeTierLocked(start batch.Offset) {
 	s, localStart := p.proposedTier()
 	c := p.config.Load().Remote

@@ -212,7 +212,7 @@ const namesPerLine = 100
 // reportForeign returns an error for the operator if any of the objects has records. The names must
 // be sorted by stamp.
 func (c comparison) reportForeign(ctx context.Context, names []string) error {
-	data := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return !parseName(n).isData() })
+	data := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return !IsDataName(n) })
 	if len(data) == 0 {
 		return nil
 	}
