@@ -333,7 +333,7 @@ func restoreFromCopies(s *site) {
 		s.Await(func() error { _, err := s.operator().status(1); return err })
 	})
 	s.recoverCluster("")
-	s.each((*harness.Server).AwaitUp)
+	s.operator().awaitAllUp()
 	s.do(0, "cluster wait")
 	s.do(0, "group reset g --shift-by 0")
 }
@@ -370,7 +370,7 @@ func recoverMajority(s *site) {
 		b.Spawn()
 	}
 	s.recoverCluster("--lost 2,3")
-	s.each((*harness.Server).AwaitUp)
+	s.operator().awaitAllUp()
 	s.do(0, "cluster wait")
 }
 
