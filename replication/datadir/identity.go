@@ -45,16 +45,16 @@ func ReadIdentity(fsys vfs.FS, path string) (id Identity, err error) {
 	return id, nil
 }
 
-// CheckIdentityExists returns an error if a data directory has Raft logs but no file Broker, which
-// is written before them. The directory would pass for that of a single node or a new broker.
+// CheckIdentityExists returns an error if a data directory has replicated metadata but no file
+// Broker, which is written first. The directory would pass for that of a single node.
 func CheckIdentityExists(fsys vfs.FS, dataDir string) error {
 	path := fsys.PathJoin(dataDir, Broker)
 	if _, err := fsys.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if names, _ := fsys.List(fsys.PathJoin(dataDir, Groups)); len(names) == 0 {
+	if _, err := fsys.Stat(fsys.PathJoin(dataDir, Metadata, metadata.AppliedName)); err != nil {
 		return nil
 	}
-	return fmt.Errorf("%s is missing, but the directory has a broker's Raft logs. Put the original "+
+	return fmt.Errorf("%s is missing, but the directory has a broker's metadata. Put the original "+
 		"back. If it is lost, move the directory away, and start with an empty data directory", path)
 }
