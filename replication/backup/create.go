@@ -461,7 +461,13 @@ func (c *creation) commit(ctx context.Context, m *Manifest) error {
 		return fmt.Errorf("store the manifest: %w", err)
 	}
 	c.result.Summary, c.result.Missing, c.result.Excluded = m.Summary, m.Missing(), m.ExcludedTopics
-	return c.confirm(ctx, m)
+	if err := c.confirm(ctx, m); err != nil {
+		return err
+	}
+	c.warn(c.pacer.cleanUp(ctx, func(ctx context.Context) error {
+		return c.s.Put(ctx, receiptKey(m.ID), nil)
+	}))
+	return nil
 }
 
 // checkStored fails if a chunk has been lost, or found damaged, since the backup began.

@@ -29,6 +29,8 @@ const (
 	// no new directory, so the owner of a directory can use them even if root has written them.
 	pinSuffix    = ".pin"
 	damageSuffix = ".bad"
+	// A receipt is an empty object beside a manifest. It shows a prune that the manifest is missing.
+	receiptSuffix = ".receipt"
 )
 
 // idLayout is the form of a backup ID. IDs sort like their times, which are in UTC.
@@ -70,8 +72,12 @@ func idOfKey(key string) (id string, ok bool) {
 func pinKey(id string) string { return manifestPrefix + id + pinSuffix }
 
 // idOfPinKey is the inverse of pinKey.
-func idOfPinKey(key string) (id string, ok bool) {
-	key, hasSuffix := strings.CutSuffix(key, pinSuffix)
+func idOfPinKey(key string) (id string, ok bool) { return idBefore(key, pinSuffix) }
+
+func receiptKey(id string) string { return manifestPrefix + id + receiptSuffix }
+
+func idBefore(key, suffix string) (id string, ok bool) {
+	key, hasSuffix := strings.CutSuffix(key, suffix)
 	id, ok = idOfKey(key + manifestSuffix)
 	return id, ok && hasSuffix
 }
@@ -88,7 +94,8 @@ func isOwnKey(key string) bool {
 	_, isLock := lockOfKey(key)
 	_, isDamage := sumOfDamageKey(key)
 	_, isPin := idOfPinKey(key)
-	return isChunk || isManifest || isLock || isDamage || isPin || key == progressKey ||
+	_, isReceipt := idBefore(key, receiptSuffix)
+	return isChunk || isManifest || isLock || isDamage || isPin || isReceipt || key == progressKey ||
 		key == markerKey
 }
 

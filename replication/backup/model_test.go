@@ -151,7 +151,7 @@ func atEveryOperation(t *testing.T, command func(*world) error) {
 			m := w.load(w.createWith(o).ID)
 			_, err = Prune(t.Context(), w.store, PruneOptions{Clock: w.clock, Keep: 1, Lock: everyoneIsDead})
 			w.must(err)
-			want := []string{manifestKey(m.ID), markerKey}
+			want := []string{manifestKey(m.ID), receiptKey(m.ID), markerKey}
 			for _, c := range chunksOf(m.Partitions) {
 				want = append(want, c.Key())
 			}

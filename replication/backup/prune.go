@@ -66,6 +66,7 @@ type pruning struct {
 	// manifests, by ID. Both have the times of the store's clock.
 	unnamed, manifestTimes map[string]time.Time
 	lonePins               []string // the pinned IDs without a manifest
+	receipts               []string // the IDs that have one
 }
 
 // Prune deletes old backups, and the chunks that no other backup needs. It always keeps the newest
@@ -182,6 +183,7 @@ func (p *pruning) run(ctx context.Context) error {
 		return err
 	}
 	p.keepForMissingManifests()
+	oldReceipts := p.checkReceipts()
 	if !isResumable {
 		first = append(first, progressKey)
 	}
@@ -192,6 +194,9 @@ func (p *pruning) run(ctx context.Context) error {
 	}
 	if p.o.DryRun {
 		return nil
+	}
+	if err := p.delete(ctx, oldReceipts); err != nil {
+		return err
 	}
 	if err := p.delete(ctx, first); err != nil {
 		return err
@@ -204,7 +209,11 @@ func (p *pruning) run(ctx context.Context) error {
 	for _, sum := range slices.Sorted(maps.Keys(p.damaged)) {
 		records = append(records, damageKey(sum))
 	}
-	return p.delete(ctx, records)
+	if err := p.delete(ctx, records); err != nil {
+		return err
+	}
+	p.addReceipts(ctx)
+	return nil
 }
 
 // listObjects returns the store's chunks, and notes the temporary files of killed processes.
@@ -260,7 +269,7 @@ func (p *pruning) selectBackups(ctx context.Context) (err error) {
 		}
 		if m.Damage != nil {
 			r.Warnings = append(r.Warnings, fmt.Errorf("no chunk is deleted until backup %s is pruned or "+
-				"its manifest is deleted, because it may need any of them: %w", e.id, m.Damage))
+				"%s.* is deleted, because it may need any of them: %w", e.id, manifestPrefix+e.id, m.Damage))
 			clear(p.unneeded)
 			clear(p.damaged)
 		} else if m.Damage = trusted.check(m.Partitions); m.Damage != nil {

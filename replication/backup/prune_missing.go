@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -18,6 +19,9 @@ func (p *pruning) noteObject(o store.Object) {
 	if id, ok := idOfKey(o.Key); ok {
 		p.manifestTimes[id] = o.Modified
 	}
+	if id, ok := idBefore(o.Key, receiptSuffix); ok {
+		p.receipts = append(p.receipts, id)
+	}
 	id, isPin := idOfPinKey(o.Key)
 	if isPin && !slices.ContainsFunc(p.entries, func(e entry) bool { return e.id == id }) {
 		p.lonePins = append(p.lonePins, id)
@@ -31,7 +35,7 @@ func (p *pruning) noteNamed(m *Manifest) {
 }
 
 // keepForMissingManifests keeps a chunk that no manifest names for as long as the options would
-// keep a backup that has stored it.
+// keep a backup that has stored it. That covers a backup without a receipt.
 func (p *pruning) keepForMissingManifests() {
 	for _, id := range p.lonePins {
 		p.result.Warnings = append(p.result.Warnings, fmt.Errorf("no chunk is deleted, because the "+
@@ -52,6 +56,42 @@ func (p *pruning) keepForMissingManifests() {
 		if !p.isOld(Summary{TakenAt: clock.ToMs(at)}, intactCounts{complete: len(intact) - older}) {
 			delete(p.unneeded, sum)
 			delete(p.damaged, sum)
+		}
+	}
+}
+
+// checkReceipts keeps all chunks while the options would keep a backup that has only its receipt.
+// It returns the keys of the receipts whose backups are old.
+func (p *pruning) checkReceipts() (old []string) {
+	slices.Sort(p.receipts)
+	for _, id := range p.receipts {
+		isKept, newer := false, intactCounts{}
+		for _, b := range p.result.Kept {
+			if isKept = isKept || b.ID == id; b.ID > id && b.Damage == nil && b.isComplete() {
+				newer.complete++
+			}
+		}
+		isRemoved := slices.ContainsFunc(p.result.Removed, func(b Summary) bool { return b.ID == id })
+		switch at, _ := timeOfID(id); {
+		case isKept:
+		case isRemoved || p.isOld(Summary{TakenAt: at}, newer) && !p.beingRead[id]:
+			old = append(old, receiptKey(id))
+		default:
+			p.result.Warnings = append(p.result.Warnings, fmt.Errorf("no chunk is deleted until backup %s "+
+				"is old enough to prune, because it may need any of them; put %s back, or delete %s", id,
+				manifestKey(id), receiptKey(id)))
+			clear(p.unneeded)
+			clear(p.damaged)
+		}
+	}
+	return old
+}
+
+// addReceipts covers the backups of earlier versions, and of killed processes.
+func (p *pruning) addReceipts(ctx context.Context) {
+	for _, b := range p.result.Kept {
+		if p.isLocked && !slices.Contains(p.receipts, b.ID) {
+			_ = p.s.Put(ctx, receiptKey(b.ID), nil) // The store may be full. The next prune tries again.
 		}
 	}
 }

@@ -113,6 +113,35 @@ func TestPruneKeepsTheChunksOfAMissingManifest(t *testing.T) {
 	}
 }
 
+func TestPruneKeepsWhatAMissingManifestShares(t *testing.T) {
+	for _, isFromOldVersion := range []bool{false, true} {
+		w := newWorld(t)
+		w.history(1)
+		w.clock.Advance(48 * time.Hour)
+		id := w.create().ID
+		if w.history(1); isFromOldVersion {
+			delete(w.store.objects, receiptKey(id))
+			_, err := w.prune(3)
+			w.must(err)
+		}
+		intact := w.store.objects[manifestKey(id)]
+		delete(w.store.objects, manifestKey(id))
+		for range 2 {
+			r, err := Prune(t.Context(), w.store, PruneOptions{Clock: w.clock, KeepFor: 36 * time.Hour})
+			w.must(err)
+			equal(t, "backups and deleted chunks", [2]int{len(r.Kept), r.Chunks}, [2]int{1, 0})
+			wantError(t, r.Warnings[0], nil, manifestKey(id), receiptKey(id))
+		}
+		w.store.objects[manifestKey(id)] = intact
+		w.checkBackup(id)
+
+		delete(w.store.objects, manifestKey(id))
+		r, err := w.prune(1)
+		w.must(err)
+		equal(t, "deleted chunks and objects left", [2]int{r.Chunks, len(w.store.keys(manifestPrefix))}, [2]int{2, 2})
+	}
+}
+
 func TestPruneDoesNotCountAnIncompleteBackup(t *testing.T) {
 	w := newWorld(t)
 	ids := w.history(2)

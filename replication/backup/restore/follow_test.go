@@ -2,6 +2,7 @@ package restore
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,7 +50,9 @@ func TestFollow(t *testing.T) {
 		var newest string
 		for object, err := range h.store.List(t.Context(), "backups/") {
 			check(err)
-			newest = max(newest, object.Key)
+			if strings.HasSuffix(object.Key, ".json.gz") {
+				newest = max(newest, object.Key)
+			}
 		}
 		check(h.store.Delete(t.Context(), newest))
 		round(ErrOlderBackup)
