@@ -136,6 +136,80 @@ func TestTierDeletesOnlyItsOwnHistory(t *testing.T) {
 	}
 }
 
+// The other history's only round has the stamp that a failed round of this one would have.
+func TestTierKeepsForeignObjectsBelowItsStart(t *testing.T) {
+	n := startTierNode(t)
+	n.archive(20)
+	n.set(metadata.ConfigRemoteTakeover, "true")
+	toMonday := n.copyDirectory()
+	n.archive(2)
+	abandoned := n.sent[20:]
+	toMonday()
+	n.write(10)
+	n.deleteBelow(30, 30)
+	n.restart()
+	n.runJobs()
+	n.wantStored(abandoned, true)
+	n.wantCleanupProblem("(offsets 20 to 21)")
+}
+
+// The original has a later epoch, and has deleted the offsets that the copy then uses.
+func TestTierKeepsForeignObjectsOfAnEarlierEpoch(t *testing.T) {
+	n := startTierNode(t)
+	n.archive(20)
+	n.set(metadata.ConfigRemoteTakeover, "true")
+	toMonday := n.copyDirectory()
+	n.restart()
+	n.archive(10)
+	n.archive(10)
+	n.archive(10)
+	n.deleteBelow(40, 40)
+	n.upload()
+	toOriginal := n.copyDirectory()
+	toMonday()
+	n.archive(2)
+	abandoned := n.sent[20:]
+	toOriginal()
+	n.runJobs()
+	n.wantFrom(40)
+	n.wantStored(abandoned, true)
+}
+
+func TestTierTakeoverRefusesALoneForeignHistory(t *testing.T) {
+	for _, c := range []struct {
+		rounds   []int
+		hasState bool
+	}{{[]int{15}, false}, {[]int{10, 5}, false}, {[]int{15}, true}, {[]int{10}, true}} {
+		n := startTierNode(t)
+		n.archive(20)
+		toMonday := n.copyDirectory()
+		for _, batches := range c.rounds {
+			n.archive(batches)
+		}
+		abandoned, others := n.sent[20:], n.bucket.Keys("")
+		toMonday()
+		n.archive(10)
+		for _, key := range n.bucket.Keys("") {
+			if !slices.Contains(others, key) {
+				n.bucket.Poke(key, nil)
+			}
+		}
+		if n.restart(); !c.hasState {
+			n.loseState()
+		}
+		n.set(metadata.ConfigRemoteTakeover, "true")
+		n.runJobs()
+		if n.wantRetriable(25, "remote storage"); !strings.Contains(n.state().UploadProblem, "another history") {
+			t.Fatalf("%+v: the status is %+v", c, n.state())
+		}
+		n.deleteBelow(30, 30)
+		n.archive(10)
+		n.runJobs()
+		n.wantFrom(30)
+		n.wantStored(abandoned, true)
+	}
+}
+
 // The objects of the other history are away while the leader looks for them.
 func TestTierKeepsForeignObjectsThatAppearLater(t *testing.T) {
 	n := startTierNode(t)
@@ -339,6 +413,32 @@ func TestTierReportsAFailedPurge(t *testing.T) {
 	n.bucket.SetHook(nil)
 	if n.runJobs(); n.Remote().PurgeProblem() != "" || len(n.bucket.Keys("")) != 1 {
 		t.Fatalf("the purge reports %q, and has left %q", n.Remote().PurgeProblem(), n.bucket.Keys(""))
+	}
+}
+
+func TestTierPurgeEndsAfterTheStoreWasGivenUp(t *testing.T) {
+	for _, dropsFlag := range []bool{false, true} {
+		n := startTierNode(t)
+		n.archive(10)
+		n.set(metadata.ConfigRemoteDelete, "true")
+		n.set(metadata.ConfigRemoteStorageEnable, "false")
+		n.bucket = &tiertest.Store{}
+		if n.tiering.Open = n.bucket.Open; dropsFlag {
+			n.tiering.Open = nil
+		}
+		n.restart()
+		n.runJobs()
+		_, advice, _ := strings.Cut(n.Remote().PurgeProblem(), "write any text to ")
+		key, _, _ := strings.Cut(advice, " ")
+		n.bucket.Poke(key, []byte("x"))
+		n.tiering.Open = n.bucket.Open
+		n.restart()
+		n.collect()
+		n.tiering.Open = nil
+		n.restart()
+		if n.runJobs(); n.Remote().PurgeProblem() != "" {
+			t.Fatal(n.Remote().PurgeProblem())
+		}
 	}
 }
 

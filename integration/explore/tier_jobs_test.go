@@ -42,9 +42,10 @@ type faultyStore struct {
 // tierJob is background work on one replica. It can be frozen only in a request to the store, where it holds no lock.
 type tierJob struct {
 	*task
-	m    *machine
-	p    *partition.Partition
-	kind string
+	m     *machine
+	p     *partition.Partition
+	index int32
+	kind  string
 	// freezeIn counts down before and after each request. The job freezes when it reaches 0.
 	freezeIn int
 	isFrozen bool
@@ -129,7 +130,7 @@ func (d *tiering) leader(index int32) (leader *machine) {
 // runJob runs a job until it ends or freezes. As in a server, a replica has one job of each kind, so a frozen one
 // continues instead. It returns nil if the machine cannot run the job.
 func (d *tiering) runJob(m *machine, index int32, kind string, freezeIn int, do func(*tierJob) error) *tierJob {
-	j := &tierJob{m: m, p: d.replicaOn(m, index), kind: kind, freezeIn: freezeIn}
+	j := &tierJob{m: m, p: d.replicaOn(m, index), index: index, kind: kind, freezeIn: freezeIn}
 	if j.p == nil || j.p.Remote() == nil || !m.isResponsive() {
 		return nil
 	}
@@ -159,7 +160,9 @@ func (d *tiering) thaw(j *tierJob) *tierJob {
 	}
 	d.fleet.step(j.m)
 	for j.isFrozen = false; !j.isDone && !j.isFrozen; {
-		d.watchTiers()
+		if d.watchTiers(); j.kind == "upload" && j.p.IsLeader() {
+			d.noteDoubtfulRound(j.p, j.index)
+		}
 		switch d.resume(j.task); {
 		case j.isDone || j.isFrozen:
 		case d.isHasty && d.oneIn(6):

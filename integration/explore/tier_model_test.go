@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"path"
 	"slices"
 	"sort"
 	"strings"
@@ -24,6 +26,9 @@ type tieredLog struct {
 	epoch    batch.LeaderEpoch
 	earliest batch.Offset
 	state    tier.State
+	// hasDoubtfulRound is set once the start has passed an object of a round that was finished but not committed.
+	// A later leader cannot tell that round from another history's.
+	hasDoubtfulRound bool
 }
 
 func (l *tieredLog) end() batch.Offset {
@@ -61,7 +66,7 @@ func (d *tiering) watchTiers() {
 
 func (d *tiering) watchLeader(m *machine, p *partition.Partition, l *tieredLog) {
 	status, _ := p.RemoteStatus()
-	if strings.Contains(status.CollectProblem, "another history") && d.totals[recoveries] == 0 {
+	if strings.Contains(status.CollectProblem, "another history") && d.totals[recoveries] == 0 && !l.hasDoubtfulRound {
 		d.fail("broker %d reports for %s: %s", m.id, p.Name(), status.CollectProblem)
 	}
 	if status.End > l.end() {
@@ -81,6 +86,46 @@ func (d *tiering) watchLeader(m *machine, p *partition.Partition, l *tieredLog) 
 		d.totals[startsAdvanced]++
 	}
 	l.epoch, l.earliest, l.state = p.LeaderEpoch(), earliest, status.State
+}
+
+func (d *tiering) noteDoubtfulRound(p *partition.Partition, index int32) {
+	s := stateOf(p)
+	prefix, root := tier.Prefix(s.Area, index), stampOf(s.Root)
+	for _, key := range d.store.Keys(prefix) {
+		n := stampOf(path.Base(key))
+		if !strings.HasSuffix(key, ".manifest.copy") || n.Serial <= root.Serial || n.Epoch >= p.LeaderEpoch() {
+			continue
+		}
+		for _, key := range d.store.Keys(fmt.Sprintf("%s%d-%d-", prefix, n.Epoch, n.Serial)) {
+			if tier.IsDataName(path.Base(key)) && batch.Batch(d.store.Peek(key)).LastOffset() < s.Start {
+				d.models[index].hasDoubtfulRound = true
+			}
+		}
+	}
+}
+
+func stampOf(name string) (s tier.Stamp) {
+	_, _ = fmt.Sscanf(name, "%d-%d-", &s.Epoch, &s.Serial) // A state without a root has the zero stamp.
+	return s
+}
+
+// discardForeign deletes the objects that the root calls foreign, as an operator would.
+func (d *tiering) discardForeign(index int32) {
+	var root struct {
+		Foreign []map[string]int64 `json:"foreign"`
+	}
+	s := d.models[index].state
+	if err := json.Unmarshal(d.store.Peek(tier.Prefix(s.Area, index)+s.Root), &root); err != nil {
+		d.fail("read %s: %w", s.Root, err)
+	}
+	for _, key := range d.garbage(index) {
+		n := stampOf(path.Base(key))
+		for _, span := range root.Foreign {
+			if span["epoch"] == int64(n.Epoch) && span["first"] <= n.Serial && n.Serial <= span["last"] {
+				d.store.Poke(key, nil)
+			}
+		}
+	}
 }
 
 // allowRetention notes what the newest configs let a leader delete now. Its uncommitted batches count, as in Kafka.
@@ -220,7 +265,9 @@ func (d *tiering) garbage(index int32) []string {
 func (d *tiering) verifyTier(index int32) {
 	d.wantAllReadable(index)
 	d.write(index, 3)
-	d.uploadAll(index)
+	if d.uploadAll(index); d.models[index].hasDoubtfulRound {
+		d.discardForeign(index)
+	}
 	d.collectAll(index)
 	if left := d.garbage(index); len(left) > 0 {
 		d.fail("garbage remains: %v", left)

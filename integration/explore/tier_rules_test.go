@@ -181,6 +181,17 @@ func TestTieredOrphansOfAnEarlierEpochAreCollected(t *testing.T) {
 	})
 }
 
+func TestTieredFinishedRoundBelowTheStartIsKept(t *testing.T) {
+	inTiers(t, func(d *tiering, m []*machine) {
+		j := d.freezeUpload()
+		d.elect(m[2])
+		d.wantFenced(j)
+		d.must(d.deleteRecords(d.awaitLeader(0), 0, d.models[0].end()))
+		d.uploadAll(0)
+		d.wantError(d.collect(d.awaitLeader(0), 0, 0).err, "only copy")
+	})
+}
+
 // R 6796: the objects of a topic stayed forever when it was deleted during an outage, before a restart.
 func TestTieredTopicIsPurgedAfterAnOutage(t *testing.T) {
 	inTiers(t, func(d *tiering, m []*machine) {

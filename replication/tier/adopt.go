@@ -20,8 +20,9 @@ func HoleError(from, to batch.Offset) error {
 }
 
 func adoptAdvice(end batch.Offset) string {
-	return fmt.Sprintf("set %s=true on the topic to adopt this log's manifest from the store, or"+
-		" give up the records before offset %d with DeleteRecords", metadata.ConfigRemoteTakeover, end)
+	return fmt.Sprintf("set %s=true on the topic to adopt a manifest, once the store has all of "+
+		"this log's objects, or give up the records before offset %d with DeleteRecords",
+		metadata.ConfigRemoteTakeover, end)
 }
 
 // begin commits a State without records. Objects in the folder show that an earlier State was lost.

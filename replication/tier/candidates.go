@@ -36,7 +36,7 @@ type candidate struct {
 
 // findManifest returns the newest of the manifests that fit best.
 func (c comparison) findManifest(ctx context.Context) (best candidate, _ error) {
-	f, tried := c.f, map[string]bool{}
+	f, tried, longer := c.f, map[string]bool{}, ""
 	for _, name := range slices.Backward(c.all.after(Stamp{}, nil)) {
 		root := Entry{Name: strings.TrimSuffix(name, copySuffix), IndexBytes: c.all[name]}
 		if best.fit == endsInLog || len(tried) == candidatesMax {
@@ -50,6 +50,9 @@ func (c comparison) findManifest(ctx context.Context) (best candidate, _ error) 
 		if err == nil {
 			tried[root.Name] = true
 			one.fit, err = c.fitOf(ctx, m)
+			if m.total().End > f.LocalStart {
+				longer = name
+			}
 		}
 		if ignoreDamage(err) != nil {
 			return best, err
@@ -68,7 +71,30 @@ func (c comparison) findManifest(ctx context.Context) (best candidate, _ error) 
 			"give up the records before offset %d with DeleteRecords", c.folder.Store, c.folder.Prefix,
 			max(f.LocalStart, f.State.End))
 	}
-	return best, c.checkUndisputed(ctx, best.manifest)
+	if err := c.checkUndisputed(ctx, best.manifest); err != nil {
+		return best, err
+	}
+	return best, c.checkPlausible(ctx, best, longer)
+}
+
+// checkPlausible covers a store that has lost this log's objects. A State that reaches the local
+// log must describe the candidate's objects. Without one, no manifest may be longer, because that
+// shows another history, which may have parted anywhere.
+func (c comparison) checkPlausible(ctx context.Context, one candidate, longer string) error {
+	s, cause := c.f.State, longer+" continues with records that this log does not have"
+	if !c.f.hasHole() {
+		objects, err := c.folder.objectsOf(ctx, one.manifest, s.Start, s.End)
+		if t := total(objects); err != nil || t.End == s.End && t.MaxTime == s.MaxTime {
+			return err
+		}
+		cause = "their offsets or timestamps differ from those that this log has uploaded"
+	} else if longer == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: the objects in %s/%s may be from another history, because %s; put this "+
+		"log's objects back and move the others away, or save the records with chronos log dump and "+
+		"give up those before offset %d with DeleteRecords", ErrUnavailable, c.folder.Store,
+		c.folder.Prefix, cause, c.f.LocalStart)
 }
 
 func (c comparison) fitOf(ctx context.Context, m *manifest) (fit, error) {
@@ -106,8 +132,7 @@ func (c comparison) sharesBatch(ctx context.Context, m *manifest, at batch.Offse
 	return beginAlike(local, remote), ignoreDamage(err)
 }
 
-// checkUndisputed fails if any object has another batch than m just below the local log. This log
-// has uploaded that batch, so a manifest is of its history if the store has no second version.
+// checkUndisputed fails if any object has another batch than m just below the local log.
 func (c comparison) checkUndisputed(ctx context.Context, m *manifest) error {
 	last := c.f.LocalStart - 1
 	own, err := c.folder.batchesAt(ctx, m, last)

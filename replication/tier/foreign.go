@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -42,11 +43,12 @@ func (all spans) with(more spans) spans {
 	return all
 }
 
-// next returns the stamp with which the leader of an epoch continues from a root.
+// next returns the stamp with which the leader of an epoch continues from a root. Its epoch or
+// its serial is above each foreign one, so the other history examines the objects if it returns.
 func (all spans) next(root Stamp, epoch batch.LeaderEpoch) Stamp {
 	next := Stamp{epoch, root.Serial + 1}
 	for _, one := range all {
-		if one.Epoch == epoch {
+		if one.Epoch >= epoch {
 			next.Serial = max(next.Serial, one.Last+1)
 		}
 	}
@@ -140,9 +142,16 @@ func (c comparison) committedAt(ctx context.Context, offset batch.Offset) ([]bat
 }
 
 // foreignAfter examines the objects that were written after a root, before this leader adds any.
-// They are all foreign unless each is a copy, or is from a failed round of an earlier leader.
+// They are all foreign unless each is a copy, or is from an unfinished round of an earlier leader.
+// Another history may have committed a finished round, and then deleted its local records.
 func (c comparison) foreignAfter(ctx context.Context, root Stamp) (spans, error) {
 	later := c.all.after(root, c.m.Foreign)
+	isFinished := map[Stamp]bool{}
+	for _, name := range later {
+		if strings.HasSuffix(name, kindManifest+copySuffix) {
+			isFinished[parseName(name).Stamp] = true
+		}
+	}
 	for _, name := range slices.Backward(later) {
 		n := parseName(name)
 		if !n.isData() {
@@ -153,8 +162,8 @@ func (c comparison) foreignAfter(ctx context.Context, root Stamp) (spans, error)
 			return nil, err
 		}
 		isCopy := v == storedTwice || v == stillLocal
-		isFailedRound := n.Epoch < c.f.Epoch && n.Stamp == c.m.Foreign.next(root, n.Epoch)
-		if isOwn := isCopy || v == belowStart && isFailedRound; !isOwn {
+		isNextRound := n.Epoch < c.f.Epoch && n.Stamp == c.m.Foreign.next(root, n.Epoch)
+		if isOwn := isCopy || v == belowStart && isNextRound && !isFinished[n.Stamp]; !isOwn {
 			return spansFrom(later, c.all), nil
 		}
 	}
@@ -229,12 +238,13 @@ func (c comparison) reportForeign(ctx context.Context, names []string) error {
 				zap.Strings("names", some))
 		}
 	}
-	advice := "save them with chronos log dump, and then delete the objects that the server's log names"
+	advice := "save them with chronos log dump, and then delete the objects that the " +
+		"server's log names"
 	if !c.f.Config.TakesOver {
 		advice += "; to keep them and resume the cleanup, set " + metadata.ConfigRemoteTakeover +
 			"=true on the topic when no other server uses the store"
 	}
-	return fmt.Errorf("%s has %d bytes of records%s from another history of this partition, as after "+
+	return fmt.Errorf("%s has %d bytes of records%s that seem to be from another history, as after "+
 		"a lost disk, a forced recovery or a return to a copy; they may be the only copy of "+
 		"acknowledged records, so the server keeps them; %s", where, size, c.offsetsOf(ctx, data), advice)
 }

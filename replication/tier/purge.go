@@ -45,7 +45,10 @@ func (s *Service) purge(ctx context.Context, area string) (isEmpty bool, _ error
 		err = checkMarker(ctx, f) // The area would also look empty in a wrong store.
 	}
 	if err != nil {
-		return false, err
+		owner, _, _ := strings.Cut(area, "/")
+		return false, fmt.Errorf("%w; run the server with --remote-storage for twice "+
+			"--remote-delete-delay; if you have deleted the objects yourself, write any text to %s/%s in "+
+			"that store, which may then be a new directory", err, owner, markerName)
 	}
 	top, objects := listing{}, 0
 	err = f.eachOwn(ctx, func(name string, size int64) error {

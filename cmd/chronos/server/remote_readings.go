@@ -55,8 +55,6 @@ func remoteReadings(all map[string]*replication.RemoteReport, s storeProblems) [
 		cleaning.Level = condition.Near
 		cleaning.Summary = strings.TrimSuffix("the remote records of a deleted or formerly tiered topic "+
 			"cannot be deleted ("+s.purge+"); "+cleaning.Summary, "; ")
-		cleaning.Remedy += "; if you have deleted the cluster's prefix yourself, keep --remote-storage " +
-			"and create its object \"cluster\" again, with any text"
 	}
 	damaged := damage.reading("remote_damage", "is damaged",
 		"check that no lifecycle rule or other program changes the store")
