@@ -21,6 +21,9 @@ var (
 	ErrClosed = errors.New("log is closed")
 	// ErrCorrupt is wrapped by every CorruptError.
 	ErrCorrupt = errors.New("log is corrupt")
+	// ErrOnlyStateOutdated is the cause of a CorruptError for a recovery-point file.
+	ErrOnlyStateOutdated = errors.New("the file is an older copy, but the segments have the newer " +
+		"records; move the file away, and the next start rebuilds it")
 	// ErrUnreadable means that a read returned an I/O error. It does not imply corruption, and may be
 	// transient.
 	ErrUnreadable = vfs.ErrUnreadable

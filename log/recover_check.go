@@ -77,6 +77,10 @@ func (r *recovery) checkState() error {
 		r.state.flushed = noted.flushed // The corrupt slot had it.
 		return nil
 	}
+	s := r.segmentAt(noted.flushed - 1)
+	if s != nil && r.checkBatches(&position{offset: s.base}, noted.flushed) == nil {
+		return &CorruptError{File: r.l.flushing.file.path, Err: ErrOnlyStateOutdated}
+	}
 	return &CorruptError{File: r.l.flushing.file.path, Err: fmt.Errorf("the file or its directory is "+
 		"an older copy: it has offsets %d to %d, but the log had %d to %d",
 		r.state.start, r.state.flushed, noted.start, noted.flushed)}

@@ -72,7 +72,7 @@ func (r *recovery) checkNotInJournal() error {
 	l := r.l
 	return l.o.Journal.Replay(l.o.Name, 0, func(journal.Sequence, journal.Entry) error {
 		return fmt.Errorf("%s cannot be read, and the commit journal also has entries of this log; "+
-			"repair the disk, or remove the file if the journal has the same entries", r.unreplayed)
+			"repair the disk, or move the file away if the journal has the same entries", r.unreplayed)
 	})
 }
 
@@ -131,6 +131,10 @@ func (r *recovery) replaySaved(fn func(s journal.Sequence, e journal.Entry) erro
 	switch {
 	case fnErr != nil:
 		return saved, err
+	case err == nil && !saved.Found:
+		return saved, &CorruptError{
+			File: r.unreplayed, Err: errors.New("the file is missing, and has acknowledged records"),
+		}
 	case errors.As(err, &corruption):
 		r.unreplayedBad = true
 		return saved, &CorruptError{

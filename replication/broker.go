@@ -329,7 +329,7 @@ func (h *host) findInherited(todo []openTask) error {
 	if err != nil {
 		return fmt.Errorf("list the directories of partitions: %w", err)
 	}
-	present := datadir.Incarnations(names)
+	present := datadir.Incarnations(names, h.store.Image())
 	for _, o := range todo {
 		if found, ok := present[datadir.PartitionDir(o.topic.ID, o.index)]; ok && isInherited(o) {
 			o.slot.incarnation = found

@@ -331,6 +331,11 @@ func (m *Manager) makeDirs(plans []topicPlan) error {
 		p := &plans[i]
 		for p.dirs < len(p.create.Assignment) {
 			dir := m.partitionDir(p.create.ID, int32(p.first+p.dirs))
+			if p.first > 0 { // The metadata may have lost this partition to --accept-loss.
+				if names, _ := m.o.FS.List(dir); len(names) > 0 {
+					return fmt.Errorf("%w: %s has files; move it away", partition.ErrStorage, dir)
+				}
+			}
 			if err := m.o.FS.MkdirAll(dir, 0o755); err != nil {
 				return fmt.Errorf("%w: make %s: %w", partition.ErrStorage, dir, err)
 			}

@@ -29,6 +29,9 @@ func condenseMetadata(ctx context.Context, o UnshareOptions) error {
 	if err != nil || image.IsCluster() {
 		return err
 	}
+	if err := emptyJournal(o); err != nil { // checkStaging reads only segments.
+		return err
+	}
 	obstacles := image.DowngradeObstacles()
 	for _, t := range image.Topics() {
 		for i := 0; i < len(t.Partitions) && err == nil; i++ {

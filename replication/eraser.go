@@ -68,13 +68,13 @@ func (e *eraser) erase(ctx context.Context) error {
 	if m.reserve.Level() == space.Ample { // A compaction needs space, and health asks for it.
 		err = errors.Join(err, m.index.EraseOthers(ctx, usedNumbers(image)))
 	}
-	if i := slices.IndexFunc(e.deleted, func(t *metadata.Topic) bool {
-		return image.IsDeleted(t.ID)
-	}); i >= 0 {
-		err = fmt.Errorf("a node has not removed the files of topic %s", e.deleted[i].Name)
+	problem := err // Erasing again does not help against the next one.
+	stays := func(t *metadata.Topic) bool { return image.IsDeleted(t.ID) }
+	if i := slices.IndexFunc(e.deleted, stays); i >= 0 && err == nil {
+		problem = fmt.Errorf("a node has not removed the files of topic %s", e.deleted[i].Name)
 	}
 	e.deleted = image.Deleted()
-	e.problem.Store(&err)
+	e.problem.Store(&problem)
 	return err
 }
 

@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"io/fs"
+	"slices"
 	"strings"
 
 	"go.uber.org/zap"
@@ -102,13 +103,15 @@ func (m *Manager) emptyJournal(o journal.Options, isDead func(string) bool) erro
 	return j.Discard()
 }
 
-// markUnreplayed prevents a downgrade that would lose saved journal entries. An older broker learns
-// from its Raft log that they are missing.
+// markUnreplayed prevents a downgrade that would lose saved journal entries. An older broker can
+// get them from another replica, if there is one.
 func (m *Manager) markUnreplayed() error {
-	if m.broker != nil {
-		return nil
-	}
-	return log.MarkUnreplayed(m.o.FS, m.o.DataDir, m.inventory.HasAnyUnreplayed())
+	isNeeded := slices.ContainsFunc(m.inventory.Unreplayed(), m.isOnlyReplica)
+	return log.MarkUnreplayed(m.o.FS, m.o.DataDir, isNeeded)
+}
+
+func (m *Manager) isOnlyReplica(logName string) bool {
+	return datadir.Replicas(m.store.Image(), m.o.NodeID, logName) == 1
 }
 
 // openSharing opens the node's shared files. A broker writes them only at a feature level at

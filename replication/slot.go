@@ -84,7 +84,7 @@ func (m *Manager) openInto(o openTask, spec partition.Spec) {
 		spec.Config = m.ConfigOf(t)
 		s.partition, err = partition.Open(m.node, spec)
 	}
-	if err != nil {
+	if m.noteOpened(spec.Dir, err); err != nil {
 		m.markOpenFailed(o, err)
 	} else if s.member != nil {
 		s.member.Add(s.partition)

@@ -134,6 +134,9 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	} else {
 		err = m.openSingleNode()
 	}
+	if err == nil {
+		err = m.markUnreplayed()
+	}
 	if err != nil {
 		return err
 	}
@@ -161,7 +164,7 @@ func (m *Manager) openSingleNode() error {
 		return err
 	}
 	m.image.Store(m.store.Image())
-	return m.markUnreplayed()
+	return nil
 }
 
 // serve starts the schedules and the background jobs, after the partitions have been recovered.
@@ -238,7 +241,7 @@ func (m *Manager) beginEpoch() error {
 		return m.otherNodeError(node)
 	}
 	c := metadata.Command{RaiseEpochs: &metadata.RaiseEpochs{Node: m.o.NodeID}}
-	_, err := m.store.Propose(c)
+	_, err := m.store.ProposeAll(append(m.skipLostCommands(c), c))
 	return err
 }
 

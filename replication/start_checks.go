@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -69,9 +70,39 @@ func (m *Manager) refuse(err error) error {
 	return fmt.Errorf("%w. Put the original back, and start again. If it is lost, %s", err, giveUp)
 }
 
+// skipLostCommands returns the commands that keep outdated metadata from reusing the producer IDs
+// and leader epochs in the logs. A new producer's first batch could otherwise pass for a retry.
+func (m *Manager) skipLostCommands(raise metadata.Command) []metadata.Command {
+	const idsSkipped, startsAssumed = 1 << 30, 100
+	if !m.acceptsLoss() {
+		return nil
+	}
+	starts := startsAssumed
+	if noted := m.inventory.Number(datadir.StartsRow); noted > 0 {
+		starts = max(int(noted)-int(m.store.Image().Starts()), 0)
+	}
+	skip := metadata.Command{AllocateProducerIDs: &metadata.AllocateProducerIDs{Count: idsSkipped}}
+	return append(slices.Repeat([]metadata.Command{raise}, starts), skip)
+}
+
+// offlineRow names the inventory's row which says that the partition of a log has failed to open.
+func offlineRow(logName string) string {
+	return strings.TrimSuffix(logName, "/"+datadir.Staging) + "/offline*"
+}
+
+// noteOpened records whether the partition in dir has failed to open because of its files.
+func (m *Manager) noteOpened(dir string, err error) {
+	if row := offlineRow(datadir.Topics + "/" + m.o.FS.PathBase(dir)); err == nil {
+		m.inventory.Set(row)
+	} else if corruptionOf(err) != nil {
+		m.inventory.Set(row, 1)
+	}
+}
+
 // checkBeforeReplay refuses a start after a crash if a log without other replicas lacks files. The
 // operator is likely to copy the whole partition or directory again. If the journal had been
-// replayed and reused, that copy would overwrite the only one of the newest records.
+// replayed and reused, that copy would overwrite the only one of the newest records. A partition
+// that was offline before the crash does not stop the others.
 func (m *Manager) checkBeforeReplay(j *journal.Journal, isDead func(string) bool) error {
 	journaled := j.Logs()
 	if len(journaled) == 0 || m.o.AcceptLoss {
@@ -80,8 +111,8 @@ func (m *Manager) checkBeforeReplay(j *journal.Journal, isDead func(string) bool
 	names := slices.Concat(m.inventory.Names(), journaled)
 	slices.Sort(names)
 	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool {
-		return !datadir.IsLogName(name) || isDead(name) ||
-			datadir.Replicas(m.store.Image(), m.o.NodeID, name) != 1
+		return !datadir.IsLogName(name) || isDead(name) || m.inventory.Has(offlineRow(name)) ||
+			!m.isOnlyReplica(name)
 	})
 	faults := make([]error, len(names))
 	m.inParallel(len(names), openParallelMax, func(i int) {
@@ -130,9 +161,11 @@ func (m *Manager) giveUpPartitions() error {
 		dir, o := m.o.FS.PathJoin(m.o.DataDir, name), log.Options{FS: m.o.FS, Name: name}
 		o.Inventory = m.inventory
 		cause := log.Check(dir, o, nil)
-		// A log that would stay offline anyway keeps its journal entries.
-		if o.Inventory = nil; !errors.Is(cause, log.ErrCorrupt) || log.Check(dir, o, nil) != nil {
+		if !errors.Is(cause, log.ErrCorrupt) || errors.Is(cause, log.ErrOnlyStateOutdated) {
 			continue
+		}
+		if o.Inventory = nil; log.Check(dir, o, nil) != nil {
+			continue // The log would stay offline anyway, so it keeps its journal entries.
 		}
 		m.o.Logger.Error("giving up data because of --accept-loss", zap.Error(cause))
 		if err := errors.Join(m.rebuildIndex(), m.inventory.Forget(name)); err != nil {
@@ -190,10 +223,10 @@ func (m *Manager) hasUnaccountedLogs() bool {
 	defer m.mu.RUnlock()
 	for _, slots := range m.mu.slots {
 		for _, s := range slots {
-			if s.offline != nil && !s.needsReopen() {
+			if s.partition == nil && s.offline != nil && !s.needsReopen() {
 				return true
 			}
 		}
 	}
-	return !m.mu.isServing || m.inventory.HasAnyUnreplayed()
+	return !m.mu.isServing || len(m.inventory.Unreplayed()) > 0
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -96,6 +97,80 @@ func TestGivingUpTheMetadataLeavesThePartitionsFiles(t *testing.T) {
 	}
 }
 
+// copyOf returns a function that puts the current files below a path back.
+func (n *node) copyOf(dir string) (putBack func()) {
+	files := map[string][]byte{}
+	for _, path := range filesWith(n.fs, dir, "") {
+		files[path], _ = n.fs.ReadFile(path)
+	}
+	return func() {
+		for path, data := range files {
+			n.noError(n.fs.WriteFileAtomic(path, data))
+		}
+	}
+}
+
+func TestGivingUpNewerMetadataReusesNoProducerIDOrEpoch(t *testing.T) {
+	n := startNode(t)
+	outdate := n.copyOf("/data/metadata")
+	send := func(value string) {
+		id, err := n.NextProducerID()
+		n.noError(err)
+		n.appendAcked(n.batch(id, 0, rec{value: value}))
+	}
+	n.restart()
+	n.restart()
+	send("a")
+	n.noError(n.Close())
+	outdate()
+	n.wantRefusal(metadata.ErrOutdated, "/data/metadata")
+	n.noError(n.tryOpen(true))
+	send("b")
+	n.wantValues("a", "b")
+}
+
+func TestAcceptLossKeepsTheRecordsBeyondAnOutdatedRecoveryPoint(t *testing.T) {
+	n := startWide(t, 1)
+	path := n.partDir() + "/recovery-point"
+	n.sendAcked(0, "a")
+	n.restart()
+	outdate := n.copyOf(path)
+	n.sendAcked(0, "b")
+	n.noError(n.Close())
+	outdate()
+	n.noError(n.tryOpen(true))
+	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, log.ErrOnlyStateOutdated) {
+		t.Fatalf("the partition has the error %v", err)
+	}
+	n.noError(errors.Join(n.Close(), n.fs.Remove(path)))
+	n.open()
+	n.wantAll("a", "b")
+}
+
+func TestAnOfflinePartitionDoesNotStopTheStartAfterACrash(t *testing.T) {
+	n := killAfterTwoRuns(t)
+	n.open()
+	n.noError(errors.Join(n.Close(), n.fs.Rename(n.partDir(), n.partDir()+".bak"), n.fs.SyncDir("/data/topics")))
+	n.open()
+	n.sendAcked(1, "z")
+	n.powerCut()
+	n.noError(errors.Join(n.Close(), n.fs.Rename(n.partDir()+".bak", n.partDir())))
+	n.open()
+	n.wantAll("new0", "new1", "old0", "old1", "z")
+}
+
+// A broker removes the directories that have a replica's name with another suffix.
+func TestAnOperatorsCopyIsNotTakenForAReplica(t *testing.T) {
+	for name, want := range map[string]string{
+		"a-0.7": "a-0", "3.7.corrupt": "3", "3.corrupt": "3",
+		"a-0.7.bak": "a-0.7.bak", "a-0.old": "a-0.old", "a-0.corrupt": "a-0.corrupt", "3.01": "3.01",
+	} {
+		if got := datadir.WithoutIncarnation(name); got != want {
+			t.Errorf("%s counts as %s, want %s", name, got, want)
+		}
+	}
+}
+
 // Version 0.4.0 leaves no inventory.
 func TestTheFirstStartAfterAnUpgradeChecksToo(t *testing.T) {
 	for path, want := range map[string]error{"/data/metadata": metadata.ErrOutdated, "/data/topics": ErrIncomplete} {
@@ -132,7 +207,12 @@ func TestJournalEntriesWaitForATruncatedSegment(t *testing.T) {
 		t.Fatalf("the partition has the error %v", err)
 	}
 	n.wantFormat("chronosdb 7\n") // Version 0.4.0 would overlook the entries.
-	n.noError(errors.Join(n.Close(), n.fs.WriteFileAtomic(path, original)))
+	n.noError(errors.Join(n.Close(), n.fs.WriteFileAtomic(path, original), n.fs.Rename("/data/unreplayed", "/away")))
+	n.open()
+	if _, err := n.Partition(n.topic.ID, 0); !strings.Contains(fmt.Sprint(err), "/data/unreplayed") {
+		t.Fatalf("without the saved entries, the partition has the error %v", err)
+	}
+	n.noError(errors.Join(n.Close(), n.fs.Rename("/away", "/data/unreplayed")))
 	n.open()
 	n.wantAll("new0", "new1", "old0", "old1")
 	n.wantFormat("chronosdb 6\n")

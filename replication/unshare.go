@@ -106,7 +106,7 @@ func emptyJournal(o UnshareOptions) (err error) {
 	if m.inventory, err = inventory.Read(o.FS, o.DataDir, m.o.Logger); err != nil {
 		return err
 	}
-	if m.inventory.HasAnyUnreplayed() {
+	if len(m.inventory.Unreplayed()) > 0 {
 		return fmt.Errorf("%s has records that are not in their partitions yet; start this version "+
 			"once, and stop it", o.FS.PathJoin(o.DataDir, inventory.UnreplayedDir))
 	}

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 
@@ -19,14 +20,19 @@ const FileName = "inventory"
 // slackBytes is how far the file may grow beyond twice its last complete version.
 const slackBytes = 64 << 10
 
+// After a failure, Save skips one call for this many rows. On a full disk, retention would
+// otherwise try to write all rows for each partition.
+const rowsPerSkip = 100
+
 // Inventory is safe for concurrent use. A nil Inventory has no rows, and ignores changes.
 type Inventory struct {
 	fs     vfs.FS
 	dir    string
 	logger *zap.Logger
+	skips  atomic.Int64 // see rowsPerSkip
 
 	file struct {
-		lockorder.Mutex[lockorder.Files]
+		lockorder.Mutex[lockorder.InventoryFile]
 		size, sizeMax int64  // The next write replaces the file unless size is below sizeMax.
 		sum           uint32 // of the last line
 		hasFailed     bool
@@ -105,8 +111,12 @@ func (v *Inventory) Raise(name string, n int64) {
 	}
 }
 
-// Save is Sync for a caller that can go on after a failure. The next call tries again.
-func (v *Inventory) Save() { _ = v.Sync() }
+// Save is Sync for a caller that can go on after a failure. A later call tries again.
+func (v *Inventory) Save() {
+	if v != nil && v.skips.Add(-1) < 0 {
+		_ = v.Sync()
+	}
+}
 
 // Sync makes all earlier changes durable. Concurrent calls share their writes.
 func (v *Inventory) Sync() (err error) {
@@ -132,6 +142,9 @@ func (v *Inventory) Sync() (err error) {
 	}
 	if err != nil && !f.hasFailed {
 		v.logger.Warn("cannot write the inventory; a start may overlook missing files", zap.Error(err))
+	}
+	if v.skips.Store(0); err != nil {
+		v.skips.Store(int64(len(rows) / rowsPerSkip))
 	}
 	f.size, f.hasFailed = f.size+int64(len(text)), err != nil
 	return err

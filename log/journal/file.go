@@ -75,14 +75,19 @@ func (f *file) writeZeros(pos, end int64, limiter *background.Limiter) error {
 	return nil
 }
 
-// erase overwrites the records of earlier generations.
-func (f *file) erase(limiter *background.Limiter) error {
-	for pos := int64(firstRecord); pos < f.size; pos += int64(len(zeros)) {
-		if err := f.writeZeros(pos, f.size, limiter); err != nil {
-			return err
-		}
+// erase overwrites the records of earlier generations. A shortage is no error, because recycling a
+// file must not depend on free space.
+func (f *file) erase(limiter *background.Limiter) (isErased bool, err error) {
+	for pos := int64(firstRecord); pos < f.size && err == nil; pos += int64(len(zeros)) {
+		err = f.writeZeros(pos, f.size, limiter)
 	}
-	return f.log.SyncData()
+	if err == nil {
+		err = f.log.SyncData()
+	}
+	if vfs.IsShortage(err) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // writeHeader durably starts generation h of the file, which invalidates the records of earlier

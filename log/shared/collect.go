@@ -216,10 +216,6 @@ func (s *Store) references(files Span, now time.Duration) (
 	live, held = map[FileID]int64{}, map[FileID]bool{}
 	for _, m := range all {
 		extents, err := m.InFiles(files)
-		if isOpen := m.store != nil && !m.isRetired(); isOpen && err == nil && len(extents) == 0 &&
-			m.span().overlaps(files) {
-			_, err = s.o.FS.Stat(s.o.FS.PathDir(m.path)) // The log may have been moved while it is open.
-		}
 		if vfs.IsShortage(err) {
 			return nil, nil, nil, err
 		} else if err != nil {

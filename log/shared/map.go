@@ -33,6 +33,8 @@ type Map struct {
 
 	// changes counts the events after which a file that a reader was about to open may be gone.
 	changes atomic.Int64
+	// hasFile tells a file that was moved away from one that the map does not need.
+	hasFile atomic.Bool
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -105,9 +107,10 @@ func (m *Map) withFile(use func(f *mapFile)) (err error) {
 
 // open opens the map's file. It returns nil if there is none.
 func (m *Map) open() (pebblevfs.File, error) {
+	hadFile := m.hasFile.Load()
 	f, err := m.fs.Open(m.path)
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrNotExist) && !(hadFile && m.hasFile.Load()):
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("open %s: %w", m.path, err)
@@ -173,12 +176,14 @@ func (m *Map) Find(from, to int64) (found []Extent, err error) {
 	return found, err
 }
 
-// StoredEnd returns the position after the last extent in the map's file, or 0. m may be nil.
+// StoredEnd returns the position after the last extent in the map's file, or 0. From then on, the
+// loss of that file is an error. The owner serializes it with the changes. m may be nil.
 func (m *Map) StoredEnd() (end int64, err error) {
 	if m != nil {
 		err = m.withFile(func(f *mapFile) {
 			last, _ := f.last()
 			end = last.End()
+			m.hasFile.Store(f.file != nil)
 		})
 	}
 	return end, err

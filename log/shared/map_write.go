@@ -199,10 +199,13 @@ func (r *Replacement) write(extents []Extent, previousSalt uint32) error {
 
 func (r *Replacement) rename() (err error) {
 	m := r.m
-	if !r.isEmpty {
-		err = m.fs.Rename(m.path+tmpSuffix, m.path)
-	} else if err = m.fs.Remove(m.path); errors.Is(err, fs.ErrNotExist) {
-		err = nil
+	if r.isEmpty {
+		m.hasFile.Store(false)
+		if err = m.fs.Remove(m.path); errors.Is(err, fs.ErrNotExist) {
+			err = nil
+		}
+	} else if err = m.fs.Rename(m.path+tmpSuffix, m.path); err == nil {
+		m.hasFile.Store(true)
 	}
 	if err != nil {
 		return fmt.Errorf("replace %s: %w", m.path, err)

@@ -21,6 +21,9 @@ import (
 // commands at that time. CleanStopText is part of the on-disk format and must not be reworded.
 const CleanStop, CleanStopText = "clean-stop", "closed cleanly after %d metadata commands\n"
 
+// StartsRow names the row of the inventory that counts the starts of a single node.
+const StartsRow = "starts"
+
 // Contents is a data directory with its inventory.
 type Contents struct {
 	FS        vfs.FS
@@ -65,6 +68,7 @@ func clusterRow(image *metadata.Image) string {
 // NoteMetadata records that the metadata has durably applied end commands.
 func (c Contents) NoteMetadata(image *metadata.Image, end batch.Offset) {
 	c.Inventory.Set(clusterRow(image), 1)
+	c.Inventory.Raise(StartsRow, int64(image.Starts()))
 	c.Inventory.Raise(Metadata, int64(end))
 	c.Inventory.Save()
 }
@@ -108,7 +112,7 @@ func (c Contents) DeadLogs(image *metadata.Image, end batch.Offset, node int32) 
 	if image.IsCluster() {
 		for _, parent := range []string{Topics, Groups} {
 			names, _ := c.FS.List(c.FS.PathJoin(c.Dir, parent)) // Without a list, fewer logs are dead.
-			newest[parent] = Incarnations(names)
+			newest[parent] = Incarnations(names, image)
 		}
 	}
 	return func(name string) bool {

@@ -58,27 +58,39 @@ func WithIncarnation(dir string, incarnation metadata.DiskIncarnation) string {
 	return fmt.Sprintf("%s.%d", dir, incarnation)
 }
 
+// splitIncarnation reverses WithIncarnation. A name that the server never gives, such as that of an
+// operator's copy with ".bak", stays whole, and so matches no replica.
+func splitIncarnation(dir string) (stem string, _ metadata.DiskIncarnation) {
+	own := strings.TrimSuffix(dir, ".corrupt") // A corrupt Raft log has this second suffix.
+	stem, suffix, _ := strings.Cut(own, ".")
+	n, _ := strconv.ParseUint(suffix, 10, 32) // The result is 0 without a number.
+	isRaftLog := !strings.Contains(stem, "-")
+	if WithIncarnation(stem, metadata.DiskIncarnation(n)) != own || own != dir && !isRaftLog {
+		return dir, 0
+	}
+	return stem, metadata.DiskIncarnation(n)
+}
+
 // WithoutIncarnation removes the suffix that WithIncarnation adds.
 func WithoutIncarnation(dir string) string {
-	stem, _, _ := strings.Cut(dir, ".")
+	stem, _ := splitIncarnation(dir)
 	return stem
 }
 
 // IncarnationOf returns the incarnation in a name from WithIncarnation, or 0 if it has none.
 func IncarnationOf(dir string) metadata.DiskIncarnation {
-	_, suffix, _ := strings.Cut(dir, ".")
-	suffix, _, _ = strings.Cut(suffix, ".")             // A corrupt Raft log has a second suffix.
-	incarnation, _ := strconv.ParseUint(suffix, 10, 32) // The result is 0 without a number.
-	return metadata.DiskIncarnation(incarnation)
+	_, incarnation := splitIncarnation(dir)
+	return incarnation
 }
 
 // Incarnations maps each of the directory names, without its suffix, to the highest incarnation
-// that it occurs with.
-func Incarnations(names []string) map[string]metadata.DiskIncarnation {
+// that it occurs with. It ignores those that the metadata has not issued.
+func Incarnations(names []string, image *metadata.Image) map[string]metadata.DiskIncarnation {
 	found := make(map[string]metadata.DiskIncarnation, len(names))
 	for _, name := range names {
-		stem := WithoutIncarnation(name)
-		found[stem] = max(found[stem], IncarnationOf(name))
+		if stem, n := splitIncarnation(name); n == 0 || n < image.NextIncarnation() {
+			found[stem] = max(found[stem], n)
+		}
 	}
 	return found
 }

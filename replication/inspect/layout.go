@@ -67,7 +67,7 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 	}
 	// The callers list the same directory, and report if that fails.
 	names, _ := fsys.List(fsys.PathJoin(dataDir, datadir.Topics))
-	present := datadir.Incarnations(names)
+	present := datadir.Incarnations(names, image)
 	f.sources = sourcesOf(image, self)
 	for _, t := range image.Topics() {
 		for i := range t.Partitions {

@@ -132,6 +132,8 @@ type (
 	// Examples are the locks of a segment's files, the recovery-point file, the journal's files and
 	// the clock file.
 	Files one
+	// InventoryFile is inventory.Inventory.file. The owners of other files save their rows.
+	InventoryFile one
 	// DiskReserve is space.Reserve.mu. Any write that finds the disk full takes it.
 	DiskReserve one
 	// PooledFile is pooledFile.state in log/vfs. Any file operation may take it to reopen the file. A
