@@ -10,7 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -321,6 +324,9 @@ func (m *nodeModel) append(n *nodeLog) {
 }
 
 func (m *nodeModel) commit() {
+	if m.rng.IntN(40) == 0 && !m.scarce && m.failed("erase", m.c.EraseJournal()) {
+		return
+	}
 	if m.writing != nil && m.o.Sharing.queued.Load() >= sharedWriteBytesMin {
 		m.finishWrite() // The commit would start another write, and wait for this one.
 	}
@@ -395,17 +401,26 @@ func (m *nodeModel) open() {
 	if m.rng.IntN(8) == 0 {
 		m.armKill()
 	}
-	m.journal, err = journal.Open(journal.Options{
+	var v *inventory.Inventory
+	if m.rng.IntN(4) > 0 { // Otherwise the run stands for an older version, which leaves the inventory behind.
+		if v, err = inventory.Read(fs, "/data", zap.NewNop()); m.failed("read inventory", err) {
+			return
+		}
+	}
+	journalOptions := journal.Options{
 		FS: fs, Dir: "/data/journal", FileBytes: m.fileBytes, FilesMax: 2 + m.rng.IntN(3),
-		Manual: true, Salt: m.rng.Uint64,
-	})
+		Manual: true, Salt: m.rng.Uint64, Inventory: v,
+	}
+	if _, err = journal.Check(journalOptions); err == nil {
+		m.journal, err = journal.Open(journalOptions)
+	}
 	if m.failed("open journal", err) {
 		return
 	}
 	early := m.rng.IntN(2) == 0
 	if early {
 		for _, name := range m.journal.Logs() {
-			if m.failed("replay", Replay("/data/"+name, Options{FS: fs, Journal: m.journal, Name: name})) {
+			if m.failed("replay", Replay("/data/"+name, Options{FS: fs, Journal: m.journal, Name: name, Inventory: v})) {
 				return
 			}
 		}
@@ -433,7 +448,7 @@ func (m *nodeModel) open() {
 	for _, n := range m.logs {
 		o := Options{
 			FS: fs, Journal: m.journal, Name: n.name, Buffers: m.buffers, SegmentBytes: m.segment,
-			IndexIntervalBytes: 300, Sharing: m.o.Sharing,
+			IndexIntervalBytes: 300, Sharing: m.o.Sharing, Inventory: v,
 		}
 		if m.journal == nil {
 			o.Buffers = nil

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/space"
@@ -91,17 +92,20 @@ func (n *sharedNode) open(faults ...vfs.Fault) {
 		n.must(n.reserve.Keep(0))
 		fs = n.reserve.FS()
 	}
+	n.must(makeDir(fs, "/data"))
+	v, err := inventory.Read(fs, "/data", zap.NewNop())
+	n.must(err)
 	n.journal, err = journal.Open(journal.Options{
-		FS: fs, Dir: "/data/journal", FileBytes: 128 << 10, FilesMax: 16, Manual: !n.isThreaded,
+		FS: fs, Dir: "/data/journal", FileBytes: 128 << 10, FilesMax: 16, Manual: !n.isThreaded, Inventory: v,
 	})
 	n.must(err)
 	for _, name := range n.journal.Logs() {
-		n.must(Replay("/data/"+name, Options{FS: fs, Journal: n.journal, Name: name}))
+		n.must(Replay("/data/"+name, Options{FS: fs, Journal: n.journal, Name: name, Inventory: v}))
 	}
 	n.must(n.journal.Recovered())
 	sharing, err := OpenSharing(SharingOptions{
 		FS: fs, DataDir: "/data", LogsDir: "/data/topics", Manual: !n.isThreaded, Reserve: n.reserve,
-		IsAllowed: func() bool { return !n.isForbidden },
+		IsAllowed: func() bool { return !n.isForbidden }, Inventory: v,
 		Tuning: SharingTuning{
 			IsBusy: func() bool { return !n.isCalm }, IsIdle: func() bool { return n.isIdle },
 			PartBytesMin: 100, FileBytes: sharedFileBytes,
@@ -126,7 +130,7 @@ func (n *sharedNode) openLog(i int) {
 	o := n.c.o
 	l, err := Open(sharedLogDir(i), Options{
 		FS: o.Sharing.o.FS, Journal: o.Journal, Buffers: o.Buffers, Sharing: o.Sharing, Name: fmt.Sprint("topics/p", i),
-		SegmentBytes: n.segmentBytes,
+		SegmentBytes: n.segmentBytes, Inventory: o.Sharing.o.Inventory,
 	})
 	n.must(err)
 	if l.End() < n.acked[i] || int(l.End()) > len(n.want[i]) {

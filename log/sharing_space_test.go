@@ -314,3 +314,15 @@ func TestALateReaderDoesNotHideTheFilesOfALaterOpen(t *testing.T) {
 	n.openLog(0)
 	n.check()
 }
+
+func TestAMapThatIsMovedWhileItsLogIsOpenKeepsItsSharedFiles(t *testing.T) {
+	n := newSharedNode(t)
+	n.write(3, 3000, 0, 1)
+	n.restart()
+	n.must(n.fs.Rename(firstMapOf(0), "/away"))
+	n.expire(1)
+	n.collect(true)
+	n.must(n.fs.Rename("/away", firstMapOf(0)))
+	n.restart()
+	n.checkUnshares()
+}

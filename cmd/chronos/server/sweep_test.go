@@ -141,6 +141,9 @@ func (w *sweep) runWithout(s *site, a accident) (isComplete bool) {
 	wrong, failed := w.observe(s, wait)
 	s.t.Logf("without %s: %.1000q\n%.3000s", a.path, failed, s.said())
 	s.report("MISLED", wrong)
+	if a.label == "nothing" && s.hasProblem(found) {
+		s.t.Error("doctor finds a problem in an intact directory")
+	}
 	if w.mustHeal(a) {
 		s.report("UNHEALED", failed)
 	} else if len(failed) > 0 && !a.isInStore() {
