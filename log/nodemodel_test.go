@@ -397,8 +397,7 @@ func (m *nodeModel) open() {
 	m.scarce = false
 	fs := pooled(m.fs, m.seed)
 	unreserved := m.rng.IntN(2) == 0
-	m.fs.SetReserving(!unreserved)
-	if m.rng.IntN(8) == 0 {
+	if m.fs.SetReserving(!unreserved); m.rng.IntN(8) == 0 {
 		m.armKill()
 	}
 	var v *inventory.Inventory

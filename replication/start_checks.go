@@ -24,8 +24,8 @@ func (m *Manager) contents() datadir.Contents {
 	return datadir.Contents{FS: m.o.FS, Dir: m.o.DataDir, Inventory: m.inventory}
 }
 
-// acceptsLoss reports whether this start gives up what is missing. A broker never does, because it
-// would forget its votes and acknowledgements.
+// acceptsLoss reports whether this start lets partitions and metadata go on with what they have. In
+// a cluster, only a forced recovery can decide that.
 func (m *Manager) acceptsLoss() bool { return m.o.AcceptLoss && m.broker == nil }
 
 // openStore opens the metadata, unless it or the commit journal is missing or outdated.
@@ -60,12 +60,15 @@ func (m *Manager) refuse(err error) error {
 	switch {
 	case !errors.Is(err, journal.ErrMissing) && !errors.Is(err, metadata.ErrOutdated):
 		return err
-	case m.acceptsLoss():
+	case m.o.AcceptLoss:
 		m.o.Logger.Error("giving up data because of --accept-loss", zap.Error(err))
-		m.inventory.Set(datadir.Metadata)
+		if errors.Is(err, metadata.ErrOutdated) {
+			m.inventory.Set(datadir.Metadata)
+		}
 		return m.rebuildIndex()
 	case m.broker != nil:
-		giveUp = "move the data directory away, and start this broker with an empty data directory"
+		giveUp = "start with an empty data directory; or, if some partitions have no other replica, " +
+			"keep all other brokers running, and start once with --accept-loss"
 	}
 	return fmt.Errorf("%w. Put the original back, and start again. If it is lost, %s", err, giveUp)
 }

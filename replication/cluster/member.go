@@ -159,6 +159,18 @@ func (m *Member) IsOffline(id raftgroup.PartitionID) bool {
 	return m.mu.corrupt[id].err != nil || p != nil && p.IsClosed()
 }
 
+// unopened returns the partitions that have failed to open because of their files, in any order.
+func (m *Member) unopened() (ids []raftgroup.PartitionID) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for id, c := range m.mu.corrupt {
+		if c.err != nil && m.mu.partitions[id] == nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // awaitsPartition reports whether a partition failed to open with a transient error. Opening the
 // Raft group now would treat that partition's data as lost.
 func (m *Member) awaitsPartition() bool {

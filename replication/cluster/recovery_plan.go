@@ -379,6 +379,9 @@ func (c *clusterSurvey) truncation(now clock.UnixMs) (t *metadata.Truncation) {
 			t = &metadata.Truncation{At: now, Ends: map[metadata.PartitionNumber]batch.Offset{}}
 		}
 		for id := range s.names {
+			if s.tails[g.Source][id] == (raftgroup.PartitionTails{IsOffline: true}) {
+				continue // Its end is unknown.
+			}
 			t.Ends[metadata.PartitionNumber(id)] = s.tails[g.Source][id].Newest[progress.PartitionLog].End
 		}
 	}

@@ -201,6 +201,13 @@ func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
 		resp.Tails = g.Tails()
 		return nil
 	})
+	if m := b.Member(id); m != nil && resp.Tails != nil {
+		for _, p := range m.unopened() { // A lost Raft log has no position for them.
+			tails := resp.Tails[p]
+			tails.IsOffline = true
+			resp.Tails[p] = tails
+		}
+	}
 	for t := range b.store.Image().EachTopic() {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Group == id {
@@ -267,6 +274,7 @@ func (b *Broker) finishRecovery(image *metadata.Image) {
 		}
 		f := raftgroup.ForceOptions{
 			Term: raftgroup.Term(g.AdoptTerm), Leader: memberID(g.InitialMembers[0]),
+			Unopened: m.unopened(),
 		}
 		err := b.withGroup(g.ID, func(g *raftgroup.Group) error { return g.Force(f) })
 		if err != nil && !errors.Is(err, raftgroup.ErrBusy) && !partition.IsTransient(err) {

@@ -31,6 +31,11 @@ const countSkipped = 1 << 30
 // forced, it would mistake them for the leader's.
 const marksSkipped = 1 << 16
 
+// endUnknown is the end of a partition that is offline while the Raft log is lost too. If its files
+// return, they count as too short, and another recovery adopts them. With an end of 0, they would
+// be truncated.
+const endUnknown = 1 << 50
+
 // ErrSuperseded means that a member is already in a later term than a recovery has planned for.
 var ErrSuperseded = errors.New("superseded by another recovery")
 
@@ -40,6 +45,8 @@ type ForceOptions struct {
 	// Leader becomes the only voter, and all its marks count as committed. The logs of every other
 	// member that is forced must be prefixes of the leader's.
 	Leader MemberID
+	// Unopened lists the partitions whose files are missing or corrupt.
+	Unopened []PartitionID
 	// Amend, if not nil, may append to the logs and update the new snapshot's positions to match.
 	Amend func(positions map[PartitionID]Position) error
 }
@@ -112,6 +119,11 @@ func (g *Group) forcedSnapshot(f ForceOptions) *RaftSnapshot {
 	if f.Leader != g.o.ID {
 		s.members = &pb.ConfState{Voters: s.members.Voters, Learners: []uint64{uint64(g.o.ID)}}
 		return s
+	}
+	for _, id := range f.Unopened {
+		if g.copying == lostLogCopying {
+			s.positions[id] = Position{Ends: Ends{endUnknown, endUnknown}}
+		}
 	}
 	s.index = g.marks.last() + marksSkipped
 	s.terms = []termStart{{f.Term, s.index}}

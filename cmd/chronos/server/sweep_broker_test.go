@@ -31,6 +31,27 @@ func TestBrokerKeepsItsOnlyReplicas(t *testing.T) {
 	for _, name := range []string{"missing groups:2", "missing groups:2:N.log", "older metadata", "missing metadata"} {
 		after("clean", name, func(s *site, _ []accident) { s.followAdvice() })
 	}
+	after("killed", "missing groups:2, missing topics:young-0", func(s *site, all []accident) {
+		s.forceRecovery()
+		s.stop()
+		s.undo(w.find(s, "killed", []string{"missing topics:young-0"})[0], w.disks["killed"])
+		s.forceRecovery()
+	})
+	t.Run("lost journal", func(t *testing.T) {
+		withSite(t, w.servers, w.disks["killed"], func(s *site) {
+			pass(time.Until(w.ended))
+			s.happen(w.find(s, "killed", []string{"missing journal"})[0], w.older)
+			s.forceRecovery()
+			wrong, failed := w.observe(s, patience)
+			s.report("STUCK", failed)
+			s.report("LOST", slices.DeleteFunc(wrong, func(answer string) bool { // Those were given up.
+				return slices.ContainsFunc(soleTopics, func(t string) bool { return strings.Contains(answer, " "+t+":") })
+			}))
+			if got, err := s.ask("records sole"); !slices.Contains(got, "last-1") {
+				s.t.Errorf("the only replica has lost the records of the first run: %v, %v", got, err)
+			}
+		})
+	})
 	// A directory of version 0.4.0 has no inventory.
 	for _, names := range []string{"older metadata, missing inventory", "missing metadata, missing groups"} {
 		after("killed", names, func(s *site, all []accident) {
@@ -69,6 +90,10 @@ func (s *site) followAdvice() {
 	if s.stop(); !strings.Contains(s.said(), "start once with --accept-loss and run chronos cluster recover") {
 		s.t.Fatalf("the broker says:\n%s", s.said())
 	}
+	s.forceRecovery()
+}
+
+func (s *site) forceRecovery() {
 	s.acceptsLoss = true
 	var starting sync.WaitGroup
 	defer starting.Wait()
