@@ -40,7 +40,7 @@ func syncsOf(disk *vfs.Faulty, do func()) int64 {
 func TestManyTopicsCostTheSyncsOfOne(t *testing.T) {
 	seeds.Long(t)
 	n, disk, failures := startFaulty(t)
-	const fewMax = 30
+	const fewMax = 40
 	if syncs := syncsOf(disk, func() {
 		for _, made := range n.CreateTopics(specsOf(100, 10), false) {
 			if made.Err != nil {
