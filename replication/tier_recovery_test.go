@@ -153,6 +153,35 @@ func TestTierKeepsForeignObjectsBelowItsStart(t *testing.T) {
 	n.wantCleanupProblem("(offsets 20 to 21)")
 }
 
+func TestTierKeepsForeignObjectsThatWereAway(t *testing.T) {
+	n := startTierNode(t)
+	n.archive(20)
+	n.set(metadata.ConfigRemoteTakeover, "true")
+	n.clock.Advance(tierDelay)
+	toMonday, common := n.copyDirectory(), n.bucket.Keys("")
+	n.archive(2)
+	abandoned, away := n.sent[20:], map[string][]byte{}
+	for _, key := range n.bucket.Keys("") {
+		if !slices.Contains(common, key) {
+			away[key] = n.bucket.Peek(key)
+			n.bucket.Poke(key, nil)
+		}
+	}
+	n.clock.Advance(tierDelay)
+	toMonday()
+	n.archive(30)
+	n.deleteBelow(50, 50)
+	n.runJobs()
+	for key, data := range away {
+		n.bucket.Poke(key, data)
+	}
+	n.restart()
+	n.runJobs()
+	n.wantStored(abandoned, true)
+	n.wantStored(n.sent, false)
+	n.wantCleanupProblem("(offsets 20 to 21)")
+}
+
 // The original has a later epoch, and has deleted the offsets that the copy then uses.
 func TestTierKeepsForeignObjectsOfAnEarlierEpoch(t *testing.T) {
 	n := startTierNode(t)
@@ -380,20 +409,27 @@ func TestTierDeletesPartOfAnObject(t *testing.T) {
 	}
 }
 
+// After a restart, a round with a manifest may be another history's, whose second copy is away.
 func TestTierDeletesWhatAFailedUploadHasLeft(t *testing.T) {
-	for _, restarts := range []bool{false, true} {
+	for _, c := range []struct {
+		failsAt, problem string
+		restarts         bool
+	}{{".manifest.copy", "", false}, {".manifest", "", true}, {".manifest.copy", "only copy", true}} {
 		n := startTierNode(t)
 		n.write(40)
-		n.before("put", ".manifest.copy", func() error { return tiertest.ErrDown })
+		n.before("put", c.failsAt, func() error { return tiertest.ErrDown })
 		if n.tryUpload() == nil {
 			t.Fatal("the upload has succeeded")
 		}
-		if n.deleteBelow(40, 40); restarts {
+		if n.deleteBelow(40, 40); c.restarts {
+			n.clock.Advance(tierDelay)
 			n.powerCut()
 		}
 		n.runJobs()
-		n.wantStored(n.sent, false)
-		n.wantCleanupProblem("")
+		n.wantStored(n.sent[:1], c.problem != "")
+		if n.wantCleanupProblem(c.problem); c.problem == "" {
+			n.wantStored(n.sent, false)
+		}
 	}
 }
 

@@ -93,7 +93,7 @@ func (d *tiering) noteDoubtfulRound(p *partition.Partition, index int32) {
 	prefix, root := tier.Prefix(s.Area, index), stampOf(s.Root)
 	for _, key := range d.store.Keys(prefix) {
 		n := stampOf(path.Base(key))
-		if !strings.HasSuffix(key, ".manifest.copy") || n.Serial <= root.Serial || n.Epoch >= p.LeaderEpoch() {
+		if !strings.Contains(key, ".manifest") || n.Serial <= root.Serial || n.Epoch >= p.LeaderEpoch() {
 			continue
 		}
 		for _, key := range d.store.Keys(fmt.Sprintf("%s%d-%d-", prefix, n.Epoch, n.Serial)) {

@@ -123,10 +123,11 @@ func (p *Partition) collect(ctx context.Context, f *Facts) error {
 	if len(garbage) == 0 {
 		p.collector.cleanRoot = f.State.Root
 	}
-	if err := c.keepUnproven(ctx, garbage, selections); err != nil {
+	kept, err := c.keepUnproven(ctx, garbage, selections)
+	if err != nil {
 		return err
 	}
-	foreign, kept := p.foreign(f, m), listing{}
+	foreign := p.foreign(f, m)
 	for name, size := range all {
 		if !referenced[name] && foreign.has(parseName(name).Stamp) {
 			kept[name] = size
@@ -148,10 +149,11 @@ func (p *Partition) collect(ctx context.Context, f *Facts) error {
 }
 
 // keepUnproven takes the data objects out of garbage whose records are neither deleted nor stored
-// twice. It reads an object before its selection, and again before its deletion.
+// twice. It reads an object before its selection, and again before its deletion. It returns the
+// unclaimed ones.
 func (c comparison) keepUnproven(
 	ctx context.Context, garbage map[string]bool, selections []*selection,
-) error {
+) (listing, error) {
 	isWaiting := map[string]bool{}
 	for _, sel := range selections {
 		for _, name := range sel.Names {
@@ -166,18 +168,27 @@ func (c comparison) keepUnproven(
 	})
 	g, verdicts := c.p.s.newGroup(ctx), make([]verdict, len(names))
 	for i := 0; i < len(names) && g.ctx.Err() == nil; i++ {
-		g.run(func() (err error) {
-			verdicts[i], err = c.judge(g.ctx, names[i])
+		g.run(func() error {
+			v, run, err := c.judge(g.ctx, names[i])
+			_, wasProven := isWaiting[names[i]]
+			if v == notCompared && !wasProven && !c.m.Writers.has(run, parseName(names[i]).Serial) {
+				v = unclaimed
+			}
+			verdicts[i] = v
 			return err
 		})
 	}
 	if err := cmp.Or(g.Wait(), ctx.Err()); err != nil {
-		return err
+		return nil, err
 	}
 	var found []string
+	kept := listing{}
 	for i, v := range verdicts {
 		switch v {
-		case belowStart, storedTwice:
+		case notCompared, storedTwice:
+		case unclaimed:
+			kept[names[i]] = c.all[names[i]]
+			delete(garbage, names[i])
 		case unreadable: // It has a stamp of this history, whose root has replaced or dropped it.
 		case otherRecords:
 			found = append(found, names[i])
@@ -187,7 +198,7 @@ func (c comparison) keepUnproven(
 		}
 	}
 	c.p.noteForeign(c.f, spansFrom(found, c.all))
-	return nil
+	return kept, nil
 }
 
 // applySelection takes a selection's names out of garbage. If the selection is old enough, it

@@ -24,7 +24,7 @@ type Edit struct {
 func newEdit(f Folder, s State, m *manifest, epoch batch.LeaderEpoch, sizes Sizes) *Edit {
 	e := &Edit{Folder: f, state: s, sizes: sizes}
 	if m != nil {
-		e.next.Foreign = m.Foreign
+		e.next.Foreign, e.next.Writers = m.Foreign, m.Writers
 	}
 	e.Stamp = e.next.Foreign.next(parseName(s.Root).Stamp, epoch)
 	if s.HasRecords() {

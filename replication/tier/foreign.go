@@ -8,7 +8,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"go.uber.org/zap"
 
@@ -78,11 +77,12 @@ func spansFrom(names []string, all listing) (found spans) {
 type verdict int
 
 const (
-	belowStart   verdict = iota // The committed start has passed all of them.
+	notCompared  verdict = iota // The committed start has passed all of them, or compaction has.
 	storedTwice                 // The root's objects have the same batches.
 	stillLocal                  // The local log has the same batches, and will upload them.
 	otherRecords                // The log has other batches at these offsets, or none.
 	unreadable                  // The object is damaged.
+	unclaimed                   // They were not compared, and the root does not list their writer.
 	undecided                   // The root's objects for these offsets are damaged.
 )
 
@@ -95,19 +95,28 @@ type comparison struct {
 	m      *manifest // has the offsets below f.State.End
 }
 
-func (c comparison) judge(ctx context.Context, name string) (verdict, error) {
-	s := c.f.State
+// judge also returns the run that has written the object.
+func (c comparison) judge(ctx context.Context, name string) (_ verdict, run int64, _ error) {
 	index, err := c.folder.findFooter(ctx, name, c.all[name])
+	if err != nil {
+		return unreadable, 0, ignoreDamage(err)
+	}
+	v, err := c.compare(ctx, name, index)
+	return v, index.Run, err
+}
+
+func (c comparison) compare(ctx context.Context, name string, index *footer) (verdict, error) {
+	s := c.f.State
+	from := max(s.Start, s.GapsBelow, c.f.GapsBelow) // Replicas compact at different times.
 	switch {
-	case err != nil:
-		return unreadable, ignoreDamage(err)
 	case index.end() <= s.Start:
-		return belowStart, nil
+		return notCompared, nil
 	case index.end() > c.f.Committed:
 		return otherRecords, nil
+	case index.end() <= from:
+		return notCompared, nil
 	}
 	var own []batch.Batch
-	from := max(s.Start, s.GapsBelow, c.f.GapsBelow) // Replicas compact at different times.
 	for _, one := range index.Blocks {
 		if one.End <= from {
 			continue
@@ -148,25 +157,29 @@ func (c comparison) foreignAfter(ctx context.Context, root Stamp) (spans, error)
 	later := c.all.after(root, c.m.Foreign)
 	isFinished := map[Stamp]bool{}
 	for _, name := range later {
-		if strings.HasSuffix(name, kindManifest+copySuffix) {
-			isFinished[parseName(name).Stamp] = true
+		if n := parseName(name); n.kind == kindManifest && !n.isPartial {
+			isFinished[n.Stamp] = true
 		}
 	}
+	var failed []writer
+	c.p.uploader.failedRounds = nil
 	for _, name := range slices.Backward(later) {
 		n := parseName(name)
 		if !n.isData() {
 			continue
 		}
-		v, err := c.judge(ctx, name)
+		v, run, err := c.judge(ctx, name)
 		if err != nil {
 			return nil, err
 		}
 		isCopy := v == storedTwice || v == stillLocal
 		isNextRound := n.Epoch < c.f.Epoch && n.Stamp == c.m.Foreign.next(root, n.Epoch)
-		if isOwn := isCopy || v == belowStart && isNextRound && !isFinished[n.Stamp]; !isOwn {
+		if isOwn := isCopy || v == notCompared && isNextRound && !isFinished[n.Stamp]; !isOwn {
 			return spansFrom(later, c.all), nil
 		}
+		failed = append(failed, writer{run, n.Serial})
 	}
+	c.p.uploader.failedRounds = failed
 	return nil, nil
 }
 

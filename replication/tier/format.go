@@ -128,7 +128,8 @@ type manifest struct {
 	Pages     []Entry      `json:"pages,omitempty"`
 	Objects   []Entry      `json:"objects,omitempty"`
 	// Foreign has the stamps that other histories have used. Every later manifest repeats them.
-	Foreign spans `json:"foreign,omitempty"`
+	Foreign spans   `json:"foreign,omitempty"`
+	Writers writers `json:"writers,omitempty"`
 }
 
 func (m *manifest) total() Entry { return total(slices.Concat(m.Pages, m.Objects)) }

@@ -34,6 +34,8 @@ type footer struct {
 	Blocks []block `json:"blocks"`
 	// Aborted has every aborted transaction that overlaps the object, wherever its marker is.
 	Aborted []Aborted `json:"aborted,omitempty"`
+	// Run is writer.Run, or 0 if a restore has written the object.
+	Run int64 `json:"run,string,omitempty"`
 }
 
 type block struct {
@@ -51,6 +53,7 @@ type Object struct {
 	batches []byte
 	blocks  []block
 	epochs  []epochStart
+	run     int64
 }
 
 // NewObject describes whole batches with verified CRCs, which cover the offsets from base. It keeps
@@ -93,7 +96,7 @@ func (o *Object) add(b batch.Batch, blockBytes int64) {
 func (o *Object) Put(
 	ctx context.Context, f Folder, s Stamp, aborted []Aborted, now clock.UnixMs,
 ) error {
-	index, err := json.Marshal(footer{o.blocks, aborted})
+	index, err := json.Marshal(footer{o.blocks, aborted, o.run})
 	if err != nil {
 		return err
 	}

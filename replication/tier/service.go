@@ -62,6 +62,7 @@ type Options struct {
 // Service is the remote storage of one node. It owns the store, the caches and the goroutines.
 type Service struct {
 	o       Options
+	began   int64           // writer.Run
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 	done    sync.WaitGroup
@@ -93,6 +94,7 @@ func New(o Options) *Service {
 		o: o, needed: make(chan struct{}, 1), opening: semaphore.NewWeighted(1),
 		rounds: semaphore.NewWeighted(roundsMax), collections: semaphore.NewWeighted(collectionsMax),
 		buffers: newBuffers(o.Config), marking: semaphore.NewWeighted(1),
+		began: o.Clock.Now().UnixNano(),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.indexes, s.blocks = newCache(s, o.CacheBytes/4), newCache(s, o.CacheBytes-o.CacheBytes/4)

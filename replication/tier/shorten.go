@@ -47,6 +47,7 @@ func (p *Partition) shorten(ctx context.Context, e *Edit, old Entry) error {
 		o, err = NewObject(buffer, e.state.Start, p.s.o.Sizes)
 	}
 	if err == nil {
+		o.run = p.s.began
 		err = o.Put(ctx, e.Folder, e.Stamp, index.Aborted, clock.ToMs(p.s.o.Clock.Now()))
 	}
 	if err == nil {

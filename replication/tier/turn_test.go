@@ -70,8 +70,8 @@ func withBacklog(t *testing.T, partitions, blocks, batchRecords int, test func(b
 
 // habit is how a reader fetches.
 type habit struct {
-	// A consumer takes up to bytes from every partition. A worker takes jobs from one partition, even if
-	// they are only part of a batch.
+	// A consumer takes up to bytes from every partition. A worker takes jobs from one partition, even
+	// if they are only part of a batch.
 	bytes int
 	jobs  batch.Offset
 	// pause follows each fetch that has returned records.
@@ -128,7 +128,8 @@ func (b *backlog) drain(who Reader, partitions []*Partition, h habit) {
 	}
 }
 
-// ratio divides the partitions among readers, and returns how often they have downloaded the backlog.
+// ratio divides the partitions among readers, and returns how often they have downloaded the
+// backlog.
 func (b *backlog) ratio(readers int, h habit) float64 {
 	var all sync.WaitGroup
 	n := len(b.partitions)

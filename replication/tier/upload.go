@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,7 @@ type uploader struct {
 	shortAt        batch.Offset
 	pause, retryAt time.Duration // the backoff; pause is 0 after a success
 	surveyed       tenure
+	failedRounds   []writer // of earlier leaders, as the survey has found them
 	// hasLeftovers is set if a failed round may have left objects, which only a later root frees.
 	hasLeftovers bool
 }
@@ -189,6 +191,8 @@ func (p *Partition) edit(
 	s := f.State
 	s.GapsBelow = max(s.GapsBelow, f.GapsBelow)
 	e := newEdit(folder, s, o.withForeign(p.foreign(f, o.manifest)), f.Epoch, p.s.o.Sizes)
+	own := append(slices.Clip(p.uploader.failedRounds), writer{p.s.began, e.Stamp.Serial})
+	e.next.Writers = e.next.Writers.with(e.Stamp.Serial, own...)
 	needsRoot, hadLeftovers := p.needsRoot(f, o), p.uploader.hasLeftovers
 	p.uploader.hasLeftovers = true
 	err := p.putObjects(ctx, f, e, plan)
@@ -253,7 +257,8 @@ func (p *Partition) loadOutline(
 		return nil, err
 	}
 	if !s.HasRecords() {
-		m = &manifest{Foreign: cmp.Or(m, &manifest{}).Foreign}
+		m = cmp.Or(m, &manifest{})
+		m = &manifest{Foreign: m.Foreign, Writers: m.Writers}
 	}
 	o, old := &outline{manifest: m, state: s, isLost: isLost}, p.outlineOf(s)
 	if len(m.Pages) > 0 && len(old.Pages) > 0 && old.Pages[0] == m.Pages[0] {
@@ -334,6 +339,7 @@ func (p *Partition) readObject(buffer []byte, from, to batch.Offset, size int) (
 func (p *Partition) putObject(ctx context.Context, f *Facts, e *Edit, o *Object) error {
 	aborted, err := p.log.Aborted(f, o.Base, o.End)
 	if err == nil {
+		o.run = p.s.began
 		err = o.Put(ctx, e.Folder, e.Stamp, aborted, clock.ToMs(p.s.o.Clock.Now()))
 	}
 	if err == nil {
