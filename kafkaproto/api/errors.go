@@ -127,6 +127,7 @@ var mappings = []mapping{
 	{journal.ErrFull, kerr.KafkaStorageError},
 	{journal.ErrTooLarge, kerr.KafkaStorageError},
 	{journal.ErrCorrupt, kerr.KafkaStorageError},
+	{journal.ErrMissing, kerr.KafkaStorageError},
 	{journal.ErrNotRecovered, kerr.KafkaStorageError},
 
 	// replication: validation of produce and fetch requests.
@@ -174,6 +175,7 @@ var mappings = []mapping{
 	{metadata.ErrSecurityLimit, kerr.PolicyViolation},
 	{acl.ErrInvalid, kerr.InvalidRequest},
 	{metadata.ErrCorruptCommand, kerr.KafkaStorageError},
+	{metadata.ErrOutdated, kerr.KafkaStorageError},
 	{metadata.ErrCorruptSnapshot, kerr.KafkaStorageError},
 	{metadata.ErrClosed, kerr.NotController},
 	{metadata.ErrVersionConflict, kerr.RequestTimedOut},
@@ -254,6 +256,7 @@ var mappings = []mapping{
 	{log.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
 	{log.ErrTooLarge, kerr.RecordListTooLarge},
 	{log.ErrNoSpace, kerr.KafkaStorageError},
+	{log.ErrOnlyStateOutdated, kerr.KafkaStorageError},
 	{log.ErrNotReplayed, kerr.KafkaStorageError},
 	{log.ErrNoPatch, kerr.KafkaStorageError},
 	{log.ErrFailed, kerr.KafkaStorageError},
@@ -264,6 +267,7 @@ var mappings = []mapping{
 	{log.ErrBadFilter, kerr.UnknownServerError},
 	{log.ErrFormatNewer, kerr.UnknownServerError},
 	{log.ErrFormatUnknown, kerr.UnknownServerError},
+	{replication.ErrIncomplete, kerr.KafkaStorageError},
 	{replication.ErrOtherNode, kerr.UnknownServerError},
 
 	// The wait was cancelled because the connection closed, so no client receives this code.

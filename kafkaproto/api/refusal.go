@@ -200,8 +200,8 @@ var fileErrors = []error{
 	log.ErrNotReplayed, log.ErrFormatNewer, log.ErrFormatUnknown, log.ErrTruncated, log.ErrNoPatch,
 	log.ErrFrozenLost,
 	journal.ErrClosed, journal.ErrFailed, journal.ErrNoSpace, journal.ErrFull, journal.ErrTooLarge,
-	journal.ErrCorrupt, journal.ErrNotRecovered,
-	metadata.ErrCorruptCommand, metadata.ErrCorruptSnapshot,
+	journal.ErrCorrupt, journal.ErrNotRecovered, journal.ErrMissing, log.ErrOnlyStateOutdated,
+	metadata.ErrCorruptCommand, metadata.ErrCorruptSnapshot, metadata.ErrOutdated,
 	partition.ErrOffline, partition.ErrStorage, datadir.ErrInconsistent,
 }
 
