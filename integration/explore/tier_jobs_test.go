@@ -66,7 +66,14 @@ func newTiering(seed uint64) *tiering {
 }
 
 // serve is the hook of the store. Only an outage affects the requests that belong to no job.
-func (d *tiering) serve(_ context.Context, op, _ string, do func() error) error {
+func (d *tiering) serve(_ context.Context, op, key string, request func() error) error {
+	do := func() error {
+		err := request()
+		if op == "put" && err == nil {
+			d.noteLateUpload(key)
+		}
+		return err
+	}
 	var j *tierJob
 	if i := slices.IndexFunc(d.jobs, func(j *tierJob) bool { return j.task == d.running }); i >= 0 {
 		j = d.jobs[i]

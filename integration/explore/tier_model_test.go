@@ -29,6 +29,8 @@ type tieredLog struct {
 	// hasDoubtfulRound is set once the start has passed an object of a round that was finished but not committed.
 	// A later leader cannot tell that round from another history's.
 	hasDoubtfulRound bool
+	// late has the data objects that arrived under a later leader. They are doubtful too once the start has passed them.
+	late []string
 }
 
 func (l *tieredLog) end() batch.Offset {
@@ -66,6 +68,11 @@ func (d *tiering) watchTiers() {
 
 func (d *tiering) watchLeader(m *machine, p *partition.Partition, l *tieredLog) {
 	status, _ := p.RemoteStatus()
+	for _, key := range l.late {
+		if data := d.store.Peek(key); data != nil && batch.Batch(data).LastOffset() < status.Start {
+			l.hasDoubtfulRound = true
+		}
+	}
 	if strings.Contains(status.CollectProblem, "another history") && d.totals[recoveries] == 0 && !l.hasDoubtfulRound {
 		d.fail("broker %d reports for %s: %s", m.id, p.Name(), status.CollectProblem)
 	}
@@ -104,12 +111,21 @@ func (d *tiering) noteDoubtfulRound(p *partition.Partition, index int32) {
 	}
 }
 
+func (d *tiering) noteLateUpload(key string) {
+	for i, l := range d.models {
+		name, isOfLog := strings.CutPrefix(key, tier.Prefix(l.state.Area, int32(i)))
+		if isOfLog && tier.IsDataName(name) && stampOf(name).Epoch < l.epoch {
+			d.models[i].late = append(l.late, key)
+		}
+	}
+}
+
 func stampOf(name string) (s tier.Stamp) {
 	_, _ = fmt.Sscanf(name, "%d-%d-", &s.Epoch, &s.Serial) // A state without a root has the zero stamp.
 	return s
 }
 
-// discardForeign deletes the objects that the root calls foreign, as an operator would.
+// discardForeign deletes the objects that the root calls foreign, and the late ones, as an operator would.
 func (d *tiering) discardForeign(index int32) {
 	var root struct {
 		Foreign []map[string]int64 `json:"foreign"`
@@ -119,6 +135,9 @@ func (d *tiering) discardForeign(index int32) {
 		d.fail("read %s: %w", s.Root, err)
 	}
 	for _, key := range d.garbage(index) {
+		if slices.Contains(d.models[index].late, key) {
+			d.store.Poke(key, nil)
+		}
 		n := stampOf(path.Base(key))
 		for _, span := range root.Foreign {
 			if span["epoch"] == int64(n.Epoch) && span["first"] <= n.Serial && n.Serial <= span["last"] {

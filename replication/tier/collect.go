@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup/store"
 )
@@ -36,6 +37,10 @@ type collector struct {
 	lastAt    time.Duration
 	cleanRoot string // the root under which the last collection has left no garbage
 	samples   uint64
+	// One collection is due at settleAt, soon after the first root of an epoch. It compares the last
+	// uploads of the previous leader, before the start can pass them.
+	rootEpoch batch.LeaderEpoch
+	settleAt  time.Duration
 	// loggedForeign is the number of foreign objects that the log has last named.
 	loggedForeign int
 }
@@ -71,7 +76,11 @@ func (p *Partition) isCollectionDue(now time.Duration) bool {
 	} else if c.cleanRoot == o.state.Root {
 		interval = collectIntervalMax
 	}
-	return !c.hasRun || now-c.lastAt >= interval
+	if epoch := parseName(o.state.Root).Epoch; epoch != c.rootEpoch {
+		c.rootEpoch, c.settleAt = epoch, now+min(p.s.collectInterval(), collectRetry)
+	}
+	hasSettled := c.lastAt < c.settleAt && c.settleAt <= now
+	return !c.hasRun || hasSettled || now-c.lastAt >= interval
 }
 
 // Collect scrubs the partition's objects, and deletes the garbage that is old enough. Only the
