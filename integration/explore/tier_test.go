@@ -73,7 +73,7 @@ func TestTieredFleets(t *testing.T) {
 // TestFewTieredFleets runs the same few histories every time.
 func TestFewTieredFleets(t *testing.T) {
 	seeds.Long(t)
-	tieredFleets.explore(t, firstSeeds(4), *tierSteps)
+	tieredFleets.explore(t, append(firstSeeds(4), 6072374781365717331), *tierSteps) // a late upload
 }
 
 var tierOps = []op[*tiering]{

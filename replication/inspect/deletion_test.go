@@ -13,6 +13,7 @@ func TestVerifyReportsEveryFinding(t *testing.T) {
 	for _, n := range []int{1, findingsHeldMax - 1, findingsHeldMax, 3*findingsHeldMax + 5} {
 		reported, most := 0, 0
 		v := &dirVerification{o: VerifyOptions{FS: vfs.NewCrash(1), DataDir: "/data"}}
+		v.out.isCorrupt = map[string]bool{}
 		v.o.OnFinding = func(log.Finding) { reported++ }
 		job := verifyJob{name: "metadata", dir: "/data/metadata"}
 		job.read = func(
