@@ -163,7 +163,7 @@ func (r *recovery) checkBatches(at *position, end Offset) error {
 			err = checkBatch(s, b, at.offset)
 		}
 		if err != nil {
-			return scanError(s, at.pos, err)
+			return scanError(s, at.pos, fmt.Errorf("offsets from %d on: %w", at.offset, err))
 		}
 		at.offset, at.pos = b.LastOffset()+1, sc.pos
 	}
