@@ -89,9 +89,9 @@ func (m *Manager) skipLostCommands(raise metadata.Command) []metadata.Command {
 }
 
 // offlineRow names the inventory's row which says that the partition of a log has failed to open.
-func offlineRow(logName string) string {
-	return strings.TrimSuffix(logName, "/"+datadir.Staging) + "/offline*"
-}
+func offlineRow(logName string) string { return partitionOf(logName) + "/offline*" }
+
+func partitionOf(logName string) string { return strings.TrimSuffix(logName, "/"+datadir.Staging) }
 
 // noteOpened records whether the partition in dir has failed to open because of its files.
 func (m *Manager) noteOpened(dir string, err error) {
@@ -117,11 +117,18 @@ func (m *Manager) checkBeforeReplay(j *journal.Journal, isDead func(string) bool
 		return !datadir.IsLogName(name) || isDead(name) || m.inventory.Has(offlineRow(name)) ||
 			!m.isOnlyReplica(name)
 	})
-	faults := make([]error, len(names))
+	faults, isReplayed := make([]error, len(names)), map[string]bool{}
+	for _, name := range journaled {
+		isReplayed[partitionOf(name)] = true
+	}
 	m.inParallel(len(names), openParallelMax, func(i int) {
-		_, hasEntries := slices.BinarySearch(journaled, names[i])
-		o := log.Options{FS: m.o.FS, Name: names[i], Inventory: m.inventory}
-		faults[i] = log.CheckFiles(m.o.FS.PathJoin(m.o.DataDir, names[i]), o, hasEntries)
+		name := names[i]
+		if !isReplayed[partitionOf(name)] && m.has(name, log.RecoveryPointName) {
+			return // The copy has reached this log, which is checked when it opens.
+		}
+		_, hasEntries := slices.BinarySearch(journaled, name)
+		o := log.Options{FS: m.o.FS, Name: name, Inventory: m.inventory}
+		faults[i] = log.CheckFiles(m.o.FS.PathJoin(m.o.DataDir, name), o, hasEntries)
 	})
 	for _, fault := range faults {
 		if first, ok := errors.AsType[*log.CorruptError](fault); ok {
