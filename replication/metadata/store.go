@@ -223,9 +223,13 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	s.image.Store(image)
 	s.mu.applied = s.mu.log.End()
 	s.mu.levels.add(accepted...)
-	isLong := s.mu.applied-s.mu.snapshotEnd >= batch.Offset(s.o.SnapshotEvery)
+	isLong := s.mu.applied-s.mu.log.Start() >= batch.Offset(s.o.SnapshotEvery)
 	if isLong || s.mu.levels.needsSnapshot(image) {
-		if err := s.snapshotLocked(); err != nil {
+		write := s.replaceCommandsLocked
+		if !isLong && s.mu.levels.commands > s.mu.levels.snapshot {
+			write = s.writeSnapshotLocked // It only keeps older versions out. The commands can stay.
+		}
+		if err := s.snapshotLocked(write); err != nil {
 			s.o.Logger.Warn("cannot write the metadata snapshot; the metadata log keeps growing",
 				zap.Error(err))
 		}
@@ -273,12 +277,12 @@ func (s *Store) batchOf(c Command) (batch.Batch, error) {
 	return builder.Build(nil)
 }
 
-func (s *Store) snapshotLocked() error {
+func (s *Store) snapshotLocked(write func(snapshot []byte, end batch.Offset) error) error {
 	data, err := encodeImage(s.Image(), s.mu.applied)
 	if err != nil {
 		return err
 	}
-	err = s.replaceCommandsLocked(data, s.mu.applied)
+	err = write(data, s.mu.applied)
 	if s.mu.snapshotEnd == s.mu.applied {
 		s.mu.levels = storedLevels{snapshot: s.Image().neededLevel()}
 	}
