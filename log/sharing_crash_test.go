@@ -292,15 +292,19 @@ func TestUnsharingLeavesLostBytes(t *testing.T) {
 
 // The extents of a lost file must not lead into a new one.
 func TestTheNameOfALostSharedFileIsNotUsedAgain(t *testing.T) {
-	n := newSharedNode(t)
-	n.write(1, 300, 0)
-	n.close()
-	lost := n.files()[0]
-	n.must(n.disk.Remove(lost))
-	n.leftClosed = 0
-	n.open()
-	if n.write(1, 300, 1); len(n.files()) != 1 || n.files()[0] == lost {
-		t.Errorf("%v follows the lost %s", n.files(), lost)
+	for _, hasInventory := range []bool{true, false} {
+		n := newSharedNode(t)
+		n.write(1, 300, 0)
+		n.close()
+		lost := n.files()[0]
+		if n.must(n.disk.Remove(lost)); !hasInventory {
+			n.must(n.disk.Remove("/data/inventory"))
+		}
+		n.leftClosed = 0
+		n.open()
+		if n.write(1, 300, 1); len(n.files()) != 1 || n.files()[0] == lost {
+			t.Errorf("%v follows the lost %s", n.files(), lost)
+		}
 	}
 }
 

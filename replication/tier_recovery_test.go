@@ -128,6 +128,9 @@ func TestTierDeletesOnlyItsOwnHistory(t *testing.T) {
 		n.wantCleanupProblem("only copy")
 		for _, key := range keys {
 			if !slices.Contains(common, key) {
+				if n.bucket.Peek(key) == nil {
+					t.Errorf("the other history has lost %s", key)
+				}
 				n.bucket.Poke(key, nil)
 			}
 		}

@@ -302,6 +302,11 @@ func TestABrokerDiesAfterItsReportAndMissesLaterChanges(t *testing.T) {
 
 // stopBeforeSuccessorsOpen regroups while m cannot create Raft logs, and then kills it.
 func (o *regrouper) stopBeforeSuccessorsOpen(m *machine) {
+	o.regroupWithout(m)
+	o.end(m)
+}
+
+func (o *regrouper) regroupWithout(m *machine) {
 	next := m.m.Image().NextReplicaGroup()
 	isNew := func(path string) bool { return strings.Contains(path, fmt.Sprint("/groups/", next)) }
 	m.disk.Add(vfs.Fault{Op: vfs.OpMkdir, If: isNew, Err: vfs.ErrNoSpace})
@@ -310,7 +315,6 @@ func (o *regrouper) stopBeforeSuccessorsOpen(m *machine) {
 		o.fail("the successor has opened")
 	}
 	o.postToAll(o.main, 1)
-	o.end(m)
 }
 
 func TestASuccessorStartsFromTheRaftLogsOnItsDisk(t *testing.T) {
@@ -323,14 +327,21 @@ func TestASuccessorStartsFromTheRaftLogsOnItsDisk(t *testing.T) {
 }
 
 func TestASuccessorWithShorterLogsIsRebuilt(t *testing.T) {
-	inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
-		o.stopBeforeSuccessorsOpen(m[2])
-		m[2].check(m[2].fs.RemoveAll(dataDir + "/topics/" + datadir.PartitionDir(o.main, 2)))
-		o.converge()
-		if own, _ := o.groupOf(2).MemberOn(3); slices.Contains(o.groupOf(2).Origin.Successors(), own) {
-			o.fail("the member was not rebuilt")
-		}
-	})
+	for _, hasInventory := range []bool{true, false} { // Without it, only the Raft log shows the loss.
+		inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
+			if o.regroupWithout(m[2]); hasInventory {
+				o.end(m[2])
+			} else {
+				o.stop(m[2])
+				m[2].check(m[2].fs.Remove(dataDir + "/inventory"))
+			}
+			m[2].check(m[2].fs.RemoveAll(dataDir + "/topics/" + datadir.PartitionDir(o.main, 2)))
+			o.converge()
+			if own, _ := o.groupOf(2).MemberOn(3); slices.Contains(o.groupOf(2).Origin.Successors(), own) {
+				o.fail("the member was not rebuilt")
+			}
+		})
+	}
 }
 
 func TestASuccessorWithoutTheFormerRaftLogIsRebuilt(t *testing.T) {

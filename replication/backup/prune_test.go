@@ -95,6 +95,21 @@ func TestPruneWithADamagedManifest(t *testing.T) {
 	equal(t, "backups and chunks", [2]int{len(w.ids()), len(w.store.keys(chunkPrefix))}, [2]int{1, 2})
 }
 
+func TestPruneKeepsWhatADamagedManifestShares(t *testing.T) {
+	w := newWorld(t)
+	w.history(1)
+	w.clock.Advance(48 * time.Hour)
+	id := w.create().ID
+	w.history(1)
+	intact := w.store.objects[manifestKey(id)].data
+	w.store.set(pinKey(id), nil)
+	w.store.set(manifestKey(id), intact[:len(intact)-1])
+	_, err := w.prune(1)
+	w.must(err)
+	w.store.set(manifestKey(id), intact)
+	w.checkBackup(id)
+}
+
 func TestPruneKeepsTheChunksOfAMissingManifest(t *testing.T) {
 	for _, hidden := range [][]int{{0}, {1}, {2}, {3}, {1, 2, 3}} {
 		w := newWorld(t)
