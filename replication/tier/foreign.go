@@ -199,7 +199,7 @@ func (p *Partition) survey(ctx context.Context, f *Facts, folder Folder, o *outl
 		return err
 	}
 	p.noteForeign(f, found)
-	p.uploader.surveyed = f.tenure()
+	p.uploader.surveyed = f.areaEpoch()
 	p.uploader.hasLeftovers = len(all.after(root, o.Foreign)) > 0
 	return nil
 }
@@ -211,8 +211,8 @@ func (p *Partition) noteForeign(f *Facts, found spans) {
 	if f.Epoch < p.mu.epoch {
 		return
 	}
-	if p.mu.foundIn != f.tenure() {
-		p.mu.foundIn, p.mu.found = f.tenure(), nil
+	if p.mu.foundIn != f.areaEpoch() {
+		p.mu.foundIn, p.mu.found = f.areaEpoch(), nil
 	}
 	p.mu.found = p.mu.found.with(found)
 }
@@ -222,7 +222,7 @@ func (p *Partition) noteForeign(f *Facts, found spans) {
 func (p *Partition) foreign(f *Facts, m *manifest) spans {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.foundIn != f.tenure() {
+	if p.mu.foundIn != f.areaEpoch() {
 		return m.Foreign
 	}
 	return m.Foreign.with(p.mu.found)

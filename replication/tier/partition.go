@@ -57,7 +57,7 @@ type Partition struct {
 		uploadErr, collectErr error
 		damage                []damage // at most damageMax
 		found                 spans    // see noteForeign
-		foundIn               tenure
+		foundIn               areaEpoch
 	}
 }
 

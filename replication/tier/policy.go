@@ -53,13 +53,13 @@ type Facts struct {
 	WaitingBytes int64
 }
 
-// tenure is one leadership in one area.
-type tenure struct {
+// areaEpoch is one leadership in one area.
+type areaEpoch struct {
 	area  string
 	epoch batch.LeaderEpoch
 }
 
-func (f *Facts) tenure() tenure { return tenure{f.Config.Area, f.Epoch} }
+func (f *Facts) areaEpoch() areaEpoch { return areaEpoch{f.Config.Area, f.Epoch} }
 
 // hasHole reports whether visible records are in neither tier, as far as the State knows.
 func (f *Facts) hasHole() bool { return f.State.Next() < f.LocalStart }

@@ -33,7 +33,7 @@ type uploader struct {
 	// shortAt is a bound below which the waiting records have not filled an object.
 	shortAt        batch.Offset
 	pause, retryAt time.Duration // the backoff; pause is 0 after a success
-	surveyed       tenure
+	surveyed       areaEpoch
 	failedRounds   []writer // of earlier leaders, as the survey has found them
 	// hasLeftovers is set if a failed round may have left objects, which only a later root frees.
 	hasLeftovers bool
@@ -128,7 +128,7 @@ func (p *Partition) round(ctx context.Context, f *Facts, plan upload) (bool, err
 		return false, nil
 	}
 	o, repairs := p.outlineOf(s), p.repairable(f)
-	isEmptied, isSurveyed := !s.HasRecords() && s.Bytes > 0, p.uploader.surveyed == f.tenure()
+	isEmptied, isSurveyed := !s.HasRecords() && s.Bytes > 0, p.uploader.surveyed == f.areaEpoch()
 	hasWork := plan != upload{} || len(repairs) > 0 || isEmptied
 	isKnown := o.state.Root == s.Root && o.state.Area != ""
 	if s.Area == "" {
