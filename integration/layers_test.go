@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// This file defines the architecture that TestTidy enforces. docs/development.md has the diagram.
+// This file defines the architecture that TestTidy enforces. CONTRIBUTING.md has the diagram.
 
 // layers gives the layer of each directory. An unlisted directory is in the layer of its parent. A
 // package may import from a lower layer, or from its own layer within the same top-level directory.

@@ -5,5 +5,5 @@
 // the Content-Security-Policy, or requests anything other than /v1 and the console's files.
 //
 // The directory demo fills servers with the data of an online shop, and takes screenshots of them.
-// docs/development.md has the commands.
+// CONTRIBUTING.md has the commands.
 package console
