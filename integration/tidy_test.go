@@ -36,7 +36,7 @@ const modulePath = "github.com/chronosdb/chronosdb"
 // directories that the Makefile and a locally started server create.
 var topLevel = []string{
 	"cmd", "kafkaproto", "log", "timer", "groups", "replication", "integration", "docs",
-	"packaging", "Dockerfile", "go.mod", "go.sum", "Makefile", "README.md", "LICENSE", "SECURITY.md",
+	"packaging", "Dockerfile", "go.mod", "go.sum", "Makefile", "README.md", "LICENSE", "SECURITY.md", "CONTRIBUTING.md",
 	"bin", "data", "dist",
 }
 
