@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/shared"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -31,16 +32,24 @@ type OfflineUnshare struct {
 	FS      vfs.FS
 	DataDir string
 	Logs    []string // Logs has the directory of each log that may have shared bytes.
+	// Inventory says whether the owner could notice a missing map. It may be nil.
+	Inventory *inventory.Inventory
 	// OnProgress is called before the first round and after each, with sizes of shared files.
 	OnProgress func(done, total int64)
 }
 
-// Check reads every segment that has shared bytes, and returns the faults of each log in Logs that
-// Run would make permanent. It follows the replay of the commit journal.
+// Check reads every segment that may have shared bytes, and returns the faults of each log in Logs
+// that Run would make permanent. It follows the replay of the commit journal.
 func (u OfflineUnshare) Check(ctx context.Context) ([]error, error) {
+	files, _, err := listShared(u.FS, u.FS.PathJoin(u.DataDir, shared.DirName))
+	if err != nil {
+		return nil, err
+	}
+	hasAllMaps := len(files) == 0 ||
+		shared.LastUnlisted(u.Inventory, files[len(files)-1].ID) < files[0].ID
 	faults := make([]error, len(u.Logs))
-	err := u.eachLog(ctx, func(i int) error {
-		faults[i] = u.checkLog(ctx, u.Logs[i])
+	err = u.eachLog(ctx, func(i int) error {
+		faults[i] = u.checkLog(ctx, u.Logs[i], hasAllMaps)
 		return ctx.Err()
 	})
 	return faults, err
@@ -60,19 +69,19 @@ func (u OfflineUnshare) eachLog(ctx context.Context, fn func(i int) error) error
 	return group.Wait()
 }
 
-func (u OfflineUnshare) checkLog(ctx context.Context, dir string) (faults error) {
+func (u OfflineUnshare) checkLog(ctx context.Context, dir string, hasAllMaps bool) (faults error) {
 	names, err := u.FS.List(dir)
 	if err != nil {
 		return err
 	}
 	hasSaved := unreplayedFiles(u.FS, dir, names) != shared.Span{}
-	if !hasSaved && !slices.ContainsFunc(names, isMapName) {
+	if hasAllMaps && !hasSaved && !slices.ContainsFunc(names, isMapName) {
 		return nil
 	}
 	if err := u.settle(dir, hasSaved); err != nil {
 		return err
 	}
-	v := &verification{dir: dir, isSharedOnly: true, o: VerifyOptions{
+	v := &verification{dir: dir, isSharedOnly: hasAllMaps, o: VerifyOptions{
 		FS: u.FS, IndexIntervalBytes: IndexIntervalBytesDefault,
 		OnBatch: func(BatchAt) error { return ctx.Err() },
 		OnFinding: func(f Finding) {

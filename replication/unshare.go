@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 
+	"go.uber.org/zap"
+
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/inventory"
@@ -118,7 +120,11 @@ func emptyJournal(o UnshareOptions) (err error) {
 func checkShared(
 	ctx context.Context, o UnshareOptions, names map[string]string,
 ) (log.OfflineUnshare, error) {
-	u := log.OfflineUnshare{FS: o.FS, DataDir: o.DataDir, OnProgress: o.OnProgress}
+	v, err := inventory.Read(o.FS, o.DataDir, zap.NewNop())
+	u := log.OfflineUnshare{FS: o.FS, DataDir: o.DataDir, Inventory: v, OnProgress: o.OnProgress}
+	if err != nil {
+		return u, err
+	}
 	for subdir := range names {
 		u.Logs = append(u.Logs, o.FS.PathJoin(o.DataDir, datadir.Topics, subdir))
 	}

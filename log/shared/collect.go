@@ -34,6 +34,7 @@ func (s *Store) Collect(now time.Duration) ([]Usage, error) {
 		s.counted.isWaiting = !s.counted.isWaiting
 		s.markStale(s.earlier)
 	}
+	s.markStale(s.counted.unlisted.expire(&s.o, now))
 	stale := s.takeStale()
 	if err == nil && stale != (Span{}) {
 		err = s.count(stale, now)
@@ -174,18 +175,19 @@ func (s *Store) count(stale Span, now time.Duration) error {
 		return stale.has(u.ID)
 	})
 	for _, id := range slices.DeleteFunc(ids, func(id FileID) bool { return !stale.has(id) }) {
-		isPinned := slices.ContainsFunc(pinned, func(s Span) bool { return s.has(id) })
+		info, err := s.o.FS.Stat(s.pathOf(id))
+		if err != nil {
+			return fmt.Errorf("measure a shared file: %w", err)
+		}
+		u := known[id].recounted(id, info.Size(), live[id], now)
+		isPinned := s.counted.unlisted.keeps(u) ||
+			slices.ContainsFunc(pinned, func(s Span) bool { return s.has(id) })
 		if live[id] == 0 && !isPinned {
 			if err := s.o.FS.Remove(s.pathOf(id)); err != nil {
 				return fmt.Errorf("remove an unused shared file: %w", err)
 			}
 			continue
 		}
-		info, err := s.o.FS.Stat(s.pathOf(id))
-		if err != nil {
-			return fmt.Errorf("measure a shared file: %w", err)
-		}
-		u := known[id].recounted(id, info.Size(), live[id], now)
 		u.IsHeld = isPinned || held[id]
 		files = append(files, u)
 	}

@@ -89,6 +89,7 @@ type Store struct {
 		// unsure are the files that an unreadable map may refer to. They are counted again at recountAt.
 		unsure    Span
 		recountAt time.Duration
+		unlisted  unlisted
 	}
 }
 
@@ -105,6 +106,7 @@ func Open(o Options) (*Store, error) {
 	if len(ids) > 0 {
 		s.writing.next, s.mu.stale = ids[len(ids)-1]+1, allFiles
 		s.earlier = Span{ids[0], ids[len(ids)-1]}
+		s.counted.unlisted.open(o.Inventory, s.earlier.Last)
 	}
 	s.writing.next = max(s.writing.next, FileID(o.Inventory.Number(DirName)))
 	s.mu.nextID = s.writing.next

@@ -1,0 +1,64 @@
+package log
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/inventory"
+)
+
+// newUnlistedNode returns a stopped node with shared files and without an inventory, as version 0.4.0 leaves it.
+func newUnlistedNode(t *testing.T) *sharedNode {
+	n := newSharedNode(t)
+	n.write(20, 3000, 0, 1, 2)
+	n.close()
+	n.must(n.disk.Remove("/data/" + inventory.FileName))
+	return n
+}
+
+func TestUnlistedFilesAwaitAMissingMap(t *testing.T) {
+	n := newUnlistedNode(t)
+	n.must(n.disk.Rename(firstMapOf(1), "/data/away"))
+	n.leftClosed = 1
+	for range 2 { // The second start finds an inventory, which does not know the map either.
+		n.open()
+		n.collect(true)
+		n.must(n.c.o.Sharing.o.Inventory.Sync())
+		n.close()
+	}
+	n.must(n.disk.Rename("/data/away", firstMapOf(1)))
+	n.leftClosed = -1
+	n.open()
+	n.checkUnshares()
+}
+
+func TestUnlistedFilesGoAfterADay(t *testing.T) {
+	n := newUnlistedNode(t)
+	n.must(n.disk.RemoveAll(sharedLogDir(1)))
+	n.leftClosed = 1
+	n.open()
+	n.collect(true)
+	n.clock.Advance(23 * time.Hour)
+	if n.collect(true); len(n.files()) == 0 {
+		t.Fatal("the files are gone before their time")
+	}
+	n.clock.Advance(time.Hour)
+	n.checkUnshares()
+}
+
+func TestOfflineUnshareFindsAnUnlistedMissingMap(t *testing.T) {
+	n := newUnlistedNode(t)
+	n.must(n.disk.Remove(firstMapOf(1)))
+	v, err := inventory.Read(n.disk, "/data", zap.NewNop())
+	n.must(err)
+	u := OfflineUnshare{FS: n.disk, DataDir: "/data", Inventory: v, Logs: []string{sharedLogDir(0), sharedLogDir(1)}}
+	faults, err := u.Check(t.Context())
+	n.must(err)
+	if slices.IndexFunc(faults, func(err error) bool { return errors.Is(err, ErrCorrupt) }) != 1 {
+		t.Errorf("the faults are %v, want one for the second log", faults)
+	}
+}
