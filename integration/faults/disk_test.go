@@ -79,11 +79,11 @@ func batchesIn(data []byte) (batches [][]byte, end int) {
 // replicas have the complete batch.
 func tearTail(w *world) {
 	pattern := w.segments("*")
-	// Restart first, because until then most records are only in the journal.
 	node := w.Leader(workload.Events, 0)
-	w.Broker(node).Restart()
-	w.AwaitHealthy()
 	for range *rounds {
+		// Until a restart, a new or rebuilt replica has most records only in the journal.
+		w.Broker(node).Restart()
+		w.AwaitHealthy()
 		w.Broker(node).Kill()
 		var kept []int
 		for _, path := range w.files(node, pattern) {

@@ -38,7 +38,14 @@ func loseCoordinators(w *world) {
 		if _, now := joiner.GroupMetadata(); now <= generation {
 			return fmt.Errorf("V: the new member has the generation %d, after %d", now, generation)
 		}
-		return nil
+		// As in Kafka, a generation is stored only with its assignment. The joiner may have got its own
+		// from the dead coordinator, while the new one still has the previous generation.
+		resp, err := harness.RoundTrip[*kmsg.DescribeGroupsResponse](w.Broker(coordinator()).Addr(),
+			&kmsg.DescribeGroupsRequest{Groups: []string{workload.Readers}}, *timeout)
+		if err == nil && (resp.Groups[0].State != "Stable" || len(resp.Groups[0].Members) < 2) {
+			err = fmt.Errorf("V: the group is %q with %d members", resp.Groups[0].State, len(resp.Groups[0].Members))
+		}
+		return err
 	})
 	stale := &kmsg.OffsetCommitRequest{
 		Version: 8, Group: workload.Readers, MemberID: member, Generation: generation,
