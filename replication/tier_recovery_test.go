@@ -211,7 +211,7 @@ func TestTierTakeoverRefusesALoneForeignHistory(t *testing.T) {
 	for _, c := range []struct {
 		rounds   []int
 		hasState bool
-	}{{[]int{15}, false}, {[]int{10, 5}, false}, {[]int{15}, true}, {[]int{10}, true}} {
+	}{{[]int{15}, false}, {[]int{10, 5}, false}, {[]int{10}, false}, {[]int{15}, true}, {[]int{10}, true}} {
 		n := startTierNode(t)
 		n.archive(20)
 		toMonday := n.copyDirectory()
@@ -412,12 +412,12 @@ func TestTierDeletesPartOfAnObject(t *testing.T) {
 	}
 }
 
-// After a restart, a round with a manifest may be another history's, whose second copy is away.
+// After a restart, the round may be another history's, whose manifest is away.
 func TestTierDeletesWhatAFailedUploadHasLeft(t *testing.T) {
 	for _, c := range []struct {
 		failsAt, problem string
 		restarts         bool
-	}{{".manifest.copy", "", false}, {".manifest", "", true}, {".manifest.copy", "only copy", true}} {
+	}{{".manifest.copy", "", false}, {".manifest", "only copy", true}, {".manifest.copy", "only copy", true}} {
 		n := startTierNode(t)
 		n.write(40)
 		n.before("put", c.failsAt, func() error { return tiertest.ErrDown })

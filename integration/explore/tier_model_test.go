@@ -26,7 +26,7 @@ type tieredLog struct {
 	epoch    batch.LeaderEpoch
 	earliest batch.Offset
 	state    tier.State
-	// hasDoubtfulRound is set once the start has passed an object of a round that was finished but not committed.
+	// hasDoubtfulRound is set once the start has passed an object of a round that was not committed.
 	// A later leader cannot tell that round from another history's.
 	hasDoubtfulRound bool
 	// late has the data objects that arrived under a later leader. They are doubtful too once the start has passed them.
@@ -100,13 +100,11 @@ func (d *tiering) noteDoubtfulRound(p *partition.Partition, index int32) {
 	prefix, root := tier.Prefix(s.Area, index), stampOf(s.Root)
 	for _, key := range d.store.Keys(prefix) {
 		n := stampOf(path.Base(key))
-		if !strings.Contains(key, ".manifest") || n.Serial <= root.Serial || n.Epoch >= p.LeaderEpoch() {
+		if !tier.IsDataName(path.Base(key)) || n.Serial <= root.Serial || n.Epoch >= p.LeaderEpoch() {
 			continue
 		}
-		for _, key := range d.store.Keys(fmt.Sprintf("%s%d-%d-", prefix, n.Epoch, n.Serial)) {
-			if tier.IsDataName(path.Base(key)) && batch.Batch(d.store.Peek(key)).LastOffset() < s.Start {
-				d.models[index].hasDoubtfulRound = true
-			}
+		if batch.Batch(d.store.Peek(key)).LastOffset() < s.Start {
+			d.models[index].hasDoubtfulRound = true
 		}
 	}
 }

@@ -112,6 +112,7 @@ func (p *Partition) advanceStartLocked(to batch.Offset, quit <-chan struct{}) er
 	if err := p.beforeAdvancingStart(to, quit); err != nil {
 		return err
 	}
+	p.noteLastDeleted(to)
 	// Concurrent appends can make the deletion metrics too low.
 	bytes, segments := p.log.Size(), p.log.Segments()
 	if err := p.log.AdvanceStart(to); err != nil {

@@ -36,6 +36,10 @@ func (l tierLog) Facts() (*tier.Facts, error) {
 	if proposed, _ := p.proposedTier(); f.State.Area == "" {
 		f.State.Generation = proposed.Generation
 	}
+	row := p.node.Inventory.Get(p.lastDeletedRow())
+	if len(row) == 2 && row[0] == int64(f.LocalStart) {
+		f.LastDeleted = uint32(row[1])
+	}
 	f.Unwanted = p.localPoint(f.Config.LocalMs, f.Config.LocalBytes, durable)
 	f.Excess = p.localPoint(-1, f.Config.LocalBytes, durable)
 	if f.Config.HasLag() {

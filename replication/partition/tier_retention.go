@@ -4,6 +4,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
@@ -52,6 +53,21 @@ func (p *Partition) trimPoint() batch.Offset {
 		aged = p.localPoint(-1, 0, aged)
 	}
 	return max(point, aged)
+}
+
+func (p *Partition) lastDeletedRow() string { return p.logName(progress.PartitionLog) + "/last*" }
+
+// noteLastDeleted keeps the CRC of the batch before a new local start, by which a takeover knows
+// this log's objects. The log saves the inventory before it deletes segments.
+func (p *Partition) noteLastDeleted(start batch.Offset) {
+	s := p.tierState()
+	if s.Area == "" || start <= max(s.Start, s.GapsBelow, p.log.GapsBelow()) {
+		return // The store need not have that batch, or may have another replica's compaction of it.
+	}
+	last, err := p.log.Read(nil, log.ReadRequest{From: start - 1, Bound: start, MinOne: true})
+	if err == nil && len(last) > 0 { // A corrupt batch must not stop its own deletion.
+		p.node.Inventory.Set(p.lastDeletedRow(), int64(start), int64(batch.Batch(last).CRC()))
+	}
 }
 
 // expiredBelowLocked returns the offset below which a policy deletes in both tiers, up to bound.

@@ -71,6 +71,7 @@ func (p *Partition) adopt(ctx context.Context, f *Facts, folder Folder, cause er
 	}
 	e := newEdit(folder, s, m.withForeign(p.foreign(f, m.manifest).with(found)), f.Epoch, p.s.o.Sizes)
 	e.Stamp.Serial = max(e.Stamp.Serial, highestSerial(all)+1)
+	p.claim(e, lastOwn)
 	if err = e.truncate(ctx, s.End); err == nil {
 		s, err = e.Save(ctx, p.topic)
 	}

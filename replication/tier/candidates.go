@@ -79,16 +79,27 @@ func (c comparison) findManifest(ctx context.Context) (best candidate, _ error) 
 
 // checkPlausible covers a store that has lost this log's objects. A State that reaches the local
 // log must describe the candidate's objects. Without one, no manifest may be longer, because that
-// shows another history, which may have parted anywhere.
+// shows another history, which may have parted anywhere. In both cases, the candidate must have the
+// last batch that the local log has deleted.
 func (c comparison) checkPlausible(ctx context.Context, one candidate, longer string) error {
 	s, cause := c.f.State, longer+" continues with records that this log does not have"
-	if !c.f.hasHole() {
+	last, err := c.folder.batchesAt(ctx, one.manifest, c.f.LocalStart-1)
+	switch {
+	case err != nil:
+		return err
+	case c.f.LastDeleted != 0 && len(last) > 0 && last[0].CRC() != c.f.LastDeleted:
+		cause = "they lack the batch that this log had before its local start"
+	case !c.f.hasHole():
 		objects, err := c.folder.objectsOf(ctx, one.manifest, s.Start, s.End)
 		if t := total(objects); err != nil || t.End == s.End && t.MaxTime == s.MaxTime {
 			return err
 		}
 		cause = "their offsets or timestamps differ from those that this log has uploaded"
-	} else if longer == "" {
+	case longer == "":
+		if c.f.LastDeleted == 0 {
+			c.p.logger.Warn("nothing local confirms the only history in remote storage; if a copy of " +
+				"the data directory has used the store, check the adopted records with chronos log dump")
+		}
 		return nil
 	}
 	return fmt.Errorf("%w: the objects in %s/%s may be from another history, because %s; put this "+

@@ -170,7 +170,7 @@ func (c comparison) keepUnproven(
 			isWaiting[name] = !sel.isRipe && !isRepeated
 		}
 	}
-	foreign := c.p.foreign(c.f, c.m)
+	foreign, root := c.p.foreign(c.f, c.m), parseName(c.f.State.Root).Stamp
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(garbage)), func(name string) bool {
 		n := parseName(name)
 		return isWaiting[name] || !n.isData() || foreign.has(n.Stamp)
@@ -180,7 +180,8 @@ func (c comparison) keepUnproven(
 		g.run(func() error {
 			v, run, err := c.judge(g.ctx, names[i])
 			_, wasProven := isWaiting[names[i]]
-			if v == notCompared && !wasProven && !c.m.Writers.has(run, parseName(names[i]).Serial) {
+			needsClaim := v == notCompared || v == unreadable && run != 0
+			if needsClaim && !wasProven && !c.m.claims(root, names[i], run) {
 				v = unclaimed
 			}
 			verdicts[i] = v

@@ -24,7 +24,7 @@ type Edit struct {
 func newEdit(f Folder, s State, m *manifest, epoch batch.LeaderEpoch, sizes Sizes) *Edit {
 	e := &Edit{Folder: f, state: s, sizes: sizes}
 	if m != nil {
-		e.next.Foreign, e.next.Writers = m.Foreign, m.Writers
+		e.next.Foreign, e.next.Writers, e.next.Copies = m.Foreign, m.Writers, m.Copies
 	}
 	e.Stamp = e.next.Foreign.next(parseName(s.Root).Stamp, epoch)
 	if s.HasRecords() {

@@ -151,35 +151,22 @@ func (c comparison) committedAt(ctx context.Context, offset batch.Offset) ([]bat
 }
 
 // foreignAfter examines the objects that were written after a root, before this leader adds any.
-// They are all foreign unless each is a copy, or is from an unfinished round of an earlier leader.
-// Another history may have committed a finished round, and then deleted its local records.
+// They are all foreign unless each is a copy. Even a round without a manifest may be one that
+// another history has committed, because the manifest may be away.
 func (c comparison) foreignAfter(ctx context.Context, root Stamp) (spans, error) {
 	later := c.all.after(root, c.m.Foreign)
-	isFinished := map[Stamp]bool{}
-	for _, name := range later {
-		if n := parseName(name); n.kind == kindManifest && !n.isPartial {
-			isFinished[n.Stamp] = true
-		}
-	}
-	var failed []writer
-	c.p.uploader.failedRounds = nil
-	for _, name := range slices.Backward(later) {
-		n := parseName(name)
-		if !n.isData() {
-			continue
-		}
-		v, run, err := c.judge(ctx, name)
+	data := slices.DeleteFunc(slices.Clone(later), func(n string) bool { return !IsDataName(n) })
+	c.p.uploader.copies = nil
+	for _, name := range slices.Backward(data) {
+		v, _, err := c.judge(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		isCopy := v == storedTwice || v == stillLocal
-		isNextRound := n.Epoch < c.f.Epoch && n.Stamp == c.m.Foreign.next(root, n.Epoch)
-		if isOwn := isCopy || v == notCompared && isNextRound && !isFinished[n.Stamp]; !isOwn {
+		if isCopy := v == storedTwice || v == stillLocal; !isCopy {
 			return spansFrom(later, c.all), nil
 		}
-		failed = append(failed, writer{run, n.Serial})
 	}
-	c.p.uploader.failedRounds = failed
+	c.p.uploader.copies = data
 	return nil, nil
 }
 
@@ -190,10 +177,7 @@ func (p *Partition) survey(ctx context.Context, f *Facts, folder Folder, o *outl
 	if err != nil {
 		return err
 	}
-	root := parseName(f.State.Root).Stamp
-	if o.isLost {
-		root = Stamp{}
-	}
+	root := o.stamp()
 	found, err := comparison{p, f, folder, all, o.manifest}.foreignAfter(ctx, root)
 	if err != nil {
 		return err

@@ -130,6 +130,8 @@ type manifest struct {
 	// Foreign has the stamps that other histories have used. Every later manifest repeats them.
 	Foreign spans   `json:"foreign,omitempty"`
 	Writers writers `json:"writers,omitempty"`
+	// Copies names objects of uncommitted rounds whose batches were found to equal the log's.
+	Copies []string `json:"copies,omitempty"`
 }
 
 func (m *manifest) total() Entry { return total(slices.Concat(m.Pages, m.Objects)) }

@@ -76,6 +76,14 @@ func (o *outline) entries() []Entry {
 	return slices.Concat(o.oldest, o.Pages[min(len(o.Pages), 1):], o.Objects)
 }
 
+// stamp returns that of the root. A lost root vouches for no object.
+func (o *outline) stamp() Stamp {
+	if o.isLost {
+		return Stamp{}
+	}
+	return parseName(o.state.Root).Stamp
+}
+
 // first returns the oldest object, or the zero value.
 func (o *outline) first() Entry { return cmp.Or(cmp.Or(o.oldest...), cmp.Or(o.Objects...)) }
 

@@ -40,6 +40,8 @@ type Facts struct {
 	LocalStart, GapsBelow batch.Offset
 	// IsStateMissing is set while a single node cannot tell a lost State from one that never existed.
 	IsStateMissing bool
+	// LastDeleted is the CRC of the batch before LocalStart, or 0 if that is unknown.
+	LastDeleted uint32
 	// Committed is the high watermark.
 	Committed batch.Offset
 	// Stable is the offset below which records are committed, durable, and in no open transaction.

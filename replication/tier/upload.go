@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +33,7 @@ type uploader struct {
 	shortAt        batch.Offset
 	pause, retryAt time.Duration // the backoff; pause is 0 after a success
 	surveyed       areaEpoch
-	failedRounds   []writer // of earlier leaders, as the survey has found them
+	copies         []string // that the survey has found, until a root has them
 	// hasLeftovers is set if a failed round may have left objects, which only a later root frees.
 	hasLeftovers bool
 }
@@ -191,8 +190,7 @@ func (p *Partition) edit(
 	s := f.State
 	s.GapsBelow = max(s.GapsBelow, f.GapsBelow)
 	e := newEdit(folder, s, o.withForeign(p.foreign(f, o.manifest)), f.Epoch, p.s.o.Sizes)
-	own := append(slices.Clip(p.uploader.failedRounds), writer{p.s.began, e.Stamp.Serial})
-	e.next.Writers = e.next.Writers.with(e.Stamp.Serial, own...)
+	p.claim(e, o.stamp())
 	needsRoot, hadLeftovers := p.needsRoot(f, o), p.uploader.hasLeftovers
 	p.uploader.hasLeftovers = true
 	err := p.putObjects(ctx, f, e, plan)
@@ -223,7 +221,7 @@ func (p *Partition) edit(
 	if err != nil {
 		return false, err
 	}
-	p.uploader.hasLeftovers = false
+	p.uploader.hasLeftovers, p.uploader.copies = false, nil
 	if isForced := f.Excess > s.Next(); !isForced && !p.hasBacklog() {
 		p.uploader.ration.spend(p.s.o.Clock.Elapsed())
 	}
@@ -258,7 +256,7 @@ func (p *Partition) loadOutline(
 	}
 	if !s.HasRecords() {
 		m = cmp.Or(m, &manifest{})
-		m = &manifest{Foreign: m.Foreign, Writers: m.Writers}
+		m = &manifest{Foreign: m.Foreign, Writers: m.Writers, Copies: m.Copies}
 	}
 	o, old := &outline{manifest: m, state: s, isLost: isLost}, p.outlineOf(s)
 	if len(m.Pages) > 0 && len(old.Pages) > 0 && old.Pages[0] == m.Pages[0] {
