@@ -295,6 +295,7 @@ type readPlan struct {
 	tagsFrom, tagsEnd batch.Offset
 	isAhead           bool // see planAheadLocked
 	isForNames        bool // see planNamesLocked
+	isScan            bool // see scanner
 }
 
 // plan returns the next read of q, or false if there is nothing more to read.

@@ -59,7 +59,7 @@ type Log interface {
 	// batch if there is a record between from and End. If isCommitted is set, it also returns the
 	// aborted transactions.
 	Read(dst []byte, from batch.Offset, maxBytes int, isCommitted bool) ([]byte, []Aborted, error)
-	// ReadFor is Read for a group's fetch, which can go on with other partitions. Remote storage keeps
+	// ReadFor is Read for a group's fetches or scans, which span many partitions. Remote storage keeps
 	// the batches in memory until the group reads later ones, or has acquired its last remote record.
 	ReadFor(
 		group string, dst []byte, from batch.Offset, maxBytes int, isCommitted bool,

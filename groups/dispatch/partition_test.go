@@ -27,8 +27,9 @@ type partition struct {
 	epochEnds   []batch.Offset // by epoch
 	watchers    progress.Watchers
 	reads       atomic.Int64
-	startsAtEnd bool   // a new group starts at the log end
-	onFirst     func() // called by InitialOffset
+	keptBytes   atomic.Int64 // read through ReadFor
+	startsAtEnd bool         // a new group starts at the log end
+	onFirst     func()       // called by InitialOffset
 	notes       noteStore
 	withheld    atomic.Pointer[withholding]
 }
@@ -233,7 +234,9 @@ func (l *leaderLog) Read(
 func (l *leaderLog) ReadFor(
 	_ string, dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
 ) ([]byte, []dispatch.Aborted, error) {
-	return l.Read(dst, from, maxBytes, isCommitted)
+	out, aborted, err := l.Read(dst, from, maxBytes, isCommitted)
+	l.p.keptBytes.Add(int64(len(out) - len(dst)))
+	return out, aborted, err
 }
 
 func (l *leaderLog) Acquired(string, batch.Offset) {}

@@ -64,6 +64,23 @@ func TestRemoteJobsWaitWithoutAnAttempt(t *testing.T) {
 	}
 }
 
+// Remote storage downloads only those bytes once that it is asked to keep.
+func TestAFairQueueScansItsBacklogOnceAndInTurns(t *testing.T) {
+	fair := defaults()
+	fair.Keys.IsFair = true
+	withHarness(t, fair, func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		for range 8 {
+			p.add(p.build(1, 100<<10, batch.BuilderOptions{}.NoProducer()))
+		}
+		m.fetch(1, "0-0:1")
+		w.advance(time.Second)
+		if got, want := p.keptBytes.Load(), int64((8+1)*len(p.batches[0])); got != want {
+			w.t.Errorf("the scan and one delivery have read %d bytes in turns, want %d", got, want)
+		}
+	})
+}
+
 func TestLocalJobsPassARemoteRetry(t *testing.T) {
 	withBadStore(t, defaults(), func(w *harness, withhold, restore func()) {
 		m := w.joined(1)[0]

@@ -99,7 +99,11 @@ func addOverlap(t *ledger.Tag, o batch.JobOptions) {
 // that retention or compaction has removed. It blocks on the disk.
 func (g *group) readOffer(q *queue, r readPlan, buffer *[]byte) (o ledger.Offer, err error) {
 	var aborted []Aborted
-	*buffer, aborted, err = q.log.Read((*buffer)[:0], r.from, scanBytes, r.readsCommitted)
+	if dst := (*buffer)[:0]; r.isScan {
+		*buffer, aborted, err = q.log.ReadFor(g.scanner(), dst, r.from, scanBytes, r.readsCommitted)
+	} else {
+		*buffer, aborted, err = q.log.Read(dst, r.from, scanBytes, r.readsCommitted)
+	}
 	switch start := q.log.Start(); {
 	case err != nil && r.from < start:
 		return ledger.Offer{From: r.from, End: start, Inspection: r.inspection}, nil
@@ -109,16 +113,25 @@ func (g *group) readOffer(q *queue, r readPlan, buffer *[]byte) (o ledger.Offer,
 	return offerOf(*buffer, r, aborted, g.id)
 }
 
+// scanner names the group's scans in Log.ReadFor, so that those of many partitions do not evict
+// each other's downloads. They are a reader of their own, because they are ahead of the fetches.
+func (g *group) scanner() string { return g.id + "\x00scan" }
+
+// endScan lets another partition's scan download.
+func (g *group) endScan(q *queue) { q.log.Acquired(g.scanner(), q.log.End(false)) }
+
 // scanLoop completes the index of a queue's ledger, reads ahead while the queue is behind, and
 // looks for duplicates in the backlog. It runs on its own goroutine, and exits when all is done or
 // the queue is dropped.
 func (g *group) scanLoop(q *queue) {
+	defer g.endScan(q)
 	var buffer []byte
 	for pause := letterBackoffMin; ; {
 		r, ok := g.nextScan(q)
 		if !ok {
 			return
 		}
+		r.isScan = true
 		o, err := g.awaitOffer(g.d.ctx, q, r, &buffer)
 		if isDownloading(err) && g.d.ctx.Err() == nil {
 			if r.isAhead {

@@ -47,7 +47,11 @@ func (a *acquisition) deal(q *queue) {
 		buffer := aheadBuffers.Get().(*[]byte)
 		defer aheadBuffers.Put(buffer)
 		g.unlock()
+		r.isScan = true
 		o, err := g.readOffer(q, r, buffer)
+		if err == nil {
+			g.endScan(q)
+		}
 		if g.mu.Lock(); err == nil {
 			g.reachAheadLocked(q, r, o)
 		} else if asRemote(err) != nil {
