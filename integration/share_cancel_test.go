@@ -73,11 +73,10 @@ func cancelJobs(d *shareOperator) []func() {
 	}}
 }
 
-// testResentCancellation sends one batch twice, as a producer does after an error. The first time,
-// the group does not read the topic yet, and so the cancellation does not find its job.
-func testResentCancellation(t *testing.T, brokers []*harness.Server) {
-	d := newShareOperator(t, brokers, "chronos.share.retry.backoff.ms=600000")
-	d.schedule(1, "x", "a1")
+// cancellationSender returns a function that sends one and the same idempotent batch to partition 0.
+// The batch cancels the IDs x and y.
+func (d *shareOperator) cancellationSender() func() (warning string) {
+	t := d.t
 	id, epoch, err := d.client.ProducerID(testContext(t))
 	if err != nil {
 		t.Fatal(err)
@@ -89,10 +88,10 @@ func testResentCancellation(t *testing.T, brokers []*harness.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	send := func() (warning string) {
+	return func() (warning string) {
 		d.eventually(func() error {
 			d.turn++
-			resp, err := harness.RoundTrip[*kmsg.ProduceResponse](brokers[d.turn%len(brokers)].Addr(),
+			resp, err := harness.RoundTrip[*kmsg.ProduceResponse](d.brokers[d.turn%len(d.brokers)].Addr(),
 				harness.ProduceRequest(d.topic, raw, testMax), testMax)
 			if err != nil {
 				return err
@@ -105,6 +104,14 @@ func testResentCancellation(t *testing.T, brokers []*harness.Server) {
 		})
 		return warning
 	}
+}
+
+// testResentCancellation sends one batch twice, as a producer does after an error. The first time,
+// the group does not read the topic yet, and so the cancellation does not find its job.
+func testResentCancellation(t *testing.T, brokers []*harness.Server) {
+	d := newShareOperator(t, brokers, "chronos.share.retry.backoff.ms=600000")
+	d.schedule(1, "x", "a1")
+	send := d.cancellationSender()
 	send()
 	d.work(exitWithSuffix, "a1")
 	d.wantJobs("1/0:waiting")
@@ -114,6 +121,34 @@ func testResentCancellation(t *testing.T, brokers []*harness.Server) {
 		t.Errorf("the warning is %q", warning)
 	}
 	d.wantJobs("1/1:waiting")
+}
+
+// The new leader knows the time of the cancellation only from its replica of the batch. The retry must cancel
+// the earlier job, which the original has missed as in testResentCancellation, and spare the later ones.
+func TestRetriedCancellationAtANewLeader(t *testing.T) {
+	t.Parallel()
+	q := newWatchedQueue(t, 3)
+	q.configure("chronos.share.retry.backoff.ms=600000")
+	q.cluster.AwaitPreferred()
+	q.schedule(1, "x", "a1")
+	q.want("a1", "consume", q.topic, "-n", "1")
+	send := q.cancellationSender()
+	send()
+	q.work(exitWithSuffix, "a1")
+	q.schedule(1, "x", "b1")
+	q.work(exitWithSuffix, "b1")
+	q.schedule(2, "y", "c0")
+	const later = "1/1:waiting 2/0:ready"
+	q.awaitJobs("1/0:waiting " + later)
+
+	old := q.cluster.Broker(q.cluster.Leader(q.topic, 0))
+	old.Kill()
+	q.brokers = slices.DeleteFunc(slices.Clone(q.brokers), func(b *harness.Server) bool { return b == old })
+	q.retry(func() error { return q.command("share", "jobs", q.group).Run() })
+	q.awaitJobs("1/0:waiting " + later)
+	send()
+	q.wantJobs(later)
+	q.work(exitWithSuffix, "c0")
 }
 
 // testCancellationOverHTTP sends the header with POST /v1/topics/{topic}/records, through each broker.
