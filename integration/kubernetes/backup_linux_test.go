@@ -80,11 +80,12 @@ func (r *release) checkRestore() (volume string) {
 	t := r.t
 	r.chronos("topic", "create", "saved")
 	volume = r.runBackupJob()
-	next := release{kubelet: startKubelet(t, r.plane, "restored")}
+	next := release{kubelet: startKubelet(t, r.plane, "restored"), loads: r.loads}
 	next.locked(func() { next.backups = volume })
 	r.plane.addNamespace(t, next.namespace)
 	next.follow("# Install the chart from a backup.", append([]string{
-		"-n chronos", "-n restored", "--wait", "--set replicas=4,security.enabled=false", "BACKUP_ID", r.newestBackup(volume),
+		"-n chronos", "-n restored", "--wait", quickRetention + " --set replicas=4,security.enabled=false",
+		"BACKUP_ID", r.newestBackup(volume),
 	}, onVolume...)...)
 	next.awaitReady(4)
 	next.chronos("topic", "create", "later")
@@ -100,6 +101,7 @@ func (r *release) checkRestore() (volume string) {
 	if out := next.chronos("topic", "list"); !strings.Contains(out, "saved") || !strings.Contains(out, "later") {
 		t.Errorf("the restored cluster lacks a topic:\n%s", out)
 	}
+	next.compareRecords(next.plainClient())
 	if err := next.upgrade("replicas=5"); !strings.Contains(fmt.Sprint(err), "clear restore.location first") {
 		t.Errorf("raising replicas during a restore: %v", err)
 	}

@@ -2,7 +2,9 @@ package kubernetes
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -10,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -17,6 +20,7 @@ const (
 	produceInterval = 30 * time.Millisecond
 	// scheduleDelay keeps scheduled records pending across the restart of a pod.
 	scheduleDelay = 2 * time.Second
+	recordFormat  = `%p %o %T %s\n`
 )
 
 // load produces numbered records to a topic of its own. Every other record is scheduled.
@@ -28,6 +32,7 @@ type load struct {
 	stop    func()
 	sent    int // owned by the producing goroutine until stop returns
 	acked   atomic.Int64
+	read    []string // what verify has read, in recordFormat
 }
 
 func startLoad(t *testing.T, topic string, options ...kgo.Opt) *load {
@@ -78,6 +83,7 @@ func (l *load) awaitProgress() {
 }
 
 // verify stops the load, and checks that each record is in the topic once, and none before its time.
+// It reads the replicas of the first pod, so a recovery from that pod has no excuse for a loss.
 func (l *load) verify() {
 	t := l.t
 	t.Helper()
@@ -85,7 +91,7 @@ func (l *load) verify() {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	must(t, l.client.Flush(ctx))
-	consumer, err := kgo.NewClient(append(l.options, kgo.ConsumeTopics(l.topic))...)
+	consumer, err := kgo.NewClient(append(l.options, kgo.ConsumeTopics(l.topic), kgo.Rack("zone-0"))...)
 	must(t, err)
 	defer consumer.Close()
 	seen := map[string]bool{}
@@ -96,12 +102,38 @@ func (l *load) verify() {
 				t.Errorf("record %s of %s is a duplicate or early: its time is %d", r.Value, l.topic, r.Timestamp.UnixMilli())
 			}
 			seen[number] = true
+			l.read = append(l.read, fmt.Sprintln(r.Partition, r.Offset, r.Timestamp.UnixMilli(), string(r.Value)))
 		})
 	}
 	if len(seen) != l.sent || l.acked.Load() != int64(l.sent) {
 		t.Errorf("%s: %d records were sent, %d acknowledged and %d read", l.topic, l.sent, l.acked.Load(), len(seen))
 	}
 	t.Logf("%s: read %d records", l.topic, len(seen))
+}
+
+// compareRecords lets retention run. The topics must then have exactly what their loads have verified.
+func (r *release) compareRecords(client []kgo.Opt) {
+	r.t.Helper()
+	r.awaitRetention(client)
+	for _, l := range r.loads {
+		got := slices.Sorted(strings.Lines(r.chronos("consume", l.topic, "--until", "end", "-f", recordFormat)))
+		if want := slices.Sorted(slices.Values(l.read)); len(got) == 0 || !slices.Equal(got, want) {
+			r.t.Errorf("%s in %s has the records\n%q, want\n%q", l.topic, r.namespace, got, want)
+		}
+	}
+}
+
+// awaitRetention lets a record expire in a new topic.
+func (r *release) awaitRetention(client []kgo.Opt) {
+	const topic = "litter"
+	r.chronos("topic", "create", topic, "--partitions", "1", "--config", "retention.ms=1")
+	l := startLoad(r.t, topic, client...)
+	l.awaitProgress()
+	l.stop()
+	await(r.t, "retention has run", func() error {
+		starts, err := kadm.NewClient(l.client).ListStartOffsets(r.t.Context(), topic)
+		return errors.Join(err, expect(starts[topic][0].Offset > 0, "the topic starts at %v", starts))
+	})
 }
 
 func expect(isTrue bool, format string, args ...any) error {

@@ -13,13 +13,13 @@ import (
 const operationsPage = "kubernetes-operations.md"
 
 // checkStandby follows the backups in a directory, takes over, and then operates on the volumes.
-func checkStandby(t *testing.T, p *controlPlane, backups string) {
-	r := release{kubelet: startKubelet(t, p, "standby")}
+func checkStandby(t *testing.T, p *controlPlane, backups string, loads []*load) {
+	r := release{kubelet: startKubelet(t, p, "standby"), loads: loads}
 	r.locked(func() { r.backups = backups })
 	p.addNamespace(t, r.namespace)
 	here := []string{"-n chronos", "-n standby"}
 	r.followPage("standby.md", "# Install a standby.",
-		slices.Concat(here, onVolume, []string{"--wait", "--set security.enabled=false"})...)
+		slices.Concat(here, onVolume, []string{"--wait", quickRetention + " --set security.enabled=false"})...)
 	r.awaitReady(3)
 	old, id := []runningPod{r.pod(0), r.pod(1), r.pod(2)}, r.newestBackup(backups)
 	must(t, old[0].get("/metrics"))
@@ -38,6 +38,7 @@ func checkStandby(t *testing.T, p *controlPlane, backups string) {
 	}
 	r.checkGrownVolumes(here)
 	r.checkFlagForOnePod(here)
+	r.compareRecords(r.plainClient())
 }
 
 // checkGrownVolumes changes the size in the StatefulSet, which must keep its pods.
@@ -54,11 +55,15 @@ func (r *release) checkGrownVolumes(replacements []string) {
 	}
 }
 
-// checkFlagForOnePod gives --accept-loss to the second pod, and takes it away again.
+// checkFlagForOnePod empties the volume of the second pod, gives that pod --accept-loss, and takes the flag away again.
 func (r *release) checkFlagForOnePod(replacements []string) {
 	const flag = "--accept-loss=true"
-	old, last := r.pod(1), r.pod(2)
-	r.operate("# Give one pod the flag.", replacements...)
+	first, old, last := r.pod(0), r.pod(1), r.pod(2)
+	r.chronos("cluster", "wait")
+	old.process.Kill()
+	must(r.t, os.RemoveAll(old.path("/data")))
+	// A step of the restore shares this update. Without it, the pod would fill its volume from the backup.
+	r.operate("# Give one pod the flag.", append(replacements, "OnDelete,", "OnDelete,restore.location=,restore.backup=,")...)
 	r.awaitReplaced(old)
 	r.awaitReady(3)
 	flagged := r.pod(1)
@@ -69,6 +74,8 @@ func (r *release) checkFlagForOnePod(replacements []string) {
 	if r.awaitReplaced(flagged); slices.Contains(r.pod(1).args, flag) {
 		r.t.Error("the pod keeps the flag")
 	}
+	r.awaitReplaced(first)
+	r.awaitReady(3)
 }
 
 // checkRecovery loses the volumes of two brokers of three. Their new pods run during the recovery.

@@ -32,6 +32,8 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
+const quickRetention = "--set config.retention-check-interval=1s"
+
 // release is the chart's release chronosdb in a kubelet's namespace.
 type release struct {
 	*kubelet
@@ -44,7 +46,7 @@ func checkSecureRelease(t *testing.T, p *controlPlane) {
 	r.follow("# Create the certificates and the password.")
 	r.follow("# Create the namespace and the Secrets.")
 	p.restrict(t, r.namespace)
-	r.follow("# Install the chart.", "--wait", "--set external.type=NodePort,external.host="+externalHost)
+	r.follow("# Install the chart.", "--wait", quickRetention+" --set external.type=NodePort,external.host="+externalHost)
 	r.awaitReady(3)
 	password := r.createUser("billing")
 	for topic, bootstrap := range map[string]string{
@@ -64,10 +66,12 @@ func checkSecureRelease(t *testing.T, p *controlPlane) {
 	r.awaitProgress()
 	r.checkScaleDown()
 	r.awaitProgress()
+	r.chronos("cluster", "wait")
 	for _, l := range r.loads {
 		l.verify()
 	}
 	r.checkRecovery()
+	r.compareRecords(r.loads[0].options)
 }
 
 // checkTrialRelease grows one broker without security into three, replaces all pods at once, and
@@ -78,8 +82,8 @@ func checkTrialRelease(t *testing.T, p *controlPlane) {
 	r.follow("# Install one broker without security.", "-n chronos --create-namespace", "-n trial", "--wait", "")
 	r.awaitReady(1)
 	r.chronos("topic", "create", "orders", "--partitions", "6")
-	l := startLoad(t, "orders", kgo.SeedBrokers("chronosdb.trial.svc.cluster.local:9092"),
-		kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return r.dial(ctx, addr, false) }))
+	l := startLoad(t, "orders", r.plainClient()...)
+	r.loads = []*load{l}
 	l.awaitProgress()
 	first := r.pod(0)
 	must(t, r.upgrade("replicas=3,backup.enabled=true,backup.location=/backups/production,backupStorage.claimName=a"))
@@ -96,7 +100,7 @@ func checkTrialRelease(t *testing.T, p *controlPlane) {
 	l.awaitProgress()
 	l.verify()
 	volume := r.checkRestore()
-	checkStandby(t, p, volume)
+	checkStandby(t, p, volume, r.loads)
 }
 
 // follow runs a block of the manual.
@@ -141,6 +145,13 @@ func (r *release) createUser(name string) (password string) {
 	out := r.chronos("user", "create", name, "--write", "*", "--read", "*", "-o", "json")
 	must(r.t, json.Unmarshal([]byte(out), &user))
 	return user.Password
+}
+
+func (r *release) plainClient() []kgo.Opt {
+	return []kgo.Opt{
+		kgo.SeedBrokers("chronosdb." + r.namespace + ".svc.cluster.local:9092"),
+		kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) { return r.dial(ctx, addr, false) }),
+	}
 }
 
 func (r *release) secureClient(bootstrap, user, password string) []kgo.Opt {
