@@ -3,12 +3,14 @@ package moves
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -27,6 +29,12 @@ type site struct {
 	*busyWorld
 	// rounds counts the calls of write. Each leaves a pending record, and commits its number as an offset.
 	rounds int64
+	// jobRounds counts the calls of work.
+	jobRounds int
+	// lastUnsure is the last record of the initial load, which stops without waiting for its acknowledgements.
+	lastUnsure uint64
+	// finally is a further check of the current procedure, for the time after the collectors have run.
+	finally func()
 }
 
 // procedure causes a fault, and recovers from it. It leaves all servers running.
@@ -41,7 +49,10 @@ func follow(t *testing.T, c *harness.Cluster, procedures []procedure) {
 	defer s.End()
 	s.during(func() { s.awaitMetric(c.Broker(1), `chronos_commit_way_bytes_total{way="shared"}`, 1<<20) })
 	t.Parallel() // The disk is no longer saturated.
+	s.lastUnsure = s.next
+	s.do(0, fmt.Sprintf("queue create %s --partitions %d", queue, queuePartitions))
 	for _, p := range procedures {
+		s.finally = func() {}
 		s.write()
 		s.LogStep("procedure: %s", p.name)
 		p.run(s)
@@ -50,6 +61,7 @@ func follow(t *testing.T, c *harness.Cluster, procedures []procedure) {
 		s.collect()
 		s.compare(busyTopic)
 		s.compareState()
+		s.finally()
 	}
 }
 
@@ -78,6 +90,7 @@ func (s *site) write() {
 	var offsets kadm.Offsets
 	offsets.AddOffset(busyTopic, 0, s.rounds, -1)
 	s.withClient(func(cl *kgo.Client) {
+		s.work(cl)
 		s.ProduceAll(cl, []*kgo.Record{{Topic: busyTopic, Headers: []kgo.RecordHeader{
 			{Key: "chronos-schedule-delay", Value: []byte("1d")},
 			{Key: workload.HeaderID, Value: fmt.Appendf(nil, "round-%d.", s.rounds)},
@@ -98,11 +111,11 @@ func (s *site) write() {
 
 // remember returns a function that sets the expectations to the present ones, as for an announced loss.
 func (s *site) remember() (recall func()) {
-	acked, rounds := s.acked, s.rounds
+	acked, rounds, jobRounds := s.acked, s.rounds, s.jobRounds
 	for i := range acked {
 		acked[i] = maps.Clone(acked[i])
 	}
-	return func() { s.acked, s.rounds = acked, rounds }
+	return func() { s.acked, s.rounds, s.jobRounds = acked, rounds, jobRounds }
 }
 
 // collect waits for retention, the collector of shared files and the removal of replicas. It then kills and
@@ -149,7 +162,7 @@ func (s *site) awaitRetention(cl *kgo.Client) {
 	s.do(0, "topic delete --yes "+topic)
 }
 
-// compare checks that every replica of a topic has each acknowledged record at its offset.
+// compare checks that every replica of a topic has each acknowledged record at its offset, and no other.
 func (s *site) compare(topic string) {
 	s.Helper()
 	s.Await(func() error {
@@ -161,6 +174,8 @@ func (s *site) compare(topic string) {
 		for _, r := range records {
 			if n, ok := s.acked[r.Partition][r.Offset]; ok && bytes.Equal(r.Value, busyValue(n)) {
 				missing--
+			} else if !s.isUnsure(r) {
+				return fmt.Errorf("%s has the unexpected record %.24q", topic, placed(r))
 			}
 		}
 		if err == nil && missing > 0 {
@@ -170,23 +185,75 @@ func (s *site) compare(topic string) {
 	})
 }
 
-// compareState checks the pending records and the committed offset.
+// isUnsure reports whether the initial load has sent a record, and got no acknowledgement.
+func (s *site) isUnsure(r *kgo.Record) bool {
+	var n uint64
+	if _, err := binary.Decode(r.Value, binary.BigEndian, &n); err != nil || n > s.lastUnsure {
+		return false
+	}
+	isAcked := slices.Contains(slices.Collect(maps.Values(s.acked[r.Partition])), n)
+	return !isAcked && bytes.Equal(r.Value, busyValue(n))
+}
+
+// fillScratch creates a topic with one replica. After the procedure, its partitions on the lost brokers must be
+// empty with a committed offset of 0, and the others whole.
+func (s *site) fillScratch(lost ...int32) {
+	const topic, partitions = "scratch", 6
+	s.do(0, fmt.Sprintf("topic create %s --replicas 1 --partitions %d", topic, partitions))
+	s.do(0, "cluster wait")
+	var kept []string
+	var ends [partitions]int64
+	s.withClient(func(cl *kgo.Client) {
+		var offsets kadm.Offsets
+		for i := range int32(partitions) {
+			r := &kgo.Record{Topic: topic, Partition: i, Value: fmt.Append(nil, "only-", i)}
+			s.ProduceAll(cl, []*kgo.Record{r})
+			offsets.AddOffset(topic, i, 1, -1)
+			if !slices.Contains(lost, s.Leader(topic, i)) {
+				kept, ends[i] = append(kept, placed(r)), 1
+			}
+		}
+		s.Must(s.RetryAdmin(nil, func(ctx context.Context) error { return s.Admin.CommitAllOffsets(ctx, "g", offsets) }))
+	})
+	if len(kept) == 0 || len(kept) == partitions {
+		s.Fatalf("the loss of the brokers %v leaves %d of %d partitions", lost, len(kept), partitions)
+	}
+	s.finally = func() {
+		s.wantRecords(topic, placed, kept)
+		s.withClient(func(*kgo.Client) {
+			for i, end := range ends {
+				s.Await(func() error { return s.checkCommitted(topic, int32(i), end) })
+			}
+		})
+		s.do(0, "topic delete --yes "+topic)
+	}
+}
+
+func (s *site) checkCommitted(topic string, partition int32, want int64) error {
+	offsets, err := s.Admin.FetchOffsets(s.Ctx, "g")
+	if got, _ := offsets.Lookup(topic, partition); err == nil && got.At != want {
+		err = fmt.Errorf("the committed offset is %+v, want %d", got, want)
+	}
+	return err
+}
+
+// compareState checks the queue, the pending records and the committed offset.
 func (s *site) compareState() {
 	s.Helper()
+	s.compareQueue()
 	s.withClient(func(*kgo.Client) {
 		s.Await(func() error {
 			o := s.operator()
-			out, err := o.outcome(o.spawn(s.Nodes()[0], "schedule list --topic "+busyTopic))
+			out, err := o.outcome(o.spawn(s.Nodes()[0], "schedule list -o json --topic "+busyTopic))
 			for i := range s.rounds {
 				if strings.Count(out, fmt.Sprintf("round-%d.", i+1)) != 1 {
 					return errors.Join(err, fmt.Errorf("the record of round %d is not pending:\n%s", i+1, out))
 				}
 			}
-			offsets, err := s.Admin.FetchOffsets(s.Ctx, "g")
-			if got, _ := offsets.Lookup(busyTopic, 0); err == nil && got.At != s.rounds {
-				err = fmt.Errorf("the committed offset is %+v, want %d", got, s.rounds)
+			if int64(strings.Count(out, `"id":`)) != s.rounds {
+				return fmt.Errorf("want only %d pending records:\n%s", s.rounds, out)
 			}
-			return err
+			return errors.Join(err, s.checkCommitted(busyTopic, 0, s.rounds))
 		})
 	})
 }
@@ -254,11 +321,15 @@ func (s *site) restoreWords(location string, node int32, dir string) string {
 
 // restore replaces the directories of the stopped servers by a backup, and finishes the restore.
 func (s *site) restore(location, id string) {
+	s.restoreDirectories(location, "--backup "+id)
+	s.finishRestore()
+}
+
+func (s *site) restoreDirectories(location, flags string) {
 	for _, node := range s.Nodes() {
 		s.Broker(node).Wipe()
-		s.chronos(0, s.restoreWords(location, node, s.Broker(node).DataDir())+" --backup "+id)
+		s.chronos(0, s.restoreWords(location, node, s.Broker(node).DataDir())+" "+flags)
 	}
-	s.finishRestore()
 }
 
 func (s *site) finishRestore() {

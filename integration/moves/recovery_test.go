@@ -4,12 +4,18 @@ import (
 	"encoding/json"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // These tests follow the manual's recovery procedures that need no remote storage. After each, they let the
@@ -20,8 +26,12 @@ func TestRecoveryOfANode(t *testing.T) {
 		{"copy the directory to a healthy disk after a crash", moveToAnotherDisk},
 		{"rebuild derived files", rebuildDerivedFiles},
 		{"return to a copy, and back", returnToACopy},
+		{"give up a lost partition", giveUpPartition},
 		{"restore a topic under another name", restoreUnderAnotherName},
 		{"restore a deleted topic", restoreDeletedTopic},
+		{"restore a topic, and skip its overdue records", restoreTopicAndSkip},
+		{"restore a queue", restoreQueue},
+		{"restore only some topics", restoreSomeTopics},
 		{"restore a node with an offline partition", restoreAfterCorruption},
 		{"repair a damaged backup", repairBackup},
 		{"accept a server that is behind its backups", acceptRollback},
@@ -44,8 +54,9 @@ func TestRecoveryOfACluster(t *testing.T) {
 	follow(t, harness.PrepareCluster(t, make([]string, 3), siteFlags...), []procedure{
 		{"restore all brokers from copies", restoreFromCopies},
 		{"recover from the loss of a majority", recoverMajority},
-		{"restore a deleted topic", restoreDeletedTopic},
-		{"restore a cluster", restoreCluster},
+		{"restore a deleted topic and a queue", func(s *site) { restoreDeletedTopic(s); restoreQueue(s) }},
+		{"restore a cluster, and skip what was due before it failed", restoreCluster},
+		{"restore a partial backup", restorePartialBackup},
 		{"take over with a majority of a standby", takeOver},
 	})
 }
@@ -103,6 +114,94 @@ func restoreDeletedTopic(s *site) {
 	s.do(0, "topic delete --yes "+busyTopic)
 	s.do(0, fmt.Sprintf("topic restore %s %s", busyTopic, location))
 	s.do(0, "restore finish --overdue deliver --topic "+busyTopic)
+}
+
+// restoreQueue first loses both topics but keeps the group, and then loses the group too. The jobs that came
+// after the backup are gone, and the one that was finished after it runs again.
+func restoreQueue(s *site) {
+	location, atBackup := s.backUp(), s.remember()
+	for _, accident := range [][]string{
+		{"topic delete " + queue, "topic delete " + deadLetters},
+		{"queue delete " + queue},
+	} {
+		s.withClient(s.work)
+		for _, words := range accident {
+			s.do(0, words+" --yes")
+		}
+		for _, topic := range []string{deadLetters, queue} {
+			s.do(0, fmt.Sprintf("topic restore %s %s", topic, location))
+			s.do(0, "restore finish --overdue deliver --topic "+topic)
+		}
+		atBackup()
+		s.compareQueue()
+	}
+}
+
+// makeOverdue adds a one-off and a recurring record that are due. A pause keeps them pending until the backup.
+func (s *site) makeOverdue() {
+	s.do(0, "schedule pause --topic "+busyTopic)
+	s.do(0, "schedule put -p 0 --id once --value skipped --in 1ms --topic "+busyTopic)
+	s.do(0, "schedule put -p 0 --id daily --value skipped --in 1ms --every 24h --topic "+busyTopic)
+}
+
+// scheduleSpared adds an overdue record, and expects it as the next record of its partition. The result is a time
+// between the due times of the earlier records and its own.
+func (s *site) scheduleSpared() (between time.Time) {
+	between = time.Now().Add(5 * time.Millisecond)
+	s.next++
+	s.acked[0][slices.Max(slices.Collect(maps.Keys(s.acked[0])))+1] = s.next
+	s.withClient(func(cl *kgo.Client) {
+		s.ProduceAll(cl, []*kgo.Record{{Topic: busyTopic, Value: busyValue(s.next), Headers: []kgo.RecordHeader{
+			{Key: "chronos-schedule-delay", Value: []byte("10ms")},
+		}}})
+	})
+	return between
+}
+
+// skipOverdue finishes a restore. The recurring record of makeOverdue must stay pending.
+func (s *site) skipOverdue(flags string) {
+	s.do(0, "schedule resume --topic "+busyTopic)
+	s.do(0, "restore finish --overdue skip "+flags)
+	s.compare(busyTopic) // A skipped record would have come before the spared one.
+	s.do(0, "schedule list --topic "+busyTopic, "daily")
+	s.do(0, "schedule cancel --id daily --topic "+busyTopic)
+}
+
+func restoreTopicAndSkip(s *site) {
+	s.makeOverdue()
+	location := s.backUp()
+	s.do(0, "topic delete --yes "+busyTopic)
+	s.do(0, fmt.Sprintf("topic restore %s %s", busyTopic, location))
+	s.scheduleSpared() // A skip drops only restored records.
+	s.skipOverdue("--topic " + busyTopic)
+}
+
+// giveUpPartition loses the directory of a partition that has records in the same shared files as the others.
+func giveUpPartition(s *site) {
+	const lost = busyPartitions - 1
+	b := s.Broker(1)
+	m, err := harness.Metadata(b.Addr(), busyTopic)
+	s.Must(err)
+	b.Stop()
+	s.Must(os.RemoveAll(s.files(b, fmt.Sprintf("topics/%s-%d", metadata.TopicID(m.Topics[0].TopicID), lost))[0]))
+	b.AddArgs("--accept-loss")
+	b.Up()
+	b.AddArgs("--accept-loss=false")
+	s.do(0, "group reset g --shift-by 0")
+	clear(s.acked[lost])
+}
+
+func restoreSomeTopics(s *site) {
+	s.do(0, "topic create unwanted --partitions 1")
+	location := s.backUp()
+	s.Broker(1).Kill()
+	s.restoreDirectories(location, fmt.Sprintf("--topic %s --topic %s --topic %s", busyTopic, queue, deadLetters))
+	s.finishRestore()
+	s.finally = func() {
+		if out := s.do(0, "topic list"); strings.Contains(out, "unwanted") {
+			s.Errorf("the restore has brought another topic back:\n%s", out)
+		}
+	}
 }
 
 func restoreAfterCorruption(s *site) {
@@ -211,7 +310,7 @@ func saveRecords(s *site) {
 		s.rounds = 0
 	}
 	recreate() // This keeps the dump small, and its values valid text.
-	s.next = 0
+	s.next, s.lastUnsure = 0, 0
 	s.write()
 	s.write()
 	b.Stop()
@@ -270,27 +369,41 @@ func replaceDisk(s *site) {
 
 // acceptLoss also takes a partial backup meanwhile, which must have the other topics whole.
 func acceptLoss(s *site) {
-	b, location := s.Broker(3), s.TempDir()
-	s.do(0, "topic create scratch --replicas 1 --partitions 6")
-	s.do(0, "cluster wait")
+	b := s.Broker(3)
+	s.fillScratch(3)
 	b.Kill()
 	b.Wipe()
 	if err := b.TryUp(); err == nil || !strings.Contains(err.Error(), "--accept-loss") {
 		s.Fatalf("the empty directory is not refused: %v", err)
 	}
-	s.do(0, "backup create --rate 0 --exclude-topic scratch "+location) // This waits for the elections.
-	s.write()
-	out := s.do(1, "backup create --rate 0 --timeout 5s "+location, "created partial backup ")
-	_, out, _ = strings.Cut(out, "created partial backup ")
+	location, id := s.backUpPartially()
 	b.AddArgs("--accept-loss")
 	b.Up()
 	b.AddArgs("--accept-loss=false")
 	s.do(0, "cluster wait")
-	s.do(0, fmt.Sprintf("topic restore %s %s --as saved --no-groups --backup %s", busyTopic, location,
-		strings.Fields(out)[0]))
+	s.do(0, fmt.Sprintf("topic restore %s %s --as saved --no-groups --backup %s", busyTopic, location, id))
 	s.compare("saved")
 	s.do(0, "topic delete saved --yes")
-	s.do(0, "topic delete scratch --yes")
+}
+
+// backUpPartially takes a backup while partitions of fillScratch have no leader. It is newer than the complete one.
+func (s *site) backUpPartially() (location, id string) {
+	location = s.TempDir()
+	s.do(0, "backup create --rate 0 --exclude-topic scratch "+location) // This waits for the elections.
+	s.write()
+	out := s.do(1, "backup create --rate 0 --timeout 5s "+location, "created partial backup ")
+	_, out, _ = strings.Cut(out, "created partial backup ")
+	return location, strings.Fields(out)[0]
+}
+
+func restorePartialBackup(s *site) {
+	s.fillScratch(3)
+	s.Broker(3).Kill()
+	location, id := s.backUpPartially()
+	s.Broker(1).Kill()
+	s.Broker(2).Kill()
+	s.restoreDirectories(location, "--allow-partial --backup "+id)
+	s.finishRestore()
 }
 
 func endSecondCluster(s *site) {
@@ -340,6 +453,7 @@ func restoreFromCopies(s *site) {
 
 // awaitReplicated waits until every broker has all that was acknowledged, so that no loss is excused.
 func (s *site) awaitReplicated() {
+	s.compareQueue()
 	s.compare(busyTopic)
 	s.Await(func() error {
 		_, err := s.ReadAll("__consumer_offsets")
@@ -359,8 +473,9 @@ func (s *site) recoverCluster(flags string) {
 	})
 }
 
-// recoverMajority starts the empty brokers before the recovery, as Kubernetes does.
+// recoverMajority starts the empty brokers before the recovery, and again if they exit, as Kubernetes does.
 func recoverMajority(s *site) {
+	s.fillScratch(2, 3)
 	s.awaitReplicated()
 	for _, b := range s.Brokers[1:] {
 		b.Kill()
@@ -369,14 +484,29 @@ func recoverMajority(s *site) {
 		b.Wipe()
 		b.Spawn()
 	}
-	s.recoverCluster("--lost 2,3")
+	s.recoverCluster("--lost 2,3 --accept-empty")
+	for _, b := range s.Brokers[1:] {
+		s.Await(func() error {
+			if hasExited(b.Process()) { // Before the recovery, a broker that had an only replica may be refused.
+				b.AwaitExit(*timeout)
+				b.Spawn()
+			}
+			_, err := harness.Metadata(b.Addr())
+			return err
+		})
+	}
 	s.operator().awaitAllUp()
 	s.do(0, "cluster wait")
 }
 
 func restoreCluster(s *site) {
+	s.makeOverdue()
+	failure := s.scheduleSpared()
 	location := s.backUp()
 	s.each((*harness.Server).Kill)
-	s.restore(location, s.newestBackup(location))
+	s.restoreDirectories(location, "--backup "+s.newestBackup(location))
+	s.UpAll()
+	s.do(0, "cluster wait")
+	s.skipOverdue("--as-of " + failure.UTC().Format(time.RFC3339Nano))
 	s.operator().run("cluster balance --yes")
 }
