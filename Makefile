@@ -3,7 +3,7 @@
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
 .PHONY: bench-cluster race-peers bench-jobs profile cluster test-all clients faults
-.PHONY: demo screenshots bench-operate bench-backup
+.PHONY: docs demo screenshots bench-operate bench-backup
 
 # With -trimpath, all builds and all clones share one build cache.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
@@ -38,6 +38,9 @@ test-all: test ## also run larger counts, simulations, crashes, Java, quick star
 
 race: ## run the server's quick tests under the race detector
 	@.ci/test race $(ARGS)
+
+docs: ## generate the manual's reference from the code
+	. .ci/goenv; go test -tags assertions ./cmd/chronos -run '^TestReference$$' -reference.update
 
 lint: ## check formatting and run the linters
 	.ci/lint

@@ -171,7 +171,8 @@ func (c *Config) Register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Address(&c.HTTPAddr), "http-addr", "listen address for /health, /metrics and /v1")
 	f.Var(flagvalue.Boolean(&c.HTTPRemoteWrites), "http-allow-remote-writes",
 		"accept HTTP writes (such as produce, cancel, move and pause) from other machines;\na "+
-			"local reverse proxy that adds no X-Forwarded-For may allow them anyway: see docs/security.md")
+			"local reverse proxy that adds no X-Forwarded-For may allow them anyway: "+
+			"see docs/security/setup.md")
 	f.Lookup("http-allow-remote-writes").NoOptDefVal = "true"
 	c.registerMonitoring(f)
 	f.Var(flagvalue.Integer(&c.HTTPConnections, httpserver.ConnectionsMin, httpConnsMax),
@@ -181,7 +182,7 @@ func (c *Config) Register(f *pflag.FlagSet) {
 		"http-max-worker-connections",
 		"maximum further HTTP connections; this number also limits the polls for jobs")
 	f.Var(flagvalue.Advertised(&c.AdvertisedAddr), "advertised-addr",
-		"address advertised to Kafka clients (default: derived from --kafka-addr)")
+		"address advertised to Kafka clients; needed with 0.0.0.0 (default: derived from --kafka-addr)")
 	f.Var(flagvalue.Integer(&c.NodeID, 0, math.MaxInt32), "node-id", "broker ID of this server")
 	f.Var(flagvalue.Boolean(&c.AutoCreateTopics), "auto-create-topics",
 		"create a missing topic when a client first requests it")

@@ -9,6 +9,6 @@
 //  2. Add a row for DescribeConfigs in broker_configs.go, and one in limits.go if the setting can
 //     contradict another.
 //  3. Pass it to its component in package server.
-//  4. Add a row to docs/configuration.md and, if Kafka has the setting, to
-//     docs/coming-from-kafka.md. Tests check both.
+//  4. Run make docs. If Kafka has the setting, add a row to docs/kafka/differences.md. Tests check
+//     both.
 package config

@@ -42,7 +42,10 @@ func (p *Producers) register(f *pflag.FlagSet) {
 	f.Var(flagvalue.Duration(&p.TransactionCheck, retentionMin, retentionMax), transactionCheck,
 		"interval between checks for timed-out transactions and expired transactional IDs")
 	f.Var(flagvalue.Duration(&p.TransactionalIDExpiration, time.Second, expirationMax),
-		"transactional-id-expiration", "how long a transactional ID is kept after its last transaction")
+		"transactional-id-expiration",
+		"how long a transactional ID is kept after its last transaction; "+
+			"a producer that was idle for longer must be created again")
 	f.Var(flagvalue.Duration(&p.IDExpiration, time.Second, expirationMax), "producer-id-expiration",
-		"how long a partition remembers an idle producer, and so detects its retries")
+		"how long a partition remembers an idle producer, and so detects its retries; keep it "+
+			"above the producers' delivery.timeout.ms")
 }

@@ -41,7 +41,7 @@ func parsePairs(text string) (map[string]string, error) {
 		def, value, found := metadata.DefaultFor(strings.ToLower(name), value)
 		if !found {
 			return nil, fmt.Errorf("unknown topic config %s; %s", name,
-				usage.Suggest(name, topicConfigNames(), "%s", "see docs/configuration.md"))
+				usage.Suggest(name, topicConfigNames(), "%s", "see docs/reference/configs.md"))
 		}
 		if _, twice := set[def.Name]; twice {
 			return nil, fmt.Errorf("%s is given twice", def.Name)

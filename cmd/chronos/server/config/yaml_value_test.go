@@ -58,7 +58,7 @@ func TestFileErrorsNameTheLine(t *testing.T) {
 	for file, want := range map[string]string{
 		defaults + "  retention.ms: soon\n":    `c.yaml:3: topic-defaults: "retention.ms=soon"`,
 		defaults + "  retension.ms: 1\n":       "did you mean retention.ms?",
-		defaults + "  colour: red\n":           "unknown topic config colour; see docs/configuration.md",
+		defaults + "  colour: red\n":           "unknown topic config colour; see docs/reference/configs.md",
 		defaults + "  retention:\n    ms: 1\n": `c.yaml:3: key "topic-defaults" needs a map of topic configs`,
 		"peers:\n  - 1@a.test:1\n  - [2]\n":    `c.yaml:3: key "peers" needs a list of brokers, such as [1@`,
 		"node-id: 4\n\ttick-ms: 4\n":           "line 2 begins with a tab",

@@ -32,3 +32,13 @@ func (f *family) labels(joined string) []string {
 func scalar(read func(s Snapshot) float64) func(s Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 { return map[string]float64{"": read(s)} }
 }
+
+// Each calls visit with the definition of every metric, for the manual's reference.
+func Each(visit func(name, labels, kind, help string)) {
+	for _, f := range families {
+		visit(f.name, f.label, strings.ToLower(f.kind.ToDTO().String()), f.help)
+	}
+	for _, h := range histograms {
+		visit(h.name, h.label, "histogram", h.help)
+	}
+}

@@ -1,11 +1,6 @@
 package metrics
 
 import (
-	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -25,46 +20,6 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
-
-// metricsTable generates the table of metrics for docs/metrics.md.
-func metricsTable() string {
-	var rows []string
-	row := func(name, label, kind, help string) {
-		if label != "" {
-			name += "{" + label + "}"
-		}
-		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", name, kind, strings.TrimSuffix(help, ".")))
-	}
-	for _, f := range families {
-		kind := "gauge"
-		if f.kind == prometheus.CounterValue {
-			kind = "counter"
-		}
-		row(f.name, f.label, kind, f.help)
-	}
-	for _, h := range histograms {
-		row(h.name, h.label, "histogram", h.help)
-	}
-	slices.Sort(rows)
-	return "| metric | kind | meaning |\n|---|---|---|\n" + strings.Join(rows, "")
-}
-
-// TestManualListsTheMetrics checks that docs/metrics.md matches the exported metrics.
-func TestManualListsTheMetrics(t *testing.T) {
-	data, err := os.ReadFile(filepath.Join("..", "..", "..", "..", "docs", "metrics.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	page, table := string(data), metricsTable()
-	if !strings.Contains(page, table) {
-		t.Errorf("the table in docs/metrics.md is out of date; want:\n%s", table)
-	}
-	for _, name := range regexp.MustCompile("`((?:chronos|kafka)_[a-z_]+)").FindAllStringSubmatch(page, -1) {
-		if !strings.Contains(table, "`"+name[1]) {
-			t.Errorf("docs/metrics.md names %s, which is not exported", name[1])
-		}
-	}
-}
 
 // fullSnapshot returns a snapshot in which every family has a sample.
 func fullSnapshot() Snapshot {
