@@ -1,5 +1,5 @@
 # The image has one static binary, with embedded time zones, and the public CAs.
-# docs/install.md has the commands.
+# docs/start/install.md has the commands.
 FROM golang:1.26 AS build
 WORKDIR /source
 COPY . .

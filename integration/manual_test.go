@@ -67,7 +67,7 @@ func TestManual(t *testing.T) {
 			harness.Missing(t, "%s is not installed: %v", program, err)
 		}
 	}
-	paths, err := filepath.Glob("../docs/*.md")
+	paths, err := filepath.Glob("../docs/*/*.md")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("no pages under docs/: %v", err)
 	}
@@ -80,12 +80,19 @@ func TestManual(t *testing.T) {
 		if len(steps) == 0 {
 			continue
 		}
-		t.Run(filepath.Base(path), func(t *testing.T) {
+		name := strings.TrimPrefix(strings.TrimPrefix(path, "../"), "docs/")
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			switch filepath.Base(path) {
-			case "work-queues.md":
-				checkWorkQueue(t, string(page), steps)
-			case "tiered-storage.md": // A directory stands in for the bucket in the page's configuration file.
+			switch name {
+			case "queues/queues.md":
+				checkWorkQueue(t, steps)
+			case "queues/workers.md": // The page starts a program from docs/examples.
+				docs, err := filepath.Abs("../docs")
+				if err != nil {
+					t.Fatal(err)
+				}
+				runManual(t, slices.Insert(steps, 0, manualStep{command: fmt.Sprintf("ln -s %q docs\n", docs)}))
+			case "operate/tiered-storage.md": // A directory stands in for the bucket in the page's configuration file.
 				runManual(t, slices.Insert(steps, 0, manualStep{command: "export CHRONOS_REMOTE_STORAGE=$PWD/remote\n"}))
 			case "README.md":
 				checkDemo(t, runManual(t, steps))
@@ -178,14 +185,11 @@ func runCommands(t *testing.T, server *harness.Server, commands string) {
 }
 
 // checkDemo checks the output of the README's examples: a record is read ten seconds after it was
-// sent, a cancelled record is no longer pending, and a recurring record arrives three times.
+// sent, and a job that has failed runs again.
 func checkDemo(t *testing.T, out string) {
 	t.Helper()
-	if strings.Contains(out, "invoice-7") || !strings.Contains(out, "report") {
-		t.Errorf("the list of pending records does not match the examples:\n%s", out)
-	}
-	if !strings.Contains(out, "tick\ntick\ntick\n") {
-		t.Errorf("the recurring record did not come three times:\n%s", out)
+	if _, retry, _ := strings.Cut(out, "the mail server is busy"); !strings.Contains(retry, "please pay") {
+		t.Errorf("the job did not fail and run again:\n%s", out)
 	}
 	found := demoLine.FindStringSubmatch(out)
 	if found == nil {
@@ -206,10 +210,10 @@ func checkDemo(t *testing.T, out string) {
 	}
 }
 
-// TestManualShowsTheChronostestExample checks that the test in docs/testing.md is the package's
+// TestManualShowsTheChronostestExample checks that the test in docs/tools/testing.md is the package's
 // runnable example.
 func TestManualShowsTheChronostestExample(t *testing.T) {
-	page, pageErr := os.ReadFile("../docs/testing.md")
+	page, pageErr := os.ReadFile("../docs/tools/testing.md")
 	source, err := os.ReadFile("chronostest/example_test.go")
 	if err = errors.Join(err, pageErr); err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ func TestQueueCreateForRunningWorkers(t *testing.T) {
 	w.expect(1, "topic describe urgent", "there is no topic")
 }
 
-// TestQueueCreatePermissions checks that the permissions in docs/acls.md are enough, and that the
+// TestQueueCreatePermissions checks that the permissions in docs/security/access.md are enough, and that the
 // lack of any one of them is found before anything has changed.
 func TestQueueCreatePermissions(t *testing.T) {
 	t.Parallel()

@@ -23,7 +23,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestSecuringARunningClusterFailsNoRequest takes the commands and settings from the steps in docs/security.md.
+// TestSecuringARunningClusterFailsNoRequest takes the commands and settings from the steps in docs/security/setup.md.
 func TestSecuringARunningClusterFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	r := newRollout(t)
@@ -89,7 +89,7 @@ var codeBlock = regexp.MustCompile("(?s)```(\\w+)\n(.*?) *```")
 
 func newRollout(t *testing.T) *rollout {
 	t.Helper()
-	page, err := os.ReadFile("../docs/security.md")
+	page, err := os.ReadFile("../docs/security/setup.md")
 	if err != nil {
 		t.Fatal(err)
 	}

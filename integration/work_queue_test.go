@@ -52,12 +52,12 @@ const awaitArchived = `for _ in {1..500}; do chronos share describe mails | grep
 `
 
 // checkWorkQueue runs the manual's job queue example in the shell. At the same time it runs the
-// example on a second server with the function work, which must be identical to the code on the
-// page.
-func checkWorkQueue(t *testing.T, page string, steps []manualStep) {
+// example on a second server with the function work, which must be identical to the manual's worker
+// in Go.
+func checkWorkQueue(t *testing.T, steps []manualStep) {
 	source, err := os.ReadFile("work_queue_test.go")
-	_, code, _ := strings.Cut(page, "```go\n")
-	if code, _, _ = strings.Cut(code, "```"); err != nil || !strings.Contains(string(source), "\n\n"+code+"\n") {
+	code := harness.Snippet(t, "queues/kafka-workers.md", "```go")
+	if err != nil || !strings.Contains(string(source), "\n\n"+code+"\n") {
 		t.Fatalf("the page's worker is not the one that is tested (%v):\n%s", err, code)
 	}
 	other := harness.Start(t, harness.Options{})

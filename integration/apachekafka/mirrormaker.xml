@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The jars of MirrorMaker 2, with which a test follows docs/migrate-from-kafka.md. node.go fetches them. -->
+<!-- The jars of MirrorMaker 2, with which a test follows docs/kafka/migrate.md. node.go fetches them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>com.chronosdb</groupId>

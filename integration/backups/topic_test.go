@@ -26,12 +26,12 @@ func contextOf(w *workload.World) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(w.Ctx, *timeout)
 }
 
-// manualStep returns the arguments of a command that docs/restore-topic.md shows.
+// manualStep returns the arguments of a command that docs/operate/restore.md shows.
 func (o *orders) manualStep(w *workload.World, line string, flags ...string) []string {
 	w.Helper()
 	root, err := harness.ModuleRoot()
 	w.Must(err)
-	page, err := os.ReadFile(filepath.Join(root, "docs", "restore-topic.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "operate", "restore.md"))
 	w.Must(err)
 	w.Must(expect(strings.Contains(string(page), " "+line+"\n"), "the manual lacks the step %q", line))
 	return append(strings.Fields(strings.Replace(line, "/backup/chronos", o.location, 1))[1:], flags...)

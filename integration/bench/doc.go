@@ -1,5 +1,5 @@
 // Command bench measures a chronos binary and compares it with other servers on the same machine.
-// docs/performance.md has the results and the commands that produce them.
+// docs/reference/performance.md has the results and the commands that produce them.
 //
 //	go run ./integration/bench -list
 //	go run ./integration/bench -only 'sustained/volume' -kafka -seconds 10

@@ -1,5 +1,5 @@
-// Package examples tests the quick starts. It runs the commands of each docs/quickstart-*.md on a
+// Package examples tests the quick starts. It runs the commands of docs/start/clients.md on a
 // temporary copy of docs/examples, against a real server, and compares their output with the page.
-// A line "..." of a page stands for any lines. The HTTP workers also run against failing brokers.
-// It also checks the types of the programs, and that each page shows the current source.
+// A line "..." of the page stands for any lines. The HTTP workers also run against failing brokers.
+// It also checks the types of the programs, and that the page quotes the current source.
 package examples

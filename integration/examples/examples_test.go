@@ -16,38 +16,42 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-const root = "../.."
+const (
+	root = "../.."
+	page = "docs/start/clients.md"
+)
 
 // scriptMax bounds the commands of one page, including the download of the client.
 const scriptMax = 8 * time.Minute
 
-// quickStart describes one page and its directory in docs/examples.
+// quickStart describes one section of the page and its directory in docs/examples.
 type quickStart struct {
 	language string
-	shown    []string // files that the page shows in full
-	probe    string   // command that fails if a required program is missing
-	debian   string   // packages that provide the required programs
-	check    string   // command that checks the types, unless the compiler does
-	worker   string   // command that starts the HTTP worker, if the page has one
+	heading  string
+	source   string // file that the section quotes
+	probe    string // command that fails if a required program is missing
+	debian   string // packages that provide the required programs
+	check    string // command that checks the types, unless the compiler does
+	worker   string // command that starts the HTTP worker, if the page has one
 }
 
 var quickStarts = []quickStart{
 	{
 		language: "java",
-		shown:    []string{"src/main/java/example/QuickStart.java", "src/main/resources/application.properties", "pom.xml"},
-		probe:    "command -v javac && command -v mvn", debian: "default-jdk-headless maven",
+		heading:  "Java", source: "src/main/java/example/QuickStart.java",
+		probe: "command -v javac && command -v mvn", debian: "default-jdk-headless maven",
 	},
 	{
-		language: "python", shown: []string{"quickstart.py", "worker.py"}, worker: "python3 worker.py",
+		language: "python", heading: "Python", source: "quickstart.py", worker: "python3 worker.py",
 		probe: "python3 -c 'import ensurepip'", debian: "python3-venv",
 		check: ".venv/bin/pip install --quiet --no-compile mypy==2.5.0 && .venv/bin/mypy --strict *.py",
 	},
 	{
-		language: "node", shown: []string{"quickstart.js", "worker.js"}, worker: "node worker.js",
+		language: "node", heading: "Node.js", source: "quickstart.js", worker: "node worker.js",
 		probe: "command -v node && command -v npm", debian: "npm",
 		check: "npm run check",
 	},
-	{language: "go", shown: []string{"main.go"}, probe: "command -v go", debian: "golang"},
+	{language: "go", heading: "Go", source: "main.go", probe: "command -v go", debian: "golang"},
 }
 
 // colorReset is printed by Debian's Maven, even if the output is not a terminal.
@@ -59,7 +63,16 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 func (q quickStart) dir() string { return path.Join("docs/examples", q.language) }
 
-func (q quickStart) page() string { return "docs/quickstart-" + q.language + ".md" }
+// section returns the text below a heading of the page.
+func section(t *testing.T, heading string) string {
+	t.Helper()
+	_, text, found := strings.Cut(read(t, page), "\n## "+heading+"\n")
+	if !found {
+		t.Fatalf("%s has no section %q", page, heading)
+	}
+	text, _, _ = strings.Cut(text, "\n## ")
+	return text
+}
 
 func read(t *testing.T, name string) string {
 	t.Helper()
@@ -70,20 +83,19 @@ func read(t *testing.T, name string) string {
 	return string(text)
 }
 
-func TestPagesShowTheSource(t *testing.T) {
+func TestPageQuotesTheSource(t *testing.T) {
+	words := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	firstBlock := regexp.MustCompile("(?s)```\\w+\n(.+?)```")
 	for _, q := range quickStarts {
-		for _, file := range q.shown {
-			name := path.Join(q.dir(), file)
-			block := regexp.MustCompile("(?m)^```\\w+\n" + regexp.QuoteMeta(read(t, name)) + "```$")
-			if !block.MatchString(read(t, q.page())) {
-				t.Errorf("no code block of %s equals %s; copy the file into the page", q.page(), name)
-			}
+		name, block := path.Join(q.dir(), q.source), firstBlock.FindStringSubmatch(section(t, q.heading))
+		if block == nil || !strings.Contains(words(read(t, name)), words(block[1])) {
+			t.Errorf("the first code block under %q in %s is not a part of %s", q.heading, page, name)
 		}
 	}
 }
 
 func TestWorkQueuesShowsTheSpringWorker(t *testing.T) {
-	_, code, _ := strings.Cut(read(t, "docs/work-queues.md"), "```java\n")
+	_, code, _ := strings.Cut(read(t, "docs/queues/kafka-workers.md"), "```java\n")
 	code, _, _ = strings.Cut(code, "```")
 	source := strings.ReplaceAll(read(t, "docs/examples/java/src/main/java/example/QuickStart.java"), "\n  ", "\n")
 	if code == "" || !strings.Contains(source, code) {
@@ -91,22 +103,21 @@ func TestWorkQueuesShowsTheSpringWorker(t *testing.T) {
 	}
 }
 
-// TestQuickStarts runs each page's commands. It repeats the last block, which starts the program,
+// TestQuickStarts runs each section's commands. It repeats the last block, which starts the program,
 // because a second run must print the same lines.
 func TestQuickStarts(t *testing.T) {
 	for _, q := range quickStarts {
 		t.Run(q.language, func(t *testing.T) {
 			t.Parallel()
 			q.need(t)
-			text, _, _ := strings.Cut(read(t, q.page()), workerHeading)
-			blocks := consoleBlock.FindAllStringSubmatch(text, -1)
+			blocks := consoleBlock.FindAllStringSubmatch(section(t, q.heading), -1)
 			if len(blocks) == 0 {
-				t.Fatalf("%s has no console block", q.page())
+				t.Fatalf("%s has no console block", q.heading)
 			}
 			script, want := transcript(append(blocks, blocks[len(blocks)-1]))
 			server, dir := harness.Start(t, harness.Options{}), copyExample(t, q)
 			if got := shell(t, server, dir, script); !matches(got, want) {
-				t.Errorf("the commands of %s printed\n%s\nwant\n%s", q.page(), got, want)
+				t.Errorf("the commands of %s printed\n%s\nwant\n%s", q.heading, got, want)
 			}
 			list := `"$CHRONOS" schedule list --topic quickstart-reminders --http ` + server.HTTPAddr() + " 2>&1"
 			if got := shell(t, server, dir, list); got != "there are no pending records\n" {

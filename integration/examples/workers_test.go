@@ -22,9 +22,6 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// workerHeading begins the part of a page about its HTTP worker.
-const workerHeading = "## A worker over HTTP\n"
-
 // workerMax bounds the life of a worker.
 const workerMax = time.Minute
 
@@ -67,7 +64,7 @@ func awaitExit(cmd *exec.Cmd, output io.Reader) (string, int) {
 	return string(rest), cmd.ProcessState.ExitCode()
 }
 
-// TestWorkerPages follows each page's steps for its HTTP worker.
+// TestWorkerPages follows the page's steps for each HTTP worker.
 func TestWorkerPages(t *testing.T) {
 	forEachWorker(t, func(t *testing.T, q quickStart) {
 		server := harness.Start(t, harness.Options{})
@@ -76,11 +73,12 @@ func TestWorkerPages(t *testing.T) {
 			t.Errorf("without its queue, the worker exited with %d, and printed\n%s", code, got)
 		}
 
-		_, text, _ := strings.Cut(read(t, q.page()), workerHeading)
-		blocks := consoleBlock.FindAllStringSubmatch(text, -1)
+		blocks := consoleBlock.FindAllStringSubmatch(section(t, "A worker over HTTP"), -1)
 		setup, _ := transcript(blocks[:1])
 		shell(t, server, t.TempDir(), strings.ReplaceAll(setup, "127.0.0.1:8080", server.HTTPAddr()))
-		command, want := transcript(blocks[1:])
+		command, want := transcript(slices.DeleteFunc(blocks, func(block []string) bool {
+			return !strings.Contains(block[1], q.worker)
+		}))
 		cmd, output = startWorker(t, q, "http://"+server.HTTPAddr())
 		var lines []string
 		for range strings.Lines(want) {

@@ -31,7 +31,7 @@ type toolbox struct {
 	printed    string // the output of the last tool
 }
 
-// TestKafkaToolsOnACluster checks that Kafka's tools behave as docs/cluster.md describes. Each step
+// TestKafkaToolsOnACluster checks that Kafka's tools behave as kafkaproto/APIS.md describes. Each step
 // depends on the earlier steps.
 func TestKafkaToolsOnACluster(t *testing.T) {
 	t.Parallel()

@@ -111,7 +111,7 @@ func (m *migration) spawn(name string, launch harness.Launch) *harness.Process {
 
 // snippet returns a code block from a numbered step of the page.
 func (m *migration) snippet(firstLine string, replacements ...string) string {
-	return harness.Snippet(m.t, "migrate-from-kafka.md", "   "+firstLine, replacements...)
+	return harness.Snippet(m.t, "kafka/migrate.md", "   "+firstLine, replacements...)
 }
 
 // shell runs commands as ChronosDB's administrator, and returns their output.

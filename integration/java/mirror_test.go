@@ -33,7 +33,7 @@ var controlHeaders = [][]string{
 	{"chronos-message-id", ""},
 }
 
-// TestMigrationWithMirrorMaker follows docs/migrate-from-kafka.md, with the page's own settings and commands, from
+// TestMigrationWithMirrorMaker follows docs/kafka/migrate.md, with the page's own settings and commands, from
 // Apache Kafka to a secured ChronosDB and back.
 func TestMigrationWithMirrorMaker(t *testing.T) {
 	t.Parallel()

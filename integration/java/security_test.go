@@ -30,7 +30,7 @@ type secureTools struct {
 }
 
 // TestKafkaToolsWithSecurity manages a user with kafka-configs and kafka-acls. The Java admin client,
-// producer and consumer then log in as that user, with the settings of docs/security-clients.md.
+// producer and consumer then log in as that user, with the settings of docs/security/clients.md.
 func TestKafkaToolsWithSecurity(t *testing.T) {
 	t.Parallel()
 	needPrograms(t)
@@ -79,7 +79,7 @@ func (s *secureTools) login(t *testing.T, mechanism, user, password string) {
 			t.Fatal(err)
 		}
 	}
-	settings := harness.Snippet(t, "security-clients.md", "# Java with a "+kind,
+	settings := harness.Snippet(t, "security/clients.md", "# Java with a "+kind,
 		"ca.crt", s.security.CAFile, "billing.pem", keystore, "billing", user, "PASSWORD", password,
 		"SCRAM-SHA-512", mechanism, "scram.Scram", module, "https://login.example/token", s.issuer.TokenURL)
 	if err := os.WriteFile(properties, []byte(settings), 0o600); err != nil {

@@ -66,8 +66,8 @@ func (r *release) checkSecureBackup() {
 	var user struct{ Password string }
 	must(r.t, json.Unmarshal([]byte(r.chronos("user", "create", "backup", "--backup", "-o", "json")), &user))
 	must(r.t, os.WriteFile(r.plane.path("backup.password"), []byte(user.Password+"\n"), 0o600))
-	r.follow("# Store the job's password.")
-	r.follow("# Turn on the CronJob.", onVolume...)
+	r.followPage(backupPage, "# Store the job's password.")
+	r.followPage(backupPage, "# Turn on the CronJob.", onVolume...)
 	r.newestBackup(r.runBackupJob())
 	if r.pod(0).Metadata.UID != first.Metadata.UID || r.pod(2).isDeleted {
 		r.t.Error("turning on the CronJob has restarted the pods")
@@ -83,7 +83,7 @@ func (r *release) checkRestore() (volume string) {
 	next := release{kubelet: startKubelet(t, r.plane, "restored"), loads: r.loads}
 	next.locked(func() { next.backups = volume })
 	r.plane.addNamespace(t, next.namespace)
-	next.follow("# Install the chart from a backup.", append([]string{
+	next.followPage(backupPage, "# Install the chart from a backup.", append([]string{
 		"-n chronos", "-n restored", "--wait", quickRetention + " --set replicas=4,security.enabled=false",
 		"BACKUP_ID", r.newestBackup(volume),
 	}, onVolume...)...)

@@ -10,7 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-const operationsPage = "kubernetes-operations.md"
+const (
+	operationsPage = "operate/kubernetes-operations.md"
+	backupPage     = "operate/kubernetes-backup.md"
+)
 
 // checkStandby follows the backups in a directory, takes over, and then operates on the volumes.
 func checkStandby(t *testing.T, p *controlPlane, backups string, loads []*load) {
@@ -18,12 +21,12 @@ func checkStandby(t *testing.T, p *controlPlane, backups string, loads []*load) 
 	r.locked(func() { r.backups = backups })
 	p.addNamespace(t, r.namespace)
 	here := []string{"-n chronos", "-n standby"}
-	r.followPage("standby.md", "# Install a standby.",
+	r.followPage(backupPage, "# Install a standby.",
 		slices.Concat(here, onVolume, []string{"--wait", quickRetention + " --set security.enabled=false"})...)
 	r.awaitReady(3)
 	old, id := []runningPod{r.pod(0), r.pod(1), r.pod(2)}, r.newestBackup(backups)
 	must(t, old[0].get("/metrics"))
-	r.followPage("standby.md", "# Take over.", append(here, "BACKUP_ID", id)...)
+	r.followPage(backupPage, "# Take over.", append(here, "BACKUP_ID", id)...)
 	r.awaitReplaced(old...)
 	r.awaitReady(3)
 	if !strings.HasSuffix(old[0].process.Logs(), "is at backup "+id+"\n") {

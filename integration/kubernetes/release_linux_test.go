@@ -40,7 +40,7 @@ type release struct {
 	loads []*load
 }
 
-// checkSecureRelease follows docs/kubernetes.md, while clients inside and outside produce.
+// checkSecureRelease follows docs/operate/kubernetes.md, while clients inside and outside produce.
 func checkSecureRelease(t *testing.T, p *controlPlane) {
 	r := release{kubelet: startKubelet(t, p, "chronos")}
 	r.follow("# Create the certificates and the password.")
@@ -106,7 +106,7 @@ func checkTrialRelease(t *testing.T, p *controlPlane) {
 // follow runs a block of the manual.
 func (r *release) follow(comment string, replacements ...string) {
 	r.t.Helper()
-	r.followPage("kubernetes.md", comment, replacements...)
+	r.followPage("operate/kubernetes.md", comment, replacements...)
 }
 
 // operate runs a block of the page on operations.

@@ -32,7 +32,7 @@ func TestGoInstall(t *testing.T) {
 	}
 	settings := t.TempDir()
 	cmd := exec.Command("sh", "-ec", strings.Replace(manualLine(t, "git config"), "/srv/git/chronosdb", clone, 1)+
-		manualLine(t, "go env")+manualLine(t, "go install github"))
+		manualLine(t, "go env")+manualLine(t, "CGO_ENABLED=0 go install github"))
 	cmd.Dir = bin // outside of the module
 	cmd.Env = append(os.Environ(),
 		"GIT_CONFIG_GLOBAL="+filepath.Join(settings, "git"), "GOENV="+filepath.Join(settings, "go"),
@@ -50,7 +50,7 @@ func TestGoInstall(t *testing.T) {
 
 func TestGoInstallInAClone(t *testing.T) {
 	bin := t.TempDir()
-	cmd := exec.Command("sh", "-ec", manualLine(t, "go install ."))
+	cmd := exec.Command("sh", "-ec", manualLine(t, "CGO_ENABLED=0 go install ."))
 	cmd.Dir = "../.."
 	cmd.Env = append(os.Environ(), "GOFLAGS="+buildFlags, "CGO_ENABLED=0", "GOBIN="+bin)
 	if err := run(cmd, buildMax, nil); err != nil {

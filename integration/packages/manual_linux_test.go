@@ -12,11 +12,11 @@ import (
 	"github.com/chronosdb/chronosdb/integration/links"
 )
 
-// manualLine returns the first line of docs/install.md that begins with start, ignoring
+// manualLine returns the first line of docs/start/install.md that begins with start, ignoring
 // indentation and a prompt.
 func manualLine(t *testing.T, start string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/install.md")
+	page, err := os.ReadFile("../../docs/start/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,11 +26,11 @@ func manualLine(t *testing.T, start string) string {
 			return strings.ReplaceAll(line, "amd64", runtime.GOARCH)
 		}
 	}
-	t.Fatalf("docs/install.md has no command %q", start)
+	t.Fatalf("docs/start/install.md has no command %q", start)
 	return ""
 }
 
-// TestManualInstalls runs the sudo commands of docs/install.md.
+// TestManualInstalls runs the sudo commands of docs/start/install.md.
 func TestManualInstalls(t *testing.T) {
 	s := newSystem(t)
 	if err := build(); err != nil {

@@ -1,4 +1,4 @@
-// Package pipelines tests docs/integrations.md with the real components: PostgreSQL, Kafka Connect
+// Package pipelines tests docs/kafka/integrations.md with real programs: PostgreSQL, Kafka Connect
 // with Debezium, and Flink. The tests take their settings and SQL from the page's code blocks, and
 // need Maven, a JDK 17, curl and Debian's PostgreSQL. The XML files set the components' versions.
 //

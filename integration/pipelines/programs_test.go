@@ -101,7 +101,7 @@ func run(t *testing.T, input string, command ...string) string {
 func snippet(t *testing.T, firstLine string, replacements ...string) string {
 	t.Helper()
 	indent := firstLine[:len(firstLine)-len(strings.TrimLeft(firstLine, " "))]
-	block := strings.ReplaceAll("\n"+harness.Snippet(t, "integrations.md", firstLine), "\n"+indent, "\n")
+	block := strings.ReplaceAll("\n"+harness.Snippet(t, "kafka/integrations.md", firstLine), "\n"+indent, "\n")
 	for pair := range slices.Chunk(replacements, 2) {
 		if !strings.Contains(block, pair[0]) {
 			t.Fatalf("the block %q of the page does not contain %q", firstLine, pair[0])

@@ -8,17 +8,18 @@ import (
 )
 
 func TestEveryAPIDeclaresItsAccess(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/acls.md")
+	manual, err := os.ReadFile("../APIS.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	words := strings.Fields(strings.ReplaceAll(string(manual), ",", " "))
+	_, permissions, _ := strings.Cut(string(manual), "\n## Permissions\n")
+	words := strings.Fields(strings.ReplaceAll(permissions, ",", " "))
 	for _, r := range table() {
 		if r.access.check == nil {
 			t.Errorf("%s declares no access; see access.go", r.name)
 		}
 		if !slices.Contains(words, r.name) {
-			t.Errorf("%s is missing from the table in docs/acls.md", r.name)
+			t.Errorf("%s is missing from the permissions in kafkaproto/APIS.md", r.name)
 		}
 	}
 }

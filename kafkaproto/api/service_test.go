@@ -273,7 +273,7 @@ func TestMaximaAreKafka44(t *testing.T) {
 }
 
 // TestNoAPIIsForgotten checks that each API key of Kafka 4.4 is either in the table or deliberately
-// omitted. docs/compatibility.md gives the reasons.
+// omitted. APIS.md gives the reasons.
 func TestNoAPIIsForgotten(t *testing.T) {
 	keys := []int16{
 		4, 5, 6, 7, // removed with ZooKeeper

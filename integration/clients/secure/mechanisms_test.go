@@ -50,7 +50,7 @@ var clients = []struct {
 
 func TestMain(m *testing.M) { harness.Main(m, removeKafkajs) }
 
-// TestEveryClientWithEveryMechanism uses the settings of docs/security-clients.md. Only one user has
+// TestEveryClientWithEveryMechanism uses the settings of docs/security/clients.md. Only one user has
 // ACLs, so a round trip also shows that the login gave the right principal.
 func TestEveryClientWithEveryMechanism(t *testing.T) {
 	for _, size := range []int{1, 3} {
@@ -189,7 +189,7 @@ func (l *login) settings(library string) string {
 	case auth.OAuthBearer:
 		kind = "token"
 	}
-	return harness.Snippet(l, "security-clients.md", library+" with a "+kind,
+	return harness.Snippet(l, "security/clients.md", library+" with a "+kind,
 		"kafka1.example:9092", l.saslAddr, "kafka1.example:9094", l.mtlsAddr, "ca.crt", l.CAFile,
 		"billing.crt", l.clientCert, "billing.key", l.clientKey, "https://login.example/token", l.issuer.TokenURL,
 		"PASSWORD", password, "SCRAM-SHA-512", l.mechanism, "scram-sha-512", strings.ToLower(l.mechanism))

@@ -3,6 +3,7 @@
 import path from 'node:path';
 import { chromium } from '@playwright/test';
 import { launchOptions, logIn, open, overflow, Watch } from '../support/browser.js';
+import { Deployment } from '../support/servers.js';
 
 /** Maps the name of each screenshot to its route. */
 export const pages = {
@@ -91,4 +92,24 @@ export async function takeManualImages(site, dir) {
   await page.getByRole('status').getByRole('listitem').nth(4).waitFor();
   await save('schedule', 860);
   await browser.close();
+  await takeHistoryImage(dir);
+}
+
+/**
+ * Runs the README's job on a new server, and saves the history of its ID.
+ * @param {string} dir
+ */
+export async function takeHistoryImage(dir) {
+  const site = new Deployment();
+  await site.create();
+  await site.shell(`chronos queue create mails
+    chronos schedule put --topic mails --id invoice-7 --value 'please pay' --in 1s
+    chronos queue work mails --count 1 -- sh -c 'echo the mail server is busy; exit 1'
+    chronos queue work mails --count 1 -- cat`);
+  const browser = await chromium.launch(launchOptions);
+  const page = await browser.newPage({ locale: 'en-US', viewport: { width: 1280, height: 800 } });
+  await open(page, site, '#/history?id=invoice-7');
+  await page.screenshot({ path: path.join(dir, 'history.png'), fullPage: true });
+  await browser.close();
+  await site.close();
 }

@@ -1,4 +1,4 @@
-# docs/kubernetes.md has the steps. NAME is the release's name, followed by "-chronosdb" unless it
+# docs/operate/kubernetes.md has the steps. NAME is the release's name, followed by "-chronosdb" unless it
 # contains that word.
 
 # Required: the image that you have built from the Dockerfile, as REGISTRY/chronosdb:TAG.
@@ -34,12 +34,13 @@ external:
   annotations: {} # of each Service; {id} is replaced here too
   sourceRanges: [] # the networks that may use the load balancers
 
-# Helm alone cannot change these after the installation. docs/kubernetes-operations.md says how to grow a volume.
+# Helm alone cannot change these after the installation. docs/operate/kubernetes-operations.md says how to grow a volume.
 storage:
   size: 20Gi
   className: "" # the default is the default storage class
 
 # The store of tiered topics. For a role instead of the Secret, set serviceAccountName below.
+# While restore.location is set, backupStorage.serviceAccountName replaces it, and needs the same access.
 remoteStorage:
   location: "" # s3://bucket/prefix, or a directory below /remote with claimName
   credentialsSecret: "" # its keys become variables: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
@@ -98,6 +99,7 @@ extraInitContainers: []
 extraContainers: []
 terminationGracePeriodSeconds: 60
 minReadySeconds: 0
+# If Kubernetes refuses OnDelete, an earlier chart has created the StatefulSet. Upgrade once without it first.
 updateStrategy: {} # {type: OnDelete}, or {rollingUpdate: {partition: 2}} to update only the pods from 2 on
 
 clusterDomain: cluster.local
@@ -131,6 +133,7 @@ backup:
       cpu: 250m
       memory: 512Mi
   # Each setting for all pods can be repeated here, and then replaces the shared one, as podAnnotations: {} does.
+  # A service mesh's proxy keeps a job from ending, so use a native sidecar, or leave its label out here.
   # The job also takes env, priorityClassName, affinity, topologySpreadConstraints, serviceAccountName,
   # automountServiceAccountToken, extraVolumes, extraVolumeMounts and extraInitContainers, and the CronJob takes
   # timeZone, startingDeadlineSeconds, successfulJobsHistoryLimit and failedJobsHistoryLimit.

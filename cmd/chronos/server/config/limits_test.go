@@ -106,10 +106,10 @@ func TestReportedValuesAndSources(t *testing.T) {
 	}
 }
 
-// TestManualMapsKafkaNamesToFlags checks the table in docs/coming-from-kafka.md against the flags and
+// TestManualMapsKafkaNamesToFlags checks the table in docs/kafka/differences.md against the flags and
 // DescribeConfigs. A * in a name stands for any text.
 func TestManualMapsKafkaNamesToFlags(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/coming-from-kafka.md")
+	page, err := os.ReadFile("../../../../docs/kafka/differences.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ var proxyHeaders = []string{
 //   - Remote commands are rejected unless the operator allows them. This includes commands that a
 //     local proxy forwards. A proxy is recognized by proxyHeaders, by a non-loopback Host, or by
 //     HTTP/1.0, which other clients no longer use and nginx used by default before 1.29.7. A proxy
-//     that uses HTTP/1.1, rewrites Host and adds no headers looks like curl; docs/security.md warns
+//     that uses HTTP/1.1, rewrites Host and adds no headers looks like curl; the manual warns
 //     about this.
 //   - Any web page can make a browser send a command to 127.0.0.1 (CSRF). Browsers identify such
 //     requests in Sec-Fetch-Site or Origin, and guard rejects them. Other clients send neither

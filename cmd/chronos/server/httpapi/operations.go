@@ -94,7 +94,7 @@ func onBroker(handle func(*call) (any, error)) func(*call) (any, error) {
 	return func(c *call) (any, error) {
 		if c.operations == nil {
 			return nil, problemf(kindRefused, "this server is a single node, so it has no brokers to "+
-				"drain and no replicas to move; see \"Grow a single node\" in docs/cluster.md")
+				"drain and no replicas to move; see \"Grow a single node\" in docs/operate/cluster.md")
 		}
 		response, err := handle(c)
 		if err != nil {
