@@ -38,6 +38,7 @@ type SharingOptions struct {
 
 	// These are passed on to shared.Options.
 	HasUnaccountedLogs func() bool
+	IsReplicated       func() bool
 	Inventory          *inventory.Inventory
 }
 
@@ -85,7 +86,7 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 	store, err := shared.Open(shared.Options{
 		FS: o.FS, DataDir: o.DataDir, LogsDir: o.LogsDir, Reserve: o.Reserve, Manual: o.Manual,
 		FileBytes: o.Tuning.FileBytes, Logger: o.Logger, Background: o.Background,
-		HasUnaccountedLogs: o.HasUnaccountedLogs, Inventory: o.Inventory,
+		HasUnaccountedLogs: o.HasUnaccountedLogs, IsReplicated: o.IsReplicated, Inventory: o.Inventory,
 		Unmapped: func(dir string, names []string) (string, shared.Span) {
 			return o.FS.PathJoin(dir, unreplayedName), unreplayedFiles(o.FS, dir, names)
 		},
@@ -104,6 +105,9 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 
 // Sizes returns the size of the shared files, and how much of it the logs are known to need.
 func (s *Sharing) Sizes() (files, live int64) { return s.store.Sizes() }
+
+// Problem returns why deleted data stays in the shared files, or nil.
+func (s *Sharing) Problem() error { return s.store.Problem() }
 
 // MarkShared raises the directory's format to the version that has shared files and tiering.
 func MarkShared(fs vfs.FS, dir string) error {

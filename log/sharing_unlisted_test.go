@@ -36,18 +36,22 @@ func TestUnlistedFilesAwaitAMissingMap(t *testing.T) {
 	n.checkUnshares()
 }
 
-func TestUnlistedFilesGoAfterADay(t *testing.T) {
+func TestUnlistedFilesAwaitTheOperator(t *testing.T) {
 	n := newUnlistedNode(t)
 	n.must(n.disk.RemoveAll(sharedLogDir(1)))
 	n.leftClosed = 1
 	n.open()
-	n.collect(true)
-	n.clock.Advance(23 * time.Hour)
-	if n.collect(true); len(n.files()) == 0 {
-		t.Fatal("the files are gone before their time")
+	for _, isOverdue := range []bool{false, true, true} {
+		n.collect(true)
+		if problem := n.c.o.Sharing.Problem(); len(n.files()) == 0 || (problem != nil) != isOverdue {
+			t.Fatalf("overdue: %v; the files are %v, and the problem is %v", isOverdue, n.files(), problem)
+		}
+		n.clock.Advance(24 * time.Hour)
 	}
-	n.clock.Advance(time.Hour)
+	n.must(n.disk.WriteFileAtomic(sharedDir+"/complete", nil))
+	n.collect(true)
 	n.checkUnshares()
+	n.must(n.c.o.Sharing.Problem())
 }
 
 func TestOfflineUnshareFindsAnUnlistedMissingMap(t *testing.T) {

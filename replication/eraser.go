@@ -95,8 +95,8 @@ func (m *Manager) CleanupProblem() error {
 	if files, live := m.sharing.Sizes(); files > live && m.hasUnaccountedLogs() {
 		return errors.New("the shared files are kept while a partition is offline")
 	}
-	if problem := m.eraser.problem.Load(); problem != nil {
+	if problem := m.eraser.problem.Load(); problem != nil && *problem != nil {
 		return *problem
 	}
-	return nil
+	return m.sharing.Problem()
 }

@@ -114,6 +114,14 @@ func (m *Manager) isOnlyReplica(logName string) bool {
 	return datadir.Replicas(m.store.Image(), m.o.NodeID, logName) == 1
 }
 
+// isReplicated reports whether each partition of this node has another replica.
+func (m *Manager) isReplicated() bool {
+	groups := m.store.Image().ReplicaGroups()
+	return len(groups) > 0 && !slices.ContainsFunc(groups, func(g *metadata.ReplicaGroup) bool {
+		return slices.Equal(g.Nodes(), []int32{m.o.NodeID})
+	})
+}
+
 // openSharing opens the node's shared files. A broker writes them only at a feature level at
 // which it can no longer be rolled back.
 func (m *Manager) openSharing() (err error) {
@@ -121,7 +129,8 @@ func (m *Manager) openSharing() (err error) {
 		FS: m.o.FS, DataDir: m.o.DataDir, LogsDir: m.o.FS.PathJoin(m.o.DataDir, datadir.Topics),
 		Reserve: m.reserve, Logger: m.o.Logger, Manual: m.o.Manual, Tuning: m.o.Sharing,
 		Background: m.background, Inventory: m.inventory, HasUnaccountedLogs: m.hasUnaccountedLogs,
-		IsAllowed: func() bool { return m.requireLevel(metadata.Release040Level) == nil },
+		IsReplicated: m.isReplicated,
+		IsAllowed:    func() bool { return m.requireLevel(metadata.Release040Level) == nil },
 	})
 	return err
 }

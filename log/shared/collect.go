@@ -34,13 +34,14 @@ func (s *Store) Collect(now time.Duration) ([]Usage, error) {
 		s.counted.isWaiting = !s.counted.isWaiting
 		s.markStale(s.earlier)
 	}
-	s.markStale(s.counted.unlisted.expire(&s.o, now))
 	stale := s.takeStale()
 	if err == nil && stale != (Span{}) {
 		err = s.count(stale, now)
 	}
 	if err != nil {
 		s.markStale(stale)
+	} else {
+		s.reviewUnlisted(now)
 	}
 	var size, live int64
 	for _, u := range s.counted.files {

@@ -41,6 +41,8 @@ type Options struct {
 	// HasUnaccountedLogs reports whether maps may be missing from LogsDir. The files of earlier runs
 	// are kept meanwhile. It may be nil.
 	HasUnaccountedLogs func() bool
+	// IsReplicated reports whether other nodes have replicas of all logs. It may be nil.
+	IsReplicated func() bool
 	// Inventory keeps a new file from getting the name of one that is away. It may be nil.
 	Inventory *inventory.Inventory
 	// BeforeFirstWrite is called until it succeeds, before the store creates anything.
