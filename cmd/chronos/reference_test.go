@@ -79,7 +79,7 @@ func markdownCode(text string) string {
 func markdownRow(cells ...string) string {
 	row := "|"
 	for _, cell := range cells {
-		row += " " + strings.ReplaceAll(cell, "|", `\|`) + " |"
+		row += " " + strings.NewReplacer("|", `\|`, "\n", " ").Replace(cell) + " |"
 	}
 	return row + "\n"
 }

@@ -35,6 +35,7 @@ Chronos-Defer: SECONDS puts the job off, and uses no attempt.
 If the worker cannot connect, or if several different jobs in a row get no response, a status that
 releases them, or 401, 403, 404, 405 or 407, it takes the endpoint for down. Until a job succeeds,
 it then puts failing jobs off without using their attempts, and rejects none for those statuses.
+After 30 s, some failures count again, so that jobs which always fail reach the dead letters.
 
 With --secret-file, requests are signed in the Standard Webhooks format. Each line of the file has a
 secret: whsec_ followed by at least 24 bytes in base64.
