@@ -128,7 +128,7 @@ func (c *content) adopt(from *content, lo, hi int64) {
 	c.truncate(from.size)
 	for i := lo / chunkBytes; i < chunkCount(min(hi, from.size)); i++ {
 		ch := from.chunks[i]
-		if ch != nil {
+		if ch != nil && !ch.shared { // A clone may be reading a shared page.
 			ch.shared = true
 		}
 		c.chunks[i] = ch
