@@ -21,10 +21,10 @@ var layers = map[string]int{
 
 	"log/clock": 0, "log/vfs": 0, "log/base/invariant": 0, "log/base/lockorder": 0,
 	"log/compression": 0, "log/base/bufpool": 0, "log/base/exactjson": 0, "log/background": 0,
-	"log/space": 0, "log/inventory": 0,
+	"log/space": 0, "log/inventory": 0, "log/base/varint": 0,
 
 	"log/batch": 1, "log/journal": 1, "log/shared": 1,
-	"timer/wheel": 1, "timer/recur": 1, "timer/varint": 1, "timer/alarm": 1,
+	"timer/wheel": 1, "timer/recur": 1, "timer/alarm": 1,
 	"log": 2, "timer/entry": 2,
 
 	"timer/dues":    3,
@@ -33,7 +33,7 @@ var layers = map[string]int{
 	"timer": 5,
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
-	"replication/placement": 6, "replication/scrub": 6, "replication/throttle": 6,
+	"replication/placement": 6, "replication/scrub": 6, "replication/throttle": 6, "replication/objectstore": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/recordid": 7, "replication/datadir": 7,
 	"replication/raftgroup": 7, "replication/backup/cut": 7, "replication/backup": 8,
 	"replication/partition": 8, "replication/inspect": 8, "replication/tier": 8,
@@ -41,9 +41,11 @@ var layers = map[string]int{
 	"replication/backup/intake": 9,
 	"replication":               10, "replication/backup/restore": 10, "groups": 10,
 
-	"kafkaproto":  11,
-	"cmd":         12,
-	"integration": 13,
+	"groups/coordinators": 11, "groups/queues": 11,
+
+	"kafkaproto":  12,
+	"cmd":         13,
+	"integration": 14,
 }
 
 // forbiddenDeps lists the packages that a package must not depend on, directly or through other
@@ -76,7 +78,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // purePackages contain only decision logic: they start no goroutines and take the time as an
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
-	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "timer/varint", "timer/dues",
+	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",
 	"replication/metadata/acl", "replication/throttle",
@@ -159,15 +161,15 @@ func TestArchitectureNamesExistingPackages(t *testing.T) {
 // TestArchitectureFindsViolations gives checkArchitecture sources that break each of its rules.
 func TestArchitectureFindsViolations(t *testing.T) {
 	sources := []*source{
-		parseSource(t, "timer/staging/a.go", `package staging; import "`+modulePath+`/timer/varint"; var c clock.Clock`),
-		parseSource(t, "timer/varint/a.go", `package varint; import "`+pebble+`/v2"; func f() { go f() }`),
+		parseSource(t, "timer/staging/a.go", `package staging; import "`+modulePath+`/log/base/varint"; var c clock.Clock`),
+		parseSource(t, "log/base/varint/a.go", `package varint; import "`+pebble+`/v2"; func f() { go f() }`),
 	}
 	var found string
 	checkArchitecture(sources, func(where, format string, args ...any) {
 		found += where + ": " + fmt.Sprintf(format, args...) + "\n"
 	})
 	for _, want := range []string{
-		"timer/staging -> timer/varint -> " + pebble, "has a clock.Clock", "starts a goroutine",
+		"timer/staging -> log/base/varint -> " + pebble, "has a clock.Clock", "starts a goroutine",
 	} {
 		if !strings.Contains(found, want) {
 			t.Errorf("sources that break the rule did not yield %q; found:\n%s", want, found)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/tier/tiertest"
 )
@@ -183,7 +183,7 @@ func TestTierFreesAFullStore(t *testing.T) {
 	n.spill(60)
 	n.bucket.SetHook(func(_ context.Context, op, _ string, do func() error) error {
 		if op == "put" {
-			return store.ErrFull
+			return objectstore.ErrFull
 		}
 		return do()
 	})

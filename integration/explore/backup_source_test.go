@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const storeDir = "/store"
@@ -64,7 +64,7 @@ func newBackupClient(s *site) *backupClient {
 	return c
 }
 
-func (c *backupClient) store() store.Store { return store.NewDir(c.disk, storeDir) }
+func (c *backupClient) store() objectstore.Store { return objectstore.NewDir(c.disk, storeDir) }
 
 // backUp takes a backup. It returns nil if the client was killed.
 func (c *backupClient) backUp() *takenBackup {
@@ -78,7 +78,7 @@ func (c *backupClient) backUp() *takenBackup {
 	}
 	c.logf("a backup begins")
 	c.clock.Advance(c.now.Sub(c.clock.Now()))
-	result, err := backup.Create(ctx, c, store.NewDir(proc, storeDir), backup.CreateOptions{
+	result, err := backup.Create(ctx, c, objectstore.NewDir(proc, storeDir), backup.CreateOptions{
 		Clock: c.clock, Workers: 1, Wait: c.wait, ChunkBytes: c.chunkBytes, AcceptRollback: c.acceptsRollback,
 	})
 	if err != nil && ctx.Err() != nil {

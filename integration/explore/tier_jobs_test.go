@@ -10,7 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/replication/tier/tiertest"
@@ -87,7 +87,7 @@ func (d *tiering) serve(_ context.Context, op, key string, request func() error)
 		return do()
 	case d.isFull && op == "put":
 		d.totals[refusedPuts]++
-		return store.ErrFull
+		return objectstore.ErrFull
 	case d.isFlaky && (op == "put" || op == "delete") && d.oneIn(12):
 		d.totals[lateRequests]++
 		d.late = append(d.late, do)

@@ -19,16 +19,16 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
-	"github.com/chronosdb/chronosdb/replication/backup/store/s3"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
+	"github.com/chronosdb/chronosdb/replication/objectstore/s3"
 )
 
 // conform runs the checks that every store must pass. open returns a new handle of the named store,
 // as another process would get it. The names are such that one store's is a prefix of another's.
-func conform(t *testing.T, open func(name string) store.Store) {
+func conform(t *testing.T, open func(name string) objectstore.Store) {
 	for _, c := range []struct {
 		name  string
-		check func(*testing.T, func() store.Store)
+		check func(*testing.T, func() objectstore.Store)
 	}{
 		{"objects and lists", checkLists},
 		{"objects", checkObjects},
@@ -37,7 +37,7 @@ func conform(t *testing.T, open func(name string) store.Store) {
 		{"one winner", checkOneWinner},
 		{"canceled", checkCanceled},
 	} {
-		t.Run(c.name, func(t *testing.T) { c.check(t, func() store.Store { return open(c.name) }) })
+		t.Run(c.name, func(t *testing.T) { c.check(t, func() objectstore.Store { return open(c.name) }) })
 	}
 }
 
@@ -49,7 +49,7 @@ func TestDirectory(t *testing.T) {
 		"without hard links": vfs.NewFaulty(vfs.OS(), vfs.Fault{Op: vfs.OpLink, Err: syscall.EPERM}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			conform(t, func(dir string) store.Store { return store.NewDir(fs, filepath.Join(root, name, dir)) })
+			conform(t, func(dir string) objectstore.Store { return objectstore.NewDir(fs, filepath.Join(root, name, dir)) })
 		})
 	}
 }
@@ -57,16 +57,16 @@ func TestDirectory(t *testing.T) {
 func TestBucket(t *testing.T) {
 	server := Start(t)
 	server.Setenv(t, server.Admin)
-	open := func(o s3.Options) (store.Store, error) {
+	open := func(o s3.Options) (objectstore.Store, error) {
 		o.FS, o.Clock = vfs.OS(), clock.Real()
 		return s3.Open(t.Context(), o)
 	}
-	mustOpen := func(prefix string) store.Store {
+	mustOpen := func(prefix string) objectstore.Store {
 		s, err := open(s3.Options{Bucket: Bucket, Prefix: prefix})
 		must(t, err)
 		return s
 	}
-	conform(t, func(name string) store.Store { return mustOpen("site+1/" + name) })
+	conform(t, func(name string) objectstore.Store { return mustOpen("site+1/" + name) })
 
 	t.Run("more than a page", func(t *testing.T) {
 		s, want := mustOpen("pages"), map[string]int64{}
@@ -85,9 +85,9 @@ func TestBucket(t *testing.T) {
 		must(t, mustOpen("reader").Put(t.Context(), "a", []byte("kept")))
 		server.Setenv(t, server.Reader)
 		s := mustOpen("reader")
-		wantError(t, s.Put(t.Context(), "a", nil), store.ErrDenied, "s3:PutObject")
-		wantError(t, s.PutIfAbsent(t.Context(), "b", nil), store.ErrDenied, "s3:PutObject")
-		wantError(t, s.Delete(t.Context(), "a"), store.ErrDenied, "s3:DeleteObject")
+		wantError(t, s.Put(t.Context(), "a", nil), objectstore.ErrDenied, "s3:PutObject")
+		wantError(t, s.PutIfAbsent(t.Context(), "b", nil), objectstore.ErrDenied, "s3:PutObject")
+		wantError(t, s.Delete(t.Context(), "a"), objectstore.ErrDenied, "s3:DeleteObject")
 		wantObject(t, s, "a", []byte("kept"))
 	})
 
@@ -101,9 +101,9 @@ func TestBucket(t *testing.T) {
 			is   error
 			text string
 		}{
-			{Keys{"unknown", server.Admin.Secret}, good, store.ErrDenied, "does not know the access key"},
-			{Keys{server.Admin.ID, "mistyped"}, good, store.ErrDenied, "secret key does not match"},
-			{Keys{}, good, store.ErrDenied, "found no credentials"},
+			{Keys{"unknown", server.Admin.Secret}, good, objectstore.ErrDenied, "does not know the access key"},
+			{Keys{server.Admin.ID, "mistyped"}, good, objectstore.ErrDenied, "secret key does not match"},
+			{Keys{}, good, objectstore.ErrDenied, "found no credentials"},
 			{server.Admin, s3.Options{Bucket: "missing"}, nil, `has no bucket "missing"`},
 			{server.Admin, s3.Options{Bucket: Bucket, Endpoint: "http://" + unused}, syscall.ECONNREFUSED, "cannot reach"},
 			{
@@ -122,10 +122,10 @@ func TestBucket(t *testing.T) {
 	})
 }
 
-func checkRanges(t *testing.T, open func() store.Store) {
+func checkRanges(t *testing.T, open func() objectstore.Store) {
 	s, ctx := open(), t.Context()
 	_, err := s.GetRange(ctx, "a/b", 0, 1)
-	wantError(t, err, store.ErrNotFound, "a/b")
+	wantError(t, err, objectstore.ErrNotFound, "a/b")
 	for _, size := range []int{0, 10, 5 << 20} {
 		data := make([]byte, size)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(data)
@@ -141,11 +141,11 @@ func checkRanges(t *testing.T, open func() store.Store) {
 	}
 }
 
-func checkObjects(t *testing.T, open func() store.Store) {
+func checkObjects(t *testing.T, open func() objectstore.Store) {
 	s, ctx := open(), t.Context()
 	wantList(t, s, "", nil)
 	_, err := s.Get(ctx, "a/b")
-	wantError(t, err, store.ErrNotFound, "a/b")
+	wantError(t, err, objectstore.ErrNotFound, "a/b")
 	must(t, s.Delete(ctx, "a/b"))
 	for _, size := range []int{1, 16<<20 + 1, 0, 70_000} {
 		data := make([]byte, size)
@@ -153,19 +153,19 @@ func checkObjects(t *testing.T, open func() store.Store) {
 		buffer := bytes.Clone(data)
 		must(t, s.Put(ctx, "a/b", buffer))
 		clear(buffer)
-		wantError(t, s.PutIfAbsent(ctx, "a/b", data), store.ErrExists, "a/b")
+		wantError(t, s.PutIfAbsent(ctx, "a/b", data), objectstore.ErrExists, "a/b")
 		wantObject(t, open(), "a/b", data)
 		wantList(t, s, "", map[string]int64{"a/b": int64(size)})
 	}
 	must(t, s.Delete(ctx, "a/b"))
 	_, err = s.Get(ctx, "a/b")
-	wantError(t, err, store.ErrNotFound, "a/b")
+	wantError(t, err, objectstore.ErrNotFound, "a/b")
 	wantList(t, s, "", nil)
 	must(t, s.PutIfAbsent(ctx, "a/b", []byte("again")))
 	wantObject(t, s, "a/b", []byte("again"))
 }
 
-func checkLists(t *testing.T, open func() store.Store) {
+func checkLists(t *testing.T, open func() objectstore.Store) {
 	s := open()
 	all := map[string]int64{"top": 1, "a/1": 2, "a/b/2": 3, "ab/3": 4, "odd/ü +%41&<?#.json": 5}
 	for key, size := range all {
@@ -180,7 +180,7 @@ func checkLists(t *testing.T, open func() store.Store) {
 	}
 }
 
-func checkBadKeys(t *testing.T, open func() store.Store) {
+func checkBadKeys(t *testing.T, open func() objectstore.Store) {
 	s, ctx := open(), t.Context()
 	for _, key := range []string{"", ".", "..", "../x", "a/../../x", "/x", "a//b", "a/", `..\x`, "a\x00", "\xff"} {
 		_, err := s.Get(ctx, key)
@@ -195,8 +195,8 @@ func checkBadKeys(t *testing.T, open func() store.Store) {
 }
 
 // checkOneWinner runs all its races at once, because SeaweedFS makes each loser wait for a second.
-func checkOneWinner(t *testing.T, open func() store.Store) {
-	handles := [...]store.Store{open(), open(), open()}
+func checkOneWinner(t *testing.T, open func() objectstore.Store) {
+	handles := [...]objectstore.Store{open(), open(), open()}
 	var errs [20][len(handles)]error
 	var writers sync.WaitGroup
 	for race := range errs {
@@ -212,7 +212,7 @@ func checkOneWinner(t *testing.T, open func() store.Store) {
 			if err == nil {
 				winners = append(winners, byte(i))
 			} else {
-				wantError(t, err, store.ErrExists, key)
+				wantError(t, err, objectstore.ErrExists, key)
 			}
 		}
 		wantObject(t, handles[0], key, winners)
@@ -221,7 +221,7 @@ func checkOneWinner(t *testing.T, open func() store.Store) {
 	wantList(t, handles[0], "", nil)
 }
 
-func checkCanceled(t *testing.T, open func() store.Store) {
+func checkCanceled(t *testing.T, open func() objectstore.Store) {
 	s := open()
 	must(t, s.Put(t.Context(), "a", nil))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -248,7 +248,7 @@ func wantError(t *testing.T, err, is error, text string) {
 	}
 }
 
-func wantObject(t *testing.T, s store.Store, key string, want []byte) {
+func wantObject(t *testing.T, s objectstore.Store, key string, want []byte) {
 	t.Helper()
 	r, err := s.Get(t.Context(), key)
 	must(t, err)
@@ -259,7 +259,7 @@ func wantObject(t *testing.T, s store.Store, key string, want []byte) {
 	}
 }
 
-func list(ctx context.Context, s store.Store, prefix string) (map[string]int64, error) {
+func list(ctx context.Context, s objectstore.Store, prefix string) (map[string]int64, error) {
 	sizes := map[string]int64{}
 	for o, err := range s.List(ctx, prefix) {
 		if err != nil {
@@ -273,7 +273,7 @@ func list(ctx context.Context, s store.Store, prefix string) (map[string]int64, 
 	return sizes, nil
 }
 
-func wantList(t *testing.T, s store.Store, prefix string, want map[string]int64) {
+func wantList(t *testing.T, s objectstore.Store, prefix string, want map[string]int64) {
 	t.Helper()
 	got, err := list(t.Context(), s, prefix)
 	must(t, err)

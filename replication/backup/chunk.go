@@ -12,7 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // ChunkBytesMax limits the size of a chunk, unless it consists of one larger batch.
@@ -20,7 +20,7 @@ const ChunkBytesMax = 16 << 20
 
 // ReadChunk returns the batches of a chunk, after it has checked the object's size and SHA-256. It
 // overwrites buf, and allocates if buf's capacity is too small. The error is a *ChunkError.
-func ReadChunk(ctx context.Context, s store.Store, c Chunk, buf []byte) ([]byte, error) {
+func ReadChunk(ctx context.Context, s objectstore.Store, c Chunk, buf []byte) ([]byte, error) {
 	data, err := readChunkObject(ctx, s, c, c.objectBytes(), buf)
 	if err == nil && checksum(data) != c.SHA256 {
 		err = errWrongChecksum
@@ -36,7 +36,7 @@ func ReadChunk(ctx context.Context, s store.Store, c Chunk, buf []byte) ([]byte,
 
 // PutCopy stores the result of ReadChunk in a reader's own store, from which ReadCopy reads it
 // without a key. The batches of a packed chunk are followed by their own checksum.
-func PutCopy(ctx context.Context, s store.Store, c Chunk, data []byte) error {
+func PutCopy(ctx context.Context, s objectstore.Store, c Chunk, data []byte) error {
 	if c.isPacked() {
 		data = append(data, checksum(data)...)
 	}
@@ -44,7 +44,7 @@ func PutCopy(ctx context.Context, s store.Store, c Chunk, data []byte) error {
 }
 
 // ReadCopy is ReadChunk for an object that PutCopy has written.
-func ReadCopy(ctx context.Context, s store.Store, c Chunk, buf []byte) ([]byte, error) {
+func ReadCopy(ctx context.Context, s objectstore.Store, c Chunk, buf []byte) ([]byte, error) {
 	if !c.isPacked() {
 		return ReadChunk(ctx, s, c, buf)
 	}
@@ -59,7 +59,7 @@ func ReadCopy(ctx context.Context, s store.Store, c Chunk, buf []byte) ([]byte, 
 }
 
 func readChunkObject(
-	ctx context.Context, s store.Store, c Chunk, size int64, buf []byte,
+	ctx context.Context, s objectstore.Store, c Chunk, size int64, buf []byte,
 ) ([]byte, error) {
 	if !isChecksum(c.SHA256) {
 		return nil, damaged("its name is not a SHA-256 checksum")
@@ -67,7 +67,7 @@ func readChunkObject(
 	data, err := readObject(ctx, s, c.Key(), func(r io.Reader) ([]byte, error) {
 		return readExactly(r, buf[:0], size)
 	})
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, objectstore.ErrNotFound) {
 		return nil, ErrMissing
 	}
 	return data, err
@@ -154,7 +154,7 @@ type chunkList struct {
 
 func newChunkList() chunkList { return chunkList{inventory{}, map[string]bool{}} }
 
-func (l chunkList) add(object store.Object) {
+func (l chunkList) add(object objectstore.Object) {
 	if sum, ok := sumOfKey(object.Key); ok {
 		l.stored[sum] = object.Bytes
 	} else if sum, ok := sumOfDamageKey(object.Key); ok {
@@ -171,7 +171,7 @@ func (l chunkList) trusted() inventory {
 	return v
 }
 
-func listChunks(ctx context.Context, s store.Store) (chunkList, error) {
+func listChunks(ctx context.Context, s objectstore.Store) (chunkList, error) {
 	listed := newChunkList()
 	for object, err := range s.List(ctx, chunkPrefix) {
 		if err != nil {
@@ -216,7 +216,7 @@ func (v inventory) check(partitions []Partition) error {
 
 // CheckChunks lists the store's chunks, and fails if one that the partitions need is missing or has
 // the wrong size. The error then joins a *ChunkError for each of the first 20.
-func CheckChunks(ctx context.Context, s store.Store, partitions []Partition) error {
+func CheckChunks(ctx context.Context, s objectstore.Store, partitions []Partition) error {
 	listed, err := listChunks(ctx, s)
 	if err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -88,7 +88,7 @@ type Result struct {
 // creation is the state of one Create.
 type creation struct {
 	src       cut.Source
-	s         store.Store
+	s         objectstore.Store
 	o         CreateOptions
 	pacer     *pacer
 	meter     meter
@@ -132,7 +132,9 @@ type logKey struct {
 // Errors: ErrForeign, ErrNewerFormat, ErrKey and ErrOtherCluster, before anything is changed;
 // ErrBehind, ErrLocked, ErrLockLost, and those of the source and the store. A store that is
 // certainly too small gives store.ErrFull before anything is changed.
-func Create(ctx context.Context, src cut.Source, s store.Store, o CreateOptions) (*Result, error) {
+func Create(
+	ctx context.Context, src cut.Source, s objectstore.Store, o CreateOptions,
+) (*Result, error) {
 	if o.Rate < 0 || o.Timeout < 0 || o.Workers < 0 || o.ChunkBytes < 0 {
 		return nil, errors.New("the rate, timeout, workers and chunk size must not be negative")
 	}
@@ -170,7 +172,7 @@ func Create(ctx context.Context, src cut.Source, s store.Store, o CreateOptions)
 	return r, nil
 }
 
-func newCreation(src cut.Source, s store.Store, o CreateOptions) *creation {
+func newCreation(src cut.Source, s objectstore.Store, o CreateOptions) *creation {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
@@ -453,7 +455,7 @@ func (c *creation) commit(ctx context.Context, m *Manifest) error {
 	if err := c.checkStored(ctx, m); err != nil {
 		return err
 	}
-	if err := c.s.PutIfAbsent(ctx, manifestKey(m.ID), data); errors.Is(err, store.ErrExists) {
+	if err := c.s.PutIfAbsent(ctx, manifestKey(m.ID), data); errors.Is(err, objectstore.ErrExists) {
 		// A concurrent backup has the ID. Its cut may be newer, so a higher ID needs a new cut.
 		c.newestID = m.ID
 		return fmt.Errorf("%w: %w", errNeedsCut, err)

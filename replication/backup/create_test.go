@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // onRead calls f with the number of each read, from 1.
@@ -302,7 +302,7 @@ func BenchmarkCreate(b *testing.B) {
 		w.orders(0).append(1, 1, 1_000_000)
 	}
 	b.SetBytes(w.orders(0).describe().Bytes)
-	s := store.NewDir(vfs.OS(), b.TempDir())
+	s := objectstore.NewDir(vfs.OS(), b.TempDir())
 	for b.Loop() {
 		_, err := Create(b.Context(), w, s, CreateOptions{Full: true})
 		w.must(err)

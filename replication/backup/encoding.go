@@ -10,7 +10,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const (
@@ -176,7 +176,7 @@ func decodeSummary(r io.Reader, size int64) (Summary, error) {
 // readObject passes an object to decode. An error of decode becomes ErrDamaged, unless the store
 // has caused it: a failed connection must not make prune treat a manifest as damaged.
 func readObject[T any](
-	ctx context.Context, s store.Store, key string, decode func(io.Reader) (T, error),
+	ctx context.Context, s objectstore.Store, key string, decode func(io.Reader) (T, error),
 ) (T, error) {
 	var none T
 	body, err := s.Get(ctx, key)

@@ -11,7 +11,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const (
@@ -165,23 +165,23 @@ func (k *Keys) decrypt(dst, file []byte) ([]byte, error) {
 
 // keyedStore is a store with the keys of its backups.
 type keyedStore struct {
-	store.Store
+	objectstore.Store
 	keys *Keys
 }
 
 // WithKeys returns s with keys attached. The functions of this package encrypt new backups in the
 // result, and decrypt what they read from it.
-func WithKeys(s store.Store, keys *Keys) store.Store { return keyedStore{s, keys} }
+func WithKeys(s objectstore.Store, keys *Keys) objectstore.Store { return keyedStore{s, keys} }
 
 // FreeBytes implements store.Limited.
 func (s keyedStore) FreeBytes() (free int64, ok bool) {
-	if limited, ok := s.Store.(store.Limited); ok {
+	if limited, ok := s.Store.(objectstore.Limited); ok {
 		return limited.FreeBytes()
 	}
 	return 0, false
 }
 
-func keysOf(s store.Store) *Keys {
+func keysOf(s objectstore.Store) *Keys {
 	keyed, _ := s.(keyedStore)
 	return keyed.keys
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 var errInjected = errors.New("injected failure")
@@ -69,7 +69,7 @@ func (s *memStore) GetRange(context.Context, string, int64, int) ([]byte, error)
 func (s *memStore) PutIfAbsent(ctx context.Context, key string, data []byte) error {
 	return s.do(ctx, "put", key, func() error {
 		if _, ok := s.objects[key]; ok {
-			return store.ErrExists
+			return objectstore.ErrExists
 		}
 		s.set(key, data)
 		return nil
@@ -84,7 +84,7 @@ func (s *memStore) Get(ctx context.Context, key string) (r io.ReadCloser, err er
 	err = s.do(ctx, "get", key, func() error {
 		o, ok := s.objects[key]
 		if !ok {
-			return store.ErrNotFound
+			return objectstore.ErrNotFound
 		}
 		r = io.NopCloser(bytes.NewReader(o.data))
 		return nil
@@ -92,18 +92,18 @@ func (s *memStore) Get(ctx context.Context, key string) (r io.ReadCloser, err er
 	return r, err
 }
 
-func (s *memStore) List(ctx context.Context, prefix string) iter.Seq2[store.Object, error] {
-	return func(yield func(store.Object, error) bool) {
-		var found []store.Object
+func (s *memStore) List(ctx context.Context, prefix string) iter.Seq2[objectstore.Object, error] {
+	return func(yield func(objectstore.Object, error) bool) {
+		var found []objectstore.Object
 		err := s.do(ctx, "list", prefix, func() error {
 			for _, key := range slices.Backward(s.keys(prefix)) {
 				o := s.objects[key]
-				found = append(found, store.Object{Key: key, Bytes: int64(len(o.data)), Modified: o.modified})
+				found = append(found, objectstore.Object{Key: key, Bytes: int64(len(o.data)), Modified: o.modified})
 			}
 			return nil
 		})
 		if err != nil {
-			yield(store.Object{}, err)
+			yield(objectstore.Object{}, err)
 			return
 		}
 		for _, o := range found {
@@ -412,7 +412,7 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) keyed() store.Store { return WithKeys(w.store, w.keys) }
+func (w *world) keyed() objectstore.Store { return WithKeys(w.store, w.keys) }
 
 func (w *world) try(o CreateOptions) (*Result, error) { return Create(w.t.Context(), w, w.keyed(), o) }
 
@@ -555,7 +555,7 @@ func (w *world) forbidChanges() {
 	w.store.before = func(op, key string) error {
 		if op == "put" || op == "delete" {
 			w.t.Errorf("unexpected %s of %s", op, key)
-			return store.ErrDenied
+			return objectstore.ErrDenied
 		}
 		return nil
 	}

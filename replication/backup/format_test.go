@@ -7,7 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 var writeFormat = flag.Bool("format.write", false, "write the store of a new format version into testdata")
@@ -17,7 +17,9 @@ const formatKey = "AGE-SECRET-KEY-1NJP8344TFKN9KZFFXY3NZX2PXYF9Q5S5JPESR00YQ6DY2
 
 // TestOldFormats opens a store of each format version. Their files must never change.
 func TestOldFormats(t *testing.T) {
-	open := func(version int) store.Store { return store.NewDir(vfs.OS(), fmt.Sprint("testdata/format", version)) }
+	open := func(version int) objectstore.Store {
+		return objectstore.NewDir(vfs.OS(), fmt.Sprint("testdata/format", version))
+	}
 	w := newWorld(t)
 	keys, err := ParseKeys("key", []byte(formatKey))
 	w.must(err)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // These are the versions of FORMAT.md. An object gets the lowest version that can represent it.
@@ -101,7 +101,7 @@ func isOwnKey(key string) bool {
 
 // isUnfinished reports whether a key is the temporary file of a Put of one of our objects.
 func isUnfinished(key string) bool {
-	key, isTemporary := strings.CutSuffix(key, store.TempSuffix)
+	key, isTemporary := strings.CutSuffix(key, objectstore.TempSuffix)
 	return isTemporary && isOwnKey(strings.TrimSuffix(key, path.Ext(key)))
 }
 

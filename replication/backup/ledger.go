@@ -12,8 +12,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -61,7 +61,9 @@ type logCopy struct {
 }
 
 // open reads what the store already has. A full backup reuses none of it.
-func (g *ledger) open(ctx context.Context, s store.Store, clusterID string, isFull bool) error {
+func (g *ledger) open(
+	ctx context.Context, s objectstore.Store, clusterID string, isFull bool,
+) error {
 	listed, err := listChunks(ctx, s)
 	if err != nil {
 		return err
@@ -139,7 +141,7 @@ func (g *ledger) add(j *job, position int, c Chunk, wasUploaded bool) {
 
 // save writes the progress object if it is out of date. Calls must not overlap.
 func (g *ledger) save(
-	ctx context.Context, s store.Store, clusterID string, now clock.UnixMs,
+	ctx context.Context, s objectstore.Store, clusterID string, now clock.UnixMs,
 ) error {
 	g.mu.Lock()
 	changes := g.mu.changes
@@ -173,10 +175,10 @@ func (g *ledger) save(
 
 // loadProgress returns what an interrupted backup has stored. It returns an empty manifest if there
 // is no progress, or if it is damaged: the next backup then reads that data again.
-func loadProgress(ctx context.Context, s store.Store) (*Manifest, error) {
+func loadProgress(ctx context.Context, s objectstore.Store) (*Manifest, error) {
 	m, err := readObject(ctx, s, progressKey, decodeManifest)
 	switch {
-	case errors.Is(err, store.ErrNotFound), errors.Is(err, ErrDamaged),
+	case errors.Is(err, objectstore.ErrNotFound), errors.Is(err, ErrDamaged),
 		err == nil && validateLogs(m.Partitions) != nil:
 		return &Manifest{}, nil
 	case err != nil:

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // listWorkers is the number of manifests that List reads at the same time.
@@ -25,7 +25,7 @@ type entry struct {
 
 // List returns the backups of a store, oldest first. It reads only the start of each manifest. A
 // manifest that is truncated, or whose start is damaged, has Summary.Damage set.
-func List(ctx context.Context, s store.Store) ([]Summary, error) {
+func List(ctx context.Context, s objectstore.Store) ([]Summary, error) {
 	entries, err := openForReading(ctx, s)
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func List(ctx context.Context, s store.Store) ([]Summary, error) {
 }
 
 // loadSummary returns the zero value for a backup that was pruned after it was listed.
-func loadSummary(ctx context.Context, s store.Store, e entry) (Summary, error) {
+func loadSummary(ctx context.Context, s objectstore.Store, e entry) (Summary, error) {
 	summary, err := readObject(ctx, s, manifestKey(e.id), func(r io.Reader) (Summary, error) {
 		return decodeSummary(r, e.bytes)
 	})
@@ -78,7 +78,7 @@ func damagedSummary(id string, damage error) Summary {
 // of returning older data. An encrypted backup needs a store from WithKeys.
 //
 // Errors: ErrNoBackup, ErrNewerFormat, ErrKey, ErrDamaged, and those of the store.
-func Load(ctx context.Context, s store.Store, id string) (*Manifest, error) {
+func Load(ctx context.Context, s objectstore.Store, id string) (*Manifest, error) {
 	id, _, err := resolveID(ctx, s, id)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func Load(ctx context.Context, s store.Store, id string) (*Manifest, error) {
 }
 
 // NewestID returns the ID of the backup that Load chooses. It reads only the start of manifests.
-func NewestID(ctx context.Context, s store.Store) (string, error) {
+func NewestID(ctx context.Context, s objectstore.Store) (string, error) {
 	id, _, err := resolveID(ctx, s, "")
 	return id, err
 }
@@ -95,14 +95,14 @@ func NewestID(ctx context.Context, s store.Store) (string, error) {
 // resolveID returns the ID of an existing backup. An empty ID is resolved as for Load, and skipped
 // then has the newer backups that have been passed over, the newest first.
 func resolveID(
-	ctx context.Context, s store.Store, id string,
+	ctx context.Context, s objectstore.Store, id string,
 ) (resolved string, skipped []Summary, _ error) {
 	return resolveFor(ctx, s, id, "")
 }
 
 // resolveFor is like resolveID. If topic is not empty, it judges each backup by that topic alone.
 func resolveFor(
-	ctx context.Context, s store.Store, id, topic string,
+	ctx context.Context, s objectstore.Store, id, topic string,
 ) (resolved string, skipped []Summary, _ error) {
 	entries, err := openBackups(ctx, s)
 	if err != nil {
@@ -137,7 +137,9 @@ func resolveFor(
 
 // loadSummaryFor is like loadSummary. If topic is not empty, the result has only the ID and counts
 // what that topic lacks. It is zero if the backup does not have the topic.
-func loadSummaryFor(ctx context.Context, s store.Store, e entry, topic string) (Summary, error) {
+func loadSummaryFor(
+	ctx context.Context, s objectstore.Store, e entry, topic string,
+) (Summary, error) {
 	if topic == "" {
 		return loadSummary(ctx, s, e)
 	}
@@ -160,7 +162,7 @@ func loadSummaryFor(ctx context.Context, s store.Store, e entry, topic string) (
 	return b, nil
 }
 
-func loadUnsealed(ctx context.Context, s store.Store, id string) (*Manifest, error) {
+func loadUnsealed(ctx context.Context, s objectstore.Store, id string) (*Manifest, error) {
 	m, err := loadManifest(ctx, s, id)
 	if err == nil {
 		err = m.unseal(keysOf(s))
@@ -172,7 +174,7 @@ func loadUnsealed(ctx context.Context, s store.Store, id string) (*Manifest, err
 }
 
 // loadManifest needs no key, and leaves the metadata of an encrypted backup sealed.
-func loadManifest(ctx context.Context, s store.Store, id string) (*Manifest, error) {
+func loadManifest(ctx context.Context, s objectstore.Store, id string) (*Manifest, error) {
 	m, err := readObject(ctx, s, manifestKey(id), func(r io.Reader) (*Manifest, error) {
 		m, err := decodeManifest(r)
 		if err != nil {
@@ -180,7 +182,7 @@ func loadManifest(ctx context.Context, s store.Store, id string) (*Manifest, err
 		}
 		return m, m.validate(id)
 	})
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, objectstore.ErrNotFound) {
 		return nil, fmt.Errorf("%w: %s no longer has backup %s", ErrNoBackup, s, id)
 	} else if err != nil {
 		return nil, fmt.Errorf("manifest %s in %s: %w", manifestKey(id), s, err)
@@ -189,7 +191,7 @@ func loadManifest(ctx context.Context, s store.Store, id string) (*Manifest, err
 }
 
 // openBackups is like openForReading, but fails with ErrNoBackup if there is no manifest.
-func openBackups(ctx context.Context, s store.Store) ([]entry, error) {
+func openBackups(ctx context.Context, s objectstore.Store) ([]entry, error) {
 	entries, err := openForReading(ctx, s)
 	if err == nil && len(entries) == 0 {
 		err = fmt.Errorf("%w: %s has no complete backup; check the location", ErrNoBackup, s)
@@ -199,7 +201,7 @@ func openBackups(ctx context.Context, s store.Store) ([]entry, error) {
 
 // openForReading refuses a store of a newer format, and lists its manifests. It does not require
 // the marker, so that the loss of that one object does not prevent a restore.
-func openForReading(ctx context.Context, s store.Store) ([]entry, error) {
+func openForReading(ctx context.Context, s objectstore.Store) ([]entry, error) {
 	if _, err := readMarker(ctx, s); err != nil {
 		return nil, err
 	}
@@ -207,7 +209,7 @@ func openForReading(ctx context.Context, s store.Store) ([]entry, error) {
 }
 
 // listManifests returns the store's manifests, oldest first.
-func listManifests(ctx context.Context, s store.Store) ([]entry, error) {
+func listManifests(ctx context.Context, s objectstore.Store) ([]entry, error) {
 	var entries []entry
 	isPinned := map[string]bool{}
 	for object, err := range s.List(ctx, manifestPrefix) {

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const (
@@ -76,7 +76,7 @@ type LockOptions struct {
 
 // lock is a lock of this process.
 type lock struct {
-	s    store.Store
+	s    objectstore.Store
 	kind lockKind
 	name string
 	// writtenAt is the time of acquire by the store's clock, with which other objects are compared.
@@ -85,11 +85,11 @@ type lock struct {
 	beingRead map[string]bool
 }
 
-func newReadLock(s store.Store, id string) *lock {
+func newReadLock(s objectstore.Store, id string) *lock {
 	return &lock{s: s, kind: readLock, name: lockPrefix + string(readLock) + "-" + id + "-" + rand.Text()}
 }
 
-func newLock(s store.Store, kind lockKind) *lock {
+func newLock(s objectstore.Store, kind lockKind) *lock {
 	return &lock{s: s, kind: kind, name: lockPrefix + string(kind) + "-" + rand.Text()}
 }
 
@@ -102,7 +102,7 @@ func (l *lock) acquire(ctx context.Context, o LockOptions) error {
 		return fmt.Errorf("encode the lock: %w", err)
 	}
 	err = l.s.Put(ctx, l.name+lockSuffix, owner)
-	if errors.Is(err, store.ErrFull) && l.kind == pruneLock {
+	if errors.Is(err, objectstore.ErrFull) && l.kind == pruneLock {
 		// An empty file needs no data block, so a full disk can still be pruned.
 		err = l.s.Put(ctx, l.name+lockSuffix, nil)
 	}
@@ -122,7 +122,7 @@ func (l *lock) acquire(ctx context.Context, o LockOptions) error {
 }
 
 // listLocks returns the time of each lock's last refresh, by its name.
-func listLocks(ctx context.Context, s store.Store) (map[string]time.Time, error) {
+func listLocks(ctx context.Context, s objectstore.Store) (map[string]time.Time, error) {
 	refreshed := map[string]time.Time{}
 	for object, err := range s.List(ctx, lockPrefix) {
 		if err != nil {
@@ -160,9 +160,9 @@ func (l *lock) removeIfStale(
 	ctx context.Context, name string, age time.Duration, o LockOptions,
 ) error {
 	owner, err := readOwner(ctx, l.s, name)
-	isGone := errors.Is(err, store.ErrNotFound)
+	isGone := errors.Is(err, objectstore.ErrNotFound)
 	// In a directory, another user's lock is unreadable, such as that of a restore by root.
-	if err != nil && !isGone && !errors.Is(err, ErrDamaged) && !errors.Is(err, store.ErrDenied) {
+	if err != nil && !isGone && !errors.Is(err, ErrDamaged) && !errors.Is(err, objectstore.ErrDenied) {
 		return err
 	}
 	if isGone || age > lockStaleAfter || owner != (Owner{}) && o.IsDead != nil && o.IsDead(owner) {
@@ -178,14 +178,14 @@ func (l *lock) removeIfStale(
 		command, process, l.s, (lockStaleAfter - age).Round(time.Second))
 }
 
-func readOwner(ctx context.Context, s store.Store, name string) (Owner, error) {
+func readOwner(ctx context.Context, s objectstore.Store, name string) (Owner, error) {
 	return readObject(ctx, s, name+lockSuffix, func(r io.Reader) (owner Owner, err error) {
 		err = json.NewDecoder(io.LimitReader(r, smallBytesMax)).Decode(&owner)
 		return owner, err
 	})
 }
 
-func removeLock(ctx context.Context, s store.Store, name string) error {
+func removeLock(ctx context.Context, s objectstore.Store, name string) error {
 	for _, suffix := range []string{lockSuffix, refreshSuffix} {
 		if err := s.Delete(ctx, name+suffix); err != nil {
 			return fmt.Errorf("remove a lock: %w", err)
@@ -203,7 +203,7 @@ func (l *lock) refresh(ctx context.Context) error {
 // process would have removed the lock first.
 func (l *lock) check(ctx context.Context) error {
 	_, err := readOwner(ctx, l.s, l.name)
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, objectstore.ErrNotFound) {
 		return fmt.Errorf("%w: another process has removed it, because this one had not refreshed it "+
 			"for %v; run the command again", ErrLockLost, lockStaleAfter)
 	} else if err != nil && !errors.Is(err, ErrDamaged) { // A lock without an owner counts too.

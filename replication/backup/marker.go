@@ -8,7 +8,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // marker identifies a location as the backup store of one cluster.
@@ -20,7 +20,7 @@ type marker struct {
 }
 
 // readMarker fails only for a newer format, or if the store fails.
-func readMarker(ctx context.Context, s store.Store) (marker, error) {
+func readMarker(ctx context.Context, s objectstore.Store) (marker, error) {
 	m, err := readObject(ctx, s, markerKey, func(r io.Reader) (m marker, err error) {
 		data, err := io.ReadAll(io.LimitReader(r, smallBytesMax))
 		if err == nil {
@@ -32,7 +32,7 @@ func readMarker(ctx context.Context, s store.Store) (marker, error) {
 		return m, err
 	})
 	switch {
-	case errors.Is(err, store.ErrNotFound):
+	case errors.Is(err, objectstore.ErrNotFound):
 		return marker{}, nil
 	case err != nil && !errors.Is(err, ErrDamaged):
 		return marker{}, fmt.Errorf("backup location %s: %w", s, err)
@@ -42,7 +42,7 @@ func readMarker(ctx context.Context, s store.Store) (marker, error) {
 }
 
 // refuseForeign fails if a location has an object that no backup has written.
-func refuseForeign(ctx context.Context, s store.Store) error {
+func refuseForeign(ctx context.Context, s objectstore.Store) error {
 	for object, err := range s.List(ctx, "") {
 		if err != nil {
 			return fmt.Errorf("check that the location is empty: %w", err)
@@ -56,7 +56,7 @@ func refuseForeign(ctx context.Context, s store.Store) error {
 }
 
 // claim makes the store that of a cluster. found is the result of readMarker.
-func claim(ctx context.Context, s store.Store, found marker, clusterID string) error {
+func claim(ctx context.Context, s objectstore.Store, found marker, clusterID string) error {
 	if found.Format != 0 {
 		return checkCluster(s, found.ClusterID, clusterID)
 	}
@@ -68,7 +68,7 @@ func claim(ctx context.Context, s store.Store, found marker, clusterID string) e
 	if found.exists {
 		return s.Put(ctx, markerKey, data)
 	}
-	if err := s.PutIfAbsent(ctx, markerKey, data); !errors.Is(err, store.ErrExists) {
+	if err := s.PutIfAbsent(ctx, markerKey, data); !errors.Is(err, objectstore.ErrExists) {
 		return err
 	}
 	if found, err = readMarker(ctx, s); err != nil {
@@ -77,7 +77,7 @@ func claim(ctx context.Context, s store.Store, found marker, clusterID string) e
 	return checkCluster(s, found.ClusterID, clusterID)
 }
 
-func checkCluster(s store.Store, stored, server string) error {
+func checkCluster(s objectstore.Store, stored, server string) error {
 	if stored == server {
 		return nil
 	}

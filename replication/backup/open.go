@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // pruneWaitMax limits how long a reader waits for a running prune. A killed one's lock ends first.
@@ -36,7 +36,7 @@ type Opened struct {
 
 // Open is Load for a caller that goes on to read chunks. It takes a shared lock, with which every
 // prune keeps the backup. If the store refuses the lock, Open succeeds and says so in a note.
-func Open(ctx context.Context, s store.Store, id string, o OpenOptions) (*Opened, error) {
+func Open(ctx context.Context, s objectstore.Store, id string, o OpenOptions) (*Opened, error) {
 	id, skipped, err := resolveFor(ctx, s, id, o.Topic)
 	if err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func Open(ctx context.Context, s store.Store, id string, o OpenOptions) (*Opened
 // protect keeps every prune from deleting a backup until release is called. The caller must call
 // release even after an error.
 func protect(
-	ctx context.Context, s store.Store, id string, o OpenOptions,
+	ctx context.Context, s objectstore.Store, id string, o OpenOptions,
 ) (release func(), _ error) {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
@@ -111,7 +111,7 @@ func protect(
 
 // Pin keeps every prune from deleting a backup until Unpin. An empty ID means the newest complete
 // backup. It returns the ID, and needs no key.
-func Pin(ctx context.Context, s store.Store, id string, o OpenOptions) (string, error) {
+func Pin(ctx context.Context, s objectstore.Store, id string, o OpenOptions) (string, error) {
 	id, _, err := resolveID(ctx, s, id)
 	if err != nil {
 		return "", err
@@ -128,7 +128,7 @@ func Pin(ctx context.Context, s store.Store, id string, o OpenOptions) (string, 
 }
 
 // Unpin undoes Pin. It succeeds if the backup is not pinned.
-func Unpin(ctx context.Context, s store.Store, id string) (string, error) {
+func Unpin(ctx context.Context, s objectstore.Store, id string) (string, error) {
 	id, _, err := resolveID(ctx, s, id)
 	if err != nil {
 		return "", err

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 func (w *world) pruneTo(want ...string) *Pruned {
@@ -81,7 +81,7 @@ func TestReadingNeedsNoWriteAccess(t *testing.T) {
 	w := newWorld(t)
 	w.history(1)
 	w.store.before = func(op, _ string) error {
-		return map[string]error{"put": store.ErrDenied, "delete": store.ErrDenied}[op]
+		return map[string]error{"put": objectstore.ErrDenied, "delete": objectstore.ErrDenied}[op]
 	}
 	b, err := Open(t.Context(), w.store, "", OpenOptions{Clock: w.clock})
 	w.must(err)
@@ -91,7 +91,7 @@ func TestReadingNeedsNoWriteAccess(t *testing.T) {
 
 // refuseUploads makes the store refuse even an empty object, as a bucket at its quota does.
 func (w *world) refuseUploads() {
-	w.store.before = func(op, _ string) error { return map[string]error{"put": store.ErrFull}[op] }
+	w.store.before = func(op, _ string) error { return map[string]error{"put": objectstore.ErrFull}[op] }
 }
 
 func TestAFullBucketCanBePruned(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // deletesPerCheck is the number of objects that Prune deletes at once, after one check of its lock.
@@ -48,7 +48,7 @@ type Pruned struct {
 
 // pruning is the state of one Prune.
 type pruning struct {
-	s    store.Store
+	s    objectstore.Store
 	o    PruneOptions
 	lock *lock // nil in a dry run
 	// isLocked is false in a dry run, and while the store is too full for the lock.
@@ -74,7 +74,7 @@ type pruning struct {
 // If it fails, all kept backups are unchanged.
 //
 // Errors: ErrNoBackup, ErrNewerFormat, ErrLocked, ErrLockLost, and those of the store.
-func Prune(ctx context.Context, s store.Store, o PruneOptions) (*Pruned, error) {
+func Prune(ctx context.Context, s objectstore.Store, o PruneOptions) (*Pruned, error) {
 	if o.Keep < 0 || o.KeepFor < 0 || o.Keep == 0 && o.KeepFor == 0 {
 		return nil, errors.New("prune needs a positive number of backups, or a time, to keep")
 	}
@@ -134,7 +134,7 @@ func (p *pruning) runLocked(ctx context.Context) error {
 // process has a conflicting lock. Only this machine's clock can then tell the age of locks.
 func (p *pruning) tryLock(ctx context.Context) error {
 	err := p.lock.acquire(ctx, p.o.Lock)
-	if p.isLocked = err == nil; !errors.Is(err, store.ErrFull) {
+	if p.isLocked = err == nil; !errors.Is(err, objectstore.ErrFull) {
 		return err
 	}
 	refreshed, err := listLocks(ctx, p.s)

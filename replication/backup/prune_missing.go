@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // This file keeps the chunks of a backup whose manifest is missing during a prune.
 
-func (p *pruning) noteObject(o store.Object) {
+func (p *pruning) noteObject(o objectstore.Object) {
 	if sum, ok := sumOfKey(o.Key); ok {
 		p.unnamed[sum] = o.Modified
 	}

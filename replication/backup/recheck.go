@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // DefaultCheckWithin is the default of CreateOptions.CheckWithin.
@@ -121,7 +121,7 @@ func isUnreadable(err error) bool {
 }
 
 // checkObject compares a chunk's object with its size and checksum. It needs no key.
-func checkObject(ctx context.Context, s store.Store, c Chunk) error {
+func checkObject(ctx context.Context, s objectstore.Store, c Chunk) error {
 	sum, err := readObject(ctx, s, c.Key(), func(r io.Reader) (string, error) {
 		hash := sha256.New()
 		size, err := io.Copy(hash, r)
@@ -131,7 +131,7 @@ func checkObject(ctx context.Context, s store.Store, c Chunk) error {
 		return hex.EncodeToString(hash.Sum(nil)), err
 	})
 	switch {
-	case errors.Is(err, store.ErrNotFound):
+	case errors.Is(err, objectstore.ErrNotFound):
 		return ErrMissing
 	case err == nil && sum != c.SHA256:
 		return errWrongChecksum
@@ -140,7 +140,7 @@ func checkObject(ctx context.Context, s store.Store, c Chunk) error {
 }
 
 // recordDamage keeps all later backups from reusing a chunk.
-func recordDamage(ctx context.Context, s store.Store, c Chunk) error {
+func recordDamage(ctx context.Context, s objectstore.Store, c Chunk) error {
 	if err := s.Put(ctx, damageKey(c.SHA256), nil); err != nil {
 		return fmt.Errorf("record the damage: %w", err)
 	}
@@ -148,7 +148,7 @@ func recordDamage(ctx context.Context, s store.Store, c Chunk) error {
 }
 
 // forgetDamage must follow the write, or the successful check, of a chunk that was damaged.
-func forgetDamage(ctx context.Context, s store.Store, c Chunk) error {
+func forgetDamage(ctx context.Context, s objectstore.Store, c Chunk) error {
 	if err := s.Delete(ctx, damageKey(c.SHA256)); err != nil {
 		return fmt.Errorf("delete the record of earlier damage: %w", err)
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 func (w *world) corrupt(c Chunk) {
@@ -124,8 +124,8 @@ func TestPruneKeepsTheLastBackupWithoutKnownDamage(t *testing.T) {
 	equal(t, "objects after a repair", len(w.store.keys(chunkPrefix)), 4)
 
 	w.corrupt(bad)
-	w.store.before = func(op, _ string) error { return map[string]error{"put": store.ErrDenied}[op] }
-	wantError(t, w.verifyAndRecord().Unrecorded, store.ErrDenied)
+	w.store.before = func(op, _ string) error { return map[string]error{"put": objectstore.ErrDenied}[op] }
+	wantError(t, w.verifyAndRecord().Unrecorded, objectstore.ErrDenied)
 	w.heal()
 	w.verifyAndRecord()
 	w.history(1)

@@ -5,13 +5,13 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // checkSpace fails with store.ErrFull if a cut certainly does not fit. It changes nothing.
 // There is no such certainty if the chunks are compressed.
 func (c *creation) checkSpace(ctx context.Context, taken *cut.Cut) error {
-	limited, ok := c.s.(store.Limited)
+	limited, ok := c.s.(objectstore.Limited)
 	if !ok || c.compresses {
 		return nil
 	}
@@ -26,7 +26,7 @@ func (c *creation) checkSpace(ctx context.Context, taken *cut.Cut) error {
 	if needed := leastNewBytes(taken, c.previous(), listed.stored); needed > free {
 		const mib = 1 << 20
 		return fmt.Errorf("%w: the backup needs at least %d MiB in %s, and %d MiB are free",
-			store.ErrFull, (needed+mib-1)/mib, c.s, free/mib)
+			objectstore.ErrFull, (needed+mib-1)/mib, c.s, free/mib)
 	}
 	return nil
 }

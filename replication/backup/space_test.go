@@ -7,18 +7,18 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 func TestAFullDirectoryCanBePruned(t *testing.T) {
 	w, disk := newWorld(t), vfs.NewFaulty(vfs.NewCrash(1))
-	ids, s := w.history(2), store.NewDir(disk, "/b")
+	ids, s := w.history(2), objectstore.NewDir(disk, "/b")
 	for key, o := range w.store.objects {
 		w.must(s.Put(t.Context(), key, o.data))
 	}
 	disk.SetFree(0)
 	_, err := Create(t.Context(), w, s, w.options())
-	wantError(t, err, store.ErrFull)
+	wantError(t, err, objectstore.ErrFull)
 	equal(t, "paths in "+err.Error(), strings.Count(err.Error(), "/b/"), 1)
 
 	other := newLock(s, pruneLock)
@@ -35,14 +35,14 @@ func TestAFullDirectoryCanBePruned(t *testing.T) {
 
 func TestCreateRefusesADirectoryThatIsTooSmall(t *testing.T) {
 	w, disk := newWorld(t), vfs.NewFaulty(vfs.NewCrash(1))
-	s := store.NewDir(disk, "/a/b")
+	s := objectstore.NewDir(disk, "/a/b")
 	create := func(free int64) error {
 		disk.SetFree(free)
 		_, err := Create(t.Context(), w, s, w.options())
 		return err
 	}
 	w.orders(0).fill(200)
-	wantError(t, create(20_000), store.ErrFull, "needs at least 1 MiB in /a/b")
+	wantError(t, create(20_000), objectstore.ErrFull, "needs at least 1 MiB in /a/b")
 	names, err := disk.List("/")
 	w.must(err)
 	equal(t, "files", len(names), 0)
@@ -50,7 +50,7 @@ func TestCreateRefusesADirectoryThatIsTooSmall(t *testing.T) {
 	w.orders(0).fill(4)
 	w.must(create(20_000)) // Most of its chunks exist.
 	w.orders(0).fill(200)
-	wantError(t, create(20_000), store.ErrFull, "needs at least")
+	wantError(t, create(20_000), objectstore.ErrFull, "needs at least")
 }
 
 func TestOnlyCertainBytesCount(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // unreadableMax is the number of chunks that the store may fail to deliver before Verify concludes
@@ -62,7 +62,7 @@ func (r *Report) Err() error {
 // Verify reads backups completely, and checks the checksums of their chunks and the CRCs and
 // offsets of their batches. Damage is part of the report, not an error. An encrypted backup needs
 // its keys, and with only the public ones Verify checks only the checksums.
-func Verify(ctx context.Context, s store.Store, o VerifyOptions) (*Report, error) {
+func Verify(ctx context.Context, s objectstore.Store, o VerifyOptions) (*Report, error) {
 	ids, err := selectBackups(ctx, s, o)
 	if err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func (r *Report) checkKeys(m *Manifest, k *Keys) error {
 
 // record makes the records of damage agree with what Verify has found for the chunks. An unreadable
 // chunk counts as damaged, because a restore would fail at it too.
-func (r *Report) record(ctx context.Context, s store.Store, chunks []Chunk) error {
+func (r *Report) record(ctx context.Context, s objectstore.Store, chunks []Chunk) error {
 	listed, err := listChunks(ctx, s)
 	if err != nil {
 		return err
@@ -136,7 +136,7 @@ func (r *Report) record(ctx context.Context, s store.Store, chunks []Chunk) erro
 	return nil
 }
 
-func selectBackups(ctx context.Context, s store.Store, o VerifyOptions) ([]string, error) {
+func selectBackups(ctx context.Context, s objectstore.Store, o VerifyOptions) ([]string, error) {
 	if !o.All {
 		id, _, err := resolveID(ctx, s, o.BackupID)
 		return []string{id}, err
@@ -169,7 +169,7 @@ func collectChunks(chunks []Chunk, gapsBelow map[Chunk]batch.Offset, m *Manifest
 }
 
 func verifyChunks(
-	ctx context.Context, s store.Store, chunks []Chunk, gapsBelow map[Chunk]batch.Offset,
+	ctx context.Context, s objectstore.Store, chunks []Chunk, gapsBelow map[Chunk]batch.Offset,
 	o VerifyOptions,
 ) ([]*ChunkError, error) {
 	meter := newMeter(o.OnProgress)
@@ -185,7 +185,7 @@ func verifyChunks(
 				c := chunks[i]
 				err := verifyChunk(ctx, s, c, gapsBelow[c], &buf)
 				if errors.As(err, &bad[i]) && isUnreadable(err) &&
-					(errors.Is(err, store.ErrDenied) || unreadable.Add(1) > unreadableMax) {
+					(errors.Is(err, objectstore.ErrDenied) || unreadable.Add(1) > unreadableMax) {
 					return err
 				}
 				meter.add(c.Bytes, 0)
@@ -201,7 +201,7 @@ func verifyChunks(
 
 // verifyChunk returns a *ChunkError for a bad chunk. It may replace the buffer.
 func verifyChunk(
-	ctx context.Context, s store.Store, c Chunk, gapsBelow batch.Offset, buf *[]byte,
+	ctx context.Context, s objectstore.Store, c Chunk, gapsBelow batch.Offset, buf *[]byte,
 ) error {
 	if c.IsEncrypted && !keysOf(s).hasSecret() {
 		if err := checkObject(ctx, s, c); err != nil {
@@ -220,7 +220,7 @@ func verifyChunk(
 // attribute finds the backups and partitions that need the bad chunks. It reads the manifests
 // again, so that Verify never holds more than one. Verify has no lock, so a backup may have been
 // pruned meanwhile. Its missing chunks are no damage.
-func (r *Report) attribute(ctx context.Context, s store.Store, mayBePruned bool) error {
+func (r *Report) attribute(ctx context.Context, s objectstore.Store, mayBePruned bool) error {
 	bad := map[Chunk]*ChunkError{}
 	for _, e := range r.BadChunks {
 		bad[e.Chunk] = e

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 func (w *world) putManifest(id string, m *Manifest) {
@@ -164,7 +164,7 @@ func TestADamagedManifestStopsNoOtherBackup(t *testing.T) {
 
 // brokenReads is a store whose connection fails inside one object.
 type brokenReads struct {
-	store.Store
+	objectstore.Store
 	key string
 }
 

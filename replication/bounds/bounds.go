@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/dedup"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // Bounds have versionTiered only if they have a Tier, which needs feature level 4.

@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // frameVersion is the first byte of every frame. FORMAT.md specifies the layout.

@@ -9,10 +9,10 @@ import (
 	"math"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/recordid"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // This file encodes the rounds of ID lookups. The parts that every round has are binary, because

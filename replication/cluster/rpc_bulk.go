@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
-	"github.com/chronosdb/chronosdb/timer/varint"
+	"github.com/chronosdb/chronosdb/log/base/varint"
 )
 
 // Bulk is the response of an RPC that returns megabytes. It travels as raw bytes, because JSON

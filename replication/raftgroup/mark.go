@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/chronosdb/chronosdb/timer/varint"
+	"github.com/chronosdb/chronosdb/log/base/varint"
 )
 
 // Every encoded mark and Raft log record starts with the format version and its kind.

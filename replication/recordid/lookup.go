@@ -6,9 +6,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/staging"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // In a cluster each Raft group has its own Locks, and a batch never holds a lock in another Raft

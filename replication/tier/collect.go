@@ -14,7 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // This file deletes the objects whose records a partition has deleted, or has stored again.
@@ -271,7 +271,7 @@ func (s *Service) putSelection(ctx context.Context, f Folder, stamp Stamp, sel s
 	if err == nil {
 		err = f.Store.Put(ctx, f.Prefix+stamp.name(kindGarbage, data), data)
 	}
-	if errors.Is(err, store.ErrFull) {
+	if errors.Is(err, objectstore.ErrFull) {
 		s.unstored.LoadOrStore(f.Prefix, &sel)
 	}
 	return storeError(err)

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 var (
@@ -25,7 +25,7 @@ func storeError(err error) error {
 	switch {
 	case err == nil, errors.Is(err, ErrUnavailable):
 		return err
-	case errors.Is(err, store.ErrNotFound):
+	case errors.Is(err, objectstore.ErrNotFound):
 		return damaged("%s", err.Error())
 	}
 	return fmt.Errorf("%w: %s", ErrUnavailable, err.Error())

@@ -15,8 +15,8 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/bounds"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // State is what a partition has committed about its remote records.
@@ -155,7 +155,7 @@ func (m *manifest) epochAt(o batch.Offset) batch.LeaderEpoch {
 
 // Folder is the part of a store that has the objects of one partition.
 type Folder struct {
-	Store store.Store
+	Store objectstore.Store
 	// Prefix ends with a slash.
 	Prefix string
 }

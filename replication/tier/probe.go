@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const (
@@ -19,7 +19,7 @@ const (
 
 // PutMarker makes a store the remote storage of a cluster. It leaves an existing marker alone,
 // because some stores allow only one write a second to a key.
-func PutMarker(ctx context.Context, s store.Store, clusterID string) error {
+func PutMarker(ctx context.Context, s objectstore.Store, clusterID string) error {
 	key := clusterID + "/" + markerName
 	if checkShared(ctx, s, key) == nil {
 		return nil
@@ -48,9 +48,9 @@ func checkMarker(ctx context.Context, f Folder) error {
 	return checkShared(ctx, f.Store, clusterID+"/"+markerName)
 }
 
-func checkShared(ctx context.Context, s store.Store, key string) error {
+func checkShared(ctx context.Context, s objectstore.Store, key string) error {
 	_, err := s.GetRange(ctx, key, 0, 1)
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, objectstore.ErrNotFound) {
 		err = fmt.Errorf("%s lacks the object %s, which this cluster has written; --remote-storage must"+
 			" name the same bucket or shared directory on all brokers and at every start", s, key)
 	}

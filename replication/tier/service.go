@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // These are the defaults of Config.
@@ -36,7 +36,7 @@ const (
 type Config struct {
 	// Open connects to the store. It is first called when the store is needed, and is repeated until
 	// it succeeds. It is nil if the server has no remote storage.
-	Open func(context.Context) (store.Store, error)
+	Open func(context.Context) (objectstore.Store, error)
 	// CacheBytes limits the downloads in memory. Uploads use up to half as much, or one object.
 	CacheBytes int64
 	// DeleteDelay is how long an object stays after nothing refers to it.
@@ -66,8 +66,8 @@ type Service struct {
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 	done    sync.WaitGroup
-	needed  chan struct{} // capacity 1; see Activate
-	store   store.Store   // guarded by opening
+	needed  chan struct{}     // capacity 1; see Activate
+	store   objectstore.Store // guarded by opening
 	opening *semaphore.Weighted
 
 	// Blocks have their own cache, so that they cannot evict the indexes that lead to them.
@@ -201,7 +201,7 @@ func (s *Service) runPurges() {
 }
 
 // Store returns the store, and connects to it if necessary.
-func (s *Service) Store(ctx context.Context) (store.Store, error) {
+func (s *Service) Store(ctx context.Context) (objectstore.Store, error) {
 	if s.o.Open == nil {
 		return nil, storeError(errNoStore)
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/tier/tiertest"
 )
 
@@ -27,7 +27,7 @@ var (
 )
 
 // oneFolder serves the objects of partition 0 for every partition.
-type oneFolder struct{ store.Store }
+type oneFolder struct{ objectstore.Store }
 
 func (s oneFolder) GetRange(ctx context.Context, key string, at int64, n int) ([]byte, error) {
 	return s.Store.GetRange(ctx, Prefix("c/t", 0)+key[strings.LastIndex(key, "/")+1:], at, n)
@@ -45,7 +45,7 @@ func withBacklog(t *testing.T, partitions, blocks, batchRecords int, test func(b
 	synctest.Test(t, func(t *testing.T) {
 		b := &backlog{state: State{Area: "c/t"}}
 		b.t, b.bucket = t, &tiertest.Store{}
-		open := func(context.Context) (store.Store, error) { return oneFolder{b.bucket}, nil }
+		open := func(context.Context) (objectstore.Store, error) { return oneFolder{b.bucket}, nil }
 		b.s = New(Options{
 			Config: Config{Open: open, CacheBytes: backlogCacheBytes, Sizes: testSizes},
 			Clock:  bubbleClock{clock.Real()}, Logger: zap.NewNop(),

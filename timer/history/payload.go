@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/timer/varint"
+	"github.com/chronosdb/chronosdb/log/base/varint"
 )
 
 // This file encodes what history adds to the batches of the staging log.

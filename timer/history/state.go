@@ -3,7 +3,7 @@ package history
 import (
 	"encoding/binary"
 
-	"github.com/chronosdb/chronosdb/timer/varint"
+	"github.com/chronosdb/chronosdb/log/base/varint"
 )
 
 // Store reads the keys of one partition's journal. The bytes are valid during the call of fn.

@@ -6,9 +6,9 @@ import (
 	"math"
 	"math/bits"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // The first byte of a key selects the keyspace.

@@ -6,10 +6,10 @@ import (
 	"math"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/recur"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // ScheduleOptions holds the optional parts of a Decision, which most records lack. They are copied

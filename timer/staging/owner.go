@@ -3,7 +3,7 @@ package staging
 import (
 	"encoding/binary"
 
-	"github.com/chronosdb/chronosdb/timer/varint"
+	"github.com/chronosdb/chronosdb/log/base/varint"
 )
 
 // Owner is the producer of a recurring record, to whose quota the runs are charged. It comes from

@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/recur"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // This file has the options that need a decision of version 5.

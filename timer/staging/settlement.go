@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // Outcome records how a staged record ended.

@@ -4,9 +4,9 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
-	"github.com/chronosdb/chronosdb/timer/varint"
 )
 
 // RecordState is a checkpoint of a pending record that was moved or has been delivered before, and

@@ -16,8 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/groups/queues"
 )
 
 const redriveHelp = `Send the records of a share group's dead letters back to their original
@@ -115,7 +115,7 @@ func (r *redrive) readFilter(flags *pflag.FlagSet) (isSet bool, err error) {
 
 // countSelected is the dry run of a redrive with a filter.
 func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
-	r.body.DryRun, r.body.Limit, r.sum.Matched = true, new(shares.RedriveMax), new(int64)
+	r.body.DryRun, r.body.Limit, r.sum.Matched = true, new(queues.RedriveMax), new(int64)
 	for isFirst := true; isFirst || r.body.Cursor != ""; isFirst = false {
 		var a httpapi.Redriven
 		if err := r.request(ctx, "POST", r.path, r.body, &a); err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -77,9 +77,9 @@ func TestShareCommand(t *testing.T) {
 func TestShareJobCommands(t *testing.T) {
 	s, _, run := shareTranscript(t)
 	s.Shares.Fill()
-	s.Shares.Add("ordered", shares.Description{
-		State: "Empty", Partitions: []shares.Partition{{Topic: "mails", End: 3, Lag: 3, Stats: share.Stats{Blocked: 3}}},
-		Settings: shares.Settings{RateText: "100", QueueConfig: metadata.QueueConfig{
+	s.Shares.Add("ordered", queues.Description{
+		State: "Empty", Partitions: []queues.Partition{{Topic: "mails", End: 3, Lag: 3, Stats: share.Stats{Blocked: 3}}},
+		Settings: queues.Settings{RateText: "100", QueueConfig: metadata.QueueConfig{
 			OrdersByKey: true, IsPaused: true, Rate: 100, Concurrency: 10,
 			Priorities: []metadata.TopicPriority{{Topic: "urgent", Weight: 3}, {Topic: "mails", Weight: 1}},
 		}},
@@ -112,7 +112,7 @@ func TestShareJobCommands(t *testing.T) {
 }
 
 func addDeadLetters(s *commandtest.Transcript, n int) {
-	s.Shares.Add("g", shares.Description{DeadLetterTopic: "dlq.g"}, strings.Repeat("s", n))
+	s.Shares.Add("g", queues.Description{DeadLetterTopic: "dlq.g"}, strings.Repeat("s", n))
 }
 
 func TestRedriveKeepsItsRate(t *testing.T) {
@@ -134,7 +134,7 @@ func TestRedriveRetriesTransientErrors(t *testing.T) {
 		s, c, run := shareTranscript(t)
 		addDeadLetters(s, 1000)
 		c.onTimer = func() {
-			s.Shares.Fail(failures, shares.ErrUnavailable)
+			s.Shares.Fail(failures, queues.ErrUnavailable)
 			c.onTimer = nil
 		}
 		if err := run("redrive g"); (err == nil) != (failures == 5) || !strings.Contains(s.Text.String(), want) {

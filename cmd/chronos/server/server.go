@@ -21,17 +21,17 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/access"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/pull"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/groups/coordinators"
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
@@ -108,7 +108,7 @@ type Server struct {
 	quotas       *quota.Meter
 	memory       *memory.Account // shared by both coordinators
 	coordinators *coordinators.Coordinators
-	shares       *shares.Node
+	shares       *queues.Node
 	workers      *pull.Node
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
@@ -418,14 +418,14 @@ func (s *Server) consumerOptions(groupID string) *consumer.Options {
 // shareOptions returns the membership settings of a share group.
 func (s *Server) shareOptions(groupID string) share.Options {
 	limits := s.config.Share.Limits()
-	return shares.OptionsOf(s.replicas.Image().ShareConfig(groupID), &limits,
+	return queues.OptionsOf(s.replicas.Image().ShareConfig(groupID), &limits,
 		int(s.config.Share.MaxSize))
 }
 
 // openShares starts to serve share groups. On a broker it must run after Coordinators.JoinCluster,
 // which AwaitsShards depends on.
 func (s *Server) openShares() {
-	s.shares = shares.Open(shares.Options{
+	s.shares = queues.Open(queues.Options{
 		Replicas: s.replicas, Groups: s.coordinators.Groups, OffsetsTopic: coordinators.OffsetsTopic,
 		Coordinator:  func(group string) (int32, error) { return s.coordinators.Find(group, false) },
 		AwaitsShards: func() bool { return s.coordinators.AwaitsShards(false) },

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/coordinators"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // manifestKey names the copy of the manifest among the downloads.
@@ -24,7 +24,7 @@ const manifestKey = "manifest"
 // any log.
 type fetcher struct {
 	manifest          *backup.Manifest
-	remote, downloads store.Store
+	remote, downloads objectstore.Store
 	// buffers has one entry for each chunk that may be in memory.
 	buffers    chan []byte
 	onProgress func(backup.Progress)
@@ -36,7 +36,7 @@ type fetcher struct {
 	}
 }
 
-func newFetcher(m *backup.Manifest, remote, downloads store.Store, o *Options) *fetcher {
+func newFetcher(m *backup.Manifest, remote, downloads objectstore.Store, o *Options) *fetcher {
 	f := &fetcher{
 		manifest: m, remote: remote, downloads: downloads, buffers: make(chan []byte, o.Workers),
 		onProgress: o.OnProgress,
@@ -277,9 +277,9 @@ func (f *fetcher) saveManifest(ctx context.Context) error {
 }
 
 // savedManifest returns what saveManifest has stored, or nil.
-func savedManifest(ctx context.Context, downloads store.Store) (*backup.Manifest, error) {
+func savedManifest(ctx context.Context, downloads objectstore.Store) (*backup.Manifest, error) {
 	file, err := downloads.Get(ctx, manifestKey)
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, objectstore.ErrNotFound) {
 		return nil, nil
 	}
 	if err != nil {

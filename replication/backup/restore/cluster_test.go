@@ -16,9 +16,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -27,7 +27,7 @@ type site struct {
 	t      *testing.T
 	peers  map[int32]string
 	disks  map[int32]*vfs.Crash
-	bucket store.Store // may be nil
+	bucket objectstore.Store // may be nil
 
 	mu      sync.Mutex
 	brokers map[string]*broker // by peer address
@@ -60,7 +60,7 @@ func newSite(t *testing.T, size int32) *site {
 
 func (s *site) nodes() []int32 { return slices.Sorted(maps.Keys(s.peers)) }
 
-func (s *site) restore(from store.Store, id string, nodes ...int32) (r *Result) {
+func (s *site) restore(from objectstore.Store, id string, nodes ...int32) (r *Result) {
 	for _, node := range nodes {
 		r = must(Run(s.t.Context(), from, Options{
 			FS: s.disks[node], DataDir: dataDir, BackupID: id, NodeID: node, Peers: s.peers, Remote: s.bucket,
@@ -258,7 +258,7 @@ func TestAnySize(t *testing.T) {
 			if want := map[bool]int{false: 1, true: 3}[size >= 3]; len(g.Members) != want || m.ClusterID() != r.ClusterID {
 				t.Errorf("%d brokers have the ID %s and the replica group %+v", size, m.ClusterID(), g)
 			}
-			from = store.NewDir(vfs.NewCrash(1), "/next")
+			from = objectstore.NewDir(vfs.NewCrash(1), "/next")
 			s.until("a backup succeeds", func() bool {
 				_, err := backup.Create(t.Context(), m.Cuts(), from, backup.CreateOptions{Clock: simulated{clock.Real()}})
 				return err == nil

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // Follow keeps a data directory at the newest backup, so that a server can start on it between two
@@ -19,7 +19,7 @@ import (
 // tries again. Follow returns ErrStarted once a server has started on the directory, and the error
 // of ctx when that ends. It also returns an error of its first round that a retry would not fix.
 func Follow(
-	ctx context.Context, s store.Store, o Options, interval time.Duration,
+	ctx context.Context, s objectstore.Store, o Options, interval time.Duration,
 	onUpdate func(*Result, error),
 ) error {
 	switch err := o.prepare(); {
@@ -54,7 +54,9 @@ func Follow(
 
 // followOnce runs one round. It returns last if that still describes the directory and the newest
 // backup, which it finds out from the start of a manifest.
-func followOnce(ctx context.Context, s store.Store, o *Options, last *Result) (*Result, error) {
+func followOnce(
+	ctx context.Context, s objectstore.Store, o *Options, last *Result,
+) (*Result, error) {
 	state, err := inspectTarget(o.FS, o.DataDir)
 	if err != nil {
 		return nil, err
@@ -76,7 +78,7 @@ func followOnce(ctx context.Context, s store.Store, o *Options, last *Result) (*
 func isMisconfigured(err error) bool {
 	return slices.ContainsFunc(
 		[]error{
-			ErrUnknownTopic, ErrOtherCluster, ErrRemoteInUse, store.ErrDenied, backup.ErrNewerFormat,
+			ErrUnknownTopic, ErrOtherCluster, ErrRemoteInUse, objectstore.ErrDenied, backup.ErrNewerFormat,
 			backup.ErrKey,
 		},
 		func(target error) bool { return errors.Is(err, target) })

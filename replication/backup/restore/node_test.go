@@ -20,8 +20,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -67,17 +67,17 @@ func tryNode(t *testing.T, fs *vfs.Crash, now time.Time) (*node, error) {
 }
 
 // tiering returns the config for a bucket, which may be nil.
-func tiering(bucket store.Store) tier.Config {
+func tiering(bucket objectstore.Store) tier.Config {
 	if bucket == nil {
 		return tier.Config{}
 	}
 	return tier.Config{
-		Open: func(context.Context) (store.Store, error) { return bucket, nil }, DeleteDelay: time.Second,
+		Open: func(context.Context) (objectstore.Store, error) { return bucket, nil }, DeleteDelay: time.Second,
 		Sizes: tier.Sizes{ObjectBytes: 9000, BlockBytes: 5000, PageObjects: 3},
 	}
 }
 
-func tryTieredNode(t *testing.T, fs *vfs.Crash, now time.Time, bucket store.Store) (n *node, err error) {
+func tryTieredNode(t *testing.T, fs *vfs.Crash, now time.Time, bucket objectstore.Store) (n *node, err error) {
 	core, logs := observer.New(zap.WarnLevel)
 	n = &node{t: t, fs: fs, clock: clock.NewManual(now), logs: logs}
 	n.Manager, err = replication.Open(replication.Options{
@@ -150,9 +150,9 @@ func (n *node) advance(d time.Duration) {
 	check(n.RunUntilIdle())
 }
 
-func (n *node) backUp(s store.Store) string { return must(n.tryBackUp(n.Cuts(), s)).ID }
+func (n *node) backUp(s objectstore.Store) string { return must(n.tryBackUp(n.Cuts(), s)).ID }
 
-func (n *node) tryBackUp(from cut.Source, s store.Store) (*backup.Result, error) {
+func (n *node) tryBackUp(from cut.Source, s objectstore.Store) (*backup.Result, error) {
 	n.clock.Advance(time.Second)
 	return backup.Create(n.t.Context(), from, s, backup.CreateOptions{
 		Clock: n.clock, Workers: 1, ChunkBytes: 12000, Compression: backup.CompressAlways, AcceptRollback: n.hasLostData,
@@ -223,7 +223,7 @@ func (n *node) contents() string {
 }
 
 // future starts a node on a copy of a disk, and returns its contents once all records are due.
-func future(t *testing.T, fs *vfs.Crash, now time.Time, bucket store.Store) string {
+func future(t *testing.T, fs *vfs.Crash, now time.Time, bucket objectstore.Store) string {
 	t.Helper()
 	n := must(tryTieredNode(t, fs.CrashClone(0, nil), now, bucket))
 	defer n.Close()
@@ -241,8 +241,8 @@ func future(t *testing.T, fs *vfs.Crash, now time.Time, bucket store.Store) stri
 type history struct {
 	*node
 	rng     *rand.Rand
-	store   store.Store
-	bucket  store.Store // the remote storage of the node and of its restores, or nil
+	store   objectstore.Store
+	bucket  objectstore.Store // the remote storage of the node and of its restores, or nil
 	objects *vfs.Faulty
 	backups []snapshot
 	serial  int
@@ -257,13 +257,13 @@ type snapshot struct {
 
 func newHistory(t *testing.T, seed uint64) *history { return newHistoryWith(t, seed, nil) }
 
-func newHistoryWith(t *testing.T, seed uint64, bucket store.Store) *history {
+func newHistoryWith(t *testing.T, seed uint64, bucket objectstore.Store) *history {
 	h := &history{
 		node: must(tryTieredNode(t, vfs.NewCrash(seed), began, bucket)), rng: rand.New(rand.NewPCG(seed, 1)), bucket: bucket,
 	}
 	t.Cleanup(func() { check(h.Close()) })
 	h.objects = vfs.NewFaulty(vfs.NewCrash(1))
-	h.store = store.NewDir(h.objects, "/backups")
+	h.store = objectstore.NewDir(h.objects, "/backups")
 	h.create("plain", 2)
 	h.create("compacted", 1, "cleanup.policy=compact", "delete.retention.ms=1", "min.cleanable.dirty.ratio=0.01")
 	return h

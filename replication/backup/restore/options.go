@@ -8,8 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // A restore that fails with one of these errors has not changed the data.
@@ -61,7 +61,7 @@ type Options struct {
 	Name string
 	// Remote is the remote storage of the new server. It gets the records that the source had only in
 	// its own. If it is nil, all records go to DataDir, and tiering is turned off.
-	Remote store.Store
+	Remote objectstore.Store
 	// Workers is the number of chunks that are fetched, and held in memory, at once; default 8. With
 	// 1, everything happens on the caller's goroutine.
 	Workers int

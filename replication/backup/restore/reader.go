@@ -6,9 +6,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // This file lets the restore of a topic into a running server read a backup as this package does.
@@ -18,7 +18,7 @@ import (
 type Reader struct{ chunks *fetcher }
 
 // NewReader returns a reader for a backup in a store.
-func NewReader(m *backup.Manifest, s store.Store) Reader {
+func NewReader(m *backup.Manifest, s objectstore.Store) Reader {
 	return Reader{newFetcher(m, s, nil, &Options{Workers: workersDefault})}
 }
 

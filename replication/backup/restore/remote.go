@@ -13,9 +13,9 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
@@ -32,9 +32,9 @@ const (
 
 // remoteArea is the part of the remote storage that the brokers of one restore share.
 type remoteArea struct {
-	store store.Store
+	store objectstore.Store
 	// records is the directory datadir.Uploads.
-	records store.Store
+	records objectstore.Store
 	// owner is the first element of all keys. Unlike the cluster's ID, it outlasts an update.
 	owner, token string
 	// listed has the sizes of the objects that existed before this run's uploads, by key.
@@ -110,9 +110,9 @@ func (r *run) upload(ctx context.Context) error {
 
 // openArea finds the owner. It uses only the data directory.
 func (r *run) openArea(ctx context.Context) (*remoteArea, error) {
-	a := &remoteArea{store: r.o.Remote, records: store.NewDir(r.o.FS, r.path(datadir.Uploads))}
+	a := &remoteArea{store: r.o.Remote, records: objectstore.NewDir(r.o.FS, r.path(datadir.Uploads))}
 	err := getJSON(ctx, a.records, tokenKey, &a.token)
-	if errors.Is(err, store.ErrNotFound) && !r.hadUploaded() {
+	if errors.Is(err, objectstore.ErrNotFound) && !r.hadUploaded() {
 		a.token = rand.Text()
 		err = putJSON(ctx, a.records.Put, tokenKey, a.token)
 	}
@@ -133,7 +133,7 @@ func (a *remoteArea) claimKey(node int32) string {
 func (a *remoteArea) enter(ctx context.Context, node int32) error {
 	key, own := a.claimKey(node), claim{Token: a.token}
 	err := putJSON(ctx, a.store.PutIfAbsent, key, own)
-	if errors.Is(err, store.ErrExists) {
+	if errors.Is(err, objectstore.ErrExists) {
 		var found claim
 		if err := getJSON(ctx, a.store, key, &found); err != nil {
 			return err
@@ -201,7 +201,7 @@ func (r *run) collect(ctx context.Context) error {
 	for _, node := range slices.Sorted(maps.Keys(r.o.Peers)) {
 		var c claim
 		switch err := getJSON(ctx, a.store, a.claimKey(node), &c); {
-		case err != nil && !errors.Is(err, store.ErrNotFound):
+		case err != nil && !errors.Is(err, objectstore.ErrNotFound):
 			return err
 		case c.Digest != r.digest: // A broker whose claim is missing may have any backup.
 			differs[node] = true
@@ -240,7 +240,7 @@ func (r *run) garbage(differs map[int32]bool) (keys []string) {
 	return keys
 }
 
-func getJSON(ctx context.Context, s store.Store, key string, v any) error {
+func getJSON(ctx context.Context, s objectstore.Store, key string, v any) error {
 	object, err := s.Get(ctx, key)
 	if err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // Run restores a backup into a data directory. The directory must be empty, or have an earlier
@@ -21,7 +21,7 @@ import (
 // If the first restore into a directory fails, no server starts on it until another Run succeeds.
 // An update fetches all chunks before it changes anything, so the directory keeps its earlier
 // backup if the store fails or ctx ends.
-func Run(ctx context.Context, s store.Store, o Options) (*Result, error) {
+func Run(ctx context.Context, s objectstore.Store, o Options) (*Result, error) {
 	if err := o.prepare(); err != nil {
 		return nil, err
 	}
@@ -30,7 +30,7 @@ func Run(ctx context.Context, s store.Store, o Options) (*Result, error) {
 
 // restoreNext is Run. With onlyForward it refuses a backup that is older than the directory's.
 func restoreNext(
-	ctx context.Context, s store.Store, o *Options, onlyForward bool,
+	ctx context.Context, s objectstore.Store, o *Options, onlyForward bool,
 ) (*Result, error) {
 	state, err := inspectTarget(o.FS, o.DataDir)
 	if err != nil {
@@ -58,8 +58,8 @@ func restoreNext(
 	return result, nil
 }
 
-func downloadsOf(o *Options) store.Store {
-	return store.NewDir(o.FS, o.FS.PathJoin(o.DataDir, datadir.Downloads))
+func downloadsOf(o *Options) objectstore.Store {
+	return objectstore.NewDir(o.FS, o.FS.PathJoin(o.DataDir, datadir.Downloads))
 }
 
 // run is one attempt to make the data directory match one backup.
@@ -83,7 +83,7 @@ func (r *run) path(names ...string) string {
 }
 
 func restore(
-	ctx context.Context, s store.Store, o *Options, m *backup.Manifest, onlyForward bool,
+	ctx context.Context, s objectstore.Store, o *Options, m *backup.Manifest, onlyForward bool,
 ) (result *Result, err error) {
 	r := &run{o: o, chunks: newFetcher(m, s, downloadsOf(o), o)}
 	if r.layout, err = newLayout(m, o); err != nil {

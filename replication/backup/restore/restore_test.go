@@ -15,9 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // TestUpdatesMatchTheSource moves one directory through the backups of a random history, first in
@@ -88,7 +88,7 @@ func TestPowerFailureAtEveryOperation(t *testing.T) {
 		check(h.DeleteTopic(topic.ID))
 	}
 	second := h.grow(70)
-	disk, unreachable := vfs.NewCrash(1), store.NewDir(vfs.NewCrash(1), "/gone")
+	disk, unreachable := vfs.NewCrash(1), objectstore.NewDir(vfs.NewCrash(1), "/gone")
 	var before snapshot
 	for _, next := range []snapshot{first, second, first} {
 		checked := map[string]bool{}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // restoreFromStore restores the backup that the options choose.
 func restoreFromStore(
-	ctx context.Context, s store.Store, o *Options, onlyForward bool,
+	ctx context.Context, s objectstore.Store, o *Options, onlyForward bool,
 ) (*Result, error) {
 	b, err := openBackup(ctx, s, o)
 	if err != nil {
@@ -39,7 +39,7 @@ func restoreFromStore(
 	return result, nil
 }
 
-func openBackup(ctx context.Context, s store.Store, o *Options) (*backup.Opened, error) {
+func openBackup(ctx context.Context, s objectstore.Store, o *Options) (*backup.Opened, error) {
 	if o.Lock != nil {
 		return backup.Open(ctx, s, o.BackupID, *o.Lock)
 	}

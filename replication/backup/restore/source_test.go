@@ -13,12 +13,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // beforeChunk calls a function before each read of a chunk.
 type beforeChunk struct {
-	store.Store
+	objectstore.Store
 	call func()
 }
 

@@ -14,10 +14,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/tier/tiertest"
 )
 
@@ -178,7 +178,7 @@ func TestTieredUpdateSurvivesPowerFailures(t *testing.T) {
 	for _, fs := range cutsDuring(disk, func(fs vfs.FS) { must(h.restore(fs, "")) }) {
 		bucket.SetHook(tiertest.Down)
 		o := Options{FS: fs, DataDir: dataDir, Workers: 1, Remote: bucket}
-		_, err := Run(t.Context(), store.NewDir(vfs.NewCrash(1), "/gone"), o)
+		_, err := Run(t.Context(), objectstore.NewDir(vfs.NewCrash(1), "/gone"), o)
 		bucket.SetHook(nil)
 		id, _, _ := Current(fs, dataDir)
 		if id == "" {
@@ -221,7 +221,7 @@ func TestTieredCluster(t *testing.T) {
 
 		s.start(0, 1, 2)
 		s.finish(0, second.future)
-		next := store.NewDir(vfs.NewCrash(1), "/next")
+		next := objectstore.NewDir(vfs.NewCrash(1), "/next")
 		for _, node := range s.nodes() { // Two of them relay the reads.
 			must(backup.Create(t.Context(), s.broker(node).m.Cuts(), next,
 				backup.CreateOptions{Clock: simulated{clock.Real()}, Full: true, Compression: backup.CompressNever}))

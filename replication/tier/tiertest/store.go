@@ -13,7 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // ErrDown is what Down returns.
@@ -36,7 +36,7 @@ type Store struct {
 func (s *Store) SetHook(h Hook) { s.hook.Store(&h) }
 
 // Open suits tier.Config.Open.
-func (s *Store) Open(context.Context) (store.Store, error) { return s, nil }
+func (s *Store) Open(context.Context) (objectstore.Store, error) { return s, nil }
 
 // Keys returns the sorted keys that contain a text. Like Peek and Poke, it bypasses the hook.
 func (s *Store) Keys(text string) (keys []string) {
@@ -88,7 +88,7 @@ func (s *Store) Put(ctx context.Context, key string, data []byte) error {
 func (s *Store) PutIfAbsent(ctx context.Context, key string, data []byte) error {
 	return s.request(ctx, "put", key, func() error {
 		if _, exists := s.objects.LoadOrStore(key, append([]byte{}, data...)); exists {
-			return store.ErrExists
+			return objectstore.ErrExists
 		}
 		return nil
 	})
@@ -105,7 +105,7 @@ func (s *Store) GetRange(ctx context.Context, key string, at int64, n int) ([]by
 	var data []byte
 	err := s.request(ctx, "get", key, func() error {
 		if data = s.Peek(key); data == nil {
-			return fmt.Errorf("read %s: %w", key, store.ErrNotFound)
+			return fmt.Errorf("read %s: %w", key, objectstore.ErrNotFound)
 		}
 		return nil
 	})
@@ -119,19 +119,19 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 }
 
 // List implements store.Store.
-func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[store.Object, error] {
-	return func(yield func(store.Object, error) bool) {
-		var all []store.Object
+func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[objectstore.Object, error] {
+	return func(yield func(objectstore.Object, error) bool) {
+		var all []objectstore.Object
 		err := s.request(ctx, "list", prefix, func() error {
 			for _, key := range s.Keys(prefix) {
 				if strings.HasPrefix(key, prefix) {
-					all = append(all, store.Object{Key: key, Bytes: int64(len(s.Peek(key)))})
+					all = append(all, objectstore.Object{Key: key, Bytes: int64(len(s.Peek(key)))})
 				}
 			}
 			return nil
 		})
 		if err != nil {
-			yield(store.Object{}, err)
+			yield(objectstore.Object{}, err)
 			return
 		}
 		for _, o := range all {

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 

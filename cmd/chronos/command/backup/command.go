@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // locationEnv gives the LOCATION of the chronos backup commands that have no argument.
@@ -66,7 +66,7 @@ func helpOrAdvice(cmd *cobra.Command, args []string) error {
 // onStore makes cmd take a LOCATION, and call run with its store. ifInterrupted tells the user what
 // a signal has left behind. It returns cmd.
 func (c *command) onStore(
-	cmd *cobra.Command, ifInterrupted string, run func(*cobra.Command, store.Store) error,
+	cmd *cobra.Command, ifInterrupted string, run func(*cobra.Command, objectstore.Store) error,
 ) *cobra.Command {
 	cmd.Long += storeHelp
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // rateDefault costs producers less than a tenth of their throughput, even if they saturate a disk
@@ -111,7 +111,7 @@ func (c *command) newCreate() *cobra.Command {
 		"then prune, and keep the backups of this last period, such as 30d")
 	return c.NewHTTPCommand(c.onStore(cmd,
 		"earlier backups are unchanged; run the same command again to resume",
-		func(cmd *cobra.Command, s store.Store) error {
+		func(cmd *cobra.Command, s objectstore.Store) error {
 			retention.Keep, o.Compression = int(keep), compressions[compression]
 			return c.pruneAfter(cmd, s, retention, c.create(cmd, s, o))
 		}))
@@ -137,9 +137,9 @@ func parseExcluded(values []string) (patterns []string, _ error) {
 // pruneAfter prunes after a backup that was stored or did not fit, and returns the errors of both.
 // After any other failure the old backups stay: they may even be those of another cluster.
 func (c *command) pruneAfter(
-	cmd *cobra.Command, s store.Store, o backup.PruneOptions, createErr error,
+	cmd *cobra.Command, s objectstore.Store, o backup.PruneOptions, createErr error,
 ) error {
-	mayPrune := createErr == nil || errors.Is(createErr, store.ErrFull) ||
+	mayPrune := createErr == nil || errors.Is(createErr, objectstore.ErrFull) ||
 		errors.Is(createErr, errPartial)
 	if !mayPrune || o.Keep == 0 && o.KeepFor == 0 {
 		return createErr
@@ -154,7 +154,7 @@ func (c *command) pruneAfter(
 	}
 }
 
-func (c *command) create(cmd *cobra.Command, s store.Store, o backup.CreateOptions) error {
+func (c *command) create(cmd *cobra.Command, s objectstore.Store, o backup.CreateOptions) error {
 	m, began := newMeter(cmd, c.clock, "copied"), c.clock.Elapsed()
 	o.OnProgress, o.OnLocked, o.Lock = m.show, m.wait, thisProcess()
 	r, err := backup.Create(cmd.Context(), &source{client: c.Client(), onWait: m.wait}, s, o)
@@ -163,7 +163,7 @@ func (c *command) create(cmd *cobra.Command, s store.Store, o backup.CreateOptio
 	case errors.Is(err, cut.ErrUnavailable):
 		return fmt.Errorf("%w; check the server with chronos doctor, and run the same command again to "+
 			"resume", err)
-	case errors.Is(err, store.ErrFull):
+	case errors.Is(err, objectstore.ErrFull):
 		return fmt.Errorf("%w; free some space or run chronos backup prune, and run the same command "+
 			"again to resume; earlier backups are unchanged", err)
 	case err != nil:
@@ -183,7 +183,7 @@ func (c *command) create(cmd *cobra.Command, s store.Store, o backup.CreateOptio
 }
 
 func (c *command) printCreated(
-	cmd *cobra.Command, s store.Store, r *backup.Result, took time.Duration,
+	cmd *cobra.Command, s objectstore.Store, r *backup.Result, took time.Duration,
 ) error {
 	noun, contents := "backup", contentsOf(r.Topics, r.PartitionCount-r.MissingPartitions, r.Bytes)
 	if r.IsPartial() {

@@ -20,7 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const damageRemedy = "; run chronos backup verify --all, then restore an intact backup with --backup"
@@ -38,10 +38,10 @@ func TestCreatePrunes(t *testing.T) {
 		t.Error("the backups of another cluster were pruned")
 	}
 
-	s, cmd, c := store.NewDir(vfs.OS(), dir), new(cobra.Command), &command{Command: remote.New(clock.Real())}
+	s, cmd, c := objectstore.NewDir(vfs.OS(), dir), new(cobra.Command), &command{Command: remote.New(clock.Real())}
 	cmd.SetContext(t.Context())
 	cmd.SetOut(io.Discard)
-	if err := c.pruneAfter(cmd, s, backup.PruneOptions{Keep: 1}, store.ErrFull); !errors.Is(err, store.ErrFull) {
+	if err := c.pruneAfter(cmd, s, backup.PruneOptions{Keep: 1}, objectstore.ErrFull); !errors.Is(err, objectstore.ErrFull) {
 		t.Errorf("a backup that did not fit has the error %v", err)
 	}
 	if list := expect(t, "backup list -o json "+dir, 0, second); strings.Count(list, "\n") != 1 {

@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/backup/restore"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const (
@@ -51,7 +51,7 @@ func (r *restoration) checkFollowFlags(flags *pflag.FlagSet) error {
 }
 
 // follow runs until a signal, which is its normal end, or until a server starts on the directory.
-func (r *restoration) follow(cmd *cobra.Command, s store.Store, m *meter) error {
+func (r *restoration) follow(cmd *cobra.Command, s objectstore.Store, m *meter) error {
 	ctx, stop := context.WithCancelCause(cmd.Context())
 	defer stop(nil)
 	monitor := standby.NewMonitor(r.clock, r.lagMax)

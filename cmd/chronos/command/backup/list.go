@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const listHelp = `List the backups in a location, oldest first.
@@ -47,7 +47,7 @@ func (c *command) newList() *cobra.Command {
 	}, "nothing was changed", c.list))
 }
 
-func (c *command) list(cmd *cobra.Command, s store.Store) error {
+func (c *command) list(cmd *cobra.Command, s objectstore.Store) error {
 	all, err := backup.List(cmd.Context(), s)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (c *command) list(cmd *cobra.Command, s store.Store) error {
 	return nil
 }
 
-func printList(p *output.Printer, s store.Store, all []backup.Summary) error {
+func printList(p *output.Printer, s objectstore.Store, all []backup.Summary) error {
 	if p.JSON {
 		for _, b := range listedOf(all) {
 			if err := p.Object(b); err != nil {

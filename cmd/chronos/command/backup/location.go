@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // locationHelp is the paragraph about LOCATION in the help of each command that takes one.
@@ -43,7 +43,9 @@ func (f *storeFlags) readEnvironment() error {
 }
 
 // openStore opens the store at a LOCATION argument, with its keys. It changes nothing there.
-func openStore(ctx context.Context, c clock.Clock, text string, f storeFlags) (store.Store, error) {
+func openStore(
+	ctx context.Context, c clock.Clock, text string, f storeFlags,
+) (objectstore.Store, error) {
 	l, err := location.Parse(text)
 	if err != nil {
 		return nil, usage.Errorf("%v", err)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const pinHelp = `Keep a backup until it is unpinned, whatever --keep and --keep-for say.
@@ -29,7 +29,7 @@ func (c *command) newPin() *cobra.Command {
 	}
 	cmd.Flags().Var(backupID(&id), "backup", "the backup to pin (default: the newest complete one)")
 	return c.NewCommand(c.onStore(cmd, "run the same command again",
-		func(cmd *cobra.Command, s store.Store) (err error) {
+		func(cmd *cobra.Command, s objectstore.Store) (err error) {
 			m := newMeter(cmd, c.clock, "pinned")
 			id, err = backup.Pin(cmd.Context(), s, id, c.sharedLock(m))
 			if m.end(); err != nil {
@@ -55,7 +55,7 @@ func (c *command) newUnpin() *cobra.Command {
 	}
 	cmd.Flags().Var(backupID(&id), "backup", "the backup to unpin (required)")
 	return c.NewCommand(c.onStore(cmd, "run the same command again",
-		func(cmd *cobra.Command, s store.Store) (err error) {
+		func(cmd *cobra.Command, s objectstore.Store) (err error) {
 			if id, err = backup.Unpin(cmd.Context(), s, id); err != nil {
 				return err
 			}

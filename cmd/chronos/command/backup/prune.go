@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const pruneHelp = `Delete old backups, and the data that only they need.
@@ -55,7 +55,7 @@ func (c *command) newPrune() *cobra.Command {
 	commonflag.AcceptYes(flags)
 	return c.NewCommand(c.onStore(cmd,
 		"the kept backups are unchanged; run the same command again to resume",
-		func(cmd *cobra.Command, s store.Store) error { return c.prune(cmd, s, o) }))
+		func(cmd *cobra.Command, s objectstore.Store) error { return c.prune(cmd, s, o) }))
 }
 
 func keepCount(target *int64) *flagvalue.Value[int64] {
@@ -89,7 +89,7 @@ func withAdvice[T any](v *flagvalue.Value[T], advice string) *flagvalue.Value[T]
 	return v
 }
 
-func (c *command) prune(cmd *cobra.Command, s store.Store, o backup.PruneOptions) error {
+func (c *command) prune(cmd *cobra.Command, s objectstore.Store, o backup.PruneOptions) error {
 	o.Lock = thisProcess()
 	r, err := backup.Prune(cmd.Context(), s, o)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/restore"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const restoreHelp = `Write a data directory from a backup. This needs no running server.
@@ -201,7 +201,7 @@ func explainDamage(err error) error {
 		"--backup, or the intact topics with --topic", err)
 }
 
-func (r *restoration) once(cmd *cobra.Command, s store.Store, m *meter) error {
+func (r *restoration) once(cmd *cobra.Command, s objectstore.Store, m *meter) error {
 	began := r.clock.Elapsed()
 	result, err := restore.Run(cmd.Context(), s, r.o)
 	m.end()

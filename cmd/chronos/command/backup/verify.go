@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const verifyHelp = `Read a backup completely, and check its checksums.
@@ -58,10 +58,10 @@ func (c *command) newVerify() *cobra.Command {
 		"the backup to verify (default: the newest complete one)")
 	cmd.Flags().BoolVar(&o.All, "all", false, "verify all backups; shared data is read only once")
 	return c.NewCommand(c.onStore(cmd, "no backup was changed",
-		func(cmd *cobra.Command, s store.Store) error { return c.verify(cmd, s, o) }))
+		func(cmd *cobra.Command, s objectstore.Store) error { return c.verify(cmd, s, o) }))
 }
 
-func (c *command) verify(cmd *cobra.Command, s store.Store, o backup.VerifyOptions) error {
+func (c *command) verify(cmd *cobra.Command, s objectstore.Store, o backup.VerifyOptions) error {
 	m := newMeter(cmd, c.clock, "verified")
 	o.OnProgress = m.show
 	r, err := backup.Verify(cmd.Context(), s, o)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
@@ -19,7 +19,7 @@ func (d *dumper) manifest(path string) error {
 		return err
 	}
 	dir := d.fs.PathDir(path)
-	folder := tier.Folder{Store: store.NewDir(d.fs, dir)}
+	folder := tier.Folder{Store: objectstore.NewDir(d.fs, dir)}
 	objects, err := folder.InspectManifest(context.Background(), d.fs.PathBase(path), info.Size())
 	if err != nil {
 		return d.reportCorrupt(path, err)

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -52,10 +52,10 @@ func (s scheduleTranscript) fillHistories() {
 		{Attempt: 1, At: at, Cause: "released", Reason: "<b>busy</b>\n\x1b[31m\tred"},
 		{Attempt: 2, At: at + 1, Cause: "lock_expired"},
 	}
-	queue := func(group string, jobs ...dispatch.JobHistory) shares.QueueHistory {
-		return shares.QueueHistory{Group: group, Jobs: jobs}
+	queue := func(group string, jobs ...dispatch.JobHistory) queues.QueueHistory {
+		return queues.QueueHistory{Group: group, Jobs: jobs}
 	}
-	s.Shares.Histories.Queues = map[shares.Delivery][]shares.QueueHistory{
+	s.Shares.Histories.Queues = map[queues.Delivery][]queues.QueueHistory{
 		{Topic: "orders", Offset: 4}: {
 			queue("mails", dispatch.JobHistory{Offset: 4, State: "completed", At: at + 2, Attempts: 3, Failures: failures}),
 		},

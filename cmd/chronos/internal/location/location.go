@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 // Location is either a directory, or a bucket with an optional prefix.
@@ -101,7 +101,7 @@ func parseBucket(text string) (Location, error) {
 			"s3://BUCKET/PREFIX, and name the server with --s3-endpoint")
 	}
 	prefix := strings.Join(strings.FieldsFunc(path, func(r rune) bool { return r == '/' }), "/")
-	if prefix != "" && store.CheckKey(prefix) != nil {
+	if prefix != "" && objectstore.CheckKey(prefix) != nil {
 		return Location{}, fmt.Errorf(`the prefix %q must be UTF-8, without \, "." or ".." in it`,
 			prefix)
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
-	"github.com/chronosdb/chronosdb/replication/backup/store/s3"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
+	"github.com/chronosdb/chronosdb/replication/objectstore/s3"
 )
 
 // S3 holds the values of the --s3- flags. They do not affect a directory.
@@ -113,14 +113,14 @@ func MissingScheme(text string, f S3) string {
 }
 
 // Open opens the store. It changes nothing there.
-func (l Location) Open(ctx context.Context, c clock.Clock, f S3) (store.Store, error) {
+func (l Location) Open(ctx context.Context, c clock.Clock, f S3) (objectstore.Store, error) {
 	if err := l.Check(f); err != nil {
 		return nil, err
 	}
 	if l.Bucket != "" {
 		return s3.Open(ctx, l.s3Options(c, f))
 	}
-	return store.NewDir(vfs.OS(), l.Dir), nil
+	return objectstore.NewDir(vfs.OS(), l.Dir), nil
 }
 
 // IsIn reports whether l is dir or a directory below it.

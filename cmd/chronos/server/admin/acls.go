@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/accounts"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/accounts"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/accounts"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/accounts"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata"

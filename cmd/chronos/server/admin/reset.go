@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/resetplan"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -21,7 +21,7 @@ var errHasMembers = errorf(HasMembers, "the group has members, which would overw
 
 // Reset commits new offsets for a consumer group that has no members. A dry run also works while
 // the group has members. If r names a topic, a missing group is created.
-func (c *Client) Reset(ctx context.Context, id string, r shares.Reset) ([]shares.Move, error) {
+func (c *Client) Reset(ctx context.Context, id string, r queues.Reset) ([]queues.Move, error) {
 	c.wait = changeWait
 	if r.Topic != "" && !r.May(acl.Read, r.Topic) { // before the topic's existence shows
 		return nil, errorf(Denied, "the request needs Read on topic %.249q", r.Topic)
@@ -45,7 +45,7 @@ func (c *Client) Reset(ctx context.Context, id string, r shares.Reset) ([]shares
 		return nil, err
 	}
 	target := resetplan.Target{Offset: (*int64)(r.Offset)}
-	moves := make([]shares.Move, len(selected))
+	moves := make([]queues.Move, len(selected))
 	for i, p := range selected {
 		s := states[p]
 		if s == nil {
@@ -55,7 +55,7 @@ func (c *Client) Reset(ctx context.Context, id string, r shares.Reset) ([]shares
 		to := target.In(resetplan.Partition{
 			Start: int64(s.Start), End: int64(s.End), Listed: int64(s.At),
 		})
-		moves[i] = shares.Move{Topic: p.topic.Name, Index: p.index, From: -1, To: batch.Offset(to)}
+		moves[i] = queues.Move{Topic: p.topic.Name, Index: p.index, From: -1, To: batch.Offset(to)}
 		if old := g.partitions[partitionName{p.topic.Name, p.index}]; old != nil && old.Committed != nil {
 			moves[i].From = batch.Offset(*old.Committed)
 		}
@@ -68,7 +68,7 @@ func (c *Client) Reset(ctx context.Context, id string, r shares.Reset) ([]shares
 
 // selectPartitions returns the partitions of a reset in order.
 func (c *Client) selectPartitions(
-	ctx context.Context, g *group, r *shares.Reset,
+	ctx context.Context, g *group, r *queues.Reset,
 ) (all []partitionID, _ error) {
 	if r.Topic != "" {
 		t, err := c.topic(ctx, r.Topic)
@@ -102,7 +102,7 @@ func (c *Client) selectPartitions(
 	return all, nil
 }
 
-func (b brokerClient) commit(ctx context.Context, id string, moves []shares.Move) error {
+func (b brokerClient) commit(ctx context.Context, id string, moves []queues.Move) error {
 	request := kmsg.NewPtrOffsetCommitRequest()
 	request.Group = id
 	for i, m := range moves {

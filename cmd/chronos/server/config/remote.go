@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
@@ -96,7 +96,7 @@ func (c *Config) RemoteOptions() tier.Config {
 	r, dataDir := c.Remote, c.DataDir
 	o := tier.Config{CacheBytes: r.CacheBytes, DeleteDelay: r.DeleteDelay}
 	if r.Location != "" {
-		o.Open = func(ctx context.Context) (store.Store, error) {
+		o.Open = func(ctx context.Context) (objectstore.Store, error) {
 			l, err := r.locate(dataDir)
 			if err != nil {
 				return nil, err

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -49,24 +49,24 @@ type Schedules interface {
 
 // Shares is the backend for share groups. *shares.Node implements it and documents the methods.
 type Shares interface {
-	List(ctx context.Context) ([]shares.Listed, error)
-	Survey(ctx context.Context) (all []shares.Listed, unreachable []int32)
-	Count(context.Context, []shares.CountQuery) (all map[string]*shares.Counts, unreachable []int32)
-	Describe(ctx context.Context, group string) (shares.Description, error)
-	Reset(ctx context.Context, group string, r shares.Reset) ([]shares.Move, error)
-	Redrive(ctx context.Context, group string, order shares.Redrive) (shares.Redriven, error)
+	List(ctx context.Context) ([]queues.Listed, error)
+	Survey(ctx context.Context) (all []queues.Listed, unreachable []int32)
+	Count(context.Context, []queues.CountQuery) (all map[string]*queues.Counts, unreachable []int32)
+	Describe(ctx context.Context, group string) (queues.Description, error)
+	Reset(ctx context.Context, group string, r queues.Reset) ([]queues.Move, error)
+	Redrive(ctx context.Context, group string, order queues.Redrive) (queues.Redriven, error)
 
-	ListJobs(ctx context.Context, group string, q shares.JobQuery) (shares.JobPage, error)
-	ShowJob(ctx context.Context, group string, r shares.JobRef) (shares.Job, error)
-	RetryJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
-	DropJob(ctx context.Context, group string, r shares.JobRef) (shares.JobChange, error)
-	ChangeJobs(ctx context.Context, group string, b shares.Bulk) (shares.BulkResult, error)
-	CancelJobs(ctx context.Context, c shares.JobCancellation) (shares.CancelResult, error)
+	ListJobs(ctx context.Context, group string, q queues.JobQuery) (queues.JobPage, error)
+	ShowJob(ctx context.Context, group string, r queues.JobRef) (queues.Job, error)
+	RetryJob(ctx context.Context, group string, r queues.JobRef) (queues.JobChange, error)
+	DropJob(ctx context.Context, group string, r queues.JobRef) (queues.JobChange, error)
+	ChangeJobs(ctx context.Context, group string, b queues.Bulk) (queues.BulkResult, error)
+	CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error)
 	QueueHistories(
 		ctx context.Context, histories []pending.History, allowsGroup func(string) bool,
-	) shares.QueueHistories
-	GetSettings(ctx context.Context, group string) (shares.Settings, error)
+	) queues.QueueHistories
+	GetSettings(ctx context.Context, group string) (queues.Settings, error)
 	ChangeSettings(
 		ctx context.Context, group string, set map[string]*string,
-	) (shares.Settings, error)
+	) (queues.Settings, error)
 }

@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -69,12 +69,12 @@ func (c *call) cancelJobs(f *pending.Filter, isDryRun bool) (*CancelledJobs, err
 	if f.ID == "" || f.Key != nil || f.DueFrom != 0 || f.DueTo != 0 || f.Recurring {
 		return nil, nil //nolint:nilnil // The response then has no counts.
 	}
-	r, err := c.shares.CancelJobs(c.ctx, shares.JobCancellation{
+	r, err := c.shares.CancelJobs(c.ctx, queues.JobCancellation{
 		Topic: f.Topic, Partition: f.Partition, ID: []byte(f.ID), DryRun: isDryRun,
 	})
 	jobs := &CancelledJobs{}
 	if r.Missed != nil {
-		jobs.Incomplete = shares.MissedText(r.Missed)
+		jobs.Incomplete = queues.MissedText(r.Missed)
 		jobs.Upgrading = r.IsUpgrading
 	}
 	if r.Missed != nil && !isDryRun {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -112,7 +112,7 @@ func (c *call) seesTopic(op acl.Operation, topic string) bool {
 
 // refusalOf converts the failure of a shares.TopicCheck, and returns other errors unchanged.
 func (c *call) refusalOf(err error) error {
-	if errors.Is(err, shares.ErrNotAuthorized) {
+	if errors.Is(err, queues.ErrNotAuthorized) {
 		return c.caller.Deny(err.Error())
 	}
 	return err

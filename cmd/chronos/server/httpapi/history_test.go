@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -19,11 +19,11 @@ import (
 // setHistory gives the ID "x" of the topic "orders" its events, and offset 0 one job in each of the queues a, b, ….
 func (x *node) setHistory(events []history.Event, jobs ...dispatch.JobHistory) {
 	x.schedules.Histories = map[[2]string]pending.History{{"orders", "x"}: {Events: events}}
-	var queues []shares.QueueHistory
+	var all []queues.QueueHistory
 	for i, j := range jobs {
-		queues = append(queues, shares.QueueHistory{Group: string(rune('a' + i)), Jobs: []dispatch.JobHistory{j}})
+		all = append(all, queues.QueueHistory{Group: string(rune('a' + i)), Jobs: []dispatch.JobHistory{j}})
 	}
-	x.shares.Histories.Queues = map[shares.Delivery][]shares.QueueHistory{{Topic: "orders"}: queues}
+	x.shares.Histories.Queues = map[queues.Delivery][]queues.QueueHistory{{Topic: "orders"}: all}
 }
 
 // history requests a history, and checks the response against openapi.yaml.
@@ -125,7 +125,7 @@ func TestHistoryNamesItsPeriodAndItsGaps(t *testing.T) {
 		t.Errorf("an unknown ID has the history %+v", h)
 	}
 	x.setHistory(eventsOf(history.Accepted, history.Delivered))
-	x.shares.Histories.Gaps = []shares.QueueGap{{Topic: "orders", Partition: -1, Cause: "no coordinator"}}
+	x.shares.Histories.Gaps = []queues.QueueGap{{Topic: "orders", Partition: -1, Cause: "no coordinator"}}
 	if h := x.history("id=x"); !h.Incomplete || h.Gaps[0].Partition != nil || h.Gaps[0].Cause != "no coordinator" {
 		t.Errorf("without a coordinator, the history is %+v", h)
 	}

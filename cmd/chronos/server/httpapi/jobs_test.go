@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -57,7 +57,7 @@ func TestJobResponses(t *testing.T) {
 	} {
 		httpapi.CheckSchema(t, test.component, x.expect(x.as("admin", test.line), 200, test.want).Body.Bytes())
 	}
-	x.shares.Fail(1, shares.ErrUnavailable)
+	x.shares.Fail(1, queues.ErrUnavailable)
 	x.expect(x.as("admin", `POST /v1/schedules/cancel {"topic":"orders","id":"id-2"}`), 503, `"done":1`)
 	wantTexts(t, x.CloseAudit(), "job dropped group=idle topic=orders partition=0 offset=2 state=waiting",
 		"chronos.share.rate.limit=30/min", "share group paused", "dropped_jobs=1", "filtered=true", "!secret-key",

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -66,7 +66,7 @@ type JobCounts struct {
 }
 
 func (c *call) jobCounts(
-	topics map[string]shares.TopicCounts, letters *shares.LetterCount,
+	topics map[string]queues.TopicCounts, letters *queues.LetterCount,
 ) *JobCounts {
 	j, unwritten := &JobCounts{}, int64(0)
 	for name, t := range topics {
@@ -83,18 +83,18 @@ func (c *call) jobCounts(
 }
 
 // describedJobs counts the jobs of a group that has just been described.
-func (c *call) describedJobs(d *shares.Description) *JobCounts {
-	var letters *shares.LetterCount
+func (c *call) describedJobs(d *queues.Description) *JobCounts {
+	var letters *queues.LetterCount
 	if d.DeadLetterTopic == "" {
-		letters = &shares.LetterCount{}
+		letters = &queues.LetterCount{}
 	} else if c.seesTopic(acl.Read, d.DeadLetterTopic) {
-		q := shares.CountQuery{Group: []byte(c.group()), DeadLetters: true}
-		all, _ := c.shares.Count(c.ctx, []shares.CountQuery{q})
+		q := queues.CountQuery{Group: []byte(c.group()), DeadLetters: true}
+		all, _ := c.shares.Count(c.ctx, []queues.CountQuery{q})
 		if counts := all[c.group()]; counts != nil {
 			letters = counts.DeadLetters
 		}
 	}
-	return c.jobCounts(shares.CountByTopic(d.Partitions), letters)
+	return c.jobCounts(queues.CountByTopic(d.Partitions), letters)
 }
 
 // sharesQuery lists the query parameters of a page of share groups.
@@ -134,7 +134,7 @@ func (q query) sharePage() (p sharePage, err error) {
 	if cursor != nil {
 		after, err := base64.RawURLEncoding.DecodeString(*cursor)
 		if p.after = string(after); err != nil {
-			return p, shares.ErrBadCursor
+			return p, queues.ErrBadCursor
 		}
 	}
 	return p, nil
@@ -147,7 +147,7 @@ func pageOfShares(c *call) (any, error) {
 		return nil, err
 	}
 	all, unreachable := c.shares.Survey(c.ctx)
-	all = slices.DeleteFunc(all, func(l shares.Listed) bool {
+	all = slices.DeleteFunc(all, func(l queues.Listed) bool {
 		return l.Group <= p.after || !strings.Contains(strings.ToLower(l.Group), p.search) ||
 			c.allows != nil && !c.allows(l.Group)
 	})
@@ -163,11 +163,11 @@ func pageOfShares(c *call) (any, error) {
 }
 
 // addCounts adds the counts of the groups that describeShare would show to the caller.
-func (c *call) addCounts(list *ShareList, page []shares.Listed) {
-	var queries []shares.CountQuery
+func (c *call) addCounts(list *ShareList, page []queues.Listed) {
+	var queries []queues.CountQuery
 	for _, l := range page {
 		if c.sees(acl.Describe, acl.OfGroup(l.Group)) {
-			queries = append(queries, shares.CountQuery{
+			queries = append(queries, queues.CountQuery{
 				Group: []byte(l.Group), Unfinished: true,
 				DeadLetters: l.DeadLetterTopic == "" || c.seesTopic(acl.Read, l.DeadLetterTopic),
 			})

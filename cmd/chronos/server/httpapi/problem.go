@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -151,7 +151,7 @@ func problemOf(err error) *Problem {
 		return problemf(kindUnknown, "%v", err)
 	case errors.Is(err, pending.ErrBadCursor), errors.Is(err, pending.ErrBadFilter),
 		errors.Is(err, pending.ErrInvalidDue), errors.Is(err, groups.ErrInvalidGroupID),
-		errors.Is(err, shares.ErrBadCursor):
+		errors.Is(err, queues.ErrBadCursor):
 		return problemf(kindInvalid, "%v", err)
 	case errors.Is(err, share.ErrNotShareGroup):
 		return problemf(kindUnknownGroup, "%v", err)
@@ -159,11 +159,11 @@ func problemOf(err error) *Problem {
 		return problemf(kindUnknownJob, "%v", err)
 	case errors.Is(err, ledger.ErrJobState):
 		return problemf(kindJobState, "%v", err)
-	case errors.Is(err, shares.ErrSearchLimit):
+	case errors.Is(err, queues.ErrSearchLimit):
 		return problemf(kindSearchLimit, "%v", err)
 	case errors.Is(err, groups.ErrNonEmptyGroup):
 		return problemf(kindHasMembers, "%v", err)
-	case errors.Is(err, shares.ErrRefused), errors.Is(err, groups.ErrLimit),
+	case errors.Is(err, queues.ErrRefused), errors.Is(err, groups.ErrLimit),
 		errors.Is(err, groups.ErrGroupMaxSizeReached):
 		return problemf(kindRefused, "%v", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
@@ -179,7 +179,7 @@ func problemOf(err error) *Problem {
 	case errors.Is(err, partition.ErrClosed), errors.Is(err, timer.ErrClosed):
 		return problemf(kindUnavailable, "the topic is being deleted, or the server is shutting down")
 	case errors.Is(err, partition.ErrNotEnoughReplicas), errors.Is(err, pending.ErrUnavailable),
-		shares.IsTransient(err):
+		queues.IsTransient(err):
 		return problemf(kindUnavailable, "%v", err)
 	default:
 		return problemf(kindInternal, "internal error; see the server log for the cause")

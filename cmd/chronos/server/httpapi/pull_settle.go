@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/pull"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/queues/pull"
 )
 
 // This file has the routes with which an HTTP worker completes, fails, extends and defers its jobs.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )

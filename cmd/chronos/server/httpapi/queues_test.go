@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
 )
 
 func TestSpecListsTheSettingsOfAQueue(t *testing.T) {

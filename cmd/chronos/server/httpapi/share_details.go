@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -66,8 +66,8 @@ func (q query) boolean(name string) (bool, error) {
 // countWithPending counts the jobs of groups, and the pending records of all topics. It does both
 // at once, so that a broker that does not respond delays the page only once.
 func (c *call) countWithPending(
-	queries []shares.CountQuery,
-) (all map[string]*shares.Counts, pending map[string]int64, unreachable []int32) {
+	queries []queues.CountQuery,
+) (all map[string]*queues.Counts, pending map[string]int64, unreachable []int32) {
 	if len(queries) == 0 {
 		return nil, nil, nil
 	}
@@ -84,15 +84,15 @@ func (c *call) countWithPending(
 }
 
 // addDetails adds the scheduled jobs, the retry policies and the history.
-func (c *call) addDetails(s *Share, d *shares.Description) {
-	q := shares.CountQuery{Group: []byte(c.group()), Details: true}
-	all, pending, unreachable := c.countWithPending([]shares.CountQuery{q})
+func (c *call) addDetails(s *Share, d *queues.Description) {
+	q := queues.CountQuery{Group: []byte(c.group()), Details: true}
+	all, pending, unreachable := c.countWithPending([]queues.CountQuery{q})
 	s.Unreachable = unreachable
 	counts := all[c.group()]
 	if counts == nil {
-		counts = &shares.Counts{}
+		counts = &queues.Counts{}
 	}
-	visible := shares.CountByTopic(d.Partitions)
+	visible := queues.CountByTopic(d.Partitions)
 	for _, topic := range slices.Sorted(maps.Keys(visible)) {
 		source := ShareSource{Topic: topic, Scheduled: pending[topic]}
 		if p, ok := counts.Retries[topic]; ok && c.sees(acl.DescribeConfigs, acl.OfGroup(c.group())) &&
@@ -109,11 +109,11 @@ func (c *call) addDetails(s *Share, d *shares.Description) {
 	s.History = historyOf(counts.History, int64(c.now()))
 }
 
-func historyOf(points []shares.Point, nowMs int64) *ShareHistory {
+func historyOf(points []queues.Point, nowMs int64) *ShareHistory {
 	if len(points) == 0 {
 		return nil
 	}
-	h := &ShareHistory{StepMs: shares.HistoryStep.Milliseconds()}
+	h := &ShareHistory{StepMs: queues.HistoryStep.Milliseconds()}
 	for i, p := range points {
 		at := (nowMs/h.StepMs - int64(len(points)-1-i)) * h.StepMs
 		h.Points = append(h.Points, SharePoint{

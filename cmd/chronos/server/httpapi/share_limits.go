@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -52,7 +52,7 @@ func (p TopicPriority) String() string {
 	return fmt.Sprintf("%s:%d", p.Topic, *p.Weight)
 }
 
-func limitsOf(s *shares.Settings) ShareLimits {
+func limitsOf(s *queues.Settings) ShareLimits {
 	l := ShareLimits{
 		KeyOrdering: s.OrdersByKey, RateLimit: cmp.Or(s.RateText, "0"), ConcurrencyLimit: s.Concurrency,
 		Priorities:  []TopicPriority{},
@@ -72,7 +72,7 @@ func limitsOf(s *shares.Settings) ShareLimits {
 	return l
 }
 
-func hasLimits(s *shares.Settings) bool {
+func hasLimits(s *queues.Settings) bool {
 	return s.OrdersByKey || s.Rate > 0 || s.Concurrency > 0 || len(s.Priorities) > 0 ||
 		s.IsFair || s.KeyRate > 0 || s.KeyConcurrency > 0 || s.IsUnique
 }

@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -92,7 +92,7 @@ type ShareListed struct {
 	IsBraking   bool       `json:"braking,omitempty"` // only in a list; Share has it for each member
 }
 
-func (c *call) shareListed(group, state string, s *shares.Settings) ShareListed {
+func (c *call) shareListed(group, state string, s *queues.Settings) ShareListed {
 	l := ShareListed{GroupID: groupIDOf(group), State: state, Paused: s.IsPaused}
 	if hasLimits(s) && c.sees(acl.DescribeConfigs, acl.OfGroup(group)) {
 		l.Limits = new(limitsOf(s))
@@ -105,12 +105,12 @@ func listShares(c *call) (any, error) {
 		return pageOfShares(c)
 	}
 	all, err := c.shares.List(c.ctx)
-	return c.shareList(slices.DeleteFunc(all, func(l shares.Listed) bool {
+	return c.shareList(slices.DeleteFunc(all, func(l queues.Listed) bool {
 		return c.allows != nil && !c.allows(l.Group)
 	})), err
 }
 
-func (c *call) shareList(all []shares.Listed) ShareList {
+func (c *call) shareList(all []queues.Listed) ShareList {
 	list := ShareList{Groups: []ShareListed{}}
 	for _, one := range all {
 		listed := c.shareListed(one.Group, one.State, &one.Settings)
@@ -183,7 +183,7 @@ type ShareDrop struct {
 	AtMs   int64  `json:"at_ms"`
 }
 
-func sharePartitionOf(p *shares.Partition) SharePartition {
+func sharePartitionOf(p *queues.Partition) SharePartition {
 	out := SharePartition{
 		Topic: p.Topic, Partition: p.Index, Start: int64(p.Start), End: ifKnown(int64(p.End)),
 		Lag: ifKnown(p.Lag), InFlight: p.Acquired, Ready: p.Ready, Waiting: p.Waiting, Dead: p.Dead,
@@ -198,7 +198,7 @@ func sharePartitionOf(p *shares.Partition) SharePartition {
 
 // hideTopics removes the topics that the caller may not describe. Like Kafka's ShareGroupDescribe,
 // it refuses the request if a member consumes such a topic.
-func (c *call) hideTopics(d *shares.Description) error {
+func (c *call) hideTopics(d *queues.Description) error {
 	for _, m := range d.Members {
 		for _, topic := range m.Topics {
 			if !c.mayUseTopic(acl.Describe, topic) {
@@ -207,7 +207,7 @@ func (c *call) hideTopics(d *shares.Description) error {
 			}
 		}
 	}
-	d.Partitions = slices.DeleteFunc(d.Partitions, func(p shares.Partition) bool {
+	d.Partitions = slices.DeleteFunc(d.Partitions, func(p queues.Partition) bool {
 		return !c.sees(acl.Describe, acl.OfTopic(p.Topic))
 	})
 	return nil
@@ -254,7 +254,7 @@ func describeShare(c *call) (any, error) {
 
 // runnable counts the jobs that workers hold or could take. Autoscalers need it as one number,
 // because they cannot add up the fields of the partitions.
-func runnable(d *shares.Description) (jobs int64) {
+func runnable(d *queues.Description) (jobs int64) {
 	for _, p := range d.Partitions {
 		if jobs += p.Acquired; !d.Settings.IsPaused {
 			jobs += p.Ready + max(p.Undelivered, 0)
@@ -281,8 +281,8 @@ type resetBody struct {
 	DryRun    bool          `json:"dry_run"`
 }
 
-func (b *resetBody) reset() (shares.Reset, error) {
-	r := shares.Reset{Partition: -1, Offset: b.ToOffset, DryRun: b.DryRun}
+func (b *resetBody) reset() (queues.Reset, error) {
+	r := queues.Reset{Partition: -1, Offset: b.ToOffset, DryRun: b.DryRun}
 	if b.Topic != nil {
 		if r.Topic = *b.Topic; r.Topic == "" {
 			return r, invalidf(
@@ -332,7 +332,7 @@ func resetShare(c *call) (any, error) { return c.reset(c.shares.Reset, "share gr
 
 // reset serves the reset of a share group or a consumer group.
 func (c *call) reset(
-	apply func(context.Context, string, shares.Reset) ([]shares.Move, error), message string,
+	apply func(context.Context, string, queues.Reset) ([]queues.Move, error), message string,
 ) (any, error) {
 	var body resetBody
 	if err := readBody(c.request, &body); err != nil {
@@ -389,7 +389,7 @@ type Redriven struct {
 	Targets []string `json:"targets,omitempty"` // in a dry run, unless authorization is off
 }
 
-func (b *Redrive) filter() (shares.Filter, error) {
+func (b *Redrive) filter() (queues.Filter, error) {
 	f, err := b.JobFilter.filter()
 	if b.DeadFrom != nil {
 		f.DeadFrom = max(clock.UnixMs(*b.DeadFrom), 1) // 0 would mean no filter
@@ -408,8 +408,8 @@ func (b *Redrive) filter() (shares.Filter, error) {
 	return f, nil
 }
 
-func (b *Redrive) options() (o shares.Redrive, err error) {
-	o = shares.Redrive{
+func (b *Redrive) options() (o queues.Redrive, err error) {
+	o = queues.Redrive{
 		Limit: limitDefault, Until: b.Until, AllGroups: b.AllGroups, Cursor: b.Cursor,
 		DryRun: b.DryRun, ResendsUnconfirmed: b.ResendUnconfirmed,
 	}
@@ -417,8 +417,8 @@ func (b *Redrive) options() (o shares.Redrive, err error) {
 		return o, err
 	}
 	if b.Limit != nil {
-		if o.Limit = *b.Limit; o.Limit < 1 || o.Limit > shares.RedriveMax {
-			return o, invalidf("limit is %d; want 1 to %d", o.Limit, shares.RedriveMax)
+		if o.Limit = *b.Limit; o.Limit < 1 || o.Limit > queues.RedriveMax {
+			return o, invalidf("limit is %d; want 1 to %d", o.Limit, queues.RedriveMax)
 		}
 	}
 	for _, offset := range b.Until {

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -19,7 +19,7 @@ func TestShareGroupsMayHaveAnyID(t *testing.T) {
 	x := newNode(t, 0, false)
 	ids := []string{"/", "//", ".", "..", "../clock", "idle/reset", "%2F", "100%", "a+b c?#", "\xff\x00", "é"}
 	for _, id := range ids {
-		x.shares.Add(id, shares.Description{State: "Empty", DeadLetterTopic: "dlq.x"}, "s")
+		x.shares.Add(id, queues.Description{State: "Empty", DeadLetterTopic: "dlq.x"}, "s")
 		var d httpapi.Share
 		var r httpapi.Redriven
 		x.mustSucceed("GET", httpapi.SharePath(id), "", &d)
@@ -32,7 +32,7 @@ func TestShareGroupsMayHaveAnyID(t *testing.T) {
 
 func TestRunnableJobs(t *testing.T) {
 	x := newNode(t, 0, false)
-	x.shares.Add("g", shares.Description{State: "Stable", Partitions: []shares.Partition{
+	x.shares.Add("g", queues.Description{State: "Stable", Partitions: []queues.Partition{
 		{Topic: "mails", Undelivered: 1, Stats: share.Stats{Acquired: 2, Ready: 4, Waiting: 8, Blocked: 16, Dead: 32}},
 		{Topic: "mails", Index: 1, Lag: -1, Undelivered: -1, Stats: share.Stats{Acquired: 64, Ready: 128}},
 	}}, "")
@@ -115,7 +115,7 @@ func TestInvalidShareCommands(t *testing.T) {
 func TestTransientShareErrors(t *testing.T) {
 	x := newNode(t, 0, false)
 	for _, err := range []error{
-		shares.ErrUnavailable, cluster.ErrNoResponse, groups.ErrCoordinatorLoading, partition.ErrNotLeader,
+		queues.ErrUnavailable, cluster.ErrNoResponse, groups.ErrCoordinatorLoading, partition.ErrNotLeader,
 		context.DeadlineExceeded,
 	} {
 		x.shares.Fail(1, fmt.Errorf("wrapped: %w", err))

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -134,7 +134,7 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 func (n *Node) logWarning(r *Request, warnings []string) {
 	i := slices.IndexFunc(warnings, func(w string) bool {
 		return strings.HasPrefix(w, batch.HeaderScheduleCron) ||
-			strings.HasPrefix(w, shares.MissedWarning)
+			strings.HasPrefix(w, queues.MissedWarning)
 	})
 	if i < 0 {
 		return

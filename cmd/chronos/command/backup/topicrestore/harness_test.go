@@ -28,7 +28,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const patience = 20 * time.Second
@@ -137,11 +137,11 @@ func (n *node) eventually(try func() error) {
 	}
 }
 
-func (n *node) backUp() (*backup.Manifest, store.Store) {
+func (n *node) backUp() (*backup.Manifest, objectstore.Store) {
 	n.Helper()
 	dir := n.TempDir()
 	n.run("backup create " + dir)
-	s := store.NewDir(vfs.OS(), dir)
+	s := objectstore.NewDir(vfs.OS(), dir)
 	m, err := backup.Load(n.Context(), s, "")
 	n.must(err)
 	return m, s
@@ -155,7 +155,7 @@ func (n *node) options() topicrestore.Options {
 	}
 }
 
-func (n *node) restore(m *backup.Manifest, s store.Store) *topicrestore.Result {
+func (n *node) restore(m *backup.Manifest, s objectstore.Store) *topicrestore.Result {
 	n.Helper()
 	r, err := topicrestore.Run(n.Context(), m, s, n.options())
 	n.must(err)

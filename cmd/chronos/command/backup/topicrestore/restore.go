@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
 const (
@@ -56,7 +56,7 @@ var ErrUnfinished = errors.New("the restore is unfinished")
 
 // Run restores a topic from a backup in a store, or resumes that restore. The topic is then held.
 // Unless the error is ErrUnfinished, a failed run has changed nothing.
-func Run(ctx context.Context, m *backup.Manifest, s store.Store, o Options) (*Result, error) {
+func Run(ctx context.Context, m *backup.Manifest, s objectstore.Store, o Options) (*Result, error) {
 	src, err := newSource(m, s, o.Topic)
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func Run(ctx context.Context, m *backup.Manifest, s store.Store, o Options) (*Re
 	return src.restore(ctx, s, o)
 }
 
-func (s *source) restore(ctx context.Context, from store.Store, o Options) (*Result, error) {
+func (s *source) restore(ctx context.Context, from objectstore.Store, o Options) (*Result, error) {
 	request := httpapi.BeginRestore{Spec: s.spec(o.As), DryRun: true}
 	r := &Result{
 		Topic: o.As, Backup: s.manifest.Summary, Partitions: len(request.PartitionBytes),
@@ -115,7 +115,7 @@ func (s *source) restore(ctx context.Context, from store.Store, o Options) (*Res
 
 // read reads all that a restore needs except for the topic's records, and checks that those exist.
 func (s *source) read(
-	ctx context.Context, from store.Store, o *Options, r *Result,
+	ctx context.Context, from objectstore.Store, o *Options, r *Result,
 ) (partitions []*partition, positions []httpapi.RestoredPosition, err error) {
 	if err = backup.CheckChunks(ctx, from, s.partitionsOf(o.Topic)); err == nil {
 		partitions, r.OpenTransactions, err = s.endTransactions(ctx)

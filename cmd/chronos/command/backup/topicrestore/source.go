@@ -7,17 +7,17 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/coordinators"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/coordinators"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
 	"github.com/chronosdb/chronosdb/replication/backup/restore"
-	"github.com/chronosdb/chronosdb/replication/backup/store"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -33,7 +33,7 @@ type source struct {
 	committing map[batch.ProducerID]bool
 }
 
-func newSource(m *backup.Manifest, s store.Store, topic string) (*source, error) {
+func newSource(m *backup.Manifest, s objectstore.Store, topic string) (*source, error) {
 	image, err := metadata.DecodeImage(m.Metadata)
 	if err != nil {
 		return nil, fmt.Errorf("read the metadata of backup %s: %w", m.ID, err)

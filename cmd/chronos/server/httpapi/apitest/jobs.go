@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -19,11 +19,11 @@ import (
 
 // addJobs gives a group one job in each state, at the offsets 0 to 4 of orders-0.
 func (s *Shares) addJobs(group string) {
-	jobs := []shares.Job{
-		{Job: dispatch.Job{State: ledger.JobReady}, Summary: shares.Summary{Key: []byte{0xff}}},
+	jobs := []queues.Job{
+		{Job: dispatch.Job{State: ledger.JobReady}, Summary: queues.Summary{Key: []byte{0xff}}},
 		{
 			Job: dispatch.Job{State: ledger.JobAcquired, Attempts: 1, Member: "m-1", LockEnd: TimeZero},
-			Owner: &shares.Member{
+			Owner: &queues.Member{
 				ID: "m-1", ClientID: "\x1b[31mred", Host: "/192.0.2.7", Topics: []string{"orders", "mails"},
 			},
 		},
@@ -31,17 +31,17 @@ func (s *Shares) addJobs(group string) {
 			Job: dispatch.Job{
 				State: ledger.JobWaiting, Attempts: 2, NextAttempt: TimeZero, Failure: "exit 1:\n\x1b[2J",
 			},
-			Summary: shares.Summary{
+			Summary: queues.Summary{
 				Key: []byte("k"), ScheduleID: []byte("invoice-7"), Timestamp: TimeZero, Deadline: TimeZero,
 			},
 			Record: &batch.Record{Value: []byte("a\x1b\nb")},
 		},
-		{Job: dispatch.Job{State: ledger.JobBlocked}, Summary: shares.Summary{Key: []byte("k")}},
+		{Job: dispatch.Job{State: ledger.JobBlocked}, Summary: queues.Summary{Key: []byte("k")}},
 		{
 			Job:    dispatch.Job{State: ledger.JobDead, Attempts: 5},
 			Record: &batch.Record{Value: []byte{0xff}},
-			DeadLetter: &shares.DeadLetter{
-				Topic: "dlq.mails", LetterRef: shares.LetterRef{Partition: 1, Offset: 17}, At: TimeZero,
+			DeadLetter: &queues.DeadLetter{
+				Topic: "dlq.mails", LetterRef: queues.LetterRef{Partition: 1, Offset: 17}, At: TimeZero,
 				Message: "Offset rejected by client.", IsUnconfirmed: true,
 			},
 		},
@@ -56,8 +56,8 @@ func (s *Shares) addJobs(group string) {
 
 // ListJobs implements httpapi.Shares. It applies the filters for the state and the offset.
 func (s *Shares) ListJobs(
-	_ context.Context, group string, q shares.JobQuery,
-) (page shares.JobPage, _ error) {
+	_ context.Context, group string, q queues.JobQuery,
+) (page queues.JobPage, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
@@ -66,7 +66,7 @@ func (s *Shares) ListJobs(
 	}
 	from, err := strconv.Atoi(cmp.Or(q.Cursor, "0"))
 	if err != nil {
-		return page, shares.ErrBadCursor
+		return page, queues.ErrBadCursor
 	}
 	for _, j := range g.jobs {
 		switch {
@@ -84,58 +84,58 @@ func (s *Shares) ListJobs(
 }
 
 // ShowJob implements httpapi.Shares. It finds a dead job only by its dead letter.
-func (s *Shares) ShowJob(_ context.Context, group string, r shares.JobRef) (shares.Job, error) {
+func (s *Shares) ShowJob(_ context.Context, group string, r queues.JobRef) (queues.Job, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
 	if err != nil {
-		return shares.Job{}, err
+		return queues.Job{}, err
 	}
 	for _, j := range g.jobs {
 		switch {
 		case j.Topic != r.Topic || j.Partition != r.Partition || j.Offset != r.Offset:
 		case j.DeadLetter != nil && r.DeadLetter == nil:
-			return j, shares.ErrSearchLimit
+			return j, queues.ErrSearchLimit
 		case j.DeadLetter == nil || j.DeadLetter.LetterRef == *r.DeadLetter:
 			return j, nil
 		}
 	}
-	return shares.Job{}, ledger.ErrUnknownJob
+	return queues.Job{}, ledger.ErrUnknownJob
 }
 
 // RetryJob implements httpapi.Shares. It only counts the change in the job's attempts.
 func (s *Shares) RetryJob(
-	ctx context.Context, group string, r shares.JobRef,
-) (shares.JobChange, error) {
+	ctx context.Context, group string, r queues.JobRef,
+) (queues.JobChange, error) {
 	j, err := s.ShowJob(ctx, group, r)
 	switch {
 	case err != nil:
-		return shares.JobChange{}, err
+		return queues.JobChange{}, err
 	case j.State == ledger.JobAcquired:
-		return shares.JobChange{}, ledger.ErrJobState
+		return queues.JobChange{}, ledger.ErrJobState
 	case j.State == ledger.JobReady:
-		return shares.JobChange{State: j.State, NotDone: "the job is ready already"}, nil
+		return queues.JobChange{State: j.State, NotDone: "the job is ready already"}, nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.groups[group].jobs[r.Offset].Attempts++
-	return shares.JobChange{State: j.State}, nil
+	return queues.JobChange{State: j.State}, nil
 }
 
 // DropJob is like RetryJob.
 func (s *Shares) DropJob(
-	ctx context.Context, group string, r shares.JobRef,
-) (shares.JobChange, error) {
+	ctx context.Context, group string, r queues.JobRef,
+) (queues.JobChange, error) {
 	return s.RetryJob(ctx, group, r)
 }
 
 // ChangeJobs implements httpapi.Shares. It only counts, two jobs at a time.
 func (s *Shares) ChangeJobs(
-	ctx context.Context, group string, b shares.Bulk,
-) (shares.BulkResult, error) {
+	ctx context.Context, group string, b queues.Bulk,
+) (queues.BulkResult, error) {
 	page, err := s.ListJobs(ctx, group,
-		shares.JobQuery{Filter: b.Filter, States: b.States, Limit: 2, Cursor: b.Cursor, Sees: b.Sees})
-	r := shares.BulkResult{Matched: len(page.Jobs), Next: page.Next}
+		queues.JobQuery{Filter: b.Filter, States: b.States, Limit: 2, Cursor: b.Cursor, Sees: b.Sees})
+	r := queues.BulkResult{Matched: len(page.Jobs), Next: page.Next}
 	for _, j := range page.Jobs {
 		if j.State == ledger.JobAcquired {
 			r.Running++
@@ -151,12 +151,12 @@ const MissedID = "missed"
 
 // CancelJobs implements httpapi.Shares. It only counts.
 func (s *Shares) CancelJobs(
-	_ context.Context, c shares.JobCancellation,
-) (r shares.CancelResult, _ error) {
+	_ context.Context, c queues.JobCancellation,
+) (r queues.CancelResult, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(s.mu.groups)) {
-		found := shares.GroupCancelled{Group: id}
+		found := queues.GroupCancelled{Group: id}
 		for _, j := range s.mu.groups[id].jobs {
 			if j.Topic == c.Topic && slices.Equal(j.ScheduleID, c.ID) {
 				found.Add(dispatch.Cancelled{Dropped: 1, Retrying: 1})
@@ -167,13 +167,13 @@ func (s *Shares) CancelJobs(
 		}
 	}
 	if string(c.ID) == MissedID {
-		r.Missed = shares.ErrUnavailable
+		r.Missed = queues.ErrUnavailable
 	}
 	return r, s.failureLocked()
 }
 
 // GetSettings implements httpapi.Shares.
-func (s *Shares) GetSettings(ctx context.Context, group string) (shares.Settings, error) {
+func (s *Shares) GetSettings(ctx context.Context, group string) (queues.Settings, error) {
 	d, err := s.Describe(ctx, group)
 	return d.Settings, err
 }
@@ -181,12 +181,12 @@ func (s *Shares) GetSettings(ctx context.Context, group string) (shares.Settings
 // ChangeSettings implements httpapi.Shares.
 func (s *Shares) ChangeSettings(
 	_ context.Context, group string, set map[string]*string,
-) (shares.Settings, error) {
+) (queues.Settings, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
 	if err != nil {
-		return shares.Settings{}, err
+		return queues.Settings{}, err
 	}
 	all := map[string]string{}
 	maps.Copy(all, g.configs)
@@ -196,14 +196,14 @@ func (s *Shares) ChangeSettings(
 		}
 	}
 	if _, err := metadata.ParseGroupConfigs(all); err != nil {
-		return shares.Settings{}, err
+		return queues.Settings{}, err
 	}
 	g.configs, g.Settings = all, settingsOf(all)
 	return g.Settings, nil
 }
 
 // settingsOf parses valid configs, which have no white space.
-func settingsOf(configs map[string]string) (s shares.Settings) {
+func settingsOf(configs map[string]string) (s queues.Settings) {
 	s.RateText = configs[metadata.ConfigShareRate]
 	s.Rate, _ = metadata.ParseRate(s.RateText)
 	s.Concurrency, _ = strconv.Atoi(configs[metadata.ConfigShareConcurrency])

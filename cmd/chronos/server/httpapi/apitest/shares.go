@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/shares"
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -19,7 +19,7 @@ import (
 // seconds.
 type Shares struct {
 	// Histories is the result of QueueHistories.
-	Histories shares.QueueHistories
+	Histories queues.QueueHistories
 
 	mu struct {
 		sync.Mutex
@@ -33,10 +33,10 @@ type Shares struct {
 const TimeZero = 1_795_539_600_000
 
 type shareGroup struct {
-	shares.Description
+	queues.Description
 	deadLetters string
 	next        batch.Offset
-	jobs        []shares.Job
+	jobs        []queues.Job
 	configs     map[string]string
 }
 
@@ -49,7 +49,7 @@ func NewShares() *Shares {
 
 // Add creates a group. deadLetters has one byte for each record in its dead-letter topic: 's' can
 // be redriven, 'o' belongs to another group, and 'l' has lost its original record.
-func (s *Shares) Add(group string, d shares.Description, deadLetters string) {
+func (s *Shares) Add(group string, d queues.Description, deadLetters string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.groups[group] = &shareGroup{Description: d, deadLetters: deadLetters}
@@ -58,15 +58,15 @@ func (s *Shares) Add(group string, d shares.Description, deadLetters string) {
 // Fill adds groups that cover every response field. "mailers" has members, and "idle" has dead
 // letters.
 func (s *Shares) Fill() {
-	s.Add("mailers", shares.Description{
+	s.Add("mailers", queues.Description{
 		State: "Stable", DeadLetterTopic: "dlq.mails",
-		Members: []shares.Member{
+		Members: []queues.Member{
 			{
 				ID: "m-1", ClientID: "\x1b[31mred", Host: "/192.0.2.7", Topics: []string{"mails"},
 				Partitions: 2,
 			},
 		},
-		Partitions: []shares.Partition{
+		Partitions: []queues.Partition{
 			{
 				Topic: "mails", Start: 40, End: 100, Lag: 52, Undelivered: 43,
 				Stats: share.Stats{Acquired: 4, Ready: 3, Waiting: 2, Dead: 1},
@@ -78,15 +78,15 @@ func (s *Shares) Fill() {
 			{Topic: "mails", Index: 1, Start: 7, End: -1, Lag: -1, Undelivered: -1},
 		},
 	}, "")
-	s.Add("idle", shares.Description{
+	s.Add("idle", queues.Description{
 		State: "Empty", DeadLetterTopic: "dlq.mails",
-		Partitions: []shares.Partition{
+		Partitions: []queues.Partition{
 			{Topic: "mails", Start: 40, End: 100, Lag: 60, Undelivered: 60},
 			{Topic: "mails", Index: 1, Start: 9, End: 9},
 		},
 	}, "ssosslssso")
 	s.addJobs("idle")
-	s.Add("a/b \xff", shares.Description{State: "Empty"}, "")
+	s.Add("a/b \xff", queues.Description{State: "Empty"}, "")
 }
 
 // Fail makes the next n calls fail. A failing redrive first processes one dead letter.
@@ -112,12 +112,12 @@ func (s *Shares) groupLocked(id string) (*shareGroup, error) {
 }
 
 // List implements httpapi.Shares.
-func (s *Shares) List(context.Context) (all []shares.Listed, _ error) {
+func (s *Shares) List(context.Context) (all []queues.Listed, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(s.mu.groups)) {
 		g := s.mu.groups[id]
-		listed := shares.Listed{Group: id, State: g.State, Settings: g.Settings}
+		listed := queues.Listed{Group: id, State: g.State, Settings: g.Settings}
 		listed.Blocked, listed.DeadLetterTopic = map[string]int64{}, g.DeadLetterTopic
 		for _, p := range g.Partitions {
 			listed.Blocked[p.Topic] += p.Blocked
@@ -128,12 +128,12 @@ func (s *Shares) List(context.Context) (all []shares.Listed, _ error) {
 }
 
 // Describe implements httpapi.Shares.
-func (s *Shares) Describe(_ context.Context, group string) (shares.Description, error) {
+func (s *Shares) Describe(_ context.Context, group string) (queues.Description, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
 	if err != nil {
-		return shares.Description{}, err
+		return queues.Description{}, err
 	}
 	d := g.Description
 	d.Partitions = slices.Clone(d.Partitions)
@@ -141,7 +141,7 @@ func (s *Shares) Describe(_ context.Context, group string) (shares.Description, 
 }
 
 // Reset implements httpapi.Shares, but only for partitions in which the group has state.
-func (s *Shares) Reset(_ context.Context, group string, r shares.Reset) ([]shares.Move, error) {
+func (s *Shares) Reset(_ context.Context, group string, r queues.Reset) ([]queues.Move, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
@@ -152,7 +152,7 @@ func (s *Shares) Reset(_ context.Context, group string, r shares.Reset) ([]share
 		return nil, fmt.Errorf("%w: %s has %d members; stop them first", groups.ErrNonEmptyGroup,
 			group, n)
 	}
-	var moves []shares.Move
+	var moves []queues.Move
 	for i, p := range g.Partitions {
 		if r.Topic != "" && r.Topic != p.Topic || r.Partition >= 0 && r.Partition != p.Index {
 			continue
@@ -164,7 +164,7 @@ func (s *Shares) Reset(_ context.Context, group string, r shares.Reset) ([]share
 			to = p.End
 		}
 		to = max(0, min(to, p.End))
-		moves = append(moves, shares.Move{Topic: p.Topic, Index: p.Index, From: p.Start, To: to})
+		moves = append(moves, queues.Move{Topic: p.Topic, Index: p.Index, From: p.Start, To: to})
 		if !r.DryRun {
 			g.Partitions[i].Start, g.Partitions[i].Lag = to, int64(p.End-to)
 			g.Partitions[i].Undelivered = g.Partitions[i].Lag
@@ -178,16 +178,16 @@ func (s *Shares) Reset(_ context.Context, group string, r shares.Reset) ([]share
 
 // Redrive implements httpapi.Shares.
 func (s *Shares) Redrive(
-	_ context.Context, group string, options shares.Redrive,
-) (shares.Redriven, error) {
+	_ context.Context, group string, options queues.Redrive,
+) (queues.Redriven, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
 	switch {
 	case g == nil:
-		return shares.Redriven{}, err
+		return queues.Redriven{}, err
 	case g.DeadLetterTopic == "":
-		return shares.Redriven{}, fmt.Errorf("%w: the group has no dead letters", shares.ErrRefused)
+		return queues.Redriven{}, fmt.Errorf("%w: the group has no dead letters", queues.ErrRefused)
 	case err != nil:
 		options.Limit = min(options.Limit, 1)
 	}
@@ -195,7 +195,7 @@ func (s *Shares) Redrive(
 	if options.Until != nil {
 		end = min(end, options.Until[0])
 	}
-	r := shares.Redriven{Topic: g.DeadLetterTopic, Until: []batch.Offset{end}}
+	r := queues.Redriven{Topic: g.DeadLetterTopic, Until: []batch.Offset{end}}
 	counts := map[byte]*int64{'s': &r.Sent, 'o': &r.Others, 'l': &r.Lost}
 	for ; g.next < end && options.Limit > 0; g.next++ {
 		*counts[g.deadLetters[g.next]]++

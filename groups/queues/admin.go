@@ -1,0 +1,413 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/queues/pull"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// Errors of the admin operations, in addition to the errors of package groups.
+var (
+	// ErrRefused means that the operation is not possible in the current state. The wrapping error
+	// explains what to do.
+	ErrRefused = errors.New("operation rejected")
+	// ErrUnavailable means that a leader or a coordinator is currently unavailable.
+	ErrUnavailable = errors.New("temporarily unavailable")
+	// ErrNotAuthorized means that a TopicCheck has failed.
+	ErrNotAuthorized = errors.New("not authorized")
+	// ErrBadCursor means that a cursor is not from an earlier result.
+	ErrBadCursor = errors.New("the cursor is not valid; pass the next_cursor of the previous response")
+	// ErrSearchLimit means that the dead-letter topic is too large to find a job in one request.
+	ErrSearchLimit = errors.New("the job is not among the oldest dead letters")
+)
+
+// TopicCheck reports whether the caller of an admin operation may perform op on a topic. It runs on
+// the broker that the caller has asked, before any RPC that reads or changes the topic.
+type TopicCheck func(op acl.Operation, topic string) bool
+
+// IsTransient reports whether a retry of the failed operation may succeed.
+func IsTransient(err error) bool {
+	return slices.ContainsFunc([]error{
+		ErrUnavailable, cluster.ErrNoResponse, cluster.ErrNoMetadataQuorum, partition.ErrNotLeader,
+		groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading, groups.ErrNotCoordinator,
+		errRemote,
+	}, func(transient error) bool { return errors.Is(err, transient) })
+}
+
+var (
+	listCall     = call[none, []listedGroup]{"list share groups", (*Node).handleList}
+	describeCall = call[describeRequest, describeResponse]{
+		"describe share group", (*Node).handleDescribe,
+	}
+	resetCall = call[[]groups.ShareStart, none]{"reset share group", (*Node).handleReset}
+	// resetAsCall is used only for a user with a limit, which needs metadata.UserLimitsLevel.
+	resetAsCall = call[resetRequest, none]{"reset share group as user", (*Node).handleResetAs}
+)
+
+// Listed is an entry in the result of List.
+type Listed struct {
+	Group, State string
+	Settings     Settings
+	Blocked      map[string]int64 // the blocked jobs, by topic
+
+	DeadLetterTopic string // empty if none is configured
+}
+
+type listedGroup struct {
+	Group []byte `json:"Group"`
+	State string `json:"State"`
+	// Blocked is as in Listed. An older broker does not send it.
+	Blocked map[string]int64 `json:"Blocked,omitempty"`
+}
+
+func (n *Node) handleList(context.Context, string, *none) (all []listedGroup, err error) {
+	if n.o.Replicas.Broker() != nil && n.o.AwaitsShards() {
+		return nil, fmt.Errorf("%w: a leader change is in progress", groups.ErrCoordinatorLoading)
+	}
+	listings, err := n.o.Groups.List(groups.ListFilter{Types: []string{"share"}})
+	blocked := n.blockedJobs()
+	for _, l := range listings {
+		all = append(all, listedGroup{[]byte(l.GroupID), l.State, blocked[l.GroupID]})
+	}
+	return all, err
+}
+
+// blockedJobs counts the blocked jobs of the groups that this node coordinates, by group and topic.
+func (n *Node) blockedJobs() map[string]map[string]int64 {
+	all, image := map[string]map[string]int64{}, n.o.Replicas.Image()
+	for _, g := range n.o.Groups.ShareOverviews() {
+		all[g.ID] = map[string]int64{}
+		for _, p := range g.Partitions {
+			blocked := p.State.Stats(math.MaxInt64).Blocked // That time needs no decoding.
+			if topic := topicOf(image, p.Partition); topic != nil && blocked > 0 {
+				all[g.ID][topic.Name] += blocked
+			}
+		}
+	}
+	return all
+}
+
+// runningNodes returns this node and the other brokers that are alive and serving.
+func (n *Node) runningNodes() []int32 {
+	nodes := []int32{n.o.Replicas.NodeID()}
+	if b := n.o.Replicas.Broker(); b != nil {
+		for _, other := range b.View().Brokers {
+			if other.IsAlive && other.Serves && other.Node != nodes[0] {
+				nodes = append(nodes, other.Node)
+			}
+		}
+	}
+	return nodes
+}
+
+// List returns the share groups of all running brokers, sorted by ID.
+func (n *Node) List(ctx context.Context) ([]Listed, error) {
+	var all []listedGroup
+	for _, node := range n.runningNodes() {
+		some, err := listCall.at(ctx, n, node, "", &none{})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, some...)
+	}
+	return n.listed(all), nil
+}
+
+// listed sorts the groups that the coordinators have sent, and adds their configs.
+func (n *Node) listed(sent []listedGroup) (all []Listed) {
+	for _, l := range sent {
+		group := string(l.Group)
+		all = append(all,
+			Listed{group, l.State, n.settingsOf(group), l.Blocked, n.config(group).DeadLetterTopic})
+	}
+	slices.SortFunc(all, func(a, b Listed) int { return strings.Compare(a.Group, b.Group) })
+	// A group whose coordinator is moving can be listed by two brokers.
+	return slices.CompactFunc(all, func(a, b Listed) bool { return a.Group == b.Group })
+}
+
+// describeRequest has options that avoid transferring the share states, which may be large. An
+// older broker neither sends nor reads them.
+type describeRequest struct {
+	StartsOnly bool `json:"StartsOnly"` // reduces each state to its start offset
+	Stats      bool `json:"Figures"`    // returns describeResponse.Stats instead of the states
+	// HTTPWorkers reports the group's active HTTP workers at the sender.
+	HTTPWorkers []pull.WorkerID `json:"HTTPWorkers,omitempty"`
+}
+
+// describeResponse is the coordinator's view of a share group.
+type describeResponse struct {
+	share.Description
+	// Redriven holds the next offset to redrive in each partition of the dead-letter topic.
+	Redriven map[int32]batch.Offset `json:"Redriven"`
+	Stats    []Partition            `json:"Figures,omitempty"`
+	// Redrives includes Redriven. An older coordinator does not send it.
+	Redrives map[int32]deadletter.Progress `json:"Redrives,omitempty"`
+
+	HTTPWorkers int `json:"HTTPWorkers,omitempty"`
+}
+
+func (n *Node) partitionStats(ctx context.Context, group string, d *share.Description) []Partition {
+	return partitionsIn(n.measureOne(ctx, group, d))
+}
+
+func partitionsIn(measured []measurement) (all []Partition) {
+	for _, m := range measured {
+		all = append(all, m.Partition)
+	}
+	return all
+}
+
+func (n *Node) handleDescribe(
+	ctx context.Context, group string, q *describeRequest,
+) (d describeResponse, err error) {
+	if d.Description, err = n.o.Groups.DescribeShares(group); err != nil {
+		return d, err
+	}
+	d.HTTPWorkers = n.noteHTTPWorkers(group, q.HTTPWorkers)
+	if q.Stats {
+		d.Stats = n.partitionStats(ctx, group, &d.Description)
+		d.Partitions = nil
+	}
+	if q.StartsOnly {
+		d.Partitions = slices.Clone(d.Partitions)
+		for i, p := range d.Partitions {
+			d.Partitions[i].State = share.State{Next: p.State.Start()}
+		}
+	}
+	deadLetterTopic := n.o.Replicas.Image().Topic(n.config(group).DeadLetterTopic)
+	if deadLetterTopic == nil {
+		return d, nil
+	}
+	d.Redriven = map[int32]batch.Offset{}
+	d.Redrives, err = n.o.Groups.Redrives(group, deadLetterTopic.Name,
+		groups.TopicID(deadLetterTopic.ID))
+	for index, progress := range d.Redrives {
+		d.Redriven[index] = progress.Done.Skip(0)
+	}
+	return d, err
+}
+
+// Description is the result of Describe.
+type Description struct {
+	State           string
+	Members         []Member
+	HTTPWorkers     int         // see Node.HTTPWorkers
+	Partitions      []Partition // sorted by topic and partition
+	DeadLetterTopic string      // empty if none is configured
+	Settings        Settings
+}
+
+// Member describes a member of a share group.
+type Member struct {
+	ID, ClientID, Host string
+	Topics             []string
+	Partitions         int // number of assigned partitions
+	IsBraking          bool
+}
+
+// Describe returns a share group's members and its durable progress.
+func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
+	d, _, err := n.describe(ctx, group)
+	return d, err
+}
+
+func (n *Node) describe(ctx context.Context, group string) (Description, *describeResponse, error) {
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{Stats: true})
+	if err != nil {
+		return Description{}, nil, err
+	}
+	d := Description{
+		State: known.State, DeadLetterTopic: n.config(group).DeadLetterTopic,
+		Settings: n.settingsOf(group), HTTPWorkers: known.HTTPWorkers,
+	}
+	for _, m := range known.Members {
+		d.Members = append(d.Members,
+			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count(), m.IsBraking})
+	}
+	if d.Partitions = known.Stats; d.Partitions == nil { // An older coordinator sends states.
+		d.Partitions = n.partitionStats(ctx, group, &known.Description)
+	}
+	return d, &known, nil
+}
+
+// SourceTopics returns the topics whose records a group may copy to its dead-letter topic: those
+// in which it has state, and those to which its members subscribe. A missing group has none.
+func (n *Node) SourceTopics(ctx context.Context, group string) (topics []string, _ error) {
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+	if errors.Is(err, share.ErrNotShareGroup) {
+		return nil, nil
+	}
+	topics = topicsWithState(n.o.Replicas.Image(), known.Partitions)
+	for _, m := range known.Members {
+		topics = append(topics, m.TopicNames...)
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics), err
+}
+
+// topicsWithState returns the sorted names of the partitions' topics that still exist.
+func topicsWithState(image *metadata.Image, all []share.Progress) (topics []string) {
+	for _, p := range all {
+		if topic := topicOf(image, p.Partition); topic != nil {
+			topics = append(topics, topic.Name)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
+// CreatesDeadLetterTopics reports whether the server creates a missing dead-letter topic.
+func (n *Node) CreatesDeadLetterTopics() bool { return n.o.CreatesTopics }
+
+// Reset specifies new start offsets for a share group.
+type Reset struct {
+	// An empty Topic selects all partitions in which the group has state. A Partition of -1 selects
+	// all partitions of Topic.
+	Topic     string
+	Partition int32
+	// Time is a ListOffsets timestamp, and is ignored if Offset is set. Offset is clamped to the range
+	// of the log.
+	Time   int64
+	Offset *batch.Offset
+	DryRun bool
+	// May is required. The caller needs Read on every selected topic.
+	May TopicCheck
+	// Principal is the caller, who may become the group's owner.
+	Principal string
+}
+
+// Move is one partition's start offset before and after a reset. From is -1 if the group had no
+// start offset.
+type Move struct {
+	Topic    string
+	Index    int32
+	From, To batch.Offset
+}
+
+func (n *Node) handleReset(
+	ctx context.Context, group string, q *[]groups.ShareStart,
+) (none, error) {
+	return n.handleResetAs(ctx, group, &resetRequest{Starts: *q})
+}
+
+type resetRequest struct {
+	Principal string              `json:"Principal"`
+	Starts    []groups.ShareStart `json:"Starts"`
+}
+
+func (n *Node) handleResetAs(ctx context.Context, group string, q *resetRequest) (none, error) {
+	return await(ctx, func(reply func(none, error)) {
+		n.o.Groups.ResetSharesAs(q.Principal, group, q.Starts, func(err error) { reply(none{}, err) })
+	})
+}
+
+// Reset sets the start offsets of a share group that has no members, and discards delivery counts
+// and retries in the affected partitions. It creates the group if it does not exist and r names a
+// topic.
+func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error) {
+	if r.Topic != "" && !r.May(acl.Read, r.Topic) {
+		return nil, fmt.Errorf("%w: a reset needs Read on topic %.249q", ErrNotAuthorized, r.Topic)
+	}
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+	isNew := errors.Is(err, share.ErrNotShareGroup) && !errors.Is(err, share.ErrOtherType)
+	if err != nil && (r.Topic == "" || !isNew) {
+		return nil, err
+	}
+	if len(known.Members) > 0 {
+		return nil, fmt.Errorf("%w: %s has %d members; stop them first", groups.ErrNonEmptyGroup, group,
+			len(known.Members))
+	}
+	image := n.o.Replicas.Image()
+	keys, err := r.partitions(image, known.Partitions)
+	if err != nil {
+		return nil, err
+	}
+	firsts := n.Offsets(ctx, keys, partition.EarliestTimestamp)
+	if r.Offset != nil {
+		r.Time = partition.LatestTimestamp
+	}
+	targets, moves, starts := n.Offsets(ctx, keys, r.Time), []Move{}, []groups.ShareStart{}
+	for _, key := range keys {
+		m := Move{image.TopicByID(metadata.TopicID(key.Topic)).Name, key.Index, batch.NoOffset, 0}
+		first, hasFirst := firsts[key]
+		target, hasTarget := targets[key]
+		if hasFirst && !hasTarget && r.Time >= 0 && topicOf(image, key).Config.Remote.IsEnabled {
+			return nil, fmt.Errorf("search %s-%d: %w", m.Topic, m.Index, errRemote)
+		}
+		if !hasFirst || !hasTarget {
+			return nil, noLeader(m.Topic, m.Index)
+		}
+		if m.To = target; r.Offset != nil {
+			m.To = max(first, min(*r.Offset, target))
+		}
+		if i, ok := slices.BinarySearchFunc(known.Partitions, key,
+			func(p share.Progress, key share.Partition) int { return p.Partition.Compare(key) }); ok {
+			m.From = known.Partitions[i].State.Start()
+		}
+		moves, starts = append(moves, m), append(starts, groups.ShareStart{Partition: key, Offset: m.To})
+	}
+	slices.SortStableFunc(moves, func(a, b Move) int { return cmp.Compare(a.Topic, b.Topic) })
+	if r.DryRun {
+		return moves, nil
+	}
+	if err := n.FillLeaderEpochs(ctx, starts); err != nil {
+		return nil, err
+	}
+	if n.o.Replicas.LimitOf(metadata.QuotaCoordinatorMemory, r.Principal) > 0 {
+		_, err = resetAsCall.atCoordinator(ctx, n, group, &resetRequest{r.Principal, starts})
+	} else {
+		_, err = resetCall.atCoordinator(ctx, n, group, &starts)
+	}
+	return moves, err
+}
+
+// partitions returns the partitions that r selects. All of their topics exist in image.
+func (r *Reset) partitions(
+	image *metadata.Image, known []share.Progress,
+) (keys []share.Partition, _ error) {
+	if r.Topic == "" {
+		for _, p := range known {
+			topic := topicOf(image, p.Partition)
+			if topic == nil {
+				continue
+			}
+			if !r.May(acl.Read, topic.Name) { // The caller may not be allowed to learn the name.
+				return nil, fmt.Errorf("%w: a reset of the whole group needs Read on all of its topics; "+
+					"name a topic to reset only that topic", ErrNotAuthorized)
+			}
+			keys = append(keys, p.Partition)
+		}
+		if len(keys) == 0 {
+			return nil, fmt.Errorf("%w: the group has no state in any partition; name a topic", ErrRefused)
+		}
+		return keys, nil
+	}
+	return partitionsOf(image, r.Topic, r.Partition)
+}
+
+// partitionsOf returns one partition of a topic, or all of them if index is -1.
+func partitionsOf(image *metadata.Image, name string, index int32) ([]share.Partition, error) {
+	switch topic := image.Topic(name); {
+	case topic == nil:
+		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, name)
+	case index < 0:
+		return keysOf(topic), nil
+	case int(index) < len(topic.Partitions):
+		return []share.Partition{keyOf(topic, index)}, nil
+	}
+	return nil, fmt.Errorf("%w: %s has no partition %d", partition.ErrUnknownPartition, name, index)
+}

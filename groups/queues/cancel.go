@@ -1,0 +1,457 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// This file cancels, by schedule ID, the unfinished jobs of all share groups in a topic. A sweep
+// asks the coordinators which groups read the topic's partitions, and then calls the leaders.
+
+const (
+	// sweepCallsMax limits the calls that one step of a sweep runs at once.
+	sweepCallsMax = 64
+	// A failed sweep is repeated for sweepRetriesFor, which covers most elections.
+	sweepRetriesFor, sweepRetryInterval = 3 * time.Second, 100 * time.Millisecond
+	// outageFor is how long sweeps do not wait for idle partitions after one has given up on them.
+	outageFor = 10 * time.Second
+)
+
+var (
+	busyCall   = call[busyRequest, []busyPartition]{"unfinished jobs of shares", (*Node).handleBusy}
+	cancelCall = call[cancelRequest, []dispatch.Cancelled]{"cancel jobs", (*Node).handleCancel}
+)
+
+// mayHoldJobs reports whether the metadata gives a group a reason to keep a job of a topic waiting.
+func mayHoldJobs(c *metadata.ShareConfig, topic metadata.Retry) bool {
+	q := &c.Queue
+	return c.OverrideRetry(topic).BackoffMs > 0 || q.OrdersByKey || q.IsPaused || q.Rate > 0 ||
+		q.Concurrency > 0 || len(q.Priorities) > 0 || q.IsFair || q.KeyRate > 0 ||
+		q.KeyConcurrency > 0 || q.IsUnique || q.IsExact // chronos queue create always sets the last.
+}
+
+// plainTopics returns the topics of a group's sorted partitions that mayHoldJobs does not select.
+func plainTopics(image *metadata.Image, group string, partitions []measurement) (names []string) {
+	for i := range partitions {
+		topic := image.Topic(partitions[i].Topic)
+		if topic != nil && (i == 0 || topic.Name != partitions[i-1].Topic) &&
+			!mayHoldJobs(image.ShareConfig(group), topic.Config.Retry) {
+			names = append(names, topic.Name)
+		}
+	}
+	return names
+}
+
+// hasPlainGroups reports whether a group may read the topic that mayHoldJobs does not select. Such
+// a group can still have a backlog. A single node need not wait for the monitor's report, because
+// asking its own coordinator is cheap.
+func (n *Node) hasPlainGroups(topic string) bool {
+	if n.o.Replicas.Broker() == nil {
+		return n.monitor.isAwake.Load()
+	}
+	announced := n.plainTopics.Load()
+	return announced != nil && (*announced)[topic]
+}
+
+// holdingShards lists the coordinator shards with a group whose own configs may keep a job waiting.
+type holdingShards struct {
+	image  *metadata.Image
+	shards []share.Partition
+}
+
+// shardsFor returns the coordinator shards that a sweep of a topic has to ask. It usually takes
+// constant time.
+func (n *Node) shardsFor(image *metadata.Image, topic *metadata.Topic) []share.Partition {
+	offsets := image.Topic(n.o.OffsetsTopic)
+	if offsets == nil || topic == nil {
+		return nil
+	}
+	if topic.Config.Retry.BackoffMs > 0 {
+		return keysOf(offsets)
+	}
+	if cached := n.holdingShards.Load(); cached != nil && cached.image == image {
+		return cached.shards
+	}
+	found := map[share.Partition]bool{}
+	for _, g := range image.Groups() {
+		if mayHoldJobs(&g.Share, metadata.Retry{}) {
+			found[keyOf(offsets, coordinator.PartitionFor(g.ID, int32(len(offsets.Partitions))))] = true
+		}
+	}
+	shards := slices.Collect(maps.Keys(found))
+	n.holdingShards.Store(&holdingShards{image, shards})
+	return shards
+}
+
+// JobCancellation selects the jobs of CancelJobs.
+type JobCancellation struct {
+	Topic     string
+	Partition int32 // -1 for all
+	ID        []byte
+	DryRun    bool
+}
+
+// GroupCancelled is the result of a cancellation in one group.
+type GroupCancelled struct {
+	Group string
+	dispatch.Cancelled
+}
+
+// CancelResult is the result of CancelJobs.
+type CancelResult struct {
+	Groups []GroupCancelled // those in which it has found something, sorted by ID
+	// Missed, if not nil, is why the cancellation may not have reached some backlogs or plain groups.
+	Missed error
+	// IsUpgrading means that the only cause of Missed is a broker of an older version.
+	IsUpgrading bool
+}
+
+// CancelJobs drops the jobs with a schedule ID that wait in any share group, and keeps the running
+// ones from being retried. It is safe to repeat.
+func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (r CancelResult, _ error) {
+	results := sweepResults{}
+	missed, err := n.sweep(ctx, func() (busy []busyPartition, err error) {
+		busy, r.Missed, err = n.findAllBusy(ctx, c.Topic, c.Partition)
+		// A claim would store the start offset. The monitor does that soon if there is a backlog.
+		return slices.DeleteFunc(busy, func(p busyPartition) bool {
+			return c.DryRun && p.IsUnfetched
+		}), err
+	}, cancelRequest{
+		Cancellations: []dispatch.Cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: c.DryRun,
+		isByGroup: true,
+	}, results)
+	for _, group := range slices.Sorted(maps.Keys(results)) {
+		if found := results[group][0]; found != (dispatch.Cancelled{}) {
+			r.Groups = append(r.Groups, GroupCancelled{group, found})
+		}
+	}
+	r.Missed = cmp.Or(r.Missed, missed, n.checkBacklogVersions(c.Topic))
+	r.IsUpgrading = errors.Is(r.Missed, errIgnoresBacklogs)
+	return r, err
+}
+
+var errIgnoresBacklogs = errors.New("runs an older version, which ignores jobs in a backlog")
+
+// checkBacklogVersions returns an error if a broker of version 0.3.0 or earlier leads a partition
+// of the topic or a coordinator shard.
+func (n *Node) checkBacklogVersions(topic string) error {
+	b, image := n.o.Replicas.Broker(), n.o.Replicas.Image()
+	if b == nil || image.Level() >= metadata.Release040Level {
+		return nil
+	}
+	led := append(keysOf(image.Topic(topic)), keysOf(image.Topic(n.o.OffsetsTopic))...)
+	for node := range n.byLeader(led) {
+		if s := b.View().Broker(node); s != nil && s.IsAlive && s.Level < metadata.Release040Level {
+			return fmt.Errorf("broker %d %w", node, errIgnoresBacklogs)
+		}
+	}
+	return nil
+}
+
+// sweepResults has one result for each cancellation of a request. The key is the group, or empty
+// unless the request has isByGroup.
+type sweepResults map[string][]dispatch.Cancelled
+
+// sweep adds its results to sum, also after an error. See cancelAtLeaders for missed.
+func (n *Node) sweep(
+	ctx context.Context, find func() ([]busyPartition, error), q cancelRequest, sum sweepResults,
+) (missed, err error) {
+	clock := n.o.Replicas.Clock()
+	for end := clock.Elapsed() + sweepRetriesFor; ; {
+		if q.IsDryRun {
+			clear(sum)
+		}
+		for _, results := range sum {
+			for i := range results { // The next attempt counts these again.
+				results[i].Running, results[i].Unsearched = 0, 0
+			}
+		}
+		var busy []busyPartition
+		if busy, err = find(); err == nil {
+			missed, err = n.cancelAtLeaders(ctx, busy, q, sum)
+		}
+		now := clock.Elapsed()
+		if err == nil && (missed == nil || int64(now) < n.outageUntil.Load()) || now >= end {
+			if missed != nil {
+				n.outageUntil.Store(int64(now + outageFor))
+			}
+			return missed, err
+		}
+		pause := clock.NewTimer(sweepRetryInterval)
+		select {
+		case <-pause.C():
+		case <-ctx.Done():
+			pause.Stop()
+			return missed, err
+		}
+	}
+}
+
+// inParallel calls f for each item, and returns the results and the first error. A broker of an
+// older version has nothing to cancel, so its refusal is not an error.
+func inParallel[T, R any](items []T, f func(T) (R, error)) ([]R, error) {
+	var calls errgroup.Group
+	calls.SetLimit(sweepCallsMax)
+	results := make([]R, len(items))
+	for i, item := range items {
+		// calls.Wait below waits for this goroutine.
+		calls.Go(func() (err error) {
+			if results[i], err = f(item); errors.As(err, new(*olderBrokerError)) {
+				return nil
+			}
+			return err
+		})
+	}
+	return results, calls.Wait()
+}
+
+// busyRequest asks in which partitions of a topic the groups of some shards
+// may have unfinished jobs.
+type busyRequest struct {
+	Shards []share.Partition `json:"Shards"`
+	Topic  share.Partition   `json:"Topic"` // Index is -1 for all partitions
+}
+
+type busyPartition struct {
+	Group     []byte          `json:"Group"`
+	Partition share.Partition `json:"Partition"`
+	// IdleTo, if set, means that the group has no unfinished job unless the log ends after it.
+	IdleTo *batch.Offset `json:"IdleTo,omitempty"`
+	// IsUnfetched means that the group has no start offset in the partition yet.
+	IsUnfetched bool `json:"IsUnfetched,omitempty"`
+}
+
+// findBusy fails unless every shard responds that may have a group with waiting jobs.
+func (n *Node) findBusy(ctx context.Context, name string, index int32) ([]busyPartition, error) {
+	image := n.o.Replicas.Image()
+	topic := image.Topic(name)
+	found, err := n.askShards(ctx, n.shardsFor(image, topic), topic, index)
+	return slices.DeleteFunc(found, func(p busyPartition) bool {
+		return !mayHoldJobs(image.ShareConfig(string(p.Group)), topic.Config.Retry)
+	}), err
+}
+
+// findPlainBusy returns the groups that findBusy leaves out, as far as it can after an error.
+func (n *Node) findPlainBusy(ctx context.Context, name string) ([]busyPartition, error) {
+	image := n.o.Replicas.Image()
+	topic := image.Topic(name)
+	if topic == nil || !n.hasPlainGroups(name) {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, plainSweepMax)
+	defer cancel()
+	found, err := n.askShards(ctx, keysOf(image.Topic(n.o.OffsetsTopic)), topic, -1)
+	return slices.DeleteFunc(found, func(p busyPartition) bool {
+		return mayHoldJobs(image.ShareConfig(string(p.Group)), topic.Config.Retry)
+	}), err
+}
+
+// findAllBusy also asks about the other groups, in which a job can wait in a backlog or for a
+// worker's Retry-After. Like findBusy, it fails only for a shard that shardsFor returns. missed is
+// the error of another shard.
+func (n *Node) findAllBusy(
+	ctx context.Context, name string, index int32,
+) (_ []busyPartition, missed, _ error) {
+	image := n.o.Replicas.Image()
+	topic, offsets := image.Topic(name), image.Topic(n.o.OffsetsTopic)
+	if topic == nil || offsets == nil {
+		return nil, nil, nil
+	}
+	required := n.shardsFor(image, topic)
+	found, err := n.askShards(ctx, required, topic, index)
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, sweepRetriesFor)
+	defer cancel()
+	others, missed := n.askShards(ctx, slices.DeleteFunc(keysOf(offsets),
+		func(shard share.Partition) bool { return slices.Contains(required, shard) }), topic, index)
+	return append(found, others...), missed, nil
+}
+
+// askShards returns the responses that it has got, also after an error.
+func (n *Node) askShards(
+	ctx context.Context, shards []share.Partition, topic *metadata.Topic, index int32,
+) ([]busyPartition, error) {
+	byLeader := n.byLeader(shards)
+	found, err := inParallel(slices.Collect(maps.Keys(byLeader)),
+		func(leader int32) ([]busyPartition, error) {
+			return busyCall.at(ctx, n, leader, "", &busyRequest{byLeader[leader], keyOf(topic, index)})
+		})
+	return slices.Concat(found...), err
+}
+
+func (n *Node) handleBusy(ctx context.Context, _ string, q *busyRequest) ([]busyPartition, error) {
+	found, err := inParallel(q.Shards, func(shard share.Partition) (busy []busyPartition, _ error) {
+		overviews, err := n.o.Groups.ConfirmedShareOverviews(ctx, shard.Index)
+		for i := range overviews {
+			busy = append(busy, busyOf(n.o.Replicas.Image(), &overviews[i], q.Topic)...)
+		}
+		return busy, err
+	})
+	return slices.Concat(found...), err
+}
+
+// busyOf returns the selected partitions that a group reads.
+func busyOf(
+	image *metadata.Image, g *groups.ShareOverview, selected share.Partition,
+) (busy []busyPartition) {
+	add := func(p share.Partition, idleTo *batch.Offset, isUnfetched bool) {
+		if p == selected || p.Topic == selected.Topic && selected.Index < 0 {
+			busy = append(busy, busyPartition{[]byte(g.ID), p, idleTo, isUnfetched})
+		}
+	}
+	for _, p := range g.Partitions {
+		switch {
+		case p.Partition.Topic != selected.Topic:
+		case p.State.Len() > p.State.Stats(math.MaxInt64).Dead:
+			add(p.Partition, nil, false)
+		default:
+			add(p.Partition, new(p.State.Next), false)
+		}
+	}
+	if image.ShareConfig(g.ID).LookbackMs() != metadata.ResetToLatest {
+		for _, p := range unfetched(image, g) {
+			add(p, new(batch.Offset), true)
+		}
+	}
+	return busy
+}
+
+type cancelRequest struct {
+	Partitions    []busyPartition         `json:"Partitions"`
+	Cancellations []dispatch.Cancellation `json:"Cancellations"`
+	IsDryRun      bool                    `json:"IsDryRun"`
+	// isByGroup keeps the results of the groups apart, at the cost of a call for each.
+	isByGroup bool
+}
+
+// cancelAtLeaders adds the results to sum. It fails only for a partition with unfinished jobs.
+// missed is the error of an idle one, on whose leader version 0.3.0 did not depend.
+func (n *Node) cancelAtLeaders(
+	ctx context.Context, busy []busyPartition, q cancelRequest, sum sweepResults,
+) (missed, _ error) {
+	type target struct {
+		leader int32
+		group  string
+		isIdle bool
+	}
+	type outcome struct {
+		results []dispatch.Cancelled
+		missed  error
+	}
+	byTarget := map[target][]busyPartition{}
+	for _, p := range busy {
+		to := target{leader: n.leaderOf(p.Partition), isIdle: p.IdleTo != nil}
+		if q.isByGroup {
+			to.group = string(p.Group)
+		}
+		byTarget[to] = append(byTarget[to], p)
+	}
+	targets := slices.Collect(maps.Keys(byTarget))
+	outcomes, err := inParallel(targets, func(to target) (outcome, error) {
+		request := q
+		request.Partitions = byTarget[to]
+		results, err := cancelCall.at(ctx, n, to.leader, "", &request)
+		if to.isIdle && !errors.Is(err, errRemote) { // Only a backlog needs remote storage.
+			return outcome{results, err}, nil
+		}
+		return outcome{results: results}, err
+	})
+	for i, to := range targets {
+		if sum[to.group] == nil {
+			sum[to.group] = make([]dispatch.Cancelled, len(q.Cancellations))
+		}
+		addCancelled(sum[to.group], outcomes[i].results)
+		missed = cmp.Or(missed, outcomes[i].missed)
+	}
+	return missed, err
+}
+
+func (n *Node) handleCancel(
+	ctx context.Context, _ string, q *cancelRequest,
+) ([]dispatch.Cancelled, error) {
+	ends, unconfirmed := n.confirmedEnds(ctx, q.Partitions)
+	// This opens no queue for a group that has neither unfinished jobs nor a backlog.
+	busy := slices.DeleteFunc(slices.Clone(q.Partitions), func(p busyPartition) bool {
+		end, ok := ends[p.Partition]
+		return !ok || p.IdleTo != nil && end <= *p.IdleTo
+	})
+	sum := make([]dispatch.Cancelled, len(q.Cancellations))
+	for some := range slices.Chunk(busy, sweepCallsMax) { // Each call has a large result.
+		results, err := inParallel(some, func(p busyPartition) ([]dispatch.Cancelled, error) {
+			return n.cancelIn(ctx, p, q)
+		})
+		if addCancelled(sum, results...); err != nil {
+			return sum, leaderError(err)
+		}
+	}
+	return sum, unconfirmed
+}
+
+// confirmedEnds returns the high watermarks of the partitions whose leadership it can confirm, and
+// the error of another. A deposed leader would overlook the jobs that its successor has appended.
+func (n *Node) confirmedEnds(
+	ctx context.Context, busy []busyPartition,
+) (map[share.Partition]batch.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, plainSweepMax)
+	defer cancel()
+	ends := map[share.Partition]batch.Offset{}
+	for _, p := range busy {
+		ends[p.Partition] = 0
+	}
+	keys := slices.Collect(maps.Keys(ends))
+	found, err := inParallel(keys, func(key share.Partition) (batch.Offset, error) {
+		led, err := n.leading(key)
+		if err == nil {
+			err = led.InEpoch(led.LeaderEpoch()).Confirm(ctx)
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = fmt.Errorf("%w: a partition's replicas have not confirmed its leader", ErrUnavailable)
+		}
+		if err != nil {
+			return batch.NoOffset, err
+		}
+		return led.HighWatermark(), nil
+	})
+	for i, key := range keys {
+		if ends[key] = found[i]; found[i] == batch.NoOffset {
+			delete(ends, key)
+		}
+	}
+	return ends, err
+}
+
+func (n *Node) cancelIn(
+	ctx context.Context, p busyPartition, q *cancelRequest,
+) ([]dispatch.Cancelled, error) {
+	results, err := n.Dispatcher.CancelJobs(ctx, string(p.Group), p.Partition, q.Cancellations,
+		q.IsDryRun)
+	if p.IdleTo != nil && errors.Is(err, dispatch.ErrNotSubscribed) {
+		return nil, nil // The members have left before their first fetch.
+	}
+	return results, err
+}
+
+func addCancelled(sum []dispatch.Cancelled, results ...[]dispatch.Cancelled) {
+	for _, result := range results {
+		for i := range min(len(sum), len(result)) {
+			sum[i].Add(result[i])
+		}
+	}
+}

@@ -1,0 +1,259 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
+)
+
+const (
+	// cancelBatchesMax and cancelIDsMax limit the batches that wait for their sweep. The last batch
+	// may exceed the number of IDs.
+	cancelBatchesMax, cancelIDsMax = 20_000, 500_000
+	// sweepIDsMax limits the IDs of one sweep, and so the size of its RPCs.
+	sweepIDsMax = 8192
+	// plainSweepMax limits each step of a sweep whose failure need not fail the producer.
+	plainSweepMax = 2 * time.Second
+	// retryAwaitedFor is the default delivery.timeout.ms of Kafka's producer. awaitedIDsMax limits the
+	// IDs of failed batches that are expected again.
+	retryAwaitedFor, awaitedIDsMax = 2 * time.Minute, 100_000
+)
+
+// MissedWarning begins the warning that a producer gets for an incomplete cancellation.
+const MissedWarning = "the cancellation may have missed jobs in share groups"
+
+var errTooManyCancellations = errors.New("too many cancellations are in progress")
+
+// canceller applies the cancellations in produced batches to the jobs of share groups. Each batch
+// has a goroutine that waits for its commit. A topic has one sweep at a time, which covers all the
+// batches that were committed during the previous sweep.
+type canceller struct {
+	n       *Node
+	ctx     context.Context // close cancels it.
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	awaitedIDs atomic.Int64 // see expectRetry
+
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		batches, ids int
+		// committed has an entry for each topic that is being swept.
+		committed map[string][]cancellingBatch
+	}
+}
+
+// cancellingBatch is a batch with cancellations, and the ack that its producer waits for.
+type cancellingBatch struct {
+	partition.Cancellations
+	ack *progress.Ack
+	// swept ends the dispatcher's expectation of the cancellations.
+	swept func()
+}
+
+func newCanceller(n *Node) *canceller {
+	c := &canceller{n: n}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c.mu.committed = map[string][]cancellingBatch{}
+	return c
+}
+
+func (c *canceller) close() {
+	c.mu.Lock()
+	c.cancel()
+	c.mu.Unlock()
+	c.running.Wait()
+}
+
+func (c *canceller) mayHaveJobs(topic string) bool {
+	image := c.n.o.Replicas.Image()
+	return len(c.n.shardsFor(image, image.Topic(topic))) > 0 || c.n.hasPlainGroups(topic)
+}
+
+// BeforeAppend implements partition.JobCanceller.
+func (c *canceller) BeforeAppend(arrived partition.Cancellations) (done func()) {
+	if !c.mayHaveJobs(arrived.Topic) {
+		return func() {}
+	}
+	return c.n.ExpectCancellations(arrived.Topic, arrived.IDs, arrived.Before)
+}
+
+// AfterAppend implements partition.JobCanceller.
+func (c *canceller) AfterAppend(appended partition.Cancellations) *progress.Ack {
+	if !c.mayHaveJobs(appended.Topic) {
+		return appended.Append
+	}
+	b := cancellingBatch{
+		appended, progress.NewAck(progress.AppendResult{}),
+		c.n.ExpectCancellations(appended.Topic, appended.IDs, appended.Before),
+	}
+	if err := c.start(b); err != nil {
+		c.expectRetry(c.n.o.Replicas.Clock(), b)
+		b.ack.Complete(notCancelled(err))
+	}
+	return b.ack
+}
+
+func (c *canceller) start(b cancellingBatch) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.ctx.Err() != nil:
+		return c.ctx.Err()
+	case c.mu.batches >= cancelBatchesMax || c.mu.ids >= cancelIDsMax:
+		return errTooManyCancellations
+	}
+	c.mu.batches, c.mu.ids = c.mu.batches+1, c.mu.ids+len(b.IDs)
+	// close stops this goroutine and waits for it.
+	c.running.Go(func() { c.run(b) })
+	return nil
+}
+
+// MissedText describes why a cancellation is incomplete. It hides the text of an unexpected cause,
+// which may contain file paths.
+func MissedText(cause error) string {
+	if IsTransient(cause) || errors.Is(cause, errIgnoresBacklogs) {
+		return cause.Error()
+	}
+	return "a group coordinator or a partition leader has failed or has not responded in time"
+}
+
+// notCancelled hides the identity of the cause, which would select another error code, and the text
+// of an unexpected cause, which may contain file paths.
+func notCancelled(cause error) error {
+	if !IsTransient(cause) && !errors.Is(cause, errTooManyCancellations) {
+		return fmt.Errorf("%w; send it again", partition.ErrJobsNotCancelled)
+	}
+	return fmt.Errorf("%w (%s); send it again", partition.ErrJobsNotCancelled, cause.Error())
+}
+
+// run queues a batch once it is committed. If the topic has no sweep, it sweeps until the topic's
+// queue is empty.
+func (c *canceller) run(b cancellingBatch) {
+	select {
+	case <-b.Append.Done():
+	case <-c.ctx.Done():
+		c.finish(b, progress.AppendResult{}, notCancelled(c.ctx.Err()))
+		return
+	}
+	if result, err := b.Append.Result(); err != nil {
+		c.finish(b, result, err)
+		return
+	}
+	c.mu.Lock()
+	queue, isSwept := c.mu.committed[b.Topic]
+	c.mu.committed[b.Topic] = append(queue, b)
+	c.mu.Unlock()
+	for !isSwept {
+		c.mu.Lock()
+		batches := c.mu.committed[b.Topic]
+		c.mu.committed[b.Topic] = nil
+		if isSwept = len(batches) == 0; isSwept {
+			delete(c.mu.committed, b.Topic)
+		}
+		c.mu.Unlock()
+		c.sweep(b.Topic, batches)
+	}
+}
+
+// sweep cancels the jobs of committed batches, and completes their acks.
+func (c *canceller) sweep(topic string, batches []cancellingBatch) {
+	if len(batches) == 0 {
+		return
+	}
+	var all []dispatch.Cancellation
+	for _, b := range batches {
+		for _, id := range b.IDs {
+			all = append(all, dispatch.Cancellation{ID: []byte(id), Before: b.Before})
+		}
+	}
+	var results []dispatch.Cancelled
+	missed := c.n.checkBacklogVersions(topic)
+	for some := range slices.Chunk(all, sweepIDsMax) {
+		reached, missedSome, err := c.cancelSome(topic, some)
+		if err != nil {
+			for _, b := range batches {
+				c.finish(b, progress.AppendResult{}, notCancelled(cmp.Or(c.ctx.Err(), err)))
+			}
+			return
+		}
+		results, missed = append(results, reached...), cmp.Or(missed, missedSome)
+	}
+	for _, b := range batches {
+		result, _ := b.Append.Result()
+		for i, id := range b.IDs {
+			if results[i].Dropped+results[i].Running > 0 {
+				result.Warnings = partition.WithoutWarningFor(result.Warnings, id)
+			}
+		}
+		if len(b.IDs) > 0 && results[0].Unsearched > 0 {
+			result.Warnings = append(slices.Clip(result.Warnings), fmt.Sprintf("the cancellation did not "+
+				"reach the newest %d records of a share group's backlog", results[0].Unsearched))
+		}
+		if missed != nil { // The API that has received the batch logs this with the client.
+			result.Warnings = append(slices.Clip(result.Warnings),
+				fmt.Sprintf("%s (%s); send it again later", MissedWarning, MissedText(missed)))
+		}
+		results = results[len(b.IDs):]
+		c.finish(b, result, nil)
+	}
+}
+
+// cancelSome returns one result for each cancellation. It fails only for the groups that
+// mayHoldJobs selects, so that the producers of other topics do not depend on the coordinators.
+// missed is the cause of any other failure.
+func (c *canceller) cancelSome(
+	topic string, some []dispatch.Cancellation,
+) (_ []dispatch.Cancelled, missed, err error) {
+	q, sum := cancelRequest{Cancellations: some}, sweepResults{}
+	missed, err = c.n.sweep(c.ctx,
+		func() ([]busyPartition, error) { return c.n.findBusy(c.ctx, topic, -1) }, q, sum)
+	if err != nil {
+		return nil, nil, err
+	}
+	plain, unasked := c.n.findPlainBusy(c.ctx, topic)
+	ctx, cancel := context.WithTimeout(c.ctx, plainSweepMax)
+	defer cancel()
+	idle, busy := c.n.cancelAtLeaders(ctx, plain, q, sum)
+	results := make([]dispatch.Cancelled, len(some))
+	addCancelled(results, sum[""])
+	return results, cmp.Or(missed, unasked, busy, idle), nil
+}
+
+func (c *canceller) finish(b cancellingBatch, result progress.AppendResult, err error) {
+	c.mu.Lock()
+	c.mu.batches, c.mu.ids = c.mu.batches-1, c.mu.ids-len(b.IDs)
+	c.mu.Unlock()
+	if err != nil {
+		c.expectRetry(c.n.o.Replicas.Clock(), b)
+	} else {
+		b.swept()
+	}
+	b.ack.CompleteWith(result, err)
+}
+
+// expectRetry keeps expecting the cancellations of a failed batch for a while. A unique job that
+// follows them would otherwise be dropped as a duplicate of the job that the retry then cancels.
+func (c *canceller) expectRetry(by clock.Clock, b cancellingBatch) {
+	ids, swept := int64(len(b.IDs)), b.swept
+	end := func() {
+		c.awaitedIDs.Add(-ids)
+		swept()
+	}
+	if c.awaitedIDs.Add(ids) > awaitedIDsMax {
+		end()
+	} else {
+		by.AfterFunc(retryAwaitedFor, end) // It only frees memory, so close need not stop it.
+	}
+}

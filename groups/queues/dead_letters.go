@@ -1,0 +1,293 @@
+package queues
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// This file reads a group's dead-letter topic, for lists and redrives, and stores which of its dead
+// letters the group has finished with.
+
+const (
+	// scanBytesMax limits what one request reads, in decompressed bytes. A read counts as at least
+	// readBytesMin, which also limits the number of RPCs.
+	scanBytesMax, readBytesMin = 64 << 20, 32 << 10
+	// readBytesMax limits one read, which has at least one batch.
+	readBytesMax = 1 << 20
+)
+
+var (
+	readCall     = call[readRequest, []byte]{"read for shares", (*Node).handleRead}
+	redrivenCall = call[redrivenRequest, none]{"share group has redriven", (*Node).handleRedriven}
+	redrivesCall = call[redrivesRequest, deadletter.Progress]{
+		"change redrives of share group", (*Node).handleRedrives,
+	}
+)
+
+type readRequest struct {
+	Partition share.Partition `json:"Partition"`
+	From      batch.Offset    `json:"From"`
+	MaxBytes  int             `json:"MaxBytes"`
+}
+
+// handleRead reads batches from a partition that this node leads. It returns no data if the offset
+// is out of range.
+func (n *Node) handleRead(ctx context.Context, _ string, q *readRequest) ([]byte, error) {
+	p, err := n.leading(q.Partition)
+	if err != nil {
+		return nil, err
+	}
+	batches, err := n.readBatches(ctx, p, q.From, min(q.MaxBytes, readBytesMax))
+	if errors.Is(err, log.ErrOffsetOutOfRange) {
+		return nil, nil
+	}
+	return batches, err
+}
+
+// readRecord reads one record at its partition's leader. It returns nil if the record is gone. size
+// is the cost of the read.
+func (n *Node) readRecord(
+	ctx context.Context, p share.Partition, at batch.Offset,
+) (found *batch.Record, size int, err error) {
+	batches, err := readCall.atLeader(ctx, n, p, &readRequest{p, at, 1})
+	for b := range dispatch.Batches(batches) {
+		err = dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
+			if size += sizeOf(r); offset == at && !b.IsControl() {
+				found = new(cloneRecord(r))
+			}
+		})
+	}
+	return found, max(size, readBytesMin), err
+}
+
+// recordOverhead makes a record without content count towards scanBytesMax.
+const recordOverhead = 64
+
+func sizeOf(r batch.Record) int {
+	return recordOverhead + len(r.Key) + len(r.Value) + len(r.Headers.Bytes)
+}
+
+// cloneRecord returns a copy of r that does not refer to the reader's buffer.
+func cloneRecord(r batch.Record) batch.Record {
+	r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
+	r.Headers.Bytes = bytes.Clone(r.Headers.Bytes)
+	return r
+}
+
+// redrivenRequest marks all offsets below Next as done. It is the only change that the first
+// release knows.
+type redrivenRequest struct {
+	Topic     string          `json:"Topic"`
+	Partition share.Partition `json:"Partition"`
+	Next      batch.Offset    `json:"Next"`
+}
+
+func (n *Node) handleRedriven(ctx context.Context, group string, q *redrivenRequest) (none, error) {
+	_, err := n.handleRedrives(ctx, group,
+		&redrivesRequest{q.Topic, q.Partition, deadletter.Change{Done: deadletter.Range(0, q.Next)}})
+	return none{}, err
+}
+
+type redrivesRequest struct {
+	Topic     string            `json:"Topic"`
+	Partition share.Partition   `json:"Partition"`
+	Change    deadletter.Change `json:"Change"`
+}
+
+func (n *Node) handleRedrives(
+	ctx context.Context, group string, q *redrivesRequest,
+) (deadletter.Progress, error) {
+	return await(ctx, func(reply func(deadletter.Progress, error)) {
+		n.o.Groups.ChangeRedrives(group, q.Topic, q.Partition, &q.Change, n.now(), reply)
+	})
+}
+
+// deadLetters is one request's view of a group's dead-letter topic.
+type deadLetters struct {
+	n          *Node
+	ctx        context.Context
+	group      string
+	topic      string
+	partitions []letterPartition
+	scanned    int // see scanBytesMax
+}
+
+// letterPartition is one partition of the dead-letter topic.
+type letterPartition struct {
+	key        share.Partition
+	first, end batch.Offset
+	deadletter.Progress
+}
+
+// letter is a record of the dead-letter topic.
+type letter struct {
+	deadletter.Letter
+	isOurs bool // it is a dead letter of the group; Letter is not valid otherwise
+	at     batch.Offset
+	time   clock.UnixMs
+	record batch.Record // valid only during the scan's callback
+}
+
+// openDeadLetters looks up the range of each partition. The caller needs Read on the topic.
+func (n *Node) openDeadLetters(
+	ctx context.Context, group string, known *describeResponse, may TopicCheck,
+) (*deadLetters, error) {
+	name := n.config(group).DeadLetterTopic
+	topic := n.o.Replicas.Image().Topic(name)
+	switch {
+	case name == "":
+		return nil, fmt.Errorf("%w: group %s has no dead-letter topic; set %s to configure one",
+			ErrRefused, group, metadata.ConfigDeadLetterTopic)
+	case !may(acl.Read, name):
+		return nil, fmt.Errorf("%w: the request needs Read on the group's dead-letter topic",
+			ErrNotAuthorized)
+	case topic == nil:
+		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, name)
+	}
+	d, keys := &deadLetters{n: n, ctx: ctx, group: group, topic: name}, keysOf(topic)
+	firsts := n.Offsets(ctx, keys, partition.EarliestTimestamp)
+	ends := n.Offsets(ctx, keys, partition.LatestTimestamp)
+	if len(firsts) < len(keys) || len(ends) < len(keys) {
+		return nil, fmt.Errorf("%w: not all partitions of %s have a leader", ErrUnavailable, name)
+	}
+	for _, key := range keys {
+		p := letterPartition{key, firsts[key], ends[key], known.Redrives[key.Index]}
+		// An older coordinator sends only the position.
+		p.Done = deadletter.Union(p.Done, deadletter.Range(0, max(p.first, known.Redriven[key.Index])))
+		d.partitions = append(d.partitions, p)
+	}
+	return d, nil
+}
+
+func (d *deadLetters) canScan() bool { return d.scanned < scanBytesMax }
+
+// scan does one read, and calls visit for its records from offset from up to end that are not done.
+// It stops before the first record for which visit returns false, or at scanBytesMax. It returns
+// the offset at which to continue.
+func (d *deadLetters) scan(
+	p *letterPartition, from, end batch.Offset, maxBytes int, visit func(*letter) bool,
+) (next batch.Offset, _ error) {
+	batches, err := readCall.atLeader(d.ctx, d.n, p.key, &readRequest{p.key, from, maxBytes})
+	if err != nil {
+		return from, err
+	}
+	defer func() { d.scanned += readBytesMin }()
+	if len(batches) == 0 {
+		// Retention may have deleted the requested offset in the meantime. Continue at the new log start
+		// offset.
+		first, ok := d.n.Offsets(d.ctx, []share.Partition{p.key}, partition.EarliestTimestamp)[p.key]
+		if !ok {
+			return from, noLeader(d.topic, p.key.Index)
+		}
+		if first > from {
+			return min(first, end), nil
+		}
+		return end, nil
+	}
+	for b := range dispatch.Batches(batches) {
+		if next = min(b.LastOffset()+1, end); b.IsControl() {
+			continue
+		}
+		isStopped := false
+		err := dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
+			if offset < from || offset >= end || isStopped {
+				return
+			}
+			if isStopped = !d.canScan(); !isStopped && !p.Done.Has(offset) {
+				l := letter{at: offset, time: b.Timestamp(r), record: r}
+				l.Letter, l.isOurs = deadletter.Read(r)
+				l.isOurs = l.isOurs && l.Group == d.group
+				isStopped = !visit(&l)
+			}
+			if d.scanned += sizeOf(r); isStopped {
+				next = offset
+			}
+		})
+		if err != nil || isStopped || next == end {
+			return next, err
+		}
+	}
+	return next, nil
+}
+
+func noLeader(topic string, index int32) error {
+	return fmt.Errorf("%w: no leader responds for %s-%d", ErrUnavailable, topic, index)
+}
+
+// source returns the topic of a dead letter's original record, or nil if it no longer exists.
+func (d *deadLetters) source(l *letter) *metadata.Topic {
+	topic := d.n.o.Replicas.Image().Topic(l.Topic)
+	if topic == nil || topic.Internal || int(l.Partition) >= len(topic.Partitions) ||
+		// If the topic was recreated, the offset refers to a different record.
+		l.Omitted != "" && l.TopicID != deadletter.TopicID(topic.ID) {
+		return nil
+	}
+	return topic
+}
+
+// content returns the key, value and headers of a dead job, or nil if they are gone. If the dead
+// letter omits them, they come from the source topic, on which the caller must have Read.
+func (d *deadLetters) content(l *letter) (*batch.Record, error) {
+	if l.Omitted == "" {
+		return &l.record, nil
+	}
+	topic := d.source(l)
+	if topic == nil {
+		return nil, nil //nolint:nilnil // A deleted original is not an error.
+	}
+	original, size, err := d.n.readRecord(d.ctx, keyOf(topic, l.Partition), l.Offset)
+	d.scanned += size
+	return original, err
+}
+
+// change stores a change of the progress in a partition, and updates p.
+func (d *deadLetters) change(p *letterPartition, c deadletter.Change) (err error) {
+	c.Done = deadletter.Union(c.Done, deadletter.Range(0, p.Done.Skip(0)))
+	progress := deadletter.Progress{Done: c.Done}
+	if !d.n.mayHaveOldBrokers() {
+		progress, err = redrivesCall.atCoordinator(d.ctx, d.n, d.group,
+			&redrivesRequest{d.topic, p.key, c})
+	} else if next := c.Done.Skip(0); next > p.Done.Skip(0) {
+		// Only redrives without a filter get here. They work without claims.
+		_, err = redrivenCall.atCoordinator(d.ctx, d.n, d.group, &redrivenRequest{d.topic, p.key, next})
+	}
+	if errors.Is(err, deadletter.ErrFragmented) {
+		return fmt.Errorf("%w: %w in %s-%d; run a redrive without a filter, or delete the oldest "+
+			"records of that partition", ErrRefused, err, d.topic, p.key.Index)
+	}
+	if err == nil {
+		p.Progress = progress
+	}
+	return err
+}
+
+// checkSelective refuses to single out dead letters while an older broker may be running. Its
+// redrive would send them again.
+func (n *Node) checkSelective() error {
+	if !n.mayHaveOldBrokers() {
+		return nil
+	}
+	return fmt.Errorf("%w: redriving or dropping selected dead jobs needs feature level %d; upgrade "+
+		"all brokers, then run chronos cluster upgrade", ErrRefused, metadata.QueueLevel)
+}
+
+// dedupMs returns how long a topic remembers a message ID.
+func (n *Node) dedupMs(topic *metadata.Topic) int64 {
+	if !topic.Config.DedupEnable {
+		return 0
+	}
+	return cmp.Or(topic.Config.DedupTTLMs, n.o.DedupTTL.Milliseconds())
+}

@@ -1,0 +1,441 @@
+package queues
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+)
+
+// This file lists, shows, retries and drops the jobs of a group, at any broker. An unfinished job
+// belongs to its partition's leader. A dead job with a dead letter is in the dead-letter topic.
+
+const (
+	// pageBytesMax limits the keys, IDs and failures in a page. The last job may exceed it.
+	pageBytesMax = 2 << 20
+	// pageCallsMax limits the partitions whose leaders one page asks.
+	pageCallsMax = 100
+	// letterReadBytes is the size of a read from the dead-letter topic for a list.
+	letterReadBytes = 256 << 10
+)
+
+// Job is one job of a share group.
+type Job struct {
+	Topic     string
+	Partition int32
+	dispatch.Job
+	Summary
+	Owner      *Member     // nil unless a current member holds the job
+	DeadLetter *DeadLetter // nil unless the job is in the dead-letter topic
+	// Record is set only by ShowJob. It is nil if the record is gone.
+	Record *batch.Record
+}
+
+// DeadLetter describes the dead letter of a job.
+type DeadLetter struct {
+	Topic string
+	LetterRef
+	At      clock.UnixMs
+	Message string
+	// IsUnconfirmed means that a redrive has begun to send the job, and has not finished.
+	IsUnconfirmed bool
+}
+
+// LetterRef is a location in the dead-letter topic.
+type LetterRef struct {
+	Partition int32
+	Offset    batch.Offset
+}
+
+// JobQuery selects a page of jobs.
+type JobQuery struct {
+	Filter
+	States []ledger.JobState // empty for all
+	Limit  int
+	Cursor string
+	Values bool // sets Summary.Value
+	// FirstPerPartition selects only the first matching job of each partition, and no dead letter.
+	FirstPerPartition bool
+	// Sees is required. The page leaves out the topics on which the caller lacks Read.
+	Sees TopicCheck
+	// end, unless it is 0, is the offset at which to stop in the cursor's partition.
+	end batch.Offset
+}
+
+// JobPage has the unfinished jobs by topic, partition and offset, and then the dead letters in the
+// order of their topic.
+type JobPage struct {
+	Jobs []Job
+	Next string // empty on the last page
+	// HidesDeadLetters is set if the caller may not read the dead-letter topic.
+	HidesDeadLetters bool
+}
+
+// jobList is the state of one request for jobs.
+type jobList struct {
+	n     *Node
+	ctx   context.Context
+	group string
+	q     JobQuery
+	Description
+	known   *describeResponse
+	letters *deadLetters // nil until the list reaches them
+	room    room
+	page    JobPage
+	// keepsRecords sets Job.Record for dead letters.
+	keepsRecords bool
+}
+
+func (n *Node) newJobList(ctx context.Context, group string, q JobQuery) (l *jobList, err error) {
+	l = &jobList{n: n, ctx: ctx, group: group, q: q, room: room{q.Limit, pageBytesMax, scanBytesMax}}
+	l.Description, l.known, err = n.describe(ctx, group)
+	return l, err
+}
+
+// ListJobs returns a page of a group's jobs. It stores no state for a partition that has none.
+func (n *Node) ListJobs(ctx context.Context, group string, q JobQuery) (JobPage, error) {
+	l, err := n.listJobs(ctx, group, q)
+	if err != nil {
+		return JobPage{}, err
+	}
+	return l.page, nil
+}
+
+func (n *Node) listJobs(ctx context.Context, group string, q JobQuery) (*jobList, error) {
+	at, err := parseCursor(q.Cursor)
+	if err != nil {
+		return nil, err
+	}
+	l, err := n.newJobList(ctx, group, q)
+	if err == nil {
+		err = l.addPage(at)
+	}
+	if err != nil || len(l.page.Jobs) > 0 || l.page.Next != "" || q.Cursor != "" || q.Topic == "" {
+		return l, err
+	}
+	// This check comes last, because the dead jobs of a deleted topic can still be listed.
+	_, err = partitionsOf(n.o.Replicas.Image(), q.Topic, *cmp.Or(q.Partition, new(int32(-1))))
+	return l, err
+}
+
+func (l *jobList) addPage(at cursor) (err error) {
+	q := &l.q
+	if q.Cursor == "" || at.topic != "" {
+		err, at = l.addUnfinished(at), cursor{}
+	}
+	if err != nil || l.page.Next != "" || q.FirstPerPartition ||
+		!hasState(q.States, ledger.JobDead) || !l.hasLetterTopic() {
+		return err
+	}
+	if l.page.HidesDeadLetters = !q.Sees(acl.Read, l.DeadLetterTopic); l.page.HidesDeadLetters {
+		return nil
+	}
+	if l.letters, err = l.n.openDeadLetters(l.ctx, l.group, l.known, q.Sees); err == nil {
+		err = l.addDeadLetters(at, nil)
+	}
+	return err
+}
+
+func (l *jobList) hasLetterTopic() bool {
+	return l.n.o.Replicas.Image().Topic(l.DeadLetterTopic) != nil
+}
+
+// addUnfinished adds the jobs of the source partitions, from a cursor on.
+func (l *jobList) addUnfinished(at cursor) error {
+	calls := 0
+	for i := range l.Partitions {
+		p := &l.Partitions[i]
+		topic := l.n.o.Replicas.Image().Topic(p.Topic)
+		from := at.startIn(p.Topic, p.Index)
+		if topic == nil || from == math.MaxInt64 || !l.q.hasPartition(p.Topic, p.Index) ||
+			!l.q.Sees(acl.Read, p.Topic) {
+			continue
+		}
+		q, ok := l.requestFor(p, from)
+		if l.q.end != 0 && at.topic == p.Topic && at.partition == p.Index {
+			q.End = min(q.End, l.q.end)
+		}
+		switch {
+		case !ok:
+			continue
+		case l.room.isFull() || calls == pageCallsMax:
+			l.page.Next = cursor{p.Topic, p.Index, from}.String()
+			return nil
+		case p.End < 0:
+			return noLeader(p.Topic, p.Index)
+		}
+		q.Partition, calls = keyOf(topic, p.Index), calls+1
+		a, err := jobsCall.at(l.ctx, l.n, l.n.leaderOf(q.Partition), l.group, &q)
+		if err != nil {
+			return needsUpgrade(err)
+		}
+		// A leader of the first release applies only a part of the filter.
+		a.Jobs = slices.DeleteFunc(a.Jobs, func(j listedJob) bool { return !q.hasJob(&j) })
+		if l.q.FirstPerPartition {
+			if a.Room.Jobs = l.room.Jobs - len(a.Jobs); len(a.Jobs) > 0 {
+				a.Next = batch.NoOffset
+			}
+		}
+		for _, j := range a.Jobs {
+			l.page.Jobs = append(l.page.Jobs, Job{
+				Topic: p.Topic, Partition: p.Index, Job: j.Job, Summary: j.Summary,
+				Owner: l.member(j.Job.Member),
+			})
+		}
+		if l.room = a.Room; a.Next != batch.NoOffset {
+			l.page.Next = cursor{p.Topic, p.Index, a.Next}.String()
+			return nil
+		}
+	}
+	return nil
+}
+
+// requestFor returns false if the coordinator's counts show that a partition has no selected job.
+// The leader may know later states than the coordinator, such as that of an expired lock.
+func (l *jobList) requestFor(p *Partition, from batch.Offset) (q jobsRequest, ok bool) {
+	q = jobsRequest{
+		From: from, End: math.MaxInt64, States: l.q.States, Content: l.q.Content, Room: l.room,
+		Undelivered: p.End - batch.Offset(p.Undelivered), Values: l.q.Values,
+	}
+	if l.q.FirstPerPartition {
+		q.Room.Jobs = 1
+	}
+	if at := l.q.Offset; at != nil {
+		q.From, q.End = max(from, *at), min(*at, math.MaxInt64-1)+1
+	}
+	tracked := int64(0)
+	for state, count := range map[ledger.JobState]int64{
+		ledger.JobAcquired: p.Acquired, ledger.JobDead: p.Dead, ledger.JobBlocked: p.Blocked,
+		ledger.JobWaiting: p.Waiting + p.Acquired,
+		ledger.JobReady:   p.Ready + p.Waiting + p.Acquired + p.Blocked,
+	} {
+		if hasState(q.States, state) {
+			tracked += count
+		}
+	}
+	if tracked == 0 {
+		q.From = max(q.From, q.Undelivered)
+		return q, q.hasUndelivered() && (p.End < 0 || q.From < min(p.End, q.End))
+	}
+	return q, q.From < q.End
+}
+
+func (l *jobList) member(id string) *Member {
+	if i := slices.IndexFunc(l.Members, func(m Member) bool { return m.ID == id }); i >= 0 {
+		return &l.Members[i]
+	}
+	return nil
+}
+
+// addDeadLetters adds the dead letters from a cursor on, or else the one at only.
+func (l *jobList) addDeadLetters(at cursor, only *LetterRef) error {
+	d := l.letters
+	d.scanned = scanBytesMax - l.room.ScanBytes
+	for i := range d.partitions {
+		p := &d.partitions[i]
+		from, end := at.startIn("", p.key.Index), p.end
+		if only != nil {
+			if from, end = only.Offset, 0; only.Partition == p.key.Index && only.Offset < p.end {
+				end = only.Offset + 1
+			}
+		}
+		for from = p.Done.Skip(from); from < end; from = p.Done.Skip(from) {
+			if l.room.isFull() || !d.canScan() {
+				l.page.Next = cursor{"", p.key.Index, from}.String()
+				return nil
+			}
+			var err, failure error
+			from, err = d.scan(p, from, end, letterReadBytes, func(one *letter) bool {
+				if l.room.isFull() {
+					return false
+				}
+				failure = l.addDeadLetter(p, one)
+				return failure == nil
+			})
+			if err = cmp.Or(err, failure); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// addDeadLetter adds the job of a dead letter if the filter selects it. Every reader of the
+// dead-letter topic can see the dead letter, but not an original record that it omits.
+func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
+	if !one.isOurs || !l.q.hasLetter(one) {
+		return nil
+	}
+	j := listedJob{Job: dispatch.Job{
+		Offset: one.Offset, State: ledger.JobDead, Attempts: one.Count, Failure: one.Reason,
+	}}
+	var content *batch.Record
+	if one.Omitted == "" || l.q.Sees(acl.Read, one.Topic) {
+		content, err = l.letters.content(one)
+	}
+	if content != nil {
+		o := batch.ReadJobOptions(*content)
+		j.Summary = Summary{Key: content.Key, ScheduleID: o.Name, Deadline: o.Deadline}
+		if l.q.Values && l.q.Sees(acl.Read, one.Topic) { // as for ShowJob
+			j.Summary.Value = excerptOf(content.Value)
+		}
+	}
+	if err != nil || !l.q.hasJob(&j) {
+		return err
+	}
+	j.Summary.Key, j.Summary.ScheduleID = bytes.Clone(j.Summary.Key), bytes.Clone(j.Summary.ScheduleID)
+	found := Job{Topic: one.Topic, Partition: one.Partition, Job: j.Job, Summary: j.Summary}
+	found.DeadLetter = &DeadLetter{
+		l.letters.topic, LetterRef{p.key.Index, one.at}, one.time, one.Message, p.IsClaimed(one.at),
+	}
+	if l.keepsRecords && content != nil {
+		found.Record = new(cloneRecord(*content))
+	}
+	l.page.Jobs = append(l.page.Jobs, found)
+	l.room.take(&j)
+	l.room.PageBytes -= len(one.Topic) + len(one.Message) // A forged dead letter may have any.
+	return nil
+}
+
+// JobRef names a job by the location of its original record. The caller has checked Read on Topic.
+type JobRef struct {
+	Topic     string
+	Partition int32
+	Offset    batch.Offset
+	// DeadLetter, if set, selects the job's dead letter and saves the search for it. Otherwise an
+	// unfinished job comes before a dead letter, and an older dead letter before a newer one.
+	DeadLetter *LetterRef
+	// May is required. A dead job needs Read on the dead-letter topic.
+	May TopicCheck
+	// Charge applies to the retry of a dead job.
+	Charge Charge
+	// OwnTopicsOnly is as in Redrive, but the topic of the job itself does not count.
+	OwnTopicsOnly bool
+}
+
+func (r *JobRef) filter() Filter {
+	return Filter{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset}
+}
+
+func (r *JobRef) unknown() error {
+	return fmt.Errorf("%w: offset %d of %s-%d was accepted, dropped or redriven, or was never a job "+
+		"of the group", ledger.ErrUnknownJob, r.Offset, r.Topic, r.Partition)
+}
+
+// findJob returns a job, and the list that has found it.
+func (n *Node) findJob(ctx context.Context, group string, r *JobRef) (*Job, *jobList, error) {
+	l, err := n.newJobList(ctx, group, JobQuery{Filter: r.filter(), Limit: 1, Sees: r.May})
+	if err == nil && r.DeadLetter == nil {
+		err = l.addUnfinished(cursor{})
+	}
+	if l.keepsRecords = true; err == nil && len(l.page.Jobs) == 0 && l.hasLetterTopic() {
+		if l.letters, err = n.openDeadLetters(ctx, group, l.known, r.May); err == nil {
+			err = l.addDeadLetters(cursor{}, r.DeadLetter)
+		}
+	}
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case len(l.page.Jobs) > 0:
+		return &l.page.Jobs[0], l, nil
+	case l.page.Next != "":
+		return nil, nil, fmt.Errorf("%w; find it in the list of jobs, and pass its dead_letter",
+			ErrSearchLimit)
+	}
+	return nil, nil, r.unknown()
+}
+
+// ShowJob returns one job with its record.
+func (n *Node) ShowJob(ctx context.Context, group string, r JobRef) (Job, error) {
+	j, _, err := n.findJob(ctx, group, &r)
+	if err != nil {
+		return Job{}, err
+	}
+	if topic := n.o.Replicas.Image().Topic(r.Topic); j.DeadLetter == nil && topic != nil {
+		j.Record, _, err = n.readRecord(ctx, keyOf(topic, r.Partition), r.Offset)
+	}
+	return *j, err
+}
+
+// JobChange is the result of RetryJob and DropJob.
+type JobChange struct {
+	State ledger.JobState // before the change
+	// NotDone says why the job was not retried, or is empty.
+	NotDone string
+}
+
+// RetryJob ends a job's backoff. It redrives a dead job for this group, under the rules of Redrive.
+func (n *Node) RetryJob(ctx context.Context, group string, r JobRef) (JobChange, error) {
+	j, l, err := n.findJob(ctx, group, &r)
+	switch {
+	case err != nil:
+		return JobChange{}, err
+	case j.State == ledger.JobReady:
+		return JobChange{j.State, "the job is ready already"}, nil
+	case j.DeadLetter == nil:
+		return JobChange{State: j.State}, n.changeJob(ctx, group, &r, false)
+	}
+	if err := n.checkSelective(); err != nil {
+		return JobChange{}, err
+	}
+	run := redriveRun{
+		deadLetters: l.letters, o: Redrive{Filter: r.filter(), Limit: 1, May: r.May, Charge: r.Charge},
+	}
+	run.scanned, run.o.OwnTopicsOnly = 0, r.OwnTopicsOnly
+	run.Targets = topicsWithState(n.o.Replicas.Image(), l.known.Partitions)
+	at := j.DeadLetter.LetterRef
+	switch _, err := run.step(&run.partitions[at.Partition], at.Offset, at.Offset+1); {
+	case err != nil:
+		return JobChange{}, err
+	case run.Lost > 0:
+		return JobChange{j.State, "the job is lost, because its record or its topic was deleted"}, nil
+	case run.Sent == 0:
+		return JobChange{}, r.unknown()
+	}
+	return JobChange{State: j.State}, nil
+}
+
+// DropJob finishes a job without delivering it. No later redrive sends a dropped dead job.
+func (n *Node) DropJob(ctx context.Context, group string, r JobRef) (JobChange, error) {
+	j, l, err := n.findJob(ctx, group, &r)
+	switch {
+	case err != nil:
+		return JobChange{}, err
+	case j.DeadLetter == nil:
+		return JobChange{State: j.State}, n.changeJob(ctx, group, &r, true)
+	}
+	if err = n.checkSelective(); err == nil {
+		at := j.DeadLetter.LetterRef
+		err = l.letters.change(&l.letters.partitions[at.Partition],
+			deadletter.Change{Drop: deadletter.Range(at.Offset, at.Offset+1)})
+	}
+	switch {
+	case errors.Is(err, deadletter.ErrDone):
+		err = r.unknown()
+	case errors.Is(err, deadletter.ErrClaimed):
+		err = fmt.Errorf("%w: %w; try again in %v", ledger.ErrJobState, err, deadletter.ClaimLifetime)
+	}
+	return JobChange{State: j.State}, err
+}
+
+// changeJob retries or drops an unfinished job.
+func (n *Node) changeJob(ctx context.Context, group string, r *JobRef, drops bool) error {
+	topic := n.o.Replicas.Image().Topic(r.Topic)
+	if topic == nil {
+		return fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, r.Topic)
+	}
+	key := keyOf(topic, r.Partition)
+	_, err := changeJobCall.at(ctx, n, n.leaderOf(key), group, &changeJobRequest{key, r.Offset, drops})
+	return needsUpgrade(err)
+}

@@ -1,0 +1,187 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+)
+
+// This file retries or drops the jobs that a filter selects. A step lists a page of jobs, and
+// then changes those, so a list shows exactly what a step would change.
+
+// BulkMax is the number of jobs that one step of a Bulk changes at most.
+const BulkMax = 10_000
+
+var changeJobsCall = call[changeJobsRequest, ledger.Changed]{
+	"change jobs of share group", (*Node).handleChangeJobs,
+}
+
+// Bulk is one step of a retry or a drop of many jobs.
+type Bulk struct {
+	Filter
+	States []ledger.JobState // required; only ledger.JobWaiting for a retry
+	Drops  bool              // otherwise the jobs are retried
+	DryRun bool
+	Cursor string // the Next of the previous step
+	// Sees is required. The step leaves out the topics on which the caller lacks Read.
+	Sees TopicCheck
+}
+
+// BulkResult is the result of one step.
+type BulkResult struct {
+	// Matched counts the selected jobs. Some of them may finish or start before the step changes
+	// them. Running jobs are dropped if their attempt fails, and do not count in Changed.
+	Matched, Changed, Running int
+	Next                      string // empty after the last step
+}
+
+// ChangeJobs runs one step. It is safe to repeat. After an error, the result counts the jobs that
+// are known to have changed.
+func (n *Node) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkResult, err error) {
+	q := JobQuery{Filter: b.Filter, States: b.States, Limit: BulkMax, Sees: b.Sees}
+	if q.Cursor, q.end, err = splitBulkCursor(b.Cursor); err != nil {
+		return r, err
+	}
+	dropsDead := slices.Contains(b.States, ledger.JobDead)
+	if dropsDead {
+		if err := n.checkSelective(); err != nil {
+			return r, err
+		}
+	}
+	l, err := n.listJobs(ctx, group, q)
+	if err != nil {
+		return r, err
+	}
+	if l.page.HidesDeadLetters {
+		return r, fmt.Errorf("%w: dropping dead jobs needs Read on the group's dead-letter topic",
+			ErrNotAuthorized)
+	}
+	jobs := slices.DeleteFunc(l.page.Jobs, func(j Job) bool {
+		isBeingWritten := j.State == ledger.JobDead && j.DeadLetter == nil
+		return isBeingWritten || j.DeadLetter != nil && !b.Sees(acl.Read, j.Topic)
+	})
+	r.Matched, r.Next = len(jobs), l.bulkCursor()
+	for len(jobs) > 0 && err == nil {
+		count := 1
+		for count < len(jobs) && jobs[count].isStoredWith(&jobs[0]) {
+			count++
+		}
+		var c ledger.Changed
+		c, err = l.changeAll(&b, jobs[:count])
+		r.Changed, r.Running, jobs = r.Changed+c.Jobs, r.Running+c.Running, jobs[count:]
+	}
+	return r, err
+}
+
+// isStoredWith reports whether two jobs are in the same partition of a source or dead-letter topic.
+func (j *Job) isStoredWith(other *Job) bool {
+	if a, b := j.DeadLetter, other.DeadLetter; a != nil || b != nil {
+		return a != nil && b != nil && a.Partition == b.Partition
+	}
+	return j.Topic == other.Topic && j.Partition == other.Partition
+}
+
+// bulkCursor returns the list's cursor, after the end that its partition had when the steps
+// reached it. A fast producer could otherwise keep the steps in one partition forever.
+func (l *jobList) bulkCursor() string {
+	if l.page.Next == "" {
+		return ""
+	}
+	from, _ := parseCursor(l.q.Cursor) // Both cursors are valid.
+	next, _ := parseCursor(l.page.Next)
+	end := l.q.end
+	if from.topic != next.topic || from.partition != next.partition {
+		end = 0
+	}
+	for i := range l.Partitions {
+		if p := &l.Partitions[i]; end == 0 && p.Topic == next.topic && p.Index == next.partition {
+			end = max(p.End, 0)
+		}
+	}
+	return fmt.Sprintf("%d.%s", end, l.page.Next)
+}
+
+func splitBulkCursor(text string) (list string, end batch.Offset, _ error) {
+	if text == "" {
+		return "", 0, nil
+	}
+	before, list, _ := strings.Cut(text, ".")
+	n, err := strconv.ParseUint(before, 10, 63)
+	if err != nil || list == "" {
+		return "", 0, ErrBadCursor
+	}
+	return list, batch.Offset(n), nil
+}
+
+// changeAll changes jobs that are stored together.
+func (l *jobList) changeAll(b *Bulk, jobs []Job) (c ledger.Changed, _ error) {
+	switch topic := l.n.o.Replicas.Image().Topic(jobs[0].Topic); {
+	case b.DryRun:
+		for i := range jobs {
+			if jobs[i].State == ledger.JobAcquired {
+				c.Running++
+			}
+		}
+		return c, nil
+	case jobs[0].DeadLetter != nil:
+		return l.dropLetters(jobs)
+	case topic == nil: // The topic has just been deleted.
+		return c, nil
+	default:
+		q := changeJobsRequest{
+			Partition: keyOf(topic, jobs[0].Partition), Drops: b.Drops,
+			MarksRunning: slices.Contains(b.States, ledger.JobAcquired),
+		}
+		for i := range jobs {
+			q.Offsets = append(q.Offsets, jobs[i].Offset)
+		}
+		c, err := changeJobsCall.at(l.ctx, l.n, l.n.leaderOf(q.Partition), l.group, &q)
+		if err != nil {
+			return ledger.Changed{}, needsUpgrade(err)
+		}
+		return c, nil
+	}
+}
+
+func (l *jobList) dropLetters(jobs []Job) (c ledger.Changed, _ error) {
+	each := make([]deadletter.Offsets, len(jobs))
+	for i := range jobs {
+		each[i] = deadletter.Range(jobs[i].DeadLetter.Offset, jobs[i].DeadLetter.Offset+1)
+	}
+	p := &l.letters.partitions[jobs[0].DeadLetter.Partition]
+	switch err := l.letters.change(p, deadletter.Change{Drop: deadletter.Union(each...)}); {
+	case errors.Is(err, deadletter.ErrDone), errors.Is(err, deadletter.ErrClaimed):
+		return c, fmt.Errorf("%w: another request is redriving or dropping some of these dead jobs",
+			ErrUnavailable)
+	case err != nil:
+		return c, err
+	}
+	return ledger.Changed{Jobs: len(jobs)}, nil
+}
+
+type changeJobsRequest struct {
+	Partition    share.Partition `json:"Partition"`
+	Offsets      []batch.Offset  `json:"Offsets"` // ascending
+	Drops        bool            `json:"Drops"`   // otherwise the jobs are retried
+	MarksRunning bool            `json:"MarksRunning"`
+}
+
+func (n *Node) handleChangeJobs(
+	ctx context.Context, group string, q *changeJobsRequest,
+) (c ledger.Changed, err error) {
+	if q.Drops {
+		c, err = n.Dispatcher.DropJobs(ctx, group, q.Partition, q.Offsets, q.MarksRunning)
+	} else {
+		c, err = n.Dispatcher.RetryJobs(ctx, group, q.Partition, q.Offsets)
+	}
+	return c, leaderError(err)
+}

@@ -1,0 +1,175 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/tier"
+	idhistory "github.com/chronosdb/chronosdb/timer/history"
+)
+
+// notesWaitMax is how long a read of notes waits for the partition's index.
+const notesWaitMax = 2 * time.Second
+
+// leaderLog implements dispatch.Log for a partition during one leader epoch.
+type leaderLog struct {
+	n     *Node
+	p     *partition.Partition
+	epoch batch.LeaderEpoch
+	// searchedAt is the time of the first InitialOffset. A search for a time that moves on could need
+	// another download at each attempt.
+	searchedAt clock.UnixMs
+}
+
+// errRemote matches every *dispatch.RemoteError.
+var errRemote error = &dispatch.RemoteError{}
+
+// convert turns an error of remote storage into the dispatcher's form.
+func (l *leaderLog) convert(err error) error {
+	if !errors.Is(err, tier.ErrUnavailable) {
+		return err
+	}
+	remote := &dispatch.RemoteError{Cause: err, LocalStart: l.p.LocalStart()}
+	if pending := tier.AsPending(err); pending != nil {
+		remote.Notify = pending.Notify
+	}
+	return remote
+}
+
+// readBatches reads up to the high watermark, and waits for a download.
+func (n *Node) readBatches(
+	ctx context.Context, p *partition.Partition, from batch.Offset, maxBytes int,
+) (batches []byte, err error) {
+	l := &leaderLog{n: n, p: p, epoch: p.LeaderEpoch()}
+	err = n.Dispatcher.AwaitRead(ctx, func() (err error) {
+		batches, _, err = l.Read(nil, from, maxBytes, false)
+		return err
+	})
+	return batches, err
+}
+
+func (l *leaderLog) Topic() string { return l.p.Topic() }
+
+func (l *leaderLog) LeaderEpoch() batch.LeaderEpoch { return l.epoch }
+
+func (l *leaderLog) EpochEnd(e batch.LeaderEpoch) batch.Offset {
+	_, end := l.p.EpochEnd(e)
+	if l.Check() != nil { // After leadership is lost, the log may be truncated or incomplete.
+		return batch.NoOffset
+	}
+	return end
+}
+
+func (l *leaderLog) Check() error { return l.p.InEpoch(l.epoch).Check() }
+
+func (l *leaderLog) Settings(group string) dispatch.Settings {
+	s := l.n.settings(group, l.p.Config().Retry)
+	// Dead-lettering a record of the dead-letter topic itself would loop forever.
+	s.WritesDeadLetters = s.WritesDeadLetters && s.DeadLetterTopic != l.p.Topic()
+	return s
+}
+
+func (l *leaderLog) InitialOffset(group string) (batch.Offset, error) {
+	c := l.n.config(group)
+	l.searchedAt = cmp.Or(l.searchedAt, l.n.now())
+	first, err := offsetAt(l.p, resetTime(c, l.searchedAt), c.ReadsCommitted)
+	return first, l.convert(err)
+}
+
+// offsetAt is like Partition.OffsetForTime, but returns the end offset if no record matches. It
+// reads the end offset first, so that records appended during the search are not skipped.
+func offsetAt(p *partition.Partition, time int64, isCommitted bool) (batch.Offset, error) {
+	end, err := p.OffsetForTime(partition.LatestTimestamp, isCommitted)
+	if err != nil || time == partition.LatestTimestamp {
+		return end.Offset, err
+	}
+	if time == partition.EarliestTimestamp {
+		return p.LogStart(), nil // OffsetForTime would read the disk for the leader epoch.
+	}
+	found, err := p.OffsetForTime(time, isCommitted)
+	if found.Offset < 0 {
+		return end.Offset, err
+	}
+	return found.Offset, err
+}
+
+func (l *leaderLog) Start() batch.Offset { return l.p.LogStart() }
+
+func (l *leaderLog) End(isCommitted bool) batch.Offset {
+	if isCommitted {
+		return l.p.LastStable()
+	}
+	return l.p.HighWatermark()
+}
+
+func (l *leaderLog) Read(
+	dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
+) ([]byte, []dispatch.Aborted, error) {
+	return l.read(tier.Reader{}, dst, from, maxBytes, isCommitted)
+}
+
+func (l *leaderLog) ReadFor(
+	group string, dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
+) ([]byte, []dispatch.Aborted, error) {
+	return l.read(tier.Reader{Group: group, Topic: l.Topic()}, dst, from, maxBytes, isCommitted)
+}
+
+func (l *leaderLog) Acquired(group string, last batch.Offset) {
+	if remote := l.p.Remote(); remote != nil && last+1 >= l.p.LocalStart() {
+		remote.EndTurn(tier.Reader{Group: group, Topic: l.Topic()})
+	}
+}
+
+func (l *leaderLog) read(
+	who tier.Reader, dst []byte, from batch.Offset, maxBytes int, isCommitted bool,
+) (_ []byte, aborted []dispatch.Aborted, err error) {
+	dst, state, err := l.p.Read(dst, partition.FetchRead{
+		From: from, MaxBytes: maxBytes, MinOne: true, ReadCommitted: isCommitted,
+		CurrentEpoch: l.epoch, LastFetchedEpoch: batch.NoLeaderEpoch, Reader: who,
+	})
+	for _, t := range state.Aborted {
+		aborted = append(aborted, dispatch.Aborted(t))
+	}
+	return dst, aborted, l.convert(err)
+}
+
+func (l *leaderLog) HasSchedule() bool { return l.p.Schedule() != nil }
+
+func (l *leaderLog) StoresNotes() bool { return l.p.Config().HistoryMs > 0 }
+
+func (l *leaderLog) AppendNotes(
+	ctx context.Context, notes []dispatch.Note, due <-chan struct{},
+) error {
+	all, now := make([]idhistory.Note, len(notes)), l.n.now()
+	for i, note := range notes {
+		all[i] = idhistory.Note{Offset: batch.Offset(note.Key), Time: now, Data: note.Data}
+	}
+	if err := l.p.AppendNotes(all); err != nil {
+		return err
+	}
+	// Another leader may have replaced the notes in the meantime.
+	return cmp.Or(l.p.AwaitNotes(ctx, due), l.Check())
+}
+
+func (l *leaderLog) Notes(ctx context.Context, key int64) (all [][]byte, isCut bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, notesWaitMax)
+	defer cancel()
+	notes, isCut, err := l.p.Notes(ctx, batch.Offset(key))
+	for _, note := range notes {
+		all = append(all, note.Data)
+	}
+	return all, isCut, err
+}
+
+func (l *leaderLog) Served(bytes, records int) { l.p.CountFetched(bytes, records) }
+
+func (l *leaderLog) Watch(w *progress.Watcher, above batch.Offset) { l.p.Watch(w, above) }
+
+func (l *leaderLog) Unwatch(w *progress.Watcher) { l.p.Unwatch(w) }

@@ -1,0 +1,210 @@
+package queues
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
+)
+
+const (
+	// monitorInterval is the shortest pause between two rounds of the monitor.
+	monitorInterval = time.Second
+	// The pause is monitorPauseFactor times as long as it took to read the groups, up to
+	// monitorIntervalMax. That keeps the monitor cheap on a broker with very many partitions.
+	monitorPauseFactor = 100
+	monitorIntervalMax = 10 * time.Second
+)
+
+// monitor does the background work for share groups. Each round measures the groups that this
+// broker coordinates, assigns idle members to partitions with a backlog, asks leaders to process
+// partitions with outstanding work (see visit), and sends a health report to all brokers. The
+// monitor sleeps while the broker has no share groups.
+type monitor struct {
+	n      *Node
+	ctx    context.Context
+	cancel context.CancelFunc
+	done   sync.WaitGroup
+	wakeUp chan struct{}
+	// isAwake is false while the broker has no share groups.
+	isAwake atomic.Bool
+
+	// Only the monitor's goroutine uses these fields.
+	trends      map[string]trend // by group
+	stalls      map[string]stall // by group
+	hadFindings bool
+
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		lags      map[string][]groups.ShareLag // by group; each round replaces the map
+		histories map[string]history           // like lags
+		retention finding                      // from the last retention pass
+		reports   map[int32]receivedReport     // latest report of each broker
+	}
+}
+
+func newMonitor(n *Node) *monitor {
+	m := &monitor{n: n, wakeUp: make(chan struct{}, 1)}
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m.mu.reports = map[int32]receivedReport{}
+	return m
+}
+
+func (m *monitor) start() {
+	m.n.o.Replicas.GuardRetention(m.guardRetention)
+	// stop ends this goroutine and waits for it.
+	m.done.Go(func() {
+		for m.ctx.Err() == nil {
+			select {
+			case <-m.n.o.Groups.ShareGroupAdded():
+				m.runWhileNeeded()
+			case <-m.wakeUp:
+				m.runWhileNeeded()
+			case <-m.ctx.Done():
+			}
+		}
+	})
+}
+
+func (m *monitor) stop() {
+	m.cancel()
+	m.done.Wait()
+}
+
+func (m *monitor) wake() {
+	select {
+	case m.wakeUp <- struct{}{}:
+	default:
+	}
+}
+
+func (m *monitor) runWhileNeeded() {
+	m.isAwake.Store(true)
+	defer m.isAwake.Store(false)
+	clock := m.n.o.Replicas.Clock()
+	for isNeeded := true; isNeeded && m.ctx.Err() == nil; {
+		began := clock.Elapsed()
+		overviews, led := m.n.o.Groups.ShareOverviews(), m.n.Metrics()
+		delay := monitorPauseFactor * (clock.Elapsed() - began)
+		m.round(overviews, report{Limits: limitFinding(led.Groups)})
+		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings
+		pause := clock.NewTimer(min(max(monitorInterval, delay), monitorIntervalMax))
+		select {
+		case <-pause.C():
+		case <-m.ctx.Done():
+			pause.Stop()
+		}
+	}
+}
+
+func (m *monitor) round(overviews []groups.ShareOverview, r report) {
+	n := m.n
+	slices.SortFunc(overviews,
+		func(a, b groups.ShareOverview) int { return strings.Compare(a.ID, b.ID) })
+	trends, lags, visits := map[string]trend{}, map[string][]groups.ShareLag{}, map[int32][]visit{}
+	var drops []drop
+	histories := make(map[string]history, len(overviews))
+	stalls, image := map[string]stall{}, n.o.Replicas.Image()
+	for i, partitions := range n.measure(m.ctx, overviews...) {
+		g := &overviews[i]
+		t := m.trends[g.ID].next(partitions, n.o.Replicas.Clock().Elapsed())
+		trends[g.ID], lags[g.ID] = t, lagsOf(partitions)
+		histories[g.ID] = m.historyOf(g.ID).next(partitions, n.o.Replicas.Clock().Elapsed())
+		if len(t.backlogs) > 0 && g.Members > 1 {
+			// It fails only if the group has moved to another broker or was deleted.
+			_ = n.o.Groups.AssignIdleShareMembers(g.ID, t.backlogs)
+		}
+		// Under a concurrency limit, a lock in a partition that nobody fetches would keep its slot.
+		checksLocks := g.Members == 0 || n.config(g.ID).Queue.Concurrency > 0
+		for leader, led := range n.byLeader(needVisits(partitions, checksLocks)) {
+			visits[leader] = append(visits[leader], visit{g.ID, led})
+		}
+		if t.stuckDeadLetters > 0 {
+			r.DeadLetters.add(stuckDeadLettersText(image, g.ID, t.stuckDeadLetters))
+		}
+		a := activityOf(g, n.HTTPWorkers(g.ID), &n.config(g.ID).Queue, partitions)
+		s := m.stalls[g.ID].next(a, n.o.Replicas.Clock().Elapsed())
+		if stalls[g.ID] = s; s.isStalled() {
+			r.Stalls.add(s.text(g.ID))
+		}
+		r.Ordered = append(r.Ordered, orderedTopics(image, g.ID, partitions)...)
+		r.Plain = append(r.Plain, plainTopics(image, g.ID, partitions)...)
+		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
+	}
+	m.trends, r.Drops, r.Node = trends, dropFinding(drops), n.o.Replicas.NodeID()
+	m.stalls, r.KeyOrder = stalls, n.keys.finding(image, n.o.Replicas.Clock().Elapsed())
+	m.mu.Lock()
+	m.mu.lags, m.mu.histories, r.Retention = lags, histories, m.mu.retention
+	m.mu.Unlock()
+	m.send(visits, &r)
+}
+
+// send sends the visit requests, the samples of keys and the health report. It ignores errors,
+// because the next round sends new ones. A broker of an older version may reject the RPCs.
+func (m *monitor) send(visits map[int32][]visit, r *report) {
+	ctx, cancel := context.WithTimeout(m.ctx, monitorInterval)
+	defer cancel()
+	var calls sync.WaitGroup
+	for leader, q := range visits {
+		// The goroutine ends with ctx, and calls.Wait below waits for it.
+		calls.Go(func() { _, _ = visitCall.at(ctx, m.n, leader, "", &q) })
+	}
+	for judge, q := range m.n.takeKeySamples() {
+		// The goroutine ends with ctx, and calls.Wait below waits for it.
+		calls.Go(func() { _, _ = keysCall.at(ctx, m.n, judge, "", &q) })
+	}
+	if m.hadFindings || r.hasFindings() {
+		for _, node := range m.n.runningNodes() {
+			// The goroutine ends with ctx, and calls.Wait below waits for it.
+			calls.Go(func() { _, _ = reportCall.at(ctx, m.n, node, "", r) })
+		}
+	}
+	m.hadFindings = r.hasFindings()
+	calls.Wait()
+}
+
+func (m *monitor) setRetentionFinding(f finding) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.mu.retention = f; f.Count > 0 {
+		m.wake()
+	}
+}
+
+// EachGroup is groups.Coordinator.EachGroup with the lags of share groups filled in, as of the
+// monitor's last round.
+func (n *Node) EachGroup(visit func(groups.GroupStats)) {
+	n.monitor.mu.Lock()
+	lags := n.monitor.mu.lags
+	n.monitor.mu.Unlock()
+	n.o.Groups.EachGroup(func(g groups.GroupStats) {
+		if g.IsShare {
+			g.ShareLags, g.OffsetCount = lags[g.ID], max(g.OffsetCount, len(lags[g.ID]))
+		}
+		visit(g)
+	})
+}
+
+var visitCall = call[[]visit, none]{"visit for shares", (*Node).handleVisit}
+
+// visit asks a leader to open a group's partitions even if no member is fetching from them. See
+// needVisits.
+type visit struct {
+	Group      string            `json:"Group"`
+	Partitions []share.Partition `json:"Partitions"`
+}
+
+func (n *Node) handleVisit(_ context.Context, _ string, q *[]visit) (none, error) {
+	for _, v := range *q {
+		for _, p := range v.Partitions {
+			_ = n.Visit(v.Group, p) // If the leader has changed, the next round asks the new one.
+		}
+	}
+	return none{}, nil
+}

@@ -1,0 +1,262 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/flow"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+// Options configures a Node. All fields are required.
+type Options struct {
+	Replicas *replication.Manager
+	Groups   *groups.Coordinator
+	// Coordinator returns the broker that coordinates a group. It is not called on a single node.
+	Coordinator func(group string) (int32, error)
+	// AwaitsShards reports whether this broker may still have to load coordinator shards. It is not
+	// called on a single node.
+	AwaitsShards func() bool
+	// OffsetsTopic names the topic whose partitions are the shards of Groups.
+	OffsetsTopic string
+
+	Limits      metadata.ShareLimits
+	SessionsMax int
+	DedupTTL    time.Duration // of the topics that do not set their own
+	// CreatesTopics enables automatic creation of missing dead-letter topics.
+	CreatesTopics bool
+	Logger        *zap.Logger
+	// ChargeLetters is dispatch.Options.ChargeLetters. It may be nil.
+	ChargeLetters func(principal string, bytes int) time.Duration
+}
+
+// Node serves the share groups of one server. It is safe for concurrent use.
+type Node struct {
+	*dispatch.Dispatcher
+	o         Options
+	monitor   *monitor
+	transfers *transfers
+	canceller *canceller
+	tallies   tallies
+	keys      keyWatch
+
+	httpWorkers httpWorkers
+	// holdingShards caches a result of shardsFor.
+	holdingShards atomic.Pointer[holdingShards]
+	// outageUntil is a monotonic time; see outageFor.
+	outageUntil atomic.Int64
+	// plainTopics has the topics of report.Plain, from all brokers.
+	plainTopics atomic.Pointer[map[string]bool]
+}
+
+// Open starts a Node and, in a cluster, registers its RPC handlers. The Node must be closed before
+// o.Groups and o.Replicas.
+func Open(o Options) *Node {
+	n := &Node{o: o, transfers: newTransfers()}
+	n.monitor, n.canceller = newMonitor(n), newCanceller(n)
+	n.Dispatcher = dispatch.New(dispatch.Options{
+		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
+		IsClustered: o.Replicas.Broker() != nil, ChargeLetters: o.ChargeLetters,
+		SessionsOf: func(principal string) int64 {
+			return o.Replicas.LimitOf(metadata.QuotaShareSessions, principal)
+		},
+	})
+	if o.Replicas.Broker() != nil {
+		n.serve()
+		o.Replicas.Broker().SetTransferHook(n.prepareTransfer)
+	}
+	n.monitor.start()
+	o.Replicas.SetJobCanceller(n.canceller)
+	return n
+}
+
+// Close fails all calls and waits for the node's goroutines.
+func (n *Node) Close() {
+	n.monitor.stop()
+	n.transfers.close()
+	n.canceller.close()
+	n.Dispatcher.Close()
+}
+
+// OptionsOf returns the settings of a group's membership.
+func OptionsOf(c *metadata.ShareConfig, limits *metadata.ShareLimits, maxSize int) share.Options {
+	n := limits.Effective(c)
+	return share.Options{
+		SessionTimeout:    milliseconds(n[metadata.ShareSessionTimeout]),
+		HeartbeatInterval: milliseconds(n[metadata.ShareHeartbeatInterval]), MaxSize: maxSize,
+		AssignsAll: len(c.Queue.Priorities) > 0,
+	}
+}
+
+func milliseconds(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+
+func (n *Node) config(group string) *metadata.ShareConfig {
+	return n.o.Replicas.Image().ShareConfig(group)
+}
+
+func (n *Node) now() clock.UnixMs { return clock.ToMs(n.o.Replicas.Clock().Now()) }
+
+// settings returns a group's dispatch settings. retry is the topic's retry policy, which the
+// group's config can override.
+func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
+	c := n.config(group)
+	numbers, retry := n.o.Limits.Effective(c), c.OverrideRetry(retry)
+	return dispatch.Settings{
+		Rules: ledger.Rules{
+			Lock:          milliseconds(numbers[metadata.ShareLockDuration]),
+			DeliveryLimit: int16(numbers[metadata.ShareDeliveryLimit]),
+			LocksMax:      int(numbers[metadata.ShareRecordLocks]),
+			WaitingMax:    n.waitingMax(group),
+			BacklogMax:    n.backlogMax(group),
+			CanRenew:      !c.NoRenewal, WritesDeadLetters: c.DeadLetterTopic != "",
+			OrdersByKey: c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
+			IsUnique: c.Queue.IsUnique,
+			Keys: ledger.KeyRules{
+				IsFair: c.Queue.IsFair, Concurrency: c.Queue.KeyConcurrency,
+				Pace: flow.PaceOf(c.Queue.KeyRate, c.Queue.HasNoBurst),
+			},
+			Backoff: ledger.Backoff{
+				FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
+			},
+		},
+		ReadsCommitted: c.ReadsCommitted, DeadLetterTopic: c.DeadLetterTopic,
+		CopiesRecord: !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
+	}
+}
+
+// waitingMax returns the limit on records that await a retry in one partition. The limit is small
+// until the cluster is upgraded, because the first release cannot read large share states. It is
+// also small if the group ID is too long for a large state.
+func (n *Node) waitingMax(group string) int {
+	if len(group) > share.LargeStateIDBytesMax || n.mayHaveOldBrokers() {
+		return ledger.WaitingMaxSmall
+	}
+	return ledger.WaitingMax
+}
+
+// backlogMax returns how far a cancellation reaches into the backlog of one partition. The first
+// release cannot read a state with unread records.
+func (n *Node) backlogMax(group string) int {
+	switch {
+	case n.mayHaveOldBrokers():
+		return 0
+	case len(group) > share.LargeStateIDBytesMax:
+		return ledger.BacklogMaxSmall
+	}
+	return ledger.BacklogMax
+}
+
+func (n *Node) mayHaveOldBrokers() bool {
+	return n.o.Replicas.Broker() != nil && n.o.Replicas.Image().Level() < metadata.RecoveryLevel
+}
+
+// leading returns a partition that this node leads.
+func (n *Node) leading(p share.Partition) (*partition.Partition, error) {
+	if b := n.o.Replicas.Broker(); b != nil {
+		return b.LeaderPartition(metadata.TopicID(p.Topic), p.Index)
+	}
+	return n.o.Replicas.Partition(metadata.TopicID(p.Topic), p.Index)
+}
+
+// host adapts a Node to dispatch.Host.
+type host struct{ *Node }
+
+// Open implements dispatch.Host.
+func (h host) Open(key share.Partition) (dispatch.Log, error) {
+	if id := metadata.TopicID(key.Topic); h.o.Replicas.Image().TopicByID(id) == nil {
+		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, id)
+	}
+	p, err := h.leading(key)
+	if err != nil {
+		return nil, err
+	}
+	h.monitor.wake() // The monitor reports limits reached in the partitions that this node leads.
+	l := &leaderLog{n: h.Node, p: p, epoch: p.LeaderEpoch()}
+	return l, l.Check()
+}
+
+// Settings implements dispatch.Host.
+func (h host) Settings(group string) dispatch.Settings {
+	return h.settings(group, metadata.Retry{})
+}
+
+// Policy implements dispatch.Host. It leaves out the listed topics that do not exist.
+func (h host) Policy(group string) flow.Policy {
+	image := h.o.Replicas.Image()
+	c := &image.ShareConfig(group).Queue
+	policy := flow.Policy{
+		Limits: flow.Limits{Rate: c.Rate, Concurrency: c.Concurrency, HasNoBurst: c.HasNoBurst},
+	}
+	for _, p := range c.Priorities {
+		if topic := image.Topic(p.Topic); topic != nil {
+			policy.Topics = append(policy.Topics, flow.Topic{ID: flow.TopicID(topic.ID), Weight: p.Weight})
+		}
+	}
+	return policy
+}
+
+// Exchange implements dispatch.Host.
+func (h host) Exchange(
+	ctx context.Context, group string, q *share.Exchange,
+) (share.ExchangeResponse, error) {
+	return exchangeCall.atCoordinator(ctx, h.Node, group, q)
+}
+
+// WriteDeadLetters implements dispatch.Host.
+func (h host) WriteDeadLetters(
+	ctx context.Context, name, worker string, about share.Partition, b batch.Batch,
+) error {
+	topic, err := h.deadLetterTopic(ctx, name, worker)
+	if err != nil {
+		return err
+	}
+	to := keyOf(topic, about.Index%int32(len(topic.Partitions)))
+	_, err = appendCall.atLeader(ctx, h.Node, to,
+		&appendRequest{To: to, Batch: b, IsDeadLetters: true})
+	return err
+}
+
+func keyOf(t *metadata.Topic, index int32) share.Partition {
+	return share.Partition{Topic: [16]byte(t.ID), Index: index}
+}
+
+// deadLetterTopic returns the topic. If it has to create it, the partitions count toward the limit
+// of the principal worker.
+func (n *Node) deadLetterTopic(ctx context.Context, name, worker string) (*metadata.Topic, error) {
+	if topic := n.o.Replicas.Image().Topic(name); topic != nil {
+		return topic, nil
+	}
+	if !n.o.CreatesTopics {
+		return nil, fmt.Errorf("%w: %s; create it with %s=true", metadata.ErrUnknownTopic, name,
+			metadata.ConfigDeadLetterQueue)
+	}
+	if worker == "" && n.o.Replicas.Image().HasUserLimits() {
+		return nil, fmt.Errorf("%w: %s; start a worker of the group, toward whose limit the topic counts",
+			metadata.ErrUnknownTopic, name)
+	}
+	created := n.o.Replicas.CreateTopicsContext(ctx, []replication.TopicSpec{{
+		Name: name, Partitions: -1, ReplicationFactor: -1, Creator: worker,
+		Configs: map[string]string{metadata.ConfigDeadLetterQueue: "true"},
+	}}, false)[0]
+	if created.Err == nil {
+		n.o.Logger.Info("topic created", zap.String("topic", name))
+	}
+	if topic := n.o.Replicas.Image().Topic(name); errors.Is(created.Err, metadata.ErrTopicExists) &&
+		topic != nil {
+		return topic, nil
+	}
+	return created.Topic, created.Err
+}

@@ -1,0 +1,144 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/queues/pull"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/replication/cluster"
+)
+
+// This file connects package pull to the coordinators and the leaders.
+
+// PullBackend returns the backend for the HTTP workers of this broker.
+func (n *Node) PullBackend() pull.Backend { return pullBackend{n} }
+
+type pullBackend struct{ n *Node }
+
+// Topics implements pull.Backend. It returns the topics in which the group has state.
+func (b pullBackend) Topics(
+	ctx context.Context, group string, workers []pull.WorkerID,
+) (topics []string, isFinal bool, _ error) {
+	known, err := describeCall.atCoordinator(ctx, b.n, group,
+		&describeRequest{StartsOnly: true, HTTPWorkers: workers})
+	switch {
+	case errors.Is(err, share.ErrNotShareGroup):
+		return nil, true, fmt.Errorf("%w; create it with chronos queue create", err)
+	case errors.Is(err, groups.ErrInvalidGroupID):
+		return nil, true, err
+	case err != nil:
+		return nil, false, fmt.Errorf("%w: the group's coordinator does not respond", ErrUnavailable)
+	}
+	if topics = topicsWithState(b.n.o.Replicas.Image(), known.Partitions); len(topics) == 0 {
+		return nil, true, fmt.Errorf("%w: the group reads no topic; run chronos queue create, or "+
+			"chronos share reset with --topic", ErrRefused)
+	}
+	return topics, false, nil
+}
+
+// HasPriorities implements pull.Backend.
+func (b pullBackend) HasPriorities(group string) bool {
+	return len(b.n.config(group).Queue.Priorities) > 0
+}
+
+// Leaders implements pull.Backend.
+func (b pullBackend) Leaders(topics []string) map[int32][]share.Partition {
+	var all []share.Partition
+	for _, name := range topics {
+		all = append(all, keysOf(b.n.o.Replicas.Image().Topic(name))...)
+	}
+	return b.n.byLeader(all)
+}
+
+// Locate implements pull.Backend.
+func (b pullBackend) Locate(p share.Partition) (topic string, leader int32) {
+	t := topicOf(b.n.o.Replicas.Image(), p)
+	if t == nil || int(p.Index) >= len(t.Partitions) {
+		return "", cluster.NoNode
+	}
+	return t.Name, b.n.leaderOf(p)
+}
+
+// Lease implements pull.Backend.
+func (b pullBackend) Lease(
+	ctx context.Context, leader int32, group string, q *pull.LeaseRequest,
+) (pull.Leased, error) {
+	leased, err := leaseCall.at(ctx, b.n, leader, group, q)
+	return leased, pullError(err, leader)
+}
+
+// Settle implements pull.Backend.
+func (b pullBackend) Settle(
+	ctx context.Context, leader int32, group string, all []pull.Settlement,
+) (pull.Settled, error) {
+	settled, err := settleCall.at(ctx, b.n, leader, group, &all)
+	return settled, pullError(err, leader)
+}
+
+// pullError explains the failure of a leader. A broker that does not know an RPC responds like one
+// that is starting. The cause is left out, because a disk error names files.
+func pullError(err error, leader int32) error {
+	switch {
+	case err == nil:
+		return nil
+	case leader == cluster.NoNode:
+		return fmt.Errorf("%w: the queue's partitions have no leader", ErrUnavailable)
+	case errors.Is(err, cluster.ErrNoResponse):
+		return fmt.Errorf("%w: broker %d does not serve the queue's partitions; it is down, or runs a "+
+			"version without HTTP workers and needs an upgrade", ErrUnavailable, leader)
+	}
+	return fmt.Errorf("%w: broker %d cannot serve a partition of the queue; see its /health",
+		ErrUnavailable, leader)
+}
+
+// httpWorkers remembers, at a coordinator, when the brokers last reported each HTTP worker. Each
+// group has at most pull.WorkersMax, and is forgotten with the last of them.
+type httpWorkers struct {
+	mu      lockorder.Mutex[lockorder.Leaf]
+	seenAt  map[string]map[pull.WorkerID]time.Duration
+	sweptAt time.Duration
+}
+
+// update adds the reported workers of a group, and returns the number of its active ones.
+func (w *httpWorkers) update(group string, reported []pull.WorkerID, now time.Duration) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.seenAt == nil {
+		w.seenAt = map[string]map[pull.WorkerID]time.Duration{}
+	}
+	if w.seenAt[group] == nil && len(reported) > 0 {
+		w.seenAt[group] = map[pull.WorkerID]time.Duration{}
+	}
+	for _, id := range reported {
+		if seen := w.seenAt[group]; len(seen) < pull.WorkersMax || seen[id] != 0 {
+			seen[id] = now
+		}
+	}
+	swept := []string{group}
+	if now-w.sweptAt >= pull.ActiveFor {
+		swept, w.sweptAt = slices.Collect(maps.Keys(w.seenAt)), now
+	}
+	for _, id := range swept {
+		maps.DeleteFunc(w.seenAt[id],
+			func(_ pull.WorkerID, at time.Duration) bool { return now-at >= pull.ActiveFor })
+		if len(w.seenAt[id]) == 0 {
+			delete(w.seenAt, id)
+		}
+	}
+	return len(w.seenAt[group])
+}
+
+// HTTPWorkers returns the number of clients that have recently pulled or settled jobs of a group
+// that this broker coordinates.
+func (n *Node) HTTPWorkers(group string) int { return n.noteHTTPWorkers(group, nil) }
+
+func (n *Node) noteHTTPWorkers(group string, reported []pull.WorkerID) int {
+	return n.httpWorkers.update(group, reported, n.o.Replicas.Clock().Elapsed())
+}

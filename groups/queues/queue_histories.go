@@ -1,0 +1,297 @@
+package queues
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	idhistory "github.com/chronosdb/chronosdb/timer/history"
+)
+
+// This file adds what the queues have done to the history of a schedule ID, at any broker. A round
+// asks the coordinators for the states of the jobs, and then their leaders for the events. The next
+// round follows the jobs that were redriven.
+
+const (
+	// historyRoundsMax bounds the copies of a job that its history follows.
+	historyRoundsMax = 10
+	// historyCallWait is how long a broker may take before it counts as unavailable.
+	historyCallWait = 5 * time.Second
+	// historyReasonBytesMax limits the reasons in the response of a partition.
+	historyReasonBytesMax = 2 << 20
+)
+
+var (
+	storedJobsCall = call[storedJobsRequest, storedJobsResponse]{
+		"stored jobs of shares", (*Node).handleStoredJobs,
+	}
+	jobHistoriesCall = call[partitionJobs, []dispatch.JobHistory]{
+		"histories of jobs", (*Node).handleJobHistories,
+	}
+)
+
+// Delivery is the location of a delivered record.
+type Delivery struct {
+	Topic     string
+	Partition int32
+	Offset    batch.Offset
+}
+
+// QueueHistories is the result of Node.QueueHistories.
+type QueueHistories struct {
+	Queues map[Delivery][]QueueHistory // sorted by group
+	Gaps   []QueueGap                  // empty if the result is complete
+}
+
+// QueueHistory is what one share group has done with a delivery.
+type QueueHistory struct {
+	Group    string
+	IsPaused bool
+	// Jobs starts with the delivered record. Each further job is a redriven copy of the previous one.
+	Jobs []dispatch.JobHistory
+}
+
+// QueueGap is a part of the history that could not be read.
+type QueueGap struct {
+	Topic string
+	// Partition is -1 for a coordinator, without which whole queues may be missing.
+	Partition int32
+	Cause     string
+}
+
+// jobAt is the location of a job.
+type jobAt struct {
+	Partition share.Partition `json:"Partition"`
+	Offset    batch.Offset    `json:"Offset"`
+}
+
+// queueJob is a job in one group.
+type queueJob struct {
+	jobAt
+	group string
+}
+
+// historySearch is the state of one call of QueueHistories.
+type historySearch struct {
+	n           *Node
+	ctx         context.Context
+	image       *metadata.Image
+	allowsGroup func(string) bool
+	found       map[queueJob]dispatch.JobHistory
+	gaps        []QueueGap
+}
+
+// QueueHistories returns what each share group that allowsGroup accepts has done with the
+// deliveries in a schedule's history. The caller has checked the permissions on the topics.
+func (n *Node) QueueHistories(
+	ctx context.Context, schedule []pending.History, allowsGroup func(string) bool,
+) QueueHistories {
+	s := historySearch{
+		n: n, ctx: ctx, image: n.o.Replicas.Image(), allowsGroup: allowsGroup,
+		found: map[queueJob]dispatch.JobHistory{},
+	}
+	deliveries := map[jobAt]Delivery{}
+	for i := range schedule {
+		topic := s.image.Topic(schedule[i].Topic)
+		for _, e := range schedule[i].Events {
+			if topic != nil && e.Kind == idhistory.Delivered {
+				deliveries[jobAt{keyOf(topic, e.Partition), e.Offset}] = Delivery{
+					topic.Name, e.Partition, e.Offset,
+				}
+			}
+		}
+	}
+	wanted := slices.Collect(maps.Keys(deliveries))
+	for round := 0; round < historyRoundsMax && len(wanted) > 0; round++ {
+		wanted = s.askLeaders(s.askCoordinators(wanted))
+	}
+	result := QueueHistories{Queues: map[Delivery][]QueueHistory{}, Gaps: s.gaps}
+	for first := range s.found {
+		if d, ok := deliveries[first.jobAt]; ok {
+			result.Queues[d] = append(result.Queues[d], s.follow(first))
+		}
+	}
+	for _, queues := range result.Queues {
+		slices.SortFunc(queues, func(a, b QueueHistory) int { return cmp.Compare(a.Group, b.Group) })
+	}
+	return result
+}
+
+// follow returns the history of a job and of its copies.
+func (s *historySearch) follow(at queueJob) QueueHistory {
+	h := QueueHistory{Group: at.group, IsPaused: s.image.ShareConfig(at.group).Queue.IsPaused}
+	for j, ok := s.found[at]; ok; j, ok = s.found[at] {
+		if h.Jobs = append(h.Jobs, j); j.RedrivenTo <= at.Offset {
+			break
+		}
+		at.Offset = j.RedrivenTo
+	}
+	return h
+}
+
+func (s *historySearch) addGap(p share.Partition, what string, err error) {
+	gap := QueueGap{topicOf(s.image, p).Name, p.Index, what + " is unavailable"}
+	isOlder := errors.As(err, new(*olderBrokerError))
+	if isOlder {
+		gap.Cause = what + " runs an older version"
+	}
+	if slices.Contains(s.gaps, gap) {
+		return
+	}
+	// The error may contain file paths, so only the log gets it.
+	if s.gaps = append(s.gaps, gap); !isOlder && !IsTransient(err) && s.ctx.Err() == nil {
+		s.n.o.Logger.Warn("cannot read the history of jobs", zap.String("topic", gap.Topic),
+			zap.Int32("partition", gap.Partition), zap.Error(err))
+	}
+}
+
+// attempted is the result of an RPC whose failure must not end the others.
+type attempted[A any] struct {
+	response A
+	err      error
+}
+
+// askAll calls f for each item in parallel, and waits at most historyCallWait.
+func askAll[T, A any](
+	ctx context.Context, items []T, f func(context.Context, T) (A, error),
+) []attempted[A] {
+	ctx, cancel := context.WithTimeout(ctx, historyCallWait)
+	defer cancel()
+	all, _ := inParallel(items, func(item T) (o attempted[A], _ error) { // It never fails.
+		o.response, o.err = f(ctx, item)
+		return o, nil
+	})
+	return all
+}
+
+// askCoordinators returns the jobs of all groups at the wanted locations, by partition.
+func (s *historySearch) askCoordinators(wanted []jobAt) map[share.Partition][]dispatch.StoredJob {
+	byLeader := s.n.byLeader(keysOf(s.image.Topic(s.n.o.OffsetsTopic)))
+	jobs := map[share.Partition][]dispatch.StoredJob{}
+	for _, o := range askAll(s.ctx, slices.Collect(maps.Keys(byLeader)),
+		func(ctx context.Context, leader int32) (storedJobsResponse, error) {
+			return storedJobsCall.at(ctx, s.n, leader, "", &storedJobsRequest{byLeader[leader], wanted})
+		}) {
+		if o.response.IsIncomplete {
+			o.err = ErrUnavailable
+		}
+		for i := 0; i < len(wanted) && o.err != nil; i++ {
+			s.addGap(share.Partition{Topic: wanted[i].Partition.Topic, Index: -1},
+				"a group coordinator", o.err)
+		}
+		for _, p := range o.response.Partitions {
+			for _, j := range p.Jobs {
+				if s.allowsGroup(string(j.Group)) {
+					jobs[p.Partition] = append(jobs[p.Partition], j)
+				}
+			}
+		}
+	}
+	return jobs
+}
+
+// askLeaders adds the histories of the jobs to s.found, and returns the locations of their copies.
+func (s *historySearch) askLeaders(jobs map[share.Partition][]dispatch.StoredJob) (next []jobAt) {
+	partitions := slices.SortedFunc(maps.Keys(jobs), share.Partition.Compare)
+	for _, all := range jobs {
+		slices.SortFunc(all, func(a, b dispatch.StoredJob) int {
+			return cmp.Or(cmp.Compare(a.Job.Offset, b.Job.Offset), bytes.Compare(a.Group, b.Group))
+		})
+	}
+	for i, o := range askAll(s.ctx, partitions,
+		func(ctx context.Context, p share.Partition) ([]dispatch.JobHistory, error) {
+			return jobHistoriesCall.atLeader(ctx, s.n, p, &partitionJobs{p, jobs[p]})
+		}) {
+		p := partitions[i]
+		if o.err == nil && len(o.response) != len(jobs[p]) {
+			o.err = fmt.Errorf("the leader has sent %d of %d jobs", len(o.response), len(jobs[p]))
+		}
+		if o.err != nil {
+			s.addGap(p, "the partition's leader", o.err)
+		}
+		for k := range jobs[p] {
+			j := jobs[p][k].Job // The coordinator's state is valid without the leader.
+			if o.err == nil {
+				j = o.response[k]
+			}
+			s.found[queueJob{jobAt{p, j.Offset}, string(jobs[p][k].Group)}] = j
+			if to := (jobAt{p, j.RedrivenTo}); to.Offset > j.Offset && !slices.Contains(next, to) {
+				next = append(next, to)
+			}
+		}
+	}
+	return next
+}
+
+// storedJobsRequest asks what the groups of some shards have stored of some jobs.
+type storedJobsRequest struct {
+	Shards []share.Partition `json:"Shards"`
+	Jobs   []jobAt           `json:"Jobs"`
+}
+
+type storedJobsResponse struct {
+	Partitions   []partitionJobs `json:"Partitions"`
+	IsIncomplete bool            `json:"IsIncomplete"` // a shard is unavailable
+}
+
+type partitionJobs struct {
+	Partition share.Partition      `json:"Partition"`
+	Jobs      []dispatch.StoredJob `json:"Jobs"`
+}
+
+func (n *Node) handleStoredJobs(
+	ctx context.Context, _ string, q *storedJobsRequest,
+) (a storedJobsResponse, _ error) {
+	offsets, now := map[share.Partition][]batch.Offset{}, n.now()
+	for _, at := range q.Jobs {
+		offsets[at.Partition] = append(offsets[at.Partition], at.Offset)
+	}
+	found, err := inParallel(q.Shards, func(shard share.Partition) (all []partitionJobs, _ error) {
+		overviews, err := n.o.Groups.ConfirmedShareOverviews(ctx, shard.Index)
+		if err != nil {
+			return nil, err
+		}
+		for _, g := range overviews {
+			for i := range g.Partitions {
+				one := partitionJobs{Partition: g.Partitions[i].Partition}
+				for _, offset := range offsets[one.Partition] {
+					one.Jobs = append(one.Jobs, dispatch.StoredJobOf(g.ID, &g.Partitions[i], offset, now))
+				}
+				if len(one.Jobs) > 0 {
+					all = append(all, one)
+				}
+			}
+		}
+		return all, nil
+	})
+	return storedJobsResponse{slices.Concat(found...), err != nil}, nil
+}
+
+func (n *Node) handleJobHistories(
+	ctx context.Context, _ string, q *partitionJobs,
+) ([]dispatch.JobHistory, error) {
+	all, err := n.Dispatcher.JobHistories(ctx, q.Partition, q.Jobs)
+	room := historyReasonBytesMax
+	for i := len(all) - 1; i >= 0; i-- { // The latest jobs keep their failures.
+		j := &all[i]
+		for _, f := range j.Failures {
+			room -= len(f.Reason)
+		}
+		if room < 0 {
+			j.OmittedFailures, j.Failures = j.OmittedFailures+len(j.Failures), nil
+		}
+	}
+	return all, err
+}

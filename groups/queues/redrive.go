@@ -1,0 +1,426 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+	"github.com/chronosdb/chronosdb/replication/validator"
+)
+
+const (
+	// RedriveMax is the maximum number of a group's dead letters that one Redrive call processes.
+	RedriveMax = 10_000
+	// redriveBatchBytes is the target size of the appended batches.
+	redriveBatchBytes = 256 << 10
+	// redriveBufferBytes limits the records that one step buffers. They can be far larger than the
+	// bytes read, if the dead letters are compressed or only refer to their original records.
+	redriveBufferBytes = 8 << 20
+	// abandonedID is the ID of every claim that a failed step has left. No step releases such a claim.
+	abandonedID = 1
+)
+
+// Redrive selects the dead letters to append to their source partitions again.
+type Redrive struct {
+	Filter
+	Limit int // maximum selected dead letters to process; 0 only computes Left
+	// Until holds the offset at which to stop in each partition of the dead-letter topic. The default
+	// is the current end offset. Follow-up calls must pass the Until of the first result. Otherwise a
+	// record that immediately fails again would be redriven forever.
+	Until []batch.Offset
+	// Cursor is the Next of the previous result. Without it, a call reads the dead letters that the
+	// filter has passed over again.
+	Cursor string
+	// DryRun only counts the selected dead letters, in Matched.
+	DryRun bool
+	// AllGroups delivers the records to every share group of their topic, not only to this one.
+	AllGroups bool
+	// ResendsUnconfirmed also sends the records that an interrupted redrive may have sent.
+	ResendsUnconfirmed bool
+	// May is required. The caller needs Read on the dead-letter topic. Any writer of that topic can
+	// forge the headers that name a dead letter's source, so each dead letter also needs Write on its
+	// source topic, and Read if the original record is fetched from there.
+	May TopicCheck
+	// OwnTopicsOnly refuses a dead letter whose source is neither a topic that the group has state in,
+	// nor the topic of the filter. An administrator would otherwise pass every check for a forged one.
+	OwnTopicsOnly bool
+	// Charge ends the call early once the caller is over its quota.
+	Charge Charge
+}
+
+// Redriven is the result of a Redrive call.
+type Redriven struct {
+	Topic string
+	// Sent counts the records appended to their source partitions. Others counts skipped records that
+	// are not dead letters of this group. Lost counts dead letters whose original record or topic no
+	// longer exists.
+	Sent, Others, Lost, Matched int64
+	// Left is the number of offsets that remain to be processed.
+	Left  int64
+	Until []batch.Offset
+	Next  string // set if there is a filter, and Left is not 0
+	// Targets lists the topics that may get records. It is set only with Redrive.OwnTopicsOnly.
+	Targets []string
+}
+
+// redriveRun is the state of one Redrive call. Limit counts down.
+type redriveRun struct {
+	*deadLetters
+	o Redrive
+	Redriven
+}
+
+// Redrive appends a group's dead-lettered records to their source partitions as new records.
+// DESIGN.md explains what keeps a record from being sent twice.
+func (n *Node) Redrive(ctx context.Context, group string, o Redrive) (Redriven, error) {
+	at, err := parseCursor(o.Cursor)
+	if err != nil || at.topic != "" {
+		return Redriven{}, ErrBadCursor
+	}
+	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+	if err != nil {
+		return Redriven{}, err
+	}
+	d, err := n.openDeadLetters(ctx, group, &known, o.May)
+	if err == nil && !o.IsEmpty() {
+		err = n.checkSelective()
+	}
+	if err != nil {
+		return Redriven{}, err
+	}
+	o.Limit = min(o.Limit, RedriveMax)
+	r := redriveRun{d, o, Redriven{Topic: d.topic}}
+	if o.OwnTopicsOnly && o.Topic != "" {
+		r.Targets = []string{o.Topic}
+	} else if o.OwnTopicsOnly {
+		r.Targets = topicsWithState(n.o.Replicas.Image(), known.Partitions)
+	}
+	for i := range d.partitions {
+		p := &d.partitions[i]
+		end := p.end
+		if o.Until != nil {
+			if end = 0; i < len(o.Until) {
+				end = min(p.end, o.Until[i])
+			}
+		}
+		from := p.Done.Skip(at.startIn("", p.key.Index))
+		for err == nil && from < end && r.o.Limit > 0 && d.canScan() && (o.DryRun || o.Charge.add(0)) {
+			from, err = r.step(p, from, end)
+			from = p.Done.Skip(from)
+		}
+		if from < end && r.Next == "" && !o.IsEmpty() {
+			r.Next = cursor{"", p.key.Index, from}.String()
+		}
+		r.Left, r.Until = r.Left+p.Done.Missing(from, end), append(r.Until, end)
+	}
+	if r.Sent > 0 && !o.AllGroups && n.mayHaveOldBrokers() {
+		n.o.Logger.Warn("a broker of an older version would deliver these redriven records to all"+
+			" share groups; upgrade all brokers and run chronos cluster upgrade",
+			zap.String("group", group))
+	}
+	return r.Redriven, err
+}
+
+// step redrives the dead letters of one read, and returns the offset at which to continue. At a
+// dead letter that it may not send, it commits the earlier ones and fails.
+func (r *redriveRun) step(p *letterPartition, from, end batch.Offset) (batch.Offset, error) {
+	s := redriveStep{redriveRun: r, p: p, runFirst: from}
+	next, err := r.scan(p, from, end, readBytesMax, func(l *letter) bool {
+		if r.o.Limit == 0 || s.bytes >= redriveBufferBytes {
+			return false
+		}
+		s.stop = s.add(l)
+		return s.stop == nil
+	})
+	if s.endRun(next); err == nil && !r.o.DryRun {
+		err = s.commit()
+	}
+	if err != nil {
+		return from, err
+	}
+	r.Sent, r.Others, r.Lost = r.Sent+s.sent, r.Others+s.others, r.Lost+s.lost
+	return next, s.stop
+}
+
+// redriveStep buffers the records of one step.
+type redriveStep struct {
+	*redriveRun
+	p                  *letterPartition
+	records            []redriveRecord
+	sent, others, lost int64
+	bytes              int
+	stop               error // why the dead letter that ended the step cannot be redriven
+
+	// A run is a range of offsets without a dead letter that the filter has passed over. The step
+	// marks whole runs as done, so that the records of other groups leave no gaps.
+	runs      []deadletter.Offsets
+	runFirst  batch.Offset
+	runHasJob bool
+}
+
+// redriveRecord is a record to redrive.
+type redriveRecord struct {
+	batch.RecordFields
+	topic      *metadata.Topic
+	to         share.Partition
+	offset, at batch.Offset // of the original record, and of the dead letter
+	hasOptions bool         // see package job
+	messageID  string
+}
+
+// endRun ends the current run before an offset. It leaves out a run that would only add a gap.
+func (s *redriveStep) endRun(end batch.Offset) {
+	if s.runFirst < end && (s.runHasJob || s.runFirst == 0 || s.p.Done.Has(s.runFirst-1)) {
+		s.runs = append(s.runs, deadletter.Range(s.runFirst, end))
+	}
+	s.runFirst, s.runHasJob = end+1, false
+}
+
+// add buffers the original record of a dead letter, passes over it, or counts it in others or lost.
+func (s *redriveStep) add(l *letter) error {
+	if !l.isOurs {
+		s.others++
+		return nil
+	}
+	content, isSelected, err := s.selectLetter(l)
+	if err != nil {
+		return err
+	}
+	switch topic := s.source(l); {
+	case !isSelected:
+		s.endRun(l.at)
+		return nil
+	case s.o.OwnTopicsOnly && topic != nil && !slices.Contains(s.Targets, topic.Name):
+		return fmt.Errorf("%w: the dead letter at offset %d of %s-%d names the topic %s, which the "+
+			"group does not read; drop the job if it is forged, or else redrive with --topic %[5]s",
+			ErrRefused, l.at, s.topic, s.p.key.Index, topic.Name)
+	case s.o.DryRun:
+		s.Matched++
+	case topic == nil || content == nil:
+		s.lost++
+		s.n.o.Logger.Info("cannot redrive a dead letter: its original record or topic no longer exists",
+			zap.String("group", s.group), zap.String("topic", l.Topic),
+			zap.Int32("partition", l.Partition), zap.Int64("offset", int64(l.Offset)))
+	default:
+		r := s.recordOf(l, cloneRecord(*content), topic)
+		if err := s.checkSend(&r, 0); err != nil {
+			return err
+		}
+		s.records, s.bytes = append(s.records, r), s.bytes+sizeOf(*content)
+	}
+	s.o.Limit, s.runHasJob = s.o.Limit-1, true
+	return nil
+}
+
+// selectLetter applies the filter and the caller's permissions. It returns the job's content,
+// unless that is gone. The permissions come first, so that lost does not reveal which topics exist.
+func (s *redriveStep) selectLetter(l *letter) (content *batch.Record, isSelected bool, err error) {
+	if !s.o.hasLetter(l) {
+		return nil, false, nil
+	}
+	require := func(op acl.Operation) error {
+		if s.o.May(op, l.Topic) {
+			return nil
+		}
+		return fmt.Errorf("%w: the dead letter at offset %d of %s-%d needs %s on topic %.249q; "+
+			"check that it is genuine before you grant that", ErrNotAuthorized, l.at, s.topic,
+			s.p.key.Index, op, l.Topic)
+	}
+	if !s.o.needsRecord() {
+		err = require(acl.Write)
+	}
+	if err == nil && l.Omitted != "" {
+		err = require(acl.Read)
+	}
+	if err == nil {
+		content, err = s.content(l)
+	}
+	if err != nil || !s.o.needsRecord() {
+		return content, true, err
+	}
+	if content == nil || !s.o.hasRecord(content.Key, batch.ReadJobOptions(*content).Name) {
+		return nil, false, nil
+	}
+	return content, true, require(acl.Write)
+}
+
+func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic) redriveRecord {
+	id := deadletter.ID(s.group, s.p.key, l.at)
+	fields := deadletter.Copy(r, id, s.n.now())
+	options := batch.ReadJobOptions(r)
+	hasOptions := len(options.Name) > 0 || options.Deadline != 0
+	// With the topic's custom due-time header, the scheduler would deliver the record in a new batch,
+	// which all groups receive and which has no job options.
+	if names := validator.ControlNames(&topic.Config); names.Ts != "" && !names.NoSchedules &&
+		(hasOptions || !s.o.AllGroups) {
+		fields.Headers = slices.DeleteFunc(fields.Headers,
+			func(h batch.Header) bool { return h.Key == names.Ts })
+	}
+	if !s.o.AllGroups {
+		fields.Headers = append(fields.Headers,
+			batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
+	}
+	return redriveRecord{fields, topic, keyOf(topic, l.Partition), l.Offset, l.at, hasOptions, id}
+}
+
+// checkSend returns an error if another redrive's claim forbids sending the record.
+func (s *redriveStep) checkSend(r *redriveRecord, ownClaim int64) error {
+	err := s.p.CheckSend(r.at, ownClaim, s.n.dedupMs(r.topic), s.n.now())
+	switch {
+	case errors.Is(err, deadletter.ErrClaimed):
+		return fmt.Errorf("%w: offset %d of %s-%d: %w", ErrUnavailable, r.offset, r.topic.Name,
+			r.to.Index, err)
+	case err != nil && !s.o.ResendsUnconfirmed:
+		return fmt.Errorf("%w: offset %d of %s-%d: %w, and the topic would not recognize a duplicate; "+
+			"drop the job, or redrive it with --resend-unconfirmed", ErrRefused, r.offset, r.topic.Name,
+			r.to.Index, err)
+	}
+	return nil
+}
+
+// commit claims the step's dead letters, appends their records, and marks them as done.
+func (s *redriveStep) commit() error {
+	done := deadletter.Union(s.runs...)
+	if done.IsEmpty() {
+		return nil
+	}
+	if len(s.records) == 0 {
+		return s.change(s.p, deadletter.Change{Done: done})
+	}
+	weakest := slices.MinFunc(s.records, func(a, b redriveRecord) int {
+		return cmp.Compare(s.n.dedupMs(a.topic), s.n.dedupMs(b.topic))
+	}).topic
+	claim := deadletter.Claim{
+		ID: abandonedID + 1 + rand.Int64N(math.MaxInt64-1), Offsets: done, At: s.n.now(),
+		DedupMs: s.n.dedupMs(weakest), IsSelective: !s.o.IsEmpty(),
+	}
+	err := s.claim(&claim)
+	if err != nil {
+		s.release(&claim)
+		return err
+	}
+	if err = s.send(); err == nil {
+		err = s.change(s.p, deadletter.Change{Done: done, Release: claim.ID})
+	}
+	switch {
+	case err == nil:
+		return nil
+	case !claim.IsSelective || s.sent == 0 && errors.Is(err, ErrRefused):
+		s.release(&claim)
+	default: // A record may have been appended.
+		s.abandon(claim)
+	}
+	if claim.DedupMs == 0 {
+		return s.withoutRetry(err, weakest.Name)
+	}
+	return err
+}
+
+// claim stores the claim, and then checks the records against the changes of other requests.
+func (s *redriveStep) claim(c *deadletter.Claim) error {
+	err := s.change(s.p, deadletter.Change{Claim: c})
+	s.records = slices.DeleteFunc(s.records, func(r redriveRecord) bool { return s.p.Done.Has(r.at) })
+	for i := 0; i < len(s.records) && err == nil; i++ {
+		err = s.checkSend(&s.records[i], c.ID)
+	}
+	return err
+}
+
+// release ends a claim early. If that fails, the claim only makes later requests more careful.
+func (s *redriveStep) release(c *deadletter.Claim) {
+	_ = s.change(s.p, deadletter.Change{Release: c.ID})
+}
+
+// abandon leaves the claim of a failed step stored, unless an earlier failure has left one that is
+// at least as strict. The retries during an outage would otherwise fill the progress with claims.
+func (s *redriveStep) abandon(c deadletter.Claim) {
+	change := deadletter.Change{Release: c.ID}
+	if !slices.ContainsFunc(s.p.Claims, func(old deadletter.Claim) bool {
+		return old.ID == abandonedID && old.At <= c.At && old.DedupMs <= c.DedupMs &&
+			!slices.ContainsFunc(s.records, func(r redriveRecord) bool { return !old.Offsets.Has(r.at) })
+	}) {
+		c.ID, change.Claim = abandonedID, &c
+	}
+	_ = s.change(s.p, change) // If this fails, the claim stays under its own ID.
+}
+
+// withoutRetry returns a non-transient error, so that the operator decides whether to retry.
+func (s *redriveStep) withoutRetry(err error, topic string) error {
+	cause := err.Error()
+	if !IsTransient(err) && !errors.Is(err, ErrRefused) { // The error may contain file paths.
+		cause = "a redrive step failed (see the server log)"
+		s.n.o.Logger.Warn("a redrive has failed", zap.String("group", s.group),
+			zap.String("topic", topic), zap.Error(err))
+	}
+	return fmt.Errorf(
+		"%w: %s; deduplication is disabled for %s, so a retry may send some records twice",
+		ErrRefused, cause, topic)
+}
+
+// redriveCodecs are tried in order on a record that its partition rejects, because the record may
+// fit max.message.bytes only when compressed. Zstd comes last because old consumers cannot read it.
+var redriveCodecs = []compression.Codec{compression.None, compression.Gzip, compression.Zstd}
+
+// send appends the buffered records. If a partition rejects a batch, send retries with one record
+// per batch, and then with compression.
+func (s *redriveStep) send() error {
+	options := batch.BuilderOptions{BaseTimestamp: s.n.now()}.NoProducer()
+	if !s.o.AllGroups {
+		options = options.ForOneShareGroup()
+	} else if slices.ContainsFunc(s.records, func(r redriveRecord) bool { return r.hasOptions }) {
+		options = options.WithJobOptions()
+	}
+	byPartition := map[share.Partition][]redriveRecord{}
+	for _, r := range s.records {
+		byPartition[r.to] = append(byPartition[r.to], r)
+	}
+	for to, records := range byPartition {
+		for bytesMax, codecs := redriveBatchBytes, redriveCodecs; len(records) > 0; {
+			options.Codec = codecs[0]
+			builder := batch.NewBuilder(options)
+			for n := 0; n < len(records) && (n == 0 || builder.Len() < bytesMax); n++ {
+				if err := builder.Append(records[n].RecordFields); err != nil {
+					return err
+				}
+			}
+			b, err := builder.Build(nil)
+			if err == nil {
+				_, err = appendCall.atLeader(s.ctx, s.n, to, &appendRequest{
+					To: to, Batch: b, Originals: originalsOf(s.group, records[:builder.Count()]),
+				})
+			}
+			if err == nil {
+				s.o.Charge.add(len(b))
+			}
+			switch isRefused := errors.Is(err, dispatch.ErrLetterRejected); {
+			case isRefused && builder.Count() > 1:
+				bytesMax = 0
+			case isRefused && len(codecs) > 1:
+				bytesMax, codecs = 0, codecs[1:]
+			case isRefused:
+				return fmt.Errorf("%w: cannot redrive the record from offset %d of %s-%d; change the topic's "+
+					"config so that it accepts the record: %w", ErrRefused, records[0].offset,
+					records[0].topic.Name, to.Index, err)
+			case err != nil:
+				return err
+			default:
+				s.sent, records = s.sent+int64(builder.Count()), records[builder.Count():]
+				codecs = redriveCodecs
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,140 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+)
+
+var holdsCall = call[holdsRequest, []hold]{"retention holds of shares", (*Node).handleHolds}
+
+// holdsRequest asks which records the share groups of some coordinator shards still need.
+type holdsRequest struct {
+	Shards     []int32           `json:"Shards"`
+	Partitions []share.Partition `json:"Partitions"`
+	// Version is the sender's metadata version. The coordinator waits for it, because older metadata
+	// may lack a partition.
+	Version metadata.Version `json:"Version"`
+}
+
+// hold records that a group still needs a partition's records, starting at offset From.
+type hold struct {
+	Partition share.Partition `json:"Partition"`
+	Group     string          `json:"Group"`
+	From      batch.Offset    `json:"From"`
+}
+
+// holds keeps the hold with the lowest offset for each partition.
+type holds map[share.Partition]hold
+
+func (all holds) add(h hold) {
+	old, ok := all[h.Partition]
+	if !ok || cmp.Or(cmp.Compare(h.From, old.From), cmp.Compare(h.Group, old.Group)) < 0 {
+		all[h.Partition] = h
+	}
+}
+
+func (all holds) addGroup(image *metadata.Image, g *groups.ShareOverview) {
+	for _, p := range g.Partitions {
+		all.add(hold{p.Partition, g.ID, p.State.Start()})
+	}
+	// With the policy "latest", only a member that is about to fetch can need existing records.
+	isLatest := image.ShareConfig(g.ID).LookbackMs() == metadata.ResetToLatest
+	for _, p := range unfetched(image, g) {
+		if !isLatest || slices.Contains(g.Subscribed, topicOf(image, p).Name) {
+			all.add(hold{p, g.ID, 0})
+		}
+	}
+}
+
+func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (found []hold, _ error) {
+	if b := n.o.Replicas.Broker(); b != nil {
+		if err := b.AwaitApplied(ctx, q.Version); err != nil {
+			return nil, err
+		}
+	}
+	all := holds{}
+	for _, shard := range slices.Compact(slices.Sorted(slices.Values(q.Shards))) {
+		overviews, err := n.o.Groups.ConfirmedShareOverviews(ctx, shard)
+		if err != nil {
+			return nil, err
+		}
+		for i := range overviews {
+			all.addGroup(n.o.Replicas.Image(), &overviews[i])
+		}
+	}
+	for _, p := range q.Partitions {
+		if h, ok := all[p]; ok {
+			found = append(found, h)
+			delete(all, p)
+		}
+	}
+	return found, nil
+}
+
+// collectHolds asks all coordinator shards for their holds on the partitions. It fails unless every
+// shard responds, because any shard may have a group that reads them.
+func (n *Node) collectHolds(ctx context.Context, partitions []share.Partition) (holds, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	if b := n.o.Replicas.Broker(); b != nil {
+		if err := b.Sync(ctx); err != nil {
+			return nil, err
+		}
+	}
+	all, image := holds{}, n.o.Replicas.Image()
+	for leader, shards := range n.byLeader(keysOf(image.Topic(n.o.OffsetsTopic))) {
+		q := holdsRequest{Partitions: partitions, Version: image.Version()}
+		for _, shard := range shards {
+			q.Shards = append(q.Shards, shard.Index)
+		}
+		found, err := holdsCall.at(ctx, n, leader, "", &q)
+		if err != nil {
+			return nil, err
+		}
+		for _, h := range found {
+			all.add(h)
+		}
+	}
+	return all, nil
+}
+
+// guardRetention is a replication.RetentionGuard. It lowers each partition's deletion limit to the
+// first offset that a share group still needs. It asks the coordinators in every retention pass, so
+// that no restart, leader change or reset can leave it with a stale limit.
+func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
+	var held finding
+	defer func() { m.setRetentionFinding(held) }()
+	if len(limits) == 0 {
+		return
+	}
+	byKey := map[share.Partition]*partition.Partition{}
+	for p := range limits {
+		if topic := m.n.o.Replicas.Image().Topic(p.Topic()); topic != nil {
+			byKey[keyOf(topic, p.Index())] = p
+		} else {
+			limits[p] = 0
+		}
+	}
+	keys := slices.SortedFunc(maps.Keys(byKey), share.Partition.Compare)
+	all, err := m.n.collectHolds(m.ctx, keys)
+	for _, key := range keys {
+		p := byKey[key]
+		if err != nil {
+			limits[p] = 0
+			held.add(fmt.Sprintf("%s waits because a group coordinator is unavailable (%v)", p.Name(), err))
+		} else if h, ok := all[key]; ok && h.From < limits[p] {
+			limits[p] = h.From
+			held.add(fmt.Sprintf("%s waits for %s at offset %d", p.Name(), groupText(h.Group),
+				max(h.From, p.LogStart())))
+		}
+	}
+}

@@ -1,0 +1,32 @@
+package queues
+
+import (
+	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// RetryPolicy says how a group retries the jobs of one topic, after all defaults and overrides.
+type RetryPolicy struct {
+	Attempts  int64   `json:"Attempts"`
+	LockMs    int64   `json:"LockMs"`
+	BackoffMs int64   `json:"BackoffMs"`
+	Factor    float64 `json:"Factor"`
+	MaxMs     int64   `json:"MaxMs"`
+	Jitter    float64 `json:"Jitter"`
+}
+
+// retryPolicies returns the policy for each topic in which a group has state or subscribers.
+func (n *Node) retryPolicies(g *groups.ShareOverview) map[string]RetryPolicy {
+	all, image, c := map[string]RetryPolicy{}, n.o.Replicas.Image(), n.config(g.ID)
+	numbers := n.o.Limits.Effective(c)
+	for _, name := range append(topicsWithState(image, g.Partitions), g.Subscribed...) {
+		if topic := image.Topic(name); topic != nil {
+			r := c.OverrideRetry(topic.Config.Retry)
+			all[name] = RetryPolicy{
+				numbers[metadata.ShareDeliveryLimit], numbers[metadata.ShareLockDuration],
+				r.BackoffMs, r.Factor, r.MaxMs, r.Jitter,
+			}
+		}
+	}
+	return all
+}
