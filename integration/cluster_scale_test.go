@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // These tests need most of a small machine, so they run only on request. With -v they print the idle cost of a broker.
@@ -58,7 +58,7 @@ func TestABrokerWithTheMostReplicaGroups(t *testing.T) {
 	if !*scaleGroups {
 		t.Skip("run with -scale.groups")
 	}
-	const brokers, groups = 11, cluster.GroupsMax - 1 // The metadata is one more.
+	const brokers, groups = 11, topology.GroupsMax - 1 // The metadata is one more.
 	c := harness.StartCluster(t, brokers)
 	logIdleCost(t, "with only the metadata", c.Broker(1))
 	var lists [][]int32

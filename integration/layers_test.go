@@ -36,7 +36,7 @@ var layers = map[string]int{
 	"replication/placement": 6, "replication/scrub": 6, "replication/throttle": 6, "replication/objectstore": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/recordid": 7, "replication/datadir": 7,
 	"replication/raftgroup": 7, "replication/backup/cut": 7, "replication/backup": 8,
-	"replication/partition": 8, "replication/inspect": 8, "replication/tier": 8,
+	"replication/partition": 8, "replication/inspect": 8, "replication/tier": 8, "replication/cluster/topology": 8,
 	"replication/cluster": 9, "replication/pending": 9, "replication/reassign": 9, "replication/backup/cutter": 9,
 	"replication/backup/intake": 9,
 	"replication":               10, "replication/backup/restore": 10, "groups": 10,
@@ -81,7 +81,7 @@ var purePackages = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",
-	"replication/metadata/acl", "replication/throttle",
+	"replication/metadata/acl", "replication/throttle", "replication/cluster/topology",
 }
 
 // checkArchitecture enforces forbiddenDeps and purePackages.

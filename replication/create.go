@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -270,7 +270,7 @@ func withGroups(image *metadata.Image, before []metadata.Command) *metadata.Imag
 
 // assign chooses the replicas of each partition.
 func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan) (err error) {
-	w := cluster.PlacementRequest{
+	w := topology.PlacementRequest{
 		Topic: plan.create.ID, Count: int(spec.Partitions),
 		ReplicationFactor: int(spec.ReplicationFactor),
 	}
@@ -287,7 +287,7 @@ func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan)
 			metadata.ErrInvalidPartitions, w.Count, metadata.MaxPartitionsPerTopic)
 	}
 	if m.broker != nil {
-		plan.create.Groups, plan.before, err = m.broker.Place(image, w)
+		plan.create.Groups, plan.before, err = m.broker.View().Place(image, w)
 		return err
 	}
 	if w.ReplicationFactor != -1 && w.ReplicationFactor != 1 {

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -196,10 +196,10 @@ func (m *Manager) assignMore(
 			" partition(s), but only %d assignment(s) were specified.", more, len(spec.Assignment))
 	}
 	if m.broker != nil {
-		w := cluster.PlacementRequest{
+		w := topology.PlacementRequest{
 			Topic: c.ID, Count: more, Assignment: spec.Assignment, ReplicationFactor: -1,
 		}
-		c.Groups, before, err = m.broker.Place(image, w)
+		c.Groups, before, err = m.broker.View().Place(image, w)
 		return before, err
 	}
 	c.Assignment = slices.Repeat([][]int32{{m.o.NodeID}}, more)

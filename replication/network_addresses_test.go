@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -196,8 +197,8 @@ func TestNewPartitionsGoToGroupsWithAQuorum(t *testing.T) {
 		s.must(nil, err) // A manual assignment is accepted even if a majority of its brokers is down.
 		s.stop(b[2])
 		s.until("a third broker is considered down", func() bool { return !b[0].View().IsAlive(3) })
-		if _, _, err := b[0].Place(b[0].m.Image(), cluster.PlacementRequest{Count: 1, ReplicationFactor: 5}); !errors.Is(err,
-			cluster.ErrNoQuorum) {
+		req := topology.PlacementRequest{Count: 1, ReplicationFactor: 5}
+		if _, _, err := b[0].View().Place(b[0].m.Image(), req); !errors.Is(err, topology.ErrNoQuorum) {
 			s.t.Errorf("without any quorum the placement gives %v", err)
 		}
 	})

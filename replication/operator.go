@@ -6,7 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup/cutter"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/reassign"
@@ -197,7 +197,7 @@ func (m *Manager) FinishRestore(
 }
 
 // ClusterReport returns the state of the cluster, or nil on a single node.
-func (m *Manager) ClusterReport() *cluster.Report {
+func (m *Manager) ClusterReport() *topology.Report {
 	if m.broker == nil {
 		return nil
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -120,7 +121,7 @@ func (all *threeBrokers) awaitLeader(
 	awaitView(ctx, t, all[0], func() bool {
 		node := all[0].View().LeaderOf(topic, 0).Node
 		differs := func(b *peerBroker) bool { return b.View().LeaderOf(topic, 0).Node != node }
-		if node == cluster.NoNode || slices.ContainsFunc(all[:], differs) {
+		if node == topology.NoNode || slices.ContainsFunc(all[:], differs) {
 			return false
 		}
 		var err error

@@ -13,7 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -145,11 +145,11 @@ func (m *Manager) planTopicRestore(
 		Topic: metadata.CreateTopic{Name: spec.Topic, Configs: m.restoredConfigs(image, spec)},
 		Restore: metadata.TopicRestore{
 			Backup: spec.Backup, Source: spec.Source, TakenAt: spec.TakenAt,
-			ReplicationFactor: cluster.RestoredReplicationFactor(image, spec.ReplicationFactor),
+			ReplicationFactor: topology.RestoredReplicationFactor(image, spec.ReplicationFactor),
 		},
 	}
 	// Clients may remember any epoch that this cluster has given to a topic of the same name.
-	if begin.Restore.Epoch, err = cluster.RestoredEpoch(image, 0); err != nil {
+	if begin.Restore.Epoch, err = topology.RestoredEpoch(image, 0); err != nil {
 		return c, err
 	}
 	begin.Restore.Epoch = max(begin.Restore.Epoch, spec.Epoch)
@@ -158,7 +158,7 @@ func (m *Manager) planTopicRestore(
 	}
 	begin.Topic.Assignment = slices.Repeat([][]int32{{m.o.NodeID}}, count)
 	if m.broker != nil {
-		begin.Topic.Assignment, err = m.broker.PlaceIncoming(image, cluster.PlacementRequest{
+		begin.Topic.Assignment, err = m.broker.View().PlaceIncoming(image, topology.PlacementRequest{
 			Topic: begin.Topic.ID, Count: count, ReplicationFactor: begin.Restore.ReplicationFactor,
 		})
 	}
@@ -232,10 +232,10 @@ func (m *Manager) changeIncoming(
 }
 
 // PublishTopic makes an incoming topic visible to clients, with its deliveries held. It fails with
-// cluster.ErrIncomplete unless all partitions are complete, and succeeds for a published topic.
+// topology.ErrIncomplete unless all partitions are complete, and succeeds for a published topic.
 func (m *Manager) PublishTopic(ctx context.Context, name string, id metadata.TopicID) error {
 	t, err := m.intake.Incoming(ctx, id)
-	var reports map[int32]cluster.RestoredFiles
+	var reports map[int32]topology.RestoredFiles
 	if err == nil {
 		reports, err = m.intake.Survey(ctx, t)
 	}
@@ -251,9 +251,9 @@ func (m *Manager) PublishTopic(ctx context.Context, name string, id metadata.Top
 		case unsurveyed != nil:
 			return nil, unsurveyed
 		case m.broker != nil:
-			return cluster.PlanPublication(image, t, reports)
+			return topology.PlanPublication(image, t, reports)
 		case len(reports[m.o.NodeID].Ends) < len(t.Partitions):
-			return nil, fmt.Errorf("%w: partitions are missing", cluster.ErrIncomplete)
+			return nil, fmt.Errorf("%w: partitions are missing", topology.ErrIncomplete)
 		}
 		return []metadata.Command{{PublishTopic: &metadata.PublishTopic{ID: id}}}, nil
 	}, m.openRestored)

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
 )
@@ -163,10 +164,10 @@ func (c *Coordinators) Find(key string, isTransaction bool) (int32, error) {
 		t = c.transactionsTopic
 	}
 	if err := t.create(); err != nil {
-		return cluster.NoNode, fmt.Errorf("%w: %w", groups.ErrCoordinatorNotAvailable, err)
+		return topology.NoNode, fmt.Errorf("%w: %w", groups.ErrCoordinatorNotAvailable, err)
 	}
 	leader := t.leaderFor(key)
-	if leader == cluster.NoNode {
+	if leader == topology.NoNode {
 		return leader, fmt.Errorf("%w: the coordinator's partition of %s has no leader; try again",
 			groups.ErrCoordinatorNotAvailable, t.name)
 	}

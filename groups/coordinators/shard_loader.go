@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -121,7 +121,7 @@ func (c *Coordinators) AwaitsShards(ofTransactions bool) bool {
 // checks leadership directly, because clients can learn of a new leader before the loader does, and
 // the loader then still has to sync the metadata. Once the coordinator has the shard, it reports
 // the loading state itself.
-func (s *shardSet) awaits(v *cluster.View) bool {
+func (s *shardSet) awaits(v *topology.View) bool {
 	topic := s.topic.replicas.Image().Topic(s.topic.name)
 	for i := int32(0); topic != nil && int(i) < len(topic.Partitions); i++ {
 		if l := s.loaded[i].Load(); l != nil && l.IsLeader() {

@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // This file connects package pull to the coordinators and the leaders.
@@ -61,7 +62,7 @@ func (b pullBackend) Leaders(topics []string) map[int32][]share.Partition {
 func (b pullBackend) Locate(p share.Partition) (topic string, leader int32) {
 	t := topicOf(b.n.o.Replicas.Image(), p)
 	if t == nil || int(p.Index) >= len(t.Partitions) {
-		return "", cluster.NoNode
+		return "", topology.NoNode
 	}
 	return t.Name, b.n.leaderOf(p)
 }
@@ -88,7 +89,7 @@ func pullError(err error, leader int32) error {
 	switch {
 	case err == nil:
 		return nil
-	case leader == cluster.NoNode:
+	case leader == topology.NoNode:
 		return fmt.Errorf("%w: the queue's partitions have no leader", ErrUnavailable)
 	case errors.Is(err, cluster.ErrNoResponse):
 		return fmt.Errorf("%w: broker %d does not serve the queue's partitions; it is down, or runs a "+

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
-	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/reassign"
 )
@@ -25,7 +25,7 @@ func onSmallDisks(t *testing.T, history func(d *diskScenario, m []*machine)) {
 	})
 }
 
-func isCopyPaused(s brokers.MemberState) bool { return s.IsCopyPaused }
+func isCopyPaused(s topology.MemberState) bool { return s.IsCopyPaused }
 
 func (d *diskScenario) awaitPausedCopy(m *machine) {
 	d.until("a copy is paused", func() bool {
@@ -66,7 +66,7 @@ func TestLeaderRefusesRecordsForFullFollowers(t *testing.T) {
 		if d.checkBroker(m[0])[due.value] > 0 {
 			d.fail("a due record has used the reserve")
 		}
-		if !slices.ContainsFunc(m[0].m.ClusterReport().Groups, func(g brokers.GroupReport) bool {
+		if !slices.ContainsFunc(m[0].m.ClusterReport().Groups, func(g topology.GroupReport) bool {
 			return g.Problem.IsLasting() && strings.Contains(g.Problem.Description, "full on brokers 2, 3")
 		}) {
 			d.fail("the report does not name the full disks")

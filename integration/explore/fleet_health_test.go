@@ -6,7 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // untilHealthy waits until every broker is ready and reports no problem.
@@ -29,7 +29,7 @@ func TestABrokerWhoseDiskHangsGivesUpItsLeaderships(t *testing.T) {
 			o.round()
 			r := other.m.ClusterReport()
 			for _, g := range r.Groups {
-				if g.Node == hung.id || !g.IsConfirmed || g.Problem.Cause != brokers.CauseNone {
+				if g.Node == hung.id || !g.IsConfirmed || g.Problem.Cause != topology.CauseNone {
 					o.fail("beside a hung disk: %+v", g)
 				}
 			}
@@ -52,7 +52,7 @@ func TestAllDisksHangAndComeBack(t *testing.T) {
 		}
 		o.rounds(100)
 		for _, g := range m[0].m.ClusterReport().Groups {
-			if g.Problem.Cause != brokers.CauseDiskHangs || !g.Problem.IsLasting() {
+			if g.Problem.Cause != topology.CauseDiskHangs || !g.Problem.IsLasting() {
 				o.fail("with all disks hung: %+v", g)
 			}
 		}
@@ -78,7 +78,7 @@ func TestABrokerWithAnEmptyDiskIsReadyOnlyWithItsReplicas(t *testing.T) {
 		o.drops = nil
 		o.until("it is ready", func() bool { return m[2].isUp() && m[2].broker.View().IsReady() })
 		for _, g := range m[2].m.ClusterReport().Groups {
-			if i := slices.IndexFunc(g.Members, func(r brokers.MemberReport) bool { return r.Node == 3 }); i >= 0 &&
+			if i := slices.IndexFunc(g.Members, func(r topology.MemberReport) bool { return r.Node == 3 }); i >= 0 &&
 				!g.Members[i].IsInSync {
 				o.fail("it is ready without its replica: %+v", g)
 			}
@@ -109,7 +109,7 @@ func TestAnOfflinePartitionOnASoleReplicaIsReportedEverywhere(t *testing.T) {
 		p.JobFailed("a test", log.ErrCorrupt)
 		o.rounds(10)
 		problems := m[1].m.ClusterReport().Problems()
-		if len(problems) != 1 || problems[0].Problem.Cause != brokers.CausePartitionOffline ||
+		if len(problems) != 1 || problems[0].Problem.Cause != topology.CausePartitionOffline ||
 			problems[0].Problem.Partitions != 1 {
 			o.fail("another broker reports %+v", problems)
 		}
@@ -134,8 +134,8 @@ func TestALeaderThatAcceptsNoClientsIsReported(t *testing.T) {
 			o.start(one)
 		}
 		o.until("the groups are reported", func() bool {
-			return m[0].isUp() && slices.ContainsFunc(m[0].m.ClusterReport().Problems(), func(g brokers.GroupReport) bool {
-				return g.IsConfirmed && g.Problem.Cause == brokers.CauseLeaderStarting
+			return m[0].isUp() && slices.ContainsFunc(m[0].m.ClusterReport().Problems(), func(g topology.GroupReport) bool {
+				return g.IsConfirmed && g.Problem.Cause == topology.CauseLeaderStarting
 			})
 		})
 		o.drops = nil

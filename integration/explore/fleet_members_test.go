@@ -12,7 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
-	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -362,10 +362,10 @@ func TestADrainedBrokerLeadsOnlyIfItMust(t *testing.T) {
 		d.end(m[1])
 		d.setDrained(m[0], true)
 		d.rounds(30)
-		want := []brokers.LedGroup{
+		want := []topology.LedGroup{
 			{ID: 0, Successor: 3},
 			{ID: d.id, Partitions: 1, Successor: 3},
-			{ID: alone, Partitions: 1, Successor: brokers.NoNode},
+			{ID: alone, Partitions: 1, Successor: topology.NoNode},
 		}
 		if led := m[2].broker.View().LedBy(1); !slices.Equal(led, want) {
 			d.fail("before its share groups are ready, the drained broker leads %v", led)
@@ -386,7 +386,7 @@ func TestADrainedBrokerLeadsOnlyIfItMust(t *testing.T) {
 		d.setDrained(m[0], false)
 		d.until("the broker leads again", func() bool { return len(m[2].broker.View().LedBy(1)) == 3 })
 		if err := d.do(m[0], func() error { return m[0].broker.Drain(d.ctx(), 9, true) }); !errors.Is(err,
-			brokers.ErrUnknownBroker) {
+			topology.ErrUnknownBroker) {
 			d.fail("the drain of an unknown broker ends with %v", err)
 		}
 	})

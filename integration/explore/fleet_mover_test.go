@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/replication"
-	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -56,7 +56,7 @@ func newMover(o *scenario) *mover {
 }
 
 // plan returns the next step of every change, and counts a change without a target as cancelled.
-func (d *mover) plan(image *metadata.Image, v *brokers.View) (commands []metadata.Command) {
+func (d *mover) plan(image *metadata.Image, v *topology.View) (commands []metadata.Command) {
 	if d.isHeld || len(image.ReplicaGroups()) == 0 || d.onlyFrom != "" && d.onlyFrom != membersIn(image) {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (d *mover) propose() {
 		return
 	}
 	m := oneOf(d.rng, up...)
-	if v := m.broker.View(); v.Controller() == brokers.NoNode || len(d.plan(v.Image, v)) == 0 {
+	if v := m.broker.View(); v.Controller() == topology.NoNode || len(d.plan(v.Image, v)) == 0 {
 		return
 	}
 	d.proposal = d.spawn(nil, func() {

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -118,7 +119,7 @@ func (o *scenario) recoverIfLost() {
 		return
 	}
 	advisers := slices.DeleteFunc(o.up(), func(m *machine) bool {
-		return !slices.ContainsFunc(m.m.ClusterReport().Problems(), func(g brokers.GroupReport) bool {
+		return !slices.ContainsFunc(m.m.ClusterReport().Problems(), func(g topology.GroupReport) bool {
 			return strings.Contains(g.Problem.Remedy, "chronos cluster recover") && o.hasLostMajority(g.ID)
 		})
 	})
@@ -161,7 +162,7 @@ func (o *scenario) awaitsLostMember(m *machine, id metadata.ReplicaGroupID) bool
 	if !m.isUp() || m.broker.View().Broker(m.id) == nil {
 		return false
 	}
-	return slices.ContainsFunc(m.broker.View().Broker(m.id).Members, func(s brokers.MemberState) bool {
+	return slices.ContainsFunc(m.broker.View().Broker(m.id).Members, func(s topology.MemberState) bool {
 		return s.Group == id &&
 			slices.ContainsFunc(s.AwaitsVoters, func(node int32) bool {
 				awaited := o.machines[node-1]
@@ -203,7 +204,7 @@ func (o *scenario) recoverAt(b *brokers.Broker) {
 		i.mayForce[g.ID] = true
 	}
 	o.markAllInDoubt()
-	_, err = b.Recover(o.ctx(), brokers.RecoveryRequest{
+	_, err = b.Recover(o.ctx(), topology.RecoveryRequest{
 		Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: plan.MayLose(), AcceptEmpty: plan.EmptiesPartitions(),
 	})
 	if o.logf("the recovery ends with %v", err); err == nil {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
-	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -23,7 +23,7 @@ func idsOf(machines []*machine) (ids []int32) {
 }
 
 // tryPlan asks a broker for the plan of a recovery.
-func (o *scenario) tryPlan(at *machine, lost ...*machine) (plan *brokers.RecoveryPlan, err error) {
+func (o *scenario) tryPlan(at *machine, lost ...*machine) (plan *topology.RecoveryPlan, err error) {
 	b := at.broker
 	err = o.do(at, func() (err error) { plan, err = b.PlanRecovery(o.ctx(), idsOf(lost)); return err })
 	o.logf("broker %d plans a recovery: %+v, %v", at.id, plan, err)
@@ -31,15 +31,15 @@ func (o *scenario) tryPlan(at *machine, lost ...*machine) (plan *brokers.Recover
 }
 
 // tryRecover confirms a plan, with all its losses.
-func (o *scenario) tryRecover(at *machine, plan *brokers.RecoveryPlan) error {
-	b, r := at.broker, brokers.RecoveryRequest{Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: true, AcceptEmpty: true}
+func (o *scenario) tryRecover(at *machine, plan *topology.RecoveryPlan) error {
+	b, r := at.broker, topology.RecoveryRequest{Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: true, AcceptEmpty: true}
 	err := o.do(at, func() error { _, err := b.Recover(o.ctx(), r); return err })
 	o.logf("broker %d recovers: %v", at.id, err)
 	return err
 }
 
 // mustRecover plans and confirms a recovery, and returns the plan.
-func (o *scenario) mustRecover(at *machine, lost ...*machine) *brokers.RecoveryPlan {
+func (o *scenario) mustRecover(at *machine, lost ...*machine) *topology.RecoveryPlan {
 	o.until("the broker is open", at.isUp)
 	plan, err := o.tryPlan(at, lost...)
 	if err == nil {
@@ -52,7 +52,7 @@ func (o *scenario) mustRecover(at *machine, lost ...*machine) *brokers.RecoveryP
 }
 
 // plannedFor returns what a plan says about the first partition of a topic.
-func plannedFor(plan *brokers.RecoveryPlan, topic string) brokers.PartitionRecovery {
+func plannedFor(plan *topology.RecoveryPlan, topic string) topology.PartitionRecovery {
 	for _, g := range plan.Groups {
 		for _, p := range g.Partitions {
 			if p.Topic == topic && p.Index == 0 {
@@ -60,11 +60,11 @@ func plannedFor(plan *brokers.RecoveryPlan, topic string) brokers.PartitionRecov
 			}
 		}
 	}
-	return brokers.PartitionRecovery{}
+	return topology.PartitionRecovery{}
 }
 
 func (o *scenario) wantRefusal(err error, text string) {
-	if !errors.Is(err, brokers.ErrRecoveryRefused) || !strings.Contains(err.Error(), text) {
+	if !errors.Is(err, topology.ErrRecoveryRefused) || !strings.Contains(err.Error(), text) {
 		o.fail("want a refusal with %q, got %v", text, err)
 	}
 }
@@ -150,16 +150,16 @@ func TestRecoveryRefusesAndChangesNothing(t *testing.T) {
 		_, err = o.tryPlan(m[0], m[1], m[2], &machine{id: 7})
 		o.wantRefusal(err, "has only [2 3]")
 		plan, _ := o.tryPlan(m[0], m[1], m[2])
-		request := func(r brokers.RecoveryRequest) error {
+		request := func(r topology.RecoveryRequest) error {
 			r.Lost = plan.Lost
 			return o.do(m[0], func() error { _, err := m[0].broker.Recover(o.ctx(), r); return err })
 		}
-		o.wantRefusal(request(brokers.RecoveryRequest{PlanID: plan.ID}), "--accept-loss")
+		o.wantRefusal(request(topology.RecoveryRequest{PlanID: plan.ID}), "--accept-loss")
 		o.converge()
 		o.fillMain()
 		o.end(m[1])
 		o.end(m[2])
-		o.wantRefusal(request(brokers.RecoveryRequest{PlanID: plan.ID, AcceptLoss: true}), "the plan has changed")
+		o.wantRefusal(request(topology.RecoveryRequest{PlanID: plan.ID, AcceptLoss: true}), "the plan has changed")
 		if o.converge(); m[0].m.Image().RecoveryIncarnation() != 0 || o.countLogged("suspended") > 0 {
 			o.fail("something was changed")
 		}
@@ -227,7 +227,7 @@ func TestRecoveryFromTwoOfFiveDisks(t *testing.T) {
 			o.fail("plan: %w", err)
 		}
 		o.wantRefusal(o.do(m[0], func() error {
-			r := brokers.RecoveryRequest{Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: true}
+			r := topology.RecoveryRequest{Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: true}
 			_, err := m[0].broker.Recover(o.ctx(), r)
 			return err
 		}), "--accept-empty")

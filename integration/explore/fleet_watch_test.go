@@ -8,6 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -132,7 +133,7 @@ func (o *scenario) eachProbed(fn func(t *metadata.Topic, index int32, p *probe))
 // checkWrites probes all partitions. Brokers must report each partition that rejects writes, and
 // all partitions must accept writes soon after the faults stop.
 func (o *scenario) checkWrites() {
-	reports := map[*machine]*brokers.Report{}
+	reports := map[*machine]*topology.Report{}
 	o.eachProbed(func(t *metadata.Topic, index int32, p *probe) {
 		if !o.incident.now.Before(p.nextAt) {
 			o.sendProbe(partitionOf{t.ID, index}, p)
@@ -162,8 +163,8 @@ func (o *scenario) checkWrites() {
 
 // reportsOK reports whether a broker sees no problem with a Raft group. A report that the leader is
 // down counts as a problem, because a broker that cannot reach the leader knows no more.
-func reportsOK(r *brokers.Report, id metadata.ReplicaGroupID) bool {
-	i := slices.IndexFunc(r.Groups, func(g brokers.GroupReport) bool { return g.ID == id })
+func reportsOK(r *topology.Report, id metadata.ReplicaGroupID) bool {
+	i := slices.IndexFunc(r.Groups, func(g topology.GroupReport) bool { return g.ID == id })
 	return i >= 0 && !r.Groups[i].Problem.IsLasting() && !slices.Contains(r.Down(), r.Groups[i].Node)
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/replication"
-	brokers "github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/reassign"
 )
@@ -78,7 +78,7 @@ func (o *scenario) expectReplicas(topic string, index int32, want []int32) {
 func TestBadReassignmentsAreRefused(t *testing.T) {
 	withSpares(t, func(o *scenario, m []*machine) {
 		invalid := metadata.ErrInvalidReplicaAssignment
-		o.expectRefusal(removing(o, 9), brokers.ErrUnknownBroker, "9")
+		o.expectRefusal(removing(o, 9), topology.ErrUnknownBroker, "9")
 		o.expectRefusal(removing(o, 4, 4), reassign.ErrRefused, "twice")
 		o.expectRefusal(removing(o, 1, 4, 5), reassign.ErrRefused, "add a broker first")
 		o.expectRefusal(moving(o, target("main", 0, 1, 2, 9)), invalid, "9")

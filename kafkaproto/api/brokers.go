@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -22,7 +22,7 @@ type broker struct {
 }
 
 // view returns the current cluster state, or nil on a single node.
-func (s *Service) view() *cluster.View {
+func (s *Service) view() *topology.View {
 	if s.o.Cluster == nil {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (s *Service) self(c *call) broker {
 }
 
 // brokers returns the brokers that the client should connect to.
-func (s *Service) brokers(c *call, v *cluster.View) []broker {
+func (s *Service) brokers(c *call, v *topology.View) []broker {
 	if v == nil {
 		return []broker{s.self(c)}
 	}
@@ -51,7 +51,7 @@ func (s *Service) brokers(c *call, v *cluster.View) []broker {
 
 // findBroker returns the broker with the given ID, even if it is down. Its address is that of the
 // listener with the same name as the listener of c. ok is false if it has no such listener.
-func (s *Service) findBroker(c *call, v *cluster.View, node int32) (_ broker, ok bool) {
+func (s *Service) findBroker(c *call, v *topology.View, node int32) (_ broker, ok bool) {
 	b := s.self(c)
 	if v == nil {
 		return b, node == b.node
@@ -76,7 +76,7 @@ func (s *Service) findBroker(c *call, v *cluster.View, node int32) (_ broker, ok
 }
 
 // hasListener reports whether the client can reach a broker through the listener that it uses.
-func (s *Service) hasListener(c *call, v *cluster.View, node int32) bool {
+func (s *Service) hasListener(c *call, v *topology.View, node int32) bool {
 	_, ok := s.findBroker(c, v, node)
 	return ok || c.session.isDirect
 }
@@ -98,7 +98,7 @@ func (c *call) missingListener(t *metadata.Topic, leader int32) int16 {
 
 // controller returns the broker to advertise as the controller: the metadata leader if it is alive
 // and serves clients, and otherwise a deputy. Every broker accepts admin requests.
-func (s *Service) controller(c *call, v *cluster.View) int32 {
+func (s *Service) controller(c *call, v *topology.View) int32 {
 	if v != nil {
 		b := v.Broker(v.Controller())
 		if b != nil && b.IsAlive && b.Serves && s.hasListener(c, v, b.Node) {
@@ -109,7 +109,7 @@ func (s *Service) controller(c *call, v *cluster.View) int32 {
 }
 
 // deputy returns this broker, unless clients are not told of it, as when it is about to stop.
-func (s *Service) deputy(c *call, v *cluster.View) int32 {
+func (s *Service) deputy(c *call, v *topology.View) int32 {
 	self, listed := s.o.Replicas.NodeID(), s.brokers(c, v)
 	if len(listed) == 0 || slices.ContainsFunc(listed, func(b broker) bool { return b.node == self }) {
 		return self
@@ -151,7 +151,7 @@ func (s *Service) checkCurrent() error {
 func (p placement) isPreferred() bool { return len(p.replicas) > 0 && p.leader == p.replicas[0] }
 
 // placementOf returns the placement of a partition. An unknown partition has leader and epoch -1.
-func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
+func placementOf(v *topology.View, t *metadata.Topic, index int32) placement {
 	if t == nil || index < 0 || int(index) >= len(t.Partitions) {
 		return placement{leader: -1, epoch: -1}
 	}
@@ -167,7 +167,7 @@ func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
 	}
 	l := v.Leadership(g.ID)
 	p := placement{leader: l.Node, epoch: int32(l.Term), group: g.ID}
-	if l.Node == cluster.NoNode && l.Term == 0 {
+	if l.Node == topology.NoNode && l.Term == 0 {
 		p.epoch = -1 // This broker has not seen a leader since it started.
 	}
 	p.setReplicas(v, g.Nodes())
@@ -175,7 +175,7 @@ func placementOf(v *cluster.View, t *metadata.Topic, index int32) placement {
 }
 
 // setReplicas sets the replicas, and finds those that are in sync and those that are offline.
-func (p *placement) setReplicas(v *cluster.View, replicas []int32) {
+func (p *placement) setReplicas(v *topology.View, replicas []int32) {
 	l := v.Leadership(p.group)
 	p.replicas, p.inSync, p.offline = replicas, nil, nil
 	for _, node := range replicas {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -31,8 +32,8 @@ const recentViewWaitMax = 2 * time.Second
 
 // recentView is for requests that should see every acknowledged metadata change, but must also work
 // without a quorum. It tries to catch up, and returns the current view, or nil on a single node.
-func (s *Service) recentView(ctx context.Context) *cluster.View {
-	if v := s.view(); v == nil || v.Controller() == cluster.NoNode {
+func (s *Service) recentView(ctx context.Context) *topology.View {
+	if v := s.view(); v == nil || v.Controller() == topology.NoNode {
 		return v
 	}
 	ctx, cancel := context.WithTimeout(ctx, recentViewWaitMax)
@@ -40,13 +41,13 @@ func (s *Service) recentView(ctx context.Context) *cluster.View {
 	if s.catchUp(ctx) == nil {
 		version := s.o.Replicas.Image().Version()
 		// After a timeout, an older view has to do.
-		_ = s.awaitView(ctx, func(v *cluster.View) bool { return v.Image.Version() >= version })
+		_ = s.awaitView(ctx, func(v *topology.View) bool { return v.Image.Version() >= version })
 	}
 	return s.view()
 }
 
 // awaitView waits until the view of the cluster satisfies isDone, or ctx ends.
-func (s *Service) awaitView(ctx context.Context, isDone func(*cluster.View) bool) error {
+func (s *Service) awaitView(ctx context.Context, isDone func(*topology.View) bool) error {
 	for changed := s.o.Cluster.Changed(); !isDone(s.view()); changed = s.o.Cluster.Changed() {
 		select {
 		case <-changed:
@@ -120,7 +121,7 @@ func (f *topicFinder) find(
 func (f *topicFinder) findAtCoordinator(
 	byID bool, name string, id [16]byte, last int32,
 ) (*metadata.Topic, error) {
-	if !f.hasTried && f.s.view().Controller() == cluster.NoNode {
+	if !f.hasTried && f.s.view().Controller() == topology.NoNode {
 		// Do not wait for a metadata leader, because that would block heartbeats on this connection.
 		f.hasTried, f.syncErr = true, cluster.ErrNoMetadataQuorum
 	}

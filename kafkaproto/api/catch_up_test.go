@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -21,7 +22,7 @@ import (
 type lagging struct {
 	api.Replicas
 	api.Cluster
-	view      *cluster.View
+	view      *topology.View
 	old       api.Image // the image until Sync succeeds; nil if up to date
 	syncErr   error
 	notLeader bool
@@ -34,7 +35,7 @@ func newLagging(t *testing.T) (*fixture, *lagging) {
 	return newFixture(t, func(o *api.Options) { l.Replicas, o.Replicas, o.Cluster = o.Replicas, l, l }), l
 }
 
-func (l *lagging) View() *cluster.View { return l.view }
+func (l *lagging) View() *topology.View { return l.view }
 
 func (l *lagging) Sync(context.Context) error {
 	if l.syncErr == nil {
@@ -64,7 +65,7 @@ func (nullNetwork) Send(string, bool, [][]byte, func()) {}
 
 // viewWithController starts a one-broker cluster, because only a real broker can build a view with
 // a controller.
-func viewWithController(t *testing.T) *cluster.View {
+func viewWithController(t *testing.T) *topology.View {
 	t.Helper()
 	b := cluster.New(cluster.Options{
 		Node: 1, PeerAddr: "broker.test:9093", ClientAddr: "broker.test:9092", Network: nullNetwork{},
@@ -89,13 +90,13 @@ func viewWithController(t *testing.T) *cluster.View {
 func TestOffsetFetchCatchesUp(t *testing.T) {
 	led, loading := viewWithController(t), kerr.CoordinatorLoadInProgress.Code
 	for name, test := range map[string]struct {
-		view    *cluster.View
+		view    *topology.View
 		syncErr error
 		want    int16
 	}{
 		"with a controller":         {view: led},
 		"controller without quorum": {view: led, syncErr: cluster.ErrNoMetadataQuorum, want: loading},
-		"no controller":             {view: &cluster.View{}, want: loading},
+		"no controller":             {view: &topology.View{}, want: loading},
 	} {
 		b, l := newLagging(t)
 		old := l.Image()
@@ -121,7 +122,7 @@ func TestTxnOffsetCommitNeedsItsGuard(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := populated(t, 28, version, b.topic("t", 2))
-		l.view = &cluster.View{}
+		l.view = &topology.View{}
 		code := func() int16 { return b.do(r).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[0].ErrorCode }
 		l.notLeader = true
 		if got := code(); got != kerr.NotCoordinator.Code || len(b.groups.TxnCommits()) > 0 {

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -66,7 +66,7 @@ func (s *Service) quorumOf(
 	now := int64(clock.ToMs(s.o.Clock.Now()))
 	if v := s.view(); v != nil {
 		describeVoters(&to, v, now)
-		if to.LeaderID == cluster.NoNode {
+		if to.LeaderID == topology.NoNode {
 			err := refusef(kerr.NotLeaderForPartition, "the metadata quorum has no leader")
 			to.ErrorCode, to.ErrorMessage = c.codeOf(err, aboutAll), textOf(err)
 		}
@@ -97,10 +97,10 @@ func (s *Service) quorumEndpoints(c *call) (all []endpoint) {
 }
 
 // describeVoters fills in the state of the metadata Raft group from v.
-func describeVoters(to *kmsg.DescribeQuorumResponseTopicPartition, v *cluster.View, now int64) {
+func describeVoters(to *kmsg.DescribeQuorumResponseTopicPartition, v *topology.View, now int64) {
 	l, voters := v.Leadership(metadata.MetadataGroup), v.Image.ReplicaGroup(metadata.MetadataGroup)
 	if voters == nil { // The view predates this broker's first metadata image.
-		to.LeaderID = cluster.NoNode
+		to.LeaderID = topology.NoNode
 		return
 	}
 	to.LeaderID, to.LeaderEpoch = l.Node, int32(l.Term)

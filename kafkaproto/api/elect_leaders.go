@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -113,7 +113,7 @@ func (s *Service) elections(c *call, r *kmsg.ElectLeadersRequest) (all []topicEl
 	return all
 }
 
-func checkElection(v *cluster.View, p placement, kind int8) error {
+func checkElection(v *topology.View, p placement, kind int8) error {
 	switch {
 	case v != nil && kind != electionPreferred:
 		return errUnclean

@@ -21,6 +21,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -185,12 +186,12 @@ var mappings = []mapping{
 	{cluster.ErrNoResponse, kerr.RequestTimedOut},
 	{cluster.ErrOtherCluster, kerr.UnknownServerError},
 	{cluster.ErrRefused, kerr.UnknownServerError},
-	{cluster.ErrIncomplete, kerr.NotEnoughReplicas},
-	{cluster.ErrRecoveryRefused, kerr.UnknownServerError},
+	{topology.ErrIncomplete, kerr.NotEnoughReplicas},
+	{topology.ErrRecoveryRefused, kerr.UnknownServerError},
 	{cluster.ErrRecoveryInterrupted, kerr.UnknownServerError},
-	{cluster.ErrNoQuorum, kerr.InvalidReplicationFactor}, // as in Kafka with too few live brokers
-	{cluster.ErrTooManyGroups, kerr.PolicyViolation},
-	{cluster.ErrUnknownBroker, kerr.BrokerIDNotRegistered},
+	{topology.ErrNoQuorum, kerr.InvalidReplicationFactor}, // as in Kafka with too few live brokers
+	{topology.ErrTooManyGroups, kerr.PolicyViolation},
+	{topology.ErrUnknownBroker, kerr.BrokerIDNotRegistered},
 
 	// replication/reassign.
 	{reassign.ErrRefused, kerr.InvalidRequest},

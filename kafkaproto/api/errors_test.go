@@ -31,6 +31,7 @@ func TestEveryErrorHasACode(t *testing.T) {
 		"log/batch", "log/compression", "log/journal", "log", "groups", "groups/txn",
 		"replication", "replication/datadir", "replication/metadata", "replication/partition",
 		"replication/producers", "replication/validator", "replication/cluster", "replication/reassign",
+		"replication/cluster/topology",
 	} {
 		names := sentinels(t, filepath.Join("..", "..", pkg))
 		if len(names) == 0 {

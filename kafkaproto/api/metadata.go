@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -254,7 +255,7 @@ func (c *autoCreator) createMissing(r *kmsg.MetadataRequest) {
 		c.failed[specs[i].Name] = result.Err
 		c.call.auditTopic(result.Err, acl.Create, specs[i].Name, "topic auto-created")
 		if errors.Is(result.Err, cluster.ErrNoMetadataQuorum) ||
-			errors.Is(result.Err, cluster.ErrNoQuorum) || errors.Is(result.Err, metadata.ErrTopicIncoming) {
+			errors.Is(result.Err, topology.ErrNoQuorum) || errors.Is(result.Err, metadata.ErrTopicIncoming) {
 			c.failed[specs[i].Name] = fmt.Errorf("%w: %w", errRetryLater, result.Err)
 		}
 		if result.Err == nil {

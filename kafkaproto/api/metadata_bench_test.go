@@ -13,7 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -21,46 +21,46 @@ import (
 type (
 	staticCluster struct {
 		Cluster
-		view *cluster.View
+		view *topology.View
 	}
 	staticReplicas struct {
 		Replicas
-		view *cluster.View
+		view *topology.View
 	}
 )
 
-func (c staticCluster) View() *cluster.View { return c.view }
-func (r staticReplicas) Image() Image       { return r.view.Image }
-func (r staticReplicas) NodeID() int32      { return r.view.Self }
+func (c staticCluster) View() *topology.View { return c.view }
+func (r staticReplicas) Image() Image        { return r.view.Image }
+func (r staticReplicas) NodeID() int32       { return r.view.Self }
 
 // largeView builds a view with n brokers that each lead four Raft groups, and n topics whose n
 // partitions are in distinct Raft groups.
-func largeView(b testing.TB, n int) *cluster.View {
+func largeView(b testing.TB, n int) *topology.View {
 	store, err := metadata.OpenStore(metadata.StoreOptions{
 		FS: vfs.NewCrash(0), Dir: "/meta", Clock: clock.Real(), Logger: zap.NewNop(),
 	})
 	if err != nil {
 		b.Fatal(err)
 	}
-	v := &cluster.View{Image: store.Image(), Self: 1}
+	v := &topology.View{Image: store.Image(), Self: 1}
 	apply := func(c metadata.Command) {
 		var refused error
 		v.Image, _, refused = metadata.Apply(v.Image, c)
 		err = errors.Join(err, refused)
 	}
-	found, leaders := &metadata.Bootstrap{Level: metadata.FeatureLevel}, map[metadata.ReplicaGroupID]cluster.Leadership{}
+	found, leaders := &metadata.Bootstrap{Level: metadata.FeatureLevel}, map[metadata.ReplicaGroupID]topology.Leadership{}
 	for i := range 4*n + 1 {
 		g := metadata.ReplicaGroup{ID: metadata.ReplicaGroupID(i)}
 		for k := range 3 {
 			g.Members = append(g.Members, metadata.Member{Node: int32((i+k)%n + 1), Incarnation: 1})
 		}
 		found.Groups = append(found.Groups, g)
-		leaders[g.ID] = cluster.Leadership{Node: g.Members[0].Node, Term: 2, IsConfirmed: true, InSync: g.Nodes()}
+		leaders[g.ID] = topology.Leadership{Node: g.Members[0].Node, Term: 2, IsConfirmed: true, InSync: g.Nodes()}
 	}
 	apply(metadata.Command{Bootstrap: found})
 	for i := range n {
 		known := &metadata.Broker{Node: int32(i + 1), ClientAddr: fmt.Sprintf("10.0.%d.%d:9092", i/250, i%250+1)}
-		v.Brokers = append(v.Brokers, cluster.BrokerState{Broker: known, IsAlive: true, Serves: true})
+		v.Brokers = append(v.Brokers, topology.BrokerState{Broker: known, IsAlive: true, Serves: true})
 		c := &metadata.CreateTopic{Name: fmt.Sprint("topic-", i), ID: metadata.TopicID{1, byte(i >> 8), byte(i)}}
 		for k := range n {
 			c.Groups = append(c.Groups, metadata.ReplicaGroupID((i+k)%(4*n)+1))

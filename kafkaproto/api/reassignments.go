@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/reassign"
 )
@@ -184,7 +184,7 @@ type imageReassignments struct {
 // reassignments returns the running reassignments, which the caller must not change. It computes
 // them once for each image, because every Metadata response needs them.
 func (s *Service) reassignments(
-	v *cluster.View,
+	v *topology.View,
 ) map[metadata.PartitionNumber]reassign.Reassignment {
 	if v == nil {
 		return nil
@@ -200,7 +200,7 @@ func (s *Service) reassignments(
 // listedPlacement is like placementOf, but lists the replicas of a moving partition as Kafka does:
 // the target replicas first, and then those that are being removed. Kafka's tools subtract the
 // lists of ListPartitionReassignments from these, so the two must agree from the start of a move.
-func (s *Service) listedPlacement(v *cluster.View, t *metadata.Topic, index int32) placement {
+func (s *Service) listedPlacement(v *topology.View, t *metadata.Topic, index int32) placement {
 	p := placementOf(v, t, index)
 	if len(p.replicas) == 0 { // The partition is unknown.
 		return p

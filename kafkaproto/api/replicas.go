@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -78,7 +78,7 @@ type Replicas interface {
 
 // Cluster gives access to this broker's view of the cluster.
 type Cluster interface {
-	View() *cluster.View
+	View() *topology.View
 	// Changed returns a channel that is closed when a newer view is available.
 	Changed() <-chan struct{}
 	// Sync waits until Replicas.Image has all changes that were made when it was called.
@@ -244,7 +244,7 @@ type clusterAdapter struct {
 	awaits AwaitsShards
 }
 
-func (c clusterAdapter) View() *cluster.View { return c.m.Broker().View() }
+func (c clusterAdapter) View() *topology.View { return c.m.Broker().View() }
 
 func (c clusterAdapter) Changed() <-chan struct{} { return c.m.Broker().Changed() }
 

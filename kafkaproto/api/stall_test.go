@@ -8,7 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -33,7 +33,7 @@ func TestStalledSingleNodeReportsNoLeader(t *testing.T) {
 
 func TestStaleMetadataIsNotServed(t *testing.T) {
 	b, l := newLagging(t)
-	l.view = &cluster.View{Image: &metadata.Image{}, Self: 1, Brokers: []cluster.BrokerState{
+	l.view = &topology.View{Image: &metadata.Image{}, Self: 1, Brokers: []topology.BrokerState{
 		{Broker: &metadata.Broker{Node: 1}, IsAlive: true, DiskHangs: true},
 		{Broker: &metadata.Broker{Node: 2}, IsAlive: true, Serves: true, Version: 1},
 	}}

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -57,7 +57,7 @@ func (s *Service) unregister(ctx context.Context, node int32) error {
 		}
 		return err
 	}
-	if s.awaitView(ctx, func(v *cluster.View) bool { return v.Broker(node) == nil }) != nil {
+	if s.awaitView(ctx, func(v *topology.View) bool { return v.Broker(node) == nil }) != nil {
 		return refusef(kerr.RequestTimedOut, "the removal of broker %d has started and continues; "+
 			"run chronos cluster remove %[1]d to see its progress", node)
 	}

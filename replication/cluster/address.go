@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // A heartbeat carries the peer address of its sender, so one heartbeat in either direction
@@ -17,7 +18,7 @@ import (
 
 const (
 	// searchTicks is the interval between searches for missing brokers.
-	searchTicks ticks = 5
+	searchTicks topology.Ticks = 5
 	// reportedAddrsMax limits the addresses of other brokers in one heartbeat.
 	reportedAddrsMax = 8
 )
@@ -26,11 +27,11 @@ const (
 type contacts struct {
 	peerAddrOwner atomic.Pointer[int32]   // another broker that responds at our peer address
 	foreign       atomic.Pointer[Foreign] // the latest contact with another cluster
-	nextSearch    ticks                   // owned by the heartbeat loop
+	nextSearch    topology.Ticks          // owned by the heartbeat loop
 
 	mu           lockorder.Mutex[lockorder.Leaf]
-	discovered   map[int32]string      // peer addresses from recordDiscovered; at most trackedMax
-	joinAttempts map[int32]joinAttempt // from recordJoinAttempt; at most trackedMax
+	discovered   map[int32]string      // peer addresses from recordDiscovered; at most TrackedMax
+	joinAttempts map[int32]joinAttempt // from recordJoinAttempt; at most TrackedMax
 }
 
 // addrOf returns a broker's peer address, or "" if it is unknown. The broker's last heartbeat takes
@@ -50,7 +51,7 @@ func (b *Broker) addrOf(node int32) string {
 
 // search returns every other address at which a missing broker might be: the seeds, the address in
 // the metadata, and the addresses that other brokers report. Only the heartbeat loop calls it.
-func (b *Broker) search(all map[int32]*brokerStatus, now ticks) []string {
+func (b *Broker) search(all topology.Heartbeats, now topology.Ticks) []string {
 	if now < b.contacts.nextSearch {
 		return nil
 	}
@@ -58,7 +59,7 @@ func (b *Broker) search(all map[int32]*brokerStatus, now ticks) []string {
 	image, missing, addrs := b.store.Image(), b.missingBrokers(), b.seeds()
 	isAlone := true
 	for _, n := range all {
-		if !n.isAlive(now) {
+		if !n.IsAlive(now) {
 			continue
 		}
 		isAlone = false
@@ -85,12 +86,12 @@ func (b *Broker) search(all map[int32]*brokerStatus, now ticks) []string {
 // addrsToReport returns the addresses of live brokers from which some other live broker gets no
 // heartbeats. The result is empty in a healthy cluster. A broker that has just started misses all
 // others, so each heartbeat has only a part of the addresses, which turn selects.
-func addrsToReport(all map[int32]*brokerStatus, alive []int32, turn int) map[int32]string {
+func addrsToReport(all topology.Heartbeats, alive []int32, turn int) map[int32]string {
 	isMissed := make([]bool, len(alive))
 	for _, other := range alive {
 		n := all[other]
 		for i, node := range alive {
-			isMissed[i] = isMissed[i] || node != other && !n.reaches(node)
+			isMissed[i] = isMissed[i] || node != other && !n.Reaches(node)
 		}
 	}
 	var missed []int32

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -59,13 +60,14 @@ func (b *Broker) mayUse(known *metadata.Broker) bool {
 	defer b.contacts.mu.Unlock()
 	last := b.contacts.joinAttempts[known.Node]
 	// Just after startup, this broker cannot know yet which brokers are down.
-	return b.now() < silenceTicks || last.token == known.Token && b.now() < last.at+silenceTicks
+	return b.now() < topology.SilenceTicks ||
+		last.token == known.Token && b.now() < last.at+topology.SilenceTicks
 }
 
 // joinAttempt is the last join request of a broker.
 type joinAttempt struct {
 	token string
-	at    ticks
+	at    topology.Ticks
 }
 
 // recordJoinAttempt records the time of a join request and discards expired ones.
@@ -73,14 +75,14 @@ func (b *Broker) recordJoinAttempt(joiner *metadata.Broker) {
 	b.contacts.mu.Lock()
 	defer b.contacts.mu.Unlock()
 	for other, last := range b.contacts.joinAttempts {
-		if b.now() >= last.at+silenceTicks {
+		if b.now() >= last.at+topology.SilenceTicks {
 			delete(b.contacts.joinAttempts, other)
 		}
 	}
 	if b.contacts.joinAttempts == nil {
 		b.contacts.joinAttempts = map[int32]joinAttempt{}
 	}
-	if len(b.contacts.joinAttempts) < trackedMax {
+	if len(b.contacts.joinAttempts) < topology.TrackedMax {
 		b.contacts.joinAttempts[joiner.Node] = joinAttempt{joiner.Token, b.now()}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -67,7 +68,7 @@ type Broker struct {
 	applied     atomic.Pointer[metadata.Image]
 	reconciling reconcileState
 	repairs     repairs
-	view        atomic.Pointer[View] // published by the heartbeat loop
+	view        atomic.Pointer[topology.View] // published by the heartbeat loop
 	leading     map[metadata.ReplicaGroupID]leaderProgress
 
 	heartbeater, reconciler, maintainer    loop
@@ -83,8 +84,8 @@ type Broker struct {
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		joinResponses map[int32]*joinResponse // at most trackedMax, like statuses
-		statuses      map[int32]*brokerStatus
+		joinResponses map[int32]*joinResponse // at most TrackedMax, like statuses
+		statuses      topology.Heartbeats
 		changed       chan struct{}
 		// jobs is queued by spawn in manual mode, in which the broker has no goroutines and a simulation
 		// calls Step and Tick (see Options.Await).
@@ -93,21 +94,16 @@ type Broker struct {
 	}
 }
 
-// ticks is the broker's logical time. It does not advance while the process is paused.
-type ticks int64
+func ticksIn(d time.Duration) topology.Ticks { return topology.Ticks((d + tick - 1) / tick) }
 
-func ticksIn(d time.Duration) ticks { return ticks((d + tick - 1) / tick) }
-
-func (b *Broker) now() ticks { return ticks(b.ticks.Load()) }
-
-const defaultWeight = 100
+func (b *Broker) now() topology.Ticks { return topology.Ticks(b.ticks.Load()) }
 
 // New returns a broker that has no data directory yet.
 func New(o Options) *Broker {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
-	o.Logger, o.Weight = cmp.Or(o.Logger, zap.NewNop()), cmp.Or(o.Weight, defaultWeight)
+	o.Logger, o.Weight = cmp.Or(o.Logger, zap.NewNop()), cmp.Or(o.Weight, topology.DefaultWeight)
 	// An empty list becomes nil, so that it equals the list that is read back from the metadata.
 	o.Security.Listeners = append([]metadata.Listener(nil), o.Security.Listeners...)
 	b := &Broker{
@@ -118,7 +114,7 @@ func New(o Options) *Broker {
 	b.self.Store(&identity{})
 	b.leading = map[metadata.ReplicaGroupID]leaderProgress{}
 	b.members.Store(&map[metadata.ReplicaGroupID]*Member{})
-	b.mu.joinResponses, b.mu.statuses = map[int32]*joinResponse{}, map[int32]*brokerStatus{}
+	b.mu.joinResponses, b.mu.statuses = map[int32]*joinResponse{}, topology.Heartbeats{}
 	b.mu.changed = make(chan struct{})
 	b.calls.b, b.calls.mu.serial = b, binary.BigEndian.Uint64([]byte(rand.Text()))>>12
 	b.calls.mu.handlers, b.calls.mu.pending = map[string]func(*rpcRequest) *rpcResponse{},
@@ -198,7 +194,7 @@ func (b *Broker) Tick() {
 	}
 	b.tickThrottle()
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) { r.Group().Tick() })
-	now := ticks(b.ticks.Add(1))
+	now := topology.Ticks(b.ticks.Add(1))
 	if now%heartbeatTicks == 0 {
 		b.pace.isPeriodicDue.Store(true)
 	}
@@ -222,23 +218,19 @@ func (b *Broker) heartbeat() {
 	}
 	now, own, image := b.now(), b.localStatus(), b.store.Image()
 	b.mu.Lock()
-	maps.DeleteFunc(b.mu.statuses, func(node int32, n *brokerStatus) bool {
-		return image.WasRemoved(node) && image.IsBanned(n.disk)
-	})
+	b.mu.statuses.ForgetBanned(image)
 	all := maps.Clone(b.mu.statuses)
 	b.mu.Unlock()
 	b.sendHeartbeats(own, all, now)
 	all[b.o.Node] = own
-	view := viewOf(b.applied.Load(), b.o.Node, all, now)
-	view.isLeaving = b.leaves.Load()
-	view.carryOver(b.View())
-	b.elections.Add(view.wonSince(b.view.Swap(view)))
-	if view.isEndingSeals() {
+	view := topology.NewView(b.View(), b.applied.Load(), b.o.Node, b.leaves.Load(), all, now)
+	b.elections.Add(view.WonSince(b.view.Swap(view)))
+	if view.IsEndingSeals() {
 		b.maintainer.signal()
 	}
 	b.calls.abandon(func(w *pendingCall) bool {
 		n := all[w.node]
-		return now >= w.deadline || n != nil && routeAmong(all, b.o.Node, w.node, now) == NoNode
+		return now >= w.deadline || n != nil && all.Route(b.o.Node, w.node, now) == topology.NoNode
 	})
 	b.notifyChanged()
 }
@@ -254,7 +246,7 @@ func (b *Broker) triggerHeartbeat() {
 // failure. It returns ErrRefused if the cluster's feature level is too low for Options.Security.
 func (b *Broker) AwaitReady(ctx context.Context) error {
 	for isLogged := false; ; isLogged = true {
-		version, err := b.catchUp(ctx, b.now()+ticks(warnRounds))
+		version, err := b.catchUp(ctx, b.now()+topology.Ticks(warnRounds))
 		if err == nil {
 			err = b.AwaitApplied(ctx, version)
 		}
@@ -288,8 +280,8 @@ func (b *Broker) isFormed() bool {
 		}
 	}
 	voters := image.ReplicaGroup(metadata.MetadataGroup)
-	return !s.Changing && !awaitsSpread(image) &&
-		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(voters.Members))))
+	return !s.Changing && !topology.AwaitsSpread(image) &&
+		slices.Equal(s.Voters, slices.Sorted(slices.Values(topology.MemberIDs(voters.Members))))
 }
 
 // missingBrokers returns the configured or registered brokers that are not alive.
@@ -346,7 +338,7 @@ func (b *Broker) Leave(ctx context.Context) (isReplaced bool) {
 		b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 			s, l := r.Status(), v.Leadership(id)
 			hasSuccessor := slices.ContainsFunc(s.Voters, func(other raftgroup.MemberID) bool {
-				o := v.Broker(nodeOf(other))
+				o := v.Broker(topology.NodeOf(other))
 				return o != nil && o.Node != b.o.Node && o.IsAlive && o.Serves
 			})
 			// Wait for a confirmed leader: it needs this broker's vote, and clients should learn of it here.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -51,7 +52,7 @@ func (b *Broker) serveMetadata() {
 		return b.store.Image().Version(), nil
 	})
 	proposeMethod.Serve(b, func(_ context.Context, p *metadata.Proposal) (struct{}, error) {
-		err := validProposal(b.store.Image(), p)
+		err := topology.ValidProposal(b.store.Image(), p)
 		if err == nil {
 			err = b.meta.propose(p)
 		}
@@ -75,7 +76,7 @@ func noQuorumError(what string) error {
 }
 
 // catchUp waits until the local store has all changes that were committed before the call.
-func (b *Broker) catchUp(ctx context.Context, until ticks) (metadata.Version, error) {
+func (b *Broker) catchUp(ctx context.Context, until topology.Ticks) (metadata.Version, error) {
 	for b.now() < until {
 		changed := b.Changed()
 		version, err := versionMethod.Call(ctx, b, b.View().Controller(), &struct{}{})
@@ -148,7 +149,7 @@ func (b *Broker) Change(
 		p := &metadata.Proposal{ID: rand.Text(), After: image.Version(), Commands: commands}
 		next, _, err := metadata.Apply(image, metadata.Command{Proposal: p})
 		if err == nil {
-			err = validProposal(image, p)
+			err = topology.ValidProposal(image, p)
 		}
 		if err != nil {
 			return nil, err
@@ -157,28 +158,6 @@ func (b *Broker) Change(
 			return next, err
 		}
 	}
-}
-
-// CheckLevel rejects commands that need a feature level that some broker may not support. A broker
-// that is down may run an older version.
-func (v *View) CheckLevel(image *metadata.Image, commands []metadata.Command) error {
-	level, config := metadata.LevelOf(commands)
-	if level <= image.Level() {
-		return nil
-	}
-	if level >= metadata.RecoveryLevel { // Only an operator may rule out a downgrade.
-		return fmt.Errorf("%w: %s needs feature level %d, and the cluster is at level %d; upgrade all"+
-			" brokers, then run chronos cluster upgrade", metadata.ErrInvalidConfig, config, level,
-			image.Level())
-	}
-	for _, known := range image.Brokers() {
-		if s := v.Broker(known.Node); s == nil || !s.IsAlive || s.Level < level {
-			return fmt.Errorf("%w: %s needs feature level %d, and broker %d is down or runs an older"+
-				" chronos; upgrade and start all brokers first", metadata.ErrInvalidConfig, config, level,
-				known.Node)
-		}
-	}
-	return nil
 }
 
 func timeoutAsNoQuorum(err error, what string) error {
@@ -191,7 +170,7 @@ func timeoutAsNoQuorum(err error, what string) error {
 // submit sends p to the controller repeatedly until the metadata has advanced beyond p.After. It
 // reports whether p was the proposal that took effect.
 func (b *Broker) submit(
-	ctx context.Context, p *metadata.Proposal, until ticks,
+	ctx context.Context, p *metadata.Proposal, until topology.Ticks,
 ) (won bool, err error) {
 	own := &proposing{Proposal: p}
 	b.proposing.Store(own)
@@ -252,11 +231,11 @@ func (b *Broker) AwaitPropagation(ctx context.Context, older, image *metadata.Im
 	}
 	_ = b.until(ctx, b.now()+ticksIn(timeout), func() bool {
 		v := b.View()
-		return !slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
+		return !slices.ContainsFunc(v.Brokers, func(s topology.BrokerState) bool {
 			return s.IsAlive && !s.DiskHangs && s.Version < image.Version()
 		}) && !slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			l := v.Leadership(g.ID)
-			isNew := g.ID >= firstNew && v.isMajorityAlive(g)
+			isNew := g.ID >= firstNew && v.IsMajorityAlive(g)
 			return isNew && (!l.IsConfirmed || slices.ContainsFunc(g.Nodes(), func(node int32) bool {
 				return v.IsAlive(node) && !v.Hangs(node) && !slices.Contains(l.InSync, node)
 			}))

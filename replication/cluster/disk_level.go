@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/space"
-	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
@@ -18,7 +18,7 @@ func (b *Broker) OnDiskLevel() { b.triggerHeartbeat() }
 // IsAnyDiskFull reports whether a live broker's disk is full.
 func (b *Broker) IsAnyDiskFull() bool {
 	v := b.View()
-	return v != nil && slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
+	return v != nil && slices.ContainsFunc(v.Brokers, func(s topology.BrokerState) bool {
 		return s.IsAlive && s.DiskLevel >= space.Full
 	})
 }
@@ -32,12 +32,12 @@ type memberDisks struct {
 
 // Level implements raftgroup.Disks.
 func (d memberDisks) Level(id raftgroup.MemberID) space.Level {
-	node := nodeOf(id)
+	node := topology.NodeOf(id)
 	if node == d.b.o.Node {
 		return d.b.node.Reserve.Level()
 	}
 	if v := d.b.View(); v != nil {
-		return v.diskLevel(node)
+		return v.DiskLevel(node)
 	}
 	return space.Ample
 }
@@ -56,30 +56,4 @@ func (r *runner) QuorumLevel() space.Level {
 		return g.QuorumLevel()
 	}
 	return space.Ample
-}
-
-func (v *View) diskLevel(node int32) space.Level {
-	if s := v.Broker(node); s != nil {
-		return s.DiskLevel
-	}
-	return space.Ample
-}
-
-// LacksRoom reports whether a broker's replica of a Raft group cannot catch up until its disk has
-// space.
-func (v *View) LacksRoom(node int32, id metadata.ReplicaGroupID) bool {
-	return v.memberCause(node, id) == CauseDiskFull && v.diskLevel(node) >= space.Low
-}
-
-// refusalOf returns the problem of a Raft group whose leader refuses records for lack of space.
-func (v *View) refusalOf(g *metadata.ReplicaGroup) Problem {
-	hasRoom := func(node int32) bool { return v.diskLevel(node) < space.Full }
-	full := slices.DeleteFunc(g.Nodes(), hasRoom)
-	slices.Sort(full)
-	return Problem{
-		Cause: CauseDiskFull, Partitions: g.Partitions,
-		Description: "records are refused, because the disk is full on " + NameBrokers(full),
-		Remedy: "shorten a retention, delete records or a topic, move partitions to other brokers, " +
-			"or free disk space",
-	}
 }

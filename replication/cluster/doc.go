@@ -1,5 +1,6 @@
 // Package cluster turns a node into a broker of a cluster that tolerates the failure of any one
 // broker. It handles joining, replicated metadata, leader discovery, RPCs, repair and recovery.
+// Package topology makes the decisions, and this package carries them out.
 //
 // # Concepts
 //
@@ -10,7 +11,7 @@
 // desired members of each Raft group, and the Raft group of each partition.
 //
 // Unlike in Kafka, leaders and ISRs are not part of the metadata. Each broker sends a heartbeat
-// (brokerStatus) directly to all others, and combines the heartbeats that it receives into a View.
+// directly to all others, and combines the heartbeats that it receives into a topology.View.
 // A failover therefore needs no metadata change.
 //
 // A disk incarnation is a number that the metadata assigns to a broker's data directory and never
@@ -25,7 +26,7 @@
 //	  maintain         Members and their partitions <--opens--- reconcile
 //	      ^                     | status
 //	      |                     v
-//	    View <-------------- heartbeat <---- brokerStatus ----> other brokers
+//	    View <-------------- heartbeat <----- Heartbeat ------> other brokers
 //	      |
 //	      +--> Metadata responses, RPC routing, health reports
 //
@@ -60,16 +61,14 @@
 //
 // # Files
 //
-//   - Lifecycle: broker.go, options.go, limits.go, identity.go, loop.go.
+//   - Lifecycle: broker.go, options.go, identity.go, loop.go.
 //   - Joining and addresses: join.go, register.go, address.go, address_conflict.go, foreign.go.
 //   - Transport: frame.go, commit_delay.go, heartbeat.go, rpc.go, remote.go, validate.go.
-//   - Metadata: metadata_member.go, change.go, validate_proposal.go, place.go, reconcile.go,
-//     maintain.go.
+//   - Metadata: metadata_member.go, change.go, reconcile.go, maintain.go.
 //   - Raft groups: runner.go, member.go, torn_write.go.
-//   - Leadership and health: view.go, epochs.go, problem.go, readiness.go, report.go, stall.go.
-//   - Splitting and merging Raft groups: seal.go, regroup.go.
-//   - Member changes, drains and removals: member_change.go, drain.go, removal.go. steering.go lets
-//     package reassign drive them.
+//   - Hung and full disks: stall.go, disk_level.go.
+//   - Splitting and merging Raft groups: regroup.go.
+//   - Drains: drain.go. steering.go lets package reassign drive member changes and removals.
 //   - Repair: repair*.go, reopen.go, replica_logs.go.
 //   - Forced recovery after the loss of a quorum: recovery*.go.
 //

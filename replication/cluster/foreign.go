@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // A broker without seeds that starts on an empty disk while all its peers are down cannot know that
@@ -25,7 +27,7 @@ type Foreign struct {
 	// has then most likely lost its disk, and the other cluster is the real one.
 	IsSecond bool
 
-	at, loggedAt ticks
+	at, loggedAt topology.Ticks
 }
 
 // Description describes the contact for an operator.
@@ -50,7 +52,7 @@ func (f *Foreign) Remedy() string {
 func (b *Broker) Foreign() *Foreign {
 	f := b.contacts.foreign.Load()
 	if f == nil || b.now() >= f.at+ticksIn(foreignTTL) ||
-		f.Node != b.o.Node && b.now() >= f.at+silenceTicks && b.isAlive(f.Node) {
+		f.Node != b.o.Node && b.now() >= f.at+topology.SilenceTicks && b.isAlive(f.Node) {
 		return nil
 	}
 	return f
@@ -63,7 +65,7 @@ func (b *Broker) recordForeign(from identity) {
 		return
 	}
 	f := &Foreign{ClusterID: from.ClusterID, Node: from.Node, at: b.now(), loggedAt: b.now()}
-	f.IsSecond = self.Incarnation == firstIncarnation && len(b.store.Image().Brokers()) == 1
+	f.IsSecond = self.Incarnation == topology.FirstIncarnation && len(b.store.Image().Brokers()) == 1
 	if prev := b.contacts.foreign.Load(); prev != nil &&
 		f.at < prev.loggedAt+ticksIn(foreignLogEvery) {
 		f.loggedAt = prev.loggedAt

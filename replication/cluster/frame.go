@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/base/varint"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -61,7 +62,7 @@ func (b *Broker) sendJSON(addr string, kind frameKind, v any) {
 // that third broker.
 func (b *Broker) sendCall(node int32, kind frameKind, v any) {
 	via := b.routeTo(node)
-	if via == node || via == NoNode {
+	if via == node || via == topology.NoNode {
 		b.sendJSON(b.addrOf(node), kind, v)
 		return
 	}
@@ -108,7 +109,7 @@ func (t transport) Send(m *raftgroup.Message) {
 	parts, err := m.Encode(binary.AppendUvarint(t.b.header(frameGroup), uint64(t.id)))
 	if err != nil {
 		t.b.o.Logger.Error("cannot encode a frame for another broker", zap.Error(err))
-	} else if addr := t.b.addrOf(nodeOf(m.To)); addr != "" {
+	} else if addr := t.b.addrOf(topology.NodeOf(m.To)); addr != "" {
 		t.b.o.Network.Send(addr, m.IsUrgent(), parts, m.Release)
 	}
 }
@@ -142,7 +143,7 @@ func (b *Broker) Receive(frame []byte) error {
 	case kind == frameJoinResponse:
 		return handleJSON(from, body, func(s *joinResponse) { b.handleJoinResponse(from, s) })
 	case !isOpen && kind == frameHeartbeat:
-		return handleJSON(from, body, func(n *brokerStatus) { b.recordDiscovered(from, n.PeerAddr) })
+		return handleJSON(from, body, func(n *heartbeatBody) { b.recordDiscovered(from, n.PeerAddr) })
 	case !isOpen:
 		return nil
 	case from.ClusterID != b.identity().ClusterID:
@@ -151,7 +152,9 @@ func (b *Broker) Receive(frame []byte) error {
 		// This broker has taken over another broker's address and received its own frame.
 		return nil
 	case kind == frameHeartbeat:
-		return handleJSON(from, body, func(n *brokerStatus) { b.handleHeartbeat(member, n) })
+		return handleJSON(from, body, func(n *heartbeatBody) {
+			b.handleHeartbeat(member, (*topology.Heartbeat)(n))
+		})
 	case b.isReplaced(member):
 		return nil
 	}
@@ -162,7 +165,7 @@ func (b *Broker) Receive(frame []byte) error {
 // sides report the contact.
 func (b *Broker) rejectForeign(kind frameKind, from identity, body []byte) error {
 	if b.recordForeign(from); kind == frameHeartbeat {
-		_ = handleJSON(from, body, func(n *brokerStatus) { // The frame is rejected anyway.
+		_ = handleJSON(from, body, func(n *heartbeatBody) { // The frame is rejected anyway.
 			b.sendJSON(n.PeerAddr, frameJoinResponse, &joinResponse{Token: n.Token, Now: n.SentAt})
 		})
 	}
@@ -199,9 +202,9 @@ func (b *Broker) handleFrame(
 	if err != nil {
 		return err
 	}
-	if nodeOf(m.From) != from {
+	if topology.NodeOf(m.From) != from {
 		return fmt.Errorf("broker %d sent a Raft message that claims to be from broker %d", from,
-			nodeOf(m.From))
+			topology.NodeOf(m.From))
 	}
 	if m.CopiesItsBytes() && buffer != nil {
 		m.Buffers = []*bufpool.Ref{buffer}
@@ -215,7 +218,7 @@ func (b *Broker) handleFrame(
 // handleJSON decodes and validates a frame body and passes it to fn.
 func handleJSON[T any, P interface {
 	*T
-	validated
+	validate(from identity) error
 }](from identity, body []byte, fn func(v P)) error {
 	v := P(new(T))
 	if err := json.Unmarshal(body, v); err != nil {
@@ -230,5 +233,5 @@ func handleJSON[T any, P interface {
 
 // isReplaced reports whether the sender's disk has been replaced, or removed by a recovery.
 func (b *Broker) isReplaced(sender metadata.Member) bool {
-	return banReason(b.store.Image(), sender) != ""
+	return topology.BanReason(b.store.Image(), sender) != ""
 }

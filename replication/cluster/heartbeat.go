@@ -4,11 +4,13 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-	"sort"
 	"sync/atomic"
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/log/space"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -17,11 +19,11 @@ import (
 // do not grow with the cluster.
 
 const (
+	// heartbeatTicks is the heartbeat interval. A change of status triggers an extra heartbeat.
+	heartbeatTicks topology.Ticks = 2
 	// statusesPerTick limits the runs of the heartbeat loop in one tick, multiplied by the number of
 	// brokers. Each run reads the status of every broker, and may send a frame to each.
 	statusesPerTick = 1024
-	// forgetTicks is how long the status of a silent broker is kept if the metadata does not list it.
-	forgetTicks ticks = 600
 )
 
 // heartbeatPace decides when the heartbeat loop runs and sends.
@@ -30,23 +32,25 @@ type heartbeatPace struct {
 	isPeriodicDue atomic.Bool
 	// runs counts the runs in the tick countedAt. Only the heartbeat loop uses them.
 	runs      int
-	countedAt ticks
+	countedAt topology.Ticks
 }
 
 // mayRun reports whether the heartbeat loop may run once more in this tick. If it may not, the next
 // tick does the work. A metadata change makes all brokers send a heartbeat, and a large cluster
 // would otherwise spend its time on building a view for each of them.
-func (p *heartbeatPace) mayRun(now ticks, brokers int) bool {
+func (p *heartbeatPace) mayRun(now topology.Ticks, brokers int) bool {
 	if p.countedAt != now {
 		p.countedAt, p.runs = now, 0
 	}
 	p.runs++
-	return brokers <= smallBrokersMax || p.runs*brokers <= statusesPerTick || p.runs == 1
+	return brokers <= topology.SmallBrokersMax || p.runs*brokers <= statusesPerTick || p.runs == 1
 }
 
 // sendHeartbeats sends own to all other brokers, if its status has changed or the interval has
 // passed. all has the last heartbeat of each other broker.
-func (b *Broker) sendHeartbeats(own *brokerStatus, all map[int32]*brokerStatus, now ticks) {
+func (b *Broker) sendHeartbeats(
+	own *topology.Heartbeat, all topology.Heartbeats, now topology.Ticks,
+) {
 	hasChanged := b.needsHeartbeat.Swap(false)
 	if !b.pace.isPeriodicDue.Swap(false) && !hasChanged {
 		return
@@ -60,21 +64,23 @@ func (b *Broker) sendHeartbeats(own *brokerStatus, all map[int32]*brokerStatus, 
 	}
 	slices.Sort(nodes)
 	alive := slices.DeleteFunc(slices.Clone(nodes), func(node int32) bool {
-		return !all[node].isAlive(now)
+		return !all[node].IsAlive(now)
 	})
 	own.IsPeriodic = !hasChanged
 	own.Addrs = addrsToReport(all, alive, int(b.o.Node)+int(now/heartbeatTicks))
-	own.setReachable(image.Level(), alive)
+	own.SetReachable(image.Level(), alive)
 	addrs := b.search(all, now)
 	for _, node := range nodes {
 		addrs = append(addrs, b.addrOf(node))
 	}
 	b.broadcast(addrs, own)
-	b.forgetRemoved(image, now)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.statuses.ForgetRemoved(image, now)
 }
 
 // broadcast encodes a heartbeat once, and sends it to each address that is not empty.
-func (b *Broker) broadcast(addrs []string, own *brokerStatus) {
+func (b *Broker) broadcast(addrs []string, own *topology.Heartbeat) {
 	body, err := json.Marshal(own)
 	if err != nil {
 		b.o.Logger.Error("cannot encode a frame for another broker", zap.Error(err))
@@ -88,67 +94,102 @@ func (b *Broker) broadcast(addrs []string, own *brokerStatus) {
 	}
 }
 
-// forgetRemoved drops the status of brokers that have left the cluster, so that they get no more
-// heartbeats and do not count towards trackedMax. A broker that has reported a newer metadata
-// version may only be unknown here, and is kept.
-func (b *Broker) forgetRemoved(image *metadata.Image, now ticks) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	maps.DeleteFunc(b.mu.statuses, func(node int32, n *brokerStatus) bool {
-		return now >= max(n.aliveUntil, n.downUntil)+forgetTicks && n.Version <= image.Version() &&
-			image.Broker(node) == nil
-	})
+// Report summarizes the current view. minInSync returns a topic's min.insync.replicas.
+func (b *Broker) Report(minInSync func(t *metadata.Topic) int) *topology.Report {
+	r := b.View().Report(minInSync)
+	r.Elections = b.elections.Load()
+	r.Sent, r.Received = b.throttle.Send.Stats(), b.throttle.Receive.Stats()
+	return r
 }
 
-// isAlive reports whether the heartbeat is recent. n may be nil.
-func (n *brokerStatus) isAlive(now ticks) bool { return n != nil && now < n.aliveUntil }
+// View returns the current view.
+func (b *Broker) View() *topology.View { return b.view.Load() }
 
-// setReachable records the sorted brokers whose heartbeats arrive. From metadata.ScaleLevel it
-// abbreviates consecutive node IDs, so that only a missing broker adds to the size. An older broker
-// would ignore the abbreviations, and conclude that the sender does not hear those brokers.
-func (n *brokerStatus) setReachable(level int, nodes []int32) {
-	if level < metadata.ScaleLevel {
-		n.Reachable = nodes
+// localStatus builds this broker's heartbeat.
+func (b *Broker) localStatus() *topology.Heartbeat {
+	n := &topology.Heartbeat{
+		PeerAddr: b.o.PeerAddr, Token: b.token, SentAt: clock.ToMs(b.o.Clock.Now()),
+		Version: b.applied.Load().Version(), Serves: b.serves.Load(),
+	}
+	n.Arrive(b.member(), b.now(), n.SentAt)
+	n.IsReconciled, n.Level = !b.applyFailed.Load(), metadata.FeatureLevel
+	if b.node != nil {
+		n.DiskLevel = b.node.Reserve.Level()
+	}
+	v := b.View()
+	n.IsCatchingUp = n.Serves && (v == nil || !v.IsReady())
+	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
+		s := r.Status()
+		state := topology.MemberState{
+			Group: id, Condition: s.Condition, Term: s.Term, Leader: topology.NodeOf(s.Leader),
+			Leads: s.Leads, Last: s.Last,
+			RefusesRecords: s.QuorumLevel >= space.Full, IsCopyPaused: s.IsCopyPaused,
+		}
+		state.AwaitsVoters = topology.NodesOf(s.AwaitsVoters)
+		b.addLeaderState(&state, &s)
+		b.addSealState(&state, &s)
+		n.Groups = append(n.Groups, state)
+	})
+	maps.DeleteFunc(b.leading, func(id metadata.ReplicaGroupID, _ leaderProgress) bool {
+		return b.runnerOf(id) == nil
+	})
+	if b.hangs() {
+		n.SetHung(b.o.Node)
+	}
+	return n
+}
+
+func (b *Broker) handleHeartbeat(from metadata.Member, n *topology.Heartbeat) {
+	if why := topology.BanReason(b.store.Image(), from); why != "" {
+		b.sendJSON(n.PeerAddr, frameJoinResponse,
+			&joinResponse{Token: n.Token, Rejection: why, IsFinal: true})
 		return
 	}
-	for len(nodes) > 0 {
-		length := 1
-		for length < len(nodes) && nodes[length]-1 == nodes[length-1] {
-			length++
-		}
-		if length <= 2 {
-			n.Reachable = append(n.Reachable, nodes[:length]...)
-		} else {
-			n.ReachableRuns = append(n.ReachableRuns, [2]int32{nodes[0], nodes[length-1]})
-		}
-		nodes = nodes[length:]
+	n.Arrive(from, b.now(), clock.ToMs(b.o.Clock.Now()))
+	b.mu.Lock()
+	prev := b.mu.statuses[from.Node]
+	if from.Node != b.o.Node && (prev != nil || len(b.mu.statuses) < topology.TrackedMax) {
+		b.mu.statuses[from.Node] = n
+	}
+	b.mu.Unlock()
+	if prev != nil && prev.Token != n.Token {
+		// The broker has restarted, possibly without timing out. Its previous process will never respond.
+		b.calls.abandon(func(w *pendingCall) bool { return w.node == from.Node })
+	}
+	if n.DiskHangs && (prev == nil || !prev.DiskHangs) {
+		b.reportDown(from.Node)
+	}
+	if prev == nil || prev.Token != n.Token || !prev.IsAlive(b.now()) {
+		b.triggerHeartbeat() // Send a heartbeat to the new broker immediately.
+	} else if !n.IsPeriodic { // Otherwise the view of the next tick is soon enough.
+		b.heartbeater.signal()
 	}
 }
 
-// reaches reports whether the sender gets heartbeats from node.
-func (n *brokerStatus) reaches(node int32) bool {
-	runs := n.ReachableRuns
-	if i := sort.Search(len(runs), func(i int) bool { return runs[i][1] >= node }); i < len(runs) &&
-		runs[i][0] <= node {
-		return true
+// Gone reports that no process listens at addr any more. It only speeds up failure detection, which
+// otherwise relies on the heartbeat timeout.
+func (b *Broker) Gone(addr string) {
+	if !b.isOpen.Load() {
+		return
 	}
-	_, isListed := slices.BinarySearch(n.Reachable, node)
-	return isListed
+	b.mu.Lock()
+	down := b.mu.statuses.MarkExited(addr, b.now())
+	b.mu.Unlock()
+	b.reportDown(down)
+	b.triggerHeartbeat()
 }
 
-// routeAmong returns the next hop for an RPC from self to node: node itself, a relay, or NoNode.
-func routeAmong(all map[int32]*brokerStatus, self, node int32, now ticks) int32 {
-	if n := all[node]; node == self || n.isAlive(now) && n.reaches(self) {
-		return node
-	}
-	via := NoNode
-	for other, n := range all {
-		if n.isAlive(now) && n.reaches(self) && n.reaches(node) {
-			via = max(via, other)
-		}
-	}
-	if via == NoNode && all[node].isAlive(now) {
-		return node
-	}
-	return via
+// isAlive reports whether node is this broker or has sent a heartbeat recently.
+func (b *Broker) isAlive(node int32) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return node == b.o.Node || b.mu.statuses[node].IsAlive(b.now())
+}
+
+// routeTo returns the next hop for an RPC to node: node itself, a relay, or NoNode if it is
+// unreachable.
+func (b *Broker) routeTo(node int32) int32 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.statuses.Route(b.o.Node, node, b.now())
 }

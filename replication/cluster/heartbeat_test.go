@@ -3,53 +3,22 @@ package cluster
 import (
 	"encoding/json"
 	"maps"
-	"math"
-	"math/rand/v2"
-	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/base/seeds"
-	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
+	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
-
-func TestHeartbeatsAbbreviateBrokersFromLevel3(t *testing.T) {
-	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
-	for range 200 {
-		const ids = 40
-		level, first := rng.IntN(4), []int32{0, math.MaxInt32 - ids + 1}[rng.IntN(2)]
-		var heard []int32
-		for i := range int32(ids) {
-			if rng.IntN(4) > 0 {
-				heard = append(heard, first+i)
-			}
-		}
-		var sent, received brokerStatus
-		sent.setReachable(level, heard)
-		body, _ := json.Marshal(&sent)
-		if err := json.Unmarshal(body, &received); err != nil {
-			t.Fatal(err)
-		}
-		if level < metadata.ScaleLevel && !slices.Equal(received.Reachable, heard) {
-			t.Fatalf("at level %d an older broker reads %v, want %v", level, received.Reachable, heard)
-		}
-		for i := range int32(ids) {
-			if received.reaches(first+i) != slices.Contains(heard, first+i) {
-				t.Fatalf("%s is wrong about broker %d of %v", body, first+i, heard)
-			}
-		}
-	}
-}
 
 func TestReportedAddressesTakeTurns(t *testing.T) {
 	const brokers = 100
-	all, alive := map[int32]*brokerStatus{}, []int32(nil)
+	all, alive := topology.Heartbeats{}, []int32(nil)
 	for node := range int32(brokers) {
-		all[node], alive = &brokerStatus{ReachableRuns: [][2]int32{{0, brokers}}}, append(alive, node)
+		all[node], alive = &topology.Heartbeat{ReachableRuns: [][2]int32{{0, brokers}}}, append(alive, node)
 	}
 	if got := addrsToReport(all, alive, 0); len(got) > 0 {
 		t.Errorf("a healthy cluster reports %v", got)
 	}
-	all[brokers], alive = &brokerStatus{}, append(alive, brokers) // It has just started.
+	all[brokers], alive = &topology.Heartbeat{}, append(alive, brokers) // It has just started.
 	reported := map[int32]string{}
 	for turn := range brokers/reportedAddrsMax + 1 {
 		addrs := addrsToReport(all, alive, turn)
@@ -63,7 +32,7 @@ func TestReportedAddressesTakeTurns(t *testing.T) {
 }
 
 func TestWhichHeartbeatsCauseAView(t *testing.T) {
-	m := newModel(t, 1, BrokersMax)
+	m := newModel(t, 1, topology.BrokersMax)
 	m.start(1)
 	m.receive(m.round())
 	m.b.heartbeater.step(m.b.heartbeat)
@@ -83,7 +52,7 @@ func TestWhichHeartbeatsCauseAView(t *testing.T) {
 	if views := viewsAfterRound(true); views != 0 {
 		t.Errorf("periodic heartbeats caused %d views", views)
 	}
-	if views := viewsAfterRound(false); views != statusesPerTick/BrokersMax {
+	if views := viewsAfterRound(false); views != statusesPerTick/topology.BrokersMax {
 		t.Errorf("changes on all brokers caused %d views", views)
 	}
 	// The limit is used up, so a change of this broker has to wait for the next tick.
@@ -92,21 +61,31 @@ func TestWhichHeartbeatsCauseAView(t *testing.T) {
 	m.b.heartbeater.step(m.b.heartbeat)
 	m.b.Tick()
 	m.b.heartbeater.step(m.b.heartbeat)
-	var sent brokerStatus
+	var sent topology.Heartbeat
 	if m.wire.last == nil || json.Unmarshal(m.wire.last[1], &sent) != nil || sent.IsPeriodic {
 		t.Errorf("the change was not sent: %q", m.wire.last)
 	}
 }
 
-func TestOnlyRemovedBrokersAreForgotten(t *testing.T) {
-	m := newModel(t, 1, 3)
-	m.start(1)
-	image := m.store.Image()
-	m.b.mu.statuses[7] = &brokerStatus{Version: image.Version()}
-	m.b.mu.statuses[8] = &brokerStatus{Version: image.Version() + 1}
-	m.b.mu.statuses[9] = &brokerStatus{aliveUntil: 1}
-	m.b.forgetRemoved(image, forgetTicks)
-	if got := slices.Sorted(maps.Keys(m.b.mu.statuses)); !slices.Equal(got, []int32{2, 3, 8, 9}) {
-		t.Errorf("the statuses of %v are kept", got)
+func TestLeaderReportsStalledCommits(t *testing.T) {
+	b := New(Options{Node: 1})
+	for _, step := range []struct {
+		after         topology.Ticks
+		applied, last raftgroup.Index
+		want          bool
+	}{
+		{0, 5, 5, false},
+		{10 * commitTimeout, 5, 5, false}, // idle
+		{commitTimeout - 1, 5, 6, false},
+		{1, 5, 7, true},
+		{1, 6, 9, false}, // slow, but it commits
+		{commitTimeout - 1, 6, 9, false},
+	} {
+		var state topology.MemberState
+		b.ticks.Add(int64(step.after))
+		b.addLeaderState(&state, &raftgroup.Status{Leads: true, Term: 1, Applied: step.applied, Last: step.last})
+		if state.CommitsNothing != step.want {
+			t.Errorf("%+v: wrong CommitsNothing", step)
+		}
 	}
 }

@@ -15,9 +15,6 @@ import (
 // identity is the cluster ID, node ID and disk incarnation of a data directory. It is written once.
 type identity datadir.Identity
 
-// firstIncarnation is the disk incarnation of the broker that bootstraps the cluster.
-const firstIncarnation metadata.DiskIncarnation = 1
-
 // readIdentity returns the zero value if the directory does not belong to a cluster.
 func readIdentity(disk Disk) (identity, error) {
 	id, err := datadir.ReadIdentity(disk.FS, disk.FS.PathJoin(disk.Dir, datadir.Broker))
@@ -48,19 +45,4 @@ func (b *Broker) identity() identity { return *b.self.Load() }
 func (b *Broker) member() metadata.Member {
 	self := b.identity()
 	return metadata.Member{Node: self.Node, Incarnation: self.Incarnation}
-}
-
-// banReason returns the reason why a disk may no longer participate, or "" if it may.
-func banReason(image *metadata.Image, disk metadata.Member) string {
-	switch known := image.Broker(disk.Node); {
-	case image.IsBanned(disk):
-		return fmt.Sprintf("broker %d was removed from the cluster; to add it again, move its data"+
-			" directory away, and start it with an empty one and --join", disk.Node)
-	case image.IsRemoved(disk) && (known == nil || known.Incarnation >= image.RecoveryIncarnation()):
-		return fmt.Sprintf("broker %d was declared lost and removed from the cluster; move its data"+
-			" directory away, and start it with an empty one and --join", disk.Node)
-	case known != nil && known.Incarnation > disk.Incarnation:
-		return replacedText(disk.Node)
-	}
-	return ""
 }

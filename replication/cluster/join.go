@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -35,14 +36,14 @@ const (
 	joinInterval, rejoinRounds = tick, 5
 	// inUseRounds is how long a broker retries while its node ID or address appears to be in use. A
 	// previous owner that has failed is known to be down by then.
-	inUseRounds = 2 * int(silenceTicks)
+	inUseRounds = 2 * int(topology.SilenceTicks)
 	// warnRounds is the number of rounds after which the broker logs what it is waiting for.
 	warnRounds = 50
 	// listenRounds is how long an empty broker listens before it bootstraps a cluster. That is
 	// enough for a peer to time out a dial to the machine that was down, redial and send a heartbeat.
 	listenRounds = 30
 	// joinRequestsMax limits the join requests of one round. Further addresses take turns.
-	joinRequestsMax = smallBrokersMax
+	joinRequestsMax = topology.SmallBrokersMax
 	// clockSkewMax is how far a new broker's clock may be from the nearest clock of another broker.
 	clockSkewMax = 10 * time.Second
 )
@@ -157,7 +158,7 @@ func (b *Broker) recordDiscovered(from identity, addr string) {
 	if b.contacts.discovered == nil {
 		b.contacts.discovered = map[int32]string{}
 	}
-	if b.contacts.discovered[from.Node] != "" || len(b.contacts.discovered) < trackedMax {
+	if b.contacts.discovered[from.Node] != "" || len(b.contacts.discovered) < topology.TrackedMax {
 		b.contacts.discovered[from.Node] = addr
 	}
 }
@@ -375,7 +376,7 @@ func (b *Broker) handleJoinResponse(sender identity, resp *joinResponse) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if prev := b.mu.joinResponses[from]; prev != nil && prev.Incarnation == 0 || prev == nil &&
-		len(b.mu.joinResponses) < trackedMax {
+		len(b.mu.joinResponses) < topology.TrackedMax {
 		b.mu.joinResponses[from] = resp
 	}
 }
@@ -392,7 +393,7 @@ func (b *Broker) handleJoinRequest(from identity, req *joinRequest) {
 		b.recordDiscovered(from, req.Broker.PeerAddr)
 	case from.ClusterID == b.identity().ClusterID &&
 		b.isReplaced(metadata.Member{Node: from.Node, Incarnation: from.Incarnation}):
-		resp.Rejection = banReason(b.store.Image(), metadata.Member{
+		resp.Rejection = topology.BanReason(b.store.Image(), metadata.Member{
 			Node: from.Node, Incarnation: from.Incarnation,
 		})
 		resp.IsFinal = true
@@ -405,7 +406,13 @@ func (b *Broker) handleJoinRequest(from identity, req *joinRequest) {
 	b.sendJSON(req.Broker.PeerAddr, frameJoinResponse, resp)
 }
 
-func replacedText(node int32) string {
-	return fmt.Sprintf("another disk has replaced this one as broker %d; start with an empty data "+
-		"directory, or with that disk", node)
+// configuredPeers returns the node IDs in Options.Peers, except those that have been removed.
+func (b *Broker) configuredPeers() (nodes []int32) {
+	for node := range b.o.Peers {
+		if !b.isOpen.Load() || !b.store.Image().WasRemoved(node) {
+			nodes = append(nodes, node)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
 }

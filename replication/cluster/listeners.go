@@ -7,9 +7,6 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// ListenersMax limits the client listeners of a broker.
-const ListenersMax = 16
-
 // AdvertisingFlag returns the flag that sets the advertised address of the named listener.
 func AdvertisingFlag(listener string) string {
 	if listener == metadata.DefaultListener {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/recordid"
@@ -167,7 +168,7 @@ func (r *remote) lookUpInRounds(
 	q := topicLookup{r.topic.ID, len(r.topic.Partitions), r.others, l}
 	v, nodes := r.b.View(), append(make([]int32, 0, 8), r.b.o.Node)
 	for _, id := range r.others {
-		if node := v.Leadership(id).Node; node != NoNode && !slices.Contains(nodes, node) {
+		if node := v.Leadership(id).Node; node != topology.NoNode && !slices.Contains(nodes, node) {
 			nodes = append(nodes, node)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -158,7 +159,7 @@ func (b *Broker) pause(ctx context.Context, d time.Duration) error {
 }
 
 // until waits until cond holds. It returns errTimeout once b.now() reaches the deadline, end.
-func (b *Broker) until(ctx context.Context, end ticks, cond func() bool) error {
+func (b *Broker) until(ctx context.Context, end topology.Ticks, cond func() bool) error {
 	for {
 		changed := b.Changed()
 		if cond() {

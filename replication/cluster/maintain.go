@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -14,12 +15,9 @@ import (
 // maintenance is the state of the maintenance loop.
 type maintenance struct {
 	// usableAt is when the local metadata replica was last found usable.
-	usableAt     ticks
+	usableAt     topology.Ticks
 	isStayLogged bool
 }
-
-// maintenancePlan returns the commands of one automatic metadata change, if it is due.
-type maintenancePlan func(*metadata.Image, *View) []metadata.Command
 
 // maintain proposes automatic metadata changes: updating this broker's registration, rebuilding
 // lost replicas, purging deleted topics, and removing, adding and exchanging voters of the
@@ -34,14 +32,12 @@ func (b *Broker) maintain() {
 	}
 	b.meta.maintenance = maintenance{usableAt: b.now()}
 	v := b.View()
-	if v.Controller() == NoNode {
+	if v.Controller() == topology.NoNode {
 		return
 	}
 	b.finishSeals()
-	for _, plan := range []maintenancePlan{
-		b.planBrokerUpdate, b.planRebuild, b.planReadmission, planPurges, ifController(planDepartures),
-		ifController(planPromotions), ifController(planVoterExchange),
-	} {
+	own := []topology.Plan{b.planBrokerUpdate, b.planRebuild, b.planReadmission}
+	for _, plan := range slices.Concat(own, topology.ControllerPlans) {
 		if len(plan(b.store.Image(), v)) == 0 {
 			continue
 		}
@@ -62,16 +58,6 @@ func (b *Broker) maintain() {
 	b.steer()
 }
 
-// ifController returns a plan that only the controller makes.
-func ifController(plan maintenancePlan) maintenancePlan {
-	return func(image *metadata.Image, v *View) []metadata.Command {
-		if v.Controller() != v.Self {
-			return nil
-		}
-		return plan(image, v)
-	}
-}
-
 // stopUnlessNeeded stops a broker whose metadata replica is corrupt or stale, so that the operator
 // restarts it with an empty disk. While any Raft group needs this disk, the broker keeps running
 // for a forced recovery.
@@ -82,7 +68,7 @@ func (b *Broker) stopUnlessNeeded() {
 	// broker has not received any metadata yet.
 	leader := v.Leadership(metadata.MetadataGroup)
 	isSpare := leader.IsConfirmed && leader.Term >= s.Term && (own == nil ||
-		v.hasQuorumWithout(own, b.o.Node) && !isDiskNeeded(image, v, b.o.Node, &joinResponse{}))
+		v.HasQuorumWithout(own, b.o.Node) && !isDiskNeeded(image, v, b.o.Node, &joinResponse{}))
 	switch {
 	case isSpare:
 		b.node.OnFailure(fmt.Errorf("%w: its replica of the metadata is %s; start it with an empty data"+
@@ -96,7 +82,7 @@ func (b *Broker) stopUnlessNeeded() {
 }
 
 // planBrokerUpdate updates this broker's registration if its flags have changed.
-func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *View) []metadata.Command {
+func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *topology.View) []metadata.Command {
 	known, own := image.Broker(b.o.Node), b.registration(b.identity().Incarnation)
 	if known == nil || known.Incarnation != own.Incarnation || !canRecord(image, own.Security) {
 		return nil
@@ -109,7 +95,7 @@ func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *View) []metadata.Com
 
 // planRebuild replaces one lost local member with a new, empty incarnation. The old data may be the
 // best remaining copy, so this happens only while an intact leader can commit without it.
-func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command {
+func (b *Broker) planRebuild(image *metadata.Image, v *topology.View) []metadata.Command {
 	for _, g := range image.ReplicaGroups() {
 		m := b.Member(g.ID)
 		if m == nil || !m.mayBeDropped() ||
@@ -119,9 +105,9 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 		if awaitsForce(g, m.Status()) {
 			continue
 		}
-		if v.hasQuorumWithout(g, b.o.Node) || isNextToRebuild(g, m.Status()) {
+		if v.HasQuorumWithout(g, b.o.Node) || isNextToRebuild(g, m.Status()) {
 			rebuilt := metadata.Member{Node: b.o.Node, Incarnation: image.NextIncarnation()}
-			return setGroups(withMember(g, rebuilt))
+			return topology.PlanReplacement(g, rebuilt)
 		}
 	}
 	return nil
@@ -133,28 +119,23 @@ func (b *Broker) planRebuild(image *metadata.Image, v *View) []metadata.Command 
 // IsDispensable has used g.Members instead.
 func isNextToRebuild(g *metadata.ReplicaGroup, s raftgroup.Status) bool {
 	return s.IsDispensable && (len(s.Voters) == 0 ||
-		slices.Equal(s.Voters, slices.Sorted(slices.Values(memberIDs(g.Members)))))
+		slices.Equal(s.Voters, slices.Sorted(slices.Values(topology.MemberIDs(g.Members)))))
 }
 
-// purgesMax limits the topics that one proposal purges.
-const purgesMax = 1000
-
-// planPurges removes deleted topics from the metadata once every broker has deleted their files.
-// They must stay listed until then, because a broker never deletes files merely for being absent
-// from the metadata.
-func planPurges(image *metadata.Image, v *View) (commands []metadata.Command) {
-	if v.Controller() != v.Self || len(v.Brokers) != len(image.Brokers()) {
-		return nil
-	}
-	for _, s := range v.Brokers {
-		if s.Version < v.Image.Version() || !s.IsReconciled {
-			return nil
+// planReadmission gives a fresh incarnation to a desired member that a Raft group led by this
+// broker has removed. That happens if a leaving member is taken back too late. Raft never adds an
+// ID again.
+func (b *Broker) planReadmission(image *metadata.Image, _ *topology.View) []metadata.Command {
+	for _, g := range image.ReplicaGroups() {
+		m := b.Member(g.ID)
+		if m == nil {
+			continue
+		}
+		for _, removed := range membersOf(m.Status().Removed) {
+			if slices.Contains(g.Members, removed) {
+				return topology.PlanReplacement(g, topology.NewMember(image, g.ID, removed.Node))
+			}
 		}
 	}
-	for _, t := range v.Image.Deleted() {
-		if image.IsDeleted(t.ID) && len(commands) < purgesMax {
-			commands = append(commands, metadata.Command{PurgedTopic: &metadata.PurgedTopic{ID: t.ID}})
-		}
-	}
-	return commands
+	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -26,7 +27,7 @@ type model struct {
 	b     *Broker
 	wire  wire
 	dead  int32
-	truth map[metadata.ReplicaGroupID]Leadership
+	truth map[metadata.ReplicaGroupID]topology.Leadership
 }
 
 // wire is a Network that keeps the last frame.
@@ -57,18 +58,18 @@ func modelBroker(node int32) metadata.Broker {
 	}
 }
 
-// newModel bootstraps a cluster and adds brokers with planRegistration, which bypasses the
+// newModel bootstraps a cluster and adds brokers with PlanRegistration, which bypasses the
 // BrokersMax check.
 func newModel(t *testing.T, seed uint64, brokers int32) *model {
-	m := &model{t: t, rng: rand.New(rand.NewPCG(seed, 0)), dead: NoNode}
+	m := &model{t: t, rng: rand.New(rand.NewPCG(seed, 0)), dead: topology.NoNode}
 	fs, first := vfs.NewCrash(seed), modelBroker(1)
-	first.Incarnation = firstIncarnation
+	first.Incarnation = topology.FirstIncarnation
 	single := m.openStore(fs, false)
-	m.must(errors.Join(single.Bootstrap(planBootstrap(single.Image(), first)), single.Close()))
+	m.must(errors.Join(single.Bootstrap(topology.PlanBootstrap(single.Image(), first)), single.Close()))
 	m.store = m.openStore(fs, true)
 	t.Cleanup(func() { m.must(m.store.Close()) })
 	for node := int32(2); node <= brokers; node++ {
-		commands, _ := planRegistration(m.store.Image(), modelBroker(node))
+		commands, _ := topology.PlanRegistration(m.store.Image(), modelBroker(node))
 		m.commit(commands)
 	}
 	return m
@@ -83,27 +84,25 @@ func (m *model) commit(commands []metadata.Command) (bytes int) {
 	return bytes
 }
 
-// planTopic is Place without the check of GroupsMax.
+// planTopic returns the commands that create a topic.
 func (m *model) planTopic(name string, partitions int) (commands []metadata.Command) {
 	image, c := m.store.Image(), &metadata.CreateTopic{Name: name}
 	binary.BigEndian.PutUint64(c.ID[:], m.rng.Uint64())
-	p := &placer{image: image, brokers: placementBrokers(image.Brokers())}
+	req := topology.PlacementRequest{Topic: c.ID, Count: partitions, ReplicationFactor: -1}
 	var err error
-	c.Groups, err = p.byHashing(PlacementRequest{Topic: c.ID, Count: partitions, ReplicationFactor: -1}, allAlive(image))
+	c.Groups, commands, err = allAlive(image).Place(image, req)
 	m.must(err)
-	if len(p.created) > 0 {
-		commands = []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: p.created}}}
-	}
 	return append(commands, metadata.Command{CreateTopic: c})
 }
 
 // allAlive returns a view in which every broker is alive.
-func allAlive(image *metadata.Image) *View {
-	all := map[int32]*brokerStatus{}
+func allAlive(image *metadata.Image) *topology.View {
+	all := topology.Heartbeats{}
 	for _, known := range image.Brokers() {
-		all[known.Node] = &brokerStatus{aliveUntil: 1}
+		all[known.Node] = &topology.Heartbeat{}
+		all[known.Node].Arrive(known.Member(), 0, 0)
 	}
-	return viewOf(image, 1, all, 0)
+	return topology.NewView(nil, image, 1, false, all, 0)
 }
 
 func (m *model) newBroker(known *metadata.Broker) *Broker {
@@ -119,15 +118,15 @@ func (m *model) newBroker(known *metadata.Broker) *Broker {
 // ID self.
 func (m *model) start(self int32) {
 	image := m.store.Image()
-	m.truth = map[metadata.ReplicaGroupID]Leadership{}
+	m.truth = map[metadata.ReplicaGroupID]topology.Leadership{}
 	for _, g := range image.ReplicaGroups() {
-		m.truth[g.ID] = Leadership{Node: g.Members[0].Node, Term: 2, InSync: slices.Sorted(slices.Values(g.Nodes()))}
+		m.truth[g.ID] = topology.Leadership{Node: g.Members[0].Node, Term: 2, InSync: slices.Sorted(slices.Values(g.Nodes()))}
 	}
 	m.b = m.newBroker(image.Broker(self))
-	// Add all senders in advance, because handleHeartbeat ignores new senders beyond trackedMax.
+	// Add all senders in advance, because handleHeartbeat ignores new senders beyond TrackedMax.
 	for _, known := range image.Brokers() {
 		if known.Node != self {
-			m.b.mu.statuses[known.Node] = &brokerStatus{PeerAddr: known.PeerAddr}
+			m.b.mu.statuses[known.Node] = &topology.Heartbeat{PeerAddr: known.PeerAddr}
 		}
 	}
 }
@@ -146,20 +145,20 @@ func (m *model) kill(node int32) {
 }
 
 // statuses returns the heartbeat of each live broker, as localStatus and heartbeat would build it.
-func (m *model) statuses() map[int32]*brokerStatus {
-	image, all := m.store.Image(), map[int32]*brokerStatus{}
+func (m *model) statuses() topology.Heartbeats {
+	image, all := m.store.Image(), topology.Heartbeats{}
 	var alive []int32
 	for _, known := range image.Brokers() {
 		if known.Node != m.dead {
 			alive = append(alive, known.Node)
-			all[known.Node] = &brokerStatus{
+			all[known.Node] = &topology.Heartbeat{
 				PeerAddr: known.PeerAddr, Token: known.Token, SentAt: clock.ToMs(m.b.o.Clock.Now()),
 				Version: image.Version(), Serves: true, Level: metadata.FeatureLevel, IsReconciled: true,
 			}
 		}
 	}
 	for i, node := range alive {
-		all[node].setReachable(image.Level(), slices.Concat(alive[:i], alive[i+1:]))
+		all[node].SetReachable(image.Level(), slices.Concat(alive[:i], alive[i+1:]))
 	}
 	for _, g := range image.ReplicaGroups() {
 		l, members := m.truth[g.ID], g.Nodes()
@@ -167,7 +166,7 @@ func (m *model) statuses() map[int32]*brokerStatus {
 			members = alive // Brokers that do not vote are learners.
 		}
 		for _, node := range members {
-			s := MemberState{Group: g.ID, Condition: raftgroup.Healthy, Term: l.Term, Leader: l.Node, Last: 1_000_000}
+			s := topology.MemberState{Group: g.ID, Condition: raftgroup.Healthy, Term: l.Term, Leader: l.Node, Last: 1_000_000}
 			if s.Leads = node == l.Node; s.Leads {
 				s.Voters, s.InSync = slices.Sorted(slices.Values(g.Nodes())), l.InSync
 			} else if m.isLate(g, node) {
@@ -210,7 +209,7 @@ func (m *model) receive(frames [][]byte) {
 
 // makeView builds a view without sending heartbeats. Sending is measured separately, because the
 // real broker's heartbeat has no Raft groups.
-func (m *model) makeView() *View {
+func (m *model) makeView() *topology.View {
 	m.b.needsHeartbeat.Store(false)
 	m.b.pace.runs = 0
 	m.b.heartbeat()

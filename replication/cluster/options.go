@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -90,35 +91,7 @@ type Host interface {
 	Siblings(id metadata.TopicID, g metadata.ReplicaGroupID) (s *partition.Siblings, partitions int)
 }
 
-// incarnationFactor exceeds all node IDs. It is a power of ten, so that the disk incarnation and
-// the node ID are both readable in a decimal member ID.
-const incarnationFactor = 10_000_000_000
-
-// memberID returns the Raft ID of a member. It contains the node ID, so messages can be routed
-// without a membership table.
-func memberID(m metadata.Member) raftgroup.MemberID {
-	return raftgroup.MemberID(m.Incarnation)*incarnationFactor + raftgroup.MemberID(m.Node)
-}
-
-func memberIDs(members []metadata.Member) []raftgroup.MemberID {
-	ids := make([]raftgroup.MemberID, len(members))
-	for i, m := range members {
-		ids[i] = memberID(m)
-	}
-	return ids
-}
-
-// NoNode stands for no broker.
-const NoNode int32 = -1
-
-func nodeOf(id raftgroup.MemberID) int32 {
-	if id == 0 {
-		return NoNode
-	}
-	return int32(id % incarnationFactor)
-}
-
 // replaces reports whether later is a newer incarnation than earlier on the same broker.
 func replaces(later, earlier raftgroup.MemberID) bool {
-	return nodeOf(later) == nodeOf(earlier) && later > earlier
+	return topology.NodeOf(later) == topology.NodeOf(earlier) && later > earlier
 }

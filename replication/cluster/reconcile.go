@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -70,7 +71,8 @@ func (b *Broker) groupOptions(
 	id metadata.ReplicaGroupID, image *metadata.Image, self metadata.Member,
 ) raftgroup.Options {
 	o := raftgroup.Options{
-		ID: memberID(self), Transport: transport{b, id}, PreferLeaders: true, Replaces: b.supersedes,
+		ID: topology.MemberID(self), Transport: transport{b, id}, PreferLeaders: true,
+		Replaces:      b.supersedes,
 		MuteClockLog:  id != metadata.MetadataGroup,
 		Logger:        b.o.Logger.With(zap.Uint32("group", uint32(id))),
 		PeerKind:      func(peer raftgroup.MemberID) raftgroup.PeerKind { return b.peerKind(id, peer) },
@@ -85,7 +87,7 @@ func (b *Broker) groupOptions(
 		return o
 	}
 	if slices.Contains(g.InitialMembers, self) {
-		o.InitialVoters = memberIDs(g.InitialMembers)
+		o.InitialVoters = topology.MemberIDs(g.InitialMembers)
 	}
 	if len(o.InitialVoters) == 1 {
 		o.AdoptsAt = raftgroup.Term(g.AdoptTerm)
@@ -156,7 +158,7 @@ func (b *Broker) applyImage(image *metadata.Image, isAll bool) error {
 // has changed.
 func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error) {
 	self := b.identity()
-	if why := banReason(image, b.member()); why != "" {
+	if why := topology.BanReason(image, b.member()); why != "" {
 		return false, fmt.Errorf("%w: %s", ErrRefused, why)
 	}
 	members := maps.Clone(*b.members.Load())
@@ -287,7 +289,7 @@ func (b *Broker) removeUnlistedRaftLogs(image *metadata.Image) error {
 
 // setMembership passes the desired membership to a Raft group if it has changed.
 func (b *Broker) setMembership(r *runner, g *metadata.ReplicaGroup, image *metadata.Image) error {
-	desired := desiredMembership(image, g)
+	desired := topology.DesiredMembership(image, g)
 	text := fmt.Sprint(desired)
 	if b.reconciling.desired[r] == text {
 		return nil

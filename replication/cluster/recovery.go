@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -17,33 +18,11 @@ import (
 // This file coordinates forced recoveries. A Raft group is stuck if it cannot regain a quorum by
 // itself. A forced recovery restarts it from its best surviving replica, the source.
 
-var (
-	// ErrRecoveryRefused means that a recovery or an upgrade cannot be done as it was requested.
-	// Nothing was changed.
-	ErrRecoveryRefused = errors.New("refused")
-	// ErrRecoveryInterrupted means that a recovery has begun, and has to be run again.
-	ErrRecoveryInterrupted = errors.New("the recovery was interrupted")
-)
+// ErrRecoveryInterrupted means that a recovery has begun, and has to be run again.
+var ErrRecoveryInterrupted = errors.New("the recovery was interrupted")
 
 // recoveryTimeout limits the wait for the recovered Raft groups to elect leaders.
 const recoveryTimeout = 8 * time.Second
-
-func refusef(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", ErrRecoveryRefused, fmt.Sprintf(format, args...))
-}
-
-// RecoveryRequest is an operator's confirmation of a forced recovery, which restarts Raft groups
-// that have lost their quorum from the best surviving replica.
-type RecoveryRequest struct {
-	// Lost lists the brokers whose disks are permanently lost. It is empty after a restore from
-	// backups.
-	Lost []int32
-	// PlanID is the ID of the plan that the operator has seen.
-	PlanID string
-	// AcceptLoss is required if RecoveryPlan.MayLose is true, and AcceptEmpty if
-	// RecoveryPlan.EmptiesPartitions is true.
-	AcceptLoss, AcceptEmpty bool
-}
 
 // PlanRecovery queries all surviving brokers and returns what Recover would do, without changing
 // anything. It works on any started broker, even if the broker is not ready or the metadata has no
@@ -54,12 +33,12 @@ type RecoveryRequest struct {
 //
 // It returns ErrRecoveryRefused if a lost broker is still alive or another broker is unreachable.
 // In manual mode both methods wait through Options.Await.
-func (b *Broker) PlanRecovery(ctx context.Context, lost []int32) (*RecoveryPlan, error) {
+func (b *Broker) PlanRecovery(ctx context.Context, lost []int32) (*topology.RecoveryPlan, error) {
 	c, err := b.surveyCluster(ctx, lost, false)
 	if err != nil {
 		return nil, err
 	}
-	return c.plan(), nil
+	return c.Plan(), nil
 }
 
 // Recover executes a plan from PlanRecovery and returns it. It refuses if the losses would differ
@@ -68,67 +47,54 @@ func (b *Broker) PlanRecovery(ctx context.Context, lost []int32) (*RecoveryPlan,
 //
 // Afterwards the lost brokers are no longer part of the cluster, and stop if they return. Brokers
 // with empty disks can join under any free node ID.
-func (b *Broker) Recover(ctx context.Context, r RecoveryRequest) (*RecoveryPlan, error) {
+func (b *Broker) Recover(
+	ctx context.Context, r topology.RecoveryRequest,
+) (*topology.RecoveryPlan, error) {
 	c, err := b.surveyCluster(ctx, r.Lost, true)
 	if err != nil {
 		return nil, err
 	}
-	plan := c.plan()
-	if err := r.check(plan); err != nil || plan.IsEmpty() {
+	plan := c.Plan()
+	if err := r.Check(plan); err != nil || plan.IsEmpty() {
 		return plan, err
 	}
 	return b.executeRecovery(ctx, c, plan.ID)
-}
-
-func (r *RecoveryRequest) check(plan *RecoveryPlan) error {
-	switch {
-	case plan.IsEmpty():
-	case r.PlanID != plan.ID:
-		return refusef("the plan has changed since it was shown; run chronos cluster recover again")
-	case plan.EmptiesPartitions() && !r.AcceptEmpty:
-		return refusef("some partitions have no surviving replica; add --accept-empty to restart them" +
-			" without their records")
-	case plan.MayLose() && !r.AcceptLoss:
-		return refusef("acknowledged records may be lost; add --accept-loss to accept that")
-	}
-	return nil
 }
 
 // executeRecovery suspends the stuck Raft groups, compares their members again, and commits the
 // decision to the metadata. Each broker then forces its own members in finishRecovery: each member
 // installs a Raft snapshot in which the source is the only voter.
 func (b *Broker) executeRecovery(
-	ctx context.Context, c *clusterSurvey, planID string,
-) (*RecoveryPlan, error) {
-	term := termAbove(c.highestTerm())
+	ctx context.Context, c *topology.Survey, planID string,
+) (*topology.RecoveryPlan, error) {
+	term := topology.TermAbove(c.HighestTerm())
 	suspension := &suspendRequest{Term: term}
-	for _, s := range c.stuck {
+	for _, s := range c.Stuck {
 		suspension.Groups = append(suspension.Groups, s.ID)
 	}
-	if _, err := callAll(ctx, b, suspendMethod, c.survivors(), suspension); err != nil {
+	if _, err := callAll(ctx, b, suspendMethod, c.Survivors(), suspension); err != nil {
 		return nil, interrupted(err)
 	}
-	for _, s := range c.stuck {
-		if err := b.compare(ctx, s, c.survivors()); err != nil {
+	for _, s := range c.Stuck {
+		if err := b.compare(ctx, s, c.Survivors()); err != nil {
 			return nil, interrupted(err)
 		}
 		if s.ID == metadata.MetadataGroup {
-			if _, err := s.metadataSource(); err != nil {
+			if _, err := s.MetadataSource(); err != nil {
 				return nil, interrupted(err)
 			}
 		}
 	}
-	plan := c.plan()
+	plan := c.Plan()
 	if plan.ID != planID {
 		return nil, interrupted(errors.New("the replicas have changed since the plan was shown"))
 	}
-	d := c.decision(plan, term)
-	d.Truncation = c.truncation(clock.ToMs(b.o.Clock.Now()))
+	d := c.Decide(plan, term, clock.ToMs(b.o.Clock.Now()))
 	if err := b.commitRecovery(ctx, d); err != nil {
 		return nil, interrupted(err)
 	}
 	isCommitted := func(image *metadata.Image) bool {
-		return image.RecoveryIncarnation() > c.image.RecoveryIncarnation
+		return image.RecoveryIncarnation() > c.Image.RecoveryIncarnation
 	}
 	// A committed recovery finishes by itself, so a slow election is not an error.
 	_ = b.until(ctx, b.now()+ticksIn(recoveryTimeout), func() bool {
@@ -155,10 +121,10 @@ func interrupted(err error) error {
 // its new leader writes the decision together with its forced snapshot. The followers are forced
 // first. Otherwise they would see a working Raft group that does not need their stale replicas, and
 // exit.
-func (b *Broker) commitRecovery(ctx context.Context, d *decision) error {
+func (b *Broker) commitRecovery(ctx context.Context, d *topology.Decision) error {
 	own := d.Groups[metadata.MetadataGroup]
 	if own == nil {
-		_, err := b.Change(ctx, d.commands)
+		_, err := b.Change(ctx, d.Commands)
 		return err
 	}
 	followers := slices.DeleteFunc(slices.Clone(d.Survivors), func(node int32) bool {
@@ -181,7 +147,7 @@ func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error
 		if err != nil {
 			return from, err
 		}
-		plan := c.plan()
+		plan := c.Plan()
 		if len(plan.Groups) > 0 {
 			return from, refuseWithoutQuorum(plan, lost)
 		}
@@ -193,7 +159,7 @@ func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error
 	}
 	older := b.store.Image()
 	image, err := b.Change(ctx, func(image *metadata.Image) ([]metadata.Command, error) {
-		return planUpgrade(image, b.View())
+		return topology.PlanUpgrade(image, b.View())
 	})
 	if err != nil {
 		return from, err
@@ -209,39 +175,15 @@ func (b *Broker) CheckUpgrade(ctx context.Context, lost []int32) (from int, err 
 		if err != nil {
 			return image.Level(), err
 		}
-		if plan := c.plan(); len(plan.Groups) > 0 {
+		if plan := c.Plan(); len(plan.Groups) > 0 {
 			return image.Level(), refuseWithoutQuorum(plan, lost)
 		}
 	}
-	_, err = planUpgrade(image, b.View(), lost...)
+	_, err = topology.PlanUpgrade(image, b.View(), lost...)
 	return image.Level(), err
 }
 
-func refuseWithoutQuorum(plan *RecoveryPlan, lost []int32) error {
-	return refusef("%d replica groups have no quorum without brokers %v; run chronos cluster"+
+func refuseWithoutQuorum(plan *topology.RecoveryPlan, lost []int32) error {
+	return topology.RefuseRecovery("%d replica groups have no quorum without brokers %v; run chronos cluster"+
 		" recover, which also raises the feature level", len(plan.Groups), lost)
-}
-
-// planUpgrade returns the command that raises the feature level. It ignores the brokers in lost.
-func planUpgrade(image *metadata.Image, v *View, lost ...int32) ([]metadata.Command, error) {
-	if image.Level() >= metadata.FeatureLevel {
-		return nil, nil
-	}
-	for _, known := range image.Brokers() {
-		switch s := v.Broker(known.Node); {
-		case slices.Contains(lost, known.Node):
-		case s == nil || !s.IsAlive:
-			return nil, refusef(
-				"broker %d is down; start it, or name it in --lost if it is permanently lost",
-				known.Node)
-		case s.Level < metadata.FeatureLevel:
-			return nil, refuseOldBroker(known.Node, s.Level)
-		}
-	}
-	return []metadata.Command{{RaiseLevel: &metadata.RaiseLevel{Level: metadata.FeatureLevel}}}, nil
-}
-
-func refuseOldBroker(node int32, level int) error {
-	return refusef("broker %d runs a version of chronos that supports feature level %d, but %d is "+
-		"needed; upgrade that broker first", node, max(level, 1), metadata.FeatureLevel)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -20,9 +21,9 @@ import (
 // best replica, the source, is the only voter. A decision is the confirmed recovery plan.
 
 var (
-	inventoryMethod = Method[struct{}, *inventory]{
+	inventoryMethod = Method[struct{}, *topology.Inventory]{
 		Name: "recovery inventory", Errors: []WireError{
-			{Name: "refused", Err: ErrRecoveryRefused},
+			{Name: "refused", Err: topology.ErrRecoveryRefused},
 		},
 	}
 	tailsMethod     = Method[metadata.ReplicaGroupID, tailsResponse]{Name: "recovery holdings"}
@@ -30,40 +31,14 @@ var (
 		Name: "recovery shortfall",
 	}
 	suspendMethod = Method[suspendRequest, struct{}]{Name: "recovery suspend"}
-	forceMethod   = Method[decision, struct{}]{Name: "recovery force"}
+	forceMethod   = Method[topology.Decision, struct{}]{Name: "recovery force"}
 )
-
-// inventory is a survivor's report of its metadata and its Raft members.
-type inventory struct {
-	Self      metadata.Member `json:"Self"`
-	Reachable []int32         `json:"Hears"`
-	// HighestTerm includes the terms that other brokers have reported.
-	HighestTerm raftgroup.Term `json:"HighestTerm"`
-	// Image is the metadata with all changes in this broker's log, committed or not.
-	Image  imageSummary                                   `json:"Image"`
-	Groups map[metadata.ReplicaGroupID]*raftgroup.Summary `json:"Groups"`
-	// KnowsTruncations is false for a version that ignores a metadata.Truncation.
-	KnowsTruncations bool `json:"KnowsTruncations"`
-}
-
-// imageSummary is the part of an image that a recovery plan needs.
-type imageSummary struct {
-	Level               int                      `json:"Level"`
-	RecoveryIncarnation metadata.DiskIncarnation `json:"RecoveryLife"`
-	Brokers             []metadata.Member        `json:"Brokers"`
-	Groups              []*metadata.ReplicaGroup `json:"Groups"`
-}
 
 // tailsResponse describes a survivor's logs in one Raft group. Names is set even if the survivor is
 // not a member.
 type tailsResponse struct {
 	Tails map[raftgroup.PartitionID]raftgroup.PartitionTails `json:"Holdings"`
-	Names map[raftgroup.PartitionID]partitionName            `json:"Names"`
-}
-
-type partitionName struct {
-	Topic string `json:"Topic"`
-	Index int32  `json:"Index"`
+	Names map[raftgroup.PartitionID]topology.PartitionName   `json:"Names"`
 }
 
 // shortfallRequest asks a survivor which records of each other broker it lacks.
@@ -80,7 +55,7 @@ type suspendRequest struct {
 
 // serveRecovery registers the RPCs of a forced recovery.
 func (b *Broker) serveRecovery() {
-	inventoryMethod.Serve(b, func(context.Context, *struct{}) (*inventory, error) {
+	inventoryMethod.Serve(b, func(context.Context, *struct{}) (*topology.Inventory, error) {
 		return b.inventory()
 	})
 	tailsMethod.Serve(b, func(_ context.Context, id *metadata.ReplicaGroupID) (tailsResponse, error) {
@@ -101,7 +76,7 @@ func (b *Broker) serveRecovery() {
 			return g.Suspend(raftgroup.Term(s.Term))
 		})
 	})
-	forceMethod.Serve(b, func(ctx context.Context, d *decision) (struct{}, error) {
+	forceMethod.Serve(b, func(ctx context.Context, d *topology.Decision) (struct{}, error) {
 		return struct{}{}, b.forceMetadata(ctx, d)
 	})
 }
@@ -123,7 +98,7 @@ func (b *Broker) writeToGroups(
 	ctx context.Context, term int32, ids []metadata.ReplicaGroupID,
 	step func(g *raftgroup.Group) error,
 ) (err error) {
-	// A recovery adds termGap to the highest term of any survivor. An invalid request must not be able
+	// A recovery adds TermGap to the highest term of any survivor. An invalid request must not be able
 	// to exhaust the leader epochs.
 	if term < 2 || raftgroup.Term(term) > b.highestTerm()+recoveryJumpMax {
 		return fmt.Errorf("invalid recovery term %d", term)
@@ -145,7 +120,7 @@ func (b *Broker) writeToGroups(
 }
 
 // recoveryJumpMax is how far the term of a recovery may be above all terms that a broker knows.
-const recoveryJumpMax = 256 * termGap
+const recoveryJumpMax = 256 * topology.TermGap
 
 // highestTerm returns the highest term in the last heartbeat of any broker, including lost ones.
 func (b *Broker) highestTerm() (term raftgroup.Term) {
@@ -157,8 +132,8 @@ func (b *Broker) highestTerm() (term raftgroup.Term) {
 	return term
 }
 
-func (b *Broker) inventory() (*inventory, error) {
-	inv := &inventory{
+func (b *Broker) inventory() (*topology.Inventory, error) {
+	inv := &topology.Inventory{
 		Self: b.member(), HighestTerm: b.highestTerm(),
 		Groups: map[metadata.ReplicaGroupID]*raftgroup.Summary{},
 	}
@@ -169,7 +144,7 @@ func (b *Broker) inventory() (*inventory, error) {
 	}
 	for id, m := range *b.members.Load() {
 		if m.Group() == nil { // The plan would treat this member's replicas as lost.
-			return nil, refusef("broker %d cannot open replica group %d; see its log", b.o.Node, id)
+			return nil, topology.RefuseRecovery("broker %d cannot open replica group %d; see its log", b.o.Node, id)
 		}
 	}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
@@ -184,7 +159,7 @@ func (b *Broker) inventory() (*inventory, error) {
 		if err != nil {
 			return err
 		}
-		inv.Image = imageSummary{
+		inv.Image = topology.ImageSummary{
 			Level: image.Level(), RecoveryIncarnation: image.RecoveryIncarnation(),
 			Groups: image.ReplicaGroups(),
 		}
@@ -196,7 +171,7 @@ func (b *Broker) inventory() (*inventory, error) {
 }
 
 func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
-	resp := tailsResponse{Names: map[raftgroup.PartitionID]partitionName{}}
+	resp := tailsResponse{Names: map[raftgroup.PartitionID]topology.PartitionName{}}
 	_ = b.withGroup(id, func(g *raftgroup.Group) error {
 		resp.Tails = g.Tails()
 		return nil
@@ -211,7 +186,9 @@ func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
 	for t := range b.store.Image().EachTopic() {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.Group == id {
-				resp.Names[raftgroup.PartitionID(p.Number)] = partitionName{t.Name, int32(i)}
+				resp.Names[raftgroup.PartitionID(p.Number)] = topology.PartitionName{
+					Topic: t.Name, Index: int32(i),
+				}
 			}
 		}
 	}
@@ -221,12 +198,12 @@ func (b *Broker) tails(id metadata.ReplicaGroupID) tailsResponse {
 // forceMetadata forces the local member of the metadata Raft group. The new leader appends the
 // decision to its metadata log, so one write restarts the Raft group and commits the decision. A
 // follower keeps the commands that it has applied.
-func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
+func (b *Broker) forceMetadata(ctx context.Context, d *topology.Decision) error {
 	own := d.Groups[metadata.MetadataGroup]
 	if own == nil || own.Source.Node < 0 || own.Source.Incarnation == 0 {
 		return errors.New("the recovery names no source for the metadata")
 	}
-	f := raftgroup.ForceOptions{Term: raftgroup.Term(d.Term), Leader: memberID(own.Source)}
+	f := raftgroup.ForceOptions{Term: raftgroup.Term(d.Term), Leader: topology.MemberID(own.Source)}
 	f.Amend = func(positions map[raftgroup.PartitionID]raftgroup.Position) error {
 		if b.meta.Status().Condition < raftgroup.Corrupt {
 			return errors.New("the replica of the metadata is not suspended")
@@ -245,16 +222,16 @@ func (b *Broker) forceMetadata(ctx context.Context, d *decision) error {
 
 // appendDecision appends the recovery's proposal after the commands that Raft entries cover. The
 // proposal takes effect only when the forced snapshot is durable. Until then, a retry truncates it.
-func (b *Broker) appendDecision(d *decision, after raftgroup.Ends) error {
+func (b *Broker) appendDecision(d *topology.Decision, after raftgroup.Ends) error {
 	image, err := b.store.Preview(after[progress.PartitionLog])
 	if err != nil {
 		return err
 	}
 	p := &metadata.Proposal{ID: rand.Text(), After: image.Version()}
-	if p.Commands, err = d.commands(image); err != nil {
+	if p.Commands, err = d.Commands(image); err != nil {
 		return err
 	}
-	if err := validProposal(image, p); err != nil {
+	if err := topology.ValidProposal(image, p); err != nil {
 		return err
 	}
 	if err := b.meta.Truncate(after); err != nil {
@@ -273,7 +250,7 @@ func (b *Broker) finishRecovery(image *metadata.Image) {
 			continue
 		}
 		f := raftgroup.ForceOptions{
-			Term: raftgroup.Term(g.AdoptTerm), Leader: memberID(g.InitialMembers[0]),
+			Term: raftgroup.Term(g.AdoptTerm), Leader: topology.MemberID(g.InitialMembers[0]),
 			Unopened: m.unopened(),
 		}
 		err := b.withGroup(g.ID, func(g *raftgroup.Group) error { return g.Force(f) })
@@ -291,5 +268,5 @@ func awaitsForce(g *metadata.ReplicaGroup, s raftgroup.Status) bool {
 // supersedes reports whether earlier may be removed in favor of later: either later is a newer
 // incarnation on the same broker, or a recovery has removed earlier.
 func (b *Broker) supersedes(later, earlier raftgroup.MemberID) bool {
-	return replaces(later, earlier) || b.store.Image().IsRemoved(memberOf(earlier))
+	return replaces(later, earlier) || b.store.Image().IsRemoved(topology.MemberOf(earlier))
 }

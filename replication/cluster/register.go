@@ -9,20 +9,13 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/placement"
 )
 
 // This file bootstraps a cluster and registers joining brokers. A disk incarnation is the unique
 // number that the metadata assigns to a data directory. A token is the random ID of a broker
 // process.
-
-// termGap is the number of terms that a Raft group skips when it adopts existing logs or restarts
-// after a loss. Its leader epochs must exceed all earlier ones, because clients ignore a leader
-// with a lower epoch than they have seen.
-const termGap = 1 << 16
-
-func termAbove(term int32) int32 { return term + termGap }
 
 // registration returns the metadata record that describes this broker.
 func (b *Broker) registration(incarnation metadata.DiskIncarnation) metadata.Broker {
@@ -43,7 +36,7 @@ func NewClusterID() string {
 // IsBootstrapping reports whether a crash has interrupted Bootstrap. The metadata store is then not
 // replicated yet.
 func (b *Broker) IsBootstrapping(isFinished bool) bool {
-	return b.identity().Incarnation == firstIncarnation && !isFinished
+	return b.identity().Incarnation == topology.FirstIncarnation && !isFinished
 }
 
 // Bootstrap creates a cluster with this broker as its only member, and keeps any topics that a
@@ -52,7 +45,8 @@ func (b *Broker) IsBootstrapping(isFinished bool) bool {
 func (b *Broker) Bootstrap(store *metadata.Store) error {
 	self := b.identity()
 	if self.ClusterID == "" {
-		self = identity{cmp.Or(store.Image().ClusterID(), NewClusterID()), b.o.Node, firstIncarnation}
+		id := cmp.Or(store.Image().ClusterID(), NewClusterID())
+		self = identity{id, b.o.Node, topology.FirstIncarnation}
 		if err := self.write(b.disk); err != nil {
 			return err
 		}
@@ -65,37 +59,8 @@ func (b *Broker) Bootstrap(store *metadata.Store) error {
 			return err
 		}
 	}
-	return store.Bootstrap(planBootstrap(store.Image(), b.registration(firstIncarnation)))
-}
-
-// planBootstrap divides a single node's partitions among Raft groups that have self as their only
-// member.
-func planBootstrap(image *metadata.Image, self metadata.Broker) metadata.Bootstrap {
-	first, brokers := []metadata.Member{self.Member()}, placementBrokers([]*metadata.Broker{&self})
-	f := metadata.Bootstrap{
-		Level: metadata.FeatureLevel, Broker: self,
-		GroupsOf: map[metadata.TopicID][]metadata.ReplicaGroupID{},
-	}
-	adoptsAt, pool := image.Starts(), []placement.Group(nil)
-	if image.Partitions() > 0 {
-		pool = placement.MoreGroups(nil, defaultReplicas, brokers, 1)
-	}
-	for _, t := range image.Topics() {
-		f.GroupsOf[t.ID] = spread(t.ID, nil, len(t.Partitions), pool, brokers)
-		for i, id := range f.GroupsOf[t.ID] {
-			pool[id-1].Partitions++
-			adoptsAt = max(adoptsAt, int32(t.Partitions[i].LeaderEpoch))
-		}
-	}
-	adoptsAt = termAbove(adoptsAt)
-	for id := range metadata.ReplicaGroupID(len(pool) + 1) {
-		g := metadata.ReplicaGroup{ID: id, Members: first, InitialMembers: first, AdoptTerm: adoptsAt}
-		if id != metadata.MetadataGroup {
-			g.ReplicationFactor = defaultReplicas
-		}
-		f.Groups = append(f.Groups, g)
-	}
-	return f
+	first := b.registration(topology.FirstIncarnation)
+	return store.Bootstrap(topology.PlanBootstrap(store.Image(), first))
 }
 
 // handleRegistration fills in the response to a broker with an empty disk that asks to be
@@ -104,7 +69,7 @@ func planBootstrap(image *metadata.Image, self metadata.Broker) metadata.Bootstr
 func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
 	image, joiner := b.store.Image(), &req.Broker
 	known, taken := image.Broker(joiner.Node), b.addressTaken(image, joiner)
-	noRoom := checkRoomForBroker(image)
+	noRoom := topology.CheckRoomForBroker(image)
 	b.recordJoinAttempt(joiner)
 	switch {
 	case isTooOld(image, req, resp):
@@ -128,7 +93,7 @@ func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
 	case known == nil && noRoom != nil && !b.Serves(): // The local metadata may be stale.
 	case known == nil && noRoom != nil:
 		resp.Rejection, resp.IsFinal = noRoom.Error(), true
-	case known != nil && b.now() < silenceTicks: // Too soon after startup to know that it is down.
+	case known != nil && b.now() < topology.SilenceTicks: // Too soon to know that it is down.
 	case known != nil && !req.AcceptsLoss && isDiskNeeded(image, b.View(), known.Node, resp):
 	case b.isRegistering.CompareAndSwap(false, true):
 		b.spawn(func() {
@@ -154,13 +119,13 @@ func isTooOld(image *metadata.Image, req *joinRequest, resp *joinResponse) bool 
 // isDiskNeeded reports whether some Raft group depends on the registered disk of a broker, and if
 // so puts the reason in resp. That disk may merely be unmounted, and replacing it would ban it
 // permanently.
-func isDiskNeeded(image *metadata.Image, v *View, node int32, resp *joinResponse) bool {
+func isDiskNeeded(image *metadata.Image, v *topology.View, node int32, resp *joinResponse) bool {
 	const instead = "; start it with its old data directory, or, if that is lost, with --accept-loss"
 	for _, g := range image.ReplicaGroups() {
 		own, isMember := g.ReplicaOn(node)
 		switch replicas := len(g.AllMembers()); {
 		case !isMember || slices.Contains(g.Joining, own):
-		case v.hasQuorumWithout(g, node), v.isRegroupedWithout(image, g, node):
+		case v.HasQuorumWithout(g, node), v.IsRegroupedWithout(image, g, node):
 		case replicas == 1 && g.Partitions > 0:
 			resp.Rejection = fmt.Sprintf("broker %d has the only replica of %d partitions%s", node,
 				g.Partitions,
@@ -178,14 +143,6 @@ func isDiskNeeded(image *metadata.Image, v *View, node int32, resp *joinResponse
 	return resp.Delay != ""
 }
 
-// hasQuorumWithout reports whether a majority of g's voters is in sync with a leader, not counting
-// node. Desired members that are not voters yet do not count, because they may be waiting for node.
-func (v *View) hasQuorumWithout(g *metadata.ReplicaGroup, node int32) bool {
-	l := v.Leadership(g.ID)
-	others := slices.DeleteFunc(slices.Clone(l.InSync), func(one int32) bool { return one == node })
-	return l.IsConfirmed && 2*len(others) > len(v.memberState(l.Node, g.ID).Voters)
-}
-
 // register adds a broker to the metadata. known is the registration that it replaces, or nil.
 func (b *Broker) register(joiner metadata.Broker, known *metadata.Broker) {
 	var lost []metadata.ReplicaGroupID
@@ -194,8 +151,8 @@ func (b *Broker) register(joiner metadata.Broker, known *metadata.Broker) {
 		now := image.Broker(joiner.Node)
 		isPlanned = now == nil || known != nil && now.Incarnation == known.Incarnation
 		if isPlanned = isPlanned && b.addressTaken(image, &joiner) == ""; isPlanned {
-			commands, lost = planRegistration(image, joiner)
-			commands = append(commands, planEmptying(image, lost, b.o.Clock.Now())...)
+			commands, lost = topology.PlanRegistration(image, joiner)
+			commands = append(commands, topology.PlanEmptying(image, lost, b.o.Clock.Now())...)
 		}
 		return commands, nil
 	})
@@ -211,79 +168,4 @@ func (b *Broker) register(joiner metadata.Broker, known *metadata.Broker) {
 	default:
 		b.o.Logger.Info("registered a broker", append(fields, zap.Bool("replaces", known != nil))...)
 	}
-}
-
-// planRegistration gives a broker a new disk incarnation, which replaces its old one in all Raft
-// groups, and adds it to Raft groups that need more members. lost lists the Raft groups whose only
-// replica was on the old disk.
-func planRegistration(
-	image *metadata.Image, joiner metadata.Broker,
-) (commands []metadata.Command, lost []metadata.ReplicaGroupID) {
-	joiner.Incarnation = image.NextIncarnation()
-	commands = []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: joiner}}}
-	image, _, _ = metadata.Apply(image, commands[0])
-	set, w := &metadata.SetReplicaGroups{}, newWidener(image)
-	for _, old := range image.ReplicaGroups() {
-		g := withMember(old, joiner.Member())
-		if len(g.AllMembers()) == 1 && g.Members[0] != old.Members[0] {
-			g.InitialMembers, g.AdoptTerm = g.Members, termAbove(g.AdoptTerm)
-			lost = append(lost, g.ID)
-		}
-		if !g.IsChanging() || g.ID == metadata.MetadataGroup { // Otherwise a move decides its size.
-			_, wasMember := g.MemberOn(joiner.Node)
-			if w.widen(&g); !wasMember {
-				g = withMember(&g, joiner.Member()) // The incarnation of a new disk is fresh too.
-			}
-		}
-		if !slices.Equal(g.AllMembers(), old.AllMembers()) {
-			set.Groups = append(set.Groups, g)
-		}
-	}
-	return append(commands, metadata.Command{SetReplicaGroups: set}), lost
-}
-
-// widener adds members to Raft groups that have too few, and spreads their preferred leaders.
-type widener struct {
-	image   *metadata.Image
-	brokers []placement.Broker
-	pools   map[int][]placement.Group // by replication factor
-}
-
-func newWidener(image *metadata.Image) *widener {
-	return &widener{image, stayingBrokers(image), map[int][]placement.Group{}}
-}
-
-func (w *widener) widen(g *metadata.ReplicaGroup) {
-	if g.ID == metadata.MetadataGroup {
-		admit(w.image, g, placement.Fill(0, g.Nodes(), metadataVoters(w.brokers), w.brokers))
-		return
-	}
-	if len(g.Members) >= g.ReplicationFactor {
-		return
-	}
-	if w.pools[g.ReplicationFactor] == nil {
-		w.pools[g.ReplicationFactor] = poolOf(w.image, g.ReplicationFactor)
-	}
-	pool := w.pools[g.ReplicationFactor]
-	one := &placement.Group{ID: uint32(g.ID), Members: g.Nodes()}
-	if i := slices.IndexFunc(pool, func(p placement.Group) bool { return p.ID == one.ID }); i >= 0 {
-		one = &pool[i]
-	}
-	one.Members = placement.Widen(*one, pool, g.ReplicationFactor, w.brokers)
-	admit(w.image, g, one.Members)
-}
-
-// withMember returns a copy of old in which m replaces the member on the same broker. A leaving
-// member is not replaced.
-func withMember(old *metadata.ReplicaGroup, m metadata.Member) metadata.ReplicaGroup {
-	g := *old
-	g.Members, g.Joining = slices.Clone(old.Members), slices.Clone(old.Joining)
-	for _, list := range [][]metadata.Member{g.Members, g.Joining} {
-		for i := range list {
-			if list[i].Node == m.Node {
-				list[i] = m
-			}
-		}
-	}
-	return g
 }

@@ -6,6 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -14,26 +15,18 @@ import (
 
 // This file has a broker's part in a regroup, which splits or merges Raft groups. The former groups
 // are its sources. The first members of the new groups are the successor members: each takes over
-// the partitions on its disk where they are. seal.go has the controller's decisions.
-
-// attemptIn returns the seal of a Raft group in image, or 0.
-func attemptIn(image *metadata.Image, id metadata.ReplicaGroupID) raftgroup.Attempt {
-	if s := image.SealOf(id); s != nil {
-		return raftgroup.Attempt(s.Attempt)
-	}
-	return 0
-}
+// the partitions on its disk where they are. topology/seal.go has the controller's decisions.
 
 // addSealState replaces the term and leader of a sealed member with its report. The member's
 // elections go on, and clients must not see a higher term than the new Raft groups start with.
-func (b *Broker) addSealState(state *MemberState, s *raftgroup.Status) {
+func (b *Broker) addSealState(state *topology.MemberState, s *raftgroup.Status) {
 	if s.Seal.Attempt == 0 {
 		return
 	}
-	state.Term, state.Leader = 0, NoNode
+	state.Term, state.Leader = 0, topology.NoNode
 	m := b.Member(state.Group)
 	if s.Seal.Last.Index > 0 && m != nil && (!m.hasFailed.Load() || len(m.offlinePartitions()) == 0) {
-		state.Sealed = &SealReport{
+		state.Sealed = &topology.SealReport{
 			Attempt: metadata.Version(s.Seal.Attempt), Term: int32(s.Seal.Last.Term),
 			Index: int64(s.Seal.Last.Index), IsLeader: s.Seal.IsLeader,
 		}
@@ -43,13 +36,13 @@ func (b *Broker) addSealState(state *MemberState, s *raftgroup.Status) {
 // finishSeals ends the seals whose members have agreed or have run out of time. An error is retried
 // with the next view.
 func (b *Broker) finishSeals() {
-	if len(b.View().endSeals(b.store.Image())) == 0 {
+	if len(b.View().EndSeals(b.store.Image())) == 0 {
 		return
 	}
 	var before *metadata.Image
 	after, err := b.Change(b.ctx, func(image *metadata.Image) ([]metadata.Command, error) {
 		before = image
-		return b.View().endSeals(image), nil
+		return b.View().EndSeals(image), nil
 	})
 	if err != nil {
 		return
@@ -100,10 +93,10 @@ func (b *Broker) keepSourceRaftLog(m *Member) {
 
 // addInheritance completes the options of a member for regroups.
 func (b *Broker) addInheritance(o *raftgroup.Options, m *Member, image *metadata.Image) {
-	if o.Seal = attemptIn(image, m.id); !m.IsSuccessor() {
+	if o.Seal = topology.AttemptIn(image, m.id); !m.IsSuccessor() {
 		return
 	}
-	o.InitialVoters, o.AdoptsAt = memberIDs(m.origin.Successors()), 0
+	o.InitialVoters, o.AdoptsAt = topology.MemberIDs(m.origin.Successors()), 0
 	o.Inherits = &raftgroup.Inheritance{
 		Term:    raftgroup.Term(m.origin.Term()),
 		Sources: func() ([]raftgroup.Source, error) { return b.localSources(m.origin) },
@@ -121,7 +114,7 @@ func (b *Broker) localSources(origin metadata.Origin) (sources []raftgroup.Sourc
 			}
 		}
 		sources = append(sources, raftgroup.Source{
-			Member: memberID(own), RaftLog: sourceRaftLogs[s.Group],
+			Member: topology.MemberID(own), RaftLog: sourceRaftLogs[s.Group],
 			Last: raftgroup.EntryID{Term: raftgroup.Term(s.Term), Index: raftgroup.Index(s.Index)},
 		})
 	}

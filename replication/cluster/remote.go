@@ -110,14 +110,6 @@ func (b *Broker) LeaderPartition(id metadata.TopicID, index int32) (*partition.P
 	return p, err
 }
 
-// LeaderOf returns the leader of a partition. The node is NoNode if the partition does not exist.
-func (v *View) LeaderOf(t *metadata.Topic, index int32) Leadership {
-	if t == nil || index < 0 || int(index) >= len(t.Partitions) {
-		return Leadership{Node: NoNode}
-	}
-	return v.Leadership(v.GroupOf(t, index))
-}
-
 // remote reaches, by RPC, the partitions of a topic that are outside the local Raft group.
 type remote struct {
 	b      *Broker

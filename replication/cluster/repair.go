@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/scrub"
@@ -44,7 +45,7 @@ type repairs struct {
 		// requested holds the Raft groups that another broker wants verified here. intactUntil holds the
 		// expiry of each one's last verification.
 		requested   map[metadata.ReplicaGroupID]bool
-		intactUntil map[metadata.ReplicaGroupID]ticks
+		intactUntil map[metadata.ReplicaGroupID]topology.Ticks
 		count       int64
 	}
 }
@@ -56,10 +57,10 @@ type repairWork struct {
 	// isFullScan is set if all data outside the suspects has been verified. corruptAt is when the
 	// member was found to be out of service, or 0.
 	isFullScan  bool
-	corruptAt   ticks
+	corruptAt   topology.Ticks
 	hasRepaired bool
 
-	retryAt, pause ticks
+	retryAt, pause topology.Ticks
 	source         sourceCheck
 }
 
@@ -332,7 +333,7 @@ func (b *Broker) mayReopen(id metadata.ReplicaGroupID, r *runner, w *repairWork)
 	m, pause := b.Member(id), unexplainedPause
 	if r.repair.isVerified.Load() {
 		pause = reopenedPause
-	} else if b.View().isImpairedForLong(id) {
+	} else if b.View().IsImpairedForLong(id) {
 		pause = neededPause
 	}
 	return w.hasRepaired || m != nil && m.hasUnreadable() || b.now() >= w.corruptAt+ticksIn(pause) ||
@@ -378,7 +379,7 @@ func (b *Broker) fallBack(id metadata.ReplicaGroupID, r *runner, w *repairWork) 
 	r.repair.isBeyondRepair.Store(isSafe && w.corruptAt != 0)
 	g := b.store.Image().ReplicaGroup(id)
 	if isSafe && w.corruptAt == 0 && id != metadata.MetadataGroup && g != nil &&
-		b.View().hasQuorumWithout(g, b.o.Node) {
+		b.View().HasQuorumWithout(g, b.o.Node) {
 		r.Report(fmt.Errorf("%w: the replica cannot be repaired in place: %w", log.ErrCorrupt,
 			w.suspects[i].err))
 	}

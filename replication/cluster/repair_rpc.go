@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -49,7 +50,7 @@ const (
 func (b *Broker) serveRepairs() {
 	b.repairs.mu.Lock()
 	b.repairs.mu.requested = map[metadata.ReplicaGroupID]bool{}
-	b.repairs.mu.intactUntil = map[metadata.ReplicaGroupID]ticks{}
+	b.repairs.mu.intactUntil = map[metadata.ReplicaGroupID]topology.Ticks{}
 	b.repairs.mu.Unlock()
 	b.repairs.work = map[*runner]*repairWork{}
 	batchesMethod.Serve(b, b.serveBatches)
@@ -130,11 +131,11 @@ func (b *Broker) recordIntact(id metadata.ReplicaGroupID) {
 
 // sourceCheck tracks whether an intact replica exists from which a member could be rebuilt.
 type sourceCheck struct {
-	intactUntil ticks
+	intactUntil topology.Ticks
 	refusals    int // consecutive rejections by older versions
 }
 
-func (c *sourceCheck) isIntact(now ticks) bool { return now < c.intactUntil }
+func (c *sourceCheck) isIntact(now topology.Ticks) bool { return now < c.intactUntil }
 
 // checkSources asks the other members to verify their logs, which also makes them repair their own
 // corruption. Responses from members that are known to be outside the ISR are ignored.
@@ -164,7 +165,7 @@ func (b *Broker) forgetVerifications() {
 	maps.DeleteFunc(b.repairs.mu.requested, func(id metadata.ReplicaGroupID, _ bool) bool {
 		return b.runnerOf(id) == nil
 	})
-	maps.DeleteFunc(b.repairs.mu.intactUntil, func(id metadata.ReplicaGroupID, _ ticks) bool {
+	maps.DeleteFunc(b.repairs.mu.intactUntil, func(id metadata.ReplicaGroupID, _ topology.Ticks) bool {
 		return b.runnerOf(id) == nil
 	})
 }

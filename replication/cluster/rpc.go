@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/exactjson"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // ErrNoResponse means that an RPC got no usable response. The other broker may still have executed
@@ -84,7 +85,7 @@ type calls struct {
 // pendingCall is an outgoing RPC that awaits its response.
 type pendingCall struct {
 	node     int32
-	deadline ticks
+	deadline topology.Ticks
 	done     chan struct{}
 	response *rpcResponse // set before done is closed; nil if none arrived
 }
@@ -176,7 +177,7 @@ func (c *Call[A]) Done() <-chan struct{} { return c.pending.done }
 // Err returns the call's error. It may be called only after Done is closed.
 func (c *Call[A]) Err() error {
 	switch resp := c.pending.response; {
-	case resp == nil && c.pending.node == NoNode:
+	case resp == nil && c.pending.node == topology.NoNode:
 		return fmt.Errorf("%w: no leader is known", ErrNoResponse)
 	case resp == nil:
 		return fmt.Errorf("%w: broker %d", ErrNoResponse, c.pending.node)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -35,7 +36,7 @@ func TestFailureAmongManyBrokers(t *testing.T) {
 	m.steady()
 	m.failBroker("killed", 1, func() { m.b.Gone(image.Broker(1).PeerAddr) })
 	m.start(self)
-	m.failBroker("silent", silent, func() { m.b.ticks.Add(int64(silenceTicks)) })
+	m.failBroker("silent", silent, func() { m.b.ticks.Add(int64(topology.SilenceTicks)) })
 	m.replacement()
 	m.oneMoreTopic(n)
 	m.snapshot()
@@ -98,7 +99,7 @@ func (m *model) failBroker(how string, node int32, notice func()) {
 		after = m.makeView()
 		for t := range after.Image.EachTopic() {
 			for i := range t.Partitions {
-				if after.LeaderOf(t, int32(i)).Node != NoNode {
+				if after.LeaderOf(t, int32(i)).Node != topology.NoNode {
 					led++
 				}
 			}
@@ -113,17 +114,17 @@ func (m *model) failBroker(how string, node int32, notice func()) {
 	}
 	m.t.Logf("%s: %d partitions have a new leader", how, m.checkMoves(before, after))
 	m.measure(how+": routing one RPC to the dead broker", 5, func() {
-		if via := m.b.routeTo(node); via != NoNode {
+		if via := m.b.routeTo(node); via != topology.NoNode {
 			m.t.Errorf("a call to the dead broker goes to %d", via)
 		}
 	})
-	m.measure(how+": the operator's report", 1, func() { after.report(func(*metadata.Topic) int { return 2 }) })
-	m.dead = NoNode
+	m.measure(how+": the operator's report", 1, func() { after.Report(func(*metadata.Topic) int { return 2 }) })
+	m.dead = topology.NoNode
 }
 
 // checkMoves checks that exactly the partitions of the dead broker have new leaders, and returns
 // their number.
-func (m *model) checkMoves(before, after *View) (moved int) {
+func (m *model) checkMoves(before, after *topology.View) (moved int) {
 	for t := range after.Image.EachTopic() {
 		for i, p := range t.Partitions {
 			prev, is, want := before.LeaderOf(t, int32(i)), after.LeaderOf(t, int32(i)), m.truth[p.Group]
@@ -148,20 +149,20 @@ func (m *model) checkMoves(before, after *View) (moved int) {
 // replacement registers an empty disk in place of the broker that is down.
 func (m *model) replacement() {
 	old, v := m.store.Image(), m.b.View()
-	node := v.Brokers[slices.IndexFunc(v.Brokers, func(s BrokerState) bool { return !s.IsAlive })].Node
+	node := v.Brokers[slices.IndexFunc(v.Brokers, func(s topology.BrokerState) bool { return !s.IsAlive })].Node
 	// Use the other brokers' view, because the real broker's heartbeat does not confirm its own
 	// leaderships.
 	all := m.statuses()
 	delete(all, node)
 	for _, n := range all {
-		n.aliveUntil = 1
+		n.Arrive(metadata.Member{}, 0, n.SentAt)
 	}
-	v, bytes := viewOf(old, v.Self, all, 0), 0
+	v, bytes := topology.NewView(nil, old, v.Self, false, all, 0), 0
 	m.measure("a replacement: checked, planned, applied", 1, func() {
 		if s := (&joinResponse{}); isDiskNeeded(old, v, node, s) {
 			m.t.Fatalf("broker %d cannot be replaced: %+v", node, s)
 		}
-		commands, _ := planRegistration(old, modelBroker(node))
+		commands, _ := topology.PlanRegistration(old, modelBroker(node))
 		bytes = m.commit(commands)
 	})
 	m.t.Logf("a replacement: a proposal of %d bytes", bytes)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -49,65 +50,41 @@ func (t stallFilter) Send(m *raftgroup.Message) {
 	t.Transport.Send(m)
 }
 
-// setHung reports a hung disk in the heartbeat, and removes every claim to lead or serve.
-func (n *brokerStatus) setHung(self int32) {
-	n.DiskHangs, n.Serves = true, false
-	for i := range n.Groups {
-		if m := &n.Groups[i]; m.Leader == self {
-			m.Leader, m.Leads, m.InSync = NoNode, false, nil
-		}
-	}
-}
-
 // reportDown tells all Raft groups that a broker has exited or has a hung disk.
 func (b *Broker) reportDown(node int32) {
 	b.eachRunner(func(_ metadata.ReplicaGroupID, r *runner) {
 		s := r.Status()
 		for _, id := range slices.Concat(s.Voters, s.Learners) {
-			if nodeOf(id) == node {
+			if topology.NodeOf(id) == node {
 				r.Group().ReportDown(id)
 			}
 		}
 	})
 }
 
-// Hangs reports whether a live broker has reported a hung disk.
-func (v *View) Hangs(node int32) bool {
-	s := v.Broker(node)
-	return s != nil && s.IsAlive && s.DiskHangs
-}
-
-// IsStale reports whether this broker's metadata is out of date and will stay so, because its disk
-// hangs. Clients must then ask another broker.
-func (v *View) IsStale() bool {
-	return v.Hangs(v.Self) && slices.ContainsFunc(v.Brokers, func(s BrokerState) bool {
-		return s.IsAlive && s.Serves && s.Version > v.Image.Version()
-	})
-}
-
 // commitTimeout is how long a leader may fail to commit outstanding entries before that is
 // reported.
-const commitTimeout ticks = 50
+const commitTimeout topology.Ticks = 50
 
 // leaderProgress tracks a Raft group that this broker leads. Only the heartbeat loop uses it.
 type leaderProgress struct {
 	term       raftgroup.Term
 	applied    raftgroup.Index
-	progressAt ticks // when the leader last committed an entry or had none outstanding
+	progressAt topology.Ticks // when the leader last committed an entry or had none outstanding
 	// offline is the result of the last search for offline partitions; the next is due at searchAt.
 	offline  []metadata.PartitionNumber
-	searchAt ticks
+	searchAt topology.Ticks
 }
 
 const (
 	// offlineNamedMax limits the offline partitions that a heartbeat lists per Raft group.
 	offlineNamedMax = 256
 	// offlineSearchTicks is the time between two searches for offline partitions.
-	offlineSearchTicks ticks = 5
+	offlineSearchTicks topology.Ticks = 5
 )
 
 // addLeaderState fills in the fields of state that only a leader reports.
-func (b *Broker) addLeaderState(state *MemberState, s *raftgroup.Status) {
+func (b *Broker) addLeaderState(state *topology.MemberState, s *raftgroup.Status) {
 	if !s.Leads {
 		delete(b.leading, state.Group)
 		return
@@ -120,8 +97,8 @@ func (b *Broker) addLeaderState(state *MemberState, s *raftgroup.Status) {
 		l.offline, l.searchAt = m.offlinePartitions(), now+offlineSearchTicks
 	}
 	b.leading[state.Group] = l
-	state.Voters, state.InSync = nodesOf(s.Voters), nodesOf(s.InSync)
-	state.Promoting = nodesOf(s.Promoting)
+	state.Voters, state.InSync = topology.NodesOf(s.Voters), topology.NodesOf(s.InSync)
+	state.Promoting = topology.NodesOf(s.Promoting)
 	if state.Removed = membersOf(s.Removed); state.Group != metadata.MetadataGroup {
 		state.CaughtUp = membersOf(s.CaughtUp)
 	}
@@ -154,4 +131,11 @@ func (m *Member) offlinePartitions() (offline []metadata.PartitionNumber) {
 	}
 	slices.Sort(offline)
 	return offline
+}
+
+func membersOf(ids []raftgroup.MemberID) (members []metadata.Member) {
+	for _, id := range ids {
+		members = append(members, topology.MemberOf(id))
+	}
+	return members
 }

@@ -1,18 +1,17 @@
 package cluster
 
 import (
-	"cmp"
-	"errors"
 	"slices"
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // Steering returns the next commands for the operations in an image, or none. It must be pure,
 // because the controller calls it on every tick while an operation runs.
-type Steering func(image *metadata.Image, v *View) []metadata.Command
+type Steering func(image *metadata.Image, v *topology.View) []metadata.Command
 
 // SetSteering sets the function with which this broker advances operations while it is the
 // controller. It must be called before Start.
@@ -52,27 +51,4 @@ func (b *Broker) steer() {
 				zap.String("kind", string(o.Kind)), zap.Bool("cancelled", o.IsCancelled))
 		}
 	}
-}
-
-// isMoving reports whether a running operation moves a whole Raft group.
-func isMoving(image *metadata.Image, id metadata.ReplicaGroupID) bool {
-	return slices.ContainsFunc(image.Operations(), func(o *metadata.Operation) bool {
-		return o.IsRunning() &&
-			slices.ContainsFunc(o.Moves, func(m metadata.Move) bool { return m.Group == id })
-	})
-}
-
-// validOperation checks the fields of an operation that its steps rely on.
-func validOperation(image *metadata.Image, o *metadata.Operation) error {
-	err := cmp.Or(validRange("operation", o.ID, 1, image.NextOperation()),
-		validWord("kind of operation", string(o.Kind)), validNodes("brokers to remove", o.Brokers))
-	for _, m := range o.Moves {
-		err = cmp.Or(err, validRange("number of replicas", len(m.To), 1, ReplicasMax),
-			validNodes("replicas", m.To),
-			validRange("replication factor", m.ReplicationFactor, 0, ReplicasMax))
-		if !slices.IsSorted(m.Partitions) || m.Group != metadata.MetadataGroup && len(m.Partitions) > 0 {
-			err = cmp.Or(err, errors.New("a move needs either a replica group or sorted partitions"))
-		}
-	}
-	return err
 }

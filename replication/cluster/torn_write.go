@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/chronosdb/chronosdb/log/journal"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -42,12 +43,12 @@ func MarkTornWrites(disk Disk, j *journal.Journal) error {
 
 // peerKind reports whether a member of a Raft group responds to a LastEntryRequest.
 func (b *Broker) peerKind(id metadata.ReplicaGroupID, peer raftgroup.MemberID) raftgroup.PeerKind {
-	image, node := b.store.Image(), nodeOf(peer)
-	if image.IsRemoved(memberOf(peer)) {
+	image, node := b.store.Image(), topology.NodeOf(peer)
+	if image.IsRemoved(topology.MemberOf(peer)) {
 		return raftgroup.PeerExempt
 	}
 	if g := image.ReplicaGroup(id); g != nil {
-		if current, ok := g.MemberOn(node); ok && replaces(memberID(current), peer) {
+		if current, ok := g.MemberOn(node); ok && replaces(topology.MemberID(current), peer) {
 			return raftgroup.PeerExempt
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
@@ -126,7 +126,7 @@ func (c *Cluster) HistoryOf(ctx context.Context, q HistoryQuery) ([]History, err
 		case ok:
 		case slices.Contains(g.older, leader):
 			part.Cause = fmt.Sprintf("its leader, broker %d, runs a version without history", leader)
-		case leader == cluster.NoNode || view.LacksQuorum(t.Partitions[i].Group):
+		case leader == topology.NoNode || view.LacksQuorum(t.Partitions[i].Group):
 			part.Cause = "it has no leader"
 		default:
 			part.Cause = fmt.Sprintf("its leader, broker %d, did not respond", leader)

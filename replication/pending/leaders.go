@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
@@ -165,7 +166,7 @@ func (g *gathering[Q, A]) runPartial(ctx context.Context, timeout time.Duration)
 func (c *Cluster) blamedFor(id metadata.ReplicaGroupID) []int32 {
 	view := c.broker.View()
 	leader := view.Leadership(id).Node
-	if leader != cluster.NoNode && !view.LacksQuorum(id) {
+	if leader != topology.NoNode && !view.LacksQuorum(id) {
 		return []int32{leader}
 	}
 	var members []int32
@@ -282,7 +283,7 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 			g.err = fmt.Errorf("%w: broker %d runs an older version of chronos, which cannot select "+
 				"recurring records; upgrade that broker", ErrUnavailable, nodes[i])
 		case errors.Is(err, errRetry), errors.Is(err, cluster.ErrNoResponse):
-			g.wasInterrupted = g.wasInterrupted || nodes[i] != cluster.NoNode
+			g.wasInterrupted = g.wasInterrupted || nodes[i] != topology.NoNode
 			for _, id := range asked {
 				isOver = isOver && view.LacksQuorum(id)
 			}

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/space"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -30,7 +30,7 @@ func blockers(g *metadata.ReplicaGroup, targets [][]int32, isSplit bool, lacks r
 func blockedText(nodes []int32) string {
 	return fmt.Sprintf("the replicas on %s must catch up first, but the disk is full; enlarge it, "+
 		"delete records that you no longer need, or add a broker and give it those replicas with "+
-		"chronos topic move", cluster.NameBrokers(nodes))
+		"chronos topic move", topology.NameBrokers(nodes))
 }
 
 // noteBlocked says which full disks the tasks of g wait for, if any.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -72,7 +72,7 @@ func balanceWithin(l *layout, c placement.Cluster, measured *survey) ([]placemen
 	c.Rooms = rooms
 	return placement.PlanBalance(c), []string{fmt.Sprintf("the balance is incomplete, because there "+
 		"is too little free space on %s; enlarge the disk or shorten the retention, and balance again",
-		cluster.NameBrokers(short))}
+		topology.NameBrokers(short))}
 }
 
 // checkAlone returns an error if an operation is running, unless it is the requested one.
@@ -98,7 +98,7 @@ func checkBrokers(image *metadata.Image, nodes []int32, kind error) error {
 	}
 	for i, node := range nodes {
 		if image.Broker(node) == nil {
-			return &unknownBrokerError{cluster.UnknownBrokerError(image, node), kind}
+			return &unknownBrokerError{topology.UnknownBrokerError(image, node), kind}
 		}
 		if slices.Contains(nodes[:i], node) {
 			return fmt.Errorf("%w: broker %d is listed twice; list each broker once", kind, node)
@@ -107,7 +107,7 @@ func checkBrokers(image *metadata.Image, nodes []int32, kind error) error {
 	return nil
 }
 
-// unknownBrokerError matches both cluster.ErrUnknownBroker and the error of the request's kind.
+// unknownBrokerError matches both topology.ErrUnknownBroker and the error of the request's kind.
 type unknownBrokerError struct{ cause, kind error }
 
 // Error implements error.
@@ -117,7 +117,7 @@ func (e *unknownBrokerError) Error() string { return e.cause.Error() }
 func (e *unknownBrokerError) Unwrap() []error { return []error{e.cause, e.kind} }
 
 // checkRemovable refuses a removal that would leave too few brokers, or that could never finish.
-func checkRemovable(l *layout, v *cluster.View, nodes []int32) error {
+func checkRemovable(l *layout, v *topology.View, nodes []int32) error {
 	left := len(l.image.Brokers()) - len(nodes)
 	for _, g := range l.image.ReplicaGroups()[1:] {
 		if g.Partitions == 0 || !hasAny(g, nodes) {

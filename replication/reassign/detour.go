@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -32,7 +32,7 @@ func detourFor(
 		return detour{}, false
 	}
 	// Prefer a rack that the remaining members lack, so that the other partitions stay spread.
-	racks, kept := cluster.RacksIn(image), without(g.Nodes(), lost[i:i+1])
+	racks, kept := topology.RacksIn(image), without(g.Nodes(), lost[i:i+1])
 	isNewRack := func(node int32) bool {
 		return !slices.ContainsFunc(kept, func(other int32) bool { return racks[other] == racks[node] })
 	}
@@ -92,11 +92,11 @@ func (f *forecast) arrivingAt(node int32) int64 {
 
 // detourWarnings says which further partitions a plan moves.
 func (f *forecast) detourWarnings() (warnings []string) {
-	racks := cluster.RacksIn(f.image)
+	racks := topology.RacksIn(f.image)
 	f.eachDetour(func(d detour, partitions int, bytes int64) {
 		text := fmt.Sprintf("broker %d has fallen behind on a full disk, so the rest of replica group "+
 			"%d moves to broker %d too: %s with %s", d.from, d.group.ID, d.to,
-			cluster.CountOf(partitions, "partition"), sizeText(bytes))
+			topology.CountOf(partitions, "partition"), sizeText(bytes))
 		after := racks.Critical(d.nodes())
 		if len(after) > 0 && len(racks.Critical(d.group.Nodes())) == 0 {
 			text += ", which then go offline if rack " + strings.Join(after, " or ") + " fails"

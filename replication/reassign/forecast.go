@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -170,11 +171,11 @@ func (f *forecast) spaceWarnings() (warnings []string) {
 	if len(unknown) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the free space of %s is unknown, so the replicas may "+
 			"not fit; a broker that is down or runs an older version does not report it",
-			cluster.NameBrokers(unknown)))
+			topology.NameBrokers(unknown)))
 	}
 	if len(tight) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the plan leaves %s with a nearly full disk; enlarge "+
-			"the disk, shorten the retention, or add a broker", cluster.NameBrokers(tight)))
+			"the disk, shorten the retention, or add a broker", topology.NameBrokers(tight)))
 	}
 	return warnings
 }

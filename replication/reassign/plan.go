@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -140,7 +140,7 @@ func (s *Service) newOperation(
 
 // describe returns the planner's picture of the cluster. The brokers in removed get no replicas,
 // and their empty Raft groups are left out, because the controller deletes those.
-func describe(l *layout, v *cluster.View, measured sizes, removed []int32) (c placement.Cluster) {
+func describe(l *layout, v *topology.View, measured sizes, removed []int32) (c placement.Cluster) {
 	for _, b := range l.image.Brokers() {
 		one := placement.Broker{ID: b.Node, Rack: b.Rack, Weight: b.Weight}
 		if v.IsAlive(b.Node) && !l.image.IsBeingRemoved(b.Node) && !slices.Contains(removed, b.Node) {
@@ -282,10 +282,10 @@ func checkGroupCount(l *layout, moves []placement.Move) error {
 		add(targets, m.ReplicationFactor)
 		known[keyOf(m.To, m.ReplicationFactor)] = true
 		for _, node := range targets {
-			if hosted[node] > cluster.GroupsMax-spareGroups {
+			if hosted[node] > topology.GroupsMax-spareGroups {
 				return fmt.Errorf("%w: broker %d would be in more than %d replica groups, because each "+
 					"distinct list of replicas needs one; use fewer distinct lists, or add brokers",
-					metadata.ErrInvalidReplicaAssignment, node, cluster.GroupsMax-spareGroups)
+					metadata.ErrInvalidReplicaAssignment, node, topology.GroupsMax-spareGroups)
 			}
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -27,7 +27,7 @@ type RackChange struct {
 
 // rackChanges returns the effect of moves and removals on each rack, sorted by name.
 func rackChanges(l *layout, moves []PlannedMove, removed []int32) (all []RackChange) {
-	racks, changes := cluster.RacksIn(l.image), map[string]*RackChange{}
+	racks, changes := topology.RacksIn(l.image), map[string]*RackChange{}
 	for node, rack := range racks {
 		if changes[rack] == nil {
 			changes[rack] = &RackChange{Rack: rack}
@@ -59,7 +59,7 @@ func rackChanges(l *layout, moves []PlannedMove, removed []int32) (all []RackCha
 
 // removesRack reports whether the cluster can outlive any rack only with the given brokers.
 func removesRack(image *metadata.Image, removed []int32) bool {
-	before := cluster.RacksIn(image)
+	before := topology.RacksIn(image)
 	after := maps.Clone(before)
 	maps.DeleteFunc(after, func(node int32, _ string) bool { return slices.Contains(removed, node) })
 	return before.CanSpread(metadataReplicasMin) && !after.CanSpread(metadataReplicasMin) &&
@@ -68,7 +68,7 @@ func removesRack(image *metadata.Image, removed []int32) bool {
 
 // rackWarnings says which racks a plan makes the cluster depend on.
 func rackWarnings(image *metadata.Image, moves []PlannedMove, removed []int32) (all []string) {
-	racks, exposed := cluster.RacksIn(image), 0
+	racks, exposed := topology.RacksIn(image), 0
 	var critical []string
 	for _, m := range moves {
 		if after := racks.Critical(m.To); len(after) > 0 && len(racks.Critical(m.From)) == 0 {
@@ -80,7 +80,7 @@ func rackWarnings(image *metadata.Image, moves []PlannedMove, removed []int32) (
 		slices.Sort(critical)
 		all = append(all, fmt.Sprintf("the plan puts a majority of the replicas of %s into one rack, "+
 			"so they go offline if rack %s fails; to outlive a rack, a partition needs three replicas "+
-			"on running brokers in three racks", cluster.CountOf(exposed, "partition"),
+			"on running brokers in three racks", topology.CountOf(exposed, "partition"),
 			strings.Join(slices.Compact(critical), " or ")))
 	}
 	if removesRack(image, removed) {
@@ -93,7 +93,7 @@ func rackWarnings(image *metadata.Image, moves []PlannedMove, removed []int32) (
 // assignedWarnings names the partitions that depend on one rack, and that a balance does not move.
 func assignedWarnings(l *layout) []string {
 	var numbers []metadata.PartitionNumber
-	for _, e := range cluster.Exposures(l.image) {
+	for _, e := range topology.Exposures(l.image) {
 		if e.IsAssigned && e.IsAvoidable {
 			numbers = append(numbers, l.partitions[e.Group]...)
 		}
@@ -103,6 +103,6 @@ func assignedWarnings(l *layout) []string {
 	}
 	return []string{fmt.Sprintf("a balance does not move replicas that you have chosen, and those of "+
 		"%s, such as %s, have a majority in one rack; chronos topic replicas returns a topic to "+
-		"automatic placement", cluster.CountOf(len(numbers), "partition"),
+		"automatic placement", topology.CountOf(len(numbers), "partition"),
 		l.namesOf(numbers)[0])}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -74,10 +74,10 @@ func withOperation(
 	return apply(t, image, setOperation(o))
 }
 
-func allAlive(image *metadata.Image) *cluster.View {
-	v := &cluster.View{Image: image}
+func allAlive(image *metadata.Image) *topology.View {
+	v := &topology.View{Image: image}
 	for _, b := range image.Brokers() {
-		v.Brokers = append(v.Brokers, cluster.BrokerState{Broker: b, IsAlive: true})
+		v.Brokers = append(v.Brokers, topology.BrokerState{Broker: b, IsAlive: true})
 	}
 	return v
 }

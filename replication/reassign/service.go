@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -46,7 +47,7 @@ type Service struct {
 func New(b *cluster.Broker, host Host, c clock.Clock, logger *zap.Logger) *Service {
 	s := &Service{broker: b, host: host, clock: c, logger: logger, startedAt: clock.ToMs(c.Now())}
 	sizesMethod.Serve(b, s.localSizes)
-	b.SetSteering(func(image *metadata.Image, v *cluster.View) []metadata.Command {
+	b.SetSteering(func(image *metadata.Image, v *topology.View) []metadata.Command {
 		return s.steer(image, v).commands
 	})
 	return s

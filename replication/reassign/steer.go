@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -15,7 +15,7 @@ import (
 // operations that these changes advance. It is a pure function of an image, a view and the time.
 type step struct {
 	*layout // of the image before the step
-	view    *cluster.View
+	view    *topology.View
 	now     clock.UnixMs
 
 	commands []metadata.Command
@@ -32,7 +32,7 @@ type step struct {
 }
 
 // steer returns the next step for an image.
-func (s *Service) steer(image *metadata.Image, v *cluster.View) *step {
+func (s *Service) steer(image *metadata.Image, v *topology.View) *step {
 	if !needsSteering(image) {
 		return &step{}
 	}
@@ -47,7 +47,7 @@ func needsSteering(image *metadata.Image) bool {
 		}))
 }
 
-func nextStep(l *layout, v *cluster.View, now clock.UnixMs) *step {
+func nextStep(l *layout, v *topology.View, now clock.UnixMs) *step {
 	s := &step{
 		layout: l, view: v, now: now, next: l.image, edits: map[*metadata.Move]metadata.Move{},
 		abandoned: map[metadata.OperationID]bool{}, waits: map[metadata.OperationID]string{},
@@ -77,7 +77,7 @@ func (s *step) add(commands ...metadata.Command) error {
 			return err
 		}
 	}
-	if err := cluster.CheckGroupGrowth(s.next, next); err != nil {
+	if err := topology.CheckGroupGrowth(s.next, next); err != nil {
 		return err
 	}
 	s.next, s.commands = next, append(s.commands, commands...)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -163,14 +163,14 @@ func (s *step) split(g *metadata.ReplicaGroup, tasks []task) {
 	}
 	for _, node := range g.Nodes() {
 		// Each temporary group needs room for a new member on some broker before it can be merged.
-		free := cluster.GroupsMax - hosted[node]
+		free := topology.GroupsMax - hosted[node]
 		room = min(room, free/2, free-spareGroups/2)
 	}
 	if room = min(room, len(tasks)); room <= 0 {
 		for _, t := range tasks {
 			if s.queued[t.operation.ID] = true; temporary == 0 {
 				s.wait(t.operation, fmt.Sprintf("one of the brokers %v has reached the limit of %d "+
-					"replica groups", g.Nodes(), cluster.GroupsMax))
+					"replica groups", g.Nodes(), topology.GroupsMax))
 			}
 		}
 		return
@@ -191,7 +191,7 @@ func (s *step) split(g *metadata.ReplicaGroup, tasks []task) {
 // countGroups returns the number of temporary Raft groups, and the number of groups on each broker.
 // Both include the groups that the current seals are about to create.
 func countGroups(image *metadata.Image) (temporary int, hosted map[int32]int) {
-	hosted = cluster.GroupsByBroker(image)
+	hosted = topology.GroupsByBroker(image)
 	for _, g := range image.ReplicaGroups() {
 		if g.IsTemporary {
 			temporary++

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
@@ -81,7 +81,7 @@ func (s *Service) SetReplicationFactor(
 				return nil, nil, overlapError(moving.operation, "is moving "+name.String())
 			}
 		}
-		if factor < cluster.ReplicationFactorOf(l.image, t) {
+		if factor < topology.ReplicationFactorOf(l.image, t) {
 			c = d.withoutFullDisks()
 		}
 		moves, err := placement.PlanReplicas(c, t.ID, factor)
@@ -131,9 +131,9 @@ func checkReplicas(image *metadata.Image, nodes []int32) error {
 }
 
 func checkFactor(image *metadata.Image, factor int, kind error) error {
-	if brokers := len(image.Brokers()); factor < 1 || factor > min(brokers, cluster.ReplicasMax) {
+	if brokers := len(image.Brokers()); factor < 1 || factor > min(brokers, topology.ReplicasMax) {
 		return fmt.Errorf("%w: %d replicas; a partition can have 1 to %d, and at most one on each of "+
-			"the %d brokers", kind, factor, cluster.ReplicasMax, brokers)
+			"the %d brokers", kind, factor, topology.ReplicasMax, brokers)
 	}
 	if factor == 2 {
 		return fmt.Errorf("%w: a partition with 2 replicas loses its quorum when either broker fails; "+

@@ -7,15 +7,15 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // clusterReadings turns a cluster report into health readings. serving is how long this broker has
 // been accepting clients. No reading has the level Stuck, because restarting this broker does not
 // repair another broker.
-func clusterReadings(r *cluster.Report, serving time.Duration) []condition.Reading {
-	byName := map[string][]cluster.GroupReport{}
+func clusterReadings(r *topology.Report, serving time.Duration) []condition.Reading {
+	byName := map[string][]topology.GroupReport{}
 	for _, g := range r.Problems() {
 		byName[conditionOf(&g)] = append(byName[conditionOf(&g)], g)
 	}
@@ -27,7 +27,7 @@ func clusterReadings(r *cluster.Report, serving time.Duration) []condition.Readi
 		catchingUpReading(r.CatchingUp, serving))
 }
 
-// Names of the health conditions that report a cluster.Problem.
+// Names of the health conditions that report a topology.Problem.
 const (
 	leaderlessCondition = "leaderless_partitions"
 	unwritableCondition = "unwritable_partitions"
@@ -35,7 +35,7 @@ const (
 	metadataCondition   = "metadata_quorum"
 )
 
-// problemConditions holds the summary of each condition that reports a cluster.Problem. COUNT is a
+// problemConditions holds the summary of each condition that reports a topology.Problem. COUNT is a
 // placeholder for the number of affected partitions.
 var problemConditions = []struct{ name, summary string }{
 	{leaderlessCondition, "no leader serves COUNT"},
@@ -45,11 +45,11 @@ var problemConditions = []struct{ name, summary string }{
 }
 
 // conditionOf returns the name of the health condition that reports a Raft group's problem.
-func conditionOf(g *cluster.GroupReport) string {
+func conditionOf(g *topology.GroupReport) string {
 	switch {
 	case g.ID == metadata.MetadataGroup:
 		return metadataCondition
-	case g.Problem.Cause == cluster.CauseTooFewInSync:
+	case g.Problem.Cause == topology.CauseTooFewInSync:
 		return inSyncCondition
 	case g.IsLeaderless():
 		return leaderlessCondition
@@ -60,8 +60,10 @@ func conditionOf(g *cluster.GroupReport) string {
 // problemReading returns one reading for the affected Raft groups, with the first group of each
 // cause as an example. chronos cluster status lists every group. all is the number of partitions in
 // the cluster.
-func problemReading(name, summary string, groups []cluster.GroupReport, all int) condition.Reading {
-	var causes []cluster.Cause
+func problemReading(
+	name, summary string, groups []topology.GroupReport, all int,
+) condition.Reading {
+	var causes []topology.Cause
 	var examples, steps []string
 	affected := 0
 	for _, g := range groups {
@@ -71,7 +73,7 @@ func problemReading(name, summary string, groups []cluster.GroupReport, all int)
 		}
 		causes = append(causes, g.Problem.Cause)
 		examples = append(examples,
-			fmt.Sprintf("in %s, %s", cluster.NameGroup(g.ID), g.Problem.Description))
+			fmt.Sprintf("in %s, %s", topology.NameGroup(g.ID), g.Problem.Description))
 		for step := range strings.SplitSeq(g.Problem.Remedy, "; ") {
 			if !slices.Contains(steps, step) {
 				steps = append(steps, step)
@@ -94,7 +96,7 @@ const heartbeatGrace = 3 * time.Second
 
 // brokersReading reports the brokers that are down. The level is only Near while a majority is up,
 // because writes continue.
-func brokersReading(c *cluster.Report, serving time.Duration) condition.Reading {
+func brokersReading(c *topology.Report, serving time.Duration) condition.Reading {
 	r := condition.Reading{
 		Name: "brokers",
 		Remedy: "start the brokers that are down, or repair the network; chronos cluster status shows " +
@@ -110,7 +112,7 @@ func brokersReading(c *cluster.Report, serving time.Duration) condition.Reading 
 	}
 	r.Level = condition.Near
 	r.Summary = fmt.Sprintf("%d of %d brokers %s down: %s", len(down), len(c.Brokers), verb,
-		cluster.NameBrokers(down))
+		topology.NameBrokers(down))
 	if 2*len(down) >= len(c.Brokers) {
 		r.Level = condition.Failing
 	}
@@ -118,7 +120,7 @@ func brokersReading(c *cluster.Report, serving time.Duration) condition.Reading 
 }
 
 // brokerDisksReading reports the other brokers whose disks hang.
-func brokerDisksReading(c *cluster.Report) condition.Reading {
+func brokerDisksReading(c *topology.Report) condition.Reading {
 	r := condition.Reading{
 		Name: "broker_disks",
 		Remedy: "check the disks of these brokers; a broker leads no partitions until its disk " +
@@ -127,7 +129,7 @@ func brokerDisksReading(c *cluster.Report) condition.Reading {
 	}
 	hung := slices.DeleteFunc(c.Hung(), func(node int32) bool { return node == c.Self })
 	if len(hung) > 0 {
-		r.Level, r.Summary = condition.Near, "the disk hangs on "+cluster.NameBrokers(hung)
+		r.Level, r.Summary = condition.Near, "the disk hangs on "+topology.NameBrokers(hung)
 	}
 	return r
 }
@@ -157,7 +159,7 @@ func withGroups(text string, groups []metadata.ReplicaGroupID) string {
 	case 0:
 		return text
 	case 1:
-		return fmt.Sprintf("%s in %s", text, cluster.NameGroup(groups[0]))
+		return fmt.Sprintf("%s in %s", text, topology.NameGroup(groups[0]))
 	}
-	return fmt.Sprintf("%s in %s and %d more", text, cluster.NameGroup(groups[0]), len(groups)-1)
+	return fmt.Sprintf("%s in %s and %d more", text, topology.NameGroup(groups[0]), len(groups)-1)
 }

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-func activeReadings(r *cluster.Report, serving time.Duration) map[string]condition.Reading {
+func activeReadings(r *topology.Report, serving time.Duration) map[string]condition.Reading {
 	active := map[string]condition.Reading{}
 	for _, reading := range clusterReadings(r, serving) {
 		if reading.Level > condition.Fine {
@@ -21,19 +21,19 @@ func activeReadings(r *cluster.Report, serving time.Duration) map[string]conditi
 }
 
 func TestEveryLastingProblemIsACondition(t *testing.T) {
-	for want, g := range map[string]cluster.GroupReport{
-		"metadata_quorum":       {Leadership: cluster.Leadership{Node: cluster.NoNode}},
-		"leaderless_partitions": {ID: 1, Partitions: 2, Leadership: cluster.Leadership{Node: cluster.NoNode}},
+	for want, g := range map[string]topology.GroupReport{
+		"metadata_quorum":       {Leadership: topology.Leadership{Node: topology.NoNode}},
+		"leaderless_partitions": {ID: 1, Partitions: 2, Leadership: topology.Leadership{Node: topology.NoNode}},
 		"unwritable_partitions": {ID: 1, Partitions: 2},
 		"insync_replicas":       {ID: 1, Partitions: 2},
 	} {
-		g.Problem = cluster.Problem{
-			Cause: cluster.CauseCorrupt, Description: "CAUSE", Remedy: "REMEDY", Partitions: g.Partitions,
+		g.Problem = topology.Problem{
+			Cause: topology.CauseCorrupt, Description: "CAUSE", Remedy: "REMEDY", Partitions: g.Partitions,
 		}
 		if want == "insync_replicas" {
-			g.Problem.Cause = cluster.CauseTooFewInSync
+			g.Problem.Cause = topology.CauseTooFewInSync
 		}
-		r := &cluster.Report{Groups: []cluster.GroupReport{g}}
+		r := &topology.Report{Groups: []topology.GroupReport{g}}
 		active := activeReadings(r, 0)
 		if got := active[want]; len(active) != 1 || got.Level != condition.Failing ||
 			!strings.Contains(got.Summary, "CAUSE") || !strings.Contains(got.Remedy, "REMEDY") {
@@ -46,9 +46,9 @@ func TestEveryLastingProblemIsACondition(t *testing.T) {
 }
 
 func TestHungBrokersAndCatchingUpAreConditions(t *testing.T) {
-	r := &cluster.Report{
+	r := &topology.Report{
 		Self: 1, CatchingUp: []metadata.ReplicaGroupID{3},
-		Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true, DiskHangs: true}},
+		Brokers: []topology.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true, DiskHangs: true}},
 	}
 	if active := activeReadings(r, 0); len(active) != 1 || !strings.Contains(active["broker_disks"].Summary, "broker 2") {
 		t.Errorf("at the start: %+v", active)
@@ -59,9 +59,9 @@ func TestHungBrokersAndCatchingUpAreConditions(t *testing.T) {
 }
 
 func TestBrokersAreDownOnlyAfterTheirHeartbeatsAreDue(t *testing.T) {
-	r := &cluster.Report{Self: 1}
+	r := &topology.Report{Self: 1}
 	for node := int32(1); node <= 3; node++ {
-		r.Brokers = append(r.Brokers, cluster.BrokerState{Broker: &metadata.Broker{Node: node}, IsAlive: node < 3})
+		r.Brokers = append(r.Brokers, topology.BrokerState{Broker: &metadata.Broker{Node: node}, IsAlive: node < 3})
 	}
 	for _, want := range []string{"1 of 3 brokers is down: broker 3", "2 of 3 brokers are down: brokers 2, 3"} {
 		if active := activeReadings(r, heartbeatGrace-time.Millisecond); len(active) > 0 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 func TestOverviewOfASecureServer(t *testing.T) {
@@ -26,8 +26,8 @@ func TestOverviewOfASecureServer(t *testing.T) {
 	}
 	// A renamed condition would appear once for each broker.
 	known := maps.Clone(s.watcher.Now().Levels)
-	for _, r := range append(clusterReadings(&cluster.Report{}, 0), addressesReading(nil, nil),
-		securitySettingsReading(nil), racksReading(&cluster.Report{}, 0)) {
+	for _, r := range append(clusterReadings(&topology.Report{}, 0), addressesReading(nil, nil),
+		securitySettingsReading(nil), racksReading(&topology.Report{}, 0)) {
 		known[r.Name] = r.Level
 	}
 	if unknown := slices.DeleteFunc(slices.Clone(clusterConditions), func(name string) bool {

@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -25,7 +26,7 @@ func (s *Server) peerReadings() []condition.Reading {
 // other client addresses. It accepts loopback addresses on all brokers, which is usual for
 // containers on one machine.
 func addressesReading(
-	clashes []cluster.AddressConflict, brokers []cluster.BrokerState,
+	clashes []cluster.AddressConflict, brokers []topology.BrokerState,
 ) condition.Reading {
 	r := condition.Reading{Name: "addresses"}
 	if len(clashes) > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -21,9 +22,9 @@ func TestPeerReadings(t *testing.T) {
 			&peer.CertificateState{Expires: now.Add(left), Flag: "--peer-ca", ReloadErr: err}, now)
 	}
 	advertising := func(addrs ...string) condition.Reading {
-		var brokers []cluster.BrokerState
+		var brokers []topology.BrokerState
 		for i, addr := range addrs {
-			brokers = append(brokers, cluster.BrokerState{Broker: &metadata.Broker{Node: int32(i + 1), ClientAddr: addr}})
+			brokers = append(brokers, topology.BrokerState{Broker: &metadata.Broker{Node: int32(i + 1), ClientAddr: addr}})
 		}
 		return addressesReading(nil, brokers)
 	}

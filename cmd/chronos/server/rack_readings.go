@@ -8,7 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -21,10 +21,10 @@ const rackRemovalGrace = 3 * 24 * time.Hour
 // racksReading reports the Raft groups that have no quorum without one rack. A cluster with two
 // racks always has such groups and no remedy, so it gets the condition only for a while after it
 // has lost its third rack.
-func racksReading(c *cluster.Report, now clock.UnixMs) condition.Reading {
+func racksReading(c *topology.Report, now clock.UnixMs) condition.Reading {
 	r, removal := condition.Reading{Name: racksCondition}, c.RackRemoval
 	isRecent := removal != nil && (removal.EndedAt == 0 || now.Sub(removal.EndedAt) < rackRemovalGrace)
-	exposures := slices.DeleteFunc(slices.Clone(c.Exposures), func(e cluster.Exposure) bool {
+	exposures := slices.DeleteFunc(slices.Clone(c.Exposures), func(e topology.Exposure) bool {
 		return !e.IsAvoidable && !isRecent
 	})
 	if len(exposures) == 0 {
@@ -36,12 +36,12 @@ func racksReading(c *cluster.Report, now clock.UnixMs) condition.Reading {
 			steps = append(steps, step)
 		}
 	}
-	r.Level, r.Summary = condition.Near, cluster.DescribeExposures(exposures)
+	r.Level, r.Summary = condition.Near, topology.DescribeExposures(exposures)
 	r.Remedy = strings.Join(steps, "; ")
 	return r
 }
 
-func rackRemedy(e cluster.Exposure) string {
+func rackRemedy(e topology.Exposure) string {
 	switch {
 	case !e.IsAvoidable:
 		return fmt.Sprintf("add a broker in a third rack, and run chronos cluster balance; otherwise "+

@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -79,7 +79,7 @@ func authenticationReading(s auth.Stats) condition.Reading {
 
 // securitySettingsReading reports brokers whose listeners or authorization modes differ. The level
 // is only Near, because the settings differ during each rolling restart that changes them.
-func securitySettingsReading(brokers []cluster.BrokerState) condition.Reading {
+func securitySettingsReading(brokers []topology.BrokerState) condition.Reading {
 	r := condition.Reading{
 		Name: "security_settings",
 		Remedy: "finish the rolling restart, so that all brokers have the same listener names, " +

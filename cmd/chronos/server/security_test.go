@@ -19,7 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -183,13 +183,13 @@ func TestASuperUserWithoutCredentialsIsReported(t *testing.T) {
 }
 
 func TestSecurityReadings(t *testing.T) {
-	broker := func(mode string, listeners ...metadata.Listener) cluster.BrokerState {
+	broker := func(mode string, listeners ...metadata.Listener) topology.BrokerState {
 		security := metadata.BrokerSecurity{Authorization: mode, Listeners: listeners}
-		return cluster.BrokerState{Broker: &metadata.Broker{Security: security}}
+		return topology.BrokerState{Broker: &metadata.Broker{Security: security}}
 	}
 	a, b := metadata.Listener{Name: "a", Protocol: "ssl"}, metadata.Listener{Name: "b", Protocol: "ssl"}
-	against := func(other cluster.BrokerState) condition.Reading {
-		return securitySettingsReading([]cluster.BrokerState{broker("enforce", a, b), other})
+	against := func(other topology.BrokerState) condition.Reading {
+		return securitySettingsReading([]topology.BrokerState{broker("enforce", a, b), other})
 	}
 	for want, got := range map[string]condition.Reading{
 		"":                  against(broker("enforce", b, a)),

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -184,7 +185,7 @@ func (s *Service) collectInCluster(
 
 // leaders returns the brokers that take part in a cut: all that lead a partition, and the local
 // one, which has the lease of a cut without partitions.
-func leaders(image *metadata.Image, v *cluster.View, mayLack []string) ([]int32, error) {
+func leaders(image *metadata.Image, v *topology.View, mayLack []string) ([]int32, error) {
 	nodes := []int32{v.Self}
 	var leaderless missingPartitions
 	for _, t := range image.Topics() {

@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -65,7 +66,7 @@ var (
 	completeMethod = cluster.Method[request[Completion], Outcome]{
 		Name: "complete restored partition", Errors: wireErrors, Timeout: callTimeout,
 	}
-	filesMethod = cluster.Method[request[metadata.TopicID], cluster.RestoredFiles]{
+	filesMethod = cluster.Method[request[metadata.TopicID], topology.RestoredFiles]{
 		Name: "list restored partitions", Errors: wireErrors, Timeout: callTimeout,
 	}
 )
@@ -248,17 +249,17 @@ func (s *Service) Complete(ctx context.Context, c Completion) (Outcome, error) {
 // Survey returns the complete partitions of an incoming topic on each of its running brokers.
 func (s *Service) Survey(
 	ctx context.Context, t *metadata.Topic,
-) (map[int32]cluster.RestoredFiles, error) {
+) (map[int32]topology.RestoredFiles, error) {
 	var nodes []int32
 	for i := range t.Partitions {
 		nodes = append(nodes, t.Partitions[i].Replicas...)
 	}
 	slices.Sort(nodes)
 	nodes = s.running(slices.Compact(nodes))
-	files, err := ask(ctx, s, nodes, filesMethod, t.ID, func() (cluster.RestoredFiles, error) {
+	files, err := ask(ctx, s, nodes, filesMethod, t.ID, func() (topology.RestoredFiles, error) {
 		return s.localFiles(ctx, &t.ID)
 	})
-	reports := map[int32]cluster.RestoredFiles{}
+	reports := map[int32]topology.RestoredFiles{}
 	for i, node := range nodes {
 		reports[node] = files[i]
 	}
@@ -267,7 +268,7 @@ func (s *Service) Survey(
 
 func (s *Service) localFiles(
 	_ context.Context, id *metadata.TopicID,
-) (files cluster.RestoredFiles, err error) {
+) (files topology.RestoredFiles, err error) {
 	if s.broker != nil {
 		files.Disk = s.broker.Disk()
 	}

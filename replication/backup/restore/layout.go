@@ -12,7 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -57,7 +57,7 @@ func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the metadata of backup %s: %w", m.ID, err)
 	}
-	epoch, err := cluster.RestoredEpoch(source, newestEpoch(m))
+	epoch, err := topology.RestoredEpoch(source, newestEpoch(m))
 	if err != nil {
 		return nil, fmt.Errorf("restore backup %s: %w", m.ID, err)
 	}
@@ -74,7 +74,7 @@ func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
 	}
 	c.Truncation = truncationOf(m, source)
 	if len(o.Peers) > 0 {
-		cluster.PlaceRestored(&c, source, o.Peers)
+		topology.PlaceRestored(&c, source, o.Peers)
 	} else {
 		placeOnNode(&c)
 	}
@@ -214,7 +214,7 @@ func notesOn(source, restored *metadata.Image) (notes []string) {
 	var fewer, deadLetter []string
 	for _, t := range restored.Topics() {
 		g := restored.ReplicaGroup(t.Partitions[0].Group)
-		wanted := cluster.ReplicationFactorOf(source, source.Topic(t.Name))
+		wanted := topology.ReplicationFactorOf(source, source.Topic(t.Name))
 		if g != nil && len(g.Members) < wanted {
 			fewer = append(fewer, fmt.Sprintf("%s (%d instead of %d)", t.Name, len(g.Members), wanted))
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
@@ -92,7 +92,7 @@ func (o *Options) prepare() error {
 		return fmt.Errorf("%w: --peers does not list broker %d; give this broker's ID with --node-id",
 			ErrInvalid, o.NodeID)
 	}
-	if err := cluster.CheckPeers(o.Peers); err != nil {
+	if err := topology.CheckPeers(o.Peers); err != nil {
 		return fmt.Errorf("%w: --peers: %w", ErrInvalid, err)
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
@@ -42,7 +42,7 @@ func (r Reader) Each(
 
 // FirstEpoch returns the first leader epoch after a restore from the backup, whose image is source.
 func FirstEpoch(m *backup.Manifest, source *metadata.Image) (batch.LeaderEpoch, error) {
-	return cluster.RestoredEpoch(source, newestEpoch(m))
+	return topology.RestoredEpoch(source, newestEpoch(m))
 }
 
 // UnknownTopicError returns an ErrUnknownTopic that suggests other names in the image.

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
@@ -198,7 +199,7 @@ func (r *run) checkResources(ctx context.Context) error {
 	if r.isClean {
 		needed += fetched
 	} else if r.before == nil {
-		needed += int64(cluster.GroupsByBroker(r.image)[r.o.NodeID]) * partitionBytes
+		needed += int64(topology.GroupsByBroker(r.image)[r.o.NodeID]) * partitionBytes
 	}
 	if err := checkSpace(r.o.FS, r.o.DataDir, needed); err != nil || len(wanted) == 0 {
 		return err

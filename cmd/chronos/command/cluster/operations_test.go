@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/reassign"
@@ -225,12 +225,12 @@ func TestListsAsPeopleTypeThem(t *testing.T) {
 func TestStatusShowsOperations(t *testing.T) {
 	s := newSession(t)
 	s.prepare(removal("running", 1, "broker 4 is down"))
-	s.Schedules.Report = &cluster.Report{
-		Brokers: []cluster.BrokerState{
+	s.Schedules.Report = &topology.Report{
+		Brokers: []topology.BrokerState{
 			{Broker: &metadata.Broker{Node: 1}, IsAlive: true, Serves: true, IsDrained: true},
 			{Broker: &metadata.Broker{Node: 2}, IsBeingRemoved: true},
 		},
-		Groups: []cluster.GroupReport{{ID: 1, Members: []cluster.MemberReport{
+		Groups: []topology.GroupReport{{ID: 1, Members: []topology.MemberReport{
 			{Node: 1, IsAlive: true, IsJoining: true, Condition: raftgroup.Copying}, {Node: 2, IsLeaving: true},
 		}}},
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // racksCondition is the name of the server's condition for majorities in one rack.
@@ -47,7 +47,7 @@ func (r *report) addCheckup(asked int32, c *remote.Checkup) {
 	if len(silent) > 0 {
 		r.add(overview.Condition{
 			Name: "unchecked_brokers", Level: condition.Near,
-			Summary: "there is no response from " + cluster.NameBrokers(silent),
+			Summary: "there is no response from " + topology.NameBrokers(silent),
 			Remedy: "start the broker, or wait until it has started; if it runs, check its load and its " +
 				"log, or run chronos doctor with its --http address",
 		})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -253,7 +253,7 @@ func (c *Client) findGroup(
 				return nil, coordinator, missing
 			}
 		}
-		if coordinator.node, err = c.n.o.Coordinator(id); coordinator.node == cluster.NoNode {
+		if coordinator.node, err = c.n.o.Coordinator(id); coordinator.node == topology.NoNode {
 			c.coordinators() // records the brokers that are down
 			return nil, coordinator, errorf(Unavailable, "%v", err)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -57,7 +57,7 @@ func (q queueCluster) Request(ctx context.Context, r kmsg.Request) (kmsg.Respons
 	}
 	if q.c.n.broker != nil {
 		var err error
-		if to.node, err = q.c.n.o.Coordinator(q.group); to.node == cluster.NoNode {
+		if to.node, err = q.c.n.o.Coordinator(q.group); to.node == topology.NoNode {
 			return nil, errorf(Unavailable, "%v", err)
 		}
 	}

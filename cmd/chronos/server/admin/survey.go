@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/tier"
@@ -126,7 +127,7 @@ func (c *Client) byLeader(all []partitionID) map[int32][]partitionID {
 	}
 	view, led := c.n.broker.View(), map[int32][]partitionID{}
 	for _, p := range all {
-		if leader := view.LeaderOf(p.topic, p.index).Node; leader != cluster.NoNode {
+		if leader := view.LeaderOf(p.topic, p.index).Node; leader != topology.NoNode {
 			led[leader] = append(led[leader], p)
 		} else if group := view.Image.ReplicaGroup(view.GroupOf(p.topic, p.index)); group != nil {
 			for _, node := range group.Nodes() {

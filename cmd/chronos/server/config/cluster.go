@@ -13,7 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // Cluster holds the settings of a broker. If PeerAddr is empty, the server is a single node.
@@ -45,7 +45,7 @@ func (c *Cluster) register(f *pflag.FlagSet) {
 	f.Var(optionalText(&c.Rack, "name"), "rack",
 		"rack or zone of this broker; replicas are spread across racks, and consumers with the\nsame "+
 			"client.rack fetch from this broker")
-	f.Var(flagvalue.Integer(&c.Weight, 1, cluster.WeightMax), "weight",
+	f.Var(flagvalue.Integer(&c.Weight, 1, topology.WeightMax), "weight",
 		"relative weight of this broker in the placement of new partitions")
 	f.Var(optionalText(&c.Cert, "file"), "peer-cert",
 		"this broker's certificate for mutual TLS, in PEM or PKCS #12")
@@ -97,9 +97,9 @@ func (c *Cluster) PeerList() (map[int32]string, error) {
 		}
 		peers[int32(id)], taken[addr] = addr, true
 	}
-	if len(peers) > cluster.BrokersMax {
+	if len(peers) > topology.BrokersMax {
 		return nil, usage.Errorf("--peers has %d brokers; the maximum is %d", len(peers),
-			cluster.BrokersMax)
+			topology.BrokersMax)
 	}
 	return peers, nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -151,9 +151,9 @@ func (c *Config) checkListeners() error {
 	case len(all) == 0:
 		return usage.Errorf("--kafka-addr off leaves no listener for Kafka clients; add one with " +
 			"--listeners, or give --kafka-addr an address")
-	case len(all) > cluster.ListenersMax:
+	case len(all) > topology.ListenersMax:
 		return usage.Errorf("there are %d listeners, and the maximum is %d; shorten --listeners",
-			len(all), cluster.ListenersMax)
+			len(all), topology.ListenersMax)
 	case isOff && c.AdvertisedAddr != "":
 		return usage.Errorf("--advertised-addr has no effect with --kafka-addr off; remove it, and " +
 			"use --advertised-listeners for the other listeners")

@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
@@ -43,7 +44,7 @@ type Schedules interface {
 	CountOverdue(ctx context.Context, asOf timer.UnixMs) ([]pending.Overdue, error)
 	CountExpired(ctx context.Context, topic string) ([]pending.Expired, error)
 	FinishRestore(ctx context.Context, o replication.FinishOptions) ([]pending.Overdue, error)
-	ClusterReport() *cluster.Report
+	ClusterReport() *topology.Report
 	Broker() *cluster.Broker
 }
 

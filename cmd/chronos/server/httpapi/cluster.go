@@ -1,7 +1,7 @@
 package httpapi
 
 import (
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -128,7 +128,7 @@ func showCluster(c *call) (any, error) {
 	for _, s := range r.Brokers {
 		response.Brokers = append(response.Brokers, brokerOf(s))
 	}
-	response.RackRisk = cluster.DescribeExposures(r.Exposures)
+	response.RackRisk = topology.DescribeExposures(r.Exposures)
 	critical := map[metadata.ReplicaGroupID][]string{}
 	for _, e := range r.Exposures {
 		critical[e.Group] = e.Racks
@@ -141,7 +141,7 @@ func showCluster(c *call) (any, error) {
 	return ClusterResponse{true, response}, nil
 }
 
-func brokerOf(s cluster.BrokerState) Broker {
+func brokerOf(s topology.BrokerState) Broker {
 	b := Broker{
 		Node: s.Node, State: StateDown, KafkaAddr: s.ClientAddr, PeerAddr: s.PeerAddr, Rack: s.Rack,
 		Authorization: s.Authorization(), IsDrained: s.IsDrained, IsBeingRemoved: s.IsBeingRemoved,
@@ -161,7 +161,7 @@ func brokerOf(s cluster.BrokerState) Broker {
 	return b
 }
 
-func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
+func replicaGroupOf(g *topology.GroupReport) ReplicaGroup {
 	one := ReplicaGroup{
 		Group: uint32(g.ID), State: StateOK, Leader: g.Node, Term: int64(g.Term),
 		Partitions: g.Partitions,
@@ -172,7 +172,7 @@ func replicaGroupOf(g *cluster.GroupReport) ReplicaGroup {
 	switch {
 	case g.IsLeaderless():
 		one.State = "offline"
-	case one.Problem != nil && g.Problem.Cause != cluster.CauseTooFewInSync:
+	case one.Problem != nil && g.Problem.Cause != topology.CauseTooFewInSync:
 		one.State = "unwritable"
 	case g.IsAtRisk:
 		one.State = "at_risk"

@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/reassign"
 )
@@ -106,7 +107,7 @@ func onBroker(handle func(*call) (any, error)) func(*call) (any, error) {
 
 func operationProblem(err error) error {
 	switch {
-	case errors.Is(err, cluster.ErrUnknownBroker):
+	case errors.Is(err, topology.ErrUnknownBroker):
 		return problemf(kindUnknownBroker, "%v", err)
 	case errors.Is(err, metadata.ErrInvalidReplicaAssignment),
 		errors.Is(err, metadata.ErrInvalidReplicationFactor):
@@ -114,12 +115,12 @@ func operationProblem(err error) error {
 	case errors.Is(err, metadata.ErrInvalidConfig): // The feature level is too low.
 		return problemf(kindRefused, "%s",
 			strings.TrimPrefix(err.Error(), metadata.ErrInvalidConfig.Error()+": "))
-	case errors.Is(err, cluster.ErrTooManyGroups),
+	case errors.Is(err, topology.ErrTooManyGroups),
 		errors.Is(err, reassign.ErrRefused), errors.Is(err, reassign.ErrOverlap),
 		errors.Is(err, reassign.ErrNothingRunning):
 		return problemf(kindRefused, "%v", err)
 	case errors.Is(err, cluster.ErrNoMetadataQuorum), errors.Is(err, cluster.ErrNoResponse),
-		errors.Is(err, cluster.ErrNoQuorum):
+		errors.Is(err, topology.ErrNoQuorum):
 		return problemf(kindUnavailable, "%v; check chronos cluster status, and repeat the request, "+
 			"which never starts a second operation", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/reassign"
 )
@@ -93,11 +94,11 @@ func TestRefusedOperationsKeepTheirMessages(t *testing.T) {
 		metadata.ErrInvalidReplicationFactor: http.StatusBadRequest,
 		metadata.ErrUnknownTopic:             http.StatusNotFound,
 		metadata.ErrInvalidConfig:            http.StatusConflict,
-		cluster.ErrUnknownBroker:             http.StatusNotFound,
+		topology.ErrUnknownBroker:            http.StatusNotFound,
 		reassign.ErrRefused:                  http.StatusConflict,
 		reassign.ErrOverlap:                  http.StatusConflict,
 		reassign.ErrNothingRunning:           http.StatusConflict,
-		cluster.ErrTooManyGroups:             http.StatusConflict,
+		topology.ErrTooManyGroups:            http.StatusConflict,
 		cluster.ErrNoMetadataQuorum:          http.StatusServiceUnavailable,
 	} {
 		x.operations.Err = fmt.Errorf("%w: the remedy", err)

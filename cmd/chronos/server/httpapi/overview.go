@@ -11,7 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 	"github.com/chronosdb/chronosdb/groups/queues"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -47,7 +47,7 @@ func showOverview(c *call) (any, error) {
 
 func listBrokers(c *call) (any, error) {
 	return c.overviews.Gather(c.ctx, overview.Parts{Check: true}).Brokers(c.schedules.ClusterReport(),
-		func(s cluster.BrokerState) string { return brokerOf(s).State }), nil
+		func(s topology.BrokerState) string { return brokerOf(s).State }), nil
 }
 
 // JobCounts counts the jobs of a share group in the topics that the caller may describe.

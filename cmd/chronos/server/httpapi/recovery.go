@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -82,9 +83,9 @@ type PartitionRecovery struct {
 
 // brokerFor validates the IDs of the lost brokers and returns this node's broker.
 func (c *call) brokerFor(lost []int32) (*cluster.Broker, error) {
-	if len(lost) > cluster.BrokersMax {
+	if len(lost) > topology.BrokersMax {
 		return nil, invalidf("lost names %d brokers, and a cluster has at most %d", len(lost),
-			cluster.BrokersMax)
+			topology.BrokersMax)
 	}
 	for _, node := range lost {
 		if node < 0 {
@@ -131,11 +132,11 @@ func recoverCluster(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var plan *cluster.RecoveryPlan
+	var plan *topology.RecoveryPlan
 	if r.PlanID == "" {
 		plan, err = b.PlanRecovery(c.ctx, r.Lost)
 	} else {
-		plan, err = b.Recover(c.ctx, cluster.RecoveryRequest(r))
+		plan, err = b.Recover(c.ctx, topology.RecoveryRequest(r))
 	}
 	if err != nil {
 		return nil, recoveryProblem(err)
@@ -152,13 +153,13 @@ func recoveryProblem(err error) error {
 	case errors.Is(err, cluster.ErrRecoveryInterrupted), errors.Is(err, cluster.ErrNoResponse),
 		errors.Is(err, cluster.ErrNoMetadataQuorum):
 		return problemf(kindUnavailable, "%v", err)
-	case errors.Is(err, cluster.ErrRecoveryRefused):
+	case errors.Is(err, topology.ErrRecoveryRefused):
 		return problemf(kindRefused, "%v", err)
 	}
 	return err
 }
 
-func recoveryPlanOf(p *cluster.RecoveryPlan) *RecoveryPlan {
+func recoveryPlanOf(p *topology.RecoveryPlan) *RecoveryPlan {
 	plan := &RecoveryPlan{
 		ID: p.ID, Lost: append([]int32{}, p.Lost...), Survivors: p.Survivors,
 		Upgraded: Upgraded{p.Level, p.Level}, MayLose: p.MayLose(),

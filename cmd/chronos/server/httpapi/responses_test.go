@@ -9,7 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -61,24 +61,24 @@ func TestResponsesMatchSpec(t *testing.T) {
 // state.
 func TestClusterMatchesSpec(t *testing.T) {
 	x := newNode(t, 0, false)
-	led := cluster.GroupReport{Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
+	led := topology.GroupReport{Leadership: topology.Leadership{Node: 1, IsConfirmed: true}, Partitions: 2}
 	healthy, short, risky := led, led, led
-	healthy.Members = []cluster.MemberReport{{Node: 1, IsAlive: true, IsInSync: true}}
+	healthy.Members = []topology.MemberReport{{Node: 1, IsAlive: true, IsInSync: true}}
 	for c := raftgroup.Healthy; c <= raftgroup.Removed; c++ {
-		short.Members = append(short.Members, cluster.MemberReport{IsAlive: true, Condition: c, Behind: 3})
+		short.Members = append(short.Members, topology.MemberReport{IsAlive: true, Condition: c, Behind: 3})
 	}
-	risky.IsAtRisk, risky.Members = true, []cluster.MemberReport{{Node: 3}}
-	offline := cluster.GroupReport{Leadership: cluster.Leadership{Node: -1}, Partitions: 5, Members: risky.Members}
-	groups := []cluster.GroupReport{healthy, short, risky, offline}
-	for _, cause := range cluster.Causes {
-		groups = append(groups, cluster.GroupReport{
-			Problem: cluster.Problem{Cause: cause, Partitions: 1, Description: "what", Remedy: "remedy"},
-			Members: []cluster.MemberReport{{IsAlive: true, DiskHangs: true}},
+	risky.IsAtRisk, risky.Members = true, []topology.MemberReport{{Node: 3}}
+	offline := topology.GroupReport{Leadership: topology.Leadership{Node: -1}, Partitions: 5, Members: risky.Members}
+	groups := []topology.GroupReport{healthy, short, risky, offline}
+	for _, cause := range topology.Causes {
+		groups = append(groups, topology.GroupReport{
+			Problem: topology.Problem{Cause: cause, Partitions: 1, Description: "what", Remedy: "remedy"},
+			Members: []topology.MemberReport{{IsAlive: true, DiskHangs: true}},
 		})
 	}
-	x.schedules.Report = &cluster.Report{
+	x.schedules.Report = &topology.Report{
 		Groups: groups,
-		Brokers: []cluster.BrokerState{
+		Brokers: []topology.BrokerState{
 			{Broker: &metadata.Broker{Node: 1, Rack: "a"}, IsAlive: true, Serves: true, Level: 1},
 			{Broker: &metadata.Broker{Node: 2}, IsAlive: true},
 			{Broker: &metadata.Broker{Node: 3}},

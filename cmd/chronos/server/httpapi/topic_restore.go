@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -171,7 +172,7 @@ func restoreProblem(err error) error {
 		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 	}
 	switch {
-	case is(intake.ErrUnavailable, cluster.ErrNoMetadataQuorum, cluster.ErrNoQuorum,
+	case is(intake.ErrUnavailable, cluster.ErrNoMetadataQuorum, topology.ErrNoQuorum,
 		cluster.ErrNoResponse):
 		return problemf(kindUnavailable, "%v", err)
 	case is(intake.ErrInvalid, metadata.ErrInvalidTopic, metadata.ErrInvalidPartitions):
@@ -412,7 +413,7 @@ func publishTopic(c *call) (any, error) {
 		return nil, err
 	}
 	err := c.restores.PublishTopic(c.ctx, c.topicInPath(), r.TopicID)
-	if errors.Is(err, cluster.ErrIncomplete) {
+	if errors.Is(err, topology.ErrIncomplete) {
 		return PublicationOutcome{Incomplete: err.Error()}, nil
 	} else if err == nil {
 		c.audit("restored topic published", zap.String("topic", c.topicInPath()))

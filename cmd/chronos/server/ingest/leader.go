@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -110,7 +111,7 @@ func (n *Node) sendOnce(
 	}
 	leader := n.broker.View().LeaderOf(topic, q.Partition).Node
 	switch leader {
-	case cluster.NoNode:
+	case topology.NoNode:
 		return response, errNotLeading
 	case n.o.Replicas.NodeID():
 		return n.append(ctx, q)
@@ -181,7 +182,7 @@ func (n *Node) explain(err error) error {
 		return errorf(ErrUnavailable, "the topic is being deleted, or the server is shutting down")
 	case is(partition.ErrNotLeader):
 		return errorf(ErrUnavailable, "its leader has changed")
-	case is(partition.ErrNotEnoughReplicas, partition.ErrMessageIDClaimed, cluster.ErrNoQuorum,
+	case is(partition.ErrNotEnoughReplicas, partition.ErrMessageIDClaimed, topology.ErrNoQuorum,
 		cluster.ErrNoMetadataQuorum, metadata.ErrTopicExists, partition.ErrJobsNotCancelled):
 		return errorf(ErrUnavailable, "%v", err)
 	case is(partition.ErrTooManyPending):

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/replication/throttle"
 )
@@ -17,7 +17,7 @@ var clusterFamilies = []family{
 	{
 		"chronos_cluster_brokers",
 		"Brokers by state, up or down, according to the heartbeats that this broker receives.",
-		prometheus.GaugeValue, "state", clusterSamples(func(r *cluster.Report) map[string]float64 {
+		prometheus.GaugeValue, "state", clusterSamples(func(r *topology.Report) map[string]float64 {
 			down := len(r.Down())
 			return map[string]float64{"up": float64(len(r.Brokers) - down), "down": float64(down)}
 		}),
@@ -30,9 +30,9 @@ var clusterFamilies = []family{
 	{
 		"chronos_cluster_unwritable_partitions", "Partitions in the whole cluster that cannot accept " +
 			"writes, by cause. Ordinary elections are not counted.", prometheus.GaugeValue, "cause",
-		clusterSamples(func(r *cluster.Report) map[string]float64 {
-			out := make(map[string]float64, len(cluster.Causes))
-			for _, cause := range cluster.Causes {
+		clusterSamples(func(r *topology.Report) map[string]float64 {
+			out := make(map[string]float64, len(topology.Causes))
+			for _, cause := range topology.Causes {
 				out[string(cause)] = 0
 			}
 			for _, g := range r.Problems() {
@@ -44,7 +44,7 @@ var clusterFamilies = []family{
 	{
 		"chronos_cluster_one_rack_groups", "Replica groups, including the metadata group, that have no " +
 			"quorum without one rack, by whether other brokers could avoid that.", prometheus.GaugeValue,
-		"avoidable", clusterSamples(func(r *cluster.Report) map[string]float64 {
+		"avoidable", clusterSamples(func(r *topology.Report) map[string]float64 {
 			out := map[string]float64{"true": 0, "false": 0}
 			for _, e := range r.Exposures {
 				out[strconv.FormatBool(e.IsAvoidable)]++
@@ -84,7 +84,7 @@ var clusterFamilies = []family{
 	{
 		"chronos_cluster_clock_ahead_seconds", "How far another broker's clock is ahead of this " +
 			"broker's clock, minus the network delay.", prometheus.GaugeValue, "broker",
-		clusterSamples(func(r *cluster.Report) map[string]float64 {
+		clusterSamples(func(r *topology.Report) map[string]float64 {
 			out := map[string]float64{}
 			for _, s := range r.Brokers {
 				if s.IsAlive && s.Node != r.Self {
@@ -119,7 +119,7 @@ var clusterFamilies = []family{
 		"chronos_replica_lag_marks", "Replication lag of another broker in Raft entries: the maximum " +
 			"over the replica groups that this broker leads, or 0 if it is in sync.", prometheus.GaugeValue,
 		"broker",
-		clusterSamples(func(r *cluster.Report) map[string]float64 {
+		clusterSamples(func(r *topology.Report) map[string]float64 {
 			out := map[string]float64{}
 			for _, g := range r.Led().Groups {
 				for _, m := range g.Members {
@@ -199,7 +199,7 @@ var clusterFamilies = []family{
 
 // clusterSamples builds the read function of a labeled family that exists only in a cluster.
 func clusterSamples(
-	read func(r *cluster.Report) map[string]float64,
+	read func(r *topology.Report) map[string]float64,
 ) func(Snapshot) map[string]float64 {
 	return func(s Snapshot) map[string]float64 {
 		if s.Cluster == nil {
@@ -221,7 +221,7 @@ func clusterValue(read func(s Snapshot) int64) func(Snapshot) map[string]float64
 
 // copySamples builds the read function of a family with a sample for each direction of copies.
 func copySamples(read func(s throttle.Stats) float64) func(Snapshot) map[string]float64 {
-	return clusterSamples(func(r *cluster.Report) map[string]float64 {
+	return clusterSamples(func(r *topology.Report) map[string]float64 {
 		return map[string]float64{"sent": read(r.Sent), "received": read(r.Received)}
 	})
 }

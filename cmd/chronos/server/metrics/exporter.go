@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // Snapshot holds the statistics of all components, read once per scrape.
@@ -37,8 +37,8 @@ type Snapshot struct {
 	Reserve      space.Usage     // the reserve on that disk
 	Stall        time.Duration   // how long that disk has been hanging
 	Now          clock.UnixMs
-	LastBackup   clock.UnixMs    // 0 if there is none
-	Cluster      *cluster.Report // nil on a single node
+	LastBackup   clock.UnixMs     // 0 if there is none
+	Cluster      *topology.Report // nil on a single node
 	Operations   []operations.Progress
 	Peers        peer.Stats
 	Certificates *peer.CertificateState // nil without TLS between brokers

@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
@@ -47,10 +47,10 @@ func fullSnapshot() Snapshot {
 		Lists:       []certs.Expiry{{Flag: "--peer-crl", Name: "CN=a,O=b"}},
 	}
 	s.Users = []UserUsage{{Quota: "max_partitions", Principal: "User:CN=a,O=b\xff", Used: 1, Limit: 2}}
-	s.Cluster = &cluster.Report{
-		Self: 1, Brokers: []cluster.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true}},
-		Groups: []cluster.GroupReport{{
-			Leadership: cluster.Leadership{Node: 1, IsConfirmed: true}, Members: []cluster.MemberReport{{Node: 2}},
+	s.Cluster = &topology.Report{
+		Self: 1, Brokers: []topology.BrokerState{{Broker: &metadata.Broker{Node: 2}, IsAlive: true}},
+		Groups: []topology.GroupReport{{
+			Leadership: topology.Leadership{Node: 1, IsConfirmed: true}, Members: []topology.MemberReport{{Node: 2}},
 		}},
 	}
 	s.Limits = []condition.Limit{{Name: "things", Used: 1, Max: 2}}

@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -72,15 +72,15 @@ type replicaCounts struct {
 // setReplication fills in the replica counts from the partition's Raft group, and decides which
 // broker exports the partition. That is the leader or, if there is none, the serving broker with
 // the lowest ID.
-func (r *offsetRange) setReplication(v *cluster.View, id metadata.ReplicaGroupID) {
+func (r *offsetRange) setReplication(v *topology.View, id metadata.ReplicaGroupID) {
 	g, l := v.Image.ReplicaGroup(id), v.Leadership(id)
 	if g == nil { // The Raft group is newer than the view.
 		r.isRemote = true
 		return
 	}
 	r.replicas.all, r.isRemote = len(g.Members), l.Node != v.Self
-	if l.Node == cluster.NoNode {
-		r.isRemote = slices.ContainsFunc(v.Brokers, func(s cluster.BrokerState) bool {
+	if l.Node == topology.NoNode {
+		r.isRemote = slices.ContainsFunc(v.Brokers, func(s topology.BrokerState) bool {
 			return s.IsAlive && s.Serves && s.Node < v.Self
 		})
 		return
@@ -96,7 +96,7 @@ func OffsetsOf(replicas *replication.Manager) []TopicOffsets {
 	slices.SortFunc(topics, func(a, b *metadata.Topic) int {
 		return cmp.Compare(a.Partitions[0].Number, b.Partitions[0].Number)
 	})
-	var view *cluster.View
+	var view *topology.View
 	if b := replicas.Broker(); b != nil {
 		view = b.View()
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
 	"github.com/chronosdb/chronosdb/replication/reassign"
@@ -40,7 +41,7 @@ func (n *Node) Drain(ctx context.Context, broker int32, isDrained, isDryRun bool
 func (n *Node) Leads(broker int32) (*Drain, error) {
 	v := n.Broker.View()
 	if v.Image.Broker(broker) == nil {
-		return nil, cluster.UnknownBrokerError(v.Image, broker)
+		return nil, topology.UnknownBrokerError(v.Image, broker)
 	}
 	d := &Drain{
 		Broker: broker, IsDrained: v.Image.IsDrained(broker), Leads: []LedGroup{}, IsStale: isStale(v),
@@ -49,7 +50,7 @@ func (n *Node) Leads(broker int32) (*Drain, error) {
 	for i, g := range v.LedBy(broker) {
 		d.Leads = append(d.Leads,
 			LedGroup{Group: uint32(g.ID), Partitions: g.Partitions, Successor: g.Successor})
-		if g.Successor == cluster.NoNode {
+		if g.Successor == topology.NoNode {
 			stuck[g.ID] = i
 		}
 	}
@@ -66,7 +67,7 @@ func (n *Node) Leads(broker int32) (*Drain, error) {
 	return d, nil
 }
 
-func isStale(v *cluster.View) bool { return v.Controller() == cluster.NoNode }
+func isStale(v *topology.View) bool { return v.Controller() == topology.NoNode }
 
 // Remove moves all replicas off some brokers, and then removes the brokers.
 func (n *Node) Remove(ctx context.Context, brokers []int32, isDryRun bool) (*Plan, error) {

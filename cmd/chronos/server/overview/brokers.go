@@ -3,7 +3,7 @@ package overview
 import (
 	"slices"
 
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // BrokerList is the response of /v1/brokers.
@@ -45,7 +45,9 @@ type Certificate struct {
 
 // Brokers combines the reports with the state of the cluster, which is nil on a single node.
 // stateOf returns the API's name for the state of a broker.
-func (g *Gathered) Brokers(c *cluster.Report, stateOf func(cluster.BrokerState) string) BrokerList {
+func (g *Gathered) Brokers(
+	c *topology.Report, stateOf func(topology.BrokerState) string,
+) BrokerList {
 	list := BrokerList{Brokers: []BrokerDetail{}, Unreachable: g.Unreachable}
 	if c == nil {
 		d := g.detailOf(g.Reports[0].Node)
@@ -78,7 +80,7 @@ func (g *Gathered) detailOf(node int32) BrokerDetail {
 }
 
 // count adds the broker's partitions in a Raft group.
-func (d *BrokerDetail) count(g *cluster.GroupReport) {
+func (d *BrokerDetail) count(g *topology.GroupReport) {
 	if g.Node == d.Node && !g.IsLeaderless() {
 		d.Leaders += g.Partitions
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // peerTimeout limits the wait for the reports of other brokers.
@@ -205,10 +206,10 @@ func (n *Node) Gather(ctx context.Context, parts Parts) *Gathered {
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	var others []cluster.BrokerState
+	var others []topology.BrokerState
 	if b := m.Broker(); b != nil {
 		others = slices.DeleteFunc(slices.Clone(b.View().Brokers),
-			func(s cluster.BrokerState) bool { return s.Node == m.NodeID() })
+			func(s topology.BrokerState) bool { return s.Node == m.NodeID() })
 	}
 	reports, errs := make([]Report, len(others)), make([]error, len(others))
 	sums := n.sums.Load()

@@ -15,7 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
 	"github.com/chronosdb/chronosdb/replication/backup/restore"
-	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -88,7 +88,7 @@ func bytesBelow(l *backup.Log, end batch.Offset) (bytes int64) {
 func (s *source) spec(name string) intake.Spec {
 	spec := intake.Spec{
 		Topic: name, Backup: s.manifest.ID, Source: s.topic.ID, TakenAt: s.manifest.TakenAt,
-		Epoch: s.epoch, ReplicationFactor: cluster.ReplicationFactorOf(s.image, s.topic),
+		Epoch: s.epoch, ReplicationFactor: topology.ReplicationFactorOf(s.image, s.topic),
 		Configs: s.topic.Configs, Defaults: map[string]string{},
 	}
 	maps.Copy(spec.Defaults, s.manifest.TopicDefaults)

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
@@ -25,7 +26,7 @@ import (
 type Schedules struct {
 	// Unreachable is copied into every result that can be partial.
 	Unreachable []int32
-	Report      *cluster.Report // nil for a single node
+	Report      *topology.Report // nil for a single node
 	// Histories holds the results of HistoryOf, by topic and ID.
 	Histories map[[2]string]pending.History
 
@@ -339,7 +340,7 @@ func (s *Schedules) PauseTopic(_ context.Context, topic string, pause bool) erro
 }
 
 // ClusterReport implements httpapi.Schedules.
-func (s *Schedules) ClusterReport() *cluster.Report { return s.Report }
+func (s *Schedules) ClusterReport() *topology.Report { return s.Report }
 
 // Broker implements httpapi.Schedules, as a single node does.
 func (s *Schedules) Broker() *cluster.Broker { return nil }

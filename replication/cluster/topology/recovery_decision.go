@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"errors"
@@ -6,14 +6,13 @@ import (
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/placement"
-	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
 // This file turns a recovery plan into metadata commands. A Raft group is stuck if it cannot regain
 // a quorum by itself. A forced recovery restarts it from its best surviving replica, the source.
 
-// decision is a confirmed recovery plan, reduced to the data needed to change the metadata.
-type decision struct {
+// Decision is a confirmed recovery plan, reduced to the data needed to change the metadata.
+type Decision struct {
 	// Term is the term in which all forced Raft groups restart.
 	Term      int32                                      `json:"Term"`
 	Lost      []int32                                    `json:"Lost"`
@@ -29,15 +28,9 @@ type groupDecision struct {
 	Rebuilt []int32         `json:"Rebuilt"`
 }
 
-func memberOf(id raftgroup.MemberID) metadata.Member {
-	return metadata.Member{
-		Node: nodeOf(id), Incarnation: metadata.DiskIncarnation(id / incarnationFactor),
-	}
-}
-
-// commands returns the metadata commands that remove the lost brokers, restart the stuck Raft
+// Commands returns the metadata commands that remove the lost brokers, restart the stuck Raft
 // groups, and restore replication factors as far as the survivors allow.
-func (d *decision) commands(image *metadata.Image) ([]metadata.Command, error) {
+func (d *Decision) Commands(image *metadata.Image) ([]metadata.Command, error) {
 	removal := metadata.Command{Recover: &metadata.Recover{Lost: d.Lost}}
 	image, _, _ = metadata.Apply(image, removal)
 	isSame := func(b *metadata.Broker, node int32) bool { return b.Node == node }
@@ -63,7 +56,7 @@ func (d *decision) commands(image *metadata.Image) ([]metadata.Command, error) {
 var errMetadataChanged = errors.New("the brokers or replica groups have changed meanwhile")
 
 // shrink returns a Raft group without its lost members, and restarts it if it is stuck.
-func (d *decision) shrink(
+func (d *Decision) shrink(
 	image *metadata.Image, old *metadata.ReplicaGroup,
 ) (metadata.ReplicaGroup, error) {
 	g, stuck := *old, d.Groups[old.ID]
@@ -91,7 +84,7 @@ func (d *decision) shrink(
 
 // restart makes a stuck Raft group begin again from its source. g is old without its lost members.
 // Joining and leaving members are dropped unless one of them is the source.
-func (d *decision) restart(image *metadata.Image, g, old *metadata.ReplicaGroup) error {
+func (d *Decision) restart(image *metadata.Image, g, old *metadata.ReplicaGroup) error {
 	stuck := d.Groups[g.ID]
 	source := stuck.Source
 	g.Joining, g.Leaving = nil, nil

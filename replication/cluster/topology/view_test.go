@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"testing"
@@ -9,7 +9,7 @@ import (
 func TestAnElectionIsAwaitedForAWhile(t *testing.T) {
 	var v *View
 	for _, step := range []struct {
-		now        ticks
+		now        Ticks
 		leader     int32
 		isElecting bool
 	}{
@@ -20,8 +20,8 @@ func TestAnElectionIsAwaitedForAWhile(t *testing.T) {
 		{3 + leaderlessTicks, 1, false},
 		{4 + leaderlessTicks, NoNode, true},
 	} {
-		older, own := v, &brokerStatus{aliveUntil: step.now + 1, Groups: []MemberState{{Group: 1, Leader: step.leader}}}
-		v = viewOf(&metadata.Image{}, 1, map[int32]*brokerStatus{1: own}, step.now)
+		older, own := v, &Heartbeat{aliveUntil: step.now + 1, Groups: []MemberState{{Group: 1, Leader: step.leader}}}
+		v = viewOf(&metadata.Image{}, 1, Heartbeats{1: own}, step.now)
 		if v.trackLeaderless(older); v.IsElecting(1) != step.isElecting {
 			t.Errorf("%+v: wrong IsElecting", step)
 		}
@@ -29,12 +29,12 @@ func TestAnElectionIsAwaitedForAWhile(t *testing.T) {
 }
 
 func TestAnElectionIsAwaitedAfterAnOutage(t *testing.T) {
-	image, g := newModel(t, 1, 3).store.Image(), metadata.MetadataGroup
+	image, g := clusterAt(t, metadata.FeatureLevel, 3), metadata.MetadataGroup
 	var v *View
-	observe := func(now ticks, alive ...int32) {
-		all, older := map[int32]*brokerStatus{}, v
+	observe := func(now Ticks, alive ...int32) {
+		all, older := Heartbeats{}, v
 		for _, node := range alive {
-			all[node] = &brokerStatus{aliveUntil: now + 1, Groups: []MemberState{{Group: g, Leader: NoNode}}}
+			all[node] = &Heartbeat{aliveUntil: now + 1, Groups: []MemberState{{Group: g, Leader: NoNode}}}
 		}
 		v = viewOf(image, 1, all, now)
 		v.trackLeaderless(older)

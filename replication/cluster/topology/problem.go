@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -82,7 +83,7 @@ type Problem struct {
 func (p Problem) IsLasting() bool { return p.Cause != CauseNone && !p.IsBrief }
 
 // electionTicksMax is how long a Raft group may lack a working leader before that is reported.
-const electionTicksMax ticks = 40
+const electionTicksMax Ticks = 40
 
 // memberCause returns the reason why a member cannot contribute to a quorum, or CauseNone.
 func (v *View) memberCause(node int32, id metadata.ReplicaGroupID) Cause {
@@ -146,7 +147,7 @@ func (v *View) leaderCause(id metadata.ReplicaGroupID) Cause {
 }
 
 // outage is a period in which a Raft group lacked a working leader.
-type outage struct{ length, endedAt ticks }
+type outage struct{ length, endedAt Ticks }
 
 // carriedTicksMax limits how much of an outage counts towards the next one. The rest of
 // electionTicksMax is enough for a leadership transfer, which often follows an outage.
@@ -160,7 +161,7 @@ func (v *View) trackImpaired(older *View) {
 	if older == nil {
 		older = &View{}
 	}
-	v.impaired = map[metadata.ReplicaGroupID]ticks{}
+	v.impaired = map[metadata.ReplicaGroupID]Ticks{}
 	v.recovered = map[metadata.ReplicaGroupID]outage{}
 	for _, g := range v.Image.ReplicaGroups() {
 		since, wasImpaired := older.impaired[g.ID]
@@ -181,9 +182,17 @@ func (v *View) trackImpaired(older *View) {
 	}
 }
 
-// isImpairedForLong reports whether a Raft group lacks a working leader and an ordinary election
+// ImpairedFor returns how long a Raft group has lacked a working leader, or 0 if it has one.
+func (v *View) ImpairedFor(id metadata.ReplicaGroupID) Ticks {
+	if since, ok := v.impaired[id]; ok {
+		return v.madeAt - since
+	}
+	return 0
+}
+
+// IsImpairedForLong reports whether a Raft group lacks a working leader and an ordinary election
 // cannot explain that.
-func (v *View) isImpairedForLong(id metadata.ReplicaGroupID) bool {
+func (v *View) IsImpairedForLong(id metadata.ReplicaGroupID) bool {
 	since, ok := v.impaired[id]
 	return ok && (v.madeAt-since >= electionTicksMax || v.LacksQuorum(id) ||
 		v.memberState(v.Leadership(id).Node, id).CommitsNothing)
@@ -194,7 +203,7 @@ func (v *View) isImpairedForLong(id metadata.ReplicaGroupID) bool {
 func (v *View) Writable(id metadata.ReplicaGroupID) (int32, []metadata.PartitionNumber) {
 	l := v.Leadership(id)
 	leader := v.memberState(l.Node, id)
-	if leader.CommitsNothing || !l.IsConfirmed && v.isImpairedForLong(id) {
+	if leader.CommitsNothing || !l.IsConfirmed && v.IsImpairedForLong(id) {
 		return NoNode, nil
 	}
 	return l.Node, leader.Offline
@@ -207,12 +216,12 @@ func (v *View) problemOf(g *metadata.ReplicaGroup, underMinimum int) Problem {
 	p := Problem{Cause: v.leaderCause(g.ID), Partitions: g.Partitions}
 	switch offline := v.memberState(l.Node, g.ID).OfflineCount; {
 	case p.Cause != CauseNone && v.Image.IsSealed(g.ID):
-		p.Description, p.IsBrief = "it is paused for a split or merge", !v.isImpairedForLong(g.ID)
+		p.Description, p.IsBrief = "it is paused for a split or merge", !v.IsImpairedForLong(g.ID)
 		p = v.explain(p, g, true)
 		p.Remedy = "only the controller ends the pause, so check the metadata group; " + p.Remedy
 		return p
 	case p.Cause != CauseNone:
-		p.Description, p.IsBrief = leaderText(p.Cause, l.Node), !v.isImpairedForLong(g.ID)
+		p.Description, p.IsBrief = leaderText(p.Cause, l.Node), !v.IsImpairedForLong(g.ID)
 		return v.explain(p, g, true)
 	case v.memberState(l.Node, g.ID).RefusesRecords:
 		return v.refusalOf(g)
@@ -254,7 +263,7 @@ func (v *View) explain(p Problem, g *metadata.ReplicaGroup, mayBlame bool) Probl
 		return v.IsAlive(m.Node) && (v.memberCause(m.Node, g.ID) == CauseCopying ||
 			v.memberState(m.Node, g.ID).Condition == raftgroup.Removed)
 	})
-	for _, node := range nodesOf(memberIDs(slices.Concat(g.Members, leaving))) {
+	for _, node := range NodesOf(MemberIDs(slices.Concat(g.Members, leaving))) {
 		if c := v.memberCause(node, g.ID); c != CauseNone {
 			texts, found = append(texts, v.memberCauseText(c, node, g.ID)), append(found, c)
 		}
@@ -329,4 +338,31 @@ var memberCauseTexts = map[Cause]string{
 	CauseDiskFull:    "the disk of broker %d is full",
 	CauseClock:       "the clock of broker %d differs from the others",
 	CauseCopying:     "the replica on broker %d is still being copied",
+}
+
+// DiskLevel returns the level that a broker has last reported for its disk.
+func (v *View) DiskLevel(node int32) space.Level {
+	if s := v.Broker(node); s != nil {
+		return s.DiskLevel
+	}
+	return space.Ample
+}
+
+// LacksRoom reports whether a broker's replica of a Raft group cannot catch up until its disk has
+// space.
+func (v *View) LacksRoom(node int32, id metadata.ReplicaGroupID) bool {
+	return v.memberCause(node, id) == CauseDiskFull && v.DiskLevel(node) >= space.Low
+}
+
+// refusalOf returns the problem of a Raft group whose leader refuses records for lack of space.
+func (v *View) refusalOf(g *metadata.ReplicaGroup) Problem {
+	hasRoom := func(node int32) bool { return v.DiskLevel(node) < space.Full }
+	full := slices.DeleteFunc(g.Nodes(), hasRoom)
+	slices.Sort(full)
+	return Problem{
+		Cause: CauseDiskFull, Partitions: g.Partitions,
+		Description: "records are refused, because the disk is full on " + NameBrokers(full),
+		Remedy: "shorten a retention, delete records or a topic, move partitions to other brokers, " +
+			"or free disk space",
+	}
 }

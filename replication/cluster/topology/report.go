@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"slices"
@@ -142,15 +142,8 @@ func (t *Stats) add(g *GroupReport) {
 	}
 }
 
-// Report summarizes the current view. minInSync returns a topic's min.insync.replicas.
-func (b *Broker) Report(minInSync func(t *metadata.Topic) int) *Report {
-	r := b.View().report(minInSync)
-	r.Elections = b.elections.Load()
-	r.Sent, r.Received = b.throttle.Send.Stats(), b.throttle.Receive.Stats()
-	return r
-}
-
-func (v *View) report(minInSync func(t *metadata.Topic) int) *Report {
+// Report summarizes the view. It leaves out the counters, which only the broker knows.
+func (v *View) Report(minInSync func(t *metadata.Topic) int) *Report {
 	r := &Report{
 		Self: v.Self, Controller: v.Controller(), ClusterID: v.Image.ClusterID(), Level: v.Image.Level(),
 		Truncation: v.Image.LastTruncation(),
@@ -235,11 +228,11 @@ func (v *View) memberState(node int32, id metadata.ReplicaGroupID) MemberState {
 // LacksQuorum reports whether a Raft group has no leader and too few live members to elect one.
 func (v *View) LacksQuorum(id metadata.ReplicaGroupID) bool {
 	g := v.Image.ReplicaGroup(id)
-	return g != nil && v.Leadership(id).Node == NoNode && !v.isMajorityAlive(g)
+	return g != nil && v.Leadership(id).Node == NoNode && !v.IsMajorityAlive(g)
 }
 
-// wonSince counts the leaderships that this broker has gained since older, which may be nil.
-func (v *View) wonSince(older *View) (won int64) {
+// WonSince counts the leaderships that this broker has gained since older, which may be nil.
+func (v *View) WonSince(older *View) (won int64) {
 	for id, l := range v.leaders {
 		if l.Node != v.Self || !l.IsConfirmed {
 			continue
@@ -249,4 +242,33 @@ func (v *View) wonSince(older *View) (won int64) {
 		}
 	}
 	return won
+}
+
+// LedGroup is a Raft group that some broker leads.
+type LedGroup struct {
+	ID         metadata.ReplicaGroupID
+	Partitions int
+	// Successor is the broker that would take over after a drain, or NoNode if none could.
+	Successor int32
+}
+
+// LedBy returns the Raft groups that a broker leads, in order of ID.
+func (v *View) LedBy(node int32) (led []LedGroup) {
+	for _, g := range v.Image.ReplicaGroups() {
+		l := v.Leadership(g.ID)
+		if l.Node != node {
+			continue
+		}
+		one := LedGroup{ID: g.ID, Partitions: g.Partitions, Successor: NoNode}
+		if i := slices.IndexFunc(g.Members, func(m metadata.Member) bool {
+			// A leader that is not confirmed yet reports no ISR.
+			return m.Node != node && (slices.Contains(l.InSync, m.Node) || !l.IsConfirmed) &&
+				v.IsAlive(m.Node) && !v.Hangs(m.Node) && !v.Image.AvoidsLeadership(m.Node) &&
+				v.memberState(m.Node, g.ID).Condition == raftgroup.Healthy
+		}); i >= 0 {
+			one.Successor = g.Members[i].Node
+		}
+		led = append(led, one)
+	}
+	return led
 }

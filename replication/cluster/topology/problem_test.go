@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"slices"
@@ -13,15 +13,15 @@ import (
 // term 5.
 type fixture struct {
 	image *metadata.Image
-	all   map[int32]*brokerStatus
-	now   ticks
+	all   Heartbeats
+	now   Ticks
 	view  *View
 }
 
 func newFixture(image *metadata.Image) *fixture {
-	s := &fixture{image: image, all: map[int32]*brokerStatus{}}
+	s := &fixture{image: image, all: Heartbeats{}}
 	for node := int32(1); node <= 3; node++ {
-		s.all[node] = &brokerStatus{Serves: true, aliveUntil: 1 << 40, Groups: []MemberState{{}}}
+		s.all[node] = &Heartbeat{Serves: true, aliveUntil: 1 << 40, Groups: []MemberState{{}}}
 	}
 	s.elect(1, 5)
 	return s
@@ -46,19 +46,17 @@ func (s *fixture) set(c raftgroup.Condition, nodes ...int32) {
 }
 
 // after returns the view some ticks later.
-func (s *fixture) after(d ticks) *View {
-	older := s.view
+func (s *fixture) after(d Ticks) *View {
 	s.now += d
-	s.view = viewOf(s.image, 3, s.all, s.now)
-	s.view.carryOver(older)
+	s.view = NewView(s.view, s.image, 3, false, s.all, s.now)
 	return s.view
 }
 
 func TestOutagesInCloseSuccessionAddUp(t *testing.T) {
-	image := newModel(t, 1, 3).store.Image()
-	for working, isReported := range map[ticks]bool{10: true, electionTicksMax: false} {
+	image := clusterAt(t, metadata.FeatureLevel, 3)
+	for working, isReported := range map[Ticks]bool{10: true, electionTicksMax: false} {
 		s := newFixture(image)
-		isLastingAfter := func(leader int32, d ticks) bool {
+		isLastingAfter := func(leader int32, d Ticks) bool {
 			s.elect(leader, 5)
 			s.after(1)
 			return s.after(d).problemOf(image.ReplicaGroup(metadata.MetadataGroup), 0).IsLasting()
@@ -73,7 +71,7 @@ func TestOutagesInCloseSuccessionAddUp(t *testing.T) {
 }
 
 func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
-	image := newModel(t, 1, 3).store.Image()
+	image := clusterAt(t, metadata.FeatureLevel, 3)
 	leaderless := func(then func(s *fixture)) func(*fixture) {
 		return func(s *fixture) { s.elect(NoNode, 5); then(s) }
 	}
@@ -108,9 +106,9 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 		"full followers": {func(s *fixture) {
 			s.set(raftgroup.DiskFull, 2, 3)
 		}, CauseDiskFull, "free disk space", false, false},
-		"hung leader": {func(s *fixture) { s.all[1].setHung(1) }, CauseNoLeader, "broker 1 hangs", true, true},
+		"hung leader": {func(s *fixture) { s.all[1].SetHung(1) }, CauseNoLeader, "broker 1 hangs", true, true},
 		"hung": {
-			func(s *fixture) { s.all[1].setHung(1); s.all[2].setHung(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
+			func(s *fixture) { s.all[1].SetHung(1); s.all[2].SetHung(2) }, CauseDiskHangs, "broker 2 hangs", true, true,
 		},
 		"clocks": {
 			func(s *fixture) { s.set(raftgroup.ClockSkewed, 1, 2, 3); s.member(1).Leads = false },
@@ -131,7 +129,7 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 				t.Errorf("at first: %+v", p)
 			}
 			v := s.after(electionTicksMax)
-			p := v.report(nil).Groups[0].Problem
+			p := v.Report(nil).Groups[0].Problem
 			if p.Cause != c.want || p.IsLasting() != (c.want != CauseNone) || !strings.Contains(p.Description+p.Remedy, c.text) {
 				t.Errorf("later: %+v", p)
 			}
@@ -156,8 +154,8 @@ func TestEveryCauseOfRefusedWritesIsReported(t *testing.T) {
 }
 
 func TestTheLeaderEpochNeverGoesBack(t *testing.T) {
-	s := newFixture(newModel(t, 1, 3).store.Image())
-	want := func(when string, d ticks, node int32, term raftgroup.Term) {
+	s := newFixture(clusterAt(t, metadata.FeatureLevel, 3))
+	want := func(when string, d Ticks, node int32, term raftgroup.Term) {
 		t.Helper()
 		if l := s.after(d).Leadership(metadata.MetadataGroup); l.Node != node || l.Term != term {
 			t.Fatalf("%s: %+v, want leader %d in term %d", when, l, node, term)
@@ -176,8 +174,8 @@ func TestTheLeaderEpochNeverGoesBack(t *testing.T) {
 }
 
 func TestABrokerIsReadyOnceItHasCaughtUp(t *testing.T) {
-	s := newFixture(newModel(t, 1, 3).store.Image())
-	want := func(when string, d ticks, isReady bool) {
+	s := newFixture(clusterAt(t, metadata.FeatureLevel, 3))
+	want := func(when string, d Ticks, isReady bool) {
 		t.Helper()
 		if v := s.after(d); v.IsReady() != isReady {
 			t.Fatalf("%s: ready is %v, waiting for %v", when, v.IsReady(), v.CatchingUp())
@@ -200,12 +198,12 @@ func TestABrokerIsReadyOnceItHasCaughtUp(t *testing.T) {
 	want("in sync under load", 1, true)
 	s.member(1).InSync = []int32{1, 2}
 	want("when it falls behind later", 1, true)
-	s.all[3].setHung(3)
+	s.all[3].SetHung(3)
 	want("while its disk hangs", 1, false)
 }
 
 func TestALeavingBrokerDoesNotListItself(t *testing.T) {
-	s := newFixture(newModel(t, 1, 3).store.Image())
+	s := newFixture(clusterAt(t, metadata.FeatureLevel, 3))
 	s.all[3].Serves = false
 	v := s.after(1)
 	starting := len(v.ForClients())
@@ -215,35 +213,12 @@ func TestALeavingBrokerDoesNotListItself(t *testing.T) {
 }
 
 func TestAHungBrokerKnowsThatItsMetadataIsStale(t *testing.T) {
-	s := newFixture(newModel(t, 1, 3).store.Image())
-	s.all[3].setHung(3)
+	s := newFixture(clusterAt(t, metadata.FeatureLevel, 3))
+	s.all[3].SetHung(3)
 	if v := s.after(1); v.IsStale() || len(v.ForClients()) != 2 {
 		t.Fatalf("stale: %v; brokers for clients: %d", v.IsStale(), len(v.ForClients()))
 	}
 	if s.all[1].Version = s.image.Version() + 1; !s.after(1).IsStale() {
 		t.Fatal("the broker does not report stale metadata")
-	}
-}
-
-func TestLeaderReportsStalledCommits(t *testing.T) {
-	b := New(Options{Node: 1})
-	for _, step := range []struct {
-		after         ticks
-		applied, last raftgroup.Index
-		want          bool
-	}{
-		{0, 5, 5, false},
-		{10 * commitTimeout, 5, 5, false}, // idle
-		{commitTimeout - 1, 5, 6, false},
-		{1, 5, 7, true},
-		{1, 6, 9, false}, // slow, but it commits
-		{commitTimeout - 1, 6, 9, false},
-	} {
-		var state MemberState
-		b.ticks.Add(int64(step.after))
-		b.addLeaderState(&state, &raftgroup.Status{Leads: true, Term: 1, Applied: step.applied, Last: step.last})
-		if state.CommitsNothing != step.want {
-			t.Errorf("%+v: wrong CommitsNothing", step)
-		}
 	}
 }

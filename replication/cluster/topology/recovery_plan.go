@@ -1,8 +1,9 @@
-package cluster
+package topology
 
 import (
 	"cmp"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -73,7 +74,7 @@ func (p *RecoveryPlan) EmptiesPartitions() bool {
 }
 
 // summariesOf returns the summaries of a Raft group's members, keyed by node ID.
-func (c *clusterSurvey) summariesOf(id metadata.ReplicaGroupID) map[int32]*raftgroup.Summary {
+func (c *Survey) summariesOf(id metadata.ReplicaGroupID) map[int32]*raftgroup.Summary {
 	summaries := map[int32]*raftgroup.Summary{}
 	for node, inv := range c.brokers {
 		if s := inv.Groups[id]; s != nil {
@@ -84,36 +85,36 @@ func (c *clusterSurvey) summariesOf(id metadata.ReplicaGroupID) map[int32]*raftg
 }
 
 // checkBrokers checks that each registered broker is either a survivor or lost.
-func (c *clusterSurvey) checkBrokers() error {
-	for _, node := range c.survivors() {
+func (c *Survey) checkBrokers() error {
+	for _, node := range c.Survivors() {
 		inv := c.brokers[node]
 		for _, lost := range c.lost {
 			if slices.Contains(inv.Reachable, lost) {
 				return refuseReachable(lost, node)
 			}
 		}
-		if !slices.Contains(c.image.Brokers, inv.Self) {
-			return refusef("the newest metadata does not know the disk of broker %d; stop that broker, and"+
+		if !slices.Contains(c.Image.Brokers, inv.Self) {
+			return RefuseRecovery("the newest metadata does not know the disk of broker %d; stop that broker, and"+
 				" start it with an empty data directory after the recovery", node)
 		}
 	}
-	for _, known := range c.image.Brokers {
+	for _, known := range c.Image.Brokers {
 		if c.brokers[known.Node] == nil && !slices.Contains(c.lost, known.Node) {
-			return refusef("broker %d does not respond; start it, or name it in --lost if it is "+
+			return RefuseRecovery("broker %d does not respond; start it, or name it in --lost if it is "+
 				"permanently lost", known.Node)
 		}
 	}
 	// Tolerate unknown brokers after a recovery, because a repeated command lists brokers that it has
 	// removed.
-	if removed := c.removed(); len(removed) < len(c.lost) && c.image.RecoveryIncarnation == 0 {
-		return refusef("--lost names %v, and the cluster has only %v of those", c.lost, removed)
+	if removed := c.removed(); len(removed) < len(c.lost) && c.Image.RecoveryIncarnation == 0 {
+		return RefuseRecovery("--lost names %v, and the cluster has only %v of those", c.lost, removed)
 	}
 	return nil
 }
 
 // removed returns the lost brokers that the metadata still has.
-func (c *clusterSurvey) removed() (nodes []int32) {
-	for _, known := range c.image.Brokers {
+func (c *Survey) removed() (nodes []int32) {
+	for _, known := range c.Image.Brokers {
 		if slices.Contains(c.lost, known.Node) {
 			nodes = append(nodes, known.Node)
 		}
@@ -123,20 +124,20 @@ func (c *clusterSurvey) removed() (nodes []int32) {
 
 // findStuck adds to c.stuck the impaired data Raft groups that have no working leader. It removes
 // the metadata Raft group from c.stuck unless that is impaired.
-func (c *clusterSurvey) findStuck() {
-	for _, g := range c.image.Groups {
+func (c *Survey) findStuck() {
+	for _, g := range c.Image.Groups {
 		if g.ID == metadata.MetadataGroup {
-			c.stuck = slices.DeleteFunc(c.stuck, func(s *stuckGroup) bool { return !c.isImpaired(s) })
+			c.Stuck = slices.DeleteFunc(c.Stuck, func(s *StuckGroup) bool { return !c.isImpaired(s) })
 			continue
 		}
-		s := &stuckGroup{ReplicaGroup: g, summaries: c.summariesOf(g.ID)}
-		listed := memberIDs(g.AllMembers())
-		maps.DeleteFunc(s.summaries, func(_ int32, summary *raftgroup.Summary) bool {
+		s := &StuckGroup{ReplicaGroup: g, Summaries: c.summariesOf(g.ID)}
+		listed := MemberIDs(g.AllMembers())
+		maps.DeleteFunc(s.Summaries, func(_ int32, summary *raftgroup.Summary) bool {
 			// Ignore a member that is about to be rebuilt.
 			return !slices.Contains(listed, summary.Member)
 		})
-		if workingLeader(s.summaries) == NoNode && c.isImpaired(s) && !c.hasUnopenedSuccessor(s) {
-			c.stuck = append(c.stuck, s)
+		if workingLeader(s.Summaries) == NoNode && c.isImpaired(s) && !c.hasUnopenedSuccessor(s) {
+			c.Stuck = append(c.Stuck, s)
 		}
 	}
 }
@@ -144,29 +145,29 @@ func (c *clusterSurvey) findStuck() {
 // hasUnopenedSuccessor reports whether a survivor has the partitions of a Raft group, but has not
 // applied the regroup that created the group. A plan would overlook that replica. If the group is
 // stuck, a second recovery restarts it after this one has restored the metadata.
-func (c *clusterSurvey) hasUnopenedSuccessor(s *stuckGroup) bool {
+func (c *Survey) hasUnopenedSuccessor(s *StuckGroup) bool {
 	return slices.ContainsFunc(s.Origin.Successors(), func(m metadata.Member) bool {
-		return c.brokers[m.Node] != nil && s.summaries[m.Node] == nil &&
+		return c.brokers[m.Node] != nil && s.Summaries[m.Node] == nil &&
 			slices.Contains(s.AllMembers(), m)
 	})
 }
 
 // isImpaired reports whether a Raft group has a member that is lost or cannot vote. Other reasons
 // for having no leader, such as full disks, do not call for a recovery.
-func (c *clusterSurvey) isImpaired(s *stuckGroup) bool {
+func (c *Survey) isImpaired(s *StuckGroup) bool {
 	if slices.ContainsFunc(s.Nodes(), func(node int32) bool { return c.brokers[node] == nil }) {
 		return true
 	}
 	// Some member may have yet to open the group.
 	hasReplica := slices.ContainsFunc(s.Nodes(), func(node int32) bool {
-		return s.summaries[node] == nil
+		return s.Summaries[node] == nil
 	})
-	for _, summary := range s.summaries {
+	for _, summary := range s.Summaries {
 		voters := slices.Concat(summary.Quorums...)
 		// Restored voters elect no leader while a learner has applied an entry that they all lack.
 		hasApplied := func(other *raftgroup.Summary) bool { return other.Last >= summary.Applied }
-		if !summary.CanVote || countOf(voters, s.summaries, canVote) < len(voters) ||
-			len(voters) > 0 && countOf(voters, s.summaries, hasApplied) == 0 {
+		if !summary.CanVote || countOf(voters, s.Summaries, canVote) < len(voters) ||
+			len(voters) > 0 && countOf(voters, s.Summaries, hasApplied) == 0 {
 			return true
 		}
 		hasReplica = hasReplica || summary.IsUsable
@@ -186,7 +187,7 @@ func countOf(
 	is func(*raftgroup.Summary) bool,
 ) (n int) {
 	for _, id := range voters {
-		if s := summaries[nodeOf(id)]; s != nil && s.Member == id && is(s) {
+		if s := summaries[NodeOf(id)]; s != nil && s.Member == id && is(s) {
 			n++
 		}
 	}
@@ -210,10 +211,10 @@ func workingLeader(summaries map[int32]*raftgroup.Summary) int32 {
 	return NoNode
 }
 
-// mayElect reports whether a group has no leader yet, although it has the voters to elect one.
-func mayElect(s *stuckGroup) bool {
+// MayElect reports whether a group has no leader yet, although it has the voters to elect one.
+func (s *StuckGroup) MayElect() bool {
 	newest := s.newest()
-	return newest != nil && workingLeader(s.summaries) == NoNode && hasQuorum(newest, s.summaries)
+	return newest != nil && workingLeader(s.Summaries) == NoNode && hasQuorum(newest, s.Summaries)
 }
 
 func compareLogs(a, b *raftgroup.Summary) int {
@@ -221,10 +222,10 @@ func compareLogs(a, b *raftgroup.Summary) int {
 }
 
 // newest returns the summary of the member with the most up-to-date Raft log, or nil.
-func (s *stuckGroup) newest() (newest *raftgroup.Summary) {
-	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
-		if newest == nil || compareLogs(s.summaries[node], newest) > 0 {
-			newest = s.summaries[node]
+func (s *StuckGroup) newest() (newest *raftgroup.Summary) {
+	for _, node := range slices.Sorted(maps.Keys(s.Summaries)) {
+		if newest == nil || compareLogs(s.Summaries[node], newest) > 0 {
+			newest = s.Summaries[node]
 		}
 	}
 	return newest
@@ -236,9 +237,9 @@ func (s *stuckGroup) newest() (newest *raftgroup.Summary) {
 //
 // A member that has lost its Raft log cannot tell whether it is intact. It counts as intact if it
 // has all records of the other survivors, because it may also have the only copy of later ones.
-func (s *stuckGroup) score(node int32) (score int) {
+func (s *StuckGroup) score(node int32) (score int) {
 	hasCommitted, hasAll := 2, 1
-	for other, shortfall := range s.shortfalls[node] {
+	for other, shortfall := range s.Shortfalls[node] {
 		if other != node && shortfall.IsCommitted {
 			hasCommitted = 0
 		}
@@ -246,7 +247,7 @@ func (s *stuckGroup) score(node int32) (score int) {
 			hasAll = 0
 		}
 	}
-	summary := s.summaries[node]
+	summary := s.Summaries[node]
 	hasLostRaftLog := summary.Condition == raftgroup.StaleDisk && summary.Last == 0
 	if summary.IsIntact || hasLostRaftLog && hasAll > 0 {
 		score = 4
@@ -255,28 +256,28 @@ func (s *stuckGroup) score(node int32) (score int) {
 }
 
 // source returns the broker with the best replica, or NoNode.
-func (s *stuckGroup) source() int32 {
+func (s *StuckGroup) source() int32 {
 	best := NoNode
-	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
-		if summary := s.summaries[node]; summary.IsUsable && (best == NoNode ||
-			cmp.Or(s.score(node)-s.score(best), compareLogs(summary, s.summaries[best])) > 0) {
+	for _, node := range slices.Sorted(maps.Keys(s.Summaries)) {
+		if summary := s.Summaries[node]; summary.IsUsable && (best == NoNode ||
+			cmp.Or(s.score(node)-s.score(best), compareLogs(summary, s.Summaries[best])) > 0) {
 			best = node
 		}
 	}
 	return best
 }
 
-// metadataSource chooses the source for the metadata. It fails if the best replica lacks metadata
+// MetadataSource chooses the source for the metadata. It fails if the best replica lacks metadata
 // that another survivor knows to be committed, because that survivor has already acted on it.
-func (s *stuckGroup) metadataSource() (int32, error) {
+func (s *StuckGroup) MetadataSource() (int32, error) {
 	source := s.source()
 	if source == NoNode {
-		return source, refusef("no surviving broker has a usable replica of the metadata; put back" +
+		return source, RefuseRecovery("no surviving broker has a usable replica of the metadata; put back" +
 			" a copy of a broker's data directory, or restore a backup to a new cluster")
 	}
-	for _, other := range slices.Sorted(maps.Keys(s.summaries)) {
-		if other != source && s.shortfalls[source][other].IsCommitted {
-			return source, refusef("broker %d has committed metadata that broker %d lacks, and cannot be"+
+	for _, other := range slices.Sorted(maps.Keys(s.Summaries)) {
+		if other != source && s.Shortfalls[source][other].IsCommitted {
+			return source, RefuseRecovery("broker %d has committed metadata that broker %d lacks, and cannot be"+
 				" the source itself; stop one of the two, and name it in --lost", other, source)
 		}
 	}
@@ -285,23 +286,23 @@ func (s *stuckGroup) metadataSource() (int32, error) {
 
 // hasAllAcknowledged reports whether every quorum of the group includes a survivor that still has
 // everything it acknowledged.
-func (s *stuckGroup) hasAllAcknowledged() bool {
+func (s *StuckGroup) hasAllAcknowledged() bool {
 	newest := s.newest()
 	return newest != nil && !newest.HasPendingChange &&
 		!slices.ContainsFunc(newest.Quorums, func(voters []raftgroup.MemberID) bool {
-			return len(voters) == 0 || 2*countOf(voters, s.summaries, isComplete) < len(voters)
+			return len(voters) == 0 || 2*countOf(voters, s.Summaries, isComplete) < len(voters)
 		})
 }
 
-func (s *stuckGroup) plan() GroupRecovery {
+func (s *StuckGroup) plan() GroupRecovery {
 	g := GroupRecovery{ID: s.ID, Source: s.source(), MayLose: !s.hasAllAcknowledged()}
 	if s.ID == metadata.MetadataGroup {
 		return g
 	}
 	discardedOn := map[raftgroup.PartitionID][]int32{}
-	for _, node := range slices.Sorted(maps.Keys(s.summaries)) {
-		lacked := s.shortfalls[g.Source][node].Partitions
-		if node == g.Source || g.Source != NoNode && s.summaries[node].IsIntact && len(lacked) == 0 {
+	for _, node := range slices.Sorted(maps.Keys(s.Summaries)) {
+		lacked := s.Shortfalls[g.Source][node].Partitions
+		if node == g.Source || g.Source != NoNode && s.Summaries[node].IsIntact && len(lacked) == 0 {
 			continue
 		}
 		g.Rebuilt = append(g.Rebuilt, node)
@@ -309,8 +310,8 @@ func (s *stuckGroup) plan() GroupRecovery {
 			discardedOn[id] = append(discardedOn[id], node)
 		}
 	}
-	for id, name := range s.names {
-		h := s.tails[g.Source][id]
+	for id, name := range s.Names {
+		h := s.Tails[g.Source][id]
 		g.Partitions = append(g.Partitions, PartitionRecovery{
 			Topic: name.Topic, Index: name.Index, End: int64(h.Newest[progress.PartitionLog].End),
 			StagingEnd: int64(h.Newest[progress.Staging].End), IsOffline: h.IsOffline,
@@ -325,14 +326,15 @@ func (s *stuckGroup) plan() GroupRecovery {
 	return g
 }
 
-func (c *clusterSurvey) plan() *RecoveryPlan {
-	p := &RecoveryPlan{Lost: c.removed(), Survivors: c.survivors(), Level: c.image.Level}
+// Plan returns what a recovery would do. All stuck Raft groups must have been compared.
+func (c *Survey) Plan() *RecoveryPlan {
+	p := &RecoveryPlan{Lost: c.removed(), Survivors: c.Survivors(), Level: c.Image.Level}
 	p.CorrectsOffsets = !slices.ContainsFunc(p.Survivors, func(node int32) bool {
 		return !c.brokers[node].KnowsTruncations
 	})
 	hash := sha256.New()
 	_, _ = fmt.Fprintln(hash, p.Lost, max(p.Level, 2)) // Writing to a hash cannot fail.
-	for _, s := range c.stuck {
+	for _, s := range c.Stuck {
 		g := s.plan()
 		if p.Groups = append(p.Groups, g); g.MayLose {
 			_, _ = fmt.Fprintln(hash, g.ID, g.Source == NoNode, g.Partitions)
@@ -342,26 +344,27 @@ func (c *clusterSurvey) plan() *RecoveryPlan {
 	return p
 }
 
-// highestTerm returns the highest term that any survivor knows of, in any group.
-func (c *clusterSurvey) highestTerm() (term int32) {
+// HighestTerm returns the highest term that any survivor knows of, in any group.
+func (c *Survey) HighestTerm() (term int32) {
 	for _, inv := range c.brokers {
 		term = max(term, int32(inv.HighestTerm))
 	}
-	for _, g := range c.image.Groups {
+	for _, g := range c.Image.Groups {
 		term = max(term, g.AdoptTerm)
 	}
 	return term
 }
 
-func (c *clusterSurvey) decision(plan *RecoveryPlan, term int32) *decision {
-	d := &decision{
-		Term: term, Lost: plan.Lost, Survivors: plan.Survivors,
+// Decide returns the decision that carries out a plan of this survey in term.
+func (c *Survey) Decide(plan *RecoveryPlan, term int32, now clock.UnixMs) *Decision {
+	d := &Decision{
+		Term: term, Lost: plan.Lost, Survivors: plan.Survivors, Truncation: c.truncation(now),
 		Groups: map[metadata.ReplicaGroupID]*groupDecision{},
 	}
 	for _, g := range plan.Groups {
 		d.Groups[g.ID] = &groupDecision{Rebuilt: g.Rebuilt}
 		if g.Source != NoNode {
-			d.Groups[g.ID].Source = memberOf(c.brokers[g.Source].Groups[g.ID].Member)
+			d.Groups[g.ID].Source = MemberOf(c.brokers[g.Source].Groups[g.ID].Member)
 		}
 	}
 	return d
@@ -369,8 +372,8 @@ func (c *clusterSurvey) decision(plan *RecoveryPlan, term int32) *decision {
 
 // truncation returns the surviving ends of the partitions that may lose records. It returns nil if
 // the recovery loses nothing.
-func (c *clusterSurvey) truncation(now clock.UnixMs) (t *metadata.Truncation) {
-	for _, s := range c.stuck {
+func (c *Survey) truncation(now clock.UnixMs) (t *metadata.Truncation) {
+	for _, s := range c.Stuck {
 		g := s.plan()
 		if !g.MayLose {
 			continue
@@ -378,12 +381,49 @@ func (c *clusterSurvey) truncation(now clock.UnixMs) (t *metadata.Truncation) {
 		if t == nil {
 			t = &metadata.Truncation{At: now, Ends: map[metadata.PartitionNumber]batch.Offset{}}
 		}
-		for id := range s.names {
-			if s.tails[g.Source][id] == (raftgroup.PartitionTails{IsOffline: true}) {
+		for id := range s.Names {
+			if s.Tails[g.Source][id] == (raftgroup.PartitionTails{IsOffline: true}) {
 				continue // Its end is unknown.
 			}
-			t.Ends[metadata.PartitionNumber(id)] = s.tails[g.Source][id].Newest[progress.PartitionLog].End
+			t.Ends[metadata.PartitionNumber(id)] = s.Tails[g.Source][id].Newest[progress.PartitionLog].End
 		}
 	}
 	return t
+}
+
+// ErrRecoveryRefused means that a recovery or an upgrade cannot be done as it was requested.
+// Nothing was changed.
+var ErrRecoveryRefused = errors.New("refused")
+
+// RefuseRecovery returns an error that wraps ErrRecoveryRefused.
+func RefuseRecovery(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrRecoveryRefused, fmt.Sprintf(format, args...))
+}
+
+// RecoveryRequest is an operator's confirmation of a forced recovery, which restarts Raft groups
+// that have lost their quorum from the best surviving replica.
+type RecoveryRequest struct {
+	// Lost lists the brokers whose disks are permanently lost. It is empty after a restore from
+	// backups.
+	Lost []int32
+	// PlanID is the ID of the plan that the operator has seen.
+	PlanID string
+	// AcceptLoss is required if RecoveryPlan.MayLose is true, and AcceptEmpty if
+	// RecoveryPlan.EmptiesPartitions is true.
+	AcceptLoss, AcceptEmpty bool
+}
+
+// Check refuses a plan that the operator has not confirmed.
+func (r *RecoveryRequest) Check(plan *RecoveryPlan) error {
+	switch {
+	case plan.IsEmpty():
+	case r.PlanID != plan.ID:
+		return RefuseRecovery("the plan has changed since it was shown; run chronos cluster recover again")
+	case plan.EmptiesPartitions() && !r.AcceptEmpty:
+		return RefuseRecovery("some partitions have no surviving replica; add --accept-empty to restart them" +
+			" without their records")
+	case plan.MayLose() && !r.AcceptLoss:
+		return RefuseRecovery("acknowledged records may be lost; add --accept-loss to accept that")
+	}
+	return nil
 }

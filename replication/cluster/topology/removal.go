@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"slices"
@@ -132,15 +132,4 @@ func stayingBrokers(image *metadata.Image) []placement.Broker {
 	return placementBrokers(slices.DeleteFunc(image.Brokers(), func(b *metadata.Broker) bool {
 		return image.IsBeingRemoved(b.Node)
 	}))
-}
-
-// configuredPeers returns the node IDs in Options.Peers, except those that have been removed.
-func (b *Broker) configuredPeers() (nodes []int32) {
-	for node := range b.o.Peers {
-		if !b.isOpen.Load() || !b.store.Image().WasRemoved(node) {
-			nodes = append(nodes, node)
-		}
-	}
-	slices.Sort(nodes)
-	return nodes
 }

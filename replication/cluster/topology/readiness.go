@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"maps"
@@ -84,5 +84,5 @@ func (v *View) isBehindIn(g *metadata.ReplicaGroup) bool {
 	if l.IsConfirmed {
 		return !slices.Contains(l.InSync, v.Self)
 	}
-	return !v.isMajorityAlive(g) || l.Node != NoNode && !v.IsAlive(l.Node)
+	return !v.IsMajorityAlive(g) || l.Node != NoNode && !v.IsAlive(l.Node)
 }

@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"slices"
@@ -93,8 +93,8 @@ func (v *View) IsExchangingVoters(image *metadata.Image) bool {
 	return len(image.ReplicaGroup(metadata.MetadataGroup).Demoting) > 0 || v.betterVoters(image) != nil
 }
 
-// awaitsSpread reports whether the metadata depends on one rack although it need not.
-func awaitsSpread(image *metadata.Image) bool {
+// AwaitsSpread reports whether the metadata depends on one rack although it need not.
+func AwaitsSpread(image *metadata.Image) bool {
 	racks := RacksIn(image)
 	return image.Level() >= metadata.OperationsLevel && racks.CanSpread(defaultReplicas) &&
 		len(racks.Critical(image.ReplicaGroup(metadata.MetadataGroup).Nodes())) > 0

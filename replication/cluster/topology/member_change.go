@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"fmt"
@@ -63,7 +63,7 @@ const leavingMax = ReplicasMax
 // hasLeft reports whether a leaving member may stop and delete its files. A member whose disk has
 // been replaced has already stopped.
 func (v *View) hasLeft(image *metadata.Image, id metadata.ReplicaGroupID, m metadata.Member) bool {
-	return slices.Contains(v.leaderState(id).Removed, m) || banReason(image, m) != ""
+	return slices.Contains(v.leaderState(id).Removed, m) || BanReason(image, m) != ""
 }
 
 // leaderState returns the last report of a Raft group's leader. It is empty without a leader.
@@ -124,7 +124,7 @@ func admit(image *metadata.Image, g *metadata.ReplicaGroup, nodes []int32) {
 	for i, node := range nodes {
 		var has bool
 		if members[i], has = g.ReplicaOn(node); !has {
-			members[i] = newMember(image, g.ID, node)
+			members[i] = NewMember(image, g.ID, node)
 		}
 	}
 	isAdmitted := func(m metadata.Member) bool { return slices.Contains(members, m) }
@@ -133,10 +133,10 @@ func admit(image *metadata.Image, g *metadata.ReplicaGroup, nodes []int32) {
 	g.Members, g.Demoting = members, nil
 }
 
-// newMember returns the member that a broker gets in an existing Raft group. It has a fresh
+// NewMember returns the member that a broker gets in an existing Raft group. It has a fresh
 // incarnation, because the broker may have been a member before. That does not apply to the
 // metadata Raft group, which no registered broker has left, or below OperationsLevel.
-func newMember(image *metadata.Image, id metadata.ReplicaGroupID, node int32) metadata.Member {
+func NewMember(image *metadata.Image, id metadata.ReplicaGroupID, node int32) metadata.Member {
 	if id == metadata.MetadataGroup || image.Level() < metadata.OperationsLevel {
 		return image.Broker(node).Member()
 	}
@@ -157,59 +157,39 @@ func split(
 	return matching, others
 }
 
-// desiredMembership returns the membership that an image gives a Raft group.
-func desiredMembership(image *metadata.Image, g *metadata.ReplicaGroup) raftgroup.Membership {
+// DesiredMembership returns the membership that an image gives a Raft group.
+func DesiredMembership(image *metadata.Image, g *metadata.ReplicaGroup) raftgroup.Membership {
 	demoted, voters := split(g.Members, func(m metadata.Member) bool {
 		return slices.Contains(g.Demoting, m.Node)
 	})
 	d := raftgroup.Membership{
-		Voters: memberIDs(voters), Learners: memberIDs(g.Joining), Leaving: memberIDs(g.Leaving),
-		Demoted: memberIDs(demoted), Seal: attemptIn(image, g.ID),
+		Voters: MemberIDs(voters), Learners: MemberIDs(g.Joining), Leaving: MemberIDs(g.Leaving),
+		Demoted: MemberIDs(demoted), Seal: AttemptIn(image, g.ID),
 	}
 	if g.ID == metadata.MetadataGroup {
 		for _, known := range image.Brokers() {
 			if !slices.Contains(g.Leaving, known.Member()) {
-				d.Learners = append(d.Learners, memberID(known.Member()))
+				d.Learners = append(d.Learners, MemberID(known.Member()))
 			}
 		}
 	}
 	for _, m := range g.AllMembers() {
 		if image.AvoidsLeadership(m.Node) {
-			d.Drained = append(d.Drained, memberID(m))
+			d.Drained = append(d.Drained, MemberID(m))
 		}
 	}
 	// Below this level, an image may issue an incarnation before a later one adds it to the group.
 	if image.Level() >= metadata.OperationsLevel {
-		d.IssuedBelow = memberID(metadata.Member{Incarnation: image.NextIncarnation()})
+		d.IssuedBelow = MemberID(metadata.Member{Incarnation: image.NextIncarnation()})
 	}
 	return d
 }
 
-// planReadmission gives a fresh incarnation to a desired member that a Raft group led by this
-// broker has removed. That happens if a leaving member is taken back too late. Raft never adds an
-// ID again.
-func (b *Broker) planReadmission(image *metadata.Image, _ *View) []metadata.Command {
-	for _, g := range image.ReplicaGroups() {
-		m := b.Member(g.ID)
-		if m == nil {
-			continue
-		}
-		for _, removed := range membersOf(m.Status().Removed) {
-			if slices.Contains(g.Members, removed) {
-				return setGroups(withMember(g, newMember(image, g.ID, removed.Node)))
-			}
-		}
-	}
-	return nil
+// PlanReplacement returns the commands that put m in the place of g's member on the same broker.
+func PlanReplacement(g *metadata.ReplicaGroup, m metadata.Member) []metadata.Command {
+	return setGroups(withMember(g, m))
 }
 
 func setGroups(groups ...metadata.ReplicaGroup) []metadata.Command {
 	return []metadata.Command{{SetReplicaGroups: &metadata.SetReplicaGroups{Groups: groups}}}
-}
-
-func membersOf(ids []raftgroup.MemberID) (members []metadata.Member) {
-	for _, id := range ids {
-		members = append(members, memberOf(id))
-	}
-	return members
 }

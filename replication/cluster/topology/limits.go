@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"errors"
@@ -16,8 +16,8 @@ const (
 	// BrokersMax limits the cluster size, because every broker is a member of the metadata Raft group.
 	// A disk that replaces another adds a member for a while.
 	BrokersMax = raftgroup.MembersMax / 2
-	// smallBrokersMax replaces BrokersMax below metadata.ScaleLevel.
-	smallBrokersMax = 24
+	// SmallBrokersMax replaces BrokersMax below metadata.ScaleLevel.
+	SmallBrokersMax = 24
 	// GroupsMax limits the Raft groups on one broker, including the metadata Raft group. Each costs a
 	// goroutine, a Raft log and idle traffic. Below metadata.ScaleLevel it limits the whole cluster.
 	GroupsMax = 256
@@ -26,14 +26,14 @@ const (
 // hasSmallLimits reports whether an older broker may still be part of the cluster.
 func hasSmallLimits(image *metadata.Image) bool { return image.Level() < metadata.ScaleLevel }
 
-// checkRoomForBroker returns an error if the cluster cannot have one more broker.
-func checkRoomForBroker(image *metadata.Image) error {
+// CheckRoomForBroker returns an error if the cluster cannot have one more broker.
+func CheckRoomForBroker(image *metadata.Image) error {
 	switch n := image.BrokerCount(); {
 	case n >= BrokersMax:
 		return fmt.Errorf("the cluster already has the maximum of %d brokers", BrokersMax)
-	case n >= smallBrokersMax && hasSmallLimits(image):
+	case n >= SmallBrokersMax && hasSmallLimits(image):
 		return fmt.Errorf("the cluster already has the maximum of %d brokers for feature level %d; to "+
-			"allow %d, upgrade all brokers and run chronos cluster upgrade", smallBrokersMax,
+			"allow %d, upgrade all brokers and run chronos cluster upgrade", SmallBrokersMax,
 			image.Level(), BrokersMax)
 	}
 	return nil

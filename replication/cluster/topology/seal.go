@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"cmp"
@@ -13,19 +13,16 @@ import (
 // A regroup splits or merges Raft groups on the same brokers. This file has the pure decisions that
 // start and end one. DESIGN.md has the rules.
 
-// Part describes a Raft group that a regroup splits off.
-type Part = metadata.Part
-
 const (
 	// regroupPauseTicks is the minimum time between two seals of the same partitions, each of which
 	// interrupts their clients.
-	regroupPauseTicks ticks = 100
+	regroupPauseTicks Ticks = 100
 	// resignTicks is how long a sealed leader may keep leading, while share groups acknowledge their
 	// records.
-	resignTicks ticks = 30
+	resignTicks Ticks = 30
 	// agreeTicks is how long the members may then take to agree. The leader rebuilds the state of
 	// each partition first, so the time grows by one tick for every partitionsPerTick.
-	agreeTicks        ticks = 20
+	agreeTicks        Ticks = 20
 	partitionsPerTick int   = 200
 )
 
@@ -42,14 +39,14 @@ func (r *SealReport) validate() error {
 	if r == nil {
 		return nil
 	}
-	return cmp.Or(validRange("attempt", r.Attempt, 1, math.MaxInt64), validLastEntry(r.Term, r.Index))
+	return cmp.Or(ValidRange("attempt", r.Attempt, 1, math.MaxInt64), validLastEntry(r.Term, r.Index))
 }
 
 // sealTimes records when the views have shown a Raft group in a regroup.
 type sealTimes struct {
 	attempt     metadata.Version // 0 for a Raft group that a regroup has created
-	first, last ticks
-	ledAt       ticks // when its partitions were last seen to lead, at most resignTicks after first
+	first, last Ticks
+	ledAt       Ticks // when its partitions were last seen to lead, at most resignTicks after first
 }
 
 // trackSeals records the seals and the results of regroups. older may be nil.
@@ -88,7 +85,7 @@ func (v *View) trackSeals(older *View) {
 // finishes or abandons the regroup by itself. If the regroup cannot start now, PlanSeal returns no
 // commands and the reason.
 func (v *View) PlanSeal(
-	image *metadata.Image, sources []metadata.ReplicaGroupID, parts []Part,
+	image *metadata.Image, sources []metadata.ReplicaGroupID, parts []metadata.Part,
 ) (commands []metadata.Command, waitsFor string) {
 	for _, id := range sources {
 		if g := image.ReplicaGroup(id); g != nil {
@@ -137,12 +134,12 @@ func (v *View) obstacleToSeal(g *metadata.ReplicaGroup) string {
 	return ""
 }
 
-// isEndingSeals reports whether this broker is the controller and some Raft group is sealed.
-func (v *View) isEndingSeals() bool { return len(v.Image.Seals()) > 0 && v.Controller() == v.Self }
+// IsEndingSeals reports whether this broker is the controller and some Raft group is sealed.
+func (v *View) IsEndingSeals() bool { return len(v.Image.Seals()) > 0 && v.Controller() == v.Self }
 
-// endSeals returns the controller's commands for the seals that can be finished or must be
+// EndSeals returns the controller's commands for the seals that can be finished or must be
 // abandoned.
-func (v *View) endSeals(image *metadata.Image) (commands []metadata.Command) {
+func (v *View) EndSeals(image *metadata.Image) (commands []metadata.Command) {
 	if v.Controller() != v.Self {
 		return nil
 	}
@@ -206,7 +203,7 @@ func (v *View) isOverdue(image *metadata.Image, s *metadata.Seal) bool {
 	if v.seals[s.Sources[0]].attempt != s.Attempt {
 		return false // The view predates the seal.
 	}
-	ledAt, partitions := ticks(0), 0
+	ledAt, partitions := Ticks(0), 0
 	for _, id := range s.Sources {
 		g := image.ReplicaGroup(id)
 		for _, node := range g.Nodes() {
@@ -216,7 +213,7 @@ func (v *View) isOverdue(image *metadata.Image, s *metadata.Seal) bool {
 		}
 		ledAt, partitions = max(ledAt, v.seals[id].ledAt), partitions+g.Partitions
 	}
-	return v.madeAt >= ledAt+agreeTicks+ticks(partitions/partitionsPerTick)
+	return v.madeAt >= ledAt+agreeTicks+Ticks(partitions/partitionsPerTick)
 }
 
 // GroupOf returns the Raft group of a partition that exists in t. If t is from an image on the
@@ -231,10 +228,10 @@ func (v *View) GroupOf(t *metadata.Topic, index int32) metadata.ReplicaGroupID {
 	return id
 }
 
-// isRegroupedWithout reports whether g has been replaced or deleted since image, and all newer Raft
+// IsRegroupedWithout reports whether g has been replaced or deleted since image, and all newer Raft
 // groups have a quorum without node. A broker with a stale metadata replica never gets a later
 // image, so only the heartbeats of the other members can tell it that.
-func (v *View) isRegroupedWithout(
+func (v *View) IsRegroupedWithout(
 	image *metadata.Image, g *metadata.ReplicaGroup, node int32,
 ) bool {
 	isOfGroup := func(m MemberState) bool { return m.Group == g.ID }
@@ -247,7 +244,7 @@ func (v *View) isRegroupedWithout(
 		return false
 	}
 	for id := range v.leaders {
-		if id >= image.NextReplicaGroup() && !v.hasQuorumWithout(&metadata.ReplicaGroup{ID: id}, node) {
+		if id >= image.NextReplicaGroup() && !v.HasQuorumWithout(&metadata.ReplicaGroup{ID: id}, node) {
 			return false
 		}
 	}
@@ -271,7 +268,7 @@ func checkOutcome(image *metadata.Image, sources []metadata.ReplicaGroupID) erro
 func validRegroup(c metadata.Command) (err error) {
 	if c.Seal != nil {
 		for _, part := range c.Seal.Parts {
-			err = cmp.Or(err, validRange("replica count", part.ReplicationFactor, 0, ReplicasMax))
+			err = cmp.Or(err, ValidRange("replica count", part.ReplicationFactor, 0, ReplicasMax))
 		}
 	}
 	if c.Regroup != nil {
@@ -283,6 +280,14 @@ func validRegroup(c metadata.Command) (err error) {
 }
 
 func validLastEntry(term int32, index int64) error {
-	return cmp.Or(validRange("last term", term, 1, math.MaxInt32-termGap),
-		validRange("last index", index, 1, math.MaxInt64))
+	return cmp.Or(ValidRange("last term", term, 1, math.MaxInt32-TermGap),
+		ValidRange("last index", index, 1, math.MaxInt64))
+}
+
+// AttemptIn returns the seal of a Raft group in image, or 0.
+func AttemptIn(image *metadata.Image, id metadata.ReplicaGroupID) raftgroup.Attempt {
+	if s := image.SealOf(id); s != nil {
+		return raftgroup.Attempt(s.Attempt)
+	}
+	return 0
 }

@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"errors"
@@ -17,16 +17,16 @@ func TestANewConfigWaitsForEveryBroker(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		level     int // the cluster's feature level
-		second    *brokerStatus
+		second    *Heartbeat
 		isRefused bool
 	}{
-		{"all are upgraded", 1, &brokerStatus{aliveUntil: 9, Level: 2}, false},
-		{"one is older", 1, &brokerStatus{aliveUntil: 9, Level: 1}, true},
-		{"one is silent", 1, &brokerStatus{aliveUntil: 1, Level: 2}, true},
+		{"all are upgraded", 1, &Heartbeat{aliveUntil: 9, Level: 2}, false},
+		{"one is older", 1, &Heartbeat{aliveUntil: 9, Level: 1}, true},
+		{"one is silent", 1, &Heartbeat{aliveUntil: 1, Level: 2}, true},
 		{"one never sent a heartbeat", 1, nil, true},
 		{"the level is already raised", 2, nil, false},
 	} {
-		image, all := twoBrokersAt(t, c.level), map[int32]*brokerStatus{1: {aliveUntil: 9, Level: 2}}
+		image, all := clusterAt(t, c.level, 2), Heartbeats{1: {aliveUntil: 9, Level: 2}}
 		if c.second != nil {
 			all[2] = c.second
 		}
@@ -46,40 +46,12 @@ func TestAConfigDoesNotRaiseTheClusterToLevel3(t *testing.T) {
 	set := []metadata.Command{
 		{SetConfigs: &metadata.SetConfigs{Set: map[string]*string{metadata.ConfigRetentionWaits: new("true")}}},
 	}
-	upgraded := map[int32]*brokerStatus{1: {aliveUntil: 9, Level: 3}, 2: {aliveUntil: 9, Level: 3}}
+	upgraded := Heartbeats{1: {aliveUntil: 9, Level: 3}, 2: {aliveUntil: 9, Level: 3}}
 	for level := 1; level <= 3; level++ {
-		image := twoBrokersAt(t, level)
+		image := clusterAt(t, level, 2)
 		err := viewOf(image, 1, upgraded, 5).CheckLevel(image, set)
 		if (err == nil) != (level == 3) || err != nil && !strings.Contains(err.Error(), "chronos cluster upgrade") {
 			t.Errorf("at level %d: %v", level, err)
 		}
 	}
-}
-
-func TestJoiningBrokerMustSupportLevel(t *testing.T) {
-	for _, c := range []struct {
-		cluster, joiner int
-		isRefused       bool
-	}{{1, 0, false}, {1, 2, false}, {2, 0, true}, {2, 2, false}} {
-		var s joinResponse
-		if got := isTooOld(twoBrokersAt(t, c.cluster), &joinRequest{Level: c.joiner}, &s); got != c.isRefused ||
-			strings.Contains(s.Rejection, "upgrade") != got {
-			t.Errorf("%+v: %+v", c, s)
-		}
-	}
-}
-
-func twoBrokersAt(t *testing.T, level int) *metadata.Image {
-	t.Helper()
-	image := &metadata.Image{}
-	for _, c := range []metadata.Command{
-		{Bootstrap: &metadata.Bootstrap{Level: level, Broker: metadata.Broker{Node: 1, Incarnation: 1}}},
-		{SetBroker: &metadata.SetBroker{Broker: metadata.Broker{Node: 2, Incarnation: 2}}},
-	} {
-		var err error
-		if image, _, err = metadata.Apply(image, c); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return image
 }

@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"errors"
@@ -38,17 +38,14 @@ type PlacementRequest struct {
 
 // Place returns the Raft group of each new partition, and the commands that create missing Raft
 // groups. The caller must propose those commands before its own.
-func (b *Broker) Place(
+func (v *View) Place(
 	image *metadata.Image, req PlacementRequest,
 ) (groups []metadata.ReplicaGroupID, before []metadata.Command, err error) {
-	staying := slices.DeleteFunc(image.Brokers(), func(known *metadata.Broker) bool {
-		return image.IsBeingRemoved(known.Node)
-	})
-	p := &placer{image: image, brokers: placementBrokers(staying)}
+	p := &placer{image: image, brokers: stayingBrokers(image)}
 	if len(req.Assignment) > 0 {
 		groups, err = p.byAssignment(req.Assignment)
 	} else {
-		groups, err = p.byHashing(req, b.View())
+		groups, err = p.byHashing(req, v)
 	}
 	if err != nil || len(p.created) == 0 {
 		return groups, nil, err
@@ -154,7 +151,7 @@ func (p *placer) acceptsPartitions(g *metadata.ReplicaGroup) bool {
 // canPlaceIn reports whether a Raft group accepts writes, or will after an election. The caller
 // passes the voters because the Raft group may be newer than the view.
 func (v *View) canPlaceIn(id metadata.ReplicaGroupID, voters []int32) bool {
-	if v.isImpairedForLong(id) {
+	if v.IsImpairedForLong(id) {
 		return false
 	}
 	// While a Raft group grows, its new members do not vote yet.
@@ -248,4 +245,15 @@ func placementBrokers(brokers []*metadata.Broker) []placement.Broker {
 		all[i] = placement.Broker{ID: b.Node, Rack: b.Rack, Weight: b.Weight}
 	}
 	return all
+}
+
+// DefaultWeight is the weight of a broker that has been given none.
+const DefaultWeight = 100
+
+// isMoving reports whether a running operation moves a whole Raft group.
+func isMoving(image *metadata.Image, id metadata.ReplicaGroupID) bool {
+	return slices.ContainsFunc(image.Operations(), func(o *metadata.Operation) bool {
+		return o.IsRunning() &&
+			slices.ContainsFunc(o.Moves, func(m metadata.Move) bool { return m.Group == id })
+	})
 }

@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"testing"
@@ -21,9 +21,9 @@ func TestARegroupNeedsAllMembersAndTheirLeader(t *testing.T) {
 		"an earlier attempt":  {[3]*SealReport{follower, leader, {6, 4, 20, false}}, false},
 		"the leader has gone": {[3]*SealReport{follower, follower, follower}, false},
 	} {
-		all := map[int32]*brokerStatus{}
+		all := Heartbeats{}
 		for i, r := range c.reports {
-			all[int32(i+1)] = &brokerStatus{aliveUntil: 2, Groups: []MemberState{{Group: g.ID, Leader: NoNode, Sealed: r}}}
+			all[int32(i+1)] = &Heartbeat{aliveUntil: 2, Groups: []MemberState{{Group: g.ID, Leader: NoNode, Sealed: r}}}
 		}
 		last, ok := viewOf(image, 1, all, 1).agreedEntry(g, 7)
 		if ok != c.want || ok && last != (metadata.LastEntry{Term: 4, Index: 20}) {
@@ -37,20 +37,20 @@ func TestARegroupRespectsTheLimitOnGroups(t *testing.T) {
 	image = mustApply(t, image, groupsOn(image, 1, GroupsMax-2), metadata.Command{
 		CreateTopic: &metadata.CreateTopic{Name: "t", ID: metadata.TopicID{1}, Groups: []metadata.ReplicaGroupID{1, 1}},
 	})
-	parts := []Part{{Partitions: []metadata.PartitionNumber{1}}}
+	parts := []metadata.Part{{Partitions: []metadata.PartitionNumber{1}}}
 	seal := &metadata.Seal{Sources: []metadata.ReplicaGroupID{1}, Parts: parts}
 	sealed := mustApply(t, image, metadata.Command{Seal: seal})
-	own := &brokerStatus{aliveUntil: 2, Groups: []MemberState{
+	own := &Heartbeat{aliveUntil: 2, Groups: []MemberState{
 		{Group: metadata.MetadataGroup, Leader: 1},
 		{Group: 1, Leader: NoNode, Sealed: &SealReport{sealed.SealOf(1).Attempt, 2, 5, true}},
 	}}
-	v := viewOf(sealed, 1, map[int32]*brokerStatus{1: own}, 1)
-	if commands := v.endSeals(sealed); len(commands) != 1 || validNext(sealed, commands...) != nil ||
+	v := viewOf(sealed, 1, Heartbeats{1: own}, 1)
+	if commands := v.EndSeals(sealed); len(commands) != 1 || validNext(sealed, commands...) != nil ||
 		commands[0].Regroup == nil {
 		t.Errorf("with room for one more group, the commands are %+v", commands)
 	}
 	full := mustApply(t, sealed, groupsOn(sealed, 1, 1))
-	if commands := v.endSeals(full); len(commands) != 1 || commands[0].Unseal == nil {
+	if commands := v.EndSeals(full); len(commands) != 1 || commands[0].Unseal == nil {
 		t.Errorf("without room, the commands are %+v", commands)
 	}
 }

@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"testing"
@@ -9,21 +9,21 @@ import (
 
 // The voters were restored from backups, and none was detected as stale. Broker 4 is a learner.
 func TestAGroupIsImpairedIfOnlyALearnerHasACommittedEntry(t *testing.T) {
-	c := &clusterSurvey{brokers: map[int32]*inventory{}}
-	s := &stuckGroup{ReplicaGroup: &metadata.ReplicaGroup{}, summaries: map[int32]*raftgroup.Summary{}}
+	c := &Survey{brokers: map[int32]*Inventory{}}
+	s := &StuckGroup{ReplicaGroup: &metadata.ReplicaGroup{}, Summaries: map[int32]*raftgroup.Summary{}}
 	for node := int32(1); node <= 4; node++ {
-		s.Members, c.brokers[node] = append(s.Members, metadata.Member{Node: node, Incarnation: 1}), &inventory{}
+		s.Members, c.brokers[node] = append(s.Members, metadata.Member{Node: node, Incarnation: 1}), &Inventory{}
 	}
-	ids := memberIDs(s.Members)
+	ids := MemberIDs(s.Members)
 	for i, member := range s.Members {
-		s.summaries[member.Node] = &raftgroup.Summary{
+		s.Summaries[member.Node] = &raftgroup.Summary{
 			Member: ids[i], Last: 27, Applied: 27, Quorums: [][]raftgroup.MemberID{ids[:3]}, CanVote: true, IsUsable: true,
 		}
 	}
-	if s.summaries[4].Last = 28; c.isImpaired(s) {
+	if s.Summaries[4].Last = 28; c.isImpaired(s) {
 		t.Error("an entry that is not committed calls for a recovery")
 	}
-	if s.summaries[4].Applied = 28; !c.isImpaired(s) {
+	if s.Summaries[4].Applied = 28; !c.isImpaired(s) {
 		t.Error("the voters lack a committed entry, but the group is not impaired")
 	}
 }

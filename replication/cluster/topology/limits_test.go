@@ -1,7 +1,8 @@
-package cluster
+package topology
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -19,15 +20,23 @@ func mustApply(t *testing.T, image *metadata.Image, commands ...metadata.Command
 	return image
 }
 
+func testBroker(node int32) metadata.Broker {
+	host := fmt.Sprint("broker", node)
+	return metadata.Broker{
+		Node: node, Token: host, PeerAddr: host + ":9093", ClientAddr: host + ":9092",
+		Rack: fmt.Sprint("rack", node%3), Weight: DefaultWeight,
+	}
+}
+
 // clusterAt returns the image of a cluster that has no Raft group except that of the metadata.
 func clusterAt(t *testing.T, level int, brokers int32) *metadata.Image {
-	first := modelBroker(1)
-	first.Incarnation = firstIncarnation
-	bootstrap := planBootstrap(&metadata.Image{}, first)
+	first := testBroker(1)
+	first.Incarnation = FirstIncarnation
+	bootstrap := PlanBootstrap(&metadata.Image{}, first)
 	bootstrap.Level = level
 	image := mustApply(t, &metadata.Image{}, metadata.Command{Bootstrap: &bootstrap})
 	for node := int32(2); node <= brokers; node++ {
-		commands, _ := planRegistration(image, modelBroker(node))
+		commands, _ := PlanRegistration(image, testBroker(node))
 		image = mustApply(t, image, commands...)
 	}
 	return image
@@ -43,7 +52,7 @@ func groupsOn(image *metadata.Image, node int32, n int) metadata.Command {
 }
 
 func validNext(image *metadata.Image, commands ...metadata.Command) error {
-	return validProposal(image, &metadata.Proposal{After: image.Version(), Commands: commands})
+	return ValidProposal(image, &metadata.Proposal{After: image.Version(), Commands: commands})
 }
 
 func TestGroupsAreLimitedPerBrokerFromLevel3(t *testing.T) {
@@ -71,7 +80,7 @@ func TestAnAssignmentBeyondTheLimitOnGroupsIsRefused(t *testing.T) {
 	image := clusterAt(t, 3, 4)
 	image = mustApply(t, image, groupsOn(image, 1, GroupsMax-1))
 	for first, isRefused := range map[int32]bool{1: true, 4: false} {
-		_, before, err := new(Broker).Place(image, PlacementRequest{Assignment: [][]int32{{first, 2, 3}}})
+		_, before, err := new(View).Place(image, PlacementRequest{Assignment: [][]int32{{first, 2, 3}}})
 		if errors.Is(err, metadata.ErrInvalidReplicaAssignment) != isRefused || (len(before) == 0) != isRefused {
 			t.Errorf("the list starts with broker %d: %d commands, %v", first, len(before), err)
 		}
@@ -96,18 +105,18 @@ func TestTheLimitOnBrokersRisesWithLevel3(t *testing.T) {
 		brokers int32
 		want    string
 	}{
-		{2, smallBrokersMax - 1, ""},
-		{2, smallBrokersMax, "run chronos cluster upgrade"},
+		{2, SmallBrokersMax - 1, ""},
+		{2, SmallBrokersMax, "run chronos cluster upgrade"},
 		{3, BrokersMax - 1, ""},
 		{3, BrokersMax, "maximum of 250 brokers"},
 	} {
 		image := clusterAt(t, c.level, c.brokers)
-		added, _ := planRegistration(image, modelBroker(c.brokers+1))
+		added, _ := PlanRegistration(image, testBroker(c.brokers+1))
 		if err := validNext(image, added...); (err != nil) != (c.want != "") ||
 			err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}
-		replaced, _ := planRegistration(image, modelBroker(2))
+		replaced, _ := PlanRegistration(image, testBroker(2))
 		if err := validNext(image, replaced...); err != nil {
 			t.Errorf("%+v: a new disk for a registered broker: %v", c, err)
 		}

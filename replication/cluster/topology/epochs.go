@@ -1,4 +1,4 @@
-package cluster
+package topology
 
 import (
 	"slices"
@@ -14,7 +14,7 @@ import (
 // lowerTermTicks is how long a confirmed leader must persist in a term below a published one before
 // the view accepts it. A deposed leader steps down much sooner. Without this limit, one wrong
 // heartbeat would hide a Raft group's leader until a restart.
-const lowerTermTicks ticks = 300
+const lowerTermTicks Ticks = 300
 
 // isBetterThan reports whether l takes precedence over o, another member's report on the same Raft
 // group.
@@ -33,7 +33,7 @@ func (v *View) keepEpochs(older *View) {
 	if older == nil {
 		older = &View{}
 	}
-	v.lowerSince = map[metadata.ReplicaGroupID]ticks{}
+	v.lowerSince = map[metadata.ReplicaGroupID]Ticks{}
 	for _, g := range v.Image.ReplicaGroups() {
 		// While members leave, a majority of the remaining ones may not be a quorum yet.
 		reached := min(v.majorityTerm(g.ID, g.Members),
