@@ -32,19 +32,25 @@ func (m *Manager) Broker() *cluster.Broker { return m.broker }
 // config changes, so it must not delete any data until it has caught up.
 func (m *Manager) knowsConfigs() bool { return m.broker == nil || m.broker.Serves() }
 
-// CheckQueueLevel returns an error below metadata.QueueLevel. A single node has no feature level.
-func (m *Manager) CheckQueueLevel() error { return m.requireLevel(metadata.QueueLevel) }
+// Supports reports whether this node may use a feature. A single node may use all of them.
+func (m *Manager) Supports(f metadata.Feature) bool {
+	return m.broker == nil || m.Image().Supports(f)
+}
 
-// CheckRunControls is like CheckQueueLevel, for the extra runs, the maximum lateness and the years
-// of recurring records.
-func (m *Manager) CheckRunControls() error { return m.requireLevel(metadata.Release040Level) }
-
-func (m *Manager) requireLevel(needed int) error {
-	if level := m.Image().Level(); m.broker != nil && level < needed {
-		return fmt.Errorf("needs feature level %d, and the cluster is at level %d; upgrade all brokers,"+
-			" then run chronos cluster upgrade", needed, level)
+// Require is like Supports, but returns an error that says how to get the feature.
+func (m *Manager) Require(f metadata.Feature) error {
+	if m.broker == nil {
+		return nil
 	}
-	return nil
+	return m.Image().Require(f)
+}
+
+// RequireLevel implements staging.Plan.RequireLevel.
+func (m *Manager) RequireLevel(needed int) error {
+	if m.broker == nil {
+		return nil
+	}
+	return metadata.RequireLevel(m.Image().Level(), needed)
 }
 
 // checkMembership rejects periodic fsync mode on a broker. It also refuses to open a broker's data

@@ -130,7 +130,7 @@ func (m *Manager) openSharing() (err error) {
 		Reserve: m.reserve, Logger: m.o.Logger, Manual: m.o.Manual, Tuning: m.o.Sharing,
 		Background: m.background, Inventory: m.inventory, HasUnaccountedLogs: m.hasUnaccountedLogs,
 		IsReplicated: m.isReplicated,
-		IsAllowed:    func() bool { return m.requireLevel(metadata.Release040Level) == nil },
+		IsAllowed:    func() bool { return m.Supports(metadata.FeatureSharedFiles) },
 	})
 	return err
 }

@@ -84,7 +84,7 @@ func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	err := m.requireLevel(metadata.TierLevel)
+	err := m.Require(metadata.FeatureTier)
 	if err == nil {
 		err = m.remote.Probe(ctx, m.ClusterID(), usedArea(m.Image()), func(token string) error {
 			return m.probeOthers(ctx, token)

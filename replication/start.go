@@ -220,8 +220,8 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Inventory: m.inventory, OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
 		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,
-		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, CheckQueueLevel: m.CheckQueueLevel,
-		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, CheckRunControls: m.CheckRunControls,
+		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, RequireLevel: m.RequireLevel,
+		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun,
 	}
 }
 

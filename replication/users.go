@@ -28,7 +28,8 @@ func (m *Manager) limitIn(image *metadata.Image, key, principal string) int64 {
 // creatorIn returns the creator to store with new partitions. An older broker would ignore it, and
 // the images of the brokers would then differ.
 func (m *Manager) creatorIn(image *metadata.Image, principal string) string {
-	if m.broker != nil && image.Level() < metadata.UserLimitsLevel || isUntracked(image, principal) {
+	if m.broker != nil && !image.Supports(metadata.FeatureUserLimits) ||
+		isUntracked(image, principal) {
 		return ""
 	}
 	return principal
@@ -64,7 +65,7 @@ func (m *Manager) keepsOwner(owner staging.Owner) bool {
 	if m.broker == nil {
 		return len(image.Quotas()) > 0
 	}
-	return image.Level() >= metadata.UserLimitsLevel && !isUntracked(image, owner.Principal)
+	return image.Supports(metadata.FeatureUserLimits) && !isUntracked(image, owner.Principal)
 }
 
 // chargeRun implements partition.Node.ChargeRun.

@@ -54,7 +54,7 @@ var (
 		"describe share group", (*Node).handleDescribe,
 	}
 	resetCall = call[[]groups.ShareStart, none]{"reset share group", (*Node).handleReset}
-	// resetAsCall is used only for a user with a limit, which needs metadata.UserLimitsLevel.
+	// resetAsCall is used only for a user with a limit, which needs metadata.FeatureUserLimits.
 	resetAsCall = call[resetRequest, none]{"reset share group as user", (*Node).handleResetAs}
 )
 

@@ -151,12 +151,12 @@ var errIgnoresBacklogs = errors.New("runs an older version, which ignores jobs i
 // of the topic or a coordinator shard.
 func (n *Node) checkBacklogVersions(topic string) error {
 	b, image := n.o.Replicas.Broker(), n.o.Replicas.Image()
-	if b == nil || image.Level() >= metadata.Release040Level {
+	if n.o.Replicas.Supports(metadata.FeatureBacklogs) {
 		return nil
 	}
 	led := append(keysOf(image.Topic(topic)), keysOf(image.Topic(n.o.OffsetsTopic))...)
 	for node := range n.byLeader(led) {
-		if s := b.View().Broker(node); s != nil && s.IsAlive && s.Level < metadata.Release040Level {
+		if s := b.View().Broker(node); s != nil && s.IsAlive && s.Level < metadata.FeatureBacklogs.Level {
 			return fmt.Errorf("broker %d %w", node, errIgnoresBacklogs)
 		}
 	}

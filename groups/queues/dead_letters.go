@@ -257,7 +257,7 @@ func (d *deadLetters) content(l *letter) (*batch.Record, error) {
 func (d *deadLetters) change(p *letterPartition, c deadletter.Change) (err error) {
 	c.Done = deadletter.Union(c.Done, deadletter.Range(0, p.Done.Skip(0)))
 	progress := deadletter.Progress{Done: c.Done}
-	if !d.n.mayHaveOldBrokers() {
+	if d.n.o.Replicas.Supports(metadata.FeatureRedrives) {
 		progress, err = redrivesCall.atCoordinator(d.ctx, d.n, d.group,
 			&redrivesRequest{d.topic, p.key, c})
 	} else if next := c.Done.Skip(0); next > p.Done.Skip(0) {
@@ -277,11 +277,10 @@ func (d *deadLetters) change(p *letterPartition, c deadletter.Change) (err error
 // checkSelective refuses to single out dead letters while an older broker may be running. Its
 // redrive would send them again.
 func (n *Node) checkSelective() error {
-	if !n.mayHaveOldBrokers() {
-		return nil
+	if err := n.o.Replicas.Require(metadata.FeatureRedrives); err != nil {
+		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	return fmt.Errorf("%w: redriving or dropping selected dead jobs needs feature level %d; upgrade "+
-		"all brokers, then run chronos cluster upgrade", ErrRefused, metadata.QueueLevel)
+	return nil
 }
 
 // dedupMs returns how long a topic remembers a message ID.

@@ -141,7 +141,8 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 // until the cluster is upgraded, because the first release cannot read large share states. It is
 // also small if the group ID is too long for a large state.
 func (n *Node) waitingMax(group string) int {
-	if len(group) > share.LargeStateIDBytesMax || n.mayHaveOldBrokers() {
+	if len(group) > share.LargeStateIDBytesMax ||
+		!n.o.Replicas.Supports(metadata.FeatureLargeStates) {
 		return ledger.WaitingMaxSmall
 	}
 	return ledger.WaitingMax
@@ -151,16 +152,12 @@ func (n *Node) waitingMax(group string) int {
 // release cannot read a state with unread records.
 func (n *Node) backlogMax(group string) int {
 	switch {
-	case n.mayHaveOldBrokers():
+	case !n.o.Replicas.Supports(metadata.FeatureLargeStates):
 		return 0
 	case len(group) > share.LargeStateIDBytesMax:
 		return ledger.BacklogMaxSmall
 	}
 	return ledger.BacklogMax
-}
-
-func (n *Node) mayHaveOldBrokers() bool {
-	return n.o.Replicas.Broker() != nil && n.o.Replicas.Image().Level() < metadata.RecoveryLevel
 }
 
 // leading returns a partition that this node leads.

@@ -126,7 +126,7 @@ func (n *Node) Redrive(ctx context.Context, group string, o Redrive) (Redriven, 
 		}
 		r.Left, r.Until = r.Left+p.Done.Missing(from, end), append(r.Until, end)
 	}
-	if r.Sent > 0 && !o.AllGroups && n.mayHaveOldBrokers() {
+	if r.Sent > 0 && !o.AllGroups && !n.o.Replicas.Supports(metadata.FeatureRedrives) {
 		n.o.Logger.Warn("a broker of an older version would deliver these redriven records to all"+
 			" share groups; upgrade all brokers and run chronos cluster upgrade",
 			zap.String("group", group))

@@ -565,7 +565,7 @@ func TestUpgradeRemovesLostBrokers(t *testing.T) {
 
 // TestRecoveryRaisesTheLevel checks that it goes no further than it needs, which keeps a rollback open.
 func TestRecoveryRaisesTheLevel(t *testing.T) {
-	inFleetAtLevel2(t, metadata.RecoveryLevel, func(o *scenario, m []*machine) {
+	inFleetAtLevel2(t, metadata.FeatureRecovery.Level, func(o *scenario, m []*machine) {
 		o.wipeAll(m[0], m[1])
 		if plan := o.mustRecover(m[2], m[0], m[1]); plan.Level != 2 {
 			o.fail("the plan is %+v", plan)

@@ -417,7 +417,7 @@ func TestTieredSingleNodeGrows(t *testing.T) {
 func TestTieredTopicNeedsOneStoreAndItsLevel(t *testing.T) {
 	withStore(t, func(d *tiering) {
 		first := d.add()
-		if err := bootstrapAtLevel(first, metadata.TierLevel-1); err != nil {
+		if err := bootstrapAtLevel(first, metadata.FeatureTier.Level-1); err != nil {
 			d.fail("bootstrap: %w", err)
 		}
 		d.form(first)

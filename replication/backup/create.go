@@ -362,7 +362,7 @@ func (c *creation) accept(taken *cut.Cut) (*Manifest, error) {
 	if m.IsPartial() && needsFormat1(taken, image) && !c.compresses && keysOf(c.s) == nil {
 		return nil, fmt.Errorf("%w: it lacks %s, and a partial backup needs feature level %d; to back up "+
 			"the rest, pin the last backup, and leave their topics out with --exclude-topic",
-			cut.ErrUnavailable, joinSome(m.Missing()), formatLevel)
+			cut.ErrUnavailable, joinSome(m.Missing()), metadata.FeatureBackupFormat.Level)
 	}
 	return m, m.seal(keysOf(c.s))
 }

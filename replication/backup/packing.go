@@ -33,13 +33,10 @@ const (
 	CompressAuto
 )
 
-// formatLevel is the first feature level of a version that reads format 2.
-const formatLevel = metadata.Release040Level
-
 // needsFormat1 reports whether a server runs a version that reads only format 1, or is part of a
 // cluster that can still return to one.
 func needsFormat1(taken *cut.Cut, image *metadata.Image) bool {
-	return taken.IsFromOldServer || image.IsCluster() && image.Level() < formatLevel
+	return taken.IsFromOldServer || image.IsCluster() && !image.Supports(metadata.FeatureBackupFormat)
 }
 
 func (c Compression) appliesTo(taken *cut.Cut, image *metadata.Image) bool {

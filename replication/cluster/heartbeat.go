@@ -68,7 +68,7 @@ func (b *Broker) sendHeartbeats(
 	})
 	own.IsPeriodic = !hasChanged
 	own.Addrs = addrsToReport(all, alive, int(b.o.Node)+int(now/heartbeatTicks))
-	own.SetReachable(image.Level(), alive)
+	own.SetReachable(image, alive)
 	addrs := b.search(all, now)
 	for _, node := range nodes {
 		addrs = append(addrs, b.addrOf(node))

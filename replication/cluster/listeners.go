@@ -18,13 +18,13 @@ func AdvertisingFlag(listener string) string {
 // canRecord reports whether the cluster's feature level allows a broker with these settings. An
 // older broker would drop them from the metadata, and would serve clients without checking ACLs.
 func canRecord(image *metadata.Image, s metadata.BrokerSecurity) bool {
-	return s.IsZero() || image.Level() >= metadata.SecurityLevel
+	return s.IsZero() || image.Supports(metadata.FeatureSecurity)
 }
 
 func securityLevelText(image *metadata.Image) string {
 	return fmt.Sprintf("--listeners, --kafka-protocol and --authorization need feature level %d, and "+
 		"the cluster is at level %d; start this broker without the security flags, upgrade all brokers, "+
-		"run chronos cluster upgrade, and then add the flags", metadata.SecurityLevel, image.Level())
+		"run chronos cluster upgrade, and then add the flags", metadata.FeatureSecurity.Level, image.Level())
 }
 
 // awaitListeners waits until the metadata has this broker's listeners. If the broker became a

@@ -8,7 +8,7 @@ import (
 )
 
 func TestAnImageKnowsOnlyTheDirectoriesThatItHasIssued(t *testing.T) {
-	image := twoBrokersAt(t, metadata.OperationsLevel)
+	image := twoBrokersAt(t, metadata.FeatureOperations.Level)
 	next := image.NextIncarnation()
 	for _, c := range []struct {
 		disk metadata.DiskIncarnation

@@ -12,9 +12,6 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
-// lastEntryLevel is the lowest feature level that supports raftgroup.LastEntryRequest.
-const lastEntryLevel = 3
-
 // MarkTornWrites calls raftgroup.RecordTornWrite for each Raft log in a data directory whose last
 // write the commit journal may have lost. It must run before the journal is reused.
 func MarkTornWrites(disk Disk, j *journal.Journal) error {
@@ -55,7 +52,8 @@ func (b *Broker) peerKind(id metadata.ReplicaGroupID, peer raftgroup.MemberID) r
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch n := b.mu.statuses[node]; {
-	case image.Level() >= lastEntryLevel || n != nil && n.Level >= lastEntryLevel:
+	case image.Supports(metadata.FeatureLastEntry),
+		n != nil && n.Level >= metadata.FeatureLastEntry.Level:
 		return raftgroup.PeerCurrent
 	case n == nil:
 		return raftgroup.PeerUnknown

@@ -18,8 +18,6 @@ const (
 )
 
 const (
-	// ThrottleLevel is the feature level that has the command SetBrokerConfigs.
-	ThrottleLevel = 3
 	// AllBrokers is the node ID under which the cluster-wide defaults are stored.
 	AllBrokers int32 = -1
 	// NoRateLimit is Kafka's value for a rate without a limit.

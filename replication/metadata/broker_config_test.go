@@ -42,13 +42,13 @@ func TestRatesOfBrokers(t *testing.T) {
 // TestOlderProgramsRefuseThrottles also covers a single node, whose snapshot normally has no level.
 func TestOlderProgramsRefuseThrottles(t *testing.T) {
 	c := setBrokerConfigs(AllBrokers, ConfigSendRate, "1")
-	if level, _ := LevelOf([]Command{c}); level != ThrottleLevel {
+	if level := FeatureOf([]Command{c}).Level; level != FeatureThrottle.Level {
 		t.Errorf("the command needs level %d", level)
 	}
 	m := applyAll(t, newImage(), c)
 	cleared := applyAll(t, m,
 		Command{SetBrokerConfigs: &SetBrokerConfigs{AllBrokers, map[string]*string{ConfigSendRate: nil}}})
-	for image, want := range map[*Image]int{m: ThrottleLevel, cleared: 0} {
+	for image, want := range map[*Image]int{m: FeatureThrottle.Level, cleared: 0} {
 		data, err := encodeImage(image, 0)
 		s, decodeErr := decodeSnapshot(data)
 		if err != nil || decodeErr != nil || s.Level != want || throughSnapshot(t, image).IsCluster() {

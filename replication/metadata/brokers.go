@@ -210,8 +210,7 @@ func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 	}
 	next := m.clone()
 	next.version++
-	level, _ := LevelOf(c.Commands)
-	next.level = max(next.level, level)
+	next.level = max(next.level, FeatureOf(c.Commands).Level)
 	for i, one := range c.Commands {
 		var err error
 		if next, _, err = Apply(next, one); err != nil {

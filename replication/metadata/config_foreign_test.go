@@ -30,8 +30,8 @@ func TestConfigsOfOtherBrokers(t *testing.T) {
 		}
 		// Version 0.3.0 stops at a config that it does not know.
 		for _, c := range []Command{create("t", 1, set), {SetConfigs: &SetConfigs{Set: setOf(name, "5")}}} {
-			if level, config := LevelOf([]Command{c}); level != Release040Level || config != name {
-				t.Errorf("%s needs level %d for %q", name, level, config)
+			if f := FeatureOf([]Command{c}); f != (Feature{Release040Level, name}) {
+				t.Errorf("%s needs level %d for %q", name, f.Level, f.Description)
 			}
 		}
 	}

@@ -97,7 +97,7 @@ var chronosConfigs = []ConfigDef{
 		store:    func(c *TopicConfig, v value) { c.DedupTTLMs = v.num },
 	},
 	{
-		Name: ConfigRemoteTakeover, Type: ConfigBoolean, Default: "false", level: TierLevel,
+		Name: ConfigRemoteTakeover, Type: ConfigBoolean, Default: "false", level: FeatureTier.Level,
 		Hidden: true, TopicOnly: true,
 		Doc: "Confirms that no other server uses the topic's remote objects. A partition may then " +
 			"adopt a manifest from the store, and clean up beside the objects of another history.",
@@ -137,7 +137,7 @@ var chronosConfigs = []ConfigDef{
 		store: func(c *TopicConfig, v value) { c.ScheduleMaxPending = v.num },
 	},
 	{
-		Name: ConfigRetentionWaits, Type: ConfigBoolean, Default: "false", level: RecoveryLevel,
+		Name: ConfigRetentionWaits, Type: ConfigBoolean, Default: "false", level: FeatureRetention.Level,
 		Doc: "Whether retention.ms and retention.bytes keep the records that a share group of the " +
 			"topic has not finished. DeleteRecords and compaction do not wait.",
 		store: func(c *TopicConfig, v value) { c.RetentionWaitsForShares = v.boolean },

@@ -11,8 +11,7 @@ import (
 type storedLevels struct{ snapshot, commands int }
 
 func (l *storedLevels) add(commands ...Command) {
-	level, _ := LevelOf(commands)
-	l.commands = max(l.commands, level)
+	l.commands = max(l.commands, FeatureOf(commands).Level)
 }
 
 // needsSnapshot reports whether the snapshot admits a version that would skip a command, as those
@@ -26,19 +25,19 @@ func (l *storedLevels) needsSnapshot(image *Image) bool {
 func (m *Image) statedLevel() int {
 	level := m.level
 	if m.hasSecurity() {
-		level = max(level, SecurityLevel)
+		level = max(level, FeatureSecurity.Level)
 	}
 	if len(m.brokerConfigs) > 0 {
-		level = max(level, ThrottleLevel)
+		level = max(level, FeatureThrottle.Level)
 	}
 	if m.restore != nil {
-		level = max(level, RestoreLevel)
+		level = max(level, FeatureRestore.Level)
 	}
 	if m.topicRestores() > 0 {
-		level = max(level, TopicRestoreLevel)
+		level = max(level, FeatureTopicRestore.Level)
 	}
 	if m.HasUserLimits() {
-		level = max(level, UserLimitsLevel)
+		level = max(level, FeatureUserLimits.Level)
 	}
 	return level
 }
@@ -65,7 +64,7 @@ type storedConfig struct {
 func (m *Image) eachConfig(yield func(storedConfig) bool) {
 	each := func(remedy, owner string, defs []ConfigDef, set map[string]string) bool {
 		for name, text := range set {
-			if level, _ := configLevel(defs, name, text); !yield(storedConfig{remedy, owner, name, level}) {
+			if !yield(storedConfig{remedy, owner, name, configFeature(defs, name, text).Level}) {
 				return false
 			}
 		}
@@ -95,7 +94,7 @@ func (m *Image) DowngradeObstacles() (all []string) {
 	}
 	for name, text := range m.inheritedDefaults {
 		_, isStored := m.defaults[name]
-		if level, _ := configLevel(ConfigDefs, name, text); !isStored && level < Release040Level {
+		if !isStored && configFeature(ConfigDefs, name, text).Level < Release040Level {
 			all = append(all, fmt.Sprintf("a restore has inherited a default; run: %s --add-config "+
 				"'%s=[%s]'", alterDefaults, name, text))
 		}

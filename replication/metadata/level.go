@@ -1,6 +1,10 @@
 package metadata
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
 
 // FeatureLevel is the highest level that this version reads and writes. A new cluster starts at it.
 // Level 2 has the configs of share groups, and a cluster rises to it with the first change that
@@ -11,30 +15,64 @@ const FeatureLevel = Release040Level
 // version 0.3.0 cannot read needs it.
 const Release040Level = 4
 
-// DemotionLevel is the feature level that a broker must support in order to demote a voter of the
-// metadata. The cluster itself need not be at that level.
-const DemotionLevel = Release040Level
+// Feature is something that a broker below some feature level would refuse, ignore or misread.
+type Feature struct {
+	Level       int
+	Description string // the subject of "needs feature level"
+}
 
-// RecoveryLevel is the feature level that has the commands RaiseLevel and Recover.
-const RecoveryLevel = 3
+// The features. A released level never changes.
+var (
+	FeatureShareConfigs = Feature{2, "configuring a share group or its retries"}
 
-// SecurityLevel is the feature level that has users, ACLs and additional listeners.
-const SecurityLevel = 3
+	FeatureRecovery    = Feature{3, "a forced recovery or an explicit upgrade"}
+	FeatureSecurity    = Feature{3, "changing users, ACLs or listeners"}
+	FeatureScale       = Feature{3, "having more than 24 brokers or 256 replica groups"}
+	FeatureOperations  = Feature{3, "a move, drain or removal"}
+	FeatureThrottle    = Feature{3, "throttling replication"}
+	FeatureRestore     = Feature{3, "finishing a restore"}
+	FeatureLastEntry   = Feature{3, "asking the voters for their last entries after a torn write"}
+	FeatureQueues      = Feature{3, "ordering, limiting, prioritizing or pausing a share group"}
+	FeatureRetention   = Feature{3, "retention that waits for groups"}
+	FeatureLargeStates = Feature{3, "a share state that is large or has unread records"}
+	FeatureRedrives    = Feature{3, "redriving or dropping selected dead jobs"}
 
-// QueueLevel is the feature level that has the ordering, limits, priorities and pause of share
-// groups, and the overlap policy, jitter and cron extensions of recurring records.
-const QueueLevel = 3
+	FeatureJobs         = Feature{4, "a share group's fairness, limit per key or wider bound"}
+	FeatureBacklogs     = Feature{4, "cancelling jobs in a backlog"}
+	FeatureTier         = Feature{4, "tiered storage"}
+	FeatureSharedFiles  = Feature{4, "writing to shared files"}
+	FeatureBackupFormat = Feature{4, "a compressed backup"}
+	FeatureTopicRestore = Feature{4, "restoring a topic"}
+	// FeatureUserLimits includes the creators of partitions and the owners of recurring records.
+	FeatureUserLimits = Feature{4, "a user's limit on partitions, sessions or memory"}
+	// Only the voters must support FeatureDemotion. The cluster itself need not be at its level.
+	FeatureDemotion = Feature{4, "demoting a voter of the metadata"}
 
-// JobsLevel is the feature level that has fairness and limits for the keys of share groups, and the
-// wider bounds of DefaultShareLimits.
-const JobsLevel = Release040Level
+	// Package staging, in a lower layer, has the levels of the formats of scheduled records.
+	FeatureRunControls = Feature{staging.RunControlsLevel, "a record's pause, resumption or extra run"}
+)
 
-// ScaleLevel is the feature level that allows more than 24 brokers, and more than 256 Raft groups.
-const ScaleLevel = 3
+// Supports reports whether the cluster's level has a feature. An image without a level supports
+// nothing, because it may belong to a broker that has no metadata yet. Code that also runs on a
+// single node asks replication.Manager, which knows the difference.
+func (m *Image) Supports(f Feature) bool { return m.level >= f.Level }
 
-// OperationsLevel is the feature level at which replicas can move, and brokers can be drained and
-// removed.
-const OperationsLevel = 3
+// Require is like Supports, but returns an error that says how to get the feature.
+func (m *Image) Require(f Feature) error {
+	if err := RequireLevel(m.level, f.Level); err != nil {
+		return fmt.Errorf("%s %w", f.Description, err)
+	}
+	return nil
+}
+
+// RequireLevel returns an error if a cluster's level is too low. The caller adds its subject.
+func RequireLevel(level, needed int) error {
+	if level >= needed {
+		return nil
+	}
+	return fmt.Errorf("needs feature level %d, and the cluster is at level %d; upgrade all brokers,"+
+		" then run chronos cluster upgrade", needed, level)
+}
 
 // RaiseLevel raises the feature level. It is a command of its own because a version before 0.5.0
 // stops at an unknown command, but ignores an unknown field of a known one.
@@ -59,31 +97,31 @@ func checkLevel(level int) error {
 	return nil
 }
 
-// configLevel returns the feature level that a config needs, and whether its name or name=value
-// needs it.
-func configLevel(defs []ConfigDef, name, text string) (level int, what string) {
+// configFeature returns the level that a config needs. The description is its name, or name=value
+// if only that value needs the level.
+func configFeature(defs []ConfigDef, name, text string) Feature {
 	def, ok := lookup(defs, name)
 	switch {
 	case !ok:
-		return 0, name
+		return Feature{0, name}
 	case def.levelOf != nil && def.levelOf(text) > def.level:
-		return def.levelOf(text), name + "=" + text
+		return Feature{def.levelOf(text), name + "=" + text}
 	}
-	return def.level, name
+	return Feature{def.level, name}
 }
 
-// LevelOf returns the feature level that a broker needs to apply the commands, and the name of a
-// config or feature that requires it. The level is 0 if every version can apply them.
-func LevelOf(commands []Command) (level int, config string) {
-	require := func(defs []ConfigDef, name, text string) {
-		if needed, what := configLevel(defs, name, text); needed > level {
-			level, config = needed, what
+// FeatureOf returns the config or feature with the highest level among the commands. The level is 0
+// if every version can apply them.
+func FeatureOf(commands []Command) (highest Feature) {
+	need := func(f Feature) {
+		if f.Level > highest.Level {
+			highest = f
 		}
 	}
-	requireSet := func(defs []ConfigDef, set map[string]*string) {
+	needSet := func(defs []ConfigDef, set map[string]*string) {
 		for name, value := range set {
 			if value != nil {
-				require(defs, name, *value)
+				need(configFeature(defs, name, *value))
 			}
 		}
 	}
@@ -92,32 +130,28 @@ func LevelOf(commands []Command) (level int, config string) {
 		case c.CreateTopic != nil:
 			defs := ConfigDefsFor(c.CreateTopic.Configs)
 			for name, text := range c.CreateTopic.Configs {
-				require(defs, name, text)
+				need(configFeature(defs, name, text))
 			}
 		case c.SetConfigs != nil:
-			requireSet(ConfigDefsFor(c.SetConfigs.Set), c.SetConfigs.Set)
+			needSet(ConfigDefsFor(c.SetConfigs.Set), c.SetConfigs.Set)
 		case c.SetDefaults != nil:
-			requireSet(ConfigDefs, c.SetDefaults.Set)
+			needSet(ConfigDefs, c.SetDefaults.Set)
 		case c.SetGroupConfigs != nil:
-			requireSet(GroupConfigDefs, c.SetGroupConfigs.Set)
-		case c.restoresTopic() && level < TopicRestoreLevel:
-			level, config = TopicRestoreLevel, "restoring a topic"
-		case c.SetQuotas.setsUserLimit() && level < UserLimitsLevel:
-			level, config = UserLimitsLevel, "a user's limit on partitions, sessions or memory"
-		case c.SetBrokerConfigs != nil && level < ThrottleLevel:
-			level, config = ThrottleLevel, "throttling replication"
-		case c.FinishRestore != nil && level < RestoreLevel:
-			level, config = RestoreLevel, "finishing a restore"
-		case (c.SetCredentials != nil || c.ChangeACLs != nil) && level < SecurityLevel:
-			level, config = SecurityLevel, "changing users or ACLs"
-		case (c.SetOperation != nil || c.SetReplicaGroups.movesReplicas()) && level < OperationsLevel:
-			level, config = OperationsLevel, "moving replicas"
-		case (c.Seal != nil || c.Unseal != nil || c.DeleteReplicaGroups != nil) &&
-			level < OperationsLevel:
-			level, config = OperationsLevel, "splitting, merging or deleting replica groups"
-		case (c.SetDrained != nil || c.RemoveBrokers != nil) && level < OperationsLevel:
-			level, config = OperationsLevel, "draining or removing a broker"
+			needSet(GroupConfigDefs, c.SetGroupConfigs.Set)
+		case c.restoresTopic():
+			need(FeatureTopicRestore)
+		case c.SetQuotas.setsUserLimit():
+			need(FeatureUserLimits)
+		case c.SetBrokerConfigs != nil:
+			need(FeatureThrottle)
+		case c.FinishRestore != nil:
+			need(FeatureRestore)
+		case c.SetCredentials != nil, c.ChangeACLs != nil:
+			need(FeatureSecurity)
+		case c.SetOperation != nil, c.SetReplicaGroups.movesReplicas(), c.Seal != nil, c.Unseal != nil,
+			c.DeleteReplicaGroups != nil, c.SetDrained != nil, c.RemoveBrokers != nil:
+			need(FeatureOperations)
 		}
 	}
-	return level, config
+	return highest
 }

@@ -2,6 +2,8 @@ package metadata
 
 import (
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -20,13 +22,13 @@ func TestLevelOf(t *testing.T) {
 		{setGroup("g", setOf(ConfigConsumerSessionTimeout, "5")), ""},
 		{setGroup("g", removal), ""},
 	} {
-		level, config := LevelOf([]Command{inGroup(1, 1), c.command, inGroup(2, 1)})
-		if config != c.config || level != 2*min(len(c.config), 1) {
-			t.Errorf("command %d needs level %d for %q, want %q", i, level, config, c.config)
+		f := FeatureOf([]Command{inGroup(1, 1), c.command, inGroup(2, 1)})
+		if f.Description != c.config || f.Level != 2*min(len(c.config), 1) {
+			t.Errorf("command %d needs level %d for %q, want %q", i, f.Level, f.Description, c.config)
 		}
 	}
 	for _, def := range shareConfigs() {
-		if level, _ := LevelOf([]Command{setGroup("g", setOf(def.Name, ""))}); level != 2 {
+		if level := FeatureOf([]Command{setGroup("g", setOf(def.Name, ""))}).Level; level != 2 {
 			t.Errorf("%s needs level %d", def.Name, level)
 		}
 	}
@@ -47,5 +49,19 @@ func TestFeatureLevelRisesWithFirstShareConfig(t *testing.T) {
 		proposed(2, setGroup("g", map[string]*string{ConfigShareRenew: nil})))
 	if level := throughSnapshot(t, m).Level(); level != 2 {
 		t.Errorf("it is at level %d, want it to stay at 2", level)
+	}
+}
+
+func TestAFeatureNeedsItsLevel(t *testing.T) {
+	for level := range FeatureLevel + 1 { // A broker that has no metadata yet is at level 0.
+		image, want := &Image{level: level}, level >= 3
+		err := image.Require(FeatureThrottle)
+		if image.Supports(FeatureThrottle) != want || (err == nil) != want {
+			t.Errorf("at level %d: supported is %v, and the error %v", level, image.Supports(FeatureThrottle), err)
+		}
+		text := fmt.Sprint("throttling replication needs feature level 3, and the cluster is at level ", level)
+		if err != nil && !strings.HasPrefix(err.Error(), text) {
+			t.Errorf("at level %d: %v", level, err)
+		}
 	}
 }

@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-// TierLevel is the feature level that has tiered storage.
-const TierLevel = Release040Level
-
 // RemoteConfig holds the configs of tiered storage.
 type RemoteConfig struct {
 	IsEnabled, IsCopyDisabled, DeletesOnDisable, TakesOver bool
@@ -34,7 +31,7 @@ func EnablesRemote(text string) bool { return strings.EqualFold(strings.TrimSpac
 
 func levelOfRemote(text string) int {
 	if EnablesRemote(text) {
-		return TierLevel
+		return FeatureTier.Level
 	}
 	return 0
 }

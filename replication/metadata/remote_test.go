@@ -116,7 +116,7 @@ func TestRemoteFeatureLevel(t *testing.T) {
 			create("a", 1, map[string]string{ConfigRemoteStorageEnable: value, ConfigLocalRetentionMs: "1"}),
 			{SetConfigs: &SetConfigs{Set: setOf(ConfigRemoteStorageEnable, value)}},
 		} {
-			if level, _ := LevelOf([]Command{c}); (level == TierLevel) != isNeeded {
+			if level := FeatureOf([]Command{c}).Level; (level == FeatureTier.Level) != isNeeded {
 				t.Errorf("%q needs level %d", value, level)
 			}
 		}

@@ -85,7 +85,7 @@ const (
 	producerIDsSkipped   = 1 << 32
 )
 
-// Recover removes permanently lost brokers, and raises the cluster to RecoveryLevel. The same
+// Recover removes permanently lost brokers, and gives the cluster FeatureRecovery. The same
 // proposal removes those brokers from all Raft groups. It cancels the running operations, whose
 // plans may depend on the lost brokers.
 type Recover struct {
@@ -95,7 +95,7 @@ type Recover struct {
 func applyRecover(m *Image, c Recover) (*Image, Result, error) {
 	next := m.withoutBrokers(c.Lost)
 	next.cancelOperations()
-	next.level = max(next.level, RecoveryLevel)
+	next.level = max(next.level, FeatureRecovery.Level)
 	next.lastIncarnation += incarnationsSkipped
 	next.nextReplicaGroup += replicaGroupsSkipped
 	next.nextPartition += partitionsSkipped

@@ -7,9 +7,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// RestoreLevel is the feature level that has Restore and the command FinishRestore.
-const RestoreLevel = 3
-
 // Restore describes the backup from which the data was restored. The metadata has it from the
 // restore until FinishRestore. Meanwhile no broker delivers scheduled records or applies retention.
 type Restore struct {

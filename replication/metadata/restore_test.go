@@ -29,7 +29,7 @@ func TestARestoreLastsUntilItIsFinished(t *testing.T) {
 	if grown.Restore() == nil || applyAll(t, grown, proposed(0, finish)).Restore() != nil {
 		t.Error("a cluster does not keep the restore exactly until the finish")
 	}
-	if level, _ := LevelOf([]Command{finish}); level != RestoreLevel {
+	if level := FeatureOf([]Command{finish}).Level; level != FeatureRestore.Level {
 		t.Errorf("the finish needs level %d", level)
 	}
 }

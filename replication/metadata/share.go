@@ -86,8 +86,6 @@ const (
 	// retryMaxMs and retryFactorMax keep a due time far from overflowing.
 	retryMaxMs     = 365 * dayMs
 	retryFactorMax = 1000
-	// shareLevel is the feature level that the configs in this file require.
-	shareLevel = 2
 )
 
 // Retry is the backoff before a share group redelivers a failed record.
@@ -99,7 +97,7 @@ type Retry struct {
 // retryConfigs are topic configs. A group can override each of them.
 var retryConfigs = []ConfigDef{
 	{
-		Name: ConfigRetryFactor, Type: ConfigDouble, Default: "2.0", level: shareLevel,
+		Name: ConfigRetryFactor, Type: ConfigDouble, Default: "2.0", level: FeatureShareConfigs.Level,
 		Doc: "The factor by which the retry backoff grows with each attempt.",
 		check: func(v value) string {
 			if v.real < 1 || v.real > retryFactorMax {
@@ -110,19 +108,19 @@ var retryConfigs = []ConfigDef{
 		store: func(c *TopicConfig, v value) { c.Retry.Factor = v.real },
 	},
 	{
-		Name: ConfigRetryJitter, Type: ConfigDouble, Default: "0.0", level: shareLevel,
+		Name: ConfigRetryJitter, Type: ConfigDouble, Default: "0.0", level: FeatureShareConfigs.Level,
 		Doc:   "The maximum random fraction, from 0 to 1, that is added to the retry backoff.",
 		check: fraction,
 		store: func(c *TopicConfig, v value) { c.Retry.Jitter = v.real },
 	},
 	{
-		Name: ConfigRetryMax, Type: ConfigLong, Default: "3600000", level: shareLevel,
+		Name: ConfigRetryMax, Type: ConfigLong, Default: "3600000", level: FeatureShareConfigs.Level,
 		Doc:   "The maximum retry backoff, in milliseconds.",
 		check: between(0, retryMaxMs),
 		store: func(c *TopicConfig, v value) { c.Retry.MaxMs = v.num },
 	},
 	{
-		Name: ConfigRetryBackoff, Type: ConfigLong, Default: "0", level: shareLevel,
+		Name: ConfigRetryBackoff, Type: ConfigLong, Default: "0", level: FeatureShareConfigs.Level,
 		Doc: "The delay before a share group's second delivery of a record that was released or " +
 			"whose lock expired, in milliseconds. 0 disables the backoff.",
 		check: between(0, retryMaxMs),
@@ -180,7 +178,7 @@ func shareConfigs() []ConfigDef {
 		defs = append(defs, def)
 	}
 	for i := range defs {
-		defs[i].level = shareLevel
+		defs[i].level = FeatureShareConfigs.Level
 	}
 	return defs
 }
@@ -249,7 +247,7 @@ type ShareConfig struct {
 func shareConfigOf(set map[string]string) (c ShareConfig) {
 	values := map[string]value{}
 	for name, text := range set {
-		if def, ok := lookup(GroupConfigDefs, name); ok && def.level >= shareLevel {
+		if def, ok := lookup(GroupConfigDefs, name); ok && def.level >= FeatureShareConfigs.Level {
 			values[name], _ = def.parse(text)
 		}
 	}

@@ -28,7 +28,7 @@ func TestQueueConfigs(t *testing.T) {
 		if got := shareWith(t, c.name, c.value).Queue; !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s=%q gives %+v, want %+v", c.name, c.value, got, c.want)
 		}
-		if level, _ := LevelOf([]Command{setGroup("g", setOf(c.name, c.value))}); level != QueueLevel {
+		if level := FeatureOf([]Command{setGroup("g", setOf(c.name, c.value))}).Level; level != FeatureQueues.Level {
 			t.Errorf("%s needs level %d", c.name, level)
 		}
 	}
@@ -54,7 +54,7 @@ func TestQueueConfigsThatTheLastReleaseCannotRead(t *testing.T) {
 		if got := shareWith(t, c.name, c.value).Queue; !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s=%q gives %+v, want %+v", c.name, c.value, got, c.want)
 		}
-		if level, _ := LevelOf([]Command{setGroup("g", setOf(c.name, c.value))}); level != JobsLevel {
+		if level := FeatureOf([]Command{setGroup("g", setOf(c.name, c.value))}).Level; level != FeatureJobs.Level {
 			t.Errorf("%s=%q needs level %d", c.name, c.value, level)
 		}
 	}

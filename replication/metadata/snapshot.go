@@ -44,7 +44,7 @@ type snapshot struct {
 	RecoveryIncarnation DiskIncarnation `json:"recovery_life,omitempty"`
 	Brokers             []*Broker       `json:"brokers,omitempty"`
 	ReplicaGroups       []*ReplicaGroup `json:"replica_groups,omitempty"`
-	// NextReplicaGroup is omitted below OperationsLevel, where the IDs have no gaps.
+	// NextReplicaGroup is omitted without FeatureOperations, where the IDs have no gaps.
 	NextReplicaGroup ReplicaGroupID `json:"next_replica_group,omitempty"`
 
 	Operations    []*Operation `json:"operations,omitempty"`
@@ -103,7 +103,7 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 // encodeAtLevel is like encodeImage, for a snapshot that the versions below a feature level refuse.
 func encodeAtLevel(image *Image, applied batch.Offset, level int) ([]byte, error) {
 	var nextReplicaGroup ReplicaGroupID
-	if image.level >= OperationsLevel {
+	if image.Supports(FeatureOperations) {
 		nextReplicaGroup = image.nextReplicaGroup
 	}
 	return encodeSnapshot(snapshot{

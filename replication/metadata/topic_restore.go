@@ -15,9 +15,6 @@ import (
 // an ordinary topic that is held until FinishTopicRestore. ../backup/intake/DESIGN.md has the
 // rules.
 
-// TopicRestoreLevel is the feature level at which a topic can be restored into a running cluster.
-const TopicRestoreLevel = Release040Level
-
 // ErrTopicIncoming means that the name is reserved for a topic that is being restored. Such an
 // error also matches ErrTopicExists.
 var ErrTopicIncoming = errors.New("the topic is being restored from a backup")

@@ -12,10 +12,6 @@ const (
 	QuotaCoordinatorMemory = "max_coordinator_memory" // bytes at each broker
 )
 
-// UserLimitsLevel is the feature level that has these quota keys, the creators of partitions, and
-// the owners of recurring records.
-const UserLimitsLevel = Release040Level
-
 // IsUserLimit reports whether a quota key is a limit, which only a user can have.
 func IsUserLimit(key string) bool {
 	return key == QuotaPartitions || key == QuotaShareSessions || key == QuotaCoordinatorMemory
@@ -47,7 +43,7 @@ func (m *Image) HasUserLimits() bool {
 	return false
 }
 
-// setsUserLimit reports whether the command, which may be nil, needs UserLimitsLevel.
+// setsUserLimit reports whether the command, which may be nil, needs FeatureUserLimits.
 func (c *SetQuotas) setsUserLimit() bool {
 	if c == nil {
 		return false

@@ -18,7 +18,7 @@ func TestUserLimitsNeedAUserAndLevel4(t *testing.T) {
 			t.Errorf("%+v: %v", c.SetQuotas, err)
 		}
 	}
-	if level, _ := LevelOf([]Command{set(3, user)}); level != 4 {
+	if level := FeatureOf([]Command{set(3, user)}).Level; level != 4 {
 		t.Errorf("a limit needs level %d", level)
 	}
 	image, _, _ := Apply(newImage(), set(3, user))

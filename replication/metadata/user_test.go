@@ -77,7 +77,7 @@ func TestLimitsOfUsersAndACLs(t *testing.T) {
 		if _, _, err := Apply(m, c); !errors.Is(err, ErrSecurityLimit) {
 			t.Errorf("command %d: got %v", i, err)
 		}
-		if level, _ := LevelOf([]Command{c}); level != SecurityLevel {
+		if level := FeatureOf([]Command{c}).Level; level != FeatureSecurity.Level {
 			t.Errorf("command %d needs level %d", i, level)
 		}
 	}

@@ -422,10 +422,9 @@ func (p *Partition) stageLocked(
 		Split:          true,
 		InlineDue:      st.inlineDueNow && !isRecovering && !schedule.IsPaused(),
 
-		JitterSeed:       uint64(p.number)<<40 + p.mu.stagedBatches,
-		CheckExtensions:  p.node.CheckQueueLevel,
-		CheckRunControls: p.node.CheckRunControls,
-		ExtraRun:         st.options.ExtraRun,
+		JitterSeed:   uint64(p.number)<<40 + p.mu.stagedBatches,
+		RequireLevel: p.node.RequireLevel,
+		ExtraRun:     st.options.ExtraRun,
 	}
 	if owner := st.options.Owner; !owner.IsZero() && p.node.KeepsOwner(owner) {
 		plan.Owner = owner

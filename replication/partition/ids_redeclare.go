@@ -98,8 +98,8 @@ func (p *Partition) findContinuedJobs(
 func (p *Partition) findPausedJobs(
 	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
-	check := p.node.CheckRunControls
-	if mayBePaused := check == nil || check() == nil; !mayBePaused {
+	check := p.node.RequireLevel
+	if mayBePaused := check == nil || check(staging.RunControlsLevel) == nil; !mayBePaused {
 		return nil // Below this feature level, no job is paused.
 	}
 	q := &recordid.Declared{

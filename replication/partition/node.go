@@ -61,11 +61,8 @@ type Node struct {
 
 	// KnowsConfigs returns false while the node's topic configs may be out of date.
 	KnowsConfigs func() bool
-	// CheckQueueLevel returns an error while the cluster may have brokers that cannot read extended
-	// recurrences. It runs with Partition.mu held. See staging.Plan.CheckExtensions.
-	CheckQueueLevel func() error
-	// CheckRunControls is the same for staging.Plan.CheckRunControls.
-	CheckRunControls func() error
+	// RequireLevel is staging.Plan.RequireLevel. It runs with Partition.mu held.
+	RequireLevel func(needed int) error
 	// KeepsOwner reports whether recurring records are stored with their owner. It runs with
 	// Partition.mu held.
 	KeepsOwner func(staging.Owner) bool

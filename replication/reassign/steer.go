@@ -41,7 +41,7 @@ func (s *Service) steer(image *metadata.Image, v *topology.View) *step {
 
 // needsSteering avoids indexing all partitions while the cluster is at rest.
 func needsSteering(image *metadata.Image) bool {
-	return image.Level() >= metadata.OperationsLevel && (len(running(image)) > 0 ||
+	return image.Supports(metadata.FeatureOperations) && (len(running(image)) > 0 ||
 		slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			return g.IsTemporary || g.IsChanging() || isUnneeded(image, g)
 		}))

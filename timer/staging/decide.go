@@ -119,18 +119,24 @@ func (d *Decision) start(c *batch.Control, options *ScheduleOptions, jitter Jitt
 	return err
 }
 
+// The feature levels at which all brokers read the newer versions of a decision.
+const (
+	extensionsLevel  = 3 // overlap policies, jitter and cron extensions
+	RunControlsLevel = 4 // pauses, extra runs, the maximum lateness and years
+)
+
 // checkLevel rejects a decision that some broker of the cluster may be unable to read.
 func (d *Decision) checkLevel(options *ScheduleOptions, p *Plan) error {
-	if d.version == decisionVersionControls && p.CheckRunControls != nil {
-		if err := p.CheckRunControls(); err != nil {
+	if d.version == decisionVersionControls && p.RequireLevel != nil {
+		if err := p.RequireLevel(RunControlsLevel); err != nil {
 			header, what := options.runControl()
 			return headerError(header, what+err.Error())
 		}
 	}
-	if d.version < decisionVersionExtended || p.CheckExtensions == nil {
+	if d.version < decisionVersionExtended || p.RequireLevel == nil {
 		return nil
 	}
-	err := p.CheckExtensions()
+	err := p.RequireLevel(extensionsLevel)
 	if err == nil {
 		return nil
 	}

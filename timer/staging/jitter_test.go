@@ -81,7 +81,7 @@ func TestJitterWithinTheLimitsOfItsRecord(t *testing.T) {
 
 func TestOnlyExtendedRecurrencesNeedTheNewFormat(t *testing.T) {
 	old := plan()
-	old.CheckExtensions = func() error { return errors.New("needs an upgrade") }
+	old.RequireLevel = atLevel(2)
 	for options, c := range map[string]struct {
 		version byte
 		header  string

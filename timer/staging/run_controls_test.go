@@ -75,7 +75,7 @@ func TestFirstRunsWithStartsAndLocalTimes(t *testing.T) {
 
 func TestOnlyRunControlsNeedTheirFormat(t *testing.T) {
 	old := plan()
-	old.CheckRunControls = func() error { return errors.New("needs an upgrade") }
+	old.RequireLevel = atLevel(3)
 	for options, header := range map[string]string{
 		"cron=cron(0 10 ? * 2-6 *)":              "",
 		"cron=0 0 10 * * ? *":                    "",
@@ -113,5 +113,15 @@ func TestCommandsKeepTheirCause(t *testing.T) {
 	}
 	if _, err := ReadCommands(BuildCommands(testNow, []Command{{Op: OpSkip, Cause: 4}})); !errors.Is(err, ErrBadCommand) {
 		t.Errorf("an unknown cause gives %v", err)
+	}
+}
+
+// atLevel returns the Plan.RequireLevel of a cluster at a feature level.
+func atLevel(level int) func(int) error {
+	return func(needed int) error {
+		if level < needed {
+			return errors.New("needs an upgrade")
+		}
+		return nil
 	}
 }

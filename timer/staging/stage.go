@@ -41,11 +41,9 @@ type Plan struct {
 	ClockEpoch uint8
 	// JitterSeed must differ between the batches that are staged at the same Now, in any partition.
 	JitterSeed uint64
-	// CheckExtensions, if set, is called for each record that older versions cannot read. An error
-	// rejects the batch. Its text follows the name of the feature in a sentence.
-	CheckExtensions func() error
-	// CheckRunControls is like CheckExtensions, for the records that version 0.3.0 cannot read.
-	CheckRunControls func() error
+	// RequireLevel, if set, gets the feature level of each record that older versions cannot read. An
+	// error rejects the batch. Its text follows the name of the feature in a sentence.
+	RequireLevel func(needed int) error
 	// ExtraRun, if set, applies to each single record that has control headers and no schedule ID.
 	ExtraRun *ExtraRun
 	// Owner is stored with each recurring record. It must be zero while a broker may be unable to read

@@ -95,11 +95,11 @@ func (n *Heartbeat) Arrive(from metadata.Member, now Ticks, wall clock.UnixMs) {
 // IsAlive reports whether the heartbeat is recent. n may be nil.
 func (n *Heartbeat) IsAlive(now Ticks) bool { return n != nil && now < n.aliveUntil }
 
-// SetReachable records the sorted brokers whose heartbeats arrive. From metadata.ScaleLevel it
+// SetReachable records the sorted brokers whose heartbeats arrive. With metadata.FeatureScale it
 // abbreviates consecutive node IDs, so that only a missing broker adds to the size. An older broker
 // would ignore the abbreviations, and conclude that the sender does not hear those brokers.
-func (n *Heartbeat) SetReachable(level int, nodes []int32) {
-	if level < metadata.ScaleLevel {
+func (n *Heartbeat) SetReachable(image *metadata.Image, nodes []int32) {
+	if !image.Supports(metadata.FeatureScale) {
 		n.Reachable = nodes
 		return
 	}

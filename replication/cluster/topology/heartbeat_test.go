@@ -24,12 +24,12 @@ func TestHeartbeatsAbbreviateBrokersFromLevel3(t *testing.T) {
 			}
 		}
 		var sent, received Heartbeat
-		sent.SetReachable(level, heard)
+		sent.SetReachable(clusterAt(t, level, 1), heard)
 		body, _ := json.Marshal(&sent)
 		if err := json.Unmarshal(body, &received); err != nil {
 			t.Fatal(err)
 		}
-		if level < metadata.ScaleLevel && !slices.Equal(received.Reachable, heard) {
+		if level < metadata.FeatureScale.Level && !slices.Equal(received.Reachable, heard) {
 			t.Fatalf("at level %d an older broker reads %v, want %v", level, received.Reachable, heard)
 		}
 		for i := range int32(ids) {

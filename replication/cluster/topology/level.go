@@ -10,19 +10,17 @@ import (
 // CheckLevel rejects commands that need a feature level that some broker may not support. A broker
 // that is down may run an older version.
 func (v *View) CheckLevel(image *metadata.Image, commands []metadata.Command) error {
-	level, config := metadata.LevelOf(commands)
-	if level <= image.Level() {
+	f := metadata.FeatureOf(commands)
+	if image.Supports(f) {
 		return nil
 	}
-	if level >= metadata.RecoveryLevel { // Only an operator may rule out a downgrade.
-		return fmt.Errorf("%w: %s needs feature level %d, and the cluster is at level %d; upgrade all"+
-			" brokers, then run chronos cluster upgrade", metadata.ErrInvalidConfig, config, level,
-			image.Level())
+	if f.Level > metadata.FeatureShareConfigs.Level { // Only an operator may rule out a downgrade.
+		return fmt.Errorf("%w: %w", metadata.ErrInvalidConfig, image.Require(f))
 	}
 	for _, known := range image.Brokers() {
-		if s := v.Broker(known.Node); s == nil || !s.IsAlive || s.Level < level {
+		if s := v.Broker(known.Node); s == nil || !s.IsAlive || s.Level < f.Level {
 			return fmt.Errorf("%w: %s needs feature level %d, and broker %d is down or runs an older"+
-				" chronos; upgrade and start all brokers first", metadata.ErrInvalidConfig, config, level,
+				" chronos; upgrade and start all brokers first", metadata.ErrInvalidConfig, f.Description, f.Level,
 				known.Node)
 		}
 	}

@@ -9,22 +9,22 @@ import (
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
 
-// This file limits the size of a cluster. Below metadata.ScaleLevel the limits are those that an
-// older broker enforces on the heartbeats and Raft logs of its peers.
+// This file limits the size of a cluster. Without metadata.FeatureScale the limits are those that
+// an older broker enforces on the heartbeats and Raft logs of its peers.
 
 const (
 	// BrokersMax limits the cluster size, because every broker is a member of the metadata Raft group.
 	// A disk that replaces another adds a member for a while.
 	BrokersMax = raftgroup.MembersMax / 2
-	// SmallBrokersMax replaces BrokersMax below metadata.ScaleLevel.
+	// SmallBrokersMax replaces BrokersMax without metadata.FeatureScale.
 	SmallBrokersMax = 24
 	// GroupsMax limits the Raft groups on one broker, including the metadata Raft group. Each costs a
-	// goroutine, a Raft log and idle traffic. Below metadata.ScaleLevel it limits the whole cluster.
+	// goroutine, a Raft log and idle traffic. Without metadata.FeatureScale it limits the cluster.
 	GroupsMax = 256
 )
 
 // hasSmallLimits reports whether an older broker may still be part of the cluster.
-func hasSmallLimits(image *metadata.Image) bool { return image.Level() < metadata.ScaleLevel }
+func hasSmallLimits(image *metadata.Image) bool { return !image.Supports(metadata.FeatureScale) }
 
 // CheckRoomForBroker returns an error if the cluster cannot have one more broker.
 func CheckRoomForBroker(image *metadata.Image) error {
@@ -86,7 +86,7 @@ func GroupsByBroker(image *metadata.Image) map[int32]int {
 // checkProposalGroups applies the limit on Raft groups to a proposal that leads from before to
 // after. A registration and a recovery may exceed the limit, because they restore lost replicas.
 func checkProposalGroups(before, after *metadata.Image, p *metadata.Proposal) error {
-	if after.Level() >= metadata.ScaleLevel && slices.ContainsFunc(p.Commands,
+	if after.Supports(metadata.FeatureScale) && slices.ContainsFunc(p.Commands,
 		func(c metadata.Command) bool { return c.SetBroker != nil || c.Recover != nil }) {
 		return nil
 	}

@@ -25,7 +25,7 @@ type RecoveryPlan struct {
 	ID string
 	// Lost lists the brokers that are removed, and Survivors all others.
 	Lost, Survivors []int32
-	// Level is the cluster's feature level. A recovery raises it to metadata.RecoveryLevel.
+	// Level is the cluster's feature level. A recovery raises it to that of FeatureRecovery.
 	Level int
 	// Groups lists the stuck Raft groups in order of ID. All others only drop the lost brokers.
 	Groups []GroupRecovery

@@ -72,7 +72,7 @@ func (all Heartbeats) CheckSurvivors(self int32, nodes, lost []int32) error {
 		if slices.Contains(lost, node) {
 			return refuseReachable(node, self)
 		}
-		if n := all[node]; n != nil && n.Level < metadata.RecoveryLevel {
+		if n := all[node]; n != nil && n.Level < metadata.FeatureRecovery.Level {
 			return refuseOldBroker(node, n.Level)
 		}
 	}

@@ -16,14 +16,14 @@ var beginOfOrders = metadata.Command{BeginTopicRestore: &metadata.BeginTopicRest
 }}
 
 func TestTopicRestoreNeedsItsLevel(t *testing.T) {
-	err := new(View).CheckLevel(clusterAt(t, metadata.TopicRestoreLevel-1, 3), []metadata.Command{beginOfOrders})
+	err := new(View).CheckLevel(clusterAt(t, metadata.FeatureTopicRestore.Level-1, 3), []metadata.Command{beginOfOrders})
 	if err == nil || !strings.Contains(err.Error(), "feature level") {
 		t.Errorf("a cluster with older brokers takes the restore: %v", err)
 	}
 }
 
 func TestPublicationNeedsAllRunningBrokersAndAMajority(t *testing.T) {
-	image := mustApply(t, clusterAt(t, metadata.TopicRestoreLevel, 3), beginOfOrders)
+	image := mustApply(t, clusterAt(t, metadata.FeatureTopicRestore.Level, 3), beginOfOrders)
 	// plan takes the end of the partition on each running broker, or -1 if it is incomplete there.
 	plan := func(ends ...batch.Offset) ([]metadata.Command, error) {
 		reports := map[int32]RestoredFiles{}

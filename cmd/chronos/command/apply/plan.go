@@ -154,14 +154,11 @@ type destination struct {
 	level func() int
 }
 
-func (d *destination) require(needed int) func() error {
-	return func() error {
-		if level := d.level(); level > 0 && level < needed {
-			return fmt.Errorf("needs feature level %d, and the cluster is at level %d; upgrade all "+
-				"brokers, then run chronos cluster upgrade", needed, level)
-		}
+func (d *destination) requireLevel(needed int) error {
+	if d.level() == 0 {
 		return nil
 	}
+	return metadata.RequireLevel(d.level(), needed)
 }
 
 // limit returns the value of a numeric config, or the largest number if the server has none.
@@ -242,8 +239,7 @@ func (p *plan) checkRecord(one *record, want *job, to *destination, continues bo
 	ms := min(to.limit(metadata.ConfigScheduleMaxDelay), math.MaxInt64/int64(time.Millisecond))
 	leader := staging.Plan{
 		Now: to.now, MaxDelay: max(time.Duration(ms)*time.Millisecond, 1), // 0 would be no limit.
-		CheckExtensions:  to.require(metadata.QueueLevel),
-		CheckRunControls: to.require(metadata.Release040Level),
+		RequireLevel: to.requireLevel,
 	}
 	if continues { // The record keeps its next run, so its times are not checked again.
 		leader.Now, leader.MaxDelay = longAgo, 0

@@ -167,7 +167,7 @@ func recoveryPlanOf(p *topology.RecoveryPlan) *RecoveryPlan {
 		CorrectsOffsets: p.CorrectsOffsets,
 	}
 	if !p.IsEmpty() {
-		plan.To = max(p.Level, metadata.RecoveryLevel)
+		plan.To = max(p.Level, metadata.FeatureRecovery.Level)
 	}
 	for _, g := range p.Groups {
 		one := GroupRecovery{

@@ -54,7 +54,7 @@ type appendRequest struct {
 	Partition int32            `json:"Partition"`
 	Batch     batch.Batch      `json:"Batch"`
 	Owner     staging.Owner    `json:"Owner,omitzero"`
-	// ExtraRun needs metadata.Release040Level, because an older leader would ignore it.
+	// ExtraRun needs metadata.FeatureRunControls, because an older leader would ignore it.
 	ExtraRun *staging.ExtraRun `json:"ExtraRun,omitempty"`
 }
 

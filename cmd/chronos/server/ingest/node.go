@@ -148,8 +148,7 @@ func (n *Node) logWarning(r *Request, warnings []string) {
 func (n *Node) targetOf(topic *metadata.Topic) *target {
 	t := &target{
 		name: topic.Name, partitions: int32(len(topic.Partitions)), config: n.o.Replicas.ConfigOf(topic),
-		now: n.o.Replicas.ClockState().Now, checkLevel: n.o.Replicas.CheckQueueLevel,
-		checkRunControls: n.o.Replicas.CheckRunControls,
+		now: n.o.Replicas.ClockState().Now, requireLevel: n.o.Replicas.RequireLevel,
 	}
 	t.spare = rand.Int32N(t.partitions)
 	for tried := int32(1); tried < t.partitions && !n.hasLeader(topic, t.spare); tried++ {

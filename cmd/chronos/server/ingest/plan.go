@@ -23,10 +23,8 @@ type target struct {
 	// spare is the partition of the records that have neither a key nor an idempotency key.
 	spare int32
 	now   clock.UnixMs
-	// checkLevel is staging.Plan.CheckExtensions.
-	checkLevel func() error
-	// checkRunControls is staging.Plan.CheckRunControls.
-	checkRunControls func() error
+	// requireLevel is staging.Plan.RequireLevel.
+	requireLevel func(needed int) error
 }
 
 // parcel is one batch for a partition.
@@ -180,8 +178,7 @@ func (t *target) parseControl(b batch.Batch) (c batch.Control, _ error) {
 	maxDelayMs := min(t.config.ScheduleMaxDelayMs, math.MaxInt64/int64(time.Millisecond))
 	_, _, err = staging.Stage(nil, b, staging.Plan{
 		Now: t.now, MaxDelay: max(time.Duration(maxDelayMs)*time.Millisecond, 1), // 0 is no limit.
-		InflateLimit: len(b), Names: names, CheckExtensions: t.checkLevel,
-		CheckRunControls: t.checkRunControls,
+		InflateLimit: len(b), Names: names, RequireLevel: t.requireLevel,
 	})
 	return c, err
 }

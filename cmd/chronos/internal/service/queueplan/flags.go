@@ -47,7 +47,7 @@ type options struct {
 	keyRate        string
 	fair, noBurst  bool
 	unique         bool
-	// isServerOld means that the server has refused a default that needs metadata.JobsLevel.
+	// isServerOld means that the server has refused a default that needs metadata.FeatureJobs.
 	isServerOld bool
 	// declared is the zero value unless the settings come from a file.
 	declared declaration
@@ -245,7 +245,7 @@ func (o *options) groupSettings(deadLetterTopic string) []setting {
 	}, limits, o.newDefaults())
 }
 
-// newDefaults returns the defaults that need metadata.JobsLevel.
+// newDefaults returns the defaults that need metadata.FeatureJobs.
 func (o *options) newDefaults() []setting {
 	if o.isServerOld {
 		return nil
