@@ -6,10 +6,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
-	"github.com/chronosdb/chronosdb/groups/queues/keyorder"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // reportLifetime is how long a report stays valid if its broker sends no newer one.
@@ -76,54 +72,27 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 	return none{}, nil
 }
 
-// Readings returns the health conditions of all share groups in the cluster. It does not block.
-func (n *Node) Readings() []condition.Reading {
+// Problems describes the first few cases of each kind of problem. A text is empty if there is none.
+type Problems struct{ Drops, DeadLetters, Limits, Retention, Stalls, KeyOrder string }
+
+// Problems returns the problems of all share groups in the cluster. It does not block.
+func (n *Node) Problems() Problems {
 	now := n.o.Replicas.Clock().Elapsed()
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
-	return readingsOf(n.monitor.mu.reports, now)
+	return problemsOf(n.monitor.mu.reports, now)
 }
 
-// readingsOf merges the unexpired reports into health readings. It never returns the level Stuck,
-// because a restart resolves none of these conditions.
-func readingsOf(reports map[int32]receivedReport, now time.Duration) []condition.Reading {
+// problemsOf merges the unexpired reports.
+func problemsOf(reports map[int32]receivedReport, now time.Duration) Problems {
 	var all report
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
 		if r := reports[node]; now-r.at < reportLifetime {
 			all.merge(&r.report)
 		}
 	}
-	return []condition.Reading{
-		all.Drops.reading("share_dropped_jobs", condition.Near, "jobs were dropped in the last hour",
-			"to keep failed jobs, set "+metadata.ConfigDeadLetterTopic+" on the group; to keep waiting"+
-				" jobs, set "+metadata.ConfigRetentionWaits+"=true on the topic"),
-		all.DeadLetters.reading("share_dead_letters", condition.Failing, "dead letters cannot be written",
-			"make sure that the topic exists, has "+metadata.ConfigDeadLetterQueue+"=true and accepts"+
-				" writes; the log of the broker that leads the jobs' partition has the error"),
-		all.Limits.reading("share_unfinished_jobs", condition.Failing,
-			"the limit of unfinished jobs is reached",
-			"fix the cause of the job failures, or lower the group's retry backoff or delivery limit; "+
-				"a job at that limit is dropped unless the group has a dead-letter topic; "+
-				"chronos share describe shows the states of the jobs"),
-		all.Retention.reading("share_retention", condition.Near, "retention is held back",
-			"run the group's workers, skip its jobs with chronos share reset, or remove an unused group "+
-				"with chronos group delete; if a coordinator is unavailable, start its broker"),
-		all.Stalls.reading("share_progress", condition.Near, "a queue makes no progress",
-			"chronos queue jobs shows why jobs fail; check the workers' logs and the endpoint of a "+
-				"webhook, and restart a worker that hangs; chronos txn list shows a transaction that holds "+
-				"jobs back"),
-		all.KeyOrder.reading("share_key_order", condition.Near,
-			"the jobs of an ordered queue can run out of order", keyorder.Remedy),
-	}
-}
-
-func (f *finding) reading(
-	name string, level condition.Level, summary, remedy string,
-) condition.Reading {
-	if f.Count == 0 {
-		return condition.Reading{Name: name}
-	}
-	return condition.Reading{
-		Name: name, Level: level, Summary: summary + ": " + f.text(), Remedy: remedy,
+	return Problems{
+		Drops: all.Drops.text(), DeadLetters: all.DeadLetters.text(), Limits: all.Limits.text(),
+		Retention: all.Retention.text(), Stalls: all.Stalls.text(), KeyOrder: all.KeyOrder.text(),
 	}
 }

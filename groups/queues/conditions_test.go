@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -16,13 +15,10 @@ func TestReachedLimitIsReportedUntilTheReportExpires(t *testing.T) {
 	full.Full = 2
 	found := limitFinding(map[string]dispatch.GroupMetrics{"fine": {}, "g": full})
 	reports := map[int32]receivedReport{2: {report: report{Limits: found}}}
-	isFine := func(r condition.Reading) bool { return r.Level == condition.Fine }
-	got := slices.DeleteFunc(readingsOf(reports, 0), isFine)
-	if len(got) != 1 || got[0].Level != condition.Failing ||
-		!strings.HasSuffix(got[0].Summary, `: group "g" gets no new jobs from 2 of its partitions`) {
-		t.Errorf("the conditions are %+v", got)
+	if got := problemsOf(reports, 0); got != (Problems{Limits: `group "g" gets no new jobs from 2 of its partitions`}) {
+		t.Errorf("the problems are %+v", got)
 	}
-	if got := slices.DeleteFunc(readingsOf(reports, reportLifetime), isFine); len(got) > 0 {
+	if got := problemsOf(reports, reportLifetime); got != (Problems{}) {
 		t.Errorf("an expired report still gives %+v", got)
 	}
 }

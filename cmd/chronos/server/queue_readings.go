@@ -1,0 +1,41 @@
+package server
+
+import (
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/keyorder"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// queueReadings returns the health conditions of the share groups. It never returns the level
+// Stuck, because a restart resolves none of them.
+func queueReadings(p queues.Problems) []condition.Reading {
+	reading := func(cases, name string, l condition.Level, summary, remedy string) condition.Reading {
+		if cases == "" {
+			return condition.Reading{Name: name}
+		}
+		return condition.Reading{Name: name, Level: l, Summary: summary + ": " + cases, Remedy: remedy}
+	}
+	return []condition.Reading{
+		reading(p.Drops, "share_dropped_jobs", condition.Near, "jobs were dropped in the last hour",
+			"to keep failed jobs, set "+metadata.ConfigDeadLetterTopic+" on the group; to keep waiting"+
+				" jobs, set "+metadata.ConfigRetentionWaits+"=true on the topic"),
+		reading(p.DeadLetters, "share_dead_letters", condition.Failing, "dead letters cannot be written",
+			"make sure that the topic exists, has "+metadata.ConfigDeadLetterQueue+"=true and accepts"+
+				" writes; the log of the broker that leads the jobs' partition has the error"),
+		reading(p.Limits, "share_unfinished_jobs", condition.Failing,
+			"the limit of unfinished jobs is reached",
+			"fix the cause of the job failures, or lower the group's retry backoff or delivery limit; "+
+				"a job at that limit is dropped unless the group has a dead-letter topic; "+
+				"chronos share describe shows the states of the jobs"),
+		reading(p.Retention, "share_retention", condition.Near, "retention is held back",
+			"run the group's workers, skip its jobs with chronos share reset, or remove an unused group "+
+				"with chronos group delete; if a coordinator is unavailable, start its broker"),
+		reading(p.Stalls, "share_progress", condition.Near, "a queue makes no progress",
+			"chronos queue jobs shows why jobs fail; check the workers' logs and the endpoint of a "+
+				"webhook, and restart a worker that hangs; chronos txn list shows a transaction that holds "+
+				"jobs back"),
+		reading(p.KeyOrder, "share_key_order", condition.Near,
+			"the jobs of an ordered queue can run out of order", keyorder.Remedy),
+	}
+}
