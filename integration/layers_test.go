@@ -21,7 +21,7 @@ var layers = map[string]int{
 
 	"log/clock": 0, "log/vfs": 0, "log/base/invariant": 0, "log/base/lockorder": 0,
 	"log/compression": 0, "log/base/bufpool": 0, "log/base/exactjson": 0, "log/background": 0,
-	"log/space": 0, "log/inventory": 0, "log/base/varint": 0,
+	"log/space": 0, "log/inventory": 0, "log/base/varint": 0, "log/base/task": 0,
 
 	"log/batch": 1, "log/journal": 1, "log/shared": 1,
 	"timer/wheel": 1, "timer/recur": 1, "timer/alarm": 1,

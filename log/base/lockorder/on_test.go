@@ -234,8 +234,8 @@ func TestLevelsMatchRanksFile(t *testing.T) {
 		n++
 		return true
 	})
-	if n != len(levels) || levelOf[Leaf]().index != n-1 {
-		t.Errorf("%d ranks, %d levels; want as many, and Leaf as the last", n, len(levels))
+	if n != len(levels) || levelOf[Leaf]().index != n-2 || levelOf[TaskGroup]().index != n-1 {
+		t.Errorf("%d ranks, %d levels; want as many, and Leaf and TaskGroup as the last", n, len(levels))
 	}
 }
 

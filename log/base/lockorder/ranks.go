@@ -140,9 +140,11 @@ type (
 	// rename takes it for all open files of one name, in list order. Other code uses TryLock for a
 	// second file.
 	PooledFile several
-	// Leaf is the rank of every lock under which no other lock is acquired. That excludes file
-	// operations.
+	// Leaf is the rank of every lock under which no other lock is acquired, except TaskGroup. That
+	// excludes file operations.
 	Leaf one
+	// TaskGroup is task.Group.starting. It is last, so that a goroutine can be started under any lock.
+	TaskGroup one
 )
 
 // Rank is the constraint for the rank types above.
