@@ -23,7 +23,7 @@ var layers = map[string]int{
 	"log/compression": 0, "log/base/bufpool": 0, "log/base/exactjson": 0, "log/background": 0,
 	"log/space": 0, "log/inventory": 0, "log/base/varint": 0, "log/base/task": 0,
 
-	"log/batch": 1, "log/journal": 1, "log/shared": 1,
+	"log/batch": 1, "log/batch/timetext": 1, "log/journal": 1, "log/shared": 1,
 	"timer/wheel": 1, "timer/recur": 1, "timer/alarm": 1,
 	"log": 2, "timer/entry": 2,
 
@@ -78,6 +78,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // purePackages contain only decision logic: they start no goroutines and take the time as an
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
+	"log/batch/timetext",
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",

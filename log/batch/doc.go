@@ -33,7 +33,8 @@
 //
 // A control header is a record header that instructs the broker: the chronos-schedule-* headers
 // schedule a record, and chronos-message-id deduplicates it. Control headers are unrelated to
-// Kafka's control batches. ParseControl parses them, and WalkIDs only lists their IDs.
+// Kafka's control batches. ParseControl parses them, and WalkIDs only lists their IDs. Package
+// timetext has the syntax of their times and delays.
 //
 // The package keeps no state except pools of buffers, and reads no clock. It is safe for concurrent
 // use as long as goroutines do not share values.

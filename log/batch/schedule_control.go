@@ -6,6 +6,8 @@ import (
 	"math"
 	"strconv"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 )
 
 // maxIDBytes is the maximum length of a schedule ID or message ID. It is bounded because an index
@@ -128,7 +130,7 @@ func (c *Control) DueAt(now UnixMs) UnixMs {
 // current time. The error is a *ControlError.
 func (c *Control) Check(now UnixMs) error {
 	if c.delayIsPlain {
-		if reason := secondsReason(c.Delay, now); reason != "" {
+		if reason := timetext.SecondsReason(c.Delay, now); reason != "" {
 			return reject([]byte(HeaderScheduleDelay), reason)
 		}
 	}
@@ -236,29 +238,29 @@ func (c *Control) set(kind controlKind, v []byte) (reason string) {
 	switch kind {
 	case kindTs:
 		c.HasTs = true
-		c.Due, reason = c.timeOf(kind, v, parseDue)
+		c.Due, reason = c.timeOf(kind, v, timetext.Due)
 	case kindDelay:
 		reason = c.setDelay(v)
 	case kindExpire:
 		c.HasExpire = true
-		c.Expire, reason = c.timeOf(kind, v, parseEnd)
+		c.Expire, reason = c.timeOf(kind, v, timetext.End)
 	case kindUntil:
 		c.HasUntil = true
-		c.Until, reason = c.timeOf(kind, v, parseEnd)
+		c.Until, reason = c.timeOf(kind, v, timetext.End)
 	case kindStart:
-		c.Start, reason = c.timeOf(kind, v, parseEnd)
+		c.Start, reason = c.timeOf(kind, v, timetext.End)
 	case kindLateness:
 		c.MaxLateness, reason = parseLateness(v)
 	case kindCount:
 		c.HasCount = true
-		c.Count, reason = parseCount(v)
+		c.Count, reason = timetext.Count(v)
 	case kindEvery:
 		c.Every, reason = parseEvery(v)
 	case kindOverlap:
 		c.Overlap, reason = parseOverlap(v)
 	case kindJitter:
 		c.HasJitter = true
-		c.Jitter, _, reason = parseDelay(v)
+		c.Jitter, _, reason = timetext.Delay(v)
 	case kindCron:
 		c.Cron, reason = parseText(v, "a cron like 30 9 * * MON-FRI")
 	case kindTz:
@@ -275,7 +277,7 @@ func (c *Control) set(kind controlKind, v []byte) (reason string) {
 
 // parseText accepts any non-empty text. want describes the expected value in the rejection reason.
 func parseText(v []byte, want string) ([]byte, string) {
-	if v = valueOf(v); len(v) == 0 {
+	if v = timetext.Unwrap(v); len(v) == 0 {
 		return nil, "has no value; write " + want
 	}
 	return v, ""
@@ -293,7 +295,7 @@ func parseOverlap(v []byte) (Overlap, string) {
 			return policy, ""
 		}
 	}
-	return OverlapAllow, quoted(v) + " is not an overlap policy; write " + want
+	return OverlapAllow, timetext.Quoted(v) + " is not an overlap policy; write " + want
 }
 
 // parseID accepts 1 to maxIDBytes arbitrary bytes, with or without JSON quotes.
@@ -309,21 +311,32 @@ func parseID(v []byte) ([]byte, string) {
 	}
 }
 
-// parseCount reads a positive decimal number.
-func parseCount(v []byte) (int32, string) {
-	const want = "a number from 1 to 2147483647"
-	switch v = valueOf(v); {
-	case len(v) == 0:
-		return 0, "has no value; write " + want
-	case !allDigits(v):
-		return 0, quoted(v) + " is not a whole number; write " + want
+// MinLateness is the smallest value of chronos-schedule-max-lateness. Every delivery is a little
+// late, so a smaller limit would skip runs by chance.
+const MinLateness = time.Second
+
+// parseLateness reads the value of chronos-schedule-max-lateness.
+func parseLateness(v []byte) (time.Duration, string) {
+	d, _, reason := timetext.Delay(v)
+	if reason == "" && d < MinLateness {
+		return 0, timetext.Quoted(timetext.Unwrap(v)) + " is less than a second (a number without " +
+			"a unit is in milliseconds); write a duration like 30s or 10m"
 	}
-	digits := bytes.TrimLeft(v, "0")
-	if len(digits) == 0 {
-		return 0, quoted(v) + " would deliver nothing; write " + want + ", or leave the record out"
+	return d, reason
+}
+
+// MinEvery is the shortest interval of chronos-schedule-every. Each occurrence appends a record to
+// the log, indefinitely by default, and one typo (60 for 60s) must not fill a disk. Other
+// schedulers have a minimum of a second or a minute. A producer that needs more than ten records a
+// second can send them itself.
+const MinEvery = 100 * time.Millisecond
+
+// parseEvery reads the value of chronos-schedule-every, which is written as a delay is.
+func parseEvery(v []byte) (time.Duration, string) {
+	d, _, reason := timetext.Delay(v)
+	if reason == "" && d < MinEvery {
+		reason = timetext.Quoted(timetext.Unwrap(v)) + " is below the shortest interval; write " +
+			MinEvery.String() + " or more"
 	}
-	if len(digits) > maxDecimalDigits || decimal(digits) > math.MaxInt32 {
-		return 0, quoted(v) + " is too large; write " + want + ", or leave it out for no end"
-	}
-	return int32(decimal(digits)), ""
+	return d, reason
 }

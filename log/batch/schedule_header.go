@@ -1,9 +1,6 @@
 package batch
 
-import (
-	"strconv"
-	"unicode/utf8"
-)
+import "github.com/chronosdb/chronosdb/log/batch/timetext"
 
 // The control headers that a producer sets, in canonical spelling. Matching ignores case and allows
 // '_' or '.' for '-', because intermediaries rewrite header names; see classify.
@@ -37,9 +34,6 @@ const (
 	controlPrefix    = "chronos-schedule-"
 	controlFirstByte = 'c' // in lower case
 	caseBit          = 'a' - 'A'
-
-	// maxShownBytes bounds the client bytes that an error message quotes.
-	maxShownBytes = 64
 )
 
 // IsControlHeader reports whether name, in any spelling, is a control header: any known or unknown
@@ -102,36 +96,8 @@ func (names ControlNames) firstByte() byte {
 
 // reject returns a *ControlError for the header with the given untrusted name.
 func reject(name []byte, reason string) error {
-	return &ControlError{Header: printable(name), Reason: reason}
+	return &ControlError{Header: timetext.Printable(name), Reason: reason}
 }
 
-// printable returns client bytes fit for a log line: bounded, and quoted unless they
-// are plain text.
-func printable(p []byte) string {
-	if len(p) <= maxShownBytes && isPlain(p) {
-		return string(p)
-	}
-	return quoted(p)
-}
-
-// quoted returns client bytes in quotes, bounded.
-func quoted(p []byte) string {
-	if len(p) <= maxShownBytes {
-		return strconv.QuoteToASCII(string(p))
-	}
-	cut := maxShownBytes
-	for cut > maxShownBytes-utf8.UTFMax && !utf8.RuneStart(p[cut]) {
-		cut--
-	}
-	return strconv.QuoteToASCII(string(p[:cut])) + "..."
-}
-
-// isPlain reports whether p is printable ASCII without spaces or quotes.
-func isPlain(p []byte) bool {
-	for _, c := range p {
-		if c <= ' ' || c >= 0x7f || c == '"' {
-			return false
-		}
-	}
-	return len(p) > 0
-}
+// WithoutQuotes returns an ID without JSON quoting, which is the form in which IDs are compared.
+func WithoutQuotes(id []byte) []byte { return timetext.Unquote(id) }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -337,4 +338,11 @@ func TestParseControlAllocatesNothing(t *testing.T) {
 			t.Errorf("record %d: %v allocations", i, got)
 		}
 	}
+}
+
+// A header's time is at least minPlausibleMs, and below maxPlausibleMs.
+const minPlausibleMs, maxPlausibleMs = 10_000_000_000, 1_000_000_000_000_000
+
+func isPrintable(v []byte) bool {
+	return !slices.ContainsFunc(v, func(c byte) bool { return c < ' ' || c > '~' })
 }

@@ -1,6 +1,10 @@
 package batch
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
+)
 
 // controlKind is a set of control headers, each of which is one bit.
 type controlKind uint16
@@ -91,7 +95,7 @@ func (s *seenHeaders) add(kind controlKind, name []byte) error {
 // header, in the producer's spelling.
 func (s *seenHeaders) nameOf(kinds controlKind) string {
 	if kinds&kindTime != 0 {
-		return printable(s.time)
+		return timetext.Printable(s.time)
 	}
 	return kinds.header()
 }

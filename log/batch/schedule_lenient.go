@@ -1,44 +1,14 @@
 package batch
 
 import (
-	"bytes"
-	"encoding/binary"
-	"errors"
-	"regexp"
 	"strconv"
-	"strings"
-	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 )
 
 // This file has the header values that data pipelines send, and that brokers before version 0.4.0
 // refuse: nulls, negative delays, and times in microseconds or nanoseconds. Such a broker may read
 // what this one stores, so a staged record has the plain equivalent of each; see Control.Normalize.
-
-// A number is a time in a finer unit only within these bounds, which start in the year 2001 and end
-// in 2286 and 2255. That leaves out .NET's ticks, Windows' file times, and the numbers near the
-// largest int64, which stand for "never".
-const (
-	minUnixMicros, maxUnixMicros = maxPlausibleMs, 10 * maxPlausibleMs
-	minUnixNanos, maxUnixNanos   = 1000 * maxPlausibleMs, 9000 * maxPlausibleMs
-)
-
-// finerTime parses Unix microseconds or nanoseconds, decimal or big-endian. It rounds up.
-func finerTime(v []byte) (at UnixMs, ok bool) {
-	var n int64
-	if v = valueOf(v); allDigits(v) {
-		n, _ = strconv.ParseInt(string(v), 10, 64) // An overflow gives the largest int64.
-	} else if isBinary(v) {
-		n = int64(binary.BigEndian.Uint64(v))
-	}
-	switch {
-	case n >= minUnixMicros && n < maxUnixMicros:
-		return UnixMs((n + 999) / 1000), true
-	case n >= minUnixNanos && n < maxUnixNanos:
-		return UnixMs((n + 999_999) / 1_000_000), true
-	default:
-		return 0, false
-	}
-}
 
 // timeOf parses the value of a header of the given kind, with parse or else as a finer time.
 func (c *Control) timeOf(
@@ -48,7 +18,7 @@ func (c *Control) timeOf(
 	if reason == "" {
 		return at, ""
 	}
-	at, ok := finerTime(v)
+	at, ok := timetext.FinerTime(v)
 	if !ok {
 		return 0, reason
 	}
@@ -56,62 +26,15 @@ func (c *Control) timeOf(
 	return at, ""
 }
 
-// negativeISO matches an ISO 8601 duration in which each number is negative or zero, as Java and
-// Debezium print it: PT-1M-30S.
-var negativeISO = regexp.MustCompile(`^(?i)P(T?(-[0-9.,]+|0+([.,]0+)?)[A-Z])+$`)
-
-// negativeDelay reports whether a delay has a minus sign. If so, reason is the rejection reason, or
-// "" if the delay would be valid without the sign. A program that subtracts the current time from
-// an unset time therefore still gets an error.
-func negativeDelay(v []byte) (hasSign bool, reason string) {
-	var magnitude string
-	switch v = valueOf(v); {
-	case isBinary(v):
-		ms := int64(binary.BigEndian.Uint64(v))
-		if ms >= 0 {
-			return false, ""
-		}
-		magnitude = strconv.FormatUint(-uint64(ms), 10)
-	case len(v) > maxDelayBytes || !isText(v):
-		return false, ""
-	case bytes.HasPrefix(v, []byte("-")):
-		magnitude = strings.ReplaceAll(string(v[1:]), " -", " ") // PostgreSQL: -1 days -02:00:00
-	case !isISODuration(string(v)) || !bytes.Contains(v, []byte("-")):
-		return false, ""
-	case negativeISO.Match(v):
-		magnitude = strings.ReplaceAll(string(v), "-", "")
-	}
-	if _, _, reason := parseDelay([]byte(magnitude)); reason != "" {
-		return true, quoted(v) + " is malformed, or too far below zero; write " + wantDelay
-	}
-	return true, ""
-}
-
-// ParseDueDelay is like ParseDelay, for the delay until a due time. A negative delay counts as 0.
-func ParseDueDelay(text string, now UnixMs) (time.Duration, error) {
-	d, err := ParseDelay(text, now)
-	if err == nil {
-		return d, nil
-	}
-	switch hasSign, reason := negativeDelay([]byte(text)); {
-	case !hasSign:
-		return 0, err
-	case reason != "":
-		return 0, errors.New(reason)
-	}
-	return 0, nil
-}
-
 // setDelay parses the value of chronos-schedule-delay into c, and returns the rejection reason.
 func (c *Control) setDelay(v []byte) (reason string) {
 	c.HasDelay = true
-	if c.Delay, c.delayIsPlain, reason = parseDelay(v); reason != "" {
-		if hasSign, why := negativeDelay(v); hasSign {
+	if c.Delay, c.delayIsPlain, reason = timetext.Delay(v); reason != "" {
+		if hasSign, why := timetext.NegativeDelay(v); hasSign {
 			c.lenient, reason = c.lenient|kindDelay, why
 		}
 	}
-	ms := c.Delay.Milliseconds()
-	c.delayIsPlain = c.delayIsPlain && ms >= minPlausibleMs/10 && ms < minPlausibleMs
+	c.delayIsPlain = c.delayIsPlain && timetext.IsUnixSeconds(c.Delay.Milliseconds())
 	return reason
 }
 

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 )
 
 // sentHeaders converts name=value to a header, and a bare name to a null header. A leading "-" stands for
@@ -108,7 +110,7 @@ func TestFinerTimes(t *testing.T) {
 				t.Errorf("%s: %q: %+v, %v; want %d", name, text, c, err, want)
 			}
 		}
-		if got, err := ParseTime(text); err != nil || got != want {
+		if got, err := timetext.ParseTime(text); err != nil || got != want {
 			t.Errorf("%q as a text: %d, %v", text, got, err)
 		}
 	}
@@ -136,10 +138,10 @@ func TestNegativeDelays(t *testing.T) {
 		if err != nil || !c.HasDelay || c.DueAt(1000) != 1000 {
 			t.Errorf("%q: %+v, %v", text, c, err)
 		}
-		if d, err := ParseDueDelay(text, 1000); d != 0 || err != nil {
+		if d, err := timetext.ParseDueDelay(text, 1000); d != 0 || err != nil {
 			t.Errorf("%q as a text: %v, %v", text, d, err)
 		}
-		if _, err := ParseDelay(text, 1000); err == nil {
+		if _, err := timetext.ParseDelay(text, 1000); err == nil {
 			t.Errorf("%q is accepted as a length of time", text)
 		}
 		checkRejected(t, HeaderScheduleJitter, text, "")

@@ -1,6 +1,10 @@
 package batch
 
-import "time"
+import (
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
+)
 
 // This file handles times without a UTC offset, which are local times in the zone of
 // chronos-schedule-tz. This package knows no zones, so the caller resolves them.
@@ -8,8 +12,7 @@ import "time"
 // kindInstant is the set of headers whose value is a point in time.
 const kindInstant = kindTs | kindStart | kindExpire | kindUntil
 
-// noZoneMistake describes a valid date and time of day without an offset.
-const noZoneMistake = " has no time zone"
+const day = 24 * time.Hour
 
 // instant returns the field of a header in kindInstant.
 func (c *Control) instant(kind controlKind) *UnixMs {
@@ -27,15 +30,11 @@ func (c *Control) instant(kind controlKind) *UnixMs {
 
 // setLocal stores a local time as if it were in UTC. It returns false if v is not a local time.
 func (c *Control) setLocal(kind controlKind, v []byte) bool {
-	text := string(valueOf(v))
-	if kind&kindInstant == 0 || text == "" {
+	if kind&kindInstant == 0 {
 		return false
 	}
-	if _, mistake := printedTime(text); mistake != noZoneMistake {
-		return false
-	}
-	wall, reason := parseDateTime([]byte(text + "Z"))
-	if reason != "" {
+	wall, ok := timetext.Local(v)
+	if !ok {
 		return false
 	}
 	*c.instant(kind), c.local = wall, c.local|kind
@@ -67,18 +66,4 @@ func (c *Control) ResolveLocal(at func(wall UnixMs, zone string) (UnixMs, error)
 		c.Tz, c.lenient = nil, c.lenient|kindTz
 	}
 	return nil
-}
-
-// MinLateness is the smallest value of chronos-schedule-max-lateness. Every delivery is a little
-// late, so a smaller limit would skip runs by chance.
-const MinLateness = time.Second
-
-// parseLateness reads the value of chronos-schedule-max-lateness.
-func parseLateness(v []byte) (time.Duration, string) {
-	d, _, reason := parseDelay(v)
-	if reason == "" && d < MinLateness {
-		return 0, quoted(valueOf(v)) + " is less than a second (a number without a unit is in " +
-			"milliseconds); write a duration like 30s or 10m"
-	}
-	return d, reason
 }

@@ -1,14 +1,15 @@
 package batch
 
 import (
-	"math"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 )
 
 // javaSerialized is what ObjectOutputStream.writeObject makes of a String.
-func javaSerialized(s string) string { return javaString + "\x00" + string(rune(len(s))) + s }
+func javaSerialized(s string) string { return "\xac\xed\x00\x05t\x00" + string(rune(len(s))) + s }
 
 // TestTimeFormats covers the default time formats of common languages.
 func TestTimeFormats(t *testing.T) {
@@ -55,7 +56,7 @@ func TestTimeFormats(t *testing.T) {
 				t.Errorf("%s: %q: %d, %v; want %d", header, text, c.Due, err, want)
 			}
 		}
-		if got, err := ParseTime(text); err != nil || got != want {
+		if got, err := timetext.ParseTime(text); err != nil || got != want {
 			t.Errorf("%q as a text: %d, %v", text, got, err)
 		}
 	}
@@ -91,7 +92,7 @@ func TestAmbiguousTimes(t *testing.T) {
 		strings.Repeat("2026-01-01 ", 20):    "is not a time",
 	} {
 		checkRejected(t, HeaderScheduleTs, text, cause)
-		if at, err := ParseTime(text); err == nil {
+		if at, err := timetext.ParseTime(text); err == nil {
 			t.Errorf("%q as a text: %d", text, at)
 		}
 	}
@@ -139,7 +140,7 @@ func TestDurationFormats(t *testing.T) {
 		if err != nil || c.Delay != want || !c.HasDelay {
 			t.Errorf("%q: %v, %v; want %v", text, c.Delay, err, want)
 		}
-		if got, err := ParseDelay(text, now); err != nil || got != want {
+		if got, err := timetext.ParseDelay(text, now); err != nil || got != want {
 			t.Errorf("%q as a text: %v, %v", text, got, err)
 		}
 	}
@@ -190,7 +191,7 @@ func TestUnixSecondsRejectedAsDelay(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkErr := c.Check(now)
-		_, parseErr := ParseDelay(text, now)
+		_, parseErr := timetext.ParseDelay(text, now)
 		if (checkErr != nil) != refusal || (parseErr != nil) != refusal {
 			t.Errorf("%q: %v, %v; want a refusal: %v", text, checkErr, parseErr, refusal)
 		}
@@ -201,7 +202,7 @@ func TestUnixSecondsRejectedAsDelay(t *testing.T) {
 	// Three weeks are 1,814,400,000 ms, and the same number of seconds is the first of July 2027. A program
 	// that subtracts two times is off by some milliseconds.
 	for _, text := range []string{"1814400000", "1814399998", "1814400007"} {
-		if d, err := ParseDelay(text, 1_814_400_000_000); err != nil {
+		if d, err := timetext.ParseDelay(text, 1_814_400_000_000); err != nil {
 			t.Errorf("three weeks, on that day: %v, %v", d, err)
 		}
 	}
@@ -219,56 +220,4 @@ func TestWithoutQuotes(t *testing.T) {
 			t.Errorf("%q: %q, want %q", v, got, want)
 		}
 	}
-}
-
-// FuzzPrintedTime checks that plausible RFC 3339 times are accepted, and that a parsed time
-// survives a round trip through other formats and another zone.
-func FuzzPrintedTime(f *testing.F) {
-	for _, text := range []string{
-		"2026-01-01T19:00+01:00[Europe/Berlin]", "2026-01-01 19:00:00.5 +0100 CET", "20260101T1800Z",
-		"Thu, 01 Jan 2026 18:00:00 GMT", "Thu Jan  1 18:00:00 UTC 2026", "1767290400000", `"2026/1/1"`,
-	} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		at, err := ParseTime(text)
-		if old, ok := rfc3339([]byte(text)); ok && old.UnixMilli() >= minPlausibleMs && err != nil {
-			t.Errorf("%q: %v", text, err)
-		}
-		if err != nil || at > 253_402_300_799_999-int64Day {
-			return
-		}
-		berlin := time.FixedZone("CET", 3600)
-		for _, layout := range []string{
-			"2006-01-02T15:04:05.999Z07:00", "2006-01-02 15:04:05.999 -0700 MST", "2006-01-02T15:04:05.999-0700",
-		} {
-			again := time.UnixMilli(int64(at)).In(berlin).Format(layout)
-			if got, err := ParseTime(again); err != nil || got != at {
-				t.Errorf("%q is %d, and %q is %d, %v", text, at, again, got, err)
-			}
-		}
-	})
-}
-
-const int64Day = 86_400_000
-
-// FuzzPrintedDuration checks that ParseDelay agrees with time.ParseDuration, and that its result is
-// in bounds and survives a round trip through Duration.String.
-func FuzzPrintedDuration(f *testing.F) {
-	for _, text := range []string{"1 day, 2:03:04", "1.02:03:04.5", "1h 30m", "P1DT2H", "5 min", "1d12h", "µs"} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		d, err := ParseDelay(text, math.MinInt32)
-		if old, oldErr := time.ParseDuration(text); oldErr == nil && old >= 0 && err == nil && text != "0" &&
-			(d < old || d-old >= time.Millisecond) {
-			t.Errorf("%q is %v, and was %v", text, d, old)
-		}
-		if err != nil {
-			return
-		}
-		if again, err := ParseDelay(d.String(), 0); err != nil || again != d || d < 0 || d%time.Millisecond != 0 {
-			t.Errorf("%q is %v, which is %v, %v", text, d, again, err)
-		}
-	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -28,7 +29,7 @@ func stageOne(t *testing.T, p Plan, headers ...batch.Header) (Decision, Schedule
 // A daily record with a time zone keeps its local time of 09:00 across a daylight saving change.
 func TestCalendarDayInterval(t *testing.T) {
 	at := func(text string) UnixMs {
-		ms, err := batch.ParseTime(text)
+		ms, err := timetext.ParseTime(text)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -81,7 +81,7 @@ func (s *clockCommand) advance(cmd *cobra.Command, args []string) error {
 		return usage.Errorf("clock advance takes one duration, as in: chronos clock advance 14d")
 	}
 	p := s.Printer(cmd)
-	d, err := batch.ParseDelay(args[0], p.Now)
+	d, err := timetext.ParseDelay(args[0], p.Now)
 	if err != nil {
 		return usage.Errorf("the duration %v", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -31,10 +32,10 @@ func (s *sender) printReceipt(ctx context.Context) {
 // response has no due time, so the receipt uses the time of the last acknowledgement. It
 // prints nothing if --in or --at is invalid.
 func (o *produceCommand) printDue(w io.Writer, records int64, acknowledged clock.UnixMs) {
-	due, err := batch.ParseTime(o.at)
+	due, err := timetext.ParseTime(o.at)
 	if o.at == "" {
 		var delay time.Duration
-		delay, err = batch.ParseDueDelay(cmp.Or(o.in, "0"), acknowledged)
+		delay, err = timetext.ParseDueDelay(cmp.Or(o.in, "0"), acknowledged)
 		due = acknowledged.Add(delay)
 	}
 	if err != nil || records == 0 {
@@ -64,6 +65,6 @@ func (o *produceCommand) jitterWindow(now clock.UnixMs) time.Duration {
 			text = value
 		}
 	}
-	window, _ := batch.ParseDelay(text, now) // The server has rejected an invalid window.
+	window, _ := timetext.ParseDelay(text, now) // The server has rejected an invalid window.
 	return window
 }

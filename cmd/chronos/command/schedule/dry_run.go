@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -68,7 +68,7 @@ func newDue(body map[string]any, now clock.UnixMs) (clock.UnixMs, error) {
 	if !ok {
 		return 0, nil
 	}
-	delay, err := batch.ParseDueDelay(in, now)
+	delay, err := timetext.ParseDueDelay(in, now)
 	if err != nil {
 		return 0, fmt.Errorf("--in: %w", err)
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 )
 
 // parseDuration parses a Go duration, or a delay in the syntax of the schedule headers. It rejects
@@ -19,5 +19,5 @@ func parseDuration(text string) (time.Duration, error) {
 	if strings.Trim(text, "0123456789") == "" {
 		return 0, errors.New("a duration requires a unit")
 	}
-	return batch.ParseDelay(text, math.MinInt32)
+	return timetext.ParseDelay(text, math.MinInt32)
 }

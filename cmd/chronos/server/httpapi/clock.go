@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -79,7 +79,7 @@ func advanceClock(c *call) (any, error) {
 	if err := readBody(c.request, &body); err != nil {
 		return nil, err
 	}
-	d, err := batch.ParseDelay(body.By, c.schedules.ClockState().Now)
+	d, err := timetext.ParseDelay(body.By, c.schedules.ClockState().Now)
 	if err != nil {
 		return nil, invalidf("by: %v", err)
 	}

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
@@ -38,7 +38,7 @@ func (b dueBody) due(clock replication.ClockState) (timer.UnixMs, error) {
 	case b.Due != nil:
 		return timer.UnixMs(*b.Due), nil
 	}
-	d, err := batch.ParseDueDelay(*b.In, clock.Server)
+	d, err := timetext.ParseDueDelay(*b.In, clock.Server)
 	if err != nil {
 		return 0, invalidf("in: %v", err)
 	}

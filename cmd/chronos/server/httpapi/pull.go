@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -101,7 +102,7 @@ func (s *span) UnmarshalJSON(data []byte) error {
 	if strings.Trim(text, " 0123456789.") == "" && strings.ContainsAny(text, "123456789") {
 		return invalidf(`the duration %.40s has no unit; write a string such as "20s" or "500ms"`, data)
 	}
-	d, err := batch.ParseDelay(text, 0)
+	d, err := timetext.ParseDelay(text, 0)
 	if *s = span(d); err != nil {
 		return invalidf("the duration %v", err)
 	}

@@ -3,7 +3,7 @@ package httpapi
 import (
 	"encoding/json"
 
-	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
@@ -16,7 +16,7 @@ const timeLayout = "2006-01-02T15:04:05.000Z"
 // ParseTimestamp parses a time in the formats of the schedule headers: decimal Unix milliseconds,
 // or a date and time with a UTC offset.
 func ParseTimestamp(text string) (timer.UnixMs, error) {
-	ms, err := batch.ParseTime(text)
+	ms, err := timetext.ParseTime(text)
 	switch {
 	case err != nil:
 		return 0, invalidf("%v", err)

@@ -1,4 +1,4 @@
-package batch
+package timetext
 
 import (
 	"bytes"
@@ -6,8 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const (
@@ -20,29 +24,13 @@ const (
 	wantDelay = "milliseconds (like 1500), a duration (like 90s or 1h30m), or ISO 8601 (like PT15M)"
 )
 
-// MinEvery is the shortest interval of chronos-schedule-every. Each occurrence appends a record to
-// the log, indefinitely by default, and one typo (60 for 60s) must not fill a disk. Other
-// schedulers have a minimum of a second or a minute. A producer that needs more than ten records a
-// second can send them itself.
-const MinEvery = 100 * time.Millisecond
-
-// parseEvery reads the value of chronos-schedule-every, which is written as a delay is.
-func parseEvery(v []byte) (time.Duration, string) {
-	d, _, reason := parseDelay(v)
-	if reason == "" && d < MinEvery {
-		reason = quoted(valueOf(v)) + " is below the shortest interval; write " +
-			MinEvery.String() + " or more"
-	}
-	return d, reason
-}
-
 // ParseDelay parses a duration that does not come from a header, with the syntax of
 // chronos-schedule-delay, but without negative values. now is used to detect a Unix time in
 // seconds. The error text is suitable for users.
-func ParseDelay(text string, now UnixMs) (time.Duration, error) {
-	d, plain, reason := parseDelay([]byte(text))
+func ParseDelay(text string, now clock.UnixMs) (time.Duration, error) {
+	d, plain, reason := Delay([]byte(text))
 	if reason == "" && plain {
-		reason = secondsReason(d, now)
+		reason = SecondsReason(d, now)
 	}
 	if reason != "" {
 		return 0, errors.New(reason)
@@ -50,11 +38,11 @@ func ParseDelay(text string, now UnixMs) (time.Duration, error) {
 	return d, nil
 }
 
-// parseDelay parses decimal milliseconds, 8-byte big-endian milliseconds, or a common textual
+// Delay parses decimal milliseconds, 8-byte big-endian milliseconds, or a common textual
 // duration. It rounds up to whole milliseconds. plain reports a number without a unit. reason is
 // the rejection reason, or "" on success.
-func parseDelay(v []byte) (d time.Duration, plain bool, reason string) {
-	v = valueOf(v)
+func Delay(v []byte) (d time.Duration, plain bool, reason string) {
+	v = Unwrap(v)
 	switch {
 	case len(v) == 0:
 		return 0, false, "has no value; write " + wantDelay
@@ -67,27 +55,27 @@ func parseDelay(v []byte) (d time.Duration, plain bool, reason string) {
 	case allDigits(v):
 		digits := bytes.TrimLeft(v, "0")
 		if len(digits) > maxDecimalDigits {
-			return 0, true, quoted(v) + " is too long; write " + wantDelay
+			return 0, true, Quoted(v) + " is too long; write " + wantDelay
 		}
 		ms := decimal(digits)
 		if reason = delayMsMistake(ms); reason != "" {
-			return 0, true, quoted(v) + reason
+			return 0, true, Quoted(v) + reason
 		}
 		return time.Duration(ms) * time.Millisecond, true, ""
 	case len(v) > maxDelayBytes || !isText(v):
-		return 0, false, quoted(v) + " is not a duration; write " + wantDelay
+		return 0, false, Quoted(v) + " is not a duration; write " + wantDelay
 	}
 	s := string(v)
 	d, ok := durationOf(s)
 	if !ok {
-		return 0, false, quoted(v) + delayMistake(s) + "; write " + wantDelay
+		return 0, false, Quoted(v) + delayMistake(s) + "; write " + wantDelay
 	}
 	if d < 0 {
-		return 0, false, quoted(v) + " is negative; write " + wantDelay
+		return 0, false, Quoted(v) + " is negative; write " + wantDelay
 	}
 	if rest := d % time.Millisecond; rest > 0 {
 		if d-rest > math.MaxInt64-time.Millisecond {
-			return 0, false, quoted(v) + " is too long; write " + wantDelay
+			return 0, false, Quoted(v) + " is too long; write " + wantDelay
 		}
 		d += time.Millisecond - rest // Round up, so that delivery is never early.
 	}
@@ -111,7 +99,7 @@ func delayMsMistake(ms int64) string {
 	case ms < 0:
 		return " is negative; write " + wantDelay
 	case ms >= minUnixDelayMs:
-		return " looks like a point in time, which belongs in " + HeaderScheduleTs +
+		return " looks like a point in time, which belongs in chronos-schedule-ts" +
 			"; write " + wantDelay
 	default:
 		return ""
@@ -126,20 +114,20 @@ const (
 	aboutDays = time.Minute
 )
 
-// secondsReason returns a rejection reason if a unitless delay, read as Unix seconds, is close to
+// SecondsReason returns a rejection reason if a unitless delay, read as Unix seconds, is close to
 // now. As milliseconds, such a number is about 20 days. Whole days are exempt. An intended delay
 // can fall into the rejected range, which is less than 15 minutes wide; it is accepted when written
 // with a unit.
-func secondsReason(d time.Duration, now UnixMs) string {
+func SecondsReason(d time.Duration, now clock.UnixMs) string {
 	n := d.Milliseconds()
-	at := UnixMs(n * 1000)
+	at := clock.UnixMs(n * 1000)
 	if at < now.Add(-secondsBehind) || at > now.Add(secondsAhead) ||
 		(d+aboutDays)%(24*time.Hour) <= 2*aboutDays {
 		return ""
 	}
 	return fmt.Sprintf("\"%d\" looks like Unix seconds, and as milliseconds it is a delay of %d "+
-		"days; write the time as %s: %d, or %dms if so long a delay is meant", n, d/(24*time.Hour),
-		HeaderScheduleTs, at, n)
+		"days; write the time as chronos-schedule-ts: %d, or %dms if so long a delay is meant",
+		n, d/day, at, n)
 }
 
 // delayMistake describes why s is not a valid delay, recognizing the most common mistakes.
@@ -167,7 +155,7 @@ func delayMistake(s string) string {
 		return " could be hours and minutes, or minutes and seconds"
 	}
 	if _, mistake := parseDateTime([]byte(s)); mistake == "" {
-		return " is a point in time, which belongs in " + HeaderScheduleTs
+		return " is a point in time, which belongs in chronos-schedule-ts"
 	}
 	return unitMistake(s)
 }
@@ -254,4 +242,50 @@ func secondFraction(digits string) time.Duration {
 		n += time.Duration(digits[i]-'0') * unit
 	}
 	return n
+}
+
+// negativeISO matches an ISO 8601 duration in which each number is negative or zero, as Java and
+// Debezium print it: PT-1M-30S.
+var negativeISO = regexp.MustCompile(`^(?i)P(T?(-[0-9.,]+|0+([.,]0+)?)[A-Z])+$`)
+
+// NegativeDelay reports whether a delay has a minus sign. If so, reason is the rejection reason, or
+// "" if the delay would be valid without the sign. A program that subtracts the current time from
+// an unset time therefore still gets an error.
+func NegativeDelay(v []byte) (hasSign bool, reason string) {
+	var magnitude string
+	switch v = Unwrap(v); {
+	case isBinary(v):
+		ms := int64(binary.BigEndian.Uint64(v))
+		if ms >= 0 {
+			return false, ""
+		}
+		magnitude = strconv.FormatUint(-uint64(ms), 10)
+	case len(v) > maxDelayBytes || !isText(v):
+		return false, ""
+	case bytes.HasPrefix(v, []byte("-")):
+		magnitude = strings.ReplaceAll(string(v[1:]), " -", " ") // PostgreSQL: -1 days -02:00:00
+	case !isISODuration(string(v)) || !bytes.Contains(v, []byte("-")):
+		return false, ""
+	case negativeISO.Match(v):
+		magnitude = strings.ReplaceAll(string(v), "-", "")
+	}
+	if _, _, reason := Delay([]byte(magnitude)); reason != "" {
+		return true, Quoted(v) + " is malformed, or too far below zero; write " + wantDelay
+	}
+	return true, ""
+}
+
+// ParseDueDelay is like ParseDelay, for the delay until a due time. A negative delay counts as 0.
+func ParseDueDelay(text string, now clock.UnixMs) (time.Duration, error) {
+	d, err := ParseDelay(text, now)
+	if err == nil {
+		return d, nil
+	}
+	switch hasSign, reason := NegativeDelay([]byte(text)); {
+	case !hasSign:
+		return 0, err
+	case reason != "":
+		return 0, errors.New(reason)
+	}
+	return 0, nil
 }

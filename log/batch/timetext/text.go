@@ -1,9 +1,11 @@
-package batch
+package timetext
 
 import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"math"
+	"strconv"
 	"unicode/utf8"
 )
 
@@ -11,9 +13,9 @@ import (
 // follows. Some applications serialize all header values this way.
 const javaString = "\xac\xed\x00\x05t"
 
-// valueOf unwraps a header value. It removes Java serialization, JSON quotes, and the surrounding
+// Unwrap unwraps a header value. It removes Java serialization, JSON quotes, and the surrounding
 // white space that shells and files leave. A binary number is returned unchanged.
-func valueOf(v []byte) []byte {
+func Unwrap(v []byte) []byte {
 	if isBinary(v) {
 		return v
 	}
@@ -21,7 +23,7 @@ func valueOf(v []byte) []byte {
 		int(binary.BigEndian.Uint16(rest)) == len(rest)-2 {
 		v = rest[2:]
 	}
-	return bytes.TrimSpace(WithoutQuotes(bytes.TrimSpace(v)))
+	return bytes.TrimSpace(Unquote(bytes.TrimSpace(v)))
 }
 
 // isBinary reports whether v is an 8-byte big-endian number, as Java's ByteBuffer.putLong writes
@@ -39,11 +41,11 @@ func isText(v []byte) bool {
 	return utf8.Valid(v)
 }
 
-// WithoutQuotes removes JSON quoting from a text or an ID, so that JSON-encoded and plain header
+// Unquote removes JSON quoting from a text or an ID, so that JSON-encoded and plain header
 // values are equivalent. Spring, for example, encodes every non-string value, such as a UUID, as
 // JSON. A value that is not a JSON string, or is an empty one, is returned unchanged. Nested
 // quoting is removed too, which makes the function idempotent.
-func WithoutQuotes(v []byte) []byte {
+func Unquote(v []byte) []byte {
 	for {
 		inner, ok := unquoteOnce(v)
 		if !ok || len(inner) == 0 {
@@ -76,4 +78,57 @@ func unescape(v []byte) (inner []byte, ok bool) {
 		return v, false
 	}
 	return []byte(s), true
+}
+
+// maxShownBytes bounds the client bytes that an error repeats.
+const maxShownBytes = 64
+
+// Printable returns client bytes fit for a log line: bounded, and quoted unless they
+// are plain text.
+func Printable(p []byte) string {
+	if len(p) <= maxShownBytes && isPlain(p) {
+		return string(p)
+	}
+	return Quoted(p)
+}
+
+// Quoted returns client bytes in quotes, bounded.
+func Quoted(p []byte) string {
+	if len(p) <= maxShownBytes {
+		return strconv.QuoteToASCII(string(p))
+	}
+	cut := maxShownBytes
+	for cut > maxShownBytes-utf8.UTFMax && !utf8.RuneStart(p[cut]) {
+		cut--
+	}
+	return strconv.QuoteToASCII(string(p[:cut])) + "..."
+}
+
+// isPlain reports whether p is printable ASCII without spaces or quotes.
+func isPlain(p []byte) bool {
+	for _, c := range p {
+		if c <= ' ' || c >= 0x7f || c == '"' {
+			return false
+		}
+	}
+	return len(p) > 0
+}
+
+// Count reads a positive decimal number.
+func Count(v []byte) (int32, string) {
+	const want = "a number from 1 to 2147483647"
+	switch v = Unwrap(v); {
+	case len(v) == 0:
+		return 0, "has no value; write " + want
+	case !allDigits(v):
+		return 0, Quoted(v) + " is not a whole number; write " + want
+	}
+	digits := bytes.TrimLeft(v, "0")
+	if len(digits) == 0 {
+		return 0, Quoted(v) + " would deliver nothing; write " + want + ", or leave the record out"
+	}
+	if len(digits) > maxDecimalDigits || decimal(digits) > math.MaxInt32 {
+		return 0, Quoted(v) + " is too large; write " + want + ", or leave it out for no end"
+	}
+	return int32(decimal(digits)), ""
 }

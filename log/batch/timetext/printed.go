@@ -1,4 +1,4 @@
-package batch
+package timetext
 
 import (
 	"strings"
@@ -191,7 +191,7 @@ func timeMistake(s string) string {
 		return " does not say which number is the month"
 	}
 	if _, ok := durationOf(s); ok {
-		return " is a duration, which belongs in " + HeaderScheduleDelay
+		return " is a duration, which belongs in chronos-schedule-delay"
 	}
 	return " is not a time"
 }
@@ -209,3 +209,6 @@ func isDayFirst(s string) bool {
 	}
 	return false
 }
+
+// noZoneMistake describes a valid date and time of day without an offset.
+const noZoneMistake = " has no time zone"
