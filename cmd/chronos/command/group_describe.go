@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -23,6 +24,8 @@ type groupDescribed struct {
 	Lag          int64            `json:"lag"`
 	Members      []groupMember    `json:"members"`
 	Partitions   []groupPartition `json:"partitions"`
+	// UnknownLags counts the partitions that Lag leaves out.
+	UnknownLags int `json:"unknown_lag_partitions,omitempty"`
 }
 
 // groupMember describes a member, with the number of its assigned partitions and their total lag.
@@ -63,15 +66,11 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 		Example: "  chronos group describe billing\n  chronos group describe billing -o json | jq .lag",
 		Args:    someGroups,
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		lags, err := admin.groupLags(ctx, args...)
-		if err != nil {
-			return err
-		}
 		var rejected []error
-		for i, one := range lags.Sorted() {
-			if err := one.Error(); err != nil {
-				rejected = append(rejected,
-					cmp.Or(admin.shareGroupHint(ctx, one.Group, err, "describe"), groupError(one.Group, err)))
+		for i, id := range slices.Compact(slices.Sorted(slices.Values(args))) {
+			one, err := group.Describe(ctx, admin.cluster(), id)
+			if err != nil {
+				rejected = append(rejected, consumerGroupError(id, err, "describe"))
 				continue
 			}
 			if i > len(rejected) && !p.JSON {
@@ -79,7 +78,7 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 					return err
 				}
 			}
-			if err := printGroup(p, describedGroup(&one)); err != nil {
+			if err := printGroup(p, describedGroup(one)); err != nil {
 				return err
 			}
 		}
@@ -87,50 +86,40 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 	})
 }
 
-// describedGroup converts kadm's description of a group to the output form.
-func describedGroup(l *kadm.DescribedGroupLag) *groupDescribed {
+// describedGroup converts a group to the output form. Static members come first.
+func describedGroup(g *group.Group) *groupDescribed {
 	d := &groupDescribed{
-		Group: l.Group, State: l.State, ProtocolType: l.ProtocolType, Protocol: l.Protocol,
+		Group: g.ID, State: g.State, ProtocolType: g.ProtocolType, Protocol: g.Protocol,
+		Lag: g.Lag, UnknownLags: g.UnknownLags,
 		Members: []groupMember{}, Partitions: []groupPartition{}, // [] instead of null in JSON
 	}
-	at := map[string]int{} // index into d.Members, by member ID
-	for _, m := range l.Members {
-		at[m.MemberID] = len(d.Members)
-		d.Members = append(d.Members, groupMember{
-			MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID,
-			ClientHost: m.ClientHost,
-		})
+	for _, m := range g.Members {
+		d.Members = append(d.Members,
+			groupMember{m.ID, m.InstanceID, m.ClientID, m.Host, m.Partitions, m.Lag})
 	}
-	for _, one := range l.Lag.Sorted() {
+	key := func(m groupMember) string { return *cmp.Or(m.InstanceID, new("\xff"+m.MemberID)) }
+	slices.SortFunc(d.Members, func(a, b groupMember) int { return cmp.Compare(key(a), key(b)) })
+	for _, one := range g.Partitions {
 		p := groupPartition{
-			Topic: one.Topic, Partition: one.Partition, End: one.End.Offset, Lag: readableLag(&one),
-		}
-		if one.Commit.At >= 0 {
-			p.Committed = &one.Commit.At
+			Topic: one.Topic, Partition: one.Index, Committed: one.Committed, End: one.End, Lag: one.Lag,
 		}
 		if one.Err != nil {
 			p.Error = usage.OneLine(one.Err)
 		}
 		if one.Member != nil {
-			p.MemberID = one.Member.MemberID
-			m := &d.Members[at[p.MemberID]]
-			m.Partitions++
-			m.Lag += p.Lag
+			p.MemberID = one.Member.ID
 		}
-		d.Lag += p.Lag
 		d.Partitions = append(d.Partitions, p)
 	}
 	return d
 }
 
-// readableLag returns the lag without the records that were deleted before the group read them.
-// kadm includes those records.
-func readableLag(l *kadm.GroupMemberLag) int64 {
-	lag := l.Lag
-	if l.Start.Err == nil {
-		lag = min(lag, l.End.Offset-l.Start.Offset)
+// consumerGroupError is like groupError, but suggests "chronos share <verb>" for a share group.
+func consumerGroupError(id string, err error, verb string) error {
+	if errors.Is(err, group.ErrShareGroup) {
+		return commandErrorf("%s is a share group; use chronos share %s", output.Visible(&id, nil), verb)
 	}
-	return max(lag, 0)
+	return groupError(id, err)
 }
 
 // printGroup prints the summary, members and partitions of a group.
@@ -147,7 +136,7 @@ func printGroup(p *output.Printer, d *groupDescribed) error {
 		head = append(head, []string{"protocol", output.Cell(&protocol, nil)})
 	}
 	head = append(head, []string{"members", strconv.Itoa(len(d.Members))},
-		[]string{"lag", strconv.FormatInt(d.Lag, 10)})
+		[]string{"lag", output.Lag(d.Lag, d.UnknownLags)})
 	if err := p.Table(head); err != nil {
 		return err
 	}
@@ -168,7 +157,7 @@ func printGroup(p *output.Printer, d *groupDescribed) error {
 	rows = [][]string{{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}}
 	for _, one := range d.Partitions {
 		row := []string{
-			one.Topic, strconv.Itoa(int(one.Partition)), offsetCell(one.Committed),
+			one.Topic, strconv.Itoa(int(one.Partition)), output.OffsetCell(one.Committed),
 			strconv.FormatInt(one.End, 10), strconv.FormatInt(one.Lag, 10), names[one.MemberID],
 		}
 		if one.Error != "" {
@@ -177,12 +166,4 @@ func printGroup(p *output.Printer, d *groupDescribed) error {
 		rows = append(rows, row)
 	}
 	return p.Section(rows)
-}
-
-// offsetCell formats an optional offset, using a dash for nil.
-func offsetCell(offset *int64) string {
-	if offset == nil {
-		return "-"
-	}
-	return strconv.FormatInt(*offset, 10)
 }

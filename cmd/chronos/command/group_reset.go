@@ -1,22 +1,18 @@
 package command
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/resetplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
@@ -26,7 +22,8 @@ committed offsets, or in the partitions of --topic.
 
 The group must have no members, because they would overwrite the new offsets with their own
 positions. An offset that is out of range is clamped to the start or end of the partition. --dry-run
-shows the changes without applying them. With --topic, a group that does not exist is created.`
+shows the changes without applying them, also while the group has members. With --topic, a group
+that does not exist is created.`
 
 // resetTargets are the flags that select the new offset. Exactly one must be given.
 var resetTargets = []string{
@@ -44,14 +41,10 @@ type groupReset struct {
 	flags         *pflag.FlagSet
 }
 
-// groupMove is one partition's old and new offset.
+// groupMove is the JSON output of a reset for one partition.
 type groupMove struct {
-	Group     string `json:"group"`
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	// From is nil if the partition has no committed offset.
-	From *int64 `json:"from"`
-	To   int64  `json:"to"`
+	Group string `json:"group"`
+	group.Move
 }
 
 func (g *groupCommand) newReset() *cobra.Command {
@@ -65,22 +58,18 @@ func (g *groupCommand) newReset() *cobra.Command {
 			"  chronos group reset billing --topic orders --partition 3 --shift-by -100",
 		Args: oneGroup,
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		if err := r.check(); err != nil {
+		request, err := r.request()
+		if err != nil {
 			return err
 		}
 		if r.flags.Changed("topic") && r.topic == "" {
 			return usage.Errorf("--topic is empty; name a topic, or leave the flag out to reset all topics")
 		}
-		moves, err := r.plan(ctx, admin, args[0])
+		moves, err := request.Run(ctx, admin.cluster(), args[0])
 		if err != nil {
-			return err
+			return consumerGroupError(args[0], err, "reset")
 		}
-		if !r.dryRun {
-			if err := commitMoves(ctx, admin, args[0], moves); err != nil {
-				return err
-			}
-		}
-		return printMoves(p, moves, r.dryRun)
+		return r.print(p, args[0], moves)
 	})
 	r.register(cmd.Flags(), true)
 	return cmd
@@ -132,147 +121,42 @@ func (r *groupReset) check() error {
 	}
 }
 
-// plan computes the offset changes without applying them. It fails if the group has members.
-func (r *groupReset) plan(
-	ctx context.Context, admin kafkaClient, group string,
-) ([]groupMove, error) {
-	members, err := admin.groupMembers(ctx, group)
-	if instead := admin.shareGroupHint(ctx, group, err, "reset"); instead != nil {
-		return nil, instead
-	}
-	switch {
-	case errors.Is(err, kerr.GroupIDNotFound) && r.topic != "":
-	case err != nil:
-		return nil, groupError(group, err)
-	case members > 0:
-		return nil, groupError(group, kerr.NonEmptyGroup)
-	}
-	committed, err := admin.FetchOffsets(ctx, group)
-	if err != nil {
-		return nil, err
-	}
-	topics := []string{r.topic}
-	if r.topic == "" {
-		topics = committed.Offsets().TopicsSet().Topics()
-	}
-	if len(topics) == 0 {
-		return nil, commandErrorf(
-			"group %s has no committed offsets; use --topic to choose the topic to reset",
-			output.Visible(&group, nil))
-	}
-	ends, err := r.list(ctx, admin, topics)
-	if err != nil {
-		return nil, err
-	}
-	return r.moves(group, committed, ends)
-}
-
-// resetOffsets holds the start, end and target offsets of the partitions. The target is nil for
-// --to-offset and --shift-by.
-type resetOffsets struct{ start, end, target kadm.ListedOffsets }
-
-func (r *groupReset) list(
-	ctx context.Context, admin kafkaClient, topics []string,
-) (l resetOffsets, err error) {
-	if l.start, err = admin.ListStartOffsets(ctx, topics...); err != nil {
-		return l, err
-	}
-	if l.end, err = admin.ListEndOffsets(ctx, topics...); err != nil {
-		return l, err
+// request validates the flags, and converts them.
+func (r *groupReset) request() (group.Reset, error) {
+	q := group.Reset{Topic: r.topic, Partition: r.partition, Time: service.Latest, DryRun: r.dryRun}
+	if err := r.check(); err != nil {
+		return q, err
 	}
 	switch r.targets()[0] {
 	case "to-earliest":
-		l.target = l.start
-	case "to-latest":
-		l.target = l.end
+		q.Time = service.Earliest
+	case "to-offset":
+		q.Offset = &r.offset
+	case "shift-by":
+		q.Shift = &r.shift
 	case "to-datetime":
 		ms, err := httpapi.ParseTimestamp(r.datetime)
 		if err != nil {
-			return l, usage.Errorf("--to-datetime: %v", err)
+			return q, usage.Errorf("--to-datetime: %v", err)
 		}
-		if l.target, err = admin.ListOffsetsAfterMilli(ctx, int64(ms), topics...); err != nil {
-			return l, err
-		}
+		q.Time = int64(ms)
 	}
-	return l, nil
+	return q, nil
 }
 
-// moves computes the new offset of each selected partition, clamped to its start and end offsets.
-func (r *groupReset) moves(
-	group string, committed kadm.OffsetResponses, l resetOffsets,
-) ([]groupMove, error) {
-	var to resetplan.Target
-	switch r.targets()[0] {
-	case "to-offset":
-		to.Offset = &r.offset
-	case "shift-by":
-		to.Shift = &r.shift
-	}
+// print prints the offset changes that were applied or, in a dry run, planned.
+func (r *groupReset) print(p *output.Printer, id string, done group.Moves) error {
+	p.Warn(done.Warnings...)
 	var all []groupMove
-	for _, end := range l.end.Offsets().Sorted() {
-		from, hasFrom := committed.Lookup(end.Topic, end.Partition)
-		if r.topic == "" && !hasFrom || r.partition != remote.PartitionAny &&
-			r.partition != end.Partition {
-			continue
-		}
-		start, _ := l.start.Lookup(end.Topic, end.Partition)
-		target, _ := l.target.Lookup(end.Topic, end.Partition)
-		listed, _ := l.end.Lookup(end.Topic, end.Partition)
-		switch err := cmp.Or(listed.Err, start.Err, target.Err); {
-		case errors.Is(err, kerr.UnknownTopicOrPartition):
-			return nil, commandErrorf("there is no topic %s", end.Topic)
-		case err != nil:
-			return nil, fmt.Errorf("%s-%d: %w", end.Topic, end.Partition, err)
-		}
-		m := groupMove{Group: group, Topic: end.Topic, Partition: end.Partition}
-		if hasFrom && from.At >= 0 {
-			m.From = &from.At
-		}
-		if to.Shift != nil && m.From == nil {
-			return nil, commandErrorf(
-				"group %s has no committed offset to shift in %s-%d; use one of the --to flags",
-				output.Visible(&group, nil), end.Topic, end.Partition)
-		}
-		m.To = to.In(resetplan.Partition{
-			Start: start.Offset, End: end.At, Listed: target.Offset, Committed: from.At,
-		})
-		all = append(all, m)
+	for _, m := range done.Moves {
+		all = append(all, groupMove{id, m})
 	}
-	if len(all) == 0 {
-		return nil, commandErrorf("there is no partition %d of %s", r.partition, r.topic)
-	}
-	return all, nil
-}
-
-func commitMoves(
-	ctx context.Context, admin kafkaClient, group string, moves []groupMove,
-) error {
-	var offsets kadm.Offsets
-	for _, m := range moves {
-		offsets.AddOffset(m.Topic, m.Partition, m.To, -1)
-	}
-	return groupError(group, admin.CommitAllOffsets(ctx, group, offsets))
-}
-
-// printMoves prints the offset changes that were applied or, in a dry run, planned.
-func printMoves(p *output.Printer, all []groupMove, dryRun bool) error {
-	rows := [][]string{{"TOPIC", "PARTITION", "FROM", "TO"}}
-	for _, m := range all {
-		if p.JSON {
-			if err := p.Object(m); err != nil {
-				return err
-			}
-			continue
-		}
-		rows = append(rows, []string{
-			m.Topic, strconv.Itoa(int(m.Partition)), offsetCell(m.From), strconv.FormatInt(m.To, 10),
-		})
-	}
-	if p.JSON {
-		return nil
-	}
-	if err := p.Table(rows); err != nil || !dryRun {
+	head := []string{"TOPIC", "PARTITION", "FROM", "TO"}
+	err := output.Rows(p, all, head, func(m groupMove) []string {
+		return []string{m.Topic, fmt.Sprint(m.Partition), output.OffsetCell(m.From), fmt.Sprint(m.To)}
+	})
+	if err != nil || !r.dryRun {
 		return err
 	}
-	return p.Result(nil, commonflag.NothingChanged)
+	return commonflag.EndDryRun(p)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -38,6 +39,8 @@ type kafkaClient struct {
 	kgo *kgo.Client
 }
 
+func (c kafkaClient) cluster() service.Cluster { return remote.Cluster{Client: c.kgo} }
+
 // kafkaRun is the body of an admin command. Its context expires after kafkaTimeout.
 type kafkaRun func(ctx context.Context, client kafkaClient, p *output.Printer, args []string) error
 
@@ -58,22 +61,15 @@ func (k *kafkaCommand) newAdminCommand(cmd *cobra.Command, run kafkaRun) *cobra.
 	return cmd
 }
 
-// commandError is an error whose message the command wrote itself. withConnectHint leaves it
-// unchanged.
-type commandError struct{ text string }
-
-// Error returns the message.
-func (e *commandError) Error() string { return e.text }
-
 func commandErrorf(format string, args ...any) error {
-	return &commandError{text: fmt.Sprintf(format, args...)}
+	return service.Errorf(format, args...)
 }
 
 // withConnectHint adds a hint to check the server's address. It returns Kafka error codes, command
 // errors and usage errors unchanged, because they are not connection failures.
 func (k *kafkaCommand) withConnectHint(err error) error {
 	var kafkaErr *kerr.Error
-	var own *commandError
+	var own *service.Error
 	var usageErr *usage.Error
 	if err == nil || errors.As(err, &kafkaErr) || errors.As(err, &own) || errors.As(err, &usageErr) {
 		return err

@@ -195,13 +195,13 @@ func printQueues(p *output.Printer, all []httpapi.ShareListed) error {
 	head := []string{
 		"QUEUE", "WORKERS", "READY", "RUNNING", "RETRYING", "BLOCKED", "DEAD", "PAUSED", "LIMITS",
 	}
-	return printRows(p, all, head, func(g httpapi.ShareListed) []string {
+	return output.Rows(p, all, head, func(g httpapi.ShareListed) []string {
 		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
 		row := []string{output.NameCell(string(id)), "-", "-", "-", "-", "-", "-"}
 		if j := g.Jobs; j != nil && g.MemberCount != nil {
 			workers := int64(*g.MemberCount + g.HTTPWorkers)
 			for i, n := range []*int64{&workers, &j.Ready, &j.Running, &j.Retrying, &j.Blocked, j.Dead} {
-				row[1+i] = offsetCell(n)
+				row[1+i] = output.OffsetCell(n)
 			}
 		}
 		return append(row, map[bool]string{false: "no", true: "yes"}[g.Paused], limitsText(g.Limits))

@@ -16,6 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -229,9 +231,9 @@ func (c kafkaClient) groupUses(ctx context.Context) (map[string]*groupUse, error
 	if err != nil || len(consumers) == 0 {
 		return uses, err
 	}
-	lags, err := c.groupLags(ctx, consumers...)
-	for group, l := range lags {
-		uses[group].reads, uses[group].err = slices.Collect(maps.Keys(l.Lag)), l.Error()
+	described, err := group.Read(ctx, c.kgo, consumers...)
+	for _, g := range described {
+		uses[g.ID].reads, uses[g.ID].err = g.Topics(), g.Err
 	}
 	return uses, err
 }
@@ -268,23 +270,14 @@ func (c kafkaClient) addShareTopics(
 func (c kafkaClient) addShareConfigs(
 	ctx context.Context, groups []string, uses map[string]*groupUse,
 ) error {
-	var request kmsg.DescribeConfigsRequest
-	for _, group := range groups {
-		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
-		})
-	}
-	response, err := request.RequestWith(ctx, c.kgo)
-	for i := 0; err == nil && i < len(response.Resources); i++ {
-		r := &response.Resources[i]
-		use := uses[r.ResourceName]
-		use.err = cmp.Or(use.err, kerr.ErrorForCode(r.ErrorCode))
-		for _, config := range r.Configs {
-			if config.Source == kmsg.ConfigSourceGroupConfig {
-				use.configs = append(use.configs, config.Name)
-			}
-			if config.Name == metadata.ConfigDeadLetterTopic {
-				use.deadLetterTopic = *cmp.Or(config.Value, new(""))
+	all, err := configs.Query{Kind: configs.Group}.Describe(ctx, c.kgo, groups...)
+	for _, r := range all {
+		use := uses[r.Name]
+		use.err = cmp.Or(use.err, r.Err)
+		use.deadLetterTopic = r.Configs[metadata.ConfigDeadLetterTopic].Text
+		for name, config := range r.Configs {
+			if config.IsSet {
+				use.configs = append(use.configs, name)
 			}
 		}
 	}
@@ -292,11 +285,10 @@ func (c kafkaClient) addShareConfigs(
 }
 
 // deleteShareGroup also resets the configs, which would otherwise apply to a new queue.
-func (c kafkaClient) deleteShareGroup(ctx context.Context, group string, configs []string) error {
-	if len(configs) > 0 {
-		if err := c.alterGroup(ctx, group, nil, configs); err != nil {
-			return err
-		}
+func (c kafkaClient) deleteShareGroup(ctx context.Context, group string, set []string) error {
+	change := configs.Change{Kind: configs.Group, Name: group, Defaults: set}
+	if err := configs.Alter(ctx, c.kgo, false, change); err != nil {
+		return err
 	}
 	response, err := c.DeleteGroup(ctx, group)
 	if response.Err != nil {
@@ -319,8 +311,5 @@ func (c kafkaClient) leaveTopic(ctx context.Context, group, topic string) error 
 			err = cmp.Or(err, kerr.ErrorForCode(t.ErrorCode))
 		}
 	}
-	if err != nil {
-		return groupError(group, err)
-	}
-	return nil
+	return groupError(group, err)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -40,7 +42,7 @@ type shareChanged struct {
 }
 
 func (s *shareCommand) newConfig() *cobra.Command {
-	var configs, defaults []string
+	var pairs, defaults []string
 	var cmd *cobra.Command
 	cmd = s.newAdminCommand(&cobra.Command{
 		Use:   "config GROUP",
@@ -51,18 +53,19 @@ func (s *shareCommand) newConfig() *cobra.Command {
 			"    --config chronos.share.retry.backoff.ms=1000 --default share.delivery.count.limit",
 		Args: cobra.MatchAll(oneGroup, namedGroups),
 	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		if len(configs)+len(defaults) == 0 {
-			all, err := admin.shareConfigs(ctx, args[0])
+		if len(pairs)+len(defaults) == 0 {
+			all, err := configs.Query{Kind: configs.Group}.Get(ctx, admin.kgo, args[0])
 			if err != nil {
 				return err
 			}
 			return printShareConfigs(p, all)
 		}
-		set, err := parseConfigs(configs)
+		set, err := parseConfigs(pairs)
 		if err != nil {
 			return err
 		}
-		if err := admin.alterGroup(ctx, args[0], set, defaults); err != nil {
+		change := configs.Change{Kind: configs.Group, Name: args[0], Set: set, Defaults: defaults}
+		if err := configs.Alter(ctx, admin.kgo, false, change); err != nil {
 			return err
 		}
 		if topic := set[metadata.ConfigDeadLetterTopic]; topic != nil && *topic != "" {
@@ -73,7 +76,7 @@ func (s *shareCommand) newConfig() *cobra.Command {
 		}
 		return p.Result(shareChanged{args[0]}, "changed: %s", output.Visible(&args[0], nil))
 	})
-	cmd.Flags().StringArrayVar(&configs, "config", nil,
+	cmd.Flags().StringArrayVar(&pairs, "config", nil,
 		"a config to set, as name=value; may be repeated")
 	cmd.Flags().StringArrayVar(&defaults, "default", nil,
 		"a config to reset to its default; may be repeated")
@@ -124,93 +127,21 @@ func enablesDeadLetters(c kadm.Config) bool {
 }
 
 // deliveryLimit returns a group's share.delivery.count.limit, or 0 if the lookup fails.
-func (c kafkaClient) deliveryLimit(ctx context.Context, group string) int {
-	all, _ := c.shareConfigs(ctx, group) // A failed lookup returns no configs.
-	for _, one := range all {
-		limit, err := strconv.Atoi(one.Value)
-		if err == nil && one.Name == "share.delivery.count.limit" {
-			return limit
-		}
-	}
-	return 0
+func deliveryLimit(ctx context.Context, broker kmsg.Requestor, id string) int {
+	all, _ := configs.Query{Kind: configs.Group}.Get(ctx, broker, id)
+	limit, _ := strconv.Atoi(all["share.delivery.count.limit"].Text)
+	return limit
 }
 
-// configError converts an error code to an error, using the server's message if there is one.
-func configError(group string, code int16, message *string) error {
-	kafkaErr := kerr.TypedErrorForCode(code)
-	switch {
-	case kafkaErr == nil:
-		return nil
-	case message == nil || *message == "":
-		return groupError(group, kafkaErr)
-	default:
-		return commandErrorf("group %s: %s (%s)", output.Visible(&group, nil), output.Graphic(*message),
-			kafkaErr.Message)
-	}
-}
-
-func (c kafkaClient) alterGroup(
-	ctx context.Context, group string, set map[string]*string, defaults []string,
-) error {
-	var changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
-	for name, value := range set {
-		changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			Name: name, Op: kmsg.IncrementalAlterConfigOpSet, Value: value,
-		})
-	}
-	for _, name := range defaults {
-		changes = append(changes, kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			Name: name, Op: kmsg.IncrementalAlterConfigOpDelete,
-		})
-	}
-	r := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	r.Resources = []kmsg.IncrementalAlterConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group, Configs: changes},
-	}
-	resp, err := r.RequestWith(ctx, c.kgo)
-	if err != nil {
-		return err
-	}
-	for _, one := range resp.Resources {
-		if err := configError(group, one.ErrorCode, one.ErrorMessage); err != nil {
-			return err
+func printShareConfigs(p *output.Printer, described map[string]configs.Config) error {
+	var all []shareConfig
+	for _, name := range slices.Sorted(maps.Keys(described)) {
+		begins := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+		if slices.ContainsFunc(shareConfigPrefixes, begins) {
+			all = append(all, shareConfig{name, described[name].Text, described[name].IsSet})
 		}
 	}
-	return nil
-}
-
-// shareConfigs returns the share group configs of a group, sorted by name.
-func (c kafkaClient) shareConfigs(ctx context.Context, group string) (all []shareConfig, _ error) {
-	r := kmsg.NewPtrDescribeConfigsRequest()
-	r.Resources = []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group},
-	}
-	resp, err := r.RequestWith(ctx, c.kgo)
-	if err != nil {
-		return nil, err
-	}
-	for _, resource := range resp.Resources {
-		if err := configError(group, resource.ErrorCode, resource.ErrorMessage); err != nil {
-			return nil, err
-		}
-		for _, one := range resource.Configs {
-			begins := func(prefix string) bool { return strings.HasPrefix(one.Name, prefix) }
-			if !slices.ContainsFunc(shareConfigPrefixes, begins) {
-				continue
-			}
-			shown := shareConfig{Name: one.Name, IsSet: one.Source == kmsg.ConfigSourceGroupConfig}
-			if one.Value != nil {
-				shown.Value = *one.Value
-			}
-			all = append(all, shown)
-		}
-	}
-	slices.SortFunc(all, func(a, b shareConfig) int { return strings.Compare(a.Name, b.Name) })
-	return all, nil
-}
-
-func printShareConfigs(p *output.Printer, all []shareConfig) error {
-	return printRows(p, all, []string{"CONFIG", "VALUE", "SOURCE"}, func(c shareConfig) []string {
+	return output.Rows(p, all, []string{"CONFIG", "VALUE", "SOURCE"}, func(c shareConfig) []string {
 		row := []string{c.Name, "-", "default"}
 		if c.Value != "" {
 			row[1] = output.Visible(&c.Value, nil)
@@ -220,20 +151,4 @@ func printShareConfigs(p *output.Printer, all []shareConfig) error {
 		}
 		return row
 	})
-}
-
-// printRows prints a table, or one JSON object for each of its rows.
-func printRows[T any](p *output.Printer, all []T, head []string, row func(T) []string) error {
-	rows := [][]string{head}
-	for _, one := range all {
-		if !p.JSON {
-			rows = append(rows, row(one))
-		} else if err := p.Object(one); err != nil {
-			return err
-		}
-	}
-	if p.JSON {
-		return nil
-	}
-	return p.Table(rows)
 }

@@ -63,7 +63,7 @@ func printShareList(p *output.Printer, all []httpapi.ShareListed) error {
 		func(g httpapi.ShareListed) bool { return g.Paused || g.Blocked > 0 || g.Limits != nil }) {
 		head = head[:2]
 	}
-	return printRows(p, all, head, func(g httpapi.ShareListed) []string {
+	return output.Rows(p, all, head, func(g httpapi.ShareListed) []string {
 		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
 		paused := map[bool]string{false: "no", true: "yes"}[g.Paused]
 		return []string{
@@ -151,10 +151,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 	} else if d.HidesDeadLetterTopic {
 		deadLetters = "you lack the permission to see its dead-letter topic"
 	}
-	lag := fmt.Sprint(d.Lag)
-	if n := d.UnknownLagPartitions; n > 0 {
-		lag = fmt.Sprintf("%d or more (unknown in %s)", d.Lag, output.CountOf(int64(n), "partition"))
-	}
+	lag := output.Lag(d.Lag, d.UnknownLagPartitions)
 	state, limits := d.State, ""
 	if d.Paused {
 		state += ", paused"
@@ -176,7 +173,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 	if err := p.Result(nil, ""); err != nil {
 		return err
 	}
-	return printRows(p, d.Members, []string{"MEMBER", "CLIENT", "HOST", "PARTITIONS", "TOPICS"},
+	return output.Rows(p, d.Members, []string{"MEMBER", "CLIENT", "HOST", "PARTITIONS", "TOPICS"},
 		func(m httpapi.ShareMember) []string {
 			return []string{
 				output.NameCell(m.MemberID), output.Cell(&m.ClientID, nil), output.Cell(&m.ClientHost, nil),
@@ -198,7 +195,7 @@ func printSharePartitions(p *output.Printer, d *httpapi.Share) error {
 		}
 		return slices.Delete(row, blocked, blocked+1)
 	}
-	return printRows(p, d.Partitions, shown(head), func(one httpapi.SharePartition) []string {
+	return output.Rows(p, d.Partitions, shown(head), func(one httpapi.SharePartition) []string {
 		row := []string{output.NameCell(one.Topic), fmt.Sprint(one.Partition)}
 		for _, n := range []*int64{
 			&one.Start, one.End, one.Lag, &one.InFlight, &one.Ready, &one.Waiting, &one.Blocked, &one.Dead,
@@ -207,7 +204,7 @@ func printSharePartitions(p *output.Printer, d *httpapi.Share) error {
 			if n != nil && *n < 0 {
 				n = nil
 			}
-			row = append(row, offsetCell(n))
+			row = append(row, output.OffsetCell(n))
 		}
 		return shown(row)
 	})

@@ -2,7 +2,9 @@ package command
 
 import (
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
@@ -27,7 +29,7 @@ func (s *shareCommand) newReset() *cobra.Command {
 			"  chronos share reset mailers --topic mails --partition 3 --to-offset 1042",
 		Args: cobra.MatchAll(oneGroup, namedGroups),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			body, err := r.shareBody()
+			body, err := resetBody(&r, cmd.Flags())
 			if err != nil {
 				return err
 			}
@@ -36,45 +38,34 @@ func (s *shareCommand) newReset() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			moves := make([]groupMove, len(a.Moves))
-			for i, m := range a.Moves {
-				moves[i] = groupMove{args[0], m.Topic, m.Partition, m.From, m.To}
-			}
-			return printMoves(s.Printer(cmd), moves, r.dryRun)
+			return r.print(s.Printer(cmd), args[0], a)
 		},
 	})
 	r.register(cmd.Flags(), false)
 	return cmd
 }
 
-// shareBody validates the flags and converts them to the body of the HTTP reset request.
-func (r *groupReset) shareBody() (map[string]any, error) {
-	if err := r.check(); err != nil {
-		return nil, err
+// resetBody validates the flags and converts them to the body of the HTTP reset request.
+func resetBody(r *groupReset, flags *pflag.FlagSet) (map[string]any, error) {
+	q, err := r.request()
+	body := map[string]any{"dry_run": q.DryRun}
+	if flags.Changed("topic") {
+		body["topic"] = q.Topic
 	}
-	body := map[string]any{"dry_run": r.dryRun}
-	if r.flags.Changed("topic") {
-		body["topic"] = r.topic
+	if flags.Changed("partition") {
+		body["partition"] = q.Partition
 	}
-	if r.flags.Changed("partition") {
-		body["partition"] = r.partition
-	}
-	switch r.targets()[0] {
-	case "to-earliest":
+	switch {
+	case q.Offset != nil && *q.Offset < 0: // In Kafka -1 means the end, but it would be the start.
+		return nil, usage.Errorf("--to-offset is %d; want 0 or more, or --to-latest", *q.Offset)
+	case q.Offset != nil:
+		body["to_offset"] = q.Offset
+	case q.Time == service.Earliest:
 		body["to"] = "earliest"
-	case "to-latest":
+	case q.Time == service.Latest:
 		body["to"] = "latest"
-	case "to-offset":
-		if r.offset < 0 { // In Kafka -1 means the end, but it would be clamped to the start here.
-			return nil, usage.Errorf("--to-offset is %d; want 0 or more, or --to-latest", r.offset)
-		}
-		body["to_offset"] = r.offset
 	default:
-		ms, err := httpapi.ParseTimestamp(r.datetime)
-		if err != nil {
-			return nil, usage.Errorf("--to-datetime: %v", err)
-		}
-		body["to_time"] = ms
+		body["to_time"] = q.Time
 	}
-	return body, nil
+	return body, err
 }

@@ -194,9 +194,7 @@ func (s *shareCommand) runWorker(
 		Client: client, Clock: s.clock, Group: group, Topics: names[1:], Handler: handler,
 		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,
 		Signals: signals, Log: cmd.ErrOrStderr(), StopsCancelled: f.stopsCancelled,
-		DeliveryLimit: func(ctx context.Context) int {
-			return kafkaClient{kgo: client}.deliveryLimit(ctx, group)
-		},
+		DeliveryLimit: func(ctx context.Context) int { return deliveryLimit(ctx, client, group) },
 	}))
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -46,24 +48,14 @@ func (c kafkaClient) addTiers(ctx context.Context, all []topicDescribed) {
 
 // fetchTiers leaves the partitions as they are after an error, which printTiers then mentions.
 func fetchTiers(ctx context.Context, leader kmsg.Requestor, topics map[string][]*topicPartition) {
-	request := kmsg.NewPtrDescribeConfigsRequest()
-	for topic := range topics {
-		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
-			ConfigNames: []string{metadata.StateRemote},
-		})
-	}
-	response, err := request.RequestWith(ctx, leader)
-	if err != nil {
-		return
-	}
-	for _, r := range response.Resources {
+	q := configs.Query{Kind: configs.Topic, Keys: []string{metadata.StateRemote}}
+	all, _ := q.Describe(ctx, leader, slices.Collect(maps.Keys(topics))...)
+	for _, r := range all {
 		var reports map[int32]*replication.RemoteReport
-		if len(r.Configs) != 1 || r.Configs[0].Value == nil ||
-			json.Unmarshal([]byte(*r.Configs[0].Value), &reports) != nil {
+		if json.Unmarshal([]byte(r.Configs[metadata.StateRemote].Text), &reports) != nil {
 			continue
 		}
-		for _, p := range topics[r.ResourceName] {
+		for _, p := range topics[r.Name] {
 			p.Tiers = reports[p.Partition]
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -45,9 +45,7 @@ type server struct {
 	http   *remote.HTTPClient
 }
 
-func (s *server) connect() (queueplan.Cluster, error) {
-	return queue.Connector(s.broker, "chronos-apply")()
-}
+func (s *server) connect() (service.Cluster, error) { return s.broker.Connect("chronos-apply") }
 
 // retry repeats a request while a partition is unavailable, or the server is busy.
 func (s *server) retry(ctx context.Context, request func() error) error {
@@ -86,7 +84,7 @@ func (s *server) unreachable(err error) error {
 // describe returns the metadata of some topics, or of all if none is named. It fails if a partition
 // has no leader, because a single node's lists leave such partitions out.
 func (s *server) describe(
-	ctx context.Context, client queueplan.Cluster, names ...string,
+	ctx context.Context, client service.Cluster, names ...string,
 ) (topics []kmsg.MetadataResponseTopic, _ error) {
 	request := kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: len(names) > 0}
 	for _, name := range names {

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +18,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -190,50 +191,33 @@ func (a throttleAdmin) nodes(ctx context.Context) (nodes []int32, _ error) {
 		nodes = append(nodes, b.NodeID)
 	}
 	slices.Sort(nodes)
-	return nodes, kafkaRefusal("list the brokers", response.ErrorCode, response.ErrorMessage)
+	return nodes, service.Refused("list the brokers", "", response.ErrorCode, response.ErrorMessage)
 }
 
 func (a throttleAdmin) set(ctx context.Context, node int32, rate *string) error {
-	resource := kmsg.IncrementalAlterConfigsRequestResource{
-		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: resourceName(node),
-	}
-	for _, name := range rateConfigs {
-		config := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: rate}
-		if rate == nil {
-			config.Op = kmsg.IncrementalAlterConfigOpDelete
-		}
-		resource.Configs = append(resource.Configs, config)
-	}
-	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	request.Resources = append(request.Resources, resource)
-	response, err := request.RequestWith(ctx, a)
-	for i := 0; err == nil && i < len(response.Resources); i++ {
-		r := &response.Resources[i]
-		err = kafkaRefusal("set the rate", r.ErrorCode, r.ErrorMessage)
-	}
-	return err
+	return configs.Alter(ctx, a, false, configs.Change{
+		Kind: configs.Broker, Name: resourceName(node),
+		Set: map[string]*string{metadata.ConfigSendRate: rate, metadata.ConfigReceiveRate: rate},
+	})
 }
 
 func (a throttleAdmin) describe(ctx context.Context, nodes []int32) (all throttles, _ error) {
-	request := kmsg.NewPtrDescribeConfigsRequest()
-	for _, node := range append([]int32{metadata.AllBrokers}, nodes...) {
-		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: resourceName(node),
-			ConfigNames: rateConfigs,
-		})
+	names := []string{resourceName(metadata.AllBrokers)}
+	for _, node := range nodes {
+		names = append(names, resourceName(node))
 	}
-	response, err := request.RequestWith(ctx, a)
+	described, err := configs.Query{Kind: configs.Broker, Keys: rateConfigs}.Describe(ctx, a, names...)
 	if err != nil {
 		return all, err
 	}
-	for _, r := range response.Resources {
-		if err := kafkaRefusal("read the rates", r.ErrorCode, r.ErrorMessage); err != nil {
-			return all, err
+	for _, r := range described {
+		if r.Err != nil {
+			return all, r.Err
 		}
 		rates := throttleRates{
-			rateIn(r.Configs, metadata.ConfigSendRate), rateIn(r.Configs, metadata.ConfigReceiveRate),
+			rateOf(r.Configs[metadata.ConfigSendRate]), rateOf(r.Configs[metadata.ConfigReceiveRate]),
 		}
-		if node, err := strconv.ParseInt(r.ResourceName, 10, 32); err == nil {
+		if node, err := strconv.ParseInt(r.Name, 10, 32); err == nil {
 			all.Brokers = append(all.Brokers, brokerThrottle{int32(node), rates})
 		} else {
 			all.Cluster = rates
@@ -249,48 +233,20 @@ func resourceName(node int32) string {
 	return strconv.Itoa(int(node))
 }
 
-func rateIn(configs []kmsg.DescribeConfigsResponseResourceConfig, name string) throttleRate {
-	for _, c := range configs {
-		bytes, err := strconv.ParseInt(*cmp.Or(c.Value, new("")), 10, 64)
-		if c.Name != name || err != nil {
-			continue
-		}
-		rate := throttleRate{Mode: "limit", BytesPerSecond: &bytes, Source: "cluster"}
-		if bytes == metadata.NoRateLimit {
-			rate.Mode, rate.BytesPerSecond = "off", nil
-		}
-		if c.Source == kmsg.ConfigSourceDynamicBrokerConfig {
-			rate.Source = "broker"
-		}
-		return rate
+func rateOf(c configs.Config) throttleRate {
+	bytes, err := strconv.ParseInt(c.Text, 10, 64)
+	if err != nil {
+		return throttleRate{Mode: "auto"}
 	}
-	return throttleRate{Mode: "auto"}
-}
-
-// kafkaRefusal returns the error of a response, or nil if code is 0.
-func kafkaRefusal(step string, code int16, message *string) error {
-	err := kerr.TypedErrorForCode(code)
-	switch {
-	case err == nil:
-		return nil
-	case message == nil:
-		return fmt.Errorf("cannot %s: %w", step, err)
-	default:
-		return explainedError{fmt.Sprintf("cannot %s: %s", step, output.Graphic(*message)), err}
+	rate := throttleRate{Mode: "limit", BytesPerSecond: &bytes, Source: "cluster"}
+	if bytes == metadata.NoRateLimit {
+		rate.Mode, rate.BytesPerSecond = "off", nil
 	}
+	if c.IsSet {
+		rate.Source = "broker"
+	}
+	return rate
 }
-
-// explainedError is a Kafka error with the server's own explanation.
-type explainedError struct {
-	text string
-	code *kerr.Error
-}
-
-// Error returns the explanation.
-func (e explainedError) Error() string { return e.text }
-
-// Unwrap returns the Kafka error.
-func (e explainedError) Unwrap() error { return e.code }
 
 func printThrottles(p *output.Printer, all throttles) error {
 	if p.JSON {

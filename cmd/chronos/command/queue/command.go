@@ -8,12 +8,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -73,7 +71,8 @@ func NewCreate(clk clock.Clock) *cobra.Command {
 func (c *creation) run(cmd *cobra.Command) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 	defer cancel()
-	p, err := c.Run(ctx, c.clock, Connector(c.bootstrap, "chronos-queue"))
+	connect := func() (service.Cluster, error) { return c.bootstrap.Connect("chronos-queue") }
+	p, err := c.Run(ctx, c.clock, connect)
 	if err != nil {
 		return c.explain(cmd.Context(), err)
 	}
@@ -83,35 +82,6 @@ func (c *creation) run(cmd *cobra.Command) error {
 			c.outcome(fmt.Errorf("existing settings conflict with queue %s", p.Topic.Name)))
 	}
 	return r.print()
-}
-
-// Connector returns the function with which a queueplan.Creation gets its Kafka clients.
-func Connector(bootstrap remote.Broker, clientID string) func() (queueplan.Cluster, error) {
-	return func() (queueplan.Cluster, error) {
-		client, err := bootstrap.NewClient(clientID, kgo.MetadataMinAge(queueplan.RetryPause))
-		return cluster{client}, err
-	}
-}
-
-// cluster implements queueplan.Cluster with a Kafka client.
-type cluster struct{ *kgo.Client }
-
-// Bootstrap implements queueplan.Cluster.
-func (c cluster) Bootstrap() kmsg.Requestor { return retrying{c.SeedBrokers()[0]} }
-
-// StartOffsets implements queueplan.Cluster.
-func (c cluster) StartOffsets(ctx context.Context, topic string) (map[int32]int64, error) {
-	listed, err := kadm.NewClient(c.Client).ListStartOffsets(ctx, topic)
-	starts := map[int32]int64{}
-	listed.Each(func(o kadm.ListedOffset) { starts[o.Partition] = o.Offset })
-	return starts, cmp.Or(err, listed.Error())
-}
-
-type retrying struct{ broker *kgo.Broker }
-
-// Request implements kmsg.Requestor.
-func (b retrying) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
-	return b.broker.RetriableRequest(ctx, r)
 }
 
 // explain adds to an error what the user can do, and whether anything was changed.

@@ -1,7 +1,6 @@
 package security
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -113,15 +113,10 @@ var errSecurityDisabled = errors.New("the server runs with authorization off, so
 
 // responseError converts the error code of a response, with the server's message if there is one.
 func responseError(code int16, message *string) error {
-	switch err := kerr.TypedErrorForCode(code); {
-	case err == nil:
-		return nil
-	case code == kerr.SecurityDisabled.Code:
+	if code == kerr.SecurityDisabled.Code {
 		return errSecurityDisabled
-	default:
-		text := cmp.Or(*cmp.Or(message, new("")), err.Description)
-		return fmt.Errorf("%s (%s)", output.Graphic(text), err.Message)
 	}
+	return service.ErrorOf(code, message)
 }
 
 // deletedWord begins the lines that a delete command prints.

@@ -25,9 +25,10 @@ const (
 
 // Printer prints results as text or, if JSON is set, as one JSON object per line.
 type Printer struct {
-	Out  io.Writer
-	JSON bool
-	Now  clock.UnixMs
+	Out     io.Writer
+	Notices io.Writer // for warnings
+	JSON    bool
+	Now     clock.UnixMs
 }
 
 // Object prints one JSON object.
@@ -44,6 +45,13 @@ func (p *Printer) Result(value any, format string, args ...any) error {
 	}
 	_, err := fmt.Fprintf(p.Out, format+"\n", args...)
 	return err
+}
+
+// Warn prints each warning on a line of its own.
+func (p *Printer) Warn(warnings ...string) {
+	for _, text := range warnings {
+		fmt.Fprintf(p.Notices, "chronos: warning: %s\n", Graphic(text))
+	}
 }
 
 // Table prints rows with aligned columns.

@@ -61,6 +61,7 @@ func (c *Command) AddHTTPFlag(cmd *cobra.Command) *cobra.Command {
 // Printer returns a printer for the standard output of cmd, in the format that -o selects.
 func (c *Command) Printer(cmd *cobra.Command) *output.Printer {
 	return &output.Printer{
-		Out: cmd.OutOrStdout(), JSON: c.Output == "json", Now: clock.ToMs(c.clock.Now()),
+		Out: cmd.OutOrStdout(), Notices: cmd.ErrOrStderr(), JSON: c.Output == "json",
+		Now: clock.ToMs(c.clock.Now()),
 	}
 }

@@ -8,14 +8,14 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 
@@ -112,38 +112,23 @@ type httpListener struct {
 
 // describeListener asks for the broker config that describes the HTTP API. It needs no ACL.
 func describeListener(ctx context.Context, broker *kgo.Broker) (l httpListener, _ error) {
-	cluster, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).
-		RequestWith(ctx, broker)
+	known, err := service.Metadata(ctx, broker)
 	if err != nil {
 		return l, unreachableError{err}
 	}
-	// Metadata does not say which broker has responded, but a broker describes only its own configs.
-	request := kmsg.NewPtrDescribeConfigsRequest()
-	for _, one := range cluster.Brokers {
-		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: strconv.Itoa(int(one.NodeID)),
-			ConfigNames: []string{httpapi.ListenerConfig},
-		})
-	}
-	response, err := request.RequestWith(ctx, broker)
+	id, value, err := configs.OfBroker(ctx, broker, known, httpapi.ListenerConfig)
 	if err != nil {
 		return l, fmt.Errorf("describe the broker's configs: %w", err)
 	}
-	for _, resource := range response.Resources {
-		for _, c := range resource.Configs {
-			if c.Name != httpapi.ListenerConfig || c.Value == nil || cluster.ClusterID == nil {
-				continue
-			}
-			addr, isTLS := strings.CutPrefix(*c.Value, "https://")
-			if l.addr, err = netip.ParseAddrPort(addr); err != nil {
-				return l, fmt.Errorf("broker config %s: %w", c.Name, err)
-			}
-			l.isTLS, l.identity = isTLS, httpapi.Identity(*cluster.ClusterID, resource.ResourceName)
-			return l, nil
-		}
+	if id == "" || known.ClusterID == nil {
+		return l, errors.New("the broker does not report an HTTP address, so it may run an older version")
 	}
-	return l, errors.New(
-		"the broker does not report an HTTP address, so it may run an older version")
+	addr, isTLS := strings.CutPrefix(value, "https://")
+	if l.addr, err = netip.ParseAddrPort(addr); err != nil {
+		return l, fmt.Errorf("broker config %s: %w", httpapi.ListenerConfig, err)
+	}
+	l.isTLS, l.identity = isTLS, httpapi.Identity(*known.ClusterID, id)
+	return l, nil
 }
 
 // checkIdentity verifies that e leads to the broker that has reported it. Behind a tunnel or a

@@ -4,10 +4,8 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"strings"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -36,24 +34,14 @@ func (c *Client) Configs(ctx context.Context, topic string) (TopicConfigs, error
 	if _, err := c.topic(ctx, topic); err != nil {
 		return all, err
 	}
-	response, err := (&kmsg.DescribeConfigsRequest{
-		Resources: []kmsg.DescribeConfigsRequestResource{
-			{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic},
-		},
-		IncludeDocumentation: true,
-	}).RequestWith(ctx, c.local())
-	if err != nil {
-		return all, err
+	q := configs.Query{Kind: configs.Topic, WithDocumentation: true}
+	described, err := q.Get(ctx, c.local(), topic)
+	for _, name := range slices.Sorted(maps.Keys(described)) {
+		one := described[name]
+		all.Configs = append(all.Configs,
+			TopicConfig{name, one.Value, !one.IsSet, one.ReadOnly, one.Documentation})
 	}
-	described := &response.Resources[0]
-	for _, one := range described.Configs {
-		all.Configs = append(all.Configs, TopicConfig{
-			one.Name, one.Value, one.Source != kmsg.ConfigSourceDynamicTopicConfig, one.ReadOnly,
-			one.Documentation,
-		})
-	}
-	slices.SortFunc(all.Configs, func(a, b TopicConfig) int { return strings.Compare(a.Name, b.Name) })
-	return all, errorOf(described.ErrorCode, described.ErrorMessage)
+	return all, classify(err)
 }
 
 // ChangeConfigs applies all changes or none. It returns the configs if the caller may read them.
@@ -65,24 +53,10 @@ func (c *Client) ChangeConfigs(
 		return none, errorf(Invalid, `set names no config; send, for example, `+
 			`{"set": {"retention.ms": "86400000"}}`)
 	}
-	resource := kmsg.IncrementalAlterConfigsRequestResource{
-		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
-	}
-	for _, name := range slices.Sorted(maps.Keys(change.Set)) {
-		one := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: change.Set[name]}
-		if one.Value == nil {
-			one.Op = kmsg.IncrementalAlterConfigOpDelete
-		}
-		resource.Configs = append(resource.Configs, one)
-	}
-	response, err := (&kmsg.IncrementalAlterConfigsRequest{
-		Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource},
-	}).RequestWith(ctx, c.local())
-	if err == nil {
-		err = errorOf(response.Resources[0].ErrorCode, response.Resources[0].ErrorMessage)
-	}
+	err := configs.Alter(ctx, c.local(), false,
+		configs.Change{Kind: configs.Topic, Name: topic, Set: change.Set})
 	if err != nil || !c.sees(acl.DescribeConfigs, acl.OfTopic(topic)) {
-		return none, err
+		return none, classify(err)
 	}
 	return c.Configs(ctx, topic)
 }

@@ -1,5 +1,6 @@
 // Package admin gives the HTTP API what Kafka's admin clients and consumers have: topics, configs,
-// records, consumer groups, users and ACLs. It also defines their JSON forms.
+// records, consumer groups, users and ACLs. It also defines their JSON forms. The rules that it
+// shares with the commands are in package service, for which it is a Cluster (cluster.go).
 //
 // The package is a Kafka client inside the broker. It runs Kafka requests through the broker's own
 // handlers as the HTTP caller (client.go), so validation, ACLs and the audit log are those of the

@@ -1,10 +1,13 @@
 package admin
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 )
 
 // Kind is the kind of an Error.
@@ -56,20 +59,28 @@ var kinds = map[*kerr.Error]Kind{
 }
 
 // errorOf converts the error code of a Kafka response, with its message if there is one.
-func errorOf(code int16, message *string) error {
-	err := kerr.TypedErrorForCode(code)
-	kind, isListed := kinds[err]
+func errorOf(code int16, message *string) error { return classify(service.ErrorOf(code, message)) }
+
+// classify converts a *service.Error, and returns other errors unchanged.
+func classify(err error) error {
+	e, ok := errors.AsType[*service.Error](err)
+	if !ok {
+		return err
+	}
+	kind, isListed := kinds[e.Code]
 	switch {
-	case err == nil:
-		return nil
-	case code == kerr.SecurityDisabled.Code:
+	case e.Code == nil:
+		kind = Refused
+	case errors.Is(e, group.ErrHasMembers):
+		kind = HasMembers
+	case errors.Is(e, kerr.SecurityDisabled):
 		return errorf(Refused, "authorization is off, so the server has no users and no ACLs; "+
 			"chronos secure creates the settings that turn it on")
-	case code == kerr.InvalidCommitOffsetSize.Code: // OffsetCommit has no message.
+	case errors.Is(e, kerr.InvalidCommitOffsetSize): // OffsetCommit has no message.
 		return errorf(Refused, "the coordinator has no memory for the offsets; delete unused groups, "+
 			"or raise the quota max_coordinator_memory of the group's owner or --coordinator-memory")
-	case !isListed && err.Retriable:
+	case !isListed && e.Code.Retriable:
 		kind = Unavailable
 	}
-	return &Error{kind, cmp.Or(*cmp.Or(message, new("")), err.Description)}
+	return &Error{kind, e.Message}
 }

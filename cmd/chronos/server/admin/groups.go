@@ -1,24 +1,24 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/chronosdb/chronosdb/replication/cluster/topology"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
-	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // A page of groups is described in steps of groupsAtOnce. It ends early once its groups have
 // pagePartitionsMax partitions together.
 const groupsAtOnce, pagePartitionsMax = 25, 50_000
-
-// The types of groups, as ListGroups names them.
-const classicType, consumerType, shareType = "classic", "consumer", "share"
 
 // GroupPage is one page of the list of consumer groups.
 type GroupPage struct {
@@ -109,7 +109,7 @@ func (c *Client) coordinators() map[int32][]partitionID {
 func (c *Client) Groups(ctx context.Context, q Query) (GroupPage, error) {
 	byID := map[string]listedGroup{} // A group that is moving can be in two lists.
 	for _, some := range inParallel(c.coordinators(), func(node int32, _ []partitionID) []listedGroup {
-		some, err := c.at(node).listGroups(ctx, classicType, consumerType)
+		some, err := c.at(node).listGroups(ctx, group.Classic, group.Consumer)
 		if err != nil {
 			c.giveUp(node)
 		}
@@ -135,7 +135,7 @@ func (c *Client) Groups(ctx context.Context, q Query) (GroupPage, error) {
 		for _, listed := range some {
 			g := described[listed.Group]
 			if page.Groups = append(page.Groups, summaryOf(listed, g)); g != nil {
-				partitions += len(g.partitions)
+				partitions += len(g.Partitions)
 			}
 		}
 		if partitions > pagePartitionsMax {
@@ -147,25 +147,30 @@ func (c *Client) Groups(ctx context.Context, q Query) (GroupPage, error) {
 }
 
 // describeListed describes groups with their lag. It leaves out those that it cannot describe.
-func (c *Client) describeListed(ctx context.Context, all []listedGroup) (map[string]*group, error) {
+func (c *Client) describeListed(
+	ctx context.Context, all []listedGroup,
+) (map[string]*group.Group, error) {
 	ids := map[int32][]string{}
 	for _, g := range all {
 		if c.sees(acl.Describe, acl.OfGroup(g.Group)) {
 			ids[g.node] = append(ids[g.node], g.Group)
 		}
 	}
-	described := map[string]*group{}
-	for _, some := range inParallel(ids, func(node int32, ids []string) map[string]*group {
-		some, _ := c.at(node).describeGroups(ctx, ids...)
+	described := map[string]*group.Group{}
+	for _, some := range inParallel(ids, func(node int32, ids []string) []*group.Group {
+		some, _ := group.Read(ctx, c.at(node), ids...)
 		return some
 	}) {
-		maps.Copy(described, some)
+		for _, g := range some {
+			if g.Err == nil {
+				described[g.ID] = g
+			}
+		}
 	}
-	maps.DeleteFunc(described, func(_ string, g *group) bool { return g.err != nil })
-	return described, c.addLag(ctx, slices.Collect(maps.Values(described))...)
+	return described, group.Measure(ctx, direct{c: c}, slices.Collect(maps.Values(described))...)
 }
 
-func summaryOf(listed listedGroup, g *group) GroupSummary {
+func summaryOf(listed listedGroup, g *group.Group) GroupSummary {
 	s := GroupSummary{
 		GroupHead: headOf(listed.Group, listed.GroupState, listed.GroupType), Topics: []string{},
 	}
@@ -173,104 +178,98 @@ func summaryOf(listed listedGroup, g *group) GroupSummary {
 		return s
 	}
 	topics := map[string]bool{}
-	for _, p := range g.partitions {
+	for _, p := range g.Partitions {
 		topics[p.Topic] = true
 	}
-	s.Members, s.Topics = len(g.members), append(s.Topics, slices.Sorted(maps.Keys(topics))...)
-	if lag, unknown := g.lag(); unknown == 0 {
-		s.Lag = &lag
+	s.Members, s.Topics = len(g.Members), append(s.Topics, slices.Sorted(maps.Keys(topics))...)
+	if g.UnknownLags == 0 {
+		s.Lag = new(g.Lag)
 	}
 	return s
-}
-
-// addLag sets the end and the lag in each partition whose leader responds. The lag does not count
-// records that were deleted before the group read them.
-func (c *Client) addLag(ctx context.Context, groups ...*group) error {
-	image, wanted := c.n.o.Replicas.Image(), map[partitionID]bool{}
-	var all []partitionID
-	for _, g := range groups {
-		for key := range g.partitions {
-			if id := (partitionID{image.Topic(key.topic), key.index}); key.isIn(image) && !wanted[id] {
-				wanted[id], all = true, append(all, id)
-			}
-		}
-	}
-	states, err := c.survey(ctx, all, partition.LatestTimestamp)
-	for _, g := range groups {
-		for key, p := range g.partitions {
-			if s := states[partitionID{image.Topic(key.topic), key.index}]; s != nil {
-				next := int64(s.Start)
-				if p.Committed != nil {
-					next = max(next, *p.Committed)
-				}
-				p.End, p.Lag = new(int64(s.End)), new(max(int64(s.End)-next, 0))
-			}
-		}
-	}
-	return err
 }
 
 // Group describes a consumer group. If its coordinator is unreachable, its state is Unknown.
 func (c *Client) Group(ctx context.Context, id string, q Query) (ConsumerGroup, error) {
 	out := ConsumerGroup{Members: []GroupMember{}, Partitions: []GroupPartition{}}
-	g, _, err := c.findGroup(ctx, id, false)
+	if err := c.checkHasGroups(ctx, id); err != nil {
+		return out, err
+	}
+	g, err := group.Describe(ctx, direct{c: c}, id)
+	err = groupError(id, err)
 	if out.Partial = c.partial(); isKind(err, Unavailable) && out.Unreachable != nil {
 		out.GroupHead = headOf(id, "Unknown", "unknown")
 		return out, nil
-	}
-	if err == nil {
-		err = c.addLag(ctx, g)
-	}
-	if err != nil {
+	} else if err != nil {
 		return out, err
 	}
-	out.GroupHead, out.Partial = headOf(id, g.state, g.groupType), c.partial()
-	out.Members = append(out.Members, g.members...)
-	out.Lag, out.UnknownLagPartitions = g.lag()
-	page, next, err := listOf(slices.Collect(maps.Values(g.partitions)),
-		func(p *GroupPartition) string { return partitionKey(p.Topic, p.Partition) }).page(q)
+	out.GroupHead = headOf(id, g.State, g.Type)
+	out.Lag, out.UnknownLagPartitions = g.Lag, g.UnknownLags
+	for _, m := range g.Members {
+		out.Members = append(out.Members, GroupMember{m.ID, m.ClientID, m.Host, m.Partitions})
+	}
+	slices.SortFunc(out.Members, func(a, b GroupMember) int {
+		return cmp.Or(strings.Compare(a.ClientID, b.ClientID), strings.Compare(a.MemberID, b.MemberID))
+	})
+	page, next, err := listOf(g.Partitions,
+		func(p group.Partition) string { return partitionKey(p.Topic, p.Index) }).page(q)
 	for _, p := range page {
-		out.Partitions = append(out.Partitions, *p)
+		one := GroupPartition{Topic: p.Topic, Partition: p.Index, Committed: p.Committed}
+		if p.Err == nil {
+			one.End, one.Lag = &p.End, &p.Lag
+		}
+		if p.Member != nil {
+			one.ClientID = &p.Member.ClientID
+		}
+		out.Partitions = append(out.Partitions, one)
 	}
 	out.NextCursor = next
 	return out, err
 }
 
+// Reset commits new offsets for a consumer group.
+func (c *Client) Reset(ctx context.Context, id string, r queues.Reset) (_ group.Moves, err error) {
+	c.wait = changeWait
+	mayRead := func(topic string) bool { return topic == r.Topic || r.May(acl.Read, topic) }
+	switch {
+	case r.Topic == "":
+		err = c.checkHasGroups(ctx, id)
+	case !r.May(acl.Read, r.Topic): // before the topic's existence shows
+		err = errorf(Denied, "the request needs Read on topic %.249q", r.Topic)
+	default:
+		_, err = c.topic(ctx, r.Topic)
+	}
+	if err != nil {
+		return group.Moves{}, err
+	}
+	moves, err := group.Reset{
+		Topic: r.Topic, Partition: r.Partition, Time: r.Time, Offset: (*int64)(r.Offset),
+		DryRun: r.DryRun, MayRead: mayRead,
+	}.Run(ctx, direct{c, r.Topic}, id)
+	return moves, groupError(id, err)
+}
+
+// checkHasGroups keeps the search for an existing group's coordinator from creating OffsetsTopic.
+func (c *Client) checkHasGroups(ctx context.Context, id string) error {
+	if c.n.broker != nil {
+		if _, err := c.topic(ctx, c.n.o.OffsetsTopic); err != nil {
+			return groupError(id, kerr.GroupIDNotFound)
+		}
+	}
+	return nil
+}
+
+func groupError(id string, err error) error {
+	switch {
+	case errors.Is(err, group.ErrShareGroup):
+		return errorf(UnknownGroup, "%.100q is a share group; see /v1/shares", id)
+	case errors.Is(err, kerr.GroupIDNotFound):
+		return errorf(UnknownGroup, "there is no consumer group %.100q", id)
+	default:
+		return classify(err)
+	}
+}
+
 func isKind(err error, kind Kind) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.Kind == kind
-}
-
-// findGroup describes a group at its coordinator. With mayBeNew, a missing group is an empty one.
-func (c *Client) findGroup(
-	ctx context.Context, id string, mayBeNew bool,
-) (_ *group, coordinator brokerClient, err error) {
-	coordinator = c.local()
-	missing := errorf(UnknownGroup, "there is no consumer group %.100q", id)
-	if c.n.broker != nil {
-		if !mayBeNew { // A read must not create the topic.
-			if _, err := c.topic(ctx, c.n.o.OffsetsTopic); err != nil {
-				return nil, coordinator, missing
-			}
-		}
-		if coordinator.node, err = c.n.o.Coordinator(id); coordinator.node == topology.NoNode {
-			c.coordinators() // records the brokers that are down
-			return nil, coordinator, errorf(Unavailable, "%v", err)
-		}
-	}
-	described, err := coordinator.describeGroups(ctx, id)
-	if err != nil {
-		return nil, coordinator, err
-	}
-	if g := described[id]; !isKind(g.err, UnknownGroup) {
-		return g, coordinator, g.err
-	}
-	shareGroups, _ := coordinator.listGroups(ctx, shareType) // only for a better message
-	if slices.ContainsFunc(shareGroups, func(g listedGroup) bool { return g.Group == id }) {
-		return nil, coordinator, errorf(UnknownGroup, "%.100q is a share group; see /v1/shares", id)
-	}
-	if mayBeNew {
-		return &group{}, coordinator, nil
-	}
-	return nil, coordinator, missing
 }

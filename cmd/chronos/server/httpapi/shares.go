@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
@@ -315,24 +316,25 @@ func (b *resetBody) reset() (queues.Reset, error) {
 	return r, nil
 }
 
-// ShareMoves lists the changes that a reset has made or, in a dry run, would make.
-type ShareMoves struct {
-	Moves []ShareMove `json:"moves"`
-}
+// ShareMoves is the response to the reset of a share group or a consumer group.
+type ShareMoves = group.Moves
 
-// ShareMove is one partition's start offset before and after a reset.
-type ShareMove struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	From      *int64 `json:"from"` // nil if the group had no start offset
-	To        int64  `json:"to"`
+func resetShare(c *call) (any, error) {
+	return c.reset(func(ctx context.Context, id string, r queues.Reset) (ShareMoves, error) {
+		moves, err := c.shares.Reset(ctx, id, r)
+		a := ShareMoves{Moves: []group.Move{}}
+		for _, m := range moves {
+			a.Moves = append(a.Moves, group.Move{
+				Topic: m.Topic, Partition: m.Index, From: ifKnown(int64(m.From)), To: int64(m.To),
+			})
+		}
+		return a, err
+	}, "share group reset")
 }
-
-func resetShare(c *call) (any, error) { return c.reset(c.shares.Reset, "share group reset") }
 
 // reset serves the reset of a share group or a consumer group.
 func (c *call) reset(
-	apply func(context.Context, string, queues.Reset) ([]queues.Move, error), message string,
+	apply func(context.Context, string, queues.Reset) (ShareMoves, error), message string,
 ) (any, error) {
 	var body resetBody
 	if err := readBody(c.request, &body); err != nil {
@@ -343,17 +345,13 @@ func (c *call) reset(
 		return nil, err
 	}
 	r.May, r.Principal = c.mayUseTopic, c.caller.Principal
-	moves, err := apply(c.ctx, c.group(), r)
+	a, err := apply(c.ctx, c.group(), r)
 	if err != nil {
 		return nil, c.refusalOf(err)
 	}
-	a := ShareMoves{Moves: []ShareMove{}}
-	for _, m := range moves {
-		a.Moves = append(a.Moves, ShareMove{m.Topic, m.Index, ifKnown(int64(m.From)), int64(m.To)})
-	}
 	if !r.DryRun {
 		c.audit(message, zap.String("group", c.group()), zap.String("topic", r.Topic),
-			zap.Int("partitions", len(moves)))
+			zap.Int("partitions", len(a.Moves)))
 	}
 	return a, nil
 }

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 )
 
@@ -26,29 +26,13 @@ func CheckLength(password string, least int) error {
 
 // PasswordMinLength asks the broker for its policy. It returns 0 if the broker has none.
 func (c Client) PasswordMinLength(ctx context.Context) (int, error) {
-	cluster, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}}).
-		RequestWith(ctx, c.Broker)
+	known, err := service.Metadata(ctx, c.Broker)
 	if err != nil {
 		return 0, err
 	}
-	// Metadata does not say which broker has responded, but a broker describes only its own configs.
-	request := kmsg.NewPtrDescribeConfigsRequest()
-	for _, one := range cluster.Brokers {
-		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: strconv.Itoa(int(one.NodeID)),
-			ConfigNames: []string{api.PasswordLengthConfig},
-		})
-	}
-	response, err := request.RequestWith(ctx, c.Broker)
-	if err != nil {
+	_, value, err := configs.OfBroker(ctx, c.Broker, known, api.PasswordLengthConfig)
+	if value == "" {
 		return 0, err
 	}
-	for _, resource := range response.Resources {
-		for _, config := range resource.Configs {
-			if config.Name == api.PasswordLengthConfig && config.Value != nil {
-				return strconv.Atoi(*config.Value)
-			}
-		}
-	}
-	return 0, nil
+	return strconv.Atoi(value)
 }

@@ -12,17 +12,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// RetryPause is the time between two attempts.
-const RetryPause = 100 * time.Millisecond
+// retryPause is the time between two attempts.
+const retryPause = 100 * time.Millisecond
 
 // Creation is one request for a queue.
 type Creation struct {
 	o       *options
 	clock   clock.Clock
-	connect func() (Cluster, error)
+	connect func() (service.Cluster, error)
 	admin   admin
 	// first is the first plan that was applied, in whole or in part. It is nil until then.
 	first *Plan
@@ -43,18 +44,16 @@ func (c *Creation) Check(name string) error { return c.o.check(name) }
 // Group returns the ID of the queue's share group, after Check.
 func (c *Creation) Group() string { return c.o.group }
 
-// failure is an error that the creation has found itself, and that a retry cannot cure.
-type failure struct{ error }
-
-func failuref(format string, args ...any) error { return failure{fmt.Errorf(format, args...)} }
-
 // IsRefusal reports whether Run has failed because of what exists, and not because of a request.
-func IsRefusal(err error) bool { return errors.As(err, new(failure)) }
+func IsRefusal(err error) bool {
+	e, ok := errors.AsType[*service.Error](err)
+	return ok && e.Code == nil
+}
 
 // Run creates what is missing, and tries again after a transient error until ctx ends. It applies
 // nothing of a plan that has conflicts. An error has Kafka's error code if there is one.
 func (c *Creation) Run(
-	ctx context.Context, clk clock.Clock, connect func() (Cluster, error),
+	ctx context.Context, clk clock.Clock, connect func() (service.Cluster, error),
 ) (*Plan, error) {
 	c.clock, c.connect = clk, connect
 	p, err := c.attempt(ctx)
@@ -96,7 +95,7 @@ func isConnectionError(err error) bool {
 }
 
 func (c *Creation) pause(ctx context.Context) bool {
-	timer := c.clock.NewTimer(RetryPause)
+	timer := c.clock.NewTimer(retryPause)
 	defer timer.Stop()
 	select {
 	case <-timer.C():
@@ -111,15 +110,15 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 	// A new client has no cached brokers, leaders or coordinators that may have failed the last one.
 	client, err := c.connect()
 	if err != nil {
-		return nil, failure{err}
+		return nil, service.Errorf("%v", err)
 	}
 	defer client.Close()
 	c.admin = admin{client}
-	broker, err := c.admin.anyBroker(ctx)
+	id, broker, err := client.AnyBroker(ctx)
 	if c.isConnected = err == nil; err != nil {
 		return nil, err
 	}
-	s, err := c.admin.look(ctx, c.o, broker)
+	s, err := c.admin.look(ctx, c.o, id, broker)
 	if err != nil {
 		return nil, err
 	}
@@ -130,13 +129,13 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 	group := output.Visible(&c.o.group, nil)
 	switch {
 	case s.deadLetterTopic == c.o.name:
-		return nil, failuref("%s is the dead-letter topic of group %s; choose another ID with --group",
-			c.o.name, group)
+		return nil, service.Errorf(
+			"%s is the dead-letter topic of group %s; choose another ID with --group", c.o.name, group)
 	case len(p.Conflicts()) > 0 || !p.hasSteps():
 		return p, nil
 	case p.SetsOffsets && s.members > 0:
-		return nil, failuref("group %s has members that do not subscribe to %s, so it cannot get start "+
-			"offsets there; stop the members, or subscribe them first", group, c.o.name)
+		return nil, service.Errorf("group %s has members that do not subscribe to %s, so it cannot "+
+			"get start offsets there; stop the members, or subscribe them first", group, c.o.name)
 	}
 	if err := c.validate(ctx, p); err != nil || c.o.dryRun {
 		return p, err

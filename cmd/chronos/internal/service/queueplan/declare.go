@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -180,7 +181,9 @@ func (p *Part) Kept() (names []string) {
 }
 
 // TopicValues returns the settings in effect of a topic, or nil if it does not exist.
-func TopicValues(ctx context.Context, client Cluster, name string) (map[string]string, error) {
+func TopicValues(
+	ctx context.Context, client service.Cluster, name string,
+) (map[string]string, error) {
 	c, err := admin{client}.lookAtTopic(ctx, name)
 	return c.values, err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,71 +13,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-const kindTopic, kindGroup = kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeGroupConfig
-
-// Cluster sends the Kafka requests of one attempt.
-type Cluster interface {
-	// Request sends a request to the group's coordinator, or to the broker that it names.
-	kmsg.Requestor
-	// Bootstrap returns the broker that gets all other requests, so that they see each other's
-	// effects.
-	Bootstrap() kmsg.Requestor
-	// StartOffsets returns the log start offset of each partition of a topic.
-	StartOffsets(ctx context.Context, topic string) (map[int32]int64, error)
-	Close()
-}
-
 // admin sends the requests of a Creation.
-type admin struct{ client Cluster }
+type admin struct{ client service.Cluster }
 
 // Request implements kmsg.Requestor.
 func (a admin) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
 	return a.client.Bootstrap().Request(ctx, r)
 }
 
-// refusal is an error code in a response.
-type refusal struct {
-	step, message string
-	code          *kerr.Error
-}
-
-// Error names the step, and gives the server's explanation.
-func (r *refusal) Error() string {
-	return fmt.Sprintf("cannot %s: %s (%s)", r.step, strings.TrimSuffix(r.message, "."),
-		r.code.Message)
-}
-
-// Unwrap returns the Kafka error.
-func (r *refusal) Unwrap() error { return r.code }
-
-// refused returns a *refusal, or nil if code is 0. step says what was tried with name.
-func refused(step, name string, code int16, message *string) error {
-	kafkaErr := kerr.TypedErrorForCode(code)
-	if kafkaErr == nil {
-		return nil
-	}
-	text := output.Graphic(cmp.Or(*cmp.Or(message, new("")), kafkaErr.Description))
-	return &refusal{step + " " + output.Visible(&name, nil), text, kafkaErr}
-}
-
-// anyBroker returns the ID of a running broker.
-func (a admin) anyBroker(ctx context.Context) (int32, error) {
-	response, err := a.metadata(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if len(response.Brokers) == 0 {
-		return 0, kerr.BrokerNotAvailable
-	}
-	return response.Brokers[0].NodeID, nil
-}
-
 // look reads the state of a queue, and the given broker's dead-letter prefix.
-func (a admin) look(ctx context.Context, o *options, broker int32) (s state, err error) {
+func (a admin) look(
+	ctx context.Context, o *options, id int32, broker kmsg.Requestor,
+) (s state, err error) {
 	if o.declared.isTopicOnly {
 		s.group.exists, s.deadLetters.exists = true, true // So nothing is planned for them.
 		s.topic, err = a.lookAtTopic(ctx, o.name)
@@ -96,12 +48,12 @@ func (a admin) look(ctx context.Context, o *options, broker int32) (s state, err
 		return s, err
 	}
 	exists := s.group.exists
-	if s.group, err = a.configs(ctx, kindGroup, o.group); err != nil {
+	if s.group, err = a.configs(ctx, configs.Group, o.group); err != nil {
 		return s, err
 	}
 	s.group.exists = exists || len(s.groupTopics) > 0
 	if s.deadLetterTopic = s.group.values[metadata.ConfigDeadLetterTopic]; s.deadLetterTopic == "" {
-		prefix, err := a.deadLetterPrefix(ctx, broker)
+		prefix, err := deadLetterPrefix(ctx, id, broker)
 		if s.deadLetterTopic = prefix + o.name; err != nil {
 			return s, err
 		}
@@ -112,9 +64,9 @@ func (a admin) look(ctx context.Context, o *options, broker int32) (s state, err
 
 func (a admin) lookAtMembers(ctx context.Context, o *options, s *state) error {
 	request := kmsg.ShareGroupDescribeRequest{GroupIDs: []string{o.group}}
-	response, err := request.RequestWith(ctx, a.client)
+	response, err := request.RequestWith(ctx, a.client.Coordinator(o.group))
 	if code, ok := errors.AsType[*kerr.Error](err); ok { // The search for the coordinator has failed.
-		return refused("describe group", o.group, code.Code, nil)
+		return service.Refused("describe group", o.group, code.Code, nil)
 	} else if err != nil {
 		return err
 	}
@@ -122,12 +74,12 @@ func (a admin) lookAtMembers(ctx context.Context, o *options, s *state) error {
 		if g.ErrorCode == kerr.GroupIDNotFound.Code {
 			// Only the message tells a missing group from a group of another type.
 			if g.ErrorMessage != nil && strings.Contains(*g.ErrorMessage, share.ErrOtherType.Error()) {
-				return failuref("%s is the ID of a consumer group; choose another ID with --group",
+				return service.Errorf("%s is the ID of a consumer group; choose another ID with --group",
 					output.Visible(&o.group, nil))
 			}
 			continue
 		}
-		if err := refused("describe group", o.group, g.ErrorCode, g.ErrorMessage); err != nil {
+		if err := service.Refused("describe group", o.group, g.ErrorCode, g.ErrorMessage); err != nil {
 			return err
 		}
 		s.group.exists, s.members = true, len(g.Members)
@@ -143,12 +95,12 @@ func (a admin) groupTopics(ctx context.Context, group string) (topics []string, 
 	request := kmsg.DescribeShareGroupOffsetsRequest{
 		Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}},
 	}
-	response, err := request.RequestWith(ctx, a.client)
+	response, err := request.RequestWith(ctx, a.client.Coordinator(group))
 	if err != nil {
 		return nil, err
 	}
 	for _, g := range response.Groups {
-		if err := refused("describe group", group, g.ErrorCode, g.ErrorMessage); err != nil {
+		if err := service.Refused("describe group", group, g.ErrorCode, g.ErrorMessage); err != nil {
 			return nil, err
 		}
 		for _, t := range g.Topics {
@@ -167,55 +119,26 @@ func (a admin) configs(
 	ctx context.Context, kind kmsg.ConfigResourceType, name string,
 ) (current, error) {
 	c := current{exists: true, values: map[string]string{}, isSet: map[string]bool{}}
-	request := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kind, ResourceName: name},
-	}}
-	response, err := request.RequestWith(ctx, a)
-	if err != nil {
-		return c, err
+	all, err := configs.Query{Kind: kind}.Get(ctx, a, name)
+	for name, config := range all {
+		c.values[name], c.isSet[name] = config.Text, config.IsSet
 	}
-	for _, r := range response.Resources {
-		step := "read the configs of " + nounOf(kind)
-		if err := refused(step, name, r.ErrorCode, r.ErrorMessage); err != nil {
-			return c, err
-		}
-		for _, config := range r.Configs {
-			c.values[config.Name] = *cmp.Or(config.Value, new(""))
-			c.isSet[config.Name] = config.Source == kmsg.ConfigSourceDynamicTopicConfig ||
-				config.Source == kmsg.ConfigSourceGroupConfig
-		}
-	}
-	return c, nil
-}
-
-func nounOf(kind kmsg.ConfigResourceType) string {
-	if kind == kindTopic {
-		return "topic"
-	}
-	return "group"
-}
-
-func (a admin) metadata(ctx context.Context, topics ...string) (*kmsg.MetadataResponse, error) {
-	request := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}} // nil would list all.
-	for _, name := range topics {
-		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	return request.RequestWith(ctx, a)
+	return c, err
 }
 
 func (a admin) lookAtTopic(ctx context.Context, name string) (current, error) {
-	c, err := a.configs(ctx, kindTopic, name)
+	c, err := a.configs(ctx, configs.Topic, name)
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return current{}, nil
 	} else if err != nil {
 		return c, err
 	}
-	response, err := a.metadata(ctx, name)
+	response, err := service.Metadata(ctx, a, name)
 	if err != nil {
 		return c, err
 	}
 	for _, t := range response.Topics {
-		if err := refused("describe topic", name, t.ErrorCode, nil); err != nil {
+		if err := service.Refused("describe topic", name, t.ErrorCode, nil); err != nil {
 			return c, err
 		}
 		replicas := a.replicationFactor(ctx, name, t.Partitions)
@@ -255,28 +178,10 @@ func (a admin) replicationFactor(
 
 // deadLetterPrefix returns the server's prefix of dead-letter topics. If the server requires none,
 // it returns the usual one, because the two topics need different names.
-func (a admin) deadLetterPrefix(ctx context.Context, broker int32) (string, error) {
-	// A broker describes only itself, and the client routes the request by the resource's name.
-	request := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{
-		ResourceType: kmsg.ConfigResourceTypeBroker,
-		ResourceName: strconv.Itoa(int(broker)),
-		ConfigNames:  []string{metadata.DeadLetterPrefixConfig},
-	}}}
-	described, err := request.RequestWith(ctx, a.client)
-	if err != nil {
-		return "", err
-	}
-	prefix := ""
-	for _, r := range described.Resources {
-		err := refused("read the configs of broker", r.ResourceName, r.ErrorCode, r.ErrorMessage)
-		if err != nil {
-			return "", err
-		}
-		for _, config := range r.Configs {
-			prefix = *cmp.Or(config.Value, new(""))
-		}
-	}
-	return cmp.Or(prefix, metadata.DefaultShareLimits().DeadLetterPrefix), nil
+func deadLetterPrefix(ctx context.Context, id int32, broker kmsg.Requestor) (string, error) {
+	q := configs.Query{Kind: configs.Broker, Keys: []string{metadata.DeadLetterPrefixConfig}}
+	all, err := q.Get(ctx, broker, strconv.Itoa(int(id)))
+	return cmp.Or(all[q.Keys[0]].Text, metadata.DefaultShareLimits().DeadLetterPrefix), err
 }
 
 // createTopics creates those of the parts that do not exist, and fills in their replication factor.
@@ -310,7 +215,7 @@ func (a admin) createTopics(ctx context.Context, validateOnly bool, parts ...*Pa
 		return err
 	}
 	for _, t := range response.Topics {
-		if err := refused("create topic", t.Topic, t.ErrorCode, t.ErrorMessage); err != nil {
+		if err := service.Refused("create topic", t.Topic, t.ErrorCode, t.ErrorMessage); err != nil {
 			return err
 		}
 		if p := created[t.Topic]; p != nil {
@@ -326,34 +231,21 @@ func (a admin) createTopics(ctx context.Context, validateOnly bool, parts ...*Pa
 
 // setConfigs writes the configs of the group, and of the topics that already exist.
 func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *Plan) error {
-	request := kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly}
+	var changes []configs.Change
 	for _, p := range plan.Parts() {
-		r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kindTopic, ResourceName: p.Name}
+		c := configs.Change{Kind: configs.Topic, Name: p.Name, Set: map[string]*string{}}
 		if p == &plan.Group {
-			r.ResourceType = kindGroup
+			c.Kind = configs.Group
 		} else if p.Action == ActionCreate {
 			continue
 		}
 		for _, name := range p.Set {
-			if name == SettingPartitions {
-				continue
-			}
-			r.Configs = append(r.Configs,
-				kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: new(p.Settings[name])})
+			c.Set[name] = new(p.Settings[name])
 		}
-		if len(r.Configs) > 0 {
-			request.Resources = append(request.Resources, r)
-		}
+		delete(c.Set, SettingPartitions)
+		changes = append(changes, c)
 	}
-	if len(request.Resources) == 0 {
-		return nil
-	}
-	response, err := request.RequestWith(ctx, a)
-	for i := 0; err == nil && i < len(response.Resources); i++ {
-		r := &response.Resources[i]
-		err = refused("configure "+nounOf(r.ResourceType), r.ResourceName, r.ErrorCode, r.ErrorMessage)
-	}
-	return err
+	return configs.Alter(ctx, a, validateOnly, changes...)
 }
 
 // addPartitions raises the partition count of an existing topic, if the plan does.
@@ -368,7 +260,7 @@ func (a admin) addPartitions(ctx context.Context, validateOnly bool, p *Part) er
 	response, err := request.RequestWith(ctx, a)
 	for i := 0; err == nil && i < len(response.Topics); i++ {
 		t := &response.Topics[i]
-		err = refused("add partitions to topic", t.Topic, t.ErrorCode, t.ErrorMessage)
+		err = service.Refused("add partitions to topic", t.Topic, t.ErrorCode, t.ErrorMessage)
 	}
 	return err
 }
@@ -391,15 +283,21 @@ func (a admin) setOffsets(ctx context.Context, p *Plan) error {
 	if !p.SetsOffsets {
 		return nil
 	}
-	listed, err := a.client.StartOffsets(ctx, p.Topic.Name)
-	if err != nil {
-		return fmt.Errorf("cannot list the offsets of topic %s: %w", p.Topic.Name, err)
+	q := service.OffsetQuery{Topics: []string{p.Topic.Name}, Time: service.Earliest}
+	listed, err := a.client.Offsets(ctx, q)
+	topic, exists := listed[p.Topic.Name]
+	if !exists {
+		topic.Err = kerr.UnknownTopicOrPartition
 	}
 	var starts []kmsg.AlterShareGroupOffsetsRequestTopicPartition
-	for _, index := range slices.Sorted(maps.Keys(listed)) {
+	for i, o := range topic.Partitions {
+		err = cmp.Or(err, o.Err)
 		starts = append(starts, kmsg.AlterShareGroupOffsetsRequestTopicPartition{
-			Partition: index, StartOffset: listed[index],
+			Partition: int32(i), StartOffset: o.Start,
 		})
+	}
+	if err = cmp.Or(err, topic.Err); err != nil {
+		return fmt.Errorf("cannot list the offsets of topic %s: %w", p.Topic.Name, err)
 	}
 	// The request is unconditional, and another run may have finished the queue since the plan was
 	// made. The server refuses the request while the group has members.
@@ -418,14 +316,14 @@ func (a admin) alterOffsets(
 		GroupID: p.Group.Name,
 		Topics:  []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: p.Topic.Name, Partitions: starts}},
 	}
-	response, err := request.RequestWith(ctx, a.client)
+	response, err := request.RequestWith(ctx, a.client.Coordinator(p.Group.Name))
 	if err != nil {
 		return err
 	}
-	err = refused(step, p.Group.Name, response.ErrorCode, response.ErrorMessage)
+	err = service.Refused(step, p.Group.Name, response.ErrorCode, response.ErrorMessage)
 	for _, t := range response.Topics {
 		for _, one := range t.Partitions {
-			err = cmp.Or(err, refused(step, p.Group.Name, one.ErrorCode, one.ErrorMessage))
+			err = cmp.Or(err, service.Refused(step, p.Group.Name, one.ErrorCode, one.ErrorMessage))
 		}
 	}
 	return err

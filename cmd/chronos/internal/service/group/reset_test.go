@@ -1,19 +1,21 @@
-package resetplan
+package group
 
 import (
 	"math"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 )
 
 func TestTargetStaysInThePartition(t *testing.T) {
-	to := func(n int64) Target { return Target{Offset: &n} }
-	by := func(n int64) Target { return Target{Shift: &n} }
+	to := func(n int64) Reset { return Reset{Offset: &n} }
+	by := func(n int64) Reset { return Reset{Shift: &n} }
 	for _, test := range []struct {
 		name            string
-		target          Target
+		target          Reset
 		committed, want int64
 	}{
-		{"timestamp", Target{}, 15, 12},
+		{"timestamp", Reset{}, 15, 12},
 		{"offset", to(17), 15, 17},
 		{"offset before the start", to(-1), 15, 10},
 		{"offset after the end", to(21), 15, 20},
@@ -24,8 +26,8 @@ func TestTargetStaysInThePartition(t *testing.T) {
 		{"largest shift", by(math.MaxInt64), 15, 20},
 		{"smallest shift", by(math.MinInt64), 15, 10},
 	} {
-		p := Partition{Start: 10, End: 20, Listed: 12, Committed: test.committed}
-		if got := test.target.In(p); got != test.want {
+		p := service.Offsets{Start: 10, End: 20, At: 12}
+		if got := test.target.target(p, &test.committed); got != test.want {
 			t.Errorf("%s: offset %d, want %d", test.name, got, test.want)
 		}
 	}

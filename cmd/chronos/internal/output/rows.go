@@ -1,0 +1,38 @@
+package output
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// Rows prints a table, or one JSON object for each of its rows.
+func Rows[T any](p *Printer, all []T, head []string, row func(T) []string) error {
+	rows := [][]string{head}
+	for _, one := range all {
+		if !p.JSON {
+			rows = append(rows, row(one))
+		} else if err := p.Object(one); err != nil {
+			return err
+		}
+	}
+	if p.JSON {
+		return nil
+	}
+	return p.Table(rows)
+}
+
+// OffsetCell formats an optional offset, using a dash for nil.
+func OffsetCell(offset *int64) string {
+	if offset == nil {
+		return "-"
+	}
+	return strconv.FormatInt(*offset, 10)
+}
+
+// Lag formats the lag of a group, which leaves out a number of unknown partitions.
+func Lag(lag int64, unknown int) string {
+	if unknown == 0 {
+		return strconv.FormatInt(lag, 10)
+	}
+	return fmt.Sprintf("%d or more (unknown in %s)", lag, CountOf(int64(unknown), "partition"))
+}
