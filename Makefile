@@ -34,7 +34,7 @@ test: ## run the quick tests; needs only Go
 	@.ci/test quick $(ARGS)
 
 test-all: test ## also run larger counts, simulations, crashes, Java, quick starts, pipelines, packages, browser
-	@.ci/test units simulations fleets servers sharers libraries languages pipelines tiers packages kubernetes browser $(ARGS)
+	@.ci/test units simulations fleets servers shareclients libraries languages pipelines tiers packages kubernetes browser $(ARGS)
 
 race: ## run the server's quick tests under the race detector
 	@.ci/test race $(ARGS)
@@ -92,7 +92,7 @@ soak: ## run the server under mixed load for ten minutes, checking for leaks and
 	go run ./integration/soak $(ARGS)
 
 guard: ## run misbehaving clients beside an ordinary one, which must not be affected
-	go run ./integration/guard $(ARGS)
+	go run ./integration/noisyclients $(ARGS)
 
 explore: ## run every test that takes a seed with fresh ones, for FOR (default 10m), as FOR=1h
 	@.ci/test seeds -for $(or $(FOR),10m) $(ARGS)

@@ -61,7 +61,7 @@
     </plugins>
   </build>
   <profiles>
-    <!-- Earlier clients with share groups, which ../sharers uses instead of the newest. -->
+    <!-- Earlier clients with share groups, which ../shareclients uses instead of the newest. -->
     <profile>
       <id>older</id>
       <build>

@@ -17,7 +17,7 @@ var shareFlags = []string{
 	"--group-share-min-session-timeout", "10s", "--group-share-session-timeout", "10s",
 }
 
-// TestShareConsumer runs the cases of Shares.java. Package sharers also runs them with older
+// TestShareConsumer runs the cases of Shares.java. Package shareclients also runs them with older
 // clients and on three brokers.
 func TestShareConsumer(t *testing.T) {
 	t.Parallel()

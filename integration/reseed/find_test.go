@@ -18,8 +18,8 @@ func TestEveryRandomTestTakesASeed(t *testing.T) {
 	}
 	for _, want := range []seeded{
 		{"log", "TestModel", "model.seed"},
-		{"integration/explore", "TestAgenda", "agenda.seed"},
-		{"integration/explore", "TestHistories", "explore.seed"},
+		{"integration/simulation", "TestAgenda", "agenda.seed"},
+		{"integration/simulation", "TestHistories", "explore.seed"},
 		{"replication", "TestTransactionHistories", "txn.seed"},
 		{"log", "TestReadPieces", sharedFlag},
 	} {

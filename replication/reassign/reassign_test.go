@@ -13,7 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/placement"
 )
 
-// These tests cover the arithmetic and the rare states. Package integration/explore runs the requests and steps on
+// These tests cover the arithmetic and the rare states. Package integration/simulation runs the requests and steps on
 // complete brokers.
 
 type numbers = []metadata.PartitionNumber

@@ -11,7 +11,7 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * An ordinary worker with the client's default settings, for integration/sharers. It prints each
+ * An ordinary worker with the client's default settings, for integration/shareclients. It prints each
  * job that it has run, with its start and end in Unix microseconds, and closes its consumer on SIGTERM.
  * Arguments: addresses, the name of both topic and group, the milliseconds that a job takes.
  */

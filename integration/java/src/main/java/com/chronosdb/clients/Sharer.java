@@ -14,7 +14,7 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /**
- * Three members of a share group that work until they are killed, while integration/sharers kills
+ * Three members of a share group that work until they are killed, while integration/shareclients kills
  * brokers; tracker_test.go there says what they print. The client hides broker failures, so any
  * exception ends the program. Arguments: addresses, the name of both topic and group.
  */

@@ -1,0 +1,16 @@
+// Command noisyclients checks that misbehaving clients do not affect well-behaved ones.
+//
+// Each scenario starts its own server on loopback, in a temporary directory. The "victim" is a
+// producer of 1,000 records per second, whose acknowledgements are timed, and a consumer that reads
+// them. A probe also connects periodically as a new client. Their latency is measured first as a
+// baseline, and then while the scenario's misbehaving ("noisy") clients run.
+//
+//	make guard ARGS='-run stalled -for 10s'
+//
+// With -secure, every server requires TLS and SASL, serves HTTPS and enforces ACLs. The victim logs
+// in with SCRAM, and the probe and the noisy clients with PLAIN.
+//
+// A scenario fails if the victim or the probe slows down too much, if a record is lost, duplicated
+// or reordered, or if the server exits. It is aborted and fails if the server exceeds its memory
+// limit.
+package main

@@ -1,0 +1,63 @@
+package schedulemodel
+
+import "slices"
+
+// A record that redeclares a pending recurring job inherits its next occurrence and its remaining
+// count. The model cannot know which deliveries were in flight at that time, so it allows each
+// possible outcome.
+
+// mayContinue is called when r replaces earlier. If their schedules match, it records that r may
+// inherit from earlier.
+func (r *Record) mayContinue(earlier *Record) {
+	if r.recurs() && !r.HasDelay && (r.DueMs == 0 || r.DueMs == earlier.DueMs) && !earlier.ended &&
+		r.EveryMs == earlier.EveryMs && r.Cron == earlier.Cron && r.Zone == earlier.Zone &&
+		r.Count == earlier.Count && r.UntilMs == earlier.UntilMs &&
+		!slices.Contains(r.continues, earlier) {
+		r.continues = append(r.continues, earlier)
+	}
+}
+
+// inherit adds the times that r may inherit: the pending occurrence, or the one after it.
+func (r *Record) inherit() error {
+	if r.delivered > 0 {
+		return nil
+	}
+	for _, earlier := range r.continues {
+		for _, due := range earlier.dues() {
+			r.times = with(r.times, due)
+		}
+		for _, scheduled := range earlier.times {
+			next, err := r.after(scheduled, scheduled)
+			if err != nil {
+				return err
+			}
+			r.times = with(r.times, next)
+		}
+	}
+	return nil
+}
+
+// after returns the rule's first time after at. origin is the start of an interval rule.
+func (r *Record) after(origin, at int64) (int64, error) {
+	if r.Cron != "" {
+		return NextCron(r.Cron, r.Zone, at)
+	}
+	return NextEvery(origin, max(r.EveryMs, 1), at), nil
+}
+
+// isInherited reports whether r's first delivery may be an outstanding occurrence of an earlier
+// declaration.
+func (r *Record) isInherited(due int64) bool {
+	return r.delivered == 0 && slices.ContainsFunc(r.continues, func(earlier *Record) bool {
+		return slices.Contains(earlier.dues(), due) || earlier.isBetween(due) || earlier.isInherited(due)
+	})
+}
+
+// earlierRuns returns an upper bound for the deliveries of the earlier declarations. It counts one
+// extra for each, which a crash may have undone.
+func (r *Record) earlierRuns() (runs int32) {
+	for _, earlier := range r.continues {
+		runs = max(runs, earlier.delivered+1+earlier.earlierRuns())
+	}
+	return runs
+}
