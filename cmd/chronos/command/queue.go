@@ -204,6 +204,6 @@ func printQueues(p *output.Printer, all []httpapi.ShareListed) error {
 				row[1+i] = output.OffsetCell(n)
 			}
 		}
-		return append(row, map[bool]string{false: "no", true: "yes"}[g.Paused], limitsText(g.Limits))
+		return append(row, map[bool]string{false: "no", true: "yes"}[g.Paused], g.Limits.String())
 	})
 }

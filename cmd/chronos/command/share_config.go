@@ -2,22 +2,17 @@ package command
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
-	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 )
 
 const shareConfigHelp = `Set the configs of a share group, or show them if no change is given.
@@ -43,8 +38,7 @@ type shareChanged struct {
 
 func (s *shareCommand) newConfig() *cobra.Command {
 	var pairs, defaults []string
-	var cmd *cobra.Command
-	cmd = s.newAdminCommand(&cobra.Command{
+	cmd := s.newAdminCommand(&cobra.Command{
 		Use:   "config GROUP",
 		Short: "Set or show the configs of a share group",
 		Long:  shareConfigHelp,
@@ -68,12 +62,7 @@ func (s *shareCommand) newConfig() *cobra.Command {
 		if err := configs.Alter(ctx, admin.kgo, false, change); err != nil {
 			return err
 		}
-		if topic := set[metadata.ConfigDeadLetterTopic]; topic != nil && *topic != "" {
-			admin.checkDeadLetterTopic(ctx, cmd.ErrOrStderr(), *topic)
-		}
-		if list := set[metadata.ConfigSharePriority]; list != nil && *list != "" {
-			admin.checkPriorityTopics(ctx, cmd.ErrOrStderr(), *list)
-		}
+		p.Warn(queue.Texts(queue.Warnings(ctx, admin.cluster(), args[0], set))...)
 		return p.Result(shareChanged{args[0]}, "changed: %s", output.Visible(&args[0], nil))
 	})
 	cmd.Flags().StringArrayVar(&pairs, "config", nil,
@@ -83,53 +72,10 @@ func (s *shareCommand) newConfig() *cobra.Command {
 	return cmd
 }
 
-// checkDeadLetterTopic prints a warning if a topic cannot take dead-letter records. It prints
-// nothing if the lookup fails, because the group's change has succeeded.
-func (c kafkaClient) checkDeadLetterTopic(ctx context.Context, errOut io.Writer, topic string) {
-	const enable = metadata.ConfigDeadLetterQueue + "=true"
-	all, err := c.DescribeTopicConfigs(ctx, topic)
-	if err != nil || len(all) != 1 {
-		return
-	}
-	var problem, verb string
-	switch {
-	case errors.Is(all[0].Err, kerr.UnknownTopicOrPartition):
-		problem, verb = "does not exist", "create"
-	case all[0].Err == nil && !slices.ContainsFunc(all[0].Configs, enablesDeadLetters):
-		problem, verb = "does not accept dead-letter records", "alter"
-	default:
-		return
-	}
-	name := output.Visible(&topic, nil)
-	fmt.Fprintf(errOut, "chronos: warning: topic %s %s; run chronos topic %s %s --config %s\n",
-		name, problem, verb, name, enable)
-}
-
-// checkPriorityTopics prints a warning for each missing topic in a valid list of priorities. After
-// a typo, the intended topic is unlisted, and so comes last.
-func (c kafkaClient) checkPriorityTopics(ctx context.Context, errOut io.Writer, list string) {
-	var topics []string
-	for item := range strings.SplitSeq(list, ",") {
-		name, _, _ := strings.Cut(item, ":")
-		topics = append(topics, strings.TrimSpace(name))
-	}
-	all, _ := c.DescribeTopicConfigs(ctx, topics...) // The group's change has succeeded anyway.
-	for _, topic := range all {
-		if errors.Is(topic.Err, kerr.UnknownTopicOrPartition) {
-			fmt.Fprintf(errOut, "chronos: warning: topic %s in %s does not exist; check its spelling\n",
-				topic.Name, metadata.ConfigSharePriority)
-		}
-	}
-}
-
-func enablesDeadLetters(c kadm.Config) bool {
-	return c.Key == metadata.ConfigDeadLetterQueue && strings.EqualFold(c.MaybeValue(), "true")
-}
-
 // deliveryLimit returns a group's share.delivery.count.limit, or 0 if the lookup fails.
 func deliveryLimit(ctx context.Context, broker kmsg.Requestor, id string) int {
 	all, _ := configs.Query{Kind: configs.Group}.Get(ctx, broker, id)
-	limit, _ := strconv.Atoi(all["share.delivery.count.limit"].Text)
+	limit, _ := strconv.Atoi(all[queue.ConfigAttempts].Text)
 	return limit
 }
 

@@ -67,48 +67,9 @@ func printShareList(p *output.Printer, all []httpapi.ShareListed) error {
 		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
 		paused := map[bool]string{false: "no", true: "yes"}[g.Paused]
 		return []string{
-			output.NameCell(string(id)), g.State, paused, fmt.Sprint(g.Blocked), limitsText(g.Limits),
+			output.NameCell(string(id)), g.State, paused, fmt.Sprint(g.Blocked), g.Limits.String(),
 		}[:len(head)]
 	})
-}
-
-func limitsText(l *httpapi.ShareLimits) string {
-	if l == nil {
-		return "-"
-	}
-	var parts, topics []string
-	addLimits := func(scope, rate string, concurrency int) {
-		if rate = strings.TrimSpace(rate); rate != "0" && rate != "" {
-			if _, err := strconv.ParseFloat(rate, 64); err == nil {
-				rate += "/s"
-			}
-			parts = append(parts, scope+"rate "+rate)
-		}
-		if concurrency > 0 {
-			parts = append(parts, fmt.Sprint(scope, "concurrency ", concurrency))
-		}
-	}
-	addLimits("", l.RateLimit, l.ConcurrencyLimit)
-	addLimits("key ", l.KeyRateLimit, l.KeyConcurrencyLimit)
-	if l.RateBurst != nil && !*l.RateBurst {
-		parts = append(parts, "no burst")
-	}
-	if l.KeyFairness {
-		parts = append(parts, "fair")
-	}
-	if l.Unique {
-		parts = append(parts, "unique")
-	}
-	if l.KeyOrdering {
-		parts = append(parts, "ordered by key")
-	}
-	for _, p := range l.Priorities {
-		topics = append(topics, p.String())
-	}
-	if len(topics) > 0 {
-		parts = append(parts, "priority "+strings.Join(topics, ","))
-	}
-	return output.Graphic(strings.Join(parts, "; "))
 }
 
 func (s *shareCommand) newDescribe() *cobra.Command {
@@ -157,7 +118,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 		state += ", paused"
 	}
 	if d.Limits != nil {
-		limits = "\nlimits: " + limitsText(d.Limits)
+		limits = "\nlimits: " + d.Limits.String()
 	}
 	err := p.Result(d, "%s: %s, %s, lag %s; %s%s", output.Visible(&group, nil), state,
 		output.CountOf(int64(len(d.Members)), "member"), lag, deadLetters, limits)

@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/cluster"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -215,6 +216,9 @@ func (t *topicCommand) newAlter() *cobra.Command {
 		for _, topic := range args {
 			if rejected[topic] != nil {
 				continue
+			}
+			if partitions > 0 {
+				p.Warn(queue.Texts(queue.GrowthWarnings(ctx, admin.cluster(), topic, int(partitions)))...)
 			}
 			err := p.Result(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
 			if err != nil {

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 
@@ -21,7 +21,7 @@ type checker struct {
 	adopts bool
 	plan   plan
 	// topics has the file's topics. The plan of one is nil if its entry has an error.
-	topics map[string]*queueplan.Part
+	topics map[string]*queue.Part
 }
 
 func (c *checker) check(ctx context.Context, prunes bool) error {
@@ -61,8 +61,8 @@ func isFatal(ctx context.Context, err error) bool {
 }
 
 func (c *checker) checkResources(ctx context.Context) error {
-	c.topics = map[string]*queueplan.Part{}
-	groups := map[string]*queueplan.Plan{}
+	c.topics = map[string]*queue.Part{}
+	groups := map[string]*queue.Plan{}
 	for _, s := range c.file.resources {
 		if c.topics[s.name] = nil; s.isBroken {
 			continue
@@ -105,7 +105,7 @@ func (c *checker) checkRecords(ctx context.Context, topic string, all []*record)
 		// unreachable HTTP API.
 		old, err := c.lookUp(ctx, one.jobID)
 		refusal, isRefusal := errors.AsType[*httpapi.Problem](err)
-		isNew := planned != nil && planned.Action == queueplan.ActionCreate
+		isNew := planned != nil && planned.Action == queue.ActionCreate
 		switch {
 		case err == nil, isRefusal && isNew && refusal.Status == http.StatusNotFound:
 			to.now = c.now()

@@ -13,7 +13,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -63,12 +63,12 @@ type resource struct {
 	name     string
 	isQueue  bool
 	keys     []string
-	creation *queueplan.Creation
+	creation *queue.Creation
 }
 
 var flagInText = regexp.MustCompile(`--[a-z][a-z-]*`)
 
-// problemOf converts a message of package queueplan, which names flags, to one that names keys.
+// problemOf converts a message of package queue, which names flags, to one that names keys.
 func (s *resource) problemOf(message string) problem {
 	key := s.creation.KeyIn(message)
 	message = flagInText.ReplaceAllStringFunc(message, func(flag string) string {
@@ -145,7 +145,7 @@ func (r *reader) resource(item *yaml.Node, isQueue bool) {
 	flags, before := pflag.NewFlagSet("", pflag.ContinueOnError), len(r.problems)
 	s := &resource{
 		entry: entry{line: item.Line, lines: map[string]int{}}, isQueue: isQueue,
-		keys: []string{"name", "partitions", "replicas", "config"}, creation: queueplan.New(flags),
+		keys: []string{"name", "partitions", "replicas", "config"}, creation: queue.New(flags),
 	}
 	if isQueue {
 		s.keys = slices.Concat([]string{"name", "config", "group-config"}, usage.FlagNames(flags))

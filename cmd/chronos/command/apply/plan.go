@@ -12,7 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -78,13 +78,13 @@ type plan struct {
 }
 
 // addResource adds the dry run of a topic or a queue.
-func (p *plan) addResource(s *resource, dry *queueplan.Plan, f *file) {
+func (p *plan) addResource(s *resource, dry *queue.Plan, f *file) {
 	for _, c := range dry.Conflicts() {
 		remedy := "a queue needs that value, so change it with chronos topic alter"
 		switch {
-		case c.Setting == queueplan.SettingPartitions:
+		case c.Setting == queue.SettingPartitions:
 			remedy = "a topic cannot lose partitions, so write " + c.Value
-		case c.Setting == queueplan.SettingReplicas:
+		case c.Setting == queue.SettingReplicas:
 			remedy = "write " + c.Value + ", or change them with chronos topic replicas"
 		case c.Resource == dry.Noun(&dry.Group):
 			remedy = "a queue needs that value, so change it with chronos share config"
@@ -109,13 +109,15 @@ func (p *plan) addResource(s *resource, dry *queueplan.Plan, f *file) {
 				part.Name, name, part.Settings[name])
 		}
 	}
-	t := &dry.Topic
-	if t.Action == queueplan.ActionChange && slices.Contains(t.Set, queueplan.SettingPartitions) {
+	if t := &dry.Topic; t.Grows() {
 		p.warnings.add(s.lineOf("partitions"), "with more partitions, keys of %s map to other "+
 			"partitions, so new records can overtake older ones with the same key", t.Name)
 	}
-	if warning := dry.UniqueWarning(); warning != "" {
-		p.warnings.add(s.lineOf("unique"), "jobs are %s", warning)
+	for _, w := range dry.Warnings {
+		isInFile := slices.ContainsFunc(f.resources, func(r *resource) bool { return r.name == w.Topic })
+		if w.Config != metadata.ConfigSharePriority || !isInFile { // The file creates such a topic.
+			p.warnings.add(s.lineOf(s.creation.KeyIn(w.Config)), "%s", w.Text)
+		}
 	}
 	if changes := changesOf(s, dry); len(changes) > 0 {
 		p.steps = append(p.steps, step{resource: s, changes: changes})
@@ -124,9 +126,9 @@ func (p *plan) addResource(s *resource, dry *queueplan.Plan, f *file) {
 	}
 }
 
-func changesOf(s *resource, q *queueplan.Plan) (all []change) {
+func changesOf(s *resource, q *queue.Plan) (all []change) {
 	for _, part := range q.Parts() {
-		if part.Action == queueplan.ActionNone {
+		if part.Action == queue.ActionNone {
 			continue
 		}
 		c := change{Action: part.Action, Kind: q.Noun(part), Name: part.Name, Line: s.line}
@@ -180,7 +182,7 @@ func (p *plan) addRecord(one *record, old *pending, to *destination, adopts bool
 		p.warnings.add(one.lineOf("cron"), "cron: %s", warning)
 	}
 	c := change{
-		Action: queueplan.ActionCreate, Kind: kindRecord, Name: one.id, Topic: one.topic, Line: one.line,
+		Action: queue.ActionCreate, Kind: kindRecord, Name: one.id, Topic: one.topic, Line: one.line,
 	}
 	s := step{record: one, partition: remote.PartitionAny}
 	before, continues := batch.RecordFields{}, false
@@ -204,7 +206,7 @@ func (p *plan) addRecord(one *record, old *pending, to *destination, adopts bool
 		if bytes.Equal(one.fields.Key, old.fields.Key) {
 			s.partition = old.partition
 		}
-		c.Action, c.Restarts, before = queueplan.ActionChange, !continues, old.fields
+		c.Action, c.Restarts, before = queue.ActionChange, !continues, old.fields
 	}
 	p.checkRecord(one, &want, to, continues)
 	c.Edits = editsOf(before, one.fields, want)

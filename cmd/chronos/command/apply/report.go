@@ -9,7 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -60,7 +60,7 @@ func (c *change) subject() string {
 }
 
 var pastTense = map[string]string{
-	queueplan.ActionCreate: "created", queueplan.ActionChange: "changed", actionPrune: "pruned",
+	queue.ActionCreate: "created", queue.ActionChange: "changed", actionPrune: "pruned",
 }
 
 func (r *report) add(changes []change) error {
@@ -76,7 +76,7 @@ func (r *report) add(changes []change) error {
 		switch {
 		case c.Restarts:
 			remark = ", which starts afresh"
-		case c.Kind == kindRecord && c.Action == queueplan.ActionChange:
+		case c.Kind == kindRecord && c.Action == queue.ActionChange:
 			remark = ", which keeps its next run"
 		case c.Kind != kindRecord && c.Topic != "":
 			remark = ", starting at the earliest job of " + c.Topic
@@ -84,7 +84,7 @@ func (r *report) add(changes []change) error {
 		fmt.Fprintf(&text, "%s: %s%s\n", verb, c.subject(), remark)
 		for _, e := range c.Edits {
 			values := shown(e.To)
-			if c.Action == queueplan.ActionChange {
+			if c.Action == queue.ActionChange {
 				values = shown(e.From) + " -> " + values
 			}
 			fmt.Fprintf(&text, "  %s: %s\n", output.Graphic(e.Name), values)

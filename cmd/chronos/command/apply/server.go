@@ -17,7 +17,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -66,7 +66,7 @@ func (s *server) get(ctx context.Context, path string, into any) error {
 }
 
 // setUp validates or applies a topic or a queue.
-func (s *server) setUp(ctx context.Context, r *resource, dryRun bool) (*queueplan.Plan, error) {
+func (s *server) setUp(ctx context.Context, r *resource, dryRun bool) (*queue.Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	r.creation.SetDryRun(dryRun)
@@ -110,7 +110,7 @@ func (s *server) describe(
 
 // destination describes a topic of recurring records. planned is the file's plan for it, or nil.
 func (s *server) destination(
-	ctx context.Context, name string, planned *queueplan.Part,
+	ctx context.Context, name string, planned *queue.Part,
 ) (*destination, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
@@ -131,7 +131,7 @@ func (s *server) destination(
 	}
 	if planned != nil {
 		d.values = planned.Values()
-	} else if d.values, err = queueplan.TopicValues(ctx, client, name); err == nil && d.values == nil {
+	} else if d.values, err = queue.TopicValues(ctx, client, name); err == nil && d.values == nil {
 		err = fmt.Errorf("there is no topic %s; check its spelling, or add it to topics or queues", name)
 	}
 	return d, err

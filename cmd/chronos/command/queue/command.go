@@ -12,7 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -40,7 +40,7 @@ const timeout = 30 * time.Second
 // creation is one run of chronos queue create.
 type creation struct {
 	remote.Command
-	*queueplan.Creation
+	*queue.Creation
 	clock     clock.Clock
 	bootstrap remote.Broker
 }
@@ -63,7 +63,7 @@ func NewCreate(clk clock.Clock) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
 	})
-	c.Creation = queueplan.New(cmd.Flags())
+	c.Creation = queue.New(cmd.Flags())
 	c.AddBootstrapFlags(cmd, &c.bootstrap)
 	return commonflag.TopicArgument(cmd, 0)
 }

@@ -15,21 +15,22 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-const settingPartitions, settingReplicas = queueplan.SettingPartitions, queueplan.SettingReplicas
+const settingPartitions, settingReplicas = queue.SettingPartitions, queue.SettingReplicas
 
 // report prints a plan.
 type report struct {
 	*output.Printer
-	plan    *queueplan.Plan
+	plan    *queue.Plan
 	address string // flags for the suggested commands
 }
 
 // print describes a plan that was applied, or that a dry run has validated.
 func (r report) print() error {
+	defer r.Warn(queue.Texts(r.plan.Warnings)...)
 	if r.JSON {
 		return r.Object(r.plan)
 	}
@@ -38,31 +39,28 @@ func (r report) print() error {
 		r.writePart(&text, p)
 	}
 	fmt.Fprintf(&text, "\n%s\n%s\n\n", r.retries(), r.deadLetters())
-	if warning := r.plan.UniqueWarning(); warning != "" {
-		fmt.Fprintf(&text, "Jobs are %s.\n\n", warning)
-	}
 	if r.plan.DryRun {
 		fmt.Fprintln(&text, commonflag.NothingChanged)
 	} else {
-		topic, queue := r.plan.Topic.Name, r.plan.Topic.Name
+		topic, name := r.plan.Topic.Name, r.plan.Topic.Name
 		if r.plan.Group.Name != topic {
-			queue += " --group " + shellWord(r.plan.Group.Name)
+			name += " --group " + shellWord(r.plan.Group.Name)
 		}
 		fmt.Fprintf(&text, "Try it:\n  echo hello | chronos produce %s%s\n", topic, r.address)
-		fmt.Fprintf(&text, "  chronos queue jobs %s%s\n", queue, r.address)
-		fmt.Fprintf(&text, "  chronos queue work %s%s -- ./your-program\n", queue, r.address)
+		fmt.Fprintf(&text, "  chronos queue jobs %s%s\n", name, r.address)
+		fmt.Fprintf(&text, "  chronos queue work %s%s -- ./your-program\n", name, r.address)
 	}
 	_, err := io.WriteString(r.Out, text.String())
 	return err
 }
 
-func (r report) writePart(w io.Writer, p *queueplan.Part) {
+func (r report) writePart(w io.Writer, p *queue.Part) {
 	verb := map[string]string{
-		queueplan.ActionNone: "exists", queueplan.ActionCreate: "created",
-		queueplan.ActionChange: "changed",
+		queue.ActionNone: "exists", queue.ActionCreate: "created",
+		queue.ActionChange: "changed",
 	}
 	if r.plan.DryRun {
-		verb[queueplan.ActionCreate], verb[queueplan.ActionChange] = "would create", "would change"
+		verb[queue.ActionCreate], verb[queue.ActionChange] = "would create", "would change"
 	}
 	fmt.Fprintf(w, "%s: %s %s", verb[p.Action], r.plan.Noun(p), output.Visible(&p.Name, nil))
 	if p != &r.plan.Group {
@@ -80,8 +78,8 @@ func (r report) writePart(w io.Writer, p *queueplan.Part) {
 }
 
 // remark points out a setting that was added to an existing resource, or that is not the default.
-func remark(p *queueplan.Part, name string) string {
-	if p.Action == queueplan.ActionChange && slices.Contains(p.Set, name) {
+func remark(p *queue.Part, name string) string {
+	if p.Action == queue.ActionChange && slices.Contains(p.Set, name) {
 		return " (added)"
 	}
 	for _, d := range p.Differences {
@@ -109,10 +107,10 @@ func (r report) retries() string {
 	}
 	first, factor := config(metadata.ConfigRetryBackoff, "0"), config(metadata.ConfigRetryFactor, "2")
 	longest, totalMs := config(metadata.ConfigRetryMax, "3600000"), 0.0
-	for retry := 0.0; first > 0 && retry < config(queueplan.ConfigAttempts, "")-1; retry++ {
+	for retry := 0.0; first > 0 && retry < config(queue.ConfigAttempts, "")-1; retry++ {
 		totalMs += max(first, min(first*math.Pow(factor, retry), longest))
 	}
-	text := "A failing job gets " + countOf(r.plan.Group.Settings[queueplan.ConfigAttempts], "attempt")
+	text := "A failing job gets " + countOf(r.plan.Group.Settings[queue.ConfigAttempts], "attempt")
 	if totalMs == 0 {
 		return text + ", without a wait between them."
 	}
@@ -155,7 +153,7 @@ func (r report) printConflicts() error {
 
 // conflict is the JSON output for an existing setting that contradicts a required one.
 type conflict struct {
-	queueplan.Conflict
+	queue.Conflict
 	Command string `json:"command,omitempty"` // empty if no command can change the setting
 }
 
@@ -166,7 +164,7 @@ func (r report) conflicts() (all []conflict) {
 	return all
 }
 
-func (r report) remedy(c *queueplan.Conflict) string {
+func (r report) remedy(c *queue.Conflict) string {
 	config := " --config " + shellWord(c.Setting+"="+c.Wanted) + r.address
 	has, _ := strconv.Atoi(c.Value) // The numbers matter only for partitions.
 	isPartitions := c.Setting == settingPartitions

@@ -7,11 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 )
 
 // CreateQueue runs a creation with the requests that chronos queue create would send.
-func (c *Client) CreateQueue(ctx context.Context, q *queueplan.Creation) (*queueplan.Plan, error) {
+func (c *Client) CreateQueue(ctx context.Context, q *queue.Creation) (*queue.Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeWait)
 	defer cancel()
 	plan, err := q.Run(ctx, c.n.o.Clock, func() (service.Cluster, error) {
@@ -28,7 +28,7 @@ func (c *Client) CreateQueue(ctx context.Context, q *queueplan.Creation) (*queue
 		known, isKnown = errors.AsType[*Error](errorOf(code.Code, nil))
 	}
 	switch {
-	case queueplan.IsRefusal(err):
+	case queue.IsRefusal(err):
 		kind = Refused
 	case isKnown && known.Kind != UnknownTopic: // Another client is deleting the topic.
 		kind = known.Kind
@@ -37,4 +37,9 @@ func (c *Client) CreateQueue(ctx context.Context, q *queueplan.Creation) (*queue
 		outcome = "the queue may be incomplete, so send the request again"
 	}
 	return nil, errorf(kind, "%v; %s", err, outcome)
+}
+
+// QueueWarnings checks the configs that were just set for a share group.
+func (c *Client) QueueWarnings(ctx context.Context, id string, set map[string]*string) []string {
+	return queue.Texts(queue.Warnings(ctx, direct{c: c}, id, set))
 }

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"io"
 	"mime"
@@ -46,25 +47,31 @@ func checkMediaType(r *http.Request) error {
 // readBody decodes the body, which must be a single JSON object without unknown fields. The body
 // may have a byte order mark, as files from Windows do.
 func readBody(r *http.Request, into any) error {
+	_, err := readFields(r, into)
+	return err
+}
+
+// readFields is like readBody, and returns the fields that the body has.
+func readFields(r *http.Request, into any) (map[string]json.RawMessage, error) {
 	if err := checkMediaType(r); err != nil {
-		return err
+		return nil, err
 	}
 	text, err := io.ReadAll(r.Body)
 	var large *http.MaxBytesError
 	switch {
 	case errors.As(err, &large):
-		return err
+		return nil, err
 	case err != nil:
-		return invalidf("the request cannot be read")
+		return nil, invalidf("the request cannot be read")
 	}
 	switch text, err = bom.Decode(text); {
 	case err != nil:
-		return invalidf("%v; send the body in UTF-8", err)
+		return nil, invalidf("%v; send the body in UTF-8", err)
 	case len(bytes.TrimSpace(text)) == 0:
-		return invalidf("the body is empty; send a JSON object")
+		return nil, invalidf("the body is empty; send a JSON object")
 	}
 	if err := strictjson.Decode(text, into); err != nil {
-		return invalidf("%v", err)
+		return nil, invalidf("%v", err)
 	}
 	return checkFields(text, into)
 }

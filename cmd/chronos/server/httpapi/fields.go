@@ -58,23 +58,24 @@ func (b *Redrive) restrictions() []string {
 	return append(fields, "limit", "until", "dry_run")
 }
 
-// checkFields rejects ambiguous fields in text, which has been decoded into body.
-func checkFields(text []byte, body any) error {
+// checkFields rejects ambiguous fields in text, which has been decoded into body. It returns
+// the result of fieldsOf.
+func checkFields(text []byte, body any) (map[string]json.RawMessage, error) {
 	fields, err := fieldsOf(text)
 	r, isRestricted := body.(restricted)
 	if err != nil || !isRestricted {
-		return err
+		return fields, err
 	}
 	if isNull(bytes.TrimSpace(text)) {
-		return invalidf("the body is null; send a JSON object")
+		return nil, invalidf("the body is null; send a JSON object")
 	}
 	for _, name := range r.restrictions() {
 		if isNull(fields[name]) {
-			return invalidf("%s is null; give it a value, or leave it out if it should not restrict"+
+			return nil, invalidf("%s is null; give it a value, or leave it out if it should not restrict"+
 				" the request", name)
 		}
 	}
-	return nil
+	return fields, nil
 }
 
 // fieldsOf returns the fields of a JSON object by their lowercase names.

@@ -3916,6 +3916,7 @@ components:
       type: object
       required: [moves]
       properties:
+        warnings: { type: array, items: { type: string }, description: What a consumer group's reset leaves out or would be refused for }
         moves:
           type: array
           items:
@@ -3989,6 +3990,7 @@ components:
         dead_letter_topic: { $ref: "#/components/schemas/QueuePart" }
         group: { $ref: "#/components/schemas/QueuePart" }
         sets_start_offsets: { type: boolean, description: The group starts at the topic's earliest records }
+        warnings: { type: array, items: { type: string }, description: Settings that will not have their whole effect }
     QueuePart:
       type: object
       required: [name, action, settings]
@@ -4281,6 +4283,7 @@ components:
       type: object
       required: [paused, limits]
       properties:
+        warnings: { type: array, items: { type: string }, description: Changed settings that will not have their whole effect }
         group: { type: string }
         group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
         paused: { type: boolean }

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
@@ -34,7 +34,7 @@ type Problem struct {
 	// Receipts says which records of a produce request are stored, and which have failed.
 	Receipts []Receipt `json:"receipts,omitempty"`
 	// Conflicts are the existing settings that keep a queue from being created.
-	Conflicts []queueplan.Conflict `json:"conflicts,omitempty"`
+	Conflicts []queue.Conflict `json:"conflicts,omitempty"`
 }
 
 // Error returns Detail.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -17,7 +17,7 @@ import (
 // newQueue is a request to create a queue. Its fields are the flags of chronos queue create, with
 // underscores, so the two cannot drift apart.
 type newQueue struct {
-	*queueplan.Creation
+	*queue.Creation
 	flags *pflag.FlagSet
 }
 
@@ -30,7 +30,7 @@ func onNewQueue(c *call) error {
 	}
 	q := &c.newQueue
 	q.flags = pflag.NewFlagSet("", pflag.ContinueOnError)
-	q.Creation = queueplan.New(q.flags)
+	q.Creation = queue.New(q.flags)
 	var name string
 	if json.Unmarshal(fields["name"], &name) != nil || name == "" {
 		return invalidf("name is required, and must be a string")

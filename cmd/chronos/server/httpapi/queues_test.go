@@ -7,12 +7,12 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queueplan"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 )
 
 func TestSpecListsTheSettingsOfAQueue(t *testing.T) {
 	q := newQueue{flags: pflag.NewFlagSet("", pflag.ContinueOnError)}
-	queueplan.New(q.flags)
+	queue.New(q.flags)
 	described := asMap(at(parseSpec(t), "components", "schemas", "NewQueue", "properties"))
 	got, want := slices.Sorted(maps.Keys(described)), slices.Sorted(slices.Values(q.fields()))
 	if !slices.Equal(got, want) {

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
@@ -95,8 +96,8 @@ type ShareListed struct {
 
 func (c *call) shareListed(group, state string, s *queues.Settings) ShareListed {
 	l := ShareListed{GroupID: groupIDOf(group), State: state, Paused: s.IsPaused}
-	if hasLimits(s) && c.sees(acl.DescribeConfigs, acl.OfGroup(group)) {
-		l.Limits = new(limitsOf(s))
+	if queue.HasLimits(s) && c.sees(acl.DescribeConfigs, acl.OfGroup(group)) {
+		l.Limits = new(queue.LimitsOf(s))
 	}
 	return l
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -214,15 +215,23 @@ func find(ctx context.Context, c service.Cluster, id string, mayBeNew bool) (*Gr
 	if !errors.Is(g.Err, kerr.GroupIDNotFound) {
 		return g, g.Err
 	}
-	// The list serves only for a better message, so its failure is ignored.
-	shared, _ := (&kmsg.ListGroupsRequest{TypesFilter: []string{Share}}).RequestWith(ctx, coordinator)
-	isIt := func(listed kmsg.ListGroupsResponseGroup) bool { return listed.Group == id }
 	switch {
-	case shared != nil && slices.ContainsFunc(shared.Groups, isIt):
+	case slices.Contains(ShareGroups(ctx, coordinator), id):
 		return nil, ErrShareGroup
 	case mayBeNew:
 		return &Group{ID: id}, nil
 	default:
 		return nil, g.Err
 	}
+}
+
+// ShareGroups returns the IDs of the share groups. It serves only messages, and ignores a failure.
+func ShareGroups(ctx context.Context, coordinator kmsg.Requestor) (ids []string) {
+	listed, _ := (&kmsg.ListGroupsRequest{TypesFilter: []string{Share}}).RequestWith(ctx, coordinator)
+	for i := 0; listed != nil && i < len(listed.Groups); i++ {
+		if g := &listed.Groups[i]; strings.EqualFold(g.GroupType, Share) { // Old brokers have no filter.
+			ids = append(ids, g.Group)
+		}
+	}
+	return ids
 }

@@ -137,8 +137,8 @@ async function editLimits(group) {
         key_fairness: values('fairness') !== '',
         rate_burst: values('burst') !== '',
       };
-      await post('/v1/shares/{group}/limits', { group }, changed);
-      return 'The limits are saved.';
+      const { warnings = [] } = await post('/v1/shares/{group}/limits', { group }, changed);
+      return ['The limits are saved.', ...warnings.map((text) => `Warning: ${text}.`)].join(' ');
     },
   });
 }

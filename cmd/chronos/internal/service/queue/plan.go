@@ -1,4 +1,4 @@
-package queueplan
+package queue
 
 import (
 	"slices"
@@ -96,7 +96,8 @@ type Plan struct {
 	DeadLetters Part `json:"dead_letter_topic"`
 	Group       Part `json:"group"`
 	// SetsOffsets is set if the group gets start offsets at the topic's earliest records.
-	SetsOffsets bool `json:"sets_start_offsets"`
+	SetsOffsets bool      `json:"sets_start_offsets"`
+	Warnings    []Warning `json:"warnings,omitempty"`
 }
 
 // makePlan decides what to create and what to add. Unless a file asks for a value, it never
@@ -191,12 +192,7 @@ func (p *Plan) Conflicts() (all []Conflict) {
 	return all
 }
 
-// UniqueWarning completes "jobs are" for a unique queue with several partitions, or returns "".
-func (p *Plan) UniqueWarning() string {
-	n := p.Topic.Settings[SettingPartitions]
-	if n == "1" || p.Group.Settings[metadata.ConfigShareUnique] != "true" {
-		return ""
-	}
-	return "unique only within each of the " + n + " partitions, so give all jobs with one ID the " +
-		"same key"
+// Grows reports whether the plan adds partitions to an existing topic.
+func (p *Part) Grows() bool {
+	return p.Action == ActionChange && slices.Contains(p.Set, SettingPartitions)
 }

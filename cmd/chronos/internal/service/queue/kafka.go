@@ -1,4 +1,4 @@
-package queueplan
+package queue
 
 import (
 	"cmp"
@@ -250,7 +250,7 @@ func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *Plan) er
 
 // addPartitions raises the partition count of an existing topic, if the plan does.
 func (a admin) addPartitions(ctx context.Context, validateOnly bool, p *Part) error {
-	if p.Action != ActionChange || !slices.Contains(p.Set, SettingPartitions) {
+	if !p.Grows() {
 		return nil
 	}
 	count, _ := strconv.Atoi(p.Settings[SettingPartitions]) // The flag has parsed it.

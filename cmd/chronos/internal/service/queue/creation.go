@@ -1,4 +1,4 @@
-package queueplan
+package queue
 
 import (
 	"cmp"
@@ -126,6 +126,7 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 		s.assume(c.o.declared.earlier)
 	}
 	p := new(makePlan(c.o, &s))
+	p.Warnings = c.admin.planWarnings(ctx, p)
 	group := output.Visible(&c.o.group, nil)
 	switch {
 	case s.deadLetterTopic == c.o.name:

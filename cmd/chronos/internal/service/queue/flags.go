@@ -1,4 +1,4 @@
-package queueplan
+package queue
 
 import (
 	"errors"
@@ -32,21 +32,16 @@ const (
 
 // options holds the command line of chronos queue create.
 type options struct {
-	flags                 *pflag.FlagSet
-	name, group           string
-	partitions, replicas  int64
-	attempts, concurrency int64
-	backoff, backoffMax   time.Duration
-	factor, jitter        float64
-	retention             time.Duration // of dead letters
-	rate                  string
-	ordered, dryRun       bool
-
-	lock           time.Duration
-	keyConcurrency int64
-	keyRate        string
-	fair, noBurst  bool
-	unique         bool
+	flags                *pflag.FlagSet
+	name, group          string
+	partitions, replicas int64
+	attempts             int64
+	backoff, backoffMax  time.Duration
+	factor, jitter       float64
+	retention            time.Duration // of dead letters
+	lock                 time.Duration
+	limits               Limits
+	dryRun               bool
 	// isServerOld means that the server has refused a default that needs metadata.FeatureJobs.
 	isServerOld bool
 	// declared is the zero value unless the settings come from a file.
@@ -81,18 +76,9 @@ func (o *options) register(f *pflag.FlagSet) {
 		"random addition to each wait; 0.2 adds up to 20%")
 	f.Var(retention(&o.retention), "dead-letter-retention",
 		"how long dead letters are kept, or forever")
-	f.BoolVar(&o.ordered, "ordered", false, "run the jobs with the same key in order, one at a time")
-	f.Var(rate(&o.rate), "rate", "most jobs that the group starts, such as 30/min or 100/10s")
-	f.Var(flagvalue.Integer(&o.concurrency, 0, math.MaxInt32), "concurrency",
-		"most jobs that all workers together hold at once; 0 is no limit")
-	f.BoolVar(&o.fair, "fair", false,
-		"let the keys take turns, so that no key's backlog delays another; --ordered implies it")
-	f.Var(rate(&o.keyRate), "key-rate", "most jobs with one key that start in a partition")
-	f.Var(flagvalue.Integer(&o.keyConcurrency, 0, math.MaxInt32), "key-concurrency",
-		"most jobs with one key that run at once in a partition; 0 is no limit")
-	f.BoolVar(&o.noBurst, "no-burst", false, "never exceed a rate to catch up after an idle time")
-	f.BoolVar(&o.unique, "unique", false,
-		"drop a job while another with its schedule ID is unfinished; --partitions then defaults to 1")
+	for _, r := range o.limits.rows() {
+		r.register(f)
+	}
 	commonflag.DryRun(f, &o.dryRun)
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "replication-factor" { // Kafka's tools use this name.
@@ -167,7 +153,7 @@ func (o *options) check(name string) error {
 		return usage.Errorf("--backoff %s is longer than --backoff-max %s; change one of them",
 			flagvalue.SpanText(o.backoff), flagvalue.SpanText(o.backoffMax))
 	}
-	if o.unique && !o.flags.Changed("partitions") {
+	if o.limits.Unique && !o.flags.Changed("partitions") {
 		o.partitions = 1 // Jobs are unique within a partition, and producers choose that by the key.
 	}
 	o.backoffMax = max(o.backoffMax, o.backoff)
@@ -221,17 +207,12 @@ func (o *options) replicaSettings() []setting {
 }
 
 func (o *options) groupSettings(deadLetterTopic string) []setting {
-	limits := []setting{
-		o.chosen("ordered", metadata.ConfigShareOrdering, o.ordered),
-		o.chosen("rate", metadata.ConfigShareRate, strings.ToLower(o.rate)),
-		o.chosen("concurrency", metadata.ConfigShareConcurrency, o.concurrency),
-		o.chosen("fair", metadata.ConfigShareFairness, o.fair),
-		o.chosen("key-rate", metadata.ConfigShareKeyRate, strings.ToLower(o.keyRate)),
-		o.chosen("key-concurrency", metadata.ConfigShareKeyConcurrency, o.keyConcurrency),
-		o.chosen("no-burst", metadata.ConfigShareBurst, !o.noBurst),
-		o.chosen("unique", metadata.ConfigShareUnique, o.unique),
-		o.chosen("lock", configLock, o.lock),
+	var limits []setting
+	for _, r := range o.limits.rows() {
+		text, _ := r.text()
+		limits = append(limits, o.chosen(r.flag, r.config, strings.ToLower(text)))
 	}
+	limits = append(limits, o.chosen("lock", configLock, o.lock))
 	limits = slices.DeleteFunc(limits, func(s setting) bool { return !s.isRequired })
 	return slices.Concat([]setting{
 		{name: metadata.ConfigShareOffsetReset, value: "earliest", isRequired: true},
@@ -256,7 +237,7 @@ func (o *options) newDefaults() []setting {
 		o.lock.Milliseconds() > kafka[metadata.ShareLockDuration].Max {
 		all = append(all, setting{name: metadata.ConfigShareWideBounds, value: "true"})
 	}
-	if o.ordered && !o.flags.Changed("fair") {
+	if o.limits.KeyOrdering && !o.flags.Changed("fair") {
 		all = append(all, setting{name: metadata.ConfigShareFairness, value: "true"})
 	}
 	return all

@@ -1,4 +1,4 @@
-// Package queueplan sets up a job queue: a topic, a dead-letter topic and a share group. It serves
+// Package queue sets up a job queue: a topic, a dead-letter topic and a share group. It serves
 // chronos queue create and POST /v1/queues, which differ only in how they reach the Kafka handlers.
 //
 // A creation keeps no state of its own. It reads what exists (kafka.go), compares that with what
@@ -8,4 +8,7 @@
 //
 // chronos apply uses the same steps for the topics and queues of a file (declare.go). The values
 // that a file names replace the existing ones.
-package queueplan
+//
+// limits.go has one row for each limit, with its config, its flag and its JSON field. Every way of
+// changing a queue gets its warnings from warnings.go.
+package queue

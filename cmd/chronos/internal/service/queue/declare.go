@@ -1,4 +1,4 @@
-package queueplan
+package queue
 
 import (
 	"context"
