@@ -12,6 +12,7 @@ import (
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -37,7 +38,7 @@ func newQueueSession(t *testing.T, flags ...string) queueSession {
 func (s queueSession) expect(lines ...string) {
 	s.T.Helper()
 	roots := map[string]func(clock.Clock) *cobra.Command{
-		"queue": commands.NewQueue, "topic": commands.NewTopic, "share": commands.NewShare, "group": commands.NewGroup,
+		"queue": queue.New, "topic": commands.NewTopic, "share": queue.NewShare, "group": commands.NewGroup,
 	}
 	for _, line := range lines {
 		words := strings.Fields(strings.TrimPrefix(line, "!"))

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/cluster"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/doctor"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/security"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
@@ -54,7 +55,7 @@ func newRoot() *cobra.Command {
 	topic := commands.NewTopic(c)
 	topic.AddCommand(backup.NewTopicRestore(c))
 	group("Topics and consumers", topic, commands.NewGroup(c), commands.NewTxn(c))
-	group("Job queues", commands.NewQueue(c), commands.NewShare(c))
+	group("Job queues", queue.New(c), queue.NewShare(c))
 	group("Operations", apply.New(c), cluster.New(c), backup.New(c), backup.NewRestore(c),
 		commands.NewClock(c))
 	group("Diagnostics", doctor.New(c), logtool.New(), bench.New(c))

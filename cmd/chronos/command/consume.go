@@ -38,7 +38,7 @@ The command uses the Kafka protocol (--bootstrap), so it works with any Kafka br
 
 // consumeCommand holds the flags of chronos consume.
 type consumeCommand struct {
-	kafkaCommand
+	Kafka
 	topics      []string
 	format      string
 	from, until string
@@ -49,7 +49,7 @@ type consumeCommand struct {
 
 // NewConsume returns the chronos consume command.
 func NewConsume(c clock.Clock) *cobra.Command {
-	o := &consumeCommand{kafkaCommand: newKafkaCommand(c)}
+	o := &consumeCommand{Kafka: NewKafka(c)}
 	cmd := o.NewCommand(&cobra.Command{
 		Use:   "consume TOPIC...",
 		Short: "Read and print records, starting at any offset or time",
@@ -68,11 +68,11 @@ func NewConsume(c clock.Clock) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			topics := slices.Compact(slices.Sorted(slices.Values(slices.Concat(o.topics, args))))
-			return o.withConnectHint(o.run(cmd.Context(), cmd, topics))
+			return o.WithConnectHint(o.run(cmd.Context(), cmd, topics))
 		},
 	})
 	flags := cmd.Flags()
-	o.AddBootstrapFlags(cmd, &o.bootstrap)
+	o.AddBootstrapFlags(cmd, &o.Bootstrap)
 	flags.StringVar(&o.from, "from", "start", "where to start: start, end, an offset, -N or a time")
 	flags.StringVar(&o.until, "until", "",
 		"where to stop, in the same forms as --from (default: never stop)")
@@ -107,7 +107,7 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	if o.committed {
 		isolation = kgo.ReadCommitted()
 	}
-	client, err := o.bootstrap.NewStreamClient("chronos-consume",
+	client, err := o.Bootstrap.NewStreamClient("chronos-consume",
 		kgo.ConsumePartitions(span.offsets()), kgo.FetchIsolationLevel(isolation),
 		kgo.KeepControlRecords(), kgo.FetchMaxWait(fetchWaitMax),
 		kgo.RequestRetries(remote.RequestRetries))
@@ -124,7 +124,7 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	}
 	if span.until != nil {
 		reader.distance = stream.NewDistance(span.from, span.until, o.limit)
-		reader.bar = o.progress(cmd, progressbar.Meanwhile, progressbar.Options{
+		reader.bar = o.Progress(cmd, progressbar.Meanwhile, progressbar.Options{
 			Label: "reading", Total: reader.distance.Left(),
 		})
 	}
@@ -372,9 +372,9 @@ func (o *consumeCommand) span(ctx context.Context, topics []string) (*span, erro
 }
 
 func (o *consumeCommand) trySpan(ctx context.Context, topics []string) (*span, error) {
-	ctx, cancel := context.WithTimeout(ctx, kafkaTimeout)
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	client, err := o.bootstrap.NewClient("chronos-consume")
+	client, err := o.Bootstrap.NewClient("chronos-consume")
 	if err != nil {
 		return nil, err
 	}
@@ -386,7 +386,7 @@ func (o *consumeCommand) trySpan(ctx context.Context, topics []string) (*span, e
 	}
 	for _, one := range found.Sorted() {
 		if one.Err != nil {
-			return nil, topicError(one.Topic, one.Err, "")
+			return nil, TopicError(one.Topic, one.Err, "")
 		}
 		for _, p := range one.Partitions.Sorted() {
 			if p.Err != nil && partitionFilter(o.partitions).has(p.Partition) {
@@ -395,7 +395,7 @@ func (o *consumeCommand) trySpan(ctx context.Context, topics []string) (*span, e
 			}
 		}
 	}
-	bounds := &offsetBounds{admin: admin, topics: topics, partitions: o.partitions, now: o.clock.Now()}
+	bounds := &offsetBounds{admin: admin, topics: topics, partitions: o.partitions, now: o.Clock.Now()}
 	if err := bounds.load(ctx); err != nil {
 		return nil, err
 	}

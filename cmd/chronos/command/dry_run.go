@@ -25,7 +25,7 @@ type topicToDelete struct {
 	Pending *int64 `json:"pending,omitempty"`
 }
 
-func (c kafkaClient) previewTopicDeletion(
+func (c Admin) previewTopicDeletion(
 	ctx context.Context, p *output.Printer, names []string,
 ) error {
 	all, rejected, err := c.describeTopics(ctx, names)
@@ -53,6 +53,20 @@ func (c kafkaClient) previewTopicDeletion(
 	return errors.Join(append(rejected, commonflag.EndDryRun(p))...)
 }
 
+// Contents describes what the deletion of a queue's topic destroys. Each item follows a comma.
+func (c Admin) Contents(ctx context.Context, topic string) (text string, _ error) {
+	described, _, err := c.describeTopics(ctx, []string{topic})
+	for _, d := range described {
+		if records := retainedOffsets(d.Partitions); records != nil {
+			text = ", " + output.CountOf(*records, "record")
+		}
+		if d.pending != nil && *d.pending > 0 {
+			text += ", " + output.CountOf(*d.pending, "scheduled job")
+		}
+	}
+	return text, err
+}
+
 // retainedOffsets returns the number of offsets in the partitions, or nil if one is unavailable.
 func retainedOffsets(partitions []topicPartition) *int64 {
 	var sum int64
@@ -68,23 +82,23 @@ func retainedOffsets(partitions []topicPartition) *int64 {
 // groupToDelete is the JSON output of chronos group delete --dry-run for one group.
 type groupToDelete struct {
 	DryRun bool `json:"dry_run"`
-	groupListed
+	GroupListed
 }
 
-func (c kafkaClient) previewGroupDeletion(
+func (c Admin) previewGroupDeletion(
 	ctx context.Context, p *output.Printer, names []string,
 ) error {
-	all, err := c.groups(ctx, nil, nil)
+	all, err := c.Groups(ctx, nil, nil)
 	if err != nil {
 		return err
 	}
 	var rejected []error
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		switch i := slices.IndexFunc(all, func(g groupListed) bool { return g.Group == name }); {
+		switch i := slices.IndexFunc(all, func(g GroupListed) bool { return g.Group == name }); {
 		case i < 0:
-			rejected = append(rejected, groupError(name, kerr.GroupIDNotFound))
+			rejected = append(rejected, GroupError(name, kerr.GroupIDNotFound))
 		case all[i].State != "Empty":
-			rejected = append(rejected, groupError(name, kerr.NonEmptyGroup))
+			rejected = append(rejected, GroupError(name, kerr.NonEmptyGroup))
 		default:
 			err := p.Result(groupToDelete{true, all[i]}, "would delete: %s, with its offsets",
 				output.Visible(&name, nil))

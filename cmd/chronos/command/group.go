@@ -27,7 +27,7 @@ Exit codes: 0 on success, 1 if the server rejects the request or is unreachable,
 line is invalid.`
 
 // groupCommand holds the state that the subcommands of chronos group share.
-type groupCommand struct{ kafkaCommand }
+type groupCommand struct{ Kafka }
 
 // NewGroup returns the chronos group command.
 func NewGroup(c clock.Clock) *cobra.Command {
@@ -38,14 +38,14 @@ func NewGroup(c clock.Clock) *cobra.Command {
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	g := &groupCommand{newKafkaCommand(c)}
+	g := &groupCommand{NewKafka(c)}
 	cmd.AddCommand(g.newList(), g.newDescribe(), g.newReset(), g.newDelete())
 	return cmd
 }
 
-// groupError adds the group ID to a server error, and explains the error codes that are unclear on
+// GroupError adds the group ID to a server error, and explains the error codes that are unclear on
 // their own. It returns nil if err is nil.
-func groupError(group string, err error) error {
+func GroupError(group string, err error) error {
 	name := output.Visible(&group, nil)
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound):
@@ -59,60 +59,61 @@ func groupError(group string, err error) error {
 	}
 }
 
-// oneGroup requires exactly one group ID as an argument.
-func oneGroup(cmd *cobra.Command, args []string) error {
+// OneGroup requires exactly one group ID as an argument.
+func OneGroup(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 {
 		return nil
 	}
 	return usage.Errorf("%s requires exactly one GROUP", cmd.CommandPath())
 }
 
-func someGroups(cmd *cobra.Command, args []string) error {
+// SomeGroups requires at least one group ID as an argument.
+func SomeGroups(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return nil
 	}
 	return usage.Errorf("%s requires at least one GROUP", cmd.CommandPath())
 }
 
-// groupListed is one entry in the output of chronos group list.
-type groupListed struct {
+// GroupListed is one entry in the output of chronos group list.
+type GroupListed struct {
 	Group        string `json:"group"`
 	Type         string `json:"type"` // classic, consumer or share
 	State        string `json:"state"`
 	ProtocolType string `json:"protocol_type"`
 }
 
-// groups lists the groups that match the filters, sorted by ID. An empty filter matches all groups.
+// Groups lists the groups that match the filters, sorted by ID. An empty filter matches all groups.
 // It sends the request itself, because kadm does not return group types.
-func (c kafkaClient) groups(ctx context.Context, types, states []string) ([]groupListed, error) {
+func (c Admin) Groups(ctx context.Context, types, states []string) ([]GroupListed, error) {
 	r := kmsg.NewPtrListGroupsRequest()
 	r.TypesFilter, r.StatesFilter = types, states
-	resp, err := r.RequestWith(ctx, c.kgo)
+	resp, err := r.RequestWith(ctx, c.Raw)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil {
 		return nil, err
 	}
-	all := make([]groupListed, len(resp.Groups))
+	all := make([]GroupListed, len(resp.Groups))
 	for i, g := range resp.Groups {
-		all[i] = groupListed{g.Group, g.GroupType, g.GroupState, g.ProtocolType}
+		all[i] = GroupListed{g.Group, g.GroupType, g.GroupState, g.ProtocolType}
 	}
-	slices.SortFunc(all, func(a, b groupListed) int { return strings.Compare(a.Group, b.Group) })
+	slices.SortFunc(all, func(a, b GroupListed) int { return strings.Compare(a.Group, b.Group) })
 	// The request goes to all brokers, and two of them may list a group whose coordinator is moving.
-	return slices.CompactFunc(all, func(a, b groupListed) bool { return a.Group == b.Group }), nil
+	return slices.CompactFunc(all, func(a, b GroupListed) bool { return a.Group == b.Group }), nil
 }
 
 func (g *groupCommand) newList() *cobra.Command {
 	var types, states []string
-	cmd := g.newAdminCommand(&cobra.Command{
+	cmd := g.NewAdminCommand(&cobra.Command{
 		Use:   "list",
 		Short: "List the groups",
 		Example: "  chronos group list --type consumer\n" +
 			"  chronos group list --state Empty -o json | jq -r .group",
 		Args: usage.NoArguments,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, _ []string) error {
-		all, err := admin.groups(ctx, types, states)
+	}, func(ctx context.Context, admin Admin, p *output.Printer, _ []string) error {
+		all, err := admin.Groups(ctx, types, states)
 		if err != nil {
 			return err
 		}
@@ -154,12 +155,12 @@ type groupDeleted struct {
 
 func (g *groupCommand) newDelete() *cobra.Command {
 	dryRun := false
-	cmd := g.newAdminCommand(&cobra.Command{
+	cmd := g.NewAdminCommand(&cobra.Command{
 		Use:     "delete GROUP...",
 		Short:   "Delete groups that have no members, including their committed offsets",
 		Example: "  chronos group delete billing",
-		Args:    someGroups,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+		Args:    SomeGroups,
+	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		if dryRun {
 			return admin.previewGroupDeletion(ctx, p, args)
 		}
@@ -170,7 +171,7 @@ func (g *groupCommand) newDelete() *cobra.Command {
 		var rejected []error
 		for _, one := range responses.Sorted() {
 			if one.Err != nil {
-				rejected = append(rejected, groupError(one.Group, one.Err))
+				rejected = append(rejected, GroupError(one.Group, one.Err))
 				continue
 			}
 			err := p.Result(groupDeleted{one.Group}, "deleted: %s", output.Visible(&one.Group, nil))

@@ -60,15 +60,15 @@ type groupPartition struct {
 }
 
 func (g *groupCommand) newDescribe() *cobra.Command {
-	return g.newAdminCommand(&cobra.Command{
+	return g.NewAdminCommand(&cobra.Command{
 		Use:     "describe GROUP...",
 		Short:   "Show the members of groups, and their lag by partition",
 		Example: "  chronos group describe billing\n  chronos group describe billing -o json | jq .lag",
-		Args:    someGroups,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+		Args:    SomeGroups,
+	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		var rejected []error
 		for i, id := range slices.Compact(slices.Sorted(slices.Values(args))) {
-			one, err := group.Describe(ctx, admin.cluster(), id)
+			one, err := group.Describe(ctx, admin.Cluster(), id)
 			if err != nil {
 				rejected = append(rejected, consumerGroupError(id, err, "describe"))
 				continue
@@ -114,12 +114,12 @@ func describedGroup(g *group.Group) *groupDescribed {
 	return d
 }
 
-// consumerGroupError is like groupError, but suggests "chronos share <verb>" for a share group.
+// consumerGroupError is like GroupError, but suggests "chronos share <verb>" for a share group.
 func consumerGroupError(id string, err error, verb string) error {
 	if errors.Is(err, group.ErrShareGroup) {
 		return commandErrorf("%s is a share group; use chronos share %s", output.Visible(&id, nil), verb)
 	}
-	return groupError(id, err)
+	return GroupError(id, err)
 }
 
 // printGroup prints the summary, members and partitions of a group.

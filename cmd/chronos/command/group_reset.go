@@ -30,8 +30,8 @@ var resetTargets = []string{
 	"to-earliest", "to-latest", "to-offset", "to-datetime", "shift-by",
 }
 
-// groupReset holds the flags of chronos group reset and chronos share reset.
-type groupReset struct {
+// ResetFlags holds the flags of chronos group reset and chronos share reset.
+type ResetFlags struct {
 	topic     string
 	partition int32
 	dryRun    bool
@@ -48,34 +48,35 @@ type groupMove struct {
 }
 
 func (g *groupCommand) newReset() *cobra.Command {
-	var r groupReset
-	cmd := g.newAdminCommand(&cobra.Command{
+	var r ResetFlags
+	cmd := g.NewAdminCommand(&cobra.Command{
 		Use:   "reset GROUP",
 		Short: "Change the committed offsets of a group without members",
 		Long:  resetHelp,
 		Example: "  chronos group reset billing --to-earliest --dry-run\n" +
 			"  chronos group reset billing --topic orders --to-datetime 2026-12-24T18:00:00Z\n" +
 			"  chronos group reset billing --topic orders --partition 3 --shift-by -100",
-		Args: oneGroup,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		request, err := r.request()
+		Args: OneGroup,
+	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
+		request, err := r.Request()
 		if err != nil {
 			return err
 		}
 		if r.flags.Changed("topic") && r.topic == "" {
 			return usage.Errorf("--topic is empty; name a topic, or leave the flag out to reset all topics")
 		}
-		moves, err := request.Run(ctx, admin.cluster(), args[0])
+		moves, err := request.Run(ctx, admin.Cluster(), args[0])
 		if err != nil {
 			return consumerGroupError(args[0], err, "reset")
 		}
-		return r.print(p, args[0], moves)
+		return r.Print(p, args[0], moves)
 	})
-	r.register(cmd.Flags(), true)
+	r.Register(cmd.Flags(), true)
 	return cmd
 }
 
-func (r *groupReset) register(flags *pflag.FlagSet, canShift bool) {
+// Register adds the flags to a command.
+func (r *ResetFlags) Register(flags *pflag.FlagSet, canShift bool) {
 	r.flags = flags
 	flags.Bool("to-earliest", false, "reset to the earliest retained record")
 	flags.Bool("to-latest", false, "reset to the end offset, so that only new records are read")
@@ -95,14 +96,14 @@ func (r *groupReset) register(flags *pflag.FlagSet, canShift bool) {
 }
 
 // targets returns the flags of resetTargets that are set.
-func (r *groupReset) targets() []string {
+func (r *ResetFlags) targets() []string {
 	return slices.DeleteFunc(slices.Clone(resetTargets), func(name string) bool {
 		return !r.flags.Changed(name) || r.flags.Lookup(name).Value.String() == "false"
 	})
 }
 
 // check validates the flags.
-func (r *groupReset) check() error {
+func (r *ResetFlags) check() error {
 	switch given := r.targets(); {
 	case len(given) == 0 && r.flags.Lookup("shift-by") == nil:
 		return usage.Errorf(
@@ -121,8 +122,8 @@ func (r *groupReset) check() error {
 	}
 }
 
-// request validates the flags, and converts them.
-func (r *groupReset) request() (group.Reset, error) {
+// Request validates the flags, and converts them.
+func (r *ResetFlags) Request() (group.Reset, error) {
 	q := group.Reset{Topic: r.topic, Partition: r.partition, Time: service.Latest, DryRun: r.dryRun}
 	if err := r.check(); err != nil {
 		return q, err
@@ -144,8 +145,8 @@ func (r *groupReset) request() (group.Reset, error) {
 	return q, nil
 }
 
-// print prints the offset changes that were applied or, in a dry run, planned.
-func (r *groupReset) print(p *output.Printer, id string, done group.Moves) error {
+// Print prints the offset changes that were applied or, in a dry run, planned.
+func (r *ResetFlags) Print(p *output.Printer, id string, done group.Moves) error {
 	p.Warn(done.Warnings...)
 	var all []groupMove
 	for _, m := range done.Moves {

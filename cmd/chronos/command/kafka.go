@@ -18,46 +18,48 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// kafkaTimeout limits the total time of all requests of one admin command.
-const kafkaTimeout = 30 * time.Second
+// Timeout limits the total time of all requests of one admin command.
+const Timeout = 30 * time.Second
 
-// kafkaCommand holds the state shared by commands that use the Kafka protocol. Subcommands can
+// Kafka holds the state shared by commands that use the Kafka protocol. Subcommands can
 // share one value, because a process runs only one command.
-type kafkaCommand struct {
+type Kafka struct {
 	remote.Command               // provides the addresses, the output format and signal handling
-	bootstrap      remote.Broker // a reachable broker, set by AddBootstrapFlags
-	clock          clock.Clock   // times progress bars and retries
+	Bootstrap      remote.Broker // a reachable broker, set by AddBootstrapFlags
+	Clock          clock.Clock   // times progress bars and retries
 }
 
-func newKafkaCommand(c clock.Clock) kafkaCommand {
-	return kafkaCommand{Command: remote.New(c), clock: c}
+// NewKafka returns the state with the defaults of its flags.
+func NewKafka(c clock.Clock) Kafka {
+	return Kafka{Command: remote.New(c), Clock: c}
 }
 
-// kafkaClient is an admin client. Requests for which kadm has no method are sent through kgo.
-type kafkaClient struct {
+// Admin is an admin client. Requests for which kadm has no method are sent through Raw.
+type Admin struct {
 	*kadm.Client
-	kgo *kgo.Client
+	Raw *kgo.Client
 }
 
-func (c kafkaClient) cluster() service.Cluster { return remote.Cluster{Client: c.kgo} }
+// Cluster returns the client for the operations of package service.
+func (c Admin) Cluster() service.Cluster { return remote.Cluster{Client: c.Raw} }
 
-// kafkaRun is the body of an admin command. Its context expires after kafkaTimeout.
-type kafkaRun func(ctx context.Context, client kafkaClient, p *output.Printer, args []string) error
+// kafkaRun is the body of an admin command. Its context expires after Timeout.
+type kafkaRun func(ctx context.Context, client Admin, p *output.Printer, args []string) error
 
-// newAdminCommand adds the common flags to cmd, and makes cmd call run with a new Kafka client.
-func (k *kafkaCommand) newAdminCommand(cmd *cobra.Command, run kafkaRun) *cobra.Command {
+// NewAdminCommand adds the common flags to cmd, and makes cmd call run with a new Kafka client.
+func (k *Kafka) NewAdminCommand(cmd *cobra.Command, run kafkaRun) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, cancel := context.WithTimeout(cmd.Context(), kafkaTimeout)
+		ctx, cancel := context.WithTimeout(cmd.Context(), Timeout)
 		defer cancel()
-		client, err := k.bootstrap.NewClient("chronos-" + cmd.Parent().Name())
+		client, err := k.Bootstrap.NewClient("chronos-" + cmd.Parent().Name())
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		return k.withConnectHint(run(ctx, kafkaClient{kadm.NewClient(client), client}, k.Printer(cmd),
+		return k.WithConnectHint(run(ctx, Admin{kadm.NewClient(client), client}, k.Printer(cmd),
 			args))
 	}
-	k.AddBootstrapFlags(k.NewCommand(cmd), &k.bootstrap)
+	k.AddBootstrapFlags(k.NewCommand(cmd), &k.Bootstrap)
 	return cmd
 }
 
@@ -65,16 +67,16 @@ func commandErrorf(format string, args ...any) error {
 	return service.Errorf(format, args...)
 }
 
-// withConnectHint adds a hint to check the server's address. It returns Kafka error codes, command
+// WithConnectHint adds a hint to check the server's address. It returns Kafka error codes, command
 // errors and usage errors unchanged, because they are not connection failures.
-func (k *kafkaCommand) withConnectHint(err error) error {
+func (k *Kafka) WithConnectHint(err error) error {
 	var kafkaErr *kerr.Error
 	var own *service.Error
 	var usageErr *usage.Error
 	if err == nil || errors.As(err, &kafkaErr) || errors.As(err, &own) || errors.As(err, &usageErr) {
 		return err
 	}
-	return fmt.Errorf("%s: %w; %w", k.bootstrap.Addr, err, remote.ErrNoBroker)
+	return fmt.Errorf("%s: %w; %w", k.Bootstrap.Addr, err, remote.ErrNoBroker)
 }
 
 // ignoreLeaderless returns nil if err reports only partitions without a leader. The response still

@@ -49,7 +49,7 @@ The command uses the Kafka protocol (--bootstrap), so it works with any Kafka br
 
 // produceCommand holds the flags of chronos produce.
 type produceCommand struct {
-	kafkaCommand
+	Kafka
 	topic, input, jitter          string
 	limit                         int64
 	keepTimestamp                 bool
@@ -63,7 +63,7 @@ type produceCommand struct {
 
 // NewProduce returns the chronos produce command.
 func NewProduce(c clock.Clock) *cobra.Command {
-	o := &produceCommand{kafkaCommand: newKafkaCommand(c), input: stream.InputText}
+	o := &produceCommand{Kafka: NewKafka(c), input: stream.InputText}
 	cmd := o.NewCommand(&cobra.Command{
 		Use:   "produce TOPIC [FILE...]",
 		Short: "Send lines or files as records, for immediate or scheduled delivery",
@@ -89,11 +89,11 @@ func NewProduce(c clock.Clock) *cobra.Command {
 			if err != nil && cmd.Context().Err() != nil {
 				return commandErrorf("interrupted; the last records may not be stored")
 			}
-			return o.withConnectHint(err)
+			return o.WithConnectHint(err)
 		},
 	})
 	o.flags = cmd.Flags()
-	o.AddBootstrapFlags(cmd, &o.bootstrap)
+	o.AddBootstrapFlags(cmd, &o.Bootstrap)
 	o.flags.StringVarP(&o.key, "key", "k", "", "the key of all records (default: none)")
 	o.flags.StringVarP(&o.delimiter, "key-delimiter", "K", "",
 		`the separator between key and value in each line; \t is a tab, \xNN any byte`)
@@ -206,7 +206,7 @@ func (o *produceCommand) run(
 	if err != nil {
 		return err
 	}
-	largeClient, err := o.bootstrap.NewStreamClient("chronos-produce",
+	largeClient, err := o.Bootstrap.NewStreamClient("chronos-produce",
 		append(opts, kgo.ProducerBatchMaxBytes(defaults.RequestBytesMax))...)
 	if err != nil {
 		return err
@@ -219,7 +219,7 @@ func (o *produceCommand) run(
 		return err
 	}
 	limit := batchBytesOf(ctx, kadm.NewClient(largeClient), topic)
-	client, err := o.bootstrap.NewStreamClient("chronos-produce",
+	client, err := o.Bootstrap.NewStreamClient("chronos-produce",
 		append(opts, kgo.ProducerBatchMaxBytes(max(limit, batchBytesMin)))...)
 	if err != nil {
 		return err
@@ -231,7 +231,7 @@ func (o *produceCommand) run(
 		command: o, client: client, largeClient: largeClient, batchBytes: limit,
 		topic: topic, headers: headers, cancel: cancel, notices: cmd.ErrOrStderr(),
 	}
-	s.bar = o.progress(cmd, progressbar.AtEnd, progressbar.Options{
+	s.bar = o.Progress(cmd, progressbar.AtEnd, progressbar.Options{
 		Label: "sending", Total: bytesOf(cmd.InOrStdin(), files), Bytes: true,
 	})
 	defer s.bar.Clear()
@@ -386,7 +386,7 @@ func (s *sender) explain(ctx context.Context, failed *sendError) error {
 			m.Record.Headers = append(m.Record.Headers, batch.Header{Key: h.Key, Value: h.Value})
 		}
 		var rejected *remote.RejectedError
-		if _, again := remote.Produce(ctx, s.command.bootstrap, m); errors.As(again, &rejected) {
+		if _, again := remote.Produce(ctx, s.command.Bootstrap, m); errors.As(again, &rejected) {
 			return commandErrorf("%s: %s", failed.where, rejected)
 		}
 	}
@@ -418,7 +418,7 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 		if err == nil {
 			s.bar.Add(int64(read))
 		}
-		now := clock.ToMs(s.command.clock.Now())
+		now := clock.ToMs(s.command.Clock.Now())
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if err == nil {
@@ -468,7 +468,7 @@ func isRegular(f *os.File) bool {
 func (s *sender) sendLines(ctx context.Context, in io.Reader, file string) error {
 	var live clock.Clock
 	if f, ok := in.(*os.File); !ok || !isRegular(f) {
-		in, live = &interruptible{ctx, in}, s.command.clock
+		in, live = &interruptible{ctx, in}, s.command.Clock
 	}
 	records := stream.NewRecords(in, stream.Input{
 		Format: s.command.input, Delimiter: stream.ParseDelimiter(s.command.delimiter),

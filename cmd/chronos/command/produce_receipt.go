@@ -18,7 +18,7 @@ import (
 // printReceipt says when the sent records are due, or why the server delivers them at once.
 func (s *sender) printReceipt(ctx context.Context) {
 	_, lastAck := s.acknowledged()
-	now := clock.ToMs(s.command.clock.Now())
+	now := clock.ToMs(s.command.Clock.Now())
 	scheduling := remote.DescribeScheduling(ctx, s.client, s.topic, now)
 	if scheduling.Ignored == "" {
 		s.command.printDue(s.notices, s.sent, scheduling.ServerTime-(now-lastAck))

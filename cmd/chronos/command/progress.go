@@ -9,15 +9,15 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 )
 
-// progress returns a progress bar on standard error, or nil if a bar would interfere with the
+// Progress returns a progress bar on standard error, or nil if a bar would interfere with the
 // output.
-func (k *kafkaCommand) progress(
+func (k *Kafka) Progress(
 	cmd *cobra.Command, prints progressbar.Output, o progressbar.Options,
 ) *progressbar.Bar {
 	if !progressbar.Fits(progressbar.KindOf(os.Stdout), progressbar.KindOf(os.Stderr), prints) {
 		return nil
 	}
-	o.Screen, o.Clock = cmd.ErrOrStderr(), k.clock
+	o.Screen, o.Clock = cmd.ErrOrStderr(), k.Clock
 	return progressbar.New(o)
 }
 

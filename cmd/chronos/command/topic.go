@@ -30,7 +30,7 @@ Exit codes: 0 on success, 1 if the server rejects the request or is unreachable,
 line is invalid.`
 
 // topicCommand holds the state that the subcommands of chronos topic share.
-type topicCommand struct{ kafkaCommand }
+type topicCommand struct{ Kafka }
 
 // NewTopic returns the chronos topic command.
 func NewTopic(c clock.Clock) *cobra.Command {
@@ -41,7 +41,7 @@ func NewTopic(c clock.Clock) *cobra.Command {
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	t := &topicCommand{newKafkaCommand(c)}
+	t := &topicCommand{NewKafka(c)}
 	for _, sub := range []*cobra.Command{t.newCreate(), t.newDescribe(), t.newAlter(), t.newDelete()} {
 		cmd.AddCommand(commonflag.TopicArgument(sub, 0))
 	}
@@ -58,9 +58,9 @@ func someTopics(cmd *cobra.Command, args []string) error {
 	return usage.Errorf("%s requires at least one TOPIC", cmd.CommandPath())
 }
 
-// topicError adds the topic name to a server error, and explains common error codes. The parameter
+// TopicError adds the topic name to a server error, and explains common error codes. The parameter
 // message is the server's error message, or empty. It returns nil if err is nil.
-func topicError(topic string, err error, message string) error {
+func TopicError(topic string, err error, message string) error {
 	name := output.Visible(&topic, nil)
 	var kafkaErr *kerr.Error
 	switch {
@@ -85,14 +85,14 @@ type topicDone struct {
 
 func (t *topicCommand) newCreate() *cobra.Command {
 	partitions, replicas, configs := int32(-1), int16(-1), []string(nil)
-	cmd := t.newAdminCommand(&cobra.Command{
+	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:   "create TOPIC...",
 		Short: "Create topics",
 		Example: "  chronos topic create orders --partitions 4\n" +
 			"  chronos topic create events --config retention.ms=86400000 --config cleanup.policy=compact",
 		Args: someTopics,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		set, err := parseConfigs(configs)
+	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
+		set, err := ParseConfigs(configs)
 		if err != nil {
 			return err
 		}
@@ -103,7 +103,7 @@ func (t *topicCommand) newCreate() *cobra.Command {
 		var rejected []error
 		for _, one := range byName(responses) {
 			if one.Err != nil {
-				rejected = append(rejected, topicError(one.Topic, one.Err, one.ErrMessage))
+				rejected = append(rejected, TopicError(one.Topic, one.Err, one.ErrMessage))
 				continue
 			}
 			if err := p.Result(topicDone{one.Topic, one.NumPartitions}, "created: %s, %s",
@@ -122,8 +122,8 @@ func (t *topicCommand) newCreate() *cobra.Command {
 	return cmd
 }
 
-// parseConfigs parses the name=value pairs of --config.
-func parseConfigs(words []string) (map[string]*string, error) {
+// ParseConfigs parses the name=value pairs of --config.
+func ParseConfigs(words []string) (map[string]*string, error) {
 	set := map[string]*string{}
 	for _, word := range words {
 		name, value, ok := strings.Cut(word, "=")
@@ -145,12 +145,12 @@ type topicListed struct {
 
 func (t *topicCommand) newList() *cobra.Command {
 	internal := false
-	cmd := t.newAdminCommand(&cobra.Command{
+	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:     "list",
 		Short:   "List the topics",
 		Example: "  chronos topic list\n  chronos topic list -o json | jq -r .topic",
 		Args:    usage.NoArguments,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, _ []string) error {
+	}, func(ctx context.Context, admin Admin, p *output.Printer, _ []string) error {
 		topics, err := admin.ListTopicsWithInternal(ctx)
 		if err != nil {
 			return err
@@ -188,14 +188,14 @@ func (t *topicCommand) newList() *cobra.Command {
 
 func (t *topicCommand) newAlter() *cobra.Command {
 	partitions, configs, defaults := int32(0), []string(nil), []string(nil)
-	cmd := t.newAdminCommand(&cobra.Command{
+	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:   "alter TOPIC...",
 		Short: "Add partitions to topics or change their configs",
 		Example: "  chronos topic alter orders --partitions 8\n" +
 			"  chronos topic alter orders --config retention.ms=-1 --default segment.ms",
 		Args: someTopics,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		set, err := parseConfigs(configs)
+	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
+		set, err := ParseConfigs(configs)
 		if err != nil {
 			return err
 		}
@@ -218,7 +218,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 				continue
 			}
 			if partitions > 0 {
-				p.Warn(queue.Texts(queue.GrowthWarnings(ctx, admin.cluster(), topic, int(partitions)))...)
+				p.Warn(queue.Texts(queue.GrowthWarnings(ctx, admin.Cluster(), topic, int(partitions)))...)
 			}
 			err := p.Result(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
 			if err != nil {
@@ -243,7 +243,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 // alterTopics changes configs and adds partitions, and returns the rejections by topic. Adding
 // partitions cannot be undone, so it is applied last. It is validated first, so that a topic whose
 // partition count is rejected also keeps its configs.
-func (c kafkaClient) alterTopics(
+func (c Admin) alterTopics(
 	ctx context.Context, changes []kadm.AlterConfig, partitions int, topics []string,
 ) (rejected map[string]error, err error) {
 	rejected = map[string]error{}
@@ -258,7 +258,7 @@ func (c kafkaClient) alterTopics(
 		responses, err := send(ctx, partitions, left()...)
 		for _, one := range responses {
 			if one.Err != nil {
-				rejected[one.Topic] = topicError(one.Topic, one.Err, one.ErrMessage)
+				rejected[one.Topic] = TopicError(one.Topic, one.Err, one.ErrMessage)
 			}
 		}
 		return err
@@ -273,7 +273,7 @@ func (c kafkaClient) alterTopics(
 		}
 		for _, one := range responses {
 			if one.Err != nil {
-				rejected[one.Name] = topicError(one.Name, one.Err, one.ErrMessage)
+				rejected[one.Name] = TopicError(one.Name, one.Err, one.ErrMessage)
 			}
 		}
 	}
@@ -287,12 +287,12 @@ type topicDeleted struct {
 
 func (t *topicCommand) newDelete() *cobra.Command {
 	dryRun := false
-	cmd := t.newAdminCommand(&cobra.Command{
+	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:     "delete TOPIC...",
 		Short:   "Delete topics and all their records, including pending records",
 		Example: "  chronos topic delete orders --dry-run\n  chronos topic delete orders",
 		Args:    someTopics,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		if dryRun {
 			return admin.previewTopicDeletion(ctx, p, args)
 		}
@@ -303,7 +303,7 @@ func (t *topicCommand) newDelete() *cobra.Command {
 		var rejected []error
 		for _, one := range byName(responses) {
 			if one.Err != nil {
-				rejected = append(rejected, topicError(one.Topic, one.Err, one.ErrMessage))
+				rejected = append(rejected, TopicError(one.Topic, one.Err, one.ErrMessage))
 				continue
 			}
 			err := p.Result(topicDeleted{one.Topic}, "deleted: %s", output.Visible(&one.Topic, nil))

@@ -47,12 +47,12 @@ type topicPartition struct {
 }
 
 func (t *topicCommand) newDescribe() *cobra.Command {
-	return t.newAdminCommand(&cobra.Command{
+	return t.NewAdminCommand(&cobra.Command{
 		Use:     "describe TOPIC...",
 		Short:   "Show the partitions and configs of topics, and whether deliveries are paused",
 		Example: "  chronos topic describe orders\n  chronos topic describe orders -o json | jq .configs",
 		Args:    someTopics,
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		all, rejected, err := admin.describeTopics(ctx, args)
 		if err != nil {
 			return err
@@ -73,7 +73,7 @@ func (t *topicCommand) newDescribe() *cobra.Command {
 
 // describeTopics fetches the metadata, offsets and configs of the named topics. The result rejected
 // has an error for each topic that cannot be described.
-func (c kafkaClient) describeTopics(
+func (c Admin) describeTopics(
 	ctx context.Context, names []string,
 ) (all []topicDescribed, rejected []error, err error) {
 	found, err := c.Metadata(ctx, names...)
@@ -84,7 +84,7 @@ func (c kafkaClient) describeTopics(
 	var existing []string
 	for _, one := range topics.Sorted() {
 		if one.Err != nil {
-			rejected = append(rejected, topicError(one.Topic, one.Err, ""))
+			rejected = append(rejected, TopicError(one.Topic, one.Err, ""))
 			continue
 		}
 		existing = append(existing, one.Topic)
@@ -104,7 +104,7 @@ func (c kafkaClient) describeTopics(
 	if err != nil {
 		return nil, nil, err
 	}
-	states := remote.TopicStates(ctx, c.kgo, existing, metadata.StatePaused, metadata.StatePending)
+	states := remote.TopicStates(ctx, c.Raw, existing, metadata.StatePaused, metadata.StatePending)
 	for _, name := range existing {
 		one := topics[name]
 		d := topicDescribed{

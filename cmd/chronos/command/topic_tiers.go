@@ -24,7 +24,7 @@ func (d *topicDescribed) isTiered() bool {
 }
 
 // addTiers asks the leaders of tiered partitions for their reports.
-func (c kafkaClient) addTiers(ctx context.Context, all []topicDescribed) {
+func (c Admin) addTiers(ctx context.Context, all []topicDescribed) {
 	ctx, cancel := context.WithTimeout(ctx, remote.ExtraTimeout)
 	defer cancel()
 	led := map[int32]map[string][]*topicPartition{}
@@ -41,7 +41,7 @@ func (c kafkaClient) addTiers(ctx context.Context, all []topicDescribed) {
 	}
 	var requests sync.WaitGroup
 	for leader, topics := range led {
-		requests.Go(func() { fetchTiers(ctx, c.kgo.Broker(int(leader)), topics) })
+		requests.Go(func() { fetchTiers(ctx, c.Raw.Broker(int(leader)), topics) })
 	}
 	requests.Wait()
 }

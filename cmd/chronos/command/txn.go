@@ -25,7 +25,7 @@ The command uses the standard Kafka protocol (--bootstrap). An open transaction 
 read_committed consumers. The server aborts it when its timeout expires.`
 
 // txnCommand holds the state that the subcommands of chronos txn share.
-type txnCommand struct{ kafkaCommand }
+type txnCommand struct{ Kafka }
 
 // NewTxn returns the chronos txn command.
 func NewTxn(c clock.Clock) *cobra.Command {
@@ -36,7 +36,7 @@ func NewTxn(c clock.Clock) *cobra.Command {
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	t := &txnCommand{newKafkaCommand(c)}
+	t := &txnCommand{NewKafka(c)}
 	cmd.AddCommand(t.newList(), t.newDescribe(), t.newAbort(), t.newFindHanging())
 	return cmd
 }
@@ -58,12 +58,12 @@ type txnListed struct {
 
 func (t *txnCommand) newList() *cobra.Command {
 	var states []string
-	cmd := t.newAdminCommand(&cobra.Command{
+	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:     "list",
 		Short:   "List the transactional IDs",
 		Example: "  chronos txn list --state Ongoing",
 		Args:    usage.NoArguments,
-	}, func(ctx context.Context, client kafkaClient, p *output.Printer, _ []string) error {
+	}, func(ctx context.Context, client Admin, p *output.Printer, _ []string) error {
 		all, err := client.ListTransactions(ctx, nil, states)
 		if err != nil {
 			return err
@@ -102,12 +102,12 @@ type txnDescribed struct {
 }
 
 func (t *txnCommand) newDescribe() *cobra.Command {
-	return t.newAdminCommand(&cobra.Command{
+	return t.NewAdminCommand(&cobra.Command{
 		Use:     "describe TRANSACTIONAL-ID...",
 		Short:   "Show the latest transaction of each transactional ID",
 		Example: "  chronos txn describe billing-1",
 		Args:    someTxns,
-	}, func(ctx context.Context, client kafkaClient, p *output.Printer, ids []string) error {
+	}, func(ctx context.Context, client Admin, p *output.Printer, ids []string) error {
 		all, err := client.DescribeTransactions(ctx, ids...)
 		if err != nil {
 			return err
@@ -171,7 +171,7 @@ type txnToAbort struct {
 func (t *txnCommand) newAbort() *cobra.Command {
 	var hanging txnLocation
 	dryRun := false
-	cmd := t.newAdminCommand(&cobra.Command{
+	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:   "abort TRANSACTIONAL-ID...",
 		Short: "Abort open transactions and fence their producers",
 		Long: `Abort open transactions. Their producers are fenced, and get errors until they are
@@ -182,7 +182,7 @@ and start offset.`,
 		Example: "  chronos txn abort billing-1\n" +
 			"  chronos txn abort --topic orders --partition 0 --start-offset 17",
 		Args: hanging.check,
-	}, func(ctx context.Context, client kafkaClient, p *output.Printer, ids []string) error {
+	}, func(ctx context.Context, client Admin, p *output.Printer, ids []string) error {
 		if len(ids) == 0 {
 			return hanging.abort(ctx, client, p, dryRun)
 		}
@@ -220,10 +220,10 @@ and start offset.`,
 
 // abortTxn sends InitProducerId for the transactional ID, as a restarted producer would. That
 // aborts the open transaction and fences its producer.
-func abortTxn(ctx context.Context, client kafkaClient, d *kadm.DescribedTransaction) error {
+func abortTxn(ctx context.Context, client Admin, d *kadm.DescribedTransaction) error {
 	r := kmsg.NewPtrInitProducerIDRequest()
 	r.TransactionalID, r.TransactionTimeoutMillis = &d.TxnID, d.TimeoutMillis
-	resp, err := r.RequestWith(ctx, client.kgo)
+	resp, err := r.RequestWith(ctx, client.Raw)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type txnOpen struct {
 }
 
 // partitionsOf returns the partitions of a topic. It fails if the topic does not exist.
-func partitionsOf(ctx context.Context, client kafkaClient, topic string) (kadm.TopicsSet, error) {
+func partitionsOf(ctx context.Context, client Admin, topic string) (kadm.TopicsSet, error) {
 	found, err := client.Metadata(ctx, topic)
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func partitionsOf(ctx context.Context, client kafkaClient, topic string) (kadm.T
 
 // openTxnsOf returns the open transactions in the given partitions, or in all partitions if the set
 // is empty.
-func openTxnsOf(ctx context.Context, client kafkaClient, of kadm.TopicsSet) ([]txnOpen, error) {
+func openTxnsOf(ctx context.Context, client Admin, of kadm.TopicsSet) ([]txnOpen, error) {
 	all, err := client.DescribeProducers(ctx, of)
 	if err != nil {
 		return nil, err
@@ -74,14 +74,14 @@ func openTxnsOf(ctx context.Context, client kafkaClient, of kadm.TopicsSet) ([]t
 func (t *txnCommand) newFindHanging() *cobra.Command {
 	var topic string
 	timeout := 15 * time.Minute // the default of kafka-transactions.sh
-	cmd := t.newAdminCommand(&cobra.Command{
+	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:   "find-hanging",
 		Short: "Find open transactions that no coordinator will end",
 		Long: `Find transactions that are open in a partition but unknown to their coordinator. They
 block read_committed consumers until you end them with chronos txn abort.`,
 		Example: "  chronos txn find-hanging\n  chronos txn find-hanging --topic orders -o json",
 		Args:    usage.NoArguments,
-	}, func(ctx context.Context, client kafkaClient, p *output.Printer, _ []string) error {
+	}, func(ctx context.Context, client Admin, p *output.Printer, _ []string) error {
 		var of kadm.TopicsSet // nil selects all topics.
 		if topic != "" {
 			var err error
@@ -111,7 +111,7 @@ block read_committed consumers until you end them with chronos txn abort.`,
 
 // withoutCoordinator returns the open transactions that are unknown to their coordinator.
 func withoutCoordinator(
-	ctx context.Context, client kafkaClient, open []txnOpen,
+	ctx context.Context, client Admin, open []txnOpen,
 ) ([]txnOpen, error) {
 	if len(open) == 0 {
 		return nil, nil
@@ -197,7 +197,7 @@ func (a *txnLocation) check(cmd *cobra.Command, args []string) error {
 
 // abort writes the abort marker on behalf of the coordinator, as kafka-transactions.sh does.
 func (a *txnLocation) abort(
-	ctx context.Context, client kafkaClient, p *output.Printer, dryRun bool,
+	ctx context.Context, client Admin, p *output.Printer, dryRun bool,
 ) error {
 	name := fmt.Sprintf("%s-%d", output.Visible(&a.topic, nil), a.partition)
 	all, err := partitionsOf(ctx, client, a.topic)

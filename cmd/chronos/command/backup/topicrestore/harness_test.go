@@ -20,6 +20,7 @@ import (
 	backupcommand "github.com/chronosdb/chronosdb/cmd/chronos/command/backup"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup/topicrestore"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
@@ -98,7 +99,7 @@ func (n *node) run(line string) string {
 	n.Helper()
 	root, c, out := &cobra.Command{Use: "chronos", SilenceUsage: true}, clock.Real(), new(bytes.Buffer)
 	root.AddCommand(backupcommand.New(c), backupcommand.NewRestore(c), commands.NewTopic(c), commands.NewConsume(c),
-		commands.NewShare(c), schedule.New(c), commands.NewQueue(c))
+		queue.NewShare(c), schedule.New(c), queue.New(c))
 	if !strings.Contains(line, "--data-dir") {
 		line += " --bootstrap " + n.kafka
 	}

@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"cmp"
@@ -74,14 +74,14 @@ func (s *shareCommand) newPush() *cobra.Command {
 			return cmp.Or(flags.check(cmd, args), err)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			options.Group, options.Clock = args[0], s.clock
+			options.Group, options.Clock = args[0], s.Clock
 			endpoint := push.NewEndpoint(options)
 			defer endpoint.Close()
 			return s.runWorker(cmd, &flags.workerFlags, args, endpoint.Handle)
 		},
 	}
 	cmd.Flags().SortFlags = false
-	s.AddBootstrapFlags(cmd, &s.bootstrap)
+	s.AddBootstrapFlags(cmd, &s.Bootstrap)
 	// The URL is checked later, because the error for an invalid flag would quote a password in it.
 	cmd.Flags().StringVar(&flags.url, "url", "", "the endpoint, an http or https `URL`")
 	flags.register(cmd, time.Millisecond,

@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"cmp"
@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/sharejob"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
@@ -55,7 +54,7 @@ type redrive struct {
 	path        string
 	rate, limit int64
 	dryRun      bool
-	filter      sharejob.Filter
+	filter      jobFilter
 	body        httpapi.Redrive // the fields that all steps have, and the cursor
 	bar         *progressbar.Bar
 	sum         httpapi.Redriven
@@ -71,7 +70,7 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 			"  chronos share redrive mailers --count 1\n" +
 			"  chronos share redrive mailers --key customer-7\n" +
 			"  chronos share redrive mailers --dead-from 2030-12-24T18:00:00Z --rate 50",
-		Args: cobra.MatchAll(oneGroup, namedGroups),
+		Args: oneNamedGroup,
 		RunE: r.run,
 	})
 	cmd.Flags().Int64Var(&r.rate, "rate", redriveRate, "maximum records per second; 0 means no limit")
@@ -82,7 +81,7 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 	commonflag.AcceptYes(cmd.Flags())
 	cmd.Flags().BoolVar(&r.body.AllGroups, "all-groups", false,
 		"deliver the records to every share group of their topic")
-	r.filter.Register(cmd.Flags())
+	r.filter.register(cmd.Flags())
 	cmd.Flags().String("dead-from", "",
 		"select the jobs that were dead-lettered at or after this time: RFC 3339 or Unix milliseconds")
 	cmd.Flags().String("dead-to", "", "select the jobs that were dead-lettered before this time")
@@ -93,7 +92,7 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 
 // readFilter moves the flags that select jobs into r.body, and reports whether there are any.
 func (r *redrive) readFilter(flags *pflag.FlagSet) (isSet bool, err error) {
-	if r.body.JobFilter, err = r.filter.Selected(); err != nil {
+	if r.body.JobFilter, err = r.filter.selected(); err != nil {
 		return false, err
 	}
 	var times [2]*httpapi.Timestamp
@@ -165,7 +164,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	if r.limit > 0 {
 		total = min(total, r.limit)
 	}
-	r.bar = r.progress(cmd, progressbar.AtEnd, progressbar.Options{
+	r.bar = r.Progress(cmd, progressbar.AtEnd, progressbar.Options{
 		Label: "redriving", Total: total,
 	})
 	err = r.send(ctx)
@@ -183,10 +182,10 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 // It does not speed up to compensate for a slow step.
 func (r *redrive) send(ctx context.Context) error {
 	for due := time.Duration(0); r.sum.Left > 0 && (r.limit == 0 || r.sum.Sent < r.limit); {
-		if err := r.pause(ctx, due-r.clock.Elapsed()); err != nil {
+		if err := r.pause(ctx, due-r.Clock.Elapsed()); err != nil {
 			return err
 		}
-		began, before := r.clock.Elapsed(), r.sum.Sent
+		began, before := r.Clock.Elapsed(), r.sum.Sent
 		if err := r.withRetries(ctx, func() error { return r.step(ctx) }); err != nil {
 			return err
 		}

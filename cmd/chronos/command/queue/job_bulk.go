@@ -1,4 +1,4 @@
-package sharejob
+package queue
 
 import (
 	"cmp"
@@ -32,9 +32,9 @@ var selectingFlags = []string{
 
 // bulk is one run of a command that retries or drops many jobs.
 type bulk struct {
-	*Parent
+	*shareCommand
 	verb   string
-	filter Filter
+	filter jobFilter
 	state  stateFlag
 	yes    bool
 	body   httpapi.JobSelection
@@ -52,7 +52,7 @@ func (b *bulk) registerFilter(flags *pflag.FlagSet) {
 	} else {
 		b.state.register(flags, "retrying")
 	}
-	b.filter.Register(flags)
+	b.filter.register(flags)
 	flags.BoolVar(&b.body.All, "all", false, "select all jobs, without a filter")
 	b.registerGuards(flags)
 }
@@ -64,7 +64,7 @@ func (b *bulk) registerGuards(flags *pflag.FlagSet) {
 
 // runSelected changes the jobs that the flags select.
 func (b *bulk) runSelected(cmd *cobra.Command, group string) (err error) {
-	if b.body.JobFilter, err = b.filter.Selected(); err != nil {
+	if b.body.JobFilter, err = b.filter.selected(); err != nil {
 		return err
 	}
 	if b.body.States, err = b.state.selected(); err != nil {
@@ -122,7 +122,7 @@ func (b *bulk) steps(ctx context.Context, group string, isDryRun bool) (sum bulk
 	body.DryRun, sum.DryRun = isDryRun, isDryRun
 	for {
 		var a httpapi.JobsChanged
-		if err := b.Request(ctx, "POST", httpapi.SharePath(group)+"/jobs/"+b.verb, body, &a); err != nil {
+		if err := b.request(ctx, "POST", httpapi.SharePath(group)+"/jobs/"+b.verb, body, &a); err != nil {
 			return sum, err
 		}
 		sum.Matched, sum.Changed = sum.Matched+a.Matched, sum.Changed+a.Changed
@@ -132,11 +132,11 @@ func (b *bulk) steps(ctx context.Context, group string, isDryRun bool) (sum bulk
 	}
 }
 
-// NewPurge returns the command that drops all jobs of a group, or of its --topic.
-func (s *Parent) NewPurge() *cobra.Command {
-	b, topic, hasDead := &bulk{Parent: s, verb: "drop"}, "", false
+// newPurge returns the command that drops all jobs of a group, or of its --topic.
+func (s *shareCommand) newPurge() *cobra.Command {
+	b, topic, hasDead := &bulk{shareCommand: s, verb: "drop"}, "", false
 	cmd := s.NewHTTPCommand(&cobra.Command{
-		Use: "purge GROUP", Short: "Drop all unfinished jobs", Long: purgeHelp, Args: s.OneGroup,
+		Use: "purge GROUP", Short: "Drop all unfinished jobs", Long: purgeHelp, Args: oneNamedGroup,
 		Example: "  chronos queue purge mails --dry-run\n  chronos queue purge mails --dead --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if b.body.All = true; cmd.Flags().Changed("topic") {
@@ -159,7 +159,7 @@ func (s *Parent) NewPurge() *cobra.Command {
 }
 
 // noteScheduled says that jobs are still to come. It is silent if it cannot count them.
-func (s *Parent) noteScheduled(cmd *cobra.Command, topic string) {
+func (s *shareCommand) noteScheduled(cmd *cobra.Command, topic string) {
 	var counts httpapi.Counts
 	path := "/v1/schedules/count?topic=" + url.QueryEscape(topic)
 	if s.Client().Call(cmd.Context(), "GET", path, nil, &counts) == nil && counts.Pending > 0 {

@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"context"
@@ -13,6 +13,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
+
+func TestMain(m *testing.M) { commandtest.Main(m) }
 
 // instantClock is a manual clock that advances whenever a timer is created, so that every wait ends
 // immediately.

@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
@@ -38,31 +39,31 @@ type shareChanged struct {
 
 func (s *shareCommand) newConfig() *cobra.Command {
 	var pairs, defaults []string
-	cmd := s.newAdminCommand(&cobra.Command{
+	cmd := s.NewAdminCommand(&cobra.Command{
 		Use:   "config GROUP",
 		Short: "Set or show the configs of a share group",
 		Long:  shareConfigHelp,
 		Example: "  chronos share config mailers\n" +
 			"  chronos share config mailers --config share.auto.offset.reset=earliest \\\n" +
 			"    --config chronos.share.retry.backoff.ms=1000 --default share.delivery.count.limit",
-		Args: cobra.MatchAll(oneGroup, namedGroups),
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
+		Args: oneNamedGroup,
+	}, func(ctx context.Context, admin command.Admin, p *output.Printer, args []string) error {
 		if len(pairs)+len(defaults) == 0 {
-			all, err := configs.Query{Kind: configs.Group}.Get(ctx, admin.kgo, args[0])
+			all, err := configs.Query{Kind: configs.Group}.Get(ctx, admin.Raw, args[0])
 			if err != nil {
 				return err
 			}
 			return printShareConfigs(p, all)
 		}
-		set, err := parseConfigs(pairs)
+		set, err := command.ParseConfigs(pairs)
 		if err != nil {
 			return err
 		}
 		change := configs.Change{Kind: configs.Group, Name: args[0], Set: set, Defaults: defaults}
-		if err := configs.Alter(ctx, admin.kgo, false, change); err != nil {
+		if err := configs.Alter(ctx, admin.Raw, false, change); err != nil {
 			return err
 		}
-		p.Warn(queue.Texts(queue.Warnings(ctx, admin.cluster(), args[0], set))...)
+		p.Warn(queue.Texts(queue.Warnings(ctx, admin.Cluster(), args[0], set))...)
 		return p.Result(shareChanged{args[0]}, "changed: %s", output.Visible(&args[0], nil))
 	})
 	cmd.Flags().StringArrayVar(&pairs, "config", nil,

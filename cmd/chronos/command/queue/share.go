@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/sharejob"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -35,7 +35,7 @@ const unavailableMax, unavailablePause = 30 * time.Second, 250 * time.Millisecon
 var errInterrupted = errors.New("interrupted")
 
 // shareCommand holds the state that the subcommands of chronos share have in common.
-type shareCommand struct{ kafkaCommand }
+type shareCommand struct{ command.Kafka }
 
 // NewShare returns the chronos share command.
 func NewShare(c clock.Clock) *cobra.Command {
@@ -46,18 +46,14 @@ func NewShare(c clock.Clock) *cobra.Command {
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	s := &shareCommand{newKafkaCommand(c)}
+	s := &shareCommand{command.NewKafka(c)}
 	cmd.AddCommand(s.newList(), s.newDescribe(), s.newConfig(), s.newReset())
-	cmd.AddCommand(s.jobs().Commands()...)
+	cmd.AddCommand(s.jobCommands()...)
 	cmd.AddCommand(s.newRedrive(), s.newWork(), s.newPush())
 	return cmd
 }
 
-func (s *shareCommand) jobs() *sharejob.Parent {
-	return &sharejob.Parent{
-		Command: &s.Command, Request: s.request, OneGroup: cobra.MatchAll(oneGroup, namedGroups),
-	}
-}
+var oneNamedGroup = cobra.MatchAll(command.OneGroup, namedGroups)
 
 // namedGroups rejects an empty group ID, which usually comes from an unset shell variable.
 func namedGroups(_ *cobra.Command, args []string) error {
@@ -75,7 +71,7 @@ func (s *shareCommand) request(ctx context.Context, method, path string, body, i
 
 // withRetries calls try again while the server responds with 503, for at most unavailableMax.
 func (s *shareCommand) withRetries(ctx context.Context, try func() error) error {
-	for end := s.clock.Elapsed() + unavailableMax; ; {
+	for end := s.Clock.Elapsed() + unavailableMax; ; {
 		var problem *httpapi.Problem
 		err := try()
 		if !errors.As(err, &problem) {
@@ -85,8 +81,8 @@ func (s *shareCommand) withRetries(ctx context.Context, try func() error) error 
 			return err
 		}
 		if problem.Status == http.StatusTooManyRequests { // The user's quota paces the command.
-			end = s.clock.Elapsed() + unavailableMax
-		} else if problem.Status != http.StatusServiceUnavailable || s.clock.Elapsed() >= end {
+			end = s.Clock.Elapsed() + unavailableMax
+		} else if problem.Status != http.StatusServiceUnavailable || s.Clock.Elapsed() >= end {
 			problem.Detail = output.Graphic(problem.Detail) // The detail may contain a group ID.
 			return problem
 		}
@@ -98,8 +94,33 @@ func (s *shareCommand) withRetries(ctx context.Context, try func() error) error 
 
 // pause waits for d. It returns errInterrupted if a signal cancels ctx before or during the wait.
 func (s *shareCommand) pause(ctx context.Context, d time.Duration) error {
-	if d > 0 && !remote.Pause(ctx, s.clock, d) || ctx.Err() != nil {
+	if d > 0 && !remote.Pause(ctx, s.Clock, d) || ctx.Err() != nil {
 		return errInterrupted
 	}
 	return nil
+}
+
+// jobCommands returns the subcommands that inspect and control jobs.
+func (s *shareCommand) jobCommands() []*cobra.Command {
+	return []*cobra.Command{
+		s.newJobs(), s.newShow(), s.newRetry(), s.newDrop(),
+		s.newSwitch("pause", "Stop handing out the jobs of a share group",
+			"paused: %s; its workers finish the jobs that they hold, and get no others"),
+		s.newSwitch("resume", "Hand out the jobs of a paused share group again", "resumed: %s"),
+	}
+}
+
+func (s *shareCommand) newSwitch(verb, short, done string) *cobra.Command {
+	return s.NewHTTPCommand(&cobra.Command{
+		Use: verb + " GROUP", Short: short, Example: "  chronos share " + verb + " mailers",
+		Args: oneNamedGroup,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var a httpapi.ShareSettings
+			err := s.request(cmd.Context(), "POST", httpapi.SharePath(args[0])+"/"+verb, nil, &a)
+			if err != nil {
+				return err
+			}
+			return s.Printer(cmd).Result(a, done, output.Visible(&args[0], nil))
+		},
+	})
 }

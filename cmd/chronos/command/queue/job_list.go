@@ -1,4 +1,4 @@
-package sharejob
+package queue
 
 import (
 	"cmp"
@@ -17,7 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-const listHelp = `List the jobs of a share group that have not succeeded. The states are:
+const jobsHelp = `List the jobs of a share group that have not succeeded. The states are:
 
   ready     available to the next worker
   running   held by a worker
@@ -38,19 +38,19 @@ var listTitles = []string{
 	"FAILURE",
 }
 
-func (s *Parent) newList() *cobra.Command {
-	var f Filter
+func (s *shareCommand) newJobs() *cobra.Command {
+	var f jobFilter
 	var state stateFlag
 	count, cursor, hasValues := listDefault, "", false
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:   "jobs GROUP",
 		Short: "List the unfinished and dead jobs of a share group",
-		Long:  listHelp,
+		Long:  jobsHelp,
 		Example: "  chronos share jobs mailers --state retrying,dead\n" +
 			"  chronos share jobs mailers --key customer-7 -o json | jq .failure",
-		Args: s.OneGroup,
+		Args: oneNamedGroup,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			selected, err := f.Selected()
+			selected, err := f.selected()
 			states, stateErr := state.selected()
 			switch {
 			case err != nil || stateErr != nil:
@@ -69,7 +69,7 @@ func (s *Parent) newList() *cobra.Command {
 		},
 	})
 	state.register(cmd.Flags(), "ready, running, retrying, blocked, dead")
-	f.Register(cmd.Flags())
+	f.register(cmd.Flags())
 	cmd.Flags().BoolVar(&hasValues, "values", false, "also show the beginning of each value")
 	cmd.Flags().IntVarP(&count, "count", "n", count, "maximum number of jobs to list (alias: --limit)")
 	commonflag.LimitAsCount(cmd.Flags())
@@ -79,7 +79,7 @@ func (s *Parent) newList() *cobra.Command {
 }
 
 // eachJob calls visit for up to count jobs from a cursor on, and returns the last page.
-func (s *Parent) eachJob(
+func (s *shareCommand) eachJob(
 	ctx context.Context, group string, query url.Values, cursor string, count int,
 	visit func(*httpapi.Job) error,
 ) (httpapi.JobPage, error) {
@@ -88,7 +88,7 @@ func (s *Parent) eachJob(
 			query.Set("cursor", cursor)
 		}
 		var page httpapi.JobPage
-		err := s.Request(ctx, "GET", httpapi.SharePath(group)+"/jobs?"+query.Encode(), nil, &page)
+		err := s.request(ctx, "GET", httpapi.SharePath(group)+"/jobs?"+query.Encode(), nil, &page)
 		for i := 0; i < len(page.Jobs) && err == nil; i++ {
 			err = visit(&page.Jobs[i])
 		}
@@ -99,7 +99,7 @@ func (s *Parent) eachJob(
 	}
 }
 
-func (s *Parent) list(
+func (s *shareCommand) list(
 	cmd *cobra.Command, group string, query url.Values, cursor string, count int,
 ) error {
 	p, rows := s.Printer(cmd), [][]string{listTitles}

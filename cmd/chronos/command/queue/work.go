@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
@@ -55,7 +56,7 @@ chronos share config.`
 
 // splitAtDash returns GROUP TOPIC... and the job's command, or nothing if "--" is missing or
 // precedes GROUP. Without "--", the job's flags would be parsed as flags of chronos.
-func splitAtDash(cmd *cobra.Command, args []string) (names, command []string) {
+func splitAtDash(cmd *cobra.Command, args []string) (names, program []string) {
 	dash := cmd.ArgsLenAtDash()
 	if dash <= 0 {
 		return nil, nil
@@ -75,18 +76,18 @@ func (s *shareCommand) newWork() *cobra.Command {
 			"  chronos share work mailers urgent bulk --concurrency 8 --timeout 5m -- ./send-mail\n" +
 			"  chronos share work mailers mails --count 3 -- sh -c 'echo \"$CHRONOS_JOB_OFFSET: $(cat)\"'",
 		Args: func(cmd *cobra.Command, args []string) error {
-			names, command := splitAtDash(cmd, args)
-			if len(names) < 2 || len(command) == 0 {
+			names, program := splitAtDash(cmd, args)
+			if len(names) < 2 || len(program) == 0 {
 				return usage.Errorf("%s requires GROUP TOPIC -- COMMAND", cmd.CommandPath())
 			}
 			return cmp.Or(flags.check(cmd, names), deferral.check(cmd))
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			names, command := splitAtDash(cmd, args)
-			if err := shell.CheckCommand(command[0]); err != nil {
+			names, program := splitAtDash(cmd, args)
+			if err := shell.CheckCommand(program[0]); err != nil {
 				return err
 			}
-			runner, err := shell.NewRunner(command, os.Stdout, os.Stderr, s.clock)
+			runner, err := shell.NewRunner(program, os.Stdout, os.Stderr, s.Clock)
 			if err != nil {
 				return err
 			}
@@ -96,7 +97,7 @@ func (s *shareCommand) newWork() *cobra.Command {
 		},
 	}
 	cmd.Flags().SortFlags = false
-	s.AddBootstrapFlags(cmd, &s.bootstrap)
+	s.AddBootstrapFlags(cmd, &s.Bootstrap)
 	flags.register(cmd, 0,
 		"kill a command that runs for longer, and count a failed attempt; 0s means no limit")
 	deferral.register(cmd)
@@ -172,7 +173,7 @@ func (f *workerFlags) check(cmd *cobra.Command, names []string) error {
 func (s *shareCommand) runWorker(
 	cmd *cobra.Command, f *workerFlags, names []string, handler worker.Handler,
 ) error {
-	client, err := s.bootstrap.NewClient("chronos-share-"+cmd.Name(), worker.ClientOption())
+	client, err := s.Bootstrap.NewClient("chronos-share-"+cmd.Name(), worker.ClientOption())
 	if err != nil {
 		return err
 	}
@@ -191,7 +192,7 @@ func (s *shareCommand) runWorker(
 	defer signal.Stop(pipes)
 	group := names[0]
 	return s.workerError(group, worker.Run(cmd.Context(), worker.Options{
-		Client: client, Clock: s.clock, Group: group, Topics: names[1:], Handler: handler,
+		Client: client, Clock: s.Clock, Group: group, Topics: names[1:], Handler: handler,
 		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,
 		Signals: signals, Log: cmd.ErrOrStderr(), StopsCancelled: f.stopsCancelled,
 		DeliveryLimit: func(ctx context.Context) int { return deliveryLimit(ctx, client, group) },
@@ -207,7 +208,7 @@ func (s *shareCommand) workerError(group string, err error) error {
 		return err
 	case errors.As(err, &topicErr) &&
 		(errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.InvalidTopicException)):
-		return topicError(topicErr.Topic, topicErr.Err, "")
+		return command.TopicError(topicErr.Topic, topicErr.Err, "")
 	case errors.As(err, &kafkaErr):
 		about := "group " + output.Visible(&group, nil)
 		if topicErr != nil {
@@ -215,6 +216,6 @@ func (s *shareCommand) workerError(group string, err error) error {
 		}
 		return fmt.Errorf("%s: %s (%s)", about, output.Graphic(kafkaErr.Description), kafkaErr.Message)
 	default:
-		return s.withConnectHint(err)
+		return s.WithConnectHint(err)
 	}
 }

@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -78,7 +79,7 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 		Short:   "Show the members of share groups, and their progress by partition",
 		Long:    shareDescribeHelp,
 		Example: "  chronos share describe mailers\n  chronos share describe mailers -o json | jq .lag",
-		Args:    cobra.MatchAll(someGroups, namedGroups),
+		Args:    cobra.MatchAll(command.SomeGroups, namedGroups),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p := s.Printer(cmd)
 			var rejected []error

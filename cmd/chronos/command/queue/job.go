@@ -1,4 +1,4 @@
-package sharejob
+package queue
 
 import (
 	"context"
@@ -47,11 +47,11 @@ func checkJob(cmd *cobra.Command, args []string) error {
 
 // requestJob sends a request about the job that args name. If the server's search for a dead job
 // reaches its limit, requestJob finds the dead letter page by page.
-func (s *Parent) requestJob(
+func (s *shareCommand) requestJob(
 	ctx context.Context, method string, args []string, verb string, into any,
 ) error {
 	path := httpapi.JobPath(args[0], args[1], args[2], args[3]) + verb
-	err := s.Request(ctx, method, path, nil, into)
+	err := s.request(ctx, method, path, nil, into)
 	var problem *httpapi.Problem
 	if !errors.As(err, &problem) || !strings.HasSuffix(problem.Type, ":search-limit") {
 		return err
@@ -69,7 +69,7 @@ func (s *Parent) requestJob(
 	if found == nil {
 		return fmt.Errorf("no such job: %s is neither unfinished nor dead", placeOf(args))
 	}
-	return s.Request(ctx, method, path+"?dead_letter="+found.Ref(), nil, into)
+	return s.request(ctx, method, path+"?dead_letter="+found.Ref(), nil, into)
 }
 
 func placeOf(args []string) string {
@@ -78,7 +78,7 @@ func placeOf(args []string) string {
 
 // newChange completes a command whose RunE changes one job. With only GROUP, the command changes
 // the jobs that its flags select.
-func (s *Parent) newChange(b *bulk, cmd *cobra.Command) *cobra.Command {
+func (s *shareCommand) newChange(b *bulk, cmd *cobra.Command) *cobra.Command {
 	change := cmd.RunE
 	withTopic := func(args []string) []string { // --topic can replace the argument.
 		if len(args) == 0 || !cmd.Flags().Changed("topic") {
@@ -91,7 +91,7 @@ func (s *Parent) newChange(b *bulk, cmd *cobra.Command) *cobra.Command {
 		"  chronos share " + b.verb + " mailers --failure timeout --dry-run"
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
-			return s.OneGroup(cmd, args)
+			return oneNamedGroup(cmd, args)
 		}
 		for _, name := range selectingFlags {
 			if cmd.Flags().Changed(name) {
@@ -118,8 +118,8 @@ func (s *Parent) newChange(b *bulk, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-func (s *Parent) newRetry() *cobra.Command {
-	return s.newChange(&bulk{Parent: s, verb: "retry"}, &cobra.Command{
+func (s *shareCommand) newRetry() *cobra.Command {
+	return s.newChange(&bulk{shareCommand: s, verb: "retry"}, &cobra.Command{
 		Short: "Retry one job or many jobs now", Long: retryHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var a httpapi.JobResponse
@@ -136,8 +136,8 @@ func (s *Parent) newRetry() *cobra.Command {
 	})
 }
 
-func (s *Parent) newDrop() *cobra.Command {
-	return s.newChange(&bulk{Parent: s, verb: "drop"}, &cobra.Command{
+func (s *shareCommand) newDrop() *cobra.Command {
+	return s.newChange(&bulk{shareCommand: s, verb: "drop"}, &cobra.Command{
 		Short: "Drop one job or many jobs, so that they never run", Long: dropHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var a httpapi.JobResponse
@@ -150,7 +150,7 @@ func (s *Parent) newDrop() *cobra.Command {
 	})
 }
 
-func (s *Parent) newShow() *cobra.Command {
+func (s *shareCommand) newShow() *cobra.Command {
 	isRaw := false
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use: "job GROUP TOPIC PARTITION OFFSET", Example: "  chronos share job mailers mails 0 1042",

@@ -1,9 +1,10 @@
-package command
+package queue
 
 import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -19,7 +20,7 @@ partition. --dry-run shows the changes without applying them. With --topic, a gr
 exist is created.`
 
 func (s *shareCommand) newReset() *cobra.Command {
-	var r groupReset
+	var r command.ResetFlags
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:   "reset GROUP",
 		Short: "Reset the start offsets of a share group that has no members",
@@ -27,7 +28,7 @@ func (s *shareCommand) newReset() *cobra.Command {
 		Example: "  chronos share reset mailers --to-earliest --dry-run\n" +
 			"  chronos share reset mailers --topic mails --to-datetime 2026-12-24T18:00:00Z\n" +
 			"  chronos share reset mailers --topic mails --partition 3 --to-offset 1042",
-		Args: cobra.MatchAll(oneGroup, namedGroups),
+		Args: oneNamedGroup,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			body, err := resetBody(&r, cmd.Flags())
 			if err != nil {
@@ -38,16 +39,16 @@ func (s *shareCommand) newReset() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return r.print(s.Printer(cmd), args[0], a)
+			return r.Print(s.Printer(cmd), args[0], a)
 		},
 	})
-	r.register(cmd.Flags(), false)
+	r.Register(cmd.Flags(), false)
 	return cmd
 }
 
 // resetBody validates the flags and converts them to the body of the HTTP reset request.
-func resetBody(r *groupReset, flags *pflag.FlagSet) (map[string]any, error) {
-	q, err := r.request()
+func resetBody(r *command.ResetFlags, flags *pflag.FlagSet) (map[string]any, error) {
+	q, err := r.Request()
 	body := map[string]any{"dry_run": q.DryRun}
 	if flags.Changed("topic") {
 		body["topic"] = q.Topic

@@ -1,4 +1,4 @@
-package sharejob
+package queue
 
 import (
 	"cmp"
@@ -14,8 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// Filter holds the flags that select jobs.
-type Filter struct {
+// jobFilter holds the flags that select jobs.
+type jobFilter struct {
 	flags                 *pflag.FlagSet
 	topic, key, keyBase64 string
 	id, failure           string
@@ -23,8 +23,8 @@ type Filter struct {
 	offset                int64
 }
 
-// Register adds the flags.
-func (f *Filter) Register(flags *pflag.FlagSet) {
+// register adds the flags.
+func (f *jobFilter) register(flags *pflag.FlagSet) {
 	f.flags = flags
 	flags.StringVarP(&f.topic, "topic", "t", "", "select the jobs of this topic")
 	flags.Int32VarP(&f.partition, "partition", "p", 0, "select the jobs of this partition of --topic")
@@ -35,8 +35,8 @@ func (f *Filter) Register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.failure, "failure", "", "select the jobs whose last failure contains this text")
 }
 
-// Selected validates the flags, and returns those that were set.
-func (f *Filter) Selected() (b httpapi.JobFilter, _ error) {
+// selected validates the flags, and returns those that were set.
+func (f *jobFilter) selected() (b httpapi.JobFilter, _ error) {
 	has := f.flags.Changed
 	for _, name := range []string{"topic", "key", "key-base64", "id", "failure"} {
 		if has(name) && f.flags.Lookup(name).Value.String() == "" {

@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"cmp"
@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -29,8 +29,8 @@ server's HTTP API (--http).
 Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
 line is invalid.`
 
-// NewQueue returns the chronos queue command.
-func NewQueue(c clock.Clock) *cobra.Command {
+// New returns the chronos queue command.
+func New(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
 		Short: "Manage job queues: create, list, jobs, work, push, redrive, purge and more",
@@ -38,10 +38,10 @@ func NewQueue(c clock.Clock) *cobra.Command {
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	s := &shareCommand{newKafkaCommand(c)}
-	cmd.AddCommand(queue.NewCreate(c), s.newQueueList(), s.newQueueDelete())
-	for _, one := range append(s.jobs().Commands(),
-		s.newDescribe(), s.newRedrive(), s.jobs().NewPurge(), s.newWork(), s.newPush()) {
+	s := &shareCommand{command.NewKafka(c)}
+	cmd.AddCommand(newCreate(c), s.newQueueList(), s.newQueueDelete())
+	for _, one := range append(s.jobCommands(),
+		s.newDescribe(), s.newRedrive(), s.newPurge(), s.newWork(), s.newPush()) {
 		// The workers of chronos share were released without this, and keep their default.
 		if f := one.Flags().Lookup(stopCancelledFlag); f != nil && f.Value.Set("true") == nil {
 			f.DefValue, f.Usage = "true", f.Usage+"; --"+stopCancelledFlag+"=false turns this off"

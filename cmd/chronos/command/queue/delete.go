@@ -1,4 +1,4 @@
-package command
+package queue
 
 import (
 	"cmp"
@@ -13,9 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -54,7 +56,7 @@ func (q *queuePart) text(deleted, kept string) string {
 func (s *shareCommand) newQueueDelete() *cobra.Command {
 	var cmd *cobra.Command
 	group, dryRun, yes := "", false, false
-	cmd = s.newAdminCommand(&cobra.Command{
+	cmd = s.NewAdminCommand(&cobra.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a queue with its jobs and dead letters",
 		Long:    queueDeleteHelp,
@@ -66,15 +68,15 @@ func (s *shareCommand) newQueueDelete() *cobra.Command {
 			}
 			return nil
 		},
-	}, func(ctx context.Context, admin kafkaClient, p *output.Printer, args []string) error {
-		parts, err := admin.planQueueDeletion(ctx, args[0], cmp.Or(group, args[0]))
+	}, func(ctx context.Context, admin command.Admin, p *output.Printer, args []string) error {
+		parts, err := deleter{admin}.planQueueDeletion(ctx, args[0], cmp.Or(group, args[0]))
 		if err == nil && !dryRun && !yes {
 			err = confirmQueueDeletion(cmd, parts)
 		}
 		if err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), kafkaTimeout) // The user has taken time.
+		ctx, cancel := context.WithTimeout(cmd.Context(), command.Timeout) // The user has taken time.
 		defer cancel()
 		for _, part := range parts {
 			text := part.text("would delete", "would keep")
@@ -110,10 +112,13 @@ func confirmQueueDeletion(cmd *cobra.Command, parts []queuePart) error {
 		return text + "Delete this queue?", nil
 	})
 	if err != nil && !errors.As(err, new(*usage.Error)) {
-		return commandErrorf("%v", err)
+		return service.Errorf("%v", err)
 	}
 	return err
 }
+
+// deleter sends the requests of chronos queue delete.
+type deleter struct{ command.Admin }
 
 // groupUse says which topics a group uses.
 type groupUse struct {
@@ -127,7 +132,7 @@ type groupUse struct {
 }
 
 // planQueueDeletion returns the parts of a queue in the order of their deletion.
-func (c kafkaClient) planQueueDeletion(
+func (c deleter) planQueueDeletion(
 	ctx context.Context, name, group string,
 ) (parts []queuePart, _ error) {
 	uses, err := c.groupUses(ctx)
@@ -136,14 +141,14 @@ func (c kafkaClient) planQueueDeletion(
 	case err != nil:
 		return nil, err
 	case own == nil || !own.isShare:
-		return nil, commandErrorf("there is no share group %s; chronos queue list shows the queues", id)
+		return nil, service.Errorf("there is no share group %s; chronos queue list shows the queues", id)
 	case own.err != nil:
-		return nil, groupError(group, own.err)
+		return nil, command.GroupError(group, own.err)
 	case own.members > 0:
-		return nil, commandErrorf("group %s has %s; stop them first, or use chronos queue purge", id,
+		return nil, service.Errorf("group %s has %s; stop them first, or use chronos queue purge", id,
 			output.CountOf(int64(own.members), "worker"))
 	case len(own.reads) > 0 && !slices.Contains(own.reads, name):
-		return nil, commandErrorf("group %s does not read a topic %s, but %s; name that topic and add "+
+		return nil, service.Errorf("group %s does not read a topic %s, but %s; name that topic and add "+
 			"--group, or use chronos group delete", id, output.Visible(&name, nil), own.reads[0])
 	}
 	delete(uses, group)
@@ -170,7 +175,7 @@ func (c kafkaClient) planQueueDeletion(
 	return append(parts, last), nil
 }
 
-func (c kafkaClient) planTopicDeletion(
+func (c deleter) planTopicDeletion(
 	ctx context.Context, part *queuePart, others map[string]*groupUse,
 ) (exists bool, _ error) {
 	listed, err := c.ListTopics(ctx, part.Name)
@@ -193,20 +198,12 @@ func (c kafkaClient) planTopicDeletion(
 		part.Reason += "; chronos topic delete deletes it"
 		return true, nil
 	}
-	described, _, err := c.describeTopics(ctx, []string{part.Name})
-	for _, d := range described {
-		if records := retainedOffsets(d.Partitions); records != nil {
-			part.detail = ", " + output.CountOf(*records, "record")
-		}
-		if d.pending != nil && *d.pending > 0 {
-			part.detail += ", " + output.CountOf(*d.pending, "scheduled job")
-		}
-	}
+	part.detail, err = c.Contents(ctx, part.Name)
 	name := part.Name
 	part.Deleted, part.apply = true, func(ctx context.Context) error {
 		response, err := c.DeleteTopic(ctx, name)
 		if response.Err != nil {
-			return topicError(name, response.Err, response.ErrMessage)
+			return command.TopicError(name, response.Err, response.ErrMessage)
 		}
 		return err
 	}
@@ -214,8 +211,8 @@ func (c kafkaClient) planTopicDeletion(
 }
 
 // groupUses returns the topics of all groups, by group ID.
-func (c kafkaClient) groupUses(ctx context.Context) (map[string]*groupUse, error) {
-	all, err := c.groups(ctx, nil, nil)
+func (c deleter) groupUses(ctx context.Context) (map[string]*groupUse, error) {
+	all, err := c.Groups(ctx, nil, nil)
 	uses := map[string]*groupUse{}
 	var consumers, sharers []string
 	for _, g := range all {
@@ -231,17 +228,17 @@ func (c kafkaClient) groupUses(ctx context.Context) (map[string]*groupUse, error
 	if err != nil || len(consumers) == 0 {
 		return uses, err
 	}
-	described, err := group.Read(ctx, c.kgo, consumers...)
+	described, err := group.Read(ctx, c.Raw, consumers...)
 	for _, g := range described {
 		uses[g.ID].reads, uses[g.ID].err = g.Topics(), g.Err
 	}
 	return uses, err
 }
 
-func (c kafkaClient) addShareTopics(
+func (c deleter) addShareTopics(
 	ctx context.Context, groups []string, uses map[string]*groupUse,
 ) error {
-	described, err := (&kmsg.ShareGroupDescribeRequest{GroupIDs: groups}).RequestWith(ctx, c.kgo)
+	described, err := (&kmsg.ShareGroupDescribeRequest{GroupIDs: groups}).RequestWith(ctx, c.Raw)
 	if err != nil {
 		return err
 	}
@@ -255,7 +252,7 @@ func (c kafkaClient) addShareTopics(
 		request.Groups = append(request.Groups,
 			kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.GroupID})
 	}
-	offsets, err := request.RequestWith(ctx, c.kgo)
+	offsets, err := request.RequestWith(ctx, c.Raw)
 	for i := 0; err == nil && i < len(offsets.Groups); i++ {
 		g := &offsets.Groups[i]
 		use := uses[g.GroupID]
@@ -267,10 +264,10 @@ func (c kafkaClient) addShareTopics(
 	return err
 }
 
-func (c kafkaClient) addShareConfigs(
+func (c deleter) addShareConfigs(
 	ctx context.Context, groups []string, uses map[string]*groupUse,
 ) error {
-	all, err := configs.Query{Kind: configs.Group}.Describe(ctx, c.kgo, groups...)
+	all, err := configs.Query{Kind: configs.Group}.Describe(ctx, c.Raw, groups...)
 	for _, r := range all {
 		use := uses[r.Name]
 		use.err = cmp.Or(use.err, r.Err)
@@ -285,23 +282,23 @@ func (c kafkaClient) addShareConfigs(
 }
 
 // deleteShareGroup also resets the configs, which would otherwise apply to a new queue.
-func (c kafkaClient) deleteShareGroup(ctx context.Context, group string, set []string) error {
+func (c deleter) deleteShareGroup(ctx context.Context, group string, set []string) error {
 	change := configs.Change{Kind: configs.Group, Name: group, Defaults: set}
-	if err := configs.Alter(ctx, c.kgo, false, change); err != nil {
+	if err := configs.Alter(ctx, c.Raw, false, change); err != nil {
 		return err
 	}
 	response, err := c.DeleteGroup(ctx, group)
 	if response.Err != nil {
-		return groupError(group, response.Err)
+		return command.GroupError(group, response.Err)
 	}
 	return err
 }
 
 // leaveTopic deletes a share group's state in a topic, which may have been deleted.
-func (c kafkaClient) leaveTopic(ctx context.Context, group, topic string) error {
+func (c deleter) leaveTopic(ctx context.Context, group, topic string) error {
 	response, err := (&kmsg.DeleteShareGroupOffsetsRequest{
 		GroupID: group, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}},
-	}).RequestWith(ctx, c.kgo)
+	}).RequestWith(ctx, c.Raw)
 	if err != nil {
 		return err
 	}
@@ -311,5 +308,5 @@ func (c kafkaClient) leaveTopic(ctx context.Context, group, topic string) error 
 			err = cmp.Or(err, kerr.ErrorForCode(t.ErrorCode))
 		}
 	}
-	return groupError(group, err)
+	return command.GroupError(group, err)
 }

@@ -45,8 +45,8 @@ type creation struct {
 	bootstrap remote.Broker
 }
 
-// NewCreate returns the chronos queue create command.
-func NewCreate(clk clock.Clock) *cobra.Command {
+// newCreate returns the chronos queue create command.
+func newCreate(clk clock.Clock) *cobra.Command {
 	c := &creation{Command: remote.New(clk), clock: clk}
 	cmd := c.NewCommand(&cobra.Command{
 		Use:   "create NAME",
