@@ -14,9 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// Every broker sends its heartbeat to every other broker. This file keeps the cost of that
-// proportional to the number of brokers: the size of a heartbeat and the number of views in a tick
-// do not grow with the cluster.
+// This file sends and receives the heartbeats, which every broker sends to every other broker. The
+// cost is proportional to the number of brokers: the size of a heartbeat and the number of views in
+// a tick do not grow with the cluster.
 
 const (
 	// heartbeatTicks is the heartbeat interval. A change of status triggers an extra heartbeat.
