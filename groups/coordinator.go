@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // Coordinator serves all groups. It is safe for concurrent use. A method that takes a reply
@@ -41,7 +42,7 @@ func Open(o Options) (*Coordinator, error) {
 	c := &Coordinator{o: o, open: make([]openTransactions, o.Partitions)}
 	c.env = &env{
 		o: &c.o, log: o.Logger.Named("groups"), count: &c.count, newMemberID: newMemberID,
-		shareGroupAdded: make(chan struct{}, 1),
+		shareGroupAdded: task.NewSignal(),
 	}
 	c.run = coordinator.Open(coordinator.Options[*group]{
 		Partitions: o.Partitions, OpenLog: o.OpenLog, Clustered: o.Clustered, Replay: c.replay,

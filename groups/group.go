@@ -7,17 +7,17 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // env holds the dependencies that all groups of a coordinator share. It is constant after Open.
 type env struct {
-	o           *Options
-	log         *zap.Logger
-	count       *counters
-	newMemberID func(prefix string) string
-	// shareGroupAdded has capacity 1. See Coordinator.ShareGroupAdded.
-	shareGroupAdded chan struct{}
+	o               *Options
+	log             *zap.Logger
+	count           *counters
+	newMemberID     func(prefix string) string
+	shareGroupAdded task.Signal // see Coordinator.ShareGroupAdded
 }
 
 // group holds everything that the coordinator keeps under one group ID: the committed offsets, and

@@ -53,12 +53,7 @@ func (c *Coordinator) ConfirmedShareOverviews(
 // supports one receiver.
 func (c *Coordinator) ShareGroupAdded() <-chan struct{} { return c.env.shareGroupAdded }
 
-func (e *env) signalShareGroup() {
-	select {
-	case e.shareGroupAdded <- struct{}{}:
-	default:
-	}
-}
+func (e *env) signalShareGroup() { e.shareGroupAdded.Notify() }
 
 // AssignIdleShareMembers calls share.Group.AssignIdle. Members learn the result from their
 // heartbeats.

@@ -3,6 +3,7 @@ package log
 import (
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -29,7 +30,7 @@ func (c *Committer) commitPaced(p *pacer) bool {
 		c.endDeferral()
 		return true
 	}
-	if wait := p.admit(machineTime()); wait > 0 && !c.sleepOn(clock.Real(), wait) {
+	if wait := p.admit(machineTime()); wait > 0 && !task.Sleep(clock.Real(), wait, c.stop) {
 		return false
 	}
 	began, before := machineTime(), c.stats.flushedBytes.Load()

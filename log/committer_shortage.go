@@ -26,10 +26,7 @@ func (c *Committer) handleShortage(err error) {
 		return // The write-back goroutine is already retrying.
 	}
 	c.o.Buffers.rejectAppends(fmt.Errorf("%w: %w", ErrNoSpace, err))
-	select {
-	case c.shortageCh <- struct{}{}:
-	default:
-	}
+	c.shortageCh.Notify()
 }
 
 // resumeAfterShortage ends a shortage, if there is one and all dirty data can be written back.

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -47,10 +48,7 @@ func (b *Buffers) newMemory(class uint8) chunkMemory {
 	if class >= blockClassMin {
 		block, left := b.arena.take(class)
 		if block.class < class || left < b.spareBytes.Load() {
-			select {
-			case b.needsPages <- struct{}{}:
-			default:
-			}
+			b.needsPages.Notify()
 		}
 		if block.page == nil && b.evictForReuse(1<<class) {
 			block, _ = b.arena.take(class)
@@ -117,17 +115,9 @@ func (b *Buffers) growPaced(clk clock.Clock, stop <-chan struct{}) {
 	if !b.grow() {
 		return
 	}
-	select {
-	case b.needsPages <- struct{}{}:
-	default:
-	}
+	b.needsPages.Notify()
 	if resident, _ := b.arena.usage(); resident > eagerBytes {
-		pause := clk.NewTimer(min(growthPause*clk.Now().Sub(began), tendInterval))
-		defer pause.Stop()
-		select {
-		case <-pause.C():
-		case <-stop:
-		}
+		task.Sleep(clk, min(growthPause*clk.Now().Sub(began), tendInterval), stop)
 	}
 }
 

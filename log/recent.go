@@ -192,12 +192,7 @@ func (b *Buffers) serveConsumers() {
 }
 
 // requestExpiry starts the timer of Committer.expiryLoop.
-func (b *Buffers) requestExpiry() {
-	select {
-	case b.needsExpiry <- struct{}{}:
-	default:
-	}
-}
+func (b *Buffers) requestExpiry() { b.needsExpiry.Notify() }
 
 // expire frees the windows and the excess chunks that no consumer has used since the previous call.
 // It reports whether memory is still held for consumers.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/shared"
@@ -61,9 +62,9 @@ type Sharing struct {
 	isOn atomic.Bool
 	// lastWrite is the running time of the last shared write, by the committer's clock.
 	lastWrite atomic.Int64
-	queued    atomic.Int64  // about the bytes that no write has taken
-	wake      chan struct{} // signals the writers that there may be bytes to take
-	wrote     chan struct{} // signals the collector that there are files
+	queued    atomic.Int64 // about the bytes that no write has taken
+	wake      task.Signal  // signals the writers that there may be bytes to take
+	wrote     task.Signal  // signals the collector that there are files
 
 	taking struct { // is held while a write takes its bytes, so that writes have an order
 		lockorder.Mutex[lockorder.SharedTaking]
@@ -99,7 +100,7 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 		return nil, err
 	}
 	return &Sharing{
-		o: o, store: store, wake: make(chan struct{}, 1), wrote: make(chan struct{}, 1),
+		o: o, store: store, wake: task.NewSignal(), wrote: task.NewSignal(),
 	}, nil
 }
 
@@ -145,14 +146,7 @@ func (l *Log) AllowSharing(isAllowed bool) {
 // wakeWriter wakes a writer if there are bytes to take. s may be nil.
 func (s *Sharing) wakeWriter() {
 	if s != nil && s.queued.Load() > 0 {
-		signal(s.wake)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		s.wake.Notify()
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/shared"
@@ -315,7 +316,7 @@ func TestSharingUnderLoad(t *testing.T) {
 	var writers, others sync.WaitGroup
 	for i, l := range n.logs {
 		wake := make(chan struct{}, 1)
-		n.participants[i] = n.c.Join(l, func(Offset) { signal(wake) })
+		n.participants[i] = n.c.Join(l, func(Offset) { task.Signal(wake).Notify() })
 		reads := make(chan struct{}, 1)
 		writers.Go(func() {
 			defer close(reads)
@@ -367,7 +368,7 @@ func (n *sharedNode) load(i int, acks <-chan struct{}, reads chan struct{}) (err
 		}
 		n.want[i] = append(n.want[i], b)
 		n.participants[i].Dirty()
-		for signal(reads); k%3 == 0 && l.FlushedEnd() < l.End(); {
+		for task.Signal(reads).Notify(); k%3 == 0 && l.FlushedEnd() < l.End(); {
 			<-acks
 		}
 		if k%17 == 0 {

@@ -195,7 +195,7 @@ func (c *Committer) finishSharedWrite(w *sharedWrite) {
 		p.enqueue()
 	}
 	c.Wake()
-	signal(s.wrote)
+	s.wrote.Notify()
 	if c.o.Buffers.excess(writeBackHigh, writeBackLow) > 0 {
 		c.o.Buffers.requestWriteBack()
 	}

@@ -1,11 +1,11 @@
 package replication
 
 import (
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -17,15 +17,16 @@ import (
 type cleaner struct {
 	m        *Manager
 	throttle *throttler
-	quit     chan struct{}
-	done     sync.WaitGroup
+	tasks    *task.Group
 }
 
 func newCleaner(m *Manager) *cleaner {
-	quit := make(chan struct{})
+	tasks := task.NewGroup()
 	return &cleaner{
-		m: m, quit: quit,
-		throttle: &throttler{clock: m.o.Clock, bytesPerSecond: m.o.CompactionBytesPerSecond, quit: quit},
+		m: m, tasks: tasks,
+		throttle: &throttler{
+			clock: m.o.Clock, bytesPerSecond: m.o.CompactionBytesPerSecond, quit: tasks.Done(),
+		},
 	}
 }
 
@@ -33,33 +34,24 @@ func (c *cleaner) start() {
 	if c.m.o.Manual {
 		return
 	}
-	// stop ends these goroutines and waits for them.
-	c.done.Go(c.run)
-	c.done.Go(c.watchDisk)
-}
-
-func (c *cleaner) stop() {
-	close(c.quit)
-	c.done.Wait()
+	c.tasks.Go(c.run)
+	// A compaction can take hours, so it must not delay this check. The diskKeeper cannot do it
+	// either: it must never wait for a deletion, and it outlives the partitions.
+	c.tasks.Loop(clock.Real(), diskInterval, nil, func() time.Duration {
+		c.checkDisk()
+		return diskInterval
+	})
 }
 
 func (c *cleaner) run() {
 	if c.m.knowsConfigs() {
 		c.sweepIDs()
 	}
-	check := c.m.o.Clock.NewTimer(c.m.o.CompactionInterval)
-	defer check.Stop()
-	for {
-		select {
-		case <-c.quit:
-			return
-		case <-check.C():
-			if c.m.knowsConfigs() {
-				c.sweepIDs()
-				c.cleanStaging()
-				c.compactAll()
-			}
-			check.Reset(c.m.o.CompactionInterval)
+	for task.Sleep(c.m.o.Clock, c.m.o.CompactionInterval, c.tasks.Done()) {
+		if c.m.knowsConfigs() {
+			c.sweepIDs()
+			c.cleanStaging()
+			c.compactAll()
 		}
 	}
 }
@@ -67,23 +59,8 @@ func (c *cleaner) run() {
 // sweepIDs removes expired message IDs in each partition whose sweep is due.
 func (c *cleaner) sweepIDs() {
 	for _, p := range c.m.partitions() {
-		if err := p.SweepIDs(c.quit); err != nil {
+		if err := p.SweepIDs(c.tasks.Done()); err != nil {
 			p.JobFailed("removal of expired message IDs", err)
-		}
-	}
-}
-
-// watchDisk has a goroutine of its own, because a compaction can take hours.
-func (c *cleaner) watchDisk() {
-	check := clock.Real().NewTimer(diskInterval)
-	defer check.Stop()
-	for {
-		select {
-		case <-c.quit:
-			return
-		case <-check.C():
-			c.checkDisk()
-			check.Reset(diskInterval)
 		}
 	}
 }
@@ -110,7 +87,7 @@ func (c *cleaner) checkDisk() {
 // cleanStaging cleans each staging log that has enough finished records.
 func (c *cleaner) cleanStaging() {
 	for _, p := range c.m.partitions() {
-		if err := p.CleanStaging(c.throttle.wait, c.quit); err != nil {
+		if err := p.CleanStaging(c.throttle.wait, c.tasks.Done()); err != nil {
 			p.JobFailed("cleaning of the staging log", err)
 		}
 	}
@@ -120,12 +97,7 @@ func (c *cleaner) cleanStaging() {
 // skipped until the next check, so the amount of dirty data bounds the loop.
 func (c *cleaner) compactAll() {
 	stuck := map[*partition.Partition]bool{}
-	for {
-		select {
-		case <-c.quit:
-			return
-		default:
-		}
+	for !task.IsClosed(c.tasks.Done()) {
 		p, request, to := c.dirtiest(stuck)
 		if p == nil {
 			return
@@ -144,7 +116,7 @@ func (c *cleaner) dirtiest(
 	stuck map[*partition.Partition]bool,
 ) (*partition.Partition, partition.CompactionRequest, batch.Offset) {
 	request := partition.CompactionRequest{
-		MapBytes: c.m.o.CompactionMapBytes, Throttle: c.throttle.wait, Quit: c.quit,
+		MapBytes: c.m.o.CompactionMapBytes, Throttle: c.throttle.wait, Quit: c.tasks.Done(),
 	}
 	var found *partition.Partition
 	var to batch.Offset
@@ -182,10 +154,8 @@ const throttleSleepMin = 20 * time.Millisecond
 // wait counts bytes against the rate limit, and sleeps if necessary. It returns false early if the
 // node closes or the channel ended is closed, because the delay for one large batch can be hours.
 func (p *throttler) wait(bytes int, ended <-chan struct{}) (ok bool) {
-	select {
-	case <-p.quit:
+	if task.IsClosed(p.quit) {
 		return false
-	default:
 	}
 	if p.bytesPerSecond <= 0 {
 		return true

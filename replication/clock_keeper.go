@@ -4,27 +4,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // clockKeeper saves the state of the clock guard. After a clock step, it also postpones the pending
 // records that the step would make due too early. It runs one goroutine, which the Manager owns.
 type clockKeeper struct {
-	m    *Manager
-	wake chan struct{} // capacity 1; signals a change of the guard's state
-	quit chan struct{}
-	done sync.WaitGroup
+	m     *Manager
+	wake  task.Signal // signals a change of the guard's state
+	tasks *task.Group
 
 	file lockorder.Mutex[lockorder.Files] // held while the file is written
 }
 
 func newClockKeeper(m *Manager) *clockKeeper {
-	return &clockKeeper{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
+	return &clockKeeper{m: m, wake: task.NewSignal(), tasks: task.NewGroup()}
 }
 
 // clockRetry is the retry interval after postponing has failed. The affected partition delivers
@@ -32,43 +31,20 @@ func newClockKeeper(m *Manager) *clockKeeper {
 const clockRetry = time.Second
 
 // notify wakes the goroutine. It never blocks.
-func (k *clockKeeper) notify() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *clockKeeper) notify() { k.wake.Notify() }
 
 func (k *clockKeeper) start() {
 	k.notify() // The previous run may have left a clock step unfinished.
 	if k.m.o.Manual {
 		return
 	}
-	// stop ends this goroutine and waits for it.
-	k.done.Go(k.run)
-}
-
-func (k *clockKeeper) stop() {
-	close(k.quit)
-	k.done.Wait()
-}
-
-func (k *clockKeeper) run() {
-	next := k.m.o.Clock.NewTimer(k.m.o.RetentionInterval)
-	defer next.Stop()
-	for {
-		select {
-		case <-k.quit:
-			return
-		case <-k.wake:
-		case <-next.C():
+	interval := k.m.o.RetentionInterval
+	k.tasks.Loop(k.m.o.Clock, interval, k.wake, func() time.Duration {
+		if k.reconcile() {
+			return interval
 		}
-		pause := k.m.o.RetentionInterval
-		if !k.reconcile() {
-			pause = min(pause, clockRetry)
-		}
-		next.Reset(pause)
-	}
+		return min(interval, clockRetry)
+	})
 }
 
 // reconcileIfWoken does the goroutine's work in a Manual manager.
@@ -97,7 +73,7 @@ func (k *clockKeeper) reconcile() bool {
 	// Without that entry, recovery could not tell which records were already postponed.
 	everywhere, isDone := true, true
 	for _, p := range k.m.partitions() {
-		err := p.Postpone(mark, k.quit)
+		err := p.Postpone(mark, k.tasks.Done())
 		if errors.Is(err, context.Canceled) {
 			return false
 		}

@@ -336,7 +336,7 @@ func TestCleanerRunsPeriodically(t *testing.T) {
 	n := startNode(t)
 	n.compacted()
 	c := n.cleaner
-	c.done.Go(c.run) // stopped and waited for by Close
+	c.tasks.Go(c.run) // stopped and waited for by Close
 	for i := range 3 {
 		n.fill(10)
 		n.clock.WaitArmed(1)

@@ -2,12 +2,12 @@ package replication
 
 import (
 	"strings"
-	"sync"
 	"time"
 
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -79,41 +79,29 @@ const (
 
 // diskKeeper keeps the disk reserve at its size. The Manager owns its goroutine.
 type diskKeeper struct {
-	m    *Manager
-	quit chan struct{}
-	done sync.WaitGroup
+	m     *Manager
+	tasks *task.Group
 }
 
 // startDiskKeeper fills the reserve, so that a node that starts on a full disk accepts no record.
 func startDiskKeeper(m *Manager) *diskKeeper {
-	k := &diskKeeper{m: m, quit: make(chan struct{})}
+	k := &diskKeeper{m: m, tasks: task.NewGroup()}
 	if m.reserve == nil {
 		return k
 	}
 	m.KeepReserve()
 	if !m.o.Manual {
-		k.done.Go(k.run) // stop ends this goroutine and waits for it.
+		k.tasks.Go(k.run)
 	}
 	return k
 }
 
-func (k *diskKeeper) stop() {
-	close(k.quit)
-	k.done.Wait()
-}
-
 func (k *diskKeeper) run() {
 	m, wall := k.m, clock.Real()
-	check := wall.NewTimer(reserveIntervalLow)
-	defer check.Stop()
 	var stored int64
 	var countAt, reclaimAt time.Duration
-	for wasFailing := false; ; {
-		select {
-		case <-k.quit:
-			return
-		case <-check.C():
-		}
+	wasFailing := false
+	for pause := reserveIntervalLow; task.Sleep(wall, pause, k.tasks.Done()); {
 		now := wall.Elapsed()
 		if now >= countAt {
 			stored, countAt = m.storedBytes(), now+storedInterval
@@ -128,9 +116,9 @@ func (k *diskKeeper) run() {
 			reclaimAt = now + reclaimInterval
 		}
 		if m.reserve.Level() == space.Ample {
-			check.Reset(reserveInterval)
+			pause = reserveInterval
 		} else {
-			check.Reset(reserveIntervalLow)
+			pause = reserveIntervalLow
 		}
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -23,43 +23,24 @@ const eraseInterval = time.Hour
 // disk, so it first runs soon after each start.
 type eraser struct {
 	m       *Manager
-	cancel  context.CancelFunc
-	done    sync.WaitGroup
+	tasks   *task.Group
 	problem atomic.Pointer[error]
 	deleted []*metadata.Topic // the topics that were not purged yet at the previous run
 }
 
 func startEraser(m *Manager) *eraser {
-	ctx, cancel := context.WithCancel(context.Background())
-	e := &eraser{m: m, cancel: cancel}
-	if !m.o.Manual {
-		// stop ends this goroutine and waits for it.
-		e.done.Go(func() { e.run(ctx) })
+	e := &eraser{m: m, tasks: task.NewGroup()}
+	if m.o.Manual {
+		return e
 	}
+	soon := min(m.o.RetentionInterval, eraseInterval)
+	e.tasks.Loop(m.o.Clock, soon, nil, func() time.Duration {
+		if e.erase(e.tasks.Context()) != nil {
+			return soon
+		}
+		return eraseInterval
+	})
 	return e
-}
-
-func (e *eraser) stop() {
-	e.cancel()
-	e.done.Wait()
-}
-
-func (e *eraser) run(ctx context.Context) {
-	soon := min(e.m.o.RetentionInterval, eraseInterval)
-	t := e.m.o.Clock.NewTimer(soon)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C():
-		}
-		if e.erase(ctx) == nil {
-			t.Reset(eraseInterval)
-		} else {
-			t.Reset(soon)
-		}
-	}
 }
 
 func (e *eraser) erase(ctx context.Context) error {

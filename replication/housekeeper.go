@@ -1,12 +1,12 @@
 package replication
 
 import (
-	"sync"
 	"sync/atomic"
 
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -16,10 +16,9 @@ import (
 // schedule index is being flushed.
 type housekeeper struct {
 	m       *Manager
-	wake    chan struct{} // capacity 1; signals that checkpoints may be needed
-	reclaim chan struct{} // capacity 1; requests a retention check ahead of its time
-	quit    chan struct{}
-	done    sync.WaitGroup
+	wake    task.Signal // signals that checkpoints may be needed
+	reclaim task.Signal // requests a retention check ahead of its time
+	tasks   *task.Group
 	flushes atomic.Int64 // index flush requests since flushing began; 0 if idle
 	tails   tails
 
@@ -30,26 +29,16 @@ type housekeeper struct {
 }
 
 func newHousekeeper(m *Manager) *housekeeper {
-	k := &housekeeper{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
-	k.reclaim = make(chan struct{}, 1)
+	k := &housekeeper{m: m, wake: task.NewSignal(), tasks: task.NewGroup()}
+	k.reclaim = task.NewSignal()
 	k.mu.requested = map[*partition.Partition]struct{}{}
 	return k
 }
 
-func (k *housekeeper) notify() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *housekeeper) notify() { k.wake.Notify() }
 
 // requestRetention requests a retention check of all partitions. It never blocks.
-func (k *housekeeper) requestRetention() {
-	select {
-	case k.reclaim <- struct{}{}:
-	default:
-	}
-}
+func (k *housekeeper) requestRetention() { k.reclaim.Notify() }
 
 // requestCheckpoint queues a checkpoint of p. It never blocks.
 func (k *housekeeper) requestCheckpoint(p *partition.Partition) {
@@ -60,18 +49,9 @@ func (k *housekeeper) requestCheckpoint(p *partition.Partition) {
 }
 
 func (k *housekeeper) start() {
-	if k.m.o.Manual {
-		return
+	if !k.m.o.Manual {
+		k.tasks.Go(k.run)
 	}
-	// stop ends this goroutine and waits for it.
-	k.done.Go(k.run)
-}
-
-// stop ends the goroutines. The caller must interrupt the index first, because a flush may be
-// waiting for disk space.
-func (k *housekeeper) stop() {
-	close(k.quit)
-	k.done.Wait()
 }
 
 func (k *housekeeper) run() {
@@ -85,7 +65,7 @@ func (k *housekeeper) run() {
 		round.armIf(k.tails.bytes.Load() > 0)
 		trickle.armIf(k.needsTrickle())
 		select {
-		case <-k.quit:
+		case <-k.tasks.Done():
 			return
 		case <-k.wake:
 			k.checkpoints()
@@ -122,19 +102,19 @@ func (k *housekeeper) checkpoints() {
 }
 
 func (k *housekeeper) checkpoint(p *partition.Partition) {
-	if err := p.Checkpoint(k.quit); err != nil {
+	if err := p.Checkpoint(k.tasks.Done()); err != nil {
 		p.JobFailed("checkpoint", err)
 	}
 }
 
 // flushIndex makes the index durable on a separate goroutine. On a full disk the flush waits for
 // space, so it must not block retention. Requests that arrive during a flush are merged into one
-// more flush. stop waits for the goroutine.
+// more flush. Stop waits for the goroutine.
 func (k *housekeeper) flushIndex() {
 	if k.flushes.Add(1) > 1 {
 		return
 	}
-	k.done.Go(func() {
+	k.tasks.Go(func() {
 		for requests := int64(0); !k.flushes.CompareAndSwap(requests, 0); {
 			requests = k.flushes.Load()
 			if err := k.m.flushIndex(); err != nil {
@@ -154,12 +134,10 @@ func (k *housekeeper) retention() {
 	}
 	limits := k.m.retentionLimits()
 	for _, p := range k.m.partitions() {
-		select {
-		case <-k.quit:
+		if task.IsClosed(k.tasks.Done()) {
 			return
-		default:
 		}
-		if err := p.EnforceRetention(limits[p], k.quit); err != nil {
+		if err := p.EnforceRetention(limits[p], k.tasks.Done()); err != nil {
 			p.JobFailed("retention", err)
 		}
 	}

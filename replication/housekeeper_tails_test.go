@@ -72,7 +72,9 @@ func (n *node) keepMinute() {
 	for range tailRound / trickleInterval {
 		n.keeper.trickle()
 	}
-	n.keeper.done.Wait() // for the flush of the index
+	for n.keeper.flushes.Load() > 0 { // Wait for the flush of the index.
+		runtime.Gosched()
+	}
 }
 
 // appendBytes appends one record of the given size, and does not wait for its commit.
@@ -249,7 +251,7 @@ func TestHousekeeperTimers(t *testing.T) {
 	k, timers := n.keeper, clock.NewManual(n.clock.Now())
 	n.put(rec{value: "a"})
 	n.Manager.o.Clock = timers
-	k.done.Go(k.run)
+	k.tasks.Go(k.run)
 	for deadline := time.Now().Add(time.Minute); disk.checkpoints.Load() == 0; runtime.Gosched() {
 		if timers.Advance(time.Second); time.Now().After(deadline) {
 			t.Fatal("the tail got no checkpoint")

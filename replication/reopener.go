@@ -2,12 +2,12 @@ package replication
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -21,53 +21,29 @@ const reopenInterval = time.Second
 // goroutine, which the Manager owns.
 type reopener struct {
 	m        *Manager
-	wake     chan struct{} // capacity 1
-	quit     chan struct{}
-	done     sync.WaitGroup
+	wake     task.Signal
+	tasks    *task.Group
 	reported int // number of partitions logged as offline; owned by the goroutine
 }
 
 func newReopener(m *Manager) *reopener {
-	return &reopener{m: m, wake: make(chan struct{}, 1), quit: make(chan struct{})}
+	return &reopener{m: m, wake: task.NewSignal(), tasks: task.NewGroup()}
 }
 
 // request asks for an attempt to open the offline partitions. It never blocks.
-func (r *reopener) request() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *reopener) request() { r.wake.Notify() }
 
 func (r *reopener) start() {
 	if r.m.o.Manual {
 		return
 	}
 	r.request() // Open may have left partitions offline.
-	// stop ends this goroutine and waits for it.
-	r.done.Go(r.run)
-}
-
-func (r *reopener) stop() {
-	close(r.quit)
-	r.done.Wait()
-}
-
-func (r *reopener) run() {
-	retry := r.m.o.Clock.NewTimer(reopenInterval)
-	retry.Stop()
-	defer retry.Stop()
-	for {
-		select {
-		case <-r.quit:
-			return
-		case <-r.wake:
-		case <-retry.C():
+	r.tasks.Loop(r.m.o.Clock, task.UntilWoken, r.wake, func() time.Duration {
+		if r.reopen() {
+			return task.UntilWoken
 		}
-		if !r.reopen() {
-			retry.Reset(reopenInterval)
-		}
-	}
+		return reopenInterval
+	})
 }
 
 // slotRef identifies a partition that has to be reopened.
@@ -90,10 +66,8 @@ func (r *reopener) reopen() (done bool) {
 	}
 	done = true
 	for _, at := range missing {
-		select {
-		case <-r.quit:
+		if task.IsClosed(r.tasks.Done()) {
 			return true
-		default:
 		}
 		if !r.m.reopenSlot(at) {
 			if done = false; !at.isUnreadable { // A read error may affect only this partition.

@@ -76,7 +76,7 @@ func (m *Manager) closeComponents() error {
 		m.writeCleanStop(end)
 	}
 	if m.diskKeeper != nil {
-		m.diskKeeper.stop()
+		m.diskKeeper.tasks.Stop()
 	}
 	errs = append(errs, m.reserve.Close())
 	if m.dir != nil { // nil in checkpointAsSingleNode, whose caller holds the lock
@@ -85,28 +85,29 @@ func (m *Manager) closeComponents() error {
 	return errors.Join(errs...)
 }
 
-// stopJobs stops the background jobs that open has created.
+// stopJobs stops the background jobs that open has created. The caller must interrupt the index
+// first, because a job may be waiting in it for disk space.
 func (m *Manager) stopJobs() {
 	if m.reopener != nil {
-		m.reopener.stop()
+		m.reopener.tasks.Stop()
 	}
 	if m.cleaner != nil {
-		m.cleaner.stop()
+		m.cleaner.tasks.Stop()
 	}
 	if m.eraser != nil {
-		m.eraser.stop()
+		m.eraser.tasks.Stop()
 	}
 	if m.clocks != nil {
-		m.clocks.stop()
+		m.clocks.tasks.Stop()
 	}
 	if m.keeper != nil {
-		m.keeper.stop()
+		m.keeper.tasks.Stop()
 	}
 	if m.saver != nil {
-		m.saver.stop()
+		m.saver.tasks.Stop()
 	}
 	if m.propagator != nil {
-		m.propagator.stop()
+		m.propagator.tasks.Stop()
 	}
 }
 

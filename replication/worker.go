@@ -1,10 +1,10 @@
 package replication
 
 import (
-	"sync"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
@@ -15,12 +15,11 @@ type worker struct {
 	m    *Manager
 	name string // names the job in log messages
 	job  func(p *partition.Partition, quit <-chan struct{}) error
-	wake chan struct{} // capacity 1
+	wake task.Signal
 	// isConcurrent runs each partition's job on its own goroutine, so that a job that waits for
 	// another broker does not delay the others.
 	isConcurrent bool
-	quit         chan struct{}
-	done         sync.WaitGroup
+	tasks        *task.Group
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -33,7 +32,7 @@ func newWorker(
 	m *Manager, name string, job func(p *partition.Partition, quit <-chan struct{}) error,
 ) *worker {
 	w := &worker{
-		m: m, name: name, job: job, wake: make(chan struct{}, 1), quit: make(chan struct{}),
+		m: m, name: name, job: job, wake: task.NewSignal(), tasks: task.NewGroup(),
 	}
 	w.mu.requested = map[*partition.Partition]struct{}{}
 	w.mu.busy = map[*partition.Partition]struct{}{}
@@ -45,10 +44,7 @@ func (w *worker) request(p *partition.Partition) {
 	w.mu.Lock()
 	w.mu.requested[p] = struct{}{}
 	w.mu.Unlock()
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	w.wake.Notify()
 }
 
 // hasRequests reports whether any job is queued.
@@ -59,40 +55,21 @@ func (w *worker) hasRequests() bool {
 }
 
 func (w *worker) start() {
-	if w.m.o.Manual {
-		return
+	if !w.m.o.Manual {
+		w.tasks.Loop(w.m.o.Clock, task.UntilWoken, w.wake, w.step)
 	}
-	// stop ends this goroutine and waits for it.
-	w.done.Go(w.run)
-}
-
-// stop ends the goroutines. The caller must interrupt the index first, because a job may be waiting
-// in it for disk space.
-func (w *worker) stop() {
-	close(w.quit)
-	w.done.Wait()
 }
 
 // workRetry is the retry interval after a transient error, such as a full disk.
 const workRetry = time.Second
 
-func (w *worker) run() {
-	retry := w.m.o.Clock.NewTimer(workRetry)
-	retry.Stop()
-	defer retry.Stop()
-	for {
-		select {
-		case <-w.quit:
-			return
-		case <-w.wake:
-		case <-retry.C():
-		}
-		if w.isConcurrent {
-			w.serveConcurrently()
-		} else if !w.serveRequests() {
-			retry.Reset(workRetry)
-		}
+func (w *worker) step() (pause time.Duration) {
+	if w.isConcurrent {
+		w.serveConcurrently()
+	} else if !w.serveRequests() {
+		return workRetry
 	}
+	return task.UntilWoken
 }
 
 // serveConcurrently starts the queued job of each partition that is not already running one.
@@ -103,7 +80,7 @@ func (w *worker) serveConcurrently() {
 		if _, isBusy := w.mu.busy[p]; !isBusy {
 			delete(w.mu.requested, p)
 			w.mu.busy[p] = struct{}{}
-			w.done.Go(func() { w.serveOne(p) }) // It ends with quit, and stop waits for it.
+			w.tasks.Go(func() { w.serveOne(p) })
 		}
 	}
 }
@@ -114,19 +91,15 @@ const concurrentRetry = 100 * time.Millisecond
 
 func (w *worker) serveOne(p *partition.Partition) {
 	for failures := 1; ; failures++ {
-		err := w.job(p, w.quit)
+		err := w.job(p, w.tasks.Done())
 		if err != nil && (!partition.IsTransient(err) || failures == int(workRetry/concurrentRetry)) {
 			p.JobFailed(w.name, err)
 		}
 		if !partition.IsTransient(err) {
 			break
 		}
-		pause := w.m.o.Clock.NewTimer(concurrentRetry)
-		select {
-		case <-w.quit:
-			pause.Stop()
+		if !task.Sleep(w.m.o.Clock, concurrentRetry, w.tasks.Done()) {
 			return
-		case <-pause.C():
 		}
 	}
 	w.mu.Lock()
@@ -146,11 +119,9 @@ func (w *worker) serveRequests() (done bool) {
 	w.mu.Unlock()
 	done = true
 	for p := range requested {
-		err := w.job(p, w.quit)
-		select {
-		case <-w.quit:
+		err := w.job(p, w.tasks.Done())
+		if task.IsClosed(w.tasks.Done()) {
 			return true // Closing the partition, or the next start, does the remaining work.
-		default:
 		}
 		if err == nil {
 			continue

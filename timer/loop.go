@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/alarm"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -61,14 +62,7 @@ func (s *Schedule) sleep() bool {
 	}
 }
 
-func (s *Schedule) isStopping() bool {
-	select {
-	case <-s.stop:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Schedule) isStopping() bool { return task.IsClosed(s.stop) }
 
 // wakeAt returns the time of the next step, as computed by the last step.
 func (s *Schedule) wakeAt() UnixMs {
@@ -93,10 +87,7 @@ func (s *Schedule) publishIdle(nextDue UnixMs) {
 	s.progress.Lock()
 	s.progress.idleAt, s.progress.nextDelivery = idleAt, nextDue
 	s.progress.Unlock()
-	select {
-	case s.stepped <- struct{}{}:
-	default:
-	}
+	s.stepped.Notify()
 }
 
 // AwaitIdle waits until consumers can read every record that is staged and due at the time of the

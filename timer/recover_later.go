@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
@@ -106,12 +107,7 @@ func (s *Schedule) IsRecovering() bool {
 	if s.recovered == nil {
 		return false
 	}
-	select {
-	case <-s.recovered:
-		return false
-	default:
-		return true
-	}
+	return !task.IsClosed(s.recovered)
 }
 
 // AwaitRecovery waits until IsRecovering is false. A Manual schedule runs the catch-up instead. The

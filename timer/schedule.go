@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/background"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
@@ -258,8 +259,8 @@ type Schedule struct {
 	lastMs      atomic.Int64 // greatest timestamp of a delivery; set by steps
 	stats       counters
 
-	wake    chan struct{} // wakes the loop; capacity 1
-	stepped chan struct{} // wakes AwaitIdle after a step; capacity 1
+	wake    task.Signal   // wakes the loop
+	stepped task.Signal   // wakes AwaitIdle after a step
 	stop    chan struct{} // closed by Close
 	stopped chan struct{} // closed when the loop exits; nil without a loop
 	closing sync.Once
@@ -352,13 +353,13 @@ func Open(o Options) (*Schedule, error) {
 		},
 		o:      o,
 		logger: o.Logger.With(zap.Uint64("partition_number", uint64(o.Partition))),
-		wake:   make(chan struct{}, 1),
+		wake:   task.NewSignal(),
 		stop:   make(chan struct{}),
 		failed: make(chan struct{}),
 		fence:  newFence(),
 
 		summary: o.Index.Summary(o.Partition),
-		stepped: make(chan struct{}, 1),
+		stepped: task.NewSignal(),
 		futures: newCommandFutures(),
 	}
 	s.limits, s.shares = &o.Resources.limits, o.Resources.join()
@@ -416,12 +417,7 @@ func (s *Schedule) setWatermarks(to ends) {
 func (s *Schedule) Wake() { s.wakeLoop() }
 
 // wakeLoop wakes the loop, or makes its next sleep return immediately.
-func (s *Schedule) wakeLoop() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Schedule) wakeLoop() { s.wake.Notify() }
 
 // raise stores v in a if v is greater, and reports whether it did.
 func raise(a *atomic.Int64, v Offset) bool {

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -144,12 +145,7 @@ func (s *Schedule) pause(d time.Duration) {
 	if s.o.Manual {
 		return
 	}
-	t := clock.Real().NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-	case <-s.stop:
-	}
+	task.Sleep(clock.Real(), d, s.stop)
 }
 
 // sortOnce writes one file: of new records if isRipe is set, and otherwise in place of old files.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -59,12 +60,7 @@ func (s *Schedule) updateTo(ctx context.Context, to Offset) error {
 		case ctx.Err() != nil, !advanced && s.o.Manual:
 			return ErrIndexBehind
 		case !advanced:
-			pause := s.o.Clock.NewTimer(updateRetry)
-			select {
-			case <-pause.C():
-			case <-ctx.Done():
-			}
-			pause.Stop()
+			task.Sleep(s.o.Clock, updateRetry, ctx.Done())
 		}
 	}
 }

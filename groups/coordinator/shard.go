@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -224,14 +225,7 @@ func (s *Shard[E]) Go(f func()) { s.running.Go(f) }
 
 // Sleep waits for d. It returns false if the shard stops first.
 func (s *Shard[E]) Sleep(d time.Duration) bool {
-	timer := s.run.o.Clock.NewTimer(d)
-	select {
-	case <-timer.C():
-		return true
-	case <-s.ctx.Done():
-		timer.Stop()
-		return false
-	}
+	return task.Sleep(s.run.o.Clock, d, s.ctx.Done())
 }
 
 // close stops the timers, fails the waiting requests and releases the entities' memory. The

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // inFlightWrite is a write that has not completed.
@@ -136,10 +138,8 @@ func (s *Shard[E]) complete(u *inFlightWrite) {
 // Outcome waits for a write and returns its error. A write that is already durable succeeds even if
 // the shard is stopping.
 func (s *Shard[E]) Outcome(p Pending) error {
-	select {
-	case <-p.Done():
+	if task.IsClosed(p.Done()) {
 		return p.Err()
-	default:
 	}
 	select {
 	case <-p.Done():

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/txn"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -91,11 +92,7 @@ func (c *Coordinators) AwaitMarkers(ctx context.Context) error {
 		if err != nil || len(ending) == 0 {
 			return err
 		}
-		pause := c.clock.NewTimer(markersPoll)
-		select {
-		case <-pause.C():
-		case <-ctx.Done():
-			pause.Stop()
+		if !task.Sleep(c.clock, markersPoll, ctx.Done()) {
 			return fmt.Errorf("transaction %q has not written its markers: %w",
 				ending[0].TransactionalID, context.Cause(ctx))
 		}

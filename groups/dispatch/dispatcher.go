@@ -5,7 +5,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -53,11 +53,10 @@ type Options struct {
 // after a restart it loads the state of each partition from the group coordinator. It is safe for
 // concurrent use.
 type Dispatcher struct {
-	o       Options
-	id      uint64          // random; identifies this process to the coordinators
-	ctx     context.Context // cancelled by Close
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	o     Options
+	id    uint64          // random; identifies this process to the coordinators
+	ctx   context.Context // cancelled by Close
+	tasks *task.Group
 
 	sessions, partitions, bytes atomic.Int64
 	claims                      atomic.Uint64 // last share.Claim.Number used
@@ -76,9 +75,8 @@ type Dispatcher struct {
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		groups   map[string]*group
-		counts   map[string]*counts // by group ID; outlives the entry in groups
-		isClosed bool
+		groups map[string]*group
+		counts map[string]*counts // by group ID; outlives the entry in groups
 	}
 }
 
@@ -113,8 +111,8 @@ type group struct {
 
 // New returns a dispatcher without sessions.
 func New(o Options) *Dispatcher {
-	d := &Dispatcher{o: o, id: rand.Uint64()}
-	d.ctx, d.cancel = context.WithCancel(context.Background())
+	d := &Dispatcher{o: o, id: rand.Uint64(), tasks: task.NewGroup()}
+	d.ctx = d.tasks.Context()
 	d.journal.ctx, d.journal.cancel = context.WithCancel(context.Background())
 	d.journal.backlogs = map[share.Partition]*backlog{}
 	d.mu.groups, d.mu.counts = map[string]*group{}, map[string]*counts{}
@@ -133,10 +131,7 @@ func (d *Dispatcher) Close() {
 	defer d.journal.cancel()
 	defer d.o.Clock.AfterFunc(closeWaitMax, d.journal.cancel).Stop()
 	d.Drain()
-	d.mu.Lock()
-	d.mu.isClosed = true
-	d.mu.Unlock()
-	d.cancel()
+	d.tasks.Cancel()
 	for _, g := range d.groups() {
 		g.mu.Lock()
 		for _, s := range g.mu.sessions {
@@ -147,7 +142,7 @@ func (d *Dispatcher) Close() {
 		}
 		g.unlock()
 	}
-	d.running.Wait()
+	d.tasks.Stop()
 }
 
 // Refresh ends the retry backoffs that have passed, and sets the timers for the others again. Call
@@ -189,7 +184,7 @@ func (d *Dispatcher) lock(id string) *group {
 func (d *Dispatcher) find(id string) *group {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.mu.isClosed {
+	if d.ctx.Err() != nil { // Close cancels it before it lists the groups under mu.
 		return nil
 	}
 	g := d.mu.groups[id]
@@ -206,7 +201,7 @@ func (d *Dispatcher) find(id string) *group {
 // removes the group from the dispatcher if the group is empty.
 func (g *group) unlock() {
 	if (len(g.mu.pending) > 0 || g.mu.throttle.needsReport) && !g.mu.isWriting {
-		g.mu.isWriting = g.d.spawn(g.writeLoop)
+		g.mu.isWriting = g.d.tasks.Go(g.writeLoop)
 	}
 	if !g.mu.isRemoved && len(g.mu.sessions) == 0 && len(g.mu.queues) == 0 {
 		if g.mu.isRemoved = true; g.mu.throttle.timer != nil {
@@ -219,27 +214,9 @@ func (g *group) unlock() {
 	g.mu.Unlock()
 }
 
-// spawn runs f on a goroutine that Close waits for. It returns false without running f if Close has
-// begun. f must return soon after d.ctx is cancelled.
-func (d *Dispatcher) spawn(f func()) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if !d.mu.isClosed {
-		d.running.Go(f)
-	}
-	return !d.mu.isClosed
-}
-
 // sleep waits for the given time. It returns false if the dispatcher closes first.
 func (d *Dispatcher) sleep(pause time.Duration) bool {
-	timer := d.o.Clock.NewTimer(pause)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-d.ctx.Done():
-		return false
-	}
+	return task.Sleep(d.o.Clock, pause, d.ctx.Done())
 }
 
 // atMemoryLimit reports whether the ledgers have reached ledgerBytesMax. It logs one warning, and
@@ -248,7 +225,7 @@ func (d *Dispatcher) sleep(pause time.Duration) bool {
 func (d *Dispatcher) atMemoryLimit() bool {
 	bytes, names := d.bytes.Load(), d.namesBytes.Load()
 	if bytes >= ledgerBytesMax && names > 0 && !d.isShedding.Swap(true) {
-		d.spawn(func() {
+		d.tasks.Go(func() {
 			defer d.isShedding.Store(false)
 			d.Refresh()
 		})

@@ -93,7 +93,7 @@ func (d *Dispatcher) record(
 	}
 	starts, lost := d.journal.add(p, source{groupID, log.Topic()}, by, events, storesNotes)
 	if starts {
-		d.spawn(func() { d.noteLoop(p) })
+		d.tasks.Go(func() { d.noteLoop(p) })
 	}
 	for _, l := range lost {
 		d.lose(l)

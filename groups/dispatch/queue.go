@@ -238,10 +238,10 @@ func (g *group) reconcileLocked(q *queue, at ledger.Moment) {
 			g.scheduleWriteLocked(q)
 		}
 		if l.HasDead() && !q.isDeadLettering && (len(q.sessions) > 0 || !q.deadLettersStalled) {
-			q.isDeadLettering = g.d.spawn(func() { g.deadLetterLoop(q) })
+			q.isDeadLettering = g.d.tasks.Go(func() { g.deadLetterLoop(q) })
 		}
 		if q.needsScanner() {
-			q.isScanning = g.d.spawn(func() { g.scanLoop(q) })
+			q.isScanning = g.d.tasks.Go(func() { g.scanLoop(q) })
 		}
 		g.armLocked(q, at)
 	}

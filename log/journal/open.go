@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -24,7 +25,7 @@ func Open(o Options) (*Journal, error) {
 	}
 	j := &Journal{o: o}
 	j.mu.changed = sync.NewCond(&j.mu)
-	j.mu.needsRelease = make(chan struct{}, 1)
+	j.mu.needsRelease = task.NewSignal()
 	j.mu.index = map[string][]ref{}
 	j.mu.next = 1
 	if err := j.open(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -84,12 +85,7 @@ func (p *pacer) poll(ctx context.Context) {
 // sleep waits for d, or until ctx ends.
 func (p *pacer) sleep(ctx context.Context, d time.Duration) error {
 	if p.wait == nil && d > 0 {
-		timer := p.clock.NewTimer(d)
-		defer timer.Stop()
-		select {
-		case <-ctx.Done():
-		case <-timer.C():
-		}
+		task.Sleep(p.clock, d, ctx.Done())
 		return ctx.Err()
 	}
 	for ; d > 0; d -= waitSliceMax {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -311,12 +312,7 @@ func (v *dirVerification) awaitServer(ctx context.Context) {
 	if vfs.HolderOf(v.o.FS, v.o.DataDir).Pid == 0 {
 		return
 	}
-	t := v.o.Clock.NewTimer(logCreationMax)
-	defer t.Stop()
-	select {
-	case <-t.C():
-	case <-ctx.Done():
-	}
+	task.Sleep(v.o.Clock, logCreationMax, ctx.Done())
 }
 
 func (v *dirVerification) index(

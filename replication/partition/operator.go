@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -169,10 +170,8 @@ const commandStepsMax = 50_000
 // background goroutines in manual mode.
 func (p *Partition) stepUntil(s *stagingState, future *timer.CommandFuture) error {
 	for range commandStepsMax {
-		select {
-		case <-future.Done():
+		if task.IsClosed(future.Done()) {
 			return nil
-		default:
 		}
 		if err := p.node.CommitOnce(); err != nil {
 			return err

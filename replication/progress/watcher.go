@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -19,13 +20,13 @@ const (
 // Watcher wakes one long-polling fetch when enough bytes have become readable, summed over all the
 // partitions that it watches.
 type Watcher struct {
-	c     chan struct{}
+	c     task.Signal
 	need  atomic.Int64 // bytes that are still missing
 	level isolation
 }
 
 // NewWatcher returns a watcher for a read_uncommitted fetch, which follows high watermarks.
-func NewWatcher() *Watcher { return &Watcher{c: make(chan struct{}, 1)} }
+func NewWatcher() *Watcher { return &Watcher{c: task.NewSignal()} }
 
 // NewCommittedWatcher returns a watcher for a read_committed fetch, which follows last stable
 // offsets.
@@ -49,12 +50,7 @@ func (w *Watcher) CanRead(readable [Isolations]batch.Offset, above batch.Offset)
 }
 
 // Wake wakes the fetch without blocking.
-func (w *Watcher) Wake() {
-	select {
-	case w.c <- struct{}{}:
-	default: // A wake-up is waiting to be received; one is enough.
-	}
-}
+func (w *Watcher) Wake() { w.c.Notify() }
 
 // Watchers is the set of watchers of one partition.
 type Watchers struct {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // This file has the methods through which other goroutines pass input to a member. A mark is a Raft
@@ -18,7 +19,7 @@ const inboxMax, inboxBytesMax = 4096, 64 << 20
 // mailbox passes input from any goroutine to the Raft goroutine, and the Status back. Its lock is a
 // leaf lock and is never held during I/O, so callers may hold their own locks.
 type mailbox struct {
-	wake chan struct{} // capacity 1
+	wake task.Signal
 	// rewrites is set by RewriteRaftLog and cleared by compactMarks.
 	rewrites atomic.Bool
 	standing atomic.Pointer[Standing] // nil if the member confirms no leader
@@ -62,12 +63,7 @@ func (g *Group) post(change func(in *input)) {
 	g.mailbox.signal()
 }
 
-func (in *mailbox) signal() {
-	select {
-	case in.wake <- struct{}{}:
-	default:
-	}
-}
+func (in *mailbox) signal() { in.wake.Notify() }
 
 // Woken returns a channel that receives a value when Advance may have work to do.
 func (g *Group) Woken() <-chan struct{} { return g.mailbox.wake }

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -51,7 +52,7 @@ func open(o Options, load func(g *Group) error) (*Group, error) {
 	g := &Group{o: o, peers: map[MemberID]*peer{}, replicas: newReplicaWork()}
 	g.regroup.seal = o.Seal
 	g.marks.sendBudget, g.tiebreak.allowedAt = g.sendBudget, silenceTicks
-	g.mailbox.wake = make(chan struct{}, 1)
+	g.mailbox.wake = task.NewSignal()
 	g.mailbox.mu.appended = map[PartitionID]struct{}{}
 	own, err := openRaftLog(&o, g.Flushed)
 	if err != nil {

@@ -3,6 +3,8 @@ package raftgroup
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // ReadIndex is a pending check, by Raft's read index protocol, that a quorum still accepts this
@@ -19,12 +21,7 @@ func (r *ReadIndex) Done() <-chan struct{} { return r.done }
 // IsConfirmed reports whether this member was the leader at some point after Group.ReadIndex was
 // called. It returns false until Done is closed.
 func (r *ReadIndex) IsConfirmed() bool {
-	select {
-	case <-r.done:
-		return r.isConfirmed
-	default:
-		return false
-	}
+	return task.IsClosed(r.done) && r.isConfirmed
 }
 
 func (r *ReadIndex) end(isConfirmed bool) {

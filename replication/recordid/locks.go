@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // Key is the hash of a schedule ID or a message ID: see Hashes. Two IDs with the same key only make
@@ -83,10 +84,8 @@ func (l *Locks) AwaitFree(ctx context.Context, keys []Key, wait bool) bool {
 // batch wants one of them first. The caller must then unlock, which rules out a deadlock.
 func (l *Locks) HoldUntil(keys []Key, done <-chan struct{}) bool {
 	for {
-		select {
-		case <-done:
+		if task.IsClosed(done) {
 			return true
-		default:
 		}
 		l.mu.Lock()
 		isWanted := slices.ContainsFunc(keys, func(key Key) bool { return l.mu.held[key].wanted })

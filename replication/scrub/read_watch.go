@@ -11,6 +11,7 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -39,7 +40,7 @@ func (f ReadFailure) IsPermanent() bool { return f.Retries >= permanentRetries }
 // the first failed read of each file until Retry finds that it succeeds.
 type ReadWatch struct {
 	vfs.FS
-	failed chan struct{} // capacity 1
+	failed task.Signal // a read has failed in a file that was not among Failures
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -50,14 +51,10 @@ type ReadWatch struct {
 
 // WatchReads returns a ReadWatch over a file system.
 func WatchReads(below vfs.FS) *ReadWatch {
-	w := &ReadWatch{FS: below, failed: make(chan struct{}, 1)}
+	w := &ReadWatch{FS: below, failed: task.NewSignal()}
 	w.mu.failures = map[string]ReadFailure{}
 	return w
 }
-
-// Failed returns a channel that receives a value when a read fails in a file that is not among
-// Failures yet.
-func (w *ReadWatch) Failed() <-chan struct{} { return w.failed }
 
 // Count returns how many reads have failed, without the retries.
 func (w *ReadWatch) Count() int64 {
@@ -125,10 +122,7 @@ func (w *ReadWatch) record(path string, position int64, length int, err error) e
 	w.mu.count++
 	if _, isKnown := w.mu.failures[path]; !isKnown && len(w.mu.failures) < readFailuresMax {
 		w.mu.failures[path] = ReadFailure{Path: path, Position: position, Err: err, length: length}
-		select {
-		case w.failed <- struct{}{}:
-		default:
-		}
+		w.failed.Notify()
 	}
 	return unreadableError{err}
 }

@@ -1,13 +1,13 @@
 package scrub
 
 import (
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -49,9 +49,8 @@ type Finding struct {
 
 // Scrubber runs the scrub and retries failed reads. Its owner calls either Start and Stop, or Step.
 type Scrubber struct {
-	o    Options
-	quit chan struct{}
-	done sync.WaitGroup
+	o     Options
+	tasks *task.Group
 
 	// Only the caller of Step uses these fields.
 	pass  pass
@@ -65,7 +64,7 @@ type Scrubber struct {
 
 // New returns a Scrubber that reads nothing before its first step.
 func New(o Options) *Scrubber {
-	s := &Scrubber{o: o, quit: make(chan struct{})}
+	s := &Scrubber{o: o, tasks: task.NewGroup()}
 	s.pass.o = &s.o
 	return s
 }
@@ -105,25 +104,13 @@ func (s *Scrubber) Step() time.Duration {
 
 // Start runs the steps in a goroutine, until Stop.
 func (s *Scrubber) Start() {
-	// Stopped and waited for by Stop.
-	s.done.Go(func() {
-		timer := s.o.Clock.NewTimer(idleMax)
-		defer timer.Stop()
-		for {
-			timer.Reset(s.Step())
-			select {
-			case <-s.quit:
-				return
-			case <-s.o.FS.Failed():
-			case <-timer.C():
-			}
-		}
-	})
+	wake := s.o.FS.failed
+	wake.Notify() // The first step is due at once.
+	s.tasks.Loop(s.o.Clock, task.UntilWoken, wake, s.Step)
 }
 
 // Stop ends the steps and saves the progress.
 func (s *Scrubber) Stop() {
-	close(s.quit)
-	s.done.Wait()
+	s.tasks.Stop()
 	s.pass.save()
 }

@@ -187,7 +187,7 @@ func TestCloseLeavesAHungJobBehind(t *testing.T) {
 	withObjects(t, 0, 8<<20, func(f *readFixture) {
 		mounted, began := make(chan struct{}), f.s.o.Clock.Elapsed()
 		defer close(mounted)
-		f.s.done.Go(func() { <-mounted })
+		f.s.tasks.Go(func() { <-mounted })
 		if f.s.Close(); f.s.o.Clock.Elapsed()-began != closeWaitMax {
 			f.t.Fatal("Close has not waited for the job")
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
@@ -64,9 +65,8 @@ type Service struct {
 	o       Options
 	began   int64           // writer.Run
 	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	done    sync.WaitGroup
-	needed  chan struct{}     // capacity 1; see Activate
+	tasks   *task.Group
+	needed  task.Signal       // see Activate
 	store   objectstore.Store // guarded by opening
 	opening *semaphore.Weighted
 
@@ -91,12 +91,12 @@ func New(o Options) *Service {
 	o.CacheBytes, o.Sizes = cmp.Or(o.CacheBytes, CacheBytesDefault), cmp.Or(o.Sizes, DefaultSizes)
 	o.DeleteDelay, o.Clock = cmp.Or(o.DeleteDelay, DeleteDelayDefault), clock.Unadvanced(o.Clock)
 	s := &Service{
-		o: o, needed: make(chan struct{}, 1), opening: semaphore.NewWeighted(1),
+		o: o, needed: task.NewSignal(), opening: semaphore.NewWeighted(1),
 		rounds: semaphore.NewWeighted(roundsMax), collections: semaphore.NewWeighted(collectionsMax),
 		buffers: newBuffers(o.Config), marking: semaphore.NewWeighted(1),
-		began: o.Clock.Now().UnixNano(),
+		began: o.Clock.Now().UnixNano(), tasks: task.NewGroup(),
 	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.ctx = s.tasks.Context()
 	s.indexes, s.blocks = newCache(s, o.CacheBytes/4), newCache(s, o.CacheBytes-o.CacheBytes/4)
 	if o.Open != nil {
 		s.Activate()
@@ -106,28 +106,23 @@ func New(o Options) *Service {
 
 // Activate tells a service without a store that it has tiered partitions or retired areas, whose
 // problem it must report. Until then such a service costs nothing. It never blocks.
-func (s *Service) Activate() {
-	select {
-	case s.needed <- struct{}{}:
-	default:
-	}
-}
+func (s *Service) Activate() { s.needed.Notify() }
 
 // Start begins the background work.
 func (s *Service) Start() {
 	if !s.o.Manual {
-		s.done.Go(s.run)
+		s.tasks.Go(s.run)
 	}
 }
 
 // Close ends the background work, and waits for it. It leaves behind a job that hangs in a network
 // file system, because a closed partition accepts no commit.
 func (s *Service) Close() {
-	s.cancel()
+	s.tasks.Cancel()
 	ctx, ended := context.WithTimeout(context.Background(), closeWaitMax)
 	defer ended()
 	// This goroutine ends with the last job.
-	go func() { s.done.Wait(); ended() }()
+	go func() { s.tasks.Stop(); ended() }()
 	<-ctx.Done()
 }
 
@@ -137,7 +132,7 @@ func (s *Service) run() {
 	case <-s.ctx.Done():
 		return
 	}
-	s.done.Go(s.runPurges)
+	s.tasks.Go(s.runPurges)
 	for s.pause(tickInterval) {
 		s.buffers.shrink()
 		for _, p := range s.o.Partitions() {
@@ -148,20 +143,14 @@ func (s *Service) run() {
 
 // pause returns false if the service closes first.
 func (s *Service) pause(d time.Duration) bool {
-	t := s.o.Clock.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-	case <-s.ctx.Done():
-	}
-	return s.ctx.Err() == nil
+	return task.Sleep(s.o.Clock, d, s.ctx.Done()) && s.ctx.Err() == nil
 }
 
 // startJobs gives a partition at most one goroutine for uploads, and one for a collection. Both
 // jobs report their own errors.
 func (s *Service) startJobs(p *Partition) {
 	if p.uploader.isBusy.CompareAndSwap(false, true) {
-		s.done.Go(func() {
+		s.tasks.Go(func() {
 			defer p.uploader.isBusy.Store(false)
 			for hasCommitted := true; hasCommitted && s.ctx.Err() == nil; {
 				hasCommitted, _ = p.Upload(s.ctx)
@@ -171,7 +160,7 @@ func (s *Service) startJobs(p *Partition) {
 	}
 	if !p.collector.isBusy.Load() && p.isCollectionDue(s.o.Clock.Elapsed()) {
 		p.collector.isBusy.Store(true)
-		s.done.Go(func() {
+		s.tasks.Go(func() {
 			defer p.collector.isBusy.Store(false)
 			if s.collections.Acquire(s.ctx, 1) == nil {
 				defer s.collections.Release(1)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -31,14 +32,7 @@ type Reader struct {
 	Group, Topic string
 }
 
-func (r Reader) isGone() bool {
-	select {
-	case <-r.Gone:
-		return true
-	default:
-		return false
-	}
-}
+func (r Reader) isGone() bool { return task.IsClosed(r.Gone) }
 
 type readerState struct {
 	turns   map[*Partition]*turn

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -161,17 +162,7 @@ func (d *database) fail(err error) {
 
 // isServing reports whether the index has been opened, and is not being closed.
 func (ix *Pebble) isServing() bool {
-	select {
-	case <-ix.closing:
-		return false
-	default:
-	}
-	select {
-	case <-ix.serving:
-		return true
-	default:
-		return false
-	}
+	return !task.IsClosed(ix.closing) && task.IsClosed(ix.serving)
 }
 
 // failOnce records err and returns true if it is the first failure.

@@ -9,6 +9,7 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -189,9 +190,7 @@ func (d *database) retry(name string, op func() error) error {
 // waitForSpace sleeps for spaceRetry. It returns false if the index is opening, is closing or has
 // failed.
 func (d *database) waitForSpace() bool {
-	select {
-	case <-d.ix.serving:
-	default:
+	if !task.IsClosed(d.ix.serving) {
 		return false
 	}
 	t := clock.Real().NewTimer(spaceRetry)

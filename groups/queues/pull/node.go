@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -89,12 +90,7 @@ func (n *Node) Close() {
 	n.stop()
 	n.releaseLocked()
 	n.mu.Unlock()
-	grace := n.o.Clock.NewTimer(closeGrace)
-	defer grace.Stop()
-	select {
-	case <-n.drained:
-	case <-grace.C():
-	}
+	task.Sleep(n.o.Clock, closeGrace, n.drained)
 	n.mu.Lock()
 	n.cancel()
 	n.mu.Unlock()
@@ -116,7 +112,7 @@ func (n *Node) releaseLocked() {
 }
 
 // spawnLocked runs f on a goroutine that Close waits for, unless n.ctx has ended. f must return
-// soon after that.
+// soon after that. A task.Group would add a lock to each take and settlement.
 func (n *Node) spawnLocked(f func()) {
 	if n.ctx.Err() == nil {
 		n.running.Go(f)
@@ -125,14 +121,7 @@ func (n *Node) spawnLocked(f func()) {
 
 // sleep waits for the given time. It returns false if ctx ends first.
 func (n *Node) sleep(ctx context.Context, d time.Duration) bool {
-	timer := n.o.Clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return task.Sleep(n.o.Clock, d, ctx.Done())
 }
 
 func (n *Node) now() time.Duration {

@@ -24,14 +24,14 @@ func NewGroup() *Group {
 	return &Group{ctx: ctx, cancel: cancel}
 }
 
-// Context returns a context that is cancelled when Stop begins.
+// Context returns a context that Cancel and Stop cancel.
 func (g *Group) Context() context.Context { return g.ctx }
 
-// Done returns a channel that is closed when Stop begins.
+// Done returns a channel that Cancel and Stop close.
 func (g *Group) Done() <-chan struct{} { return g.ctx.Done() }
 
-// Go runs f on a goroutine, or returns false if Stop has begun. f must return soon after Done is
-// closed. The caller may hold any lock.
+// Go runs f on a goroutine, or returns false if Done is closed. f must return soon after that.
+// The caller may hold any lock.
 func (g *Group) Go(f func()) bool {
 	g.starting.Lock()
 	defer g.starting.Unlock()
@@ -42,11 +42,16 @@ func (g *Group) Go(f func()) bool {
 	return true
 }
 
-// Stop closes Done and waits for all goroutines. It may be called more than once.
-func (g *Group) Stop() {
+// Cancel closes Done, without waiting for the goroutines.
+func (g *Group) Cancel() {
 	g.starting.Lock()
+	defer g.starting.Unlock()
 	g.cancel()
-	g.starting.Unlock()
+}
+
+// Stop cancels the group and waits for all goroutines. It may be called more than once.
+func (g *Group) Stop() {
+	g.Cancel()
 	g.running.Wait()
 }
 
@@ -63,7 +68,7 @@ func (g *Group) Loop(c clock.Clock, first time.Duration, wake Signal, step func(
 	})
 }
 
-// pause returns false if Stop has begun.
+// pause returns false if Done is closed.
 func (g *Group) pause(c clock.Clock, d time.Duration, wake Signal) bool {
 	var elapsed <-chan time.Time
 	if d != UntilWoken {

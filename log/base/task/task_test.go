@@ -42,6 +42,17 @@ func TestStopWaitsForAConcurrentGo(t *testing.T) {
 	}
 }
 
+func TestCancelDoesNotWait(t *testing.T) {
+	g, release := NewGroup(), make(chan struct{})
+	defer g.Stop()
+	defer close(release)
+	g.Go(func() { <-release })
+	g.Cancel()
+	if !IsClosed(g.Done()) || g.Go(func() {}) {
+		t.Error("the group is still open after Cancel")
+	}
+}
+
 func TestGoUnderALeafLock(t *testing.T) {
 	g := NewGroup()
 	defer g.Stop()

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
@@ -42,12 +43,8 @@ func Follow(
 			onUpdate(result, err)
 		}
 		last = result
-		timer := o.Clock.NewTimer(interval)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if !task.Sleep(o.Clock, interval, ctx.Done()) {
 			return ctx.Err()
-		case <-timer.C():
 		}
 	}
 }

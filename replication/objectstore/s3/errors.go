@@ -14,6 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
@@ -41,12 +42,7 @@ func (b *bucket) retry(ctx context.Context, attempts int, try func() error) erro
 // pause waits after the given number of consecutive failures, or until ctx is done.
 func (b *bucket) pause(ctx context.Context, failures int) {
 	delay := min(delayMin<<(failures-1), delayMax)
-	timer := b.clock.NewTimer(delay/2 + rand.N(delay/2))
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-	case <-ctx.Done():
-	}
+	task.Sleep(b.clock, delay/2+rand.N(delay/2), ctx.Done())
 }
 
 // responseOf returns the server's error response. Its StatusCode is 0 if err is of another kind.
