@@ -16,6 +16,59 @@ import (
 // partition log when they are due. Propagation sends a batch's cancellations and replacements to
 // the topic's other partitions.
 
+// ownAppend has the differences between the appends of the server's own batches.
+type ownAppend struct {
+	kind progress.LogKind
+	// waits makes the append wait for write-back and, in the partition log, for Raft's flow control.
+	// Coordinators append under their locks, and bookkeeping frees disk space, so neither waits.
+	waits bool
+	// warms reads the log's last block before mu is locked.
+	warms bool
+	// These run with mu held, and may be nil. An error of before rejects the append.
+	before     func() error
+	onAppended func(base, end batch.Offset)
+}
+
+// appendOwn appends a batch that the server created. The caller requests its commit, and completes
+// the acks in reached; see notifyAppended.
+func (p *Partition) appendOwn(
+	b batch.Batch, a ownAppend,
+) (end batch.Offset, reached []progress.QueuedAck, err error) {
+	if a.waits && p.node.Buffers != nil && !p.node.Manual {
+		// Reserving memory here could deadlock: producers blocked at the gate may hold all reservations
+		// while they wait for this delivery. Waiting for write-back is safe, because write-back does not
+		// depend on producers.
+		if err := p.node.Buffers.AwaitWriteBack(); err != nil {
+			return 0, nil, p.appendError(err)
+		}
+	}
+	if a.waits && a.kind == progress.PartitionLog {
+		sink{p}.awaitGroup()
+	}
+	if l := p.logs()[a.kind]; a.warms && l != nil {
+		l.WarmLastBlock()
+	}
+	p.mu.Lock()
+	if err = p.checkWritableLocked(); err == nil && a.before != nil {
+		err = a.before()
+	}
+	if err != nil {
+		p.mu.Unlock()
+		return 0, nil, err
+	}
+	base, end, err := p.logOf(a.kind).Append(b, p.LeaderEpoch())
+	if err != nil {
+		p.mu.Unlock()
+		return 0, nil, p.appendError(err)
+	}
+	if a.onAppended != nil {
+		a.onAppended(base, end)
+	}
+	reached = p.appendedLocked(a.kind, len(b), end)
+	p.mu.Unlock()
+	return end, reached, nil
+}
+
 // AppendLocal appends a batch that this node created, such as a coordinator's records. It does not
 // check sequence numbers or interpret control headers.
 func (p *Partition) AppendLocal(b batch.Batch) (*progress.Ack, error) {
@@ -55,8 +108,7 @@ func (l Leadership) AppendLocalTxn(b batch.Batch, guard producers.TxnGuard) (*pr
 	}})
 }
 
-// localAppend holds the optional hooks of an append that this node initiates. They run with mu
-// held.
+// localAppend holds the optional hooks of a coordinator's append. They run with mu held.
 type localAppend struct {
 	before     func() error                 // runs before the append, and may reject it
 	onAppended func(base, end batch.Offset) // runs after the append
@@ -67,39 +119,38 @@ type localAppend struct {
 	reached []progress.QueuedAck
 }
 
-// notify requests the commit of the hook's append to the staging log. It is called without mu, even
-// if the append to the partition log has failed.
-func (a *localAppend) notify(p *Partition) {
-	if a.staged {
+// appendLocal appends to the partition log.
+func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (ack *progress.Ack, _ error) {
+	p := l.p
+	_, reached, err := p.appendOwn(b, ownAppend{
+		kind: progress.PartitionLog, warms: true,
+		before: func() error {
+			err := cmp.Or(p.checkLeader(l.epoch), p.checkRoom(upkeepRefusedFrom))
+			if err == nil && a.before != nil {
+				err = a.before()
+			}
+			return err
+		},
+		onAppended: func(base, end batch.Offset) {
+			if a.onAppended != nil {
+				a.onAppended(base, end)
+			}
+			if !b.IsControl() {
+				p.traffic.appended(len(b), b.Count())
+			}
+			ack = p.queueLocalAckLocked(b, base, end)
+		},
+	})
+	if err == nil {
+		p.notifyAppended(progress.PartitionLog, reached)
+	}
+	if a.staged { // That append needs its commit even if this one has failed.
 		p.notifyAppended(progress.Staging, a.reached)
 	}
+	return ack, err
 }
 
-// appendLocal appends to the partition log.
-func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, error) {
-	p := l.p
-	p.log.WarmLastBlock()
-	p.mu.Lock()
-	err := cmp.Or(p.checkWritableInLocked(l.epoch), p.checkRoom(upkeepRefusedFrom))
-	if err == nil && a.before != nil {
-		err = a.before()
-	}
-	if err != nil {
-		p.mu.Unlock()
-		return nil, err
-	}
-	base, end, err := p.log.Append(b, p.LeaderEpoch())
-	if err != nil {
-		p.mu.Unlock()
-		a.notify(p)
-		return nil, p.appendError(err)
-	}
-	if a.onAppended != nil {
-		a.onAppended(base, end)
-	}
-	if !b.IsControl() {
-		p.traffic.appended(len(b), b.Count())
-	}
+func (p *Partition) queueLocalAckLocked(b batch.Batch, base, end batch.Offset) *progress.Ack {
 	ack := progress.NewAck(progress.AppendResult{
 		BaseOffset: base, LogAppendTime: -1, LogStart: p.LogStart(),
 	})
@@ -112,12 +163,7 @@ func (l Leadership) appendLocal(b batch.Batch, a *localAppend) (*progress.Ack, e
 		kind, w = progress.Staging, progress.QueuedAck{WaitOffset: staged, ThenOffset: end, Ack: ack}
 	}
 	p.queueAfterPropagationLocked(kind, w)
-	reached := p.appendedLocked(progress.PartitionLog, len(b), end)
-	p.mu.Unlock()
-
-	p.notifyAppended(progress.PartitionLog, reached)
-	a.notify(p)
-	return ack, nil
+	return ack
 }
 
 // sink lets the schedule append to the two logs.
@@ -131,7 +177,9 @@ func (s sink) Deliver(b batch.Batch, allowed func() bool) (batch.Offset, error) 
 	if err := s.p.checkRoom(recordsRefusedFrom); err != nil {
 		return 0, err
 	}
-	return s.append(progress.PartitionLog, b, allowed, nil)
+	return s.append(progress.PartitionLog, b, allowed, func(_, _ batch.Offset) {
+		s.p.mu.lastDeliveryMs = max(s.p.mu.lastDeliveryMs, b.MaxTimestamp())
+	})
 }
 
 // awaitGroup waits for the flow control of a Raft group, at most until the leadership ends.
@@ -151,80 +199,38 @@ func (s sink) Command(b batch.Batch) (batch.Offset, error) {
 func (s sink) append(
 	kind progress.LogKind, b batch.Batch, allowed func() bool, onAppended func(base, end batch.Offset),
 ) (batch.Offset, error) {
-	end, reached, err := s.appendQuietly(kind, b, allowed, onAppended)
+	end, reached, err := s.p.appendOwn(b, ownAppend{
+		kind: kind, waits: true, warms: true, onAppended: onAppended,
+		before: func() error {
+			if allowed != nil && !allowed() {
+				return timer.ErrFenced
+			}
+			return nil
+		},
+	})
 	if err == nil {
 		s.p.notifyAppended(kind, reached)
 	}
 	return end, err
 }
 
-// appendQuietly is append without the call of notifyAppended, whose argument it returns.
-func (s sink) appendQuietly(
-	kind progress.LogKind, b batch.Batch, allowed func() bool, onAppended func(base, end batch.Offset),
-) (batch.Offset, []progress.QueuedAck, error) {
-	p := s.p
-	if p.node.Buffers != nil && !p.node.Manual {
-		// Reserving memory here could deadlock: producers blocked at the gate may hold all reservations
-		// while they wait for this delivery. Waiting for write-back is safe, because write-back does not
-		// depend on producers.
-		if err := p.node.Buffers.AwaitWriteBack(); err != nil {
-			return 0, nil, p.appendError(err)
-		}
-	}
-	if kind == progress.PartitionLog {
-		s.awaitGroup()
-	}
-	if l := p.logs()[kind]; l != nil {
-		l.WarmLastBlock()
-	}
-	p.mu.Lock()
-	if err := p.checkWritableLocked(); err != nil {
-		p.mu.Unlock()
-		return 0, nil, err
-	}
-	if allowed != nil && !allowed() {
-		p.mu.Unlock()
-		return 0, nil, timer.ErrFenced
-	}
-	base, end, err := p.logOf(kind).Append(b, p.LeaderEpoch())
-	if err != nil {
-		p.mu.Unlock()
-		return 0, nil, p.appendError(err)
-	}
-	if onAppended != nil {
-		onAppended(base, end)
-	}
-	if kind == progress.PartitionLog {
-		p.mu.lastDeliveryMs = max(p.mu.lastDeliveryMs, b.MaxTimestamp())
-	}
-	reached := p.appendedLocked(kind, len(b), end)
-	p.mu.Unlock()
-	return end, reached, nil
-}
-
 // appendBookkeeping appends to the staging log a batch that preserves information before its
 // source is removed: a settlement of deliveries, the record states that replace commands, or the
 // message IDs of deleted records. It returns the new log end offset.
-func (p *Partition) appendBookkeeping(s *stagingState, b batch.Batch) (batch.Offset, error) {
-	p.mu.Lock()
-	err := p.checkWritableLocked()
-	if err == nil && b.Kind() != batch.KindSettlement {
-		err = p.checkRoom(upkeepRefusedFrom)
-	}
-	if err != nil {
-		p.mu.Unlock()
-		return 0, err
-	}
-	base, end, err := s.log.Append(b, p.LeaderEpoch())
-	if err != nil {
-		p.mu.Unlock()
-		return 0, p.appendError(err)
+func (p *Partition) appendBookkeeping(b batch.Batch) (batch.Offset, error) {
+	a := ownAppend{kind: progress.Staging}
+	if b.Kind() != batch.KindSettlement {
+		a.before = func() error { return p.checkRoom(upkeepRefusedFrom) }
 	}
 	if b.Kind() == batch.KindMessageIDs {
-		p.mu.idsFrom[progress.Staging] = min(p.mu.idsFrom[progress.Staging], base)
+		a.onAppended = func(base, _ batch.Offset) {
+			p.mu.idsFrom[progress.Staging] = min(p.mu.idsFrom[progress.Staging], base)
+		}
 	}
-	reached := p.appendedLocked(progress.Staging, len(b), end)
-	p.mu.Unlock()
+	end, reached, err := p.appendOwn(b, a)
+	if err != nil {
+		return 0, err
+	}
 	p.requestCommit(progress.Staging)
 	p.announce(progress.Staging, reached)
 	return end, nil

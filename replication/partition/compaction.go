@@ -215,7 +215,7 @@ func (p *Partition) cleanRequest(
 	defer p.mu.Unlock()
 	return timer.CleanRequest{
 		SlackBytes: segmentBytes(progress.Staging, cfg),
-		Append:     func(b batch.Batch) (batch.Offset, error) { return p.appendBookkeeping(s, b) },
+		Append:     p.appendBookkeeping,
 		Await:      func(end batch.Offset) (bool, error) { return p.awaitStaging(s, end, quit) },
 		Producers: func() map[batch.ProducerID]compaction.LastRecord {
 			return p.lastRecords(progress.Staging)

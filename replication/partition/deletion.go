@@ -166,7 +166,7 @@ func (p *Partition) settle(s *stagingState, to batch.Offset, quit <-chan struct{
 			// second case the next retention check tries again.
 			return s.schedule.SettledTo() >= to, nil
 		}
-		end, err := p.appendBookkeeping(s, b)
+		end, err := p.appendBookkeeping(b)
 		if err != nil {
 			return false, err
 		}

@@ -92,9 +92,12 @@ func (p *Partition) appendNoteBatch(b batch.Batch) (err error) {
 		_, err = sink{p}.Command(b)
 		return err
 	}
-	_, _, err = sink{p}.appendQuietly(progress.Staging, b, nil, func(_, end batch.Offset) {
-		p.mu.notesEnd = end
-		p.participantOf(progress.Staging).AddToCommit()
+	_, _, err = p.appendOwn(b, ownAppend{
+		kind: progress.Staging, waits: true, warms: true,
+		onAppended: func(_, end batch.Offset) {
+			p.mu.notesEnd = end
+			p.participantOf(progress.Staging).AddToCommit()
+		},
 	})
 	return err
 }

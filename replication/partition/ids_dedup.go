@@ -213,13 +213,12 @@ func (c *idCopier) append() error {
 	if err != nil {
 		return err
 	}
-	s := c.p.staging.Load()
-	if s == nil {
-		if s, err = c.p.createStaging(); err != nil {
+	if c.p.staging.Load() == nil {
+		if _, err = c.p.createStaging(); err != nil {
 			return err
 		}
 	}
-	c.end, err = c.p.appendBookkeeping(s, b)
+	c.end, err = c.p.appendBookkeeping(b)
 	return err
 }
 
