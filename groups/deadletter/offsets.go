@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -94,27 +95,12 @@ func (o Offsets) appendTo(b []byte) []byte {
 	return b
 }
 
-// decoder reads unsigned varints. After an error it returns zeros.
-type decoder struct {
-	rest  []byte
-	isBad bool
-}
-
-func (d *decoder) number(limit int64) int64 {
-	n, size := binary.Uvarint(d.rest)
-	if d.isBad = d.isBad || size <= 0 || n > uint64(limit); d.isBad {
-		return 0
-	}
-	d.rest = d.rest[size:]
-	return int64(n)
-}
-
-func (d *decoder) offsets() Offsets {
+func readOffsets(d *varint.Reader) Offsets {
 	var ranges []Offsets
 	end := batch.Offset(0)
-	for left := d.number(int64(len(d.rest))); left > 0; left-- {
-		first := end + batch.Offset(d.number(int64(math.MaxInt64-end)))
-		end = first + batch.Offset(d.number(int64(math.MaxInt64-first)))
+	for left := d.Unsigned(uint64(d.Len())); left > 0; left-- {
+		first := end + batch.Offset(d.Unsigned(uint64(math.MaxInt64-end)))
+		end = first + batch.Offset(d.Unsigned(uint64(math.MaxInt64-first)))
 		ranges = append(ranges, Range(first, end))
 	}
 	return Union(ranges...)
@@ -127,5 +113,5 @@ func (o Offsets) MarshalText() ([]byte, error) {
 
 // UnmarshalText decodes and validates the output of MarshalText.
 func (o *Offsets) UnmarshalText(text []byte) error {
-	return decode(string(text), func(d *decoder) { *o = d.offsets() })
+	return decode(string(text), func(d *varint.Reader) { *o = readOffsets(d) })
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -164,13 +165,14 @@ func ReadProgress(position batch.Offset, metadata string) (p Progress, err error
 	if p.Done = Range(0, position); metadata == "" {
 		return p, nil
 	}
-	err = decode(metadata, func(d *decoder) {
-		d.number(progressVersion)
-		p.Done = Union(p.Done, d.offsets())
-		for len(d.rest) > 0 && !d.isBad {
+	err = decode(metadata, func(d *varint.Reader) {
+		d.Unsigned(progressVersion)
+		p.Done = Union(p.Done, readOffsets(d))
+		for d.Len() > 0 && !d.Failed() {
 			p.Claims = append(p.Claims, Claim{
-				ID: d.number(math.MaxInt64), At: batch.UnixMs(d.number(math.MaxInt64)),
-				DedupMs: d.number(math.MaxInt64), IsSelective: d.number(1) == 1, Offsets: d.offsets(),
+				ID: int64(d.Unsigned(math.MaxInt64)), At: batch.UnixMs(d.Unsigned(math.MaxInt64)),
+				DedupMs: int64(d.Unsigned(math.MaxInt64)), IsSelective: d.Unsigned(1) == 1,
+				Offsets: readOffsets(d),
 			})
 		}
 	})
@@ -178,13 +180,13 @@ func ReadProgress(position batch.Offset, metadata string) (p Progress, err error
 }
 
 // decode runs read on the bytes of text, and fails unless read uses all of them.
-func decode(text string, read func(*decoder)) error {
+func decode(text string, read func(*varint.Reader)) error {
 	b, err := encoding.DecodeString(text)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errEncoding, err)
 	}
-	d := decoder{rest: b}
-	if read(&d); d.isBad || len(d.rest) > 0 {
+	d := varint.NewReader(b)
+	if read(&d); !d.IsDone() {
 		return errEncoding
 	}
 	return nil

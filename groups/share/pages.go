@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -42,36 +43,19 @@ func (c *spanCodec) append(b []byte, span Span) []byte {
 }
 
 // read decodes a span that must lie below end.
-func (c *spanCodec) read(r *varintReader, end batch.Offset) Span {
-	span := Span{First: c.from + batch.Offset(r.next(uint64(end-c.from)))}
-	span.Last = span.First + batch.Offset(r.next(uint64(end-span.First)))
-	span.Phase, span.Count = Phase(r.next(uint64(Blocked))), int16(r.next(math.MaxInt16))
-	zigzag := r.next(math.MaxUint64)
-	span.Due = c.due + clock.UnixMs(int64(zigzag>>1)^-int64(zigzag&1))
-	r.isBad = r.isBad || span.Last >= end
+func (c *spanCodec) read(r *varint.Reader, end batch.Offset) Span {
+	span := Span{First: c.from + batch.Offset(r.Unsigned(uint64(end-c.from)))}
+	span.Last = span.First + batch.Offset(r.Unsigned(uint64(end-span.First)))
+	span.Phase, span.Count = Phase(r.Unsigned(uint64(Blocked))), int16(r.Unsigned(math.MaxInt16))
+	span.Due = c.due + clock.UnixMs(r.Signed())
+	r.Require(span.Last < end)
 	c.from, c.due = span.Last+1, span.Due
 	return span
 }
 
-// varintReader reads unsigned varints.
-type varintReader struct {
-	rest  []byte
-	isBad bool // a number was missing or too large
-}
-
-func (r *varintReader) next(limit uint64) uint64 {
-	v, n := binary.Uvarint(r.rest)
-	if n <= 0 || v > limit {
-		r.isBad = true
-		return 0
-	}
-	r.rest = r.rest[n:]
-	return v
-}
-
 func (p *page) all(yield func(Span) bool) {
 	var codec spanCodec
-	for r := (varintReader{rest: p.data}); len(r.rest) > 0 && !r.isBad; {
+	for r := varint.NewReader(p.data); r.Len() > 0 && !r.Failed(); {
 		if !yield(codec.read(&r, math.MaxInt64)) {
 			return
 		}
@@ -166,19 +150,19 @@ func (b *Builder) State(next batch.Offset) State {
 type cursor struct {
 	pages   []*page
 	codec   spanCodec
-	data    varintReader // the rest of the page that is being read
-	head    Span         // the rest of the span that is being read
+	data    varint.Reader // the rest of the page that is being read
+	head    Span          // the rest of the span that is being read
 	hasHead bool
 }
 
 // next consumes the next span, or its part below end.
 func (c *cursor) next(end batch.Offset) (Span, bool) {
 	if !c.hasHead {
-		if len(c.data.rest) == 0 {
+		if c.data.Len() == 0 {
 			if len(c.pages) == 0 || c.pages[0].first >= end {
 				return Span{}, false
 			}
-			c.codec, c.data, c.pages = spanCodec{}, varintReader{rest: c.pages[0].data}, c.pages[1:]
+			c.codec, c.data, c.pages = spanCodec{}, varint.NewReader(c.pages[0].data), c.pages[1:]
 		}
 		c.head, c.hasHead = c.codec.read(&c.data, math.MaxInt64), true
 	}
@@ -194,7 +178,7 @@ func (c *cursor) next(end batch.Offset) (Span, bool) {
 // there were any.
 func (c *cursor) moveBelow(end batch.Offset, b *Builder) (hasMoved bool) {
 	for ; ; hasMoved = true {
-		if !c.hasHead && len(c.data.rest) == 0 && len(c.pages) > 0 && c.pages[0].last < end {
+		if !c.hasHead && c.data.Len() == 0 && len(c.pages) > 0 && c.pages[0].last < end {
 			if b != nil {
 				b.addPage(c.pages[0])
 			}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -355,17 +356,17 @@ const recordsMax = 1 << 22
 func readState(data []byte) (State, error) {
 	var b Builder
 	var codec spanCodec
-	r, records := varintReader{rest: data}, int64(0)
-	next := batch.Offset(r.next(math.MaxInt64))
-	for left := r.next(uint64(len(r.rest))); left > 0 && !r.isBad; left-- {
+	r, records := varint.NewReader(data), int64(0)
+	next := batch.Offset(r.Unsigned(math.MaxInt64))
+	for left := r.Unsigned(uint64(r.Len())); left > 0 && !r.Failed(); left-- {
 		span := codec.read(&r, next)
 		if span.Phase != Done {
 			records += min(span.Len(), recordsMax+1)
 		}
-		r.isBad = r.isBad || records > recordsMax
+		r.Require(records <= recordsMax)
 		b.Add(span)
 	}
-	if r.isBad || len(r.rest) > 0 {
+	if !r.IsDone() {
 		return State{}, fmt.Errorf("cannot decode the partition state: %w", errRecord)
 	}
 	return b.State(next), nil

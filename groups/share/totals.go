@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -99,17 +100,17 @@ func (t Totals) appendTo(b []byte) []byte {
 	return b
 }
 
-// readTotals decodes totals. It ignores trailing bytes, so that a later version can add fields.
+// readTotals decodes totals. It rejects trailing bytes.
 func readTotals(b []byte) (t Totals, err error) {
-	r := varintReader{rest: b}
+	r := varint.NewReader(b)
 	for _, n := range [...]*int64{
 		&t.Accepted, &t.DeadLettered, &t.Dropped, &t.Skipped,
 		(*int64)(&t.LastDrop.At), (*int64)(&t.LastDrop.Offset),
 	} {
-		*n = int64(r.next(math.MaxInt64))
+		*n = int64(r.Unsigned(math.MaxInt64))
 	}
-	t.LastDrop.Reason = DropReason(r.next(uint64(DropReasons - 1)))
-	if r.isBad || len(r.rest) > 0 {
+	t.LastDrop.Reason = DropReason(r.Unsigned(uint64(DropReasons - 1)))
+	if !r.IsDone() {
 		return Totals{}, fmt.Errorf("cannot decode the partition totals: %w", errRecord)
 	}
 	return t, nil

@@ -1,3 +1,3 @@
-// Package varint decodes the variable-length integers in staging-log and index values. Errors are
-// sticky, so a caller checks for corruption once, at the end.
+// Package varint decodes the variable-length integers in stored values. Errors are sticky, so a
+// caller checks for corruption once, at the end.
 package varint
