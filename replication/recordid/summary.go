@@ -40,19 +40,8 @@ type Summary struct {
 	}
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		ready, next countedFilter // next is being built; either may have a nil filter
-		checkAt     int64         // the value of ready.ids at which to check whether it is stale
-	}
-}
-
-type countedFilter struct {
-	filter *idfilter.Filter
-	ids    int64
-}
-
-func (f *countedFilter) add(keys []Key) {
-	if f.filter != nil {
-		f.ids += f.filter.AddNew(keys)
+		idfilter.Pair
+		checkAt int64 // the value of Added at which to check whether it is stale
 	}
 }
 
@@ -64,8 +53,7 @@ func NewSummary(sources []Source) *Summary { return &Summary{sources: sources} }
 func (s *Summary) Add(keys []Key) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.ready.add(keys)
-	s.mu.next.add(keys)
+	s.mu.AddNew(keys)
 }
 
 // Candidates returns the indexes of the keys that a source may have. It may read the disk. A nil
@@ -75,7 +63,7 @@ func (s *Summary) Candidates(keys []Key) (indexes []int) {
 		s.build(max(scansMin, scansPerKey*len(keys)))
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if f := s.mu.ready.filter; f != nil {
+		if f := s.mu.Ready; f != nil {
 			return f.Matches(keys)
 		}
 	}
@@ -105,7 +93,7 @@ func (s *Summary) build(limit int) {
 			return
 		}
 		s.mu.Lock()
-		s.mu.next.add(keys)
+		s.mu.Next.AddNew(keys)
 		s.mu.Unlock()
 		if c.from, limit = next, limit-len(keys)-scanCost; next == "" {
 			c.source++
@@ -114,14 +102,14 @@ func (s *Summary) build(limit int) {
 	c.source = 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.ready, s.mu.next = s.mu.next, countedFilter{}
-	s.mu.checkAt = s.mu.ready.ids + staleIDsMin
+	s.mu.Install()
+	s.mu.checkAt = s.mu.Added() + staleIDsMin
 }
 
 // beginBuild creates the next filter if it is due, and reports whether there is one.
 func (s *Summary) beginBuild() bool {
 	s.mu.Lock()
-	isBuilding, isDue := s.mu.next.filter != nil, s.mu.ready.ids >= s.mu.checkAt
+	isBuilding, isDue := s.mu.Next != nil, s.mu.Added() >= s.mu.checkAt
 	s.mu.Unlock()
 	if isBuilding || !isDue {
 		return isBuilding
@@ -132,10 +120,10 @@ func (s *Summary) beginBuild() bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.ready.filter != nil && s.mu.ready.ids <= 2*ids {
-		s.mu.checkAt = s.mu.ready.ids + staleIDsMin
+	if s.mu.Ready != nil && s.mu.Added() <= 2*ids {
+		s.mu.checkAt = s.mu.Added() + staleIDsMin
 		return false
 	}
-	s.mu.next.filter = idfilter.New(ids)
+	s.mu.Next = idfilter.New(ids)
 	return true
 }

@@ -28,7 +28,8 @@ const (
 type Filter struct {
 	layers []layer // new IDs go into the last layer
 	blocks int     // total over all layers
-	loaded uint32  // keeps the compiler from removing the reads of load
+	ids    int64
+	loaded uint32 // keeps the compiler from removing the reads of load
 }
 
 type layer struct {
@@ -87,26 +88,25 @@ func (f *Filter) AddHash(h uint64) {
 	}
 	last := &f.layers[len(f.layers)-1]
 	last.free = max(last.free-1, 0)
+	f.ids++
 	b := last.block(h)
 	for i, salt := range salts {
 		b[i] |= 1 << (uint32(h) * salt >> 27)
 	}
 }
 
-// AddNew adds the hashes that the filter lacks, and returns their number. A reused ID thus consumes
-// capacity only once. It is several times faster than single calls on a large filter, because the
-// processor waits for the blocks of many hashes at once.
-func (f *Filter) AddNew(hashes []uint64) (added int64) {
+// AddNew adds the hashes that the filter lacks. A reused ID thus consumes capacity only once. It is
+// several times faster than single calls on a large filter, because the processor waits for the
+// blocks of many hashes at once.
+func (f *Filter) AddNew(hashes []uint64) {
 	for chunk := range slices.Chunk(hashes, loadsAtOnce) {
 		f.load(chunk)
 		for _, h := range chunk {
 			if !f.HasHash(h) {
 				f.AddHash(h)
-				added++
 			}
 		}
 	}
-	return added
 }
 
 // Matches returns the indexes of the hashes that may have been added. Like AddNew, it is faster

@@ -34,13 +34,11 @@ type idFilters struct {
 // idFilter is the filter of one partition. The fields that the lock does not guard are only used by
 // changes, which the caller serializes.
 type idFilter struct {
-	lockorder.RWMutex[lockorder.Leaf]                  // guards ready and its contents
-	ready                             *idfilter.Filter // nil until all stored IDs are read
+	lockorder.RWMutex[lockorder.Leaf] // guards Ready and its contents
+	idfilter.Pair
 
-	added, deleted int64            // IDs added to ready, and deleted since
-	next           *idfilter.Filter // filter under construction, or nil
-	nextAdded      int64
-	from           []byte // key at which the scan for next resumes
+	deleted int64  // IDs deleted since Ready was installed
+	from    []byte // key at which the scan for Next resumes
 }
 
 // of returns a partition's filter. If there is none, it creates one if create is set, and otherwise
@@ -73,7 +71,7 @@ func (n *idFilter) mayHave(id string) bool {
 	}
 	n.RLock()
 	defer n.RUnlock()
-	return n.ready == nil || n.ready.Has(id)
+	return n.Ready == nil || n.Ready.Has(id)
 }
 
 // mark implements Index.MayHaveIDs.
@@ -83,7 +81,7 @@ func (n *idFilter) mark(hashes []uint64, marks []bool) (found bool) {
 		defer n.RUnlock()
 	}
 	for i, hash := range hashes {
-		if n == nil || n.ready == nil || n.ready.HasHash(hash) {
+		if n == nil || n.Ready == nil || n.Ready.HasHash(hash) {
 			marks[i] = true
 			found = true
 		}
@@ -102,32 +100,27 @@ func (n *idFilter) update(ids []IDMapping) {
 	n.Lock()
 	defer n.Unlock()
 	n.deleted += int64(len(ids) - len(hashes))
-	if n.ready != nil {
-		n.added += n.ready.AddNew(hashes)
-	}
-	if n.next != nil {
-		n.nextAdded += n.next.AddNew(hashes)
-	}
+	n.AddNew(hashes)
 }
 
 // needsBuild reports whether the filter is missing or under construction, or half of its IDs have
 // been deleted.
 func (n *idFilter) needsBuild() bool {
-	return n.next != nil || n.ready == nil || n.deleted > max(n.added/2, idDeletesMin)
+	return n.Next != nil || n.Ready == nil || n.deleted > max(n.Added()/2, idDeletesMin)
 }
 
 // startBuild starts building a filter for about the given number of IDs.
 func (n *idFilter) startBuild(p PartitionNumber, ids int64) {
-	n.next, n.nextAdded = idfilter.New(ids), 0
+	n.Next = idfilter.New(ids)
 	n.from = spaceKey(spaceIDs, p)
 }
 
 // grow reads up to limit stored IDs into the filter under construction, and installs it when the
 // scan is complete.
 func (n *idFilter) grow(ix *Pebble, p PartitionNumber, limit int) error {
-	if n.next == nil {
+	if n.Next == nil {
 		// Size the first layer for twice the live IDs, because more layers slow down lookups.
-		n.startBuild(p, 2*max(n.added-n.deleted, 0))
+		n.startBuild(p, 2*max(n.Added()-n.deleted, 0))
 	}
 	it, err := dbOf(ix).NewIter(&pebble.IterOptions{
 		LowerBound: n.from, UpperBound: endOfSpace(spaceIDs, p),
@@ -141,7 +134,7 @@ func (n *idFilter) grow(ix *Pebble, p PartitionNumber, limit int) error {
 			hashes = append(hashes, idfilter.HashBytes(it.Key()[spaceKeyBytes:]))
 		}
 		limit -= len(hashes)
-		n.nextAdded += n.next.AddNew(hashes) // update may have added some.
+		n.Next.AddNew(hashes) // update may have added some.
 	}
 	if more {
 		n.from = append(n.from[:0], it.Key()...)
@@ -151,7 +144,7 @@ func (n *idFilter) grow(ix *Pebble, p PartitionNumber, limit int) error {
 	}
 	n.Lock()
 	defer n.Unlock()
-	n.ready, n.added, n.deleted = n.next, n.nextAdded, 0
-	n.next = nil
+	n.Install()
+	n.deleted = 0
 	return nil
 }

@@ -52,7 +52,7 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 			clear(has)
 		case 2, 3, 4, 5: // Simulate many deletions.
 			if n := ix.filters.of(1, false); n != nil {
-				n.deleted, made = max(n.deleted, n.added, idDeletesMin)+1, made+1
+				n.deleted, made = max(n.deleted, n.Added(), idDeletesMin)+1, made+1
 			}
 		case 6, 7, 8, 9:
 			if n := ix.filters.of(1, false); n != nil && n.needsBuild() {
@@ -89,8 +89,8 @@ func TestReusedIDsDoNotGrowTheFilter(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := ix.filters.of(1, false); n.ready.Bytes() > 64<<10 || n.added > int64(len(names)) {
-		t.Fatalf("the filter of %d ids has %d, in %d bytes", len(names), n.added, n.ready.Bytes())
+	if n := ix.filters.of(1, false); n.Ready.Bytes() > 64<<10 || n.Added() > int64(len(names)) {
+		t.Fatalf("the filter of %d ids has %d, in %d bytes", len(names), n.Added(), n.Ready.Bytes())
 	}
 	if err := ix.Close(); err != nil {
 		t.Fatal(err)
