@@ -131,7 +131,7 @@ type logKey struct {
 //
 // Errors: ErrForeign, ErrNewerFormat, ErrKey and ErrOtherCluster, before anything is changed;
 // ErrBehind, ErrLocked, ErrLockLost, and those of the source and the store. A store that is
-// certainly too small gives store.ErrFull before anything is changed.
+// certainly too small gives objectstore.ErrFull before anything is changed.
 func Create(
 	ctx context.Context, src cut.Source, s objectstore.Store, o CreateOptions,
 ) (*Result, error) {

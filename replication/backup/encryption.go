@@ -173,7 +173,7 @@ type keyedStore struct {
 // result, and decrypt what they read from it.
 func WithKeys(s objectstore.Store, keys *Keys) objectstore.Store { return keyedStore{s, keys} }
 
-// FreeBytes implements store.Limited.
+// FreeBytes implements objectstore.Limited.
 func (s keyedStore) FreeBytes() (free int64, ok bool) {
 	if limited, ok := s.Store.(objectstore.Limited); ok {
 		return limited.FreeBytes()

@@ -8,7 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
-// checkSpace fails with store.ErrFull if a cut certainly does not fit. It changes nothing.
+// checkSpace fails with objectstore.ErrFull if a cut certainly does not fit. It changes nothing.
 // There is no such certainty if the chunks are compressed.
 func (c *creation) checkSpace(ctx context.Context, taken *cut.Cut) error {
 	limited, ok := c.s.(objectstore.Limited)

@@ -1,3 +1,3 @@
-// Package objectstore keeps the objects of backups in a directory or in S3-compatible storage. It
-// knows nothing about their contents.
+// Package objectstore keeps the objects of backups and of tiered storage in a directory or, with
+// package s3, in S3-compatible storage. It knows nothing about their contents.
 package objectstore

@@ -58,7 +58,7 @@ func (o Options) Check() error {
 	return err
 }
 
-// bucket implements store.Store. Only isUnconditional changes after Open.
+// bucket implements objectstore.Store. Only isUnconditional changes after Open.
 type bucket struct {
 	client     *minio.Core
 	clock      clock.Clock

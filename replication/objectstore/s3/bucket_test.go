@@ -99,7 +99,9 @@ func TestPermanentFailuresAreExplained(t *testing.T) {
 		if c.code != "AccessDenied" && strings.Contains(err.Error(), "need the permission") {
 			t.Errorf("%s blames the permissions: %v", c.code, err)
 		}
-		for _, kind := range []error{objectstore.ErrDenied, objectstore.ErrFull, objectstore.ErrNotFound, objectstore.ErrExists} {
+		for _, kind := range []error{
+			objectstore.ErrDenied, objectstore.ErrFull, objectstore.ErrNotFound, objectstore.ErrExists,
+		} {
 			if errors.Is(err, kind) != errors.Is(c.is, kind) {
 				t.Errorf("%s gives %v, want %v", c.code, err, c.is)
 			}

@@ -1,10 +1,10 @@
-// Package s3 is a store.Store in a bucket of Amazon S3 or of compatible storage.
+// Package s3 is an objectstore.Store in a bucket of Amazon S3 or of compatible storage.
 //
 // It relies on this behavior of S3:
 //
 //   - Reads and lists see every finished write and deletion.
-//   - One PUT stores up to 5 GB, whole or not at all. No object of a backup is that large, so there
-//     are no multipart uploads, and an interrupted backup leaves no hidden parts.
+//   - One PUT stores up to 5 GB, whole or not at all. No object of ours is that large, so there are
+//     no multipart uploads, and an interrupted upload leaves no hidden parts.
 //   - The server refuses an upload that does not match its Content-MD5. Buckets with Object Lock
 //     require a checksum, and compatible servers know this one best. The signature covers the
 //     header, so the body is not hashed a second time for it.

@@ -145,8 +145,8 @@ func (b *bucket) explainResponse(op operation, r minio.ErrorResponse) error {
 		return fmt.Errorf("%w: %s returned %s", objectstore.ErrDenied, b.endpoint, response)
 	case r.StatusCode == http.StatusForbidden && op == opWrite:
 		return fmt.Errorf("%w: either the credentials from %s need the permission %s, or %s; %s "+
-			"returned %s", objectstore.ErrDenied, b.source, op.action, b.encryption.policyAdvice(), b.endpoint,
-			response)
+			"returned %s", objectstore.ErrDenied, b.source, op.action, b.encryption.policyAdvice(),
+			b.endpoint, response)
 	case r.StatusCode == http.StatusForbidden, r.StatusCode == http.StatusUnauthorized:
 		return fmt.Errorf("%w: the credentials from %s need the permission %s; %s returned %s",
 			objectstore.ErrDenied, b.source, op.action, b.endpoint, response)

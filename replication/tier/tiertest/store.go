@@ -26,7 +26,7 @@ type Hook func(ctx context.Context, op, key string, do func() error) error
 // Down is the Hook of an outage.
 func Down(context.Context, string, string, func() error) error { return ErrDown }
 
-// Store implements store.Store. The zero value is empty.
+// Store implements objectstore.Store. The zero value is empty.
 type Store struct {
 	objects sync.Map // of []byte, which are never modified
 	hook    atomic.Pointer[Hook]
@@ -75,16 +75,16 @@ func (s *Store) request(ctx context.Context, op, key string, do func() error) er
 	return do()
 }
 
-// String implements store.Store.
+// String implements objectstore.Store.
 func (s *Store) String() string { return "memory" }
 
-// Put implements store.Store. A hook may keep do, and let the request arrive late.
+// Put implements objectstore.Store. A hook may keep do, and let the request arrive late.
 func (s *Store) Put(ctx context.Context, key string, data []byte) error {
 	data = append([]byte{}, data...)
 	return s.request(ctx, "put", key, func() error { s.Poke(key, data); return nil })
 }
 
-// PutIfAbsent implements store.Store.
+// PutIfAbsent implements objectstore.Store.
 func (s *Store) PutIfAbsent(ctx context.Context, key string, data []byte) error {
 	return s.request(ctx, "put", key, func() error {
 		if _, exists := s.objects.LoadOrStore(key, append([]byte{}, data...)); exists {
@@ -94,13 +94,13 @@ func (s *Store) PutIfAbsent(ctx context.Context, key string, data []byte) error 
 	})
 }
 
-// Get implements store.Store.
+// Get implements objectstore.Store.
 func (s *Store) Get(ctx context.Context, key string) (io.ReadCloser, error) {
 	data, err := s.GetRange(ctx, key, 0, math.MaxInt)
 	return io.NopCloser(bytes.NewReader(data)), err
 }
 
-// GetRange implements store.Store.
+// GetRange implements objectstore.Store.
 func (s *Store) GetRange(ctx context.Context, key string, at int64, n int) ([]byte, error) {
 	var data []byte
 	err := s.request(ctx, "get", key, func() error {
@@ -113,12 +113,12 @@ func (s *Store) GetRange(ctx context.Context, key string, at int64, n int) ([]by
 	return slices.Clone(data[:min(n, len(data))]), err
 }
 
-// Delete implements store.Store.
+// Delete implements objectstore.Store.
 func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.request(ctx, "delete", key, func() error { s.Poke(key, nil); return nil })
 }
 
-// List implements store.Store.
+// List implements objectstore.Store.
 func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[objectstore.Object, error] {
 	return func(yield func(objectstore.Object, error) bool) {
 		var all []objectstore.Object

@@ -41,7 +41,8 @@ func TestCreatePrunes(t *testing.T) {
 	s, cmd, c := objectstore.NewDir(vfs.OS(), dir), new(cobra.Command), &command{Command: remote.New(clock.Real())}
 	cmd.SetContext(t.Context())
 	cmd.SetOut(io.Discard)
-	if err := c.pruneAfter(cmd, s, backup.PruneOptions{Keep: 1}, objectstore.ErrFull); !errors.Is(err, objectstore.ErrFull) {
+	full := objectstore.ErrFull
+	if err := c.pruneAfter(cmd, s, backup.PruneOptions{Keep: 1}, full); !errors.Is(err, full) {
 		t.Errorf("a backup that did not fit has the error %v", err)
 	}
 	if list := expect(t, "backup list -o json "+dir, 0, second); strings.Count(list, "\n") != 1 {
