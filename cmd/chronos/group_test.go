@@ -122,7 +122,7 @@ func TestGroupCommandKnowsBothProtocols(t *testing.T) {
 	s, run := groupTranscript(t, r.kafka)
 	for _, line := range []string{
 		"list", "list --type consumer -o json", "list --type classic",
-		"describe billing", "describe billing -o json",
+		"describe billing", "describe billing -o json", "reset billing --topic orders --to-latest --dry-run",
 	} {
 		if err := run(line); err != nil {
 			t.Errorf("%s: %v", line, err)
@@ -132,7 +132,7 @@ func TestGroupCommandKnowsBothProtocols(t *testing.T) {
 		t.Error("describing a nonexistent group succeeded")
 	}
 	for _, line := range []string{
-		"reset billing --to-latest", "reset billing --topic orders --to-latest --dry-run", "delete billing",
+		"reset billing --to-latest", "delete billing",
 	} {
 		if err := run(line); err == nil {
 			t.Errorf("%s succeeded although the group has a member", line)

@@ -61,6 +61,7 @@ func TestCommandsWithAnOfflinePartition(t *testing.T) {
 	if err != nil || out != "one of 0\nanother\n" {
 		t.Errorf("consume -p 0: %v, %q", err, out)
 	}
+	checkGroupWithOfflinePartition(&interfaceSession{t: t, kafka: r.kafka, http: r.http, name: "orders"})
 	r.stop(t, syscall.SIGTERM)
 }
 

@@ -73,7 +73,7 @@ test('a group shows its lag, and is reset only after a preview', async ({ page, 
     await ui.refresh(page);
     await expect(ui.rows(ui.card(page, 'Lag by partition'))).toHaveText([/till-1/, /till-1/]);
     await preview({ 'Reset to': { option: 'The end' } });
-    await expect(dialog).toContainText('Stop the members');
+    await expect(dialog).toContainText('stop its consumers first');
     await ui.submit(page, 'Reset 2 partitions');
     await expect(ui.refusal(page)).toContainText('member');
     expect(await offsets()).toEqual([0, 0]);

@@ -2559,7 +2559,7 @@ components:
           type: string
           description: The group's protocol
           x-extensible-enum: [classic, consumer, unknown]
-        lag: { type: integer, description: The sum of the known lags on all pages }
+        lag: { type: integer, description: "The sum of the known lags in all partitions of the group's topics, on all pages" }
         unknown_lag_partitions: { type: integer, description: The partitions that lag leaves out }
         members: { type: array, items: { $ref: "#/components/schemas/GroupMember" } }
         partitions: { type: array, items: { $ref: "#/components/schemas/GroupPartition" } }

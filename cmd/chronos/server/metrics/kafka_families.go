@@ -97,8 +97,8 @@ var kafkaFamilies = []family{
 		func(s Snapshot) map[string]float64 { return s.Offsets.lag },
 	},
 	{
-		"kafka_consumergroup_lag_sum", "Lag of a group, summed over a topic's partitions.",
-		prometheus.GaugeValue,
+		"kafka_consumergroup_lag_sum", "Lag of a group, summed over the partitions of a topic in which " +
+			"it has an offset.", prometheus.GaugeValue,
 		"topic,consumergroup", func(s Snapshot) map[string]float64 { return s.Offsets.lagSum },
 	},
 }

@@ -80,9 +80,9 @@ function resetOf(values) {
  * @param {Data} group
  * @param {ReturnType<typeof resetOf>} reset
  * @param {Schemas['ShareMoves']['moves']} moves
- * @param {boolean} hasMembers
+ * @param {string[]} warnings
  */
-function confirmReset(group, reset, moves, hasMembers) {
+function confirmReset(group, reset, moves, warnings) {
   const changes = moves.map(({ from, to }) => to - (from ?? to));
   const again = plural(-sum(changes.filter((n) => n < 0)) || 0, 'record');
   const skipped = plural(sum(changes.filter((n) => n > 0)), 'record');
@@ -97,8 +97,7 @@ function confirmReset(group, reset, moves, hasMembers) {
       'to' in reset &&
         reset.to === 'latest' &&
         h('p', {}, 'It will also skip the records that arrive until you confirm.'),
-      hasMembers &&
-        ui.notice('warn', 'members', 'Stop the members of the group before you reset it.'),
+      ...warnings.map((text) => ui.notice('warn', text, `Warning: ${text}.`)),
       ui.table(moves.slice(0, rowsMax), (m) => `${m.topic} ${m.partition}`, [
         ['Topic', (m) => m.topic],
         ['Partition', (m) => m.partition, 'number'],
@@ -116,11 +115,8 @@ function confirmReset(group, reset, moves, hasMembers) {
   });
 }
 
-/**
- * @param {Data} group
- * @param {boolean} hasMembers
- */
-function previewReset(group, hasMembers) {
+/** @param {Data} group */
+function previewReset(group) {
   const offset = field('Offset', input('offset', { type: 'number', min: 0 }));
   const time = timeField('Time', 'time');
   offset.hidden = time.hidden = true;
@@ -146,12 +142,12 @@ function previewReset(group, hasMembers) {
     confirm: 'Preview',
     async run(values, progress) {
       const reset = resetOf(values);
-      const { moves } = await post(
+      const { moves, warnings = [] } = await post(
         '/v1/groups/{group}/reset',
         { group },
         { ...reset, dry_run: true },
       );
-      if (!progress.isStopped()) confirmReset(group, reset, moves, hasMembers);
+      if (!progress.isStopped()) confirmReset(group, reset, moves, warnings);
     },
   });
 }
@@ -184,7 +180,7 @@ export async function groupPage({ params: [group = ''], query: { cursor } }) {
     title: group,
     parents,
     badges: stateBadge(detail),
-    actions: ui.button('Reset offsets', () => previewReset(group, members.length > 0)),
+    actions: ui.button('Reset offsets', () => previewReset(group)),
     body: [
       ui.partial(detail),
       ui.figures([
