@@ -117,28 +117,14 @@ func (g *groupCommand) newList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rows := [][]string{{"GROUP", "TYPE", "STATE", "PROTOCOL TYPE"}}
-		for _, one := range all {
-			if p.JSON {
-				if err := p.Object(one); err != nil {
-					return err
-				}
-				continue
-			}
+		head := []string{"GROUP", "TYPE", "STATE", "PROTOCOL TYPE"}
+		return output.List(p, all, "there are no groups", head, func(one GroupListed) []string {
 			row := []string{output.NameCell(one.Group), one.Type, one.State}
 			if one.ProtocolType != "" { // It is empty if the group never had members.
 				row = append(row, output.Cell(&one.ProtocolType, nil))
 			}
-			rows = append(rows, row)
-		}
-		switch {
-		case p.JSON:
-			return nil
-		case len(rows) == 1:
-			return p.Result(nil, "there are no groups")
-		default:
-			return p.Table(rows)
-		}
+			return row
+		})
 	})
 	cmd.Flags().StringSliceVar(&types, "type", nil,
 		"only groups of this type: classic, consumer (server-side assignment) or share")

@@ -18,7 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Timeout limits the total time of all requests of one admin command.
+// Timeout limits the total time of all requests of one admin command. It outlasts a leader change.
 const Timeout = 30 * time.Second
 
 // Kafka holds the state shared by commands that use the Kafka protocol. Subcommands can

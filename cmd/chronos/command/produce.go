@@ -218,7 +218,7 @@ func (o *produceCommand) run(
 	if err := o.checkPartition(ctx, largeClient, topic); err != nil {
 		return err
 	}
-	limit := batchBytesOf(ctx, kadm.NewClient(largeClient), topic)
+	limit := batchBytesOf(ctx, largeClient, topic)
 	client, err := o.Bootstrap.NewStreamClient("chronos-produce",
 		append(opts, kgo.ProducerBatchMaxBytes(max(limit, batchBytesMin)))...)
 	if err != nil {

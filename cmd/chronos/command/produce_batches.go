@@ -4,8 +4,10 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 )
 
 const (
@@ -24,34 +26,19 @@ const (
 // batchBytesOf returns the batch size limit for a topic, or the broker's default if the topic does
 // not exist yet. It falls back to batchBytesMax on errors, because a user may be authorized to
 // produce but not to describe configs.
-func batchBytesOf(ctx context.Context, admin *kadm.Client, topic string) int32 {
-	if configs, err := admin.DescribeTopicConfigs(ctx, topic); err == nil {
-		if limit, ok := batchBytesIn(configs, "max.message.bytes"); ok {
-			return limit
+func batchBytesOf(ctx context.Context, client *kgo.Client, topic string) int32 {
+	all, _ := configs.Query{Kind: configs.Topic}.Get(ctx, client, topic)
+	limit := all["max.message.bytes"].Text
+	if limit == "" {
+		if id, broker, err := (remote.Cluster{Client: client}).AnyBroker(ctx); err == nil {
+			all, _ = configs.Query{Kind: configs.Broker}.Get(ctx, broker, strconv.Itoa(int(id)))
+			limit = all["message.max.bytes"].Text
 		}
 	}
-	brokers, err := admin.ListBrokers(ctx)
-	if err != nil || len(brokers) == 0 {
-		return batchBytesMax
-	}
-	if configs, err := admin.DescribeBrokerConfigs(ctx, brokers[0].NodeID); err == nil {
-		if limit, ok := batchBytesIn(configs, "message.max.bytes"); ok {
-			return limit
-		}
+	if n, err := strconv.Atoi(limit); err == nil {
+		return int32(min(n, batchBytesMax))
 	}
 	return batchBytesMax
-}
-
-func batchBytesIn(resources kadm.ResourceConfigs, name string) (limit int32, found bool) {
-	for _, resource := range resources {
-		for _, config := range resource.Configs {
-			if config.Key == name {
-				n, err := strconv.ParseInt(config.MaybeValue(), 10, 32)
-				return int32(min(n, batchBytesMax)), err == nil
-			}
-		}
-	}
-	return 0, false
 }
 
 // produce sends a record. A record that exceeds the batch size limit is sent on its own, and the

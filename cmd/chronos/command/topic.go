@@ -155,32 +155,18 @@ func (t *topicCommand) newList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICAS"}}
+		var all []topicListed
 		for _, one := range topics.Sorted() {
-			if one.IsInternal && !internal {
-				continue
+			if internal || !one.IsInternal {
+				all = append(all,
+					topicListed{one.Topic, len(one.Partitions), one.Partitions.NumReplicas(), one.IsInternal})
 			}
-			listed := topicListed{
-				one.Topic, len(one.Partitions), one.Partitions.NumReplicas(), one.IsInternal,
-			}
-			if p.JSON {
-				if err := p.Object(listed); err != nil {
-					return err
-				}
-				continue
-			}
-			rows = append(rows, []string{
-				output.NameCell(one.Topic), strconv.Itoa(listed.Partitions), strconv.Itoa(listed.Replicas),
-			})
 		}
-		switch {
-		case p.JSON:
-			return nil
-		case len(rows) == 1:
-			return p.Result(nil, "there are no topics; create one with chronos topic create")
-		default:
-			return p.Table(rows)
-		}
+		const none = "there are no topics; create one with chronos topic create"
+		head := []string{"TOPIC", "PARTITIONS", "REPLICAS"}
+		return output.List(p, all, none, head, func(l topicListed) []string {
+			return []string{output.NameCell(l.Topic), strconv.Itoa(l.Partitions), strconv.Itoa(l.Replicas)}
+		})
 	})
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
 	return cmd

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -68,24 +67,14 @@ func (t *txnCommand) newList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		rows := [][]string{{"TRANSACTIONAL ID", "STATE", "PRODUCER ID"}}
+		var listed []txnListed
 		for _, one := range all.Sorted() {
-			if p.JSON {
-				if err := p.Object(txnListed{one.TxnID, one.State, one.ProducerID}); err != nil {
-					return err
-				}
-			}
-			id := strconv.FormatInt(one.ProducerID, 10)
-			rows = append(rows, []string{output.NameCell(one.TxnID), one.State, id})
+			listed = append(listed, txnListed{one.TxnID, one.State, one.ProducerID})
 		}
-		switch {
-		case p.JSON:
-			return nil
-		case len(rows) == 1:
-			return p.Result(nil, "there are no transactional IDs")
-		default:
-			return p.Table(rows)
-		}
+		head := []string{"TRANSACTIONAL ID", "STATE", "PRODUCER ID"}
+		return output.List(p, listed, "there are no transactional IDs", head, func(l txnListed) []string {
+			return []string{output.NameCell(l.TransactionalID), l.State, fmt.Sprint(l.ProducerID)}
+		})
 	})
 	cmd.Flags().StringSliceVar(&states, "state", nil, "only in this state: Empty, Ongoing, "+
 		"PrepareCommit, PrepareAbort, CompleteCommit or CompleteAbort")

@@ -139,28 +139,14 @@ func withoutCoordinator(
 }
 
 func printHanging(p *output.Printer, open []txnOpen) error {
-	rows := [][]string{{"TOPIC", "PARTITION", "START OFFSET", "PRODUCER", "LAST ACTIVE"}}
-	for _, o := range open {
-		if p.JSON {
-			if err := p.Object(o); err != nil {
-				return err
-			}
-			continue
-		}
-		rows = append(rows, []string{
+	head := []string{"TOPIC", "PARTITION", "START OFFSET", "PRODUCER", "LAST ACTIVE"}
+	return output.List(p, open, "there are no hanging transactions", head, func(o txnOpen) []string {
+		return []string{
 			output.Visible(&o.Topic, nil), fmt.Sprint(o.Partition), fmt.Sprint(o.StartOffset),
 			fmt.Sprintf("%d, epoch %d", o.ProducerID, o.ProducerEpoch),
 			output.Timestamp(clock.UnixMs(o.ActiveMs)),
-		})
-	}
-	switch {
-	case p.JSON:
-		return nil
-	case len(open) == 0:
-		return p.Result(nil, "there are no hanging transactions")
-	default:
-		return p.Table(rows)
-	}
+		}
+	})
 }
 
 // txnLocation identifies a hanging transaction by its partition and start offset, because it has no

@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	records "github.com/chronosdb/chronosdb/replication/pending"
@@ -55,7 +56,7 @@ func (s *server) retry(ctx context.Context, request func() error) error {
 		isBusy := isProblem &&
 			(p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests)
 		mayPass := isBusy || errors.As(err, new(unsettled))
-		if !mayPass || try == triesMax || !remote.Pause(ctx, s.clock, retryPause) {
+		if !mayPass || try == triesMax || !task.Sleep(s.clock, retryPause, ctx.Done()) {
 			return err
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -150,7 +151,7 @@ func awaitInSync(
 				fmt.Fprintln(progress, "waiting:", shown)
 			}
 		}
-		if !remote.Pause(ctx, c, waitInterval) {
+		if !task.Sleep(c, waitInterval, ctx.Done()) {
 			break
 		}
 	}
@@ -232,7 +233,7 @@ func watchCluster(cmd *cobra.Command, s *remote.Command, c clock.Clock) error {
 			return nil
 		}
 		err = w.show(s.Printer(cmd), statusOf(ctx, s, a), err)
-		if err != nil || !remote.Pause(ctx, c, watchInterval) {
+		if err != nil || !task.Sleep(c, watchInterval, ctx.Done()) {
 			return err
 		}
 	}

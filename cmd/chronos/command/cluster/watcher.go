@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -96,7 +97,7 @@ func (w *watcher) watch(
 				w.show(observation{share: -1, text: text, waitsFor: text}, now)
 			}
 		}
-		if !remote.Pause(ctx, w.clock, pause) {
+		if !task.Sleep(w.clock, pause, ctx.Done()) {
 			return errInterrupted
 		}
 	}

@@ -5,16 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 const createHelp = `Create a job queue that loses no job. It has three parts:
@@ -34,20 +33,14 @@ changes the setting, and exits with 1.
 Exit codes: 0 on success, 1 if the queue differs or the server rejects the request or is
 unreachable, 2 if the command line is invalid.`
 
-// timeout limits the whole command, and outlasts a leader change.
-const timeout = 30 * time.Second
-
 // creation is one run of chronos queue create.
 type creation struct {
-	remote.Command
+	*shareCommand
 	*queue.Creation
-	clock     clock.Clock
-	bootstrap remote.Broker
 }
 
-// newCreate returns the chronos queue create command.
-func newCreate(clk clock.Clock) *cobra.Command {
-	c := &creation{Command: remote.New(clk), clock: clk}
+func (s *shareCommand) newCreate() *cobra.Command {
+	c := &creation{shareCommand: s}
 	cmd := c.NewCommand(&cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a job queue with retries and a dead-letter topic",
@@ -64,15 +57,15 @@ func newCreate(clk clock.Clock) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
 	})
 	c.Creation = queue.New(cmd.Flags())
-	c.AddBootstrapFlags(cmd, &c.bootstrap)
+	c.AddBootstrapFlags(cmd, &c.Bootstrap)
 	return commonflag.TopicArgument(cmd, 0)
 }
 
 func (c *creation) run(cmd *cobra.Command) error {
-	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), command.Timeout)
 	defer cancel()
-	connect := func() (service.Cluster, error) { return c.bootstrap.Connect("chronos-queue") }
-	p, err := c.Run(ctx, c.clock, connect)
+	connect := func() (service.Cluster, error) { return c.Bootstrap.Connect("chronos-queue") }
+	p, err := c.Run(ctx, c.Clock, connect)
 	if err != nil {
 		return c.explain(cmd.Context(), err)
 	}
@@ -90,7 +83,7 @@ func (c *creation) explain(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		err = errors.New("interrupted")
 	case c.IsUnreachable(err):
-		err = fmt.Errorf("%s: %w; %w", c.bootstrap.Addr, err, remote.ErrNoBroker)
+		err = fmt.Errorf("%s: %w; %w", c.Bootstrap.Addr, err, remote.ErrNoBroker)
 	}
 	return c.outcome(err)
 }

@@ -48,11 +48,7 @@ func (s *shareCommand) newList() *cobra.Command {
 			if err := s.request(cmd.Context(), "GET", "/v1/shares", nil, &list); err != nil {
 				return err
 			}
-			p := s.Printer(cmd)
-			if len(list.Groups) == 0 && !p.JSON {
-				return p.Result(nil, "there are no share groups")
-			}
-			return printShareList(p, list.Groups)
+			return printShareList(s.Printer(cmd), list.Groups)
 		},
 	})
 }
@@ -64,7 +60,8 @@ func printShareList(p *output.Printer, all []httpapi.ShareListed) error {
 		func(g httpapi.ShareListed) bool { return g.Paused || g.Blocked > 0 || g.Limits != nil }) {
 		head = head[:2]
 	}
-	return output.Rows(p, all, head, func(g httpapi.ShareListed) []string {
+	const none = "there are no share groups"
+	return output.List(p, all, none, head, func(g httpapi.ShareListed) []string {
 		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
 		paused := map[bool]string{false: "no", true: "yes"}[g.Paused]
 		return []string{

@@ -39,7 +39,7 @@ func New(c clock.Clock) *cobra.Command {
 		RunE:  usage.HelpOrNearest,
 	}
 	s := &shareCommand{command.NewKafka(c)}
-	cmd.AddCommand(newCreate(c), s.newQueueList(), s.newQueueDelete())
+	cmd.AddCommand(s.newCreate(), s.newQueueList(), s.newQueueDelete())
 	for _, one := range append(s.jobCommands(),
 		s.newDescribe(), s.newRedrive(), s.newPurge(), s.newWork(), s.newPush()) {
 		// The workers of chronos share were released without this, and keep their default.
@@ -189,13 +189,11 @@ func (s *shareCommand) newQueueList() *cobra.Command {
 }
 
 func printQueues(p *output.Printer, all []httpapi.ShareListed) error {
-	if len(all) == 0 && !p.JSON {
-		return p.Result(nil, "there are no queues; chronos queue create NAME creates one")
-	}
+	const none = "there are no queues; chronos queue create NAME creates one"
 	head := []string{
 		"QUEUE", "WORKERS", "READY", "RUNNING", "RETRYING", "BLOCKED", "DEAD", "PAUSED", "LIMITS",
 	}
-	return output.Rows(p, all, head, func(g httpapi.ShareListed) []string {
+	return output.List(p, all, none, head, func(g httpapi.ShareListed) []string {
 		id, _ := httpapi.Octets{Text: g.Group, Base64: g.GroupBase64}.Bytes("group")
 		row := []string{output.NameCell(string(id)), "-", "-", "-", "-", "-", "-"}
 		if j := g.Jobs; j != nil && g.MemberCount != nil {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -94,7 +94,7 @@ func (s *shareCommand) withRetries(ctx context.Context, try func() error) error 
 
 // pause waits for d. It returns errInterrupted if a signal cancels ctx before or during the wait.
 func (s *shareCommand) pause(ctx context.Context, d time.Duration) error {
-	if d > 0 && !remote.Pause(ctx, s.Clock, d) || ctx.Err() != nil {
+	if d > 0 && !task.Sleep(s.Clock, d, ctx.Done()) || ctx.Err() != nil {
 		return errInterrupted
 	}
 	return nil

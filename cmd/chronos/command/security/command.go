@@ -140,22 +140,7 @@ func (c *command) dryRunNote() string {
 func printList[T interface{ row() []string }](
 	p *output.Printer, items []T, none string, header ...string,
 ) error {
-	rows := [][]string{header}
-	for _, item := range items {
-		if !p.JSON {
-			rows = append(rows, item.row())
-		} else if err := p.Object(item); err != nil {
-			return err
-		}
-	}
-	switch {
-	case p.JSON:
-		return nil
-	case len(items) == 0:
-		return p.Result(nil, "%s", none)
-	default:
-		return p.Table(rows)
-	}
+	return output.List(p, items, none, header, T.row)
 }
 
 func visible(text string) string { return output.Visible(&text, nil) }

@@ -21,6 +21,14 @@ func Rows[T any](p *Printer, all []T, head []string, row func(T) []string) error
 	return p.Table(rows)
 }
 
+// List is like Rows, but the text none stands in for an empty table.
+func List[T any](p *Printer, all []T, none string, head []string, row func(T) []string) error {
+	if len(all) == 0 && !p.JSON {
+		return p.Result(nil, "%s", none)
+	}
+	return Rows(p, all, head, row)
+}
+
 // OffsetCell formats an optional offset, using a dash for nil.
 func OffsetCell(offset *int64) string {
 	if offset == nil {

@@ -72,15 +72,3 @@ func firstSuccess[T any](
 	}
 	return none, err
 }
-
-// Pause waits for d between two requests. It returns false if ctx ends first.
-func Pause(ctx context.Context, c clock.Clock, d time.Duration) bool {
-	timer := c.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -88,21 +89,9 @@ func (p *producer) locate(ctx context.Context) error {
 		if !errors.As(err, &kafkaErr) || !kafkaErr.Retriable {
 			return err
 		}
-		if !pause(ctx) {
+		if !task.Sleep(clock.Real(), metadataRetry, ctx.Done()) {
 			return err
 		}
-	}
-}
-
-// pause waits before a retry. It returns false if ctx ends first.
-func pause(ctx context.Context) bool {
-	timer := clock.Real().NewTimer(metadataRetry)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C():
-		return true
 	}
 }
 
@@ -166,7 +155,7 @@ func (p *producer) sendToLeader(ctx context.Context) error {
 		var rejected *RejectedError
 		isFinal := errors.As(err, &rejected) || errors.As(err, &kafkaErr)
 		if err == nil || !p.isReplicated || isFinal && !errors.Is(err, kerr.NotLeaderForPartition) ||
-			!pause(ctx) {
+			!task.Sleep(clock.Real(), metadataRetry, ctx.Done()) {
 			return err
 		}
 		p.message.Partition = p.partition

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -97,9 +98,7 @@ func (c *Client) Topic(ctx context.Context, name string, q Query) (TopicDetail, 
 	if _, err := c.topic(ctx, name); err != nil {
 		return TopicDetail{}, err
 	}
-	request := kmsg.NewPtrMetadataRequest()
-	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-	response, err := request.RequestWith(ctx, c.local())
+	response, err := service.Metadata(ctx, c.local(), name)
 	if err == nil {
 		err = errorOf(response.Topics[0].ErrorCode, nil)
 	}

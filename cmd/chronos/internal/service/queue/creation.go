@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -22,7 +23,6 @@ const retryPause = 100 * time.Millisecond
 // Creation is one request for a queue.
 type Creation struct {
 	o       *options
-	clock   clock.Clock
 	connect func() (service.Cluster, error)
 	admin   admin
 	// first is the first plan that was applied, in whole or in part. It is nil until then.
@@ -55,9 +55,9 @@ func IsRefusal(err error) bool {
 func (c *Creation) Run(
 	ctx context.Context, clk clock.Clock, connect func() (service.Cluster, error),
 ) (*Plan, error) {
-	c.clock, c.connect = clk, connect
+	c.connect = connect
 	p, err := c.attempt(ctx)
-	for c.o.giveWay(err) || c.isTransient(err) && c.pause(ctx) {
+	for c.o.giveWay(err) || c.isTransient(err) && task.Sleep(clk, retryPause, ctx.Done()) {
 		cause := err
 		if p, err = c.attempt(ctx); err != nil && ctx.Err() != nil {
 			err = cause // It says more than the timeout.
@@ -92,17 +92,6 @@ func (c *Creation) isTransient(err error) bool {
 // isConnectionError reports whether a request has got no response.
 func isConnectionError(err error) bool {
 	return err != nil && !IsRefusal(err) && !errors.As(err, new(*kerr.Error))
-}
-
-func (c *Creation) pause(ctx context.Context) bool {
-	timer := c.clock.NewTimer(retryPause)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // attempt plans what is missing, validates it, and applies it unless the plan has conflicts.
