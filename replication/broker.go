@@ -28,6 +28,9 @@ import (
 // Broker returns the node's cluster component, or nil on a single node.
 func (m *Manager) Broker() *cluster.Broker { return m.broker }
 
+// Peers reaches all nodes, also if this is the only one.
+func (m *Manager) Peers() *cluster.Peers { return m.peers }
+
 // knowsConfigs reports whether the topic configs are current. A restarted broker may have missed
 // config changes, so it must not delete any data until it has caught up.
 func (m *Manager) knowsConfigs() bool { return m.broker == nil || m.broker.Serves() }

@@ -141,7 +141,7 @@ func (m *Manager) growInCluster(
 	// The partitions exist, so pause them even if the client has stopped waiting.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pauseNewTimeout)
 	defer cancel()
-	if err := m.leaders.PauseNewPartitions(ctx, grown.Name, from); err != nil {
+	if err := m.Operations.PauseNewPartitions(ctx, grown.Name, from); err != nil {
 		warn(err)
 	}
 	return grown, nil

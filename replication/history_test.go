@@ -17,7 +17,7 @@ import (
 
 func (n *node) historyOf(id string) pending.History {
 	n.t.Helper()
-	all, err := pending.HistoryOf(n.t.Context(), n.Manager, pending.HistoryQuery{ID: id, Topic: n.topic.Name})
+	all, err := n.HistoryOf(n.t.Context(), pending.HistoryQuery{ID: id, Topic: n.topic.Name})
 	if err != nil || len(all) != 1 {
 		n.t.Fatalf("the history of %s is %+v: %v", id, all, err)
 	}

@@ -36,6 +36,8 @@ const producerIDBlock = 1000
 // Manager owns a data directory: its lock, metadata and partitions, and the group commit and
 // schedule index that the partitions share.
 type Manager struct {
+	*pending.Operations
+
 	o             Options
 	dir           *log.Dir
 	reads         *scrub.ReadWatch // tracks the failed reads of o.FS
@@ -61,8 +63,8 @@ type Manager struct {
 	propagator    *worker // propagates cancellations and replacements
 	reopener      *reopener
 	scrubber      *scrub.Scrubber
-	broker        *cluster.Broker   // nil on a single node
-	leaders       *pending.Cluster  // routes admin operations; nil on a single node
+	broker        *cluster.Broker // nil on a single node
+	peers         *cluster.Peers
 	reassigner    *reassign.Service // nil on a single node
 	remote        *tier.Service
 	cuts          *cutter.Service

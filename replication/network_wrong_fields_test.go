@@ -50,8 +50,8 @@ func (p *process) work(ctx context.Context, round int) {
 		raw, _ := b.Build(nil)
 		_, _ = led.Append(ctx, raw, partition.AppendOptions{})
 	}
-	records, _, _ := p.m.ListPending(ctx, pending.Filter{Topic: "t", Partition: -1, Limit: 2})
-	for _, r := range records {
+	page, _ := p.m.ListPending(ctx, pending.Filter{Topic: "t", Partition: -1, Limit: 2})
+	for _, r := range page.Records {
 		_, _ = p.m.Execute(ctx, pending.Command{Op: pending.Cancel, Topic: "t", Partition: r.Partition, Position: r.Position})
 	}
 	if round%4 == 0 {

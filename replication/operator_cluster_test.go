@@ -151,7 +151,8 @@ func TestCommandOutcomeUnknownAfterFailover(t *testing.T) {
 	asked := all[int(first.Node())%len(all)]
 	var records []pending.Record
 	awaitView(ctx, t, asked, func() bool {
-		records, _, _ = asked.m.ListPending(ctx, pending.Filter{Topic: "t", Partition: -1, Limit: 1})
+		page, _ := asked.m.ListPending(ctx, pending.Filter{Topic: "t", Partition: -1, Limit: 1})
+		records = page.Records
 		return len(records) > 0
 	})
 	order := pending.Command{Op: pending.Cancel, Topic: "t", Position: records[0].Position}

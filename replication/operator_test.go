@@ -47,7 +47,7 @@ func (n *node) list(f pending.Filter, limit int) (all []pending.Record) {
 	n.t.Helper()
 	f.Limit = limit
 	for range 1000 {
-		page, next, err := n.ListPending(context.Background(), f)
+		page, next, err := unpack(n.ListPending(context.Background(), f))
 		if err != nil {
 			n.t.Fatal(err)
 		}
@@ -152,7 +152,7 @@ func TestPendingIsRestrictedToAllowedTopics(t *testing.T) {
 	for topic, want := range map[string]int64{"a": 30, "t": 1, "none": 0} {
 		allows := func(name string) bool { return name == topic }
 		listed := n.list(pending.Filter{Partition: -1, Allows: allows}, 7)
-		counts, countErr := n.CountAllowedPending(t.Context(), "", allows)
+		counts, _, countErr := n.CountAllowedPending(t.Context(), "", allows)
 		h, err := n.PendingHistogram(t.Context(), "", allows, 0)
 		counted := int64(0)
 		for _, c := range counts {
@@ -197,10 +197,10 @@ func TestInvalidPendingRequests(t *testing.T) {
 	n.send(n.part(), "k", "v", batch.HeaderScheduleDelay, "1000")
 	n.idle()
 	ctx := context.Background()
-	_, _, err1 := n.ListPending(ctx, pending.Filter{Partition: -1, Limit: 0})
-	_, _, err2 := n.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1, Cursor: "rubbish"})
-	_, _, err3 := n.ListPending(ctx, pending.Filter{Topic: "none", Partition: -1, Limit: 1})
-	_, _, err4 := n.ListPending(ctx, pending.Filter{Topic: "t", Partition: 1, Limit: 1})
+	_, err1 := n.ListPending(ctx, pending.Filter{Partition: -1, Limit: 0})
+	_, err2 := n.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1, Cursor: "rubbish"})
+	_, err3 := n.ListPending(ctx, pending.Filter{Topic: "none", Partition: -1, Limit: 1})
+	_, err4 := n.ListPending(ctx, pending.Filter{Topic: "t", Partition: 1, Limit: 1})
 	_, err5 := n.GetPending("t", 0, entry.Position{Epoch: 1, Offset: 99})
 	_, err6 := n.GetPending("none", 0, entry.Position{})
 	_, err7 := n.CountPending(ctx, "none")
@@ -397,4 +397,8 @@ func (n *node) cancelAll(ctx context.Context, records int) map[string]bool {
 		gone[v] = true
 	}
 	return gone
+}
+
+func unpack(page pending.Page, err error) ([]pending.Record, string, error) {
+	return page.Records, page.Next, err
 }

@@ -60,7 +60,8 @@ func (all *threeBrokers) fillModel(ctx context.Context, t *testing.T) replicatio
 	}
 	awaitView(ctx, t, all[0], func() bool {
 		var err error
-		m.Records, _, err = all[0].m.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1000, ForCommand: true})
+		page, listErr := all[0].m.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1000, ForCommand: true})
+		m.Records, err = page.Records, listErr
 		return err == nil && all[1].Sync(ctx) == nil && all[2].Sync(ctx) == nil
 	})
 	return m
@@ -113,7 +114,7 @@ func TestPendingQueriesSpanTheCluster(t *testing.T) {
 	}
 	wantPartial()
 	// The older broker would ignore Recurring, and a bulk command would then reach all its records.
-	_, _, err := asked.m.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1, Recurring: true, ForCommand: true})
+	_, err := asked.m.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1, Recurring: true, ForCommand: true})
 	if !errors.Is(err, pending.ErrUnavailable) || !strings.Contains(err.Error(), "broker 3 runs an older version") {
 		t.Errorf("a list for a command returned %v", err)
 	}

@@ -72,13 +72,13 @@ func TestPendingIsListedByPrefix(t *testing.T) {
 	byID := pending.Filter{Partition: -1, IDPrefix: "ab", Limit: 1}
 	byDue := pending.Filter{Partition: -1, Limit: 1}
 	var err1, err2 error
-	_, byDue.Cursor, err1 = n.ListPending(context.Background(), byID)
-	_, byID.Cursor, err2 = n.ListPending(context.Background(), byDue)
+	_, byDue.Cursor, err1 = unpack(n.ListPending(context.Background(), byID))
+	_, byID.Cursor, err2 = unpack(n.ListPending(context.Background(), byDue))
 	if err1 != nil || err2 == nil || byDue.Cursor == "" {
 		t.Fatalf("%v; a cursor of another list: %v", err1, err2)
 	}
 	both := pending.Filter{Partition: -1, IDPrefix: "ab", ID: "ab", Limit: 1}
-	if _, _, err := n.ListPending(context.Background(), both); !errors.Is(err, pending.ErrBadFilter) {
+	if _, err := n.ListPending(context.Background(), both); !errors.Is(err, pending.ErrBadFilter) {
 		t.Fatalf("an id and a prefix: %v", err)
 	}
 }
@@ -104,18 +104,18 @@ func TestAPageReadsABoundedNumber(t *testing.T) {
 	n.send(n.part(), "needle", "v", batch.HeaderScheduleDelay, "10h")
 	n.idle()
 	f := pending.Filter{Partition: -1, Key: []byte("needle"), Limit: 10}
-	page, next, err := n.ListPending(context.Background(), f)
+	page, next, err := unpack(n.ListPending(context.Background(), f))
 	if err != nil || len(page) != 0 || next == "" {
 		t.Fatalf("%d records, cursor %q, %v", len(page), next, err)
 	}
 	f.Cursor = next
-	page, next, err = n.ListPending(context.Background(), f)
+	page, next, err = unpack(n.ListPending(context.Background(), f))
 	if err != nil || len(page) != 1 || next != "" {
 		t.Fatalf("then %d records, cursor %q, %v", len(page), next, err)
 	}
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	_, _, err1 := n.ListPending(ended, f)
+	_, err1 := n.ListPending(ended, f)
 	_, err2 := n.CountPending(ended, "")
 	_, err3 := n.PendingHistogram(ended, "", nil, 0)
 	for i, err := range []error{err1, err2, err3} {
@@ -135,7 +135,7 @@ func TestAPageReadsBoundedBytes(t *testing.T) {
 		n.append(n.batch(-1, -1, rec{strings.Repeat("x", bytes), at(60_000)}))
 	}
 	n.idle()
-	page, next, err := n.ListPending(t.Context(), pending.Filter{Partition: -1, Limit: records})
+	page, next, err := unpack(n.ListPending(t.Context(), pending.Filter{Partition: -1, Limit: records}))
 	if want := 64<<20/bytes + 1; err != nil || len(page) != want || next == "" {
 		t.Fatalf("%d records, want %d; cursor %q, %v", len(page), want, next, err)
 	}

@@ -42,10 +42,8 @@ func (m *Manager) startRemote() {
 	if len(m.Image().RetiredAreas()) > 0 {
 		m.remote.Activate()
 	}
-	if m.remote.Start(); m.broker == nil {
-		return
-	}
-	probeMethod.Serve(m.broker, func(ctx context.Context, r *probeRequest) (struct{}, error) {
+	m.remote.Start()
+	probeMethod.Handle(m.peers, func(ctx context.Context, r *probeRequest) (struct{}, error) {
 		if m.o.Manual {
 			ctx = context.WithoutCancel(ctx)
 		}
@@ -111,24 +109,15 @@ func usedArea(image *metadata.Image) string {
 }
 
 func (m *Manager) probeOthers(ctx context.Context, token string) error {
-	if m.broker == nil {
-		return nil
-	}
-	var nodes []int32
-	var calls []*cluster.Call[struct{}]
-	for _, other := range m.broker.View().Brokers {
-		if other.IsAlive && other.Node != m.o.NodeID {
-			nodes = append(nodes, other.Node)
-			calls = append(calls, probeMethod.Begin(m.broker, other.Node, &probeRequest{token}))
+	nodes, _ := m.peers.Running(cluster.Alive)
+	requests := cluster.ToAll(nodes, &probeRequest{token})
+	delete(requests, m.o.NodeID)
+	for _, r := range probeMethod.Each(m.peers, requests).Wait(ctx) {
+		if r.Err != nil {
+			return fmt.Errorf("broker %d: %w", r.Node, r.Err)
 		}
 	}
-	var first error
-	for i, call := range calls {
-		if _, err := call.Wait(ctx); err != nil && first == nil {
-			first = fmt.Errorf("broker %d: %w", nodes[i], err)
-		}
-	}
-	return first
+	return nil
 }
 
 // errNeedsProbe interrupts a valid change of configs, so that prepareRemote runs without a lock.

@@ -1,11 +1,8 @@
 package replication
 
 import (
-	"context"
-
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
-	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
 // RetentionGuard decides how much retention may delete in topics that wait for their share groups.
@@ -15,15 +12,6 @@ type RetentionGuard func(limits map[*partition.Partition]batch.Offset)
 
 // GuardRetention sets the guard. Until then, retention deletes nothing in those topics.
 func (m *Manager) GuardRetention(guard RetentionGuard) { m.retentionGuard.Store(&guard) }
-
-// CountExpired returns what retention will delete when it is no longer held after a restore. An
-// empty topic means all topics.
-func (m *Manager) CountExpired(ctx context.Context, topic string) ([]pending.Expired, error) {
-	if m.leaders != nil {
-		return m.leaders.CountExpired(ctx, topic)
-	}
-	return pending.CountExpired(ctx, m, topic)
-}
 
 // retentionLimits returns the limits for Partition.EnforceRetention. A partition that is missing
 // has the limit 0, so it keeps everything if it gets the config or its leadership during the round.

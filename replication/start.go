@@ -104,6 +104,9 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 
 func (m *Manager) open(ctx context.Context) (err error) {
 	m.mu.slots = map[metadata.TopicID][]slot{}
+	if m.peers = cluster.Alone(m.o.NodeID, m.Partition); m.broker != nil {
+		m.peers = m.broker.Peers()
+	}
 	m.scrubber = m.newScrubber()
 	if err := m.openMetadata(ctx); err != nil {
 		return err
@@ -191,12 +194,12 @@ func (m *Manager) serve() {
 	}
 	m.cuts = cutter.New(cutter.Options{
 		Node: m.o.NodeID, FS: m.o.FS, DataDir: m.o.DataDir, Clock: m.o.Clock, Logger: m.o.Logger,
-		Broker: m.broker, Hold: &m.node.CommitHold, Image: m.Image, Partition: m.Partition,
+		Peers: m.peers, Hold: &m.node.CommitHold, Image: m.Image, Partition: m.Partition,
 		TopicDefaults: m.startupDefaults,
 	})
-	m.intake = intake.NewService(m.incoming, m.broker, m.Image)
+	m.intake = intake.NewService(m.incoming, m.peers, m.Image)
+	m.Operations = pending.NewOperations(m.peers, m, m.pausesAtOnce())
 	if m.opened = true; m.broker != nil {
-		m.leaders = pending.NewCluster(m.broker, m, m.pausesAtOnce())
 		m.reassigner = reassign.New(m.broker, m, m.o.Clock, m.o.Logger)
 		m.broker.Start()
 		return

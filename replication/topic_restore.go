@@ -45,7 +45,7 @@ func (m *Manager) room() int64 {
 func (m *Manager) rooms(ctx context.Context) map[int32]int64 {
 	rooms := map[int32]int64{m.o.NodeID: m.room()}
 	if m.broker != nil {
-		for node, disk := range m.broker.Disks(ctx) {
+		for node, disk := range m.broker.AskDisks()(ctx) {
 			rooms[node] = disk.Room
 		}
 	}
@@ -59,10 +59,8 @@ func (m *Manager) Intake() *intake.Service { return m.intake }
 func (m *Manager) UnfinishedTopicRestores(
 	ctx context.Context,
 ) (incoming, held []*metadata.Topic, _ error) {
-	if m.leaders != nil {
-		if err := m.leaders.Sync(ctx); err != nil {
-			return nil, nil, err
-		}
+	if err := m.SyncPartitions(ctx); err != nil {
+		return nil, nil, err
 	}
 	image := m.Image()
 	return image.Incoming(), image.Held(), nil
@@ -329,7 +327,7 @@ func (m *Manager) HeldTopic(ctx context.Context, name string) (*metadata.Topic, 
 func (m *Manager) CountOverdueIn(
 	ctx context.Context, topic string, asOf clock.UnixMs,
 ) ([]pending.Overdue, error) {
-	return m.overdue().OfTopic(topic).Count(ctx, asOf)
+	return m.Overdue(topic).Count(ctx, asOf)
 }
 
 // finishTopicRestore is FinishRestore for the restore of one topic.
@@ -338,7 +336,7 @@ func (m *Manager) finishTopicRestore(
 ) (skipped []pending.Overdue, _ error) {
 	t, err := m.HeldTopic(ctx, o.Topic)
 	if t != nil && o.Skip {
-		skipped, err = m.overdue().OfTopic(t.Name).Skip(ctx, o.AsOf)
+		skipped, err = m.Overdue(t.Name).Skip(ctx, o.AsOf)
 	}
 	if t == nil || err != nil {
 		return skipped, err

@@ -67,7 +67,7 @@ func (c *Coordinators) RestorePosition(
 	if c.broker == nil {
 		_, err = c.restoreLocally(ctx, q)
 	} else if node, err = c.Find(string(p.Group), false); err == nil {
-		_, err = positionMethod.Call(ctx, c.broker, node, q)
+		_, err = positionMethod.At(ctx, c.replicas.Peers(), node, q)
 	}
 	if err == nil || errors.Is(err, groups.ErrTypeChanged) {
 		return err
@@ -76,10 +76,8 @@ func (c *Coordinators) RestorePosition(
 }
 
 func (c *Coordinators) restoreLocally(ctx context.Context, q *positionRequest) (struct{}, error) {
-	if c.broker != nil {
-		if err := c.broker.AwaitApplied(ctx, q.Version); err != nil {
-			return struct{}{}, err
-		}
+	if err := c.replicas.Peers().AwaitApplied(ctx, q.Version); err != nil {
+		return struct{}{}, err
 	}
 	done := make(chan error, 1)
 	c.Groups.RestorePosition(groups.TopicID(q.Topic), q.Position, func(err error) { done <- err })

@@ -113,7 +113,7 @@ func (c *Coordinators) enterRemote(
 	ctx context.Context, r txn.PartitionsRequest, mayAdd bool,
 ) error {
 	leader := c.transactionsTopic.leaderFor(r.TransactionalID)
-	_, err := enterMethod.Call(ctx, c.broker, leader,
+	_, err := enterMethod.At(ctx, c.replicas.Peers(), leader,
 		&enterRequest{
 			[]byte(r.TransactionalID), r.Producer, r.Partitions, mayAdd,
 			c.replicas.Image().Version(), r.Stages,

@@ -79,25 +79,8 @@ func (l *leaderLog) Settings(group string) dispatch.Settings {
 func (l *leaderLog) InitialOffset(group string) (batch.Offset, error) {
 	c := l.n.config(group)
 	l.searchedAt = cmp.Or(l.searchedAt, l.n.now())
-	first, err := offsetAt(l.p, resetTime(c, l.searchedAt), c.ReadsCommitted)
+	first, err := l.p.OffsetAt(resetTime(c, l.searchedAt), c.ReadsCommitted)
 	return first, l.convert(err)
-}
-
-// offsetAt is like Partition.OffsetForTime, but returns the end offset if no record matches. It
-// reads the end offset first, so that records appended during the search are not skipped.
-func offsetAt(p *partition.Partition, time int64, isCommitted bool) (batch.Offset, error) {
-	end, err := p.OffsetForTime(partition.LatestTimestamp, isCommitted)
-	if err != nil || time == partition.LatestTimestamp {
-		return end.Offset, err
-	}
-	if time == partition.EarliestTimestamp {
-		return p.LogStart(), nil // OffsetForTime would read the disk for the leader epoch.
-	}
-	found, err := p.OffsetForTime(time, isCommitted)
-	if found.Offset < 0 {
-		return end.Offset, err
-	}
-	return found.Offset, err
 }
 
 func (l *leaderLog) Start() batch.Offset { return l.p.LogStart() }

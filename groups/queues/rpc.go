@@ -77,7 +77,7 @@ func (c call[Q, A]) at(ctx context.Context, n *Node, node int32, group string, q
 	}
 	pending := c.method().Begin(n.o.Replicas.Broker(), node, &envelope[Q]{[]byte(group), q})
 	a, err := pending.Wait(ctx)
-	if pending.IsRefusedByOlderVersion() {
+	if errors.Is(err, cluster.ErrOlderBroker) {
 		err = &olderBrokerError{err, node}
 	}
 	return a, err
@@ -238,7 +238,7 @@ func (n *Node) handleOffsets(
 	tier.AwaitAll(ctx, nil, len(offsets), func(i int) error {
 		p, err := n.leading(q.Partitions[i])
 		if err == nil {
-			offsets[i], err = offsetAt(p, q.Time, false)
+			offsets[i], err = p.OffsetAt(q.Time, false)
 		}
 		if err != nil {
 			offsets[i] = batch.NoOffset

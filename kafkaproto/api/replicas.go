@@ -211,10 +211,7 @@ type manager struct{ *replication.Manager }
 func (m manager) Image() Image { return m.Manager.Image() }
 
 func (m manager) Partition(id metadata.TopicID, index int32) (Partition, error) {
-	if b := m.Broker(); b != nil {
-		return adaptPartition(b.LeaderPartition(id, index))
-	}
-	return adaptPartition(m.Manager.Partition(id, index))
+	return adaptPartition(m.Peers().Leading(id, index))
 }
 
 func adaptPartition(p *partition.Partition, err error) (Partition, error) {

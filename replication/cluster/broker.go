@@ -41,6 +41,7 @@ type Broker struct {
 	cancel context.CancelFunc
 	ticks  atomic.Int64
 	calls  calls
+	peers  *Peers
 	rounds rounds
 
 	contacts contacts
@@ -119,6 +120,7 @@ func New(o Options) *Broker {
 	b.calls.b, b.calls.mu.serial = b, binary.BigEndian.Uint64([]byte(rand.Text()))>>12
 	b.calls.mu.handlers, b.calls.mu.pending = map[string]func(*rpcRequest) *rpcResponse{},
 		map[uint64]*pendingCall{}
+	b.peers = &Peers{self: o.Node, b: b, partition: b.LeaderPartition}
 	b.rounds.b, b.rounds.mu.next = b, map[int32]*round{}
 	return b
 }

@@ -79,7 +79,7 @@ func noQuorumError(what string) error {
 func (b *Broker) catchUp(ctx context.Context, until topology.Ticks) (metadata.Version, error) {
 	for b.now() < until {
 		changed := b.Changed()
-		version, err := versionMethod.Call(ctx, b, b.View().Controller(), &struct{}{})
+		version, err := versionMethod.At(ctx, b.peers, b.View().Controller(), &struct{}{})
 		if err != nil {
 			if err := b.wait(ctx, changed, tick); err != nil && !errors.Is(err, errTimeout) {
 				return 0, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 )
 
@@ -29,34 +30,16 @@ var diskSpaceMethod = Method[struct{}, DiskSpace]{
 	},
 }
 
-// Disks asks all brokers for their disk space, and waits two seconds at most. The result has no
+// AskDisks asks all brokers for their disk space. wait takes two seconds at most. Its result has no
 // entry for a broker that is down, does not respond, or runs a version without this RPC.
-func (b *Broker) Disks(ctx context.Context) map[int32]DiskSpace {
-	return b.BeginDisks().Wait(ctx)
-}
-
-// DiskCalls are the RPCs of Disks while they are in flight.
-type DiskCalls []*Call[DiskSpace]
-
-// BeginDisks is the first half of Disks, for a caller that sends other RPCs meanwhile.
-func (b *Broker) BeginDisks() (calls DiskCalls) {
-	for _, s := range b.View().Brokers {
-		if s.IsAlive && !s.DiskHangs {
-			calls = append(calls, diskSpaceMethod.Begin(b, s.Node, &struct{}{}))
-		}
+func (b *Broker) AskDisks() (wait func(context.Context) map[int32]DiskSpace) {
+	nodes, _ := b.peers.Running(WorkingDisk)
+	calls := diskSpaceMethod.Each(b.peers, ToAll(nodes, &struct{}{}))
+	return func(ctx context.Context) map[int32]DiskSpace {
+		disks, _ := calls.Responses(ctx)
+		maps.DeleteFunc(disks, func(_ int32, d DiskSpace) bool { return d.Total == 0 })
+		return disks
 	}
-	return calls
-}
-
-// Wait returns the result of Disks.
-func (calls DiskCalls) Wait(ctx context.Context) map[int32]DiskSpace {
-	disks := map[int32]DiskSpace{}
-	for _, c := range calls {
-		if d, err := c.Wait(ctx); err == nil && d.Total > 0 {
-			disks[c.pending.node] = d
-		}
-	}
-	return disks
 }
 
 func (b *Broker) localDiskSpace(context.Context, *struct{}) (DiskSpace, error) {

@@ -72,7 +72,8 @@ func (b *Broker) executeRecovery(
 	for _, s := range c.Stuck {
 		suspension.Groups = append(suspension.Groups, s.ID)
 	}
-	if _, err := callAll(ctx, b, suspendMethod, c.Survivors(), suspension); err != nil {
+	suspending := suspendMethod.Each(b.peers, ToAll(c.Survivors(), suspension))
+	if _, err := suspending.Responses(ctx); err != nil {
 		return nil, interrupted(err)
 	}
 	for _, s := range c.Stuck {
@@ -130,9 +131,9 @@ func (b *Broker) commitRecovery(ctx context.Context, d *topology.Decision) error
 	followers := slices.DeleteFunc(slices.Clone(d.Survivors), func(node int32) bool {
 		return node == own.Source.Node
 	})
-	_, err := callAll(ctx, b, forceMethod, followers, d)
+	_, err := forceMethod.Each(b.peers, ToAll(followers, d)).Responses(ctx)
 	if err == nil {
-		_, err = forceMethod.Call(ctx, b, own.Source.Node, d)
+		_, err = forceMethod.At(ctx, b.peers, own.Source.Node, d)
 	}
 	return err
 }

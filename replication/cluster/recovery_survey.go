@@ -28,25 +28,6 @@ const (
 	surveyPause = 300 * time.Millisecond
 )
 
-// callAll sends a request to several brokers in parallel. It fails if any call fails.
-func callAll[Q, A any](
-	ctx context.Context, b *Broker, method Method[Q, A], nodes []int32, q *Q,
-) (map[int32]A, error) {
-	calls := make([]*Call[A], len(nodes))
-	for i, node := range nodes {
-		calls[i] = method.Begin(b, node, q)
-	}
-	responses := map[int32]A{}
-	for i, call := range calls {
-		response, err := call.Wait(ctx)
-		if err != nil {
-			return nil, err
-		}
-		responses[nodes[i]] = response
-	}
-	return responses, nil
-}
-
 // surveyCluster finds the Raft groups that are stuck without the lost brokers, and compares their
 // members. isPlanned means that PlanRecovery has already waited for their elections.
 func (b *Broker) surveyCluster(
@@ -87,7 +68,7 @@ func (b *Broker) trySurvey(ctx context.Context, lost []int32) (*topology.Survey,
 	if err != nil {
 		return nil, err
 	}
-	inventories, err := callAll(ctx, b, inventoryMethod, nodes, &struct{}{})
+	inventories, err := inventoryMethod.Each(b.peers, ToAll(nodes, &struct{}{})).Responses(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +101,7 @@ func (b *Broker) reachableSurvivors(lost []int32) ([]int32, error) {
 
 // compare determines which records of the other members each member of s lacks.
 func (b *Broker) compare(ctx context.Context, s *topology.StuckGroup, survivors []int32) error {
-	responses, err := callAll(ctx, b, tailsMethod, survivors, &s.ID)
+	responses, err := tailsMethod.Each(b.peers, ToAll(survivors, &s.ID)).Responses(ctx)
 	if err != nil {
 		return err
 	}
@@ -131,7 +112,7 @@ func (b *Broker) compare(ctx context.Context, s *topology.StuckGroup, survivors 
 			s.Tails[node] = r.Tails
 		}
 	}
-	s.Shortfalls, err = callAll(ctx, b, shortfallMethod, slices.Sorted(maps.Keys(s.Summaries)),
-		&shortfallRequest{s.ID, s.Tails})
+	requests := ToAll(slices.Collect(maps.Keys(s.Summaries)), &shortfallRequest{s.ID, s.Tails})
+	s.Shortfalls, err = shortfallMethod.Each(b.peers, requests).Responses(ctx)
 	return err
 }

@@ -189,6 +189,6 @@ func (r *remote) ApplyRemote(
 // Release implements partition.RemotePartitions.
 func (r *remote) Release(producer batch.ProducerID, at staging.SupersededRef) error {
 	leader := r.b.View().LeaderOf(r.topic, at.Partition).Node
-	_, err := releaseMethod.Call(r.b.ctx, r.b, leader, &releaseRequest{r.topic.ID, producer, at})
+	_, err := releaseMethod.At(r.b.ctx, r.b.peers, leader, &releaseRequest{r.topic.ID, producer, at})
 	return err
 }

@@ -75,7 +75,7 @@ func (b *Broker) serveBatches(_ context.Context, q *batchesRequest) ([]byte, err
 // fetchBatches queries nodes in order and returns the first non-empty response.
 func (b *Broker) fetchBatches(nodes []int32, q *batchesRequest) []byte {
 	for _, node := range nodes {
-		if batches, err := batchesMethod.Call(b.ctx, b, node, q); err == nil && len(batches) > 0 {
+		if batches, err := batchesMethod.At(b.ctx, b.peers, node, q); err == nil && len(batches) > 0 {
 			return batches
 		}
 	}
@@ -143,11 +143,10 @@ func (b *Broker) checkSources(id metadata.ReplicaGroupID, c *sourceCheck) {
 	inSync := b.View().Leadership(id).InSync
 	var isIntact, hasResponse, hasRefusal bool
 	for _, node := range b.peersIn(id) {
-		call := verifyMethod.Begin(b, node, &verifyRequest{id})
-		ok, err := call.Wait(b.ctx)
+		ok, err := verifyMethod.At(b.ctx, b.peers, node, &verifyRequest{id})
 		if len(inSync) == 0 || slices.Contains(inSync, node) {
 			isIntact, hasResponse = isIntact || ok, hasResponse || err == nil
-			hasRefusal = hasRefusal || call.IsRefusedByOlderVersion()
+			hasRefusal = hasRefusal || errors.Is(err, ErrOlderBroker)
 		}
 	}
 	if c.refusals++; hasResponse || !hasRefusal {

@@ -20,6 +20,10 @@ import (
 // it.
 var ErrNoResponse = errors.New("no response from another broker")
 
+// ErrOlderBroker comes with ErrNoResponse if a broker of an older version has refused an RPC. It
+// does that with a method that it does not know, but also while it starts or stops.
+var ErrOlderBroker = errors.New("the broker runs an older version")
+
 const (
 	// callsMax limits the outgoing RPCs in flight, and separately the incoming ones.
 	callsMax = 16_384
@@ -28,7 +32,7 @@ const (
 )
 
 // Method describes an RPC between brokers, with request type Q and response type A, both sent as
-// JSON. The server registers a handler with Serve, and the client uses Call, or Begin and Wait.
+// JSON. The server registers a handler with Handle or Serve. The client uses At, Each or Begin.
 //
 // A request or its response can be lost, so a failed call may have been executed. Handlers must
 // therefore be idempotent.
@@ -166,11 +170,6 @@ func (m Method[Q, A]) send(c *Call[A], req *Q) {
 	}
 }
 
-// Call sends a request and waits for the response.
-func (m Method[Q, A]) Call(ctx context.Context, b *Broker, node int32, req *Q) (A, error) {
-	return m.Begin(b, node, req).Wait(ctx)
-}
-
 // Done returns a channel that is closed when the call has completed or been abandoned.
 func (c *Call[A]) Done() <-chan struct{} { return c.pending.done }
 
@@ -190,10 +189,14 @@ func (c *Call[A]) Err() error {
 				kinds = append(kinds, kind.Err)
 			}
 		}
-		if len(kinds) == 0 {
-			return fmt.Errorf("%w: broker %d reports: %s", ErrNoResponse, c.pending.node, resp.Error)
+		if len(kinds) > 0 {
+			return &remoteError{resp.Error, kinds}
 		}
-		return &remoteError{resp.Error, kinds}
+		err := fmt.Errorf("%w: broker %d reports: %s", ErrNoResponse, c.pending.node, resp.Error)
+		if strings.HasPrefix(resp.Error, olderRefusal) {
+			return &remoteError{err.Error(), []error{ErrNoResponse, ErrOlderBroker}}
+		}
+		return err
 	}
 }
 
@@ -202,16 +205,6 @@ func (c *Call[A]) Err() error {
 // This version never sends it, so it identifies an older broker. The text is part of the protocol
 // and must not be reworded.
 const olderRefusal = "it starts, stops or is busy, and takes no "
-
-// IsRefusedByOlderVersion reports whether the call has ended with olderRefusal.
-func (c *Call[A]) IsRefusedByOlderVersion() bool {
-	select {
-	case <-c.pending.done:
-		return c.pending.response != nil && strings.HasPrefix(c.pending.response.Error, olderRefusal)
-	default:
-		return false
-	}
-}
 
 // Wait waits for the response, then decodes and validates it.
 func (c *Call[A]) Wait(ctx context.Context) (A, error) { return c.WaitFor(ctx, time.Hour) }

@@ -416,3 +416,20 @@ func (p *Partition) Watch(w *progress.Watcher, above batch.Offset) {
 
 // Unwatch removes a watcher. It does nothing if the watcher is not registered.
 func (p *Partition) Unwatch(w *progress.Watcher) { p.watchers.Remove(w) }
+
+// OffsetAt is like OffsetForTime, but returns the end offset if no record matches. It
+// reads the end offset first, so that records appended during the search are not skipped.
+func (p *Partition) OffsetAt(time int64, isCommitted bool) (batch.Offset, error) {
+	end, err := p.OffsetForTime(LatestTimestamp, isCommitted)
+	if err != nil || time == LatestTimestamp {
+		return end.Offset, err
+	}
+	if time == EarliestTimestamp {
+		return p.LogStart(), nil // OffsetForTime would read the disk for the leader epoch.
+	}
+	found, err := p.OffsetForTime(time, isCommitted)
+	if found.Offset < 0 {
+		return end.Offset, err
+	}
+	return found.Offset, err
+}

@@ -26,6 +26,7 @@ type Histogram struct {
 	// Estimated is how many of the records were assigned to buckets by estimate, not by counting.
 	Estimated int64    `json:"Estimated"`
 	Buckets   []Bucket `json:"Buckets"`
+	Gaps      `json:"-"`
 }
 
 // Bucket counts the records that are due within a time from now, excluding those of the earlier

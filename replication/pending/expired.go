@@ -22,28 +22,17 @@ type Expired struct {
 	RetentionBytes int64 `json:"RetentionBytes"`
 }
 
-var expiredOp = fanOut[string, []Expired]{
-	"expired after restore",
-	func(ctx context.Context, n *leaderView, topic string) ([]Expired, error) {
-		return expiredOn(ctx, n, topic)
-	},
-}
+var expiredOp = fanOut[string, []Expired]{"expired after restore", expiredOn}
 
-// CountExpired returns the topics of a single node that have expired records, sorted by name. An
-// empty topic means all topics.
-func CountExpired(ctx context.Context, n Node, topic string) ([]Expired, error) {
-	topics, err := expiredOn(ctx, n, topic)
-	return sumExpired(topics), err
-}
-
-// CountExpired is the cluster-wide form of the function CountExpired.
-func (c *Cluster) CountExpired(ctx context.Context, topic string) ([]Expired, error) {
-	parts, err := expiredOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, topic)
+// CountExpired returns what retention will delete when it is no longer held after a restore, sorted
+// by topic. An empty topic means all topics. It fails if a partition is unavailable.
+func (c *Operations) CountExpired(ctx context.Context, topic string) ([]Expired, error) {
+	parts, _, err := expiredOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, topic)
 	return sumExpired(slices.Concat(parts...)), err
 }
 
 // expiredOn counts in the partitions that n leads.
-func expiredOn(ctx context.Context, n Node, topic string) (topics []Expired, _ error) {
+func expiredOn(ctx context.Context, n *leaderView, topic string) (topics []Expired, _ error) {
 	chosen, err := topicsIn(n.Image(), topic, -1)
 	if err != nil {
 		return nil, err

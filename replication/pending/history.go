@@ -82,28 +82,9 @@ func (q *HistoryQuery) scope(image *metadata.Image) (scope, error) {
 	return allows.scopeOf(image, q.Topic, -1), nil
 }
 
-// HistoryOf returns the history of a schedule ID on a single node. It has an element for each topic
-// of the query, in name order, even if the topic has no events.
-func HistoryOf(ctx context.Context, n Node, q HistoryQuery) ([]History, error) {
-	image := n.Image()
-	s, err := q.scope(image)
-	if err != nil {
-		return nil, err
-	}
-	short, cancel := context.WithTimeout(ctx, historyTimeout)
-	defer cancel()
-	histories, err := mergeHistories(n, image, s, func(t *metadata.Topic, i int32) partitionHistory {
-		part, err := n.Partition(t.ID, i)
-		if err != nil {
-			return partitionHistory{Cause: causeOf(err)}
-		}
-		return historyIn(short, part, t.Partitions[i].Number, q.ID)
-	})
-	return histories, errors.Join(err, ctx.Err())
-}
-
-// HistoryOf is the cluster-wide form of the function HistoryOf.
-func (c *Cluster) HistoryOf(ctx context.Context, q HistoryQuery) ([]History, error) {
+// HistoryOf returns what happened to a schedule ID. The result has an element for each topic of the
+// query, in name order, even if the topic has no events.
+func (c *Operations) HistoryOf(ctx context.Context, q HistoryQuery) ([]History, error) {
 	s, err := q.scope(c.node.Image())
 	if err != nil {
 		return nil, err
@@ -119,11 +100,13 @@ func (c *Cluster) HistoryOf(ctx context.Context, q HistoryQuery) ([]History, err
 	for _, part := range slices.Concat(g.responses...) {
 		parts[part.Number] = part
 	}
-	view := c.broker.View()
 	return mergeHistories(c.node, g.image, s, func(t *metadata.Topic, i int32) partitionHistory {
 		part, ok := parts[t.Partitions[i].Number]
+		if ok {
+			return part
+		}
+		view := g.b.View() // A single node responds for all partitions.
 		switch leader := view.Leadership(t.Partitions[i].Group).Node; {
-		case ok:
 		case slices.Contains(g.older, leader):
 			part.Cause = fmt.Sprintf("its leader, broker %d, runs a version without history", leader)
 		case leader == topology.NoNode || view.LacksQuorum(t.Partitions[i].Group):
@@ -137,12 +120,15 @@ func (c *Cluster) HistoryOf(ctx context.Context, q HistoryQuery) ([]History, err
 
 // historyIn reads the history of one partition.
 func historyIn(
-	ctx context.Context, part *partition.Partition, number metadata.PartitionNumber, id string,
+	ctx context.Context, part ledPartition, number metadata.PartitionNumber, id string,
 ) partitionHistory {
+	if part.err != nil {
+		return partitionHistory{Number: number, Cause: causeOf(part.err)}
+	}
 	h, err := part.History(ctx, id)
 	out := partitionHistory{Number: number, Since: h.Since, IsTruncated: h.IsTruncated}
 	if err == nil && part.Schedule() != nil {
-		out.Pending, err = pendingWithID(part, id)
+		out.Pending, err = pendingWithID(part.Partition, id)
 	}
 	if err != nil {
 		return partitionHistory{Number: number, Cause: causeOf(err)}

@@ -25,6 +25,8 @@ const (
 	partialTimeout = time.Second
 	// requestTimeout bounds a leader's work on one request.
 	requestTimeout = 15 * time.Second
+	// offlineNamedMax bounds the offline partitions that a result names.
+	offlineNamedMax = 100
 )
 
 var (
@@ -113,44 +115,69 @@ func (e fanOut[Q, A]) method() cluster.Method[request[Q], A] {
 
 // gather calls the leaders of all partitions in a scope. Each partition is covered by exactly one
 // response. With an error it also returns the responses that did arrive.
-func (e fanOut[Q, A]) gather(ctx context.Context, c *Cluster, s scope, body Q) ([]A, error) {
+func (e fanOut[Q, A]) gather(
+	ctx context.Context, c *Operations, s scope, body Q,
+) ([]A, Gaps, error) {
 	g, err := e.begin(ctx, c, s, body)
 	if err != nil {
-		return nil, err
+		return nil, Gaps{}, err
 	}
-	if err := c.broker.Retry(ctx, leaderTimeout, func() bool { return g.round(ctx) }); err != nil {
-		return g.responses, err
+	if g.b == nil {
+		g.runAlone(ctx)
+	} else if err := g.b.Retry(ctx, leaderTimeout, func() bool { return g.round(ctx) }); err != nil {
+		return g.responses, g.gaps, err
 	}
 	if g.err == nil && len(g.remaining) > 0 {
 		first := slices.Min(slices.Collect(maps.Keys(g.remaining)))
 		g.err = fmt.Errorf("%w: partition %s has no reachable leader; run chronos cluster status to "+
 			"see which brokers are down", ErrUnavailable, g.remaining[first])
 	}
-	return g.responses, g.err
+	return g.responses, g.gaps, g.err
+}
+
+// runAlone replaces the rounds on a single node, which has no leader to wait for. Nothing can take
+// over an offline partition there, so the operation serves the others.
+func (g *gathering[Q, A]) runAlone(ctx context.Context) {
+	n := g.c.newLeaderView(g.image)
+	_ = g.request.each(g.image, func(t *metadata.Topic, index int32) { // The plan had no error.
+		p, err := g.c.peers.Leading(t.ID, index)
+		n.parts[t.Partitions[index].Number] = ledPartition{p, err}
+		if errors.Is(err, partition.ErrOffline) && !t.Internal && len(g.gaps.Offline) < offlineNamedMax {
+			g.gaps.Offline = append(g.gaps.Offline, fmt.Sprintf("%s-%d", t.Name, index))
+		}
+	})
+	response, err := g.do(ctx, n, g.request.Body)
+	g.responses, g.remaining, g.err = []A{response}, nil, err
 }
 
 // gatherSome is like gather, but waits only for partialTimeout, and does not call the brokers in
-// skip. unreachable lists the brokers because of which partitions are missing.
+// skip.
 func (e fanOut[Q, A]) gatherSome(
-	ctx context.Context, c *Cluster, s scope, body Q, skip []int32,
-) (responses []A, unreachable []int32, _ error) {
+	ctx context.Context, c *Operations, s scope, body Q, skip []int32,
+) ([]A, Gaps, error) {
 	g, err := e.begin(ctx, c, s, body)
 	if err == nil {
 		g.skipped = slices.Clone(skip)
 		err = g.runPartial(ctx, partialTimeout)
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, Gaps{}, err
 	}
+	var unreachable []int32
 	for id := range g.remaining {
 		unreachable = append(unreachable, c.blamedFor(id)...)
 	}
 	slices.Sort(unreachable)
-	return g.responses, slices.Compact(unreachable), nil
+	g.gaps.Unreachable = slices.Compact(unreachable)
+	return g.responses, g.gaps, nil
 }
 
 // runPartial collects the responses that arrive within the timeout.
 func (g *gathering[Q, A]) runPartial(ctx context.Context, timeout time.Duration) error {
+	if g.b == nil {
+		g.runAlone(ctx)
+		return cmp.Or(g.err, ctx.Err())
+	}
 	g.isPartial = true
 	short, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -163,8 +190,8 @@ func (g *gathering[Q, A]) runPartial(ctx context.Context, timeout time.Duration)
 
 // blamedFor returns the leader of a Raft group that has not responded. If the group has no working
 // leader, it returns the members that are down, or else all members.
-func (c *Cluster) blamedFor(id metadata.ReplicaGroupID) []int32 {
-	view := c.broker.View()
+func (c *Operations) blamedFor(id metadata.ReplicaGroupID) []int32 {
+	view := c.peers.Broker().View()
 	leader := view.Leadership(id).Node
 	if leader != topology.NoNode && !view.LacksQuorum(id) {
 		return []int32{leader}
@@ -182,14 +209,14 @@ func (c *Cluster) blamedFor(id metadata.ReplicaGroupID) []int32 {
 }
 
 func (e fanOut[Q, A]) begin(
-	ctx context.Context, c *Cluster, s scope, body Q,
+	ctx context.Context, c *Operations, s scope, body Q,
 ) (*gathering[Q, A], error) {
-	g := &gathering[Q, A]{fanOut: e, b: c.broker, node: c.node}
+	g := &gathering[Q, A]{fanOut: e, c: c, b: c.peers.Broker()}
 	g.request = request[Q]{Scope: s, Body: body}
 	if g.plan(c.node.Image()) == nil {
 		return g, nil
 	}
-	if err := c.Sync(ctx); err != nil { // Another broker may have just created the topic.
+	if err := c.SyncPartitions(ctx); err != nil { // Another broker may have just created the topic.
 		return nil, err
 	}
 	return g, g.plan(c.node.Image())
@@ -198,14 +225,15 @@ func (e fanOut[Q, A]) begin(
 // gathering is the state of one call of gather.
 type gathering[Q, A any] struct {
 	fanOut[Q, A]
-	b       *cluster.Broker
-	node    Node
+	c       *Operations
+	b       *cluster.Broker // nil on a single node
 	image   *metadata.Image // the metadata that the last plan has used
 	request request[Q]
 	// remaining maps each Raft group that has not responded to the name of one of its partitions, for
 	// the error message.
 	remaining      map[metadata.ReplicaGroupID]string
 	responses      []A
+	gaps           Gaps
 	err            error // the first permanent error
 	wasInterrupted bool  // an earlier call had an unknown outcome
 
@@ -226,7 +254,7 @@ func (g *gathering[Q, A]) plan(image *metadata.Image) error {
 
 // followRegroups plans again if a remaining Raft group no longer exists.
 func (g *gathering[Q, A]) followRegroups() error {
-	image := g.node.Image()
+	image := g.c.node.Image()
 	if !hasDeleted(image, slices.Collect(maps.Keys(g.remaining))) {
 		return nil
 	}
@@ -253,17 +281,15 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 			groups[node] = append(groups[node], id)
 		}
 	}
-	nodes := slices.Sorted(maps.Keys(groups))
-	calls := make([]*cluster.Call[A], len(nodes))
-	for i, node := range nodes {
-		q := g.request
-		q.Groups = groups[node]
-		calls[i] = g.method().Begin(g.b, node, &q)
+	requests := map[int32]*request[Q]{}
+	for node, asked := range groups {
+		requests[node] = new(g.request)
+		requests[node].Groups = asked
 	}
 	isOver = true
-	for i, call := range calls {
-		response, err := awaitCall(ctx, call)
-		asked := groups[nodes[i]]
+	for _, r := range g.method().Each(g.c.peers, requests).Wait(ctx) {
+		response, err, asked := r.Response, r.Err, groups[r.Node]
+		isOlder := errors.Is(err, cluster.ErrOlderBroker)
 		switch e, isEffect := any(response).(effect); {
 		case err == nil && isEffect && !e.isDone() && g.wasInterrupted:
 			g.err = fmt.Errorf(
@@ -274,16 +300,15 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 			for _, id := range asked {
 				delete(g.remaining, id)
 			}
-		case g.isPartial &&
-			(ctx.Err() != nil || call.IsRefusedByOlderVersion() || errors.Is(err, ErrUnavailable)):
-			if g.skipped = append(g.skipped, nodes[i]); call.IsRefusedByOlderVersion() {
-				g.older = append(g.older, nodes[i])
+		case g.isPartial && (errors.Is(err, ctx.Err()) || isOlder || errors.Is(err, ErrUnavailable)):
+			if g.skipped = append(g.skipped, r.Node); isOlder {
+				g.older = append(g.older, r.Node)
 			}
-		case g.name == browseOp.name && call.IsRefusedByOlderVersion():
+		case g.name == browseOp.name && isOlder:
 			g.err = fmt.Errorf("%w: broker %d runs an older version of chronos, which cannot select "+
-				"recurring records; upgrade that broker", ErrUnavailable, nodes[i])
+				"recurring records; upgrade that broker", ErrUnavailable, r.Node)
 		case errors.Is(err, errRetry), errors.Is(err, cluster.ErrNoResponse):
-			g.wasInterrupted = g.wasInterrupted || nodes[i] != topology.NoNode
+			g.wasInterrupted = g.wasInterrupted || r.Node != topology.NoNode
 			for _, id := range asked {
 				isOver = isOver && view.LacksQuorum(id)
 			}
@@ -294,20 +319,10 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 	return isOver || g.err != nil
 }
 
-// awaitCall waits for a response. It also returns one that has arrived while the caller was waiting
-// for another broker until the end of ctx.
-func awaitCall[A any](ctx context.Context, call *cluster.Call[A]) (A, error) {
-	select {
-	case <-call.Done():
-		return call.Wait(context.WithoutCancel(ctx))
-	default:
-		return call.Wait(ctx)
-	}
-}
-
 // serve registers the RPC handler of the operation.
-func (e fanOut[Q, A]) serve(c *Cluster) {
-	e.method().Serve(c.broker, func(ctx context.Context, q *request[Q]) (response A, err error) {
+func (e fanOut[Q, A]) serve(c *Operations) {
+	b := c.peers.Broker()
+	e.method().Serve(b, func(ctx context.Context, q *request[Q]) (response A, err error) {
 		n, err := confirmLeadership(ctx, c, q)
 		if err != nil {
 			return response, c.toWireError(err)
@@ -322,7 +337,7 @@ func (e fanOut[Q, A]) serve(c *Cluster) {
 }
 
 // toWireError maps an error to one of wireErrors. Only errFault may contain file paths.
-func (c *Cluster) toWireError(err error) error {
+func (c *Operations) toWireError(err error) error {
 	is := func(kind error) bool { return errors.Is(err, kind) }
 	matches := func(kind cluster.WireError) bool { return is(kind.Err) }
 	switch {
@@ -333,31 +348,43 @@ func (c *Cluster) toWireError(err error) error {
 		return errRetry
 	case is(partition.ErrStorage), log.IsTransient(err):
 		return fmt.Errorf("%w: broker %d has run out of disk space or file descriptors; see its /health",
-			ErrUnavailable, c.broker.Node())
+			ErrUnavailable, c.peers.Self())
 	default:
-		return fmt.Errorf("%w: broker %d: %w", errFault, c.broker.Node(), err)
+		return fmt.Errorf("%w: broker %d: %w", errFault, c.peers.Self(), err)
 	}
 }
 
-// leaderView is a Node that has only the partitions of one request, all of which this broker leads.
+// leaderView is a Node that has only the partitions of one request, all of which this node leads.
 type leaderView struct {
 	Node
 	image  *metadata.Image
-	parts  map[metadata.PartitionNumber]*partition.Partition
+	parts  map[metadata.PartitionNumber]ledPartition
 	epochs map[*partition.Partition]batch.LeaderEpoch // for one partition of each Raft group
 	isDone bool                                       // a command has been committed
 	atOnce int                                        // the limit on concurrent pauses
 }
 
+// ledPartition is a partition, or the reason why a single node cannot serve it.
+type ledPartition struct {
+	*partition.Partition
+	err error
+}
+
+func (c *Operations) newLeaderView(image *metadata.Image) *leaderView {
+	return &leaderView{
+		Node: c.node, image: image, atOnce: c.pausesAtOnce,
+		parts:  map[metadata.PartitionNumber]ledPartition{},
+		epochs: map[*partition.Partition]batch.LeaderEpoch{},
+	}
+}
+
 // confirmLeadership collects the partitions of a request, and confirms the leadership of each Raft
 // group with a quorum. A deposed leader would otherwise report a record as not pending that its
 // successor has accepted.
-func confirmLeadership[Q any](ctx context.Context, c *Cluster, q *request[Q]) (*leaderView, error) {
-	n := &leaderView{
-		Node: c.node, image: c.node.Image(), atOnce: c.pausesAtOnce,
-		parts:  map[metadata.PartitionNumber]*partition.Partition{},
-		epochs: map[*partition.Partition]batch.LeaderEpoch{},
-	}
+func confirmLeadership[Q any](
+	ctx context.Context, c *Operations, q *request[Q],
+) (*leaderView, error) {
+	n := c.newLeaderView(c.node.Image())
 	if n.image.Version() < q.Version || hasDeleted(n.image, q.Groups) {
 		return nil, errRetry
 	}
@@ -368,11 +395,11 @@ func confirmLeadership[Q any](ctx context.Context, c *Cluster, q *request[Q]) (*
 		if _, isAsked := slices.BinarySearch(q.Groups, meta.Group); !isAsked {
 			return
 		}
-		p, err := c.broker.LeaderPartition(t.ID, index)
+		p, err := c.peers.Leading(t.ID, index)
 		if isMissing = isMissing || err != nil; isMissing {
 			return
 		}
-		if n.parts[meta.Number] = p; !isSeen[meta.Group] {
+		if n.parts[meta.Number] = (ledPartition{Partition: p}); !isSeen[meta.Group] {
 			isSeen[meta.Group], n.epochs[p], firsts = true, p.LeaderEpoch(), append(firsts, p)
 		}
 	})
@@ -401,8 +428,8 @@ func (n *leaderView) Image() *metadata.Image { return n.image }
 
 // Partition implements Node.
 func (n *leaderView) Partition(id metadata.TopicID, index int32) (*partition.Partition, error) {
-	if p := n.parts[n.image.TopicByID(id).Partitions[index].Number]; p != nil {
-		return p, nil
+	if p, ok := n.parts[n.image.TopicByID(id).Partitions[index].Number]; ok {
+		return p.Partition, p.err
 	}
 	return nil, partition.ErrNotLeader
 }

@@ -47,7 +47,7 @@ type Filter struct {
 	// An older broker would ignore both, so it must never get such a filter. See browseOp.
 	Recurring bool `json:"Recurring,omitempty"`
 	ByDue     bool `json:"ByDue,omitempty"`
-	// Allows also applies to the cursors, which contain topic names.
+	// Allows is applied by Operations, and also to the cursors, which contain topic names.
 	Allows TopicFilter `json:"-"`
 }
 
@@ -55,8 +55,7 @@ type Filter struct {
 type Page struct {
 	Records []Record
 	Next    string // the cursor of the following page, or empty at the end
-	// Unreachable lists the brokers whose partitions are missing from the page.
-	Unreachable []int32
+	Gaps
 }
 
 // List returns one page of pending records, sorted by topic, partition and due time unless the
@@ -83,7 +82,7 @@ func (l *lister) run(n Node) (next string, _ error) {
 	if err != nil {
 		return "", err
 	}
-	parts, err := partitionsIn(f.Allows.Restrict(n, f.Topic), f.Topic, f.Partition)
+	parts, err := partitionsIn(n, f.Topic, f.Partition)
 	if err != nil {
 		return "", err
 	}

@@ -14,8 +14,7 @@ import (
 type Matches struct {
 	Matched int64
 	Next    string // the cursor of the following page, or empty at the end
-	// Unreachable lists the brokers whose partitions are missing from the count.
-	Unreachable []int32
+	Gaps
 }
 
 // wireMatches is one node's page of a count.
@@ -28,16 +27,6 @@ type partitionMatches struct {
 	Topic     string `json:"Topic"`
 	Partition int32  `json:"Partition"`
 	Matched   int64  `json:"Matched"`
-}
-
-// Match counts the records that List would return, as far as the read limits of one page allow. It
-// reads the records only for a filter by key. It ignores the filter's order and limit.
-func Match(ctx context.Context, n Node, f Filter) (Matches, error) {
-	page, err := matchByPartition(ctx, n, f)
-	if err != nil {
-		return Matches{}, err
-	}
-	return mergeMatches([]wireMatches{page})
 }
 
 func matchByPartition(ctx context.Context, n Node, f Filter) (wireMatches, error) {

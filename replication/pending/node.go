@@ -13,10 +13,12 @@ type Node interface {
 	Image() *metadata.Image
 	Partition(id metadata.TopicID, index int32) (*partition.Partition, error)
 	Clock() clock.Clock
+	Require(metadata.Feature) error
 }
 
 // partitionsIn returns the partitions that have a schedule, of one topic or of all topics in name
-// order. It skips offline partitions, unless the caller asks for that specific partition.
+// order. It skips those that n cannot serve, unless the caller asks for that specific partition.
+// Another leader responds for them, or Operations reports them as Gaps.
 func partitionsIn(n Node, topic string, index int32) ([]*partition.Partition, error) {
 	topics, err := topicsIn(n.Image(), topic, index)
 	if err != nil {

@@ -43,29 +43,13 @@ type Overdue struct {
 // OverdueRecords counts and skips the overdue records of a single node or of a cluster. Its methods
 // fail if a partition is unavailable.
 type OverdueRecords struct {
-	round func(context.Context, overdueRequest) ([]overdueRound, error)
+	c     *Operations
 	topic string
 }
 
-// OfTopic returns the overdue records of the restore of one topic. An empty name stands for the
+// Overdue returns the overdue records of the restore of one topic. An empty name stands for the
 // restore of the whole server.
-func (o OverdueRecords) OfTopic(name string) OverdueRecords { return OverdueRecords{o.round, name} }
-
-// OverdueOn returns the overdue records of a single node. atOnce bounds the partitions that are
-// changed concurrently.
-func OverdueOn(n Node, atOnce int) OverdueRecords {
-	return OverdueRecords{round: func(ctx context.Context, q overdueRequest) ([]overdueRound, error) {
-		r, err := q.run(ctx, n, atOnce)
-		return []overdueRound{r}, err
-	}}
-}
-
-// Overdue returns the overdue records of the cluster.
-func (c *Cluster) Overdue() OverdueRecords {
-	return OverdueRecords{round: func(ctx context.Context, q overdueRequest) ([]overdueRound, error) {
-		return overdueOp.gather(ctx, c, scope{Topic: q.Topic, Partition: -1}, q)
-	}}
-}
+func (c *Operations) Overdue(topic string) OverdueRecords { return OverdueRecords{c, topic} }
 
 var overdueOp = fanOut[overdueRequest, overdueRound]{
 	"overdue after restore",
@@ -107,7 +91,7 @@ func (o OverdueRecords) pass(
 ) (found bool, _ error) {
 	q.Topic, q.From = o.topic, map[metadata.PartitionNumber]entry.Key{}
 	for more := true; more; {
-		rounds, err := o.round(ctx, q)
+		rounds, _, err := overdueOp.gather(ctx, o.c, scope{Topic: o.topic, Partition: -1}, q)
 		more, q.From = false, maps.Clone(q.From) // An abandoned call may still read the old map.
 		for _, r := range rounds {
 			more = more || r.HasMore
@@ -185,7 +169,7 @@ func (q *overdueRequest) run(ctx context.Context, n Node, atOnce int) (r overdue
 		parts = parts[:roundPartitionsMax]
 	}
 	r.Partitions = make([]partitionOverdue, len(parts))
-	err = InParallel(len(parts), atOnce, func(i int) error {
+	err = inParallel(len(parts), atOnce, func(i int) error {
 		part, result := parts[i], &r.Partitions[i]
 		result.Topic, result.Number = part.Topic(), part.Number()
 		if !q.Skip {

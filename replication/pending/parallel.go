@@ -6,9 +6,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// InParallel calls do for n partitions, atOnce at a time, so that they share group commits. An
+// inParallel calls do for n partitions, atOnce at a time, so that they share group commits. An
 // error in one call does not stop the others.
-func InParallel(n, atOnce int, do func(i int) error) error {
+func inParallel(n, atOnce int, do func(i int) error) error {
 	errs := make([]error, n)
 	var group errgroup.Group
 	group.SetLimit(atOnce)

@@ -2,35 +2,12 @@ package pending
 
 import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // TopicFilter restricts a list or count of all topics to the topics for which it returns true. A
 // nil TopicFilter allows every topic. It does not apply to a request that names its topic. It is
 // called only on the goroutine of the request.
 type TopicFilter func(topic string) bool
-
-// Restrict returns the view of n that a request for the given topic, or for all topics, may use.
-func (allows TopicFilter) Restrict(n Node, topic string) Node {
-	if allows == nil || topic != "" {
-		return n
-	}
-	return restrictedNode{n, allows}
-}
-
-// restrictedNode is a Node that has only the partitions of the allowed topics.
-type restrictedNode struct {
-	Node
-	allows TopicFilter
-}
-
-// Partition implements Node.
-func (n restrictedNode) Partition(id metadata.TopicID, index int32) (*partition.Partition, error) {
-	if t := n.Image().TopicByID(id); t == nil || !n.allows(t.Name) {
-		return nil, metadata.ErrUnknownTopicID
-	}
-	return n.Node.Partition(id, index)
-}
 
 // listedTopics is the Topic of a scope that has a list of topics in its Topics field. It is not a
 // valid topic name. An older broker, which ignores the list, therefore reports an unknown topic

@@ -42,8 +42,7 @@ type Timeline struct {
 	// Series has the topics with the most records in the range, largest first. If other topics have
 	// records in the range, a series without a topic follows.
 	Series []Series
-	// Unreachable lists the brokers whose partitions are missing.
-	Unreachable []int32
+	Gaps
 }
 
 // Series is the number of a topic's records in each bucket.
@@ -83,17 +82,6 @@ type timelinePart struct {
 	RestTotals  map[string]int64 `json:"RestTotals"` // the totals of the topics in Rest
 }
 
-// CountByTime builds the timeline of a topic, or of all topics if topic is empty. The counts are
-// exact up to ScanMax pending records. A bucket gets an estimate only if it has a record.
-func CountByTime(ctx context.Context, n Node, topic string, r TimeRange) (Timeline, error) {
-	part, err := timelineRequest{Range: r}.count(ctx, n, topic)
-	if err != nil {
-		return Timeline{}, err
-	}
-	largest, _ := largestTopics([]timelinePart{part})
-	return mergeTimeline(r, []timelinePart{part}, largest), nil
-}
-
 func (r TimeRange) edges() ([]timer.UnixMs, error) {
 	if r.Buckets < 1 || r.Buckets > BucketsMax || r.StepMs < 1 || r.StepMs > TimeMax ||
 		r.From < -TimeMax || r.From > TimeMax {
@@ -107,13 +95,13 @@ func (r TimeRange) edges() ([]timer.UnixMs, error) {
 	return edges, nil
 }
 
-func (q timelineRequest) count(ctx context.Context, n Node, topic string) (timelinePart, error) {
+func (q timelineRequest) count(ctx context.Context, n Node) (timelinePart, error) {
 	t := timelinePart{FirstDue: entry.Never, LastDue: dues.Earliest, RestTotals: map[string]int64{}}
 	edges, err := q.Range.edges()
 	if err != nil {
 		return t, err
 	}
-	parts, err := updatedPartitions(ctx, n, topic, -1)
+	parts, err := updatedPartitions(ctx, n, "", -1)
 	if err != nil {
 		return t, err
 	}

@@ -88,7 +88,7 @@ func (s *Service) copiedBytes(ctx context.Context, l *layout) map[metadata.Opera
 		}
 	}
 	onJoiners := map[metadata.ReplicaGroupID]int64{}
-	for _, list := range s.ask(ctx, requests) {
+	for _, list := range s.sizesAt(ctx, requests) {
 		for _, one := range list {
 			onJoiners[l.places[one.Number].group] += one.Bytes
 		}

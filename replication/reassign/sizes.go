@@ -3,6 +3,7 @@ package reassign
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -62,27 +63,14 @@ func (s *Service) localSizes(_ context.Context, req *sizesRequest) (sizes []repl
 // all its leaders have written.
 type sizes map[metadata.PartitionNumber]replicaSize
 
-// ask sends each broker its request, and returns the responses that arrive. Sizes are estimates for
-// plans and progress reports, so a broker that does not respond is left out.
-func (s *Service) ask(
+// sizesAt returns the sizes of the requested replicas, by broker. They are estimates for plans and
+// progress reports, so a broker that does not respond is left out.
+func (s *Service) sizesAt(
 	ctx context.Context, requests map[int32]*sizesRequest,
 ) map[int32][]replicaSize {
 	v := s.broker.View()
-	calls := make([]*cluster.Call[[]replicaSize], len(v.Brokers))
-	for i, b := range v.Brokers {
-		if req := requests[b.Node]; req != nil && b.IsAlive {
-			calls[i] = sizesMethod.Begin(s.broker, b.Node, req)
-		}
-	}
-	responses := map[int32][]replicaSize{}
-	for i, c := range calls {
-		if c == nil {
-			continue
-		}
-		if list, err := c.Wait(ctx); err == nil {
-			responses[v.Brokers[i].Node] = list
-		}
-	}
+	maps.DeleteFunc(requests, func(node int32, _ *sizesRequest) bool { return !v.IsAlive(node) })
+	responses, _ := sizesMethod.Each(s.broker.Peers(), requests).Responses(ctx)
 	return responses
 }
 
@@ -96,12 +84,10 @@ type survey struct {
 
 // measure returns the sizes of all partitions and disks.
 func (s *Service) measure(ctx context.Context) *survey {
-	requests, disks := map[int32]*sizesRequest{}, s.broker.BeginDisks()
-	for _, b := range s.broker.View().Brokers {
-		requests[b.Node] = &sizesRequest{}
-	}
+	nodes, _ := s.broker.Peers().Running(cluster.Alive)
+	requests, disks := cluster.ToAll(nodes, &sizesRequest{}), s.broker.AskDisks()
 	all, stored := sizes{}, map[int32]map[metadata.PartitionNumber]int64{}
-	for node, list := range s.ask(ctx, requests) {
+	for node, list := range s.sizesAt(ctx, requests) {
 		stored[node] = make(map[metadata.PartitionNumber]int64, len(list))
 		for _, one := range list {
 			sum := all[one.Number]
@@ -109,5 +95,5 @@ func (s *Service) measure(ctx context.Context) *survey {
 			stored[node][one.Number] = one.Bytes
 		}
 	}
-	return &survey{all, stored, disks.Wait(ctx), s.broker.View().LacksRoom}
+	return &survey{all, stored, disks(ctx), s.broker.View().LacksRoom}
 }

@@ -89,7 +89,7 @@ func (s *Service) Record(ctx context.Context, b cut.Completed) error {
 	if _, err := s.last.record(ctx, &b); err != nil {
 		return err
 	}
-	askAll(ctx, s, recordMethod, s.last.record, &b)
+	recordMethod.Each(s.o.Peers, toRunning(s, &b)).WaitFor(ctx, optionalWait)
 	return nil
 }
 
@@ -101,10 +101,10 @@ func (s *Service) Last() (_ cut.Completed, ok bool) {
 
 // Newest returns the newest complete backup that any running broker knows of.
 func (s *Service) Newest(ctx context.Context) (newest cut.Completed, ok bool) {
-	all, _ := askAll(ctx, s, lastMethod, s.last.get, &struct{}{})
-	for _, b := range all {
-		if b.TakenAt > newest.TakenAt {
-			newest = b
+	calls := lastMethod.Each(s.o.Peers, toRunning(s, &struct{}{}))
+	for _, r := range calls.WaitFor(ctx, optionalWait) {
+		if r.Response.TakenAt > newest.TakenAt {
+			newest = r.Response
 		}
 	}
 	return newest, newest.ID != ""

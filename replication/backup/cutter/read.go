@@ -20,14 +20,14 @@ var readMethod = cluster.Method[cut.ReadRequest, cluster.Bulk]{
 
 // Read implements cut.Source.
 func (s *Service) Read(ctx context.Context, dst []byte, r cut.ReadRequest) ([]byte, error) {
-	b := s.o.Broker
+	b := s.o.Peers.Broker()
 	switch {
 	case r.Broker == s.o.Node:
 		return s.readLocal(ctx, dst, &r)
 	case b == nil || !b.View().IsAlive(r.Broker):
 		return dst, fmt.Errorf("%w: broker %d is down", cut.ErrGone, r.Broker)
 	}
-	bulk, err := readMethod.Call(ctx, b, r.Broker, &r)
+	bulk, err := readMethod.At(ctx, s.o.Peers, r.Broker, &r)
 	if err != nil {
 		return dst, asCutError(err)
 	}

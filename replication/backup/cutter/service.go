@@ -24,9 +24,8 @@ type Options struct {
 	DataDir string
 	Clock   clock.Clock
 	Logger  *zap.Logger
-	// Broker is nil on a single node. It must be open and not started.
-	Broker *cluster.Broker
-	Hold   *partition.CommitHold
+	Peers   *cluster.Peers // Its broker must be open and not started.
+	Hold    *partition.CommitHold
 	// Image returns the metadata whose partitions are open.
 	Image func() *metadata.Image
 	// TopicDefaults returns the startup defaults of topic configs.
@@ -48,15 +47,13 @@ var _ cut.Source = (*Service)(nil)
 func New(o Options) *Service {
 	s := &Service{o: o}
 	s.local, s.last = &localCuts{o: &s.o}, openLastBackup(&s.o)
-	if b := o.Broker; b != nil {
-		holdMethod.Serve(b, s.local.hold)
-		resumeMethod.Serve(b, s.local.resume)
-		readMethod.Serve(b, s.serveRead)
-		renewMethod.Serve(b, s.local.renew)
-		releaseMethod.Serve(b, s.local.release)
-		recordMethod.Serve(b, s.last.record)
-		lastMethod.Serve(b, s.last.get)
-	}
+	holdMethod.Handle(o.Peers, s.local.hold)
+	resumeMethod.Handle(o.Peers, s.local.resume)
+	readMethod.Handle(o.Peers, s.serveRead)
+	renewMethod.Handle(o.Peers, s.local.renew)
+	releaseMethod.Handle(o.Peers, s.local.release)
+	recordMethod.Handle(o.Peers, s.last.record)
+	lastMethod.Handle(o.Peers, s.last.get)
 	return s
 }
 
@@ -82,46 +79,27 @@ var (
 
 // Renew implements cut.Source. A broker that has lost the cut reports that to its readers.
 func (s *Service) Renew(ctx context.Context, id cut.ID) error {
-	has, isComplete := askAll(ctx, s, renewMethod, s.local.renew, &cutRequest{id})
-	if isComplete && !slices.Contains(has, true) {
-		return goneError(s.o.Node)
+	calls := renewMethod.Each(s.o.Peers, toRunning(s, &cutRequest{id}))
+	for _, r := range calls.WaitFor(ctx, optionalWait) {
+		if mayHaveCut := r.Response || r.Err != nil; mayHaveCut {
+			return ctx.Err()
+		}
 	}
-	return ctx.Err()
+	return goneError(s.o.Node)
 }
 
 // Release implements cut.Source. A broker that does not respond waits for the end of the lease.
 func (s *Service) Release(ctx context.Context, id cut.ID) error {
-	askAll(ctx, s, releaseMethod, s.local.release, &cutRequest{id})
+	releaseMethod.Each(s.o.Peers, toRunning(s, &cutRequest{id})).WaitFor(ctx, optionalWait)
 	return ctx.Err()
 }
 
-// askAllTimeout limits the wait for brokers whose responses are optional.
-const askAllTimeout = time.Second
+// optionalWait limits the wait for brokers whose responses are optional.
+const optionalWait = time.Second
 
-// askAll runs a handler on every running broker, or on the single node. It returns the successful
-// responses, and whether there was no other.
-func askAll[Q, A any](
-	ctx context.Context, s *Service, m cluster.Method[Q, A],
-	handler func(context.Context, *Q) (A, error), req *Q,
-) (responses []A, isComplete bool) {
-	var calls []*cluster.Call[A]
-	if b := s.o.Broker; b != nil {
-		for _, other := range b.View().Brokers {
-			if other.IsAlive && other.Node != s.o.Node {
-				calls = append(calls, m.Begin(b, other.Node, req))
-			}
-		}
-	}
-	if own, err := handler(ctx, req); err == nil {
-		responses = append(responses, own)
-	}
-	deadline := s.running() + askAllTimeout
-	for _, c := range calls {
-		if resp, err := c.WaitFor(ctx, deadline-s.running()); err == nil {
-			responses = append(responses, resp)
-		}
-	}
-	return responses, len(responses) == len(calls)+1
+func toRunning[Q any](s *Service, req *Q) map[int32]*Q {
+	nodes, _ := s.o.Peers.Running(cluster.Alive)
+	return cluster.ToAll(nodes, req)
 }
 
 func (s *Service) running() time.Duration {

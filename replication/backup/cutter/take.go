@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -66,16 +67,16 @@ func (s *Service) Take(ctx context.Context, mayLack ...string) (*cut.Cut, error)
 
 func (s *Service) take(ctx context.Context, c *cut.Cut, mayLack []string) error {
 	collect := s.collectInCluster
-	if s.o.Broker == nil {
+	if s.o.Peers.Broker() == nil {
 		collect = s.collectOnNode
 	}
-	if b := s.o.Broker; b != nil {
-		// Without a quorum, this names the partitions at once, whereas sync would wait.
+	if b := s.o.Peers.Broker(); b != nil {
+		// Without a quorum, this names the partitions at once, whereas Sync would wait.
 		if _, err := leaders(s.o.Image(), b.View(), mayLack); err != nil {
 			return err
 		}
 	}
-	if err := s.sync(ctx); err != nil {
+	if err := s.o.Peers.Sync(ctx); err != nil {
 		return err
 	}
 	atHold := s.o.Image()
@@ -85,7 +86,7 @@ func (s *Service) take(ctx context.Context, c *cut.Cut, mayLack []string) error 
 	}
 	// The metadata must be at least as new as the cut. It then has every partition that a transaction
 	// in the cut has written to, and every producer ID in the logs.
-	if err := s.sync(ctx); err != nil {
+	if err := s.o.Peers.Sync(ctx); err != nil {
 		return err
 	}
 	image := s.o.Image()
@@ -98,14 +99,6 @@ func (s *Service) take(ctx context.Context, c *cut.Cut, mayLack []string) error 
 	c.TopicDefaults = s.o.TopicDefaults()
 	c.Metadata, err = image.Encode()
 	return err
-}
-
-// sync fetches the newest metadata.
-func (s *Service) sync(ctx context.Context) error {
-	if s.o.Broker == nil {
-		return nil
-	}
-	return s.o.Broker.Sync(ctx)
 }
 
 // checkNoneDeleted fails if a topic was deleted during a cut. A client may have copied its records
@@ -144,7 +137,7 @@ func (s *Service) collectOnNode(
 func (s *Service) collectInCluster(
 	ctx context.Context, id cut.ID, mayLack []string,
 ) ([]resumeResponse, error) {
-	b := s.o.Broker
+	b := s.o.Peers.Broker()
 	// Producers should not be paused for a cut that cannot succeed.
 	nodes, err := leaders(s.o.Image(), b.View(), mayLack)
 	if err != nil {
@@ -157,7 +150,8 @@ func (s *Service) collectInCluster(
 	parts, tokens := make([]resumeResponse, len(nodes)), make([]string, len(nodes))
 	deadline := s.running() + holdTimeout
 	for i, call := range holds {
-		if tokens[i], err = call.WaitFor(ctx, deadline-s.running()); call.IsRefusedByOlderVersion() {
+		tokens[i], err = call.WaitFor(ctx, deadline-s.running())
+		if errors.Is(err, cluster.ErrOlderBroker) {
 			parts[i].Failure = fmt.Sprintf("broker %d runs a version without backups; upgrade it", nodes[i])
 		} else if err != nil {
 			parts[i].Failure = err.Error()

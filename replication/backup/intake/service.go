@@ -1,10 +1,10 @@
 package intake
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -23,9 +23,9 @@ const callTimeout = 15 * time.Second
 // Service passes the requests of a client to the brokers of a partition. A request succeeds if it
 // does on all those that are running, and they are a majority. It is safe for concurrent use.
 type Service struct {
-	disk   *Disk
-	broker *cluster.Broker // nil on a single node
-	image  func() *metadata.Image
+	disk  *Disk
+	peers *cluster.Peers
+	image func() *metadata.Image
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -71,25 +71,23 @@ var (
 	}
 )
 
-// NewService returns the service of a node. broker is nil on a single node, and otherwise must be
-// open and not started. image returns the metadata that the node has applied.
-func NewService(disk *Disk, broker *cluster.Broker, image func() *metadata.Image) *Service {
-	s := &Service{disk: disk, broker: broker, image: image}
+// NewService returns the service of a node. Its broker must be open and not started.
+// image returns the metadata that the node has applied.
+func NewService(disk *Disk, peers *cluster.Peers, image func() *metadata.Image) *Service {
+	s := &Service{disk: disk, peers: peers, image: image}
 	s.mu.offers = map[uint64]cluster.Bulk{}
-	if broker != nil {
-		serve(broker, appendMethod, s.appendOffered)
-		serve(broker, completeMethod, disk.Complete)
-		serve(broker, filesMethod, s.localFiles)
-		fetchMethod.Serve(broker, s.serveOffer)
-	}
+	serve(peers, appendMethod, s.appendOffered)
+	serve(peers, completeMethod, disk.Complete)
+	serve(peers, filesMethod, s.localFiles)
+	fetchMethod.Handle(peers, s.serveOffer)
 	return s
 }
 
 func serve[Q, A any](
-	b *cluster.Broker, m cluster.Method[request[Q], A], handle func(context.Context, *Q) (A, error),
+	p *cluster.Peers, m cluster.Method[request[Q], A], handle func(context.Context, *Q) (A, error),
 ) {
-	m.Serve(b, func(ctx context.Context, q *request[Q]) (response A, _ error) {
-		if err := b.AwaitApplied(ctx, q.Version); err != nil {
+	m.Handle(p, func(ctx context.Context, q *request[Q]) (response A, _ error) {
+		if err := p.AwaitApplied(ctx, q.Version); err != nil {
 			return response, err
 		}
 		return handle(ctx, &q.Body)
@@ -98,8 +96,8 @@ func serve[Q, A any](
 
 // Incoming returns an incoming topic, or ErrGone.
 func (s *Service) Incoming(ctx context.Context, id metadata.TopicID) (*metadata.Topic, error) {
-	if s.image().IncomingByID(id) == nil && s.broker != nil { // Another broker may have just added it.
-		if err := s.broker.Sync(ctx); err != nil {
+	if s.image().IncomingByID(id) == nil { // Another broker may have just added it.
+		if err := s.peers.Sync(ctx); err != nil {
 			return nil, AsUnavailable(err)
 		}
 	}
@@ -111,13 +109,8 @@ func (s *Service) Incoming(ctx context.Context, id metadata.TopicID) (*metadata.
 
 // running returns those of the nodes that can be asked.
 func (s *Service) running(nodes []int32) []int32 {
-	if s.broker == nil {
-		return nodes
-	}
-	view := s.broker.View()
-	return slices.DeleteFunc(slices.Clone(nodes), func(node int32) bool {
-		return !view.IsAlive(node) || view.Hangs(node)
-	})
+	running, _ := s.peers.Running(cluster.WorkingDisk)
+	return slices.DeleteFunc(running, func(node int32) bool { return !slices.Contains(nodes, node) })
 }
 
 // brokersOf returns the running brokers of a partition, if they are a majority.
@@ -138,29 +131,9 @@ func (s *Service) brokersOf(ctx context.Context, key partitionKey) ([]int32, err
 	return nodes, nil
 }
 
-// ask runs a request on the nodes at once, and returns the responses in the same order.
-func ask[Q, A any](
-	ctx context.Context, s *Service, nodes []int32, m cluster.Method[request[Q], A], body Q,
-	local func() (A, error),
-) (responses []A, first error) {
-	calls := make([]*cluster.Call[A], len(nodes))
-	for i, node := range nodes {
-		if node != s.disk.o.Node {
-			calls[i] = m.Begin(s.broker, node, &request[Q]{s.image().Version(), body})
-		}
-	}
-	responses = make([]A, len(nodes))
-	if i := slices.Index(nodes, s.disk.o.Node); i >= 0 {
-		responses[i], first = local()
-	}
-	for i, call := range calls {
-		if call != nil {
-			var err error
-			responses[i], err = call.Wait(ctx)
-			first = cmp.Or(first, err)
-		}
-	}
-	return responses, AsUnavailable(first)
+// toAll returns the same request for each of the nodes.
+func toAll[Q any](s *Service, nodes []int32, body Q) map[int32]*request[Q] {
+	return cluster.ToAll(nodes, &request[Q]{s.image().Version(), body})
 }
 
 // AsUnavailable makes every failure that is not an error of this package retriable.
@@ -188,10 +161,11 @@ func (s *Service) Append(ctx context.Context, p Piece, batches cluster.Bulk) (ba
 		s.mu.Unlock()
 		defer s.withdraw(o.Ticket)
 	}
-	ends, err := ask(ctx, s, nodes, appendMethod, o, func() (batch.Offset, error) {
-		return s.disk.Append(ctx, &p, batches.Data)
-	})
-	return slices.Min(ends), err
+	ends, err := appendMethod.Each(s.peers, toAll(s, nodes, o)).Responses(ctx)
+	if err != nil {
+		return 0, AsUnavailable(err)
+	}
+	return slices.Min(slices.Collect(maps.Values(ends))), nil
 }
 
 func (s *Service) withdraw(ticket uint64) {
@@ -215,7 +189,7 @@ func (s *Service) appendOffered(ctx context.Context, o *offer) (batch.Offset, er
 	var batches cluster.Bulk
 	if o.Ticket != 0 {
 		var err error
-		if batches, err = fetchMethod.Call(ctx, s.broker, o.Broker, &o.Ticket); err != nil {
+		if batches, err = fetchMethod.At(ctx, s.peers, o.Broker, &o.Ticket); err != nil {
 			return 0, err
 		}
 		defer batches.Buffer.Release()
@@ -235,9 +209,8 @@ func (s *Service) Complete(ctx context.Context, c Completion) (Outcome, error) {
 	if err != nil {
 		return "", err
 	}
-	outcomes, err := ask(ctx, s, nodes, completeMethod, c, func() (Outcome, error) {
-		return s.disk.Complete(ctx, &c)
-	})
+	byNode, err := completeMethod.Each(s.peers, toAll(s, nodes, c)).Responses(ctx)
+	outcomes, err := slices.Collect(maps.Values(byNode)), AsUnavailable(err)
 	for _, worst := range []Outcome{Behind, Busy} {
 		if slices.Contains(outcomes, worst) {
 			return worst, err
@@ -254,23 +227,15 @@ func (s *Service) Survey(
 	for i := range t.Partitions {
 		nodes = append(nodes, t.Partitions[i].Replicas...)
 	}
-	slices.Sort(nodes)
-	nodes = s.running(slices.Compact(nodes))
-	files, err := ask(ctx, s, nodes, filesMethod, t.ID, func() (topology.RestoredFiles, error) {
-		return s.localFiles(ctx, &t.ID)
-	})
-	reports := map[int32]topology.RestoredFiles{}
-	for i, node := range nodes {
-		reports[node] = files[i]
-	}
-	return reports, err
+	reports, err := filesMethod.Each(s.peers, toAll(s, s.running(nodes), t.ID)).Responses(ctx)
+	return reports, AsUnavailable(err)
 }
 
 func (s *Service) localFiles(
 	_ context.Context, id *metadata.TopicID,
 ) (files topology.RestoredFiles, err error) {
-	if s.broker != nil {
-		files.Disk = s.broker.Disk()
+	if b := s.peers.Broker(); b != nil {
+		files.Disk = b.Disk()
 	}
 	files.Ends, err = s.disk.Completed(*id)
 	return files, err

@@ -83,7 +83,7 @@ func (s *server) unreachable(err error) error {
 }
 
 // describe returns the metadata of some topics, or of all if none is named. It fails if a partition
-// has no leader, because a single node's lists leave such partitions out.
+// has no leader, because the lists of an older single node silently leave such partitions out.
 func (s *server) describe(
 	ctx context.Context, client service.Cluster, names ...string,
 ) (topics []kmsg.MetadataResponseTopic, _ error) {
@@ -151,16 +151,24 @@ func (s *server) level(ctx context.Context) int {
 	return response.FeatureLevel
 }
 
+// list returns a page of pending records. It fails if the page leaves out a partition.
+func (s *server) list(ctx context.Context, query url.Values) (page httpapi.Page, _ error) {
+	err := s.http.Call(ctx, http.MethodGet, "/v1/schedules?"+query.Encode(), nil, &page)
+	switch {
+	case len(page.Unreachable) > 0:
+		err = unsettledf("the partitions of broker %d are unavailable", page.Unreachable[0])
+	case len(page.Offline) > 0:
+		err = unsettledf("%s", page.Offline.Clause())
+	}
+	return page, err
+}
+
 // lookUp returns the pending record with an ID, or nil. A list by ID sees all acknowledged records.
 func (s *server) lookUp(ctx context.Context, id jobID) (found *pending, _ error) {
-	path := "/v1/schedules?" + url.Values{"topic": {id.topic}, "id": {id.id}}.Encode()
 	err := s.retry(ctx, func() (err error) {
-		var page httpapi.Page
-		if err := s.http.Call(ctx, http.MethodGet, path, nil, &page); err != nil {
+		page, err := s.list(ctx, url.Values{"topic": {id.topic}, "id": {id.id}})
+		if err != nil || len(page.Schedules) == 0 {
 			return err
-		}
-		if len(page.Schedules) == 0 {
-			return nil
 		}
 		// A record in another partition stays for a moment after it was replaced.
 		newest := slices.MaxFunc(page.Schedules, func(a, b httpapi.Schedule) int {
@@ -220,12 +228,8 @@ func (s *server) undeclared(ctx context.Context, f *file, visit func([]*pending)
 	query := url.Values{"recurring": {"true"}, "limit": {strconv.Itoa(records.LimitMax)}}
 	for {
 		var page httpapi.Page
-		if err := s.retry(ctx, func() error {
-			page = httpapi.Page{}
-			err := s.http.Call(ctx, http.MethodGet, "/v1/schedules?"+query.Encode(), nil, &page)
-			if err == nil && len(page.Unreachable) > 0 {
-				err = unsettledf("the partitions of broker %d are unavailable", page.Unreachable[0])
-			}
+		if err := s.retry(ctx, func() (err error) {
+			page, err = s.list(ctx, query)
 			return err
 		}); err != nil {
 			return err

@@ -81,7 +81,8 @@ func TestFinishCommand(t *testing.T) {
 		text.Write(s.Text.Bytes())
 
 		isHeld, isUsage := strings.HasPrefix(c.want, "held"), errors.As(err, new(*usage.Error))
-		left, _, listErr := s.Schedules.ListPending(t.Context(), pending.Filter{Partition: -1, Limit: 10})
+		page, listErr := s.Schedules.ListPending(t.Context(), pending.Filter{Partition: -1, Limit: 10})
+		left := page.Records
 		if s.Schedules.IsHeld() != isHeld || (err != nil) != isHeld || isUsage != (c.want == heldAndUsage) ||
 			len(left) != c.left || listErr != nil {
 			t.Errorf("%q, %q: %v, and %d records are left; want %s and %d", c.line, c.answer, err, len(left), c.want, c.left)

@@ -41,7 +41,8 @@ type bulkTotals struct {
 	NotPending int          `json:"not_pending"`
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 
-	Jobs *httpapi.CancelledJobs `json:"jobs,omitempty"`
+	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
+	Offline httpapi.Offline        `json:"offline,omitempty"`
 }
 
 func (s *bulkTotals) add(a httpapi.BulkResponse) {
@@ -49,6 +50,7 @@ func (s *bulkTotals) add(a httpapi.BulkResponse) {
 	s.Done += a.Done
 	s.Unchanged += a.Unchanged
 	s.NotPending += a.NotPending
+	s.Offline = union(s.Offline, a.Offline)
 	s.DueMs, s.Jobs = a.DueMs, a.Jobs // Only the last page has jobs.
 }
 
@@ -68,6 +70,7 @@ func (s *scheduleCommand) applyBulk(
 	m.startBar(cmd.Context(), o.done, selected)
 	err := m.run(cmd.Context())
 	m.clear()
+	defer warnOffline(cmd, m.sum.Offline)
 	if err != nil {
 		if m.sum.Done > 0 {
 			err = fmt.Errorf(

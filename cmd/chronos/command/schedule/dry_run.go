@@ -26,7 +26,8 @@ type preview struct {
 	DueMs     clock.UnixMs       `json:"due_ms,omitempty"` // the new due time of a move
 	Schedules []httpapi.Schedule `json:"schedules"`        // at most previewMax
 
-	Jobs *httpapi.CancelledJobs `json:"jobs,omitempty"`
+	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
+	Offline httpapi.Offline        `json:"offline,omitempty"`
 }
 
 // dryRun prints the records that an operation would change: the one that args names, or else the
@@ -56,6 +57,7 @@ func (s *scheduleCommand) dryRun(
 	if err != nil {
 		return err
 	}
+	defer warnOffline(cmd, v.Offline)
 	return v.print(p, o)
 }
 
@@ -97,6 +99,7 @@ func (s *scheduleCommand) previewSelection(
 			return err
 		}
 		v.Matched += len(page.Schedules)
+		v.Offline = union(v.Offline, page.Offline)
 		room := min(previewMax-len(v.Schedules), len(page.Schedules))
 		v.Schedules = append(v.Schedules, page.Schedules[:room]...)
 		if page.NextCursor == "" {

@@ -44,6 +44,7 @@ func (s *scheduleCommand) newList() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			warnOffline(cmd, l.offline)
 			for _, topic := range l.client.PausedTopics(cmd.Context(), f.topic) {
 				fmt.Fprintln(cmd.ErrOrStderr(), remote.PausedNote(topic))
 			}
@@ -72,6 +73,20 @@ type lister struct {
 	printer *output.Printer
 	params  map[string]any
 	limit   int // the number of records left to print
+	offline httpapi.Offline
+}
+
+// warnOffline says that a command has left out the records of some partitions.
+func warnOffline(cmd *cobra.Command, offline httpapi.Offline) {
+	if len(offline) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the result is incomplete, because %s; see chronos "+
+			"doctor, and repeat the command after the repair\n", output.Graphic(offline.Clause()))
+	}
+}
+
+// union returns the partitions that were offline for any page.
+func union(a, b httpapi.Offline) httpapi.Offline {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 var listTitles = []string{
@@ -93,6 +108,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 		}
 		l.printer.Now = l.client.ServerTime(l.printer.Now)
 		l.limit -= len(page.Schedules)
+		l.offline = union(l.offline, page.Offline)
 		for _, one := range page.Schedules {
 			if l.printer.JSON {
 				if err := l.printer.Object(one); err != nil {
@@ -107,7 +123,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 			continue
 		}
 		switch {
-		case l.printer.JSON:
+		case l.printer.JSON, len(rows) == 1 && len(l.offline) > 0:
 			return cursor, nil
 		case len(rows) == 1:
 			return cursor, l.printer.Result(nil, "there are no pending records")
@@ -255,6 +271,7 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 				if err := client.Call(cmd.Context(), "GET", path, nil, &h); err != nil {
 					return err
 				}
+				defer warnOffline(cmd, h.Offline)
 				return printHistogram(p, h)
 			}
 			var c httpapi.Counts
@@ -263,6 +280,7 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 				return err
 			}
 			p.Now = client.ServerTime(p.Now)
+			defer warnOffline(cmd, c.Offline)
 			return printCounts(p, c)
 		},
 	})

@@ -66,14 +66,12 @@ type Node struct {
 	passwordChanges passwordChanges
 }
 
-// Open returns a Node and, in a cluster, registers its RPC handlers.
+// Open returns a Node, and registers its RPC handlers.
 func Open(o Options) *Node {
 	n := &Node{o: o, broker: o.Replicas.Broker(), scanning: make(chan struct{}, scansMax)}
-	if n.broker != nil {
-		kafkaMethod.Serve(n.broker, n.serveKafka)
-		surveyMethod.Serve(n.broker, n.survey)
-		scanMethod.Serve(n.broker, n.scan)
-	}
+	kafkaMethod.Handle(o.Replicas.Peers(), n.serveKafka)
+	surveyMethod.Handle(o.Replicas.Peers(), n.survey)
+	scanMethod.Handle(o.Replicas.Peers(), n.scan)
 	return n
 }
 
@@ -125,23 +123,30 @@ func (c *Client) outage() string {
 	return "it has no leader, or its leader is busy or waits for remote storage"
 }
 
-// callPeer calls another broker, unless that broker is down or has already failed this client.
-func callPeer[Q, A any](
-	ctx context.Context, c *Client, m cluster.Method[Q, A], node int32, q *Q,
-) (response A, err error) {
-	if c.n.broker.View().IsAlive(node) && !slices.Contains(c.partial().Unreachable, node) {
-		ctx, cancel := context.WithTimeout(ctx, c.wait)
-		defer cancel()
-		if response, err = m.Call(ctx, c.n.broker, node, q); err == nil {
-			return response, nil
+// responsesOf returns the successful responses by broker. It gives up on another broker that is
+// down or fails, and does not call that broker again for this client.
+func responsesOf[Q, A any](
+	ctx context.Context, c *Client, m cluster.Method[Q, A], requests map[int32]*Q,
+) map[int32]A {
+	peers, failed, responses := c.n.o.Replicas.Peers(), c.partial().Unreachable, map[int32]A{}
+	running, _ := peers.Running(cluster.Alive)
+	for node := range requests {
+		if node != peers.Self() && (!slices.Contains(running, node) || slices.Contains(failed, node)) {
+			delete(requests, node)
+			c.giveUp(node)
 		}
 	}
-	c.giveUp(node)
-	return response, errorf(Unavailable, "broker %d has not responded, or runs an older version of "+
-		"chronos; try again", node)
+	for _, r := range m.Each(peers, requests).WaitFor(ctx, c.wait) {
+		if r.Err == nil {
+			responses[r.Node] = r.Response
+		} else if r.Node != peers.Self() {
+			c.giveUp(r.Node)
+		}
+	}
+	return responses
 }
 
-// inParallel calls f for each broker's share of some work, and returns the results by broker.
+// inParallel runs a sequence of Kafka requests for each broker, and returns the results by broker.
 func inParallel[W, R any](work map[int32]W, f func(node int32, w W) R) map[int32]R {
 	nodes, results := slices.Collect(maps.Keys(work)), make([]R, len(work))
 	var running sync.WaitGroup
@@ -221,12 +226,14 @@ func (b brokerClient) Request(ctx context.Context, r kmsg.Request) (kmsg.Respons
 		}
 		return response, err
 	}
-	encoded, err := callPeer(ctx, b.c, kafkaMethod, b.node, &kafkaRequest{
+	q := &kafkaRequest{
 		caller.Principal, caller.Addr.String(), caller.Listener, caller.API, r.Key(), r.GetVersion(),
 		body, caller.Groups.Names(),
-	})
-	if err != nil {
-		return nil, err
+	}
+	encoded, ok := responsesOf(ctx, b.c, kafkaMethod, map[int32]*kafkaRequest{b.node: q})[b.node]
+	if !ok {
+		return nil, errorf(Unavailable, "broker %d has not responded, or runs an older version of "+
+			"chronos; try again", b.node)
 	}
 	response := r.ResponseKind()
 	if err := response.ReadFrom(encoded.Body); err != nil {

@@ -154,24 +154,16 @@ func (c *Client) scan(
 	if at.partition >= 0 {
 		selected = selected[first : first+1]
 	}
-	led := c.byLeader(selected)
-	responses := inParallel(led, func(node int32, some []partitionID) (r scanResponse) {
-		q, err := base, error(nil)
+	led, requests := c.byLeader(selected), map[int32]*scanRequest{}
+	for node, some := range led {
+		q := base
 		for _, p := range some {
 			q.Indexes, q.From = append(q.Indexes, p.index), append(q.From, at.offsets[p.index-first])
 		}
-		if node == c.local().node {
-			r, err = c.n.scan(ctx, &q)
-		} else {
-			r, err = callPeer(ctx, c, scanMethod, node, &q)
-		}
-		if err != nil {
-			return scanResponse{Unavailable: len(some)}
-		}
-		return r
-	})
+		requests[node] = &q
+	}
 	all.Next, all.Unavailable = map[int32]batch.Offset{}, len(selected)
-	for node, r := range responses {
+	for node, r := range responsesOf(ctx, c, scanMethod, requests) {
 		all.Records = append(all.Records, r.Records...)
 		all.HasMore, all.IsLimited = all.HasMore || r.HasMore, all.IsLimited || r.IsLimited
 		all.Unavailable += r.Unavailable - len(led[node])

@@ -204,10 +204,10 @@ func (n *Node) scanOnce(ctx context.Context, s *scanner) (scanResponse, error) {
 // It does not read the disk.
 func (s *scanner) spansOf(n *Node) (spans, toFind []span) {
 	for i, index := range s.q.Indexes {
-		p, err := n.led(s.q.Topic, index)
+		p, err := n.o.Replicas.Peers().Leading(s.q.Topic, index)
 		one, from := span{p: p}, s.q.From[i]
 		if err == nil {
-			one.end, err = offsetAt(p, partition.LatestTimestamp, true)
+			one.end, err = p.OffsetAt(partition.LatestTimestamp, true)
 		}
 		if err != nil {
 			s.Unavailable++
@@ -240,7 +240,7 @@ func (s *scanner) findTime(all []span) (spans []span) {
 			break
 		}
 		var err error
-		if one.from, err = offsetAt(one.p, s.q.Time, true); err != nil {
+		if one.from, err = one.p.OffsetAt(s.q.Time, true); err != nil {
 			s.skip(err)
 			continue
 		}

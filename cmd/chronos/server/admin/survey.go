@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
 
@@ -58,30 +57,6 @@ func partitionsOf(t *metadata.Topic) []partitionID {
 	return all
 }
 
-// led returns a partition that this broker leads.
-func (n *Node) led(id metadata.TopicID, index int32) (*partition.Partition, error) {
-	if n.broker != nil {
-		return n.broker.LeaderPartition(id, index)
-	}
-	return n.o.Replicas.Partition(id, index)
-}
-
-// offsetAt returns the offset for a ListOffsets timestamp, or the end if no record is that late.
-func offsetAt(p *partition.Partition, time int64, isCommitted bool) (batch.Offset, error) {
-	end, err := p.OffsetForTime(partition.LatestTimestamp, isCommitted)
-	switch {
-	case err != nil || time == partition.LatestTimestamp:
-		return end.Offset, err
-	case time == partition.EarliestTimestamp:
-		return p.LogStart(), nil // OffsetForTime would read the disk for the leader epoch.
-	}
-	found, err := p.OffsetForTime(time, isCommitted)
-	if found.Offset < 0 {
-		return end.Offset, err
-	}
-	return found.Offset, err
-}
-
 // survey runs at the leader.
 func (n *Node) survey(ctx context.Context, q *surveyRequest) (response surveyResponse, _ error) {
 	var ids []metadata.TopicID
@@ -104,12 +79,12 @@ func (n *Node) survey(ctx context.Context, q *surveyRequest) (response surveyRes
 }
 
 func (n *Node) stateOf(id metadata.TopicID, index int32, time int64) (*partitionState, error) {
-	p, err := n.led(id, index)
+	p, err := n.o.Replicas.Peers().Leading(id, index)
 	if err != nil {
 		return nil, err
 	}
 	s := &partitionState{Start: p.LogStart(), Bytes: p.DiskBytes(), IsPaused: p.IsPaused()}
-	if s.At, err = offsetAt(p, time, false); err != nil {
+	if s.At, err = p.OffsetAt(time, false); err != nil {
 		return nil, err
 	}
 	s.Tiers = n.o.Replicas.RemoteReportOf(p)
@@ -144,8 +119,8 @@ func (c *Client) byLeader(all []partitionID) map[int32][]partitionID {
 func (c *Client) survey(
 	ctx context.Context, all []partitionID, time int64,
 ) (map[partitionID]*partitionState, error) {
-	led := c.byLeader(all)
-	responses := inParallel(led, func(node int32, some []partitionID) (response surveyResponse) {
+	led, requests := c.byLeader(all), map[int32]*surveyRequest{}
+	for node, some := range led {
 		q := &surveyRequest{Time: time}
 		for i, p := range some {
 			if i == 0 || some[i-1].topic != p.topic {
@@ -154,15 +129,10 @@ func (c *Client) survey(
 			last := &q.Topics[len(q.Topics)-1]
 			last.Indexes = append(last.Indexes, p.index)
 		}
-		if node == c.local().node { // A failure leaves the states unknown.
-			response, _ = c.n.survey(ctx, q)
-		} else {
-			response, _ = callPeer(ctx, c, surveyMethod, node, q)
-		}
-		return response
-	})
+		requests[node] = q
+	}
 	states := make(map[partitionID]*partitionState, len(all))
-	for node, response := range responses {
+	for node, response := range responsesOf(ctx, c, surveyMethod, requests) {
 		for i := range min(len(response.States), len(led[node])) {
 			states[led[node][i]] = response.States[i]
 		}
@@ -173,10 +143,10 @@ func (c *Client) survey(
 // topic finds a topic. It catches up with the metadata before it reports that there is none.
 func (c *Client) topic(ctx context.Context, name string) (*metadata.Topic, error) {
 	t := c.n.o.Replicas.Image().Topic(name)
-	if t == nil && c.n.broker != nil {
+	if t == nil {
 		syncing, cancel := context.WithTimeout(ctx, c.wait)
 		defer cancel()
-		if err := c.n.broker.Sync(syncing); errors.Is(err, context.Canceled) {
+		if err := c.n.o.Replicas.Peers().Sync(syncing); errors.Is(err, context.Canceled) {
 			return nil, err // After any other error, the local metadata is the best answer.
 		}
 		t = c.n.o.Replicas.Image().Topic(name)

@@ -17,9 +17,7 @@ import (
 // Schedules is the backend for scheduled records, the clock, restores and the cluster.
 // *replication.Manager implements it and documents the methods.
 type Schedules interface {
-	ListPending(
-		context.Context, pending.Filter,
-	) (page []pending.Record, next string, err error)
+	ListPending(context.Context, pending.Filter) (pending.Page, error)
 	BrowsePending(context.Context, pending.Filter) (pending.Page, error)
 	MatchPending(context.Context, pending.Filter) (pending.Matches, error)
 	PendingTimeline(
@@ -31,7 +29,7 @@ type Schedules interface {
 	) (pending.Record, error)
 	CountAllowedPending(
 		ctx context.Context, topic string, allows pending.TopicFilter,
-	) ([]pending.Count, error)
+	) ([]pending.Count, pending.Gaps, error)
 	PendingHistogram(
 		ctx context.Context, topic string, allows pending.TopicFilter, now timer.UnixMs,
 	) (pending.Histogram, error)

@@ -32,7 +32,8 @@ type BulkResponse struct {
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 	NextCursor string       `json:"next_cursor,omitempty"` // continues with the same filter
 
-	Jobs *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
+	Jobs    *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
+	Offline Offline        `json:"offline,omitempty"`
 }
 
 // CancelledJobs counts the jobs in share groups that a cancellation by schedule ID reaches.
@@ -142,10 +143,11 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		return nil, err
 	}
 	f.ForCommand, f.Cursor = true, cursor.List
-	records, next, err := c.schedules.ListPending(c.ctx, f)
+	page, err := c.schedules.ListPending(c.ctx, f)
 	if err != nil {
 		return nil, err
 	}
+	records, next := page.Records, page.Next
 	// A list by ID has each record once, whenever its next run is due.
 	mayMeetNextRuns := op == pending.Move && f.IDPrefix == "" && due < c.now().Add(bulkDurationMax)
 	after := pending.MoveCursor{List: next}
@@ -162,7 +164,7 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	bulk := bulkCommand{call: c, op: op, due: due}
 	err = bulk.run(records)
 	response := bulk.counts.BulkResponse
-	response.Matched, response.DueMs = len(records), due
+	response.Matched, response.DueMs, response.Offline = len(records), due, page.Offline
 	fields := []zap.Field{
 		zap.String("topic", f.Topic), zap.Int("matched", len(records)), zap.Int("done", response.Done),
 	}

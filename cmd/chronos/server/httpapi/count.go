@@ -13,6 +13,7 @@ type Counts struct {
 	// Partitions lists the partitions that have pending records or whose deliveries are paused.
 	Partitions []PartitionCount `json:"partitions"`
 	More       bool             `json:"more,omitempty"` // Partitions is truncated
+	Offline    Offline          `json:"offline,omitempty"`
 }
 
 // PartitionCount is the number of pending records in one partition.
@@ -35,6 +36,7 @@ type Histogram struct {
 	// only those with the earliest due times are counted individually.
 	Estimated int64    `json:"estimated"`
 	Buckets   []Bucket `json:"buckets"`
+	Offline   Offline  `json:"offline,omitempty"`
 }
 
 // Bucket counts the records that are due within WithinMs and are not in an earlier bucket.
@@ -49,11 +51,11 @@ func countSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := c.schedules.CountAllowedPending(c.ctx, topic, c.allows)
+	all, gaps, err := c.schedules.CountAllowedPending(c.ctx, topic, c.allows)
 	if err != nil {
 		return nil, err
 	}
-	response := Counts{Partitions: []PartitionCount{}}
+	response := Counts{Partitions: []PartitionCount{}, Offline: gaps.Offline}
 	for _, p := range all {
 		response.Pending += p.Pending
 		if p.Pending == 0 && !p.Paused {
@@ -85,7 +87,7 @@ func histogramOfSchedules(c *call) (any, error) {
 		return nil, err
 	}
 	response := Histogram{
-		NowMs: now, Pending: h.Pending, Estimated: h.Estimated,
+		NowMs: now, Pending: h.Pending, Estimated: h.Estimated, Offline: h.Offline,
 		Buckets: make([]Bucket, 0, len(h.Buckets)),
 	}
 	for i, b := range h.Buckets {

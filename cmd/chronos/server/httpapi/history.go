@@ -135,7 +135,7 @@ func (c *call) pendingRunOf(r *pending.Record) PendingRun {
 	}
 	if p.Overdue {
 		// After an error, the history only lacks the explanation of the delay.
-		counts, _ := c.schedules.CountAllowedPending(c.ctx, r.Topic, nil)
+		counts, _, _ := c.schedules.CountAllowedPending(c.ctx, r.Topic, nil)
 		p.TopicPaused = slices.ContainsFunc(counts,
 			func(one pending.Count) bool { return one.Partition == r.Partition && one.Paused })
 	}

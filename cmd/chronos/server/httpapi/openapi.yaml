@@ -2689,6 +2689,7 @@ components:
           type: array
           items: { type: integer }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
+        offline: { $ref: "#/components/schemas/OfflinePartitions" }
     Schedule:
       type: object
       required: [topic, partition, position, state, due_ms, appended_ms, created_ms, bytes]
@@ -2853,6 +2854,7 @@ components:
                 description: The earliest due time among the records that are not already being delivered
               paused: { type: boolean }
         more: { type: boolean, description: The list of partitions is truncated }
+        offline: { $ref: "#/components/schemas/OfflinePartitions" }
     Timeline:
       type: object
       required: [now_ms, from_ms, step_ms, pending, before, after, estimated, series]
@@ -2882,6 +2884,7 @@ components:
           type: array
           items: { type: integer }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
+        offline: { $ref: "#/components/schemas/OfflinePartitions" }
     Matches:
       type: object
       required: [matched]
@@ -2892,6 +2895,7 @@ components:
           type: array
           items: { type: integer }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
+        offline: { $ref: "#/components/schemas/OfflinePartitions" }
     Histogram:
       type: object
       required: [now_ms, pending, estimated, buckets]
@@ -2910,6 +2914,7 @@ components:
                 description: Upper bound on the time until due; null in the last bucket. Buckets are not cumulative
               pending: { type: integer }
               estimated: { type: integer, description: The part of pending that is estimated }
+        offline: { $ref: "#/components/schemas/OfflinePartitions" }
     Due:
       type: object
       additionalProperties: false
@@ -3006,6 +3011,7 @@ components:
         jobs:
           description: The jobs that a cancellation by schedule ID has reached; absent if there are none
           $ref: "#/components/schemas/CancelledJobs"
+        offline: { $ref: "#/components/schemas/OfflinePartitions" }
     CancelledJobs:
       type: object
       required: [dropped, running]
@@ -3520,6 +3526,10 @@ components:
                 description: Replication lag in Raft entries; 0 if the member is in sync or the lag is unknown
               joining: { type: boolean, description: An operation is adding the replica }
               leaving: { type: boolean, description: An operation is removing the replica }
+    OfflinePartitions:
+      type: array
+      description: Up to 100 offline partitions of a single node, such as orders-1. The request has left out their records. Absent if there are none
+      items: { type: string }
     UnreachableBrokers:
       type: array
       description: The brokers that are down, slow or of an older version. The response lacks their part. Absent if there are none

@@ -70,6 +70,18 @@ type Page struct {
 	Schedules   []Schedule `json:"schedules"`
 	NextCursor  string     `json:"next_cursor,omitempty"` // absent on the last page
 	Unreachable []int32    `json:"unreachable,omitempty"`
+	Offline     Offline    `json:"offline,omitempty"`
+}
+
+// Offline names the offline partitions that a response leaves out.
+type Offline []string
+
+// Clause describes the partitions in a message. The list must not be empty.
+func (o Offline) Clause() string {
+	if len(o) > 1 {
+		return "partition " + o[0] + " and others are offline"
+	}
+	return "partition " + o[0] + " is offline"
 }
 
 func scheduleOf(r pending.Record, now timer.UnixMs) Schedule {
@@ -134,13 +146,13 @@ func listSchedules(c *call) (any, error) {
 	var found pending.Page
 	if f.ByDue || f.Recurring {
 		found, err = c.schedules.BrowsePending(c.ctx, f)
-	} else { // Older clients do not know of partial pages.
-		found.Records, found.Next, err = c.schedules.ListPending(c.ctx, f)
+	} else { // Older clients of a cluster do not know of partial pages.
+		found, err = c.schedules.ListPending(c.ctx, f)
 	}
 	if err != nil {
 		return nil, err
 	}
-	page, now := Page{[]Schedule{}, found.Next, found.Unreachable}, c.now()
+	page, now := Page{[]Schedule{}, found.Next, found.Unreachable, found.Offline}, c.now()
 	for _, r := range found.Records {
 		page.Schedules = append(page.Schedules, scheduleOf(r, now))
 	}

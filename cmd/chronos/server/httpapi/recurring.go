@@ -22,8 +22,9 @@ const lookupsMax = 3
 
 // These are values of CommandResponse.Reason.
 const (
-	reasonUnknownID   = "the topic has no pending record with this schedule ID"
-	reasonTopicPaused = "the deliveries of the topic are paused; resume the topic first"
+	reasonUnknownID    = "the topic has no pending record with this schedule ID"
+	reasonNotElsewhere = ", and the rest of the topic has no pending record with this schedule ID"
+	reasonTopicPaused  = "the deliveries of the topic are paused; resume the topic first"
 )
 
 // recurringCommand is an operation on one recurring record. name describes it in the audit log.
@@ -95,16 +96,19 @@ func (m recurringCommand) byID(c *call) (any, error) {
 	var tried recordRef
 	var response CommandResponse
 	for range lookupsMax {
-		records, _, err := c.schedules.ListPending(c.ctx, f)
+		page, err := c.schedules.ListPending(c.ctx, f)
 		if err != nil {
 			return nil, err
 		}
-		if len(records) == 0 {
+		if len(page.Records) == 0 {
 			c.audit(m.name, zap.String("topic", f.Topic), zap.Bool("done", false))
+			if len(page.Offline) > 0 {
+				return CommandResponse{Reason: Offline(page.Offline).Clause() + reasonNotElsewhere}, nil
+			}
 			return CommandResponse{Reason: reasonUnknownID}, nil
 		}
 		// Two partitions have the ID until a replacement has been propagated.
-		r := slices.MaxFunc(records, func(a, b pending.Record) int {
+		r := slices.MaxFunc(page.Records, func(a, b pending.Record) int {
 			return cmp.Compare(a.Appended, b.Appended)
 		})
 		at := recordRef{r.Topic, r.Partition, r.Position}

@@ -17,9 +17,9 @@ type blockingLists struct{ *apitest.Schedules }
 
 func (l blockingLists) ListPending(
 	ctx context.Context, _ pending.Filter,
-) ([]pending.Record, string, error) {
+) (pending.Page, error) {
 	<-ctx.Done()
-	return nil, "", ctx.Err()
+	return pending.Page{}, ctx.Err()
 }
 
 // TestScansDoNotBlockCommands checks that a command runs however many list requests are queued, and

@@ -28,6 +28,7 @@ type Timeline struct {
 	LastDueMs   timer.UnixMs `json:"last_due_ms,omitempty"`
 	Series      []Series     `json:"series"`
 	Unreachable []int32      `json:"unreachable,omitempty"`
+	Offline     Offline      `json:"offline,omitempty"`
 }
 
 // Series has the counts of one topic in a Timeline, or of all other topics.
@@ -42,6 +43,7 @@ type Matches struct {
 	Matched     int64   `json:"matched"`
 	NextCursor  string  `json:"next_cursor,omitempty"`
 	Unreachable []int32 `json:"unreachable,omitempty"`
+	Offline     Offline `json:"offline,omitempty"`
 }
 
 // Preview has the first due times of a schedule.
@@ -66,7 +68,7 @@ func timelineOfSchedules(c *call) (any, error) {
 	response := Timeline{
 		NowMs: now, FromMs: r.From, StepMs: r.StepMs, Pending: t.Pending, Before: t.Before,
 		After: t.After, Estimated: t.IsEstimated, FirstDueMs: t.FirstDue, LastDueMs: t.LastDue,
-		Series: []Series{}, Unreachable: t.Unreachable,
+		Series: []Series{}, Unreachable: t.Unreachable, Offline: t.Offline,
 	}
 	for _, s := range t.Series {
 		response.Series = append(response.Series, Series(s))
@@ -108,7 +110,7 @@ func countMatches(c *call) (any, error) {
 		return nil, err
 	}
 	m, err := c.schedules.MatchPending(c.ctx, f)
-	return Matches{m.Matched, m.Next, m.Unreachable}, err
+	return Matches{m.Matched, m.Next, m.Unreachable, m.Offline}, err
 }
 
 // previewSchedule computes the first due times of a schedule, and stores nothing.

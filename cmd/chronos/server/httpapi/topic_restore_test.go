@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -28,7 +29,7 @@ var (
 type noRestores struct{ httpapi.TopicRestores }
 
 func (noRestores) Intake() *intake.Service {
-	return intake.NewService(nil, nil, func() *metadata.Image { return new(metadata.Image) })
+	return intake.NewService(nil, cluster.Alone(1, nil), func() *metadata.Image { return new(metadata.Image) })
 }
 
 func (noRestores) UnfinishedTopicRestores(context.Context) (incoming, held []*metadata.Topic, _ error) {

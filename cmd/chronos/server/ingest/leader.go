@@ -106,23 +106,16 @@ func (n *Node) pause(ctx context.Context) bool {
 func (n *Node) sendOnce(
 	ctx context.Context, topic *metadata.Topic, q *appendRequest,
 ) (response appendResponse, err error) {
-	if n.broker == nil {
-		return n.append(ctx, q)
-	}
-	leader := n.broker.View().LeaderOf(topic, q.Partition).Node
-	switch leader {
-	case topology.NoNode:
+	leader := n.peers.LeaderOf(topic, q.Partition).Node
+	if leader == topology.NoNode {
 		return response, errNotLeading
-	case n.o.Replicas.NodeID():
-		return n.append(ctx, q)
 	}
-	call := appendMethod.Begin(n.broker, leader, q)
-	switch response, err = call.Wait(ctx); {
-	case call.IsRefusedByOlderVersion():
+	switch response, err = appendMethod.At(ctx, n.peers, leader, q); {
+	case errors.Is(err, cluster.ErrOlderBroker):
 		return response, errorf(ErrUnavailable, "its leader, broker %d, runs an older version of "+
 			"chronos, which accepts no records from HTTP; upgrade that broker, or use a Kafka client",
 			leader)
-	case errors.Is(err, cluster.ErrNoResponse), err != nil && ctx.Err() != nil:
+	case errors.Is(err, cluster.ErrNoResponse), err != nil && errors.Is(err, ctx.Err()):
 		return response, errorf(ErrUnavailable, "its leader, broker %d, has not responded", leader)
 	case err == nil && len(response.Receipts) != q.Batch.Count():
 		return response, errorf(ErrUnavailable, "its leader, broker %d, has sent %d receipts for %d "+
@@ -133,8 +126,8 @@ func (n *Node) sendOnce(
 
 // append runs at the partition's leader.
 func (n *Node) append(ctx context.Context, q *appendRequest) (response appendResponse, _ error) {
-	p, err := n.o.Replicas.Partition(q.Topic, q.Partition)
-	if n.broker != nil && !errors.Is(err, partition.ErrOffline) && (err != nil || !p.IsLeader()) {
+	p, err := n.peers.Leading(q.Topic, q.Partition)
+	if err != nil && n.peers.Broker() != nil && !errors.Is(err, partition.ErrOffline) {
 		return response, errNotLeading // This broker may also not have opened a new partition yet.
 	} else if err != nil {
 		return response, n.explain(err)

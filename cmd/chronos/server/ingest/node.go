@@ -41,19 +41,17 @@ type Options struct {
 // Node produces records for the HTTP clients of one server. It is safe for concurrent use, and has
 // no goroutines that outlive a call.
 type Node struct {
-	o      Options
-	broker *cluster.Broker // nil on a single node
+	o     Options
+	peers *cluster.Peers
 	// refusedIn is the second of the last log line about a topic that exceeds a limit.
 	refusedIn atomic.Int64
 	warnedIn  atomic.Int64 // the same for a warning about a cron expression
 }
 
-// Open returns a Node and, in a cluster, registers its RPC handler.
+// Open returns a Node, and registers its RPC handler.
 func Open(o Options) *Node {
-	n := &Node{o: o, broker: o.Replicas.Broker()}
-	if n.broker != nil {
-		appendMethod.Serve(n.broker, n.append)
-	}
+	n := &Node{o: o, peers: o.Replicas.Peers()}
+	appendMethod.Handle(n.peers, n.append)
 	return n
 }
 
@@ -158,7 +156,7 @@ func (n *Node) targetOf(topic *metadata.Topic) *target {
 }
 
 func (n *Node) hasLeader(topic *metadata.Topic, index int32) bool {
-	return n.broker == nil || n.broker.View().LeaderOf(topic, index).IsConfirmed
+	return n.peers.LeaderOf(topic, index).IsConfirmed
 }
 
 // findTopic returns the request's topic. It creates the topic under the rules of Kafka's Metadata
@@ -172,9 +170,9 @@ func (n *Node) findTopic(ctx context.Context, r *Request) (*metadata.Topic, erro
 		return nil, invalidf("topic %s is internal, so clients cannot write to it", r.Topic)
 	}
 	isBeyond := func(one Record) bool { return int(one.Partition) >= len(topic.Partitions) }
-	if n.broker != nil && (topic == nil || slices.ContainsFunc(r.Records, isBeyond)) {
+	if topic == nil || slices.ContainsFunc(r.Records, isBeyond) {
 		// Another broker may have just created the topic or its partition.
-		if err := n.broker.Sync(ctx); err != nil {
+		if err := n.peers.Sync(ctx); err != nil {
 			return nil, errorf(ErrUnavailable, "cannot look up topic %s, so nothing was stored: %v",
 				r.Topic, err)
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
 // peerTimeout limits the wait for the reports of other brokers.
@@ -98,7 +97,7 @@ type Node struct {
 	}
 }
 
-// Open starts to record the traffic. In a cluster, it registers the RPC handler.
+// Open starts to record the traffic, and registers the RPC handler.
 func Open(o Options) *Node {
 	ctx, cancel := context.WithCancel(context.Background())
 	n, cache := &Node{o: o, started: o.Clock.Now(), stop: cancel}, &censusCache{}
@@ -106,11 +105,9 @@ func Open(o Options) *Node {
 		o.Replicas.StallTimer().Stalled)
 	n.sums.Store(&topicSums{})
 	n.mu.ring.open = stepAt(n.started)
-	if b := o.Replicas.Broker(); b != nil {
-		reportMethod.Serve(b, func(_ context.Context, q *request) (Report, error) {
-			return n.report(q), nil
-		})
-	}
+	reportMethod.Handle(o.Replicas.Peers(), func(_ context.Context, q *request) (Report, error) {
+		return n.report(q), nil
+	})
 	// Close stops this goroutine and waits for it.
 	n.done.Go(func() { n.record(ctx) })
 	return n
@@ -206,30 +203,23 @@ func (n *Node) Gather(ctx context.Context, parts Parts) *Gathered {
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	var others []topology.BrokerState
-	if b := m.Broker(); b != nil {
-		others = slices.DeleteFunc(slices.Clone(b.View().Brokers),
-			func(s topology.BrokerState) bool { return s.Node == m.NodeID() })
+	running, absent := m.Peers().Running(cluster.Alive)
+	sums, requests := n.sums.Load(), map[int32]*request{}
+	for _, node := range running {
+		requests[node] = &request{parts, sums.censuses[node]}
 	}
-	reports, errs := make([]Report, len(others)), make([]error, len(others))
-	sums := n.sums.Load()
-	var calls sync.WaitGroup
-	for i, other := range others {
-		if errs[i] = cluster.ErrNoResponse; other.IsAlive {
-			q := &request{parts, sums.censuses[other.Node]}
-			// The goroutine ends with ctx, and calls.Wait below waits for it.
-			calls.Go(func() { reports[i], errs[i] = reportMethod.Call(ctx, m.Broker(), other.Node, q) })
+	requests[m.NodeID()].KnownCensus = 0 // The local topics cost no transfer.
+	for _, r := range reportMethod.Each(m.Peers(), requests).Wait(ctx) {
+		switch {
+		case r.Err != nil:
+			absent = append(absent, r.Node)
+		case r.Node == m.NodeID():
+			g.Reports = slices.Insert(g.Reports, 0, r.Response)
+		default:
+			g.Reports = append(g.Reports, r.Response)
 		}
 	}
-	g.Reports = []Report{n.report(&request{Parts: parts})}
-	calls.Wait()
-	for i, other := range others {
-		if errs[i] != nil {
-			g.Unreachable = append(g.Unreachable, other.Node)
-		} else {
-			g.Reports = append(g.Reports, reports[i])
-		}
-	}
+	g.Unreachable = slices.Sorted(slices.Values(absent))
 	if parts.Topics {
 		sums = sums.with(g.Reports)
 		n.sums.Store(sums)

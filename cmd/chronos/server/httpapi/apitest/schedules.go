@@ -24,9 +24,9 @@ import (
 
 // Schedules is an in-memory httpapi.Schedules. Each topic has one partition.
 type Schedules struct {
-	// Unreachable is copied into every result that can be partial.
-	Unreachable []int32
-	Report      *topology.Report // nil for a single node
+	// Gaps is copied into every result that can be partial.
+	pending.Gaps
+	Report *topology.Report // nil for a single node
 	// Histories holds the results of HistoryOf, by topic and ID.
 	Histories map[[2]string]pending.History
 
@@ -120,7 +120,12 @@ func (s *Schedules) checkTopicLocked(topic string) error {
 }
 
 // ListPending implements httpapi.Schedules.
-func (s *Schedules) ListPending(
+func (s *Schedules) ListPending(ctx context.Context, f pending.Filter) (pending.Page, error) {
+	records, next, err := s.list(ctx, f)
+	return pending.Page{Records: records, Next: next, Gaps: pending.Gaps{Offline: s.Offline}}, err
+}
+
+func (s *Schedules) list(
 	ctx context.Context, f pending.Filter,
 ) ([]pending.Record, string, error) {
 	s.mu.Lock()
@@ -148,26 +153,26 @@ func (s *Schedules) ListPending(
 
 // BrowsePending implements httpapi.Schedules. It sorts by due time only within a page.
 func (s *Schedules) BrowsePending(ctx context.Context, f pending.Filter) (pending.Page, error) {
-	records, next, err := s.ListPending(ctx, f)
+	records, next, err := s.list(ctx, f)
 	if f.ByDue {
 		slices.SortStableFunc(records, func(a, b pending.Record) int { return cmp.Compare(a.Due, b.Due) })
 	}
-	return pending.Page{Records: records, Next: next, Unreachable: s.Unreachable}, err
+	return pending.Page{Records: records, Next: next, Gaps: s.Gaps}, err
 }
 
 // MatchPending implements httpapi.Schedules.
 func (s *Schedules) MatchPending(ctx context.Context, f pending.Filter) (pending.Matches, error) {
-	records, next, err := s.ListPending(ctx, f)
-	return pending.Matches{Matched: int64(len(records)), Next: next, Unreachable: s.Unreachable}, err
+	records, next, err := s.list(ctx, f)
+	return pending.Matches{Matched: int64(len(records)), Next: next, Gaps: s.Gaps}, err
 }
 
 // PendingTimeline implements httpapi.Schedules. All topics share one series.
 func (s *Schedules) PendingTimeline(
 	ctx context.Context, topic string, allows pending.TopicFilter, r pending.TimeRange,
 ) (pending.Timeline, error) {
-	records, _, err := s.ListPending(ctx,
+	records, _, err := s.list(ctx,
 		pending.Filter{Topic: topic, Partition: -1, Allows: allows, Limit: math.MaxInt})
-	t := pending.Timeline{Pending: int64(len(records)), Unreachable: s.Unreachable}
+	t := pending.Timeline{Pending: int64(len(records)), Gaps: s.Gaps}
 	series := pending.Series{Topic: topic, Counts: make([]int64, r.Buckets)}
 	for _, one := range records {
 		switch bucket := int64(one.Due-r.From) / r.StepMs; {
@@ -245,11 +250,11 @@ func (s *Schedules) GetPending(
 // CountAllowedPending implements httpapi.Schedules.
 func (s *Schedules) CountAllowedPending(
 	ctx context.Context, topic string, allows pending.TopicFilter,
-) ([]pending.Count, error) {
+) ([]pending.Count, pending.Gaps, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(topic)); err != nil {
-		return nil, err
+		return nil, s.Gaps, err
 	}
 	counts := map[string]*pending.Count{}
 	for name, paused := range s.mu.topics {
@@ -272,7 +277,7 @@ func (s *Schedules) CountAllowedPending(
 	slices.SortFunc(all, func(a, b pending.Count) int {
 		return strings.Compare(a.Topic, b.Topic)
 	})
-	return all, nil
+	return all, s.Gaps, nil
 }
 
 // PendingHistogram implements httpapi.Schedules.

@@ -80,11 +80,19 @@ export function notice(tone, key, ...children) {
   return h('div', props, icon(tone === 'good' ? 'ok' : 'warning'), body);
 }
 
+/** @param {string[]} names of at least one partition */
+export function offlineText(names) {
+  return `Partition ${names[0]} ${names.length > 1 ? 'and others are' : 'is'} offline`;
+}
+
 /**
- * Says that a response lacks the data of some brokers.
- * @param {{unreachable?: number[]}} response
+ * Says that a response lacks the data of some brokers or partitions.
+ * @param {{unreachable?: number[], offline?: string[]}} response
  */
-export function partial({ unreachable = [] }) {
+export function partial({ unreachable = [], offline = [] }) {
+  if (offline.length > 0) {
+    return notice('warn', 'partial', `${offlineText(offline)}, so this page is incomplete.`);
+  }
   const brokers = `${unreachable.length > 1 ? 'Brokers' : 'Broker'} ${unreachable.join(', ')}`;
   const text = `${brokers} did not respond, so this page may be incomplete.`;
   return unreachable.length > 0 && notice('warn', 'partial', text);

@@ -42,7 +42,7 @@ async function countMatches(filter) {
     const page = await get('/v1/schedules/matches', { ...filter, cursor });
     matched += page.matched;
     cursor = page.next_cursor ?? '';
-    isPartial ||= Boolean(page.unreachable?.length);
+    isPartial ||= Boolean(page.unreachable?.length || page.offline?.length);
   } while (++requests < countRequestsMax && cursor);
   isPartial ||= cursor !== '';
   return {
@@ -72,8 +72,11 @@ async function changeAll(verb, progress, step) {
   let [done, unchanged, late] = [0, 0, 0];
   /** @type {Schemas['Many'] | undefined} */
   let page;
+  /** @type {string[] | undefined} */
+  let offline;
   do {
     page = await step(page);
+    offline ??= page.offline;
     done += page.done;
     unchanged += page.unchanged;
     late += page.not_pending;
@@ -85,6 +88,7 @@ async function changeAll(verb, progress, step) {
     done === 0 && unchanged > 0 ? ' The matching records already had this due time.' : '',
     late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
     page.next_cursor ? ' The change was stopped before it reached the others.' : '',
+    offline ? ` ${ui.offlineText(offline)}, so the change is incomplete.` : '',
   ].join('');
 }
 

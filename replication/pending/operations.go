@@ -15,13 +15,20 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// Cluster runs the operations of this package on the leaders of all affected partitions. A
-// partition without a leader is never silently skipped. It causes ErrUnavailable, or the result
-// lists unreachable brokers.
-type Cluster struct {
-	broker       *cluster.Broker
+// Operations runs each operation on the leaders of all affected partitions. No partition is
+// silently skipped. It causes an error, or the result has it in its Gaps.
+type Operations struct {
+	peers        *cluster.Peers
 	node         Node
 	pausesAtOnce int
+}
+
+// Gaps says what a result leaves out.
+type Gaps struct {
+	// Unreachable lists the brokers whose partitions are missing.
+	Unreachable []int32
+	// Offline names the offline partitions of a single node, up to offlineNamedMax.
+	Offline []string
 }
 
 var (
@@ -37,7 +44,7 @@ var (
 	timelineOp = fanOut[timelineRequest, timelinePart]{
 		"count pending by time",
 		func(ctx context.Context, n *leaderView, q timelineRequest) (timelinePart, error) {
-			return q.count(ctx, n, "")
+			return q.count(ctx, n)
 		},
 	}
 	getOp = fanOut[Command, wireRecord]{
@@ -67,8 +74,12 @@ var (
 	pauseOp = fanOut[bool, struct{}]{
 		"pause", func(ctx context.Context, n *leaderView, pause bool) (struct{}, error) {
 			numbers := slices.Sorted(maps.Keys(n.parts))
-			return struct{}{}, InParallel(len(numbers), n.atOnce, func(i int) error {
-				return n.parts[numbers[i]].Pause(ctx, pause)
+			return struct{}{}, inParallel(len(numbers), n.atOnce, func(i int) error {
+				part := n.parts[numbers[i]]
+				if part.err != nil {
+					return part.err
+				}
+				return part.Pause(ctx, pause)
 			})
 		},
 	}
@@ -79,10 +90,13 @@ func listAsLeader(ctx context.Context, n *leaderView, f wireFilter) (wirePage, e
 	return pageToWire(records, next), err
 }
 
-// NewCluster registers the RPC handlers with which a broker serves the partitions that it leads.
-// pausesAtOnce bounds the partitions that are paused concurrently.
-func NewCluster(b *cluster.Broker, n Node, pausesAtOnce int) *Cluster {
-	c := &Cluster{b, n, pausesAtOnce}
+// NewOperations also registers the RPC handlers with which a broker serves the partitions that it
+// leads. pausesAtOnce bounds the partitions that are paused concurrently.
+func NewOperations(peers *cluster.Peers, n Node, pausesAtOnce int) *Operations {
+	c := &Operations{peers, n, pausesAtOnce}
+	if peers.Broker() == nil {
+		return c
+	}
 	listOp.serve(c)
 	browseOp.serve(c)
 	matchOp.serve(c)
@@ -98,71 +112,71 @@ func NewCluster(b *cluster.Broker, n Node, pausesAtOnce int) *Cluster {
 	return c
 }
 
-// List is the cluster-wide form of the function List. The read limits of a page apply to each
-// leader.
-func (c *Cluster) List(ctx context.Context, f Filter) (records []Record, next string, err error) {
-	if _, err := f.check(); err != nil {
-		return nil, "", err
-	}
-	op := listOp
-	if f.Recurring || f.ByDue {
-		op = browseOp
-	}
-	pages, err := op.gather(ctx, c, f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition),
-		filterToWire(f))
-	if err != nil {
-		return nil, "", err
-	}
-	return mergePages(&f, pages)
-}
-
-// Browse is like List, but leaves out the partitions whose leaders do not respond quickly.
-func (c *Cluster) Browse(ctx context.Context, f Filter) (page Page, _ error) {
+// ListPending merges the leaders' results of List. The read limits of a page apply to each leader.
+func (c *Operations) ListPending(ctx context.Context, f Filter) (page Page, _ error) {
 	if _, err := f.check(); err != nil {
 		return page, err
 	}
-	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
-	pages, unreachable, err := browseOp.gatherSome(ctx, c, s, filterToWire(f), nil)
-	if page.Unreachable = unreachable; err == nil {
+	op, s := listOp, f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
+	if f.Recurring || f.ByDue {
+		op = browseOp
+	}
+	pages, gaps, err := op.gather(ctx, c, s, filterToWire(f))
+	if page.Gaps = gaps; err == nil {
 		page.Records, page.Next, err = mergePages(&f, pages)
 	}
 	return page, err
 }
 
-// Match is the cluster-wide form of the function Match.
-func (c *Cluster) Match(ctx context.Context, f Filter) (Matches, error) {
-	f.ByDue = false
+// BrowsePending is like ListPending, but leaves out the leaders that do not respond quickly.
+func (c *Operations) BrowsePending(ctx context.Context, f Filter) (page Page, _ error) {
+	if _, err := f.check(); err != nil {
+		return page, err
+	}
+	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
+	pages, gaps, err := browseOp.gatherSome(ctx, c, s, filterToWire(f), nil)
+	if page.Gaps = gaps; err == nil {
+		page.Records, page.Next, err = mergePages(&f, pages)
+	}
+	return page, err
+}
+
+// MatchPending counts the records that a list would return, as far as the read limits of one page
+// allow. It reads the records only for a filter by key. It ignores the filter's order and limit.
+func (c *Operations) MatchPending(ctx context.Context, f Filter) (Matches, error) {
+	f.ByDue, f.Limit = false, LimitMax
 	if _, err := f.check(); err != nil {
 		return Matches{}, err
 	}
 	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
-	responses, unreachable, err := matchOp.gatherSome(ctx, c, s, filterToWire(f), nil)
+	responses, gaps, err := matchOp.gatherSome(ctx, c, s, filterToWire(f), nil)
 	if err != nil {
 		return Matches{}, err
 	}
 	m, err := mergeMatches(responses)
-	m.Unreachable = unreachable
+	m.Gaps = gaps
 	return m, err
 }
 
-// CountByTime is the cluster-wide form of the function CountByTime.
-func (c *Cluster) CountByTime(
+// PendingTimeline builds the timeline of a topic, or of all topics if topic is empty. The counts
+// are exact up to ScanMax pending records. A bucket gets an estimate only if it has a record.
+func (c *Operations) PendingTimeline(
 	ctx context.Context, topic string, allows TopicFilter, r TimeRange,
 ) (Timeline, error) {
 	q, s := timelineRequest{Range: r}, allows.scopeOf(c.node.Image(), topic, -1)
-	parts, unreachable, err := timelineOp.gatherSome(ctx, c, s, q, nil)
+	parts, gaps, err := timelineOp.gatherSome(ctx, c, s, q, nil)
 	largest, isComplete := largestTopics(parts)
 	if err == nil && !isComplete {
 		q.Topics = largest
-		parts, unreachable, err = timelineOp.gatherSome(ctx, c, s, q, unreachable)
+		parts, gaps, err = timelineOp.gatherSome(ctx, c, s, q, gaps.Unreachable)
 	}
 	t := mergeTimeline(r, parts, largest)
-	t.Unreachable = unreachable
+	t.Gaps = gaps
 	return t, err
 }
 
-// Get runs the function Get on the partition's leader.
-func (c *Cluster) Get(topic string, index int32, p entry.Position) (Record, error) {
+// GetPending runs the function Get on the partition's leader.
+func (c *Operations) GetPending(topic string, index int32, p entry.Position) (Record, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*leaderTimeout)
 	defer cancel()
 	r, err := callLeader(ctx, c, getOp, Command{Topic: topic, Partition: index, Position: p})
@@ -171,12 +185,11 @@ func (c *Cluster) Get(topic string, index int32, p entry.Position) (Record, erro
 
 // Execute runs the function Execute on the partition's leader. After ErrUnavailable it is unknown
 // whether the command has taken effect.
-func (c *Cluster) Execute(ctx context.Context, o Command) (Result, error) {
-	// An older leader would report an unknown operation as its own fault.
-	if level := c.node.Image().Level(); o.Op >= PauseRecord && level < metadata.Release040Level {
-		return Result{}, fmt.Errorf("%w: pausing or resuming a record needs feature level %d, and the "+
-			"cluster is at level %d; upgrade all brokers, then run chronos cluster upgrade",
-			ErrUnavailable, metadata.Release040Level, level)
+func (c *Operations) Execute(ctx context.Context, o Command) (Result, error) {
+	if o.Op >= PauseRecord { // An older leader would report an unknown operation as its own fault.
+		if err := c.node.Require(metadata.FeatureRunControls); err != nil {
+			return Result{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
+		}
 	}
 	return callLeader(ctx, c, executeOp, o)
 }
@@ -185,59 +198,69 @@ func (r Result) isDone() bool { return r.Done }
 
 // callLeader sends a request to the leader of the command's partition.
 func callLeader[A any](
-	ctx context.Context, c *Cluster, e fanOut[Command, A], o Command,
+	ctx context.Context, c *Operations, e fanOut[Command, A], o Command,
 ) (a A, err error) {
 	if o.Topic == "" { // A scope would treat this as all topics.
 		return a, fmt.Errorf("%w: no topic was given", metadata.ErrUnknownTopic)
 	}
-	responses, err := e.gather(ctx, c, scope{Topic: o.Topic, Partition: max(o.Partition, 0)}, o)
+	responses, _, err := e.gather(ctx, c, scope{Topic: o.Topic, Partition: max(o.Partition, 0)}, o)
 	if err != nil {
 		return a, err
 	}
 	return responses[0], nil
 }
 
-// CountByPartition is the cluster-wide form of the function CountByPartition. With an error it also
+// CountPending is CountAllowedPending for a caller that cannot show gaps. A gap is an error.
+func (c *Operations) CountPending(ctx context.Context, topic string) ([]Count, error) {
+	counts, gaps, err := c.CountAllowedPending(ctx, topic, nil)
+	if err == nil && len(gaps.Offline) > 0 {
+		err = fmt.Errorf("%w: partition %s is offline", ErrUnavailable, gaps.Offline[0])
+	}
+	return counts, err
+}
+
+// CountAllowedPending merges the leaders' results of CountByPartition. With an error it also
 // returns the counts that did arrive.
-func (c *Cluster) CountByPartition(
+func (c *Operations) CountAllowedPending(
 	ctx context.Context, topic string, allows TopicFilter,
-) ([]Count, error) {
-	responses, err := countOp.gather(ctx, c, allows.scopeOf(c.node.Image(), topic, -1), topic)
+) ([]Count, Gaps, error) {
+	responses, gaps, err := countOp.gather(ctx, c, allows.scopeOf(c.node.Image(), topic, -1), topic)
 	counts := slices.Concat(responses...)
 	slices.SortFunc(counts, func(a, b Count) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	return counts, err
+	return counts, gaps, err
 }
 
-// CountByDue is the cluster-wide form of the function CountByDue. Each leader scans about ScanMax
+// PendingHistogram adds up the leaders' results of CountByDue. Each leader scans about ScanMax
 // entries at most.
-func (c *Cluster) CountByDue(
+func (c *Operations) PendingHistogram(
 	ctx context.Context, topic string, allows TopicFilter, now timer.UnixMs,
 ) (Histogram, error) {
-	responses, err := histogramOp.gather(ctx, c, allows.scopeOf(c.node.Image(), topic, -1), now)
+	responses, gaps, err := histogramOp.gather(ctx, c, allows.scopeOf(c.node.Image(), topic, -1), now)
 	h := newHistogram()
+	h.Gaps = gaps
 	for _, one := range responses {
 		h.Add(one)
 	}
 	return h, err
 }
 
-// growthsMax bounds how often Pause restarts because partitions were added concurrently.
+// growthsMax bounds how often PauseTopic restarts because partitions were added concurrently.
 const growthsMax = 3
 
-// Pause pauses or resumes a topic. After an error, the change is in effect in the partitions that
-// were reachable.
-func (c *Cluster) Pause(ctx context.Context, topic string, pause bool) error {
+// PauseTopic pauses or resumes a topic. After an error, the change is in effect in the partitions
+// that were reachable.
+func (c *Operations) PauseTopic(ctx context.Context, topic string, pause bool) error {
 	if topic == "" {
 		return fmt.Errorf("%w: no topic was given", metadata.ErrUnknownTopic)
 	}
 	for range growthsMax {
 		had := c.partitionsOf(topic)
-		_, err := pauseOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, pause)
+		_, _, err := pauseOp.gather(ctx, c, scope{Topic: topic, Partition: -1}, pause)
 		if err == nil {
 			// Partitions that are added after this point copy the new state from the existing ones.
-			err = c.Sync(ctx)
+			err = c.SyncPartitions(ctx)
 		}
 		if err != nil || c.partitionsOf(topic) == had {
 			return err
@@ -247,7 +270,7 @@ func (c *Cluster) Pause(ctx context.Context, topic string, pause bool) error {
 		topic)
 }
 
-func (c *Cluster) partitionsOf(topic string) int {
+func (c *Operations) partitionsOf(topic string) int {
 	if t := c.node.Image().Topic(topic); t != nil {
 		return len(t.Partitions)
 	}
@@ -256,9 +279,9 @@ func (c *Cluster) partitionsOf(topic string) int {
 
 // PauseNewPartitions pauses the partitions from index from onwards, if one of the topic's older
 // partitions is paused.
-func (c *Cluster) PauseNewPartitions(ctx context.Context, topic string, from int32) error {
+func (c *Operations) PauseNewPartitions(ctx context.Context, topic string, from int32) error {
 	isPaused := func() (bool, error) {
-		counts, err := c.CountByPartition(ctx, topic, nil)
+		counts, err := c.CountPending(ctx, topic)
 		if slices.ContainsFunc(counts, func(c Count) bool { return c.Paused && c.Partition < from }) {
 			return true, nil
 		}
@@ -268,21 +291,21 @@ func (c *Cluster) PauseNewPartitions(ctx context.Context, topic string, from int
 		return err
 	}
 	added := scope{Topic: topic, Partition: -1, From: from}
-	if _, err := pauseOp.gather(ctx, c, added, true); err != nil {
+	if _, _, err := pauseOp.gather(ctx, c, added, true); err != nil {
 		return err
 	}
 	if paused, err := isPaused(); paused || err != nil {
 		return err
 	}
-	_, err := pauseOp.gather(ctx, c, added, false) // The topic was resumed concurrently.
+	_, _, err := pauseOp.gather(ctx, c, added, false) // The topic was resumed concurrently.
 	return err
 }
 
-// Sync waits for the newest metadata.
-func (c *Cluster) Sync(ctx context.Context) error {
+// SyncPartitions waits for the newest metadata, and so for the current list of partitions.
+func (c *Operations) SyncPartitions(ctx context.Context) error {
 	err := cluster.ErrNoMetadataQuorum
-	if !c.broker.View().LacksQuorum(metadata.MetadataGroup) {
-		err = c.broker.Sync(ctx)
+	if b := c.peers.Broker(); b == nil || !b.View().LacksQuorum(metadata.MetadataGroup) {
+		err = c.peers.Sync(ctx)
 	}
 	if errors.Is(err, cluster.ErrNoMetadataQuorum) {
 		return fmt.Errorf("%w: the metadata has no quorum, so the list of partitions is unknown; run "+
