@@ -4,6 +4,7 @@ package lockorder
 
 import (
 	"fmt"
+	"math/bits"
 	"os"
 	"runtime"
 	"slices"
@@ -24,8 +25,8 @@ type hold struct {
 }
 
 // newHold is called by the method that takes the lock.
-func newHold[R Rank](lock any) hold {
-	h := hold{level: levelOf[R](), lock: lock}
+func newHold(l *level, lock any) hold {
+	h := hold{level: l, lock: lock}
 	if recordsSites {
 		runtime.Callers(3, h.pc[:])
 	}
@@ -42,9 +43,18 @@ func (h hold) String() string {
 
 // holds lists the held locks by level, because the committer holds thousands of locks of a few
 // ranks.
-type holds [][]hold
+type holds struct {
+	byLevel [][]hold
+	mask    uint64 // a bit for each level of which a lock is held
+}
 
-func noHolds() holds { return make(holds, len(levels)) }
+func noHolds() holds { return holds{byLevel: make([][]hold, len(levels))} }
+
+func (s *holds) add(taken hold) {
+	i := taken.level.index
+	s.byLevel[i] = append(s.byLevel[i], taken)
+	s.mask |= 1 << i
+}
 
 // holder records the locks of one goroutine. Each holder has its own mutex. A shared mutex would
 // synchronize all goroutines, and hide their races from the race detector.
@@ -71,37 +81,38 @@ func current() *holder {
 	return h
 }
 
-// check panics if acquiring the lock would violate the order.
-func (h *holder) check(taken hold) {
+// acquire records a lock. It panics if the lock would violate the order.
+func (h *holder) acquire(taken hold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	l, from := taken.level, taken.level.index
-	if l.several && (l.under == nil || len(h.mu.holds[l.under.index]) > 0) {
+	if l.several && (l.under == nil || len(h.mu.holds.byLevel[l.under.index]) > 0) {
 		from++
 	}
-	for _, held := range h.mu.holds[from:] {
-		if len(held) > 0 {
-			invariant.Unreachable("lock order: %v is taken while %v is held; see log/base/lockorder/ranks.go",
-				taken, held[0])
-		}
+	if later := h.mu.holds.mask >> from; later != 0 {
+		invariant.Unreachable("lock order: %v is taken while %v is held; see log/base/lockorder/ranks.go",
+			taken, h.mu.holds.byLevel[from+bits.TrailingZeros64(later)][0])
 	}
+	h.mu.holds.add(taken)
 }
 
 func (h *holder) add(taken hold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	i := taken.level.index
-	h.mu.holds[i] = append(h.mu.holds[i], taken)
+	h.mu.holds.add(taken)
 }
 
 // remove forgets a lock, and reports whether it was held.
 func (h *holder) remove(l *level, lock any) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	held := h.mu.holds[l.index]
+	held := h.mu.holds.byLevel[l.index]
 	i := slices.IndexFunc(held, func(h hold) bool { return h.lock == lock })
 	if i >= 0 {
-		h.mu.holds[l.index] = slices.Delete(held, i, i+1)
+		h.mu.holds.byLevel[l.index] = slices.Delete(held, i, i+1)
+		if len(held) == 1 {
+			h.mu.holds.mask &^= 1 << l.index
+		}
 	}
 	return i >= 0
 }

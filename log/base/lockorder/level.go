@@ -6,6 +6,7 @@ import (
 	_ "embed"
 	"reflect"
 	"regexp"
+	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
@@ -35,7 +36,20 @@ func parseLevels(source string) map[string]*level {
 			name: found[1], index: i, several: found[2] == "several", under: all[found[3]],
 		}
 	}
+	invariant.Check(len(all) <= 64, "lock order: %d ranks do not fit into holds.mask", len(all))
 	return all
+}
+
+// rankOf caches the level of R in a mutex, because levelOf takes longer than the check.
+type rankOf[R Rank] struct{ cached atomic.Value }
+
+func (r *rankOf[R]) level() *level {
+	l, ok := r.cached.Load().(*level)
+	if !ok {
+		l = levelOf[R]()
+		r.cached.Store(l)
+	}
+	return l
 }
 
 func levelOf[R Rank]() *level {
