@@ -31,20 +31,29 @@ func (s *Server) publishHTTP() api.BrokerConfig {
 	}
 }
 
-// openKafkaForHTTP gives the HTTP API the backends that do the work of a Kafka client.
-func (s *Server) openKafkaForHTTP() {
-	s.api.UseRecords(ingest.Open(ingest.Options{
+// openBackends returns the backends of the HTTP API. It registers RPC handlers, so it must run
+// before the broker serves.
+func (s *Server) openBackends() httpapi.Backends {
+	b := httpapi.Backends{
+		Schedules: s.replicas, Shares: s.shares, Overviews: s.overview, Workers: s.workers,
+		Backups: s.replicas.Cuts(), Restores: topicRestores{s.replicas, s.coordinators},
+		ProduceQuota: s.kafka.ChargeProduced, FetchQuota: s.kafka.ChargeFetched,
+	}
+	if s.broker != nil {
+		b.Operations = s.operations()
+	}
+	b.Records = ingest.Open(ingest.Options{
 		Replicas: s.replicas, CreatesTopics: s.config.AutoCreateTopics, Clock: s.clock,
 		Logger: s.logger.Named("api"), SampleKeys: s.shares.SampleKeys,
-	}), s.kafka.ChargeProduced)
-	s.api.UseWorkers(s.workers, s.kafka.ChargeFetched)
-	s.api.UseAdmin(admin.Open(admin.Options{
+	})
+	b.Admin = admin.Open(admin.Options{
 		Replicas: s.replicas, Kafka: s.kafka.Do, Authorizer: s.access.Authorizer, Clock: s.clock,
 		OffsetsTopic: coordinators.OffsetsTopic, ChargeFetched: s.kafka.ChargeFetched,
 		AdminUser:         s.config.Security.AdminUser(),
 		PasswordMinLength: int(s.config.Security.PasswordMinLength),
 		Coordinator:       func(group string) (int32, error) { return s.coordinators.Find(group, false) },
-	}))
+	})
+	return b
 }
 
 // serveAPI serves a request of the HTTP API, and adds the server's identity to the response.

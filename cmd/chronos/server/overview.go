@@ -26,7 +26,6 @@ func (s *Server) openOverview() {
 		Check:       func() { s.watcher.Now() },
 		IsOfCluster: func(name string) bool { return slices.Contains(clusterConditions, name) },
 	})
-	s.api.UseOverview(s.overview)
 }
 
 // certificates returns, for each use of TLS, the certificate that expires first.

@@ -508,16 +508,11 @@ func (s *Server) openFrontend() error {
 			s.serveErr = fmt.Errorf("clients can no longer connect: %w", err)
 		}
 	}()
-	s.openKafkaForHTTP()
+	backends := s.openBackends()
 	if s.broker != nil {
 		s.broker.Serve()
 	}
-	if s.broker != nil {
-		s.api.UseOperations(s.operations())
-	}
-	s.api.UseBackups(s.replicas.Cuts())
-	s.api.UseTopicRestores(topicRestores{s.replicas, s.coordinators})
-	s.api.Open(s.replicas, s.shares)
+	s.api.Open(backends)
 	s.health.UnreadyWhile(s.unready)
 	s.health.OutOfSyncWhile(s.outOfSync)
 	s.health.Ready(s.watcher)

@@ -53,12 +53,13 @@ func New(t *testing.T) *Transcript {
 	s.Schedules, s.Shares = apitest.New(s.Clock, "orders", "parcels"), apitest.NewShares()
 	api := httpapi.New(httpapi.Options{Logger: zap.NewNop()})
 	s.Operations = apitest.NewOperations()
-	api.UseOperations(s.Operations)
 	disk := &overview.Disk{TotalBytes: 100 << 30, FreeBytes: 25 << 30}
-	api.UseOverview(&apitest.Overviews{
+	overviews := &apitest.Overviews{
 		Reports: []overview.Report{{Node: 1, Disk: disk}}, Unreachable: []int32{2},
+	}
+	api.Open(httpapi.Backends{
+		Schedules: s.Schedules, Shares: s.Shares, Operations: s.Operations, Overviews: overviews,
 	})
-	api.Open(s.Schedules, s.Shares)
 	server := httptest.NewServer(api)
 	t.Cleanup(server.Close)
 	s.Addr = strings.TrimPrefix(server.URL, "http://")

@@ -36,22 +36,14 @@ var (
 	}
 )
 
-// UseAdmin sets the backend of the routes in this file. It must be called before Open.
-func (a *API) UseAdmin(n *admin.Node) {
-	a.serving.Lock()
-	defer a.serving.Unlock()
-	a.serving.admin = n
-}
-
 // viaAdmin adapts a handler that needs the caller's admin.Client.
 func viaAdmin(handle func(*call, *admin.Client) (any, error)) func(*call) (any, error) {
 	return func(c *call) (any, error) {
 		c.isAudited = true // Kafka's handlers audit their changes, including uncertain ones.
-		n := c.api.serving.admin
-		if n == nil {
+		if c.Admin == nil {
 			return nil, problemf(kindUnavailable, "the server does not serve the Kafka APIs")
 		}
-		response, err := handle(c, n.As(c.caller.Client))
+		response, err := handle(c, c.Admin.As(c.caller.Client))
 		if failure, ok := errors.AsType[*admin.Error](err); ok && failure.Kind == admin.Denied {
 			return nil, c.caller.Deny("not authorized: " + failure.Error())
 		}

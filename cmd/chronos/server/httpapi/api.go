@@ -64,17 +64,8 @@ type API struct {
 	// Each request holds the read lock while it runs, so that Close can wait for all requests.
 	serving struct {
 		lockorder.RWMutex[lockorder.HTTPServing]
-		schedules  Schedules // nil before the API opens and after Close
-		shares     Shares
-		overviews  Overviews
-		records    Records
-		quota      ProduceQuota
-		workers    workers
-		admin      *admin.Node
-		backups    Backups
-		restores   TopicRestores
-		operations Operations // nil on a single node
-		isEarly    bool       // only the early routes are served
+		backends *Backends // nil before the API opens and after Close
+		isEarly  bool      // only the early routes are served
 	}
 	closing context.Context // cancelled when Close begins
 	close   context.CancelFunc
@@ -127,17 +118,17 @@ func (a *API) Monitoring() http.Handler {
 }
 
 // Open starts to serve all routes from the given backends.
-func (a *API) Open(s Schedules, groups Shares) {
+func (a *API) Open(b Backends) {
 	a.serving.Lock()
 	defer a.serving.Unlock()
-	a.serving.schedules, a.serving.shares, a.serving.isEarly = s, groups, false
+	a.serving.backends, a.serving.isEarly = &b, false
 }
 
 // OpenEarly begins to serve the routes that an operator needs while a broker waits for a quorum.
 func (a *API) OpenEarly(s Schedules) {
 	a.serving.Lock()
 	defer a.serving.Unlock()
-	a.serving.schedules, a.serving.isEarly = s, true
+	a.serving.backends, a.serving.isEarly = &Backends{Schedules: s}, true
 }
 
 // Close makes further requests fail with 503. It cancels the requests in flight and waits for them,
@@ -146,7 +137,7 @@ func (a *API) Close() {
 	a.close()
 	a.serving.Lock()
 	defer a.serving.Unlock()
-	a.serving.schedules, a.serving.shares = nil, nil
+	a.serving.backends = nil
 }
 
 // methodNotAllowed returns the 405 handler for a path that supports only the given methods.
@@ -203,7 +194,7 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 	if c.query, err = readQuery(r, rt.query); err != nil {
 		return nil, err
 	}
-	r.Body = http.MaxBytesReader(w, r.Body, rt.bodyBytesMax())
+	r.Body = http.MaxBytesReader(w, r.Body, classes[rt.class].bodyBytesMax)
 	if !rt.body {
 		if err := checkNoBody(r); err != nil {
 			return nil, err
@@ -229,7 +220,7 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 
 // checkServingLocked returns an error unless the route's backend is open.
 func (a *API) checkServingLocked(rt route) error {
-	if a.serving.schedules == nil || a.serving.isEarly && !rt.early {
+	if a.serving.backends == nil || a.serving.isEarly && !rt.early {
 		return problemf(kindUnavailable,
 			"the server is starting or shutting down; /health shows the progress")
 	}
@@ -238,7 +229,7 @@ func (a *API) checkServingLocked(rt route) error {
 
 // run applies the concurrency limits and calls the route's handler.
 func (a *API) run(c *call, rt route) (any, error) {
-	ctx, cancel := context.WithTimeout(c.request.Context(), rt.timeout())
+	ctx, cancel := context.WithTimeout(c.request.Context(), classes[rt.class].wait+requestTimeout)
 	defer cancel()
 	defer context.AfterFunc(a.closing, cancel)()
 	if rt.scans { // Wait before taking a slot, so that queued scans do not block commands.
@@ -249,8 +240,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 			return nil, a.scanWaitError()
 		}
 	}
-	// Producers, workers, backups and a slow identity provider must not keep operators out.
-	if !rt.produces && !rt.pulls && !rt.copies && !rt.logsIn {
+	if classes[rt.class].takesSlot {
 		select {
 		case a.slots <- struct{}{}:
 			defer func() { <-a.slots }()
@@ -264,10 +254,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 	if err := a.checkServingLocked(rt); err != nil {
 		return nil, err
 	}
-	c.schedules, c.shares, c.ctx = a.serving.schedules, a.serving.shares, ctx
-	c.overviews, c.operations = a.serving.overviews, a.serving.operations
-	c.records, c.quota, c.backups = a.serving.records, a.serving.quota, a.serving.backups
-	c.restores, c.workers = a.serving.restores, a.serving.workers
+	c.Backends, c.ctx = a.serving.backends, ctx
 	response, err := rt.handle(c)
 	if err != nil && rt.isCommand() {
 		c.auditFailure(err)
@@ -276,7 +263,7 @@ func (a *API) run(c *call, rt route) (any, error) {
 		c.auditRead(response)
 	}
 	if !a.serving.isEarly {
-		c.writer.Header().Set(TimeHeader, strconv.FormatInt(int64(c.schedules.ClockState().Now), 10))
+		c.writer.Header().Set(TimeHeader, strconv.FormatInt(int64(c.Schedules.ClockState().Now), 10))
 	}
 	if errors.Is(err, context.Canceled) && a.closing.Err() != nil {
 		return nil, problemf(kindUnavailable, "the server is shutting down, and %s", outcomeUnknown)
@@ -296,22 +283,15 @@ func (a *API) scanWaitError() error {
 
 // call is the state of one request in flight.
 type call struct {
-	api        *API
-	schedules  Schedules
-	shares     Shares
-	overviews  Overviews
-	operations Operations
-	backups    Backups
-	restores   TopicRestores
-	records    Records
-	quota      ProduceQuota
-	workers    workers
-	ctx        context.Context // ends on client disconnect, requestTimeout or Close
-	request    *http.Request
-	writer     http.ResponseWriter // only for headers
-	query      query
-	caller     *httpauth.Caller
-	isAudited  bool
+	*Backends // nil during the route's check
+
+	api       *API
+	ctx       context.Context // ends on client disconnect, requestTimeout or Close
+	request   *http.Request
+	writer    http.ResponseWriter // only for headers
+	query     query
+	caller    *httpauth.Caller
+	isAudited bool
 
 	// The route's check sets the remaining fields.
 	operation acl.Operation // the permission that the audit log names

@@ -4,7 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
@@ -13,6 +15,24 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
+
+// Backends holds everything that the routes call.
+type Backends struct {
+	Schedules  Schedules
+	Shares     Shares
+	Overviews  Overviews
+	Records    Records
+	Workers    *pull.Node // must be closed before the API
+	Admin      *admin.Node
+	Backups    Backups
+	Restores   TopicRestores
+	Operations Operations // nil on a single node
+
+	ProduceQuota, FetchQuota Quota
+}
+
+// Quota charges bytes to a client, and returns how long it must wait before its next request.
+type Quota func(principal, clientID string, bytes int) time.Duration
 
 // Schedules is the backend for scheduled records, the clock, restores and the cluster.
 // *replication.Manager implements it and documents the methods.

@@ -47,13 +47,6 @@ type Backups interface {
 	Newest(ctx context.Context) (cut.Completed, bool)
 }
 
-// UseBackups sets the backend of the backup routes. It must precede Open.
-func (a *API) UseBackups(b Backups) {
-	a.serving.Lock()
-	defer a.serving.Unlock()
-	a.serving.backups = b
-}
-
 // LastBackup is the response of GET and PUT /v1/backup/last.
 type LastBackup struct {
 	Backup *cut.Completed `json:"backup,omitempty"` // nil if no running broker knows of a backup
@@ -133,7 +126,7 @@ func TakePath(mayLack []string) string {
 func takeCut(c *call) (any, error) {
 	mayLack := strings.FieldsFunc(url.Values(c.query).Get(mayLackParameter),
 		func(r rune) bool { return r == ',' })
-	taken, err := c.backups.Take(c.ctx, mayLack...)
+	taken, err := c.Backups.Take(c.ctx, mayLack...)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, problemf(kindTimedOut, "the brokers have not agreed on a cut within %s; the cluster "+
 			"may lack a quorum", requestTimeout)
@@ -145,10 +138,10 @@ func takeCut(c *call) (any, error) {
 	return taken, nil
 }
 
-func renewCut(c *call, id cut.ID) (any, error) { return struct{}{}, c.backups.Renew(c.ctx, id) }
+func renewCut(c *call, id cut.ID) (any, error) { return struct{}{}, c.Backups.Renew(c.ctx, id) }
 
 func releaseCut(c *call, id cut.ID) (any, error) {
-	if err := c.backups.Release(c.ctx, id); err != nil {
+	if err := c.Backups.Release(c.ctx, id); err != nil {
 		return nil, err
 	}
 	c.audit("cut released", zap.String("cut", string(id)))
@@ -156,7 +149,7 @@ func releaseCut(c *call, id cut.ID) (any, error) {
 }
 
 func showLastBackup(c *call) (any, error) {
-	if newest, ok := c.backups.Newest(c.ctx); ok {
+	if newest, ok := c.Backups.Newest(c.ctx); ok {
 		return LastBackup{&newest}, nil
 	}
 	return LastBackup{}, nil
@@ -169,14 +162,14 @@ func recordBackup(c *call) (any, error) {
 		return nil, err
 	case !backupIDPattern.MatchString(b.ID):
 		return nil, invalidf("id is %.40q; want up to 128 letters, digits, '.', '_', ':' and '-'", b.ID)
-	case b.TakenAt <= 0 || b.TakenAt > c.schedules.ClockState().Now.Add(clockSkewMax):
+	case b.TakenAt <= 0 || b.TakenAt > c.Schedules.ClockState().Now.Add(clockSkewMax):
 		// A time in the future would silence the alert about old backups.
 		return nil, invalidf("taken_at_ms is %d; want the time of the cut, which is in the past",
 			b.TakenAt)
 	case b.Bytes < 0:
 		return nil, invalidf("bytes is %d, but a size is never negative", b.Bytes)
 	}
-	if err := c.backups.Record(c.ctx, b); err != nil {
+	if err := c.Backups.Record(c.ctx, b); err != nil {
 		return nil, cutProblem(err)
 	}
 	c.audit("backup completed", zap.String("backup", b.ID), zap.Int64("bytes", b.Bytes))
@@ -260,7 +253,7 @@ func readBatches(c *call, id cut.ID) (any, error) {
 			batchReadsMax)
 	}
 	b := &batches{api: c.api, buffer: batchBuffers.Get().(*[]byte)}
-	if b.data, err = c.backups.Read(c.ctx, (*b.buffer)[:0], r); err != nil {
+	if b.data, err = c.Backups.Read(c.ctx, (*b.buffer)[:0], r); err != nil {
 		b.release()
 		return nil, err
 	}

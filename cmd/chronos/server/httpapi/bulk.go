@@ -70,7 +70,7 @@ func (c *call) cancelJobs(f *pending.Filter, isDryRun bool) (*CancelledJobs, err
 	if f.ID == "" || f.Key != nil || f.DueFrom != 0 || f.DueTo != 0 || f.Recurring {
 		return nil, nil //nolint:nilnil // The response then has no counts.
 	}
-	r, err := c.shares.CancelJobs(c.ctx, queues.JobCancellation{
+	r, err := c.Shares.CancelJobs(c.ctx, queues.JobCancellation{
 		Topic: f.Topic, Partition: f.Partition, ID: []byte(f.ID), DryRun: isDryRun,
 	})
 	jobs := &CancelledJobs{}
@@ -125,7 +125,7 @@ func moveMany(c *call) (any, error) {
 		return nil, invalidf(
 			"in cannot be used with cursor; pass the due_ms of the first response as due")
 	}
-	due, err := body.due(c.schedules.ClockState())
+	due, err := body.due(c.Schedules.ClockState())
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		return nil, err
 	}
 	f.ForCommand, f.Cursor = true, cursor.List
-	page, err := c.schedules.ListPending(c.ctx, f)
+	page, err := c.Schedules.ListPending(c.ctx, f)
 	if err != nil {
 		return nil, err
 	}
@@ -229,7 +229,7 @@ func (m *bulkCommand) run(records []pending.Record) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			result, err := m.call.schedules.Execute(ctx, pending.Command{
+			result, err := m.call.Schedules.Execute(ctx, pending.Command{
 				Op: m.op, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
 			})
 			if err != nil {

@@ -28,12 +28,7 @@ func newSecureNode(t *testing.T, mode authz.Mode) secureNode {
 	x := secureNode{newNode(t, 3, false), apitest.NewSecurity(t, mode)}
 	x.Insecure = true
 	x.api = httpapi.New(httpapi.Options{Logger: zap.NewNop(), Gate: httpauth.New(x.Options)})
-	x.api.UseRecords(apitest.Records(apitest.AcceptAll), apitest.NoQuota)
-	x.api.UseOverview(newOverviews())
-	x.api.UseOperations(x.operations)
-	x.api.UseBackups(x.backups)
-	x.api.UseTopicRestores(noRestores{})
-	x.api.Open(x.schedules, x.shares)
+	x.api.Open(x.backends)
 	return x
 }
 

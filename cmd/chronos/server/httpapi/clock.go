@@ -62,7 +62,7 @@ func showClock(c *call) (any, error) { return c.clockResponse(), nil }
 // acceptClock makes the server trust its current clock. It has no effect if the clock is already
 // trusted.
 func acceptClock(c *call) (any, error) {
-	jump := c.schedules.AcceptClock()
+	jump := c.Schedules.AcceptClock()
 	response := c.clockResponse()
 	response.AcceptedMs = jump.Milliseconds()
 	c.audit("clock accepted", zap.Duration("jump", jump))
@@ -79,7 +79,7 @@ func advanceClock(c *call) (any, error) {
 	if err := readBody(c.request, &body); err != nil {
 		return nil, err
 	}
-	d, err := timetext.ParseDelay(body.By, c.schedules.ClockState().Now)
+	d, err := timetext.ParseDelay(body.By, c.Schedules.ClockState().Now)
 	if err != nil {
 		return nil, invalidf("by: %v", err)
 	}
@@ -97,7 +97,7 @@ func advanceClock(c *call) (any, error) {
 }
 
 func (c *call) clockResponse() ClockResponse {
-	s := c.schedules.ClockState()
+	s := c.Schedules.ClockState()
 	response := ClockResponse{
 		Now: FormatTimestamp(s.Now), NowMs: s.Now,
 		OffsetMs: s.Offset.Round(time.Millisecond).Milliseconds(), Held: s.Jump != 0, AtStart: s.AtStart,

@@ -33,7 +33,8 @@ func TestCloseEndsAndAwaitsRequests(t *testing.T) {
 	x := newNode(t, 1, false)
 	s := &blockingCommands{Schedules: x.schedules, begun: make(chan struct{})}
 	s.ended.Add(slots)
-	x.api.Open(s, x.shares)
+	x.backends.Schedules = s
+	x.api.Open(x.backends)
 	cancelRecord := func() *httptest.ResponseRecorder {
 		return x.do(request("DELETE", "/v1/schedules/orders/0/3.0.0", ""))
 	}

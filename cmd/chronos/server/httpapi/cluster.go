@@ -113,7 +113,7 @@ var memberStates = map[raftgroup.Condition]string{
 }
 
 func showCluster(c *call) (any, error) {
-	r := c.schedules.ClusterReport()
+	r := c.Schedules.ClusterReport()
 	if r == nil {
 		return ClusterResponse{}, nil
 	}

@@ -60,7 +60,7 @@ func moveSchedule(c *call) (any, error) {
 	if err := readBody(c.request, &body); err != nil {
 		return nil, err
 	}
-	due, err := body.due(c.schedules.ClockState())
+	due, err := body.due(c.Schedules.ClockState())
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func moveSchedule(c *call) (any, error) {
 }
 
 // now returns the time that the server uses for scheduling.
-func (c *call) now() timer.UnixMs { return c.schedules.ClockState().Server }
+func (c *call) now() timer.UnixMs { return c.Schedules.ClockState().Server }
 
 // opNames describes each command in log messages.
 var opNames = map[pending.Op]string{
@@ -83,7 +83,7 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	result, err := c.schedules.Execute(c.ctx, pending.Command{
+	result, err := c.Schedules.Execute(c.ctx, pending.Command{
 		Op: op, Topic: at.topic, Partition: at.partition, Position: at.position, Due: due,
 	})
 	if err != nil {
@@ -107,7 +107,7 @@ func resumeTopic(c *call) (any, error) { return c.pause(false) }
 
 func (c *call) pause(pause bool) (any, error) {
 	topic := c.request.PathValue("topic")
-	if err := c.schedules.PauseTopic(c.ctx, topic, pause); err != nil {
+	if err := c.Schedules.PauseTopic(c.ctx, topic, pause); err != nil {
 		return nil, err
 	}
 	c.audit("deliveries paused or resumed", zap.String("topic", topic), zap.Bool("paused", pause))

@@ -51,7 +51,7 @@ func countSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, gaps, err := c.schedules.CountAllowedPending(c.ctx, topic, c.allows)
+	all, gaps, err := c.Schedules.CountAllowedPending(c.ctx, topic, c.allows)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func histogramOfSchedules(c *call) (any, error) {
 		return nil, err
 	}
 	now := c.now()
-	h, err := c.schedules.PendingHistogram(c.ctx, topic, c.allows, now)
+	h, err := c.Schedules.PendingHistogram(c.ctx, topic, c.allows, now)
 	if err != nil {
 		return nil, err
 	}

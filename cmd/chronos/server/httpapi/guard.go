@@ -48,7 +48,7 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 		return problemf(kindForbidden, "the server runs with --http-allow-remote-reads=false, so it "+
 			"accepts this request only from its own machine, and not through a proxy")
 	}
-	if !rt.mutates && !rt.copies {
+	if !rt.mutates && rt.class != copies {
 		return nil
 	}
 	kind := "write"
@@ -82,8 +82,8 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 // keepsLocal reports whether --http-allow-remote-reads=false applies to a request. It covers
 // commands too, because their filters and responses reveal records.
 func (a *API) keepsLocal(c *httpauth.Caller, rt route) bool {
-	revealsNothing := rt.monitors || rt.produces || rt.document != nil || rt.logsIn ||
-		rt.path == "/v1/session"
+	revealsNothing := rt.monitors || rt.class == produces || rt.document != nil ||
+		rt.class == logsIn || rt.path == "/v1/session"
 	return a.o.LocalReads && !revealsNothing && c.IsAnonymous() &&
 		a.o.Gate.Authorizer().Mode() != authz.Enforce
 }

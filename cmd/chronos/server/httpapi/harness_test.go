@@ -26,6 +26,7 @@ var epoch = time.Date(2026, 11, 24, 17, 0, 0, 0, time.UTC)
 type node struct {
 	t          *testing.T
 	api        *httpapi.API
+	backends   httpapi.Backends
 	schedules  *apitest.Schedules
 	shares     *apitest.Shares
 	operations *apitest.Operations
@@ -52,15 +53,19 @@ func newNode(t *testing.T, n int, allowRemote bool) *node {
 		})
 	}
 	x.shares.Fill()
-	x.api.UseRecords(apitest.Records(apitest.AcceptAll), apitest.NoQuota)
-	x.api.UseOverview(newOverviews())
-	x.operations = apitest.NewOperations()
-	x.api.UseOperations(x.operations)
-	x.backups = new(backups)
-	x.api.UseBackups(x.backups)
-	x.api.UseTopicRestores(noRestores{})
-	x.api.Open(x.schedules, x.shares)
+	x.operations, x.backups = apitest.NewOperations(), new(backups)
+	x.backends = httpapi.Backends{
+		Schedules: x.schedules, Shares: x.shares, Overviews: newOverviews(), Operations: x.operations,
+		Records: apitest.Records(apitest.AcceptAll), ProduceQuota: apitest.NoQuota,
+		Backups: x.backups, Restores: noRestores{},
+	}
+	x.api.Open(x.backends)
 	return x
+}
+
+func (x *node) useRecords(records httpapi.Records, quota httpapi.Quota) {
+	x.backends.Records, x.backends.ProduceQuota = records, quota
+	x.api.Open(x.backends)
 }
 
 // request builds a local request, as curl would send it.

@@ -35,12 +35,12 @@ func showHistory(c *call) (any, error) {
 		return nil, invalidf("id has %d bytes, but a schedule ID has at most %d", len(f.ID),
 			staging.CommandIDMax)
 	}
-	topics, err := c.schedules.HistoryOf(c.ctx,
+	topics, err := c.Schedules.HistoryOf(c.ctx,
 		pending.HistoryQuery{ID: f.ID, Topic: f.Topic, Allows: c.allows})
 	if err != nil {
 		return nil, err
 	}
-	found := c.shares.QueueHistories(c.ctx, topics,
+	found := c.Shares.QueueHistories(c.ctx, topics,
 		func(group string) bool { return c.sees(acl.Describe, acl.OfGroup(group)) })
 	id := octetsOf([]byte(f.ID))
 	h := History{ID: id.Text, IDBase64: id.Base64, Topics: []TopicHistory{}}
@@ -135,7 +135,7 @@ func (c *call) pendingRunOf(r *pending.Record) PendingRun {
 	}
 	if p.Overdue {
 		// After an error, the history only lacks the explanation of the delay.
-		counts, _, _ := c.schedules.CountAllowedPending(c.ctx, r.Topic, nil)
+		counts, _, _ := c.Schedules.CountAllowedPending(c.ctx, r.Topic, nil)
 		p.TopicPaused = slices.ContainsFunc(counts,
 			func(one pending.Count) bool { return one.Partition == r.Partition && one.Paused })
 	}

@@ -284,7 +284,7 @@ func listJobs(c *call) (any, error) {
 		return nil, err
 	}
 	q.Sees = c.seesTopic
-	found, err := c.shares.ListJobs(c.ctx, c.group(), q)
+	found, err := c.Shares.ListJobs(c.ctx, c.group(), q)
 	page := JobPage{[]Job{}, found.Next, found.HidesDeadLetters}
 	for i := range found.Jobs {
 		page.Jobs = append(page.Jobs, c.jobOf(&found.Jobs[i]))
@@ -321,7 +321,7 @@ func showJob(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := c.shares.ShowJob(c.ctx, c.group(), r)
+	found, err := c.Shares.ShowJob(c.ctx, c.group(), r)
 	if err != nil {
 		return nil, c.refusalOf(err)
 	}
@@ -350,9 +350,9 @@ func (c *call) changeJob(drops bool) (any, error) {
 		return nil, err
 	}
 	r.OwnTopicsOnly = c.authorizer().Mode() != authz.Off
-	change, message := c.shares.RetryJob, "job retried"
+	change, message := c.Shares.RetryJob, "job retried"
 	if drops {
-		change, message = c.shares.DropJob, "job dropped"
+		change, message = c.Shares.DropJob, "job dropped"
 	} else if err := c.checkProduceQuota(); err != nil {
 		return nil, err
 	}

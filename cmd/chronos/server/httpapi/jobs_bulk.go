@@ -71,7 +71,7 @@ func (c *call) changeJobs(message string, drops bool) (any, error) {
 		return nil, c.caller.Deny("not authorized: the request needs Read on " +
 			nameOf(acl.OfTopic(b.Topic)))
 	}
-	r, err := c.shares.ChangeJobs(c.ctx, c.group(), b)
+	r, err := c.Shares.ChangeJobs(c.ctx, c.group(), b)
 	if !b.DryRun && r.Changed+r.Running > 0 {
 		c.audit(message, zap.String("group", c.group()), zap.String("topic", b.Topic),
 			zap.Int("jobs", r.Changed), zap.Int("running", r.Running))

@@ -32,13 +32,6 @@ type Operations interface {
 	List(ctx context.Context) (operations.List, error)
 }
 
-// UseOperations sets the backend of a broker. A single node has none. It must precede Open.
-func (a *API) UseOperations(o Operations) {
-	a.serving.Lock()
-	defer a.serving.Unlock()
-	a.serving.operations = o
-}
-
 // BalanceRequest is the body of POST /v1/cluster/balance.
 type BalanceRequest struct {
 	DryRun bool `json:"dry_run,omitempty"`
@@ -93,7 +86,7 @@ func (*CancelRequest) restrictions() []string { return []string{"operation"} }
 // the backend.
 func onBroker(handle func(*call) (any, error)) func(*call) (any, error) {
 	return func(c *call) (any, error) {
-		if c.operations == nil {
+		if c.Operations == nil {
 			return nil, problemf(kindRefused, "this server is a single node, so it has no brokers to "+
 				"drain and no replicas to move; see \"Grow a single node\" in docs/operate/cluster.md")
 		}
@@ -154,7 +147,7 @@ func showDrain(c *call) (any, error) {
 	if err != nil {
 		return nil, invalidf("parameter broker is %.40q; want a node ID, such as 2", *text)
 	}
-	return c.operations.Leads(int32(node))
+	return c.Operations.Leads(int32(node))
 }
 
 func drainBroker(c *call) (any, error) {
@@ -165,7 +158,7 @@ func drainBroker(c *call) (any, error) {
 	if r.Broker == nil || *r.Broker < 0 {
 		return nil, invalidf("broker is required, and must be a node ID, such as 2")
 	}
-	drain, err := c.operations.Drain(c.ctx, *r.Broker, !r.Undo, r.DryRun)
+	drain, err := c.Operations.Drain(c.ctx, *r.Broker, !r.Undo, r.DryRun)
 	switch {
 	case err != nil || r.DryRun:
 	case r.Undo:
@@ -199,7 +192,7 @@ func removeBrokers(c *call) (any, error) {
 	if err := checkList("brokers", "broker", r.Brokers); err != nil {
 		return nil, err
 	}
-	plan, err := c.operations.Remove(c.ctx, r.Brokers, r.DryRun)
+	plan, err := c.Operations.Remove(c.ctx, r.Brokers, r.DryRun)
 	c.auditPlan(plan, zap.Int32s("brokers", r.Brokers))
 	return plan, err
 }
@@ -209,7 +202,7 @@ func balanceCluster(c *call) (any, error) {
 	if err := readBody(c.request, &r); err != nil {
 		return nil, err
 	}
-	plan, err := c.operations.Balance(c.ctx, r.DryRun)
+	plan, err := c.Operations.Balance(c.ctx, r.DryRun)
 	c.auditPlan(plan)
 	return plan, err
 }
@@ -228,7 +221,7 @@ func movePartitions(c *call) (any, error) {
 	if err := checkList("to", "broker", r.To); err != nil {
 		return nil, err
 	}
-	plan, err := c.operations.Move(c.ctx, r.Topic, r.Partitions, r.To, r.DryRun)
+	plan, err := c.Operations.Move(c.ctx, r.Topic, r.Partitions, r.To, r.DryRun)
 	c.auditPlan(plan, zap.String("topic", r.Topic), zap.Int32s("partitions", r.Partitions),
 		zap.Int32s("to", r.To))
 	return plan, err
@@ -244,7 +237,7 @@ func changeReplicas(c *call) (any, error) {
 	case r.Factor < 1:
 		return nil, invalidf("replication_factor is required, and must be at least 1")
 	}
-	plan, err := c.operations.SetReplicationFactor(c.ctx, r.Topic, r.Factor, r.DryRun)
+	plan, err := c.Operations.SetReplicationFactor(c.ctx, r.Topic, r.Factor, r.DryRun)
 	c.auditPlan(plan, zap.String("topic", r.Topic), zap.Int("replication_factor", r.Factor))
 	return plan, err
 }
@@ -261,11 +254,11 @@ func cancelOperations(c *call) (any, error) {
 				"running operations", id)
 		}
 	}
-	cancelled, err := c.operations.Cancel(c.ctx, id)
+	cancelled, err := c.Operations.Cancel(c.ctx, id)
 	if err == nil {
 		c.audit("operations cancelled", zap.Int64s("ids", cancelled.Operations))
 	}
 	return cancelled, err
 }
 
-func listOperations(c *call) (any, error) { return c.operations.List(c.ctx) }
+func listOperations(c *call) (any, error) { return c.Operations.List(c.ctx) }

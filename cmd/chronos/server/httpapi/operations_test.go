@@ -110,7 +110,8 @@ func TestRefusedOperationsKeepTheirMessages(t *testing.T) {
 
 func TestASingleNodeRefusesOperations(t *testing.T) {
 	x := newSecureNode(t, authz.Enforce)
-	x.api.UseOperations(nil)
+	x.backends.Operations = nil
+	x.api.Open(x.backends)
 	for _, r := range operationRequests {
 		x.expect(x.as("admin", r[0]), http.StatusConflict, "single node")
 	}

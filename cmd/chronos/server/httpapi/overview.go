@@ -22,13 +22,6 @@ type Overviews interface {
 	Gather(context.Context, overview.Parts) *overview.Gathered
 }
 
-// UseOverview sets the backend for the overview and the brokers. It must be called before Open.
-func (a *API) UseOverview(o Overviews) {
-	a.serving.Lock()
-	defer a.serving.Unlock()
-	a.serving.overviews = o
-}
-
 // onOverview restricts the overview to the topics that the caller may describe. It refuses an
 // anonymous caller who may describe neither a topic nor the cluster.
 func onOverview(c *call) error {
@@ -41,12 +34,12 @@ func onOverview(c *call) error {
 
 func showOverview(c *call) (any, error) {
 	seesCluster := c.sees(acl.Describe, acl.OfCluster())
-	g := c.overviews.Gather(c.ctx, overview.Parts{Topics: true, Traffic: seesCluster})
+	g := c.Overviews.Gather(c.ctx, overview.Parts{Topics: true, Traffic: seesCluster})
 	return g.Overview(c.allows, seesCluster), nil
 }
 
 func listBrokers(c *call) (any, error) {
-	return c.overviews.Gather(c.ctx, overview.Parts{Check: true}).Brokers(c.schedules.ClusterReport(),
+	return c.Overviews.Gather(c.ctx, overview.Parts{Check: true}).Brokers(c.Schedules.ClusterReport(),
 		func(s topology.BrokerState) string { return brokerOf(s).State }), nil
 }
 
@@ -89,7 +82,7 @@ func (c *call) describedJobs(d *queues.Description) *JobCounts {
 		letters = &queues.LetterCount{}
 	} else if c.seesTopic(acl.Read, d.DeadLetterTopic) {
 		q := queues.CountQuery{Group: []byte(c.group()), DeadLetters: true}
-		all, _ := c.shares.Count(c.ctx, []queues.CountQuery{q})
+		all, _ := c.Shares.Count(c.ctx, []queues.CountQuery{q})
 		if counts := all[c.group()]; counts != nil {
 			letters = counts.DeadLetters
 		}
@@ -146,7 +139,7 @@ func pageOfShares(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, unreachable := c.shares.Survey(c.ctx)
+	all, unreachable := c.Shares.Survey(c.ctx)
 	all = slices.DeleteFunc(all, func(l queues.Listed) bool {
 		return l.Group <= p.after || !strings.Contains(strings.ToLower(l.Group), p.search) ||
 			c.allows != nil && !c.allows(l.Group)

@@ -38,17 +38,6 @@ type Records interface {
 	Produce(context.Context, ingest.Request) (ingest.Result, error)
 }
 
-// ProduceQuota charges bytes to a client's produce quota, and returns how long the client must wait
-// before it sends more.
-type ProduceQuota func(principal, clientID string, bytes int) time.Duration
-
-// UseRecords sets the backend for produced records. It must be called before Open.
-func (a *API) UseRecords(records Records, quota ProduceQuota) {
-	a.serving.Lock()
-	defer a.serving.Unlock()
-	a.serving.records, a.serving.quota = records, quota
-}
-
 // Produced is the response to a produce request.
 type Produced struct {
 	Receipts []Receipt `json:"receipts"` // in the order of the request's records
@@ -84,10 +73,10 @@ func receiptOf(r ingest.Receipt) Receipt {
 
 // chargeProduced charges bytes to the caller's produce quota, and returns how long it must wait.
 func (c *call) chargeProduced(bytes int) time.Duration {
-	if c.quota == nil {
+	if c.ProduceQuota == nil {
 		return 0
 	}
-	return c.quota(c.caller.Principal, quotaClientID, bytes)
+	return c.ProduceQuota(c.caller.Principal, quotaClientID, bytes)
 }
 
 // checkProduceQuota refuses a request that writes records while its caller is over the quota. To
@@ -115,7 +104,7 @@ func produceRecords(c *call) (any, error) {
 		return nil, err
 	}
 	topic := c.request.PathValue("topic")
-	result, err := c.records.Produce(c.ctx, ingest.Request{
+	result, err := c.Records.Produce(c.ctx, ingest.Request{
 		Topic: topic, Records: records, MayCreate: c.mayCreateTopic,
 		Sender:  staging.Owner{Principal: c.caller.Principal, ClientID: quotaClientID},
 		Created: func() { c.audit("topic auto-created", zap.String("topic", topic)) },

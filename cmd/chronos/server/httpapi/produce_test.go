@@ -43,7 +43,7 @@ func TestReceiptsAndFailures(t *testing.T) {
 		{[]ingest.Receipt{full, down}, 503, "Problem", `"down: unavailable; 2 of 7 records may or may not be stored`},
 	} {
 		x := newNode(t, 0, false)
-		x.api.UseRecords(apitest.Records(func(ingest.Request) (ingest.Result, error) {
+		x.useRecords(apitest.Records(func(ingest.Request) (ingest.Result, error) {
 			return ingest.Result{Receipts: append(stored, c.failed...), Warnings: []string{"w"}}, nil
 		}), apitest.NoQuota)
 		w := x.do(produce(valueOf(1)))
@@ -57,7 +57,7 @@ func TestReceiptsAndFailures(t *testing.T) {
 
 func TestRefusedProduceRequests(t *testing.T) {
 	x := newNode(t, 0, false)
-	x.api.UseRecords(apitest.Records(func(ingest.Request) (ingest.Result, error) {
+	x.useRecords(apitest.Records(func(ingest.Request) (ingest.Result, error) {
 		t.Error("a refused request has reached the backend")
 		return ingest.Result{}, nil
 	}), apitest.NoQuota)
@@ -87,7 +87,7 @@ func TestProducersHaveTheirOwnLimit(t *testing.T) {
 	seeds.Long(t)
 	x := newNode(t, 0, false)
 	entered, release := make(chan struct{}), make(chan struct{})
-	x.api.UseRecords(apitest.Records(func(r ingest.Request) (ingest.Result, error) {
+	x.useRecords(apitest.Records(func(r ingest.Request) (ingest.Result, error) {
 		select {
 		case entered <- struct{}{}:
 			<-release
@@ -115,7 +115,7 @@ func TestProducersHaveTheirOwnLimit(t *testing.T) {
 
 func TestThrottledProducerIsToldHowLongToWait(t *testing.T) {
 	x, charged := newNode(t, 0, false), 0
-	x.api.UseRecords(apitest.Records(apitest.AcceptAll), func(_, _ string, bytes int) time.Duration {
+	x.useRecords(apitest.Records(apitest.AcceptAll), func(_, _ string, bytes int) time.Duration {
 		charged += bytes
 		return time.Duration(charged) * 100 * time.Millisecond
 	})

@@ -36,20 +36,6 @@ const (
 	pullingBytesMax = 32 << 20
 )
 
-// workers is the backend for HTTP workers.
-type workers struct {
-	*pull.Node
-	quota ProduceQuota // charges the fetch quota
-}
-
-// UseWorkers sets the backend for HTTP workers, with the fetch quota. It must be called before
-// Open, and the node must be closed before the API.
-func (a *API) UseWorkers(node *pull.Node, quota ProduceQuota) {
-	a.serving.Lock()
-	defer a.serving.Unlock()
-	a.serving.workers = workers{node, quota}
-}
-
 // Received is the response to a poll.
 type Received struct {
 	Jobs    []ReceivedJob `json:"jobs"`
@@ -111,7 +97,7 @@ func (s *span) UnmarshalJSON(data []byte) error {
 
 // readPullBody is readBody within pullingBytesMax. A request without a body leaves into unchanged.
 func (c *call) readPullBody(into any) error {
-	if c.workers.Node == nil {
+	if c.Workers == nil {
 		return problemf(kindUnavailable, "this server does not serve HTTP workers")
 	}
 	memory := &reservation{budget: c.api.pulling}
@@ -182,13 +168,13 @@ func receiveJobs(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Settle, r.Delay = completed.valid, c.workers.quota(r.Principal, quotaClientID, 0)
+	r.Settle, r.Delay = completed.valid, c.FetchQuota(r.Principal, quotaClientID, 0)
 	if r.Delay > r.Wait {
 		return nil, c.throttle(r)
 	}
 	// The server's write timeout began with the request. A test's recorder has no deadlines.
 	_ = http.NewResponseController(c.writer).SetWriteDeadline(time.Time{})
-	d, err := c.workers.Receive(c.ctx, c.group(), r)
+	d, err := c.Workers.Receive(c.ctx, c.group(), r)
 	deadline := clock.Real().Now().Add(sendTimeout) // The kernel knows no other clock.
 	_ = http.NewResponseController(c.writer).SetWriteDeadline(deadline)
 	if err != nil {
@@ -204,7 +190,7 @@ func receiveJobs(c *call) (any, error) {
 		out.Jobs[i], size = receivedJobOf(&d.Jobs[i], receipts), size+d.Jobs[i].Bytes()
 	}
 	if size > 0 {
-		c.workers.quota(r.Principal, quotaClientID, size)
+		c.FetchQuota(r.Principal, quotaClientID, size)
 	}
 	return out, nil
 }
@@ -212,7 +198,7 @@ func receiveJobs(c *call) (any, error) {
 // throttle refuses a poll that cannot wait for its quota. Its completions still take effect,
 // because their locks could expire meanwhile.
 func (c *call) throttle(r *pull.Request) error {
-	if _, err := c.workers.Settle(c.group(), &r.Caller, r.Settle); err != nil {
+	if _, err := c.Workers.Settle(c.group(), &r.Caller, r.Settle); err != nil {
 		return c.pullProblem(err)
 	}
 	seconds := int(math.Ceil(r.Delay.Seconds()))

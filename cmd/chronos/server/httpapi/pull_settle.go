@@ -198,7 +198,7 @@ func (c *call) settle(body *receiptsBody, action pull.Settlement) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	settled, err := c.workers.Settle(c.group(), new(c.worker()), l.valid)
+	settled, err := c.Workers.Settle(c.group(), new(c.worker()), l.valid)
 	if err != nil {
 		return nil, c.pullProblem(err)
 	}

@@ -64,13 +64,14 @@ func (b *endlessJobs) Settle(_ context.Context, _ int32, _ string, all []pull.Se
 	return s, nil
 }
 
-func newWorkersNode(t *testing.T, mode authz.Mode, quota httpapi.ProduceQuota) (secureNode, *endlessJobs) {
+func newWorkersNode(t *testing.T, mode authz.Mode, quota httpapi.Quota) (secureNode, *endlessJobs) {
 	x, backend := newSecureNode(t, mode), &endlessJobs{result: dispatch.Applied}
 	n := pull.New(pull.Options{
 		Backend: backend, Clock: clock.Real(), PollsMax: 9, PollsOf: func(string) int64 { return 0 },
 	})
 	t.Cleanup(n.Close)
-	x.api.UseWorkers(n, quota)
+	x.backends.Workers, x.backends.FetchQuota = n, quota
+	x.api.Open(x.backends)
 	return x, backend
 }
 

@@ -145,9 +145,9 @@ func listSchedules(c *call) (any, error) {
 	}
 	var found pending.Page
 	if f.ByDue || f.Recurring {
-		found, err = c.schedules.BrowsePending(c.ctx, f)
+		found, err = c.Schedules.BrowsePending(c.ctx, f)
 	} else { // Older clients of a cluster do not know of partial pages.
-		found, err = c.schedules.ListPending(c.ctx, f)
+		found, err = c.Schedules.ListPending(c.ctx, f)
 	}
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func getSchedule(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := c.schedules.GetPending(at.topic, at.partition, at.position)
+	r, err := c.Schedules.GetPending(at.topic, at.partition, at.position)
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func (c *call) brokerFor(lost []int32) (*cluster.Broker, error) {
 			return nil, invalidf("lost names broker %d, but node IDs must not be negative", node)
 		}
 	}
-	b := c.schedules.Broker()
+	b := c.Schedules.Broker()
 	if b == nil {
 		return nil, problemf(kindRefused, "this is a single node, and not a broker of a cluster")
 	}

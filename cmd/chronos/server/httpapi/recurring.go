@@ -96,7 +96,7 @@ func (m recurringCommand) byID(c *call) (any, error) {
 	var tried recordRef
 	var response CommandResponse
 	for range lookupsMax {
-		page, err := c.schedules.ListPending(c.ctx, f)
+		page, err := c.Schedules.ListPending(c.ctx, f)
 		if err != nil {
 			return nil, err
 		}
@@ -135,13 +135,13 @@ func (m recurringCommand) runAudited(c *call, at recordRef) (CommandResponse, er
 // executing returns the run function of a pause or a resume.
 func executing(op pending.Op) func(*call, recordRef) (CommandResponse, error) {
 	return func(c *call, at recordRef) (CommandResponse, error) {
-		result, err := c.schedules.Execute(c.ctx, pending.Command{
+		result, err := c.Schedules.Execute(c.ctx, pending.Command{
 			Op: op, Topic: at.topic, Partition: at.partition, Position: at.position,
 		})
 		response := CommandResponse{Done: result.Done, Reason: result.Reason}
 		if result.Done && op == pending.ResumeRecord {
 			// The resume has succeeded even if its next run cannot be read.
-			if r, err := c.schedules.GetPending(at.topic, at.partition, at.position); err == nil {
+			if r, err := c.Schedules.GetPending(at.topic, at.partition, at.position); err == nil {
 				response.DueMs = r.Due
 			}
 		}
@@ -155,7 +155,7 @@ func (c *call) trigger(at recordRef) (response CommandResponse, _ error) {
 	if err := c.checkProduceQuota(); err != nil {
 		return response, err
 	}
-	job, err := c.schedules.GetPending(at.topic, at.partition, at.position)
+	job, err := c.Schedules.GetPending(at.topic, at.partition, at.position)
 	switch {
 	case errors.Is(err, pending.ErrNotPending):
 		return CommandResponse{Reason: pending.ReasonNotPending + historyAdvice}, nil
@@ -169,7 +169,7 @@ func (c *call) trigger(at recordRef) (response CommandResponse, _ error) {
 	c.chargeProduced(int(job.Bytes))
 	request := ingest.ExtraRun(&job, c.idempotencyKey)
 	request.Sender = staging.Owner{Principal: c.caller.Principal, ClientID: quotaClientID}
-	result, err := c.records.Produce(c.ctx, request)
+	result, err := c.Records.Produce(c.ctx, request)
 	if err != nil {
 		return response, err
 	}

@@ -79,7 +79,7 @@ const asOfAheadMax = time.Minute
 
 // overdueAsOf returns the time up to which restored records are overdue. It is never after now.
 func (c *call) overdueAsOf(given *timestamp) (timer.UnixMs, error) {
-	now := c.schedules.ClockState().Server
+	now := c.Schedules.ClockState().Server
 	if given == nil {
 		return now, nil
 	}
@@ -111,9 +111,9 @@ func showRestore(c *call) (any, error) {
 	}
 	var topics []pending.Overdue
 	if topic == "" {
-		topics, err = c.schedules.CountOverdue(c.ctx, asOf)
+		topics, err = c.Schedules.CountOverdue(c.ctx, asOf)
 	} else {
-		topics, err = c.restores.CountOverdueIn(c.ctx, topic, asOf)
+		topics, err = c.Restores.CountOverdueIn(c.ctx, topic, asOf)
 	}
 	if err != nil {
 		return nil, err
@@ -175,6 +175,6 @@ func (c *call) endHold(o replication.FinishOptions, name *string) (FinishRespons
 		return FinishResponse{}, err
 	}
 	o.Topic = topic
-	skipped, err := c.schedules.FinishRestore(c.ctx, o)
+	skipped, err := c.Schedules.FinishRestore(c.ctx, o)
 	return FinishResponse{WasHeld: true, Backup: restore.Backup, Skipped: sumOverdue(skipped)}, err
 }

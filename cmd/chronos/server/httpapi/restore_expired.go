@@ -22,7 +22,7 @@ type TopicExpired struct {
 // countExpired returns nil if the count fails, as it does if a leader's version lacks it. The rest
 // of the status does not depend on it.
 func (c *call) countExpired(topic string) *Expired {
-	topics, err := c.schedules.CountExpired(c.ctx, topic)
+	topics, err := c.Schedules.CountExpired(c.ctx, topic)
 	if err != nil {
 		return nil
 	}

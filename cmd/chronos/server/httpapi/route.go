@@ -16,12 +16,8 @@ type route struct {
 	body         bool     // takes a JSON body
 	mutates      bool     // changes state; see guard
 	scans        bool     // scans many records, which is CPU-intensive
-	produces     bool     // stores records, and has the limits of produce.go
-	pulls        bool     // serves a worker, and has the limits of pull.go
-	copies       bool     // carries the data of a backup, and limits its own concurrency
-	restores     bool     // has the body limit of topic_restore.go
+	class        class    // selects the limits
 	reveals      bool     // returns keys or values of records, so its readers are audited
-	logsIn       bool     // starts or ends a session, and may wait for another broker or a provider
 	monitors     bool     // shows only lag, and is also served at --metrics-addr
 	early        bool     // is also served by a broker that still waits for a quorum
 	document     document // static response that replaces handle
@@ -29,28 +25,36 @@ type route struct {
 	handle       func(*call) (any, error)
 }
 
+// class is a kind of request that has its own limits.
+type class int
+
+const (
+	operates class = iota // serves an operator
+	produces              // stores records
+	pulls                 // serves a worker
+	copies                // carries the data of a backup
+	restores              // describes a topic to restore
+	logsIn                // starts or ends a session, and may wait for another broker or a provider
+)
+
+var classes = [...]struct {
+	bodyBytesMax int64
+	wait         time.Duration // in addition to requestTimeout
+	// takesSlot makes a request count towards requestsMax. Producers, workers, backups and a slow
+	// identity provider must not keep operators out, so they take no slots.
+	takesSlot bool
+	isAudited bool // the audit log records changes
+}{
+	operates: {bodyBytesMax: bodyBytesMax, takesSlot: true, isAudited: true},
+	produces: {bodyBytesMax: recordsBodyBytesMax},
+	pulls:    {bodyBytesMax: pullBodyBytesMax, wait: waitMax},
+	copies:   {bodyBytesMax: restoreBodyBytesMax, isAudited: true},
+	restores: {bodyBytesMax: restoreBodyBytesMax, takesSlot: true, isAudited: true},
+	logsIn:   {bodyBytesMax: bodyBytesMax},
+}
+
 // isCommand reports whether the audit log records the route's requests as changes.
-func (r route) isCommand() bool { return r.mutates && !r.produces && !r.pulls && !r.logsIn }
-
-func (r route) timeout() time.Duration {
-	if r.pulls {
-		return waitMax + requestTimeout
-	}
-	return requestTimeout
-}
-
-func (r route) bodyBytesMax() int64 {
-	if r.produces {
-		return recordsBodyBytesMax
-	}
-	if r.pulls {
-		return pullBodyBytesMax
-	}
-	if r.restores {
-		return restoreBodyBytesMax
-	}
-	return bodyBytesMax
-}
+func (r route) isCommand() bool { return r.mutates && classes[r.class].isAudited }
 
 const (
 	schedulePath = "/v1/schedules/{topic}/{partition}/{position}"
@@ -178,7 +182,7 @@ var routes = []route{
 		check: onTopic(acl.Read), handle: viaAdmin(showRecord),
 	},
 	{
-		method: "POST", path: topicPath + "/records", body: true, mutates: true, produces: true,
+		method: "POST", path: topicPath + "/records", body: true, mutates: true, class: produces,
 		check: onTopic(acl.Write), handle: produceRecords,
 	},
 	{
@@ -252,7 +256,7 @@ var routes = []route{
 		check: mayBackUp, handle: onCut(renewCut),
 	},
 	{
-		method: "GET", path: cutPath + "/batches", query: batchesQuery, copies: true, reveals: true,
+		method: "GET", path: cutPath + "/batches", query: batchesQuery, class: copies, reveals: true,
 		check: mayBackUp, handle: onCut(readBatches),
 	},
 	{method: "GET", path: LastBackupPath, check: onCluster(acl.Describe), handle: showLastBackup},
@@ -273,7 +277,7 @@ var routes = []route{
 		check: onCluster(acl.Describe), handle: listTopicRestores,
 	},
 	{
-		method: "POST", path: TopicRestoresPath, body: true, mutates: true, restores: true,
+		method: "POST", path: TopicRestoresPath, body: true, mutates: true, class: restores,
 		check: onCluster(acl.Alter), handle: beginTopicRestore,
 	},
 	{
@@ -282,15 +286,15 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: topicRestorePath + "/batches", query: pieceQuery, body: true, mutates: true,
-		copies: true, restores: true, check: onRestoredTopic, handle: withBuffer(appendRestored),
+		class: copies, check: onRestoredTopic, handle: withBuffer(appendRestored),
 	},
 	{
 		method: "POST", path: topicRestorePath + "/partitions", body: true, mutates: true,
-		copies: true, restores: true, check: onRestoredTopic, handle: withBuffer(completeRestored),
+		class: copies, check: onRestoredTopic, handle: withBuffer(completeRestored),
 	},
 	{
 		method: "POST", path: topicRestorePath + "/groups", body: true, mutates: true,
-		copies: true, restores: true, check: onRestoredTopic, handle: withBuffer(restorePosition),
+		class: copies, check: onRestoredTopic, handle: withBuffer(restorePosition),
 	},
 	{
 		method: "POST", path: topicRestorePath + "/publish", body: true, mutates: true,
@@ -340,23 +344,23 @@ var routes = []route{
 		check: onJob(acl.Read), handle: retryJob,
 	},
 	{
-		method: "POST", path: sharePath + "/receive", body: true, mutates: true, pulls: true,
+		method: "POST", path: sharePath + "/receive", body: true, mutates: true, class: pulls,
 		reveals: true, check: onGroup(acl.Read), handle: receiveJobs,
 	},
 	{
-		method: "POST", path: sharePath + "/complete", body: true, mutates: true, pulls: true,
+		method: "POST", path: sharePath + "/complete", body: true, mutates: true, class: pulls,
 		check: onGroup(acl.Read), handle: completeJobs,
 	},
 	{
-		method: "POST", path: sharePath + "/fail", body: true, mutates: true, pulls: true,
+		method: "POST", path: sharePath + "/fail", body: true, mutates: true, class: pulls,
 		check: onGroup(acl.Read), handle: failJobs,
 	},
 	{
-		method: "POST", path: sharePath + "/extend", body: true, mutates: true, pulls: true,
+		method: "POST", path: sharePath + "/extend", body: true, mutates: true, class: pulls,
 		check: onGroup(acl.Read), handle: extendJobs,
 	},
 	{
-		method: "POST", path: sharePath + "/defer", body: true, mutates: true, pulls: true,
+		method: "POST", path: sharePath + "/defer", body: true, mutates: true, class: pulls,
 		check: onGroup(acl.Read), handle: deferJobs,
 	},
 	{
@@ -417,20 +421,20 @@ var routes = []route{
 	},
 	{method: "GET", path: "/v1/session", early: true, check: anyone, handle: showSession},
 	{
-		method: "POST", path: "/v1/session", mutates: true, logsIn: true, early: true,
+		method: "POST", path: "/v1/session", mutates: true, class: logsIn, early: true,
 		check: anyone, handle: logIn,
 	},
 	{
-		method: "DELETE", path: "/v1/session", mutates: true, logsIn: true, early: true,
+		method: "DELETE", path: "/v1/session", mutates: true, class: logsIn, early: true,
 		check: anyone, handle: logOut,
 	},
 	// These paths lie directly below /v1, because that directory becomes the path of their cookies.
 	{
-		method: "POST", path: "/v1/oidc-login", body: true, mutates: true, logsIn: true, early: true,
+		method: "POST", path: "/v1/oidc-login", body: true, mutates: true, class: logsIn, early: true,
 		check: anyone, handle: beginOIDC,
 	},
 	{
-		method: "POST", path: "/v1/oidc-callback", body: true, mutates: true, logsIn: true, early: true,
+		method: "POST", path: "/v1/oidc-callback", body: true, mutates: true, class: logsIn, early: true,
 		check: anyone, handle: finishOIDC,
 	},
 	{

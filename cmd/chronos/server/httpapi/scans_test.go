@@ -28,7 +28,8 @@ func TestScansDoNotBlockCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lists = 40
 		x := newNode(t, 1, false)
-		x.api.Open(blockingLists{x.schedules}, x.shares)
+		x.backends.Schedules = blockingLists{x.schedules}
+		x.api.Open(x.backends)
 		responses := make(chan *httptest.ResponseRecorder, lists)
 		for range lists {
 			go func() { responses <- x.do(request("GET", "/v1/schedules", "")) }()

@@ -27,7 +27,7 @@ func (c *call) sessionOf(client audit.Client) Session {
 		Principal: client.Principal, Groups: client.Groups.Names(), IsSuperUser: a.IsExempt(client),
 		Authorization: a.Mode().String(), ClusterOperations: []string{},
 		OffersOIDC:        c.api.o.Gate.HasOIDC(),
-		UnfinishedRestore: c.schedules.IsHeld() && a.Visible(client, acl.Describe, acl.OfCluster()),
+		UnfinishedRestore: c.Schedules.IsHeld() && a.Visible(client, acl.Describe, acl.OfCluster()),
 	}
 	for _, op := range []acl.Operation{acl.Describe, acl.Alter, acl.Create} {
 		if a.Visible(client, op, acl.OfCluster()) {

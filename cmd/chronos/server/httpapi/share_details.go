@@ -73,8 +73,8 @@ func (c *call) countWithPending(
 	}
 	var counting sync.WaitGroup
 	// The goroutine ends with c.ctx, and counting.Wait below waits for it.
-	counting.Go(func() { all, unreachable = c.shares.Count(c.ctx, queries) })
-	g := c.overviews.Gather(c.ctx, overview.Parts{Topics: true})
+	counting.Go(func() { all, unreachable = c.Shares.Count(c.ctx, queries) })
+	g := c.Overviews.Gather(c.ctx, overview.Parts{Topics: true})
 	counting.Wait()
 	pending = make(map[string]int64, len(g.Topics))
 	for _, t := range g.Topics {

@@ -14,7 +14,8 @@ func TestShareDetailsObeyACLs(t *testing.T) {
 	x := newSecureNode(t, authz.Enforce)
 	overviews := newOverviews()
 	overviews.Topics = append(overviews.Topics, overview.Topic{Topic: "mails", Pending: 418})
-	x.api.UseOverview(overviews)
+	x.backends.Overviews = overviews
+	x.api.Open(x.backends)
 	const line, list = "GET /v1/shares/idle?details=true", "GET /v1/shares?counts=true&search=idle"
 	w := x.expect(x.as("admin", line), 200, `"scheduled":418}`, `"scheduled":418,"retry":{"attempts":5,`,
 		`"history":{"step_ms":5000,`, `"ready":7,`, `"unreachable":[3]`)

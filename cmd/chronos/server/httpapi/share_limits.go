@@ -29,7 +29,7 @@ type limitsBody struct{ queue.Limits }
 func (b *limitsBody) restrictions() []string { return b.Fields() }
 
 func showShareLimits(c *call) (any, error) {
-	s, err := c.shares.GetSettings(c.ctx, c.group())
+	s, err := c.Shares.GetSettings(c.ctx, c.group())
 	return ShareSettings{groupIDOf(c.group()), s.IsPaused, queue.LimitsOf(&s), nil}, err
 }
 
@@ -56,7 +56,7 @@ func resumeShare(c *call) (any, error) {
 }
 
 func (c *call) changeSettings(message string, set map[string]*string) (any, error) {
-	s, err := c.shares.ChangeSettings(c.ctx, c.group(), set)
+	s, err := c.Shares.ChangeSettings(c.ctx, c.group(), set)
 	switch {
 	case errors.As(err, new(*metadata.ConfigError)):
 		return nil, invalidf("%v", err)
@@ -71,7 +71,7 @@ func (c *call) changeSettings(message string, set map[string]*string) (any, erro
 	}
 	c.audit(message, fields...)
 	var warnings []string
-	if n := c.api.serving.admin; n != nil {
+	if n := c.Admin; n != nil {
 		warnings = n.As(c.caller.Client).QueueWarnings(c.ctx, c.group(), set)
 	}
 	return ShareSettings{groupIDOf(c.group()), s.IsPaused, queue.LimitsOf(&s), warnings}, nil

@@ -106,7 +106,7 @@ func listShares(c *call) (any, error) {
 	if len(c.query) > 0 {
 		return pageOfShares(c)
 	}
-	all, err := c.shares.List(c.ctx)
+	all, err := c.Shares.List(c.ctx)
 	return c.shareList(slices.DeleteFunc(all, func(l queues.Listed) bool {
 		return c.allows != nil && !c.allows(l.Group)
 	})), err
@@ -220,7 +220,7 @@ func describeShare(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := c.shares.Describe(c.ctx, c.group())
+	d, err := c.Shares.Describe(c.ctx, c.group())
 	if err != nil {
 		return nil, err
 	}
@@ -322,7 +322,7 @@ type ShareMoves = group.Moves
 
 func resetShare(c *call) (any, error) {
 	return c.reset(func(ctx context.Context, id string, r queues.Reset) (ShareMoves, error) {
-		moves, err := c.shares.Reset(ctx, id, r)
+		moves, err := c.Shares.Reset(ctx, id, r)
 		a := ShareMoves{Moves: []group.Move{}}
 		for _, m := range moves {
 			a.Moves = append(a.Moves, group.Move{
@@ -451,7 +451,7 @@ func redriveShare(c *call) (any, error) {
 		}
 	}
 	options.Charge = c.chargeProduced
-	r, err := c.shares.Redrive(c.ctx, c.group(), options)
+	r, err := c.Shares.Redrive(c.ctx, c.group(), options)
 	err = c.refusalOf(err)
 	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until, nil, r.Next, nil}
 	for _, topic := range r.Targets {

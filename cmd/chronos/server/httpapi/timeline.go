@@ -61,7 +61,7 @@ func timelineOfSchedules(c *call) (any, error) {
 	if err = cmp.Or(topicErr, err); err != nil {
 		return nil, err
 	}
-	t, err := c.schedules.PendingTimeline(c.ctx, topic, c.allows, r)
+	t, err := c.Schedules.PendingTimeline(c.ctx, topic, c.allows, r)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func countMatches(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := c.schedules.MatchPending(c.ctx, f)
+	m, err := c.Schedules.MatchPending(c.ctx, f)
 	return Matches{m.Matched, m.Next, m.Unreachable, m.Offline}, err
 }
 

@@ -53,13 +53,6 @@ type TopicRestores interface {
 	CountOverdueIn(ctx context.Context, topic string, asOf clock.UnixMs) ([]pending.Overdue, error)
 }
 
-// UseTopicRestores sets the backend of the routes that restore a topic. It must precede Open.
-func (a *API) UseTopicRestores(r TopicRestores) {
-	a.serving.Lock()
-	defer a.serving.Unlock()
-	a.serving.restores = r
-}
-
 // The states of a topic's restore. The texts are part of the HTTP API.
 const (
 	RestoreIncoming = "incoming"
@@ -186,7 +179,7 @@ func restoreProblem(err error) error {
 }
 
 func listTopicRestores(c *call) (any, error) {
-	incoming, held, err := c.restores.UnfinishedTopicRestores(c.ctx)
+	incoming, held, err := c.Restores.UnfinishedTopicRestores(c.ctx)
 	list := TopicRestoreList{Restores: []TopicRestore{}}
 	for i, t := range slices.Concat(incoming, held) {
 		state := RestoreHeld
@@ -205,7 +198,7 @@ func listTopicRestores(c *call) (any, error) {
 func (c *call) unfinishedRestore(name *string) (_ *metadata.Restore, topic string, _ error) {
 	switch {
 	case name == nil:
-		restore, err := c.schedules.UnfinishedRestore(c.ctx)
+		restore, err := c.Schedules.UnfinishedRestore(c.ctx)
 		return restore, "", err
 	case *name == "":
 		return nil, "", invalidf("topic is empty; name a topic, or leave it out")
@@ -213,7 +206,7 @@ func (c *call) unfinishedRestore(name *string) (_ *metadata.Restore, topic strin
 	if err := c.require(acl.OfTopic(*name), acl.Describe); err != nil {
 		return nil, "", err
 	}
-	t, err := c.restores.HeldTopic(c.ctx, *name)
+	t, err := c.Restores.HeldTopic(c.ctx, *name)
 	if t == nil {
 		return nil, "", restoreProblem(err)
 	}
@@ -240,7 +233,7 @@ func beginTopicRestore(c *call) (any, error) {
 	if err := c.checkBeginRestore(&r); err != nil {
 		return nil, err
 	}
-	begun, err := c.restores.BeginTopicRestore(c.ctx, &r.Spec, r.DryRun)
+	begun, err := c.Restores.BeginTopicRestore(c.ctx, &r.Spec, r.DryRun)
 	if err != nil {
 		return nil, restoreProblem(err)
 	}
@@ -281,7 +274,7 @@ func (c *call) checkBeginRestore(r *BeginRestore) error {
 // checkIncoming fails unless the ID is that of the incoming topic in the path, whose ACLs the route
 // has checked.
 func (c *call) checkIncoming(id metadata.TopicID) error {
-	t, err := c.restores.Intake().Incoming(c.ctx, id)
+	t, err := c.Restores.Intake().Incoming(c.ctx, id)
 	if err == nil && t.Name != c.topicInPath() {
 		return invalidf("topic_id is that of another topic")
 	}
@@ -370,7 +363,7 @@ func appendRestored(c *call) (any, error) {
 	if err := c.checkIncoming(p.Topic); err != nil {
 		return nil, err
 	}
-	end, err := c.restores.Intake().Append(c.ctx, p, batches)
+	end, err := c.Restores.Intake().Append(c.ctx, p, batches)
 	return LogEnd{end}, err
 }
 
@@ -382,7 +375,7 @@ func completeRestored(c *call) (any, error) {
 	if err := c.checkIncoming(r.Topic); err != nil {
 		return nil, err
 	}
-	outcome, err := c.restores.Intake().Complete(c.ctx, r)
+	outcome, err := c.Restores.Intake().Complete(c.ctx, r)
 	return PartitionOutcome{outcome}, err
 }
 
@@ -397,7 +390,7 @@ func restorePosition(c *call) (any, error) {
 	if err := c.checkIncoming(r.TopicID); err != nil {
 		return nil, err
 	}
-	err := c.restores.RestorePosition(c.ctx, r.TopicID, &r.Position, r.Configs)
+	err := c.Restores.RestorePosition(c.ctx, r.TopicID, &r.Position, r.Configs)
 	if errors.Is(err, groups.ErrTypeChanged) {
 		return PositionOutcome{Skipped: err.Error()}, nil
 	} else if err == nil {
@@ -412,7 +405,7 @@ func publishTopic(c *call) (any, error) {
 	if err := readBody(c.request, &r); err != nil {
 		return nil, err
 	}
-	err := c.restores.PublishTopic(c.ctx, c.topicInPath(), r.TopicID)
+	err := c.Restores.PublishTopic(c.ctx, c.topicInPath(), r.TopicID)
 	if errors.Is(err, topology.ErrIncomplete) {
 		return PublicationOutcome{Incomplete: err.Error()}, nil
 	} else if err == nil {
@@ -422,7 +415,7 @@ func publishTopic(c *call) (any, error) {
 }
 
 func abortTopicRestore(c *call) (any, error) {
-	t, err := c.restores.AbortTopicRestore(c.ctx, c.topicInPath())
+	t, err := c.Restores.AbortTopicRestore(c.ctx, c.topicInPath())
 	if err == nil {
 		c.audit("abort of a topic's restore", zap.String("topic", c.topicInPath()),
 			zap.Bool("aborted", t != nil))

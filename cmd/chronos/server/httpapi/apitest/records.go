@@ -20,5 +20,5 @@ func AcceptAll(r ingest.Request) (ingest.Result, error) {
 	return ingest.Result{Receipts: make([]ingest.Receipt, len(r.Records))}, nil
 }
 
-// NoQuota is an httpapi.ProduceQuota that never throttles.
+// NoQuota is an httpapi.Quota that never throttles.
 func NoQuota(string, string, int) time.Duration { return 0 }
