@@ -14,7 +14,7 @@ import (
 func TestServeHelpGroupsEveryFlag(t *testing.T) {
 	_, help, _ := run(t, command(t, "serve", "--help"))
 	if _, rest, found := strings.Cut(help, usage.OtherFlags); found {
-		t.Errorf("add these flags to config.HelpSections%s", rest)
+		t.Errorf("give these flags a row in package config%s", rest)
 	}
 	newServe().Flags().VisitAll(func(flag *pflag.Flag) {
 		entry := regexp.MustCompile(`(?m)^  --` + flag.Name + `\s`)

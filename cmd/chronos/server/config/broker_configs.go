@@ -18,76 +18,18 @@ import (
 type flagConfig struct {
 	// name is Kafka's name if there is one, and otherwise starts with "chronos.".
 	name string
-	flag string
 	kind metadata.ConfigType
 }
 
-// flagConfigs returns the broker configs that flags set. The manual's table must list them.
-func flagConfigs() []flagConfig {
-	const (
-		boolean, text, list   = metadata.ConfigBoolean, metadata.ConfigString, metadata.ConfigList
-		integer, long, double = metadata.ConfigInt, metadata.ConfigLong, metadata.ConfigDouble
-	)
-	all := []flagConfig{
-		{"log.dirs", "data-dir", text},
-		{"auto.create.topics.enable", "auto-create-topics", boolean},
-		{"num.partitions", "num-partitions", integer},
-		{"log.segment.bytes", "segment-size", integer},
-		{"log.retention.check.interval.ms", "retention-check-interval", long},
-		{"log.cleaner.backoff.ms", "compaction-check-interval", long},
-		{"log.cleaner.dedupe.buffer.size", "compaction-memory", long},
-		{"log.cleaner.io.max.bytes.per.second", "compaction-bytes-per-second", double},
-		{"socket.request.max.bytes", "max-request-bytes", integer},
-		{"fetch.max.bytes", "fetch-max-bytes", integer},
-		{"max.connections", "max-connections", integer},
-		{"max.connections.per.ip", "max-connections-per-ip", integer},
-		{"connections.max.idle.ms", "connections-max-idle", long},
-		{"transaction.max.timeout.ms", "transaction-max-timeout", integer},
-		{"transaction.abort.timed.out.transaction.cleanup.interval.ms", transactionCheck, integer},
-		{"transaction.remove.expired.transaction.cleanup.interval.ms", transactionCheck, integer},
-		// Kafka has integers for these two, which end at 24 days.
-		{"transactional.id.expiration.ms", "transactional-id-expiration", long},
-		{"producer.id.expiration.ms", "producer-id-expiration", long},
-		{"producer.id.expiration.check.interval.ms", "retention-check-interval", integer},
-		{"offsets.retention.minutes", "offsets-retention", integer},
-		{"offsets.retention.check.interval.ms", "offsets-retention-check-interval", long},
-		{"offset.metadata.max.bytes", "offset-metadata-max-bytes", integer},
-		{"group.max.size", "group-max-size", integer},
-		{"group.initial.rebalance.delay.ms", "group-initial-rebalance-delay", integer},
-		{"group.min.session.timeout.ms", "group-min-session-timeout", integer},
-		{"group.max.session.timeout.ms", "group-max-session-timeout", integer},
-		{"group.consumer.max.size", "group-consumer-max-size", integer},
-		{"group.consumer.assignors", "group-consumer-assignors", list},
-		{"group.consumer.migration.policy", "group-consumer-migration-policy", text},
-		{"group.share.max.size", "group-share-max-size", integer},
-		{"group.share.max.share.sessions", "group-share-max-share-sessions", integer},
-		{metadata.DeadLetterPrefixConfig, "errors-deadletterqueue-topic-name-prefix", text},
-		{"errors.deadletterqueue.auto.create.topics.enable", createDeadLetters, boolean},
-		{"chronos.fsync.mode", "fsync-mode", text},
-		{"chronos.fsync.interval.ms", "fsync-interval", long},
-		{"chronos.journal.bytes", "journal-size", long},
-		{"chronos.tick.ms", "tick-ms", integer},
-		{"chronos.wheel.size", "wheel-size", integer},
-		{"chronos.max.clock.jump.ms", "max-clock-jump", long},
-		{"chronos.max.downtime.ms", "max-downtime", long},
-		{metadata.ConfigDedupTTL, "dedup-ttl", long},
-		{"chronos.cache.memory.bytes", "cache-memory", long},
-		{"chronos.coordinator.memory.bytes", "coordinator-memory", long},
-	}
-	for _, t := range new(Consumer).durationFlags() {
-		all = append(all, flagConfig{strings.ReplaceAll(t.flag, "-", ".") + ".ms", t.flag, integer})
-	}
-	eachNumber(func(_, _ int, name, flag, _ string) {
-		all = append(all, flagConfig{name, flag, integer})
-	})
-	return all
-}
+const (
+	asBoolean, asString, asList = metadata.ConfigBoolean, metadata.ConfigString, metadata.ConfigList
+	asInt, asLong, asDouble     = metadata.ConfigInt, metadata.ConfigLong, metadata.ConfigDouble
+)
 
 // BrokerConfigs returns the server's settings for DescribeConfigs. As in Kafka, a setting that the
 // operator has given counts as set, even if its value is the default.
 func (c *Config) BrokerConfigs() []api.BrokerConfig {
-	d := Default()
-	flags, defaults, given := c.flags(), d.flags(), strings.Fields(c.given)
+	defaults, given := new(Default()).rows(), strings.Fields(c.given)
 	out := slices.Concat(c.listenerConfigs(), fixedShareConfigs())
 	out = append(out, c.Remote.brokerConfig())
 	if length := c.Security.PasswordMinLength; length > 0 {
@@ -97,14 +39,14 @@ func (c *Config) BrokerConfigs() []api.BrokerConfig {
 			Doc:   "The fewest characters of a new password (--password-min-length).",
 		})
 	}
-	for _, row := range flagConfigs() {
-		f := flags.Lookup(row.flag)
-		doc := strings.ReplaceAll(f.Usage, "\n", " ")
-		out = append(out, api.BrokerConfig{
-			Name: row.name, Type: row.kind, Value: row.format(f.Value),
-			Set: slices.Contains(given, f.Name) || f.DefValue != defaults.Lookup(f.Name).DefValue,
-			Doc: strings.ToUpper(doc[:1]) + doc[1:] + " (--" + f.Name + ").",
-		})
+	for i, r := range c.rows() {
+		for _, config := range r.configs {
+			out = append(out, api.BrokerConfig{
+				Name: config.name, Type: config.kind, Value: config.format(r.value),
+				Set: slices.Contains(given, r.name) || r.value.String() != defaults[i].value.String(),
+				Doc: strings.ToUpper(r.help[:1]) + r.help[1:] + " (--" + r.name + ").",
+			})
+		}
 	}
 	// Later entries win, as --topic-defaults overrides --segment-size and --dedup-ttl.
 	return append(out, c.topicBrokerConfigs()...)
@@ -118,16 +60,16 @@ func (c *Config) flags() *pflag.FlagSet {
 }
 
 // format returns a flag's value in the unit and notation of the broker config.
-func (row flagConfig) format(v pflag.Value) string {
+func (config flagConfig) format(v pflag.Value) string {
 	n, isNumber := numberOf(v)
 	switch {
 	case !isNumber:
 		return v.String()
-	case row.kind == metadata.ConfigDouble:
+	case config.kind == metadata.ConfigDouble:
 		return bytesPerSecond(n)
-	case row.name == "max.connections.per.ip":
+	case config.name == "max.connections.per.ip":
 		n = perAddress(n)
-	case strings.HasSuffix(row.name, ".minutes"):
+	case strings.HasSuffix(config.name, ".minutes"):
 		n /= time.Minute.Milliseconds()
 	}
 	return strconv.FormatInt(n, 10)

@@ -9,10 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
@@ -24,21 +21,6 @@ type TLS struct {
 	PasswordFile, CRLs       string
 	MinVersion, CipherSuites string
 	Principal                string
-}
-
-func (t *TLS) register(f *pflag.FlagSet) {
-	f.Var(optionalText(&t.PasswordFile, "file"), "tls-password-file",
-		"file with the passwords of PKCS #12 files and encrypted keys, one on each line")
-	f.Var(optionalText(&t.CRLs, filesKind), "tls-crl",
-		"revocation lists for client certificates, in PEM or DER")
-	f.Var(flagvalue.Optional(flagvalue.OneOf(&t.Principal, "subject", "spiffe")), "tls-principal",
-		"what names the user of a client certificate; spiffe takes the SPIFFE ID if there is one\n"+
-			"(default: subject)")
-	f.Var(optionalText(&t.MinVersion, "version"), "tls-min-version",
-		"lowest TLS version of all listeners and HTTPS: 1.2 or 1.3 (default: 1.2)")
-	f.Var(optionalText(&t.CipherSuites, flagvalue.ListKind), "tls-cipher-suites",
-		"cipher suites for TLS 1.2, by their IANA or OpenSSL names (default: all with ECDHE and\n"+
-			"AES or ChaCha20, except CBC with SHA-256)")
 }
 
 // CRLFiles returns the paths in --tls-crl.
@@ -73,16 +55,6 @@ func (s *Security) checkTLSOptions() error {
 
 // PeerTLS holds the optional settings for the TLS between brokers.
 type PeerTLS struct{ PasswordFile, CRLs, Names string }
-
-func (t *PeerTLS) register(f *pflag.FlagSet) {
-	f.Var(optionalText(&t.PasswordFile, "file"), "peer-password-file",
-		"file with the passwords of --peer-cert, --peer-key and --peer-ca, one on each line")
-	f.Var(optionalText(&t.CRLs, filesKind), "peer-crl",
-		"revocation lists for the brokers' certificates, in PEM or DER")
-	f.Var(optionalText(&t.Names, flagvalue.ListKind), "peer-names",
-		"host names, IP addresses or URIs, of which a broker's certificate must have one, such as\n"+
-			"*.brokers.example (default: any certificate from --peer-ca)")
-}
 
 // peerName matches a host name with an optional wildcard label, or a URI without a wildcard.
 var peerName = regexp.MustCompile(`^((\*\.)?[\w-]+(\.[\w-]+)*\.?|[a-z]+://[^*]+)$`)

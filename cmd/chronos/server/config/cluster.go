@@ -9,8 +9,6 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/spf13/pflag"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
@@ -31,38 +29,6 @@ const weightDefault = 100
 
 // IsEnabled reports whether the server is a broker of a cluster.
 func (c *Cluster) IsEnabled() bool { return c.PeerAddr != "" }
-
-func (c *Cluster) register(f *pflag.FlagSet) {
-	f.Var(flagvalue.Optional(flagvalue.Address(&c.PeerAddr)), "peer-addr",
-		"listen address for other brokers; permanently makes this server a broker of a cluster")
-	f.Var(optionalText(&c.Peers, brokersKind), "peers",
-		"brokers that bootstrap a cluster together, as 1@host:9093,2@host:9093,3@host:9093;\na broker "+
-			"that is not listed joins them")
-	f.Var(optionalText(&c.Join, brokersKind), "join",
-		"peer addresses of brokers in an existing cluster to join")
-	f.Var(flagvalue.Advertised(&c.AdvertisedPeerAddr), "advertised-peer-addr",
-		"address advertised to other brokers (default: its entry in --peers, or --peer-addr)")
-	f.Var(optionalText(&c.Rack, "name"), "rack",
-		"rack or zone of this broker; replicas are spread across racks, and consumers with the\nsame "+
-			"client.rack fetch from this broker")
-	f.Var(flagvalue.Integer(&c.Weight, 1, topology.WeightMax), "weight",
-		"relative weight of this broker in the placement of new partitions")
-	f.Var(optionalText(&c.Cert, "file"), "peer-cert",
-		"this broker's certificate for mutual TLS, in PEM or PKCS #12")
-	f.Var(optionalText(&c.Key, "file"), "peer-key",
-		"private key for --peer-cert (default: in the same file)")
-	f.Var(optionalText(&c.CA, "file"), "peer-ca",
-		"CA certificate that signs the brokers' certificates, in PEM or PKCS #12")
-	c.TLS.register(f)
-	f.Var(flagvalue.Boolean(&c.AllowPlaintext), "peer-allow-plaintext",
-		"connect to brokers on other machines without TLS; anyone who can reach --peer-addr\ncan then "+
-			"act as a broker")
-	f.Lookup("peer-allow-plaintext").NoOptDefVal = "true"
-	f.Var(flagvalue.Boolean(&c.AcceptLoss), "accept-loss",
-		"go on without files that are missing or outdated, or let an empty data\ndirectory replace "+
-			"this broker's previous one, even if records are lost")
-	f.Lookup("accept-loss").NoOptDefVal = "true"
-}
 
 // splitList splits a list at commas, semicolons and white space.
 func splitList(list string) []string {

@@ -4,9 +4,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
-
-	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -19,28 +16,6 @@ type OIDC struct {
 	RedirectURLs         string
 	Issuer               string // the first issuer of tokens if empty
 	Scopes               string // see ScopeList
-}
-
-const hstsMax = 2 * 365 * 24 * time.Hour
-
-func (s *Security) registerConsole(f *pflag.FlagSet) {
-	o := &s.OIDC
-	f.Var(optionalText(&o.ClientID, "name"), "oidc-client-id",
-		"client ID of the console at the identity provider; turns on its OpenID Connect login")
-	f.Var(optionalText(&o.SecretFile, "file"), "oidc-client-secret-file",
-		"file with the secret of --oidc-client-id (default: a public client)")
-	f.Var(optionalText(&o.RedirectURLs, flagvalue.ListKind), "oidc-redirect-urls",
-		"addresses at which browsers open the console, as registered with the identity provider")
-	f.Var(optionalText(&o.Issuer, "url"), "oidc-issuer",
-		"which of the issuers of tokens the console's users log in with (default: the first)")
-	f.Var(optionalText(&o.Scopes, flagvalue.ListKind), "oidc-scopes",
-		"scopes that the console requests besides openid (default: profile and email)")
-	f.Var(flagvalue.Duration(&s.HSTS, 0, hstsMax), "http-hsts",
-		"how long browsers must use HTTPS for all ports of the console's host name; 0 sends no\n"+
-			"Strict-Transport-Security header")
-	f.Var(flagvalue.Optional(flagvalue.OneOf(&s.AuditAccess, "on", "off")), "audit-access",
-		"whether the audit log has successful logins, and reads of records over HTTP (default: on\n"+
-			"with --audit-log)")
 }
 
 // AuditsAccess reports whether the audit log has successful logins and reads.

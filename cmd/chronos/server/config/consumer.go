@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
@@ -33,70 +31,11 @@ type Consumer struct {
 	MigrationPolicy      string
 }
 
-func defaultConsumer() Consumer {
-	l := metadata.DefaultGroupLimits()
-	return Consumer{
-		SessionTimeout:       milliseconds(l.SessionTimeoutMs),
-		SessionTimeoutMin:    milliseconds(l.SessionTimeoutMinMs),
-		SessionTimeoutMax:    milliseconds(l.SessionTimeoutMaxMs),
-		HeartbeatInterval:    milliseconds(l.HeartbeatIntervalMs),
-		HeartbeatIntervalMin: milliseconds(l.HeartbeatIntervalMinMs),
-		HeartbeatIntervalMax: milliseconds(l.HeartbeatIntervalMaxMs),
-		MaxSize:              consumer.MaxSizeDefault,
-		Assignors:            strings.Join(assignor.Names(), ","),
-		MigrationPolicy:      "bidirectional",
-	}
-}
-
 func milliseconds(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// durationFlag describes a duration setting of Consumer.
-type durationFlag struct {
-	flag  string
-	value *time.Duration
-	doc   string
-}
-
-func (c *Consumer) durationFlags() []durationFlag {
-	return []durationFlag{
-		{
-			"group-consumer-session-timeout", &c.SessionTimeout,
-			"default session timeout of consumer group members",
-		},
-		{
-			"group-consumer-min-session-timeout", &c.SessionTimeoutMin,
-			"minimum allowed consumer.session.timeout.ms of a group",
-		},
-		{
-			"group-consumer-max-session-timeout", &c.SessionTimeoutMax,
-			"maximum allowed consumer.session.timeout.ms of a group",
-		},
-		{
-			"group-consumer-heartbeat-interval", &c.HeartbeatInterval,
-			"default heartbeat interval of consumer group members",
-		},
-		{
-			"group-consumer-min-heartbeat-interval", &c.HeartbeatIntervalMin,
-			"minimum allowed consumer.heartbeat.interval.ms of a group",
-		},
-		{
-			"group-consumer-max-heartbeat-interval", &c.HeartbeatIntervalMax,
-			"maximum allowed consumer.heartbeat.interval.ms of a group",
-		},
-	}
-}
-
-func (c *Consumer) register(f *pflag.FlagSet) {
-	for _, t := range c.durationFlags() {
-		f.Var(flagvalue.Duration(t.value, time.Millisecond, groupTimeMax), t.flag, t.doc)
-	}
-	f.Var(flagvalue.Integer(&c.MaxSize, 1, groupSizeMax), "group-consumer-max-size",
-		"maximum number of members in a consumer group")
-	f.Var(assignorNames(&c.Assignors), "group-consumer-assignors",
-		"assignors that consumer group members may choose; the first is the default")
-	f.Var(flagvalue.OneOf(&c.MigrationPolicy, "bidirectional", "upgrade", "downgrade", "disabled"),
-		"group-consumer-migration-policy",
-		"whether non-empty groups may migrate from the classic to the consumer protocol, and back")
+// groupTime returns a flag value for a session timeout or a heartbeat interval.
+func groupTime(target *time.Duration) *flagvalue.Value[time.Duration] {
+	return flagvalue.Duration(target, time.Millisecond, groupTimeMax)
 }
 
 // assignorNames returns a flag value for a comma-separated list of distinct assignor names.

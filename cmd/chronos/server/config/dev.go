@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -23,12 +22,6 @@ var devDefaults = []struct {
 	{"0s", []string{"group-initial-rebalance-delay"}},
 	{"500ms", []string{"group-consumer-heartbeat-interval", "group-consumer-min-heartbeat-interval"}},
 	{"500ms", []string{"group-share-heartbeat-interval", "group-share-min-heartbeat-interval"}},
-}
-
-func (c *Config) registerDev(f *pflag.FlagSet) {
-	f.Var(flagvalue.Boolean(&c.Dev), "dev",
-		"run a server for tests: it keeps no data, and chronos clock advance moves its clock")
-	f.Lookup("dev").NoOptDefVal = "true"
 }
 
 // Resolve completes c after Register has bound it to flags and the command line has been parsed. It
@@ -62,11 +55,9 @@ func (c *Config) Resolve(flags *pflag.FlagSet, environ []string) error {
 
 // applyDev rejects the settings that cannot apply with --dev, and sets its defaults.
 func (c *Config) applyDev(flags *pflag.FlagSet, from origins) error {
-	clusterFlags := pflag.NewFlagSet("cluster", pflag.ContinueOnError)
-	new(Cluster).register(clusterFlags)
-	for _, name := range usage.FlagNames(clusterFlags) {
-		if f := flags.Lookup(name); f.Value.String() != f.DefValue {
-			return from.conflict("runs a single node", name)
+	for _, s := range c.peerFlags() {
+		if f := flags.Lookup(s.untyped().name); f.Value.String() != f.DefValue {
+			return from.conflict("runs a single node", f.Name)
 		}
 	}
 	if flags.Changed("max-clock-jump") && c.MaxClockJump != 0 {

@@ -5,20 +5,14 @@ import (
 	"math"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/groups"
-	"github.com/chronosdb/chronosdb/groups/memory"
 )
 
 // Valid ranges of the flags.
 const (
-	groupMemoryMin = 1 << 20
-	groupMemoryMax = 1 << 40
 	// offsetMetadataMax is the longest metadata that always fits in an offset commit record.
 	offsetMetadataMax = 32767
-	firstDelayMax     = 10 * time.Minute
 	// wireTimeoutMax is the longest timeout that a request can carry.
 	wireTimeoutMax = math.MaxInt32 * time.Millisecond
 	expirationMax  = 100 * 365 * 24 * time.Hour
@@ -36,18 +30,6 @@ type Groups struct {
 
 	SessionTimeoutMin, SessionTimeoutMax  time.Duration // what members of classic groups may ask for
 	OffsetRetention, OffsetRetentionCheck time.Duration
-}
-
-func defaultGroups() Groups {
-	return Groups{
-		Memory: memory.LimitDefault, MaxSize: groups.GroupMaxSizeDefault,
-		OffsetMetadataBytes:  groups.OffsetMetadataMaxBytesDefault,
-		FirstDelay:           groups.InitialRebalanceDelayDefault,
-		SessionTimeoutMin:    groups.SessionTimeoutMinDefault,
-		SessionTimeoutMax:    groups.SessionTimeoutMaxDefault,
-		OffsetRetention:      groups.OffsetRetentionDefault,
-		OffsetRetentionCheck: groups.OffsetRetentionCheckDefault,
-	}
 }
 
 // GroupOptions returns the group coordinator's options that come from flags.
@@ -72,26 +54,6 @@ func (c *Groups) InitialRebalanceDelay() time.Duration {
 		return -1
 	}
 	return c.FirstDelay
-}
-
-func (c *Groups) register(f *pflag.FlagSet) {
-	f.Var(flagvalue.Size(&c.Memory, groupMemoryMin, groupMemoryMax), "coordinator-memory",
-		"memory limit for groups, members, offsets and transactional IDs; new ones are\nrejected at "+
-			"the limit")
-	f.Var(wholeMinutes(&c.OffsetRetention), "offsets-retention",
-		"how long committed offsets are kept after their group has become empty")
-	f.Var(flagvalue.Duration(&c.OffsetRetentionCheck, retentionMin, retentionMax),
-		"offsets-retention-check-interval", "interval between checks for expired offsets")
-	f.Var(flagvalue.Integer(&c.OffsetMetadataBytes, 1, offsetMetadataMax), "offset-metadata-max-bytes",
-		"maximum size of the metadata in an offset commit")
-	f.Var(flagvalue.Integer(&c.MaxSize, 1, groupSizeMax), "group-max-size",
-		"maximum number of members in a classic group")
-	f.Var(flagvalue.Duration(&c.FirstDelay, 0, firstDelayMax), "group-initial-rebalance-delay",
-		"how long the first rebalance of a classic group waits for more members")
-	f.Var(flagvalue.Duration(&c.SessionTimeoutMin, time.Millisecond, wireTimeoutMax),
-		"group-min-session-timeout", "shortest session.timeout.ms that a classic member may ask for")
-	f.Var(flagvalue.Duration(&c.SessionTimeoutMax, time.Millisecond, wireTimeoutMax),
-		"group-max-session-timeout", "longest session.timeout.ms that a classic member may ask for")
 }
 
 // wholeMinutes returns a flag value for a duration that DescribeConfigs reports in minutes.

@@ -126,7 +126,7 @@ func TestManualMapsKafkaNamesToFlags(t *testing.T) {
 		}
 		return all
 	}
-	missing := slices.DeleteFunc(flagConfigs(), func(r flagConfig) bool { return strings.HasPrefix(r.name, "chronos.") })
+	missing := slices.DeleteFunc(flagConfigs(), func(r configOfFlag) bool { return strings.HasPrefix(r.name, "chronos.") })
 	for _, line := range strings.Split(section, "\n")[2:] {
 		cells := strings.Split(line, "|")
 		names, listed := quoted("`([a-z.*]+)[`=]", cells[1]), quoted("`--([a-z*-]+)", cells[2])
@@ -142,9 +142,23 @@ func TestManualMapsKafkaNamesToFlags(t *testing.T) {
 				t.Errorf("the row of %s does not map it to --%s: %s", row.name, row.flag, line)
 			}
 		}
-		missing = slices.DeleteFunc(missing, func(r flagConfig) bool { return isIn(names, r.name) })
+		missing = slices.DeleteFunc(missing, func(r configOfFlag) bool { return isIn(names, r.name) })
 	}
 	for _, row := range missing {
 		t.Errorf("the table has no row for %s and --%s", row.name, row.flag)
 	}
+}
+
+type configOfFlag struct {
+	flagConfig
+	flag string
+}
+
+func flagConfigs() (all []configOfFlag) {
+	for _, r := range new(Config).rows() {
+		for _, config := range r.configs {
+			all = append(all, configOfFlag{config, r.name})
+		}
+	}
+	return all
 }

@@ -37,35 +37,6 @@ type OAuth struct {
 	MoreIssuers, Prefix string
 }
 
-func (o *OAuth) register(f *pflag.FlagSet) {
-	o.registerIssuer(f)
-	f.Var(optionalText(&o.MoreIssuers, issuersKind), "oauth-more-issuers",
-		"more issuers, as a list of maps; the keys are the other flags without oauth-, and prefix,\n"+
-			"which comes before the names of the issuer's users and groups")
-}
-
-func (o *OAuth) registerIssuer(f *pflag.FlagSet) {
-	f.Var(optionalText(&o.Issuer, "url"), "oauth-issuer", "issuer (iss) that a token must have")
-	f.Var(optionalText(&o.Audience, flagvalue.ListKind), "oauth-audience",
-		"audiences, separated by commas, of which a token's aud must have one")
-	f.Var(optionalText(&o.JWKSURL, "url"), "oauth-jwks-url",
-		"URL of the issuer's public keys, with HTTPS, a loopback address or file: (default: found by\n"+
-			"OpenID Connect discovery)")
-	f.Var(optionalText(&o.JWKSTokenFile, "file"), "oauth-jwks-token-file",
-		"file with a bearer token for the issuer's keys, which Kubernetes requires")
-	f.Var(optionalText(&o.CA, "file"), "oauth-ca",
-		"CA certificates for the issuer's URLs, in PEM (default: those of the system)")
-	f.Var(flagvalue.Text(&o.PrincipalClaim, flagvalue.ListKind), "oauth-principal-claim",
-		"claims that hold the user name; the first that a token has applies")
-	f.Var(optionalText(&o.GroupsClaim, flagvalue.ListKind), "oauth-groups-claim",
-		"claims that hold the user's groups, for ACLs with Group: principals")
-	f.Var(optionalText(&o.Scope, flagvalue.ListKind), "oauth-scope",
-		"scopes that a token must all have, in scope or scp")
-	f.Var(flagvalue.Boolean(&o.Strict), "oauth-strict",
-		"refuse ID tokens, and tokens whose nbf is more than 30s ahead instead of 5m")
-	f.Lookup("oauth-strict").NoOptDefVal = "true"
-}
-
 // KeysFile returns the path in a JWKSURL such as file:///etc/keys.json, or "" for another URL.
 func (o *OAuth) KeysFile() string {
 	if scheme, path, _ := strings.Cut(o.JWKSURL, ":"); strings.EqualFold(scheme, "file") {
@@ -133,10 +104,12 @@ func issuersAsScalar(list *yaml.Node) (*yaml.Node, error) {
 }
 
 func issuerOf(entry map[string]string) (OAuth, error) {
-	o := defaultSecurity().OAuth
+	o := Default().Security.OAuth
 	o.Strict = true // Only the first issuer has released configurations to keep working.
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
-	o.registerIssuer(f)
+	for _, s := range o.issuerFlags() {
+		s.untyped().register(f)
+	}
 	f.Var(flagvalue.Text(&o.Prefix, "text"), oauthFlagPrefix+"prefix", "")
 	for _, key := range slices.Sorted(maps.Keys(entry)) {
 		flag := f.Lookup(oauthFlagPrefix + key)
@@ -173,7 +146,7 @@ func (o *OAuth) checkKeySource(flag string) error {
 
 func (c *Config) checkOAuth() error {
 	const required = "--oauth-issuer and --oauth-audience"
-	o, unset := c.Security.OAuth, defaultSecurity().OAuth
+	o, unset := c.Security.OAuth, Default().Security.OAuth
 	unset.Strict = o.Strict // chronos secure sets it before there is an issuer.
 	switch isSet := o != unset; {
 	case !isSet && slices.Contains(c.Security.mechanismList(), auth.OAuthBearer):

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/location"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -33,19 +31,6 @@ const (
 	// directoryWait limits the check of a directory, which blocks if its file server is down.
 	directoryWait = 2 * time.Second
 )
-
-func (r *Remote) register(f *pflag.FlagSet) {
-	// checkRemote parses the location, because a flag's error would repeat a password in the value.
-	f.Var(flagvalue.Optional(flagvalue.Text(&r.Location, "LOCATION")), "remote-storage",
-		"s3://BUCKET/PREFIX, or a directory that all brokers share, for the old records of\ntopics "+
-			"with remote.storage.enable=true")
-	f.Var(flagvalue.Duration(&r.DeleteDelay, deleteDelayMin, deleteDelayMax), "remote-delete-delay",
-		"how long an object stays in remote storage after its records were deleted")
-	f.Var(flagvalue.Size(&r.CacheBytes, 0, cacheMemoryMax), "remote-cache-size",
-		"memory for records from remote storage; 0 means 256MiB, or down to 32MiB if the\ncontainer "+
-			"or machine has less than 2GiB")
-	r.S3.Register(f)
-}
 
 func (c *Config) checkRemote() error {
 	r, dataDir := c.Remote, c.DataDir

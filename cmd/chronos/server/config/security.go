@@ -6,10 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/accounts"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
@@ -42,62 +39,8 @@ type Security struct {
 	AuditAccess string        // see AuditsAccess
 }
 
-const reauthMax = 365 * 24 * time.Hour
-
-func defaultSecurity() Security {
-	return Security{
-		KafkaProtocol: "plaintext", HTTPProtocol: "http", OAuth: OAuth{PrincipalClaim: "sub"},
-	}
-}
-
-func optionalText(target *string, kind string) pflag.Value {
+func optionalText(target *string, kind string) *flagvalue.Value[string] {
 	return flagvalue.Optional(flagvalue.Text(target, kind))
-}
-
-func (s *Security) register(f *pflag.FlagSet) {
-	f.Var(flagvalue.OneOf(&s.KafkaProtocol, "plaintext", "ssl", "sasl_plaintext", "sasl_ssl"),
-		"kafka-protocol", "security protocol of --kafka-addr")
-	f.Var(optionalText(&s.Listeners, listenersKind), "listeners",
-		"more listeners for Kafka clients, such as apps=sasl_ssl://0.0.0.0:9094")
-	f.Var(optionalText(&s.AdvertisedListeners, advertisedKind), "advertised-listeners",
-		"addresses advertised to the clients of --listeners (default: derived from --listeners)")
-	f.Var(flagvalue.OneOf(&s.HTTPProtocol, "http", "https"), "http-protocol",
-		"protocol of --http-addr")
-	f.Var(optionalText(&s.Certs, filesKind), "tls-cert",
-		"certificate chains for all TLS listeners and HTTPS, in PEM or PKCS #12; the client's SNI\n"+
-			"selects one")
-	f.Var(optionalText(&s.Keys, filesKind), "tls-key",
-		"private keys for --tls-cert, in the same order (default: in the same files)")
-	f.Var(optionalText(&s.ClientCA, "file"), "tls-client-ca",
-		"CA certificates for mutual TLS, in PEM or PKCS #12; ssl listeners then require a\n"+
-			"client certificate")
-	f.Var(optionalText(&s.PrincipalRules, rulesKind), "tls-principal-rules",
-		"Kafka's ssl.principal.mapping.rules (default: the user name is the whole subject)")
-	s.TLS.register(f)
-	f.Var(flagvalue.Boolean(&s.Insecure), "insecure",
-		"allow other machines to use listeners without encryption or authentication, and to send\n"+
-			"credentials over plain HTTP")
-	f.Lookup("insecure").NoOptDefVal = "true"
-	f.Var(optionalText(&s.AdminPasswordFile, "file"), "admin-password-file",
-		"file with the password of the super user admin")
-	f.Var(flagvalue.Integer(&s.PasswordMinLength, 0, accounts.GeneratedLength), "password-min-length",
-		"fewest characters of a new password that chronos user or the HTTP API sets")
-	f.Var(optionalText(&s.Mechanisms, flagvalue.ListKind), "sasl-mechanisms",
-		"SASL mechanisms to offer (default: SCRAM-SHA-256 and SCRAM-SHA-512, PLAIN with TLS or on\n"+
-			"loopback, and OAUTHBEARER with --oauth-issuer)")
-	f.Var(flagvalue.Duration(&s.MaxReauth, 0, reauthMax), "max-reauth",
-		"time after which a SASL client must authenticate again; 0 is unlimited")
-	s.OAuth.register(f)
-	s.registerConsole(f)
-	f.Var(flagvalue.Optional(flagvalue.OneOf(&s.Authorization, "off", "audit", "enforce")),
-		"authorization", "whether ACLs apply; audit only logs what enforce would deny (default: off "+
-			"if no\nlistener authenticates, and enforce if all do)")
-	f.Var(optionalText(&s.SuperUsers, principalsKind), "super-users",
-		"more principals that may do everything, such as 'User:alice;User:CN=ops,O=example'")
-	f.Var(optionalText(&s.HTTPProxies, networksKind), "http-proxies",
-		"reverse proxies whose X-Forwarded-For and X-Forwarded-Proto headers are trusted")
-	f.Var(optionalText(&s.AuditLog, "file"), "audit-log",
-		"file for logins, denials, changes and reads (default: the server's log)")
 }
 
 // UsesHTTPS reports whether the HTTP listener uses TLS.
@@ -192,7 +135,7 @@ func (c *Config) Authorization() authz.Mode {
 }
 
 // UsesSecurity reports whether any setting in c.Security differs from its default.
-func (c *Config) UsesSecurity() bool { return c.Security != defaultSecurity() }
+func (c *Config) UsesSecurity() bool { return c.Security != Default().Security }
 
 func (c *Config) hasListener(matches func(Listener) bool) bool {
 	return slices.ContainsFunc(c.Listeners(), matches)

@@ -4,18 +4,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
-	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
-
-const shareSessionsMax = 1 << 20
-
-const createDeadLetters = "errors-deadletterqueue-auto-create-topics"
 
 // Share holds the settings of share groups. The flags are named after Kafka's broker configs.
 type Share struct {
@@ -46,60 +39,36 @@ func given[T any](v *flagvalue.Value[T], n *shareNumber) *flagvalue.Value[T] {
 
 func (n shareNumber) value() int64 { return n.time.Milliseconds() + n.count }
 
-func defaultShare() Share {
-	l := metadata.DefaultShareLimits()
-	s := Share{
-		MaxSize: share.MaxSizeDefault, MaxSessions: dispatch.SessionsMaxDefault,
-		DeadLetterPrefix: l.DeadLetterPrefix,
-	}
-	for i, b := range l.Numbers {
-		for j, n := range []int64{b.Default, b.Min, b.Max} {
-			if s.Numbers[i][j].count = n; strings.HasSuffix(metadata.ShareNumberDefs[i].Stem, ".ms") {
-				s.Numbers[i][j] = shareNumber{time: milliseconds(n)}
+// numberFlags returns the flags for the default, minimum and maximum of each numeric setting.
+func (s *Share) numberFlags() (all []setting) {
+	for i, b := range metadata.DefaultShareLimits().Numbers {
+		def := metadata.ShareNumberDefs[i]
+		for j, one := range []struct {
+			prefix, help string
+			initial      int64
+		}{
+			{"", def.Doc, b.Default},
+			{"min.", "minimum allowed share." + def.Stem + " of a group", b.Min},
+			{"max.", "maximum allowed share." + def.Stem + " of a group", b.Max},
+		} {
+			n, name := &s.Numbers[i][j], "group.share."+one.prefix+def.Stem
+			if strings.HasSuffix(name, ".ms") {
+				v := flagvalue.Duration(&n.time, time.Millisecond, milliseconds(def.HardMax))
+				all = append(all, newFlag(flagOfConfig(name), given(v, n), one.help).
+					preset(milliseconds(one.initial)).config(name, asInt))
+			} else {
+				v := flagvalue.Integer(&n.count, 1, def.HardMax)
+				all = append(all, newFlag(flagOfConfig(name), given(v, n), one.help).
+					preset(one.initial).config(name, asInt))
 			}
 		}
 	}
-	return s
-}
-
-// eachNumber calls f for each Share.Numbers[i][j], with its Kafka config name, flag name and help
-// text.
-func eachNumber(f func(i, j int, name, flag, doc string)) {
-	for i, def := range metadata.ShareNumberDefs {
-		for j, doc := range []string{
-			def.Doc, "minimum allowed share." + def.Stem + " of a group",
-			"maximum allowed share." + def.Stem + " of a group",
-		} {
-			name := "group.share." + []string{"", "min.", "max."}[j] + def.Stem
-			f(i, j, name, flagOfConfig(name), doc)
-		}
-	}
+	return all
 }
 
 // flagOfConfig returns the name of the flag that is named after a config of Kafka.
 func flagOfConfig(name string) string {
 	return strings.ReplaceAll(strings.TrimSuffix(name, ".ms"), ".", "-")
-}
-
-func (s *Share) register(f *pflag.FlagSet) {
-	eachNumber(func(i, j int, name, flag, doc string) {
-		n, maximum := &s.Numbers[i][j], metadata.ShareNumberDefs[i].HardMax
-		if strings.HasSuffix(name, ".ms") {
-			f.Var(given(flagvalue.Duration(&n.time, time.Millisecond, milliseconds(maximum)), n), flag, doc)
-		} else {
-			f.Var(given(flagvalue.Integer(&n.count, 1, maximum), n), flag, doc)
-		}
-	})
-	f.Var(flagvalue.Integer(&s.MaxSize, 1, groupSizeMax), "group-share-max-size",
-		"maximum number of members in a share group")
-	f.Var(flagvalue.Integer(&s.MaxSessions, 1, shareSessionsMax), "group-share-max-share-sessions",
-		"maximum number of share sessions on this server; each fetching member uses one")
-	f.Var(flagvalue.Optional(flagvalue.Text(&s.DeadLetterPrefix, "text")),
-		"errors-deadletterqueue-topic-name-prefix",
-		"required prefix of dead-letter topic names; empty allows any name")
-	f.Var(flagvalue.Boolean(&s.CreateDeadLetters), createDeadLetters,
-		"create a share group's dead-letter topic when the first dead letter is written")
-	f.Lookup(createDeadLetters).NoOptDefVal = "true"
 }
 
 // Limits returns the defaults and the allowed ranges of the per-group configs.

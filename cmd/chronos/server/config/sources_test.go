@@ -157,7 +157,11 @@ func TestFlagNamesRoundTrip(t *testing.T) {
 		t.Errorf("%d flags registered, %d can be set", count, len(usage.FlagNames(flags)))
 	}
 	want := Default()
-	eachNumber(func(i, j int, _, _, _ string) { want.Share.Numbers[i][j].isGiven = true })
+	for i := range want.Share.Numbers {
+		for j := range want.Share.Numbers[i] {
+			want.Share.Numbers[i][j].isGiven = true
+		}
+	}
 	if c != want {
 		t.Errorf("defaults changed when read back: %+v", c)
 	}
