@@ -5,13 +5,14 @@
 .PHONY: bench-cluster race-peers bench-jobs profile cluster test-all clients faults
 .PHONY: docs demo screenshots bench-operate bench-backup
 
-# With -trimpath, all builds and all clones share one build cache.
-export GOFLAGS := $(shell go env GOFLAGS) -trimpath
+# With these settings, all builds and all clones share one build cache.
+go := . .ci/goenv; go
 
 help: ; @sed -n 's/^\([a-z-]*\): *[a-z]* ## /  make \1	/p' Makefile
 
+# The binary keeps its symbol table, for make profile.
 build: ## build the server as bin/chronos
-	CGO_ENABLED=0 go build -o bin/chronos ./cmd/chronos
+	$(go) build -ldflags=-w -o bin/chronos ./cmd/chronos
 
 dist: ## build archives, packages and checksums into dist/
 	packaging/build $(ARGS)
@@ -34,13 +35,14 @@ test: ## run the quick tests; needs only Go
 	@.ci/test quick $(ARGS)
 
 test-all: test ## also run larger counts, simulations, crashes, Java, quick starts, pipelines, packages, browser
-	@.ci/test units simulations fleets servers shareclients libraries languages pipelines tiers packages kubernetes browser $(ARGS)
+	@.ci/test units simulations simulated_clusters servers upgrades reassignment fulldisk recovery backups \
+		noisyclients shareclients libraries languages pipelines tiers packages kubernetes browser $(ARGS)
 
 race: ## run the server's quick tests under the race detector
 	@.ci/test race $(ARGS)
 
 docs: ## generate the manual's reference from the code
-	. .ci/goenv; go test -tags assertions ./cmd/chronos -run '^TestReference$$' -reference.update
+	$(go) test -tags assertions ./cmd/chronos -run '^TestReference$$' -reference.update
 
 lint: ## check formatting and run the linters
 	.ci/lint
@@ -49,35 +51,35 @@ fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 	.ci/fuzz
 
 bench: ## run the benchmark; ARGS=-list names its rows, ARGS='-only REGEXP' selects some
-	go run ./integration/bench $(ARGS)
+	$(go) run ./integration/bench $(ARGS)
 
 bench-cluster: ## benchmark three brokers against three Kafka brokers; needs Java and Maven
-	go run ./integration/bench -only ^cluster/ -kafka $(ARGS)
+	$(go) run ./integration/bench -only ^cluster/ -kafka $(ARGS)
 
 bench-operate: ## benchmark moves, drain and balance, one move against Kafka; needs Java and Maven
-	go run ./integration/bench -only ^operate/ -kafka -runs 3 -seconds 3 $(ARGS)
+	$(go) run ./integration/bench -only ^operate/ -kafka -runs 3 -seconds 3 $(ARGS)
 
 bench-backup: ## benchmark backup and restore against cp; needs 45 GB of disk
-	go run ./integration/bench -only ^backup/ -runs 3 -seconds 3 $(ARGS)
+	$(go) run ./integration/bench -only ^backup/ -runs 3 -seconds 3 $(ARGS)
 
 race-peers: ## benchmark one node against Apache Kafka; ARGS=-nats adds NATS; needs Java and Maven
-	go run ./integration/bench -only '^(sustained|peers)/' -kafka $(ARGS)
+	$(go) run ./integration/bench -only '^(sustained|peers)/' -kafka $(ARGS)
 
 bench-jobs: ## benchmark share groups against BullMQ and asynq; needs redis-server and npm
-	go run ./integration/bench -only ^jobs/ -redis $(ARGS)
+	$(go) run ./integration/bench -only ^jobs/ -redis $(ARGS)
 
 profile: build ## profile the server in one benchmark row, as ROW='sync produce'; needs perf
-	go run ./integration/bench -bin bin/chronos -profile bin/perf.data -only '$(ROW)' $(ARGS)
+	$(go) run ./integration/bench -bin bin/chronos -profile bin/perf.data -only '$(ROW)' $(ARGS)
 
 start: ## time starts over 20 GB of log in 200 partitions; needs 25 GB of disk
-	go test ./integration -count=1 -timeout 30m -v -run TestStartServes -start.mib 20480 $(ARGS)
+	$(go) test ./integration -count=1 -timeout 30m -v -run TestStartServes -start.mib 20480 $(ARGS)
 
 chain: ## copy 100,000 records through three topics while the server is killed ten times
-	go test ./integration -count=1 -timeout 30m -v -run TestChain \
+	$(go) test ./integration -count=1 -timeout 30m -v -run TestChain \
 		-chain.records 100000 -chain.kills 10 -chain.most 500 $(ARGS)
 
 compact: ## compact 2 GB of log with a bound on the heap; needs 5 GB of disk
-	go test ./log -count=1 -timeout 30m -v -run TestCompactionOfALargeLog -compact.large 2048 $(ARGS)
+	$(go) test ./log -count=1 -timeout 30m -v -run TestCompactionOfALargeLog -compact.large 2048 $(ARGS)
 
 clients: ## run six client libraries against three brokers, which are killed in turn
 	@.ci/test clients $(ARGS)
@@ -89,10 +91,10 @@ mutants: ## inject known bugs; a specific test must fail for each
 	@.ci/test mutants $(ARGS)
 
 soak: ## run the server under mixed load for ten minutes, checking for leaks and losses
-	go run ./integration/soak $(ARGS)
+	$(go) run ./integration/soak $(ARGS)
 
 guard: ## run misbehaving clients beside an ordinary one, which must not be affected
-	go run ./integration/noisyclients $(ARGS)
+	$(go) run ./integration/noisyclients $(ARGS)
 
 explore: ## run every test that takes a seed with fresh ones, for FOR (default 10m), as FOR=1h
 	@.ci/test seeds -for $(or $(FOR),10m) $(ARGS)

@@ -17,7 +17,7 @@ import (
 // layers gives the layer of each directory. An unlisted directory is in the layer of its parent. A
 // package may import from a lower layer, or from its own layer within the same top-level directory.
 var layers = map[string]int{
-	"log/base/seeds": -1, "log/base/garble": -1,
+	"log/base/seeds": -1, "log/base/garble": -1, "log/base/testenv": -1,
 
 	"log/clock": 0, "log/vfs": 0, "log/base/invariant": 0, "log/base/lockorder": 0,
 	"log/compression": 0, "log/base/bufpool": 0, "log/base/exactjson": 0, "log/background": 0,

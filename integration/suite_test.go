@@ -58,7 +58,13 @@ var shared struct {
 	err     error
 }
 
-func TestMain(m *testing.M) { harness.Main(m, stopShared) }
+// TestMain names the quick tests: the project's rules, and scheduled delivery across stops and SIGKILL.
+func TestMain(m *testing.M) {
+	harness.QuickTests(TestTidy, TestTidyFindsFaults, TestArchitectureNamesExistingPackages,
+		TestArchitectureFindsViolations, TestKgoSchedules, TestPastIsDueNow, TestDueOrder, TestStopAndStart,
+		TestKillWhileDue)
+	harness.Main(m, stopShared)
+}
 
 // sharedAddr returns the Kafka address of the shared server, starting it where needed.
 func sharedAddr(t *testing.T) string {

@@ -54,6 +54,12 @@ type ban struct {
 
 var bans = []ban{
 	{
+		pkg: "testing", name: regexp.MustCompile(`^Short$`),
+		instead: "use testenv.Short, which also holds for a plain go test",
+		allowed: []string{"log/base/testenv"},
+		tests:   true,
+	},
+	{
 		pkg:     "time",
 		name:    regexp.MustCompile(`^(Now|Since|Until|After|AfterFunc|NewTimer|NewTicker|Tick)$`),
 		instead: "take a clock.Clock, so that tests control the time",

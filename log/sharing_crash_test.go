@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/shared"
@@ -23,7 +24,7 @@ import (
 // then fails at once, or after the next process has collected the shared files.
 func TestSharingAtEveryPoint(t *testing.T) {
 	step := 1
-	if testing.Short() {
+	if testenv.Short() {
 		step = 5
 	}
 	flush := func(n *sharedNode) error { _, err := n.logs[0].Flush(); return err }

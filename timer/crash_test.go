@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -328,7 +329,7 @@ func TestRandomHistories(t *testing.T) {
 	}
 	t.Logf("%d crashes, %d rebuilds, %d cleanings, %d delivered, %d of them aged out", crashes,
 		rebuilds, cleanings, delivered, aged)
-	if *crashSeed != 0 || testing.Short() {
+	if *crashSeed != 0 || testenv.Short() {
 		return // The minima are those of the full count.
 	}
 	paths.check(t)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -581,7 +582,7 @@ func TestRandomOptionsHistories(t *testing.T) {
 		}
 	}
 	t.Logf("%+v %v", sum, outcomes)
-	if *optionsSeed != 0 || testing.Short() {
+	if *optionsSeed != 0 || testenv.Short() {
 		return // The minima are those of the full count.
 	}
 	paths.check(t)

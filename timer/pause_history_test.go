@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -138,7 +139,7 @@ func TestRandomPauseHistories(t *testing.T) {
 			return
 		}
 	}
-	if t.Logf("%d records were paused at the end", pausedAtEnd); !testing.Short() && pausedAtEnd < 10 {
+	if t.Logf("%d records were paused at the end", pausedAtEnd); !testenv.Short() && pausedAtEnd < 10 {
 		t.Error("the histories covered too few pauses")
 	}
 }

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker/shell"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // asCommand is the environment variable that makes the test binary run as the chronos command.
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	}
 	switch os.Getenv(asCommand) {
 	case "":
-		commandtest.Main(m)
+		testenv.Main(m)
 	case "storage-failure":
 		exitWithError(fmt.Errorf("data directory ./data: fdatasync of segment 7:\n%w", syscall.EIO))
 	case "in-the-past":
@@ -45,7 +45,7 @@ func TestMain(m *testing.M) {
 }
 
 // isSlowStop reports whether a stop has run into its timeout. The quick tests assert no speed.
-func isSlowStop(took time.Duration) bool { return !testing.Short() && took > server.DrainTimeout }
+func isSlowStop(took time.Duration) bool { return !testenv.Short() && took > server.DrainTimeout }
 
 // commandTimeout limits every wait for a command. Only a hung command should reach it.
 const commandTimeout = 30 * time.Second

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/flow"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // crew is a set of workers that each fetch from one broker, work for jobTime, and accept.
@@ -83,7 +84,7 @@ func isStarved(started [2]float64) bool {
 
 // middleIfShort returns all cases, or only the middle one with -short.
 func middleIfShort[T any](cases []T) []T {
-	if testing.Short() {
+	if testenv.Short() {
 		return []T{cases[len(cases)/2]}
 	}
 	return cases

@@ -7,13 +7,11 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (
 	seedFlag  = flag.Uint64("crash.seed", 0, "the one seed to run, with every point; 0 runs many")
-	seedsFlag = flag.Int("crash.seeds", defaultSeeds(), "how many seeds to run")
+	seedsFlag = flag.Int("crash.seeds", defaultSeeds, "how many seeds to run")
 )
 
 const (
@@ -23,14 +21,9 @@ const (
 	pointFraction = 0.2
 )
 
-// defaultSeeds returns a number of histories that takes a few seconds on two idle CPUs; make
-// explore does the long runs. The race detector makes histories ten times slower.
-func defaultSeeds() int {
-	if invariant.Enabled {
-		return 100
-	}
-	return 150
-}
+// defaultSeeds is a number of histories that takes a few seconds on two idle CPUs; make
+// explore does the long runs.
+const defaultSeeds = 150
 
 // history runs one random history.
 func (w *world) history(fraction float64) error {

@@ -19,7 +19,7 @@
 //
 // A failure prints its seed. To run one seed with every crash point:
 //
-//	go test ./integration/crash -run 'TestPoints$' -crash.seed=N
+//	go test -tags assertions ./integration/crash -run 'TestPoints$' -crash.seed=N
 //
 // A commit of several logs uses several goroutines, so a seed may need a few runs to fail again.
 package crash

@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
 // gcPercent makes garbage collections rare. The live heap is only a few MiB, so the default would
@@ -15,6 +17,7 @@ const gcPercent = 1000
 // stacks, and each collection visits every sampled stack, so a run of thousands of seeds would keep
 // slowing down. With -memprofile, also pass -memprofilerate.
 func TestMain(m *testing.M) {
+	harness.QuickTests(TestSeedsThatHaveFailed)
 	runtime.MemProfileRate = 0
 	debug.SetGCPercent(gcPercent)
 	os.Exit(m.Run())

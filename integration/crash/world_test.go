@@ -129,7 +129,7 @@ func (w *world) run(history func() error) (err error) {
 			w.node.abandon()
 		}
 		if err != nil {
-			err = fmt.Errorf("seed %d, %v, mode %v: %w\nthe operations: %s\nagain: go test ./integration/crash"+
+			err = fmt.Errorf("seed %d, %v, mode %v: %w\nthe operations: %s\nagain: go test -tags assertions ./integration/crash"+
 				" -run '%s$' -crash.seed=%d",
 				w.seed, w.o.writePath, w.o.mode, err, strings.Join(w.done, ", "), w.test, w.seed)
 		}

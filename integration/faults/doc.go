@@ -5,6 +5,6 @@
 // Package workload has the clients and the oracles, and explains the letter at the start of each
 // failure message.
 //
-// Each fault scenario is one entry of the table rows. A plain go test runs a few of them, and make
-// faults runs all.
+// Each fault scenario is one entry of the table rows. With -short=false, go test runs a few of
+// them, and make faults runs all.
 package faults

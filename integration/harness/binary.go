@@ -3,21 +3,28 @@ package harness
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
+
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 // BinaryEnv names a built server binary to test; without it ./cmd/chronos is built once.
 const BinaryEnv = "CHRONOS_BIN"
 
-var build = sync.OnceValues(buildBinary)
+var (
+	build       = sync.OnceValues(buildBinary)
+	watchSource = sync.OnceFunc(listSource)
+)
 
 // Binary returns the path of the server binary. The first call builds it in a temporary directory,
 // which RemoveBinary deletes.
 func Binary() (string, error) {
+	watchSource()
 	if path := os.Getenv(BinaryEnv); path != "" {
 		return filepath.Abs(path)
 	}
@@ -41,12 +48,32 @@ func buildBinary() (string, error) {
 	}
 	path := filepath.Join(buildDir(), "chronos")
 	// Omit debug information, as go test does. It accounts for much of the link time.
-	cmd := exec.Command("go", "build", "-ldflags=-w", "-o", path, "./cmd/chronos")
+	cmd := exec.Command("go", "build", "-ldflags=-w", "-o", path)
+	if invariant.Enabled {
+		cmd.Args = append(cmd.Args, "-tags", "assertions")
+	}
+	cmd.Args = append(cmd.Args, "./cmd/chronos")
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build ./cmd/chronos in %s: %w\n%s", root, err, out)
 	}
 	return path, nil
+}
+
+// listSource lists each directory of the server's source. That makes go test discard its cached
+// result when a file changes, although it cannot see what go build reads.
+func listSource() {
+	root, err := ModuleRoot()
+	if err != nil {
+		return // A benchmark can run a given binary anywhere.
+	}
+	for _, name := range []string{
+		"go.mod", "cmd", "kafkaproto", "groups", "replication", "timer", "log",
+	} {
+		// The build reports unreadable files.
+		_ = filepath.WalkDir(filepath.Join(root, name),
+			func(string, fs.DirEntry, error) error { return nil })
+	}
 }
 
 // ModuleRoot returns the directory of the server's go.mod. It searches upward from the working

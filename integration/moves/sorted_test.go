@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 )
@@ -35,7 +36,7 @@ type reminders struct {
 // TestReleasedRemindersAreSortedAndDelivered takes a million pending records from the release to this
 // version, back, and forth again. The topic is paused until then, so the machine's speed does not matter.
 func TestReleasedRemindersAreSortedAndDelivered(t *testing.T) {
-	if testing.Short() {
+	if testenv.Short() {
 		t.Skip("this writes a million records")
 	}
 	released := buildReleased(t, unsortedCommit)

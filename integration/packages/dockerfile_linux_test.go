@@ -36,7 +36,7 @@ func TestDockerfile(t *testing.T) {
 	binary := regexp.QuoteMeta(docker(`RUN ` + build + `(\S+)`))
 	for what, pair := range map[string][2]string{
 		"Go":          {docker(`FROM golang:(\d+\.\d+)`), inFile(t, "go.mod", `go (\d+\.\d+)`)},
-		"package":     {docker(`RUN ` + build + `\S+ (\S+)`), inFile(t, "Makefile", `\t`+build+`\S+ (\S+)`)},
+		"package":     {docker(`RUN ` + build + `\S+ (\S+)`), inFile(t, "Makefile", `\t\$\(go\) build .*-o \S+ (\S+)`)},
 		"entry point": {docker(`ENTRYPOINT \["(.*)"\]`), docker(`COPY --from=build ` + binary + ` (\S+)`)},
 		"volume":      {docker(`VOLUME (\S+)`), docker(`ENV .*CHRONOS_DATA_DIR=(\S+)`)},
 		"user":        {docker(`USER (\S+)`), docker(`COPY .*--chown=(\S+)`)},

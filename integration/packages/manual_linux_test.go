@@ -89,7 +89,7 @@ func checkManual(t *testing.T, dir string) {
 // TestMakeRun runs the README's first command, with free ports and a temporary data directory.
 func TestMakeRun(t *testing.T) {
 	// Build first, because the startup timeout is too short for a build.
-	if err := run(exec.Command("make", "-C", "../..", "build", "GOFLAGS="+buildFlags), buildMax, nil); err != nil {
+	if err := run(exec.Command("make", "-C", "../..", "build"), buildMax, nil); err != nil {
 		t.Fatal(err)
 	}
 	addr, err := harness.FreeAddr()

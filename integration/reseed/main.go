@@ -17,7 +17,7 @@ import (
 func main() {
 	span := flag.Duration("for", 10*time.Minute, "how long to run")
 	only := flag.String("only", "",
-		"run only tests whose directory and name contain this text, as in 'explore TestAgenda'")
+		"run only tests whose directory and name contain this text, as in 'simulation TestAgenda'")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -72,10 +72,7 @@ func build(ctx context.Context, bin string, tests []*trial) error {
 			continue
 		}
 		built[t.dir] = true
-		args := []string{"test", "-c", "-o", binary(bin, t.dir)}
-		if !strings.HasPrefix(t.dir, "integration") { // Each test is built as in make test-all.
-			args = append(args, "-tags", "assertions")
-		}
+		args := []string{"test", "-c", "-tags", "assertions", "-o", binary(bin, t.dir)}
 		if err := goCommand(ctx, append(args, "./"+t.dir)...); err != nil {
 			return err
 		}

@@ -23,6 +23,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/objectstore/s3"
 )
 
+func TestMain(m *testing.M) { harness.Main(m) }
+
 // conform runs the checks that every store must pass. open returns a new handle of the named store,
 // as another process would get it. The names are such that one store's is a prefix of another's.
 func conform(t *testing.T, open func(name string) objectstore.Store) {

@@ -3,8 +3,6 @@ package simulation
 import (
 	"flag"
 	"testing"
-
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (
@@ -69,14 +67,8 @@ func TestAgenda(t *testing.T) {
 	}
 }
 
-// fewAgendas returns the number of histories that take about ten seconds on two idle processors.
-// The race detector makes them ten times slower.
-func fewAgendas() int {
-	if invariant.Enabled {
-		return 30
-	}
-	return 250
-}
+// fewAgendas is the number of histories that take about ten seconds on two idle processors.
+const fewAgendas = 250
 
 // TestFewAgendas runs the same few histories every time.
-func TestFewAgendas(t *testing.T) { agendas.explore(t, firstSeeds(fewAgendas()), *agendaSteps) }
+func TestFewAgendas(t *testing.T) { agendas.explore(t, firstSeeds(fewAgendas), *agendaSteps) }

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (
@@ -73,9 +72,6 @@ func TestBackups(t *testing.T) {
 func TestFewBackups(t *testing.T) {
 	e, few := backups, 3
 	e.meanSeeds = 3 // Random seeds may all be single nodes, but these are not.
-	if invariant.Enabled {
-		few = 1
-	}
 	e.explore(t, firstSeeds(few), *backupSteps)
 }
 

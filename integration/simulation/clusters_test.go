@@ -3,8 +3,6 @@ package simulation
 import (
 	"flag"
 	"testing"
-
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (
@@ -71,9 +69,5 @@ func TestClusters(t *testing.T) {
 
 // TestFewClusters runs the same few histories every time.
 func TestFewClusters(t *testing.T) {
-	few := 100
-	if invariant.Enabled { // The race detector makes them ten times slower.
-		few = 12
-	}
-	clusters.explore(t, firstSeeds(few), *clusterSteps)
+	clusters.explore(t, firstSeeds(100), *clusterSteps)
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/replication"
@@ -55,11 +54,7 @@ func TestSmallDisks(t *testing.T) {
 
 // TestFewSmallDisks runs the same few histories every time.
 func TestFewSmallDisks(t *testing.T) {
-	few := 6
-	if invariant.Enabled {
-		few = 2
-	}
-	smallDisks.explore(t, firstSeeds(few), *disksSteps)
+	smallDisks.explore(t, firstSeeds(6), *disksSteps)
 }
 
 // diskScenario is a scenario on disks of a limited size. The topic bulk fills them.

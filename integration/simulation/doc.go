@@ -119,8 +119,8 @@
 //
 // A failure prints its seed, the last operations, and the command that runs only that seed:
 //
-//	go test ./integration/simulation -run 'TestHistories$' -explore.seed=N
-//	go test ./integration/simulation -run 'TestAgenda$' -agenda.seed=N
+//	go test -tags assertions ./integration/simulation -run 'TestHistories$' -explore.seed=N
+//	go test -tags assertions ./integration/simulation -run 'TestAgenda$' -agenda.seed=N
 //
 // The index's database has its own goroutines, so a seed may need a few repetitions (-count) to
 // fail again.

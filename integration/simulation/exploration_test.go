@@ -147,7 +147,7 @@ func (e *exploration) runOne(seed uint64, ops int) (totals, error) {
 	defer late.Stop()
 	one, err := e.history(seed, ops)
 	if err != nil {
-		err = fmt.Errorf("seed %d: %w\nagain: go test ./integration/simulation -run '^%s$' -%s.seed=%d -%s.ops=%d",
+		err = fmt.Errorf("seed %d: %w\nagain: go test -tags assertions ./integration/simulation -run '^%s$' -%s.seed=%d -%s.ops=%d",
 			seed, err, e.test, e.flags, seed, e.flags, ops)
 	}
 	return one, err

@@ -1,6 +1,15 @@
 package simulation
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+func TestMain(m *testing.M) {
+	harness.QuickTests(TestSeedsThatHaveFailed)
+	m.Run()
+}
 
 // TestSeedsThatHaveFailed is a part of make test. Add every seed with which a history fails.
 func TestSeedsThatHaveFailed(t *testing.T) {

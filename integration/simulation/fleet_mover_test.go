@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -446,9 +445,5 @@ func TestMemberChanges(t *testing.T) {
 
 // TestFewMemberChanges runs the same few histories every time.
 func TestFewMemberChanges(t *testing.T) {
-	few := 8
-	if invariant.Enabled {
-		few = 2
-	}
-	movers.explore(t, firstSeeds(few), *moverSteps)
+	movers.explore(t, firstSeeds(8), *moverSteps)
 }

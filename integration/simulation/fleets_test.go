@@ -4,8 +4,6 @@ import (
 	"flag"
 	"runtime/debug"
 	"testing"
-
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 var (
@@ -70,9 +68,5 @@ func TestFleets(t *testing.T) {
 
 // TestFewFleets runs the same few histories every time.
 func TestFewFleets(t *testing.T) {
-	few := *fleetFew
-	if invariant.Enabled {
-		few = 6
-	}
-	fleetsWithFaults().explore(t, firstSeeds(few), *fleetSteps)
+	fleetsWithFaults().explore(t, firstSeeds(*fleetFew), *fleetSteps)
 }

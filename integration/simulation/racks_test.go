@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/replication"
 	brokers "github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -60,11 +59,7 @@ func TestRacks(t *testing.T) {
 
 // TestFewRacks runs the same few histories every time.
 func TestFewRacks(t *testing.T) {
-	few := 6
-	if invariant.Enabled {
-		few = 2
-	}
-	rackHistories.explore(t, firstSeeds(few), *racksSteps)
+	rackHistories.explore(t, firstSeeds(6), *racksSteps)
 }
 
 func historyOfRacks(seed uint64, ops int) (totals, error) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/reassign"
@@ -53,11 +52,7 @@ func TestReassignments(t *testing.T) {
 
 // TestFewReassignments runs the same few histories every time.
 func TestFewReassignments(t *testing.T) {
-	few := 6
-	if invariant.Enabled {
-		few = 2
-	}
-	reassignments.explore(t, firstSeeds(few), *reassignSteps)
+	reassignments.explore(t, firstSeeds(6), *reassignSteps)
 }
 
 func historyOfReassignments(seed uint64, ops int) (totals, error) {

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
@@ -182,9 +181,6 @@ func TestPlanSealWaitsUntilARegroupCanSucceed(t *testing.T) {
 func TestPowerFailsAtEachStepOfARegroup(t *testing.T) {
 	// Broker 1 begins as the controller, and broker 2 is the preferred leader.
 	for name, victims := range map[string][]int{"controller": {0}, "leader": {1}, "all": {0, 1, 2}} {
-		if invariant.Enabled && len(victims) == 1 {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
 				for nth, isCut := 1, true; isCut; nth++ {

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -67,11 +66,7 @@ func TestRegroups(t *testing.T) {
 
 // TestFewRegroups runs the same few histories every time.
 func TestFewRegroups(t *testing.T) {
-	few := 6
-	if invariant.Enabled {
-		few = 2
-	}
-	regroups.explore(t, firstSeeds(few), *regroupSteps)
+	regroups.explore(t, firstSeeds(6), *regroupSteps)
 }
 
 // regrouper is a scenario with the checks and operations of regroups.

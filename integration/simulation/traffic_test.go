@@ -5,24 +5,18 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 var (
 	seedFlag  = flag.String("explore.seed", "", "the seeds to run, separated by commas; none runs many")
-	seedsFlag = flag.Int("explore.seeds", defaultSeeds(), "how many seeds to run")
+	seedsFlag = flag.Int("explore.seeds", defaultSeeds, "how many seeds to run")
 	opsFlag   = flag.Int("explore.ops", histories.fullOps, "operations per seed")
 )
 
-// defaultSeeds returns the number of histories that take ten seconds on two idle processors. The
-// race detector makes them ten times slower. Use make explore for long runs.
-func defaultSeeds() int {
-	if invariant.Enabled {
-		return 20
-	}
-	return 40
-}
+// defaultSeeds is the number of histories that take ten seconds on two idle processors.
+// Use make explore for long runs.
+const defaultSeeds = 40
 
 // badDiskShare is how many histories there are for each one on a bad disk.
 const badDiskShare = 2

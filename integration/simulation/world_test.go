@@ -266,7 +266,7 @@ func TestFailureReport(t *testing.T) {
 	text := err.Error()
 	for _, want := range []string{
 		"seed 77: ", broken.Error(), "operation 30.\n", "operation 59.\n",
-		"go test ./integration/simulation -run '^TestHistories$' -explore.seed=77 -explore.ops=5",
+		"go test -tags assertions ./integration/simulation -run '^TestHistories$' -explore.seed=77 -explore.ops=5",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the report lacks %q:\n%s", want, text)

@@ -56,6 +56,10 @@ func load(t *testing.T) *program {
 		Defs:  map[*ast.Ident]types.Object{},
 		Uses:  map[*ast.Ident]types.Object{},
 	}}
+	// With this call, go test discards its cached result when a dependency changes.
+	if _, err := os.Stat("../../go.mod"); err != nil {
+		t.Fatal(err)
+	}
 	var own [][]string // in dependency order
 	exportArgs := []string{"-export", "-f", "{{.ImportPath}}\t{{.Export}}"}
 	const format = "{{.ImportPath}}\t{{.Dir}}{{range .GoFiles}}\t{{.}}{{end}}"

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -57,7 +58,7 @@ func TestSmallMarksAreCombined(t *testing.T) {
 
 func TestSimulationWithCombinedMarks(t *testing.T) {
 	for seed := range uint64(10) {
-		if simulateWith(t, seed, nil, (*world).combineMarks); testing.Short() {
+		if simulateWith(t, seed, nil, (*world).combineMarks); testenv.Short() {
 			return
 		}
 	}

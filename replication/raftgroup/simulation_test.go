@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -63,7 +64,7 @@ func simulateAll(t *testing.T, all iter.Seq[uint64], smallestDemand float64) {
 		for name, n := range simulate(t, seed) {
 			totals[name] += n
 		}
-		if testing.Short() {
+		if testenv.Short() {
 			break // The seeds that have failed before provide more runs.
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
@@ -145,7 +146,7 @@ func (b *backlog) ratio(readers int, h habit) float64 {
 
 func TestABacklogIsDownloadedAboutOnce(t *testing.T) {
 	cases, stride := 0, 7
-	if testing.Short() {
+	if testenv.Short() {
 		stride = 17
 	}
 	for _, c := range []struct{ partitions, blocks, readers int }{

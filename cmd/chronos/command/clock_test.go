@@ -6,9 +6,10 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-func TestMain(m *testing.M) { commandtest.Main(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 func TestClockCommand(t *testing.T) {
 	s := commandtest.New(t)

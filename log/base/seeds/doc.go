@@ -5,5 +5,5 @@
 // A test takes [New], [Many] or [First]. A test that can run a single history may also have a flag
 // of its own, whose name ends in "seed". No other randomness decides what a test does.
 //
-// [Count], [Stride] and [Long] make tests smaller with -short, which `make test` passes.
+// [Count], [Stride] and [Long] make tests smaller in a short run, which package testenv defines.
 package seeds

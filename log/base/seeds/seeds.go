@@ -6,6 +6,8 @@ import (
 	"hash/crc32"
 	"iter"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // random is the seed from the command line, or 0 for the fixed seeds.
@@ -21,7 +23,7 @@ func New(t testing.TB) uint64 {
 	s := cmp.Or(*random, uint64(crc32.ChecksumIEEE([]byte(t.Name()))))
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("again: go test -tags assertions -short=%t -run '^%s$' -random.seed=%d", testing.Short(), t.Name(), s)
+			t.Logf("again: go test -tags assertions -short=%t -run '^%s$' -random.seed=%d", testenv.Short(), t.Name(), s)
 		}
 	})
 	return s

@@ -1,6 +1,10 @@
 package seeds
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
+)
 
 // shortFactor is how much less work a test does with -short. It is a prime, so that a stride falls
 // on every bit of a byte and on every byte of a block.
@@ -9,7 +13,7 @@ const shortFactor = 13
 // Stride returns the distance between the positions that an exhaustive test tries: 1, or more with
 // -short.
 func Stride() int {
-	if testing.Short() {
+	if testenv.Short() {
 		return shortFactor
 	}
 	return 1
@@ -22,7 +26,7 @@ func Count(n int) int { return (n + Stride() - 1) / Stride() }
 // seconds and have no smaller form.
 func Long(t testing.TB) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("make test-all runs this")
+	if testenv.Short() {
+		t.Skip("this long test runs with -short=false")
 	}
 }

@@ -16,18 +16,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-func TestMain(m *testing.M) {
-	_ = os.Unsetenv(locationEnv)
-	_ = os.Unsetenv(keyFileEnv)
-	commandtest.Main(m)
-}
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 // execute runs a command line, and returns its exit code, its output and its error output.
 func execute(ctx context.Context, onOutput func(), args ...string) (code int, stdout, stderr string) {

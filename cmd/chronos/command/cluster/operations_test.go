@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/operations"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -21,7 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/reassign"
 )
 
-func TestMain(m *testing.M) { commandtest.Main(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 // hastyClock lets each pause between two polls end at once, and take a second.
 type hastyClock struct {

@@ -66,14 +66,6 @@ func New(t *testing.T) *Transcript {
 	return s
 }
 
-// Main runs the tests of a package and exits. Its commands see none of the user's profiles.
-func Main(m *testing.M) {
-	for _, name := range []string{"HOME", "XDG_CONFIG_HOME"} {
-		_ = os.Setenv(name, os.DevNull) // The name and the value are valid.
-	}
-	os.Exit(m.Run())
-}
-
 // Due returns the time d after the current time of s.Clock.
 func (s *Transcript) Due(d time.Duration) timer.UnixMs { return clock.ToMs(s.Clock.Now()).Add(d) }
 

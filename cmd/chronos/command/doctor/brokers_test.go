@@ -8,9 +8,10 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
-func TestMain(m *testing.M) { commandtest.Main(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 // The responses have only the fields of version 0.3.0, as in a rolling upgrade.
 func TestDoctorSpeaksForAllBrokers(t *testing.T) {

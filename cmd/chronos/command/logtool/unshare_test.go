@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/journal"
@@ -95,7 +96,7 @@ func TestUnshareSurvivesPowerFailures(t *testing.T) {
 	disk.Add(vfs.Fault{Op: vfs.OpAny, Before: func(path string) {
 		mu.Lock()
 		defer mu.Unlock()
-		if !strings.HasSuffix(path, ".journal") && (!testing.Short() || rng.IntN(16) == 0) {
+		if !strings.HasSuffix(path, ".journal") && (!testenv.Short() || rng.IntN(16) == 0) {
 			cuts = append(cuts, afterPeriodic, crashed.CrashClone(rng.Float64(), rng))
 		}
 	}})

@@ -10,11 +10,12 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-func TestMain(m *testing.M) { commandtest.Main(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 // instantClock is a manual clock that advances whenever a timer is created, so that every wait ends
 // immediately.

@@ -20,12 +20,13 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 func TestMain(m *testing.M) {
 	if !RunHelper() {
-		os.Exit(m.Run())
+		testenv.Main(m)
 	}
 }
 

@@ -19,13 +19,13 @@ import (
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	backupcommand "github.com/chronosdb/chronosdb/cmd/chronos/command/backup"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup/topicrestore"
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup"
@@ -34,7 +34,7 @@ import (
 
 const patience = 20 * time.Second
 
-func TestMain(m *testing.M) { commandtest.Main(m) }
+func TestMain(m *testing.M) { testenv.Main(m) }
 
 // node is a server in this process. It implements topicrestore.API.
 type node struct {

@@ -1,0 +1,9 @@
+package security
+
+import (
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
+)
+
+func TestMain(m *testing.M) { testenv.Main(m) }

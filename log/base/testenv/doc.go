@@ -1,0 +1,5 @@
+// Package testenv decides which tests a run has, and hides the user's settings from them.
+//
+// A plain go test runs the quick tests, as if it had -short. A run has the long tests and the full
+// counts if it passes -short=false, selects tests with -run, or sets a flag of the package's tests.
+package testenv
