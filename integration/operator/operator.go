@@ -1,4 +1,4 @@
-package moves
+package operator
 
 import (
 	"context"
@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,24 +27,24 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-var timeout = flag.Duration("moves.patience", 90*time.Second, "timeout for an operation, and for progress")
+// Timeout limits each wait.
+var Timeout = flag.Duration("operator.patience", 90*time.Second, "timeout for an operation, and for progress")
 
-var serverFlags = slices.Concat(workload.Flags, workload.ShareFlags)
+// ServerFlags are the flags that the workload needs.
+var ServerFlags = slices.Concat(workload.Flags, workload.ShareFlags)
 
-func TestMain(m *testing.M) { harness.Main(m) }
+// Operator is a cluster, its workload and its operator.
+type Operator struct{ *workload.World }
 
-// world is a cluster, its workload and its operator.
-type world struct{ *workload.World }
-
-// newWorld starts three brokers, without load.
-func newWorld(t *testing.T, seed uint64) *world {
-	w := &world{workload.New(t, seed, *timeout)}
-	w.Connect(harness.StartCluster(t, 3, serverFlags...))
+// Start starts three brokers, without load.
+func Start(t *testing.T, seed uint64) *Operator {
+	w := &Operator{World: workload.New(t, seed, *Timeout)}
+	w.Connect(harness.StartCluster(t, 3, ServerFlags...))
 	return w
 }
 
-// underLoad calls f while the workload runs, and then applies all oracles.
-func (w *world) underLoad(f func()) {
+// UnderLoad calls f while the workload runs, and then applies all oracles.
+func (w *Operator) UnderLoad(f func()) {
 	defer w.End()
 	w.StartSharers()
 	w.StartLoad()
@@ -52,26 +54,27 @@ func (w *world) underLoad(f func()) {
 	w.Verify()
 }
 
-// join adds a broker, and waits until all brokers see it up.
-func (w *world) join() int32 {
-	w.Join(serverFlags...)
-	w.awaitAllUp()
+// AddBroker adds a broker, and waits until all brokers see it up.
+func (w *Operator) AddBroker() int32 {
+	w.Join(ServerFlags...)
+	w.AwaitAllUp()
 	return int32(len(w.Brokers))
 }
 
-// spawn starts a chronos command that talks to one broker.
-func (w *world) spawn(node int32, words string) *harness.Process {
+// Spawn starts a chronos command that talks to one broker.
+func (w *Operator) Spawn(node int32, words string) *harness.Process {
 	w.Helper()
 	binary, err := harness.Binary()
 	w.Must(err)
 	args := append(strings.Fields(words), "--http", w.Broker(node).HTTPAddr())
 	p, err := harness.Launch{Binary: binary, Args: args}.Spawn()
 	w.Must(err)
-	w.Cleanup(func() { killIfRunning(p) })
+	w.Cleanup(func() { KillIfRunning(p) })
 	return p
 }
 
-func hasExited(p *harness.Process) bool {
+// HasExited reports whether a process has ended.
+func HasExited(p *harness.Process) bool {
 	select {
 	case <-p.Exited():
 		return true
@@ -80,19 +83,20 @@ func hasExited(p *harness.Process) bool {
 	}
 }
 
-func killIfRunning(p *harness.Process) {
-	if !hasExited(p) {
+// KillIfRunning kills a process, unless it has ended.
+func KillIfRunning(p *harness.Process) {
+	if !HasExited(p) {
 		p.Kill()
 	}
 }
 
-// outcome waits for a command to exit. It returns the output, and an error for a failure.
-func (w *world) outcome(p *harness.Process) (string, error) {
+// Outcome waits for a command to exit. It returns the output, and an error for a failure.
+func (w *Operator) Outcome(p *harness.Process) (string, error) {
 	w.Helper()
 	select {
 	case <-p.Exited():
-	case <-time.After(*timeout):
-		w.Fatalf("the command still runs after %s:\n%s\n%s", *timeout, p.Logs(), w.describe())
+	case <-time.After(*Timeout):
+		w.Fatalf("the command still runs after %s:\n%s\n%s", *Timeout, p.Logs(), w.describe())
 	}
 	if p.ExitCode() != 0 {
 		return p.Logs(), fmt.Errorf("exit code %d: %s", p.ExitCode(), p.Logs())
@@ -100,27 +104,28 @@ func (w *world) outcome(p *harness.Process) (string, error) {
 	return p.Logs(), nil
 }
 
-// run runs a command that must succeed, and returns its output.
-func (w *world) run(format string, args ...any) string {
+// Do runs a command that must succeed, and returns its output.
+func (w *Operator) Do(format string, args ...any) string {
 	w.Helper()
 	words := fmt.Sprintf(format, args...)
 	w.LogStep("chronos %s", words)
-	out, err := w.outcome(w.spawn(w.Nodes()[0], words))
+	out, err := w.Outcome(w.Spawn(w.Nodes()[0], words))
 	w.Must(err)
 	return out
 }
 
-// refuse runs a command that must fail with a message that contains want.
-func (w *world) refuse(want, format string, args ...any) {
+// Refuse runs a command that must fail with a message that contains want.
+func (w *Operator) Refuse(want, format string, args ...any) {
 	w.Helper()
 	words := fmt.Sprintf(format, args...)
-	if out, err := w.outcome(w.spawn(w.Nodes()[0], words)); err == nil || !strings.Contains(out, want) {
+	out, err := w.Outcome(w.Spawn(w.Nodes()[0], words))
+	if err == nil || !strings.Contains(out, want) {
 		w.Errorf("chronos %s: want a failure with %q, got (failed: %t):\n%s", words, want, err != nil, out)
 	}
 }
 
-// throttle sets the bytes per second at which each broker receives copies. 0 pauses them.
-func (w *world) throttle(rate int64) {
+// Throttle sets the bytes per second at which each broker receives copies. 0 pauses them.
+func (w *Operator) Throttle(rate int64) {
 	w.Helper()
 	config := kadm.AlterConfig{Name: metadata.ConfigReceiveRate, Value: new(fmt.Sprint(rate))}
 	w.Must(w.RetryAdmin(nil, func(ctx context.Context) error {
@@ -132,9 +137,9 @@ func (w *world) throttle(rate int64) {
 	}))
 }
 
-// get reads a route of one broker into response.
-func (w *world) get(node int32, path string, response any) error {
-	client := http.Client{Timeout: *timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+// Get reads a route of one broker into response.
+func (w *Operator) Get(node int32, path string, response any) error {
+	client := http.Client{Timeout: *Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Get("http://" + w.Broker(node).HTTPAddr() + path)
 	if err != nil {
 		return err
@@ -146,8 +151,8 @@ func (w *world) get(node int32, path string, response any) error {
 	return json.Unmarshal(body, response)
 }
 
-// status is the response of GET /v1/cluster.
-type status struct {
+// Status is the response of GET /v1/cluster.
+type Status struct {
 	Level   int `json:"feature_level"`
 	Brokers []struct {
 		Node              int32
@@ -166,13 +171,14 @@ type status struct {
 	}
 }
 
-func (w *world) status(node int32) (s status, err error) {
-	err = w.get(node, "/v1/cluster", &s)
+// Status returns one broker's view of the cluster.
+func (w *Operator) Status(node int32) (s Status, err error) {
+	err = w.Get(node, "/v1/cluster", &s)
 	return s, err
 }
 
-// operation is an element of the response of GET /v1/cluster/operations.
-type operation struct {
+// Operation is an element of the response of GET /v1/cluster/operations.
+type Operation struct {
 	ID          int
 	Kind, State string
 	Moves       int
@@ -180,27 +186,26 @@ type operation struct {
 	WaitsFor    string `json:"waits_for"`
 }
 
-func (w *world) operations(node int32) ([]operation, error) {
-	var response struct{ Operations []operation }
-	err := w.get(node, "/v1/cluster/operations", &response)
+// Operations returns the operations that one broker knows.
+func (w *Operator) Operations(node int32) ([]Operation, error) {
+	var response struct{ Operations []Operation }
+	err := w.Get(node, "/v1/cluster/operations", &response)
 	return response.Operations, err
 }
 
-func isRunning(o operation) bool { return o.State == "running" }
-
 // describe returns the state of the cluster for a failure message.
-func (w *world) describe() string {
-	s, err := w.status(w.Nodes()[0])
-	all, failed := w.operations(w.Nodes()[0])
+func (w *Operator) describe() string {
+	s, err := w.Status(w.Nodes()[0])
+	all, failed := w.Operations(w.Nodes()[0])
 	return fmt.Sprintf("status: %+v\noperations: %+v\nerrors: %v", s, all, errors.Join(err, failed))
 }
 
-// awaitStatus waits until check accepts the status of every broker.
-func (w *world) awaitStatus(check func(status) error) {
+// AwaitStatus waits until check accepts the status of every broker.
+func (w *Operator) AwaitStatus(check func(Status) error) {
 	w.Helper()
 	w.Await(func() error {
 		for _, node := range w.Nodes() {
-			s, err := w.status(node)
+			s, err := w.Status(node)
 			if err == nil {
 				err = check(s)
 			}
@@ -212,10 +217,10 @@ func (w *world) awaitStatus(check func(status) error) {
 	})
 }
 
-// awaitAllUp waits until the cluster consists of exactly the harness's brokers, and all are up.
-func (w *world) awaitAllUp() {
+// AwaitAllUp waits until the cluster consists of exactly the harness's brokers, and all are up.
+func (w *Operator) AwaitAllUp() {
 	w.Helper()
-	w.awaitStatus(func(s status) error {
+	w.AwaitStatus(func(s Status) error {
 		var up []int32
 		for _, b := range s.Brokers {
 			if b.State == "up" {
@@ -229,12 +234,12 @@ func (w *world) awaitAllUp() {
 	})
 }
 
-// awaitSettled waits until no replica group changes its members, and each broker has the files of
+// AwaitSettled waits until no replica group changes its members, and each broker has the files of
 // its own replicas and of no others.
-func (w *world) awaitSettled() {
+func (w *Operator) AwaitSettled() {
 	w.Helper()
-	w.awaitAllUp()
-	w.awaitStatus(func(s status) error {
+	w.AwaitAllUp()
+	w.AwaitStatus(func(s Status) error {
 		for _, g := range s.Groups {
 			for _, m := range g.Members {
 				if m.Joining || m.Leaving || !slices.Contains(w.Nodes(), m.Node) {
@@ -250,8 +255,8 @@ func (w *world) awaitSettled() {
 	}
 }
 
-func (w *world) checkFiles(node int32) error {
-	s, err := w.status(node)
+func (w *Operator) checkFiles(node int32) error {
+	s, err := w.Status(node)
 	m, failed := harness.Metadata(w.Broker(node).Addr())
 	if err = errors.Join(err, failed); err != nil {
 		return err
@@ -291,8 +296,8 @@ func (w *world) checkFiles(node int32) error {
 	return nil
 }
 
-// replicas returns the replicas of every partition, by topic and index.
-func (w *world) replicas() map[string][][]int32 {
+// Replicas returns the replicas of every partition, by topic and index.
+func (w *Operator) Replicas() map[string][][]int32 {
 	w.Helper()
 	var m *kmsg.MetadataResponse
 	w.Await(func() (err error) {
@@ -309,18 +314,41 @@ func (w *world) replicas() map[string][][]int32 {
 	return all
 }
 
-// wantRefusedStart checks that a removed broker, which must be down, cannot use its data directory
+// WantRefusedStart checks that a removed broker, which must be down, cannot use its data directory
 // again.
-func (w *world) wantRefusedStart(node int32) {
+func (w *Operator) WantRefusedStart(node int32) {
 	w.Helper()
 	s := w.Broker(node)
 	s.Spawn()
-	if code, _ := s.AwaitExit(*timeout); code == 0 || !strings.Contains(s.Logs(), "removed") {
+	if code, _ := s.AwaitExit(*Timeout); code == 0 || !strings.Contains(s.Logs(), "removed") {
 		w.Errorf("the removed broker %d exits with code %d:\n%s", node, code, s.Logs())
 	}
 }
 
-// list formats node IDs for a command.
-func list(nodes []int32) string {
-	return strings.ReplaceAll(strings.Trim(fmt.Sprint(nodes), "[]"), " ", ",")
+// WantReplicas checks the result of Replicas.
+func (w *Operator) WantReplicas(want map[string][][]int32) {
+	w.Helper()
+	if got := w.Replicas(); !reflect.DeepEqual(got, want) {
+		w.Errorf("the replicas are %v, want %v", got, want)
+	}
+}
+
+// InRacks returns a cluster that has not started, with a broker for each letter of layout.
+func InRacks(t *testing.T, layout string) *harness.Cluster {
+	c := harness.PrepareCluster(t, make([]string, len(layout)), ServerFlags...)
+	for i, s := range c.Brokers {
+		s.AddArgs("--rack", layout[i:i+1])
+	}
+	return c
+}
+
+// AwaitOutput repeats a command at one broker until its output matches a regular expression.
+func (w *Operator) AwaitOutput(node int32, words, want string) {
+	w.Helper()
+	w.Await(func() error {
+		if out, _ := w.Outcome(w.Spawn(node, words)); !regexp.MustCompile(want).MatchString(out) {
+			return fmt.Errorf("chronos %s at broker %d does not say %q:\n%s", words, node, want, out)
+		}
+		return nil
+	})
 }

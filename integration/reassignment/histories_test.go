@@ -1,24 +1,26 @@
-package moves
+package reassignment
 
 import (
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/operator"
 	"github.com/chronosdb/chronosdb/integration/workload"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
+func TestMain(m *testing.M) { harness.Main(m) }
+
 func TestDrainLastsThroughRestarts(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, seeds.New(t))
+	w := operator.Start(t, seeds.New(t))
 	node := w.Controller()
 	awaitDrained := func(want bool) {
 		t.Helper()
-		w.awaitStatus(func(s status) error {
+		w.AwaitStatus(func(s operator.Status) error {
 			leads := 0
 			for _, g := range s.Groups {
 				if g.Leader < 0 {
@@ -33,9 +35,9 @@ func TestDrainLastsThroughRestarts(t *testing.T) {
 			return nil
 		})
 	}
-	w.underLoad(func() {
-		before := w.replicas()
-		w.run("cluster drain %d", node)
+	w.UnderLoad(func() {
+		before := w.Replicas()
+		w.Do("cluster drain %d", node)
 		awaitDrained(true)
 		for _, s := range w.Brokers {
 			s.Kill()
@@ -43,28 +45,21 @@ func TestDrainLastsThroughRestarts(t *testing.T) {
 		w.UpAll()
 		w.AwaitHealthy()
 		awaitDrained(true)
-		w.run("cluster drain %d --undo", node)
+		w.Do("cluster drain %d --undo", node)
 		w.AwaitPreferred()
 		awaitDrained(false)
-		w.wantReplicas(before)
+		w.WantReplicas(before)
 	})
-}
-
-func (w *world) wantReplicas(want map[string][][]int32) {
-	w.Helper()
-	if got := w.replicas(); !reflect.DeepEqual(got, want) {
-		w.Errorf("the replicas are %v, want %v", got, want)
-	}
 }
 
 // startStalled starts a command whose copies make no progress, and waits until a broker joins a
 // replica group.
-func (w *world) startStalled(words string) *harness.Process {
+func startStalled(w *operator.Operator, words string) *harness.Process {
 	w.Helper()
-	w.throttle(0)
+	w.Throttle(0)
 	w.LogStep("chronos %s", words)
-	command := w.spawn(w.Nodes()[0], words)
-	w.awaitStatus(func(s status) error {
+	command := w.Spawn(w.Nodes()[0], words)
+	w.AwaitStatus(func(s operator.Status) error {
 		for _, g := range s.Groups {
 			for _, m := range g.Members {
 				if m.Joining {
@@ -81,32 +76,32 @@ func (w *world) startStalled(words string) *harness.Process {
 // while the new broker is down, so that it must find out after its restart.
 func TestCancel(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, seeds.New(t))
-	a := w.newArchive()
-	w.underLoad(func() {
-		before := w.replicas()
-		joiner := w.Broker(w.join())
+	w := operator.Start(t, seeds.New(t))
+	a := w.NewArchive()
+	w.UnderLoad(func() {
+		before := w.Replicas()
+		joiner := w.Broker(w.AddBroker())
 		for i, words := range []string{"topic move archive --partition 0 --to 4,1,2", "cluster remove 3"} {
-			a.inTransaction(func() {
-				command := w.startStalled(words)
+			a.InTransaction(func() {
+				command := startStalled(w, words)
 				if i == 1 {
 					joiner.Kill()
 				}
-				w.run("cluster cancel")
-				if out, err := w.outcome(command); err == nil {
+				w.Do("cluster cancel")
+				if out, err := w.Outcome(command); err == nil {
 					t.Errorf("the cancelled command has succeeded:\n%s", out)
 				}
 				w.UpAll()
-				w.awaitSettled()
+				w.AwaitSettled()
 			})
-			all, err := w.operations(1)
+			all, err := w.Operations(1)
 			if w.Must(err); len(all) != i+1 || all[i].State != "cancelled" {
 				t.Errorf("the operations are %+v", all)
 			}
-			w.wantReplicas(before)
+			w.WantReplicas(before)
 		}
 		w.AwaitPreferred() // Broker 3 no longer avoids leadership.
-		a.verify()
+		a.VerifyArchive()
 	})
 }
 
@@ -114,45 +109,45 @@ func TestCancel(t *testing.T) {
 // then removes a broker, whose data directory must be refused from then on.
 func TestReplicasReturn(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, seeds.New(t))
-	a := w.newArchive()
-	w.underLoad(func() {
-		w.Watch(w.join())
+	w := operator.Start(t, seeds.New(t))
+	a := w.NewArchive()
+	w.UnderLoad(func() {
+		w.Watch(w.AddBroker())
 		// After the first move the partition has a group of its own, so the second needs no split.
-		w.run("topic move %s --partition 0 --to 2,3,4", workload.Events)
-		w.awaitSettled()
+		w.Do("topic move %s --partition 0 --to 2,3,4", workload.Events)
+		w.AwaitSettled()
 		w.Broker(3).Kill()
-		w.run("topic move %s --partition 0 --to 2,1,4", workload.Events)
+		w.Do("topic move %s --partition 0 --to 2,1,4", workload.Events)
 		w.Broker(3).Up()
-		w.awaitSettled()
-		w.run("cluster remove 2")
+		w.AwaitSettled()
+		w.Do("cluster remove 2")
 		w.Forget(2)
-		w.Broker(2).AwaitExit(*timeout)
-		w.wantRefusedStart(2)
-		w.awaitSettled()
-		if got := w.replicas()[workload.Events][0]; !slices.Contains(got, 3) {
+		w.Broker(2).AwaitExit(*operator.Timeout)
+		w.WantRefusedStart(2)
+		w.AwaitSettled()
+		if got := w.Replicas()[workload.Events][0]; !slices.Contains(got, 3) {
 			t.Errorf("partition 0 is on %v", got)
 		}
-		a.verify()
+		a.VerifyArchive()
 	})
 }
 
 func TestBadInputChangesNothing(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, 0)
-	w.newArchive()
+	w := operator.Start(t, 0)
+	w.NewArchive()
 	refuseAll := func(operations int, cases [][2]string) {
 		t.Helper()
-		before := w.replicas()
+		before := w.Replicas()
 		for _, c := range cases {
-			w.refuse(c[1], "%s", c[0])
+			w.Refuse(c[1], "%s", c[0])
 		}
-		w.wantReplicas(before)
-		all, err := w.operations(1)
+		w.WantReplicas(before)
+		all, err := w.Operations(1)
 		if w.Must(err); len(all) != operations {
 			t.Errorf("the operations are %+v", all)
 		}
-		w.awaitStatus(func(s status) error {
+		w.AwaitStatus(func(s operator.Status) error {
 			for _, b := range s.Brokers {
 				if b.Drained || b.Removing {
 					return fmt.Errorf("broker %d has changed", b.Node)
@@ -175,19 +170,19 @@ func TestBadInputChangesNothing(t *testing.T) {
 		{"topic replicas events 4", "3 brokers"},
 		{"topic replicas events 2", "use 3 replicas, or 1"},
 	})
-	w.join()
+	w.AddBroker()
 	refuseAll(0, [][2]string{{"cluster remove 2 2", "twice"}, {"cluster remove 2 4", "add a broker first"}})
-	command := w.startStalled("topic move archive --partition 0 --to 4,1,2")
+	command := startStalled(w, "topic move archive --partition 0 --to 4,1,2")
 	refuseAll(1, [][2]string{
 		{"topic move archive --partition 1,0 --to 4,3,2", "chronos cluster cancel"},
 		{"topic replicas archive 4", "chronos cluster cancel"},
 		{"cluster balance", "chronos cluster cancel"},
 		{"cluster remove 3", "chronos cluster cancel"},
 	})
-	w.throttle(1 << 30)
-	_, err := w.outcome(command)
+	w.Throttle(1 << 30)
+	_, err := w.Outcome(command)
 	w.Must(err)
-	if got := w.replicas()[archiveTopic][0]; !slices.Equal(got, []int32{4, 1, 2}) {
+	if got := w.Replicas()[operator.ArchiveTopic][0]; !slices.Equal(got, []int32{4, 1, 2}) {
 		t.Errorf("after the refusals, the move has ended on %v", got)
 	}
 }

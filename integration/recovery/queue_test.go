@@ -1,4 +1,4 @@
-package moves
+package recovery
 
 import (
 	"encoding/json"
@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/operator"
 )
 
 // This file has the queue of a site. Each round leaves a finished, a dead, a waiting and a ready job.
@@ -62,7 +64,7 @@ func (s *site) work(cl *kgo.Client) {
 // post repeats a worker's request until it succeeds.
 func (s *site) post(route, body string) []job {
 	var response struct{ Jobs []job }
-	client := http.Client{Timeout: *timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: *operator.Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	url := fmt.Sprintf("http://%s/v1/shares/%s/%s", s.Broker(s.Nodes()[0]).HTTPAddr(), queue, route)
 	s.Await(func() error {
 		resp, err := client.Post(url, "application/json", strings.NewReader(body))
@@ -90,7 +92,7 @@ func (s *site) compareJobs() {
 	add("ready", s.jobRounds)
 	s.Await(func() error {
 		var response struct{ Jobs []job }
-		err := s.operator().get(s.Nodes()[0], "/v1/shares/"+queue+"/jobs?limit=1000", &response)
+		err := s.operator().Get(s.Nodes()[0], "/v1/shares/"+queue+"/jobs?limit=1000", &response)
 		var got []string
 		for _, j := range response.Jobs {
 			got = append(got, j.Key+" is "+j.State)

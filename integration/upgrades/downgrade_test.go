@@ -1,4 +1,4 @@
-package moves
+package upgrades
 
 import (
 	"context"
@@ -14,26 +14,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/operator"
 )
-
-// commit040 is version 0.4.0.
-const commit040 = "366f4d8ac58e141b48afac434e442d07aa6e5e28"
 
 // downgrade is a single node with records, pending records, a queue, offsets and settings.
 type downgrade struct {
-	tierOperator
+	operator.Cold
 	current, released string
 }
 
 func newDowngrade(t *testing.T, commit string) downgrade {
 	released, c := buildReleased(t, commit), harness.PrepareSingle(t)
 	current, err := harness.Binary()
-	d := downgrade{tierOperator{newBusyWorld(t, c), c.Broker(1)}, current, released}
+	d := downgrade{operator.Cold{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}, current, released}
 	d.Must(err)
-	d.run("queue create jobs --partitions 1 --rate 3000/min --attempts 3 --backoff 1h")
-	d.run("topic create orders --partitions 2 --config retention.ms=-1 --config chronos.schedule.history.ms=5000")
-	d.run("schedule put --topic orders --id reminder --in 1000h20m --value v")
-	d.run("schedule put --topic orders --id report --every 1000h20m --value v")
+	d.Do("queue create jobs --partitions 1 --rate 3000/min --attempts 3 --backoff 1h")
+	d.Do("topic create orders --partitions 2 --config retention.ms=-1 --config chronos.schedule.history.ms=5000")
+	d.Do("schedule put --topic orders --id reminder --in 1000h20m --value v")
+	d.Do("schedule put --topic orders --id report --every 1000h20m --value v")
 	cl := d.Client()
 	for i := range 20 {
 		d.Must(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Value: []byte("exit 65")},
@@ -42,7 +40,7 @@ func newDowngrade(t *testing.T, commit string) downgrade {
 	var offsets kadm.Offsets
 	offsets.AddOffset("orders", 0, 3, -1)
 	d.Must(d.Admin.CommitAllOffsets(t.Context(), "billing", offsets))
-	d.run("quota set --default-user --produce-rate 100MB")
+	d.Do("quota set --default-user --produce-rate 100MB")
 	d.rejectJob(1)
 	return d
 }
@@ -50,10 +48,10 @@ func newDowngrade(t *testing.T, commit string) downgrade {
 // ask uses the released command, which both servers understand.
 func (d downgrade) ask(words string) []string {
 	d.Helper()
-	ctx, cancel := context.WithTimeout(d.T.Context(), *timeout)
+	ctx, cancel := context.WithTimeout(d.T.Context(), *operator.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, d.released, strings.Fields(words)...)
-	cmd.Env = append(cmd.Environ(), "CHRONOS_BOOTSTRAP="+d.s.Addr())
+	cmd.Env = append(cmd.Environ(), "CHRONOS_BOOTSTRAP="+d.Server.Addr())
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		d.T.Fatalf("%s: %v: %s", cmd, err, out)
@@ -96,8 +94,8 @@ func (d downgrade) state() map[string]string {
 }
 
 func (d downgrade) startAs(binary string) {
-	d.s.UseBinary(binary)
-	d.s.Up()
+	d.Server.UseBinary(binary)
+	d.Server.Up()
 }
 
 // wantKept starts the released version after stop, and then this one again.
@@ -113,14 +111,14 @@ func (d downgrade) wantKept(stop func()) {
 		}
 		d.rejectJob(2 + i)
 		want = d.state()
-		d.s.Stop()
+		d.Server.Stop()
 	}
 }
 
 func (d downgrade) wantRefused(reason string) {
 	d.Helper()
-	d.s.UseBinary(d.released)
-	if err := d.s.TryUp(); err == nil || !strings.Contains(err.Error(), reason) {
+	d.Server.UseBinary(d.released)
+	if err := d.Server.TryUp(); err == nil || !strings.Contains(err.Error(), reason) {
 		d.T.Fatalf("the released version does not refuse the directory with %q: %v", reason, err)
 	}
 }
@@ -128,34 +126,34 @@ func (d downgrade) wantRefused(reason string) {
 func TestDowngradeTo040KeepsEverything(t *testing.T) {
 	t.Parallel()
 	d := newDowngrade(t, commit040)
-	d.wantKept(d.s.Stop)
+	d.wantKept(d.Server.Stop)
 }
 
 func TestDowngradeTo030KeepsEverythingOrIsRefused(t *testing.T) {
 	t.Parallel()
-	d := newDowngrade(t, unsortedCommit)
-	unshare := "log unshare --data-dir " + d.s.DataDir()
-	d.s.Kill()
+	d := newDowngrade(t, commit030)
+	unshare := "log unshare --data-dir " + d.Server.DataDir()
+	d.Server.Kill()
 	d.wantRefused("chronos.share.record.limit.enable")
-	d.chronos(0, unshare, "--default chronos.share.record.limit.enable", "orders --default chronos.schedule.history.ms")
+	d.Chronos(0, unshare, "--default chronos.share.record.limit.enable", "orders --default chronos.schedule.history.ms")
 	d.wantRefused("feature level 4")
 
 	// Version 0.4.0 leaves the commands with the deleted configs in the log.
 	d.startAs(buildReleased(t, commit040))
-	d.run("topic alter orders --config chronos.schedule.history.ms=6000 --config max.message.bytes=70000")
-	d.run("share config jobs --default chronos.share.record.limit.enable")
-	d.run("topic alter orders --default chronos.schedule.history.ms")
+	d.Do("topic alter orders --config chronos.schedule.history.ms=6000 --config max.message.bytes=70000")
+	d.Do("share config jobs --default chronos.share.record.limit.enable")
+	d.Do("topic alter orders --default chronos.schedule.history.ms")
 	d.wantKept(func() {
-		d.s.Stop()
-		if out := d.chronos(0, unshare); strings.Contains(out, "refuse") {
+		d.Server.Stop()
+		if out := d.Chronos(0, unshare); strings.Contains(out, "refuse") {
 			t.Error(out)
 		}
 	})
 
-	d.s.Up()
-	d.run("schedule pause --topic orders --id report")
-	d.run("schedule put --topic jobs --id late --every 1000h20m --max-lateness 1m --value v")
-	d.s.Stop()
-	d.chronos(0, unshare, "topic orders has had recurring records", "topic jobs has had recurring records")
+	d.Server.Up()
+	d.Do("schedule pause --topic orders --id report")
+	d.Do("schedule put --topic jobs --id late --every 1000h20m --max-lateness 1m --value v")
+	d.Server.Stop()
+	d.Chronos(0, unshare, "topic orders has had recurring records", "topic jobs has had recurring records")
 	d.wantRefused("feature level 4")
 }

@@ -1,4 +1,4 @@
-package moves
+package recovery
 
 import (
 	"bytes"
@@ -19,14 +19,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/operator"
 	"github.com/chronosdb/chronosdb/integration/workload"
 )
+
+func TestMain(m *testing.M) { harness.Main(m) }
 
 var siteFlags = append([]string{"--retention-check-interval", "1s"}, workload.Flags...)
 
 // site is a node or a cluster whose operator follows the manual. It knows all that was acknowledged.
 type site struct {
-	*busyWorld
+	*operator.Busy
 	// rounds counts the calls of write. Each leaves a pending record, and commits its number as an offset.
 	rounds int64
 	// jobRounds counts the calls of work.
@@ -45,11 +48,11 @@ type procedure struct {
 
 // follow runs the procedures one after another, on servers that begin with shared files.
 func follow(t *testing.T, c *harness.Cluster, procedures []procedure) {
-	s := &site{busyWorld: newBusyWorld(t, c)}
+	s := &site{Busy: operator.NewBusy(t, c)}
 	defer s.End()
-	s.during(func() { s.awaitMetric(c.Broker(1), `chronos_commit_way_bytes_total{way="shared"}`, 1<<20) })
+	s.During(func() { s.AwaitMetric(c.Broker(1), `chronos_commit_way_bytes_total{way="shared"}`, 1<<20) })
 	t.Parallel() // The disk is no longer saturated.
-	s.lastUnsure = s.next
+	s.lastUnsure = s.Next
 	s.do(0, fmt.Sprintf("queue create %s --partitions %d", queue, queuePartitions))
 	for _, p := range procedures {
 		s.finally = func() {}
@@ -59,18 +62,18 @@ func follow(t *testing.T, c *harness.Cluster, procedures []procedure) {
 		s.compareState() // The next write replaces the committed offset.
 		s.write()
 		s.collect()
-		s.compare(busyTopic)
+		s.compare(operator.BusyTopic)
 		s.compareState()
 		s.finally()
 	}
 }
 
-func (s *site) operator() *world { return &world{s.World} }
+func (s *site) operator() *operator.Operator { return &operator.Operator{World: s.World} }
 
 // do runs a command against the running servers.
 func (s *site) do(code int, words string, parts ...string) string {
 	s.Helper()
-	return s.chronos(code, words+" --bootstrap "+s.Broker(s.Nodes()[0]).Addr(), parts...)
+	return s.Chronos(code, words+" --bootstrap "+s.Broker(s.Nodes()[0]).Addr(), parts...)
 }
 
 // withClient uses a new client, as the manual demands after most procedures.
@@ -84,38 +87,38 @@ func (s *site) withClient(use func(*kgo.Client)) {
 func (s *site) write() {
 	s.rounds++
 	var records []*kgo.Record
-	for i := range int32(busyPartitions) {
-		records = append(records, &kgo.Record{Topic: busyTopic, Partition: i, Value: busyValue(s.next + 1)})
+	for i := range int32(operator.BusyPartitions) {
+		records = append(records, &kgo.Record{Topic: operator.BusyTopic, Partition: i, Value: operator.BusyValue(s.Next + 1)})
 	}
 	var offsets kadm.Offsets
-	offsets.AddOffset(busyTopic, 0, s.rounds, -1)
+	offsets.AddOffset(operator.BusyTopic, 0, s.rounds, -1)
 	s.withClient(func(cl *kgo.Client) {
 		s.work(cl)
-		s.ProduceAll(cl, []*kgo.Record{{Topic: busyTopic, Headers: []kgo.RecordHeader{
+		s.ProduceAll(cl, []*kgo.Record{{Topic: operator.BusyTopic, Headers: []kgo.RecordHeader{
 			{Key: "chronos-schedule-delay", Value: []byte("1d")},
 			{Key: workload.HeaderID, Value: fmt.Appendf(nil, "round-%d.", s.rounds)},
 		}}})
 		s.ProduceAll(cl, records) // A replica that has these also has the pending record.
 		s.Must(s.RetryAdmin(nil, func(ctx context.Context) error { return s.Admin.CommitAllOffsets(ctx, "g", offsets) }))
 	})
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.next++
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	s.Next++
 	for _, r := range records {
-		if _, isUsed := s.acked[r.Partition][r.Offset]; isUsed {
+		if _, isUsed := s.Acked[r.Partition][r.Offset]; isUsed {
 			s.Fatalf("offset %d of partition %d is acknowledged twice", r.Offset, r.Partition)
 		}
-		s.acked[r.Partition][r.Offset] = s.next
+		s.Acked[r.Partition][r.Offset] = s.Next
 	}
 }
 
 // remember returns a function that sets the expectations to the present ones, as for an announced loss.
 func (s *site) remember() (recall func()) {
-	acked, rounds, jobRounds := s.acked, s.rounds, s.jobRounds
+	acked, rounds, jobRounds := s.Acked, s.rounds, s.jobRounds
 	for i := range acked {
 		acked[i] = maps.Clone(acked[i])
 	}
-	return func() { s.acked, s.rounds, s.jobRounds = acked, rounds, jobRounds }
+	return func() { s.Acked, s.rounds, s.jobRounds = acked, rounds, jobRounds }
 }
 
 // collect waits for retention, the collector of shared files and the removal of replicas. It then kills and
@@ -124,18 +127,18 @@ func (s *site) collect() {
 	s.withClient(s.awaitRetention)
 	s.each(func(b *harness.Server) {
 		s.Await(func() error {
-			if b.Metrics()["chronos_shared_file_bytes"] == 0 && len(s.files(b, "shared/*.shared")) > 0 {
+			if b.Metrics()["chronos_shared_file_bytes"] == 0 && len(s.Files(b, "shared/*.shared")) > 0 {
 				return errors.New("the collector has not counted the shared files")
 			}
 			return nil
 		})
 	})
 	if len(s.Brokers) > 1 {
-		s.operator().awaitSettled()
+		s.operator().AwaitSettled()
 	}
 	s.each((*harness.Server).Kill)
 	s.UpAll()
-	s.each(func(b *harness.Server) { s.awaitMetric(b, "chronos_journal_recycled_files_total", 1) })
+	s.each(func(b *harness.Server) { s.AwaitMetric(b, "chronos_journal_recycled_files_total", 1) })
 }
 
 // awaitRetention lets a record expire in each partition of a new topic, and deletes that topic.
@@ -168,11 +171,11 @@ func (s *site) compare(topic string) {
 	s.Await(func() error {
 		records, err := s.ReadAll(topic)
 		missing := 0
-		for _, offsets := range s.acked {
+		for _, offsets := range s.Acked {
 			missing += len(offsets)
 		}
 		for _, r := range records {
-			if n, ok := s.acked[r.Partition][r.Offset]; ok && bytes.Equal(r.Value, busyValue(n)) {
+			if n, ok := s.Acked[r.Partition][r.Offset]; ok && bytes.Equal(r.Value, operator.BusyValue(n)) {
 				missing--
 			} else if !s.isUnsure(r) {
 				return fmt.Errorf("%s has the unexpected record %.24q", topic, placed(r))
@@ -191,8 +194,8 @@ func (s *site) isUnsure(r *kgo.Record) bool {
 	if _, err := binary.Decode(r.Value, binary.BigEndian, &n); err != nil || n > s.lastUnsure {
 		return false
 	}
-	isAcked := slices.Contains(slices.Collect(maps.Values(s.acked[r.Partition])), n)
-	return !isAcked && bytes.Equal(r.Value, busyValue(n))
+	isAcked := slices.Contains(slices.Collect(maps.Values(s.Acked[r.Partition])), n)
+	return !isAcked && bytes.Equal(r.Value, operator.BusyValue(n))
 }
 
 // fillScratch creates a topic with one replica. After the procedure, its partitions on the lost brokers must be
@@ -244,7 +247,7 @@ func (s *site) compareState() {
 	s.withClient(func(*kgo.Client) {
 		s.Await(func() error {
 			o := s.operator()
-			out, err := o.outcome(o.spawn(s.Nodes()[0], "schedule list -o json --topic "+busyTopic))
+			out, err := o.Outcome(o.Spawn(s.Nodes()[0], "schedule list -o json --topic "+operator.BusyTopic))
 			for i := range s.rounds {
 				if strings.Count(out, fmt.Sprintf("round-%d.", i+1)) != 1 {
 					return errors.Join(err, fmt.Errorf("the record of round %d is not pending:\n%s", i+1, out))
@@ -253,7 +256,7 @@ func (s *site) compareState() {
 			if int64(strings.Count(out, `"id":`)) != s.rounds {
 				return fmt.Errorf("want only %d pending records:\n%s", s.rounds, out)
 			}
-			return errors.Join(err, s.checkCommitted(busyTopic, 0, s.rounds))
+			return errors.Join(err, s.checkCommitted(operator.BusyTopic, 0, s.rounds))
 		})
 	})
 }
@@ -287,10 +290,10 @@ func (s *site) flip(path string, at int) {
 
 // corruptRecord damages record n in one partition of a stopped server, and returns the file.
 func (s *site) corruptRecord(b *harness.Server, n uint64) string {
-	for _, path := range append(s.files(b, "topics/*/*.log"), s.files(b, "shared/*.shared")...) {
+	for _, path := range append(s.Files(b, "topics/*/*.log"), s.Files(b, "shared/*.shared")...) {
 		p, err := os.ReadFile(path)
 		s.Must(err)
-		if at := bytes.Index(p, busyValue(n)); at >= 0 {
+		if at := bytes.Index(p, operator.BusyValue(n)); at >= 0 {
 			s.flip(path, at+100)
 			return path
 		}
@@ -307,7 +310,7 @@ func (s *site) backUp() (location string) {
 }
 
 func (s *site) newestBackup(location string) (id string) {
-	return strings.Fields(s.chronos(0, "backup verify "+location))[1]
+	return strings.Fields(s.Chronos(0, "backup verify "+location))[1]
 }
 
 // restoreWords is the command that restores one server into dir.
@@ -328,7 +331,7 @@ func (s *site) restore(location, id string) {
 func (s *site) restoreDirectories(location, flags string) {
 	for _, node := range s.Nodes() {
 		s.Broker(node).Wipe()
-		s.chronos(0, s.restoreWords(location, node, s.Broker(node).DataDir())+" "+flags)
+		s.Chronos(0, s.restoreWords(location, node, s.Broker(node).DataDir())+" "+flags)
 	}
 }
 

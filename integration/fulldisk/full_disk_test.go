@@ -1,4 +1,4 @@
-package moves
+package fulldisk
 
 import (
 	"bytes"
@@ -16,9 +16,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/operator"
 	"github.com/chronosdb/chronosdb/integration/workload"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
+
+func TestMain(m *testing.M) { harness.Main(m) }
 
 const (
 	smallDiskBytes = 320 << 20
@@ -28,20 +31,20 @@ const (
 
 // smallDisks is a world whose first three brokers have small disks.
 type smallDisks struct {
-	*world
+	*operator.Operator
 	disks  []*harness.SmallDisk
 	client *kgo.Client
 	bulks  map[string][]*kgo.Record // as first acknowledged
 }
 
 func newSmallDisks(t *testing.T) *smallDisks {
-	w := &smallDisks{world: &world{workload.New(t, seeds.New(t), *timeout)}}
+	w := &smallDisks{Operator: &operator.Operator{World: workload.New(t, seeds.New(t), *operator.Timeout)}}
 	var dirs []string
 	for range 3 {
 		disk := harness.NewSmallDisk(t, smallDiskBytes)
 		w.disks, dirs = append(w.disks, disk), append(dirs, filepath.Join(disk.Dir, "data"))
 	}
-	c := harness.PrepareCluster(t, dirs, append(slices.Clone(serverFlags), "--journal-size", "64MiB")...)
+	c := harness.PrepareCluster(t, dirs, append(slices.Clone(operator.ServerFlags), "--journal-size", "64MiB")...)
 	c.UpAll()
 	w.Connect(c)
 	w.client, w.bulks = w.Client(), map[string][]*kgo.Record{}
@@ -83,7 +86,7 @@ func (w *smallDisks) wantBulk(topic string) {
 func (w *smallDisks) awaitRefusal(words string) {
 	w.Helper()
 	w.Await(func() error {
-		out, err := w.outcome(w.spawn(1, words+" --dry-run"))
+		out, err := w.Outcome(w.Spawn(1, words+" --dry-run"))
 		if err == nil || !strings.Contains(out, "add a broker and give it those replicas with chronos topic move") {
 			return fmt.Errorf("chronos %s is not refused: %s", words, out)
 		}
@@ -100,7 +103,7 @@ func (w *smallDisks) kafka(words string) {
 	args := append(strings.Fields(words), "--bootstrap", strings.Join(w.Addrs(), ","))
 	p, err := harness.Launch{Binary: binary, Args: args}.Spawn()
 	w.Must(err)
-	_, err = w.outcome(p)
+	_, err = w.Outcome(p)
 	w.Must(err)
 }
 
@@ -191,7 +194,7 @@ func TestFullDisks(t *testing.T) {
 	w := newSmallDisks(t)
 	w.Create("probe")
 	w.prepareUpkeep()
-	w.underLoad(func() {
+	w.UnderLoad(func() {
 		defer w.freeIfFailed()
 		w.createBulk("old")
 		w.LogStep("the disk of broker 3 fills, and the others go on")
@@ -220,7 +223,7 @@ func TestFullDisks(t *testing.T) {
 		w.Broker(1).Kill()
 		w.expectUpkeep()
 		w.Broker(1).Up()
-		w.run("backup create %s", t.TempDir())
+		w.Do("backup create %s", t.TempDir())
 		w.deleteRecords("trimmed")
 		w.expectFreed()
 
@@ -236,11 +239,11 @@ func TestFullDisks(t *testing.T) {
 		w.createBulk("new")
 		w.awaitLeftBehind(3)
 		w.awaitRefusal("topic replicas moved 1")
-		w.run("topic move moved --partition 0,1,2,3,4,5 --to 1,2,%d", w.join())
+		w.Do("topic move moved --partition 0,1,2,3,4,5 --to 1,2,%d", w.AddBroker())
 		w.expectFreed()
 		w.disks[2].DropBallast()
-		w.run("topic replicas moved 1 --yes")
-		w.awaitSettled()
+		w.Do("topic replicas moved 1 --yes")
+		w.AwaitSettled()
 		w.wantBulk("moved")
 		w.wantBulk("new")
 	})
@@ -248,7 +251,7 @@ func TestFullDisks(t *testing.T) {
 
 func (w *smallDisks) awaitLeftBehind(node int32) {
 	w.Helper()
-	w.awaitStatus(func(s status) error {
+	w.AwaitStatus(func(s operator.Status) error {
 		for _, g := range s.Groups {
 			for _, m := range g.Members {
 				if m.Node == node && m.State == "copying" {
@@ -292,7 +295,7 @@ func (w *smallDisks) prepareUpkeep() {
 // expectUpkeep checks that new consumers and workers of a full cluster can read, commit and
 // acknowledge, and that both kinds of cancellation work. Verify finds a record that stays pending.
 func (w *smallDisks) expectUpkeep() {
-	ctx, cancel := context.WithTimeout(w.Ctx, *timeout)
+	ctx, cancel := context.WithTimeout(w.Ctx, *operator.Timeout)
 	defer cancel()
 	consumer := w.Client(kgo.ConsumerGroup("late"), kgo.ConsumeTopics("jobs"), kgo.DisableAutoCommit())
 	for n := 0; n < upkeepJobs; w.Must(ctx.Err()) {
@@ -318,7 +321,7 @@ func (w *smallDisks) expectUpkeep() {
 	w.ProduceAll(w.Client(), []*kgo.Record{{
 		Topic: "probe", Partition: 1, Headers: []kgo.RecordHeader{{Key: workload.HeaderCancel, Value: []byte("by-header")}},
 	}})
-	_, err := w.outcome(w.spawn(2, "schedule cancel --topic probe --id by-command"))
+	_, err := w.Outcome(w.Spawn(2, "schedule cancel --topic probe --id by-command"))
 	w.Must(err)
 	w.LogStep("the full cluster has served consumers, workers and cancellations")
 }

@@ -1,4 +1,4 @@
-package moves
+package reassignment
 
 import (
 	"flag"
@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/operator"
 	"github.com/chronosdb/chronosdb/integration/workload"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 var (
-	rounds = flag.Int("moves.rounds", 0, "further rounds of topic moves, changes of the replication factor and balances")
-	kills  = flag.Int("moves.kills", 1, "brokers to kill during each operation, unless it ends first")
+	rounds = flag.Int("reassignment.rounds", 0, "further rounds of topic moves, changes of the replication factor and balances")
+	kills  = flag.Int("reassignment.kills", 1, "brokers to kill during each operation, unless it ends first")
 )
 
 const (
@@ -29,34 +30,34 @@ const (
 
 // chaos runs operations while it kills brokers and commands.
 type chaos struct {
-	*archive
+	*operator.Archive
 	rng         *rand.Rand
 	interrupted int // kills of a broker while an operation was running
 }
 
 func TestGrowAndShrink(t *testing.T) {
 	seed := seeds.New(t)
-	w := newWorld(t, seed)
-	c := &chaos{archive: w.newArchive(), rng: rand.New(rand.NewPCG(seed, 1))}
-	w.throttle(copyRate)
-	w.underLoad(func() {
-		w.Watch(w.join())
-		w.Watch(w.join())
+	w := operator.Start(t, seed)
+	c := &chaos{Archive: w.NewArchive(), rng: rand.New(rand.NewPCG(seed, 1))}
+	w.Throttle(copyRate)
+	w.UnderLoad(func() {
+		w.Watch(w.AddBroker())
+		w.Watch(w.AddBroker())
 		c.balance()
 		c.move(workload.Events)
 		c.setFactor(workload.Events, 5)
 		c.setFactor(workload.Events, 3)
 		for range *rounds {
-			c.move(archiveTopic)
-			c.setFactor(archiveTopic, []int{1, 4, 5}[c.rng.IntN(3)])
+			c.move(operator.ArchiveTopic)
+			c.setFactor(operator.ArchiveTopic, []int{1, 4, 5}[c.rng.IntN(3)])
 			c.move(workload.Events)
-			c.setFactor(archiveTopic, 3)
+			c.setFactor(operator.ArchiveTopic, 3)
 			c.balance()
 		}
 		leavers := c.shuffled([]int32{1, 2, 3})
 		c.remove(leavers[0], false)
 		c.remove(leavers[1], true)
-		c.verify()
+		c.VerifyArchive()
 	})
 	t.Logf("%d brokers were killed while an operation was running", c.interrupted)
 }
@@ -73,7 +74,7 @@ func (c *chaos) pause(upTo time.Duration) { time.Sleep(time.Duration(c.rng.Int64
 func (c *chaos) balance() {
 	c.operate("cluster balance", none)
 	counts := map[int32]int{}
-	for _, nodes := range c.replicas()[archiveTopic] {
+	for _, nodes := range c.Replicas()[operator.ArchiveTopic] {
 		for _, node := range nodes {
 			counts[node]++
 		}
@@ -90,7 +91,7 @@ func (c *chaos) move(topic string) {
 	partitions, to := c.shuffled([]int32{0, 1, 2, 3, 4, 5})[:2], c.shuffled(c.Nodes())[:3]
 	c.operate(fmt.Sprintf("topic move %s --partition %s --to %s", topic, list(partitions), list(to)), none)
 	for _, p := range partitions {
-		if got := c.replicas()[topic][p]; !slices.Equal(got, to) {
+		if got := c.Replicas()[topic][p]; !slices.Equal(got, to) {
 			c.Fatalf("partition %d of %s is on %v, want %v", p, topic, got, to)
 		}
 	}
@@ -98,7 +99,7 @@ func (c *chaos) move(topic string) {
 
 func (c *chaos) setFactor(topic string, factor int) {
 	c.operate(fmt.Sprintf("topic replicas %s %d", topic, factor), none)
-	for p, nodes := range c.replicas()[topic] {
+	for p, nodes := range c.Replicas()[topic] {
 		if len(nodes) != factor {
 			c.Fatalf("partition %d of %s is on %v, want %d replicas", p, topic, nodes, factor)
 		}
@@ -113,9 +114,9 @@ func (c *chaos) remove(node int32, isDead bool) {
 	c.Forget(node)
 	c.operate(fmt.Sprint("cluster remove ", node), node)
 	if c.Broker(node).Process() != nil {
-		c.Broker(node).AwaitExit(*timeout)
+		c.Broker(node).AwaitExit(*operator.Timeout)
 	}
-	c.wantRefusedStart(node)
+	c.WantRefusedStart(node)
 }
 
 const none = -1
@@ -123,44 +124,44 @@ const none = -1
 // operate runs a command, kills brokers and the command itself, and repeats the command until it
 // succeeds. leaver is the broker that the command removes, or none.
 func (c *chaos) operate(words string, leaver int32) {
-	c.inTransaction(func() {
+	c.InTransaction(func() {
 		c.LogStep("chronos %s", words)
 		for range *kills {
-			command := c.spawn(c.anyBroker(), words)
+			command := c.Spawn(c.anyBroker(), words)
 			c.awaitStart(command)
 			if c.pause(killWithin); c.rng.IntN(2) == 0 {
-				killIfRunning(command)
+				operator.KillIfRunning(command)
 			}
 			wasRunning := c.isOperating()
 			c.crashBroker(leaver)
-			killIfRunning(command)
+			operator.KillIfRunning(command)
 			if !wasRunning {
 				break
 			}
 			c.interrupted++
 		}
 		c.Await(func() error {
-			out, err := c.outcome(c.spawn(c.anyBroker(), words))
+			out, err := c.Outcome(c.Spawn(c.anyBroker(), words))
 			if strings.Contains(out, fmt.Sprint("unknown broker ", leaver)) {
 				return nil // The removal has finished without its command.
 			}
 			return err
 		})
 		c.LogStep("the command has succeeded")
-		c.awaitSettled()
+		c.AwaitSettled()
 	})
 	c.AwaitProgress()
 }
 
 func (c *chaos) isOperating() bool {
-	all, err := c.operations(c.Nodes()[0])
+	all, err := c.Operations(c.Nodes()[0])
 	c.Must(err)
 	return slices.ContainsFunc(all, isRunning)
 }
 
 func (c *chaos) awaitStart(command *harness.Process) {
 	c.Await(func() error {
-		if !hasExited(command) && !c.isOperating() {
+		if !operator.HasExited(command) && !c.isOperating() {
 			return fmt.Errorf("no operation has started: %s", command.Logs())
 		}
 		return nil
@@ -172,7 +173,7 @@ func (c *chaos) crashBroker(leaver int32) {
 	node := c.anyBroker()
 	switch choice := c.rng.IntN(3); {
 	case choice == 0:
-		if s, err := c.status(node); err == nil && slices.Contains(c.Nodes(), s.Groups[0].Leader) {
+		if s, err := c.Status(node); err == nil && slices.Contains(c.Nodes(), s.Groups[0].Leader) {
 			node = s.Groups[0].Leader
 		}
 	case choice == 1 && leaver != none && c.Broker(leaver).Process() != nil:
@@ -182,8 +183,8 @@ func (c *chaos) crashBroker(leaver int32) {
 	s := c.Broker(node)
 	if node == leaver {
 		// It may have been removed at any moment, and then it exits by itself.
-		killIfRunning(s.Process())
-		s.AwaitExit(*timeout)
+		operator.KillIfRunning(s.Process())
+		s.AwaitExit(*operator.Timeout)
 		c.pause(downMax)
 		s.Spawn()
 		return
@@ -192,6 +193,13 @@ func (c *chaos) crashBroker(leaver int32) {
 	c.pause(downMax)
 	s.Up()
 	if leaver == none {
-		c.awaitAllUp() // A plan would leave out a broker that seems to be down.
+		c.AwaitAllUp() // A plan would leave out a broker that seems to be down.
 	}
 }
+
+// list formats node IDs for a command.
+func list(nodes []int32) string {
+	return strings.ReplaceAll(strings.Trim(fmt.Sprint(nodes), "[]"), " ", ",")
+}
+
+func isRunning(o operator.Operation) bool { return o.State == "running" }

@@ -1,4 +1,4 @@
-package moves
+package recovery
 
 import (
 	"encoding/json"
@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/operator"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -74,7 +75,7 @@ func rebuildDerivedFiles(s *site) {
 	b := s.Broker(1)
 	b.Stop()
 	s.Must(os.RemoveAll(filepath.Join(b.DataDir(), "index")))
-	for _, path := range s.files(b, "topics/*/0*index") {
+	for _, path := range s.Files(b, "topics/*/0*index") {
 		s.Must(os.WriteFile(path, []byte("not an index"), 0o600))
 	}
 	b.Up()
@@ -94,7 +95,7 @@ func returnToACopy(s *site) {
 	b.Up()
 	s.write()
 	s.collect()
-	s.compare(busyTopic)
+	s.compare(operator.BusyTopic)
 	s.compareState()
 	b.Stop()
 	s.replace(b, old)
@@ -103,7 +104,7 @@ func returnToACopy(s *site) {
 }
 
 func restoreUnderAnotherName(s *site) {
-	s.do(0, fmt.Sprintf("topic restore %s %s --as monday --no-groups", busyTopic, s.backUp()))
+	s.do(0, fmt.Sprintf("topic restore %s %s --as monday --no-groups", operator.BusyTopic, s.backUp()))
 	s.collect()
 	s.compare("monday")
 	s.do(0, "topic delete monday --yes")
@@ -111,9 +112,9 @@ func restoreUnderAnotherName(s *site) {
 
 func restoreDeletedTopic(s *site) {
 	location := s.backUp()
-	s.do(0, "topic delete --yes "+busyTopic)
-	s.do(0, fmt.Sprintf("topic restore %s %s", busyTopic, location))
-	s.do(0, "restore finish --overdue deliver --topic "+busyTopic)
+	s.do(0, "topic delete --yes "+operator.BusyTopic)
+	s.do(0, fmt.Sprintf("topic restore %s %s", operator.BusyTopic, location))
+	s.do(0, "restore finish --overdue deliver --topic "+operator.BusyTopic)
 }
 
 // restoreQueue first loses both topics but keeps the group, and then loses the group too. The jobs that came
@@ -139,19 +140,20 @@ func restoreQueue(s *site) {
 
 // makeOverdue adds a one-off and a recurring record that are due. A pause keeps them pending until the backup.
 func (s *site) makeOverdue() {
-	s.do(0, "schedule pause --topic "+busyTopic)
-	s.do(0, "schedule put -p 0 --id once --value skipped --in 1ms --topic "+busyTopic)
-	s.do(0, "schedule put -p 0 --id daily --value skipped --in 1ms --every 24h --topic "+busyTopic)
+	s.do(0, "schedule pause --topic "+operator.BusyTopic)
+	s.do(0, "schedule put -p 0 --id once --value skipped --in 1ms --topic "+operator.BusyTopic)
+	s.do(0, "schedule put -p 0 --id daily --value skipped --in 1ms --every 24h --topic "+operator.BusyTopic)
 }
 
 // scheduleSpared adds an overdue record, and expects it as the next record of its partition. The result is a time
 // between the due times of the earlier records and its own.
 func (s *site) scheduleSpared() (between time.Time) {
 	between = time.Now().Add(5 * time.Millisecond)
-	s.next++
-	s.acked[0][slices.Max(slices.Collect(maps.Keys(s.acked[0])))+1] = s.next
+	s.Next++
+	s.Acked[0][slices.Max(slices.Collect(maps.Keys(s.Acked[0])))+1] = s.Next
 	s.withClient(func(cl *kgo.Client) {
-		s.ProduceAll(cl, []*kgo.Record{{Topic: busyTopic, Value: busyValue(s.next), Headers: []kgo.RecordHeader{
+		value := operator.BusyValue(s.Next)
+		s.ProduceAll(cl, []*kgo.Record{{Topic: operator.BusyTopic, Value: value, Headers: []kgo.RecordHeader{
 			{Key: "chronos-schedule-delay", Value: []byte("10ms")},
 		}}})
 	})
@@ -160,42 +162,42 @@ func (s *site) scheduleSpared() (between time.Time) {
 
 // skipOverdue finishes a restore. The recurring record of makeOverdue must stay pending.
 func (s *site) skipOverdue(flags string) {
-	s.do(0, "schedule resume --topic "+busyTopic)
+	s.do(0, "schedule resume --topic "+operator.BusyTopic)
 	s.do(0, "restore finish --overdue skip "+flags)
-	s.compare(busyTopic) // A skipped record would have come before the spared one.
-	s.do(0, "schedule list --topic "+busyTopic, "daily")
-	s.do(0, "schedule cancel --id daily --topic "+busyTopic)
+	s.compare(operator.BusyTopic) // A skipped record would have come before the spared one.
+	s.do(0, "schedule list --topic "+operator.BusyTopic, "daily")
+	s.do(0, "schedule cancel --id daily --topic "+operator.BusyTopic)
 }
 
 func restoreTopicAndSkip(s *site) {
 	s.makeOverdue()
 	location := s.backUp()
-	s.do(0, "topic delete --yes "+busyTopic)
-	s.do(0, fmt.Sprintf("topic restore %s %s", busyTopic, location))
+	s.do(0, "topic delete --yes "+operator.BusyTopic)
+	s.do(0, fmt.Sprintf("topic restore %s %s", operator.BusyTopic, location))
 	s.scheduleSpared() // A skip drops only restored records.
-	s.skipOverdue("--topic " + busyTopic)
+	s.skipOverdue("--topic " + operator.BusyTopic)
 }
 
 // giveUpPartition loses the directory of a partition that has records in the same shared files as the others.
 func giveUpPartition(s *site) {
-	const lost = busyPartitions - 1
+	const lost = operator.BusyPartitions - 1
 	b := s.Broker(1)
-	m, err := harness.Metadata(b.Addr(), busyTopic)
+	m, err := harness.Metadata(b.Addr(), operator.BusyTopic)
 	s.Must(err)
 	b.Stop()
-	s.Must(os.RemoveAll(s.files(b, fmt.Sprintf("topics/%s-%d", metadata.TopicID(m.Topics[0].TopicID), lost))[0]))
+	s.Must(os.RemoveAll(s.Files(b, fmt.Sprintf("topics/%s-%d", metadata.TopicID(m.Topics[0].TopicID), lost))[0]))
 	b.AddArgs("--accept-loss")
 	b.Up()
 	b.AddArgs("--accept-loss=false")
 	s.do(0, "group reset g --shift-by 0")
-	clear(s.acked[lost])
+	clear(s.Acked[lost])
 }
 
 func restoreSomeTopics(s *site) {
 	s.do(0, "topic create unwanted --partitions 1")
 	location := s.backUp()
 	s.Broker(1).Kill()
-	s.restoreDirectories(location, fmt.Sprintf("--topic %s --topic %s --topic %s", busyTopic, queue, deadLetters))
+	s.restoreDirectories(location, fmt.Sprintf("--topic %s --topic %s --topic %s", operator.BusyTopic, queue, deadLetters))
 	s.finishRestore()
 	s.finally = func() {
 		if out := s.do(0, "topic list"); strings.Contains(out, "unwanted") {
@@ -207,8 +209,8 @@ func restoreSomeTopics(s *site) {
 func restoreAfterCorruption(s *site) {
 	b, location := s.Broker(1), s.backUp()
 	b.Stop()
-	s.corruptRecord(b, s.next)
-	s.chronos(1, "log verify --data-dir "+b.DataDir())
+	s.corruptRecord(b, s.Next)
+	s.Chronos(1, "log verify --data-dir "+b.DataDir())
 	s.restore(location, s.newestBackup(location))
 }
 
@@ -223,7 +225,7 @@ func repairBackup(s *site) {
 	}))
 	for _, code := range []int{1, 0, 1} {
 		s.flip(chunk, 20)
-		s.chronos(code, "backup verify "+location)
+		s.Chronos(code, "backup verify "+location)
 	}
 	s.do(0, "backup create --rate 0 --keep 1 "+location)
 	s.Broker(1).Kill()
@@ -243,7 +245,7 @@ func acceptRollback(s *site) {
 	s.replace(b, monday)
 	b.Up()
 	s.do(1, "backup create "+location, "--accept-rollback")
-	s.chronos(0, "backup pin "+location)
+	s.Chronos(0, "backup pin "+location)
 	s.do(0, "backup create --rate 0 --accept-rollback --keep 1 "+location)
 	b.Stop()
 	s.restore(location, pinned)
@@ -261,7 +263,7 @@ func takeOver(s *site) {
 		args := strings.Fields(s.restoreWords(location, node, dir) + " --follow --interval 500ms")
 		p, err := harness.Launch{Binary: binary, Args: args}.Spawn()
 		s.Must(err)
-		defer killIfRunning(p)
+		defer operator.KillIfRunning(p)
 		dirs, followers = append(dirs, dir), append(followers, p)
 	}
 	awaitNewest := func() {
@@ -302,15 +304,15 @@ func (s *site) awaitText(read func() string, want string) {
 func saveRecords(s *site) {
 	b := s.Broker(1)
 	recreate := func() {
-		s.do(0, "topic delete --yes "+busyTopic)
-		s.do(0, fmt.Sprintf("topic create %s --partitions %d", busyTopic, busyPartitions))
-		for _, offsets := range s.acked {
+		s.do(0, "topic delete --yes "+operator.BusyTopic)
+		s.do(0, fmt.Sprintf("topic create %s --partitions %d", operator.BusyTopic, operator.BusyPartitions))
+		for _, offsets := range s.Acked {
 			clear(offsets)
 		}
 		s.rounds = 0
 	}
 	recreate() // This keeps the dump small, and its values valid text.
-	s.next, s.lastUnsure = 0, 0
+	s.Next, s.lastUnsure = 0, 0
 	s.write()
 	s.write()
 	b.Stop()
@@ -319,12 +321,12 @@ func saveRecords(s *site) {
 	b.Kill()
 	s.corruptRecord(b, 1)
 	b.Up()
-	if _, err := s.ReadAll(busyTopic); err == nil {
+	if _, err := s.ReadAll(operator.BusyTopic); err == nil {
 		s.Fatal("the corrupt partition is served")
 	}
 	b.Stop()
 	saved := map[string]int{}
-	out := s.chronos(1, "log dump --records --value-bytes 1000000000 -o json "+b.DataDir(), "round-1.", "round-3.")
+	out := s.Chronos(1, "log dump --records --value-bytes 1000000000 -o json "+b.DataDir(), "round-1.", "round-3.")
 	isPartition := false
 	for line := range strings.Lines(out) {
 		var r struct{ Kind, File, Value string }
@@ -334,8 +336,9 @@ func saveRecords(s *site) {
 			saved[r.Value]++
 		}
 	}
-	for n, want := range map[uint64]int{1: busyPartitions - 1, 2: busyPartitions, 3: busyPartitions} {
-		if got := saved[string(busyValue(n))]; got < want {
+	const each = operator.BusyPartitions
+	for n, want := range map[uint64]int{1: each - 1, 2: each, 3: each} {
+		if got := saved[string(operator.BusyValue(n))]; got < want {
 			s.Errorf("the dump has record %d of %d partitions, want %d", n, got, want)
 		}
 	}
@@ -344,14 +347,14 @@ func saveRecords(s *site) {
 }
 
 func repairReplicas(s *site) {
-	s.compare(busyTopic) // Every replica has the newest record.
+	s.compare(operator.BusyTopic) // Every replica has the newest record.
 	s.Broker(1).Stop()
-	s.corruptRecord(s.Broker(1), s.next)
+	s.corruptRecord(s.Broker(1), s.Next)
 	s.Broker(1).Up()
-	s.compare(busyTopic)
+	s.compare(operator.BusyTopic)
 	s.do(0, "cluster wait")
 	s.Broker(2).Stop()
-	s.flip(s.files(s.Broker(2), "groups/[1-9]*/*.log")[0], 70)
+	s.flip(s.Files(s.Broker(2), "groups/[1-9]*/*.log")[0], 70)
 	s.Broker(2).Up()
 }
 
@@ -381,7 +384,7 @@ func acceptLoss(s *site) {
 	b.Up()
 	b.AddArgs("--accept-loss=false")
 	s.do(0, "cluster wait")
-	s.do(0, fmt.Sprintf("topic restore %s %s --as saved --no-groups --backup %s", busyTopic, location, id))
+	s.do(0, fmt.Sprintf("topic restore %s %s --as saved --no-groups --backup %s", operator.BusyTopic, location, id))
 	s.compare("saved")
 	s.do(0, "topic delete saved --yes")
 }
@@ -421,10 +424,10 @@ func endSecondCluster(s *site) {
 
 func removeDeadBroker(s *site) {
 	s.Join(siteFlags...)
-	s.operator().awaitAllUp()
+	s.operator().AwaitAllUp()
 	s.Broker(3).Kill()
 	s.Forget(3)
-	s.operator().run("cluster remove 3 --yes")
+	s.operator().Do("cluster remove 3 --yes")
 }
 
 // restoreFromCopies expects all that the newest copy has.
@@ -443,10 +446,10 @@ func restoreFromCopies(s *site) {
 	s.each(func(b *harness.Server) { s.replace(b, copies[b]) })
 	s.each(func(b *harness.Server) {
 		b.Spawn()
-		s.Await(func() error { _, err := s.operator().status(1); return err })
+		s.Await(func() error { _, err := s.operator().Status(1); return err })
 	})
 	s.recoverCluster("")
-	s.operator().awaitAllUp()
+	s.operator().AwaitAllUp()
 	s.do(0, "cluster wait")
 	s.do(0, "group reset g --shift-by 0")
 }
@@ -454,7 +457,7 @@ func restoreFromCopies(s *site) {
 // awaitReplicated waits until every broker has all that was acknowledged, so that no loss is excused.
 func (s *site) awaitReplicated() {
 	s.compareQueue()
-	s.compare(busyTopic)
+	s.compare(operator.BusyTopic)
 	s.Await(func() error {
 		_, err := s.ReadAll("__consumer_offsets")
 		return err
@@ -465,7 +468,7 @@ func (s *site) awaitReplicated() {
 func (s *site) recoverCluster(flags string) {
 	o := s.operator()
 	s.Await(func() error {
-		out, err := o.outcome(o.spawn(1, "cluster recover --accept-loss "+flags))
+		out, err := o.Outcome(o.Spawn(1, "cluster recover --accept-loss "+flags))
 		if err == nil {
 			s.LogStep("%s", out)
 		}
@@ -487,15 +490,15 @@ func recoverMajority(s *site) {
 	s.recoverCluster("--lost 2,3 --accept-empty")
 	for _, b := range s.Brokers[1:] {
 		s.Await(func() error {
-			if hasExited(b.Process()) { // Before the recovery, a broker that had an only replica may be refused.
-				b.AwaitExit(*timeout)
+			if operator.HasExited(b.Process()) { // Before the recovery, a broker that had an only replica may be refused.
+				b.AwaitExit(*operator.Timeout)
 				b.Spawn()
 			}
 			_, err := harness.Metadata(b.Addr())
 			return err
 		})
 	}
-	s.operator().awaitAllUp()
+	s.operator().AwaitAllUp()
 	s.do(0, "cluster wait")
 }
 
@@ -508,5 +511,5 @@ func restoreCluster(s *site) {
 	s.UpAll()
 	s.do(0, "cluster wait")
 	s.skipOverdue("--as-of " + failure.UTC().Format(time.RFC3339Nano))
-	s.operator().run("cluster balance --yes")
+	s.operator().Do("cluster balance --yes")
 }

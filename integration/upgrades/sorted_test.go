@@ -1,4 +1,4 @@
-package moves
+package upgrades
 
 import (
 	"context"
@@ -12,13 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/log/base/testenv"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 )
-
-// unsortedCommit is the last release that writes no sorted copies of scheduled records.
-const unsortedCommit = "3b3168f74e8da75b604e279c4d5c17eca16a015f"
 
 const (
 	reminderCount = 1_000_000
@@ -36,10 +33,8 @@ type reminders struct {
 // TestReleasedRemindersAreSortedAndDelivered takes a million pending records from the release to this
 // version, back, and forth again. The topic is paused until then, so the machine's speed does not matter.
 func TestReleasedRemindersAreSortedAndDelivered(t *testing.T) {
-	if testenv.Short() {
-		t.Skip("this writes a million records")
-	}
-	released := buildReleased(t, unsortedCommit)
+	seeds.Long(t)
+	released := buildReleased(t, commit030)
 	current, err := harness.Binary()
 	r := reminders{t, harness.Prepare(t, harness.Options{}), current}
 	r.must(err)

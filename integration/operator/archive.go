@@ -1,4 +1,4 @@
-package moves
+package operator
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 // The workload's records are finished within a second. The topic archive has state that lasts for
 // a whole test, and enough bytes to make a copy take a while.
 const (
-	archiveTopic      = "archive"
+	ArchiveTopic      = "archive"
 	archivePartitions = 24
 	archiveRecords    = 10 * archivePartitions // of each kind
 	archiveKeyBytes   = 16 << 10
@@ -29,18 +29,20 @@ const (
 	aborted
 )
 
-type archive struct {
-	*world
+// Archive is the topic ArchiveTopic, and what it must contain.
+type Archive struct {
+	*Operator
 	producer, transactor *kgo.Client
 	writes               []history.Write // what the topic must have at the end
 	transactions         int
 }
 
-func (w *world) newArchive() *archive {
-	w.Must(w.TryCreate(archiveTopic, archivePartitions))
-	a := &archive{
-		world: w, producer: w.Client(),
-		transactor: w.Client(kgo.TransactionalID(archiveTopic), kgo.TransactionTimeout(15*time.Minute)),
+// NewArchive creates and fills the topic.
+func (w *Operator) NewArchive() *Archive {
+	w.Must(w.TryCreate(ArchiveTopic, archivePartitions))
+	a := &Archive{
+		Operator: w, producer: w.Client(),
+		transactor: w.Client(kgo.TransactionalID(ArchiveTopic), kgo.TransactionTimeout(15*time.Minute)),
 	}
 	var records []*kgo.Record
 	for n := range archiveRecords {
@@ -56,17 +58,18 @@ func (w *world) newArchive() *archive {
 	return a
 }
 
-func (a *archive) record(kind, n int, headers ...string) *kgo.Record {
-	write := history.Write{Key: history.Key{Producer: kind, Number: n}, Partition: int32(n % archivePartitions)}
+func (a *Archive) record(kind, n int, headers ...string) *kgo.Record {
+	key := history.Key{Producer: kind, Number: n}
+	write := history.Write{Key: key, Partition: int32(n % archivePartitions)}
 	if kind != cancelled && kind != aborted {
 		a.writes = append(a.writes, write)
 	}
-	return workload.RecordOf(archiveTopic, write.Partition, write.Key, 0, headers...)
+	return workload.RecordOf(ArchiveTopic, write.Partition, write.Key, 0, headers...)
 }
 
-// inTransaction calls f while a transaction with a plain and a scheduled record in each partition
+// InTransaction calls f while a transaction with a plain and a scheduled record in each partition
 // is open. It commits and aborts in turn.
-func (a *archive) inTransaction(f func()) {
+func (a *Archive) InTransaction(f func()) {
 	kind := []int{committed, aborted}[a.transactions%2]
 	first := a.transactions * 2 * archivePartitions
 	a.transactions++
@@ -78,29 +81,29 @@ func (a *archive) inTransaction(f func()) {
 	}
 	a.ProduceAll(a.transactor, records)
 	f()
-	defer time.AfterFunc(*timeout, a.transactor.Close).Stop()
+	defer time.AfterFunc(*Timeout, a.transactor.Close).Stop()
 	a.Must(a.transactor.EndTransaction(a.Ctx, kgo.TransactionEndTry(kind == committed)))
 }
 
-// verify repeats the message IDs and cancels by schedule ID, both through other partitions. It then
-// has the remaining pending records delivered, and checks the contents of the topic.
-func (a *archive) verify() {
+// VerifyArchive repeats the message IDs and cancels by schedule ID, both through other partitions.
+// It then has the remaining pending records delivered, and checks the contents of the topic.
+func (a *Archive) VerifyArchive() {
 	var records []*kgo.Record
 	for n := range archiveRecords {
 		other := int32((n + 1) % archivePartitions)
 		records = append(records,
-			workload.RecordOf(archiveTopic, other, history.Key{Producer: stored, Number: n}, 0,
+			workload.RecordOf(ArchiveTopic, other, history.Key{Producer: stored, Number: n}, 0,
 				workload.HeaderMessageID, fmt.Sprint(n)),
-			workload.RecordOf(archiveTopic, other, history.Key{Producer: -1}, 0,
+			workload.RecordOf(ArchiveTopic, other, history.Key{Producer: -1}, 0,
 				workload.HeaderCancel, fmt.Sprint(cancelled, "-", n)))
 	}
 	a.ProduceAll(a.producer, records)
 	releasedMs := workload.DueIn(0)
 	a.Await(func() error {
-		_, err := a.outcome(a.spawn(a.Nodes()[0], "schedule now --yes --topic "+archiveTopic))
+		_, err := a.Outcome(a.Spawn(a.Nodes()[0], "schedule now --yes --topic "+ArchiveTopic))
 		return err
 	})
-	_, reads := a.AwaitWritten(archiveTopic, a.writes)
+	_, reads := a.AwaitWritten(ArchiveTopic, a.writes)
 	a.Check(workload.OracleError("D", history.Duplicate(reads)),
 		workload.OracleError("P", history.Phantom(a.writes, reads)))
 	if i := slices.IndexFunc(reads, func(r history.Read) bool {

@@ -1,0 +1,7 @@
+// Package reassignment tests the commands that drain and remove brokers and move replicas, with
+// real processes under the load of package workload.
+//
+// TestGrowAndShrink grows three brokers to five and shrinks them to a different three, while it
+// kills brokers and commands at random. A seed reproduces its choices, but not their timing. The
+// flags -reassignment.rounds and -reassignment.kills make it longer.
+package reassignment

@@ -1,0 +1,3 @@
+// Package recovery follows the manual's recovery procedures with real servers, and checks that they
+// keep what was acknowledged.
+package recovery

@@ -1,0 +1,140 @@
+package upgrades
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/integration/operator"
+)
+
+// TestSharedFilesAndTheWayBack kills a node that writes shared files, restores a backup of it, and
+// returns it to the released version.
+func TestSharedFilesAndTheWayBack(t *testing.T) {
+	released := buildReleased(t, commit030)
+	w := operator.NewBusy(t, harness.PrepareSingle(t))
+	s := w.Broker(1)
+	dir := " --data-dir " + s.DataDir()
+	killWhileSharing := func() {
+		w.During(func() {
+			w.AwaitMetric(s, `chronos_commit_way_bytes_total{way="shared"}`, operator.SharedWanted)
+			s.Kill()
+		})
+	}
+	killWhileSharing()
+	w.Chronos(0, "log verify"+dir)
+	w.Chronos(0, "log dump "+filepath.Join(s.DataDir(), "journal"), "way=shared")
+	first := w.Files(s, "shared/*")[0]
+	w.Chronos(0, "log dump -n 3 "+first, "batch ")
+	w.Must(os.Rename(first, first+".away"))
+	w.Chronos(1, "log verify"+dir, first)
+	w.Must(os.Rename(first+".away", first))
+	s.Up()
+	w.WantAcked(s.Addr())
+	w.Chronos(1, "log unshare"+dir, fmt.Sprint(s.Process().Pid()))
+	w.Chronos(0, "log verify"+dir)
+	w.Chronos(0, "log dump "+w.Files(s, "topics/*/*.extents")[0], "shared_file=")
+
+	location, restored := t.TempDir(), harness.PrepareSingle(t).Broker(1)
+	w.Chronos(0, "backup create "+location+" --bootstrap "+s.Addr())
+	w.Chronos(0, "restore "+location+" --data-dir "+restored.DataDir())
+	restored.Up()
+	w.WantAcked(restored.Addr())
+	restored.Stop()
+
+	killWhileSharing()
+	w.Must(os.Rename(first, first+".away"))
+	w.Chronos(1, "log unshare"+dir, "partition busy-", "offsets", first+", which is missing")
+	w.Must(os.Rename(first+".away", first))
+	w.Chronos(0, "log unshare"+dir, "format is lowered")
+	w.Chronos(0, "log unshare"+dir, "nothing to do")
+	if left := append(w.Files(s, "shared"), w.Files(s, "topics/*/*.extents")...); len(left) > 0 {
+		t.Errorf("left after unsharing: %q", left)
+	}
+	s.UseBinary(released)
+	s.Up()
+	w.During(func() {
+		w.AwaitMetric(s, "chronos_commit_way_bytes_total", 1<<20)
+		s.Kill()
+	})
+	s.Up()
+	w.WantAcked(s.Addr())
+}
+
+// TestSharedFilesOfBrokers checks that brokers write shared files only from feature level 4 on, and
+// repair them from their replicas.
+func TestSharedFilesOfBrokers(t *testing.T) {
+	released := buildReleased(t, commit030)
+	current, err := harness.Binary()
+	c := harness.PrepareCluster(t, make([]string, 3), "--rack", "r{n}")
+	for _, s := range c.Brokers {
+		s.UseBinary(released)
+	}
+	w := operator.NewBusy(t, c)
+	w.Must(err)
+	for _, s := range c.Brokers {
+		s.Stop()
+		s.UseBinary(current)
+	}
+	c.UpAll()
+	w.Await(func() error { return w.TryCreate(operator.QuietTopic, 1) })
+	s, bootstrap := c.Broker(3), " --bootstrap "+strings.Join(c.Addrs(), ",")
+	w.During(func() {
+		w.AwaitMetric(s, "chronos_commit_way_bytes_total", 96<<20)
+		for _, s := range c.Brokers {
+			if found := w.Files(s, "shared"); len(found) > 0 {
+				t.Fatalf("%s exists at feature level 3", found[0])
+			}
+		}
+		w.Chronos(0, "cluster upgrade"+bootstrap)
+		w.Await(func() error {
+			if n := len(w.Files(s, "shared/*")); n < 4 {
+				return fmt.Errorf("the broker has %d shared files", n)
+			}
+			return nil
+		})
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	w.Must(w.Client().ProduceSync(ctx, &kgo.Record{Topic: operator.QuietTopic, Value: []byte("v")}).FirstErr())
+	c.AwaitInSync()
+	s.Stop()
+	files, verify := w.Files(s, "shared/*"), "log verify --data-dir "+s.DataDir()
+	w.Must(os.Remove(files[0]))
+	w.Must(os.Truncate(files[1], 1<<20))
+	p, err := os.ReadFile(files[2])
+	w.Must(err)
+	p[100]++
+	w.Must(os.WriteFile(files[2], p, 0o600))
+	out := w.Chronos(1, verify, files[0]+", which is missing", "cannot be read")
+	for line := range strings.Lines(out) {
+		if strings.Contains(line, "name=quiet-0") &&
+			!strings.Contains(line, "damaged_places=0") {
+			t.Errorf("a partition without shared bytes is affected: %s", line)
+		}
+	}
+	s.Up()
+	for partition := range int32(operator.BusyPartitions) {
+		w.Await(func() error {
+			_, err := w.ReadReplica(3, operator.BusyTopic, partition)
+			return err
+		})
+	}
+	w.WantAcked(c.Addrs()...)
+	c.AwaitInSync()
+	s.Stop()
+	w.Chronos(0, verify)
+	w.Chronos(0, "log unshare --data-dir "+s.DataDir(), "format is lowered")
+	if p, err := os.ReadFile(filepath.Join(s.DataDir(), "FORMAT")); string(p) != "chronosdb 5\n" {
+		t.Errorf("the broker's format is %q: %v", p, err)
+	}
+	s.Up()
+	c.AwaitInSync()
+}
