@@ -6,5 +6,6 @@
 // server starts its own. Go clients other than franz-go are in the nested module
 // integration/clients, so that the product does not depend on them.
 //
-// TestTidy enforces the project rules on all Go files of the repository.
+// TestTidy enforces the project rules on all Go files of the repository. A plain go test runs only
+// the quick tests that TestMain names, and -short=false runs all.
 package integration

@@ -39,7 +39,7 @@ func TestShortageUnderLoad(t *testing.T) {
 	load := startSteadyLoad(t, s.Addr(), topic)
 	load.awaitRounds(t)
 
-	disk.Leave(0)
+	fillDisk(t, s, disk)
 	awaitLog(t, s, "the disk is full")
 	load.awaitStall(t)
 	disk.DropBallast()

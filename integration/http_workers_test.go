@@ -103,7 +103,7 @@ const longPoll = `{"max":9,"wait":"1m"}`
 
 func TestHTTPWorkers(t *testing.T) {
 	t.Parallel()
-	p := puller{workstation: newWorkstation(t), c: harness.StartCluster(t, 3)}
+	p := puller{workstation: newWorkstation(t), c: harness.StartSettledCluster(t, 3)}
 	p.expect(0, "profile set all --bootstrap "+strings.Join(p.c.Addrs(), ","), "")
 	p.expect(0, "profile use all", "")
 	t.Run("settlements", func(t *testing.T) { p.create(t, "mails", "--ordered --backoff 1ms").testSettlements() })

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -30,8 +31,7 @@ func TestFullDiskIsReported(t *testing.T) {
 	disk.Leave(operatorDiskLeft)
 	awaitHealth(t, s, "disk_space: the disk is nearly full")
 	awaitLog(t, s, "the disk is nearly full")
-	disk.Leave(0)
-	awaitHealth(t, s, "disk_space: the disk is full")
+	fillDisk(t, s, disk)
 	awaitLog(t, s, "the disk is full")
 	if level := s.Metrics()[`chronos_condition{condition="disk_space"}`]; level != 2 {
 		t.Errorf("the metric says %v of a full disk, want 2", level)
@@ -41,8 +41,7 @@ func TestFullDiskIsReported(t *testing.T) {
 	p := produceRaw(t, conn, topic, large)
 	if p.ErrorCode == 0 { // Preparing the journal met the full disk at the same time, and that freed some space.
 		awaitLog(t, s, "cannot prepare a commit journal file")
-		disk.Leave(0)
-		awaitHealth(t, s, "disk_space: the disk is full")
+		fillDisk(t, s, disk)
 		p = produceRaw(t, conn, topic, large)
 	}
 	if p.ErrorCode != kerr.KafkaStorageError.Code || strings.Contains(text(p.ErrorMessage), disk.Dir) ||
@@ -114,6 +113,21 @@ func awaitHealth(t *testing.T, s *harness.Server, want string) {
 		}
 		return body, strings.Contains(body, want)
 	})
+}
+
+// fillDisk keeps a server's disk full until /health says so.
+func fillDisk(t *testing.T, s *harness.Server, disk *harness.SmallDisk) {
+	t.Helper()
+	harness.FillUntil(t, func() error {
+		code, body := s.Health()
+		if code != 200 {
+			t.Fatalf("/health returned %d %q", code, body)
+		}
+		if !strings.Contains(body, "disk_space: the disk is full") {
+			return fmt.Errorf("/health says %q", body)
+		}
+		return nil
+	}, disk)
 }
 
 // awaitLog waits until the server's log contains want.

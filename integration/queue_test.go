@@ -14,7 +14,7 @@ import (
 // application would, and then with a broker that has just been killed.
 func TestQueueCreateInACluster(t *testing.T) {
 	t.Parallel()
-	c, w := harness.StartCluster(t, 3), newWorkstation(t)
+	c, w := harness.StartSettledCluster(t, 3), newWorkstation(t)
 	var runs sync.WaitGroup
 	for _, addr := range c.Addrs() {
 		cmd := w.command("queue create mails --replicas 2 --bootstrap " + addr)

@@ -27,9 +27,7 @@ func newWatchedQueue(t *testing.T, size int) watchedQueue {
 	if size == 1 {
 		return watchedQueue{newShareOperator(t, []*harness.Server{harness.Start(t, harness.Options{Args: args})}), nil}
 	}
-	c := harness.StartCluster(t, size, args...)
-	c.Coordinator(harness.GroupCoordinator, "any")
-	c.AwaitPreferred()
+	c := harness.StartSettledCluster(t, size, args...)
 	return watchedQueue{newShareOperator(t, c.Brokers), c}
 }
 

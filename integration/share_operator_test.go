@@ -183,10 +183,7 @@ func TestShareOperator(t *testing.T) {
 			if size == 1 {
 				brokers = append(brokers, harness.Start(t, harness.Options{Args: args}))
 			} else {
-				c := harness.StartCluster(t, size, args...)
-				// This lookup creates the first topic, and with it the Raft groups.
-				c.Coordinator(harness.GroupCoordinator, "any")
-				c.AwaitPreferred() // A later leadership transfer would drop the record locks.
+				c := harness.StartSettledCluster(t, size, args...)
 				brokers = c.Brokers
 			}
 			for name, test := range map[string]func(*testing.T, []*harness.Server){

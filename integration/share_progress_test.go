@@ -15,7 +15,7 @@ import (
 func TestASteadyWorkerLosesNoLock(t *testing.T) {
 	t.Parallel()
 	const jobs, jobTime = 90, 300 * time.Millisecond
-	c := harness.StartCluster(t, 3)
+	c := harness.StartSettledCluster(t, 3)
 	d, ctx := newShareOperator(t, c.Brokers, "share.record.lock.duration.ms=15000"), testContext(t)
 	c.AwaitPreferred()
 	var all []*kgo.Record

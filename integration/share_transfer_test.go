@@ -15,9 +15,8 @@ import (
 // TestOrderlyLeaderChangesRepeatNoJob keeps a worker busy, so that it holds a record at almost every moment.
 func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3)
+	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
-	c.Coordinator(harness.GroupCoordinator, d.group)
 	c.AwaitPreferred()
 	backlog := make([]*kgo.Record, 1000)
 	for i := range backlog {
@@ -57,9 +56,8 @@ func TestOrderlyLeaderChangesRepeatNoJob(t *testing.T) {
 // runs, and that the job keeps its lock. On the way back, the worker's connection stays open.
 func TestALongJobDoesNotHoldUpThePreferredLeader(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3)
+	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
-	c.Coordinator(harness.GroupCoordinator, d.group)
 	c.AwaitPreferred()
 	d.put("a")
 	cmd, stderr, gate := d.startJob([]string{"--count", "1"})

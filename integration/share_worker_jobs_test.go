@@ -363,9 +363,8 @@ func testPushOutage(t *testing.T, brokers []*harness.Server) {
 func TestShareWorkersOutliveALeader(t *testing.T) {
 	t.Parallel()
 	const jobs, concurrency = 150, 6
-	c := harness.StartCluster(t, 3)
+	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
-	c.Coordinator(harness.GroupCoordinator, d.group)
 	c.AwaitPreferred()
 	shell := *d
 	shell.group += "-shell"

@@ -156,7 +156,7 @@ func TestShareWorkerOutlastsASlowServer(t *testing.T) {
 // A frozen leader keeps its connections open, and cannot say that the lock is at its successor.
 func TestShareWorkerNoticesThatAFrozenLeaderWasReplaced(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3)
+	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()
 	d.put("a")

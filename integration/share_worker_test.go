@@ -20,7 +20,7 @@ import (
 // worker can discover only through a heartbeat.
 func TestShareWorkerFollowsItsCoordinator(t *testing.T) {
 	t.Parallel()
-	c := harness.StartCluster(t, 3, "--group-share-min-heartbeat-interval", "200ms",
+	c := harness.StartSettledCluster(t, 3, "--group-share-min-heartbeat-interval", "200ms",
 		"--group-share-heartbeat-interval", "200ms")
 	d := newShareOperator(t, c.Brokers)
 	c.AwaitPreferred()

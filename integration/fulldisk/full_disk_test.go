@@ -161,12 +161,7 @@ func (w *smallDisks) freeIfFailed() {
 // fillAll lets another program take every free byte.
 func (w *smallDisks) fillAll() {
 	w.LogStep("all disks fill")
-	w.Await(func() error {
-		for _, disk := range w.disks { // A broker may still be deleting files.
-			disk.Leave(0)
-		}
-		return w.checkFull(len(w.disks))
-	})
+	harness.FillUntil(w.T, func() error { return w.checkFull(len(w.disks)) }, w.disks...)
 	refused := w.Client(kgo.RecordRetries(1), kgo.DisableIdempotentWrite())
 	w.Await(func() error {
 		err := refused.ProduceSync(w.Ctx, &kgo.Record{Topic: "probe"}).FirstErr()

@@ -24,6 +24,17 @@ func StartCluster(tb testing.TB, size int, args ...string) *Cluster {
 	return c
 }
 
+// StartSettledCluster is StartCluster for a test that an unexpected change of leaders would break,
+// such as one that holds record locks. A new cluster has no replica groups before its first topic,
+// so this creates the group coordinator's topic, and then waits for the preferred leaders.
+func StartSettledCluster(tb testing.TB, size int, args ...string) *Cluster {
+	tb.Helper()
+	c := StartCluster(tb, size, args...)
+	c.Coordinator(GroupCoordinator, "any")
+	c.AwaitPreferred()
+	return c
+}
+
 // PrepareCluster configures one broker per data directory without starting them. An empty name
 // selects a temporary directory.
 func PrepareCluster(tb testing.TB, dirs []string, args ...string) *Cluster {

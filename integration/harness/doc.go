@@ -5,6 +5,8 @@
 // frames for tests in which a client library would hide the wire format. It uses server code only
 // to issue certificates, so tests can depend only on behavior that a client can observe.
 //
-// CHRONOS_BIN names a binary to test instead of building ./cmd/chronos. CHRONOS_REQUIRE_CLIENTS=1
-// turns each skip for a missing tool into a failure.
+// CHRONOS_BIN names a binary for the long tests, instead of a build of ./cmd/chronos. Go cannot see
+// that binary change, so pass -count=1 with it.
+//
+// CHRONOS_REQUIRE_CLIENTS=1 turns each skip for a missing tool into a failure.
 package harness

@@ -1,5 +1,5 @@
-// Package schedulemodel is a reference model of scheduled delivery, for randomized fault-injection tests.
-// It uses plain maps and brute force, and shares no code with the server.
+// Package schedulemodel is a reference model of scheduled delivery, for randomized fault-injection
+// tests. It uses plain maps and brute force, and shares no code with the server.
 //
 // A test reports to a [Model], in order, what producers and operators did to one partition. The
 // model then checks each delivery that a consumer reads. Each occurrence must be delivered exactly

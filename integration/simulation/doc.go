@@ -1,5 +1,5 @@
-// Package simulation runs randomized simulations of a node or a cluster with injected faults. Models
-// that are independent of the server check the results.
+// Package simulation runs randomized simulations of a node or a cluster with injected faults.
+// Models that are independent of the server check the results.
 //
 // # Histories
 //
@@ -36,8 +36,9 @@
 // each sync of a short history.
 //
 // The planner workload (agenda*_test.go) sends records that replace, cancel, expire and recur.
-// Operators cancel, move and pause them, and the clock jumps in both directions. Package schedulemodel is
-// its model. TestFewAgendas runs fixed seeds, and TestAgenda runs random seeds (-agenda.seeds).
+// Operators cancel, move and pause them, and the clock jumps in both directions. Package
+// schedulemodel is its model. TestFewAgendas runs fixed seeds, and TestAgenda runs random seeds
+// (-agenda.seeds).
 //
 // # Fleets
 //
