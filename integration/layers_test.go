@@ -78,6 +78,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // purePackages contain only decision logic: they start no goroutines and take the time as an
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
+	"cmd/chronos/internal/service/record",
 	"log/batch/timetext",
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",

@@ -100,7 +100,7 @@ func TestProduceErrorCountsTheSentRecords(t *testing.T) {
 	_, _, err := c.tryProduce("", "orders", "-K", ":", "-l", writeInput(t, "a:1\n\nb:2\nc\nd:4\n"))
 	wantWords(t, err, `input.txt, line 4: there is no ":"`, "sent before it: 2 records")
 	_, _, err = c.tryProduce("3\n"+strings.Repeat("x", 2<<20)+"\n5\n", "orders")
-	wantWords(t, err, "line 2: ", "sent in total: 1 record")
+	wantWords(t, err, "line 2: ", "sent in total: 1 record; stored: line 1; nothing else")
 	if got := c.consume("orders", "--until", "end"); got != "1\n2\n3\n" {
 		t.Errorf("the topic has %q", got)
 	}

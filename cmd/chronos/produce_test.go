@@ -85,7 +85,7 @@ func TestProduceReportsExhaustedRetries(t *testing.T) {
 		cmd.SetArgs([]string{"orders", "--retries", "2", "--bootstrap", cluster.ListenAddrs()[0]})
 		return cmd.ExecuteContext(ctx)
 	}
-	wantWords(t, produce(), "line 1", "retries exhausted", "KAFKA_STORAGE_ERROR")
+	wantWords(t, produce(), "line 1", "retries exhausted", "KAFKA_STORAGE_ERROR", "outcome unknown: line 1;")
 	cancel()
 	wantWords(t, produce(), "interrupted")
 }

@@ -22,9 +22,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
-	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -33,7 +33,8 @@ const produceHelp = `Send records to a topic. Each line of standard input, or ea
 value of one record.
 
 With --in, --at or --jitter, a ChronosDB server delivers the records later; chronos schedule put has
-more scheduling options. If the command exits with code 0, all records are durable.
+more scheduling options. If the command exits with code 0, all records are durable. Otherwise its
+error lists the lines that are stored, and those whose outcome is unknown.
 
 A FILE without --lines is sent byte for byte. Lines are read as --input says:
   text  A byte order mark at the start is removed, and UTF-16 text that has one is converted to
@@ -85,9 +86,10 @@ func NewProduce(c clock.Clock) *cobra.Command {
 			if o.topic == "" {
 				o.topic, args = args[0], args[1:]
 			}
-			err := o.run(cmd.Context(), cmd, o.topic, args)
+			sent := new(outcomes)
+			err := o.run(cmd.Context(), cmd, o.topic, args, sent)
 			if err != nil && cmd.Context().Err() != nil {
-				return commandErrorf("interrupted; the last records may not be stored")
+				return commandErrorf("interrupted; sent in total: %s", sent.summary())
 			}
 			return o.WithConnectHint(err)
 		},
@@ -169,24 +171,18 @@ func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 }
 
 // recordHeaders returns the headers that are added to every record.
-func (o *produceCommand) recordHeaders() (all []kgo.RecordHeader, err error) {
-	for _, h := range o.headers {
-		name, value, ok := strings.Cut(h, "=")
-		if !ok || name == "" {
-			return nil, usage.Errorf("--header %q: want name=value", h)
+func (o *produceCommand) recordHeaders(notices io.Writer) ([]batch.Header, error) {
+	all, err := record.ParseHeaders(o.headers)
+	for _, name := range []string{"in", "at", "jitter"} {
+		switch text := o.flags.Lookup(name).Value.String(); {
+		case !o.flags.Changed(name):
+		case text == "" && name != "jitter": // The server would refuse it, but releases accept it.
+			fmt.Fprintf(notices, "warning: --%s is empty, so it does not delay the records\n", name)
+		default:
+			all = append(all, batch.Header{Key: record.ByFlag(name).Header, Value: []byte(text)})
 		}
-		all = append(all, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}
-	if o.in != "" {
-		all = append(all, kgo.RecordHeader{Key: batch.HeaderScheduleDelay, Value: []byte(o.in)})
-	}
-	if o.at != "" {
-		all = append(all, kgo.RecordHeader{Key: batch.HeaderScheduleTs, Value: []byte(o.at)})
-	}
-	if o.flags.Changed("jitter") {
-		all = append(all, kgo.RecordHeader{Key: batch.HeaderScheduleJitter, Value: []byte(o.jitter)})
-	}
-	return all, nil
+	return all, err
 }
 
 // producedRecords is the JSON output of chronos produce.
@@ -196,16 +192,17 @@ type producedRecords struct {
 }
 
 func (o *produceCommand) run(
-	ctx context.Context, cmd *cobra.Command, topic string, files []string,
+	ctx context.Context, cmd *cobra.Command, topic string, files []string, sent *outcomes,
 ) error {
 	opts, err := o.options(files)
 	if err != nil {
 		return err
 	}
-	headers, err := o.recordHeaders()
+	headers, err := o.recordHeaders(cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
+	opts = append(opts, kgo.WithHooks(sent))
 	largeClient, err := o.Bootstrap.NewStreamClient("chronos-produce",
 		append(opts, kgo.ProducerBatchMaxBytes(defaults.RequestBytesMax))...)
 	if err != nil {
@@ -229,7 +226,10 @@ func (o *produceCommand) run(
 	defer cancel(nil)
 	s := &sender{
 		command: o, client: client, largeClient: largeClient, batchBytes: limit,
-		topic: topic, headers: headers, cancel: cancel, notices: cmd.ErrOrStderr(),
+		topic: topic, running: ctx, cancel: cancel, notices: cmd.ErrOrStderr(), outcomes: sent,
+	}
+	for _, h := range headers {
+		s.headers = append(s.headers, kgo.RecordHeader(h))
 	}
 	s.bar = o.Progress(cmd, progressbar.AtEnd, progressbar.Options{
 		Label: "sending", Total: bytesOf(cmd.InOrStdin(), files), Bytes: true,
@@ -240,8 +240,8 @@ func (o *produceCommand) run(
 	}
 	err = o.Printer(cmd).Result(producedRecords{topic, s.sent}, "sent: %s",
 		output.CountOf(s.sent, "record"))
-	if o.in != "" || o.at != "" || o.jitter != "" {
-		s.printReceipt(ctx)
+	if s.sent > 0 && len(headers) > 0 {
+		s.printReceipt(ctx, headers)
 	}
 	return err
 }
@@ -270,27 +270,16 @@ type sender struct {
 	client  *kgo.Client
 	topic   string
 	headers []kgo.RecordHeader
-	cancel  context.CancelCauseFunc
-	bar     *progressbar.Bar // counts the input bytes of acknowledged records
+	running context.Context         // ends when the command is interrupted
+	cancel  context.CancelCauseFunc // stops the input
+	bar     *progressbar.Bar        // counts the input bytes of acknowledged records
 	notices io.Writer
 	sent    int64 // records passed to a client
 
 	batchBytes  int32       // the batch size limit of client
 	largeClient *kgo.Client // sends records larger than batchBytes, one at a time
 
-	mu struct {
-		lockorder.Mutex[lockorder.Leaf]
-		failed  *sendError   // the first failure
-		acks    int64        // acknowledged records
-		lastAck clock.UnixMs // the time of the latest acknowledgement
-	}
-}
-
-// sendError describes a record that could not be produced.
-type sendError struct {
-	where  origin
-	record *kgo.Record
-	err    error
+	outcomes *outcomes
 }
 
 // origin identifies the input of a record: a line or a whole file.
@@ -328,69 +317,59 @@ func (s *sender) sendAll(ctx context.Context, stdin io.Reader, files []string) e
 func (s *sender) isDone() bool { return s.command.limit > 0 && s.sent >= s.command.limit }
 
 // finish waits for the outstanding records, and returns the command's error, given the error of
-// sendAll. The error says how many records are stored, because a second run would duplicate them.
+// sendAll. The error says which records are stored, because a second run would duplicate them.
 func (s *sender) finish(ctx context.Context, inputErr error) error {
 	err := s.client.Flush(ctx)
 	s.bar.Clear()
 	if err != nil {
 		return err
 	}
-	acks, _ := s.acknowledged()
-	if failed := s.failure(); failed != nil {
-		// Records after the failed one may be stored too, in other batches or partitions.
-		return fmt.Errorf("%w; sent in total: %s", s.explain(ctx, failed),
-			output.CountOf(acks, "record"))
+	if failed := s.outcomes.failures(); len(failed) > 0 {
+		return fmt.Errorf("%w; sent in total: %s", s.explain(ctx, failed), s.outcomes.summary())
 	}
 	if inputErr != nil {
-		return commandErrorf("%s; sent before it: %s", inputErr, output.CountOf(acks, "record"))
+		return commandErrorf("%s; sent before it: %s", inputErr, s.outcomes.summary())
 	}
 	return nil
 }
 
-// acknowledged returns the number of acknowledged records, and the time of the latest one.
-func (s *sender) acknowledged() (int64, clock.UnixMs) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.acks, s.mu.lastAck
+// explain returns the error to report for the failed records.
+func (s *sender) explain(ctx context.Context, failed []*attempt) error {
+	where, err := failed[0].where, failed[0].err
+	switch {
+	case kerr.IsRetriable(err):
+		return fmt.Errorf("%s: retries exhausted: %w", where, err)
+	case errors.Is(err, kerr.MessageTooLarge):
+		return fmt.Errorf("%s: %w; see the topic's max.message.bytes", where, err)
+	case errors.Is(err, kerr.InvalidRecord):
+		if invalid := s.findInvalid(ctx, failed); invalid != nil {
+			return invalid
+		}
+	case !errors.Is(err, kerr.InvalidTimestamp):
+		return fmt.Errorf("%s: %w", where, err)
+	}
+	return fmt.Errorf("%s, or another record in its batch: %w (see the server's log for the reason)",
+		where, err)
 }
 
-func (s *sender) failure() *sendError {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.failed
-}
-
-// explain returns the error to report for a failed record. kgo drops the server's error message, so
-// explain resends an invalid record on its own to obtain the message from the second rejection.
-func (s *sender) explain(ctx context.Context, failed *sendError) error {
-	err := failed.err
-	if kerr.IsRetriable(err) {
-		return fmt.Errorf("%s: retries exhausted: %w", failed.where, err)
-	}
-	if errors.Is(err, kerr.MessageTooLarge) {
-		return fmt.Errorf("%s: %w; see the topic's max.message.bytes", failed.where, err)
-	}
-	if errors.Is(err, kerr.InvalidRecord) {
-		if !strings.EqualFold(s.command.codec, "none") {
-			// Do not resend the record. It would be sent uncompressed, bypass max.decompressed.message.bytes
-			// and be stored.
-			return fmt.Errorf("%s, or another record in its batch: %w (see the server's log for the reason)",
-				failed.where, err)
+// findInvalid repeats the server's checks, because one invalid record fails its whole batch, and
+// kgo drops the server's message. To send a record again instead might store it.
+func (s *sender) findInvalid(ctx context.Context, failed []*attempt) error {
+	topic := remote.DescribeScheduling(ctx, s.client, s.topic, clock.ToMs(s.command.Clock.Now()))
+	for _, a := range failed {
+		r := record.Record{Key: a.record.Key}
+		for _, h := range a.record.Headers {
+			r.Headers = append(r.Headers, batch.Header(h))
 		}
-		ctx, cancel := context.WithTimeout(ctx, remote.ProduceTimeout)
-		defer cancel()
-		r := failed.record
-		m := remote.Message{Topic: r.Topic, Partition: r.Partition, Created: clock.ToMs(r.Timestamp)}
-		m.Record = batch.RecordFields{Key: r.Key, Value: r.Value}
-		for _, h := range r.Headers {
-			m.Record.Headers = append(m.Record.Headers, batch.Header{Key: h.Key, Value: h.Value})
+		_, err := record.Check(r, topic.Rules, topic.ServerTime)
+		if refusal, ok := errors.AsType[*batch.ControlError](err); ok {
+			err = refusal
 		}
-		var rejected *remote.RejectedError
-		if _, again := remote.Produce(ctx, s.command.Bootstrap, m); errors.As(again, &rejected) {
-			return commandErrorf("%s: %s", failed.where, rejected)
+		if err != nil {
+			return commandErrorf("%s: %s (%s)", a.where, err, kerr.InvalidRecord.Message)
 		}
 	}
-	return fmt.Errorf("%s: %w", failed.where, err)
+	return nil
 }
 
 // send passes one record to the client, and blocks while the client's buffer is full. The parameter
@@ -413,21 +392,26 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 	if s.command.partition != remote.PartitionAny {
 		r.Partition = s.command.partition
 	}
+	client := s.clientFor(r)
+	if client == s.largeClient { // To keep the order, flush each client before using the other.
+		_ = s.client.Flush(ctx) // Flush fails only if ctx has ended.
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
 	s.sent++
-	s.produce(ctx, r, func(r *kgo.Record, err error) {
+	a := s.outcomes.add(r, where)
+	client.Produce(s.running, r, func(_ *kgo.Record, err error) {
+		s.outcomes.settle(a, err, clock.ToMs(s.command.Clock.Now()))
 		if err == nil {
 			s.bar.Add(int64(read))
-		}
-		now := clock.ToMs(s.command.Clock.Now())
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if err == nil {
-			s.mu.acks, s.mu.lastAck = s.mu.acks+1, now
-		} else if s.mu.failed == nil {
-			s.mu.failed = &sendError{where, r, err}
+		} else {
 			s.cancel(err)
 		}
 	})
+	if client == s.largeClient {
+		_ = client.Flush(ctx)
+	}
 	return context.Cause(ctx)
 }
 

@@ -41,22 +41,16 @@ func batchBytesOf(ctx context.Context, client *kgo.Client, topic string) int32 {
 	return batchBytesMax
 }
 
-// produce sends a record. A record that exceeds the batch size limit is sent on its own, and the
-// server decides whether it is too large. The topic's limit may be above batchBytesMax, and the
-// server measures the size after compression, while the client measures it before.
-func (s *sender) produce(ctx context.Context, r *kgo.Record, done func(*kgo.Record, error)) {
+// clientFor returns the client for a record. A record that exceeds the batch size limit is sent on
+// its own, and the server decides whether it is too large. The topic's limit may be above
+// batchBytesMax, and the server measures the size after compression, and the client before.
+func (s *sender) clientFor(r *kgo.Record) *kgo.Client {
 	size := batchOverheadBytes + len(r.Key) + len(r.Value)
 	for _, h := range r.Headers {
 		size += headerOverheadBytes + len(h.Key) + len(h.Value)
 	}
 	if s.batchBytes >= batchBytesMin && size <= int(s.batchBytes) {
-		s.client.Produce(ctx, r, done)
-		return
+		return s.client
 	}
-	// To preserve the record order, flush each client before using the other.
-	if s.client.Flush(ctx) != nil || ctx.Err() != nil {
-		return
-	}
-	s.largeClient.Produce(ctx, r, done)
-	_ = s.largeClient.Flush(ctx) // Flush fails only if ctx has ended, which the caller checks.
+	return s.largeClient
 }

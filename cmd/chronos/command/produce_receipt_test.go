@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -18,7 +19,7 @@ func TestProduceReceipt(t *testing.T) {
 			"warning: --at is in the past, so delivery is immediate\n"},
 	} {
 		var got strings.Builder
-		(&produceCommand{in: test.in, at: test.at}).printDue(&got, 2, now)
+		(&produceCommand{in: test.in, at: test.at}).printDueAt(&got, 2, now)
 		if got.String() != "scheduled: 2 records, due "+test.want {
 			t.Errorf("%+v prints %q", test, got.String())
 		}
@@ -40,8 +41,19 @@ func TestProduceReceiptShowsTheJitterWindow(t *testing.T) {
 			"warning: --at is in the past, so delivery is immediate\n"},
 	} {
 		var got strings.Builder
-		if test.command.printDue(&got, 2, now); got.String() != "scheduled: 2 records, due "+test.want {
+		if test.command.printDueAt(&got, 2, now); got.String() != "scheduled: 2 records, due "+test.want {
 			t.Errorf("the receipt is %q, want %q", got.String(), test.want)
 		}
 	}
+}
+
+func (o *produceCommand) printDueAt(w *strings.Builder, records int64, now clock.UnixMs) {
+	o.flags = NewProduce(clock.Real()).Flags()
+	for name, text := range map[string]string{"in": o.in, "at": o.at, "jitter": o.jitter} {
+		if text != "" {
+			_ = o.flags.Set(name, text)
+		}
+	}
+	headers, _ := o.recordHeaders(w)
+	o.printDue(w, records, headers, remote.Scheduling{ServerTime: now})
 }

@@ -28,7 +28,7 @@ func (c *checker) check(ctx context.Context, prunes bool) error {
 	if err := c.checkResources(ctx); err != nil {
 		return err
 	}
-	byTopic := map[string][]*record{}
+	byTopic := map[string][]*declared{}
 	var topics []string
 	for _, one := range c.file.records {
 		if one.isBroken {
@@ -85,7 +85,7 @@ func (c *checker) checkResources(ctx context.Context) error {
 	return nil
 }
 
-func (c *checker) checkRecords(ctx context.Context, topic string, all []*record) error {
+func (c *checker) checkRecords(ctx context.Context, topic string, all []*declared) error {
 	planned, isDeclared := c.topics[topic]
 	if isDeclared && planned == nil {
 		return nil

@@ -42,7 +42,7 @@ type file struct {
 	// name identifies the file as the owner of its recurring records.
 	name      string
 	resources []*resource
-	records   []*record
+	records   []*declared
 	// listsRecords is set if the file has a list of recurring records, which may be [].
 	listsRecords bool
 }

@@ -7,17 +7,14 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/timer/recur"
-	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 const (
@@ -64,7 +61,7 @@ func (p *pending) owner() string {
 // step is one request that changes the server. One of resource, record and pruned is set.
 type step struct {
 	resource  *resource
-	record    *record
+	record    *declared
 	partition int32 // for record
 	pruned    *pending
 	changes   []change
@@ -172,14 +169,14 @@ func (d *destination) limit(name string) int64 {
 }
 
 // addRecord compares a recurring record with the pending record that has its ID, which may be nil.
-func (p *plan) addRecord(one *record, old *pending, to *destination, adopts bool) {
+func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bool) {
 	want, err := jobOf(one.fields)
 	if err != nil {
 		p.errors = append(p.errors, one.problemOf(err))
 		return
 	}
-	if warning := recur.Warning(string(want.control.Cron)); warning != "" {
-		p.warnings.add(one.lineOf("cron"), "cron: %s", warning)
+	if one.cronWarning != "" {
+		p.warnings.add(one.lineOf("cron"), "cron: %s", one.cronWarning)
 	}
 	c := change{
 		Action: queue.ActionCreate, Kind: kindRecord, Name: one.id, Topic: one.topic, Line: one.line,
@@ -222,35 +219,33 @@ func ownerText(owner string) string {
 }
 
 // checkRecord reports why a topic would reject a record, or would not schedule it.
-func (p *plan) checkRecord(one *record, want *job, to *destination, continues bool) {
+func (p *plan) checkRecord(one *declared, want *job, to *destination, continues bool) {
 	if !to.mayWrite {
 		p.errors.add(one.lineOf("topic"), "you may not write to %s; an administrator can grant the "+
 			"permission with chronos acl create", one.topic)
 	}
-	if to.values[metadata.ConfigScheduleEnable] == "false" {
+	topic := record.TopicOf(to.values)
+	if topic.Names.NoSchedules {
 		p.errors.add(one.lineOf("topic"), "%s has %s=false, so it would deliver the record only once",
 			one.topic, metadata.ConfigScheduleEnable)
 	}
-	if one.fields.Key == nil && strings.Contains(to.values[metadata.ConfigCleanupPolicy], "compact") {
+	if one.fields.Key == nil && topic.NeedsKeys {
 		p.errors.add(one.line, `%s is compacted, so the record needs a "key"`, one.topic)
 	}
 	if limit := to.limit(metadata.ConfigMaxMessageBytes); int64(want.bytes) > limit {
 		p.errors.add(one.lineOf("value"), "the record has %s, and %s has %s=%d",
 			output.CountOf(int64(want.bytes), "byte"), one.topic, metadata.ConfigMaxMessageBytes, limit)
 	}
-	ms := min(to.limit(metadata.ConfigScheduleMaxDelay), math.MaxInt64/int64(time.Millisecond))
-	leader := staging.Plan{
-		Now: to.now, MaxDelay: max(time.Duration(ms)*time.Millisecond, 1), // 0 would be no limit.
-		RequireLevel: to.requireLevel,
-	}
+	// Check stops at the first error, so it gets only the rules that remain.
+	now, rest := to.now, record.Topic{MaxDelay: topic.MaxDelay, RequireLevel: to.requireLevel}
 	if continues { // The record keeps its next run, so its times are not checked again.
-		leader.Now, leader.MaxDelay = longAgo, 0
+		now, rest.MaxDelay = longAgo, 0
 	} else if want.hasEnded(to.now) {
 		p.errors.add(one.line, "the last run of %q would be in the past; to end the pending record, "+
 			"remove its entry and use --prune", one.id)
 		return
 	}
-	if err := stage(one.fields, leader); err != nil {
+	if _, err := record.Check(record.Record{Headers: one.fields.Headers}, rest, now); err != nil {
 		p.errors = append(p.errors, one.problemOf(err))
 	} else if want.control.HasCount && !want.hasStart() {
 		p.warnings.add(one.lineOf("count"), "after its last run, an apply would start %q again; to "+

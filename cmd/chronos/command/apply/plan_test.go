@@ -10,15 +10,15 @@ import (
 )
 
 // recordOf reads a recurring record of the file with the given name.
-func recordOf(t *testing.T, name, keys string) *record {
+func recordOf(t *testing.T, name, keys string) *declared {
 	t.Helper()
 	return mustRead(t, "name: "+name+"\nschedules: [{id: job, topic: t, "+keys+"}]").records[0]
 }
 
-func pendingOf(one *record) *pending { return &pending{jobID: one.jobID, fields: one.fields} }
+func pendingOf(one *declared) *pending { return &pending{jobID: one.jobID, fields: one.fields} }
 
 // summaryOf plans a record at noon on 15 June 2030, in a cluster at feature level 3.
-func summaryOf(one *record, old *pending, adopts bool, configs ...string) string {
+func summaryOf(one *declared, old *pending, adopts bool, configs ...string) string {
 	to := &destination{
 		values: map[string]string{}, mayWrite: true, level: func() int { return 3 },
 		now: clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),

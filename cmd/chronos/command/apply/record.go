@@ -8,7 +8,7 @@ import (
 
 	"gopkg.in/yaml.v3"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/recur"
@@ -24,13 +24,14 @@ const (
 	countedRunsMax = 100_000
 )
 
-// options maps keys to control headers. It leaves out the flags that make no sense in a file that
-// is applied again: a delay would restart the record, and a message ID would drop its changes.
+// options maps the keys of a file to control headers.
 var options = func() map[string]string {
-	all := schedule.Options()
-	maps.DeleteFunc(all, func(key, _ string) bool {
-		return key == "in" || key == "expire" || key == "message-id"
-	})
+	all := map[string]string{}
+	for _, o := range record.Options {
+		if !o.IsOneOff {
+			all[o.Flag] = o.Header
+		}
+	}
 	return all
 }()
 
@@ -47,17 +48,18 @@ func keyOf(header string) string {
 // jobID identifies a recurring record.
 type jobID struct{ topic, id string }
 
-// record is a recurring record of the file.
-type record struct {
+// declared is a recurring record of the file.
+type declared struct {
 	entry
 	jobID
-	fields batch.RecordFields
+	fields      batch.RecordFields
+	cronWarning string
 }
 
 func (r *reader) record(item *yaml.Node) {
 	keys := slices.Concat([]string{"topic", "key", "value", "header"},
 		slices.Sorted(maps.Keys(options)))
-	one, before := &record{entry: entry{line: item.Line, lines: map[string]int{}}}, len(r.problems)
+	one, before := &declared{entry: entry{line: item.Line, lines: map[string]int{}}}, len(r.problems)
 	one.fields.Value = []byte{}
 	for _, f := range r.fields(item, "id, topic and cron", foldKey) {
 		switch one.lines[f.key] = f.line; {
@@ -82,7 +84,7 @@ func (r *reader) record(item *yaml.Node) {
 	} else {
 		r.checkOptions(one)
 	}
-	isSame := func(other *record) bool { return other.jobID == one.jobID }
+	isSame := func(other *declared) bool { return other.jobID == one.jobID }
 	if i := slices.IndexFunc(r.records, isSame); i >= 0 && one.id != "" {
 		r.add(one.lineOf("id"), "line %d already declares the ID %q in this topic", r.records[i].line,
 			one.id)
@@ -91,9 +93,8 @@ func (r *reader) record(item *yaml.Node) {
 	r.records = append(r.records, one)
 }
 
-func (r *reader) option(one *record, f field) {
+func (r *reader) option(one *declared, f field) {
 	text, ok := r.text(f)
-	isDuration := slices.Contains([]string{"every", "jitter", "max-lateness"}, f.key)
 	switch {
 	case !ok:
 	case f.key == "topic":
@@ -103,7 +104,7 @@ func (r *reader) option(one *record, f field) {
 		one.fields.Key = []byte(text)
 	case f.key == "value":
 		one.fields.Value = []byte(text)
-	case isDuration && strings.Trim(text, "0") != "" && strings.Trim(text, "0123456789") == "":
+	case record.ByFlag(f.key).LacksUnit(text):
 		// A header would take it for milliseconds, but people who write 3600 mean an hour.
 		r.add(f.line, "%s: %s has no unit; write one, as in %[2]ss or %[2]sms", f.key, text)
 	default:
@@ -114,7 +115,7 @@ func (r *reader) option(one *record, f field) {
 	}
 }
 
-func (r *reader) headers(one *record, section field) {
+func (r *reader) headers(one *declared, section field) {
 	for _, f := range r.pairs(section, "content-type", func(name string) string { return name }) {
 		text, ok := r.text(f)
 		switch name := []byte(f.key); {
@@ -130,7 +131,7 @@ func (r *reader) headers(one *record, section field) {
 	}
 }
 
-func (one *record) setOwner(name string) {
+func (one *declared) setOwner(name string) {
 	one.fields = withHeader(one.fields, headerOwner, []byte(name))
 }
 
@@ -141,7 +142,7 @@ var standIns = map[string]string{
 
 // checkOptions reports the options that any server would reject. The server's code stops at the
 // first, so each rejected option is replaced or left out, and the check is repeated.
-func (r *reader) checkOptions(one *record) {
+func (r *reader) checkOptions(one *declared) {
 	fields, isReported := one.fields, map[string]bool{}
 	for key, header := range options { // A rejected key has no header.
 		if text := standIns[header]; one.lines[key] != 0 && text != "" && valueOf(fields, header) == nil {
@@ -149,7 +150,8 @@ func (r *reader) checkOptions(one *record) {
 		}
 	}
 	for range len(options) {
-		err := stage(fields, staging.Plan{Now: longAgo})
+		checked, err := record.Check(record.Record{Headers: fields.Headers}, record.Topic{}, longAgo)
+		one.cronWarning = checked.Warnings.Cron
 		rejected, isOption := errors.AsType[*batch.ControlError](err)
 		if err == nil || isOption && isReported[rejected.Header] {
 			return
@@ -166,7 +168,7 @@ func (r *reader) checkOptions(one *record) {
 }
 
 // problemOf converts an error that names control headers to one that names keys.
-func (one *record) problemOf(err error) problem {
+func (one *declared) problemOf(err error) problem {
 	p := problem{one.line, err.Error()}
 	if rejected, ok := errors.AsType[*batch.ControlError](err); ok {
 		p = problem{one.lineOf(keyOf(rejected.Header)), rejected.Error()}
@@ -197,25 +199,6 @@ func withHeader(fields batch.RecordFields, name string, value []byte) batch.Reco
 	return fields
 }
 
-func encode(fields batch.RecordFields) (batch.Batch, error) {
-	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
-	if err := builder.Append(fields); err != nil {
-		return nil, err
-	}
-	return builder.Build(nil)
-}
-
-// stage checks a new recurring record with the code of a partition's leader.
-func stage(fields batch.RecordFields, leader staging.Plan) error {
-	b, err := encode(fields)
-	if err != nil {
-		return err
-	}
-	leader.InflateLimit = len(b)
-	_, _, err = staging.Stage(nil, b, leader)
-	return err
-}
-
 // job is a record as the server compares it with a pending one.
 type job struct {
 	staging.Declaration // the zero value for a record that does not recur
@@ -224,7 +207,7 @@ type job struct {
 }
 
 func jobOf(fields batch.RecordFields) (j job, _ error) {
-	b, err := encode(fields)
+	b, err := record.Encode(fields)
 	if err != nil {
 		return j, err
 	}

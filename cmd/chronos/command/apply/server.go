@@ -288,7 +288,7 @@ func (s *server) prune(ctx context.Context, old *pending) error {
 }
 
 // declare sends a recurring record.
-func (s *server) declare(ctx context.Context, one *record, partition int32) error {
+func (s *server) declare(ctx context.Context, one *declared, partition int32) error {
 	ctx, cancel := context.WithTimeout(ctx, remote.ProduceTimeout)
 	defer cancel()
 	_, err := remote.Produce(ctx, s.broker, remote.Message{

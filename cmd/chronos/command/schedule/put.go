@@ -3,12 +3,12 @@ package schedule
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
@@ -28,34 +28,6 @@ A record with --id replaces the topic's pending record with the same schedule ID
 The command prints the partition, and on standard error the due time by the server's clock. A number
 without a unit in --in means milliseconds. The output is the same if the server drops the record as
 a duplicate of an earlier --message-id, or keeps an identical recurring record with the same --id.`
-
-// putHeaders lists the flags of put that map to control headers, in the order that --help shows
-// them.
-var putHeaders = []struct{ flag, header, usage string }{
-	{"in", batch.HeaderScheduleDelay, "deliver after this delay: 90s, 1h30m, PT15M or milliseconds"},
-	{
-		"at", batch.HeaderScheduleTs,
-		"deliver at this time: RFC 3339 with a zone, Unix milliseconds, or a local time in --tz",
-	},
-	{"cron", batch.HeaderScheduleCron, "repeat on a cron expression of 5 to 7 fields, or cron(...)"},
-	{"start", batch.HeaderScheduleStart, "deliver no run of --cron before this time"},
-	{
-		"tz", batch.HeaderScheduleTz,
-		"time zone of --cron, days in --every and local times, such as Europe/Berlin (default: UTC)",
-	},
-	{"every", batch.HeaderScheduleEvery, "repeat at this interval: a duration as in --in"},
-	{"count", batch.HeaderScheduleCount, "maximum number of deliveries of a recurring record"},
-	{"until", batch.HeaderScheduleUntil, "stop delivering a recurring record after this time"},
-	{
-		"overlap", batch.HeaderScheduleOverlap,
-		"what a share group does with a run while an earlier one is unfinished: allow, wait or skip",
-	},
-	{"max-lateness", batch.HeaderScheduleMaxLateness, "skip a run that is later than this duration"},
-	{"jitter", batch.HeaderScheduleJitter, "deliver later by a random part of this duration"},
-	{"id", batch.HeaderScheduleID, "schedule ID, used to replace or cancel the record"},
-	{"expire", batch.HeaderScheduleExpireTs, "drop the record if it is not delivered by this time"},
-	{"message-id", batch.HeaderMessageID, "message ID, used to deduplicate retries of this command"},
-}
 
 func (s *scheduleCommand) newPut() *cobra.Command {
 	var p put
@@ -104,12 +76,10 @@ func (p *put) register(flags *pflag.FlagSet) {
 	flags.StringVarP(&p.topic, "topic", "t", "", "the topic")
 	flags.StringVarP(&p.key, "key", "k", "", "the key (default: none)")
 	flags.StringVar(&p.value, "value", "", "the value (default: read from standard input)")
-	for _, h := range putHeaders {
-		shorthand := ""
-		if h.flag == "count" {
-			shorthand = "n"
+	for _, o := range record.Options {
+		if o.Flag != "" {
+			flags.StringP(o.Flag, map[string]string{"count": "n"}[o.Flag], "", o.Help)
 		}
-		flags.StringP(h.flag, shorthand, "", h.usage)
 	}
 	flags.Int32VarP(&p.partition, "partition", "p", remote.PartitionAny,
 		"the partition (default: chosen by the key, as in any Kafka client)")
@@ -133,21 +103,20 @@ func (p *put) message(cmd *cobra.Command) (remote.Message, error) {
 	if flags.Changed("key") {
 		m.Record.Key = []byte(p.key)
 	}
-	for _, h := range p.headers {
-		name, value, ok := strings.Cut(h, "=")
-		if !ok || name == "" {
-			return m, usage.Errorf("--header %q: want name=value", h)
-		}
-		if batch.IsControlHeader([]byte(name)) {
-			return m, usage.Errorf("--header %s: set this control header with its own flag, see --help",
-				name)
-		}
-		m.Record.Headers = append(m.Record.Headers, batch.Header{Key: name, Value: []byte(value)})
+	var err error
+	if m.Record.Headers, err = record.ParseHeaders(p.headers); err != nil {
+		return m, err
 	}
-	for _, h := range putHeaders {
-		if flags.Changed(h.flag) {
+	for _, h := range m.Record.Headers {
+		if batch.IsControlHeader([]byte(h.Key)) {
+			return m, usage.Errorf("--header %s: set this control header with its own flag, see --help",
+				h.Key)
+		}
+	}
+	for _, o := range record.Options {
+		if flags.Changed(o.Flag) {
 			m.Record.Headers = append(m.Record.Headers, batch.Header{
-				Key: h.header, Value: []byte(flags.Lookup(h.flag).Value.String()),
+				Key: o.Header, Value: []byte(flags.Lookup(o.Flag).Value.String()),
 			})
 		}
 	}
@@ -155,7 +124,6 @@ func (p *put) message(cmd *cobra.Command) (remote.Message, error) {
 		m.Record.Value = []byte(p.value)
 		return m, nil
 	}
-	var err error
 	m.Record.Value, err = remote.ReadValue(cmd.InOrStdin(), cmd.ErrOrStderr())
 	return m, err
 }

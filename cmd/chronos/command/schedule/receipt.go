@@ -6,11 +6,10 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/timer/recur"
-	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // receipt is the output of chronos schedule put. A produce response has no due time, so the receipt
@@ -30,24 +29,23 @@ type receipt struct {
 // printReceipt prints where a record was accepted and when it is due. Scripts rely on a single line
 // from p, so all other lines go to notices.
 func printReceipt(
-	p *output.Printer, notices io.Writer, a remote.Accepted, record batch.RecordFields,
+	p *output.Printer, notices io.Writer, a remote.Accepted, fields batch.RecordFields,
 ) error {
-	if a.Ignored != "" {
-		defer fmt.Fprintf(notices, "warning: the record is delivered at once, because %s\n", a.Ignored)
+	sent := record.Record{Key: fields.Key, Headers: fields.Headers}
+	checked, _ := record.Check(sent, a.Rules, a.ServerTime) // The server has accepted the record.
+	defer fmt.Fprint(notices, checked.Warnings.Lines("the record"))
+	isIgnored := checked.Warnings.Unscheduled != ""
+	if isIgnored { // The JSON still describes the schedule that was asked for.
+		checked, _ = record.Check(sent, record.Topic{}, a.ServerTime)
 	}
-	r, err := newReceipt(a, record)
-	if err != nil {
+	r, err := newReceipt(a, &checked)
+	if err != nil || !checked.Control.Schedules() {
 		// The server has accepted a schedule that this binary cannot evaluate, such as one in a time
 		// zone that it does not know. The command has succeeded all the same.
 		return p.Result(a, "accepted in %s-%d", a.Topic, a.Partition)
 	}
-	if r.Recurrence != nil && a.Ignored == "" {
-		if warning := r.Recurrence.Warning; warning != "" {
-			defer fmt.Fprintf(notices, "warning: %s\n", warning)
-		}
-	}
 	err = p.Result(r, "accepted in %s-%d", a.Topic, a.Partition)
-	if err != nil || p.JSON || a.Ignored != "" {
+	if err != nil || p.JSON || isIgnored {
 		return err
 	}
 	rows := [][]string{{"due", dueText(r.DueMs, a.ServerTime)}}
@@ -64,12 +62,9 @@ func printReceipt(
 	return nil
 }
 
-func newReceipt(a remote.Accepted, record batch.RecordFields) (receipt, error) {
-	c, err := controlOf(record.Headers)
-	if err != nil {
-		return receipt{}, err
-	}
-	due, err := staging.FirstDue(&c, a.ServerTime)
+func newReceipt(a remote.Accepted, checked *record.Result) (receipt, error) {
+	c := &checked.Control
+	due, latest, err := checked.Due()
 	r := receipt{
 		Accepted: a, Due: httpapi.FormatTimestamp(due), DueMs: due, InMs: int64(due - a.ServerTime),
 		ID: string(c.ID),
@@ -79,33 +74,16 @@ func newReceipt(a remote.Accepted, record batch.RecordFields) (receipt, error) {
 			Cron: string(c.Cron), Tz: string(c.Tz), EveryMs: c.Every.Milliseconds(), Count: c.Count,
 			UntilMs: c.Until, JitterMs: c.Jitter.Milliseconds(),
 			MaxLatenessMs: c.MaxLateness.Milliseconds(),
-			Warning:       recur.Warning(recur.Normalize(string(c.Cron))),
+			Warning:       checked.Warnings.Cron,
 		}
 	}
 	if c.Overlap != batch.OverlapAllow {
 		r.Recurrence.Overlap = c.Overlap.String()
 	}
 	if c.Jitter > 0 {
-		r.LatestDueMs = due.Add(c.Jitter) - 1
+		r.LatestDueMs = latest
 	}
 	return r, err
-}
-
-// controlOf parses the control headers among headers, as the server does.
-func controlOf(headers []batch.Header) (batch.Control, error) {
-	builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
-	if err := builder.Append(batch.RecordFields{Headers: headers}); err != nil {
-		return batch.Control{}, err
-	}
-	encoded, err := builder.Build(nil)
-	if err != nil {
-		return batch.Control{}, err
-	}
-	record, _, err := batch.ParseRecord(encoded.Records())
-	if err != nil {
-		return batch.Control{}, err
-	}
-	return staging.ParseControl(record, batch.ControlNames{})
 }
 
 // dueText formats a due time and its distance from now.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -23,33 +25,21 @@ func TopicStates(
 ) map[string]map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
 	defer cancel()
-	request := kmsg.NewPtrDescribeConfigsRequest()
-	for _, topic := range topics {
-		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: names,
-		})
-	}
-	response, err := request.RequestWith(ctx, broker)
-	if err != nil {
-		return nil
-	}
+	all, _ := configs.Query{Kind: configs.Topic, Keys: names}.Describe(ctx, broker, topics...)
 	states := map[string]map[string]int64{}
-	for _, resource := range response.Resources {
-		if resource.ErrorCode != 0 {
+	for _, topic := range all {
+		if topic.Err != nil {
 			continue
 		}
 		state := map[string]int64{}
-		for _, c := range resource.Configs {
-			if c.Value == nil {
-				continue
-			}
-			if n, err := strconv.ParseInt(*c.Value, 10, 64); err == nil {
-				state[c.Name] = n
-			} else if on, err := strconv.ParseBool(strings.ToLower(*c.Value)); err == nil {
-				state[c.Name] = map[bool]int64{false: 0, true: 1}[on]
+		for name, c := range topic.Configs {
+			if n, err := strconv.ParseInt(c.Text, 10, 64); err == nil {
+				state[name] = n
+			} else if on, err := strconv.ParseBool(strings.ToLower(c.Text)); err == nil {
+				state[name] = map[bool]int64{false: 0, true: 1}[on]
 			}
 		}
-		states[resource.ResourceName] = state
+		states[topic.Name] = state
 	}
 	return states
 }
@@ -58,9 +48,8 @@ func TopicStates(
 type Scheduling struct {
 	// ServerTime is the time from which the broker computes due times.
 	ServerTime clock.UnixMs
-	// Ignored says why the broker delivers the records at once. It is empty if the broker schedules
-	// them or does not describe the topic.
-	Ignored string
+	// Rules is the zero value if the broker does not describe the topic.
+	Rules record.Topic
 }
 
 // DescribeScheduling asks a broker how it schedules the records of a topic. The result has the time
@@ -68,17 +57,17 @@ type Scheduling struct {
 func DescribeScheduling(
 	ctx context.Context, broker kmsg.Requestor, topic string, fallback clock.UnixMs,
 ) Scheduling {
-	state, isDescribed := TopicStates(ctx, broker, []string{topic},
-		metadata.StateTime, metadata.ConfigScheduleEnable)[topic]
-	s := Scheduling{ServerTime: fallback}
-	if ms, ok := state[metadata.StateTime]; ok {
-		s.ServerTime = clock.UnixMs(ms)
+	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
+	defer cancel()
+	keys, values := append([]string{metadata.StateTime}, record.TopicConfigs...), map[string]string{}
+	described, err := configs.Query{Kind: configs.Topic, Keys: keys}.Get(ctx, broker, topic)
+	for name, c := range described {
+		values[name] = c.Text
 	}
-	switch enabled, isKnown := state[metadata.ConfigScheduleEnable]; {
-	case isDescribed && !isKnown:
-		s.Ignored = "the server is not ChronosDB"
-	case isKnown && enabled == 0:
-		s.Ignored = "the topic has " + metadata.ConfigScheduleEnable + "=false"
+	s := Scheduling{ServerTime: fallback, Rules: record.TopicOf(values)}
+	s.Rules.IsForeign = err == nil && values[metadata.ConfigScheduleEnable] == ""
+	if ms, err := strconv.ParseInt(values[metadata.StateTime], 10, 64); err == nil {
+		s.ServerTime = clock.UnixMs(ms)
 	}
 	return s
 }

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
@@ -33,27 +34,15 @@ type Record struct {
 	options map[string]string
 }
 
-// scheduleOptions lists the fields of "schedule". A duration cannot be a number, because it would
-// be read as milliseconds, and many programs mean seconds.
-var scheduleOptions = []struct {
-	field, header string
-	mayBeNumber   bool
-}{
-	{"in", batch.HeaderScheduleDelay, false},
-	{"due", batch.HeaderScheduleTs, true},
-	{"jitter", batch.HeaderScheduleJitter, false},
-	{"expire", batch.HeaderScheduleExpireTs, true},
-	{"id", batch.HeaderScheduleID, false},
-	{"cancel", batch.HeaderScheduleCancel, false},
-	{"cron", batch.HeaderScheduleCron, false},
-	{"every", batch.HeaderScheduleEvery, false},
-	{"tz", batch.HeaderScheduleTz, false},
-	{"count", batch.HeaderScheduleCount, true},
-	{"until", batch.HeaderScheduleUntil, true},
-	{"overlap", batch.HeaderScheduleOverlap, false},
-	{"start", batch.HeaderScheduleStart, true},
-	{"max_lateness", batch.HeaderScheduleMaxLateness, false},
-}
+// scheduleFields lists the fields of "schedule".
+var scheduleFields = func() (all []string) {
+	for _, o := range record.Options {
+		if o.Field != "" {
+			all = append(all, o.Field)
+		}
+	}
+	return all
+}()
 
 var recordFields = []string{
 	"value", "value_base64", "tombstone", "key", "key_base64", "headers", "partition", "schedule",
@@ -233,29 +222,25 @@ func (r *Record) decodeHeaders(v value) error {
 }
 
 func (r *Record) decodeSchedule(v value) error {
-	known := make([]string, len(scheduleOptions))
-	for i, o := range scheduleOptions {
-		known[i] = o.field
-	}
-	f, err := v.fields(known...)
+	f, err := v.fields(scheduleFields...)
 	if err != nil {
 		return err
 	}
 	if len(f) == 0 {
 		return invalidf(`%s is empty; give an option such as "in": "10m", or leave it out`, v.name)
 	}
-	for _, o := range scheduleOptions {
-		option, ok := f[o.field]
+	for _, o := range record.Options {
+		option, ok := f[o.Field]
 		if !ok {
 			continue
 		}
 		text := string(option.raw)
-		if !o.mayBeNumber || !option.isNumber() {
+		if o.Kind != record.Number || !option.isNumber() {
 			if text, err = option.text(); err != nil {
 				return err
 			}
 		}
-		r.addOption(option.name, o.header, text)
+		r.addOption(option.name, o.Header, text)
 	}
 	return nil
 }

@@ -46,8 +46,8 @@ var validBodies = []struct{ body, key, want string }{
 	{`{"schedule":{"cancel":"x"}}`, "", `-1 nil nil schedule-cancel="x"`},
 	{
 		`{"value":"","schedule":{"due":1900000000000,"every":"1h","count":3,"overlap":"skip","jitter":"5s"}}`, "",
-		`-1 nil "" schedule-ts="1900000000000" schedule-jitter="5s" schedule-every="1h" schedule-count="3" ` +
-			`schedule-overlap="skip"`,
+		`-1 nil "" schedule-ts="1900000000000" schedule-every="1h" schedule-count="3" ` +
+			`schedule-overlap="skip" schedule-jitter="5s"`,
 	},
 	{`{"value":"a"}`, `"k"`, `-1 nil "a" message-id="k"`},
 	{

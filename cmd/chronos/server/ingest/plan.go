@@ -3,16 +3,14 @@ package ingest
 import (
 	"cmp"
 	"errors"
-	"math"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/validator"
-	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // target is what a plan needs to know about a topic.
@@ -114,15 +112,16 @@ func (t *target) check(r *Record, alone batch.Batch) (c batch.Control, err error
 	case int64(len(alone)) > t.config.MaxMessageBytes:
 		return c, r.errorf(ErrTooLarge, "the record takes %d bytes, and the topic's %s is %d",
 			len(alone), metadata.ConfigMaxMessageBytes, t.config.MaxMessageBytes)
-	case r.Key == nil && t.config.CleanupCompact:
-		return c, r.errorf(ErrInvalid, "the record has no key, which a compacted topic requires")
-	case len(r.Headers) == 0:
-		return c, nil
 	}
-	if err := t.checkOptions(r); err != nil {
+	checked, err := record.Check(record.Record{Key: r.Key, Headers: r.Headers, Encoded: alone},
+		record.Topic{
+			Names: validator.ControlNames(&t.config), NeedsKeys: t.config.CleanupCompact,
+			MaxDelay: record.DelayLimit(t.config.ScheduleMaxDelayMs), RequireLevel: t.requireLevel,
+		}, t.now)
+	if err := t.checkOptions(r, &checked.Warnings); err != nil {
 		return c, err
 	}
-	if c, err = t.parseControl(alone); err != nil {
+	if c = checked.Control; err != nil {
 		return c, r.explain(err)
 	}
 	if r.idempotencyKey != "" && c.MessageID == nil {
@@ -132,53 +131,31 @@ func (t *target) check(r *Record, alone batch.Batch) (c batch.Control, err error
 	return c, nil
 }
 
-// explain converts the refusal of a control header into an error that names the record's option.
+// explain converts an error of record.Check into one that names the record's option.
 func (r *Record) explain(err error) error {
 	switch refusal, ok := errors.AsType[*batch.ControlError](err); {
 	case ok && r.options[refusal.Header] != "":
 		return invalidf("%s: %s", r.options[refusal.Header], refusal.Reason)
 	case ok:
 		return r.errorf(ErrInvalid, "%v", refusal)
+	case errors.Is(err, record.ErrNoKey):
+		return r.errorf(ErrInvalid, "%v", err)
 	}
 	return err
 }
 
 // checkOptions refuses options that the topic would store as ordinary headers, without an effect.
-func (t *target) checkOptions(r *Record) error {
+func (t *target) checkOptions(r *Record, w *record.Warnings) error {
 	scheduleOptions := len(r.options)
 	if name := r.options[batch.HeaderMessageID]; name != "" {
-		if scheduleOptions--; !t.config.DedupEnable {
+		if scheduleOptions--; w.Undeduplicated != "" {
 			return errorf(ErrRefused, "%s would have no effect, because topic %s has %s=false; leave it "+
 				"out, or turn deduplication on", name, t.name, metadata.ConfigDedupEnable)
 		}
 	}
-	if scheduleOptions > 0 && !t.config.ScheduleEnable {
+	if scheduleOptions > 0 && w.Unscheduled != "" {
 		return r.errorf(ErrRefused, "schedule would have no effect, because topic %s has %s=false; "+
 			"leave it out, or turn scheduling on", t.name, metadata.ConfigScheduleEnable)
 	}
 	return nil
-}
-
-// parseControl returns the control headers of the only record of b, once it has staged the record
-// as a leader would.
-func (t *target) parseControl(b batch.Batch) (c batch.Control, _ error) {
-	names := validator.ControlNames(&t.config)
-	reader, err := batch.NewReader(b, len(b))
-	if err != nil {
-		return c, err
-	}
-	defer reader.Close()
-	record, _, err := reader.Next()
-	if err != nil {
-		return c, err
-	}
-	if c, _, err = batch.ParseControl(record, names); err != nil || !c.Schedules() {
-		return c, err
-	}
-	maxDelayMs := min(t.config.ScheduleMaxDelayMs, math.MaxInt64/int64(time.Millisecond))
-	_, _, err = staging.Stage(nil, b, staging.Plan{
-		Now: t.now, MaxDelay: max(time.Duration(maxDelayMs)*time.Millisecond, 1), // 0 is no limit.
-		InflateLimit: len(b), Names: names, RequireLevel: t.requireLevel,
-	})
-	return c, err
 }
