@@ -6,6 +6,10 @@
 // groups (KIP-932). The group struct in group.go holds a group of any type together with its
 // offsets.
 //
+// Package dispatch delivers the records of share groups at the partition leader. Two packages bind
+// all this to a node's partitions and peers: coordinators for groups and transactions, and queues
+// for the dispatcher. Package queues/jobs serves operators, and queues/pull serves HTTP workers.
+//
 // # Structure
 //
 // Package coordinator provides the runtime. It keeps each group in the shard for its partition of

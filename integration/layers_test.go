@@ -41,7 +41,7 @@ var layers = map[string]int{
 	"replication/backup/intake": 9,
 	"replication":               10, "replication/backup/restore": 10, "groups": 10,
 
-	"groups/coordinators": 11, "groups/queues": 11,
+	"groups/coordinators": 11, "groups/queues": 11, "groups/queues/jobs": 11,
 
 	"kafkaproto":  12,
 	"cmd":         13,

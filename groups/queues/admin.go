@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -29,10 +30,6 @@ var (
 	ErrUnavailable = errors.New("temporarily unavailable")
 	// ErrNotAuthorized means that a TopicCheck has failed.
 	ErrNotAuthorized = errors.New("not authorized")
-	// ErrBadCursor means that a cursor is not from an earlier result.
-	ErrBadCursor = errors.New("the cursor is not valid; pass the next_cursor of the previous response")
-	// ErrSearchLimit means that the dead-letter topic is too large to find a job in one request.
-	ErrSearchLimit = errors.New("the job is not among the oldest dead letters")
 )
 
 // TopicCheck reports whether the caller of an admin operation may perform op on a topic. It runs on
@@ -44,19 +41,26 @@ func IsTransient(err error) bool {
 	return slices.ContainsFunc([]error{
 		ErrUnavailable, cluster.ErrNoResponse, cluster.ErrNoMetadataQuorum, partition.ErrNotLeader,
 		groups.ErrCoordinatorNotAvailable, groups.ErrCoordinatorLoading, groups.ErrNotCoordinator,
-		errRemote,
+		ErrRemote,
 	}, func(transient error) bool { return errors.Is(err, transient) })
 }
 
 var (
-	listCall     = call[none, []listedGroup]{"list share groups", (*Node).handleList}
-	describeCall = call[describeRequest, describeResponse]{
-		"describe share group", (*Node).handleDescribe,
-	}
-	resetCall = call[[]groups.ShareStart, none]{"reset share group", (*Node).handleReset}
+	listCall     = Call[none, []listedGroup]{Name: "list share groups"}
+	describeCall = Call[describeRequest, GroupView]{Name: "describe share group"}
+	resetCall    = Call[[]groups.ShareStart, none]{Name: "reset share group", Check: validStarts}
 	// resetAsCall is used only for a user with a limit, which needs metadata.FeatureUserLimits.
-	resetAsCall = call[resetRequest, none]{"reset share group as user", (*Node).handleResetAs}
+	resetAsCall = Call[resetRequest, none]{Name: "reset share group as user", Check: validReset}
 )
+
+func validStarts(q *[]groups.ShareStart) (err error) {
+	for _, s := range *q {
+		err = cmp.Or(err, ValidStart(s.Partition, s.Offset))
+	}
+	return err
+}
+
+func validReset(q *resetRequest) error { return validStarts(&q.Starts) }
 
 // Listed is an entry in the result of List.
 type Listed struct {
@@ -93,7 +97,7 @@ func (n *Node) blockedJobs() map[string]map[string]int64 {
 		all[g.ID] = map[string]int64{}
 		for _, p := range g.Partitions {
 			blocked := p.State.Stats(math.MaxInt64).Blocked // That time needs no decoding.
-			if topic := topicOf(image, p.Partition); topic != nil && blocked > 0 {
+			if topic := TopicOf(image, p.Partition); topic != nil && blocked > 0 {
 				all[g.ID][topic.Name] += blocked
 			}
 		}
@@ -101,28 +105,15 @@ func (n *Node) blockedJobs() map[string]map[string]int64 {
 	return all
 }
 
-// runningNodes returns this node and the other brokers that are alive and serving.
-func (n *Node) runningNodes() []int32 {
-	nodes := []int32{n.o.Replicas.NodeID()}
-	if b := n.o.Replicas.Broker(); b != nil {
-		for _, other := range b.View().Brokers {
-			if other.IsAlive && other.Serves && other.Node != nodes[0] {
-				nodes = append(nodes, other.Node)
-			}
-		}
-	}
-	return nodes
-}
-
 // List returns the share groups of all running brokers, sorted by ID.
 func (n *Node) List(ctx context.Context) ([]Listed, error) {
 	var all []listedGroup
-	for _, node := range n.runningNodes() {
-		some, err := listCall.at(ctx, n, node, "", &none{})
-		if err != nil {
-			return nil, err
+	nodes, _ := n.peers.Running(cluster.Serving)
+	for _, r := range listCall.toAll(n, nodes, "", &none{}).Wait(ctx) {
+		if r.Err != nil {
+			return nil, r.Err
 		}
-		all = append(all, some...)
+		all = append(all, r.Response...)
 	}
 	return n.listed(all), nil
 }
@@ -143,13 +134,13 @@ func (n *Node) listed(sent []listedGroup) (all []Listed) {
 // older broker neither sends nor reads them.
 type describeRequest struct {
 	StartsOnly bool `json:"StartsOnly"` // reduces each state to its start offset
-	Stats      bool `json:"Figures"`    // returns describeResponse.Stats instead of the states
+	Stats      bool `json:"Figures"`    // returns GroupView.Stats instead of the states
 	// HTTPWorkers reports the group's active HTTP workers at the sender.
 	HTTPWorkers []pull.WorkerID `json:"HTTPWorkers,omitempty"`
 }
 
-// describeResponse is the coordinator's view of a share group.
-type describeResponse struct {
+// GroupView is the coordinator's view of a share group.
+type GroupView struct {
 	share.Description
 	// Redriven holds the next offset to redrive in each partition of the dead-letter topic.
 	Redriven map[int32]batch.Offset `json:"Redriven"`
@@ -173,7 +164,7 @@ func partitionsIn(measured []measurement) (all []Partition) {
 
 func (n *Node) handleDescribe(
 	ctx context.Context, group string, q *describeRequest,
-) (d describeResponse, err error) {
+) (d GroupView, err error) {
 	if d.Description, err = n.o.Groups.DescribeShares(group); err != nil {
 		return d, err
 	}
@@ -221,12 +212,18 @@ type Member struct {
 
 // Describe returns a share group's members and its durable progress.
 func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
-	d, _, err := n.describe(ctx, group)
+	d, _, err := n.Inspect(ctx, group)
 	return d, err
 }
 
-func (n *Node) describe(ctx context.Context, group string) (Description, *describeResponse, error) {
-	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{Stats: true})
+// Starts returns the coordinator's view of a group, with each state reduced to its start offset.
+func (n *Node) Starts(ctx context.Context, group string) (GroupView, error) {
+	return describeCall.AtCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+}
+
+// Inspect is like Describe, but also returns the coordinator's view.
+func (n *Node) Inspect(ctx context.Context, group string) (Description, *GroupView, error) {
+	known, err := describeCall.AtCoordinator(ctx, n, group, &describeRequest{Stats: true})
 	if err != nil {
 		return Description{}, nil, err
 	}
@@ -247,11 +244,11 @@ func (n *Node) describe(ctx context.Context, group string) (Description, *descri
 // SourceTopics returns the topics whose records a group may copy to its dead-letter topic: those
 // in which it has state, and those to which its members subscribe. A missing group has none.
 func (n *Node) SourceTopics(ctx context.Context, group string) (topics []string, _ error) {
-	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+	known, err := n.Starts(ctx, group)
 	if errors.Is(err, share.ErrNotShareGroup) {
 		return nil, nil
 	}
-	topics = topicsWithState(n.o.Replicas.Image(), known.Partitions)
+	topics = TopicsWithState(n.o.Replicas.Image(), known.Partitions)
 	for _, m := range known.Members {
 		topics = append(topics, m.TopicNames...)
 	}
@@ -259,10 +256,10 @@ func (n *Node) SourceTopics(ctx context.Context, group string) (topics []string,
 	return slices.Compact(topics), err
 }
 
-// topicsWithState returns the sorted names of the partitions' topics that still exist.
-func topicsWithState(image *metadata.Image, all []share.Progress) (topics []string) {
+// TopicsWithState returns the sorted names of the partitions' topics that still exist.
+func TopicsWithState(image *metadata.Image, all []share.Progress) (topics []string) {
 	for _, p := range all {
-		if topic := topicOf(image, p.Partition); topic != nil {
+		if topic := TopicOf(image, p.Partition); topic != nil {
 			topics = append(topics, topic.Name)
 		}
 	}
@@ -310,7 +307,7 @@ type resetRequest struct {
 }
 
 func (n *Node) handleResetAs(ctx context.Context, group string, q *resetRequest) (none, error) {
-	return await(ctx, func(reply func(none, error)) {
+	return Await(ctx, func(reply func(none, error)) {
 		n.o.Groups.ResetSharesAs(q.Principal, group, q.Starts, func(err error) { reply(none{}, err) })
 	})
 }
@@ -322,7 +319,7 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 	if r.Topic != "" && !r.May(acl.Read, r.Topic) {
 		return nil, fmt.Errorf("%w: a reset needs Read on topic %.249q", ErrNotAuthorized, r.Topic)
 	}
-	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+	known, err := n.Starts(ctx, group)
 	isNew := errors.Is(err, share.ErrNotShareGroup) && !errors.Is(err, share.ErrOtherType)
 	if err != nil && (r.Topic == "" || !isNew) {
 		return nil, err
@@ -345,11 +342,11 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		m := Move{image.TopicByID(metadata.TopicID(key.Topic)).Name, key.Index, batch.NoOffset, 0}
 		first, hasFirst := firsts[key]
 		target, hasTarget := targets[key]
-		if hasFirst && !hasTarget && r.Time >= 0 && topicOf(image, key).Config.Remote.IsEnabled {
-			return nil, fmt.Errorf("search %s-%d: %w", m.Topic, m.Index, errRemote)
+		if hasFirst && !hasTarget && r.Time >= 0 && TopicOf(image, key).Config.Remote.IsEnabled {
+			return nil, fmt.Errorf("search %s-%d: %w", m.Topic, m.Index, ErrRemote)
 		}
 		if !hasFirst || !hasTarget {
-			return nil, noLeader(m.Topic, m.Index)
+			return nil, NoLeader(m.Topic, m.Index)
 		}
 		if m.To = target; r.Offset != nil {
 			m.To = max(first, min(*r.Offset, target))
@@ -368,9 +365,9 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		return nil, err
 	}
 	if n.o.Replicas.LimitOf(metadata.QuotaCoordinatorMemory, r.Principal) > 0 {
-		_, err = resetAsCall.atCoordinator(ctx, n, group, &resetRequest{r.Principal, starts})
+		_, err = resetAsCall.AtCoordinator(ctx, n, group, &resetRequest{r.Principal, starts})
 	} else {
-		_, err = resetCall.atCoordinator(ctx, n, group, &starts)
+		_, err = resetCall.AtCoordinator(ctx, n, group, &starts)
 	}
 	return moves, err
 }
@@ -381,7 +378,7 @@ func (r *Reset) partitions(
 ) (keys []share.Partition, _ error) {
 	if r.Topic == "" {
 		for _, p := range known {
-			topic := topicOf(image, p.Partition)
+			topic := TopicOf(image, p.Partition)
 			if topic == nil {
 				continue
 			}
@@ -396,18 +393,33 @@ func (r *Reset) partitions(
 		}
 		return keys, nil
 	}
-	return partitionsOf(image, r.Topic, r.Partition)
+	return PartitionsOf(image, r.Topic, r.Partition)
 }
 
-// partitionsOf returns one partition of a topic, or all of them if index is -1.
-func partitionsOf(image *metadata.Image, name string, index int32) ([]share.Partition, error) {
+// PartitionsOf returns one partition of a topic, or all of them if index is -1.
+func PartitionsOf(image *metadata.Image, name string, index int32) ([]share.Partition, error) {
 	switch topic := image.Topic(name); {
 	case topic == nil:
 		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, name)
 	case index < 0:
-		return keysOf(topic), nil
+		return KeysOf(topic), nil
 	case int(index) < len(topic.Partitions):
-		return []share.Partition{keyOf(topic, index)}, nil
+		return []share.Partition{KeyOf(topic, index)}, nil
 	}
 	return nil, fmt.Errorf("%w: %s has no partition %d", partition.ErrUnknownPartition, name, index)
+}
+
+// NoLeader returns the error for a partition whose leader has not responded.
+func NoLeader(topic string, index int32) error {
+	return fmt.Errorf("%w: no leader responds for %s-%d", ErrUnavailable, topic, index)
+}
+
+// LeaderError converts the errors of a dispatcher's command, whose texts are about Kafka requests.
+func LeaderError(err error) error {
+	if errors.Is(err, dispatch.ErrFenced) || errors.Is(err, dispatch.ErrNotStored) ||
+		errors.Is(err, dispatch.ErrNotSubscribed) {
+		return fmt.Errorf("%w: the group's coordinator has not confirmed the partition's state",
+			ErrUnavailable)
+	}
+	return err
 }

@@ -16,7 +16,9 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -33,8 +35,8 @@ const (
 )
 
 var (
-	busyCall   = call[busyRequest, []busyPartition]{"unfinished jobs of shares", (*Node).handleBusy}
-	cancelCall = call[cancelRequest, []dispatch.Cancelled]{"cancel jobs", (*Node).handleCancel}
+	busyCall   = Call[busyRequest, []busyPartition]{Name: "unfinished jobs of shares"}
+	cancelCall = Call[cancelRequest, []dispatch.Cancelled]{Name: "cancel jobs"}
 )
 
 // mayHoldJobs reports whether the metadata gives a group a reason to keep a job of a topic waiting.
@@ -82,7 +84,7 @@ func (n *Node) shardsFor(image *metadata.Image, topic *metadata.Topic) []share.P
 		return nil
 	}
 	if topic.Config.Retry.BackoffMs > 0 {
-		return keysOf(offsets)
+		return KeysOf(offsets)
 	}
 	if cached := n.holdingShards.Load(); cached != nil && cached.image == image {
 		return cached.shards
@@ -90,7 +92,7 @@ func (n *Node) shardsFor(image *metadata.Image, topic *metadata.Topic) []share.P
 	found := map[share.Partition]bool{}
 	for _, g := range image.Groups() {
 		if mayHoldJobs(&g.Share, metadata.Retry{}) {
-			found[keyOf(offsets, coordinator.PartitionFor(g.ID, int32(len(offsets.Partitions))))] = true
+			found[KeyOf(offsets, coordinator.PartitionFor(g.ID, int32(len(offsets.Partitions))))] = true
 		}
 	}
 	shards := slices.Collect(maps.Keys(found))
@@ -154,8 +156,8 @@ func (n *Node) checkBacklogVersions(topic string) error {
 	if n.o.Replicas.Supports(metadata.FeatureBacklogs) {
 		return nil
 	}
-	led := append(keysOf(image.Topic(topic)), keysOf(image.Topic(n.o.OffsetsTopic))...)
-	for node := range n.byLeader(led) {
+	led := append(KeysOf(image.Topic(topic)), KeysOf(image.Topic(n.o.OffsetsTopic))...)
+	for node := range n.ByLeader(led) {
 		if s := b.View().Broker(node); s != nil && s.IsAlive && s.Level < metadata.FeatureBacklogs.Level {
 			return fmt.Errorf("broker %d %w", node, errIgnoresBacklogs)
 		}
@@ -192,28 +194,21 @@ func (n *Node) sweep(
 			}
 			return missed, err
 		}
-		pause := clock.NewTimer(sweepRetryInterval)
-		select {
-		case <-pause.C():
-		case <-ctx.Done():
-			pause.Stop()
+		if !task.Sleep(clock, sweepRetryInterval, ctx.Done()) {
 			return missed, err
 		}
 	}
 }
 
-// inParallel calls f for each item, and returns the results and the first error. A broker of an
-// older version has nothing to cancel, so its refusal is not an error.
-func inParallel[T, R any](items []T, f func(T) (R, error)) ([]R, error) {
+// InParallel calls f for each item, and returns the results and the first error.
+func InParallel[T, R any](items []T, f func(T) (R, error)) ([]R, error) {
 	var calls errgroup.Group
 	calls.SetLimit(sweepCallsMax)
 	results := make([]R, len(items))
 	for i, item := range items {
 		// calls.Wait below waits for this goroutine.
 		calls.Go(func() (err error) {
-			if results[i], err = f(item); errors.As(err, new(*olderBrokerError)) {
-				return nil
-			}
+			results[i], err = f(item)
 			return err
 		})
 	}
@@ -255,7 +250,7 @@ func (n *Node) findPlainBusy(ctx context.Context, name string) ([]busyPartition,
 	}
 	ctx, cancel := context.WithTimeout(ctx, plainSweepMax)
 	defer cancel()
-	found, err := n.askShards(ctx, keysOf(image.Topic(n.o.OffsetsTopic)), topic, -1)
+	found, err := n.askShards(ctx, KeysOf(image.Topic(n.o.OffsetsTopic)), topic, -1)
 	return slices.DeleteFunc(found, func(p busyPartition) bool {
 		return mayHoldJobs(image.ShareConfig(string(p.Group)), topic.Config.Retry)
 	}), err
@@ -279,7 +274,7 @@ func (n *Node) findAllBusy(
 	}
 	ctx, cancel := context.WithTimeout(ctx, sweepRetriesFor)
 	defer cancel()
-	others, missed := n.askShards(ctx, slices.DeleteFunc(keysOf(offsets),
+	others, missed := n.askShards(ctx, slices.DeleteFunc(KeysOf(offsets),
 		func(shard share.Partition) bool { return slices.Contains(required, shard) }), topic, index)
 	return append(found, others...), missed, nil
 }
@@ -287,17 +282,27 @@ func (n *Node) findAllBusy(
 // askShards returns the responses that it has got, also after an error.
 func (n *Node) askShards(
 	ctx context.Context, shards []share.Partition, topic *metadata.Topic, index int32,
-) ([]busyPartition, error) {
-	byLeader := n.byLeader(shards)
-	found, err := inParallel(slices.Collect(maps.Keys(byLeader)),
-		func(leader int32) ([]busyPartition, error) {
-			return busyCall.at(ctx, n, leader, "", &busyRequest{byLeader[leader], keyOf(topic, index)})
-		})
-	return slices.Concat(found...), err
+) (found []busyPartition, err error) {
+	requests := map[int32]busyRequest{}
+	for leader, led := range n.ByLeader(shards) {
+		requests[leader] = busyRequest{led, KeyOf(topic, index)}
+	}
+	for _, r := range busyCall.Each(n, requests).Wait(ctx) {
+		found, err = append(found, r.Response...), cmp.Or(err, unlessOlder(r.Err))
+	}
+	return found, err
+}
+
+// unlessOlder drops the refusal of a broker of an older version, which has nothing to cancel.
+func unlessOlder(err error) error {
+	if errors.Is(err, cluster.ErrOlderBroker) {
+		return nil
+	}
+	return err
 }
 
 func (n *Node) handleBusy(ctx context.Context, _ string, q *busyRequest) ([]busyPartition, error) {
-	found, err := inParallel(q.Shards, func(shard share.Partition) (busy []busyPartition, _ error) {
+	found, err := InParallel(q.Shards, func(shard share.Partition) (busy []busyPartition, _ error) {
 		overviews, err := n.o.Groups.ConfirmedShareOverviews(ctx, shard.Index)
 		for i := range overviews {
 			busy = append(busy, busyOf(n.o.Replicas.Image(), &overviews[i], q.Topic)...)
@@ -357,21 +362,21 @@ func (n *Node) cancelAtLeaders(
 	}
 	byTarget := map[target][]busyPartition{}
 	for _, p := range busy {
-		to := target{leader: n.leaderOf(p.Partition), isIdle: p.IdleTo != nil}
+		to := target{leader: n.LeaderOf(p.Partition), isIdle: p.IdleTo != nil}
 		if q.isByGroup {
 			to.group = string(p.Group)
 		}
 		byTarget[to] = append(byTarget[to], p)
 	}
 	targets := slices.Collect(maps.Keys(byTarget))
-	outcomes, err := inParallel(targets, func(to target) (outcome, error) {
+	outcomes, err := InParallel(targets, func(to target) (outcome, error) {
 		request := q
 		request.Partitions = byTarget[to]
-		results, err := cancelCall.at(ctx, n, to.leader, "", &request)
-		if to.isIdle && !errors.Is(err, errRemote) { // Only a backlog needs remote storage.
+		results, err := cancelCall.At(ctx, n, to.leader, "", &request)
+		if to.isIdle && !errors.Is(err, ErrRemote) { // Only a backlog needs remote storage.
 			return outcome{results, err}, nil
 		}
-		return outcome{results: results}, err
+		return outcome{results: results}, unlessOlder(err)
 	})
 	for i, to := range targets {
 		if sum[to.group] == nil {
@@ -394,11 +399,11 @@ func (n *Node) handleCancel(
 	})
 	sum := make([]dispatch.Cancelled, len(q.Cancellations))
 	for some := range slices.Chunk(busy, sweepCallsMax) { // Each call has a large result.
-		results, err := inParallel(some, func(p busyPartition) ([]dispatch.Cancelled, error) {
+		results, err := InParallel(some, func(p busyPartition) ([]dispatch.Cancelled, error) {
 			return n.cancelIn(ctx, p, q)
 		})
 		if addCancelled(sum, results...); err != nil {
-			return sum, leaderError(err)
+			return sum, LeaderError(err)
 		}
 	}
 	return sum, unconfirmed
@@ -416,8 +421,8 @@ func (n *Node) confirmedEnds(
 		ends[p.Partition] = 0
 	}
 	keys := slices.Collect(maps.Keys(ends))
-	found, err := inParallel(keys, func(key share.Partition) (batch.Offset, error) {
-		led, err := n.leading(key)
+	found, err := InParallel(keys, func(key share.Partition) (batch.Offset, error) {
+		led, err := n.Leading(key)
 		if err == nil {
 			err = led.InEpoch(led.LeaderEpoch()).Confirm(ctx)
 		}

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -39,10 +39,8 @@ var errTooManyCancellations = errors.New("too many cancellations are in progress
 // has a goroutine that waits for its commit. A topic has one sweep at a time, which covers all the
 // batches that were committed during the previous sweep.
 type canceller struct {
-	n       *Node
-	ctx     context.Context // close cancels it.
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	n     *Node
+	tasks *task.Group
 
 	awaitedIDs atomic.Int64 // see expectRetry
 
@@ -63,17 +61,9 @@ type cancellingBatch struct {
 }
 
 func newCanceller(n *Node) *canceller {
-	c := &canceller{n: n}
-	c.ctx, c.cancel = context.WithCancel(context.Background())
+	c := &canceller{n: n, tasks: task.NewGroup()}
 	c.mu.committed = map[string][]cancellingBatch{}
 	return c
-}
-
-func (c *canceller) close() {
-	c.mu.Lock()
-	c.cancel()
-	c.mu.Unlock()
-	c.running.Wait()
 }
 
 func (c *canceller) mayHaveJobs(topic string) bool {
@@ -108,15 +98,13 @@ func (c *canceller) AfterAppend(appended partition.Cancellations) *progress.Ack 
 func (c *canceller) start(b cancellingBatch) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case c.ctx.Err() != nil:
-		return c.ctx.Err()
-	case c.mu.batches >= cancelBatchesMax || c.mu.ids >= cancelIDsMax:
+	if c.mu.batches >= cancelBatchesMax || c.mu.ids >= cancelIDsMax {
 		return errTooManyCancellations
 	}
+	if isStarted := c.tasks.Go(func() { c.run(b) }); !isStarted {
+		return context.Canceled
+	}
 	c.mu.batches, c.mu.ids = c.mu.batches+1, c.mu.ids+len(b.IDs)
-	// close stops this goroutine and waits for it.
-	c.running.Go(func() { c.run(b) })
 	return nil
 }
 
@@ -143,8 +131,8 @@ func notCancelled(cause error) error {
 func (c *canceller) run(b cancellingBatch) {
 	select {
 	case <-b.Append.Done():
-	case <-c.ctx.Done():
-		c.finish(b, progress.AppendResult{}, notCancelled(c.ctx.Err()))
+	case <-c.tasks.Done():
+		c.finish(b, progress.AppendResult{}, notCancelled(context.Canceled))
 		return
 	}
 	if result, err := b.Append.Result(); err != nil {
@@ -184,7 +172,7 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 		reached, missedSome, err := c.cancelSome(topic, some)
 		if err != nil {
 			for _, b := range batches {
-				c.finish(b, progress.AppendResult{}, notCancelled(cmp.Or(c.ctx.Err(), err)))
+				c.finish(b, progress.AppendResult{}, notCancelled(cmp.Or(c.tasks.Context().Err(), err)))
 			}
 			return
 		}
@@ -216,16 +204,16 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 func (c *canceller) cancelSome(
 	topic string, some []dispatch.Cancellation,
 ) (_ []dispatch.Cancelled, missed, err error) {
-	q, sum := cancelRequest{Cancellations: some}, sweepResults{}
-	missed, err = c.n.sweep(c.ctx,
-		func() ([]busyPartition, error) { return c.n.findBusy(c.ctx, topic, -1) }, q, sum)
+	ctx, q, sum := c.tasks.Context(), cancelRequest{Cancellations: some}, sweepResults{}
+	missed, err = c.n.sweep(ctx,
+		func() ([]busyPartition, error) { return c.n.findBusy(ctx, topic, -1) }, q, sum)
 	if err != nil {
 		return nil, nil, err
 	}
-	plain, unasked := c.n.findPlainBusy(c.ctx, topic)
-	ctx, cancel := context.WithTimeout(c.ctx, plainSweepMax)
+	plain, unasked := c.n.findPlainBusy(ctx, topic)
+	short, cancel := context.WithTimeout(ctx, plainSweepMax)
 	defer cancel()
-	idle, busy := c.n.cancelAtLeaders(ctx, plain, q, sum)
+	idle, busy := c.n.cancelAtLeaders(short, plain, q, sum)
 	results := make([]dispatch.Cancelled, len(some))
 	addCancelled(results, sum[""])
 	return results, cmp.Or(missed, unasked, busy, idle), nil
@@ -254,6 +242,6 @@ func (c *canceller) expectRetry(by clock.Clock, b cancellingBatch) {
 	if c.awaitedIDs.Add(ids) > awaitedIDsMax {
 		end()
 	} else {
-		by.AfterFunc(retryAwaitedFor, end) // It only frees memory, so close need not stop it.
+		by.AfterFunc(retryAwaitedFor, end) // It only frees memory, so Close need not stop it.
 	}
 }

@@ -11,7 +11,7 @@ import (
 // reportLifetime is how long a report stays valid if its broker sends no newer one.
 const reportLifetime = 2 * monitorIntervalMax
 
-var reportCall = call[report, none]{"report on shares", (*Node).handleReport}
+var reportCall = Call[report, none]{Name: "report on shares"}
 
 // report holds the share group problems that one broker has found. It is sent to all brokers, so
 // that chronos doctor can query any of them.

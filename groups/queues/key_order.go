@@ -36,7 +36,7 @@ const (
 	sampleLifetime, breachReportedFor = time.Hour, 15 * time.Minute
 )
 
-var keysCall = call[[]keySample, none]{"judge keys for shares", (*Node).handleKeys}
+var keysCall = Call[[]keySample, none]{Name: "judge keys for shares"}
 
 // keySample is what one client has produced to a topic in one round.
 type keySample struct {
@@ -101,7 +101,7 @@ func (n *Node) SampleKeys(t *metadata.Topic, index int32, b batch.Batch, clientI
 	n.keys.mu.Lock()
 	taken.Add(client, keys)
 	n.keys.mu.Unlock()
-	n.monitor.wake()
+	n.monitor.wakeUp.Notify()
 }
 
 // admit returns the sample to which a batch belongs, or nil if the round has enough of them.
@@ -158,7 +158,7 @@ func (n *Node) takeKeySamples() map[int32][]keySample {
 	byJudge := map[int32][]keySample{}
 	for _, s := range all {
 		if topic := n.o.Replicas.Image().Topic(s.Topic); topic != nil && len(s.Keys) > 0 {
-			judge := n.leaderOf(keyOf(topic, 0))
+			judge := n.LeaderOf(KeyOf(topic, 0))
 			byJudge[judge] = append(byJudge[judge], s)
 		}
 	}
@@ -172,7 +172,7 @@ func (n *Node) handleKeys(_ context.Context, _ string, q *[]keySample) (none, er
 			"jobs can run out of order", zap.String("topic", topic), zap.String("client_id", b.Odd.ID),
 			zap.String("principal", b.Odd.User), zap.Stringer("cause", b),
 			zap.String("remedy", keyorder.Remedy))
-		n.monitor.wake()
+		n.monitor.wakeUp.Notify()
 	}
 	return none{}, nil
 }

@@ -44,14 +44,15 @@ type measurement struct {
 	isUnfetched bool
 }
 
-func topicOf(image *metadata.Image, p share.Partition) *metadata.Topic {
+// TopicOf returns the topic of a partition, or nil.
+func TopicOf(image *metadata.Image, p share.Partition) *metadata.Topic {
 	return image.TopicByID(metadata.TopicID(p.Topic))
 }
 
-// keysOf returns the partitions of a topic, which may be nil.
-func keysOf(t *metadata.Topic) (keys []share.Partition) {
+// KeysOf returns the partitions of a topic, which may be nil.
+func KeysOf(t *metadata.Topic) (keys []share.Partition) {
 	for i := 0; t != nil && i < len(t.Partitions); i++ {
-		keys = append(keys, keyOf(t, int32(i)))
+		keys = append(keys, KeyOf(t, int32(i)))
 	}
 	return keys
 }
@@ -62,13 +63,13 @@ func keysOf(t *metadata.Topic) (keys []share.Partition) {
 func unfetched(image *metadata.Image, g *groups.ShareOverview) (keys []share.Partition) {
 	topics, hasState := map[*metadata.Topic]bool{}, map[share.Partition]bool{}
 	for _, p := range g.Partitions {
-		topics[topicOf(image, p.Partition)], hasState[p.Partition] = true, true
+		topics[TopicOf(image, p.Partition)], hasState[p.Partition] = true, true
 	}
 	for _, name := range g.Subscribed {
 		topics[image.Topic(name)] = true
 	}
 	for t := range topics {
-		keys = append(keys, keysOf(t)...)
+		keys = append(keys, KeysOf(t)...)
 	}
 	return slices.DeleteFunc(keys, func(p share.Partition) bool { return hasState[p] })
 }
@@ -112,6 +113,18 @@ func (n *Node) fill(ctx context.Context, t offsetTable) {
 		})
 	}
 	calls.Wait()
+}
+
+// Bounds returns the log start offsets and the end offsets of partitions, or batch.NoOffset.
+func (n *Node) Bounds(
+	ctx context.Context, partitions []share.Partition,
+) (firsts, ends map[share.Partition]batch.Offset) {
+	t := offsetTable{}
+	for _, p := range partitions {
+		t.want(p, partition.EarliestTimestamp, partition.LatestTimestamp)
+	}
+	n.fill(ctx, t)
+	return t[partition.EarliestTimestamp], t[partition.LatestTimestamp]
 }
 
 func (t offsetTable) measure(topic string, p share.Progress, now clock.UnixMs) measurement {
@@ -160,13 +173,13 @@ func (n *Node) measure(ctx context.Context, all ...groups.ShareOverview) [][]mea
 	out := make([][]measurement, len(all))
 	for i, g := range all {
 		for _, p := range g.Partitions {
-			if topic := topicOf(image, p.Partition); topic != nil {
+			if topic := TopicOf(image, p.Partition); topic != nil {
 				out[i] = append(out[i], table.measure(topic.Name, p, now))
 			}
 		}
 		time := resetTime(image.ShareConfig(g.ID), now)
 		for _, p := range others[i] {
-			out[i] = append(out[i], table.measureUnfetched(topicOf(image, p).Name, p, time))
+			out[i] = append(out[i], table.measureUnfetched(TopicOf(image, p).Name, p, time))
 		}
 		slices.SortFunc(out[i], func(a, b measurement) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))

@@ -28,8 +28,8 @@ type leaderLog struct {
 	searchedAt clock.UnixMs
 }
 
-// errRemote matches every *dispatch.RemoteError.
-var errRemote error = &dispatch.RemoteError{}
+// ErrRemote matches every *dispatch.RemoteError.
+var ErrRemote error = &dispatch.RemoteError{}
 
 // convert turns an error of remote storage into the dispatcher's form.
 func (l *leaderLog) convert(err error) error {
@@ -43,8 +43,8 @@ func (l *leaderLog) convert(err error) error {
 	return remote
 }
 
-// readBatches reads up to the high watermark, and waits for a download.
-func (n *Node) readBatches(
+// ReadBatches reads up to the high watermark, and waits for a download.
+func (n *Node) ReadBatches(
 	ctx context.Context, p *partition.Partition, from batch.Offset, maxBytes int,
 ) (batches []byte, err error) {
 	l := &leaderLog{n: n, p: p, epoch: p.LeaderEpoch()}

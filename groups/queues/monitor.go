@@ -2,15 +2,18 @@ package queues
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
 const (
@@ -28,10 +31,8 @@ const (
 // monitor sleeps while the broker has no share groups.
 type monitor struct {
 	n      *Node
-	ctx    context.Context
-	cancel context.CancelFunc
-	done   sync.WaitGroup
-	wakeUp chan struct{}
+	tasks  *task.Group
+	wakeUp task.Signal
 	// isAwake is false while the broker has no share groups.
 	isAwake atomic.Bool
 
@@ -50,56 +51,37 @@ type monitor struct {
 }
 
 func newMonitor(n *Node) *monitor {
-	m := &monitor{n: n, wakeUp: make(chan struct{}, 1)}
-	m.ctx, m.cancel = context.WithCancel(context.Background())
+	m := &monitor{n: n, tasks: task.NewGroup(), wakeUp: task.NewSignal()}
 	m.mu.reports = map[int32]receivedReport{}
 	return m
 }
 
 func (m *monitor) start() {
 	m.n.o.Replicas.GuardRetention(m.guardRetention)
-	// stop ends this goroutine and waits for it.
-	m.done.Go(func() {
-		for m.ctx.Err() == nil {
+	m.tasks.Go(func() {
+		for !task.IsClosed(m.tasks.Done()) {
 			select {
 			case <-m.n.o.Groups.ShareGroupAdded():
 				m.runWhileNeeded()
 			case <-m.wakeUp:
 				m.runWhileNeeded()
-			case <-m.ctx.Done():
+			case <-m.tasks.Done():
 			}
 		}
 	})
-}
-
-func (m *monitor) stop() {
-	m.cancel()
-	m.done.Wait()
-}
-
-func (m *monitor) wake() {
-	select {
-	case m.wakeUp <- struct{}{}:
-	default:
-	}
 }
 
 func (m *monitor) runWhileNeeded() {
 	m.isAwake.Store(true)
 	defer m.isAwake.Store(false)
 	clock := m.n.o.Replicas.Clock()
-	for isNeeded := true; isNeeded && m.ctx.Err() == nil; {
+	for isNeeded := true; isNeeded && !task.IsClosed(m.tasks.Done()); {
 		began := clock.Elapsed()
 		overviews, led := m.n.o.Groups.ShareOverviews(), m.n.Metrics()
 		delay := monitorPauseFactor * (clock.Elapsed() - began)
 		m.round(overviews, report{Limits: limitFinding(led.Groups)})
 		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings
-		pause := clock.NewTimer(min(max(monitorInterval, delay), monitorIntervalMax))
-		select {
-		case <-pause.C():
-		case <-m.ctx.Done():
-			pause.Stop()
-		}
+		task.Sleep(clock, min(max(monitorInterval, delay), monitorIntervalMax), m.tasks.Done())
 	}
 }
 
@@ -111,7 +93,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 	var drops []drop
 	histories := make(map[string]history, len(overviews))
 	stalls, image := map[string]stall{}, n.o.Replicas.Image()
-	for i, partitions := range n.measure(m.ctx, overviews...) {
+	for i, partitions := range n.measure(m.tasks.Context(), overviews...) {
 		g := &overviews[i]
 		t := m.trends[g.ID].next(partitions, n.o.Replicas.Clock().Elapsed())
 		trends[g.ID], lags[g.ID] = t, lagsOf(partitions)
@@ -122,7 +104,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		}
 		// Under a concurrency limit, a lock in a partition that nobody fetches would keep its slot.
 		checksLocks := g.Members == 0 || n.config(g.ID).Queue.Concurrency > 0
-		for leader, led := range n.byLeader(needVisits(partitions, checksLocks)) {
+		for leader, led := range n.ByLeader(needVisits(partitions, checksLocks)) {
 			visits[leader] = append(visits[leader], visit{g.ID, led})
 		}
 		if t.stuckDeadLetters > 0 {
@@ -145,35 +127,24 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 	m.send(visits, &r)
 }
 
-// send sends the visit requests, the samples of keys and the health report. It ignores errors,
-// because the next round sends new ones. A broker of an older version may reject the RPCs.
+// send sends the visit requests, the samples of keys and the health report. It waits for no other
+// broker, because the next round sends new ones. A broker of an older version may reject the RPCs.
 func (m *monitor) send(visits map[int32][]visit, r *report) {
-	ctx, cancel := context.WithTimeout(m.ctx, monitorInterval)
-	defer cancel()
-	var calls sync.WaitGroup
-	for leader, q := range visits {
-		// The goroutine ends with ctx, and calls.Wait below waits for it.
-		calls.Go(func() { _, _ = visitCall.at(ctx, m.n, leader, "", &q) })
-	}
-	for judge, q := range m.n.takeKeySamples() {
-		// The goroutine ends with ctx, and calls.Wait below waits for it.
-		calls.Go(func() { _, _ = keysCall.at(ctx, m.n, judge, "", &q) })
-	}
+	ctx := m.tasks.Context()
+	visitCall.Each(m.n, visits).WaitFor(ctx, 0)
+	keysCall.Each(m.n, m.n.takeKeySamples()).WaitFor(ctx, 0)
 	if m.hadFindings || r.hasFindings() {
-		for _, node := range m.n.runningNodes() {
-			// The goroutine ends with ctx, and calls.Wait below waits for it.
-			calls.Go(func() { _, _ = reportCall.at(ctx, m.n, node, "", r) })
-		}
+		nodes, _ := m.n.peers.Running(cluster.Serving)
+		reportCall.toAll(m.n, nodes, "", r).WaitFor(ctx, 0)
 	}
 	m.hadFindings = r.hasFindings()
-	calls.Wait()
 }
 
 func (m *monitor) setRetentionFinding(f finding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.mu.retention = f; f.Count > 0 {
-		m.wake()
+		m.wakeUp.Notify()
 	}
 }
 
@@ -191,13 +162,22 @@ func (n *Node) EachGroup(visit func(groups.GroupStats)) {
 	})
 }
 
-var visitCall = call[[]visit, none]{"visit for shares", (*Node).handleVisit}
+var visitCall = Call[[]visit, none]{Name: "visit for shares", Check: validVisits}
 
 // visit asks a leader to open a group's partitions even if no member is fetching from them. See
 // needVisits.
 type visit struct {
 	Group      string            `json:"Group"`
 	Partitions []share.Partition `json:"Partitions"`
+}
+
+func validVisits(q *[]visit) error {
+	for _, v := range *q {
+		if v.Group == "" || len(v.Group) > math.MaxInt16 {
+			return fmt.Errorf("%w: it has %d bytes", groups.ErrInvalidGroupID, len(v.Group))
+		}
+	}
+	return nil
 }
 
 func (n *Node) handleVisit(_ context.Context, _ string, q *[]visit) (none, error) {

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -47,10 +48,10 @@ type Options struct {
 type Node struct {
 	*dispatch.Dispatcher
 	o         Options
+	peers     *cluster.Peers
 	monitor   *monitor
 	transfers *transfers
 	canceller *canceller
-	tallies   tallies
 	keys      keyWatch
 
 	httpWorkers httpWorkers
@@ -62,10 +63,10 @@ type Node struct {
 	plainTopics atomic.Pointer[map[string]bool]
 }
 
-// Open starts a Node and, in a cluster, registers its RPC handlers. The Node must be closed before
+// Open starts a Node and registers its RPC handlers. The Node must be closed before
 // o.Groups and o.Replicas.
 func Open(o Options) *Node {
-	n := &Node{o: o, transfers: newTransfers()}
+	n := &Node{o: o, peers: o.Replicas.Peers(), transfers: newTransfers()}
 	n.monitor, n.canceller = newMonitor(n), newCanceller(n)
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
@@ -74,8 +75,8 @@ func Open(o Options) *Node {
 			return o.Replicas.LimitOf(metadata.QuotaShareSessions, principal)
 		},
 	})
+	n.serve()
 	if o.Replicas.Broker() != nil {
-		n.serve()
 		o.Replicas.Broker().SetTransferHook(n.prepareTransfer)
 	}
 	n.monitor.start()
@@ -85,9 +86,9 @@ func Open(o Options) *Node {
 
 // Close fails all calls and waits for the node's goroutines.
 func (n *Node) Close() {
-	n.monitor.stop()
-	n.transfers.close()
-	n.canceller.close()
+	n.monitor.tasks.Stop()
+	n.transfers.tasks.Stop()
+	n.canceller.tasks.Stop()
 	n.Dispatcher.Close()
 }
 
@@ -160,13 +161,16 @@ func (n *Node) backlogMax(group string) int {
 	return ledger.BacklogMax
 }
 
-// leading returns a partition that this node leads.
-func (n *Node) leading(p share.Partition) (*partition.Partition, error) {
-	if b := n.o.Replicas.Broker(); b != nil {
-		return b.LeaderPartition(metadata.TopicID(p.Topic), p.Index)
-	}
-	return n.o.Replicas.Partition(metadata.TopicID(p.Topic), p.Index)
+// Leading returns a partition that this node leads.
+func (n *Node) Leading(p share.Partition) (*partition.Partition, error) {
+	return n.peers.Leading(metadata.TopicID(p.Topic), p.Index)
 }
+
+// OpenLog returns the log of a partition that this node leads.
+func (n *Node) OpenLog(p share.Partition) (dispatch.Log, error) { return host{n}.Open(p) }
+
+// Options returns the options of Open.
+func (n *Node) Options() Options { return n.o }
 
 // host adapts a Node to dispatch.Host.
 type host struct{ *Node }
@@ -176,11 +180,11 @@ func (h host) Open(key share.Partition) (dispatch.Log, error) {
 	if id := metadata.TopicID(key.Topic); h.o.Replicas.Image().TopicByID(id) == nil {
 		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopicID, id)
 	}
-	p, err := h.leading(key)
+	p, err := h.Leading(key)
 	if err != nil {
 		return nil, err
 	}
-	h.monitor.wake() // The monitor reports limits reached in the partitions that this node leads.
+	h.monitor.wakeUp.Notify() // The monitor reports the limits that this partition reaches.
 	l := &leaderLog{n: h.Node, p: p, epoch: p.LeaderEpoch()}
 	return l, l.Check()
 }
@@ -209,7 +213,14 @@ func (h host) Policy(group string) flow.Policy {
 func (h host) Exchange(
 	ctx context.Context, group string, q *share.Exchange,
 ) (share.ExchangeResponse, error) {
-	return exchangeCall.atCoordinator(ctx, h.Node, group, q)
+	switch node, err := h.CoordinatorOf(group); {
+	case err != nil:
+		return share.ExchangeResponse{}, err
+	case node == h.peers.Self(): // An envelope would cost allocations for every batch of jobs.
+		return h.handleExchange(ctx, group, q)
+	default:
+		return exchangeCall.At(ctx, h.Node, node, group, q)
+	}
 }
 
 // WriteDeadLetters implements dispatch.Host.
@@ -220,13 +231,14 @@ func (h host) WriteDeadLetters(
 	if err != nil {
 		return err
 	}
-	to := keyOf(topic, about.Index%int32(len(topic.Partitions)))
-	_, err = appendCall.atLeader(ctx, h.Node, to,
+	to := KeyOf(topic, about.Index%int32(len(topic.Partitions)))
+	_, err = appendCall.AtLeader(ctx, h.Node, to,
 		&appendRequest{To: to, Batch: b, IsDeadLetters: true})
 	return err
 }
 
-func keyOf(t *metadata.Topic, index int32) share.Partition {
+// KeyOf returns the key of a partition.
+func KeyOf(t *metadata.Topic, index int32) share.Partition {
 	return share.Partition{Topic: [16]byte(t.ID), Index: index}
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 )
 
-var progressCall = call[dispatch.Progress, none]{"share member progress", (*Node).handleProgress}
+var progressCall = Call[dispatch.Progress, none]{Name: "share member progress"}
 
 func (n *Node) handleProgress(_ context.Context, group string, p *dispatch.Progress) (none, error) {
 	n.HandleProgress(group, *p)

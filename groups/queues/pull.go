@@ -27,7 +27,7 @@ type pullBackend struct{ n *Node }
 func (b pullBackend) Topics(
 	ctx context.Context, group string, workers []pull.WorkerID,
 ) (topics []string, isFinal bool, _ error) {
-	known, err := describeCall.atCoordinator(ctx, b.n, group,
+	known, err := describeCall.AtCoordinator(ctx, b.n, group,
 		&describeRequest{StartsOnly: true, HTTPWorkers: workers})
 	switch {
 	case errors.Is(err, share.ErrNotShareGroup):
@@ -37,7 +37,7 @@ func (b pullBackend) Topics(
 	case err != nil:
 		return nil, false, fmt.Errorf("%w: the group's coordinator does not respond", ErrUnavailable)
 	}
-	if topics = topicsWithState(b.n.o.Replicas.Image(), known.Partitions); len(topics) == 0 {
+	if topics = TopicsWithState(b.n.o.Replicas.Image(), known.Partitions); len(topics) == 0 {
 		return nil, true, fmt.Errorf("%w: the group reads no topic; run chronos queue create, or "+
 			"chronos share reset with --topic", ErrRefused)
 	}
@@ -53,25 +53,25 @@ func (b pullBackend) HasPriorities(group string) bool {
 func (b pullBackend) Leaders(topics []string) map[int32][]share.Partition {
 	var all []share.Partition
 	for _, name := range topics {
-		all = append(all, keysOf(b.n.o.Replicas.Image().Topic(name))...)
+		all = append(all, KeysOf(b.n.o.Replicas.Image().Topic(name))...)
 	}
-	return b.n.byLeader(all)
+	return b.n.ByLeader(all)
 }
 
 // Locate implements pull.Backend.
 func (b pullBackend) Locate(p share.Partition) (topic string, leader int32) {
-	t := topicOf(b.n.o.Replicas.Image(), p)
+	t := TopicOf(b.n.o.Replicas.Image(), p)
 	if t == nil || int(p.Index) >= len(t.Partitions) {
 		return "", topology.NoNode
 	}
-	return t.Name, b.n.leaderOf(p)
+	return t.Name, b.n.LeaderOf(p)
 }
 
 // Lease implements pull.Backend.
 func (b pullBackend) Lease(
 	ctx context.Context, leader int32, group string, q *pull.LeaseRequest,
 ) (pull.Leased, error) {
-	leased, err := leaseCall.at(ctx, b.n, leader, group, q)
+	leased, err := leaseCall.At(ctx, b.n, leader, group, q)
 	return leased, pullError(err, leader)
 }
 
@@ -79,7 +79,7 @@ func (b pullBackend) Lease(
 func (b pullBackend) Settle(
 	ctx context.Context, leader int32, group string, all []pull.Settlement,
 ) (pull.Settled, error) {
-	settled, err := settleCall.at(ctx, b.n, leader, group, &all)
+	settled, err := settleCall.At(ctx, b.n, leader, group, &all)
 	return settled, pullError(err, leader)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // This file locks and settles the jobs of HTTP workers, in the partitions that this node leads.
@@ -24,8 +25,8 @@ const (
 )
 
 var (
-	leaseCall  = call[pull.LeaseRequest, pull.Leased]{"lease jobs", (*Node).handleLease}
-	settleCall = call[[]pull.Settlement, pull.Settled]{"settle jobs", (*Node).handleSettle}
+	leaseCall  = Call[pull.LeaseRequest, pull.Leased]{Name: "lease jobs"}
+	settleCall = Call[[]pull.Settlement, pull.Settled]{Name: "settle jobs"}
 )
 
 // handleLease returns a partition's error only if no other partition has a job.
@@ -89,10 +90,19 @@ func (r *jobReader) read(topic string, o *dispatch.Outcome, batches []byte) (err
 	return err
 }
 
+// JobOptionsOf returns the options of a record in b. They count only where the dispatcher applies
+// them, because a client may have copied their headers from another record.
+func JobOptionsOf(b batch.Batch, r batch.Record) (scheduleID []byte, deadline clock.UnixMs) {
+	if !b.IsDelivery() && !b.HasJobOptions() {
+		return nil, 0
+	}
+	o := batch.ReadJobOptions(r)
+	return bytes.Clone(o.Name), o.Deadline
+}
+
 func copyRecord(j *pull.Job, b batch.Batch, r batch.Record) {
-	s := summaryOf(b, r, false)
-	j.Key, j.ScheduleID, j.Timestamp, j.Deadline = s.Key, s.ScheduleID, s.Timestamp, s.Deadline
-	j.Value = bytes.Clone(r.Value)
+	j.Key, j.Value, j.Timestamp = bytes.Clone(r.Key), bytes.Clone(r.Value), b.Timestamp(r)
+	j.ScheduleID, j.Deadline = JobOptionsOf(b, r)
 	_ = r.EachHeader(func(name, value []byte) bool { // The batch's reader has checked the headers.
 		j.Headers = append(j.Headers, batch.Header{Key: string(name), Value: bytes.Clone(value)})
 		return true

@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
@@ -18,18 +19,18 @@ type originals struct {
 	Offsets map[string]batch.Offset `json:"Offsets"`
 }
 
-// originalsOf returns nil if none of the records has a history.
-func originalsOf(group string, records []redriveRecord) *originals {
-	offsets := map[string]batch.Offset{}
-	for i := range records {
-		if r := &records[i]; r.hasOptions {
-			offsets[r.messageID] = r.offset
-		}
+// AppendRedriven appends a group's redriven records at the partition's leader. offsets has the
+// offset of each original record with a history, by the message ID of its copy.
+func (n *Node) AppendRedriven(
+	ctx context.Context, group string, to share.Partition, b batch.Batch,
+	offsets map[string]batch.Offset,
+) error {
+	q := &appendRequest{To: to, Batch: b}
+	if len(offsets) > 0 {
+		q.Originals = &originals{[]byte(group), offsets}
 	}
-	if len(offsets) == 0 {
-		return nil
-	}
-	return &originals{[]byte(group), offsets}
+	_, err := appendCall.AtLeader(ctx, n, to, q)
+	return err
 }
 
 // recordRedrives records that the batch of q was appended at an offset. It reads the batch back,
@@ -39,7 +40,7 @@ func (n *Node) recordRedrives(
 ) {
 	copies := map[string]batch.Offset{}
 	// After a failed read, the history says that the jobs were redriven, but cannot follow them.
-	batches, _ := n.readBatches(ctx, p, at, 1)
+	batches, _ := n.ReadBatches(ctx, p, at, 1)
 	for b := range dispatch.Batches(batches) {
 		_ = dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
 			_ = r.EachHeader(func(name, value []byte) bool {

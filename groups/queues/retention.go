@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-var holdsCall = call[holdsRequest, []hold]{"retention holds of shares", (*Node).handleHolds}
+var holdsCall = Call[holdsRequest, []hold]{Name: "retention holds of shares"}
 
 // holdsRequest asks which records the share groups of some coordinator shards still need.
 type holdsRequest struct {
@@ -49,17 +49,15 @@ func (all holds) addGroup(image *metadata.Image, g *groups.ShareOverview) {
 	// With the policy "latest", only a member that is about to fetch can need existing records.
 	isLatest := image.ShareConfig(g.ID).LookbackMs() == metadata.ResetToLatest
 	for _, p := range unfetched(image, g) {
-		if !isLatest || slices.Contains(g.Subscribed, topicOf(image, p).Name) {
+		if !isLatest || slices.Contains(g.Subscribed, TopicOf(image, p).Name) {
 			all.add(hold{p, g.ID, 0})
 		}
 	}
 }
 
 func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (found []hold, _ error) {
-	if b := n.o.Replicas.Broker(); b != nil {
-		if err := b.AwaitApplied(ctx, q.Version); err != nil {
-			return nil, err
-		}
+	if err := n.peers.AwaitApplied(ctx, q.Version); err != nil {
+		return nil, err
 	}
 	all := holds{}
 	for _, shard := range slices.Compact(slices.Sorted(slices.Values(q.Shards))) {
@@ -85,18 +83,16 @@ func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (foun
 func (n *Node) collectHolds(ctx context.Context, partitions []share.Partition) (holds, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	if b := n.o.Replicas.Broker(); b != nil {
-		if err := b.Sync(ctx); err != nil {
-			return nil, err
-		}
+	if err := n.peers.Sync(ctx); err != nil {
+		return nil, err
 	}
 	all, image := holds{}, n.o.Replicas.Image()
-	for leader, shards := range n.byLeader(keysOf(image.Topic(n.o.OffsetsTopic))) {
+	for leader, shards := range n.ByLeader(KeysOf(image.Topic(n.o.OffsetsTopic))) {
 		q := holdsRequest{Partitions: partitions, Version: image.Version()}
 		for _, shard := range shards {
 			q.Shards = append(q.Shards, shard.Index)
 		}
-		found, err := holdsCall.at(ctx, n, leader, "", &q)
+		found, err := holdsCall.At(ctx, n, leader, "", &q)
 		if err != nil {
 			return nil, err
 		}
@@ -119,13 +115,13 @@ func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
 	byKey := map[share.Partition]*partition.Partition{}
 	for p := range limits {
 		if topic := m.n.o.Replicas.Image().Topic(p.Topic()); topic != nil {
-			byKey[keyOf(topic, p.Index())] = p
+			byKey[KeyOf(topic, p.Index())] = p
 		} else {
 			limits[p] = 0
 		}
 	}
 	keys := slices.SortedFunc(maps.Keys(byKey), share.Partition.Compare)
-	all, err := m.n.collectHolds(m.ctx, keys)
+	all, err := m.n.collectHolds(m.tasks.Context(), keys)
 	for _, key := range keys {
 		p := byKey[key]
 		if err != nil {

@@ -19,7 +19,7 @@ type RetryPolicy struct {
 func (n *Node) retryPolicies(g *groups.ShareOverview) map[string]RetryPolicy {
 	all, image, c := map[string]RetryPolicy{}, n.o.Replicas.Image(), n.config(g.ID)
 	numbers := n.o.Limits.Effective(c)
-	for _, name := range append(topicsWithState(image, g.Partitions), g.Subscribed...) {
+	for _, name := range append(TopicsWithState(image, g.Partitions), g.Subscribed...) {
 		if topic := image.Topic(name); topic != nil {
 			r := c.OverrideRetry(topic.Config.Retry)
 			all[name] = RetryPolicy{

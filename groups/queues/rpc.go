@@ -1,12 +1,12 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -23,11 +24,13 @@ import (
 	"github.com/chronosdb/chronosdb/replication/validator"
 )
 
-// call defines an RPC with request type Q and response type A. name identifies it on the wire. The
-// handler's group argument is empty unless the request concerns a share group.
-type call[Q, A any] struct {
-	name   string
-	handle func(n *Node, ctx context.Context, group string, q *Q) (A, error)
+// Call defines an RPC of the queues, with request type Q and response type A.
+type Call[Q, A any] struct {
+	// Name is part of the protocol and must not be reworded.
+	Name string
+	// Check, if not nil, validates a request from another broker. A coordinator could otherwise store
+	// a state that it cannot load again. A share.State validates itself when it is decoded.
+	Check func(q *Q) error
 }
 
 // envelope wraps a request with its group ID, which need not be valid UTF-8.
@@ -55,75 +58,77 @@ var wireErrors = []cluster.WireError{
 	{Name: "the dead letter is done", Err: deadletter.ErrDone},
 	{Name: "the dead letter is claimed", Err: deadletter.ErrClaimed},
 	{Name: "the redrives are too fragmented", Err: deadletter.ErrFragmented},
-	{Name: "remote storage has not supplied the records", Err: errRemote},
+	{Name: "remote storage has not supplied the records", Err: ErrRemote},
 }
 
-func (c call[Q, A]) method() cluster.Method[envelope[Q], A] {
-	return cluster.Method[envelope[Q], A]{
-		Name: c.name, Errors: wireErrors, CheckRequest: validateRequest[Q],
+func (c Call[Q, A]) method() cluster.Method[envelope[Q], A] {
+	return cluster.Method[envelope[Q], A]{Name: c.Name, Errors: wireErrors, CheckRequest: c.check}
+}
+
+func (c Call[Q, A]) check(q *envelope[Q]) error {
+	switch {
+	case q.Q == nil:
+		return fmt.Errorf("%w: the request is empty", ErrRefused)
+	case c.Check == nil:
+		return nil
 	}
+	return c.Check(q.Q)
 }
 
-func (c call[Q, A]) serve(n *Node) {
-	c.method().Serve(n.o.Replicas.Broker(), func(ctx context.Context, q *envelope[Q]) (A, error) {
-		return c.handle(n, ctx, string(q.Group), q.Q)
+// Handle registers the handler. Its group is empty unless the request concerns one share group.
+func (c Call[Q, A]) Handle(n *Node, fn func(ctx context.Context, group string, q *Q) (A, error)) {
+	c.method().Handle(n.peers, func(ctx context.Context, q *envelope[Q]) (A, error) {
+		return fn(ctx, string(q.Group), q.Q)
 	})
 }
 
-// at runs the RPC on the given broker. It calls the handler directly if that broker is this node.
-func (c call[Q, A]) at(ctx context.Context, n *Node, node int32, group string, q *Q) (A, error) {
-	if node == n.o.Replicas.NodeID() {
-		return c.handle(n, ctx, group, q)
-	}
-	pending := c.method().Begin(n.o.Replicas.Broker(), node, &envelope[Q]{[]byte(group), q})
-	a, err := pending.Wait(ctx)
-	if errors.Is(err, cluster.ErrOlderBroker) {
-		err = &olderBrokerError{err, node}
-	}
-	return a, err
+// At runs the RPC on one node.
+func (c Call[Q, A]) At(ctx context.Context, n *Node, node int32, group string, q *Q) (A, error) {
+	return c.method().At(ctx, n.peers, node, &envelope[Q]{[]byte(group), q})
 }
 
-// olderBrokerError means that a broker of an older version has refused an RPC. It does that with a
-// method that it does not know, but also while it starts or stops.
-type olderBrokerError struct {
-	error
-	node int32
-}
-
-// Unwrap returns the error of the RPC.
-func (e *olderBrokerError) Unwrap() error { return e.error }
-
-func (c call[Q, A]) atCoordinator(
-	ctx context.Context, n *Node, group string, q *Q,
-) (a A, err error) {
-	node, err := n.coordinatorOf(group)
+// AtCoordinator runs the RPC on a group's coordinator.
+func (c Call[Q, A]) AtCoordinator(ctx context.Context, n *Node, group string, q *Q) (a A, _ error) {
+	node, err := n.CoordinatorOf(group)
 	if err != nil {
 		return a, err
 	}
-	return c.at(ctx, n, node, group, q)
+	return c.At(ctx, n, node, group, q)
 }
 
-func (n *Node) coordinatorOf(group string) (int32, error) {
-	if n.o.Replicas.Broker() == nil {
-		return n.o.Replicas.NodeID(), nil
+// AtLeader runs the RPC on a partition's leader.
+func (c Call[Q, A]) AtLeader(ctx context.Context, n *Node, p share.Partition, q *Q) (A, error) {
+	return c.At(ctx, n, n.LeaderOf(p), "", q)
+}
+
+// Each sends each node its request. See cluster.Method.Each.
+func (c Call[Q, A]) Each(n *Node, requests map[int32]Q) cluster.Calls[A] {
+	wrapped := map[int32]*envelope[Q]{}
+	for node, q := range requests {
+		wrapped[node] = &envelope[Q]{[]byte{}, &q}
+	}
+	return c.method().Each(n.peers, wrapped)
+}
+
+func (c Call[Q, A]) toAll(n *Node, nodes []int32, group string, q *Q) cluster.Calls[A] {
+	return c.method().Each(n.peers, cluster.ToAll(nodes, &envelope[Q]{[]byte(group), q}))
+}
+
+// CoordinatorOf returns the node that coordinates a group.
+func (n *Node) CoordinatorOf(group string) (int32, error) {
+	if n.peers.Broker() == nil {
+		return n.peers.Self(), nil
 	}
 	return n.o.Coordinator(group)
 }
 
-func (c call[Q, A]) atLeader(ctx context.Context, n *Node, p share.Partition, q *Q) (A, error) {
-	return c.at(ctx, n, n.leaderOf(p), "", q)
+// LeaderOf returns the node that leads a partition, or topology.NoNode.
+func (n *Node) LeaderOf(p share.Partition) int32 {
+	return n.peers.LeaderOf(TopicOf(n.o.Replicas.Image(), p), p.Index).Node
 }
 
-func (n *Node) leaderOf(p share.Partition) int32 {
-	b := n.o.Replicas.Broker()
-	if b == nil {
-		return n.o.Replicas.NodeID()
-	}
-	return b.View().LeaderOf(n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)), p.Index).Node
-}
-
-// await calls start and waits for the result that is passed to reply, or until ctx ends.
-func await[A any](ctx context.Context, start func(reply func(A, error))) (A, error) {
+// Await calls start and waits for the result that is passed to reply, or until ctx ends.
+func Await[A any](ctx context.Context, start func(reply func(A, error))) (A, error) {
 	type outcome struct {
 		result A
 		err    error
@@ -142,30 +147,57 @@ func await[A any](ctx context.Context, start func(reply func(A, error))) (A, err
 type none struct{}
 
 var (
-	exchangeCall = call[share.Exchange, share.ExchangeResponse]{
-		"exchange shares", (*Node).handleExchange,
+	exchangeCall = Call[share.Exchange, share.ExchangeResponse]{
+		Name: "exchange shares", Check: validExchange,
 	}
-	appendCall  = call[appendRequest, none]{"append for shares", (*Node).handleAppend}
-	offsetsCall = call[offsetsRequest, []batch.Offset]{"offsets for shares", (*Node).handleOffsets}
-	endsCall    = call[[]share.Partition, []share.EpochEnd]{"ends for shares", (*Node).handleEnds}
+	appendCall  = Call[appendRequest, none]{Name: "append for shares"}
+	offsetsCall = Call[offsetsRequest, []batch.Offset]{Name: "offsets for shares"}
+	endsCall    = Call[[]share.Partition, []share.EpochEnd]{Name: "ends for shares"}
 )
 
 // serve registers the RPC handlers.
 func (n *Node) serve() {
-	for _, c := range []interface{ serve(*Node) }{
-		exchangeCall, appendCall, offsetsCall, endsCall, readCall, listCall, describeCall, resetCall,
-		redrivenCall, progressCall, holdsCall, visitCall, reportCall, redrivesCall, jobsCall,
-		changeJobCall, busyCall, cancelCall, countCall, leaseCall, settleCall, resetAsCall,
-		changeJobsCall, keysCall, storedJobsCall, jobHistoriesCall,
-	} {
-		c.serve(n)
+	appendCall.Handle(n, n.handleAppend)
+	busyCall.Handle(n, n.handleBusy)
+	cancelCall.Handle(n, n.handleCancel)
+	describeCall.Handle(n, n.handleDescribe)
+	endsCall.Handle(n, n.handleEnds)
+	exchangeCall.Handle(n, n.handleExchange)
+	holdsCall.Handle(n, n.handleHolds)
+	keysCall.Handle(n, n.handleKeys)
+	leaseCall.Handle(n, n.handleLease)
+	listCall.Handle(n, n.handleList)
+	offsetsCall.Handle(n, n.handleOffsets)
+	progressCall.Handle(n, n.handleProgress)
+	reportCall.Handle(n, n.handleReport)
+	resetAsCall.Handle(n, n.handleResetAs)
+	resetCall.Handle(n, n.handleReset)
+	settleCall.Handle(n, n.handleSettle)
+	visitCall.Handle(n, n.handleVisit)
+}
+
+func validExchange(q *share.Exchange) (err error) {
+	for _, c := range q.Claims {
+		err = cmp.Or(err, ValidStart(c.Partition, c.Start))
 	}
+	if q.Flow != nil {
+		err = cmp.Or(err, q.Flow.Validate())
+	}
+	return err
+}
+
+// ValidStart checks a position that a coordinator is asked to store.
+func ValidStart(p share.Partition, offset batch.Offset) error {
+	if p.Index < 0 || offset < 0 {
+		return fmt.Errorf("%w: invalid offset %d or partition %d", ErrRefused, offset, p.Index)
+	}
+	return nil
 }
 
 func (n *Node) handleExchange(
 	ctx context.Context, group string, q *share.Exchange,
 ) (share.ExchangeResponse, error) {
-	return await(ctx, func(reply func(share.ExchangeResponse, error)) {
+	return Await(ctx, func(reply func(share.ExchangeResponse, error)) {
 		n.o.Groups.ExchangeShares(group, q, reply)
 	})
 }
@@ -186,7 +218,7 @@ var permanentErrors = []error{
 }
 
 func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (none, error) {
-	p, err := n.leading(q.To)
+	p, err := n.Leading(q.To)
 	if err != nil {
 		return none{}, err
 	}
@@ -236,7 +268,7 @@ func (n *Node) handleOffsets(
 		cancel()
 	}
 	tier.AwaitAll(ctx, nil, len(offsets), func(i int) error {
-		p, err := n.leading(q.Partitions[i])
+		p, err := n.Leading(q.Partitions[i])
 		if err == nil {
 			offsets[i], err = p.OffsetAt(q.Time, false)
 		}
@@ -257,21 +289,12 @@ func (n *Node) Offsets(
 }
 
 func (n *Node) askOffsets(ctx context.Context, q offsetsRequest) map[share.Partition]batch.Offset {
-	byLeader := n.byLeader(q.Partitions)
-	leaders := slices.Collect(maps.Keys(byLeader))
-	responses := make([][]batch.Offset, len(leaders))
-	var calls sync.WaitGroup
-	for i, leader := range leaders {
-		// Ask concurrently so that a hung leader does not delay the others, and wait below.
-		calls.Go(func() {
-			responses[i], _ = offsetsCall.at(ctx, n, leader, "",
-				&offsetsRequest{byLeader[leader], q.Time, q.Waits})
-		})
+	requests, found := map[int32]offsetsRequest{}, map[share.Partition]batch.Offset{}
+	for leader, led := range n.ByLeader(q.Partitions) {
+		requests[leader] = offsetsRequest{led, q.Time, q.Waits}
 	}
-	calls.Wait()
-	found := map[share.Partition]batch.Offset{}
-	for at, offsets := range responses {
-		led := byLeader[leaders[at]]
+	for _, r := range offsetsCall.Each(n, requests).Wait(ctx) {
+		led, offsets := requests[r.Node].Partitions, r.Response
 		for i := range min(len(offsets), len(led)) {
 			if offsets[i] >= 0 {
 				found[led[i]] = offsets[i]
@@ -281,10 +304,11 @@ func (n *Node) askOffsets(ctx context.Context, q offsetsRequest) map[share.Parti
 	return found
 }
 
-func (n *Node) byLeader(partitions []share.Partition) map[int32][]share.Partition {
+// ByLeader groups partitions by the result of LeaderOf.
+func (n *Node) ByLeader(partitions []share.Partition) map[int32][]share.Partition {
 	led := map[int32][]share.Partition{}
 	for _, p := range partitions {
-		leader := n.leaderOf(p)
+		leader := n.LeaderOf(p)
 		led[leader] = append(led[leader], p)
 	}
 	return led
@@ -298,7 +322,7 @@ func (n *Node) handleEnds(
 	ends := make([]share.EpochEnd, len(*q))
 	for i, key := range *q {
 		ends[i].Epoch = batch.NoLeaderEpoch
-		if l, err := (host{n}).Open(key); err == nil {
+		if l, err := n.OpenLog(key); err == nil {
 			if end := l.End(false); l.Check() == nil {
 				ends[i] = share.EpochEnd{Epoch: l.LeaderEpoch(), End: end}
 			}
@@ -325,11 +349,7 @@ func (n *Node) FillLeaderEpochs(ctx context.Context, starts []groups.ShareStart)
 		starts[i].LeaderEpoch, remaining[starts[i].Partition] = batch.NoLeaderEpoch, &starts[i]
 	}
 	for n.fetchEpochs(ctx, remaining); len(remaining) > 0; n.fetchEpochs(ctx, remaining) {
-		pause := n.o.Replicas.Clock().NewTimer(epochRetryInterval)
-		select {
-		case <-pause.C():
-		case <-ctx.Done():
-			pause.Stop()
+		if !task.Sleep(n.o.Replicas.Clock(), epochRetryInterval, ctx.Done()) {
 			return n.noLeaderError(slices.MinFunc(slices.Collect(maps.Keys(remaining)),
 				share.Partition.Compare))
 		}
@@ -339,8 +359,9 @@ func (n *Node) FillLeaderEpochs(ctx context.Context, starts []groups.ShareStart)
 
 // fetchEpochs asks each leader once, and removes the partitions that got a response from remaining.
 func (n *Node) fetchEpochs(ctx context.Context, remaining map[share.Partition]*groups.ShareStart) {
-	for leader, led := range n.byLeader(slices.Collect(maps.Keys(remaining))) {
-		ends, _ := endsCall.at(ctx, n, leader, "", &led)
+	requests := n.ByLeader(slices.Collect(maps.Keys(remaining)))
+	for _, r := range endsCall.Each(n, requests).Wait(ctx) {
+		led, ends := requests[r.Node], r.Response
 		for i := range min(len(ends), len(led)) {
 			if ends[i].Epoch == batch.NoLeaderEpoch {
 				continue

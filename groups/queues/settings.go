@@ -51,12 +51,10 @@ func (n *Node) ChangeSettings(
 // checkExists catches a misspelled group, for which a pause would otherwise succeed and do nothing.
 // A group with configs counts even before its first member, and while its coordinator is down.
 func (n *Node) checkExists(ctx context.Context, group string) error {
-	if b := n.o.Replicas.Broker(); b != nil {
-		if err := b.Sync(ctx); err != nil {
-			return err
-		}
+	if err := n.peers.Sync(ctx); err != nil {
+		return err
 	}
-	_, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+	_, err := n.Starts(ctx, group)
 	if n.o.Replicas.Image().Group(group) != nil && !errors.Is(err, share.ErrOtherType) {
 		return nil
 	}

@@ -2,13 +2,13 @@ package queues
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 )
@@ -36,9 +36,7 @@ type transfer struct {
 // transfers tracks the leadership transfers that this broker is preparing. Each entry is removed
 // after transferCooldown.
 type transfers struct {
-	ctx     context.Context // Close cancels it.
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	tasks *task.Group
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -47,17 +45,9 @@ type transfers struct {
 }
 
 func newTransfers() *transfers {
-	t := &transfers{}
-	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t := &transfers{tasks: task.NewGroup()}
 	t.mu.isReady = map[transfer]bool{}
 	return t
-}
-
-func (t *transfers) close() {
-	t.mu.Lock()
-	t.cancel()
-	t.mu.Unlock()
-	t.running.Wait()
 }
 
 // PrepareShutdown permanently stops delivering records, and waits up to acknowledgementWaitMax for
@@ -68,7 +58,7 @@ func (n *Node) PrepareShutdown() {
 }
 
 func (n *Node) awaitAcknowledgements(quiesce func(context.Context)) {
-	ctx, cancel := context.WithTimeout(n.transfers.ctx, acknowledgementWaitMax)
+	ctx, cancel := context.WithTimeout(n.transfers.tasks.Context(), acknowledgementWaitMax)
 	defer cancel()
 	quiesce(ctx)
 	if ctx.Err() != nil {
@@ -83,14 +73,13 @@ func (n *Node) prepareTransfer(id metadata.ReplicaGroupID, term raftgroup.Term) 
 	t, key := n.transfers, transfer{id, term}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.ctx.Err() != nil || id == metadata.MetadataGroup {
+	if task.IsClosed(t.tasks.Done()) || id == metadata.MetadataGroup {
 		return true
 	}
 	isReady, isKnown := t.mu.isReady[key]
 	if !isKnown {
 		t.mu.isReady[key] = false
-		// Close stops this goroutine and waits for it.
-		t.running.Go(func() { n.pauseForTransfer(key) })
+		t.tasks.Go(func() { n.pauseForTransfer(key) })
 	}
 	return isReady
 }
@@ -107,19 +96,10 @@ func (n *Node) pauseForTransfer(key transfer) {
 	t.mu.Lock()
 	t.mu.isReady[key] = true
 	t.mu.Unlock()
-	n.waitUnlessClosed(transferPause)
+	task.Sleep(n.o.Replicas.Clock(), transferPause, t.tasks.Done())
 	resume()
-	n.waitUnlessClosed(transferCooldown)
+	task.Sleep(n.o.Replicas.Clock(), transferCooldown, t.tasks.Done())
 	t.mu.Lock()
 	delete(t.mu.isReady, key)
 	t.mu.Unlock()
-}
-
-func (n *Node) waitUnlessClosed(d time.Duration) {
-	timer := n.o.Replicas.Clock().NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-	case <-n.transfers.ctx.Done():
-	}
 }

@@ -13,10 +13,11 @@
 // opens the peer network, storage, the coordinators, share groups and the Kafka listeners. Close
 // transfers a broker's leaderships, drains requests and closes the components in reverse order.
 //
-// Package config builds the settings from flags, environment and file. Packages coordinators and
-// shares connect groups and transactions to partitions. Package httpserver serves health, metrics
-// and httpapi. Package process reads the resource limits of the machine. Package access holds the
-// certificates, the authenticator, the authorizer and the audit log, which all listeners share.
+// Package config builds the settings from flags, environment and file. Package httpserver serves
+// health, metrics and httpapi. Package process reads the resource limits of the machine. Package
+// access holds the certificates, the authenticator, the authorizer and the audit log, which all
+// listeners share. The server only opens the coordinators and the queues: groups/coordinators and
+// groups/queues connect them to the partitions.
 //
 // dev.go has the server for tests (--dev), whose clock Advance moves forward.
 //

@@ -14,7 +14,7 @@ import (
 // deadLettersClientID is the client ID that quotas see for dead letters.
 const deadLettersClientID = "dead-letters"
 
-// chargeLetters implements shares.Options.ChargeLetters.
+// chargeLetters implements queues.Options.ChargeLetters.
 func (s *Server) chargeLetters(principal string, bytes int) time.Duration {
 	return s.quotas.ChargeProduced(s.replicas.Image().Quotas(),
 		quota.ClientOf(principal, deadLettersClientID), bytes)

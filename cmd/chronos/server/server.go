@@ -31,6 +31,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinators"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto"
@@ -108,7 +109,7 @@ type Server struct {
 	quotas       *quota.Meter
 	memory       *memory.Account // shared by both coordinators
 	coordinators *coordinators.Coordinators
-	shares       *queues.Node
+	shares       *jobs.Service
 	workers      *pull.Node
 	kafka        *kafkaproto.Server
 	watcher      *health.Watcher
@@ -425,14 +426,14 @@ func (s *Server) shareOptions(groupID string) share.Options {
 // openShares starts to serve share groups. On a broker it must run after Coordinators.JoinCluster,
 // which AwaitsShards depends on.
 func (s *Server) openShares() {
-	s.shares = queues.Open(queues.Options{
+	s.shares = jobs.New(queues.Open(queues.Options{
 		Replicas: s.replicas, Groups: s.coordinators.Groups, OffsetsTopic: coordinators.OffsetsTopic,
 		Coordinator:  func(group string) (int32, error) { return s.coordinators.Find(group, false) },
 		AwaitsShards: func() bool { return s.coordinators.AwaitsShards(false) },
 		Limits:       s.config.Share.Limits(), SessionsMax: int(s.config.Share.MaxSessions),
 		CreatesTopics: s.config.Share.CreateDeadLetters, Logger: s.logger.Named("shares"),
 		DedupTTL: s.config.DedupTTL, ChargeLetters: s.chargeLetters,
-	})
+	}))
 }
 
 // recovering publishes the progress of recovery on /health.

@@ -16,7 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
-	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 )
 
 const redriveHelp = `Send the records of a share group's dead letters back to their original
@@ -114,7 +114,7 @@ func (r *redrive) readFilter(flags *pflag.FlagSet) (isSet bool, err error) {
 
 // countSelected is the dry run of a redrive with a filter.
 func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
-	r.body.DryRun, r.body.Limit, r.sum.Matched = true, new(queues.RedriveMax), new(int64)
+	r.body.DryRun, r.body.Limit, r.sum.Matched = true, new(jobs.RedriveMax), new(int64)
 	for isFirst := true; isFirst || r.body.Cursor != ""; isFirst = false {
 		var a httpapi.Redriven
 		if err := r.request(ctx, "POST", r.path, r.body, &a); err != nil {

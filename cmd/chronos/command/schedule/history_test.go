@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
-	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -52,10 +52,10 @@ func (s scheduleTranscript) fillHistories() {
 		{Attempt: 1, At: at, Cause: "released", Reason: "<b>busy</b>\n\x1b[31m\tred"},
 		{Attempt: 2, At: at + 1, Cause: "lock_expired"},
 	}
-	queue := func(group string, jobs ...dispatch.JobHistory) queues.QueueHistory {
-		return queues.QueueHistory{Group: group, Jobs: jobs}
+	queue := func(group string, runs ...dispatch.JobHistory) jobs.QueueHistory {
+		return jobs.QueueHistory{Group: group, Jobs: runs}
 	}
-	s.Shares.Histories.Queues = map[queues.Delivery][]queues.QueueHistory{
+	s.Shares.Histories.Queues = map[jobs.Delivery][]jobs.QueueHistory{
 		{Topic: "orders", Offset: 4}: {
 			queue("mails", dispatch.JobHistory{Offset: 4, State: "completed", At: at + 2, Attempts: 3, Failures: failures}),
 		},

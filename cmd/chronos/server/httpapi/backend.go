@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -66,24 +67,24 @@ type Schedules interface {
 	Broker() *cluster.Broker
 }
 
-// Shares is the backend for share groups. *shares.Node implements it and documents the methods.
+// Shares is the backend for share groups. *jobs.Service implements it and documents the methods.
 type Shares interface {
 	List(ctx context.Context) ([]queues.Listed, error)
 	Survey(ctx context.Context) (all []queues.Listed, unreachable []int32)
 	Count(context.Context, []queues.CountQuery) (all map[string]*queues.Counts, unreachable []int32)
 	Describe(ctx context.Context, group string) (queues.Description, error)
 	Reset(ctx context.Context, group string, r queues.Reset) ([]queues.Move, error)
-	Redrive(ctx context.Context, group string, order queues.Redrive) (queues.Redriven, error)
+	Redrive(ctx context.Context, group string, order jobs.Redrive) (jobs.Redriven, error)
 
-	ListJobs(ctx context.Context, group string, q queues.JobQuery) (queues.JobPage, error)
-	ShowJob(ctx context.Context, group string, r queues.JobRef) (queues.Job, error)
-	RetryJob(ctx context.Context, group string, r queues.JobRef) (queues.JobChange, error)
-	DropJob(ctx context.Context, group string, r queues.JobRef) (queues.JobChange, error)
-	ChangeJobs(ctx context.Context, group string, b queues.Bulk) (queues.BulkResult, error)
+	ListJobs(ctx context.Context, group string, q jobs.Query) (jobs.Page, error)
+	ShowJob(ctx context.Context, group string, r jobs.Ref) (jobs.Job, error)
+	RetryJob(ctx context.Context, group string, r jobs.Ref) (jobs.Change, error)
+	DropJob(ctx context.Context, group string, r jobs.Ref) (jobs.Change, error)
+	ChangeJobs(ctx context.Context, group string, b jobs.Bulk) (jobs.BulkResult, error)
 	CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error)
 	QueueHistories(
 		ctx context.Context, histories []pending.History, allowsGroup func(string) bool,
-	) queues.QueueHistories
+	) jobs.QueueHistories
 	GetSettings(ctx context.Context, group string) (queues.Settings, error)
 	ChangeSettings(
 		ctx context.Context, group string, set map[string]*string,

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
-	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -90,7 +90,7 @@ func (h *History) addGap(gap HistoryGap) {
 }
 
 func (c *call) topicHistoryOf(
-	found *pending.History, histories map[queues.Delivery][]queues.QueueHistory,
+	found *pending.History, histories map[jobs.Delivery][]jobs.QueueHistory,
 ) TopicHistory {
 	t := TopicHistory{
 		Topic: found.Topic, Off: found.IsOff, Truncated: found.IsTruncated,
@@ -108,7 +108,7 @@ func (c *call) topicHistoryOf(
 		if t.Events = append(t.Events, e); e.Type != eventDelivered {
 			continue
 		}
-		delivery := queues.Delivery{Topic: t.Topic, Partition: one.Partition, Offset: one.Offset}
+		delivery := jobs.Delivery{Topic: t.Topic, Partition: one.Partition, Offset: one.Offset}
 		for _, q := range histories[delivery] {
 			i, isKnown := slices.BinarySearch(groups, q.Group)
 			if !isKnown {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
-	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -17,13 +17,13 @@ import (
 )
 
 // setHistory gives the ID "x" of the topic "orders" its events, and offset 0 one job in each of the queues a, b, ….
-func (x *node) setHistory(events []history.Event, jobs ...dispatch.JobHistory) {
+func (x *node) setHistory(events []history.Event, runs ...dispatch.JobHistory) {
 	x.schedules.Histories = map[[2]string]pending.History{{"orders", "x"}: {Events: events}}
-	var all []queues.QueueHistory
-	for i, j := range jobs {
-		all = append(all, queues.QueueHistory{Group: string(rune('a' + i)), Jobs: []dispatch.JobHistory{j}})
+	var all []jobs.QueueHistory
+	for i, j := range runs {
+		all = append(all, jobs.QueueHistory{Group: string(rune('a' + i)), Jobs: []dispatch.JobHistory{j}})
 	}
-	x.shares.Histories.Queues = map[queues.Delivery][]queues.QueueHistory{{Topic: "orders"}: all}
+	x.shares.Histories.Queues = map[jobs.Delivery][]jobs.QueueHistory{{Topic: "orders"}: all}
 }
 
 // history requests a history, and checks the response against openapi.yaml.
@@ -43,27 +43,27 @@ func eventsOf(kinds ...history.Kind) (events []history.Event) {
 }
 
 func TestTheFateIsThatOfTheLatestRecord(t *testing.T) {
-	type jobs = []dispatch.JobHistory
+	type runs = []dispatch.JobHistory
 	delivered := eventsOf(history.Accepted, history.Delivered)
 	failure := []dispatch.FailedAttempt{{Attempt: 1, Cause: "worker_lost"}}
 	for _, test := range []struct {
 		events     []history.Event
-		jobs       jobs
+		runs       runs
 		fate, text string
 	}{
 		{delivered, nil, "delivered", "The record was delivered."},
-		{delivered, jobs{{State: "dropped", Why: "cancelled"}}, "cancelled", "queue a was cancelled before it was completed."},
-		{delivered, jobs{{State: "dropped", Why: "cancelled", CancelledAs: "ready"}}, "cancelled", "it waited in the backlog."},
-		{delivered, jobs{{State: "unknown", MayLackEvents: true}}, "delivered", "the queue had too many events)."},
-		{delivered, jobs{{State: "dropped", Why: "duplicate"}}, "dropped", "an earlier job with this ID was unfinished."},
-		{delivered, jobs{{State: "running", IsCancelled: true}}, "running", "cancelled and will not be retried."},
-		{delivered, jobs{{State: "dead", Why: "rejected", Failures: failure}}, "dead", "a worker rejected it."},
-		{delivered, jobs{{State: "completed"}, {State: "ready"}}, "delivered", "queue b waits for a worker."},
-		{delivered, jobs{{State: "unknown"}}, "delivered", "has an outcome that is not known."},
-		{delivered, jobs{{State: "completed", IsBeforeReset: true}}, "completed", "(before the queue was reset)."},
+		{delivered, runs{{State: "dropped", Why: "cancelled"}}, "cancelled", "queue a was cancelled before it was completed."},
+		{delivered, runs{{State: "dropped", Why: "cancelled", CancelledAs: "ready"}}, "cancelled", "it waited in the backlog."},
+		{delivered, runs{{State: "unknown", MayLackEvents: true}}, "delivered", "the queue had too many events)."},
+		{delivered, runs{{State: "dropped", Why: "duplicate"}}, "dropped", "an earlier job with this ID was unfinished."},
+		{delivered, runs{{State: "running", IsCancelled: true}}, "running", "cancelled and will not be retried."},
+		{delivered, runs{{State: "dead", Why: "rejected", Failures: failure}}, "dead", "a worker rejected it."},
+		{delivered, runs{{State: "completed"}, {State: "ready"}}, "delivered", "queue b waits for a worker."},
+		{delivered, runs{{State: "unknown"}}, "delivered", "has an outcome that is not known."},
+		{delivered, runs{{State: "completed", IsBeforeReset: true}}, "completed", "(before the queue was reset)."},
 		{
 			delivered,
-			jobs{{State: "ready"}, {State: "ready"}, {State: "ready"}, {State: "ready"}},
+			runs{{State: "ready"}, {State: "ready"}, {State: "ready"}, {State: "ready"}},
 			"ready", "it is also in 1 other queue.",
 		},
 		{eventsOf(history.Accepted, history.Delivered, history.CancelMissed), nil, "delivered", "was delivered."},
@@ -80,7 +80,7 @@ func TestTheFateIsThatOfTheLatestRecord(t *testing.T) {
 		{append(delivered[:2:2], history.Event{Kind: history.Cancelled, Partition: 1}), nil, "delivered", "delivered."},
 	} {
 		x := newNode(t, 0, false)
-		x.setHistory(test.events, test.jobs...)
+		x.setHistory(test.events, test.runs...)
 		h := x.history("id=x")
 		if h.Topics[0].Fate != test.fate || !strings.HasSuffix(h.Summary, test.text) {
 			t.Errorf("got %s: %s\nwant %s: … %s", h.Topics[0].Fate, h.Summary, test.fate, test.text)
@@ -125,7 +125,7 @@ func TestHistoryNamesItsPeriodAndItsGaps(t *testing.T) {
 		t.Errorf("an unknown ID has the history %+v", h)
 	}
 	x.setHistory(eventsOf(history.Accepted, history.Delivered))
-	x.shares.Histories.Gaps = []queues.QueueGap{{Topic: "orders", Partition: -1, Cause: "no coordinator"}}
+	x.shares.Histories.Gaps = []jobs.QueueGap{{Topic: "orders", Partition: -1, Cause: "no coordinator"}}
 	if h := x.history("id=x"); !h.Incomplete || h.Gaps[0].Partition != nil || h.Gaps[0].Cause != "no coordinator" {
 		t.Errorf("without a coordinator, the history is %+v", h)
 	}

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
-	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -87,7 +87,7 @@ type JobResponse struct {
 	Reason string `json:"reason,omitempty"` // why Done is false
 }
 
-func (c *call) jobOf(j *queues.Job) Job {
+func (c *call) jobOf(j *jobs.Job) Job {
 	key, id := octetsOf(j.Key), octetsOf(j.ScheduleID)
 	out := Job{
 		Topic: j.Topic, Partition: j.Partition, Offset: int64(j.Offset), State: string(j.State),
@@ -128,7 +128,7 @@ type JobFilter struct {
 	Failure   *string       `json:"failure,omitempty"` // a part of the reason
 }
 
-func (b *JobFilter) filter() (f queues.Filter, err error) {
+func (b *JobFilter) filter() (f jobs.Filter, err error) {
 	if f.ScheduleID, err = (Octets{b.ID, b.IDBase64}).Bytes("id"); err != nil {
 		return f, err
 	}
@@ -184,7 +184,7 @@ func StateName(state string) string {
 }
 
 // jobs parses the parameters listed in jobsQuery.
-func (q query) jobs() (jobs queues.JobQuery, err error) {
+func (q query) jobs() (jobs jobs.Query, err error) {
 	text := func(name string) (p *string) {
 		if err == nil {
 			p, err = q.text(name, false)
@@ -293,7 +293,7 @@ func listJobs(c *call) (any, error) {
 }
 
 // jobRef parses the job in the request path, and the parameters listed in jobQuery.
-func (c *call) jobRef() (r queues.JobRef, err error) {
+func (c *call) jobRef() (r jobs.Ref, err error) {
 	r.Topic, r.May = c.jobTopic(), c.mayUseTopic
 	if r.Partition, err = c.partitionInPath(); err != nil {
 		return r, err
@@ -312,7 +312,7 @@ func (c *call) jobRef() (r queues.JobRef, err error) {
 		return r, invalidf("dead_letter is %.40q; want the partition and the offset of the dead letter, "+
 			"such as 0.17", *text)
 	}
-	r.DeadLetter = &queues.LetterRef{Partition: int32(partition), Offset: offset}
+	r.DeadLetter = &jobs.LetterRef{Partition: int32(partition), Offset: offset}
 	return r, nil
 }
 

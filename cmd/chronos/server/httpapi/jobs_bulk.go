@@ -6,7 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
-	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -28,7 +28,7 @@ type JobsChanged struct {
 	NextCursor string `json:"next_cursor,omitempty"` // absent after the last step
 }
 
-func (s *JobSelection) bulk(drops bool) (b queues.Bulk, err error) {
+func (s *JobSelection) bulk(drops bool) (b jobs.Bulk, err error) {
 	b.Drops, b.DryRun, b.Cursor = drops, s.DryRun, s.Cursor
 	if b.Filter, err = s.filter(); err != nil {
 		return b, err

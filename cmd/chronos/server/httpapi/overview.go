@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -127,7 +128,7 @@ func (q query) sharePage() (p sharePage, err error) {
 	if cursor != nil {
 		after, err := base64.RawURLEncoding.DecodeString(*cursor)
 		if p.after = string(after); err != nil {
-			return p, queues.ErrBadCursor
+			return p, jobs.ErrBadCursor
 		}
 	}
 	return p, nil

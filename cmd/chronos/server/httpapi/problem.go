@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -151,7 +152,7 @@ func problemOf(err error) *Problem {
 		return problemf(kindUnknown, "%v", err)
 	case errors.Is(err, pending.ErrBadCursor), errors.Is(err, pending.ErrBadFilter),
 		errors.Is(err, pending.ErrInvalidDue), errors.Is(err, groups.ErrInvalidGroupID),
-		errors.Is(err, queues.ErrBadCursor):
+		errors.Is(err, jobs.ErrBadCursor):
 		return problemf(kindInvalid, "%v", err)
 	case errors.Is(err, share.ErrNotShareGroup):
 		return problemf(kindUnknownGroup, "%v", err)
@@ -159,7 +160,7 @@ func problemOf(err error) *Problem {
 		return problemf(kindUnknownJob, "%v", err)
 	case errors.Is(err, ledger.ErrJobState):
 		return problemf(kindJobState, "%v", err)
-	case errors.Is(err, queues.ErrSearchLimit):
+	case errors.Is(err, jobs.ErrSearchLimit):
 		return problemf(kindSearchLimit, "%v", err)
 	case errors.Is(err, groups.ErrNonEmptyGroup):
 		return problemf(kindHasMembers, "%v", err)

@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -388,7 +389,7 @@ type Redriven struct {
 	Targets []string `json:"targets,omitempty"` // in a dry run, unless authorization is off
 }
 
-func (b *Redrive) filter() (queues.Filter, error) {
+func (b *Redrive) filter() (jobs.Filter, error) {
 	f, err := b.JobFilter.filter()
 	if b.DeadFrom != nil {
 		f.DeadFrom = max(clock.UnixMs(*b.DeadFrom), 1) // 0 would mean no filter
@@ -407,8 +408,8 @@ func (b *Redrive) filter() (queues.Filter, error) {
 	return f, nil
 }
 
-func (b *Redrive) options() (o queues.Redrive, err error) {
-	o = queues.Redrive{
+func (b *Redrive) options() (o jobs.Redrive, err error) {
+	o = jobs.Redrive{
 		Limit: limitDefault, Until: b.Until, AllGroups: b.AllGroups, Cursor: b.Cursor,
 		DryRun: b.DryRun, ResendsUnconfirmed: b.ResendUnconfirmed,
 	}
@@ -416,8 +417,8 @@ func (b *Redrive) options() (o queues.Redrive, err error) {
 		return o, err
 	}
 	if b.Limit != nil {
-		if o.Limit = *b.Limit; o.Limit < 1 || o.Limit > queues.RedriveMax {
-			return o, invalidf("limit is %d; want 1 to %d", o.Limit, queues.RedriveMax)
+		if o.Limit = *b.Limit; o.Limit < 1 || o.Limit > jobs.RedriveMax {
+			return o, invalidf("limit is %d; want 1 to %d", o.Limit, jobs.RedriveMax)
 		}
 	}
 	for _, offset := range b.Until {

@@ -93,3 +93,22 @@ func TestPreview(t *testing.T) {
 		}
 	}
 }
+
+func TestResponsesNameOfflinePartitions(t *testing.T) {
+	x := newNode(t, 5, false)
+	x.schedules.Offline = []string{"orders-1"}
+	for _, c := range []struct{ method, target, body, component string }{
+		{"GET", "", "", "Page"},
+		{"GET", "?order=due", "", "Page"},
+		{"GET", "/count", "", "Counts"},
+		{"GET", "/histogram", "", "Histogram"},
+		{"GET", "/timeline", "", "Timeline"},
+		{"GET", "/matches", "", "Matches"},
+		{"POST", "/move", `{"topic":"orders","in":"2h"}`, "Many"},
+		{"POST", "/cancel", `{"topic":"orders","id":"a"}`, "Many"},
+	} {
+		w := x.do(request(c.method, "/v1/schedules"+c.target, c.body))
+		httpapi.CheckSchema(t, c.component, w.Body.Bytes())
+		wantTexts(t, w.Body.String(), `"offline":["orders-1"]`)
+	}
+}

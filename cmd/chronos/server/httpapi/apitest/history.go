@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
@@ -41,11 +41,11 @@ func (s *Schedules) HistoryOf(
 // QueueHistories returns Histories, without the groups that allowsGroup refuses.
 func (s *Shares) QueueHistories(
 	_ context.Context, _ []pending.History, allowsGroup func(string) bool,
-) queues.QueueHistories {
-	found := queues.QueueHistories{Queues: maps.Clone(s.Histories.Queues), Gaps: s.Histories.Gaps}
+) jobs.QueueHistories {
+	found := jobs.QueueHistories{Queues: maps.Clone(s.Histories.Queues), Gaps: s.Histories.Gaps}
 	for delivery, histories := range found.Queues {
 		found.Queues[delivery] = slices.DeleteFunc(slices.Clone(histories),
-			func(q queues.QueueHistory) bool { return !allowsGroup(q.Group) })
+			func(q jobs.QueueHistory) bool { return !allowsGroup(q.Group) })
 	}
 	return found
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -19,8 +20,8 @@ import (
 
 // addJobs gives a group one job in each state, at the offsets 0 to 4 of orders-0.
 func (s *Shares) addJobs(group string) {
-	jobs := []queues.Job{
-		{Job: dispatch.Job{State: ledger.JobReady}, Summary: queues.Summary{Key: []byte{0xff}}},
+	jobs := []jobs.Job{
+		{Job: dispatch.Job{State: ledger.JobReady}, Summary: jobs.Summary{Key: []byte{0xff}}},
 		{
 			Job: dispatch.Job{State: ledger.JobAcquired, Attempts: 1, Member: "m-1", LockEnd: TimeZero},
 			Owner: &queues.Member{
@@ -31,17 +32,17 @@ func (s *Shares) addJobs(group string) {
 			Job: dispatch.Job{
 				State: ledger.JobWaiting, Attempts: 2, NextAttempt: TimeZero, Failure: "exit 1:\n\x1b[2J",
 			},
-			Summary: queues.Summary{
+			Summary: jobs.Summary{
 				Key: []byte("k"), ScheduleID: []byte("invoice-7"), Timestamp: TimeZero, Deadline: TimeZero,
 			},
 			Record: &batch.Record{Value: []byte("a\x1b\nb")},
 		},
-		{Job: dispatch.Job{State: ledger.JobBlocked}, Summary: queues.Summary{Key: []byte("k")}},
+		{Job: dispatch.Job{State: ledger.JobBlocked}, Summary: jobs.Summary{Key: []byte("k")}},
 		{
 			Job:    dispatch.Job{State: ledger.JobDead, Attempts: 5},
 			Record: &batch.Record{Value: []byte{0xff}},
-			DeadLetter: &queues.DeadLetter{
-				Topic: "dlq.mails", LetterRef: queues.LetterRef{Partition: 1, Offset: 17}, At: TimeZero,
+			DeadLetter: &jobs.DeadLetter{
+				Topic: "dlq.mails", LetterRef: jobs.LetterRef{Partition: 1, Offset: 17}, At: TimeZero,
 				Message: "Offset rejected by client.", IsUnconfirmed: true,
 			},
 		},
@@ -56,8 +57,8 @@ func (s *Shares) addJobs(group string) {
 
 // ListJobs implements httpapi.Shares. It applies the filters for the state and the offset.
 func (s *Shares) ListJobs(
-	_ context.Context, group string, q queues.JobQuery,
-) (page queues.JobPage, _ error) {
+	_ context.Context, group string, q jobs.Query,
+) (page jobs.Page, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
@@ -66,7 +67,7 @@ func (s *Shares) ListJobs(
 	}
 	from, err := strconv.Atoi(cmp.Or(q.Cursor, "0"))
 	if err != nil {
-		return page, queues.ErrBadCursor
+		return page, jobs.ErrBadCursor
 	}
 	for _, j := range g.jobs {
 		switch {
@@ -84,58 +85,58 @@ func (s *Shares) ListJobs(
 }
 
 // ShowJob implements httpapi.Shares. It finds a dead job only by its dead letter.
-func (s *Shares) ShowJob(_ context.Context, group string, r queues.JobRef) (queues.Job, error) {
+func (s *Shares) ShowJob(_ context.Context, group string, r jobs.Ref) (jobs.Job, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
 	if err != nil {
-		return queues.Job{}, err
+		return jobs.Job{}, err
 	}
 	for _, j := range g.jobs {
 		switch {
 		case j.Topic != r.Topic || j.Partition != r.Partition || j.Offset != r.Offset:
 		case j.DeadLetter != nil && r.DeadLetter == nil:
-			return j, queues.ErrSearchLimit
+			return j, jobs.ErrSearchLimit
 		case j.DeadLetter == nil || j.DeadLetter.LetterRef == *r.DeadLetter:
 			return j, nil
 		}
 	}
-	return queues.Job{}, ledger.ErrUnknownJob
+	return jobs.Job{}, ledger.ErrUnknownJob
 }
 
 // RetryJob implements httpapi.Shares. It only counts the change in the job's attempts.
 func (s *Shares) RetryJob(
-	ctx context.Context, group string, r queues.JobRef,
-) (queues.JobChange, error) {
+	ctx context.Context, group string, r jobs.Ref,
+) (jobs.Change, error) {
 	j, err := s.ShowJob(ctx, group, r)
 	switch {
 	case err != nil:
-		return queues.JobChange{}, err
+		return jobs.Change{}, err
 	case j.State == ledger.JobAcquired:
-		return queues.JobChange{}, ledger.ErrJobState
+		return jobs.Change{}, ledger.ErrJobState
 	case j.State == ledger.JobReady:
-		return queues.JobChange{State: j.State, NotDone: "the job is ready already"}, nil
+		return jobs.Change{State: j.State, NotDone: "the job is ready already"}, nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.groups[group].jobs[r.Offset].Attempts++
-	return queues.JobChange{State: j.State}, nil
+	return jobs.Change{State: j.State}, nil
 }
 
 // DropJob is like RetryJob.
 func (s *Shares) DropJob(
-	ctx context.Context, group string, r queues.JobRef,
-) (queues.JobChange, error) {
+	ctx context.Context, group string, r jobs.Ref,
+) (jobs.Change, error) {
 	return s.RetryJob(ctx, group, r)
 }
 
 // ChangeJobs implements httpapi.Shares. It only counts, two jobs at a time.
 func (s *Shares) ChangeJobs(
-	ctx context.Context, group string, b queues.Bulk,
-) (queues.BulkResult, error) {
+	ctx context.Context, group string, b jobs.Bulk,
+) (jobs.BulkResult, error) {
 	page, err := s.ListJobs(ctx, group,
-		queues.JobQuery{Filter: b.Filter, States: b.States, Limit: 2, Cursor: b.Cursor, Sees: b.Sees})
-	r := queues.BulkResult{Matched: len(page.Jobs), Next: page.Next}
+		jobs.Query{Filter: b.Filter, States: b.States, Limit: 2, Cursor: b.Cursor, Sees: b.Sees})
+	r := jobs.BulkResult{Matched: len(page.Jobs), Next: page.Next}
 	for _, j := range page.Jobs {
 		if j.State == ledger.JobAcquired {
 			r.Running++

@@ -289,7 +289,7 @@ func (s *Schedules) PendingHistogram(
 	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(topic)); err != nil {
 		return pending.Histogram{}, err
 	}
-	h := pending.Histogram{Buckets: []pending.Bucket{
+	h := pending.Histogram{Gaps: s.Gaps, Buckets: []pending.Bucket{
 		{}, {Within: time.Second}, {Within: time.Minute}, {Within: time.Hour}, {Within: math.MaxInt64},
 	}}
 	for _, r := range s.mu.records {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -19,7 +20,7 @@ import (
 // seconds.
 type Shares struct {
 	// Histories is the result of QueueHistories.
-	Histories queues.QueueHistories
+	Histories jobs.QueueHistories
 
 	mu struct {
 		sync.Mutex
@@ -36,7 +37,7 @@ type shareGroup struct {
 	queues.Description
 	deadLetters string
 	next        batch.Offset
-	jobs        []queues.Job
+	jobs        []jobs.Job
 	configs     map[string]string
 }
 
@@ -178,16 +179,16 @@ func (s *Shares) Reset(_ context.Context, group string, r queues.Reset) ([]queue
 
 // Redrive implements httpapi.Shares.
 func (s *Shares) Redrive(
-	_ context.Context, group string, options queues.Redrive,
-) (queues.Redriven, error) {
+	_ context.Context, group string, options jobs.Redrive,
+) (jobs.Redriven, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g, err := s.groupLocked(group)
 	switch {
 	case g == nil:
-		return queues.Redriven{}, err
+		return jobs.Redriven{}, err
 	case g.DeadLetterTopic == "":
-		return queues.Redriven{}, fmt.Errorf("%w: the group has no dead letters", queues.ErrRefused)
+		return jobs.Redriven{}, fmt.Errorf("%w: the group has no dead letters", queues.ErrRefused)
 	case err != nil:
 		options.Limit = min(options.Limit, 1)
 	}
@@ -195,7 +196,7 @@ func (s *Shares) Redrive(
 	if options.Until != nil {
 		end = min(end, options.Until[0])
 	}
-	r := queues.Redriven{Topic: g.DeadLetterTopic, Until: []batch.Offset{end}}
+	r := jobs.Redriven{Topic: g.DeadLetterTopic, Until: []batch.Offset{end}}
 	counts := map[byte]*int64{'s': &r.Sent, 'o': &r.Others, 'l': &r.Lost}
 	for ; g.next < end && options.Limit > 0; g.next++ {
 		*counts[g.deadLetters[g.next]]++

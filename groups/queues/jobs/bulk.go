@@ -1,4 +1,4 @@
-package queues
+package jobs
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -21,8 +22,14 @@ import (
 // BulkMax is the number of jobs that one step of a Bulk changes at most.
 const BulkMax = 10_000
 
-var changeJobsCall = call[changeJobsRequest, ledger.Changed]{
-	"change jobs of share group", (*Node).handleChangeJobs,
+var changeJobsCall = queues.Call[changeJobsRequest, ledger.Changed]{
+	Name: "change jobs of share group",
+	Check: func(q *changeJobsRequest) error {
+		if len(q.Offsets) > BulkMax || !slices.IsSorted(q.Offsets) {
+			return fmt.Errorf("%w: the offsets are too many, or not in order", queues.ErrRefused)
+		}
+		return nil
+	},
 }
 
 // Bulk is one step of a retry or a drop of many jobs.
@@ -33,7 +40,7 @@ type Bulk struct {
 	DryRun bool
 	Cursor string // the Next of the previous step
 	// Sees is required. The step leaves out the topics on which the caller lacks Read.
-	Sees TopicCheck
+	Sees queues.TopicCheck
 }
 
 // BulkResult is the result of one step.
@@ -46,8 +53,8 @@ type BulkResult struct {
 
 // ChangeJobs runs one step. It is safe to repeat. After an error, the result counts the jobs that
 // are known to have changed.
-func (n *Node) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkResult, err error) {
-	q := JobQuery{Filter: b.Filter, States: b.States, Limit: BulkMax, Sees: b.Sees}
+func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkResult, err error) {
+	q := Query{Filter: b.Filter, States: b.States, Limit: BulkMax, Sees: b.Sees}
 	if q.Cursor, q.end, err = splitBulkCursor(b.Cursor); err != nil {
 		return r, err
 	}
@@ -63,7 +70,7 @@ func (n *Node) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkResu
 	}
 	if l.page.HidesDeadLetters {
 		return r, fmt.Errorf("%w: dropping dead jobs needs Read on the group's dead-letter topic",
-			ErrNotAuthorized)
+			queues.ErrNotAuthorized)
 	}
 	jobs := slices.DeleteFunc(l.page.Jobs, func(j Job) bool {
 		isBeingWritten := j.State == ledger.JobDead && j.DeadLetter == nil
@@ -138,15 +145,15 @@ func (l *jobList) changeAll(b *Bulk, jobs []Job) (c ledger.Changed, _ error) {
 		return c, nil
 	default:
 		q := changeJobsRequest{
-			Partition: keyOf(topic, jobs[0].Partition), Drops: b.Drops,
+			Partition: queues.KeyOf(topic, jobs[0].Partition), Drops: b.Drops,
 			MarksRunning: slices.Contains(b.States, ledger.JobAcquired),
 		}
 		for i := range jobs {
 			q.Offsets = append(q.Offsets, jobs[i].Offset)
 		}
-		c, err := changeJobsCall.at(l.ctx, l.n, l.n.leaderOf(q.Partition), l.group, &q)
+		c, err := atUpgradedLeader(l.ctx, l.n, changeJobsCall, q.Partition, l.group, &q)
 		if err != nil {
-			return ledger.Changed{}, needsUpgrade(err)
+			return ledger.Changed{}, err
 		}
 		return c, nil
 	}
@@ -161,7 +168,7 @@ func (l *jobList) dropLetters(jobs []Job) (c ledger.Changed, _ error) {
 	switch err := l.letters.change(p, deadletter.Change{Drop: deadletter.Union(each...)}); {
 	case errors.Is(err, deadletter.ErrDone), errors.Is(err, deadletter.ErrClaimed):
 		return c, fmt.Errorf("%w: another request is redriving or dropping some of these dead jobs",
-			ErrUnavailable)
+			queues.ErrUnavailable)
 	case err != nil:
 		return c, err
 	}
@@ -175,7 +182,7 @@ type changeJobsRequest struct {
 	MarksRunning bool            `json:"MarksRunning"`
 }
 
-func (n *Node) handleChangeJobs(
+func (n *Service) handleChangeJobs(
 	ctx context.Context, group string, q *changeJobsRequest,
 ) (c ledger.Changed, err error) {
 	if q.Drops {
@@ -183,5 +190,5 @@ func (n *Node) handleChangeJobs(
 	} else {
 		c, err = n.Dispatcher.RetryJobs(ctx, group, q.Partition, q.Offsets)
 	}
-	return c, leaderError(err)
+	return c, queues.LeaderError(err)
 }

@@ -1,4 +1,4 @@
-package queues
+package jobs
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
@@ -53,7 +54,7 @@ type Redrive struct {
 	// May is required. The caller needs Read on the dead-letter topic. Any writer of that topic can
 	// forge the headers that name a dead letter's source, so each dead letter also needs Write on its
 	// source topic, and Read if the original record is fetched from there.
-	May TopicCheck
+	May queues.TopicCheck
 	// OwnTopicsOnly refuses a dead letter whose source is neither a topic that the group has state in,
 	// nor the topic of the filter. An administrator would otherwise pass every check for a forged one.
 	OwnTopicsOnly bool
@@ -85,12 +86,12 @@ type redriveRun struct {
 
 // Redrive appends a group's dead-lettered records to their source partitions as new records.
 // DESIGN.md explains what keeps a record from being sent twice.
-func (n *Node) Redrive(ctx context.Context, group string, o Redrive) (Redriven, error) {
+func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redriven, error) {
 	at, err := parseCursor(o.Cursor)
 	if err != nil || at.topic != "" {
 		return Redriven{}, ErrBadCursor
 	}
-	known, err := describeCall.atCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
+	known, err := n.Starts(ctx, group)
 	if err != nil {
 		return Redriven{}, err
 	}
@@ -106,7 +107,7 @@ func (n *Node) Redrive(ctx context.Context, group string, o Redrive) (Redriven, 
 	if o.OwnTopicsOnly && o.Topic != "" {
 		r.Targets = []string{o.Topic}
 	} else if o.OwnTopicsOnly {
-		r.Targets = topicsWithState(n.o.Replicas.Image(), known.Partitions)
+		r.Targets = queues.TopicsWithState(n.o.Replicas.Image(), known.Partitions)
 	}
 	for i := range d.partitions {
 		p := &d.partitions[i]
@@ -206,7 +207,7 @@ func (s *redriveStep) add(l *letter) error {
 	case s.o.OwnTopicsOnly && topic != nil && !slices.Contains(s.Targets, topic.Name):
 		return fmt.Errorf("%w: the dead letter at offset %d of %s-%d names the topic %s, which the "+
 			"group does not read; drop the job if it is forged, or else redrive with --topic %[5]s",
-			ErrRefused, l.at, s.topic, s.p.key.Index, topic.Name)
+			queues.ErrRefused, l.at, s.topic, s.p.key.Index, topic.Name)
 	case s.o.DryRun:
 		s.Matched++
 	case topic == nil || content == nil:
@@ -236,7 +237,7 @@ func (s *redriveStep) selectLetter(l *letter) (content *batch.Record, isSelected
 			return nil
 		}
 		return fmt.Errorf("%w: the dead letter at offset %d of %s-%d needs %s on topic %.249q; "+
-			"check that it is genuine before you grant that", ErrNotAuthorized, l.at, s.topic,
+			"check that it is genuine before you grant that", queues.ErrNotAuthorized, l.at, s.topic,
 			s.p.key.Index, op, l.Topic)
 	}
 	if !s.o.needsRecord() {
@@ -273,7 +274,8 @@ func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic)
 		fields.Headers = append(fields.Headers,
 			batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
 	}
-	return redriveRecord{fields, topic, keyOf(topic, l.Partition), l.Offset, l.at, hasOptions, id}
+	to := queues.KeyOf(topic, l.Partition)
+	return redriveRecord{fields, topic, to, l.Offset, l.at, hasOptions, id}
 }
 
 // checkSend returns an error if another redrive's claim forbids sending the record.
@@ -281,12 +283,12 @@ func (s *redriveStep) checkSend(r *redriveRecord, ownClaim int64) error {
 	err := s.p.CheckSend(r.at, ownClaim, s.n.dedupMs(r.topic), s.n.now())
 	switch {
 	case errors.Is(err, deadletter.ErrClaimed):
-		return fmt.Errorf("%w: offset %d of %s-%d: %w", ErrUnavailable, r.offset, r.topic.Name,
+		return fmt.Errorf("%w: offset %d of %s-%d: %w", queues.ErrUnavailable, r.offset, r.topic.Name,
 			r.to.Index, err)
 	case err != nil && !s.o.ResendsUnconfirmed:
 		return fmt.Errorf("%w: offset %d of %s-%d: %w, and the topic would not recognize a duplicate; "+
-			"drop the job, or redrive it with --resend-unconfirmed", ErrRefused, r.offset, r.topic.Name,
-			r.to.Index, err)
+			"drop the job, or redrive it with --resend-unconfirmed", queues.ErrRefused, r.offset,
+			r.topic.Name, r.to.Index, err)
 	}
 	return nil
 }
@@ -318,7 +320,7 @@ func (s *redriveStep) commit() error {
 	switch {
 	case err == nil:
 		return nil
-	case !claim.IsSelective || s.sent == 0 && errors.Is(err, ErrRefused):
+	case !claim.IsSelective || s.sent == 0 && errors.Is(err, queues.ErrRefused):
 		s.release(&claim)
 	default: // A record may have been appended.
 		s.abandon(claim)
@@ -360,14 +362,14 @@ func (s *redriveStep) abandon(c deadletter.Claim) {
 // withoutRetry returns a non-transient error, so that the operator decides whether to retry.
 func (s *redriveStep) withoutRetry(err error, topic string) error {
 	cause := err.Error()
-	if !IsTransient(err) && !errors.Is(err, ErrRefused) { // The error may contain file paths.
+	if !queues.IsTransient(err) && !errors.Is(err, queues.ErrRefused) { // It may contain file paths.
 		cause = "a redrive step failed (see the server log)"
 		s.n.o.Logger.Warn("a redrive has failed", zap.String("group", s.group),
 			zap.String("topic", topic), zap.Error(err))
 	}
 	return fmt.Errorf(
 		"%w: %s; deduplication is disabled for %s, so a retry may send some records twice",
-		ErrRefused, cause, topic)
+		queues.ErrRefused, cause, topic)
 }
 
 // redriveCodecs are tried in order on a record that its partition rejects, because the record may
@@ -398,9 +400,7 @@ func (s *redriveStep) send() error {
 			}
 			b, err := builder.Build(nil)
 			if err == nil {
-				_, err = appendCall.atLeader(s.ctx, s.n, to, &appendRequest{
-					To: to, Batch: b, Originals: originalsOf(s.group, records[:builder.Count()]),
-				})
+				err = s.n.AppendRedriven(s.ctx, s.group, to, b, originalsOf(records[:builder.Count()]))
 			}
 			if err == nil {
 				s.o.Charge.add(len(b))
@@ -412,7 +412,7 @@ func (s *redriveStep) send() error {
 				bytesMax, codecs = 0, codecs[1:]
 			case isRefused:
 				return fmt.Errorf("%w: cannot redrive the record from offset %d of %s-%d; change the topic's "+
-					"config so that it accepts the record: %w", ErrRefused, records[0].offset,
+					"config so that it accepts the record: %w", queues.ErrRefused, records[0].offset,
 					records[0].topic.Name, to.Index, err)
 			case err != nil:
 				return err
@@ -423,4 +423,15 @@ func (s *redriveStep) send() error {
 		}
 	}
 	return nil
+}
+
+// originalsOf returns the offsets of the records that have a history, by message ID.
+func originalsOf(records []redriveRecord) map[string]batch.Offset {
+	offsets := map[string]batch.Offset{}
+	for i := range records {
+		if r := &records[i]; r.hasOptions {
+			offsets[r.messageID] = r.offset
+		}
+	}
+	return offsets
 }

@@ -1,4 +1,4 @@
-package queues
+package jobs
 
 import (
 	"context"
@@ -9,11 +9,11 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // This file counts a group's dead letters at its coordinator. Groups can share a dead-letter topic,
@@ -30,12 +30,6 @@ const (
 	// tallyLifetime is how long an unused tally may take up that room.
 	tallyLifetime = time.Minute
 )
-
-// LetterCount counts the dead letters of a group that were neither redriven nor dropped.
-type LetterCount struct {
-	Count      int64 `json:"Count"`
-	IsEstimate bool  `json:"IsEstimate"`
-}
 
 // offsetRange holds the offsets from first up to end.
 type offsetRange struct{ first, end batch.Offset }
@@ -80,12 +74,12 @@ func (t *tally) known(done deadletter.Offsets) (count int64) {
 }
 
 // count assumes that the group has the same share of the unread records as of the others.
-func (t *tally) count(done deadletter.Offsets, end batch.Offset) LetterCount {
+func (t *tally) count(done deadletter.Offsets, end batch.Offset) queues.LetterCount {
 	unread, part := done.Missing(t.next, end), 1.0
 	if t.read > 0 {
 		part = float64(t.found) / float64(t.read)
 	}
-	return LetterCount{t.known(done) + int64(math.Round(part*float64(unread))), unread > 0}
+	return queues.LetterCount{t.known(done) + int64(math.Round(part*float64(unread))), unread > 0}
 }
 
 // extend reads on towards the end of the partition. After an error, the rest stays unread.
@@ -151,39 +145,36 @@ func (c *tallies) makeRoom(now time.Duration) {
 
 // countLetters counts the dead letters of each group in its dead-letter topic, which is nil if it
 // does not exist. A count is nil if it is unknown.
-func (n *Node) countLetters(
+func (n *Service) countLetters(
 	ctx context.Context, topics map[string]*metadata.Topic,
-) map[string]*LetterCount {
-	table := offsetTable{}
+) map[string]*queues.LetterCount {
+	var keys []share.Partition
 	for _, topic := range topics {
-		for _, key := range keysOf(topic) {
-			table.want(key, partition.EarliestTimestamp, partition.LatestTimestamp)
-		}
+		keys = append(keys, queues.KeysOf(topic)...)
 	}
-	n.fill(ctx, table)
+	firsts, ends := n.Bounds(ctx, keys)
 	n.tallies.makeRoom(n.o.Replicas.Clock().Elapsed())
-	all, d := map[string]*LetterCount{}, &deadLetters{n: n, ctx: ctx}
+	all, d := map[string]*queues.LetterCount{}, &deadLetters{n: n, ctx: ctx}
 	d.scanned = scanBytesMax - tallyBytesMax
 	for group, topic := range topics { // The random order gives each group its turn to read.
-		if all[group] = (&LetterCount{}); topic != nil {
+		if all[group] = (&queues.LetterCount{}); topic != nil {
 			d.group, d.topic = group, topic.Name
-			all[group] = d.count(topic, table)
+			all[group] = d.count(topic, firsts, ends)
 		}
 	}
 	return all
 }
 
-func (d *deadLetters) count(topic *metadata.Topic, table offsetTable) *LetterCount {
+func (d *deadLetters) count(
+	topic *metadata.Topic, firsts, ends map[share.Partition]batch.Offset,
+) *queues.LetterCount {
 	progress, err := d.n.o.Groups.Redrives(d.group, topic.Name, groups.TopicID(topic.ID))
 	if err != nil {
 		return nil
 	}
-	sum := &LetterCount{}
-	for _, key := range keysOf(topic) {
-		p := letterPartition{
-			key, table[partition.EarliestTimestamp][key], table[partition.LatestTimestamp][key],
-			progress[key.Index],
-		}
+	sum := &queues.LetterCount{}
+	for _, key := range queues.KeysOf(topic) {
+		p := letterPartition{key, firsts[key], ends[key], progress[key.Index]}
 		if p.first < 0 || p.end < 0 {
 			return nil
 		}

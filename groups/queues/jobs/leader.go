@@ -1,4 +1,4 @@
-package queues
+package jobs
 
 import (
 	"bytes"
@@ -10,9 +10,11 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 )
 
 // This file lists and changes the unfinished jobs of a partition that this node leads.
@@ -27,8 +29,8 @@ const (
 )
 
 var (
-	jobsCall      = call[jobsRequest, jobsResponse]{"list jobs of share group", (*Node).handleJobs}
-	changeJobCall = call[changeJobRequest, none]{"change job of share group", (*Node).handleChangeJob}
+	jobsCall      = queues.Call[jobsRequest, jobsResponse]{Name: "list jobs of share group"}
+	changeJobCall = queues.Call[changeJobRequest, struct{}]{Name: "change job of share group"}
 )
 
 // Summary is the part of a job's record that a list shows. It is zero if the record is gone.
@@ -59,14 +61,10 @@ func excerptOf(value []byte) *Excerpt {
 	return &Excerpt{bytes.Clone(value[:n]), len(value)}
 }
 
-// summaryOf returns the summary of a record in b. The job options count only where the dispatcher
-// applies them, because a client may have copied their headers from another record.
+// summaryOf returns the summary of a record in b.
 func summaryOf(b batch.Batch, r batch.Record, hasValue bool) Summary {
 	s := Summary{Key: bytes.Clone(r.Key), Timestamp: b.Timestamp(r)}
-	if b.IsDelivery() || b.HasJobOptions() {
-		o := batch.ReadJobOptions(r)
-		s.ScheduleID, s.Deadline = bytes.Clone(o.Name), o.Deadline
-	}
+	s.ScheduleID, s.Deadline = queues.JobOptionsOf(b, r)
 	if hasValue {
 		s.Value = excerptOf(r.Value)
 	}
@@ -134,10 +132,12 @@ type jobScan struct {
 	await  func(read func() error) error // waits for downloads
 }
 
-func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jobsResponse, error) {
-	l, err := host{n}.Open(q.Partition)
+func (n *Service) handleJobs(
+	ctx context.Context, group string, q *jobsRequest,
+) (jobsResponse, error) {
+	l, err := n.OpenLog(q.Partition)
 	if err != nil {
-		return jobsResponse{}, leaderError(err)
+		return jobsResponse{}, queues.LeaderError(err)
 	}
 	s := jobScan{jobsResponse: jobsResponse{Next: q.From, Room: q.Room}, q: q, group: group, log: l}
 	downloads, cancel := context.WithTimeout(ctx, dispatch.DownloadWaitMax)
@@ -153,7 +153,7 @@ func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jo
 			err = s.addTracked(&page)
 		}
 		if err != nil || s.Next < min(page.Undelivered, q.End) {
-			return s.finish(leaderError(err))
+			return s.finish(queues.LeaderError(err))
 		}
 	}
 	isCommitted := l.Settings(group).ReadsCommitted
@@ -172,7 +172,7 @@ func (n *Node) handleJobs(ctx context.Context, group string, q *jobsRequest) (jo
 
 // finish ends the page early if remote storage has supplied only some of its records.
 func (s *jobScan) finish(err error) (jobsResponse, error) {
-	if errors.Is(err, errRemote) && s.Next > s.q.From {
+	if errors.Is(err, queues.ErrRemote) && s.Next > s.q.From {
 		s.Room.ScanBytes, err = 0, nil
 	}
 	return s.jobsResponse, err
@@ -308,31 +308,25 @@ type changeJobRequest struct {
 	Drops     bool            `json:"Drops"` // otherwise the job is retried
 }
 
-func (n *Node) handleChangeJob(
+func (n *Service) handleChangeJob(
 	ctx context.Context, group string, q *changeJobRequest,
-) (none, error) {
+) (struct{}, error) {
 	change := n.Dispatcher.RetryJob
 	if q.Drops {
 		change = n.Dispatcher.DropJob
 	}
-	return none{}, leaderError(change(ctx, group, q.Partition, q.Offset))
+	return struct{}{}, queues.LeaderError(change(ctx, group, q.Partition, q.Offset))
 }
 
-// leaderError converts the errors of a dispatcher's command, whose texts are about Kafka requests.
-func leaderError(err error) error {
-	if errors.Is(err, dispatch.ErrFenced) || errors.Is(err, dispatch.ErrNotStored) ||
-		errors.Is(err, dispatch.ErrNotSubscribed) {
-		return fmt.Errorf("%w: the group's coordinator has not confirmed the partition's state",
-			ErrUnavailable)
+// atUpgradedLeader runs an RPC that the first release does not have.
+func atUpgradedLeader[Q, A any](
+	ctx context.Context, n *Service, c queues.Call[Q, A], p share.Partition, group string, q *Q,
+) (A, error) {
+	leader := n.LeaderOf(p)
+	response, err := c.At(ctx, n.Node, leader, group, q)
+	if errors.Is(err, cluster.ErrOlderBroker) {
+		err = fmt.Errorf("%w: broker %d leads the partition, and runs an older version; upgrade it",
+			queues.ErrRefused, leader)
 	}
-	return err
-}
-
-// needsUpgrade explains the error of an RPC that the first release does not have.
-func needsUpgrade(err error) error {
-	if older := new(olderBrokerError); errors.As(err, &older) {
-		return fmt.Errorf("%w: broker %d leads the partition, and runs an older version; upgrade it",
-			ErrRefused, older.node)
-	}
-	return err
+	return response, err
 }

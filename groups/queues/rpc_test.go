@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 )
 
-func refuses[Q, A any](c call[Q, A], q *Q) bool {
+func refuses[Q, A any](c Call[Q, A], q *Q) bool {
 	return c.method().CheckRequest(&envelope[Q]{Q: q}) != nil
 }
 
@@ -18,10 +18,9 @@ func TestRequestsThatCouldNotBeLoadedAgainAreRefused(t *testing.T) {
 		!refuses(exchangeCall, &share.Exchange{Claims: []share.Claim{{}}}),
 		refuses(resetCall, &[]groups.ShareStart{{Offset: -1}}),
 		refuses(resetCall, &[]groups.ShareStart{{Partition: share.Partition{Index: -1}}}),
+		refuses(resetAsCall, &resetRequest{Starts: []groups.ShareStart{{Offset: -1}}}),
 		refuses(visitCall, &[]visit{{}}),
 		!refuses(visitCall, &[]visit{{Group: "g"}}),
-		refuses(redrivenCall, &redrivenRequest{}),
-		!refuses(redrivenCall, &redrivenRequest{Topic: "letters"}),
 	} {
 		if !isRight {
 			t.Errorf("case %d", i)

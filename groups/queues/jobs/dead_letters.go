@@ -1,4 +1,4 @@
-package queues
+package jobs
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -30,10 +31,18 @@ const (
 )
 
 var (
-	readCall     = call[readRequest, []byte]{"read for shares", (*Node).handleRead}
-	redrivenCall = call[redrivenRequest, none]{"share group has redriven", (*Node).handleRedriven}
-	redrivesCall = call[redrivesRequest, deadletter.Progress]{
-		"change redrives of share group", (*Node).handleRedrives,
+	readCall     = queues.Call[readRequest, []byte]{Name: "read for shares"}
+	redrivenCall = queues.Call[redrivenRequest, struct{}]{
+		Name: "share group has redriven",
+		Check: func(q *redrivenRequest) error {
+			return cmp.Or(metadata.ValidTopicName(q.Topic), queues.ValidStart(q.Partition, q.Next))
+		},
+	}
+	redrivesCall = queues.Call[redrivesRequest, deadletter.Progress]{
+		Name: "change redrives of share group",
+		Check: func(q *redrivesRequest) error {
+			return cmp.Or(metadata.ValidTopicName(q.Topic), queues.ValidStart(q.Partition, 0))
+		},
 	}
 )
 
@@ -45,12 +54,12 @@ type readRequest struct {
 
 // handleRead reads batches from a partition that this node leads. It returns no data if the offset
 // is out of range.
-func (n *Node) handleRead(ctx context.Context, _ string, q *readRequest) ([]byte, error) {
-	p, err := n.leading(q.Partition)
+func (n *Service) handleRead(ctx context.Context, _ string, q *readRequest) ([]byte, error) {
+	p, err := n.Leading(q.Partition)
 	if err != nil {
 		return nil, err
 	}
-	batches, err := n.readBatches(ctx, p, q.From, min(q.MaxBytes, readBytesMax))
+	batches, err := n.ReadBatches(ctx, p, q.From, min(q.MaxBytes, readBytesMax))
 	if errors.Is(err, log.ErrOffsetOutOfRange) {
 		return nil, nil
 	}
@@ -59,10 +68,10 @@ func (n *Node) handleRead(ctx context.Context, _ string, q *readRequest) ([]byte
 
 // readRecord reads one record at its partition's leader. It returns nil if the record is gone. size
 // is the cost of the read.
-func (n *Node) readRecord(
+func (n *Service) readRecord(
 	ctx context.Context, p share.Partition, at batch.Offset,
 ) (found *batch.Record, size int, err error) {
-	batches, err := readCall.atLeader(ctx, n, p, &readRequest{p, at, 1})
+	batches, err := readCall.AtLeader(ctx, n.Node, p, &readRequest{p, at, 1})
 	for b := range dispatch.Batches(batches) {
 		err = dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
 			if size += sizeOf(r); offset == at && !b.IsControl() {
@@ -95,10 +104,12 @@ type redrivenRequest struct {
 	Next      batch.Offset    `json:"Next"`
 }
 
-func (n *Node) handleRedriven(ctx context.Context, group string, q *redrivenRequest) (none, error) {
+func (n *Service) handleRedriven(
+	ctx context.Context, group string, q *redrivenRequest,
+) (struct{}, error) {
 	_, err := n.handleRedrives(ctx, group,
 		&redrivesRequest{q.Topic, q.Partition, deadletter.Change{Done: deadletter.Range(0, q.Next)}})
-	return none{}, err
+	return struct{}{}, err
 }
 
 type redrivesRequest struct {
@@ -107,17 +118,17 @@ type redrivesRequest struct {
 	Change    deadletter.Change `json:"Change"`
 }
 
-func (n *Node) handleRedrives(
+func (n *Service) handleRedrives(
 	ctx context.Context, group string, q *redrivesRequest,
 ) (deadletter.Progress, error) {
-	return await(ctx, func(reply func(deadletter.Progress, error)) {
+	return queues.Await(ctx, func(reply func(deadletter.Progress, error)) {
 		n.o.Groups.ChangeRedrives(group, q.Topic, q.Partition, &q.Change, n.now(), reply)
 	})
 }
 
 // deadLetters is one request's view of a group's dead-letter topic.
 type deadLetters struct {
-	n          *Node
+	n          *Service
 	ctx        context.Context
 	group      string
 	topic      string
@@ -142,26 +153,26 @@ type letter struct {
 }
 
 // openDeadLetters looks up the range of each partition. The caller needs Read on the topic.
-func (n *Node) openDeadLetters(
-	ctx context.Context, group string, known *describeResponse, may TopicCheck,
+func (n *Service) openDeadLetters(
+	ctx context.Context, group string, known *queues.GroupView, may queues.TopicCheck,
 ) (*deadLetters, error) {
-	name := n.config(group).DeadLetterTopic
+	name := n.o.Replicas.Image().ShareConfig(group).DeadLetterTopic
 	topic := n.o.Replicas.Image().Topic(name)
 	switch {
 	case name == "":
 		return nil, fmt.Errorf("%w: group %s has no dead-letter topic; set %s to configure one",
-			ErrRefused, group, metadata.ConfigDeadLetterTopic)
+			queues.ErrRefused, group, metadata.ConfigDeadLetterTopic)
 	case !may(acl.Read, name):
 		return nil, fmt.Errorf("%w: the request needs Read on the group's dead-letter topic",
-			ErrNotAuthorized)
+			queues.ErrNotAuthorized)
 	case topic == nil:
 		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, name)
 	}
-	d, keys := &deadLetters{n: n, ctx: ctx, group: group, topic: name}, keysOf(topic)
+	d, keys := &deadLetters{n: n, ctx: ctx, group: group, topic: name}, queues.KeysOf(topic)
 	firsts := n.Offsets(ctx, keys, partition.EarliestTimestamp)
 	ends := n.Offsets(ctx, keys, partition.LatestTimestamp)
 	if len(firsts) < len(keys) || len(ends) < len(keys) {
-		return nil, fmt.Errorf("%w: not all partitions of %s have a leader", ErrUnavailable, name)
+		return nil, fmt.Errorf("%w: not all partitions of %s have a leader", queues.ErrUnavailable, name)
 	}
 	for _, key := range keys {
 		p := letterPartition{key, firsts[key], ends[key], known.Redrives[key.Index]}
@@ -180,7 +191,7 @@ func (d *deadLetters) canScan() bool { return d.scanned < scanBytesMax }
 func (d *deadLetters) scan(
 	p *letterPartition, from, end batch.Offset, maxBytes int, visit func(*letter) bool,
 ) (next batch.Offset, _ error) {
-	batches, err := readCall.atLeader(d.ctx, d.n, p.key, &readRequest{p.key, from, maxBytes})
+	batches, err := readCall.AtLeader(d.ctx, d.n.Node, p.key, &readRequest{p.key, from, maxBytes})
 	if err != nil {
 		return from, err
 	}
@@ -190,7 +201,7 @@ func (d *deadLetters) scan(
 		// offset.
 		first, ok := d.n.Offsets(d.ctx, []share.Partition{p.key}, partition.EarliestTimestamp)[p.key]
 		if !ok {
-			return from, noLeader(d.topic, p.key.Index)
+			return from, queues.NoLeader(d.topic, p.key.Index)
 		}
 		if first > from {
 			return min(first, end), nil
@@ -223,10 +234,6 @@ func (d *deadLetters) scan(
 	return next, nil
 }
 
-func noLeader(topic string, index int32) error {
-	return fmt.Errorf("%w: no leader responds for %s-%d", ErrUnavailable, topic, index)
-}
-
 // source returns the topic of a dead letter's original record, or nil if it no longer exists.
 func (d *deadLetters) source(l *letter) *metadata.Topic {
 	topic := d.n.o.Replicas.Image().Topic(l.Topic)
@@ -248,7 +255,7 @@ func (d *deadLetters) content(l *letter) (*batch.Record, error) {
 	if topic == nil {
 		return nil, nil //nolint:nilnil // A deleted original is not an error.
 	}
-	original, size, err := d.n.readRecord(d.ctx, keyOf(topic, l.Partition), l.Offset)
+	original, size, err := d.n.readRecord(d.ctx, queues.KeyOf(topic, l.Partition), l.Offset)
 	d.scanned += size
 	return original, err
 }
@@ -258,15 +265,16 @@ func (d *deadLetters) change(p *letterPartition, c deadletter.Change) (err error
 	c.Done = deadletter.Union(c.Done, deadletter.Range(0, p.Done.Skip(0)))
 	progress := deadletter.Progress{Done: c.Done}
 	if d.n.o.Replicas.Supports(metadata.FeatureRedrives) {
-		progress, err = redrivesCall.atCoordinator(d.ctx, d.n, d.group,
+		progress, err = redrivesCall.AtCoordinator(d.ctx, d.n.Node, d.group,
 			&redrivesRequest{d.topic, p.key, c})
 	} else if next := c.Done.Skip(0); next > p.Done.Skip(0) {
 		// Only redrives without a filter get here. They work without claims.
-		_, err = redrivenCall.atCoordinator(d.ctx, d.n, d.group, &redrivenRequest{d.topic, p.key, next})
+		_, err = redrivenCall.AtCoordinator(d.ctx, d.n.Node, d.group,
+			&redrivenRequest{d.topic, p.key, next})
 	}
 	if errors.Is(err, deadletter.ErrFragmented) {
 		return fmt.Errorf("%w: %w in %s-%d; run a redrive without a filter, or delete the oldest "+
-			"records of that partition", ErrRefused, err, d.topic, p.key.Index)
+			"records of that partition", queues.ErrRefused, err, d.topic, p.key.Index)
 	}
 	if err == nil {
 		p.Progress = progress
@@ -276,15 +284,15 @@ func (d *deadLetters) change(p *letterPartition, c deadletter.Change) (err error
 
 // checkSelective refuses to single out dead letters while an older broker may be running. Its
 // redrive would send them again.
-func (n *Node) checkSelective() error {
+func (n *Service) checkSelective() error {
 	if err := n.o.Replicas.Require(metadata.FeatureRedrives); err != nil {
-		return fmt.Errorf("%w: %w", ErrRefused, err)
+		return fmt.Errorf("%w: %w", queues.ErrRefused, err)
 	}
 	return nil
 }
 
 // dedupMs returns how long a topic remembers a message ID.
-func (n *Node) dedupMs(topic *metadata.Topic) int64 {
+func (n *Service) dedupMs(topic *metadata.Topic) int64 {
 	if !topic.Config.DedupEnable {
 		return 0
 	}

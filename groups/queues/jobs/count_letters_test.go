@@ -1,9 +1,10 @@
-package queues
+package jobs
 
 import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -16,13 +17,13 @@ func TestTally(t *testing.T) {
 	for _, test := range []struct {
 		done deadletter.Offsets
 		end  batch.Offset
-		want LetterCount
+		want queues.LetterCount
 	}{
-		{deadletter.Offsets{}, 100, LetterCount{75, false}},
-		{deadletter.Union(deadletter.Range(0, 6), deadletter.Range(97, 98)), 100, LetterCount{69, false}},
-		{deadletter.Offsets{}, 500, LetterCount{375, true}},
-		{deadletter.Range(0, 460), 500, LetterCount{30, true}},
-		{deadletter.Range(100, 500), 500, LetterCount{75, false}},
+		{deadletter.Offsets{}, 100, queues.LetterCount{75, false}},
+		{deadletter.Union(deadletter.Range(0, 6), deadletter.Range(97, 98)), 100, queues.LetterCount{69, false}},
+		{deadletter.Offsets{}, 500, queues.LetterCount{375, true}},
+		{deadletter.Range(0, 460), 500, queues.LetterCount{30, true}},
+		{deadletter.Range(100, 500), 500, queues.LetterCount{75, false}},
 	} {
 		copied := all // Concurrent counts share the ranges in this way.
 		if got := copied.count(test.done, test.end); got != test.want {

@@ -1,4 +1,4 @@
-package queues
+package jobs
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -36,8 +37,8 @@ type Job struct {
 	Partition int32
 	dispatch.Job
 	Summary
-	Owner      *Member     // nil unless a current member holds the job
-	DeadLetter *DeadLetter // nil unless the job is in the dead-letter topic
+	Owner      *queues.Member // nil unless a current member holds the job
+	DeadLetter *DeadLetter    // nil unless the job is in the dead-letter topic
 	// Record is set only by ShowJob. It is nil if the record is gone.
 	Record *batch.Record
 }
@@ -58,8 +59,8 @@ type LetterRef struct {
 	Offset    batch.Offset
 }
 
-// JobQuery selects a page of jobs.
-type JobQuery struct {
+// Query selects a page of jobs.
+type Query struct {
 	Filter
 	States []ledger.JobState // empty for all
 	Limit  int
@@ -68,14 +69,14 @@ type JobQuery struct {
 	// FirstPerPartition selects only the first matching job of each partition, and no dead letter.
 	FirstPerPartition bool
 	// Sees is required. The page leaves out the topics on which the caller lacks Read.
-	Sees TopicCheck
+	Sees queues.TopicCheck
 	// end, unless it is 0, is the offset at which to stop in the cursor's partition.
 	end batch.Offset
 }
 
-// JobPage has the unfinished jobs by topic, partition and offset, and then the dead letters in the
+// Page has the unfinished jobs by topic, partition and offset, and then the dead letters in the
 // order of their topic.
-type JobPage struct {
+type Page struct {
 	Jobs []Job
 	Next string // empty on the last page
 	// HidesDeadLetters is set if the caller may not read the dead-letter topic.
@@ -84,35 +85,35 @@ type JobPage struct {
 
 // jobList is the state of one request for jobs.
 type jobList struct {
-	n     *Node
+	n     *Service
 	ctx   context.Context
 	group string
-	q     JobQuery
-	Description
-	known   *describeResponse
+	q     Query
+	queues.Description
+	known   *queues.GroupView
 	letters *deadLetters // nil until the list reaches them
 	room    room
-	page    JobPage
+	page    Page
 	// keepsRecords sets Job.Record for dead letters.
 	keepsRecords bool
 }
 
-func (n *Node) newJobList(ctx context.Context, group string, q JobQuery) (l *jobList, err error) {
+func (n *Service) newJobList(ctx context.Context, group string, q Query) (l *jobList, err error) {
 	l = &jobList{n: n, ctx: ctx, group: group, q: q, room: room{q.Limit, pageBytesMax, scanBytesMax}}
-	l.Description, l.known, err = n.describe(ctx, group)
+	l.Description, l.known, err = n.Inspect(ctx, group)
 	return l, err
 }
 
 // ListJobs returns a page of a group's jobs. It stores no state for a partition that has none.
-func (n *Node) ListJobs(ctx context.Context, group string, q JobQuery) (JobPage, error) {
+func (n *Service) ListJobs(ctx context.Context, group string, q Query) (Page, error) {
 	l, err := n.listJobs(ctx, group, q)
 	if err != nil {
-		return JobPage{}, err
+		return Page{}, err
 	}
 	return l.page, nil
 }
 
-func (n *Node) listJobs(ctx context.Context, group string, q JobQuery) (*jobList, error) {
+func (n *Service) listJobs(ctx context.Context, group string, q Query) (*jobList, error) {
 	at, err := parseCursor(q.Cursor)
 	if err != nil {
 		return nil, err
@@ -125,7 +126,7 @@ func (n *Node) listJobs(ctx context.Context, group string, q JobQuery) (*jobList
 		return l, err
 	}
 	// This check comes last, because the dead jobs of a deleted topic can still be listed.
-	_, err = partitionsOf(n.o.Replicas.Image(), q.Topic, *cmp.Or(q.Partition, new(int32(-1))))
+	_, err = queues.PartitionsOf(n.o.Replicas.Image(), q.Topic, *cmp.Or(q.Partition, new(int32(-1))))
 	return l, err
 }
 
@@ -173,12 +174,12 @@ func (l *jobList) addUnfinished(at cursor) error {
 			l.page.Next = cursor{p.Topic, p.Index, from}.String()
 			return nil
 		case p.End < 0:
-			return noLeader(p.Topic, p.Index)
+			return queues.NoLeader(p.Topic, p.Index)
 		}
-		q.Partition, calls = keyOf(topic, p.Index), calls+1
-		a, err := jobsCall.at(l.ctx, l.n, l.n.leaderOf(q.Partition), l.group, &q)
+		q.Partition, calls = queues.KeyOf(topic, p.Index), calls+1
+		a, err := atUpgradedLeader(l.ctx, l.n, jobsCall, q.Partition, l.group, &q)
 		if err != nil {
-			return needsUpgrade(err)
+			return err
 		}
 		// A leader of the first release applies only a part of the filter.
 		a.Jobs = slices.DeleteFunc(a.Jobs, func(j listedJob) bool { return !q.hasJob(&j) })
@@ -203,7 +204,7 @@ func (l *jobList) addUnfinished(at cursor) error {
 
 // requestFor returns false if the coordinator's counts show that a partition has no selected job.
 // The leader may know later states than the coordinator, such as that of an expired lock.
-func (l *jobList) requestFor(p *Partition, from batch.Offset) (q jobsRequest, ok bool) {
+func (l *jobList) requestFor(p *queues.Partition, from batch.Offset) (q jobsRequest, ok bool) {
 	q = jobsRequest{
 		From: from, End: math.MaxInt64, States: l.q.States, Content: l.q.Content, Room: l.room,
 		Undelivered: p.End - batch.Offset(p.Undelivered), Values: l.q.Values,
@@ -231,8 +232,8 @@ func (l *jobList) requestFor(p *Partition, from batch.Offset) (q jobsRequest, ok
 	return q, q.From < q.End
 }
 
-func (l *jobList) member(id string) *Member {
-	if i := slices.IndexFunc(l.Members, func(m Member) bool { return m.ID == id }); i >= 0 {
+func (l *jobList) member(id string) *queues.Member {
+	if i := slices.IndexFunc(l.Members, func(m queues.Member) bool { return m.ID == id }); i >= 0 {
 		return &l.Members[i]
 	}
 	return nil
@@ -308,8 +309,8 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 	return nil
 }
 
-// JobRef names a job by the location of its original record. The caller has checked Read on Topic.
-type JobRef struct {
+// Ref names a job by the location of its original record. The caller has checked Read on Topic.
+type Ref struct {
 	Topic     string
 	Partition int32
 	Offset    batch.Offset
@@ -317,25 +318,25 @@ type JobRef struct {
 	// unfinished job comes before a dead letter, and an older dead letter before a newer one.
 	DeadLetter *LetterRef
 	// May is required. A dead job needs Read on the dead-letter topic.
-	May TopicCheck
+	May queues.TopicCheck
 	// Charge applies to the retry of a dead job.
 	Charge Charge
 	// OwnTopicsOnly is as in Redrive, but the topic of the job itself does not count.
 	OwnTopicsOnly bool
 }
 
-func (r *JobRef) filter() Filter {
+func (r *Ref) filter() Filter {
 	return Filter{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset}
 }
 
-func (r *JobRef) unknown() error {
+func (r *Ref) unknown() error {
 	return fmt.Errorf("%w: offset %d of %s-%d was accepted, dropped or redriven, or was never a job "+
 		"of the group", ledger.ErrUnknownJob, r.Offset, r.Topic, r.Partition)
 }
 
 // findJob returns a job, and the list that has found it.
-func (n *Node) findJob(ctx context.Context, group string, r *JobRef) (*Job, *jobList, error) {
-	l, err := n.newJobList(ctx, group, JobQuery{Filter: r.filter(), Limit: 1, Sees: r.May})
+func (n *Service) findJob(ctx context.Context, group string, r *Ref) (*Job, *jobList, error) {
+	l, err := n.newJobList(ctx, group, Query{Filter: r.filter(), Limit: 1, Sees: r.May})
 	if err == nil && r.DeadLetter == nil {
 		err = l.addUnfinished(cursor{})
 	}
@@ -357,63 +358,63 @@ func (n *Node) findJob(ctx context.Context, group string, r *JobRef) (*Job, *job
 }
 
 // ShowJob returns one job with its record.
-func (n *Node) ShowJob(ctx context.Context, group string, r JobRef) (Job, error) {
+func (n *Service) ShowJob(ctx context.Context, group string, r Ref) (Job, error) {
 	j, _, err := n.findJob(ctx, group, &r)
 	if err != nil {
 		return Job{}, err
 	}
 	if topic := n.o.Replicas.Image().Topic(r.Topic); j.DeadLetter == nil && topic != nil {
-		j.Record, _, err = n.readRecord(ctx, keyOf(topic, r.Partition), r.Offset)
+		j.Record, _, err = n.readRecord(ctx, queues.KeyOf(topic, r.Partition), r.Offset)
 	}
 	return *j, err
 }
 
-// JobChange is the result of RetryJob and DropJob.
-type JobChange struct {
+// Change is the result of RetryJob and DropJob.
+type Change struct {
 	State ledger.JobState // before the change
 	// NotDone says why the job was not retried, or is empty.
 	NotDone string
 }
 
 // RetryJob ends a job's backoff. It redrives a dead job for this group, under the rules of Redrive.
-func (n *Node) RetryJob(ctx context.Context, group string, r JobRef) (JobChange, error) {
+func (n *Service) RetryJob(ctx context.Context, group string, r Ref) (Change, error) {
 	j, l, err := n.findJob(ctx, group, &r)
 	switch {
 	case err != nil:
-		return JobChange{}, err
+		return Change{}, err
 	case j.State == ledger.JobReady:
-		return JobChange{j.State, "the job is ready already"}, nil
+		return Change{j.State, "the job is ready already"}, nil
 	case j.DeadLetter == nil:
-		return JobChange{State: j.State}, n.changeJob(ctx, group, &r, false)
+		return Change{State: j.State}, n.changeJob(ctx, group, &r, false)
 	}
 	if err := n.checkSelective(); err != nil {
-		return JobChange{}, err
+		return Change{}, err
 	}
 	run := redriveRun{
 		deadLetters: l.letters, o: Redrive{Filter: r.filter(), Limit: 1, May: r.May, Charge: r.Charge},
 	}
 	run.scanned, run.o.OwnTopicsOnly = 0, r.OwnTopicsOnly
-	run.Targets = topicsWithState(n.o.Replicas.Image(), l.known.Partitions)
+	run.Targets = queues.TopicsWithState(n.o.Replicas.Image(), l.known.Partitions)
 	at := j.DeadLetter.LetterRef
 	switch _, err := run.step(&run.partitions[at.Partition], at.Offset, at.Offset+1); {
 	case err != nil:
-		return JobChange{}, err
+		return Change{}, err
 	case run.Lost > 0:
-		return JobChange{j.State, "the job is lost, because its record or its topic was deleted"}, nil
+		return Change{j.State, "the job is lost, because its record or its topic was deleted"}, nil
 	case run.Sent == 0:
-		return JobChange{}, r.unknown()
+		return Change{}, r.unknown()
 	}
-	return JobChange{State: j.State}, nil
+	return Change{State: j.State}, nil
 }
 
 // DropJob finishes a job without delivering it. No later redrive sends a dropped dead job.
-func (n *Node) DropJob(ctx context.Context, group string, r JobRef) (JobChange, error) {
+func (n *Service) DropJob(ctx context.Context, group string, r Ref) (Change, error) {
 	j, l, err := n.findJob(ctx, group, &r)
 	switch {
 	case err != nil:
-		return JobChange{}, err
+		return Change{}, err
 	case j.DeadLetter == nil:
-		return JobChange{State: j.State}, n.changeJob(ctx, group, &r, true)
+		return Change{State: j.State}, n.changeJob(ctx, group, &r, true)
 	}
 	if err = n.checkSelective(); err == nil {
 		at := j.DeadLetter.LetterRef
@@ -426,16 +427,16 @@ func (n *Node) DropJob(ctx context.Context, group string, r JobRef) (JobChange, 
 	case errors.Is(err, deadletter.ErrClaimed):
 		err = fmt.Errorf("%w: %w; try again in %v", ledger.ErrJobState, err, deadletter.ClaimLifetime)
 	}
-	return JobChange{State: j.State}, err
+	return Change{State: j.State}, err
 }
 
 // changeJob retries or drops an unfinished job.
-func (n *Node) changeJob(ctx context.Context, group string, r *JobRef, drops bool) error {
+func (n *Service) changeJob(ctx context.Context, group string, r *Ref, drops bool) error {
 	topic := n.o.Replicas.Image().Topic(r.Topic)
 	if topic == nil {
 		return fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, r.Topic)
 	}
-	key := keyOf(topic, r.Partition)
-	_, err := changeJobCall.at(ctx, n, n.leaderOf(key), group, &changeJobRequest{key, r.Offset, drops})
-	return needsUpgrade(err)
+	q := changeJobRequest{queues.KeyOf(topic, r.Partition), r.Offset, drops}
+	_, err := atUpgradedLeader(ctx, n, changeJobCall, q.Partition, group, &q)
+	return err
 }

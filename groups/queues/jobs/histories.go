@@ -1,4 +1,4 @@
-package queues
+package jobs
 
 import (
 	"bytes"
@@ -13,8 +13,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	idhistory "github.com/chronosdb/chronosdb/timer/history"
@@ -34,12 +36,10 @@ const (
 )
 
 var (
-	storedJobsCall = call[storedJobsRequest, storedJobsResponse]{
-		"stored jobs of shares", (*Node).handleStoredJobs,
+	storedJobsCall = queues.Call[storedJobsRequest, storedJobsResponse]{
+		Name: "stored jobs of shares",
 	}
-	jobHistoriesCall = call[partitionJobs, []dispatch.JobHistory]{
-		"histories of jobs", (*Node).handleJobHistories,
-	}
+	jobHistoriesCall = queues.Call[partitionJobs, []dispatch.JobHistory]{Name: "histories of jobs"}
 )
 
 // Delivery is the location of a delivered record.
@@ -49,7 +49,7 @@ type Delivery struct {
 	Offset    batch.Offset
 }
 
-// QueueHistories is the result of Node.QueueHistories.
+// QueueHistories is the result of Service.QueueHistories.
 type QueueHistories struct {
 	Queues map[Delivery][]QueueHistory // sorted by group
 	Gaps   []QueueGap                  // empty if the result is complete
@@ -85,7 +85,7 @@ type queueJob struct {
 
 // historySearch is the state of one call of QueueHistories.
 type historySearch struct {
-	n           *Node
+	n           *Service
 	ctx         context.Context
 	image       *metadata.Image
 	allowsGroup func(string) bool
@@ -95,7 +95,7 @@ type historySearch struct {
 
 // QueueHistories returns what each share group that allowsGroup accepts has done with the
 // deliveries in a schedule's history. The caller has checked the permissions on the topics.
-func (n *Node) QueueHistories(
+func (n *Service) QueueHistories(
 	ctx context.Context, schedule []pending.History, allowsGroup func(string) bool,
 ) QueueHistories {
 	s := historySearch{
@@ -107,7 +107,7 @@ func (n *Node) QueueHistories(
 		topic := s.image.Topic(schedule[i].Topic)
 		for _, e := range schedule[i].Events {
 			if topic != nil && e.Kind == idhistory.Delivered {
-				deliveries[jobAt{keyOf(topic, e.Partition), e.Offset}] = Delivery{
+				deliveries[jobAt{queues.KeyOf(topic, e.Partition), e.Offset}] = Delivery{
 					topic.Name, e.Partition, e.Offset,
 				}
 			}
@@ -142,8 +142,8 @@ func (s *historySearch) follow(at queueJob) QueueHistory {
 }
 
 func (s *historySearch) addGap(p share.Partition, what string, err error) {
-	gap := QueueGap{topicOf(s.image, p).Name, p.Index, what + " is unavailable"}
-	isOlder := errors.As(err, new(*olderBrokerError))
+	gap := QueueGap{queues.TopicOf(s.image, p).Name, p.Index, what + " is unavailable"}
+	isOlder := errors.Is(err, cluster.ErrOlderBroker)
 	if isOlder {
 		gap.Cause = what + " runs an older version"
 	}
@@ -151,47 +151,29 @@ func (s *historySearch) addGap(p share.Partition, what string, err error) {
 		return
 	}
 	// The error may contain file paths, so only the log gets it.
-	if s.gaps = append(s.gaps, gap); !isOlder && !IsTransient(err) && s.ctx.Err() == nil {
+	if s.gaps = append(s.gaps, gap); !isOlder && !queues.IsTransient(err) && s.ctx.Err() == nil {
 		s.n.o.Logger.Warn("cannot read the history of jobs", zap.String("topic", gap.Topic),
 			zap.Int32("partition", gap.Partition), zap.Error(err))
 	}
 }
 
-// attempted is the result of an RPC whose failure must not end the others.
-type attempted[A any] struct {
-	response A
-	err      error
-}
-
-// askAll calls f for each item in parallel, and waits at most historyCallWait.
-func askAll[T, A any](
-	ctx context.Context, items []T, f func(context.Context, T) (A, error),
-) []attempted[A] {
-	ctx, cancel := context.WithTimeout(ctx, historyCallWait)
-	defer cancel()
-	all, _ := inParallel(items, func(item T) (o attempted[A], _ error) { // It never fails.
-		o.response, o.err = f(ctx, item)
-		return o, nil
-	})
-	return all
-}
-
 // askCoordinators returns the jobs of all groups at the wanted locations, by partition.
 func (s *historySearch) askCoordinators(wanted []jobAt) map[share.Partition][]dispatch.StoredJob {
-	byLeader := s.n.byLeader(keysOf(s.image.Topic(s.n.o.OffsetsTopic)))
-	jobs := map[share.Partition][]dispatch.StoredJob{}
-	for _, o := range askAll(s.ctx, slices.Collect(maps.Keys(byLeader)),
-		func(ctx context.Context, leader int32) (storedJobsResponse, error) {
-			return storedJobsCall.at(ctx, s.n, leader, "", &storedJobsRequest{byLeader[leader], wanted})
-		}) {
-		if o.response.IsIncomplete {
-			o.err = ErrUnavailable
+	ctx, cancel := context.WithTimeout(s.ctx, historyCallWait)
+	defer cancel()
+	requests, jobs := map[int32]storedJobsRequest{}, map[share.Partition][]dispatch.StoredJob{}
+	for leader, shards := range s.n.ByLeader(queues.KeysOf(s.image.Topic(s.n.o.OffsetsTopic))) {
+		requests[leader] = storedJobsRequest{shards, wanted}
+	}
+	for _, o := range storedJobsCall.Each(s.n.Node, requests).Wait(ctx) {
+		if o.Response.IsIncomplete {
+			o.Err = queues.ErrUnavailable
 		}
-		for i := 0; i < len(wanted) && o.err != nil; i++ {
+		for i := 0; i < len(wanted) && o.Err != nil; i++ {
 			s.addGap(share.Partition{Topic: wanted[i].Partition.Topic, Index: -1},
-				"a group coordinator", o.err)
+				"a group coordinator", o.Err)
 		}
-		for _, p := range o.response.Partitions {
+		for _, p := range o.Response.Partitions {
 			for _, j := range p.Jobs {
 				if s.allowsGroup(string(j.Group)) {
 					jobs[p.Partition] = append(jobs[p.Partition], j)
@@ -210,21 +192,25 @@ func (s *historySearch) askLeaders(jobs map[share.Partition][]dispatch.StoredJob
 			return cmp.Or(cmp.Compare(a.Job.Offset, b.Job.Offset), bytes.Compare(a.Group, b.Group))
 		})
 	}
-	for i, o := range askAll(s.ctx, partitions,
-		func(ctx context.Context, p share.Partition) ([]dispatch.JobHistory, error) {
-			return jobHistoriesCall.atLeader(ctx, s.n, p, &partitionJobs{p, jobs[p]})
-		}) {
+	ctx, cancel := context.WithTimeout(s.ctx, historyCallWait)
+	defer cancel()
+	replies, _ := queues.InParallel(partitions, // The errors are in the replies.
+		func(p share.Partition) (o cluster.Reply[[]dispatch.JobHistory], _ error) {
+			o.Response, o.Err = jobHistoriesCall.AtLeader(ctx, s.n.Node, p, &partitionJobs{p, jobs[p]})
+			return o, nil
+		})
+	for i, o := range replies {
 		p := partitions[i]
-		if o.err == nil && len(o.response) != len(jobs[p]) {
-			o.err = fmt.Errorf("the leader has sent %d of %d jobs", len(o.response), len(jobs[p]))
+		if o.Err == nil && len(o.Response) != len(jobs[p]) {
+			o.Err = fmt.Errorf("the leader has sent %d of %d jobs", len(o.Response), len(jobs[p]))
 		}
-		if o.err != nil {
-			s.addGap(p, "the partition's leader", o.err)
+		if o.Err != nil {
+			s.addGap(p, "the partition's leader", o.Err)
 		}
 		for k := range jobs[p] {
 			j := jobs[p][k].Job // The coordinator's state is valid without the leader.
-			if o.err == nil {
-				j = o.response[k]
+			if o.Err == nil {
+				j = o.Response[k]
 			}
 			s.found[queueJob{jobAt{p, j.Offset}, string(jobs[p][k].Group)}] = j
 			if to := (jobAt{p, j.RedrivenTo}); to.Offset > j.Offset && !slices.Contains(next, to) {
@@ -251,15 +237,15 @@ type partitionJobs struct {
 	Jobs      []dispatch.StoredJob `json:"Jobs"`
 }
 
-func (n *Node) handleStoredJobs(
+func (n *Service) handleStoredJobs(
 	ctx context.Context, _ string, q *storedJobsRequest,
 ) (a storedJobsResponse, _ error) {
 	offsets, now := map[share.Partition][]batch.Offset{}, n.now()
 	for _, at := range q.Jobs {
 		offsets[at.Partition] = append(offsets[at.Partition], at.Offset)
 	}
-	found, err := inParallel(q.Shards, func(shard share.Partition) (all []partitionJobs, _ error) {
-		overviews, err := n.o.Groups.ConfirmedShareOverviews(ctx, shard.Index)
+	found, err := queues.InParallel(q.Shards, func(s share.Partition) (all []partitionJobs, _ error) {
+		overviews, err := n.o.Groups.ConfirmedShareOverviews(ctx, s.Index)
 		if err != nil {
 			return nil, err
 		}
@@ -279,7 +265,7 @@ func (n *Node) handleStoredJobs(
 	return storedJobsResponse{slices.Concat(found...), err != nil}, nil
 }
 
-func (n *Node) handleJobHistories(
+func (n *Service) handleJobHistories(
 	ctx context.Context, _ string, q *partitionJobs,
 ) ([]dispatch.JobHistory, error) {
 	all, err := n.Dispatcher.JobHistories(ctx, q.Partition, q.Jobs)

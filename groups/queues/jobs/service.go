@@ -1,0 +1,41 @@
+package jobs
+
+import (
+	"errors"
+
+	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/log/clock"
+)
+
+// Errors of this package, in addition to those of package queues.
+var (
+	// ErrBadCursor means that a cursor is not from an earlier result.
+	ErrBadCursor = errors.New("the cursor is not valid; pass the next_cursor of the previous response")
+	// ErrSearchLimit means that the dead-letter topic is too large to find a job in one request.
+	ErrSearchLimit = errors.New("the job is not among the oldest dead letters")
+)
+
+// Service extends a queues.Node with the operations on jobs. It is safe for concurrent use, and has
+// no goroutines that outlive a call.
+type Service struct {
+	*queues.Node
+	o       queues.Options
+	tallies tallies
+}
+
+// New returns the service of a node, and registers its RPC handlers.
+func New(node *queues.Node) *Service {
+	n := &Service{Node: node, o: node.Options()}
+	changeJobCall.Handle(node, n.handleChangeJob)
+	changeJobsCall.Handle(node, n.handleChangeJobs)
+	countCall.Handle(node, n.handleCount)
+	jobHistoriesCall.Handle(node, n.handleJobHistories)
+	jobsCall.Handle(node, n.handleJobs)
+	readCall.Handle(node, n.handleRead)
+	redrivenCall.Handle(node, n.handleRedriven)
+	redrivesCall.Handle(node, n.handleRedrives)
+	storedJobsCall.Handle(node, n.handleStoredJobs)
+	return n
+}
+
+func (n *Service) now() clock.UnixMs { return clock.ToMs(n.o.Replicas.Clock().Now()) }
