@@ -1,0 +1,25 @@
+package schedule
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestCommandsNameAnOfflinePartition(t *testing.T) {
+	for line, fails := range map[string]bool{
+		"list": false, "list -o json": false, "count": false, "count --by-due": false,
+		"cancel -t orders --id a": false, "cancel -t orders --id a --dry-run": false,
+		"move -t orders --id a --in 1h": false, "now -t orders --yes": false,
+		"pause orders --id a": true, "resume orders --id a": true, "trigger orders --id a": true,
+	} {
+		s := newScheduleTranscript(t)
+		s.Fill()
+		s.Schedules.Offline = []string{"orders-1"}
+		err := s.run(strings.Fields(line)...)
+		said := fmt.Sprint(s.Text.String(), err)
+		if (err != nil) != fails || !strings.Contains(said, "partition orders-1 is offline") {
+			t.Errorf("%s: %s", line, said)
+		}
+	}
+}
