@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -40,7 +41,7 @@ func committedOffsets(s *interfaceSession, _ interfaceReply) string {
 
 func joinAsMember(s *interfaceSession) {
 	member := groupClient(s.t, s.kafka, kgo.ConsumerGroup(s.name), kgo.ConsumeTopics(s.name), kgo.DisableAutoCommit(),
-		kgo.ServerSideBalancer())
+		kgo.ServerSideBalancer(), kgo.FetchMaxWait(20*time.Millisecond))
 	if err := member.PollFetches(s.t.Context()).Err(); err != nil {
 		s.t.Fatal(err)
 	}

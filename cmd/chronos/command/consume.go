@@ -18,6 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -453,7 +454,7 @@ func (b *offsetBounds) load(ctx context.Context) (err error) {
 		missing = slices.DeleteFunc(missing, func(p int32) bool { return p == tp.Partition })
 	}
 	if len(missing) > 0 || len(b.ends) == 0 {
-		return commandErrorf(
+		return service.Errorf(
 			"there is no partition %v; run chronos topic describe to list the partitions",
 			missing)
 	}
@@ -471,10 +472,10 @@ func (b *offsetBounds) checkOffset(flag string, offset int64) error {
 	case offset <= last:
 		return nil
 	case offset >= secondsMin:
-		return commandErrorf("%s %d is beyond the end, offset %d; a time is in milliseconds: %[2]d000",
+		return service.Errorf("%s %d is beyond the end, offset %d; a time is in milliseconds: %[2]d000",
 			flag, offset, last)
 	default:
-		return commandErrorf("%s %d is beyond the end, offset %d; use %[1]s end for the end offset",
+		return service.Errorf("%s %d is beyond the end, offset %d; use %[1]s end for the end offset",
 			flag, offset, last)
 	}
 }
@@ -518,7 +519,7 @@ func (b *offsetBounds) resolve(
 			return all, nil // Producers may set record timestamps in the future.
 		}
 	}
-	return nil, commandErrorf(
+	return nil, service.Errorf(
 		"%s %s is in the future, which is not supported; use %[1]s end for the current time",
 		flag, text)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 )
 
 // This file has the dry runs of topic delete and group delete. The Kafka requests that delete have
@@ -35,7 +36,7 @@ func (c Admin) previewTopicDeletion(
 	for _, d := range all {
 		name := output.Visible(&d.Topic, nil)
 		if d.Internal {
-			rejected = append(rejected, commandErrorf("topic %s is internal and cannot be deleted", name))
+			rejected = append(rejected, service.Errorf("topic %s is internal and cannot be deleted", name))
 			continue
 		}
 		one := topicToDelete{true, d.Topic, len(d.Partitions), retainedOffsets(d.Partitions), d.pending}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -49,9 +50,9 @@ func GroupError(group string, err error) error {
 	name := output.Visible(&group, nil)
 	switch {
 	case errors.Is(err, kerr.GroupIDNotFound):
-		return commandErrorf("there is no group %s; run chronos group list to see the groups", name)
+		return service.Errorf("there is no group %s; run chronos group list to see the groups", name)
 	case errors.Is(err, kerr.NonEmptyGroup), errors.Is(err, kerr.UnknownMemberID):
-		return commandErrorf("group %s has members; stop them first", name)
+		return service.Errorf("group %s has members; stop them first", name)
 	case err != nil:
 		return fmt.Errorf("group %s: %w", name, err)
 	default:

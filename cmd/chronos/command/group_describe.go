@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
@@ -117,7 +118,7 @@ func describedGroup(g *group.Group) *groupDescribed {
 // consumerGroupError is like GroupError, but suggests "chronos share <verb>" for a share group.
 func consumerGroupError(id string, err error, verb string) error {
 	if errors.Is(err, group.ErrShareGroup) {
-		return commandErrorf("%s is a share group; use chronos share %s", output.Visible(&id, nil), verb)
+		return service.Errorf("%s is a share group; use chronos share %s", output.Visible(&id, nil), verb)
 	}
 	return GroupError(id, err)
 }

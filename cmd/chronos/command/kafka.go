@@ -63,17 +63,10 @@ func (k *Kafka) NewAdminCommand(cmd *cobra.Command, run kafkaRun) *cobra.Command
 	return cmd
 }
 
-func commandErrorf(format string, args ...any) error {
-	return service.Errorf(format, args...)
-}
-
 // WithConnectHint adds a hint to check the server's address. It returns Kafka error codes, command
 // errors and usage errors unchanged, because they are not connection failures.
 func (k *Kafka) WithConnectHint(err error) error {
-	var kafkaErr *kerr.Error
-	var own *service.Error
-	var usageErr *usage.Error
-	if err == nil || errors.As(err, &kafkaErr) || errors.As(err, &own) || errors.As(err, &usageErr) {
+	if err == nil || service.IsAnswer(err) || errors.As(err, new(*usage.Error)) {
 		return err
 	}
 	return fmt.Errorf("%s: %w; %w", k.Bootstrap.Addr, err, remote.ErrNoBroker)

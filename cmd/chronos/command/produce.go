@@ -22,6 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -89,7 +90,7 @@ func NewProduce(c clock.Clock) *cobra.Command {
 			sent := new(outcomes)
 			err := o.run(cmd.Context(), cmd, o.topic, args, sent)
 			if err != nil && cmd.Context().Err() != nil {
-				return commandErrorf("interrupted; sent in total: %s", sent.summary())
+				return service.Errorf("interrupted; sent in total: %s", sent.summary())
 			}
 			return o.WithConnectHint(err)
 		},
@@ -258,7 +259,7 @@ func (o *produceCommand) checkPartition(
 		return err
 	}
 	if one := found[topic]; one.Err == nil && int(o.partition) >= len(one.Partitions) {
-		return commandErrorf("there is no partition %d of %s; the topic has %d, numbered from 0",
+		return service.Errorf("there is no partition %d of %s; the topic has %d, numbered from 0",
 			o.partition, output.Visible(&topic, nil), len(one.Partitions))
 	}
 	return nil
@@ -328,7 +329,7 @@ func (s *sender) finish(ctx context.Context, inputErr error) error {
 		return fmt.Errorf("%w; sent in total: %s", s.explain(ctx, failed), s.outcomes.summary())
 	}
 	if inputErr != nil {
-		return commandErrorf("%s; sent before it: %s", inputErr, s.outcomes.summary())
+		return service.Errorf("%s; sent before it: %s", inputErr, s.outcomes.summary())
 	}
 	return nil
 }
@@ -366,7 +367,7 @@ func (s *sender) findInvalid(ctx context.Context, failed []*attempt) error {
 			err = refusal
 		}
 		if err != nil {
-			return commandErrorf("%s: %s (%s)", a.where, err, kerr.InvalidRecord.Message)
+			return service.Errorf("%s: %s (%s)", a.where, err, kerr.InvalidRecord.Message)
 		}
 	}
 	return nil
@@ -484,7 +485,7 @@ func (s *sender) sendLines(ctx context.Context, in io.Reader, file string) error
 func (s *sender) sendFile(ctx context.Context, name string) error {
 	f, err := os.Open(name)
 	if err != nil {
-		return commandErrorf("%s", err)
+		return service.Errorf("%s", err)
 	}
 	defer f.Close()
 	if s.command.lines || s.command.input == stream.InputJSON {
@@ -492,7 +493,7 @@ func (s *sender) sendFile(ctx context.Context, name string) error {
 	}
 	value, err := remote.ReadValue(f, io.Discard)
 	if err != nil {
-		return commandErrorf("%s: %s", name, err)
+		return service.Errorf("%s: %s", name, err)
 	}
 	return s.send(ctx, &kgo.Record{Value: value}, origin{file: name}, len(value))
 }

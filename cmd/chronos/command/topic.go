@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/cluster"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -67,11 +68,11 @@ func TopicError(topic string, err error, message string) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
-		return commandErrorf("there is no topic %s; run chronos topic list to see the topics", name)
+		return service.Errorf("there is no topic %s; run chronos topic list to see the topics", name)
 	case errors.Is(err, kerr.TopicAlreadyExists):
-		return commandErrorf("topic %s already exists; use chronos topic alter to change it", name)
+		return service.Errorf("topic %s already exists; use chronos topic alter to change it", name)
 	case message != "" && errors.As(err, &kafkaErr):
-		return commandErrorf("topic %s: %s (%s)", name, output.Graphic(message), kafkaErr.Message)
+		return service.Errorf("topic %s: %s (%s)", name, output.Graphic(message), kafkaErr.Message)
 	default:
 		return fmt.Errorf("topic %s: %w", name, err)
 	}

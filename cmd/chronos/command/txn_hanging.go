@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -191,7 +192,7 @@ func (a *txnLocation) abort(
 		return err
 	}
 	if !all.Lookup(a.topic, a.partition) {
-		return commandErrorf("there is no partition %s", name)
+		return service.Errorf("there is no partition %s", name)
 	}
 	of := kadm.TopicsSet{a.topic: {a.partition: {}}}
 	open, err := openTxnsOf(ctx, client, of)
@@ -200,7 +201,7 @@ func (a *txnLocation) abort(
 	}
 	at := slices.IndexFunc(open, func(o txnOpen) bool { return o.StartOffset == a.startOffset })
 	if at < 0 {
-		return commandErrorf("%s: no open transaction starts at offset %d", name, a.startOffset)
+		return service.Errorf("%s: no open transaction starts at offset %d", name, a.startOffset)
 	}
 	o := open[at]
 	if o.DryRun = dryRun; dryRun {

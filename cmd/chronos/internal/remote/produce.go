@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -65,10 +66,8 @@ type producer struct {
 
 // withConnectHint adds a hint to check the server's address, unless the error came from the server.
 func (p *producer) withConnectHint(ctx context.Context, addr string, err error) error {
-	var kafkaErr *kerr.Error
-	var rejected *RejectedError
 	switch {
-	case errors.As(err, &rejected), errors.As(err, &kafkaErr):
+	case service.IsAnswer(err):
 		return err
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return fmt.Errorf("timeout: no response from %s within %s; %w", addr, ProduceTimeout, ErrNoBroker)
@@ -109,7 +108,7 @@ func (p *producer) metadata(ctx context.Context) (kmsg.MetadataResponseTopic, er
 		return kmsg.MetadataResponseTopic{}, errors.New(
 			"the metadata response does not contain the topic")
 	}
-	return response.Topics[0], errorForCode(response.Topics[0].ErrorCode, nil)
+	return response.Topics[0], service.ErrorOf(response.Topics[0].ErrorCode, nil)
 }
 
 // choose selects the partition and records its leader. Unless the message names a partition, it
@@ -125,13 +124,11 @@ func (p *producer) choose(topic kmsg.MetadataResponseTopic) error {
 	for _, one := range topic.Partitions {
 		if one.Partition == p.partition {
 			p.leader, p.isReplicated = one.Leader, len(one.Replicas) > 1
-			return errorForCode(one.ErrorCode, nil)
+			return service.ErrorOf(one.ErrorCode, nil)
 		}
 	}
-	return &RejectedError{
-		text: fmt.Sprintf("there is no partition %d of %s; the topic has %d, numbered from 0",
-			p.partition, p.message.Topic, len(topic.Partitions)),
-	}
+	return service.Errorf("there is no partition %d of %s; the topic has %d, numbered from 0",
+		p.partition, p.message.Topic, len(topic.Partitions))
 }
 
 // initProducerID obtains a producer ID and epoch.
@@ -143,7 +140,7 @@ func (p *producer) initProducerID(ctx context.Context) error {
 		return err
 	}
 	p.id, p.epoch = batch.ProducerID(response.ProducerID), batch.ProducerEpoch(response.ProducerEpoch)
-	return errorForCode(response.ErrorCode, nil)
+	return service.ErrorOf(response.ErrorCode, nil)
 }
 
 // sendToLeader sends the record, and retries after a leader failure or a leadership transfer until
@@ -151,9 +148,7 @@ func (p *producer) initProducerID(ctx context.Context) error {
 func (p *producer) sendToLeader(ctx context.Context) error {
 	for {
 		err := p.send(ctx)
-		var kafkaErr *kerr.Error
-		var rejected *RejectedError
-		isFinal := errors.As(err, &rejected) || errors.As(err, &kafkaErr)
+		isFinal := service.IsAnswer(err)
 		if err == nil || !p.isReplicated || isFinal && !errors.Is(err, kerr.NotLeaderForPartition) ||
 			!task.Sleep(clock.Real(), metadataRetry, ctx.Done()) {
 			return err
@@ -202,22 +197,7 @@ func (p *producer) send(ctx context.Context) error {
 	if len(result.ErrorRecords) > 0 {
 		message = result.ErrorRecords[0].ErrorMessage
 	}
-	return errorForCode(result.ErrorCode, message)
-}
-
-// RejectedError reports a rejected record with a readable message, usually the server's.
-type RejectedError struct{ text string }
-
-// Error returns the message.
-func (e *RejectedError) Error() string { return e.text }
-
-// errorForCode converts a Kafka error code to an error, using the server's message if there is one.
-func errorForCode(code int16, message *string) error {
-	err := kerr.ErrorForCode(code)
-	if err == nil || message == nil || *message == "" {
-		return err
-	}
-	return &RejectedError{text: fmt.Sprintf("%s (%s)", *message, kerr.TypedErrorForCode(code).Message)}
+	return service.ErrorOf(result.ErrorCode, message)
 }
 
 // PartitionAny is the default of --partition, and means that no partition was specified.

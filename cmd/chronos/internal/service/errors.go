@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -26,6 +27,11 @@ func (e *Error) Unwrap() error {
 		return nil
 	}
 	return e.Code
+}
+
+// IsAnswer reports whether err is an *Error or a Kafka error code, and so no connection failure.
+func IsAnswer(err error) bool {
+	return errors.As(err, new(*Error)) || errors.As(err, new(*kerr.Error))
 }
 
 // Errorf returns a refusal that has no Kafka error code.

@@ -90,9 +90,7 @@ func (c *Creation) isTransient(err error) bool {
 }
 
 // isConnectionError reports whether a request has got no response.
-func isConnectionError(err error) bool {
-	return err != nil && !IsRefusal(err) && !errors.As(err, new(*kerr.Error))
-}
+func isConnectionError(err error) bool { return err != nil && !service.IsAnswer(err) }
 
 // attempt plans what is missing, validates it, and applies it unless the plan has conflicts.
 func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
