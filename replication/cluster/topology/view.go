@@ -108,6 +108,7 @@ func (v *View) IsAlive(node int32) bool {
 	return s != nil && s.IsAlive
 }
 
+// IsMajorityAlive reports whether more than half of the members of g are alive.
 func (v *View) IsMajorityAlive(g *metadata.ReplicaGroup) bool {
 	return 2*len(slices.DeleteFunc(g.Nodes(), v.IsAlive)) < len(g.Members)
 }
