@@ -59,14 +59,14 @@ var recordCases = []struct {
 	},
 	{
 		name: "empty delay", produce: "--in ''", put: "--in ''", http: `"schedule":{"in":""}`,
-		want: interfaceOutcome{state: noRecord, refusal: "empty"},
+		want: interfaceOutcome{state: noRecord, refusal: "has no value"},
 		differences: map[string]interfaceOutcome{
 			"produce": {state: oneDelivered, warnings: []string{"--in is empty"}, because: "releases accept it"},
 		},
 	},
 	{
 		name: "empty time", produce: "--at ''", put: "--at ''", http: `"schedule":{"due":""}`, apply: `every: 1h, at: ""`,
-		want: interfaceOutcome{state: noRecord, refusal: "empty"},
+		want: interfaceOutcome{state: noRecord, refusal: "has no value"},
 		differences: map[string]interfaceOutcome{
 			"produce": {state: oneDelivered, warnings: []string{"--at is empty"}, because: "releases accept it"},
 		},
