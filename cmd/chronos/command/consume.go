@@ -22,6 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -364,9 +365,7 @@ func (o *consumeCommand) span(ctx context.Context, topics []string) (*span, erro
 		if !isElection || try == electionTries {
 			return s, err
 		}
-		select {
-		case <-clock.Real().NewTimer(electionPause).C():
-		case <-ctx.Done():
+		if !task.Sleep(clock.Real(), electionPause, ctx.Done()) {
 			return nil, err
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -26,11 +26,7 @@ func (c *recordReader) addNewPartitions(ctx context.Context, merge *stream.Merge
 	}
 	ctx, cancel := context.WithTimeout(ctx, growthTimeout)
 	defer cancel()
-	request := kmsg.NewPtrMetadataRequest() // kadm would use the client's cached metadata.
-	for _, topic := range c.growing {
-		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
-	}
-	response, err := request.RequestWith(ctx, c.client)
+	response, err := service.Metadata(ctx, c.client, c.growing...) // kadm would use cached metadata.
 	c.lastGrowthCheck = clock.Real().Now()
 	if err != nil {
 		return // The server may be restarting. The next check tries again.

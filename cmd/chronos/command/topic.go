@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -85,7 +86,7 @@ type topicDone struct {
 }
 
 func (t *topicCommand) newCreate() *cobra.Command {
-	partitions, replicas, configs := int32(-1), int16(-1), []string(nil)
+	partitions, replicas, pairs := int32(-1), int16(-1), []string(nil)
 	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:   "create TOPIC...",
 		Short: "Create topics",
@@ -93,7 +94,7 @@ func (t *topicCommand) newCreate() *cobra.Command {
 			"  chronos topic create events --config retention.ms=86400000 --config cleanup.policy=compact",
 		Args: someTopics,
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
-		set, err := ParseConfigs(configs)
+		set, err := ParseConfigs(pairs)
 		if err != nil {
 			return err
 		}
@@ -119,7 +120,7 @@ func (t *topicCommand) newCreate() *cobra.Command {
 		"number of partitions; -1 is the server's default")
 	cmd.Flags().Int16Var(&replicas, "replicas", replicas,
 		"replication factor; -1 is the server's default")
-	cmd.Flags().StringArrayVar(&configs, "config", nil, "a config, as name=value; may be repeated")
+	cmd.Flags().StringArrayVar(&pairs, "config", nil, "a config, as name=value; may be repeated")
 	return cmd
 }
 
@@ -174,7 +175,7 @@ func (t *topicCommand) newList() *cobra.Command {
 }
 
 func (t *topicCommand) newAlter() *cobra.Command {
-	partitions, configs, defaults := int32(0), []string(nil), []string(nil)
+	partitions, pairs, defaults := int32(0), []string(nil), []string(nil)
 	cmd := t.NewAdminCommand(&cobra.Command{
 		Use:   "alter TOPIC...",
 		Short: "Add partitions to topics or change their configs",
@@ -182,21 +183,15 @@ func (t *topicCommand) newAlter() *cobra.Command {
 			"  chronos topic alter orders --config retention.ms=-1 --default segment.ms",
 		Args: someTopics,
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
-		set, err := ParseConfigs(configs)
+		set, err := ParseConfigs(pairs)
 		if err != nil {
 			return err
 		}
-		var changes []kadm.AlterConfig
-		for name, value := range set {
-			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: value})
-		}
-		for _, name := range defaults {
-			changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
-		}
-		if len(changes) == 0 && partitions == 0 {
+		change := configs.Change{Kind: configs.Topic, Set: set, Defaults: defaults}
+		if len(set)+len(defaults) == 0 && partitions == 0 {
 			return usage.Errorf("topic alter requires --partitions, --config or --default")
 		}
-		rejected, err := admin.alterTopics(ctx, changes, int(partitions), args)
+		rejected, err := admin.alterTopics(ctx, change, int(partitions), args)
 		if err != nil {
 			return err
 		}
@@ -220,7 +215,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 	})
 	cmd.Flags().Int32Var(&partitions, "partitions", 0,
 		"new total number of partitions, which can only grow; keys may then map to other partitions")
-	cmd.Flags().StringArrayVar(&configs, "config", nil,
+	cmd.Flags().StringArrayVar(&pairs, "config", nil,
 		"a config to set, as name=value; may be repeated")
 	cmd.Flags().StringArrayVar(&defaults, "default", nil,
 		"a config to reset to its default; may be repeated")
@@ -231,7 +226,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 // partitions cannot be undone, so it is applied last. It is validated first, so that a topic whose
 // partition count is rejected also keeps its configs.
 func (c Admin) alterTopics(
-	ctx context.Context, changes []kadm.AlterConfig, partitions int, topics []string,
+	ctx context.Context, change configs.Change, partitions int, topics []string,
 ) (rejected map[string]error, err error) {
 	rejected = map[string]error{}
 	left := func() []string {
@@ -253,15 +248,12 @@ func (c Admin) alterTopics(
 	if err := grow(c.ValidateUpdatePartitions); err != nil {
 		return nil, err
 	}
-	if len(changes) > 0 && len(left()) > 0 {
-		responses, err := c.AlterTopicConfigs(ctx, changes, left()...)
-		if err != nil {
+	for _, change.Name = range left() {
+		err := configs.Alter(ctx, c.Raw, false, change)
+		if refusal, ok := errors.AsType[*service.Error](err); ok {
+			rejected[change.Name] = TopicError(change.Name, refusal.Code, refusal.Message)
+		} else if err != nil {
 			return nil, err
-		}
-		for _, one := range responses {
-			if one.Err != nil {
-				rejected[one.Name] = TopicError(one.Name, one.Err, one.ErrMessage)
-			}
 		}
 	}
 	return rejected, grow(c.UpdatePartitions)

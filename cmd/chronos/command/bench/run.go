@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/progressbar"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -156,16 +157,7 @@ func (r *run) listOffsets(
 }
 
 // pause waits for checkEvery. It returns false if ctx ends first.
-func (r *run) pause(ctx context.Context) bool {
-	timer := r.clock.NewTimer(checkEvery)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func (r *run) pause(ctx context.Context) bool { return task.Sleep(r.clock, checkEvery, ctx.Done()) }
 
 // now returns monotonic time.
 func (r *run) now() time.Duration {

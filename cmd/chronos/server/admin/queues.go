@@ -23,14 +23,12 @@ func (c *Client) CreateQueue(ctx context.Context, q *queue.Creation) (*queue.Pla
 		return plan, nil
 	}
 	kind, outcome := Unavailable, "nothing was changed"
-	known, isKnown := errors.AsType[*Error](err)
+	cause := classify(err)
 	if code, ok := errors.AsType[*kerr.Error](err); ok {
-		known, isKnown = errors.AsType[*Error](errorOf(code.Code, nil))
+		cause = errorOf(code.Code, nil)
 	}
-	switch {
-	case queue.IsRefusal(err):
-		kind = Refused
-	case isKnown && known.Kind != UnknownTopic: // Another client is deleting the topic.
+	// An unknown topic means that another client is deleting it.
+	if known, ok := errors.AsType[*Error](cause); ok && known.Kind != UnknownTopic {
 		kind = known.Kind
 	}
 	if q.HasBegun() {

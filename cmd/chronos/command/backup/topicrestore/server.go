@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -87,12 +88,7 @@ func explainOldServer(err error) error {
 
 func (s *Server) sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 {
-		timer := s.Clock.NewTimer(d)
-		defer timer.Stop()
-		select {
-		case <-ctx.Done():
-		case <-timer.C():
-		}
+		task.Sleep(s.Clock, d, ctx.Done())
 	}
 	return ctx.Err()
 }

@@ -44,12 +44,6 @@ func (c *Creation) Check(name string) error { return c.o.check(name) }
 // Group returns the ID of the queue's share group, after Check.
 func (c *Creation) Group() string { return c.o.group }
 
-// IsRefusal reports whether Run has failed because of what exists, and not because of a request.
-func IsRefusal(err error) bool {
-	e, ok := errors.AsType[*service.Error](err)
-	return ok && e.Code == nil
-}
-
 // Run creates what is missing, and tries again after a transient error until ctx ends. It applies
 // nothing of a plan that has conflicts. An error has Kafka's error code if there is one.
 func (c *Creation) Run(
