@@ -7,8 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
@@ -67,11 +69,21 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 		Example: "  chronos group describe billing\n  chronos group describe billing -o json | jq .lag",
 		Args:    SomeGroups,
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
+		all, err := group.Read(ctx, admin.Raw, args...)
+		if err == nil {
+			err = group.Measure(ctx, admin.Cluster(), all...)
+		}
+		if err != nil {
+			return err
+		}
+		shares := sync.OnceValue(func() []string { return group.ShareGroups(ctx, admin.Raw) })
 		var rejected []error
-		for i, id := range slices.Compact(slices.Sorted(slices.Values(args))) {
-			one, err := group.Describe(ctx, admin.Cluster(), id)
-			if err != nil {
-				rejected = append(rejected, consumerGroupError(id, err, "describe"))
+		for i, one := range all {
+			if errors.Is(one.Err, kerr.GroupIDNotFound) && slices.Contains(shares(), one.ID) {
+				one.Err = group.ErrShareGroup
+			}
+			if one.Err != nil {
+				rejected = append(rejected, consumerGroupError(one.ID, one.Err, "describe"))
 				continue
 			}
 			if i > len(rejected) && !p.JSON {

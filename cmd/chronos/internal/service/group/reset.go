@@ -88,9 +88,13 @@ func (r Reset) plan(g *Group, topics map[string]service.Topic) (plan Moves, _ er
 	if len(g.Members) > 0 {
 		plan.Warnings = append(plan.Warnings, ErrHasMembers.Error())
 	}
+	needed := map[string]bool{r.Topic: true} // The members may subscribe to further topics.
+	for p := range g.committed {
+		needed[p.topic] = true
+	}
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
 		moves, err := r.planTopic(g, name, topics[name])
-		if err != nil {
+		if err != nil && needed[name] {
 			return plan, err
 		}
 		plan.Moves = append(plan.Moves, moves...)

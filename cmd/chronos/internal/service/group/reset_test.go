@@ -4,6 +4,8 @@ import (
 	"math"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 )
 
@@ -30,5 +32,20 @@ func TestTargetStaysInThePartition(t *testing.T) {
 		if got := test.target.target(p, &test.committed); got != test.want {
 			t.Errorf("%s: offset %d, want %d", test.name, got, test.want)
 		}
+	}
+}
+
+func TestPlanNeedsOnlyTheTopicsThatItResets(t *testing.T) {
+	g := &Group{committed: map[partitionID]commit{{"orders", 0}: {}}}
+	topics := map[string]service.Topic{
+		"orders": {Partitions: make([]service.Offsets, 1)},
+		"secret": {Err: kerr.TopicAuthorizationFailed},
+	}
+	if plan, err := (Reset{}).plan(g, topics); err != nil || len(plan.Moves) != 1 {
+		t.Errorf("with a subscription: %+v, %v", plan, err)
+	}
+	g.committed[partitionID{"secret", 0}] = commit{}
+	if plan, err := (Reset{}).plan(g, topics); err == nil {
+		t.Errorf("with a committed offset: %+v", plan)
 	}
 }
