@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
@@ -134,8 +135,11 @@ func (c *Config) Authorization() authz.Mode {
 	return authz.Off
 }
 
+// defaultSecurity is computed once, because Default builds the rows of all flags.
+var defaultSecurity = sync.OnceValue(func() Security { return Default().Security })
+
 // UsesSecurity reports whether any setting in c.Security differs from its default.
-func (c *Config) UsesSecurity() bool { return c.Security != Default().Security }
+func (c *Config) UsesSecurity() bool { return c.Security != defaultSecurity() }
 
 func (c *Config) hasListener(matches func(Listener) bool) bool {
 	return slices.ContainsFunc(c.Listeners(), matches)
