@@ -54,11 +54,14 @@ function createQueue() {
         ordered: values('ordered') !== '' || undefined,
         fair: values('fair') !== '' || undefined,
       };
-      const { group, topic, dead_letter_topic: dead } = await post('/v1/queues', {}, wanted);
+      const plan = await post('/v1/queues', {}, wanted);
+      const { group, topic, dead_letter_topic: dead, warnings = [] } = plan;
+      const notes = warnings.map((warning) => ` Warning: ${warning}.`).join('');
       go(href(['queues', group.name]));
-      if (group.action === 'create') return `Created the queue ${group.name}.`;
+      if (group.action === 'create') return `Created the queue ${group.name}.${notes}`;
       const isSame = [group, topic, dead].every((part) => part.action === 'none');
-      return `The queue ${group.name} already exists${isSame ? '' : ', and has been updated'}.`;
+      const updated = isSame ? '' : ', and has been updated';
+      return `The queue ${group.name} already exists${updated}.${notes}`;
     },
   });
 }
