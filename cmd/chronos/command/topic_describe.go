@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -100,7 +100,12 @@ func (c Admin) describeTopics(
 	if err = ignoreLeaderless(err); err != nil {
 		return nil, nil, err
 	}
-	configs, err := c.DescribeTopicConfigs(ctx, existing...)
+	resources, err := configs.Query{Kind: configs.Topic}.Describe(ctx, c.Raw, existing...)
+	for _, r := range resources {
+		if errors.Is(r.Err, kerr.TopicAuthorizationFailed) {
+			err = r.Err // Otherwise the topic would seem to have the defaults.
+		}
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -108,7 +113,7 @@ func (c Admin) describeTopics(
 	for _, name := range existing {
 		one := topics[name]
 		d := topicDescribed{
-			Topic: name, Internal: one.IsInternal, Configs: changedConfigs(configs, name),
+			Topic: name, Internal: one.IsInternal, Configs: changedConfigs(resources, name),
 			Partitions: []topicPartition{}, // [] instead of null in JSON
 		}
 		d.Paused = states[name][metadata.StatePaused] > 0
@@ -144,15 +149,15 @@ func describedPartition(p kadm.PartitionDetail, starts, ends kadm.ListedOffsets)
 }
 
 // changedConfigs returns the configs that were set explicitly for a topic.
-func changedConfigs(all kadm.ResourceConfigs, topic string) map[string]string {
+func changedConfigs(all []configs.Resource, topic string) map[string]string {
 	set := map[string]string{}
 	for _, one := range all {
 		if one.Name != topic {
 			continue
 		}
 		for _, c := range one.Configs {
-			if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
-				set[c.Key] = c.MaybeValue()
+			if c.IsSet {
+				set[c.Name] = c.Text
 			}
 		}
 	}
@@ -164,16 +169,16 @@ func printTopic(p *output.Printer, d *topicDescribed) error {
 	if p.JSON {
 		return p.Object(d)
 	}
-	var configs []string
+	var set []string
 	for name, value := range d.Configs {
-		configs = append(configs, name+"="+output.Visible(&value, nil))
+		set = append(set, name+"="+output.Visible(&value, nil))
 	}
-	slices.Sort(configs)
-	if len(configs) == 0 {
-		configs = []string{"the defaults"}
+	slices.Sort(set)
+	if len(set) == 0 {
+		set = []string{"the defaults"}
 	}
 	err := p.Result(nil, "%s: %s; configs: %s", output.Visible(&d.Topic, nil),
-		output.CountOf(int64(len(d.Partitions)), "partition"), strings.Join(configs, ", "))
+		output.CountOf(int64(len(d.Partitions)), "partition"), strings.Join(set, ", "))
 	if err != nil {
 		return err
 	}
