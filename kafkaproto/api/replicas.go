@@ -69,6 +69,7 @@ type Replicas interface {
 	// set, and high watermarks otherwise.
 	NewWatcher(committed bool) Watcher
 	// CountPending counts the pending records in each partition of a topic, on all brokers.
+	// With an error it also returns the counts that did arrive.
 	CountPending(ctx context.Context, topic string) ([]pending.Count, error)
 	// RemoteReports describes the tiered partitions of a topic that this node leads.
 	RemoteReports(topic string) map[int32]*replication.RemoteReport

@@ -14,8 +14,8 @@ import (
 // topicState returns the state of a topic's scheduled deliveries as read-only configs. It computes
 // only the entries in names: counting takes a request to each partition leader, and tools that copy
 // or compare all configs of a topic must not see values that change by themselves. The counts are
-// omitted if a partition is unavailable, or if the client lacks Describe, which the HTTP API
-// requires for the same counts.
+// omitted if the client lacks Describe, which the HTTP API requires for the same counts. If a
+// partition is unavailable, only a pause of the others is reported.
 func (s *Service) topicState(c *call, topic string, names []string) []configEntry {
 	out := s.remoteState(c, topic, names)
 	add := func(name string, value int64, doc string) {
@@ -36,9 +36,6 @@ func (s *Service) topicState(c *call, topic string, names []string) []configEntr
 		return out
 	}
 	counts, err := s.o.Replicas.CountPending(c.ctx, topic)
-	if err != nil {
-		return out
-	}
 	var pending, paused int64
 	for _, c := range counts {
 		pending += c.Pending
@@ -46,8 +43,12 @@ func (s *Service) topicState(c *call, topic string, names []string) []configEntr
 			paused++
 		}
 	}
-	add(metadata.StatePending, pending, "The number of pending records.")
-	add(metadata.StatePaused, paused, "The number of partitions whose deliveries are paused.")
+	if err == nil {
+		add(metadata.StatePending, pending, "The number of pending records.")
+	}
+	if err == nil || paused > 0 {
+		add(metadata.StatePaused, paused, "The number of partitions whose deliveries are paused.")
+	}
 	return out
 }
 

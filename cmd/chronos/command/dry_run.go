@@ -46,6 +46,8 @@ func (c Admin) previewTopicDeletion(
 		}
 		if one.Pending != nil {
 			text += ", " + output.CountOf(*one.Pending, "pending record")
+		} else {
+			text += ", an unknown number of pending records"
 		}
 		if err := p.Result(one, "would delete: %s, %s", name, text); err != nil {
 			return err
@@ -61,7 +63,9 @@ func (c Admin) Contents(ctx context.Context, topic string) (text string, _ error
 		if records := retainedOffsets(d.Partitions); records != nil {
 			text = ", " + output.CountOf(*records, "record")
 		}
-		if d.pending != nil && *d.pending > 0 {
+		if d.pending == nil {
+			text += ", an unknown number of scheduled jobs"
+		} else if *d.pending > 0 {
 			text += ", " + output.CountOf(*d.pending, "scheduled job")
 		}
 	}

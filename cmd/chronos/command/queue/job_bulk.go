@@ -158,12 +158,16 @@ func (s *shareCommand) newPurge() *cobra.Command {
 	return cmd
 }
 
-// noteScheduled says that jobs are still to come. It is silent if it cannot count them.
+// noteScheduled says that jobs are still to come. It is silent if its request fails.
 func (s *shareCommand) noteScheduled(cmd *cobra.Command, topic string) {
 	var counts httpapi.Counts
 	path := "/v1/schedules/count?topic=" + url.QueryEscape(topic)
 	if s.Client().Call(cmd.Context(), "GET", path, nil, &counts) == nil && counts.Pending > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "kept: %s; chronos schedule cancel --topic %s cancels them\n",
 			output.CountOf(counts.Pending, "scheduled job"), topic)
+	}
+	if len(counts.Offline) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: uncounted scheduled jobs may remain, because %s; see "+
+			"chronos doctor\n", output.Graphic(counts.Offline.Clause()))
 	}
 }

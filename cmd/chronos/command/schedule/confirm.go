@@ -27,6 +27,7 @@ func (s *scheduleCommand) confirm(cmd *cobra.Command, o operation, sel *selectio
 	if err := s.Client().Call(cmd.Context(), "GET", path, nil, &c); err != nil {
 		return err
 	}
+	warnOffline(cmd, c.Offline)
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s the records that match %s, of %d pending in the topic? [y/N] ",
 		o.doing, sel.text(), c.Pending)
 	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')

@@ -23,3 +23,16 @@ func TestCommandsNameAnOfflinePartition(t *testing.T) {
 		}
 	}
 }
+
+func TestPromptNamesAnOfflinePartition(t *testing.T) {
+	s := newScheduleTranscript(t)
+	s.Fill()
+	s.Schedules.Offline = []string{"orders-1"}
+	cmd := newFor(s.Clock, func() bool { return true })
+	cmd.SetIn(strings.NewReader("no\n"))
+	err := s.Run(cmd, "cancel", "--topic", "orders")
+	before, _, _ := strings.Cut(s.Text.String(), "[y/N]")
+	if err == nil || !strings.Contains(before, "partition orders-1 is offline") {
+		t.Errorf("%v: %s", err, s.Text.String())
+	}
+}
