@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -113,16 +114,16 @@ type Options struct {
 
 // EnsureDefaults fills every zero field with its default.
 func (o *Options) EnsureDefaults() {
-	setDefault(&o.Partitions, PartitionsDefault)
-	setDefault(&o.SessionTimeoutMin, SessionTimeoutMinDefault)
-	setDefault(&o.SessionTimeoutMax, SessionTimeoutMaxDefault)
-	setDefault(&o.InitialRebalanceDelay, InitialRebalanceDelayDefault)
-	setDefault(&o.OffsetRetention, OffsetRetentionDefault)
-	setDefault(&o.OffsetRetentionCheck, OffsetRetentionCheckDefault)
-	setDefault(&o.OffsetMetadataMaxBytes, OffsetMetadataMaxBytesDefault)
-	setDefault(&o.GroupMaxSize, GroupMaxSizeDefault)
-	setDefault(&o.MemberBytesMax, MemberBytesMaxDefault)
-	setDefault(&o.WritesMax, WritesMaxDefault)
+	o.Partitions = cmp.Or(o.Partitions, PartitionsDefault)
+	o.SessionTimeoutMin = cmp.Or(o.SessionTimeoutMin, SessionTimeoutMinDefault)
+	o.SessionTimeoutMax = cmp.Or(o.SessionTimeoutMax, SessionTimeoutMaxDefault)
+	o.InitialRebalanceDelay = cmp.Or(o.InitialRebalanceDelay, InitialRebalanceDelayDefault)
+	o.OffsetRetention = cmp.Or(o.OffsetRetention, OffsetRetentionDefault)
+	o.OffsetRetentionCheck = cmp.Or(o.OffsetRetentionCheck, OffsetRetentionCheckDefault)
+	o.OffsetMetadataMaxBytes = cmp.Or(o.OffsetMetadataMaxBytes, OffsetMetadataMaxBytesDefault)
+	o.GroupMaxSize = cmp.Or(o.GroupMaxSize, GroupMaxSizeDefault)
+	o.MemberBytesMax = cmp.Or(o.MemberBytesMax, MemberBytesMaxDefault)
+	o.WritesMax = cmp.Or(o.WritesMax, WritesMaxDefault)
 	o.Consumer.EnsureDefaults()
 	if o.Topics == nil {
 		o.Topics = func() consumer.Topics { return noTopics{} }
@@ -182,11 +183,4 @@ func (o *Options) Validate() error {
 		}
 	}
 	return o.Consumer.Validate()
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }

@@ -1,6 +1,7 @@
 package kafkaproto
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -89,12 +90,12 @@ type Options struct {
 
 // EnsureDefaults fills every zero field with its default.
 func (o *Options) EnsureDefaults() {
-	setDefault(&o.MaxRequestBytes, MaxRequestBytesDefault)
-	setDefault(&o.FetchBytesMax, api.FetchBytesMaxDefault)
-	setDefault(&o.ConnectionsMax, ConnectionsMaxDefault)
-	setDefault(&o.RequestMemoryBytes, RequestMemoryDefault)
-	setDefault(&o.ResponseMemoryBytes, ResponseMemoryDefault)
-	setDefault(&o.IdleTimeout, IdleTimeoutDefault)
+	o.MaxRequestBytes = cmp.Or(o.MaxRequestBytes, MaxRequestBytesDefault)
+	o.FetchBytesMax = cmp.Or(o.FetchBytesMax, api.FetchBytesMaxDefault)
+	o.ConnectionsMax = cmp.Or(o.ConnectionsMax, ConnectionsMaxDefault)
+	o.RequestMemoryBytes = cmp.Or(o.RequestMemoryBytes, RequestMemoryDefault)
+	o.ResponseMemoryBytes = cmp.Or(o.ResponseMemoryBytes, ResponseMemoryDefault)
+	o.IdleTimeout = cmp.Or(o.IdleTimeout, IdleTimeoutDefault)
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
@@ -187,11 +188,4 @@ func (o *Options) apiOptions() (api.Options, error) {
 	}
 	a.Clock, a.Logger = o.Clock, o.Logger
 	return a, nil
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -150,54 +151,26 @@ func (o *Options) EnsureDefaults() {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
-	if o.FsyncInterval == 0 {
-		o.FsyncInterval = 100 * time.Millisecond
-	}
+	o.FsyncInterval = cmp.Or(o.FsyncInterval, 100*time.Millisecond)
 	if o.GroupLimits == (metadata.GroupLimits{}) {
 		o.GroupLimits = metadata.DefaultGroupLimits()
 	}
 	if o.ShareLimits == (metadata.ShareLimits{}) {
 		o.ShareLimits = metadata.DefaultShareLimits()
 	}
-	if o.SegmentBytes == 0 {
-		o.SegmentBytes = 512 << 20
-	}
-	if o.JournalBytes == 0 {
-		o.JournalBytes = 256 << 20
-	}
-	if o.TickMs == 0 {
-		o.TickMs = 1
-	}
-	if o.WheelSize == 0 {
-		o.WheelSize = 65_536
-	}
-	if o.DedupTTL == 0 {
-		o.DedupTTL = 7 * 24 * time.Hour
-	}
-	if o.ProducerIDExpiration == 0 {
-		o.ProducerIDExpiration = producers.ExpirationDefault
-	}
-	if o.NumPartitions == 0 {
-		o.NumPartitions = 1
-	}
-	if o.PartitionsMax == 0 {
-		o.PartitionsMax = PartitionsMaxDefault
-	}
-	if o.RetentionInterval == 0 {
-		o.RetentionInterval = 5 * time.Minute
-	}
-	if o.TailBytesMax == 0 {
-		o.TailBytesMax = 1 << 30
-	}
-	if o.CompactionInterval == 0 {
-		o.CompactionInterval = 15 * time.Second
-	}
-	if o.CompactionMapBytes == 0 {
-		o.CompactionMapBytes = compaction.MapBytesDefault
-	}
-	if o.ScrubBytesPerSecond == 0 {
-		o.ScrubBytesPerSecond = ScrubRateDefault
-	}
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, 512<<20)
+	o.JournalBytes = cmp.Or(o.JournalBytes, 256<<20)
+	o.TickMs = cmp.Or(o.TickMs, 1)
+	o.WheelSize = cmp.Or(o.WheelSize, 65_536)
+	o.DedupTTL = cmp.Or(o.DedupTTL, 7*24*time.Hour)
+	o.ProducerIDExpiration = cmp.Or(o.ProducerIDExpiration, producers.ExpirationDefault)
+	o.NumPartitions = cmp.Or(o.NumPartitions, 1)
+	o.PartitionsMax = cmp.Or(o.PartitionsMax, PartitionsMaxDefault)
+	o.RetentionInterval = cmp.Or(o.RetentionInterval, 5*time.Minute)
+	o.TailBytesMax = cmp.Or(o.TailBytesMax, 1<<30)
+	o.CompactionInterval = cmp.Or(o.CompactionInterval, 15*time.Second)
+	o.CompactionMapBytes = cmp.Or(o.CompactionMapBytes, compaction.MapBytesDefault)
+	o.ScrubBytesPerSecond = cmp.Or(o.ScrubBytesPerSecond, ScrubRateDefault)
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}

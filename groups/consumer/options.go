@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -49,10 +50,10 @@ type Options struct {
 
 // EnsureDefaults fills every zero field with its default.
 func (o *Options) EnsureDefaults() {
-	setDefault(&o.SessionTimeout, SessionTimeoutDefault)
-	setDefault(&o.HeartbeatInterval, HeartbeatIntervalDefault)
-	setDefault(&o.MaxSize, MaxSizeDefault)
-	setDefault(&o.MemberBytesMax, MemberBytesMaxDefault)
+	o.SessionTimeout = cmp.Or(o.SessionTimeout, SessionTimeoutDefault)
+	o.HeartbeatInterval = cmp.Or(o.HeartbeatInterval, HeartbeatIntervalDefault)
+	o.MaxSize = cmp.Or(o.MaxSize, MaxSizeDefault)
+	o.MemberBytesMax = cmp.Or(o.MemberBytesMax, MemberBytesMaxDefault)
 	if len(o.Assignors) == 0 {
 		o.Assignors = assignor.Names()
 	}
@@ -75,11 +76,4 @@ func (o *Options) Validate() error {
 		}
 	}
 	return nil
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }

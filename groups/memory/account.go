@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -58,9 +59,7 @@ type Account struct {
 // NewAccount returns an empty account. A limit of 0 means LimitDefault. log receives the warnings
 // and may be nil.
 func NewAccount(limit int64, log *zap.Logger) *Account {
-	if limit == 0 {
-		limit = LimitDefault
-	}
+	limit = cmp.Or(limit, LimitDefault)
 	if log == nil {
 		log = zap.NewNop()
 	}

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,12 +95,12 @@ type Options struct {
 
 // EnsureDefaults fills every zero field with its default.
 func (o *Options) EnsureDefaults() {
-	setDefault(&o.Partitions, PartitionsDefault)
-	setDefault(&o.TimeoutMax, TimeoutMaxDefault)
-	setDefault(&o.Check, CheckDefault)
-	setDefault(&o.IDRetention, IDRetentionDefault)
-	setDefault(&o.WaitTimeout, WaitTimeoutDefault)
-	setDefault(&o.WritesMax, WritesMaxDefault)
+	o.Partitions = cmp.Or(o.Partitions, PartitionsDefault)
+	o.TimeoutMax = cmp.Or(o.TimeoutMax, TimeoutMaxDefault)
+	o.Check = cmp.Or(o.Check, CheckDefault)
+	o.IDRetention = cmp.Or(o.IDRetention, IDRetentionDefault)
+	o.WaitTimeout = cmp.Or(o.WaitTimeout, WaitTimeoutDefault)
+	o.WritesMax = cmp.Or(o.WritesMax, WritesMaxDefault)
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
@@ -133,11 +134,4 @@ func (o *Options) Validate() error {
 		}
 	}
 	return nil
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }

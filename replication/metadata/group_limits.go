@@ -1,6 +1,9 @@
 package metadata
 
-import "fmt"
+import (
+	"cmp"
+	"fmt"
+)
 
 // GroupLimits holds the server's defaults for consumer groups, and the bounds on each group's own
 // configs (group.consumer.* in Kafka's GroupCoordinatorConfig).
@@ -80,12 +83,8 @@ func (l *GroupLimits) Effective(c GroupConfig) GroupConfig {
 }
 
 func (l *GroupLimits) clamp(c GroupConfig) GroupConfig {
-	if c.SessionTimeoutMs == 0 {
-		c.SessionTimeoutMs = l.SessionTimeoutMs
-	}
-	if c.HeartbeatIntervalMs == 0 {
-		c.HeartbeatIntervalMs = l.HeartbeatIntervalMs
-	}
+	c.SessionTimeoutMs = cmp.Or(c.SessionTimeoutMs, l.SessionTimeoutMs)
+	c.HeartbeatIntervalMs = cmp.Or(c.HeartbeatIntervalMs, l.HeartbeatIntervalMs)
 	return GroupConfig{
 		SessionTimeoutMs: min(max(c.SessionTimeoutMs, l.SessionTimeoutMinMs), l.SessionTimeoutMaxMs),
 		HeartbeatIntervalMs: min(

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"sync"
@@ -224,12 +225,8 @@ func (p *Partition) MaxDelay() time.Duration {
 
 // SetConfig applies a changed topic config.
 func (p *Partition) SetConfig(c metadata.TopicConfig) {
-	if c.SegmentBytes == 0 {
-		c.SegmentBytes = p.node.SegmentBytes
-	}
-	if c.DedupTTLMs == 0 {
-		c.DedupTTLMs = p.node.DedupTTL.Milliseconds()
-	}
+	c.SegmentBytes = cmp.Or(c.SegmentBytes, p.node.SegmentBytes)
+	c.DedupTTLMs = cmp.Or(c.DedupTTLMs, p.node.DedupTTL.Milliseconds())
 	if c.Remote.IsEnabled {
 		p.ensureRemote()
 	}
