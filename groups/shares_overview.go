@@ -53,8 +53,6 @@ func (c *Coordinator) ConfirmedShareOverviews(
 // supports one receiver.
 func (c *Coordinator) ShareGroupAdded() <-chan struct{} { return c.env.shareGroupAdded }
 
-func (e *env) signalShareGroup() { e.shareGroupAdded.Notify() }
-
 // AssignIdleShareMembers calls share.Group.AssignIdle. Members learn the result from their
 // heartbeats.
 func (c *Coordinator) AssignIdleShareMembers(

@@ -91,13 +91,9 @@ type ShareStart struct {
 	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
 }
 
-// ResetShares sets the start offsets of an empty share group, creating the group if needed. Each
+// ResetSharesAs sets the start offsets of an empty share group, creating the group if needed. Each
 // partition may appear only once. Its errors include ErrNonEmptyGroup and share.ErrNotShareGroup.
-func (c *Coordinator) ResetShares(groupID string, starts []ShareStart, reply func(error)) {
-	c.ResetSharesAs("", groupID, starts, reply)
-}
-
-// ResetSharesAs is like ResetShares, for a principal who may become the group's owner.
+// The principal may become the group's owner.
 func (c *Coordinator) ResetSharesAs(
 	principal, groupID string, starts []ShareStart, reply func(error),
 ) {

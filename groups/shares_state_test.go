@@ -69,7 +69,7 @@ func (w *harness) resetShares(offset batch.Offset, partitions ...share.Partition
 		starts = append(starts, ShareStart{p, offset, batch.NoLeaderEpoch})
 	}
 	c := coordinatortest.NewResponse[error](w.T)
-	w.C.ResetShares("g", starts, c.Reply)
+	w.C.ResetSharesAs("", "g", starts, c.Reply)
 	return c.Get()
 }
 

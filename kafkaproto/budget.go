@@ -3,6 +3,7 @@ package kafkaproto
 import (
 	"sync/atomic"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -71,9 +72,9 @@ func (b *requestBudget) inUse() (bytes int64) {
 // connUsage tracks the request memory of one connection. The reader acquires the memory and the
 // writer releases it.
 type connUsage struct {
-	private atomic.Int64  // the used part of privateBytes
-	held    atomic.Int64  // bytes of requests past their first stage, including private bytes
-	freed   chan struct{} // signals that memory was released; capacity 1
+	private atomic.Int64 // the used part of privateBytes
+	held    atomic.Int64 // bytes of requests past their first stage, including private bytes
+	freed   task.Signal  // signals that memory was released
 }
 
 // tryPrivate acquires n of the connection's private bytes, and reports whether they were available.
@@ -127,8 +128,5 @@ func (c *requestMemory) release() {
 	c.usage.private.Add(-c.private)
 	c.usage.held.Add(-c.counted)
 	c.private, c.counted = 0, 0
-	select {
-	case c.usage.freed <- struct{}{}:
-	default:
-	}
+	c.usage.freed.Notify()
 }

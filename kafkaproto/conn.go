@@ -22,6 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -105,7 +106,7 @@ func newConn(s *Server, l *listener, nc net.Conn) *conn {
 		cancel:   cancel,
 		accepted: s.uptime(s.o.Clock.Now()),
 		session:  api.NewSession(host),
-		usage:    connUsage{freed: make(chan struct{}, 1)},
+		usage:    connUsage{freed: task.NewSignal()},
 	}
 	c.session.Listener, c.session.Client.Listener = l.index, l.Name
 	c.anonymous = c.session.Client
@@ -361,9 +362,7 @@ func (c *conn) start(in *frameReader, frame []byte, read time.Time) error {
 // topics. A batch is validated in the first stage, and may target a topic that the previous request
 // creates.
 func (c *conn) awaitTopics() error {
-	select {
-	case <-c.topicChange:
-	default:
+	if !task.IsClosed(c.topicChange) {
 		stop := c.watchPeer()
 		defer stop()
 		select {

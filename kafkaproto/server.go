@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // acceptRetryMin and acceptRetryMax bound the backoff after a failed accept. If file descriptors
@@ -165,28 +166,12 @@ func (s *Server) accept(l *listener) error {
 }
 
 // pause waits, and reports false if the server stops meanwhile.
-func (s *Server) pause(d time.Duration) bool {
-	t := s.o.Clock.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-		return true
-	case <-s.drain:
-		return false
-	}
-}
+func (s *Server) pause(d time.Duration) bool { return task.Sleep(s.o.Clock, d, s.drain) }
 
 // uptime returns the time from the server's start to now.
 func (s *Server) uptime(now time.Time) time.Duration { return now.Sub(s.began) }
 
 // stopping reports whether Drain or Close was called.
-func (s *Server) stopping() bool {
-	select {
-	case <-s.drain:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Server) stopping() bool { return task.IsClosed(s.drain) }
 
 func (s *Server) firstByteTimeout() time.Duration { return min(firstByteTimeout, s.o.IdleTimeout) }

@@ -53,9 +53,11 @@ func (m *Manager) UnfinishedRestore(ctx context.Context) (*metadata.Restore, err
 }
 
 // CountOverdue counts the restored records that are due at or before asOf. It counts none once the
-// restore is finished.
-func (m *Manager) CountOverdue(ctx context.Context, asOf clock.UnixMs) ([]pending.Overdue, error) {
-	return m.Overdue("").Count(ctx, asOf)
+// restore is finished. An empty topic stands for the restore of the whole server.
+func (m *Manager) CountOverdue(
+	ctx context.Context, topic string, asOf clock.UnixMs,
+) ([]pending.Overdue, error) {
+	return m.Overdue(topic).Count(ctx, asOf)
 }
 
 // FinishOptions says what FinishRestore does with overdue records. The zero value delivers them.

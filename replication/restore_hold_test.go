@@ -60,7 +60,7 @@ func (n *node) scheduleMany(p *partition.Partition, count int) {
 func (n *node) wantOverdue(want string) FinishOptions {
 	n.t.Helper()
 	asOf := clock.ToMs(n.clock.Now())
-	if got, err := n.CountOverdue(n.t.Context(), asOf); err != nil || fmt.Sprint(got) != want {
+	if got, err := n.CountOverdue(n.t.Context(), "", asOf); err != nil || fmt.Sprint(got) != want {
 		n.t.Fatalf("the overdue records are %v, %v; want %s", got, err, want)
 	}
 	return FinishOptions{Skip: true, AsOf: asOf}
@@ -323,7 +323,7 @@ func TestASkipNeedsEveryPartition(t *testing.T) {
 	n.restoreAfter(time.Hour)
 	skip := n.wantOverdue("[{t 1 0}]")
 	takeOffline(n.part())
-	_, countErr := n.CountOverdue(t.Context(), skip.AsOf)
+	_, countErr := n.CountOverdue(t.Context(), "", skip.AsOf)
 	_, err := n.FinishRestore(t.Context(), skip)
 	if !errors.Is(countErr, partition.ErrOffline) || !errors.Is(err, partition.ErrOffline) || n.Image().Restore() == nil {
 		t.Fatalf("the count gives %v, and the skip %v", countErr, err)

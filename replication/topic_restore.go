@@ -11,7 +11,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -321,13 +320,6 @@ func (m *Manager) HeldTopic(ctx context.Context, name string) (*metadata.Topic, 
 		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, name)
 	}
 	return nil, nil
-}
-
-// CountOverdueIn is CountOverdue for the restore of one topic.
-func (m *Manager) CountOverdueIn(
-	ctx context.Context, topic string, asOf clock.UnixMs,
-) ([]pending.Overdue, error) {
-	return m.Overdue(topic).Count(ctx, asOf)
 }
 
 // finishTopicRestore is FinishRestore for the restore of one topic.

@@ -503,7 +503,8 @@ func TestAResetReachesAQueueThatHasNothingToStore(t *testing.T) {
 		m.fetch(2, "0-1:1")
 		m.ack(ledger.Accept, 0, 1)
 		w.heartbeat(share.LeaveEpoch)
-		w.coordinator.ResetShares(groupID, []groups.ShareStart{{Partition: w.parts[0].key, Offset: 1, LeaderEpoch: 1}},
+		w.coordinator.ResetSharesAs("", groupID,
+			[]groups.ShareStart{{Partition: w.parts[0].key, Offset: 1, LeaderEpoch: 1}},
 			func(err error) { must(0, err) })
 		w.advance(time.Minute)
 		r, _ := m.park(exactly(5))

@@ -44,7 +44,8 @@ func (w *harness) wantHistories(want ...string) {
 func (w *harness) reset(offset batch.Offset) {
 	p := w.parts[0]
 	w.heartbeat(share.LeaveEpoch)
-	w.coordinator.ResetShares(groupID, []groups.ShareStart{{Partition: p.key, Offset: offset, LeaderEpoch: p.epoch}},
+	w.coordinator.ResetSharesAs("", groupID,
+		[]groups.ShareStart{{Partition: p.key, Offset: offset, LeaderEpoch: p.epoch}},
 		func(err error) { must(0, err) })
 	w.advance(time.Second)
 	w.heartbeat(share.JoinEpoch)

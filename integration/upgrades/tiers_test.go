@@ -50,7 +50,7 @@ func TestTiersAndTheWayBack(t *testing.T) {
 func checkTierFile(o operator.Cold, file string) {
 	verify, dir := "log verify --data-dir "+o.Server.DataDir(), filepath.Dir(file)
 	o.Chronos(0, "log dump "+dir, "start=0 end=1 bytes=", ".manifest")
-	state, err := datadir.ReadTier(vfs.OS(), dir)
+	state, err := datadir.ReadTierFile(vfs.OS(), vfs.OS().PathJoin(dir, datadir.Tier))
 	o.Must(err)
 	o.Must(os.Remove(filepath.Join(dir, datadir.TierCopy)))
 	o.Must(os.Truncate(file, 20))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -58,20 +59,13 @@ type ack struct {
 
 func (a *ack) Done() <-chan struct{} { return a.done }
 
-func (a *ack) IsDone() bool {
-	select {
-	case <-a.done:
-		return true
-	default:
-		return false
-	}
-}
+func (a *ack) IsDone() bool { return task.IsClosed(a.done) }
 
 func (a *ack) Result() (progress.AppendResult, error) { return a.result, a.err }
 
 // watcher implements api.Watcher.
 type watcher struct {
-	c    chan struct{}
+	c    task.Signal
 	need atomic.Int64
 }
 
@@ -79,12 +73,7 @@ func (w *watcher) Need(bytes int64) { w.need.Store(bytes) }
 
 func (w *watcher) C() <-chan struct{} { return w.c }
 
-func (w *watcher) Wake() {
-	select {
-	case w.c <- struct{}{}:
-	default:
-	}
-}
+func (w *watcher) Wake() { w.c.Notify() }
 
 // Refuse makes subsequent appends fail with err. nil clears the failure.
 func (p *Partition) Refuse(err error) {

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -104,17 +105,7 @@ func (a *Authenticator) run(
 
 // wait reports false if ctx ends before d has elapsed.
 func wait(ctx context.Context, c clock.Clock, d time.Duration) bool {
-	if d <= 0 {
-		return true
-	}
-	timer := c.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return d <= 0 || task.Sleep(c, d, ctx.Done())
 }
 
 // compute runs work in a slot of the pool. work must not wait for the network.

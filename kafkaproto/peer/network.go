@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -157,14 +158,7 @@ func (n *Network) Close() {
 	})
 }
 
-func (n *Network) isClosing() bool {
-	select {
-	case <-n.closing:
-		return true
-	default:
-		return false
-	}
-}
+func (n *Network) isClosing() bool { return task.IsClosed(n.closing) }
 
 // pause waits for d, or until Close begins or ctx ends.
 func (n *Network) pause(ctx context.Context, d time.Duration) {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 const (
@@ -45,7 +47,7 @@ type sendQueue struct {
 	n      *Network
 	ctx    context.Context
 	cancel context.CancelFunc
-	wake   chan struct{} // signals that the queue has become non-empty
+	wake   task.Signal // signals that the queue has become non-empty
 
 	// Guarded by n.mu.
 	queue   []outgoing
@@ -72,7 +74,7 @@ func (n *Network) enqueue(key queueKey, f outgoing) bool {
 		if len(n.queues) >= queuesMax && !n.evictLocked() {
 			return false
 		}
-		l = &sendQueue{queueKey: key, n: n, wake: make(chan struct{}, 1)}
+		l = &sendQueue{queueKey: key, n: n, wake: task.NewSignal()}
 		l.ctx, l.cancel = context.WithCancel(n.ctx)
 		l.connID = connID{queueID: rand.Uint64(), number: wantsIntroduction}
 		n.queues[key] = l
@@ -86,10 +88,7 @@ func (n *Network) enqueue(key queueKey, f outgoing) bool {
 		limit = urgentBytesMax
 	}
 	if len(l.queue) == 0 {
-		select {
-		case l.wake <- struct{}{}:
-		default:
-		}
+		l.wake.Notify()
 	} else if len(l.queue) >= queueFramesMax || l.bytes+f.size > limit {
 		return false
 	}

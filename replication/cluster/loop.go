@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -15,19 +16,14 @@ import (
 
 // loop runs a function whenever it is signaled. Signals that arrive during a run are coalesced.
 type loop struct {
-	wake   chan struct{} // capacity 1
-	isBusy bool          // prevents reentry in manual mode
+	wake   task.Signal
+	isBusy bool // prevents reentry in manual mode
 }
 
-func newLoop() loop { return loop{wake: make(chan struct{}, 1)} }
+func newLoop() loop { return loop{wake: task.NewSignal()} }
 
 // signal requests a run. It never blocks.
-func (l *loop) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
-}
+func (l *loop) signal() { l.wake.Notify() }
 
 func (l *loop) run(ctx context.Context, do func()) {
 	for {
@@ -134,12 +130,9 @@ func (b *Broker) wait(ctx context.Context, done <-chan struct{}, d time.Duration
 
 func (b *Broker) waitByAwait(done <-chan struct{}, d time.Duration) error {
 	for left := ticksIn(d); ; left-- {
-		select {
-		case <-done:
-			return nil
-		default:
-		}
 		switch {
+		case task.IsClosed(done):
+			return nil
 		case b.ctx.Err() != nil:
 			return errClosed
 		case left == 0:

@@ -34,12 +34,7 @@ func WriteTierCopy(fsys vfs.FS, dir string, t bounds.Tier) error {
 	return fsys.WriteFileAtomic(fsys.PathJoin(dir, TierCopy), encodeTier(t))
 }
 
-// ReadTier reads the file Tier. The result is zero if there is none.
-func ReadTier(fsys vfs.FS, dir string) (bounds.Tier, error) {
-	return ReadTierFile(fsys, fsys.PathJoin(dir, Tier))
-}
-
-// ReadTierFile is like ReadTier, for the path of either file.
+// ReadTierFile reads the file Tier or TierCopy at path. The result is zero if there is none.
 func ReadTierFile(fsys vfs.FS, path string) (bounds.Tier, error) {
 	data, err := fsys.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -38,6 +38,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
@@ -257,26 +258,21 @@ func (s *Server) openAccess() (err error) {
 
 // repeat calls job after each interval, until stop is called.
 func (s *Server) repeat(interval time.Duration, job func()) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	done, timer := make(chan struct{}), s.clock.NewTimer(interval)
+	tasks, timer := task.NewGroup(), s.clock.NewTimer(interval)
 	// stop ends this goroutine and waits for it.
-	go func() {
-		defer close(done)
+	tasks.Go(func() {
 		defer timer.Stop()
 		for {
 			select {
-			case <-ctx.Done():
+			case <-tasks.Done():
 				return
 			case <-timer.C():
 				job()
 				timer.Reset(interval)
 			}
 		}
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
+	})
+	return tasks.Stop
 }
 
 // openWeb starts the HTTP server. It runs before storage is opened, so that /health can report the

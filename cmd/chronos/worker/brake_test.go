@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 func isDead(r *simRecord) bool { return r.isDead }
@@ -145,7 +147,7 @@ func TestASingleSuccessBuriesNoQueue(t *testing.T) {
 		dead     int
 	}{
 		"a slow job": {func(s *simulation, j *Job) bool {
-			return j.Offset == 0 && pause(s.Clock, 5*time.Second, nil)
+			return j.Offset == 0 && task.Sleep(s.Clock, 5*time.Second, nil)
 		}, suspectedJobs - 1},
 		"a recovery": {func(_ *simulation, j *Job) bool { return j.Offset == 99 && j.Delivery == 3 }, 2 * suspectedJobs},
 	} {

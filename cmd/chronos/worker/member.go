@@ -15,6 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -99,7 +100,7 @@ func hasCode(err error, of ...*kerr.Error) bool {
 
 // sendHeartbeats joins the group, and keeps the membership until the main loop has ended.
 func (w *worker) sendHeartbeats(ctx context.Context) {
-	for interval := time.Duration(0); pause(w.Clock, interval, w.done); {
+	for interval := time.Duration(0); task.Sleep(w.Clock, interval, w.done); {
 		a, err := w.cluster.stayJoined(ctx, w.isBraking.Load())
 		if interval = retryBackoff; err == nil {
 			interval = time.Duration(a.HeartbeatIntervalMillis) * time.Millisecond
@@ -206,20 +207,8 @@ func (m *member) leave(ctx context.Context) error {
 		if !isMoving && tries >= leaveTriesMin {
 			return err
 		}
-		if !pause(m.clock, retryBackoff, ctx.Done()) {
+		if !task.Sleep(m.clock, retryBackoff, ctx.Done()) {
 			return err
 		}
-	}
-}
-
-// pause returns false if done is closed before the time has passed.
-func pause(c clock.Clock, d time.Duration, done <-chan struct{}) bool {
-	timer := c.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-done:
-		return false
 	}
 }

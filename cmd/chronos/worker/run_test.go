@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // TestSlotsAreBusyAndFair gives some of three brokers a backlog.
@@ -259,7 +260,7 @@ func TestFatalResultStopsAfterTheRunningJobs(t *testing.T) {
 		broken := errors.New("broken")
 		s.start(func(ctx context.Context, j *Job) Result {
 			if j.Offset == 2 {
-				pause(s.Clock, time.Second, nil)
+				task.Sleep(s.Clock, time.Second, nil)
 				return Result{Status: kgo.AckRelease, Summary: "no", Fatal: broken}
 			}
 			return s.takes(time.Minute)(ctx, j)

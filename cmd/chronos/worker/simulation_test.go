@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/failuretag"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -136,7 +137,7 @@ func (s *simulation) put(partition, n int) {
 // takes returns a handler whose jobs succeed after d.
 func (s *simulation) takes(d time.Duration) Handler {
 	return func(ctx context.Context, _ *Job) Result {
-		if !pause(s.Clock, d, ctx.Done()) {
+		if !task.Sleep(s.Clock, d, ctx.Done()) {
 			return Result{Status: kgo.AckRelease, Summary: "aborted", WasAborted: true}
 		}
 		return Result{Status: kgo.AckAccept}
@@ -164,7 +165,7 @@ func (s *simulation) start(handler Handler) {
 }
 
 func (s *simulation) wait(d time.Duration) {
-	pause(s.Clock, d, nil)
+	task.Sleep(s.Clock, d, nil)
 	synctest.Wait()
 }
 
@@ -272,7 +273,7 @@ func (s *simulation) endSessionLocked(node int32) {
 // reach waits until a broker is not frozen.
 func (s *simulation) reach(ctx context.Context, node int32) error {
 	for wait, isFrozen := networkTime, true; isFrozen; wait = 10 * time.Millisecond {
-		if !pause(s.Clock, wait, ctx.Done()) {
+		if !task.Sleep(s.Clock, wait, ctx.Done()) {
 			return ctx.Err()
 		}
 		s.locked(func() { isFrozen = node != anyBroker && s.brokers[node].isFrozen })
@@ -337,7 +338,7 @@ func (s *simulation) exchange(ctx context.Context, r *request) (a response) {
 		if len(a.deliveries)+len(r.acks) > 0 || a.fetchErr != nil || s.Clock.Elapsed() >= waitEnd {
 			break
 		}
-		pause(s.Clock, time.Millisecond, nil)
+		task.Sleep(s.Clock, time.Millisecond, nil)
 	}
 	if delay := commitTime; len(a.deliveries)+len(r.acks) > 0 {
 		s.locked(func() {
@@ -349,7 +350,7 @@ func (s *simulation) exchange(ctx context.Context, r *request) (a response) {
 				f(&a)
 			}
 		})
-		pause(s.Clock, delay, nil)
+		task.Sleep(s.Clock, delay, nil)
 	}
 	a.err = cmp.Or(a.err, s.reach(ctx, r.node))
 	return a

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 const (
@@ -85,7 +87,7 @@ func (g *group) refreshLoop() {
 		if pause = nextPause(pause); isLoaded {
 			pause = RefreshEvery
 		}
-		if isOver || !n.sleep(n.stopping, pause) {
+		if isOver || !task.Sleep(n.o.Clock, pause, n.stopping.Done()) {
 			return
 		}
 	}
@@ -119,9 +121,7 @@ func (g *group) applyLocked(topics []string, isFinal bool, err error) (isOver bo
 // awaitTopics returns the group's topics, which must not be modified.
 func (g *group) awaitTopics(ctx context.Context) ([]string, error) {
 	n := g.n
-	select {
-	case <-g.loaded:
-	default:
+	if !task.IsClosed(g.loaded) {
 		timeout := n.o.Clock.NewTimer(lookupWaitMax)
 		defer timeout.Stop()
 		select {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 // A peek waits at a leader until it has a job, and locks nothing. A take then locks jobs without
@@ -70,7 +71,7 @@ func (l *leader) noteLocked(err error) {
 	pause := nextPause(l.pause)
 	l.pause, l.isPausing = pause, true
 	n.spawnLocked(func() {
-		if n.sleep(l.q.ctx, pause) {
+		if task.Sleep(n.o.Clock, pause, l.q.ctx.Done()) {
 			n.mu.Lock()
 			l.isPausing, l.mayHave = false, true
 			n.mu.Unlock()

@@ -119,11 +119,6 @@ func (n *Node) spawnLocked(f func()) {
 	}
 }
 
-// sleep waits for the given time. It returns false if ctx ends first.
-func (n *Node) sleep(ctx context.Context, d time.Duration) bool {
-	return task.Sleep(n.o.Clock, d, ctx.Done())
-}
-
 func (n *Node) now() time.Duration {
 	_, running := n.o.Clock.Read()
 	return running

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 const (
@@ -63,7 +65,7 @@ func (g *group) newQueueLocked(principal string, topics []string) *pollQueue {
 	g.n.spawnLocked(func() {
 		defer close(q.opened)
 		if q.route(); q.attend() {
-			g.n.sleep(q.ctx, adviceSpread)
+			task.Sleep(g.n.o.Clock, adviceSpread, q.ctx.Done())
 		}
 	})
 	return q

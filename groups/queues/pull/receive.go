@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 const (
@@ -149,7 +151,7 @@ func (g *group) delay(ctx context.Context, d time.Duration) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.n.stopping, cancel)()
-	return g.n.sleep(ctx, d)
+	return task.Sleep(g.n.o.Clock, d, ctx.Done())
 }
 
 // queueFor returns the queue of the polls that have the same principal and permitted topics.

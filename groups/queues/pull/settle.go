@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
 const (
@@ -91,7 +92,7 @@ func (g *group) settle(all []Settlement) (Settled, error) {
 			return s, fmt.Errorf("%w; the request may have taken effect, and is safe to send again",
 				cmp.Or(failure, fmt.Errorf("%w: the job's partition or group has no leader", ErrUnavailable)))
 		}
-		if !n.sleep(n.ctx, pause) {
+		if !task.Sleep(n.o.Clock, pause, n.ctx.Done()) {
 			return s, errStopping
 		}
 	}

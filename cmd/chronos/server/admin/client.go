@@ -146,19 +146,15 @@ func responsesOf[Q, A any](
 	return responses
 }
 
-// inParallel runs a sequence of Kafka requests for each broker, and returns the results by broker.
-func inParallel[W, R any](work map[int32]W, f func(node int32, w W) R) map[int32]R {
+// inParallel runs a sequence of Kafka requests for each broker. The results are in any order.
+func inParallel[W, R any](work map[int32]W, f func(node int32, w W) R) []R {
 	nodes, results := slices.Collect(maps.Keys(work)), make([]R, len(work))
 	var running sync.WaitGroup
 	for i, node := range nodes {
 		running.Go(func() { results[i] = f(node, work[node]) })
 	}
 	running.Wait()
-	byNode := make(map[int32]R, len(nodes))
-	for i, node := range nodes {
-		byNode[node] = results[i]
-	}
-	return byNode
+	return results
 }
 
 // kafkaMethod runs a request at a group's coordinator, which checks the ACLs of the principal.

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -55,8 +55,7 @@ type Watcher struct {
 	read  func() Stats
 	clock clock.Clock
 	log   *zap.Logger
-	stop  context.CancelFunc
-	done  chan struct{}
+	tasks *task.Group
 	last  atomic.Pointer[Result]
 
 	// The lock is held for a whole check, which reads files and briefly takes locks in every layer.
@@ -69,29 +68,13 @@ type Watcher struct {
 
 // StartWatcher runs the first check and then starts the periodic checks.
 func StartWatcher(read func() Stats, c clock.Clock, log *zap.Logger) *Watcher {
-	ctx, cancel := context.WithCancel(context.Background())
-	w := &Watcher{read: read, clock: c, log: log, stop: cancel, done: make(chan struct{})}
+	w := &Watcher{read: read, clock: c, log: log, tasks: task.NewGroup()}
 	w.refresh(0)
-	// Close stops this goroutine and waits for it.
-	go func() {
-		defer close(w.done)
-		w.run(ctx)
-	}()
-	return w
-}
-
-func (w *Watcher) run(ctx context.Context) {
-	t := w.clock.NewTimer(watchInterval)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C():
-		}
+	w.tasks.Loop(c, watchInterval, nil, func() time.Duration {
 		w.refresh(watchInterval / 2)
-		t.Reset(watchInterval)
-	}
+		return watchInterval
+	})
+	return w
 }
 
 // Now returns the latest result. It first runs a check if that result is older than resultMaxAge.
@@ -163,8 +146,7 @@ func (w *Watcher) write(line condition.LogEntry) {
 // Close stops the watcher and waits for a check in progress. The read function is not called
 // afterwards.
 func (w *Watcher) Close() {
-	w.stop()
-	<-w.done
+	w.tasks.Stop()
 	w.check.Lock()
 	defer w.check.Unlock()
 	w.check.closed = true

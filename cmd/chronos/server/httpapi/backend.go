@@ -60,7 +60,7 @@ type Schedules interface {
 	AcceptClock() (jump time.Duration)
 	IsHeld() bool
 	UnfinishedRestore(ctx context.Context) (*metadata.Restore, error)
-	CountOverdue(ctx context.Context, asOf timer.UnixMs) ([]pending.Overdue, error)
+	CountOverdue(ctx context.Context, topic string, asOf timer.UnixMs) ([]pending.Overdue, error)
 	CountExpired(ctx context.Context, topic string) ([]pending.Expired, error)
 	FinishRestore(ctx context.Context, o replication.FinishOptions) ([]pending.Overdue, error)
 	ClusterReport() *topology.Report

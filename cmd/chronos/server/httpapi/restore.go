@@ -109,12 +109,7 @@ func showRestore(c *call) (any, error) {
 	if restore == nil {
 		return RestoreStatus{}, err
 	}
-	var topics []pending.Overdue
-	if topic == "" {
-		topics, err = c.Schedules.CountOverdue(c.ctx, asOf)
-	} else {
-		topics, err = c.Restores.CountOverdueIn(c.ctx, topic, asOf)
-	}
+	topics, err := c.Schedules.CountOverdue(c.ctx, topic, asOf)
 	if err != nil {
 		return nil, err
 	}

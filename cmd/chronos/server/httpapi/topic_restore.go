@@ -21,7 +21,6 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
-	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -50,7 +49,6 @@ type TopicRestores interface {
 	PublishTopic(ctx context.Context, name string, id metadata.TopicID) error
 	AbortTopicRestore(ctx context.Context, name string) (*metadata.Topic, error)
 	HeldTopic(ctx context.Context, name string) (*metadata.Topic, error)
-	CountOverdueIn(ctx context.Context, topic string, asOf clock.UnixMs) ([]pending.Overdue, error)
 }
 
 // The states of a topic's restore. The texts are part of the HTTP API.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -66,8 +67,8 @@ type connections struct {
 	net.Listener
 	max       int
 	clock     clock.Clock
-	isCrowded atomic.Bool   // a new connection is waiting
-	changed   chan struct{} // signaled when a connection closes or becomes idle
+	isCrowded atomic.Bool // a new connection is waiting
+	changed   task.Signal // signaled when a connection closes or becomes idle
 	closed    chan struct{}
 	closeOnce sync.Once
 
@@ -86,7 +87,7 @@ type idleConn struct {
 
 func limitConnections(l net.Listener, limit int) *connections {
 	c := &connections{
-		Listener: l, max: limit, changed: make(chan struct{}, 1), closed: make(chan struct{}),
+		Listener: l, max: limit, changed: task.NewSignal(), closed: make(chan struct{}),
 		clock: clock.Real(),
 	}
 	c.mu.open = map[net.Conn]*list.Element{}
@@ -184,10 +185,7 @@ func (c *connections) onStateChange(conn net.Conn, state http.ConnState) {
 	case http.StateClosed, http.StateHijacked:
 		delete(c.mu.open, conn)
 	}
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	c.changed.Notify()
 }
 
 // takingTurns makes responses close their connections while another connection waits. Busy clients

@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -80,7 +81,7 @@ func (n *Node) send(
 	for end := n.o.Clock.Elapsed() + leaderWait; ; {
 		response, err := n.sendOnce(ctx, topic, q)
 		if errors.Is(err, errNotLeading) {
-			if n.o.Clock.Elapsed() < end && n.pause(ctx) {
+			if n.o.Clock.Elapsed() < end && task.Sleep(n.o.Clock, leaderPause, ctx.Done()) {
 				continue
 			}
 			err = errorf(ErrUnavailable, "it has no leader")
@@ -89,17 +90,6 @@ func (n *Node) send(
 			return appendResponse{}, fmt.Errorf("partition %s-%d: %w", topic.Name, q.Partition, err)
 		}
 		return response, nil
-	}
-}
-
-func (n *Node) pause(ctx context.Context) bool {
-	timer := n.o.Clock.NewTimer(leaderPause)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -3,13 +3,13 @@ package overview
 import (
 	"context"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -88,8 +88,7 @@ type Node struct {
 	started time.Time
 	census  *health.Sampler[census]
 	sums    atomic.Pointer[topicSums] // of the last Gather with topics
-	stop    context.CancelFunc
-	done    sync.WaitGroup
+	tasks   *task.Group
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -99,8 +98,7 @@ type Node struct {
 
 // Open starts to record the traffic, and registers the RPC handler.
 func Open(o Options) *Node {
-	ctx, cancel := context.WithCancel(context.Background())
-	n, cache := &Node{o: o, started: o.Clock.Now(), stop: cancel}, &censusCache{}
+	n, cache := &Node{o: o, started: o.Clock.Now(), tasks: task.NewGroup()}, &censusCache{}
 	n.census = health.NewSampler(func() census { return cache.get(&n.o) }, o.Clock,
 		o.Replicas.StallTimer().Stalled)
 	n.sums.Store(&topicSums{})
@@ -108,32 +106,19 @@ func Open(o Options) *Node {
 	reportMethod.Handle(o.Replicas.Peers(), func(_ context.Context, q *request) (Report, error) {
 		return n.report(q), nil
 	})
-	// Close stops this goroutine and waits for it.
-	n.done.Go(func() { n.record(ctx) })
+	n.tasks.Loop(o.Clock, 0, nil, n.record)
 	return n
 }
 
 // Close stops the recording of traffic.
-func (n *Node) Close() {
-	n.stop()
-	n.done.Wait()
-}
+func (n *Node) Close() { n.tasks.Stop() }
 
-// record takes a sample at the end of each step.
-func (n *Node) record(ctx context.Context) {
-	t := n.o.Clock.NewTimer(0)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C():
-		}
-		n.mu.Lock()
-		now := n.advanceLocked()
-		n.mu.Unlock()
-		t.Reset(stepAt(now).end().Sub(now))
-	}
+// record takes a sample at the end of a step, and returns the time until the next one ends.
+func (n *Node) record() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	now := n.advanceLocked()
+	return stepAt(now).end().Sub(now)
 }
 
 // advanceLocked reads the time under the lock, so that concurrent callers cannot reopen a step.

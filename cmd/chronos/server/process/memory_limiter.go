@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -30,26 +31,22 @@ const (
 // heap requires it. It also returns memory to the operating system when the server becomes idle,
 // and makes collections rarer under a steady load, unless GOGC is set.
 type MemoryLimiter struct {
-	stop context.CancelFunc
-	done chan struct{}
+	tasks *task.Group
 }
 
 // StartMemoryLimiter starts to manage the soft memory limit. It does nothing if GOMEMLIMIT is set.
 func StartMemoryLimiter(clk clock.Clock) *MemoryLimiter {
-	ctx, cancel := context.WithCancel(context.Background())
-	c := &MemoryLimiter{stop: cancel, done: make(chan struct{})}
+	c := &MemoryLimiter{tasks: task.NewGroup()}
 	if os.Getenv("GOMEMLIMIT") != "" {
-		close(c.done)
 		return c
 	}
 	container := containerMemory()
 	debug.SetMemoryLimit(softLimitFor(memoryStats{}, container))
 	// Close stops this goroutine and waits for it.
-	go func() {
-		defer close(c.done)
+	c.tasks.Go(func() {
 		defer debug.SetMemoryLimit(math.MaxInt64)
-		adjustLimitLoop(ctx, clk, container)
-	}()
+		adjustLimitLoop(c.tasks.Context(), clk, container)
+	})
 	return c
 }
 
@@ -61,14 +58,7 @@ func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
 			debug.SetGCPercent(gcPercentDefault)
 		}
 	}()
-	t := clk.NewTimer(adjustInterval)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C():
-		}
+	for task.Sleep(clk, adjustInterval, ctx.Done()) {
 		m := readMemory()
 		debug.SetMemoryLimit(softLimitFor(m, container))
 		// The first sample includes the start of the server, which is no load.
@@ -81,7 +71,6 @@ func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
 			runtime.GC() // Unused sync.Pool entries take two collections to free.
 			debug.FreeOSMemory()
 		}
-		t.Reset(adjustInterval)
 	}
 }
 
@@ -97,7 +86,4 @@ func softLimitFor(m memoryStats, container int64) int64 {
 }
 
 // Close stops the limiter and removes the limit that it has set.
-func (c *MemoryLimiter) Close() {
-	c.stop()
-	<-c.done
-}
+func (c *MemoryLimiter) Close() { c.tasks.Stop() }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -107,12 +108,7 @@ func (o *outputs) close(c clock.Clock) {
 	if o.closeLocked(); o.exited == nil {
 		return
 	}
-	timer := c.NewTimer(relayExitWait)
-	defer timer.Stop()
-	select {
-	case <-o.exited:
-	case <-timer.C():
-	}
+	task.Sleep(c, relayExitWait, o.exited)
 }
 
 func (o *outputs) closeLocked() {

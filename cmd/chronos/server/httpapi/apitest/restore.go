@@ -35,7 +35,7 @@ func (s *Schedules) UnfinishedRestore(context.Context) (*metadata.Restore, error
 
 // CountOverdue implements httpapi.Schedules. It fails if some broker is Unreachable.
 func (s *Schedules) CountOverdue(
-	_ context.Context, asOf clock.UnixMs,
+	_ context.Context, _ string, asOf clock.UnixMs,
 ) (overdue []pending.Overdue, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
