@@ -12,7 +12,8 @@ import (
 )
 
 func TestAListWithoutAnOfflinePartitionIsUnsettled(t *testing.T) {
-	s, c := commandtest.New(t), &remote.Command{}
+	s := commandtest.New(t)
+	c := remote.New(s.Clock)
 	s.Schedules.Offline = []string{"orders-1"}
 	cmd := c.NewHTTPCommand(&cobra.Command{RunE: func(*cobra.Command, []string) error {
 		_, err := (&server{http: c.Client()}).list(t.Context(), nil)
