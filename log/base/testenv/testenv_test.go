@@ -27,7 +27,7 @@ func TestOnlyAPlainRunIsShortByDefault(t *testing.T) {
 
 func TestOnlyTheUsersVariablesAreHidden(t *testing.T) {
 	for name, want := range map[string]bool{
-		"CHRONOS_DATA_DIR": false, "CHRONOS_BIND": false,
+		"CHRONOS_DATA_DIR": false, "CHRONOS_PROFILE": false,
 		"CHRONOS_BIN": true, "CHRONOS_MUTANT": true, "CHRONOS_TEST_TOOLS": true, "OTHER": true,
 	} {
 		t.Setenv(name, "x")
