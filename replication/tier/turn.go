@@ -41,6 +41,29 @@ type readerState struct {
 	isCrowded         bool
 	refusals          int
 	seenAt, refusedAt time.Duration
+	// round has the partitions that have had a turn, each with waits as of its last request. waits
+	// counts the refusals of the other partitions.
+	round map[*Partition]int
+	waits int
+}
+
+// admits reports whether a partition gets a turn. It gets no second one while another partition
+// keeps asking for its first.
+func (r *readerState) admits(p *Partition, hasRoom bool) bool {
+	waits, hadTurn := r.round[p]
+	if hadTurn && (waits != r.waits || !hasRoom) {
+		r.round[p] = r.waits
+		return false
+	}
+	if !hasRoom {
+		r.waits++
+		return false
+	}
+	if hadTurn {
+		clear(r.round)
+	}
+	r.round[p] = r.waits
+	return true
 }
 
 type turn struct {
@@ -78,14 +101,14 @@ func (c *cache) beginRead(who Reader, p *Partition, from batch.Offset) *turn {
 	defer c.mu.Unlock()
 	r := c.mu.readers[who]
 	if r == nil {
-		r = &readerState{turns: map[*Partition]*turn{}}
+		r = &readerState{turns: map[*Partition]*turn{}, round: map[*Partition]int{}}
 		c.mu.readers[who] = r
 	}
 	r.seenAt = now
 	c.forgetReadersLocked(who, now)
 	t := r.turns[p]
 	if t == nil {
-		r.isCrowded = len(r.turns) > 0 && c.mu.claimed+c.turnBytes() > c.limitLocked(r)
+		r.isCrowded = !r.admits(p, len(r.turns) == 0 || c.mu.claimed+c.turnBytes() <= c.limitLocked(r))
 		if r.isCrowded {
 			return nil
 		}
