@@ -35,6 +35,8 @@ func (p *program) encodedTypes() (found []types.Type) {
 				if path := param.Pkg().Path(); path == "encoding/json" || strings.HasPrefix(path, module) {
 					found = append(found, indirect(p.TypeOf(call.Args[i])))
 				}
+			} else if list, ok := param.Type().(*types.Slice); ok && param.Pkg() != nil && param.Pkg().Name() == "output" {
+				found = append(found, indirect(list.Elem())) // Commands print each item as a document.
 			}
 		}
 	})
