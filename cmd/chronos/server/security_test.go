@@ -40,7 +40,7 @@ var securityFlagCases = []flagCase{
 	{"tls-principal-rules", "DEFAULT", "config.Security.PrincipalRules", "DEFAULT", ""},
 	{"insecure", "true", "api.o.Gate.o.Insecure", true, ""},
 	{"admin-password-file", "password", "kafka.o.AdminUser", "admin", ""},
-	{"password-min-length", "12", "api.serving.admin.o.PasswordMinLength", 12, ""},
+	{"password-min-length", "12", "api.serving.backends.Admin.o.PasswordMinLength", 12, ""},
 	{"sasl-mechanisms", "plain", "kafka.o.Listeners.0.Mechanisms", "[PLAIN]", ""},
 	{"max-reauth", "7m", "kafka.o.MaxReauth", 7 * time.Minute, ""},
 	{"oauth-issuer", "i", "kafka.o.Authenticator.o.OAuth.Issuer", "i", ""},
