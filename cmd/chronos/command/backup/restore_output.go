@@ -3,7 +3,6 @@ package backup
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -106,9 +105,9 @@ func takeoverAdvice(o restore.Options) string {
 
 // serveCommand returns the command line that starts a server on a restored directory.
 func serveCommand(o restore.Options) string {
-	line := "chronos serve --data-dir " + shellWord(o.DataDir)
+	line := "chronos serve --data-dir " + output.ShellWord(o.DataDir)
 	if o.Remote != nil {
-		line += " --remote-storage " + shellWord(o.Remote.String())
+		line += " --remote-storage " + output.ShellWord(o.Remote.String())
 	}
 	if len(o.Peers) > 0 || int64(o.NodeID) != config.Default().NodeID {
 		line += fmt.Sprintf(" --node-id %d", o.NodeID)
@@ -120,16 +119,6 @@ func serveCommand(o restore.Options) string {
 	for _, id := range slices.Sorted(maps.Keys(o.Peers)) {
 		peers = append(peers, fmt.Sprintf("%d@%s", id, o.Peers[id]))
 	}
-	return fmt.Sprintf("%s --peer-addr %s --peers %s", line, shellWord(o.Peers[o.NodeID]),
-		shellWord(strings.Join(peers, ",")))
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// shellWord quotes text for a POSIX shell, if that is necessary.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return fmt.Sprintf("%s --peer-addr %s --peers %s", line, output.ShellWord(o.Peers[o.NodeID]),
+		output.ShellWord(strings.Join(peers, ",")))
 }

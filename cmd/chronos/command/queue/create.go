@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
@@ -100,7 +101,7 @@ func (c *creation) outcome(err error) error {
 func addressFlags(cmd *cobra.Command) (text string) {
 	for _, name := range []string{"bootstrap", "profile"} {
 		if f := cmd.Flags().Lookup(name); f.Changed {
-			text += " --" + name + " " + shellWord(f.Value.String())
+			text += " --" + name + " " + output.ShellWord(f.Value.String())
 		}
 	}
 	return text

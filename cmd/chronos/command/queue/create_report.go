@@ -6,7 +6,6 @@ import (
 	"io"
 	"maps"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +43,7 @@ func (r report) print() error {
 	} else {
 		topic, name := r.plan.Topic.Name, r.plan.Topic.Name
 		if r.plan.Group.Name != topic {
-			name += " --group " + shellWord(r.plan.Group.Name)
+			name += " --group " + output.ShellWord(r.plan.Group.Name)
 		}
 		fmt.Fprintf(&text, "Try it:\n  echo hello | chronos produce %s%s\n", topic, r.address)
 		fmt.Fprintf(&text, "  chronos queue jobs %s%s\n", name, r.address)
@@ -165,12 +164,12 @@ func (r report) conflicts() (all []conflict) {
 }
 
 func (r report) remedy(c *queue.Conflict) string {
-	config := " --config " + shellWord(c.Setting+"="+c.Wanted) + r.address
+	config := " --config " + output.ShellWord(c.Setting+"="+c.Wanted) + r.address
 	has, _ := strconv.Atoi(c.Value) // The numbers matter only for partitions.
 	isPartitions := c.Setting == settingPartitions
 	switch wanted, _ := strconv.Atoi(c.Wanted); {
 	case c.Resource == r.plan.Noun(&r.plan.Group):
-		return "chronos share config " + shellWord(c.Name) + config
+		return "chronos share config " + output.ShellWord(c.Name) + config
 	case c.Setting == settingReplicas, isPartitions && wanted < has:
 		return ""
 	case isPartitions:
@@ -178,14 +177,4 @@ func (r report) remedy(c *queue.Conflict) string {
 	default:
 		return "chronos topic alter " + c.Name + config
 	}
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:,=@+-]+$`)
-
-// shellWord quotes text for a POSIX shell if it needs quotes.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(output.Graphic(text), "'", `'\''`) + "'"
 }

@@ -84,15 +84,10 @@ func historyHint(f *selection) string {
 
 // shellWord quotes text for a shell. It returns the placeholder for text that is unsafe to print.
 func shellWord(text, placeholder string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@"
-	switch {
-	case strings.Trim(text, plain) == "":
-		return text
-	case output.Visible(&text, nil) != text:
+	if output.Visible(&text, nil) != text {
 		return placeholder
-	default:
-		return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 	}
+	return output.ShellWord(text)
 }
 
 func printHistory(p *output.Printer, h *httpapi.History) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 )
@@ -249,17 +250,7 @@ func (s *setup) startSteps(hosts ...string) string {
 		hosts = hosts[:1]
 	}
 	for _, host := range hosts {
-		text += "\n  chronos serve --config " + shellWord(s.installed(host, configFile))
+		text += "\n  chronos serve --config " + output.ShellWord(s.installed(host, configFile))
 	}
 	return text
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
-
-// shellWord quotes text for a command that the user copies.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
