@@ -79,7 +79,8 @@ func (t *tally) count(done deadletter.Offsets, end batch.Offset) queues.LetterCo
 	if t.read > 0 {
 		part = float64(t.found) / float64(t.read)
 	}
-	return queues.LetterCount{t.known(done) + int64(math.Round(part*float64(unread))), unread > 0}
+	count := t.known(done) + int64(math.Round(part*float64(unread)))
+	return queues.LetterCount{Count: count, IsEstimate: unread > 0}
 }
 
 // extend reads on towards the end of the partition. After an error, the rest stays unread.

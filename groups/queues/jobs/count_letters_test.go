@@ -19,11 +19,14 @@ func TestTally(t *testing.T) {
 		end  batch.Offset
 		want queues.LetterCount
 	}{
-		{deadletter.Offsets{}, 100, queues.LetterCount{75, false}},
-		{deadletter.Union(deadletter.Range(0, 6), deadletter.Range(97, 98)), 100, queues.LetterCount{69, false}},
-		{deadletter.Offsets{}, 500, queues.LetterCount{375, true}},
-		{deadletter.Range(0, 460), 500, queues.LetterCount{30, true}},
-		{deadletter.Range(100, 500), 500, queues.LetterCount{75, false}},
+		{deadletter.Offsets{}, 100, queues.LetterCount{Count: 75, IsEstimate: false}},
+		{
+			deadletter.Union(deadletter.Range(0, 6), deadletter.Range(97, 98)), 100,
+			queues.LetterCount{Count: 69, IsEstimate: false},
+		},
+		{deadletter.Offsets{}, 500, queues.LetterCount{Count: 375, IsEstimate: true}},
+		{deadletter.Range(0, 460), 500, queues.LetterCount{Count: 30, IsEstimate: true}},
+		{deadletter.Range(100, 500), 500, queues.LetterCount{Count: 75, IsEstimate: false}},
 	} {
 		copied := all // Concurrent counts share the ranges in this way.
 		if got := copied.count(test.done, test.end); got != test.want {
