@@ -149,6 +149,9 @@ func TestAMillionCancellationsTakeBoundedMemory(t *testing.T) {
 				names[i] = ids[at]
 			}
 			dropped, peak = dropped+w.cancel(names...).Dropped, max(peak, p.leader.d.Bytes())
+			if p.reads.Load() > int64(len(p.batches)) {
+				break // The test has failed, and a hundred passes would take minutes.
+			}
 		}
 		t.Logf("%d jobs were dropped with %d reads and at most %d bytes", dropped, p.reads.Load(), peak)
 		if dropped != cancelled || peak > int64(28*len(ids)) || p.reads.Load() > int64(len(p.batches)) {
