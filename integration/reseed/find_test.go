@@ -18,7 +18,7 @@ func TestEveryRandomTestTakesASeed(t *testing.T) {
 	}
 	for _, want := range []seeded{
 		{"log", "TestModel", "model.seed"},
-		{"integration/simulation", "TestAgenda", "agenda.seed"},
+		{"integration/simulation", "TestSchedules", "schedule.seed"},
 		{"integration/simulation", "TestHistories", "explore.seed"},
 		{"replication", "TestTransactionHistories", "txn.seed"},
 		{"log", "TestReadPieces", sharedFlag},

@@ -17,7 +17,7 @@ import (
 func main() {
 	span := flag.Duration("for", 10*time.Minute, "how long to run")
 	only := flag.String("only", "",
-		"run only tests whose directory and name contain this text, as in 'simulation TestAgenda'")
+		"run only tests whose directory and name contain this text, as in 'simulation TestSchedules'")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()

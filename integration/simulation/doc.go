@@ -35,42 +35,43 @@
 // TestHistoriesOnABadDisk run random seeds (-explore.seeds). TestEveryCrashPoint cuts the power at
 // each sync of a short history.
 //
-// The planner workload (agenda*_test.go) sends records that replace, cancel, expire and recur.
+// The planner workload (schedule*_test.go) sends records that replace, cancel, expire and recur.
 // Operators cancel, move and pause them, and the clock jumps in both directions. Package
-// schedulemodel is its model. TestFewAgendas runs fixed seeds, and TestAgenda runs random seeds
-// (-agenda.seeds).
+// schedulemodel is its model. TestFewSchedules runs fixed seeds, and TestSchedules runs random
+// seeds (-schedule.seeds).
 //
-// # Fleets
+// # Whole clusters
 //
-// A fleet (fleet*_test.go) is a simulated cluster: complete brokers, with their metadata and
-// placement, on an in-memory network. Its clients are coroutines, and its time advances in rounds
-// of one broker tick. TestFewFleets runs fixed seeds (-fleet.few), and TestFleets runs random seeds
-// (-fleet.seeds).
+// A fleet (whole_cluster*_test.go) is a simulated cluster: complete brokers, with their metadata
+// and placement, on an in-memory network. Its clients are coroutines, and its time advances in
+// rounds of one broker tick. TestFewWholeClusters runs fixed seeds (-wholecluster.few), and
+// TestWholeClusters runs random seeds (-wholecluster.seeds).
 //
 // In addition to crashes and network faults, a fleet's history has incidents. An incident injects
-// one or two faults (fleet_faults_test.go; -fleet.faults selects them): a flipped bit in any file
-// or in the last write before a crash, read errors, hung writes, empty disks, restored disks, a
-// lost majority, swapped addresses or stale DNS names. No fault leaves a Raft group with only
-// corrupt replicas.
+// one or two faults (whole_cluster_faults_test.go; -wholecluster.faults selects them): a flipped
+// bit in any file or in the last write before a crash, read errors, hung writes, empty disks,
+// restored disks, a lost majority, swapped addresses or stale DNS names. No fault leaves a Raft
+// group with only corrupt replicas.
 //
-// A simulated operator (fleet_operator_test.go) follows the manual and the error messages. It
-// restarts brokers, gives them empty directories, and runs the forced recovery. The history fails
-// if a broker asks for an empty directory although it could have repaired itself. The operator
-// recovers only Raft groups that have really lost a majority. An acknowledged record may be missing
-// only if a search of all disks found no intact copy of it (fleet_loss_test.go).
+// A simulated operator (whole_cluster_operator_test.go) follows the manual and the error messages.
+// It restarts brokers, gives them empty directories, and runs the forced recovery. The history
+// fails if a broker asks for an empty directory although it could have repaired itself. The
+// operator recovers only Raft groups that have really lost a majority. An acknowledged record may
+// be missing only if a search of all disks found no intact copy of it (whole_cluster_loss_test.go).
 //
-// After each round, fleet_watch_test.go checks that there is only one cluster and that leader
-// epochs never decrease. During an incident it also writes to every partition. Each partition must
-// accept a write within 30 s after the faults stop, and no broker may report it as healthy for more
-// than 10 s while it accepts none.
+// After each round, whole_cluster_watch_test.go checks that there is only one cluster and that
+// leader epochs never decrease. During an incident it also writes to every partition. Each
+// partition must accept a write within 30 s after the faults stop, and no broker may report it as
+// healthy for more than 10 s while it accepts none.
 //
 // regroup_test.go adds random splits, merges and moves of Raft groups to those histories, and
 // transactions that span them. It checks the leader epochs of each partition. TestFewRegroups runs
 // fixed seeds, and TestRegroups runs random seeds (-regroup.seeds).
 //
-// The mover (fleet_mover_test.go) gives Raft groups random new members, cancels and redirects those
-// changes, and drains and removes brokers, under the same crashes and network faults.
-// TestFewMemberChanges runs fixed seeds, and TestMemberChanges runs random seeds (-mover.seeds).
+// The mover (whole_cluster_mover_test.go) gives Raft groups random new members, cancels and
+// redirects those changes, and drains and removes brokers, under the same crashes and network
+// faults. TestFewMemberChanges runs fixed seeds, and TestMemberChanges runs random seeds
+// (-mover.seeds).
 //
 // reassign_test.go sends operators' requests instead, and lets the controller carry them out.
 // TestFewReassignments runs fixed seeds, and TestReassignments runs random seeds (-reassign.seeds).
@@ -87,8 +88,8 @@
 //
 // tier_test.go gives a fleet a tiered topic, and a store that fails, fills up, stalls, loses
 // responses and carries requests out late. Fetches and earliest offsets are compared with a model
-// (tier_model_test.go), and no garbage may remain. TestFewTieredFleets runs fixed seeds, and
-// TestTieredFleets runs random seeds (-tier.seeds). tier_rules_test.go and tier_recovery_test.go
+// (tier_model_test.go), and no garbage may remain. TestFewTieredClusters runs fixed seeds, and
+// TestTieredClusters runs random seeds (-tier.seeds). tier_rules_test.go and tier_recovery_test.go
 // have a short history for each ordering rule.
 //
 // The type cluster (cluster*_test.go) runs either workload on a fleet of three or five brokers. The
@@ -121,7 +122,7 @@
 // A failure prints its seed, the last operations, and the command that runs only that seed:
 //
 //	go test -tags assertions ./integration/simulation -run 'TestHistories$' -explore.seed=N
-//	go test -tags assertions ./integration/simulation -run 'TestAgenda$' -agenda.seed=N
+//	go test -tags assertions ./integration/simulation -run 'TestSchedules$' -schedule.seed=N
 //
 // The index's database has its own goroutines, so a seed may need a few repetitions (-count) to
 // fail again.

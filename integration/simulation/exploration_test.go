@@ -100,7 +100,7 @@ func (e *exploration) runChunk(ctx context.Context, chunk []uint64, ops int) (to
 	list := strings.Trim(strings.ReplaceAll(fmt.Sprint(chunk), " ", ","), "[]")
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^"+e.test+"$", "-test.v", "-test.timeout=5m",
 		fmt.Sprintf("-%s.seed=%s", e.flags, list), fmt.Sprintf("-%s.ops=%d", e.flags, ops))
-	cmd.Args = append(cmd.Args, "-fleet.faults="+*fleetFaults, fmt.Sprint("-fleet.trace=", *fleetTrace))
+	cmd.Args = append(cmd.Args, "-wholecluster.faults="+*fleetFaults, fmt.Sprint("-wholecluster.trace=", *fleetTrace))
 	out, err := cmd.CombinedOutput()
 	sum, decodeErr := decodeTotals(string(out))
 	if err := errors.Join(err, decodeErr); err != nil {

@@ -19,7 +19,7 @@ func TestSeedsThatHaveFailed(t *testing.T) {
 		seeds []uint64
 	}{
 		{historiesOnABadDisk, *opsFlag, []uint64{5313520784356746185}},
-		{agendas, *agendaSteps, append(firstSeeds(50)[25:], 1, 247)},
+		{scheduleHistories, *scheduleSteps, append(firstSeeds(50)[25:], 1, 247)},
 		{clusters, *clusterSteps, []uint64{23042, 29164, 30503, 1301497, 2005218, 8001001}},
 		{smallDisks, *disksSteps, []uint64{77322517181090682, 3342178424487782758, 7940657354236631056}},
 		{fleets, *fleetSteps, []uint64{

@@ -46,7 +46,7 @@ func TestFewSharedHistories(t *testing.T) {
 	}{
 		{histories, 2, []counter{unsharingCrashes}},
 		{historiesOnABadDisk, 2, []counter{unsharingCrashes}},
-		{agendas, 6, nil},
+		{scheduleHistories, 6, nil},
 		{clusters, 8, []counter{unsharingCrashes, sharedTails}},
 		{fleets, 4, []counter{unsharingCrashes, damagedShared}},
 		{smallDisks, 1, nil},

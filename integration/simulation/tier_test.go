@@ -38,7 +38,7 @@ const (
 )
 
 var tieredFleets = exploration{
-	test: "TestTieredFleets", flags: "tier", history: historyOfTiers, chunk: 5, fullOps: 400, meanSeeds: 4,
+	test: "TestTieredClusters", flags: "tier", history: historyOfTiers, chunk: 5, fullOps: 400, meanSeeds: 4,
 	minima: []minimum{
 		{uploadsCommitted, 12, 4},
 		{frozenJobs, 4, 0},
@@ -57,8 +57,8 @@ var tieredFleets = exploration{
 	},
 }
 
-// TestTieredFleets explores random histories of fleets with a tiered topic and a faulty store.
-func TestTieredFleets(t *testing.T) {
+// TestTieredClusters explores random histories of fleets with a tiered topic and a faulty store.
+func TestTieredClusters(t *testing.T) {
 	switch {
 	case *tierSeed != "":
 		defer debug.SetGCPercent(debug.SetGCPercent(400))
@@ -66,12 +66,12 @@ func TestTieredFleets(t *testing.T) {
 	case *tierSeeds > 0:
 		tieredFleets.explore(t, randomSeeds(*tierSeeds), *tierSteps)
 	default:
-		t.Skip("run with -tier.seeds or -tier.seed; TestFewTieredFleets runs fixed seeds")
+		t.Skip("run with -tier.seeds or -tier.seed; TestFewTieredClusters runs fixed seeds")
 	}
 }
 
-// TestFewTieredFleets runs the same few histories every time.
-func TestFewTieredFleets(t *testing.T) {
+// TestFewTieredClusters runs the same few histories every time.
+func TestFewTieredClusters(t *testing.T) {
 	seeds.Long(t)
 	tieredFleets.explore(t, append(firstSeeds(4), 6072374781365717331), *tierSteps) // a late upload
 }

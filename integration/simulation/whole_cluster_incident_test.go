@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
-var fleetFaults = flag.String("fleet.faults", "",
+var fleetFaults = flag.String("wholecluster.faults", "",
 	"the kinds of fault that incidents draw from, separated by commas; none means all")
 
 // Counters of incidents.

@@ -6,9 +6,9 @@ import (
 )
 
 var (
-	agendaSeed  = flag.String("agenda.seed", "", "the seeds of schedules to run, separated by commas; none runs many")
-	agendaSeeds = flag.Int("agenda.seeds", 0, "how many random seeds of schedules to run; 0 runs the same few only")
-	agendaSteps = flag.Int("agenda.ops", agendas.fullOps, "operations per seed of schedules")
+	scheduleSeed  = flag.String("schedule.seed", "", "the seeds of schedules to run, separated by commas; none runs many")
+	scheduleSeeds = flag.Int("schedule.seeds", 0, "how many random seeds of schedules to run; 0 runs the same few only")
+	scheduleSteps = flag.Int("schedule.ops", scheduleHistories.fullOps, "operations per seed of schedules")
 )
 
 // Counters of the planner workload.
@@ -26,8 +26,8 @@ const (
 	forwarded        counter = "records forwarded"
 )
 
-var agendas = exploration{
-	test: "TestAgenda", flags: "agenda", history: historyOfSchedules, chunk: 25, fullOps: 250, meanSeeds: 100,
+var scheduleHistories = exploration{
+	test: "TestSchedules", flags: "schedule", history: historyOfSchedules, chunk: 25, fullOps: 250, meanSeeds: 100,
 	minima: []minimum{
 		{deliveries, 40, 0},
 		{operatorCommands, 3, 0},
@@ -55,20 +55,22 @@ func historyOfSchedules(seed uint64, ops int) (totals, error) {
 	return p.history(ops)
 }
 
-// TestAgenda runs random histories of the planner workload against an independent model.
-func TestAgenda(t *testing.T) {
+// TestSchedules runs random histories of the planner workload against an independent model.
+func TestSchedules(t *testing.T) {
 	switch {
-	case *agendaSeed != "":
-		agendas.runHere(t, *agendaSeed, *agendaSteps)
-	case *agendaSeeds > 0:
-		agendas.explore(t, randomSeeds(*agendaSeeds), *agendaSteps)
+	case *scheduleSeed != "":
+		scheduleHistories.runHere(t, *scheduleSeed, *scheduleSteps)
+	case *scheduleSeeds > 0:
+		scheduleHistories.explore(t, randomSeeds(*scheduleSeeds), *scheduleSteps)
 	default:
-		t.Skip("run with -agenda.seeds or -agenda.seed; TestFewAgendas runs always")
+		t.Skip("run with -schedule.seeds or -schedule.seed; TestFewSchedules runs always")
 	}
 }
 
-// fewAgendas is the number of histories that take about ten seconds on two idle processors.
-const fewAgendas = 250
+// fewSchedules is the number of histories that take about ten seconds on two idle processors.
+const fewSchedules = 250
 
-// TestFewAgendas runs the same few histories every time.
-func TestFewAgendas(t *testing.T) { agendas.explore(t, firstSeeds(fewAgendas), *agendaSteps) }
+// TestFewSchedules runs the same few histories every time.
+func TestFewSchedules(t *testing.T) {
+	scheduleHistories.explore(t, firstSeeds(fewSchedules), *scheduleSteps)
+}

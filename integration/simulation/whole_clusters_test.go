@@ -7,11 +7,11 @@ import (
 )
 
 var (
-	fleetSeed  = flag.String("fleet.seed", "", "the seeds of fleets to run, separated by commas; none runs many")
-	fleetSeeds = flag.Int("fleet.seeds", 0, "how many random seeds of fleets to run; 0 runs the same few only")
-	fleetSteps = flag.Int("fleet.ops", 100, "operations per seed of fleets")
-	fleetFew   = flag.Int("fleet.few", 20, "how many histories TestFewFleets runs")
-	fleetTrace = flag.Int("fleet.trace", 60, "how many of the last events a failure shows")
+	fleetSeed  = flag.String("wholecluster.seed", "", "the seeds of fleets to run, separated by commas; none runs many")
+	fleetSeeds = flag.Int("wholecluster.seeds", 0, "how many random seeds of fleets to run; 0 runs the same few only")
+	fleetSteps = flag.Int("wholecluster.ops", 100, "operations per seed of fleets")
+	fleetFew   = flag.Int("wholecluster.few", 20, "how many histories TestFewWholeClusters runs")
+	fleetTrace = flag.Int("wholecluster.trace", 60, "how many of the last events a failure shows")
 )
 
 // Counters of fleet histories.
@@ -23,7 +23,7 @@ const (
 )
 
 var fleets = exploration{
-	test: "TestFleets", flags: "fleet", history: historyOfAFleet, chunk: 5, fullOps: 100, meanSeeds: 40,
+	test: "TestWholeClusters", flags: "wholecluster", history: historyOfAFleet, chunk: 5, fullOps: 100, meanSeeds: 40,
 	minima: []minimum{
 		{acked, 15, 1},
 		{changes, 1, 0},
@@ -38,7 +38,7 @@ var fleets = exploration{
 	},
 }
 
-// fleetsWithFaults also demands each kind of fault, unless -fleet.faults has chosen some.
+// fleetsWithFaults also demands each kind of fault, unless -wholecluster.faults has chosen some.
 func fleetsWithFaults() *exploration {
 	e := fleets
 	if *fleetFaults == "" {
@@ -53,8 +53,8 @@ func historyOfAFleet(seed uint64, ops int) (totals, error) {
 	return o.history([]int{3, 3, 3, 4}[seed%4], ops)
 }
 
-// TestFleets explores random histories of whole brokers.
-func TestFleets(t *testing.T) {
+// TestWholeClusters explores random histories of whole brokers.
+func TestWholeClusters(t *testing.T) {
 	switch {
 	case *fleetSeed != "":
 		defer debug.SetGCPercent(debug.SetGCPercent(400)) // The heap is small, and brokers allocate much.
@@ -62,11 +62,11 @@ func TestFleets(t *testing.T) {
 	case *fleetSeeds > 0:
 		fleetsWithFaults().explore(t, randomSeeds(*fleetSeeds), *fleetSteps)
 	default:
-		t.Skip("run with -fleet.seeds or -fleet.seed; TestFewFleets runs always")
+		t.Skip("run with -wholecluster.seeds or -wholecluster.seed; TestFewWholeClusters runs always")
 	}
 }
 
-// TestFewFleets runs the same few histories every time.
-func TestFewFleets(t *testing.T) {
+// TestFewWholeClusters runs the same few histories every time.
+func TestFewWholeClusters(t *testing.T) {
 	fleetsWithFaults().explore(t, firstSeeds(*fleetFew), *fleetSteps)
 }

@@ -72,9 +72,9 @@ type put struct {
 }
 
 const (
-	agendaTopic = "t"
-	clockJump   = time.Minute
-	inFlight    = 4
+	scheduleTopic = "t"
+	clockJump     = time.Minute
+	inFlight      = 4
 )
 
 func newPlanner(seed uint64) *planner {
@@ -101,7 +101,7 @@ func (p *planner) createTopic() (indexErr error) {
 	policy := []string{"delete", "delete", "compact,delete"}[p.rng.IntN(3)]
 	p.keepBytes = []int{40_000, -1}[p.rng.IntN(2)]
 	topic, err := p.addTopic(replication.TopicSpec{
-		Name: agendaTopic, Partitions: partitionCount, ReplicationFactor: -1,
+		Name: scheduleTopic, Partitions: partitionCount, ReplicationFactor: -1,
 		Configs: map[string]string{
 			metadata.ConfigInternalSegmentBytes: "16384", metadata.ConfigRetentionBytes: strconv.Itoa(p.keepBytes),
 			metadata.ConfigCleanupPolicy: policy, "min.cleanable.dirty.ratio": "0.01",
@@ -276,13 +276,13 @@ func (p *planner) sendAgain(i int32) {
 	defer func() { p.models[i].Lose(lost...) }() // even if the node crashes again
 	for _, u := range slices.Clone(p.unacked[i]) {
 		if u.writer.id >= 0 {
-			if err := p.offerAgenda(i, u); err != nil {
+			if err := p.offerSchedule(i, u); err != nil {
 				p.must(fmt.Errorf("a retry is refused: %w", err))
 			}
 			continue
 		}
 		found, _, err := pending.List(context.Background(), p.m, pending.Filter{
-			Topic: agendaTopic, Partition: i, ID: u.sentinel, Limit: 1,
+			Topic: scheduleTopic, Partition: i, ID: u.sentinel, Limit: 1,
 		})
 		p.must(err)
 		p.models[i].MarkPartial(u.b)
@@ -296,8 +296,8 @@ func (p *planner) sendAgain(i int32) {
 	}
 }
 
-// offerAgenda gives a staged batch to the server.
-func (p *planner) offerAgenda(i int32, u *put) error {
+// offerSchedule gives a staged batch to the server.
+func (p *planner) offerSchedule(i int32, u *put) error {
 	part, err := p.m.Partition(p.topic, i)
 	if err != nil {
 		return err
@@ -347,7 +347,7 @@ func (p *planner) history(ops int) (totals, error) {
 	return p.totals, p.run(func() {
 		p.begin()
 		for range ops {
-			doOneOf(p.world, p, agendaOps)
+			doOneOf(p.world, p, scheduleOps)
 		}
 		p.finish()
 	})
@@ -378,12 +378,12 @@ func (p *planner) cancelEndless(i int32) {
 	p.idle()
 	for {
 		found, next, err := pending.List(context.Background(), p.m, pending.Filter{
-			Topic: agendaTopic, Partition: i, Limit: 1000, Cursor: cursor,
+			Topic: scheduleTopic, Partition: i, Limit: 1000, Cursor: cursor,
 		})
 		p.noError(err)
 		for _, one := range found {
 			if (one.Every > 0 || one.Cron != "") && one.Count == 0 && one.Until <= 0 {
-				whole, err := pending.Get(p.m, agendaTopic, i, one.Position)
+				whole, err := pending.Get(p.m, scheduleTopic, i, one.Position)
 				p.noError(err)
 				r, err := p.models[i].Find(string(whole.Value), int64(one.Due))
 				p.noError(err)

@@ -17,7 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-var largeBrokers = flag.Int("fleet.brokers", 25, "number of brokers in TestALargeFleet, from 7 to 250")
+var largeBrokers = flag.Int("wholecluster.brokers", 25, "number of brokers in TestALargeCluster, from 7 to 250")
 
 // largeFleet is a scenario with many more brokers than voters of the metadata.
 type largeFleet struct {
@@ -26,9 +26,9 @@ type largeFleet struct {
 	frames int // delivered so far
 }
 
-// TestALargeFleet starts all brokers at once, with empty disks and again after a power failure. In between, the
+// TestALargeCluster starts all brokers at once, with empty disks and again after a power failure. In between, the
 // metadata's leader dies and a learner restarts. With -v it prints the cost of each phase.
-func TestALargeFleet(t *testing.T) {
+func TestALargeCluster(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 1)
 	o := &largeFleet{scenario: newScenario(1), t: t}
 	o.limits, o.logger = brokers.Limits{}, o.logger.WithOptions(zap.IncreaseLevel(zap.WarnLevel))

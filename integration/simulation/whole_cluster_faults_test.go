@@ -16,7 +16,7 @@ import (
 
 // fault is one kind of failure that an incident can inject.
 type fault struct {
-	name    string // for -fleet.faults
+	name    string // for -wholecluster.faults
 	counted counter
 	weight  int
 	// begin injects the fault into m, and possibly into other machines. For a temporary fault it

@@ -17,8 +17,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// agendaOps are the operations of the planner workload.
-var agendaOps = []op[*planner]{
+// scheduleOps are the operations of the planner workload.
+var scheduleOps = []op[*planner]{
 	{"put", 260, (*planner).putSome},
 	{"plain", 50, (*planner).putPlain},
 	{"until acked", 30, (*planner).putUntilAcked},
@@ -108,11 +108,11 @@ func (p *planner) putSome() {
 	var err error
 	survived := p.act(fmt.Sprintf("put %s", describe(u.b.Records)), func() error {
 		p.unacked[i] = append(p.unacked[i], u)
-		err = p.offerAgenda(i, u)
+		err = p.offerSchedule(i, u)
 		// The staged part of a split batch may already be stored, so the producer must retry.
 		for tries := 0; tries < sendTriesMax && w.id >= 0 && !p.killing &&
 			errors.Is(err, partition.ErrStorage); tries++ {
-			err = p.offerAgenda(i, u)
+			err = p.offerSchedule(i, u)
 		}
 		if err != nil && !p.diskFailed() {
 			return err
@@ -156,7 +156,7 @@ func describe(records []*schedulemodel.Record) string {
 	return text
 }
 
-var agendaCrons = []string{
+var scheduleCrons = []string{
 	"*/5 * * * * *", "*/30 * * * * *", "* * * * *", "10,40 * * * * *", "*/2 * * * *", "15 0 */2 * * *",
 }
 
@@ -193,7 +193,7 @@ func (p *planner) someRecord(i int32) *schedulemodel.Record {
 	case k < 12:
 		r.EveryMs = 100 + int64(p.rng.IntN(20_000))
 	case k < 22:
-		r.DueMs, r.Cron = 0, agendaCrons[p.rng.IntN(len(agendaCrons))]
+		r.DueMs, r.Cron = 0, scheduleCrons[p.rng.IntN(len(scheduleCrons))]
 		r.Zone = []string{"", "Europe/Berlin", "Asia/Kathmandu"}[p.rng.IntN(3)]
 	case k < 40:
 		r.DueMs, r.HasDelay, r.DelayMs = 0, true, wait
@@ -209,7 +209,7 @@ func (p *planner) someRecord(i int32) *schedulemodel.Record {
 		}
 	}
 	if r.Cron != "" && r.ID != "" && p.values%2 == 0 { // One job is declared again and again.
-		r.ID, r.Cron, r.Zone, r.Count = fmt.Sprint("job of ", i), agendaCrons[0], "", 4
+		r.ID, r.Cron, r.Zone, r.Count = fmt.Sprint("job of ", i), scheduleCrons[0], "", 4
 	}
 	return r
 }
@@ -293,12 +293,12 @@ func (p *planner) idle() {
 		if err := model.Idle(p.moment()); err != nil {
 			p.disk.Clear()
 			found, _, listErr := pending.List(context.Background(), p.m, pending.Filter{
-				Topic: agendaTopic, Partition: int32(i), Limit: 20,
+				Topic: scheduleTopic, Partition: int32(i), Limit: 20,
 			})
 			p.fail(fmt.Errorf("partition %d: %w; listed are %+v (%w)", i, err, found, listErr))
 		}
 	}
-	counts, err := pending.CountByPartition(context.Background(), p.m, agendaTopic)
+	counts, err := pending.CountByPartition(context.Background(), p.m, scheduleTopic)
 	if err != nil {
 		p.act("count", func() error { return err })
 		return
@@ -312,7 +312,7 @@ func (p *planner) idle() {
 		least, most = least+leastOnce, most+mostOnce
 		if c.Pending < least || c.Pending > most {
 			found, _, err := pending.List(context.Background(), p.m, pending.Filter{
-				Topic: agendaTopic, Partition: c.Partition, Limit: 100,
+				Topic: scheduleTopic, Partition: c.Partition, Limit: 100,
 			})
 			listed := ""
 			for _, one := range found {
@@ -345,14 +345,14 @@ func (p *planner) commandOne() {
 	}
 	i := int32(p.rng.IntN(partitionCount))
 	found, _, err := pending.List(context.Background(), p.m, pending.Filter{
-		Topic: agendaTopic, Partition: i, Limit: 1 + p.rng.IntN(12),
+		Topic: scheduleTopic, Partition: i, Limit: 1 + p.rng.IntN(12),
 	})
 	p.must(err)
 	if len(found) == 0 {
 		return
 	}
 	one := found[p.rng.IntN(len(found))]
-	whole, err := pending.Get(p.m, agendaTopic, i, one.Position)
+	whole, err := pending.Get(p.m, scheduleTopic, i, one.Position)
 	p.must(err)
 	if p.once.Has(string(whole.Value)) {
 		return
@@ -387,7 +387,7 @@ func (p *planner) sendCommand(
 		topic := p.topic
 		survived := p.act(fmt.Sprintf("command %d for %.8s at %v to %d", verb, r.Value, at, due-startMs), func() (err error) {
 			result, err = pending.Execute(context.Background(), p.m, pending.Command{
-				Op: verb, Topic: agendaTopic, Partition: i, Position: at, Due: timer.UnixMs(due),
+				Op: verb, Topic: scheduleTopic, Partition: i, Position: at, Due: timer.UnixMs(due),
 			})
 			if p.isFull(err) {
 				result.Reason, err = "full", nil
@@ -455,7 +455,7 @@ func (p *planner) setPause(to bool) {
 		p.paused = false // Either state is possible until the response.
 		full := false
 		survived := p.act(fmt.Sprintf("pause %v", to), func() error {
-			err := p.pauseTopic(context.Background(), agendaTopic, to)
+			err := p.pauseTopic(context.Background(), scheduleTopic, to)
 			full = p.isFull(err)
 			if full {
 				return nil
