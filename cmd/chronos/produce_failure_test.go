@@ -2,11 +2,17 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -51,6 +57,38 @@ func TestFailedImportNamesTheStoredLines(t *testing.T) {
 		slices.Sort(stored)
 		if slices.Sort(named); !slices.Equal(stored, named) {
 			t.Errorf("%+v: the topic has %d lines, which differ from those in: %v", test, len(stored), err)
+		}
+	}
+}
+
+// A broker may have appended a batch before each of these failures. io.EOF closes the connection.
+func TestRefusedRetryHasAnUnknownOutcome(t *testing.T) {
+	for _, first := range []error{kerr.NotLeaderForPartition, kerr.RequestTimedOut, io.EOF} {
+		cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "orders"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(cluster.Close)
+		next := first
+		cluster.ControlKey(kmsg.Produce.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+			cluster.KeepControl()
+			code, responds := errors.AsType[*kerr.Error](next)
+			next = kerr.TopicAuthorizationFailed
+			if !responds {
+				return nil, first, true
+			}
+			topic, failure := r.(*kmsg.ProduceRequest).Topics[0], kmsg.NewProduceResponseTopicPartition()
+			failure.ErrorCode = code.Code
+			return &kmsg.ProduceResponse{Version: r.GetVersion(), Topics: []kmsg.ProduceResponseTopic{{
+				Topic: topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{failure},
+			}}}, nil, true
+		})
+		c := recordCommands{t, cluster.ListenAddrs()[0]}
+		for _, isRetried := range []bool{true, false} {
+			_, _, err := c.tryProduce("one\n", "orders")
+			if err == nil || strings.Contains(err.Error(), "outcome unknown: line 1;") != isRetried {
+				t.Errorf("after %v, retried %v: %v", first, isRetried, err)
+			}
 		}
 	}
 }

@@ -203,7 +203,7 @@ func (o *produceCommand) run(
 	if err != nil {
 		return err
 	}
-	opts = append(opts, kgo.WithHooks(sent))
+	opts = append(opts, kgo.WithHooks(sent), kgo.WithLogger(sent))
 	largeClient, err := o.Bootstrap.NewStreamClient("chronos-produce",
 		append(opts, kgo.ProducerBatchMaxBytes(defaults.RequestBytesMax))...)
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
@@ -40,8 +39,8 @@ type attempt struct {
 	record  *kgo.Record // nil once it is stored
 	outcome outcome
 	err     error
-	// hasLostResponse means that a refusal may be that of a retry, after the record was stored.
-	hasLostResponse bool
+	// mayBeRetried means that a refusal may be that of a retry, after the record was stored.
+	mayBeRetried bool
 }
 
 // lineSpan is a sequence of records of one file that have the same outcome.
@@ -96,15 +95,19 @@ func (o *outcomes) OnProduceRecordPartitioned(r *kgo.Record, _ int32) {
 	r.Context = p.Context
 }
 
-// OnBrokerE2E implements kgo.HookBrokerE2E.
-func (o *outcomes) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, request kgo.BrokerE2E) {
-	if key != kmsg.Produce.Int16() || request.Err() == nil {
+// Level implements kgo.Logger.
+func (*outcomes) Level() kgo.LogLevel { return kgo.LogLevelDebug }
+
+// Log notes that kgo retries a batch, after a lost response or a retriable error. No hook of kgo
+// reports a retry. TestRefusedRetryHasAnUnknownOutcome checks that its log still does.
+func (o *outcomes) Log(_ kgo.LogLevel, message string, _ ...any) {
+	if message != "retry batches processed" && !strings.HasPrefix(message, "transitioned sinks") {
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, a := range o.mu.rest {
-		a.hasLostResponse = true
+		a.mayBeRetried = true
 	}
 }
 
@@ -124,7 +127,7 @@ func (o *outcomes) settle(a *attempt, err error, now clock.UnixMs) {
 		a.err = cmp.Or(context.Cause(a.record.Context), err)
 	}
 	code, _ := errors.AsType[*kerr.Error](a.err)
-	if slices.Contains(refusals, code) && !a.hasLostResponse {
+	if slices.Contains(refusals, code) && !a.mayBeRetried {
 		a.outcome = outcomeRefused
 	}
 	if p := o.mu.partitions[a.record.Partition]; p.Context == a.record.Context {

@@ -2,12 +2,10 @@ package command
 
 import (
 	"context"
-	"io"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestOutcomesSeparateStoredAndUnknownLines(t *testing.T) {
@@ -19,7 +17,7 @@ func TestOutcomesSeparateStoredAndUnknownLines(t *testing.T) {
 		return a
 	}
 	first, lost := add("a", 1, 0), add("a", 2, 1)
-	o.OnBrokerE2E(kgo.BrokerMetadata{}, kmsg.Produce.Int16(), kgo.BrokerE2E{ReadErr: io.EOF})
+	o.Log(kgo.LogLevelDebug, "retry batches processed")
 	o.settle(lost, kerr.TopicAuthorizationFailed, 0)
 	o.settle(add("a", 3, 0), nil, 0)
 	o.settle(add("a", 5, 0), nil, 0) // Line 4 is blank.
