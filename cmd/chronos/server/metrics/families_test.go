@@ -59,8 +59,8 @@ func fullSnapshot() Snapshot {
 	s.Shares.Groups = map[string]dispatch.GroupMetrics{"g": {}}
 	s.ShareStats = map[string]groups.ShareStats{"g": {}}
 	s.Transactions.Transactions = map[string]int64{"Ongoing": 1}
-	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}}}},
-		groupsOf(groupWith("g", 1, at("t", 0, 2)),
+	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}, {offline: true}}}},
+		groupsOf(groupWith("g", 1, at("t", 0, 2), at("t", 1, 2)),
 			groups.GroupStats{ID: "s", IsShare: true, Offsets: groupWith("s", 0).Offsets}))
 	s.Replicas.Commits.FsyncLatency = l.Snapshot()
 	return s

@@ -101,6 +101,12 @@ var kafkaFamilies = []family{
 			"it has an offset.", prometheus.GaugeValue,
 		"topic,consumergroup", func(s Snapshot) map[string]float64 { return s.Offsets.lagSum },
 	},
+	{
+		"chronos_group_unknown_lag_partitions", "Partitions that are missing from a consumer group's " +
+			"lag because its coordinator has no online replica of them. Absent if there are none.",
+		prometheus.GaugeValue, "group",
+		func(s Snapshot) map[string]float64 { return s.Offsets.unknownConsumerLags },
+	},
 }
 
 // eachPartition builds the read function of a family with one sample for each partition that has

@@ -36,6 +36,7 @@ type OffsetStats struct {
 	committed, lag             samples
 	committedSum, lagSum       samples // summed over a topic's partitions
 	unknownLags                samples // partition count by share group
+	unknownConsumerLags        samples // partition count by consumer group
 }
 
 // samples accumulates values, keyed by joined label values.
@@ -150,6 +151,7 @@ func CountOffsets(
 			replicas: map[string]replicaCounts{},
 			members:  samples{}, committed: samples{}, lag: samples{},
 			committedSum: samples{}, lagSum: samples{}, unknownLags: samples{},
+			unknownConsumerLags: samples{},
 		},
 		topics: make(map[string]*countedTopic, len(topics)),
 	}
@@ -248,7 +250,11 @@ func (c *offsetCollector) addGroup(g groups.GroupStats) {
 		c.committed.add(float64(o.Offset), t.label, partition, label)
 		c.committedSum.add(float64(o.Offset), t.label, label)
 		p := t.partitions[o.Partition]
-		if p.offline || g.IsShare {
+		if g.IsShare {
+			continue
+		}
+		if p.offline {
+			c.unknownConsumerLags.add(1, label)
 			continue
 		}
 		// The group may have committed after the end offset was read, so clamp the lag to zero. Records

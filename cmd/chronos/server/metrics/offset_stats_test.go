@@ -44,6 +44,10 @@ func TestOffsetStats(t *testing.T) {
 	))
 	s := Snapshot{Node: 3, Address: "127.0.0.1:9092", Offsets: got}
 	text := scrape(t, New(func() Snapshot { return s }))
+	const unknown = "chronos_group_unknown_lag_partitions{"
+	if strings.Count(text, unknown) != 1 || !strings.Contains(text, unknown+`group="billing"} 1`) {
+		t.Errorf("the partitions with an unknown lag are %v, want one of billing", got.unknownConsumerLags)
+	}
 	var lines []string
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(line, "kafka_") {
