@@ -97,13 +97,12 @@ func startSteadyLoad(t *testing.T, addr, topic string) *steadyLoad {
 	var all sync.WaitGroup
 	l := &steadyLoad{stop: func() { cancel(); all.Wait() }}
 	t.Cleanup(l.stop) // This runs after the clients close, which unblocks a hung round.
-	ctx := testContext(t)
 	for i := range steadyProducers {
 		c := newClient(t, addr, kgo.DefaultProduceTopic(topic),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 		all.Go(func() {
 			for pace := time.Tick(steadyPause); running.Err() == nil; <-pace {
-				if err := l.round(ctx, c, i); err != nil {
+				if err := l.round(t.Context(), c, i); err != nil {
 					t.Errorf("producer %d: %v", i, err)
 					return
 				}
@@ -114,6 +113,9 @@ func startSteadyLoad(t *testing.T, addr, topic string) *steadyLoad {
 }
 
 func (l *steadyLoad) round(ctx context.Context, c *kgo.Client, producer int) error {
+	// Each round has its own deadline, because filling the disk of a busy machine can outlast testMax.
+	ctx, cancel := context.WithTimeout(ctx, testMax)
+	defer cancel()
 	now, writes := time.Now(), l.acked[producer]
 	var records []*kgo.Record
 	for i := range steadyRecords {

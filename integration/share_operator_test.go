@@ -29,6 +29,8 @@ type shareOperator struct {
 	turn         int // each command goes to the next broker
 	client       *kgo.Client
 	group, topic string
+	// patience replaces the default limit of each wait.
+	patience time.Duration
 }
 
 func newShareOperator(t *testing.T, brokers []*harness.Server, configs ...string) *shareOperator {
@@ -109,7 +111,7 @@ func (d *shareOperator) wantFailure(want string, line ...string) {
 
 func (d *shareOperator) eventually(try func() error) {
 	d.t.Helper()
-	if err := harness.Eventually(10*time.Second, try); err != nil {
+	if err := harness.Eventually(cmp.Or(d.patience, 10*time.Second), try); err != nil {
 		d.t.Fatal(err)
 	}
 }

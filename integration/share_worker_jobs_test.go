@@ -365,6 +365,7 @@ func TestShareWorkersOutliveALeader(t *testing.T) {
 	const jobs, concurrency = 150, 6
 	c := harness.StartSettledCluster(t, 3)
 	d := newShareOperator(t, c.Brokers)
+	d.patience = 25 * time.Second // for a start and half of the jobs; a lock's expiry would hide a dropped one
 	c.AwaitPreferred()
 	shell := *d
 	shell.group += "-shell"
