@@ -160,8 +160,7 @@ func cloneString(s *string) *string {
 	if s == nil {
 		return nil
 	}
-	own := strings.Clone(*s)
-	return &own
+	return new(strings.Clone(*s))
 }
 
 // Sync handles SyncGroup. It replies with the member's assignment once the leader's assignments are

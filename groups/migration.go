@@ -193,7 +193,7 @@ func (g *group) joinConsumers(fx *effects, c *joinCall) bool {
 // syncConsumers handles SyncGroup from a classic member of a consumer group.
 func (g *group) syncConsumers(fx *effects, r *SyncRequest, reply func(SyncResponse)) {
 	fx.Touch(g)
-	resp := SyncResponse{ProtocolType: consumerProtocolType, Protocol: orEmpty(r.Protocol)}
+	resp := SyncResponse{ProtocolType: consumerProtocolType, Protocol: consumer.OrEmpty(r.Protocol)}
 	resp.Assignment, resp.Err = g.consumers.SyncClassic(
 		g.env.moment(fx), r.MemberID, r.InstanceID, r.Generation)
 	if r.ProtocolType != nil && *r.ProtocolType != consumerProtocolType {
@@ -205,13 +205,6 @@ func (g *group) syncConsumers(fx *effects, r *SyncRequest, reply func(SyncRespon
 		}
 		fx.Respond(func() { reply(resp) })
 	})
-}
-
-func orEmpty(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
 }
 
 // leaveConsumers handles LeaveGroup for a consumer group. It removes all members in one change,

@@ -50,13 +50,16 @@ type chunk struct {
 }
 
 // acquire pins the chunk's memory. It returns false if the memory has already been freed.
-func (c *chunk) acquire() bool {
+func (c *chunk) acquire() bool { return addReference(&c.refs) }
+
+// addReference increments a reference count, unless the last reference has been released.
+func addReference(refs *atomic.Int32) bool {
 	for {
-		n := c.refs.Load()
+		n := refs.Load()
 		if n <= 0 {
 			return false
 		}
-		if c.refs.CompareAndSwap(n, n+1) {
+		if refs.CompareAndSwap(n, n+1) {
 			return true
 		}
 	}

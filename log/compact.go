@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -64,9 +65,7 @@ type keyCompaction struct {
 func (l *Log) Compact(r CompactionRequest) (CompactionResult, error) {
 	l.compacting.Lock()
 	defer l.compacting.Unlock()
-	if r.MapBytes == 0 {
-		r.MapBytes = compaction.MapBytesDefault
-	}
+	r.MapBytes = cmp.Or(r.MapBytes, compaction.MapBytesDefault)
 	k := &keyCompaction{c: newCompactor(l, r.Pace), r: r}
 	work, err := k.c.finish(k.run())
 	k.res.RewriteResult = work

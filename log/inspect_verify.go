@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -52,9 +53,7 @@ type VerifySummary struct {
 // Verify reads all files of the log in dir and checks them against each other. It writes nothing
 // and takes no lock. It does not report concurrent writes of a running server as corruption.
 func Verify(dir string, o VerifyOptions) (VerifySummary, error) {
-	if o.IndexIntervalBytes == 0 {
-		o.IndexIntervalBytes = IndexIntervalBytesDefault
-	}
+	o.IndexIntervalBytes = cmp.Or(o.IndexIntervalBytes, IndexIntervalBytesDefault)
 	v := &verification{o: o, dir: dir, sum: VerifySummary{Dir: dir}}
 	err := v.run()
 	return v.sum, err

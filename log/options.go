@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -111,15 +112,9 @@ func (o *Options) EnsureDefaults() {
 	if o.Clock == nil {
 		o.Clock = clock.Real()
 	}
-	if o.SegmentBytes == 0 {
-		o.SegmentBytes = SegmentBytesDefault
-	}
-	if o.SegmentMs == 0 {
-		o.SegmentMs = SegmentMsDefault
-	}
-	if o.IndexIntervalBytes == 0 {
-		o.IndexIntervalBytes = IndexIntervalBytesDefault
-	}
+	o.SegmentBytes = cmp.Or(o.SegmentBytes, SegmentBytesDefault)
+	o.SegmentMs = cmp.Or(o.SegmentMs, SegmentMsDefault)
+	o.IndexIntervalBytes = cmp.Or(o.IndexIntervalBytes, IndexIntervalBytesDefault)
 	if o.Logger == nil {
 		o.Logger = zap.NewNop()
 	}

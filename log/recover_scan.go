@@ -310,10 +310,7 @@ func (r *recovery) seal(s *segment) error {
 	if err := r.l.trimZerosLocked(s); err != nil {
 		return err
 	}
-	if err := s.sealLocked(r.next); err != nil {
-		return err
-	}
-	return nil
+	return s.sealLocked(r.next)
 }
 
 // truncateTail removes a torn tail from segment i, and all later segments. No flush covered these

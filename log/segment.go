@@ -116,17 +116,7 @@ func newSegment(fs vfs.FS, dir string, base Offset) *segment {
 }
 
 // acquire pins the segment. It returns false if the last reference has already been released.
-func (s *segment) acquire() bool {
-	for {
-		n := s.refs.Load()
-		if n <= 0 {
-			return false
-		}
-		if s.refs.CompareAndSwap(n, n+1) {
-			return true
-		}
-	}
-}
+func (s *segment) acquire() bool { return addReference(&s.refs) }
 
 // release drops a reference. The last release frees the chunks and closes the file, which frees the
 // disk space of a deleted segment.

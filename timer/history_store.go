@@ -65,8 +65,7 @@ func stampOf(a *index.Applied) history.Stamp {
 func (s *Schedule) storeChange(c *index.Change, a *index.Applied) error {
 	st := &s.step
 	if a != nil {
-		resume := st.deferred.resumePoint(*a)
-		c.Applied = &resume
+		c.Applied = new(st.deferred.resumePoint(*a))
 		st.journal.Advance(stampOf(a), history.Ends{Staging: a.Staging, PartitionLog: a.PartitionLog})
 	}
 	if st.role != roleIdle { // An idle schedule may not have loaded its journal.

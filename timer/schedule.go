@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -157,15 +158,9 @@ func (o *Options) EnsureDefaults() {
 	if o.Resources == nil {
 		o.Resources = NewResources(Limits{})
 	}
-	if o.TickMs == 0 {
-		o.TickMs = TickMsDefault
-	}
-	if o.WheelSlots == 0 {
-		o.WheelSlots = WheelSlotsDefault
-	}
-	if o.WindowMax == 0 {
-		o.WindowMax = WindowMaxDefault
-	}
+	o.TickMs = cmp.Or(o.TickMs, TickMsDefault)
+	o.WheelSlots = cmp.Or(o.WheelSlots, WheelSlotsDefault)
+	o.WindowMax = cmp.Or(o.WindowMax, WindowMaxDefault)
 	if o.MaxBatchBytes == nil {
 		o.MaxBatchBytes = func() int { return MaxBatchBytesDefault }
 	}

@@ -167,7 +167,7 @@ func (g *Group) findClassic(r *ClassicJoin) (*member, error) {
 
 func (g *Group) updateClassic(m *member, r *ClassicJoin, s *kmsg.ConsumerMemberMetadata) {
 	before := m.profile
-	m.rackID, m.assignor = orEmpty(s.Rack), ""
+	m.rackID, m.assignor = OrEmpty(s.Rack), ""
 	m.clientID, m.clientHost = r.ClientID, r.ClientHost
 	m.rebalanceTimeout = r.Rebalance
 	classic := &classicProfile{session: r.Session, protocols: r.Protocols}

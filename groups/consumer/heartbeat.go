@@ -106,7 +106,7 @@ func (g *Group) addNew(id string, instanceID *string) (*member, error) {
 			"capacity of %d members (--group-consumer-max-size).", g.o.MaxSize)
 	}
 	m := &member{id: id}
-	m.instanceID = orEmpty(instanceID)
+	m.instanceID = OrEmpty(instanceID)
 	g.add(m)
 	return m, nil
 }

@@ -39,7 +39,7 @@ func Upgrade(
 			id: r.MemberID, epoch: generation, previousEpoch: generation,
 			target: assigned, assigned: assigned, deadline: at.Now.Add(r.Session),
 		}
-		m.instanceID = orEmpty(r.InstanceID)
+		m.instanceID = OrEmpty(r.InstanceID)
 		if !g.isFree(assigned) {
 			return nil, fmt.Errorf("the leader assigned a partition of member %s to another member too: %w",
 				r.MemberID, ErrInconsistentProtocol)
@@ -106,7 +106,7 @@ func (g *Group) Downgrade(topics Topics) (protocol string, members []ClassicMemb
 	for _, m := range sorted {
 		member := ClassicMember{
 			ClassicJoin: ClassicJoin{
-				MemberID: m.id, InstanceID: orNull(m.instanceID),
+				MemberID: m.id, InstanceID: OrNull(m.instanceID),
 				Session: m.classic.session, Rebalance: m.rebalanceTimeout,
 				Protocols: m.classic.protocols, ClientID: m.clientID, ClientHost: m.clientHost,
 			},

@@ -61,17 +61,17 @@ func (g *Group) targetEpochRecord() Record {
 
 func (g *Group) memberRecord(m *member) Record {
 	value := kbin.AppendInt16(nil, valueVersion)
-	value = kbin.AppendCompactNullableString(value, orNull(m.instanceID))
-	value = kbin.AppendCompactNullableString(value, orNull(m.rackID))
+	value = kbin.AppendCompactNullableString(value, OrNull(m.instanceID))
+	value = kbin.AppendCompactNullableString(value, OrNull(m.rackID))
 	value = kbin.AppendCompactString(value, m.clientID)
 	value = kbin.AppendCompactString(value, m.clientHost)
 	value = kbin.AppendCompactArrayLen(value, len(m.subscription.names))
 	for _, name := range m.subscription.names {
 		value = kbin.AppendCompactString(value, name)
 	}
-	value = kbin.AppendCompactNullableString(value, orNull(m.subscription.regex))
+	value = kbin.AppendCompactNullableString(value, OrNull(m.subscription.regex))
 	value = kbin.AppendInt32(value, int32(m.rebalanceTimeout.Milliseconds()))
-	value = kbin.AppendCompactNullableString(value, orNull(m.assignor))
+	value = kbin.AppendCompactNullableString(value, OrNull(m.assignor))
 	if m.classic == nil {
 		value = noTags(value)
 	} else {
@@ -114,7 +114,8 @@ func readClassic(content []byte) *classicProfile {
 	return p
 }
 
-func orNull(s string) *string {
+// OrNull converts s to a nullable string, which is null if s is empty.
+func OrNull(s string) *string {
 	if s == "" {
 		return nil
 	}
@@ -193,7 +194,8 @@ func readTags(b *kbin.Reader, field func(tag uint32, content []byte)) {
 	}
 }
 
-func orEmpty(s *string) string {
+// OrEmpty returns the value of a nullable string, or "" if it is null.
+func OrEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}

@@ -112,7 +112,7 @@ func (g *Group) replayValue(kind int16, memberID string, b *kbin.Reader) {
 }
 
 func (g *Group) replayMember(m *member, b *kbin.Reader) {
-	m.instanceID, m.rackID = orEmpty(b.CompactNullableString()), orEmpty(b.CompactNullableString())
+	m.instanceID, m.rackID = OrEmpty(b.CompactNullableString()), OrEmpty(b.CompactNullableString())
 	m.clientID, m.clientHost = b.CompactString(), b.CompactString()
 	var names []string
 	for range b.CompactArrayLen() {
@@ -121,9 +121,9 @@ func (g *Group) replayMember(m *member, b *kbin.Reader) {
 			return
 		}
 	}
-	regex := orEmpty(b.CompactNullableString())
+	regex := OrEmpty(b.CompactNullableString())
 	m.rebalanceTimeout = milliseconds(b.Int32())
-	m.assignor = orEmpty(b.CompactNullableString())
+	m.assignor = OrEmpty(b.CompactNullableString())
 	m.classic = nil
 	readTags(b, func(tag uint32, content []byte) {
 		if tag == tagClassicMember {

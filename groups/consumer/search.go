@@ -50,7 +50,7 @@ func (g *Group) Search(at Moment, r *HeartbeatRequest) *Search {
 		return nil // the member is leaving
 	}
 	var wanted []string
-	own := orEmpty(r.TopicRegex)
+	own := OrEmpty(r.TopicRegex)
 	if own == "" || g.hasSubscription(r.TopicNames, own) {
 		own = ""
 	} else {

@@ -1,6 +1,11 @@
 package txn
 
-import "github.com/chronosdb/chronosdb/log/batch"
+import (
+	"maps"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+)
 
 // CommitReader finds the transactions that were committing in one partition of the transaction
 // state topic of a backup. The coordinator had decided them, but may not have written their
@@ -24,9 +29,6 @@ func (r *CommitReader) Add(key, value []byte) error {
 }
 
 // Committing returns the producers of those transactions, in any order.
-func (r *CommitReader) Committing() (all []batch.ProducerID) {
-	for _, id := range r.byID {
-		all = append(all, id)
-	}
-	return all
+func (r *CommitReader) Committing() []batch.ProducerID {
+	return slices.Collect(maps.Values(r.byID))
 }

@@ -201,10 +201,8 @@ func (s *Service) alterBroker(a alteration) error {
 func (a alteration) renameToTopicConfigs() error {
 	var readOnly []string
 	for i := range a.ops {
-		op, text := &a.ops[i], ""
-		if op.value != nil {
-			text = *op.value
-		}
+		op := &a.ops[i]
+		text := orEmpty(op.value)
 		def, value, found := metadata.DefaultFor(op.name, text)
 		if !found || def.TopicOnly {
 			readOnly = append(readOnly, op.name)

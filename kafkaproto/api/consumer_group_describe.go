@@ -78,9 +78,9 @@ func describeConsumers(
 		m := &d.Members[i]
 		member := kmsg.NewConsumerGroupDescribeResponseGroupMember()
 		member.MemberID, member.MemberEpoch = m.MemberID, m.MemberEpoch
-		member.InstanceID, member.RackID = textOrNull(m.InstanceID), textOrNull(m.RackID)
+		member.InstanceID, member.RackID = consumer.OrNull(m.InstanceID), consumer.OrNull(m.RackID)
 		member.ClientID, member.ClientHost = m.ClientID, m.ClientHost
-		member.SubscribedTopics, member.SubscribedTopicRegex = m.TopicNames, textOrNull(m.TopicRegex)
+		member.SubscribedTopics, member.SubscribedTopicRegex = m.TopicNames, consumer.OrNull(m.TopicRegex)
 		member.Assignment = describedPartitions(image, m.Assignment)
 		member.TargetAssignment = describedPartitions(image, m.TargetAssignment)
 		member.MemberType = memberTypeConsumer
@@ -109,12 +109,4 @@ func describedPartitions(image Image, a assignor.Assignment) kmsg.Assignment {
 		out.TopicPartitions = append(out.TopicPartitions, to)
 	}
 	return out
-}
-
-// textOrNull converts s to a nullable string, which is null if s is empty.
-func textOrNull(s string) *string {
-	if s == "" {
-		return nil
-	}
-	return &s
 }

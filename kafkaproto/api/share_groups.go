@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/groups"
+	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
@@ -141,7 +142,7 @@ func describeShares(
 		m := &d.Members[i]
 		member := kmsg.NewShareGroupDescribeResponseGroupMember()
 		member.MemberID, member.MemberEpoch = m.MemberID, m.MemberEpoch
-		member.RackID, member.SubscribedTopicNames = textOrNull(m.RackID), m.TopicNames
+		member.RackID, member.SubscribedTopicNames = consumer.OrNull(m.RackID), m.TopicNames
 		member.ClientID, member.ClientHost = m.ClientID, m.ClientHost
 		for _, t := range describedPartitions(image, m.Assignment).TopicPartitions {
 			member.Assignment.TopicPartitions = append(member.Assignment.TopicPartitions,

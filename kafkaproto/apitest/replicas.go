@@ -117,10 +117,7 @@ func (r *Replicas) Image() api.Image {
 		groups: maps.Clone(r.mu.groups), defaults: maps.Clone(r.mu.defaults), quotas: r.mu.quotas,
 		security: r.mu.security, brokers: maps.Clone(r.mu.brokers),
 	}
-	for _, t := range r.mu.topics {
-		m.topics = append(m.topics, t)
-	}
-	slices.SortFunc(m.topics, func(a, b *metadata.Topic) int {
+	m.topics = slices.SortedFunc(maps.Values(r.mu.topics), func(a, b *metadata.Topic) int {
 		return strings.Compare(a.Name, b.Name)
 	})
 	return m

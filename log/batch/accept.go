@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -90,22 +91,22 @@ func appendAcceptedRecords(dst []byte, r *Reader) ([]byte, error) {
 // caller has removed any earlier accepted headers.
 func appendAcceptedRecord(dst []byte, rec *Record, digests []byte) []byte {
 	rec.Attributes |= attrAccepted
-	dst = appendRecordStart(dst, rec, 1, 1+len(HeaderMessageAccepted)+bytesLen(digests))
+	dst = appendRecordStart(dst, rec, 1, 1+len(HeaderMessageAccepted)+BytesLen(digests))
 	return appendAccepted(dst, digests)
 }
 
 // appendRecordStart appends rec, to which the caller then appends more headers of moreBytes.
 func appendRecordStart(dst []byte, rec *Record, more, moreBytes int) []byte {
 	headers := rec.Headers.Count + more
-	size := 1 + varlongLen(rec.TimestampDelta) + varlongLen(int64(rec.OffsetDelta)) +
-		bytesLen(rec.Key) + bytesLen(rec.Value) + varlongLen(int64(headers)) +
+	size := 1 + VarlongLen(rec.TimestampDelta) + VarlongLen(int64(rec.OffsetDelta)) +
+		BytesLen(rec.Key) + BytesLen(rec.Value) + VarlongLen(int64(headers)) +
 		len(rec.Headers.Bytes) + moreBytes
 	dst = appendVarint(dst, int32(size))
 	dst = append(dst, byte(rec.Attributes))
-	dst = appendVarlong(dst, rec.TimestampDelta)
+	dst = binary.AppendVarint(dst, rec.TimestampDelta)
 	dst = appendVarint(dst, rec.OffsetDelta)
-	dst = appendBytes(dst, rec.Key)
-	dst = appendBytes(dst, rec.Value)
+	dst = AppendBytes(dst, rec.Key)
+	dst = AppendBytes(dst, rec.Value)
 	dst = appendVarint(dst, int32(headers))
 	return append(dst, rec.Headers.Bytes...)
 }

@@ -178,7 +178,7 @@ func AppendAccepted(dst []byte, h RawHeaders, id []byte) []byte {
 func appendAccepted(dst, digests []byte) []byte {
 	dst = appendVarint(dst, int32(len(HeaderMessageAccepted)))
 	dst = append(dst, HeaderMessageAccepted...)
-	return appendBytes(dst, digests)
+	return AppendBytes(dst, digests)
 }
 
 // appendDigests appends the digests of all message IDs in h, with the digest of ownID last.

@@ -90,11 +90,11 @@ func (b *Builder) Append(f RecordFields) error {
 	}
 	delta := int64(f.TimestampMs - b.o.BaseTimestamp)
 	headers := raw.Count + len(f.Headers)
-	size := 1 + varlongLen(delta) + varlongLen(int64(b.count)) + bytesLen(f.Key) +
-		bytesLen(f.Value) + varlongLen(int64(headers)) + len(raw.Bytes)
+	size := 1 + VarlongLen(delta) + VarlongLen(int64(b.count)) + BytesLen(f.Key) +
+		BytesLen(f.Value) + VarlongLen(int64(headers)) + len(raw.Bytes)
 	for i := range f.Headers {
 		h := &f.Headers[i]
-		size += varlongLen(int64(len(h.Key))) + len(h.Key) + bytesLen(h.Value)
+		size += VarlongLen(int64(len(h.Key))) + len(h.Key) + BytesLen(h.Value)
 	}
 	if size > MaxBatchBytes-maxVarintBytes-len(b.buf) {
 		return fmt.Errorf("%w: adding %d bytes to %d exceeds the format's limit of %d",
@@ -103,17 +103,17 @@ func (b *Builder) Append(f RecordFields) error {
 	p := slices.Grow(b.buf, size+maxVarintBytes)
 	p = appendVarint(p, int32(size))
 	p = append(p, byte(f.Attributes))
-	p = appendVarlong(p, delta)
+	p = binary.AppendVarint(p, delta)
 	p = appendVarint(p, int32(b.count))
-	p = appendBytes(p, f.Key)
-	p = appendBytes(p, f.Value)
+	p = AppendBytes(p, f.Key)
+	p = AppendBytes(p, f.Value)
 	p = appendVarint(p, int32(headers))
 	p = append(p, raw.Bytes...)
 	for i := range f.Headers {
 		h := &f.Headers[i]
 		p = appendVarint(p, int32(len(h.Key)))
 		p = append(p, h.Key...)
-		p = appendBytes(p, h.Value)
+		p = AppendBytes(p, h.Value)
 	}
 	if b.count == 0 || f.TimestampMs > b.maxTime {
 		b.maxTime = f.TimestampMs
@@ -189,16 +189,16 @@ func (b *Builder) putHeader(out Batch) {
 	out.SealCRC()
 }
 
-// bytesLen returns the number of bytes that appendBytes appends for p.
-func bytesLen(p []byte) int {
+// BytesLen returns the number of bytes that AppendBytes appends for p.
+func BytesLen(p []byte) int {
 	if p == nil {
 		return 1
 	}
-	return varlongLen(int64(len(p))) + len(p)
+	return VarlongLen(int64(len(p))) + len(p)
 }
 
-// appendBytes appends p with a length prefix, which is -1 for nil.
-func appendBytes(dst, p []byte) []byte {
+// AppendBytes appends p with a length prefix, which is -1 for nil.
+func AppendBytes(dst, p []byte) []byte {
 	if p == nil {
 		return append(dst, 1)
 	}

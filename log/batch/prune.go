@@ -112,8 +112,8 @@ func (b Batch) putPrunedHeader(attributes int16, base, maxTime UnixMs, count int
 func appendWithDelta(dst, raw []byte, delta int64) []byte {
 	_, body := varint(raw, 0)
 	_, rest := varlong(raw, body+1)
-	dst = appendVarint(dst, int32(1+varlongLen(delta)+len(raw)-rest))
+	dst = appendVarint(dst, int32(1+VarlongLen(delta)+len(raw)-rest))
 	dst = append(dst, raw[body])
-	dst = appendVarlong(dst, delta)
+	dst = binary.AppendVarint(dst, delta)
 	return append(dst, raw[rest:]...)
 }

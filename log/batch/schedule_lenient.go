@@ -63,7 +63,7 @@ func (c *Control) Normalize(h RawHeaders, names ControlNames) RawHeaders {
 				value = strconv.AppendInt(nil, c.millisecondsOf(kind), 10)
 			}
 		}
-		out.Bytes = appendBytes(appendBytes(out.Bytes, name), value)
+		out.Bytes = AppendBytes(AppendBytes(out.Bytes, name), value)
 		out.Count++
 		return true
 	})

@@ -52,7 +52,7 @@ func nearestHeader(name string) string {
 	best, bestTypos := "", maxTypos+1
 	for _, header := range controlHeaders {
 		known := strings.TrimPrefix(strings.TrimPrefix(header, controlPrefix), namespace+"-")
-		typos := editDistance(got, known)
+		typos := levenshtein.ComputeDistance(got, known)
 		if len(got) > bytesPerTypo && strings.HasPrefix(known, got) {
 			typos = min(typos, 1)
 		}
@@ -75,9 +75,6 @@ func tailOf(folded string) string {
 	_, tail, _ := strings.Cut(rest, "-")
 	return tail
 }
-
-// editDistance returns the Levenshtein distance between a and b.
-func editDistance(a, b string) int { return levenshtein.ComputeDistance(a, b) }
 
 // foldName returns the form of a name in which names are compared.
 func foldName(name string) string {

@@ -1,6 +1,9 @@
 package batch
 
-import "math/bits"
+import (
+	"encoding/binary"
+	"math/bits"
+)
 
 // The longest forms of the two varints of a record: 32 and 64 bits in groups of 7.
 const (
@@ -80,20 +83,10 @@ func varlong(p []byte, i int) (int64, int) {
 }
 
 // appendVarint appends v in zigzag form.
-func appendVarint(dst []byte, v int32) []byte { return appendVarlong(dst, int64(v)) }
+func appendVarint(dst []byte, v int32) []byte { return binary.AppendVarint(dst, int64(v)) }
 
-// appendVarlong appends v in zigzag form.
-func appendVarlong(dst []byte, v int64) []byte {
-	u := uint64(v)<<1 ^ uint64(v>>63)
-	for u >= 0x80 {
-		dst = append(dst, byte(u)|0x80)
-		u >>= 7
-	}
-	return append(dst, byte(u))
-}
-
-// varlongLen returns how many bytes the zigzag form of v takes.
-func varlongLen(v int64) int {
+// VarlongLen returns how many bytes the zigzag form of v takes.
+func VarlongLen(v int64) int {
 	u := uint64(v)<<1 ^ uint64(v>>63)
 	return (bits.Len64(u|1) + 6) / 7
 }

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -10,12 +11,7 @@ import (
 func (j *Journal) Logs() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	names := make([]string, 0, len(j.mu.index))
-	for name := range j.mu.index {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(j.mu.index))
 }
 
 // Confirmed returns the sequence of the newest empty record from a previous run; see Confirm. All

@@ -112,8 +112,7 @@ type cursor struct {
 func newCursor(j *job, buf []byte) cursor {
 	at := cursor{from: j.log.End, position: len(j.log.Chunks), buf: buf}
 	if at.position > 0 {
-		last := j.log.Chunks[at.position-1].Last
-		at.after = &last
+		at.after = new(j.log.Chunks[at.position-1].Last)
 	}
 	return at
 }

@@ -71,9 +71,12 @@ func (l errorList) Error() string {
 // Unwrap returns the errors.
 func (l errorList) Unwrap() []error { return l }
 
-func joinSome(names []string) string {
-	if more := len(names) - namesShownMax; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesShownMax], ", "), more)
+func joinSome(names []string) string { return JoinFirst(names, namesShownMax) }
+
+// JoinFirst lists at most limit names, and says how many more there are.
+func JoinFirst(names []string, limit int) string {
+	if more := len(names) - limit; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), more)
 	}
 	return strings.Join(names, ", ")
 }

@@ -228,8 +228,7 @@ func (p *Partition) checkAndAppend(
 func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *producers.Gate) attempt {
 	original, err := p.checkSequenceLocked(b, st)
 	if original != nil && st.cancelMs != 0 {
-		entry := *original
-		st.original = &entry
+		st.original = new(*original)
 	}
 	switch {
 	case err != nil:

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
+	"maps"
 )
 
 // This file truncates the partitions and passes commits to them. A mark is a Raft entry that holds
@@ -35,9 +36,7 @@ func (w *replicaWork) queueCommit(m *mark, s *RaftSnapshot) {
 }
 
 func (w *replicaWork) queueAllCommits(s *RaftSnapshot) {
-	for id, at := range s.positions {
-		w.commits[id] = at
-	}
+	maps.Copy(w.commits, s.positions)
 }
 
 // areTruncated reports whether all logs end at the last mark.

@@ -152,7 +152,7 @@ func (d *Decision) headerBytes() int {
 		return decisionHeaderBytes
 	}
 	value := len(d.options) + optionsLengthBytes + decisionBytes
-	return 3 + varintBytes(int64(value)) + value
+	return 3 + batch.VarlongLen(int64(value)) + value
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -171,7 +171,7 @@ func (d Decision) append(rec []byte, body int) []byte {
 		rec = append(rec, decisionVersion)
 	} else {
 		rec = append(rec, decisionPrefix[:3]...)
-		rec = appendVarint(rec, int64(len(d.options)+optionsLengthBytes+decisionBytes))
+		rec = binary.AppendVarint(rec, int64(len(d.options)+optionsLengthBytes+decisionBytes))
 		rec = append(rec, d.options...)
 		rec = be.AppendUint16(rec, uint16(len(d.options)))
 		rec = append(rec, max(d.version, decisionVersionOptions))
@@ -232,7 +232,7 @@ func optionsBefore(rec []byte) (options []byte, ok bool) {
 	}
 	n := int(binary.BigEndian.Uint16(rec[at:]))
 	value := int64(n + optionsLengthBytes + decisionBytes)
-	prefix := 3 + varintBytes(value)
+	prefix := 3 + batch.VarlongLen(value)
 	if n == 0 || at < n+prefix {
 		return nil, false
 	}

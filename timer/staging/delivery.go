@@ -2,6 +2,7 @@ package staging
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"math"
 	"strconv"
@@ -89,15 +90,15 @@ func (d *DeliveryBuilder) append(
 		return err
 	}
 	delta := int64(timestamp - d.base)
-	n := 1 + varintBytes(delta) + varintBytes(int64(d.count)) + prefixedBytes(r.Key) +
-		prefixedBytes(r.Value) + varintBytes(int64(count)) + len(kept)
-	d.buf = appendVarint(d.buf, int64(n))
+	n := 1 + batch.VarlongLen(delta) + batch.VarlongLen(int64(d.count)) + batch.BytesLen(r.Key) +
+		batch.BytesLen(r.Value) + batch.VarlongLen(int64(count)) + len(kept)
+	d.buf = binary.AppendVarint(d.buf, int64(n))
 	d.buf = append(d.buf, byte(r.Attributes))
-	d.buf = appendVarint(d.buf, delta)
-	d.buf = appendVarint(d.buf, int64(d.count))
-	d.buf = appendBytes(d.buf, r.Key)
-	d.buf = appendBytes(d.buf, r.Value)
-	d.buf = appendVarint(d.buf, int64(count))
+	d.buf = binary.AppendVarint(d.buf, delta)
+	d.buf = binary.AppendVarint(d.buf, int64(d.count))
+	d.buf = batch.AppendBytes(d.buf, r.Key)
+	d.buf = batch.AppendBytes(d.buf, r.Value)
+	d.buf = binary.AppendVarint(d.buf, int64(count))
 	d.buf = append(d.buf, kept...)
 	return nil
 }
@@ -125,8 +126,8 @@ func (d *DeliveryBuilder) headers(
 		isTimeHeader := len(options.TimeHeader) > 0 && bytes.Equal(key, options.TimeHeader)
 		old := accepted && batch.IsAcceptedHeader(key)
 		if !isTimeHeader && !old && !dropHeader(key, control) {
-			out = appendBytes(out, key)
-			out = appendBytes(out, value)
+			out = batch.AppendBytes(out, key)
+			out = batch.AppendBytes(out, value)
 			count++
 		}
 		return true
@@ -145,7 +146,7 @@ func (d *DeliveryBuilder) headers(
 	}
 	var text [48]byte
 	out = appendText(out, batch.HeaderPosition)
-	out = appendBytes(out, p.AppendText(text[:0]))
+	out = batch.AppendBytes(out, p.AppendText(text[:0]))
 	d.scratch = out
 	return out, count + 1, nil
 }
@@ -155,7 +156,7 @@ func (d *DeliveryBuilder) headers(
 func appendJobHeaders(dst []byte, count int, options *ScheduleOptions) ([]byte, int) {
 	if id := options.JobName(); len(id) > 0 {
 		// An older version may have stored the ID with its quotes.
-		dst = appendBytes(appendText(dst, batch.HeaderJobName), batch.WithoutQuotes(id))
+		dst = batch.AppendBytes(appendText(dst, batch.HeaderJobName), batch.WithoutQuotes(id))
 		count++
 	}
 	if options.HasExpire() {
@@ -185,11 +186,11 @@ func dropHeader(key []byte, control bool) bool {
 func appendNumberHeader(dst []byte, key string, n int64) []byte {
 	var text [20]byte
 	dst = appendText(dst, key)
-	return appendBytes(dst, strconv.AppendInt(text[:0], n, 10))
+	return batch.AppendBytes(dst, strconv.AppendInt(text[:0], n, 10))
 }
 
 func appendText(dst []byte, s string) []byte {
-	dst = appendVarint(dst, int64(len(s)))
+	dst = binary.AppendVarint(dst, int64(len(s)))
 	return append(dst, s...)
 }
 

@@ -3,7 +3,6 @@ package staging
 import (
 	"encoding/binary"
 	"errors"
-	"math/bits"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
@@ -67,11 +66,11 @@ func singleFrame(kind batch.Kind, now UnixMs) frame {
 // sealRecord builds a batch with a single record that has no headers.
 func (f frame) sealRecord(key, value []byte) batch.Batch {
 	p := beginBatch(make([]byte, 0, batch.HeaderBytes+len(key)+len(value)+24))
-	p = appendVarint(p, int64(3+prefixedBytes(key)+prefixedBytes(value)+1))
+	p = binary.AppendVarint(p, int64(3+batch.BytesLen(key)+batch.BytesLen(value)+1))
 	p = append(p, 0, 0, 0) // attributes, timestamp delta, offset delta
-	p = appendBytes(p, key)
-	p = appendBytes(p, value)
-	return f.seal(appendVarint(p, 0))
+	p = batch.AppendBytes(p, key)
+	p = batch.AppendBytes(p, value)
+	return f.seal(binary.AppendVarint(p, 0))
 }
 
 var (
@@ -90,32 +89,6 @@ func valueOfKind(b batch.Batch, kind batch.Kind) ([]byte, error) {
 		return nil, errMalformedRecord
 	}
 	return rec.Value, nil
-}
-
-// appendVarint appends v in the zigzag form that records use.
-func appendVarint(dst []byte, v int64) []byte { return binary.AppendVarint(dst, v) }
-
-// varintBytes returns the encoded size of v.
-func varintBytes(v int64) int {
-	u := uint64(v)<<1 ^ uint64(v>>63)
-	return (bits.Len64(u|1) + 6) / 7
-}
-
-// appendBytes appends p with a length prefix. A nil slice is encoded as null.
-func appendBytes(dst, p []byte) []byte {
-	if p == nil {
-		return append(dst, 1) // length -1
-	}
-	dst = appendVarint(dst, int64(len(p)))
-	return append(dst, p...)
-}
-
-// prefixedBytes returns the number of bytes that appendBytes writes for p.
-func prefixedBytes(p []byte) int {
-	if p == nil {
-		return 1
-	}
-	return varintBytes(int64(len(p))) + len(p)
 }
 
 // resealFrame updates the length, count and CRC of a batch whose records have changed.

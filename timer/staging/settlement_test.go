@@ -2,6 +2,7 @@ package staging
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"reflect"
@@ -77,9 +78,9 @@ func keysOf(positions []entry.Position) (keys []entry.Key) {
 // settlementWith wraps value in a settlement batch.
 func settlementWith(value []byte) batch.Batch {
 	p := beginBatch(nil)
-	p = appendVarint(p, int64(3+1+prefixedBytes(value)+1))
+	p = binary.AppendVarint(p, int64(3+1+batch.BytesLen(value)+1))
 	p = append(p, 0, 0, 0, 1)
-	p = appendBytes(p, value)
+	p = batch.AppendBytes(p, value)
 	p = append(p, 0)
 	f := frame{attributes: batch.KindSettlement.Attributes(), count: 1}
 	return f.noProducer().seal(p)

@@ -1,6 +1,7 @@
 package staging
 
 import (
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
@@ -232,17 +233,17 @@ func stagedFrame(src batch.Batch, info *Info) frame {
 // deltas have their shortest form regardless of the client's encoding.
 func appendStaged(dst []byte, rec batch.Record, d *Decision) []byte {
 	count := int64(rec.Headers.Count) + 1
-	n := 1 + varintBytes(rec.TimestampDelta) + varintBytes(int64(rec.OffsetDelta)) +
-		prefixedBytes(rec.Key) + prefixedBytes(rec.Value) +
-		varintBytes(count) + len(rec.Headers.Bytes) + d.headerBytes()
-	dst = appendVarint(dst, int64(n))
+	n := 1 + batch.VarlongLen(rec.TimestampDelta) + batch.VarlongLen(int64(rec.OffsetDelta)) +
+		batch.BytesLen(rec.Key) + batch.BytesLen(rec.Value) +
+		batch.VarlongLen(count) + len(rec.Headers.Bytes) + d.headerBytes()
+	dst = binary.AppendVarint(dst, int64(n))
 	body := len(dst)
 	dst = append(dst, byte(rec.Attributes))
-	dst = appendVarint(dst, rec.TimestampDelta)
-	dst = appendVarint(dst, int64(rec.OffsetDelta))
-	dst = appendBytes(dst, rec.Key)
-	dst = appendBytes(dst, rec.Value)
-	dst = appendVarint(dst, count)
+	dst = binary.AppendVarint(dst, rec.TimestampDelta)
+	dst = binary.AppendVarint(dst, int64(rec.OffsetDelta))
+	dst = batch.AppendBytes(dst, rec.Key)
+	dst = batch.AppendBytes(dst, rec.Value)
+	dst = binary.AppendVarint(dst, count)
 	dst = append(dst, rec.Headers.Bytes...)
 	return d.append(dst, body)
 }

@@ -68,14 +68,6 @@ func OneGroup(cmd *cobra.Command, args []string) error {
 	return usage.Errorf("%s requires exactly one GROUP", cmd.CommandPath())
 }
 
-// SomeGroups requires at least one group ID as an argument.
-func SomeGroups(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return nil
-	}
-	return usage.Errorf("%s requires at least one GROUP", cmd.CommandPath())
-}
-
 // GroupListed is one entry in the output of chronos group list.
 type GroupListed struct {
 	Group        string `json:"group"`
@@ -146,7 +138,7 @@ func (g *groupCommand) newDelete() *cobra.Command {
 		Use:     "delete GROUP...",
 		Short:   "Delete groups that have no members, including their committed offsets",
 		Example: "  chronos group delete billing",
-		Args:    SomeGroups,
+		Args:    AtLeastOne("GROUP"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		if dryRun {
 			return admin.previewGroupDeletion(ctx, p, args)

@@ -67,7 +67,7 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 		Use:     "describe GROUP...",
 		Short:   "Show the members of groups, and their lag by partition",
 		Example: "  chronos group describe billing\n  chronos group describe billing -o json | jq .lag",
-		Args:    SomeGroups,
+		Args:    AtLeastOne("GROUP"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		all, err := group.Read(ctx, admin.Raw, args...)
 		if err == nil {

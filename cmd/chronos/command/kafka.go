@@ -86,3 +86,13 @@ func ignoreLeaderless(err error) error {
 	}
 	return nil
 }
+
+// AtLeastOne requires at least one argument, which the error calls name.
+func AtLeastOne(name string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			return nil
+		}
+		return usage.Errorf("%s requires at least one %s", cmd.CommandPath(), name)
+	}
+}

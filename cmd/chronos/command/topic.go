@@ -52,14 +52,6 @@ func NewTopic(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-// someTopics requires at least one topic name as an argument.
-func someTopics(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return nil
-	}
-	return usage.Errorf("%s requires at least one TOPIC", cmd.CommandPath())
-}
-
 // TopicError adds the topic name to a server error, and explains common error codes. The parameter
 // message is the server's error message, or empty. It returns nil if err is nil.
 func TopicError(topic string, err error, message string) error {
@@ -92,7 +84,7 @@ func (t *topicCommand) newCreate() *cobra.Command {
 		Short: "Create topics",
 		Example: "  chronos topic create orders --partitions 4\n" +
 			"  chronos topic create events --config retention.ms=86400000 --config cleanup.policy=compact",
-		Args: someTopics,
+		Args: AtLeastOne("TOPIC"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		set, err := ParseConfigs(pairs)
 		if err != nil {
@@ -181,7 +173,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 		Short: "Add partitions to topics or change their configs",
 		Example: "  chronos topic alter orders --partitions 8\n" +
 			"  chronos topic alter orders --config retention.ms=-1 --default segment.ms",
-		Args: someTopics,
+		Args: AtLeastOne("TOPIC"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		set, err := ParseConfigs(pairs)
 		if err != nil {
@@ -270,7 +262,7 @@ func (t *topicCommand) newDelete() *cobra.Command {
 		Use:     "delete TOPIC...",
 		Short:   "Delete topics and all their records, including pending records",
 		Example: "  chronos topic delete orders --dry-run\n  chronos topic delete orders",
-		Args:    someTopics,
+		Args:    AtLeastOne("TOPIC"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		if dryRun {
 			return admin.previewTopicDeletion(ctx, p, args)

@@ -51,7 +51,7 @@ func (t *topicCommand) newDescribe() *cobra.Command {
 		Use:     "describe TOPIC...",
 		Short:   "Show the partitions and configs of topics, and whether deliveries are paused",
 		Example: "  chronos topic describe orders\n  chronos topic describe orders -o json | jq .configs",
-		Args:    someTopics,
+		Args:    AtLeastOne("TOPIC"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		all, rejected, err := admin.describeTopics(ctx, args)
 		if err != nil {

@@ -40,14 +40,6 @@ func NewTxn(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-// someTxns requires at least one transactional ID as an argument.
-func someTxns(cmd *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return nil
-	}
-	return usage.Errorf("%s requires at least one TRANSACTIONAL-ID", cmd.CommandPath())
-}
-
 // txnListed is one entry in the output of chronos txn list.
 type txnListed struct {
 	TransactionalID string `json:"transactional_id"`
@@ -95,7 +87,7 @@ func (t *txnCommand) newDescribe() *cobra.Command {
 		Use:     "describe TRANSACTIONAL-ID...",
 		Short:   "Show the latest transaction of each transactional ID",
 		Example: "  chronos txn describe billing-1",
-		Args:    someTxns,
+		Args:    AtLeastOne("TRANSACTIONAL-ID"),
 	}, func(ctx context.Context, client Admin, p *output.Printer, ids []string) error {
 		all, err := client.DescribeTransactions(ctx, ids...)
 		if err != nil {

@@ -245,12 +245,7 @@ func notesOn(source, restored *metadata.Image) (notes []string) {
 	return notes
 }
 
-func someOf(names []string) string {
-	if more := len(names) - namesShownMax; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesShownMax], ", "), more)
-	}
-	return strings.Join(names, ", ")
-}
+func someOf(names []string) string { return backup.JoinFirst(names, namesShownMax) }
 
 func (l *layout) result(state *datadir.RestoreState) *Result {
 	r := &Result{

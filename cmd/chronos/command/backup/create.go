@@ -173,10 +173,7 @@ func (c *command) create(cmd *cobra.Command, s objectstore.Store, o backup.Creat
 	if err := c.printCreated(cmd, s, r, c.clock.Elapsed()-began); err != nil || !r.IsPartial() {
 		return err
 	}
-	missing := strings.Join(r.Missing[:min(len(r.Missing), missingShownMax)], ", ")
-	if more := len(r.Missing) - missingShownMax; more > 0 {
-		missing += fmt.Sprintf(" and %d more", more)
-	}
+	missing := backup.JoinFirst(r.Missing, missingShownMax)
 	return fmt.Errorf("%w: %s lacks %s, which stayed unavailable for %v; chronos doctor shows why; "+
 		"bring them back, or keep the last complete backup with chronos backup pin, and then leave "+
 		"their topics out with --exclude-topic", errPartial, r.ID, missing, o.Timeout)

@@ -76,7 +76,7 @@ func (s *shareCommand) newDescribe() *cobra.Command {
 		Short:   "Show the members of share groups, and their progress by partition",
 		Long:    shareDescribeHelp,
 		Example: "  chronos share describe mailers\n  chronos share describe mailers -o json | jq .lag",
-		Args:    cobra.MatchAll(command.SomeGroups, namedGroups),
+		Args:    cobra.MatchAll(command.AtLeastOne("GROUP"), namedGroups),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p := s.Printer(cmd)
 			var rejected []error

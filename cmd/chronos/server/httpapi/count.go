@@ -93,8 +93,7 @@ func histogramOfSchedules(c *call) (any, error) {
 	for i, b := range h.Buckets {
 		one := Bucket{Pending: b.Pending, Estimated: b.Estimated}
 		if i < len(h.Buckets)-1 {
-			ms := b.Within.Milliseconds()
-			one.WithinMs = &ms
+			one.WithinMs = new(b.Within.Milliseconds())
 		}
 		response.Buckets = append(response.Buckets, one)
 	}

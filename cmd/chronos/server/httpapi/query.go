@@ -85,8 +85,7 @@ func int32Param(text *string, name string, err *error) *int32 {
 		*err = invalidf("%s is %.40q; want a whole number", name, *text)
 		return nil
 	}
-	n32 := int32(n)
-	return &n32
+	return new(int32(n))
 }
 
 // timeParam parses an optional time parameter. It does nothing if *err is already set.
@@ -99,6 +98,5 @@ func timeParam(text *string, name string, err *error) *timestamp {
 		*err = invalidf("%s: %v", name, parseErr)
 		return nil
 	}
-	m := timestamp(ms)
-	return &m
+	return new(timestamp(ms))
 }

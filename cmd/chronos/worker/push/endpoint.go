@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -70,9 +71,7 @@ func NewEndpoint(o Options) *Endpoint {
 		MaxResponseHeaderBytes: responseHeaderBytesMax, DisableCompression: true,
 	}}
 	e.header = http.Header{"Content-Type": {o.ContentType}, "User-Agent": {"chronos-share-push"}}
-	for name, values := range o.Header {
-		e.header[name] = values
-	}
+	maps.Copy(e.header, o.Header)
 	return e
 }
 
