@@ -106,3 +106,28 @@ func TestAReopenedSessionWithALeaseFreesItsLocks(t *testing.T) {
 		m.fetch(2, "0-1:2")
 	})
 }
+
+// The previous leader may never have sent the first record, whatever the worker does with others.
+func TestAnInheritedLockThatWasNeverRenewedCostsNoAttempt(t *testing.T) {
+	for name, end := range map[string]func(m *member){
+		"another job finishes": func(m *member) { m.ack(ledger.Accept, 2, 2) },
+		"the session breaks":   (*member).disconnect,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHarness(t, defaults(), func(w *harness) {
+				m, next := w.leaseHolder(), w.member("m", w.nodes[1])
+				w.lead(w.parts[0], w.nodes[1])
+				w.parts[0].deliver(keyed("-")...)
+				next.lease = m.lease
+				next.fetch(1, "")
+				next.fetch(1, "2-2:1")
+				w.advance(20 * time.Second)
+				end(next)
+				w.advance(40 * time.Second)
+				if jobs := w.listJobs(dispatch.JobQuery{Limit: 9}).Jobs; jobs[0].Attempts+jobs[1].Attempts != 0 {
+					t.Errorf("the jobs are %+v", jobs)
+				}
+			})
+		})
+	}
+}

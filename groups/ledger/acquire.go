@@ -317,8 +317,9 @@ func (l *Ledger) renew(e *entry, at Moment) {
 func (l *Ledger) RenewSince(h Owner, since time.Duration, at Moment) (hasRenewed bool) {
 	for i := 0; i < len(l.entries) && l.rules.CanRenew; i++ {
 		if e := &l.entries[i]; e.isHeldBy(h) && e.sentAt >= since {
+			isInherited := e.isInherited // Work on other records does not show that h has got this one.
 			l.renew(e, at)
-			hasRenewed = true
+			e.isInherited, hasRenewed = isInherited, true
 		}
 	}
 	return hasRenewed

@@ -166,7 +166,7 @@ func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 		case e.until == never:
 			l.rollback(e)
 			continue
-		case d.HasOldest && e.sentAt == first && d.mayHaveStarted(e):
+		case d.HasOldest && e.sentAt == first && !e.isInherited && d.mayHaveStarted(e):
 			if e.ending, d.HasOldest = endFailed, false; d.IsClustered {
 				e.ending = endFailedCluster
 			}

@@ -48,8 +48,8 @@ type entry struct {
 	isExclusive bool
 	ending      ending
 	isCancelled bool // the record is dropped unless the current attempt succeeds
-	// isInherited means that the lease is from a previous leader, and that its worker has not been
-	// heard since. That leader may have stopped before it sent the record.
+	// isInherited means that the lease is from a previous leader, and that its worker has not
+	// renewed this lock since. That leader may have stopped before it sent the record.
 	isInherited bool
 	isAnonymous bool // the record is known to have no schedule ID
 }
