@@ -226,9 +226,12 @@ func readCursor(text string) (r pending.Record, err error) {
 
 // findLocked returns the index of a record, or -1 if it is not pending.
 func (s *Schedules) findLocked(topic string, partition int32, p entry.Position) int {
-	return slices.IndexFunc(s.mu.records, func(r pending.Record) bool {
-		return r.Topic == topic && r.Partition == partition && r.Position == p
-	})
+	for i := range s.mu.records { // Copying each record is slow under the race detector.
+		if r := &s.mu.records[i]; r.Position == p && r.Topic == topic && r.Partition == partition {
+			return i
+		}
+	}
+	return -1
 }
 
 // GetPending implements httpapi.Schedules.
