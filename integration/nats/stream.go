@@ -60,6 +60,11 @@ func connect(addr string, size, window int) (*client, error) {
 
 // resetStream deletes scheduleStream and creates it again.
 func (c *client) resetStream(ctx context.Context) (jetstream.Stream, error) {
+	// After its last stream, NATS removes the account's directory in the background, which can fail
+	// the next creation. An empty stream keeps the directory.
+	if _, err := c.js.CreateStream(ctx, jetstream.StreamConfig{Name: "EMPTY"}); err != nil {
+		return nil, fmt.Errorf("create an empty stream: %w", err)
+	}
 	if err := c.deleteStream(ctx); err != nil {
 		return nil, err
 	}
