@@ -17,8 +17,6 @@ type Ticks int64
 const (
 	// SilenceTicks is how long a broker counts as alive after its last heartbeat.
 	SilenceTicks Ticks = 20
-	// lateTicks is shorter than any election timeout, so a silent leader is late once it is replaced.
-	lateTicks Ticks = 7
 	// forgetTicks is how long the status of a silent broker is kept if the metadata does not list it.
 	forgetTicks Ticks = 600
 	// TrackedMax limits the number of other brokers for which state is kept.

@@ -63,7 +63,6 @@ type BrokerState struct {
 	// Ahead is how far the broker's clock is ahead of the local clock, minus the network delay.
 	Ahead   time.Duration
 	Members []MemberState
-	IsLate  bool // alive, but silent for lateTicks
 }
 
 // Leadership describes the leader of a Raft group.
@@ -114,12 +113,11 @@ func (v *View) IsMajorityAlive(g *metadata.ReplicaGroup) bool {
 	return 2*len(slices.DeleteFunc(g.Nodes(), v.IsAlive)) < len(g.Members)
 }
 
-// ForClients returns the brokers to list in Metadata responses: those that serve or lead, and are
-// not late. A broker that hears no majority of the metadata voters may be cut off, and lists all.
+// ForClients returns the brokers to list in Metadata responses: those that serve or lead. If this
+// broker cannot reach a majority of the metadata voters, it may itself be cut off, and lists all.
 func (v *View) ForClients() []BrokerState {
 	voters := v.Image.ReplicaGroup(metadata.MetadataGroup)
-	isHeard := func(node int32) bool { return v.IsAlive(node) && !v.Broker(node).IsLate }
-	if voters == nil || 2*len(slices.DeleteFunc(voters.Nodes(), isHeard)) >= len(voters.Members) {
+	if voters == nil || !v.IsMajorityAlive(voters) {
 		return v.Brokers
 	}
 	leads := map[int32]bool{v.Self: !v.Hangs(v.Self) && !v.isLeaving}
@@ -127,7 +125,7 @@ func (v *View) ForClients() []BrokerState {
 		leads[l.Node] = true
 	}
 	usable := slices.DeleteFunc(slices.Clone(v.Brokers), func(s BrokerState) bool {
-		return s.IsLate || !leads[s.Node] && (!s.IsAlive || !s.Serves)
+		return !leads[s.Node] && (!s.IsAlive || !s.Serves)
 	})
 	if len(usable) == 0 { // All disks hang, but clients still need brokers to retry with.
 		return v.Brokers
@@ -148,7 +146,6 @@ func viewOf(image *metadata.Image, self int32, all Heartbeats, now Ticks) *View 
 			s.IsReconciled, s.Level, s.DiskHangs = n.IsReconciled, n.Level, n.DiskHangs
 			s.IsCatchingUp, s.DiskLevel = n.IsCatchingUp, n.DiskLevel
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
-			s.IsLate = s.IsAlive && now >= n.aliveUntil-SilenceTicks+lateTicks
 		}
 		v.Brokers = append(v.Brokers, s)
 	}

@@ -1,7 +1,6 @@
 package topology
 
 import (
-	"slices"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -46,35 +45,5 @@ func TestAnElectionIsAwaitedAfterAnOutage(t *testing.T) {
 	}
 	if observe(2*leaderlessTicks+1, 1, 2, 3); !v.IsElecting(g) {
 		t.Error("the outage counts toward the election time")
-	}
-}
-
-func TestASilentBrokerIsUnlistedBeforeItIsReplaced(t *testing.T) {
-	const electedAt = 8 // the earliest election, less the skew between the ticks of two brokers
-	image := clusterAt(t, metadata.FeatureLevel, 3)
-	for name, c := range map[string]struct {
-		heardAt [3]Ticks
-		leader  int32
-		want    []int32
-	}{
-		"broker 1 is silent and replaced":    {[3]Ticks{0, electedAt, electedAt}, 2, []int32{2, 3}},
-		"broker 1 is silent and still leads": {[3]Ticks{0, electedAt, electedAt}, 1, []int32{2, 3}},
-		"only others reach the leader":       {[3]Ticks{-SilenceTicks, electedAt, electedAt}, 1, []int32{1, 2, 3}},
-		"two heartbeats are lost":            {[3]Ticks{2, electedAt, electedAt}, 2, []int32{1, 2, 3}},
-		"this broker is cut off":             {[3]Ticks{0, 0, electedAt}, 3, []int32{1, 2, 3}},
-	} {
-		all := Heartbeats{}
-		for i, at := range c.heardAt {
-			all[int32(i+1)] = &Heartbeat{Serves: true, aliveUntil: at + SilenceTicks}
-		}
-		all[1].Groups = []MemberState{{Term: 1, Leader: 1, Leads: true}}
-		all[3].Groups = []MemberState{{Term: 2, Leader: c.leader}}
-		var got []int32
-		for _, s := range viewOf(image, 3, all, electedAt).ForClients() {
-			got = append(got, s.Node)
-		}
-		if !slices.Equal(got, c.want) {
-			t.Errorf("%s: clients get the brokers %v, want %v", name, got, c.want)
-		}
 	}
 }
