@@ -29,6 +29,7 @@ const (
 // reported.
 type queue struct {
 	t                    *testing.T
+	addrs                string
 	producer, transactor *kgo.Client
 	jobs                 map[recordKey]string // values of the committed records
 	sent                 int
@@ -96,14 +97,14 @@ func victimOf(c *harness.Cluster, round int32) int32 {
 
 func startQueue(t *testing.T, addrs []string, p program) *queue {
 	q := &queue{t: t, jobs: map[recordKey]string{}, tracker: newTracker(), ended: make(chan struct{})}
-	q.producer = newProducer(t, addrs)
+	q.addrs, q.producer = strings.Join(addrs, ","), newProducer(t, addrs)
 	q.transactor = newProducer(t, addrs, kgo.TransactionalID(queueName), kgo.TransactionTimeout(programMax))
 	_, err := kadm.NewClient(q.producer).CreateTopic(t.Context(), queuePartitions, -1, nil, queueName)
 	must(t, err)
 	q.configure("share.auto.offset.reset", "earliest")
 	q.configure("share.isolation.level", "read_committed")
 	q.configure("share.record.lock.duration.ms", "8000")
-	cmd := p(t, strings.Join(addrs, ","))
+	cmd := p(t, q.addrs)
 	var logs strings.Builder
 	cmd.Stderr = &logs
 	out, err := cmd.StdoutPipe()
@@ -182,8 +183,22 @@ func (q *queue) await(what string, holds func() bool) {
 		return fmt.Errorf("timed out waiting for %s", what)
 	})
 	if err != nil {
-		q.t.Fatalf("%v\n%v", err, q.tracker.verify(q.jobs))
+		q.t.Fatalf("%v\n%v\n%s", err, q.tracker.verify(q.jobs), q.serverView())
 	}
+}
+
+// serverView tells whether the jobs that no member has finished are late or lost: a late job is
+// still listed, and a lost one is only counted in a total.
+func (q *queue) serverView() string {
+	binary, err := harness.Binary()
+	must(q.t, err)
+	var view strings.Builder
+	for _, verb := range []string{"describe", "jobs"} {
+		cmd := command(q.t, binary, "queue", verb, queueName, "--bootstrap", q.addrs)
+		out, err := cmd.CombinedOutput()
+		fmt.Fprintf(&view, "%s: %v\n%s", cmd, err, out)
+	}
+	return view.String()
 }
 
 // finish waits until both the members and the server report all jobs as done, so that no redelivery
