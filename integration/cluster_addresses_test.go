@@ -1,14 +1,17 @@
 package integration
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
@@ -28,6 +31,46 @@ func TestATopicIsCreatedWhileTheControllerIsFrozen(t *testing.T) {
 	if _, err := admin.CreateTopic(ctx, 1, 3, nil, "t"); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// franz-go refreshes its metadata only until its partitions have leaders, and keeps a coordinator
+// for as long as the last response lists it.
+func TestAClientLeavesAFrozenCoordinatorWithItsLeaders(t *testing.T) {
+	t.Parallel()
+	c, ctx := harness.StartCluster(t, 3), testContext(t)
+	client := newClient(t, c.Broker(1).Addr())
+	admin := kadm.NewClient(client)
+	if _, err := admin.CreateTopic(ctx, 12, 3, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	c.Coordinator(harness.GroupCoordinator, "g") // This creates the topic of the offsets.
+	c.AwaitPreferred()
+	commit := func() {
+		t.Helper()
+		var offsets kadm.Offsets
+		offsets.AddOffset("t", 0, 0, -1)
+		if err := admin.CommitAllOffsets(ctx, "g", offsets); err != nil {
+			t.Fatal(err)
+		}
+	}
+	commit()
+	frozen := c.Coordinator(harness.GroupCoordinator, "g")
+	c.Broker(frozen).Pause()
+	defer c.Broker(frozen).Resume()
+	if err := harness.Eventually(30*time.Second, func() error {
+		short, cancel := context.WithTimeout(ctx, 100*time.Millisecond) // It may ask the frozen broker.
+		defer cancel()
+		m, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}}}).
+			RequestWith(short, client)
+		if err == nil && slices.ContainsFunc(m.Topics[0].Partitions,
+			func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == frozen || p.Leader < 0 }) {
+			return errors.New("a partition has no new leader")
+		}
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	commit()
 }
 
 func TestCertificatesAreReportedAndReloaded(t *testing.T) {

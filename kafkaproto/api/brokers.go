@@ -101,7 +101,7 @@ func (c *call) missingListener(t *metadata.Topic, leader int32) int16 {
 func (s *Service) controller(c *call, v *topology.View) int32 {
 	if v != nil {
 		b := v.Broker(v.Controller())
-		if b != nil && b.IsAlive && b.Serves && s.hasListener(c, v, b.Node) {
+		if b != nil && b.IsAlive && b.Serves && !v.IsReplaced(b) && s.hasListener(c, v, b.Node) {
 			return b.Node
 		}
 	}

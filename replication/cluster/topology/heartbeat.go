@@ -17,6 +17,9 @@ type Ticks int64
 const (
 	// SilenceTicks is how long a broker counts as alive after its last heartbeat.
 	SilenceTicks Ticks = 20
+	// lateTicks is far shorter than an election timeout. A leader that hands over on purpose reports
+	// that at once, and so is never late.
+	lateTicks Ticks = 4
 	// forgetTicks is how long the status of a silent broker is kept if the metadata does not list it.
 	forgetTicks Ticks = 600
 	// TrackedMax limits the number of other brokers for which state is kept.

@@ -63,6 +63,8 @@ type BrokerState struct {
 	// Ahead is how far the broker's clock is ahead of the local clock, minus the network delay.
 	Ahead   time.Duration
 	Members []MemberState
+
+	isLate bool // silent for lateTicks
 }
 
 // Leadership describes the leader of a Raft group.
@@ -113,8 +115,17 @@ func (v *View) IsMajorityAlive(g *metadata.ReplicaGroup) bool {
 	return 2*len(slices.DeleteFunc(g.Nodes(), v.IsAlive)) < len(g.Members)
 }
 
-// ForClients returns the brokers to list in Metadata responses: those that serve or lead. If this
-// broker cannot reach a majority of the metadata voters, it may itself be cut off, and lists all.
+// IsReplaced reports whether a broker that still counts as alive has gone silent, and has lost a
+// leadership since its last heartbeat. s may be nil.
+func (v *View) IsReplaced(s *BrokerState) bool {
+	return s != nil && s.IsAlive && s.isLate && slices.ContainsFunc(s.Members, func(m MemberState) bool {
+		return m.Leader == s.Node && v.Leadership(m.Group).Term > m.Term
+	})
+}
+
+// ForClients returns the brokers to list in Metadata responses: those that serve or lead, unless
+// they are replaced. If this broker cannot reach a majority of the metadata voters, it may itself
+// be cut off, and lists all.
 func (v *View) ForClients() []BrokerState {
 	voters := v.Image.ReplicaGroup(metadata.MetadataGroup)
 	if voters == nil || !v.IsMajorityAlive(voters) {
@@ -125,7 +136,7 @@ func (v *View) ForClients() []BrokerState {
 		leads[l.Node] = true
 	}
 	usable := slices.DeleteFunc(slices.Clone(v.Brokers), func(s BrokerState) bool {
-		return !leads[s.Node] && (!s.IsAlive || !s.Serves)
+		return v.IsReplaced(&s) || !leads[s.Node] && (!s.IsAlive || !s.Serves)
 	})
 	if len(usable) == 0 { // All disks hang, but clients still need brokers to retry with.
 		return v.Brokers
@@ -146,6 +157,7 @@ func viewOf(image *metadata.Image, self int32, all Heartbeats, now Ticks) *View 
 			s.IsReconciled, s.Level, s.DiskHangs = n.IsReconciled, n.Level, n.DiskHangs
 			s.IsCatchingUp, s.DiskLevel = n.IsCatchingUp, n.DiskLevel
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
+			s.isLate = now >= n.aliveUntil-SilenceTicks+lateTicks
 		}
 		v.Brokers = append(v.Brokers, s)
 	}

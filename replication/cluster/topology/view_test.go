@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -45,5 +46,35 @@ func TestAnElectionIsAwaitedAfterAnOutage(t *testing.T) {
 	}
 	if observe(2*leaderlessTicks+1, 1, 2, 3); !v.IsElecting(g) {
 		t.Error("the outage counts toward the election time")
+	}
+}
+
+func TestABrokerIsUnlistedIfItIsReplacedWhileItIsSilent(t *testing.T) {
+	const now = 8 // the earliest election, less the skew between the ticks of two brokers
+	image := clusterAt(t, metadata.FeatureLevel, 3)
+	replaced, kept := MemberState{Term: 2, Leader: 2}, MemberState{Term: 1, Leader: 1}
+	for name, c := range map[string]struct {
+		heardAt  Ticks // of broker 1, which then led
+		reported MemberState
+		want     []int32
+	}{
+		"it is silent and replaced":     {0, replaced, []int32{2, 3}},
+		"it is silent and still leads":  {0, kept, []int32{1, 2, 3}},
+		"only the others reach it":      {-SilenceTicks, kept, []int32{1, 2, 3}},
+		"it has handed over on purpose": {now - 1, replaced, []int32{1, 2, 3}},
+	} {
+		all := Heartbeats{}
+		for i, at := range []Ticks{c.heardAt, now, now} {
+			all[int32(i+1)] = &Heartbeat{Serves: true, aliveUntil: at + SilenceTicks}
+		}
+		all[1].Groups = []MemberState{{Term: 1, Leader: 1, Leads: true}}
+		all[3].Groups = []MemberState{c.reported}
+		var got []int32
+		for _, s := range viewOf(image, 3, all, now).ForClients() {
+			got = append(got, s.Node)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: clients get the brokers %v, want %v", name, got, c.want)
+		}
 	}
 }
