@@ -48,6 +48,10 @@ func (m *Manager) Require(f metadata.Feature) error {
 	return m.Image().Require(f)
 }
 
+// Enable is called before the first write that needs a feature. It returns false if the cluster is
+// below the feature's level.
+func (m *Manager) Enable(f metadata.Feature) (bool, error) { return m.Supports(f), nil }
+
 // RequireLevel implements staging.Plan.RequireLevel.
 func (m *Manager) RequireLevel(needed int) error {
 	if m.broker == nil {

@@ -47,6 +47,7 @@ type TopicConfig struct {
 	ScheduleMaxPending int64  // the limit on pending records in each partition
 	ScheduleHeaderTs   string // an alias of chronos-schedule-ts, or empty
 	HistoryMs          int64  // how long history is kept; 0 turns it off
+	ReplacesJobs       bool   // a schedule ID also replaces delivered, unfinished records
 
 	Retry              Retry // the default for the topic's share groups
 	AcceptsDeadLetters bool

@@ -8,6 +8,7 @@ const (
 	ConfigDedupTTL             = "chronos.dedup.ttl.ms"
 	ConfigScheduleEnable       = "chronos.schedule.enable"
 	ConfigScheduleHeaderTs     = "chronos.schedule.header.ts"
+	ConfigScheduleReplaceJobs  = "chronos.schedule.replace.jobs"
 	ConfigScheduleHistory      = "chronos.schedule.history.ms"
 	ConfigScheduleMaxDelay     = "chronos.schedule.max.delay.ms"
 	ConfigScheduleMaxPending   = "chronos.schedule.max.pending"
@@ -135,6 +136,12 @@ var chronosConfigs = []ConfigDef{
 			"is rejected with POLICY_VIOLATION. Records that replace pending records do not count.",
 		check: atLeast(0),
 		store: func(c *TopicConfig, v value) { c.ScheduleMaxPending = v.num },
+	},
+	{
+		Name: ConfigScheduleReplaceJobs, Type: ConfigBoolean, Default: "false", level: Release050Level,
+		Doc: "Whether a record with a schedule ID also replaces the earlier jobs with that ID that " +
+			"wait in a queue or are dead. Unique queues ignore this.",
+		store: func(c *TopicConfig, v value) { c.ReplacesJobs = v.boolean },
 	},
 	{
 		Name: ConfigRetentionWaits, Type: ConfigBoolean, Default: "false", level: FeatureRetention.Level,

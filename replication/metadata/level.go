@@ -9,7 +9,10 @@ import (
 // FeatureLevel is the highest level that this version reads and writes. A new cluster starts at it.
 // Level 2 has the configs of share groups, and a cluster rises to it with the first change that
 // sets one. A cluster rises to a higher level only by an operator's command.
-const FeatureLevel = Release040Level
+const FeatureLevel = Release050Level
+
+// Release050Level is the feature level of version 0.5.0, for all that version 0.4.0 cannot read.
+const Release050Level = 5
 
 // Release040Level is the feature level of version 0.4.0. Every command, field or message that
 // version 0.3.0 cannot read needs it.
@@ -47,6 +50,8 @@ var (
 	FeatureUserLimits = Feature{4, "a user's limit on partitions, sessions or memory"}
 	// Only the voters must support FeatureDemotion. The cluster itself need not be at its level.
 	FeatureDemotion = Feature{4, "demoting a voter of the metadata"}
+
+	FeatureBounds = Feature{5, "storing which queued jobs are cancelled or replaced"}
 
 	// Package staging, in a lower layer, has the levels of the formats of scheduled records.
 	FeatureRunControls = Feature{staging.RunControlsLevel, "a record's pause, resumption or extra run"}
