@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -11,13 +12,14 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// env holds the dependencies that all groups of a coordinator share. It is constant after Open.
+// env holds the dependencies that all groups of a coordinator share. Open sets them.
 type env struct {
-	o               *Options
-	log             *zap.Logger
-	count           *counters
-	newMemberID     func(prefix string) string
-	shareGroupAdded task.Signal // see Coordinator.ShareGroupAdded
+	o                *Options
+	log              *zap.Logger
+	count            *counters
+	newMemberID      func(prefix string) string
+	shareGroupAdded  task.Signal // see Coordinator.ShareGroupAdded
+	hasHadShareGroup atomic.Bool
 }
 
 // group holds everything that the coordinator keeps under one group ID: the committed offsets, and

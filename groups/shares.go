@@ -48,7 +48,7 @@ func (c *Coordinator) sharesOf(fx *effects, g *group, id string) (*group, error)
 		return nil, asMemoryError(ErrGroupMaxSizeReached, err)
 	}
 	g.shares, g.protocolType = share.NewGroup(id), shareType
-	g.env.shareGroupAdded.Notify()
+	g.env.addShareGroup()
 	return g, nil
 }
 
@@ -223,5 +223,5 @@ func (g *group) sharesLoaded(fx *effects) {
 	g.protocolType = shareType
 	g.forgetDeletedShares(fx)
 	g.storeShares(fx, g.shares.Migrate(g.env.o.Topics()), func(*effects, error) {})
-	g.env.shareGroupAdded.Notify()
+	g.env.addShareGroup()
 }

@@ -32,7 +32,13 @@ func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnl
 	}, nil)
 }
 
-// SetJobCanceller lets the cancellations in produced batches reach the jobs of share groups.
+// Queues returns the link between the partitions and the share groups.
+func (m *Manager) Queues() *partition.Queues { return m.node.Queues }
+
+// KeepsCutoffs reports whether cancellations reach jobs through the partitions' cutoffs.
+func (m *Manager) KeepsCutoffs() bool { return m.node.KeepsCutoffs() }
+
+// SetJobCanceller lets produced cancellations reach jobs while KeepsCutoffs is false.
 func (m *Manager) SetJobCanceller(c partition.JobCanceller) { m.node.SetJobCanceller(c) }
 
 // GroupConfig returns the effective config of a group. Configured values are clamped to the

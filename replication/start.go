@@ -225,6 +225,12 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, RequireLevel: m.RequireLevel,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun,
+		Queues:          partition.NewQueues(m.o.ServesQueues),
+		SupportsCutoffs: func() bool { return m.Supports(metadata.FeatureBounds) },
+		EnableCutoffs: func() error {
+			_, err := m.Enable(metadata.FeatureBounds)
+			return err
+		},
 	}
 }
 

@@ -3,6 +3,7 @@ package timer
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -71,6 +72,8 @@ type applier struct {
 	dueNow int    // due-now records in that batch
 	// dueNowAt is the latest due time of those records, which is their append time.
 	dueNowAt UnixMs
+	// outcomes is not nil if the batch is an operator's, and has one for each record that it removed.
+	outcomes []Outcome
 }
 
 // changeBuffer holds the changes that are not in the index yet. It is empty between two steps.
@@ -85,6 +88,7 @@ type changeBuffer struct {
 	freed           int64                             // total size of the records in remove
 	ids             map[string]idChange               // buffered changes of schedule IDs
 	overrides       map[entry.Position]index.Override // due-time overrides, by first position
+	rows            map[string]index.Row              // changed rows
 	// added locates the entries in add that have schedule options or were moved.
 	added map[entry.Position]int
 }
@@ -93,7 +97,7 @@ func newChangeBuffer() changeBuffer {
 	return changeBuffer{
 		update: map[entry.Position]entry.Entry{}, removed: map[entry.Position]bool{},
 		ids: map[string]idChange{}, added: map[entry.Position]int{},
-		overrides: map[entry.Position]index.Override{},
+		overrides: map[entry.Position]index.Override{}, rows: map[string]index.Row{},
 	}
 }
 
@@ -120,7 +124,7 @@ func (s *Schedule) newApplier() *applier {
 // applyStaged applies a staged batch and returns the number of its due-now records, whose delivery
 // the producer waits for.
 func (ap *applier) applyStaged(b batch.Batch) (dueNow int, err error) {
-	ap.base, ap.dueNow, ap.dueNowAt = b.BaseOffset(), 0, 0
+	ap.base, ap.dueNow, ap.dueNowAt, ap.outcomes = b.BaseOffset(), 0, 0, nil
 	defer func() { ap.base = noBase }()
 	w := staging.Walk(b)
 	for {
@@ -132,7 +136,8 @@ func (ap *applier) applyStaged(b batch.Batch) (dueNow int, err error) {
 			ap.onStaged(e, d.Appended, b[e.At:][:e.Length])
 		}
 		state, known := ap.states.Of(e.Position)
-		switch {
+		switch err = ap.voidEarlier(&d, e.Position); {
+		case err != nil:
 		case d.Action == staging.ActionDrop:
 		case d.Action == staging.ActionCancel:
 			err = ap.cancel(&d, e.Offset)
@@ -172,10 +177,18 @@ func (ap *applier) cancel(d *staging.Decision, at Offset) error {
 	if ap.beginStaged(history.Cancelled, options.Cancel, d, at); len(options.Superseded) > 0 {
 		ap.cause.Flags |= history.Forwarded
 	}
+	if d.IsByOperator() {
+		ap.cause.Flags |= history.ByOperator
+	}
 	removed, err := ap.supersede(d, options.Cancel)
-	ap.finishCancel()
+	if d.IsByOperator() {
+		ap.outcomes = slices.Repeat([]Outcome{OutcomeDone}, int(removed))
+	} else {
+		ap.finishCancel()
+	}
 	ap.count.cancelled += removed
-	if removed == 0 && len(options.Superseded) == 0 { // Otherwise another partition counts it.
+	// Otherwise another partition or a share group counts it.
+	if removed == 0 && len(options.Superseded) == 0 && options.Voids == 0 {
 		ap.count.noOps++
 	}
 	return err
@@ -407,7 +420,7 @@ func (ap *applier) commitWithOptions(e entry.Entry, id string, cancelled bool) {
 // length returns the number of buffered index operations.
 func (ap *applier) length() int {
 	return len(ap.add) + len(ap.remove) + len(ap.update) + len(ap.ids) + len(ap.overrides) +
-		ap.journal.Operations()
+		len(ap.rows) + ap.journal.Operations()
 }
 
 // moveTo moves the buffered operations into the empty change c, updates the pending counts in a,
@@ -448,10 +461,12 @@ func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 	for _, ov := range ap.overrides {
 		c.Overrides = append(c.Overrides, ov)
 	}
+	c.Rows = slices.AppendSeq(c.Rows, maps.Values(ap.rows))
 	// The index inserts sorted keys with far fewer comparisons.
 	entry.Sort(c.Add)
 	entry.Sort(c.Update[stays:])
 	slices.SortFunc(c.IDs, func(a, b index.IDMapping) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(c.Rows, func(a, b index.Row) int { return strings.Compare(a.ID, b.ID) })
 	slices.SortFunc(c.Overrides, func(a, b index.Override) int {
 		return cmp.Compare(a.Key.Offset, b.Key.Offset)
 	})
@@ -461,6 +476,7 @@ func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 	clear(ap.removed)
 	clear(ap.ids)
 	clear(ap.added)
+	clear(ap.rows)
 }
 
 // These flags are used only in applier.add and are never stored.

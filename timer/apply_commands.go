@@ -39,6 +39,8 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 			var outcome Outcome
 			outcome, err = ap.operatorCommand(&commands[i])
 			outcomes = append(outcomes, outcome)
+		} else if commands[i].Op.ChangesRow() {
+			err = ap.changeRow(&commands[i], b.BaseOffset())
 		} else {
 			err = ap.applyCommand(&commands[i])
 		}

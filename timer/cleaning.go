@@ -140,6 +140,9 @@ type lastPass struct {
 	// archives is the part of overhead that history takes. Each pass copies it, so as much garbage may
 	// collect before the next one.
 	archives int64
+	// rowBytes is the size of the rows that the pass has appended again, which end at rowsEnd.
+	rowBytes int64
+	rowsEnd  Offset
 	// full holds the record counts of the segments that contained only pending records after the pass,
 	// by segment end offset.
 	full map[Offset]uint64
@@ -195,7 +198,7 @@ func (s *Schedule) cleanable(r *CleanRequest) (to Offset, worth bool) {
 		last.overhead, last.archives = 0, 0
 	}
 	bytes -= last.archives
-	pending := s.stats.pendingBytes.Load()
+	pending := s.stats.pendingBytes.Load() + last.rowBytes
 	return to, to > s.stagingLog.Start() && bytes > pending/10*18+last.overhead+r.SlackBytes
 }
 
@@ -261,6 +264,9 @@ func (c *cleaner) prepare() (ready bool, err error) {
 	}
 	if c.r.Append != nil {
 		if c.seal, err = c.s.archiveHistory(c.pace); err != nil {
+			return false, err
+		}
+		if err = c.repeatRows(); err != nil {
 			return false, err
 		}
 	}
@@ -407,7 +413,7 @@ func (c *cleaner) run(res *CleanResult) (err error) {
 	})
 	c.s.wakeLoop()
 	res.Done = true
-	return nil
+	return c.deleteRows()
 }
 
 // unneeded returns the end offset of the leading segments that can be deleted without being read.

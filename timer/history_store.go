@@ -74,7 +74,11 @@ func (s *Schedule) storeChange(c *index.Change, a *index.Applied) error {
 			return err
 		}
 	}
-	return s.index.Apply(s.partition, c)
+	err := s.index.Apply(s.partition, c)
+	if err == nil && len(c.Rows) > 0 && st.role == roleLeader {
+		s.noteRows(c.Rows)
+	}
+	return err
 }
 
 // journalState returns a copy of the journal's state, and the progress of the index.

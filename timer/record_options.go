@@ -128,7 +128,8 @@ func (s *Schedule) deferEntry(e entry.Entry, r optionsRecord, v verdict) {
 }
 
 // allowed reports whether no record of the finished batch has been fenced since it was added. The
-// Sink calls it under the lock that covers the appends of cancellations.
+// Sink calls it under the lock that covers the appends of cancellations, so it is also the moment
+// from which the records count as jobs.
 func (s *Schedule) allowed() bool {
 	if s.fence.hasPositions() {
 		for i := range s.step.sending {
@@ -146,6 +147,7 @@ func (s *Schedule) allowed() bool {
 			return false
 		}
 	}
+	s.noteDeliveredJobs()
 	return true
 }
 

@@ -117,6 +117,7 @@ func (s *Schedule) initStep() {
 		s.publishAsFollower()
 		return
 	}
+	s.beginJobs()
 	now := s.wall()
 	st.window.Reset(now, st.applied.Low)
 	s.publish(now, false)

@@ -85,6 +85,7 @@ func (s *Schedule) resetMemory() {
 	s.readAhead.reset()
 	s.shares.entries.Hold(0)
 	s.shares.flight.Hold(0)
+	s.forgetJobs()
 	st.drops, st.follower = nil, follower{}
 	st.rewinding, st.stalled, st.retryAt, st.backoff, st.tailAt = false, false, 0, 0, 0
 	st.wakeAt, st.loadAt = entry.Never, entry.Never

@@ -22,13 +22,14 @@ type Limits struct {
 	FlightBytes int // deliveries that are not committed; any other append may wait behind them
 	Unapplied   int // staged records that the index lacks, before producers wait
 	SortBytes   int // records that are being sorted, which is also the size of a sorted file
+	JobIDBytes  int // filters of the IDs that share groups may still have jobs for
 	// LeadMs is how long before their due time records are loaded.
 	LeadMs UnixMs
 }
 
 var defaultLimits = Limits{
 	Entries: 262_144, AheadBytes: 32 << 20, FlightBytes: 8 << 20, Unapplied: 65_536,
-	SortBytes: 32 << 20, LeadMs: 3000,
+	SortBytes: 32 << 20, JobIDBytes: 64 << 20, LeadMs: 3000,
 }
 
 const (
@@ -45,6 +46,7 @@ const (
 type Resources struct {
 	limits                            Limits
 	entries, ahead, flight, unapplied *budget.Pool
+	jobIDs                            *budget.Pool
 	steps, loads, sorts               *budget.Turns
 	isDiskShort                       atomic.Bool // see CheckDisk
 }
@@ -59,21 +61,24 @@ func NewResources(l Limits) *Resources {
 		limits:  l,
 		entries: budget.NewPool(l.Entries), ahead: budget.NewPool(l.AheadBytes),
 		flight: budget.NewPool(l.FlightBytes), unapplied: budget.NewPool(l.Unapplied),
-		steps: budget.NewTurns(max(cpus-1, 1), longStepsMax, stepPatience),
-		loads: budget.NewTurns(max(cpus/2, 1), loadsMax, loadPatience),
-		sorts: budget.NewTurns(1, 1, 0),
+		jobIDs: budget.NewPool(l.JobIDBytes),
+		steps:  budget.NewTurns(max(cpus-1, 1), longStepsMax, stepPatience),
+		loads:  budget.NewTurns(max(cpus/2, 1), loadsMax, loadPatience),
+		sorts:  budget.NewTurns(1, 1, 0),
 	}
 }
 
 // shares is one schedule's part of the Resources.
-type shares struct{ entries, ahead, flight, unapplied *budget.Share }
+type shares struct{ entries, ahead, flight, unapplied, jobIDs *budget.Share }
 
 func (r *Resources) join() shares {
-	return shares{r.entries.Join(), r.ahead.Join(), r.flight.Join(), r.unapplied.Join()}
+	return shares{
+		r.entries.Join(), r.ahead.Join(), r.flight.Join(), r.unapplied.Join(), r.jobIDs.Join(),
+	}
 }
 
 func (s shares) leave() {
-	for _, share := range []*budget.Share{s.entries, s.ahead, s.flight, s.unapplied} {
+	for _, share := range []*budget.Share{s.entries, s.ahead, s.flight, s.unapplied, s.jobIDs} {
 		share.Leave()
 	}
 }
@@ -85,6 +90,7 @@ type scratch struct {
 	reader      recordReader
 	late        []UnixMs        // LateFrom of the records in builder
 	withOptions []optionsRecord // the records with schedule options in builder
+	jobHashes   []uint64
 	change      index.Change
 	command     []staging.Command
 	lastRun     lastRun

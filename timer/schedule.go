@@ -105,6 +105,11 @@ type Options struct {
 	ChargeRun func(owner staging.Owner, bytes int) time.Duration
 	// HistoryMs returns how long history is kept. If it is nil or returns 0, history is off.
 	HistoryMs func() int64
+	// HasQueues returns false while the node has no share group. If it is nil, there is never one.
+	HasQueues func() bool
+	// NeedsFloor asks for a call of BeginFloor, and OnCutoffs for one of TakeRisen. They may run under
+	// the partition's lock, and must not block.
+	NeedsFloor, OnCutoffs func()
 
 	TickMs        int        // granularity of wake times; default 1
 	WheelSlots    int        // ticks that the wheel spans; default 65,536
@@ -186,6 +191,12 @@ func (o *Options) EnsureDefaults() {
 	}
 	if o.HistoryMs == nil {
 		o.HistoryMs = func() int64 { return 0 }
+	}
+	if o.HasQueues == nil {
+		o.HasQueues = func() bool { return false }
+	}
+	if o.NeedsFloor == nil {
+		o.NeedsFloor, o.OnCutoffs = func() {}, func() {}
 	}
 	if o.HasRoom == nil {
 		o.HasRoom = func() bool { return true }
@@ -270,6 +281,9 @@ type Schedule struct {
 		last lastPass
 	}
 	fence *fence
+
+	jobIDs jobIDs
+	rows   rows
 
 	futures *commandFutures
 

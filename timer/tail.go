@@ -160,6 +160,9 @@ func (s *Schedule) applyBatch(b batch.Batch) error {
 			return err
 		}
 		s.expectDueNow(b.BaseOffset(), dueNow, s.step.applier.dueNowAt)
+		if outcomes := s.step.applier.outcomes; outcomes != nil {
+			s.futures.buffer(b.BaseOffset(), outcomes)
+		}
 		return nil
 	case batch.KindCommand:
 		outcomes, err := s.step.applier.applyCommands(b)

@@ -71,6 +71,7 @@ func batchEnd(p []byte) (end batch.Offset) {
 // topic for another group. If p is empty, compaction has removed all records in the read's range.
 func offerOf(p []byte, read readPlan, aborted []Aborted, group string) (ledger.Offer, error) {
 	o := ledger.Offer{From: read.from, End: read.end, Inspection: read.inspection}
+	tags := tagger{o: &o, read: read}
 	for b := range Batches(p) {
 		o.End = b.LastOffset() + 1
 		in := slices.IndexFunc(aborted, func(t Aborted) bool {
@@ -85,7 +86,7 @@ func offerOf(p []byte, read readPlan, aborted []Aborted, group string) (ledger.O
 		run := ledger.Run{First: b.BaseOffset(), Last: b.LastOffset(), IsAnonymous: !b.MayHaveJobNames()}
 		if b.Count() == int(b.LastOffsetDelta())+1 && !b.HasJobOptions() {
 			o.Runs = append(o.Runs, run)
-			if err := addTags(&o, b, read); err != nil {
+			if err := tags.addBatch(b); err != nil {
 				return o, err
 			}
 		} else if err := EachRecord(b, func(offset batch.Offset, r batch.Record) {
@@ -93,9 +94,7 @@ func offerOf(p []byte, read readPlan, aborted []Aborted, group string) (ledger.O
 				return
 			}
 			if offset >= read.from {
-				if t, ok := tagOf(b, offset, r, o.Inspection); ok {
-					o.Tags = append(o.Tags, t)
-				}
+				tags.add(b, offset, r)
 			}
 			if n := len(o.Runs) - 1; n >= 0 && !o.Runs[n].EndsBatch && o.Runs[n].Last+1 == offset {
 				o.Runs[n].Last++
@@ -110,7 +109,7 @@ func offerOf(p []byte, read readPlan, aborted []Aborted, group string) (ledger.O
 			o.Runs[len(o.Runs)-1].EndsBatch = true
 		}
 	}
-	return o, nil
+	return o, tags.err
 }
 
 // JobRuns returns the offsets in the batches p that are jobs for a group. See offerOf.

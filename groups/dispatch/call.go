@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/flow"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -90,6 +91,8 @@ type Outcome struct {
 	acked, acquired changeRef
 	// firstSerial is the first change that may contain acquisitions of the call.
 	firstSerial uint64
+	// leadership, if not nil, must be confirmed before the response may deliver the records.
+	leadership Confirmation
 }
 
 // changeRef identifies a change of a queue, so that a caller can wait until it is durable.
@@ -275,11 +278,24 @@ func (c *Call) Finish(ctx context.Context) ([]Outcome, error) {
 			return o.acked.isPending() || o.acquired.isPending()
 		})
 	})
+	c.awaitLeadershipLocked(ctx, at.Running+storeWaitMax)
 	at = g.d.now()
 	for i := range c.outcomes {
 		c.finishOutcomeLocked(&c.outcomes[i], ctx.Err() == nil, at)
 	}
 	return c.outcomes, ctx.Err()
+}
+
+// awaitLeadershipLocked waits for the outcomes' confirmations until a monotonic time. It releases
+// group.mu meanwhile.
+func (c *Call) awaitLeadershipLocked(ctx context.Context, until time.Duration) {
+	for i := range c.outcomes {
+		if l := c.outcomes[i].leadership; l != nil && !task.IsClosed(l.Done()) {
+			c.g.unlock()
+			c.g.d.awaitWake(ctx, l.Done(), max(until-c.g.d.now().Running, 0))
+			c.g.mu.Lock()
+		}
+	}
 }
 
 // awaitLocked waits until cond returns true, ctx ends or storeWaitMax has passed. It releases g.mu
@@ -318,7 +334,8 @@ func (c *Call) finishOutcomeLocked(o *Outcome, canRespond bool, at ledger.Moment
 		return
 	}
 	isDurable := q.durableSerial >= o.acquired.serial
-	isAdmitted := q.refusedSerial < o.firstSerial
+	isAdmitted := q.refusedSerial < o.firstSerial &&
+		(o.leadership == nil || task.IsClosed(o.leadership.Done()) && o.leadership.IsConfirmed())
 	if c.g.refreshLocked(q, at) == nil && isDurable && isAdmitted && canRespond && !c.session.isEnded {
 		q.ledger.Send(c.session.owner, o.Acquired, at)
 		c.session.sentAt = at.Running

@@ -14,7 +14,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// This file cancels jobs by their schedule IDs, which it first has to find in the log.
+// This file counts jobs by their schedule IDs, which it first has to find in the log. Below feature
+// level 5, which has void.go instead, it also cancels them.
 
 const (
 	// namesBytesMax is the memory of all ledgers from which none indexes further schedule IDs. It is
@@ -42,6 +43,15 @@ type Cancelled struct {
 	Blocked  int `json:"Blocked,omitempty"`
 	// Unsearched counts the offsets at the end of a backlog that is too long to search completely.
 	Unsearched int `json:"Unsearched,omitempty"`
+	// MayHaveDead means that the dead letters have to be searched too.
+	MayHaveDead bool `json:"MayHaveDead,omitempty"`
+}
+
+func cancelledOf(c ledger.Cancellation, unsearched int) Cancelled {
+	return Cancelled{
+		Dropped: c.Ready + c.Retrying + c.Blocked, Running: c.Running, Ready: c.Ready,
+		Retrying: c.Retrying, Blocked: c.Blocked, Unsearched: unsearched,
+	}
 }
 
 // Add adds the counts of other to c.
@@ -49,7 +59,7 @@ func (c *Cancelled) Add(other Cancelled) {
 	c.Dropped, c.Running, c.Ready = c.Dropped+other.Dropped, c.Running+other.Running,
 		c.Ready+other.Ready
 	c.Retrying, c.Blocked = c.Retrying+other.Retrying, c.Blocked+other.Blocked
-	c.Unsearched += other.Unsearched
+	c.Unsearched, c.MayHaveDead = c.Unsearched+other.Unsearched, c.MayHaveDead || other.MayHaveDead
 }
 
 // CancelJobs drops the selected unfinished jobs, including those in the backlog, and returns a
@@ -77,12 +87,8 @@ func (d *Dispatcher) CancelJobs(
 			return err
 		})
 		for i, c := range all {
-			one := counted[hashOf(nameSeed, c.ID)]
 			results[i].Running, results[i].Unsearched = 0, 0 // Each round counts these again.
-			results[i].Add(Cancelled{
-				Dropped: one.Ready + one.Retrying + one.Blocked, Running: one.Running, Ready: one.Ready,
-				Retrying: one.Retrying, Blocked: one.Blocked, Unsearched: unsearched,
-			})
+			results[i].Add(cancelledOf(counted[hashOf(nameSeed, c.ID)], unsearched))
 		}
 	}
 	return results, err

@@ -54,7 +54,9 @@ func (g *group) deadLetterLoop(q *queue) {
 		}
 		written, err := len(task.dead), error(nil)
 		if task.settings.WritesDeadLetters && written > 0 {
-			written, err = task.write()
+			if written, err = 0, task.pin(); err == nil {
+				written, err = task.write()
+			}
 		}
 		if isDownloading(err) && g.d.ctx.Err() == nil {
 			continue // copyRecords has waited.
@@ -138,6 +140,9 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 // block the later ones.
 func (t *deadLetterTask) write() (written int, err error) {
 	omitted := ""
+	if len(t.dead) == 0 {
+		return 0, nil
+	}
 	if !t.settings.CopiesRecord {
 		omitted = omittedByConfig
 	}

@@ -8,6 +8,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
+// This file is needed only below feature level 5, from which on tags have the cutoffs.
+
 // expectedCancellations has the times of the cancellations that are on their way to CancelJobs.
 type expectedCancellations struct {
 	lockorder.Mutex[lockorder.Leaf]

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file finds, reads and locks the records for a ShareFetch. A queue is the state of one
@@ -242,6 +243,7 @@ func (a *acquisition) acquireFrom(q *queue) {
 	var acquired []ledger.Range
 	var change changeRef
 	var firstSerial uint64
+	hasNames := false
 	a.deal(q)
 	for range readsMax {
 		r, ok := a.plan(q)
@@ -268,13 +270,17 @@ func (a *acquisition) acquireFrom(q *queue) {
 		if a.buffer = keepAcquired(a.buffer, before, got); len(got) > 0 {
 			acquired, change = append(acquired, got...), changeRef{q, serial}
 			firstSerial = cmp.Or(firstSerial, serial)
+			hasNames = hasNames || slices.ContainsFunc(offer.Runs,
+				func(r ledger.Run) bool { return !r.IsAnonymous })
 			a.demand.From = batchEnd(a.buffer[before:])
 		}
 	}
 	if a.demand.From = 0; len(acquired) > 0 {
 		o := a.c.outcome(q.partition)
 		o.Acquired, o.From, o.To, o.acquired, o.Err = acquired, start, len(a.buffer), change, nil
-		o.firstSerial = firstSerial
+		if o.firstSerial = firstSerial; hasNames {
+			o.leadership = q.log.Confirm()
+		}
 		q.log.Acquired(a.c.g.id, acquired[len(acquired)-1].Last)
 	}
 }
@@ -293,9 +299,11 @@ type readPlan struct {
 	inspection         ledger.Inspection
 	// Keys and schedule IDs are needed from tagsFrom on, and up to tagsEnd unless that is 0.
 	tagsFrom, tagsEnd batch.Offset
-	isAhead           bool // see planAheadLocked
-	isForNames        bool // see planNamesLocked
-	isScan            bool // see scanner
+	// cutoffs, if set, is called for each record with a schedule ID. See withCutoffs.
+	cutoffs    func(offset batch.Offset, id []byte) (entry.Cutoffs, error)
+	isAhead    bool // see planAheadLocked
+	isForNames bool // see planNamesLocked
+	isScan     bool // see scanner
 }
 
 // plan returns the next read of q, or false if there is nothing more to read.
@@ -339,7 +347,10 @@ func (a *acquisition) read(q *queue, r readPlan) (o ledger.Offer, err error) {
 		a.buffer = a.buffer[:before]
 		return o, err
 	}
-	return offerOf(a.buffer[before:], r, aborted, a.c.g.id)
+	if o, err = offerOf(a.buffer[before:], q.withCutoffs(r), aborted, a.c.g.id); err != nil {
+		a.buffer = a.buffer[:before]
+	}
+	return o, err
 }
 
 // lock acquires records of o for the member. It returns them with the serial number of the write to

@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file declares the dispatcher's interfaces to the broker. The group coordinator stores the
@@ -36,10 +37,12 @@ type Host interface {
 	BroadcastProgress(group string, p Progress)
 }
 
-// Log gives access to a partition during one leader epoch. Only Read, InitialOffset, AppendNotes
-// and Notes block on disk I/O. Read and InitialOffset return a *RemoteError instead of waiting for
-// remote storage.
+// Log gives access to a partition during one leader epoch. Only Read, InitialOffset, AppendNotes,
+// Notes, Cutoffs and Pin block on disk I/O. Read and InitialOffset return a *RemoteError instead of
+// waiting for remote storage.
 type Log interface {
+	ScheduleIDs
+
 	Topic() string
 	LeaderEpoch() batch.LeaderEpoch
 	// EpochEnd returns the end offset of an earlier leader epoch, or a negative offset if it is
@@ -82,6 +85,30 @@ type Log interface {
 	// fail.
 	Watch(w *progress.Watcher, above batch.Offset)
 	Unwatch(w *progress.Watcher)
+}
+
+// ScheduleIDs tells a queue which of its jobs have been cancelled or replaced.
+type ScheduleIDs interface {
+	// HasCutoffs returns false if Cutoffs voids none of the records that have been read so far.
+	HasCutoffs() bool
+	// Cutoffs covers every acknowledged operation on an ID. It returns a *RemoteError instead of
+	// waiting long for the partition's index.
+	Cutoffs(id []byte) (entry.Cutoffs, error)
+	// Confirm asks whether this broker still leads the partition, because a successor could have
+	// accepted a cancellation. It returns nil if there is no need to ask.
+	Confirm() Confirmation
+	// Claimed reports the first offset that a group needs.
+	Claimed(from batch.Offset)
+	// NeedsPins reports whether Pin has to be called before a job's dead letter is written.
+	NeedsPins() bool
+	// Pin keeps IDs within the reach of cancellations while their dead letters exist.
+	Pin(ctx context.Context, ids []string) error
+}
+
+// Confirmation is the result of ScheduleIDs.Confirm. IsConfirmed is valid once Done is closed.
+type Confirmation interface {
+	Done() <-chan struct{}
+	IsConfirmed() bool
 }
 
 // Aborted is an aborted transaction. It covers the producer's records from First up to the

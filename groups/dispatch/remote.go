@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer"
 )
 
 // This file waits for records that are only in remote storage. A fetch leaves them out until they
@@ -23,8 +24,8 @@ const (
 	DownloadWaitMax = 3 * time.Second
 )
 
-// RemoteError is the error of a Log whose remote storage has not supplied the records. Its text is
-// meant for clients, so it leaves the cause out.
+// RemoteError is the error of a Log whose remote storage has not supplied the records, or whose
+// index cannot tell yet if they are void. Its text is meant for clients, so it leaves the cause out.
 type RemoteError struct {
 	Cause error
 	// LocalStart is the offset from which reads need no download.
@@ -35,6 +36,9 @@ type RemoteError struct {
 
 // Error implements error.
 func (e *RemoteError) Error() string {
+	if errors.Is(e.Cause, timer.ErrIndexBehind) {
+		return "the partition's schedule is still catching up; try again, and see /health if this lasts"
+	}
 	return "remote storage has not supplied the records yet; try again, and see /health if this lasts"
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file derives the tags of records, by which a ledger orders, expires and cancels them. Tags
@@ -29,56 +30,92 @@ func hashOf(seed maphash.Seed, text []byte) uint64 {
 	return max(maphash.Bytes(seed, text), 1)
 }
 
-// addTags adds the tags that a read asks for from a batch without job options. It decodes only as
+// tagger adds tags to an offer.
+type tagger struct {
+	o    *ledger.Offer
+	read readPlan
+	err  error // the first error of readPlan.cutoffs
+}
+
+// addBatch adds the tags that a read asks for from a batch without job options. It decodes only as
 // much of the batch as that takes, because a batch may be many times larger than a fetch.
-func addTags(o *ledger.Offer, b batch.Batch, read readPlan) error {
-	if in := o.Inspection; !in.Keys && !in.Lanes && !(in.Names && b.IsDelivery()) {
+func (t *tagger) addBatch(b batch.Batch) error {
+	o, read, needsCutoffs := t.o, &t.read, t.read.cutoffs != nil && b.IsDelivery()
+	if in := o.Inspection; !in.Keys && !in.Lanes && !(in.Names && b.IsDelivery()) && !needsCutoffs {
 		return nil
 	}
-	from, end := max(read.from, read.tagsFrom, b.BaseOffset()), b.LastOffset()+1
+	from, end := max(read.from, b.BaseOffset()), b.LastOffset()+1
+	if !needsCutoffs { // Otherwise a retry needs its tag too.
+		from = max(from, read.tagsFrom)
+	}
 	if read.tagsEnd != 0 && read.tagsEnd < end {
 		end, o.TagsEnd = read.tagsEnd, read.tagsEnd
 	}
 	if from >= end {
 		return nil
 	}
-	o.Tags = slices.Grow(o.Tags, int(end-from))
-	return eachRecordIn(b, from, end, func(offset batch.Offset, r batch.Record) {
-		if t, ok := tagOf(b, offset, r, o.Inspection); ok {
-			o.Tags = append(o.Tags, t)
-		}
-	})
+	if o.Inspection != (ledger.Inspection{}) {
+		o.Tags = slices.Grow(o.Tags, int(end-from))
+	}
+	return eachRecordIn(b, from, end, func(offset batch.Offset, r batch.Record) { t.add(b, offset, r) })
 }
 
-// tagOf returns the tag of a record, or false if the record needs none.
-func tagOf(
-	b batch.Batch, offset batch.Offset, r batch.Record, in ledger.Inspection,
-) (t ledger.Tag, ok bool) {
+// add adds the tag of a record, if it needs one.
+func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
+	var tag ledger.Tag
+	in := t.o.Inspection
 	if in.Keys {
-		t.Key = hashOf(keySeed, r.Key)
+		tag.Key = hashOf(keySeed, r.Key)
 	}
 	if in.Lanes {
-		t.Lane = hashOf(keySeed, r.Key)
+		tag.Lane = hashOf(keySeed, r.Key)
 	}
-	if b.HasJobOptions() || in.Names && b.IsDelivery() {
+	if b.HasJobOptions() || (in.Names || t.read.cutoffs != nil) && b.IsDelivery() {
 		o := batch.ReadJobOptions(r)
 		if in.Names && len(o.Name) > 0 {
-			t.Name, t.At = hashOf(nameSeed, o.Name), b.Timestamp(r)
+			tag.Name, tag.At = hashOf(nameSeed, o.Name), b.Timestamp(r)
 		}
 		if b.HasJobOptions() {
-			t.Deadline = o.Deadline
+			tag.Deadline = o.Deadline
 		}
 		if b.HasJobOptions() && b.IsDelivery() { // A redriven run was asked for, and overlaps nothing.
-			addOverlap(&t, o)
+			addOverlap(&tag, o)
 		}
 		if in.Unique && b.IsDelivery() {
-			t.Name = cmp.Or(t.Name, t.Series)
-			t.Series = t.Name
+			tag.Name = cmp.Or(tag.Name, tag.Series)
+			tag.Series = tag.Name
+		}
+		if len(o.Name) > 0 && t.err == nil {
+			t.err = t.applyCutoffs(&tag, offset, &o)
 		}
 	}
-	ok = t != ledger.Tag{}
-	t.Offset = offset
-	return t, ok
+	if tag != (ledger.Tag{}) {
+		tag.Offset = offset
+		t.o.Tags = append(t.o.Tags, tag)
+	}
+}
+
+// applyCutoffs completes the tag of a record that has a schedule ID.
+func (t *tagger) applyCutoffs(tag *ledger.Tag, offset batch.Offset, o *batch.JobOptions) (err error) {
+	var cutoffs entry.Cutoffs
+	if t.read.cutoffs != nil {
+		cutoffs, err = t.read.cutoffs(offset, o.Name)
+	}
+	isUnique := t.o.Inspection.Unique
+	if err != nil || !isUnique && cutoffs == (entry.Cutoffs{}) {
+		return err
+	}
+	position, invalid := entry.ParsePosition(o.Position)
+	if invalid != nil {
+		return nil //nolint:nilerr // Version 0.4.0 has redriven a record that was never scheduled.
+	}
+	tag.IsVoid, tag.IsCancelled = cutoffs.Voids(position, isUnique), cutoffs.Cancels(position)
+	if isUnique && tag.IsVoid {
+		tag.Series = 0
+	} else if isUnique {
+		tag.Staged, tag.CancelledBelow = position.Offset, min(cutoffs.Cancelled.Offset, position.Offset)
+	}
+	return nil
 }
 
 // addOverlap applies the overlap policy of a recurring record. Its schedule ID identifies it even
@@ -99,10 +136,10 @@ func addOverlap(t *ledger.Tag, o batch.JobOptions) {
 // that retention or compaction has removed. It blocks on the disk.
 func (g *group) readOffer(q *queue, r readPlan, buffer *[]byte) (o ledger.Offer, err error) {
 	var aborted []Aborted
-	if dst := (*buffer)[:0]; r.isScan {
-		*buffer, aborted, err = q.log.ReadFor(g.scanner(), dst, r.from, scanBytes, r.readsCommitted)
+	if dst, bytes := (*buffer)[:0], cmp.Or(r.bytes, scanBytes); r.isScan {
+		*buffer, aborted, err = q.log.ReadFor(g.scanner(), dst, r.from, bytes, r.readsCommitted)
 	} else {
-		*buffer, aborted, err = q.log.Read(dst, r.from, scanBytes, r.readsCommitted)
+		*buffer, aborted, err = q.log.Read(dst, r.from, bytes, r.readsCommitted)
 	}
 	switch start := q.log.Start(); {
 	case err != nil && r.from < start:
@@ -110,7 +147,7 @@ func (g *group) readOffer(q *queue, r readPlan, buffer *[]byte) (o ledger.Offer,
 	case err != nil:
 		return o, err
 	}
-	return offerOf(*buffer, r, aborted, g.id)
+	return offerOf(*buffer, q.withCutoffs(r), aborted, g.id)
 }
 
 // scanner names the group's scans in Log.ReadFor, so that those of many partitions do not evict

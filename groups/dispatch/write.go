@@ -225,6 +225,7 @@ func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment)
 		q.settings, q.token, q.stateEpoch = q.log.Settings(g.id), grant.FencingToken, grant.StateEpoch
 		q.ledger = ledger.New(&grant, q.log.End(false), q.settings.Rules, at)
 		q.ledger.Expect(g.d.expected.in(q.log.Topic()))
+		q.log.Claimed(grant.State.Start())
 		q.hasTotals = grant.Totals != nil
 		q.ledger.Trim(q.log.Start(), at)
 		if grant.Lost > 0 {

@@ -170,6 +170,7 @@ func (l *Ledger) Acquire(ranges []Range, w *Demand, o Offer, at Moment) []Range 
 		l.lanes.now = max(l.lanes.now, at.Running)
 	}
 	l.dropExpired(o.Tags, at)
+	l.dropTrackedVoid(o.Tags, at)
 	for _, run := range o.Runs {
 		l.skip(from, run.First, at)
 		from, t.run = max(from, run.First), run

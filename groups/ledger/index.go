@@ -5,7 +5,7 @@ import (
 )
 
 // These are the approximate sizes of the index's elements, with the overhead of their maps.
-const holdingBytes, chainBytes, seriesBytes, offsetBytes = 48, 80, 64, 8
+const holdingBytes, chainBytes, seriesBytes, offsetBytes = 48, 80, 80, 8
 
 // Tag holds what the ledger needs to know of a record's content. The hashes are 0 if they do not
 // apply.
@@ -22,6 +22,11 @@ type Tag struct {
 	At   batch.UnixMs
 	// Deadline is the time after which the record is not delivered, or 0.
 	Deadline batch.UnixMs
+	// A void record is not delivered. IsCancelled tells a cancellation from a replacement.
+	IsVoid, IsCancelled bool
+	// Staged orders the records of one Series by their acceptance. A cancellation has made void those
+	// below CancelledBelow. Both are set only for unique jobs.
+	Staged, CancelledBelow batch.Offset
 }
 
 // index relates the unfinished records by their tags. It is not stored: a new ledger rebuilds it
@@ -60,8 +65,9 @@ type chain struct {
 type series struct {
 	unfinished int32
 	// skipBelow is where the log ended when the last run finished.
-	skipBelow batch.Offset
-	at        batch.UnixMs // the Tag.At of the latest run
+	skipBelow    batch.Offset
+	at           batch.UnixMs // the Tag.At of the latest run
+	last, staged batch.Offset // its Tag.Offset and Tag.Staged
 }
 
 type seriesEnd struct {
@@ -120,6 +126,7 @@ func (x *index) addRun(t *Tag) {
 	if h := x.holdings[t.Offset]; h.series == 0 {
 		s := x.series[t.Series]
 		s.unfinished, s.at = s.unfinished+1, max(s.at, t.At)
+		s.last, s.staged = max(s.last, t.Offset), max(s.staged, t.Staged)
 		x.series[t.Series], x.holdings[t.Offset] = s, holding{h.key, t.Series}
 	}
 }
@@ -134,7 +141,8 @@ func (x *index) finish(offset, next batch.Offset) {
 	delete(x.holdings, offset)
 	if h.series != 0 {
 		s := x.series[h.series]
-		x.series[h.series] = series{s.unfinished - 1, x.logEnd, s.at}
+		s.unfinished, s.skipBelow = s.unfinished-1, x.logEnd
+		x.series[h.series] = s
 		x.finishedSeries = append(x.finishedSeries, seriesEnd{h.series, x.logEnd})
 		x.forgetSeries(next)
 	}

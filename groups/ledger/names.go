@@ -14,15 +14,16 @@ import (
 
 const (
 	// nameBytes is the size of a name.
-	nameBytes = 24
+	nameBytes = 32
 	// runNamesMax limits the merging of runs, which holds up the group's requests.
 	runNamesMax = 128 << 10
 )
 
 type name struct {
-	hash   uint64
-	offset batch.Offset
-	at     batch.UnixMs
+	hash           uint64
+	offset         batch.Offset
+	at             batch.UnixMs
+	cancelledBelow batch.Offset // see Tag
 }
 
 // redriven returns the hash under which a unique queue indexes a redriven record, so that a search
@@ -124,7 +125,7 @@ func (l *Ledger) AddNames(o Offer) {
 		if l.rules.IsUnique && t.Series == 0 {
 			hash = redriven(hash)
 		}
-		run = append(run, name{hash, t.Offset, t.At})
+		run = append(run, name{hash, t.Offset, t.At, t.CancelledBelow})
 		if l.rules.IsUnique && t.Offset >= l.next && l.overlaps(t) {
 			l.duplicates = append(l.duplicates, t.Offset)
 		}

@@ -78,6 +78,9 @@ func (l *Ledger) admit(t *Tag, at Moment) (_ share.Phase, ok bool) {
 	phase := share.Released
 	switch {
 	case t == nil:
+	case t.IsVoid:
+		l.countDropped(t.Offset, t.Offset, share.DropCancelled, at)
+		return share.Done, true
 	case t.isExpired(at):
 		l.countDropped(t.Offset, t.Offset, share.DropExpired, at)
 		return share.Done, true

@@ -26,7 +26,27 @@ func (l *Ledger) isCancelledBetween(name uint64, earlier, later batch.UnixMs) bo
 // overlaps reports whether a new record has to be dropped because of an earlier one. A job is no
 // duplicate of one that is about to be cancelled, or neither would run.
 func (l *Ledger) overlaps(t *Tag) bool {
+	l.freeCancelled(t)
 	return l.index.overlaps(t) && !l.isCancelledBetween(t.Series, l.index.series[t.Series].at, t.At)
+}
+
+// freeCancelled keeps the jobs that were cancelled before a new record from making it a duplicate,
+// even if they are still running or have finished.
+func (l *Ledger) freeCancelled(t *Tag) {
+	x := &l.index
+	s, ok := x.series[t.Series]
+	if !ok || s.staged >= t.CancelledBelow {
+		return
+	}
+	if l.freeID(s.last); x.series[t.Series].unfinished > 0 { // They are older than the setting.
+		for offset, h := range x.holdings {
+			if h.series == t.Series {
+				l.freeID(offset)
+			}
+		}
+	}
+	s.unfinished, s.skipBelow = 0, 0
+	x.series[t.Series] = s
 }
 
 // spareLater keeps a job that has finished just ahead of its cancellation from making duplicates of
@@ -53,7 +73,9 @@ func (l *Ledger) findDuplicates(t *Tag) {
 		return
 	}
 	for n := range l.names.find(t.Series, l.next) {
-		if !l.isCancelledBetween(t.Series, t.At, n.at) {
+		if t.Staged < n.cancelledBelow { // The cancellation has arrived since t was read.
+			l.freeID(t.Offset)
+		} else if !l.isCancelledBetween(t.Series, t.At, n.at) {
 			l.duplicates = append(l.duplicates, n.offset)
 		}
 	}
@@ -101,6 +123,7 @@ func (l *Ledger) freeID(offset batch.Offset) {
 		delete(x.holdings, offset)
 	}
 	s := x.series[h.series]
-	x.series[h.series] = series{s.unfinished - 1, s.skipBelow, s.at}
+	s.unfinished--
+	x.series[h.series] = s
 	x.finishedSeries = append(x.finishedSeries, seriesEnd{h.series, x.logEnd})
 }

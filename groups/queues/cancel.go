@@ -20,10 +20,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file cancels, by schedule ID, the unfinished jobs of all share groups in a topic. A sweep
-// asks the coordinators which groups read the topic's partitions, and then calls the leaders.
+// This file counts and drops, by schedule ID, the unfinished jobs of all share groups in a topic. A
+// sweep asks the coordinators which groups read the topic's partitions, and then calls the leaders.
+// From feature level 5 on, it only drops the jobs that the partitions' cutoffs have made void.
 
 const (
 	// sweepCallsMax limits the calls that one step of a sweep runs at once.
@@ -105,13 +107,18 @@ type JobCancellation struct {
 	Topic     string
 	Partition int32 // -1 for all
 	ID        []byte
+	IsPrefix  bool // ID is the beginning of the IDs; it needs KeepsCutoffs
 	DryRun    bool
+	// Tidies drops only the jobs that a stored cancellation has made void, and counts none. It needs
+	// KeepsCutoffs.
+	Tidies bool
 }
 
 // GroupCancelled is the result of a cancellation in one group.
 type GroupCancelled struct {
 	Group string
 	dispatch.Cancelled
+	Dead int // package jobs counts these
 }
 
 // CancelResult is the result of CancelJobs.
@@ -135,11 +142,11 @@ func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (r CancelResul
 		}), err
 	}, cancelRequest{
 		Cancellations: []dispatch.Cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: c.DryRun,
-		isByGroup: true,
+		IsTidying: c.Tidies, IsPrefix: c.IsPrefix, isByGroup: true,
 	}, results)
 	for _, group := range slices.Sorted(maps.Keys(results)) {
 		if found := results[group][0]; found != (dispatch.Cancelled{}) {
-			r.Groups = append(r.Groups, GroupCancelled{group, found})
+			r.Groups = append(r.Groups, GroupCancelled{Group: group, Cancelled: found})
 		}
 	}
 	r.Missed = cmp.Or(r.Missed, missed, n.checkBacklogVersions(c.Topic))
@@ -342,6 +349,10 @@ type cancelRequest struct {
 	Partitions    []busyPartition         `json:"Partitions"`
 	Cancellations []dispatch.Cancellation `json:"Cancellations"`
 	IsDryRun      bool                    `json:"IsDryRun"`
+	// IsTidying selects dispatch.Dispatcher.Tidy. IsPrefix goes with that or IsDryRun, and with one
+	// cancellation. Both need feature level 5.
+	IsTidying bool `json:"IsTidying,omitempty"`
+	IsPrefix  bool `json:"IsPrefix,omitempty"`
 	// isByGroup keeps the results of the groups apart, at the cost of a call for each.
 	isByGroup bool
 }
@@ -398,6 +409,9 @@ func (n *Node) handleCancel(
 		return !ok || p.IdleTo != nil && end <= *p.IdleTo
 	})
 	sum := make([]dispatch.Cancelled, len(q.Cancellations))
+	if len(sum) == 1 && n.KeepsCutoffs() {
+		sum[0].MayHaveDead = q.IsPrefix || n.mayHaveDead(q.Partitions, q.Cancellations[0].ID)
+	}
 	for some := range slices.Chunk(busy, sweepCallsMax) { // Each call has a large result.
 		results, err := InParallel(some, func(p busyPartition) ([]dispatch.Cancelled, error) {
 			return n.cancelIn(ctx, p, q)
@@ -407,6 +421,14 @@ func (n *Node) handleCancel(
 		}
 	}
 	return sum, unconfirmed
+}
+
+// mayHaveDead reports whether a job with an ID may have died in one of the partitions.
+func (n *Node) mayHaveDead(among []busyPartition, id []byte) bool {
+	return slices.ContainsFunc(among, func(b busyPartition) bool {
+		p, err := n.Leading(b.Partition)
+		return err == nil && p.Schedule() != nil && p.Schedule().MayHaveDead(staging.HashID(id))
+	})
 }
 
 // confirmedEnds returns the high watermarks of the partitions whose leadership it can confirm, and
@@ -444,9 +466,20 @@ func (n *Node) confirmedEnds(
 
 func (n *Node) cancelIn(
 	ctx context.Context, p busyPartition, q *cancelRequest,
-) ([]dispatch.Cancelled, error) {
-	results, err := n.Dispatcher.CancelJobs(ctx, string(p.Group), p.Partition, q.Cancellations,
-		q.IsDryRun)
+) (results []dispatch.Cancelled, err error) {
+	switch group := string(p.Group); {
+	case q.IsTidying:
+		var ids [][]byte
+		for i := 0; i < len(q.Cancellations) && !q.IsPrefix; i++ {
+			ids = append(ids, q.Cancellations[i].ID)
+		}
+		err = n.Dispatcher.Tidy(ctx, group, p.Partition, ids)
+	case q.IsPrefix && len(q.Cancellations) == 1:
+		results = make([]dispatch.Cancelled, 1)
+		results[0], err = n.Dispatcher.CountByPrefix(ctx, group, p.Partition, q.Cancellations[0].ID)
+	default:
+		results, err = n.Dispatcher.CancelJobs(ctx, group, p.Partition, q.Cancellations, q.IsDryRun)
+	}
 	if p.IdleTo != nil && errors.Is(err, dispatch.ErrNotSubscribed) {
 		return nil, nil // The members have left before their first fetch.
 	}

@@ -17,6 +17,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
+// This file is needed only below feature level 5. See partition.JobCanceller.
+
 const (
 	// cancelBatchesMax and cancelIDsMax limit the batches that wait for their sweep. The last batch
 	// may exceed the number of IDs.

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/flow"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -52,6 +53,7 @@ type Node struct {
 	monitor   *monitor
 	transfers *transfers
 	canceller *canceller
+	keeper    *keeper
 	keys      keyWatch
 
 	httpWorkers httpWorkers
@@ -68,6 +70,7 @@ type Node struct {
 func Open(o Options) *Node {
 	n := &Node{o: o, peers: o.Replicas.Peers(), transfers: newTransfers()}
 	n.monitor, n.canceller = newMonitor(n), newCanceller(n)
+	n.keeper = &keeper{n: n, tasks: task.NewGroup()}
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
 		IsClustered: o.Replicas.Broker() != nil, ChargeLetters: o.ChargeLetters,
@@ -80,6 +83,7 @@ func Open(o Options) *Node {
 		o.Replicas.Broker().SetTransferHook(n.prepareTransfer)
 	}
 	n.monitor.start()
+	n.keeper.start()
 	o.Replicas.SetJobCanceller(n.canceller)
 	return n
 }
@@ -89,6 +93,7 @@ func (n *Node) Close() {
 	n.monitor.tasks.Stop()
 	n.transfers.tasks.Stop()
 	n.canceller.tasks.Stop()
+	n.keeper.tasks.Stop()
 	n.Dispatcher.Close()
 }
 

@@ -174,6 +174,7 @@ func (n *Node) serve() {
 	resetCall.Handle(n, n.handleReset)
 	settleCall.Handle(n, n.handleSettle)
 	visitCall.Handle(n, n.handleVisit)
+	voidCall.Handle(n, n.handleVoid)
 }
 
 func validExchange(q *share.Exchange) (err error) {
@@ -315,7 +316,8 @@ func (n *Node) ByLeader(partitions []share.Partition) map[int32][]share.Partitio
 }
 
 // handleEnds returns each partition's leader epoch and high watermark. The epoch is
-// batch.NoLeaderEpoch if this node is not the leader.
+// batch.NoLeaderEpoch if this node is not the leader. Every reset asks for them before it is stored,
+// so they also announce that a group may soon need any record.
 func (n *Node) handleEnds(
 	_ context.Context, _ string, q *[]share.Partition,
 ) ([]share.EpochEnd, error) {
@@ -323,6 +325,7 @@ func (n *Node) handleEnds(
 	for i, key := range *q {
 		ends[i].Epoch = batch.NoLeaderEpoch
 		if l, err := n.OpenLog(key); err == nil {
+			l.Claimed(0)
 			if end := l.End(false); l.Check() == nil {
 				ends[i] = share.EpochEnd{Epoch: l.LeaderEpoch(), End: end}
 			}

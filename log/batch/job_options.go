@@ -20,8 +20,9 @@ const (
 type JobOptions struct {
 	// Name is the schedule ID, or nil.
 	Name []byte
-	// Series is the same in all runs of a recurring record. It is the position without its occurrence.
-	Series []byte
+	// Position is the value of HeaderPosition. Series is the same in all runs of a recurring record. It
+	// is the position without its occurrence.
+	Position, Series []byte
 	// Deadline is the time after which the job must not start, or 0.
 	Deadline UnixMs
 	Overlap  Overlap
@@ -39,7 +40,7 @@ func ReadJobOptions(r Record) (o JobOptions) {
 		case HeaderJobName:
 			o.Name = value
 		case HeaderPosition:
-			o.Series = value[:max(bytes.LastIndexByte(value, '.'), 0)]
+			o.Position, o.Series = value, value[:max(bytes.LastIndexByte(value, '.'), 0)]
 		case HeaderJobDeadline:
 			ms, _ := strconv.ParseInt(string(value), 10, 64) // Another text means no deadline.
 			o.Deadline = UnixMs(ms)

@@ -84,7 +84,7 @@ func validLookupResult(f *recordid.LookupResult) (err error) {
 	if f == nil {
 		return nil
 	}
-	for _, byID := range []map[int][]staging.SupersededRef{f.Superseded, f.InTxn} {
+	for _, byID := range []map[int][]staging.SupersededRef{f.Superseded, f.InTxn, f.Jobs} {
 		for _, refs := range byID {
 			for _, at := range refs {
 				err = cmp.Or(err, validRef(at))

@@ -227,8 +227,9 @@ func (p *Partition) checkAndAppend(
 // stored, the plain part is appended. gate applies if the producer state has none for the batch.
 func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *producers.Gate) attempt {
 	original, err := p.checkSequenceLocked(b, st)
-	if original != nil && st.cancelMs != 0 {
-		st.original = new(*original)
+	if original != nil && cmp.Or(st.cancelMs, original.CancelMs) != 0 {
+		// The feature level may have risen since the original, which then has no cutoffs.
+		st.original, st.cancelMs = new(*original), cmp.Or(st.cancelMs, original.CancelMs)
 	}
 	switch {
 	case err != nil:
@@ -236,7 +237,7 @@ func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *produc
 	case original != nil && original.IsSplit:
 		return p.completeSplitLocked(b, st, original)
 	case original != nil:
-		return attempt{ack: p.duplicateAckLocked(original)}
+		return attempt{ack: p.duplicateAckLocked(b.ProducerID(), original)}
 	}
 	// A retry needs no space, so a full disk does not make a stored batch look refused.
 	if err := p.checkRoom(st.refusedFrom()); err != nil {
@@ -338,8 +339,11 @@ func (p *Partition) stampLocked(b batch.Batch, st *appendState, w *written) (err
 // counts the new pending records and remembers the message IDs.
 func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
 	if len(w.info.IDHashes) > 0 {
-		p.staging.Load().schedule.Fence(w.end, w.info.IDHashes)
+		p.fenceLocked(w.end, &w.info)
 		st.stagedIDs = w.info.IDHashes
+	}
+	if r := st.options.ExtraRun; r != nil && st.kind == progress.Staging {
+		p.staging.Load().schedule.ExpectExtraRun(staging.HashID(r.ID))
 	}
 	if w.pending > 0 {
 		p.mu.unapplied.Add(w.end, w.pending)
@@ -380,7 +384,8 @@ func (p *Partition) trackProducerLocked(
 }
 
 // queueBatchAckLocked queues an ack until the high watermark passes its batch. If the batch
-// replaces or cancels records in other partitions, the ack also waits for that propagation.
+// replaces or cancels records in other partitions, the ack also waits for that propagation. So do
+// the acks of the producer's later batches, from which librdkafka infers that it has succeeded.
 func (p *Partition) queueBatchAckLocked(ack *progress.Ack, kind progress.LogKind, w *written) {
 	waiting := progress.QueuedAck{WaitOffset: w.end, DueNow: w.info.DueNow > 0, Ack: ack}
 	switch {
@@ -389,6 +394,8 @@ func (p *Partition) queueBatchAckLocked(ack *progress.Ack, kind progress.LogKind
 	case ack == nil: // The batch is acknowledged with its plain part.
 	case w.info.Duplicates > 0: // The originals may not have been propagated yet.
 		p.queueAfterPropagationLocked(kind, waiting)
+	case p.isPropagatingLocked(w.stored.ProducerID()):
+		p.queueBehindPropagationLocked(kind, waiting)
 	default:
 		p.queueAckLocked(kind, waiting)
 	}
@@ -417,6 +424,7 @@ func (p *Partition) stageLocked(
 		QuotedIDs:      schedule.HasQuotedIDs(),
 		Transactional:  st.txnStaged,
 		FindSuperseded: recordid.RefsOf(st.scheduleIDs.Superseded),
+		FindVoids:      st.findVoids(schedule.MayHaveJob),
 		Running:        st.scheduleIDs.Running,
 		Split:          true,
 		InlineDue:      st.inlineDueNow && !isRecovering && !schedule.IsPaused(),
@@ -453,7 +461,7 @@ func (p *Partition) stageLocked(
 
 // duplicateAckLocked returns the ack for a retried batch. It must not complete before the
 // original's ack, or the producer would take an uncommitted batch for durable.
-func (p *Partition) duplicateAckLocked(e *producers.Entry) *progress.Ack {
+func (p *Partition) duplicateAckLocked(id batch.ProducerID, e *producers.Entry) *progress.Ack {
 	if e.Ack == nil && e.Kind == progress.Staging && e.Replayed {
 		e.Ack = p.replayedAckLocked(e)
 	}
@@ -461,7 +469,11 @@ func (p *Partition) duplicateAckLocked(e *producers.Entry) *progress.Ack {
 		return e.Ack
 	}
 	ack := progress.NewAck(e.Result(p.LogStart()))
-	ack.Complete(nil)
+	if p.isPropagatingLocked(id) {
+		p.queueBehindPropagationLocked(progress.PartitionLog, progress.QueuedAck{Ack: ack})
+	} else {
+		ack.Complete(nil)
+	}
 	return ack
 }
 

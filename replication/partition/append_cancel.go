@@ -15,9 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file passes a batch's cancellations on to share groups, in which a delivered record may wait
-// for a retry. A cancellation in a transaction must not take effect before the commit, so it
-// reaches only pending records.
+// This file is needed only below feature level 5, which has ids_jobs.go instead. It passes a batch's
+// cancellations on to a sweep of the share groups. A cancellation in a transaction starts no sweep.
 
 // Cancellations are the cancelled schedule IDs of an appended batch.
 type Cancellations struct {

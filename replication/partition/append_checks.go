@@ -50,6 +50,7 @@ type appendState struct {
 	split              splitBatch   // used only if the batch is split
 	messageIDs         *dedup.Query // nil if no record has a message ID
 	scheduleIDs        recordid.Batch
+	voiding            voiding
 	keys               []recordid.Key // caches allIDs
 	stagedIDs          []uint64       // hashes of the schedule IDs that this call has appended
 	// fates is what the latest staging has decided, if the caller wants receipts.
@@ -62,7 +63,7 @@ type appendState struct {
 	misspelled  batch.NameGuess // a header that may be a misspelled control header
 	cronWarning string          // see staging.Info.Warning
 	checkedAt   clock.UnixMs    // the time of the last check of the message IDs
-	cancelMs    clock.UnixMs    // Cancellations.Before, or 0 if the batch cannot cancel jobs
+	cancelMs    clock.UnixMs    // Cancellations.Before, or 0 if the batch starts no sweep
 	clockEpoch  uint8           // the clock guard's epoch at the append
 	// original is a copy of the stored batch's entry, if a batch that can cancel jobs is a retry.
 	original *producers.Entry
@@ -124,7 +125,8 @@ func (p *Partition) checkRecords(b batch.Batch, st *appendState) error {
 		}
 		st.messageIDs = ids
 		p.route(b, &sum, st)
-		if sum.Cancels > 0 && !b.IsTransactional() {
+		st.voiding.isOn = st.hasScheduleHeaders && p.node.KeepsCutoffs()
+		if sum.Cancels > 0 && !b.IsTransactional() && !st.voiding.isOn {
 			st.cancelMs = now
 		}
 	}

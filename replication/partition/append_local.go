@@ -215,14 +215,12 @@ func (s sink) append(
 }
 
 // appendBookkeeping appends to the staging log a batch that preserves information before its
-// source is removed: a settlement of deliveries, the record states that replace commands, or the
-// message IDs of deleted records. It returns the new log end offset.
+// source is removed: a settlement of deliveries, the record states and rows that replace commands,
+// or the message IDs of deleted records. It returns the new log end offset.
 func (p *Partition) appendBookkeeping(b batch.Batch) (batch.Offset, error) {
 	a := ownAppend{kind: progress.Staging}
-	if b.Kind() != batch.KindSettlement {
-		a.before = func() error { return p.checkRoom(upkeepRefusedFrom) }
-	}
 	if b.Kind() == batch.KindMessageIDs {
+		a.before = func() error { return p.checkRoom(upkeepRefusedFrom) }
 		a.onAppended = func(base, _ batch.Offset) {
 			p.mu.idsFrom[progress.Staging] = min(p.mu.idsFrom[progress.Staging], base)
 		}

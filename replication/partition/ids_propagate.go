@@ -33,6 +33,40 @@ type unpropagated struct {
 	base         batch.Offset
 	propagations []staging.Propagation
 	ack          progress.QueuedAck // the batch's ack; after a restart, no producer waits for it
+	producer     batch.ProducerID   // of the batch, if there are propagations
+	cancelsJobs  []uint64           // the hashes of the IDs whose jobs the propagations cancel
+}
+
+// addUnpropagatedLocked queues the propagations of a batch.
+func (p *Partition) addUnpropagatedLocked(u unpropagated) {
+	for i := range u.propagations {
+		if c := &u.propagations[i].Command; c.Op == staging.OpCancelJobs {
+			u.cancelsJobs = append(u.cancelsJobs, staging.HashID(c.ID))
+			p.propagatesCutoffs.Store(true)
+		}
+	}
+	u.cancelsJobs = slices.Compact(u.cancelsJobs)
+	p.mu.unpropagated = append(p.mu.unpropagated, u)
+}
+
+// isPropagatingLocked reports whether an idempotent producer has an unpropagated batch.
+func (p *Partition) isPropagatingLocked(id batch.ProducerID) bool {
+	for i := 0; i < len(p.mu.unpropagated) && id >= 0; i++ {
+		if u := &p.mu.unpropagated[i]; u.producer == id && len(u.propagations) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// queueBehindPropagationLocked queues an ack for either log behind the unpropagated batches, of
+// which there must be some.
+func (p *Partition) queueBehindPropagationLocked(kind progress.LogKind, w progress.QueuedAck) {
+	if kind == progress.PartitionLog {
+		last := &p.mu.unpropagated[len(p.mu.unpropagated)-1]
+		w.WaitOffset, w.ThenOffset = last.ack.WaitOffset, w.WaitOffset
+	}
+	p.queueAfterPropagationLocked(progress.Staging, w)
 }
 
 // resumeOffsetLocked returns the staging offset from which a restart or the next leader must resume
@@ -67,8 +101,8 @@ func (p *Partition) queuePropagationLocked(
 		// needs an ack, so use a placeholder.
 		w = progress.QueuedAck{WaitOffset: w.WaitOffset, Ack: progress.NewAck(progress.AppendResult{})}
 	}
-	p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{
-		base: base, propagations: propagations, ack: w,
+	p.addUnpropagatedLocked(unpropagated{
+		base: base, propagations: propagations, ack: w, producer: stored.ProducerID(),
 	})
 }
 
@@ -196,6 +230,9 @@ func (p *Partition) finishPropagation(
 		return nil // The partition has failed concurrently, which failed all acks.
 	}
 	p.mu.unpropagated = slices.Delete(p.mu.unpropagated, 0, len(ready))
+	if len(p.mu.unpropagated) == 0 {
+		p.propagatesCutoffs.Store(false)
+	}
 	p.publishBoundsLocked()
 	if atStartup {
 		// Force a new producer snapshot, because the current one still marks these batches as
@@ -302,20 +339,35 @@ func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offs
 	s := p.staging.Load()
 	// Older versions stored some IDs in JSON quotes. ForQuotedIDs adds commands for that form.
 	for part := range slices.Chunk(s.schedule.ForQuotedIDs(commands), propagatedBatchMax) {
-		ids := make([]uint64, len(part))
-		for i := range part {
-			ids[i] = staging.HashID(part[i].ID)
-		}
-		b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), part)
-		_, err = sink{p}.append(progress.Staging, b, nil, func(_, at batch.Offset) {
-			end = at
-			s.schedule.Fence(at, ids)
+		err = withJobCheck(s.schedule, func(check *jobCheck) error {
+			kept, info := neededCommands(part, check)
+			b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), kept)
+			end, err = sink{p}.append(progress.Staging, b, check.holdsLocked,
+				func(_, at batch.Offset) { p.fenceLocked(at, &info) })
+			return err
 		})
 		if err != nil {
 			return 0, err
 		}
 	}
 	return end, nil
+}
+
+// neededCommands leaves out the cutoffs that can void no job. Most are for a record that is still
+// pending, and which the other command removes.
+func neededCommands(all []staging.Command, check *jobCheck) (kept []staging.Command, info staging.Info) {
+	kept, info.IDHashes = make([]staging.Command, 0, len(all)), make([]uint64, 0, len(all))
+	for _, c := range all {
+		hash := staging.HashID(c.ID)
+		if c.Op.VoidsByID() {
+			if !check.mayHaveJob(hash) {
+				continue
+			}
+			info.Voids = staging.VoidsHere
+		}
+		kept, info.IDHashes = append(kept, c), append(info.IDHashes, hash)
+	}
+	return kept, info
 }
 
 // recoverUnpropagated scans the staging log, starting at from, for batches that may not have been
@@ -342,8 +394,8 @@ func (p *Partition) recoverUnpropagated(l *log.Log, from batch.Offset) error {
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.mu.unpropagated = append(p.mu.unpropagated, unpropagated{
-			base: b.BaseOffset(), propagations: propagations, ack: w,
+		p.addUnpropagatedLocked(unpropagated{
+			base: b.BaseOffset(), propagations: propagations, ack: w, producer: b.ProducerID(),
 		})
 		return nil
 	})

@@ -30,6 +30,12 @@ func (p *Partition) lockIDs(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (release func(), err error) {
 	unlock, err := p.lockAndLookUp(ctx, b, st)
+	if err == nil {
+		if err = p.planVoiding(st); err != nil {
+			unlock()
+			return func() {}, err
+		}
+	}
 	ids := st.scheduleIDs.DeclaredIDs()
 	if err != nil || len(ids) == 0 || st.txnStaged {
 		// The declarations of a transaction take effect at its commit.

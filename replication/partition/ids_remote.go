@@ -121,7 +121,7 @@ func (st *appendState) mergeLookupResults(all []*recordid.LookupResult) {
 	n, ids := &st.scheduleIDs, st.scheduleIDs.All()
 	for _, f := range all {
 		n.Superseded = mergeRefs(n.Superseded, ids, f.Superseded)
-		n.InTxn = mergeRefs(n.InTxn, ids, f.InTxn)
+		n.InTxn, n.Jobs = mergeRefs(n.InTxn, ids, f.InTxn), mergeRefs(n.Jobs, ids, f.Jobs)
 		n.Offline = append(n.Offline, f.Offline...)
 		for _, i := range f.Duplicates {
 			if st.messageIDs != nil && uint(i) < uint(len(st.messageIDs.IDs())) {
@@ -243,21 +243,25 @@ func (st *appendState) lookupResult() *recordid.LookupResult {
 	if st.messageIDs != nil {
 		f.Duplicates = st.messageIDs.Remote()
 	}
-	if len(n.Superseded)+len(n.InTxn) == 0 {
-		return f
-	}
-	f.Superseded, f.InTxn = map[int][]staging.SupersededRef{}, map[int][]staging.SupersededRef{}
-	for i, id := range n.All() {
-		if refs, ok := n.Superseded[id]; ok {
-			f.Superseded[i] = refs
-		}
-		if refs, ok := n.InTxn[id]; ok {
-			f.InTxn[i] = refs
-		}
-		delete(n.Superseded, id)
-		delete(n.InTxn, id)
-	}
+	f.Superseded, f.InTxn, f.Jobs = byIndex(n.Superseded, n), byIndex(n.InTxn, n), byIndex(n.Jobs, n)
 	return f
+}
+
+// byIndex moves the references of byID to a map by the index of the ID in n.
+func byIndex(
+	byID map[string][]staging.SupersededRef, n *recordid.Batch,
+) map[int][]staging.SupersededRef {
+	if len(byID) == 0 {
+		return nil
+	}
+	found := make(map[int][]staging.SupersededRef, len(byID))
+	for i, id := range n.All() {
+		if refs, ok := byID[id]; ok {
+			found[i] = refs
+			delete(byID, id)
+		}
+	}
+	return found
 }
 
 // propagateRemote sends commands to the partitions in other Raft groups, and waits until they are
@@ -305,10 +309,7 @@ func (p *Partition) remoteError(err error) error {
 func (p *Partition) ApplyRemote(ctx context.Context, commands []staging.Command) error {
 	epoch := p.LeaderEpoch()
 	for i := range commands {
-		// This range of Op values contains exactly the two operations that are propagated between
-		// partitions.
-		if c := &commands[i]; c.Op < staging.OpReplacedElsewhere ||
-			c.Op > staging.OpCancelledElsewhere ||
+		if c := &commands[i]; !c.Op.IsPropagated() && !c.Op.VoidsByID() ||
 			len(c.ID) > staging.CommandIDMax {
 			return fmt.Errorf("%w: command %d is not a valid propagated cancellation or replacement",
 				batch.ErrInvalid, i)

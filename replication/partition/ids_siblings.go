@@ -29,6 +29,9 @@ func (p *Partition) lockAndLookUp(
 	if len(all) == 0 {
 		return release, nil
 	}
+	if st.voiding.isOn && len(st.scheduleIDs.Cancelled) > 0 {
+		p.node.Queues.awaitLoaded(ctx)
+	}
 	var remote []*recordid.LookupResult
 	if n := p.siblings(); n.all() != nil {
 		if remote, err = p.lockAndLookUpRemote(ctx, b, st, n.locks, all); err != nil {
@@ -43,7 +46,7 @@ func (p *Partition) lockAndLookUp(
 	}
 	st.mergeLookupResults(remote)
 	if err == nil {
-		err = p.findUnmatched(&st.scheduleIDs)
+		err = p.findUnmatched(st)
 	}
 	if err != nil {
 		release()
@@ -96,7 +99,10 @@ func (n *Siblings) lookUp(
 		return err
 	}
 	scheduled, messageIDs := n.candidates(st)
-	hashes := recordid.Hashes(scheduled)
+	hashes, voiding := recordid.Hashes(scheduled), st.voidingIDs()
+	// The keys begin with those of the scheduled IDs, and the cancelled ones follow.
+	keys := st.allIDs()[:len(st.scheduleIDs.Scheduled)+len(st.scheduleIDs.Cancelled)]
+	newKeys, voidingKeys := keys[:len(st.scheduleIDs.Scheduled)], keys[len(keys)-len(voiding):]
 	for i, q := range others {
 		if q != nil && q == p || q == nil && n.isRemote(int32(i)) {
 			continue
@@ -109,6 +115,14 @@ func (n *Siblings) lookUp(
 		}
 		if len(scheduled) > 0 {
 			if err := q.findScheduleIDs(ctx, scheduled, hashes, st); err != nil {
+				return err
+			}
+		}
+		if len(voiding) > 0 {
+			q.findJobs(voiding, voidingKeys, &st.scheduleIDs)
+		}
+		if len(newKeys) > 0 && !st.txnStaged {
+			if err := q.awaitCancellations(ctx, newKeys, st.isRelease); err != nil {
 				return err
 			}
 		}
@@ -143,7 +157,7 @@ func (p *Partition) findScheduleIDs(
 			n.Superseded = map[string][]staging.SupersededRef{}
 		}
 		if before == (entry.Position{}) {
-			before = entry.Position{Epoch: p.LeaderEpoch(), Offset: s.log.End()}
+			before = p.nextPosition()
 		}
 		here := staging.SupersededRef{Partition: p.index, Before: before}
 		n.Superseded[ids[i]] = recordid.AppendRef(n.Superseded[ids[i]], here)
@@ -196,8 +210,9 @@ func (p *Partition) awaitOriginals(ctx context.Context, ends dedup.Ends) error {
 	return nil
 }
 
-// findUnmatched sets n.Unmatched to the cancelled IDs that match no record in any partition.
-func (p *Partition) findUnmatched(n *recordid.Batch) error {
+// findUnmatched finds the cancelled IDs that match no record and no job in any partition.
+func (p *Partition) findUnmatched(st *appendState) error {
+	n := &st.scheduleIDs
 	if len(n.Cancelled) == 0 {
 		return nil
 	}
@@ -213,8 +228,12 @@ func (p *Partition) findUnmatched(n *recordid.Batch) error {
 			return p.lookupError(err)
 		}
 	}
+	s := p.scheduleWithQueues()
 	for _, id := range n.Cancelled {
-		if _, inTxn := n.InTxn[id]; !inTxn && !known[id] && len(n.Superseded[id]) == 0 {
+		_, inTxn := n.InTxn[id]
+		mayHaveJob := st.voiding.isOn &&
+			(len(n.Jobs[id]) > 0 || s != nil && s.MayHaveJob(staging.HashIDString(id)))
+		if !inTxn && !known[id] && len(n.Superseded[id]) == 0 && !mayHaveJob {
 			n.Unmatched = append(n.Unmatched, id)
 		}
 	}

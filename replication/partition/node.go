@@ -55,6 +55,7 @@ type Node struct {
 	Recoveries *timer.Recoveries
 	Schedules  *timer.Resources
 	Alarms     *alarm.Set
+	Queues     *Queues // nil if the node serves no share groups
 
 	// CommitOnce runs one commit in manual mode, where a wait for a commit would otherwise never end.
 	CommitOnce func() error
@@ -63,6 +64,10 @@ type Node struct {
 	KnowsConfigs func() bool
 	// RequireLevel is staging.Plan.RequireLevel. It runs with Partition.mu held.
 	RequireLevel func(needed int) error
+	// SupportsCutoffs reports whether the cluster has feature level 5. EnableCutoffs must then succeed
+	// before a cutoff or a pin is stored, and may write to the disk.
+	SupportsCutoffs func() bool
+	EnableCutoffs   func() error
 	// KeepsOwner reports whether recurring records are stored with their owner. It runs with
 	// Partition.mu held.
 	KeepsOwner func(staging.Owner) bool

@@ -333,6 +333,9 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 			return p.config.Load().Codec()
 		},
 		HistoryMs:      func() int64 { return p.config.Load().HistoryMs },
+		HasQueues:      p.node.Queues.exist,
+		NeedsFloor:     func() { p.node.Queues.needFloor(p) },
+		OnCutoffs:      func() { p.node.Queues.needTidying(p) },
 		LastDeliveryMs: last,
 		ChargeRun:      p.node.ChargeRun,
 		OnNowDone:      p.onNowDone,

@@ -151,8 +151,15 @@ func (p *Partition) Command(
 	if err != nil {
 		return nil, err
 	}
+	return p.awaitOutcomes(ctx, future)
+}
+
+// awaitOutcomes waits until an operator's batch has taken effect.
+func (p *Partition) awaitOutcomes(
+	ctx context.Context, future *timer.CommandFuture,
+) ([]timer.Outcome, error) {
 	if p.node.Manual {
-		if err := p.stepUntil(s, future); err != nil {
+		if err := p.stepUntil(p.staging.Load(), future); err != nil {
 			return nil, err
 		}
 	}

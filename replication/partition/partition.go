@@ -84,6 +84,8 @@ type Partition struct {
 	ended      chan struct{} // closed when the partition closes
 	declaring  chan struct{} // a semaphore for batches that declare recurring jobs
 	traffic    traffic
+	// propagatesCutoffs is set while mu.unpropagated may have an entry with cancelsJobs.
+	propagatesCutoffs atomic.Bool
 	// postponedFor identifies the latest clock step for which Postpone has succeeded.
 	postponedFor atomic.Int64
 

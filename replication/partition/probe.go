@@ -54,7 +54,7 @@ func (r Probe) ProducerState() *producers.State { return r.p.mu.producerState }
 // commit.
 func (r Probe) ReleaseNext(id batch.ProducerID) error {
 	base, released, _ := r.ProducerState().TxnStaged.Next(id)
-	return r.p.releaseBatch(id, base, released)
+	return r.p.releaseBatch(id, base, released, &jobCheck{s: r.p.Schedule(), isCautious: true})
 }
 
 // IDLocks returns the topic's record ID locks.

@@ -62,6 +62,15 @@ func (l Leadership) Confirm(ctx context.Context) error {
 	return l.await(ctx, l.p.group().ReadIndex())
 }
 
+// BeginConfirm is like Confirm, but does not wait. It returns nil on a single node. The caller must
+// call Check after the confirmation.
+func (l Leadership) BeginConfirm() *raftgroup.ReadIndex {
+	if !l.p.isReplica() {
+		return nil
+	}
+	return l.p.group().ReadIndex()
+}
+
 func (l Leadership) await(ctx context.Context, c *raftgroup.ReadIndex) error {
 	if !l.p.node.Manual {
 		select {

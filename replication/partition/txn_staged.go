@@ -71,7 +71,8 @@ func (p *Partition) releaseWhile(
 		if err := p.releaseEarlier(stored, began); err != nil {
 			return err
 		}
-		err = p.releaseBatch(id, base, released)
+		err = withJobCheck(p.Schedule(),
+			func(check *jobCheck) error { return p.releaseBatch(id, base, released, check) })
 		if err != nil && !errors.Is(err, timer.ErrFenced) {
 			return err
 		}
@@ -79,13 +80,15 @@ func (p *Partition) releaseWhile(
 }
 
 // releaseBatch releases one batch. Here timer.ErrFenced only means that nothing was appended:
-// either another goroutine has already released the batch, or the clock epoch or leader epoch has
-// changed. The caller then looks up the next unreleased batch again.
-func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, released int) error {
+// another goroutine has already released the batch, the clock epoch or leader epoch has changed, or
+// a job has appeared. The caller then looks up the next unreleased batch again.
+func (p *Partition) releaseBatch(
+	id batch.ProducerID, base batch.Offset, released int, check *jobCheck,
+) error {
 	defer p.siblings().begin()()
 	epoch := p.LeaderEpoch()
 	now, clockEpoch := p.node.Clock.Stamp()
-	r, unlock, err := p.prepareRelease(base, staging.Commit{
+	r, unlock, err := p.prepareRelease(base, check, staging.Commit{
 		Now: now, Released: released, ClockEpoch: clockEpoch, Postpone: p.node.Clock.Correction,
 	})
 	if err != nil {
@@ -104,11 +107,12 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 		// corrects only released batches that are already in the staging log, so it would miss this
 		// batch. The due times must then be computed again.
 		_, currentEpoch := p.node.Clock.Stamp()
-		return ok && at == base && currentEpoch == clockEpoch && p.LeaderEpoch() == epoch
+		return ok && at == base && currentEpoch == clockEpoch && p.LeaderEpoch() == epoch &&
+			check.holdsLocked()
 	}
 	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
 		p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
-		p.staging.Load().schedule.Fence(end, r.info.IDHashes)
+		p.fenceLocked(end, &r.info)
 		p.mu.unapplied.Add(end, r.info.Pending())
 		p.trackUntrustedLocked(&r.info)
 		if len(r.ids) > 0 {
@@ -124,17 +128,17 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 // prepareRelease builds the staged form of a txn-staged batch. Its schedule IDs now take effect in
 // the whole topic, so they stay locked until unlock is called.
 func (p *Partition) prepareRelease(
-	base batch.Offset, c staging.Commit,
+	base batch.Offset, check *jobCheck, c staging.Commit,
 ) (r releasedBatch, unlock func(), err error) {
 	r, err = buildReleased(p.logOf(progress.Staging), base, c)
 	if err != nil {
 		return r, nil, p.readError(err)
 	}
-	others := p.siblings().all()
-	if others == nil && !r.info.Recurs || len(r.info.IDHashes) == 0 {
+	st := &appendState{isRelease: true, cfg: p.config.Load()}
+	st.voiding.isOn = (r.info.Cancels > 0 || st.cfg.ReplacesJobs) && p.node.KeepsCutoffs()
+	if p.siblings().all() == nil && !r.info.Recurs && !st.voiding.isOn || len(r.info.IDHashes) == 0 {
 		return r, func() {}, nil
 	}
-	st := &appendState{isRelease: true}
 	if st.scheduleIDs, err = recordid.OfStaged(r.batch, r.info.Recurs); err != nil {
 		return r, nil, p.readError(err)
 	}
@@ -142,7 +146,8 @@ func (p *Partition) prepareRelease(
 		return r, nil, err
 	}
 	c.FindSuperseded, c.Running = recordid.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
-	if c.FindSuperseded != nil || len(c.Running) > 0 {
+	c.FindVoids = st.findVoids(check.mayHaveJob)
+	if c.FindSuperseded != nil || c.FindVoids != nil || len(c.Running) > 0 {
 		if r, err = buildReleased(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()
 			return r, nil, p.readError(err)

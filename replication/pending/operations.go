@@ -105,6 +105,7 @@ func NewOperations(peers *cluster.Peers, n Node, pausesAtOnce int) *Operations {
 	countOp.serve(c)
 	histogramOp.serve(c)
 	executeOp.serve(c)
+	cancelIDOp.serve(c)
 	pauseOp.serve(c)
 	overdueOp.serve(c)
 	expiredOp.serve(c)

@@ -1,6 +1,9 @@
 package recordid
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -14,6 +17,9 @@ type Batch struct {
 	Cancelled []string
 	// Superseded maps an ID to the other partitions that may have a pending record with that ID.
 	Superseded map[string][]staging.SupersededRef
+	// Jobs maps an ID that the batch cancels or replaces to the other partitions in which a share group
+	// may have a job with it, now or when the propagation arrives.
+	Jobs map[string][]staging.SupersededRef
 	// InTxn has the IDs that the batch's transaction has used before, each with the other partitions
 	// in which it was used.
 	InTxn     map[string][]staging.SupersededRef
@@ -105,8 +111,27 @@ func RefsOf(byID map[string][]staging.SupersededRef) func(id string) []staging.S
 // AppendRef appends e unless the last reference is to the same partition, which happens if a batch
 // has an ID twice.
 func AppendRef(refs []staging.SupersededRef, e staging.SupersededRef) []staging.SupersededRef {
-	if len(refs) > 0 && refs[len(refs)-1].Partition == e.Partition {
+	if EndsWith(refs, e.Partition) {
 		return refs
 	}
 	return append(refs, e)
+}
+
+// EndsWith reports whether the last reference is to a partition.
+func EndsWith(refs []staging.SupersededRef, partition int32) bool {
+	return len(refs) > 0 && refs[len(refs)-1].Partition == partition
+}
+
+// SupersedeJobs adds Jobs to Superseded, so that the propagation reaches those partitions too.
+func (n *Batch) SupersedeJobs() {
+	if n.Superseded == nil {
+		n.Superseded = make(map[string][]staging.SupersededRef, len(n.Jobs))
+	}
+	for id, jobs := range n.Jobs {
+		refs := slices.Concat(n.Superseded[id], jobs)
+		slices.SortStableFunc(refs,
+			func(a, b staging.SupersededRef) int { return cmp.Compare(a.Partition, b.Partition) })
+		n.Superseded[id] = slices.CompactFunc(refs,
+			func(a, b staging.SupersededRef) bool { return a.Partition == b.Partition })
+	}
 }

@@ -83,11 +83,14 @@ type LookupResult struct {
 	Duplicates []int                           `json:"Duplicates,omitempty"` // indexes in MessageIDs
 	Offline    []int32                         `json:"Unasked,omitempty"`
 	Continued  *Continued                      `json:"Continued,omitempty"`
+	// Jobs is Batch.Jobs. It is sent at any feature level, which the sender may learn of first.
+	Jobs map[int][]staging.SupersededRef `json:"Jobs,omitempty"`
 }
 
 // IsEmpty reports whether the lookup has found nothing.
 func (r *LookupResult) IsEmpty() bool {
-	return len(r.Superseded)+len(r.InTxn)+len(r.Duplicates)+len(r.Offline) == 0 && r.Continued == nil
+	return len(r.Superseded)+len(r.InTxn)+len(r.Duplicates)+len(r.Offline)+len(r.Jobs) == 0 &&
+		r.Continued == nil
 }
 
 // IDs is a list of IDs in an RPC. It has its own encoding, because an ID may contain bytes that a

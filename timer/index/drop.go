@@ -12,7 +12,7 @@ func (ix *Pebble) Drop(p PartitionNumber) error {
 	ix.filters.drop(p)
 	return ix.Summary(p).reset(func() error {
 		return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceSummary,
-			spaceHistory)
+			spaceHistory, spaceRows)
 	})
 }
 
@@ -25,7 +25,7 @@ func (ix *Pebble) Purge(p PartitionNumber) error {
 	ix.filters.drop(p)
 	ix.summaries.remove(p)
 	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux, spaceSummary,
-		spaceHistory)
+		spaceHistory, spaceRows)
 }
 
 // dropUsed deletes the partition's keys in the given keyspaces, skipping empty ones. After each
@@ -73,7 +73,7 @@ func (ix *Pebble) drop(p PartitionNumber, spaces ...byte) error {
 func (ix *Pebble) EraseOthers(ctx context.Context, used []PartitionNumber) error {
 	from := PartitionNumber(1)
 	for _, to := range used {
-		for _, space := range []byte{spaceIDs, spaceAux, spaceHistory} {
+		for _, space := range []byte{spaceIDs, spaceAux, spaceHistory, spaceRows} {
 			err := ix.check()
 			if err == nil && from < to {
 				err = dbOf(ix).Compact(ctx, spaceKey(space, from), spaceKey(space, to), false)

@@ -38,6 +38,7 @@ type Change struct {
 	Remove    []entry.Key
 	IDs       []IDMapping
 	Overrides []Override
+	Rows      []Row
 	// RemoveFrom and RemoveTo additionally delete the key range [RemoveFrom, RemoveTo), which may be
 	// empty.
 	RemoveFrom, RemoveTo entry.Key
@@ -57,13 +58,13 @@ type Change struct {
 func (c *Change) Reset() {
 	*c = Change{
 		Add: c.Add[:0], Update: c.Update[:0], Remove: c.Remove[:0], IDs: c.IDs[:0],
-		Overrides: c.Overrides[:0], RemoveRecurring: c.RemoveRecurring[:0],
+		Overrides: c.Overrides[:0], RemoveRecurring: c.RemoveRecurring[:0], Rows: c.Rows[:0],
 	}
 }
 
 // Len returns the number of operations in the change.
 func (c *Change) Len() int {
-	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.IDs) + len(c.Overrides)
+	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.IDs) + len(c.Overrides) + len(c.Rows)
 }
 
 // IDMapping maps a schedule ID to the key of its entry.
@@ -124,6 +125,10 @@ type Index interface {
 	// ListIDs returns up to limit schedule IDs that have the prefix, in ascending order starting at
 	// from.
 	ListIDs(p PartitionNumber, prefix, from string, limit int) (ids []string, err error)
+	// Row returns the row of a schedule ID. It has only the ID if there is none.
+	Row(p PartitionNumber, id string) (Row, error)
+	// ListRows returns up to limit rows, in ascending order of their IDs, starting at from.
+	ListRows(p PartitionNumber, from string, limit int) ([]Row, error)
 	// Summary returns the summary of the partition's due times. It is valid after Load or Drop, and
 	// stays the same object until the partition is deleted.
 	Summary(p PartitionNumber) *Summary
@@ -134,7 +139,7 @@ type Index interface {
 	Snapshot(p PartitionNumber) (Snapshot, error)
 	// History returns a reader of the keys that Change.SetHistory has written.
 	History(p PartitionNumber) History
-	// Drop deletes the partition's entries, ID mappings, overrides, history and Applied.
+	// Drop deletes the partition's entries, ID mappings, overrides, rows, history and Applied.
 	Drop(p PartitionNumber) error
 	// Flush makes all changes so far durable.
 	Flush() error

@@ -20,6 +20,7 @@ const (
 	spaceAux       byte = 5 // partition, any bytes -> see Aux
 	spaceSummary   byte = 6 // partition -> stamp, dues.Summary
 	spaceHistory   byte = 7 // partition, any bytes -> see package history
+	spaceRows      byte = 8 // partition, schedule ID -> Row
 )
 
 const (

@@ -331,6 +331,9 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	if err := putOverrides(b, p, c.Overrides); err != nil {
 		return ix.handleError("place", err)
 	}
+	if err := putRows(b, p, c.Rows); err != nil {
+		return ix.handleError("store rows", err)
+	}
 	if err := putHistory(b, p, &c.history); err != nil {
 		return ix.handleError("store history", err)
 	}

@@ -42,7 +42,7 @@ const (
 	// OpCancelledElsewhere removes a record whose ID was cancelled in another partition.
 	OpCancelledElsewhere Op = 9
 
-	// Version 0.3.0 cannot read the remaining operations, which apply to recurring records.
+	// Version 0.3.0 cannot read the next three operations, which apply to recurring records.
 
 	// OpPauseRecord makes a record skip its runs. Operators issue it.
 	OpPauseRecord Op = 10
@@ -52,8 +52,26 @@ const (
 	// record if Due is entry.Never.
 	OpSkip Op = 12
 
-	opLast = OpSkip
+	// The remaining operations need feature level 5. They raise a field in the row of a schedule ID
+	// (index.Row), so their order and their repetition do not matter.
+
+	// OpCancelJobs voids the delivered records that were staged before the position in Key.
+	OpCancelJobs Op = 13
+	// OpReplaceJobs is like OpCancelJobs, for a replacement.
+	OpReplaceJobs Op = 14
+	// OpCancelJobsByPrefix is like OpCancelJobs, for every schedule ID that begins with ID.
+	OpCancelJobsByPrefix Op = 15
+	// OpPin notes that a job with the ID had a dead letter at the time Key.Due.
+	OpPin Op = 16
+
+	opLast = OpPin
 )
+
+// ChangesRow reports whether the operation changes the row of a schedule ID, and no pending record.
+func (op Op) ChangesRow() bool { return op >= OpCancelJobs }
+
+// VoidsByID reports whether the operation raises a cutoff of exactly one schedule ID.
+func (op Op) VoidsByID() bool { return op == OpCancelJobs || op == OpReplaceJobs }
 
 // IsOperatorOp reports whether the operation is one that operators issue.
 func (op Op) IsOperatorOp() bool {
@@ -94,6 +112,14 @@ func (op Op) String() string {
 		return "resume record"
 	case OpSkip:
 		return "skip"
+	case OpCancelJobs:
+		return "cancel jobs"
+	case OpReplaceJobs:
+		return "replace jobs"
+	case OpCancelJobsByPrefix:
+		return "cancel jobs by prefix"
+	case OpPin:
+		return "pin"
 	default:
 		return fmt.Sprintf("Verb(%d)", uint8(op))
 	}

@@ -59,11 +59,12 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 	if marksQuotedIDs(&control, p) {
 		d.Flags |= FlagQuotedIDs
 	}
+	options := optionsFrom(&control, p.FindSuperseded)
 	if control.Cancel != nil {
 		d.Action = ActionCancel
-		return d, d.setOptions(optionsFrom(&control, p.FindSuperseded))
+		options.findVoids(p.FindVoids)
+		return d, d.setOptions(options)
 	}
-	options := optionsFrom(&control, p.FindSuperseded)
 	if p.Names.Ts != "" && control.HasTs {
 		options.TimeHeader = []byte(p.Names.Ts)
 	}
@@ -85,7 +86,8 @@ func (d *Decision) schedule(
 	job, isPending := p.Running[string(c.ID)]
 	if isPending && !job.Restarts {
 		err = d.continueJob(job, options)
-	} else {
+	} else { // A declaration that continues a job voids nothing, or the job would lose a run.
+		options.findVoids(p.FindVoids)
 		err = d.start(c, options, jitter, p)
 	}
 	if err != nil {
@@ -127,7 +129,7 @@ const (
 
 // checkLevel rejects a decision that some broker of the cluster may be unable to read.
 func (d *Decision) checkLevel(options *ScheduleOptions, p *Plan) error {
-	if d.version == decisionVersionControls && p.RequireLevel != nil {
+	if options.hasRunControl() && p.RequireLevel != nil {
 		if err := p.RequireLevel(RunControlsLevel); err != nil {
 			header, what := options.runControl()
 			return headerError(header, what+err.Error())

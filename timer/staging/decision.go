@@ -85,12 +85,18 @@ func (d *Decision) setOptionsIn(scratch []byte, opts *ScheduleOptions) error {
 	}
 	d.options = opts.append(scratch[:0])
 	switch {
-	case opts.hasRunControl():
+	case opts.hasRunControl() || opts.Voids != 0:
 		if len(d.options) == 0 {
 			d.options = append(d.options, 0) // An extra run may have none of the other fields.
 		}
-		d.options = opts.appendRunControls(d.owner.append(opts.Recur.appendExtension(d.options)))
-		d.version = decisionVersionControls
+		owner := d.owner
+		if !opts.Recur.recurs() && opts.ExtraRunOf == nil {
+			owner = Owner{}
+		}
+		d.options = opts.appendRunControls(owner.append(opts.Recur.appendExtension(d.options)))
+		if d.version = decisionVersionControls; opts.Voids != 0 {
+			d.version, d.options = decisionVersionVoids, append(d.options, byte(opts.Voids))
+		}
 	case opts.Recur.recurs() && !d.owner.IsZero():
 		d.version, d.options = decisionVersionOwned, d.owner.append(opts.Recur.appendExtension(d.options))
 	case opts.Recur.extension() != "":
@@ -118,6 +124,14 @@ func (d *Decision) hasSuperseded() bool {
 	return len(d.options) > 0 && d.options[0]&optSuperseded != 0
 }
 
+// Voids returns ScheduleOptions.Voids, without decoding the other options.
+func (d *Decision) Voids() Voids {
+	if d.version != decisionVersionVoids || len(d.options) == 0 {
+		return 0
+	}
+	return Voids(d.options[len(d.options)-1])
+}
+
 // Options decodes the record's schedule options.
 func (d *Decision) Options() (ScheduleOptions, error) {
 	return decodeOptions(d.options, d.version)
@@ -126,12 +140,14 @@ func (d *Decision) Options() (ScheduleOptions, error) {
 const (
 	// A decision has version 1 without schedule options, and version 2 with them. It has version 3 if
 	// its recurrence has an overlap policy, jitter or a cron extension, and version 4 if it names the
-	// owner of a recurring record. Version 5 has the options of run_controls.go.
+	// owner of a recurring record. Version 5 has the options of run_controls.go, and version 6 also
+	// has Voids.
 	decisionVersion         = 1
 	decisionVersionOptions  = 2
 	decisionVersionExtended = 3
 	decisionVersionOwned    = 4
 	decisionVersionControls = 5
+	decisionVersionVoids    = 6
 	// decisionBytes is the size of the fixed part at the end of the decision header. The fixed size
 	// lets a reader find the decision without parsing the record.
 	decisionBytes = 32
@@ -205,7 +221,7 @@ func decisionOf(rec []byte) (Decision, error) {
 			return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 		}
 	case decisionVersionOptions, decisionVersionExtended, decisionVersionOwned,
-		decisionVersionControls:
+		decisionVersionControls, decisionVersionVoids:
 		d.version = v[0]
 		var ok bool
 		if d.options, ok = optionsBefore(rec[:at]); !ok {
@@ -213,7 +229,7 @@ func decisionOf(rec []byte) (Decision, error) {
 		}
 	default:
 		return Decision{}, fmt.Errorf("%w: version %d, this server knows %d; start the version"+
-			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionControls)
+			" that wrote it, or a newer one", ErrBadDecision, v[0], decisionVersionVoids)
 	}
 	if d.Action > ActionDrop || d.Flags&^flagsAll != 0 ||
 		d.Codec < compression.None || d.Codec > compression.Zstd {

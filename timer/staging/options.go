@@ -35,6 +35,8 @@ type ScheduleOptions struct {
 	// ExtraRunOf is the schedule ID of the recurring record of which this single record is an extra
 	// run. Recur then has only that record's overlap policy, and ID is empty.
 	ExtraRunOf []byte
+	// Voids says where the record also ends the jobs that were delivered with its ID.
+	Voids Voids
 }
 
 // Recurrence specifies when a recurring record is delivered. The zero value means that the record
@@ -235,8 +237,8 @@ func (r *Recurrence) readExtension(d *varint.Reader) (ok bool) {
 }
 
 // decodeOptions decodes the output of ScheduleOptions.append, followed by that of appendExtension
-// from version 3 on, by the owner from version 4 on, and by that of appendRunControls in version 5.
-// The byte slices in the result alias p.
+// from version 3 on, by the owner from version 4 on, by that of appendRunControls from version 5 on,
+// and by Voids in version 6. The byte slices in the result alias p.
 func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 	opts := noOptions
 	if len(p) == 0 {
@@ -277,10 +279,13 @@ func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 	if version >= decisionVersionOwned {
 		opts.Owner = readOwner(&d)
 	}
-	if version == decisionVersionControls {
+	if version >= decisionVersionControls {
 		opts.readRunControls(&d)
 	}
-	if version >= decisionVersionExtended {
+	if version == decisionVersionVoids {
+		opts.Voids = Voids(d.Unsigned(uint64(VoidsHere | VoidsElsewhere)))
+		isValid = isValid && has&(optID|optCancel) != 0
+	} else if version >= decisionVersionExtended {
 		isValid = isValid && opts.Recur.recurs() == (opts.ExtraRunOf == nil)
 	}
 	both := optCron | optEvery

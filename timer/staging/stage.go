@@ -32,6 +32,8 @@ type Plan struct {
 	// FindSuperseded returns the other partitions of the topic that may hold a pending record with the
 	// ID. It is nil if there are no other partitions.
 	FindSuperseded func(id string) []SupersededRef
+	// FindVoids is nil if no record of the batch can void a job.
+	FindVoids FindVoids
 	// Running holds the pending jobs that the batch declares again, by schedule ID.
 	Running map[string]Running
 	// QuotedIDs is set if pending records may have IDs in JSON quotes, as older versions stored them.
@@ -85,6 +87,7 @@ type Info struct {
 	// Supersedes is set if commands must be propagated to other partitions once the batch is durable.
 	// See PropagationsOf.
 	Supersedes bool
+	Voids      Voids // of all records
 	// Warning describes the first cron expression that may not mean what its producer intends.
 	Warning string
 }
@@ -145,7 +148,7 @@ func StageFrom(
 			info.IDHashes = append(info.IDHashes, HashID(d.id))
 		}
 		info.countDecision(&d, &p)
-		info.Supersedes = info.Supersedes || d.hasSuperseded()
+		info.Supersedes, info.Voids = info.Supersedes || d.hasSuperseded(), info.Voids|d.Voids()
 		info.countUntrusted(&d)
 		if p.Transactional {
 			if rec, d, ok, err = stageForTxn(rec, d, &info); err != nil {

@@ -142,8 +142,8 @@ func (ks *KnownStates) IsPaused() bool { return ks.paused }
 // Covers reports whether the known states already include the effect of command c at the given
 // staging offset.
 func (ks *KnownStates) Covers(c *Command, at Offset) bool {
-	if ks == nil || c.Op.IsPropagated() {
-		return false // The position of a propagated command is a bound and identifies no record.
+	if ks == nil || c.Op.IsPropagated() || c.Op.ChangesRow() {
+		return false // The position of such a command is a cutoff and identifies no record.
 	}
 	if c.Op == OpPause || c.Op == OpResume {
 		return at < ks.asOf

@@ -65,15 +65,18 @@ func (opts *ScheduleOptions) findSuperseded(find func(id string) []SupersededRef
 	}
 }
 
-// appendPropagations appends one command for each partition in opts.Superseded.
+// appendPropagations appends the commands for each partition in opts.Superseded.
 func (opts *ScheduleOptions) appendPropagations(out []Propagation) []Propagation {
-	c := Command{Op: OpReplacedElsewhere, ID: opts.ID}
+	c, voids := Command{Op: OpReplacedElsewhere, ID: opts.ID}, opts.Cutoff(entry.Position{})
 	if opts.Cancel != nil {
 		c.Op, c.ID = OpCancelledElsewhere, opts.Cancel
 	}
 	for _, e := range opts.Superseded {
 		c.Key = entry.Key{Position: e.Before}
 		out = append(out, Propagation{Partition: e.Partition, Command: c})
+		if voids.Key = c.Key; opts.Voids&VoidsElsewhere != 0 {
+			out = append(out, Propagation{Partition: e.Partition, Command: voids})
+		}
 	}
 	return out
 }

@@ -59,6 +59,7 @@ type Commit struct {
 	// Postpone, if set, corrects due times that were computed from an untrusted clock.
 	Postpone       Postponement
 	FindSuperseded func(id string) []SupersededRef // as in Plan
+	FindVoids      FindVoids                       // as in Plan
 	Running        map[string]Running              // as in Plan
 }
 
@@ -109,7 +110,8 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
 	job, isPending := c.Running[string(options.ID)]
-	if isPending && !job.Restarts {
+	continues := isPending && !job.Restarts
+	if continues {
 		if err := d.continueJob(job, &options); err != nil {
 			return err
 		}
@@ -117,8 +119,11 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	d.inheritPause(&job, &options)
 	i.countUntrusted(d)
 	options.Superseded = nil // The txn-staged references only served EarlierInTxn.
-	if options.findSuperseded(c.FindSuperseded); len(options.Superseded) > 0 || d.hasSuperseded() {
-		i.Supersedes = i.Supersedes || len(options.Superseded) > 0
+	if options.findSuperseded(c.FindSuperseded); !continues {
+		options.findVoids(c.FindVoids)
+	}
+	if len(options.Superseded) > 0 || d.hasSuperseded() || options.Voids != 0 {
+		i.Supersedes, i.Voids = i.Supersedes || len(options.Superseded) > 0, i.Voids|options.Voids
 		if err := d.setOptions(options); err != nil {
 			return err
 		}

@@ -341,6 +341,7 @@ func (s *Server) openStorage(ctx context.Context) error {
 		return err
 	}
 	o := replication.Options{
+		ServesQueues:             true,
 		Broker:                   s.broker,
 		DataDir:                  s.config.DataDir,
 		AcceptLoss:               s.config.Cluster.AcceptLoss,

@@ -180,6 +180,8 @@ type redriveRecord struct {
 	offset, at batch.Offset // of the original record, and of the dead letter
 	hasOptions bool         // see package job
 	messageID  string
+	job        queues.NamedJob
+	isVoid     bool
 }
 
 // endRun ends the current run before an offset. It leaves out a run that would only add a gap.
@@ -275,7 +277,7 @@ func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic)
 			batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
 	}
 	to := queues.KeyOf(topic, l.Partition)
-	return redriveRecord{fields, topic, to, l.Offset, l.at, hasOptions, id}
+	return redriveRecord{fields, topic, to, l.Offset, l.at, hasOptions, id, namedJobOf(r), false}
 }
 
 // checkSend returns an error if another redrive's claim forbids sending the record.
@@ -294,10 +296,15 @@ func (s *redriveStep) checkSend(r *redriveRecord, ownClaim int64) error {
 }
 
 // commit claims the step's dead letters, appends their records, and marks them as done.
-func (s *redriveStep) commit() error {
+func (s *redriveStep) commit() (err error) {
 	done := deadletter.Union(s.runs...)
 	if done.IsEmpty() {
 		return nil
+	}
+	if s.n.KeepsCutoffs() {
+		if s.records, err = s.withoutVoid(s.records, true, func(*redriveRecord) {}); err != nil {
+			return err
+		}
 	}
 	if len(s.records) == 0 {
 		return s.change(s.p, deadletter.Change{Done: done})
@@ -309,8 +316,7 @@ func (s *redriveStep) commit() error {
 		ID: abandonedID + 1 + rand.Int64N(math.MaxInt64-1), Offsets: done, At: s.n.now(),
 		DedupMs: s.n.dedupMs(weakest), IsSelective: !s.o.IsEmpty(),
 	}
-	err := s.claim(&claim)
-	if err != nil {
+	if err = s.claim(&claim); err != nil {
 		s.release(&claim)
 		return err
 	}

@@ -1,9 +1,11 @@
 package jobs
 
 import (
+	"context"
 	"errors"
 
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -35,6 +37,13 @@ func New(node *queues.Node) *Service {
 	redrivenCall.Handle(node, n.handleRedriven)
 	redrivesCall.Handle(node, n.handleRedrives)
 	storedJobsCall.Handle(node, n.handleStoredJobs)
+	node.SetLetterTidier(func(ctx context.Context, group, topic string) error {
+		_, err := n.tidyLetters(ctx, group, topic, nil, false)
+		if errors.Is(err, queues.ErrRefused) || errors.Is(err, share.ErrNotShareGroup) {
+			return nil // Another attempt would not help.
+		}
+		return err
+	})
 	return n
 }
 

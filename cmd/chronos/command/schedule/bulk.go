@@ -117,7 +117,7 @@ func checkComplete(warnings io.Writer, jobs *httpapi.CancelledJobs) error {
 	}
 }
 
-var jobStates = [...]string{"ready", "running", "retrying", "blocked"}
+var jobStates = [...]string{"ready", "running", "retrying", "blocked", "dead"}
 
 // jobsText returns the lines about the jobs that a cancellation reaches, or "" for nil.
 func jobsText(verb string, jobs *httpapi.CancelledJobs) string {
@@ -128,7 +128,7 @@ func jobsText(verb string, jobs *httpapi.CancelledJobs) string {
 		verb, jobs.Running)
 	for _, q := range jobs.Queues {
 		var found []string
-		for i, count := range []int{q.Ready, q.Running, q.Retrying, q.Blocked} {
+		for i, count := range []int{q.Ready, q.Running, q.Retrying, q.Blocked, q.Dead} {
 			if count > 0 {
 				found = append(found, fmt.Sprint(count, " ", jobStates[i]))
 			}
@@ -141,6 +141,10 @@ func jobsText(verb string, jobs *httpapi.CancelledJobs) string {
 	if jobs.Unsearched > 0 {
 		text += fmt.Sprintf("\nnot searched: the newest %d records of a backlog that is too long; run "+
 			"the command again when the queue is shorter", jobs.Unsearched)
+	}
+	if jobs.Uncounted != "" {
+		text += "\nthe cancellation applies to all jobs, but not all were counted (" +
+			output.Graphic(jobs.Uncounted) + ")"
 	}
 	if jobs.Incomplete != "" {
 		text += "\nincomplete: other jobs may have been missed (" + output.Graphic(jobs.Incomplete) +

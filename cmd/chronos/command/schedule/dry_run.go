@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -115,7 +116,7 @@ func (s *scheduleCommand) previewJobs(
 ) error {
 	hasID := false
 	for name := range params {
-		if name == "id" || name == "id_base64" {
+		if strings.HasPrefix(name, "id") { // or its prefix, each also in Base64
 			hasID = true
 		} else if name != "topic" && name != "partition" {
 			return nil
@@ -127,8 +128,9 @@ func (s *scheduleCommand) previewJobs(
 	var jobs httpapi.CancelledJobs
 	err := s.Client().Call(ctx, "GET", query("/v1/schedules/jobs", params), nil, &jobs)
 	var problem *httpapi.Problem
-	if errors.As(err, &problem) && strings.HasSuffix(problem.Type, ":unknown-path") {
-		return nil // An older server cancels no jobs.
+	if errors.As(err, &problem) && (strings.HasSuffix(problem.Type, ":unknown-path") ||
+		problem.Status == http.StatusBadRequest) {
+		return nil // An older server cancels no jobs, or none by a prefix.
 	}
 	if !jobs.IsEmpty() {
 		v.Jobs = &jobs

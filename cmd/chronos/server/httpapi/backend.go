@@ -55,6 +55,7 @@ type Schedules interface {
 		ctx context.Context, topic string, allows pending.TopicFilter, now timer.UnixMs,
 	) (pending.Histogram, error)
 	Execute(ctx context.Context, o pending.Command) (pending.Result, error)
+	CancelID(ctx context.Context, o pending.IDCancellation) (bool, error)
 	PauseTopic(ctx context.Context, topic string, pause bool) error
 	ClockState() replication.ClockState
 	AcceptClock() (jump time.Duration)
@@ -81,6 +82,7 @@ type Shares interface {
 	RetryJob(ctx context.Context, group string, r jobs.Ref) (jobs.Change, error)
 	DropJob(ctx context.Context, group string, r jobs.Ref) (jobs.Change, error)
 	ChangeJobs(ctx context.Context, group string, b jobs.Bulk) (jobs.BulkResult, error)
+	KeepsCutoffs() bool
 	CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error)
 	QueueHistories(
 		ctx context.Context, histories []pending.History, allowsGroup func(string) bool,

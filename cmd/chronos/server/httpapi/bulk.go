@@ -7,9 +7,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 )
@@ -34,79 +32,6 @@ type BulkResponse struct {
 
 	Jobs    *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
 	Offline Offline        `json:"offline,omitempty"`
-}
-
-// CancelledJobs counts the jobs in share groups that a cancellation by schedule ID reaches.
-type CancelledJobs struct {
-	Dropped int `json:"dropped"`
-	Running int `json:"running"` // they are not retried if their attempt fails
-	// Unsearched counts the newest records of the backlogs that are too long to search completely.
-	Unsearched int `json:"unsearched,omitempty"`
-	// Incomplete, if set, says why the cancellation may have missed other jobs.
-	Incomplete string `json:"incomplete,omitempty"`
-	// Upgrading means that the only cause of Incomplete is a broker of an older version.
-	Upgrading bool `json:"upgrading,omitempty"`
-	// Queues has the groups that have such jobs or records, and that the caller may describe.
-	Queues []CancelledInQueue `json:"queues,omitempty"`
-}
-
-// IsEmpty reports whether the cancellation has searched everything, and has found no job.
-func (j *CancelledJobs) IsEmpty() bool {
-	return j.Dropped+j.Running+j.Unsearched == 0 && j.Incomplete == ""
-}
-
-// CancelledInQueue counts the jobs of one share group by the state in which they were found.
-type CancelledInQueue struct {
-	GroupID
-	Ready      int `json:"ready"`
-	Running    int `json:"running"`
-	Retrying   int `json:"retrying"`
-	Blocked    int `json:"blocked"`
-	Unsearched int `json:"unsearched,omitempty"`
-}
-
-// cancelJobs returns nil unless f selects by nothing but a schedule ID and a place.
-func (c *call) cancelJobs(f *pending.Filter, isDryRun bool) (*CancelledJobs, error) {
-	if f.ID == "" || f.Key != nil || f.DueFrom != 0 || f.DueTo != 0 || f.Recurring {
-		return nil, nil //nolint:nilnil // The response then has no counts.
-	}
-	r, err := c.Shares.CancelJobs(c.ctx, queues.JobCancellation{
-		Topic: f.Topic, Partition: f.Partition, ID: []byte(f.ID), DryRun: isDryRun,
-	})
-	jobs := &CancelledJobs{}
-	if r.Missed != nil {
-		jobs.Incomplete = queues.MissedText(r.Missed)
-		jobs.Upgrading = r.IsUpgrading
-	}
-	if r.Missed != nil && !isDryRun {
-		c.api.o.Logger.Warn("a cancellation may have missed jobs in share groups; repeat it later",
-			zap.String("topic", f.Topic), zap.String("remote", c.request.RemoteAddr), zap.Error(r.Missed))
-	}
-	for _, g := range r.Groups {
-		jobs.Dropped, jobs.Running = jobs.Dropped+g.Dropped, jobs.Running+g.Running
-		if jobs.Unsearched += g.Unsearched; c.sees(acl.Describe, acl.OfGroup(g.Group)) {
-			jobs.Queues = append(jobs.Queues, CancelledInQueue{
-				groupIDOf(g.Group), g.Ready, g.Running, g.Retrying, g.Blocked, g.Unsearched,
-			})
-		}
-	}
-	return jobs, err
-}
-
-// countCancellableJobs is the dry run of a cancellation's effect on share groups.
-func countCancellableJobs(c *call) (any, error) {
-	body, err := c.query.filter()
-	if err != nil {
-		return nil, err
-	}
-	f, err := body.filter()
-	if err == nil && (f.Topic == "" || f.ID == "") {
-		err = invalidf("topic and id are required")
-	}
-	if err != nil {
-		return nil, err
-	}
-	return c.cancelJobs(&f, true)
 }
 
 // bulkBody is the body of a bulk command. Only a move may have the fields of dueBody.
@@ -162,20 +87,21 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	}
 	records = slices.DeleteFunc(records, func(r pending.Record) bool { return cursor.HasSeen(&r) })
 	bulk := bulkCommand{call: c, op: op, due: due}
-	err = bulk.run(records)
+	var jobs *CancelledJobs
+	if op == pending.Cancel && next == "" && c.reachesJobs(&f) {
+		jobs, err = bulk.cancelWithJobs(&f, records, page.Offline)
+	} else {
+		err = bulk.run(records)
+	}
 	response := bulk.counts.BulkResponse
-	response.Matched, response.DueMs, response.Offline = len(records), due, page.Offline
+	response.Matched, response.DueMs, response.Offline = response.Matched+len(records), due, page.Offline
 	fields := []zap.Field{
 		zap.String("topic", f.Topic), zap.Int("matched", len(records)), zap.Int("done", response.Done),
 	}
-	// The jobs come last, so that a record that was delivered meanwhile counts as a job.
-	if err == nil && op == pending.Cancel && next == "" {
-		var jobs *CancelledJobs
-		if jobs, err = c.cancelJobs(&f, false); jobs != nil && !jobs.IsEmpty() {
-			response.Jobs = jobs
-			fields = append(fields, zap.Int("dropped_jobs", jobs.Dropped),
-				zap.Int("running_jobs", jobs.Running))
-		}
+	if jobs != nil && !jobs.IsEmpty() {
+		response.Jobs = jobs
+		fields = append(fields, zap.Int("dropped_jobs", jobs.Dropped),
+			zap.Int("running_jobs", jobs.Running))
 	}
 	c.audit("records "+opNames[op], append(fields, zap.Error(err))...)
 	if err != nil {

@@ -97,7 +97,7 @@ var routes = []route{
 	},
 	{
 		method: "GET", path: "/v1/schedules/jobs", scans: true,
-		query: []string{"topic", "partition", "id", "id_base64"},
+		query: []string{"topic", "partition", "id", "id_base64", "id_prefix", "id_prefix_base64"},
 		check: onQueriedTopics(acl.Read), handle: countCancellableJobs,
 	},
 	{

@@ -150,6 +150,9 @@ func (s *Shares) ChangeJobs(
 // MissedID is a schedule ID whose cancellation is incomplete.
 const MissedID = "missed"
 
+// KeepsCutoffs implements httpapi.Shares.
+func (s *Shares) KeepsCutoffs() bool { return s.HasLevel5 }
+
 // CancelJobs implements httpapi.Shares. It only counts.
 func (s *Shares) CancelJobs(
 	_ context.Context, c queues.JobCancellation,

@@ -308,6 +308,20 @@ func (s *Schedules) PendingHistogram(
 	return h, nil
 }
 
+// CancelID implements httpapi.Schedules.
+func (s *Schedules) CancelID(ctx context.Context, o pending.IDCancellation) (bool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(o.Topic), s.mu.failure); err != nil || o.IsPrefix {
+		return false, err
+	}
+	had := len(s.mu.records)
+	s.mu.records = slices.DeleteFunc(s.mu.records, func(r pending.Record) bool {
+		return r.Topic == o.Topic && r.ID == string(o.ID) && (!o.IsLocal || r.Partition == o.Partition)
+	})
+	return len(s.mu.records) < had, nil
+}
+
 // Execute implements httpapi.Schedules.
 func (s *Schedules) Execute(ctx context.Context, o pending.Command) (pending.Result, error) {
 	s.mu.Lock()

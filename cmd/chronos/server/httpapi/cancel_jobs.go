@@ -1,0 +1,187 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+	"github.com/chronosdb/chronosdb/replication/pending"
+)
+
+// This file extends a cancellation by schedule ID, or by a prefix of it, to the jobs of share groups.
+
+// countWaitMax bounds the counting and the tidying of jobs, on which a cancellation does not depend.
+const countWaitMax = 5 * time.Second
+
+// CancelledJobs counts the jobs in share groups that a cancellation by schedule ID reaches.
+type CancelledJobs struct {
+	Dropped int `json:"dropped"`
+	Running int `json:"running"` // they are not retried if their attempt fails
+	// Unsearched counts the newest records of the backlogs that the cancellation has not reached. Like
+	// Incomplete, it is set only below feature level 5.
+	Unsearched int `json:"unsearched,omitempty"`
+	// Incomplete, if set, says why the cancellation may have missed other jobs.
+	Incomplete string `json:"incomplete,omitempty"`
+	// Upgrading means that the only cause of Incomplete is a broker of an older version.
+	Upgrading bool `json:"upgrading,omitempty"`
+	// Uncounted, if set, says why the counts may be too low. The cancellation is complete nevertheless.
+	Uncounted string `json:"uncounted,omitempty"`
+	// Queues has the groups that have such jobs or records, and that the caller may describe.
+	Queues []CancelledInQueue `json:"queues,omitempty"`
+}
+
+// IsEmpty reports whether the cancellation has searched everything, and has found no job.
+func (j *CancelledJobs) IsEmpty() bool {
+	return j.Dropped+j.Running+j.Unsearched == 0 && j.Incomplete+j.Uncounted == ""
+}
+
+// CancelledInQueue counts the jobs of one share group by the state in which they were found.
+type CancelledInQueue struct {
+	GroupID
+	Ready      int `json:"ready"`
+	Running    int `json:"running"`
+	Retrying   int `json:"retrying"`
+	Blocked    int `json:"blocked"`
+	Dead       int `json:"dead,omitempty"`
+	Unsearched int `json:"unsearched,omitempty"`
+}
+
+// reachesJobs reports whether f selects by nothing but a place, and a schedule ID or its prefix.
+func (c *call) reachesJobs(f *pending.Filter) bool {
+	return (f.ID != "" || f.IDPrefix != "" && f.Topic != "" && c.Shares.KeepsCutoffs()) &&
+		f.Key == nil && f.DueFrom == 0 && f.DueTo == 0 && !f.Recurring
+}
+
+func jobCancellation(f *pending.Filter) queues.JobCancellation {
+	return queues.JobCancellation{
+		Topic: f.Topic, Partition: f.Partition, ID: []byte(cmp.Or(f.ID, f.IDPrefix)), IsPrefix: f.ID == "",
+	}
+}
+
+// cancelWithJobs cancels the last page of the records that f selects, and the jobs.
+func (m *bulkCommand) cancelWithJobs(
+	f *pending.Filter, records []pending.Record, offline []string,
+) (*CancelledJobs, error) {
+	c := m.call
+	if !c.Shares.KeepsCutoffs() {
+		// The jobs come last, so that a record that was delivered meanwhile counts as a job.
+		if err := m.run(records); err != nil {
+			return nil, err
+		}
+		return c.sweepJobs(c.ctx, f, false)
+	}
+	// The jobs are counted first, because afterwards any fetch may drop them.
+	ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
+	defer cancel()
+	jobs, _ := c.sweepJobs(ctx, f, true)
+	tidying := jobCancellation(f)
+	o := pending.IDCancellation{
+		Topic: f.Topic, Partition: max(f.Partition, 0), IsLocal: f.Partition >= 0, ID: tidying.ID,
+		IsPrefix: tidying.IsPrefix,
+	}
+	var err error
+	if o.IsPrefix {
+		err = m.cancelPrefix(*f, o, records)
+	} else {
+		err = m.cancelID(o, records, offline)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// This only lets the caller's next list agree. The partitions' leaders also tidy by themselves.
+	if tidying.Tidies = true; jobs.Dropped+jobs.Running+m.counts.NotPending > 0 {
+		ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
+		defer cancel()
+		_, _ = c.Shares.CancelJobs(ctx, tidying)
+	}
+	return jobs, nil
+}
+
+// cancelID stores one cancellation, which after a crash applies everywhere or nowhere.
+func (m *bulkCommand) cancelID(o pending.IDCancellation, records []pending.Record, offline []string) error {
+	for !o.IsLocal && slices.Contains(offline, fmt.Sprintf("%s-%d", o.Topic, o.Partition)) {
+		o.Partition++
+	}
+	if o.IsPending = len(records) > 0; o.IsPending {
+		o.Partition = records[0].Partition
+	}
+	isDone, err := m.call.Schedules.CancelID(m.call.ctx, o)
+	if isDone {
+		m.counts.Done = len(records)
+	} else if err == nil {
+		m.counts.NotPending = len(records)
+	}
+	return err
+}
+
+func (m *bulkCommand) cancelPrefix(f pending.Filter, o pending.IDCancellation, records []pending.Record) error {
+	c := m.call
+	if err := m.run(records); err != nil {
+		return err
+	}
+	if _, err := c.Schedules.CancelID(c.ctx, o); err != nil {
+		return err
+	}
+	// A record that has arrived behind the cursor would be listed as pending, but never run.
+	f.Cursor = ""
+	late, err := c.Schedules.ListPending(c.ctx, f)
+	m.counts.Matched = len(late.Records)
+	return cmp.Or(err, m.run(late.Records))
+}
+
+// sweepJobs counts the jobs that f selects. Unless isDryRun is set, it cancels them as feature level
+// 4 does.
+func (c *call) sweepJobs(
+	ctx context.Context, f *pending.Filter, isDryRun bool,
+) (*CancelledJobs, error) {
+	selected, keepsCutoffs := jobCancellation(f), c.Shares.KeepsCutoffs()
+	selected.DryRun = isDryRun
+	r, err := c.Shares.CancelJobs(ctx, selected)
+	jobs := &CancelledJobs{}
+	if missed := cmp.Or(err, r.Missed); missed != nil && keepsCutoffs {
+		jobs.Uncounted = queues.MissedText(missed)
+	} else if r.Missed != nil {
+		jobs.Incomplete, jobs.Upgrading = queues.MissedText(r.Missed), r.IsUpgrading
+	}
+	if r.Missed != nil && !isDryRun {
+		c.api.o.Logger.Warn("a cancellation may have missed jobs in share groups; repeat it later",
+			zap.String("topic", f.Topic), zap.String("remote", c.request.RemoteAddr), zap.Error(r.Missed))
+	}
+	for _, g := range r.Groups {
+		if keepsCutoffs && g.Unsearched > 0 {
+			g.Unsearched, jobs.Uncounted = 0, cmp.Or(jobs.Uncounted, "a backlog is too long to search")
+		}
+		jobs.Dropped, jobs.Running = jobs.Dropped+g.Dropped+g.Dead, jobs.Running+g.Running
+		if jobs.Unsearched += g.Unsearched; c.sees(acl.Describe, acl.OfGroup(g.Group)) {
+			jobs.Queues = append(jobs.Queues, CancelledInQueue{
+				groupIDOf(g.Group), g.Ready, g.Running, g.Retrying, g.Blocked, g.Dead, g.Unsearched,
+			})
+		}
+	}
+	return jobs, err
+}
+
+// countCancellableJobs is the dry run of a cancellation's effect on share groups.
+func countCancellableJobs(c *call) (any, error) {
+	body, err := c.query.filter()
+	if err != nil {
+		return nil, err
+	}
+	f, err := body.filter()
+	if err == nil && (f.Topic == "" || f.ID+f.IDPrefix == "") {
+		err = invalidf("topic is required, and so is id or id_prefix")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !c.reachesJobs(&f) {
+		return &CancelledJobs{}, nil
+	}
+	return c.sweepJobs(c.ctx, &f, true)
+}

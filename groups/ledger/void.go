@@ -1,0 +1,83 @@
+package ledger
+
+import (
+	"slices"
+
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+// A record is void once its schedule ID has been cancelled or replaced. Only its tag says so, and
+// Acquire never locks a record without looking at that. DropVoid merely ends the wait earlier.
+
+// DropVoid drops the unfinished and unread records whose tags are void. A cancelled record that a
+// member holds is dropped unless its attempt succeeds. A replacement leaves the attempt alone.
+func (l *Ledger) DropVoid(tags []Tag, at Moment) {
+	l.dropTrackedVoid(tags, at)
+	var backlog []batch.Offset
+	for i, end := 0, l.SearchEnd(); i < len(tags) && tags[i].Offset < end; i++ {
+		if tags[i].IsVoid {
+			backlog = append(backlog, tags[i].Offset)
+		}
+	}
+	l.dropUnread(backlog, share.DropCancelled, at)
+}
+
+func (l *Ledger) dropTrackedVoid(tags []Tag, at Moment) {
+	var offsets []batch.Offset
+	var states map[batch.Offset]JobState
+	for i := 0; i < len(tags) && tags[i].Offset < l.next; i++ {
+		t := &tags[i]
+		if !t.IsVoid {
+			continue
+		}
+		for j := range l.Jobs(t.Offset, t.Offset+1, at) {
+			if j.State == JobAcquired && (j.IsCancelled || !t.IsCancelled) {
+				continue
+			}
+			if states == nil {
+				states = map[batch.Offset]JobState{}
+			}
+			offsets, states[t.Offset] = append(offsets, t.Offset), j.State
+		}
+	}
+	if len(offsets) > 0 {
+		l.dropAll(offsets, states, true, share.DropCancelled, at)
+	}
+}
+
+// CountVoid adds the unfinished and unread records whose tags are void to c.
+func (l *Ledger) CountVoid(c *Cancellation, tags []Tag, at Moment) {
+	for i := range tags {
+		switch t := &tags[i]; {
+		case !t.IsVoid:
+		case l.IsUnread(t.Offset):
+			c.Ready++
+		default:
+			for j := range l.Jobs(t.Offset, t.Offset+1, at) {
+				c.count(j.State)
+			}
+		}
+	}
+}
+
+// DropDead drops records that the last call of Dead has returned, because they are void.
+func (l *Ledger) DropDead(void []Dead, at Moment) {
+	for _, d := range void {
+		l.drop(l.entryAt(d.Offset), share.DropCancelled, at)
+	}
+}
+
+// Named returns the ascending offsets below NamesEnd that have one of the names. Some of those
+// records may be finished.
+func (l *Ledger) Named(hashes []uint64) (offsets []batch.Offset) {
+	for _, hash := range hashes {
+		for _, form := range [...]uint64{hash, redriven(hash)} {
+			for n := range l.names.find(form, 0) {
+				offsets = append(offsets, n.offset)
+			}
+		}
+	}
+	slices.Sort(offsets)
+	return offsets
+}

@@ -1,0 +1,110 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// This file reads and pins the cutoffs of a partition, which make cancelled and replaced jobs void.
+
+// indexRetry is the pause after a partition's index was not ready.
+const indexRetry = 50 * time.Millisecond
+
+// KeepsCutoffs reports whether the cluster has the feature level for cutoffs.
+func (n *Node) KeepsCutoffs() bool { return n.o.Replicas.KeepsCutoffs() }
+
+func (l *leaderLog) HasCutoffs() bool {
+	s := l.p.Schedule()
+	return s != nil && s.HasCutoffs()
+}
+
+func (l *leaderLog) Cutoffs(id []byte) (entry.Cutoffs, error) {
+	c, err := l.p.Cutoffs(id)
+	if errors.Is(err, timer.ErrIndexBehind) {
+		err = &dispatch.RemoteError{Cause: err, LocalStart: math.MaxInt64, Notify: func(wake func()) func() bool {
+			return l.n.o.Replicas.Clock().AfterFunc(indexRetry, wake).Stop
+		}}
+	}
+	return c, err
+}
+
+func (l *leaderLog) Confirm() dispatch.Confirmation {
+	if c := l.p.InEpoch(l.epoch).BeginConfirm(); c != nil {
+		return c
+	}
+	return nil
+}
+
+func (l *leaderLog) Claimed(from batch.Offset) {
+	if s := l.p.Schedule(); s != nil {
+		s.LowerFloor(from)
+	}
+}
+
+func (l *leaderLog) NeedsPins() bool { return l.HasSchedule() && l.n.KeepsCutoffs() }
+
+func (l *leaderLog) Pin(ctx context.Context, ids []string) error {
+	_, err := l.p.PinJobs(ctx, ids)
+	return err
+}
+
+// NamedJob identifies a job for AskVoid.
+type NamedJob struct {
+	ID       []byte         `json:"ID"`
+	Position entry.Position `json:"Position"`
+}
+
+// VoidQuery asks which dead jobs of a partition have been cancelled or replaced.
+type VoidQuery struct {
+	Partition share.Partition `json:"Partition"`
+	Jobs      []NamedJob      `json:"Jobs"`
+	// Pins lets later cancellations reach the jobs, even if an older version wrote their dead letters.
+	Pins bool `json:"Pins"`
+}
+
+// VoidJobs is the response to a VoidQuery.
+type VoidJobs struct {
+	IsVoid []bool `json:"IsVoid"` // for each job
+	// Next follows the positions of all records that the partition has accepted. It needs Pins.
+	Next entry.Position `json:"Next"`
+}
+
+var voidCall = Call[VoidQuery, VoidJobs]{Name: "void jobs of share group"}
+
+// AskVoid sends a query to the partition's leader. KeepsCutoffs must be true.
+func (n *Node) AskVoid(ctx context.Context, group string, q *VoidQuery) (VoidJobs, error) {
+	found, err := voidCall.At(ctx, n, n.LeaderOf(q.Partition), group, q)
+	if err == nil && len(found.IsVoid) != len(q.Jobs) {
+		err = fmt.Errorf("the leader has judged %d of %d dead jobs", len(found.IsVoid), len(q.Jobs))
+	}
+	return found, err
+}
+
+func (n *Node) handleVoid(ctx context.Context, group string, q *VoidQuery) (found VoidJobs, _ error) {
+	p, err := n.Leading(q.Partition)
+	if err == nil && q.Pins {
+		ids := make([]string, len(q.Jobs))
+		for i := range q.Jobs {
+			ids[i] = string(q.Jobs[i].ID)
+		}
+		found.Next, err = p.PinJobs(ctx, ids)
+	}
+	for i := 0; i < len(q.Jobs) && err == nil; i++ {
+		var c entry.Cutoffs
+		c, err = p.Cutoffs(q.Jobs[i].ID)
+		found.IsVoid = append(found.IsVoid, c.Voids(q.Jobs[i].Position, n.config(group).Queue.IsUnique))
+	}
+	if errors.Is(err, timer.ErrIndexBehind) || errors.Is(err, timer.ErrNotLeader) {
+		err = fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
+	return found, err
+}

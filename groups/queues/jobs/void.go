@@ -1,0 +1,138 @@
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/groups/deadletter"
+	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// This file handles the dead jobs whose schedule IDs have been cancelled or replaced, which are void.
+// A redrive asks for each job. Tidying only takes the void ones out of the lists and counts.
+
+// CancelJobs is like the method of queues.Node, but includes the dead jobs.
+func (n *Service) CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error) {
+	r, err := n.Node.CancelJobs(ctx, c)
+	selects := func(to share.Partition, id []byte) bool {
+		return (c.Partition < 0 || c.Partition == to.Index) &&
+			(bytes.Equal(id, c.ID) || c.IsPrefix && bytes.HasPrefix(id, c.ID))
+	}
+	for i := 0; i < len(r.Groups) && err == nil; i++ {
+		if g := &r.Groups[i]; g.MayHaveDead {
+			var missed error
+			g.Dead, missed = n.tidyLetters(ctx, g.Group, c.Topic, selects, c.DryRun)
+			r.Missed = cmp.Or(r.Missed, missed)
+		}
+	}
+	r.Groups = slices.DeleteFunc(r.Groups,
+		func(g queues.GroupCancelled) bool { return g.Dropped+g.Running+g.Unsearched+g.Dead == 0 })
+	return r, err
+}
+
+// namedJobOf returns the schedule ID and the position of a job. The position is the greatest one if
+// the record has none, so that nothing voids it.
+func namedJobOf(r batch.Record) queues.NamedJob {
+	o := batch.ReadJobOptions(r)
+	position, err := entry.ParsePosition(o.Position)
+	if err != nil {
+		position = entry.MaxKey.Position
+	}
+	return queues.NamedJob{ID: bytes.Clone(o.Name), Position: position}
+}
+
+// tidyLetters marks the selected dead letters from a topic as done if they are void, as far as
+// scanBytesMax allows. It returns the number of those that are not. selects may be nil.
+func (n *Service) tidyLetters(
+	ctx context.Context, group, topic string, selects func(share.Partition, []byte) bool, isDryRun bool,
+) (live int, _ error) {
+	if image := n.o.Replicas.Image(); image.Topic(image.ShareConfig(group).DeadLetterTopic) == nil {
+		return 0, nil
+	}
+	known, err := n.Starts(ctx, group)
+	if err != nil {
+		return 0, err
+	}
+	d, err := n.openDeadLetters(ctx, group, &known, func(acl.Operation, string) bool { return true })
+	for i := 0; err == nil && i < len(d.partitions); i++ {
+		p := &d.partitions[i]
+		for from := p.Done.Skip(0); err == nil && from < p.end && d.canScan(); from = p.Done.Skip(from) {
+			var found []redriveRecord
+			if found, from, err = d.scanNamed(p, from, topic, selects); err != nil {
+				break
+			}
+			var void []deadletter.Offsets
+			found, err = d.withoutVoid(found, false,
+				func(r *redriveRecord) { void = append(void, deadletter.Range(r.at, r.at+1)) })
+			if live += len(found); err == nil && len(void) > 0 && !isDryRun {
+				err = d.change(p, deadletter.Change{Done: deadletter.Union(void...)})
+			}
+		}
+	}
+	return live, err
+}
+
+// scanNamed does one read, and returns the selected jobs of a topic that have a schedule ID.
+func (d *deadLetters) scanNamed(
+	p *letterPartition, from batch.Offset, topic string, selects func(share.Partition, []byte) bool,
+) (found []redriveRecord, next batch.Offset, failed error) {
+	next, err := d.scan(p, from, p.end, readBytesMax, func(l *letter) bool {
+		source := d.source(l)
+		if !l.isOurs || l.Topic != topic || source == nil {
+			return true
+		}
+		var content *batch.Record
+		if content, failed = d.content(l); content != nil {
+			r := redriveRecord{to: queues.KeyOf(source, l.Partition), at: l.at, job: namedJobOf(*content)}
+			if len(r.job.ID) > 0 && (selects == nil || selects(r.to, r.job.ID)) {
+				found = append(found, r)
+			}
+		}
+		return failed == nil
+	})
+	return found, next, cmp.Or(err, failed)
+}
+
+// withoutVoid asks the leaders about the records that have a schedule ID, and removes the void ones.
+// isRedrive prepares the others for their append.
+func (d *deadLetters) withoutVoid(
+	records []redriveRecord, isRedrive bool, onVoid func(*redriveRecord),
+) ([]redriveRecord, error) {
+	named := map[share.Partition][]*redriveRecord{}
+	for i := range records {
+		if r := &records[i]; len(r.job.ID) > 0 {
+			named[r.to] = append(named[r.to], r)
+		}
+	}
+	for to, some := range named {
+		q := queues.VoidQuery{Partition: to, Pins: isRedrive}
+		for _, r := range some {
+			q.Jobs = append(q.Jobs, r.job)
+		}
+		found, err := d.n.AskVoid(d.ctx, d.group, &q)
+		if err != nil {
+			return nil, err
+		}
+		for i, r := range some {
+			if r.isVoid = found.IsVoid[i]; r.isVoid {
+				onVoid(r)
+			} else if isRedrive && r.job.Position.Compare(found.Next) >= 0 {
+				r.setPosition(found.Next)
+			}
+		}
+	}
+	return slices.DeleteFunc(records, func(r redriveRecord) bool { return r.isVoid }), nil
+}
+
+// setPosition lets later cancellations reach a record whose position is missing, or is from another
+// topic of the same name.
+func (r *redriveRecord) setPosition(p entry.Position) {
+	r.Headers = slices.DeleteFunc(r.Headers, func(h batch.Header) bool { return h.Key == batch.HeaderPosition })
+	r.Headers = append(r.Headers, batch.Header{Key: batch.HeaderPosition, Value: p.AppendText(nil)})
+}

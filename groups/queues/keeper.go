@@ -1,0 +1,181 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer"
+)
+
+const (
+	// floorInterval and tidyInterval are the shortest pauses between two rounds of each kind.
+	floorInterval, tidyInterval = 2 * time.Second, 100 * time.Millisecond
+	// tidyRetry is the pause after a round of tidying has failed.
+	tidyRetry = time.Second
+	// pinSlack covers the time that retention takes to delete a segment, and the skew of the clocks.
+	pinSlack = time.Hour
+)
+
+// keeper does the background work for the cutoffs of the partitions that this node leads. It tells
+// each its floor, which is the first offset that a group needs, and tidies void jobs away. Its
+// failures cost only space and accurate counts.
+type keeper struct {
+	n     *Node
+	tasks *task.Group
+	// tidyLetters drops the void dead letters of a group's topic.
+	tidyLetters atomic.Pointer[func(ctx context.Context, group, topic string) error]
+}
+
+// SetLetterTidier sets the function that drops the void dead letters that a group has of a topic.
+func (n *Node) SetLetterTidier(tidy func(ctx context.Context, group, topic string) error) {
+	n.keeper.tidyLetters.Store(&tidy)
+}
+
+func (k *keeper) start() {
+	work, groups := k.n.o.Replicas.Queues(), partition.ShareGroups{Exist: func() bool { return true }}
+	if c := k.n.o.Groups; k.n.o.Replicas.Broker() == nil {
+		groups.Loaded = c.Ready()
+		groups.Exist = func() bool { return !task.IsClosed(c.Ready()) || c.HasHadShareGroup() }
+	}
+	work.Attach(groups)
+	k.serve(work.Floors, func(parts []*partition.Partition) time.Duration {
+		k.raiseFloors(work.Floors, parts)
+		return floorInterval
+	})
+	risen := map[*partition.Partition]*timer.Risen{} // what is left after a failure
+	k.serve(work.Tidying, func(parts []*partition.Partition) time.Duration {
+		if risen = k.tidy(parts, risen); len(risen) == 0 {
+			return tidyInterval
+		}
+		for p := range risen {
+			work.Tidying.Add(p)
+		}
+		return tidyRetry
+	})
+}
+
+// serve runs rounds on a goroutine while a list has partitions. Each returns the following pause.
+func (k *keeper) serve(list *partition.Worklist, round func([]*partition.Partition) time.Duration) {
+	k.tasks.Go(func() {
+		for pause := time.Duration(0); task.Sleep(k.n.o.Replicas.Clock(), pause, k.tasks.Done()); {
+			select {
+			case <-list.Added:
+				pause = round(list.Take())
+			case <-k.tasks.Done():
+				return
+			}
+		}
+	})
+}
+
+// keyOf returns the key of a partition, or false if its topic was deleted.
+func (k *keeper) keyOf(p *partition.Partition) (share.Partition, bool) {
+	if topic := k.n.o.Replicas.Image().Topic(p.Topic()); topic != nil {
+		return KeyOf(topic, p.Index()), true
+	}
+	return share.Partition{}, false
+}
+
+func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partition) {
+	finish, asked := map[*partition.Partition]func(timer.Floor){}, map[*partition.Partition]share.Partition{}
+	for _, p := range parts {
+		key, isKnown := k.keyOf(p)
+		if s := p.Schedule(); s == nil || !isKnown { // The partition or its topic is being created.
+			list.Add(p)
+		} else if f := s.BeginFloor(); p.IsLeader() {
+			finish[p], asked[p] = f, key
+		}
+	}
+	if len(asked) == 0 {
+		return
+	}
+	all, err := k.n.collectHolds(k.tasks.Context(), slices.Collect(maps.Values(asked)))
+	pinMs := pinMsOf(k.n.o.Replicas.Image())
+	for p, key := range asked {
+		switch h, isHeld := all[key]; {
+		case err != nil:
+			list.Add(p)
+		case isHeld:
+			finish[p](timer.Floor{Offset: max(h.From, p.LogStart()), PinMs: pinMs})
+		default:
+			finish[p](timer.Floor{Offset: timer.NoFloor, PinMs: pinMs})
+		}
+	}
+}
+
+// pinMsOf returns the longest time for which a dead-letter topic may keep a record.
+func pinMsOf(image *metadata.Image) (longest int64) {
+	const limit = math.MaxInt64 / 4
+	for t := range image.EachTopic() {
+		switch c := &t.Config; {
+		case !c.AcceptsDeadLetters:
+		case c.RetentionMs < 0 || !c.CleanupDelete || c.RetentionWaitsForShares:
+			return math.MaxInt64
+		default:
+			longest = max(longest, min(c.RetentionMs, limit)+min(c.SegmentMs, limit))
+		}
+	}
+	return longest + pinSlack.Milliseconds()
+}
+
+// tidy drops the jobs that the partitions' risen cutoffs have made void. left and the result have
+// the cutoffs for which that has failed.
+func (k *keeper) tidy(
+	parts []*partition.Partition, left map[*partition.Partition]*timer.Risen,
+) map[*partition.Partition]*timer.Risen {
+	risen, byTopic := map[*partition.Partition]*timer.Risen{}, map[string][]*partition.Partition{}
+	for _, p := range parts {
+		if s := p.Schedule(); s != nil && p.IsLeader() {
+			r := cmp.Or(left[p], &timer.Risen{})
+			if r.Add(s.TakeRisen()); !r.IsEmpty() {
+				risen[p], byTopic[p.Topic()] = r, append(byTopic[p.Topic()], p)
+			}
+		}
+	}
+	topics := slices.Collect(maps.Values(byTopic))
+	errs, _ := InParallel(topics,
+		func(led []*partition.Partition) (error, error) { return k.tidyTopic(led, risen), nil })
+	for i, led := range topics {
+		for j := 0; j < len(led) && errs[i] == nil; j++ {
+			delete(risen, led[j])
+		}
+	}
+	return risen
+}
+
+func (k *keeper) tidyTopic(led []*partition.Partition, risen map[*partition.Partition]*timer.Risen) error {
+	ctx, topic, byIndex := k.tasks.Context(), led[0].Topic(), map[int32]*partition.Partition{}
+	for _, p := range led {
+		byIndex[p.Index()] = p
+	}
+	busy, missed, err := k.n.findAllBusy(ctx, topic, -1)
+	busy = slices.DeleteFunc(busy, func(b busyPartition) bool { return byIndex[b.Partition.Index] == nil })
+	_, failed := InParallel(busy, func(b busyPartition) ([]dispatch.Cancelled, error) {
+		p, q := byIndex[b.Partition.Index], cancelRequest{IsTidying: true}
+		if b.IdleTo != nil && p.HighWatermark() <= *b.IdleTo {
+			return nil, nil
+		}
+		for _, id := range risen[p].IDs {
+			q.Cancellations = append(q.Cancellations, dispatch.Cancellation{ID: []byte(id)})
+		}
+		return k.n.cancelIn(ctx, b, &q)
+	})
+	tidyLetters, isDone := k.tidyLetters.Load(), map[string]bool{}
+	for _, b := range busy {
+		if group := string(b.Group); tidyLetters != nil && !isDone[group] &&
+			risen[byIndex[b.Partition.Index]].HasDead {
+			isDone[group], failed = true, cmp.Or((*tidyLetters)(ctx, group, topic), failed)
+		}
+	}
+	return cmp.Or(err, missed, failed)
+}

@@ -1,0 +1,165 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/recordid"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// This file extends a batch's cancellations and replacements to the delivered records that share
+// groups have not finished, which are jobs. Each partition that may have such a job stores a cutoff,
+// and queues ask for it before each attempt. See "Jobs" in timer/DESIGN.md.
+
+// voiding is what a batch needs in order to void jobs.
+type voiding struct {
+	// isOn is set from feature level 5 on. Below it, append_cancel.go applies.
+	isOn bool
+	// here and elsewhere say that this partition and others may get cutoffs.
+	here, elsewhere bool
+}
+
+// KeepsCutoffs reports whether cancellations reach jobs through cutoffs.
+func (n *Node) KeepsCutoffs() bool { return n.Queues.areServed() && n.SupportsCutoffs() }
+
+// voidingIDs returns the IDs whose jobs the batch ends.
+func (st *appendState) voidingIDs() []string {
+	if st.cfg.ReplacesJobs {
+		return st.scheduleIDs.All()
+	}
+	return st.scheduleIDs.Cancelled
+}
+
+// scheduleWithQueues returns the schedule, or nil if the partition cannot have a job.
+func (p *Partition) scheduleWithQueues() *timer.Schedule {
+	if s := p.Schedule(); s != nil && s.HasQueues() {
+		return s
+	}
+	return nil
+}
+
+// findJobs adds to n.Jobs the IDs that may have a job in this partition, or a pending record that
+// may become one. n belongs to a batch for another partition, and has the pending records already.
+func (p *Partition) findJobs(ids []string, hashes []uint64, n *recordid.Batch) {
+	s := p.scheduleWithQueues()
+	if s == nil {
+		return
+	}
+	here := staging.SupersededRef{Partition: p.index, Before: p.nextPosition()}
+	for i, id := range ids {
+		if recordid.EndsWith(n.Superseded[id], p.index) || s.MayHaveJob(hashes[i]) {
+			if n.Jobs == nil {
+				n.Jobs = map[string][]staging.SupersededRef{}
+			}
+			n.Jobs[id] = recordid.AppendRef(n.Jobs[id], here)
+		}
+	}
+}
+
+// nextPosition returns a position after those of all staged records. There must be a staging log.
+func (p *Partition) nextPosition() entry.Position {
+	return entry.Position{Epoch: p.LeaderEpoch(), Offset: p.staging.Load().log.End()}
+}
+
+// awaitCancellations waits until this partition has propagated its cancellations of the hashed IDs.
+// A unique queue would otherwise drop the new job as a duplicate of one that is then cancelled.
+func (p *Partition) awaitCancellations(ctx context.Context, hashes []uint64, isRelease bool) error {
+	if !p.propagatesCutoffs.Load() {
+		return nil
+	}
+	var end batch.Offset
+	sorted := slices.Sorted(slices.Values(hashes))
+	isAmong := func(hash uint64) bool { _, ok := slices.BinarySearch(sorted, hash); return ok }
+	p.mu.Lock()
+	for i := len(p.mu.unpropagated) - 1; i >= 0 && end == 0; i-- {
+		if u := &p.mu.unpropagated[i]; slices.ContainsFunc(u.cancelsJobs, isAmong) {
+			end = u.ack.WaitOffset
+		}
+	}
+	p.mu.Unlock()
+	if !isRelease {
+		return p.awaitPropagated(ctx, end)
+	}
+	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+	defer cancel()
+	err := p.awaitPropagated(ctx, end)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: a cancellation in partition %s has not reached the other partitions yet; "+
+			"retry the marker", ErrReleasing, p.Name())
+	}
+	return err
+}
+
+// planVoiding completes st.voiding after the lookups.
+func (p *Partition) planVoiding(st *appendState) error {
+	v, n := &st.voiding, &st.scheduleIDs
+	if !v.isOn || st.txnStaged || len(n.Cancelled) == 0 && !st.cfg.ReplacesJobs {
+		return nil
+	}
+	if v.here, v.elsewhere = p.scheduleWithQueues() != nil, len(n.Jobs) > 0; !v.here && !v.elsewhere {
+		return nil
+	}
+	n.SupersedeJobs()
+	return p.node.EnableCutoffs()
+}
+
+// findVoids returns staging.Plan.FindVoids. The result of mayHaveJob holds only under mu.
+func (st *appendState) findVoids(mayHaveJob func(hash uint64) bool) staging.FindVoids {
+	if !st.voiding.here && !st.voiding.elsewhere {
+		return nil
+	}
+	return func(id []byte, cancels bool) (v staging.Voids) {
+		if !cancels && !st.cfg.ReplacesJobs {
+			return 0
+		}
+		if st.voiding.here && mayHaveJob(staging.HashID(id)) {
+			v |= staging.VoidsHere
+		}
+		if len(st.scheduleIDs.Jobs[string(id)]) > 0 {
+			v |= staging.VoidsElsewhere
+		}
+		return v
+	}
+}
+
+// jobCheck rules out jobs for a batch that is built without mu, during which a delivery may create
+// one.
+type jobCheck struct {
+	s *timer.Schedule
+	// isCautious rules out nothing, so that a second attempt cannot fail.
+	isCautious bool
+	ruledOut   []uint64
+}
+
+func (c *jobCheck) mayHaveJob(hash uint64) bool {
+	if c.isCautious || c.s.MayHaveJob(hash) {
+		return true
+	}
+	c.ruledOut = append(c.ruledOut, hash)
+	return false
+}
+
+// holdsLocked reports whether the batch may still be appended.
+func (c *jobCheck) holdsLocked() bool { return !slices.ContainsFunc(c.ruledOut, c.s.MayHaveJob) }
+
+// withJobCheck calls try, and again if that returns timer.ErrFenced.
+func withJobCheck(s *timer.Schedule, try func(*jobCheck) error) error {
+	if err := try(&jobCheck{s: s}); !errors.Is(err, timer.ErrFenced) {
+		return err
+	}
+	return try(&jobCheck{s: s, isCautious: true})
+}
+
+// fenceLocked announces a staged batch that ends at an offset to the schedule.
+func (p *Partition) fenceLocked(end batch.Offset, info *staging.Info) {
+	s := p.staging.Load().schedule
+	if s.Fence(end, info.IDHashes); info.Voids&staging.VoidsHere != 0 {
+		s.ExpectCutoffs(end)
+	}
+}

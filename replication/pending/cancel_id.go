@@ -1,0 +1,60 @@
+package pending
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// IDCancellation cancels a schedule ID in every state, including the jobs of share groups. It needs
+// feature level 5.
+type IDCancellation struct {
+	Topic string `json:"Topic"`
+	// Partition stores the cancellation, and should be that of the pending record. IsLocal keeps it
+	// from reaching the other partitions.
+	Partition int32  `json:"Partition"`
+	IsLocal   bool   `json:"IsLocal"`
+	ID        []byte `json:"ID"`
+	// IsPrefix selects all IDs that begin with ID, but only in delivered records.
+	IsPrefix bool `json:"IsPrefix"`
+	// IsPending means that the caller has found a pending record.
+	IsPending bool `json:"IsPending"`
+}
+
+var cancelIDOp = fanOut[IDCancellation, Result]{
+	"cancel ID", func(ctx context.Context, n *leaderView, c IDCancellation) (Result, error) {
+		r, parts := Result{Done: true}, slices.Collect(maps.Values(n.parts))
+		err := inParallel(len(parts), n.atOnce, func(i int) error {
+			switch p := parts[i]; {
+			case p.err != nil && c.IsPrefix: // The caller's list has named the offline partitions.
+				return nil
+			case p.err != nil:
+				return p.err
+			case c.IsPrefix:
+				return p.CancelJobsByPrefix(ctx, string(c.ID))
+			default:
+				removed, err := p.CancelID(ctx, string(c.ID), c.IsLocal)
+				r.Done, n.isDone = removed > 0 || !c.IsPending, removed > 0
+				return err
+			}
+		})
+		return r, err
+	},
+}
+
+// CancelID reports whether the cancellation has removed the pending record that the caller has found.
+// After ErrUnavailable it is unknown whether it has taken effect.
+func (c *Operations) CancelID(ctx context.Context, o IDCancellation) (bool, error) {
+	if o.Topic == "" { // A scope would treat this as all topics.
+		return false, fmt.Errorf("%w: no topic was given", metadata.ErrUnknownTopic)
+	}
+	s := scope{Topic: o.Topic, Partition: max(o.Partition, 0)}
+	if o.IsPrefix && !o.IsLocal {
+		s.Partition = -1
+	}
+	results, _, err := cancelIDOp.gather(ctx, c, s, o)
+	return err == nil && results[0].Done, err
+}

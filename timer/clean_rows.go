@@ -1,0 +1,108 @@
+package timer
+
+import (
+	"slices"
+
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// Cleaning removes the batches that the rows came from. The leader therefore first appends the rows
+// that are still needed as commands. Each replica then deletes the rows that only the removed
+// batches have mentioned, so that its index equals one that is rebuilt.
+
+// rowBytesUsual estimates the size of a row in the index, for Pace.
+const rowBytesUsual = 64
+
+// repeatRows appends the rows that are still needed to the staging log.
+func (c *cleaner) repeatRows() error {
+	isNeeded, last, bytes := c.s.neededRows(), &c.s.cleaning.last, int64(0)
+	var commands []staging.Command
+	err := c.s.eachRowPage(func(page []index.Row) (err error) {
+		commands = commands[:0]
+		for i := 0; i < len(page) && err == nil; i++ {
+			r := &page[i]
+			if !isNeeded(r) {
+				continue
+			}
+			if r.PinnedAt != 0 { // The row may outlive that of a prefix.
+				r.Cutoffs, err = c.s.Cutoffs([]byte(r.ID))
+			}
+			commands = appendRow(commands, r)
+		}
+		if err == nil && len(commands) > 0 {
+			b := staging.BuildCommands(c.s.wall(), commands)
+			bytes += int64(len(b))
+			last.rowsEnd, err = c.r.Append(b)
+		}
+		if err != nil {
+			return err
+		}
+		return c.pace(len(page) * rowBytesUsual)
+	})
+	last.rowBytes = bytes
+	return err
+}
+
+// appendRow appends the commands that restore a row.
+func appendRow(commands []staging.Command, r *index.Row) []staging.Command {
+	for _, c := range [...]staging.Command{
+		{Op: staging.OpCancelJobs, Key: entry.Key{Position: r.Cancelled}},
+		{Op: staging.OpReplaceJobs, Key: entry.Key{Position: r.Replaced}},
+		{Op: staging.OpCancelJobsByPrefix, Key: entry.Key{Position: r.Prefixed}},
+		{Op: staging.OpPin, Key: entry.Key{Due: r.PinnedAt}},
+	} {
+		if c.ID = []byte(r.ID); c.Key != (entry.Key{}) {
+			commands = append(commands, c)
+		}
+	}
+	return commands
+}
+
+// deleteRows deletes the rows that were not repeated.
+func (c *cleaner) deleteRows() error {
+	deleted := 0
+	for from, isOver := "", false; !isOver; {
+		page, n, err := c.deleteRowsFrom(from)
+		if deleted += n; err == nil {
+			err = c.pace(len(page) * rowBytesUsual)
+		}
+		if err != nil {
+			return err
+		}
+		if isOver = len(page) < rowsPerPage; !isOver {
+			from = page[len(page)-1].ID + "\x00"
+		}
+	}
+	if deleted > 0 {
+		c.s.readRows(true)
+	}
+	return nil
+}
+
+// deleteRowsFrom handles one page of the rows. It returns no page if the index has yet to apply the
+// repeated rows, which leaves the deletion to the next pass.
+func (c *cleaner) deleteRowsFrom(from string) (page []index.Row, deleted int, err error) {
+	s, repeatedTo := c.s, c.s.cleaning.last.rowsEnd
+	s.step.Lock()
+	defer s.step.Unlock()
+	if s.step.applied.Staging < repeatedTo {
+		err = s.checkpointLocked()
+		s.wakeLoop()
+	}
+	if err != nil || s.step.applied.Staging < repeatedTo || s.step.role == roleIdle {
+		return nil, 0, err
+	}
+	if page, err = s.index.ListRows(s.partition, from, rowsPerPage); err != nil {
+		return nil, 0, err
+	}
+	stale := slices.DeleteFunc(slices.Clone(page), func(r index.Row) bool { return r.At >= c.to })
+	for i := range stale {
+		stale[i].Deleted = true
+	}
+	if len(stale) > 0 {
+		err = s.index.Apply(s.partition, &index.Change{Rows: stale})
+	}
+	return page, len(stale), err
+}
