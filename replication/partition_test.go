@@ -29,8 +29,9 @@ type node struct {
 	clock *clock.Manual
 	topic *metadata.Topic
 	// diskReserve applies to openOver.
-	diskReserve int64
-	tiering     tier.Config
+	diskReserve  int64
+	tiering      tier.Config
+	servesQueues bool
 }
 
 func startNode(t *testing.T) *node {
@@ -50,7 +51,7 @@ func startNode(t *testing.T) *node {
 
 func (n *node) open() {
 	n.t.Helper()
-	m, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, Remote: n.tiering})
+	m, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, Remote: n.tiering, ServesQueues: n.servesQueues})
 	if err != nil {
 		n.t.Fatalf("open: %v", err)
 	}

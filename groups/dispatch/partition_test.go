@@ -1,6 +1,7 @@
 package dispatch_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,6 +33,7 @@ type partition struct {
 	onFirst     func()       // called by InitialOffset
 	notes       noteStore
 	withheld    atomic.Pointer[withholding]
+	ids         scheduleIDs
 }
 
 type abortedTxn struct {
@@ -76,6 +78,7 @@ type jobSpec struct {
 	key, name string
 	deadline  time.Time
 	overlap   batch.Overlap
+	staged    batch.Offset // the position of a redriven job
 }
 
 // deliver appends a batch as scheduled delivery would.
@@ -108,6 +111,8 @@ func (p *partition) appendJobs(isRedrive bool, jobs []jobSpec) {
 		if j.overlap != batch.OverlapAllow {
 			add(batch.HeaderJobOverlap, j.overlap)
 			add(batch.HeaderPosition, fmt.Sprintf("1.%d.%d", j.overlap, p.end+batch.Offset(i)))
+		} else if j.name != "" { // Most tests stage each record at its offset, plus one.
+			add(batch.HeaderPosition, fmt.Sprintf("0.%d.0", cmp.Or(j.staged, p.end+batch.Offset(i)+1)))
 		}
 		must(0, b.Append(f))
 	}

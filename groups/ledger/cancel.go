@@ -43,13 +43,13 @@ func (l *Ledger) Cancel(
 		found = slices.AppendSeq(found, l.names.find(hash, 0))
 		if l.rules.IsUnique {
 			for n := range l.names.find(redriven(hash), 0) {
-				found = append(found, name{hash: hash, offset: n.offset, at: n.at})
+				found = append(found, name{hash, n.offset, n.at})
 			}
 		}
 	}
 	for _, t := range more {
 		if t.Offset >= l.names.end && t.Offset < l.SearchEnd() {
-			found = append(found, name{hash: t.Name, offset: t.Offset, at: t.At})
+			found = append(found, name{t.Name, t.Offset, t.At})
 		}
 	}
 	var tracked, backlog []batch.Offset

@@ -14,16 +14,15 @@ import (
 
 const (
 	// nameBytes is the size of a name.
-	nameBytes = 32
+	nameBytes = 24
 	// runNamesMax limits the merging of runs, which holds up the group's requests.
 	runNamesMax = 128 << 10
 )
 
 type name struct {
-	hash           uint64
-	offset         batch.Offset
-	at             batch.UnixMs
-	cancelledBelow batch.Offset // see Tag
+	hash   uint64
+	offset batch.Offset
+	at     batch.UnixMs
 }
 
 // redriven returns the hash under which a unique queue indexes a redriven record, so that a search
@@ -40,6 +39,17 @@ type nameIndex struct {
 	runs  [][]name // each is sorted, and has lower offsets than the next
 	count int
 	end   batch.Offset
+	// cancellations is in offset order. It has few of the records, so it is no part of name.
+	cancellations []cancellation
+}
+
+// cancellation has the Tag.CancelledBelow of an unread record.
+type cancellation struct{ offset, below batch.Offset }
+
+// findCancellation returns the index of the first cancellation from an offset on.
+func (x *nameIndex) findCancellation(offset batch.Offset) (i int, isExact bool) {
+	return slices.BinarySearchFunc(x.cancellations, offset,
+		func(c cancellation, offset batch.Offset) int { return cmp.Compare(c.offset, offset) })
 }
 
 // add appends a run. It merges runs of similar sizes, so that a lookup has few to search.
@@ -85,7 +95,9 @@ func (x *nameIndex) find(hash uint64, from batch.Offset) iter.Seq[name] {
 func (l *Ledger) NamesEnd() batch.Offset { return l.names.end }
 
 // NamesBytes returns the part of Bytes that ForgetNames frees.
-func (l *Ledger) NamesBytes() int64 { return int64(l.names.count) * nameBytes }
+func (l *Ledger) NamesBytes() int64 {
+	return int64(l.names.count+len(l.names.cancellations)) * nameBytes
+}
 
 // SearchEnd returns the offset from which the backlog is too long for a record to be dropped.
 func (l *Ledger) SearchEnd() batch.Offset {
@@ -125,7 +137,10 @@ func (l *Ledger) AddNames(o Offer) {
 		if l.rules.IsUnique && t.Series == 0 {
 			hash = redriven(hash)
 		}
-		run = append(run, name{hash, t.Offset, t.At, t.CancelledBelow})
+		run = append(run, name{hash, t.Offset, t.At})
+		if t.CancelledBelow > 0 && t.Offset >= l.next {
+			x.cancellations = append(x.cancellations, cancellation{t.Offset, t.CancelledBelow})
+		}
 		if l.rules.IsUnique && t.Offset >= l.next && l.overlaps(t) {
 			l.duplicates = append(l.duplicates, t.Offset)
 		}
@@ -146,6 +161,8 @@ func (l *Ledger) ForgetNames() bool {
 // pruneNames removes the finished records from the index once they are the majority.
 func (l *Ledger) pruneNames() {
 	x := &l.names
+	read, _ := x.findCancellation(l.next)
+	x.cancellations = x.cancellations[read:]
 	if x.count <= 2*(l.Len()+int(max(x.end-l.next, 0)))+readyMax {
 		return
 	}

@@ -73,8 +73,8 @@ func (l *Ledger) findDuplicates(t *Tag) {
 		return
 	}
 	for n := range l.names.find(t.Series, l.next) {
-		if t.Staged < n.cancelledBelow { // The cancellation has arrived since t was read.
-			l.freeID(t.Offset)
+		if i, ok := l.names.findCancellation(n.offset); ok && t.Staged < l.names.cancellations[i].below {
+			l.freeID(t.Offset) // The cancellation has arrived since t was read.
 		} else if !l.isCancelledBetween(t.Series, t.At, n.at) {
 			l.duplicates = append(l.duplicates, n.offset)
 		}

@@ -301,9 +301,9 @@ func TestCorruptStagedRecordIsDetected(t *testing.T) {
 
 func TestNewerDecisionVersionIsRejected(t *testing.T) {
 	rec := Decision{}.append([]byte{0, 0}, 1)
-	rec[len(rec)-decisionBytes] = 6
+	rec[len(rec)-decisionBytes] = 7
 	_, err := decisionOf(rec)
-	if !errors.Is(err, ErrBadDecision) || !strings.Contains(err.Error(), "version 6") {
+	if !errors.Is(err, ErrBadDecision) || !strings.Contains(err.Error(), "version 7") {
 		t.Fatalf("err = %v", err)
 	}
 }
