@@ -106,6 +106,8 @@ func TestConfigValues(t *testing.T) {
 		{"chronos.schedule.history.ms", "-1", "Value must be at least 0"},
 		{"chronos.schedule.max.pending", "0", ok},
 		{"chronos.schedule.max.pending", "-1", "Value must be at least 0"},
+		{"chronos.schedule.replace.jobs", "TRUE", ok},
+		{"chronos.schedule.replace.jobs", "1", "Expected value to be either true or false"},
 		{"cleanup.policy", "compact", ok},
 		{"cleanup.policy", " compact , delete ", ok},
 		{"cleanup.policy", "", ok}, // Kafka 4.2: neither

@@ -40,13 +40,13 @@ func PlanUpgrade(image *metadata.Image, v *View, lost ...int32) ([]metadata.Comm
 				"broker %d is down; start it, or name it in --lost if it is permanently lost",
 				known.Node)
 		case s.Level < metadata.FeatureLevel:
-			return nil, refuseOldBroker(known.Node, s.Level)
+			return nil, refuseOldBroker(known.Node, s.Level, metadata.FeatureLevel)
 		}
 	}
 	return []metadata.Command{{RaiseLevel: &metadata.RaiseLevel{Level: metadata.FeatureLevel}}}, nil
 }
 
-func refuseOldBroker(node int32, level int) error {
+func refuseOldBroker(node int32, level, needed int) error {
 	return RefuseRecovery("broker %d runs a version of chronos that supports feature level %d, but %d is "+
-		"needed; upgrade that broker first", node, max(level, 1), metadata.FeatureLevel)
+		"needed; upgrade that broker first", node, max(level, 1), needed)
 }

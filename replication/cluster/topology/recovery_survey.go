@@ -73,7 +73,7 @@ func (all Heartbeats) CheckSurvivors(self int32, nodes, lost []int32) error {
 			return refuseReachable(node, self)
 		}
 		if n := all[node]; n != nil && n.Level < metadata.FeatureRecovery.Level {
-			return refuseOldBroker(node, n.Level)
+			return refuseOldBroker(node, n.Level, metadata.FeatureRecovery.Level)
 		}
 	}
 	return nil
