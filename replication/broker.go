@@ -48,9 +48,32 @@ func (m *Manager) Require(f metadata.Feature) error {
 	return m.Image().Require(f)
 }
 
-// Enable is called before the first write that needs a feature. It returns false if the cluster is
-// below the feature's level.
-func (m *Manager) Enable(f metadata.Feature) (bool, error) { return m.Supports(f), nil }
+// IsEnabled reports whether the logs may have the data of a feature of level 5 or higher.
+func (m *Manager) IsEnabled(f metadata.Feature) bool {
+	return m.store.Image().DataLevel() >= f.Level
+}
+
+// Enable must return true before each write that needs a feature of level 5 or higher. It returns
+// false if the cluster is below that level. On a single node, the first call marks the directory
+// under lockorder.MetadataStore, and may fail with partition.ErrStorage.
+func (m *Manager) Enable(f metadata.Feature) (bool, error) {
+	if isEnabled := m.IsEnabled(f); isEnabled || m.broker != nil {
+		return isEnabled, nil
+	}
+	// This must not take admin, whose holder may be waiting for the caller's partition.
+	if err := m.store.Mark(f.Level); err != nil {
+		if errors.Is(err, metadata.ErrClosed) && !m.isClosed() {
+			m.fail(err)
+		}
+		return false, fmt.Errorf("%w: record that %s needs feature level %d: %v", partition.ErrStorage,
+			m.o.DataDir, f.Level, err.Error())
+	}
+	m.noteMetadata()
+	return true, nil
+}
+
+// markedImage is Image with the current mark, which Enable cannot publish without admin.
+func (m *Manager) markedImage() *metadata.Image { return m.Image().WithMarkOf(m.store.Image()) }
 
 // RequireLevel implements staging.Plan.RequireLevel.
 func (m *Manager) RequireLevel(needed int) error {

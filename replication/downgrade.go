@@ -34,6 +34,9 @@ func condenseMetadata(ctx context.Context, o UnshareOptions) error {
 	}
 	obstacles := image.DowngradeObstacles()
 	for _, t := range image.Topics() {
+		if image.DataLevel() > 0 {
+			break // The mark is final, and checkStaging would blame recurring records for its data.
+		}
 		for i := 0; i < len(t.Partitions) && err == nil; i++ {
 			subdir := datadir.PartitionDir(t.ID, int32(i))
 			err = checkStaging(ctx, o.FS, o.FS.PathJoin(o.DataDir, datadir.Topics, subdir, datadir.Staging))

@@ -189,10 +189,7 @@ func (m *Manager) propose(c metadata.Command) (metadata.Result, error) {
 // rejects commands once Close has begun, because partitions opened after that would never be
 // closed.
 func (m *Manager) proposeAll(commands []metadata.Command) ([]metadata.Result, error) {
-	m.mu.RLock()
-	closed := m.mu.closed
-	m.mu.RUnlock()
-	if closed {
+	if m.isClosed() {
 		return nil, fmt.Errorf("%w: the server is shutting down", metadata.ErrClosed)
 	}
 	results, err := m.store.ProposeAll(commands)
@@ -205,6 +202,12 @@ func (m *Manager) proposeAll(commands []metadata.Command) ([]metadata.Result, er
 		err = fmt.Errorf("%w: %w", partition.ErrStorage, err)
 	}
 	return results, err
+}
+
+func (m *Manager) isClosed() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.mu.closed
 }
 
 // fail handles every fatal write or fsync error. It tells the Manager's owner, once, to exit. A

@@ -194,7 +194,7 @@ func (m *Manager) serve() {
 	}
 	m.cuts = cutter.New(cutter.Options{
 		Node: m.o.NodeID, FS: m.o.FS, DataDir: m.o.DataDir, Clock: m.o.Clock, Logger: m.o.Logger,
-		Peers: m.peers, Hold: &m.node.CommitHold, Image: m.Image, Partition: m.Partition,
+		Peers: m.peers, Hold: &m.node.CommitHold, Image: m.markedImage, Partition: m.Partition,
 		TopicDefaults: m.startupDefaults,
 	})
 	m.intake = intake.NewService(m.incoming, m.peers, m.Image)

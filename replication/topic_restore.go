@@ -101,10 +101,29 @@ func (m *Manager) BeginTopicRestore(
 		begun.Topic = result.Topic
 		config, err := result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
 		err = cmp.Or(err, remoteErr, config.CheckRemote())
-		return []metadata.Command{c}, cmp.Or(err, checkRoom(result.Topic, spec, rooms))
+		if err = cmp.Or(err, checkRoom(result.Topic, spec, rooms)); err == nil {
+			err = m.admitLevel(image, spec.Level, validateOnly)
+		}
+		return []metadata.Command{c}, err
 	}
 	err := m.changeIncoming(ctx, validateOnly, plan, nil)
 	return begun, err
+}
+
+// admitLevel checks the feature level that the logs of a backup need, and marks a single node.
+func (m *Manager) admitLevel(image *metadata.Image, level int, validateOnly bool) (err error) {
+	f := metadata.Feature{Level: level, Description: "restoring a topic from this backup"}
+	switch {
+	case level == 0:
+	case level < metadata.Release050Level || level > metadata.FeatureLevel:
+		err = fmt.Errorf("%w: this server cannot restore a backup of feature level %d; upgrade it",
+			intake.ErrInvalid, level)
+	case m.broker != nil && !image.Supports(f):
+		err = fmt.Errorf("%w: %w", metadata.ErrInvalidConfig, image.Require(f))
+	case !validateOnly:
+		_, err = m.Enable(f)
+	}
+	return err
 }
 
 // findRestore returns the unfinished restore that spec describes, if there is one. It fails if the

@@ -193,6 +193,7 @@ func TestABackupHasTheLowestFormat(t *testing.T) {
 	}
 	create(CompressNever, 1)
 
+	w.apply(metadata.Command{SetBroker: &metadata.SetBroker{Broker: metadata.Broker{Node: 1, Incarnation: 1}}})
 	for level, want := range map[int]bool{3: false, 4: true} {
 		image, _, err := metadata.Apply(w.image, metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: level}})
 		w.must(err)

@@ -230,7 +230,7 @@ func applyBootstrap(m *Image, c Bootstrap) (*Image, Result, error) {
 	}
 	next, _, _ := applyBroker(m, SetBroker{c.Broker})
 	next, _, _ = applyReplicaGroups(next, SetReplicaGroups{Groups: c.Groups})
-	next.level = c.Level
+	next.level, next.mark = c.Level, 0
 	for old := range m.EachTopic() {
 		t, groups := *old, c.GroupsOf[old.ID]
 		if err := next.checkGroups(groups); err != nil || len(groups) != len(t.Partitions) {

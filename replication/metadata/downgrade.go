@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"go.uber.org/zap"
 )
 
 // storedLevels has the feature levels that a version needs to read the snapshot of a single node,
@@ -17,13 +19,64 @@ func (l *storedLevels) add(commands ...Command) {
 // needsSnapshot reports whether the snapshot admits a version that would skip a command, as those
 // before 0.5.0 do, or keeps out one that could read the image.
 func (l *storedLevels) needsSnapshot(image *Image) bool {
-	return l.commands > l.snapshot || l.snapshot > 0 && image.neededLevel() < l.snapshot
+	return l.commands > l.snapshot || l.snapshot > 0 && image.neededLevel(l.snapshot) < l.snapshot
+}
+
+// markOf returns the mark of a single node with a stated level. The lower levels are stated only
+// while a setting needs them.
+func markOf(level int) int {
+	if level < Release050Level {
+		return 0
+	}
+	return level
+}
+
+// DataLevel returns the feature level that a reader of the logs needs, or 0 if version 0.4.0 can
+// read them.
+func (m *Image) DataLevel() int { return max(m.mark, markOf(m.level)) }
+
+// WithMarkOf returns a copy of the image that has the mark of a later image.
+func (m *Image) WithMarkOf(later *Image) *Image {
+	next := m.clone()
+	next.mark = later.mark
+	return next
+}
+
+// Mark makes the versions below a feature level refuse a single node from now on. The snapshot
+// keeps them out, so it comes first. The command keeps the mark if the snapshot is lost or
+// outdated. The image has the mark only once both are durable.
+func (s *Store) Mark(level int) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.failed != nil || s.Image().mark >= level {
+		return s.mu.failed
+	}
+	c := Command{RaiseLevel: &RaiseLevel{Level: level}}
+	image, _, err := Apply(s.Image(), c)
+	if err != nil {
+		return err
+	}
+	data, err := encodeImage(image, s.mu.applied)
+	if err == nil {
+		err = s.writeSnapshotLocked(data, s.mu.applied)
+	}
+	if err == nil {
+		err = s.writeLocked([]Command{c})
+	}
+	if err != nil {
+		return err
+	}
+	s.image.Store(image)
+	s.mu.applied, s.mu.levels = s.mu.log.End(), storedLevels{snapshot: level}
+	s.o.Logger.Info("this data directory and its later backups now need a higher feature level, so "+
+		"earlier versions refuse them", zap.Int("feature_level", level))
+	return nil
 }
 
 // statedLevel returns the feature level in the image's snapshot. A single node has none, but states
 // one so that an older version refuses to start, instead of dropping what it does not know.
 func (m *Image) statedLevel() int {
-	level := m.level
+	level := max(m.level, m.mark)
 	if m.hasSecurity() {
 		level = max(level, FeatureSecurity.Level)
 	}
@@ -43,11 +96,12 @@ func (m *Image) statedLevel() int {
 }
 
 // neededLevel returns the feature level of the oldest version that opens the image's snapshot.
-// Every version refuses a snapshot with a config that it does not know.
-func (m *Image) neededLevel() int {
+// Every version refuses a snapshot with a config that it does not know. The search of the configs
+// ends at the level enough.
+func (m *Image) neededLevel(enough int) int {
 	level := m.statedLevel()
 	for c := range m.eachConfig {
-		if level = max(level, c.level); level == FeatureLevel {
+		if level = max(level, c.level); level >= enough {
 			break
 		}
 	}
@@ -98,6 +152,10 @@ func (m *Image) DowngradeObstacles() (all []string) {
 			all = append(all, fmt.Sprintf("a restore has inherited a default; run: %s --add-config "+
 				"'%s=[%s]'", alterDefaults, name, text))
 		}
+	}
+	if m.mark > 0 {
+		all = append(all, "the node has feature level 5, for cancelled, replaced or dead jobs with a "+
+			"schedule ID; that cannot be undone, and version 0.4.0 refuses it too")
 	}
 	if m.HasUserLimits() {
 		all = append(all, "a user has a limit on partitions, sessions or memory; delete that quota")

@@ -41,6 +41,8 @@ type Image struct {
 	lastUserSerial int64
 	saltSecret     []byte
 
+	mark int // the feature level that a single node's logs need, or 0; see Store.Mark
+
 	// The following fields are set only in a cluster.
 	level               int
 	version             Version

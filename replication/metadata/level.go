@@ -79,8 +79,8 @@ func RequireLevel(level, needed int) error {
 		" then run chronos cluster upgrade", needed, level)
 }
 
-// RaiseLevel raises the feature level. It is a command of its own because a version before 0.5.0
-// stops at an unknown command, but ignores an unknown field of a known one.
+// RaiseLevel raises the feature level, or the mark of a single node. It is a command of its own
+// because a broker before 0.5.0 stops at an unknown command, but ignores an unknown field.
 type RaiseLevel struct {
 	Level int `json:"level"`
 }
@@ -90,7 +90,11 @@ func applyRaiseLevel(m *Image, c RaiseLevel) (*Image, Result, error) {
 		return m, Result{}, err
 	}
 	next := m.clone()
-	next.level = max(next.level, c.Level)
+	if len(m.brokers) == 0 {
+		next.mark = max(next.mark, c.Level)
+	} else {
+		next.level = max(next.level, c.Level)
+	}
 	return next, Result{}, nil
 }
 

@@ -65,12 +65,12 @@ func (m *Image) Restored(c RestoredCluster) (_ *Image, err error) {
 		node: c.Node, groups: m.groups, defaults: m.defaults, quotas: m.quotas,
 		acls: m.acls, users: m.users, lastUserSerial: m.lastUserSerial, saltSecret: m.saltSecret,
 		nextPartition: m.nextPartition, starts: int32(c.Restore.Epoch),
-		inheritedDefaults: c.Defaults, truncations: m.truncations,
+		inheritedDefaults: c.Defaults, truncations: m.truncations, mark: m.DataLevel(),
 		// Clients may still use the IDs that were allocated after the backup.
 		nextProducerID: m.nextProducerID + producerIDsSkipped,
 	}
 	if len(c.Brokers) > 0 {
-		next.level, next.version = FeatureLevel, 1
+		next.level, next.mark, next.version = FeatureLevel, 0, 1
 		for _, b := range c.Brokers {
 			next, _, _ = applyBroker(next, SetBroker{b})
 		}

@@ -193,10 +193,10 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	return image, snap.Applied, nil
 }
 
-// restoreCluster sets the fields that only a cluster has.
+// restoreCluster sets the fields that only a cluster has, or else the mark.
 func (m *Image) restoreCluster(snap *snapshot) {
-	if len(snap.Brokers) == 0 {
-		snap.Level = 0 // This is a single node; see statedLevel.
+	if len(snap.Brokers) == 0 { // This is a single node; see statedLevel.
+		m.mark, snap.Level = markOf(snap.Level), 0
 	}
 	m.level, m.version, m.lastIncarnation = snap.Level, snap.Version, snap.LastIncarnation
 	m.recoveryIncarnation = snap.RecoveryIncarnation

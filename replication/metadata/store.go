@@ -73,13 +73,16 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open metadata log: %w", err)
 	}
-	s.mu.log, s.mu.levels.snapshot = l, image.neededLevel()
+	s.mu.log, s.mu.levels.snapshot = l, image.neededLevel(FeatureLevel)
 	// Sync the commands that a crash left in the page cache before applying them. A command that was
 	// applied and then lost in another crash could cause a producer ID to be allocated twice.
 	if _, err := l.Flush(); err != nil {
 		return nil, errors.Join(fmt.Errorf("flush metadata log: %w", err), l.Close())
 	}
-	if err := s.recover(image, applied); err != nil {
+	if err = s.recover(image, applied); err == nil && image.mark > 0 {
+		err = o.FS.SyncDir(o.Dir) // A crash may have interrupted Mark after its rename.
+	}
+	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return s, nil
@@ -116,6 +119,7 @@ func (s *Store) recover(image *Image, snapshotEnd batch.Offset) (err error) {
 		return err
 	}
 	s.mu.applied, s.mu.snapshotEnd = end, snapshotEnd
+	s.mu.levels.commands = max(s.mu.levels.commands, image.mark) // The snapshot may be outdated.
 	s.image.Store(image)
 	return nil
 }
@@ -284,7 +288,7 @@ func (s *Store) snapshotLocked(write func(snapshot []byte, end batch.Offset) err
 	}
 	err = write(data, s.mu.applied)
 	if s.mu.snapshotEnd == s.mu.applied {
-		s.mu.levels = storedLevels{snapshot: s.Image().neededLevel()}
+		s.mu.levels = storedLevels{snapshot: s.Image().neededLevel(FeatureLevel)}
 	}
 	return err
 }

@@ -85,7 +85,7 @@ func (s *Service) take(ctx context.Context, c *cut.Cut, mayLack []string) error 
 		return err
 	}
 	// The metadata must be at least as new as the cut. It then has every partition that a transaction
-	// in the cut has written to, and every producer ID in the logs.
+	// in the cut has written to, every producer ID in the logs, and the mark that the logs need.
 	if err := s.o.Peers.Sync(ctx); err != nil {
 		return err
 	}

@@ -35,6 +35,8 @@ type Spec struct {
 	// Configs are the topic's own configs, and Defaults those that its server had set for all topics.
 	Configs  map[string]string `json:"configs,omitempty"`
 	Defaults map[string]string `json:"defaults,omitempty"`
+	// Level is the backup's metadata.Image.DataLevel. Version 0.4.0 refuses the unknown field.
+	Level int `json:"feature_level,omitempty"`
 }
 
 // Piece describes consecutive batches of one log. Without batches, it asks where the log ends.

@@ -858,6 +858,7 @@ paths:
                 partition_bytes: { type: array, items: { type: integer, minimum: 0 } }
                 configs: { type: object, additionalProperties: { type: string } }
                 defaults: { type: object, additionalProperties: { type: string } }
+                feature_level: { type: integer, minimum: 5, description: The level that the batches need; absent below 5 }
                 groups: { type: array, items: { type: string, contentEncoding: base64 } }
                 configured_groups: { type: array, items: { type: string, contentEncoding: base64 } }
                 dry_run: { type: boolean }

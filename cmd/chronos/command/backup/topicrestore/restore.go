@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
@@ -76,6 +77,10 @@ func (s *source) restore(ctx context.Context, from objectstore.Store, o Options)
 	var begun httpapi.BegunRestore
 	begin := func() error {
 		err := o.Server.call(ctx, http.MethodPost, httpapi.TopicRestoresPath, request, &begun)
+		if err != nil && strings.Contains(err.Error(), `"feature_level"`) { // The field is unknown.
+			err = fmt.Errorf("backup %s needs feature level %d; upgrade the server: %w", s.manifest.ID,
+				request.Level, err)
+		}
 		r.Configs, r.IsUnchanged = begun.Configs, begun.State == httpapi.RestoreHeld
 		return err
 	}
