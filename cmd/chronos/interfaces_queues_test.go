@@ -59,6 +59,71 @@ func TestInterfacesAgreeOnLimits(t *testing.T) {
 	compareInterfaces(t, cases)
 }
 
+func TestInterfacesAgreeOnReplacingJobs(t *testing.T) {
+	described := func(s *interfaceSession, _ interfaceReply) string {
+		_, rest, _ := strings.Cut(s.must("queue describe NAME"), "\nreplace-jobs: ")
+		line, _, _ := strings.Cut(rest, "\n")
+		return s.unnamed(line)
+	}
+	const config = metadata.ConfigScheduleReplaceJobs
+	on, plain := interfaceOutcome{state: "NAME"}, []string{"queue create NAME --partitions 1"}
+	replacing := []string{"queue create NAME --partitions 1 --replace-jobs"}
+	ignored := interfaceOutcome{
+		state: "NAME (ignored, because the queue is unique)", warnings: []string{"a unique queue ignores " + config},
+	}
+	cases := []interfaceCase{
+		{
+			name: "default", command: "queue create NAME", http: `POST /v1/queues {"name":"NAME"}`, apply: "queues: [NAME]",
+		},
+		{
+			name: "new queue", want: on,
+			command: "queue create NAME --replace-jobs",
+			http:    `POST /v1/queues {"name":"NAME","replace_jobs":true}`,
+			apply:   "queues: [{name: NAME, replace_jobs: true}]",
+		},
+		{
+			name: "existing topic", given: []string{"topic create NAME"}, want: on,
+			command: "queue create NAME --replace-jobs",
+			http:    `POST /v1/queues {"name":"NAME","replace_jobs":true}`,
+			apply:   "queues: [{name: NAME, replace-jobs: true}]",
+		},
+		{
+			name: "existing queue", given: plain, want: interfaceOutcome{refusal: "conflict"},
+			command:     "queue create NAME --replace-jobs",
+			http:        `POST /v1/queues {"name":"NAME","replace_jobs":true}`,
+			apply:       "queues: [{name: NAME, replace_jobs: true}]",
+			differences: map[string]interfaceOutcome{"apply": {state: "NAME", because: "a file replaces values"}},
+		},
+		{
+			name: "turned off", given: replacing,
+			command: "topic alter NAME --default " + config,
+			apply:   "queues: [{name: NAME, replace_jobs: false}]",
+		},
+		{
+			name: "new unique queue", want: ignored,
+			command: "queue create NAME --replace-jobs --unique",
+			http:    `POST /v1/queues {"name":"NAME","replace_jobs":true,"unique":true}`,
+			apply:   "queues: [{name: NAME, replace_jobs: true, unique: true}]",
+		},
+		{
+			name: "made unique", given: replacing, want: ignored,
+			command: "share config NAME --config chronos.share.unique.enable=true",
+			http:    `POST /v1/shares/NAME/limits {"unique":true}`,
+			apply:   "queues: [{name: NAME, unique: true, replace_jobs: true}]",
+		},
+		{
+			name: "topic of a unique queue", given: []string{"queue create NAME --unique"}, want: ignored,
+			command: "topic alter NAME --config " + config + "=TRUE",
+			apply: "topics: [{name: NAME, config: [cleanup.policy=delete, chronos.share.retention.wait=true, " +
+				config + "=true]}]",
+		},
+	}
+	for i := range cases {
+		cases[i].state = described
+	}
+	compareInterfaces(t, cases)
+}
+
 func TestInterfacesAgreeOnQueueWarnings(t *testing.T) {
 	given := []string{"queue create NAME --partitions 2"}
 	const partly = "unique only within each of the 2 partitions of NAME"

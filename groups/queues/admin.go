@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -200,6 +201,8 @@ type Description struct {
 	Partitions      []Partition // sorted by topic and partition
 	DeadLetterTopic string      // empty if none is configured
 	Settings        Settings
+	// ReplacingTopics has the topics with metadata.ConfigScheduleReplaceJobs. Only Describe sets it.
+	ReplacingTopics []string
 }
 
 // Member describes a member of a share group.
@@ -213,6 +216,11 @@ type Member struct {
 // Describe returns a share group's members and its durable progress.
 func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
 	d, _, err := n.Inspect(ctx, group)
+	for _, name := range slices.Sorted(maps.Keys(CountByTopic(d.Partitions))) {
+		if t := n.o.Replicas.Image().Topic(name); t != nil && n.o.Replicas.ConfigOf(t).ReplacesJobs {
+			d.ReplacingTopics = append(d.ReplacingTopics, name)
+		}
+	}
 	return d, err
 }
 

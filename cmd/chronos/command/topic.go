@@ -191,9 +191,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 			if rejected[topic] != nil {
 				continue
 			}
-			if partitions > 0 {
-				p.Warn(queue.Texts(queue.GrowthWarnings(ctx, admin.Cluster(), topic, int(partitions)))...)
-			}
+			p.Warn(queue.Texts(queue.TopicWarnings(ctx, admin.Cluster(), topic, int(partitions), set))...)
 			err := p.Result(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
 			if err != nil {
 				return err

@@ -3839,6 +3839,10 @@ components:
                   completed_rate: { type: number }
                   dead_rate: { type: number }
                   dropped_rate: { type: number }
+        replace_jobs_topics:
+          type: array
+          description: The group's topics with chronos.schedule.replace.jobs, if the caller has DescribeConfigs on them
+          items: { type: string }
         dead_letter_topic_hidden:
           type: boolean
           description: The group has a dead-letter topic, but the caller may not see its name
@@ -3991,6 +3995,7 @@ components:
         key_concurrency: { type: integer, minimum: 0, description: The most jobs with one key that run at once in a partition }
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished; partitions then defaults to 1 }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
+        replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
         dry_run: { type: boolean, default: false, description: Only validate the plan }
     QueuePlan:
       type: object

@@ -140,6 +140,8 @@ type Share struct {
 	Runnable *int64 `json:"runnable,omitempty"`
 	// HidesDeadLetterTopic is set if the group has a dead-letter topic that the caller may not see.
 	HidesDeadLetterTopic bool `json:"dead_letter_topic_hidden,omitempty"`
+	// ReplacingTopics omits the topics whose configs the caller may not read.
+	ReplacingTopics []string `json:"replace_jobs_topics,omitempty"`
 
 	// Only a request for details gets these fields.
 	Sources     []ShareSource `json:"sources,omitempty"`
@@ -235,6 +237,11 @@ func describeShare(c *call) (any, error) {
 	if d.DeadLetterTopic != "" && !c.sees(acl.Describe, acl.OfTopic(d.DeadLetterTopic)) &&
 		!c.sees(acl.DescribeConfigs, acl.OfGroup(c.group())) {
 		s.DeadLetterTopic, s.HidesDeadLetterTopic = "", true
+	}
+	for _, topic := range d.ReplacingTopics {
+		if c.seesTopic(acl.DescribeConfigs, topic) {
+			s.ReplacingTopics = append(s.ReplacingTopics, topic)
+		}
 	}
 	for _, m := range d.Members {
 		s.Members = append(s.Members, ShareMember{

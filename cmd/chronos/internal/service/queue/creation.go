@@ -15,10 +15,14 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // retryPause is the time between two attempts.
 const retryPause = 100 * time.Millisecond
+
+// unknownReplaceJobs is the refusal of a server before version 0.5.0.
+const unknownReplaceJobs = "Unknown topic config name: " + metadata.ConfigScheduleReplaceJobs
 
 // Creation is one request for a queue.
 type Creation struct {
@@ -61,6 +65,9 @@ func (c *Creation) Run(
 	case errors.Is(err, kerr.InvalidConfig) && strings.Contains(err.Error(), ConfigAttempts):
 		return nil, fmt.Errorf("%w; choose --attempts in that range, or change the server's "+
 			"--group-share-min-delivery-count-limit or --group-share-max-delivery-count-limit", err)
+	case errors.Is(err, kerr.InvalidConfig) && strings.Contains(err.Error(), unknownReplaceJobs):
+		return nil, fmt.Errorf("%w; it needs version 0.5.0, so upgrade the server, and in a cluster "+
+			"then run chronos cluster upgrade", err)
 	case err != nil:
 		return nil, err
 	case len(p.Conflicts()) > 0:

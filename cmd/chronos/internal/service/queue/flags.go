@@ -41,7 +41,7 @@ type options struct {
 	retention            time.Duration // of dead letters
 	lock                 time.Duration
 	limits               Limits
-	dryRun               bool
+	replacesJobs, dryRun bool
 	// isServerOld means that the server has refused a default that needs metadata.FeatureJobs.
 	isServerOld bool
 	// declared is the zero value unless the settings come from a file.
@@ -79,6 +79,8 @@ func (o *options) register(f *pflag.FlagSet) {
 	for _, r := range o.limits.rows() {
 		r.register(f)
 	}
+	f.BoolVar(&o.replacesJobs, "replace-jobs", false,
+		"let a record with a schedule ID also replace the queued and dead jobs with that ID")
 	commonflag.DryRun(f, &o.dryRun)
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "replication-factor" { // Kafka's tools use this name.
@@ -184,6 +186,11 @@ func (o *options) topicSettings() []setting {
 		o.chosen("partitions", SettingPartitions, o.partitions),
 		{name: metadata.ConfigRetentionWaits, value: "true", isRequired: true, isHarmless: true},
 		deletesOnly,
+	}
+	if o.flags.Changed("replace-jobs") {
+		s := o.chosen("replace-jobs", metadata.ConfigScheduleReplaceJobs, o.replacesJobs)
+		s.isHarmless = true
+		all = append(all, s)
 	}
 	return append(all, o.replicaSettings()...)
 }

@@ -233,16 +233,12 @@ func (a admin) createTopics(ctx context.Context, validateOnly bool, parts ...*Pa
 func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *Plan) error {
 	var changes []configs.Change
 	for _, p := range plan.Parts() {
-		c := configs.Change{Kind: configs.Topic, Name: p.Name, Set: map[string]*string{}}
+		c := configs.Change{Kind: configs.Topic, Name: p.Name, Set: p.changes()}
 		if p == &plan.Group {
 			c.Kind = configs.Group
 		} else if p.Action == ActionCreate {
 			continue
 		}
-		for _, name := range p.Set {
-			c.Set[name] = new(p.Settings[name])
-		}
-		delete(c.Set, SettingPartitions)
 		changes = append(changes, c)
 	}
 	return configs.Alter(ctx, a, validateOnly, changes...)

@@ -196,3 +196,13 @@ func (p *Plan) Conflicts() (all []Conflict) {
 func (p *Part) Grows() bool {
 	return p.Action == ActionChange && slices.Contains(p.Set, SettingPartitions)
 }
+
+// changes returns the configs that the plan writes to an existing topic, or to a group.
+func (p *Part) changes() map[string]*string {
+	set := map[string]*string{}
+	for _, name := range p.Set {
+		set[name] = new(p.Settings[name])
+	}
+	delete(set, SettingPartitions)
+	return set
+}

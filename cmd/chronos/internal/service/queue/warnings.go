@@ -43,11 +43,13 @@ func Warnings(
 ) (all []Warning) {
 	a := admin{c}
 	value := func(name string) string { return strings.TrimSpace(*cmp.Or(set[name], new(""))) }
-	if strings.EqualFold(value(metadata.ConfigShareUnique), "true") {
+	if isTrue(value(metadata.ConfigShareUnique)) {
 		topics, _ := a.groupTopics(ctx, group)
 		described := a.describeTopics(ctx, topics)
 		for _, t := range described {
-			all = append(all, uniqueWarnings(*t.Topic, len(t.Partitions))...)
+			c, _ := a.configs(ctx, configs.Topic, *t.Topic)
+			all = slices.Concat(all, uniqueWarnings(*t.Topic, len(t.Partitions)),
+				replaceWarnings(*t.Topic, c.values[metadata.ConfigScheduleReplaceJobs]))
 		}
 		if len(described) == 0 { // The group has no topic yet, or the caller may not see it.
 			all = uniqueWarnings("", 0)
@@ -57,11 +59,21 @@ func Warnings(
 		a.priorityWarnings(ctx, value(metadata.ConfigSharePriority)))
 }
 
-// GrowthWarnings checks a topic's new partition count against the share groups that read it. It
-// finds all groups only with a Kafka client, which sends ListGroups to every coordinator.
-func GrowthWarnings(
-	ctx context.Context, c service.Cluster, topic string, partitions int,
+func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
+
+// TopicWarnings checks a topic's new configs and its new partition count, or 0, against the share
+// groups that read it. It finds all groups only with a Kafka client, which sends ListGroups to
+// every coordinator.
+func TopicWarnings(
+	ctx context.Context, c service.Cluster, topic string, partitions int, set map[string]*string,
 ) []Warning {
+	ifUnique := replaceWarnings(topic, *cmp.Or(set[metadata.ConfigScheduleReplaceJobs], new("")))
+	if partitions > 0 {
+		ifUnique = append(uniqueWarnings(topic, partitions), ifUnique...)
+	}
+	if len(ifUnique) == 0 {
+		return nil
+	}
 	a := admin{c}
 	listed := group.ShareGroups(ctx, c.Coordinator(topic))
 	if len(listed) == 0 {
@@ -74,7 +86,7 @@ func GrowthWarnings(
 			continue
 		}
 		if topics, _ := a.groupTopics(ctx, g.Name); slices.Contains(topics, topic) {
-			return uniqueWarnings(topic, partitions)
+			return ifUnique
 		}
 	}
 	return nil
@@ -85,14 +97,27 @@ func (a admin) planWarnings(ctx context.Context, p *Plan) []Warning {
 	all := a.priorityWarnings(ctx, p.Group.Settings[metadata.ConfigSharePriority])
 	all = slices.DeleteFunc(all, func(w Warning) bool { return w.Topic == p.Topic.Name })
 	partitions, _ := strconv.Atoi(p.Topic.Settings[SettingPartitions]) // It is a number, or absent.
-	switch {
-	case p.Group.Settings[metadata.ConfigShareUnique] == "true":
-		return append(all, uniqueWarnings(p.Topic.Name, partitions)...)
-	case p.Topic.Grows():
-		return append(all, GrowthWarnings(ctx, a.client, p.Topic.Name, partitions)...)
-	default:
+	if p.Group.Settings[metadata.ConfigShareUnique] == "true" {
+		return slices.Concat(all, uniqueWarnings(p.Topic.Name, partitions),
+			replaceWarnings(p.Topic.Name, p.Topic.Values()[metadata.ConfigScheduleReplaceJobs]))
+	}
+	if p.Topic.Action != ActionChange {
 		return all
 	}
+	if !p.Topic.Grows() {
+		partitions = 0
+	}
+	return append(all, TopicWarnings(ctx, a.client, p.Topic.Name, partitions, p.Topic.changes())...)
+}
+
+// replaceWarnings checks the value of ConfigScheduleReplaceJobs in a topic of a unique queue.
+func replaceWarnings(topic, value string) []Warning {
+	if !isTrue(value) {
+		return nil
+	}
+	text := fmt.Sprintf("a unique queue ignores %s of %s: it keeps the earlier job with an ID, and "+
+		"drops the later one; turn one of the two off", metadata.ConfigScheduleReplaceJobs, topic)
+	return []Warning{{metadata.ConfigScheduleReplaceJobs, topic, text}}
 }
 
 // uniqueWarnings checks a topic of a unique queue. partitions is 0 if it is unknown.
@@ -117,7 +142,7 @@ func (a admin) deadLetterWarnings(ctx context.Context, topic string) []Warning {
 	switch {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		problem, verb = "does not exist", "create"
-	case err != nil, strings.EqualFold(c.values[metadata.ConfigDeadLetterQueue], "true"):
+	case err != nil, isTrue(c.values[metadata.ConfigDeadLetterQueue]):
 		return nil
 	}
 	text := fmt.Sprintf("topic %s %s; run chronos topic %s %[1]s --config %[4]s=true",

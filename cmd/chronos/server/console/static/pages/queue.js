@@ -195,6 +195,7 @@ async function settingsCard(group, share, visit) {
       Bursts: limits?.rate_burst === false && 'A rate never catches up after an idle time',
       Fairness: limits?.key_fairness ? 'The keys take turns' : ui.muted('Off'),
       'Order by key': limits?.key_ordering ? 'One job at a time for each key' : ui.muted('Off'),
+      'Replaces jobs in': share.replace_jobs_topics?.join(', ') ?? false,
       Priorities: limits?.priorities.length ? prioritiesOf(limits) : ui.muted('None'),
       'Dead letters': dead
         ? ui.link(href(['topics', dead]), dead)
