@@ -100,12 +100,13 @@ func (n *node) countRows() (count int) {
 // cleanAll fills the staging logs with garbage, and cleans them.
 func (n *node) cleanAll(floor func(batch.Offset) batch.Offset) {
 	n.t.Helper()
-	var starts []batch.Offset
+	size := func(i int32) int64 { return partition.NewProbe(n.at(i)).Log(progress.Staging).Size() }
+	var sizes []int64
 	for i := range int32(len(n.topic.Partitions)) {
 		for range 12 {
 			n.sendAcked(i, strings.Repeat("x", 6000), dueNow)
 		}
-		starts = append(starts, n.at(i).StagingStart())
+		sizes = append(sizes, size(i))
 	}
 	n.setFloor(floor)
 	if err := n.CheckpointAll(); err != nil {
@@ -113,8 +114,8 @@ func (n *node) cleanAll(floor func(batch.Offset) batch.Offset) {
 	}
 	n.CleanStaging()
 	n.idle()
-	for i, start := range starts {
-		if n.at(int32(i)).StagingStart() <= start {
+	for i, before := range sizes {
+		if size(int32(i)) > before/2 {
 			n.t.Fatalf("the staging log of partition %d was not cleaned", i)
 		}
 	}
@@ -154,7 +155,7 @@ func TestACancellationVoidsTheEarlierJobsForGood(t *testing.T) {
 					upset()
 					n.wantVoid("a", "b")
 				}
-				if !n.IsEnabled(metadata.FeatureBounds) {
+				if !n.IsEnabled(metadata.FeatureCutoffs) {
 					t.Error("an older version would open the directory, and run the jobs")
 				}
 				n.cleanAll(allFinished)
@@ -184,7 +185,7 @@ func TestACancellationStoresNothingWithoutAJob(t *testing.T) {
 					if cancelIn(n, index); n.countRows() != 0 {
 						t.Error("the cancellation has left a row")
 					}
-					if state == "no group" && n.IsEnabled(metadata.FeatureBounds) {
+					if state == "no group" && n.IsEnabled(metadata.FeatureCutoffs) {
 						t.Error("a topic without a queue keeps older versions out")
 					}
 				})

@@ -22,7 +22,7 @@ const (
 
 func (n *node) enable() {
 	n.t.Helper()
-	if ok, err := n.Enable(metadata.FeatureBounds); !ok || err != nil {
+	if ok, err := n.Enable(metadata.FeatureCutoffs); !ok || err != nil {
 		n.t.Fatalf("Enable returns %v, %v", ok, err)
 	}
 }
@@ -31,7 +31,7 @@ func (n *node) enable() {
 func (n *node) wantMark(want bool) {
 	n.t.Helper()
 	text, _ := n.fs.ReadFile(snapshotPath) // A young node has none.
-	if has := n.IsEnabled(metadata.FeatureBounds); has != want || bytes.Contains(text, []byte(statesLevel5)) != want {
+	if has := n.IsEnabled(metadata.FeatureCutoffs); has != want || bytes.Contains(text, []byte(statesLevel5)) != want {
 		n.t.Fatalf("want a mark: %v; enabled: %v; the snapshot is %s", want, has, text)
 	}
 	if n.Image().IsCluster() {
@@ -79,14 +79,14 @@ func TestEnableSucceedsOnlyWithADurableMark(t *testing.T) {
 				Op: op, Nth: nth, Times: 1, Err: unix.ENOSPC, Before: func(string) { isMet = true },
 				If: func(path string) bool { return strings.HasPrefix(path, "/data/metadata") },
 			})
-			ok, err := n.Enable(metadata.FeatureBounds)
-			if ok != (err == nil) || ok != n.IsEnabled(metadata.FeatureBounds) || !ok && !errors.Is(err, partition.ErrStorage) {
+			ok, err := n.Enable(metadata.FeatureCutoffs)
+			if ok != (err == nil) || ok != n.IsEnabled(metadata.FeatureCutoffs) || !ok && !errors.Is(err, partition.ErrStorage) {
 				t.Fatalf("%v %d: Enable returns %v, %v", op, nth, ok, err)
 			}
 			disk.Clear()
 			s, err := metadata.OpenStore(n.storeOptions(false))
 			if err == nil {
-				err = s.Mark(metadata.FeatureBounds.Level)
+				err = s.Mark(metadata.FeatureCutoffs.Level)
 			}
 			if err != nil {
 				t.Fatalf("%v %d: %v", op, nth, err)
@@ -108,7 +108,7 @@ func TestEnableAfterTheStopIsNoFailureOfTheDisk(t *testing.T) {
 	if err := n.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if ok, err := n.Enable(metadata.FeatureBounds); ok || err == nil || len(*failures) > 0 {
+	if ok, err := n.Enable(metadata.FeatureCutoffs); ok || err == nil || len(*failures) > 0 {
 		t.Errorf("Enable returns %v, %v; failures: %v", ok, err, *failures)
 	}
 	n.open()

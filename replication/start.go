@@ -226,9 +226,9 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, RequireLevel: m.RequireLevel,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun,
 		Queues:          partition.NewQueues(m.o.ServesQueues),
-		SupportsCutoffs: func() bool { return m.Supports(metadata.FeatureBounds) },
+		SupportsCutoffs: func() bool { return m.Supports(metadata.FeatureCutoffs) },
 		EnableCutoffs: func() error {
-			_, err := m.Enable(metadata.FeatureBounds)
+			_, err := m.Enable(metadata.FeatureCutoffs)
 			return err
 		},
 	}

@@ -279,11 +279,12 @@ func TestADeadJobIsPinnedBeforeItsDeadLetter(t *testing.T) {
 		m.fetch(9, "0-2:1")
 		p.void("a", false)
 		m.ack(ledger.Reject, 0, 1)
-		if w.wait(time.Second); w.progress(p).Totals.DeadLettered != 0 {
+		if w.flush(); w.progress(p).Totals.DeadLettered != 0 {
 			t.Fatal("a dead letter was written without a pin")
 		}
 		p.withIDs(func(ids *scheduleIDs) { ids.pinErr = nil })
 		w.wait(5 * time.Second)
+		w.flush()
 		if got := w.progress(p).Totals; got.DeadLettered != 1 || got.Dropped != 1 {
 			t.Errorf("the totals are %+v; the void job needs no dead letter", got)
 		}

@@ -24,7 +24,7 @@ func (d downgrade) mark() {
 	d.Must(err)
 	m, err := replication.Open(replication.Options{DataDir: d.Server.DataDir(), NodeID: image.Node()})
 	d.Must(err)
-	_, err = m.Enable(metadata.FeatureBounds)
+	_, err = m.Enable(metadata.FeatureCutoffs)
 	d.Must(errors.Join(err, m.Close()))
 	d.startAs(d.current)
 }

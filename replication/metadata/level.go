@@ -51,7 +51,7 @@ var (
 	// Only the voters must support FeatureDemotion. The cluster itself need not be at its level.
 	FeatureDemotion = Feature{4, "demoting a voter of the metadata"}
 
-	FeatureBounds = Feature{5, "storing which queued jobs are cancelled or replaced"}
+	FeatureCutoffs = Feature{5, "storing which queued jobs are cancelled or replaced"}
 
 	// Package staging, in a lower layer, has the levels of the formats of scheduled records.
 	FeatureRunControls = Feature{staging.RunControlsLevel, "a record's pause, resumption or extra run"}

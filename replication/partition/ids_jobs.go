@@ -7,8 +7,10 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -83,13 +85,19 @@ func (p *Partition) awaitCancellations(ctx context.Context, hashes []uint64, isR
 		}
 	}
 	p.mu.Unlock()
-	if !isRelease {
-		return p.awaitPropagated(ctx, end)
+	if end == 0 {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
-	defer cancel()
-	err := p.awaitPropagated(ctx, end)
-	if errors.Is(err, context.DeadlineExceeded) {
+	if isRelease { // Consumers and a shutdown wait for its commit marker.
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, releaseTimeout)
+		defer cancel()
+	}
+	err := p.awaitOriginals(ctx, dedup.Ends{progress.Staging: end})
+	if err == nil {
+		err = p.awaitPropagated(ctx, end)
+	}
+	if err != nil && isRelease {
 		return fmt.Errorf("%w: a cancellation in partition %s has not reached the other partitions yet; "+
 			"retry the marker", ErrReleasing, p.Name())
 	}
