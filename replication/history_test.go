@@ -166,3 +166,40 @@ func TestNotesDoNotHideAMissedPause(t *testing.T) {
 		t.Errorf("after a restart, paused is %v: %v", n.at(1).IsPaused(), err)
 	}
 }
+
+func TestHistoryPagesReachEveryRun(t *testing.T) {
+	const runs = 600
+	n := startNode(t)
+	n.grow(2)
+	for partition := range int32(2) {
+		n.sendHeaders(partition, batch.HeaderScheduleID, "a", batch.HeaderScheduleEvery, "5m",
+			batch.HeaderScheduleDelay, "5m", "version", fmt.Sprint(partition))
+		for range runs {
+			n.advance(5 * time.Minute)
+		}
+	}
+	n.sendHeaders(0, batch.HeaderScheduleCancel, "a")
+	q, seen, counts := pending.HistoryQuery{ID: "a", Topic: n.topic.Name}, map[history.Event]bool{}, map[string]int{}
+	for isFirst := true; isFirst || q.Cursor != ""; isFirst = false {
+		all, err := n.HistoryOf(t.Context(), q)
+		if err != nil || all[0].IsCancelledLater == isFirst || all[0].IsTruncated != (all[0].Next != "") {
+			t.Fatalf("the page at %q is %+v: %v", q.Cursor, all, err)
+		}
+		for _, e := range all[0].Events {
+			if seen[e] {
+				t.Fatalf("two pages have %+v", e)
+			}
+			seen[e] = true
+			counts[e.Kind.String()]++
+		}
+		q.Cursor = all[0].Next
+	}
+	if got := fmt.Sprint(counts); got != "map[accepted:2 cancelled:1 delivered:1200 replaced:1]" {
+		t.Errorf("the pages have %s", got)
+	}
+	for _, q.Cursor = range []string{"?", "AA", "AAAB", "BwABAQE"} {
+		if _, err := n.HistoryOf(t.Context(), q); !errors.Is(err, pending.ErrBadCursor) {
+			t.Errorf("the cursor %q gives %v", q.Cursor, err)
+		}
+	}
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -66,7 +67,7 @@ func BenchmarkHistoryLookup(b *testing.B) {
 	var took []time.Duration
 	for b.Loop() {
 		began := b.Elapsed()
-		if h, err := w.s.History(benchID(w.rng.IntN(n))); err != nil || len(h.Events) != 2 {
+		if h, err := w.s.History(benchID(w.rng.IntN(n)), history.Unbounded); err != nil || len(h.Events) != 2 {
 			b.Fatal(h, err)
 		}
 		took = append(took, b.Elapsed()-began)

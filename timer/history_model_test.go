@@ -223,7 +223,7 @@ func (h *optionsHistory) verifyHistory() {
 	for name, s := range map[string]*Schedule{"the schedule": h.s, "a rebuilt index": h.rebuiltCopy()} {
 		for i := range modelIDs {
 			id := fmt.Sprintf("id-%d", i)
-			got, err := s.History(id)
+			got, err := s.History(id, history.Unbounded)
 			h.must(err)
 			for i := range got.Events {
 				if h.operator.count[got.Events[i].Kind.String()+" event"]++; got.Events[i].Kind != history.Delivered {

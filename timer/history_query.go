@@ -55,19 +55,20 @@ func (s *Schedule) viewJournal() (v journalView, _ error) {
 	return v, nil
 }
 
-// History returns the newest events of a schedule ID.
-func (s *Schedule) History(id string) (History, error) {
+// History returns the newest events of a schedule ID that the bounds select.
+func (s *Schedule) History(id string, before history.Bounds) (History, error) {
 	v, err := s.viewJournal()
 	if err != nil || !s.isHistoryOn() {
 		return History{Since: v.since}, err
 	}
-	raw, isTruncated, err := v.Lookup(s.index.History(s.partition), []byte(id))
+	raw, isTruncated, err := v.Lookup(s.index.History(s.partition), []byte(id), before)
 	if err != nil {
 		return History{}, err
 	}
 	events := history.Resolve(raw, func(p entry.Position) bool {
 		return slices.Contains(v.inFlight, p)
 	})
+	events = slices.DeleteFunc(events, func(e history.Event) bool { return !before.Has(&e) })
 	// An expired event may have decided a later one, so it is removed only now.
 	kept := slices.DeleteFunc(events, func(e history.Event) bool { return e.Time < v.since })
 	isTruncated = isTruncated && len(kept) == len(events)

@@ -73,7 +73,7 @@ func (w *fixture) deleteDeliveries() {
 // story returns the kinds of an ID's events, each with its time after testNow.
 func (w *fixture) story(s *Schedule, id string) string {
 	w.t.Helper()
-	h, err := s.History(id)
+	h, err := s.History(id, history.Unbounded)
 	w.must(err)
 	var words []string
 	for _, e := range h.Events {
@@ -121,7 +121,7 @@ func TestHistoryOutlivesItsSources(t *testing.T) {
 	if left := w.stagedOffsets(); len(left) > 0 || len(w.delivered()) > 0 {
 		t.Errorf("the logs still have records, such as %v", left)
 	}
-	h, err := w.s.History("sent")
+	h, err := w.s.History("sent", history.Unbounded)
 	if w.must(err); h.Events[1].Lateness() != 250 {
 		t.Errorf("the delivery is %+v", h.Events[1])
 	}
@@ -147,7 +147,7 @@ func TestHistoryOfAControlledJob(t *testing.T) {
 		w.wantStory("job", "accepted@0 paused@0 run_skipped@2000 resumed@2000 extra_run@2000 delivered@2000 "+
 			"delivered@3000 run_skipped@12000 ended@12000")
 	}
-	h, err := w.s.History("job")
+	h, err := w.s.History("job", history.Unbounded)
 	w.must(err)
 	if e := h.Events; len(e) != 9 || e[2].NewDue-e[2].Due != 2000 || !e[2].Flags.Has(history.WhilePaused) ||
 		e[5].Flags != history.Extra || e[6].Flags != history.Recurs || e[7].Flags != history.Recurs {
@@ -314,7 +314,7 @@ func TestRebuildOfAReplicaThatCleanedLater(t *testing.T) {
 	if got := w.story(rebuilt, "a"); got != "accepted@0 cancelled@0" || len(w.stagedOffsets()) != 2 {
 		t.Errorf("the history is %q, and the log has %v", got, w.stagedOffsets())
 	}
-	h, err := rebuilt.History("b")
+	h, err := rebuilt.History("b", history.Unbounded)
 	if w.must(err); len(h.Events) != 1 || h.Events[0].Flags != history.Unsure {
 		t.Errorf("a cancellation that may have found an older record is %+v", h.Events)
 	}
@@ -405,7 +405,7 @@ func TestManyRunsAreCutOff(t *testing.T) {
 	for range 300 {
 		w.elapse(100)
 	}
-	h, err := w.s.History("job")
+	h, err := w.s.History("job", history.Unbounded)
 	w.must(err)
 	if last := h.Events[len(h.Events)-1]; !h.IsTruncated || len(h.Events) >= 300 || last.Position.Occurrence != 299 {
 		t.Errorf("%d events end with %+v; truncated: %v", len(h.Events), last, h.IsTruncated)

@@ -18,7 +18,9 @@ import (
 
 // History returns the events of a schedule ID in this partition, including those of every
 // acknowledged request and of every delivery that consumers can see.
-func (p *Partition) History(ctx context.Context, id string) (timer.History, error) {
+func (p *Partition) History(
+	ctx context.Context, id string, before history.Bounds,
+) (timer.History, error) {
 	s := p.staging.Load()
 	if s == nil {
 		return timer.History{Since: p.HistorySince()}, nil
@@ -33,7 +35,7 @@ func (p *Partition) History(ctx context.Context, id string) (timer.History, erro
 		return timer.History{}, err
 	}
 	p.advanceSchedule(s)
-	return s.schedule.History(id)
+	return s.schedule.History(id, before)
 }
 
 // HistorySince returns the start of the period that the partition's history and notes cover.

@@ -28,17 +28,23 @@ type HistoryQuery struct {
 	ID     string
 	Topic  string // empty: all topics that Allows accepts, except the internal ones
 	Allows TopicFilter
+	Cursor string // the Next of the previous page; needs Topic
 }
 
 // History is what happened to a schedule ID in one topic.
 type History struct {
 	Topic string
-	IsOff bool // the topic keeps no history
+	ID    string // without quotes
+	IsOff bool   // the topic keeps no history
 	// Since is the time from which the available partitions lack no event. Some of them may have
 	// earlier events.
 	Since       timer.UnixMs
 	Events      []history.Event // oldest first
 	IsTruncated bool            // older events are left out
+	Next        string          // the cursor of the older events, if they can be read
+	// IsCancelledLater is set if an earlier page had an event with CancelsID.
+	IsCancelledLater bool
+
 	Pending     []Record
 	Unavailable []UnavailablePartition // if there are any, the history is incomplete
 }
@@ -59,22 +65,44 @@ type partitionHistory struct {
 	Cause       string                   `json:"Cause,omitempty"` // set if it is unavailable
 }
 
-var historyOp = fanOut[[]byte, []partitionHistory]{
-	"history of an ID",
-	func(ctx context.Context, n *leaderView, id []byte) (parts []partitionHistory, _ error) {
-		ctx, cancel := context.WithTimeout(ctx, historyTimeout)
-		defer cancel()
-		for _, number := range slices.Sorted(maps.Keys(n.parts)) {
-			parts = append(parts, historyIn(ctx, n.parts[number], number, string(id)))
-		}
-		return parts, nil
-	},
+// olderHistory asks for a page other than the first.
+type olderHistory struct {
+	ID     []byte                   `json:"ID"`
+	Before map[int32]history.Bounds `json:"Before"` // by partition index
+}
+
+var (
+	historyOp = fanOut[[]byte, []partitionHistory]{
+		"history of an ID",
+		func(ctx context.Context, n *leaderView, id []byte) ([]partitionHistory, error) {
+			return historyAsLeader(ctx, n, olderHistory{ID: id})
+		},
+	}
+	// olderHistoryOp has its own name, so that an older broker refuses it, and does not send the first
+	// page again.
+	olderHistoryOp = fanOut[olderHistory, []partitionHistory]{
+		"older history of an ID", historyAsLeader,
+	}
+)
+
+func historyAsLeader(
+	ctx context.Context, n *leaderView, q olderHistory,
+) (parts []partitionHistory, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	for _, number := range slices.Sorted(maps.Keys(n.parts)) {
+		parts = append(parts, historyIn(ctx, n.parts[number], number, &q))
+	}
+	return parts, nil
 }
 
 // scope checks the query, removes the quotes around its ID, and returns the partitions to ask.
 func (q *HistoryQuery) scope(image *metadata.Image) (scope, error) {
 	if q.ID = string(batch.WithoutQuotes([]byte(q.ID))); q.ID == "" {
 		return scope{}, fmt.Errorf("%w: a history needs a schedule ID", ErrBadFilter)
+	}
+	if q.Cursor != "" && q.Topic == "" {
+		return scope{}, fmt.Errorf("%w: a history's cursor needs its topic", ErrBadFilter)
 	}
 	allows := TopicFilter(func(topic string) bool {
 		return !image.Topic(topic).Internal && (q.Allows == nil || q.Allows(topic))
@@ -89,7 +117,32 @@ func (c *Operations) HistoryOf(ctx context.Context, q HistoryQuery) ([]History, 
 	if err != nil {
 		return nil, err
 	}
-	g, err := historyOp.begin(ctx, c, s, []byte(q.ID))
+	at, err := parseHistoryCursor(q.Cursor)
+	switch {
+	case err != nil:
+		return nil, err
+	case q.Cursor == "":
+		return gatherHistories(ctx, c, s, historyOp, []byte(q.ID), q.ID, at)
+	default:
+		return gatherHistories(ctx, c, s, olderHistoryOp, olderHistory{[]byte(q.ID), at.before}, q.ID, at)
+	}
+}
+
+func gatherHistories[Q any](
+	ctx context.Context, c *Operations, s scope, op fanOut[Q, []partitionHistory], body Q, id string,
+	at historyCursor,
+) ([]History, error) {
+	g, err := op.begin(ctx, c, s, body)
+	if err == nil && g.b != nil && op.name == olderHistoryOp.name {
+		// Version 0.4.0 refuses the call as a starting broker does, so each page would wait for it.
+		view := g.b.View()
+		for group := range g.remaining {
+			leader := view.Leadership(group).Node
+			if b := view.Broker(leader); b != nil && b.IsAlive && b.Level < metadata.Release050Level {
+				g.skipped, g.older = append(g.skipped, leader), append(g.older, leader)
+			}
+		}
+	}
 	if err == nil {
 		err = g.runPartial(ctx, leaderTimeout)
 	}
@@ -100,7 +153,7 @@ func (c *Operations) HistoryOf(ctx context.Context, q HistoryQuery) ([]History, 
 	for _, part := range slices.Concat(g.responses...) {
 		parts[part.Number] = part
 	}
-	return mergeHistories(c.node, g.image, s, func(t *metadata.Topic, i int32) partitionHistory {
+	partOf := func(t *metadata.Topic, i int32) partitionHistory {
 		part, ok := parts[t.Partitions[i].Number]
 		if ok {
 			return part
@@ -108,24 +161,32 @@ func (c *Operations) HistoryOf(ctx context.Context, q HistoryQuery) ([]History, 
 		view := g.b.View() // A single node responds for all partitions.
 		switch leader := view.Leadership(t.Partitions[i].Group).Node; {
 		case slices.Contains(g.older, leader):
-			part.Cause = fmt.Sprintf("its leader, broker %d, runs a version without history", leader)
+			part.Cause = fmt.Sprintf("its leader, broker %d, runs an older version", leader)
 		case leader == topology.NoNode || view.LacksQuorum(t.Partitions[i].Group):
 			part.Cause = "it has no leader"
 		default:
 			part.Cause = fmt.Sprintf("its leader, broker %d, did not respond", leader)
 		}
 		return part
-	})
+	}
+	topics, err := s.topics(g.image)
+	histories := make([]History, len(topics))
+	for i, t := range topics {
+		histories[i] = mergeHistory(c.node, t, at, partOf)
+		histories[i].ID = id
+	}
+	return histories, err
 }
 
 // historyIn reads the history of one partition.
 func historyIn(
-	ctx context.Context, part ledPartition, number metadata.PartitionNumber, id string,
+	ctx context.Context, part ledPartition, number metadata.PartitionNumber, q *olderHistory,
 ) partitionHistory {
 	if part.err != nil {
 		return partitionHistory{Number: number, Cause: causeOf(part.err)}
 	}
-	h, err := part.History(ctx, id)
+	id := string(q.ID)
+	h, err := part.History(ctx, id, boundsOf(q.Before, part.Index()))
 	out := partitionHistory{Number: number, Since: h.Since, IsTruncated: h.IsTruncated}
 	if err == nil && part.Schedule() != nil {
 		out.Pending, err = pendingWithID(part.Partition, id)
@@ -133,7 +194,7 @@ func historyIn(
 	if err != nil {
 		return partitionHistory{Number: number, Cause: causeOf(err)}
 	}
-	for _, e := range h.Events[max(len(h.Events)-history.EventsMax-1, 0):] {
+	for _, e := range history.Newest(h.Events) {
 		e.Partition = part.Index()
 		out.Events = append(out.Events, e)
 	}
@@ -181,32 +242,33 @@ func causeOf(err error) string {
 	}
 }
 
-// mergeHistories combines the partitions of each topic in a scope.
-func mergeHistories(
-	n Node, image *metadata.Image, s scope, partOf func(t *metadata.Topic, i int32) partitionHistory,
-) (histories []History, _ error) {
-	topics, err := s.topics(image)
-	for _, t := range topics {
-		keepMs := t.Config.HistoryMs
-		h := History{Topic: t.Name, IsOff: keepMs == 0}
-		h.Since = clock.ToMs(n.Clock().Now()) - clock.UnixMs(keepMs)
-		var events [][]history.Event
-		for i := range int32(len(t.Partitions)) {
-			part := partOf(t, i)
-			if part.Cause != "" {
-				h.Unavailable = append(h.Unavailable, UnavailablePartition{i, part.Cause})
-			}
-			if len(part.Events) > 0 {
-				events = append(events, part.Events)
-			}
-			for j := range part.Pending {
-				h.Pending = append(h.Pending, part.Pending[j].record())
-			}
-			h.Since, h.IsTruncated = max(h.Since, part.Since), h.IsTruncated || part.IsTruncated
+// mergeHistory combines the partitions of a topic into the page at a cursor.
+func mergeHistory(
+	n Node, t *metadata.Topic, at historyCursor,
+	partOf func(t *metadata.Topic, i int32) partitionHistory,
+) History {
+	keepMs := t.Config.HistoryMs
+	h := History{Topic: t.Name, IsOff: keepMs == 0, IsCancelledLater: at.isCancelled}
+	h.Since = clock.ToMs(n.Clock().Now()) - clock.UnixMs(keepMs)
+	var events [][]history.Event
+	for i := range int32(len(t.Partitions)) {
+		part := partOf(t, i)
+		if part.Cause != "" {
+			h.Unavailable = append(h.Unavailable, UnavailablePartition{i, part.Cause})
 		}
-		merged, isTruncated := history.Merge(events)
-		h.Events, h.IsTruncated = merged, h.IsTruncated || isTruncated
-		histories = append(histories, h)
+		if len(part.Events) > 0 {
+			events = append(events, part.Events)
+		}
+		for j := range part.Pending {
+			h.Pending = append(h.Pending, part.Pending[j].record())
+		}
+		h.Since = max(h.Since, part.Since)
+		h.IsTruncated = h.IsTruncated || part.IsTruncated || len(part.Events) > history.EventsMax
 	}
-	return histories, err
+	page, passed, isTruncated := history.Merge(events)
+	// Each cursor leaves out more than the previous one, so the pages end.
+	if h.Events, h.IsTruncated = page, h.IsTruncated || isTruncated; h.IsTruncated && len(passed) > 0 {
+		h.Next = at.after(passed).String()
+	}
+	return h
 }

@@ -110,6 +110,7 @@ func NewOperations(peers *cluster.Peers, n Node, pausesAtOnce int) *Operations {
 	overdueOp.serve(c)
 	expiredOp.serve(c)
 	historyOp.serve(c)
+	olderHistoryOp.serve(c)
 	return c
 }
 

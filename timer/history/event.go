@@ -16,7 +16,7 @@ type Offset = batch.Offset
 
 // The bounds of a lookup, which returns the newest events or notes.
 const (
-	// EventsMax bounds the events of one ID.
+	// EventsMax is the size of a page of one ID's events.
 	EventsMax = 100
 	// NotesMax bounds the notes of one offset.
 	NotesMax = 4096
@@ -112,6 +112,12 @@ type Event struct {
 	// Offset is the partition-log offset of a Delivered. For the other kinds it is the staging offset
 	// of the record or command that caused the event.
 	Offset Offset `json:"Offset"`
+}
+
+// CancelsID reports whether the event is a cancellation of the ID, which also applies to the jobs
+// of earlier records. An operator's command applies to one pending record.
+func (e *Event) CancelsID() bool {
+	return e.Kind == CancelMissed || e.Kind == Cancelled && !e.Flags.Has(ByOperator)
 }
 
 // Lateness returns the milliseconds from the due time to a delivery.

@@ -105,7 +105,7 @@ func checkJournal(t *testing.T, total, changeMax int) (*Journal, *memory) {
 					want = append(want, nth(k, ids).Event)
 				}
 			}
-			got, isTruncated, err := j.Lookup(m, []byte(strconv.Itoa(id)))
+			got, isTruncated, err := j.Lookup(m, []byte(strconv.Itoa(id)), Unbounded)
 			if must(t, err); isTruncated || !slices.Equal(got, want) {
 				t.Fatalf("after %d events, ID %d has %v, want %v", n, id, got, want)
 			}
@@ -131,7 +131,7 @@ func TestJournalOfSeveralGenerations(t *testing.T) {
 		return false
 	}))
 	m.read = 0
-	if _, _, err := j.Lookup(m, []byte("7")); err != nil || m.read > 128<<10 {
+	if _, _, err := j.Lookup(m, []byte("7"), Unbounded); err != nil || m.read > 128<<10 {
 		t.Errorf("a lookup has read %d bytes: %v", m.read, err)
 	}
 }
@@ -149,7 +149,7 @@ func TestNotesAreBoundedAndApartFromIDs(t *testing.T) {
 	if must(t, err); len(notes) != NotesMax || !isTruncated || string(notes[0].Data) != "10" {
 		t.Errorf("%d notes begin with %+v; truncated: %v", len(notes), notes[0], isTruncated)
 	}
-	if events, _, err := j.Lookup(m, noteID(7)); err != nil || len(events) != 1 {
+	if events, _, err := j.Lookup(m, noteID(7), Unbounded); err != nil || len(events) != 1 {
 		t.Errorf("the ID has %d events: %v", len(events), err)
 	}
 }

@@ -2,40 +2,66 @@ package history
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 )
 
 const (
-	// classChunksMax bounds the chunks that a lookup reads for each class of events. It leaves room
-	// above EventsMax for raw events that Resolve drops or merges.
+	// classChunksMax bounds the events that a lookup selects in each class, for which it reads up to
+	// twice as many chunks. It leaves room above EventsMax for those that Resolve drops or merges.
 	classChunksMax = 256
+	// laterEventsMax bounds the events of each class that a lookup adds from beyond its bounds.
+	laterEventsMax = 32
+	// probedChunks is how many adjacent chunks show whether a search has passed the bounds. One would
+	// not do, because it may belong to another ID with the same hash.
+	probedChunks = 3
 	// notesBytesMax bounds the notes that one lookup returns.
 	notesBytesMax = 8 << 20
 )
 
-// Lookup returns the newest raw events of an ID from Since on, for Resolve.
-func (s *State) Lookup(store Store, id []byte) (events []Event, isTruncated bool, err error) {
-	found, err := s.find(store, id, classChunksMax)
-	for class := uint32(0); class < classNotes && err == nil; class++ {
-		var all []Event
-		isCut := len(found[class]) > classChunksMax
-		for _, first := range newest(found[class], classChunksMax) {
-			if err == nil {
-				err = s.read(store, first, id, class, func(r *Raw) { all = append(all, r.Event) })
-			}
-			isCut = isCut || len(all) > classChunksMax
-			all = newest(all, classChunksMax)
-		}
-		events, isTruncated = append(events, all...), isTruncated || isCut
+// Lookup returns the newest raw events of an ID from Since on that the bounds select, for Resolve.
+// It adds some later ones, which decide whether a move or a cancellation came in time.
+func (s *State) Lookup(
+	store Store, id []byte, before Bounds,
+) (events []Event, isTruncated bool, failed error) {
+	chunk := func(class uint32, first seq) (all []Event) {
+		failed = cmp.Or(failed,
+			s.read(store, first, id, class, func(r *Raw) { all = append(all, r.Event) }))
+		return all
 	}
-	return events, isTruncated, err
+	isLater := func(e Event) bool { return !before.Has(&e) }
+	found, isCut, err := s.find(store, id, classChunksMax, func(class uint32, list []seq) bool {
+		if class == classNotes || before[class] == Unbounded[class] {
+			return false
+		}
+		return slices.ContainsFunc(newest(list[:len(list)-laterEventsMax], probedChunks),
+			func(first seq) bool { return slices.ContainsFunc(chunk(class, first), isLater) })
+	})
+	for class := uint32(0); class < classNotes && cmp.Or(err, failed) == nil; class++ {
+		var selected, later []Event // newest first
+		list := found[class]
+		for ; len(list) > 0 && len(selected) <= classChunksMax; list = list[:len(list)-1] {
+			for _, e := range slices.Backward(chunk(class, list[len(list)-1])) {
+				if !isLater(e) {
+					selected = append(selected, e)
+				} else if class != classSkips { // Resolve would merge them with the selected ones.
+					later = newest(append(later, e), laterEventsMax)
+				}
+			}
+		}
+		isTruncated = isTruncated || isCut[class] || len(selected) > classChunksMax
+		all := slices.Concat(later, selected[:min(len(selected), classChunksMax)])
+		slices.Reverse(all)
+		events = append(events, all...)
+	}
+	return events, isTruncated, cmp.Or(err, failed)
 }
 
 // Notes returns the newest notes of an offset from Since on, oldest first.
 func (s *State) Notes(store Store, o Offset) (notes []Note, isTruncated bool, _ error) {
 	id := noteID(o)
-	found, err := s.find(store, id, NotesMax)
+	found, _, err := s.find(store, id, NotesMax, nil)
 	if err != nil {
 		return nil, false, err
 	}
@@ -69,17 +95,23 @@ func (s *State) Notes(store Store, o Offset) (notes []Note, isTruncated bool, _ 
 
 func newest[T any](list []T, n int) []T { return list[max(len(list)-n, 0):] }
 
-// find returns the chunks that may have events of an ID, by class and in order. It returns more
-// than limit of a class if there are more, and then the last ones.
-func (s *State) find(store Store, id []byte, limit int) (found [classes][]seq, _ error) {
-	want := hashOf(id)
+// find returns the chunks that may have events of an ID, by class and in order. If a class has more
+// than twice the limit, it drops the oldest, or else stops if hasEnough, which may be nil, says so.
+func (s *State) find(
+	store Store, id []byte, limit int, hasEnough func(class uint32, list []seq) bool,
+) (found [classes][]seq, isCut [classes]bool, _ error) {
+	want, isDone := hashOf(id), [classes]bool{}
 	add := func(hash uint32, first seq) {
-		list := &found[hash&classMask]
-		if n := len(*list); first >= s.first && (n == 0 || (*list)[n-1] != first) {
-			if n >= 2*limit {
-				*list = slices.Delete(*list, 0, n-limit)
-			}
+		class := hash & classMask
+		list, n := &found[class], len(found[class])
+		switch {
+		case isDone[class] || first < s.first || n > 0 && (*list)[n-1] == first:
+		case n < 2*limit:
 			*list = append(*list, first)
+		case hasEnough != nil && hasEnough(class, *list):
+			isDone[class] = true
+		default:
+			*list, isCut[class] = append(slices.Delete(*list, 0, n-limit), first), true
 		}
 	}
 	for g := firstGeneration(s.first); s.first < s.indexed && g <= s.indexed>>generationBits; g++ {
@@ -93,7 +125,7 @@ func (s *State) find(store Store, id []byte, limit int) (found [classes][]seq, _
 			return true
 		})
 		if err != nil {
-			return found, err
+			return found, isCut, err
 		}
 	}
 	err := eachOutline(store, s.indexed, s.next, func(first seq, outline []byte) bool {
@@ -104,7 +136,7 @@ func (s *State) find(store Store, id []byte, limit int) (found [classes][]seq, _
 		}
 		return true
 	})
-	return found, err
+	return found, isCut, err
 }
 
 // read calls fn for the events of one ID and class in a chunk, unless the chunk has just expired.

@@ -71,12 +71,12 @@ func TestResolve(t *testing.T) {
 func TestMergeKeepsOneEventOfAForwardedCancellation(t *testing.T) {
 	other := []Event{at(1, Accepted, 1, 0), at(19, Cancelled, 1, Elsewhere)} // This leader's clock is behind.
 	other[0].Partition, other[1].Partition = 1, 1
-	got, isTruncated := Merge([][]Event{{at(20, CancelMissed, 0, Forwarded), at(30, CancelMissed, 0, Forwarded)}, other})
+	got, _, isTruncated := Merge([][]Event{{at(20, CancelMissed, 0, Forwarded), at(30, CancelMissed, 0, Forwarded)}, other})
 	if text(got) != "accepted:1 cancelled:1 cancel_missed:0" || got[2].Time != 30 || isTruncated {
 		t.Errorf("got %+v", got)
 	}
 	many := append(slices.Repeat([]Event{at(1, Delivered, 1, 0)}, EventsMax), at(2, Cancelled, 1, 0))
-	if got, isTruncated = Merge([][]Event{many}); !isTruncated || !slices.Equal(got, many[1:]) {
+	if got, _, isTruncated = Merge([][]Event{many}); !isTruncated || !slices.Equal(got, many[1:]) {
 		t.Errorf("%d events are left; truncated: %v", len(got), isTruncated)
 	}
 }

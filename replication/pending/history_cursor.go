@@ -1,0 +1,74 @@
+package pending
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/log/base/varint"
+	"github.com/chronosdb/chronosdb/timer/history"
+)
+
+// historyCursor is the place at which the history of an ID in one topic continues.
+type historyCursor struct {
+	isCancelled bool // see History.IsCancelledLater
+	// before has an entry for each partition of which an earlier page had events.
+	before map[int32]history.Bounds
+}
+
+func boundsOf(before map[int32]history.Bounds, partition int32) history.Bounds {
+	if b, ok := before[partition]; ok {
+		return b
+	}
+	return history.Unbounded
+}
+
+// after returns the cursor of the page that follows one with these events.
+func (c historyCursor) after(passed []history.Event) historyCursor {
+	next := historyCursor{c.isCancelled, map[int32]history.Bounds{}}
+	maps.Copy(next.before, c.before)
+	for i := range passed {
+		e := &passed[i]
+		next.before[e.Partition] = boundsOf(next.before, e.Partition).Without(e)
+		next.isCancelled = next.isCancelled || e.CancelsID()
+	}
+	return next
+}
+
+// String encodes the cursor for a client.
+func (c historyCursor) String() string {
+	b := []byte{0}
+	if c.isCancelled {
+		b[0] = 1
+	}
+	for _, partition := range slices.Sorted(maps.Keys(c.before)) {
+		b = binary.AppendUvarint(b, uint64(partition))
+		for _, offset := range c.before[partition] {
+			b = binary.AppendUvarint(b, uint64(offset+1)&math.MaxInt64) // No bound becomes 0.
+		}
+	}
+	return base64.RawURLEncoding.EncodeToString(b)
+}
+
+// parseHistoryCursor returns the zero cursor for an empty text.
+func parseHistoryCursor(text string) (c historyCursor, _ error) {
+	if text == "" {
+		return c, nil
+	}
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	d := varint.NewReader(b)
+	c = historyCursor{d.Unsigned(1) == 1, map[int32]history.Bounds{}}
+	for d.Len() > 0 && !d.Failed() {
+		partition, bounds := int32(d.Unsigned(math.MaxInt32)), history.Bounds{}
+		for i := range bounds {
+			bounds[i] = (history.Offset(d.Unsigned(math.MaxInt64)) - 1) & math.MaxInt64
+		}
+		c.before[partition] = bounds
+	}
+	if err != nil || d.Failed() || len(c.before) == 0 {
+		return c, ErrBadCursor
+	}
+	return c, nil
+}
