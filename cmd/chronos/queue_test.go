@@ -13,6 +13,7 @@ import (
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -39,6 +40,7 @@ func (s queueSession) expect(lines ...string) {
 	s.T.Helper()
 	roots := map[string]func(clock.Clock) *cobra.Command{
 		"queue": queue.New, "topic": commands.NewTopic, "share": queue.NewShare, "group": commands.NewGroup,
+		"schedule": schedule.New,
 	}
 	for _, line := range lines {
 		words := strings.Fields(strings.TrimPrefix(line, "!"))

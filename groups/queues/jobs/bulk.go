@@ -35,12 +35,16 @@ var changeJobsCall = queues.Call[changeJobsRequest, ledger.Changed]{
 // Bulk is one step of a retry or a drop of many jobs.
 type Bulk struct {
 	Filter
-	States []ledger.JobState // required; only ledger.JobWaiting for a retry
-	Drops  bool              // otherwise the jobs are retried
-	DryRun bool
-	Cursor string // the Next of the previous step
+	States []ledger.JobState // required; only ledger.JobWaiting and ledger.JobDead for a retry
+	// Counted has other states, whose jobs the step only counts.
+	Counted []ledger.JobState
+	Drops   bool // otherwise the jobs are retried
+	DryRun  bool
+	Cursor  string // the Next of the previous step
 	// Sees is required. The step leaves out the topics on which the caller lacks Read.
 	Sees queues.TopicCheck
+	// Redrive has the options for the retry of dead jobs. Its filter and its limit are ignored.
+	Redrive Redrive
 }
 
 // BulkResult is the result of one step.
@@ -48,33 +52,49 @@ type BulkResult struct {
 	// Matched counts the selected jobs. Some of them may finish or start before the step changes
 	// them. Running jobs are dropped if their attempt fails, and do not count in Changed.
 	Matched, Changed, Running int
-	Next                      string // empty after the last step
+	Redriven                  int // the dead jobs among those that a retry has changed
+	// LeftOut counts the jobs that match the filter, and that the step may not or cannot change.
+	LeftOut map[ledger.JobState]int
+	Next    string // empty after the last step
 }
 
 // ChangeJobs runs one step. It is safe to repeat. After an error, the result counts the jobs that
 // are known to have changed.
 func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkResult, err error) {
-	q := Query{Filter: b.Filter, States: b.States, Limit: BulkMax, Sees: b.Sees}
+	states := slices.Concat(b.States, b.Counted)
+	q := Query{Filter: b.Filter, States: states, Limit: BulkMax, Sees: b.Sees}
 	if q.Cursor, q.end, err = splitBulkCursor(b.Cursor); err != nil {
 		return r, err
 	}
-	dropsDead := slices.Contains(b.States, ledger.JobDead)
-	if dropsDead {
+	changesDead := slices.Contains(b.States, ledger.JobDead)
+	if b.Drops && changesDead {
 		if err := n.checkSelective(); err != nil {
 			return r, err
 		}
 	}
 	l, err := n.listJobs(ctx, group, q)
+	if l != nil && l.lacksLetters && !changesDead {
+		err = nil // A count must not keep the other jobs from changing.
+	}
 	if err != nil {
 		return r, err
 	}
-	if l.page.HidesDeadLetters {
+	if l.page.HidesDeadLetters && b.Drops && changesDead {
 		return r, fmt.Errorf("%w: dropping dead jobs needs Read on the group's dead-letter topic",
 			queues.ErrNotAuthorized)
 	}
 	jobs := slices.DeleteFunc(l.page.Jobs, func(j Job) bool {
 		isBeingWritten := j.State == ledger.JobDead && j.DeadLetter == nil
 		return isBeingWritten || j.DeadLetter != nil && !b.Sees(acl.Read, j.Topic)
+	})
+	r.LeftOut = map[ledger.JobState]int{}
+	jobs = slices.DeleteFunc(jobs, func(j Job) bool {
+		isLeftOut := !slices.Contains(b.States, j.State) || j.DeadLetter != nil && !b.Drops &&
+			(n.checkSelective() != nil || !b.Sees(acl.Write, j.Topic))
+		if isLeftOut {
+			r.LeftOut[j.State]++
+		}
+		return isLeftOut
 	})
 	r.Matched, r.Next = len(jobs), l.bulkCursor()
 	for len(jobs) > 0 && err == nil {
@@ -83,7 +103,9 @@ func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkR
 			count++
 		}
 		var c ledger.Changed
-		c, err = l.changeAll(&b, jobs[:count])
+		if c, err = l.changeAll(&b, jobs[:count]); jobs[0].DeadLetter != nil && !b.Drops {
+			r.Redriven += c.Jobs
+		}
 		r.Changed, r.Running, jobs = r.Changed+c.Jobs, r.Running+c.Running, jobs[count:]
 	}
 	return r, err
@@ -139,8 +161,16 @@ func (l *jobList) changeAll(b *Bulk, jobs []Job) (c ledger.Changed, _ error) {
 			}
 		}
 		return c, nil
-	case jobs[0].DeadLetter != nil:
+	case jobs[0].DeadLetter != nil && b.Drops:
 		return l.dropLetters(jobs)
+	case jobs[0].DeadLetter != nil:
+		for i := range jobs {
+			run, err := l.redrive(&jobs[i], b.Redrive)
+			if c.Jobs += int(run.Sent); err != nil {
+				return c, err
+			}
+		}
+		return c, nil
 	case topic == nil: // The topic has just been deleted.
 		return c, nil
 	default:

@@ -53,6 +53,11 @@ type Delivery struct {
 type QueueHistories struct {
 	Queues map[Delivery][]QueueHistory // sorted by group
 	Gaps   []QueueGap                  // empty if the result is complete
+	// Listed has, in order, the keys of Queues that are no delivery of the schedule's history. Only
+	// the queues' lists of jobs know them.
+	Listed []Delivery
+	// Unsearched has, in order, the groups whose lists were too long or could not be read.
+	Unsearched []string
 }
 
 // QueueHistory is what one share group has done with a delivery.
@@ -61,6 +66,9 @@ type QueueHistory struct {
 	IsPaused bool
 	// Jobs starts with the delivered record. Each further job is a redriven copy of the previous one.
 	Jobs []dispatch.JobHistory
+	// MayBeGone means that the last job is dead, and that a cancellation may have removed it, because
+	// the queue's list does not show it.
+	MayBeGone bool
 }
 
 // QueueGap is a part of the history that could not be read.
@@ -91,16 +99,21 @@ type historySearch struct {
 	allowsGroup func(string) bool
 	found       map[queueJob]dispatch.JobHistory
 	gaps        []QueueGap
+	listed      map[queueJob]*Job
+	hasAllDead  map[string]bool // listed has all dead jobs of the group that have the ID
 }
 
 // QueueHistories returns what each share group that allowsGroup accepts has done with the
-// deliveries in a schedule's history. The caller has checked the permissions on the topics.
+// deliveries in a schedule's history, and with the other jobs that it lists under that ID. The
+// caller has checked the permissions on those topics, and sees checks the dead-letter topics.
 func (n *Service) QueueHistories(
 	ctx context.Context, schedule []pending.History, allowsGroup func(string) bool,
+	sees queues.TopicCheck,
 ) QueueHistories {
 	s := historySearch{
 		n: n, ctx: ctx, image: n.o.Replicas.Image(), allowsGroup: allowsGroup,
-		found: map[queueJob]dispatch.JobHistory{},
+		found: map[queueJob]dispatch.JobHistory{}, listed: map[queueJob]*Job{},
+		hasAllDead: map[string]bool{},
 	}
 	deliveries := map[jobAt]Delivery{}
 	for i := range schedule {
@@ -113,16 +126,26 @@ func (n *Service) QueueHistories(
 			}
 		}
 	}
-	wanted := slices.Collect(maps.Keys(deliveries))
-	for round := 0; round < historyRoundsMax && len(wanted) > 0; round++ {
-		wanted = s.askLeaders(s.askCoordinators(wanted))
+	unsearched, wanted := s.searchLists(schedule, sees), maps.Clone(deliveries)
+	for at := range s.listed {
+		wanted[at.jobAt] = Delivery{}
 	}
-	result := QueueHistories{Queues: map[Delivery][]QueueHistory{}, Gaps: s.gaps}
+	next := slices.Collect(maps.Keys(wanted))
+	for round := 0; round < historyRoundsMax && len(next) > 0; round++ {
+		next = s.askLeaders(s.askCoordinators(next))
+	}
+	for at, j := range s.listed {
+		s.found[at] = j.completes(s.found[at])
+	}
+	result := QueueHistories{
+		Queues: map[Delivery][]QueueHistory{}, Gaps: s.gaps, Unsearched: unsearched,
+	}
 	for first := range s.found {
 		if d, ok := deliveries[first.jobAt]; ok {
 			result.Queues[d] = append(result.Queues[d], s.follow(first))
 		}
 	}
+	s.addListed(&result)
 	for _, queues := range result.Queues {
 		slices.SortFunc(queues, func(a, b QueueHistory) int { return cmp.Compare(a.Group, b.Group) })
 	}
@@ -138,6 +161,11 @@ func (s *historySearch) follow(at queueJob) QueueHistory {
 		}
 		at.Offset = j.RedrivenTo
 	}
+	// Without a complete list, the feature level tells whether a cancellation reaches a dead job.
+	last, canTell := &h.Jobs[len(h.Jobs)-1], s.n.o.Replicas.Supports(metadata.FeatureBounds)
+	canTell = canTell || s.hasAllDead[at.group] && last.DeadLetterTopic != ""
+	h.MayBeGone = last.State == dispatch.FateDead && last.RedrivenAt == 0 && s.listed[at] == nil &&
+		canTell
 	return h
 }
 

@@ -72,6 +72,8 @@ type Query struct {
 	Sees queues.TopicCheck
 	// end, unless it is 0, is the offset at which to stop in the cursor's partition.
 	end batch.Offset
+	// scanBytes, unless it is 0, replaces scanBytesMax.
+	scanBytes int
 }
 
 // Page has the unfinished jobs by topic, partition and offset, and then the dead letters in the
@@ -96,10 +98,12 @@ type jobList struct {
 	page    Page
 	// keepsRecords sets Job.Record for dead letters.
 	keepsRecords bool
+	lacksLetters bool // the list has failed, but only after its unfinished jobs
 }
 
 func (n *Service) newJobList(ctx context.Context, group string, q Query) (l *jobList, err error) {
-	l = &jobList{n: n, ctx: ctx, group: group, q: q, room: room{q.Limit, pageBytesMax, scanBytesMax}}
+	l = &jobList{n: n, ctx: ctx, group: group, q: q}
+	l.room = room{q.Limit, pageBytesMax, cmp.Or(q.scanBytes, scanBytesMax)}
 	l.Description, l.known, err = n.Inspect(ctx, group)
 	return l, err
 }
@@ -145,6 +149,7 @@ func (l *jobList) addPage(at cursor) (err error) {
 	if l.letters, err = l.n.openDeadLetters(l.ctx, l.group, l.known, q.Sees); err == nil {
 		err = l.addDeadLetters(at, nil)
 	}
+	l.lacksLetters = err != nil
 	return err
 }
 
@@ -390,13 +395,8 @@ func (n *Service) RetryJob(ctx context.Context, group string, r Ref) (Change, er
 	if err := n.checkSelective(); err != nil {
 		return Change{}, err
 	}
-	run := redriveRun{
-		deadLetters: l.letters, o: Redrive{Filter: r.filter(), Limit: 1, May: r.May, Charge: r.Charge},
-	}
-	run.scanned, run.o.OwnTopicsOnly = 0, r.OwnTopicsOnly
-	run.Targets = queues.TopicsWithState(n.o.Replicas.Image(), l.known.Partitions)
-	at := j.DeadLetter.LetterRef
-	switch _, err := run.step(&run.partitions[at.Partition], at.Offset, at.Offset+1); {
+	o := Redrive{May: r.May, Charge: r.Charge, OwnTopicsOnly: r.OwnTopicsOnly}
+	switch run, err := l.redrive(j, o); {
 	case err != nil:
 		return Change{}, err
 	case run.Lost > 0:
@@ -405,6 +405,17 @@ func (n *Service) RetryJob(ctx context.Context, group string, r Ref) (Change, er
 		return Change{}, r.unknown()
 	}
 	return Change{State: j.State}, nil
+}
+
+// redrive sends one dead job of the list again. It sets the filter and the limit of o.
+func (l *jobList) redrive(j *Job, o Redrive) (Redriven, error) {
+	o.Filter, o.Limit = Filter{Topic: j.Topic, Partition: &j.Partition, Offset: &j.Offset}, 1
+	run := redriveRun{deadLetters: l.letters, o: o}
+	run.scanned = 0
+	run.Targets = queues.TopicsWithState(l.n.o.Replicas.Image(), l.known.Partitions)
+	at := j.DeadLetter.LetterRef
+	_, err := run.step(&run.partitions[at.Partition], at.Offset, at.Offset+1)
+	return run.Redriven, err
 }
 
 // DropJob finishes a job without delivering it. No later redrive sends a dropped dead job.

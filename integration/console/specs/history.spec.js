@@ -129,3 +129,48 @@ test('the ID alone leads to its history', async ({ page, server }) => {
     await expect(main).toContainText(/unknown topic/i);
   });
 });
+
+test('the pages of a history reach its first event', async ({ page, server }) => {
+  await server.chronos('topic create orders --partitions 1');
+  for (let version = 0; version < 120; version++) {
+    await produce(server, 'orders', [{ value: `${version}`, schedule: { id: 'busy', in: '1h' } }]);
+  }
+  const events = ui.rows(ui.card(page, 'Events in topic orders'));
+  const [older, newest] = [ui.link(page, 'Older events'), ui.link(page, 'Newest events')];
+
+  await open(page, server, '#/history?id=busy');
+  await expect(events).toHaveCount(100);
+  await expect(newest).toHaveCount(0);
+  await older.click();
+  await expect(newest).toBeVisible();
+  await expect(events).toHaveCount(100);
+  await older.click();
+  await expect(events).toHaveCount(39); // The first version has replaced nothing.
+  await expect(events.first()).toContainText('Accepted');
+  await expect(older).toHaveCount(0);
+  await expect(page.getByRole('main')).toContainText('is scheduled, and waits for its due time');
+  await expectAccessible(page);
+  await newest.click();
+  await expect(events).toHaveCount(100);
+});
+
+test('Retry all finds the dead jobs of the list', async ({ page, server }) => {
+  await server.chronos('queue create mails --partitions 1 --attempts 1');
+  for (const id of ['named', 'other']) {
+    await produce(server, 'mails', [{ value: 'x', schedule: { id, in: '0s' } }]);
+    await attempt(server, 'broken');
+  }
+  const letters = async () => {
+    const { jobs } = await server.api('GET', 'v1/shares/mails/jobs');
+    return jobs.filter((/** @type {{dead_letter?: object}} */ job) => job.dead_letter);
+  };
+  await expect.poll(letters).toHaveLength(2);
+  await open(page, server, '#/queues/mails?id=named');
+  await ui.button(page, 'Retry all').click();
+  await ui.confirm(page, 'Retry 1 job');
+  await expect.poll(letters).toHaveLength(1);
+  await ui.visit(page, '#/queues/mails?failure=broken');
+  await ui.button(page, 'Retry all').click();
+  await ui.confirm(page, 'Retry 1 job');
+  await expect.poll(letters).toHaveLength(0);
+});

@@ -20,9 +20,10 @@ import (
 
 const retryHelp = `Retry one job now, or all retrying jobs that the flags select.
 
-A retrying job becomes ready, and keeps its attempts. A dead job that is named by its place is
-redriven for this group: it is appended to its partition as a new record, and leaves the list of
-dead jobs. A job that is running or blocked cannot be retried.`
+A retrying job becomes ready, and keeps its attempts. A dead job that is named by its place or by
+--id is redriven for this group: it is appended to its partition as a new record, and leaves the
+list of dead jobs. A job that is running or blocked cannot be retried. The output counts the
+running, blocked and dead jobs that match, and that the command leaves out.`
 
 const dropHelp = `Drop one job, or all jobs that the flags select. The group never delivers them
 again.

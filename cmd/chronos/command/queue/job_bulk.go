@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -50,7 +51,7 @@ func (b *bulk) registerFilter(flags *pflag.FlagSet) {
 	if b.verb == "drop" {
 		b.state.register(flags, "ready, running, retrying, blocked, dead")
 	} else {
-		b.state.register(flags, "retrying")
+		b.state.register(flags, "retrying, and with --id also dead")
 	}
 	b.filter.register(flags)
 	flags.BoolVar(&b.body.All, "all", false, "select all jobs, without a filter")
@@ -86,8 +87,8 @@ func (b *bulk) run(cmd *cobra.Command, group string) error {
 		if err != nil {
 			return err
 		}
-		return p.Result(r, "would %s: %s\n%s", b.verb, jobsText(r.Matched-r.Running, r.Running),
-			commonflag.NothingChanged)
+		return p.Result(r, "would %s: %s%s\n%s", b.verb, jobsText(r.Matched-r.Running, r.Running),
+			r.remarks(b.verb), commonflag.NothingChanged)
 	}
 	if b.verb == "drop" && !b.yes {
 		if err := commonflag.Confirm(cmd, func() (string, error) {
@@ -105,7 +106,30 @@ func (b *bulk) run(cmd *cobra.Command, group string) error {
 		err = fmt.Errorf("%w; run the command again for the remaining jobs", err)
 	}
 	done := map[string]string{"retry": "ready", "drop": "dropped"}[b.verb]
-	return errors.Join(err, p.Result(r, "%s: %s", done, jobsText(r.Changed, r.Running)))
+	return errors.Join(err, p.Result(r, "%s: %s%s", done, jobsText(r.Changed, r.Running),
+		r.remarks(b.verb)))
+}
+
+// remarks returns the lines about the dead jobs, and about those that the command leaves alone.
+func (r *bulkResult) remarks(verb string) (text string) {
+	if r.Redriven > 0 {
+		text = fmt.Sprintf("\nof these, dead and now redriven: %d", r.Redriven)
+	}
+	var left []string
+	for i, count := range []int{r.LeftOut.Running, r.LeftOut.Blocked, r.LeftOut.Dead} {
+		if count > 0 {
+			left = append(left, fmt.Sprint(count, " ", [...]string{"running", "blocked", "dead"}[i]))
+		}
+	}
+	if len(left) > 0 {
+		text += "\nleft out: " + strings.Join(left, ", ")
+	}
+	if r.LeftOut.Dead > 0 && r.Note == "" {
+		text += map[string]string{
+			"retry": "; chronos queue redrive sends dead jobs", "drop": "; --state dead drops dead jobs",
+		}[verb]
+	}
+	return text + output.NoteLine(r.Note)
 }
 
 func jobsText(jobs, running int) string {
@@ -126,6 +150,11 @@ func (b *bulk) steps(ctx context.Context, group string, isDryRun bool) (sum bulk
 			return sum, err
 		}
 		sum.Matched, sum.Changed = sum.Matched+a.Matched, sum.Changed+a.Changed
+		sum.Redriven, sum.LeftOut.Dead = sum.Redriven+a.Redriven, sum.LeftOut.Dead+a.LeftOut.Dead
+		sum.LeftOut.Running += a.LeftOut.Running
+		if sum.LeftOut.Blocked += a.LeftOut.Blocked; sum.Matched == 0 {
+			sum.Note = a.Note
+		}
 		if sum.Running, body.Cursor = sum.Running+a.Running, a.NextCursor; body.Cursor == "" {
 			return sum, nil
 		}

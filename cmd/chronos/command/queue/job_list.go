@@ -121,7 +121,13 @@ func (s *shareCommand) list(
 	switch {
 	case err != nil || p.JSON:
 	case len(rows) == 1:
-		err = p.Result(nil, "there are no such jobs")
+		var explained httpapi.JobPage
+		if query.Set("explain", "true"); query.Has("id") || query.Has("id_base64") {
+			// An older server refuses the parameter.
+			_ = s.Client().Call(cmd.Context(), "GET", httpapi.SharePath(group)+"/jobs?"+query.Encode(),
+				nil, &explained)
+		}
+		err = p.Result(nil, "there are no such jobs%s", output.NoteLine(explained.Note))
 	default:
 		err = p.Table(rows)
 	}

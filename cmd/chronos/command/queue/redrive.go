@@ -123,10 +123,12 @@ func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 		r.body.Cursor, r.body.Until = a.NextCursor, a.Until
 		r.sum.Topic, r.sum.Until, r.sum.Others = a.Topic, a.Until, r.sum.Others+a.Others
 		*r.sum.Matched += *cmp.Or(a.Matched, new(int64))
-		r.sum.Targets = a.Targets
+		if r.sum.Targets = a.Targets; *r.sum.Matched == 0 {
+			r.sum.Note = a.Note
+		}
 	}
-	return p.Result(r.sum, "would redrive: %s from %s\n%s",
-		output.CountOf(*r.sum.Matched, "record"), output.Graphic(r.sum.Topic), r.dryRunEnd())
+	return p.Result(r.sum, "would redrive: %s from %s%s\n%s", output.CountOf(*r.sum.Matched, "record"),
+		output.Graphic(r.sum.Topic), output.NoteLine(r.sum.Note), r.dryRunEnd())
 }
 
 func (r *redrive) dryRunEnd() (text string) {
@@ -167,15 +169,19 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	r.bar = r.Progress(cmd, progressbar.AtEnd, progressbar.Options{
 		Label: "redriving", Total: total,
 	})
-	err = r.send(ctx)
+	if r.sum.Left == 0 && (r.body.ID != nil || r.body.IDBase64 != nil) {
+		err = r.step(ctx) // It sends nothing, but says where the job is.
+	} else {
+		err = r.send(ctx)
+	}
 	r.bar.Clear()
 	if err != nil {
 		err = fmt.Errorf("%w; run the command again to send the remaining records", err)
 	}
 	return errors.Join(err, p.Result(r.sum,
-		"redriven: %s from %s; from other groups: %d; lost: %d; remaining: %d",
+		"redriven: %s from %s; from other groups: %d; lost: %d; remaining: %d%s",
 		output.CountOf(r.sum.Sent, "record"), output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost,
-		r.sum.Left))
+		r.sum.Left, output.NoteLine(r.sum.Note)))
 }
 
 // send repeats step at the configured rate until no dead letters are left or the limit is reached.
@@ -225,6 +231,8 @@ func (r *redrive) step(ctx context.Context) error {
 	}
 	r.sum.Sent, r.sum.Others = r.sum.Sent+a.Sent, r.sum.Others+a.Others
 	r.sum.Lost, r.sum.Left = r.sum.Lost+a.Lost, a.Left
-	r.body.Cursor = a.NextCursor
+	if r.body.Cursor = a.NextCursor; r.sum.Sent == 0 {
+		r.sum.Note = a.Note
+	}
 	return err
 }

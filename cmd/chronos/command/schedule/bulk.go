@@ -43,6 +43,7 @@ type bulkTotals struct {
 
 	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
 	Offline httpapi.Offline        `json:"offline,omitempty"`
+	Note    string                 `json:"note,omitempty"`
 }
 
 func (s *bulkTotals) add(a httpapi.BulkResponse) {
@@ -50,7 +51,7 @@ func (s *bulkTotals) add(a httpapi.BulkResponse) {
 	s.Done += a.Done
 	s.Unchanged += a.Unchanged
 	s.NotPending += a.NotPending
-	s.Offline = union(s.Offline, a.Offline)
+	s.Offline, s.Note = union(s.Offline, a.Offline), a.Note
 	s.DueMs, s.Jobs = a.DueMs, a.Jobs // Only the last page has jobs.
 }
 
@@ -96,6 +97,7 @@ func (s *scheduleCommand) applyBulk(
 	if m.sum.NotPending > 0 {
 		text += fmt.Sprintf("; %d were no longer pending", m.sum.NotPending)
 	}
+	text += output.NoteLine(m.sum.Note)
 	if err := p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs)); err != nil {
 		return err
 	}

@@ -29,6 +29,7 @@ type preview struct {
 
 	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
 	Offline httpapi.Offline        `json:"offline,omitempty"`
+	Note    string                 `json:"note,omitempty"`
 }
 
 // dryRun prints the records that an operation would change: the one that args names, or else the
@@ -57,6 +58,9 @@ func (s *scheduleCommand) dryRun(
 	}
 	if err != nil {
 		return err
+	}
+	if v.Matched == 0 && o.use != "cancel" {
+		v.Note = noteOn(ctx, s.Client(), selected)
 	}
 	defer warnOffline(cmd, v.Offline)
 	return v.print(p, o)
@@ -146,7 +150,7 @@ func (v *preview) print(p *output.Printer, o operation) error {
 	if v.Matched > previewMax {
 		text += fmt.Sprintf(", of which the first %d are shown", previewMax)
 	}
-	if o.body != nil {
+	if text += output.NoteLine(v.Note); o.body != nil {
 		text += "\nnew due time: " + dueText(v.DueMs, p.Now)
 	}
 	if !p.JSON && v.Matched > 0 {

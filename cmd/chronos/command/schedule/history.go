@@ -2,13 +2,16 @@ package schedule
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -16,15 +19,19 @@ import (
 
 const historyHelp = `Show what has happened to the records with a schedule ID.
 
-The first sentence gives the fate of the latest record. The events follow in order, and then each
-queue's failed attempts and outcome. Without --topic, the command searches every topic that you may
-read. The topic config chronos.schedule.history.ms sets how far history reaches back.
+The first sentence gives the fate: that of an unfinished job, or else of the latest record. The
+newest 100 events follow in order, and then each queue's failed attempts and outcome. --cursor
+continues with older events. Without --topic, the command searches every topic that you may read.
+
+The topic config chronos.schedule.history.ms sets how far history reaches back. Pending records, and
+the jobs that a queue lists, are found also if they are older.
 
 Exit codes: 0 if the answer is complete, also for an unknown ID; 1 if a part of the history is
 unavailable, or the request has failed; 2 if the command line is invalid.`
 
 func (s *scheduleCommand) newHistory() *cobra.Command {
 	var f selection
+	cursor := ""
 	cmd := s.NewHTTPCommand(&cobra.Command{
 		Use:   "history --id ID",
 		Short: "Show what has happened to a schedule ID",
@@ -36,12 +43,18 @@ func (s *scheduleCommand) newHistory() *cobra.Command {
 				return usage.Errorf("%s requires --id and takes no arguments, such as: "+
 					"--topic reminders --id invoice-7", cmd.CommandPath())
 			}
+			if cursor != "" && f.topic == "" {
+				return usage.Errorf("--cursor requires the --topic for which it was printed")
+			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var h httpapi.History
-			client, p := s.Client(), s.Printer(cmd)
-			err := client.Call(cmd.Context(), "GET", query(httpapi.HistoryPath, f.params()), nil, &h)
+			client, p, params := s.Client(), s.Printer(cmd), f.params()
+			if cursor != "" {
+				params["cursor"] = cursor
+			}
+			err := client.Call(cmd.Context(), "GET", query(httpapi.HistoryPath, params), nil, &h)
 			if err != nil {
 				return err
 			}
@@ -56,6 +69,8 @@ func (s *scheduleCommand) newHistory() *cobra.Command {
 	f.flags = cmd.Flags()
 	f.flags.StringVarP(&f.topic, "topic", "t", "", "search only this topic")
 	f.flags.StringVar(&f.id, "id", "", "the schedule ID (required)")
+	f.flags.StringVar(&cursor, "cursor", "",
+		"show the older events, from the cursor that a previous history printed")
 	return cmd
 }
 
@@ -66,6 +81,19 @@ func incompleteness(h *httpapi.History) error {
 	}
 	return fmt.Errorf("the history is incomplete, because %s could not be read; try again later",
 		output.CountOf(int64(len(h.Gaps)+h.OmittedGaps), "part"))
+}
+
+// noteOn asks for the state of the ID in a selection that has matched nothing. It returns "" if the
+// selection has no ID, or if the server does not know.
+func noteOn(ctx context.Context, client *remote.HTTPClient, selected map[string]any) string {
+	var page httpapi.Page
+	if selected["id"] != nil || selected["id_base64"] != nil {
+		params := map[string]any{"explain": true}
+		maps.Copy(params, selected)
+		// An older server refuses the parameter.
+		_ = client.Call(ctx, "GET", query("/v1/schedules", params), nil, &page)
+	}
+	return page.Note
 }
 
 // historyHint returns a line that refers the user to the history of the selected ID, or "" if the
@@ -126,6 +154,10 @@ func (p *historyPage) gaps(h *httpapi.History) {
 	if h.OmittedGaps > 0 {
 		p.line("  and %d more", h.OmittedGaps)
 	}
+	for _, q := range h.Searched.Unsearched {
+		p.line("Queue %s may have other jobs with this ID; chronos queue jobs --id searches all of it.",
+			output.Visible(q.Group, q.GroupBase64))
+	}
 }
 
 func (p *historyPage) scope(s httpapi.HistoryScope) {
@@ -149,7 +181,7 @@ func (p *historyPage) topic(t *httpapi.TopicHistory, isOneOfMany bool) {
 	if t.Off {
 		period = "history is off"
 	} else if t.Truncated {
-		period = "only the newest events"
+		period = "older events are left out"
 	}
 	p.line("\ntopic %s (%s)", output.NameCell(t.Topic), period)
 	if isOneOfMany {
@@ -168,9 +200,15 @@ func (p *historyPage) topic(t *httpapi.TopicHistory, isOneOfMany bool) {
 			"now", "pending", strconv.Itoa(int(r.Partition)), output.Timestamp(r.DueMs), "", "", details,
 		})
 	}
-	p.table(rows)
+	if len(rows) > 1 {
+		p.table(rows)
+	}
 	for i := range t.Queues {
 		p.queue(&t.Queues[i])
+	}
+	if t.NextCursor != "" {
+		p.line("\nthere are older events: continue with --topic %s --cursor %s",
+			shellWord(t.Topic, "TOPIC"), shellWord(t.NextCursor, "CURSOR"))
 	}
 }
 
@@ -191,8 +229,12 @@ func eventRow(e *httpapi.HistoryEvent) []string {
 	if e.NextDueMs != 0 {
 		details += " The following run was set for " + output.Timestamp(e.NextDueMs) + "."
 	}
+	name := e.Type
+	if name == "cancel_missed" { // It has missed only the pending records, and may have reached jobs.
+		name = "cancellation"
+	}
 	return []string{
-		output.Timestamp(e.AtMs), e.Type, strconv.Itoa(int(e.Partition)), due, offset, late, details,
+		output.Timestamp(e.AtMs), name, strconv.Itoa(int(e.Partition)), due, offset, late, details,
 	}
 }
 

@@ -126,7 +126,8 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 		case l.printer.JSON, len(rows) == 1 && len(l.offline) > 0:
 			return cursor, nil
 		case len(rows) == 1:
-			return cursor, l.printer.Result(nil, "there are no pending records")
+			return cursor, l.printer.Result(nil, "there are no pending records%s",
+				output.NoteLine(noteOn(ctx, l.client, l.params)))
 		default:
 			return cursor, l.printer.Table(rows)
 		}

@@ -99,7 +99,8 @@ func (s *scheduleCommand) callByID(
 	}
 	err := s.Client().Call(cmd.Context(), "POST", "/v1/schedules/"+verb, body, &resp)
 	if err == nil && !resp.Done {
-		err = fmt.Errorf("cannot %s %s: %s", verb, output.Visible(&id, nil), resp.Reason)
+		err = fmt.Errorf("cannot %s %s: %s%s", verb, output.Visible(&id, nil), resp.Reason,
+			output.NoteLine(resp.Note))
 	}
 	return resp, err
 }

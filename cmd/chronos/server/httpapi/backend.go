@@ -86,6 +86,7 @@ type Shares interface {
 	CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error)
 	QueueHistories(
 		ctx context.Context, histories []pending.History, allowsGroup func(string) bool,
+		sees queues.TopicCheck,
 	) jobs.QueueHistories
 	GetSettings(ctx context.Context, group string) (queues.Settings, error)
 	ChangeSettings(

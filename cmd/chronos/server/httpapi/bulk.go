@@ -32,6 +32,7 @@ type BulkResponse struct {
 
 	Jobs    *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
 	Offline Offline        `json:"offline,omitempty"`
+	Note    string         `json:"note,omitempty"` // why a move by ID has matched nothing
 }
 
 // bulkBody is the body of a bulk command. Only a move may have the fields of dueBody.
@@ -113,6 +114,9 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		response.NextCursor = cursor.String()
 		p.Progress = &response
 		return nil, &p
+	}
+	if op == pending.Move && response.Done+response.Unchanged == 0 && next == "" {
+		response.Note = c.noteOnRecord(&f)
 	}
 	response.NextCursor = after.String()
 	return response, nil

@@ -16,6 +16,8 @@ type CommandResponse struct {
 	DueMs  timer.UnixMs `json:"due_ms,omitempty"` // new due time after a successful move or resume
 	// Duplicate is set if an extra run was dropped, because the topic has its idempotency key.
 	Duplicate bool `json:"duplicate,omitempty"`
+	// Note has the state of a schedule ID that has no pending record, if that is known.
+	Note string `json:"note,omitempty"`
 }
 
 // TopicResponse reports whether a topic's deliveries are paused.

@@ -1,12 +1,14 @@
 package httpapi
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -34,15 +36,43 @@ func showHistory(c *call) (any, error) {
 	case len(f.ID) > staging.CommandIDMax:
 		return nil, invalidf("id has %d bytes, but a schedule ID has at most %d", len(f.ID),
 			staging.CommandIDMax)
+	case f.Cursor != "" && f.Topic == "":
+		return nil, invalidf("cursor requires topic; give the topic whose next_cursor it is")
 	}
-	topics, err := c.Schedules.HistoryOf(c.ctx,
-		pending.HistoryQuery{ID: f.ID, Topic: f.Topic, Allows: c.allows})
+	q := pending.HistoryQuery{ID: f.ID, Topic: f.Topic, Allows: c.allows}
+	h, err := c.history(q, c.seesGroup)
+	if q.Cursor = f.Cursor; err != nil || q.Cursor == "" {
+		return h, err
+	}
+	// Older events do not show the fate, so every page takes it from the first.
+	older, err := c.history(q, c.seesGroup)
+	if older.Summary = h.Summary; len(older.Topics) > 0 && len(h.Topics) > 0 {
+		older.Topics[0].Fate, older.Topics[0].Summary = h.Topics[0].Fate, h.Topics[0].Summary
+	}
+	for _, gap := range h.Gaps {
+		if !slices.ContainsFunc(older.Gaps, gap.equals) {
+			older.addGap(gap)
+		}
+	}
+	return older, err
+}
+
+func (g HistoryGap) equals(other HistoryGap) bool {
+	return g.Topic == other.Topic && g.Part == other.Part &&
+		*cmp.Or(g.Partition, new(int32(-1))) == *cmp.Or(other.Partition, new(int32(-1)))
+}
+
+// history returns one page of a history. The caller has checked the permissions on the topics.
+func (c *call) history(q pending.HistoryQuery, allowsGroup func(string) bool) (History, error) {
+	topics, err := c.Schedules.HistoryOf(c.ctx, q)
 	if err != nil {
-		return nil, err
+		return History{}, err
 	}
-	found := c.Shares.QueueHistories(c.ctx, topics,
-		func(group string) bool { return c.sees(acl.Describe, acl.OfGroup(group)) })
-	id := octetsOf([]byte(f.ID))
+	found := c.Shares.QueueHistories(c.ctx, topics, allowsGroup, c.seesTopic)
+	if q.Cursor != "" {
+		found.Listed, found.Unsearched = nil, nil // The first page has them.
+	}
+	id := octetsOf([]byte(q.ID))
 	h := History{ID: id.Text, IDBase64: id.Base64, Topics: []TopicHistory{}}
 	for i := range topics {
 		topic := &topics[i]
@@ -50,9 +80,13 @@ func showHistory(c *call) (any, error) {
 		for _, p := range topic.Unavailable {
 			h.addGap(HistoryGap{topic.Topic, &p.Partition, "events", p.Cause})
 		}
-		if len(topic.Events) > 0 || len(topic.Pending) > 0 {
-			h.Topics = append(h.Topics, c.topicHistoryOf(topic, found.Queues))
+		t := c.topicHistoryOf(topic, &found)
+		if len(t.Events)+len(t.Pending)+len(t.Queues) > 0 || q.Cursor != "" {
+			h.Topics = append(h.Topics, t)
 		}
+	}
+	for _, group := range found.Unsearched[:min(len(found.Unsearched), historyGapsMax)] {
+		h.Searched.Unsearched = append(h.Searched.Unsearched, groupIDOf(group))
 	}
 	for _, g := range found.Gaps {
 		gap := HistoryGap{Topic: g.Topic, Part: "queues", Cause: g.Cause}
@@ -89,11 +123,9 @@ func (h *History) addGap(gap HistoryGap) {
 	}
 }
 
-func (c *call) topicHistoryOf(
-	found *pending.History, histories map[jobs.Delivery][]jobs.QueueHistory,
-) TopicHistory {
+func (c *call) topicHistoryOf(found *pending.History, queues *jobs.QueueHistories) TopicHistory {
 	t := TopicHistory{
-		Topic: found.Topic, Off: found.IsOff, Truncated: found.IsTruncated,
+		Topic: found.Topic, Off: found.IsOff, Truncated: found.IsTruncated, NextCursor: found.Next,
 		Pending: []PendingRun{}, Events: []HistoryEvent{}, Queues: []QueueHistory{},
 	}
 	if !t.Off {
@@ -103,22 +135,36 @@ func (c *call) topicHistoryOf(
 		t.Pending = append(t.Pending, c.pendingRunOf(&found.Pending[i]))
 	}
 	var groups []string // the names of t.Queues, sorted
-	for _, one := range found.Events {
-		e := eventOf(one)
-		if t.Events = append(t.Events, e); e.Type != eventDelivered {
-			continue
-		}
-		delivery := jobs.Delivery{Topic: t.Topic, Partition: one.Partition, Offset: one.Offset}
-		for _, q := range histories[delivery] {
+	// addJobs adds the jobs of a delivery, after which the given events have happened.
+	addJobs := func(at jobs.Delivery, run int64, isListedOnly bool, later []history.Event) {
+		isCancelled := found.IsCancelledLater ||
+			slices.ContainsFunc(later, func(e history.Event) bool { return e.CancelsID() })
+		for _, q := range queues.Queues[at] {
 			i, isKnown := slices.BinarySearch(groups, q.Group)
 			if !isKnown {
 				groups = slices.Insert(groups, i, q.Group)
 				t.Queues = slices.Insert(t.Queues, i,
 					QueueHistory{GroupID: groupIDOf(q.Group), Paused: q.IsPaused})
 			}
-			for j := range q.Jobs {
-				t.Queues[i].Jobs = append(t.Queues[i].Jobs, c.jobHistoryOf(&q.Jobs[j], &e, q.IsPaused))
+			for k := range q.Jobs {
+				j := c.jobHistoryOf(&q.Jobs[k], at)
+				j.Run, j.ListedOnly = run, isListedOnly
+				j.Cancelled = j.Cancelled || isCancelled && q.MayBeGone && k == len(q.Jobs)-1
+				j.Summary = "The job " + j.predicate(q.IsPaused) + "."
+				t.Queues[i].Jobs = append(t.Queues[i].Jobs, j)
 			}
+		}
+	}
+	for _, at := range queues.Listed {
+		if at.Topic == t.Topic {
+			addJobs(at, 0, true, nil)
+		}
+	}
+	for i, one := range found.Events {
+		e := eventOf(one)
+		if t.Events = append(t.Events, e); e.Type == eventDelivered {
+			addJobs(jobs.Delivery{Topic: t.Topic, Partition: one.Partition, Offset: one.Offset}, e.Run,
+				false, found.Events[i+1:])
 		}
 	}
 	t.explainExpiries()
@@ -142,15 +188,14 @@ func (c *call) pendingRunOf(r *pending.Record) PendingRun {
 	return p
 }
 
-func (c *call) jobHistoryOf(
-	found *dispatch.JobHistory, delivery *HistoryEvent, isQueuePaused bool,
-) JobHistory {
+func (c *call) jobHistoryOf(found *dispatch.JobHistory, delivery jobs.Delivery) JobHistory {
 	j := JobHistory{
-		Partition: delivery.Partition, Offset: int64(found.Offset), DeliveryOffset: *delivery.Offset,
-		Run: delivery.Run, State: string(found.State), Why: found.Why, AtMs: found.At,
-		Attempts: found.Attempts, NextAttemptMs: found.NextAttempt, Cancelled: found.IsCancelled,
-		BeforeReset: found.IsBeforeReset, DeadLetterTopic: found.DeadLetterTopic,
-		RedrivenMs: found.RedrivenAt, Failures: []FailedAttempt{},
+		Partition: delivery.Partition, Offset: int64(found.Offset),
+		DeliveryOffset: int64(delivery.Offset), State: string(found.State), Why: found.Why,
+		AtMs: found.At, Attempts: found.Attempts, NextAttemptMs: found.NextAttempt,
+		Cancelled: found.IsCancelled, BeforeReset: found.IsBeforeReset,
+		DeadLetterTopic: found.DeadLetterTopic,
+		RedrivenMs:      found.RedrivenAt, Failures: []FailedAttempt{},
 		OmittedFailures: found.OmittedFailures, CancelledAs: string(found.CancelledAs),
 		Incomplete: found.MayLackEvents,
 	}
@@ -167,6 +212,5 @@ func (c *call) jobHistoryOf(
 		}
 		j.Failures = append(j.Failures, attempt)
 	}
-	j.Summary = "The job " + j.predicate(isQueuePaused) + "."
 	return j
 }

@@ -31,7 +31,7 @@ func eventOf(e history.Event) HistoryEvent {
 		out.Description = by + " cancelled the record."
 	case history.CancelMissed:
 		out.Position = ""
-		out.Description = "A cancellation found no pending record. It applies to unfinished jobs."
+		out.Description = "A cancellation found no pending record. It applies to the queued jobs."
 		if e.Flags.Has(history.Unsure) {
 			out.Description = "A cancellation arrived. It is not known whether a record was pending."
 		}

@@ -25,6 +25,8 @@ type HistoryScope struct {
 	SinceMs   clock.UnixMs `json:"since_ms,omitempty"`
 	// LatestSinceMs is set if the history of some topic begins after SinceMs.
 	LatestSinceMs clock.UnixMs `json:"latest_since_ms,omitempty"`
+	// Unsearched has queues that may list further jobs with the ID, which the events do not lead to.
+	Unsearched []GroupID `json:"unsearched_queues,omitempty"`
 }
 
 // HistoryGap is a part of a history that could not be read.
@@ -41,9 +43,10 @@ type TopicHistory struct {
 	Fate    string `json:"fate"`
 	Summary string `json:"summary"`
 
-	Off       bool         `json:"history_off,omitempty"`
-	SinceMs   clock.UnixMs `json:"since_ms,omitempty"`
-	Truncated bool         `json:"truncated,omitempty"` // older events are left out
+	Off        bool         `json:"history_off,omitempty"`
+	SinceMs    clock.UnixMs `json:"since_ms,omitempty"`
+	Truncated  bool         `json:"truncated,omitempty"`   // older events are left out
+	NextCursor string       `json:"next_cursor,omitempty"` // continues with them
 
 	Pending []PendingRun   `json:"pending"`
 	Events  []HistoryEvent `json:"events"` // oldest first
@@ -101,6 +104,8 @@ type JobHistory struct {
 	// DeliveryOffset differs from Offset if the job is the redriven copy of a dead one.
 	DeliveryOffset int64 `json:"delivery_offset"`
 	Run            int64 `json:"run,omitempty"`
+	// ListedOnly means that the page lacks the delivery. DeliveryOffset then equals Offset.
+	ListedOnly bool `json:"listed_only,omitempty"`
 
 	State   string       `json:"state"`
 	Why     string       `json:"why,omitempty"` // of a dead or dropped job
@@ -109,7 +114,7 @@ type JobHistory struct {
 
 	Attempts        int16        `json:"attempts"`
 	NextAttemptMs   clock.UnixMs `json:"next_attempt_ms,omitempty"`
-	Cancelled       bool         `json:"cancelled,omitempty"`    // it is running, and is not retried
+	Cancelled       bool         `json:"cancelled,omitempty"`    // running or dead, and is not retried
 	CancelledAs     string       `json:"cancelled_as,omitempty"` // the state that a cancellation found
 	BeforeReset     bool         `json:"before_reset,omitempty"`
 	DeadLetterTopic string       `json:"dead_letter_topic,omitempty"`

@@ -30,6 +30,7 @@ const (
 	fateScheduled = "scheduled"
 	fateRecurring = "recurring"
 	fatePaused    = "paused"
+	fateDead      = "dead"
 	fateUnknown   = "unknown"
 )
 
@@ -41,6 +42,8 @@ func (h *History) summarize() string {
 		return fmt.Sprintf("%d topics have a record with this ID.", len(h.Topics))
 	case h.Incomplete:
 		return "No record with this ID was found, but the search is incomplete."
+	case len(s.Unsearched) > 0:
+		return "No record with this ID was found, but some queues were not searched completely."
 	case s.Topics == 0:
 		return "No record with this ID was found, because there is no topic that you may read."
 	case s.Topics == s.TopicsOff:
@@ -50,36 +53,120 @@ func (h *History) summarize() string {
 	}
 }
 
-// summarize returns the fate of the latest record with the ID, and a sentence about it.
+// summarize returns the fate of the ID, and one or two sentences about it. The latest record
+// decides, unless an earlier one has an unfinished job or it is a duplicate. A recurring record
+// keeps its fate while its runs come and go.
 func (t *TopicHistory) summarize() (fate, summary string) {
+	fate, summary, told := t.summarizeLatest()
+	isOriginal := func(j *JobHistory) bool { return !j.isDuplicate() }
+	at := t.find((*JobHistory).isUnfinished, told)
+	decides := at != nil && (len(t.Pending) == 0 || !t.Pending[0].Recurring)
+	if at == nil && (fate == fateUnknown && lastOf(t.Events, eventAccepted) == nil ||
+		fate == eventDelivered && t.has(told, (*JobHistory).isDuplicate) && !t.has(told, isOriginal)) {
+		at, decides = t.find(isOriginal, nil), true
+	}
+	if at == nil {
+		at, decides = t.find(func(j *JobHistory) bool { return j.fate() == fateDead }, told), false
+	}
+	if at == nil {
+		return fate, summary
+	}
+	jobsFate, jobs := t.jobsOf(at)
+	if decides {
+		fate = jobsFate
+	}
+	switch {
+	case told != nil && *at == *told:
+		return fate, summary
+	case len(t.Events)+len(t.Pending) == 0:
+		return fate, "The record was delivered" + jobs + "."
+	case decides:
+		return fate, "An earlier record with this ID was delivered" + jobs + ". " + summary
+	default:
+		return fate, summary + " An earlier one was delivered" + jobs + "."
+	}
+}
+
+// deliveryAt is the location of a delivery in its topic.
+type deliveryAt struct {
+	partition int32
+	offset    int64
+}
+
+// delivery returns nil if e is nil or no delivery.
+func (e *HistoryEvent) delivery() *deliveryAt {
+	if e == nil || e.Offset == nil {
+		return nil
+	}
+	return &deliveryAt{e.Partition, *e.Offset}
+}
+
+// jobAt returns the job of a delivery, or nil. A redriven copy has the present state.
+func (q *QueueHistory) jobAt(at deliveryAt) *JobHistory {
+	for i := range slices.Backward(q.Jobs) {
+		if j := &q.Jobs[i]; j.Partition == at.partition && j.DeliveryOffset == at.offset {
+			return j
+		}
+	}
+	return nil
+}
+
+// has reports whether a delivery, which may be nil, has a selected job in any queue.
+func (t *TopicHistory) has(at *deliveryAt, selects func(*JobHistory) bool) bool {
+	return at != nil && slices.ContainsFunc(t.Queues, func(q QueueHistory) bool {
+		j := q.jobAt(*at)
+		return j != nil && selects(j)
+	})
+}
+
+// find returns a delivery with a selected job, or nil: the preferred one, or else a queue's newest.
+func (t *TopicHistory) find(selects func(*JobHistory) bool, preferred *deliveryAt) *deliveryAt {
+	if t.has(preferred, selects) {
+		return preferred
+	}
+	for _, q := range t.Queues {
+		for i := range slices.Backward(q.Jobs) {
+			j := &q.Jobs[i]
+			if at := (deliveryAt{j.Partition, j.DeliveryOffset}); selects(j) && q.jobAt(at) == j {
+				return &at
+			}
+		}
+	}
+	return nil
+}
+
+// summarizeLatest returns the fate of the latest record with the ID, a sentence about it, and the
+// delivery whose jobs the sentence describes, if there is one.
+func (t *TopicHistory) summarizeLatest() (fate, summary string, told *deliveryAt) {
 	events, records := t.latestRecord()
 	subject := "The record"
 	if records > 1 {
 		subject = "The latest record with this ID"
 	}
+	run := lastOf(events, eventDelivered, eventSkipped).delivery()
 	if len(t.Pending) > 0 {
 		fate, predicate := t.Pending[0].predicate()
-		return fate, subject + " " + predicate + t.lastRun(events) + "."
+		return fate, subject + " " + predicate + t.lastRun(events) + ".", run
 	}
 	// An extra run can be delivered after the end of its record.
 	last := cmp.Or(lastOf(events, eventCancelled, eventExpired, eventEnded),
 		lastOf(events, eventDelivered))
 	switch {
 	case last == nil && records == 0:
-		return fateUnknown, "History has no acceptance or outcome of a record with this ID."
+		return fateUnknown, "History has no acceptance or outcome of a record with this ID.", nil
 	case last == nil:
-		return fateUnknown, subject + " was accepted, and its fate is not known."
+		return fateUnknown, subject + " was accepted, and its fate is not known.", nil
 	case last.Type == eventCancelled && last.Recurring:
-		return eventCancelled, subject + " recurred until it was cancelled" + t.lastRun(events) + "."
+		return eventCancelled, subject + " recurred until it was cancelled" + t.lastRun(events) + ".", run
 	case last.Type == eventCancelled:
-		return eventCancelled, subject + " was cancelled before it was delivered."
+		return eventCancelled, subject + " was cancelled before it was delivered.", nil
 	case last.Type == eventExpired:
-		return eventExpired, subject + " expired before it could be delivered."
+		return eventExpired, subject + " expired before it could be delivered.", nil
 	case last.Type == eventEnded:
-		return eventEnded, subject + " recurred until its schedule ended" + t.lastRun(events) + "."
+		return eventEnded, subject + " recurred until its schedule ended" + t.lastRun(events) + ".", run
 	}
-	fate, jobs := t.jobsOf(last)
-	return fate, subject + " was delivered" + jobs + "."
+	fate, jobs := t.jobsOf(last.delivery())
+	return fate, subject + " was delivered" + jobs + ".", last.delivery()
 }
 
 // latestRecord returns the events of the record that was accepted last, and counts the records.
@@ -134,7 +221,7 @@ func (t *TopicHistory) lastRun(events []HistoryEvent) string {
 	case last.Type == eventSkipped:
 		return "; its last run was skipped" + skipCauses[last.Why]
 	default:
-		_, jobs := t.jobsOf(last)
+		_, jobs := t.jobsOf(last.delivery())
 		if lastOf(events, eventSkipped) != nil {
 			jobs += "; an earlier run was skipped"
 		}
@@ -143,17 +230,19 @@ func (t *TopicHistory) lastRun(events []HistoryEvent) string {
 }
 
 // jobsOf returns a clause about the jobs of a delivery, and their fate if they all have the same.
-func (t *TopicHistory) jobsOf(delivery *HistoryEvent) (fate, clause string) {
+// A duplicate has no say, because another job does its work.
+func (t *TopicHistory) jobsOf(at *deliveryAt) (fate, clause string) {
 	var fates, clauses []string
 	for _, q := range t.Queues {
-		for _, j := range slices.Backward(q.Jobs) { // A redriven copy has the present state.
-			if j.Partition == delivery.Partition && j.DeliveryOffset == *delivery.Offset {
-				fates = append(fates, j.fate())
-				clauses = append(clauses,
-					fmt.Sprintf("its job in queue %s %s", q.inSentence(), j.predicate(q.Paused)))
-				break
-			}
+		j := q.jobAt(*at)
+		if j == nil {
+			continue
 		}
+		if !j.isDuplicate() {
+			fates = append(fates, j.fate())
+		}
+		clauses = append(clauses,
+			fmt.Sprintf("its job in queue %s %s", q.inSentence(), j.predicate(q.Paused)))
 	}
 	if len(clauses) == 0 {
 		return eventDelivered, ""
@@ -181,8 +270,16 @@ func (g GroupID) inSentence() string {
 	return string(name)
 }
 
+func (j *JobHistory) isDuplicate() bool { return j.Why == "duplicate" }
+
+func (j *JobHistory) isUnfinished() bool {
+	return slices.Contains([]string{"ready", "running", "retrying", "blocked"}, j.State)
+}
+
 func (j *JobHistory) fate() string {
 	switch {
+	case j.State == fateDead && j.Cancelled:
+		return eventCancelled
 	case j.State == "dropped" && (j.Why == eventCancelled || j.Why == eventExpired):
 		return j.Why
 	case j.State == "not_read", j.State == fateUnknown:
@@ -212,6 +309,8 @@ func (j *JobHistory) predicate(isQueuePaused bool) string {
 		"not_read":  "did not run, because the queue started at a later offset",
 	}[j.State]
 	switch {
+	case j.Cancelled && j.State == fateDead:
+		text = "was dead" + after + ", and was then cancelled, so it will never run again"
 	case j.Cancelled:
 		text += ", but was cancelled and will not be retried"
 	case cancelledStates[j.CancelledAs] != "":

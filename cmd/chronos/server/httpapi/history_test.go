@@ -55,7 +55,7 @@ func TestTheFateIsThatOfTheLatestRecord(t *testing.T) {
 		{delivered, runs{{State: "dropped", Why: "cancelled"}}, "cancelled", "queue a was cancelled before it was completed."},
 		{delivered, runs{{State: "dropped", Why: "cancelled", CancelledAs: "ready"}}, "cancelled", "it waited in the backlog."},
 		{delivered, runs{{State: "unknown", MayLackEvents: true}}, "delivered", "the queue had too many events)."},
-		{delivered, runs{{State: "dropped", Why: "duplicate"}}, "dropped", "an earlier job with this ID was unfinished."},
+		{delivered, runs{{State: "dropped", Why: "duplicate"}}, "delivered", "an earlier job with this ID was unfinished."},
 		{delivered, runs{{State: "running", IsCancelled: true}}, "running", "cancelled and will not be retried."},
 		{delivered, runs{{State: "dead", Why: "rejected", Failures: failure}}, "dead", "a worker rejected it."},
 		{delivered, runs{{State: "completed"}, {State: "ready"}}, "delivered", "queue b waits for a worker."},

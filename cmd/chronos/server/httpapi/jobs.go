@@ -77,7 +77,8 @@ type JobPage struct {
 	Jobs       []Job  `json:"jobs"`
 	NextCursor string `json:"next_cursor,omitempty"` // absent on the last page
 	// HidesDeadLetters is set if the list lacks the dead letters, which the caller may not read.
-	HidesDeadLetters bool `json:"dead_letters_hidden,omitempty"`
+	HidesDeadLetters bool   `json:"dead_letters_hidden,omitempty"`
+	Note             string `json:"note,omitempty"` // on request: the state of the ID
 }
 
 // JobResponse is the result of a retry or a drop.
@@ -163,7 +164,7 @@ func (b *JobFilter) filter() (f jobs.Filter, err error) {
 var (
 	jobsQuery = []string{
 		"state", "topic", "partition", "offset", "key", "key_base64", "id", "id_base64", "failure",
-		"values", "first_per_partition", "limit", "cursor",
+		"values", "first_per_partition", "limit", "cursor", "explain",
 	}
 	jobQuery  = []string{"dead_letter"}
 	jobStates = []ledger.JobState{
@@ -280,12 +281,16 @@ func (c *call) jobTopic() string {
 
 func listJobs(c *call) (any, error) {
 	q, err := c.query.jobs()
-	if err != nil {
+	explains, explainErr := c.query.boolean("explain")
+	if err = cmp.Or(err, explainErr); err != nil {
 		return nil, err
 	}
 	q.Sees = c.seesTopic
 	found, err := c.Shares.ListJobs(c.ctx, c.group(), q)
-	page := JobPage{[]Job{}, found.Next, found.HidesDeadLetters}
+	page := JobPage{[]Job{}, found.Next, found.HidesDeadLetters, ""}
+	if explains && err == nil {
+		page.Note = c.noteOnJob(q.ScheduleID, q.Topic)
+	}
 	for i := range found.Jobs {
 		page.Jobs = append(page.Jobs, c.jobOf(&found.Jobs[i]))
 	}

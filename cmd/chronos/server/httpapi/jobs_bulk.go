@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -25,7 +26,18 @@ type JobsChanged struct {
 	Matched    int    `json:"matched"`
 	Changed    int    `json:"changed"`
 	Running    int    `json:"running"`
+	Redriven   int    `json:"redriven,omitempty"`    // the dead jobs among Changed, in a retry
 	NextCursor string `json:"next_cursor,omitempty"` // absent after the last step
+
+	LeftOut LeftOut `json:"left_out,omitzero"`
+	Note    string  `json:"note,omitempty"` // why the last step of a request by ID has matched nothing
+}
+
+// LeftOut counts the jobs that match a filter, and that a request without states does not change.
+type LeftOut struct {
+	Running int `json:"running,omitempty"`
+	Blocked int `json:"blocked,omitempty"`
+	Dead    int `json:"dead,omitempty"`
 }
 
 func (s *JobSelection) bulk(drops bool) (b jobs.Bulk, err error) {
@@ -34,7 +46,11 @@ func (s *JobSelection) bulk(drops bool) (b jobs.Bulk, err error) {
 		return b, err
 	}
 	b.States, err = parseStates(s.States)
-	isRetried := func(state ledger.JobState) bool { return state == ledger.JobWaiting }
+	retried := []ledger.JobState{ledger.JobWaiting}
+	if b.ScheduleID != nil { // An ID names a job, as its place does.
+		retried = append(retried, ledger.JobDead)
+	}
+	isRefused := func(state ledger.JobState) bool { return !slices.Contains(retried, state) }
 	switch {
 	case err != nil:
 		return b, err
@@ -42,13 +58,19 @@ func (s *JobSelection) bulk(drops bool) (b jobs.Bulk, err error) {
 		return b, invalidf("state is empty; leave it out to select all unfinished jobs")
 	case s.States == nil && b.IsEmpty() && !s.All:
 		return b, invalidf("give a filter, or set all to true")
-	case !drops && len(slices.DeleteFunc(b.States, isRetried)) > 0:
+	case !drops && slices.ContainsFunc(b.States, isRefused):
 		return b, invalidf("only the state retrying has a backoff to end; redrive dead jobs instead")
+	case s.States != nil:
 	case !drops:
-		b.States = []ledger.JobState{ledger.JobWaiting}
-	case s.States == nil:
+		// Counting the ready jobs would read the whole backlog, and they need no retry.
+		b.States = retried
+		b.Counted = []ledger.JobState{ledger.JobAcquired, ledger.JobBlocked, ledger.JobDead}
+	default:
 		b.States = []ledger.JobState{
 			ledger.JobReady, ledger.JobAcquired, ledger.JobWaiting, ledger.JobBlocked,
+		}
+		if !s.All {
+			b.Counted = []ledger.JobState{ledger.JobDead}
 		}
 	}
 	return b, nil
@@ -71,6 +93,14 @@ func (c *call) changeJobs(message string, drops bool) (any, error) {
 		return nil, c.caller.Deny("not authorized: the request needs Read on " +
 			nameOf(acl.OfTopic(b.Topic)))
 	}
+	if !drops && !b.DryRun && slices.Contains(b.States, ledger.JobDead) {
+		if err := c.checkProduceQuota(); err != nil {
+			return nil, err
+		}
+	}
+	b.Redrive = jobs.Redrive{
+		May: c.mayUseTopic, Charge: c.chargeProduced, OwnTopicsOnly: c.authorizer().Mode() != authz.Off,
+	}
 	r, err := c.Shares.ChangeJobs(c.ctx, c.group(), b)
 	if !b.DryRun && r.Changed+r.Running > 0 {
 		c.audit(message, zap.String("group", c.group()), zap.String("topic", b.Topic),
@@ -79,5 +109,14 @@ func (c *call) changeJobs(message string, drops bool) (any, error) {
 	if err != nil {
 		return nil, c.refusalOf(err)
 	}
-	return JobsChanged{r.Matched, r.Changed, r.Running, r.Next}, nil
+	a := JobsChanged{
+		Matched: r.Matched, Changed: r.Changed, Running: r.Running, Redriven: r.Redriven,
+		NextCursor: r.Next, LeftOut: LeftOut{
+			r.LeftOut[ledger.JobAcquired], r.LeftOut[ledger.JobBlocked], r.LeftOut[ledger.JobDead],
+		},
+	}
+	if r.Matched == 0 && r.Next == "" {
+		a.Note = c.noteOnJob(b.ScheduleID, b.Topic)
+	}
+	return a, nil
 }

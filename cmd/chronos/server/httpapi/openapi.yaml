@@ -56,6 +56,7 @@ paths:
         - { $ref: "#/components/parameters/order" }
         - { $ref: "#/components/parameters/limit" }
         - { $ref: "#/components/parameters/cursor" }
+        - { $ref: "#/components/parameters/explain" }
       responses:
         "200":
           description: >-
@@ -246,10 +247,13 @@ paths:
       description: >-
         The parameter id or id_base64 is required. Without topic, all permitted topics are searched. An unknown ID
         and an unavailable partition both give status 200; see searched and incomplete.
+        A page has about 100 events of each topic. For older ones, pass a topic and its next_cursor. Every page has
+        the present fate. The first page also has the jobs that the queues list, however old they are.
       parameters:
         - { $ref: "#/components/parameters/topic" }
         - { $ref: "#/components/parameters/id" }
         - { $ref: "#/components/parameters/id_base64" }
+        - { $ref: "#/components/parameters/cursor" }
       responses:
         "200":
           description: The history
@@ -1555,6 +1559,7 @@ paths:
           schema: { type: boolean, default: false }
         - { $ref: "#/components/parameters/limit" }
         - { $ref: "#/components/parameters/cursor" }
+        - { $ref: "#/components/parameters/explain" }
       responses:
         "200":
           description: The jobs, without their headers
@@ -1584,7 +1589,8 @@ paths:
         also need Read on the dead-letter topic.
       summary: End the backoffs of many jobs, one step at a time
       description: >-
-        Makes the selected retrying jobs ready. They keep their attempts. Dead jobs need a redrive.
+        Makes the selected retrying jobs ready. They keep their attempts. With `id`, dead jobs are redriven,
+        which needs Write on their topic. Other dead jobs need a redrive.
         One request handles up to 10,000 jobs, and is safe to repeat. Pass each `next_cursor` as
         `cursor` until a response has none.
       requestBody:
@@ -2231,6 +2237,11 @@ components:
       in: query
       description: The next_cursor of the previous page; the other parameters must stay the same
       schema: { type: string }
+    explain:
+      name: explain
+      in: query
+      description: With id or id_base64, adds the note. That costs as much as a history, so ask after an empty list
+      schema: { type: boolean, default: false }
     nameSearch:
       name: search
       in: query
@@ -2691,6 +2702,12 @@ components:
           items: { type: integer }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
+        note: { $ref: "#/components/schemas/Note" }
+    Note:
+      type: string
+      description: >-
+        For people: the state of the schedule ID, and what can be done in that state. A request by ID has it if it
+        has matched nothing, and if the ID is known. The history has the state as fate
     Schedule:
       type: object
       required: [topic, partition, position, state, due_ms, appended_ms, created_ms, bytes]
@@ -2974,6 +2991,7 @@ components:
       properties:
         done: { type: boolean }
         reason: { type: string, description: "Why done is false, such as: delivered already" }
+        note: { $ref: "#/components/schemas/Note" }
         due_ms: { type: integer, description: The new due time after a successful move or resume }
         duplicate: { type: boolean, description: The topic already has the idempotency key of an extra run }
     RecordId:
@@ -3013,6 +3031,7 @@ components:
           description: The jobs that a cancellation by schedule ID has reached; absent if there are none
           $ref: "#/components/schemas/CancelledJobs"
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
+        note: { $ref: "#/components/schemas/Note" }
     CancelledJobs:
       type: object
       required: [dropped, running]
@@ -3950,7 +3969,7 @@ components:
           type: array
           minItems: 1
           items: { type: string, enum: [ready, running, acquired, retrying, waiting, blocked, dead] }
-          description: Filter by state. The default is retrying for a retry, and all states but dead for a drop
+          description: Filter by state. The default is retrying for a retry, also dead with id, and all states but dead for a drop
         topic: { type: string, minLength: 1, description: Filter by the topic of the job's record }
         partition: { type: integer, minimum: 0, description: Filter by its partition; requires topic }
         offset: { type: integer, minimum: 0, description: Filter by its offset; requires partition }
@@ -3970,6 +3989,12 @@ components:
         changed: { type: integer, description: The jobs that were made ready or dropped; 0 in a dry run }
         running: { type: integer, description: "The selected jobs that workers hold, which are not retried" }
         next_cursor: { type: string, description: Absent after the last step }
+        redriven: { type: integer, description: The dead jobs among those that a retry by ID has changed }
+        left_out:
+          type: object
+          description: The jobs that match the filter of a request without state, and that it does not change
+          properties: { running: { type: integer }, blocked: { type: integer }, dead: { type: integer } }
+        note: { $ref: "#/components/schemas/Note" }
     NewQueue:
       type: object
       description: The fields are the flags of chronos queue create, with the same defaults
@@ -4068,6 +4093,7 @@ components:
         until: { type: array, items: { type: integer }, description: Pass this value in the next request }
         matched: { type: integer, description: The dead letters that this step of a dry run with a filter has selected }
         next_cursor: { type: string, description: Present if there is a filter and left is above 0 }
+        note: { $ref: "#/components/schemas/Note" }
         targets:
           type: array
           items: { type: string }
@@ -4079,6 +4105,7 @@ components:
         jobs: { type: array, items: { $ref: "#/components/schemas/Job" } }
         next_cursor: { type: string, description: Absent on the last page }
         dead_letters_hidden: { type: boolean, description: The caller lacks Read on the dead-letter topic }
+        note: { $ref: "#/components/schemas/Note" }
     JobState:
       type: string
       description: >-
@@ -4150,7 +4177,7 @@ components:
         summary: { type: string, description: "One sentence for people, whose wording may change" }
         topics:
           type: array
-          description: The topics that have events or a pending record with the ID, by name
+          description: "The topics that have events, a pending record or a job with the ID, by name"
           items: { $ref: "#/components/schemas/TopicHistory" }
         searched:
           type: object
@@ -4161,6 +4188,12 @@ components:
             since: { type: string, description: since_ms in RFC 3339 }
             since_ms: { type: integer, description: The start of the longest history among the topics }
             latest_since_ms: { type: integer, description: "The start of the shortest history, if it differs" }
+            unsearched_queues:
+              type: array
+              description: >-
+                Up to 20 queues whose lists were too long or could not be read. They may have other jobs with the ID,
+                whose deliveries are not among the events
+              items: { type: object, properties: { group: { type: string }, group_base64: { type: string } } }
         incomplete: { type: boolean, description: A part of the history could not be read; gaps says which and why }
         gaps:
           type: array
@@ -4181,8 +4214,9 @@ components:
         fate:
           type: string
           description: >-
-            The fate of the latest record with the ID. After a delivery, it is the state of the job if that is the same
-            in all queues, and otherwise delivered
+            The fate of the record with an unfinished job, or else of the latest record that is no duplicate. After a
+            delivery, it is the state of the job if that is the same in all queues, and otherwise delivered. A pending
+            record that recurs always decides
           x-extensible-enum:
             [scheduled, recurring, paused, cancelled, expired, ended, delivered, ready, running, retrying, blocked, dead,
              completed, dropped, unknown]
@@ -4190,6 +4224,7 @@ components:
         history_off: { type: boolean, description: The topic keeps no history }
         since_ms: { type: integer, description: The start of the period that the history covers }
         truncated: { type: boolean, description: "The ID has too many events, so the oldest are left out" }
+        next_cursor: { type: string, description: Continues with the older events of this topic }
         pending:
           type: array
           description: The records with the ID that are pending now
@@ -4248,6 +4283,9 @@ components:
         offset: { type: integer }
         delivery_offset: { type: integer, description: The offset of the delivery; a redriven copy has a later offset }
         run: { type: integer, description: As in the delivery's event }
+        listed_only:
+          type: boolean
+          description: The queue lists the job, but the page lacks its delivery. delivery_offset then equals offset
         state:
           type: string
           description: >-
@@ -4263,7 +4301,7 @@ components:
         at_ms: { type: integer, description: The time of the outcome }
         attempts: { type: integer, description: "The attempts so far, including a running or successful one" }
         next_attempt_ms: { type: integer }
-        cancelled: { type: boolean, description: "The job is running, and will not be retried" }
+        cancelled: { type: boolean, description: "The job is running or dead, and will not run again" }
         before_reset: { type: boolean, description: The outcome is older than the last reset of the queue's offsets }
         dead_letter_topic: { type: string }
         redriven_ms: { type: integer, description: When the dead job was redriven }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -71,6 +72,7 @@ type Page struct {
 	NextCursor  string     `json:"next_cursor,omitempty"` // absent on the last page
 	Unreachable []int32    `json:"unreachable,omitempty"`
 	Offline     Offline    `json:"offline,omitempty"`
+	Note        string     `json:"note,omitempty"` // on request: the state of the ID
 }
 
 // Offline names the offline partitions that a response leaves out.
@@ -140,7 +142,8 @@ func (c *call) listFilter() (f pending.Filter, err error) {
 // listSchedules returns one page of pending records.
 func listSchedules(c *call) (any, error) {
 	f, err := c.listFilter()
-	if err != nil {
+	explains, explainErr := c.query.boolean("explain")
+	if err = cmp.Or(err, explainErr); err != nil {
 		return nil, err
 	}
 	var found pending.Page
@@ -152,7 +155,10 @@ func listSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	page, now := Page{[]Schedule{}, found.Next, found.Unreachable, found.Offline}, c.now()
+	page, now := Page{[]Schedule{}, found.Next, found.Unreachable, found.Offline, ""}, c.now()
+	if explains {
+		page.Note = c.noteOnRecord(&f)
+	}
 	for _, r := range found.Records {
 		page.Schedules = append(page.Schedules, scheduleOf(r, now))
 	}

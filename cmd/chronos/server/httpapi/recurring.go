@@ -102,10 +102,11 @@ func (m recurringCommand) byID(c *call) (any, error) {
 		}
 		if len(page.Records) == 0 {
 			c.audit(m.name, zap.String("topic", f.Topic), zap.Bool("done", false))
+			response = CommandResponse{Reason: reasonUnknownID, Note: c.noteOnRecord(&f)}
 			if len(page.Offline) > 0 {
-				return CommandResponse{Reason: Offline(page.Offline).Clause() + reasonNotElsewhere}, nil
+				response.Reason = Offline(page.Offline).Clause() + reasonNotElsewhere
 			}
-			return CommandResponse{Reason: reasonUnknownID}, nil
+			return response, nil
 		}
 		// Two partitions have the ID until a replacement has been propagated.
 		r := slices.MaxFunc(page.Records, func(a, b pending.Record) int {

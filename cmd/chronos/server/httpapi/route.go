@@ -72,8 +72,8 @@ var filterQuery = []string{
 var routes = []route{
 	{method: "GET", path: "/v1/openapi.yaml", check: anyone, document: openAPISpec},
 	{
-		method: "GET", path: "/v1/schedules", query: filterQuery, scans: true, reveals: true,
-		check: onQueriedTopics(acl.Read), handle: listSchedules,
+		method: "GET", path: "/v1/schedules", query: append([]string{"explain"}, filterQuery...),
+		scans: true, reveals: true, check: onQueriedTopics(acl.Read), handle: listSchedules,
 	},
 	{
 		method: "GET", path: "/v1/schedules/count", query: []string{"topic"},
@@ -101,8 +101,8 @@ var routes = []route{
 		check: onQueriedTopics(acl.Read), handle: countCancellableJobs,
 	},
 	{
-		method: "GET", path: HistoryPath, query: []string{"topic", "id", "id_base64"}, reveals: true,
-		scans: true, check: onQueriedTopics(acl.Read), handle: showHistory,
+		method: "GET", path: HistoryPath, query: []string{"topic", "id", "id_base64", "cursor"},
+		reveals: true, scans: true, check: onQueriedTopics(acl.Read), handle: showHistory,
 	},
 	{method: "GET", path: schedulePath, reveals: true, check: onTopic(acl.Read), handle: getSchedule},
 	{

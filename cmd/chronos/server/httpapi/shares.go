@@ -394,6 +394,7 @@ type Redriven struct {
 	NextCursor string `json:"next_cursor,omitempty"`
 
 	Targets []string `json:"targets,omitempty"` // in a dry run, unless authorization is off
+	Note    string   `json:"note,omitempty"`    // why a redrive by ID has sent nothing
 }
 
 func (b *Redrive) filter() (jobs.Filter, error) {
@@ -461,7 +462,10 @@ func redriveShare(c *call) (any, error) {
 	options.Charge = c.chargeProduced
 	r, err := c.Shares.Redrive(c.ctx, c.group(), options)
 	err = c.refusalOf(err)
-	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until, nil, r.Next, nil}
+	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until, nil, r.Next, nil, ""}
+	if err == nil && r.Sent+r.Matched+r.Left == 0 {
+		a.Note = c.noteOnJob(options.ScheduleID, options.Topic)
+	}
 	for _, topic := range r.Targets {
 		if body.DryRun && c.seesTopic(acl.Describe, topic) {
 			a.Targets = append(a.Targets, topic)

@@ -7,13 +7,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
 // HistoryOf returns the entries of Histories for the ID, with its pending records. Any other topic
-// has an empty history of one week.
+// has an empty history of one week. The key of a later page is the ID followed by the cursor.
 func (s *Schedules) HistoryOf(
 	ctx context.Context, q pending.HistoryQuery,
 ) (all []pending.History, _ error) {
@@ -26,7 +27,7 @@ func (s *Schedules) HistoryOf(
 		if !selects(q.Topic, q.Allows, topic) {
 			continue
 		}
-		h := s.Histories[[2]string{topic, q.ID}]
+		h := s.Histories[[2]string{topic, q.ID + q.Cursor}]
 		h.Topic, h.Since = topic, cmp.Or(h.Since, clock.ToMs(s.clock.Now()).Add(-7*24*time.Hour))
 		for _, r := range s.mu.records {
 			if r.Topic == topic && r.ID == q.ID {
@@ -40,9 +41,10 @@ func (s *Schedules) HistoryOf(
 
 // QueueHistories returns Histories, without the groups that allowsGroup refuses.
 func (s *Shares) QueueHistories(
-	_ context.Context, _ []pending.History, allowsGroup func(string) bool,
+	_ context.Context, _ []pending.History, allowsGroup func(string) bool, _ queues.TopicCheck,
 ) jobs.QueueHistories {
-	found := jobs.QueueHistories{Queues: maps.Clone(s.Histories.Queues), Gaps: s.Histories.Gaps}
+	found := s.Histories
+	found.Queues = maps.Clone(found.Queues)
 	for delivery, histories := range found.Queues {
 		found.Queues[delivery] = slices.DeleteFunc(slices.Clone(histories),
 			func(q jobs.QueueHistory) bool { return !allowsGroup(q.Group) })

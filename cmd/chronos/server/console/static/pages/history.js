@@ -3,7 +3,7 @@
 import { get } from '../lib/api.js';
 import { h } from '../lib/dom.js';
 import { field, filters, input, refusedFilter, topicField } from '../lib/forms.js';
-import { href } from '../lib/location.js';
+import { current, href, withQuery } from '../lib/location.js';
 import { count, duration, plural } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
 import { dataOf, printable, userText } from '../lib/text.js';
@@ -65,7 +65,11 @@ const reasonMax = 10_000;
 const badge = (name) => ui.badge(...(looks[name] ?? [name, 'plain']));
 
 /** @param {Job} job */
-const jobBadge = ({ state, why }) => badge(why === 'cancelled' ? why : state);
+const isCancelled = ({ state, why, cancelled }) =>
+  why === 'cancelled' || (state === 'dead' && !!cancelled);
+
+/** @param {Job} job */
+const jobBadge = (job) => badge(isCancelled(job) ? 'cancelled' : job.state);
 
 /** @param {Schemas['QueueHistory']} queue */
 const nameOf = (queue) => dataOf(queue.group, queue.group_base64) ?? '';
@@ -154,7 +158,9 @@ function jobLines(topic, group, job) {
       ', which keeps failed jobs so that they can be sent again.',
     ],
     job.reasons_hidden && ' Its reasons need Read on the dead-letter topic.',
-    listedStates.includes(job.state) && !job.redriven_ms && [' ', ui.link(page, 'Open the job')],
+    listedStates.includes(job.state) &&
+      !job.redriven_ms &&
+      !isCancelled(job) && [' ', ui.link(page, 'Open the job')],
   ];
   return [...failures, { at: job.at_ms, badge: jobBadge(job), text: job.summary, note }];
 }
@@ -191,11 +197,23 @@ function fateCard({ topic, fate, summary, pending, queues }) {
   );
 }
 
+/**
+ * Links to the pages of a topic's events. A cursor is valid only with its topic.
+ * @param {Story} story
+ */
+function pagerOf({ topic, next_cursor: cursor }) {
+  const links = [
+    current().query['cursor'] && ui.linkButton('Newest events', withQuery({}), 'small'),
+    cursor && ui.linkButton('Older events', withQuery({ topic, cursor }), 'small'),
+  ];
+  return links.some(Boolean) && h('div', { class: 'pager', 'data-key': 'pager' }, links);
+}
+
 /** @param {Story} story */
 function storyOf(story) {
   const { topic, events, since_ms: since } = story;
   const period = story.truncated
-    ? 'Only the newest events are kept'
+    ? 'There are older events'
     : since !== undefined && `Events before ${dateTime(since)} are not kept`;
   const none = story.history_off
     ? 'This topic keeps no history.'
@@ -214,7 +232,7 @@ function storyOf(story) {
     'div',
     { class: 'stack story', 'data-key': `topic ${topic}` },
     fateCard(story),
-    ui.card(`Events in topic ${topic}`, ui.muted(period), list),
+    ui.card(`Events in topic ${topic}`, ui.muted(period), list, pagerOf(story)),
     queues,
   );
 }
@@ -228,6 +246,16 @@ function gapsOf({ incomplete, gaps = [], omitted_gaps: more }) {
   if (more) lines.push(`${count(more)} more parts cannot be read.`);
   const title = h('strong', {}, 'This answer is incomplete.');
   return incomplete && ui.notice('warn', 'incomplete', title, ui.lines(lines));
+}
+
+/** @param {Schemas['History']} history */
+function unsearchedOf({ id, searched: { unsearched_queues: queues = [] } }) {
+  const links = queues.map(({ group, group_base64: base64 }) => {
+    const name = dataOf(group, base64) ?? '';
+    return [' ', ui.link(href(['queues', name], { id }), 'Search ', userText(name, 40))];
+  });
+  const text = 'Some queues were not searched completely, and may have other jobs with this ID.';
+  return links.length > 0 && ui.notice('info', 'unsearched', text, links);
 }
 
 /**
@@ -258,17 +286,19 @@ function nothingFound({ id, id_base64: base64, summary, searched }, topic) {
  * @param {string | undefined} id
  * @param {string | undefined} base64
  * @param {string | undefined} topic
+ * @param {string | undefined} cursor
  */
-async function lookUp(id, base64, topic) {
+async function lookUp(id, base64, topic, cursor) {
   const path = '/v1/schedules/history';
-  const exact = await get(path, id ? { id, topic } : { id_base64: base64, topic });
+  const exact = await get(path, { ...(id ? { id } : { id_base64: base64 }), topic, cursor });
   const trimmed = id?.trim();
-  if (exact.topics.length > 0 || !trimmed || trimmed === id) return exact;
-  return get(path, { id: trimmed, topic });
+  const isFound = exact.topics.some((t) => t.events.length > 0 || t.fate !== 'unknown');
+  if (isFound || !trimmed || trimmed === id) return exact;
+  return get(path, { id: trimmed, topic, cursor });
 }
 
 /** @type {import('../lib/page.js').Page} */
-export async function historyPage({ query: { id, id_base64: base64, topic: typed } }) {
+export async function historyPage({ query: { id, id_base64: base64, topic: typed, cursor } }) {
   const topic = typed?.trim() || undefined;
   const form = filters(
     'Show history',
@@ -281,7 +311,7 @@ export async function historyPage({ query: { id, id_base64: base64, topic: typed
     return { title: 'History', body: [form, hint] };
   }
   try {
-    const history = await lookUp(id, base64, topic);
+    const history = await lookUp(id, base64, topic, cursor || undefined);
     const { topics, summary } = history;
     return {
       title: dataOf(history.id, history.id_base64) ?? '',
@@ -290,6 +320,7 @@ export async function historyPage({ query: { id, id_base64: base64, topic: typed
       body: [
         form,
         gapsOf(history),
+        unsearchedOf(history),
         topics.length > 0 ? topics.map(storyOf) : nothingFound(history, topic),
       ],
       refreshMs: relaxed,

@@ -49,15 +49,20 @@ function dropOf(group, { state, ...rest }) {
  * @returns {Change}
  */
 function retryOf(group, filter) {
-  const state = ['retrying'];
-  const others = filter.state ? '' : ' Dead jobs are retried from their own list.';
+  const isNamed = Boolean(filter.id) && !filter.state;
+  const dead = isNamed
+    ? ' A dead job gets all its attempts again.'
+    : ' Dead jobs are retried from their own list.';
+  const others = filter.state ? '' : dead;
+  // Without states, the server chooses them, and counts the jobs that it leaves out.
+  const body = { ...filter, state: filter.state ? ['retrying'] : undefined, all: true };
   return {
     verb: 'Retry',
     done: 'Retried',
-    states: state,
+    states: isNamed ? ['retrying', 'dead'] : ['retrying'],
     effect: `These jobs become ready without waiting for their next attempt.${others}`,
     step: (cursor, dry_run) =>
-      post('/v1/shares/{group}/jobs/retry', { group }, { ...filter, state, cursor, dry_run }),
+      post('/v1/shares/{group}/jobs/retry', { group }, { ...body, cursor, dry_run }),
   };
 }
 
@@ -98,6 +103,8 @@ async function repeat(change, isDryRun, goesOn) {
     total.matched += step.matched;
     total.changed += step.changed;
     total.running += step.running;
+    total.left_out = { dead: (total.left_out?.dead ?? 0) + (step.left_out?.dead ?? 0) };
+    if (step.note) total.note = step.note;
     total.next_cursor = step.next_cursor;
   } while (total.next_cursor && goesOn(total));
   return total;
@@ -124,15 +131,18 @@ async function apply(change, progress) {
 /**
  * @param {Change} change
  * @param {Filter} filter
+ * @param {() => unknown} [onlyDead] takes over if the change has left out dead jobs, and has no other
  */
-async function confirm(change, { key, id, failure }) {
+async function confirm(change, { key, id, failure }, onlyDead) {
   const place = location.hash;
   let requests = 0;
   const found = await repeat(change, true, () => ++requests < countRequestsMax);
   if (location.hash !== place) return; // The reader has left the page meanwhile.
   const states = change.states.map((state) => jobStates[state]?.[0] ?? state).join(', ');
   if (found.matched === 0 && !found.next_cursor) {
-    throw new Error(`no job in these states matches the filter: ${states}`);
+    if (onlyDead && found.left_out?.dead) return void (await onlyDead());
+    const note = found.note ? `. ${found.note.replace(/\.$/, '')}` : '';
+    throw new Error(`no job in these states matches the filter: ${states}${note}`);
   }
   const jobs = `${found.next_cursor ? 'at least ' : ''}${plural(found.matched, 'job')}`;
   const running = `Running jobs (${count(found.running)}) can finish, but are not retried.`;
@@ -165,10 +175,11 @@ async function confirm(change, { key, id, failure }) {
  */
 export function bulkButtons(group, filter) {
   const { state = 'retrying', key, id, failure } = filter;
-  const retry = act(() => {
-    if (state !== 'dead') return confirm(retryOf(group, filter), filter);
-    return key || id || failure ? confirm(redriveOf(group, filter), filter) : redrive(group);
-  });
+  const retryDead = () =>
+    key || id || failure ? confirm(redriveOf(group, filter), filter) : redrive(group);
+  const retry = act(() =>
+    state === 'dead' ? retryDead() : confirm(retryOf(group, filter), filter, retryDead),
+  );
   const drop = act(() => confirm(dropOf(group, filter), filter));
   return ui.row(
     ['retrying', 'dead'].includes(state) && ui.button('Retry all', retry, 'small'),

@@ -1,0 +1,109 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// Each command either acts on the record of an ID, or names its state. Without history, only the lists know it.
+func TestCommandsByIDFindEveryState(t *testing.T) {
+	for name, historyMs := range map[string]int{"history": 3_600_000, "no_history": 0} {
+		t.Run(name, func(t *testing.T) { testCommandsByID(t, historyMs) })
+	}
+}
+
+func testCommandsByID(t *testing.T, historyMs int) {
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1 --backoff 1h --lock 10m",
+		fmt.Sprint("topic alter mails --config chronos.schedule.history.ms=", historyMs))
+	put := func(id, value, delay string) {
+		s.call(fmt.Sprintf(`POST /v1/topics/mails/records {"key":%q,"value":%q,"schedule":{"in":%q,"id":%[1]q}}`,
+			id, value, delay))
+	}
+	want := func(line string, texts ...string) {
+		t.Helper()
+		s.Text.Reset()
+		s.expect(line)
+		for _, text := range texts {
+			if !strings.Contains(s.Text.String(), text) {
+				t.Errorf("want %q in\n%s", text, s.Text.String())
+			}
+		}
+	}
+	want("queue redrive mails --id nothing", "redriven: 0 records")
+	put("later", "0", "1h")
+	want("queue redrive mails --id later", "The record is scheduled") // There is no dead letter yet.
+	put("dead", "65", "0s")
+	put("retrying", "1", "0s")
+	s.expect("queue work mails --count 2 -- sh -c exit${IFS}$(cat)")
+	s.await("GET /v1/shares/mails", `"dead_lettered":1`)
+	put("running", "0", "0s")
+	s.await(`POST /v1/shares/mails/receive {"wait":"1s"}`, "receipt")
+	put("ready", "0", "0s")
+	s.await("GET /v1/shares/mails/jobs?id=ready", `"state":"ready"`)
+
+	for id, state := range map[string]string{
+		"dead": "is dead", "retrying": "waits for a retry", "running": "is running", "ready": "waits for a worker",
+	} {
+		s.await("GET /v1/schedules/history?id="+id, `"fate":"`+id+`"`)
+		for _, command := range []string{
+			"schedule move --in 1h", "schedule now", "schedule now --dry-run", "schedule list", "schedule history",
+			"!schedule pause", "!schedule resume", "!schedule trigger",
+		} {
+			want(command+" --http "+s.server.http+" --topic mails --id "+id, "its job in queue mails "+state)
+		}
+		if id != "dead" {
+			want("queue redrive mails --id "+id, state)
+			want("queue redrive mails --dry-run --id "+id, state)
+			want("queue jobs mails --state dead --id "+id, state)
+		}
+	}
+	for _, command := range []string{"retry", "drop -y", "redrive", "jobs"} {
+		want("queue "+command+" mails --id later", "The record is scheduled", "chronos schedule now")
+	}
+	want("queue retry mails --id ready", "ready: 0 jobs", "waits for a worker")
+	want("queue retry mails --id running", "left out: 1 running", "is running")
+	want("queue retry mails --key dead", "ready: 0 jobs", "left out: 1 dead; chronos queue redrive")
+	want("queue drop mails --id dead -y", "dropped: 0 jobs", "left out: 1 dead", "--state dead")
+	want("queue retry mails --id retrying", "ready: 1 job")
+
+	want("queue retry mails --id dead --dry-run", "would retry: 1 job")
+	want("queue retry mails --id dead", "ready: 1 job", "redriven: 1")
+	want("queue jobs mails --state dead", "there are no such jobs")
+	s.await("GET /v1/schedules/history?id=dead", `"fate":"ready"`)
+}
+
+func TestHistoryOfADeadJobOutlivesItsEventsAndEndsWithItsCancellation(t *testing.T) {
+	const history = "GET /v1/schedules/history?id="
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1")
+	die := func(id string) {
+		s.call(`POST /v1/topics/mails/records {"value":"65","schedule":{"id":"` + id + `"}}`)
+		s.expect("queue work mails --count 1 -- sh -c exit${IFS}$(cat)")
+		s.await("GET /v1/shares/mails/jobs?id="+id, "dead_letter")
+	}
+	die("cancelled")
+	s.call(`POST /v1/topics/mails/records {"schedule":{"cancel":"cancelled"}}`)
+	s.expect("queue drop mails --id cancelled --state dead -y") // Below level 5, it is still listed.
+	s.await(history+"cancelled", "so it will never run again")
+	s.await(history+"cancelled", "and cancelled the job in queue mails")
+
+	die("old")
+	s.expect("topic alter mails --config chronos.schedule.history.ms=1")
+	s.await(history+"old", `"listed_only":true,"state":"dead"`)
+}
+
+func TestHistoryBoundsItsSearchOfALongQueue(t *testing.T) {
+	const history = "GET /v1/schedules/history?id=a"
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1")
+	s.call(`POST /v1/topics/mails/records {"value":"v","schedule":{"id":"a"}}`)
+	s.await(history, `"fate":"ready"`)
+	if got := s.call(history); strings.Contains(got, "unsearched") || strings.Contains(got, "listed_only") {
+		t.Errorf("in a short queue, the history is %s", got)
+	}
+	s.enqueue("mails", slices.Repeat([]string{strings.Repeat("k", 100_000)}, 50))
+	s.await(history, `"unsearched_queues":[{"group":"mails"}]},"incomplete":false`)
+}

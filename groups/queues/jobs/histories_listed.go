@@ -1,0 +1,152 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+	"github.com/chronosdb/chronosdb/replication/pending"
+)
+
+// This file searches the queues' lists for the jobs of a schedule ID. A queue keeps a job for
+// longer than history has its delivery, and history may be off.
+
+const (
+	// searchedGroupsMax bounds the groups whose lists one history searches.
+	searchedGroupsMax = 64
+	// listedJobsMax bounds the jobs that a history takes from one list.
+	listedJobsMax = 100
+	// knownScanBytesMax replaces scanBytesMax if history has events of the ID. Applications poll for
+	// the fate of such an ID, and the jobs that history has forgotten are at the start of the lists.
+	knownScanBytesMax = 8 << 20
+)
+
+// listedFates has the fate of a job in each state.
+var listedFates = map[ledger.JobState]dispatch.Fate{
+	ledger.JobReady: dispatch.FateReady, ledger.JobAcquired: dispatch.FateRunning,
+	ledger.JobWaiting: dispatch.FateRetrying, ledger.JobBlocked: dispatch.FateBlocked,
+	ledger.JobDead: dispatch.FateDead,
+}
+
+// listSearch is one list of a group. The dead jobs have their own, because they would otherwise
+// come after a backlog.
+type listSearch struct {
+	group  string
+	states []ledger.JobState
+}
+
+// searchLists fills s.listed, and returns the groups that it has not searched completely. All lists
+// together read as much as one request for a list does.
+func (s *historySearch) searchLists(
+	schedule []pending.History, sees queues.TopicCheck,
+) (unsearched []string) {
+	topics, budget := map[string]bool{}, scanBytesMax
+	for i := range schedule {
+		if topics[schedule[i].Topic] = true; len(schedule[i].Events) > 0 {
+			budget = knownScanBytesMax
+		}
+	}
+	var lists []listSearch
+	for i, group := range s.readersOf(schedule) {
+		if i >= searchedGroupsMax {
+			unsearched = append(unsearched, group)
+			continue
+		}
+		lists = append(lists, listSearch{group, []ledger.JobState{ledger.JobDead}}, listSearch{
+			group,
+			[]ledger.JobState{ledger.JobReady, ledger.JobAcquired, ledger.JobWaiting, ledger.JobBlocked},
+		})
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, historyCallWait)
+	defer cancel()
+	pages, _ := queues.InParallel(lists, func(l listSearch) (*Page, error) { // nil after an error
+		letters := s.image.ShareConfig(l.group).DeadLetterTopic
+		q := Query{States: l.states, Limit: listedJobsMax, scanBytes: budget / len(lists)}
+		q.ScheduleID, q.Sees = []byte(schedule[0].ID), func(op acl.Operation, topic string) bool {
+			return topics[topic] || topic == letters && sees(op, topic)
+		}
+		found, err := s.n.listJobs(ctx, l.group, q)
+		if err != nil {
+			return nil, err
+		}
+		return &found.page, nil
+	})
+	for i, page := range pages {
+		group := lists[i].group
+		switch {
+		case page == nil || page.Next != "":
+			unsearched = append(unsearched, group)
+		case lists[i].states[0] == ledger.JobDead:
+			s.hasAllDead[group] = !page.HidesDeadLetters
+		}
+		for k := 0; page != nil && k < len(page.Jobs); k++ {
+			j := &page.Jobs[k]
+			// A dead letter can name any topic and partition.
+			if t := s.image.Topic(j.Topic); topics[j.Topic] && t != nil &&
+				int(j.Partition) < len(t.Partitions) {
+				s.listed[queueJob{jobAt{queues.KeyOf(t, j.Partition), j.Offset}, group}] = j
+			}
+		}
+	}
+	slices.Sort(unsearched)
+	return slices.Compact(unsearched)
+}
+
+// readersOf returns, in order, the allowed groups that have state in one of the topics.
+func (s *historySearch) readersOf(schedule []pending.History) []string {
+	var firsts []jobAt
+	for i := range schedule {
+		for _, p := range queues.KeysOf(s.image.Topic(schedule[i].Topic)) {
+			firsts = append(firsts, jobAt{Partition: p})
+		}
+	}
+	groups := map[string]bool{}
+	for _, all := range s.askCoordinators(firsts) {
+		for i := range all {
+			groups[string(all[i].Group)] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(groups))
+}
+
+// completes adds what the list shows of a job to its history, which may be empty.
+func (j *Job) completes(h dispatch.JobHistory) dispatch.JobHistory {
+	if h.State != "" && h.State != dispatch.FateUnknown && h.State != dispatch.FateNotRead {
+		return h
+	}
+	h.Offset, h.State, h.Attempts, h.NextAttempt = j.Offset, listedFates[j.State], j.Attempts,
+		j.NextAttempt
+	if d := j.DeadLetter; d != nil {
+		h.At, h.DeadLetterTopic = d.At, d.Topic
+	}
+	return h
+}
+
+// addListed adds the listed jobs to which no delivery of the result leads.
+func (s *historySearch) addListed(result *QueueHistories) {
+	others := maps.Clone(s.listed)
+	for d, all := range result.Queues {
+		p := queues.KeyOf(s.image.Topic(d.Topic), d.Partition)
+		for _, q := range all {
+			for i := range q.Jobs {
+				delete(others, queueJob{jobAt{p, q.Jobs[i].Offset}, q.Group})
+			}
+		}
+	}
+	for at, j := range others {
+		d := Delivery{j.Topic, j.Partition, j.Offset}
+		if result.Queues[d] == nil {
+			result.Listed = append(result.Listed, d)
+		}
+		result.Queues[d] = append(result.Queues[d], s.follow(at))
+	}
+	slices.SortFunc(result.Listed, func(a, b Delivery) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition),
+			cmp.Compare(a.Offset, b.Offset))
+	})
+}
