@@ -181,10 +181,8 @@ func (ap *applier) cancel(d *staging.Decision, at Offset) error {
 		ap.cause.Flags |= history.ByOperator
 	}
 	removed, err := ap.supersede(d, options.Cancel)
-	if d.IsByOperator() {
+	if ap.finishCancel(); d.IsByOperator() {
 		ap.outcomes = slices.Repeat([]Outcome{OutcomeDone}, int(removed))
-	} else {
-		ap.finishCancel()
 	}
 	ap.count.cancelled += removed
 	// Otherwise another partition or a share group counts it.

@@ -185,6 +185,10 @@ func (d *dumper) scheduleOptions(dec staging.Decision) (fields []dumpField) {
 	if len(t.Cancel) > 0 {
 		fields = append(fields, kv("cancel", d.text(t.Cancel)))
 	}
+	if t.Voids != 0 {
+		fields = append(fields, kv("voids_here", t.Voids&staging.VoidsHere != 0),
+			kv("voids_elsewhere", t.Voids&staging.VoidsElsewhere != 0))
+	}
 	if len(t.MessageID) > 0 {
 		fields = append(fields, kv("message_id", d.text(t.MessageID)))
 	}

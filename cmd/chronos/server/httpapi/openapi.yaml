@@ -273,12 +273,14 @@ paths:
       operationId: countCancellableJobs
       x-permission: Read on the topic
       summary: Count the jobs in share groups that a cancellation by schedule ID would reach
-      description: The parameter topic is required, and so is id or id_base64. Nothing is changed.
+      description: The parameter topic is required, and so is a schedule ID or its prefix. Nothing is changed.
       parameters:
         - { $ref: "#/components/parameters/topic" }
         - { $ref: "#/components/parameters/partition" }
         - { $ref: "#/components/parameters/id" }
         - { $ref: "#/components/parameters/id_base64" }
+        - { $ref: "#/components/parameters/id_prefix" }
+        - { $ref: "#/components/parameters/id_prefix_base64" }
       responses:
         "200":
           description: The counts
@@ -458,8 +460,8 @@ paths:
       x-permission: Write and Read on the topic
       summary: Cancel a topic's matching pending records, one page at a time
       description: >-
-        A request with a schedule ID, and without a key or due times, also cancels the jobs with that
-        ID that wait in share groups.
+        A request with a schedule ID or its prefix, and without a key or due times, also cancels the
+        unfinished and dead jobs of share groups, with its last page.
       requestBody:
         required: true
         content:
@@ -3036,10 +3038,11 @@ components:
       type: object
       required: [dropped, running]
       properties:
-        dropped: { type: integer, description: "Jobs that were waiting for a retry, a key or a worker" }
+        dropped: { type: integer, description: "Jobs that were dead, or were waiting for a retry, a key or a worker" }
         running: { type: integer, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
-        unsearched: { type: integer, description: The newest records of backlogs that are too long to search completely. Absent means none }
-        incomplete: { type: string, description: Why the cancellation may have missed other jobs. Repeat it later. Absent if it is complete }
+        unsearched: { type: integer, description: The newest records of backlogs that are too long to search completely. Only below feature level 5 }
+        incomplete: { type: string, description: Why the cancellation may have missed other jobs. Repeat it later. Only below feature level 5 }
+        uncounted: { type: string, description: Why the counts may be too low. The cancellation is complete nevertheless }
         upgrading: { type: boolean, description: The cancellation is incomplete only because a broker runs an older version }
         queues:
           type: array
@@ -3054,6 +3057,7 @@ components:
               running: { type: integer }
               retrying: { type: integer }
               blocked: { type: integer }
+              dead: { type: integer }
               unsearched: { type: integer }
     Topic:
       type: object
