@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -25,6 +26,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/stream"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -108,7 +110,7 @@ func NewProduce(c clock.Clock) *cobra.Command {
 	o.flags.StringVar(&o.jitter, "jitter", "",
 		"spread the records over this duration, which starts at --in, at --at or now")
 	o.flags.Int32VarP(&o.partition, "partition", "p", remote.PartitionAny,
-		"the partition (default: chosen by the key, as in any Kafka client)")
+		"the partition (default: chosen by the key, or else by the schedule ID)")
 	o.flags.Lookup("partition").DefValue = "0" // --help omits a zero default.
 	o.flags.StringVarP(&o.codec, "compression", "z", "none", "none, gzip, snappy, lz4 or zstd")
 	o.flags.StringVarP(&o.topic, "topic", "t", "", "the topic; with it, every argument is a FILE")
@@ -160,15 +162,11 @@ func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 	case o.flags.Changed("partition") && o.partition < 0:
 		return nil, usage.Errorf("--partition is %d; partitions are numbered from 0", o.partition)
 	}
-	opts := []kgo.Opt{
-		kgo.AllowAutoTopicCreation(),
+	return []kgo.Opt{
+		kgo.AllowAutoTopicCreation(), kgo.RecordPartitioner(remote.Partitioner{}),
 		kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(remote.RequestRetries),
 		kgo.RecordRetries(int(o.retries)), kgo.MetadataMinAge(retryPause),
-	}
-	if o.partition != remote.PartitionAny {
-		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	}
-	return opts, nil
+	}, nil
 }
 
 // recordHeaders returns the headers that are added to every record.
@@ -228,6 +226,7 @@ func (o *produceCommand) run(
 	s := &sender{
 		command: o, client: client, largeClient: largeClient, batchBytes: limit,
 		topic: topic, running: ctx, cancel: cancel, notices: cmd.ErrOrStderr(), outcomes: sent,
+		http: o.Client(),
 	}
 	for _, h := range headers {
 		s.headers = append(s.headers, kgo.RecordHeader(h))
@@ -281,6 +280,7 @@ type sender struct {
 	largeClient *kgo.Client // sends records larger than batchBytes, one at a time
 
 	outcomes *outcomes
+	http     *remote.HTTPClient // finds recurring records; nil after a failure
 }
 
 // origin identifies the input of a record: a line or a whole file.
@@ -390,9 +390,7 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 	} else {
 		r.Headers = slices.Concat(r.Headers, s.headers)
 	}
-	if s.command.partition != remote.PartitionAny {
-		r.Partition = s.command.partition
-	}
+	r.Partition = s.partitionOf(ctx, r)
 	client := s.clientFor(r)
 	if client == s.largeClient { // To keep the order, flush each client before using the other.
 		_ = s.client.Flush(ctx) // Flush fails only if ctx has ended.
@@ -414,6 +412,24 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 		_ = client.Flush(ctx)
 	}
 	return context.Cause(ctx)
+}
+
+// partitionOf returns the partition of a record, unless its key or its schedule ID decides.
+func (s *sender) partitionOf(ctx context.Context, r *kgo.Record) int32 {
+	if s.command.partition != remote.PartitionAny || s.http == nil {
+		return s.command.partition
+	}
+	index, err := s.http.PartitionToKeep(ctx, s.topic, r.Key, remote.NameOf(r))
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound {
+		return index // The record creates the topic.
+	}
+	if err != nil {
+		s.http = nil
+		s.bar.Clear()
+		fmt.Fprintf(s.notices, "note: cannot look up the pending recurring records, so a changed one "+
+			"may move to another partition; --partition prevents that: %v\n", err)
+	}
+	return index
 }
 
 // interruptible is a reader that returns when its context ends, even if the underlying read is

@@ -200,7 +200,7 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 			p.unchanged++
 			return
 		}
-		if bytes.Equal(one.fields.Key, old.fields.Key) {
+		if one.fields.Key == nil || bytes.Equal(one.fields.Key, old.fields.Key) {
 			s.partition = old.partition
 		}
 		c.Action, c.Restarts, before = queue.ActionChange, !continues, old.fields

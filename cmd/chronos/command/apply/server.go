@@ -170,11 +170,7 @@ func (s *server) lookUp(ctx context.Context, id jobID) (found *pending, _ error)
 		if err != nil || len(page.Schedules) == 0 {
 			return err
 		}
-		// A record in another partition stays for a moment after it was replaced.
-		newest := slices.MaxFunc(page.Schedules, func(a, b httpapi.Schedule) int {
-			return cmp.Compare(a.AppendedMs, b.AppendedMs)
-		})
-		if found, err = s.read(ctx, &newest); err == nil && found == nil {
+		if found, err = s.read(ctx, new(remote.Newest(page))); err == nil && found == nil {
 			err = unsettledf("another client keeps replacing the record")
 		}
 		return err

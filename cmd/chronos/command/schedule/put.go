@@ -49,6 +49,10 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), remote.ProduceTimeout)
 			defer cancel()
+			if m.Partition == remote.PartitionAny { // After an error, the leader warns of a move.
+				m.Partition, _ = s.Client().PartitionToKeep(ctx, m.Topic, m.Record.Key,
+					record.NameOf(m.Record.Headers))
+			}
 			m.Created = s.Printer(cmd).Now
 			resp, err := remote.Produce(ctx, p.broker, m)
 			if err != nil {
@@ -82,7 +86,7 @@ func (p *put) register(flags *pflag.FlagSet) {
 		}
 	}
 	flags.Int32VarP(&p.partition, "partition", "p", remote.PartitionAny,
-		"the partition (default: chosen by the key, as in any Kafka client)")
+		"the partition (default: chosen by the key, or else by the schedule ID)")
 	flags.Lookup("partition").DefValue = "0" // --help omits a zero default.
 	flags.StringArrayVarP(&p.headers, "header", "H", nil,
 		"a header name=value of the record; may be repeated")

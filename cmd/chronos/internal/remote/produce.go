@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -112,14 +114,15 @@ func (p *producer) metadata(ctx context.Context) (kmsg.MetadataResponseTopic, er
 }
 
 // choose selects the partition and records its leader. Unless the message names a partition, it
-// uses Kafka's default partitioner.
+// follows record.Partition.
 func (p *producer) choose(topic kmsg.MetadataResponseTopic) error {
 	p.topicID = topic.TopicID
 	p.partition = p.message.Partition
-	if p.partition == PartitionAny {
-		by := kgo.StickyKeyPartitioner(nil).ForTopic(p.message.Topic)
-		record := &kgo.Record{Key: p.message.Record.Key}
-		p.partition = int32(by.Partition(record, len(topic.Partitions)))
+	if r, n := &p.message.Record, len(topic.Partitions); p.partition == PartitionAny {
+		var ok bool
+		if p.partition, ok = record.Partition(r.Key, record.NameOf(r.Headers), n); !ok {
+			p.partition = rand.Int32N(int32(n))
+		}
 	}
 	for _, one := range topic.Partitions {
 		if one.Partition == p.partition {
@@ -164,9 +167,9 @@ func (p *producer) send(ctx context.Context) error {
 	builder := batch.NewBuilder(batch.BuilderOptions{
 		BaseTimestamp: p.message.Created, ProducerID: p.id, ProducerEpoch: p.epoch,
 	})
-	record := p.message.Record
-	record.TimestampMs = p.message.Created
-	if err := builder.Append(record); err != nil {
+	fields := p.message.Record
+	fields.TimestampMs = p.message.Created
+	if err := builder.Append(fields); err != nil {
 		return err
 	}
 	records, err := builder.Build(nil)
@@ -206,7 +209,7 @@ const PartitionAny = -1
 // Message is a record and its destination.
 type Message struct {
 	Topic     string
-	Partition int32 // PartitionAny selects the partition by key.
+	Partition int32 // PartitionAny selects the partition by key or schedule ID.
 	Record    batch.RecordFields
 	Created   batch.UnixMs
 }

@@ -2760,7 +2760,7 @@ components:
           description: A string is stored as UTF-8 text. Any other value except null is stored as JSON without white space
         value_base64: { type: string, contentEncoding: base64 }
         tombstone: { type: boolean, description: The record's value is null }
-        key: { type: string, description: Selects the partition as in Kafka's Java producer }
+        key: { type: string, description: "Selects the partition as in Kafka's Java producer. Without it, the schedule ID or else the idempotency key does" }
         key_base64: { type: string, contentEncoding: base64 }
         partition: { type: integer, minimum: 0 }
         headers:

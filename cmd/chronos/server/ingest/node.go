@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -20,6 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -91,6 +94,7 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	n.keepPartitions(ctx, topic, r.Records)
 	parcels, err := n.targetOf(topic).plan(r.Records)
 	if err != nil {
 		return Result{}, err
@@ -127,6 +131,37 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 	return result, nil
 }
 
+// keepPartitions sends each recurring record without a key to the partition of the recurring record
+// that it replaces. If a lookup fails, the ID decides, and the leader warns if the record moves.
+func (n *Node) keepPartitions(ctx context.Context, topic *metadata.Topic, records []Record) {
+	lookups, ctx := errgroup.WithContext(ctx)
+	lookups.SetLimit(partitionsAtOnce)
+	for i := 0; i < len(records) && len(topic.Partitions) > 1 && ctx.Err() == nil; i++ {
+		r := &records[i]
+		name := record.NameOf(r.Headers)
+		if r.Key != nil || r.Partition != anyPartition || !name.Declares() {
+			continue
+		}
+		lookups.Go(func() error {
+			page, err := n.o.Replicas.ListPending(ctx, pending.Filter{
+				Topic: topic.Name, Partition: anyPartition, ID: string(name.ID), Limit: pending.LimitMax,
+			})
+			if err != nil || len(page.Records) == 0 {
+				return err
+			}
+			// Two partitions have the ID until a replacement has been propagated.
+			newest := slices.MaxFunc(page.Records, func(a, b pending.Record) int {
+				return cmp.Compare(a.Appended, b.Appended)
+			})
+			if newest.Recurs() && int(newest.Partition) < len(topic.Partitions) {
+				r.Partition = newest.Partition
+			}
+			return nil
+		})
+	}
+	_ = lookups.Wait()
+}
+
 // logWarning repeats a warning about a cron expression or an incomplete cancellation in the
 // server's log, because programs seldom read the warnings of a successful response.
 func (n *Node) logWarning(r *Request, warnings []string) {
@@ -148,15 +183,12 @@ func (n *Node) targetOf(topic *metadata.Topic) *target {
 		name: topic.Name, partitions: int32(len(topic.Partitions)), config: n.o.Replicas.ConfigOf(topic),
 		now: n.o.Replicas.ClockState().Now, requireLevel: n.o.Replicas.RequireLevel,
 	}
+	t.hasLeader = func(index int32) bool { return n.peers.LeaderOf(topic, index).IsConfirmed }
 	t.spare = rand.Int32N(t.partitions)
-	for tried := int32(1); tried < t.partitions && !n.hasLeader(topic, t.spare); tried++ {
+	for tried := int32(1); tried < t.partitions && !t.hasLeader(t.spare); tried++ {
 		t.spare = (t.spare + 1) % t.partitions
 	}
 	return t
-}
-
-func (n *Node) hasLeader(topic *metadata.Topic, index int32) bool {
-	return n.peers.LeaderOf(topic, index).IsConfirmed
 }
 
 // findTopic returns the request's topic. It creates the topic under the rules of Kafka's Metadata

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -18,9 +16,10 @@ type target struct {
 	name       string
 	partitions int32
 	config     metadata.TopicConfig
-	// spare is the partition of the records that have neither a key nor an idempotency key.
-	spare int32
-	now   clock.UnixMs
+	// spare is the partition of the records that have no key, schedule ID or idempotency key.
+	spare     int32
+	hasLeader func(index int32) bool
+	now       clock.UnixMs
 	// requireLevel is staging.Plan.RequireLevel.
 	requireLevel func(needed int) error
 }
@@ -74,21 +73,23 @@ func (t *target) plan(records []Record) (map[int32][]parcel, error) {
 	return parcels, nil
 }
 
-// partitionOf hashes a key as Java's producer does. A record without a key follows its idempotency
-// key. Its retry then goes to the partition of the original, and fails while that partition is
-// offline instead of being stored a second time.
+// partitionOf chooses a record's partition. Without a key and a schedule ID, the record follows its
+// idempotency key. In each case, its retry goes to the partition of the original, and fails while
+// that partition is offline instead of being stored a second time.
 func (t *target) partitionOf(r *Record) int32 {
-	key := r.Key
-	switch {
-	case r.Partition != anyPartition:
+	if r.Partition != anyPartition {
 		return r.Partition
-	case key == nil && r.idempotencyKey == "":
-		return t.spare
-	case key == nil:
-		key = []byte(r.idempotencyKey)
 	}
-	byKey := kgo.StickyKeyPartitioner(nil).ForTopic(t.name)
-	return int32(byKey.Partition(&kgo.Record{Key: key}, int(t.partitions)))
+	name := record.NameOf(r.Headers)
+	if len(name.ID) == 0 {
+		name.ID = []byte(r.idempotencyKey)
+	}
+	index, ok := record.Partition(r.Key, name, int(t.partitions))
+	// A cancellation has the same effect in every partition, so it need not wait for its own.
+	if !ok || name.Cancels && r.Key == nil && r.idempotencyKey == "" && !t.hasLeader(index) {
+		return t.spare
+	}
+	return index
 }
 
 func (t *target) build(records []Record, indexes []int) (batch.Batch, error) {
