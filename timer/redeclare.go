@@ -125,7 +125,7 @@ func (s *Schedule) continuedJobLocked(
 	if !ok {
 		return restarted, isPaused, nil
 	}
-	if d.Content == earlier.Content {
+	if d.HasContentOf(earlier) {
 		return staging.Running{IsSame: true}, true, nil // No hold is needed.
 	}
 	s.hold(next)

@@ -1,10 +1,13 @@
 package staging
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -22,6 +25,34 @@ type Declaration struct {
 	// the jitter window and the maximum lateness. It is empty if a batch declares the ID with
 	// different contents.
 	Content string `json:"content"`
+	// Untraced is like Content without the trace headers, and is empty if the record has none. Content
+	// keeps them, because a broker of version 0.4.0 compares it with a digest of its own.
+	Untraced string `json:"untraced,omitempty"`
+}
+
+// HasContentOf reports whether two declarations have the same content, apart from trace headers.
+func (d Declaration) HasContentOf(other Declaration) bool {
+	return cmp.Or(d.Untraced, d.Content) == cmp.Or(other.Untraced, other.Content)
+}
+
+// These are the names, and the prefixes of the names, of the headers that tracing libraries add.
+// Brokers that differ in them can only take an unchanged declaration for a changed one.
+var (
+	traceHeaders = []string{
+		"traceparent", "tracestate", "baggage", "b3", "uber-trace-id", "x-amzn-trace-id",
+		"x-cloud-trace-context", "grpc-trace-bin", "sentry-trace", "newrelic", "elasticapmtraceparent",
+		"elastic-apm-traceparent", "sw8", "x-dynatrace", "dtdtracetaginfo",
+	}
+	tracePrefixes = []string{
+		"x-b3-", "uberctx-", "ot-tracer-", "ot-baggage-", "x-datadog-", "dd-pathway-ctx", "sw8-",
+		"x-instana-", "x_instana_",
+	}
+)
+
+func isTraceHeader(name []byte) bool {
+	lower := strings.ToLower(string(name))
+	return slices.Contains(traceHeaders, lower) ||
+		slices.ContainsFunc(tracePrefixes, func(p string) bool { return strings.HasPrefix(lower, p) })
 }
 
 // Continues reports whether d continues the job of an earlier declaration, which means that the job
@@ -65,6 +96,22 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 	if c.HasTs {
 		d.First = c.Due
 	}
+	var err error
+	isTraced := false
+	d.Content, err = contentDigest(rec, c, timeHeader, func(name []byte) bool {
+		isTraced = isTraced || isTraceHeader(name)
+		return false
+	})
+	if err == nil && isTraced {
+		d.Untraced, err = contentDigest(rec, c, timeHeader, isTraceHeader)
+	}
+	return d, err
+}
+
+// contentDigest computes Declaration.Content without the headers that omits selects.
+func contentDigest(
+	rec batch.Record, c *batch.Control, timeHeader string, omits func(name []byte) bool,
+) (string, error) {
 	var scratch [sha256.Size]byte
 	content := sha256.New()
 	add := func(key, value []byte) {
@@ -76,7 +123,7 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 	}
 	add(rec.Key, rec.Value)
 	err := rec.EachHeader(func(name, value []byte) bool {
-		if !dropHeader(name, true) && (timeHeader == "" || string(name) != timeHeader) {
+		if !dropHeader(name, true) && (timeHeader == "" || string(name) != timeHeader) && !omits(name) {
 			add(name, value)
 		}
 		return true
@@ -88,8 +135,7 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 	if c.MaxLateness != 0 {
 		content.Write(fmt.Appendf(nil, " late %d", c.MaxLateness))
 	}
-	d.Content = hexOf([sha256.Size]byte(content.Sum(scratch[:0])))
-	return d, err
+	return hexOf([sha256.Size]byte(content.Sum(scratch[:0]))), err
 }
 
 // Declaration returns the declaration of a staged recurring record with the given options.
@@ -140,8 +186,8 @@ func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader strin
 			d = before
 		case c.HasDelay, ok && (d.Rule != before.Rule || d.First != before.First):
 			d = Restarting
-		case ok && d.Content != before.Content:
-			d.Content = ""
+		case ok && !d.HasContentOf(before):
+			d.Content, d.Untraced = "", ""
 		}
 		all[string(c.ID)] = d
 	}

@@ -196,7 +196,7 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 		}
 		has, err := jobOf(old.fields) // The server also replaces a record that it cannot parse.
 		continues = err == nil && want.Continues(has.Declaration)
-		if continues && want.Content == has.Content {
+		if continues && want.HasContentOf(has.Declaration) {
 			p.unchanged++
 			return
 		}
