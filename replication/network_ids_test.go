@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -222,6 +223,32 @@ func TestPipelinesCompeteForIDs(t *testing.T) {
 			if len(stored) != 1 {
 				t.Errorf("ID %d is stored %d times", id, len(stored))
 			}
+		}
+	})
+}
+
+func TestRecurringRecordOnAnotherBrokerIsWarnedOf(t *testing.T) {
+	withIDs(t, func(c *idCluster) {
+		send := func(broker int, header string) string {
+			now := clock.ToMs(time.Now())
+			b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
+			c.must(nil, b.Append(batch.RecordFields{TimestampMs: now, Value: []byte{byte(broker)}, Headers: []batch.Header{
+				{Key: batch.HeaderScheduleID, Value: []byte("sync")}, {Key: header, Value: []byte("1h")},
+			}}))
+			raw, _ := b.Build(nil)
+			ack, err := c.led[broker][0].Append(c.t.Context(), raw,
+				partition.AppendOptions{Origin: partition.NewOrigin(), Pipeline: true})
+			c.must(nil, err)
+			c.offsetOf(ack)
+			r, _ := ack.Result()
+			return fmt.Sprint(r.Warnings)
+		}
+		send(0, batch.HeaderScheduleEvery)
+		if got := send(1, batch.HeaderScheduleEvery); !strings.Contains(got, "has moved") {
+			t.Errorf("a changed declaration has the warnings %s", got)
+		}
+		if got := send(2, batch.HeaderScheduleDelay); !strings.Contains(got, "schedule trigger") {
+			t.Errorf("a single record has the warnings %s", got)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/timer/dues"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -50,6 +51,26 @@ func (s *Schedule) UnappliedEnd(ids []string) (to Offset) {
 		to = max(to, until)
 	}
 	return to
+}
+
+// ExpectRecurring reports the end offset of a staged batch that has a recurring record.
+func (s *Schedule) ExpectRecurring(end Offset) { raise(&s.recurringTo, end) }
+
+// MayHaveRecurring reports whether IsRecurring can be true for any ID. It reads only memory.
+func (s *Schedule) MayHaveRecurring() bool {
+	return !s.IsRecovering() && (!s.hasApplied(Offset(s.recurringTo.Load())) ||
+		s.summary.Next(dues.Earliest, true) != entry.Never)
+}
+
+// IsRecurring reports whether an acknowledged recurring record is pending with the schedule ID. It
+// waits for the index only if such a record may be missing there.
+func (s *Schedule) IsRecurring(ctx context.Context, id string) (bool, error) {
+	to := min(Offset(s.recurringTo.Load()), s.UnappliedEnd([]string{id}), s.watermarks().staging)
+	if err := s.updateTo(ctx, to); err != nil {
+		return false, err
+	}
+	e, ok, err := s.LookupID(id)
+	return ok && e.Flags.Has(entry.Recurs), err
 }
 
 // EachContinuedJob calls fn for each declaration that continues a pending recurring job of this

@@ -251,6 +251,7 @@ type Schedule struct {
 	nowDone     atomic.Int64 // set by steps
 	settledTo   atomic.Int64 // raised by steps and by Settle
 	committedTo atomic.Int64 // copy of step.applied.PartitionLog, for Settle
+	recurringTo atomic.Int64 // raised by ExpectRecurring
 	lastMs      atomic.Int64 // greatest timestamp of a delivery; set by steps
 	stats       counters
 

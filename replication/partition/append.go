@@ -340,6 +340,9 @@ func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
 	if len(w.info.IDHashes) > 0 {
 		p.staging.Load().schedule.Fence(w.end, w.info.IDHashes)
 		st.stagedIDs = w.info.IDHashes
+		if st.scheduleIDs.Declarations != nil {
+			p.staging.Load().schedule.ExpectRecurring(w.end)
+		}
 	}
 	if w.pending > 0 {
 		p.mu.unapplied.Add(w.end, w.pending)

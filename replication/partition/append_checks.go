@@ -143,7 +143,8 @@ func (p *Partition) scanRecords(
 	if err != nil {
 		return sum, nil, err
 	}
-	if sum.Cancels > 0 || sum.ScheduleIDs > 0 && (sum.Recurring > 0 || p.siblings().all() != nil) {
+	if sum.Cancels > 0 ||
+		sum.ScheduleIDs > 0 && (sum.Recurring > 0 || p.siblings().all() != nil || p.mayHaveRecurring()) {
 		again := r
 		st.scheduleIDs, err = recordid.OfRecords(&again, st.cfg, &sum)
 	}
@@ -203,6 +204,7 @@ func (st *appendState) releaseBuffer() {
 func (st *appendState) result(e *producers.Entry, logStart batch.Offset) progress.AppendResult {
 	r := e.Result(logStart)
 	r.Warnings = st.warnings()
+	st.describeRecurring(&r)
 	return r
 }
 

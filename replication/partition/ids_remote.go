@@ -123,6 +123,11 @@ func (st *appendState) mergeLookupResults(all []*recordid.LookupResult) {
 		n.Superseded = mergeRefs(n.Superseded, ids, f.Superseded)
 		n.InTxn = mergeRefs(n.InTxn, ids, f.InTxn)
 		n.Offline = append(n.Offline, f.Offline...)
+		for i, partition := range f.Recurring {
+			if uint(i) < uint(len(ids)) {
+				n.AddRecurring(ids[i], partition)
+			}
+		}
 		for _, i := range f.Duplicates {
 			if st.messageIDs != nil && uint(i) < uint(len(st.messageIDs.IDs())) {
 				st.messageIDs.MarkRemote(i)
@@ -247,9 +252,13 @@ func (st *appendState) lookupResult() *recordid.LookupResult {
 		return f
 	}
 	f.Superseded, f.InTxn = map[int][]staging.SupersededRef{}, map[int][]staging.SupersededRef{}
+	f.Recurring = map[int]int32{}
 	for i, id := range n.All() {
 		if refs, ok := n.Superseded[id]; ok {
 			f.Superseded[i] = refs
+		}
+		if partition, ok := n.Recurring[id]; ok {
+			f.Recurring[i] = partition
 		}
 		if refs, ok := n.InTxn[id]; ok {
 			f.InTxn[i] = refs

@@ -45,6 +45,9 @@ func (p *Partition) lockAndLookUp(
 	if err == nil {
 		err = p.findUnmatched(&st.scheduleIDs)
 	}
+	if err == nil && !st.isRelease {
+		err = p.findRecurringHere(ctx, &st.scheduleIDs)
+	}
 	if err != nil {
 		release()
 		return func() {}, err
@@ -67,13 +70,9 @@ func (st *appendState) allIDs() []recordid.Key {
 func (n *Siblings) candidates(st *appendState) (scheduleIDs []string, messageIDs []int) {
 	all := st.scheduleIDs.All()
 	for _, i := range n.currentSummary().Candidates(st.allIDs()) {
-		switch {
-		case i >= len(all):
+		if i >= len(all) {
 			messageIDs = append(messageIDs, i-len(all))
-		case st.txnStaged && i < len(st.scheduleIDs.Scheduled):
-			// Nothing is replaced or cancelled before the commit. The lookup only serves the warning
-			// about a cancellation without a target.
-		default:
+		} else { // Before a transaction's commit, the lookup only serves the warnings.
 			scheduleIDs = append(scheduleIDs, all[i])
 		}
 	}
@@ -118,7 +117,7 @@ func (n *Siblings) lookUp(
 			}
 		}
 	}
-	return nil
+	return findRecurringIn(ctx, others, &st.scheduleIDs)
 }
 
 // findScheduleIDs adds to st the IDs that may have a pending record in this partition. st belongs
@@ -130,8 +129,10 @@ func (p *Partition) findScheduleIDs(
 	if s == nil {
 		return nil
 	}
-	// A release always guesses, because consumers and a shutdown wait for its commit marker.
-	if !s.schedule.MayGuess(len(ids)) && !st.isRelease {
+	// A release always guesses, because consumers and a shutdown wait for its commit marker. So
+	// does a transaction's batch without cancellations, which can only miss a warning.
+	neverWaits := st.isRelease || st.txnStaged && len(n.Cancelled) == 0
+	if !neverWaits && !s.schedule.MayGuess(len(ids)) {
 		// If this partition closes instead, the lookup reports every ID, which is safe.
 		if err := p.AwaitSchedule(ctx); err != nil && !p.closed.Load() {
 			return err

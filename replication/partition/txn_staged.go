@@ -109,6 +109,9 @@ func (p *Partition) releaseBatch(id batch.ProducerID, base batch.Offset, release
 	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
 		p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
 		p.staging.Load().schedule.Fence(end, r.info.IDHashes)
+		if r.info.Recurs {
+			p.staging.Load().schedule.ExpectRecurring(end)
+		}
 		p.mu.unapplied.Add(end, r.info.Pending())
 		p.trackUntrustedLocked(&r.info)
 		if len(r.ids) > 0 {
@@ -410,6 +413,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 		First: b.BaseSequence(), Last: b.LastSequence(),
 		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsSplit(),
 	}
+	st.stagedIDs = info.IDHashes
 	if !entry.IsSplit {
 		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
 		p.queueAckLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: entry.Ack})

@@ -23,6 +23,11 @@ type Batch struct {
 	// the declarations continue.
 	Declarations staging.Declarations
 	Running      map[string]staging.Running
+	// Recurring maps a scheduled ID to the partition in which a recurring record is pending with it.
+	Recurring map[string]int32
+	// ShouldStay has the declarations that should not change their partition: those with an overlap
+	// policy, for which the value is true, and those without a key.
+	ShouldStay map[string]bool
 }
 
 // All returns the scheduled IDs followed by the cancelled IDs.
@@ -31,6 +36,14 @@ func (n *Batch) All() []string {
 		return n.Scheduled
 	}
 	return append(n.Scheduled[:len(n.Scheduled):len(n.Scheduled)], n.Cancelled...)
+}
+
+// AddRecurring notes that a recurring record is pending with a scheduled ID.
+func (n *Batch) AddRecurring(id string, partition int32) {
+	if n.Recurring == nil {
+		n.Recurring = map[string]int32{}
+	}
+	n.Recurring[id] = partition
 }
 
 // OfRecords reads the schedule IDs that a produced batch schedules and cancels. sum is the result
@@ -44,7 +57,7 @@ func OfRecords(
 		return Batch{Scheduled: listed}, nil
 	}
 	if n.Scheduled = listed; recurs {
-		n.Declarations = make(staging.Declarations, len(listed))
+		n.Declarations, n.ShouldStay = make(staging.Declarations, len(listed)), map[string]bool{}
 	}
 	for {
 		rec, ok, err := r.Next()
@@ -56,6 +69,10 @@ func OfRecords(
 		if err == nil && recurs {
 			rec.Headers = control.Normalize(rec.Headers, names) // It is compared with a staged record.
 			err = n.Declarations.Add(rec, &control, cfg.ScheduleHeaderTs)
+			hasPolicy := control.Overlap != batch.OverlapAllow
+			if control.Recurs() && (hasPolicy || rec.Key == nil) {
+				n.ShouldStay[string(control.ID)] = hasPolicy
+			}
 		}
 		if err != nil {
 			return n, &batch.RecordError{Index: r.Index(), Err: err}

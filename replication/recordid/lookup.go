@@ -83,6 +83,8 @@ type LookupResult struct {
 	Duplicates []int                           `json:"Duplicates,omitempty"` // indexes in MessageIDs
 	Offline    []int32                         `json:"Unasked,omitempty"`
 	Continued  *Continued                      `json:"Continued,omitempty"`
+	// Recurring has the partition of each superseded record that recurs. An older broker omits it.
+	Recurring map[int]int32 `json:"Recurring,omitempty"`
 }
 
 // IsEmpty reports whether the lookup has found nothing.

@@ -33,6 +33,9 @@ func printReceipt(
 ) error {
 	sent := record.Record{Key: fields.Key, Headers: fields.Headers}
 	checked, _ := record.Check(sent, a.Rules, a.ServerTime) // The server has accepted the record.
+	if a.Warning != "" {
+		defer fmt.Fprintln(notices, "warning:", a.Warning)
+	}
 	defer fmt.Fprint(notices, checked.Warnings.Lines("the record"))
 	isIgnored := checked.Warnings.Unscheduled != ""
 	if isIgnored { // The JSON still describes the schedule that was asked for.

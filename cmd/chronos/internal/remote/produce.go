@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // ProduceTimeout is the timeout that callers apply to Produce.
@@ -26,6 +28,8 @@ const ProduceTimeout = 30 * time.Second
 type Accepted struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
+	// Warning is what the leader says about a recurring record that the record has replaced.
+	Warning string `json:"warning,omitempty"`
 	// Scheduling is the leader's response just before it accepted the record. Its time is
 	// Message.Created if the leader does not report one.
 	Scheduling `json:"-"`
@@ -50,7 +54,9 @@ func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
 	if err := p.sendToLeader(ctx); err != nil {
 		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
-	return Accepted{Topic: m.Topic, Partition: p.partition, Scheduling: scheduling}, nil
+	return Accepted{
+		Topic: m.Topic, Partition: p.partition, Warning: p.warning, Scheduling: scheduling,
+	}, nil
 }
 
 // producer holds the state of one call to Produce.
@@ -64,6 +70,7 @@ type producer struct {
 	isReplicated bool // whether another replica can take over as leader
 	id           batch.ProducerID
 	epoch        batch.ProducerEpoch
+	warning      string
 }
 
 // withConnectHint adds a hint to check the server's address, unless the error came from the server.
@@ -180,9 +187,7 @@ func (p *producer) send(ctx context.Context) error {
 	request.Acks, request.TimeoutMillis = -1, int32(ProduceTimeout.Milliseconds())
 	topic := kmsg.NewProduceRequestTopic()
 	topic.Topic, topic.TopicID = p.message.Topic, p.topicID
-	partition := kmsg.NewProduceRequestTopicPartition()
-	partition.Partition, partition.Records = p.partition, records
-	topic.Partitions = append(topic.Partitions, partition)
+	topic.Partitions = []kmsg.ProduceRequestTopicPartition{{Partition: p.partition, Records: records}}
 	request.Topics = append(request.Topics, topic)
 	response, err := p.client.Broker(int(p.leader)).RetriableRequest(ctx, request)
 	if err != nil {
@@ -197,6 +202,11 @@ func (p *producer) send(ctx context.Context) error {
 		return kerr.NotLeaderForPartition
 	}
 	message := result.ErrorMessage
+	if result.ErrorCode == 0 && message != nil { // The caller can predict the warnings before it.
+		if at := strings.Index(*message, partition.RecurringWarning); at >= 0 {
+			p.warning = (*message)[at:]
+		}
+	}
 	if len(result.ErrorRecords) > 0 {
 		message = result.ErrorRecords[0].ErrorMessage
 	}

@@ -162,11 +162,12 @@ func (n *Node) keepPartitions(ctx context.Context, topic *metadata.Topic, record
 	_ = lookups.Wait()
 }
 
-// logWarning repeats a warning about a cron expression or an incomplete cancellation in the
+// logWarning repeats a warning about a recurring record or an incomplete cancellation in the
 // server's log, because programs seldom read the warnings of a successful response.
 func (n *Node) logWarning(r *Request, warnings []string) {
 	i := slices.IndexFunc(warnings, func(w string) bool {
 		return strings.HasPrefix(w, batch.HeaderScheduleCron) ||
+			strings.HasPrefix(w, partition.RecurringWarning) ||
 			strings.HasPrefix(w, queues.MissedWarning)
 	})
 	if i < 0 {
