@@ -198,7 +198,7 @@ func TestClientThatBreaksTheOrderIsReported(t *testing.T) {
 	s.await("GET /health/details", "share_key_order")
 	health := s.call("GET /health/details")
 	s.server.stop(t, syscall.SIGTERM)
-	_, logged, _ := strings.Cut(s.server.stderr.String(), "producers put the keys")
+	_, logged, _ := strings.Cut(s.server.stderr.String(), "producers put a key")
 	logged, _, _ = strings.Cut(logged, "\n")
 	for _, text := range []string{health, logged} {
 		for _, want := range []string{"mixed", "rdkafka", "User:ANONYMOUS", "CRC-32", "partitioner=murmur2_random"} {

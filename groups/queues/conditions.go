@@ -23,8 +23,9 @@ type report struct {
 	Retention   finding `json:"Retention"`
 	Stalls      finding `json:"Stalls"`
 	KeyOrder    finding `json:"KeyOrder"`
-	// Ordered lists topics whose keys the leaders have to sample; see keyWatch.
+	// Ordered and Unique list topics whose keys or schedule IDs the leaders sample; see keyWatch.
 	Ordered []string `json:"Ordered,omitempty"`
+	Unique  []string `json:"Unique,omitempty"`
 	// Plain lists the topics of the groups that mayHoldJobs does not select; see hasPlainGroups.
 	Plain []string `json:"Plain,omitempty"`
 }
@@ -36,7 +37,7 @@ type receivedReport struct {
 
 func (r *report) hasFindings() bool {
 	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count,
-		r.Stalls.Count, r.KeyOrder.Count) > 0 || len(r.Ordered)+len(r.Plain) > 0
+		r.Stalls.Count, r.KeyOrder.Count) > 0 || len(r.Ordered)+len(r.Unique)+len(r.Plain) > 0
 }
 
 func (r *report) merge(other *report) {
@@ -54,21 +55,24 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 	}
 	received := receivedReport{at: n.o.Replicas.Clock().Elapsed()}
 	received.merge(q)
-	received.Ordered, received.Plain = q.Ordered, q.Plain
+	received.Ordered, received.Unique, received.Plain = q.Ordered, q.Unique, q.Plain
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
 	n.monitor.mu.reports[q.Node] = received
-	ordered, plain := map[string]bool{}, map[string]bool{}
+	sampled, plain := map[subject]bool{}, map[string]bool{}
 	for _, r := range n.monitor.mu.reports {
 		for i := 0; i < len(r.Ordered) && received.at-r.at < reportLifetime; i++ {
-			ordered[r.Ordered[i]] = true
+			sampled[subject{topic: r.Ordered[i]}] = true
+		}
+		for i := 0; i < len(r.Unique) && received.at-r.at < reportLifetime; i++ {
+			sampled[subject{topic: r.Unique[i], isIDs: true}] = true
 		}
 		for i := 0; i < len(r.Plain) && received.at-r.at < reportLifetime; i++ {
 			plain[r.Plain[i]] = true
 		}
 	}
 	n.plainTopics.Store(&plain)
-	n.keys.announced.Store(&ordered)
+	n.keys.announced.Store(&sampled)
 	return none{}, nil
 }
 

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -14,11 +15,13 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
-// This file samples the keys that clients produce to ordered queues. Each round of the monitor
-// sends a topic's sample to the leader of its first partition, which judges the samples of all
-// brokers. Package keyorder has the rules.
+// This file samples the keys that clients produce to queues that order or limit keys, and the
+// schedule IDs that they produce to unique queues. Each round of the monitor sends a topic's sample
+// to the leader of its first partition, which judges the samples of all brokers. Package keyorder
+// has the rules.
 
 const (
 	// In each round, a broker samples up to sampledBatchesMax batches of each client of a topic, and
@@ -44,16 +47,31 @@ type keySample struct {
 	Partitions int32                `json:"Partitions"`
 	Client     keyorder.Client      `json:"Client"`
 	Keys       []keyorder.Placement `json:"Keys"`
+	IDs        []keyorder.Placement `json:"IDs,omitempty"`
+}
+
+// subject stands for the keys or the schedule IDs of a topic.
+type subject struct {
+	topic string
+	isIDs bool
+}
+
+// mattersTo reports whether a control of the queue needs each key or ID to be in one partition.
+func (s subject) mattersTo(q *metadata.QueueConfig) bool {
+	if s.isIDs {
+		return q.IsUnique
+	}
+	return q.OrdersByKey || q.KeyConcurrency > 0 || q.KeyRate > 0
 }
 
 type keyWatch struct {
-	// announced has the ordered topics that the coordinators have reported. A queue whose group has
-	// the name of its topic needs no report.
-	announced atomic.Pointer[map[string]bool]
+	// announced has the subjects that the coordinators have reported. A queue whose group has the name
+	// of its topic needs no report.
+	announced atomic.Pointer[map[subject]bool]
 	mu        struct {
 		lockorder.Mutex[lockorder.Leaf]
 		taken  map[sampledPair]*takenSample // each round replaces the map
-		judged map[string]*judgedTopic
+		judged map[subject]*judgedTopic
 	}
 }
 
@@ -63,7 +81,7 @@ type sampledPair struct {
 }
 
 type takenSample struct {
-	keyorder.Sample
+	keys, ids      keyorder.Sample
 	partitions     int32
 	batches, bytes int
 }
@@ -75,31 +93,69 @@ type judgedTopic struct {
 	breach            string // empty if there is none
 }
 
-func (n *Node) isOrdered(topic string) bool {
-	if g := n.o.Replicas.Image().Group(topic); g != nil && g.Share.Queue.OrdersByKey {
-		return true
+// samples reports whether the keys and the schedule IDs of a topic are sampled.
+func (n *Node) samples(topic string) (keys, ids bool) {
+	g, announced := n.o.Replicas.Image().Group(topic), n.keys.announced.Load()
+	matters := func(s subject) bool {
+		return g != nil && s.mattersTo(&g.Share.Queue) || announced != nil && (*announced)[s]
 	}
-	announced := n.keys.announced.Load()
-	return announced != nil && (*announced)[topic]
+	return matters(subject{topic, false}), matters(subject{topic, true})
 }
 
 // SampleKeys looks at a batch that a client is about to append, which may be invalid. For a topic
-// that no group orders, it costs two map lookups at most.
+// that is not sampled, it costs three map lookups at most.
 func (n *Node) SampleKeys(t *metadata.Topic, index int32, b batch.Batch, clientID, user string) {
-	if len(t.Partitions) < 2 || !n.isOrdered(t.Name) {
+	if len(t.Partitions) < 2 {
 		return
 	}
+	if wantsKeys, wantsIDs := n.samples(t.Name); wantsKeys || wantsIDs {
+		n.sample(t, clientID, user, len(b), func(partitions int32) (keys, ids []keyorder.Placement) {
+			eachJob(b, func(key, id []byte) {
+				if wantsKeys && len(key) > 0 {
+					keys = append(keys, keyorder.Place(key, index, partitions))
+				}
+				if wantsIDs && len(id) > 0 {
+					ids = append(ids, keyorder.PlaceID(id, index, partitions))
+				}
+			})
+			return keys, ids
+		})
+	}
+}
+
+// SampleMove enters both partitions of a recurring record that a client has moved to index.
+func (n *Node) SampleMove(topic string, index int32, m progress.Move, clientID, user string) {
+	t := n.o.Replicas.Image().Topic(topic)
+	if _, isUnique := n.samples(topic); t == nil || !isUnique && !m.HasPolicy {
+		return
+	}
+	n.sample(t, clientID, user, 0, func(partitions int32) (_, ids []keyorder.Placement) {
+		// The lowest hash keeps the evidence in a sample that is full.
+		at := keyorder.PlaceID([]byte(m.ID), index, partitions)
+		at.Hash, at.Matches = 0, 0
+		from := at
+		from.Partition = m.From
+		return nil, []keyorder.Placement{from, at}
+	})
+}
+
+// sample adds the results of place to a client's sample, unless the round has enough of them.
+func (n *Node) sample(
+	t *metadata.Topic, clientID, user string, bytes int,
+	place func(partitions int32) (keys, ids []keyorder.Placement),
+) {
 	client := keyorder.Client{
 		ID: clientID[:min(len(clientID), clientTextMax)], User: user[:min(len(user), clientTextMax)],
 	}
 	partitions := int32(len(t.Partitions))
-	taken := n.keys.admit(sampledPair{t.Name, client}, partitions, len(b))
+	taken := n.keys.admit(sampledPair{t.Name, client}, partitions, bytes)
 	if taken == nil {
 		return
 	}
-	keys := placements(b, index, partitions)
+	keys, ids := place(partitions)
 	n.keys.mu.Lock()
-	taken.Add(client, keys)
+	taken.keys.Add(client, keys)
+	taken.ids.Add(client, ids)
 	n.keys.mu.Unlock()
 	n.monitor.wakeUp.Notify()
 }
@@ -110,7 +166,8 @@ func (w *keyWatch) admit(pair sampledPair, partitions int32, bytes int) *takenSa
 	defer w.mu.Unlock()
 	s := w.mu.taken[pair]
 	if s == nil && len(w.mu.taken) < sampledPairsMax {
-		if s = (&takenSample{Sample: keyorder.Sample{}, partitions: partitions}); w.mu.taken == nil {
+		s = &takenSample{keys: keyorder.Sample{}, ids: keyorder.Sample{}, partitions: partitions}
+		if w.mu.taken == nil {
 			w.mu.taken = map[sampledPair]*takenSample{}
 		}
 		w.mu.taken[pair] = s
@@ -123,27 +180,28 @@ func (w *keyWatch) admit(pair sampledPair, partitions int32, bytes int) *takenSa
 	return s
 }
 
-// placements leaves out cancellations, which are no jobs and may be in any partition.
-func placements(raw batch.Batch, index, partitions int32) (keys []keyorder.Placement) {
+// eachJob visits the first records of a batch. It leaves out cancellations, which are no jobs and
+// may be in any partition. It omits the ID of a recurring record, because the partition that
+// receives an unchanged declaration drops it.
+func eachJob(raw batch.Batch, visit func(key, id []byte)) {
 	var reader batch.Reader
 	defer reader.Close()
 	if batch.CheckFromClient(raw, 0) != nil || reader.Reset(raw, sampledInflatedMax) != nil {
-		return nil
+		return
 	}
 	for range sampledRecordsMax {
-		r, isJob, _ := reader.Next() // The append reports an invalid record.
-		if !isJob {
-			break
+		r, ok, _ := reader.Next() // The append reports an invalid record.
+		if !ok {
+			return
 		}
-		_ = r.EachHeader(func(name, _ []byte) bool { // Next has checked the headers.
-			isJob = string(name) != batch.HeaderScheduleCancel
-			return isJob
-		})
-		if isJob && len(r.Key) > 0 {
-			keys = append(keys, keyorder.Place(r.Key, index, partitions))
+		c, _, err := batch.ParseControl(r, batch.ControlNames{})
+		if err != nil || c.Recurs() {
+			c.ID = nil
+		}
+		if c.Cancel == nil {
+			visit(r.Key, c.ID)
 		}
 	}
-	return keys
 }
 
 // takeKeySamples ends a round, and returns its samples by the broker that judges them.
@@ -151,13 +209,14 @@ func (n *Node) takeKeySamples() map[int32][]keySample {
 	var all []keySample
 	n.keys.mu.Lock()
 	for pair, s := range n.keys.mu.taken {
-		all = append(all, keySample{pair.topic, s.partitions, pair.client, s.Sample[pair.client]})
+		c := pair.client
+		all = append(all, keySample{pair.topic, s.partitions, c, s.keys[c], s.ids[c]})
 	}
 	n.keys.mu.taken = nil
 	n.keys.mu.Unlock()
 	byJudge := map[int32][]keySample{}
 	for _, s := range all {
-		if topic := n.o.Replicas.Image().Topic(s.Topic); topic != nil && len(s.Keys) > 0 {
+		if topic := n.o.Replicas.Image().Topic(s.Topic); topic != nil && len(s.Keys)+len(s.IDs) > 0 {
 			judge := n.LeaderOf(KeyOf(topic, 0))
 			byJudge[judge] = append(byJudge[judge], s)
 		}
@@ -167,9 +226,9 @@ func (n *Node) takeKeySamples() map[int32][]keySample {
 
 func (n *Node) handleKeys(_ context.Context, _ string, q *[]keySample) (none, error) {
 	now := n.o.Replicas.Clock().Elapsed()
-	for topic, b := range n.keys.judge(*q, now) {
-		n.o.Logger.Warn("producers put the keys of an ordered queue in different partitions, so its "+
-			"jobs can run out of order", zap.String("topic", topic), zap.String("client_id", b.Odd.ID),
+	for s, b := range n.keys.judge(*q, now) {
+		n.o.Logger.Warn("producers put a key or a schedule ID in different partitions, so "+
+			keyorder.Effect, zap.String("topic", s.topic), zap.String("client_id", b.Odd.ID),
 			zap.String("principal", b.Odd.User), zap.Stringer("cause", b),
 			zap.String("remedy", keyorder.Remedy))
 		n.monitor.wakeUp.Notify()
@@ -177,32 +236,37 @@ func (n *Node) handleKeys(_ context.Context, _ string, q *[]keySample) (none, er
 	return none{}, nil
 }
 
-// judge adds samples, and returns the breaches of the topics that had none.
-func (w *keyWatch) judge(samples []keySample, now time.Duration) map[string]*keyorder.Breach {
+// judge adds samples, and returns the breaches of the subjects that had none.
+func (w *keyWatch) judge(samples []keySample, now time.Duration) map[subject]*keyorder.Breach {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mu.judged == nil {
-		w.mu.judged = map[string]*judgedTopic{}
+		w.mu.judged = map[subject]*judgedTopic{}
 	}
-	changed, fresh := map[string]*judgedTopic{}, map[string]*keyorder.Breach{}
-	for _, s := range samples {
-		t := w.mu.judged[s.Topic]
-		if t == nil && len(w.mu.judged) >= judgedTopicsMax {
-			continue
+	changed, fresh := map[subject]*judgedTopic{}, map[subject]*keyorder.Breach{}
+	add := func(s *keySample, name subject, placements []keyorder.Placement) {
+		t := w.mu.judged[name]
+		if len(placements) == 0 || t == nil && len(w.mu.judged) >= judgedTopicsMax {
+			return
 		} else if t == nil {
 			t = &judgedTopic{}
 		}
 		if t.Sample == nil || t.partitions != s.Partitions || now-t.since >= sampleLifetime {
 			t.Sample, t.partitions, t.since = keyorder.Sample{}, s.Partitions, now
 		}
-		t.Add(s.Client, s.Keys)
-		w.mu.judged[s.Topic], changed[s.Topic] = t, t
+		t.Add(s.Client, placements)
+		w.mu.judged[name], changed[name] = t, t
+	}
+	for _, s := range samples {
+		add(&s, subject{s.Topic, false}, s.Keys)
+		add(&s, subject{s.Topic, true}, s.IDs)
 	}
 	for name, t := range changed {
 		b := t.Judge(t.partitions)
 		if b == nil {
 			continue
 		}
+		b.OfID = name.isIDs
 		if t.breach == "" {
 			fresh[name] = b
 		}
@@ -216,29 +280,36 @@ func (w *keyWatch) judge(samples []keySample, now time.Duration) map[string]*key
 func (w *keyWatch) finding(image *metadata.Image, now time.Duration) (f finding) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(w.mu.judged)) {
+	for _, name := range slices.SortedFunc(maps.Keys(w.mu.judged), func(a, b subject) int {
+		return cmp.Or(cmp.Compare(a.topic, b.topic),
+			cmp.Compare(w.mu.judged[a].breach, w.mu.judged[b].breach))
+	}) {
 		t := w.mu.judged[name]
 		if now-t.breachedAt >= breachReportedFor {
 			t.breach = ""
 		}
-		if image.Topic(name) == nil || t.breach == "" && now-t.since >= sampleLifetime {
+		if image.Topic(name.topic) == nil || t.breach == "" && now-t.since >= sampleLifetime {
 			delete(w.mu.judged, name)
 		} else if t.breach != "" {
-			f.add(fmt.Sprintf("in topic %s, %s", name, t.breach))
+			f.add(fmt.Sprintf("in topic %s, %s", name.topic, t.breach))
 		}
 	}
 	return f
 }
 
-// orderedTopics returns the topics of an ordered group that isOrdered would not find by itself.
-func orderedTopics(image *metadata.Image, group string, partitions []measurement) (all []string) {
-	if !image.ShareConfig(group).Queue.OrdersByKey {
-		return nil
-	}
+// addSampledTopics adds the topics of a group that Node.samples would not find by itself.
+func (r *report) addSampledTopics(image *metadata.Image, group string, partitions []measurement) {
+	q := image.ShareConfig(group).Queue
 	for i := range partitions {
-		if p := &partitions[i]; p.Index == 1 && p.Topic != group {
-			all = append(all, p.Topic)
+		p := &partitions[i]
+		if p.Index != 1 || p.Topic == group {
+			continue
+		}
+		if (subject{p.Topic, false}).mattersTo(&q) {
+			r.Ordered = append(r.Ordered, p.Topic)
+		}
+		if (subject{p.Topic, true}).mattersTo(&q) {
+			r.Unique = append(r.Unique, p.Topic)
 		}
 	}
-	return all
 }

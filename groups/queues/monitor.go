@@ -115,7 +115,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		if stalls[g.ID] = s; s.isStalled() {
 			r.Stalls.add(s.text(g.ID))
 		}
-		r.Ordered = append(r.Ordered, orderedTopics(image, g.ID, partitions)...)
+		r.addSampledTopics(image, g.ID, partitions)
 		r.Plain = append(r.Plain, plainTopics(image, g.ID, partitions)...)
 		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
 	}

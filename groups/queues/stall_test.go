@@ -79,7 +79,7 @@ func TestBreachIsLoggedOnceAndOutdatedKeysAreForgotten(t *testing.T) {
 	var w keyWatch
 	put := func(partition, partitions int32, at time.Duration) *keyorder.Breach {
 		keys := []keyorder.Placement{keyorder.Place([]byte("k"), partition, partitions)}
-		return w.judge([]keySample{{"t", partitions, keyorder.Client{ID: "c"}, keys}}, at)["t"]
+		return w.judge([]keySample{{"t", partitions, keyorder.Client{ID: "c"}, keys, nil}}, at)[subject{topic: "t"}]
 	}
 	if put(0, 2, 0) != nil || put(1, 3, 0) != nil || put(2, 3, sampleLifetime) != nil {
 		t.Fatal("a key from before a change of the partitions, or from an old sample, is a breach")

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // Shares is a fake api.Shares that rejects every session. Share sessions are tested against a real
@@ -81,3 +82,6 @@ func (Shares) FillLeaderEpochs(_ context.Context, starts []groups.ShareStart) er
 
 // SampleKeys does nothing.
 func (Shares) SampleKeys(*metadata.Topic, int32, batch.Batch, string, string) {}
+
+// SampleMove does nothing.
+func (Shares) SampleMove(string, int32, progress.Move, string, string) {}

@@ -35,7 +35,6 @@ func queueReadings(p queues.Problems) []condition.Reading {
 			"chronos queue jobs shows why jobs fail; check the workers' logs and the endpoint of a "+
 				"webhook, and restart a worker that hangs; chronos txn list shows a transaction that holds "+
 				"jobs back"),
-		reading(p.KeyOrder, "share_key_order", condition.Near,
-			"the jobs of an ordered queue can run out of order", keyorder.Remedy),
+		reading(p.KeyOrder, "share_key_order", condition.Near, keyorder.Effect, keyorder.Remedy),
 	}
 }

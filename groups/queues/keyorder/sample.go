@@ -83,6 +83,14 @@ func Place(key []byte, partition, partitions int32) Placement {
 	}
 }
 
+// PlaceID describes a record with a schedule ID. No partitioner of a client reads the ID, so only
+// that of the HTTP API can match, and two clients can differ only by their partitions.
+func PlaceID(id []byte, partition, partitions int32) Placement {
+	p := Place(id, partition, partitions)
+	p.Matches &= murmur2
+	return p
+}
+
 // Sample holds the placements of each client in one topic, while its partition count is the same.
 type Sample map[Client][]Placement
 
@@ -110,6 +118,7 @@ type Breach struct {
 	oddUses, otherUses Partitioners
 	// Partitions has one key, unless the evidence is only that the partitioners differ.
 	Partitions []int32
+	OfID       bool // the key is a schedule ID; the caller of Judge sets it
 }
 
 // Judge returns a breach of the order, or nil. partitions is the topic's partition count.
@@ -135,7 +144,7 @@ func (s Sample) Judge(partitions int32) *Breach {
 		if a.Matches&murmur2 != 0 {
 			a, b = b, a
 		}
-		return &Breach{a.by, b.by, uses[a.by], uses[b.by], partitions}
+		return &Breach{a.by, b.by, uses[a.by], uses[b.by], partitions, false}
 	}
 	slices.SortStableFunc(all, func(a, b seen) int { return a.compare(b.Placement) })
 	for i := 1; i < len(all); i++ {
@@ -160,7 +169,11 @@ func (b *Breach) String() string {
 	if b.Partitions == nil {
 		return text + " use different partitioners"
 	}
-	return fmt.Sprintf("%s put one key in the partitions %d and %d", text, b.Partitions[0],
+	what := "key"
+	if b.OfID {
+		what = "schedule ID"
+	}
+	return fmt.Sprintf("%s put one %s in the partitions %d and %d", text, what, b.Partitions[0],
 		b.Partitions[1])
 }
 
@@ -181,4 +194,8 @@ func describe(c Client, uses Partitioners) string {
 // Remedy says how to make all producers agree.
 const Remedy = "give all producers the partitioner of Java and of the HTTP API, and let none " +
 	"choose partitions itself: partitioner=murmur2_random for librdkafka and the clients that are " +
-	"built on it, or Murmur2Balancer for kafka-go"
+	"built on it, or Murmur2Balancer for kafka-go; in a Kafka client, use the schedule ID as the " +
+	"key of a unique or recurring job that has no other"
+
+// Effect says what a breach does.
+const Effect = "a queue's order, key limits, uniqueness or overlap policies do not hold"
