@@ -35,13 +35,14 @@ type delivery struct {
 func (s *Schedule) deliver(quota *int) (worked bool, err error) {
 	st := &s.step
 	now := s.wall()
+	st.isAtBarrier = false
 	if !s.maySend() || s.mustWait(now) {
 		return false, nil
 	}
 
 	// Build a batch from as many due records as fit.
 	due := st.window.Due(now, *quota)
-	if due = due[:affordable(due, *quota)]; len(due) == 0 {
+	if due = s.beforeBarrier(due[:affordable(due, *quota)]); len(due) == 0 {
 		return false, nil
 	}
 	// With half of the share, one batch can be built while another commits.

@@ -239,6 +239,7 @@ type Schedule struct {
 
 	readAhead readAhead
 	sorting   sorting
+	barriers  barriers
 	jobs      sync.WaitGroup // at most one load and one sort
 
 	quotedIDs atomic.Bool // set when the index is recovered
@@ -322,15 +323,16 @@ type Schedule struct {
 		isJournalNew bool            // history has begun again, and the index has not been flushed since
 		missedRuns   history.Payload // for the batch of commands being built
 
-		untrusted bool // the clock is not trusted
-		suspended bool // deliveries are paused, the clock is untrusted, or the disk is full
-		lacksRoom bool
-		rewinding bool   // reset the window once no delivery is in flight
-		stalled   bool   // a transient error interrupted tailing
-		retryAt   UnixMs // earliest retry after a transient error
-		backoff   UnixMs // last retry delay in ms; 0 after a successful delivery
-		wakeAt    UnixMs // time of the next step, or entry.Never to wait for Advance
-		loadAt    UnixMs // time at which a step has to start a load of records
+		untrusted   bool // the clock is not trusted
+		suspended   bool // deliveries are paused, the clock is untrusted, or the disk is full
+		lacksRoom   bool
+		rewinding   bool   // reset the window once no delivery is in flight
+		isAtBarrier bool   // the next due record waits at a Barrier
+		stalled     bool   // a transient error interrupted tailing
+		retryAt     UnixMs // earliest retry after a transient error
+		backoff     UnixMs // last retry delay in ms; 0 after a successful delivery
+		wakeAt      UnixMs // time of the next step, or entry.Never to wait for Advance
+		loadAt      UnixMs // time at which a step has to start a load of records
 		// tailAt is the Clock.Elapsed time until which tailing is throttled. See tailPace.
 		tailAt time.Duration
 	}

@@ -255,6 +255,9 @@ func (s *Schedule) nextWake(now UnixMs) UnixMs {
 	if s.maySend() {
 		sendFrom = min(s.step.retryAt, now+retryMaxMs)
 	}
+	if s.step.isAtBarrier { // The barrier wakes the loop when it moves.
+		sendFrom = max(sendFrom, now+barrierPollMs)
+	}
 	return min(wake, s.step.window.NextWake(now, sendFrom))
 }
 

@@ -173,6 +173,11 @@ func (b Batch) LastSequence() Sequence {
 	return first.Add(b.LastOffsetDelta())
 }
 
+// Unfinished converts the sequence of the first record that a piece of a split batch does not cover
+// to the base sequence of that piece, and back. The piece's is negative, so that a replay does not
+// take it for the end of its batch.
+func (s Sequence) Unfinished() Sequence { return ^s }
+
 // Count returns the number of records, as the header says.
 func (b Batch) Count() int {
 	return int(int32(binary.BigEndian.Uint32(b[posCount:])))

@@ -206,6 +206,7 @@ func (p *Partition) checkAndAppend(
 	p.logOf(st.kind).WarmLastBlock()
 	if st.mixed {
 		p.log.WarmLastBlock()
+		defer st.split.liftBarrier()
 	}
 	for {
 		p.mu.Lock()
@@ -369,6 +370,7 @@ func (p *Partition) trackProducerLocked(
 	dueNow := w.info.DueNow > 0
 	if e.IsSplit {
 		st.split = splitBatch{staged: w.stored, entry: e, dueNow: dueNow, before: *gate}
+		p.cutPlainPartLocked(b, &st.split, w)
 	} else {
 		e.Ack = progress.NewAck(st.result(&e, p.LogStart()))
 	}

@@ -2,14 +2,17 @@ package partition
 
 import (
 	"context"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -27,8 +30,9 @@ import (
 //
 // A record that is already due keeps its place in the plain part, unless deliveries are paused or
 // the clock is untrusted. If it has options besides its due time, such as a schedule ID, the
-// schedule delivers it, and the plain part waits for that delivery. A recovering schedule does not
-// know yet whether deliveries are paused, so a batch with such records waits for the recovery.
+// schedule delivers it. The plain part is then appended in pieces, which alternate with those
+// deliveries. A recovering schedule does not know yet whether deliveries are paused, so a batch
+// with such records waits for the recovery.
 //
 // A message ID takes effect when its own record is appended. The IDs of the plain part are
 // therefore checked again just before that part is appended.
@@ -40,8 +44,51 @@ type splitBatch struct {
 	dueNow bool            // the staged part has due-now records
 	before producers.Gate  // the connection's gate before this batch
 
-	plain batch.Batch  // nil until buildPlainPart has run
-	ids   *dedup.Query // the message IDs to check with the plain part, or nil
+	// bounds has the record indexes at which the missing pieces of the plain part begin and end.
+	bounds  []int
+	pieces  []batch.Batch  // the missing pieces; nil until buildPlainPart has run
+	barrier *timer.Barrier // holds back the record at which the next piece ends, or nil
+	// dropsEnd is the end of the staging log after the last piece that had duplicates.
+	dropsEnd batch.Offset
+
+	plain batch.Batch  // the stored form of the next piece; nil until buildPlainPart has run
+	ids   *dedup.Query // the message IDs to check with that piece, or nil
+}
+
+// cutPlainPartLocked cuts the plain part before each due-now record of the staged part, which was
+// just appended. Without that, the plain part follows all of those records.
+func (p *Partition) cutPlainPartLocked(b batch.Batch, s *splitBatch, w *written) {
+	if len(w.info.Cuts) == 0 {
+		return
+	}
+	bounds := slices.Concat([]int{0}, w.info.Cuts)
+	if w.info.EndsPlain {
+		bounds = append(bounds, b.Count())
+	}
+	// An older leader would answer a retry by appending the earlier pieces again.
+	if check := p.node.RequireLevel; len(bounds) > 2 && b.ProducerID() >= 0 && check != nil &&
+		check(metadata.Release050Level) != nil {
+		return
+	}
+	s.bounds = bounds
+	s.barrier = p.staging.Load().schedule.NewBarrier(w.base, bounds[1], func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.wakeWaitersLocked()
+	})
+}
+
+// liftBarrier lets the schedule deliver the rest of the staged part.
+func (s *splitBatch) liftBarrier() {
+	s.barrier.End()
+	s.barrier = nil
+}
+
+// mayAppendPieceLocked reports whether all that precedes the next piece is in the partition log.
+func (p *Partition) mayAppendPieceLocked(s *splitBatch, gate *producers.Gate) bool {
+	marks := p.watermarksLocked()
+	return gate.IsOpen(progress.PartitionLog, marks) ||
+		s.barrier.IsReached() && s.before.IsOpen(progress.PartitionLog, marks)
 }
 
 // isOneCommit reports whether the staged part, which was just appended, shares its group commit
@@ -70,7 +117,7 @@ func (p *Partition) completeSplitLocked(
 	b batch.Batch, st *appendState, e *producers.Entry,
 ) attempt {
 	gate := p.mu.producerState.Gate(b.ProducerID())
-	if !gate.IsOpen(progress.PartitionLog, p.watermarksLocked()) {
+	if !p.mayAppendPieceLocked(&st.split, gate) {
 		return p.blockedLocked()
 	}
 	return p.appendPlainLocked(b, st, e, gate)
@@ -93,7 +140,7 @@ func (p *Partition) appendPlainPart(
 		switch err := p.checkWritableInLocked(st.epoch); {
 		case err != nil:
 			a = attempt{err: err}
-		case !waitsFor.IsOpen(progress.PartitionLog, p.watermarksLocked()):
+		case !p.mayAppendPieceLocked(&st.split, waitsFor):
 			a = p.blockedLocked()
 		default:
 			a = p.appendPlainLocked(b, st, &st.split.entry, gate)
@@ -104,28 +151,37 @@ func (p *Partition) appendPlainPart(
 	return ack, err
 }
 
-// appendPlainLocked appends the plain part of a split batch. e describes the staged part.
+// appendPlainLocked appends the next piece of a split batch's plain part. e describes the staged
+// part. The result has an ack after the last piece.
 func (p *Partition) appendPlainLocked(
 	b batch.Batch, st *appendState, e *producers.Entry, gate *producers.Gate,
 ) attempt {
-	if st.split.plain == nil {
+	s := &st.split
+	if s.bounds == nil || s.bounds[0] != int(e.PlainFrom) { // An earlier request may still append.
+		s.bounds, s.pieces, s.plain = []int{int(e.PlainFrom), b.Count()}, nil, nil
+	}
+	if s.plain == nil {
 		return attempt{next: stepBuildPlainPart, stagedBase: e.Base}
 	}
 	part := appendState{
 		kind: progress.PartitionLog, options: st.options, cfg: st.cfg, messageIDs: st.split.ids,
 		limits: validator.LimitsOfAccepted(st.limits),
 	}
-	stored, staged := st.split.plain, e.End
+	stored := s.plain
 	if part.messageIDs != nil {
 		if a, ok := p.deduplicateLocked(b.ProducerID(), &part); !ok {
 			return a
 		}
 		if part.kind == progress.Staging {
+			// The record of the duplicates must not survive a crash that loses an earlier piece.
+			if e.PlainFrom > 0 && !gate.IsOpen(progress.Staging, p.watermarksLocked()) {
+				return p.blockedLocked()
+			}
 			var err error
 			if stored, err = p.dropDuplicatesLocked(stored, &part); err != nil {
 				return attempt{err: err}
 			}
-			staged = p.logOf(progress.Staging).End() // The originals may be in the staging log.
+			s.dropsEnd = p.logOf(progress.Staging).End() // The originals may be in the staging log.
 		}
 	}
 	now := clock.ToMs(p.node.Clock.Now())
@@ -139,30 +195,47 @@ func (p *Partition) appendPlainLocked(
 	if part.messageIDs != nil {
 		p.trackMessageIDsLocked(part.messageIDs.New(), part.kind, base, end, part.checkedAt)
 	}
-	receipts(st.options.Receipts).settle(part.fates)
-	receipts(st.options.Receipts).place(base)
-	w := progress.QueuedAck{WaitOffset: end}
-	if part.kind == progress.Staging {
-		e.IsSplit = false
-	} else {
-		e.CompleteSplit(stored)
-		if int64(staged) > p.hw[progress.Staging].Load() || len(p.mu.unpropagated) > 0 {
-			w = progress.QueuedAck{WaitOffset: staged, ThenOffset: end}
-		}
+	if all := st.options.Receipts; all != nil {
+		receipts(all[s.bounds[0]:s.bounds[1]]).settle(part.fates)
+		receipts(all[s.bounds[0]:s.bounds[1]]).place(base)
 	}
-	e.Ack = progress.NewAck(st.result(e, p.LogStart()))
-	w.Ack = e.Ack
 	gate.Track(part.kind, end, false)
 	if b.IsTransactional() {
 		p.beginTxnLocked(b.ProducerID(), base)
 	}
-	queue := part.kind
-	if w.ThenOffset > 0 {
-		queue = progress.Staging
+	a := attempt{next: stepAnnounce, kind: part.kind}
+	if len(s.pieces) > 1 {
+		s.bounds, s.pieces, s.plain = s.bounds[1:], s.pieces[1:], nil
+		e.PlainFrom = int32(s.bounds[0])
+		s.barrier.Move(s.bounds[1])
+	} else {
+		a.ack = p.finishSplitLocked(st, e, part.kind, stored, end)
 	}
-	p.queueAfterPropagationLocked(queue, w)
-	reached := p.appendedLocked(part.kind, len(stored), end)
-	return attempt{ack: w.Ack, next: stepAnnounce, kind: part.kind, reached: reached}
+	a.reached = p.appendedLocked(part.kind, len(stored), end)
+	return a
+}
+
+// finishSplitLocked completes a split batch whose last piece ends at the given offset of a log, and
+// queues its ack.
+func (p *Partition) finishSplitLocked(
+	st *appendState, e *producers.Entry, kind progress.LogKind, stored batch.Batch, end batch.Offset,
+) *progress.Ack {
+	w := progress.QueuedAck{WaitOffset: end, DueNow: st.split.barrier != nil && e.End > p.mu.nowDone}
+	if kind == progress.Staging {
+		e.IsSplit = false
+	} else {
+		w.WaitOffset, w.ThenOffset = max(e.End, st.split.dropsEnd), end
+		e.CompleteSplit(stored)
+	}
+	e.Ack = progress.NewAck(st.result(e, p.LogStart()))
+	w.Ack = e.Ack
+	if kind == progress.Staging || int64(w.WaitOffset) > p.hw[progress.Staging].Load() ||
+		len(p.mu.unpropagated) > 0 {
+		p.queueAfterPropagationLocked(progress.Staging, w)
+	} else {
+		p.onStagedCommitLocked(w, nil) // It queues the ack, which has a ThenOffset.
+	}
+	return e.Ack
 }
 
 // dropDuplicatesLocked removes from the plain part the records whose message IDs have arrived since
@@ -184,21 +257,17 @@ func (p *Partition) dropDuplicatesLocked(
 	return staging.Plain(plain, dropped, validator.StoredBytesMax)
 }
 
-// buildPlainPart builds the plain part of a batch whose staged part is at offset base of the
+// buildPlainPart builds the next piece of a batch whose staged part is at offset base of the
 // staging log.
 func (p *Partition) buildPlainPart(
 	ctx context.Context, b batch.Batch, st *appendState, base batch.Offset,
 ) (err error) {
-	staged := st.split.staged
-	if staged == nil {
-		if staged, err = readStaged(p.logOf(progress.Staging), base); err != nil {
+	if st.split.pieces == nil {
+		if st.split.pieces, err = p.piecesOf(b, st, base); err != nil {
 			return p.readError(err)
 		}
 	}
-	plain, err := p.plainOf(b, staged, st.limits)
-	if err != nil {
-		return err
-	}
+	plain := st.split.pieces[0]
 	// The batch was accepted with its staged part, so the size limits must not reject it now.
 	part := appendState{
 		kind: progress.PartitionLog, cfg: st.cfg, limits: validator.LimitsOfAccepted(st.limits),
@@ -228,12 +297,16 @@ func (p *Partition) buildPlainPart(
 	return err
 }
 
-// plainOf returns the records of b that are not in its staged part.
-func (p *Partition) plainOf(b, staged batch.Batch, limits validator.Limits) (batch.Batch, error) {
-	defer p.node.Validator.Inflate(b, limits)()
-	plain, err := staging.Plain(b, staged, validator.InflatedBytesMax)
-	if err != nil {
-		return nil, p.readError(err)
+// piecesOf returns the missing records of b that are not in its staged part.
+func (p *Partition) piecesOf(
+	b batch.Batch, st *appendState, base batch.Offset,
+) (_ []batch.Batch, err error) {
+	staged := st.split.staged
+	if staged == nil {
+		if staged, err = readStaged(p.logOf(progress.Staging), base); err != nil {
+			return nil, err
+		}
 	}
-	return plain, nil
+	defer p.node.Validator.Inflate(b, st.limits)()
+	return staging.PlainPieces(b, staged, st.split.bounds, validator.InflatedBytesMax)
 }

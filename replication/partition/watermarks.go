@@ -185,7 +185,8 @@ func (p *Partition) onNowDone(done, end batch.Offset) {
 	p.mu.nowDone = done
 	p.wakeWaitersLocked()
 	for _, w := range p.mu.nowAcks.PopReached(done, nil) {
-		p.mu.acks[progress.PartitionLog].Push(progress.QueuedAck{WaitOffset: end, Ack: w.Ack})
+		w = progress.QueuedAck{WaitOffset: max(end, w.ThenOffset), Ack: w.Ack}
+		p.mu.acks[progress.PartitionLog].Push(w)
 	}
 	reached := p.mu.acks[progress.PartitionLog].PopReached(p.HighWatermark(), nil)
 	p.mu.Unlock()

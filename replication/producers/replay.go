@@ -102,8 +102,12 @@ func (r *Replay) addToState(kind progress.LogKind, b batch.Batch) {
 	}
 	end := b.LastOffset() + 1
 	s.gate.Track(kind, end, kind == progress.Staging)
-	if b.BaseSequence() < 0 {
-		return // A coordinator wrote the batch, so it has no sequence.
+	if piece := b.BaseSequence(); piece < 0 {
+		// The batch is an unfinished piece of a split batch, or a coordinator wrote it.
+		if s.piece == 0 || compareSequences(piece.Unfinished(), s.piece.Unfinished()) > 0 {
+			s.piece = piece
+		}
+		return
 	}
 	e := Entry{
 		First: b.BaseSequence(), Last: b.LastSequence(), Kind: kind,
@@ -158,6 +162,13 @@ func (r *Replay) Sort() {
 func (s *producer) finish() {
 	s.sort()
 	s.mergeParts()
+	if n := len(s.entries); n > 0 && s.piece < 0 {
+		e, next := &s.entries[n-1], s.piece.Unfinished()
+		if e.IsSplit && compareSequences(next, e.First) > 0 && compareSequences(next, e.Last) <= 0 {
+			e.PlainFrom = max(e.PlainFrom, int32(next-e.First)&math.MaxInt32)
+		}
+	}
+	s.piece = 0
 	if over := len(s.entries) - batchesMax; over > 0 {
 		s.entries = slices.Delete(s.entries, 0, over)
 	}

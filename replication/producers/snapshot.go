@@ -158,6 +158,7 @@ func EncodeSnapshot(ps *State, at SnapshotInfo) []byte {
 			kind := byte(e.Kind)
 			if e.IsSplit {
 				kind |= producerEntrySplit
+				e.AppendMs = clock.UnixMs(^e.PlainFrom) // A staged part has no append time.
 			}
 			out = append(out, kind)
 			out = be.AppendUint64(out, uint64(e.Base))
@@ -279,7 +280,7 @@ func (ps *State) decodeProducer(p []byte, version byte) (rest []byte, err error)
 
 func decodeEntry(p []byte) Entry {
 	be := binary.BigEndian
-	return Entry{
+	e := Entry{
 		First:    batch.Sequence(be.Uint32(p) & math.MaxInt32),
 		Last:     batch.Sequence(be.Uint32(p[4:]) & math.MaxInt32),
 		Kind:     progress.LogKind(p[8] & 1),
@@ -289,6 +290,10 @@ func decodeEntry(p []byte) Entry {
 		AppendMs: clock.UnixMs(be.Uint64(p[25:])),
 		Replayed: true,
 	}
+	if e.IsSplit && e.AppendMs < 0 {
+		e.PlainFrom, e.AppendMs = ^int32(e.AppendMs)&math.MaxInt32, -1
+	}
+	return e
 }
 
 // NoIDs is greater than every offset. It stands for a log without message IDs.

@@ -35,6 +35,8 @@ type Entry struct {
 	Ack         *progress.Ack // nil after completion, and for a replayed batch
 	Replayed    bool          // the entry was recovered from a log or snapshot
 	IsSplit     bool          // only the staged part is stored; a retry appends the rest
+	// PlainFrom is the index of the record from which the plain part of a split batch is missing.
+	PlainFrom int32
 }
 
 // producer is the state of one producer ID.
@@ -46,6 +48,8 @@ type producer struct {
 	txn      txnState
 
 	isUnordered bool // see Replay.Sort
+	// piece is the base sequence of the latest unfinished piece that a replay has read, or 0.
+	piece batch.Sequence
 }
 
 // State is the producer state of one partition: the epoch, the recent batches and the open
@@ -187,7 +191,7 @@ func (ps *State) touch(
 
 func (s *producer) touch(epoch batch.ProducerEpoch, now clock.UnixMs) {
 	if epoch != s.epoch {
-		s.epoch = epoch
+		s.epoch, s.piece = epoch, 0
 		s.entries = s.entries[:0]
 	}
 	s.activeMs = max(s.activeMs, now)

@@ -48,6 +48,16 @@ func (d *Decision) isInPlainPart(kind batch.Kind) bool {
 // partition log. staged is the result of Stage for src. Records inlined by Plan.InlineDue are
 // converted to deliveries. If no record is removed or converted, Plain returns src itself.
 func Plain(src, staged batch.Batch, inflateLimit int) (batch.Batch, error) {
+	pieces, err := PlainPieces(src, staged, []int{0, src.Count()}, inflateLimit)
+	if err != nil {
+		return nil, err
+	}
+	return pieces[0], nil
+}
+
+// PlainPieces is like Plain, but returns a batch for each range between two of the given record
+// indexes. Only the last has the base sequence of src. See batch.Sequence.Unfinished.
+func PlainPieces(src, staged batch.Batch, bounds []int, inflateLimit int) ([]batch.Batch, error) {
 	isStaged, inline := make([]bool, src.Count()), map[int]inlineRecord{}
 	left := len(isStaged)
 	w := Walk(staged)
@@ -73,9 +83,9 @@ func Plain(src, staged batch.Batch, inflateLimit int) (batch.Batch, error) {
 		}
 	}
 	if left == len(isStaged) && len(inline) == 0 {
-		return src, nil
+		return []batch.Batch{src}, nil
 	}
-	return buildPlain(src, isStaged, inline, inflateLimit)
+	return buildPlain(src, isStaged, inline, bounds, inflateLimit)
 }
 
 // inlineRecord is a delivery in the plain part of a batch.
@@ -97,40 +107,49 @@ func (r *inlineRecord) deliver(f *batch.RecordFields) {
 	}
 }
 
-// buildPlain builds a batch of the records of src that are not staged.
+// buildPlain builds the batches of the records of src that are not staged.
 func buildPlain(
-	src batch.Batch, isStaged []bool, inline map[int]inlineRecord, inflateLimit int,
-) (batch.Batch, error) {
+	src batch.Batch, isStaged []bool, inline map[int]inlineRecord, bounds []int, inflateLimit int,
+) (pieces []batch.Batch, _ error) {
 	r, err := batch.NewReader(src, inflateLimit)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	b := batch.NewBuilder(batch.BuilderOptions{
-		Codec: src.Codec(), Attributes: src.Attributes(), BaseTimestamp: src.BaseTimestamp(),
-		ProducerID: src.ProducerID(), ProducerEpoch: src.ProducerEpoch(),
-		BaseSequence: src.BaseSequence(),
-	})
-	for {
-		rec, ok, err := r.Next()
+	index := 0
+	for i, end := range bounds[1:] {
+		sequence := src.BaseSequence()
+		if src.ProducerID() >= 0 && i+2 < len(bounds) {
+			sequence = sequence.Add(int32(end)).Unfinished()
+		}
+		b := batch.NewBuilder(batch.BuilderOptions{
+			Codec: src.Codec(), Attributes: src.Attributes(), BaseTimestamp: src.BaseTimestamp(),
+			ProducerID: src.ProducerID(), ProducerEpoch: src.ProducerEpoch(), BaseSequence: sequence,
+		})
+		for ; index < end; index++ {
+			rec, ok, err := r.Next()
+			if err != nil {
+				return nil, err
+			}
+			if !ok || isStaged[index] || index < bounds[0] {
+				continue
+			}
+			f := batch.RecordFields{
+				Attributes: rec.Attributes, TimestampMs: src.Timestamp(rec),
+				Key: rec.Key, Value: rec.Value, RawHeaders: rec.Headers,
+			}
+			if one, ok := inline[index]; ok {
+				one.deliver(&f)
+			}
+			if err = b.Append(f); err != nil {
+				return nil, err
+			}
+		}
+		piece, err := b.Build(nil)
 		if err != nil {
 			return nil, err
 		}
-		if !ok {
-			return b.Build(nil)
-		}
-		if isStaged[r.Index()] {
-			continue
-		}
-		f := batch.RecordFields{
-			Attributes: rec.Attributes, TimestampMs: src.Timestamp(rec),
-			Key: rec.Key, Value: rec.Value, RawHeaders: rec.Headers,
-		}
-		if one, ok := inline[r.Index()]; ok {
-			one.deliver(&f)
-		}
-		if err = b.Append(f); err != nil {
-			return nil, err
-		}
+		pieces = append(pieces, piece)
 	}
+	return pieces, nil
 }

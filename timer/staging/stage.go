@@ -87,6 +87,11 @@ type Info struct {
 	Supersedes bool
 	// Warning describes the first cron expression that may not mean what its producer intends.
 	Warning string
+	// Cuts has the index of each staged due-now record that is the first one after a record of the
+	// plain part. It is filled only with Plan.InlineDue. EndsPlain is set if a record of the plain
+	// part follows all of them.
+	Cuts      []int
+	EndsPlain bool
 }
 
 // Pending returns the number of records that wait for their due time or for the end of their
@@ -156,15 +161,15 @@ func StageFrom(
 				continue
 			}
 		} else if p.Split && d.isPlain() {
-			info.Plain, left = info.Plain+1, left+1
+			info.Plain, left, info.EndsPlain = info.Plain+1, left+1, true
 			continue
 		} else if p.InlineDue && d.canInline() {
-			info.Plain, dst = info.Plain+1, appendInlineStub(dst, rec, &d)
+			info.Plain, dst, info.EndsPlain = info.Plain+1, appendInlineStub(dst, rec, &d), true
 			continue
 		}
 		dst = appendStaged(dst, rec, &d)
 		if d.Flags&FlagDueNow != 0 {
-			info.DueNow++
+			info.countDueNow(&p)
 		}
 	}
 	if info.Count == 0 || info.Count != src.Count() {
@@ -192,6 +197,13 @@ func partFrame(src batch.Batch, info *Info, isTxn bool) frame {
 		f.attributes |= batch.AttrSplit
 	}
 	return f
+}
+
+// countDueNow counts the latest record, which is staged and due now.
+func (i *Info) countDueNow(p *Plan) {
+	if i.DueNow++; p.InlineDue && i.EndsPlain {
+		i.Cuts, i.EndsPlain = append(i.Cuts, i.Count-1), false
+	}
 }
 
 // countDecision counts a record that will not be delivered, or collects the schedule ID of one that
