@@ -206,6 +206,7 @@ func (p *Partition) checkAndAppend(
 	p.logOf(st.kind).WarmLastBlock()
 	if st.mixed {
 		p.log.WarmLastBlock()
+		defer st.split.liftBarrier()
 	}
 	for {
 		p.mu.Lock()
@@ -341,6 +342,9 @@ func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
 	if len(w.info.IDHashes) > 0 {
 		p.fenceLocked(w.end, &w.info)
 		st.stagedIDs = w.info.IDHashes
+		if st.scheduleIDs.Declarations != nil {
+			p.staging.Load().schedule.ExpectRecurring(w.end)
+		}
 	}
 	if r := st.options.ExtraRun; r != nil && st.kind == progress.Staging {
 		p.staging.Load().schedule.ExpectExtraRun(staging.HashID(r.ID))
@@ -370,6 +374,7 @@ func (p *Partition) trackProducerLocked(
 	dueNow := w.info.DueNow > 0
 	if e.IsSplit {
 		st.split = splitBatch{staged: w.stored, entry: e, dueNow: dueNow, before: *gate}
+		p.cutPlainPartLocked(b, &st.split, w)
 	} else {
 		e.Ack = progress.NewAck(st.result(&e, p.LogStart()))
 	}

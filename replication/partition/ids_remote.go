@@ -123,6 +123,11 @@ func (st *appendState) mergeLookupResults(all []*recordid.LookupResult) {
 		n.Superseded = mergeRefs(n.Superseded, ids, f.Superseded)
 		n.InTxn, n.Jobs = mergeRefs(n.InTxn, ids, f.InTxn), mergeRefs(n.Jobs, ids, f.Jobs)
 		n.Offline = append(n.Offline, f.Offline...)
+		for i, partition := range f.Recurring {
+			if uint(i) < uint(len(ids)) {
+				n.AddRecurring(ids[i], partition)
+			}
+		}
 		for _, i := range f.Duplicates {
 			if st.messageIDs != nil && uint(i) < uint(len(st.messageIDs.IDs())) {
 				st.messageIDs.MarkRemote(i)
@@ -244,20 +249,19 @@ func (st *appendState) lookupResult() *recordid.LookupResult {
 		f.Duplicates = st.messageIDs.Remote()
 	}
 	f.Superseded, f.InTxn, f.Jobs = byIndex(n.Superseded, n), byIndex(n.InTxn, n), byIndex(n.Jobs, n)
+	f.Recurring = byIndex(n.Recurring, n)
 	return f
 }
 
-// byIndex moves the references of byID to a map by the index of the ID in n.
-func byIndex(
-	byID map[string][]staging.SupersededRef, n *recordid.Batch,
-) map[int][]staging.SupersededRef {
+// byIndex moves the values of byID to a map by the index of the ID in n.
+func byIndex[V any](byID map[string]V, n *recordid.Batch) map[int]V {
 	if len(byID) == 0 {
 		return nil
 	}
-	found := make(map[int][]staging.SupersededRef, len(byID))
+	found := make(map[int]V, len(byID))
 	for i, id := range n.All() {
-		if refs, ok := byID[id]; ok {
-			found[i] = refs
+		if v, ok := byID[id]; ok {
+			found[i] = v
 			delete(byID, id)
 		}
 	}

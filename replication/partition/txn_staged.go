@@ -113,6 +113,9 @@ func (p *Partition) releaseBatch(
 	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
 		p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
 		p.fenceLocked(end, &r.info)
+		if r.info.Recurs {
+			p.staging.Load().schedule.ExpectRecurring(end)
+		}
 		p.mu.unapplied.Add(end, r.info.Pending())
 		p.trackUntrustedLocked(&r.info)
 		if len(r.ids) > 0 {
@@ -415,6 +418,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 		First: b.BaseSequence(), Last: b.LastSequence(),
 		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsSplit(),
 	}
+	st.stagedIDs = info.IDHashes
 	if !entry.IsSplit {
 		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
 		p.queueAckLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: entry.Ack})

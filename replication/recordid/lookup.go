@@ -85,6 +85,8 @@ type LookupResult struct {
 	Continued  *Continued                      `json:"Continued,omitempty"`
 	// Jobs is Batch.Jobs. It is sent at any feature level, which the sender may learn of first.
 	Jobs map[int][]staging.SupersededRef `json:"Jobs,omitempty"`
+	// Recurring has the partition of each superseded record that recurs. An older broker omits it.
+	Recurring map[int]int32 `json:"Recurring,omitempty"`
 }
 
 // IsEmpty reports whether the lookup has found nothing.

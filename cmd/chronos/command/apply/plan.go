@@ -196,11 +196,11 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 		}
 		has, err := jobOf(old.fields) // The server also replaces a record that it cannot parse.
 		continues = err == nil && want.Continues(has.Declaration)
-		if continues && want.Content == has.Content {
+		if continues && want.HasContentOf(has.Declaration) {
 			p.unchanged++
 			return
 		}
-		if bytes.Equal(one.fields.Key, old.fields.Key) {
+		if one.fields.Key == nil || bytes.Equal(one.fields.Key, old.fields.Key) {
 			s.partition = old.partition
 		}
 		c.Action, c.Restarts, before = queue.ActionChange, !continues, old.fields

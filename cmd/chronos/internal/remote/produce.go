@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,9 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // ProduceTimeout is the timeout that callers apply to Produce.
@@ -24,6 +28,8 @@ const ProduceTimeout = 30 * time.Second
 type Accepted struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
+	// Warning is what the leader says about a recurring record that the record has replaced.
+	Warning string `json:"warning,omitempty"`
 	// Scheduling is the leader's response just before it accepted the record. Its time is
 	// Message.Created if the leader does not report one.
 	Scheduling `json:"-"`
@@ -48,7 +54,9 @@ func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
 	if err := p.sendToLeader(ctx); err != nil {
 		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
-	return Accepted{Topic: m.Topic, Partition: p.partition, Scheduling: scheduling}, nil
+	return Accepted{
+		Topic: m.Topic, Partition: p.partition, Warning: p.warning, Scheduling: scheduling,
+	}, nil
 }
 
 // producer holds the state of one call to Produce.
@@ -62,6 +70,7 @@ type producer struct {
 	isReplicated bool // whether another replica can take over as leader
 	id           batch.ProducerID
 	epoch        batch.ProducerEpoch
+	warning      string
 }
 
 // withConnectHint adds a hint to check the server's address, unless the error came from the server.
@@ -112,14 +121,15 @@ func (p *producer) metadata(ctx context.Context) (kmsg.MetadataResponseTopic, er
 }
 
 // choose selects the partition and records its leader. Unless the message names a partition, it
-// uses Kafka's default partitioner.
+// follows record.Partition.
 func (p *producer) choose(topic kmsg.MetadataResponseTopic) error {
 	p.topicID = topic.TopicID
 	p.partition = p.message.Partition
-	if p.partition == PartitionAny {
-		by := kgo.StickyKeyPartitioner(nil).ForTopic(p.message.Topic)
-		record := &kgo.Record{Key: p.message.Record.Key}
-		p.partition = int32(by.Partition(record, len(topic.Partitions)))
+	if r, n := &p.message.Record, len(topic.Partitions); p.partition == PartitionAny {
+		var ok bool
+		if p.partition, ok = record.Partition(r.Key, record.NameOf(r.Headers), n); !ok {
+			p.partition = rand.Int32N(int32(n))
+		}
 	}
 	for _, one := range topic.Partitions {
 		if one.Partition == p.partition {
@@ -164,9 +174,9 @@ func (p *producer) send(ctx context.Context) error {
 	builder := batch.NewBuilder(batch.BuilderOptions{
 		BaseTimestamp: p.message.Created, ProducerID: p.id, ProducerEpoch: p.epoch,
 	})
-	record := p.message.Record
-	record.TimestampMs = p.message.Created
-	if err := builder.Append(record); err != nil {
+	fields := p.message.Record
+	fields.TimestampMs = p.message.Created
+	if err := builder.Append(fields); err != nil {
 		return err
 	}
 	records, err := builder.Build(nil)
@@ -177,9 +187,7 @@ func (p *producer) send(ctx context.Context) error {
 	request.Acks, request.TimeoutMillis = -1, int32(ProduceTimeout.Milliseconds())
 	topic := kmsg.NewProduceRequestTopic()
 	topic.Topic, topic.TopicID = p.message.Topic, p.topicID
-	partition := kmsg.NewProduceRequestTopicPartition()
-	partition.Partition, partition.Records = p.partition, records
-	topic.Partitions = append(topic.Partitions, partition)
+	topic.Partitions = []kmsg.ProduceRequestTopicPartition{{Partition: p.partition, Records: records}}
 	request.Topics = append(request.Topics, topic)
 	response, err := p.client.Broker(int(p.leader)).RetriableRequest(ctx, request)
 	if err != nil {
@@ -194,6 +202,11 @@ func (p *producer) send(ctx context.Context) error {
 		return kerr.NotLeaderForPartition
 	}
 	message := result.ErrorMessage
+	if result.ErrorCode == 0 && message != nil { // The caller can predict the warnings before it.
+		if at := strings.Index(*message, partition.RecurringWarning); at >= 0 {
+			p.warning = (*message)[at:]
+		}
+	}
 	if len(result.ErrorRecords) > 0 {
 		message = result.ErrorRecords[0].ErrorMessage
 	}
@@ -206,7 +219,7 @@ const PartitionAny = -1
 // Message is a record and its destination.
 type Message struct {
 	Topic     string
-	Partition int32 // PartitionAny selects the partition by key.
+	Partition int32 // PartitionAny selects the partition by key or schedule ID.
 	Record    batch.RecordFields
 	Created   batch.UnixMs
 }
