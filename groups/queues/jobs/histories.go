@@ -162,7 +162,7 @@ func (s *historySearch) follow(at queueJob) QueueHistory {
 		at.Offset = j.RedrivenTo
 	}
 	// Without a complete list, the feature level tells whether a cancellation reaches a dead job.
-	last, canTell := &h.Jobs[len(h.Jobs)-1], s.n.o.Replicas.Supports(metadata.FeatureBounds)
+	last, canTell := &h.Jobs[len(h.Jobs)-1], s.n.o.Replicas.Supports(metadata.FeatureCutoffs)
 	canTell = canTell || s.hasAllDead[at.group] && last.DeadLetterTopic != ""
 	h.MayBeGone = last.State == dispatch.FateDead && last.RedrivenAt == 0 && s.listed[at] == nil &&
 		canTell
