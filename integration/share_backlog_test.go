@@ -71,7 +71,7 @@ func testCancellationWithoutTheTopicsBackoff(d *shareOperator) {
 // only sweeps, because a produced cancellation also looks for pending records in that partition.
 func TestASweepSurvivesAnIdlePartitionsOutage(t *testing.T) {
 	t.Parallel()
-	q := newWatchedQueue(t, 3)
+	q := newLevel4Queue(t)
 	q.topic += "-unreplicated"
 	q.must("topic", "create", q.topic, "--partitions", "3", "--replicas", "1",
 		"--config", "chronos.share.retry.backoff.ms=600000")

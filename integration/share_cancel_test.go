@@ -106,6 +106,25 @@ func (d *shareOperator) cancellationSender() func() (warning string) {
 	}
 }
 
+// newLevel4Queue returns a queue in a cluster that still cancels jobs through sweeps.
+func newLevel4Queue(t *testing.T) watchedQueue {
+	t.Helper()
+	c := harness.StartLevel4Cluster(t, 3)
+	return watchedQueue{newShareOperator(t, c.Brokers), c}
+}
+
+func TestSweepsAtLevel4(t *testing.T) {
+	t.Parallel()
+	brokers := newLevel4Queue(t).brokers
+	for name, test := range map[string]func(*testing.T, []*harness.Server){
+		"resent": testResentCancellation, "http": testCancellationOverHTTP,
+		"plain":   func(t *testing.T, _ []*harness.Server) { testCancellationInAPlainGroup(newShareOperator(t, brokers)) },
+		"running": func(t *testing.T, _ []*harness.Server) { testCancellationStopsAJob(newShareOperator(t, brokers)) },
+	} {
+		t.Run(name, func(t *testing.T) { test(t, brokers) })
+	}
+}
+
 // testResentCancellation sends one batch twice, as a producer does after an error. The first time,
 // the group does not read the topic yet, and so the cancellation does not find its job.
 func testResentCancellation(t *testing.T, brokers []*harness.Server) {
@@ -127,7 +146,7 @@ func testResentCancellation(t *testing.T, brokers []*harness.Server) {
 // the earlier job, which the original has missed as in testResentCancellation, and spare the later ones.
 func TestRetriedCancellationAtANewLeader(t *testing.T) {
 	t.Parallel()
-	q := newWatchedQueue(t, 3)
+	q := newLevel4Queue(t)
 	q.configure("chronos.share.retry.backoff.ms=600000")
 	q.cluster.AwaitPreferred()
 	q.schedule(1, "x", "a1")
@@ -190,11 +209,34 @@ func testCancellationAfterRetryAfter(t *testing.T, brokers []*harness.Server) {
 	})
 }
 
-// A partition with one replica keeps its leader when the coordinators lose their quorum. Only the
-// topic with a backoff then depends on them.
-func TestCancellationNeedsTheCoordinators(t *testing.T) {
+// A partition with one replica keeps its leader when the coordinators lose their quorum. At level 4,
+// the topic with a backoff then depends on them.
+func TestASweepNeedsTheCoordinators(t *testing.T) {
+	t.Parallel()
+	q := newLevel4Queue(t)
+	send, leader := q.cancelWithoutCoordinators(kerr.RequestTimedOut)
+	leader.Kill()
+	q.startAll()
+	q.wantJobs("0/0:waiting")
+	q.retry(send)
+	q.wantJobs("")
+}
+
+// The producer does not retry, and the leader crashes before it can tidy the job away.
+func TestACancellationNeedsNoCoordinator(t *testing.T) {
 	t.Parallel()
 	q := newWatchedQueue(t, 3)
+	_, leader := q.cancelWithoutCoordinators(nil)
+	leader.Kill()
+	q.startAll()
+	q.wantJobs("")
+	q.await(`"dropped":1`, "share", "describe", q.group, "-o", "json")
+}
+
+// cancelWithoutCoordinators cancels a job that waits for its retry, after it has killed all other
+// brokers than its leader. It returns a function that sends the cancellation again.
+func (q *watchedQueue) cancelWithoutCoordinators(want error) (func() error, *harness.Server) {
+	t := q.t
 	q.topic += "-unreplicated"
 	q.must("topic", "create", q.topic, "--partitions", "1", "--replicas", "1",
 		"--config", "chronos.share.retry.backoff.ms=600000")
@@ -225,14 +267,10 @@ func TestCancellationNeedsTheCoordinators(t *testing.T) {
 	if err := send(plain); err != nil {
 		t.Errorf("a cancellation in a topic without a backoff returns %v", err)
 	}
-	if err := send(q.topic); !errors.Is(err, kerr.RequestTimedOut) {
+	if err := send(q.topic); !errors.Is(err, want) {
 		t.Errorf("a cancellation without coordinators returns %v", err)
 	}
-	q.cluster.Broker(leader).Kill()
-	q.startAll()
-	q.wantJobs("0/0:waiting")
-	q.retry(func() error { return send(q.topic) })
-	q.wantJobs("")
+	return func() error { return send(q.topic) }, q.cluster.Broker(leader)
 }
 
 var cancelRounds = flag.Int("cancel.rounds", 0, "run TestCostOfCancellations with this many rounds")

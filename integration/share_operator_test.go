@@ -201,7 +201,6 @@ func TestShareOperator(t *testing.T) {
 				"bounded":   testJobScansAreBounded,
 				"racing":    testConcurrentRedrives,
 				"options":   testRedriveKeepsJobOptions,
-				"resent":    testResentCancellation,
 				"posted":    testCancellationOverHTTP,
 				"later":     testCancellationAfterRetryAfter,
 				"repeated":  testRepeatedRedriveFailures,

@@ -86,7 +86,6 @@ func TestHistoryOfADeadJobOutlivesItsEventsAndEndsWithItsCancellation(t *testing
 	}
 	die("cancelled")
 	s.call(`POST /v1/topics/mails/records {"schedule":{"cancel":"cancelled"}}`)
-	s.expect("queue drop mails --id cancelled --state dead -y") // Below level 5, it is still listed.
 	s.await(history+"cancelled", "so it will never run again")
 	s.await(history+"cancelled", "and cancelled the job in queue mails")
 
@@ -106,4 +105,46 @@ func TestHistoryBoundsItsSearchOfALongQueue(t *testing.T) {
 	}
 	s.enqueue("mails", slices.Repeat([]string{strings.Repeat("k", 100_000)}, 50))
 	s.await(history, `"unsearched_queues":[{"group":"mails"}]},"incomplete":false`)
+}
+
+func TestACommandCancelsJobsInEveryState(t *testing.T) {
+	for name, selection := range map[string]string{"id": "--id user-1/a", "prefix": "--id-prefix user-1/ --yes"} {
+		t.Run(name, func(t *testing.T) {
+			s := newQueueSession(t)
+			s.expect("queue create mails --partitions 2 --backoff 1h --lock 10m")
+			put := func(id, value, delay string, partition int) {
+				s.call(fmt.Sprintf(`POST /v1/topics/mails/records {"partition":%d,"value":%q,"schedule":{"in":%q,"id":%q}}`,
+					partition, value, delay, id))
+			}
+			want := func(line, text string) {
+				t.Helper()
+				s.Text.Reset()
+				if s.expect(line); !strings.Contains(s.Text.String(), text) {
+					t.Errorf("want %q in\n%s", text, s.Text.String())
+				}
+			}
+			put("user-1/a", "65", "0s", 0)
+			put("user-10/a", "65", "0s", 0)
+			put("user-1/a", "1", "0s", 1)
+			s.expect("queue work mails --count 3 -- sh -c exit${IFS}$(cat)")
+			s.await("GET /v1/shares/mails", `"dead_lettered":2`)
+			put("user-1/a", "0", "0s", 0)
+			put("user-1/a", "0", "1h", 1)
+
+			cancel := "schedule cancel --topic mails " + selection
+			want(cancel+" --dry-run", "3 to drop; 0 running, without a retry\n  mails: 1 ready, 1 retrying, 1 dead")
+			want(cancel, "1 of 1 matching record\njobs in share groups: 3 dropped")
+			want(cancel, "0 of 0")
+			want("queue jobs mails --id user-1/a", "there are no such jobs")
+			put("user-1/a", "later", "0s", 1)
+			want("queue redrive mails", "redriven: 1 record")
+			var got string
+			for i := 0; i < 30 && strings.Count(got, "receipt") < 2; i++ {
+				got += s.call(`POST /v1/shares/mails/receive {"wait":"1s","max":9}`)
+			}
+			if !strings.Contains(got, "later") || !strings.Contains(got, "user-10/a") || strings.Count(got, "receipt") > 2 {
+				t.Errorf("the worker gets %s", got)
+			}
+		})
+	}
 }

@@ -24,7 +24,7 @@ type downgrade struct {
 }
 
 func newDowngrade(t *testing.T, commit string) downgrade {
-	released, c := buildReleased(t, commit), harness.PrepareSingle(t)
+	released, c := harness.BuildReleased(t, commit), harness.PrepareSingle(t)
 	current, err := harness.Binary()
 	d := downgrade{operator.Cold{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}, current, released}
 	d.Must(err)
@@ -139,7 +139,7 @@ func TestDowngradeTo030KeepsEverythingOrIsRefused(t *testing.T) {
 	d.wantRefused("feature level 4")
 
 	// Version 0.4.0 leaves the commands with the deleted configs in the log.
-	d.startAs(buildReleased(t, commit040))
+	d.startAs(harness.BuildReleased(t, commit040))
 	d.Do("topic alter orders --config chronos.schedule.history.ms=6000 --config max.message.bytes=70000")
 	d.Do("share config jobs --default chronos.share.record.limit.enable")
 	d.Do("topic alter orders --default chronos.schedule.history.ms")

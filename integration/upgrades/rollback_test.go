@@ -14,7 +14,7 @@ import (
 // the next upgrade and chronos cluster upgrade may replicas move.
 func TestRollback(t *testing.T) {
 	t.Parallel()
-	released := buildReleased(t, commit020)
+	released := harness.BuildReleased(t, commit020)
 	w := &operator.Operator{World: workload.New(t, seeds.New(t), *operator.Timeout)}
 	current, err := harness.Binary()
 	w.Must(err)

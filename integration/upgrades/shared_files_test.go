@@ -18,7 +18,7 @@ import (
 // TestSharedFilesAndTheWayBack kills a node that writes shared files, restores a backup of it, and
 // returns it to the released version.
 func TestSharedFilesAndTheWayBack(t *testing.T) {
-	released := buildReleased(t, commit030)
+	released := harness.BuildReleased(t, commit030)
 	w := operator.NewBusy(t, harness.PrepareSingle(t))
 	s := w.Broker(1)
 	dir := " --data-dir " + s.DataDir()
@@ -71,7 +71,7 @@ func TestSharedFilesAndTheWayBack(t *testing.T) {
 // TestSharedFilesOfBrokers checks that brokers write shared files only from feature level 4 on, and
 // repair them from their replicas.
 func TestSharedFilesOfBrokers(t *testing.T) {
-	released := buildReleased(t, commit030)
+	released := harness.BuildReleased(t, commit030)
 	current, err := harness.Binary()
 	c := harness.PrepareCluster(t, make([]string, 3), "--rack", "r{n}")
 	for _, s := range c.Brokers {

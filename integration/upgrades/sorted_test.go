@@ -34,7 +34,7 @@ type reminders struct {
 // version, back, and forth again. The topic is paused until then, so the machine's speed does not matter.
 func TestReleasedRemindersAreSortedAndDelivered(t *testing.T) {
 	seeds.Long(t)
-	released := buildReleased(t, commit030)
+	released := harness.BuildReleased(t, commit030)
 	current, err := harness.Binary()
 	r := reminders{t, harness.Prepare(t, harness.Options{}), current}
 	r.must(err)

@@ -13,7 +13,7 @@ import (
 )
 
 func TestTiersAndTheWayBack(t *testing.T) {
-	released := buildReleased(t, commit030)
+	released := harness.BuildReleased(t, commit030)
 	o := operator.NewCold(t, harness.PrepareSingle(t, "--remote-storage", t.TempDir()))
 	s, dir := o.Server, " --data-dir "+o.Server.DataDir()
 	o.Do("topic create gone --config remote.storage.enable=true")

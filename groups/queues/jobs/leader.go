@@ -130,6 +130,8 @@ type jobScan struct {
 	log    dispatch.Log
 	buffer []byte
 	await  func(read func() error) error // waits for downloads
+
+	isUnique, isUnchecked bool // see addRecord
 }
 
 func (n *Service) handleJobs(
@@ -140,6 +142,7 @@ func (n *Service) handleJobs(
 		return jobsResponse{}, queues.LeaderError(err)
 	}
 	s := jobScan{jobsResponse: jobsResponse{Next: q.From, Room: q.Room}, q: q, group: group, log: l}
+	s.isUnique = l.Settings(group).IsUnique
 	downloads, cancel := context.WithTimeout(ctx, dispatch.DownloadWaitMax)
 	defer cancel()
 	s.await = func(read func() error) error { return n.Dispatcher.AwaitRead(downloads, read) }
@@ -198,6 +201,21 @@ func (s *jobScan) add(j listedJob) {
 	}
 }
 
+// addRecord is add for the job of a record in b. It leaves out a void job that waits to be tidied
+// away. If the partition cannot tell, the list shows its remaining jobs unchecked.
+func (s *jobScan) addRecord(job dispatch.Job, b batch.Batch, r batch.Record) {
+	j := listedJob{job, summaryOf(b, r, s.q.Values)}
+	if id := j.Summary.ScheduleID; len(id) > 0 && job.State != ledger.JobAcquired && !s.isUnchecked &&
+		s.log.HasCutoffs() {
+		c, err := s.log.Cutoffs(id)
+		if s.isUnchecked = err != nil; c.Voids(namedJobOf(r).Position, s.isUnique) {
+			s.Next = job.Offset + 1
+			return
+		}
+	}
+	s.add(j)
+}
+
 // addTracked adds the jobs of a page from the dispatcher, with the summaries of their records. It
 // adds at least the first of them, however much that costs.
 func (s *jobScan) addTracked(page *dispatch.JobPage) error {
@@ -229,7 +247,7 @@ func (s *jobScan) addTracked(page *dispatch.JobPage) error {
 			if err := dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
 				size += sizeOf(r)
 				if len(jobs) > 0 && jobs[0].Offset == offset && (len(jobs) == left || !s.Room.isFull()) {
-					s.add(listedJob{jobs[0], summaryOf(b, r, s.q.Values)})
+					s.addRecord(jobs[0], b, r)
 					jobs = jobs[1:]
 				}
 			}); err != nil {
@@ -293,8 +311,7 @@ func (s *jobScan) addUndelivered(end batch.Offset, isCommitted bool) error {
 			case s.Next > from && s.Room.isFull():
 				next = offset
 			default:
-				ready := dispatch.Job{Offset: offset, State: ledger.JobReady}
-				s.add(listedJob{ready, summaryOf(b, r, s.q.Values)})
+				s.addRecord(dispatch.Job{Offset: offset, State: ledger.JobReady}, b, r)
 			}
 		})
 		s.Next, s.Room.ScanBytes = next, s.Room.ScanBytes-size

@@ -41,6 +41,8 @@ type Job struct {
 	DeadLetter *DeadLetter    // nil unless the job is in the dead-letter topic
 	// Record is set only by ShowJob. It is nil if the record is gone.
 	Record *batch.Record
+
+	named queues.NamedJob // of a dead letter
 }
 
 // DeadLetter describes the dead letter of a job.
@@ -148,6 +150,7 @@ func (l *jobList) addPage(at cursor) (err error) {
 	}
 	if l.letters, err = l.n.openDeadLetters(l.ctx, l.group, l.known, q.Sees); err == nil {
 		err = l.addDeadLetters(at, nil)
+		l.hideVoidLetters()
 	}
 	l.lacksLetters = err != nil
 	return err
@@ -304,6 +307,9 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 	found := Job{Topic: one.Topic, Partition: one.Partition, Job: j.Job, Summary: j.Summary}
 	found.DeadLetter = &DeadLetter{
 		l.letters.topic, LetterRef{p.key.Index, one.at}, one.time, one.Message, p.IsClaimed(one.at),
+	}
+	if content != nil {
+		found.named = namedJobOf(*content)
 	}
 	if l.keepsRecords && content != nil {
 		found.Record = new(cloneRecord(*content))

@@ -15,7 +15,7 @@ import (
 )
 
 // This file handles the dead jobs whose schedule IDs have been cancelled or replaced, which are void.
-// A redrive asks for each job. Tidying only takes the void ones out of the lists and counts.
+// Redrives and lists ask for each job. Tidying takes the void ones out of the counts.
 
 // CancelJobs is like the method of queues.Node, but includes the dead jobs.
 func (n *Service) CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error) {
@@ -135,4 +135,22 @@ func (d *deadLetters) withoutVoid(
 func (r *redriveRecord) setPosition(p entry.Position) {
 	r.Headers = slices.DeleteFunc(r.Headers, func(h batch.Header) bool { return h.Key == batch.HeaderPosition })
 	r.Headers = append(r.Headers, batch.Header{Key: batch.HeaderPosition, Value: p.AppendText(nil)})
+}
+
+// hideVoidLetters removes the void dead letters from the page, as far as their leaders respond.
+func (l *jobList) hideVoidLetters() {
+	if !l.n.KeepsCutoffs() {
+		return
+	}
+	var letters []redriveRecord
+	for i := range l.page.Jobs {
+		j := &l.page.Jobs[i]
+		if topic := l.n.o.Replicas.Image().Topic(j.Topic); topic != nil && j.DeadLetter != nil &&
+			int(j.Partition) < len(topic.Partitions) {
+			letters = append(letters,
+				redriveRecord{to: queues.KeyOf(topic, j.Partition), at: batch.Offset(i), job: j.named})
+		}
+	}
+	_, _ = l.letters.withoutVoid(letters, false, func(r *redriveRecord) { l.page.Jobs[r.at] = Job{} })
+	l.page.Jobs = slices.DeleteFunc(l.page.Jobs, func(j Job) bool { return j.State == "" })
 }
