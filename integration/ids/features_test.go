@@ -1,0 +1,91 @@
+package ids
+
+import (
+	"flag"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+)
+
+var (
+	seedCount = flag.Uint64("ids.count", 0, "the number of seeds; 0 is the test's default")
+	without   = flag.String("ids.without", "", "features to leave out, separated by commas")
+	showsLogs = flag.Bool("ids.logs", false, "print the warnings of the simulated servers")
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
+
+type feature string
+
+const (
+	reuse        feature = "reuse"
+	faults       feature = "faults"
+	replicated   feature = "replicated"
+	transactions feature = "transactions"
+	recurrence   feature = "recurrence"
+	ordering     feature = "ordering"
+	fairness     feature = "fairness"
+	uniqueness   feature = "uniqueness"
+	retries      feature = "retries"
+	deadLetters  feature = "dead-letters"
+	redrives     feature = "redrives" // during the load; every run has one at its end
+	history      feature = "history"
+	tiering      feature = "tiering"
+	moves        feature = "moves"
+	replacement  feature = "replacement"
+	prefixes     feature = "prefixes"
+	abandonment  feature = "abandonment"
+	twoGroups    feature = "two-groups"
+	backlog      feature = "backlog" // The last group has no workers until the recovery.
+	skew         feature = "skew"
+)
+
+// chances gives the percentage of the seeds that have each feature.
+var chances = []struct {
+	feature feature
+	percent int
+}{
+	{reuse, 100}, {faults, 85}, {replicated, 65}, {transactions, 60}, {recurrence, 50}, {ordering, 30}, {fairness, 30},
+	{uniqueness, 35}, {retries, 60}, {deadLetters, 60}, {redrives, 40}, {history, 50}, {tiering, 30}, {moves, 30},
+	{replacement, 50}, {prefixes, 50}, {abandonment, 60}, {twoGroups, 60}, {backlog, 30}, {skew, 50},
+}
+
+type features []feature
+
+func featuresOf(seed uint64) (all features) {
+	rng := rand.New(rand.NewPCG(seed, 0))
+	for _, c := range chances {
+		if chance(rng, c.percent) && !slices.Contains(strings.Split(*without, ","), string(c.feature)) {
+			all = append(all, c.feature)
+		}
+	}
+	if !all.has(replicated) {
+		all = all.except(moves)
+	}
+	if !all.has(twoGroups) {
+		all = all.except(backlog)
+	}
+	return all
+}
+
+func (all features) has(f feature) bool { return slices.Contains(all, f) }
+
+func (all features) except(omitted ...feature) features {
+	return slices.DeleteFunc(slices.Clone(all), features(omitted).has)
+}
+
+// brokers returns the size of the cluster. Three replicas can only move among four brokers.
+func (all features) brokers() int {
+	switch {
+	case all.has(moves):
+		return 4
+	case all.has(replicated):
+		return 3
+	}
+	return 1
+}
+
+func chance(rng *rand.Rand, percent int) bool { return rng.IntN(100) < percent }

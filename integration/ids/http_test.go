@@ -1,0 +1,133 @@
+package ids
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/idoracle"
+)
+
+type object map[string]any
+
+// errNotSent means that the server cannot have received a request.
+var errNotSent = errors.New("no connection")
+
+// call sends a request to any broker. Without a body, it is a GET.
+func (r *run) call(rng *rand.Rand, path string, body object, into any) error {
+	return r.callBroker(rng.IntN(len(r.httpAddrs)), requestMax, path, body, into)
+}
+
+// callBroker sends a request once: it has a connection of its own, so the transport never repeats it.
+func (r *run) callBroker(broker int, timeout time.Duration, path string, body object, into any) error {
+	conn, err := r.connect(r.httpAddrs[broker], timeout)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	method, text := http.MethodGet, []byte(nil)
+	if body != nil {
+		method = http.MethodPost
+		text, _ = json.Marshal(body) // It has only plain values.
+	}
+	request, err := http.NewRequest(method, "http://"+r.httpAddrs[broker]+path, bytes.NewReader(text))
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	transport := http.Transport{
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }, DisableKeepAlives: true,
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	text, err = io.ReadAll(response.Body)
+	switch {
+	case response.StatusCode != http.StatusOK:
+		return fmt.Errorf("%s: %s", response.Status, bytes.Join(bytes.Fields(text), []byte(" ")))
+	case err != nil || into == nil:
+		return err
+	}
+	if plain, ok := into.(*string); ok {
+		*plain = string(text)
+		return nil
+	}
+	return json.Unmarshal(text, into)
+}
+
+// connect returns a connection that fails after the timeout.
+func (r *run) connect(addr string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestMax)
+	defer cancel()
+	conn, err := r.dial(ctx, "tcp", addr)
+	if err != nil {
+		return nil, errors.Join(errNotSent, err)
+	}
+	_ = conn.SetDeadline(time.Now().Add(timeout)) // The next use reports a closed connection.
+	return conn, nil
+}
+
+// post sends an operation once. isComplete judges the response in into.
+func (r *run) post(rng *rand.Rand, s step, path string, body object, into any, isComplete func() bool) {
+	broker := rng.IntN(len(r.httpAddrs))
+	s.Door += fmt.Sprint(", broker ", broker+1)
+	r.invoke("", s)
+	switch err := r.callBroker(broker, r.timeout(rng), path, body, into); {
+	case errors.Is(err, errNotSent):
+		s.IsAborted = true
+	case err != nil:
+		s.Door += fmt.Sprintf(", %.160v", err)
+	case isComplete():
+		r.acknowledge(s)
+	default:
+		s.Door += fmt.Sprintf(", %+v", into)
+	}
+}
+
+func (r *run) produceOverHTTP(rng *rand.Rand) {
+	partition := rng.Int32N(partitions)
+	s := r.next(rng, "HTTP record", partition, false)
+	schedule := object{}
+	for name, value := range s.schedule {
+		schedule[strings.Replace(name, "delay", "in", 1)] = value
+	}
+	record := object{"partition": partition, "key": s.key, "value": s.payload, "schedule": schedule}
+	r.post(rng, s, "/v1/topics/"+topic+"/records", record, nil, func() bool { return true })
+}
+
+func (r *run) cancelOverHTTP(rng *rand.Rand) {
+	s := r.next(rng, "HTTP command", 0, true)
+	command := object{"topic": topic, "id": s.ID}
+	if r.has(prefixes) && chance(rng, 30) {
+		s.Kind, s.ID = idoracle.CancelPrefix, s.ID[:len(s.ID)-1]
+		command = object{"topic": topic, "id_prefix": s.ID}
+	}
+	var result struct {
+		Cursor  string `json:"next_cursor"`
+		Offline []string
+		Jobs    struct{ Incomplete string }
+	}
+	r.post(rng, s, "/v1/schedules/cancel", command, &result, func() bool {
+		return result.Cursor == "" && len(result.Offline) == 0 && result.Jobs.Incomplete == ""
+	})
+}
+
+// trigger asks for an extra run. That is no operation of the history: the run belongs to the record.
+func (r *run) trigger(rng *rand.Rand) {
+	r.plan.mu.Lock()
+	n := r.plan.live[rng.IntN(liveIDs)]
+	r.plan.mu.Unlock()
+	if n != nil {
+		_ = r.call(rng, "/v1/schedules/trigger", object{"topic": topic, "id": n.id}, nil) // Most are refused.
+	}
+}

@@ -1,0 +1,207 @@
+package ids
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/idoracle"
+)
+
+const (
+	// The clients compete for liveIDs at a time. An ID is soon retired, because a later operation excuses the loss
+	// of a record: assertion 2 mainly tests an ID's last records.
+	liveIDs     = 6
+	liveOpsMax  = 6
+	totalOpsMax = 9 // including those after the ID was retired
+	runInterval = 200 * time.Millisecond
+	raceWaitMax = 300 * time.Millisecond
+)
+
+// plan chooses the IDs.
+type plan struct {
+	mu      sync.Mutex
+	live    [liveIDs]*name
+	retired []*name
+	names   int
+	values  int
+}
+
+type name struct {
+	id        string // Two IDs share the prefix that ends with the hyphen.
+	ops, life int
+	due       time.Time // of the latest record
+}
+
+// step is an operation that a client is about to send.
+type step struct {
+	*idoracle.Op
+	key, payload string
+	// schedule has the names of the chronos-schedule headers without that prefix.
+	schedule map[string]string
+	// pendingFor is the least time for which the record is pending.
+	pendingFor time.Duration
+}
+
+// pick returns an ID, and whether it was retired. By then, its jobs may be finished, dead, cleaned or tiered.
+func (p *plan) pick(rng *rand.Rand, isReused bool) (n *name, isOld bool) {
+	if isReused && len(p.retired) > 0 && chance(rng, 12) {
+		if n = p.retired[rng.IntN(len(p.retired))]; n.ops < totalOpsMax {
+			n.ops++
+			return n, true
+		}
+	}
+	slot := &p.live[rng.IntN(liveIDs)]
+	if n = *slot; n == nil || n.ops >= n.life || !isReused {
+		if n != nil {
+			p.retired = append(p.retired, n)
+		}
+		n = &name{id: fmt.Sprintf("k%d-%d", p.names/2, p.names%2), life: 1 + rng.IntN(liveOpsMax)}
+		*slot = n
+		p.names++
+	}
+	n.ops++
+	return n, false
+}
+
+// next plans an operation. For some cancellations, it waits until the record is about to be due.
+func (r *run) next(rng *rand.Rand, door string, partition int32, onlyCancels bool) step {
+	r.plan.mu.Lock()
+	n, isOld := r.plan.pick(rng, r.has(reuse))
+	s := step{Op: &idoracle.Op{ID: n.id, Door: door}, key: fmt.Sprint("key", partition, rng.IntN(4))}
+	if !onlyCancels {
+		s.Door += fmt.Sprint(", partition ", partition)
+	}
+	wait := time.Until(n.due) + between(rng, -4*time.Millisecond, 2*time.Millisecond)
+	if onlyCancels || n.ops > 1 && chance(rng, 25) || isOld && chance(rng, 60) {
+		s.Kind, s.schedule = idoracle.Cancel, map[string]string{"cancel": n.id}
+	} else {
+		r.plan.values++
+		s.Kind, s.Value = idoracle.Put, fmt.Sprint("v", r.plan.values)
+		r.schedule(rng, &s)
+		n.due = time.Now().Add(s.pendingFor)
+	}
+	r.plan.mu.Unlock()
+	s.payload = s.Value + " " + strings.Repeat(".", r.paddingBytes)
+	if s.Kind == idoracle.Cancel && wait < raceWaitMax && chance(rng, 70) {
+		time.Sleep(wait)
+	}
+	return s
+}
+
+func (r *run) schedule(rng *rand.Rand, s *step) {
+	s.schedule = map[string]string{"id": s.ID}
+	switch roll := rng.IntN(100); {
+	case r.has(recurrence) && chance(rng, 30):
+		count := []int{2, 5, 5}[rng.IntN(3)]
+		s.Rule, s.pendingFor = fmt.Sprint(count, " runs"), time.Duration(count)*runInterval
+		s.schedule["every"], s.schedule["count"] = runInterval.String(), fmt.Sprint(count)
+		return
+	case roll < 15:
+		return // An ID needs no delay.
+	case roll < 55:
+	case roll < 85:
+		s.pendingFor = between(rng, 5*time.Millisecond, raceWaitMax).Truncate(time.Millisecond)
+	default:
+		s.pendingFor = between(rng, time.Second, 4*time.Second).Truncate(time.Millisecond)
+	}
+	s.schedule["delay"] = fmt.Sprint(s.pendingFor.Milliseconds(), "ms")
+}
+
+func valueOf(payload string) string {
+	value, _, _ := strings.Cut(payload, " ")
+	return value
+}
+
+// headers returns names and values in turn.
+func (s step) headers() (all []string) {
+	for name, value := range s.schedule {
+		all = append(all, "chronos-schedule-"+name, value)
+	}
+	return all
+}
+
+// invoke adds operations to the history, just before they are sent. They then belong to the calling client until
+// the producers have stopped.
+func (r *run) invoke(stream string, steps ...step) {
+	const rounding = 2 * time.Millisecond // Servers count in milliseconds.
+	now := r.now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range steps {
+		s.Invoked, s.Stream, s.PendingUntil = now, stream, now+s.pendingFor-r.skewMax-rounding
+		r.ops = append(r.ops, s.Op)
+	}
+}
+
+func (r *run) acknowledge(steps ...step) {
+	now := r.now()
+	for _, s := range steps {
+		s.Acked = now
+	}
+}
+
+// transaction is the part of the history that one transaction has sent. It is aborted unless commit is called.
+type transaction struct {
+	*run
+	name  string
+	steps []step
+}
+
+func (r *run) newTransaction() *transaction {
+	return &transaction{run: r, name: fmt.Sprint("transaction ", int64(r.now()))}
+}
+
+func (x *transaction) add(partition int32, steps ...step) {
+	for _, s := range steps {
+		s.Transaction, s.IsAborted = x.name, true
+	}
+	x.invoke(fmt.Sprint(x.name, "/", partition), steps...)
+	x.steps = slices.Concat(x.steps, steps)
+}
+
+// commit calls end, which sends the commit.
+func (x *transaction) commit(end func() error) error {
+	now := x.now()
+	for _, s := range x.steps {
+		s.Invoked, s.IsAborted = now, false
+	}
+	err := end()
+	if err == nil {
+		x.acknowledge(x.steps...)
+	}
+	return err
+}
+
+// timeout returns how long a client waits for a response. A short time abandons the request.
+func (r *run) timeout(rng *rand.Rand) time.Duration {
+	if r.has(abandonment) && chance(rng, 6) {
+		return between(rng, 0, 4*time.Millisecond)
+	}
+	return requestMax
+}
+
+func (r *run) startProducers(c *crew, transactor *producer) {
+	const pause = 200 * time.Millisecond
+	for range 2 {
+		c.add(r.newRand(), 2*pause, (&producer{run: r}).produce)
+		c.add(r.newRand(), pause, r.produceOverHTTP)
+	}
+	c.add(r.newRand(), 2*pause, (&franz{run: r}).produce)
+	if r.has(reuse) {
+		c.add(r.newRand(), 2*pause, r.cancelOverHTTP)
+	}
+	if r.has(transactions) {
+		c.add(r.newRand(), 2*pause, transactor.transact)
+		c.add(r.newRand(), 4*pause, (&franz{run: r}).transact)
+	}
+	if r.has(recurrence) {
+		c.add(r.newRand(), pause, r.trigger)
+	}
+	for _, client := range r.clients {
+		c.add(r.newRand(), 2*pause, client)
+	}
+}

@@ -1,0 +1,102 @@
+package ids
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
+)
+
+const realSeeds = 4
+
+func TestRealBrokers(t *testing.T) {
+	if _, err := exec.LookPath("kcat"); err != nil {
+		harness.Missing(t, "kcat is not installed (Debian: apt-get install kcat): %v", err)
+	}
+	for seed := range seeds.First(cmp.Or(*seedCount, realSeeds)) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			r := newRun(t, seed, featuresOf(seed).except(skew))
+			startBrokers(r)
+			if !r.knowsReplacement() {
+				r.features = r.except(replacement, prefixes)
+			}
+			r.clients = append(r.clients, r.produceWithKcat)
+			r.perform()
+		})
+	}
+}
+
+func startBrokers(r *run) {
+	args := append([]string{"--segment-size", "1MiB", "--remote-storage", r.t.TempDir()}, serverFlags...)
+	var c *harness.Cluster
+	if r.has(replicated) {
+		c = harness.PrepareCluster(r.t, make([]string, r.brokers()), args...)
+	} else {
+		c = harness.PrepareSingle(r.t, args...)
+	}
+	c.UpAll()
+	r.site = site{kafkaAddrs: c.Addrs(), dial: harness.DialClient, paddingBytes: 24 << 10}
+	for _, s := range c.Brokers {
+		r.httpAddrs = append(r.httpAddrs, s.HTTPAddr())
+	}
+	r.disturb = func(rng *rand.Rand) string {
+		node := r.anyNode(rng)
+		s, what := c.Broker(node), "is killed"
+		if r.has(replicated) && chance(rng, 30) {
+			s.Pause()
+			time.Sleep(between(rng, time.Second, 4*time.Second))
+			s.Resume()
+			return fmt.Sprintf("broker %d is frozen", node)
+		}
+		s.Kill()
+		if chance(rng, 35) {
+			what += ", and loses its index"
+			if err := os.RemoveAll(filepath.Join(s.DataDir(), "index")); err != nil {
+				r.t.Fatal(err)
+			}
+		}
+		time.Sleep(between(rng, 0, time.Second))
+		s.Up()
+		return fmt.Sprint("broker ", node, " ", what)
+	}
+}
+
+// knowsReplacement is false for version 0.4.0, whose prefixes do not reach jobs either.
+func (r *run) knowsReplacement() bool {
+	rng := r.newRand()
+	var got struct{ Configs []struct{ Name string } }
+	r.must("create a topic", func() error { return r.call(rng, "/v1/queues", object{"name": "probe", "partitions": 1}, nil) })
+	r.must("list its configs", func() error { return r.call(rng, "/v1/topics/probe/configs", nil, &got) })
+	return strings.Contains(fmt.Sprint(got), "chronos.schedule.replace.jobs")
+}
+
+// produceWithKcat sends one operation with librdkafka, which retries it.
+func (r *run) produceWithKcat(rng *rand.Rand) {
+	partition := rng.Int32N(partitions)
+	s := r.next(rng, "kcat", partition, false)
+	args := []string{
+		"-P", "-E", "-b", strings.Join(r.kafkaAddrs, ","), "-t", topic, "-p", fmt.Sprint(partition), "-k", s.key,
+		"-X", "enable.idempotence=true", "-X", "message.timeout.ms=8000",
+	}
+	for name, value := range s.schedule {
+		args = append(args, "-H", "chronos-schedule-"+name+"="+value)
+	}
+	ctx, cancel := context.WithTimeout(r.t.Context(), 2*requestMax)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "kcat", args...)
+	cmd.Stdin = strings.NewReader(s.payload + "\n")
+	r.invoke("", s)
+	if out, err := cmd.CombinedOutput(); err == nil && !strings.Contains(string(out), "Delivery failed") {
+		r.acknowledge(s)
+	}
+}

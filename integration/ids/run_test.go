@@ -1,0 +1,307 @@
+package ids
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/idoracle"
+)
+
+const (
+	topic      = "jobs"
+	partitions = 3
+	// requestMax is how long a client waits for one response.
+	requestMax = 5 * time.Second
+	// quietTime is how long a healthy site may work on a request whose client has left.
+	quietTime = 10 * time.Second
+	lockTime  = 3 * time.Second
+	// The load lasts for loadTime, and on a busy machine until it has sent opsMin operations.
+	loadTime = 20 * time.Second
+	opsMin   = 600
+	// patience bounds each step that must succeed.
+	patience = time.Minute
+	// violationsShown bounds the histories that a failed run prints.
+	violationsShown = 3
+)
+
+// serverFlags make cleaning, tiering and the expiry of locks happen within a run.
+var serverFlags = []string{
+	"--retention-check-interval", "1s", "--compaction-check-interval", "1s",
+	"--group-share-min-record-lock-duration", lockTime.String(),
+}
+
+// site is a cluster or a single node, as its clients see it.
+type site struct {
+	kafkaAddrs, httpAddrs []string
+	dial                  func(ctx context.Context, network, addr string) (net.Conn, error)
+	// disturb causes one fault, repairs it, and returns its description.
+	disturb func(rng *rand.Rand) string
+	// clients are further producers, each of which is called repeatedly.
+	clients []func(rng *rand.Rand)
+	// paddingBytes in each record fill segments, so that they are cleaned and tiered.
+	paddingBytes int
+	// skewMax bounds the difference between the clocks of two brokers.
+	skewMax time.Duration
+}
+
+// run is the load of one seed, and its history.
+type run struct {
+	site
+	features
+	t       *testing.T
+	seed    uint64
+	began   time.Time
+	actors  uint64 // numbers their random generators
+	plan    plan
+	faults  []string
+	holds   [2]atomic.Bool // by group: its workers do not fetch
+	isFinal atomic.Bool    // The recovery is over, and every attempt succeeds.
+
+	mu      sync.Mutex
+	last    idoracle.Time
+	ops     []*idoracle.Op
+	history idoracle.History
+}
+
+func newRun(t *testing.T, seed uint64, f features) *run {
+	return &run{t: t, seed: seed, features: f, began: time.Now()}
+}
+
+// now returns a time that is greater than all earlier results.
+func (r *run) now() idoracle.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.last = max(r.last+1, time.Since(r.began))
+	return r.last
+}
+
+func (r *run) newRand() *rand.Rand {
+	r.actors++
+	return rand.New(rand.NewPCG(r.seed, r.actors))
+}
+
+func between(rng *rand.Rand, low, high time.Duration) time.Duration {
+	return low + time.Duration(rng.Int64N(int64(high-low)))
+}
+
+// crew is a set of goroutines that repeat their steps until stop is called.
+type crew struct {
+	isStopped atomic.Bool
+	running   sync.WaitGroup
+}
+
+func (c *crew) add(rng *rand.Rand, pauseMax time.Duration, step func(*rand.Rand)) {
+	c.running.Go(func() {
+		for !c.isStopped.Load() {
+			step(rng)
+			time.Sleep(between(rng, 0, pauseMax))
+		}
+	})
+}
+
+func (c *crew) stop() {
+	c.isStopped.Store(true)
+	c.running.Wait()
+}
+
+// must repeats a step until it succeeds.
+func (r *run) must(what string, step func() error) {
+	r.t.Helper()
+	if err := persist(step); err != nil {
+		r.t.Fatalf("seed %d %v: %s: %v\n%s", r.seed, r.features, what, err, strings.Join(r.faults, "\n"))
+	}
+}
+
+func persist(step func() error) error {
+	for end := time.Now().Add(patience); ; time.Sleep(250 * time.Millisecond) {
+		if err := step(); err == nil || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+// perform runs the load for a while, recovers, drains the queues and checks the history.
+func (r *run) perform() {
+	rng := r.newRand()
+	r.createQueues(rng)
+	var producers, workers crew
+	defer workers.stop()
+	defer producers.stop()
+	transactor := &producer{run: r, transactionalID: "raw"}
+	r.startProducers(&producers, transactor)
+	r.startWorkers(&workers, &producers)
+	for began := time.Now(); r.needsLoad(time.Since(began)); {
+		time.Sleep(between(rng, time.Second, 3*time.Second))
+		if from := r.now(); r.has(moves) && chance(rng, 40) {
+			r.faults = append(r.faults, fmt.Sprintf("%.3f: %s", from.Seconds(), r.move(rng)))
+		} else if r.has(faults) {
+			what := r.disturb(rng)
+			r.faults = append(r.faults, fmt.Sprintf("%.3f to %.3f: %s", from.Seconds(), r.now().Seconds(), what))
+		}
+	}
+	producers.stop()
+	r.holds[0].Store(true) // The last operations must still have their jobs after the recovery.
+	r.holds[1].Store(true)
+	r.must("end the last transaction", func() error { return transactor.initialize(rng) })
+	r.must("reach all partitions", func() error { return r.readJobs(rng) })
+	time.Sleep(quietTime)
+	r.history.Recovered = r.now()
+	r.isFinal.Store(true)
+	r.must("drain the queues", func() error { return r.checkDrained(rng) })
+	workers.stop()
+	r.must("read the topic", func() error { return r.readJobs(rng) })
+	r.judge()
+	r.checkCleaning()
+}
+
+func (r *run) needsLoad(after time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return after < loadTime || len(r.ops) < opsMin && after < patience
+}
+
+func (r *run) createQueues(rng *rand.Rand) {
+	r.history.Groups = []idoracle.Group{{Name: "first", IsUnique: r.has(uniqueness)}}
+	if r.has(twoGroups) {
+		r.history.Groups = append(r.history.Groups, idoracle.Group{Name: "second"})
+	}
+	for _, g := range r.history.Groups {
+		queue := object{
+			"name": topic, "group": g.Name, "partitions": partitions, "attempts": 3, "backoff": "300ms",
+			"lock": lockTime.String(), "unique": g.IsUnique, "ordered": r.has(ordering),
+			"fair": r.has(fairness) || r.has(ordering),
+		}
+		r.must("create a queue", func() error { return r.call(rng, "/v1/queues", queue, nil) })
+	}
+	configs := object{"chronos.share.retention.wait": "true"}
+	if !r.has(history) {
+		configs["chronos.schedule.history.ms"] = "0"
+	}
+	if r.has(tiering) {
+		configs["remote.storage.enable"], configs["local.retention.bytes"] = "true", "0"
+	}
+	if r.history.ReplacesJobs = r.has(replacement); r.history.ReplacesJobs {
+		configs["chronos.schedule.replace.jobs"] = "true"
+	}
+	r.must("configure the topic", func() error {
+		return r.call(rng, "/v1/topics/"+topic+"/configs", object{"set": configs}, nil)
+	})
+	time.Sleep(time.Second) // Brokers apply a config shortly after its acknowledgement.
+}
+
+func (r *run) move(rng *rand.Rand) string {
+	to := rng.Perm(len(r.httpAddrs))[:3]
+	for i := range to {
+		to[i]++
+	}
+	move := object{"topic": topic, "partitions": []int{rng.IntN(partitions)}, "to": to}
+	return fmt.Sprint("move ", move, ": ", r.call(rng, "/v1/cluster/move", move, nil))
+}
+
+// checkDrained redrives the dead jobs, and fails unless nothing is left to run. It asks in the order in which a
+// record passes through the states, so that it misses none.
+func (r *run) checkDrained(rng *rand.Rand) error {
+	var count struct {
+		Pending int
+		Offline []string
+	}
+	if err := r.call(rng, "/v1/schedules/count?topic="+topic, nil, &count); err != nil {
+		return err
+	}
+	var errs []error
+	if count.Pending+len(count.Offline) > 0 {
+		errs = append(errs, fmt.Errorf("the schedule has %+v", count))
+	}
+	for _, g := range r.history.Groups {
+		var share struct {
+			Partitions []struct{ Start, End int64 }
+		}
+		errs = append(errs, r.call(rng, "/v1/shares/"+g.Name, nil, &share))
+		drained := 0
+		for _, p := range share.Partitions {
+			if p.Start == p.End && p.End > 0 {
+				drained++
+			}
+		}
+		if drained < partitions {
+			errs = append(errs, fmt.Errorf("the group %s has %+v", g.Name, share))
+		}
+		errs = append(errs, r.redrive(rng, g.Name))
+	}
+	return errors.Join(errs...)
+}
+
+// redrive fails unless the group had no dead job.
+func (r *run) redrive(rng *rand.Rand, group string) error {
+	var result struct{ Sent, Left int }
+	if err := r.call(rng, "/v1/shares/"+group+"/redrive", object{}, &result); err != nil {
+		return err
+	}
+	if result.Sent+result.Left > 0 {
+		return fmt.Errorf("the redrive of %s has %+v", group, result)
+	}
+	return nil
+}
+
+// checkCleaning fails if the staging logs are larger than the records that were sent, and so were never cleaned.
+func (r *run) checkCleaning() {
+	sent := 0
+	for _, o := range r.ops {
+		if o.Kind == idoracle.Put && o.Acked != 0 {
+			sent += r.paddingBytes
+		}
+	}
+	for broker := range r.httpAddrs {
+		r.must("clean the staging logs", func() error {
+			var metrics string
+			if err := r.callBroker(broker, requestMax, "/metrics", nil, &metrics); err != nil {
+				return err
+			}
+			var size float64
+			_, rest, _ := strings.Cut(metrics, `chronos_log_bytes{log="staging"}`)
+			if _, err := fmt.Sscan(rest, &size); err != nil || int(size) < sent {
+				return err
+			}
+			return fmt.Errorf("broker %d has %.0f bytes after %d were sent", broker+1, size, sent)
+		})
+	}
+}
+
+func (r *run) judge() {
+	h, acked := &r.history, map[idoracle.Kind]int{}
+	for _, o := range r.ops {
+		if h.Ops = append(h.Ops, *o); o.Acked != 0 {
+			acked[o.Kind]++
+		}
+	}
+	result := idoracle.Check(h)
+	var byAssertion [4]int
+	var report strings.Builder
+	for _, v := range result.Violations {
+		if byAssertion[v.Assertion]++; byAssertion[v.Assertion] <= violationsShown {
+			fmt.Fprintf(&report, "\nID %s violates assertion %d: %s\n%s", v.ID, v.Assertion, v.Reason, h.Describe(v.ID))
+		}
+	}
+	summary := fmt.Sprintf("seed %d %v: %d operations, acknowledged %v; %d IDs, %d undecided; %d jobs, %d voided; "+
+		"%d attempts; recovered at %.0f s, drained at %.0f s", r.seed, r.features, len(h.Ops), acked, result.IDs, result.Undecided, len(h.Jobs), result.Voided,
+		len(h.Attempts), h.Recovered.Seconds(), r.now().Seconds())
+	isIdle := acked[idoracle.Put] < 50 || len(h.Attempts) < 20 || result.Undecided > result.IDs/10
+	isUncontested := r.has(reuse) && (acked[idoracle.Cancel] < 20 || result.Voided == 0)
+	switch {
+	case len(result.Violations) > 0:
+		r.t.Errorf("%s\nviolations of each assertion: %v\n%s\n%s", summary, byAssertion[1:],
+			strings.Join(r.faults, "\n"), &report)
+	case isIdle || isUncontested:
+		r.t.Errorf("the run was too idle to mean anything: %s\n%s", summary, strings.Join(r.faults, "\n"))
+	default:
+		r.t.Log(summary)
+	}
+}
