@@ -110,7 +110,7 @@ func TestHistories(t *testing.T) {
 		{"an unanswered put replaces nothing", "replace;" + x + "put y 20 0; job y 1; ok x 200 gh; ok y 200 gh", 3},
 		{"a prefix stops halfway", x + "prefix - 10 0 id=; ok x 200 g", 0},
 		{"an acknowledged prefix is exact", x + "prefix - 10 11 id=; ok x 200 g", 1},
-		{"an aborted cancellation applies", x + "cancel - 10 0 aborted", 3},
+		{"an aborted cancellation applies", x + "cancel - 10 0 txn=t aborted", 3},
 		{"an aborted put applies", "put x 1 0 aborted; job x 0; ok x 5 gh", 3},
 		{"half a commit", x + "cancel - 10 0 txn=t; put y 10 0 txn=t id=b; job y 0; ok y 30 gh; ok x 200 gh", 3},
 		{

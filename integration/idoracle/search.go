@@ -57,6 +57,7 @@ func (s *search) run(r rules) bool {
 	for _, f := range s.facts {
 		isAssumed := f.Transaction != "" && f.Transaction == r.assumed.transaction
 		switch {
+		case f.IsAborted && f.Transaction == "": // It was never sent.
 		case f.Acked == 0 && r.excusesUnanswered:
 			s.hasPartial = true
 			if f.wasSeen() {

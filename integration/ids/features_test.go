@@ -48,25 +48,26 @@ var chances = []struct {
 	feature feature
 	percent int
 }{
-	{reuse, 100}, {faults, 85}, {replicated, 65}, {transactions, 60}, {recurrence, 50}, {ordering, 30}, {fairness, 30},
-	{uniqueness, 35}, {retries, 60}, {deadLetters, 60}, {redrives, 40}, {history, 50}, {tiering, 30}, {moves, 30},
-	{replacement, 50}, {prefixes, 50}, {abandonment, 60}, {twoGroups, 60}, {backlog, 30}, {skew, 50},
+	{reuse, 100}, {faults, 85}, {transactions, 60}, {recurrence, 50}, {ordering, 30}, {fairness, 30},
+	{uniqueness, 35}, {retries, 60}, {deadLetters, 60}, {redrives, 40}, {history, 50}, {tiering, 30}, {moves, 25},
+	{replacement, 50}, {prefixes, 50}, {abandonment, 60}, {backlog, 30}, {skew, 50}, {replicated, 50}, {twoGroups, 50},
 }
 
 type features []feature
 
+// seedBlock is the default number of seeds. The seeds of one block draw from different quarters of the percentages,
+// so together they have every feature.
+const seedBlock = 4
+
 func featuresOf(seed uint64) (all features) {
-	rng := rand.New(rand.NewPCG(seed, 0))
+	const part = 100 / seedBlock
+	rng := rand.New(rand.NewPCG(seed/seedBlock, 0))
 	for _, c := range chances {
-		if chance(rng, c.percent) && !slices.Contains(strings.Split(*without, ","), string(c.feature)) {
+		roll := rng.Perm(seedBlock)[seed%seedBlock]*part + rng.IntN(part)
+		isImplied := c.feature == replicated && all.has(moves) || c.feature == twoGroups && all.has(backlog)
+		if (roll < c.percent || isImplied) && !slices.Contains(strings.Split(*without, ","), string(c.feature)) {
 			all = append(all, c.feature)
 		}
-	}
-	if !all.has(replicated) {
-		all = all.except(moves)
-	}
-	if !all.has(twoGroups) {
-		all = all.except(backlog)
 	}
 	return all
 }

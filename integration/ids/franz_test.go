@@ -48,7 +48,8 @@ func (f *franz) send(rng *rand.Rand, door string, onSend func(int32, step), onAc
 		s := f.next(rng, door, partition, false)
 		record := &kgo.Record{Topic: topic, Partition: partition, Key: []byte(s.key), Value: []byte(s.payload)}
 		for name, value := range s.schedule {
-			record.Headers = append(record.Headers, kgo.RecordHeader{Key: "chronos-schedule-" + name, Value: []byte(value)})
+			header := kgo.RecordHeader{Key: "chronos-schedule-" + name, Value: []byte(value)}
+			record.Headers = append(record.Headers, header)
 		}
 		onSend(partition, s)
 		inFlight.Add(1)

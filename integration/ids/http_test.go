@@ -44,7 +44,8 @@ func (r *run) callBroker(broker int, timeout time.Duration, path string, body ob
 	}
 	request.Header.Set("Content-Type", "application/json")
 	transport := http.Transport{
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }, DisableKeepAlives: true,
+		DialContext:       func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+		DisableKeepAlives: true,
 	}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
@@ -57,10 +58,6 @@ func (r *run) callBroker(broker int, timeout time.Duration, path string, body ob
 		return fmt.Errorf("%s: %s", response.Status, bytes.Join(bytes.Fields(text), []byte(" ")))
 	case err != nil || into == nil:
 		return err
-	}
-	if plain, ok := into.(*string); ok {
-		*plain = string(text)
-		return nil
 	}
 	return json.Unmarshal(text, into)
 }

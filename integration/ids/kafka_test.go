@@ -7,7 +7,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -146,7 +145,8 @@ func (p *producer) initialize(rng *rand.Rand) error {
 	var got kmsg.InitProducerIDResponse
 	err := p.askCoordinator(rng, requestMax, request, &got, func() int16 { return got.ErrorCode })
 	*p = producer{
-		run: p.run, transactionalID: p.transactionalID, isReady: err == nil, id: got.ProducerID, epoch: got.ProducerEpoch,
+		run: p.run, transactionalID: p.transactionalID, isReady: err == nil,
+		id: got.ProducerID, epoch: got.ProducerEpoch,
 	}
 	return err
 }
@@ -285,7 +285,8 @@ func (p *producer) sendInTransaction(rng *rand.Rand, x *transaction) error {
 	}
 	if err := retry(func() error {
 		var got kmsg.AddPartitionsToTxnResponse
-		return p.askCoordinator(rng, requestMax, request, &got, func() int16 { return got.Topics[0].Partitions[0].ErrorCode })
+		code := func() int16 { return got.Topics[0].Partitions[0].ErrorCode }
+		return p.askCoordinator(rng, requestMax, request, &got, code)
 	}); err != nil {
 		return err
 	}
@@ -311,8 +312,10 @@ func jobsIn(partition int32, raw []byte) (jobs []idoracle.Job, end int64, _ erro
 		for _, record := range records {
 			j := idoracle.Job{Partition: partition, Offset: b.FirstOffset + int64(record.OffsetDelta)}
 			j.Value = valueOf(string(record.Value))
-			if i := slices.IndexFunc(record.Headers, func(h kmsg.Header) bool { return h.Key == positionHeader }); i >= 0 {
-				j.Position = string(record.Headers[i].Value)
+			for _, h := range record.Headers {
+				if h.Key == positionHeader {
+					j.Position = string(h.Value)
+				}
 			}
 			jobs = append(jobs, j)
 		}
@@ -333,7 +336,9 @@ func (r *run) readJobs(rng *rand.Rand) error {
 			from.Partition, from.FetchOffset, from.PartitionMaxBytes = partition, next, 8<<20
 			request := kmsg.NewPtrFetchRequest()
 			request.MaxWaitMillis, request.MinBytes = 1000, 1
-			request.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
+			request.Topics = []kmsg.FetchRequestTopic{{
+				Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{from},
+			}}
 			var response kmsg.FetchResponse
 			if err := r.ask(node, requestMax, request, &response); err != nil {
 				return err

@@ -16,13 +16,11 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
-const realSeeds = 4
-
 func TestRealBrokers(t *testing.T) {
 	if _, err := exec.LookPath("kcat"); err != nil {
 		harness.Missing(t, "kcat is not installed (Debian: apt-get install kcat): %v", err)
 	}
-	for seed := range seeds.First(cmp.Or(*seedCount, realSeeds)) {
+	for seed := range seeds.First(cmp.Or(*seedCount, seedBlock)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			r := newRun(t, seed, featuresOf(seed).except(skew))
@@ -39,20 +37,23 @@ func TestRealBrokers(t *testing.T) {
 func startBrokers(r *run) {
 	args := append([]string{"--segment-size", "1MiB", "--remote-storage", r.t.TempDir()}, serverFlags...)
 	var c *harness.Cluster
-	if r.has(replicated) {
+	if r.brokers() > 1 {
 		c = harness.PrepareCluster(r.t, make([]string, r.brokers()), args...)
 	} else {
 		c = harness.PrepareSingle(r.t, args...)
 	}
 	c.UpAll()
-	r.site = site{kafkaAddrs: c.Addrs(), dial: harness.DialClient, paddingBytes: 24 << 10}
+	r.site = site{kafkaAddrs: c.Addrs(), dial: harness.DialClient}
+	if r.has(tiering) {
+		r.paddingBytes = 24 << 10
+	}
 	for _, s := range c.Brokers {
 		r.httpAddrs = append(r.httpAddrs, s.HTTPAddr())
 	}
 	r.disturb = func(rng *rand.Rand) string {
 		node := r.anyNode(rng)
 		s, what := c.Broker(node), "is killed"
-		if r.has(replicated) && chance(rng, 30) {
+		if r.brokers() > 1 && chance(rng, 30) {
 			s.Pause()
 			time.Sleep(between(rng, time.Second, 4*time.Second))
 			s.Resume()
@@ -75,7 +76,8 @@ func startBrokers(r *run) {
 func (r *run) knowsReplacement() bool {
 	rng := r.newRand()
 	var got struct{ Configs []struct{ Name string } }
-	r.must("create a topic", func() error { return r.call(rng, "/v1/queues", object{"name": "probe", "partitions": 1}, nil) })
+	queue := object{"name": "probe", "partitions": 1}
+	r.must("create a topic", func() error { return r.call(rng, "/v1/queues", queue, nil) })
 	r.must("list its configs", func() error { return r.call(rng, "/v1/topics/probe/configs", nil, &got) })
 	return strings.Contains(fmt.Sprint(got), "chronos.schedule.replace.jobs")
 }

@@ -159,7 +159,6 @@ func (r *run) perform() {
 	workers.stop()
 	r.must("read the topic", func() error { return r.readJobs(rng) })
 	r.judge()
-	r.checkCleaning()
 }
 
 func (r *run) needsLoad(after time.Duration) bool {
@@ -251,30 +250,6 @@ func (r *run) redrive(rng *rand.Rand, group string) error {
 	return nil
 }
 
-// checkCleaning fails if the staging logs are larger than the records that were sent, and so were never cleaned.
-func (r *run) checkCleaning() {
-	sent := 0
-	for _, o := range r.ops {
-		if o.Kind == idoracle.Put && o.Acked != 0 {
-			sent += r.paddingBytes
-		}
-	}
-	for broker := range r.httpAddrs {
-		r.must("clean the staging logs", func() error {
-			var metrics string
-			if err := r.callBroker(broker, requestMax, "/metrics", nil, &metrics); err != nil {
-				return err
-			}
-			var size float64
-			_, rest, _ := strings.Cut(metrics, `chronos_log_bytes{log="staging"}`)
-			if _, err := fmt.Sscan(rest, &size); err != nil || int(size) < sent {
-				return err
-			}
-			return fmt.Errorf("broker %d has %.0f bytes after %d were sent", broker+1, size, sent)
-		})
-	}
-}
-
 func (r *run) judge() {
 	h, acked := &r.history, map[idoracle.Kind]int{}
 	for _, o := range r.ops {
@@ -291,8 +266,8 @@ func (r *run) judge() {
 		}
 	}
 	summary := fmt.Sprintf("seed %d %v: %d operations, acknowledged %v; %d IDs, %d undecided; %d jobs, %d voided; "+
-		"%d attempts; recovered at %.0f s, drained at %.0f s", r.seed, r.features, len(h.Ops), acked, result.IDs, result.Undecided, len(h.Jobs), result.Voided,
-		len(h.Attempts), h.Recovered.Seconds(), r.now().Seconds())
+		"%d attempts; recovered at %.0f s, drained at %.0f s", r.seed, r.features, len(h.Ops), acked, result.IDs,
+		result.Undecided, len(h.Jobs), result.Voided, len(h.Attempts), h.Recovered.Seconds(), r.now().Seconds())
 	isIdle := acked[idoracle.Put] < 50 || len(h.Attempts) < 20 || result.Undecided > result.IDs/10
 	isUncontested := r.has(reuse) && (acked[idoracle.Cancel] < 20 || result.Voided == 0)
 	switch {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"reflect"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"go.uber.org/zap/zaptest"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
@@ -29,19 +31,21 @@ import (
 )
 
 const (
-	simulatedSeeds = 6
-	dataDir        = "/data"
-	offsetMax      = 400 * time.Millisecond
+	dataDir   = "/data"
+	offsetMax = 400 * time.Millisecond
 )
 
 func TestSimulatedQueues(t *testing.T) {
-	for seed := range seeds.First(cmp.Or(*seedCount, simulatedSeeds)) {
+	for seed := range seeds.First(cmp.Or(*seedCount, seedBlock)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			r := newRun(t, seed, featuresOf(seed))
 			s := simulate(r)
 			defer s.stop()
 			r.perform()
+			if s.cleanings.Load() == 0 || r.has(tiering) && len(s.store.Keys("")) < 2*partitions {
+				t.Errorf("seed %d %v has not cleaned or tiered its logs", seed, r.features)
+			}
 		})
 	}
 }
@@ -57,6 +61,7 @@ type simulation struct {
 	listeners  sync.Map // of *listener, by address
 	store      tiertest.Store
 	latencyMax time.Duration
+	cleanings  atomic.Int64 // of staging logs
 }
 
 type machine struct {
@@ -130,7 +135,7 @@ func (s *simulation) start(rng *rand.Rand, machines []*machine) {
 				return
 			}
 			p.isServing.Store(true)
-			<-p.life.Done()
+			checkpoint(p.life, *hook[*replication.Manager](one, "replicas"))
 			_ = one.Close() // The process is dead.
 		})
 	}
@@ -161,9 +166,18 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 			}
 		},
 	}
+	encoder := zapcore.NewJSONEncoder(zapcore.EncoderConfig{})
+	discard := zapcore.NewCore(encoder, zapcore.AddSync(io.Discard), zap.InfoLevel)
+	core := zapcore.RegisterHooks(discard, func(e zapcore.Entry) error {
+		if e.Message == "removed finished records from the staging log" {
+			s.cleanings.Add(1)
+		}
+		return nil
+	})
 	if *showsLogs {
-		o.Logger = zaptest.NewLogger(s.t, zaptest.Level(zap.WarnLevel)).Named(fmt.Sprint("broker", m.id))
+		core = zapcore.NewTee(core, zaptest.NewLogger(s.t, zaptest.Level(zap.WarnLevel)).Core())
 	}
+	o.Logger = zap.New(core).With(zap.Int("broker", m.id))
 	c := &o.Config
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	c.Register(flags)
@@ -178,8 +192,8 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 		}
 		o.PeerListener, c.Cluster.Peers = s.listen(p, peerPorts), strings.Join(peers, ",")
 	}
-	setHook(&o, "peerNetwork", p)
-	setHook(&o, "tuneStorage", func(o *replication.Options) {
+	*hook[cluster.Network](&o, "peerNetwork") = p
+	*hook[func(*replication.Options)](&o, "tuneStorage") = func(o *replication.Options) {
 		p.broker.Store(o.Broker)
 		o.SegmentBytes, o.JournalBytes, o.DiskReserve, o.WheelSize = 16<<10, 2<<20, 1<<20, 512
 		o.CompactionMapBytes = 64 << 10
@@ -187,14 +201,31 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 			Open:        func(context.Context) (objectstore.Store, error) { return storeClient{&s.store, p.life}, nil },
 			DeleteDelay: time.Second, Sizes: tier.Sizes{ObjectBytes: 32 << 10, BlockBytes: 8 << 10, PageObjects: 4},
 		}
-	})
+	}
 	return o
 }
 
-// setHook sets one of the fields for tests, which are unexported because they are no part of the server's API.
-func setHook(o *server.Options, name string, value any) {
-	field := reflect.ValueOf(o).Elem().FieldByName(name)
-	reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Set(reflect.ValueOf(value))
+// hook returns a field that the server's own tests use. It is unexported, because it is no part of the server's API.
+func hook[T any](owner any, name string) *T {
+	field := reflect.ValueOf(owner).Elem().FieldByName(name)
+	return reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Interface().(*T)
+}
+
+// checkpoint runs until the process dies. Cleaning ends at the last checkpoint, and a server with so little data
+// makes only one a minute.
+func checkpoint(life context.Context, replicas *replication.Manager) {
+	for turn := int32(0); ; turn++ {
+		select {
+		case <-life.Done():
+			return
+		case <-time.After(700 * time.Millisecond):
+		}
+		if t := replicas.Image().Topic(topic); t != nil {
+			if p, err := replicas.Partition(t.ID, turn%partitions); err == nil {
+				_ = p.Checkpoint(life.Done()) // The next turn tries again.
+			}
+		}
+	}
 }
 
 func (s *simulation) causeFault(rng *rand.Rand) string {

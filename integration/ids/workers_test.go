@@ -122,7 +122,8 @@ func (r *run) workOverKafka(rng *rand.Rand, group string) {
 	fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxRecords, fetch.BatchSize = int32(pollTime.Milliseconds()), 1, 20, 20
 	fetch.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: t.TopicID}}
 	for p := range int32(partitions) {
-		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p})
+		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions,
+			kmsg.ShareFetchRequestTopicPartition{Partition: p})
 	}
 	var response kmsg.ShareFetchResponse
 	a := idoracle.Attempt{Group: group, Began: r.now()}
@@ -148,7 +149,8 @@ func (r *run) workOverKafka(rng *rand.Rand, group string) {
 	}
 	var result kmsg.ShareAcknowledgeResponse
 	err = exchange(conn, &kmsg.ShareAcknowledgeRequest{
-		GroupID: &group, MemberID: fetch.MemberID, ShareSessionEpoch: -1, Topics: []kmsg.ShareAcknowledgeRequestTopic{acks},
+		GroupID: &group, MemberID: fetch.MemberID, ShareSessionEpoch: -1,
+		Topics: []kmsg.ShareAcknowledgeRequestTopic{acks},
 	}, &result)
 	err = errors.Join(err, kerr.ErrorForCode(result.ErrorCode))
 	for _, t := range result.Topics {
@@ -163,12 +165,13 @@ func (r *run) workOverKafka(rng *rand.Rand, group string) {
 
 // acquiredIn omits the records that are in a response only because they share a batch with an acquired one.
 func (r *run) acquiredIn(p *kmsg.ShareFetchResponseTopicPartition) []idoracle.Job {
+	type acquired = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord
 	jobs, _, err := jobsIn(p.Partition, p.Records)
 	if err != nil {
 		r.t.Errorf("decode a share fetch of partition %d: %v", p.Partition, err)
 	}
 	return slices.DeleteFunc(jobs, func(j idoracle.Job) bool {
-		return !slices.ContainsFunc(p.AcquiredRecords, func(a kmsg.ShareFetchResponseTopicPartitionAcquiredRecord) bool {
+		return !slices.ContainsFunc(p.AcquiredRecords, func(a acquired) bool {
 			return a.FirstOffset <= j.Offset && j.Offset <= a.LastOffset
 		})
 	})
