@@ -70,6 +70,12 @@ type Attempt struct {
 	Door string
 }
 
+// Note is an event that appears in reports, but is not checked.
+type Note struct {
+	ID, Text string
+	At       Time
+}
+
 // Group is a queue that existed before the first operation.
 type Group struct {
 	Name     string
@@ -86,6 +92,7 @@ type History struct {
 	// Jobs has the jobs of each partition in their order.
 	Jobs     []Job
 	Attempts []Attempt
+	Notes    []Note
 	// Recovered is a time after all operations, at which no server was still working on one.
 	Recovered Time
 }
@@ -122,6 +129,11 @@ func (h *History) Describe(id string) string {
 		if values[a.Value] {
 			events = append(events, event{a.Began, fmt.Sprintf("    %s gets %s at %s by %.6f (%s)",
 				a.Group, a.Value, a.Position, a.Ended.Seconds(), a.Door)})
+		}
+	}
+	for _, n := range h.Notes {
+		if n.ID == id {
+			events = append(events, event{n.At, n.Text})
 		}
 	}
 	slices.SortStableFunc(events, func(a, b event) int { return cmp.Compare(a.at, b.at) })

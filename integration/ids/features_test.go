@@ -26,6 +26,7 @@ const (
 	replicated   feature = "replicated"
 	transactions feature = "transactions"
 	recurrence   feature = "recurrence"
+	extraRuns    feature = "extra-runs"
 	ordering     feature = "ordering"
 	fairness     feature = "fairness"
 	uniqueness   feature = "uniqueness"
@@ -51,6 +52,7 @@ var chances = []struct {
 	{reuse, 100}, {faults, 85}, {transactions, 60}, {recurrence, 50}, {ordering, 30}, {fairness, 30},
 	{uniqueness, 35}, {retries, 60}, {deadLetters, 60}, {redrives, 40}, {history, 50}, {tiering, 30}, {moves, 25},
 	{replacement, 50}, {prefixes, 50}, {abandonment, 60}, {backlog, 30}, {skew, 50}, {replicated, 50}, {twoGroups, 50},
+	{extraRuns, 85},
 }
 
 type features []feature

@@ -124,7 +124,16 @@ func (r *run) trigger(rng *rand.Rand) {
 	r.plan.mu.Lock()
 	n := r.plan.live[rng.IntN(liveIDs)]
 	r.plan.mu.Unlock()
-	if n != nil {
-		_ = r.call(rng, "/v1/schedules/trigger", object{"topic": topic, "id": n.id}, nil) // Most are refused.
+	if n == nil {
+		return
+	}
+	var result struct{ Done bool }
+	began := r.now()
+	err := r.call(rng, "/v1/schedules/trigger", object{"topic": topic, "id": n.id}, &result)
+	if result.Done || err != nil && !errors.Is(err, errNotSent) && !strings.HasPrefix(err.Error(), "4") {
+		text := fmt.Sprintf("trigger: ended at %.6f, error %.80v", r.now().Seconds(), err)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.history.Notes = append(r.history.Notes, idoracle.Note{ID: n.id, Text: text, At: began})
 	}
 }

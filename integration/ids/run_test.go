@@ -56,14 +56,15 @@ type site struct {
 type run struct {
 	site
 	features
-	t       *testing.T
-	seed    uint64
-	began   time.Time
-	actors  uint64 // numbers their random generators
-	plan    plan
-	faults  []string
-	holds   [2]atomic.Bool // by group: its workers do not fetch
-	isFinal atomic.Bool    // The recovery is over, and every attempt succeeds.
+	t         *testing.T
+	seed      uint64
+	began     time.Time
+	actors    uint64 // numbers their random generators
+	plan      plan
+	faults    []string
+	loadEnded idoracle.Time
+	holds     [2]atomic.Bool // by group: its workers do not fetch
+	isFinal   atomic.Bool    // The recovery is over, and every attempt succeeds.
 
 	mu      sync.Mutex
 	last    idoracle.Time
@@ -148,6 +149,7 @@ func (r *run) perform() {
 		}
 	}
 	producers.stop()
+	r.loadEnded = r.now()
 	r.holds[0].Store(true) // The last operations must still have their jobs after the recovery.
 	r.holds[1].Store(true)
 	r.must("end the last transaction", func() error { return transactor.initialize(rng) })
@@ -266,8 +268,9 @@ func (r *run) judge() {
 		}
 	}
 	summary := fmt.Sprintf("seed %d %v: %d operations, acknowledged %v; %d IDs, %d undecided; %d jobs, %d voided; "+
-		"%d attempts; recovered at %.0f s, drained at %.0f s", r.seed, r.features, len(h.Ops), acked, result.IDs,
-		result.Undecided, len(h.Jobs), result.Voided, len(h.Attempts), h.Recovered.Seconds(), r.now().Seconds())
+		"%d attempts; load until %.0f s, recovered at %.0f s, drained at %.0f s", r.seed, r.features, len(h.Ops), acked, result.IDs,
+		result.Undecided, len(h.Jobs), result.Voided, len(h.Attempts), r.loadEnded.Seconds(),
+		h.Recovered.Seconds(), r.now().Seconds())
 	isIdle := acked[idoracle.Put] < 50 || len(h.Attempts) < 20 || result.Undecided > result.IDs/10
 	isUncontested := r.has(reuse) && (acked[idoracle.Cancel] < 20 || result.Voided == 0)
 	switch {
