@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -192,12 +193,14 @@ func (p *producer) send(
 	if err != nil {
 		return batches, err
 	}
+	var writing sync.WaitGroup
+	defer writing.Wait()
 	defer conn.Close()
-	for _, b := range batches {
-		if err := write(conn, b.request); err != nil {
-			return batches, err
+	writing.Go(func() { // A simulated connection has no buffer, so a response can hold up the next request.
+		for _, b := range batches {
+			_ = write(conn, b.request) // Reading fails too.
 		}
-	}
+	})
 	rest = batches
 	for i, b := range batches {
 		var response kmsg.ProduceResponse
