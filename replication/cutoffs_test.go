@@ -317,6 +317,27 @@ func TestACancellationReachesAnUndeliveredExtraRun(t *testing.T) {
 	n.wantVoid("extra")
 }
 
+func TestAnExtraRunNeedsItsOriginal(t *testing.T) {
+	for _, between := range [][]string{nil, {cancel}, {inAMinute, scheduleID}} {
+		for _, at := range [][2]int32{{1, 0}, {2, 0}, {2, 1}} {
+			n := startQueued(t, at[0])
+			n.sendAcked(0, "job", "chronos-schedule-every=1h", scheduleID)
+			original, _, _ := n.at(0).Schedule().LookupID("reminder-7")
+			want := error(nil)
+			if between != nil {
+				want = partition.ErrOriginalEnded
+				n.sendTo(at[1], "", between...)
+			}
+			_, err := n.at(0).Append(t.Context(), n.record("extra", dueNow), partition.AppendOptions{
+				ExtraRun: &staging.ExtraRun{ID: []byte("reminder-7"), Of: &original.Position},
+			})
+			if !errors.Is(err, want) {
+				t.Errorf("after %v in partition %d of %d, the error is %v", between, at[1], at[0], err)
+			}
+		}
+	}
+}
+
 // A queue that reads right after the acknowledgement must not depend on the schedule's next step.
 func TestCutoffsIncludeEveryAcknowledgedCancellation(t *testing.T) {
 	n := startQueued(t, 1)

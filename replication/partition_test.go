@@ -51,7 +51,9 @@ func startNode(t *testing.T) *node {
 
 func (n *node) open() {
 	n.t.Helper()
-	m, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, Remote: n.tiering, ServesQueues: n.servesQueues})
+	m, err := Open(Options{
+		DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, Remote: n.tiering, ServesQueues: n.servesQueues,
+	})
 	if err != nil {
 		n.t.Fatalf("open: %v", err)
 	}

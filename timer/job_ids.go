@@ -61,7 +61,8 @@ func (s *Schedule) forgetJobs() {
 	j.Lock()
 	defer j.Unlock()
 	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{NoFloor, NoFloor}
-	j.older, j.newer, j.coveredFrom, j.coveredTo, j.mark, j.settled = nil, nil, 0, 0, moment{}, moment{}
+	j.older, j.newer, j.coveredFrom, j.coveredTo = nil, nil, 0, 0
+	j.mark, j.settled = moment{}, moment{}
 	s.shares.jobIDs.Hold(0)
 }
 
@@ -109,7 +110,9 @@ func (s *Schedule) noteDeliveredJobs() {
 
 // ExpectExtraRun makes an extra run count as a job from its acceptance, because a cancellation does
 // not find it among the pending records. It is called under the lock of the append.
-func (s *Schedule) ExpectExtraRun(hash uint64) { s.noteJobs([]uint64{hash}, s.partitionLog.End()+1) }
+func (s *Schedule) ExpectExtraRun(hash uint64) {
+	s.noteJobs([]uint64{hash}, s.partitionLog.End()+1)
+}
 
 // noteJobs remembers the IDs of deliveries that end at an offset of the partition log.
 func (s *Schedule) noteJobs(hashes []uint64, end Offset) {

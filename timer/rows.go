@@ -224,7 +224,8 @@ func (s *Schedule) Cutoffs(id []byte) (c entry.Cutoffs, _ error) {
 	lengths := few[:0] // of the beginnings of id that may have a row
 	s.rows.mu.Lock()
 	for n, m := 1, s.rows.mu.ready; n <= min(len(id), staging.CommandIDMax); n++ {
-		if m == nil || (n == len(id) || m.hasPrefixOf[n]) && m.cutoffs.HasHash(idfilter.HashBytes(id[:n])) {
+		if m == nil || (n == len(id) || m.hasPrefixOf[n]) &&
+			m.cutoffs.HasHash(idfilter.HashBytes(id[:n])) {
 			lengths = append(lengths, n)
 		}
 	}

@@ -131,7 +131,7 @@ func TestACommandCancelsJobsInEveryState(t *testing.T) {
 			put("user-1/a", "0", "0s", 0)
 			put("user-1/a", "0", "1h", 1)
 
-			cancel := "schedule cancel --topic mails " + selection
+			cancel := "schedule cancel --http " + s.server.http + " --topic mails " + selection
 			want(cancel+" --dry-run", "3 to drop; 0 running, without a retry\n  mails: 1 ready, 1 retrying, 1 dead")
 			want(cancel, "1 of 1 matching record\njobs in share groups: 3 dropped")
 			want(cancel, "0 of 0")

@@ -9,7 +9,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer"
 )
 
 // This file waits for records that are only in remote storage. A fetch leaves them out until they
@@ -25,9 +24,11 @@ const (
 )
 
 // RemoteError is the error of a Log whose remote storage has not supplied the records, or whose
-// index cannot tell yet if they are void. Its text is meant for clients, so it leaves the cause out.
+// index cannot tell yet if they are void. Its text is meant for clients, so it leaves the cause
+// out.
 type RemoteError struct {
-	Cause error
+	Cause   error
+	IsIndex bool
 	// LocalStart is the offset from which reads need no download.
 	LocalStart batch.Offset
 	// Notify calls wake on another goroutine when the download ends. It is nil after a failure.
@@ -36,7 +37,7 @@ type RemoteError struct {
 
 // Error implements error.
 func (e *RemoteError) Error() string {
-	if errors.Is(e.Cause, timer.ErrIndexBehind) {
+	if e.IsIndex {
 		return "the partition's schedule is still catching up; try again, and see /health if this lasts"
 	}
 	return "remote storage has not supplied the records yet; try again, and see /health if this lasts"

@@ -57,7 +57,7 @@ func (t *tagger) addBatch(b batch.Batch) error {
 	if o.Inspection != (ledger.Inspection{}) {
 		o.Tags = slices.Grow(o.Tags, int(end-from))
 	}
-	return eachRecordIn(b, from, end, func(offset batch.Offset, r batch.Record) { t.add(b, offset, r) })
+	return eachRecordIn(b, from, end, func(at batch.Offset, r batch.Record) { t.add(b, at, r) })
 }
 
 // add adds the tag of a record, if it needs one.
@@ -96,7 +96,9 @@ func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
 }
 
 // applyCutoffs completes the tag of a record that has a schedule ID.
-func (t *tagger) applyCutoffs(tag *ledger.Tag, offset batch.Offset, o *batch.JobOptions) (err error) {
+func (t *tagger) applyCutoffs(
+	tag *ledger.Tag, offset batch.Offset, o *batch.JobOptions,
+) (err error) {
 	var cutoffs entry.Cutoffs
 	if t.read.cutoffs != nil {
 		cutoffs, err = t.read.cutoffs(offset, o.Name)

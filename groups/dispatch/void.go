@@ -12,9 +12,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// This file applies the partition's cutoffs, which make cancelled and replaced jobs void. Every read
-// asks for them, so no void job is handed out. Tidying finds such jobs earlier, which corrects the
-// counts, frees their keys and aborts their attempts. Nothing depends on its success.
+// This file applies the partition's cutoffs, which make cancelled and replaced jobs void. Every
+// read asks for them, so no void job is handed out. Tidying finds such jobs earlier, which corrects
+// the counts, frees their keys and aborts their attempts. Nothing depends on its success.
 
 // withCutoffs completes the plan of a read that has already been made. An earlier call could miss a
 // cancellation that came before one of the records.
@@ -27,7 +27,9 @@ func (q *queue) withCutoffs(r readPlan) readPlan {
 
 // Tidy drops the void jobs with one of some schedule IDs, or all void jobs if there is no ID. The
 // first call for a queue reads its unfinished records and its backlog.
-func (d *Dispatcher) Tidy(ctx context.Context, groupID string, p share.Partition, ids [][]byte) error {
+func (d *Dispatcher) Tidy(
+	ctx context.Context, groupID string, p share.Partition, ids [][]byte,
+) error {
 	hashes := make([]uint64, len(ids))
 	for i, id := range ids {
 		hashes[i] = hashOf(nameSeed, id)
@@ -74,8 +76,8 @@ func (d *Dispatcher) CountByPrefix(
 	return result, err
 }
 
-// walkLocked reads the unfinished and unread records in the range of r. If only is not nil, it reads
-// those at the given ascending offsets. It releases group.mu while it reads.
+// walkLocked reads the unfinished and unread records in the range of r. If only is not nil, it
+// reads those at the given ascending offsets. It releases group.mu while it reads.
 func (g *group) walkLocked(
 	ctx context.Context, q *queue, r readPlan, only []batch.Offset, visit func(ledger.Offer),
 ) error {
@@ -121,7 +123,8 @@ func (t *deadLetterTask) pin() error {
 	var ids []string
 	var void []ledger.Dead
 	var buffer []byte
-	r := readPlan{end: q.log.End(false), bytes: 1, inspection: ledger.Inspection{Unique: t.settings.IsUnique}}
+	r := readPlan{end: q.log.End(false), bytes: 1}
+	r.inspection.Unique = t.settings.IsUnique
 	r.cutoffs = func(offset batch.Offset, id []byte) (entry.Cutoffs, error) {
 		if _, isDead := indexOf(offset); !isDead {
 			return entry.Cutoffs{}, nil

@@ -12,7 +12,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -51,7 +50,7 @@ func (l *leaderLog) Cutoffs(id []byte) (c entry.Cutoffs, err error) {
 	l.p.withIDs(func(ids *scheduleIDs) {
 		if c = ids.cutoffs[string(id)]; ids.isBehind {
 			err = &dispatch.RemoteError{
-				Cause: timer.ErrIndexBehind, LocalStart: math.MaxInt64,
+				IsIndex: true, LocalStart: math.MaxInt64,
 				Notify: func(wake func()) func() bool { return time.AfterFunc(50*time.Millisecond, wake).Stop },
 			}
 		}

@@ -30,9 +30,10 @@ func (l *leaderLog) HasCutoffs() bool {
 func (l *leaderLog) Cutoffs(id []byte) (entry.Cutoffs, error) {
 	c, err := l.p.Cutoffs(id)
 	if errors.Is(err, timer.ErrIndexBehind) {
-		err = &dispatch.RemoteError{Cause: err, LocalStart: math.MaxInt64, Notify: func(wake func()) func() bool {
+		notify := func(wake func()) func() bool {
 			return l.n.o.Replicas.Clock().AfterFunc(indexRetry, wake).Stop
-		}}
+		}
+		err = &dispatch.RemoteError{Cause: err, IsIndex: true, LocalStart: math.MaxInt64, Notify: notify}
 	}
 	return c, err
 }
@@ -89,7 +90,9 @@ func (n *Node) AskVoid(ctx context.Context, group string, q *VoidQuery) (VoidJob
 	return found, err
 }
 
-func (n *Node) handleVoid(ctx context.Context, group string, q *VoidQuery) (found VoidJobs, _ error) {
+func (n *Node) handleVoid(
+	ctx context.Context, group string, q *VoidQuery,
+) (found VoidJobs, _ error) {
 	p, err := n.Leading(q.Partition)
 	if err == nil && q.Pins {
 		ids := make([]string, len(q.Jobs))

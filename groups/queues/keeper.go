@@ -87,7 +87,8 @@ func (k *keeper) keyOf(p *partition.Partition) (share.Partition, bool) {
 }
 
 func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partition) {
-	finish, asked := map[*partition.Partition]func(timer.Floor){}, map[*partition.Partition]share.Partition{}
+	finish := map[*partition.Partition]func(timer.Floor){}
+	asked := map[*partition.Partition]share.Partition{}
 	for _, p := range parts {
 		key, isKnown := k.keyOf(p)
 		if s := p.Schedule(); s == nil || !isKnown { // The partition or its topic is being created.
@@ -153,13 +154,16 @@ func (k *keeper) tidy(
 	return risen
 }
 
-func (k *keeper) tidyTopic(led []*partition.Partition, risen map[*partition.Partition]*timer.Risen) error {
+func (k *keeper) tidyTopic(
+	led []*partition.Partition, risen map[*partition.Partition]*timer.Risen,
+) error {
 	ctx, topic, byIndex := k.tasks.Context(), led[0].Topic(), map[int32]*partition.Partition{}
 	for _, p := range led {
 		byIndex[p.Index()] = p
 	}
 	busy, missed, err := k.n.findAllBusy(ctx, topic, -1)
-	busy = slices.DeleteFunc(busy, func(b busyPartition) bool { return byIndex[b.Partition.Index] == nil })
+	busy = slices.DeleteFunc(busy,
+		func(b busyPartition) bool { return byIndex[b.Partition.Index] == nil })
 	_, failed := InParallel(busy, func(b busyPartition) ([]dispatch.Cancelled, error) {
 		p, q := byIndex[b.Partition.Index], cancelRequest{IsTidying: true}
 		if b.IdleTo != nil && p.HighWatermark() <= *b.IdleTo {

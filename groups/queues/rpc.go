@@ -316,8 +316,8 @@ func (n *Node) ByLeader(partitions []share.Partition) map[int32][]share.Partitio
 }
 
 // handleEnds returns each partition's leader epoch and high watermark. The epoch is
-// batch.NoLeaderEpoch if this node is not the leader. Every reset asks for them before it is stored,
-// so they also announce that a group may soon need any record.
+// batch.NoLeaderEpoch if this node is not the leader. Every reset asks for them before it is
+// stored, so they also announce that a group may soon need any record.
 func (n *Node) handleEnds(
 	_ context.Context, _ string, q *[]share.Partition,
 ) ([]share.EpochEnd, error) {

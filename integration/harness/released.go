@@ -44,7 +44,8 @@ func BuildReleased(t *testing.T, commit string) string {
 		}
 		return nil
 	}
-	if err := run(root, "git", "archive", "--output", filepath.Join(dir, "source.tar"), commit); err != nil {
+	source := filepath.Join(dir, "source.tar")
+	if err := run(root, "git", "archive", "--output", source, commit); err != nil {
 		Skip(t, "this needs Git and a clone with its full history: %v", err)
 	}
 	must(run(dir, "tar", "-xf", "source.tar"))

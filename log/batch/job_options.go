@@ -20,8 +20,8 @@ const (
 type JobOptions struct {
 	// Name is the schedule ID, or nil.
 	Name []byte
-	// Position is the value of HeaderPosition. Series is the same in all runs of a recurring record. It
-	// is the position without its occurrence.
+	// Position is the value of HeaderPosition. Series is the same in all runs of a recurring record.
+	// It is the position without its occurrence.
 	Position, Series []byte
 	// Deadline is the time after which the job must not start, or 0.
 	Deadline UnixMs

@@ -249,6 +249,11 @@ func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *produc
 			return a
 		}
 	}
+	if st.extraRun.isChecked {
+		if a, ok := p.checkExtraRunLocked(st); !ok {
+			return a
+		}
+	}
 	return p.passGateLocked(b, st, cmp.Or(p.mu.producerState.Gate(b.ProducerID()), gate))
 }
 

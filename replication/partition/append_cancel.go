@@ -15,8 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file is needed only below feature level 5, which has ids_jobs.go instead. It passes a batch's
-// cancellations on to a sweep of the share groups. A cancellation in a transaction starts no sweep.
+// This file is needed only below feature level 5, which has ids_jobs.go instead. It passes a
+// batch's cancellations on to a sweep of the share groups. A cancellation in a transaction starts
+// no sweep.
 
 // Cancellations are the cancelled schedule IDs of an appended batch.
 type Cancellations struct {

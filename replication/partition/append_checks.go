@@ -51,6 +51,7 @@ type appendState struct {
 	messageIDs         *dedup.Query // nil if no record has a message ID
 	scheduleIDs        recordid.Batch
 	voiding            voiding
+	extraRun           extraRunCheck
 	keys               []recordid.Key // caches allIDs
 	stagedIDs          []uint64       // hashes of the schedule IDs that this call has appended
 	// fates is what the latest staging has decided, if the caller wants receipts.
@@ -126,6 +127,7 @@ func (p *Partition) checkRecords(b batch.Batch, st *appendState) error {
 		st.messageIDs = ids
 		p.route(b, &sum, st)
 		st.voiding.isOn = st.hasScheduleHeaders && p.node.KeepsCutoffs()
+		p.planExtraRun(st)
 		if sum.Cancels > 0 && !b.IsTransactional() && !st.voiding.isOn {
 			st.cancelMs = now
 		}

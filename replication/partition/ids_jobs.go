@@ -16,8 +16,8 @@ import (
 )
 
 // This file extends a batch's cancellations and replacements to the delivered records that share
-// groups have not finished, which are jobs. Each partition that may have such a job stores a cutoff,
-// and queues ask for it before each attempt. See "Jobs" in timer/DESIGN.md.
+// groups have not finished, which are jobs. Each partition that may have such a job stores a
+// cutoff, and queues ask for it before each attempt. See "Jobs" in timer/DESIGN.md.
 
 // voiding is what a batch needs in order to void jobs.
 type voiding struct {

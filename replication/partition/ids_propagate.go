@@ -355,7 +355,9 @@ func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offs
 
 // neededCommands leaves out the cutoffs that can void no job. Most are for a record that is still
 // pending, and which the other command removes.
-func neededCommands(all []staging.Command, check *jobCheck) (kept []staging.Command, info staging.Info) {
+func neededCommands(
+	all []staging.Command, check *jobCheck,
+) (kept []staging.Command, info staging.Info) {
 	kept, info.IDHashes = make([]staging.Command, 0, len(all)), make([]uint64, 0, len(all))
 	for _, c := range all {
 		hash := staging.HashID(c.ID)

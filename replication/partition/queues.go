@@ -65,7 +65,8 @@ const loadWaitMax = 2 * time.Second
 // awaitLoaded keeps a node without share groups from storing a cutoff just after its start, which
 // would make older versions refuse its directory.
 func (q *Queues) awaitLoaded(ctx context.Context) {
-	if groups := q.groups.Load(); groups != nil && groups.Loaded != nil && !task.IsClosed(groups.Loaded) {
+	groups := q.groups.Load()
+	if groups != nil && groups.Loaded != nil && !task.IsClosed(groups.Loaded) {
 		ctx, cancel := context.WithTimeout(ctx, loadWaitMax)
 		defer cancel()
 		select {

@@ -45,8 +45,8 @@ var cancelIDOp = fanOut[IDCancellation, Result]{
 	},
 }
 
-// CancelID reports whether the cancellation has removed the pending record that the caller has found.
-// After ErrUnavailable it is unknown whether it has taken effect.
+// CancelID reports whether the cancellation has removed the pending record that the caller has
+// found. After ErrUnavailable it is unknown whether it has taken effect.
 func (c *Operations) CancelID(ctx context.Context, o IDCancellation) (bool, error) {
 	if o.Topic == "" { // A scope would treat this as all topics.
 		return false, fmt.Errorf("%w: no topic was given", metadata.ErrUnknownTopic)

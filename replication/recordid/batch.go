@@ -17,8 +17,8 @@ type Batch struct {
 	Cancelled []string
 	// Superseded maps an ID to the other partitions that may have a pending record with that ID.
 	Superseded map[string][]staging.SupersededRef
-	// Jobs maps an ID that the batch cancels or replaces to the other partitions in which a share group
-	// may have a job with it, now or when the propagation arrives.
+	// Jobs maps an ID that the batch cancels or replaces to the other partitions in which a share
+	// group may have a job with it, now or when the propagation arrives.
 	Jobs map[string][]staging.SupersededRef
 	// InTxn has the IDs that the batch's transaction has used before, each with the other partitions
 	// in which it was used.

@@ -75,7 +75,8 @@ func TestPagesHaveEachEventOnce(t *testing.T) {
 
 // The origin would otherwise appear on the next page, as a cancellation that has found nothing.
 func TestAPageTakesTheOriginOfItsCancellation(t *testing.T) {
-	other := append([]Event{at(5, Cancelled, 1, Elsewhere)}, slices.Repeat([]Event{at(6, Delivered, 1, 0)}, EventsMax-1)...)
+	other := append([]Event{at(5, Cancelled, 1, Elsewhere)},
+		slices.Repeat([]Event{at(6, Delivered, 1, 0)}, EventsMax-1)...)
 	for i := range other {
 		other[i].Partition = 1
 	}

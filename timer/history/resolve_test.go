@@ -71,7 +71,8 @@ func TestResolve(t *testing.T) {
 func TestMergeKeepsOneEventOfAForwardedCancellation(t *testing.T) {
 	other := []Event{at(1, Accepted, 1, 0), at(19, Cancelled, 1, Elsewhere)} // This leader's clock is behind.
 	other[0].Partition, other[1].Partition = 1, 1
-	got, _, isTruncated := Merge([][]Event{{at(20, CancelMissed, 0, Forwarded), at(30, CancelMissed, 0, Forwarded)}, other})
+	missed := []Event{at(20, CancelMissed, 0, Forwarded), at(30, CancelMissed, 0, Forwarded)}
+	got, _, isTruncated := Merge([][]Event{missed, other})
 	if text(got) != "accepted:1 cancelled:1 cancel_missed:0" || got[2].Time != 30 || isTruncated {
 		t.Errorf("got %+v", got)
 	}

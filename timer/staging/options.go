@@ -237,8 +237,8 @@ func (r *Recurrence) readExtension(d *varint.Reader) (ok bool) {
 }
 
 // decodeOptions decodes the output of ScheduleOptions.append, followed by that of appendExtension
-// from version 3 on, by the owner from version 4 on, by that of appendRunControls from version 5 on,
-// and by Voids in version 6. The byte slices in the result alias p.
+// from version 3 on, by the owner from version 4 on, by that of appendRunControls from version 5
+// on, and by Voids in version 6. The byte slices in the result alias p.
 func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 	opts := noOptions
 	if len(p) == 0 {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/recur"
 )
 
@@ -16,6 +17,8 @@ import (
 type ExtraRun struct {
 	ID      []byte        `json:"id"` // the recurring record's schedule ID
 	Overlap batch.Overlap `json:"overlap"`
+	// Of is the recurring record's position. It is not stored, and an older broker omits it.
+	Of *entry.Position `json:"of,omitempty"`
 }
 
 // IsValid reports whether a decision can store r.

@@ -14,11 +14,13 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// This file handles the dead jobs whose schedule IDs have been cancelled or replaced, which are void.
-// Redrives and lists ask for each job. Tidying takes the void ones out of the counts.
+// This file handles the dead jobs whose schedule IDs have been cancelled or replaced, which are
+// void. Redrives and lists ask for each job. Tidying takes the void ones out of the counts.
 
 // CancelJobs is like the method of queues.Node, but includes the dead jobs.
-func (n *Service) CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error) {
+func (n *Service) CancelJobs(
+	ctx context.Context, c queues.JobCancellation,
+) (queues.CancelResult, error) {
 	r, err := n.Node.CancelJobs(ctx, c)
 	selects := func(to share.Partition, id []byte) bool {
 		return (c.Partition < 0 || c.Partition == to.Index) &&
@@ -47,10 +49,13 @@ func namedJobOf(r batch.Record) queues.NamedJob {
 	return queues.NamedJob{ID: bytes.Clone(o.Name), Position: position}
 }
 
+// selector selects jobs by their partition and schedule ID.
+type selector func(share.Partition, []byte) bool
+
 // tidyLetters marks the selected dead letters from a topic as done if they are void, as far as
 // scanBytesMax allows. It returns the number of those that are not. selects may be nil.
 func (n *Service) tidyLetters(
-	ctx context.Context, group, topic string, selects func(share.Partition, []byte) bool, isDryRun bool,
+	ctx context.Context, group, topic string, selects selector, isDryRun bool,
 ) (live int, _ error) {
 	if image := n.o.Replicas.Image(); image.Topic(image.ShareConfig(group).DeadLetterTopic) == nil {
 		return 0, nil
@@ -80,7 +85,7 @@ func (n *Service) tidyLetters(
 
 // scanNamed does one read, and returns the selected jobs of a topic that have a schedule ID.
 func (d *deadLetters) scanNamed(
-	p *letterPartition, from batch.Offset, topic string, selects func(share.Partition, []byte) bool,
+	p *letterPartition, from batch.Offset, topic string, selects selector,
 ) (found []redriveRecord, next batch.Offset, failed error) {
 	next, err := d.scan(p, from, p.end, readBytesMax, func(l *letter) bool {
 		source := d.source(l)
@@ -99,8 +104,8 @@ func (d *deadLetters) scanNamed(
 	return found, next, cmp.Or(err, failed)
 }
 
-// withoutVoid asks the leaders about the records that have a schedule ID, and removes the void ones.
-// isRedrive prepares the others for their append.
+// withoutVoid asks the leaders about the records that have a schedule ID, and removes the void
+// ones. isRedrive prepares the others for their append.
 func (d *deadLetters) withoutVoid(
 	records []redriveRecord, isRedrive bool, onVoid func(*redriveRecord),
 ) ([]redriveRecord, error) {
@@ -133,7 +138,8 @@ func (d *deadLetters) withoutVoid(
 // setPosition lets later cancellations reach a record whose position is missing, or is from another
 // topic of the same name.
 func (r *redriveRecord) setPosition(p entry.Position) {
-	r.Headers = slices.DeleteFunc(r.Headers, func(h batch.Header) bool { return h.Key == batch.HeaderPosition })
+	r.Headers = slices.DeleteFunc(r.Headers,
+		func(h batch.Header) bool { return h.Key == batch.HeaderPosition })
 	r.Headers = append(r.Headers, batch.Header{Key: batch.HeaderPosition, Value: p.AppendText(nil)})
 }
 

@@ -95,7 +95,8 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		err = bulk.run(records)
 	}
 	response := bulk.counts.BulkResponse
-	response.Matched, response.DueMs, response.Offline = response.Matched+len(records), due, page.Offline
+	response.Matched += len(records)
+	response.DueMs, response.Offline = due, page.Offline
 	fields := []zap.Field{
 		zap.String("topic", f.Topic), zap.Int("matched", len(records)), zap.Int("done", response.Done),
 	}

@@ -14,9 +14,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
 
-// This file extends a cancellation by schedule ID, or by a prefix of it, to the jobs of share groups.
+// This file extends a cancellation by schedule ID, or by a prefix of it, to the jobs of share
+// groups.
 
-// countWaitMax bounds the counting and the tidying of jobs, on which a cancellation does not depend.
+// countWaitMax bounds the counting and the tidying of jobs, on which a cancellation does not
+// depend.
 const countWaitMax = 5 * time.Second
 
 // CancelledJobs counts the jobs in share groups that a cancellation by schedule ID reaches.
@@ -30,7 +32,8 @@ type CancelledJobs struct {
 	Incomplete string `json:"incomplete,omitempty"`
 	// Upgrading means that the only cause of Incomplete is a broker of an older version.
 	Upgrading bool `json:"upgrading,omitempty"`
-	// Uncounted, if set, says why the counts may be too low. The cancellation is complete nevertheless.
+	// Uncounted, if set, says why the counts may be too low. The cancellation is complete
+	// nevertheless.
 	Uncounted string `json:"uncounted,omitempty"`
 	// Queues has the groups that have such jobs or records, and that the caller may describe.
 	Queues []CancelledInQueue `json:"queues,omitempty"`
@@ -60,7 +63,8 @@ func (c *call) reachesJobs(f *pending.Filter) bool {
 
 func jobCancellation(f *pending.Filter) queues.JobCancellation {
 	return queues.JobCancellation{
-		Topic: f.Topic, Partition: f.Partition, ID: []byte(cmp.Or(f.ID, f.IDPrefix)), IsPrefix: f.ID == "",
+		Topic: f.Topic, Partition: f.Partition, ID: []byte(cmp.Or(f.ID, f.IDPrefix)),
+		IsPrefix: f.ID == "",
 	}
 }
 
@@ -104,7 +108,9 @@ func (m *bulkCommand) cancelWithJobs(
 }
 
 // cancelID stores one cancellation, which after a crash applies everywhere or nowhere.
-func (m *bulkCommand) cancelID(o pending.IDCancellation, records []pending.Record, offline []string) error {
+func (m *bulkCommand) cancelID(
+	o pending.IDCancellation, records []pending.Record, offline []string,
+) error {
 	for !o.IsLocal && slices.Contains(offline, fmt.Sprintf("%s-%d", o.Topic, o.Partition)) {
 		o.Partition++
 	}
@@ -120,7 +126,9 @@ func (m *bulkCommand) cancelID(o pending.IDCancellation, records []pending.Recor
 	return err
 }
 
-func (m *bulkCommand) cancelPrefix(f pending.Filter, o pending.IDCancellation, records []pending.Record) error {
+func (m *bulkCommand) cancelPrefix(
+	f pending.Filter, o pending.IDCancellation, records []pending.Record,
+) error {
 	c := m.call
 	if err := m.run(records); err != nil {
 		return err
@@ -135,8 +143,8 @@ func (m *bulkCommand) cancelPrefix(f pending.Filter, o pending.IDCancellation, r
 	return cmp.Or(err, m.run(late.Records))
 }
 
-// sweepJobs counts the jobs that f selects. Unless isDryRun is set, it cancels them as feature level
-// 4 does.
+// sweepJobs counts the jobs that f selects. Unless isDryRun is set, it cancels them as feature
+// level 4 does.
 func (c *call) sweepJobs(
 	ctx context.Context, f *pending.Filter, isDryRun bool,
 ) (*CancelledJobs, error) {

@@ -21,7 +21,8 @@ func (x *node) setJobs(all []dispatch.JobHistory, mayBeGone bool, others ...hist
 	x.shares.Histories.Queues = map[jobs.Delivery][]jobs.QueueHistory{}
 	for i, j := range all {
 		j.Offset = batch.Offset(i)
-		events = append(events, history.Event{Kind: history.Accepted}, history.Event{Kind: history.Delivered, Offset: j.Offset})
+		events = append(events, history.Event{Kind: history.Accepted},
+			history.Event{Kind: history.Delivered, Offset: j.Offset})
 		x.shares.Histories.Queues[jobs.Delivery{Topic: "orders", Offset: j.Offset}] = []jobs.QueueHistory{
 			{Group: "a", Jobs: []dispatch.JobHistory{j}, MayBeGone: mayBeGone},
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -175,6 +176,9 @@ func (c *call) trigger(at recordRef) (response CommandResponse, _ error) {
 		return response, err
 	}
 	receipt := result.Receipts[0]
+	if errors.Is(receipt.Err, partition.ErrOriginalEnded) {
+		return CommandResponse{Reason: pending.ReasonNotPending + historyAdvice}, nil
+	}
 	if errors.Is(receipt.Err, ingest.ErrUnavailable) {
 		return response, problemf(kindUnavailable, "%v; the extra run may or may not be delivered, so "+
 			"only an idempotency key makes a retry safe", receipt.Err)

@@ -30,7 +30,7 @@ func ExtraRun(job *pending.Record, idempotencyKey string) Request {
 	}
 	return Request{
 		Topic: job.Topic, Records: []Record{r},
-		ExtraRun:  &staging.ExtraRun{ID: []byte(job.ID), Overlap: job.Overlap},
+		ExtraRun:  &staging.ExtraRun{ID: []byte(job.ID), Overlap: job.Overlap, Of: &job.Position},
 		MayCreate: func() error { return metadata.ErrUnknownTopic },
 	}
 }

@@ -40,6 +40,7 @@ var appendMethod = cluster.Method[appendRequest, appendResponse]{
 		{Name: "too large", Err: ErrTooLarge},
 		{Name: "refused", Err: ErrRefused},
 		{Name: "unavailable", Err: ErrUnavailable},
+		{Name: "original has ended", Err: partition.ErrOriginalEnded},
 	},
 	CheckRequest: func(q *appendRequest) error {
 		if len(q.Batch) < batch.HeaderBytes || q.Batch.Count() < 1 || q.Batch.Count() > RecordsMax ||
@@ -154,6 +155,8 @@ func (n *Node) explain(err error) error {
 	}
 	refusal, isControlError := errors.AsType[*batch.ControlError](err)
 	switch {
+	case is(partition.ErrOriginalEnded):
+		return err
 	case is(partition.ErrOffline):
 		return errorf(ErrUnavailable, "it is offline; see the server log for the cause")
 	case partition.IsTransient(err):
