@@ -118,9 +118,10 @@ func (v *View) IsMajorityAlive(g *metadata.ReplicaGroup) bool {
 // IsReplaced reports whether a broker that still counts as alive has gone silent, and has lost a
 // leadership since its last heartbeat. s may be nil.
 func (v *View) IsReplaced(s *BrokerState) bool {
-	return s != nil && s.IsAlive && s.isLate && slices.ContainsFunc(s.Members, func(m MemberState) bool {
+	hasLost := func(m MemberState) bool {
 		return m.Leader == s.Node && v.Leadership(m.Group).Term > m.Term
-	})
+	}
+	return s != nil && s.IsAlive && s.isLate && slices.ContainsFunc(s.Members, hasLost)
 }
 
 // ForClients returns the brokers to list in Metadata responses: those that serve or lead, unless
