@@ -92,7 +92,7 @@ func (b *bench) rows() (all []row) {
 	add(suiteBackup, b.backupRows())
 	add(suiteTier, b.tierProduceRows(), b.tierRows())
 	add(suiteSecure, b.secureRows())
-	add(suiteJobs, b.jobRows())
+	add(suiteJobs, b.jobRows(), b.namedJobRows())
 	add(suiteConsole, b.consoleRows())
 	return all
 }

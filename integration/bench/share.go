@@ -41,6 +41,7 @@ type shareCase struct {
 	rate      float64 // the expected records per second, which sizes the backlog; 0 for a default
 	keys      int     // the number of distinct keys, or 0 for records without keys
 	isOrdered bool
+	hasIDs    bool
 }
 
 // runShare fills a new topic and measures how fast a new share group consumes it. Every record must
@@ -78,7 +79,13 @@ func (b *bench) measureShare(
 	if c.keys > 0 {
 		f.assign = keys.assign
 	}
-	if err := b.fill(ctx, t, topic, f); err != nil {
+	if !c.hasIDs {
+		err = b.fill(ctx, t, topic, f)
+	} else if err = errors.Join(g.awaitAssigned(ctx, sharePartitions),
+		b.fillNamed(ctx, t, topic, f)); err == nil {
+		err = b.cancelSomeJobs(ctx, t, topic)
+	}
+	if err != nil {
 		return sample{}, err
 	}
 	flushDisk()
