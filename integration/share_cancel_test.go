@@ -125,6 +125,24 @@ func TestSweepsAtLevel4(t *testing.T) {
 	}
 }
 
+func TestAJobThatWasRedrivenAtLevel4CanBeCancelledAtLevel5(t *testing.T) {
+	t.Parallel()
+	q := newLevel4Queue(t)
+	q.create()
+	q.schedule(0, "other", "a0")
+	q.work(exitWithSuffix, "a0")
+	q.produce(q.deadLetter(100, "", "b0", "chronos-job-name=b", "chronos-position=0.0.0"))
+	q.want("redriven: 1 record", q.redrive()...)
+	q.retry(func() error { return q.command("cluster", "upgrade").Run() })
+	q.eventually(func() error { // A broker learns of the level a moment later.
+		q.produce(q.record(1, "", "", headerCancel+"=b"))
+		if jobs := q.jobs(); len(jobs) > 0 {
+			return fmt.Errorf("the jobs are %s", jobsText(jobs))
+		}
+		return nil
+	})
+}
+
 // testResentCancellation sends one batch twice, as a producer does after an error. The first time,
 // the group does not read the topic yet, and so the cancellation does not find its job.
 func testResentCancellation(t *testing.T, brokers []*harness.Server) {

@@ -227,6 +227,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun,
 		Queues:          partition.NewQueues(m.o.ServesQueues),
 		SupportsCutoffs: func() bool { return m.Supports(metadata.FeatureCutoffs) },
+		HasCutoffs:      func() bool { return m.IsEnabled(metadata.FeatureCutoffs) },
 		EnableCutoffs: func() error {
 			_, err := m.Enable(metadata.FeatureCutoffs)
 			return err

@@ -30,6 +30,7 @@ type jobIDs struct {
 		isLeader bool
 		term     int // counts the leaderships
 		floor    Offset
+		isKnown  bool // the coordinators have responded in this term
 		// claims has the lowest offset given to LowerFloor since claimsAt, and in the period before.
 		claims   [2]Offset
 		claimsAt time.Duration
@@ -53,7 +54,6 @@ type moment struct {
 
 // forgetJobs returns to the state of a follower, which knows nothing.
 func (s *Schedule) forgetJobs() {
-	s.rows.end.Store(0)
 	s.rows.mu.Lock()
 	s.rows.mu.ready, s.rows.mu.next, s.rows.mu.risen = nil, nil, Risen{}
 	s.rows.mu.Unlock()
@@ -62,7 +62,7 @@ func (s *Schedule) forgetJobs() {
 	defer j.Unlock()
 	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{NoFloor, NoFloor}
 	j.older, j.newer, j.coveredFrom, j.coveredTo = nil, nil, 0, 0
-	j.mark, j.settled = moment{}, moment{}
+	j.mark, j.settled, j.isKnown = moment{}, moment{}, false
 	s.shares.jobIDs.Hold(0)
 }
 
@@ -75,21 +75,19 @@ func (s *Schedule) beginJobs() {
 	j.Lock()
 	j.isLeader, j.coveredFrom, j.coveredTo = true, end, end
 	j.Unlock()
-	s.jobIDs.hasAsked.Store(false)
+	s.jobIDs.hasAsked.Store(true)
 	// BeginFloor reads any rows, which could take long.
 	if first, err := s.index.ListRows(s.partition, "", 1); err == nil && len(first) == 0 {
 		s.rows.mu.Lock()
 		s.rows.mu.ready = &rowSummary{}
 		s.rows.mu.Unlock()
 	}
-	if s.step.applied.Staging > 0 {
-		s.needFloor()
-	}
+	s.o.NeedsFloor(true)
 }
 
 func (s *Schedule) needFloor() {
 	if asked := &s.jobIDs.hasAsked; !asked.Load() && !asked.Swap(true) {
-		s.o.NeedsFloor()
+		s.o.NeedsFloor(false)
 	}
 }
 
@@ -108,11 +106,9 @@ func (s *Schedule) noteDeliveredJobs() {
 	}
 }
 
-// ExpectExtraRun makes an extra run count as a job from its acceptance, because a cancellation does
-// not find it among the pending records. It is called under the lock of the append.
-func (s *Schedule) ExpectExtraRun(hash uint64) {
-	s.noteJobs([]uint64{hash}, s.partitionLog.End()+1)
-}
+// ExpectJobs remembers the hashed IDs of jobs that are no ordinary deliveries: a redriven job after
+// its append, and an extra run from its acceptance on, because no lookup finds that pending.
+func (s *Schedule) ExpectJobs(hashes ...uint64) { s.noteJobs(hashes, s.partitionLog.End()+1) }
 
 // noteJobs remembers the IDs of deliveries that end at an offset of the partition log.
 func (s *Schedule) noteJobs(hashes []uint64, end Offset) {
@@ -152,9 +148,19 @@ func (s *Schedule) HasQueues() bool {
 		return false
 	}
 	s.needFloor()
+	s.rows.mu.Lock()
+	hasPins := s.rows.mu.ready == nil || s.rows.mu.ready.hasPins
+	s.rows.mu.Unlock()
 	s.jobIDs.mu.Lock()
 	defer s.jobIDs.mu.Unlock()
-	return s.jobIDs.mu.floor != NoFloor
+	return hasPins || s.jobIDs.mu.floor != NoFloor
+}
+
+// KnowsFloor reports whether the coordinators have responded since this leadership began.
+func (s *Schedule) KnowsFloor() bool {
+	s.jobIDs.mu.Lock()
+	defer s.jobIDs.mu.Unlock()
+	return s.jobIDs.mu.isKnown
 }
 
 // MayHaveJob returns false if no share group has an unfinished or dead job with the hashed ID. Only
@@ -236,7 +242,7 @@ func (s *Schedule) raiseFloor(f Floor, term int) (isIdle bool) {
 		return true // A new leader asks for itself.
 	}
 	j.floor, j.pinMs = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs
-	if !isHeld && j.floor >= j.mark.partitionLog {
+	if j.isKnown = true; !isHeld && j.floor >= j.mark.partitionLog {
 		if j.older, j.newer = j.newer, nil; j.mark.partitionLog > j.coveredFrom {
 			j.coveredFrom = min(j.mark.partitionLog, j.coveredTo)
 		}

@@ -58,6 +58,7 @@ func (s *Schedule) Follow(staging, partitionLog Offset) error {
 	}
 	s.futures.reopen()
 	s.fence.release(math.MaxInt64)
+	s.rows.end.Store(0)
 	if err := s.recoverAsFollower(ends{staging, partitionLog}); err != nil {
 		st.role = roleIdle
 		return s.failUnlessTransient(err)

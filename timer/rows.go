@@ -77,9 +77,9 @@ type rows struct {
 
 // rowSummary rules out the IDs that have no row, without a read of the index.
 type rowSummary struct {
-	cutoffs, pins idfilter.Filter
-	hasCutoffs    bool
-	hasPrefixOf   [staging.CommandIDMax + 1]bool // by length
+	cutoffs, pins       idfilter.Filter
+	hasCutoffs, hasPins bool
+	hasPrefixOf         [staging.CommandIDMax + 1]bool // by length
 }
 
 func (m *rowSummary) add(r *index.Row) {
@@ -89,6 +89,7 @@ func (m *rowSummary) add(r *index.Row) {
 	hash := []uint64{idfilter.Hash(r.ID)}
 	if r.PinnedAt != 0 {
 		m.pins.AddNew(hash)
+		m.hasPins = true
 	}
 	if r.HasCutoff() {
 		m.cutoffs.AddNew(hash)

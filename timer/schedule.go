@@ -108,8 +108,9 @@ type Options struct {
 	// HasQueues returns false while the node has no share group. If it is nil, there is never one.
 	HasQueues func() bool
 	// NeedsFloor asks for a call of BeginFloor, and OnCutoffs for one of TakeRisen. They may run under
-	// the partition's lock, and must not block.
-	NeedsFloor, OnCutoffs func()
+	// the partition's lock, and must not block. isFirst is set when a leadership begins.
+	NeedsFloor func(isFirst bool)
+	OnCutoffs  func()
 
 	TickMs        int        // granularity of wake times; default 1
 	WheelSlots    int        // ticks that the wheel spans; default 65,536
@@ -196,7 +197,7 @@ func (o *Options) EnsureDefaults() {
 		o.HasQueues = func() bool { return false }
 	}
 	if o.NeedsFloor == nil {
-		o.NeedsFloor, o.OnCutoffs = func() {}, func() {}
+		o.NeedsFloor, o.OnCutoffs = func(bool) {}, func() {}
 	}
 	if o.HasRoom == nil {
 		o.HasRoom = func() bool { return true }

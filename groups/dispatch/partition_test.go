@@ -110,6 +110,8 @@ func (p *partition) appendJobs(isRedrive bool, jobs []jobSpec) {
 		}
 		if j.overlap != batch.OverlapAllow {
 			add(batch.HeaderJobOverlap, j.overlap)
+		}
+		if j.overlap != batch.OverlapAllow && j.staged == 0 {
 			add(batch.HeaderPosition, fmt.Sprintf("1.%d.%d", j.overlap, p.end+batch.Offset(i)))
 		} else if j.name != "" { // Most tests stage each record at its offset, plus one.
 			add(batch.HeaderPosition, fmt.Sprintf("0.%d.0", cmp.Or(j.staged, p.end+batch.Offset(i)+1)))

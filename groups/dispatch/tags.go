@@ -104,7 +104,7 @@ func (t *tagger) applyCutoffs(
 		cutoffs, err = t.read.cutoffs(offset, o.Name)
 	}
 	isUnique := t.o.Inspection.Unique
-	if err != nil || !isUnique && cutoffs == (entry.Cutoffs{}) {
+	if err != nil || tag.Series == 0 && cutoffs == (entry.Cutoffs{}) {
 		return err
 	}
 	position, invalid := entry.ParsePosition(o.Position)
@@ -112,9 +112,12 @@ func (t *tagger) applyCutoffs(
 		return nil //nolint:nilerr // Version 0.4.0 has redriven a record that was never scheduled.
 	}
 	tag.IsVoid, tag.IsCancelled = cutoffs.Voids(position, isUnique), cutoffs.Cancels(position)
+	if !isUnique {
+		cutoffs.Cancelled = entry.Later(cutoffs.Cancelled, cutoffs.Replaced)
+	}
 	if isUnique && tag.IsVoid {
 		tag.Series = 0
-	} else if isUnique {
+	} else if tag.Series != 0 {
 		tag.Staged, tag.CancelledBelow = position.Offset, min(cutoffs.Cancelled.Offset, position.Offset)
 	}
 	return nil

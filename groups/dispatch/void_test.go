@@ -230,6 +230,27 @@ func TestACancelledUniqueJobMakesNoDuplicate(t *testing.T) {
 	}
 }
 
+func TestAVoidRunOverlapsOnlyWhileItIsRunning(t *testing.T) {
+	for state, want := range map[string]string{"retrying": "1-1:1", "tidied": "1-1:1", "running": ""} {
+		for _, cancels := range []bool{true, false} {
+			s := defaults()
+			s.Backoff = ledger.Backoff{FirstMs: 3_600_000, MaxMs: 3_600_000, Factor: 1}
+			withHarness(t, s, func(w *harness) {
+				m, p := w.joined(1)[0], w.parts[0]
+				p.deliver(jobSpec{name: "a", overlap: batch.OverlapSkip, staged: 1})
+				if m.fetch(9, "0-0:1"); state != "running" {
+					m.ack(ledger.Release, 0, 0)
+				}
+				p.void("a", cancels)
+				if p.deliver(jobSpec{name: "a", overlap: batch.OverlapSkip, staged: 2}); state == "tidied" {
+					w.tidy("a")
+				}
+				m.receive(want)
+			})
+		}
+	}
+}
+
 func TestAUniqueQueueIgnoresReplacements(t *testing.T) {
 	withHarness(t, uniqueJobs(), func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]

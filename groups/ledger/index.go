@@ -24,8 +24,8 @@ type Tag struct {
 	Deadline batch.UnixMs
 	// A void record is not delivered. IsCancelled tells a cancellation from a replacement.
 	IsVoid, IsCancelled bool
-	// Staged orders the records of one Series by their acceptance. A cancellation has made void those
-	// below CancelledBelow. Both are set only for unique jobs.
+	// Staged orders the records of one Series by their acceptance. Those below CancelledBelow are
+	// void.
 	Staged, CancelledBelow batch.Offset
 }
 

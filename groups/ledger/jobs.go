@@ -166,7 +166,9 @@ func (l *Ledger) dropAll(
 			l.dropFrom(states[offset], e, why, at)
 			c.Jobs++
 		case marksRunning:
-			l.freeID(offset)
+			if l.rules.IsUnique {
+				l.freeID(offset)
+			}
 			e.isCancelled, e.isDirty, l.isDirty = true, true, true
 			c.Running++
 		}

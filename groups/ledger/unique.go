@@ -38,6 +38,9 @@ func (l *Ledger) freeCancelled(t *Tag) {
 	if !ok || s.staged >= t.CancelledBelow {
 		return
 	}
+	if e := l.entryAt(s.last); !l.rules.IsUnique && e != nil && e.phase == share.Acquired {
+		return // The runs of a recurring record must not overlap in any case.
+	}
 	if l.freeID(s.last); x.series[t.Series].unfinished > 0 { // They are older than the setting.
 		for offset, h := range x.holdings {
 			if h.series == t.Series {
@@ -116,7 +119,7 @@ func (l *Ledger) decidedTo() batch.Offset {
 func (l *Ledger) freeID(offset batch.Offset) {
 	x := &l.index
 	h := x.holdings[offset]
-	if !l.rules.IsUnique || h.series == 0 {
+	if h.series == 0 {
 		return
 	}
 	if x.holdings[offset] = (holding{key: h.key}); h.key == 0 {

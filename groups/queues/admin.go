@@ -377,6 +377,9 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 	} else {
 		_, err = resetCall.AtCoordinator(ctx, n, group, &starts)
 	}
+	if err == nil {
+		_ = n.FillLeaderEpochs(ctx, slices.Clone(starts)) // A later leader finds the stored offsets.
+	}
 	return moves, err
 }
 

@@ -10,8 +10,10 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // This file reads and pins the cutoffs of a partition, which make cancelled and replaced jobs void.
@@ -56,6 +58,20 @@ func (l *leaderLog) NeedsPins() bool { return l.HasSchedule() && l.n.KeepsCutoff
 func (l *leaderLog) Pin(ctx context.Context, ids []string) error {
 	_, err := l.p.PinJobs(ctx, ids)
 	return err
+}
+
+// expectRedriven keeps redriven jobs within the reach of cancellations, even if their sender was
+// below feature level 5, and has pinned nothing.
+func expectRedriven(p *partition.Partition, b batch.Batch) {
+	var hashes []uint64
+	_ = dispatch.EachRecord(b, func(_ batch.Offset, r batch.Record) { // The partition has checked b.
+		if id := batch.ReadJobOptions(r).Name; len(id) > 0 {
+			hashes = append(hashes, staging.HashID(id))
+		}
+	})
+	if s := p.Schedule(); s != nil && len(hashes) > 0 {
+		s.ExpectJobs(hashes...)
+	}
 }
 
 // NamedJob identifies a job for AskVoid.

@@ -12,16 +12,18 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/task"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
 )
 
 const (
-	// floorInterval and tidyInterval are the shortest pauses between two rounds of each kind.
-	floorInterval, tidyInterval = 2 * time.Second, 100 * time.Millisecond
-	// tidyRetry is the pause after a round of tidying has failed.
-	tidyRetry = time.Second
+	// These are the shortest pauses between two rounds of each kind.
+	firstFloorInterval, floorInterval = 10 * time.Millisecond, 2 * time.Second
+	tidyInterval                      = 100 * time.Millisecond
+	// floorRetry and tidyRetry are the pauses after a failure.
+	floorRetry, tidyRetry = 250 * time.Millisecond, time.Second
+	// The pause after a round of tidying is this many times as long as the round, up to tidyRetry.
+	tidyPauseFactor = 4
 	// pinSlack covers the time that retention takes to delete a segment, and the skew of the clocks.
 	pinSlack = time.Hour
 )
@@ -42,20 +44,27 @@ func (n *Node) SetLetterTidier(tidy func(ctx context.Context, group, topic strin
 }
 
 func (k *keeper) start() {
-	work, groups := k.n.o.Replicas.Queues(), partition.ShareGroups{Exist: func() bool { return true }}
-	if c := k.n.o.Groups; k.n.o.Replicas.Broker() == nil {
-		groups.Loaded = c.Ready()
-		groups.Exist = func() bool { return !task.IsClosed(c.Ready()) || c.HasHadShareGroup() }
-	}
-	work.Attach(groups)
-	k.serve(work.Floors, func(parts []*partition.Partition) time.Duration {
-		k.raiseFloors(work.Floors, parts)
-		return floorInterval
+	work, groups := k.n.o.Replicas.Queues(), k.n.o.Groups
+	isClustered := k.n.o.Replicas.Broker() != nil
+	work.Attach(func() bool {
+		return isClustered || !task.IsClosed(groups.Ready()) || groups.HasHadShareGroup()
 	})
+	for list, pause := range map[*partition.Worklist]time.Duration{
+		work.FirstFloors: firstFloorInterval, work.Floors: floorInterval,
+	} {
+		k.serve(list, func(parts []*partition.Partition) time.Duration {
+			if err := k.raiseFloors(list, parts); err != nil {
+				return max(pause, floorRetry)
+			}
+			return pause
+		})
+	}
 	risen := map[*partition.Partition]*timer.Risen{} // what is left after a failure
 	k.serve(work.Tidying, func(parts []*partition.Partition) time.Duration {
+		began := k.n.o.Replicas.Clock().Elapsed()
 		if risen = k.tidy(parts, risen); len(risen) == 0 {
-			return tidyInterval
+			took := k.n.o.Replicas.Clock().Elapsed() - began
+			return min(max(tidyPauseFactor*took, tidyInterval), tidyRetry)
 		}
 		for p := range risen {
 			work.Tidying.Add(p)
@@ -86,7 +95,7 @@ func (k *keeper) keyOf(p *partition.Partition) (share.Partition, bool) {
 	return share.Partition{}, false
 }
 
-func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partition) {
+func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partition) error {
 	finish := map[*partition.Partition]func(timer.Floor){}
 	asked := map[*partition.Partition]share.Partition{}
 	for _, p := range parts {
@@ -98,10 +107,10 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 		}
 	}
 	if len(asked) == 0 {
-		return
+		return nil
 	}
 	all, err := k.n.collectHolds(k.tasks.Context(), slices.Collect(maps.Values(asked)))
-	pinMs := pinMsOf(k.n.o.Replicas.Image())
+	pinMs := k.pinMs()
 	for p, key := range asked {
 		switch h, isHeld := all[key]; {
 		case err != nil:
@@ -112,13 +121,14 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 			finish[p](timer.Floor{Offset: timer.NoFloor, PinMs: pinMs})
 		}
 	}
+	return err
 }
 
-// pinMsOf returns the longest time for which a dead-letter topic may keep a record.
-func pinMsOf(image *metadata.Image) (longest int64) {
+// pinMs returns the longest time for which a dead-letter topic may keep a record.
+func (k *keeper) pinMs() (longest int64) {
 	const limit = math.MaxInt64 / 4
-	for t := range image.EachTopic() {
-		switch c := &t.Config; {
+	for t := range k.n.o.Replicas.Image().EachTopic() {
+		switch c := k.n.o.Replicas.ConfigOf(t); {
 		case !c.AcceptsDeadLetters:
 		case c.RetentionMs < 0 || !c.CleanupDelete || c.RetentionWaitsForShares:
 			return math.MaxInt64

@@ -238,6 +238,9 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 	if err != nil {
 		return none{}, err
 	}
+	if !q.IsDeadLetters {
+		expectRedriven(p, q.Batch)
+	}
 	select {
 	case <-ack.Done():
 		appended, err := ack.Result()
@@ -344,6 +347,9 @@ const (
 // FillLeaderEpochs sets the LeaderEpoch of each start offset to the partition's current epoch,
 // unless the offset is beyond the high watermark. A later leader uses the epoch to detect that the
 // log has lost records before that offset. The call therefore fails unless every leader responds.
+//
+// It also announces a reset to the leaders. The caller repeats it once the reset is stored, for a
+// leader that was elected in between.
 func (n *Node) FillLeaderEpochs(ctx context.Context, starts []groups.ShareStart) error {
 	ctx, cancel := context.WithTimeout(ctx, epochTimeout)
 	defer cancel()

@@ -190,6 +190,8 @@ func (s *Service) alterShareGroupOffsets(
 		if refusal != nil {
 			out.ErrorCode, out.ErrorMessage = c.codeOf(refusal, aboutGroup(r.GroupID)), textOf(refusal)
 			out.Topics = nil
+		} else if err == nil { // This announces the reset to a leader that was elected meanwhile.
+			_ = s.o.Shares.FillLeaderEpochs(w.Ctx, slices.Clone(starts))
 		}
 		return out, err
 	}), nil

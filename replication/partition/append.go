@@ -352,7 +352,7 @@ func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
 		}
 	}
 	if r := st.options.ExtraRun; r != nil && st.kind == progress.Staging {
-		p.staging.Load().schedule.ExpectExtraRun(staging.HashID(r.ID))
+		p.staging.Load().schedule.ExpectJobs(staging.HashID(r.ID))
 	}
 	if w.pending > 0 {
 		p.mu.unapplied.Add(w.end, w.pending)

@@ -30,7 +30,7 @@ func (p *Partition) lockAndLookUp(
 		return release, nil
 	}
 	if st.voiding.isOn && len(st.scheduleIDs.Cancelled) > 0 {
-		p.node.Queues.awaitLoaded(ctx)
+		p.awaitFloors(ctx)
 	}
 	var remote []*recordid.LookupResult
 	if n := p.siblings(); n.all() != nil {

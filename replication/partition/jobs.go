@@ -66,7 +66,7 @@ func (p *Partition) PinJobs(ctx context.Context, ids []string) (next entry.Posit
 
 // CancelJobsByPrefix voids the delivered records whose schedule IDs have a prefix.
 func (p *Partition) CancelJobsByPrefix(ctx context.Context, prefix string) error {
-	if p.scheduleWithQueues() == nil || len(prefix) > staging.CommandIDMax {
+	if p.awaitFloors(ctx); p.scheduleWithQueues() == nil || len(prefix) > staging.CommandIDMax {
 		return nil
 	}
 	err := p.node.EnableCutoffs()
@@ -117,6 +117,7 @@ func (p *Partition) appendCancellation(
 	if err == nil && !isLocal {
 		unlock, err = p.lockIDs(ctx, header, st)
 	} else if err == nil {
+		p.awaitFloors(ctx)
 		err = errors.Join(p.findUnmatched(st), p.planVoiding(st))
 	}
 	defer unlock()

@@ -65,9 +65,9 @@ type Node struct {
 	// RequireLevel is staging.Plan.RequireLevel. It runs with Partition.mu held.
 	RequireLevel func(needed int) error
 	// SupportsCutoffs reports whether the cluster has feature level 5. EnableCutoffs must then succeed
-	// before a cutoff or a pin is stored, and may write to the disk.
-	SupportsCutoffs func() bool
-	EnableCutoffs   func() error
+	// before a cutoff or a pin is stored, and may write to the disk unless HasCutoffs is true.
+	SupportsCutoffs, HasCutoffs func() bool
+	EnableCutoffs               func() error
 	// KeepsOwner reports whether recurring records are stored with their owner. It runs with
 	// Partition.mu held.
 	KeepsOwner func(staging.Owner) bool

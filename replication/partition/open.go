@@ -334,7 +334,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 		},
 		HistoryMs:      func() int64 { return p.config.Load().HistoryMs },
 		HasQueues:      p.node.Queues.exist,
-		NeedsFloor:     func() { p.node.Queues.needFloor(p) },
+		NeedsFloor:     func(isFirst bool) { p.node.Queues.needFloor(p, isFirst) },
 		OnCutoffs:      func() { p.node.Queues.needTidying(p) },
 		LastDeliveryMs: last,
 		ChargeRun:      p.node.ChargeRun,

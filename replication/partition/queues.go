@@ -9,46 +9,47 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Queues connects the partitions of a node to its share groups, which open later.
 type Queues struct {
-	// Floors lists the partitions that need timer.Schedule.BeginFloor, and Tidying those that need
-	// TakeRisen.
-	Floors, Tidying *Worklist
+	// FirstFloors and Floors list the partitions that need timer.Schedule.BeginFloor, at once and
+	// again. Tidying lists those that need TakeRisen.
+	FirstFloors, Floors, Tidying *Worklist
 
 	// isExpected means that Attach will be called. Until then, any partition may have a queue.
 	isExpected bool
-	groups     atomic.Pointer[ShareGroups]
-}
-
-// ShareGroups tells whether a node has share groups.
-type ShareGroups struct {
-	// Exist must not block. It may return true until Loaded is closed.
-	Exist  func() bool
-	Loaded <-chan struct{} // nil if Exist does not depend on it
+	hasGroups  atomic.Pointer[func() bool]
 }
 
 // NewQueues returns the Queues of a node. isExpected means that the node will serve share groups.
 func NewQueues(isExpected bool) *Queues {
-	return &Queues{Floors: newWorklist(), Tidying: newWorklist(), isExpected: isExpected}
+	return &Queues{
+		FirstFloors: newWorklist(), Floors: newWorklist(), Tidying: newWorklist(), isExpected: isExpected,
+	}
 }
 
-// Attach is called when the node begins to serve share groups.
-func (q *Queues) Attach(groups ShareGroups) { q.groups.Store(&groups) }
+// Attach is called when the node begins to serve share groups. hasGroups must not block, and
+// returns false only if there is none.
+func (q *Queues) Attach(hasGroups func() bool) { q.hasGroups.Store(&hasGroups) }
 
-func (q *Queues) areServed() bool { return q != nil && (q.isExpected || q.groups.Load() != nil) }
+func (q *Queues) areServed() bool { return q != nil && (q.isExpected || q.hasGroups.Load() != nil) }
 
 func (q *Queues) exist() bool {
 	if !q.areServed() {
 		return false
 	}
-	groups := q.groups.Load()
-	return groups == nil || groups.Exist()
+	hasGroups := q.hasGroups.Load()
+	return hasGroups == nil || (*hasGroups)()
 }
 
-func (q *Queues) needFloor(p *Partition) {
-	if q.areServed() {
+func (q *Queues) needFloor(p *Partition, isFirst bool) {
+	switch {
+	case !q.areServed():
+	case isFirst:
+		q.FirstFloors.Add(p)
+	default:
 		q.Floors.Add(p)
 	}
 }
@@ -59,19 +60,22 @@ func (q *Queues) needTidying(p *Partition) {
 	}
 }
 
-// loadWaitMax bounds awaitLoaded.
-const loadWaitMax = 2 * time.Second
+// awaitFloors waits for at most floorPolls times floorPoll.
+const floorPoll, floorPolls = 2 * time.Millisecond, 1000
 
-// awaitLoaded keeps a node without share groups from storing a cutoff just after its start, which
-// would make older versions refuse its directory.
-func (q *Queues) awaitLoaded(ctx context.Context) {
-	groups := q.groups.Load()
-	if groups != nil && groups.Loaded != nil && !task.IsClosed(groups.Loaded) {
-		ctx, cancel := context.WithTimeout(ctx, loadWaitMax)
-		defer cancel()
-		select {
-		case <-groups.Loaded:
-		case <-ctx.Done():
+// awaitFloors waits until the topic's new schedules know whether they have a queue. A single node
+// would otherwise store a cutoff that no job needs, and older versions would refuse its directory.
+func (p *Partition) awaitFloors(ctx context.Context) {
+	q := p.node.Queues
+	isUnknown := func(p *Partition) bool {
+		return p != nil && !p.closed.Load() && p.Schedule() != nil && !p.IsRecovering() &&
+			!p.Schedule().KnowsFloor()
+	}
+	for range floorPolls {
+		if p.node.HasCutoffs() || q.hasGroups.Load() == nil || !q.exist() ||
+			!isUnknown(p) && !slices.ContainsFunc(p.siblings().all(), isUnknown) ||
+			!task.Sleep(clock.Real(), floorPoll, ctx.Done()) {
+			return
 		}
 	}
 }

@@ -137,10 +137,14 @@ func (m *bulkCommand) cancelPrefix(
 		return err
 	}
 	// A record that has arrived behind the cursor would be listed as pending, but never run.
-	f.Cursor = ""
-	late, err := c.Schedules.ListPending(c.ctx, f)
-	m.counts.Matched = len(late.Records)
-	return cmp.Or(err, m.run(late.Records))
+	for f.Cursor, f.Limit = "", pending.LimitMax; ; {
+		late, err := c.Schedules.ListPending(c.ctx, f)
+		m.counts.Matched += len(late.Records)
+		if err = cmp.Or(err, m.run(late.Records)); err != nil || late.Next == "" {
+			return err
+		}
+		f.Cursor = late.Next
+	}
 }
 
 // sweepJobs counts the jobs that f selects. Unless isDryRun is set, it cancels them as feature
