@@ -49,9 +49,26 @@ var chances = []struct {
 	feature feature
 	percent int
 }{
-	{reuse, 100}, {faults, 85}, {transactions, 60}, {recurrence, 50}, {ordering, 30}, {fairness, 30},
-	{uniqueness, 35}, {retries, 60}, {deadLetters, 60}, {redrives, 40}, {history, 50}, {tiering, 30}, {moves, 25},
-	{replacement, 50}, {prefixes, 50}, {abandonment, 60}, {backlog, 30}, {skew, 50}, {replicated, 50}, {twoGroups, 50},
+	{reuse, 100},
+	{faults, 85},
+	{transactions, 60},
+	{recurrence, 50},
+	{ordering, 30},
+	{fairness, 30},
+	{uniqueness, 35},
+	{retries, 60},
+	{deadLetters, 60},
+	{redrives, 40},
+	{history, 50},
+	{tiering, 30},
+	{moves, 25},
+	{replacement, 50},
+	{prefixes, 50},
+	{abandonment, 60},
+	{backlog, 30},
+	{skew, 50},
+	{replicated, 50},
+	{twoGroups, 50},
 	{extraRuns, 85},
 }
 
