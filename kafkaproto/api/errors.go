@@ -137,6 +137,7 @@ var mappings = []mapping{
 	{validator.ErrInvalidTimestamp, kerr.InvalidTimestamp},
 	{partition.ErrUndeletable, kerr.PolicyViolation},
 	{partition.ErrTooManyPending, kerr.PolicyViolation},
+	{partition.ErrOriginalEnded, kerr.PolicyViolation},
 	{replication.ErrTooManyPartitions, kerr.PolicyViolation},
 	// On this code, clients resend the batch without refreshing their metadata first.
 	{partition.ErrMessageIDClaimed, kerr.NotEnoughReplicas},

@@ -79,7 +79,9 @@ func TestOnlyKnownNullHeadersAreAbsent(t *testing.T) {
 func TestNullJobHeadersAreAbsent(t *testing.T) {
 	r := recordWith(t, "chronos-job-name=a chronos-job-deadline=7 chronos-job-overlap=skip chronos-position=1.2.3 "+
 		"chronos-job-name chronos-job-deadline chronos-job-overlap chronos-position")
-	want := JobOptions{Name: []byte("a"), Series: []byte("1.2"), Deadline: 7, Overlap: OverlapSkip}
+	want := JobOptions{
+		Name: []byte("a"), Position: []byte("1.2.3"), Series: []byte("1.2"), Deadline: 7, Overlap: OverlapSkip,
+	}
 	if got := ReadJobOptions(r); !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}

@@ -70,7 +70,10 @@ func testTarget(t testing.TB, configs map[string]string) *target {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &target{name: "jobs", partitions: 4, config: config, spare: 2, now: 1_800_000_000_000}
+	return &target{
+		name: "jobs", partitions: 4, config: config, spare: 2, now: 1_800_000_000_000,
+		hasLeader: func(int32) bool { return true },
+	}
 }
 
 func (t *target) decodeAndPlan(body string, keys ...string) (map[int32][]parcel, error) {
