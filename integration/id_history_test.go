@@ -23,7 +23,7 @@ type historian struct {
 var idFates = map[string]string{
 	"invoice/7": "completed: accepted delivered | 1 busy, 2 timeout, completed",
 	"charge-8":  "dead: accepted delivered | 1 declined, 2 stolen, dead",
-	"backlog-9": "cancelled: accepted delivered | dropped",
+	"backlog-9": "cancelled: accepted delivered cancel_missed | dropped",
 	"offer-10":  "cancelled: accepted replaced accepted moved cancelled",
 	"report-11": "recurring: accepted delivered | completed",
 }
