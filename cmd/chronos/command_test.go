@@ -59,6 +59,9 @@ func command(t *testing.T, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, os.Args[0], args...)
 	cmd.Dir = t.TempDir()
 	cmd.Env = []string{asCommand + "=yes", "HOME=" + cmd.Dir, "PATH=" + os.Getenv("PATH")}
+	if name := os.Getenv("CHRONOS_MUTANT"); name != "" { // See package mutants.
+		cmd.Env = append(cmd.Env, "CHRONOS_MUTANT="+name)
+	}
 	return cmd
 }
 

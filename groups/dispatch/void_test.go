@@ -246,6 +246,9 @@ func TestAVoidRunOverlapsOnlyWhileItIsRunning(t *testing.T) {
 					w.tidy("a")
 				}
 				m.receive(want)
+				w.tidy("a") // The end of the void run must not make room beside the one that is running.
+				p.deliver(jobSpec{name: "a", overlap: batch.OverlapSkip, staged: 2})
+				m.receive("")
 			})
 		}
 	}

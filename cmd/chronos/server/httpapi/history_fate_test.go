@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -107,6 +108,9 @@ func TestNotesFollowTheACLs(t *testing.T) {
 		x.expect(x.as("alice", line), 200, "queue a waits for a retry. chronos queue retry --id")
 	}
 	x.expect(x.as("alice", "GET /v1/schedules?id=x"), 200, "!note")
+	x.shares.Add("idle", queues.Description{Partitions: []queues.Partition{{Topic: "orders"}}}, "")
+	x.SetACLs(append(grant(acl.OfGroup("idle"), acl.Describe), topic...)...)
+	x.expect(x.as("alice", "GET "+idleJobs+"?id=x&explain=true"), 200, "The record was delivered.")
 	x.SetACLs(grant(acl.OfGroup("idle"), acl.Describe)...)
 	for _, path := range []string{"/v1/schedules", idleJobs} {
 		x.expect(x.as("alice", "GET "+path+"?id=x&explain=true"), 200, "!note")
