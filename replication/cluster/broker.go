@@ -225,7 +225,7 @@ func (b *Broker) heartbeat() {
 	b.mu.Unlock()
 	b.sendHeartbeats(own, all, now)
 	all[b.o.Node] = own
-	view := topology.NewView(b.View(), b.applied.Load(), b.o.Node, b.leaves.Load(), all, now)
+	view := topology.NewView(b.view.Load(), b.applied.Load(), b.o.Node, b.leaves.Load(), all, now)
 	b.elections.Add(view.WonSince(b.view.Swap(view)))
 	if view.IsEndingSeals() {
 		b.maintainer.signal()

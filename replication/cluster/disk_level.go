@@ -17,8 +17,7 @@ func (b *Broker) OnDiskLevel() { b.triggerHeartbeat() }
 
 // IsAnyDiskFull reports whether a live broker's disk is full.
 func (b *Broker) IsAnyDiskFull() bool {
-	v := b.View()
-	return v != nil && slices.ContainsFunc(v.Brokers, func(s topology.BrokerState) bool {
+	return slices.ContainsFunc(b.View().Brokers, func(s topology.BrokerState) bool {
 		return s.IsAlive && s.DiskLevel >= space.Full
 	})
 }
@@ -36,10 +35,7 @@ func (d memberDisks) Level(id raftgroup.MemberID) space.Level {
 	if node == d.b.o.Node {
 		return d.b.node.Reserve.Level()
 	}
-	if v := d.b.View(); v != nil {
-		return v.DiskLevel(node)
-	}
-	return space.Ample
+	return d.b.View().DiskLevel(node)
 }
 
 // Usage implements raftgroup.Disks.

@@ -102,8 +102,14 @@ func (b *Broker) Report(minInSync func(t *metadata.Topic) int) *topology.Report 
 	return r
 }
 
-// View returns the current view.
-func (b *Broker) View() *topology.View { return b.view.Load() }
+// View returns the current view. Background jobs may ask before Start, when it has no brokers, no
+// leaders and no image.
+func (b *Broker) View() *topology.View {
+	if v := b.view.Load(); v != nil {
+		return v
+	}
+	return &topology.View{Self: b.o.Node}
+}
 
 // localStatus builds this broker's heartbeat.
 func (b *Broker) localStatus() *topology.Heartbeat {
@@ -116,7 +122,7 @@ func (b *Broker) localStatus() *topology.Heartbeat {
 	if b.node != nil {
 		n.DiskLevel = b.node.Reserve.Level()
 	}
-	v := b.View()
+	v := b.view.Load()
 	n.IsCatchingUp = n.Serves && (v == nil || !v.IsReady())
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
 		s := r.Status()

@@ -89,3 +89,11 @@ func TestLeaderReportsStalledCommits(t *testing.T) {
 		}
 	}
 }
+
+// The purge of remote storage starts before the broker, and asks whether this is the controller.
+func TestABrokerKnowsNoLeaderBeforeItsStart(t *testing.T) {
+	b := &Broker{}
+	if v := b.View(); v.Controller() != topology.NoNode || v.IsReady() || b.IsAnyDiskFull() {
+		t.Errorf("the view is %+v", v)
+	}
+}
