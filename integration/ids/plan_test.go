@@ -139,8 +139,11 @@ func (r *run) invoke(stream string, steps ...step) {
 
 func (r *run) acknowledge(steps ...step) {
 	now := r.now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for _, s := range steps {
 		s.Acked = now
+		r.acked[s.Kind]++
 	}
 }
 

@@ -23,11 +23,13 @@ const (
 	// quietTime is how long a healthy site may work on a request whose client has left.
 	quietTime = 10 * time.Second
 	lockTime  = 3 * time.Second
-	// The load lasts for loadTime, and on a busy machine until it has sent opsMin operations.
-	loadTime = 20 * time.Second
-	opsMin   = 600
+	// The load lasts for loadTime. On a busy machine it goes on until enough operations have been
+	// acknowledged, and each further fault waits for acksBetweenFaults of them.
+	loadTime, loadTimeMax = 20 * time.Second, 8 * time.Minute
+	putsMin, cancelsMin   = 150, 40
+	acksBetweenFaults     = 20
 	// patience bounds each step that must succeed.
-	patience = time.Minute
+	patience = 3 * time.Minute
 	// violationsShown bounds the histories that a failed run prints.
 	violationsShown = 3
 )
@@ -69,11 +71,12 @@ type run struct {
 	mu      sync.Mutex
 	last    idoracle.Time
 	ops     []*idoracle.Op
+	acked   map[idoracle.Kind]int
 	history idoracle.History
 }
 
 func newRun(t *testing.T, seed uint64, f features) *run {
-	return &run{t: t, seed: seed, features: f, began: time.Now()}
+	return &run{t: t, seed: seed, features: f, began: time.Now(), acked: map[idoracle.Kind]int{}}
 }
 
 // now returns a time that is greater than all earlier results.
@@ -139,14 +142,18 @@ func (r *run) perform() {
 	transactor := &producer{run: r, transactionalID: "raw"}
 	r.startProducers(&producers, transactor)
 	r.startWorkers(&workers, &producers)
-	for began := time.Now(); r.needsLoad(time.Since(began)); {
+	for began, acksBefore := time.Now(), 0; r.needsLoad(time.Since(began)); {
 		time.Sleep(between(rng, time.Second, 3*time.Second))
+		if time.Since(began) > loadTime && r.acks(idoracle.Put) < acksBefore+acksBetweenFaults {
+			continue
+		}
 		if from := r.now(); r.has(moves) && chance(rng, 40) {
 			r.faults = append(r.faults, fmt.Sprintf("%.3f: %s", from.Seconds(), r.move(rng)))
 		} else if r.has(faults) {
 			what := r.disturb(rng)
 			r.faults = append(r.faults, fmt.Sprintf("%.3f to %.3f: %s", from.Seconds(), r.now().Seconds(), what))
 		}
+		acksBefore = r.acks(idoracle.Put)
 	}
 	producers.stop()
 	r.loadEnded = r.now()
@@ -164,9 +171,14 @@ func (r *run) perform() {
 }
 
 func (r *run) needsLoad(after time.Duration) bool {
+	isIdle := r.acks(idoracle.Put) < putsMin || r.has(reuse) && r.acks(idoracle.Cancel) < cancelsMin
+	return after < loadTime || isIdle && after < loadTimeMax
+}
+
+func (r *run) acks(kind idoracle.Kind) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return after < loadTime || len(r.ops) < opsMin && after < patience
+	return r.acked[kind]
 }
 
 func (r *run) createQueues(rng *rand.Rand) {
@@ -253,11 +265,9 @@ func (r *run) redrive(rng *rand.Rand, group string) error {
 }
 
 func (r *run) judge() {
-	h, acked := &r.history, map[idoracle.Kind]int{}
+	h, acked := &r.history, r.acked
 	for _, o := range r.ops {
-		if h.Ops = append(h.Ops, *o); o.Acked != 0 {
-			acked[o.Kind]++
-		}
+		h.Ops = append(h.Ops, *o)
 	}
 	result := idoracle.Check(h)
 	var byAssertion [4]int
