@@ -123,7 +123,7 @@ func TestACutAndItsRestoreHaveTheMark(t *testing.T) {
 		if err == nil {
 			image, err = image.Restored(metadata.RestoredCluster{})
 		}
-		if err != nil || image.DataLevel() != want || bytes.Contains(encoded, []byte(statesLevel5)) != (want > 0) {
+		if err != nil || image.DataLevel() != want || bytes.Contains(encoded, []byte(statesLevel5)) {
 			t.Fatalf("want level %d, got %s, %v", want, encoded, err)
 		}
 		n.enable()

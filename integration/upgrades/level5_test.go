@@ -29,12 +29,12 @@ func (d downgrade) mark() {
 	d.startAs(d.current)
 }
 
-// wantOldFailure runs a command of the released version.
-func (d downgrade) wantOldFailure(words, reason string) {
+// doReleased runs a command of the released version.
+func (d downgrade) doReleased(words string) {
 	d.Helper()
-	out, err := exec.CommandContext(d.T.Context(), d.released, strings.Fields(words)...).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), reason) {
-		d.T.Fatalf("the released chronos %s does not fail with %q: %v: %s", words, reason, err, out)
+	args := append(strings.Fields(words), "--bootstrap", d.Server.Addr())
+	if out, err := exec.CommandContext(d.T.Context(), d.released, args...).CombinedOutput(); err != nil {
+		d.T.Fatalf("the released chronos %s: %v: %s", words, err, out)
 	}
 }
 
@@ -66,9 +66,9 @@ func TestVersion040RefusesTheMarkWhereverItTravels(t *testing.T) {
 	d.ask("restore " + backups + " --data-dir " + standby)
 	d.mark()
 	d.Do("backup create " + backups)
-	d.wantOldFailure("backup create "+backups+" --bootstrap "+d.Server.Addr(), knowsUpTo4)
-	d.wantOldFailure("restore "+backups+" --data-dir "+standby, knowsUpTo4)
-	d.wantOldFailure("topic restore orders "+backups+" --as copy --bootstrap "+d.Server.Addr(), knowsUpTo4)
+	// The node has taken the mark by itself, so the backup jobs of 0.4.0 must go on, and pass it on.
+	d.doReleased("backup create " + backups)
+	d.doReleased("topic restore orders " + backups + " --as copy")
 
 	d.Chronos(0, "restore "+backups+" --data-dir "+standby)
 	restored := d.newNode(standby)
@@ -130,6 +130,7 @@ func TestAClusterOf040GetsLevel5OnlyByItsUpgrade(t *testing.T) {
 	restart(3, d.released)
 	restart(3, d.current)
 	d.Do("cluster upgrade", "from 4 to 5")
+	d.doReleased("backup create " + t.TempDir())
 	for _, words := range newer {
 		d.Do(words)
 	}

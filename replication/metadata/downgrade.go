@@ -68,8 +68,8 @@ func (s *Store) Mark(level int) error {
 	}
 	s.image.Store(image)
 	s.mu.applied, s.mu.levels = s.mu.log.End(), storedLevels{snapshot: level}
-	s.o.Logger.Info("this data directory and its later backups now need a higher feature level, so "+
-		"earlier versions refuse them", zap.Int("feature_level", level))
+	s.o.Logger.Info("this data directory and its later backups now need a server with a higher "+
+		"feature level", zap.Int("feature_level", level))
 	return nil
 }
 

@@ -38,6 +38,9 @@ type snapshot struct {
 	LastUserSerial int64      `json:"last_user_serial,omitempty"`
 	SaltSecret     []byte     `json:"salt_secret,omitempty"`
 
+	// DataLevel overrides Level in a backup, where that would stop the commands of version 0.4.0.
+	DataLevel int `json:"data_level,omitempty"`
+
 	Level               int             `json:"level,omitempty"`
 	Version             Version         `json:"version,omitempty"`
 	LastIncarnation     DiskIncarnation `json:"last_life,omitempty"`
@@ -102,11 +105,15 @@ func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
 
 // encodeAtLevel is like encodeImage, for a snapshot that the versions below a feature level refuse.
 func encodeAtLevel(image *Image, applied batch.Offset, level int) ([]byte, error) {
+	return encodeSnapshot(snapshotOf(image, applied, level))
+}
+
+func snapshotOf(image *Image, applied batch.Offset, level int) snapshot {
 	var nextReplicaGroup ReplicaGroupID
 	if image.Supports(FeatureOperations) {
 		nextReplicaGroup = image.nextReplicaGroup
 	}
-	return encodeSnapshot(snapshot{
+	return snapshot{
 		Applied:        applied,
 		ClusterID:      image.clusterID,
 		Node:           image.node,
@@ -134,7 +141,7 @@ func encodeAtLevel(image *Image, applied batch.Offset, level int) ([]byte, error
 
 		Operations: image.operations, LastOperation: image.lastOperation, Seals: image.seals,
 		Drained: image.drained, Removed: image.removed,
-	})
+	}
 }
 
 // decodeImage decodes the output of encodeImage.
@@ -143,6 +150,7 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	if err != nil {
 		return nil, 0, fmt.Errorf("%w; restore a backup to a new data directory", err)
 	}
+	snap.Level = max(snap.Level, snap.DataLevel)
 	if err := checkLevel(snap.Level); err != nil {
 		return nil, 0, err
 	}
@@ -214,7 +222,11 @@ func (m *Image) restoreCluster(snap *snapshot) {
 }
 
 // Encode returns the image in the format of a snapshot file, for a backup.
-func (m *Image) Encode() ([]byte, error) { return encodeImage(m, 0) }
+func (m *Image) Encode() ([]byte, error) {
+	s := snapshotOf(m, 0, min(m.statedLevel(), Release040Level))
+	s.DataLevel = m.DataLevel()
+	return encodeSnapshot(s)
+}
 
 // DecodeImage decodes the result of Image.Encode.
 func DecodeImage(data []byte) (*Image, error) {
