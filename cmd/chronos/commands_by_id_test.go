@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -150,17 +151,18 @@ func TestACommandCancelsJobsInEveryState(t *testing.T) {
 }
 
 func TestACancellationWithoutAQueueKeepsTheWayBackTo040(t *testing.T) {
-	s := newQueueSession(t)
-	s.expect("queue create mails --partitions 1", "topic create plain --partitions 2")
-	for _, record := range []string{
-		`{"partition":0,"value":"v","schedule":{"id":"a"}}`, `{"partition":0,"value":"v","schedule":{"id":"a","in":"1h"}}`,
-		`{"partition":1,"schedule":{"cancel":"a"}}`,
-	} {
-		s.call("POST /v1/topics/plain/records " + record)
-	}
-	// Only a topic that is known to have no queue can tell that a delivered ID has no job.
-	if got := s.call(`POST /v1/topics/plain/records {"partition":0,"schedule":{"cancel":"a"}}`); !strings.Contains(
-		got, "had no effect") {
-		t.Errorf("the response is %s", got)
+	for topic, wantsMark := range map[string]bool{"plain": false, "mails": true} {
+		s := newQueueSession(t)
+		s.expect("queue create mails --partitions 2", "topic create plain --partitions 2")
+		for _, record := range []string{
+			`{"partition":0,"value":"v","schedule":{"id":"a"}}`, `{"partition":0,"value":"v","schedule":{"id":"a","in":"1h"}}`,
+			`{"partition":1,"schedule":{"cancel":"a"}}`, `{"partition":0,"schedule":{"cancel":"a"}}`,
+		} {
+			s.call("POST /v1/topics/" + topic + "/records " + record)
+		}
+		s.server.stop(t, syscall.SIGKILL)
+		if log := s.server.stderr.String(); strings.Contains(log, "with a higher feature level") != wantsMark {
+			t.Errorf("in topic %s, want level 5: %v; the log is\n%s", topic, wantsMark, log)
+		}
 	}
 }

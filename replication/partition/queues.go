@@ -68,8 +68,7 @@ const floorPoll, floorPolls = 2 * time.Millisecond, 1000
 func (p *Partition) awaitFloors(ctx context.Context) {
 	q := p.node.Queues
 	isUnknown := func(p *Partition) bool {
-		return p != nil && !p.closed.Load() && p.Schedule() != nil && !p.IsRecovering() &&
-			!p.Schedule().KnowsFloor()
+		return p != nil && !p.closed.Load() && p.Schedule() != nil && !p.Schedule().KnowsFloor()
 	}
 	for range floorPolls {
 		if p.node.HasCutoffs() || q.hasGroups.Load() == nil || !q.exist() ||
