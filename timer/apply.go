@@ -178,7 +178,7 @@ func (ap *applier) cancel(d *staging.Decision, at Offset) error {
 		ap.cause.Flags |= history.Forwarded
 	}
 	if d.IsByOperator() {
-		ap.cause.Flags |= history.ByOperator
+		ap.cause.Flags |= history.ByOperator | history.OfID
 	}
 	removed, err := ap.supersede(d, options.Cancel)
 	if ap.finishCancel(); d.IsByOperator() {

@@ -89,6 +89,8 @@ const (
 	Extra
 	// hasExpire is set only in the encoding, if Event.Expire follows.
 	hasExpire
+	// OfID marks an operator's cancellation of the whole ID, as opposed to one of a pending record.
+	OfID
 )
 
 // Has reports whether any flag of mask is set.
@@ -115,9 +117,10 @@ type Event struct {
 }
 
 // CancelsID reports whether the event is a cancellation of the ID, which also applies to the jobs
-// of earlier records. An operator's command applies to one pending record.
+// of earlier records.
 func (e *Event) CancelsID() bool {
-	return e.Kind == CancelMissed || e.Kind == Cancelled && !e.Flags.Has(ByOperator)
+	return e.Kind == CancelMissed ||
+		e.Kind == Cancelled && (!e.Flags.Has(ByOperator) || e.Flags.Has(OfID))
 }
 
 // Lateness returns the milliseconds from the due time to a delivery.

@@ -55,7 +55,7 @@ func split(raw []Event) (changes, deliveries []Event) {
 	seen := map[Event]bool{}
 	for _, e := range raw {
 		identity := Event{Kind: e.Kind, Offset: e.Offset, Position: e.Position}
-		if e.Kind == CancelMissed || e.Kind == Cancelled && !e.Flags.Has(ByOperator|Elsewhere) {
+		if e.CancelsID() && !e.Flags.Has(Elsewhere) {
 			identity = Event{Kind: Cancelled, Offset: e.Offset} // Replicas may differ in what it found.
 		}
 		switch {
@@ -166,10 +166,11 @@ func (r *resolver) add(e Event) {
 		}
 		e = r.ofPending(e)
 	case isEnd && !e.Flags.Has(Recurs) && r.isSent(e.Position): // It came too late.
-		if e.Kind == Replaced || e.Flags.Has(ByOperator|Elsewhere) {
+		if !e.CancelsID() || e.Flags.Has(Elsewhere) {
 			return
 		}
-		e = Event{Kind: CancelMissed, Flags: e.Flags & Forwarded, Time: e.Time, Offset: e.Offset}
+		kept := e.Flags & (Forwarded | ByOperator | OfID)
+		e = Event{Kind: CancelMissed, Flags: kept, Time: e.Time, Offset: e.Offset}
 	case e.Kind == Moved && e.Flags.Has(NotFound) && !e.Flags.Has(Unsure):
 		return
 	case e.Flags.Has(NotFound), e.Kind == RunsMissed:
