@@ -75,9 +75,17 @@ func (b *bench) runPending(ctx context.Context, t *target, c pendingCase) error 
 	return errors.Join(err, indexErr)
 }
 
-// awaitIdle waits until a server uses little CPU, because index compactions continue after a load.
-// It then waits for settleTime, because the server releases memory only after some idle seconds.
+// awaitIdle is awaitIdleCPU followed by settleTime, because the server releases memory only after
+// some idle seconds.
 func (b *bench) awaitIdle(ctx context.Context, t *target) error {
+	if err := awaitIdleCPU(ctx, t); err != nil {
+		return err
+	}
+	return wait(ctx, b.settleTime())
+}
+
+// awaitIdleCPU waits until a server uses little CPU, because compactions continue after a load.
+func awaitIdleCPU(ctx context.Context, t *target) error {
 	const triesMax, idleCPUMax = 120, 50 * time.Millisecond
 	for range triesMax {
 		cpu, err := busiestCPU(t, func() error { return wait(ctx, time.Second) })
@@ -88,7 +96,7 @@ func (b *bench) awaitIdle(ctx context.Context, t *target) error {
 			break
 		}
 	}
-	return wait(ctx, b.settleTime())
+	return nil
 }
 
 // awaitPending waits until the server reports exactly the given number of pending records. The

@@ -83,7 +83,8 @@ func (b *bench) measureShare(
 		err = b.fill(ctx, t, topic, f)
 	} else if err = errors.Join(g.awaitAssigned(ctx, sharePartitions),
 		b.fillNamed(ctx, t, topic, f)); err == nil {
-		err = b.cancelSomeJobs(ctx, t, topic)
+		// Compactions of the index and the search for the cancelled jobs are no part of working off.
+		err = errors.Join(b.cancelSomeJobs(ctx, t, topic), awaitIdleCPU(ctx, t))
 	}
 	if err != nil {
 		return sample{}, err
