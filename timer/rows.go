@@ -79,6 +79,7 @@ type rows struct {
 type rowSummary struct {
 	cutoffs, pins       idfilter.Filter
 	hasCutoffs, hasPins bool
+	hasPrefixes         bool
 	hasPrefixOf         [staging.CommandIDMax + 1]bool // by length
 }
 
@@ -96,7 +97,7 @@ func (m *rowSummary) add(r *index.Row) {
 		m.hasCutoffs = true
 	}
 	if r.Prefixed != (entry.Position{}) {
-		m.hasPrefixOf[len(r.ID)] = true
+		m.hasPrefixOf[len(r.ID)], m.hasPrefixes = true, true
 	}
 }
 
@@ -224,7 +225,11 @@ func (s *Schedule) Cutoffs(id []byte) (c entry.Cutoffs, _ error) {
 	var few [4]int
 	lengths := few[:0] // of the beginnings of id that may have a row
 	s.rows.mu.Lock()
-	for n, m := 1, s.rows.mu.ready; n <= min(len(id), staging.CommandIDMax); n++ {
+	shortest, m := 1, s.rows.mu.ready
+	if m != nil && !m.hasPrefixes {
+		shortest = max(len(id), 1)
+	}
+	for n := shortest; n <= min(len(id), staging.CommandIDMax); n++ {
 		if m == nil || (n == len(id) || m.hasPrefixOf[n]) &&
 			m.cutoffs.HasHash(idfilter.HashBytes(id[:n])) {
 			lengths = append(lengths, n)
