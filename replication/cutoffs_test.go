@@ -431,4 +431,10 @@ func TestTheIDsOfJobsStayWithinTheirBudget(t *testing.T) {
 	}
 	n.sendAcked(0, "", cancel)
 	n.wantVoid("a")
+	for floor, want := range map[batch.Offset]bool{0: true, 1: false} {
+		s := n.at(0).Schedule()
+		if s.BeginFloor()(timer.Floor{Offset: floor}); s.HasTooManyJobs() != want {
+			t.Errorf("at floor %d, too many jobs: %v", floor, !want)
+		}
+	}
 }

@@ -39,6 +39,7 @@ type jobIDs struct {
 		// after mark. Either may be nil.
 		older, newer           *idfilter.Filter
 		coveredFrom, coveredTo Offset
+		overflowedAt           Offset // coveredTo when the filters last exceeded their share
 		// The floor has passed the moment settled, and has yet to pass mark.
 		mark, settled moment
 		pinMs         int64 // see Floor.PinMs
@@ -61,7 +62,7 @@ func (s *Schedule) forgetJobs() {
 	j.Lock()
 	defer j.Unlock()
 	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{NoFloor, NoFloor}
-	j.older, j.newer, j.coveredFrom, j.coveredTo = nil, nil, 0, 0
+	j.older, j.newer, j.coveredFrom, j.coveredTo, j.overflowedAt = nil, nil, 0, 0, 0
 	j.mark, j.settled, j.isKnown = moment{}, moment{}, false
 	s.shares.jobIDs.Hold(0)
 }
@@ -127,7 +128,10 @@ func (s *Schedule) noteJobs(hashes []uint64, end Offset) {
 		}
 		j.newer.AddNew(hashes)
 	}
-	if !isKept || s.jobIDBytesLocked() > s.shares.jobIDs.Limit() {
+	if isKept && s.jobIDBytesLocked() > s.shares.jobIDs.Limit() {
+		isKept, j.overflowedAt = false, j.coveredTo
+	}
+	if !isKept {
 		j.older, j.newer, j.coveredFrom = nil, nil, j.coveredTo
 	}
 	s.shares.jobIDs.Hold(s.jobIDBytesLocked())
@@ -140,6 +144,15 @@ func (s *Schedule) jobIDBytesLocked() (bytes int) {
 		}
 	}
 	return bytes
+}
+
+// HasTooManyJobs reports whether a share group still needs deliveries whose IDs the leader has
+// forgotten for lack of memory.
+func (s *Schedule) HasTooManyJobs() bool {
+	j := &s.jobIDs.mu
+	j.Lock()
+	defer j.Unlock()
+	return j.floor < j.overflowedAt
 }
 
 // HasQueues returns false if no share group reads the partition or has a dead job from it.

@@ -23,6 +23,7 @@ type report struct {
 	Retention   finding `json:"Retention"`
 	Stalls      finding `json:"Stalls"`
 	KeyOrder    finding `json:"KeyOrder"`
+	OldJobs     finding `json:"OldJobs,omitzero"`
 	// Ordered and Unique list topics whose keys or schedule IDs the leaders sample; see keyWatch.
 	Ordered []string `json:"Ordered,omitempty"`
 	Unique  []string `json:"Unique,omitempty"`
@@ -37,7 +38,8 @@ type receivedReport struct {
 
 func (r *report) hasFindings() bool {
 	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count,
-		r.Stalls.Count, r.KeyOrder.Count) > 0 || len(r.Ordered)+len(r.Unique)+len(r.Plain) > 0
+		r.Stalls.Count, r.KeyOrder.Count, r.OldJobs.Count) > 0 ||
+		len(r.Ordered)+len(r.Unique)+len(r.Plain) > 0
 }
 
 func (r *report) merge(other *report) {
@@ -47,6 +49,7 @@ func (r *report) merge(other *report) {
 	r.Retention.merge(other.Retention)
 	r.Stalls.merge(other.Stalls)
 	r.KeyOrder.merge(other.KeyOrder)
+	r.OldJobs.merge(other.OldJobs)
 }
 
 func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error) {
@@ -77,7 +80,7 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 }
 
 // Problems describes the first few cases of each kind of problem. A text is empty if there is none.
-type Problems struct{ Drops, DeadLetters, Limits, Retention, Stalls, KeyOrder string }
+type Problems struct{ Drops, DeadLetters, Limits, Retention, Stalls, KeyOrder, OldJobs string }
 
 // Problems returns the problems of all share groups in the cluster. It does not block.
 func (n *Node) Problems() Problems {
@@ -98,5 +101,6 @@ func problemsOf(reports map[int32]receivedReport, now time.Duration) Problems {
 	return Problems{
 		Drops: all.Drops.text(), DeadLetters: all.DeadLetters.text(), Limits: all.Limits.text(),
 		Retention: all.Retention.text(), Stalls: all.Stalls.text(), KeyOrder: all.KeyOrder.text(),
+		OldJobs: all.OldJobs.text(),
 	}
 }

@@ -116,7 +116,11 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 		case err != nil:
 			list.Add(p)
 		case isHeld:
-			finish[p](timer.Floor{Offset: max(h.From, p.LogStart()), PinMs: pinMs})
+			h.From = max(h.From, p.LogStart())
+			finish[p](timer.Floor{Offset: h.From, PinMs: pinMs})
+			if hasTooManyJobs(p) {
+				k.n.monitor.noteOldJob(p, h)
+			}
 		default:
 			finish[p](timer.Floor{Offset: timer.NoFloor, PinMs: pinMs})
 		}

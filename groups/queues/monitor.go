@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 const (
@@ -47,12 +48,13 @@ type monitor struct {
 		histories map[string]history           // like lags
 		retention finding                      // from the last retention pass
 		reports   map[int32]receivedReport     // latest report of each broker
+		oldJobs   map[*partition.Partition]hold
 	}
 }
 
 func newMonitor(n *Node) *monitor {
 	m := &monitor{n: n, tasks: task.NewGroup(), wakeUp: task.NewSignal()}
-	m.mu.reports = map[int32]receivedReport{}
+	m.mu.reports, m.mu.oldJobs = map[int32]receivedReport{}, map[*partition.Partition]hold{}
 	return m
 }
 
@@ -79,7 +81,7 @@ func (m *monitor) runWhileNeeded() {
 		began := clock.Elapsed()
 		overviews, led := m.n.o.Groups.ShareOverviews(), m.n.Metrics()
 		delay := monitorPauseFactor * (clock.Elapsed() - began)
-		m.round(overviews, report{Limits: limitFinding(led.Groups)})
+		m.round(overviews, report{Limits: limitFinding(led.Groups), OldJobs: m.oldJobFinding()})
 		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings
 		task.Sleep(clock, min(max(monitorInterval, delay), monitorIntervalMax), m.tasks.Done())
 	}

@@ -36,5 +36,9 @@ func queueReadings(p queues.Problems) []condition.Reading {
 				"webhook, and restart a worker that hangs; chronos txn list shows a transaction that holds "+
 				"jobs back"),
 		reading(p.KeyOrder, "share_key_order", condition.Near, keyorder.Effect, keyorder.Remedy),
+		reading(p.OldJobs, "share_old_jobs", condition.Near,
+			"cancellations are slower, because too many schedule IDs follow an unfinished job",
+			"run the group's workers, drop the job with chronos queue drop, or remove an unused group "+
+				"with chronos group delete"),
 	}
 }
