@@ -12,7 +12,7 @@ import (
 
 func hasTooManyJobs(p *partition.Partition) bool {
 	s := p.Schedule()
-	return s != nil && p.IsLeader() && s.HasTooManyJobs()
+	return s != nil && p.IsLeader() && !p.IsClosed() && s.HasTooManyJobs()
 }
 
 // noteOldJob records the lowest hold on a partition for which hasTooManyJobs is true.
