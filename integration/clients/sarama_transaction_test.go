@@ -58,6 +58,8 @@ func TestSaramaTransactions(t *testing.T) {
 	if err := saramaTransact(second, topic, "v", true, func() { kill(t, partitionLeader, topic) }); err != nil {
 		t.Errorf("the next producer: %v", err)
 	}
+	// The first producer has been idle, and may have heard only of the brokers that died since its start.
+	reviveBroker(t)
 	err = saramaTransact(first, topic, "v", true)
 	if !errors.Is(err, sarama.ErrProducerFenced) && !errors.Is(err, sarama.ErrInvalidProducerEpoch) {
 		t.Errorf("the fenced producer got %v", err)
