@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -128,6 +129,8 @@ type bulkCommand struct {
 	call *call
 	op   pending.Op
 	due  timer.UnixMs
+	// byID, if set, makes a cancellation reach everything with a record's ID, and not only the record.
+	byID *pending.IDCancellation
 
 	counts struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -160,15 +163,13 @@ func (m *bulkCommand) run(records []pending.Record) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			result, err := m.call.Schedules.Execute(ctx, pending.Command{
-				Op: m.op, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
-			})
+			isDone, err := m.execute(ctx, &r)
 			if err != nil {
 				return err
 			}
 			m.counts.Lock()
 			defer m.counts.Unlock()
-			if result.Done {
+			if isDone {
 				m.counts.Done++
 				m.counts.changed = append(m.counts.changed, r)
 			} else {
@@ -178,4 +179,17 @@ func (m *bulkCommand) run(records []pending.Record) error {
 		})
 	}
 	return group.Wait()
+}
+
+func (m *bulkCommand) execute(ctx context.Context, r *pending.Record) (isDone bool, _ error) {
+	if m.byID != nil {
+		return m.call.Schedules.CancelID(ctx, pending.IDCancellation{
+			Topic: r.Topic, Partition: r.Partition, ID: []byte(r.ID), IsLocal: m.byID.IsLocal,
+			IsPending: true,
+		})
+	}
+	result, err := m.call.Schedules.Execute(ctx, pending.Command{
+		Op: m.op, Topic: r.Topic, Partition: r.Partition, Position: r.Position, Due: m.due,
+	})
+	return result.Done, err
 }

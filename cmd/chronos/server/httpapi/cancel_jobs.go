@@ -136,8 +136,9 @@ func (m *bulkCommand) cancelPrefix(
 	if _, err := c.Schedules.CancelID(c.ctx, o); err != nil {
 		return err
 	}
-	// A record that has arrived behind the cursor would be listed as pending, but never run.
-	for f.Cursor, f.Limit = "", pending.LimitMax; ; {
+	// A record that has arrived behind the cursor would be listed as pending, but never run. Its ID
+	// may also have jobs after the cutoff, such as an extra run, which must end with it.
+	for f.Cursor, f.Limit, m.byID = "", pending.LimitMax, &o; ; {
 		late, err := c.Schedules.ListPending(c.ctx, f)
 		m.counts.Matched += len(late.Records)
 		if err = cmp.Or(err, m.run(late.Records)); err != nil || late.Next == "" {

@@ -1,0 +1,42 @@
+package httpapi_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+type sharesWithCutoffs struct{ *apitest.Shares }
+
+func (sharesWithCutoffs) KeepsCutoffs() bool { return true }
+
+// lateArrival accepts a record while the cutoff of a prefix is stored.
+type lateArrival struct {
+	*apitest.Schedules
+	cancelled []string
+}
+
+func (s *lateArrival) CancelID(_ context.Context, o pending.IDCancellation) (bool, error) {
+	if s.cancelled = append(s.cancelled, string(o.ID)); o.IsPrefix {
+		s.Add(pending.Record{Topic: "orders", Position: entry.Position{Epoch: 3, Offset: 9}, State: "pending", ID: "id-late"})
+	}
+	return true, nil
+}
+
+// An extra run of the late record can lie beyond the prefix's cutoff, and only a cancellation of its ID reaches that.
+func TestARecordThatArrivesDuringACancellationByPrefixEndsWithItsJobs(t *testing.T) {
+	x := newNode(t, 2, false)
+	s := &lateArrival{Schedules: x.schedules}
+	x.backends.Schedules, x.backends.Shares = s, sharesWithCutoffs{x.shares}
+	x.api.Open(x.backends)
+	var got httpapi.BulkResponse
+	x.mustSucceed("POST", "/v1/schedules/cancel", `{"topic":"orders","id_prefix":"id-"}`, &got)
+	if got.Matched != 3 || got.Done != 3 || !slices.Equal(s.cancelled, []string{"id-", "id-late"}) {
+		t.Errorf("the response is %+v, after cancellations of %q", got, s.cancelled)
+	}
+}
