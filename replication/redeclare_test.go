@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -79,6 +80,54 @@ func TestDeclarationAfterAnUnacknowledgedCancelIsKept(t *testing.T) {
 		n.sendAcked(i%3, "job", everyMinute, scheduleID)
 		n.advance(time.Minute)
 		n.wantAll("job")
+	}
+}
+
+// The canceller of feature level 4 is called between a batch's lookup and its append.
+func TestADeclarationStartsAfreshIfItsJobEndsAfterTheLookup(t *testing.T) {
+	for _, content := range []string{"job", "changed"} {
+		for _, overtaking := range [][]string{{cancel}, {inAMinute, scheduleID}} {
+			for index := range int32(2) {
+				n := startWide(t, 2)
+				n.sendAcked(0, "job", everyMinute, scheduleID)
+				n.advance(time.Second)
+				want := n.job().Due.Add(time.Second)
+				n.SetJobCanceller(watchingCanceller(func(call string, c partition.Cancellations) {
+					if call == "before" && c.IDs[0] == "other" {
+						n.sendTo(index, "", overtaking...)
+					}
+				}))
+				now := clock.ToMs(n.clock.Now())
+				b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
+				err := errors.Join(
+					b.Append(batch.RecordFields{TimestampMs: now, Value: []byte(content), Headers: []batch.Header{
+						{Key: batch.HeaderScheduleEvery, Value: []byte("1m")},
+						{Key: batch.HeaderScheduleID, Value: []byte("reminder-7")},
+					}}),
+					b.Append(batch.RecordFields{TimestampMs: now, Headers: []batch.Header{
+						{Key: batch.HeaderScheduleCancel, Value: []byte("other")},
+					}}))
+				raw, buildErr := b.Build(nil)
+				_, appendErr := n.at(index).Append(t.Context(), raw, partition.AppendOptions{})
+				if err := errors.Join(err, buildErr, appendErr); err != nil {
+					t.Fatal(err)
+				}
+				if n.idle(); n.job().Due != want {
+					t.Errorf("%s after %s in partition %d is due at %d, want %d", content, overtaking, index, n.job().Due, want)
+				}
+			}
+		}
+	}
+}
+
+func TestAPropagationDoesNotRestartTheJobOfADeclaration(t *testing.T) {
+	n := startWide(t, 2)
+	n.sendAcked(1, "old", everyMinute, scheduleID)
+	want := n.job().Due
+	n.advance(time.Second)
+	n.sendTo(0, "new", everyMinute, scheduleID)
+	if n.sendAcked(1, "new", everyMinute, scheduleID); n.job().Due != want || n.job().Partition != 0 {
+		t.Errorf("the job is %+v, want it due at %d in partition 0", n.job(), want)
 	}
 }
 

@@ -423,6 +423,7 @@ func (p *Partition) stageLocked(
 	defer p.node.Validator.Inflate(b, st.limits)()
 	cfg, schedule := st.cfg, p.staging.Load().schedule
 	isRecovering := schedule.IsRecovering()
+	p.dropOvertakenLocked(st.scheduleIDs.Running)
 	plan := staging.Plan{
 		Now:            now,
 		ClockEpoch:     st.clockEpoch,

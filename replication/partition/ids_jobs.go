@@ -164,8 +164,15 @@ func withJobCheck(s *timer.Schedule, try func(*jobCheck) error) error {
 	return try(&jobCheck{s: s, isCautious: true})
 }
 
-// fenceLocked announces a staged batch that ends at an offset to the schedule.
+// fenceLocked announces a batch that this partition has accepted, and that ends at an offset.
 func (p *Partition) fenceLocked(end batch.Offset, info *staging.Info) {
+	p.overtakeLocked(info.IDHashes)
+	p.fenceScheduleLocked(end, info)
+}
+
+// fenceScheduleLocked is fenceLocked for a propagation. That overtakes no declaration, whose lookup
+// waits for it.
+func (p *Partition) fenceScheduleLocked(end batch.Offset, info *staging.Info) {
 	s := p.staging.Load().schedule
 	if s.Fence(end, info.IDHashes); info.Voids&staging.VoidsHere != 0 {
 		s.ExpectCutoffs(end)

@@ -343,7 +343,7 @@ func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offs
 			kept, info := neededCommands(part, check)
 			b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), kept)
 			end, err = sink{p}.append(progress.Staging, b, check.holdsLocked,
-				func(_, at batch.Offset) { p.fenceLocked(at, &info) })
+				func(_, at batch.Offset) { p.fenceScheduleLocked(at, &info) })
 			return err
 		})
 		if err != nil {

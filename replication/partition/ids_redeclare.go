@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -45,10 +46,12 @@ func (p *Partition) lockIDs(
 	defer cancel()
 	select {
 	case p.declaring <- struct{}{}:
+		p.watchDeclared(ids)
+		finish := func() { p.watchDeclared(nil); <-p.declaring }
 		if err = p.findContinuedJobs(limited, b, &st.scheduleIDs, ids); err == nil {
-			return func() { <-p.declaring; unlock() }, nil
+			return func() { finish(); unlock() }, nil
 		}
-		<-p.declaring
+		finish()
 	case <-limited.Done():
 		err = limited.Err()
 	}
@@ -58,6 +61,40 @@ func (p *Partition) lockIDs(
 			ErrStorage, p.topic, err.Error())
 	}
 	return func() {}, err
+}
+
+// watchDeclared begins to note which of the IDs other batches use. The batches of one partition
+// share the lock of an ID, so a cancellation or a single record can overtake a declaration after
+// its lookup. That ends the job which the declaration would continue.
+func (p *Partition) watchDeclared(ids []string) {
+	var declared map[uint64]bool
+	if len(ids) > 0 {
+		declared = make(map[uint64]bool, len(ids))
+	}
+	for _, id := range ids {
+		declared[staging.HashIDString(id)] = false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.declared = declared
+}
+
+// overtakeLocked is called with the hashed IDs of each batch that takes effect.
+func (p *Partition) overtakeLocked(hashes []uint64) {
+	for i := 0; i < len(hashes) && p.mu.declared != nil; i++ {
+		if _, isWatched := p.mu.declared[hashes[i]]; isWatched {
+			p.mu.declared[hashes[i]] = true
+		}
+	}
+}
+
+// dropOvertakenLocked removes the jobs that have ended since their lookup, and reports whether
+// there were any. Their declarations start afresh.
+func (p *Partition) dropOvertakenLocked(running map[string]staging.Running) bool {
+	before := len(running)
+	maps.DeleteFunc(running,
+		func(id string, _ staging.Running) bool { return p.mu.declared[staging.HashIDString(id)] })
+	return len(running) < before
 }
 
 // findContinuedJobs sets n.Running to the jobs that the batch continues. It continues none if a

@@ -120,6 +120,9 @@ type Partition struct {
 		// unapplied counts the staged records that the schedule has not applied yet.
 		unapplied      progress.Unapplied
 		lastDeliveryMs clock.UnixMs
+		// declared has the hashed IDs of the batch that holds declaring, and is true for those that
+		// another batch has used since. See watchDeclared.
+		declared map[uint64]bool
 		// notesEnd is the staging offset after the last notes that were appended without a commit.
 		notesEnd batch.Offset
 		// idsFrom holds, for each log, the first offset that may have the only logged copy of a message

@@ -81,7 +81,7 @@ func (p *Partition) releaseWhile(
 
 // releaseBatch releases one batch. Here timer.ErrFenced only means that nothing was appended:
 // another goroutine has already released the batch, the clock epoch or leader epoch has changed, or
-// a job has appeared. The caller then looks up the next unreleased batch again.
+// a job has appeared or ended. The caller then looks up the next unreleased batch again.
 func (p *Partition) releaseBatch(
 	id batch.ProducerID, base batch.Offset, released int, check *jobCheck,
 ) error {
@@ -108,7 +108,7 @@ func (p *Partition) releaseBatch(
 		// batch. The due times must then be computed again.
 		_, currentEpoch := p.node.Clock.Stamp()
 		return ok && at == base && currentEpoch == clockEpoch && p.LeaderEpoch() == epoch &&
-			check.holdsLocked()
+			check.holdsLocked() && !p.dropOvertakenLocked(r.running)
 	}
 	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
 		p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
@@ -156,6 +156,7 @@ func (p *Partition) prepareRelease(
 			return r, nil, p.readError(err)
 		}
 	}
+	r.running = c.Running
 	return r, unlock, nil
 }
 
@@ -164,6 +165,8 @@ type releasedBatch struct {
 	batch batch.Batch
 	info  staging.Info
 	ids   []string // message IDs
+	// running has the jobs that the batch continues.
+	running map[string]staging.Running
 }
 
 // buildReleased converts the txn-staged batch at offset base for a transaction that commits now.
