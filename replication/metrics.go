@@ -52,6 +52,7 @@ type Metrics struct {
 	RejectedInvalid  int64 // batches rejected for invalid control headers
 	RejectedLimit    int64 // batches rejected by chronos.schedule.max.pending
 	IndexBytes       int64 // size of the schedule index on disk
+	IndexReads       int64 // see index.Pebble.Reads
 	MessageIDs       dedup.Stats
 	HasNextDue       bool
 	NextDue          clock.UnixMs // earliest due time, excluding deliveries in flight
@@ -106,7 +107,7 @@ type topicParts struct {
 func (m *Manager) Metrics() Metrics {
 	s := Metrics{
 		PartitionsMax: m.o.PartitionsMax, Commits: m.committer.Stats(), Clock: m.ClockState(),
-		IndexBytes: m.index.DiskBytes(), Remote: m.remote.Stats(),
+		IndexBytes: m.index.DiskBytes(), IndexReads: m.index.Reads(), Remote: m.remote.Stats(),
 	}
 	if s.Scrub = m.ScrubReport(); m.broker != nil {
 		s.Repairs = m.broker.Repairs()

@@ -30,7 +30,8 @@ func TestRowsAreConsistent(t *testing.T) {
 		}
 		for _, g := range r.goals {
 			hasRow := slices.ContainsFunc(all, func(r row) bool { return r.name == g.row })
-			if g.server != "" && !hasRow && !slices.Contains(r.with, g.server) {
+			isCompared := g.server == otherName || slices.Contains(r.with, g.server) // -against applies to all rows.
+			if g.server != "" && !hasRow && !isCompared {
 				t.Errorf("%s: the baseline of goal %+v is never measured", r.name, g)
 			}
 		}

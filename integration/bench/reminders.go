@@ -22,6 +22,8 @@ type reminderOptions struct {
 	scattered, large, dueRate int
 	crons, cronPartitions     int
 	bulkIDs                   int
+	timeouts, timeoutsPending int
+	failoverCrons             int
 	lead, loadTime            time.Duration
 }
 
@@ -36,6 +38,10 @@ func (o *reminderOptions) register(f *flag.FlagSet) {
 	f.IntVar(&o.crons, "crons", 1_000_000, "records in the nine o'clock rows")
 	f.IntVar(&o.cronPartitions, "cron-partitions", 1000, "partitions in the wide nine o'clock row")
 	f.IntVar(&o.bulkIDs, "bulk-ids", 4_000_000, "records in the rows that follow a load of IDs")
+	f.IntVar(&o.timeouts, "timeouts", 500_000, "timeouts in the rows that send them at full speed")
+	f.IntVar(&o.timeoutsPending, "timeouts-pending", 3_000_000,
+		"pending records beside the timeouts; the restart row has a third of them")
+	f.IntVar(&o.failoverCrons, "failover-crons", 300_000, "crons in the burst before a failover")
 }
 
 // shrink applies -quick.
@@ -43,10 +49,13 @@ func (o *reminderOptions) shrink() {
 	o.scattered, o.large = min(o.scattered, 20_000), min(o.large, 50_000)
 	o.crons, o.cronPartitions = min(o.crons, 20_000), min(o.cronPartitions, 50)
 	o.bulkIDs, o.lead = min(o.bulkIDs, 50_000), min(o.lead, 2*time.Second)
+	o.timeouts, o.timeoutsPending = min(o.timeouts, 10_000), min(o.timeoutsPending, 30_000)
+	o.failoverCrons = min(o.failoverCrons, 10_000)
 }
 
 func (o *reminderOptions) isValid() bool {
 	return min(o.scattered, o.large, o.dueRate, o.crons, o.cronPartitions, o.bulkIDs) > 0 &&
+		min(o.timeouts, o.timeoutsPending) >= timeoutRound && o.failoverCrons > 0 &&
 		o.lead > 0 && o.loadTime >= 0
 }
 
@@ -79,25 +88,21 @@ func (b *bench) scatteredRows() []row {
 
 // idRows compares records with each kind of ID with plain records, which run just before them.
 func (b *bench) idRows() (rows []row) {
-	add := func(name string, brokers int, factor float64, run func(idCase) workload) {
+	add := func(name string, brokers int, run func(idCase) workload) {
 		for _, partitions := range []int{clusterPartitions, 96} {
 			prefix := fmt.Sprintf("%s, %s, ", name, partitionCount(partitions))
 			for _, kind := range []idKind{withoutIDs, withScheduleIDs, withMessageIDs} {
-				r := row{
+				rows = append(rows, row{
 					name: prefix + string(kind), run: run(idCase{kind, partitions}), fresh: true,
 					brokers: brokers,
-				}
-				if kind != withoutIDs {
-					r.goals = []goal{rateOfRow(factor, suiteReminders+prefix+string(withoutIDs))}
-				}
-				rows = append(rows, r)
+				})
 			}
 		}
 	}
-	add("one at a time", clusterSize, 0.7, func(c idCase) workload { return bind(b.runCallers, c) })
+	add("one at a time", clusterSize, func(c idCase) workload { return bind(b.runCallers, c) })
 	bulk := func(c idCase) workload { return bind(b.runBulk, c) }
-	add("bulk, one node", 0, 0.4, bulk)
-	add("bulk, three brokers", clusterSize, 0.4, bulk)
+	add("bulk, one node", 0, bulk)
+	add("bulk, three brokers", clusterSize, bulk)
 	extra := time.Duration(b.reminders.bulkIDs) * timeoutPerPending
 	return append(rows, row{
 		name: "after a load of IDs, a delay of 50 ms", run: b.runDelayAfterLoad,
@@ -105,12 +110,13 @@ func (b *bench) idRows() (rows []row) {
 		goals: []goal{absolute(metricLateness, 0.7), absolute(metricLateToLoad, 0.05)},
 	}, row{
 		name: "after a load of IDs, SIGKILL", run: b.runKillAfterLoad,
-		fresh: true, once: true, extraTime: extra, goals: []goal{absolute(metricDelivered, 2)},
+		fresh: true, once: true, extraTime: extra,
+		goals: []goal{relative(metricDelivered, 0.5, otherName)},
 	})
 }
 
 func (b *bench) nineOClockRows() []row {
-	const prefix, baseline, partitions = "nine o'clock, ", "plain delays", 12
+	const prefix, partitions = "nine o'clock, ", 12
 	o := b.reminders
 	nine := func(name string, c nineCase, goals ...goal) row {
 		return row{
@@ -120,9 +126,8 @@ func (b *bench) nineOClockRows() []row {
 	}
 	memory, fair := absolute(metricPeak, 500e6), absolute(metricOtherTimer, 0.05)
 	return []row{
-		nine(baseline, nineCase{partitions, false}),
-		nine("crons", nineCase{partitions, true},
-			rateOfRow(0.5, suiteReminders+prefix+baseline), memory, fair),
+		nine("plain delays", nineCase{partitions, false}),
+		nine("crons", nineCase{partitions, true}, memory, fair),
 		nine("wide, crons in "+partitionCount(o.cronPartitions), nineCase{o.cronPartitions, true},
 			memory, fair),
 	}

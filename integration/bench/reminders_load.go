@@ -105,7 +105,7 @@ func (b *bench) loadOnce(
 // awaitSorted waits for the background work for which real reminders leave hours or days.
 func awaitSorted(ctx context.Context, t *target) error {
 	for {
-		m, err := harness.Scrape(t.web)
+		m, err := harness.Scrape(t.nodes()[0].web)
 		if err != nil {
 			return err
 		}

@@ -85,7 +85,7 @@ func (b *bench) rows() (all []row) {
 	add(suiteStorage, b.storageRows())
 	add(suitePeers, b.peerLiveRows(), b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
-	add(suiteReminders, b.scatteredRows(), b.idRows(), b.nineOClockRows())
+	add(suiteReminders, b.scatteredRows(), b.idRows(), b.nineOClockRows(), b.runningRows())
 	add(suiteStalls, b.stallRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteOperate, b.operateRows())

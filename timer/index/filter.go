@@ -58,6 +58,7 @@ func (ix *Pebble) find(k []byte, fn func(v []byte) error) error {
 
 // findIn runs find on the database or a snapshot.
 func findIn(ix *Pebble, r pebble.Reader, k []byte, fn func(v []byte) error) error {
+	ix.reads.Add(1)
 	it, err := r.NewIter(&pebble.IterOptions{UseL6Filters: true})
 	if err != nil {
 		return ix.handleError("look up", err)

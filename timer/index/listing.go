@@ -38,3 +38,6 @@ func (ix *Pebble) DiskBytes() int64 {
 	}
 	return int64(dbOf(ix).Metrics().DiskSpaceUsage())
 }
+
+// Reads returns the number of searches for a single key since Open.
+func (ix *Pebble) Reads() int64 { return ix.reads.Load() }

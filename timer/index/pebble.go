@@ -62,6 +62,7 @@ type Pebble struct {
 	filters   idFilters
 	summaries summaries
 	database  *database // does not change after Open
+	reads     atomic.Int64
 
 	serving   chan struct{} // closed when Open succeeds
 	closing   chan struct{} // closed by Interrupt
@@ -291,6 +292,7 @@ func overrideIn(
 
 // get calls fn with the value of a key, if it is there.
 func (ix *Pebble) get(k []byte, fn func(v []byte) error) error {
+	ix.reads.Add(1)
 	v, closer, err := dbOf(ix).Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil

@@ -21,4 +21,9 @@ var preparationFamilies = []family{
 		prometheus.GaugeValue, "",
 		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.UnsortedBytes) }),
 	},
+	{
+		"chronos_schedule_index_reads_total", "Searches for a single key in the schedule index.",
+		prometheus.CounterValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.IndexReads) }),
+	},
 }

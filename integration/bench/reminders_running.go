@@ -1,0 +1,240 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
+	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+// This file has the rows of a server that has been running: its records are cancelled, it restarts,
+// and its brokers fail. The goals that name the other binary are meant for version 0.4.0.
+
+const (
+	metricPointReads      = "point reads"
+	metricFailoverToBurst = "failover to the burst's duration"
+	metricFirstToBefore   = "first rate to that before"
+	metricLaterToBefore   = "later rate to that before"
+
+	runningPartitions = 12
+	// Of timeoutRound timeouts, one is delivered and timeoutsReplaced are replaced. The others are
+	// cancelled, and a new one takes the place of each.
+	timeoutRound, timeoutsReplaced = 20, 4
+	roundRecords                   = 2*timeoutRound - 1 - timeoutsReplaced
+	// restartRest is the time after a restart from which the rate counts as the later one.
+	restartRest = 10 * time.Second
+)
+
+func (b *bench) runningRows() []row {
+	const pacedRate = 3000
+	o := b.reminders
+	extra := 4 * time.Duration(o.timeoutsPending+o.timeouts+o.failoverCrons) * timeoutPerPending
+	one := func(name string, brokers int, run workload, goals ...goal) row {
+		return row{name: name, run: run, brokers: brokers, goals: goals, fresh: true, extraTime: extra}
+	}
+	recent := timeoutCase{timeouts: o.timeouts, open: o.timeoutsPending / 10}
+	anyAge, paced := recent, recent
+	anyAge.open = o.timeoutsPending
+	paced.rate, paced.timeouts = pacedRate, max(int(4*pacedRate*b.seconds), timeoutRound)
+	return []row{
+		one("timeouts, one node", 0, bind(b.runTimeouts, recent),
+			relative(metricRate, 2, otherName), absolute(metricPointReads, 0.1)),
+		one("timeouts, three brokers", clusterSize, bind(b.runTimeouts, recent)),
+		one("timeouts of any age", 0, bind(b.runTimeouts, anyAge), absolute(metricPointReads, 1)),
+		one("timeouts at "+unitRate.format(pacedRate), 0, bind(b.runTimeouts, paced),
+			relative(metricCPU, 0.7, otherName)),
+		one("IDs after a restart", 0, b.runIDsAfterRestart,
+			absolute(metricFirstToBefore, 0.2), absolute(metricLaterToBefore, 0.8)),
+		one("failover after a burst of crons", clusterSize, b.runFailoverAfterBurst,
+			absolute(metricFailoverToBurst, 0.2), relative(metricRate, 1.8, otherName),
+			absolute(metricPointReads, 0.1)),
+	}
+}
+
+// nameRecord gives a record the numbered ID as its key and in a header. delay is empty for a
+// cancellation.
+func nameRecord(r *kgo.Record, number int, delay string) {
+	r.Key = load.RecordID(uint64(number))
+	r.Headers = headerList{
+		{Key: headerID, Value: r.Key}, {Key: batch.HeaderScheduleDelay, Value: []byte(delay)},
+	}
+	if delay == "" {
+		r.Value, r.Headers = nil, headerList{{Key: batch.HeaderScheduleCancel, Value: r.Key}}
+	}
+}
+
+// fillIDs writes pending records with the IDs from first on, and returns their rate.
+func (b *bench) fillIDs(
+	ctx context.Context, t *target, topic string, first, records int,
+) (rate float64, _ error) {
+	began := time.Now()
+	err := b.fill(ctx, t, topic, fillSpec{
+		records: records, size: scheduleBytes, byKey: true,
+		assign: func(i int, r *kgo.Record) { nameRecord(r, first+i, "24h") },
+	})
+	return float64(records) / time.Since(began).Seconds(), err
+}
+
+// indexReads returns the point reads of all nodes. ok is false if the binary does not count them.
+func (t *target) indexReads() (sum float64, ok bool) {
+	for _, n := range t.nodes() {
+		m, err := harness.Scrape(n.web)
+		if err != nil {
+			return 0, false
+		}
+		reads, err := m.Sum("chronos_schedule_index_reads_total")
+		if sum += reads; err != nil {
+			return 0, false
+		}
+	}
+	return sum, true
+}
+
+// timeoutCase draws the victims of its timeouts from the open ones, which are at first the last
+// that were loaded. A rate of 0 means full speed.
+type timeoutCase struct{ timeouts, open, rate int }
+
+// generator returns the function that sets record i. The IDs below next are pending.
+func (c timeoutCase) generator(ctx context.Context, next int) func(int, *kgo.Record) {
+	open, rng, began := make([]int, c.open), rand.New(rand.NewPCG(1, 1)), time.Now()
+	for i := range open {
+		open[i] = next - 1 - i
+	}
+	var victim *int
+	return func(i int, r *kgo.Record) {
+		switch step := i % roundRecords; {
+		case step == 0:
+			if done := time.Duration(i / roundRecords * timeoutRound); c.rate > 0 {
+				_ = wait(ctx, time.Until(began.Add(done*time.Second/time.Duration(c.rate))))
+			}
+			nameRecord(r, next, "2s")
+			next++
+		case step <= timeoutsReplaced:
+			nameRecord(r, open[rng.IntN(len(open))], "30m")
+		case victim == nil:
+			victim = &open[rng.IntN(len(open))]
+			nameRecord(r, *victim, "")
+		default:
+			nameRecord(r, next, "30m")
+			*victim, victim, next = next, nil, next+1
+		}
+	}
+}
+
+// runTimeouts charges the timeouts with all work until the server is idle again.
+func (b *bench) runTimeouts(ctx context.Context, t *target, c timeoutCase) error {
+	pending, rounds := b.reminders.timeoutsPending, c.timeouts/timeoutRound
+	topic, err := b.newStagedTopic(ctx, t, runningPartitions)
+	if err != nil {
+		return err
+	}
+	bulk, err := b.fillIDs(ctx, t, topic, 0, pending)
+	if err = errors.Join(err, awaitIdleCPU(ctx, t)); err != nil {
+		return err
+	}
+	readsBefore, _ := t.indexReads()
+	before, err := t.usage()
+	began := time.Now()
+	err = errors.Join(err, b.fill(ctx, t, topic, fillSpec{
+		records: rounds * roundRecords, size: scheduleBytes, byKey: true,
+		assign: c.generator(ctx, pending),
+	}))
+	took, timeouts := time.Since(began), float64(rounds*timeoutRound)
+	if err != nil {
+		return err
+	}
+	if _, err := readLateness(ctx, t, topic, rounds, nil); err != nil {
+		return err
+	}
+	err = awaitIdleCPU(ctx, t)
+	after, afterErr := t.usage()
+	b.record("bulk IDs before", bulk, unitRate)
+	b.record(metricRate, timeouts/took.Seconds(), unitRate)
+	b.recordCPU(after.minus(before), timeouts)
+	if reads, ok := t.indexReads(); ok {
+		b.record(metricPointReads, (reads-readsBefore)/timeouts, unitRatio)
+	}
+	return errors.Join(err, afterErr, b.checkCounts(ctx, t, topic, rounds, runningPartitions+pending))
+}
+
+// runIDsAfterRestart compares the rate of new IDs before and after a clean restart.
+func (b *bench) runIDsAfterRestart(ctx context.Context, t *target) error {
+	pending := b.reminders.timeoutsPending / 3
+	more := max(pending/20, 1)
+	topic, err := b.newStagedTopic(ctx, t, runningPartitions)
+	if err != nil {
+		return err
+	}
+	before, err := b.fillIDs(ctx, t, topic, 0, pending)
+	if err = errors.Join(err, t.Stop(), t.start()); err != nil {
+		return err
+	}
+	started := time.Now()
+	first, err := b.fillIDs(ctx, t, topic, pending, more)
+	rested := started.Add(min(restartRest, 2*b.length()))
+	if err = errors.Join(err, wait(ctx, time.Until(rested))); err != nil {
+		return err
+	}
+	later, err := b.fillIDs(ctx, t, topic, pending+more, more)
+	b.record(metricFirstToBefore, first/before, unitKept)
+	b.record(metricLaterToBefore, later/before, unitKept)
+	return errors.Join(err, b.checkCounts(ctx, t, topic, 0, runningPartitions+pending+2*more))
+}
+
+// runFailoverAfterBurst kills a broker after the last run of a burst, and measures how long plain
+// writes to another topic wait.
+func (b *bench) runFailoverAfterBurst(ctx context.Context, t *target) error {
+	const loadPerCron = 100 * time.Microsecond // unless -load-time says more
+	crons := b.reminders.failoverCrons
+	other, err := b.newWarmTopic(ctx, t, clusterPartitions)
+	if err != nil {
+		return err
+	}
+	burst, err := b.loadOnce(ctx, t, timedLoad{
+		records: crons, partitions: runningPartitions, gap: burstQuiet + time.Second, gapMin: burstQuiet,
+		generator: nineCase{crons: true}.generator,
+	}, max(b.reminders.loadTime, time.Duration(crons)*loadPerCron))
+	if err != nil {
+		return err
+	}
+	l, err := t.awaitStable(ctx, other)
+	if err != nil {
+		return err
+	}
+	node, err := l.victim(false)
+	if err != nil {
+		return err
+	}
+	victim := t.brokers[node-1]
+	cl, err := roundRobinClient(t, other,
+		fastRetryOpts(refuseDials(victim.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	readsBefore, _ := t.indexReads()
+	late, err := readLateness(ctx, t, burst.topic, crons, nil)
+	if err != nil {
+		return err
+	}
+	if reads, ok := t.indexReads(); ok {
+		b.record(metricPointReads, (reads-readsBefore)/float64(crons), unitRatio)
+	}
+	began := time.Now()
+	victim.Kill()
+	took, err := b.timeAcks(ctx, cl, l.byNode[node], began)
+	if err != nil {
+		return err
+	}
+	b.record(metricRate, late.rate(), unitRate)
+	b.recordTime(metricAcked, slices.Max(took))
+	b.record(metricFailoverToBurst, slices.Max(took).Seconds()/late.max.Seconds(), unitRatio)
+	return nil
+}
