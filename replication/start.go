@@ -10,6 +10,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/background"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup/cutter"
@@ -224,7 +225,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
 		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, RequireLevel: m.RequireLevel,
-		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun,
+		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, Jobs: task.NewGroup(),
 		Queues:          partition.NewQueues(m.o.ServesQueues),
 		SupportsCutoffs: func() bool { return m.Supports(metadata.FeatureCutoffs) },
 		HasCutoffs:      func() bool { return m.IsEnabled(metadata.FeatureCutoffs) },

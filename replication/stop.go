@@ -109,6 +109,9 @@ func (m *Manager) stopJobs() {
 	if m.propagator != nil {
 		m.propagator.tasks.Stop()
 	}
+	if m.node != nil {
+		m.node.Jobs.Stop()
+	}
 }
 
 // closeParallelMax bounds how many partitions are closed concurrently. Each close needs a few

@@ -34,9 +34,8 @@ type applier struct {
 
 	changeBuffer
 	recorder
-	count   outcomeCounts
-	paused  bool  // set and cleared by pause and resume commands
-	lookups int64 // number of ID lookups in the index
+	count  outcomeCounts
+	paused bool // set and cleared by pause and resume commands
 	// awaitingNext counts the recurring entries that were delivered and still lack the command with
 	// their next due time. The count is only complete in a rebuild.
 	awaitingNext int64
@@ -249,7 +248,6 @@ func (ap *applier) track(e entry.Entry, id string) {
 func (ap *applier) lookupID(id string) (e entry.Entry, ok bool, err error) {
 	mapping, known := ap.ids[id]
 	if !known {
-		ap.lookups++
 		if mapping.key, ok, err = ap.index.LookupID(ap.p, id); err != nil || !ok {
 			return entry.Entry{}, false, err
 		}

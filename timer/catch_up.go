@@ -12,17 +12,6 @@ import (
 // already due when it is appended. A deferred entry is set aside until a cancellation or command
 // for it has been applied.
 
-const (
-	// scansPerLookup is roughly how many IDs a sequential scan reads in the time of one point lookup.
-	// It decides when loading the ID filter pays off.
-	scansPerLookup = 40
-	// lookupsMin is the number of ID lookups after which the replay estimates how many remain.
-	lookupsMin = 4096
-	// filterLoadMax is the largest number of pending records for which the ID filter is loaded. Many
-	// more IDs would saturate the filter.
-	filterLoadMax = 20_000_000
-)
-
 // catchUp replays both logs into the index, from the offsets in found up to the high watermarks.
 func (s *Schedule) catchUp(found index.Applied, to ends) error {
 	if err := s.loadJournal(&found); err != nil {
@@ -55,7 +44,6 @@ type catchUpReplay struct {
 
 	unread []replayedDelivery // of the current batch
 
-	filterLoaded bool
 	// incremental is set when a follower continues from its previous catch-up. The schedule then
 	// already tracks the due-now and deferred records, and the replay updates them.
 	incremental bool
@@ -131,7 +119,7 @@ func (c *catchUpReplay) stagingBatch(b batch.Batch) error {
 	if c.isFull() {
 		return c.apply()
 	}
-	return c.maybeLoadIDFilter()
+	return nil
 }
 
 // staged replays a staged batch.
@@ -151,21 +139,6 @@ func (c *catchUpReplay) staged(b batch.Batch) error {
 		}
 	}
 	return nil
-}
-
-// maybeLoadIDFilter loads the index's ID filter if that is cheaper than the remaining ID lookups,
-// whose number it extrapolates from the records replayed so far.
-func (c *catchUpReplay) maybeLoadIDFilter() error {
-	if c.incremental || c.filterLoaded || c.applier.lookups < lookupsMin ||
-		c.loaded.Pending > filterLoadMax {
-		return nil
-	}
-	done, left := c.applied.Staging-c.loaded.Staging, c.to.staging-c.applied.Staging
-	if c.applier.lookups*int64(left)/int64(max(done, 1)) <= c.loaded.Pending/scansPerLookup {
-		return nil
-	}
-	c.filterLoaded = true
-	return c.index.LoadIDFilter(c.partition, c.loaded.Pending)
 }
 
 // settlement replays a settlement, which lists delivered positions. Usually these deliveries are

@@ -45,6 +45,23 @@ func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) 
 	return nil
 }
 
+// planFilter returns the job that builds the index's filter of IDs, or nil. The caller has the step
+// lock.
+func (s *Schedule) planFilter() func() {
+	if s.step.failed != nil || s.isBuildingFilter.Load() {
+		return nil
+	}
+	build := s.index.PlanIDFilter(s.partition, s.Pending())
+	if build == nil {
+		return nil
+	}
+	s.isBuildingFilter.Store(true)
+	return func() {
+		defer s.isBuildingFilter.Store(false)
+		s.inTurn(s.o.Resources.filters, func() { build(s.stop) })
+	}
+}
+
 // eachPendingOrQuotedID implements EachPendingID for a partition that has quoted IDs.
 func (s *Schedule) eachPendingOrQuotedID(ids []string, fn func(i int)) error {
 	for i, id := range ids {

@@ -24,9 +24,6 @@ const (
 	// openWorkMax is the default bound of the catch-up work, in records, that all schedules of a node
 	// together do in Open.
 	openWorkMax = 32_768
-	// filterReadsWork is the work of the stored IDs that a partition's first change reads into its ID
-	// filter.
-	filterReadsWork = 512
 	// recoveringMax bounds the catch-ups that run at once, because each buffers a large change.
 	recoveringMax = 4
 	// guessesMax bounds the IDs that the recovering schedules of a node report as possibly pending to
@@ -72,9 +69,6 @@ func catchUpWork(found index.Applied, to ends) int64 {
 		return 0 // No delivery can have an entry.
 	}
 	work := unapplied + int64(to.partitionLog-found.PartitionLog)
-	if work > 0 {
-		work += min(found.Pending/scansPerLookup, filterReadsWork)
-	}
 	return work + int64(max(found.Staging-found.DueNowFrom, 0)) +
 		int64(max(found.Relocation.To-found.Relocation.From, 0))
 }

@@ -47,7 +47,7 @@ type Resources struct {
 	limits                            Limits
 	entries, ahead, flight, unapplied *budget.Pool
 	jobIDs                            *budget.Pool
-	steps, loads, sorts               *budget.Turns
+	steps, loads, sorts, filters      *budget.Turns
 	isDiskShort                       atomic.Bool // see CheckDisk
 }
 
@@ -64,7 +64,7 @@ func NewResources(l Limits) *Resources {
 		jobIDs: budget.NewPool(l.JobIDBytes),
 		steps:  budget.NewTurns(max(cpus-1, 1), longStepsMax, stepPatience),
 		loads:  budget.NewTurns(max(cpus/2, 1), loadsMax, loadPatience),
-		sorts:  budget.NewTurns(1, 1, 0),
+		sorts:  budget.NewTurns(1, 1, 0), filters: budget.NewTurns(1, 1, 0),
 	}
 }
 

@@ -252,7 +252,9 @@ type Schedule struct {
 	readAhead readAhead
 	sorting   sorting
 	barriers  barriers
-	jobs      sync.WaitGroup // at most one load and one sort
+	jobs      sync.WaitGroup // at most one load, one sort and one build of the filter
+
+	isBuildingFilter atomic.Bool
 
 	quotedIDs atomic.Bool // set when the index is recovered
 

@@ -15,6 +15,10 @@ import (
 // do. An error is permanent, and the partition must go offline.
 func (s *Schedule) Step() (worked bool, err error) {
 	if s.IsRecovering() {
+		s.step.Lock()
+		build := s.planFilter() // A long catch-up benefits from it.
+		s.step.Unlock()
+		s.startJob(build)
 		err := s.finishRecovery()
 		return !s.IsRecovering(), err
 	}
@@ -49,17 +53,21 @@ func (s *Schedule) inTurn(turns *budget.Turns, work func()) {
 // startJobs starts the background work that is needed now. A Manual schedule waits for it.
 func (s *Schedule) startJobs() {
 	s.step.Lock()
-	jobs := [...]func(){s.planSort(), s.planLoad()}
+	jobs := [...]func(){s.planSort(), s.planLoad(), s.planFilter()}
 	s.step.loadAt = s.nextLoadAt()
 	s.step.Unlock()
 	for _, job := range jobs {
-		switch {
-		case job == nil:
-		case s.o.Manual:
-			job()
-		default:
-			s.jobs.Go(job) // It ends with stop, and Close waits for it.
-		}
+		s.startJob(job)
+	}
+}
+
+func (s *Schedule) startJob(job func()) {
+	switch {
+	case job == nil:
+	case s.o.Manual:
+		job()
+	default:
+		s.jobs.Go(job) // It ends with stop, and Close waits for it.
 	}
 }
 

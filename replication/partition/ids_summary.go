@@ -24,19 +24,29 @@ func (n *Siblings) currentSummary() *recordid.Summary {
 		return nil
 	}
 	var sources []recordid.Source
+	var node *Node
 	for _, p := range *parts {
 		if p != nil {
-			sources = append(sources, idSource{p, false}, idSource{p, true})
+			sources, node = append(sources, idSource{p, false}, idSource{p, true}), p.node
 		}
 	}
 	s := &siblingSummary{parts: parts}
 	if len(sources) > 2 {
-		s.ids = recordid.NewSummary(sources)
+		s.ids = recordid.NewSummary(sources, node.startJob)
 	}
 	if !n.summary.CompareAndSwap(old, s) {
 		return nil
 	}
 	return s.ids
+}
+
+// startJob implements recordid.StartJob.
+func (n *Node) startJob(job func(stop <-chan struct{})) {
+	if n.Manual {
+		job(nil)
+	} else {
+		n.Jobs.Go(func() { job(n.Jobs.Done()) })
+	}
 }
 
 // unlock releases the IDs of a batch that may have been appended.

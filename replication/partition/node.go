@@ -9,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/background"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
@@ -55,7 +56,8 @@ type Node struct {
 	Recoveries *timer.Recoveries
 	Schedules  *timer.Resources
 	Alarms     *alarm.Set
-	Queues     *Queues // nil if the node serves no share groups
+	Jobs       *task.Group // builds the summaries of IDs; it stops before the partitions close
+	Queues     *Queues     // nil if the node serves no share groups
 
 	// CommitOnce runs one commit in manual mode, where a wait for a commit would otherwise never end.
 	CommitOnce func() error

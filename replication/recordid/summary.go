@@ -1,16 +1,17 @@
 package recordid
 
 import (
+	"runtime"
 	"sync/atomic"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
 const (
-	// While a filter is being built, a lookup scans scansPerKey IDs for each of its own, and at least
-	// scansMin. Beginning a scan counts as scanCost IDs.
-	scansMin, scansPerKey, scanCost = 256, 8, 16
+	// idsPerScan is the number of IDs that a build reads from a source at once.
+	idsPerScan = 1024
 	// staleIDsMin is the number of IDs that are added between two checks for a stale filter.
 	staleIDsMin = 1 << 16
 )
@@ -28,10 +29,11 @@ type Source interface {
 // Summary is one Bloom filter of the IDs in many partitions. Nearly every ID is new, and the filter
 // rules it out with one test instead of one for each partition.
 //
-// The lookups build the filter, each by scanning a few of the existing IDs. A filter cannot forget,
-// so they build another when half of its IDs are gone.
+// The first lookup starts a job that builds the filter. A filter cannot forget, so another is built
+// when half of its IDs are gone.
 type Summary struct {
 	sources []Source
+	start   StartJob
 
 	scan struct {
 		isBusy atomic.Bool // whoever sets it owns the other fields
@@ -45,8 +47,13 @@ type Summary struct {
 	}
 }
 
+// StartJob runs a job in the background, and closes stop when the job has to end.
+type StartJob func(job func(stop <-chan struct{}))
+
 // NewSummary returns a summary that rules out no ID yet.
-func NewSummary(sources []Source) *Summary { return &Summary{sources: sources} }
+func NewSummary(sources []Source, start StartJob) *Summary {
+	return &Summary{sources: sources, start: start}
+}
 
 // Add must be called for the IDs of each batch after its append, and before they are unlocked. A
 // scan that begins later finds them in their partition.
@@ -56,11 +63,11 @@ func (s *Summary) Add(keys []Key) {
 	s.mu.AddNew(keys)
 }
 
-// Candidates returns the indexes of the keys that a source may have. It may read the disk. A nil
-// Summary rules out nothing.
+// Candidates returns the indexes of the keys that a source may have. A nil Summary rules out
+// nothing.
 func (s *Summary) Candidates(keys []Key) (indexes []int) {
 	if s != nil && len(keys) > 0 {
-		s.build(max(scansMin, scansPerKey*len(keys)))
+		s.startBuild()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if f := s.mu.Ready; f != nil {
@@ -74,30 +81,34 @@ func (s *Summary) Candidates(keys []Key) (indexes []int) {
 	return indexes
 }
 
-// build scans about limit IDs into the next filter, if one is needed and no other lookup does so.
-func (s *Summary) build(limit int) {
+// startBuild starts the job, if a filter is needed and the job is not running.
+func (s *Summary) startBuild() {
+	switch {
+	case s.scan.isBusy.Swap(true):
+	case s.beginBuild():
+		s.start(s.build)
+	default:
+		s.scan.isBusy.Store(false)
+	}
+}
+
+// build scans the sources into the next filter. If one cannot be listed at the moment, the next
+// lookup resumes the job.
+func (s *Summary) build(stop <-chan struct{}) {
 	c := &s.scan
-	if c.isBusy.Swap(true) {
-		return
-	}
 	defer c.isBusy.Store(false)
-	if !s.beginBuild() {
-		return
-	}
 	for c.source < len(s.sources) {
-		if limit <= 0 {
-			return
-		}
-		keys, next, ok := s.sources[c.source].ScanIDs(c.from, limit)
-		if !ok {
+		keys, next, ok := s.sources[c.source].ScanIDs(c.from, idsPerScan)
+		if !ok || task.IsClosed(stop) {
 			return
 		}
 		s.mu.Lock()
 		s.mu.Next.AddNew(keys)
 		s.mu.Unlock()
-		if c.from, limit = next, limit-len(keys)-scanCost; next == "" {
+		if c.from = next; next == "" {
 			c.source++
 		}
+		runtime.Gosched() // Deliveries and requests go first.
 	}
 	c.source = 0
 	s.mu.Lock()

@@ -36,7 +36,7 @@ func TestSummaryHasEveryID(t *testing.T) {
 		return keys
 	}
 	windows := []*window{{keys: fresh(live)}, {keys: fresh(live)}}
-	s := NewSummary([]Source{windows[0], windows[1]})
+	s := NewSummary([]Source{windows[0], windows[1]}, func(job func(<-chan struct{})) { job(nil) })
 	for i := range 3 * staleIDsMin / step {
 		w, added := windows[i%2], fresh(step)
 		if got := s.Candidates(w.keys[w.first : w.first+step]); len(got) != step {

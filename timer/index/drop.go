@@ -9,11 +9,14 @@ import (
 
 // Drop deletes all data of the partition except its auxiliary keyspace.
 func (ix *Pebble) Drop(p PartitionNumber) error {
-	ix.filters.drop(p)
-	return ix.Summary(p).reset(func() error {
+	err := ix.Summary(p).reset(func() error {
 		return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceSummary,
 			spaceHistory, spaceRows)
 	})
+	if err == nil {
+		ix.filters.empty(p)
+	}
+	return err
 }
 
 // Purge deletes all data of a deleted partition, including its auxiliary keyspace. It does no

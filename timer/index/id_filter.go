@@ -1,60 +1,67 @@
 package index
 
 import (
+	"runtime"
+	"slices"
+
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 )
 
 const (
-	// While a filter is being built, each change reads idReadsPer stored IDs for every ID that it
-	// modifies, and at least idReadsMin. A catch-up with large changes thus completes the filter
-	// quickly.
-	idReadsMin = 16_384
-	idReadsPer = 4
-	// idReadsAtOnce is the number of IDs after which LoadIDFilter checks for a shutdown.
-	idReadsAtOnce = 1 << 19
-	// idDeletesMin is the minimum number of deleted IDs before a filter is rebuilt.
-	idDeletesMin = 65_536
+	// idsPerIterator is the number of IDs that a build reads before it lets go of the memtables, and
+	// checks for a shutdown.
+	idsPerIterator = 16_384
 	// hashesPerAdd is the number of stored IDs that are added to a filter together.
 	hashesPerAdd = 256
+	// idChangesMin is the least number of added and deleted IDs between two builds.
+	idChangesMin = 65_536
+	// fewIDs is a number of IDs for which a filter of the smallest size suffices.
+	fewIDs = 2048
 )
 
 // idFilters holds an in-memory Bloom filter of the schedule IDs of each partition. Nearly every
 // staged ID is new. Without the filter, looking it up in every level of the index takes four fifths
 // of the schedule's time per record.
 type idFilters struct {
-	readsMin int // idReadsMin, or less in tests
-
 	lockorder.Mutex[lockorder.Leaf]
 	byPartition map[PartitionNumber]*idFilter
 }
 
-// idFilter is the filter of one partition. The fields that the lock does not guard are only used by
-// changes, which the caller serializes.
+// idFilter is the filter of one partition. It has room for twice the IDs that its build has found,
+// and is built again after as many changes. It therefore neither overflows nor becomes stale.
 type idFilter struct {
-	lockorder.RWMutex[lockorder.Leaf] // guards Ready and its contents
+	lockorder.RWMutex[lockorder.Leaf]
 	idfilter.Pair
-
-	deleted int64  // IDs deleted since Ready was installed
-	from    []byte // key at which the scan for Next resumes
+	built   int64 // IDs in Ready when it was installed
+	changes int64 // since the last build began
 }
 
-// of returns a partition's filter. If there is none, it creates one if create is set, and otherwise
-// returns nil.
-func (f *idFilters) of(p PartitionNumber, create bool) *idFilter {
+// of returns a partition's filter, which rules nothing out before its first build.
+func (f *idFilters) of(p PartitionNumber) *idFilter {
 	f.Lock()
 	defer f.Unlock()
-	filter := f.byPartition[p]
-	if filter == nil && create {
-		filter = &idFilter{}
-		if f.byPartition == nil {
-			f.byPartition = map[PartitionNumber]*idFilter{}
-		}
-		f.byPartition[p] = filter
+	if f.byPartition[p] == nil {
+		f.resetLocked(p, nil)
 	}
-	return filter
+	return f.byPartition[p]
+}
+
+func (f *idFilters) resetLocked(p PartitionNumber, ready *idfilter.Filter) {
+	if f.byPartition == nil {
+		f.byPartition = map[PartitionNumber]*idFilter{}
+	}
+	f.byPartition[p] = &idFilter{Pair: idfilter.Pair{Ready: ready}}
+}
+
+// empty gives a partition whose IDs have been deleted a complete filter.
+func (f *idFilters) empty(p PartitionNumber) {
+	f.Lock()
+	defer f.Unlock()
+	f.resetLocked(p, idfilter.New(0))
 }
 
 // drop discards a partition's filter.
@@ -66,9 +73,6 @@ func (f *idFilters) drop(p PartitionNumber) {
 
 // mayHave reports whether a record may have the ID. There are no false negatives.
 func (n *idFilter) mayHave(id string) bool {
-	if n == nil {
-		return true
-	}
 	n.RLock()
 	defer n.RUnlock()
 	return n.Ready == nil || n.Ready.Has(id)
@@ -76,12 +80,10 @@ func (n *idFilter) mayHave(id string) bool {
 
 // mark implements Index.MayHaveIDs.
 func (n *idFilter) mark(hashes []uint64, marks []bool) (found bool) {
-	if n != nil {
-		n.RLock()
-		defer n.RUnlock()
-	}
+	n.RLock()
+	defer n.RUnlock()
 	for i, hash := range hashes {
-		if n == nil || n.Ready == nil || n.Ready.HasHash(hash) {
+		if n.Ready == nil || n.Ready.HasHash(hash) {
 			marks[i] = true
 			found = true
 		}
@@ -99,34 +101,56 @@ func (n *idFilter) update(ids []IDMapping) {
 	}
 	n.Lock()
 	defer n.Unlock()
-	n.deleted += int64(len(ids) - len(hashes))
+	n.changes += int64(len(ids))
 	n.AddNew(hashes)
 }
 
-// needsBuild reports whether the filter is missing or under construction, or half of its IDs have
-// been deleted.
-func (n *idFilter) needsBuild() bool {
-	return n.Next != nil || n.Ready == nil || n.deleted > max(n.Added()/2, idDeletesMin)
-}
-
-// startBuild starts building a filter for about the given number of IDs.
-func (n *idFilter) startBuild(p PartitionNumber, ids int64) {
-	n.Next = idfilter.New(ids)
-	n.from = spaceKey(spaceIDs, p)
-}
-
-// grow reads up to limit stored IDs into the filter under construction, and installs it when the
-// scan is complete.
-func (n *idFilter) grow(ix *Pebble, p PartitionNumber, limit int) error {
-	if n.Next == nil {
-		// Size the first layer for twice the live IDs, because more layers slow down lookups.
-		n.startBuild(p, 2*max(n.Added()-n.deleted, 0))
+// PlanIDFilter implements Index.
+func (ix *Pebble) PlanIDFilter(p PartitionNumber, idsMax int64) (build func(stop <-chan struct{})) {
+	n := ix.filters.of(p)
+	n.RLock()
+	isFirst := n.Ready == nil
+	isDue := isFirst || n.Next != nil || n.changes > max(n.built, idChangesMin)
+	if !isFirst {
+		idsMax = min(idsMax, n.built+n.changes)
 	}
+	if n.RUnlock(); !isDue {
+		return nil
+	}
+	if isFirst && idsMax > fewIDs { // Millions of pending records may have no ID.
+		if some, _ := ix.ListIDs(p, "", "", fewIDs); len(some) < fewIDs {
+			idsMax = int64(len(some))
+		}
+	}
+	next := idfilter.New(2 * idsMax)
+	n.Lock()
+	n.Next, n.changes = next, 0
+	n.Unlock()
+	return func(stop <-chan struct{}) {
+		for from := spaceKey(spaceIDs, p); from != nil && !task.IsClosed(stop) && ix.check() == nil; {
+			var rest []byte
+			err := ix.database.guard(func() (err error) {
+				rest, err = n.readIDs(ix, p, from, idsPerIterator)
+				return err
+			})
+			if ix.handleError("read schedule IDs", err) != nil {
+				return
+			}
+			from = rest
+		}
+	}
+}
+
+// readIDs reads up to limit stored IDs into Next, and returns the key at which to continue. At the
+// end it installs the filter, and returns nil.
+func (n *idFilter) readIDs(
+	ix *Pebble, p PartitionNumber, from []byte, limit int,
+) (rest []byte, _ error) {
 	it, err := dbOf(ix).NewIter(&pebble.IterOptions{
-		LowerBound: n.from, UpperBound: endOfSpace(spaceIDs, p),
+		LowerBound: from, UpperBound: endOfSpace(spaceIDs, p),
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	hashes, more := make([]uint64, 0, hashesPerAdd), it.First()
 	for more && limit > 0 {
@@ -134,17 +158,20 @@ func (n *idFilter) grow(ix *Pebble, p PartitionNumber, limit int) error {
 			hashes = append(hashes, idfilter.HashBytes(it.Key()[spaceKeyBytes:]))
 		}
 		limit -= len(hashes)
+		n.Lock()
 		n.Next.AddNew(hashes) // update may have added some.
+		n.Unlock()
+		runtime.Gosched() // Deliveries and requests go first.
 	}
 	if more {
-		n.from = append(n.from[:0], it.Key()...)
+		rest = slices.Clone(it.Key())
 	}
 	if err := it.Close(); err != nil || more {
-		return err
+		return rest, err
 	}
 	n.Lock()
 	defer n.Unlock()
 	n.Install()
-	n.deleted = 0
-	return nil
+	n.built = n.Added()
+	return nil, nil
 }

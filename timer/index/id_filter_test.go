@@ -22,7 +22,6 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ix.filters.readsMin = 10
 		return ix
 	}
 	ix, has, made := open(), map[string]entry.Key{}, 0
@@ -32,6 +31,7 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 		}
 	}
 	const ids = 200
+	var from []byte // where the running build continues
 	for i := range 400 {
 		var c Change
 		for range rng.IntN(20) {
@@ -46,17 +46,20 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 		switch rng.IntN(20) {
 		case 0:
 			must(ix.Close())
-			ix = open()
+			ix, from = open(), nil
 		case 1:
 			must(ix.Drop(1))
 			clear(has)
-		case 2, 3, 4, 5: // Simulate many deletions.
-			if n := ix.filters.of(1, false); n != nil {
-				n.deleted, made = max(n.deleted, n.Added(), idDeletesMin)+1, made+1
+			from = nil
+		case 2, 3, 4, 5: // Simulate many changes.
+			if ix.filters.of(1).changes += idChangesMin + 1; ix.PlanIDFilter(1, ids) != nil {
+				from, made = spaceKey(spaceIDs, 1), made+1
 			}
-		case 6, 7, 8, 9:
-			if n := ix.filters.of(1, false); n != nil && n.needsBuild() {
-				must(n.grow(ix, 1, 1+rng.IntN(ids/2)))
+		case 6, 7, 8, 9, 10, 11, 12, 13:
+			if from != nil {
+				var err error
+				from, err = ix.filters.of(1).readIDs(ix, 1, from, 1+rng.IntN(ids/2))
+				must(err)
 			}
 		}
 		for id := range ids {
@@ -80,6 +83,7 @@ func TestReusedIDsDoNotGrowTheFilter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	ix.PlanIDFilter(1, 0)(nil)
 	names := make([]IDMapping, 1000)
 	for i := range names {
 		names[i].ID = fmt.Sprint("job-", i)
@@ -89,7 +93,7 @@ func TestReusedIDsDoNotGrowTheFilter(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := ix.filters.of(1, false); n.Ready.Bytes() > 64<<10 || n.Added() > int64(len(names)) {
+	if n := ix.filters.of(1); n.Ready.Bytes() > 64<<10 || n.Added() > int64(len(names)) {
 		t.Fatalf("the filter of %d ids has %d, in %d bytes", len(names), n.Added(), n.Ready.Bytes())
 	}
 	if err := ix.Close(); err != nil {
@@ -109,7 +113,11 @@ func TestFilterRulesOutNewIDs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n, wrong := ix.filters.of(1, false), 0
+	ix.PlanIDFilter(1, ids)(nil)
+	if ix.PlanIDFilter(1, ids) != nil {
+		t.Fatal("a complete filter is built again")
+	}
+	n, wrong := ix.filters.of(1), 0
 	for i := range ids {
 		if !n.mayHave(fmt.Sprint(i)) {
 			t.Fatalf("false negative for ID %d", i)

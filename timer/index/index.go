@@ -118,10 +118,10 @@ type Index interface {
 	// MayHaveIDs sets marks[i] if an entry may have the ID whose idfilter.Hash is hashes[i], and
 	// reports whether it set any. It only consults the in-memory filter.
 	MayHaveIDs(p PartitionNumber, hashes []uint64, marks []bool) bool
-	// LoadIDFilter builds the in-memory filter, which speeds up lookups of absent IDs. ids estimates
-	// the number of stored IDs; three million take about a second. It must be serialized with the
-	// partition's changes.
-	LoadIDFilter(p PartitionNumber, ids int64) error
+	// PlanIDFilter returns nil unless the in-memory filter, which rules out absent IDs, has to be
+	// built. The call must be serialized with the partition's changes, and follow the end of any
+	// earlier build. build may run beside the changes, and reads three million IDs in about a second.
+	PlanIDFilter(p PartitionNumber, idsMax int64) (build func(stop <-chan struct{}))
 	// ListIDs returns up to limit schedule IDs that have the prefix, in ascending order starting at
 	// from.
 	ListIDs(p PartitionNumber, prefix, from string, limit int) (ids []string, err error)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -79,7 +78,6 @@ func Open(fs vfs.FS, dir string, logger *zap.Logger) (*Pebble, error) {
 	ix := &Pebble{
 		fs: fs, dir: dir, logger: logger.Named("index"),
 		serving: make(chan struct{}), closing: make(chan struct{}),
-		filters: idFilters{readsMin: idReadsMin},
 	}
 	ix.summaries.mu.of = map[PartitionNumber]*Summary{}
 	if err := fs.MkdirAll(dir, 0o755); err != nil {
@@ -231,7 +229,7 @@ func (ix *Pebble) LookupID(p PartitionNumber, id string) (key entry.Key, ok bool
 	if err := ix.check(); err != nil {
 		return entry.Key{}, false, err
 	}
-	if !ix.filters.of(p, false).mayHave(id) {
+	if !ix.filters.of(p).mayHave(id) {
 		return entry.Key{}, false, nil
 	}
 	var k [spaceKeyBytes + 256]byte
@@ -245,25 +243,7 @@ func (ix *Pebble) LookupID(p PartitionNumber, id string) (key entry.Key, ok bool
 
 // MayHaveIDs implements Index.
 func (ix *Pebble) MayHaveIDs(p PartitionNumber, hashes []uint64, marks []bool) bool {
-	return ix.filters.of(p, false).mark(hashes, marks)
-}
-
-// LoadIDFilter implements Index.
-func (ix *Pebble) LoadIDFilter(p PartitionNumber, ids int64) error {
-	if err := ix.check(); err != nil {
-		return err
-	}
-	filter := ix.filters.of(p, true)
-	filter.startBuild(p, ids)
-	for filter.needsBuild() {
-		if !ix.isServing() {
-			return nil // Shutdown must not wait. Lookups work without the filter.
-		}
-		if err := ix.readIDs(filter, p, idReadsAtOnce); err != nil {
-			return err
-		}
-	}
-	return nil
+	return ix.filters.of(p).mark(hashes, marks)
 }
 
 // Override implements Index.
@@ -346,24 +326,10 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 			return ix.handleError("store the applied offsets", err)
 		}
 	}
-	if len(c.IDs) == 0 {
-		return ix.handleError("commit", commitCounted(ix.Summary(p), b, c))
+	if len(c.IDs) > 0 {
+		ix.filters.of(p).update(c.IDs)
 	}
-	filter := ix.filters.of(p, true)
-	filter.update(c.IDs)
-	// Deliveries only delete IDs. They need no filter, and must not wait for the reads that build it.
-	adds := slices.ContainsFunc(c.IDs, func(m IDMapping) bool { return !m.Deleted })
-	if err := commitCounted(ix.Summary(p), b, c); err != nil || !adds || !filter.needsBuild() {
-		return ix.handleError("commit", err)
-	}
-	return ix.readIDs(filter, p, max(ix.filters.readsMin, idReadsPer*len(c.IDs)))
-}
-
-// readIDs reads IDs into a filter under construction. Like commit, it runs under database.guard.
-func (ix *Pebble) readIDs(filter *idFilter, p PartitionNumber, limit int) error {
-	return ix.handleError("read schedule IDs", ix.database.guard(func() error {
-		return filter.grow(ix, p, limit)
-	}))
+	return ix.handleError("commit", commitCounted(ix.Summary(p), b, c))
 }
 
 // commit commits and closes b. It runs under database.guard, because a write that waits for
