@@ -34,8 +34,9 @@ type applier struct {
 
 	changeBuffer
 	recorder
-	count  outcomeCounts
-	paused bool // set and cleared by pause and resume commands
+	count   outcomeCounts
+	paused  bool // set and cleared by pause and resume commands
+	idReads int  // lookups of the current staged batch that have read the database
 	// awaitingNext counts the recurring entries that were delivered and still lack the command with
 	// their next due time. The count is only complete in a rebuild.
 	awaitingNext int64
@@ -100,9 +101,9 @@ func newChangeBuffer() changeBuffer {
 	}
 }
 
-// idChange is a buffered update or deletion of the mapping from a schedule ID to a key.
+// idChange is a buffered update or deletion of the mapping from a schedule ID to an entry.
 type idChange struct {
-	key     entry.Key
+	entry.Entry
 	deleted bool
 }
 
@@ -125,9 +126,13 @@ func (s *Schedule) newApplier() *applier {
 func (ap *applier) applyStaged(b batch.Batch) (dueNow int, err error) {
 	ap.base, ap.dueNow, ap.dueNowAt, ap.outcomes = b.BaseOffset(), 0, 0, nil
 	defer func() { ap.base = noBase }()
+	ap.idReads = 0
 	w := staging.Walk(b)
-	for {
+	for seen, hasLookedAhead := 0, false; ; seen++ {
 		e, d, ok, err := w.Next()
+		if ok && err == nil && !hasLookedAhead && ap.idReads > 1+seen/recordsPerRead {
+			hasLookedAhead, err = true, ap.lookAhead(b)
+		}
 		if err != nil || !ok {
 			return ap.dueNow, err
 		}
@@ -240,22 +245,8 @@ func (ap *applier) track(e entry.Entry, id string) {
 	ap.added[e.Position] = len(ap.add)
 	ap.append(e)
 	if id != "" {
-		ap.ids[id] = idChange{key: e.Key}
+		ap.ids[id] = idChange{Entry: e}
 	}
-}
-
-// lookupID returns the entry with the given schedule ID, taking buffered changes into account.
-func (ap *applier) lookupID(id string) (e entry.Entry, ok bool, err error) {
-	mapping, known := ap.ids[id]
-	if !known {
-		if mapping.key, ok, err = ap.index.LookupID(ap.p, id); err != nil || !ok {
-			return entry.Entry{}, false, err
-		}
-	}
-	if mapping.deleted {
-		return entry.Entry{}, false, nil
-	}
-	return ap.get(mapping.key)
 }
 
 // get returns the entry with key k, taking buffered changes into account.
@@ -307,6 +298,9 @@ func (ap *applier) removeByID(id string) (removed bool, err error) {
 	ap.noteEffect(&e)
 	ap.ids[id] = idChange{deleted: true}
 	if !ap.mayDrop(e) {
+		if e, _, err = ap.get(e.Key); err != nil { // The mapping lacks the byte position.
+			return false, err
+		}
 		e.Flags |= entry.CancelledInFlight
 		ap.setFlags(e)
 		return e.Flags.Has(entry.Recurs), nil // Only later occurrences are prevented.
@@ -390,9 +384,13 @@ func (ap *applier) unmapID(id string, e entry.Entry) {
 		return
 	}
 	if invariant.Enabled {
-		other, ok, _ := ap.lookupID(id)
-		invariant.Check(!ok || other.Position == e.Position, "record %s ends the ID %q of record %s",
-			e.Position, id, other.Position)
+		other, isBuffered := ap.ids[id]
+		if !isBuffered {
+			stored, _, _ := ap.index.FindID(ap.p, id)
+			other = idChange{stored.Entry, stored.Deleted}
+		}
+		invariant.Check(other.deleted || other.First() == e.First(),
+			"record %s ends the ID %q of record %s", e.Position, id, other.Position)
 	}
 	ap.ids[id] = idChange{deleted: true}
 }
@@ -452,7 +450,7 @@ func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 		c.Update = append(c.Update, e)
 	}
 	for id, mapping := range ap.ids {
-		c.IDs = append(c.IDs, index.IDMapping{ID: id, Key: mapping.key, Deleted: mapping.deleted})
+		c.IDs = append(c.IDs, index.IDMapping{ID: id, Entry: mapping.Entry, Deleted: mapping.deleted})
 	}
 	for _, ov := range ap.overrides {
 		c.Overrides = append(c.Overrides, ov)

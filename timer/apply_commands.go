@@ -70,7 +70,6 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 	if err != nil || !ok {
 		return err // The record has been cancelled or replaced.
 	}
-	id := string(c.ID)
 	ap.noteEffect(&e)
 	ap.mayDrop(e)
 	ap.releaseDueNow(e) // The record expired, or a follower saw the command before the delivery.
@@ -81,13 +80,13 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 		if ap.isDelivered != nil && ap.isDelivered(e.Position) {
 			e.Flags |= entry.Committed
 		}
-		ap.track(e, id)
+		ap.track(e, "") // The mapping would be the run's only key in random order.
 		return nil
 	}
 	if c.Op == staging.OpExpire {
 		ap.count.expired++
 	}
-	ap.unmapID(id, e)
+	ap.unmapID(string(c.ID), e)
 	return nil
 }
 

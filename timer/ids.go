@@ -2,6 +2,7 @@ package timer
 
 import (
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -30,19 +31,22 @@ func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) 
 	if !s.index.MayHaveIDs(s.partition, hashes, indexed) && !isFenced {
 		return nil
 	}
+	var asked []string
+	var places []int
 	for i, id := range ids {
-		ok := fenced[i]
-		if !ok && indexed[i] {
-			var err error
-			if _, ok, err = s.index.LookupID(s.partition, id); err != nil {
-				return err
-			}
+		if indexed[i] && !fenced[i] {
+			asked, places = append(asked, id), append(places, i)
 		}
-		if ok {
+	}
+	isPending := fenced
+	err := s.index.FindIDs(s.partition, asked,
+		func(i int, m index.IDMapping) { isPending[places[i]] = !m.Deleted })
+	for i := 0; i < len(ids) && err == nil; i++ {
+		if isPending[i] {
 			fn(i)
 		}
 	}
-	return nil
+	return err
 }
 
 // planFilter returns the job that builds the index's filter of IDs, or nil. The caller has the step

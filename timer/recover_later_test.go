@@ -12,7 +12,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -28,11 +27,11 @@ func (c *countingIndex) Apply(p index.PartitionNumber, change *index.Change) err
 	return c.Index.Apply(p, change)
 }
 
-func (c *countingIndex) LookupID(p index.PartitionNumber, id string) (entry.Key, bool, error) {
+func (c *countingIndex) FindID(p index.PartitionNumber, id string) (index.IDMapping, bool, error) {
 	if c.operations++; c.onLookup != nil {
 		c.onLookup()
 	}
-	return c.Index.LookupID(p, id)
+	return c.Index.FindID(p, id)
 }
 
 // withoutOpenWork returns limits under which Open postpones every catch-up.

@@ -29,11 +29,15 @@ const (
 type idFilters struct {
 	lockorder.Mutex[lockorder.Leaf]
 	byPartition map[PartitionNumber]*idFilter
+	generations uint64
 }
 
 // idFilter is the filter of one partition. It has room for twice the IDs that its build has found,
 // and is built again after as many changes. It therefore neither overflows nor becomes stale.
 type idFilter struct {
+	// generation is unique on the node, so that a dropped partition does not find its recent IDs.
+	generation uint64
+
 	lockorder.RWMutex[lockorder.Leaf]
 	idfilter.Pair
 	built   int64 // IDs in Ready when it was installed
@@ -54,7 +58,8 @@ func (f *idFilters) resetLocked(p PartitionNumber, ready *idfilter.Filter) {
 	if f.byPartition == nil {
 		f.byPartition = map[PartitionNumber]*idFilter{}
 	}
-	f.byPartition[p] = &idFilter{Pair: idfilter.Pair{Ready: ready}}
+	f.generations++
+	f.byPartition[p] = &idFilter{generation: f.generations, Pair: idfilter.Pair{Ready: ready}}
 }
 
 // empty gives a partition whose IDs have been deleted a complete filter.

@@ -22,6 +22,7 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		ix.recent.bucketCount = 2 // It holds some of the IDs.
 		return ix
 	}
 	ix, has, made := open(), map[string]entry.Key{}, 0
@@ -37,7 +38,7 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 		for range rng.IntN(20) {
 			name := IDMapping{ID: fmt.Sprint(rng.IntN(ids)), Deleted: rng.IntN(2) == 0}
 			if delete(has, name.ID); !name.Deleted {
-				name.Key.Due = UnixMs(i)
+				name.Due, name.Length = UnixMs(i), int32(rng.IntN(2))
 				has[name.ID] = name.Key
 			}
 			c.IDs = append(c.IDs, name)
@@ -62,19 +63,33 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 				must(err)
 			}
 		}
-		for id := range ids {
-			id := fmt.Sprint(id)
-			k, ok, err := ix.LookupID(1, id)
-			must(err)
-			if want, there := has[id]; ok != there || k != want {
-				t.Fatalf("change %d: id %s is found: %v %v, want %v %v", i, id, ok, k, there, want)
-			}
-		}
+		checkIDs(t, ix, ids, has, rng)
 	}
 	if made == 0 {
 		t.Fatal("no filter rebuild was triggered")
 	}
 	must(ix.Close())
+}
+
+// checkIDs compares the IDs from 0 up to ids with the model.
+func checkIDs(t *testing.T, ix *Pebble, ids int, has map[string]entry.Key, rng *rand.Rand) {
+	t.Helper()
+	for id := range ids {
+		id := fmt.Sprint(id)
+		k, ok, err := ix.LookupID(1, id)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if want, there := has[id]; ok != there || k != want {
+			t.Fatalf("id %s is found: %v %v, want %v %v", id, ok, k, there, want)
+		}
+		if rng.IntN(8) > 0 { // The other lookups would evict every recent ID.
+			continue
+		}
+		if m, _, err := ix.FindID(1, id); err != nil || m.Deleted == ok || m.Key != k {
+			t.Fatalf("id %s has %+v, want %v %v: %v", id, m, ok, k, err)
+		}
+	}
 }
 
 // Reusing the same IDs must not grow the filter.

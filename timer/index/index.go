@@ -67,12 +67,16 @@ func (c *Change) Len() int {
 	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.IDs) + len(c.Overrides) + len(c.Rows)
 }
 
-// IDMapping maps a schedule ID to the key of its entry.
+// IDMapping maps a schedule ID to its entry. The entry's byte position is not stored.
 type IDMapping struct {
-	ID      string
-	Key     entry.Key
-	Deleted bool // delete the mapping; Key is ignored
+	ID string
+	entry.Entry
+	Deleted bool // there is no mapping, and Entry is ignored
 }
+
+// IsWhole reports whether the mapping has a single record's current entry, so that a cancellation
+// need not read that. Otherwise it has only a key, and a due-time override may have a later one.
+func (m *IDMapping) IsWhole() bool { return m.Length > 0 && !m.Flags.Has(entry.Recurs) }
 
 // Override is a due-time override. It holds the current key of a record that was moved or is past
 // its first occurrence. The key of any other record can be derived from the staging log.
@@ -115,6 +119,12 @@ type Index interface {
 	Get(p PartitionNumber, k entry.Key) (e entry.Entry, ok bool, err error)
 	// LookupID returns the key of the entry with the given schedule ID, if there is one.
 	LookupID(p PartitionNumber, id string) (k entry.Key, ok bool, err error)
+	// FindID returns the mapping of a schedule ID, and whether that took a read of the database.
+	// During a change of the ID, the result may be the earlier one.
+	FindID(p PartitionNumber, id string) (m IDMapping, wasRead bool, err error)
+	// FindIDs is FindID for IDs that have passed MayHaveIDs. It calls fn in any order. A later call
+	// for the same IDs finds them in memory.
+	FindIDs(p PartitionNumber, ids []string, fn func(i int, m IDMapping)) error
 	// MayHaveIDs sets marks[i] if an entry may have the ID whose idfilter.Hash is hashes[i], and
 	// reports whether it set any. It only consults the in-memory filter.
 	MayHaveIDs(p PartitionNumber, hashes []uint64, marks []bool) bool

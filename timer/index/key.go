@@ -33,10 +33,12 @@ const (
 	EntryBytesUsual  = spaceKeyBytes + 8 + 6 + 8 + 3
 	overrideKeyBytes = spaceKeyBytes + 4 + 8
 
-	// appliedVersion 5 has a Relocation.
-	appliedVersion = 5
-	appliedBytes   = 1 + 3*8 + 24 + 5*8 + 1
-	appliedPaused  = 1 // flag
+	// appliedVersion 6 makes version 0.4.0 rebuild the index, whose ID mappings it would misread.
+	// Those of appliedVersionMin remain valid.
+	appliedVersion, appliedVersionMin = 6, 5
+
+	appliedBytes  = 1 + 3*8 + 24 + 5*8 + 1
+	appliedPaused = 1 // flag
 )
 
 // putSpaceKey writes the prefix of a partition's keys in a keyspace. The partition number is big
@@ -168,16 +170,38 @@ func appendIDKey(dst []byte, p PartitionNumber, id string) []byte {
 	return append(append(dst, k[:]...), id...)
 }
 
-// appendIDValue appends the value of an ID mapping.
-func appendIDValue(dst []byte, k entry.Key) []byte { return appendKey(dst, k) }
+// wholeMapping begins the value of a mapping that IsWhole. Any other value begins with the top byte
+// of a due time with its sign flipped, which is near 0x80.
+const wholeMapping = 1
 
-// decodeIDValue decodes the output of appendIDValue.
-func decodeIDValue(v []byte) (entry.Key, error) {
-	k, ok := keyOf(v)
-	if !ok {
-		return entry.Key{}, fmt.Errorf("%w: corrupt schedule ID mapping %x", ErrFailed, v)
+// appendIDValue appends the value of an ID mapping.
+func appendIDValue(dst []byte, m *IDMapping) []byte {
+	if m.IsWhole() {
+		dst = append(dst, wholeMapping, byte(m.Flags))
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(m.Delta)), uint64(m.Length))
 	}
-	return k, nil
+	return appendKey(dst, m.Key)
+}
+
+// mappingOf decodes the output of appendIDValue. An empty value stands for an absent ID.
+func mappingOf(id string, v []byte) (m IDMapping, _ error) {
+	if m.ID, m.Deleted = id, len(v) == 0; m.Deleted {
+		return m, nil
+	}
+	key := v
+	if v[0] == wholeMapping {
+		d := varint.NewReader(v[1:])
+		m.Flags = entry.Flags(d.Byte())
+		m.Delta, m.Length = int32(d.Unsigned(math.MaxInt32)), int32(d.Unsigned(math.MaxInt32))
+		if key = v[len(v)-d.Len():]; d.Failed() {
+			key = nil
+		}
+	}
+	var ok bool
+	if m.Key, ok = keyOf(key); !ok {
+		return m, fmt.Errorf("%w: corrupt schedule ID mapping %x", ErrFailed, string(v))
+	}
+	return m, nil
 }
 
 // putOverrideKey writes the database key of a due-time override.
@@ -233,7 +257,7 @@ func appendApplied(dst []byte, a Applied) []byte {
 
 // appliedOf decodes an Applied. ok is false if it has a different version.
 func appliedOf(v []byte) (a Applied, ok bool) {
-	if len(v) != appliedBytes || v[0] != appliedVersion {
+	if len(v) != appliedBytes || v[0] < appliedVersionMin || v[0] > appliedVersion {
 		return a, false
 	}
 	be := binary.BigEndian

@@ -59,6 +59,7 @@ type Pebble struct {
 
 	backlog   backlog
 	filters   idFilters
+	recent    recentIDs
 	summaries summaries
 	database  *database // does not change after Open
 	reads     atomic.Int64
@@ -78,6 +79,7 @@ func Open(fs vfs.FS, dir string, logger *zap.Logger) (*Pebble, error) {
 	ix := &Pebble{
 		fs: fs, dir: dir, logger: logger.Named("index"),
 		serving: make(chan struct{}), closing: make(chan struct{}),
+		recent: recentIDs{bucketCount: recentBytes / bucketBytes},
 	}
 	ix.summaries.mu.of = map[PartitionNumber]*Summary{}
 	if err := fs.MkdirAll(dir, 0o755); err != nil {
@@ -224,23 +226,6 @@ func (ix *Pebble) Get(p PartitionNumber, key entry.Key) (e entry.Entry, ok bool,
 	return e, ok && err == nil, err
 }
 
-// LookupID implements Index.
-func (ix *Pebble) LookupID(p PartitionNumber, id string) (key entry.Key, ok bool, err error) {
-	if err := ix.check(); err != nil {
-		return entry.Key{}, false, err
-	}
-	if !ix.filters.of(p).mayHave(id) {
-		return entry.Key{}, false, nil
-	}
-	var k [spaceKeyBytes + 256]byte
-	err = ix.find(appendIDKey(k[:0], p, id), func(v []byte) (err error) {
-		ok = true
-		key, err = decodeIDValue(v)
-		return err
-	})
-	return key, ok && err == nil, err
-}
-
 // MayHaveIDs implements Index.
 func (ix *Pebble) MayHaveIDs(p PartitionNumber, hashes []uint64, marks []bool) bool {
 	return ix.filters.of(p).mark(hashes, marks)
@@ -327,7 +312,9 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 		}
 	}
 	if len(c.IDs) > 0 {
-		ix.filters.of(p).update(c.IDs)
+		filter := ix.filters.of(p)
+		filter.update(c.IDs)
+		defer ix.writeThrough(filter.generation, c.IDs) // After a failure, nothing is read any more.
 	}
 	return ix.handleError("commit", commitCounted(ix.Summary(p), b, c))
 }
@@ -375,7 +362,7 @@ func putIDs(b *pebble.Batch, p PartitionNumber, ids []IDMapping) error {
 			}
 			continue
 		}
-		v = appendIDValue(v[:0], ids[i].Key)
+		v = appendIDValue(v[:0], &ids[i])
 		if err := b.Set(k, v, nil); err != nil {
 			return err
 		}
