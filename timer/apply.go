@@ -68,6 +68,12 @@ type applier struct {
 	// deferred, if set, may return an indexed entry from memory.
 	deferred func(k entry.Key) (e entry.Entry, ok bool)
 
+	// advanced, if set, collects the runs whose command comes before their delivery in a catch-up.
+	advanced func(p entry.Position)
+
+	isInOrder bool
+	cursor    index.Cursor // nil until a lookup within inOrder needs it
+
 	base   Offset // base offset of the current staged batch, or noBase
 	dueNow int    // due-now records in that batch
 	// dueNowAt is the latest due time of those records, which is their append time.
@@ -265,7 +271,27 @@ func (ap *applier) get(k entry.Key) (e entry.Entry, ok bool, err error) {
 			return e, true, nil
 		}
 	}
-	return ap.index.Get(ap.p, k)
+	if !ap.isInOrder {
+		return ap.index.Get(ap.p, k)
+	}
+	if ap.cursor == nil {
+		if ap.cursor, err = ap.index.Cursor(ap.p); err != nil {
+			return e, false, err
+		}
+	}
+	return ap.cursor.Get(k)
+}
+
+// inOrder runs work, whose lookups are in key order as those of deliveries and their commands are.
+// The index must not change meanwhile.
+func (ap *applier) inOrder(work func() error) error {
+	ap.isInOrder = true
+	err := work()
+	if ap.cursor != nil {
+		err = cmp.Or(err, ap.cursor.Close())
+	}
+	ap.isInOrder, ap.cursor = false, nil
+	return err
 }
 
 // override returns a record's due-time override, taking buffered changes into account.

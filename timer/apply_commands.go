@@ -31,6 +31,16 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 	if _, err := ap.applyHistory(b); err != nil {
 		return nil, err
 	}
+	err = ap.inOrder(func() (err error) {
+		outcomes, err = ap.applyEach(commands, b)
+		return err
+	})
+	return outcomes, err
+}
+
+func (ap *applier) applyEach(
+	commands []staging.Command, b batch.Batch,
+) (outcomes []Outcome, err error) {
 	for i := range commands {
 		if ap.states.Covers(&commands[i], b.BaseOffset()) {
 			continue
@@ -69,6 +79,9 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 	e, ok, err := find(c.Key)
 	if err != nil || !ok {
 		return err // The record has been cancelled or replaced.
+	}
+	if ap.advanced != nil && c.Op != staging.OpExpire && !e.Flags.Has(entry.Committed) {
+		ap.advanced(e.Position)
 	}
 	ap.noteEffect(&e)
 	ap.mayDrop(e)

@@ -12,6 +12,9 @@ import (
 // already due when it is appended. A deferred entry is set aside until a cancellation or command
 // for it has been applied.
 
+// advancedMax bounds catchUpReplay.advanced. The deliveries of further runs cost a few reads each.
+const advancedMax = 1 << 18
+
 // catchUp replays both logs into the index, from the offsets in found up to the high watermarks.
 func (s *Schedule) catchUp(found index.Applied, to ends) error {
 	if err := s.loadJournal(&found); err != nil {
@@ -43,6 +46,8 @@ type catchUpReplay struct {
 	dueNow  []entry.Entry // due-now entries of the replayed batches
 
 	unread []replayedDelivery // of the current batch
+	// advanced has the runs whose commands the replay has applied. Their deliveries have no entry.
+	advanced map[entry.Position]struct{}
 
 	// incremental is set when a follower continues from its previous catch-up. The schedule then
 	// already tracks the due-now and deferred records, and the replay updates them.
@@ -59,6 +64,8 @@ func (s *Schedule) newCatchUpReplay(found index.Applied, to ends) *catchUpReplay
 // run replays the staging log before the partition log, so that each delivery finds the entry to
 // remove.
 func (c *catchUpReplay) run() error {
+	c.applier.advanced = c.noteAdvanced
+	defer func() { c.applier.advanced = nil }()
 	if err := c.replayStagingLog(); err != nil {
 		return err
 	}
@@ -67,6 +74,15 @@ func (c *catchUpReplay) run() error {
 	}
 	c.s.step.applied = c.applied
 	return nil
+}
+
+func (c *catchUpReplay) noteAdvanced(p entry.Position) {
+	if c.advanced == nil {
+		c.advanced = map[entry.Position]struct{}{}
+	}
+	if len(c.advanced) < advancedMax {
+		c.advanced[p] = struct{}{}
+	}
 }
 
 // replayStagingLog applies the staging-log batches that the index lacks.
@@ -164,9 +180,12 @@ func (c *catchUpReplay) settlement(b batch.Batch) error {
 	for _, r := range settled.Ranges {
 		if r.Occurrence > 0 {
 			p := entry.Position{Epoch: r.Epoch, Offset: r.First, Occurrence: r.Occurrence}
-			_, err = c.applyDelivery(entry.Key{Due: r.Due, Position: p})
+			_, err = c.applyDelivery(entry.Key{Due: r.Due, Position: p}, nil)
 		} else {
-			err = c.s.eachStagedKey(r, func(k entry.Key) error { _, err := c.applyDelivery(k); return err })
+			err = c.s.eachStagedKey(r, func(k entry.Key) error {
+				_, err := c.applyDelivery(k, nil)
+				return err
+			})
 		}
 		if err != nil {
 			return err
@@ -182,22 +201,7 @@ func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
 	}
 	c.current = deliveryInfoOf(b)
 	defer func() { c.current = deliveryInfo{} }()
-	err := staging.EachDelivered(b, func(d staging.Delivered) error {
-		c.applier.noteDelivered(&d, c.current.at)
-		// Even if the due-time header is missing or came from the producer, a due-time override may
-		// locate the entry.
-		found, err := c.applyDelivery(entry.Key{Due: d.Due, Position: d.Position})
-		if found || err != nil {
-			return err
-		}
-		// The header did not lead to the entry, so read the due time from the staging log.
-		k, ok, err := c.finder.find(c.s, d.Position)
-		if err != nil || !ok {
-			return err
-		}
-		_, err = c.applyDelivery(k)
-		return err
-	})
+	err := c.applier.inOrder(func() error { return staging.EachDelivered(b, c.delivered) })
 	if err == nil {
 		err = c.finishDeliveries()
 	}
@@ -211,9 +215,31 @@ func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
 	return nil
 }
 
+// delivered replays one record of a delivery batch.
+func (c *catchUpReplay) delivered(d staging.Delivered) error {
+	c.applier.noteDelivered(&d, c.current.at)
+	if _, isAdvanced := c.advanced[d.Position]; isAdvanced {
+		return nil
+	}
+	// Even if the due-time header is missing or came from the producer, a due-time override may
+	// locate the entry.
+	found, err := c.applyDelivery(entry.Key{Due: d.Due, Position: d.Position}, d.ID)
+	if found || err != nil {
+		return err
+	}
+	// The header did not lead to the entry, so read the due time from the staging log.
+	k, ok, err := c.finder.find(c.s, d.Position)
+	if err != nil || !ok {
+		return err
+	}
+	_, err = c.applyDelivery(k, d.ID)
+	return err
+}
+
 // applyDelivery applies a committed delivery and reports whether its entry was found. A replay can
 // see deliveries whose entries are already removed. k.Due may be the due time from before a move.
-func (c *catchUpReplay) applyDelivery(k entry.Key) (found bool, err error) {
+// id is the schedule ID in the delivery, or nil.
+func (c *catchUpReplay) applyDelivery(k entry.Key, id []byte) (found bool, err error) {
 	e, ok, err := c.applier.find(k)
 	if err != nil || !ok {
 		return false, err
@@ -229,11 +255,26 @@ func (c *catchUpReplay) applyDelivery(k entry.Key) (found bool, err error) {
 		c.applier.commitWithOptions(e, "", true) // The ID is already unmapped or reused.
 		return true, nil
 	}
+	if c.incremental && c.current.known && c.followDelivery(e, k.Due, id) {
+		return true, nil
+	}
 	c.unread = append(c.unread, replayedDelivery{e, k.Due})
 	if c.current.known {
 		return true, nil // deliveredBatch reads the records of its batch together.
 	}
 	return true, c.finishDeliveries()
+}
+
+// followDelivery applies a delivery without a random read of its staged record, if it can. Only a
+// leader needs the rule of a recurring record, and reads it then.
+func (c *catchUpReplay) followDelivery(e entry.Entry, due UnixMs, id []byte) bool {
+	if e.Flags.Has(entry.Recurs) {
+		c.s.deferReplayed(e, cachedOptions{delivery: c.current}, due)
+	} else if len(id) == 0 || c.s.quotedIDs.Load() { // A delivery has an ID without its quotes.
+		return false
+	}
+	c.applier.commitWithOptions(e, string(id), false)
+	return true
 }
 
 // replayedDelivery is a delivery whose effect depends on the record's schedule options.

@@ -134,7 +134,7 @@ func (ds *deferredSet) release(to Offset, fn func(e entry.Entry)) {
 // been appended, which saves a lookup for each run.
 func (s *Schedule) deferredAt(k entry.Key) (entry.Entry, bool) {
 	d, ok := s.step.deferred.entries[k.Position]
-	if !ok || !d.sent || d.op != staging.OpNext || d.Key != k {
+	if !ok || !d.sent && s.step.role != roleFollower || d.op != staging.OpNext || d.Key != k {
 		return entry.Entry{}, false
 	}
 	e := d.Entry

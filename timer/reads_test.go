@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"maps"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
@@ -53,6 +54,63 @@ func TestACancellationReadsAtMostOnce(t *testing.T) {
 		w.idle()
 		if reads := w.index.Reads() - before - assertionReads(count); reads != want || found != count || w.s.Pending() != 0 {
 			t.Errorf("recent: %v; %d reads, want %d; %d found, and %d are left", isRecent, reads, want, found, w.s.Pending())
+		}
+	}
+}
+
+// follow returns a follower of the fixture's logs, which has a part of the index to itself.
+func (w *fixture) follow() *Schedule {
+	o := w.s.o
+	o.Partition, o.Replicated, o.FS, o.OnNowDone = 9, true, nil, nil
+	s, err := Open(o)
+	w.must(err)
+	w.t.Cleanup(func() { _ = s.Close() })
+	w.must(s.Follow(w.staging.End(), w.partitionLog.End()))
+	return s
+}
+
+// stageRecurring stages n records with schedule IDs, which are due every second.
+func (w *fixture) stageRecurring(n int) {
+	records := make([]clientRecord, n)
+	for i := range records {
+		records[i] = clientRecord{Value: valueOf(i), Headers: []batch.Header{
+			header(batch.HeaderScheduleEvery, "1s"), header(batch.HeaderScheduleID, valueOf(i)),
+		}}
+	}
+	w.stageWith(testNow, records...)
+	w.idle()
+}
+
+func TestAFollowerMakesNoPointReadsForDeliveries(t *testing.T) {
+	const count = 500
+	for _, c := range []struct {
+		name               string
+		recurs, isTogether bool
+	}{{"single", false, true}, {"runs with their commands", true, true}, {"runs before their commands", true, false}} {
+		w := newFixture(t, Options{})
+		if c.recurs {
+			w.stageRecurring(count)
+		} else {
+			w.stageNamed(count)
+		}
+		w.idle()
+		follower, staged := w.follow(), w.staging.End()
+		w.advance(1000)
+		w.idle()
+		before, bytes := w.index.Reads(), w.disk.BytesReadUnder("/p/staging")
+		if !c.isTogether {
+			follower.Advance(staged, w.partitionLog.End())
+			if w.must(follower.CatchUp()); w.disk.BytesReadUnder("/p/staging") > bytes {
+				t.Errorf("%s: the follower has read the staged records", c.name)
+			}
+		}
+		follower.Advance(w.staging.End(), w.partitionLog.End())
+		w.must(follower.CatchUp())
+		if reads := w.index.Reads() - before; reads > count/10+assertionReads(count) {
+			t.Errorf("%s: %d deliveries have caused %d reads", c.name, count, reads)
+		}
+		if !maps.Equal(w.idsAndOverrides(9), w.idsAndOverrides(5)) || follower.Pending() != w.s.Pending() {
+			t.Errorf("%s: the follower has %d records, and the leader %d; or their IDs differ", c.name, follower.Pending(), w.s.Pending())
 		}
 	}
 }

@@ -96,6 +96,13 @@ type Snapshot interface {
 	Close() error
 }
 
+// Cursor reads the entries of one partition, and does not see later changes. It must be closed.
+type Cursor interface {
+	// Get is like Index.Get, but needs no search for the entry that follows the previous one.
+	Get(k entry.Key) (e entry.Entry, ok bool, err error)
+	Close() error
+}
+
 // Index stores the pending records of all partitions in due order. Partitions are independent of
 // each other. The caller must serialize the changes of one partition. Reads may run at any time,
 // and see each change completely or not at all.
@@ -117,6 +124,8 @@ type Index interface {
 	Scan(p PartitionNumber, from entry.Key, limit int, fn func(e entry.Entry) bool) error
 	// Get returns the entry with key k, if it exists.
 	Get(p PartitionNumber, k entry.Key) (e entry.Entry, ok bool, err error)
+	// Cursor returns a reader for keys that mostly ascend.
+	Cursor(p PartitionNumber) (Cursor, error)
 	// LookupID returns the key of the entry with the given schedule ID, if there is one.
 	LookupID(p PartitionNumber, id string) (k entry.Key, ok bool, err error)
 	// FindID returns the mapping of a schedule ID, and whether that took a read of the database.
