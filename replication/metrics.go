@@ -287,6 +287,7 @@ func addStats(sum *timer.Stats, one timer.Stats) {
 	sum.SortedBytes += one.SortedBytes
 	sum.UnsortedBytes += one.UnsortedBytes
 	sum.InFlight += one.InFlight
+	sum.IndexLag += one.IndexLag
 	addCounters(sum, one)
 }
 

@@ -375,7 +375,10 @@ func (c *catchUpReplay) apply() error {
 		c.applied.Paused = c.applier.paused
 		return nil
 	}
-	change := c.nextChange()
+	change, p := c.nextChange(), &c.s.progress
+	p.Lock()
+	p.indexed, p.entries = ends{c.applied.Staging, c.applied.PartitionLog}, c.applied.Pending
+	p.Unlock()
 	if c.incremental {
 		c.applied.DueNowFrom = c.s.step.dueNowUncommitted.Low(c.applied.Staging)
 	}

@@ -34,6 +34,7 @@ type Stats struct {
 	Expired      int64  // records dropped at their expiry since Open
 	InFlight     int64  // entries delivered but not below the partition log's high watermark
 	LoadedBytes  int64  // memory of the records that are loaded before their due time
+	IndexLag     int64  // see Schedule.IndexLag
 	// SortedBytes is the size of the sorted copies, and UnsortedBytes estimates the size of the
 	// records that still need one.
 	SortedBytes, UnsortedBytes int64

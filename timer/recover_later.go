@@ -10,7 +10,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
@@ -52,6 +51,13 @@ func NewRecoveries(workMax int64) *Recoveries {
 // admit reports whether Open may do the given work. A nil r admits all work.
 func (r *Recoveries) admit(work int64) bool { return r == nil || take(&r.workLeft, work) }
 
+// renewGuesses gives a takeover the budget that a start has.
+func (r *Recoveries) renewGuesses() {
+	if r != nil {
+		r.guessesLeft.Store(guessesMax)
+	}
+}
+
 // take subtracts n from a budget, unless less than n is left.
 func take(budget *atomic.Int64, n int64) bool {
 	for left := budget.Load(); left >= n; left = budget.Load() {
@@ -83,7 +89,8 @@ func (s *Schedule) postponeRecovery(found index.Applied, to ends) {
 		s.logger.Info("the schedule index catches up with the logs in the background; "+
 			"the partition delivers no scheduled records until then", zap.Int64("records", work))
 	}
-	s.recovered, s.step.recoverTo = make(chan struct{}), to
+	s.beginRecovery()
+	s.step.recoverTo = to
 	s.quotedIDs.Store(true) // An older version may have written the unread batches.
 	s.nowDone.Store(int64(min(found.DueNowFrom, found.Staging)))
 	s.stats.paused.Store(found.Paused)
@@ -95,31 +102,34 @@ func (s *Schedule) postponeRecovery(found index.Applied, to ends) {
 	s.progress.pending, s.progress.low = found.Pending+int64(to.staging-found.Staging), entry.MinKey
 }
 
-// IsRecovering reports whether the catch-up that Open left to the first step is unfinished. Pending
-// and IsPaused may then be out of date. Once it is false, it stays false.
-func (s *Schedule) IsRecovering() bool {
-	if s.recovered == nil {
-		return false
-	}
-	return !task.IsClosed(s.recovered)
-}
+func (s *Schedule) beginRecovery() { s.recovered.CompareAndSwap(nil, new(make(chan struct{}))) }
+
+func (s *Schedule) endRecovery() { close(*s.recovered.Swap(nil)) }
+
+// IsRecovering reports whether a catch-up that Open or Prepare has left to the steps is unfinished.
+// Pending and IsPaused may then be out of date. Once false, it stays so during the leadership.
+func (s *Schedule) IsRecovering() bool { return s.recovered.Load() != nil }
+
+// isStarting reports whether the catch-up that Open has left to the first step is unfinished.
+func (s *Schedule) isStarting() bool { return !s.o.Replicated && s.IsRecovering() }
 
 // AwaitRecovery waits until IsRecovering is false. A Manual schedule runs the catch-up instead. The
 // error is ErrClosed, the error that has failed the schedule, or ErrIndexBehind if ctx ends first.
 func (s *Schedule) AwaitRecovery(ctx context.Context) error {
 	if s.o.Manual && s.IsRecovering() {
-		if err := s.finishRecovery(); err != nil {
+		if _, err := s.Step(); err != nil {
 			return err
 		}
 		if s.IsRecovering() {
 			return ErrIndexBehind
 		}
 	}
-	if !s.IsRecovering() {
+	recovered := s.recovered.Load()
+	if recovered == nil {
 		return nil
 	}
 	select {
-	case <-s.recovered:
+	case <-*recovered:
 		return nil
 	case <-s.failed:
 		return s.step.failed
@@ -167,7 +177,7 @@ func (s *Schedule) finishRecovery() error {
 		return s.failLocked(err)
 	}
 	st.retryAt, st.backoff = 0, 0
-	close(s.recovered)
+	s.endRecovery()
 	s.o.OnNowDone(s.NowDone(), s.partitionLog.End())
 	s.wakeLoop() // Batches may have been appended meanwhile.
 	if took := s.o.Clock.Elapsed() - began; took >= time.Second {
@@ -183,7 +193,7 @@ var errClosing = errors.New("the schedule is closing")
 // checkInterrupted ends a postponed catch-up at its next staged batch or delivery batch once Close
 // is called. Close still waits for finishRelocation, findDueNow and a run of plain batches.
 func (s *Schedule) checkInterrupted() error {
-	if s.isStopping() && s.IsRecovering() {
+	if s.isStopping() && s.isStarting() {
 		return errClosing
 	}
 	return nil

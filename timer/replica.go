@@ -56,6 +56,7 @@ func (s *Schedule) Follow(staging, partitionLog Offset) error {
 			return err
 		}
 	}
+	defer s.endTakeover()
 	s.futures.reopen()
 	s.fence.release(math.MaxInt64)
 	s.rows.end.Store(0)
@@ -99,6 +100,7 @@ func (s *Schedule) Forget() error {
 	defer s.step.Unlock()
 	s.resetMemory()
 	s.step.role, s.step.applied = roleIdle, index.Applied{}
+	s.endTakeover()
 	s.settledTo.Store(0)
 	s.setWatermarks(ends{})
 	s.publishAsFollower()
@@ -117,11 +119,19 @@ func (s *Schedule) CatchUp() error {
 	return s.failUnlessTransient(err)
 }
 
-// Lead makes a follower the leader, so that it starts delivering. The schedule must have caught up
-// with the ends of both logs. For lastDeliveryMs, see Options.LastDeliveryMs.
+// Lead makes a follower the leader, so that it starts delivering. It must follow Prepare or
+// CatchUp. For lastDeliveryMs, see Options.LastDeliveryMs.
 func (s *Schedule) Lead(lastDeliveryMs UnixMs) {
+	if s.allowTakeover(lastDeliveryMs) {
+		s.wakeLoop()
+		return
+	}
 	s.step.Lock()
 	defer s.step.Unlock()
+	s.leadLocked(lastDeliveryMs)
+}
+
+func (s *Schedule) leadLocked(lastDeliveryMs UnixMs) {
 	st := &s.step
 	if st.role != roleFollower {
 		return
@@ -149,13 +159,13 @@ func (s *Schedule) stepAsFollower() (worked bool, err error) {
 		st.wakeAt = st.retryAt
 		return false, nil
 	}
-	return worked, err
+	return err == nil && s.finishTakeover() || worked, err
 }
 
 // catchUpAgain applies the batches committed since the previous catch-up.
 func (s *Schedule) catchUpAgain() (worked bool, err error) {
 	st := &s.step
-	to := s.watermarks()
+	to := s.followTo()
 	if st.follower.needsRecovery {
 		return true, s.recoverAsFollower(to)
 	}

@@ -267,6 +267,7 @@ type Schedule struct {
 	settledTo   atomic.Int64 // raised by steps and by Settle
 	committedTo atomic.Int64 // copy of step.applied.PartitionLog, for Settle
 	recurringTo atomic.Int64 // raised by ExpectRecurring
+	pauseTo     atomic.Int64 // raised by ExpectPause
 	lastMs      atomic.Int64 // greatest timestamp of a delivery; set by steps
 	stats       counters
 
@@ -275,8 +276,8 @@ type Schedule struct {
 	stop    chan struct{} // closed by Close
 	stopped chan struct{} // closed when the loop exits; nil without a loop
 	closing sync.Once
-	// recovered is closed when a postponed catch-up has finished. It is nil if Open did not postpone.
-	recovered chan struct{}
+	// recovered is nil unless the schedule is recovering, and is closed when that ends.
+	recovered atomic.Pointer[chan struct{}]
 	// failed is closed when the schedule fails. step.failed may then be read without the lock.
 	failed chan struct{}
 
@@ -297,6 +298,11 @@ type Schedule struct {
 		low     entry.Key
 		pending int64
 		applied Offset
+		// indexed and entries describe the index, and also change within a follower's step.
+		indexed    ends
+		entries    int64
+		isFollower bool
+		takeover   takeover
 		// idleAt is the applied staging offset if the last step left no delivery or command unfinished,
 		// and otherwise notIdle. nextDelivery is a lower bound of the next delivery's time.
 		idleAt       Offset
@@ -463,10 +469,13 @@ func (s *Schedule) Pending() int64 { return s.stats.pending.Load() }
 
 // Progress returns the number of pending records and the staging offset up to which they were
 // counted. While the schedule is recovering, it returns an upper bound for the logs that Open
-// found, and offset 0.
+// or Prepare found, and offset 0.
 func (s *Schedule) Progress() (pending int64, applied Offset) {
 	s.progress.Lock()
 	defer s.progress.Unlock()
+	if p := &s.progress; p.takeover.isOn {
+		return p.pending + int64(max(p.takeover.to.staging-p.applied, 0)), 0
+	}
 	return s.progress.pending, s.progress.applied
 }
 
@@ -477,15 +486,16 @@ func (s *Schedule) LastDeliveryMs() UnixMs { return UnixMs(s.lastMs.Load()) }
 func (s *Schedule) Stats() Stats {
 	stats := s.stats.snapshot()
 	stats.LoadedBytes = int64(s.shares.ahead.Held())
+	stats.IndexLag = s.IndexLag()
 	stats.SortedBytes, stats.UnsortedBytes = s.copies.Bytes(), s.unsorted()
 	return stats
 }
 
 // Checkpoint stores the applied offsets in the index. If flush is set it also flushes the index, so
 // that the next recovery starts at those offsets. The partition calls it when it checkpoints its
-// logs. It does nothing while the schedule is recovering, because the catch-up stores its progress.
+// logs. It does nothing during the catch-up after a start, which stores its own progress.
 func (s *Schedule) Checkpoint(flush bool) error {
-	if s.IsRecovering() {
+	if s.isStarting() {
 		return nil
 	}
 	s.step.Lock()
@@ -502,7 +512,7 @@ func (s *Schedule) Checkpoint(flush bool) error {
 func (s *Schedule) checkpointLocked() error {
 	st := &s.step
 	switch {
-	case st.failed != nil, st.role == roleIdle, s.IsRecovering():
+	case st.failed != nil, st.role == roleIdle, s.isStarting():
 		return st.failed
 	case st.role == roleFollower:
 		if _, err := s.catchUpAgain(); err != nil {

@@ -14,7 +14,7 @@ import (
 // that are due soon, and delivers the due records. If worked is true, another step may find more to
 // do. An error is permanent, and the partition must go offline.
 func (s *Schedule) Step() (worked bool, err error) {
-	if s.IsRecovering() {
+	if s.isStarting() {
 		s.step.Lock()
 		build := s.planFilter() // A long catch-up benefits from it.
 		s.step.Unlock()
@@ -220,7 +220,9 @@ func (s *Schedule) publishPending() {
 	isLeader := st.role == roleLeader
 	hasChanged := s.progress.applied != st.applied.Staging || s.progress.isLeader != isLeader
 	s.progress.pending, s.progress.applied = pending, st.applied.Staging
-	s.progress.low = st.applied.Low
+	s.progress.low, s.progress.isFollower = st.applied.Low, st.role == roleFollower
+	s.progress.indexed = ends{st.applied.Staging, st.applied.PartitionLog}
+	s.progress.entries = st.applied.Pending
 	s.progress.Unlock()
 	if hasChanged {
 		s.wakeProducers(isLeader)

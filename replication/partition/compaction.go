@@ -303,6 +303,7 @@ func (p *Partition) publishRecordStates(
 // truncate. Its checkpoint must therefore reach the log ends, so that cleaning relies only on
 // markers that Raft has committed.
 func (p *Partition) checkpointForCleaning(r *timer.CleanRequest, quit <-chan struct{}) error {
+	p.catchUpWithoutWork()
 	p.work.Lock()
 	defer p.work.Unlock()
 	last, openFrom := r.Producers(), r.OpenFrom()

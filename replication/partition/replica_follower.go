@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
 	"github.com/chronosdb/chronosdb/timer/dedup"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // A follower's logs contain every batch that the leader has sent, committed or not. The follower
@@ -240,6 +241,9 @@ func (p *Partition) applyBatch(
 		if err := p.applyMessageIDs(kind, b); err != nil {
 			return err
 		}
+	}
+	if s := p.Schedule(); s != nil && kind == progress.Staging && staging.MayPause(b) {
+		s.ExpectPause(end)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

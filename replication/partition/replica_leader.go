@@ -135,7 +135,7 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 	p.resigned.Store(true) // If Prepare fails, this makes Follow undo its changes.
 	nowDone := batch.Offset(0)
 	if s := p.staging.Load(); s != nil {
-		err := s.schedule.CatchUp()
+		err := s.schedule.Prepare()
 		if err == nil {
 			err = p.recoverUnreleased(s.log)
 		}

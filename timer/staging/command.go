@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/varint"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -218,4 +219,14 @@ func HasOperatorCommand(b batch.Batch) (bool, error) {
 		}
 	}
 	return false, err
+}
+
+// MayPause reports whether a batch of the staging log may pause or resume the deliveries.
+func MayPause(b batch.Batch) bool {
+	if b.Kind() != batch.KindCommand {
+		return false
+	}
+	commands, err := ReadCommands(b)
+	return err != nil || slices.ContainsFunc(commands,
+		func(c Command) bool { return c.Op == OpPause || c.Op == OpResume })
 }

@@ -43,7 +43,7 @@ var bottlenecks = [...]explanation{
 		"check the disk's write latency and throughput, and in a cluster the followers and the network",
 	},
 	timer.BottleneckRecovery: {
-		"the index is catching up after the start",
+		"the index is catching up after a start or an election",
 		"wait; deliveries begin when it has caught up, and another restart only delays them",
 	},
 }

@@ -449,7 +449,7 @@ var chronosFamilies = []family{
 	},
 	{
 		"chronos_recovering_partitions", "Partitions that deliver no scheduled records until their " +
-			"schedule index has caught up after a start.", prometheus.GaugeValue, "",
+			"schedule index has caught up after a start or an election.", prometheus.GaugeValue, "",
 		scalar(func(s Snapshot) float64 { return float64(s.Replicas.RecoveringPartitions) }),
 	},
 	{

@@ -22,6 +22,12 @@ var preparationFamilies = []family{
 		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.UnsortedBytes) }),
 	},
 	{
+		"chronos_schedule_index_lag_records",
+		"Estimated committed records that the schedule index has yet to apply, also on followers.",
+		prometheus.GaugeValue, "",
+		scalar(func(s Snapshot) float64 { return float64(s.Replicas.Schedules.IndexLag) }),
+	},
+	{
 		"chronos_schedule_index_reads_total", "Searches for a single key in the schedule index.",
 		prometheus.CounterValue, "",
 		scalar(func(s Snapshot) float64 { return float64(s.Replicas.IndexReads) }),

@@ -1,0 +1,105 @@
+package timer
+
+import "github.com/chronosdb/chronosdb/log/base/task"
+
+// This file lets a follower whose index is far behind become leader without holding up the other
+// partitions of its Raft group. Its partition leads at once. The schedule is recovering, as after a
+// start (recover_later.go), until its steps have reached the log ends of the election.
+
+// takeoverLagPart is the divisor of Limits.Unapplied that gives the lag up to which Prepare catches
+// up by itself.
+const takeoverLagPart = 128
+
+// takeover is the state of a schedule between a postponing Prepare and its leadership.
+type takeover struct {
+	isOn bool
+	to   ends
+	// mayLead is set by Lead, whose argument lastDeliveryMs is.
+	mayLead        bool
+	lastDeliveryMs UnixMs
+}
+
+// IndexLag returns roughly how many committed records the index lacks. It never waits for a step.
+func (s *Schedule) IndexLag() int64 {
+	s.progress.Lock()
+	indexed, pending, isFollower := s.progress.indexed, s.progress.entries, s.progress.isFollower
+	s.progress.Unlock()
+	to := s.watermarks()
+	lag := int64(max(to.staging-indexed.staging, 0))
+	if isFollower { // Plain records have offsets too, but no more records are delivered than staged.
+		lag += min(int64(max(to.partitionLog-indexed.partitionLog, 0)), pending+lag)
+	}
+	return lag
+}
+
+// ExpectPause reports a follower's batch that pauses or resumes deliveries, and ends at a staging
+// offset. A new leader must know at once whether its topic is paused.
+func (s *Schedule) ExpectPause(end Offset) { raise(&s.pauseTo, end) }
+
+// Prepare readies a follower for Lead. The high watermarks must be at the ends of both logs. A long
+// catch-up is left to the steps: see IsRecovering.
+func (s *Schedule) Prepare() error {
+	isLong := s.IndexLag() > int64(s.limits.Unapplied/takeoverLagPart)
+	to, p := s.watermarks(), &s.progress
+	p.Lock()
+	postpones := isLong && p.isFollower && int64(p.applied) >= s.pauseTo.Load() &&
+		!task.IsClosed(s.failed)
+	if postpones {
+		p.takeover = takeover{isOn: true, to: to}
+		s.beginRecovery()
+	}
+	if p.Unlock(); !postpones {
+		return s.CatchUp()
+	}
+	s.o.Recoveries.renewGuesses()
+	return nil
+}
+
+func (s *Schedule) currentTakeover() takeover {
+	s.progress.Lock()
+	defer s.progress.Unlock()
+	return s.progress.takeover
+}
+
+// allowTakeover returns false if Prepare has postponed nothing.
+func (s *Schedule) allowTakeover(lastDeliveryMs UnixMs) bool {
+	s.progress.Lock()
+	defer s.progress.Unlock()
+	t := &s.progress.takeover
+	if t.isOn {
+		t.mayLead, t.lastDeliveryMs = true, lastDeliveryMs
+	}
+	return t.isOn
+}
+
+// followTo returns the offsets up to which a follower's step applies the logs. The batches of its
+// own leadership need a leader's step, which releases their fence and reports their outcomes.
+func (s *Schedule) followTo() ends {
+	to := s.watermarks() // The takeover begins before they pass its offsets, so read them first.
+	if t := s.currentTakeover(); t.isOn {
+		return t.to
+	}
+	return to
+}
+
+// finishTakeover makes the schedule the leader if it is ready. The caller has the step lock.
+func (s *Schedule) finishTakeover() bool {
+	t, a := s.currentTakeover(), &s.step.applied
+	if !t.mayLead || a.Staging < t.to.staging || a.PartitionLog < t.to.partitionLog {
+		return false
+	}
+	s.leadLocked(t.lastDeliveryMs)
+	s.endTakeover()
+	s.o.OnNowDone(s.NowDone(), s.partitionLog.End())
+	return true
+}
+
+// endTakeover releases the requests that wait for a takeover. The caller has the step lock.
+func (s *Schedule) endTakeover() {
+	s.progress.Lock()
+	defer s.progress.Unlock()
+	if s.progress.takeover.isOn {
+		s.progress.takeover = takeover{}
+		s.endRecovery()
+	}
+}
