@@ -32,7 +32,11 @@ func (m *Manager) DeliverOnce() (worked bool, err error) {
 		if s == nil {
 			continue
 		}
-		w, err := s.Step()
+		step := s.Step
+		if m.o.ScheduleLimits.BusySteps > 0 {
+			step = s.StepUnlessResting
+		}
+		w, err := step()
 		if err != nil {
 			return worked, err
 		}
@@ -141,6 +145,9 @@ func (m *Manager) CheckIndex(scratch string) (err error) {
 	defer func() { err = errors.Join(err, rebuilt.Close(), m.o.FS.RemoveAll(scratch)) }()
 	for _, p := range m.partitions() {
 		err := p.AwaitSchedule(context.Background()) // Until then, the index may lag behind the logs.
+		if s := p.Schedule(); err == nil && s != nil && m.o.ScheduleLimits.BusySteps > 0 {
+			_, err = s.Step() // It may be resting.
+		}
 		if err == nil {
 			err = p.CheckIndex(rebuilt)
 		}

@@ -63,6 +63,7 @@
 // # Files
 //
 //	schedule.go, loop.go, step.go        Schedule, its goroutine, and one step
+//	rest.go                              sharing a change of the index among small batches
 //	tail.go, apply*.go                   applying the logs to the index
 //	deliver.go                           building deliveries
 //	record.go, record_reader.go          reading one record, and many

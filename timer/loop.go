@@ -27,11 +27,12 @@ func (s *Schedule) Start() {
 func (s *Schedule) loop() {
 	defer close(s.stopped)
 	for {
-		if _, err := s.Step(); err != nil {
+		worked, err := s.Step()
+		if err != nil {
 			s.o.OnFailure(err)
 			return
 		}
-		if !s.sleep() {
+		if !s.sleep(worked) {
 			return
 		}
 	}
@@ -39,10 +40,15 @@ func (s *Schedule) loop() {
 
 // sleep blocks until a high watermark advances or the wake time arrives, unless the last step left
 // work. It sets no timer if no record is pending. It returns false when the schedule closes.
-func (s *Schedule) sleep() bool {
+func (s *Schedule) sleep(worked bool) bool {
 	var timer <-chan time.Time
-	if at := s.wakeAt(); at != entry.Never {
-		if now := s.o.Clock.Now(); at > clock.ToMs(now).Add(alarm.Lead) {
+	rests, at, now := s.beginRest(worked), s.wakeAt(), s.o.Clock.Now()
+	if rests {
+		defer s.endRest()
+		at = min(at, clock.ToMs(now).Add(restTime))
+	}
+	if at != entry.Never {
+		if at > clock.ToMs(now).Add(alarm.Lead) {
 			s.o.Alarms.Add(s.wake, at, clock.ToMs(now))
 			defer s.o.Alarms.Remove(s.wake)
 		} else {

@@ -145,7 +145,12 @@ func (s *Schedule) leadLocked(lastDeliveryMs UnixMs) {
 
 // Resign fails all command futures with ErrNotLeader, without waiting for a step. The Sink must
 // reject appends from now on, and the caller calls Follow later.
-func (s *Schedule) Resign() { s.futures.close(ErrNotLeader) }
+func (s *Schedule) Resign() {
+	s.futures.close(ErrNotLeader)
+	s.watermarkMu.Lock()
+	defer s.watermarkMu.Unlock()
+	s.rest.from, s.rest.to = 0, 0 // Other batches may get these offsets.
+}
 
 // stepAsFollower implements Step for the roles roleFollower and roleIdle.
 func (s *Schedule) stepAsFollower() (worked bool, err error) {

@@ -25,11 +25,13 @@ type Limits struct {
 	JobIDBytes  int // filters of the IDs that share groups may still have jobs for
 	// LeadMs is how long before their due time records are loaded.
 	LeadMs UnixMs
+	// BusySteps is the number of steps in quick succession from which a loop rests. 0 means never.
+	BusySteps int
 }
 
 var defaultLimits = Limits{
 	Entries: 262_144, AheadBytes: 32 << 20, FlightBytes: 8 << 20, Unapplied: 65_536,
-	SortBytes: 32 << 20, JobIDBytes: 64 << 20, LeadMs: 3000,
+	SortBytes: 32 << 20, JobIDBytes: 64 << 20, LeadMs: 3000, BusySteps: 32,
 }
 
 const (

@@ -271,6 +271,9 @@ type Schedule struct {
 	lastMs      atomic.Int64 // greatest timestamp of a delivery; set by steps
 	stats       counters
 
+	rest       rest
+	restsUntil UnixMs // only for StepUnlessResting
+
 	wake    task.Signal   // wakes the loop
 	stepped task.Signal   // wakes AwaitIdle after a step
 	stop    chan struct{} // closed by Close
@@ -412,8 +415,15 @@ func (s *Schedule) Advance(stagingHW, partitionHW Offset) {
 	s.watermarkMu.Lock()
 	staged := raise(&s.stagingHW, stagingHW)
 	raise(&s.partitionHW, partitionHW)
+	hw := ends{Offset(s.stagingHW.Load()), Offset(s.partitionHW.Load())}
+	hasDelivery := int64(hw.partitionLog) >= s.nextCommit.Load()
+	mayWait := s.rest.covers(hw, hasDelivery)
 	s.watermarkMu.Unlock()
-	if staged || s.partitionHW.Load() >= s.nextCommit.Load() {
+	switch {
+	case !staged && !hasDelivery:
+	case mayWait:
+		s.stats.rested.Add(1)
+	default:
 		s.wakeLoop()
 	}
 }

@@ -35,6 +35,7 @@ func (s *Schedule) isIndexBehindLocked() bool {
 // A Manual schedule does not wait. The only error is that of ctx.
 func (s *Schedule) AwaitIndex(ctx context.Context) error {
 	for moved := s.indexMoved(); moved != nil; moved = s.indexMoved() {
+		s.wakeLoop()                               // It may be resting.
 		stuck := clock.Real().NewTimer(stuckAfter) // The wait is for another goroutine.
 		select {
 		case <-moved:

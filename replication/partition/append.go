@@ -344,6 +344,10 @@ func (p *Partition) stampLocked(b batch.Batch, st *appendState, w *written) (err
 // IDs to the schedule's fence, which stops the delivery of older records with those IDs. It also
 // counts the new pending records and remembers the message IDs.
 func (p *Partition) trackRecordsLocked(st *appendState, w *written) {
+	// Under a limit, a cancellation must make room for the producer's next record at once.
+	if st.kind == progress.Staging && st.cfg.ScheduleMaxPending == math.MaxInt64 {
+		p.Schedule().Staged(w.base, w.end, &w.info, w.now)
+	}
 	if len(w.info.IDHashes) > 0 {
 		p.fenceLocked(w.end, &w.info)
 		st.stagedIDs = w.info.IDHashes

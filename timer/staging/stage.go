@@ -79,6 +79,7 @@ type Info struct {
 	Untrusted           int    // records staged under an untrusted clock
 	Plain               int    // records that go directly to the partition log
 	MaxDue              UnixMs // latest due time
+	MinDue              UnixMs // earliest due time of a record that will be delivered; only Stage sets it
 	// IDHashes holds the hashes of the schedule IDs that the records use or cancel. Pass it to
 	// Schedule.Fence when the batch takes effect.
 	IDHashes []uint64
@@ -127,7 +128,7 @@ func StageFrom(
 	start := len(dst)
 	dst = slices.Grow(dst, len(src)+src.Count()*(decisionHeaderBytes+2))
 	dst = beginBatch(dst)
-	info, left := Info{MaxDue: entry.MinKey.Due}, 0
+	info, left := Info{MaxDue: entry.MinKey.Due, MinDue: entry.Never}, 0
 	for {
 		rec, ok, err := r.Next()
 		if err != nil {
@@ -212,6 +213,9 @@ func (i *Info) countDueNow(p *Plan) {
 // countDecision counts a record that will not be delivered, or collects the schedule ID of one that
 // will.
 func (i *Info) countDecision(d *Decision, p *Plan) {
+	if d.Action == ActionDeliver {
+		i.MinDue = min(i.MinDue, d.Due)
+	}
 	switch {
 	case d.Action == ActionCancel:
 		i.Cancels++
