@@ -75,7 +75,8 @@
 //	cancel_fence.go, due_now.go          the fence, and producers that wait for deliveries
 //	recover.go, catch_up.go, rebuild.go  recovery
 //	recover_later.go                     a catch-up that runs while the node serves
-//	replica.go                           the leader and follower roles
+//	replica.go, takeover.go              the leader and follower roles
+//	laggards.go                          slowing down the producers whom a follower cannot follow
 //	settle.go, delivery_scan.go          settlements, and finding deliveries in the log
 //	cleaning.go, relocate.go             reclaiming space in the staging log
 //	pending.go, ids.go, update_index.go  queries

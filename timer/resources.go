@@ -51,6 +51,7 @@ type Resources struct {
 	jobIDs                            *budget.Pool
 	steps, loads, sorts, filters      *budget.Turns
 	isDiskShort                       atomic.Bool // see CheckDisk
+	laggards                          laggards
 }
 
 // NewResources returns the resources of one node.

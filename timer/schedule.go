@@ -426,6 +426,9 @@ func (s *Schedule) Advance(stagingHW, partitionHW Offset) {
 	default:
 		s.wakeLoop()
 	}
+	if staged && s.o.Replicated {
+		s.noteLag()
+	}
 }
 
 // watermarks returns both high watermarks as a consistent pair. In a Raft group they come from the

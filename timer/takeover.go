@@ -10,6 +10,8 @@ import "github.com/chronosdb/chronosdb/log/base/task"
 // up by itself.
 const takeoverLagPart = 128
 
+func (s *Schedule) shortLagMax() int64 { return int64(s.limits.Unapplied / takeoverLagPart) }
+
 // takeover is the state of a schedule between a postponing Prepare and its leadership.
 type takeover struct {
 	isOn bool
@@ -39,7 +41,7 @@ func (s *Schedule) ExpectPause(end Offset) { raise(&s.pauseTo, end) }
 // Prepare readies a follower for Lead. The high watermarks must be at the ends of both logs. A long
 // catch-up is left to the steps: see IsRecovering.
 func (s *Schedule) Prepare() error {
-	isLong := s.IndexLag() > int64(s.limits.Unapplied/takeoverLagPart)
+	isLong := s.IndexLag() > s.shortLagMax()
 	to, p := s.watermarks(), &s.progress
 	p.Lock()
 	postpones := isLong && p.isFollower && int64(p.applied) >= s.pauseTo.Load() &&

@@ -121,6 +121,7 @@ func (b *Broker) localStatus() *topology.Heartbeat {
 	n.IsReconciled, n.Level = !b.applyFailed.Load(), metadata.FeatureLevel
 	if b.node != nil {
 		n.DiskLevel = b.node.Reserve.Level()
+		n.ProducerDelays = b.node.Schedules.ProducerDelays()
 	}
 	v := b.view.Load()
 	n.IsCatchingUp = n.Serves && (v == nil || !v.IsReady())

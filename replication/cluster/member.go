@@ -5,11 +5,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
@@ -24,6 +26,7 @@ type Member struct {
 	id   metadata.ReplicaGroupID
 	self metadata.Member
 	rack string // of this broker
+	view func() *topology.View
 	// origin is set only on a successor: a first member of a Raft group that a regroup has created.
 	origin metadata.Origin
 	// rebuild is the incarnation of a member that was rebuilt on the same disk, and otherwise 0. It is
@@ -90,6 +93,11 @@ func (m *Member) Open(disk Disk, name string, limits Limits, o raftgroup.Options
 
 // ResumeCommits implements partition.Resumer.
 func (m *Member) ResumeCommits() { m.Flushed() }
+
+// ProducerDelay implements partition.RaftGroup.
+func (m *Member) ProducerDelay(topic string) time.Duration {
+	return m.view().ProducerDelay(m.id, topic)
+}
 
 // RebuildIncarnation returns the incarnation in the directory names of a rebuilt member, or 0.
 func (m *Member) RebuildIncarnation() metadata.DiskIncarnation { return m.rebuild }

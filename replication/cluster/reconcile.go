@@ -178,7 +178,7 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error)
 			continue
 		}
 		m := NewMember(b.node)
-		m.rack = b.o.Rack
+		m.rack, m.view = b.o.Rack, b.View
 		if m.id = g.ID; slices.Contains(g.Origin.Successors(), own) {
 			m.origin = g.Origin
 		}

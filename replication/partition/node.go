@@ -103,6 +103,7 @@ type RaftGroup interface {
 	NotifyAppended(id raftgroup.PartitionID, bytes int)
 	AwaitRoom(ctx context.Context) error
 	QuorumLevel() space.Level
+	ProducerDelay(topic string) time.Duration // see topology.View.ProducerDelay
 	Flushed()
 	Report(err error)
 	Status() raftgroup.Status

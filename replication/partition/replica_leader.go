@@ -5,13 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/bounds"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/raftgroup"
+	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -258,6 +261,20 @@ func (p *Partition) Follow() error {
 	}
 	p.resigned.Store(false)
 	return nil
+}
+
+// batchDelayMax bounds the wait of awaitFollowers.
+const batchDelayMax = 2 * time.Second
+
+// awaitFollowers delays a batch of staged records while a follower's index is far behind. It runs
+// on the connection's goroutine, so that the delays of a producer's batches add up.
+func (p *Partition) awaitFollowers(ctx context.Context, records int) {
+	if !p.isReplica() || p.node.Manual {
+		return
+	}
+	if d := min(p.group().ProducerDelay(p.topic), timer.RecordDelayMax); d > 0 {
+		task.Sleep(p.node.Clock, min(time.Duration(records)*d, batchDelayMax), ctx.Done())
+	}
 }
 
 // uncommittedError returns the reason why a wait for a commit failed.

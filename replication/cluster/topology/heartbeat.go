@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/space"
@@ -47,6 +48,8 @@ type Heartbeat struct {
 	IsPeriodic bool `json:"IsPeriodic,omitempty"`
 	// Addrs has the peer addresses of reachable brokers that some other broker cannot reach.
 	Addrs map[int32]string `json:"Addrs,omitempty"`
+	// ProducerDelays is the result of timer.Resources.ProducerDelays.
+	ProducerDelays map[string]time.Duration `json:"ProducerDelays,omitempty"`
 
 	// Arrive sets the remaining fields. The sender counts as alive until aliveUntil.
 	aliveUntil Ticks

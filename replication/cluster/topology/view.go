@@ -64,7 +64,8 @@ type BrokerState struct {
 	Ahead   time.Duration
 	Members []MemberState
 
-	isLate bool // silent for lateTicks
+	isLate         bool // silent for lateTicks
+	producerDelays map[string]time.Duration
 }
 
 // Leadership describes the leader of a Raft group.
@@ -158,6 +159,7 @@ func viewOf(image *metadata.Image, self int32, all Heartbeats, now Ticks) *View 
 			s.IsReconciled, s.Level, s.DiskHangs = n.IsReconciled, n.Level, n.DiskHangs
 			s.IsCatchingUp, s.DiskLevel = n.IsCatchingUp, n.DiskLevel
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
+			s.producerDelays = n.ProducerDelays
 			s.isLate = now >= n.aliveUntil-SilenceTicks+lateTicks
 		}
 		v.Brokers = append(v.Brokers, s)
@@ -240,6 +242,17 @@ func (v *View) LeaderOf(t *metadata.Topic, index int32) Leadership {
 		return Leadership{Node: NoNode}
 	}
 	return v.Leadership(v.GroupOf(t, index))
+}
+
+// ProducerDelay returns the longest delay for each staged record of a topic that an in-sync member
+// of a Raft group asks for. Other members are not about to lead.
+func (v *View) ProducerDelay(id metadata.ReplicaGroupID, topic string) (d time.Duration) {
+	for _, node := range v.Leadership(id).InSync {
+		if s := v.Broker(node); s != nil && s.IsAlive {
+			d = max(d, s.producerDelays[topic])
+		}
+	}
+	return d
 }
 
 // Hangs reports whether a live broker has reported a hung disk.
