@@ -134,8 +134,8 @@ func (s *commandFutures) resolve() {
 	s.buffered = s.buffered[:0]
 }
 
-// reopen accepts futures again after a loss of leadership caused a close. The caller holds the step
-// lock.
+// reopen accepts futures again after a loss of leadership caused a close. No leader's step may
+// be running.
 func (s *commandFutures) reopen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -45,6 +45,13 @@ const lowEvery = 1024
 // committed and must have been read together. Later steps apply the logs up to the offsets passed
 // to Advance, and deliver nothing.
 func (s *Schedule) Follow(staging, partitionLog Offset) error {
+	if s.abandonTakeover(ends{staging, partitionLog}) {
+		s.forgetAppends()
+		s.forgetJobs()
+		s.Advance(staging, partitionLog)
+		s.wakeLoop()
+		return nil
+	}
 	s.step.Lock()
 	defer s.step.Unlock()
 	st := &s.step
@@ -56,15 +63,19 @@ func (s *Schedule) Follow(staging, partitionLog Offset) error {
 			return err
 		}
 	}
-	defer s.endTakeover()
-	s.futures.reopen()
-	s.fence.release(math.MaxInt64)
-	s.rows.end.Store(0)
+	s.forgetAppends()
 	if err := s.recoverAsFollower(ends{staging, partitionLog}); err != nil {
 		st.role = roleIdle
 		return s.failUnlessTransient(err)
 	}
 	return nil
+}
+
+// forgetAppends discards what the appends of a leadership have registered.
+func (s *Schedule) forgetAppends() {
+	s.futures.reopen()
+	s.fence.release(math.MaxInt64)
+	s.rows.end.Store(0)
 }
 
 func (s *Schedule) recoverAsFollower(to ends) error {

@@ -506,9 +506,10 @@ func (s *Schedule) Stats() Stats {
 
 // Checkpoint stores the applied offsets in the index. If flush is set it also flushes the index, so
 // that the next recovery starts at those offsets. The partition calls it when it checkpoints its
-// logs. It does nothing during the catch-up after a start, which stores its own progress.
+// logs. It does nothing during a long catch-up, which stores its own progress, because an election
+// and the checkpoints of other partitions would wait too.
 func (s *Schedule) Checkpoint(flush bool) error {
-	if s.isStarting() {
+	if s.isStarting() || s.isFarBehind() {
 		return nil
 	}
 	s.step.Lock()

@@ -19,6 +19,10 @@ type takeover struct {
 	// mayLead is set by Lead, whose argument lastDeliveryMs is.
 	mayLead        bool
 	lastDeliveryMs UnixMs
+	// isAbandoned is set if the leadership has ended first. The requests that wait for the takeover
+	// still must not read the index before it has reached to.
+	isAbandoned bool
+	isFinishing bool // a step is making the schedule the leader
 }
 
 // IndexLag returns roughly how many committed records the index lacks. It never waits for a step.
@@ -34,6 +38,21 @@ func (s *Schedule) IndexLag() int64 {
 	return lag
 }
 
+// isFarBehind reports whether the schedule follows, and a catch-up would take long.
+func (s *Schedule) isFarBehind() bool { return s.isFollower() && s.IndexLag() > s.shortLagMax() }
+
+func (s *Schedule) isFollower() bool {
+	s.progress.Lock()
+	defer s.progress.Unlock()
+	return s.progress.isFollower
+}
+
+// NeedsLogBelow reports whether a follower has yet to read deliveries below an offset of the
+// partition log, which must then be neither deleted nor compacted. It never waits for a step.
+func (s *Schedule) NeedsLogBelow(to Offset) bool {
+	return s.isFollower() && Offset(s.committedTo.Load()) < to
+}
+
 // ExpectPause reports a follower's batch that pauses or resumes deliveries, and ends at a staging
 // offset. A new leader must know at once whether its topic is paused.
 func (s *Schedule) ExpectPause(end Offset) { raise(&s.pauseTo, end) }
@@ -41,12 +60,11 @@ func (s *Schedule) ExpectPause(end Offset) { raise(&s.pauseTo, end) }
 // Prepare readies a follower for Lead. The high watermarks must be at the ends of both logs. A long
 // catch-up is left to the steps: see IsRecovering.
 func (s *Schedule) Prepare() error {
-	isLong := s.IndexLag() > s.shortLagMax()
+	isLong := s.isFarBehind()
 	to, p := s.watermarks(), &s.progress
 	p.Lock()
-	postpones := isLong && p.isFollower && int64(p.applied) >= s.pauseTo.Load() &&
-		!task.IsClosed(s.failed)
-	if postpones {
+	postpones := isLong && int64(p.applied) >= s.pauseTo.Load() && !task.IsClosed(s.failed)
+	if postpones || p.takeover.isOn { // An abandoned takeover may be unfinished.
 		p.takeover = takeover{isOn: true, to: to}
 		s.beginRecovery()
 	}
@@ -74,6 +92,19 @@ func (s *Schedule) allowTakeover(lastDeliveryMs UnixMs) bool {
 	return t.isOn
 }
 
+// abandonTakeover returns true if the schedule has not become leader yet, and never will in this
+// leadership. It then needs no recovery to follow, and so no wait for its step.
+func (s *Schedule) abandonTakeover(to ends) bool {
+	s.progress.Lock()
+	defer s.progress.Unlock()
+	t := &s.progress.takeover
+	if !t.isOn || t.isFinishing {
+		return false
+	}
+	*t = takeover{isOn: true, to: to, isAbandoned: true}
+	return true
+}
+
 // followTo returns the offsets up to which a follower's step applies the logs. The batches of its
 // own leadership need a leader's step, which releases their fence and reports their outcomes.
 func (s *Schedule) followTo() ends {
@@ -86,8 +117,17 @@ func (s *Schedule) followTo() ends {
 
 // finishTakeover makes the schedule the leader if it is ready. The caller has the step lock.
 func (s *Schedule) finishTakeover() bool {
-	t, a := s.currentTakeover(), &s.step.applied
-	if !t.mayLead || a.Staging < t.to.staging || a.PartitionLog < t.to.partitionLog {
+	p, a := &s.progress, &s.step.applied
+	p.Lock()
+	t := p.takeover
+	isReached := a.Staging >= t.to.staging && a.PartitionLog >= t.to.partitionLog
+	leads := isReached && t.mayLead
+	if p.takeover.isFinishing = leads; isReached && t.isAbandoned {
+		p.takeover = takeover{}
+		s.endRecovery()
+		s.wakeLoop() // More may have been committed.
+	}
+	if p.Unlock(); !leads {
 		return false
 	}
 	s.leadLocked(t.lastDeliveryMs)

@@ -72,7 +72,6 @@ func (p *Partition) TailBytes() int64 {
 // partitions. The node calls it once a minute while the partition has a tail. isDue reports whether
 // the tail should get a checkpoint regardless of the node's other tails.
 func (p *Partition) AgeTail() (isDue bool, err error) {
-	p.catchUpWithoutWork()
 	p.work.Lock()
 	defer p.work.Unlock()
 	if p.closed.Load() {
@@ -86,14 +85,6 @@ func (p *Partition) AgeTail() (isDue bool, err error) {
 		}
 	}
 	return isDue, p.ids.Save(p.durableEnds())
-}
-
-// catchUpWithoutWork does the long part of a follower's checkpoint before that takes work, for
-// which Prepare and thus the whole Raft group would wait.
-func (p *Partition) catchUpWithoutWork() {
-	if s := p.Schedule(); s != nil && p.isReplica() {
-		_ = s.CatchUp() // The checkpoint gets the same error.
-	}
 }
 
 // hasSealedTail reports whether a sealed segment ends beyond the recovery point. Cleaning cannot
@@ -124,7 +115,6 @@ func (p *Partition) sealIDsOfTail() (rounds int) {
 // writes the producer snapshot and advances the recovery points of both logs. A follower also
 // deletes the segments that its leader has deleted.
 func (p *Partition) Checkpoint(quit <-chan struct{}) error {
-	p.catchUpWithoutWork()
 	p.work.Lock()
 	defer p.work.Unlock()
 	if p.closed.Load() {

@@ -134,10 +134,7 @@ func (p *Partition) beforeCompaction(to batch.Offset, quit <-chan struct{}) (boo
 	if !p.isReplica() {
 		return true, p.checkpointLocked(quit)
 	}
-	upTo := p.highWatermarks()
-	// The replica may have been reset since the compaction was planned, which zeroes its watermarks.
-	upTo[progress.PartitionLog] = max(upTo[progress.PartitionLog], to)
-	err := p.checkpointUpToLocked(quit, upTo)
+	err := p.checkpointBelowLocked(quit, to)
 	return err == nil, ignoreNotCheckpointed(err)
 }
 
@@ -303,7 +300,6 @@ func (p *Partition) publishRecordStates(
 // truncate. Its checkpoint must therefore reach the log ends, so that cleaning relies only on
 // markers that Raft has committed.
 func (p *Partition) checkpointForCleaning(r *timer.CleanRequest, quit <-chan struct{}) error {
-	p.catchUpWithoutWork()
 	p.work.Lock()
 	defer p.work.Unlock()
 	last, openFrom := r.Producers(), r.OpenFrom()

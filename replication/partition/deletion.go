@@ -147,10 +147,7 @@ func (p *Partition) beforeAdvancingStart(to batch.Offset, quit <-chan struct{}) 
 			return cmp.Or(err, errNotCheckpointed)
 		}
 	}
-	upTo := p.highWatermarks()
-	// The watermarks of a replica that has been reset are zero.
-	upTo[progress.PartitionLog] = max(upTo[progress.PartitionLog], to)
-	return p.checkpointUpToLocked(quit, upTo)
+	return p.checkpointBelowLocked(quit, to)
 }
 
 // settle appends settlements for every delivery below to, and waits until they are committed. It

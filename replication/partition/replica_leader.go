@@ -407,7 +407,7 @@ func ignoreNotCheckpointed(err error) error {
 }
 
 // checkpointUpToLocked must succeed before a replica removes data. It checkpoints the committed
-// state, including the schedule, and fails unless the checkpoint covers upTo. After a restart the
+// state, and fails unless the checkpoint covers upTo. After a restart the
 // Raft group may report a lower commit index than it does now. Recovery starts from the checkpoint
 // anyway, and so includes the settlements and record states that replace the removed data. The
 // caller holds work.
@@ -421,6 +421,18 @@ func (p *Partition) checkpointUpToLocked(quit <-chan struct{}, upTo raftgroup.En
 		return errNotCheckpointed
 	}
 	return nil
+}
+
+// checkpointBelowLocked is checkpointUpToLocked for a removal from the partition log below to.
+func (p *Partition) checkpointBelowLocked(quit <-chan struct{}, to batch.Offset) error {
+	upTo := p.highWatermarks()
+	// The watermarks of a replica that has been reset are zero.
+	upTo[progress.PartitionLog] = max(upTo[progress.PartitionLog], to)
+	err := p.checkpointUpToLocked(quit, upTo)
+	if s := p.Schedule(); err == nil && s != nil && s.NeedsLogBelow(to) {
+		return errNotCheckpointed
+	}
+	return err
 }
 
 // hasSnapshotFor reports whether the producer snapshot in r covers all batches that the logs have
