@@ -72,6 +72,14 @@ func (ds *deferredSet) has(p entry.Position) bool {
 	return ok
 }
 
+// committed returns the entry at p if its delivery has committed, or nil.
+func (ds *deferredSet) committed(p entry.Position) *deferredEntry {
+	if e := ds.entries[p]; e != nil && e.op == staging.OpNext {
+		return e
+	}
+	return nil
+}
+
 // remove deletes the entry at p and reports whether it existed.
 func (ds *deferredSet) remove(p entry.Position) bool {
 	e, ok := ds.entries[p]
@@ -106,8 +114,8 @@ func (ds *deferredSet) raiseLow(removed int) {
 // rekey updates the key of a recurring record that was moved after its delivery. It returns false
 // if the record is not waiting for its next due time.
 func (ds *deferredSet) rekey(moved entry.Entry) bool {
-	e, ok := ds.entries[moved.Position]
-	if !ok || e.until > 0 || e.op != staging.OpNext {
+	e := ds.committed(moved.Position)
+	if e == nil {
 		return false
 	}
 	e.Entry = moved
@@ -130,17 +138,18 @@ func (ds *deferredSet) release(to Offset, fn func(e entry.Entry)) {
 	}
 }
 
-// deferredAt implements applier.deferred. It finds a delivered recurring record whose command has
-// been appended, which saves a lookup for each run.
+// deferredAt implements applier.deferred. It finds a delivered recurring record that waits for its
+// next due time. The result has the flag Committed, which a leader's index may lack.
 func (s *Schedule) deferredAt(k entry.Key) (entry.Entry, bool) {
-	d, ok := s.step.deferred.entries[k.Position]
-	if !ok || !d.sent && s.step.role != roleFollower || d.op != staging.OpNext || d.Key != k {
+	d := s.step.deferred.committed(k.Position)
+	if d == nil || d.Key != k {
 		return entry.Entry{}, false
 	}
 	e := d.Entry
 	e.Flags = e.Flags&^entry.DueNow | entry.Committed
 	if invariant.Enabled {
 		stored, _, err := s.index.Get(s.partition, k)
+		stored.Flags |= entry.Committed
 		invariant.Check(err != nil || stored == e, "deferred entry %#v is stored as %#v", e, stored)
 	}
 	return e, true

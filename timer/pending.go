@@ -149,7 +149,8 @@ func (s *Schedule) Delivering(entries []entry.Entry) []bool {
 	s.step.Lock()
 	defer s.step.Unlock()
 	for i, e := range entries {
-		out[i] = out[i] || s.step.inFlight[e.Position] != nil || s.step.window.IsInFlight(e.Key)
+		out[i] = out[i] || s.step.inFlight[e.Position] != nil || s.step.window.IsInFlight(e.Key) ||
+			s.step.deferred.committed(e.Position) != nil
 	}
 	return out
 }
@@ -164,7 +165,12 @@ func (s *Schedule) MayBePaused() bool { return s.IsRecovering() || s.IsPaused() 
 // Dump calls fn for every entry of the schedule's index, in order: for tests and tools. No step may
 // run meanwhile.
 func (s *Schedule) Dump(fn func(e entry.Entry) bool) error {
-	return s.index.Scan(s.partition, entry.MinKey, int(^uint(0)>>1), fn)
+	return s.index.Scan(s.partition, entry.MinKey, math.MaxInt, func(e entry.Entry) bool {
+		if s.step.deferred.committed(e.Position) != nil {
+			e.Flags |= entry.Committed
+		}
+		return fn(e)
+	})
 }
 
 // Low returns a lower bound of the keys of all pending records, as of the last step. A scan that

@@ -164,8 +164,8 @@ func (s *Schedule) nextRun(
 	e entry.Entry, scheduled UnixMs, r staging.Recurrence,
 ) (next entry.Key, ok bool) {
 	next = e.Key
-	flight := s.step.inFlight[e.Position]
-	if flight == nil && !e.Flags.Has(entry.Committed) {
+	flight, d := s.step.inFlight[e.Position], s.step.deferred.committed(e.Position)
+	if flight == nil && d == nil && !e.Flags.Has(entry.Committed) {
 		if !e.Flags.Has(entry.Moved) {
 			next.Due = scheduled // For a first due time in the past, e.Due is the append time.
 		}
@@ -174,7 +174,7 @@ func (s *Schedule) nextRun(
 	delivered := s.wall()
 	if flight != nil {
 		delivered = flight.delivery.at
-	} else if d := s.step.deferred.entries[e.Position]; d != nil && d.delivery.known {
+	} else if d != nil && d.delivery.known {
 		delivered = d.delivery.at
 	}
 	next.Occurrence++

@@ -217,6 +217,11 @@ func (s *Schedule) commitTracked(k entry.Key) error {
 		st.deferred.put(deferredEntry{
 			Entry: f.Entry, cachedOptions: f.cachedOptions, op: staging.OpNext,
 		})
+		if !f.Flags.Has(entry.DueNow) {
+			// The flag Committed would cost a key. The deferred set has the same information, and a
+			// recovery reads the delivery again.
+			return nil
+		}
 	}
 	st.applier.commitWithOptions(f.Entry, f.id, f.cancelled)
 	return nil
