@@ -116,8 +116,8 @@ func (rs *report) verdictTable() *table {
 		"other/itself", "noise", "worst, best", "verdict")
 	for _, r := range rs.all {
 		var rounds [][comparedRuns]float64
-		for i, other := range r.values[otherName] {
-			ours, again := r.values[chronosName][i], r.values[otherAgainName][i]
+		for i, again := range r.values[otherAgainName] {
+			ours, other := r.values[chronosName][i], r.values[otherName][i]
 			rounds = append(rounds, [comparedRuns]float64{ours, other, again})
 		}
 		if len(rounds) > 0 {

@@ -49,5 +49,6 @@
 // its median loss exceeds both the median noise and 1 %, and this binary came last in at least two
 // thirds of the rounds. A verdict needs five rounds. For equally fast binaries, about one metric in
 // twenty is reported as WORSE after six rounds, and one in a hundred after twelve. On a busy
-// machine, CPU time per record is steadier than any rate.
+// machine, CPU time per record is steadier than any rate. With -noise=false, the other binary runs
+// once in each round, and the report has goals and figures but no verdicts.
 package main

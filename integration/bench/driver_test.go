@@ -42,6 +42,22 @@ func TestRowsAreConsistent(t *testing.T) {
 	}
 }
 
+func TestGoalsWithoutNoise(t *testing.T) {
+	b := newTestBench(t, "-against=old", "-noise=false")
+	r := row{goals: []goal{relative(metricRate, 2, otherName)}}
+	compared := b.serversFor(r)
+	if len(compared) != 2 || b.runs != 3 {
+		t.Fatalf("got %d runs of %v, want three runs of two servers", b.runs, compared)
+	}
+	for _, s := range compared {
+		b.report.add(r, s.name, []metric{{metricRate, 1, unitRate}})
+	}
+	goals, verdicts := b.report.goalTable().rows[1:], b.report.verdictTable().rows[1:]
+	if len(goals) != 1 || !slices.Contains(goals[0], "MISSED") || len(verdicts) != 0 {
+		t.Errorf("got %q and %q, want a missed goal and no verdict", goals, verdicts)
+	}
+}
+
 // TestDriver runs fake workloads on targets without processes. It checks the order of the runs, and
 // that a run without records fails its row but keeps the other results.
 func TestDriver(t *testing.T) {

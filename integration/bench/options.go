@@ -17,6 +17,7 @@ type options struct {
 	bin, against          string
 	withKafka, withNATS   bool
 	withRedis, withSynced bool
+	withNoise             bool
 	driverFlags           string
 	runs                  int
 	seconds               float64
@@ -54,13 +55,15 @@ func (o *options) register(f *flag.FlagSet) {
 	f.BoolVar(&o.list, "list", false, "print the names of the selected rows and exit")
 	f.StringVar(&o.bin, "bin", "", "the chronos binary to measure (default: build ./cmd/chronos)")
 	f.StringVar(&o.against, "against", "", "compare with this chronos binary and no other server")
+	f.BoolVar(&o.withNoise, "noise", true,
+		"with -against, run the other binary twice in each round; verdicts need that, but goals do not")
 	f.BoolVar(&o.withKafka, "kafka", false, "include Apache Kafka; needs Java and Maven")
 	f.BoolVar(&o.withNATS, "nats", false, "include NATS, built from integration/nats")
 	f.BoolVar(&o.withSynced, "synced", false, "also run Kafka and NATS with a sync for each write")
 	f.BoolVar(&o.withRedis, "redis", false, "include BullMQ and asynq; needs redis-server and npm")
 	f.StringVar(&o.driverFlags, "redis-tuning", "",
 		"flags that override the tuning of BullMQ and asynq, such as '--workers 4 --concurrency 64'")
-	f.IntVar(&o.runs, "runs", 0, "runs per row and server (default 3, or 6 with -against)")
+	f.IntVar(&o.runs, "runs", 0, "runs per row and server (default 3, or 6 with -against and -noise)")
 	f.Float64Var(&o.seconds, "seconds", 5,
 		"length of one run in seconds, without the warm-up; unless given, a sustained run takes 90")
 	f.BoolVar(&o.quick, "quick", false, "one run of at most 1 s at small sizes; results are rough")
@@ -107,7 +110,7 @@ func (o *options) parse(args []string) error {
 	_ = f.Parse(args) // Parse exits on an error.
 	o.given = map[string]bool{}
 	f.Visit(func(given *flag.Flag) { o.given[given.Name] = true })
-	if o.against != "" {
+	if o.against != "" && o.withNoise {
 		o.runs = cmp.Or(o.runs, 2*comparedRuns) // one full cycle of runOrder
 	}
 	o.runs = cmp.Or(o.runs, 3)

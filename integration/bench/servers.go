@@ -90,7 +90,7 @@ func (b *bench) serversFor(r row) []server {
 	return slices.DeleteFunc(slices.Clone(servers), func(s server) bool {
 		return s.name != chronosName && !slices.Contains(r.with, s.name) ||
 			s.kind == kindKafka && !b.withKafka || s.kind == kindNATS && !b.withNATS ||
-			s.kind == kindRedis && !b.withRedis ||
+			s.kind == kindRedis && !b.withRedis || s.name == otherAgainName && !b.withNoise ||
 			(s.name == kafkaSyncName || s.name == natsSyncName) && !b.withSynced
 	})
 }
