@@ -100,6 +100,7 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 			}
 		}
 	}
+	clear(b.longestLoad)
 	stolen := map[string][]string{}
 	for round := 0; round < b.runs && (round == 0 || !r.once); round++ {
 		if r.diskValueBytes > 0 {

@@ -37,6 +37,8 @@ type bench struct {
 	kafkaTools string
 	// drivers has the command lines of the drivers of BullMQ and asynq, once they are prepared.
 	drivers map[string][]string
+	// longestLoad has the duration of the longest timedLoad of the current row, by binary.
+	longestLoad map[string]time.Duration
 
 	shared   map[string]*target // servers that keep running between runs, by name
 	store    *slowStore         // of the current run, in the tier rows
@@ -49,7 +51,7 @@ type bench struct {
 func newBench() *bench {
 	return &bench{
 		out: os.Stdout, values: map[int][][]byte{}, shared: map[string]*target{},
-		drivers: map[string][]string{},
+		drivers: map[string][]string{}, longestLoad: map[string]time.Duration{},
 	}
 }
 

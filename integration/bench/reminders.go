@@ -66,7 +66,7 @@ func (b *bench) scatteredRows() []row {
 	scattered := func(name string, records, soon int, goals ...goal) row {
 		return row{
 			name: name, run: bind(b.runScattered, scatteredCase{records, max(1, soon)}), goals: goals,
-			fresh: true, once: true,
+			fresh: true, once: !b.given["runs"],
 			extraTime: o.lead + o.loadTime + leadFor(soon, o.dueRate) +
 				4*time.Duration(records)*timeoutPerPending,
 		}
@@ -106,11 +106,11 @@ func (b *bench) idRows() (rows []row) {
 	extra := time.Duration(b.reminders.bulkIDs) * timeoutPerPending
 	return append(rows, row{
 		name: "after a load of IDs, a delay of 50 ms", run: b.runDelayAfterLoad,
-		fresh: true, once: true, extraTime: extra,
+		fresh: true, once: !b.given["runs"], extraTime: extra,
 		goals: []goal{absolute(metricLateness, 0.7), absolute(metricLateToLoad, 0.05)},
 	}, row{
 		name: "after a load of IDs, SIGKILL", run: b.runKillAfterLoad,
-		fresh: true, once: true, extraTime: extra,
+		fresh: true, once: !b.given["runs"], extraTime: extra,
 		goals: []goal{relative(metricDelivered, 0.5, otherName)},
 	})
 }
@@ -120,7 +120,8 @@ func (b *bench) nineOClockRows() []row {
 	o := b.reminders
 	nine := func(name string, c nineCase, goals ...goal) row {
 		return row{
-			name: prefix + name, run: bind(b.runNineOClock, c), goals: goals, fresh: true, once: true,
+			name: prefix + name, run: bind(b.runNineOClock, c), goals: goals,
+			fresh: true, once: !b.given["runs"],
 			extraTime: o.loadTime + time.Duration(o.crons)*timeoutPerPending,
 		}
 	}

@@ -16,6 +16,10 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
+// loadMargin is the time allowed for a load, relative to its expected duration. Runs vary, and a
+// full index spends more time on compaction than that of a sample.
+const loadMargin = 1.3
+
 // timedLoad is a load that must be indexed some time before its first record is due.
 type timedLoad struct {
 	records, partitions int
@@ -37,7 +41,8 @@ type loaded struct {
 
 // loadInTime writes a load to a new topic of a single node, and waits until it is indexed.
 func (b *bench) loadInTime(ctx context.Context, t *target, l timedLoad) (_ loaded, err error) {
-	allowed := b.reminders.loadTime
+	longest := b.longestLoad[t.launch.Binary]
+	allowed := cmp.Or(b.reminders.loadTime, time.Duration(loadMargin*float64(longest)))
 	if allowed == 0 {
 		if allowed, err = b.estimateLoad(ctx, t.server, l); err != nil {
 			return loaded{}, fmt.Errorf("load a sample: %w", err)
@@ -45,6 +50,7 @@ func (b *bench) loadInTime(ctx context.Context, t *target, l timedLoad) (_ loade
 	}
 	return retryOverrun(dueLoad{lead: allowed}, func(try dueLoad) (loaded, error) {
 		done, err := b.loadOnce(ctx, t, l, try.lead)
+		b.longestLoad[t.launch.Binary] = max(longest, done.took)
 		fmt.Fprintf(os.Stderr, "The load took %.1f s of the %.1f s allowed.\n", done.took.Seconds(),
 			try.lead.Seconds())
 		if errors.As(err, &overrun{}) {
@@ -57,7 +63,6 @@ func (b *bench) loadInTime(ctx context.Context, t *target, l timedLoad) (_ loade
 // estimateLoad extrapolates the duration of a load from a sample on a server of its own.
 func (b *bench) estimateLoad(ctx context.Context, s server, l timedLoad) (time.Duration, error) {
 	const oneIn, sampleMax = 5, 1_000_000
-	const margin = 1.3 // A larger index spends more time on compaction.
 	t, err := b.start(s, row{})
 	if err != nil {
 		return 0, err
@@ -65,7 +70,7 @@ func (b *bench) estimateLoad(ctx context.Context, s server, l timedLoad) (time.D
 	part := l
 	part.records = min(max(1, l.records/oneIn), sampleMax)
 	done, err := b.loadOnce(ctx, t, part, time.Hour)
-	estimate := margin * float64(done.took) * float64(l.records) / float64(part.records)
+	estimate := loadMargin * float64(done.took) * float64(l.records) / float64(part.records)
 	return time.Duration(estimate), errors.Join(err, killAndRemove(t))
 }
 
