@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -24,32 +23,36 @@ const (
 	metricLaterToBefore   = "later rate to that before"
 
 	runningPartitions = 12
-	// Of timeoutRound timeouts, one is delivered and timeoutsReplaced are replaced. The others are
-	// cancelled, and a new one takes the place of each.
-	timeoutRound, timeoutsReplaced = 20, 4
-	roundRecords                   = 2*timeoutRound - 1 - timeoutsReplaced
 	// restartRest is the time after a restart from which the rate counts as the later one.
 	restartRest = 10 * time.Second
 )
 
 func (b *bench) runningRows() []row {
-	const pacedRate = 3000
+	const fewer = "timeouts, a tenth of the pending records"
 	o := b.reminders
 	extra := 4 * time.Duration(o.timeoutsPending+o.timeouts+o.failoverCrons) * timeoutPerPending
 	one := func(name string, brokers int, run workload, goals ...goal) row {
 		return row{name: name, run: run, brokers: brokers, goals: goals, fresh: true, extraTime: extra}
 	}
-	recent := timeoutCase{timeouts: o.timeouts, open: o.timeoutsPending / 10}
-	anyAge, paced := recent, recent
-	anyAge.open = o.timeoutsPending
-	paced.rate, paced.timeouts = pacedRate, max(int(4*pacedRate*b.seconds), timeoutRound)
+	recent := timeoutPhase{timeouts: o.timeouts, open: o.timeoutsPending / openOneIn}
+	anyAge := timeoutPhase{
+		suffix: ", any age", timeouts: o.timeouts, open: o.timeoutsPending, needsReads: true,
+	}
+	paced := timeoutPhase{
+		suffix: " at " + unitRate.format(pacedTimeoutRate), open: recent.open, rate: pacedTimeoutRate,
+		timeouts: max(int(4*pacedTimeoutRate*b.seconds), timeoutRound),
+	}
+	timeouts := func(pending int, phases ...timeoutPhase) workload {
+		return bind(b.runTimeouts, timeoutCase{pending, phases})
+	}
 	return []row{
-		one("timeouts, one node", 0, bind(b.runTimeouts, recent),
-			relative(metricRate, 2, otherName), absolute(metricPointReads, 0.1)),
-		one("timeouts, three brokers", clusterSize, bind(b.runTimeouts, recent)),
-		one("timeouts of any age", 0, bind(b.runTimeouts, anyAge), absolute(metricPointReads, 1)),
-		one("timeouts at "+unitRate.format(pacedRate), 0, bind(b.runTimeouts, paced),
-			relative(metricCPU, 0.7, otherName)),
+		one(fewer, 0, timeouts(recent.open, recent)),
+		one("timeouts, one node", 0, timeouts(o.timeoutsPending, recent, paced, anyAge),
+			relative(metricRate, 2, otherName), absolute(metricRateToBulk, 0.3),
+			absolute(metricPointReads, 0.1), absolute(metricPointReads+anyAge.suffix, 1),
+			relative(metricCPU+paced.suffix, 0.7, otherName),
+			goal{metric: metricCPU, value: 2, server: chronosName, row: suiteReminders + fewer}),
+		one("timeouts, three brokers", clusterSize, timeouts(o.timeoutsPending, recent)),
 		one("IDs after a restart", 0, b.runIDsAfterRestart,
 			absolute(metricFirstToBefore, 0.2), absolute(metricLaterToBefore, 0.8)),
 		one("failover after a burst of crons", clusterSize, b.runFailoverAfterBurst,
@@ -95,73 +98,6 @@ func (t *target) indexReads() (sum float64, ok bool) {
 		}
 	}
 	return sum, true
-}
-
-// timeoutCase draws the victims of its timeouts from the open ones, which are at first the last
-// that were loaded. A rate of 0 means full speed.
-type timeoutCase struct{ timeouts, open, rate int }
-
-// generator returns the function that sets record i. The IDs below next are pending.
-func (c timeoutCase) generator(ctx context.Context, next int) func(int, *kgo.Record) {
-	open, rng, began := make([]int, c.open), rand.New(rand.NewPCG(1, 1)), time.Now()
-	for i := range open {
-		open[i] = next - 1 - i
-	}
-	var victim *int
-	return func(i int, r *kgo.Record) {
-		switch step := i % roundRecords; {
-		case step == 0:
-			if done := time.Duration(i / roundRecords * timeoutRound); c.rate > 0 {
-				_ = wait(ctx, time.Until(began.Add(done*time.Second/time.Duration(c.rate))))
-			}
-			nameRecord(r, next, "2s")
-			next++
-		case step <= timeoutsReplaced:
-			nameRecord(r, open[rng.IntN(len(open))], "30m")
-		case victim == nil:
-			victim = &open[rng.IntN(len(open))]
-			nameRecord(r, *victim, "")
-		default:
-			nameRecord(r, next, "30m")
-			*victim, victim, next = next, nil, next+1
-		}
-	}
-}
-
-// runTimeouts charges the timeouts with all work until the server is idle again.
-func (b *bench) runTimeouts(ctx context.Context, t *target, c timeoutCase) error {
-	pending, rounds := b.reminders.timeoutsPending, c.timeouts/timeoutRound
-	topic, err := b.newStagedTopic(ctx, t, runningPartitions)
-	if err != nil {
-		return err
-	}
-	bulk, err := b.fillIDs(ctx, t, topic, 0, pending)
-	if err = errors.Join(err, awaitIdleCPU(ctx, t)); err != nil {
-		return err
-	}
-	readsBefore, _ := t.indexReads()
-	before, err := t.usage()
-	began := time.Now()
-	err = errors.Join(err, b.fill(ctx, t, topic, fillSpec{
-		records: rounds * roundRecords, size: scheduleBytes, byKey: true,
-		assign: c.generator(ctx, pending),
-	}))
-	took, timeouts := time.Since(began), float64(rounds*timeoutRound)
-	if err != nil {
-		return err
-	}
-	if _, err := readLateness(ctx, t, topic, rounds, nil); err != nil {
-		return err
-	}
-	err = awaitIdleCPU(ctx, t)
-	after, afterErr := t.usage()
-	b.record("bulk IDs before", bulk, unitRate)
-	b.record(metricRate, timeouts/took.Seconds(), unitRate)
-	b.recordCPU(after.minus(before), timeouts)
-	if reads, ok := t.indexReads(); ok {
-		b.record(metricPointReads, (reads-readsBefore)/timeouts, unitRatio)
-	}
-	return errors.Join(err, afterErr, b.checkCounts(ctx, t, topic, rounds, runningPartitions+pending))
 }
 
 // runIDsAfterRestart compares the rate of new IDs before and after a clean restart.
