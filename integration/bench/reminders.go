@@ -64,6 +64,7 @@ func (b *bench) scatteredRows() []row {
 	const largeDuePercent = 12 // two minutes at the default size and rate
 	o := b.reminders
 	scattered := func(name string, records, soon int, goals ...goal) row {
+		goals = append(goals, relative(metricP50, 1, otherName), relative(metricP99, 1, otherName))
 		return row{
 			name: name, run: bind(b.runScattered, scatteredCase{records, max(1, soon)}), goals: goals,
 			fresh: true, once: !b.given["runs"],
@@ -126,10 +127,11 @@ func (b *bench) nineOClockRows() []row {
 		}
 	}
 	memory, fair := absolute(metricPeak, 500e6), absolute(metricOtherTimer, 0.05)
+	cheaper := relative(metricCPU, 0.8, otherName)
 	return []row{
 		nine("plain delays", nineCase{partitions, false}),
-		nine("crons", nineCase{partitions, true}, memory, fair),
+		nine("crons", nineCase{partitions, true}, memory, fair, cheaper),
 		nine("wide, crons in "+partitionCount(o.cronPartitions), nineCase{o.cronPartitions, true},
-			memory, fair),
+			memory, fair, cheaper),
 	}
 }

@@ -38,7 +38,7 @@ func (c nineCase) generator(due time.Time) func(int, *kgo.Record) {
 }
 
 // runNineOClock measures the delivery rate and the memory of a burst, and the lateness of another
-// topic's timers during it.
+// topic's timers during it. The CPU time counts until the server is idle again.
 func (b *bench) runNineOClock(ctx context.Context, t *target, c nineCase) error {
 	records, values := b.reminders.crons, b.contents(scheduleBytes)
 	l, err := b.loadInTime(ctx, t, timedLoad{
@@ -49,6 +49,10 @@ func (b *bench) runNineOClock(ctx context.Context, t *target, c nineCase) error 
 		return err
 	}
 	err = errors.Join(wait(ctx, time.Until(l.first)-burstQuiet), b.recordPeak(t, " before the burst"))
+	if err != nil {
+		return err
+	}
+	before, err := t.procUsage()
 	if err != nil {
 		return err
 	}
@@ -69,13 +73,16 @@ func (b *bench) runNineOClock(ctx context.Context, t *target, c nineCase) error 
 	if !ok {
 		return errors.New("no timer of the other topic was due during the burst")
 	}
+	idleErr := awaitIdleCPU(ctx, t)
+	after, err := t.procUsage()
 	b.record(metricRate, late.rate(), unitRate)
+	b.recordCPU(after.minus(before), float64(records))
 	b.recordTime(metricMax, late.max)
 	b.recordTime(metricOtherTimer, during.p99)
 	pending := c.partitions
 	if c.crons {
 		pending += records // Each is due again tomorrow.
 	}
-	return errors.Join(m.check(), b.checkCounts(ctx, t, l.topic, records, pending),
+	return errors.Join(idleErr, err, m.check(), b.checkCounts(ctx, t, l.topic, records, pending),
 		b.recordPeak(t, ""))
 }
