@@ -33,6 +33,11 @@ import (
 // where a poll asks for --batch jobs. It shares one more command with BullMQ's driver:
 //
 //	add      is like enqueue, but each of the --producers waits for one job at a time
+//
+// Only BullMQ's driver has the commands for timeouts:
+//
+//	fill      adds --jobs delayed jobs with IDs
+//	timeouts  sends --jobs timeouts after a fill of --pending jobs, of which the last --open are open
 
 // driverQueue is the name of the queue in the JavaScript drivers.
 const driverQueue = "bench"
@@ -50,10 +55,12 @@ type driverResult struct {
 var driverTuning = map[string]map[string]string{
 	chronosName: {"add": "--producers 64", "work": "--concurrency 256 --batch 128"},
 	bullMQName: {
-		"add":     "--producers 64",
-		"enqueue": "--producers 4 --batch 250",
-		"work":    "--workers 1 --concurrency 256",
-		"delay":   "--producers 4 --batch 250 --workers 1 --concurrency 16",
+		"add":      "--producers 64",
+		"enqueue":  "--producers 4 --batch 250",
+		"work":     "--workers 1 --concurrency 256",
+		"delay":    "--producers 4 --batch 250 --workers 1 --concurrency 16",
+		"fill":     "--producers 4 --batch 250",
+		"timeouts": "--producers 4 --batch 250 --workers 1 --concurrency 64",
 	},
 	asynqName: {
 		"enqueue": "--producers 512",

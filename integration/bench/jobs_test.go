@@ -29,14 +29,15 @@ func TestJobPeers(t *testing.T) {
 					harness.Missing(t, "%s is missing; install Debian's package of that name", program)
 				}
 			}
-			b := newTestBench(t, "-redis", "-seconds=0.05", "-due-for=100ms", "-dir", t.TempDir())
+			b := newTestBench(t, "-redis", "-seconds=0.05", "-due-for=100ms", "-redis-timeouts=200",
+				"-dir", t.TempDir())
 			if s.name == chronosName {
 				t.Cleanup(func() { _ = harness.RemoveBinary() }) // A leftover file changes no result.
 				if err := b.prepareBinaries(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			for _, r := range b.jobRows() {
+			for _, r := range slices.Concat(b.jobRows(), b.runningRows()) {
 				if !slices.Contains(r.with, s.name) && (s.name != chronosName || !strings.HasPrefix(r.name, "over HTTP")) {
 					continue
 				}

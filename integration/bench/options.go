@@ -54,7 +54,8 @@ func (o *options) register(f *flag.FlagSet) {
 		})
 	f.BoolVar(&o.list, "list", false, "print the names of the selected rows and exit")
 	f.StringVar(&o.bin, "bin", "", "the chronos binary to measure (default: build ./cmd/chronos)")
-	f.StringVar(&o.against, "against", "", "compare with this chronos binary and no other server")
+	f.StringVar(&o.against, "against", "",
+		"compare with this chronos binary, and no other server but those of -redis")
 	f.BoolVar(&o.withNoise, "noise", true,
 		"with -against, run the other binary twice in each round; verdicts need that, but goals do not")
 	f.BoolVar(&o.withKafka, "kafka", false, "include Apache Kafka; needs Java and Maven")

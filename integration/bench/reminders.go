@@ -23,6 +23,7 @@ type reminderOptions struct {
 	crons, cronPartitions     int
 	bulkIDs                   int
 	timeouts, timeoutsPending int
+	peerTimeouts              int
 	failoverCrons             int
 	lead, loadTime            time.Duration
 }
@@ -41,6 +42,8 @@ func (o *reminderOptions) register(f *flag.FlagSet) {
 	f.IntVar(&o.timeouts, "timeouts", 500_000, "timeouts in the rows that send them at full speed")
 	f.IntVar(&o.timeoutsPending, "timeouts-pending", 3_000_000,
 		"pending records beside the timeouts; the restart row has a third of them")
+	f.IntVar(&o.peerTimeouts, "redis-timeouts", 50_000,
+		"timeouts for BullMQ, beside twice as many pending jobs")
 	f.IntVar(&o.failoverCrons, "failover-crons", 300_000, "crons in the burst before a failover")
 }
 
@@ -50,12 +53,12 @@ func (o *reminderOptions) shrink() {
 	o.crons, o.cronPartitions = min(o.crons, 20_000), min(o.cronPartitions, 50)
 	o.bulkIDs, o.lead = min(o.bulkIDs, 50_000), min(o.lead, 2*time.Second)
 	o.timeouts, o.timeoutsPending = min(o.timeouts, 10_000), min(o.timeoutsPending, 30_000)
-	o.failoverCrons = min(o.failoverCrons, 10_000)
+	o.failoverCrons, o.peerTimeouts = min(o.failoverCrons, 10_000), min(o.peerTimeouts, 5000)
 }
 
 func (o *reminderOptions) isValid() bool {
 	return min(o.scattered, o.large, o.dueRate, o.crons, o.cronPartitions, o.bulkIDs) > 0 &&
-		min(o.timeouts, o.timeoutsPending) >= timeoutRound && o.failoverCrons > 0 &&
+		min(o.timeouts, o.timeoutsPending, o.peerTimeouts) >= timeoutRound && o.failoverCrons > 0 &&
 		o.lead > 0 && o.loadTime >= 0
 }
 

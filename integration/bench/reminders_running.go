@@ -45,13 +45,15 @@ func (b *bench) runningRows() []row {
 	timeouts := func(pending int, phases ...timeoutPhase) workload {
 		return bind(b.runTimeouts, timeoutCase{pending, phases})
 	}
+	node := one("timeouts, one node", 0, timeouts(o.timeoutsPending, recent, paced, anyAge),
+		relative(metricRate, 2, otherName), absolute(metricRateToBulk, 0.3),
+		absolute(metricPointReads, 0.1), absolute(metricPointReads+anyAge.suffix, 1),
+		relative(metricCPU+paced.suffix, 0.7, otherName),
+		goal{metric: metricCPU, value: 2, server: chronosName, row: suiteReminders + fewer})
+	node.with = []string{bullMQName}
 	return []row{
 		one(fewer, 0, timeouts(recent.open, recent)),
-		one("timeouts, one node", 0, timeouts(o.timeoutsPending, recent, paced, anyAge),
-			relative(metricRate, 2, otherName), absolute(metricRateToBulk, 0.3),
-			absolute(metricPointReads, 0.1), absolute(metricPointReads+anyAge.suffix, 1),
-			relative(metricCPU+paced.suffix, 0.7, otherName),
-			goal{metric: metricCPU, value: 2, server: chronosName, row: suiteReminders + fewer}),
+		node,
 		one("timeouts, three brokers", clusterSize, timeouts(o.timeoutsPending, recent)),
 		one("IDs after a restart", 0, b.runIDsAfterRestart,
 			absolute(metricFirstToBefore, 0.2), absolute(metricLaterToBefore, 0.8)),

@@ -82,6 +82,9 @@ func (p timeoutPhase) generator(ctx context.Context, topic *timeoutTopic) func(i
 
 // runTimeouts loads the pending IDs once, and measures each phase.
 func (b *bench) runTimeouts(ctx context.Context, t *target, c timeoutCase) error {
+	if t.kind == kindRedis {
+		return b.runPeerTimeouts(ctx, t)
+	}
 	name, err := b.newStagedTopic(ctx, t, runningPartitions)
 	if err != nil {
 		return err
@@ -137,4 +140,19 @@ func (b *bench) measureTimeouts(
 	}
 	return rate, errors.Join(err, afterErr,
 		b.checkCounts(ctx, t, topic.name, topic.delivered, runningPartitions+len(topic.pending)))
+}
+
+// runPeerTimeouts measures BullMQ at a smaller size. Its driver checks the final counts.
+func (b *bench) runPeerTimeouts(ctx context.Context, t *target) error {
+	timeouts := b.reminders.peerTimeouts
+	pending := 2 * timeouts
+	r, _, err := b.callDriver(ctx, t, "fill", "--jobs", pending)
+	if err != nil {
+		return err
+	}
+	b.record(metricBulkIDs, float64(r.Jobs)/r.Elapsed.Seconds(), unitRate)
+	r, used, err := b.callDriver(ctx, t, "timeouts", "--jobs", timeouts, "--pending", pending,
+		"--open", pending/openOneIn)
+	b.recordThroughput(sample{records: float64(r.Jobs), elapsed: r.Elapsed, used: used})
+	return err
 }

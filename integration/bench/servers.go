@@ -85,7 +85,10 @@ func (b *bench) serversFor(r row) []server {
 	case b.profile != "":
 		r.with = nil
 	case b.against != "":
-		r.with = []string{otherName, otherAgainName}
+		r.with = slices.DeleteFunc(slices.Clone(r.with), func(name string) bool {
+			return name != bullMQName && name != asynqName
+		})
+		r.with = append(r.with, otherName, otherAgainName)
 	}
 	return slices.DeleteFunc(slices.Clone(servers), func(s server) bool {
 		return s.name != chronosName && !slices.Contains(r.with, s.name) ||

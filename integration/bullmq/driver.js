@@ -10,6 +10,14 @@ import { NANOS_PER_MS, QUEUE, callConcurrently, fail, main, now, timeMiddle } fr
 /** @typedef {import("./load.js").Result} Result */
 /** @typedef {{payload: string, due?: number}} Data */
 
+// Of ROUND timeouts, one is delivered and REPLACED are replaced. The others are cancelled, and a
+// new one takes the place of each. The mix and the delays are those of reminders_timeouts.go.
+const ROUND = 20;
+const REPLACED = 4;
+const DELIVERED_MS = 2000;
+const OPEN_MS = 30 * 60 * 1000;
+const PENDING_MS = 24 * 60 * 60 * 1000;
+
 /**
  * Adds jobs with addBulk, from several connections, until it has added load.jobs or load.seconds
  * have passed.
@@ -17,34 +25,20 @@ import { NANOS_PER_MS, QUEUE, callConcurrently, fail, main, now, timeMiddle } fr
  * @param {(index: number) => number} [dueOf] gives each job a due time in Unix milliseconds
  * @returns {Promise<Result>}
  */
-async function enqueue(load, dueOf) {
-  const queues = Array.from({ length: load.producers }, () => {
-    return new Queue(QUEUE, { connection: load.connection });
+function enqueue(load, dueOf) {
+  return sendBatches(load, load.batch, (queue, numbers) => {
+    const jobs = numbers.map((number) => {
+      const due = dueOf?.(number);
+      const timestamp = Date.now(); // BullMQ adds the delay to this time.
+      const delay = due === undefined ? 0 : Math.max(due - timestamp, 0);
+      return {
+        name: QUEUE,
+        data: { payload: load.payload, due },
+        opts: { timestamp, delay, removeOnComplete: true },
+      };
+    });
+    return queue.addBulk(jobs);
   });
-  await Promise.all(queues.map((queue) => queue.waitUntilReady()));
-  const began = now();
-  let next = 0;
-  /** @param {Queue} queue */
-  async function produce(queue) {
-    while (next < load.jobs && now() - began < load.seconds * 1000) {
-      const jobs = Array.from({ length: Math.min(load.batch, load.jobs - next) }, () => {
-        const due = dueOf?.(next);
-        const timestamp = Date.now(); // BullMQ adds the delay to this time.
-        const delay = due === undefined ? 0 : Math.max(due - timestamp, 0);
-        next++;
-        return {
-          name: QUEUE,
-          data: { payload: load.payload, due },
-          opts: { timestamp, delay, removeOnComplete: true },
-        };
-      });
-      await queue.addBulk(jobs);
-    }
-  }
-  await Promise.all(queues.map(produce));
-  const elapsed = Math.round((now() - began) * NANOS_PER_MS);
-  await Promise.all(queues.map((queue) => queue.close()));
-  return { jobs: next, elapsed };
 }
 
 /**
@@ -116,4 +110,120 @@ async function add(load) {
   return result;
 }
 
-await main({ add, enqueue, work, delay });
+/**
+ * Sends batches from load.producers connections, until load.jobs or load.seconds are reached.
+ * @param {Load} load
+ * @param {number} size
+ * @param {(queue: Queue, numbers: number[]) => Promise<unknown>} send
+ * @returns {Promise<Result>}
+ */
+async function sendBatches(load, size, send) {
+  const queues = Array.from({ length: load.producers }, () => {
+    return new Queue(QUEUE, { connection: load.connection });
+  });
+  await Promise.all(queues.map((queue) => queue.waitUntilReady()));
+  const began = now();
+  let next = 0;
+  /** @param {Queue} queue */
+  async function produce(queue) {
+    while (next < load.jobs && now() - began < load.seconds * 1000) {
+      const numbers = Array.from({ length: Math.min(size, load.jobs - next) }, () => next++);
+      await send(queue, numbers);
+    }
+  }
+  await Promise.all(queues.map(produce));
+  const elapsed = Math.round((now() - began) * NANOS_PER_MS);
+  await Promise.all(queues.map((queue) => queue.close()));
+  return { jobs: next, elapsed };
+}
+
+/**
+ * @param {number} number
+ * @returns {string} an ID of 16 bytes; BullMQ refuses integers
+ */
+function idOf(number) {
+  return `t${String(number).padStart(15, "0")}`;
+}
+
+/**
+ * @param {Load} load
+ * @param {number} number
+ * @param {number} delay in milliseconds
+ * @returns {{name: string, data: Data, opts: import("bullmq").BulkJobOptions}}
+ */
+function namedJob(load, number, delay) {
+  const opts = { jobId: idOf(number), delay, removeOnComplete: true };
+  return { name: QUEUE, data: { payload: load.payload }, opts };
+}
+
+/**
+ * Adds delayed jobs with IDs, which stay pending.
+ * @param {Load} load
+ * @returns {Promise<Result>}
+ */
+function fill(load) {
+  return sendBatches(load, load.batch, (queue, numbers) => {
+    return queue.addBulk(numbers.map((number) => namedJob(load, number, PENDING_MS)));
+  });
+}
+
+/**
+ * Sends timeouts after fill. BullMQ ignores a job whose ID exists and has no bulk removal, so a
+ * batch first removes its victims concurrently, and then adds all its jobs with one call.
+ * @param {Load} load
+ * @returns {Promise<Result>}
+ */
+async function timeouts(load) {
+  // A victim leaves this list while its batch is in flight, so no two batches race for an ID.
+  const open = Array.from({ length: load.open }, (_, index) => load.pending - 1 - index);
+  const size = Math.min(load.batch, Math.floor(load.open / load.producers));
+  if (size < 1) fail("--open must be at least --producers");
+  /** @returns {number} */
+  function draw() {
+    const index = Math.floor(Math.random() * open.length);
+    const victim = open[index];
+    open[index] = open[open.length - 1];
+    open.pop();
+    return victim;
+  }
+  const delivered = runJobs({ ...load, jobs: Math.ceil(load.jobs / ROUND) }, () => {});
+  const result = await sendBatches(load, size, async (queue, numbers) => {
+    const jobs = [];
+    const removals = [];
+    const successors = [];
+    for (const number of numbers) {
+      if (number % ROUND === 0) {
+        jobs.push(namedJob(load, load.pending + number, DELIVERED_MS));
+        continue;
+      }
+      const victim = draw();
+      const successor = number % ROUND <= REPLACED ? victim : load.pending + number;
+      removals.push(queue.remove(idOf(victim), { removeChildren: false }));
+      jobs.push(namedJob(load, successor, OPEN_MS));
+      successors.push(successor);
+    }
+    if ((await Promise.all(removals)).some((code) => code !== 1)) fail("a removal was refused");
+    await queue.addBulk(jobs);
+    open.push(...successors);
+  });
+  await delivered;
+  await checkPending(load);
+  return result;
+}
+
+/**
+ * Fails unless the queue has exactly load.pending delayed jobs, and no others.
+ * @param {Load} load
+ * @returns {Promise<void>}
+ */
+async function checkPending(load) {
+  const queue = new Queue(QUEUE, { connection: load.connection });
+  const counts = await queue.getJobCounts();
+  await queue.close();
+  const { delayed, ...others } = counts;
+  if (delayed !== load.pending || Object.values(others).some((count) => count > 0)) {
+    fail(`the queue has ${JSON.stringify(counts)}, want only ${load.pending} delayed jobs`);
+  }
+}
+
+await main({ add, enqueue, work, delay, fill, timeouts });

@@ -9,6 +9,8 @@ export const NANOS_PER_MS = 1e6;
  * @property {{host: string, port: number}} connection
  * @property {string} payload
  * @property {number} jobs
+ * @property {number} pending
+ * @property {number} open
  * @property {number} seconds
  * @property {number} rate
  * @property {number} lead
@@ -81,6 +83,8 @@ export async function main(commands) {
     options: {
       payload: flag(""),
       jobs: flag("Infinity"),
+      pending: flag("0"),
+      open: flag("0"),
       seconds: flag("Infinity"),
       rate: flag("1"),
       lead: flag("0"),
@@ -99,6 +103,8 @@ export async function main(commands) {
     connection: { host, port: Number(port) },
     payload: values.payload,
     jobs: Number(values.jobs),
+    pending: Number(values.pending),
+    open: Number(values.open),
     seconds: Number(values.seconds),
     rate: Number(values.rate),
     lead: Number(values.lead),
