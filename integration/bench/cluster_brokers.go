@@ -34,9 +34,11 @@ func freeAddrs(n int) (addrs []string, err error) {
 	return addrs, nil
 }
 
-// startCluster starts all brokers concurrently, because none becomes ready without a quorum.
+// startCluster starts the first brokers concurrently, because none becomes ready without a quorum.
+// In a cluster that is too large for all brokers to be voters, the others join them.
 func (b *bench) startCluster(s server, r row) (*target, error) {
-	peers, err := freeAddrs(cmp.Or(r.brokers, clusterSize))
+	const votersMax = 5
+	peers, err := freeAddrs(min(cmp.Or(r.brokers, clusterSize), votersMax))
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +57,13 @@ func (b *bench) startCluster(s server, r row) (*target, error) {
 		}
 		t.brokers = append(t.brokers, n)
 	}
-	if _, err := t.awaitStable(context.Background()); err != nil {
+	_, err = t.awaitStable(context.Background())
+	for err == nil && len(t.brokers) < r.brokers {
+		if err = b.join(t); err == nil {
+			_, err = t.awaitStable(context.Background())
+		}
+	}
+	if err != nil {
 		return nil, errors.Join(err, killAndRemove(t))
 	}
 	return t, nil

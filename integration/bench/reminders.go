@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"time"
@@ -92,21 +93,26 @@ func (b *bench) scatteredRows() []row {
 
 // idRows compares records with each kind of ID with plain records, which run just before them.
 func (b *bench) idRows() (rows []row) {
-	add := func(name string, brokers int, run func(idCase) workload) {
-		for _, partitions := range []int{clusterPartitions, 96} {
+	const manyBrokers, manyPartitions = 12, 96
+	widths := []int{clusterPartitions, manyPartitions}
+	kinds := []idKind{withoutIDs, withScheduleIDs, withMessageIDs}
+	add := func(name string, brokers int, run func(context.Context, *target, idCase) error) {
+		for _, partitions := range widths {
 			prefix := fmt.Sprintf("%s, %s, ", name, partitionCount(partitions))
-			for _, kind := range []idKind{withoutIDs, withScheduleIDs, withMessageIDs} {
+			for _, kind := range kinds {
 				rows = append(rows, row{
-					name: prefix + string(kind), run: run(idCase{kind, partitions}), fresh: true,
+					name: prefix + string(kind), run: bind(run, idCase{kind, partitions}), fresh: true,
 					brokers: brokers,
 				})
 			}
 		}
 	}
-	add("one at a time", clusterSize, func(c idCase) workload { return bind(b.runCallers, c) })
-	bulk := func(c idCase) workload { return bind(b.runBulk, c) }
-	add("bulk, one node", 0, bulk)
-	add("bulk, three brokers", clusterSize, bulk)
+	add("one at a time, three brokers", clusterSize, b.runCallers)
+	add("bulk, one node", 0, b.runBulk)
+	add("bulk, three brokers", clusterSize, b.runBulk)
+	widths, kinds = []int{manyPartitions}, []idKind{withoutIDs, withScheduleIDs}
+	add("one at a time, twelve brokers", manyBrokers, b.runCallers)
+	add("bulk, twelve brokers", manyBrokers, b.runBulk)
 	extra := time.Duration(b.reminders.bulkIDs) * timeoutPerPending
 	return append(rows, row{
 		name: "after a load of IDs, a delay of 50 ms", run: b.runDelayAfterLoad,

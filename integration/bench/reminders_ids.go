@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -45,11 +46,17 @@ func (c idCase) headers(number int) func() headerList {
 	}
 }
 
-// newIDTopic creates a topic, and writes one record of the case to each partition.
+// newIDTopic creates a topic that spreads over all brokers, and writes one record of the case to
+// each partition.
 func (b *bench) newIDTopic(ctx context.Context, t *target, c idCase) (string, error) {
 	topic, err := t.newTopic(ctx, topicSpec{partitions: c.partitions, schedules: true})
 	if err != nil {
 		return "", err
+	}
+	if l, err := t.awaitStable(ctx, topic); err != nil {
+		return "", err
+	} else if len(l.byNode) < len(t.brokers) {
+		return "", fmt.Errorf("only %d of %d brokers lead a partition", len(l.byNode), len(t.brokers))
 	}
 	return topic, b.fill(ctx, t, topic,
 		fillSpec{records: c.partitions, size: idValueBytes, headers: c.headers(0), evenly: true})
@@ -109,7 +116,8 @@ func (b *bench) runCallers(ctx context.Context, t *target, c idCase) error {
 	return b.checkIDTopic(ctx, t, topic, c, acked.Load())
 }
 
-// runBulk measures one producer at full speed. The time ends when the index has caught up.
+// runBulk measures one producer at full speed. The time ends when the index has caught up. The
+// CPU time counts until all brokers are idle, so that it includes followers and compactions.
 func (b *bench) runBulk(ctx context.Context, t *target, c idCase) error {
 	topic, err := b.newIDTopic(ctx, t, c)
 	if err != nil {
@@ -131,8 +139,14 @@ func (b *bench) runBulk(ctx context.Context, t *target, c idCase) error {
 	err = b.checkIDTopic(ctx, t, topic, c, p.Acked())
 	after, afterErr := t.usage()
 	used := after.minus(before)
-	b.recordThroughput(sample{records: float64(p.Acked()), elapsed: used.wall, used: used})
-	return errors.Join(err, afterErr)
+	b.record(metricRate, float64(p.Acked())/used.wall.Seconds(), unitRate)
+	b.recordUsage(used)
+	if err = errors.Join(err, afterErr, awaitIdleCPU(ctx, t)); err != nil {
+		return err
+	}
+	idle, err := t.procUsage()
+	b.recordCPU(idle.minus(before), float64(p.Acked()))
+	return err
 }
 
 // loadIDs writes pending records with IDs to one partition, and then a record that is due after
