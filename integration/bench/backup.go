@@ -52,11 +52,8 @@ func (b *bench) backupRows() (rows []row) {
 		rows = append(rows, r)
 	}
 	rows = append(rows, row{
-		name: "compression of compressed records", run: bind(b.runBackupCompression, kgo.ZstdCompression()),
+		name: "compression of compressed records", run: b.runBackupCompression,
 		extraTime: time.Minute, goals: []goal{absolute(metricCompressedSpeed, 0.9)},
-	}, row{
-		name: "compression of plain records", run: bind(b.runBackupCompression, kgo.NoCompression()),
-		extraTime: time.Minute,
 	})
 	for _, megabytes := range b.backedUpMB[1:] {
 		r := copyRow(megabytes)
@@ -188,13 +185,11 @@ func (b *bench) runBackupCopy(ctx context.Context, t *target, megabytes int) err
 
 // runBackupCompression compares full backups with and without compression, in alternating order.
 // They go from the page cache to a tmpfs, so that no disk hides the cost of compressing.
-func (b *bench) runBackupCompression(
-	ctx context.Context, t *target, codec kgo.CompressionCodec,
-) error {
+func (b *bench) runBackupCompression(ctx context.Context, t *target) error {
 	dir, fill := b.otherStorage(), movedFill(min(b.backedUpMB[0], compressionMB))
 	defer os.RemoveAll(dir)
 	values := load.Values(fill.size, compressionValues)
-	fill.codec, fill.assign = codec, func(i int, r *kgo.Record) {
+	fill.codec, fill.assign = kgo.ZstdCompression(), func(i int, r *kgo.Record) {
 		r.Partition, r.Value = int32(i%clusterPartitions), values[i%len(values)]
 	}
 	topic, err := t.newTopic(ctx, topicSpec{partitions: clusterPartitions})

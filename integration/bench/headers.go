@@ -34,18 +34,6 @@ func messageIDs(last int) func() headerList {
 	}
 }
 
-// halfScheduled returns a generator that schedules every other record, so that each batch mixes
-// scheduled and immediate records.
-func halfScheduled() func() headerList {
-	due, odd := dueAhead(), false
-	return func() headerList {
-		if odd = !odd; odd {
-			return due()
-		}
-		return nil
-	}
-}
-
 // scheduleIDs is like dueAhead, but also gives each record a schedule ID, numbered from last+1.
 func scheduleIDs(last int) func() headerList {
 	due := dueAhead()

@@ -14,12 +14,9 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench/load"
 )
 
-// Produce rates, in records per second, that even a busy machine reaches. They determine the lead
-// time of a load.
-const (
-	acceptMin         = 30_000
-	natsSyncAcceptMin = 2_500
-)
+// acceptMin is a produce rate, in records per second, that even a busy machine reaches. It
+// determines the lead time of a load.
+const acceptMin = 30_000
 
 // dueLoad describes scheduled records that become due either at a steady rate or all at once.
 type dueLoad struct {
@@ -62,14 +59,10 @@ func retryOverrun[T any](l dueLoad, run func(l dueLoad) (T, error)) (T, error) {
 	}
 }
 
-// runLateness measures how long after their due time records reach a waiting consumer. If all
-// records are due at once, it reports the delivery rate instead. The run fails if chronos delivers
-// a record early.
+// runLateness measures how long after their due time records reach a waiting consumer. The run
+// fails if chronos delivers a record early.
 func (b *bench) runLateness(ctx context.Context, t *target, l dueLoad) error {
 	l.lead = leadFor(l.records, acceptMin)
-	if t.name == natsSyncName {
-		l.lead = leadFor(l.records, natsSyncAcceptMin)
-	}
 	late, err := retryOverrun(l, func(l dueLoad) (latencyStats, error) {
 		switch t.kind {
 		case kindTimer:
@@ -82,10 +75,6 @@ func (b *bench) runLateness(ctx context.Context, t *target, l dueLoad) error {
 			})
 		}
 	})
-	if l.rate == 0 {
-		b.record(metricRate, late.rate(), unitRate)
-		return err
-	}
 	b.recordLatency(late)
 	if t.kind == kindChronos { // The CPU time of NATS would include the scheduling.
 		b.recordCPU(late.used, float64(late.records))

@@ -31,7 +31,7 @@ type options struct {
 	tieredMB              int
 
 	schedules struct {
-		pending, rates intList
+		pending        intList
 		length, spread time.Duration
 		burst, batches int
 	}
@@ -78,9 +78,8 @@ func (o *options) register(f *flag.FlagSet) {
 	o.reminders.register(f)
 	o.storage.register(f)
 	s, c := &o.schedules, &o.cluster
-	s.pending, s.rates = intList{1_000_000, 10_000_000}, intList{1_000, 50_000}
+	s.pending = intList{1_000_000, 10_000_000}
 	f.Var(&s.pending, "pending", "comma-separated record counts of the node/pending rows")
-	f.Var(&s.rates, "rates", "comma-separated records due per second in the node/lateness rows")
 	f.DurationVar(&s.length, "due-for", 3*time.Second, "length of a run of the lateness rows")
 	f.IntVar(&s.burst, "burst", 1_000_000, "records due in one millisecond in the node/burst row")
 	f.DurationVar(&s.spread, "spread", 6*time.Second, "range of due times in the spread rows")

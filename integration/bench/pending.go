@@ -34,12 +34,6 @@ func (b *bench) fillPending(ctx context.Context, t *target, c pendingCase) (stri
 	return topic, err
 }
 
-// runPendingPeak measures the peak memory of a server that accepts pending records.
-func (b *bench) runPendingPeak(ctx context.Context, t *target, records int) error {
-	_, err := b.fillPending(ctx, t, pendingCase{records: records})
-	return errors.Join(err, b.recordPeak(t, ""))
-}
-
 // runPending measures the memory and disk usage of an idle server with many pending records, and
 // its recovery from SIGKILL.
 func (b *bench) runPending(ctx context.Context, t *target, c pendingCase) error {

@@ -15,7 +15,6 @@ type produceCase struct {
 	size       int // bytes per value
 	partitions int
 	codec      codec
-	schedules  bool // whether the topic has scheduling and deduplication enabled
 	// headers, if set, is called once per run and returns a generator of record headers.
 	headers func() func() headerList
 	label   string // describes the headers in the row's name
@@ -23,7 +22,7 @@ type produceCase struct {
 
 // plainCase is uncompressed records without headers.
 func plainCase(size, partitions int) produceCase {
-	return produceCase{size: size, partitions: partitions, codec: plain, schedules: true}
+	return produceCase{size: size, partitions: partitions, codec: plain}
 }
 
 func (c produceCase) withHeaders(label string, headers func() func() headerList) produceCase {
@@ -35,9 +34,6 @@ func (c produceCase) String() string {
 	s := formatBytes(c.size) + ", "
 	if c.codec != plain {
 		s += c.codec.name + ", "
-	}
-	if !c.schedules {
-		s += "schedules off, "
 	}
 	if c.label != "" {
 		s += c.label + ", "
@@ -71,7 +67,7 @@ func (b *bench) runProduce(ctx context.Context, t *target, c produceCase) error 
 		}
 		return err
 	}
-	topic, err := t.newTopic(ctx, topicSpec{partitions: c.partitions, schedules: c.schedules})
+	topic, err := t.newTopic(ctx, topicSpec{partitions: c.partitions, schedules: true})
 	if err != nil {
 		return err
 	}

@@ -164,10 +164,6 @@ func (b *bench) peerLogRows() []row {
 			with:  []string{periodicName, kafkaName, kafkaSyncName, natsName},
 			goals: []goal{beatsKafka(metricP50, 10)},
 		},
-		{
-			name: "1000 idle consumers", with: withDefaults,
-			run: bind(b.runIdle, idleCase{partitions: 1, consumers: 1000}),
-		},
 		// This row comes late because it leaves Kafka with a hundred internal partitions.
 		b.shareRow(justWritten, 1.2),
 		{
@@ -177,11 +173,8 @@ func (b *bench) peerLogRows() []row {
 	}
 }
 
-// peerScheduleRows omits Kafka, which has no scheduled delivery. Most rows also omit the syncing
-// NATS, which would take minutes to accept the records.
+// peerScheduleRows omits Kafka, which has no scheduled delivery.
 func (b *bench) peerScheduleRows() []row {
-	const burst = 100_000
-	pending, nats := int(100_000*b.seconds), []string{natsName}
 	return []row{
 		{
 			name: "schedules accepted", with: withNATS, fresh: true,
@@ -192,14 +185,6 @@ func (b *bench) peerScheduleRows() []row {
 			name: "lateness at 10 k/s", run: bind(b.runLateness, b.dueAt(10_000)), fresh: true,
 			with:  []string{natsName, timerName},
 			goals: []goal{absolute(metricP50, 0.001), absolute(metricP99, 0.005)},
-		},
-		{
-			name: "burst of " + formatCount(burst), with: nats, fresh: true,
-			run: bind(b.runLateness, dueLoad{records: burst}),
-		},
-		{
-			name: formatCount(float64(pending)) + " pending", with: nats, fresh: true,
-			run: bind(b.runPendingPeak, pending),
 		},
 	}
 }
@@ -220,27 +205,14 @@ func (b *bench) secureRows() []row {
 	}
 }
 
-func (b *bench) produceRows() (rows []row) {
-	add := func(c produceCase, goals ...goal) {
-		r := b.produceRow(c, withDrop, goals...)
-		r.fresh = c.headers != nil // Indexing continues after the run.
-		rows = append(rows, r)
-	}
-	add(plainCase(100, 1000), rateOfRow(0.8, suitePeers+"produce "+plainCase(100, 1).String()))
-	for _, size := range []int{100, 1024} {
-		add(produceCase{size: size, partitions: 1, codec: plain})
-		for _, codec := range benchCodecs[1:] {
-			add(produceCase{size: size, partitions: 1, codec: codec, schedules: true})
-		}
-	}
-	for _, partitions := range []int{1, 8} {
-		add(plainCase(scheduleBytes, partitions).withHeaders("half scheduled", halfScheduled))
-	}
-	c := plainCase(scheduleBytes, 8).withHeaders("scheduled", dueAhead)
-	add(c)
-	c.partitions, c.codec = 1, benchCodecs[1]
-	add(c, absolute(metricRate, 400_000))
-	return rows
+func (b *bench) produceRows() []row {
+	wide := b.produceRow(plainCase(100, 1000), withDrop,
+		rateOfRow(0.8, suitePeers+"produce "+plainCase(100, 1).String()))
+	c := plainCase(scheduleBytes, 1).withHeaders("scheduled", dueAhead)
+	c.codec = benchCodecs[1]
+	scheduled := b.produceRow(c, withDrop, absolute(metricRate, 400_000))
+	scheduled.fresh = true // Indexing continues after the run.
+	return []row{wide, scheduled}
 }
 
 func (b *bench) resourceRows() []row {
@@ -261,10 +233,9 @@ func (b *bench) resourceRows() []row {
 			goals: []goal{absolute(metricResident, 60e6)},
 		},
 		loaded(100), loaded(1024),
-		{name: "idle, no clients", run: bind(b.runIdle, idleCase{partitions: 1}), once: true},
 		{
 			name: "idle, 1000 parked fetches", once: true,
-			run: bind(b.runIdle, idleCase{partitions: 1, consumers: 1000, parked: true}),
+			run: bind(b.runIdle, idleCase{partitions: 1, consumers: 1000}),
 		},
 	}
 }
@@ -311,18 +282,6 @@ func (b *bench) scheduleRows() []row {
 			absolute(metricRate, 300_000), absolute(metricAckP99, 0.05), absolute(metricReceiveP99, 0.05),
 		},
 	}}
-	for _, rate := range b.schedules.rates {
-		r := row{
-			name: "lateness at " + unitRate.format(float64(rate)), with: []string{timerName},
-			run: bind(b.runLateness, b.dueAt(rate)), fresh: true, extraTime: 10 * b.schedules.length,
-		}
-		for name, rateMax := range map[string]int{natsName: 50_000, natsSyncName: 1000} {
-			if rate <= rateMax {
-				r.with = append(r.with, name)
-			}
-		}
-		rows = append(rows, r)
-	}
 	for _, codec := range benchCodecs {
 		rows = append(rows, row{
 			name: "spread, " + codec.name, run: bind(b.runSpread, codec.id), fresh: true, once: true,
