@@ -43,7 +43,7 @@ func (o *reminderOptions) register(f *flag.FlagSet) {
 	f.IntVar(&o.timeouts, "timeouts", 500_000, "timeouts in the rows that send them at full speed")
 	f.IntVar(&o.timeoutsPending, "timeouts-pending", 3_000_000,
 		"pending records beside the timeouts; the restart row has a third of them")
-	f.IntVar(&o.peerTimeouts, "redis-timeouts", 50_000,
+	f.IntVar(&o.peerTimeouts, "redis-timeouts", 40_000,
 		"timeouts for BullMQ, beside twice as many pending jobs")
 	f.IntVar(&o.failoverCrons, "failover-crons", 300_000, "crons in the burst before a failover")
 }

@@ -107,9 +107,12 @@ func (b *bench) runCallers(ctx context.Context, t *target, c idCase) error {
 			return nil
 		})
 	}
-	s, err := b.measure(ctx, t, func() float64 { return float64(acked.Load()) })
+	warmErr := wait(ctx, b.warmUp())
+	// Scraping many busy brokers takes seconds, whose CPU time would count without their records.
+	s, err := measureNow(ctx, t.procUsage, b.length(),
+		func() float64 { return float64(acked.Load()) })
 	stop.Store(true)
-	if err := errors.Join(err, callers.Wait()); err != nil {
+	if err := errors.Join(warmErr, err, callers.Wait()); err != nil {
 		return err
 	}
 	b.recordThroughput(s)
@@ -129,7 +132,11 @@ func (b *bench) runBulk(ctx context.Context, t *target, c idCase) error {
 	}
 	defer cl.Close()
 	p := &load.Producer{Client: cl, Values: b.contents(idValueBytes), Headers: c.headers(1)}
-	before, err := t.usage()
+	atRest, err := restingCores(ctx, t)
+	if err != nil {
+		return err
+	}
+	before, err := t.procUsage()
 	began := time.Now()
 	p.Start(ctx)
 	if err := errors.Join(err, wait(ctx, b.length()), p.Finish(ctx)); err != nil {
@@ -137,16 +144,46 @@ func (b *bench) runBulk(ctx context.Context, t *target, c idCase) error {
 	}
 	b.record("acknowledged", float64(p.Acked())/time.Since(began).Seconds(), unitRate)
 	err = b.checkIDTopic(ctx, t, topic, c, p.Acked())
-	after, afterErr := t.usage()
+	after, afterErr := t.procUsage()
 	used := after.minus(before)
 	b.record(metricRate, float64(p.Acked())/used.wall.Seconds(), unitRate)
 	b.recordUsage(used)
-	if err = errors.Join(err, afterErr, awaitIdleCPU(ctx, t)); err != nil {
+	if err = errors.Join(err, afterErr); err != nil {
 		return err
 	}
-	idle, err := t.procUsage()
-	b.recordCPU(idle.minus(before), float64(p.Acked()))
+	tail, err := cpuUntilRest(ctx, t, atRest)
+	used.cpu += tail
+	b.recordCPU(used, float64(p.Acked()))
+	b.record("CPU at rest", atRest, unitPercent)
 	return err
+}
+
+// usageOfASecond waits for a second, and returns what all nodes have used in it.
+func usageOfASecond(ctx context.Context, t *target) (usage, error) {
+	s, err := measureNow(ctx, t.procUsage, time.Second, func() float64 { return 0 })
+	return s.used, err
+}
+
+// restingCores returns the cores that all nodes use without a load. Brokers in many Raft groups
+// never get below the fixed limit of awaitIdleCPU.
+func restingCores(ctx context.Context, t *target) (float64, error) {
+	settleErr := wait(ctx, time.Second)
+	u, err := usageOfASecond(ctx, t)
+	return u.cpu.Seconds() / u.wall.Seconds(), errors.Join(settleErr, err)
+}
+
+// cpuUntilRest waits until the nodes are back near their resting cores, and returns the CPU time
+// that they have used beyond those.
+func cpuUntilRest(ctx context.Context, t *target, cores float64) (sum time.Duration, _ error) {
+	const secondsMax, slack = 60, 100 * time.Millisecond
+	for range secondsMax {
+		u, err := usageOfASecond(ctx, t)
+		resting := time.Duration(cores * float64(u.wall))
+		if sum += max(0, u.cpu-resting); err != nil || u.cpu < resting+resting/2+slack {
+			return sum, err
+		}
+	}
+	return 0, fmt.Errorf("the server is still busy %d s after the load", secondsMax)
 }
 
 // loadIDs writes pending records with IDs to one partition, and then a record that is due after
