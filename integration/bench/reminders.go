@@ -110,7 +110,9 @@ func (b *bench) idRows() (rows []row) {
 	add("one at a time, three brokers", clusterSize, b.runCallers)
 	add("bulk, one node", 0, b.runBulk)
 	add("bulk, three brokers", clusterSize, b.runBulk)
-	widths, kinds = []int{manyPartitions}, []idKind{withoutIDs, withScheduleIDs}
+	widths, kinds = []int{manyBrokers}, []idKind{withoutIDs, withScheduleIDs}
+	add("one at a time, three brokers", clusterSize, b.runCallers)
+	add("bulk, three brokers", clusterSize, b.runBulk)
 	add("one at a time, twelve brokers", manyBrokers, b.runCallers)
 	add("bulk, twelve brokers", manyBrokers, b.runBulk)
 	extra := time.Duration(b.reminders.bulkIDs) * timeoutPerPending
