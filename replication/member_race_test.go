@@ -27,7 +27,8 @@ type runningTrio struct {
 	disks    [3]*vfs.Crash
 	brokers  [3]atomic.Pointer[cluster.Broker]
 	managers [3]atomic.Pointer[Manager]
-	acked    chan struct{} // signals that a batch was acknowledged
+	acked    chan struct{}  // signals that a batch was acknowledged
+	adjust   func(*Options) // optional
 }
 
 var runningTopic = TopicSpec{
@@ -46,7 +47,11 @@ func (c *runningTrio) deliver(f trioFrame) {
 func (c *runningTrio) open(i int) {
 	b := newTrioBroker(i, cluster.Options{Network: trioNetwork(c.deliver)})
 	c.brokers[i].Store(b)
-	m, err := OpenContext(c.ctx, Options{NodeID: b.Node(), DataDir: "/data", FS: c.disks[i], Broker: b})
+	o := Options{NodeID: b.Node(), DataDir: "/data", FS: c.disks[i], Broker: b}
+	if c.adjust != nil {
+		c.adjust(&o)
+	}
+	m, err := OpenContext(c.ctx, o)
 	if err == nil {
 		c.managers[i].Store(m)
 		err = b.AwaitReady(c.ctx)

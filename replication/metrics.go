@@ -288,7 +288,6 @@ func addStats(sum *timer.Stats, one timer.Stats) {
 	sum.UnsortedBytes += one.UnsortedBytes
 	sum.InFlight += one.InFlight
 	sum.IndexLag += one.IndexLag
-	sum.Rested += one.Rested
 	addCounters(sum, one)
 }
 

@@ -16,9 +16,10 @@ func (w *fixture) stageWith(now UnixMs, records ...clientRecord) {
 	p.Now = now
 	b, info, err := staging.Stage(nil, clientBatch(w.t, compression.None, records...), p)
 	w.must(err)
-	_, end, err := w.staging.Append(b, w.epoch)
+	base, end, err := w.staging.Append(b, w.epoch)
 	w.must(err)
 	w.s.Fence(end, info.IDHashes)
+	w.s.Staged(base, end, &info, now)
 }
 
 // More recurring or expired records are due at once than the window holds. The schedule must still

@@ -35,7 +35,6 @@ type Stats struct {
 	InFlight     int64  // entries delivered but not below the partition log's high watermark
 	LoadedBytes  int64  // memory of the records that are loaded before their due time
 	IndexLag     int64  // see Schedule.IndexLag
-	Rested       int64  // commits since Open that did not wake the loop, because it rested
 	// SortedBytes is the size of the sorted copies, and UnsortedBytes estimates the size of the
 	// records that still need one.
 	SortedBytes, UnsortedBytes int64
@@ -53,7 +52,7 @@ type counters struct {
 	pending, nextDue                    atomic.Int64 // nextDue is MaxInt64 if none is pending
 	pendingBytes                        atomic.Int64
 	delivered, settled, retries         atomic.Int64
-	heldBack, rewinds, rested           atomic.Int64
+	heldBack, rewinds                   atomic.Int64
 	cancelled, noOpCancels              atomic.Int64
 	replaced, expired, moved            atomic.Int64
 	rebuilds, rebuiltRecords            atomic.Int64
@@ -137,7 +136,6 @@ func (c *counters) snapshot() Stats {
 		Settled:       c.settled.Load(),
 		Retries:       c.retries.Load(),
 		HeldBack:      c.heldBack.Load(),
-		Rested:        c.rested.Load(),
 		Rewinds:       c.rewinds.Load(),
 		WindowLength:  c.windowLength.Load(),
 		WindowBytes:   c.windowBytes.Load(),

@@ -27,7 +27,12 @@ type Limits struct {
 	LeadMs UnixMs
 	// BusySteps is the number of steps in quick succession from which a loop rests. 0 means never.
 	BusySteps int
+	Paths     *Paths // optional
 }
+
+// Paths tells a simulation how many commits have waited for a rest, and how many takeovers have
+// begun.
+type Paths struct{ Rests, Takeovers atomic.Int64 }
 
 var defaultLimits = Limits{
 	Entries: 262_144, AheadBytes: 32 << 20, FlightBytes: 8 << 20, Unapplied: 65_536,

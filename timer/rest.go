@@ -16,7 +16,7 @@ const (
 	// restRecordsMax bounds the records that wait, so that the step which applies them is short.
 	restRecordsMax = shortRecordsMax * 3 / 4
 	// restLead is the least time before its due time with which a record may wait.
-	restLead = 10 * restTime
+	restLead = 3 * restTime
 )
 
 // rest decides which commits wake the loop. Schedule.watermarkMu guards it.

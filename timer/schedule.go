@@ -421,10 +421,10 @@ func (s *Schedule) Advance(stagingHW, partitionHW Offset) {
 	s.watermarkMu.Unlock()
 	switch {
 	case !staged && !hasDelivery:
-	case mayWait:
-		s.stats.rested.Add(1)
-	default:
+	case !mayWait:
 		s.wakeLoop()
+	case s.limits.Paths != nil:
+		s.limits.Paths.Rests.Add(1)
 	}
 	if staged && s.o.Replicated {
 		s.noteLag()

@@ -72,6 +72,9 @@ func (s *Schedule) Prepare() error {
 		return s.CatchUp()
 	}
 	s.o.Recoveries.renewGuesses()
+	if s.limits.Paths != nil {
+		s.limits.Paths.Takeovers.Add(1)
+	}
 	return nil
 }
 

@@ -1,9 +1,13 @@
 package timer
 
 import (
+	"errors"
+	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -55,5 +59,87 @@ func TestATakeoverEndsWithTheLeadership(t *testing.T) {
 	w.advance(1000)
 	if w.runOnce(); w.s.IsRecovering() || w.runOnce() || w.partitionLog.End() > 0 {
 		t.Errorf("recovering: %v; %d are delivered", w.s.IsRecovering(), w.partitionLog.End())
+	}
+}
+
+// The test holds the step lock, as a long catch-up does.
+func TestALongCatchUpHoldsUpNoElectionAndNoCheckpoint(t *testing.T) {
+	w := electLaggard(t, 1000, func(*fixture) {})
+	w.s.step.Lock()
+	done := make(chan error, 1)
+	go func() {
+		w.s.Resign()
+		err := errors.Join(w.s.Follow(w.staging.End(), 0), w.s.Checkpoint(false), w.s.Prepare())
+		w.s.Lead(0)
+		done <- err
+	}()
+	var err error
+	select {
+	case err = <-done:
+	case <-time.After(10 * time.Second):
+		err = errors.New("the Raft group waits for the step")
+	}
+	w.s.step.Unlock()
+	w.must(err)
+	w.advance(1000)
+	w.idle()
+	w.check()
+}
+
+func TestAnElectionAfterAnAbandonedTakeoverReadsAllBatches(t *testing.T) {
+	w := electLaggard(t, 1000, func(*fixture) {})
+	w.s.Resign()
+	if w.must(w.s.Follow(w.staging.End(), 0)); !w.s.IsRecovering() {
+		t.Error("a request that has waited for the takeover may read an empty index")
+	}
+	w.must(w.s.CatchUp())
+	w.stageNamed(1)
+	if w.must(w.s.Prepare()); w.s.Pending() != 1001 {
+		t.Fatalf("the new leader knows %d of 1001 records", w.s.Pending())
+	}
+	w.s.Lead(0)
+	w.advance(1000)
+	w.idle()
+	w.check()
+}
+
+func TestEachTakeoverMayGuess(t *testing.T) {
+	w := electLaggard(t, 1000, func(w *fixture) { w.s.o.Recoveries.guessesLeft.Store(0) })
+	if !w.s.MayGuess(guessesMax) || w.s.MayGuess(1) {
+		t.Errorf("a takeover does not have exactly %d guesses", guessesMax)
+	}
+}
+
+// flushOnce flushes the index after its next change, as a full memtable does.
+type flushOnce struct {
+	index.Index
+	isDone bool
+}
+
+func (f *flushOnce) Apply(p index.PartitionNumber, c *index.Change) error {
+	if err := f.Index.Apply(p, c); err != nil || f.isDone {
+		return err
+	}
+	f.isDone = true
+	return f.Flush()
+}
+
+// A catch-up passes a settlement before it reads the deliveries. No later recovery reads that settlement again.
+func TestDeliveriesThatAreDeletedAfterACatchUpStayDelivered(t *testing.T) {
+	w := newFixture(t, Options{})
+	follower := w.follow()
+	w.stageNamed(10)
+	w.advance(1000)
+	w.idle()
+	w.settleAll(10)
+	follower.index = &flushOnce{Index: follower.index}
+	follower.Advance(w.staging.End(), 10)
+	if w.must(follower.Checkpoint(false)); follower.NeedsLogBelow(10) {
+		t.Fatal("the follower may not delete the deliveries")
+	}
+	w.must(w.partitionLog.AdvanceStart(10))
+	w.crash(1, rand.New(rand.NewPCG(1, 1)))
+	if n := w.follow().Pending(); n != 0 {
+		t.Errorf("%d delivered records are pending again", n)
 	}
 }

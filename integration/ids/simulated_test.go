@@ -28,6 +28,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/replication/tier/tiertest"
+	"github.com/chronosdb/chronosdb/timer"
 )
 
 const (
@@ -46,6 +47,9 @@ func TestSimulatedQueues(t *testing.T) {
 			if s.cleanings.Load() == 0 || r.has(tiering) && len(s.store.Keys("")) < 2*partitions {
 				t.Errorf("seed %d %v has not cleaned or tiered its logs", seed, r.features)
 			}
+			if t.Log(s.paths.Rests.Load(), "rests,", s.paths.Takeovers.Load(), "takeovers"); s.isTight() && s.paths.Rests.Load() == 0 {
+				t.Errorf("seed %d %v has shared no change of the index", seed, r.features)
+			}
 		})
 	}
 }
@@ -62,6 +66,7 @@ type simulation struct {
 	store      tiertest.Store
 	latencyMax time.Duration
 	cleanings  atomic.Int64 // of staging logs
+	paths      timer.Paths
 }
 
 type machine struct {
@@ -197,6 +202,12 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 		p.broker.Store(o.Broker)
 		o.SegmentBytes, o.JournalBytes, o.DiskReserve, o.WheelSize = 16<<10, 2<<20, 1<<20, 512
 		o.CompactionMapBytes = 64 << 10
+		if s.isTight() {
+			o.ScheduleLimits = timer.Limits{
+				Entries: 1 << 18, AheadBytes: 1 << 20, FlightBytes: 1 << 20, SortBytes: 1 << 20, JobIDBytes: 64 << 20,
+				LeadMs: 3000, Unapplied: 100, BusySteps: 1, Paths: &s.paths,
+			}
+		}
 		o.Remote = tier.Config{
 			Open:        func(context.Context) (objectstore.Store, error) { return storeClient{&s.store, p.life}, nil },
 			DeleteDelay: time.Second, Sizes: tier.Sizes{ObjectBytes: 32 << 10, BlockBytes: 8 << 10, PageObjects: 4},
@@ -204,6 +215,9 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 	}
 	return o
 }
+
+// isTight selects the seeds in which schedules rest after each step, and take over in the background after any lag.
+func (s *simulation) isTight() bool { return s.seed%3 != 0 }
 
 // hook returns a field that the server's own tests use. It is unexported, because it is no part of the server's API.
 func hook[T any](owner any, name string) *T {

@@ -21,7 +21,7 @@ type load struct {
 	*flag.FlagSet
 	size, window, records int
 	seconds               float64
-	rate, consumers       int
+	rate                  int
 	plain                 bool
 	lead                  time.Duration
 }
@@ -35,7 +35,6 @@ func parse(name string, args []string) (string, load, error) {
 	l.Float64Var(&l.seconds, "seconds", 1, "length of the run (accept)")
 	l.IntVar(&l.rate, "rate", 1000, "messages per second (traffic, deliver); 0 makes all due at once")
 	l.DurationVar(&l.lead, "lead", time.Second, "time until the first due time (deliver, probe)")
-	l.IntVar(&l.consumers, "consumers", 1, "number of consumers (idle)")
 	l.BoolVar(&l.plain, "plain", false, "publish unscheduled messages (accept, fill)")
 	if len(args) < 1 {
 		return "", l, errors.New("want an address")

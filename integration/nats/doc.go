@@ -12,7 +12,6 @@
 //	nats traffic ADDR  publish and consume at a steady rate until stdin is closed
 //	nats consume ADDR  read the messages that "fill -plain" published
 //	nats sync ADDR     publish with one message in flight
-//	nats idle ADDR     keep idle consumers connected until stdin is closed
 //
 // The mode "default" keeps the sync_interval of two minutes, so an acknowledged message may not be
 // on disk. The mode "always" syncs before each acknowledgement, as chronos does. Each client

@@ -11,13 +11,13 @@ var commands = map[string]func(args []string) error{
 	"serve": serve, "accept": withClient("accept", accept), "fill": withClient("fill", fill),
 	"deliver": withClient("deliver", deliver), "probe": withClient("probe", probe),
 	"traffic": traffic, "consume": withClient("consume", consume),
-	"sync": withClient("sync", publishSync), "idle": withClient("idle", idle),
+	"sync": withClient("sync", publishSync),
 }
 
 func main() {
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
 		fmt.Fprintln(os.Stderr,
-			"usage: nats serve|accept|fill|deliver|probe|traffic|consume|sync|idle ADDR ...")
+			"usage: nats serve|accept|fill|deliver|probe|traffic|consume|sync ADDR ...")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](os.Args[2:]); err != nil {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -90,29 +88,4 @@ func publishSync(ctx context.Context, c *client, l load) error {
 	var d delivered
 	d.summarize(took)
 	return printJSON(d)
-}
-
-// idle keeps consumers waiting on an empty stream until stdin is closed. Each has its own
-// connection. The output has the same format as that of traffic.
-func idle(ctx context.Context, c *client, l load) error {
-	if _, err := c.resetStream(ctx); err != nil {
-		return err
-	}
-	for range l.consumers {
-		one, err := connect(c.nc.ConnectedAddr(), l.size, l.window)
-		if err != nil {
-			return err
-		}
-		messages, err := one.messages(ctx, 1)
-		if err != nil {
-			return err
-		}
-		// The exit of the process ends this goroutine, and the connection.
-		go func() { _, _ = messages.Next() }()
-	}
-	if err := printJSON("ready"); err != nil {
-		return err
-	}
-	_, err := io.Copy(io.Discard, os.Stdin)
-	return errors.Join(err, c.deleteStream(ctx), printJSON(timings{}))
 }

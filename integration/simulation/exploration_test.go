@@ -122,6 +122,7 @@ func (e *exploration) runHere(t *testing.T, list string, ops int) {
 		one, err := e.runOne(seed, ops)
 		sum.add(totals{sortedWrites: sortedFiles.writes.Swap(0), sortedReads: sortedFiles.reads.Swap(0)})
 		sum.add(totals{sharedWrites: sharedFiles.opened.Swap(0), sharedTails: sharedFiles.cutTails.Swap(0)})
+		sum.add(totals{rests: schedulePaths.Rests.Swap(0), takeovers: schedulePaths.Takeovers.Swap(0)})
 		sum.add(one)
 		if err != nil {
 			t.Error(err)

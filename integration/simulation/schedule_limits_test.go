@@ -12,7 +12,7 @@ import (
 )
 
 // scheduleLimitsOf gives two seeds in five limits with which a few records are sorted, are loaded
-// ahead and use up their shares.
+// ahead and use up their shares. In one of the two, the schedules rest after each step.
 func scheduleLimitsOf(seed uint64) timer.Limits {
 	// These seeds of TestSeedsThatHaveFailed need the defaults, because further file operations would
 	// move their faults.
@@ -21,13 +21,20 @@ func scheduleLimitsOf(seed uint64) timer.Limits {
 	if seed%5 < 3 || needsDefaults {
 		return timer.Limits{}
 	}
-	return timer.Limits{Entries: 64, AheadBytes: 4096, FlightBytes: 4096, Unapplied: 16, SortBytes: 4096, LeadMs: 120}
+	return timer.Limits{
+		Entries: 64, AheadBytes: 4096, FlightBytes: 4096, Unapplied: 16, SortBytes: 4096, LeadMs: 120,
+		BusySteps: int(seed%5 - 3), Paths: &schedulePaths,
+	}
 }
 
 const (
 	sortedWrites counter = "sorted files written"
 	sortedReads  counter = "sorted files read"
+	rests        counter = "commits that waited for a rest"
+	takeovers    counter = "takeovers in the background"
 )
+
+var schedulePaths timer.Paths
 
 // sortedFiles counts for all nodes, because a process runs one history at a time.
 var sortedFiles struct{ writes, reads atomic.Int64 }

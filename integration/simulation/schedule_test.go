@@ -46,6 +46,7 @@ var scheduleHistories = exploration{
 		{cleanings, 0.1, 0},
 		{sortedWrites, 2, 0},
 		{sortedReads, 2, 0},
+		{rests, 0.1, 0},
 	},
 }
 

@@ -400,6 +400,10 @@ func (p *planner) cancelEndless(i int32) {
 const drainRounds = 2000
 
 func (p *planner) drain() {
+	if p.options.ScheduleLimits.BusySteps > 0 { // The metrics trail the logs during a rest.
+		p.idle()
+		p.clock.Advance(time.Second)
+	}
 	for range drainRounds {
 		p.idle()
 		m := p.m.Metrics()

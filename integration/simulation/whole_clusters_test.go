@@ -35,6 +35,8 @@ var fleets = exploration{
 		{idsVerified, 1, 0},
 		{sortedWrites, 0.2, 0},
 		{sortedReads, 0.2, 0},
+		{rests, 0.2, 0},
+		{takeovers, 0.05, 0},
 	},
 }
 

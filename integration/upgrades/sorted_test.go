@@ -60,7 +60,7 @@ func TestReleasedRemindersAreSortedAndDelivered(t *testing.T) {
 
 	r.restartAs(current)
 	r.ask("schedule", "resume", "reminders")
-	r.consume()
+	r.consume(reminderCount, reminderValue)
 	r.ask("topic", "delete", "reminders")
 	r.must(harness.Eventually(reminderPatience, func() error {
 		if left := r.sortedFiles(); len(left) > 0 {
@@ -68,6 +68,38 @@ func TestReleasedRemindersAreSortedAndDelivered(t *testing.T) {
 		}
 		return nil
 	}))
+}
+
+// The index of version 0.4.0 has IDs without their entries.
+func TestReleasedRemindersAreCancelledAndReplaced(t *testing.T) {
+	seeds.Long(t)
+	current, err := harness.Binary()
+	r := reminders{t, harness.Prepare(t, harness.Options{}), current}
+	r.must(err)
+	r.s.UseBinary(harness.BuildReleased(t, commit040))
+	r.s.Up()
+	r.ask("topic", "create", "reminders", "--partitions", "4")
+	r.ask("schedule", "pause", "reminders")
+	r.produce()
+
+	r.restartAs(current)
+	c := r.client()
+	defer c.Close()
+	first := kgo.AbortingFirstErrPromise(c)
+	for i := 0; i < reminderCount; i += 10 {
+		cancel, replace := kgo.KeyStringRecord(strconv.Itoa(i), ""), kgo.KeyStringRecord(strconv.Itoa(i+1), "replaced")
+		cancel.Headers = []kgo.RecordHeader{{Key: batch.HeaderScheduleCancel, Value: cancel.Key}}
+		replace.Headers = []kgo.RecordHeader{
+			{Key: batch.HeaderScheduleID, Value: replace.Key}, {Key: batch.HeaderScheduleDelay, Value: []byte("1s")},
+		}
+		c.Produce(t.Context(), cancel, first.Promise())
+		c.Produce(t.Context(), replace, first.Promise())
+	}
+	r.must(first.Err())
+	r.ask("schedule", "resume", "reminders")
+	r.consume(reminderCount/10*9, func(i int) string {
+		return []string{"no delivery", "replaced", reminderValue(i)}[min(i%10, 2)]
+	})
 }
 
 func (r reminders) must(err error) {
@@ -137,21 +169,21 @@ func (r reminders) produce() {
 	r.must(first.Err())
 }
 
-// consume reads the topic after its last delivery, and expects each record once.
-func (r reminders) consume() {
+// consume reads the topic after its last delivery, and expects count records, each once.
+func (r reminders) consume(count int, valueOf func(i int) string) {
 	r.await("chronos_pending_records", func(n float64) bool { return n == 0 })
 	c := r.client(kgo.ConsumeTopics("reminders"))
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(r.Context(), reminderPatience)
 	defer cancel()
 	seen, unread := make([]bool, reminderCount), map[int32]int64{}
-	for n := 0; n < reminderCount; {
+	for n := 0; n < count; {
 		fetches := c.PollFetches(ctx)
 		r.must(fetches.Err())
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			for _, record := range p.Records {
 				i, err := strconv.Atoi(string(record.Key))
-				if err != nil || seen[i] || string(record.Value) != reminderValue(i) {
+				if err != nil || seen[i] || string(record.Value) != valueOf(i) {
 					r.Fatalf("record %q is repeated, or has the wrong value %q", record.Key, record.Value)
 				}
 				seen[i], n, unread[p.Partition] = true, n+1, p.HighWatermark-record.Offset-1

@@ -28,7 +28,7 @@ const (
 	// Recurs marks a recurring record.
 	Recurs
 	// Committed marks a recurring record whose delivery is below the high watermark. The entry waits
-	// for the command that sets its next due time.
+	// for the command that sets its next due time. A leader need not store the flag.
 	Committed
 	// CancelledInFlight marks a record that was cancelled or replaced while its delivery was in
 	// flight. If a crash loses that delivery, it is not repeated.
