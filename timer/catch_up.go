@@ -72,8 +72,12 @@ func (c *catchUpReplay) run() error {
 	if err := c.replayDeliveries(); err != nil {
 		return err
 	}
-	c.s.step.applied = c.applied
-	return nil
+	st := &c.s.step
+	if st.applied = c.applied; !st.mustFlush {
+		return nil
+	}
+	st.mustFlush = false
+	return c.index.Flush()
 }
 
 func (c *catchUpReplay) noteAdvanced(p entry.Position) {
@@ -198,6 +202,9 @@ func (c *catchUpReplay) settlement(b batch.Batch) error {
 func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
 	if err := c.s.checkInterrupted(); err != nil {
 		return err
+	}
+	if b.BaseOffset() < c.applied.SettledTo {
+		c.s.step.mustFlush = true
 	}
 	c.current = deliveryInfoOf(b)
 	defer func() { c.current = deliveryInfo{} }()
