@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -27,6 +28,20 @@ const (
 // readBacklog reads the first partitions of a topic from start to end, with the fetch sizes of the
 // Java consumer, and returns the bytes of values per second. It decodes only the batches' headers.
 func readBacklog(ctx context.Context, t *target, topic string, partitions int) (float64, error) {
+	return readBacklogInto(ctx, t, topic, partitions, nil)
+}
+
+// newFetchBuffer returns resident memory for the largest response to readBacklogInto. Go cannot
+// preempt the copy that grows such a buffer, so a garbage collection would stop all other
+// goroutines until that copy ends.
+func newFetchBuffer() []byte {
+	return bytes.Repeat([]byte{1}, javaFetchBytes+javaPartitionBytes) // with room for the headers
+}
+
+// readBacklogInto is like readBacklog, and receives the responses in buffer.
+func readBacklogInto(
+	ctx context.Context, t *target, topic string, partitions int, buffer []byte,
+) (float64, error) {
 	cl, err := t.client()
 	if err != nil {
 		return 0, err
@@ -41,6 +56,7 @@ func readBacklog(ctx context.Context, t *target, topic string, partitions int) (
 		return 0, err
 	}
 	defer w.Close()
+	w.in = buffer
 	req := harness.FetchRequest(topic, 0, javaPartitionBytes, time.Second)
 	req.MaxBytes = javaFetchBytes
 	open := slices.Repeat(req.Topics[0].Partitions, partitions)

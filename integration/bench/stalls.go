@@ -34,7 +34,7 @@ func (b *bench) stallRows() []row {
 	}
 	beside := func(name string, isCold bool) row {
 		r := onVolume("25 MB/s beside a lagging consumer, "+name, bind(b.runBesideLagging, isCold), 0,
-			absolute(metricP99ToWrite, 10))
+			absolute(metricP99, 0.025))
 		r.volumeBytes += backlogVolume(b.storage.behindMB)
 		return r
 	}
@@ -120,8 +120,9 @@ func (b *bench) runBesideLagging(ctx context.Context, t *target, isCold bool) er
 	if err != nil {
 		return err
 	}
+	buffer := newFetchBuffer() // The consumer shares this process with the timed producer.
 	return b.paceDuring(ctx, t, bare, func() error {
-		rate, err := readBacklog(ctx, t, f.topic, backlogCase.partitions)
+		rate, err := readBacklogInto(ctx, t, f.topic, backlogCase.partitions, buffer)
 		b.record("consumer's rate", rate, unitByteRate)
 		return err
 	})
