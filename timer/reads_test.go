@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -112,5 +113,25 @@ func TestAFollowerMakesNoPointReadsForDeliveries(t *testing.T) {
 		if !maps.Equal(w.idsAndOverrides(9), w.idsAndOverrides(5)) || follower.Pending() != w.s.Pending() {
 			t.Errorf("%s: the follower has %d records, and the leader %d; or their IDs differ", c.name, follower.Pending(), w.s.Pending())
 		}
+	}
+}
+
+func TestACommittedRunIsKnownWithoutItsFlag(t *testing.T) {
+	w := newFixture(t, Options{})
+	w.stageRecurring(1)
+	w.advance(1000)
+	w.commandErr = errDiskFull
+	w.idle()
+	e, _, err := w.s.LookupID(valueOf(0))
+	if w.must(err); e.Flags.Has(entry.Committed) || !w.s.Delivering([]entry.Entry{e})[0] {
+		t.Errorf("the flag is stored, or the run counts as undelivered: %s", formatEntry(e))
+	}
+	rule := w.s.step.deferred.entries[e.Position].recur
+	if next, ok := w.s.nextRun(e, e.Due, rule); !ok || next.Occurrence != 1 {
+		t.Errorf("a declaration would take over the run %s", next.Position)
+	}
+	w.restart()
+	if w.idle(); len(w.delivered()) != 1 {
+		t.Errorf("%d runs after a restart, want 1", len(w.delivered()))
 	}
 }
