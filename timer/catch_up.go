@@ -69,15 +69,15 @@ func (c *catchUpReplay) run() error {
 	if err := c.replayStagingLog(); err != nil {
 		return err
 	}
-	if err := c.replayDeliveries(); err != nil {
+	if err := c.replayDeliveries(c.to.partitionLog); err != nil {
 		return err
 	}
-	st := &c.s.step
-	if st.applied = c.applied; !st.mustFlush {
-		return nil
+	c.applier.journal.Decide()
+	if err := c.apply(); err != nil {
+		return err
 	}
-	st.mustFlush = false
-	return c.index.Flush()
+	c.s.step.applied = c.applied
+	return nil
 }
 
 func (c *catchUpReplay) noteAdvanced(p entry.Position) {
@@ -99,18 +99,16 @@ func (c *catchUpReplay) replayStagingLog() error {
 	return c.apply()
 }
 
-// replayDeliveries applies the deliveries in the part of the partition log that the index lacks.
-func (c *catchUpReplay) replayDeliveries() error {
+// replayDeliveries applies the deliveries below an offset that the index lacks.
+func (c *catchUpReplay) replayDeliveries(to Offset) error {
 	if c.applied.Pending > 0 || c.applier.journal.IsUndecided() {
-		err := eachDeliveryBatch(c.partitionLog, c.loaded.PartitionLog, c.to.partitionLog,
-			c.deliveredBatch)
+		err := eachDeliveryBatch(c.partitionLog, c.applied.PartitionLog, to, c.deliveredBatch)
 		if err != nil {
 			return err
 		}
 	}
-	c.applier.journal.Decide()
-	c.applied.PartitionLog = c.to.partitionLog
-	return c.apply()
+	c.applied.PartitionLog = max(c.applied.PartitionLog, to)
+	return nil
 }
 
 // stagingBatch replays one batch of the staging log.
@@ -161,10 +159,9 @@ func (c *catchUpReplay) staged(b batch.Batch) error {
 	return nil
 }
 
-// settlement replays a settlement, which lists delivered positions. Usually these deliveries are
-// still in the partition log or were applied earlier. But retention or compaction may have deleted
-// them before the index flushed their removal. Their entries are then removed here, in the same
-// change that advances past the settlement, because no later recovery reads it again.
+// settlement replays a settlement, which lists delivered positions. Their entries must be gone with
+// the change that advances past it, because no later recovery reads it again, and the deliveries
+// may be deleted before the index flushes. If some are deleted already, the list stands in for them.
 func (c *catchUpReplay) settlement(b batch.Batch) error {
 	settled, err := staging.ReadSettlement(b)
 	if err != nil {
@@ -175,11 +172,14 @@ func (c *catchUpReplay) settlement(b batch.Batch) error {
 	}
 	c.applied.SettledTo = max(c.applied.SettledTo, settled.SettledTo)
 	deletedBelow := max(c.partitionLog.Start(), c.partitionLog.GapsBelow())
-	if settled.SettledTo <= c.loaded.PartitionLog || deletedBelow <= c.loaded.PartitionLog {
+	if settled.SettledTo <= c.applied.PartitionLog {
 		return nil
 	}
 	if err := c.apply(); err != nil {
 		return err
+	}
+	if deletedBelow <= c.applied.PartitionLog {
+		return c.replayDeliveries(min(settled.SettledTo, c.to.partitionLog))
 	}
 	for _, r := range settled.Ranges {
 		if r.Occurrence > 0 {
@@ -202,9 +202,6 @@ func (c *catchUpReplay) settlement(b batch.Batch) error {
 func (c *catchUpReplay) deliveredBatch(b batch.Batch) error {
 	if err := c.s.checkInterrupted(); err != nil {
 		return err
-	}
-	if b.BaseOffset() < c.applied.SettledTo {
-		c.s.step.mustFlush = true
 	}
 	c.current = deliveryInfoOf(b)
 	defer func() { c.current = deliveryInfo{} }()

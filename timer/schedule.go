@@ -344,10 +344,6 @@ type Schedule struct {
 		// hasCleaned is set once cleaning in this process has stored a relocation (see relocate.go). A
 		// relocation in the index is then not a leftover of a crash.
 		hasCleaned bool
-		// mustFlush is set when a catch-up applies a delivery after its settlement. A crash could keep
-		// only the earlier change, and no recovery would read that settlement again. The later change
-		// must therefore be durable before the delivery may be deleted.
-		mustFlush bool
 
 		journal      *history.Journal
 		isJournalNew bool            // history has begun again, and the index has not been flushed since

@@ -110,36 +110,40 @@ func TestEachTakeoverMayGuess(t *testing.T) {
 	}
 }
 
-// flushOnce flushes the index after its next change, as a full memtable does.
-type flushOnce struct {
+// flushAfter flushes the index after some changes, as a full memtable does.
+type flushAfter struct {
 	index.Index
-	isDone bool
+	changes int
 }
 
-func (f *flushOnce) Apply(p index.PartitionNumber, c *index.Change) error {
-	if err := f.Index.Apply(p, c); err != nil || f.isDone {
+func (f *flushAfter) Apply(p index.PartitionNumber, c *index.Change) error {
+	err := f.Index.Apply(p, c)
+	if f.changes--; err != nil || f.changes != 0 {
 		return err
 	}
-	f.isDone = true
 	return f.Flush()
 }
 
-// A catch-up passes a settlement before it reads the deliveries. No later recovery reads that settlement again.
+// No recovery reads a settlement again that the index has passed.
 func TestDeliveriesThatAreDeletedAfterACatchUpStayDelivered(t *testing.T) {
-	w := newFixture(t, Options{})
-	follower := w.follow()
-	w.stageNamed(10)
-	w.advance(1000)
-	w.idle()
-	w.settleAll(10)
-	follower.index = &flushOnce{Index: follower.index}
-	follower.Advance(w.staging.End(), 10)
-	if w.must(follower.Checkpoint(false)); follower.NeedsLogBelow(10) {
-		t.Fatal("the follower may not delete the deliveries")
-	}
-	w.must(w.partitionLog.AdvanceStart(10))
-	w.crash(1, rand.New(rand.NewPCG(1, 1)))
-	if n := w.follow().Pending(); n != 0 {
-		t.Errorf("%d delivered records are pending again", n)
+	for changes := range 5 {
+		w := newFixture(t, Options{})
+		follower := w.follow()
+		w.stageNamed(10)
+		w.advance(1000)
+		w.idle()
+		w.settleAll(10)
+		w.stage(60_000)
+		w.idle()
+		follower.index = &flushAfter{follower.index, changes}
+		follower.Advance(w.staging.End(), 10)
+		if w.must(follower.Checkpoint(false)); follower.NeedsLogBelow(10) {
+			t.Fatal("the follower may not delete the deliveries")
+		}
+		w.must(w.partitionLog.AdvanceStart(10))
+		w.crash(1, rand.New(rand.NewPCG(1, 1)))
+		if n := w.follow().Pending(); n != 1 {
+			t.Errorf("with %d durable changes, %d records are pending, want 1", changes, n)
+		}
 	}
 }
