@@ -175,6 +175,9 @@ func (s *Schedule) stepAsFollower() (worked bool, err error) {
 		st.wakeAt = st.retryAt
 		return false, nil
 	}
+	if s.holdsLog.Swap(false) && s.o.OnLogRead != nil {
+		s.o.OnLogRead()
+	}
 	return err == nil && s.finishTakeover() || worked, err
 }
 

@@ -131,6 +131,8 @@ type Options struct {
 	// AwaitSink, if set, waits until Sink.Deliver would not block for other replicas. A schedule calls
 	// it before it takes a turn, which it would keep from others during that wait.
 	AwaitSink func()
+	// OnLogRead, if set, tells the caller of NeedsLogBelow to ask again. It must not block.
+	OnLogRead func()
 	// OnFailure is called once when the loop stops because a step failed.
 	OnFailure func(err error)
 
@@ -255,6 +257,7 @@ type Schedule struct {
 	jobs      sync.WaitGroup // at most one load, one sort and one build of the filter
 
 	isBuildingFilter atomic.Bool
+	holdsLog         atomic.Bool // see NeedsLogBelow
 
 	quotedIDs atomic.Bool // set when the index is recovered
 

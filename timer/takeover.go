@@ -38,8 +38,18 @@ func (s *Schedule) IndexLag() int64 {
 	return lag
 }
 
-// isFarBehind reports whether the schedule follows, and a catch-up would take long.
-func (s *Schedule) isFarBehind() bool { return s.isFollower() && s.IndexLag() > s.shortLagMax() }
+// isFarBehind reports whether the schedule follows, and a catch-up may take long. Even a short step
+// can wait for an index that other topics have filled.
+func (s *Schedule) isFarBehind() bool {
+	if !s.isFollower() {
+		return false
+	}
+	if !s.step.TryLock() {
+		return true
+	}
+	s.step.Unlock()
+	return s.IndexLag() > s.shortLagMax()
+}
 
 func (s *Schedule) isFollower() bool {
 	s.progress.Lock()
@@ -48,9 +58,15 @@ func (s *Schedule) isFollower() bool {
 }
 
 // NeedsLogBelow reports whether a follower has yet to read deliveries below an offset of the
-// partition log, which must then be neither deleted nor compacted. It never waits for a step.
+// partition log, which must then be neither deleted nor compacted. If so, a later step calls
+// Options.OnLogRead. It never waits for a step.
 func (s *Schedule) NeedsLogBelow(to Offset) bool {
-	return s.isFollower() && Offset(s.committedTo.Load()) < to
+	needs := s.isFollower() && Offset(s.committedTo.Load()) < to
+	if needs {
+		s.holdsLog.Store(true)
+		s.wakeLoop()
+	}
+	return needs
 }
 
 // ExpectPause reports a follower's batch that pauses or resumes deliveries, and ends at a staging

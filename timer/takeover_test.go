@@ -62,14 +62,18 @@ func TestATakeoverEndsWithTheLeadership(t *testing.T) {
 	}
 }
 
-// The test holds the step lock, as a long catch-up does.
+// The test holds the step lock, as a long catch-up does, or a short one while other topics stall the index.
 func TestALongCatchUpHoldsUpNoElectionAndNoCheckpoint(t *testing.T) {
-	w := electLaggard(t, 1000, func(*fixture) {})
+	w := newFixture(t, Options{Replicated: true, Recoveries: NewRecoveries(0)})
+	w.must(w.s.Follow(0, 0))
+	w.stageNamed(1)
 	w.s.step.Lock()
 	done := make(chan error, 1)
 	go func() {
+		err := w.s.Prepare()
+		w.s.Lead(0)
 		w.s.Resign()
-		err := errors.Join(w.s.Follow(w.staging.End(), 0), w.s.Checkpoint(false), w.s.Prepare())
+		err = errors.Join(err, w.s.Follow(w.staging.End(), 0), w.s.Checkpoint(false), w.s.Prepare())
 		w.s.Lead(0)
 		done <- err
 	}()
@@ -145,5 +149,17 @@ func TestDeliveriesThatAreDeletedAfterACatchUpStayDelivered(t *testing.T) {
 		if n := w.follow().Pending(); n != 1 {
 			t.Errorf("with %d durable changes, %d records are pending, want 1", changes, n)
 		}
+	}
+}
+
+func TestAFollowerReportsWhenItHasReadTheLog(t *testing.T) {
+	calls := 0
+	w := newFixture(t, Options{Replicated: true, OnLogRead: func() { calls++ }})
+	w.must(w.s.Follow(0, 0))
+	w.plain()
+	w.commit()
+	needed := w.s.NeedsLogBelow(1)
+	if w.idle(); !needed || w.s.NeedsLogBelow(1) || calls != 1 {
+		t.Errorf("the log was needed: %v; %d calls, want 1", needed, calls)
 	}
 }

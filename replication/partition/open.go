@@ -339,6 +339,7 @@ func (p *Partition) openSchedule(l *log.Log, spec *Spec) (*stagingState, error) 
 		LastDeliveryMs: last,
 		ChargeRun:      p.node.ChargeRun,
 		OnNowDone:      p.onNowDone,
+		OnLogRead:      func() { p.node.RequestCheckpoint(p) },
 		OnRebuild:      spec.reportRead,
 		OnFailure:      p.scheduleFailed,
 		Replicated:     p.isReplica(),
