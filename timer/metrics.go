@@ -57,7 +57,7 @@ type counters struct {
 	replaced, expired, moved            atomic.Int64
 	rebuilds, rebuiltRecords            atomic.Int64
 	rebuildNanos                        atomic.Int64
-	paused                              atomic.Bool
+	paused, hasDeferred                 atomic.Bool
 	windowLength, windowBytes, inFlight atomic.Int64
 	lateness                            [len(LatenessBucketsMs) + 1]atomic.Int64
 	latenessSumMicros                   atomic.Int64

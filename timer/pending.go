@@ -40,7 +40,7 @@ func (s *Schedule) FirstDue() (due UnixMs, ok bool, err error) {
 		return 0, false, nil
 	}
 	from := entry.MinKey
-	if s.stats.inFlight.Load() > 0 {
+	if s.stats.inFlight.Load() > 0 || s.stats.hasDeferred.Load() {
 		from = entry.FirstKeyAt(next)
 	}
 	first, err := s.Summary().First(from)

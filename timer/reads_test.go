@@ -118,13 +118,18 @@ func TestAFollowerMakesNoPointReadsForDeliveries(t *testing.T) {
 
 func TestACommittedRunIsKnownWithoutItsFlag(t *testing.T) {
 	w := newFixture(t, Options{})
+	w.stage(5000)
 	w.stageRecurring(1)
+	delete(w.due, valueOf(0)) // Both records have this value.
 	w.advance(1000)
 	w.commandErr = errDiskFull
 	w.idle()
 	e, _, err := w.s.LookupID(valueOf(0))
 	if w.must(err); e.Flags.Has(entry.Committed) || !w.s.Delivering([]entry.Entry{e})[0] {
 		t.Errorf("the flag is stored, or the run counts as undelivered: %s", formatEntry(e))
+	}
+	if due, _, _ := w.s.FirstDue(); due != testNow+5000 {
+		t.Errorf("the first due time is in %d ms, want 5000", due-testNow)
 	}
 	rule := w.s.step.deferred.entries[e.Position].recur
 	if next, ok := w.s.nextRun(e, e.Due, rule); !ok || next.Occurrence != 1 {

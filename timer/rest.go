@@ -23,36 +23,39 @@ const (
 type rest struct {
 	isOn, isFollower bool
 	since            ends // what the index had when the rest began
-	// from and to enclose the last run of staged batches that may wait.
+	// from and to enclose the last run of staged batches that may wait. None is due before due.
 	from, to Offset
+	due      UnixMs
 	// busyUntil is a Clock.Elapsed time that each step with work moves ahead by restTime.
 	busyUntil time.Duration
 }
 
 // covers reports whether all that is committed below hw may wait. hasDelivery is set if that may
 // include a delivery.
-func (r *rest) covers(hw ends, hasDelivery bool) bool {
+func (r *rest) covers(hw ends, hasDelivery bool, now UnixMs) bool {
 	records := hw.staging - r.since.staging
 	if hasDelivery {
 		records += hw.partitionLog - r.since.partitionLog
 	}
-	mayWait := r.isFollower || !hasDelivery && r.from <= r.since.staging && hw.staging <= r.to
+	isInRun := r.from <= r.since.staging && hw.staging <= r.to
+	hasTime := r.due > now.Add(restLead)
+	mayWait := r.isFollower || !hasDelivery && isInRun && hasTime
 	return r.isOn && mayWait && records <= restRecordsMax
 }
 
 // Staged reports a produced batch at [base, end) for which the partition needs no prompt count.
 // Like Fence, it is called under the lock of the append. now is the append time.
 func (s *Schedule) Staged(base, end Offset, info *staging.Info, now UnixMs) {
-	isSoon, hasCutoffs := info.MinDue < now.Add(restLead), info.Voids&staging.VoidsHere != 0
-	if isSoon || hasCutoffs {
+	if info.Voids&staging.VoidsHere != 0 { // Queues wait for its cutoffs.
 		return
 	}
 	s.watermarkMu.Lock()
 	defer s.watermarkMu.Unlock()
-	if s.rest.to != base {
-		s.rest.from = base
+	r := &s.rest
+	if r.to != base || r.due <= now.Add(restLead) {
+		r.from, r.due = base, info.MinDue
 	}
-	s.rest.to = end
+	r.to, r.due = end, min(r.due, info.MinDue)
 }
 
 // beginRest follows a step of the loop, and reports whether the loop rests. A quiet schedule never
@@ -85,14 +88,14 @@ func (s *Schedule) StepUnlessResting() (worked bool, err error) {
 	select {
 	case <-s.wake:
 	default:
-		if now := s.wall(); now < s.restsUntil && now < s.wakeAt() {
+		if now := s.wall(); s.restBegan <= now && now < min(s.restBegan.Add(restTime), s.wakeAt()) {
 			return false, nil
 		}
 	}
 	s.endRest()
 	worked, err = s.Step()
-	if s.restsUntil = 0; s.beginRest(worked) {
-		s.restsUntil = s.wall().Add(restTime)
+	if s.restBegan = 0; s.beginRest(worked) {
+		s.restBegan = s.wall()
 	}
 	return worked, err
 }

@@ -100,6 +100,10 @@ func TestBatchesThatDoNotWaitForARest(t *testing.T) {
 				w.must(err)
 			}
 		},
+		"a slow commit": func(w *fixture) {
+			w.stageTimeout(305)
+			w.advance(9)
+		},
 		"a batch after a quiet time": func(w *fixture) {
 			for range 2 {
 				w.advance(1000)

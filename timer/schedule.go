@@ -274,8 +274,8 @@ type Schedule struct {
 	lastMs      atomic.Int64 // greatest timestamp of a delivery; set by steps
 	stats       counters
 
-	rest       rest
-	restsUntil UnixMs // only for StepUnlessResting
+	rest      rest
+	restBegan UnixMs // only for StepUnlessResting
 
 	wake    task.Signal   // wakes the loop
 	stepped task.Signal   // wakes AwaitIdle after a step
@@ -420,11 +420,11 @@ func (s *Schedule) Advance(stagingHW, partitionHW Offset) {
 	raise(&s.partitionHW, partitionHW)
 	hw := ends{Offset(s.stagingHW.Load()), Offset(s.partitionHW.Load())}
 	hasDelivery := int64(hw.partitionLog) >= s.nextCommit.Load()
-	mayWait := s.rest.covers(hw, hasDelivery)
+	resting := s.rest
 	s.watermarkMu.Unlock()
 	switch {
 	case !staged && !hasDelivery:
-	case !mayWait:
+	case !resting.covers(hw, hasDelivery, s.wall()):
 		s.wakeLoop()
 	case s.limits.Paths != nil:
 		s.limits.Paths.Rests.Add(1)

@@ -198,6 +198,7 @@ func (s *Schedule) publish(now UnixMs, worked bool) {
 	s.stats.windowLength.Store(int64(st.window.Len()))
 	s.stats.windowBytes.Store(st.window.Bytes())
 	s.stats.inFlight.Store(int64(st.window.InFlight()))
+	s.stats.hasDeferred.Store(len(st.deferred.entries) > 0)
 	s.publishIdle(nextDue)
 	st.wakeAt = s.nextWake(now)
 	// Store nextCommit before loading partitionHW. Advance does the opposite, so at least one side
