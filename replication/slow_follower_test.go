@@ -140,8 +140,12 @@ func TestRunningFollowerWithAStuckIndex(t *testing.T) {
 		send(0, thousand...)
 	}
 	began := time.Now()
-	if send(0, slices.Repeat(thousand, 10)...); time.Since(began) < 1000*timer.RecordDelayMax {
-		t.Errorf("a batch was accepted after %v", time.Since(began))
+	var producers sync.WaitGroup
+	for range 8 { // Each would wait for an eighth of the time if they did not share one rate.
+		producers.Go(func() { send(0, slices.Repeat(thousand, 3)...) })
+	}
+	if producers.Wait(); time.Since(began) < 12_000*timer.RecordDelayMax/10 {
+		t.Errorf("24,000 records were accepted after %v", time.Since(began))
 	}
 	for release(); delay() > 0; {
 		send(1, rec{value: "plain"})

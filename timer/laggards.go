@@ -14,7 +14,7 @@ import (
 
 const (
 	// RecordDelayMax bounds the delay for one staged record. An index that stands still thus slows
-	// producers down, but does not make their requests time out.
+	// producers down, but does not stop them.
 	RecordDelayMax = 500 * time.Microsecond
 	// DelayedTopicsMax bounds the topics for which a node asks for a delay.
 	DelayedTopicsMax = 128

@@ -94,7 +94,7 @@ func (p *Partition) Append(
 		return nil, err
 	}
 	if st.kind == progress.Staging {
-		p.awaitFollowers(ctx, raw.Count())
+		p.awaitFollowers(ctx, &st)
 		if err := p.node.Validator.AwaitStaging(ctx, &st.limits); err != nil {
 			return nil, err
 		}

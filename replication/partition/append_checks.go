@@ -37,6 +37,7 @@ type appendState struct {
 	// hasScheduleHeaders is set for any control header except a message ID. That includes
 	// cancellations.
 	hasScheduleHeaders bool
+	scheduled          int          // the records with such headers
 	txnStaged          bool         // the batch is transactional and has control headers
 	onlyCancels        bool         // every record is a cancellation
 	mixed              bool         // the batch has both scheduled and plain records
@@ -164,7 +165,7 @@ func (p *Partition) scanRecords(
 // route chooses the log from the batch's control headers. Duplicate message IDs can still redirect
 // the batch to the staging log: see deduplicateLocked.
 func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, st *appendState) {
-	st.misspelled = sum.Misspelled
+	st.misspelled, st.scheduled = sum.Misspelled, sum.Schedules
 	st.hasScheduleHeaders = sum.Schedules > 0
 	st.onlyCancels = sum.Cancels == sum.Records && sum.Schedules == sum.Records
 	st.txnStaged = b.IsTransactional() && sum.Control > 0

@@ -92,6 +92,7 @@ type Node struct {
 	CommitHold CommitHold
 
 	overlaps  atomic.Int32 // the used part of overlapBudget
+	delayed   atomic.Int32 // the producers in awaitFollowers
 	rejected  rejections
 	activity  activity
 	canceller atomic.Pointer[JobCanceller]

@@ -53,7 +53,8 @@ const originGatesMax = 1024
 // Only the goroutine that calls Append for the connection may call its exported methods.
 type Origin struct {
 	deferred deferredCommit
-	worked   atomic.Int64 // the nanoseconds that TakeWork returns next
+	worked   atomic.Int64  // the nanoseconds that TakeWork returns next
+	delayed  time.Duration // by awaitFollowers, since the last Wait
 
 	gates      map[*Partition]*originGate // allocated on first use
 	overlapped []*Overlapped              // since the last Wait; the request's size bounds it
@@ -122,7 +123,7 @@ func (o *Origin) Wait() []*Overlapped {
 	for _, a := range all {
 		<-a.done
 	}
-	o.overlapped = nil
+	o.overlapped, o.delayed = nil, 0
 	return all
 }
 

@@ -263,18 +263,30 @@ func (p *Partition) Follow() error {
 	return nil
 }
 
-// batchDelayMax bounds the wait of awaitFollowers.
-const batchDelayMax = 2 * time.Second
+// requestDelayMax bounds the waits of awaitFollowers in one request, so that a client with five
+// requests in flight does not time out.
+const requestDelayMax = 4 * time.Second
 
-// awaitFollowers delays a batch of staged records while a follower's index is far behind. It runs
-// on the connection's goroutine, so that the delays of a producer's batches add up.
-func (p *Partition) awaitFollowers(ctx context.Context, records int) {
+// awaitFollowers delays a batch of scheduled records while a follower's index is far behind. It
+// runs on the connection's goroutine, so that the delays of a producer's batches add up. The
+// producers that wait on this node share one rate.
+func (p *Partition) awaitFollowers(ctx context.Context, st *appendState) {
 	if !p.isReplica() || p.node.Manual {
 		return
 	}
-	if d := min(p.group().ProducerDelay(p.topic), timer.RecordDelayMax); d > 0 {
-		task.Sleep(p.node.Clock, min(time.Duration(records)*d, batchDelayMax), ctx.Done())
+	each := min(p.group().ProducerDelay(p.topic), timer.RecordDelayMax)
+	if each <= 0 {
+		return
 	}
+	producers := p.node.delayed.Add(1)
+	defer p.node.delayed.Add(-1)
+	d := min(each*time.Duration(st.scheduled)*time.Duration(producers), requestDelayMax)
+	if o := st.options.Origin; o != nil {
+		d = min(d, requestDelayMax-o.delayed)
+		o.delayed += d
+		o.startCommit()
+	}
+	task.Sleep(p.node.Clock, d, ctx.Done())
 }
 
 // uncommittedError returns the reason why a wait for a commit failed.
