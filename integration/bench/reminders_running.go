@@ -84,18 +84,38 @@ func (b *bench) fillIDs(
 		records: records, size: scheduleBytes, byKey: true,
 		assign: func(i int, r *kgo.Record) { nameRecord(r, first+i, "24h") },
 	})
+	err = errors.Join(err, awaitIndexes(ctx, t.nodes()))
 	return float64(records) / time.Since(began).Seconds(), err
 }
 
 // indexReads returns the point reads of all nodes. ok is false if the binary does not count them.
 func (t *target) indexReads() (sum float64, ok bool) {
-	for _, n := range t.nodes() {
+	return sumMetric(t.nodes(), seriesIndexReads)
+}
+
+const seriesIndexReads = "chronos_schedule_index_reads_total"
+
+// awaitIndexes waits until no index lags. A binary that does not report its lag is spared the wait.
+func awaitIndexes(ctx context.Context, nodes []*target) error {
+	const fewRecords = 1000 // They may wait to share a change.
+	for {
+		if lag, _ := sumMetric(nodes, "chronos_schedule_index_lag_records"); lag < fewRecords {
+			return nil
+		}
+		if err := wait(ctx, 20*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+func sumMetric(nodes []*target, name string) (sum float64, ok bool) {
+	for _, n := range nodes {
 		m, err := harness.Scrape(n.web)
 		if err != nil {
 			return 0, false
 		}
-		reads, err := m.Sum("chronos_schedule_index_reads_total")
-		if sum += reads; err != nil {
+		value, err := m.Sum(name)
+		if sum += value; err != nil {
 			return 0, false
 		}
 	}
@@ -162,9 +182,7 @@ func (b *bench) runFailoverAfterBurst(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	if reads, ok := t.indexReads(); ok {
-		b.record(metricPointReads, (reads-readsBefore)/float64(crons), unitRatio)
-	}
+	victimReads, _ := sumMetric([]*target{victim}, seriesIndexReads)
 	began := time.Now()
 	victim.Kill()
 	took, err := b.timeAcks(ctx, cl, l.byNode[node], began)
@@ -174,5 +192,10 @@ func (b *bench) runFailoverAfterBurst(ctx context.Context, t *target) error {
 	b.record(metricRate, late.rate(), unitRate)
 	b.recordTime(metricAcked, slices.Max(took))
 	b.record(metricFailoverToBurst, slices.Max(took).Seconds()/late.max.Seconds(), unitRatio)
-	return nil
+	others := slices.DeleteFunc(slices.Clone(t.brokers), func(n *target) bool { return n == victim })
+	err = awaitIndexes(ctx, others)
+	if reads, ok := sumMetric(others, seriesIndexReads); ok {
+		b.record(metricPointReads, (reads+victimReads-readsBefore)/float64(crons), unitRatio)
+	}
+	return err
 }

@@ -122,7 +122,7 @@ func (b *bench) measureTimeouts(
 	err = errors.Join(err, b.fill(ctx, t, topic.name, fillSpec{
 		records: rounds * roundRecords, size: scheduleBytes, byKey: true,
 		assign: p.generator(ctx, topic),
-	}))
+	}), awaitIndexes(ctx, t.nodes()))
 	if err != nil {
 		return 0, err
 	}
