@@ -88,13 +88,17 @@ func (s *Schedule) StepUnlessResting() (worked bool, err error) {
 	select {
 	case <-s.wake:
 	default:
-		if now := s.wall(); s.restBegan <= now && now < min(s.restBegan.Add(restTime), s.wakeAt()) {
+		// The loop's wake time is rounded up to a tick, for which a simulation does not wait.
+		end := min(s.restBegan.Add(restTime), s.wakeAt()-UnixMs(s.o.TickMs-1))
+		if now := s.wall(); s.restBegan <= now && now < end {
 			return false, nil
 		}
 	}
 	s.endRest()
 	worked, err = s.Step()
-	if s.restBegan = 0; s.beginRest(worked) {
+	// Nor does a simulation wait for the poll that finds the clock trusted, or the disk free again.
+	polls := !s.o.ClockTrusted() || !s.o.HasRoom()
+	if s.restBegan = 0; !polls && s.beginRest(worked) {
 		s.restBegan = s.wall()
 	}
 	return worked, err

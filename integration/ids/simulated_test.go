@@ -37,6 +37,8 @@ const (
 )
 
 func TestSimulatedQueues(t *testing.T) {
+	var takeovers atomic.Int64
+	t.Cleanup(func() { t.Log(takeovers.Load(), "takeovers in the background") }) // They depend on real time.
 	for seed := range seeds.First(cmp.Or(*seedCount, seedBlock)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
@@ -47,7 +49,7 @@ func TestSimulatedQueues(t *testing.T) {
 			if s.cleanings.Load() == 0 || r.has(tiering) && len(s.store.Keys("")) < 2*partitions {
 				t.Errorf("seed %d %v has not cleaned or tiered its logs", seed, r.features)
 			}
-			if t.Log(s.paths.Rests.Load(), "rests,", s.paths.Takeovers.Load(), "takeovers"); s.isTight() && s.paths.Rests.Load() == 0 {
+			if takeovers.Add(s.paths.Takeovers.Load()); s.isTight() && s.paths.Rests.Load() == 0 {
 				t.Errorf("seed %d %v has shared no change of the index", seed, r.features)
 			}
 		})

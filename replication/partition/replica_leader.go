@@ -284,7 +284,6 @@ func (p *Partition) awaitFollowers(ctx context.Context, st *appendState) {
 	if o := st.options.Origin; o != nil {
 		d = min(d, requestDelayMax-o.delayed)
 		o.delayed += d
-		o.startCommit()
 	}
 	task.Sleep(p.node.Clock, d, ctx.Done())
 }
