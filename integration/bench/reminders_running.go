@@ -55,6 +55,8 @@ func (b *bench) runningRows() []row {
 		one(fewer, 0, timeouts(recent.open, recent)),
 		node,
 		one("timeouts, three brokers", clusterSize, timeouts(o.timeoutsPending, recent)),
+		one("cancellations of unknown IDs", 0, b.runUnknownCancellations,
+			absolute(metricPeak, 500e6), absolute(metricOtherTimer, 0.05)),
 		one("IDs after a restart", 0, b.runIDsAfterRestart,
 			absolute(metricFirstToBefore, 0.2), absolute(metricLaterToBefore, 0.8)),
 		one("failover after a burst of crons", clusterSize, b.runFailoverAfterBurst,

@@ -156,3 +156,37 @@ func (b *bench) runPeerTimeouts(ctx context.Context, t *target) error {
 	b.recordThroughput(sample{records: float64(r.Jobs), elapsed: r.Elapsed, used: used})
 	return err
 }
+
+// runUnknownCancellations measures another topic's timers during a flood of cancellations that
+// match nothing.
+func (b *bench) runUnknownCancellations(ctx context.Context, t *target) error {
+	records := b.reminders.timeoutsPending
+	pending := records / openOneIn
+	topic, err := b.newStagedTopic(ctx, t, runningPartitions)
+	if err == nil {
+		_, err = b.fillIDs(ctx, t, topic, 0, pending)
+	}
+	if err != nil {
+		return err
+	}
+	timers, err := startDelayedTraffic(ctx, t, otherTimerRate, otherTimerDelay)
+	if err != nil {
+		return err
+	}
+	err = wait(ctx, burstQuiet)
+	began := time.Now()
+	err = errors.Join(err, b.fill(ctx, t, topic, fillSpec{
+		records: records, size: scheduleBytes, byKey: true,
+		assign: func(i int, r *kgo.Record) { nameRecord(r, pending+i, "") },
+	}))
+	ended := time.Now()
+	m, timersErr := timers.end()
+	during, ok := between(m.Received, began, ended)
+	if err = errors.Join(err, timersErr); err == nil && !ok {
+		err = errors.New("no timer of the other topic was due during the flood")
+	}
+	b.record(metricRate, float64(records)/ended.Sub(began).Seconds(), unitRate)
+	b.recordTime(metricOtherTimer, during.p99)
+	return errors.Join(err, m.check(), b.recordPeak(t, ""),
+		b.checkCounts(ctx, t, topic, 0, runningPartitions+pending))
+}
