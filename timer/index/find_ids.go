@@ -115,12 +115,13 @@ func (ix *Pebble) readMissed(
 	return errors.Join(err, it.Close())
 }
 
-// writeThrough passes the IDs of a committed change to the recent IDs.
+// writeThrough passes the IDs of a committed change to the recent IDs. A recurring record only
+// loses its place there, because it is seldom cancelled, and needs further reads then.
 func (ix *Pebble) writeThrough(generation uint64, ids []IDMapping) {
 	var key, value [usualKeyBytes]byte
 	for i := range ids {
 		v := value[:0]
-		if !ids[i].Deleted {
+		if !ids[i].Deleted && !ids[i].Flags.Has(entry.Recurs) {
 			v = appendIDValue(v, &ids[i])
 		}
 		ix.recent.change(recentKey(key[:0], generation, ids[i].ID), v)

@@ -69,7 +69,7 @@ func (r *recentIDs) remember(key, value []byte, version uint64) {
 	}
 }
 
-// change is called after the database has stored a value, or has deleted the key if that is empty.
+// change is called after the database has changed a key. An empty value only frees its place.
 func (r *recentIDs) change(key, value []byte) {
 	r.Lock()
 	defer r.Unlock()
@@ -108,8 +108,8 @@ func (b *bucket) add(key, value []byte) {
 	if size > bucketBytes {
 		return
 	}
-	if b.items == nil {
-		b.items = make([]byte, 0, bucketBytes)
+	if n := min(len(b.items)+size, bucketBytes); n > cap(b.items) { // Few IDs take little memory.
+		b.items = append(make([]byte, 0, 1<<bits.Len(uint(n-1))), b.items...)
 	}
 	for len(b.items)-evicted+size > bucketBytes {
 		_, all := itemBytes(b.items[evicted:])
