@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
@@ -90,10 +89,6 @@ func optionsOf(d *database) *pebble.Options {
 		},
 	}
 	o.Experimental.CompactionScheduler = d.compactions
-	// Compression saves only a fifth, which pays only in the last level, whose files stay.
-	compression, last := pebble.DBCompressionNone, len(o.Levels)-1
-	compression.Levels[last] = sstable.SnappyCompression
-	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return compression })
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = fileFilter{filterBits}
 		o.TargetFileSizes[i] = min(int64(fileBytesMin)<<i, fileBytesMax)
