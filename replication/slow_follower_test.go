@@ -24,7 +24,8 @@ var tightLimits = timer.Limits{
 }
 
 func startTightTrio(t *testing.T) *trio {
-	return startTrioBy(t, 1, TopicSpec{Partitions: 1}, func(o *Options, _ *cluster.Limits) { o.ScheduleLimits = tightLimits })
+	return startTrioBy(t, 1, TopicSpec{Partitions: 1},
+		func(o *Options, _ *cluster.Limits) { o.ScheduleLimits = tightLimits })
 }
 
 func TestASlowFollowerDelaysOnlyItsTopic(t *testing.T) {

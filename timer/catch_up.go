@@ -161,7 +161,7 @@ func (c *catchUpReplay) staged(b batch.Batch) error {
 
 // settlement replays a settlement, which lists delivered positions. Their entries must be gone with
 // the change that advances past it, because no later recovery reads it again, and the deliveries
-// may be deleted before the index flushes. If some are deleted already, the list stands in for them.
+// may be deleted before the index flushes. If some are deleted already, the list replaces them.
 func (c *catchUpReplay) settlement(b batch.Batch) error {
 	settled, err := staging.ReadSettlement(b)
 	if err != nil {

@@ -79,7 +79,7 @@ type Info struct {
 	Untrusted           int    // records staged under an untrusted clock
 	Plain               int    // records that go directly to the partition log
 	MaxDue              UnixMs // latest due time
-	MinDue              UnixMs // earliest due time of a record that will be delivered; only Stage sets it
+	MinDue              UnixMs // earliest due time of a record to deliver; only Stage sets it
 	// IDHashes holds the hashes of the schedule IDs that the records use or cancel. Pass it to
 	// Schedule.Fence when the batch takes effect.
 	IDHashes []uint64
