@@ -2,6 +2,7 @@ package timer
 
 import (
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
@@ -138,5 +139,24 @@ func TestACommittedRunIsKnownWithoutItsFlag(t *testing.T) {
 	w.restart()
 	if w.idle(); len(w.delivered()) != 1 {
 		t.Errorf("%d runs after a restart, want 1", len(w.delivered()))
+	}
+}
+
+func TestAFollowerCrossesTombstonesOnlyWhenItHasTime(t *testing.T) {
+	w := newFixture(t, Options{})
+	w.stageNamed(lowEvery)
+	follower := w.follow()
+	w.advance(1000)
+	w.idle()
+	delivered := ends{w.staging.End(), w.partitionLog.End()}
+	w.stage(slices.Repeat([]UnixMs{60_000}, 1000)...)
+	w.commit()
+	follower.Advance(w.staging.End(), w.partitionLog.End())
+	follower.progress.takeover = takeover{isOn: true, to: delivered} // This ends the catch-up early.
+	w.must(follower.CatchUp())
+	behind := follower.Low().Due
+	follower.progress.takeover = takeover{}
+	if w.must(follower.CatchUp()); behind > testNow+1000 || follower.Low().Due != testNow+61_000 {
+		t.Errorf("the bound is at %d ms while behind, and then at %d ms", behind-testNow, follower.Low().Due-testNow)
 	}
 }

@@ -212,10 +212,11 @@ func (s *Schedule) catchUpAgain() (worked bool, err error) {
 }
 
 // refreshLow advances Applied.Low, so that the first load after an election does not scan Pebble's
-// tombstones of all removed entries.
+// tombstones of all removed entries. That scan would make following dearer than leading, so it is
+// left out while the follower is behind.
 func (s *Schedule) refreshLow() error {
 	st := &s.step
-	if st.follower.removed < lowEvery {
+	if st.follower.removed < lowEvery || s.IndexLag() > s.shortLagMax() {
 		return nil
 	}
 	low := entry.MaxKey
