@@ -146,7 +146,7 @@ func (m *Manager) CheckIndex(scratch string) (err error) {
 	for _, p := range m.partitions() {
 		err := p.AwaitSchedule(context.Background()) // Until then, the index may lag behind the logs.
 		if s := p.Schedule(); err == nil && s != nil && m.o.ScheduleLimits.BusySteps > 0 {
-			_, err = s.Step() // It may be resting.
+			err = errors.Join(s.CatchUp(), s.UpdateIndex(context.Background(), "")) // It may be resting.
 		}
 		if err == nil {
 			err = p.CheckIndex(rebuilt)

@@ -137,16 +137,16 @@ func TestRunningFollowerWithAStuckIndex(t *testing.T) {
 	disks[slow].Add(vfs.Fault{
 		Op: vfs.OpAny, If: func(path string) bool { return strings.HasSuffix(path, ".sst") }, Before: func(string) { <-stuck },
 	})
-	for delay() < timer.RecordDelayMax/10 {
+	for delay() < timer.RecordDelayMax/2 {
 		send(0, thousand...)
 	}
 	began := time.Now()
 	var producers sync.WaitGroup
 	for range 8 { // Each would wait for an eighth of the time if they did not share one rate.
-		producers.Go(func() { send(0, slices.Repeat(thousand, 3)...) })
+		producers.Go(func() { send(1, thousand...) })
 	}
-	if producers.Wait(); time.Since(began) < 12_000*timer.RecordDelayMax/10 {
-		t.Errorf("24,000 records were accepted after %v", time.Since(began))
+	if producers.Wait(); time.Since(began) < 4000*timer.RecordDelayMax/2 {
+		t.Errorf("8,000 records were accepted after %v", time.Since(began))
 	}
 	for release(); delay() > 0; {
 		send(1, rec{value: "plain"})

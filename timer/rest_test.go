@@ -66,6 +66,10 @@ func TestRestsDelayOnlyTheIndex(t *testing.T) {
 			case roll < 200 && w.due[victim] > w.s.wall():
 				w.cancelTimeout(victim)
 			}
+			for range 3 * rng.IntN(2) { // The loop falls asleep before a slow commit.
+				_, err := w.s.StepUnlessResting()
+				w.must(err)
+			}
 			w.runLoop()
 			endsAt = append(endsAt, w.staging.End())
 			if future != nil && w.outcomes(future) == nil || w.s.Stats().InFlight > 0 {
