@@ -95,7 +95,8 @@ func (c *cluster) compare() {
 			if err = errors.Join(err, n.fs.RemoveAll(scratchDir)); err != nil || n.killing || n.diskFailed() {
 				return err
 			}
-			return errors.Join(same(n.m), c.checkBytes(n), n.m.CheckIndex(scratchDir))
+			// CheckIndex comes first, because it applies the batches that wait for a rest.
+			return errors.Join(n.m.CheckIndex(scratchDir), same(n.m), c.checkBytes(n))
 		})
 		if survived && w.oneIn(3) {
 			c.probe(n, same)
