@@ -91,7 +91,10 @@ func (c *cluster) compare() {
 	w.mustLive(c.checkBytes(c.serving))
 	for _, n := range c.others() {
 		survived := c.on(n, func() error {
-			_, err := n.m.DeliverOnce()
+			worked, err := n.m.DeliverOnce()
+			if worked && err == nil { // An abandoned takeover ends at its own offsets, and the loop steps again.
+				_, err = n.m.DeliverOnce()
+			}
 			if err = errors.Join(err, n.fs.RemoveAll(scratchDir)); err != nil || n.killing || n.diskFailed() {
 				return err
 			}
