@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"context"
 	"cmp"
 	"errors"
 	"fmt"
@@ -40,6 +41,10 @@ func derivedOf(m *replication.Manager, w *world, i int32) (d derived, err error)
 	if p.Schedule() == nil {
 		return d, nil
 	}
+	// As for every reader of the index, this applies the batches that wait for a rest.
+	if err := p.Schedule().UpdateIndex(context.Background(), ""); err != nil {
+		return d, err
+	}
 	return d, p.Schedule().Dump(func(e entry.Entry) bool {
 		e.At = 0 // Byte positions differ, because each replica cleans its staging log independently.
 		d.pending = append(d.pending, e)
@@ -74,7 +79,7 @@ func (c *cluster) compare() {
 	for i := range leader {
 		var err error
 		leader[i], err = derivedOf(w.m, w, int32(i))
-		w.must(err)
+		w.mustLive(err)
 	}
 	same := func(m *replication.Manager) error {
 		for i := range leader {
