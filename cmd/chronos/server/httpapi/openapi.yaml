@@ -17,13 +17,23 @@ info:
     rejects a request with an unknown field. A response about pending records has the server's time
     in the Chronos-Time-Ms header.
 servers:
-  - url: http://127.0.0.1:8080
+  - url: /
+tags:
+  - { name: schedules, description: Pending records and their history }
+  - { name: topics, description: Topics and their records }
+  - { name: queues, description: Queues and other share groups }
+  - { name: workers, description: Receiving and settling jobs }
+  - { name: groups, description: Consumer groups }
+  - { name: cluster, description: "Brokers, replicas and the clock" }
+  - { name: backups, description: Backups and restores }
+  - { name: security, description: "Users, ACLs and sessions" }
 security: [{}, { password: [] }, { token: [] }, { certificate: [] }, { session: [] }]
 
 paths:
   /v1/openapi.yaml:
     get:
       operationId: getDescription
+      tags: [cluster]
       x-permission: None
       summary: Get this OpenAPI document
       responses:
@@ -34,6 +44,7 @@ paths:
   /v1/schedules:
     get:
       operationId: listSchedules
+      tags: [schedules]
       x-permission: Read on the topic; without a topic, only the permitted topics are included
       summary: List pending records
       description: >-
@@ -95,6 +106,7 @@ paths:
   /v1/schedules/count:
     get:
       operationId: countSchedules
+      tags: [schedules]
       x-permission: Describe on the topic; without a topic, only the permitted topics are included
       summary: Count pending records by partition
       description: Reads counters instead of scanning records. next_due takes one index lookup.
@@ -121,6 +133,7 @@ paths:
   /v1/schedules/histogram:
     get:
       operationId: histogramOfSchedules
+      tags: [schedules]
       x-permission: Describe on the topic; without a topic, only the permitted topics are included
       summary: Count pending records by the time until they are due
       parameters:
@@ -148,6 +161,7 @@ paths:
   /v1/schedules/timeline:
     get:
       operationId: timelineOfSchedules
+      tags: [schedules]
       x-permission: Describe on the topic; without a topic, only the permitted topics are included
       summary: Count pending records by topic and due time
       description: >-
@@ -159,9 +173,9 @@ paths:
         - name: from
           in: query
           description: The start of the first bucket; the default is the server's time
-          schema: { $ref: "#/components/schemas/Moment" }
-        - { name: step_ms, in: query, description: The length of a bucket, schema: { type: integer, minimum: 1, default: 60000 } }
-        - { name: buckets, in: query, schema: { type: integer, minimum: 1, maximum: 240, default: 60 } }
+          schema: { $ref: "#/components/schemas/MomentText" }
+        - { name: step_ms, in: query, description: The length of a bucket, schema: { type: integer, format: int64, minimum: 1, default: 60000 } }
+        - { name: buckets, in: query, schema: { type: integer, format: int64, minimum: 1, maximum: 240, default: 60 } }
       responses:
         "200":
           description: The counts
@@ -184,6 +198,7 @@ paths:
   /v1/schedules/matches:
     get:
       operationId: countMatches
+      tags: [schedules]
       x-permission: Read on the topic; without a topic, only the permitted topics are included
       summary: Count the pending records that match a filter
       description: >-
@@ -217,6 +232,7 @@ paths:
   /v1/schedules/preview:
     post:
       operationId: previewSchedule
+      tags: [schedules]
       x-permission: None for an authenticated client; an anonymous client needs Describe on some topic
       summary: Compute the first runs of a schedule
       description: >-
@@ -226,7 +242,7 @@ paths:
         required: true
         content:
           application/json:
-            schema: { $ref: "#/components/schemas/NewSchedule" }
+            schema: { $ref: "#/components/schemas/ScheduleOptions" }
             example: { cron: 30 9 * * MON-FRI, tz: Europe/Berlin, count: 2 }
       responses:
         "200":
@@ -240,6 +256,7 @@ paths:
   /v1/schedules/history:
     get:
       operationId: showHistory
+      tags: [schedules]
       x-permission: >-
         Read on the topic. A queue is included with Describe on its group, and the reasons of a dead job with Read on
         its dead-letter topic
@@ -271,6 +288,7 @@ paths:
   /v1/schedules/jobs:
     get:
       operationId: countCancellableJobs
+      tags: [schedules]
       x-permission: Read on the topic
       summary: Count the jobs in share groups that a cancellation by schedule ID would reach
       description: The parameter topic is required, and so is a schedule ID or its prefix. Nothing is changed.
@@ -297,6 +315,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     get:
       operationId: getSchedule
+      tags: [schedules]
       x-permission: Read on the topic
       summary: Get one pending record with its payload
       responses:
@@ -322,6 +341,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     delete:
       operationId: cancelSchedule
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Cancel one pending record
       responses:
@@ -335,6 +355,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     post:
       operationId: moveSchedule
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Change the due time of one pending record
       requestBody:
@@ -357,6 +378,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     post:
       operationId: deliverNow
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Make one pending record due now
       description: On a recurring record, this uses up the next run. A paused record is not changed.
@@ -371,6 +393,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     post:
       operationId: pauseSchedule
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Pause one recurring record
       description: The record skips its runs until it is resumed, and stays paused if it is declared again.
@@ -381,6 +404,7 @@ paths:
   /v1/schedules/pause:
     post:
       operationId: pauseScheduleById
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Pause one recurring record, by its schedule ID
       description: The record skips its runs until it is resumed, and stays paused if it is declared again.
@@ -401,6 +425,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     post:
       operationId: resumeSchedule
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Resume one recurring record
       description: The record continues with its next regular run, whose time is due_ms.
@@ -411,6 +436,7 @@ paths:
   /v1/schedules/resume:
     post:
       operationId: resumeScheduleById
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Resume one recurring record, by its schedule ID
       description: The record continues with its next regular run, whose time is due_ms.
@@ -431,6 +457,7 @@ paths:
       - { $ref: "#/components/parameters/positionInPath" }
     post:
       operationId: triggerSchedule
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Deliver an extra run of one recurring record
       description: The record's timetable and count do not change, and it may be paused. The run counts toward the caller's quota.
@@ -441,6 +468,7 @@ paths:
   /v1/schedules/trigger:
     post:
       operationId: triggerScheduleById
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Deliver an extra run of one recurring record, by its schedule ID
       description: The record's timetable and count do not change, and it may be paused. The run counts toward the caller's quota.
@@ -457,6 +485,7 @@ paths:
   /v1/schedules/cancel:
     post:
       operationId: cancelMany
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Cancel a topic's matching pending records, one page at a time
       description: >-
@@ -477,6 +506,7 @@ paths:
   /v1/schedules/move:
     post:
       operationId: moveMany
+      tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Change the due time of a topic's matching pending records, one page at a time
       description: >-
@@ -496,6 +526,7 @@ paths:
   /v1/topics:
     get:
       operationId: listTopics
+      tags: [topics]
       x-permission: Describe on each listed topic; bytes needs Describe on the cluster
       summary: List the topics by name
       parameters:
@@ -515,6 +546,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: createTopic
+      tags: [topics]
       x-permission: Create on the topic or on the cluster
       summary: Create a topic
       description: >-
@@ -523,7 +555,7 @@ paths:
         required: true
         content:
           application/json:
-            schema: { $ref: "#/components/schemas/NewTopic" }
+            schema: { $ref: "#/components/schemas/TopicRequest" }
             example: { topic: orders, partitions: 3, configs: { retention.ms: "86400000" } }
       responses:
         "200":
@@ -538,6 +570,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     get:
       operationId: describeTopic
+      tags: [topics]
       x-permission: Describe on the topic; bytes needs Describe on the cluster
       summary: Show a topic and its partitions
       parameters:
@@ -552,6 +585,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     delete:
       operationId: deleteTopic
+      tags: [topics]
       x-permission: Delete on the topic or on the cluster
       summary: Delete a topic with its records, including the pending ones
       responses:
@@ -567,6 +601,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     get:
       operationId: showTopicConfigs
+      tags: [topics]
       x-permission: DescribeConfigs on the topic
       summary: Show the configs of a topic
       responses:
@@ -578,6 +613,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: changeTopicConfigs
+      tags: [topics]
       x-permission: AlterConfigs on the topic
       summary: Change configs of a topic
       description: >-
@@ -601,6 +637,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     get:
       operationId: listRecords
+      tags: [topics]
       x-permission: Read on the topic
       summary: Read committed records, merged over the partitions by timestamp
       description: >-
@@ -613,7 +650,7 @@ paths:
         - name: partition
           in: query
           description: Read only this partition
-          schema: { type: integer, minimum: 0 }
+          schema: { type: integer, format: int64, minimum: 0 }
         - { $ref: "#/components/parameters/limit" }
         - name: from
           in: query
@@ -622,15 +659,15 @@ paths:
         - name: last
           in: query
           description: Return this many of the newest records, whatever limit is, and a cursor at the end
-          schema: { type: integer, minimum: 1, maximum: 1000 }
+          schema: { type: integer, format: int64, minimum: 1, maximum: 1000 }
         - name: offset
           in: query
           description: Begin at this offset; requires partition
-          schema: { type: integer, minimum: 0 }
+          schema: { type: integer, format: int64, minimum: 0 }
         - name: time
           in: query
           description: Begin at the first record of each partition with this timestamp or a later one
-          schema: { $ref: "#/components/schemas/Moment" }
+          schema: { $ref: "#/components/schemas/MomentText" }
         - { $ref: "#/components/parameters/cursor" }
       responses:
         "200":
@@ -641,6 +678,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: produceRecords
+      tags: [topics]
       x-permission: Write on the topic; to auto-create it, also Create on the topic or on the cluster
       summary: Produce one record or a batch
       description: >-
@@ -663,15 +701,7 @@ paths:
             schema:
               oneOf:
                 - { $ref: "#/components/schemas/NewRecord" }
-                - type: object
-                  additionalProperties: false
-                  required: [records]
-                  properties:
-                    records:
-                      type: array
-                      minItems: 1
-                      maxItems: 1000
-                      items: { $ref: "#/components/schemas/NewRecord" }
+                - { $ref: "#/components/schemas/NewRecords" }
             examples:
               one: { value: { value: hello } }
               batch:
@@ -698,6 +728,7 @@ paths:
       - { $ref: "#/components/parameters/offsetInPath" }
     get:
       operationId: showRecord
+      tags: [topics]
       x-permission: Read on the topic
       summary: Show one committed record with its headers
       responses:
@@ -713,6 +744,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: pauseTopic
+      tags: [topics]
       x-permission: Alter on the topic
       summary: Pause the scheduled deliveries of a topic
       responses:
@@ -724,6 +756,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: resumeTopic
+      tags: [topics]
       x-permission: Alter on the topic
       summary: Resume the deliveries of a topic; overdue records are delivered immediately
       responses:
@@ -733,6 +766,7 @@ paths:
   /v1/clock:
     get:
       operationId: showClock
+      tags: [cluster]
       x-permission: Describe on the cluster
       summary: Show the server's clock, and whether a clock jump has paused deliveries
       responses:
@@ -742,6 +776,7 @@ paths:
   /v1/clock/accept:
     post:
       operationId: acceptClock
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Trust the current clock, and deliver the records that are due according to it
       description: If the clock is already trusted, nothing changes and accepted_ms is absent.
@@ -752,6 +787,7 @@ paths:
   /v1/clock/advance:
     post:
       operationId: advanceClock
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Move the clock of a server for tests forward, and deliver the records that become due
       description: >-
@@ -771,6 +807,7 @@ paths:
   /v1/restore:
     get:
       operationId: showRestore
+      tags: [backups]
       x-permission: Describe on the cluster
       summary: Show whether deliveries are held after a restore, and count the overdue records
       description: >-
@@ -780,7 +817,7 @@ paths:
         - name: as_of
           in: query
           description: The default is the server's time, and the value must not be later
-          schema: { $ref: "#/components/schemas/Moment" }
+          schema: { $ref: "#/components/schemas/MomentText" }
         - name: topic
           in: query
           description: Selects the restore of one topic, instead of that of the whole server. Needs Describe on the topic
@@ -803,6 +840,7 @@ paths:
   /v1/restore/finish:
     post:
       operationId: finishRestore
+      tags: [backups]
       x-permission: Alter on the cluster
       summary: Deliver or skip the overdue records, and resume deliveries and retention on all brokers
       description: >-
@@ -827,6 +865,7 @@ paths:
   /v1/restore/topics:
     get:
       operationId: listTopicRestores
+      tags: [backups]
       x-permission: Describe on the cluster. Describe on a topic shows that topic
       summary: List the topics whose restore is unfinished
       responses:
@@ -841,6 +880,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: beginTopicRestore
+      tags: [backups]
       x-permission: Alter on the cluster, and Create and Write on the topic. Read on each group, and AlterConfigs on each configured one
       summary: Reserve the name of a topic that chronos topic restore is about to send
       description: >-
@@ -858,13 +898,13 @@ paths:
                 topic: { type: string }
                 backup: { type: string }
                 source_topic_id: { type: string, pattern: "^[0-9a-fA-F]{32}$" }
-                taken_at_ms: { type: integer, minimum: 1 }
-                leader_epoch: { type: integer, minimum: 1, description: Above every leader epoch in the batches }
-                replication_factor: { type: integer, minimum: 1 }
-                partition_bytes: { type: array, items: { type: integer, minimum: 0 } }
+                taken_at_ms: { type: integer, format: int64, minimum: 1 }
+                leader_epoch: { type: integer, format: int64, minimum: 1, description: Above every leader epoch in the batches }
+                replication_factor: { type: integer, format: int64, minimum: 1 }
+                partition_bytes: { type: array, items: { type: integer, format: int64, minimum: 0 } }
                 configs: { type: object, additionalProperties: { type: string } }
                 defaults: { type: object, additionalProperties: { type: string } }
-                feature_level: { type: integer, minimum: 5, description: The level that the batches need; absent below 5 }
+                feature_level: { type: integer, format: int64, minimum: 5, description: The level that the batches need; absent below 5 }
                 groups: { type: array, items: { type: string, contentEncoding: base64 } }
                 configured_groups: { type: array, items: { type: string, contentEncoding: base64 } }
                 dry_run: { type: boolean }
@@ -879,6 +919,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     delete:
       operationId: abortTopicRestore
+      tags: [backups]
       x-permission: Alter on the cluster, and Create and Write on the topic
       summary: Delete an incoming topic with its files and the groups' positions in it
       responses:
@@ -898,17 +939,18 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: appendRestoredBatches
+      tags: [backups]
       x-permission: Alter on the cluster, and Create and Write on the topic
       summary: Append record batches to one log of an incoming topic, on all its running brokers
       description: >-
         A broker ignores the batches that it has, and all of them if its log ends below from. An empty body only asks for the end.
       parameters:
         - { name: topic_id, in: query, required: true, schema: { type: string, pattern: "^[0-9a-fA-F]{32}$" } }
-        - { name: partition, in: query, required: true, schema: { type: integer, minimum: 0 } }
+        - { name: partition, in: query, required: true, schema: { type: integer, format: int64, minimum: 0 } }
         - { name: log, in: query, required: true, schema: { type: string, enum: [partition, staging] } }
-        - { name: first, in: query, required: true, description: The offset at which the log begins, schema: { type: integer, minimum: 0 } }
-        - { name: from, in: query, required: true, description: The end of the previous batches, schema: { type: integer, minimum: 0 } }
-        - { name: gaps_below, in: query, required: true, description: Compaction may have removed records below it, schema: { type: integer, minimum: 0 } }
+        - { name: first, in: query, required: true, description: The offset at which the log begins, schema: { type: integer, format: int64, minimum: 0 } }
+        - { name: from, in: query, required: true, description: The end of the previous batches, schema: { type: integer, format: int64, minimum: 0 } }
+        - { name: gaps_below, in: query, required: true, description: Compaction may have removed records below it, schema: { type: integer, format: int64, minimum: 0 } }
       requestBody:
         required: true
         content: { application/octet-stream: {} }
@@ -920,7 +962,7 @@ paths:
               schema:
                 type: object
                 properties:
-                  end: { type: integer, description: The lowest end offset among the brokers }
+                  end: { type: integer, format: int64, description: The lowest end offset among the brokers }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/restore/topics/{topic}/partitions:
@@ -928,6 +970,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: completeRestoredPartition
+      tags: [backups]
       x-permission: Alter on the cluster, and Create and Write on the topic
       summary: Make one partition of an incoming topic durable
       description: >-
@@ -942,9 +985,9 @@ paths:
               required: [topic_id, partition, producers]
               properties:
                 topic_id: { type: string, pattern: "^[0-9a-fA-F]{32}$" }
-                partition: { type: integer, minimum: 0 }
-                start: { type: integer, minimum: 0 }
-                staging_start: { type: integer, minimum: 0 }
+                partition: { type: integer, format: int64, minimum: 0 }
+                start: { type: integer, format: int64, minimum: 0 }
+                staging_start: { type: integer, format: int64, minimum: 0 }
                 producers: { type: string, contentEncoding: base64, description: A producer snapshot at the ends of both logs }
       responses:
         "200":
@@ -962,6 +1005,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: restorePosition
+      tags: [backups]
       x-permission: Alter on the cluster, and Create and Write on the topic. Read on the group, and AlterConfigs with configs
       summary: Store a group's position in an incoming topic
       description: >-
@@ -997,6 +1041,7 @@ paths:
       - { $ref: "#/components/parameters/topicInPath" }
     post:
       operationId: publishTopic
+      tags: [backups]
       x-permission: Alter on the cluster, and Create and Write on the topic
       summary: Make an incoming topic visible to clients, with its deliveries and retention held
       description: >-
@@ -1025,6 +1070,7 @@ paths:
   /v1/cluster:
     get:
       operationId: showCluster
+      tags: [cluster]
       x-permission: Describe on the cluster
       summary: Show the brokers, replica groups and partition health of the cluster
       description: Returns the responding broker's view. It contacts no other broker, so it works without a quorum.
@@ -1040,6 +1086,7 @@ paths:
   /v1/cluster/upgrade:
     post:
       operationId: upgradeCluster
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Raise the feature level of the cluster to that of this version
       description: >-
@@ -1063,6 +1110,7 @@ paths:
   /v1/cluster/recover:
     post:
       operationId: recoverCluster
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Plan or carry out the recovery of replica groups that have lost their quorum
       description: >-
@@ -1089,15 +1137,17 @@ paths:
   /v1/cluster/drain:
     get:
       operationId: showDrain
+      tags: [cluster]
       x-permission: Describe on the cluster
       summary: Show whether a broker is drained, and which replica groups it leads
       parameters:
-        - { name: broker, in: query, required: true, schema: { type: integer, minimum: 0 } }
+        - { name: broker, in: query, required: true, schema: { type: integer, format: int64, minimum: 0 } }
       responses:
         "200": { $ref: "#/components/responses/Drain" }
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: drainBroker
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Make a broker give up its leaderships, or let it lead again
       description: >-
@@ -1116,6 +1166,7 @@ paths:
   /v1/cluster/remove:
     post:
       operationId: removeBrokers
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Move all replicas off some brokers, and remove the brokers permanently
       description: >-
@@ -1134,6 +1185,7 @@ paths:
   /v1/cluster/balance:
     post:
       operationId: balanceCluster
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Spread replicas and leaderships evenly over the brokers and racks
       description: >-
@@ -1151,6 +1203,7 @@ paths:
   /v1/cluster/move:
     post:
       operationId: movePartitions
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Move partitions of a topic to the given brokers
       description: >-
@@ -1169,6 +1222,7 @@ paths:
   /v1/cluster/replicas:
     post:
       operationId: changeReplicas
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Change the replication factor of a topic
       description: >-
@@ -1186,6 +1240,7 @@ paths:
   /v1/cluster/cancel:
     post:
       operationId: cancelOperations
+      tags: [cluster]
       x-permission: Alter on the cluster
       summary: Cancel one running operation, or all
       description: >-
@@ -1209,6 +1264,7 @@ paths:
   /v1/cluster/operations:
     get:
       operationId: listOperations
+      tags: [cluster]
       x-permission: Describe on the cluster
       summary: List the running operations and the last 16 that have ended, with their progress
       description: >-
@@ -1229,6 +1285,7 @@ paths:
   /v1/backup/cuts:
     post:
       operationId: takeCut
+      tags: [backups]
       x-permission: Read on the cluster
       summary: Take a consistent cut of all partitions, from which a backup is read
       description: >-
@@ -1255,6 +1312,7 @@ paths:
       - { $ref: "#/components/parameters/cutInPath" }
     delete:
       operationId: releaseCut
+      tags: [backups]
       x-permission: Read on the cluster
       summary: Let the brokers free the data that they keep for a cut
       responses:
@@ -1268,6 +1326,7 @@ paths:
       - { $ref: "#/components/parameters/cutInPath" }
     post:
       operationId: renewCut
+      tags: [backups]
       x-permission: Read on the cluster
       summary: Keep a cut for another minute
       description: The status is 410 if a broker no longer has the cut.
@@ -1282,6 +1341,7 @@ paths:
       - { $ref: "#/components/parameters/cutInPath" }
     get:
       operationId: readBatches
+      tags: [backups]
       x-permission: Read on the cluster
       summary: Read record batches of one log in a cut
       description: >-
@@ -1289,17 +1349,17 @@ paths:
         is 410 if the cut is gone, and 409 if another batch than the one in after_epoch and after_crc ends
         at from.
       parameters:
-        - { name: broker, in: query, required: true, description: The partition's broker in the cut, schema: { type: integer, minimum: 0 } }
+        - { name: broker, in: query, required: true, description: The partition's broker in the cut, schema: { type: integer, format: int64, minimum: 0 } }
         - { name: topic_id, in: query, required: true, schema: { type: string, pattern: "^[0-9a-fA-F]{32}$" } }
-        - { name: partition, in: query, required: true, schema: { type: integer, minimum: 0 } }
+        - { name: partition, in: query, required: true, schema: { type: integer, format: int64, minimum: 0 } }
         - { name: log, in: query, required: true, schema: { type: string, enum: [partition, staging] } }
-        - { name: from, in: query, required: true, description: "The log's start, or the end of a batch", schema: { type: integer, minimum: 0 } }
-        - { name: after_epoch, in: query, description: The leader epoch of the batch that ends at from, schema: { type: integer } }
-        - { name: after_crc, in: query, description: The checksum of that batch, schema: { type: integer, minimum: 0 } }
+        - { name: from, in: query, required: true, description: "The log's start, or the end of a batch", schema: { type: integer, format: int64, minimum: 0 } }
+        - { name: after_epoch, in: query, description: The leader epoch of the batch that ends at from, schema: { type: integer, format: int64 } }
+        - { name: after_crc, in: query, description: The checksum of that batch, schema: { type: integer, format: int64, minimum: 0 } }
         - name: max_bytes
           in: query
           description: Limits the response, unless its first batch is larger. A value above the default has no effect
-          schema: { type: integer, minimum: 0, default: 4194304 }
+          schema: { type: integer, format: int64, minimum: 0, default: 4194304 }
       responses:
         "200":
           description: One or more whole batches, as the log stores them
@@ -1309,6 +1369,7 @@ paths:
   /v1/backup/last:
     get:
       operationId: showLastBackup
+      tags: [backups]
       x-permission: Describe on the cluster
       summary: Show the newest backup that a running broker knows of
       responses:
@@ -1316,6 +1377,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     put:
       operationId: recordBackup
+      tags: [backups]
       x-permission: Read on the cluster
       summary: Tell the brokers that a backup is complete, for their metrics and the console
       requestBody:
@@ -1328,8 +1390,8 @@ paths:
               required: [id, taken_at_ms]
               properties:
                 id: { type: string, pattern: "^[0-9A-Za-z._:-]{1,128}$" }
-                taken_at_ms: { type: integer, minimum: 1, description: That of the backup's cut }
-                bytes: { type: integer, minimum: 0 }
+                taken_at_ms: { type: integer, format: int64, minimum: 1, description: That of the backup's cut }
+                bytes: { type: integer, format: int64, minimum: 0 }
       responses:
         "200": { $ref: "#/components/responses/LastBackup" }
         default: { $ref: "#/components/responses/Problem" }
@@ -1337,6 +1399,7 @@ paths:
   /v1/overview:
     get:
       operationId: showOverview
+      tags: [cluster]
       x-permission: Describe on a topic shows that topic, and Describe on the cluster shows health, traffic and limits
       summary: Summarize the pending records, health, traffic and limits of the whole cluster
       description: >-
@@ -1359,6 +1422,7 @@ paths:
   /v1/brokers:
     get:
       operationId: listBrokers
+      tags: [cluster]
       x-permission: Describe on the cluster
       summary: List the brokers with their partitions, disks and certificates
       responses:
@@ -1372,6 +1436,7 @@ paths:
   /v1/queues:
     post:
       operationId: createQueue
+      tags: [queues]
       x-permission: >-
         Describe on the group, and the permissions of chronos queue create for the steps that are
         missing.
@@ -1397,6 +1462,7 @@ paths:
   /v1/shares:
     get:
       operationId: listShares
+      tags: [queues]
       x-permission: Describe on the cluster lists all groups, and Describe on a group lists that group
       summary: List the share groups of all running brokers
       description: >-
@@ -1424,6 +1490,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     get:
       operationId: describeShare
+      tags: [queues]
       x-permission: Describe on the group and on the topics of its members
       summary: Show a share group's members and its progress in each partition
       parameters:
@@ -1461,6 +1528,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: resetShare
+      tags: [queues]
       x-permission: Read on the group and on each topic that is reset
       summary: Reset the start offsets of a share group that has no members
       description: >-
@@ -1489,6 +1557,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: redriveShare
+      tags: [queues]
       x-permission: >-
         Read on the group and on its dead-letter topic. Each dead letter needs Write on its source
         topic, and also Read if it does not contain the original record.
@@ -1524,6 +1593,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     get:
       operationId: listJobs
+      tags: [queues]
       x-permission: >-
         Describe on the group. The list has the topics on which the caller has Read. Dead letters
         need Read on the dead-letter topic.
@@ -1542,7 +1612,7 @@ paths:
         - name: offset
           in: query
           description: Filter by the offset of the original record; requires topic and partition
-          schema: { type: integer, minimum: 0 }
+          schema: { type: integer, format: int64, minimum: 0 }
         - { name: key, in: query, description: Filter by record key, schema: { type: string, minLength: 1 } }
         - { $ref: "#/components/parameters/key_base64" }
         - { name: id, in: query, description: Filter by schedule ID, schema: { type: string, minLength: 1 } }
@@ -1586,6 +1656,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: retryJobs
+      tags: [queues]
       x-permission: >-
         Read on the group. The request affects the topics on which the caller has Read. Dead jobs
         also need Read on the dead-letter topic.
@@ -1614,6 +1685,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: dropJobs
+      tags: [queues]
       x-permission: >-
         Read on the group. The request affects the topics on which the caller has Read. Dead jobs
         also need Read on the dead-letter topic.
@@ -1646,6 +1718,7 @@ paths:
       - { $ref: "#/components/parameters/dead_letter" }
     get:
       operationId: showJob
+      tags: [queues]
       x-permission: >-
         Describe on the group and Read on the topic. A dead job also needs Read on the dead-letter
         topic.
@@ -1667,6 +1740,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     delete:
       operationId: dropJob
+      tags: [queues]
       x-permission: Read on the group and on the topic. A dead job also needs Read on the dead-letter topic.
       summary: Drop one job, so that it is neither delivered nor redriven
       description: A job that a worker holds, or whose dead letter is not written yet, gets 409.
@@ -1683,6 +1757,7 @@ paths:
       - { $ref: "#/components/parameters/dead_letter" }
     post:
       operationId: retryJob
+      tags: [queues]
       x-permission: Read on the group and on the topic. A dead job also needs the permissions of a redrive.
       summary: End the backoff of a waiting job, or redrive a dead job
       description: A job that is acquired or blocked, or whose dead letter is not written yet, gets 409.
@@ -1695,6 +1770,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: receiveJobs
+      tags: [workers]
       x-permission: Read on the group and on the topic of each job
       summary: Wait for jobs, and lock them
       description: >-
@@ -1719,6 +1795,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: completeJobs
+      tags: [workers]
       x-permission: Read on the group and on the topic of each job
       summary: Finish jobs successfully
       description: >-
@@ -1738,6 +1815,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: failJobs
+      tags: [workers]
       x-permission: Read on the group and on the topic of each job
       summary: Fail the attempts of jobs
       description: >-
@@ -1757,6 +1835,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: extendJobs
+      tags: [workers]
       x-permission: Read on the group and on the topic of each job
       summary: Start the locks of jobs again
       description: >-
@@ -1776,6 +1855,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: deferJobs
+      tags: [workers]
       x-permission: Read on the group and on the topic of each job
       summary: Put jobs off without using an attempt
       description: >-
@@ -1795,6 +1875,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: pauseShare
+      tags: [queues]
       x-permission: AlterConfigs on the group
       summary: Stop handing out a share group's jobs, by setting chronos.share.paused
       responses:
@@ -1806,6 +1887,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: resumeShare
+      tags: [queues]
       x-permission: AlterConfigs on the group
       summary: Hand out the jobs of a paused share group again
       responses:
@@ -1817,6 +1899,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     get:
       operationId: showShareLimits
+      tags: [queues]
       x-permission: DescribeConfigs on the group
       summary: Show a share group's limits, ordering and priorities
       responses:
@@ -1824,6 +1907,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: changeShareLimits
+      tags: [queues]
       x-permission: AlterConfigs on the group
       summary: Change a share group's limits, ordering or priorities
       description: The change is atomic. A field that the body does not have keeps its value.
@@ -1843,6 +1927,7 @@ paths:
   /v1/groups:
     get:
       operationId: listGroups
+      tags: [groups]
       x-permission: Describe on the cluster, or on each listed group
       summary: List the consumer groups by ID
       description: >-
@@ -1865,6 +1950,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     get:
       operationId: describeGroup
+      tags: [groups]
       x-permission: Describe on the group; only topics with Describe are shown
       summary: Show the members and the lag of a consumer group
       description: >-
@@ -1885,6 +1971,7 @@ paths:
       - { $ref: "#/components/parameters/groupInPath" }
     post:
       operationId: resetGroup
+      tags: [groups]
       x-permission: Read on the group and on each topic that is reset
       summary: Reset the committed offsets of a consumer group
       description: >-
@@ -1907,6 +1994,7 @@ paths:
   /v1/users:
     get:
       operationId: listUsers
+      tags: [security]
       x-permission: Describe on the cluster
       summary: List the stored users by name
       parameters:
@@ -1922,6 +2010,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: saveUser
+      tags: [security]
       x-permission: Alter on the cluster, in the audit mode too
       summary: Create a user, or change its password
       description: >-
@@ -1943,6 +2032,7 @@ paths:
   /v1/password:
     post:
       operationId: changeOwnPassword
+      tags: [security]
       x-permission: None, but the request needs the caller's current password
       summary: Change the caller's own password
       description: >-
@@ -1967,6 +2057,7 @@ paths:
       - { name: user, in: path, required: true, description: Percent-encoded like a group ID, schema: { type: string } }
     delete:
       operationId: deleteUser
+      tags: [security]
       x-permission: Alter and Describe on the cluster; Alter in the audit mode too
       summary: Delete a user and its Allow ACLs
       description: >-
@@ -1983,6 +2074,7 @@ paths:
   /v1/acls:
     get:
       operationId: listACLs
+      tags: [security]
       x-permission: Describe on the cluster
       summary: List the ACLs by principal
       description: >-
@@ -2000,6 +2092,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: createACLs
+      tags: [security]
       x-permission: Alter on the cluster, in the audit mode too
       summary: Create ACLs, either all or none
       description: >-
@@ -2029,6 +2122,7 @@ paths:
   /v1/acls/delete:
     post:
       operationId: deleteACLs
+      tags: [security]
       x-permission: Alter on the cluster, in the audit mode too
       summary: Delete exactly the given ACLs, either all or none
       requestBody:
@@ -2056,6 +2150,7 @@ paths:
   /v1/session:
     get:
       operationId: showSession
+      tags: [security]
       x-permission: None
       summary: Show the caller's principal
       description: If authorization is off, the server ignores credentials, and every caller is anonymous.
@@ -2064,6 +2159,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: logIn
+      tags: [security]
       x-permission: None
       summary: Exchange a password or a token for a session cookie
       description: >-
@@ -2076,6 +2172,7 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     delete:
       operationId: logOut
+      tags: [security]
       x-permission: None
       summary: End the session at every broker, and delete its cookie
       responses:
@@ -2085,6 +2182,7 @@ paths:
   /v1/oidc-login:
     post:
       operationId: beginOIDCLogin
+      tags: [security]
       x-permission: None
       summary: Begin an OpenID Connect login
       description: >-
@@ -2111,6 +2209,7 @@ paths:
   /v1/oidc-callback:
     post:
       operationId: finishOIDCLogin
+      tags: [security]
       x-permission: None
       summary: Exchange the identity provider's code for a session cookie
       description: >-
@@ -2137,6 +2236,7 @@ paths:
   /v1/acls/check:
     get:
       operationId: checkACLs
+      tags: [security]
       x-permission: Describe on the cluster
       summary: Show whether a principal may perform an operation, and which ACL decides
       parameters:
@@ -2186,7 +2286,7 @@ components:
       name: partition
       in: query
       description: Filter by partition; requires topic
-      schema: { type: integer, minimum: 0 }
+      schema: { type: integer, format: int64, minimum: 0 }
     key: { name: key, in: query, description: Filter by record key, schema: { type: string } }
     key_base64:
       name: key_base64
@@ -2213,12 +2313,12 @@ components:
       name: due_from
       in: query
       description: Only records due at or after this time
-      schema: { $ref: "#/components/schemas/Moment" }
+      schema: { $ref: "#/components/schemas/MomentText" }
     due_to:
       name: due_to
       in: query
       description: Only records due before this time
-      schema: { $ref: "#/components/schemas/Moment" }
+      schema: { $ref: "#/components/schemas/MomentText" }
     recurring:
       name: recurring
       in: query
@@ -2233,7 +2333,7 @@ components:
       name: limit
       in: query
       description: Maximum number of records in a page
-      schema: { type: integer, minimum: 1, maximum: 1000, default: 100 }
+      schema: { type: integer, format: int64, minimum: 1, maximum: 1000, default: 100 }
     cursor:
       name: cursor
       in: query
@@ -2254,8 +2354,8 @@ components:
       name: partition
       in: path
       required: true
-      schema: { type: integer, minimum: 0 }
-    offsetInPath: { name: offset, in: path, required: true, schema: { type: integer, minimum: 0 } }
+      schema: { type: integer, format: int64, minimum: 0 }
+    offsetInPath: { name: offset, in: path, required: true, schema: { type: integer, format: int64, minimum: 0 } }
     dead_letter:
       name: dead_letter
       in: query
@@ -2403,7 +2503,7 @@ components:
       required: [topics, total]
       properties:
         topics: { type: array, items: { $ref: "#/components/schemas/TopicSummary" } }
-        total: { type: integer, description: The matching topics on all pages }
+        total: { type: integer, format: int64, description: The matching topics on all pages }
         next_cursor: { type: string, description: Absent on the last page }
         unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
     TopicSummary:
@@ -2412,32 +2512,32 @@ components:
       required: [topic, partitions, replication_factor, internal, paused, under_replicated, offline]
       properties:
         topic: { type: string }
-        partitions: { type: integer }
-        replication_factor: { type: integer }
+        partitions: { type: integer, format: int64 }
+        replication_factor: { type: integer, format: int64 }
         internal: { type: boolean }
         paused: { type: boolean, description: Scheduled deliveries are paused in some partition }
-        pending: { type: integer }
-        records: { type: integer, description: "The sum of end minus start, which includes markers and compacted offsets" }
-        bytes: { type: integer, description: "Disk use on the leaders, including pending records" }
-        under_replicated: { type: integer, description: Partitions with a leader and a replica out of sync }
-        offline: { type: integer, description: Partitions without a leader }
+        pending: { type: integer, format: int64 }
+        records: { type: integer, format: int64, description: "The sum of end minus start, which includes markers and compacted offsets" }
+        bytes: { type: integer, format: int64, description: "Disk use on the leaders, including pending records" }
+        under_replicated: { type: integer, format: int64, description: Partitions with a leader and a replica out of sync }
+        offline: { type: integer, format: int64, description: Partitions without a leader }
         tiers: { $ref: "#/components/schemas/TopicTiers" }
     TopicTiers:
       type: object
       description: Present only for a tiered topic, and for a caller who may describe the cluster
       required: [remote_bytes, upload_lag_bytes, upload_overdue_ms]
       properties:
-        remote_bytes: { type: integer }
-        upload_lag_bytes: { type: integer }
-        upload_overdue_ms: { type: integer, description: The maximum of the partitions }
-    NewTopic:
+        remote_bytes: { type: integer, format: int64 }
+        upload_lag_bytes: { type: integer, format: int64 }
+        upload_overdue_ms: { type: integer, format: int64, description: The maximum of the partitions }
+    TopicRequest:
       type: object
       additionalProperties: false
       required: [topic]
       properties:
         topic: { type: string, minLength: 1 }
-        partitions: { type: integer, description: Defaults to the server's --num-partitions }
-        replication_factor: { type: integer, description: Defaults to that of the cluster }
+        partitions: { type: integer, format: int64, description: Defaults to the server's --num-partitions }
+        replication_factor: { type: integer, format: int64, description: Defaults to that of the cluster }
         configs: { type: object, additionalProperties: { type: string } }
     DeletedTopic:
       type: object
@@ -2457,26 +2557,26 @@ components:
       description: The optional fields are absent unless the leader has responded
       required: [partition, leader, replicas, in_sync]
       properties:
-        partition: { type: integer }
-        leader: { type: integer, description: "The broker, or -1 if there is none" }
-        replicas: { type: array, items: { type: integer } }
-        in_sync: { type: array, items: { type: integer } }
-        start: { type: integer, description: The log start offset }
-        end: { type: integer, description: The high watermark }
-        bytes: { type: integer }
-        pending: { type: integer }
+        partition: { type: integer, format: int64 }
+        leader: { type: integer, format: int64, description: "The broker, or -1 if there is none" }
+        replicas: { type: array, items: { type: integer, format: int64 } }
+        in_sync: { type: array, items: { type: integer, format: int64 } }
+        start: { type: integer, format: int64, description: The log start offset }
+        end: { type: integer, format: int64, description: The high watermark }
+        bytes: { type: integer, format: int64 }
+        pending: { type: integer, format: int64 }
         tiers: { $ref: "#/components/schemas/PartitionTiers" }
     PartitionTiers:
       type: object
       description: Present only for a tiered topic, and for a caller who may describe the cluster
       required: [local_start, local_bytes, remote_end, remote_bytes, upload_lag_bytes, upload_overdue_ms]
       properties:
-        local_start: { type: integer, description: The first offset on the leader's disk }
-        local_bytes: { type: integer, description: "Disk use on the leader, including pending records" }
-        remote_end: { type: integer, description: The offset from which uploads continue }
-        remote_bytes: { type: integer, description: "The records in remote storage, of which some are also local" }
-        upload_lag_bytes: { type: integer, description: The records that are not uploaded yet }
-        upload_overdue_ms: { type: integer, description: How long an upload has been due without progress }
+        local_start: { type: integer, format: int64, description: The first offset on the leader's disk }
+        local_bytes: { type: integer, format: int64, description: "Disk use on the leader, including pending records" }
+        remote_end: { type: integer, format: int64, description: The offset from which uploads continue }
+        remote_bytes: { type: integer, format: int64, description: "The records in remote storage, of which some are also local" }
+        upload_lag_bytes: { type: integer, format: int64, description: The records that are not uploaded yet }
+        upload_overdue_ms: { type: integer, format: int64, description: How long an upload has been due without progress }
         upload_problem: { type: string, description: Why uploads make no progress }
         cleanup_problem: { type: string, description: Why old objects are not deleted }
         damage: { type: string, description: Which remote records cannot be read }
@@ -2516,16 +2616,16 @@ components:
           description: >-
             A broker has stopped reading at its limit of time or bytes. The cursor skips nothing, but a
             later page may have older records. With last, some of the newest records may be missing.
-        unavailable_partitions: { type: integer, description: Partitions that could not be read; the cursor keeps their positions }
+        unavailable_partitions: { type: integer, format: int64, description: Partitions that could not be read; the cursor keeps their positions }
         unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
     LogRecord:
       type: object
       required: [partition, offset, timestamp_ms, bytes]
       properties:
-        partition: { type: integer }
-        offset: { type: integer }
-        timestamp_ms: { type: integer }
-        bytes: { type: integer, description: Size of the whole key and value }
+        partition: { type: integer, format: int64 }
+        offset: { type: integer, format: int64 }
+        timestamp_ms: { type: integer, format: int64 }
+        bytes: { type: integer, format: int64, description: Size of the whole key and value }
         key: { type: string, description: Absent if the key is null }
         key_base64: { type: string, description: Replaces key if it is not valid UTF-8 }
         value: { type: string, description: Absent if the value is null }
@@ -2559,9 +2659,9 @@ components:
           type: string
           description: The group's protocol
           x-extensible-enum: [classic, consumer, unknown]
-        members: { type: integer }
+        members: { type: integer, format: int64 }
         topics: { type: array, items: { type: string } }
-        lag: { type: integer, description: Absent unless the lag of every partition is known }
+        lag: { type: integer, format: int64, description: Absent unless the lag of every partition is known }
     ConsumerGroup:
       type: object
       required: [state, type, lag, members, partitions]
@@ -2573,8 +2673,8 @@ components:
           type: string
           description: The group's protocol
           x-extensible-enum: [classic, consumer, unknown]
-        lag: { type: integer, description: "The sum of the known lags in all partitions of the group's topics, on all pages" }
-        unknown_lag_partitions: { type: integer, description: The partitions that lag leaves out }
+        lag: { type: integer, format: int64, description: "The sum of the known lags in all partitions of the group's topics, on all pages" }
+        unknown_lag_partitions: { type: integer, format: int64, description: The partitions that lag leaves out }
         members: { type: array, items: { $ref: "#/components/schemas/GroupMember" } }
         partitions: { type: array, items: { $ref: "#/components/schemas/GroupPartition" } }
         next_cursor: { type: string, description: Absent on the last page }
@@ -2586,16 +2686,16 @@ components:
         member_id: { type: string }
         client_id: { type: string }
         client_host: { type: string }
-        partitions: { type: integer, description: The number of assigned partitions }
+        partitions: { type: integer, format: int64, description: The number of assigned partitions }
     GroupPartition:
       type: object
       required: [topic, partition]
       properties:
         topic: { type: string }
-        partition: { type: integer }
-        committed: { type: integer, description: Absent before the first commit }
-        end: { type: integer, description: The high watermark; absent unless the leader has responded }
-        lag: { type: integer, description: The offsets up to end that are neither committed nor deleted }
+        partition: { type: integer, format: int64 }
+        committed: { type: integer, format: int64, description: Absent before the first commit }
+        end: { type: integer, format: int64, description: The high watermark; absent unless the leader has responded }
+        lag: { type: integer, format: int64, description: The offsets up to end that are neither committed nor deleted }
         client_id: { type: string, description: Of the member that has the partition }
     UserPage:
       type: object
@@ -2634,7 +2734,7 @@ components:
       required: [user, deleted_acls]
       properties:
         user: { type: string }
-        deleted_acls: { type: integer }
+        deleted_acls: { type: integer, format: int64 }
     ACLPage:
       type: object
       required: [acls]
@@ -2673,13 +2773,13 @@ components:
       type: object
       required: [created]
       properties:
-        created: { type: integer, description: The ACLs that did not exist before }
+        created: { type: integer, format: int64, description: The ACLs that did not exist before }
         warnings: { type: array, items: { type: string }, description: About principals that can match no client }
     DeletedACLs:
       type: object
       required: [deleted]
       properties:
-        deleted: { type: integer, description: The ACLs that existed }
+        deleted: { type: integer, format: int64, description: The ACLs that existed }
     Verdict:
       type: object
       required: [allowed, reason]
@@ -2691,8 +2791,12 @@ components:
         Unix milliseconds, or a date and time with a UTC offset, in RFC 3339 or the default format
         of a common programming language
       oneOf:
-        - { type: integer, minimum: 10000000000, maximum: 253402300799999 }
+        - { type: integer, format: int64, minimum: 10000000000, maximum: 253402300799999 }
         - { type: string, minLength: 1 }
+    MomentText:
+      type: string
+      minLength: 1
+      description: A Moment in a query
     Page:
       type: object
       required: [schedules]
@@ -2701,7 +2805,7 @@ components:
         next_cursor: { type: string, description: Absent on the last page }
         unreachable:
           type: array
-          items: { type: integer }
+          items: { type: integer, format: int64 }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
         note: { $ref: "#/components/schemas/Note" }
@@ -2715,7 +2819,7 @@ components:
       required: [topic, partition, position, state, due_ms, appended_ms, created_ms, bytes]
       properties:
         topic: { type: string }
-        partition: { type: integer }
+        partition: { type: integer, format: int64 }
         position:
           type: string
           description: Identifies this delivery within its partition; never reused
@@ -2724,10 +2828,10 @@ components:
           x-extensible-enum: [pending, delivering]
           description: A record that is being delivered can no longer be cancelled or moved
         due: { type: string, description: "RFC 3339 in UTC; absent beyond the year 9999" }
-        due_ms: { type: integer }
-        appended_ms: { type: integer, description: When the server accepted the record }
-        created_ms: { type: integer, description: The producer's timestamp }
-        expire_ms: { type: integer, description: The record is dropped if not delivered by this time }
+        due_ms: { type: integer, format: int64 }
+        appended_ms: { type: integer, format: int64, description: When the server accepted the record }
+        created_ms: { type: integer, format: int64, description: The producer's timestamp }
+        expire_ms: { type: integer, format: int64, description: The record is dropped if not delivered by this time }
         id: { type: string }
         id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
         key: { type: string, description: Absent if the key is null }
@@ -2741,24 +2845,24 @@ components:
                 A cron expression, or an interval of calendar days in the time zone tz, such as
                 "@every P1D from 2030-10-20T09:00:00"
             tz: { type: string }
-            every_ms: { type: integer }
-            count: { type: integer, description: Maximum number of deliveries }
-            until_ms: { type: integer, description: "No run is due after this time, except by its jitter" }
+            every_ms: { type: integer, format: int64 }
+            count: { type: integer, format: int64, description: Maximum number of deliveries }
+            until_ms: { type: integer, format: int64, description: "No run is due after this time, except by its jitter" }
             overlap:
               type: string
               x-extensible-enum: [wait, skip]
               description: What a share group does with a run while an earlier run is unfinished. Absent for allow.
-            jitter_ms: { type: integer, description: Length of the jitter window }
-            jitter_offset_ms: { type: integer, description: The delay within that window that due_ms and every later run include }
-            max_lateness_ms: { type: integer, description: A run that is later than this is skipped }
+            jitter_ms: { type: integer, format: int64, description: Length of the jitter window }
+            jitter_offset_ms: { type: integer, format: int64, description: The delay within that window that due_ms and every later run include }
+            max_lateness_ms: { type: integer, format: int64, description: A run that is later than this is skipped }
             warning: { type: string, description: "Present if cron may be meant in another dialect; has the equivalent expression" }
         paused: { type: boolean, description: "The recurring record skips its runs, including the one at due_ms" }
         next_runs_ms:
           type: array
           maxItems: 5
-          items: { type: integer }
+          items: { type: integer, format: int64 }
           description: The next due times of a recurring record, beginning with due_ms. Absent while it is paused
-        bytes: { type: integer, description: Size of key and value }
+        bytes: { type: integer, format: int64, description: Size of key and value }
         value: { type: string, description: "Absent in lists, and if the value is null" }
         value_base64: { type: string, description: Replaces value if it is not valid UTF-8 }
         headers:
@@ -2771,6 +2875,12 @@ components:
               name: { type: string }
               value: { type: string }
               value_base64: { type: string }
+    NewRecords:
+      type: object
+      additionalProperties: false
+      required: [records]
+      properties:
+        records: { type: array, minItems: 1, maxItems: 1000, items: { $ref: "#/components/schemas/NewRecord" } }
     NewRecord:
       type: object
       additionalProperties: false
@@ -2782,7 +2892,7 @@ components:
         tombstone: { type: boolean, description: The record's value is null }
         key: { type: string, description: "Selects the partition as in Kafka's Java producer. Without it, the schedule ID or else the idempotency key does" }
         key_base64: { type: string, contentEncoding: base64 }
-        partition: { type: integer, minimum: 0 }
+        partition: { type: integer, format: int64, minimum: 0 }
         headers:
           oneOf:
             - type: object
@@ -2792,6 +2902,7 @@ components:
             - type: array
               maxItems: 100
               items:
+                title: NewHeader
                 type: object
                 additionalProperties: false
                 required: [name]
@@ -2804,8 +2915,8 @@ components:
           minLength: 1
           maxLength: 255
           description: The record's message ID. The topic must have deduplication on
-        schedule: { $ref: "#/components/schemas/NewSchedule" }
-    NewSchedule:
+        schedule: { $ref: "#/components/schemas/ScheduleOptions" }
+    ScheduleOptions:
       type: object
       additionalProperties: false
       minProperties: 1
@@ -2829,7 +2940,7 @@ components:
       type: object
       required: [runs_ms]
       properties:
-        runs_ms: { type: array, maxItems: 5, items: { type: integer }, description: Empty for a cancellation }
+        runs_ms: { type: array, maxItems: 5, items: { type: integer, format: int64 }, description: Empty for a cancellation }
         warnings: { type: array, items: { type: string } }
     Produced:
       type: object
@@ -2844,13 +2955,14 @@ components:
       type: array
       description: One receipt for each record, in the order of the request
       items:
+        title: Receipt
         type: object
         required: [partition, duplicate]
         properties:
-          partition: { type: integer, description: The partition to which the record was sent }
-          offset: { type: integer, description: Present if the record was appended at once }
+          partition: { type: integer, format: int64, description: The partition to which the record was sent }
+          offset: { type: integer, format: int64, description: Present if the record was appended at once }
           due: { type: string, description: "RFC 3339 in UTC; absent beyond the year 9999" }
-          due_ms: { type: integer, description: The first due time of a scheduled record }
+          due_ms: { type: integer, format: int64, description: The first due time of a scheduled record }
           duplicate: { type: boolean, description: "The topic already has the idempotency key, and has dropped this record" }
           unchanged: { type: boolean, description: The record declares a recurring job that is already pending }
           error: { type: string, description: "Only in a problem: why the record has failed" }
@@ -2858,7 +2970,7 @@ components:
       type: object
       required: [pending, partitions]
       properties:
-        pending: { type: integer, description: Pending records in all partitions }
+        pending: { type: integer, format: int64, description: Pending records in all partitions }
         partitions:
           type: array
           items:
@@ -2866,11 +2978,12 @@ components:
             required: [topic, partition, pending, paused]
             properties:
               topic: { type: string }
-              partition: { type: integer }
-              pending: { type: integer }
+              partition: { type: integer, format: int64 }
+              pending: { type: integer, format: int64 }
               next_due: { type: string, description: RFC 3339 in UTC }
               next_due_ms:
                 type: integer
+                format: int64
                 description: The earliest due time among the records that are not already being delivered
               paused: { type: boolean }
         more: { type: boolean, description: The list of partitions is truncated }
@@ -2879,15 +2992,15 @@ components:
       type: object
       required: [now_ms, from_ms, step_ms, pending, before, after, estimated, series]
       properties:
-        now_ms: { type: integer, description: The server's time }
-        from_ms: { type: integer }
-        step_ms: { type: integer }
-        pending: { type: integer, description: "Exact total, equal to before, after and the totals of the series" }
-        before: { type: integer, description: Records that are due before from_ms }
-        after: { type: integer, description: Records that are due after the last bucket }
+        now_ms: { type: integer, format: int64, description: The server's time }
+        from_ms: { type: integer, format: int64 }
+        step_ms: { type: integer, format: int64 }
+        pending: { type: integer, format: int64, description: "Exact total, equal to before, after and the totals of the series" }
+        before: { type: integer, format: int64, description: Records that are due before from_ms }
+        after: { type: integer, format: int64, description: Records that are due after the last bucket }
         estimated: { type: boolean, description: Some of the numbers other than pending are estimates }
-        first_due_ms: { type: integer, description: "The earliest due time, also outside of the range" }
-        last_due_ms: { type: integer, description: "The latest due time, also outside of the range" }
+        first_due_ms: { type: integer, format: int64, description: "The earliest due time, also outside of the range" }
+        last_due_ms: { type: integer, format: int64, description: "The latest due time, also outside of the range" }
         series:
           type: array
           description: >-
@@ -2898,31 +3011,31 @@ components:
             required: [total, counts]
             properties:
               topic: { type: string }
-              total: { type: integer }
-              counts: { type: array, items: { type: integer }, description: One number for each bucket }
+              total: { type: integer, format: int64 }
+              counts: { type: array, items: { type: integer, format: int64 }, description: One number for each bucket }
         unreachable:
           type: array
-          items: { type: integer }
+          items: { type: integer, format: int64 }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
     Matches:
       type: object
       required: [matched]
       properties:
-        matched: { type: integer, description: The matching records of this page }
+        matched: { type: integer, format: int64, description: The matching records of this page }
         next_cursor: { type: string, description: Absent on the last page }
         unreachable:
           type: array
-          items: { type: integer }
+          items: { type: integer, format: int64 }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
     Histogram:
       type: object
       required: [now_ms, pending, estimated, buckets]
       properties:
-        now_ms: { type: integer, description: The server's time }
-        pending: { type: integer, description: "Exact total, equal to the sum of the buckets" }
-        estimated: { type: integer, description: Records whose bucket is an estimate }
+        now_ms: { type: integer, format: int64, description: The server's time }
+        pending: { type: integer, format: int64, description: "Exact total, equal to the sum of the buckets" }
+        estimated: { type: integer, format: int64, description: Records whose bucket is an estimate }
         buckets:
           type: array
           items:
@@ -2931,9 +3044,10 @@ components:
             properties:
               within_ms:
                 type: [integer, "null"]
+                format: int64
                 description: Upper bound on the time until due; null in the last bucket. Buckets are not cumulative
-              pending: { type: integer }
-              estimated: { type: integer, description: The part of pending that is estimated }
+              pending: { type: integer, format: int64 }
+              estimated: { type: integer, format: int64, description: The part of pending that is estimated }
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
     Due:
       type: object
@@ -2952,7 +3066,7 @@ components:
       required: [topic]
       properties:
         topic: { type: string, minLength: 1 }
-        partition: { type: integer, minimum: 0 }
+        partition: { type: integer, format: int64, minimum: 0 }
         key: { type: string }
         key_base64: { type: string }
         id: { type: string, minLength: 1 }
@@ -2962,18 +3076,16 @@ components:
         due_from: { $ref: "#/components/schemas/Moment" }
         due_to: { $ref: "#/components/schemas/Moment" }
         recurring: { type: boolean, description: "With true, only recurring records. The value false is refused" }
-        limit: { type: integer, minimum: 1, maximum: 1000, default: 100 }
+        limit: { type: integer, format: int64, minimum: 1, maximum: 1000, description: The default is 100 }
         cursor: { type: string }
     MoveMany:
       type: object
       additionalProperties: false
       required: [topic]
-      oneOf:
-        - { required: [due] }
-        - { required: [in] }
+      description: Give either due or in
       properties:
         topic: { type: string, minLength: 1 }
-        partition: { type: integer, minimum: 0 }
+        partition: { type: integer, format: int64, minimum: 0 }
         key: { type: string }
         key_base64: { type: string }
         id: { type: string, minLength: 1 }
@@ -2983,7 +3095,7 @@ components:
         due_from: { $ref: "#/components/schemas/Moment" }
         due_to: { $ref: "#/components/schemas/Moment" }
         recurring: { type: boolean, description: "With true, only recurring records. The value false is refused" }
-        limit: { type: integer, minimum: 1, maximum: 1000, default: 100 }
+        limit: { type: integer, format: int64, minimum: 1, maximum: 1000, description: The default is 100 }
         cursor: { type: string }
         due: { $ref: "#/components/schemas/Moment" }
         in: { $ref: "#/components/schemas/Duration" }
@@ -2994,7 +3106,7 @@ components:
         done: { type: boolean }
         reason: { type: string, description: "Why done is false, such as: delivered already" }
         note: { $ref: "#/components/schemas/Note" }
-        due_ms: { type: integer, description: The new due time after a successful move or resume }
+        due_ms: { type: integer, format: int64, description: The new due time after a successful move or resume }
         duplicate: { type: boolean, description: The topic already has the idempotency key of an extra run }
     RecordId:
       type: object
@@ -3023,11 +3135,11 @@ components:
       type: object
       required: [matched, done, unchanged, not_pending]
       properties:
-        matched: { type: integer, description: Matching records in this page }
-        done: { type: integer, description: Records that were changed }
-        unchanged: { type: integer, description: Records that already had the target due time }
-        not_pending: { type: integer, description: Records that were no longer pending when processed }
-        due_ms: { type: integer, description: The target due time of a move }
+        matched: { type: integer, format: int64, description: Matching records in this page }
+        done: { type: integer, format: int64, description: Records that were changed }
+        unchanged: { type: integer, format: int64, description: Records that already had the target due time }
+        not_pending: { type: integer, format: int64, description: Records that were no longer pending when processed }
+        due_ms: { type: integer, format: int64, description: The target due time of a move }
         next_cursor: { type: string, description: Continues with the same filter; absent on the last page }
         jobs:
           description: The jobs that a cancellation by schedule ID has reached; absent if there are none
@@ -3038,9 +3150,9 @@ components:
       type: object
       required: [dropped, running]
       properties:
-        dropped: { type: integer, description: "Jobs that were dead, or were waiting for a retry, a key or a worker" }
-        running: { type: integer, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
-        unsearched: { type: integer, description: The newest records of backlogs that are too long to search completely. Only below feature level 5 }
+        dropped: { type: integer, format: int64, description: "Jobs that were dead, or were waiting for a retry, a key or a worker" }
+        running: { type: integer, format: int64, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
+        unsearched: { type: integer, format: int64, description: The newest records of backlogs that are too long to search completely. Only below feature level 5 }
         incomplete: { type: string, description: Why the cancellation may have missed other jobs. Repeat it later. Only below feature level 5 }
         uncounted: { type: string, description: Why the counts may be too low. The cancellation is complete nevertheless }
         upgrading: { type: boolean, description: The cancellation is incomplete only because a broker runs an older version }
@@ -3053,12 +3165,12 @@ components:
             properties:
               group: { type: string }
               group_base64: { type: string, description: The ID of the group if it is not text }
-              ready: { type: integer, description: Includes the jobs in the backlog and those of a paused group }
-              running: { type: integer }
-              retrying: { type: integer }
-              blocked: { type: integer }
-              dead: { type: integer }
-              unsearched: { type: integer }
+              ready: { type: integer, format: int64, description: Includes the jobs in the backlog and those of a paused group }
+              running: { type: integer, format: int64 }
+              retrying: { type: integer, format: int64 }
+              blocked: { type: integer, format: int64 }
+              dead: { type: integer, format: int64 }
+              unsearched: { type: integer, format: int64 }
     Topic:
       type: object
       required: [topic, paused]
@@ -3070,9 +3182,10 @@ components:
       required: [now, now_ms, offset_ms, held, max_jump_ms]
       properties:
         now: { type: string, description: RFC 3339 in UTC }
-        now_ms: { type: integer, description: The server's wall-clock time }
+        now_ms: { type: integer, format: int64, description: The server's wall-clock time }
         offset_ms:
           type: integer
+          format: int64
           description: >-
             How far the clock is ahead of the value expected from elapsed time; negative if it was
             set back
@@ -3083,18 +3196,18 @@ components:
             time at startup. Deliveries and time-based retention are paused until the clock is
             corrected or accepted
         at_start: { type: boolean, description: The jump was detected at startup; absent otherwise }
-        max_jump_ms: { type: integer, description: The value of --max-clock-jump; 0 disables the check }
-        accepted_ms: { type: integer, description: The jump that this request accepted; negative if the clock was behind }
+        max_jump_ms: { type: integer, format: int64, description: The value of --max-clock-jump; 0 disables the check }
+        accepted_ms: { type: integer, format: int64, description: The jump that this request accepted; negative if the clock was behind }
         dev: { type: boolean, description: The server runs with --dev; absent otherwise }
-        advanced_ms: { type: integer, description: "The sum of all advances, which now includes; absent if it is 0" }
+        advanced_ms: { type: integer, format: int64, description: "The sum of all advances, which now includes; absent if it is 0" }
     Restore:
       type: object
       required: [held]
       properties:
         held: { type: boolean, description: "Deliveries and retention are held. If false, the other fields are absent" }
         backup: { type: string, description: The ID of the backup that was restored }
-        taken_at_ms: { type: integer, description: The time of the backup }
-        as_of_ms: { type: integer, description: Pass it as as_of to skip exactly the counted records }
+        taken_at_ms: { type: integer, format: int64, description: The time of the backup }
+        as_of_ms: { type: integer, format: int64, description: Pass it as as_of to skip exactly the counted records }
         overdue:
           description: The overdue records of all topics, including those that the caller may not describe
           $ref: "#/components/schemas/RestoredRecords"
@@ -3106,8 +3219,8 @@ components:
             required: [topic, one_off, recurring]
             properties:
               topic: { type: string }
-              one_off: { type: integer }
-              recurring: { type: integer }
+              one_off: { type: integer, format: int64 }
+              recurring: { type: integer, format: int64 }
         expired:
           type: object
           description: >-
@@ -3115,7 +3228,7 @@ components:
             The numbers count offsets, and ignore that retention may wait for share groups
           required: [records, topics]
           properties:
-            records: { type: integer, description: "The sum of all topics, including those that the caller may not describe" }
+            records: { type: integer, format: int64, description: "The sum of all topics, including those that the caller may not describe" }
             topics:
               type: array
               items:
@@ -3123,16 +3236,16 @@ components:
                 required: [topic, records, of, retention_ms, retention_bytes]
                 properties:
                   topic: { type: string }
-                  records: { type: integer }
-                  of: { type: integer, description: All records of the topic }
-                  retention_ms: { type: integer }
-                  retention_bytes: { type: integer }
+                  records: { type: integer, format: int64 }
+                  of: { type: integer, format: int64, description: All records of the topic }
+                  retention_ms: { type: integer, format: int64 }
+                  retention_bytes: { type: integer, format: int64 }
     RestoredRecords:
       type: object
       required: [one_off, recurring]
       properties:
-        one_off: { type: integer }
-        recurring: { type: integer }
+        one_off: { type: integer, format: int64 }
+        recurring: { type: integer, format: int64 }
     FinishRestore:
       type: object
       additionalProperties: false
@@ -3162,7 +3275,7 @@ components:
           description: An incoming topic is invisible to clients. A held one waits for POST /v1/restore/finish
           x-extensible-enum: [incoming, held]
         backup: { type: string }
-        taken_at_ms: { type: integer }
+        taken_at_ms: { type: integer, format: int64 }
         resumed: { type: boolean, description: An earlier request has begun the same restore }
         configs: { type: object, additionalProperties: { type: string }, description: The topic's own configs }
     RestoreFinished:
@@ -3186,28 +3299,28 @@ components:
       properties:
         cluster: { type: boolean, description: "False on a single node, where the other fields are absent" }
         cluster_id: { type: string }
-        asked: { type: integer, description: The ID of the responding broker }
-        controller: { type: integer, description: The leader of the metadata group; -1 if there is none }
-        feature_level: { type: integer, description: "The feature level in effect, which determines the formats written" }
+        asked: { type: integer, format: int64, description: The ID of the responding broker }
+        controller: { type: integer, format: int64, description: The leader of the metadata group; -1 if there is none }
+        feature_level: { type: integer, format: int64, description: "The feature level in effect, which determines the formats written" }
         rack_risk: { type: string, description: "What has no quorum without one rack, in words; absent if nothing" }
         last_loss:
           type: object
           description: The newest recovery or replacement of a disk that may have lost acknowledged writes; absent if there was none
           required: [at_ms, partitions]
           properties:
-            at_ms: { type: integer, description: Milliseconds since 1970 }
-            partitions: { type: integer, description: The partitions that may have lost records }
+            at_ms: { type: integer, format: int64, description: Milliseconds since 1970 }
+            partitions: { type: integer, format: int64, description: The partitions that may have lost records }
         partitions:
           type: object
           description: Partition counts by health state. The categories overlap
           required: [all, under_replicated, under_minimum, at_risk, offline, unwritable]
           properties:
-            all: { type: integer }
-            under_replicated: { type: integer, description: Partitions with a leader and a replica outside the ISR }
-            under_minimum: { type: integer, description: Partitions that reject acks=all because of min.insync.replicas }
-            at_risk: { type: integer, description: Partitions that one more broker failure would stop }
-            offline: { type: integer, description: Partitions without a leader that has committed an entry }
-            unwritable: { type: integer, description: Partitions that cannot accept writes; see each group's problem }
+            all: { type: integer, format: int64 }
+            under_replicated: { type: integer, format: int64, description: Partitions with a leader and a replica outside the ISR }
+            under_minimum: { type: integer, format: int64, description: Partitions that reject acks=all because of min.insync.replicas }
+            at_risk: { type: integer, format: int64, description: Partitions that one more broker failure would stop }
+            offline: { type: integer, format: int64, description: Partitions without a leader that has committed an entry }
+            unwritable: { type: integer, format: int64, description: Partitions that cannot accept writes; see each group's problem }
         brokers: { type: array, items: { $ref: "#/components/schemas/Broker" } }
         groups: { type: array, items: { $ref: "#/components/schemas/ReplicaGroup" } }
     Upgrade:
@@ -3219,13 +3332,13 @@ components:
     LostBrokers:
       type: array
       description: Brokers whose disks are permanently lost. They are removed from the cluster
-      items: { type: integer, minimum: 0 }
+      items: { type: integer, format: int64, minimum: 0 }
     Upgraded:
       type: object
       required: [from_feature_level, feature_level]
       properties:
-        from_feature_level: { type: integer }
-        feature_level: { type: integer }
+        from_feature_level: { type: integer, format: int64 }
+        feature_level: { type: integer, format: int64 }
     Recovery:
       type: object
       additionalProperties: false
@@ -3242,9 +3355,9 @@ components:
         plan_id: { type: string, description: Changes when the losses that the plan states change }
         done: { type: boolean, description: The plan has been carried out }
         lost: { $ref: "#/components/schemas/LostBrokers" }
-        survivors: { type: array, items: { type: integer } }
-        from_feature_level: { type: integer }
-        feature_level: { type: integer, description: The feature level after the recovery }
+        survivors: { type: array, items: { type: integer, format: int64 } }
+        from_feature_level: { type: integer, format: int64 }
+        feature_level: { type: integer, format: int64, description: The feature level after the recovery }
         may_lose: { type: boolean, description: Acknowledged records or metadata changes may be lost }
         empties_partitions: { type: boolean, description: Some partitions have no surviving replica }
         corrects_offsets: { type: boolean, description: Committed offsets beyond the surviving ends move back to them. False if a survivor's version cannot do that }
@@ -3256,9 +3369,9 @@ components:
       type: object
       required: [group, source, rebuilt, may_lose, partitions]
       properties:
-        group: { type: integer, description: 0 is the metadata group }
-        source: { type: integer, description: The broker whose replica the group restarts from; -1 if it restarts empty }
-        rebuilt: { type: array, description: Survivors that drop their replicas, items: { type: integer } }
+        group: { type: integer, format: int64, description: 0 is the metadata group }
+        source: { type: integer, format: int64, description: The broker whose replica the group restarts from; -1 if it restarts empty }
+        rebuilt: { type: array, description: Survivors that drop their replicas, items: { type: integer, format: int64 } }
         may_lose: { type: boolean }
         partitions:
           type: array
@@ -3267,15 +3380,15 @@ components:
             required: [topic, partition, end_offset, staging_end_offset, offline]
             properties:
               topic: { type: string }
-              partition: { type: integer }
-              end_offset: { type: integer, description: The log end offset on the source broker }
-              staging_end_offset: { type: integer, description: The end offset of the source's log of scheduled records }
+              partition: { type: integer, format: int64 }
+              end_offset: { type: integer, format: int64, description: The log end offset on the source broker }
+              staging_end_offset: { type: integer, format: int64, description: The end offset of the source's log of scheduled records }
               offline: { type: boolean, description: The replica at the source is corrupt }
               discarded_on:
                 type: array
                 description: Survivors that have records which the source lacks
-                items: { type: integer }
-    NodeIDs: { type: array, items: { type: integer, minimum: 0 } }
+                items: { type: integer, format: int64 }
+    NodeIDs: { type: array, items: { type: integer, format: int64, minimum: 0 } }
     PlanOnly: { type: boolean, description: Return the plan and change nothing }
     Stale:
       type: boolean
@@ -3288,20 +3401,20 @@ components:
         required: [topic, partition]
         properties:
           topic: { type: string }
-          partition: { type: integer }
+          partition: { type: integer, format: int64 }
     DrainRequest:
       type: object
       additionalProperties: false
       required: [broker]
       properties:
-        broker: { type: integer, minimum: 0 }
+        broker: { type: integer, format: int64, minimum: 0 }
         undo: { type: boolean, description: Let the broker lead again }
         dry_run: { $ref: "#/components/schemas/PlanOnly" }
     Drain:
       type: object
       required: [broker, drained, dry_run, leads]
       properties:
-        broker: { type: integer }
+        broker: { type: integer, format: int64 }
         drained: { type: boolean, description: A dry run does not change this state }
         dry_run: { type: boolean }
         stale: { $ref: "#/components/schemas/Stale" }
@@ -3311,9 +3424,9 @@ components:
             type: object
             required: [group, partitions, successor]
             properties:
-              group: { type: integer, description: 0 is the metadata group }
-              partitions: { type: integer }
-              successor: { type: integer, description: A broker that can take over; -1 if there is none }
+              group: { type: integer, format: int64, description: 0 is the metadata group }
+              partitions: { type: integer, format: int64 }
+              successor: { type: integer, format: int64, description: A broker that can take over; -1 if there is none }
               names: { $ref: "#/components/schemas/PartitionNames", description: Only for a group without a successor }
     RemoveRequest:
       type: object
@@ -3333,7 +3446,7 @@ components:
       required: [topic, partitions, to]
       properties:
         topic: { type: string }
-        partitions: { type: array, items: { type: integer, minimum: 0 } }
+        partitions: { type: array, items: { type: integer, format: int64, minimum: 0 } }
         to: { $ref: "#/components/schemas/NodeIDs", description: "The new replicas, the preferred leader first" }
         dry_run: { $ref: "#/components/schemas/PlanOnly" }
     ReplicasRequest:
@@ -3342,7 +3455,7 @@ components:
       required: [topic, replication_factor]
       properties:
         topic: { type: string }
-        replication_factor: { type: integer, minimum: 1 }
+        replication_factor: { type: integer, format: int64, minimum: 1 }
         dry_run: { $ref: "#/components/schemas/PlanOnly" }
     LastBackup:
       type: object
@@ -3352,16 +3465,16 @@ components:
           required: [id, taken_at_ms, bytes]
           properties:
             id: { type: string, description: The backup's name in its store }
-            taken_at_ms: { type: integer, description: The backup has everything that was acknowledged before this time }
-            bytes: { type: integer }
+            taken_at_ms: { type: integer, format: int64, description: The backup has everything that was acknowledged before this time }
+            bytes: { type: integer, format: int64 }
     Cut:
       type: object
       required: [id, cluster_id, taken_at_ms, pause_us, metadata, partitions]
       properties:
         id: { type: string }
         cluster_id: { type: string }
-        taken_at_ms: { type: integer, description: The cut has everything that was acknowledged before this time }
-        pause_us: { type: integer, description: The longest time for which a broker has delayed acknowledgements }
+        taken_at_ms: { type: integer, format: int64, description: The cut has everything that was acknowledged before this time }
+        pause_us: { type: integer, format: int64, description: The longest time for which a broker has delayed acknowledgements }
         metadata: { type: string, contentEncoding: base64, description: "The topics, configs, users with their credentials, and ACLs" }
         partitions: { type: [array, "null"], items: { $ref: "#/components/schemas/CutPartition" } }
     CutPartition:
@@ -3370,9 +3483,9 @@ components:
       properties:
         topic: { type: string }
         topic_id: { type: string }
-        index: { type: integer }
+        index: { type: integer, format: int64 }
         missing: { type: boolean, description: "The partition was unavailable, and the cut has none of its data" }
-        broker: { type: integer, description: The broker that keeps the partition's data for this cut }
+        broker: { type: integer, format: int64, description: The broker that keeps the partition's data for this cut }
         producers: { type: string, contentEncoding: base64, description: The state of the producers at the ends of both logs }
         logs:
           description: The partition's log, and then its staging log of scheduled records
@@ -3381,43 +3494,43 @@ components:
             type: object
             required: [start, end, bytes]
             properties:
-              start: { type: integer }
-              end: { type: integer }
-              gaps_below: { type: integer, description: Compaction may have removed records below this offset }
-              bytes: { type: integer }
+              start: { type: integer, format: int64 }
+              end: { type: integer, format: int64 }
+              gaps_below: { type: integer, format: int64, description: Compaction may have removed records below this offset }
+              bytes: { type: integer, format: int64 }
               generation: { type: string, description: Changes whenever a compacted log is rewritten }
               remote:
                 description: Present if the records from start up to this end are only in remote storage; bytes may then be too high
                 type: object
                 required: [end, root]
-                properties: { end: { type: integer }, root: { type: string } }
-              local_bytes: { type: integer, description: "With remote, the size of the other records" }
+                properties: { end: { type: integer, format: int64 }, root: { type: string } }
+              local_bytes: { type: integer, format: int64, description: "With remote, the size of the other records" }
               last:
                 description: The batch that ends at end, unless it is only in remote storage
                 type: object
                 required: [epoch, crc]
-                properties: { epoch: { type: integer }, crc: { type: integer } }
+                properties: { epoch: { type: integer, format: int64 }, crc: { type: integer, format: int64 } }
     CancelRequest:
       type: object
       additionalProperties: false
       properties:
-        operation: { type: integer, minimum: 1, description: "Without it, all running operations are cancelled" }
+        operation: { type: integer, format: int64, minimum: 1, description: "Without it, all running operations are cancelled" }
     CancelledOperations:
       type: object
       required: [cancelled]
       properties:
-        cancelled: { type: array, items: { type: integer } }
+        cancelled: { type: array, items: { type: integer, format: int64 } }
     OperationKind: { type: string, x-extensible-enum: [remove, balance, move, replicas] }
     OperationPlan:
       type: object
       required: [kind, brokers, dry_run, resumed, bytes, moves, before, after]
       properties:
-        operation: { type: integer, description: "The ID; absent if no operation runs, as after a dry run" }
+        operation: { type: integer, format: int64, description: "The ID; absent if no operation runs, as after a dry run" }
         kind: { $ref: "#/components/schemas/OperationKind" }
         brokers: { $ref: "#/components/schemas/NodeIDs", description: The brokers to remove }
         dry_run: { type: boolean }
         resumed: { type: boolean, description: "The same request was already running, and nothing was changed" }
-        bytes: { type: integer, description: The estimated amount to copy }
+        bytes: { type: integer, format: int64, description: The estimated amount to copy }
         moves: { type: array, items: { $ref: "#/components/schemas/PlannedMove" } }
         before: { type: array, items: { $ref: "#/components/schemas/BrokerLoad" } }
         after: { type: array, items: { $ref: "#/components/schemas/BrokerLoad" } }
@@ -3436,28 +3549,28 @@ components:
       type: object
       required: [brokers, critical_partitions]
       properties:
-        brokers: { type: integer }
-        critical_partitions: { type: integer, description: Partitions that have no quorum without the rack }
+        brokers: { type: integer, format: int64 }
+        critical_partitions: { type: integer, format: int64, description: Partitions that have no quorum without the rack }
     PlannedMove:
       type: object
       required: [group, split, partition_count, partitions, from, to, bytes]
       properties:
-        group: { type: integer }
+        group: { type: integer, format: int64 }
         split: { type: boolean, description: The partitions leave this replica group }
-        partition_count: { type: integer }
+        partition_count: { type: integer, format: int64 }
         partitions: { $ref: "#/components/schemas/PartitionNames" }
         from: { $ref: "#/components/schemas/NodeIDs" }
         to: { $ref: "#/components/schemas/NodeIDs", description: The preferred leader comes first }
-        bytes: { type: integer, description: The estimated amount to copy to all new replicas together }
+        bytes: { type: integer, format: int64, description: The estimated amount to copy to all new replicas together }
     BrokerLoad:
       type: object
       required: [broker, replicas, leaders, bytes]
       properties:
-        broker: { type: integer }
-        replicas: { type: integer, description: Partitions with a replica on the broker }
-        leaders: { type: integer, description: Partitions whose preferred leader is the broker }
-        bytes: { type: integer, description: The size of the broker's replicas }
-        free_bytes: { type: integer, description: The free space of its disk; absent if the broker has not reported it }
+        broker: { type: integer, format: int64 }
+        replicas: { type: integer, format: int64, description: Partitions with a replica on the broker }
+        leaders: { type: integer, format: int64, description: Partitions whose preferred leader is the broker }
+        bytes: { type: integer, format: int64, description: The size of the broker's replicas }
+        free_bytes: { type: integer, format: int64, description: The free space of its disk; absent if the broker has not reported it }
     OperationList:
       type: object
       required: [operations]
@@ -3468,23 +3581,23 @@ components:
       type: object
       required: [id, kind, brokers, state, started_ms, moves, moves_done, bytes, bytes_done]
       properties:
-        id: { type: integer }
+        id: { type: integer, format: int64 }
         kind: { $ref: "#/components/schemas/OperationKind" }
         brokers: { $ref: "#/components/schemas/NodeIDs", description: The brokers to remove }
         state: { type: string, x-extensible-enum: [running, done, cancelled] }
-        started_ms: { type: integer }
-        ended_ms: { type: integer, description: Absent until the operation is done or cancelled }
-        moves: { type: integer }
-        moves_done: { type: integer }
-        bytes: { type: integer, description: The estimated amount to copy }
-        bytes_done: { type: integer }
-        time_left_ms: { type: integer, description: An estimate; absent if it is unknown }
+        started_ms: { type: integer, format: int64 }
+        ended_ms: { type: integer, format: int64, description: Absent until the operation is done or cancelled }
+        moves: { type: integer, format: int64 }
+        moves_done: { type: integer, format: int64 }
+        bytes: { type: integer, format: int64, description: The estimated amount to copy }
+        bytes_done: { type: integer, format: int64 }
+        time_left_ms: { type: integer, format: int64, description: An estimate; absent if it is unknown }
         waits_for: { type: string, description: Why the operation is not advancing; absent if it is }
     Broker:
       type: object
       required: [node, state, kafka_addr, peer_addr]
       properties:
-        node: { type: integer }
+        node: { type: integer, format: int64 }
         state:
           type: string
           description: A broker in the state aside is starting or stopping, and accepts no clients
@@ -3494,8 +3607,9 @@ components:
         rack: { type: string }
         clock_ahead_ms:
           type: integer
+          format: int64
           description: How far the clock is ahead of the responding broker's, minus the network delay; absent if down
-        feature_level: { type: integer, description: The highest level that the broker supports; absent if down }
+        feature_level: { type: integer, format: int64, description: The highest level that the broker supports; absent if down }
         catching_up: { type: boolean, description: The broker is up but has not been in sync since it started }
         drained: { type: boolean, description: The broker leads only what no other broker can lead }
         removing: { type: boolean, description: A running operation removes the broker }
@@ -3512,15 +3626,15 @@ components:
       type: object
       required: [group, state, leader, term, partitions, members]
       properties:
-        group: { type: integer, description: 0 is the metadata group }
+        group: { type: integer, format: int64, description: 0 is the metadata group }
         critical_racks: { type: array, items: { type: string }, description: The racks without which the group has no quorum }
         state:
           type: string
           description: The most severe state that applies
           x-extensible-enum: [ok, under_replicated, at_risk, unwritable, offline]
-        leader: { type: integer, description: The leader's broker ID; -1 if there is none }
-        term: { type: integer }
-        partitions: { type: integer }
+        leader: { type: integer, format: int64, description: The leader's broker ID; -1 if there is none }
+        term: { type: integer, format: int64 }
+        partitions: { type: integer, format: int64 }
         problem:
           type: object
           description: Why the group cannot take writes; absent if it can, and during an ordinary election
@@ -3531,7 +3645,7 @@ components:
               x-extensible-enum: [awaits_voters, brokers_down, disk_hangs, replica_corrupt, replica_outdated,
                 disk_full, clock_off, replica_copying, no_leader, leader_unconfirmed, commits_nothing,
                 leader_starting, partition_offline, too_few_in_sync]
-            partitions: { type: integer, description: Number of affected partitions }
+            partitions: { type: integer, format: int64, description: Number of affected partitions }
             what: { type: string, description: The cause in words }
             do: { type: string, description: The remedy }
         members:
@@ -3540,13 +3654,14 @@ components:
             type: object
             required: [node, in_sync, state, behind_marks]
             properties:
-              node: { type: integer }
+              node: { type: integer, format: int64 }
               in_sync: { type: boolean }
               state:
                 type: string
                 x-extensible-enum: [ok, behind, aside, disk_full, clock_off, copying, damaged, disk_hangs, down]
               behind_marks:
                 type: integer
+                format: int64
                 description: Replication lag in Raft entries; 0 if the member is in sync or the lag is unknown
               joining: { type: boolean, description: An operation is adding the replica }
               leaving: { type: boolean, description: An operation is removing the replica }
@@ -3557,15 +3672,15 @@ components:
     UnreachableBrokers:
       type: array
       description: The brokers that are down, slow or of an older version. The response lacks their part. Absent if there are none
-      items: { type: integer }
+      items: { type: integer, format: int64 }
     Overview:
       type: object
       required: [now_ms, version, pending, topics_with_pending, topics]
       properties:
-        now_ms: { type: integer }
+        now_ms: { type: integer, format: int64 }
         version: { type: string, description: The version of the responding broker }
-        pending: { type: integer, description: The pending records of all topics that the caller may describe }
-        topics_with_pending: { type: integer }
+        pending: { type: integer, format: int64, description: The pending records of all topics that the caller may describe }
+        topics_with_pending: { type: integer, format: int64 }
         topics:
           type: array
           description: The 10 topics with the most pending records, and then paused topics, up to 20 in all
@@ -3574,8 +3689,8 @@ components:
             required: [topic, pending, paused]
             properties:
               topic: { type: string }
-              pending: { type: integer }
-              next_due_ms: { type: integer, description: Absent if no record waits }
+              pending: { type: integer, format: int64 }
+              next_due_ms: { type: integer, format: int64, description: Absent if no record waits }
               paused: { type: boolean }
         health:
           type: object
@@ -3594,16 +3709,16 @@ components:
                 required: [name, level, what, do, seconds]
                 properties:
                   name: { type: string }
-                  broker: { type: integer, description: "Absent on a single node, and for a condition of the whole cluster" }
+                  broker: { type: integer, format: int64, description: "Absent on a single node, and for a condition of the whole cluster" }
                   level: { type: string, x-extensible-enum: [near, failing, stuck] }
                   what: { type: string }
                   do: { type: string, description: The remedy }
-                  seconds: { type: integer, description: How long the condition has been active }
+                  seconds: { type: integer, format: int64, description: How long the condition has been active }
         traffic:
           type: object
           required: [step_ms, points]
           properties:
-            step_ms: { type: integer }
+            step_ms: { type: integer, format: int64 }
             points:
               type: array
               description: >-
@@ -3613,13 +3728,13 @@ components:
                 type: object
                 required: [at_ms, produced, scheduled, delivered, consumed]
                 properties:
-                  at_ms: { type: integer, description: The end of the step }
-                  produced: { type: number, description: "Records accepted from producers, including dead letters and redriven jobs" }
-                  scheduled: { type: number, description: The part of produced that became pending }
-                  delivered: { type: number, description: Scheduled records that were appended when due }
-                  consumed: { type: number, description: Records sent to consumers and share consumers }
-                  lateness_p50_ms: { type: number, description: Interpolated in a histogram that ends at 60 s; absent in a step without deliveries }
-                  lateness_p99_ms: { type: number }
+                  at_ms: { type: integer, format: int64, description: The end of the step }
+                  produced: { type: number, format: double, description: "Records accepted from producers, including dead letters and redriven jobs" }
+                  scheduled: { type: number, format: double, description: The part of produced that became pending }
+                  delivered: { type: number, format: double, description: Scheduled records that were appended when due }
+                  consumed: { type: number, format: double, description: Records sent to consumers and share consumers }
+                  lateness_p50_ms: { type: number, format: double, description: Interpolated in a histogram that ends at 60 s; absent in a step without deliveries }
+                  lateness_p99_ms: { type: number, format: double }
         limits:
           type: array
           description: The 8 fullest limits, the fullest first. Each is listed for the broker on which it is fullest
@@ -3628,9 +3743,9 @@ components:
             required: [name, used, limit, unit, do]
             properties:
               name: { type: string, description: "Plain words, such as Disk space" }
-              broker: { type: integer, description: "Absent on a single node, and for a limit of the whole cluster" }
-              used: { type: integer }
-              limit: { type: integer }
+              broker: { type: integer, format: int64, description: "Absent on a single node, and for a limit of the whole cluster" }
+              used: { type: integer, format: int64 }
+              limit: { type: integer, format: int64 }
               unit: { type: string, x-extensible-enum: [bytes, count] }
               do: { type: string, description: The remedy if the limit is close }
         unreachable: { $ref: "#/components/schemas/UnreachableBrokers" }
@@ -3645,23 +3760,23 @@ components:
       description: An unreachable broker has no version, started_ms, disk or certificates
       required: [node, state, controller, kafka_addr, leaders, replicas, out_of_sync, certificates]
       properties:
-        node: { type: integer }
+        node: { type: integer, format: int64 }
         state: { type: string, description: As in Broker, x-extensible-enum: [up, aside, disk_hangs, down] }
         controller: { type: boolean }
         kafka_addr: { type: string }
         rack: { type: string }
         version: { type: string }
-        started_ms: { type: integer, description: When the broker began to serve clients }
-        leaders: { type: integer, description: The partitions that it leads }
-        replicas: { type: integer, description: The partitions of which it has a replica }
-        out_of_sync: { type: integer, description: Its replicas outside the ISR }
+        started_ms: { type: integer, format: int64, description: When the broker began to serve clients }
+        leaders: { type: integer, format: int64, description: The partitions that it leads }
+        replicas: { type: integer, format: int64, description: The partitions of which it has a replica }
+        out_of_sync: { type: integer, format: int64, description: Its replicas outside the ISR }
         disk:
           type: object
           required: [total_bytes, free_bytes, data_bytes]
           properties:
-            total_bytes: { type: integer }
-            free_bytes: { type: integer }
-            data_bytes: { type: integer, description: The size of its partition logs and staging logs }
+            total_bytes: { type: integer, format: int64 }
+            free_bytes: { type: integer, format: int64 }
+            data_bytes: { type: integer, format: int64, description: The size of its partition logs and staging logs }
         certificates:
           type: array
           description: For each use of TLS, the certificate that expires first
@@ -3671,18 +3786,19 @@ components:
             properties:
               use: { type: string, description: "Plain words, such as Client connections" }
               subject: { type: string }
-              expires_ms: { type: integer }
+              expires_ms: { type: integer, format: int64 }
     JobCounts:
       type: object
       description: The jobs of a share group in the topics that the caller may describe
       required: [ready, running, retrying, blocked]
       properties:
-        ready: { type: integer, description: Includes the offsets that no member has received yet }
-        running: { type: integer }
-        retrying: { type: integer, description: Jobs in their retry backoff }
-        blocked: { type: integer, description: Jobs that wait for an earlier job with the same key }
+        ready: { type: integer, format: int64, description: Includes the offsets that no member has received yet }
+        running: { type: integer, format: int64 }
+        retrying: { type: integer, format: int64, description: Jobs in their retry backoff }
+        blocked: { type: integer, format: int64, description: Jobs that wait for an earlier job with the same key }
         dead:
           type: integer
+          format: int64
           description: >-
             Dead jobs that were neither redriven nor dropped. Absent if the caller lacks Read on the
             dead-letter topic, or if a partition of that topic has no leader
@@ -3690,24 +3806,25 @@ components:
         partial: { type: boolean, description: "A partition's leader has not responded, so ready is a lower bound" }
         scheduled:
           type: integer
+          format: int64
           description: The pending records of the group's topics. Only in a list with counts, or with details; absent if 0
     RetryPolicy:
       type: object
       description: The values in effect, after all defaults and overrides
       required: [attempts, lock_ms, backoff_ms, backoff_factor, backoff_max_ms, backoff_jitter]
       properties:
-        attempts: { type: integer }
-        lock_ms: { type: integer }
-        backoff_ms: { type: integer, description: The wait before the first retry }
-        backoff_factor: { type: number }
-        backoff_max_ms: { type: integer }
-        backoff_jitter: { type: number, description: The largest fraction by which a wait is extended }
+        attempts: { type: integer, format: int64 }
+        lock_ms: { type: integer, format: int64 }
+        backoff_ms: { type: integer, format: int64, description: The wait before the first retry }
+        backoff_factor: { type: number, format: double }
+        backoff_max_ms: { type: integer, format: int64 }
+        backoff_jitter: { type: number, format: double, description: The largest fraction by which a wait is extended }
     Receive:
       type: object
       additionalProperties: false
       properties:
-        max: { type: integer, minimum: 1, maximum: 1000, default: 1 }
-        wait: { type: string, default: 0s, description: A duration with a unit. The server waits at most 60 s. A wait of 10 s or more may end up to 1 s early }
+        max: { type: integer, format: int64, minimum: 1, maximum: 1000, description: The default is 1 }
+        wait: { type: string, description: A duration with a unit. The server waits at most 60 s. A wait of 10 s or more may end up to 1 s early. The default is 0s }
         complete:
           type: array
           maxItems: 1000
@@ -3717,21 +3834,22 @@ components:
       type: object
       required: [jobs]
       properties:
-        lock_ms: { type: integer, description: How long the jobs are locked; absent without jobs }
+        lock_ms: { type: integer, format: int64, description: How long the jobs are locked; absent without jobs }
         results: { type: array, items: { $ref: "#/components/schemas/Settled" }, description: One for each receipt in complete }
         jobs:
           type: array
           items:
+            title: ReceivedJob
             type: object
             required: [receipt, topic, partition, offset, attempt, timestamp_ms]
             properties:
               receipt: { type: string, description: Opaque. It names this attempt }
               topic: { type: string }
-              partition: { type: integer }
-              offset: { type: integer }
-              attempt: { type: integer, description: "From 1, and at least 2 if a worker may have seen the job before" }
-              timestamp_ms: { type: integer }
-              deadline_ms: { type: integer }
+              partition: { type: integer, format: int64 }
+              offset: { type: integer, format: int64 }
+              attempt: { type: integer, format: int64, description: "From 1, and at least 2 if a worker may have seen the job before" }
+              timestamp_ms: { type: integer, format: int64 }
+              deadline_ms: { type: integer, format: int64 }
               id: { type: string, description: The schedule ID }
               id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
               key: { type: string }
@@ -3768,7 +3886,7 @@ components:
       properties:
         receipt: { type: string, description: Give either this or receipts }
         receipts: { type: array, maxItems: 1000, items: { type: string } }
-        in: { type: string, default: 0s, description: "A duration with a unit, up to 24h" }
+        in: { type: string, description: "A duration with a unit, up to 24h. The default is 0s" }
     SettledResult:
       type: string
       x-extensible-enum: [done, repeated, finished, lost, invalid, foreign, not_renewable]
@@ -3787,7 +3905,7 @@ components:
         result: { $ref: "#/components/schemas/SettledResult" }
         cancelled: { type: boolean, description: As in Settled }
         results: { type: array, items: { $ref: "#/components/schemas/Settled" } }
-        lock_ms: { type: integer, description: Only for an extension. How long the jobs are locked from now }
+        lock_ms: { type: integer, format: int64, description: Only for an extension. How long the jobs are locked from now }
     ShareList:
       type: object
       required: [groups]
@@ -3804,13 +3922,13 @@ components:
               group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
               state: { type: string, x-extensible-enum: [Empty, Stable] }
               paused: { type: boolean, description: Absent unless the group is paused }
-              blocked: { type: integer, description: Jobs that wait for an earlier job with the same key; absent if there are none }
+              blocked: { type: integer, format: int64, description: Jobs that wait for an earlier job with the same key; absent if there are none }
               limits:
                 description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group
                 $ref: "#/components/schemas/ShareLimits"
               braking: { type: boolean, description: "Only with counts; absent unless a member's brake is engaged" }
-              http_workers: { type: integer, description: "Only with counts; as in Share" }
-              members: { type: integer, description: "Only with counts, like topics and jobs" }
+              http_workers: { type: integer, format: int64, description: "Only with counts; as in Share" }
+              members: { type: integer, format: int64, description: "Only with counts, like topics and jobs" }
               topics: { type: array, items: { type: string }, description: The topics in which the group has state or subscribers }
               jobs: { $ref: "#/components/schemas/JobCounts" }
     Share:
@@ -3822,7 +3940,7 @@ components:
         group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
         state: { type: string, x-extensible-enum: [Empty, Stable] }
         paused: { type: boolean, description: Absent unless the group is paused }
-        blocked: { type: integer, description: Jobs that wait for an earlier job with the same key; absent if there are none }
+        blocked: { type: integer, format: int64, description: Jobs that wait for an earlier job with the same key; absent if there are none }
         limits:
           description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group
           $ref: "#/components/schemas/ShareLimits"
@@ -3835,7 +3953,7 @@ components:
             required: [topic, scheduled]
             properties:
               topic: { type: string }
-              scheduled: { type: integer, description: The topic's pending records }
+              scheduled: { type: integer, format: int64, description: The topic's pending records }
               retry:
                 description: Absent if the caller lacks DescribeConfigs on the group or on the topic
                 $ref: "#/components/schemas/RetryPolicy"
@@ -3846,7 +3964,7 @@ components:
             and starts again when the group's coordinator restarts or changes
           required: [step_ms, points]
           properties:
-            step_ms: { type: integer }
+            step_ms: { type: integer, format: int64 }
             points:
               type: array
               description: Oldest first. The rates are in jobs per second
@@ -3854,14 +3972,14 @@ components:
                 type: object
                 required: [at_ms, ready, running, retrying, blocked, completed_rate, dead_rate, dropped_rate]
                 properties:
-                  at_ms: { type: integer }
-                  ready: { type: integer }
-                  running: { type: integer }
-                  retrying: { type: integer }
-                  blocked: { type: integer }
-                  completed_rate: { type: number }
-                  dead_rate: { type: number }
-                  dropped_rate: { type: number }
+                  at_ms: { type: integer, format: int64 }
+                  ready: { type: integer, format: int64 }
+                  running: { type: integer, format: int64 }
+                  retrying: { type: integer, format: int64 }
+                  blocked: { type: integer, format: int64 }
+                  completed_rate: { type: number, format: double }
+                  dead_rate: { type: number, format: double }
+                  dropped_rate: { type: number, format: double }
         replace_jobs_topics:
           type: array
           description: The group's topics with chronos.schedule.replace.jobs, if the caller has DescribeConfigs on them
@@ -3872,17 +3990,20 @@ components:
         dead_letter_topic: { type: string, description: Absent if none is configured }
         http_workers:
           type: integer
+          format: int64
           description: >-
             The clients that wait in a poll, or have sent a worker's request in the last 30 s. They are told apart by
             user, address and User-Agent, and are not members. Absent if there are none
-        lag: { type: integer, description: The sum of the known partition lags }
+        lag: { type: integer, format: int64, description: The sum of the known partition lags }
         runnable:
           type: integer
+          format: int64
           description: >-
             The jobs that are in flight, ready or undelivered, for an autoscaler. In a paused group, only those in flight.
             It ignores the rate limit and the concurrency limit
         unknown_lag_partitions:
           type: integer
+          format: int64
           description: Partitions whose leader has not responded. If this is above 0, lag is only a lower bound
         members:
           type: array
@@ -3894,7 +4015,7 @@ components:
               client_id: { type: string }
               client_host: { type: string }
               topics: { type: array, items: { type: string }, description: The subscribed topics }
-              partitions: { type: integer, description: Number of assigned partitions }
+              partitions: { type: integer, format: int64, description: Number of assigned partitions }
               braking:
                 type: boolean
                 description: The member is a webhook worker that takes its endpoint for down, and puts jobs off. Absent otherwise
@@ -3906,24 +4027,25 @@ components:
             required: [topic, partition, start, in_flight, ready, waiting, dead]
             properties:
               topic: { type: string }
-              partition: { type: integer }
+              partition: { type: integer, format: int64 }
               start:
                 type: integer
+                format: int64
                 description: >-
                   The first unfinished offset. If no member has fetched yet, it is the offset at
                   which the group would start now, or -1 without a leader
-              end: { type: integer, description: The offset of the next record; absent without a leader }
-              lag: { type: integer, description: Offsets that remain to be processed; absent without a leader }
-              in_flight: { type: integer, description: Records that members have acquired }
-              ready: { type: integer, description: Records available for immediate redelivery }
-              waiting: { type: integer, description: Records waiting for their retry backoff }
-              dead: { type: integer, description: Records whose dead letter has not been written yet }
-              blocked: { type: integer, description: Records that wait for an earlier record with the same key; absent if there are none }
-              undelivered: { type: integer, description: Offsets not yet delivered to any member; absent without a leader }
-              accepted: { type: integer, description: Records that members have accepted }
-              dead_lettered: { type: integer, description: Records whose dead letter was written }
-              dropped: { type: integer, description: "Records that ended without an accept or a dead letter. The reasons are those of last_drop, and expired, overlap, cancelled and operator" }
-              skipped: { type: integer, description: "Offsets without a job for the group, such as transaction markers" }
+              end: { type: integer, format: int64, description: The offset of the next record; absent without a leader }
+              lag: { type: integer, format: int64, description: Offsets that remain to be processed; absent without a leader }
+              in_flight: { type: integer, format: int64, description: Records that members have acquired }
+              ready: { type: integer, format: int64, description: Records available for immediate redelivery }
+              waiting: { type: integer, format: int64, description: Records waiting for their retry backoff }
+              dead: { type: integer, format: int64, description: Records whose dead letter has not been written yet }
+              blocked: { type: integer, format: int64, description: Records that wait for an earlier record with the same key; absent if there are none }
+              undelivered: { type: integer, format: int64, description: Offsets not yet delivered to any member; absent without a leader }
+              accepted: { type: integer, format: int64, description: Records that members have accepted }
+              dead_lettered: { type: integer, format: int64, description: Records whose dead letter was written }
+              dropped: { type: integer, format: int64, description: "Records that ended without an accept or a dead letter. The reasons are those of last_drop, and expired, overlap, cancelled and operator" }
+              skipped: { type: integer, format: int64, description: "Offsets without a job for the group, such as transaction markers" }
               last_drop:
                 type: object
                 description: >-
@@ -3931,23 +4053,20 @@ components:
                   a user has asked for: expired, overlap, cancelled and operator
                 required: [offset, reason, at_ms]
                 properties:
-                  offset: { type: integer }
+                  offset: { type: integer, format: int64 }
                   reason:
                     type: string
                     x-extensible-enum: [rejected, delivery_limit, retention, compaction, reset, truncation]
-                  at_ms: { type: integer, description: Milliseconds since 1970 }
+                  at_ms: { type: integer, format: int64, description: Milliseconds since 1970 }
     Reset:
       type: object
       additionalProperties: false
-      oneOf:
-        - { required: [to] }
-        - { required: [to_offset] }
-        - { required: [to_time] }
+      description: Give exactly one of to, to_offset and to_time
       properties:
         topic: { type: string, minLength: 1, description: Defaults to all partitions in which the group has state }
-        partition: { type: integer, minimum: 0 }
+        partition: { type: integer, format: int64, minimum: 0 }
         to: { type: string, enum: [earliest, latest] }
-        to_offset: { type: integer, minimum: 0, description: Clamped to the range of the log }
+        to_offset: { type: integer, format: int64, minimum: 0, description: Clamped to the range of the log }
         to_time: { $ref: "#/components/schemas/Moment" }
         dry_run: { type: boolean, description: Change nothing }
     ShareMoves:
@@ -3962,42 +4081,41 @@ components:
             required: [topic, partition, from, to]
             properties:
               topic: { type: string }
-              partition: { type: integer }
-              from: { type: [integer, "null"], description: null where the group had not begun }
-              to: { type: integer }
+              partition: { type: integer, format: int64 }
+              from: { type: [integer, "null"], format: int64, description: null where the group had not begun }
+              to: { type: integer, format: int64 }
     JobSelection:
       type: object
       additionalProperties: false
       properties:
         state:
           type: array
-          minItems: 1
           items: { type: string, enum: [ready, running, acquired, retrying, waiting, blocked, dead] }
           description: Filter by state. The default is retrying for a retry, also dead with id, and all states but dead for a drop
         topic: { type: string, minLength: 1, description: Filter by the topic of the job's record }
-        partition: { type: integer, minimum: 0, description: Filter by its partition; requires topic }
-        offset: { type: integer, minimum: 0, description: Filter by its offset; requires partition }
+        partition: { type: integer, format: int64, minimum: 0, description: Filter by its partition; requires topic }
+        offset: { type: integer, format: int64, minimum: 0, description: Filter by its offset; requires partition }
         key: { type: string, minLength: 1, description: Filter by its key }
         key_base64: { type: string, minLength: 1, contentEncoding: base64, description: Filter by a key that is not UTF-8 }
         id: { type: string, minLength: 1, description: Filter by its schedule ID }
         id_base64: { type: string, minLength: 1, contentEncoding: base64, description: Filter by a schedule ID that is not UTF-8 }
         failure: { type: string, minLength: 1, description: "Filter by a part of the reason of its last failure, in any letter case" }
-        all: { type: boolean, default: false, description: Must be true if there is no filter }
-        dry_run: { type: boolean, default: false, description: Only count the jobs }
+        all: { type: boolean, description: Must be true if there is no filter }
+        dry_run: { type: boolean, description: Only count the jobs }
         cursor: { type: [string, "null"], description: The next_cursor of the previous response; requires the same filter }
     JobsChanged:
       type: object
       required: [matched, changed, running]
       properties:
-        matched: { type: integer, description: The selected jobs. Some may have finished or started before the change }
-        changed: { type: integer, description: The jobs that were made ready or dropped; 0 in a dry run }
-        running: { type: integer, description: "The selected jobs that workers hold, which are not retried" }
+        matched: { type: integer, format: int64, description: The selected jobs. Some may have finished or started before the change }
+        changed: { type: integer, format: int64, description: The jobs that were made ready or dropped; 0 in a dry run }
+        running: { type: integer, format: int64, description: "The selected jobs that workers hold, which are not retried" }
         next_cursor: { type: string, description: Absent after the last step }
-        redriven: { type: integer, description: The dead jobs among those that a retry by ID has changed }
+        redriven: { type: integer, format: int64, description: The dead jobs among those that a retry by ID has changed }
         left_out:
           type: object
           description: The jobs that match the filter of a request without state, and that it does not change
-          properties: { running: { type: integer }, blocked: { type: integer }, dead: { type: integer } }
+          properties: { running: { type: integer, format: int64 }, blocked: { type: integer, format: int64 }, dead: { type: integer, format: int64 } }
         note: { $ref: "#/components/schemas/Note" }
     NewQueue:
       type: object
@@ -4007,25 +4125,25 @@ components:
       properties:
         name: { type: string, minLength: 1, description: The name of the topic }
         group: { type: string, minLength: 1, description: The ID of the share group; defaults to name }
-        partitions: { type: integer, minimum: 1, default: 6 }
-        replicas: { type: integer, minimum: 1, description: The replication factor of both topics }
-        attempts: { type: integer, minimum: 1, default: 10 }
-        backoff: { type: string, default: 1s, description: The wait before the first retry }
-        backoff_factor: { type: number, minimum: 1, default: 3 }
-        backoff_max: { type: string, default: 1h }
-        backoff_jitter: { type: number, minimum: 0, maximum: 1, default: 0.2 }
-        dead_letter_retention: { type: string, default: 30d, description: "A duration, or forever" }
+        partitions: { type: integer, format: int64, minimum: 1, description: The default is 6 }
+        replicas: { type: integer, format: int64, minimum: 1, description: The replication factor of both topics }
+        attempts: { type: integer, format: int64, minimum: 1, description: The default is 10 }
+        backoff: { type: string, description: The wait before the first retry. The default is 1s }
+        backoff_factor: { type: number, format: double, minimum: 1, description: The default is 3 }
+        backoff_max: { type: string, description: The default is 1h }
+        backoff_jitter: { type: number, format: double, minimum: 0, maximum: 1, description: The default is 0.2 }
+        dead_letter_retention: { type: string, description: "A duration, or forever. The default is 30d" }
         ordered: { type: boolean, description: "Run the jobs with the same key in order, one at a time" }
         rate: { type: string, description: "The most jobs that the group starts, such as 100/s" }
-        concurrency: { type: integer, minimum: 0, description: The most jobs that all workers together hold }
+        concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs that all workers together hold }
         lock: { type: string, description: "How long a worker holds a job without renewing it, such as 5m" }
         fair: { type: boolean, description: Let the keys take turns; ordered implies it }
         key_rate: { type: string, description: The most jobs with one key that start in a partition }
-        key_concurrency: { type: integer, minimum: 0, description: The most jobs with one key that run at once in a partition }
+        key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished; partitions then defaults to 1 }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
-        dry_run: { type: boolean, default: false, description: Only validate the plan }
+        dry_run: { type: boolean, description: Only validate the plan }
     QueuePlan:
       type: object
       required: [dry_run, topic, dead_letter_topic, group, sets_start_offsets]
@@ -4058,17 +4176,16 @@ components:
       type: object
       additionalProperties: false
       properties:
-        limit: { type: integer, minimum: 1, maximum: 10000, default: 100, description: Maximum dead letters of this group to process }
+        limit: { type: integer, format: int64, minimum: 1, maximum: 10000, description: Maximum dead letters of this group to process. The default is 100 }
         until:
           type: array
-          minItems: 1
-          items: { type: integer, minimum: 0 }
+          items: { type: integer, format: int64, minimum: 0 }
           description: The offset at which to stop in each partition of the dead-letter topic; defaults to the current end
         dry_run: { type: boolean, description: "Only count the remaining offsets or, with a filter, the selected dead letters" }
-        all_groups: { type: boolean, default: false, description: Deliver the records to every share group of their topic }
+        all_groups: { type: boolean, description: Deliver the records to every share group of their topic }
         topic: { type: string, minLength: 1, description: Filter by the topic of the original record }
-        partition: { type: integer, minimum: 0, description: Filter by its partition; requires topic }
-        offset: { type: integer, minimum: 0, description: Filter by its offset; requires partition }
+        partition: { type: integer, format: int64, minimum: 0, description: Filter by its partition; requires topic }
+        offset: { type: integer, format: int64, minimum: 0, description: Filter by its offset; requires partition }
         key: { type: string, minLength: 1, description: Filter by its key }
         key_base64: { type: string, minLength: 1, contentEncoding: base64, description: Filter by a key that is not UTF-8 }
         id: { type: string, minLength: 1, description: Filter by its schedule ID }
@@ -4083,19 +4200,18 @@ components:
         cursor: { type: [string, "null"], description: The next_cursor of the previous response; requires the same filter }
         resend_unconfirmed:
           type: boolean
-          default: false
           description: Also send the jobs that an interrupted redrive with a filter may have sent
     Redriven:
       type: object
       required: [topic, sent, others, lost, left, until]
       properties:
         topic: { type: string, description: The dead-letter topic }
-        sent: { type: integer, description: Records appended to their source partitions }
-        others: { type: integer, description: Skipped records that are not dead letters of this group }
-        lost: { type: integer, description: Dead letters whose original record or topic no longer exists }
-        left: { type: integer, description: Offsets that remain to be processed }
-        until: { type: array, items: { type: integer }, description: Pass this value in the next request }
-        matched: { type: integer, description: The dead letters that this step of a dry run with a filter has selected }
+        sent: { type: integer, format: int64, description: Records appended to their source partitions }
+        others: { type: integer, format: int64, description: Skipped records that are not dead letters of this group }
+        lost: { type: integer, format: int64, description: Dead letters whose original record or topic no longer exists }
+        left: { type: integer, format: int64, description: Offsets that remain to be processed }
+        until: { type: array, items: { type: integer, format: int64 }, description: Pass this value in the next request }
+        matched: { type: integer, format: int64, description: The dead letters that this step of a dry run with a filter has selected }
         next_cursor: { type: string, description: Present if there is a filter and left is above 0 }
         note: { $ref: "#/components/schemas/Note" }
         targets:
@@ -4122,8 +4238,8 @@ components:
       required: [topic, partition, offset, state, attempts]
       properties:
         topic: { type: string }
-        partition: { type: integer }
-        offset: { type: integer }
+        partition: { type: integer, format: int64 }
+        offset: { type: integer, format: int64 }
         state: { $ref: "#/components/schemas/JobState" }
         state_name:
           type: string
@@ -4133,11 +4249,11 @@ components:
         key_base64: { type: string, description: Replaces key if it is not valid UTF-8 }
         id: { type: string, description: The schedule ID }
         id_base64: { type: string, description: Replaces id if it is not valid UTF-8 }
-        timestamp_ms: { type: integer, description: The record's timestamp; absent if the job has a dead letter }
-        deadline_ms: { type: integer, description: The time after which the job is dropped as expired }
-        attempts: { type: integer, description: "The attempts so far, including a running one" }
-        next_attempt_ms: { type: integer, description: When the backoff of a waiting job ends }
-        lock_end_ms: { type: integer, description: When the lock of an acquired job expires unless it is renewed }
+        timestamp_ms: { type: integer, format: int64, description: The record's timestamp; absent if the job has a dead letter }
+        deadline_ms: { type: integer, format: int64, description: The time after which the job is dropped as expired }
+        attempts: { type: integer, format: int64, description: "The attempts so far, including a running one" }
+        next_attempt_ms: { type: integer, format: int64, description: When the backoff of a waiting job ends }
+        lock_end_ms: { type: integer, format: int64, description: When the lock of an acquired job expires unless it is renewed }
         failure: { type: string, description: The worker's reason for the last failed attempt; absent if it is unknown }
         owner:
           type: object
@@ -4153,12 +4269,12 @@ components:
           required: [topic, partition, offset, at_ms, message]
           properties:
             topic: { type: string }
-            partition: { type: integer }
-            offset: { type: integer }
-            at_ms: { type: integer, description: When the job was dead-lettered }
+            partition: { type: integer, format: int64 }
+            offset: { type: integer, format: int64 }
+            at_ms: { type: integer, format: int64, description: When the job was dead-lettered }
             message: { type: string, description: The header __dlq.errors.message }
             unconfirmed: { type: boolean, description: "A redrive has begun to send the job, and has not finished" }
-        value_bytes: { type: integer, description: "Only in a list with values: the size of the whole value" }
+        value_bytes: { type: integer, format: int64, description: "Only in a list with values: the size of the whole value" }
         value: { type: string, description: "Absent if the value is null. A list has only its beginning, on request" }
         value_base64: { type: string, description: Replaces value if it is not valid UTF-8 }
         headers:
@@ -4187,11 +4303,11 @@ components:
           type: object
           required: [topics]
           properties:
-            topics: { type: integer, description: The number of searched topics }
-            topics_off: { type: integer, description: Those of them that keep no history }
+            topics: { type: integer, format: int64, description: The number of searched topics }
+            topics_off: { type: integer, format: int64, description: Those of them that keep no history }
             since: { type: string, description: since_ms in RFC 3339 }
-            since_ms: { type: integer, description: The start of the longest history among the topics }
-            latest_since_ms: { type: integer, description: "The start of the shortest history, if it differs" }
+            since_ms: { type: integer, format: int64, description: The start of the longest history among the topics }
+            latest_since_ms: { type: integer, format: int64, description: "The start of the shortest history, if it differs" }
             unsearched_queues:
               type: array
               description: >-
@@ -4206,10 +4322,10 @@ components:
             required: [topic, part, cause]
             properties:
               topic: { type: string }
-              partition: { type: integer, description: Absent if whole queues may be missing }
+              partition: { type: integer, format: int64, description: Absent if whole queues may be missing }
               part: { type: string, x-extensible-enum: [events, queues] }
               cause: { type: string }
-        omitted_gaps: { type: integer, description: The number of gaps beyond the first 20 }
+        omitted_gaps: { type: integer, format: int64, description: The number of gaps beyond the first 20 }
     TopicHistory:
       type: object
       required: [topic, fate, summary, pending, events, queues]
@@ -4226,7 +4342,7 @@ components:
              completed, dropped, unknown]
         summary: { type: string, description: The fate as a sentence }
         history_off: { type: boolean, description: The topic keeps no history }
-        since_ms: { type: integer, description: The start of the period that the history covers }
+        since_ms: { type: integer, format: int64, description: The start of the period that the history covers }
         truncated: { type: boolean, description: "The ID has too many events, so the oldest are left out" }
         next_cursor: { type: string, description: Continues with the older events of this topic }
         pending:
@@ -4236,9 +4352,9 @@ components:
             type: object
             required: [partition, position, due_ms]
             properties:
-              partition: { type: integer }
+              partition: { type: integer, format: int64 }
               position: { type: string }
-              due_ms: { type: integer }
+              due_ms: { type: integer, format: int64 }
               recurring: { type: boolean }
               paused: { type: boolean, description: The recurring record skips its runs }
               overdue: { type: boolean }
@@ -4255,18 +4371,18 @@ components:
             [accepted, replaced, moved, cancelled, cancel_missed, expired, delivered, ended, skipped, paused, resumed,
              extra_run, unknown]
         description: { type: string, description: The event in words }
-        at_ms: { type: integer }
-        partition: { type: integer }
+        at_ms: { type: integer, format: int64 }
+        partition: { type: integer, format: int64 }
         position: { type: string, description: The position of the record }
         recurring: { type: boolean }
-        due_ms: { type: integer, description: "The due time; the new one for a move, and the first of skipped runs" }
-        previous_due_ms: { type: integer, description: The due time before a move }
-        expire_ms: { type: integer, description: "The expiry time of an accepted or expired record, while history has its acceptance" }
-        offset: { type: integer, description: The offset of a delivery }
-        lateness_ms: { type: integer, description: The time from due_ms to the delivery }
-        run: { type: integer, description: "The number of a recurring record's delivery, from 1" }
-        next_due_ms: { type: integer, description: The due time of the run that follows the skipped ones }
-        runs: { type: integer, description: The number of skipped runs. Absent if it is not known }
+        due_ms: { type: integer, format: int64, description: "The due time; the new one for a move, and the first of skipped runs" }
+        previous_due_ms: { type: integer, format: int64, description: The due time before a move }
+        expire_ms: { type: integer, format: int64, description: "The expiry time of an accepted or expired record, while history has its acceptance" }
+        offset: { type: integer, format: int64, description: The offset of a delivery }
+        lateness_ms: { type: integer, format: int64, description: The time from due_ms to the delivery }
+        run: { type: integer, format: int64, description: "The number of a recurring record's delivery, from 1" }
+        next_due_ms: { type: integer, format: int64, description: The due time of the run that follows the skipped ones }
+        runs: { type: integer, format: int64, description: The number of skipped runs. Absent if it is not known }
         why: { type: string, description: Why runs were skipped, x-extensible-enum: [too_late, paused, quota, missed] }
     QueueHistory:
       type: object
@@ -4283,10 +4399,10 @@ components:
       type: object
       required: [partition, offset, delivery_offset, state, summary, attempts, failures]
       properties:
-        partition: { type: integer }
-        offset: { type: integer }
-        delivery_offset: { type: integer, description: The offset of the delivery; a redriven copy has a later offset }
-        run: { type: integer, description: As in the delivery's event }
+        partition: { type: integer, format: int64 }
+        offset: { type: integer, format: int64 }
+        delivery_offset: { type: integer, format: int64, description: The offset of the delivery; a redriven copy has a later offset }
+        run: { type: integer, format: int64, description: As in the delivery's event }
         listed_only:
           type: boolean
           description: The queue lists the job, but the page lacks its delivery. delivery_offset then equals offset
@@ -4302,13 +4418,13 @@ components:
           x-extensible-enum:
             [cancelled, expired, overlap, duplicate, operator, retention, compaction, rejected, delivery_limit]
         summary: { type: string, description: The state as a sentence }
-        at_ms: { type: integer, description: The time of the outcome }
-        attempts: { type: integer, description: "The attempts so far, including a running or successful one" }
-        next_attempt_ms: { type: integer }
+        at_ms: { type: integer, format: int64, description: The time of the outcome }
+        attempts: { type: integer, format: int64, description: "The attempts so far, including a running or successful one" }
+        next_attempt_ms: { type: integer, format: int64 }
         cancelled: { type: boolean, description: "The job is running or dead, and will not run again" }
         before_reset: { type: boolean, description: The outcome is older than the last reset of the queue's offsets }
         dead_letter_topic: { type: string }
-        redriven_ms: { type: integer, description: When the dead job was redriven }
+        redriven_ms: { type: integer, format: int64, description: When the dead job was redriven }
         failures:
           type: array
           description: The newest failed attempts, oldest first
@@ -4316,12 +4432,12 @@ components:
             type: object
             required: [attempt, at_ms, cause, description]
             properties:
-              attempt: { type: integer }
-              at_ms: { type: integer }
+              attempt: { type: integer, format: int64 }
+              at_ms: { type: integer, format: int64 }
               cause: { type: string, x-extensible-enum: [released, rejected, lock_expired, worker_lost] }
               description: { type: string, description: The cause as a sentence }
               reason: { type: string, description: The worker's text }
-        omitted_failures: { type: integer, description: The number of older failed attempts }
+        omitted_failures: { type: integer, format: int64, description: The number of older failed attempts }
         cancelled_as:
           type: string
           description: The state in which a cancellation found the job that it dropped
@@ -4352,10 +4468,10 @@ components:
       properties:
         key_ordering: { type: boolean, description: "Jobs with the same key in a partition run in order, one at a time" }
         rate_limit: { type: string, description: "How many jobs may start, such as 100/s or 30/min; 0 means no limit" }
-        concurrency_limit: { type: integer, description: How many jobs the members may hold at once; 0 means no limit }
+        concurrency_limit: { type: integer, format: int64, description: How many jobs the members may hold at once; 0 means no limit }
         key_fairness: { type: boolean, description: The keys of a partition take turns. Absent means false }
         key_rate_limit: { type: string, description: How many jobs with one key may start in a partition. Absent means no limit }
-        key_concurrency_limit: { type: integer, description: How many jobs with one key may run in a partition. Absent means no limit }
+        key_concurrency_limit: { type: integer, format: int64, description: How many jobs with one key may run in a partition. Absent means no limit }
         rate_burst: { type: boolean, description: The rate limits let the group catch up after an idle time. Absent means true }
         unique: { type: boolean, description: A job is dropped while another with its schedule ID is unfinished in its partition. Absent means false }
         priorities:
@@ -4366,7 +4482,7 @@ components:
             required: [topic]
             properties:
               topic: { type: string }
-              weight: { type: integer }
+              weight: { type: integer, format: int64 }
     ChangeLimits:
       type: object
       additionalProperties: false
@@ -4374,23 +4490,23 @@ components:
       properties:
         key_ordering: { type: boolean }
         rate_limit: { type: [string, number], description: "Jobs per period, such as 30/min or 100/10s. A number is per second, and 0 removes the limit" }
-        concurrency_limit: { type: integer, minimum: 0, description: 0 removes the limit }
+        concurrency_limit: { type: integer, format: int64, minimum: 0, description: 0 removes the limit }
         key_fairness: { type: boolean }
         key_rate_limit: { type: [string, number], description: "Like rate_limit, for each key of a partition" }
-        key_concurrency_limit: { type: integer, minimum: 0, description: 0 removes the limit }
+        key_concurrency_limit: { type: integer, format: int64, minimum: 0, description: 0 removes the limit }
         rate_burst: { type: boolean }
         unique: { type: boolean }
         priorities:
-          type: array
+          type: [array, "null"] # Otherwise a generated Java client sends an empty array in every request.
           maxItems: 100
-          description: Either all topics have a weight, or none. An empty array removes the priorities
+          description: Either all topics have a weight, or none. An empty array removes the priorities, and null keeps them
           items:
             type: object
             additionalProperties: false
             required: [topic]
             properties:
               topic: { type: string, minLength: 1 }
-              weight: { type: integer, minimum: 1, maximum: 1000 }
+              weight: { type: integer, format: int64, minimum: 1, maximum: 1000 }
     Problem:
       description: Problem details of RFC 9457
       type: object
@@ -4429,7 +4545,7 @@ components:
             - urn:chronosdb:problem:invalid-receipt
             - urn:chronosdb:problem:foreign-receipt
         title: { type: string }
-        status: { type: integer }
+        status: { type: integer, format: int64 }
         detail: { type: string, description: Human-readable cause and remedy }
         progress:
           description: The work that a bulk request completed before it failed; the cursor repeats the failed page
