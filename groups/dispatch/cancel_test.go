@@ -300,14 +300,19 @@ func TestAJobThatFollowsACancellationIsNoDuplicate(t *testing.T) {
 	}
 }
 
-func TestARedrivenJobIsNoDuplicate(t *testing.T) {
+func TestARedrivenJobIsUniqueToo(t *testing.T) {
 	withHarness(t, unique(), func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.deliver(named("a")...)
-		p.appendJobs(true, named("aaab"))
+		p.appendJobs(true, named("aaccb"))
 		w.wantCancelled(dispatch.Cancelled{Dropped: 1, Ready: 1}, "b")
 		m.fetch(1, "0-0:1")
-		m.receive("1-3:1")
+		m.receive("3-3:1")
+		p.deliver(named("c")...)
+		m.receive("")
+		m.ack(ledger.Reject, 3, 3)
+		p.appendJobs(true, named("c"))
+		m.receive("7-7:1") // A copy is no duplicate of its own dead job.
 	})
 }
 

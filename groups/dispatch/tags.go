@@ -81,7 +81,7 @@ func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
 		if b.HasJobOptions() && b.IsDelivery() { // A redriven run was asked for, and overlaps nothing.
 			addOverlap(&tag, o)
 		}
-		if in.Unique && b.IsDelivery() {
+		if in.Unique {
 			tag.Name = cmp.Or(tag.Name, tag.Series)
 			tag.Series = tag.Name
 		}
