@@ -62,6 +62,18 @@ func TestFailingJobsStallNoSoundOnes(t *testing.T) {
 	}
 }
 
+func TestAStatusThatADeploymentMayCauseNamesTheRemedy(t *testing.T) {
+	for advised, failure := range []Result{{Status: kgo.AckReject, Summary: "400"}, notFound} {
+		simulate(t, 1, 1, func(s *simulation) {
+			s.put(0, 1)
+			s.startFailing(failure, func(*Job) bool { return true })
+			s.wait(time.Second)
+			s.wantLogged("--final-statuses", advised)
+			s.stop()
+		})
+	}
+}
+
 func TestAnOutageBuriesNoQueue(t *testing.T) {
 	const jobs, outage = 60, 20 * time.Second
 	for _, c := range []struct {
