@@ -27,6 +27,7 @@ func TestFilesOfOpenSSLAndKeytool(t *testing.T) {
 	disk, o := toolFiles()
 	disk["both"] = slices.Concat(disk["pkcs8.key"], disk["ec.crt"])
 	disk["cut.p12"] = disk["openssl.p12"][:900]
+	disk["ber.p12"] = slices.Concat([]byte{0x30, 0x80}, disk["openssl.p12"][4:], []byte{0, 0})
 	key, _ := pem.Decode(disk["pkcs8.key"])
 	key.Bytes[len(key.Bytes)-145]-- // The ciphertext loses a byte, and is then no multiple of the block size.
 	disk["cut.key"] = pem.EncodeToMemory(key)
@@ -57,6 +58,10 @@ func TestFilesOfOpenSSLAndKeytool(t *testing.T) {
 		{"openssl.p12", "", "openssl-nokeys.p12", "pw", "openssl pkcs12 -in FILE -nokeys"},
 		{"ec.crt", "pkcs8-camellia.key", "ca.crt", "pw", "encrypt it again"},
 		{"ec.crt", "", "ca.crt", "", "without --tls-key, holds a CERTIFICATE and no PRIVATE KEY"},
+		{"ber.p12", "", "ca.crt", "pw", "openssl pkcs12 -in FILE -nodes"},
+		{"openssl-nomac.p12", "", "ca.crt", "pw", "openssl pkcs12 -in FILE -nodes"},
+		{"openssl-sha384.p12", "", "ca.crt", "pw", "openssl pkcs12 -in FILE -nodes"},
+		{"ec.crt", "pkcs8-sha512.key", "ca.crt", "pw", "encrypt it again"},
 		{"cut.p12", "", "ca.crt", "pw", "give a whole key store"},
 		{"ec.crt", "cut.key", "ca.crt", "pw", "is damaged"},
 	} {

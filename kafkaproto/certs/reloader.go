@@ -2,6 +2,7 @@ package certs
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"fmt"
 	"slices"
@@ -74,6 +75,8 @@ type version[T any] struct {
 	files []File
 	value T
 	state State
+	// damage is what the start has accepted. It is reported, but must not hold up a renewal.
+	damage error
 }
 
 // NewReloader reads and parses the files for the first time. kind is the word that precedes
@@ -123,31 +126,34 @@ func (r *Reloader[T]) load(now time.Time) (isNew bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// Damage that the start has accepted is reported, but must not keep a renewal from being loaded.
-	var damage error
-	inUse := r.current.Load().files
-	for _, f := range files {
-		if err := f.checkWhole(); err != nil {
-			if fresh := f.checkWhole(inUse...); fresh != nil {
-				return false, fresh
-			}
-			damage = err
-		}
-	}
+	inUse := r.current.Load()
 	sameText := func(a, b File) bool { return bytes.Equal(a.Text, b.Text) }
-	if slices.EqualFunc(files, inUse, sameText) {
-		return false, damage
+	if slices.EqualFunc(files, inUse.files, sameText) {
+		return false, inUse.damage
+	}
+	for _, f := range files {
+		if f.checkWhole() == nil {
+			continue
+		}
+		if err := f.checkWhole(inUse.files...); err != nil {
+			return false, err
+		}
 	}
 	if err := r.activate(files, now); err != nil {
 		return false, err
 	}
-	return true, damage
+	return true, r.current.Load().damage
 }
 
 func (r *Reloader[T]) activate(files []File, now time.Time) error {
 	value, state, err := r.parse(files, now)
-	if err == nil {
-		r.current.Store(&version[T]{files, value, state})
+	if err != nil {
+		return err
 	}
-	return err
+	v := &version[T]{files: files, value: value, state: state}
+	for _, f := range files {
+		v.damage = cmp.Or(f.checkWhole(), v.damage)
+	}
+	r.current.Store(v)
+	return nil
 }

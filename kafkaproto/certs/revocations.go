@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"crypto/x509"
 	"fmt"
 	"slices"
@@ -61,15 +62,25 @@ func (r *Revocations) parse(files []File, _ time.Time) (all []*crl, state State,
 			return nil, state, fmt.Errorf("%s %w", f.Name, err)
 		}
 		for _, l := range lists {
-			if r.findSigner(l, authorities); l.isForged() {
-				return nil, state, forgedError(f.Name, l)
-			}
+			l.file = f.Name
+			r.findSigner(l, authorities)
 		}
 		all = append(all, lists...)
 	}
-	isSigned := func(l *crl) bool { return l.signer.Load() != nil }
+	for _, l := range all {
+		// Without a flawed list, its revoked certificates would be admitted. So the start accepts it,
+		// and a reload accepts its later issues.
+		isAlike := func(old *crl) bool { return old.flaw == l.flaw && bytes.Equal(old.issuer, l.issuer) }
+		switch {
+		case l.isForged(all):
+			return nil, state, forgedError(l)
+		case l.flaw != "" && r.files != nil && !slices.ContainsFunc(r.lists(), isAlike):
+			return nil, state, flawError(l)
+		}
+	}
+	hasSigned := slices.ContainsFunc(all, (*crl).isSigned)
 	mayHaveIntermediates := func(c *x509.Certificate) bool { return c.IsCA && !c.MaxPathLenZero }
-	if !slices.ContainsFunc(all, isSigned) && !slices.ContainsFunc(authorities, mayHaveIntermediates) {
+	if !hasSigned && !slices.ContainsFunc(authorities, mayHaveIntermediates) {
 		return nil, state, fmt.Errorf("%s has a list of %q, but none of a trusted CA; give the list of "+
 			"the CA that has issued the certificates", r.flag, all[0].issuerName())
 	}
@@ -77,19 +88,22 @@ func (r *Revocations) parse(files []File, _ time.Time) (all []*crl, state State,
 }
 
 func (r *Revocations) findSigner(l *crl, authorities []*x509.Certificate) {
-	for _, ca := range authorities {
-		l.offer(ca)
-	}
+	l.offer(authorities)
 	for _, old := range r.lists() {
-		if signer := old.signer.Load(); signer != nil && l.hasIssuerOf(old) {
-			l.offer(signer)
+		if signer := old.signer.Load(); signer != nil && bytes.Equal(l.issuer, old.issuer) {
+			l.offer(*signer)
 		}
 	}
 }
 
-func forgedError(name string, l *crl) error {
+func forgedError(l *crl) error {
 	return fmt.Errorf("%s has a list of %q whose signature is not that CA's; copy the list from the "+
-		"CA again", name, l.issuerName())
+		"CA again, or remove it if the CA was replaced", l.file, l.issuerName())
+}
+
+func flawError(l *crl) error {
+	return fmt.Errorf("%s has a list of %q that %s, so revocations may be missed; let the CA issue "+
+		"a plain list", l.file, l.issuerName(), l.flaw)
 }
 
 // checkSuccession refuses files that would admit revoked certificates again, because a list is
@@ -97,28 +111,24 @@ func forgedError(name string, l *crl) error {
 func (r *Revocations) checkSuccession(all []*crl, authorities []*x509.Certificate) error {
 	for _, old := range r.lists() {
 		issued := old.signed.TBSCertList.ThisUpdate
-		succeeds := func(l *crl) bool {
-			return l.hasIssuerOf(old) && !l.signed.TBSCertList.ThisUpdate.Before(issued)
-		}
-		if len(old.serials) == 0 || old.isForged() || isRemovedRoot(old.signer.Load(), authorities) ||
-			slices.ContainsFunc(all, succeeds) {
+		hasLostCA := old.isSigned() && !old.isTrusted(authorities)
+		if hasLostCA || old.isForged(r.lists()) || old.isKeptBy(all, authorities) {
 			continue
 		}
 		return fmt.Errorf("%s lacks a list of %q from %s or later, so revoked certificates would be "+
-			"valid again; add the CA's current list, or restart the server to drop it", r.flag,
-			old.issuerName(), issued.Format(time.RFC3339))
+			"valid again; add all parts of the CA's current list, or restart the server to drop it",
+			r.flag, old.issuerName(), issued.Format(time.RFC3339))
 	}
 	return nil
-}
-
-func isRemovedRoot(ca *x509.Certificate, authorities []*x509.Certificate) bool {
-	return ca != nil && ca.CheckSignatureFrom(ca) == nil && !HasKeyOf(authorities, ca)
 }
 
 // Reload uses the files if they have changed and are valid.
 func (r *Revocations) Reload(now time.Time, logger *zap.Logger) {
 	if r != nil {
 		r.files.Reload(now, logger)
+	}
+	for _, l := range r.lists() {
+		l.offer(r.authorities()) // The CAs may have changed.
 	}
 }
 
@@ -127,10 +137,11 @@ func (r *Revocations) Reload(now time.Time, logger *zap.Logger) {
 func (r *Revocations) Check(chains [][]*x509.Certificate) error {
 	for _, l := range r.lists() {
 		for _, chain := range chains {
-			for _, ca := range chain[1:] {
-				l.offer(ca)
+			l.offer(chain[1:])
+			isRevoked := func(c *x509.Certificate) bool {
+				return l.names(c) && l.coversIssuerOf(c, slices.Concat(chain[1:], r.authorities()))
 			}
-			if i := slices.IndexFunc(chain, l.revokes); i >= 0 {
+			if i := slices.IndexFunc(chain, isRevoked); i >= 0 {
 				return fmt.Errorf("%s is revoked by %s", describeLink(chain, i), r.flag)
 			}
 		}
@@ -151,6 +162,29 @@ func describeLink(chain []*x509.Certificate, i int) string {
 	return "the certificate " + text
 }
 
+// checkEffect returns why a list in use may revoke less than its operator expects.
+func checkEffect(l *crl, all []*crl, authorities []*x509.Certificate) error {
+	switch {
+	case l.isForged(all):
+		return forgedError(l)
+	case !l.isTrusted(authorities):
+		return fmt.Errorf("%s has a list of %q that no known CA has signed, so it revokes nothing; add "+
+			"its intermediate CA to the CA file, or replace the list before the next start", l.file,
+			l.issuerName())
+	case l.flaw != "":
+		return flawError(l)
+	}
+	for _, ca := range authorities {
+		covers := func(o *crl) bool { return o.covers(ca, authorities) }
+		if len(l.serials) > 0 && bytes.Equal(l.issuer, ca.RawSubject) && !slices.ContainsFunc(all, covers) {
+			return fmt.Errorf("%s has a list of %q that does not apply to the CA of that name with the "+
+				"serial %X, which has another root; add that CA's own list", l.file, l.issuerName(),
+				ca.SerialNumber)
+		}
+	}
+	return nil
+}
+
 // Describe adds the dates and the problems of the lists to a state.
 func (r *Revocations) Describe(state *State, now time.Time) {
 	if r == nil {
@@ -159,9 +193,11 @@ func (r *Revocations) Describe(state *State, now time.Time) {
 	if err := r.files.State().ReloadErr; err != nil {
 		state.Warn("the old revocation lists stay in use: " + err.Error())
 	}
-	for _, l := range r.lists() {
-		if l.isForged() {
-			state.Warn(forgedError(r.flag, l).Error())
+	all, authorities := r.lists(), r.authorities()
+	for _, l := range all {
+		if err := checkEffect(l, all, authorities); err != nil &&
+			!slices.Contains(state.Warnings, err.Error()) {
+			state.Warn(err.Error())
 		}
 		due := l.signed.TBSCertList.NextUpdate
 		if due.IsZero() {

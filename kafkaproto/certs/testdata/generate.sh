@@ -19,6 +19,9 @@ store openssl -in ec.crt -inkey ec.key -certfile ca.crt -passout "$pass"
 store openssl-legacy -legacy -in rsa.crt -inkey rsa.key -certfile ca.crt -passout "$pass"
 store openssl-empty -in ec.crt -inkey ec.key -passout pass:
 store openssl-nokeys -nokeys -in ca.crt -passout "$pass"
+store openssl-nomac -nomac -in ec.crt -inkey ec.key -passout "$pass"
+store openssl-sha384 -macalg sha384 -in ec.crt -inkey ec.key -passout "$pass"
+openssl pkcs8 -topk8 -in ec.key -v2 aes256 -v2prf hmacWithSHA512 -passout "$pass" -out "$out/pkcs8-sha512.key"
 openssl pkey -in ec.key -aes256 -passout "$pass" -out "$out/pkcs8.key"
 openssl pkcs8 -topk8 -in ec.key -scrypt -passout "$pass" -out "$out/pkcs8-scrypt.key"
 openssl pkcs8 -topk8 -in rsa.key -v1 PBE-SHA1-3DES -passout "$pass" -out "$out/pkcs8-3des.key"
@@ -39,6 +42,8 @@ cp keytool* "$out"
 
 printf '[ca]\ndefault_ca=d\n[d]\ndatabase=index\ndefault_md=sha256\n' >ca.cnf
 touch index
+openssl ca -config ca.cnf -cert rsa.crt -keyfile rsa.key -gencrl -crldays $days \
+	-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max -out "$out/pss.crl"
 ca() { openssl ca -config ca.cnf -cert ca.crt -keyfile ca.key "$@"; }
 ca -revoke ec.crt
 ca -gencrl -crldays $days -out "$out/version1.crl"
