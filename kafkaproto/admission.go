@@ -326,7 +326,7 @@ func (s *Server) evictSlow(l *memoryPool, limit int) {
 		err := fmt.Errorf("evicted a slow client because other clients need the memory that its "+
 			"transfer holds: %v behind %d KiB/s", p.lag.Round(time.Millisecond),
 			peerBytesPerSecondMin>>10)
-		if l == s.loginBudget.small {
+		if l == s.loginBudget.small || l == s.loginBudget.medium {
 			err = &api.LoginError{Kind: api.LoginTimeout, Cause: err.Error()}
 		}
 		p.c.forceClose(err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 )
 
 const (
@@ -71,6 +72,7 @@ type frameLimits struct {
 	produceBytes, groupBytes, otherBytes int
 
 	isLogin    bool // the client has not authenticated yet
+	isToken    bool // the frame has a bearer token
 	headerless bool // the frame is a SASL message, which has no minimum size
 }
 
@@ -94,8 +96,9 @@ func newFrameReader(c *conn) *frameReader {
 // nextFrameLimits returns the limits and the memory budget for the connection's next frame.
 func (c *conn) nextFrameLimits() (frameLimits, *requestBudget) {
 	if c.isLoggingIn() {
+		limit := c.loginFrameLimit()
 		return frameLimits{
-			produceBytes: loginFrameBytesMax, groupBytes: loginFrameBytesMax, otherBytes: loginFrameBytesMax,
+			produceBytes: limit, groupBytes: limit, otherBytes: limit, isToken: c.session.ExpectsBearerToken(),
 			isLogin: true, headerless: c.session.ExpectsBareToken(),
 		}, c.s.loginBudget
 	}
@@ -183,6 +186,9 @@ func (r *frameReader) read(ctx context.Context) ([]byte, error) {
 	}
 	n := int(int32(binary.BigEndian.Uint32(head)))
 	if n < header || n > max(r.limits.produceBytes, r.limits.otherBytes) {
+		if r.limits.isToken && n > header {
+			return nil, fmt.Errorf("%w: length %d; %s", errFrame, n, auth.TokenLimitAdvice)
+		}
 		if h, ok := r.peekHeader(); ok && n > header {
 			return nil, &requestError{h, r.limits.exceeded(h.Key, n)}
 		}

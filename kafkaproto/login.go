@@ -21,10 +21,13 @@ import (
 const (
 	// loginTimeout limits the time from the start of a connection to the end of its login.
 	loginTimeout = 10 * time.Second
-	// loginFrameBytesMax limits each frame of a login.
+	// loginFrameBytesMax limits each frame of a login, except one with a token.
 	loginFrameBytesMax = 64 << 10
+	// tokenFrameBytesMax is far above the limit of a token, because only a frame that is read can get
+	// a response that names that limit.
+	tokenFrameBytesMax = 16 * auth.TokenBytesMax
 	// loginMemoryBytes is the size of the separate requestBudget for logins, which keeps them from
-	// taking the memory of authenticated clients. Their frames use only its small pools, 10 MiB.
+	// taking the memory of authenticated clients. They use all but its large pool, 24 MiB.
 	loginMemoryBytes = 32 << 20
 	// userCheckInterval is how often connections that send no requests are checked for deleted users.
 	userCheckInterval = time.Second
@@ -39,6 +42,14 @@ var errLoginTimeout = &api.LoginError{
 
 // isLoggingIn reports whether the login is incomplete. Only the reader may call it.
 func (c *conn) isLoggingIn() bool { return c.loginTimer != nil }
+
+// loginFrameLimit returns the limit for the login's next frame. Only the reader may call it.
+func (c *conn) loginFrameLimit() int {
+	if c.session.ExpectsBearerToken() {
+		return tokenFrameBytesMax
+	}
+	return loginFrameBytesMax
+}
 
 // beginLogin starts the login timer and runs the TLS handshake. Without SASL, that is the entire
 // login.

@@ -14,8 +14,8 @@ const (
 	loginBytesUsual = 16 << 10
 	// largeLoginsMax limits the connections that have sent more than loginBytesUsual. Others wait.
 	largeLoginsMax = 128
-	// loginBytesMax leaves room for a handshake and a frame of loginFrameBytesMax.
-	loginBytesMax = 128 << 10
+	// handshakeBytesMax is what a login may send in addition to its largest frame.
+	handshakeBytesMax = 64 << 10
 )
 
 // errHandshake means that the TLS handshake failed.
@@ -40,8 +40,8 @@ type tlsLogin struct {
 func (l *tlsLogin) read(p []byte, inHandshake bool) (int, error) {
 	c := l.c
 	l.releaseCPU()
-	if l.received >= loginBytesMax {
-		return 0, fmt.Errorf("the client sent more than %d KiB before authentication", loginBytesMax>>10)
+	if limit := handshakeBytesMax + c.loginFrameLimit(); l.received >= limit {
+		return 0, fmt.Errorf("the client sent more than %d KiB before authentication", limit>>10)
 	}
 	if l.received >= loginBytesUsual && !l.isLarge {
 		if err := c.s.largeLoginSlots.acquire(c.ctx); err != nil {

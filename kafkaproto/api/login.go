@@ -87,6 +87,9 @@ func (s *Session) LoginError() *LoginError { return s.login.err }
 // frame may be shorter than HeaderBytesMin.
 func (s *Session) ExpectsBareToken() bool { return s.login.exchange != nil && s.login.isBare }
 
+// ExpectsBearerToken reports whether the next frame has the message of OAUTHBEARER.
+func (s *Session) ExpectsBearerToken() bool { return s.login.exchange.TakesToken() }
+
 // checkLogin returns an error unless the state of the session allows a request of the given API. It
 // runs before the request is decoded.
 func (s *Service) checkLogin(session *Session, key int16) error {

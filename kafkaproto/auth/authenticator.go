@@ -36,6 +36,7 @@ type Authenticator struct {
 	newNonce func() string
 	admin    atomic.Pointer[admin]
 	decoys   atomic.Pointer[decoyFormats]
+	doubted  atomic.Pointer[doubt]
 	issuers  []*Issuer
 	verified passwordCache
 	tokens   tokenCache
@@ -49,9 +50,10 @@ type Authenticator struct {
 // Stats are the counters and the current problems of an Authenticator.
 type Stats struct {
 	Successes, Failures int64
-	Throttled           int64 // attempts that were delayed because of failures from their address
-	ReloadErr           error // why the admin password file on disk is not in use
-	KeysErr             error // why the last fetch of the OAuth keys failed
+	Throttled           int64  // attempts that were delayed because of failures from their address
+	ReloadErr           error  // why the admin password file on disk is not in use
+	KeysErr             error  // why the last fetch of the OAuth keys failed
+	Doubt               string // describes a recent login that may have had the wrong name or groups
 }
 
 // New checks the options and reads the admin password. It does not contact the OAuth issuer.
@@ -82,6 +84,9 @@ func (a *Authenticator) Stats() (s Stats) {
 	s.Successes, s.Failures, s.Throttled = a.successes.Load(), a.failures.Load(), a.throttled.Load()
 	if admin := a.admin.Load(); admin != nil {
 		s.ReloadErr = admin.reloadErr
+	}
+	if d := a.doubted.Load(); d != nil && a.o.Clock.Now().Sub(d.at) < doubtReportedFor {
+		s.Doubt = d.text
 	}
 	for _, i := range a.issuers {
 		s.KeysErr = cmp.Or(s.KeysErr, i.keys.current.Load().err)

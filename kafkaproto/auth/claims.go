@@ -9,9 +9,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
-// Identity returns the user and the groups that the claims name. The caller has verified that the
+// identity returns the user and the groups that the claims name. The caller has verified that the
 // issuer signed the claims, and sets Identity.Expires. An error is a Failure.
-func (i *Issuer) Identity(claims map[string]any) (Identity, error) {
+func (i *Issuer) identity(claims map[string]any) (Identity, error) {
 	name, err := i.userName(claims)
 	if err != nil {
 		return Identity{}, err

@@ -126,9 +126,9 @@ func TestCachesAreBounded(t *testing.T) {
 	for i := range 2 * regularsMax {
 		addr = addr.Next()
 		r.add(addr, "alice")
-		c.add([32]byte{byte(i), byte(i >> 8)}, verifiedToken{bytes: tokenBytesMax})
+		c.add([32]byte{byte(i), byte(i >> 8)}, verifiedToken{bytes: TokenBytesMax})
 	}
-	if len(r.all) != regularsMax || len(c.tokens) > cachedTokenBytesMax/tokenBytesMax {
+	if len(r.all) != regularsMax || len(c.tokens) > cachedTokenBytesMax/TokenBytesMax {
 		t.Errorf("%d regulars and %d tokens are remembered", len(r.all), len(c.tokens))
 	}
 }

@@ -27,6 +27,9 @@ func (a *Authenticator) Begin(mechanism string, addr netip.Addr) *Exchange {
 // Identity returns the client's identity after Step has reported done.
 func (e *Exchange) Identity() Identity { return e.identity }
 
+// TakesToken reports whether the client's next message has a bearer token. e may be nil.
+func (e *Exchange) TakesToken() bool { return e != nil && e.mechanism == OAuthBearer }
+
 // Step takes the client's next message and returns the server's reply. done means that the client
 // is authenticated. After done or an error, every further step fails. Step blocks for the delays
 // that the package comment describes, or until ctx ends. It does not keep token.

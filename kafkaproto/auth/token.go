@@ -16,12 +16,25 @@ import (
 )
 
 const (
-	tokenBytesMax = 64 << 10
+	// TokenBytesMax limits a bearer token at every port.
+	TokenBytesMax = 64 << 10
 	// clockSkew is how far the issuer's clock may differ from the server's. It is Kafka's default.
 	clockSkew = 30 * time.Second
 	// lenientNotBefore replaces clockSkew before a token's nbf, unless OAuth.Strict is set.
 	lenientNotBefore = 5 * time.Minute
 )
+
+// TokenLimitAdvice ends each message about a token that is too large.
+var TokenLimitAdvice = fmt.Sprintf("the limit for a token is %d KiB, so let the identity provider "+
+	"put fewer groups or roles into it", TokenBytesMax>>10)
+
+// CheckTokenSize returns an error if a token is larger than TokenBytesMax.
+func CheckTokenSize(jwt string) error {
+	if len(jwt) > TokenBytesMax {
+		return fmt.Errorf("the token is too large, with %d bytes; %s", len(jwt), TokenLimitAdvice)
+	}
+	return nil
+}
 
 // algorithms has only asymmetric algorithms. With HMAC, anybody could sign with the public key.
 var algorithms = []jose.SignatureAlgorithm{
@@ -43,8 +56,8 @@ func (a *Authenticator) verifyToken(
 	if len(a.issuers) == 0 {
 		return id, refused("this server does not accept tokens")
 	}
-	if len(jwt) > tokenBytesMax {
-		return id, invalidToken("the token is too large")
+	if err := CheckTokenSize(jwt); err != nil {
+		return id, refused(err.Error())
 	}
 	digest := sha256.Sum256([]byte(jwt))
 	if known, ok := a.tokens.find(digest); ok && known.holdsAt(a.o.Clock.Now()) {
@@ -70,10 +83,19 @@ func (a *Authenticator) verifyToken(
 		return id, err
 	}
 	t.isNoGuess = true
-	if id, err = issuer.verifyClaims(ctx, jwt, signed); err == nil {
-		a.tokens.add(digest, verifiedToken{id, issuer.keys, key, len(jwt)})
+	claims, expires, err := issuer.verifyClaims(ctx, jwt, signed)
+	if err != nil {
+		return id, err
 	}
-	return id, err
+	if id, err = issuer.identity(claims); err != nil {
+		return id, err
+	}
+	if issuer.isUnverified(id, claims) {
+		a.doubt(id, "has a token whose email address is not verified, and may be another person's")
+	}
+	id.Expires = expires
+	a.tokens.add(digest, verifiedToken{id, issuer.keys, key, len(jwt)})
+	return id, nil
 }
 
 // issuerOf returns the issuer that a token claims to be from. Only its keys may verify the token.
@@ -113,34 +135,29 @@ type verifiedPayload []byte
 // VerifySignature implements oidc.KeySet.
 func (p verifiedPayload) VerifySignature(context.Context, string) ([]byte, error) { return p, nil }
 
-// verifyClaims checks an access token whose signature is correct.
+// verifyClaims checks an access token whose signature is correct. It also returns the claims of a
+// token that is valid, but was issued for another purpose.
 func (i *Issuer) verifyClaims(
 	ctx context.Context, jwt string, signed *jose.JSONWebSignature,
-) (Identity, error) {
+) (claims map[string]any, expires time.Time, _ error) {
 	header, payload := signed.Signatures[0].Header, signed.UnsafePayloadWithoutVerification()
 	token, err := oidc.NewVerifier(i.o.Issuer, verifiedPayload(payload), &oidc.Config{
 		SkipClientIDCheck: true, SkipExpiryCheck: true, SupportedSigningAlgs: []string{header.Algorithm},
 	}).Verify(ctx, jwt)
-	var claims map[string]any
 	if err == nil {
 		err = token.Claims(&claims)
 	}
 	if err != nil {
-		return Identity{}, invalidToken("invalid token: " + err.Error())
+		return nil, expires, invalidToken("invalid token: " + err.Error())
 	}
 	now, expires := i.a.o.Clock.Now(), token.Expiry.Add(clockSkew)
 	if now.After(expires) {
-		return Identity{}, refused("the token has expired, or has no exp claim")
+		return nil, expires, refused("the token has expired, or has no exp claim")
 	}
 	if err := i.o.checkNotBefore(payload, now); err != nil {
-		return Identity{}, err
+		return nil, expires, err
 	}
-	if err := i.o.checkPurpose(token.Audience, header, claims); err != nil {
-		return Identity{}, err
-	}
-	id, err := i.Identity(claims)
-	id.Expires = expires
-	return id, err
+	return claims, expires, i.o.checkPurpose(token.Audience, header, claims)
 }
 
 func (o *OAuth) checkNotBefore(payload []byte, now time.Time) error {

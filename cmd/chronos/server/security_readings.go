@@ -63,7 +63,8 @@ func certificateReading(name, whose string, c *certs.State, now time.Time) condi
 	return r
 }
 
-// authenticationReading reports that the OAuth keys or the admin password cannot be refreshed.
+// authenticationReading reports that the OAuth keys or the admin password cannot be refreshed, or
+// that a login may have had the wrong rights.
 func authenticationReading(s auth.Stats) condition.Reading {
 	r := condition.Reading{Name: "authentication"}
 	switch {
@@ -73,6 +74,10 @@ func authenticationReading(s auth.Stats) condition.Reading {
 	case s.ReloadErr != nil:
 		r.Level, r.Remedy = condition.Near, "repair the file; the server cannot restart without it"
 		r.Summary = fmt.Sprintf("the previous admin password stays in use: %v", s.ReloadErr)
+	case s.Doubt != "":
+		r.Level, r.Summary = condition.Near, "at a login in the last hour: "+s.Doubt
+		r.Remedy = "let the identity provider give the console and other clients access tokens with " +
+			"the same audience, scopes (--oidc-scopes), groups and verified name"
 	}
 	return r
 }

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/prompt"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 )
 
 // credentials holds a profile's security settings and the contents of their files. Without
@@ -37,7 +39,7 @@ func (c *credentials) load() (err error) {
 	switch c.tls, err = c.TLSConfig(); {
 	case err != nil:
 	case c.TokenFile != "":
-		_, err = profile.ReadSecretFile(c.TokenFile)
+		_, err = c.token()
 	case c.PasswordFile != "":
 		c.password, err = profile.ReadSecretFile(c.PasswordFile)
 	case c.User != "":
@@ -58,7 +60,8 @@ func (c *credentials) isAnonymous() bool { return !c.UsesSASL() && c.Cert == "" 
 // token reads the token file. It is read for each login, because tokens expire and are replaced.
 func (c *credentials) token() (string, error) {
 	token, err := profile.ReadSecretFile(c.TokenFile)
-	return strings.TrimSpace(token), err
+	token = strings.TrimSpace(token)
+	return token, cmp.Or(err, auth.CheckTokenSize(token))
 }
 
 // checkTransport returns an error if a login at addr would be exposed to the network.

@@ -48,9 +48,10 @@ type Options struct {
 
 // Gate authenticates HTTP requests. It is safe for concurrent use.
 type Gate struct {
-	o        Options
-	sessions sessions
-	callHome atomic.Pointer[homeCaller] // nil until JoinCluster
+	o         Options
+	sessions  sessions
+	callHome  atomic.Pointer[homeCaller] // nil until JoinCluster
+	ownCookie atomic.Pointer[string]     // nil until UseClusterID
 
 	provider *provider // nil without Options.OIDC
 	process  string    // random; tells the login attempts of this process from those of earlier ones
@@ -190,6 +191,11 @@ func (g *Gate) loginFailed(c audit.Client, err error) *Refusal {
 		return refusef(http.StatusServiceUnavailable, "%v", err)
 	}
 	return refusef(http.StatusUnauthorized, "%v", err)
+}
+
+// HeaderTooLarge audits a request whose header was not read to its end.
+func (g *Gate) HeaderTooLarge(remote, cause string) {
+	g.o.Audit.LoginFailed(audit.Client{Addr: parseAddr(remote), Listener: listenerName}, cause)
 }
 
 // HandshakeFailed audits a failed TLS handshake with the client at the given address and port.

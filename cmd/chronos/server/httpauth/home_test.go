@@ -68,6 +68,17 @@ func TestASessionBeginsAndEndsAtEveryBroker(t *testing.T) {
 	}
 }
 
+func TestTheCookieWithoutAClusterIDStillWorks(t *testing.T) {
+	b := newBrokers(newFixture(t))
+	b.gates[1].UseClusterID("c") // The others are older brokers.
+	cookie, _ := b.at(1).logIn("admin", from(local))
+	b.expectEverywhere("alone", cookie, "User:admin")
+	cookie += "; chronos_session_c=1.ENDED"
+	b.expectEverywhere("beside an ended session", cookie, "User:admin")
+	_ = b.gates[1].LogOut(httptest.NewRecorder(), from(local, cookie))
+	b.expectEverywhere("after a logout", cookie, acl.Anonymous)
+}
+
 func TestAUserCanLogInAgainWhileTheHomeIsDown(t *testing.T) {
 	b := newBrokers(newFixture(t))
 	cookie, _ := b.at(1).logIn("admin", from(local))

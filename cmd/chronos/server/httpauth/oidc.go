@@ -122,7 +122,7 @@ func (g *Gate) redeem(
 	case b.Code == "":
 		return id, rejectf("the identity provider has sent no code")
 	}
-	id, err = g.provider.redeem(r.Context(), c.Addr, a, o.RedirectURLs[redirect], b.Code)
+	id, err = g.provider.redeem(r.Context(), c.Addr, a, o.RedirectURLs[redirect], b)
 	if err != nil {
 		return id, err
 	}

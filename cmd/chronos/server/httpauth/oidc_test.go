@@ -221,6 +221,14 @@ func TestGroupsMayComeFromUserInfo(t *testing.T) {
 	}
 }
 
+func TestAnIDTokenMayHaveFurtherTrustedAudiences(t *testing.T) {
+	s := newSSO(t)
+	for audience, party := range map[string]any{"api": nil, "project": "console"} {
+		s.change(func() { s.claims = map[string]any{"aud": []string{"console", audience}, "azp": party} })
+		s.mustFinish(2, s.begin())
+	}
+}
+
 func TestTheSecretIsSentAsTheProviderAsks(t *testing.T) {
 	for _, offered := range [][]string{{"client_secret_post"}, {"client_secret_post", "client_secret_basic"}} {
 		s := newSSO(t)
@@ -261,14 +269,20 @@ func TestOIDCRefusals(t *testing.T) {
 			s.mustFinish(3, v)
 			s.restart(1)
 		}, 401, "before a restart"},
-		"too late":                {func(s *sso, _ *visit) { s.clock.Advance(16 * time.Minute) }, 401, "has expired"},
-		"home is down":            {func(s *sso, _ *visit) { delete(s.gates, 1) }, 503, "does not respond"},
-		"mixed-up iss":            {func(s *sso, v *visit) { v.Issuer = s.signer.URL }, 401, "comes from the issuer"},
-		"user declines":           {func(_ *sso, v *visit) { v.Error, v.ErrorDescription = "no", "never" }, 401, "no (never)"},
-		"wrong secret":            {func(s *sso, _ *visit) { s.OIDC.Secret = nil }, 401, "invalid_client"},
-		"wrong nonce":             {claim("nonce", "other"), 401, "nonce"},
-		"no nonce":                {claim("nonce", nil), 401, "nonce"},
-		"other audience":          {claim("aud", "api"), 401, "audience"},
+		"too late":         {func(s *sso, _ *visit) { s.clock.Advance(16 * time.Minute) }, 401, "has expired"},
+		"home is down":     {func(s *sso, _ *visit) { delete(s.gates, 1) }, 503, "does not respond"},
+		"mixed-up iss":     {func(s *sso, v *visit) { v.Issuer = s.signer.URL }, 401, "comes from the issuer"},
+		"user declines":    {func(_ *sso, v *visit) { v.Error, v.ErrorDescription = "no", "never" }, 401, "no (never)"},
+		"wrong secret":     {func(s *sso, _ *visit) { s.OIDC.Secret = nil }, 401, "invalid_client"},
+		"wrong nonce":      {claim("nonce", "other"), 401, "nonce"},
+		"no nonce":         {claim("nonce", nil), 401, "nonce"},
+		"other audience":   {claim("aud", "api"), 401, "audience"},
+		"further audience": {claim("aud", []string{"console", "shop"}), 401, "untrusted audience"},
+		"no subject":       {claim("sub", nil), 401, "it has no sub"},
+		"promised iss is missing": {func(s *sso, v *visit) {
+			v.Issuer = ""
+			s.change(func() { s.document = map[string]any{"authorization_response_iss_parameter_supported": true} })
+		}, 401, "lacks the parameter iss"},
 		"other party":             {claim("azp", "shop"), 401, `issued to the client "shop"`},
 		"expired token":           {claim("exp", 1), 401, "expired"},
 		"other issuer":            {func(s *sso, v *visit) { claim("iss", s.signer.URL)(s, v) }, 401, "different provider"},
@@ -377,7 +391,20 @@ func TestOneAddressCannotTakeAllTurnsAtTheProvider(t *testing.T) {
 		<-arrived
 	}
 	s.change(func() { s.replaced = nil })
-	if _, refusal := s.finish(1, junk); refusal == nil || !strings.Contains(refusal.Message, "from your address") {
+	for range httpauth.ProviderCallsMax {
+		v := s.begin()
+		waiting.Go(func() {
+			if _, refusal := s.finish(1, v); refusal != nil {
+				t.Errorf("a login that should wait for its turn gives %v", refusal)
+			}
+		})
+	}
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	impatient := from(local, junk.cookie).WithContext(gone)
+	caller, _ := s.gates[1].Identify(impatient)
+	refusal := s.gates[1].FinishOIDC(httptest.NewRecorder(), impatient, caller, junk.Callback)
+	if refusal == nil || !strings.Contains(refusal.Message, "from your address") {
 		t.Errorf("one more code from the address gives %v", refusal)
 	}
 	v := s.begin()

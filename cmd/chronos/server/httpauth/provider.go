@@ -5,7 +5,6 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -27,7 +26,7 @@ const (
 	// limits the time and the size of each response.
 	providerCallsMax = 16
 	// addressCallsMax limits the codes that one address has at the provider. Anyone can make codes up,
-	// and must not take all turns with them.
+	// and must not take all turns with them. Its other logins wait.
 	addressCallsMax = 4
 	// providerTimeout limits one step of a login, including its wait for a turn.
 	providerTimeout = 15 * time.Second
@@ -66,28 +65,41 @@ type provider struct {
 	discovered atomic.Pointer[discovery]
 	mu         struct {
 		lockorder.Mutex[lockorder.Leaf]
-		redeeming map[netip.Addr]int // bounded by the HTTP connections
+		turns map[netip.Addr]*addressTurns // bounded by the HTTP connections
 	}
 }
 
-// countRedeeming changes the number of codes that an address has in flight, and returns it.
-func (p *provider) countRedeeming(addr netip.Addr, by int) int {
+// addressTurns is the share that one address has of the calls.
+type addressTurns struct {
+	calls  chan struct{} // a semaphore
+	logins int           // that have a turn or wait for one
+}
+
+// countLogins changes the number of logins that an address has in flight, and returns its
+// semaphore.
+func (p *provider) countLogins(addr netip.Addr, by int) chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.redeeming == nil {
-		p.mu.redeeming = map[netip.Addr]int{}
+	if p.mu.turns == nil {
+		p.mu.turns = map[netip.Addr]*addressTurns{}
 	}
-	if p.mu.redeeming[addr] += by; p.mu.redeeming[addr] == 0 {
-		delete(p.mu.redeeming, addr)
+	t := p.mu.turns[addr]
+	if t == nil {
+		t = &addressTurns{calls: make(chan struct{}, addressCallsMax)}
+		p.mu.turns[addr] = t
 	}
-	return p.mu.redeeming[addr]
+	if t.logins += by; t.logins == 0 {
+		delete(p.mu.turns, addr)
+	}
+	return t.calls
 }
 
 // discovery is what the provider's discovery document says. It is immutable.
 type discovery struct {
 	*oidc.Provider
-	endpoint oauth2.Endpoint
-	staleAt  time.Duration // in running time
+	endpoint    oauth2.Endpoint
+	sendsIssuer bool          // RFC 9207
+	staleAt     time.Duration // in running time
 }
 
 // call runs fn with a context that makes go-oidc and oauth2 use the issuer's bounded client.
@@ -126,11 +138,13 @@ func (p *provider) discover(ctx context.Context) (*discovery, error) {
 	}
 	d := &discovery{Provider: found, endpoint: found.Endpoint(), staleAt: now + discoveryFreshFor}
 	var offered struct {
-		Methods []string `json:"token_endpoint_auth_methods_supported"`
+		Methods     []string `json:"token_endpoint_auth_methods_supported"`
+		SendsIssuer any      `json:"authorization_response_iss_parameter_supported"`
 	}
 	if err := errors.Join(found.Claims(&offered), p.checkEndpoints(d)); err != nil {
 		return nil, unusable(failure, err)
 	}
+	d.sendsIssuer, _ = offered.SendsIssuer.(bool)
 	// Left to itself, oauth2 would send a refused code a second time, in the other style.
 	// Basic is the method that a client has by default, and some providers accept only that one.
 	d.endpoint.AuthStyle = oauth2.AuthStyleInHeader
@@ -185,10 +199,16 @@ func (p *provider) loginURL(ctx context.Context, a attempt, redirect string) (st
 
 // redeem exchanges the code of an attempt for the user's identity, and then forgets the tokens.
 func (p *provider) redeem(
-	ctx context.Context, from netip.Addr, a attempt, redirect, code string,
+	ctx context.Context, from netip.Addr, a attempt, redirect string, b Callback,
 ) (id auth.Identity, err error) {
-	defer p.countRedeeming(from, -1)
-	if p.countRedeeming(from, 1) > addressCallsMax {
+	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
+	defer cancel()
+	turns := p.countLogins(from, 1)
+	defer p.countLogins(from, -1)
+	select {
+	case turns <- struct{}{}:
+		defer func() { <-turns }()
+	case <-ctx.Done():
 		return id, refusef(http.StatusServiceUnavailable,
 			"%d logins from your address are waiting for the identity provider; try again", addressCallsMax)
 	}
@@ -197,7 +217,11 @@ func (p *provider) redeem(
 		if err != nil {
 			return err
 		}
-		token, err := p.exchange(ctx, p.config(d, redirect), a, code)
+		if d.sendsIssuer && b.Issuer == "" {
+			return rejectf("the response lacks the parameter iss, which %s always sends; log in again",
+				p.o.Issuer.URL())
+		}
+		token, err := p.exchange(ctx, p.config(d, redirect), a, b.Code)
 		if err != nil {
 			return err
 		}
@@ -205,7 +229,10 @@ func (p *provider) redeem(
 		if err != nil {
 			return &providerError{Refusal: rejectf("the ID token is not valid" + seeAuditLog), cause: err}
 		}
-		id, err = p.identify(ctx, d, token, claims)
+		id, err = p.o.Issuer.Person(ctx, auth.Grant{
+			AccessToken: token.AccessToken, IDClaims: claims,
+			UserInfo: func() (map[string]any, error) { return d.userInfo(ctx, token, claims["sub"]) },
+		})
 		return err
 	})
 	return id, err
@@ -252,6 +279,7 @@ func (p *provider) verify(
 	if err == nil {
 		err = verified.Claims(&claims)
 	}
+	isForeign := func(name string) bool { return name != p.o.ClientID && !p.o.Issuer.IsAudience(name) }
 	switch party, hasParty := claims["azp"].(string); {
 	case err != nil:
 		return nil, err
@@ -259,21 +287,24 @@ func (p *provider) verify(
 		return nil, errors.New("its nonce belongs to another login")
 	case hasParty && party != p.o.ClientID:
 		return nil, fmt.Errorf("it was issued to the client %.200q", party)
+	case !hasParty && slices.ContainsFunc(verified.Audience, isForeign):
+		// With azp, the issuer vouches for the others. ZITADEL lists all clients of a project.
+		return nil, fmt.Errorf("it has no azp, and an untrusted audience among %.200q", verified.Audience)
+	case verified.Subject == "":
+		return nil, errors.New("it has no sub")
 	}
 	return claims, nil
 }
 
-// identify turns the claims of an ID token into a user. A provider may keep the name and the groups
-// for its UserInfo endpoint, and a login without its groups would escape their Deny rules.
-func (p *provider) identify(
-	ctx context.Context, d *discovery, token *oauth2.Token, claims map[string]any,
-) (auth.Identity, error) {
-	if p.o.Issuer.HasAllClaims(claims) || d.UserInfoEndpoint() == "" {
-		return p.o.Issuer.Identity(claims)
+// userInfo implements auth.Grant.UserInfo.
+func (d *discovery) userInfo(
+	ctx context.Context, token *oauth2.Token, subject any,
+) (all map[string]any, _ error) {
+	if d.UserInfoEndpoint() == "" {
+		return nil, nil
 	}
-	all := map[string]any{}
 	info, err := d.UserInfo(ctx, oauth2.StaticTokenSource(token))
-	if subject, _ := claims["sub"].(string); err == nil && (subject == "" || info.Subject != subject) {
+	if err == nil && info.Subject != subject {
 		err = errors.New("the response describes another user")
 	}
 	if err == nil {
@@ -282,9 +313,8 @@ func (p *provider) identify(
 	if err != nil {
 		// go-oidc quotes the response, which may quote the access token.
 		err = errors.New(strings.ReplaceAll(err.Error(), token.AccessToken, "TOKEN"))
-		return auth.Identity{}, unusable("the ID token lacks the user's name or groups, and the "+
+		return nil, unusable("the ID token lacks the user's name or groups, and the "+
 			"provider's UserInfo endpoint has failed", err)
 	}
-	maps.Copy(all, claims)
-	return p.o.Issuer.Identity(all)
+	return all, nil
 }

@@ -1,10 +1,12 @@
 package httpauth
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 )
 
 const (
-	// SessionCookie is the name of the session cookie.
+	// SessionCookie is the name of the session cookie that programs and older brokers know.
 	SessionCookie = "chronos_session"
 	// SessionHeader must accompany the cookie in a write request. A page of another origin cannot set
 	// it without a CORS preflight, which this server never grants.
@@ -96,16 +98,42 @@ func cookieValue(r *http.Request, name string) string {
 	return ""
 }
 
+// UseClusterID adds a copy of the session cookie that has the ID in its name. A browser shares its
+// cookies among the ports of a host, so another cluster may overwrite SessionCookie.
+func (g *Gate) UseClusterID(id string) {
+	g.ownCookie.Store(new(SessionCookie + "_" + url.QueryEscape(id)))
+}
+
+// sessionCookies returns the distinct values of the request's session cookies, the cluster's own
+// first. The other may be from a later login at an older broker.
+func (g *Gate) sessionCookies(r *http.Request) []string {
+	values := []string{cookieValue(r, SessionCookie)}
+	if name := g.ownCookie.Load(); name != nil {
+		values = slices.Insert(values, 0, cmp.Or(cookieValue(r, *name), values[0]))
+	}
+	return slices.Compact(values)
+}
+
+func (g *Gate) setSessionCookies(
+	w http.ResponseWriter, r *http.Request, value string, lifetime time.Duration,
+) {
+	g.setCookie(w, r, SessionCookie, value, lifetime)
+	if name := g.ownCookie.Load(); name != nil {
+		g.setCookie(w, r, *name, value, lifetime)
+	}
+}
+
 // sessionOf returns the identity of the request's session. The cookie of an ended session counts as
 // absent, because a browser keeps sending it. So does one whose home does not respond, which lets
 // the user log in again at a broker that does.
 func (g *Gate) sessionOf(r *http.Request) (auth.Identity, bool) {
-	value := cookieValue(r, SessionCookie)
-	s, err := g.askHome(r.Context(), value, homeRequest{Operation: findSession})
-	if err != nil || !s.IsValid {
-		return auth.Identity{}, false
+	for _, value := range g.sessionCookies(r) {
+		s, err := g.askHome(r.Context(), value, homeRequest{Operation: findSession})
+		if err == nil && s.IsValid {
+			return auth.Identity{Principal: s.Principal, Groups: acl.NewGroups(s.Groups...)}, true
+		}
 	}
-	return auth.Identity{Principal: s.Principal, Groups: acl.NewGroups(s.Groups...)}, true
+	return auth.Identity{}, false
 }
 
 // LogIn starts a session and sets its cookie. It requires a password or a token, so that a stolen
@@ -128,17 +156,20 @@ func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, id auth.Iden
 		s.ends = id.Expires
 	}
 	g.sessions.add(s, now)
-	g.setCookie(w, r, SessionCookie, value, s.ends.Sub(now))
+	g.setSessionCookies(w, r, value, s.ends.Sub(now))
 }
 
-func (g *Gate) endSession(r *http.Request) error {
-	_, err := g.askHome(r.Context(), cookieValue(r, SessionCookie), homeRequest{Operation: endSession})
+// endSession returns the result for the first cookie, because the second may be another cluster's.
+func (g *Gate) endSession(r *http.Request) (err error) {
+	for _, value := range slices.Backward(g.sessionCookies(r)) {
+		_, err = g.askHome(r.Context(), value, homeRequest{Operation: endSession})
+	}
 	return err
 }
 
 // LogOut ends the request's session at all brokers, if it has one, and deletes the cookie.
 func (g *Gate) LogOut(w http.ResponseWriter, r *http.Request) *Refusal {
-	g.setCookie(w, r, SessionCookie, "", 0)
+	g.setSessionCookies(w, r, "", 0)
 	if err := g.endSession(r); err != nil {
 		return refusef(http.StatusServiceUnavailable, "this browser is logged out, but a copy of its "+
 			"cookie may stay valid until the session expires: %v", err)

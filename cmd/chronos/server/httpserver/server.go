@@ -20,12 +20,11 @@ import (
 // Limits of the HTTP server. Probes, scrapes and operators send few and small requests.
 // writeTimeout must be longer than the request timeout of package httpapi.
 const (
-	headerBytesMax = 16 << 10
-	headerTimeout  = 5 * time.Second
-	idleTimeout    = time.Minute
-	writeTimeout   = 30 * time.Second
-	drainMax       = time.Second
-	scrapesMax     = 4
+	headerTimeout = 5 * time.Second
+	idleTimeout   = time.Minute
+	writeTimeout  = 30 * time.Second
+	drainMax      = time.Second
+	scrapesMax    = 4
 )
 
 // Server serves the console, /health, /metrics and /v1. It starts before recovery, so that a probe
@@ -58,7 +57,7 @@ type Options struct {
 // Start serves on the listener in the background, and takes ownership of the listener.
 func Start(l net.Listener, o Options) *Server {
 	o.Gate = cmp.Or(o.Gate, httpauth.New(httpauth.Options{}))
-	if l = reserveFDs(l); o.TLS != nil {
+	if l = limitHeaders(reserveFDs(l)); o.TLS != nil {
 		l = tls.NewListener(limitHandshakes(l), o.TLS) // A handshake must end within headerTimeout.
 	}
 	errorLog := zap.NewStdLog(o.Logger)
@@ -69,7 +68,7 @@ func Start(l net.Listener, o Options) *Server {
 		listener: l, connections: open, handshakes: handshakes,
 		server: &http.Server{
 			Handler:           open.takingTurns(o.Gate.WithHSTS(newMux(&o))),
-			MaxHeaderBytes:    headerBytesMax,
+			MaxHeaderBytes:    2 * headerBytesMax, // The limit of headerConn comes first.
 			ReadHeaderTimeout: headerTimeout,
 			ReadTimeout:       headerTimeout,
 			WriteTimeout:      writeTimeout,
@@ -79,6 +78,7 @@ func Start(l net.Listener, o Options) *Server {
 				endHandshake(conn, state)
 				o.watchCertificate(conn, state)
 				open.onStateChange(conn, state)
+				o.endHeader(conn, state)
 			},
 		},
 		done: make(chan struct{}),

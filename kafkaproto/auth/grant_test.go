@@ -1,0 +1,76 @@
+package auth_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/kafkaproto/auth"
+	"github.com/chronosdb/chronosdb/kafkaproto/auth/authtest"
+)
+
+func TestPersonOfAGrant(t *testing.T) {
+	const ours, other, ann = `"aud":"a","sub":"s",`, `"aud":"other","sub":"s",`, `"email":"ann"`
+	const inG, inH, unverified = ann + `,"groups":"g"`, ann + `,"groups":"h"`, `,"email_verified":false`
+	issuer, stranger := authtest.NewIssuer(t), authtest.NewIssuer(t)
+	// Without members, the access token is opaque, and UserInfo fails.
+	for name, c := range map[string]struct{ access, id, userInfo, want, doubt string }{
+		"the access token decides": {ours + inG, `"email":"bob","groups":"h"`, "", "User:ann[g]", ""},
+		"it names the console":     {ours + inG + `,"client_id":"console"`, ann, "", "User:ann[g]", ""},
+		"it is for another API":    {other + inG, ann, "", "User:ann[g]", ""},
+		"it is of another subject": {other + inG + `,"sub":"x"`, ann, ann, "User:ann[]", "has no groups"},
+		"it has another name":      {other + `"email":"bob"`, inH, "", "User:ann[h]", `is the name of "bob"`},
+		"it has expired":           {ours + inG + `,"exp":1`, inH, "", "User:ann[h]", ""},
+		"it is forged":             {ours + inG, ann, inH, "User:ann[h]", ""},
+		"it omits the groups":      {ours + `"hasgroups":true`, inH, "", "too many groups", ""},
+		"a member of no group":     {ours + ann, ann, "", "User:ann[]", ""},
+		"groups in the ID token":   {ours + ann, inH, "", "User:ann[h]", "none in the access token"},
+		"groups in UserInfo":       {ours + ann, ann, inH, "User:ann[h]", "none in the access token"},
+		"groups but no roles":      {"", inH, "", "User:ann[h]", ""},
+		"the name in UserInfo":     {"", `"groups":"g"`, inH, "User:ann[g]", ""},
+		"UserInfo is needed":       {"", ann, "", "UserInfo fails", ""},
+		"unverified":               {ours + inG, ann + unverified, "", "not verified", ""},
+		"unverified in UserInfo":   {"", ann, inG + `,"email_verified":"false"`, "not verified", ""},
+		"unverified but unused":    {ours + `"groups":"g"`, ann + unverified, "", "User:s[g]", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t, auth.Options{OAuth: &auth.OAuth{
+				Issuer: issuer.URL, Audience: "a", PrincipalClaim: "client_id,email,sub", GroupsClaim: "roles,groups",
+			}})
+			parse := func(members string) (claims map[string]any, _ error) {
+				if members == "" {
+					return nil, errors.New("UserInfo fails")
+				}
+				f.must(json.Unmarshal([]byte(`{"sub":"s",`+members+"}"), &claims))
+				return claims, nil
+			}
+			g := auth.Grant{UserInfo: func() (map[string]any, error) { return parse(c.userInfo) }}
+			if g.IDClaims, _ = parse(c.id); name == "it is forged" {
+				g.AccessToken = f.sign(stranger, c.access+`,"iss":"`+issuer.URL+`"`)
+			} else if c.access != "" {
+				g.AccessToken = f.sign(issuer, c.access)
+			}
+			id, err := f.Issuers()[0].Person(t.Context(), g)
+			got, doubt := fmt.Sprint(id.Principal, id.Groups.Names()), f.Stats().Doubt
+			if err != nil {
+				got = err.Error()
+			}
+			if !strings.Contains(got, c.want) || !strings.Contains(doubt, c.doubt) || c.doubt == "" && doubt != "" {
+				t.Errorf("got %s, with the doubt %q", got, doubt)
+			}
+		})
+	}
+}
+
+func TestABearerTokenWithAnUnverifiedAddressIsReported(t *testing.T) {
+	issuer := authtest.NewIssuer(t)
+	f := newFixture(t, auth.Options{OAuth: &auth.OAuth{Issuer: issuer.URL, Audience: "a", PrincipalClaim: "email"}})
+	f.wantLogin(f.sign(issuer, `"aud":"a","email":"ann","email_verified":false`), "User:ann[]")
+	first := f.Stats().Doubt
+	if f.clock.Advance(time.Hour); !strings.Contains(first, "not verified") || f.Stats().Doubt != "" {
+		t.Errorf("got %q, and after an hour %q", first, f.Stats().Doubt)
+	}
+}
