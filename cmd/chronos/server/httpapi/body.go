@@ -73,6 +73,7 @@ func readFields(r *http.Request, into any) (map[string]json.RawMessage, error) {
 	if err := strictjson.Decode(text, into); err != nil {
 		return nil, invalidf("%v", err)
 	}
+	dropEmptyLists(into)
 	return checkFields(text, into)
 }
 

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"bytes"
 	"encoding/json"
+	"reflect"
 	"slices"
 	"strings"
 )
@@ -106,6 +107,23 @@ func fieldsOf(text []byte) (map[string]json.RawMessage, error) {
 		fields[name] = value
 	}
 	return fields, nil
+}
+
+// dropEmptyLists makes the empty lists of a decoded body absent, because generated clients send one
+// for each list that was never set. A field with the tag empty:"kept" is left alone.
+func dropEmptyLists(body any) {
+	v := reflect.ValueOf(body).Elem()
+	if v.Kind() != reflect.Struct {
+		return
+	}
+	for _, f := range reflect.VisibleFields(v.Type()) {
+		if f.Type.Kind() != reflect.Slice || !f.IsExported() || f.Tag.Get("empty") == "kept" {
+			continue
+		}
+		if list, err := v.FieldByIndexErr(f.Index); err == nil && list.Len() == 0 {
+			list.SetZero()
+		}
+	}
 }
 
 func isNull(value json.RawMessage) bool { return string(value) == "null" }

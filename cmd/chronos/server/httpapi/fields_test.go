@@ -35,7 +35,9 @@ func TestAmbiguousFieldsNeverWidenARequest(t *testing.T) {
 				refused(route.path, route.start+`"`+name+`" : null }`, field+" is null")
 			}
 			refused(route.path, route.start+`"`+field+`s":1}`, "unknown field")
-			refused(route.path, route.start+`"`+field+`":[]}`, "")
+			if field != "until" { // It is a list.
+				refused(route.path, route.start+`"`+field+`":[]}`, "")
+			}
 			if !strings.HasPrefix(field, "key") { // The empty key is a key.
 				refused(route.path, route.start+`"`+field+`":""}`, "")
 			}

@@ -54,8 +54,6 @@ func (s *JobSelection) bulk(drops bool) (b jobs.Bulk, err error) {
 	switch {
 	case err != nil:
 		return b, err
-	case s.States != nil && len(s.States) == 0:
-		return b, invalidf("state is empty; leave it out to select all unfinished jobs")
 	case s.States == nil && b.IsEmpty() && !s.All:
 		return b, invalidf("give a filter, or set all to true")
 	case !drops && slices.ContainsFunc(b.States, isRefused):

@@ -99,7 +99,7 @@ func TestInvalidJobRequests(t *testing.T) {
 		`{}`:                       "at least one",
 		`null`:                     "is null",
 		`{"rate_limit":null}`:      "is null",
-		`{"priorities":null}`:      "is null",
+		`{"priorities":null}`:      "at least one",
 		`{"rate_limit":""}`:        "100/s",
 		`{"rate_limit":true}`:      "100/s",
 		`{"rate_limit":"5/week"}`:  "100/s",

@@ -112,7 +112,7 @@ func (s Settled) problem() error {
 // receiptsBody names the jobs of a settlement.
 type receiptsBody struct {
 	Receipt  *string  `json:"receipt"`
-	Receipts []string `json:"receipts"`
+	Receipts []string `json:"receipts" empty:"kept"` // alone, it gets empty results
 }
 
 type failBody struct {
@@ -189,7 +189,7 @@ func retryDelay(field string, s *span) (time.Duration, error) {
 func (c *call) settle(body *receiptsBody, action pull.Settlement) (any, error) {
 	texts := body.Receipts
 	switch {
-	case (body.Receipt == nil) == (body.Receipts == nil):
+	case body.Receipt == nil && texts == nil, body.Receipt != nil && len(texts) > 0:
 		return nil, invalidf("give either receipt or receipts")
 	case body.Receipt != nil:
 		texts = []string{*body.Receipt}

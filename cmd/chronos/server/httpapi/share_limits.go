@@ -26,7 +26,10 @@ type ShareLimits = queue.Limits
 // limitsBody changes the fields of ShareLimits that it has.
 type limitsBody struct{ queue.Limits }
 
-func (b *limitsBody) restrictions() []string { return b.Fields() }
+// An empty list removes the priorities. They may be null, so that generated clients can omit them.
+func (b *limitsBody) restrictions() []string {
+	return slices.DeleteFunc(b.Fields(), func(field string) bool { return field == "priorities" })
+}
 
 func showShareLimits(c *call) (any, error) {
 	s, err := c.Shares.GetSettings(c.ctx, c.group())
@@ -38,6 +41,9 @@ func changeShareLimits(c *call) (any, error) {
 	given, err := readFields(c.request, &body)
 	if err != nil {
 		return nil, err
+	}
+	if isNull(given["priorities"]) {
+		delete(given, "priorities")
 	}
 	set, err := body.Configs(given)
 	if err != nil {

@@ -74,7 +74,6 @@ func TestInvalidShareCommands(t *testing.T) {
 		{"idle/reset", `{"to":"latest","dryrun":true}`, "invalid"},
 		{"idle/redrive", `{"limit":0}`, "invalid"},
 		{"idle/redrive", `{"limit":10001}`, "invalid"},
-		{"idle/redrive", `{"until":[]}`, "invalid"},
 		{"idle/redrive", `{"until":[-1]}`, "invalid"},
 		{"idle/redrive", ``, "media-type"},
 		{"idle/redrive", `{"key":null}`, "invalid"},
