@@ -133,6 +133,9 @@ func (b banner) httpWarning() string {
 	case httpserver.IsLoopback(b.web):
 	case b.config.Authorization() != authz.Enforce:
 		if may := anonymousAccess(b.config); may != "" {
+			if !b.config.HTTPRemoteWrites {
+				may += "; HTTP producers and workers outside this machine or container are refused, unless you set CHRONOS_HTTP_ALLOW_REMOTE_WRITES=true"
+			}
 			return fmt.Sprintf("%s is open to other machines and there is no authentication: anyone who "+
 				"can connect can %s", b.web, may)
 		}

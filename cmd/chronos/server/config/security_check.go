@@ -128,8 +128,6 @@ func (c *Config) checkAuthorization() error {
 			"enforced, because the ACLs decide who may write; remove the flag")
 	case mode == authz.Off && s.SuperUsers != "":
 		return usage.Errorf(isOff, "--super-users")
-	case mode == authz.Off && s.HTTPProxies != "":
-		return usage.Errorf(isOff, "--http-proxies")
 	}
 	return nil
 }

@@ -66,7 +66,6 @@ func TestSecuritySettingsThatAreRefused(t *testing.T) {
 		{"+sasl " + local, "but --listeners (a) does not; set --authorization"},
 		{"--kafka-protocol sasl_plaintext", "give --admin-password-file or --super-users"},
 		{"+sasl --http-allow-remote-writes", "--http-allow-remote-writes has no effect"},
-		{"--http-proxies 192.0.2.1", "--http-proxies has no effect"},
 		{"+sasl --http-proxies proxy.test", "want an IP address"},
 		{"--insecure", "--insecure has no effect"},
 	} {

@@ -42,7 +42,8 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 	mayBeRebound := c.IsAnonymous() && r.TLS == nil && !httpauth.IsAddressOrLocal(r.Host)
 	if mayBeRebound && loopback && !a.o.Gate.IsFromProxy(r) {
 		return problemf(kindForbidden,
-			"host %.100q is not allowed: over a local connection use 127.0.0.1 or localhost", r.Host)
+			"host %.100q is not allowed: over a local connection use 127.0.0.1 or localhost; for a proxy on this machine, start the server with --http-proxies 127.0.0.1",
+			r.Host)
 	}
 	if a.keepsLocal(c, rt) && (!loopback || isProxied(r) || !httpauth.IsLoopbackHost(r.Host)) {
 		return problemf(kindForbidden, "the server runs with --http-allow-remote-reads=false, so it "+
@@ -69,7 +70,7 @@ func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 	}
 	if !loopback || isProxied(r) {
 		return problemf(kindForbidden, "%s requests are accepted from this machine only, and not "+
-			"through a proxy; start the server with --http-allow-remote-writes to accept them from anyone "+
+			"through a proxy; start the server with --http-allow-remote-writes (in a container, CHRONOS_HTTP_ALLOW_REMOTE_WRITES=true) to accept them from anyone "+
 			"who can connect", kind)
 	}
 	if !httpauth.IsLoopbackHost(r.Host) {
