@@ -15,7 +15,7 @@ var kafkaGoClient = client{
 	consume:   kafkaGoConsume,
 	groupRead: kafkaGoGroupRead,
 	worker:    kafkaGoWorker,
-	scheduled: []int64{-1, 0, 1},
+	scheduled: []int64{-3, -2, -1},
 }
 
 var kafkaGoCodecs = map[string]kafka.Compression{

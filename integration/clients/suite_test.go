@@ -76,7 +76,7 @@ type client struct {
 	// idempotent says that the library has an idempotent producer.
 	idempotent bool
 	// scheduled are the offsets that the library reports for three scheduled records in one batch. The
-	// libraries count up from the base offset, which is -1 unless the server knows them by name.
+	// libraries count up from the base offset, which is -1 unless the server recognizes them.
 	scheduled []int64
 }
 

@@ -33,8 +33,10 @@ func (s *Service) apiVersions(c *call, r *kmsg.ApiVersionsRequest) (Reply, error
 		out.ErrorCode = c.codeOf(err, aboutAll)
 		return ready{Response: out}, nil
 	}
+	if countsFromNoOffset(r.ClientSoftwareName, c.ClientID) {
+		c.session.countsFromNoOffset = true
+	}
 	if c.Version >= 3 {
-		c.session.countsFromNoOffset = countsFromNoOffset(r.ClientSoftwareName)
 		s.log.Debug("client", zap.String("host", c.session.clientHost),
 			zap.String("software", truncateSoftware(r.ClientSoftwareName)),
 			zap.String("version", truncateSoftware(r.ClientSoftwareVersion)))

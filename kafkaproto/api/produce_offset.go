@@ -3,6 +3,7 @@ package api
 import (
 	"strings"
 
+	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -14,10 +15,20 @@ import (
 // libraries count up from it, and would report the offsets 0, 1, ... of unrelated records.
 
 // countsFromNoOffset reports whether the client software with this name adds a record's index even
-// to the base offset -1.
-func countsFromNoOffset(software string) bool {
+// to the base offset -1. segmentio/kafka-go's writer sends no name, and by default no client ID.
+func countsFromNoOffset(software, clientID string) bool {
+	if software == "" {
+		return clientID == ""
+	}
 	return software == "sarama" || strings.Contains(software, "rdkafka") ||
 		strings.HasPrefix(software, "confluent-kafka-")
+}
+
+// noticeHiddenOffsets logs once for each connection, because most producers ignore offsets.
+func (c *call) noticeHiddenOffsets(about subject) {
+	if !c.session.hasHiddenOffsets.Swap(true) {
+		c.notice(about, clientlog.None, "plain records are stored, but the response has no offsets for them, because their batch also has a scheduled record, a cancellation or a duplicate; if you need their offsets, send them with another producer")
+	}
 }
 
 // noOffset returns the base offset that makes the client report a negative offset for each of the

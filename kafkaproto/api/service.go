@@ -130,6 +130,7 @@ type Session struct {
 	isDirect   bool // the session has no connection; see Service.Do
 	// countsFromNoOffset follows from the client software that ApiVersions has named.
 	countsFromNoOffset bool
+	hasHiddenOffsets   atomic.Bool // see noticeHiddenOffsets
 }
 
 // NewSession returns the state for a new connection from clientHost.

@@ -471,7 +471,7 @@ func (p *Partition) stageLocked(
 		return nil, info, errRecovering
 	}
 	p.trackUntrustedLocked(&info)
-	st.cronWarning = info.Warning
+	st.cronWarning, st.dropsScheduled = info.Warning, info.DropsScheduled
 	return staged, info, err
 }
 

@@ -67,6 +67,8 @@ type appendState struct {
 	checkedAt   clock.UnixMs    // the time of the last check of the message IDs
 	cancelMs    clock.UnixMs    // Cancellations.Before, or 0 if the batch starts no sweep
 	clockEpoch  uint8           // the clock guard's epoch at the append
+	// dropsScheduled is staging.Info.DropsScheduled.
+	dropsScheduled bool
 	// original is a copy of the stored batch's entry, if a batch that can cancel jobs is a retry.
 	original *producers.Entry
 }
@@ -216,6 +218,10 @@ func (st *appendState) result(e *producers.Entry, logStart batch.Offset) progres
 // warningsMax bounds the warnings for one batch.
 const warningsMax = 8
 
+// DuplicateWarning is for a producer that schedules a cancelled record again. The leader cannot
+// tell that from a late retry, which must not undo the cancellation.
+const DuplicateWarning = "a scheduled record was dropped as a duplicate: the topic has seen its message ID (idempotency key), which a cancellation does not free; unless this was a retry, send it with a new one"
+
 // warnings describes the parts of an accepted batch that may not have the effect that the producer
 // intended.
 func (st *appendState) warnings() (warnings []string) {
@@ -224,6 +230,9 @@ func (st *appendState) warnings() (warnings []string) {
 	}
 	if st.cronWarning != "" {
 		warnings = append(warnings, batch.HeaderScheduleCron+": "+st.cronWarning)
+	}
+	if st.dropsScheduled {
+		warnings = append(warnings, DuplicateWarning)
 	}
 	if offline := st.scheduleIDs.Offline; len(offline) > 0 {
 		return append(warnings, fmt.Sprintf("partition %d of the topic is offline: its pending records "+

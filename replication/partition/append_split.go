@@ -227,7 +227,9 @@ func (p *Partition) finishSplitLocked(
 		w.WaitOffset, w.ThenOffset = max(e.End, st.split.dropsEnd), end
 		e.CompleteSplit(stored)
 	}
-	e.Ack = progress.NewAck(st.result(e, p.LogStart()))
+	result := st.result(e, p.LogStart())
+	result.HidesOffsets = kind == progress.PartitionLog && result.BaseOffset < 0
+	e.Ack = progress.NewAck(result)
 	w.Ack = e.Ack
 	if kind == progress.Staging || int64(w.WaitOffset) > p.hw[progress.Staging].Load() ||
 		len(p.mu.unpropagated) > 0 {

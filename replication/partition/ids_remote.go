@@ -109,8 +109,8 @@ func (p *Partition) sendLookup(
 	}
 	// The remote error is not wrapped. A client would apply an error such as "not leader" to this
 	// partition.
-	return nil, fmt.Errorf("%w: cannot look up the batch's IDs in the other partitions of topic %s "+
-		"(%v); retry the batch", ErrNotEnoughReplicas, p.topic, err.Error())
+	return nil, fmt.Errorf("%w: a batch with schedule IDs or message IDs needs a leader for every partition of topic %s, and one has not responded (%v); retry the batch, and run chronos doctor if this lasts",
+		ErrNotEnoughReplicas, p.topic, err.Error())
 }
 
 // mergeLookupResults adds the results from other Raft groups to the results of the local lookup.

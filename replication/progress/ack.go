@@ -12,6 +12,8 @@ type AppendResult struct {
 	// BaseOffset is the first record's offset. It is -1 for a batch in the staging log (the hidden log
 	// of scheduled records), whose records get their offsets on delivery.
 	BaseOffset batch.Offset
+	// HidesOffsets is set if some records have offsets although BaseOffset is -1.
+	HidesOffsets bool
 	// LogAppendTime is the time that replaced the records' timestamps, or -1 if none did.
 	LogAppendTime clock.UnixMs
 	// LogStart is the partition log's first offset.

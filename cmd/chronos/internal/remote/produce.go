@@ -28,7 +28,7 @@ const ProduceTimeout = 30 * time.Second
 type Accepted struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// Warning is what the leader says about a recurring record that the record has replaced.
+	// Warning is about a misspelled queue, a duplicate, or a recurring record that was replaced.
 	Warning string `json:"warning,omitempty"`
 	// Scheduling is the leader's response just before it accepted the record. Its time is
 	// Message.Created if the leader does not report one.
@@ -43,7 +43,7 @@ func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
 		return Accepted{}, err
 	}
 	defer client.Close()
-	p := producer{client: client, message: m}
+	p := producer{client: client, message: m, warning: MisspelledQueue(ctx, client, m.Topic)}
 	if err := p.locate(ctx); err != nil {
 		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
@@ -205,6 +205,8 @@ func (p *producer) send(ctx context.Context) error {
 	if result.ErrorCode == 0 && message != nil { // The caller can predict the warnings before it.
 		if at := strings.Index(*message, partition.RecurringWarning); at >= 0 {
 			p.warning = (*message)[at:]
+		} else if strings.Contains(*message, partition.DuplicateWarning) {
+			p.warning = partition.DuplicateWarning
 		}
 	}
 	if len(result.ErrorRecords) > 0 {

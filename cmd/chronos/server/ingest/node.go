@@ -62,6 +62,7 @@ func Open(o Options) *Node {
 type Request struct {
 	Topic   string
 	Records []Record
+	Trace   Trace
 	// Sender owns the recurring records, and the partitions of a topic that the request creates.
 	Sender staging.Owner
 	// MayCreate returns an error unless the sender may create the topic.
@@ -95,7 +96,9 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 		return Result{}, err
 	}
 	n.keepPartitions(ctx, topic, r.Records)
-	parcels, err := n.targetOf(topic).plan(r.Records)
+	to := n.targetOf(topic)
+	r.Trace.addTo(r.Records, to.config.MaxMessageBytes)
+	parcels, err := to.plan(r.Records)
 	if err != nil {
 		return Result{}, err
 	}
@@ -126,7 +129,7 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 		})
 	}
 	_ = senders.Wait() // The errors are in the receipts.
-	result.Warnings = slices.Concat(warnings...)
+	result.Warnings = slices.Compact(slices.Concat(warnings...))
 	n.logWarning(&r, result.Warnings)
 	return result, nil
 }
@@ -162,12 +165,12 @@ func (n *Node) keepPartitions(ctx context.Context, topic *metadata.Topic, record
 	_ = lookups.Wait()
 }
 
-// logWarning repeats a warning about a recurring record or an incomplete cancellation in the
-// server's log, because programs seldom read the warnings of a successful response.
+// logWarning repeats a warning about a recurring record, a duplicate or an incomplete cancellation
+// in the server's log, because programs seldom read the warnings of a successful response.
 func (n *Node) logWarning(r *Request, warnings []string) {
 	i := slices.IndexFunc(warnings, func(w string) bool {
 		return strings.HasPrefix(w, batch.HeaderScheduleCron) ||
-			strings.HasPrefix(w, partition.RecurringWarning) ||
+			strings.HasPrefix(w, partition.RecurringWarning) || w == partition.DuplicateWarning ||
 			strings.HasPrefix(w, queues.MissedWarning)
 	})
 	if i < 0 {
