@@ -101,16 +101,6 @@ func NewServer(o Options) (*Server, error) {
 // Addr returns the address of the first listener.
 func (s *Server) Addr() net.Addr { return s.listeners[0].socket().Addr() }
 
-// ChargeProduced lets another protocol share the produce quotas. See api.Service.ChargeProduced.
-func (s *Server) ChargeProduced(principal, clientID string, bytes int) time.Duration {
-	return s.api.ChargeProduced(principal, clientID, bytes)
-}
-
-// ChargeFetched lets another protocol share the fetch quotas.
-func (s *Server) ChargeFetched(principal, clientID string, bytes int) time.Duration {
-	return s.api.ChargeFetched(principal, clientID, bytes)
-}
-
 // Do lets another protocol use the Kafka APIs. See api.Service.Do.
 func (s *Server) Do(ctx context.Context, r api.DirectRequest) (kmsg.Response, error) {
 	return s.api.Do(ctx, r)

@@ -33,11 +33,13 @@ var (
 func (n *Node) handleLease(
 	ctx context.Context, group string, q *pull.LeaseRequest,
 ) (pull.Leased, error) {
+	bytesMax := min(cmp.Or(q.Bytes, leaseJobBytes), leaseJobBytes)
 	leased, err := n.Dispatcher.Lease(ctx, &dispatch.LeaseRequest{
-		Group: group, Principal: q.Principal, Partitions: q.Partitions, Bytes: leaseReadBytes,
+		Group: group, Principal: q.Principal, Partitions: q.Partitions,
+		Bytes:   min(bytesMax, leaseReadBytes),
 		Records: min(q.Records, pull.JobsMax), Wait: q.Wait, Peeks: q.Peeks, Stays: q.Stays,
 	})
-	reader := jobReader{lease: leased.Lease}
+	reader := jobReader{lease: leased.Lease, bytesMax: bytesMax}
 	for i := range leased.Outcomes {
 		o := &leased.Outcomes[i]
 		if err = cmp.Or(err, o.Err); len(o.Acquired) > 0 {
@@ -56,10 +58,10 @@ func (n *Node) handleLease(
 
 // jobReader copies the acquired records out of their batches.
 type jobReader struct {
-	lease ledger.Owner
-	jobs  []pull.Job
-	bytes int
-	// surplus has the receipts of the jobs beyond leaseJobBytes.
+	lease           ledger.Owner
+	jobs            []pull.Job
+	bytes, bytesMax int
+	// surplus has the receipts of the jobs beyond bytesMax.
 	surplus []pull.Job
 }
 
@@ -79,7 +81,7 @@ func (r *jobReader) read(topic string, o *dispatch.Outcome, batches []byte) (err
 				Receipt: pull.Receipt{Partition: o.Partition, Offset: offset, Lease: r.lease},
 				Topic:   topic, Attempt: acquired[0].Count,
 			}
-			if r.bytes >= leaseJobBytes || topic == "" {
+			if r.bytes >= r.bytesMax || topic == "" {
 				r.surplus = append(r.surplus, j)
 				return
 			}

@@ -73,17 +73,6 @@ func (s *Service) Charge(
 	return a.throttle
 }
 
-// ChargeProduced charges bytes that have arrived by another protocol to a client's produce quota,
-// and returns the throttle time.
-func (s *Service) ChargeProduced(principal, clientID string, bytes int) time.Duration {
-	return s.chargeQuota(metadata.QuotaProduced, quota.ClientOf(principal, clientID), float64(bytes))
-}
-
-// ChargeFetched is ChargeProduced for the fetch quota.
-func (s *Service) ChargeFetched(principal, clientID string, bytes int) time.Duration {
-	return s.chargeQuota(metadata.QuotaFetched, quota.ClientOf(principal, clientID), float64(bytes))
-}
-
 // Throttle raises the throttle time of the current response to at least d.
 func (w *Waiter) Throttle(d time.Duration) { w.throttle = max(w.throttle, d) }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinators"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -37,7 +38,9 @@ func (s *Server) openBackends() httpapi.Backends {
 	b := httpapi.Backends{
 		Schedules: s.replicas, Shares: s.shares, Overviews: s.overview, Workers: s.workers,
 		Backups: s.replicas.Cuts(), Restores: topicRestores{s.replicas, s.coordinators},
-		ProduceQuota: s.kafka.ChargeProduced, FetchQuota: s.kafka.ChargeFetched,
+		ProduceQuota: s.quotaOf(metadata.QuotaProduced), FetchQuota: s.quotaOf(metadata.QuotaFetched),
+		MutationQuota: s.quotaOf(metadata.QuotaMutations), FetchBurst: s.fetchBurst,
+		MayDownload: s.mayDownload,
 	}
 	if s.broker != nil {
 		b.Operations = s.operations()
@@ -48,7 +51,7 @@ func (s *Server) openBackends() httpapi.Backends {
 	})
 	b.Admin = admin.Open(admin.Options{
 		Replicas: s.replicas, Kafka: s.kafka.Do, Authorizer: s.access.Authorizer, Clock: s.clock,
-		OffsetsTopic: coordinators.OffsetsTopic, ChargeFetched: s.kafka.ChargeFetched,
+		OffsetsTopic:      coordinators.OffsetsTopic,
 		AdminUser:         s.config.Security.AdminUser(),
 		PasswordMinLength: int(s.config.Security.PasswordMinLength),
 		Coordinator:       func(group string) (int32, error) { return s.coordinators.Find(group, false) },
@@ -69,6 +72,7 @@ func (s *Server) openWorkers() {
 	connections := httpserver.WorkersFor(s.config.HTTPWorkers)
 	s.workers = pull.New(pull.Options{
 		Backend: s.shares.PullBackend(), Clock: s.clock, PollsMax: httpserver.PollsFor(connections),
+		HasUsers: s.access.Authorizer.Mode() != authz.Off,
 		PollsOf: func(principal string) int64 {
 			return s.replicas.LimitOf(metadata.QuotaShareSessions, principal)
 		},

@@ -1,8 +1,10 @@
 package server
 
 import (
+	"math"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/metrics"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -18,6 +20,31 @@ const deadLettersClientID = "dead-letters"
 func (s *Server) chargeLetters(principal string, bytes int) time.Duration {
 	return s.quotas.ChargeProduced(s.replicas.Image().Quotas(),
 		quota.ClientOf(principal, deadLettersClientID), bytes)
+}
+
+// quotaOf lets HTTP requests fill the same buckets as Kafka's.
+func (s *Server) quotaOf(name string) httpapi.Quota {
+	return func(principal, clientID string, amount int) time.Duration {
+		all := s.replicas.Image().Quotas()
+		if len(all) == 0 {
+			return 0
+		}
+		client := quota.ClientOf(principal, clientID)
+		return s.quotas.Record(all, name, client, float64(amount), s.quotas.Now())
+	}
+}
+
+func (s *Server) fetchBurst(principal, clientID string) int {
+	bytes, _ := quota.Burst(s.replicas.Image().Quotas(), metadata.QuotaFetched,
+		quota.ClientOf(principal, clientID))
+	return int(min(bytes, math.MaxInt32))
+}
+
+func (s *Server) mayDownload(topic string) bool {
+	if t := s.replicas.Image().Topic(topic); t != nil {
+		return t.Config.Remote.IsEnabled
+	}
+	return topic == "" && s.config.Remote.Location != ""
 }
 
 func (s *Server) memoryLimitOf(principal string) int64 {
@@ -39,6 +66,10 @@ func (s *Server) userUsage() (all []metrics.UserUsage) {
 	}
 	add(metadata.QuotaCoordinatorMemory, bytes)
 	add(metadata.QuotaPartitions, s.replicas.Image().PartitionsByCreator())
-	add(metadata.QuotaShareSessions, s.shares.SessionsByUser())
+	sessions := s.shares.SessionsByUser()
+	for principal, polls := range s.workers.PollsByUser() { // The limit applies to each kind.
+		sessions[principal] = max(sessions[principal], polls)
+	}
+	add(metadata.QuotaShareSessions, sessions)
 	return all
 }

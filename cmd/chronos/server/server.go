@@ -35,6 +35,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto"
+	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log"
@@ -292,6 +293,7 @@ func (s *Server) openWeb() error {
 	s.gate = s.access.NewGate()
 	api := httpapi.Options{
 		Gate: s.gate, AllowRemoteWrites: s.config.HTTPRemoteWrites, Logger: s.logger.Named("api"),
+		ClientLog:  clientlog.New(s.logger.Named("clients"), clock.Real()),
 		LocalReads: s.config.HTTPLocalReads,
 	}
 	if s.config.Dev {

@@ -37,6 +37,7 @@ type LeaseRequest struct {
 	Principal  string            `json:"Principal"`
 	Partitions []share.Partition `json:"Partitions"`
 	Records    int               `json:"Records"`
+	Bytes      int               `json:"Bytes,omitempty"` // limits all jobs but the last
 	Wait       time.Duration     `json:"Wait"`
 	Peeks      bool              `json:"Peeks"`
 	Stays      time.Duration     `json:"Stays,omitempty"`

@@ -111,9 +111,13 @@ func (l *leader) startTakeLocked() (hasStarted bool) {
 func (l *leader) take(polls []*poll) {
 	q, n := l.q, l.q.g.n
 	var denied []*poll
-	wanted := 0
+	r, wanted := polls[0].r, 0 // All polls of a queue have one quota.
+	if q.throttle(r) > 0 {
+		denied, polls = polls, nil
+	}
 	polls = slices.DeleteFunc(polls, func(p *poll) bool {
-		if slices.ContainsFunc(q.topics, func(topic string) bool { return !p.r.MayRead(topic) }) {
+		isHidden := func(topic string) bool { return !p.r.MayRead(topic) }
+		if p.r.isRevoked() || slices.ContainsFunc(q.topics, isHidden) {
 			denied = append(denied, p)
 			return true
 		}
@@ -123,7 +127,16 @@ func (l *leader) take(polls []*poll) {
 	var got Leased
 	var err error
 	if wanted > 0 {
-		got, err = l.lease(n.ctx, LeaseRequest{Records: wanted})
+		lease := LeaseRequest{Records: wanted}
+		if r.Burst != nil {
+			lease.Bytes = r.Burst()
+		}
+		got, err = l.lease(n.ctx, lease)
+	}
+	if q.throttle(r) > 0 { // Another take has used up the quota meanwhile.
+		denied, polls = append(denied, polls...), nil
+	} else {
+		q.charge(r, bytesOf(got.Jobs))
 	}
 	n.mu.Lock()
 	for _, p := range denied {

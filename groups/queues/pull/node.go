@@ -30,6 +30,8 @@ var errStopping = fmt.Errorf("%w: the server is shutting down; send the request 
 const (
 	// groupsMax limits the groups that have HTTP workers at one broker.
 	groupsMax = 10_000
+	// pollsPerFree is how many polls a user may have for each one that remains for the others.
+	pollsPerFree = 15
 	// closeGrace is how long Close lets settlements and responses finish.
 	closeGrace = 2 * time.Second
 	// The pause before a failed request to another broker is repeated doubles within these bounds.
@@ -43,6 +45,8 @@ type Options struct {
 	// PollsMax limits the polls in progress. PollsOf returns the limit of a principal, or 0 for none.
 	PollsMax int
 	PollsOf  func(principal string) int64
+	// HasUsers is set if clients authenticate, so that a part of PollsMax is kept from each.
+	HasUsers bool
 }
 
 // Caller describes the sender of a request.
@@ -134,14 +138,15 @@ func (n *Node) enter(groupID string, c *Caller, isPoll bool) (*group, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	g := n.mu.groups[groupID]
+	g, free := n.mu.groups[groupID], int64(n.o.PollsMax-n.mu.polls)
+	hasItsShare := n.o.HasUsers && n.mu.pollsBy[c.Principal] >= pollsPerFree*free
 	switch {
 	case n.stopping.Err() != nil:
 		return nil, errStopping
 	case g == nil && len(n.mu.groups) >= groupsMax:
 		return nil, fmt.Errorf("%w: %d groups have HTTP workers here; use another broker", ErrBusy,
 			groupsMax)
-	case isPoll && n.mu.polls >= n.o.PollsMax:
+	case isPoll && (free <= 0 || hasItsShare):
 		return nil, fmt.Errorf("%w: %d polls are waiting; let each poll ask for more jobs, or raise "+
 			"--http-max-worker-connections and the file descriptor limit", ErrBusy, n.mu.polls)
 	case userLimit > 0 && n.mu.pollsBy[c.Principal] >= userLimit:

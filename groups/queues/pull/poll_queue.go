@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/task"
@@ -28,7 +29,8 @@ type pollQueue struct {
 	topics    []string
 	opened    chan struct{} // closed once leaders is set
 	ctx       context.Context
-	cancel    context.CancelFunc // ends the peeks when the queue is dropped
+	cancel    context.CancelFunc            // ends the peeks when the queue is dropped
+	turnAt    atomic.Pointer[time.Duration] // nil within the quota; see throttle
 
 	polls   list.List // of *poll, oldest first
 	leaders []*leader
@@ -50,7 +52,7 @@ type poll struct {
 
 	jobs []Job
 	lock time.Duration
-	// isOutdated means that the poll's topics or permissions have changed, so it needs another queue.
+	// isOutdated means that the poll's topics, rights or quota have changed, so it starts again.
 	isOutdated bool
 }
 

@@ -156,10 +156,10 @@ func TestAPollCompletesJobsBeforeItEnds(t *testing.T) {
 		c.enqueue(0, 1)
 		first, r := c.await(start(n, long(1)), 1), long(1)
 		first.Finish(true)
-		r.Settle, r.Delay = accept(first.Jobs...), 10*time.Second
+		r.Settle, r.Charge = accept(first.Jobs...), func(int) time.Duration { return 10 * time.Second }
 		second := start(n, r)
 		c.enqueue(1, 1)
-		advance(r.Delay - time.Millisecond)
+		advance(r.Charge(0) - time.Millisecond)
 		c.want(1, 0, 1)
 		if c.await(second, 1).Finish(true); !slices.Equal(second.Settled.Results, []dispatch.Settled{dispatch.Applied}) {
 			t.Errorf("got %v", second.Settled)

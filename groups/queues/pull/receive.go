@@ -27,11 +27,19 @@ const (
 type Request struct {
 	Caller
 	Max int // from 1 to JobsMax
-	// Wait is how long the poll may wait for a job. It gets none during Delay, which is part of Wait.
-	Wait, Delay time.Duration
+	// Wait is how long the poll may wait for a job.
+	Wait time.Duration
+	// These functions may be nil, and other goroutines call them too. A poll whose login IsRevoked
+	// ends without jobs. Charge adds bytes to the principal's quota, and returns how long it must
+	// wait. Burst returns the most bytes for one take, or 0.
+	IsRevoked func() bool
+	Charge    func(bytes int) time.Duration
+	Burst     func() int
 	// Settle is applied at once. If that fails, so does the poll.
 	Settle []Settlement
 }
+
+func (r *Request) isRevoked() bool { return r.IsRevoked != nil && r.IsRevoked() }
 
 // Delivery is the result of a poll.
 type Delivery struct {
@@ -117,16 +125,19 @@ func (g *group) settleWhileReceiving(ctx context.Context, r *Request, d *Deliver
 func (g *group) receive(ctx context.Context, r *Request, d *Delivery) error {
 	n := g.n
 	end := n.now() + r.Wait
-	if r.Wait-r.Delay >= longWait {
+	if r.Wait >= longWait {
 		end -= (end%waitStep + waitStep) % waitStep // The clock may count from any value.
 	}
-	if r.Delay > 0 && !g.delay(ctx, r.Delay) {
-		return nil
-	}
-	for ctx.Err() == nil && n.stopping.Err() == nil {
+	for ctx.Err() == nil && n.stopping.Err() == nil && !r.isRevoked() {
 		q, err := g.queueFor(ctx, &r.Caller)
 		if err != nil {
 			return err
+		}
+		if wait, left := q.throttle(r), end-n.now(); wait > 0 {
+			if left <= 0 || !g.delay(ctx, min(wait, left)) {
+				return nil
+			}
+			continue
 		}
 		p, failedFor := &poll{}, outageAfter
 		if r.Wait < shortWait {

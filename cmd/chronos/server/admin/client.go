@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/fair"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
@@ -46,8 +47,6 @@ type Options struct {
 	// Kafka runs a request on this broker.
 	Kafka      func(context.Context, api.DirectRequest) (kmsg.Response, error)
 	Authorizer *authz.Authorizer
-	// ChargeFetched charges bytes to a client's fetch quota, and returns how long it must wait.
-	ChargeFetched func(principal, clientID string, bytes int) time.Duration
 	// Coordinator returns the broker that coordinates a group. It creates OffsetsTopic if necessary.
 	Coordinator  func(group string) (int32, error)
 	OffsetsTopic string
@@ -61,14 +60,14 @@ type Options struct {
 type Node struct {
 	o        Options
 	broker   *cluster.Broker // nil on a single node
-	scanning chan struct{}   // semaphore; see scansMax
+	scanning *fair.Pool      // see scansMax
 
 	passwordChanges passwordChanges
 }
 
 // Open returns a Node, and registers its RPC handlers.
 func Open(o Options) *Node {
-	n := &Node{o: o, broker: o.Replicas.Broker(), scanning: make(chan struct{}, scansMax)}
+	n := &Node{o: o, broker: o.Replicas.Broker(), scanning: fair.NewPool(scansMax)}
 	kafkaMethod.Handle(o.Replicas.Peers(), n.serveKafka)
 	surveyMethod.Handle(o.Replicas.Peers(), n.survey)
 	scanMethod.Handle(o.Replicas.Peers(), n.scan)

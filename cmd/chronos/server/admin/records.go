@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -145,11 +144,7 @@ func (q *RecordQuery) start(t *metadata.Topic, now clock.UnixMs) (at position, e
 func (c *Client) scan(
 	ctx context.Context, t *metadata.Topic, at *position, base scanRequest,
 ) (all scanResponse, _ error) {
-	if wait := c.n.o.ChargeFetched(c.caller.Principal, clientID, 0); wait > 0 {
-		return all, errorf(Throttled, "%s is over its quota consumer_byte_rate; try again in %.0f s",
-			c.caller.Principal, math.Ceil(wait.Seconds()))
-	}
-	base.Topic, base.Time = t.ID, at.time
+	base.Topic, base.Time, base.User = t.ID, at.time, c.caller.Principal
 	selected, first := partitionsOf(t), max(at.partition, 0)
 	if at.partition >= 0 {
 		selected = selected[first : first+1]
@@ -174,23 +169,12 @@ func (c *Client) scan(
 		}
 	}
 	all.trim(&base)
-	c.n.o.ChargeFetched(c.caller.Principal, clientID, bytesOf(all.Records))
 	for index, next := range all.Next {
 		if i := int(index - first); i >= 0 && i < len(at.offsets) {
 			at.offsets[i] = next
 		}
 	}
 	return all, ctx.Err()
-}
-
-func bytesOf(records []scanned) (bytes int) {
-	for i := range records {
-		bytes += len(records[i].Key) + len(records[i].Value)
-		for _, h := range records[i].Headers {
-			bytes += len(h.Key) + len(h.Value)
-		}
-	}
-	return bytes
 }
 
 // Record returns one committed record with its headers.

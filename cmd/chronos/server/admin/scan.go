@@ -20,7 +20,7 @@ import (
 const (
 	// RecordsMax limits the records in a page.
 	RecordsMax = 1000
-	// scansMax limits the scans that read at once on a broker. Each holds one decompressed batch.
+	// scansMax limits a user's concurrent scans on a broker. Each holds one decompressed batch.
 	scansMax = 2
 	// A scan stops when it has read and decompressed scanBytesMax, or after scanTime. It reads at
 	// least once, so that a reader always advances.
@@ -48,6 +48,7 @@ type scanRequest struct {
 	From    []batch.Offset   `json:"From"` // for each of Indexes
 	Time    int64            `json:"Time"` // see position
 	Limit   int              `json:"Limit"`
+	User    string           `json:"User,omitempty"`
 	// IsLast reads backward from the end. IsWhole reads only the record at From, and does not cut it.
 	IsLast  bool `json:"IsLast,omitempty"`
 	IsWhole bool `json:"IsWhole,omitempty"`
@@ -170,12 +171,10 @@ func (n *Node) scanOnce(ctx context.Context, s *scanner) (scanResponse, error) {
 	if len(spans)+len(toFind) == 0 {
 		return s.scanResponse, nil
 	}
-	select {
-	case n.scanning <- struct{}{}:
-		defer func() { <-n.scanning }()
-	case <-ctx.Done():
+	if !n.scanning.Take(ctx, q.User) {
 		return scanResponse{}, ctx.Err()
 	}
+	defer n.scanning.Release(q.User, 1)
 	s.deadline = s.clock.Elapsed() + scanTime/2 // Slow lookups must leave time for the records.
 	spans = append(spans, s.findTime(toFind)...)
 	s.sort(spans)

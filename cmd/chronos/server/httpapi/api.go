@@ -7,27 +7,22 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"runtime"
 	"strconv"
 	"strings"
 	"time"
 
 	"go.uber.org/zap"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/fair"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
+	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
-	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
-const (
-	// requestsMax limits the requests in flight, because each list or payload may use several MiB.
-	requestsMax = 16
-	// requestTimeout limits how long a request may wait, for example for the disk. It is shorter than
-	// the HTTP server's write timeout, so that the client always gets a response.
-	requestTimeout = 20 * time.Second
-)
+// requestTimeout limits how long a request may wait, for example for the disk. It is shorter than
+// the HTTP server's write timeout, so that the client always gets a response.
+const requestTimeout = 20 * time.Second
 
 // Options configures an API.
 type Options struct {
@@ -38,6 +33,8 @@ type Options struct {
 	// if ACLs are enforced.
 	LocalReads bool
 	Logger     *zap.Logger // logs each command
+	// ClientLog gets the refusals at a user's limits. It may be nil. The API closes it.
+	ClientLog *clientlog.Log
 	// DevClock is nil unless the server runs with --dev.
 	DevClock DevClock
 	// Gate identifies and authorizes clients. The default has authorization off.
@@ -46,20 +43,13 @@ type Options struct {
 
 // API is the http.Handler for /v1/. It responds with 503 before Open and after Close.
 type API struct {
-	o     Options
-	mux   *http.ServeMux
-	slots chan struct{} // semaphore for requests in flight
-	// scans is a semaphore for requests that scan many records. It limits them to half of the CPUs,
-	// which leaves the other half for producers and consumers.
-	scans chan struct{}
-	// producing limits the memory of produce requests, which take no slots.
-	producing *semaphore.Weighted
-	// pulling is the same for the bodies of workers' requests.
-	pulling *semaphore.Weighted
-	// batchReads is a semaphore for the reads of backups, which take no slots either.
-	batchReads chan struct{}
-	// batchWrites is the same for the writes of a topic's restore.
-	batchWrites chan struct{}
+	o   Options
+	mux *http.ServeMux
+	// remote serves the requests that may wait for remote storage, and local the others.
+	local, remote lane
+	// These pools limit the requests that take no slots: the bytes of producers and of workers, the
+	// reads of backups, and the writes of a topic's restore.
+	producing, pulling, batchReads, batchWrites *fair.Pool
 
 	// Each request holds the read lock while it runs, so that Close can wait for all requests.
 	serving struct {
@@ -74,12 +64,11 @@ type API struct {
 // New returns an API that does not serve yet.
 func New(o Options) *API {
 	o.Gate = cmp.Or(o.Gate, httpauth.New(httpauth.Options{}))
-	a := &API{o: o, mux: http.NewServeMux(), slots: make(chan struct{}, requestsMax)}
-	a.scans = make(chan struct{}, max(1, runtime.NumCPU()/2))
-	a.producing = semaphore.NewWeighted(producingBytesMax)
-	a.pulling = semaphore.NewWeighted(pullingBytesMax)
-	a.batchReads = make(chan struct{}, batchReadsMax)
-	a.batchWrites = make(chan struct{}, batchWritesMax)
+	a := &API{
+		o: o, mux: http.NewServeMux(), local: newLane(), remote: newLane(),
+		producing: fair.NewPool(producingBytesMax), pulling: fair.NewPool(pullingBytesMax),
+		batchReads: fair.NewPool(batchReadsMax), batchWrites: fair.NewPool(batchWritesMax),
+	}
 	a.closing, a.close = context.WithCancel(context.Background())
 	methods := map[string][]string{} // by path
 	for _, r := range routes {
@@ -138,6 +127,7 @@ func (a *API) Close() {
 	a.serving.Lock()
 	defer a.serving.Unlock()
 	a.serving.backends = nil
+	a.o.ClientLog.Close()
 }
 
 // methodNotAllowed returns the 405 handler for a path that supports only the given methods.
@@ -203,7 +193,7 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 	// A starting server has no ACLs yet, and a client would take a refusal as final.
 	a.serving.RLock()
 	err = a.checkServingLocked(rt)
-	isEarly := a.serving.isEarly
+	backends, isEarly := a.serving.backends, a.serving.isEarly
 	a.serving.RUnlock()
 	if err != nil {
 		return nil, err
@@ -215,7 +205,11 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 	case err != nil:
 		return nil, err
 	}
-	return a.run(c, rt)
+	ctx, cancel := context.WithTimeout(r.Context(), classes[rt.class].wait+requestTimeout)
+	defer cancel()
+	defer context.AfterFunc(a.closing, cancel)()
+	c.Backends, c.ctx = backends, ctx
+	return c.admit(rt)
 }
 
 // checkServingLocked returns an error unless the route's backend is open.
@@ -227,40 +221,20 @@ func (a *API) checkServingLocked(rt route) error {
 	return nil
 }
 
-// run applies the concurrency limits and calls the route's handler.
+// run calls the route's handler.
 func (a *API) run(c *call, rt route) (any, error) {
-	ctx, cancel := context.WithTimeout(c.request.Context(), classes[rt.class].wait+requestTimeout)
-	defer cancel()
-	defer context.AfterFunc(a.closing, cancel)()
-	if rt.scans { // Wait before taking a slot, so that queued scans do not block commands.
-		select {
-		case a.scans <- struct{}{}:
-			defer func() { <-a.scans }()
-		case <-ctx.Done():
-			return nil, a.scanWaitError()
-		}
-	}
-	if classes[rt.class].takesSlot {
-		select {
-		case a.slots <- struct{}{}:
-			defer func() { <-a.slots }()
-		default:
-			return nil, problemf(kindBusy, "the limit of %d concurrent requests is reached; try again",
-				requestsMax)
-		}
-	}
 	a.serving.RLock()
 	defer a.serving.RUnlock()
 	if err := a.checkServingLocked(rt); err != nil {
 		return nil, err
 	}
-	c.Backends, c.ctx = a.serving.backends, ctx
+	c.Backends = a.serving.backends
 	response, err := rt.handle(c)
 	if err != nil && rt.isCommand() {
 		c.auditFailure(err)
 	}
 	if err == nil && rt.reveals {
-		c.auditRead(response)
+		response, err = c.reveal(rt, response)
 	}
 	if !a.serving.isEarly {
 		c.writer.Header().Set(TimeHeader, strconv.FormatInt(int64(c.Schedules.ClockState().Now), 10))
@@ -269,16 +243,6 @@ func (a *API) run(c *call, rt route) (any, error) {
 		return nil, problemf(kindUnavailable, "the server is shutting down, and %s", outcomeUnknown)
 	}
 	return response, err
-}
-
-// scanWaitError returns the error for a request whose context ended while it waited for the scan
-// semaphore.
-func (a *API) scanWaitError() error {
-	if a.closing.Err() != nil {
-		return problemf(kindUnavailable, "the server is shutting down")
-	}
-	return problemf(kindBusy,
-		"timeout while waiting for other requests that scan many records; try again")
 }
 
 // call is the state of one request in flight.
@@ -294,18 +258,29 @@ type call struct {
 	isAudited bool
 
 	// The route's check sets the remaining fields.
-	operation acl.Operation // the permission that the audit log names
-	resource  acl.Resource
-	allows    func(name string) bool // selects the topics or groups of a list; nil selects all
-	bulk      bulkBody
-	newTopic  admin.NewTopic
-	newQueue  newQueue
+	permission // the one that the audit log names
+	granted    []permission
+	allows     func(name string) bool // selects the topics or groups of a list; nil selects all
+	bulk       bulkBody
+	newTopic   admin.NewTopic
+	newQueue   newQueue
 
 	idempotencyKey string // of an extra run
 }
 
 // writeJSON sends value as the response. It ignores write errors, which the client detects itself.
 func writeJSON(w http.ResponseWriter, status int, mediaType string, value any) {
+	encode(status, mediaType, value).write(w)
+}
+
+// encoded is a JSON response.
+type encoded struct {
+	status    int
+	mediaType string
+	body      []byte
+}
+
+func encode(status int, mediaType string, value any) encoded {
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)
 	encoder.SetEscapeHTML(false)
@@ -314,13 +289,17 @@ func writeJSON(w http.ResponseWriter, status int, mediaType string, value any) {
 		body.Reset()
 		body.WriteString("cannot encode the response\n")
 	}
+	return encoded{status, mediaType, body.Bytes()}
+}
+
+func (e encoded) write(w http.ResponseWriter) {
 	h := w.Header()
-	h.Set("Content-Type", mediaType)
-	h.Set("Content-Length", strconv.Itoa(body.Len())) // A flush would otherwise send chunks.
+	h.Set("Content-Type", e.mediaType)
+	h.Set("Content-Length", strconv.Itoa(len(e.body))) // A flush would otherwise send chunks.
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
-	w.WriteHeader(status)
-	_, _ = w.Write(body.Bytes())
+	w.WriteHeader(e.status)
+	_, _ = w.Write(e.body)
 }
 
 // A command that has only Kafka addresses finds the HTTP API through these two names.

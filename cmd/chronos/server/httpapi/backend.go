@@ -29,11 +29,16 @@ type Backends struct {
 	Restores   TopicRestores
 	Operations Operations // nil on a single node
 
-	ProduceQuota, FetchQuota Quota
+	// These functions may be nil, and may be called after Close.
+	ProduceQuota, FetchQuota, MutationQuota Quota
+	// FetchBurst returns the bytes that a client may fetch at once, or 0 if it has no quota.
+	FetchBurst func(principal, clientID string) int
+	// MayDownload reports whether a topic, or any topic for "", may have records in remote storage.
+	MayDownload func(topic string) bool
 }
 
-// Quota charges bytes to a client, and returns how long it must wait before its next request.
-type Quota func(principal, clientID string, bytes int) time.Duration
+// Quota charges an amount to a client, and returns how long it must wait before its next request.
+type Quota func(principal, clientID string, amount int) time.Duration
 
 // Schedules is the backend for scheduled records, the clock, restores and the cluster.
 // *replication.Manager implements it and documents the methods.

@@ -236,7 +236,7 @@ var batchBuffers = sync.Pool{New: func() any { return new(make([]byte, 0, cut.Re
 
 // batches is a response that owns a buffer and a place in API.batchReads until it has been sent.
 type batches struct {
-	api    *API
+	call   *call
 	buffer *[]byte
 	data   []byte // lies in buffer, unless a batch was too large for it
 }
@@ -246,13 +246,10 @@ func readBatches(c *call, id cut.ID) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	select {
-	case c.api.batchReads <- struct{}{}:
-	case <-c.ctx.Done():
-		return nil, problemf(kindBusy, "timeout while waiting for %d other reads of a backup; try again",
-			batchReadsMax)
+	if !c.api.batchReads.Take(c.ctx, c.caller.Principal) {
+		return nil, c.waitError("other reads of a backup")
 	}
-	b := &batches{api: c.api, buffer: batchBuffers.Get().(*[]byte)}
+	b := &batches{call: c, buffer: batchBuffers.Get().(*[]byte)}
 	if b.data, err = c.Backups.Read(c.ctx, (*b.buffer)[:0], r); err != nil {
 		b.release()
 		return nil, err
@@ -272,5 +269,5 @@ func (b *batches) write(w http.ResponseWriter) {
 
 func (b *batches) release() {
 	batchBuffers.Put(b.buffer)
-	<-b.api.batchReads
+	b.call.api.batchReads.Release(b.call.caller.Principal, 1)
 }

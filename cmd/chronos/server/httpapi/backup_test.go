@@ -167,7 +167,7 @@ func TestStalledBackupsHoldOnlyTheirBuffers(t *testing.T) {
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	wantTexts(t, x.mustFail(request("GET", batchesPath, "").WithContext(ended)).Detail, "8 other reads")
+	wantTexts(t, x.mustFail(request("GET", batchesPath, "").WithContext(ended)).Detail, "other reads")
 	x.mustSucceed("POST", "/v1/backup/cuts/c1/renew", "", new(struct{}))
 	close(resume)
 	readers.Wait()

@@ -77,15 +77,29 @@ func (c *call) checkBulk(into any) error {
 
 func (c *call) authorizer() *authz.Authorizer { return c.api.o.Gate.Authorizer() }
 
+type permission struct {
+	operation acl.Operation
+	resource  acl.Resource
+}
+
 // require checks operations on a resource that the request has named.
 func (c *call) require(r acl.Resource, ops ...acl.Operation) error {
 	c.operation, c.resource = ops[0], r
 	for _, op := range ops {
-		if !c.authorizer().Authorize(c.caller.Client, op, r) {
-			return c.caller.Deny(fmt.Sprintf("not authorized: the request needs %s on %s", op, nameOf(r)))
+		if err := c.authorize(r, op); err != nil {
+			return err
 		}
+		c.granted = append(c.granted, permission{op, r})
 	}
 	return nil
+}
+
+// authorize is like require, for a permission that the audit line of a change should not name.
+func (c *call) authorize(r acl.Resource, op acl.Operation) error {
+	if c.authorizer().Authorize(c.caller.Client, op, r) {
+		return nil
+	}
+	return c.caller.Deny(fmt.Sprintf("not authorized: the request needs %s on %s", op, nameOf(r)))
 }
 
 func nameOf(r acl.Resource) string {

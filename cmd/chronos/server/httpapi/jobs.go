@@ -358,8 +358,6 @@ func (c *call) changeJob(drops bool) (any, error) {
 	change, message := c.Shares.RetryJob, "job retried"
 	if drops {
 		change, message = c.Shares.DropJob, "job dropped"
-	} else if err := c.checkProduceQuota(); err != nil {
-		return nil, err
 	}
 	r.Charge = c.chargeProduced
 	result, err := change(c.ctx, c.group(), r)

@@ -5,15 +5,13 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"net/http"
 	"os"
 	"strconv"
-	"time"
 
 	"go.uber.org/zap"
-	"golang.org/x/sync/semaphore"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/fair"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -25,12 +23,10 @@ const (
 	// recordsBodyBytesMax limits the body of a produce request. It fits a record of the default
 	// max.message.bytes in base64.
 	recordsBodyBytesMax = 4 << 20
-	// producingBytesMax limits the produce requests in flight. A request counts with its body, and
+	// producingBytesMax limits a user's produce requests. A request counts with its body, and
 	// with recordBytes and headerBytes for each record and header. The copies that it makes take a
 	// few times as much.
 	producingBytesMax, recordBytes, headerBytes = 32 << 20, 1024, 64
-	// quotaClientID is the client ID that quotas see in every HTTP request.
-	quotaClientID = "http"
 )
 
 // Records is the backend for produced records. *ingest.Node implements it.
@@ -71,33 +67,9 @@ func receiptOf(r ingest.Receipt) Receipt {
 	return out
 }
 
-// chargeProduced charges bytes to the caller's produce quota, and returns how long it must wait.
-func (c *call) chargeProduced(bytes int) time.Duration {
-	if c.ProduceQuota == nil {
-		return 0
-	}
-	return c.ProduceQuota(c.caller.Principal, quotaClientID, bytes)
-}
-
-// checkProduceQuota refuses a request that writes records while its caller is over the quota. To
-// wait instead would hold a slot that other users need.
-func (c *call) checkProduceQuota() error {
-	wait := c.chargeProduced(0)
-	if wait <= 0 {
-		return nil
-	}
-	seconds := int(math.Ceil(wait.Seconds()))
-	c.writer.Header().Set("Retry-After", strconv.Itoa(seconds))
-	return problemf(kindThrottled, "%s is over its quota producer_byte_rate; try again in %d s",
-		c.caller.Principal, seconds)
-}
-
 // produceRecords stores one record or a batch. Like a Kafka producer's writes, it is not audited.
 func produceRecords(c *call) (any, error) {
-	if err := c.checkProduceQuota(); err != nil {
-		return nil, err
-	}
-	memory := &reservation{budget: c.api.producing}
+	memory := &reservation{budget: c.api.producing, user: c.caller.Principal}
 	defer memory.release()
 	records, err := c.readRecords(memory)
 	if err != nil {
@@ -183,19 +155,20 @@ func responseOf(result ingest.Result) (any, error) {
 // reservation is one request's part of producingBytesMax. It never waits, because requests that
 // wait with a part of their memory could block each other.
 type reservation struct {
-	budget *semaphore.Weighted
-	bytes  int64
+	budget *fair.Pool
+	user   string
+	bytes  int
 }
 
 func (r *reservation) grow(bytes int) error {
-	if !r.budget.TryAcquire(int64(bytes)) {
+	if !r.budget.TryTake(r.user, bytes) {
 		return problemf(kindBusy, "too many requests are in flight, so nothing was stored; try again")
 	}
-	r.bytes += int64(bytes)
+	r.bytes += bytes
 	return nil
 }
 
-func (r *reservation) release() { r.budget.Release(r.bytes) }
+func (r *reservation) release() { r.budget.Release(r.user, r.bytes) }
 
 // reservingReader reserves the bytes of a body as they arrive, so that a client holds no more
 // memory than it has sent.

@@ -7,9 +7,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
-	"math"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -20,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -32,7 +31,7 @@ const (
 	sendTimeout = 30 * time.Second
 	// pullBodyBytesMax fits pull.JobsMax receipts, or a long stack trace as a reason.
 	pullBodyBytesMax = 1 << 20
-	// pullingBytesMax limits the bodies that are being read from workers.
+	// pullingBytesMax limits the bodies that are being read from a user's workers.
 	pullingBytesMax = 32 << 20
 )
 
@@ -100,7 +99,7 @@ func (c *call) readPullBody(into any) error {
 	if c.Workers == nil {
 		return problemf(kindUnavailable, "this server does not serve HTTP workers")
 	}
-	memory := &reservation{budget: c.api.pulling}
+	memory := &reservation{budget: c.api.pulling, user: c.caller.Principal}
 	defer memory.release()
 	text, err := io.ReadAll(reservingReader{c.request.Body, memory})
 	switch {
@@ -142,9 +141,9 @@ func (c *call) pullProblem(err error) error {
 	case errors.Is(err, pull.ErrUnavailable):
 		return problemf(kindUnavailable, "%v", err)
 	case errors.Is(err, pull.ErrBusy):
-		return problemf(kindBusy, "%v", err)
+		return c.atLimit(problemf(kindBusy, "%v", err))
 	case errors.Is(err, pull.ErrUserLimit):
-		return problemf(kindRefused, "%v", err)
+		return c.atLimit(problemf(kindRefused, "%v", err))
 	}
 	return err
 }
@@ -168,9 +167,9 @@ func receiveJobs(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.Settle, r.Delay = completed.valid, c.FetchQuota(r.Principal, quotaClientID, 0)
-	if r.Delay > r.Wait {
-		return nil, c.throttle(r)
+	r.Settle = completed.valid
+	if err := c.pace(r); err != nil {
+		return nil, err
 	}
 	// The server's write timeout began with the request. A test's recorder has no deadlines.
 	_ = http.NewResponseController(c.writer).SetWriteDeadline(time.Time{})
@@ -185,26 +184,27 @@ func receiveJobs(c *call) (any, error) {
 	if body.Complete != nil {
 		out.Results = completed.merge(d.Settled)
 	}
-	size := 0
 	for i := range d.Jobs {
-		out.Jobs[i], size = receivedJobOf(&d.Jobs[i], receipts), size+d.Jobs[i].Bytes()
-	}
-	if size > 0 {
-		c.FetchQuota(r.Principal, quotaClientID, size)
+		out.Jobs[i] = receivedJobOf(&d.Jobs[i], receipts)
 	}
 	return out, nil
 }
 
-// throttle refuses a poll that cannot wait for its quota. Its completions still take effect,
-// because their locks could expire meanwhile.
-func (c *call) throttle(r *pull.Request) error {
+// pace subjects a poll to the caller's login and fetch quota. It refuses a poll that cannot wait
+// for the quota. Its completions still take effect, because their locks could expire meanwhile.
+func (c *call) pace(r *pull.Request) error {
+	r.IsRevoked, r.Charge = c.hasLoginEnded, c.chargeFetched
+	if c.FetchBurst != nil {
+		r.Burst = func() int { return c.FetchBurst(r.Principal, quotaClientID) }
+	}
+	wait := c.chargeFetched(0)
+	if wait <= r.Wait {
+		return nil
+	}
 	if _, err := c.Workers.Settle(c.group(), &r.Caller, r.Settle); err != nil {
 		return c.pullProblem(err)
 	}
-	seconds := int(math.Ceil(r.Delay.Seconds()))
-	c.writer.Header().Set("Retry-After", strconv.Itoa(seconds))
-	return problemf(kindThrottled, "%s is over its quota consumer_byte_rate; try again in %d s",
-		r.Principal, seconds)
+	return c.throttled(metadata.QuotaFetched, wait)
 }
 
 // delivery is a response whose jobs are put back if it cannot be sent.

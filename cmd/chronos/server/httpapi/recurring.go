@@ -154,9 +154,6 @@ func executing(op pending.Op) func(*call, recordRef) (CommandResponse, error) {
 // trigger produces an extra run, which counts toward the caller's quota. A paused topic refuses
 // it, because a cancellation by schedule ID would not reach the run while it waits.
 func (c *call) trigger(at recordRef) (response CommandResponse, _ error) {
-	if err := c.checkProduceQuota(); err != nil {
-		return response, err
-	}
 	job, err := c.Schedules.GetPending(at.topic, at.partition, at.position)
 	switch {
 	case errors.Is(err, pending.ErrNotPending):

@@ -17,7 +17,9 @@ type route struct {
 	mutates      bool     // changes state; see guard
 	scans        bool     // scans many records, which is CPU-intensive
 	class        class    // selects the limits
-	reveals      bool     // returns keys or values of records, so its readers are audited
+	quota        metering // required if it transfers records
+	downloads    bool     // may wait for remote storage
+	reveals      bool     // returns keys or values, so its reader is checked again, and audited
 	monitors     bool     // shows only lag, and is also served at --metrics-addr
 	early        bool     // is also served by a broker that still waits for a quorum
 	document     document // static response that replaces handle
@@ -74,6 +76,7 @@ var routes = []route{
 	{
 		method: "GET", path: "/v1/schedules", query: append([]string{"explain"}, filterQuery...),
 		scans: true, reveals: true, check: onQueriedTopics(acl.Read), handle: listSchedules,
+		quota: fetched,
 	},
 	{
 		method: "GET", path: "/v1/schedules/count", query: []string{"topic"},
@@ -98,13 +101,17 @@ var routes = []route{
 	{
 		method: "GET", path: "/v1/schedules/jobs", scans: true,
 		query: []string{"topic", "partition", "id", "id_base64", "id_prefix", "id_prefix_base64"},
-		check: onQueriedTopics(acl.Read), handle: countCancellableJobs,
+		check: onQueriedTopics(acl.Read), handle: countCancellableJobs, downloads: true,
 	},
 	{
 		method: "GET", path: HistoryPath, query: []string{"topic", "id", "id_base64", "cursor"},
 		reveals: true, scans: true, check: onQueriedTopics(acl.Read), handle: showHistory,
+		quota: fetched, downloads: true,
 	},
-	{method: "GET", path: schedulePath, reveals: true, check: onTopic(acl.Read), handle: getSchedule},
+	{
+		method: "GET", path: schedulePath, reveals: true,
+		check: onTopic(acl.Read), handle: getSchedule, quota: fetched,
+	},
 	{
 		method: "DELETE", path: schedulePath, mutates: true,
 		check: onTopic(changesRecords...), handle: cancelSchedule,
@@ -135,15 +142,15 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: schedulePath + "/trigger", mutates: true,
-		check: onTopic(changesRecords...), handle: triggerRun.byPosition,
+		check: onTopic(changesRecords...), handle: triggerRun.byPosition, quota: produced,
 	},
 	{
 		method: "POST", path: "/v1/schedules/trigger", body: true, mutates: true,
-		check: onTriggeredID, handle: triggerRun.byID,
+		check: onTriggeredID, handle: triggerRun.byID, quota: produced,
 	},
 	{
 		method: "POST", path: "/v1/schedules/cancel", body: true, mutates: true,
-		check: onBulkCancel, handle: cancelMany,
+		check: onBulkCancel, handle: cancelMany, downloads: true,
 	},
 	{
 		method: "POST", path: "/v1/schedules/move", body: true, mutates: true,
@@ -175,15 +182,15 @@ var routes = []route{
 	},
 	{
 		method: "GET", path: topicPath + "/records", query: recordsQuery, reveals: true,
-		check: onTopic(acl.Read), handle: viaAdmin(listRecords),
+		check: onTopic(acl.Read), handle: viaAdmin(listRecords), quota: fetched, downloads: true,
 	},
 	{
 		method: "GET", path: topicPath + "/records/{partition}/{offset}", reveals: true,
-		check: onTopic(acl.Read), handle: viaAdmin(showRecord),
+		check: onTopic(acl.Read), handle: viaAdmin(showRecord), quota: fetched, downloads: true,
 	},
 	{
 		method: "POST", path: topicPath + "/records", body: true, mutates: true, class: produces,
-		check: onTopic(acl.Write), handle: produceRecords,
+		check: onTopic(acl.Write), handle: produceRecords, quota: produced,
 	},
 	{
 		method: "POST", path: topicPath + "/pause", mutates: true,
@@ -257,7 +264,7 @@ var routes = []route{
 	},
 	{
 		method: "GET", path: cutPath + "/batches", query: batchesQuery, class: copies, reveals: true,
-		check: mayBackUp, handle: onCut(readBatches),
+		check: mayBackUp, handle: onCut(readBatches), quota: backedUp,
 	},
 	{method: "GET", path: LastBackupPath, check: onCluster(acl.Describe), handle: showLastBackup},
 	{
@@ -286,7 +293,7 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: topicRestorePath + "/batches", query: pieceQuery, body: true, mutates: true,
-		class: copies, check: onRestoredTopic, handle: withBuffer(appendRestored),
+		class: copies, check: onRestoredTopic, handle: withBuffer(appendRestored), quota: backedUp,
 	},
 	{
 		method: "POST", path: topicRestorePath + "/partitions", body: true, mutates: true,
@@ -313,39 +320,39 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: sharePath + "/reset", body: true, mutates: true,
-		check: onGroup(acl.Read), handle: resetShare,
+		check: onGroup(acl.Read), handle: resetShare, downloads: true,
 	},
 	{
 		method: "POST", path: sharePath + "/redrive", body: true, mutates: true,
-		check: onGroup(acl.Read), handle: redriveShare,
+		check: onGroup(acl.Read), handle: redriveShare, quota: redriven, downloads: true,
 	},
 	{
 		method: "GET", path: sharePath + "/jobs", query: jobsQuery, scans: true, reveals: true,
-		check: onJobs, handle: listJobs,
+		check: onJobs, handle: listJobs, quota: fetched, downloads: true,
 	},
 	{
 		method: "POST", path: sharePath + "/jobs/retry", body: true, mutates: true, scans: true,
-		check: onGroup(acl.Read), handle: retryJobs,
+		check: onGroup(acl.Read), handle: retryJobs, quota: redriven, downloads: true,
 	},
 	{
 		method: "POST", path: sharePath + "/jobs/drop", body: true, mutates: true, scans: true,
-		check: onGroup(acl.Read), handle: dropJobs,
+		check: onGroup(acl.Read), handle: dropJobs, downloads: true,
 	},
 	{
 		method: "GET", path: jobPath, query: jobQuery, scans: true, reveals: true,
-		check: onJob(acl.Describe), handle: showJob,
+		check: onJob(acl.Describe), handle: showJob, quota: fetched, downloads: true,
 	},
 	{
 		method: "DELETE", path: jobPath, query: jobQuery, mutates: true,
-		check: onJob(acl.Read), handle: dropJob,
+		check: onJob(acl.Read), handle: dropJob, downloads: true,
 	},
 	{
 		method: "POST", path: jobPath + "/retry", query: jobQuery, mutates: true,
-		check: onJob(acl.Read), handle: retryJob,
+		check: onJob(acl.Read), handle: retryJob, quota: produced, downloads: true,
 	},
 	{
 		method: "POST", path: sharePath + "/receive", body: true, mutates: true, class: pulls,
-		reveals: true, check: onGroup(acl.Read), handle: receiveJobs,
+		reveals: true, check: onGroup(acl.Read), handle: receiveJobs, quota: polled,
 	},
 	{
 		method: "POST", path: sharePath + "/complete", body: true, mutates: true, class: pulls,
@@ -389,7 +396,7 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: groupsPrefix + "{group}/reset", body: true, mutates: true,
-		check: onGroup(acl.Read), handle: viaAdmin(resetGroup),
+		check: onGroup(acl.Read), handle: viaAdmin(resetGroup), downloads: true,
 	},
 	{
 		method: "GET", path: "/v1/users", query: searchQuery,

@@ -201,7 +201,7 @@ func (c *call) unfinishedRestore(name *string) (_ *metadata.Restore, topic strin
 	case *name == "":
 		return nil, "", invalidf("topic is empty; name a topic, or leave it out")
 	}
-	if err := c.require(acl.OfTopic(*name), acl.Describe); err != nil {
+	if err := c.authorize(acl.OfTopic(*name), acl.Describe); err != nil {
 		return nil, "", err
 	}
 	t, err := c.Restores.HeldTopic(c.ctx, *name)
@@ -326,12 +326,12 @@ func pieceOf(q query) (p intake.Piece, _ error) {
 func withBuffer(handle func(*call) (any, error)) func(*call) (any, error) {
 	return func(c *call) (any, error) {
 		c.extendReadDeadline()
-		select {
-		case c.api.batchWrites <- struct{}{}:
-			defer func() { <-c.api.batchWrites }()
-		case <-c.ctx.Done():
-			return nil, problemf(kindBusy, "timeout while waiting for %d other writes of a restore; try "+
-				"again", batchWritesMax)
+		if !c.api.batchWrites.Take(c.ctx, c.caller.Principal) {
+			return nil, c.waitError("other writes of a restore")
+		}
+		defer c.api.batchWrites.Release(c.caller.Principal, 1)
+		if err := c.checkRevocation(); err != nil {
+			return nil, err
 		}
 		response, err := handle(c)
 		return response, restoreProblem(err)
