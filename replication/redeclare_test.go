@@ -60,18 +60,6 @@ func TestRedeclaredJobKeepsItsTimesAndItsCount(t *testing.T) {
 	}
 }
 
-func TestChangedRecurrenceStartsAfresh(t *testing.T) {
-	for _, header := range []string{inAMinute, "chronos-schedule-count=9", "chronos-schedule-until=2100-01-01T00:00:00Z"} {
-		n := startWide(t, 2)
-		n.sendAcked(0, "job", everyMinute, scheduleID)
-		want := n.job().Due.Add(time.Second)
-		n.advance(time.Second)
-		if n.sendAcked(1, "job", everyMinute, scheduleID, header); n.job().Due != want {
-			t.Errorf("with %s the job is due at %d, want %d", header, n.job().Due, want)
-		}
-	}
-}
-
 func TestDeclarationAfterAnUnacknowledgedCancelIsKept(t *testing.T) {
 	for i := range int32(9) {
 		n := startWide(t, 3)

@@ -14,10 +14,9 @@ import (
 
 // This file compares new declarations with the pending jobs. A job is a recurring record with a
 // schedule ID, and a declaration is a produced record that defines a job. A run is one delivery of
-// a job. A declaration is said to continue a pending job if it has the same schedule ID, the same
-// recurrence rule, and the same first due time or none. The job then keeps its run times instead of
-// starting over. If the content differs, the new record replaces the old one and delivers the next
-// run. Until then, a hold keeps the old record from delivering that run.
+// a job. A declaration continues the pending job with its ID, unless it names a new first run; see
+// staging/edit.go. If it differs, the new record replaces the old one and delivers the next run.
+// Until then, a hold keeps the old record from delivering that run.
 
 const (
 	// holdTime is how long the next run of a recurring job is held back while a new declaration
@@ -132,7 +131,7 @@ func (s *Schedule) continuedJobLocked(
 	earlier, parseErr := r.Declaration(&options)
 	isPaused := e.Flags.Has(entry.Paused)
 	restarted := staging.Running{IsPaused: true, Restarts: true}
-	if continues := parseErr == nil && d.Continues(earlier); !continues {
+	if continues := parseErr == nil && d.Edits(earlier, s.wall()); !continues {
 		return restarted, isPaused, nil
 	}
 	scheduled, err := s.scheduledFor(e, &r.Decision)
@@ -146,16 +145,16 @@ func (s *Schedule) continuedJobLocked(
 	if !ok {
 		return restarted, isPaused, nil
 	}
-	if d.HasContentOf(earlier) {
+	if d.Continues(earlier) && d.HasContentOf(earlier) {
 		return staging.Running{IsSame: true}, true, nil // No hold is needed.
 	}
 	s.hold(next)
-	return staging.Running{
+	return d.Resume(earlier, staging.Running{
 		Due: max(next.Due, 0), Left: max(options.Recur.Count-int32(next.Occurrence), 0),
 		Cron: options.Recur.Cron, Tz: options.Recur.Tz, Jitter: options.Recur.Jitter,
 		IsMoved:  e.Flags.Has(entry.Moved) && next.Occurrence == e.Occurrence && e.Due != scheduled,
 		IsPaused: isPaused,
-	}, true, nil
+	}, s.wall()), true, nil
 }
 
 // nextRun returns the first run of a recurring record that is not in the partition log yet. ok is

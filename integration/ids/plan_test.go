@@ -97,7 +97,7 @@ func (r *run) schedule(rng *rand.Rand, s *step) {
 	switch roll := rng.IntN(100); {
 	case r.has(recurrence) && chance(rng, 30):
 		count := []int{2, 5, 5}[rng.IntN(3)]
-		s.Rule, s.pendingFor = fmt.Sprint(count, " runs"), time.Duration(count)*runInterval
+		s.Rule, s.pendingFor = runInterval.String(), time.Duration(count)*runInterval
 		s.schedule["every"], s.schedule["count"] = runInterval.String(), fmt.Sprint(count)
 		return
 	case roll < 15:

@@ -6,12 +6,13 @@ import "slices"
 // count. The model cannot know which deliveries were in flight at that time, so it allows each
 // possible outcome.
 
-// mayContinue is called when r replaces earlier. If their schedules match, it records that r may
-// inherit from earlier.
+// mayContinue is called when r replaces earlier. Unless r names a new first run, it records that r
+// may inherit from earlier.
 func (r *Record) mayContinue(earlier *Record) {
-	if r.recurs() && !r.HasDelay && (r.DueMs == 0 || r.DueMs == earlier.DueMs) && !earlier.ended &&
-		r.EveryMs == earlier.EveryMs && r.Cron == earlier.Cron && r.Zone == earlier.Zone &&
-		r.Count == earlier.Count && r.UntilMs == earlier.UntilMs &&
+	isLongAgo := slices.ContainsFunc(r.batch.appended,
+		func(at int64) bool { return r.DueMs+r.EveryMs <= at })
+	isEdit := !r.HasDelay && (r.DueMs == 0 || r.DueMs == earlier.DueMs || isLongAgo)
+	if isEdit && r.recurs() && earlier.recurs() && !earlier.ended &&
 		!slices.Contains(r.continues, earlier) {
 		r.continues = append(r.continues, earlier)
 	}
@@ -23,11 +24,19 @@ func (r *Record) inherit() error {
 		return nil
 	}
 	for _, earlier := range r.continues {
+		r.mayEnd = r.mayEnd || r.Count > 0 && r.Count < earlier.Count && r.earlierRuns() >= r.Count
+		if r.DueMs != 0 && (r.DueMs != earlier.DueMs || r.EveryMs != earlier.EveryMs) {
+			for _, at := range r.batch.appended { // It may go on with its first run that is ahead.
+				ahead := NextEvery(r.DueMs, r.EveryMs, at)
+				r.times, r.mayEnd = with(r.times, ahead), r.mayEnd || r.UntilMs > 0 && ahead > r.UntilMs
+			}
+			continue
+		}
 		for _, due := range earlier.dues() {
 			r.times = with(r.times, due)
 		}
 		for _, scheduled := range earlier.times {
-			next, err := r.after(scheduled, scheduled)
+			next, err := earlier.after(scheduled, scheduled)
 			if err != nil {
 				return err
 			}

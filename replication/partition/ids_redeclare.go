@@ -14,12 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file handles batches that declare a job again. A job is a recurring record with a schedule
-// ID, and a declaration is a produced record that defines a job. A run is one delivery of a job. A
-// declaration is said to continue a pending job if it has the same schedule ID, the same recurrence
-// rule, and the same first due time or none. The job then keeps its run times instead of starting
-// over. If the content differs, the new record replaces the old one and delivers the next run.
-// Until then, a hold keeps the old record from delivering that run.
+// This file handles batches that declare a job again. timer/redeclare.go defines the terms.
 
 // declareWaitMax bounds the wait for the lookup of the jobs that a batch declares.
 const declareWaitMax = 10 * time.Second

@@ -84,11 +84,15 @@ func (d *Decision) schedule(
 		options.ExtraRunOf, options.Recur.Overlap = r.ID, r.Overlap
 	}
 	job, isPending := p.Running[string(c.ID)]
-	if isPending && !job.Restarts {
-		err = d.continueJob(job, options)
-	} else { // A declaration that continues a job voids nothing, or the job would lose a run.
+	if !isPending || !job.keepsRuns() {
 		options.findVoids(p.FindVoids)
+	}
+	continues := isPending && !job.Restarts
+	if !continues || job.IsRetimed || job.Ends { // An invalid rule must not end a job.
 		err = d.start(c, options, jitter, p)
+	}
+	if continues && err == nil {
+		err = d.continueJob(job, options)
 	}
 	if err != nil {
 		return err

@@ -28,6 +28,11 @@ type Declaration struct {
 	// Untraced is like Content without the trace headers, and is empty if the record has none. Content
 	// keeps them, because a broker of version 0.4.0 compares it with a digest of its own.
 	Untraced string `json:"untraced,omitempty"`
+	// These fields spell out what Rule covers. A broker of version 0.4.0 neither sends nor reads them.
+	Times      Timetable `json:"times,omitzero"`
+	Count      int32     `json:"count,omitempty"`
+	Until      UnixMs    `json:"until,omitempty"`       // or entry.Never
+	LocalFirst UnixMs    `json:"local_first,omitempty"` // see batch.Control.LocalDue
 }
 
 // HasContentOf reports whether two declarations have the same content, apart from trace headers.
@@ -58,7 +63,7 @@ func isTraceHeader(name []byte) bool {
 // Continues reports whether d continues the job of an earlier declaration, which means that the job
 // keeps its run times. The rule must be the same, and the first time must be absent or the same.
 func (d Declaration) Continues(earlier Declaration) bool {
-	return d.Rule == earlier.Rule && (d.First == entry.Never || d.First == earlier.First)
+	return d.Rule == earlier.Rule && d.keepsFirst(earlier)
 }
 
 // ruleDigest computes Declaration.Rule. Brokers of different versions compare the digests of a
@@ -92,9 +97,15 @@ func hexOf(sum [sha256.Size]byte) string {
 }
 
 func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Declaration, error) {
-	d := Declaration{Rule: ruleDigest(c), First: entry.Never}
+	d := Declaration{
+		Rule: ruleDigest(c), First: entry.Never, Count: c.Count, Until: entry.Never,
+		Times: Timetable{Every: c.Every, Cron: string(c.Cron), Tz: string(c.Tz), Start: c.Start},
+	}
 	if c.HasTs {
-		d.First = c.Due
+		d.First, d.LocalFirst = c.Due, c.LocalDue
+	}
+	if c.HasUntil {
+		d.Until = c.Until
 	}
 	var err error
 	isTraced := false
@@ -244,7 +255,16 @@ type Running struct {
 	// if the declaration does not continue the job.
 	IsPaused bool `json:"paused,omitempty"`
 	Restarts bool `json:"restarts,omitempty"`
+	// IsRetimed is set if the declaration has another timetable. With HasOwnTime, its next run is that
+	// of a new record, and it inherits only Left and the pause.
+	IsRetimed  bool `json:"retimed,omitempty"`
+	HasOwnTime bool `json:"own_time,omitempty"`
+	// Ends is set if the declaration's count or end time leaves no run.
+	Ends bool `json:"ends,omitempty"`
 }
+
+// keepsRuns reports whether the job's delivered runs stay in a queue that replaces jobs.
+func (r *Running) keepsRuns() bool { return !r.Restarts && (!r.IsRetimed || r.Ends) }
 
 // inheritPause keeps a paused job paused when a declaration replaces it.
 func (d *Decision) inheritPause(job *Running, options *ScheduleOptions) {
@@ -273,7 +293,17 @@ func (r Running) Check() error {
 // declaration is dropped. A changed one inherits the next due time and the remaining count. If its
 // jitter window has changed, its own offset replaces the job's.
 func (d *Decision) continueJob(job Running, options *ScheduleOptions) error {
-	d.Flags &^= flagsClockEpoch
+	if job.HasOwnTime && !job.Ends {
+		options.Recur.Count = job.Left
+		return d.setOptions(*options)
+	}
+	d.Flags &^= flagsClockEpoch | FlagDueNow
+	if job.Ends {
+		end := noOptions
+		end.Cancel, end.MessageID, end.Superseded = options.ID, options.MessageID, options.Superseded
+		*options, d.Action, d.Due = end, ActionCancel, d.Appended
+		return d.setOptions(end)
+	}
 	if job.IsSame {
 		messageID := options.MessageID
 		*options = noOptions

@@ -110,8 +110,7 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
 	job, isPending := c.Running[string(options.ID)]
-	continues := isPending && !job.Restarts
-	if continues {
+	if isPending && !job.Restarts {
 		if err := d.continueJob(job, &options); err != nil {
 			return err
 		}
@@ -119,6 +118,7 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	d.inheritPause(&job, &options)
 	i.countUntrusted(d)
 	options.Superseded = nil // The txn-staged references only served EarlierInTxn.
+	continues := isPending && job.keepsRuns()
 	if options.findSuperseded(c.FindSuperseded); !continues {
 		options.findVoids(c.FindVoids)
 	}
