@@ -76,7 +76,7 @@ var codeLevels = []codeLevel{
 	{kafka: kerr.ShareSessionLimitReached, level: levelServer},
 
 	// Clients routinely probe for resources that do not exist yet, and for the newest version.
-	{kafka: kerr.UnknownTopicOrPartition, level: levelClient, expected: []int16{metadataKey}},
+	{kafka: kerr.UnknownTopicOrPartition, level: levelClient, expected: topicProbeKeys},
 	{kafka: kerr.UnknownTopicID, level: levelClient, expected: []int16{metadataKey, fetchKey}},
 	{kafka: kerr.GroupIDNotFound, level: levelClient, expected: describeKeys},
 	{kafka: kerr.UnsupportedVersion, level: levelClient, expected: []int16{apiVersionsKey}},
@@ -172,9 +172,12 @@ const (
 	leaveGroupKey        = 13
 	syncGroupKey         = 14
 	describeGroupsKey    = 15
+	describeConfigsKey   = 32
 	consumerHeartbeatKey = 68
 	describeConsumersKey = 69
 	shareHeartbeatKey    = 76
+	describeSharesKey    = 77
+	alterSharesKey       = 91
 )
 
 // memberKeys are the APIs through which members learn that they must rejoin.
@@ -183,7 +186,10 @@ var memberKeys = []int16{
 }
 
 // describeKeys are the APIs that tools try in sequence because they do not know a group's type.
-var describeKeys = []int16{describeGroupsKey, describeConsumersKey}
+var describeKeys = []int16{describeGroupsKey, describeConsumersKey, describeSharesKey}
+
+// topicProbeKeys are the APIs with which tools check a topic or their rights before creating it.
+var topicProbeKeys = []int16{metadataKey, describeConfigsKey, alterSharesKey}
 
 // transientErrors clear up on retry, so they are routine regardless of the code that the client
 // gets.
