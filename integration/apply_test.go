@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -62,12 +63,13 @@ func (w *workstation) pendingIDs() (all string) {
 func TestApplyConverges(t *testing.T) {
 	t.Parallel()
 	w := startPipeline(t)
-	planned := w.apply(0, billingFile, "--dry-run", "8 changes, 0 unchanged\nnothing was changed")
+	planned := w.apply(0, billingFile, "--dry-run", "5 changed, 0 unchanged\nnothing was changed")
 	w.expect(0, "topic list", "there are no topics")
-	done := w.apply(0, billingFile, "--prune", "8 changes")
+	done := w.apply(0, billingFile, "--prune", "5 changed")
 	toPast := strings.NewReplacer("would create", "created", "would change", "changed",
 		"nothing was changed: --dry-run\n", "")
-	if toPast.Replace(planned) != done {
+	times := regexp.MustCompile(`next run: .*`)
+	if times.ReplaceAllString(toPast.Replace(planned), "") != times.ReplaceAllString(done, "") {
 		t.Error("the dry run shows other changes than the run")
 	}
 	w.expect(0, "schedule now --topic mails --yes", "")
@@ -79,10 +81,10 @@ func TestApplyConverges(t *testing.T) {
 	changed := strings.NewReplacer("partitions: 2", "partitions: 3", "30d", "1d", "attempts: 5", "attempts: 50",
 		"ordered: no", "ordered: yes", "    rate: 120/MIN\n", "", "forever", "7d",
 		"key: k", "key: other").Replace(billingFile)
-	out := w.apply(0, changed, "", "4 changes, 2 unchanged")
+	out := w.apply(0, changed, "", "3 changed, 2 unchanged")
 	for _, want := range []string{
-		"partitions: 2 -> 3", "retention.ms: 2592000000 -> 86400000", "retention.ms: -1 -> 604800000",
-		"share.delivery.count.limit: 5 -> 50", "key: k -> other", "which keeps its next run",
+		"partitions: 2 -> 3", "retention.ms: 2592000000 -> 86400000", "dead-letter-retention: forever -> 7d",
+		"attempts: 5 -> 50", "key: k -> other", "which keeps its next run",
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the difference lacks %q", want)
@@ -123,7 +125,7 @@ func TestApplyPrunesOnlyItsOwnRecords(t *testing.T) {
 	w := startPipeline(t)
 	job := func(topic, id string) string { return fmt.Sprintf("\n  - {topic: %s, id: %s, every: 1d}", topic, id) }
 	w.apply(0, "name: one\ntopics: [a, b]\nschedules:"+job("a", "kept")+job("a", "gone")+job("b", "gone"), "", "")
-	w.apply(0, "name: two\nschedules:"+job("a", "theirs"), "--prune", "1 change,")
+	w.apply(0, "name: two\nschedules:"+job("a", "theirs"), "--prune", "1 changed,")
 	w.expect(0, "schedule put -t a --id manual --every 1d --value x", "")
 	all := w.pendingIDs()
 	for _, text := range []string{"", "name: one", "name: one\nschedules:\n", "name: one\ntopics: [a]"} {
@@ -137,13 +139,13 @@ func TestApplyPrunesOnlyItsOwnRecords(t *testing.T) {
 		t.Errorf("the pending records are %s, want %s", got, all)
 	}
 	w.write("renamed.yml", rest)
-	w.expect(0, "apply -f renamed.yml --prune", "2 changes, 1 unchanged")
+	w.expect(0, "apply -f renamed.yml --prune", "2 changed, 1 unchanged")
 	if got := w.pendingIDs(); got != "a/kept;a/theirs;a/manual;" {
 		t.Errorf("the pending records are %s", got)
 	}
 	w.apply(0, rest+job("a", "theirs"), "--adopt", "two -> one")
 	w.apply(0, "name: two\nschedules: []", "--prune", "no changes")
-	w.apply(0, "name: one\nschedules: []", "--prune", "2 changes")
+	w.apply(0, "name: one\nschedules: []", "--prune", "2 changed")
 	if got := w.pendingIDs(); got != "a/manual;" {
 		t.Errorf("the pending records are %s", got)
 	}
@@ -158,12 +160,12 @@ func TestApplyLeavesAnOperatorsWorkAlone(t *testing.T) {
 	text := "name: a\nqueues: [{name: q, unique: on}]\nschedules:\n" +
 		"  - {id: a, topic: q, cron: 'cron(0 10 * * ? *)', tz: Asia/Tokyo, " +
 		"start: '" + start + "', max-lateness: 5m, value: one}"
-	w.apply(0, text, "", "chronos.share.unique.enable: true")
+	w.apply(0, text, "", "unique: true")
 	w.expect(0, "schedule trigger --topic q --id a", "")
 	w.expect(0, "schedule pause --topic q --id a", "")
 	w.apply(0, text, "", "no changes")
 	text = strings.Replace(text, "5m, value: one", "300s, value: two", 1)
-	w.apply(0, text, "", "next run\n  value: one -> two\n1 change")
+	w.apply(0, text, "", "next run\n  value: one -> two\n  next run: none")
 	w.expect(0, "schedule list -o json", `"paused":true`)
 	w.apply(0, "name: a\nschedules: []", "--prune", "pruned")
 	w.expect(0, "queue work q -n 1 -- cat", "one")
@@ -211,7 +213,7 @@ schedules:
 	w.apply(1, text, at, "chronos.yaml:4: overlap: on a recurring record, the header needs feature level 3")
 	w.expect(1, "topic describe spread"+at, "there is no topic")
 	w.await("cluster upgrade"+at, "feature level")
-	w.await("apply -f chronos.yaml"+at, "changes")
+	w.await("apply -f chronos.yaml"+at, "unchanged")
 	w.await("apply -f chronos.yaml --prune --bootstrap "+k.Broker(2).Addr(), "no changes, 3 unchanged")
 	k.Broker(3).Kill()
 	w.apply(1, "name: a\nschedules: []", "--prune"+at, "the list of records to prune is incomplete")

@@ -82,7 +82,7 @@ func TestInterfacesAgreeOnReplacingJobs(t *testing.T) {
 			apply:   "queues: [{name: NAME, replace_jobs: true}]",
 		},
 		{
-			name: "existing topic", given: []string{"topic create NAME"}, want: on,
+			name: "existing topic", given: []string{"topic create NAME --partitions 6"}, want: on,
 			command: "queue create NAME --replace-jobs",
 			http:    `POST /v1/queues {"name":"NAME","replace_jobs":true}`,
 			apply:   "queues: [{name: NAME, replace-jobs: true}]",

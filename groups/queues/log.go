@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/tier"
@@ -80,6 +84,13 @@ func (l *leaderLog) InitialOffset(group string) (batch.Offset, error) {
 	c := l.n.config(group)
 	l.searchedAt = cmp.Or(l.searchedAt, l.n.now())
 	first, err := l.p.OffsetAt(resetTime(c, l.searchedAt), c.ReadsCommitted)
+	isDefault := c.LookbackMs() == metadata.ResetToLatest && !l.Settings(group).WritesDeadLetters
+	if skipped := first - l.Start(); err == nil && isDefault && skipped > 0 {
+		l.n.o.Logger.Warn("a new share group starts after the existing records, and has no dead-letter "+
+			"topic; if they are jobs, run chronos queue create, which says how to get them back",
+			zap.String("group", fmt.Sprintf("%.100s", group)), zap.String("partition", l.p.Name()),
+			zap.Int64("records", int64(skipped)))
+	}
 	return first, l.convert(err)
 }
 

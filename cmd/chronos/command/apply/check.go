@@ -100,6 +100,7 @@ func (c *checker) checkRecords(ctx context.Context, topic string, all []*declare
 		return nil
 	}
 	to.level = sync.OnceValue(func() int { return c.level(ctx) })
+	to.hasFinished = func(id string) bool { return c.hasFinished(ctx, jobID{topic, id}) }
 	for _, one := range all {
 		// The request is sent for a new topic too, so that a first run finds a missing permission or an
 		// unreachable HTTP API.
@@ -126,6 +127,11 @@ func (c *checker) checkPruning(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the list of records to prune is incomplete: %w; try again, or leave out "+
 			"--prune", err)
+	}
+	if len(c.plan.steps) > first && len(c.file.records) > 0 && c.plan.known == 0 {
+		c.plan.warnings.add(0, "the file has none of the records that belong to the name %q, and prunes "+
+			"them all; if another file has this name too, rename one and apply both with --adopt",
+			c.file.name)
 	}
 	var checked []string
 	for _, s := range c.plan.steps[first:] {

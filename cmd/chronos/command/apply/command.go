@@ -35,7 +35,10 @@ const help = `Make the server have the topics, queues and recurring records that
 
 The command checks the whole file, also against the server, before it changes anything. It prints
 the differences that it removes. A second run changes nothing, and completes a run that was
-interrupted. A setting of a topic or a queue that the file leaves out stays as it is.
+interrupted. A setting of a topic or a queue that the file leaves out stays, with a warning.
+
+--reset gives such settings the values of a new topic or queue. A shorter retention deletes records,
+so try it with --dry-run first. It keeps partitions, replicas, pauses and replication throttles.
 
 --prune cancels the recurring records, in any topic, that a file with the same name has declared and
 that this file lacks. A file without a list of schedules prunes nothing. The command never deletes a
@@ -53,8 +56,8 @@ const fileBytesMax = 64 << 20
 type command struct {
 	remote.Command
 	server
-	path                   string
-	dryRun, prunes, adopts bool
+	path                           string
+	dryRun, prunes, adopts, resets bool
 }
 
 // New returns the chronos apply command.
@@ -86,6 +89,8 @@ func New(clk clock.Clock) *cobra.Command {
 		"cancel the recurring records that this file has declared earlier, and lacks")
 	flags.BoolVar(&c.adopts, "adopt", false,
 		"take over pending records that have the file's IDs, but belong to another file or to none")
+	flags.BoolVar(&c.resets, "reset", false,
+		"reset the settings of the file's topics and queues that the file leaves out")
 	commonflag.AcceptYes(flags)
 	c.AddBootstrapFlags(cmd, &c.broker)
 	return c.AddHTTPFlag(cmd)
@@ -98,6 +103,9 @@ func (c *command) run(cmd *cobra.Command) error {
 	}
 	ctx := cmd.Context()
 	f, invalid := read(data)
+	for _, s := range f.resources {
+		s.creation.SetReset(c.resets)
+	}
 	c.http = c.Client()
 	k := checker{server: &c.server, file: f, adopts: c.adopts, plan: plan{errors: invalid}}
 	err = k.check(ctx, c.prunes)

@@ -234,6 +234,7 @@ func (r *reader) checkResource(s *resource) {
 			r.add(s.line, "%s collides with %s on line %d, because . and _ count as the same in the "+
 				"names of topics", s.name, other.name, other.line)
 		case s.sharesGroupWith(other):
+			s.creation.ShareGroupWith(other.creation)
 			for _, name := range s.creation.Disagreements(other.creation) {
 				r.add(s.lineOf(s.creation.KeyIn(name)), "the queue on line %d has the same group, and "+
 					"gives it another %s; give both the same value", other.line, name)

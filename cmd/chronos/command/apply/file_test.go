@@ -207,3 +207,20 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestValuesThatTheParserLacks(t *testing.T) {
+	for text, want := range map[string]string{
+		`"a\/b \\/ \\\/"`:                   `a/b \/ \/`,
+		`'a\/b \\/'`:                        `a\/b \\/`,
+		`a\/b`:                              `a\/b`,
+		"|\n      \"a\\/b\"\n":              "\"a\\/b\"\n",
+		"|\n      \ta\n      b\n":           "\ta\nb\n",
+		">- # a|\n\n       \ta\n       b\n": "\n\ta\nb",
+		"|2\n      \ta\n":                   "\ta\n",
+	} {
+		f := mustRead(t, "name: a\nschedules:\n  - id: a\n    topic: t\n    every: 1h\n    value: "+text)
+		if got := string(f.records[0].fields.Value); got != want {
+			t.Errorf("%q is read as %q, want %q", text, got, want)
+		}
+	}
+}

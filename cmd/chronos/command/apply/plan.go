@@ -2,6 +2,7 @@ package apply
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -15,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 const (
@@ -30,13 +32,15 @@ type change struct {
 	Topic  string `json:"topic,omitempty"` // of a recurring record, or of a group's new offsets
 	Line   int    `json:"line,omitempty"`
 	Edits  []edit `json:"settings,omitempty"`
-	// Restarts is set if a changed record loses its next run and its count.
+	// Restarts is set if a record gets another timetable or first run, or starts again after its end.
 	Restarts bool `json:"restarts,omitempty"`
+	outlook
 }
 
 // edit is a change of one setting. A nil value is absent.
 type edit struct {
 	Name string  `json:"name"`
+	Key  string  `json:"key,omitempty"` // in the file, unless it is Name
 	From *string `json:"from"`
 	To   *string `json:"to"`
 }
@@ -47,6 +51,7 @@ type pending struct {
 	partition int32
 	position  string
 	fields    batch.RecordFields
+	state     staging.Running
 }
 
 // owner returns the name of the file that has declared the record, or "". A record with the
@@ -71,6 +76,7 @@ type step struct {
 type plan struct {
 	steps            []step
 	unchanged        int // entries of the file
+	known            int // records of the file that are pending under its name
 	errors, warnings problems
 }
 
@@ -89,21 +95,21 @@ func (p *plan) addResource(s *resource, dry *queue.Plan, f *file) {
 		p.errors.add(s.lineOf(s.creation.KeyIn(c.Setting)), "%s %s has %s=%s, not %s; %s", c.Resource,
 			c.Name, c.Setting, c.Value, c.Wanted, remedy)
 	}
-	isShared := false
 	for _, other := range f.resources {
 		if s.isQueue && other.name == dry.DeadLetters.Name {
 			p.errors.add(other.line, "%s is the dead-letter topic of the queue on line %d, which "+
 				"declares it; remove this entry", other.name, s.line)
 		}
-		isShared = isShared || s.sharesGroupWith(other)
 	}
 	for _, part := range dry.Parts() {
-		if isShared && part != &dry.Topic { // The other queue may name the config.
-			continue
+		remedy := "add it, or undo it with --reset"
+		if part.IsShared {
+			remedy = "--reset leaves it, because a queue outside this file may need it"
 		}
-		for _, name := range part.Kept() {
-			p.warnings.add(s.line, "%s %s keeps %s=%s, which the file does not set", dry.Noun(part),
-				part.Name, name, part.Settings[name])
+		for _, name := range part.Kept {
+			key := dry.Key(part, name)
+			p.warnings.add(s.line, "%s %s keeps %s=%s, which the file does not set; %s", dry.Noun(part),
+				part.Name, cmp.Or(key, name), queue.Spell(key, name, part.Settings[name]), remedy)
 		}
 	}
 	if t := &dry.Topic; t.Grows() {
@@ -133,7 +139,7 @@ func changesOf(s *resource, q *queue.Plan) (all []change) {
 			c.Topic = q.Topic.Name
 		}
 		for _, name := range part.Set {
-			e := edit{Name: name, To: new(part.Settings[name])}
+			e := edit{Name: name, Key: q.Key(part, name), To: part.After(name)}
 			if before := part.Before(name); before != "" {
 				e.From = &before
 			}
@@ -151,6 +157,8 @@ type destination struct {
 	now      clock.UnixMs // the server's time
 	// level returns the cluster's feature level. It is 0 for a single node, and if it is unknown.
 	level func() int
+	// hasFinished reports whether history knows of the last run of the record with an ID.
+	hasFinished func(id string) bool
 }
 
 func (d *destination) requireLevel(needed int) error {
@@ -188,22 +196,36 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 		p.unchanged++
 		return
 	}
+	c.outlook = want.firstRun(to.now)
 	if old != nil {
 		if owner := old.owner(); owner != string(valueOf(one.fields, headerOwner)) && !adopts {
 			p.errors.add(one.lineOf("id"), "%s has a pending record with the ID %q, which %s; choose "+
 				"another ID, or take the record over with --adopt", one.topic, one.id, ownerText(owner))
 			return
 		}
-		has, err := jobOf(old.fields) // The server also replaces a record that it cannot parse.
-		continues = err == nil && want.Continues(has.Declaration)
-		if continues && want.HasContentOf(has.Declaration) {
+		p.known++
+		has, _ := jobOf(old.fields) // The server also replaces a record that it cannot parse.
+		if want.Continues(has.Declaration) && want.HasContentOf(has.Declaration) {
 			p.unchanged++
 			return
 		}
 		if one.fields.Key == nil || bytes.Equal(one.fields.Key, old.fields.Key) {
 			s.partition = old.partition
 		}
+		continues = c.resume(&want, &has, old.state, to.now)
 		c.Action, c.Restarts, before = queue.ActionChange, !continues, old.fields
+		if !want.Continues(has.Declaration) && to.requireLevel(editsLevel) != nil {
+			p.warnings.add(one.line, "a broker before version 0.5.0 would start %q afresh, whatever this "+
+				"plan says; finish the upgrade first", one.id)
+		}
+	} else if c.Restarts = want.control.HasCount && to.hasFinished(one.id); c.Restarts {
+		p.warnings.add(one.lineOf("count"), "%q has had its last run, and starts again; remove its "+
+			"entry if it should not", one.id)
+	}
+	if c.ends {
+		p.errors.add(one.line, "the last run of %q would be in the past; to end the pending record, "+
+			"remove its entry and use --prune", one.id)
+		return
 	}
 	p.checkRecord(one, &want, to, continues)
 	c.Edits = editsOf(before, one.fields, want)
@@ -240,10 +262,6 @@ func (p *plan) checkRecord(one *declared, want *job, to *destination, continues 
 	now, rest := to.now, record.Topic{MaxDelay: topic.MaxDelay, RequireLevel: to.requireLevel}
 	if continues { // The record keeps its next run, so its times are not checked again.
 		now, rest.MaxDelay = longAgo, 0
-	} else if want.hasEnded(to.now) {
-		p.errors.add(one.line, "the last run of %q would be in the past; to end the pending record, "+
-			"remove its entry and use --prune", one.id)
-		return
 	}
 	if _, err := record.Check(record.Record{Headers: one.fields.Headers}, rest, now); err != nil {
 		p.errors = append(p.errors, one.problemOf(err))
@@ -257,7 +275,7 @@ func (p *plan) checkRecord(one *declared, want *job, to *destination, continues 
 func editsOf(before, after batch.RecordFields, want job) (all []edit) {
 	add := func(name string, from, to []byte) {
 		if (from == nil) != (to == nil) || !bytes.Equal(from, to) {
-			all = append(all, edit{name, textOf(from), textOf(to)})
+			all = append(all, edit{Name: name, From: textOf(from), To: textOf(to)})
 		}
 	}
 	names := map[string]bool{}
@@ -273,6 +291,7 @@ func editsOf(before, after batch.RecordFields, want job) (all []edit) {
 			add("header "+name, from, to)
 		default:
 			reverted, err := jobOf(withHeader(after, name, from))
+			reverted.LocalFirst = want.LocalFirst
 			if err != nil || reverted.Declaration != want.Declaration {
 				add(key, from, to)
 			}

@@ -21,11 +21,18 @@ func pendingOf(one *declared) *pending { return &pending{jobID: one.jobID, field
 func summaryOf(one *declared, old *pending, adopts bool, configs ...string) string {
 	to := &destination{
 		values: map[string]string{}, mayWrite: true, level: func() int { return 3 },
-		now: clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),
+		hasFinished: func(string) bool { return false },
+		now:         clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),
 	}
 	for _, config := range configs {
 		name, value, _ := strings.Cut(config, "=")
 		to.values[name] = value
+	}
+	if old != nil {
+		old.state.Due, old.state.Left = to.now.Add(time.Minute), 0
+		if valueOf(old.fields, batch.HeaderScheduleCount) != nil {
+			old.state.Left = 1
+		}
 	}
 	var p plan
 	p.addRecord(one, old, to, adopts)
@@ -54,6 +61,8 @@ func TestRecordsAreComparedAsTheServerDoes(t *testing.T) {
 		{"every: 1h, until: 2031-01-01T01:00:00+01:00", "every: 1h, until: 2031-01-01T00:00:00Z", "nothing"},
 		{"every: 1h, value: a", "every: 60m, value: b", "change value"},
 		{"every: 1h, header: {a: 1}", "every: 1h, key: '', jitter: 1m", "change header a jitter key"},
+		{"every: 1h, count: 3", "every: 1h, count: 4, until: 2031-01-01T00:00:00Z", "change count until"},
+		{"every: 1h, count: 3", "every: 1h, count: 2", "error: the last run"},
 		{"every: 1h", "every: 2h", "restart every"},
 		{"every: 1h, count: 3", "cron: '@daily'", "restart count cron every"},
 		{"cron: '@daily', tz: CET", "cron: '@daily', tz: CET, start: '2031-01-01T09:00'", "restart start"},

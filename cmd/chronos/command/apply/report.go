@@ -15,10 +15,12 @@ import (
 
 // report prints a run. It is also the JSON output.
 type report struct {
-	Name      string   `json:"name,omitempty"`
-	DryRun    bool     `json:"dry_run"`
-	Changes   []change `json:"changes"` // after a failure, those that have taken effect
+	Name    string   `json:"name,omitempty"`
+	DryRun  bool     `json:"dry_run"`
+	Changes []change `json:"changes"` // after a failure, those that have taken effect
+	// Changed and Unchanged count entries. A queue is one entry, and has up to three changes.
 	Unchanged int      `json:"unchanged"`
+	Changed   int      `json:"changed"`
 	Warnings  problems `json:"warnings,omitempty"`
 	Errors    problems `json:"errors,omitempty"`
 
@@ -64,6 +66,11 @@ var pastTense = map[string]string{
 }
 
 func (r *report) add(changes []change) error {
+	if len(changes) > 0 {
+		r.Changed++
+	} else { // Another run has made the change since the check.
+		r.Unchanged++
+	}
 	if r.Changes = append(r.Changes, changes...); r.printer.JSON {
 		return nil
 	}
@@ -74,6 +81,8 @@ func (r *report) add(changes []change) error {
 			verb = "would " + c.Action
 		}
 		switch {
+		case c.Restarts && c.isEdit:
+			remark = ", which gets another timetable"
 		case c.Restarts:
 			remark = ", which starts afresh"
 		case c.Kind == kindRecord && c.Action == queue.ActionChange:
@@ -83,22 +92,23 @@ func (r *report) add(changes []change) error {
 		}
 		fmt.Fprintf(&text, "%s: %s%s\n", verb, c.subject(), remark)
 		for _, e := range c.Edits {
-			values := shown(e.To)
+			values := e.shown(e.To)
 			if c.Action == queue.ActionChange {
-				values = shown(e.From) + " -> " + values
+				values = e.shown(e.From) + " -> " + values
 			}
-			fmt.Fprintf(&text, "  %s: %s\n", output.Graphic(e.Name), values)
+			fmt.Fprintf(&text, "  %s: %s\n", output.Graphic(cmp.Or(e.Key, e.Name)), values)
 		}
+		text.WriteString(c.lines())
 	}
 	_, err := io.WriteString(r.printer.Out, text.String())
 	return err
 }
 
-func shown(value *string) string {
+func (e *edit) shown(value *string) string {
 	if value == nil {
 		return "(none)"
 	}
-	return output.NameCell(*value)
+	return output.NameCell(queue.Spell(e.Key, e.Name, *value))
 }
 
 // finish ends the output, and returns the error of the run.
@@ -112,7 +122,7 @@ func (r *report) finish(err error) error {
 	case err != nil:
 		return err
 	}
-	summary := output.CountOf(int64(len(r.Changes)), "change")
+	summary := fmt.Sprintf("%d changed", r.Changed)
 	if len(r.Changes) == 0 {
 		summary = "no changes"
 	}

@@ -178,6 +178,18 @@ func (s *server) lookUp(ctx context.Context, id jobID) (found *pending, _ error)
 	return found, err
 }
 
+// hasFinished reports whether history says that a recurring record has had its last run. It serves
+// only a warning, so it ignores errors.
+func (s *server) hasFinished(ctx context.Context, id jobID) bool {
+	var h httpapi.History
+	query := url.Values{"topic": {id.topic}, "id": {id.id}}
+	if s.get(ctx, httpapi.HistoryPath+"?"+query.Encode(), &h) != nil || len(h.Topics) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(h.Topics[0].Events,
+		func(e httpapi.HistoryEvent) bool { return e.Type == "ended" })
+}
+
 func pathOf(topic string, partition int32, position string) string {
 	return fmt.Sprintf("/v1/schedules/%s/%d/%s", url.PathEscape(topic), partition, position)
 }
@@ -196,7 +208,7 @@ func (s *server) read(ctx context.Context, listed *httpapi.Schedule) (*pending, 
 	}
 	p := &pending{
 		jobID:     jobID{one.Topic, string(decode(one.ID, one.IDBase64))},
-		partition: one.Partition, position: one.Position,
+		partition: one.Partition, position: one.Position, state: stateOf(&one),
 	}
 	p.fields.Key, p.fields.Value = decode(one.Key, one.KeyBase64), decode(one.Value, one.ValueBase64)
 	for _, h := range one.Headers {

@@ -1,12 +1,13 @@
 package apply
 
 import (
-	"bytes"
+	"crypto/rand"
 	"errors"
 	"io"
 	"regexp"
 	"slices"
 	"sort"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -27,6 +28,8 @@ var (
 	blockStart = regexp.MustCompile(`^(\s*(?:-\s+)?)[^#]*:\s+(?:&\S+\s+)?[|>][-+\d]*\s*(?:#.*)?$`)
 	// noBreak matches a key that a no-break space follows.
 	noBreak = regexp.MustCompile(`^((?:-\s+)?[\w.-]+:)\x{a0}`)
+	// blockStyle matches the end of such a line, unless it states the block's indentation.
+	blockStyle = regexp.MustCompile(`^([^#]*[|>])([-+]?\s*(?:#.*)?)$`)
 	// parserPrefix matches the start of the parser's errors.
 	parserPrefix = regexp.MustCompile(`^yaml: (line \d+: )?`)
 )
@@ -62,14 +65,29 @@ func (r *reader) documents(data []byte) []*yaml.Node {
 }
 
 func parse(lines []string) (roots []*yaml.Node, _ error) {
-	for decoder := yaml.NewDecoder(bytes.NewBufferString(strings.Join(lines, "\n"))); ; {
+	// The parser lacks JSON's escape \/, and only it knows which text is in double quotes.
+	slash := rand.Text()
+	text := strings.NewReplacer(`\\`, `\\`, `\/`, slash).Replace(strings.Join(lines, "\n"))
+	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var document yaml.Node
 		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
 			return roots, nil
 		} else if err != nil {
 			return nil, err
 		}
+		restoreSlashes(&document, slash)
 		roots = append(roots, document.Content...)
+	}
+}
+
+func restoreSlashes(node *yaml.Node, standIn string) {
+	slash := `\/`
+	if node.Style&yaml.DoubleQuotedStyle != 0 {
+		slash = "/"
+	}
+	node.Value = strings.ReplaceAll(node.Value, standIn, slash)
+	for _, child := range node.Content {
+		restoreSlashes(child, standIn)
 	}
 }
 
@@ -88,13 +106,19 @@ func repair(lines []string) []string {
 	}
 	spaces := strings.NewReplacer("\t", tab, "\u00a0", " ")
 	repaired := make([]string, len(lines))
-	keyColumn, margin := -1, "" // of the current block; its first line sets the margin
+	keyLine, keyColumn, margin := 0, -1, "" // of the current block; its first line sets the margin
 	for i, line := range lines {
 		indent := indentOf(line)
 		content := line[len(indent):]
 		if keyColumn >= 0 && (content == "" || len(spaces.Replace(indent)) > keyColumn) {
 			if margin == "" && content != "" {
 				margin = indent
+				// The parser takes a tab at the start of the text for indentation, unless it knows the width.
+				if width := strings.Index(spaces.Replace(indent), "\t") - keyColumn; width > 0 {
+					margin, _, _ = strings.Cut(indent, "\t")
+					repaired[keyLine] = blockStyle.ReplaceAllString(repaired[keyLine],
+						"${1}"+strconv.Itoa(width)+"$2")
+				}
 			}
 			if rest, ok := strings.CutPrefix(line, margin); ok && margin != "" {
 				repaired[i] = spaces.Replace(margin) + rest
@@ -113,7 +137,7 @@ func repair(lines []string) []string {
 		content = noBreak.ReplaceAllString(content, "$1 ")
 		repaired[i] = bareCron.ReplaceAllString(spaces.Replace(indent)+content, "$1'$2'$3")
 		if found := blockStart.FindStringSubmatch(repaired[i]); found != nil {
-			keyColumn = len(found[1])
+			keyLine, keyColumn = i, len(found[1])
 		}
 	}
 	return repaired

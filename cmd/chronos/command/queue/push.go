@@ -42,8 +42,7 @@ secret: whsec_ followed by at least 24 bytes in base64.
 
 On a signal, the worker lets the requests finish and leaves the group. A second signal cancels them.
 
-A new group starts at the end of the topic, unless you set share.auto.offset.reset=earliest with
-chronos share config.`
+` + newGroupHelp
 
 // The defaults of chronos share push.
 const pushConcurrency, pushTimeout, pushContentType = 16, 30 * time.Second, "application/json"

@@ -91,6 +91,7 @@ func (s *shareCommand) forQueue(cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.Example = verb+" NAME"+form.arguments, strings.Join(examples, "\n")
 	cmd.Short = cmp.Or(form.short, cmd.Short)
 	cmd.Long = strings.ReplaceAll(cmd.Long, "chronos share job", "chronos queue job")
+	cmd.Long = strings.Replace(cmd.Long, newGroupHelp, awaitHelp, 1)
 	cmd.Flags().Var(flagvalue.Name(&group), "group", "ID of the queue's share group (default NAME)")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if !isQueueLine(cmd, args) {

@@ -51,8 +51,7 @@ without a renewal. An orderly restart of a broker, a drain or a move does not en
 To avoid failing every record in the queue, the worker exits if its first job, or two records in a
 row, end with a shell's exit code 126 or 127, or if a job fails while its output pipe is closed.
 
-A new group starts at the end of the topic, unless you set share.auto.offset.reset=earliest with
-chronos share config.`
+` + newGroupHelp
 
 // splitAtDash returns GROUP TOPIC... and the job's command, or nothing if "--" is missing or
 // precedes GROUP. Without "--", the job's flags would be parsed as flags of chronos.
@@ -191,6 +190,11 @@ func (s *shareCommand) runWorker(
 	signal.Notify(pipes, syscall.SIGPIPE)
 	defer signal.Stop(pipes)
 	group := names[0]
+	if cmd.Parent().Name() == "queue" {
+		if mayJoin, err := s.awaitQueue(cmd, group, names[1], signals); !mayJoin {
+			return s.workerError(group, err)
+		}
+	}
 	return s.workerError(group, worker.Run(cmd.Context(), worker.Options{
 		Client: client, Clock: s.Clock, Group: group, Topics: names[1:], Handler: handler,
 		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,

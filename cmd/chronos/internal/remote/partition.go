@@ -20,8 +20,22 @@ import (
 func (c *HTTPClient) PartitionToKeep(
 	ctx context.Context, topic string, key []byte, name record.Name,
 ) (int32, error) {
-	if key != nil || !name.Declares() {
+	if key != nil {
 		return PartitionAny, nil
+	}
+	found, err := c.Recurring(ctx, topic, name)
+	if found == nil {
+		return PartitionAny, err
+	}
+	return found.Partition, nil
+}
+
+// Recurring returns the pending recurring record that a record declares again, or nil.
+func (c *HTTPClient) Recurring(
+	ctx context.Context, topic string, name record.Name,
+) (*httpapi.Schedule, error) {
+	if !name.Declares() {
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
 	defer cancel()
@@ -29,9 +43,9 @@ func (c *HTTPClient) PartitionToKeep(
 	query := url.Values{"topic": {topic}, "id_base64": {base64.StdEncoding.EncodeToString(name.ID)}}
 	err := c.Call(ctx, http.MethodGet, "/v1/schedules?"+query.Encode(), nil, &page)
 	if err != nil || len(page.Schedules) == 0 || Newest(page).Recurrence == nil {
-		return PartitionAny, err
+		return nil, err
 	}
-	return Newest(page).Partition, nil
+	return new(Newest(page)), nil
 }
 
 // Newest returns the current record of a page that lists one schedule ID, and is not empty. A

@@ -114,7 +114,7 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 		s.assume(c.o.declared.earlier)
 	}
 	p := new(makePlan(c.o, &s))
-	p.Warnings = c.admin.planWarnings(ctx, p)
+	p.Warnings = append(c.admin.planWarnings(ctx, p), c.admin.orderWarnings(ctx, c.o, p)...)
 	group := output.Visible(&c.o.group, nil)
 	switch {
 	case s.deadLetterTopic == c.o.name:

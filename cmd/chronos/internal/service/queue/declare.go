@@ -19,6 +19,9 @@ type declaration struct {
 	topicConfigs, groupConfigs map[string]string
 	// earlier is the plan of a queue with the same group that will have been applied by then, or nil.
 	earlier *Plan
+	// siblings are the file's other queues with the same group.
+	siblings []*options
+	resets   bool
 }
 
 // DeclareTopic makes the creation set up only a topic. Its configs, and the flags --partitions and
@@ -37,6 +40,15 @@ func (c *Creation) SetDryRun(dryRun bool) { c.o.dryRun = dryRun }
 
 // Follow makes a dry run assume that the plan of another queue with the same group was applied.
 func (c *Creation) Follow(earlier *Plan) { c.o.declared.earlier = earlier }
+
+// ShareGroupWith notes that another queue of the file has the same group.
+func (c *Creation) ShareGroupWith(other *Creation) {
+	c.o.declared.siblings = append(c.o.declared.siblings, other.o)
+	other.o.declared.siblings = append(other.o.declared.siblings, c.o)
+}
+
+// SetReset makes the configs that the file leaves out return to those of a new topic or queue.
+func (c *Creation) SetReset(resets bool) { c.o.declared.resets = resets }
 
 func (s *state) assume(earlier *Plan) {
 	s.group, s.deadLetters = earlier.Group.after(), earlier.DeadLetters.after()
@@ -151,11 +163,24 @@ func (p *Part) Before(name string) string {
 	return p.before.values[name]
 }
 
+// After returns the value that the plan writes, or nil if it restores the server's default.
+func (p *Part) After(name string) *string {
+	if value, ok := p.Settings[name]; ok {
+		return &value
+	}
+	return nil
+}
+
 // Values returns the settings that are in effect after the plan, including the server's defaults.
 func (p *Part) Values() map[string]string {
 	values := map[string]string{}
 	for _, layer := range []map[string]string{p.before.values, p.created, p.Settings} {
 		maps.Copy(values, layer)
+	}
+	for _, name := range p.Set {
+		if p.After(name) == nil {
+			delete(values, name)
+		}
 	}
 	return values
 }
@@ -168,16 +193,52 @@ func (p *Part) after() current {
 	return c
 }
 
-// Kept returns the configs that somebody has set, and that a new topic or group would not have.
-func (p *Part) Kept() (names []string) {
-	for _, name := range slices.Sorted(maps.Keys(p.Settings)) {
-		isWanted := func(s setting) bool { return s.name == name && s.matches(p.Settings[name]) }
-		isShape := name == SettingPartitions || name == SettingReplicas
-		if p.before.isSet[name] && !isShape && !slices.ContainsFunc(p.wanted, isWanted) {
-			names = append(names, name)
+// neverReset has a topic's shape, and the configs that hold an operator's work in progress.
+var neverReset = []string{
+	SettingPartitions, SettingReplicas, metadata.ConfigSharePaused,
+	metadata.ConfigThrottledLeaders, metadata.ConfigThrottledFollowers,
+}
+
+// findKept names or resets the configs that are in force, but not in the file.
+func (o *options) findKept(p *Plan, s *state) {
+	inFile, ofSiblings := []string{o.name}, map[*Part][]setting{}
+	for _, other := range o.declared.siblings {
+		_, deadLetters, group := other.wanted(s.deadLetterTopic)
+		ofSiblings[&p.DeadLetters] = append(ofSiblings[&p.DeadLetters], deadLetters...)
+		ofSiblings[&p.Group], inFile = append(ofSiblings[&p.Group], group...), append(inFile, other.name)
+	}
+	isOutside := func(topic string) bool { return !slices.Contains(inFile, topic) }
+	for _, one := range p.Parts() {
+		one.IsShared = one != &p.Topic && slices.ContainsFunc(s.groupTopics, isOutside)
+		if o.declared.isTopicOnly { // It may be a part of another file's queue.
+			one.IsShared = isTrue(one.Settings[metadata.ConfigRetentionWaits]) ||
+				isTrue(one.Settings[metadata.ConfigDeadLetterQueue])
+		}
+		wanted := slices.Concat(one.wanted, ofSiblings[one])
+		for _, name := range slices.Sorted(maps.Keys(one.Settings)) {
+			isWanted := slices.ContainsFunc(wanted, func(s setting) bool {
+				return s.name == name && (s.replaces || s.matches(one.Settings[name]))
+			})
+			switch {
+			case !one.before.isSet[name], isWanted, slices.Contains(neverReset, name):
+			case o.declared.resets && !one.IsShared:
+				one.reset(name)
+			default:
+				one.Kept = append(one.Kept, name)
+			}
 		}
 	}
-	return names
+}
+
+func (p *Part) reset(name string) {
+	delete(p.Settings, name)
+	if i := slices.IndexFunc(p.wanted, func(s setting) bool { return s.name == name }); i >= 0 {
+		p.Settings[name] = p.wanted[i].value
+	}
+	p.Differences = slices.DeleteFunc(p.Differences, func(d Difference) bool { return d.Name == name })
+	if p.Set = append(p.Set, name); p.Action == ActionNone {
+		p.Action = ActionChange
+	}
 }
 
 // TopicValues returns the settings in effect of a topic, or nil if it does not exist.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -91,7 +92,14 @@ func (a admin) lookAtMembers(ctx context.Context, o *options, s *state) error {
 }
 
 // groupTopics returns the topics in which a group has a start offset.
-func (a admin) groupTopics(ctx context.Context, group string) (topics []string, _ error) {
+func (a admin) groupTopics(ctx context.Context, group string) ([]string, error) {
+	starts, err := a.groupStarts(ctx, group)
+	return slices.Sorted(maps.Keys(starts)), err
+}
+
+// groupStarts returns a group's start offsets by topic and partition.
+func (a admin) groupStarts(ctx context.Context, group string) (map[string]map[int32]int64, error) {
+	topics := map[string]map[int32]int64{}
 	request := kmsg.DescribeShareGroupOffsetsRequest{
 		Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: group}},
 	}
@@ -104,10 +112,10 @@ func (a admin) groupTopics(ctx context.Context, group string) (topics []string, 
 			return nil, err
 		}
 		for _, t := range g.Topics {
+			starts := map[int32]int64{}
 			for _, p := range t.Partitions {
 				if p.StartOffset >= 0 {
-					topics = append(topics, t.Topic)
-					break
+					topics[t.Topic], starts[p.Partition] = starts, p.StartOffset
 				}
 			}
 		}

@@ -72,9 +72,14 @@ type Part struct {
 	Action string `json:"action"`
 	// Settings holds the values that are in effect after the plan.
 	Settings map[string]string `json:"settings"`
-	// Set names the settings that the plan writes.
+	// Set names the settings that the plan writes. It deletes those that Settings lacks.
 	Set         []string     `json:"set,omitempty"`
 	Differences []Difference `json:"differences,omitempty"`
+
+	// Kept names the configs that somebody has set, and that the file would not give a new resource.
+	Kept []string `json:"-"`
+	// IsShared is set if a queue outside the file also has this part, so that it is never reset.
+	IsShared bool `json:"-"`
 
 	wanted []setting
 	before current
@@ -101,21 +106,26 @@ type Plan struct {
 }
 
 // makePlan decides what to create and what to add. Unless a file asks for a value, it never
-// replaces one that somebody has set, and it adds nothing to a group that has start offsets or to
-// its topics, because they are in use.
+// replaces one that somebody has set. A file fills in all others. The command adds nothing to a
+// group that has start offsets or to its topics, unless a worker has created it for this topic.
 func makePlan(o *options, s *state) Plan {
 	isQueue := slices.Contains(s.groupTopics, o.name)
-	isGroupInUse := len(s.groupTopics) > 0
-	mayAddToTopic := func(s setting) bool { return s.isHarmless && !isQueue }
+	isBare := isQueue && len(s.groupTopics) == 1 && !s.group.isSet[metadata.ConfigDeadLetterTopic]
+	fills := o.declared.isGiven || isBare
+	mayAddToTopic := func(s setting) bool { return s.isHarmless && (fills || !isQueue) }
+	mayAddToGroup := func(one setting) bool { // A group in use may rely on its topic's backoff.
+		return len(s.groupTopics) == 0 || fills && (one.isRequired || !s.topic.isSet[one.name])
+	}
 	topic, deadLetters, group := o.wanted(s.deadLetterTopic)
 	p := Plan{
 		DryRun:      o.dryRun,
 		Topic:       planPart(o.name, topic, s.topic, mayAddToTopic),
 		DeadLetters: planPart(s.deadLetterTopic, deadLetters, s.deadLetters, mayAddToTopic),
-		Group:       planPart(o.group, group, s.group, func(setting) bool { return !isGroupInUse }),
+		Group:       planPart(o.group, group, s.group, mayAddToGroup),
 		// A subscribed member stores the start offsets with its first fetch.
 		SetsOffsets: !isQueue && !s.isSubscribed && !o.declared.isTopicOnly,
 	}
+	o.findKept(&p, s)
 	if p.SetsOffsets && p.Group.Action == ActionNone {
 		p.Group.Action = ActionChange
 	}
@@ -201,7 +211,7 @@ func (p *Part) Grows() bool {
 func (p *Part) changes() map[string]*string {
 	set := map[string]*string{}
 	for _, name := range p.Set {
-		set[name] = new(p.Settings[name])
+		set[name] = p.After(name)
 	}
 	delete(set, SettingPartitions)
 	return set

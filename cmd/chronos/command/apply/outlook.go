@@ -1,0 +1,86 @@
+package apply
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/clock"
+	timerentry "github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// editsLevel is the feature level from which all brokers follow staging.Declaration.Resume.
+const editsLevel = 5
+
+// outlook says when a recurring record runs after a change. Its times leave out the jitter.
+type outlook struct {
+	NextRunMs clock.UnixMs `json:"next_run_ms,omitempty"`
+	// FormerRunMs is the time that the next run had, if the change moves it.
+	FormerRunMs clock.UnixMs `json:"former_run_ms,omitempty"`
+	RunsLeft    int32        `json:"runs_left,omitempty"`
+	IsPaused    bool         `json:"paused,omitempty"`
+
+	now                     clock.UnixMs
+	isEdit, ends, hasJitter bool
+}
+
+// stateOf returns what an edit can inherit from a pending record.
+func stateOf(s *httpapi.Schedule) staging.Running {
+	state := staging.Running{Due: s.DueMs, IsPaused: s.Paused}
+	if r := s.Recurrence; r != nil {
+		at, _ := timerentry.ParsePosition([]byte(s.Position)) // The server has formatted it.
+		state.Left = max(r.Count-int32(at.Occurrence), 0)
+		state.Due = state.Due.Add(-time.Duration(r.JitterOffsetMs) * time.Millisecond)
+	}
+	return state
+}
+
+// firstRun returns the outlook of a record that starts afresh.
+func (j *job) firstRun(now clock.UnixMs) outlook {
+	due, _ := staging.FirstDue(&j.control, now) // hasEnded covers the errors.
+	return outlook{
+		NextRunMs: max(due, now), RunsLeft: j.Count, now: now, ends: j.hasEnded(now),
+		hasJitter: j.control.Jitter > 0,
+	}
+}
+
+// resume adds what want inherits from a pending record, and reports whether the timetable stays.
+func (o *outlook) resume(want, has *job, state staging.Running, now clock.UnixMs) (stays bool) {
+	if o.isEdit = want.Edits(has.Declaration, now); o.isEdit {
+		next := want.Resume(has.Declaration, state, now)
+		if o.RunsLeft, stays = next.Left, !next.IsRetimed; !next.HasOwnTime {
+			o.NextRunMs, o.ends = next.Due, false
+		}
+		o.ends = o.ends || next.Ends
+	}
+	if o.IsPaused = state.IsPaused; o.IsPaused {
+		o.NextRunMs = 0
+	} else if o.NextRunMs != state.Due {
+		o.FormerRunMs = state.Due
+	}
+	return stays
+}
+
+func (o *outlook) lines() string {
+	text := output.Timestamp(o.NextRunMs)
+	switch {
+	case o.IsPaused:
+		text = "none while it is paused"
+	case o.NextRunMs == 0:
+		return ""
+	case o.NextRunMs <= o.now:
+		text = "now"
+	}
+	if o.FormerRunMs != 0 {
+		text = output.Timestamp(o.FormerRunMs) + " -> " + text
+	}
+	if o.hasJitter && !o.IsPaused {
+		text += ", plus jitter"
+	}
+	if o.RunsLeft > 0 {
+		text += fmt.Sprintf("\n  runs left: %d", o.RunsLeft)
+	}
+	return "  next run: " + text + "\n"
+}
