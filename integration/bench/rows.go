@@ -92,7 +92,7 @@ func (b *bench) rows() (all []row) {
 	add(suiteBackup, b.backupRows())
 	add(suiteTier, b.tierProduceRows(), b.tierRows())
 	add(suiteSecure, b.secureRows())
-	add(suiteJobs, b.jobRows(), b.namedJobRows())
+	add(suiteJobs, b.jobRows(), b.namedJobRows(), b.scrapeRows())
 	add(suiteConsole, b.consoleRows())
 	return all
 }
