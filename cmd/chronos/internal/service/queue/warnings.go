@@ -79,17 +79,36 @@ func TopicWarnings(
 	if len(listed) == 0 {
 		return nil
 	}
-	q := configs.Query{Kind: configs.Group, Keys: []string{metadata.ConfigShareUnique}}
+	q := configs.Query{Kind: configs.Group, Keys: append(keyControls(), metadata.ConfigShareUnique)}
+	var unique, keyed []Warning
 	described, _ := q.Describe(ctx, a, listed...)
 	for _, g := range described {
-		if g.Configs[metadata.ConfigShareUnique].Text != "true" {
+		isOn := func(name string) bool {
+			return !slices.Contains([]string{"", "0", "false"}, g.Configs[name].Text)
+		}
+		if !slices.ContainsFunc(q.Keys, isOn) {
 			continue
 		}
-		if topics, _ := a.groupTopics(ctx, g.Name); slices.Contains(topics, topic) {
-			return ifUnique
+		if topics, _ := a.groupTopics(ctx, g.Name); !slices.Contains(topics, topic) {
+			continue
+		}
+		if isOn(metadata.ConfigShareUnique) {
+			unique = ifUnique
+		}
+		if i := slices.IndexFunc(keyControls(), isOn); i >= 0 && partitions > 1 {
+			text := fmt.Sprintf("%s holds within each partition, so not between a key's old and new jobs "+
+				"in %s; librdkafka's producers also need partitioner=murmur2_random", q.Keys[i], topic)
+			keyed = []Warning{{q.Keys[i], topic, text}}
 		}
 	}
-	return nil
+	return append(unique, keyed...)
+}
+
+// keyControls returns the configs that need all jobs of a key in one partition.
+func keyControls() []string {
+	return []string{
+		metadata.ConfigShareOrdering, metadata.ConfigShareKeyConcurrency, metadata.ConfigShareKeyRate,
+	}
 }
 
 // planWarnings is like Warnings for a plan, whose topics need not exist yet.
