@@ -54,7 +54,7 @@ groups:
 
       - alert: ChronosDBConditionWarning
         expr: |
-          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|racks|share_dropped_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
+          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|racks|share_dropped_jobs|share_workers|share_repeated_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
           or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|remote_cleanup|disk_cleanup"}) == 1
         for: 15m
         labels: {severity: warning}
@@ -193,12 +193,10 @@ groups:
             retention deletes nothing.
           remedy: Check the restored data, and then run "chronos restore finish".
 
-      # The metric includes the records of paused partitions, so it says nothing about a server that
-      # leads one. ChronosDBDeliveriesLate still applies to that server.
+      # The metric leaves out paused partitions.
       - alert: ChronosDBDeliveriesOverdue
         expr: |
           chronos_overdue_seconds > 10
-          unless chronos_paused_partitions > 0
           unless chronos_clock_jump_seconds > 0
           unless on (job, instance) chronos_condition{condition="restore"} > 0
         for: 5m
@@ -243,6 +241,31 @@ groups:
           remedy: >-
             Start or add consumers. "chronos group describe" and "chronos share describe" show the
             lag of each partition.
+
+      # The metric is 0 for a queue that is empty or paused, so its workers may scale to zero. Raise
+      # the threshold if the first worker needs longer to start.
+      - alert: ChronosDBQueueWithoutWorkers
+        expr: max by (job, group) (chronos_share_without_workers_seconds) > 600
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The share group {{ $labels.group }} of {{ $labels.job }} has had ready jobs and no workers
+            for {{ $value | humanizeDuration }}.
+          remedy: >-
+            Start the workers, or check their autoscaler, logs and permissions. If the jobs should
+            wait, run "chronos queue pause".
+
+      # The metric ignores a single incident, and lasts for an hour after the latest.
+      - alert: ChronosDBJobsRepeated
+        expr: sum by (job, group) (chronos_share_repeated_jobs) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Jobs of the share group {{ $labels.group }} of {{ $labels.job }} keep running twice,
+            because they outlast their locks.
+          remedy: >-
+            Take fewer jobs at a time, or give the queue a longer lock. "chronos doctor" has the
+            settings.
 
       # A busy group often has a few dead records. The condition says that they make no progress.
       - alert: ChronosDBDeadLettersStuck

@@ -20,6 +20,11 @@ import (
 // interval between warnings that the ledger is full.
 const reportEvery, fullEvery = time.Second, time.Minute
 
+// LateRemedy says how to keep jobs from outlasting their locks.
+const LateRemedy = "take fewer jobs at a time (Spring: share.acquire.mode=record_limit and " +
+	"max.poll.records=1), extend the locks of long jobs, or raise share.record.lock.duration.ms; " +
+	"Spring and librdkafka, as in Python, cannot extend a lock"
+
 // reportLocked logs the queue's pending warnings, or sets its timer if they are rate-limited.
 func (g *group) reportLocked(q *queue, at ledger.Moment) {
 	if q.ledger.IsFull() && at.Running >= q.fullLogAt {
@@ -57,7 +62,13 @@ func (g *group) flushReportLocked(q *queue) {
 	if r.Late.Records > 0 {
 		log.Warn("jobs were accepted after their locks had expired, so they may run again or become "+
 			"dead letters", offsetsField(r.Late), zap.Int64("records", r.Late.Records),
-			zap.String("remedy", "acknowledge sooner, renew, or raise share.record.lock.duration.ms"))
+			zap.String("remedy", LateRemedy))
+	}
+	if r.Interrupted.Records > 0 {
+		log.Warn("jobs run again, because Kafka clients held them during a restart or a leader change",
+			offsetsField(r.Interrupted), zap.Int64("records", r.Interrupted.Records),
+			zap.String("remedy", "make the jobs idempotent, or use HTTP workers or chronos queue work, "+
+				"which keep their jobs"))
 	}
 }
 

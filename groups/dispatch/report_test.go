@@ -106,3 +106,17 @@ func TestAReachedLimitIsReported(t *testing.T) {
 		}
 	})
 }
+
+func TestJobsThatARestartRepeatsAreLogged(t *testing.T) {
+	withHarness(t, defaults(), func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.produce(4)
+		m.fetch(4, "0-3:1")
+		m.ack(ledger.Accept, 0, 1)
+		w.wantLogged("jobs run again")
+		w.nodes[0].crash()
+		must(0, w.nodes[0].d.Visit(groupID, p.key))
+		w.advance(time.Second)
+		w.wantLogged("jobs run again", "2-3 <nil>")
+	})
+}

@@ -66,7 +66,11 @@ func (g *group) settleLocked(q *queue, s *Settlement, at ledger.Moment) Settled 
 	isHeld := s.Lease.IsLease() && job.State == ledger.JobAcquired && job.Owner == s.Lease
 	if !isHeld || s.Type < ledger.Accept || s.Type > ledger.Renew {
 		isOver := job.State == ledger.JobDead || job.State == "" && s.Offset < q.ledger.Next()
-		return g.d.settled.explain(q.stateEpoch, s, isOver)
+		result := g.d.settled.explain(q.stateEpoch, s, isOver)
+		if result == Lost && s.Type == ledger.Accept {
+			q.ledger.CountLate(s.Offset, s.Offset)
+		}
+		return result
 	}
 	acks := []ledger.Ack{{First: s.Offset, Last: s.Offset, Types: []int8{s.Type}, Failure: s.Failure}}
 	err := q.ledger.Acknowledge(s.Lease, acks, false, at, func(d time.Duration, n int) {

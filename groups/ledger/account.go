@@ -30,6 +30,8 @@ func (l *Ledger) Totals() share.Totals { return l.totals }
 type Report struct {
 	Dropped [share.DropReasons]Offsets
 	Late    Offsets
+	// Interrupted has the records that sessions without a lease held at the previous leader.
+	Interrupted Offsets
 }
 
 // rangesMax bounds Offsets.Ranges.

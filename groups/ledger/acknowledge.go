@@ -160,11 +160,16 @@ func (l *Ledger) recordLate(acks []Ack, end batch.Offset) {
 				last = min(a.Last, end-1)
 			}
 			if a.Types[i] == Accept {
-				l.counts.Late += int64(last-first) + 1
-				l.openReport().Late.add(first, last)
+				l.CountLate(first, last)
 			}
 		}
 	}
+}
+
+// CountLate counts and reports records that were accepted without their locks.
+func (l *Ledger) CountLate(first, last batch.Offset) {
+	l.counts.Late += int64(last-first) + 1
+	l.openReport().Late.add(first, last)
 }
 
 func (l *Ledger) checkHeld(h Owner, a *Ack, start batch.Offset) error {

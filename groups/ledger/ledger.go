@@ -127,6 +127,9 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	l.load(l.parked.Acquired())
 	for i := range l.entries {
 		e := &l.entries[i]
+		if !e.owner.IsLease() {
+			l.openReport().Interrupted.add(e.offset, e.offset)
+		}
 		if e.isExclusive || e.owner.IsLease() {
 			l.renew(e, at) // The previous leader may have renewed the lock until now.
 			e.isInherited, e.prevPhase, e.sentAt = true, share.Released, at.Running

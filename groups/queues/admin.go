@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
@@ -70,13 +71,15 @@ type Listed struct {
 	Blocked      map[string]int64 // the blocked jobs, by topic
 
 	DeadLetterTopic string // empty if none is configured
+	HTTPWorkers     int
 }
 
 type listedGroup struct {
 	Group []byte `json:"Group"`
 	State string `json:"State"`
 	// Blocked is as in Listed. An older broker does not send it.
-	Blocked map[string]int64 `json:"Blocked,omitempty"`
+	Blocked     map[string]int64 `json:"Blocked,omitempty"`
+	HTTPWorkers int              `json:"HTTPWorkers,omitempty"`
 }
 
 func (n *Node) handleList(context.Context, string, *none) (all []listedGroup, err error) {
@@ -86,7 +89,8 @@ func (n *Node) handleList(context.Context, string, *none) (all []listedGroup, er
 	listings, err := n.o.Groups.List(groups.ListFilter{Types: []string{"share"}})
 	blocked := n.blockedJobs()
 	for _, l := range listings {
-		all = append(all, listedGroup{[]byte(l.GroupID), l.State, blocked[l.GroupID]})
+		all = append(all,
+			listedGroup{[]byte(l.GroupID), l.State, blocked[l.GroupID], n.HTTPWorkers(l.GroupID)})
 	}
 	return all, err
 }
@@ -123,8 +127,10 @@ func (n *Node) List(ctx context.Context) ([]Listed, error) {
 func (n *Node) listed(sent []listedGroup) (all []Listed) {
 	for _, l := range sent {
 		group := string(l.Group)
-		all = append(all,
-			Listed{group, l.State, n.settingsOf(group), l.Blocked, n.config(group).DeadLetterTopic})
+		all = append(all, Listed{
+			group, stateWith(l.HTTPWorkers, l.State), n.settingsOf(group), l.Blocked,
+			n.config(group).DeadLetterTopic, l.HTTPWorkers,
+		})
 	}
 	slices.SortFunc(all, func(a, b Listed) int { return strings.Compare(a.Group, b.Group) })
 	// A group whose coordinator is moving can be listed by two brokers.
@@ -149,7 +155,8 @@ type GroupView struct {
 	// Redrives includes Redriven. An older coordinator does not send it.
 	Redrives map[int32]deadletter.Progress `json:"Redrives,omitempty"`
 
-	HTTPWorkers int `json:"HTTPWorkers,omitempty"`
+	HTTPWorkers int                      `json:"HTTPWorkers,omitempty"`
+	OldestReady map[string]time.Duration `json:"OldestReady,omitempty"` // see Waiting.Oldest
 }
 
 func (n *Node) partitionStats(ctx context.Context, group string, d *share.Description) []Partition {
@@ -172,7 +179,7 @@ func (n *Node) handleDescribe(
 	d.HTTPWorkers = n.noteHTTPWorkers(group, q.HTTPWorkers)
 	if q.Stats {
 		d.Stats = n.partitionStats(ctx, group, &d.Description)
-		d.Partitions = nil
+		d.Partitions, d.OldestReady = nil, n.Health().Waiting[group].Oldest
 	}
 	if q.StartsOnly {
 		d.Partitions = slices.Clone(d.Partitions)
@@ -203,6 +210,7 @@ type Description struct {
 	Settings        Settings
 	// ReplacingTopics has the topics with metadata.ConfigScheduleReplaceJobs. Only Describe sets it.
 	ReplacingTopics []string
+	OldestReady     map[string]time.Duration // see Waiting.Oldest
 }
 
 // Member describes a member of a share group.
@@ -236,8 +244,9 @@ func (n *Node) Inspect(ctx context.Context, group string) (Description, *GroupVi
 		return Description{}, nil, err
 	}
 	d := Description{
-		State: known.State, DeadLetterTopic: n.config(group).DeadLetterTopic,
-		Settings: n.settingsOf(group), HTTPWorkers: known.HTTPWorkers,
+		State: stateWith(known.HTTPWorkers, known.State), Settings: n.settingsOf(group),
+		DeadLetterTopic: n.config(group).DeadLetterTopic, HTTPWorkers: known.HTTPWorkers,
+		OldestReady: known.OldestReady,
 	}
 	for _, m := range known.Members {
 		d.Members = append(d.Members,
@@ -293,6 +302,8 @@ type Reset struct {
 	May TopicCheck
 	// Principal is the caller, who may become the group's owner.
 	Principal string
+	// OnHTTPWorkers, unless it is nil, learns their number. They do not prevent a reset.
+	OnHTTPWorkers func(int)
 }
 
 // Move is one partition's start offset before and after a reset. From is -1 if the group had no
@@ -335,6 +346,9 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 	if len(known.Members) > 0 {
 		return nil, fmt.Errorf("%w: %s has %d members; stop them first", groups.ErrNonEmptyGroup, group,
 			len(known.Members))
+	}
+	if r.OnHTTPWorkers != nil {
+		r.OnHTTPWorkers(known.HTTPWorkers)
 	}
 	image := n.o.Replicas.Image()
 	keys, err := r.partitions(image, known.Partitions)

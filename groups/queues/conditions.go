@@ -24,6 +24,8 @@ type report struct {
 	Stalls      finding `json:"Stalls"`
 	KeyOrder    finding `json:"KeyOrder"`
 	OldJobs     finding `json:"OldJobs,omitzero"`
+	Unattended  finding `json:"Unattended,omitzero"`
+	Repeats     finding `json:"Repeats,omitzero"`
 	// Ordered and Unique list topics whose keys or schedule IDs the leaders sample; see keyWatch.
 	Ordered []string `json:"Ordered,omitempty"`
 	Unique  []string `json:"Unique,omitempty"`
@@ -38,7 +40,7 @@ type receivedReport struct {
 
 func (r *report) hasFindings() bool {
 	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count,
-		r.Stalls.Count, r.KeyOrder.Count, r.OldJobs.Count) > 0 ||
+		r.Stalls.Count, r.KeyOrder.Count, r.OldJobs.Count, r.Unattended.Count, r.Repeats.Count) > 0 ||
 		len(r.Ordered)+len(r.Unique)+len(r.Plain) > 0
 }
 
@@ -50,6 +52,8 @@ func (r *report) merge(other *report) {
 	r.Stalls.merge(other.Stalls)
 	r.KeyOrder.merge(other.KeyOrder)
 	r.OldJobs.merge(other.OldJobs)
+	r.Unattended.merge(other.Unattended)
+	r.Repeats.merge(other.Repeats)
 }
 
 func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error) {
@@ -80,7 +84,9 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 }
 
 // Problems describes the first few cases of each kind of problem. A text is empty if there is none.
-type Problems struct{ Drops, DeadLetters, Limits, Retention, Stalls, KeyOrder, OldJobs string }
+type Problems struct {
+	Drops, DeadLetters, Limits, Retention, Stalls, KeyOrder, OldJobs, Unattended, Repeats string
+}
 
 // Problems returns the problems of all share groups in the cluster. It does not block.
 func (n *Node) Problems() Problems {
@@ -101,6 +107,6 @@ func problemsOf(reports map[int32]receivedReport, now time.Duration) Problems {
 	return Problems{
 		Drops: all.Drops.text(), DeadLetters: all.DeadLetters.text(), Limits: all.Limits.text(),
 		Retention: all.Retention.text(), Stalls: all.Stalls.text(), KeyOrder: all.KeyOrder.text(),
-		OldJobs: all.OldJobs.text(),
+		OldJobs: all.OldJobs.text(), Unattended: all.Unattended.text(), Repeats: all.Repeats.text(),
 	}
 }

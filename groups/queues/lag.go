@@ -37,7 +37,8 @@ type Partition struct {
 // measurement extends Partition with fields that only this package uses.
 type measurement struct {
 	Partition
-	key share.Partition
+	key   share.Partition
+	state share.State
 	// hasDeleted is set if the stored state has unfinished offsets below the log start offset.
 	hasDeleted bool
 	// isUnfetched is set if the group has no state in the partition.
@@ -134,7 +135,7 @@ func (t offsetTable) measure(topic string, p share.Progress, now clock.UnixMs) m
 	if m.hasDeleted {
 		state = state.Since(first)
 	}
-	m.Partition = unknownPartition(topic, p.Partition.Index)
+	m.Partition, m.state = unknownPartition(topic, p.Partition.Index), state
 	m.Start, m.Stats, m.Totals = state.Start(), state.Stats(now), p.Totals
 	if first >= 0 && end >= 0 {
 		m.End, m.Lag, m.Undelivered = end, state.Lag(end), int64(max(end-state.Next, 0))
@@ -146,6 +147,7 @@ func (t offsetTable) measureUnfetched(topic string, p share.Partition, time int6
 	m := measurement{Partition: unknownPartition(topic, p.Index), key: p, isUnfetched: true}
 	if start, end := t[time][p], t[partition.LatestTimestamp][p]; start >= 0 && end >= 0 {
 		m.Start, m.End = min(start, end), end
+		m.state.Next = m.Start
 		m.Lag, m.Undelivered = int64(end-m.Start), int64(end-m.Start)
 	}
 	return m

@@ -38,14 +38,17 @@ type monitor struct {
 	isAwake atomic.Bool
 
 	// Only the monitor's goroutine uses these fields.
-	trends      map[string]trend // by group
-	stalls      map[string]stall // by group
+	trends      map[string]trend   // by group
+	stalls      map[string]stall   // by group
+	repeats     map[string]repeats // by group
+	waits       waits
 	hadFindings bool
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		lags      map[string][]groups.ShareLag // by group; each round replaces the map
 		histories map[string]history           // like lags
+		health    Health                       // like lags
 		retention finding                      // from the last retention pass
 		reports   map[int32]receivedReport     // latest report of each broker
 		oldJobs   map[*partition.Partition]hold
@@ -81,7 +84,10 @@ func (m *monitor) runWhileNeeded() {
 		began := clock.Elapsed()
 		overviews, led := m.n.o.Groups.ShareOverviews(), m.n.Metrics()
 		delay := monitorPauseFactor * (clock.Elapsed() - began)
-		m.round(overviews, report{Limits: limitFinding(led.Groups), OldJobs: m.oldJobFinding()})
+		m.round(overviews, report{
+			Limits: limitFinding(led.Groups), OldJobs: m.oldJobFinding(),
+			Repeats: m.repeatFinding(led.Groups),
+		})
 		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings
 		task.Sleep(clock, min(max(monitorInterval, delay), monitorIntervalMax), m.tasks.Done())
 	}
@@ -95,7 +101,10 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 	var drops []drop
 	histories := make(map[string]history, len(overviews))
 	stalls, image := map[string]stall{}, n.o.Replicas.Image()
-	for i, partitions := range n.measure(m.tasks.Context(), overviews...) {
+	measured := n.measure(m.tasks.Context(), overviews...)
+	waiting := make(map[string]Waiting, len(overviews))
+	m.observeWaits(overviews, measured)
+	for i, partitions := range measured {
 		g := &overviews[i]
 		t := m.trends[g.ID].next(partitions, n.o.Replicas.Clock().Elapsed())
 		trends[g.ID], lags[g.ID] = t, lagsOf(partitions)
@@ -112,7 +121,19 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		if t.stuckDeadLetters > 0 {
 			r.DeadLetters.add(stuckDeadLettersText(image, g.ID, t.stuckDeadLetters))
 		}
-		a := activityOf(g, n.HTTPWorkers(g.ID), &n.config(g.ID).Queue, partitions)
+		// An HTTP worker need not send any request while its lock lasts.
+		isLeased := g.Members == 0 &&
+			slices.ContainsFunc(g.Partitions, func(p share.Progress) bool { return p.State.Leased() > 0 })
+		if isLeased {
+			n.httpWorkers.keepLatest(g.ID, n.o.Replicas.Clock().Elapsed())
+		}
+		httpWorkers := n.HTTPWorkers(g.ID)
+		a := activityOf(g, httpWorkers, &n.config(g.ID).Queue, partitions)
+		isExcused := a.isPaused || isLeased || httpWorkers > 0
+		w := m.waits.sum(g, partitions, isExcused, n.now(), n.o.Replicas.Clock().Elapsed())
+		if waiting[g.ID] = w; w.Unattended >= unattendedAfter {
+			r.Unattended.add(w.text(g.ID))
+		}
 		s := m.stalls[g.ID].next(a, n.o.Replicas.Clock().Elapsed())
 		if stalls[g.ID] = s; s.isStalled() {
 			r.Stalls.add(s.text(g.ID))
@@ -125,6 +146,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 	m.stalls, r.KeyOrder = stalls, n.keys.finding(image, n.o.Replicas.Clock().Elapsed())
 	m.mu.Lock()
 	m.mu.lags, m.mu.histories, r.Retention = lags, histories, m.mu.retention
+	m.mu.health.Waiting = waiting
 	m.mu.Unlock()
 	m.send(visits, &r)
 }
@@ -150,8 +172,23 @@ func (m *monitor) setRetentionFinding(f finding) {
 	}
 }
 
+// Health has measurements by group, which must not be modified.
+type Health struct {
+	// Waiting covers the groups that this broker coordinates.
+	Waiting map[string]Waiting
+	// Repeated counts the jobs of Problems.Repeats, in the partitions that this broker leads.
+	Repeated map[string]int64
+}
+
+// Health returns the results of the monitor's last round. It reads no log and asks no broker.
+func (n *Node) Health() Health {
+	n.monitor.mu.Lock()
+	defer n.monitor.mu.Unlock()
+	return n.monitor.mu.health
+}
+
 // EachGroup is groups.Coordinator.EachGroup with the lags of share groups filled in, as of the
-// monitor's last round.
+// monitor's last round. HTTP workers count as members.
 func (n *Node) EachGroup(visit func(groups.GroupStats)) {
 	n.monitor.mu.Lock()
 	lags := n.monitor.mu.lags
@@ -159,6 +196,7 @@ func (n *Node) EachGroup(visit func(groups.GroupStats)) {
 	n.o.Groups.EachGroup(func(g groups.GroupStats) {
 		if g.IsShare {
 			g.ShareLags, g.OffsetCount = lags[g.ID], max(g.OffsetCount, len(lags[g.ID]))
+			g.Members += n.HTTPWorkers(g.ID)
 		}
 		visit(g)
 	})

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -134,6 +135,25 @@ func (w *httpWorkers) update(group string, reported []pull.WorkerID, now time.Du
 		}
 	}
 	return len(w.seenAt[group])
+}
+
+// keepLatest keeps the worker of a group active that was reported last.
+func (w *httpWorkers) keepLatest(group string, now time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if seen := w.seenAt[group]; len(seen) > 0 {
+		latest := slices.MaxFunc(slices.Collect(maps.Keys(seen)),
+			func(a, b pull.WorkerID) int { return cmp.Compare(seen[a], seen[b]) })
+		seen[latest] = now
+	}
+}
+
+// stateWith returns the state of a group for operators. Kafka's depends only on the members.
+func stateWith(httpWorkers int, state string) string {
+	if httpWorkers > 0 {
+		return groups.Stable.String()
+	}
+	return state
 }
 
 // HTTPWorkers returns the number of clients that have recently pulled or settled jobs of a group

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
@@ -127,6 +128,9 @@ func (n *Node) handleSettle(
 	}
 	settled.Lock = host{n}.Settings(group).Lock
 	calls.Wait()
+	if slices.Contains(settled.Results, dispatch.Lost) {
+		n.monitor.wakeUp.Notify() // It reports repeated jobs, and leases do not keep it awake.
+	}
 	return settled, nil
 }
 

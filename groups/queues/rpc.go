@@ -168,6 +168,7 @@ func (n *Node) serve() {
 	leaseCall.Handle(n, n.handleLease)
 	listCall.Handle(n, n.handleList)
 	offsetsCall.Handle(n, n.handleOffsets)
+	probeCall.Handle(n, n.handleProbe)
 	progressCall.Handle(n, n.handleProgress)
 	reportCall.Handle(n, n.handleReport)
 	resetAsCall.Handle(n, n.handleResetAs)

@@ -194,6 +194,31 @@ func (s State) HasUnread() bool {
 	return slices.ContainsFunc(s.pages, func(p *page) bool { return p.unread > 0 })
 }
 
+// FirstUntried returns the first offset that is ready for its first attempt, or Next. It overlooks
+// a record that has left the phase Blocked while an earlier retry is ready.
+func (s State) FirstUntried() batch.Offset {
+	first := s.Next
+	for _, span := range s.find(1, func(p *page) bool { return p.unread > 0 }, Span.IsUnread) {
+		first = span.First
+	}
+	for _, span := range s.Due(0, 1) {
+		if span.Phase == Released && span.Count == 0 {
+			first = min(first, span.First)
+		}
+	}
+	return first
+}
+
+// Leased counts the records whose locks do not depend on a session.
+func (s State) Leased() (records int64) {
+	for _, span := range s.Acquired() {
+		if span.Due>>LeaseShift != 0 {
+			records += span.Len()
+		}
+	}
+	return records
+}
+
 // Dead returns the first records that are waiting for their dead letters, up to limit.
 func (s State) Dead(limit int64) []Span {
 	return s.find(limit, func(p *page) bool { return p.dead > 0 },

@@ -294,13 +294,13 @@ tests:
       - {expr: *firing, eval_time: 11m, exp_samples: []}
       - {expr: *firing, eval_time: 20m, exp_samples: []}
 
-  - name: ChronosDBDeliveriesOverdue fires although another broker has a paused partition
+  - name: ChronosDBDeliveriesOverdue fires although its broker has a paused partition
     interval: 1m
     input_series:
       - {series: 'chronos_overdue_seconds{job="c", instance="1"}', values: 20+60x10}
-      - {series: 'chronos_paused_partitions{job="c", instance="1"}', values: 0x10}
+      - {series: 'chronos_paused_partitions{job="c", instance="1"}', values: 1x10}
       - {series: 'chronos_clock_jump_seconds{job="c", instance="1"}', values: 0x10}
-      - {series: 'chronos_overdue_seconds{job="c", instance="2"}', values: 20+60x10}
+      - {series: 'chronos_overdue_seconds{job="c", instance="2"}', values: 0x10}
       - {series: 'chronos_paused_partitions{job="c", instance="2"}', values: 1x10}
     promql_expr_test:
       - expr: *firing
@@ -311,7 +311,7 @@ tests:
   - name: ChronosDBDeliveriesOverdue is quiet for a pause, its resume, and a restart
     interval: 1m
     input_series:
-      - {series: 'chronos_overdue_seconds{job="c", instance="1"}', values: 20+60x10 300 40 0x10}
+      - {series: 'chronos_overdue_seconds{job="c", instance="1"}', values: 0x10 300 40 0x10}
       - {series: 'chronos_paused_partitions{job="c", instance="1"}', values: 1x10 0x12}
       - {series: 'chronos_overdue_seconds{job="c", instance="2"}', values: 0 stale _ 170 60 0x20}
     promql_expr_test:
@@ -420,6 +420,62 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 4m, exp_samples: []}
       - {expr: *firing, eval_time: 10m, exp_samples: []}
+
+  - name: ChronosDBQueueWithoutWorkers fires once, and only for its queue
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_without_workers_seconds{job="c", instance="1", group="g"}', values: 0+60x30}
+      - {series: 'chronos_share_without_workers_seconds{job="c", instance="2", group="h"}', values: 0x30}
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_workers"}', values: 0x4 1x25}
+      - {series: 'chronos_condition{job="c", instance="2", condition="share_workers"}', values: 0x4 1x25}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBQueueWithoutWorkers", severity="critical", job="c", group="g"}'}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBQueueWithoutWorkers", severity="critical", job="c", group="g"}'}
+
+  - name: ChronosDBQueueWithoutWorkers is quiet for a slow start from zero, and for a pause
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_without_workers_seconds{job="c", instance="1", group="g"}', values: 0x9 0+60x8 0x11}
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_workers"}', values: 0x14 1x3 0x11}
+      - {series: 'chronos_share_without_workers_seconds{job="c", instance="1", group="paused"}', values: 0x30}
+      - {series: 'chronos_share_oldest_ready_seconds{job="c", instance="1", group="paused"}', values: 0+60x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+      - {expr: *firing, eval_time: 18m, exp_samples: []}
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
+
+  - name: ChronosDBJobsRepeated fires once
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_repeated_jobs{job="c", instance="1", group="g"}', values: 0 200x20}
+      - {series: 'chronos_share_repeated_jobs{job="c", instance="2", group="g"}', values: 0 200x20}
+      - {series: 'chronos_condition{job="c", instance="1", condition="share_repeated_jobs"}', values: 0 1x20}
+      - {series: 'chronos_condition{job="c", instance="2", condition="share_repeated_jobs"}', values: 0 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBJobsRepeated", severity="warning", job="c", group="g"}'}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBJobsRepeated", severity="warning", job="c", group="g"}'}
+
+  - name: ChronosDBJobsRepeated is quiet for one incident
+    interval: 1m
+    input_series:
+      - {series: 'chronos_share_repeated_jobs{job="c", instance="1", group="g"}', values: 0x20}
+      - {series: 'chronos_share_late_accepts_total{job="c", instance="1", group="g"}', values: 0 50x19}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
 
   - name: ChronosDBJobsDropped fires once
     interval: 1m

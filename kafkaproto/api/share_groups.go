@@ -32,6 +32,8 @@ type Shares interface {
 	SourceTopics(ctx context.Context, group string) ([]string, error)
 	// CreatesDeadLetterTopics reports whether the server creates a missing dead-letter topic.
 	CreatesDeadLetterTopics() bool
+	// HTTPWorkers counts those of a group that this broker coordinates.
+	HTTPWorkers(group string) int
 	// SampleKeys sees each produced batch before it is validated, and must not keep it.
 	SampleKeys(t *metadata.Topic, partition int32, b batch.Batch, clientID, principal string)
 	// SampleMove sees each recurring record that an accepted batch has taken from another partition.
@@ -114,6 +116,7 @@ func (s *Service) shareGroupDescribe(c *call, r *kmsg.ShareGroupDescribeRequest)
 				g.ErrorCode, g.ErrorMessage = c.codeOf(err, aboutGroup(id)), textOf(err)
 			} else {
 				describeShares(image, &g, &d, &size)
+				workertag.SetHTTPWorkers(&g.UnknownTags, s.o.Shares.HTTPWorkers(id))
 				if r.IncludeAuthorizedOperations {
 					g.AuthorizedOperations = c.operations(acl.OfGroup(id))
 				}

@@ -85,3 +85,6 @@ func (Shares) SampleKeys(*metadata.Topic, int32, batch.Batch, string, string) {}
 
 // SampleMove does nothing.
 func (Shares) SampleMove(string, int32, progress.Move, string, string) {}
+
+// HTTPWorkers implements api.Shares.
+func (Shares) HTTPWorkers(string) int { return 0 }

@@ -1,5 +1,5 @@
 // Package workertag encodes what the workers of the chronos command and a broker tell each other
-// beyond Kafka's protocol, as tagged fields at the top level of a message. A peer that does not
+// beyond Kafka's protocol, as tagged fields of a message. A peer that does not
 // know a tag skips it, and a value that is too short counts as absent. Numbers are big-endian.
 // Package failuretag has the fields of an acknowledgement.
 //
@@ -14,4 +14,6 @@
 //
 // Tag 17229 in a ShareGroupHeartbeat request is empty, and means that the worker's brake is
 // engaged.
+//
+// Tag 17231 in a group of a ShareGroupDescribe response has the number of HTTP workers in 4 bytes.
 package workertag

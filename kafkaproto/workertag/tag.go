@@ -13,6 +13,7 @@ import (
 const (
 	leaseNumber, brakeNumber = 0x434c, 0x434d
 	cancelledNumber          = 0x434e
+	httpWorkersNumber        = 0x434f
 	leaseBytes, lockBytes    = 4, 28
 	stoppingBit              = 1
 )
@@ -89,4 +90,19 @@ func SetBraking(tags *kmsg.Tags) { tags.Set(brakeNumber, nil) }
 func IsBraking(tags *kmsg.Tags) bool {
 	_, ok := find(tags, brakeNumber)
 	return ok
+}
+
+// SetHTTPWorkers adds their number to the description of a share group, unless it is 0.
+func SetHTTPWorkers(tags *kmsg.Tags, workers int) {
+	if workers > 0 {
+		tags.Set(httpWorkersNumber, binary.BigEndian.AppendUint32(nil, uint32(workers)))
+	}
+}
+
+// HTTPWorkers returns that number.
+func HTTPWorkers(tags *kmsg.Tags) int {
+	if value, _ := find(tags, httpWorkersNumber); len(value) >= 4 {
+		return int(binary.BigEndian.Uint32(value))
+	}
+	return 0
 }

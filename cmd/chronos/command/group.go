@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -140,6 +141,7 @@ func (g *groupCommand) newDelete() *cobra.Command {
 		Example: "  chronos group delete billing",
 		Args:    AtLeastOne("GROUP"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
+		p.Warn(group.DeletionWarnings(ctx, admin.Raw, args...)...)
 		if dryRun {
 			return admin.previewGroupDeletion(ctx, p, args)
 		}

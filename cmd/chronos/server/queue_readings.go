@@ -2,6 +2,7 @@ package server
 
 import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/queues/keyorder"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -35,6 +36,11 @@ func queueReadings(p queues.Problems) []condition.Reading {
 			"chronos queue jobs shows why jobs fail; check the workers' logs and the endpoint of a "+
 				"webhook, and restart a worker that hangs; chronos txn list shows a transaction that holds "+
 				"jobs back"),
+		reading(p.Unattended, "share_workers", condition.Near, "jobs are ready, but have no workers",
+			"start the workers, or check their autoscaler, logs and permissions; if the jobs should wait, "+
+				"run chronos queue pause"),
+		reading(p.Repeats, "share_repeated_jobs", condition.Near, "jobs keep running twice",
+			dispatch.LateRemedy),
 		reading(p.KeyOrder, "share_key_order", condition.Near, keyorder.Effect, keyorder.Remedy),
 		reading(p.OldJobs, "share_old_jobs", condition.Near,
 			"cancellations are slower, because too many schedule IDs follow an unfinished job",

@@ -10,6 +10,7 @@ func newExporter(s *Server) *metrics.Exporter {
 	stalls := s.replicas.StallTimer()
 	sampler := health.NewSampler(func() metrics.Snapshot {
 		replicas := s.replicas.Metrics()
+		_, backlog := s.replicas.Backlog()
 		return metrics.Snapshot{
 			Node:    int32(s.config.NodeID),
 			Address: s.endpoints[0].advertised(),
@@ -18,6 +19,7 @@ func newExporter(s *Server) *metrics.Exporter {
 			Shares: s.shares.Metrics(), Users: s.userUsage(),
 			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.shares.EachGroup),
 			Now:     replicas.Clock.Server, ShareStats: s.coordinators.Groups.ShareStats(),
+			Queues: s.shares.Health(), Overdue: backlog.Overdue,
 		}
 	}, s.clock, stalls.Stalled)
 	return metrics.New(func() metrics.Snapshot {

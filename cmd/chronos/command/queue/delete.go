@@ -29,7 +29,8 @@ share group with its configs. Stop the workers first.
 
 The command keeps a topic that another group reads or writes its dead letters to, and says so. It
 also keeps a share group that reads other topics, with its dead-letter topic. It cannot see
-HTTP workers, consumers without a group, or groups that the ACLs hide from you.
+consumers without a group, or groups that the ACLs hide from you. HTTP workers only cause a warning,
+because they count for 30 s after they have stopped.
 
 The group is deleted last, so you can run an interrupted command again.`
 
@@ -55,7 +56,7 @@ func (q *queuePart) text(deleted, kept string) string {
 
 func (s *shareCommand) newQueueDelete() *cobra.Command {
 	var cmd *cobra.Command
-	group, dryRun, yes := "", false, false
+	id, dryRun, yes := "", false, false
 	cmd = s.NewAdminCommand(&cobra.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a queue with its jobs and dead letters",
@@ -69,7 +70,10 @@ func (s *shareCommand) newQueueDelete() *cobra.Command {
 			return nil
 		},
 	}, func(ctx context.Context, admin command.Admin, p *output.Printer, args []string) error {
-		parts, err := deleter{admin}.planQueueDeletion(ctx, args[0], cmp.Or(group, args[0]))
+		parts, err := deleter{admin}.planQueueDeletion(ctx, args[0], cmp.Or(id, args[0]))
+		if err == nil {
+			p.Warn(group.DeletionWarnings(ctx, admin.Raw, cmp.Or(id, args[0]))...)
+		}
 		if err == nil && !dryRun && !yes {
 			err = confirmQueueDeletion(cmd, parts)
 		}
@@ -98,7 +102,7 @@ func (s *shareCommand) newQueueDelete() *cobra.Command {
 		}
 		return nil
 	})
-	cmd.Flags().Var(flagvalue.Name(&group), "group", "ID of the queue's share group (default NAME)")
+	cmd.Flags().Var(flagvalue.Name(&id), "group", "ID of the queue's share group (default NAME)")
 	commonflag.DryRun(cmd.Flags(), &dryRun)
 	commonflag.Yes(cmd.Flags(), &yes)
 	return cmd

@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -27,13 +29,16 @@ Each offset since the group started in the partition is counted in one of these 
   READY          failed, and available for redelivery on the next fetch
   RETRYING       failed, and waiting for the retry backoff to end
   BLOCKED        waiting for an earlier job with the same key; shown only if that can happen
-  DEAD           failed permanently, dead letter not yet written; if this stays above 0, run
+  DYING          failed permanently, dead letter not yet written; if this stays above 0, run
                  chronos doctor
   UNDELIVERED    not yet delivered to any member
   COMPLETED      processed successfully
-  DEAD-LETTERED  failed permanently, dead letter written
+  DEAD-LETTERED  failed permanently, dead letter written; a redrive does not lower this
   DROPPED        failed permanently, deleted, expired or cancelled, without a dead letter
   SKIPPED        offsets without a job for the group, such as transaction markers
+
+The line "dead jobs" counts those that you can redrive, as DEAD does in chronos queue list. The line
+"oldest ready job" appears when one has waited for a minute.
 
 A dash means that the value is unknown because the partition's leader does not respond.`
 
@@ -125,7 +130,7 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 		}
 	}
 	err := p.Result(d, "%s: %s, %s, lag %s; %s%s", output.Visible(&group, nil), state,
-		output.CountOf(int64(len(d.Members)), "member"), lag, deadLetters, limits)
+		workersText(d), lag, deadLetters, limits+attentionLines(d))
 	if err != nil || p.JSON {
 		return err
 	}
@@ -147,10 +152,34 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 		})
 }
 
+func workersText(d *httpapi.Share) string {
+	var kinds []string
+	if len(d.Members) > 0 || d.HTTPWorkers == 0 {
+		kinds = append(kinds, output.CountOf(int64(len(d.Members)), "member"))
+	}
+	if d.HTTPWorkers > 0 {
+		kinds = append(kinds, output.CountOf(int64(d.HTTPWorkers), "HTTP worker"))
+	}
+	return strings.Join(kinds, ", ")
+}
+
+// attentionLines describes the jobs that may need an operator. Each line follows a line break.
+func attentionLines(d *httpapi.Share) (text string) {
+	if age := time.Duration(d.OldestReadyMs) * time.Millisecond; age > 0 {
+		text = "\noldest ready job: " + flagvalue.ShortDuration(age.Truncate(time.Second))
+	}
+	if j := d.Jobs; j != nil && j.Dead != nil && *j.Dead > 0 {
+		if text += fmt.Sprint("\ndead jobs: ", *j.Dead); j.DeadIsEstimate {
+			text += " (estimated)"
+		}
+	}
+	return text
+}
+
 // printSharePartitions has the column BLOCKED only for a group that has or may get blocked jobs.
 func printSharePartitions(p *output.Printer, d *httpapi.Share) error {
 	head := []string{
-		"TOPIC", "PARTITION", "START", "END", "LAG", "RUNNING", "READY", "RETRYING", "BLOCKED", "DEAD",
+		"TOPIC", "PARTITION", "START", "END", "LAG", "RUNNING", "READY", "RETRYING", "BLOCKED", "DYING",
 		"UNDELIVERED", "COMPLETED", "DEAD-LETTERED", "DROPPED", "SKIPPED",
 	}
 	blocked := slices.Index(head, "BLOCKED")

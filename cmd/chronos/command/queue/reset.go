@@ -17,7 +17,7 @@ and unwritten dead letters of these partitions are discarded.
 
 The group must have no members. An offset that is out of range is clamped to the start or end of the
 partition. --dry-run shows the changes without applying them. With --topic, a group that does not
-exist is created.`
+exist is created. HTTP workers cause a warning.`
 
 func (s *shareCommand) newReset() *cobra.Command {
 	var r command.ResetFlags

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -117,6 +118,7 @@ func (c *call) shareList(all []queues.Listed) ShareList {
 	list := ShareList{Groups: []ShareListed{}}
 	for _, one := range all {
 		listed := c.shareListed(one.Group, one.State, &one.Settings)
+		listed.HTTPWorkers = one.HTTPWorkers
 		for topic, blocked := range one.Blocked {
 			if c.seesTopic(acl.Describe, topic) {
 				listed.Blocked += blocked
@@ -126,6 +128,9 @@ func (c *call) shareList(all []queues.Listed) ShareList {
 	}
 	return list
 }
+
+// oldestReadyMin is well above the time by which the measurement of an age can be out of date.
+const oldestReadyMin = time.Minute
 
 // Share is one share group.
 type Share struct {
@@ -138,6 +143,8 @@ type Share struct {
 	UnknownLagPartitions int `json:"unknown_lag_partitions"`
 	// Runnable is the part of Lag that needs workers now. It is nil if the server is older.
 	Runnable *int64 `json:"runnable,omitempty"`
+	// OldestReadyMs is the age of the oldest ready job, if that is at least oldestReadyMin.
+	OldestReadyMs int64 `json:"oldest_ready_ms,omitempty"`
 	// HidesDeadLetterTopic is set if the group has a dead-letter topic that the caller may not see.
 	HidesDeadLetterTopic bool `json:"dead_letter_topic_hidden,omitempty"`
 	// ReplacingTopics omits the topics whose configs the caller may not read.
@@ -253,6 +260,9 @@ func describeShare(c *call) (any, error) {
 		if p.Lag < 0 {
 			s.UnknownLagPartitions++
 		}
+		if age := d.OldestReady[p.Topic]; age >= oldestReadyMin {
+			s.OldestReadyMs = max(s.OldestReadyMs, age.Milliseconds())
+		}
 		s.Partitions = append(s.Partitions, sharePartitionOf(&p))
 	}
 	s.HTTPWorkers = d.HTTPWorkers
@@ -330,8 +340,9 @@ type ShareMoves = group.Moves
 
 func resetShare(c *call) (any, error) {
 	return c.reset(func(ctx context.Context, id string, r queues.Reset) (ShareMoves, error) {
-		moves, err := c.Shares.Reset(ctx, id, r)
 		a := ShareMoves{Moves: []group.Move{}}
+		r.OnHTTPWorkers = func(workers int) { a.Warnings = group.HTTPWorkerWarnings(id, workers) }
+		moves, err := c.Shares.Reset(ctx, id, r)
 		for _, m := range moves {
 			a.Moves = append(a.Moves, group.Move{
 				Topic: m.Topic, Partition: m.Index, From: ifKnown(int64(m.From)), To: int64(m.To),

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/memory"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
@@ -30,6 +31,8 @@ type Snapshot struct {
 	Transactions txn.Metrics
 	Memory       memory.Metrics
 	ShareStats   map[string]groups.ShareStats
+	Queues       queues.Health
+	Overdue      time.Duration // see timer.Backlog
 	Offsets      OffsetStats
 	Levels       map[string]condition.Level // from the latest health check
 	Limits       []condition.Limit

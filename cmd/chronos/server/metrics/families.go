@@ -370,13 +370,8 @@ var chronosFamilies = []family{
 	},
 	{
 		"chronos_overdue_seconds", "Time since the due time of the oldest scheduled record whose " +
-			"delivery has not started; 0 if none is overdue.", prometheus.GaugeValue, "",
-		scalar(func(s Snapshot) float64 {
-			if !s.Replicas.HasNextDue {
-				return 0
-			}
-			return max(0, s.Now.Sub(s.Replicas.NextDue).Seconds())
-		}),
+			"delivery has not started; 0 if none is overdue. Paused and held partitions do not count.",
+		prometheus.GaugeValue, "", scalar(func(s Snapshot) float64 { return s.Overdue.Seconds() }),
 	},
 	{
 		"chronos_pending_due_records", "Scheduled records by topic and time until due. Buckets are not " +

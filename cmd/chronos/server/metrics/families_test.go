@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
@@ -57,6 +58,7 @@ func fullSnapshot() Snapshot {
 	s.Levels = map[string]condition.Level{"things": condition.Fine}
 	s.Groups.Groups = map[string]int64{"Stable": 1}
 	s.Shares.Groups = map[string]dispatch.GroupMetrics{"g": {}}
+	s.Queues = queues.Health{Waiting: map[string]queues.Waiting{"g": {}}, Repeated: map[string]int64{"g": 0}}
 	s.ShareStats = map[string]groups.ShareStats{"g": {}}
 	s.Transactions.Transactions = map[string]int64{"Ongoing": 1}
 	s.Offsets = CountOffsets([]TopicOffsets{{name: "t", partitions: []offsetRange{{end: 5}, {offline: true}}}},

@@ -75,8 +75,8 @@ var kafkaFamilies = []family{
 		},
 	},
 	{
-		"kafka_consumergroup_members", "Members by group. Groups beyond the first 100 by name are " +
-			"summed as (other).", prometheus.GaugeValue, "consumergroup",
+		"kafka_consumergroup_members", "Members by group, including HTTP workers. Groups beyond the " +
+			"first 100 by name are summed as (other).", prometheus.GaugeValue, "consumergroup",
 		func(s Snapshot) map[string]float64 { return s.Offsets.members },
 	},
 	{

@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 )
 
@@ -41,6 +43,36 @@ var shareFamilies = []family{
 				out[label] = max(out[label], g.Oldest.Seconds())
 			})
 			return out
+		},
+	},
+	{
+		"chronos_share_oldest_ready_seconds", "How long a share group's oldest ready job has waited, " +
+			"also during a pause; 0 if there is none. The 100 highest groups have their own series, and " +
+			"(other) is the highest of the rest.", prometheus.GaugeValue, "group",
+		func(s Snapshot) map[string]float64 {
+			return worstShares(s.Queues.Waiting, func(w queues.Waiting) (seconds float64) {
+				for _, age := range w.Oldest {
+					seconds = max(seconds, age.Seconds())
+				}
+				return seconds
+			})
+		},
+	},
+	{
+		"chronos_share_without_workers_seconds", "How long a share group has had ready jobs and no " +
+			"worker for them; 0 during a pause. It names the 100 highest groups.",
+		prometheus.GaugeValue, "group",
+		func(s Snapshot) map[string]float64 {
+			return worstShares(s.Queues.Waiting,
+				func(w queues.Waiting) float64 { return w.Unattended.Seconds() })
+		},
+	},
+	{
+		"chronos_share_repeated_jobs", "Jobs that succeeded after their locks had expired, while the " +
+			"condition share_repeated_jobs reports their group. It names the 100 highest groups.",
+		prometheus.GaugeValue, "group",
+		func(s Snapshot) map[string]float64 {
+			return worstShares(s.Queues.Repeated, func(jobs int64) float64 { return float64(jobs) })
 		},
 	},
 	{
@@ -133,6 +165,29 @@ func visitShares[G any](all map[string]G, f func(label string, g *G)) {
 		}
 		f(label, &g)
 	}
+}
+
+// worstShares gives the series to the groups with the highest values, so that an alert names its
+// queue however many there are.
+func worstShares[G any](all map[string]G, read func(G) float64) map[string]float64 {
+	type ranked struct {
+		id    string
+		value float64
+	}
+	ranking, out := make([]ranked, 0, len(all)), map[string]float64{}
+	for id, g := range all {
+		ranking = append(ranking, ranked{id, read(g)})
+	}
+	slices.SortFunc(ranking,
+		func(a, b ranked) int { return cmp.Or(cmp.Compare(b.value, a.value), cmp.Compare(a.id, b.id)) })
+	for i, g := range ranking[:min(len(ranking), groupSeriesMax+1)] {
+		label := others
+		if g.id != "" && i < groupSeriesMax {
+			label = groupLabel(g.id)
+		}
+		out[label] = max(out[label], g.value)
+	}
+	return out
 }
 
 // eachShare builds the read function of a per-group family from the partition leader's statistics.

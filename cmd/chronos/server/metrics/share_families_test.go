@@ -27,3 +27,14 @@ func TestShareSeriesAreBoundedAndSummed(t *testing.T) {
 		t.Errorf("in flight: %v", held)
 	}
 }
+
+func TestTheWorstQueueHasItsOwnSeries(t *testing.T) {
+	all := map[string]float64{"z": 9}
+	for i := range 1000 {
+		all[fmt.Sprint("g", i)] = 1
+	}
+	got := worstShares(all, func(v float64) float64 { return v })
+	if len(got) != groupSeriesMax+1 || got["z"] != 9 || got[others] != 1 {
+		t.Errorf("the series are %v", got)
+	}
+}
