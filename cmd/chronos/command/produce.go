@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
@@ -107,6 +108,7 @@ func NewProduce(c clock.Clock) *cobra.Command {
 		"deliver the records after this delay: 90s, 1h30m, PT15M or milliseconds")
 	o.flags.StringVar(&o.at, "at", "",
 		"deliver the records at this time: RFC 3339 with a zone or Unix milliseconds")
+	commonflag.DueAsAt(o.flags)
 	o.flags.StringVar(&o.jitter, "jitter", "",
 		"spread the records over this duration, which starts at --in, at --at or now")
 	o.flags.Int32VarP(&o.partition, "partition", "p", remote.PartitionAny,

@@ -26,7 +26,6 @@ var foreignFlags = map[string][]string{
 	"broker-list":      {"bootstrap", "kafka"},
 	"brokers":          {"bootstrap", "kafka"},
 	"delay":            {"in"},
-	"due":              {"at"},
 	"from-beginning":   {"from"},
 	"listeners":        {"kafka-addr"},
 	"log-dirs":         {"data-dir"},

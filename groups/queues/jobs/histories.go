@@ -104,8 +104,9 @@ type historySearch struct {
 }
 
 // QueueHistories returns what each share group that allowsGroup accepts has done with the
-// deliveries in a schedule's history, and with the other jobs that it lists under that ID. The
-// caller has checked the permissions on those topics, and sees checks the dead-letter topics.
+// deliveries in a schedule's history, and with the other jobs that it lists under that ID, if
+// the history has one. The caller has checked the permissions on those topics, and sees checks the
+// dead-letter topics.
 func (n *Service) QueueHistories(
 	ctx context.Context, schedule []pending.History, allowsGroup func(string) bool,
 	sees queues.TopicCheck,

@@ -45,6 +45,9 @@ type listSearch struct {
 func (s *historySearch) searchLists(
 	schedule []pending.History, sees queues.TopicCheck,
 ) (unsearched []string) {
+	if len(schedule) == 0 || schedule[0].ID == "" {
+		return nil
+	}
 	topics, budget := map[string]bool{}, scanBytesMax
 	for i := range schedule {
 		if topics[schedule[i].Topic] = true; len(schedule[i].Events) > 0 {

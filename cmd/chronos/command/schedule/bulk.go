@@ -44,6 +44,8 @@ type bulkTotals struct {
 	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
 	Offline httpapi.Offline        `json:"offline,omitempty"`
 	Note    string                 `json:"note,omitempty"`
+
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func (s *bulkTotals) add(a httpapi.BulkResponse) {
@@ -52,6 +54,7 @@ func (s *bulkTotals) add(a httpapi.BulkResponse) {
 	s.Unchanged += a.Unchanged
 	s.NotPending += a.NotPending
 	s.Offline, s.Note = union(s.Offline, a.Offline), a.Note
+	s.Warnings = union(s.Warnings, a.Warnings)
 	s.DueMs, s.Jobs = a.DueMs, a.Jobs // Only the last page has jobs.
 }
 
@@ -71,6 +74,8 @@ func (s *scheduleCommand) applyBulk(
 	m.startBar(cmd.Context(), o.done, selected)
 	err := m.run(cmd.Context())
 	m.clear()
+	p := s.Printer(cmd)
+	p.Warn(m.sum.Warnings...)
 	defer warnOffline(cmd, m.sum.Offline)
 	if err != nil {
 		if m.sum.Done > 0 {
@@ -80,7 +85,6 @@ func (s *scheduleCommand) applyBulk(
 		}
 		return err
 	}
-	p := s.Printer(cmd)
 	if m.sum.Matched == 0 && m.sum.Jobs == nil && !p.JSON {
 		defer fmt.Fprint(cmd.ErrOrStderr(), historyHint(sel))
 	}

@@ -84,8 +84,8 @@ func warnOffline(cmd *cobra.Command, offline httpapi.Offline) {
 	}
 }
 
-// union returns the partitions that were offline for any page.
-func union(a, b httpapi.Offline) httpapi.Offline {
+// union returns the texts of two pages, each once.
+func union(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
@@ -151,26 +151,39 @@ func stateOf(one *httpapi.Schedule) string {
 }
 
 func (s *scheduleCommand) newGet() *cobra.Command {
-	raw, partition := false, int32(0)
+	var f selection
+	raw := false
 	// withPartition inserts the value of --partition before the position.
 	withPartition := func(cmd *cobra.Command, args []string) []string {
 		if !cmd.Flags().Changed("partition") || len(args) == 0 {
 			return args
 		}
-		return slices.Insert(slices.Clone(args), 1, strconv.Itoa(int(partition)))
+		return slices.Insert(slices.Clone(args), 1, strconv.Itoa(int(f.partition)))
 	}
 	cmd := s.NewHTTPCommand(&cobra.Command{
-		Use:     "get TOPIC PARTITION POSITION",
-		Short:   "Show one pending record with its payload",
-		Example: "  chronos schedule get orders 0 3.1042.0",
+		Use:   "get TOPIC (PARTITION POSITION | --id ID)",
+		Short: "Show one pending record with its payload",
+		Example: "  chronos schedule get orders 0 3.1042.0\n" +
+			"  chronos schedule get --topic orders --id reminder-7",
 		Args: func(cmd *cobra.Command, args []string) error {
-			return oneRecord(cmd, withPartition(cmd, args))
+			if !cmd.Flags().Changed("id") {
+				return oneRecord(cmd, withPartition(cmd, args))
+			}
+			if len(args) != 1 || args[0] == "" || f.id == "" {
+				return usage.Errorf("--id requires a schedule ID and one topic, and no position, such as: " +
+					"--topic orders --id reminder-7")
+			}
+			return nil
 		},
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			var one httpapi.Schedule
-			args = withPartition(cmd, args)
 			client := s.Client()
-			err := client.Call(cmd.Context(), "GET", schedulePath([3]string(args), ""), nil, &one)
+			if f.id == "" {
+				args = withPartition(cmd, args)
+			} else if args, err = locate(cmd, client, args[0], f.params()); err != nil {
+				return err
+			}
+			err = client.Call(cmd.Context(), "GET", schedulePath([3]string(args), ""), nil, &one)
 			if err != nil {
 				return err
 			}
@@ -187,10 +200,30 @@ func (s *scheduleCommand) newGet() *cobra.Command {
 		},
 	})
 	commonflag.TopicArgument(cmd, 0)
-	cmd.Flags().Int32VarP(&partition, "partition", "p", 0,
+	f.flags = cmd.Flags()
+	cmd.Flags().StringVar(&f.id, "id", "", "the schedule ID, instead of PARTITION and POSITION")
+	cmd.Flags().Int32VarP(&f.partition, "partition", "p", 0,
 		"the partition, instead of the PARTITION argument")
 	cmd.Flags().BoolVar(&raw, "raw", false, "print only the raw bytes of the value")
 	return cmd
+}
+
+// locate returns the topic, partition and position of the record with the selected schedule ID.
+func locate(
+	cmd *cobra.Command, client *remote.HTTPClient, topic string, selected map[string]any,
+) ([]string, error) {
+	var page httpapi.Page
+	selected["topic"] = topic
+	err := client.Call(cmd.Context(), "GET", query("/v1/schedules", selected), nil, &page)
+	if err != nil {
+		return nil, err
+	}
+	if warnOffline(cmd, page.Offline); len(page.Schedules) == 0 {
+		return nil, fmt.Errorf("found no pending record with this schedule ID in topic %s%s", topic,
+			output.NoteLine(noteOn(cmd.Context(), client, selected)))
+	}
+	one := remote.Newest(page)
+	return []string{one.Topic, strconv.Itoa(int(one.Partition)), one.Position}, nil
 }
 
 // oneRecord requires the three arguments that identify a pending record.

@@ -56,6 +56,7 @@ func (s *scheduleCommand) newMove() *cobra.Command {
 		register: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&in, "in", "", "new delay from now: 90s, 1h30m, PT15M or milliseconds")
 			cmd.Flags().StringVar(&at, "at", "", "new due time: RFC 3339 or Unix milliseconds")
+			commonflag.DueAsAt(cmd.Flags())
 		},
 		body: func() (map[string]any, error) {
 			switch {
@@ -94,9 +95,6 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 				if dryRun {
 					return s.dryRun(cmd, o, args, nil, body)
 				}
-				if o.use == "now" {
-					s.noteUsedRun(cmd, args, nil)
-				}
 				return s.applyOne(cmd, o, [3]string(args), body)
 			}
 			switch {
@@ -110,9 +108,6 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 				if err := s.confirm(cmd, o, &sel); err != nil {
 					return err
 				}
-			}
-			if o.use == "now" {
-				s.noteUsedRun(cmd, nil, selected)
 			}
 			return s.applyBulk(cmd, o, &sel, body)
 		},
@@ -142,6 +137,7 @@ func (s *scheduleCommand) applyOne(
 		return err
 	}
 	p := s.Printer(cmd)
+	p.Warn(resp.Warnings...)
 	switch {
 	case !resp.Done:
 		return p.Result(resp, "nothing was done: %s", resp.Reason)

@@ -3,7 +3,6 @@ package schedule
 import (
 	"encoding/base64"
 	"fmt"
-	"maps"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -111,28 +110,3 @@ func oneTopic(cmd *cobra.Command, args []string) error {
 	}
 	return nil
 }
-
-// noteUsedRun prints a note if chronos schedule now is about to use up the run of a recurring
-// record. name identifies one record, unless there is a selection. Errors are left to the command.
-func (s *scheduleCommand) noteUsedRun(cmd *cobra.Command, name []string, selected map[string]any) {
-	var page httpapi.Page
-	if len(selected) == 0 {
-		page.Schedules = make([]httpapi.Schedule, 1)
-		path := schedulePath([3]string(name), "")
-		_ = s.Client().Call(cmd.Context(), "GET", path, nil, &page.Schedules[0])
-	} else {
-		params := map[string]any{"recurring": true, "limit": 1}
-		maps.Copy(params, selected)
-		_ = s.Client().Call(cmd.Context(), "GET", query("/v1/schedules", params), nil, &page)
-	}
-	switch {
-	case len(page.Schedules) == 0 || page.Schedules[0].Recurrence == nil:
-	case page.Schedules[0].Paused:
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: a paused record is not delivered; "+triggerHint)
-	default:
-		fmt.Fprintln(cmd.ErrOrStderr(), "note: this uses up the next run of a recurring record; "+
-			triggerHint)
-	}
-}
-
-const triggerHint = "for an extra run, use: chronos schedule trigger --topic TOPIC --id ID"

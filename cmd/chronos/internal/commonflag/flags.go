@@ -44,10 +44,20 @@ func TopicArgument(cmd *cobra.Command, index int) *cobra.Command {
 }
 
 // LimitAsCount makes --limit another name of --count.
-func LimitAsCount(flags *pflag.FlagSet) {
+func LimitAsCount(flags *pflag.FlagSet) { alias(flags, "limit", "count") }
+
+// DueAsAt makes --due, the name of a due time in the HTTP API and in all output, another name of
+// the existing flag --at.
+func DueAsAt(flags *pflag.FlagSet) {
+	flags.Lookup("at").Usage += " (alias: --due)"
+	alias(flags, "due", "at")
+}
+
+// alias sets the only alias of a flag set.
+func alias(flags *pflag.FlagSet, other, flag string) {
 	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "limit" {
-			return "count"
+		if name == other {
+			name = flag
 		}
 		return pflag.NormalizedName(name)
 	})

@@ -34,6 +34,8 @@ type BulkResponse struct {
 	Jobs    *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
 	Offline Offline        `json:"offline,omitempty"`
 	Note    string         `json:"note,omitempty"` // why a move by ID has matched nothing
+
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // bulkBody is the body of a bulk command. Only a move may have the fields of dueBody.
@@ -98,6 +100,9 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	response := bulk.counts.BulkResponse
 	response.Matched += len(records)
 	response.DueMs, response.Offline = due, page.Offline
+	if c.deliversNow(op, due) {
+		response.Warnings = usedRunWarnings(records...)
+	}
 	fields := []zap.Field{
 		zap.String("topic", f.Topic), zap.Int("matched", len(records)), zap.Int("done", response.Done),
 	}

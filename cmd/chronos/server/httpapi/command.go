@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"slices"
+
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/batch/timetext"
@@ -17,7 +19,8 @@ type CommandResponse struct {
 	// Duplicate is set if an extra run was dropped, because the topic has its idempotency key.
 	Duplicate bool `json:"duplicate,omitempty"`
 	// Note has the state of a schedule ID that has no pending record, if that is known.
-	Note string `json:"note,omitempty"`
+	Note     string   `json:"note,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // TopicResponse reports whether a topic's deliveries are paused.
@@ -79,11 +82,32 @@ var opNames = map[pending.Op]string{
 	pending.Now:    "to be delivered now",
 }
 
+func (c *call) deliversNow(op pending.Op, due timer.UnixMs) bool {
+	return op == pending.Now || op == pending.Move && due <= c.now()
+}
+
+// usedRunWarnings returns the warnings for records that a command delivers now.
+func usedRunWarnings(records ...pending.Record) (warnings []string) {
+	const hint = "; for an extra run, use chronos schedule trigger or POST /v1/schedules/trigger"
+	if slices.ContainsFunc(records, func(r pending.Record) bool { return r.Recurs() && !r.Paused }) {
+		warnings = append(warnings, "this uses up the next run of a recurring record"+hint)
+	}
+	if slices.ContainsFunc(records, func(r pending.Record) bool { return r.Paused }) {
+		warnings = append(warnings, "a paused record is not delivered"+hint)
+	}
+	return warnings
+}
+
 // runCommand applies a command to the record that the request path identifies.
 func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	at, err := c.recordRef()
 	if err != nil {
 		return nil, err
+	}
+	var warnings []string
+	if c.deliversNow(op, due) {
+		r, _ := c.Schedules.GetPending(at.topic, at.partition, at.position) // Execute reports an error.
+		warnings = usedRunWarnings(r)
 	}
 	result, err := c.Schedules.Execute(c.ctx, pending.Command{
 		Op: op, Topic: at.topic, Partition: at.partition, Position: at.position, Due: due,
@@ -94,7 +118,7 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	c.audit("record "+opNames[op], zap.String("topic", at.topic),
 		zap.Int32("partition", at.partition), zap.Stringer("position", at.position),
 		zap.Bool("done", result.Done))
-	response := CommandResponse{Done: result.Done, Reason: result.Reason}
+	response := CommandResponse{Done: result.Done, Reason: result.Reason, Warnings: warnings}
 	if result.Done {
 		response.DueMs = due
 	} else if result.Reason == pending.ReasonNotPending {

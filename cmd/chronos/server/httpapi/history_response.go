@@ -6,7 +6,7 @@ import "github.com/chronosdb/chronosdb/log/clock"
 type History struct {
 	ID       *string `json:"id,omitempty"`
 	IDBase64 *string `json:"id_base64,omitempty"`
-	Summary  string  `json:"summary"` // one sentence
+	Summary  string  `json:"summary"` // for people
 
 	Topics   []TopicHistory `json:"topics"` // those that know the ID
 	Searched HistoryScope   `json:"searched"`

@@ -49,7 +49,9 @@ func (h *History) summarize() string {
 	case s.Topics == s.TopicsOff:
 		return "No record with this ID is pending, and history is turned off."
 	default:
-		return "No record with this ID was found in the period that history covers."
+		return "No record with this ID was found in the period that history covers. One that was " +
+			"cancelled earlier is forgotten, even before its due time; the topic config " +
+			"chronos.schedule.history.ms sets the period."
 	}
 }
 

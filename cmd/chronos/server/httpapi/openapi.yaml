@@ -68,6 +68,10 @@ paths:
         - { $ref: "#/components/parameters/limit" }
         - { $ref: "#/components/parameters/cursor" }
         - { $ref: "#/components/parameters/explain" }
+        - name: last_run
+          in: query
+          description: Adds last_run to each recurring record. A page then has at most 100 records
+          schema: { type: boolean, default: false }
       responses:
         "200":
           description: >-
@@ -2857,6 +2861,17 @@ components:
             max_lateness_ms: { type: integer, format: int64, description: A run that is later than this is skipped }
             warning: { type: string, description: "Present if cron may be meant in another dialect; has the equivalent expression" }
         paused: { type: boolean, description: "The recurring record skips its runs, including the one at due_ms" }
+        last_run:
+          type: object
+          description: On request, what became of the latest run of a recurring record
+          required: [outcome, summary]
+          properties:
+            outcome:
+              type: string
+              x-extensible-enum: [dead, expired, dropped, cancelled, retrying, blocked, ready, running, completed, delivered, skipped, none, unknown]
+              description: The first of these values that applies in any queue that the caller may describe
+            summary: { type: string, description: A sentence for people }
+            at_ms: { type: integer, format: int64, description: When the run was delivered or skipped }
         next_runs_ms:
           type: array
           maxItems: 5
@@ -3108,6 +3123,7 @@ components:
         note: { $ref: "#/components/schemas/Note" }
         due_ms: { type: integer, format: int64, description: The new due time after a successful move or resume }
         duplicate: { type: boolean, description: The topic already has the idempotency key of an extra run }
+        warnings: { type: array, items: { type: string }, description: Says that a delivery now uses up the run of a recurring record }
     RecordId:
       type: object
       additionalProperties: false
@@ -3140,6 +3156,7 @@ components:
         unchanged: { type: integer, format: int64, description: Records that already had the target due time }
         not_pending: { type: integer, format: int64, description: Records that were no longer pending when processed }
         due_ms: { type: integer, format: int64, description: The target due time of a move }
+        warnings: { type: array, items: { type: string }, description: Says that a delivery now uses up the run of a recurring record }
         next_cursor: { type: string, description: Continues with the same filter; absent on the last page }
         jobs:
           description: The jobs that a cancellation by schedule ID has reached; absent if there are none

@@ -35,6 +35,7 @@ type Schedule struct {
 
 	Recurrence *Recurrence    `json:"recurrence,omitempty"`
 	NextRunsMs []timer.UnixMs `json:"next_runs_ms,omitempty"` // begins with DueMs
+	LastRun    *LastRun       `json:"last_run,omitempty"`     // on request
 
 	Bytes       int32    `json:"bytes"` // size of key and value
 	Value       *string  `json:"value,omitempty"`
@@ -143,8 +144,12 @@ func (c *call) listFilter() (f pending.Filter, err error) {
 func listSchedules(c *call) (any, error) {
 	f, err := c.listFilter()
 	explains, explainErr := c.query.boolean("explain")
-	if err = cmp.Or(err, explainErr); err != nil {
+	hasLastRuns, lastRunErr := c.query.boolean("last_run")
+	if err = cmp.Or(err, explainErr, lastRunErr); err != nil {
 		return nil, err
+	}
+	if hasLastRuns {
+		f.Limit = min(cmp.Or(f.Limit, lastRunsMax), lastRunsMax)
 	}
 	var found pending.Page
 	if f.ByDue || f.Recurring {
@@ -161,6 +166,9 @@ func listSchedules(c *call) (any, error) {
 	}
 	for _, r := range found.Records {
 		page.Schedules = append(page.Schedules, scheduleOf(r, now))
+	}
+	if hasLastRuns {
+		c.addLastRuns(page.Schedules, found.Records)
 	}
 	return page, nil
 }

@@ -74,7 +74,8 @@ var filterQuery = []string{
 var routes = []route{
 	{method: "GET", path: "/v1/openapi.yaml", check: anyone, document: openAPISpec},
 	{
-		method: "GET", path: "/v1/schedules", query: append([]string{"explain"}, filterQuery...),
+		method: "GET", path: "/v1/schedules",
+		query: append([]string{"explain", "last_run"}, filterQuery...),
 		scans: true, reveals: true, check: onQueriedTopics(acl.Read), handle: listSchedules,
 		quota: fetched,
 	},

@@ -16,13 +16,14 @@ type Topic struct {
 	MaxDelay     time.Duration          // see DelayLimit
 	RequireLevel func(needed int) error // see staging.Plan
 	NeedsKeys    bool
+	ReplacesJobs bool
 	IsForeign    bool // the server is not ChronosDB
 }
 
 // TopicConfigs lists the configs that TopicOf reads.
 var TopicConfigs = []string{
 	metadata.ConfigScheduleEnable, metadata.ConfigScheduleHeaderTs, metadata.ConfigScheduleMaxDelay,
-	metadata.ConfigDedupEnable, metadata.ConfigCleanupPolicy,
+	metadata.ConfigDedupEnable, metadata.ConfigCleanupPolicy, metadata.ConfigScheduleReplaceJobs,
 }
 
 // TopicOf converts the configs that a server has described. A missing config sets no limit.
@@ -33,7 +34,8 @@ func TopicOf(configs map[string]string) Topic {
 			NoSchedules:  strings.EqualFold(configs[metadata.ConfigScheduleEnable], "false"),
 			NoMessageIDs: strings.EqualFold(configs[metadata.ConfigDedupEnable], "false"),
 		},
-		NeedsKeys: strings.Contains(configs[metadata.ConfigCleanupPolicy], "compact"),
+		NeedsKeys:    strings.Contains(configs[metadata.ConfigCleanupPolicy], "compact"),
+		ReplacesJobs: strings.EqualFold(configs[metadata.ConfigScheduleReplaceJobs], "true"),
 	}
 	if ms, err := strconv.ParseInt(configs[metadata.ConfigScheduleMaxDelay], 10, 64); err == nil {
 		t.MaxDelay = DelayLimit(ms)
