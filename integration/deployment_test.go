@@ -229,3 +229,47 @@ func TestApplyResetsWhatTheFileLeavesOut(t *testing.T) {
 	}
 	d.expect(0, "queue create mails --concurrency 3 --attempts 10", "chronos.share.paused=true")
 }
+
+func TestApplySaysWhenARecordRunsNext(t *testing.T) {
+	t.Parallel()
+	d := newDeployment(t)
+	at := time.Now().UTC().Add(-time.Hour).Truncate(time.Second)
+	day := func(n int) string { return at.AddDate(0, 0, n).Format("2006-01-02T15:04:05.000Z") }
+	file := func(keys string) string { return "name: a\nqueues: [q]\nschedules: [{topic: q, " + keys + "}]" }
+	job := "id: a, at: '" + day(0) + "', "
+	d.apply(0, file(job+"every: 7d, count: 5"), "", "next run: now\n  runs left: 5")
+	d.await("schedule list", day(7))
+	d.apply(0, file(job+"every: 7d, count: 6"), "", "next run: "+day(7)+"\n  runs left: 5")
+	d.apply(0, file(job+"every: 2d, count: 6"), "", "next run: "+day(7)+" -> "+day(2)+"\n  runs left: 5")
+	d.expect(0, "schedule list", day(2))
+	d.expect(0, "schedule put -t q --id a --value v --every 3d -n 6 --at "+day(0), day(3))
+	for _, count := range []int{6, 1} {
+		var response any
+		body := fmt.Sprintf(`{"value": "v", "schedule": {"id": "a", "every": "4d", "due": %q, "count": %d}}`, day(0), count)
+		status := d.post("/topics/q/records", body, &response)
+		if t.Log(response); status/100 != 2 || strings.Contains(d.expect(0, "schedule list", ""), day(4)) != (count > 1) {
+			t.Errorf("with the count %d: %d %v", count, status, response)
+		}
+	}
+	d.await("queue describe q", "lag 1")
+
+	d.apply(0, file("id: once, every: 1d, count: 1"), "", "an apply would start")
+	d.expect(0, "schedule now -t q --id once", "")
+	d.await("apply -f chronos.yaml --dry-run", "has had its last run, and starts again")
+}
+
+func TestApplyLogsOnlyWhatHappened(t *testing.T) {
+	t.Parallel()
+	d := newDeployment(t, "--log-level=info")
+	d.apply(0, billingFile, "--prune", "")
+	other := "name: billing\nschedules: [{id: other, topic: mails, every: 1d}]"
+	d.apply(0, other, "--prune --dry-run", "if another file has this name too")
+	if out := d.apply(0, strings.Replace(other, "other, topic: mails", "monthly, topic: invoices", 1), "--prune",
+		"pruned"); strings.Contains(out, "another file") {
+		t.Error("an ordinary pruning warns")
+	}
+	d.server.Stop()
+	if logs := d.server.Logs(); strings.Contains(logs, "request refused") || strings.Count(logs, "record cancelled") != 1 {
+		t.Error(logs)
+	}
+}

@@ -21,10 +21,11 @@ func TestJobIsDeclaredAgainAtEachBroker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	declare := func(partition int32, value string) (job httpapi.Schedule) {
+	declare := func(partition int32, value string, count int32) (job httpapi.Schedule) {
 		err := d.client.ProduceSync(testContext(t), &kgo.Record{
 			Topic: d.topic, Partition: partition, Value: []byte(value), Headers: []kgo.RecordHeader{
 				{Key: "chronos-schedule-every", Value: []byte("1h")}, {Key: "chronos-schedule-id", Value: []byte("job")},
+				{Key: "chronos-schedule-count", Value: fmt.Append(nil, count)},
 			},
 		}).FirstErr()
 		if err != nil {
@@ -43,10 +44,10 @@ func TestJobIsDeclaredAgainAtEachBroker(t *testing.T) {
 		}
 		return job
 	}
-	first := declare(2, "first")
+	first := declare(2, "first", 5)
 	for i := range int32(3) {
-		changed := declare(i, fmt.Sprint(i))
-		same := declare((i+1)%3, fmt.Sprint(i))
+		changed := declare(i, fmt.Sprint(i), 5+i)
+		same := declare((i+1)%3, fmt.Sprint(i), 5+i)
 		if changed.DueMs != first.DueMs || same.Partition != i || same.Position != changed.Position {
 			t.Errorf("first %+v, then changed %+v, then the same %+v", first, changed, same)
 		}

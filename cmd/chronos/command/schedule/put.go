@@ -32,7 +32,7 @@ A record with --id replaces the topic's pending record with the same schedule ID
 
 The command prints the partition, and on standard error the due time by the server's clock. A number
 without a unit in --in means milliseconds. The output is the same if the server drops the record as
-a duplicate of an earlier --message-id, or keeps an identical recurring record with the same --id.`
+a duplicate of an earlier --message-id. For a recurring record that was pending, it has the next run.`
 
 func (s *scheduleCommand) newPut() *cobra.Command {
 	var p put
@@ -54,9 +54,11 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			}
 			ctx, cancel := context.WithTimeout(cmd.Context(), remote.ProduceTimeout)
 			defer cancel()
-			if m.Partition == remote.PartitionAny { // After an error, the leader warns of a move.
-				m.Partition, _ = s.Client().PartitionToKeep(ctx, m.Topic, m.Record.Key,
-					record.NameOf(m.Record.Headers))
+			name := record.NameOf(m.Record.Headers)
+			// After an error, the leader warns of a move, and the receipt is that of a new record.
+			job, _ := s.Client().Recurring(ctx, m.Topic, name)
+			if job != nil && m.Partition == remote.PartitionAny && m.Record.Key == nil {
+				m.Partition = job.Partition
 			}
 			m.Created = s.Printer(cmd).Now
 			resp, err := remote.Produce(ctx, p.broker, m)
@@ -64,7 +66,12 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 				return err
 			}
 			defer s.warnOfEarlierJobs(cmd, resp, m.Record)
-			return printReceipt(s.Printer(cmd), cmd.ErrOrStderr(), resp, m.Record)
+			if job != nil {
+				if job, err = s.Client().Recurring(ctx, m.Topic, name); job == nil && err == nil {
+					resp.Warning = "the recurring record has no run left, and has ended"
+				}
+			}
+			return printReceipt(s.Printer(cmd), cmd.ErrOrStderr(), resp, m.Record, job)
 		},
 	})
 	s.AddBootstrapFlags(cmd, &p.broker)

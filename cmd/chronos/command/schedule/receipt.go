@@ -27,9 +27,10 @@ type receipt struct {
 }
 
 // printReceipt prints where a record was accepted and when it is due. Scripts rely on a single line
-// from p, so all other lines go to notices.
+// from p, so all other lines go to notices. job is the result of an edit, or nil.
 func printReceipt(
 	p *output.Printer, notices io.Writer, a remote.Accepted, fields batch.RecordFields,
+	job *httpapi.Schedule,
 ) error {
 	sent := record.Record{Key: fields.Key, Headers: fields.Headers}
 	checked, _ := record.Check(sent, a.Rules, a.ServerTime) // The server has accepted the record.
@@ -47,12 +48,18 @@ func printReceipt(
 		// zone that it does not know. The command has succeeded all the same.
 		return p.Result(a, "accepted in %s-%d", a.Topic, a.Partition)
 	}
+	if job != nil {
+		r.Due, r.DueMs, r.InMs = job.Due, job.DueMs, int64(job.DueMs-a.ServerTime)
+		if r.LatestDueMs != 0 {
+			r.LatestDueMs = job.DueMs
+		}
+	}
 	err = p.Result(r, "accepted in %s-%d", a.Topic, a.Partition)
 	if err != nil || p.JSON || isIgnored {
 		return err
 	}
 	rows := [][]string{{"due", dueText(r.DueMs, a.ServerTime)}}
-	if r.LatestDueMs > a.ServerTime {
+	if r.LatestDueMs > a.ServerTime && job == nil {
 		rows[0][1] = output.DueWindow(r.DueMs, r.LatestDueMs, a.ServerTime)
 	}
 	if r.ID != "" {

@@ -37,7 +37,7 @@ func TestReceipts(t *testing.T) {
 		for _, asJSON := range []bool{false, true} {
 			accepted := remote.Accepted{Topic: m.Topic, Scheduling: remote.Scheduling{ServerTime: s.Due(0)}}
 			p := &output.Printer{Out: &s.Text, JSON: asJSON}
-			if err := printReceipt(p, &s.Text, accepted, m.Record); err != nil {
+			if err := printReceipt(p, &s.Text, accepted, m.Record, nil); err != nil {
 				t.Fatal(err)
 			}
 		}

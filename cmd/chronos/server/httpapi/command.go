@@ -115,7 +115,11 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.audit("record "+opNames[op], zap.String("topic", at.topic),
+	outcome := "left unchanged"
+	if result.Done {
+		outcome = opNames[op]
+	}
+	c.audit("record "+outcome, zap.String("topic", at.topic),
 		zap.Int32("partition", at.partition), zap.Stringer("position", at.position),
 		zap.Bool("done", result.Done))
 	response := CommandResponse{Done: result.Done, Reason: result.Reason, Warnings: warnings}
