@@ -24,7 +24,8 @@ func TestJobIsDeclaredAgainAtEachBroker(t *testing.T) {
 	declare := func(partition int32, value string, count int32) (job httpapi.Schedule) {
 		err := d.client.ProduceSync(testContext(t), &kgo.Record{
 			Topic: d.topic, Partition: partition, Value: []byte(value), Headers: []kgo.RecordHeader{
-				{Key: "chronos-schedule-every", Value: []byte("1h")}, {Key: "chronos-schedule-id", Value: []byte("job")},
+				{Key: "chronos-schedule-every", Value: []byte("1h")},
+				{Key: "chronos-schedule-id", Value: []byte("job")},
 				{Key: "chronos-schedule-count", Value: fmt.Append(nil, count)},
 			},
 		}).FirstErr()
