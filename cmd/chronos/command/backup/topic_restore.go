@@ -26,7 +26,7 @@ const topicRestoreHelp = `Restore one topic from a backup into a running server 
 
 Records keep their partitions and offsets. Pending records, message IDs, the topic's configs and the
 positions of consumer groups and share groups come back. No topic of that name may exist: delete it
-first, or choose another name with --as.
+first, or choose another name with --as. No queue gets the jobs of a topic with another name.
 
 Clients see the topic only when it is complete. If the command is interrupted, run it again to
 resume, or with --abort to give up. The restored topic delivers no scheduled record, and lets no

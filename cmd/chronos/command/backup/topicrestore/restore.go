@@ -128,7 +128,28 @@ func (s *source) read(
 	if err == nil && !o.SkipsGroups {
 		positions, err = s.positions(ctx)
 	}
+	if o.As != o.Topic {
+		positions = r.asCopy(positions)
+	}
 	return partitions, positions, err
+}
+
+// asCopy leaves out the positions and configs of share groups, and says who may read the copy.
+func (r *Result) asCopy(all []httpapi.RestoredPosition) (kept []httpapi.RestoredPosition) {
+	for _, p := range all {
+		if p.IsShare {
+			r.noteSkipped(string(p.Group), httpapi.ErrCopy.Error())
+		} else {
+			kept = append(kept, p)
+		}
+	}
+	r.Notes = append(r.Notes, "A consumer that subscribes to a pattern reads this copy too, if the "+
+		"pattern and its ACLs match "+r.Topic+".")
+	return kept
+}
+
+func (r *Result) noteSkipped(group, reason string) {
+	r.Notes = append(r.Notes, fmt.Sprintf("Group %q has no position, because %s.", group, reason))
 }
 
 // run completes an incoming topic. It is published last, so that no client can see it without its
@@ -170,8 +191,7 @@ func (u *upload) sendPositions(
 		}
 		if outcome.Skipped != "" {
 			r.Groups = slices.DeleteFunc(r.Groups, func(g string) bool { return g == name })
-			r.Notes = append(r.Notes, fmt.Sprintf("Group %q has no position, because %s.", name,
-				outcome.Skipped))
+			r.noteSkipped(name, outcome.Skipped)
 		}
 	}
 	return nil

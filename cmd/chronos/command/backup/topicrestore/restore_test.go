@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup/topicrestore"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
 )
@@ -232,11 +233,44 @@ func TestQueueMovesToAnotherServer(t *testing.T) {
 	n.must(worker.FlushAcks(ctx))
 	worker.Close()
 	n.produce(producer, 0, "open")
-	if r := other.restore(n.backUp()); fmt.Sprint(r.Groups) != "[orders]" {
+	m, s := n.backUp()
+	if r := other.restore(m, s); len(r.Groups) > 0 || !strings.Contains(r.Notes[0], httpapi.ErrCopy.Error()) {
+		t.Errorf("a copy has the groups %v; %v", r.Groups, r.Notes)
+	}
+	o := other.options()
+	o.As = o.Topic
+	r, err := topicrestore.Run(t.Context(), m, s, o)
+	if n.must(err); fmt.Sprint(r.Groups) != "[orders]" {
 		t.Errorf("the restored groups are %v; %v", r.Groups, r.Notes)
 	}
 	out := other.run("share describe orders")
 	if !strings.Contains(out, "lag 1") || !strings.Contains(out, "dlq.orders") {
 		t.Errorf("the group lacks its progress or its configs:\n%s", out)
+	}
+}
+
+func TestACopyGivesWorkersNoJobs(t *testing.T) {
+	t.Parallel()
+	n := startNode(t)
+	n.run("queue create orders --partitions 1")
+	n.produce(n.client(), 0, "pay")
+	n.intercept = func(path string, body, into any) error {
+		if p, ok := body.(httpapi.Publication); ok { // An older command sends the position.
+			var outcome httpapi.PositionOutcome
+			n.must(n.send(httpapi.TopicRestorePath("copy")+"/groups", httpapi.RestoredPosition{
+				TopicID: p.TopicID, Position: groups.Position{Group: []byte("orders"), IsShare: true},
+			}, &outcome))
+			if outcome.Skipped != httpapi.ErrCopy.Error() {
+				t.Errorf("the server has taken the position: %+v", outcome)
+			}
+		}
+		return n.send(path, body, into)
+	}
+	n.restore(n.backUp())
+	n.run("restore finish --overdue deliver --topic copy")
+	var got httpapi.Received
+	n.must(n.send("/v1/shares/orders/receive", map[string]any{"max": 9, "wait": "30s"}, &got))
+	if out := n.run("share describe orders"); len(got.Jobs) != 1 || strings.Contains(out, "copy") {
+		t.Errorf("a worker gets %+v from\n%s", got.Jobs, out)
 	}
 }
