@@ -5,11 +5,13 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
 // This file has the dry runs of topic delete and group delete. The Kafka requests that delete have
@@ -26,6 +28,39 @@ type topicToDelete struct {
 	Pending *int64 `json:"pending,omitempty"`
 }
 
+func (t topicToDelete) contents() string {
+	text := output.CountOf(int64(t.Partitions), "partition")
+	if t.Records != nil {
+		text += ", " + output.CountOf(*t.Records, "record")
+	}
+	if t.Pending == nil {
+		return text + ", an unknown number of pending records"
+	}
+	return text + ", " + output.CountOf(*t.Pending, "pending record")
+}
+
+// confirmTopicDeletion asks only at a terminal, because scripts have never needed --yes.
+func (c Admin) confirmTopicDeletion(ctx context.Context, cmd *cobra.Command, names []string) error {
+	err := commonflag.Confirm(cmd, func() (text string, _ error) {
+		all, _, _ := c.describeTopics(ctx, names) // A topic that is broken can still be deleted.
+		for _, name := range names {
+			contents := "which is missing or cannot be described"
+			for _, d := range all {
+				if d.Topic == name {
+					records := retainedOffsets(d.Partitions)
+					contents = topicToDelete{false, name, len(d.Partitions), records, d.pending}.contents()
+				}
+			}
+			text += "to delete: " + output.Visible(&name, nil) + ", " + contents + "\n"
+		}
+		return text + "Delete " + output.CountOf(int64(len(names)), "topic") + "?", nil
+	})
+	if err == nil || errors.As(err, new(*usage.Error)) {
+		return nil
+	}
+	return service.Errorf("%v", err)
+}
+
 func (c Admin) previewTopicDeletion(
 	ctx context.Context, p *output.Printer, names []string,
 ) error {
@@ -40,16 +75,7 @@ func (c Admin) previewTopicDeletion(
 			continue
 		}
 		one := topicToDelete{true, d.Topic, len(d.Partitions), retainedOffsets(d.Partitions), d.pending}
-		text := output.CountOf(int64(one.Partitions), "partition")
-		if one.Records != nil {
-			text += ", " + output.CountOf(*one.Records, "record")
-		}
-		if one.Pending != nil {
-			text += ", " + output.CountOf(*one.Pending, "pending record")
-		} else {
-			text += ", an unknown number of pending records"
-		}
-		if err := p.Result(one, "would delete: %s, %s", name, text); err != nil {
+		if err := p.Result(one, "would delete: %s, %s", name, one.contents()); err != nil {
 			return err
 		}
 	}

@@ -255,8 +255,9 @@ type topicDeleted struct {
 }
 
 func (t *topicCommand) newDelete() *cobra.Command {
-	dryRun := false
-	cmd := t.NewAdminCommand(&cobra.Command{
+	var dryRun, yes bool
+	var cmd *cobra.Command
+	cmd = t.NewAdminCommand(&cobra.Command{
 		Use:     "delete TOPIC...",
 		Short:   "Delete topics and all their records, including pending records",
 		Example: "  chronos topic delete orders --dry-run\n  chronos topic delete orders",
@@ -265,6 +266,13 @@ func (t *topicCommand) newDelete() *cobra.Command {
 		if dryRun {
 			return admin.previewTopicDeletion(ctx, p, args)
 		}
+		if !yes {
+			if err := admin.confirmTopicDeletion(ctx, cmd, args); err != nil {
+				return err
+			}
+		}
+		ctx, cancel := context.WithTimeout(cmd.Context(), Timeout) // The user has taken time.
+		defer cancel()
 		responses, err := admin.DeleteTopics(ctx, args...)
 		if err != nil {
 			return err
@@ -283,7 +291,7 @@ func (t *topicCommand) newDelete() *cobra.Command {
 		return errors.Join(rejected...)
 	})
 	commonflag.DryRun(cmd.Flags(), &dryRun)
-	commonflag.AcceptYes(cmd.Flags())
+	commonflag.Yes(cmd.Flags(), &yes)
 	return cmd
 }
 
