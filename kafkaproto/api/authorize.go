@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -183,10 +184,11 @@ func (c *call) auditChange(outcome error, op acl.Operation, resource acl.Resourc
 
 // auditTopic audits the creation or deletion of a topic. If only a permission on the cluster allows
 // it, the cluster is the resource, so that the line has the deciding rule.
-func (c *call) auditTopic(outcome error, op acl.Operation, name, detail string) {
+func (c *call) auditTopic(outcome error, op acl.Operation, name, what string, more ...string) {
 	resource := acl.OfTopic(name)
 	if !c.s.o.Authorizer.Holds(c.client, op, resource) && c.holdsOnCluster(op) {
 		resource = acl.OfCluster()
 	}
-	c.auditChange(outcome, op, resource, detail+": "+name)
+	detail := append([]string{what + ": " + name}, more...)
+	c.auditChange(outcome, op, resource, strings.Join(detail, "; "))
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -134,11 +136,20 @@ func (s *Service) createEach(
 	for i, one := range s.o.Replicas.CreateTopicsContext(ctx, specs, r.ValidateOnly) {
 		one.Err = s.hideCollision(specs[i].Name, explainTimeout(ctx, one.Err))
 		if !r.ValidateOnly {
-			quota.c.auditTopic(one.Err, acl.Create, specs[i].Name, "topic created")
+			quota.c.auditTopic(one.Err, acl.Create, specs[i].Name, "topic created",
+				describeCreation(specs[i].Configs)...)
 		}
 		results[indexes[i]] = one
 	}
 	return results
+}
+
+// describeCreation returns the detail for the audit log. No config of a topic is a secret.
+func describeCreation(configs map[string]string) (detail []string) {
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
+		detail = append(detail, "set "+name+"="+configs[name])
+	}
+	return detail
 }
 
 // hideCollision removes the other topic's name from the error for a name collision, because the
