@@ -2,6 +2,7 @@ package groups
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -126,6 +127,23 @@ func (c *Coordinator) ResetSharesAs(
 	}); err != nil {
 		reply(err)
 	}
+}
+
+// CheckShareRoom returns the error with which the memory limits would refuse the state of further
+// partitions in a share group. It changes nothing.
+func (c *Coordinator) CheckShareRoom(principal, groupID string, partitions int32) error {
+	fits := errors.New("the state fits") // A transition that fails is undone.
+	err := c.updateAs(principal, groupID, func(fx *effects, g *group) (err error) {
+		if g, err = c.sharesOf(fx, g, groupID); err != nil {
+			return err
+		}
+		more := memory.Usage{Retained: int64(partitions) * memory.SharePartition}
+		return cmp.Or(fx.Grow(g, more), fits)
+	})
+	if errors.Is(err, fits) {
+		return nil
+	}
+	return err
 }
 
 func (g *group) logReset(s ShareStart, dropped int64) {

@@ -165,9 +165,12 @@ type topicPlan struct {
 func (m *Manager) planTopics(
 	image *metadata.Image, specs []TopicSpec, created []CreatedTopic,
 ) []topicPlan {
-	plans := make([]topicPlan, 0, len(specs))
+	plans, before := make([]topicPlan, 0, len(specs)), image
 	for i, spec := range specs {
 		next, plan, err := m.planTopic(image, spec, &created[i])
+		if errors.Is(err, ErrTooManyPartitions) { // The preceding topics are requested too.
+			err = cmp.Or(m.checkLimit(before, append(plans, plan)...), err)
+		}
 		if err != nil {
 			created[i].Err = err
 			continue

@@ -198,6 +198,7 @@ type Groups interface {
 
 	ShareHeartbeat(groupID string, r share.HeartbeatRequest, reply func(share.HeartbeatResponse))
 	DescribeShares(groupID string) (share.Description, error)
+	CheckShareRoom(principal, groupID string, partitions int32) error
 	ResetSharesAs(principal, groupID string, starts []groups.ShareStart, reply func(error))
 	RemoveShares(groupID string, topics []assignor.TopicID, reply func(error))
 }

@@ -161,6 +161,8 @@ func awaitOutcome(w *Waiter, begin func(reply func(error))) (outcome, err error)
 //     gets INVALID_REQUEST.
 //   - Unlike in Kafka, the partition leaders must be available. If one does not respond within
 //     three seconds, nothing changes and the group gets COORDINATOR_LOAD_IN_PROGRESS.
+//   - Unlike in Kafka, a request for only partition -1 checks that the group has the memory for as
+//     many more partitions as its offset says. The creation of a queue validates with it.
 func (s *Service) alterShareGroupOffsets(
 	c *call, r *kmsg.AlterShareGroupOffsetsRequest,
 ) (Reply, error) {
@@ -175,6 +177,9 @@ func (s *Service) alterShareGroupOffsets(
 			out.Topics, starts = append(out.Topics, to), append(starts, more...)
 		}
 		if len(starts) == 0 {
+			if err := c.checkShareRoom(r); err != nil {
+				out.ErrorCode, out.ErrorMessage = c.codeOf(err, aboutGroup(group)), textOf(err)
+			}
 			return out, nil
 		}
 		refusal, err := awaitOutcome(w, func(reply func(error)) {
@@ -195,6 +200,18 @@ func (s *Service) alterShareGroupOffsets(
 		}
 		return out, err
 	}), nil
+}
+
+func (c *call) checkShareRoom(r *kmsg.AlterShareGroupOffsetsRequest) error {
+	if len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 {
+		return nil
+	}
+	p := r.Topics[0].Partitions[0]
+	if p.Partition != -1 || p.StartOffset <= 0 {
+		return nil
+	}
+	partitions := int32(min(p.StartOffset, createdPartitionsMax))
+	return c.s.o.Groups.CheckShareRoom(c.client.Principal, r.GroupID, partitions)
 }
 
 func auditReset(c *call, image Image, group string, starts []groups.ShareStart, outcome error) {

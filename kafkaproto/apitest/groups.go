@@ -356,3 +356,6 @@ func (g *Groups) ForgetTopic(name string, _ groups.TopicID) error {
 	g.mu.forgotten = append(g.mu.forgotten, name)
 	return nil
 }
+
+// CheckShareRoom implements api.Groups.
+func (g *Groups) CheckShareRoom(string, string, int32) error { return g.failure() }

@@ -31,8 +31,8 @@ func (c *Client) CreateQueue(ctx context.Context, q *queue.Creation) (*queue.Pla
 	if known, ok := errors.AsType[*Error](cause); ok && known.Kind != UnknownTopic {
 		kind = known.Kind
 	}
-	if q.HasBegun() {
-		outcome = "the queue may be incomplete, so send the request again"
+	if q.HasBegun() { // Any other kind promises that the request had no effect.
+		kind, outcome = Unavailable, "the queue may be incomplete, so send the request again"
 	}
 	return nil, errorf(kind, "%v; %s", err, outcome)
 }

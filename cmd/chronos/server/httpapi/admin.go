@@ -46,6 +46,8 @@ func viaAdmin(handle func(*call, *admin.Client) (any, error)) func(*call) (any, 
 		response, err := handle(c, c.Admin.As(c.caller.Client))
 		if failure, ok := errors.AsType[*admin.Error](err); ok && failure.Kind == admin.Denied {
 			return nil, c.caller.Deny("not authorized: " + failure.Error())
+		} else if ok && failure.Kind == admin.Throttled && c.request.URL.Path != OwnPasswordPath {
+			return nil, cmp.Or(c.checkMutationQuota(), err) // Kafka's message names no quota.
 		}
 		return response, err
 	}

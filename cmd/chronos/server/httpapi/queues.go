@@ -85,7 +85,15 @@ func (q *newQueue) reword(message string) string {
 }
 
 func createQueue(c *call, a *admin.Client) (any, error) {
+	var throttled error
+	c.newQueue.Admit = func() error {
+		throttled = c.checkMutationQuota()
+		return throttled
+	}
 	plan, err := a.CreateQueue(c.ctx, c.newQueue.Creation)
+	if throttled != nil {
+		return nil, throttled
+	}
 	if err != nil {
 		if p := problemOf(err); p.Status != kindForbidden.status { // viaAdmin handles a denial.
 			p.Detail = c.newQueue.reword(p.Detail)

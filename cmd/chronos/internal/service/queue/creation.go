@@ -26,6 +26,9 @@ const unknownReplaceJobs = "Unknown topic config name: " + metadata.ConfigSchedu
 
 // Creation is one request for a queue.
 type Creation struct {
+	// Admit, unless it is nil, may refuse a plan that creates topics, before anything has changed.
+	Admit func() error
+
 	o       *options
 	connect func() (service.Cluster, error)
 	admin   admin
@@ -128,6 +131,12 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 	}
 	if err := c.validate(ctx, p); err != nil || c.o.dryRun {
 		return p, err
+	}
+	createsTopics := p.Topic.Action == ActionCreate || p.DeadLetters.Action == ActionCreate
+	if c.Admit != nil && createsTopics && !c.HasBegun() {
+		if err := c.Admit(); err != nil {
+			return nil, service.Errorf("%v", err)
+		}
 	}
 	c.first = cmp.Or(c.first, p)
 	return p, c.apply(ctx, p)

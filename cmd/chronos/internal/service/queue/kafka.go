@@ -269,13 +269,15 @@ func (a admin) addPartitions(ctx context.Context, validateOnly bool, p *Part) er
 	return err
 }
 
-// validateOffsets checks that the user may set the group's start offsets. The request has no
-// validate-only mode, so it names a partition that cannot exist. Permissions are checked first.
+// validateOffsets checks that the user has the permissions and the memory for the start offsets.
+// The request has no validate-only mode, so it names partition -1, with the count as its offset.
 func (a admin) validateOffsets(ctx context.Context, p *Plan) error {
 	if !p.SetsOffsets {
 		return nil
 	}
-	err := a.alterOffsets(ctx, p, []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: -1}})
+	count, _ := strconv.ParseInt(p.Topic.Settings[SettingPartitions], 10, 32)
+	err := a.alterOffsets(ctx, p,
+		[]kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: -1, StartOffset: max(count, 1)}})
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return nil
 	}
