@@ -18,6 +18,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -209,7 +210,7 @@ func (c *HTTPClient) exchange(
 	if body != nil {
 		request.Header.Set("Content-Type", mediaType)
 	}
-	response, err := e.send(request)
+	response, err := e.sendPaced(request)
 	if err != nil {
 		c.LeaveBroker()
 		return err
@@ -226,6 +227,24 @@ func (c *HTTPClient) exchange(
 		c.serverMs.Store(ms)
 	}
 	return read(e, response)
+}
+
+// quotaWaitMax limits the time that one read waits for the user's quota.
+const quotaWaitMax = time.Minute
+
+// sendPaced repeats a throttled read, so that a quota slows a long list and does not end it.
+func (e *endpoint) sendPaced(r *http.Request) (*http.Response, error) {
+	for left := quotaWaitMax; ; {
+		response, err := e.send(r)
+		if err != nil || r.Method != http.MethodGet || response.StatusCode != http.StatusTooManyRequests {
+			return response, err
+		}
+		wait, _ := time.ParseDuration(response.Header.Get("Retry-After") + "s")
+		if left -= wait; wait <= 0 || left < 0 || !task.Sleep(clock.Real(), wait, r.Context().Done()) {
+			return response, nil
+		}
+		_ = response.Body.Close() // Only its header matters.
+	}
 }
 
 func (e *endpoint) readAll(response *http.Response) ([]byte, error) {
