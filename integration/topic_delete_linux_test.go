@@ -1,0 +1,46 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// typed returns a terminal at which a user has typed a text.
+func (x teams) typed(text string) *os.File {
+	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	x.must(err)
+	x.must(unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0))
+	number, err := unix.IoctlGetUint32(int(keyboard.Fd()), unix.TIOCGPTN)
+	x.must(err)
+	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	x.must(err)
+	x.Cleanup(func() { _, _ = terminal.Close(), keyboard.Close() })
+	_, err = keyboard.WriteString(text)
+	x.must(err)
+	return terminal
+}
+
+func TestTopicDeleteAsksAtATerminal(t *testing.T) {
+	t.Parallel()
+	x := startTeams(t)
+	for _, c := range []struct {
+		flag, answer string
+		asks         bool
+		status       int
+	}{{"", "y\n", true, 404}, {"--yes", "n\n", false, 404}, {"", "", false, 404}, {"", "n\n", true, 200}} {
+		x.expect("admin", `POST /v1/topics/mails/records {"value":"x","schedule":{"in":"14d"}}`, 200, "")
+		cmd := x.command("admin", "topic delete mails "+c.flag)
+		if c.answer != "" {
+			cmd.Stdin = x.typed(c.answer)
+		}
+		out, err := cmd.CombinedOutput()
+		if strings.Contains(string(out), "1 pending record\nDelete 1 topic?") != c.asks || (err != nil) != (c.status == 200) {
+			t.Errorf("%+v: %v, %s", c, err, out)
+		}
+		x.expect("admin", "GET /v1/topics/mails", c.status, "")
+	}
+}
