@@ -26,7 +26,7 @@ func ParseControl(rec batch.Record, names batch.ControlNames) (batch.Control, er
 }
 
 // decide validates the control headers of one record of src, and determines its action, due time
-// and schedule options. It may set info.Warning. The decision is valid until the next call.
+// and schedule options. It may set info's warnings. The decision is valid until the next call.
 // decide also normalizes the record's headers, which brokers of any version may parse again.
 func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, error) {
 	d := Decision{
@@ -54,6 +54,9 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 	if control.MessageID != nil && p.IsDuplicate(control.MessageID) {
 		// Drop a duplicate before validating its times, which may have passed by the time of a retry.
 		d.Action = ActionDrop
+		if control.Schedules() && control.Cancel == nil && p.ExtraRun == nil {
+			info.DropsScheduled = true
+		}
 		return d, nil
 	}
 	if marksQuotedIDs(&control, p) {

@@ -216,6 +216,9 @@ func (o *produceCommand) run(
 	if err := o.checkPartition(ctx, largeClient, topic); err != nil {
 		return err
 	}
+	if warning := remote.MisspelledQueue(ctx, largeClient, topic); warning != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+	}
 	limit := batchBytesOf(ctx, largeClient, topic)
 	client, err := o.Bootstrap.NewStreamClient("chronos-produce",
 		append(opts, kgo.ProducerBatchMaxBytes(max(limit, batchBytesMin)))...)
