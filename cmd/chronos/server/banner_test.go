@@ -43,7 +43,7 @@ func TestBannerWarns(t *testing.T) {
 		"every interface, advertised": {
 			listen: "0.0.0.0:9092", configured: "broker.example.com:9092", bound: "0.0.0.0:9092",
 			web: "0.0.0.0:8080", advertised: "broker.example.com:9092",
-			warnings: []string{"no authentication", "0.0.0.0:8080 is open"},
+			warnings: []string{"no authentication", "0.0.0.0:8080 is open to other machines and there is no authentication: anyone who can connect can read metrics and the records of every topic; HTTP producers and workers outside"},
 		},
 		"remote HTTP writes": {
 			listen: "127.0.0.1:9092", bound: "127.0.0.1:9092", web: "192.0.2.7:8080", remoteWrites: true,

@@ -35,6 +35,7 @@ var recordRoutes = map[string]struct {
 	"POST /v1/shares/{group}/jobs/{topic}/{partition}/{offset}/retry": {"", producerRate, 200},
 
 	"POST /v1/topics/{topic}/records":         {` {"value":"x"}`, producerRate, 200},
+	"POST /v1/queues/{topic}/records":         {` {"value":"x"}`, producerRate, 200},
 	"POST /v1/schedules/trigger":              {` {"topic":"orders","id":"a"}`, producerRate, 200},
 	"POST /v1/shares/{group}/redrive":         {" {}", producerRate, 200},
 	"POST /v1/shares/{group}/jobs/retry":      {` {"topic":"orders","id":"a"}`, producerRate, 200},

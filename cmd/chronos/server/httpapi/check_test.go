@@ -129,6 +129,7 @@ func TestRouteMatrix(t *testing.T) {
 		"POST /v1/schedules/cancel":       {` {"topic":"orders"}`, change, 200, 403, 401},
 		"POST /v1/schedules/move":         {` {"topic":"orders","in":"1h"}`, change, 200, 403, 401},
 		"POST /v1/topics/{topic}/records": {` {"value":"x"}`, grant(orders, acl.Write), 200, 403, 401},
+		"POST /v1/queues/{topic}/records": {` {"value":"x"}`, grant(orders, acl.Write), 200, 403, 401},
 		"POST /v1/topics/{topic}/pause":   {"", grant(orders, acl.Alter), 200, 403, 401},
 		"POST /v1/topics/{topic}/resume":  {"", grant(orders, acl.Alter), 200, 403, 401},
 		"GET /v1/restore":                 {"", describe, 200, 403, 401},

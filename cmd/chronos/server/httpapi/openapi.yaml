@@ -692,20 +692,12 @@ paths:
         A record whose receipt has an error may have been stored if the status is 503, and was not
         stored if it is 4xx. A client over its produce quota gets 429 with Retry-After.
       parameters:
-        - name: Idempotency-Key
-          in: header
-          description: >-
-            The message ID of a record without idempotency_key. In a batch, "#" and the record's
-            index are appended, so a retry must repeat the whole batch.
-          schema: { type: string, minLength: 1, maxLength: 250 }
+        - { $ref: "#/components/parameters/idempotencyKey" }
       requestBody:
         required: true
         content:
           application/json:
-            schema:
-              oneOf:
-                - { $ref: "#/components/schemas/NewRecord" }
-                - { $ref: "#/components/schemas/NewRecords" }
+            schema: { $ref: "#/components/schemas/RecordsRequest" }
             examples:
               one: { value: { value: hello } }
               batch:
@@ -957,7 +949,7 @@ paths:
         - { name: gaps_below, in: query, required: true, description: Compaction may have removed records below it, schema: { type: integer, format: int64, minimum: 0 } }
       requestBody:
         required: true
-        content: { application/octet-stream: {} }
+        content: { application/octet-stream: { schema: { type: string, format: binary } } }
       responses:
         "200":
           description: Where the client must continue
@@ -1367,7 +1359,7 @@ paths:
       responses:
         "200":
           description: One or more whole batches, as the log stores them
-          content: { application/octet-stream: {} }
+          content: { application/octet-stream: { schema: { type: string, format: binary } } }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/backup/last:
@@ -1461,6 +1453,30 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/QueuePlan" }
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/queues/{topic}/records:
+    parameters:
+      - { $ref: "#/components/parameters/topicInPath" }
+    post:
+      operationId: enqueueJobs
+      tags: [queues]
+      x-permission: Write on the topic
+      summary: Enqueue one job or a batch
+      description: Like producing to the queue's topic, but a missing topic gets 404 and is not created.
+      parameters:
+        - { $ref: "#/components/parameters/idempotencyKey" }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RecordsRequest" }
+      responses:
+        "200":
+          description: A receipt for each record. All records are durable.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Produced" }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/shares:
@@ -2278,6 +2294,13 @@ components:
       description: "The cookie from POST /v1/session. A write request also needs the header Chronos-Session: 1."
 
   parameters:
+    idempotencyKey:
+      name: Idempotency-Key
+      in: header
+      description: >-
+        The message ID of a record without idempotency_key. In a batch, "#" and the record's
+        index are appended, so a retry must repeat the whole batch.
+      schema: { type: string, minLength: 1, maxLength: 250 }
     cutInPath: { name: id, in: path, required: true, schema: { type: string, pattern: "^[0-9A-Za-z]{1,64}$" } }
     groupInPath:
       name: group
@@ -2890,6 +2913,10 @@ components:
               name: { type: string }
               value: { type: string }
               value_base64: { type: string }
+    RecordsRequest:
+      oneOf:
+        - { $ref: "#/components/schemas/NewRecord" }
+        - { $ref: "#/components/schemas/NewRecords" }
     NewRecords:
       type: object
       additionalProperties: false
@@ -2910,10 +2937,12 @@ components:
         partition: { type: integer, format: int64, minimum: 0 }
         headers:
           oneOf:
-            - type: object
+            - title: HeaderMap
+              type: object
               maxProperties: 100
-              patternProperties: { "": { type: [string, "null"] } }
-              additionalProperties: false
+              properties: # Without one, a generated Java client cannot send either form.
+                traceparent: { type: [string, "null"] }
+              additionalProperties: { type: [string, "null"] }
             - type: array
               maxItems: 100
               items:
@@ -3841,7 +3870,7 @@ components:
       additionalProperties: false
       properties:
         max: { type: integer, format: int64, minimum: 1, maximum: 1000, description: The default is 1 }
-        wait: { type: string, description: A duration with a unit. The server waits at most 60 s. A wait of 10 s or more may end up to 1 s early. The default is 0s }
+        wait: { type: string, description: A duration with a unit. The server waits at most 45 s. A wait of 10 s or more may end up to 1 s early. The default is 0s }
         complete:
           type: array
           maxItems: 1000

@@ -43,7 +43,7 @@ func wantOpen(schema map[string]any) error {
 // wantStrict returns an error if an object schema allows unknown fields. A map, such as that of
 // configs, has no fields, and its handler checks the names.
 func wantStrict(schema map[string]any) error {
-	isMap := schema["properties"] == nil && asMap(schema["additionalProperties"]) != nil
+	isMap := asMap(schema["additionalProperties"]) != nil
 	if schema["type"] == "object" && !isMap && schema["additionalProperties"] != false {
 		return fmt.Errorf("additionalProperties is not false, so a misspelled field is accepted")
 	}

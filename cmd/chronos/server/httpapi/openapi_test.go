@@ -59,7 +59,7 @@ func makeStrict(node any) any {
 			makeStrict(child)
 		}
 	case map[string]any:
-		if node["type"] == "object" && node["properties"] != nil {
+		if node["type"] == "object" && node["properties"] != nil && asMap(node["additionalProperties"]) == nil {
 			node["additionalProperties"] = false
 		}
 		if known, ok := node[openEnum]; ok {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/fair"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/ingest"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -68,22 +70,41 @@ func receiptOf(r ingest.Receipt) Receipt {
 }
 
 // produceRecords stores one record or a batch. Like a Kafka producer's writes, it is not audited.
-func produceRecords(c *call) (any, error) {
+func produceRecords(c *call) (any, error) { return c.produce(c.mayCreateTopic) }
+
+// enqueueJobs is like produceRecords, but creates no topic, so a misspelled queue is an error.
+func enqueueJobs(c *call) (any, error) {
+	return c.produce(func() error {
+		return fmt.Errorf("%w: %s; check the queue's name, or create the queue first",
+			metadata.ErrUnknownTopic, c.request.PathValue("topic"))
+	})
+}
+
+func (c *call) produce(mayCreate func() error) (any, error) {
 	memory := &reservation{budget: c.api.producing, user: c.caller.Principal}
 	defer memory.release()
 	records, err := c.readRecords(memory)
 	if err != nil {
 		return nil, err
 	}
-	topic := c.request.PathValue("topic")
+	topic, trace := c.request.PathValue("topic"), ingest.TraceOf(c.request.Header)
+	if err := memory.grow(len(records) * trace.Bytes()); err != nil {
+		return nil, err
+	}
+	var warnings []string
 	result, err := c.Records.Produce(c.ctx, ingest.Request{
-		Topic: topic, Records: records, MayCreate: c.mayCreateTopic,
-		Sender:  staging.Owner{Principal: c.caller.Principal, ClientID: quotaClientID},
-		Created: func() { c.audit("topic auto-created", zap.String("topic", topic)) },
+		Topic: topic, Records: records, Trace: trace, MayCreate: mayCreate,
+		Sender: staging.Owner{Principal: c.caller.Principal, ClientID: quotaClientID},
+		Created: func() {
+			c.audit("topic auto-created", zap.String("topic", topic))
+			warnings = []string{"this request has created the topic " + topic +
+				"; if you meant a queue, check its name"}
+		},
 	})
 	if err != nil {
 		return nil, err
 	}
+	result.Warnings = append(result.Warnings, warnings...)
 	return responseOf(result)
 }
 

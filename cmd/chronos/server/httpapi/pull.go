@@ -25,8 +25,8 @@ import (
 // This file has the long poll of an HTTP worker, and what all routes for workers share.
 
 const (
-	// waitMax caps the wait of a poll. Few proxies allow a longer one.
-	waitMax = time.Minute
+	// waitMax caps the wait of a poll. Debian's HAProxy gives up after 50 s, and nginx after 60 s.
+	waitMax = 45 * time.Second
 	// sendTimeout is the time that a client has to read the jobs of a poll.
 	sendTimeout = 30 * time.Second
 	// pullBodyBytesMax fits pull.JobsMax receipts, or a long stack trace as a reason.
@@ -73,7 +73,7 @@ func receivedJobOf(j *pull.Job, receipts pull.Receipts) ReceivedJob {
 type receiveBody struct {
 	Max      *int     `json:"max"`
 	Wait     *span    `json:"wait"`
-	Complete []string `json:"complete"`
+	Complete []string `json:"complete" empty:"kept"` // it gets empty results
 }
 
 // span is a duration in a worker's request. It needs a unit, because other queues count seconds

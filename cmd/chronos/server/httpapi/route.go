@@ -194,6 +194,10 @@ var routes = []route{
 		check: onTopic(acl.Write), handle: produceRecords, quota: produced,
 	},
 	{
+		method: "POST", path: "/v1/queues/{topic}/records", body: true, mutates: true, class: produces,
+		check: onTopic(acl.Write), handle: enqueueJobs, quota: produced,
+	},
+	{
 		method: "POST", path: topicPath + "/pause", mutates: true,
 		check: onTopic(acl.Alter), handle: pauseTopic,
 	},

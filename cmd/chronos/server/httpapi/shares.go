@@ -41,11 +41,11 @@ func pathSegment(name string) string {
 }
 
 // keepGroupEscaped makes the router see a group's ID or a user's name in its escaped form. ServeMux
-// would otherwise treat the name "/" as a trailing slash.
+// would otherwise treat the name "/" as a trailing slash. It also applies sharesPathOf.
 func keepGroupEscaped(r *http.Request) *http.Request {
-	path := r.URL.EscapedPath()
+	path := sharesPathOf(r.Method, r.URL.EscapedPath())
 	if strings.HasPrefix(path, sharesPrefix) || strings.HasPrefix(path, groupsPrefix) ||
-		strings.HasPrefix(path, usersPrefix) {
+		strings.HasPrefix(path, usersPrefix) || path == "/v1/shares" {
 		if path == r.URL.Path {
 			return r
 		}
@@ -53,6 +53,18 @@ func keepGroupEscaped(r *http.Request) *http.Request {
 		r.URL.Path, r.URL.RawPath = path, ""
 	}
 	return r
+}
+
+// sharesPathOf makes /v1/queues another name of /v1/shares, apart from its own two routes.
+func sharesPathOf(method, path string) string {
+	rest, isBelow := strings.CutPrefix(path, "/v1/queues/")
+	switch _, action, _ := strings.Cut(rest, "/"); {
+	case isBelow && action != "records":
+		return sharesPrefix + rest
+	case path == "/v1/queues" && method == "GET":
+		return "/v1/shares"
+	}
+	return path
 }
 
 // group returns the unescaped group ID in the request path.
@@ -445,9 +457,6 @@ func (b *Redrive) options() (o jobs.Redrive, err error) {
 			return o, invalidf(
 				"until contains the negative offset %d; pass the value from the first response", offset)
 		}
-	}
-	if b.Until != nil && len(b.Until) == 0 {
-		return o, invalidf("until is empty; leave it out, or pass the value from the first response")
 	}
 	if b.DryRun && o.IsEmpty() {
 		o.Limit = 0
