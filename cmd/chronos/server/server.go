@@ -225,6 +225,7 @@ func (s *Server) open(ctx context.Context) error {
 	if err := s.awaitCluster(ctx); err != nil {
 		return err
 	}
+	s.gate.UseClusterID(s.replicas.ClusterID())
 	s.openShares()
 	if s.config.FsyncMode == log.Periodic.String() {
 		s.coordinators.AbortOrphans(ctx)

@@ -82,7 +82,8 @@ test('a session stays below the path prefix', async ({ page, deploy, proxyTo }) 
   await open(page, proxy);
   const headers = { Authorization: `Basic ${btoa(`admin:${server.admin?.password}`)}` };
   await fetchInPage(page, 'v1/session', { method: 'POST', headers });
-  expect(await page.context().cookies()).toMatchObject([{ path: '/tools/chronos/v1' }]);
+  const path = '/tools/chronos/v1';
+  expect(await page.context().cookies()).toMatchObject([{ path }, { path }]);
   expect((await fetchInPage(page, 'v1/topics/orders/records', produce)).status).toBe(200);
   await fetchInPage(page, 'v1/session', { method: 'DELETE', headers: produce.headers });
   expect(await page.context().cookies()).toEqual([]);
