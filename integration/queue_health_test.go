@@ -46,6 +46,7 @@ func (p *puller) testHTTPWorkersCount() {
 	p.settle("fail", p.receive(longPoll, "a:1")[0], `,"final":true`, 200, `"done"`)
 	p.poll(p.t.Context(), p.next())
 	p.await("queue describe mails", "Stable, 1 HTTP worker, lag 0; dead letters go to dlq.mails\ndead jobs: 1\n")
+	p.await("queue jobs mails", "ShareConsumerRecordRecoverer.RELEASING")
 	p.expect(0, "share list -o json", `"state":"Stable","http_workers":1`)
 	for _, line := range []string{
 		"share reset mails --to-latest", "group delete mails --dry-run", "queue delete mails -y",

@@ -211,6 +211,9 @@ func printJob(p *output.Printer, j *httpapi.Job) error {
 		}
 	}
 	add("lock ends", timeText(j.LockEndMs))
+	if j.Hint != "" {
+		add("hint", output.Graphic(j.Hint))
+	}
 	if j.Failure != "" {
 		add("failure", output.Visible(&j.Failure, nil))
 	}

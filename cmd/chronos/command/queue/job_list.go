@@ -107,9 +107,13 @@ func (s *shareCommand) list(
 	if hasValues {
 		rows[0] = append(slices.Clone(listTitles), "VALUE")
 	}
+	var hints []string
 	last, err := s.eachJob(cmd.Context(), group, query, cursor, count, func(j *httpapi.Job) error {
 		if p.JSON {
 			return p.Object(j)
+		}
+		if j.Hint != "" && !slices.Contains(hints, j.Hint) {
+			hints = append(hints, j.Hint)
 		}
 		row := listRow(j)
 		if hasValues {
@@ -130,6 +134,7 @@ func (s *shareCommand) list(
 		err = p.Result(nil, "there are no such jobs%s", output.NoteLine(explained.Note))
 	default:
 		err = p.Table(rows)
+		p.Warn(hints...)
 	}
 	if err == nil && last.HidesDeadLetters {
 		fmt.Fprintln(cmd.ErrOrStderr(), "dead jobs are left out: you lack Read on the dead-letter topic")

@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
@@ -38,6 +39,7 @@ type Job struct {
 	NextAttemptMs clock.UnixMs `json:"next_attempt_ms,omitempty"`
 	LockEndMs     clock.UnixMs `json:"lock_end_ms,omitempty"`
 	Failure       string       `json:"failure,omitempty"`
+	Hint          string       `json:"hint,omitempty"` // see queue.DeathHint
 
 	Owner      *JobOwner   `json:"owner,omitempty"`
 	DeadLetter *DeadLetter `json:"dead_letter,omitempty"`
@@ -110,6 +112,7 @@ func (c *call) jobOf(j *jobs.Job) Job {
 		out.Owner = &JobOwner{m.ID, m.ClientID, m.Host}
 	}
 	if d := j.DeadLetter; d != nil {
+		out.Hint = queue.DeathHint(d.Message, j.Failure)
 		out.DeadLetter = &DeadLetter{
 			d.Topic, d.Partition, int64(d.Offset), d.At, d.Message, d.IsUnconfirmed,
 		}

@@ -3973,7 +3973,7 @@ components:
                 description: Absent if the group has none, or if the caller lacks DescribeConfigs on the group
                 $ref: "#/components/schemas/ShareLimits"
               braking: { type: boolean, description: "Only with counts; absent unless a member's brake is engaged" }
-              http_workers: { type: integer, format: int64, description: "Only with counts; as in Share" }
+              http_workers: { type: integer, format: int64, description: "As in Share" }
               members: { type: integer, format: int64, description: "Only with counts, like topics and jobs" }
               topics: { type: array, items: { type: string }, description: The topics in which the group has state or subscribers }
               jobs: { $ref: "#/components/schemas/JobCounts" }
@@ -4041,6 +4041,7 @@ components:
             The clients that wait in a poll, or have sent a worker's request in the last 30 s. They are told apart by
             user, address and User-Agent, and are not members. Absent if there are none
         lag: { type: integer, format: int64, description: The sum of the known partition lags }
+        oldest_ready_ms: { type: integer, format: int64, description: How long the oldest ready job has waited; absent below a minute }
         runnable:
           type: integer
           format: int64
@@ -4301,6 +4302,7 @@ components:
         next_attempt_ms: { type: integer, format: int64, description: When the backoff of a waiting job ends }
         lock_end_ms: { type: integer, format: int64, description: When the lock of an acquired job expires unless it is renewed }
         failure: { type: string, description: The worker's reason for the last failed attempt; absent if it is unknown }
+        hint: { type: string, description: Advice for a dead job whose worker gave no reason }
         owner:
           type: object
           description: The member that holds an acquired job. Its client needs Describe on all topics of the member

@@ -166,6 +166,7 @@ export async function jobPage({ params: [group = '', topic, partition, offset], 
       actions: jobButtons(group, job, false),
       body: [
         failureCard(job) || false,
+        !!job.hint && ui.notice('warn', 'hint', `Hint: ${job.hint}.`),
         job.record_deleted
           ? [ui.notice('warn', 'deleted', deleted), ui.card('Details', false, details(job))]
           : payload(job, details(job)),
