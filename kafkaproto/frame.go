@@ -98,7 +98,8 @@ func (c *conn) nextFrameLimits() (frameLimits, *requestBudget) {
 	if c.isLoggingIn() {
 		limit := c.loginFrameLimit()
 		return frameLimits{
-			produceBytes: limit, groupBytes: limit, otherBytes: limit, isToken: c.session.ExpectsBearerToken(),
+			produceBytes: limit, groupBytes: limit, otherBytes: limit,
+			isToken: c.session.ExpectsBearerToken(),
 			isLogin: true, headerless: c.session.ExpectsBareToken(),
 		}, c.s.loginBudget
 	}

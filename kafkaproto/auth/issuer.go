@@ -65,7 +65,9 @@ func (a *Authenticator) Issuers() []*Issuer { return a.issuers }
 func (i *Issuer) URL() string { return i.o.Issuer }
 
 // IsAudience reports whether a name is one of this server's audiences.
-func (i *Issuer) IsAudience(name string) bool { return slices.Contains(itemsOf(i.o.Audience), name) }
+func (i *Issuer) IsAudience(name string) bool {
+	return slices.Contains(itemsOf(i.o.Audience), name)
+}
 
 // HTTPClient returns a client that trusts the issuer's CA and follows no redirect. Each request
 // ends after fetchTimeout, and reading more than responseBytesMax fails.

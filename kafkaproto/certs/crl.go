@@ -181,7 +181,8 @@ func (l *crl) isForged(all []*crl) bool {
 // isTrusted reports whether the signer is known, and is one of the authorities or below one.
 func (l *crl) isTrusted(authorities []*x509.Certificate) bool {
 	signer := l.signer.Load()
-	return signer != nil && (signer.meets(authorities) || signer.within(authorities).meets(authorities))
+	return signer != nil &&
+		(signer.meets(authorities) || signer.within(authorities).meets(authorities))
 }
 
 // covers reports whether the list applies to the certificates of a CA. By RFC 5280, 6.3.3, that

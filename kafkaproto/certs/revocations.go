@@ -176,7 +176,8 @@ func checkEffect(l *crl, all []*crl, authorities []*x509.Certificate) error {
 	}
 	for _, ca := range authorities {
 		covers := func(o *crl) bool { return o.covers(ca, authorities) }
-		if len(l.serials) > 0 && bytes.Equal(l.issuer, ca.RawSubject) && !slices.ContainsFunc(all, covers) {
+		if len(l.serials) > 0 && bytes.Equal(l.issuer, ca.RawSubject) &&
+			!slices.ContainsFunc(all, covers) {
 			return fmt.Errorf("%s has a list of %q that does not apply to the CA of that name with the "+
 				"serial %X, which has another root; add that CA's own list", l.file, l.issuerName(),
 				ca.SerialNumber)
