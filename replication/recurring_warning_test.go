@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
@@ -44,8 +45,9 @@ func TestSingleRecordThatEndsARecurringOneIsWarnedOf(t *testing.T) {
 				}
 				if state != "acknowledged" {
 					n.idle()
-					for _, other := range [][]string{{"chronos-schedule-id=new"}, {scheduleID, messageID}} {
-						if r := n.sendAcked(0, "harmless", append(other, inAMinute)...); r.Warnings != nil {
+					for i, other := range [][]string{{"chronos-schedule-id=new"}, {scheduleID, messageID}} {
+						want := [][]string{nil, {partition.DuplicateWarning}}[i]
+						if r := n.sendAcked(0, "harmless", append(other, inAMinute)...); !slices.Equal(r.Warnings, want) {
 							t.Errorf("%s has the warnings %q", other, r.Warnings)
 						}
 					}

@@ -25,7 +25,7 @@ public class Main {
         var move = new MoveMany().topic("mails").id("reminder").due(new Moment("2033-05-18T03:33:21Z"));
         System.out.println("moved " + schedules.moveMany(move).getDone());
         var listed = schedules.listSchedules("mails", null, null, null, null, null, null, null, "2000000000000",
-            null, null, null, null, null, null).getSchedules().get(0);
+            null, null, null, null, null, null, null).getSchedules().get(0);
         System.out.println("listed " + listed.getId() + " " + listed.getDueMs());
         System.out.println("cancelled " + schedules.cancelMany(new Filter().topic("mails").id("reminder")).getDone());
         System.out.println("pending " + schedules.countSchedules("mails").getPending());

@@ -31,7 +31,7 @@ that window, and chronos schedule list shows the time that was picked.
 A record with --id replaces the topic's pending record with the same schedule ID.
 
 The command prints the partition, and on standard error the due time by the server's clock. A number
-without a unit in --in means milliseconds. The output is the same if the server drops the record as
+without a unit in --in means milliseconds. It warns if the server drops the record as
 a duplicate of an earlier --message-id. For a recurring record that was pending, it has the next run.`
 
 func (s *scheduleCommand) newPut() *cobra.Command {
