@@ -257,7 +257,7 @@ type field struct {
 // aliases are other spellings of keys.
 var aliases = map[string]string{
 	"configs": "config", "group-configs": "group-config", "headers": "header",
-	"replication-factor": "replicas",
+	"replication-factor": "replicas", "due": "at",
 }
 
 func foldKey(key string) string {

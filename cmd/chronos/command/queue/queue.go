@@ -21,10 +21,10 @@ const queueHelp = `Create, run and manage job queues.
 
 A queue is a topic and a share group with the same name, and a dead-letter topic. If the queue was
 created with --group, give the other commands that flag too. chronos share has the same commands for
-any group and any topics, and also sets configs and offsets.
+any group and any topics, and also sets offsets.
 
-create, work, push and delete use the Kafka protocol (--bootstrap). The other commands use the
-server's HTTP API (--http).
+create, config, work, push and delete use the Kafka protocol (--bootstrap). The other commands use
+the server's HTTP API (--http).
 
 Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
 line is invalid.`
@@ -41,7 +41,7 @@ func New(c clock.Clock) *cobra.Command {
 	s := &shareCommand{command.NewKafka(c)}
 	cmd.AddCommand(s.newCreate(), s.newQueueList(), s.newQueueDelete())
 	for _, one := range append(s.jobCommands(),
-		s.newDescribe(), s.newRedrive(), s.newPurge(), s.newWork(), s.newPush()) {
+		s.newDescribe(), s.newRedrive(), s.newPurge(), s.newWork(), s.newPush(), s.newConfig()) {
 		// The workers of chronos share were released without this, and keep their default.
 		if f := one.Flags().Lookup(stopCancelledFlag); f != nil && f.Value.Set("true") == nil {
 			f.DefValue, f.Usage = "true", f.Usage+"; --"+stopCancelledFlag+"=false turns this off"
@@ -59,6 +59,10 @@ type queueForm struct {
 
 var queueForms = map[string]queueForm{
 	"describe": {"", "Show the workers of a queue, and its progress by partition", []string{""}},
+	"config": {
+		"", "Set or show the configs of a queue's share group",
+		[]string{"", " --config chronos.share.retry.backoff.ms=1000"},
+	},
 	"jobs": {
 		"", "List the unfinished and dead jobs of a queue",
 		[]string{" --state retrying,dead", " --failure timeout --values"},
