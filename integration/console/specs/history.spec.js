@@ -26,7 +26,7 @@ test('the ID alone leads to its history', async ({ page, server }) => {
   };
   const main = page.getByRole('main');
   const events = (topic = 'mails') => ui.rows(ui.card(page, `Events in topic ${topic}`));
-  const attempts = ui.rows(ui.card(page, 'Attempts in queue mails'));
+  const attempts = events().getByRole('listitem');
   await server.chronos('queue create mails --partitions 1 --attempts 3 --backoff 1ms');
   await open(page, server, '#/topics');
 
@@ -37,8 +37,8 @@ test('the ID alone leads to its history', async ({ page, server }) => {
     await attempt(server);
     await lookUp(' invoice-7 ');
     await expect(main).toContainText('queue mails was completed after 2 failed attempts.');
-    await expect(events()).toHaveText([/Accepted/, /Delivered.*Completed.* late.*offset 0/]);
-    await expect(attempts).toHaveText([/<b>busy<\/b>/, /red\\x1B\[31m/, /Completed/]);
+    await expect(events()).toHaveText([/Completed.* late.*offset 0/, /Accepted/]);
+    await expect(attempts).toHaveText([/red\\x1B\[31m/, /<b>busy<\/b>/]);
     await expectAccessible(page);
     await page.setViewportSize({ width: 360, height: 740 });
     await expectNoOverflow(page);
@@ -51,7 +51,8 @@ test('the ID alone leads to its history', async ({ page, server }) => {
     await produce(server, 'mails', [{ value: 'x', schedule: { id: 'charge-8', in: '0s' } }]);
     for (const reason of ['one', 'two', 'three']) await attempt(server, reason);
     await lookUp('charge-8');
-    await expect(attempts).toHaveText([/one/, /two/, /three/, /Dead.*Its dead letter is in/]);
+    await expect(attempts).toHaveText([/three/, /two/, /one/]);
+    await expect(events().first()).toContainText(/Dead.*Its dead letter is in/);
     await expect(main).toContainText('Last failure in queue mails: three');
     await ui.link(page, 'Open the job').click();
     await ui.link(page, 'Show history').click();
@@ -66,7 +67,7 @@ test('the ID alone leads to its history', async ({ page, server }) => {
       await server.api('POST', 'v1/schedules/cancel', { topic: 'offers', id });
       await lookUp(id);
       await expect(main).toContainText('2 topics have a record with this ID.');
-      await expect(events('offers')).toHaveText([/Accepted/, /Cancelled/]);
+      await expect(events('offers')).toHaveText([/Cancelled/, /Accepted/]);
       await ui.link(page, 'Open the pending record').click();
       await ui.link(page, 'Show history').click();
       await expect(main).toContainText('The record is scheduled');
@@ -93,7 +94,7 @@ test('the ID alone leads to its history', async ({ page, server }) => {
     await expect(main).toContainText(/Run \d+ was appended/);
     await server.api('POST', 'v1/schedules/pause', { topic: 'reports', id: 'report' });
     await expect(main).toContainText('its last run was skipped, because the record was paused');
-    await expect(events('reports').last()).toContainText(/Skipped\s*\d+ runs? w/);
+    await expect(events('reports').first()).toContainText(/Skipped\s*\d+ runs? w/);
   });
 
   await test.step('a cancellation says what it found', async () => {
@@ -102,7 +103,7 @@ test('the ID alone leads to its history', async ({ page, server }) => {
     await expect(main).toContainText('waits for a worker');
     await produce(server, 'mails', [{ schedule: { cancel: 'backlog-9' } }]);
     await expect(main).toContainText('was cancelled while it waited in the backlog.');
-    await expect(events().last()).toContainText('and cancelled the job in queue mails.');
+    await expect(events().first()).toContainText('and cancelled the job in queue mails.');
   });
 
   await test.step('an expired record has its expiry time and the cause', async () => {
@@ -116,12 +117,12 @@ test('the ID alone leads to its history', async ({ page, server }) => {
     await expect.poll(Date.now).toBeGreaterThan(Number(headers[2]?.value));
     await server.chronos('schedule resume offers');
     await lookUp('offer-10');
-    await expect(events('offers').last()).toContainText(/Expired.*held up.*Expiry time/);
+    await expect(events('offers').first()).toContainText(/Expired.*held up.*Expiry time/);
   });
 
   await test.step('an unknown ID gets the period that history covers', async () => {
     await lookUp('Invoice-7');
-    await expect(main).toContainText(/No record with this ID was found.*begins/);
+    await expect(main).toContainText(/No record with this ID was found.*is forgotten.*begins/);
     await ui.visit(page, '#/history?id=invoice-7&topic=orders');
     await ui.link(page, 'Search all topics').click();
     await expect(events()).toHaveCount(2);
@@ -146,7 +147,7 @@ test('the pages of a history reach its first event', async ({ page, server }) =>
   await expect(events).toHaveCount(100);
   await older.click();
   await expect(events).toHaveCount(39); // The first version has replaced nothing.
-  await expect(events.first()).toContainText('Accepted');
+  await expect(events.last()).toContainText('Accepted');
   await expect(older).toHaveCount(0);
   await expect(page.getByRole('main')).toContainText('is scheduled, and waits for its due time');
   await expectAccessible(page);
@@ -173,4 +174,60 @@ test('Retry all finds the dead jobs of the list', async ({ page, server }) => {
   await ui.button(page, 'Retry all').click();
   await ui.confirm(page, 'Retry 1 job');
   await expect.poll(letters).toHaveLength(0);
+  for (const reason of ['again', 'again']) await attempt(server, reason);
+  await expect.poll(letters).toHaveLength(2);
+  await ui.visit(page, '#/queues/mails');
+  await ui.button(page, 'Retry all').click();
+  await ui.confirm(page, /^Redrive/);
+  await expect.poll(letters).toHaveLength(0);
+});
+
+test('a recurring record shows its last outcome, and each run once', async ({ page, server }) => {
+  await server.chronos('queue create mails --partitions 1 --attempts 1');
+  await produce(server, 'mails', [
+    { value: 'x', schedule: { id: 'digest', every: '24h' } },
+    { value: 'x', schedule: { id: 'bill', cron: '0 10 * * ? *', start: Date.now() + 86_400_000 } },
+    { key: 'nameless', value: 'x', schedule: { every: '24h' } },
+  ]);
+  const row = (/** @type {string} */ name) => ui.rows(page).filter({ hasText: name });
+  await open(page, server, '#/timeline');
+  await expect(row('digest')).toContainText('No run yet');
+  await expect(row('bill')).toContainText('Ambiguous');
+  await expect(row('nameless')).toContainText('Only a record with a schedule ID has a history.');
+  for (const reason of [undefined, undefined, 'no such mailbox']) {
+    await server.chronos('schedule now --topic mails --id digest');
+    await attempt(server, reason);
+    await ui.refresh(page);
+    await expect(row('digest')).toContainText(reason ? /Dead.*queue mails is dead/ : 'Completed');
+  }
+  await expectAccessible(page);
+  await page.setViewportSize({ width: 360, height: 740 });
+  await expectNoOverflow(page);
+
+  await ui.link(row('digest'), 'History').click();
+  const earlier = [/Completed.*Run 2/, /Completed.*Run 1/];
+  await expect(row('in queue')).toHaveText([/Dead.*Run 3.*no such mailbox/, ...earlier]);
+  await expect(page.getByRole('table')).toHaveCount(1);
+  await server.chronos('queue retry mails --id digest');
+  await attempt(server);
+  await expect(row('in queue')).toHaveText([/Completed.*Run 3.*redriven.*mailbox/, ...earlier]);
+});
+
+test('a dead job is shown without its events', async ({ page, server }) => {
+  await server.chronos('queue create mails --partitions 1 --attempts 1');
+  await server.chronos('topic alter mails --config chronos.schedule.history.ms=0');
+  await produce(server, 'mails', [{ value: 'x', schedule: { id: 'old', in: '0s' } }]);
+  await attempt(server, 'broken');
+  await open(page, server, '#/history?id=old');
+  await expect(ui.rows(page)).toHaveText([/Dead.*Open the job/]);
+});
+
+test('an error stays on its own page', async ({ page, server }) => {
+  await server.chronos('queue create mails --partitions 1');
+  await produce(server, 'mails', [{ value: 'x' }]);
+  await open(page, server, '#/queues/mails');
+  await ui.button(page, 'Retry all').click();
+  await expect(ui.report(page)).toContainText('No job in these states');
+  await ui.visit(page, '#/topics');
+  await expect(ui.report(page)).toHaveCount(0);
 });

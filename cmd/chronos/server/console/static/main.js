@@ -1,7 +1,7 @@
 // Loads the page that the URL names, refreshes it, and recovers when the server has been away.
 
 import { Problem, getSession, messageOf } from './lib/api.js';
-import { closeDialogs } from './lib/dialog.js';
+import { closeDialogs, dismissFailure } from './lib/dialog.js';
 import { find, h, patch } from './lib/dom.js';
 import { current, href, refreshEvent } from './lib/location.js';
 import { finishLogin } from './lib/oidc.js';
@@ -172,6 +172,7 @@ window.addEventListener('hashchange', () => {
   visit = {};
   main.ariaBusy = 'true';
   closeDialogs();
+  dismissFailure();
   closeMenu();
   load(false);
 });

@@ -9,7 +9,7 @@ import { button, notice } from './widgets.js';
 
 /** @typedef {import('./dom.js').Child} Child */
 
-/** How long a confirmation is shown. An error stays until it is dismissed. */
+/** How long a confirmation is shown. An error stays until it is dismissed or its page is left. */
 const toastMs = 8000;
 
 let toastTimer = 0;
@@ -29,16 +29,32 @@ export function toast(message, tone = 'good') {
 }
 
 /**
+ * Reports a failed action. If the reader has moved on, silence would look like success.
+ * @param {unknown} error
+ * @param {string} place the URL's fragment when the action began
+ */
+function toastFailure(error, place) {
+  const origin = location.hash === place ? '' : 'Your action on an earlier page has failed. ';
+  toast(origin + messageOf(error), 'bad');
+}
+
+/** Removes the error of a page that the reader has left. A success may lead to the new page. */
+export function dismissFailure() {
+  document.querySelector('#toast .bad')?.remove();
+}
+
+/**
  * Returns a click handler for an action that needs no confirmation.
  * @param {() => Promise<string | void>} action resolves to its report, if it has one
  */
 export function act(action) {
   return async () => {
+    const place = location.hash;
     try {
       const report = await action();
       if (report) toast(report);
     } catch (error) {
-      toast(messageOf(error), 'bad');
+      toastFailure(error, place);
     }
     refresh();
   };
@@ -67,6 +83,7 @@ export function act(action) {
  */
 export function ask({ title, body, confirm, danger, run }) {
   closeDialogs(); // A double click asks twice if the question needs a request first.
+  const place = location.hash;
   const status = h('p', { class: 'muted', role: 'status' });
   const dialog = h('dialog', { 'aria-label': title });
   /** @type {Progress} */
@@ -78,7 +95,7 @@ export function ask({ title, body, confirm, danger, run }) {
       if (report) toast(report);
     } catch (error) {
       if (dialog.open) throw error;
-      toast(messageOf(error), 'bad');
+      toastFailure(error, place);
     } finally {
       refresh();
     }

@@ -42,6 +42,7 @@ const looks = {
   completed: ['Completed', 'good'],
   dropped: ['Dropped', 'warn'],
   not_read: ['Not read', 'plain'],
+  none: ['No run yet', 'plain'],
   unknown: ['Unknown', 'plain'],
 };
 
@@ -62,7 +63,7 @@ const sentenceMax = 2000;
 const reasonMax = 10_000;
 
 /** @param {string} name */
-const badge = (name) => ui.badge(...(looks[name] ?? [name, 'plain']));
+export const badge = (name) => ui.badge(...(looks[name] ?? [name, 'plain']));
 
 /** @param {Job} job */
 const isCancelled = ({ state, why, cancelled }) =>
@@ -82,28 +83,14 @@ const nameOf = (queue) => dataOf(queue.group, queue.group_base64) ?? '';
  * @property {Child} [note]
  */
 
-/** @param {Line[]} lines */
+/** @param {Line[]} lines oldest first */
 function tableOf(lines) {
-  const numbered = lines.map((line, index) => ({ ...line, index }));
+  const numbered = lines.map((line, index) => ({ ...line, index })).reverse();
   return ui.table(numbered, (line) => line.index, [
     ['Time', (line) => time(line.at)],
     ['Event', (line) => line.badge],
     ['Details', (line) => ui.stacked(line.text, line.note), 'widest'],
   ]);
-}
-
-/**
- * Returns the present state of a delivery's job in each queue.
- * @param {Story} story
- * @param {Step} step
- */
-function outcomesOf({ queues }, { partition, offset }) {
-  return queues.flatMap((queue) => {
-    const isOurs = (/** @type {Job} */ job) =>
-      job.partition === partition && job.delivery_offset === offset;
-    const job = queue.jobs.filter(isOurs).at(-1);
-    return job ? h('div', {}, 'In queue ', userText(nameOf(queue), 40), ': ', jobBadge(job)) : [];
-  });
 }
 
 /**
@@ -125,44 +112,81 @@ function lineOf(story, step) {
     offset !== undefined && [', ', ui.link(record, `offset ${offset}`)],
     '.',
   ];
-  const text = [step.description, outcomesOf(story, step)];
-  return { at: step.at_ms, badge: badge(step.type), text, note };
+  const isOurs = (/** @type {Job} */ job) =>
+    !job.listed_only && job.partition === partition && job.delivery_offset === offset;
+  // A redriven copy follows its dead job, and has the present state.
+  const outcomes = story.queues.flatMap((queue) => queue.jobs.filter(isOurs).slice(-1));
+  if (outcomes.length === 0) {
+    return { at: step.at_ms, badge: badge(step.type), text: step.description, note };
+  }
+  const subject = step.run ? `Run ${step.run}` : 'Delivery';
+  const text = story.queues.map((queue) =>
+    queue.jobs
+      .filter(isOurs)
+      .reverse()
+      .map((job) => jobOf(story.topic, queue, job, job.redriven_ms ? 'Earlier' : subject)),
+  );
+  return { at: step.at_ms, badge: ui.row(outcomes.map(jobBadge)), text, note };
 }
 
 /**
+ * Shows the outcome of a job, and its failed attempts from the newest on.
  * @param {string} topic
- * @param {import('../lib/text.js').Data} group
+ * @param {Schemas['QueueHistory']} queue
  * @param {Job} job
- * @returns {Line[]}
+ * @param {string} subject
  */
-function jobLines(topic, group, job) {
+function jobOf(topic, queue, job, subject) {
   const { partition, offset, dead_letter_topic: letters, next_attempt_ms: next } = job;
-  const place = `${job.run ? `Run ${job.run}, partition` : 'Partition'} ${partition}, offset ${offset}.`;
-  const failures = job.failures.map(({ at_ms: at, attempt, description, reason }) => ({
-    at,
-    badge: badge('failed'),
-    text: [
-      `Attempt ${attempt}: ${description}`,
+  const name = nameOf(queue);
+  const failures = job.failures.map(({ at_ms: at, attempt, description, reason }) =>
+    h(
+      'li',
+      {},
+      `Attempt ${attempt}, ${dateTime(at)}: ${description}`,
       reason && h('pre', { class: 'reason' }, printable(reason, reasonMax, true)),
-    ],
-  }));
-  const page = href(['queues', group, topic, partition, offset]);
-  const note = [
-    place,
+    ),
+  );
+  const note = ui.muted(
+    job.at_ms !== undefined && ` Ended ${dateTime(job.at_ms)}.`,
     !!job.omitted_failures &&
       ` Earlier failures that are not kept: ${count(job.omitted_failures)}.`,
     next !== undefined && ` The next attempt is on ${dateTime(next)}, ${relative(next)}.`,
-    letters && [
-      ' Its dead letter is in topic ',
-      ui.link(href(['topics', letters]), letters),
-      ', which keeps failed jobs so that they can be sent again.',
-    ],
+    letters && [' Its dead letter is in topic ', ui.link(href(['topics', letters]), letters), '.'],
     job.reasons_hidden && ' Its reasons need Read on the dead-letter topic.',
     listedStates.includes(job.state) &&
       !job.redriven_ms &&
-      !isCancelled(job) && [' ', ui.link(page, 'Open the job')],
-  ];
-  return [...failures, { at: job.at_ms, badge: jobBadge(job), text: job.summary, note }];
+      !isCancelled(job) && [
+        ' ',
+        ui.link(href(['queues', name, topic, partition, offset]), 'Open the job'),
+      ],
+  );
+  return h(
+    'div',
+    {},
+    [`${subject} in queue `, ui.link(href(['queues', name]), userText(name, 40))],
+    `: ${job.summary}`,
+    note,
+    failures.length > 0 && h('ul', { class: 'attempts' }, failures.reverse()),
+  );
+}
+
+/**
+ * Shows the jobs that queues still list, and whose deliveries are not among the events.
+ * @param {Story} story
+ */
+function olderJobsOf({ topic, queues }) {
+  const lines = queues.flatMap((queue) =>
+    queue.jobs
+      .filter((job) => job.listed_only)
+      .map((job) => ({
+        at: job.at_ms,
+        badge: jobBadge(job),
+        text: jobOf(topic, queue, job, 'Delivery'),
+        note: `Partition ${job.partition}, offset ${job.offset}.`,
+      })),
+  );
+  return lines.length > 0 && ui.card('Older unfinished and dead jobs', false, tableOf(lines));
 }
 
 /**
@@ -219,21 +243,17 @@ function storyOf(story) {
     ? 'This topic keeps no history.'
     : 'History has no event of this record.';
   const list = events.length > 0 ? tableOf(events.map((e) => lineOf(story, e))) : ui.empty(none);
-  const queues = story.queues.map((queue) => {
-    const name = nameOf(queue);
-    const aside = ui.row(
-      queue.paused && badge('paused'),
-      ui.link(href(['queues', name]), 'Open the queue'),
-    );
-    const lines = queue.jobs.flatMap((job) => jobLines(topic, name, job));
-    return ui.card(`Attempts in queue ${printable(name)}`, aside, tableOf(lines));
-  });
   return h(
     'div',
     { class: 'stack story', 'data-key': `topic ${topic}` },
     fateCard(story),
-    ui.card(`Events in topic ${topic}`, ui.muted(period), list, pagerOf(story)),
-    queues,
+    ui.card(
+      `Events in topic ${topic}`,
+      ui.muted('Newest first', period && `. ${period}`),
+      list,
+      pagerOf(story),
+    ),
+    olderJobsOf(story),
   );
 }
 
@@ -264,7 +284,9 @@ function unsearchedOf({ id, searched: { unsearched_queues: queues = [] } }) {
  */
 function nothingFound({ id, id_base64: base64, summary, searched }, topic) {
   const { topics, topics_off: off = 0, since_ms: since, latest_since_ms: latest } = searched;
+  const [title = '', ...advice] = summary.split(/(?<=\.) /);
   const text = [
+    advice.map((sentence) => `${sentence} `),
     since !== undefined && [
       `The history of ${plural(topics - off, 'topic')} was searched. `,
       latest === undefined
@@ -278,7 +300,7 @@ function nothingFound({ id, id_base64: base64, summary, searched }, topic) {
     topic && ui.linkButton('Search all topics', historyHref(dataOf(id, base64) ?? '')),
     id && ui.linkButton('Find pending IDs that start with it', href(['pending'], { topic, id })),
   );
-  return h('div', { class: 'card', 'data-key': 'none' }, ui.empty(summary, text), ways);
+  return h('div', { class: 'card', 'data-key': 'none' }, ui.empty(title, text), ways);
 }
 
 /**

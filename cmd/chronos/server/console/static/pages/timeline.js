@@ -1,4 +1,4 @@
-// The timeline: a histogram of due times, and the next runs of recurring records.
+// The timeline: a histogram of due times, and the last and next runs of recurring records.
 
 import { get, ifAllowed, search } from '../lib/api.js';
 import { roundDown, timeStep } from '../lib/axes.js';
@@ -9,8 +9,11 @@ import { icon } from '../lib/icons.js';
 import { go, href, integerOf, withQuery } from '../lib/location.js';
 import { count, day, duration, hour, minute, plural, second, sum, year } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
-import { dateTime, earliestTime, latestTime, now, time } from '../lib/time.js';
+import { dataOf, printable } from '../lib/text.js';
+import { dateTime, earliestTime, latestTime, now, relative, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
+import { badge } from './history.js';
+import { historyHref } from './history_links.js';
 import { noPendingRecords, recordLink, recurrenceOf, scheduleButton } from './pending_actions.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
@@ -141,6 +144,20 @@ function chart(timeline, topic) {
   ];
 }
 
+/** @param {Schemas['Schedule']} record */
+function lastRunOf({ topic, id, id_base64: base64, last_run: last }) {
+  if (!last) return undefined;
+  const name = dataOf(id, base64);
+  const isPlain = ['completed', 'delivered'].includes(last.outcome);
+  return ui.stacked(
+    ui.row(badge(last.outcome), name && ui.link(historyHref(name, topic), 'History')),
+    [
+      last.at_ms !== undefined && h('div', {}, `${dateTime(last.at_ms)}, ${relative(last.at_ms)}`),
+      !isPlain && printable(last.summary, 500),
+    ],
+  );
+}
+
 /** @param {Schemas['Page']} page */
 function recurringCard({ schedules, next_cursor: next }) {
   const later = (/** @type {Schemas['Schedule']} */ { next_runs_ms: runs = [] }) =>
@@ -151,9 +168,14 @@ function recurringCard({ schedules, next_cursor: next }) {
           runs.slice(1).map((ms) => h('span', {}, dateTime(ms).replace(/:00$/, ''))),
         )
       : ui.muted('This is the last run.');
+  const rule = (/** @type {Schemas['Schedule']} */ { recurrence, paused }) => [
+    recurrence && recurrenceOf(recurrence, paused),
+    recurrence?.warning && ui.badge('Ambiguous', 'warn'),
+  ];
   const list = ui.table(schedules, (s) => `${s.topic} ${s.partition} ${s.position}`, [
     ['Record', (s) => ui.stacked(recordLink(s), s.topic)],
-    ['Schedule', (s) => s.recurrence && recurrenceOf(s.recurrence, s.paused)],
+    ['Schedule', rule],
+    ['Last run', lastRunOf, 'wide'],
     ['Next run', (s) => time(s.due_ms)],
     ['Later runs', later, 'wide'],
   ]);
@@ -176,7 +198,8 @@ async function results(topic, query) {
   const [preset, , span = day] = presets.find(([name]) => name === (query['range'] ?? '1d')) ?? [];
   const range = isFixed ? clamp(from, to) : clamp(now(), now() + span);
   const params = { topic, recurring: true, order: 'due', limit: recurringPageSize };
-  const recurring = (/** @type {string} */ cursor) => get('/v1/schedules', { ...params, cursor });
+  const recurring = (/** @type {string} */ cursor) =>
+    get('/v1/schedules', { ...params, last_run: true, cursor });
   const [timeline, page] = await Promise.all([
     fetchTimeline(range, topic),
     ifAllowed(search(cursor, recurring, (found) => found.schedules)),
