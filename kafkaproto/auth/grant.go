@@ -3,6 +3,7 @@ package auth
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,6 +23,10 @@ const (
 	doubtInterval = time.Minute
 )
 
+// ErrTokenForAnotherAPI means that UserInfo has refused an access token. Entra ID's endpoint always
+// does, so unlike an outage, a refusal hides no groups.
+var ErrTokenForAnotherAPI = errors.New("UserInfo does not accept the access token")
+
 // Grant is what the issuer has returned for the code of an OpenID Connect login.
 type Grant struct {
 	AccessToken string
@@ -38,18 +43,20 @@ func (i *Issuer) Person(ctx context.Context, g Grant) (Identity, error) {
 		return i.personOfIDToken(g, access, FailureOf(unfit).Cause)
 	}
 	id, err := i.verifiedIdentity(access, g)
-	if err != nil || !i.lacksGroups(access) {
+	if err != nil {
 		return id, err
 	}
-	// The person has no groups, or the provider is set up to send them only to the console.
-	claims := g.IDClaims
+	// The provider may be set up to send some groups only to the console.
+	claims := completed(access, g.IDClaims)
 	if i.lacksGroups(claims) {
-		claims, _ = g.UserInfo() // Entra ID's endpoint refuses a token for another API.
+		if claims, err = g.UserInfo(); err != nil && !errors.Is(err, ErrTokenForAnotherAPI) {
+			return Identity{}, err
+		}
 	}
-	groups, err := i.groupNames(claims)
-	if len(groups) > 0 {
-		id.Groups = acl.NewGroups(groups...)
-		i.a.doubt(id, "has groups in the console but none in the access token, which escapes their Deny rules")
+	names, err := i.groupNames(claims)
+	if groups := acl.NewGroups(names...); len(groups.Names()) > len(id.Groups.Names()) {
+		id.Groups = groups
+		i.a.doubt(id, "has groups in the console that the access token lacks, so it escapes their Deny rules")
 	}
 	return id, err
 }

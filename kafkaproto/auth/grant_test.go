@@ -18,23 +18,25 @@ func TestPersonOfAGrant(t *testing.T) {
 	issuer, stranger := authtest.NewIssuer(t), authtest.NewIssuer(t)
 	// Without members, the access token is opaque, and UserInfo fails.
 	for name, c := range map[string]struct{ access, id, userInfo, want, doubt string }{
-		"the access token decides": {ours + inG, `"email":"bob","groups":"h"`, "", "User:ann[g]", ""},
-		"it names the console":     {ours + inG + `,"client_id":"console"`, ann, "", "User:ann[g]", ""},
-		"it is for another API":    {other + inG, ann, "", "User:ann[g]", ""},
-		"it is of another subject": {other + inG + `,"sub":"x"`, ann, ann, "User:ann[]", "has no groups"},
-		"it has another name":      {other + `"email":"bob"`, inH, "", "User:ann[h]", `is the name of "bob"`},
-		"it has expired":           {ours + inG + `,"exp":1`, inH, "", "User:ann[h]", ""},
-		"it is forged":             {ours + inG, ann, inH, "User:ann[h]", ""},
-		"it omits the groups":      {ours + `"hasgroups":true`, inH, "", "too many groups", ""},
-		"a member of no group":     {ours + ann, ann, "", "User:ann[]", ""},
-		"groups in the ID token":   {ours + ann, inH, "", "User:ann[h]", "none in the access token"},
-		"groups in UserInfo":       {ours + ann, ann, inH, "User:ann[h]", "none in the access token"},
-		"groups but no roles":      {"", inH, "", "User:ann[h]", ""},
-		"the name in UserInfo":     {"", `"groups":"g"`, inH, "User:ann[g]", ""},
-		"UserInfo is needed":       {"", ann, "", "UserInfo fails", ""},
-		"unverified":               {ours + inG, ann + unverified, "", "not verified", ""},
-		"unverified in UserInfo":   {"", ann, inG + `,"email_verified":"false"`, "not verified", ""},
-		"unverified but unused":    {ours + `"groups":"g"`, ann + unverified, "", "User:s[g]", ""},
+		"the access token decides":  {ours + inG, `"email":"bob","groups":"h"`, "", "User:ann[g]", ""},
+		"it names the console":      {ours + inG + `,"client_id":"console"`, ann, "", "User:ann[g]", ""},
+		"it is for another API":     {other + inG, ann, "", "User:ann[g]", ""},
+		"it is of another subject":  {other + inG + `,"sub":"x"`, ann, ann, "User:ann[]", "has no groups"},
+		"it has another name":       {other + `"email":"bob"`, inH, "", "User:ann[h]", `is the name of "bob"`},
+		"it has expired":            {ours + inG + `,"exp":1`, inH, "", "User:ann[h]", ""},
+		"it is forged":              {ours + inG, ann, inH, "User:ann[h]", ""},
+		"it omits the groups":       {ours + `"hasgroups":true`, inH, "", "too many groups", ""},
+		"a member of no group":      {ours + ann, ann, "refused", "User:ann[]", ""},
+		"an outage may hide groups": {ours + ann, ann, "", "UserInfo fails", ""},
+		"only roles in the token":   {ours + ann + `,"roles":"g"`, inH, "", "User:ann[g h]", "the access token lacks"},
+		"groups in the ID token":    {ours + ann, inH, "", "User:ann[h]", "the access token lacks"},
+		"groups in UserInfo":        {ours + ann, ann, inH, "User:ann[h]", "the access token lacks"},
+		"groups but no roles":       {"", inH, "", "User:ann[h]", ""},
+		"the name in UserInfo":      {"", `"groups":"g"`, inH, "User:ann[g]", ""},
+		"UserInfo is needed":        {"", ann, "", "UserInfo fails", ""},
+		"unverified":                {ours + inG, ann + unverified, "", "not verified", ""},
+		"unverified in UserInfo":    {"", ann, inG + `,"email_verified":"false"`, "not verified", ""},
+		"unverified but unused":     {ours + `"groups":"g"`, ann + unverified, "", "User:s[g]", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t, auth.Options{OAuth: &auth.OAuth{
@@ -43,6 +45,8 @@ func TestPersonOfAGrant(t *testing.T) {
 			parse := func(members string) (claims map[string]any, _ error) {
 				if members == "" {
 					return nil, errors.New("UserInfo fails")
+				} else if members == "refused" {
+					return nil, auth.ErrTokenForAnotherAPI
 				}
 				f.must(json.Unmarshal([]byte(`{"sub":"s",`+members+"}"), &claims))
 				return claims, nil

@@ -49,6 +49,9 @@ func (e *providerError) Error() string {
 	return fmt.Sprintf("%s: %v", e.Message, e.cause)
 }
 
+// Is lets errors.Is see the cause.
+func (e *providerError) Is(target error) bool { return errors.Is(e.cause, target) }
+
 const seeAuditLog = "; the server's audit log has the cause"
 
 func unusable(what string, cause error) error {
@@ -312,7 +315,11 @@ func (d *discovery) userInfo(
 	}
 	if err != nil {
 		// go-oidc quotes the response, which may quote the access token.
-		err = errors.New(strings.ReplaceAll(err.Error(), token.AccessToken, "TOKEN"))
+		text := strings.ReplaceAll(err.Error(), token.AccessToken, "TOKEN")
+		err = errors.New(text)
+		if code, _, _ := strings.Cut(text, " "); code == "400" || code == "401" || code == "403" {
+			err = fmt.Errorf("%w: %s", auth.ErrTokenForAnotherAPI, text)
+		}
 		return nil, unusable("the ID token lacks the user's name or groups, and the "+
 			"provider's UserInfo endpoint has failed", err)
 	}
