@@ -20,7 +20,7 @@ func TestEmptyListsAreAbsent(t *testing.T) {
 		{`redrive {"limit":1`, "until", 200},
 		{`jobs/retry {"all":true`, "state", 200},
 		{`jobs/drop {"all":true`, "state", 200},
-		{`jobs/drop {"all":false`, "state", 400}, // An empty list is no filter.
+		{`jobs/retry {"all":false`, "state", 400}, // An empty list is no filter.
 	} {
 		x, _ := newWorkersNode(t, authz.Off, apitest.NoQuota)
 		without := x.expect(x.pull("", c.start+"}"), c.status).Body.String()
@@ -29,6 +29,8 @@ func TestEmptyListsAreAbsent(t *testing.T) {
 	}
 	x, _ := newWorkersNode(t, authz.Off, apitest.NoQuota)
 	x.expect(x.pull("", `complete {"receipt":"RECEIPT","receipts":["RECEIPT"]}`), 400, "either")
+	x.expect(x.pull("", `jobs/drop {"all":false,"state":[]}`), 400, "state is empty")
+	x.expect(x.pull("", `jobs/drop {"topic":"a","state":[]}`), 400, "state is empty")
 	x.expect(x.pull("", `limits {"priorities":[{"topic":"a"}]}`), 200)
 	x.expect(x.pull("", `limits {"concurrency_limit":1,"priorities":null}`), 200, `"priorities":[{"topic":"a"}]`)
 	x.expect(x.pull("", `limits {"priorities":[]}`), 200, `"priorities":[]`)

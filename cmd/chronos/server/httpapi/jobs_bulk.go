@@ -13,7 +13,7 @@ import (
 
 // JobSelection is a request for one step of a retry or a drop of many jobs.
 type JobSelection struct {
-	States []string `json:"state,omitempty"`
+	States []string `json:"state,omitempty" empty:"kept"`
 	JobFilter
 	// All is required without a filter, so that a forgotten filter does not empty a queue.
 	All    bool   `json:"all,omitempty"`
@@ -44,6 +44,12 @@ func (s *JobSelection) bulk(drops bool) (b jobs.Bulk, err error) {
 	b.Drops, b.DryRun, b.Cursor = drops, s.DryRun, s.Cursor
 	if b.Filter, err = s.filter(); err != nil {
 		return b, err
+	}
+	if s.States != nil && len(s.States) == 0 { // Generated clients and faulty scripts send it.
+		if drops && !s.All && b.ScheduleID == nil {
+			return b, invalidf("state is empty; list the states to drop, or leave it out to select all unfinished jobs")
+		}
+		s.States = nil
 	}
 	b.States, err = parseStates(s.States)
 	retried := []ledger.JobState{ledger.JobWaiting}
