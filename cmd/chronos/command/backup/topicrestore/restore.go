@@ -28,6 +28,8 @@ type Options struct {
 	Topic, As string
 	// SkipsGroups leaves out the positions of the groups.
 	SkipsGroups bool
+	// MovesQueues restores the positions of share groups under another name too.
+	MovesQueues bool
 	// IsDryRun makes all checks, and changes nothing.
 	IsDryRun bool
 	// Rate limits the bytes per second that are sent to the server. 0 is unlimited.
@@ -128,7 +130,7 @@ func (s *source) read(
 	if err == nil && !o.SkipsGroups {
 		positions, err = s.positions(ctx)
 	}
-	if o.As != o.Topic {
+	if o.As != o.Topic && !o.MovesQueues {
 		positions = r.asCopy(positions)
 	}
 	return partitions, positions, err

@@ -238,7 +238,7 @@ func TestQueueMovesToAnotherServer(t *testing.T) {
 		t.Errorf("a copy has the groups %v; %v", r.Groups, r.Notes)
 	}
 	o := other.options()
-	o.As = o.Topic
+	o.As, o.MovesQueues = "moved", true
 	r, err := topicrestore.Run(t.Context(), m, s, o)
 	if n.must(err); fmt.Sprint(r.Groups) != "[orders]" {
 		t.Errorf("the restored groups are %v; %v", r.Groups, r.Notes)
