@@ -211,11 +211,24 @@ func TestOnlyAWorkerWithoutAGroupWaits(t *testing.T) {
 	d.apply(0, "queues: [mails]", "", "keeps partitions=1, while a new queue has 6")
 }
 
+func TestWorkerOfAnEmptyPlainTopicDoesNotWait(t *testing.T) {
+	t.Parallel()
+	d := newDeployment(t)
+	d.expect(0, "topic create mails", "")
+	cmd, log := d.command("queue work mails -n 1 -- cat"), d.create("log")
+	cmd.Stderr = log
+	d.check(cmd.Start())
+	d.awaitFile(log, func(text string) bool { return strings.Contains(text, "is not a queue yet") })
+	d.expect(0, "produce mails", "")
+	d.check(cmd.Wait())
+	d.apply(0, "queues: [mails]", "", "backoff")
+}
+
 func TestApplyResetsWhatTheFileLeavesOut(t *testing.T) {
 	t.Parallel()
 	d := newDeployment(t)
 	const urgent = "{name: urgent, group: mails, concurrency: 3}]"
-	d.apply(0, "topics: [{name: t, config: {retention.ms: 1d}}]\n"+
+	d.apply(0, "topics: [{name: t, config: {segment.ms: 1d}}]\n"+
 		"queues: [{name: mails, rate: 5/s, attempts: 50, no-burst: yes}, "+urgent, "", "no-burst: true")
 	d.expect(0, "queue pause mails", "")
 	d.apply(0, "queues: [mails]", "--reset", "no changes") // The group has another queue.
@@ -228,6 +241,9 @@ func TestApplyResetsWhatTheFileLeavesOut(t *testing.T) {
 		t.Error("a setting is left")
 	}
 	d.expect(0, "queue create mails --concurrency 3 --attempts 10", "chronos.share.paused=true")
+	d.apply(0, "topics: [{name: table, config: {cleanup.policy: compact, retention.ms: -1}}]", "", "")
+	d.apply(0, "topics: [table]", "--reset", "no changes")
+	d.apply(0, "topics: [table]", "", "a reset could delete records")
 }
 
 func TestApplySaysWhenARecordRunsNext(t *testing.T) {

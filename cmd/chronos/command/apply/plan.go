@@ -107,7 +107,10 @@ func (p *plan) addResource(s *resource, dry *queue.Plan, f *file) {
 			remedy = "--reset leaves it, because a queue outside this file may need it"
 		}
 		for _, name := range part.Kept {
-			key := dry.Key(part, name)
+			key, remedy := dry.Key(part, name), remedy
+			if queue.GuardsRecords(name) {
+				remedy = "add the value that you want, because a reset could delete records"
+			}
 			p.warnings.add(s.line, "%s %s keeps %s=%s, which the file does not set; %s", dry.Noun(part),
 				part.Name, cmp.Or(key, name), queue.Spell(key, name, part.Settings[name]), remedy)
 		}

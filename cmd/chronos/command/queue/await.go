@@ -18,7 +18,8 @@ import (
 const (
 	newGroupHelp = `A new group starts at the end of the topic, unless you set share.auto.offset.reset=earliest with
 chronos share config.`
-	awaitHelp = "The worker waits until chronos apply or chronos queue create has created the queue."
+	awaitHelp = `The worker waits until chronos apply or chronos queue create has created the queue,
+unless the topic exists and is empty.`
 )
 
 // awaitPause is the time between two looks for a missing queue.
@@ -45,6 +46,11 @@ func (s *shareCommand) awaitQueue(
 			}
 		}
 		exists, err := queue.Exists(ctx, client, topic, group)
+		if isFirst && !exists && err == nil && queue.StartIfEmpty(ctx, client, topic, group) {
+			exists = true
+			fmt.Fprintf(cmd.ErrOrStderr(), "chronos: %s is not a queue yet, so its jobs have no backoff "+
+				"and no dead letters; use chronos apply or chronos queue create\n", topic)
+		}
 		cancel()
 		if exists || service.IsAnswer(err) && !kerr.IsRetriable(err) {
 			return true, nil // The worker explains a refusal.

@@ -199,6 +199,15 @@ var neverReset = []string{
 	metadata.ConfigThrottledLeaders, metadata.ConfigThrottledFollowers,
 }
 
+// GuardsRecords reports whether the reset of a config could delete records. Only a value in the
+// file changes such a config.
+func GuardsRecords(name string) bool {
+	return slices.Contains([]string{
+		metadata.ConfigCleanupPolicy, metadata.ConfigRetentionMs, metadata.ConfigRetentionBytes,
+		metadata.ConfigRemoteStorageEnable,
+	}, name)
+}
+
 // findKept names or resets the configs that are in force, but not in the file.
 func (o *options) findKept(p *Plan, s *state) {
 	inFile, ofSiblings := []string{o.name}, map[*Part][]setting{}
@@ -221,6 +230,8 @@ func (o *options) findKept(p *Plan, s *state) {
 			})
 			switch {
 			case !one.before.isSet[name], isWanted, slices.Contains(neverReset, name):
+			case GuardsRecords(name):
+				one.Kept = append(one.Kept, name)
 			case o.declared.resets && !one.IsShared:
 				one.reset(name)
 			default:

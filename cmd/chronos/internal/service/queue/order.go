@@ -37,6 +37,20 @@ func Exists(ctx context.Context, c service.Cluster, topic, id string) (bool, err
 	return slices.Contains(slices.Collect(maps.Values(own.isSet)), true), nil
 }
 
+// StartIfEmpty lets a new group read all records that an empty topic will get, and reports whether
+// it has. A worker then neither skips a job, nor runs a record that was not meant for it.
+func StartIfEmpty(ctx context.Context, c service.Cluster, topic, id string) bool {
+	listed, err := c.Offsets(ctx, service.OffsetQuery{Topics: []string{topic}, Time: service.Latest})
+	mayHaveRecords := func(p service.Offsets) bool { return p.Err != nil || p.Start < p.End }
+	partitions := listed[topic].Partitions
+	if err != nil || len(partitions) == 0 || slices.ContainsFunc(partitions, mayHaveRecords) {
+		return false
+	}
+	set := map[string]*string{metadata.ConfigShareOffsetReset: new("earliest")}
+	change := configs.Change{Kind: configs.Group, Name: id, Set: set}
+	return configs.Alter(ctx, admin{client: c}, false, change) == nil
+}
+
 // orderWarnings says what a plan cannot repair after a producer has created the queue's topic, or a
 // worker its group.
 func (a admin) orderWarnings(ctx context.Context, o *options, p *Plan) (all []Warning) {
