@@ -31,6 +31,9 @@ func TestAnEditNeitherRepeatsNorSkipsARun(t *testing.T) {
 		{"every=1d;ts=$T09:00Z", "every=2d;ts=$T09:00Z", 105, 0},
 		{"every=1d;ts=$T09:00Z;count=5", "every=1d;ts=$T10:00Z;count=5", 82, 2},
 		{"cron=0 9 * * *;count=5", "cron=0 10 * * *;count=5", 82, 2},
+		{"every=720h", "every=696h", 720, 0},
+		{"every=61h", "every=60h", 61, 0},
+		{"every=1d", "every=7d;tz=Asia/Tokyo", 72, 0},
 		{"every=1d;count=5", "every=2h;count=5", 62, 3},
 		{"every=1d;count=5", "every=1d;count=5;delay=1h", 61, 5},
 	} {

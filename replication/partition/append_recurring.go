@@ -3,18 +3,21 @@ package partition
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file warns of two effects on a recurring record that its producer seldom intends: a single
-// record ends it, and a changed declaration moves it to another partition.
+// This file warns of effects on a recurring record that its producer seldom intends: a single
+// record or an edit ends it, or a changed declaration moves it to another partition.
 
-// RecurringWarning begins both warnings.
+// RecurringWarning begins these warnings.
 const RecurringWarning = "the recurring record "
 
 // recurringWaitMax bounds the time that a batch waits for the index only for the sake of a warning.
@@ -75,7 +78,7 @@ func findRecurringIn(ctx context.Context, parts []*Partition, n *recordid.Batch)
 // describeRecurring adds to r what the appended batch has done to recurring records.
 func (st *appendState) describeRecurring(r *progress.AppendResult) {
 	n := &st.scheduleIDs
-	if len(n.Recurring) == 0 {
+	if len(n.Recurring) == 0 && len(n.Running) == 0 {
 		return
 	}
 	// Duplicates and unchanged declarations are not staged with their IDs, and replace nothing.
@@ -83,11 +86,14 @@ func (st *appendState) describeRecurring(r *progress.AppendResult) {
 	for _, id := range n.Scheduled {
 		from, recurs := n.Recurring[id]
 		_, isStaged := slices.BinarySearch(staged, staging.HashIDString(id))
-		if !recurs || !isStaged || len(r.Warnings) >= warningsMax {
+		ends := n.Running[id].Ends
+		if !recurs && !ends || !isStaged || len(r.Warnings) >= warningsMax {
 			continue
 		}
 		hasPolicy, shouldStay := n.ShouldStay[id]
 		switch isSingle := (n.Declarations[id] == staging.Declaration{}); {
+		case ends:
+			r.Warnings = append(r.Warnings, endedByEdit(id))
 		case isSingle && !slices.Contains(n.Cancelled, id):
 			r.Warnings = append(r.Warnings, fmt.Sprintf(RecurringWarning+"%q ends, because a single "+
 				"record with its schedule ID replaces it: to keep it, declare it again, and add a run with "+
@@ -97,6 +103,21 @@ func (st *appendState) describeRecurring(r *progress.AppendResult) {
 			r.Warnings = append(r.Warnings, fmt.Sprintf(RecurringWarning+"%q has moved here from "+
 				"partition %d, so its next run can overlap with an unfinished one there: always declare it "+
 				"with the same key or partition", id, from))
+		}
+	}
+}
+
+func endedByEdit(id string) string {
+	return fmt.Sprintf(RecurringWarning+"%q ends, because its new count or end time leaves no run: "+
+		"remove its declaration, since declaring it again starts it afresh", id)
+}
+
+// logEnded warns of one job that a transaction ends, because a commit's response has no warnings.
+func (p *Partition) logEnded(running map[string]staging.Running) {
+	for _, id := range slices.Sorted(maps.Keys(running)) {
+		if running[id].Ends {
+			p.Logger().Warn("a transaction ends a recurring record", zap.String("warning", endedByEdit(id)))
+			return
 		}
 	}
 }

@@ -157,6 +157,7 @@ func (p *Partition) prepareRelease(
 		}
 	}
 	r.running = c.Running
+	p.logEnded(r.running)
 	return r, unlock, nil
 }
 

@@ -56,15 +56,23 @@ func (d Declaration) Resume(earlier Declaration, job Running, now UnixMs) Runnin
 	return job
 }
 
+// EndsBeforeNextRun reports whether d's first time has passed, and its end leaves no run after now.
+func (d Declaration) EndsBeforeNextRun(now UnixMs) bool {
+	job := Running{Due: now + 1}
+	d.retime(&job, d.Times, now)
+	return d.First <= now && job.Due > d.Until
+}
+
 // retime moves a job's next run to the timetable of d. A run that is overdue stays so.
 func (d Declaration) retime(job *Running, earlier Timetable, now UnixMs) {
 	next := job.Due.Add(-job.Jitter.Offset)
 	isOverdue := next <= now && !job.IsPaused && d.Times.Start <= now
 	keepsInterval := d.Times.Every > 0 && d.Times.Every == earlier.Every
+	isSooner := now < next && next < now.Add(d.Times.Every)
 	c := batch.Control{HasTs: true, Due: d.First, LocalDue: d.LocalFirst}
 	skipsAhead := d.First <= now && !isOverdue
 	job.HasOwnTime, job.IsMoved = true, false
-	if d.First == entry.Never && (isOverdue || keepsInterval) {
+	if d.First == entry.Never && (isOverdue || keepsInterval || isSooner) {
 		c.Due = next
 	} else if !skipsAhead {
 		return

@@ -21,9 +21,10 @@ type outlook struct {
 	FormerRunMs clock.UnixMs `json:"former_run_ms,omitempty"`
 	RunsLeft    int32        `json:"runs_left,omitempty"`
 	IsPaused    bool         `json:"paused,omitempty"`
+	Ends        bool         `json:"ends,omitempty"`
 
-	now                     clock.UnixMs
-	isEdit, ends, hasJitter bool
+	now               clock.UnixMs
+	isEdit, hasJitter bool
 }
 
 // stateOf returns what an edit can inherit from a pending record.
@@ -37,11 +38,45 @@ func stateOf(s *httpapi.Schedule) staging.Running {
 	return state
 }
 
+// past is what history says of a record that is not pending.
+type past struct {
+	idleSince   clock.UnixMs // It has certainly not run after this time.
+	hasFinished bool         // It has had its last run.
+	// cutAfter is the number of its runs if a producer has cancelled it, as an edit that ends it does.
+	cutAfter int64
+}
+
+func pastOf(h *httpapi.TopicHistory) past {
+	p, runs := past{idleSince: h.SinceMs}, int64(0)
+	for _, e := range h.Events {
+		at, _ := timerentry.ParsePosition([]byte(e.Position)) // The server has formatted it.
+		switch p.idleSince = max(p.idleSince, e.AtMs); e.Type {
+		case "replaced":
+			runs += int64(at.Occurrence)
+		case "ended":
+			p.hasFinished, p.cutAfter, runs = true, 0, 0
+		case "cancelled":
+			if p.cutAfter, runs = runs+int64(at.Occurrence), 0; e.IsByOperator() {
+				p.cutAfter = 0
+			}
+		}
+	}
+	return p
+}
+
+// wouldRepeat reports whether declaring a record that is not pending could only repeat its runs.
+func (j *job) wouldRepeat(p past, now clock.UnixMs) bool {
+	if j.Count > 0 && p.cutAfter >= int64(j.Count) {
+		return true
+	}
+	return j.First <= p.idleSince && j.EndsBeforeNextRun(now)
+}
+
 // firstRun returns the outlook of a record that starts afresh.
 func (j *job) firstRun(now clock.UnixMs) outlook {
 	due, _ := staging.FirstDue(&j.control, now) // hasEnded covers the errors.
 	return outlook{
-		NextRunMs: max(due, now), RunsLeft: j.Count, now: now, ends: j.hasEnded(now),
+		NextRunMs: max(due, now), RunsLeft: j.Count, now: now, Ends: j.hasEnded(now),
 		hasJitter: j.control.Jitter > 0,
 	}
 }
@@ -51,9 +86,9 @@ func (o *outlook) resume(want, has *job, state staging.Running, now clock.UnixMs
 	if o.isEdit = want.Edits(has.Declaration, now); o.isEdit {
 		next := want.Resume(has.Declaration, state, now)
 		if o.RunsLeft, stays = next.Left, !next.IsRetimed; !next.HasOwnTime {
-			o.NextRunMs, o.ends = next.Due, false
+			o.NextRunMs, o.Ends = next.Due, false
 		}
-		o.ends = o.ends || next.Ends
+		o.Ends = o.Ends || next.Ends
 	}
 	if o.IsPaused = state.IsPaused; o.IsPaused {
 		o.NextRunMs = 0

@@ -160,8 +160,8 @@ type destination struct {
 	now      clock.UnixMs // the server's time
 	// level returns the cluster's feature level. It is 0 for a single node, and if it is unknown.
 	level func() int
-	// hasFinished reports whether history knows of the last run of the record with an ID.
-	hasFinished func(id string) bool
+	// past looks up an ID in the history.
+	past func(id string) past
 }
 
 func (d *destination) requireLevel(needed int) error {
@@ -193,8 +193,12 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 		Action: queue.ActionCreate, Kind: kindRecord, Name: one.id, Topic: one.topic, Line: one.line,
 	}
 	s := step{record: one, partition: remote.PartitionAny}
-	before, continues := batch.RecordFields{}, false
-	if old == nil && want.hasEnded(to.now) {
+	var before batch.RecordFields
+	var earlier past
+	if old == nil && (want.control.HasCount || want.control.HasUntil) {
+		earlier = to.past(one.id)
+	}
+	if old == nil && (want.hasEnded(to.now) || want.wouldRepeat(earlier, to.now)) {
 		p.warnings.add(one.line, "%q has ended, so its entry can be removed", one.id)
 		p.unchanged++
 		return
@@ -215,23 +219,36 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 		if one.fields.Key == nil || bytes.Equal(one.fields.Key, old.fields.Key) {
 			s.partition = old.partition
 		}
-		continues = c.resume(&want, &has, old.state, to.now)
+		continues := c.resume(&want, &has, old.state, to.now)
 		c.Action, c.Restarts, before = queue.ActionChange, !continues, old.fields
 		if !want.Continues(has.Declaration) && to.requireLevel(editsLevel) != nil {
 			p.warnings.add(one.line, "a broker before version 0.5.0 would start %q afresh, whatever this "+
 				"plan says; finish the upgrade first", one.id)
 		}
-	} else if c.Restarts = want.control.HasCount && to.hasFinished(one.id); c.Restarts {
+	} else if c.Restarts = want.control.HasCount && earlier.hasFinished; c.Restarts {
 		p.warnings.add(one.lineOf("count"), "%q has had its last run, and starts again; remove its "+
 			"entry if it should not", one.id)
 	}
-	if c.ends {
-		p.errors.add(one.line, "the last run of %q would be in the past; to end the pending record, "+
+	p.addDeclaration(s, c, &want, before, to)
+}
+
+// addDeclaration adds the step that sends a record, which has had the fields before.
+func (p *plan) addDeclaration(
+	s step, c change, want *job, before batch.RecordFields, to *destination,
+) {
+	one, continues := s.record, c.Action == queue.ActionChange && !c.Restarts && !c.Ends
+	if c.Ends && want.hasEnded(to.now) {
+		p.errors.add(one.line, "the timetable of %q has no run ahead; to end the pending record, "+
 			"remove its entry and use --prune", one.id)
 		return
 	}
-	p.checkRecord(one, &want, to, continues)
-	c.Edits = editsOf(before, one.fields, want)
+	if c.Ends {
+		c.outlook, c.Restarts = outlook{Ends: true}, false
+		p.warnings.add(one.line, "%q ends, because its count or end time leaves no run; remove its "+
+			"entry afterwards", one.id)
+	}
+	p.checkRecord(one, want, to, continues)
+	c.Edits = editsOf(before, one.fields, *want)
 	s.changes = []change{c}
 	p.steps = append(p.steps, s)
 }

@@ -21,8 +21,8 @@ func pendingOf(one *declared) *pending { return &pending{jobID: one.jobID, field
 func summaryOf(one *declared, old *pending, adopts bool, configs ...string) string {
 	to := &destination{
 		values: map[string]string{}, mayWrite: true, level: func() int { return 3 },
-		hasFinished: func(string) bool { return false },
-		now:         clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),
+		past: func(string) past { return past{} },
+		now:  clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),
 	}
 	for _, config := range configs {
 		name, value, _ := strings.Cut(config, "=")
@@ -46,6 +46,8 @@ func summaryOf(one *declared, old *pending, adopts bool, configs ...string) stri
 	text := c.Action
 	if c.Restarts {
 		text = "restart"
+	} else if c.Ends {
+		text = "end"
 	}
 	for _, e := range c.Edits {
 		text += " " + e.Name
@@ -62,7 +64,9 @@ func TestRecordsAreComparedAsTheServerDoes(t *testing.T) {
 		{"every: 1h, value: a", "every: 60m, value: b", "change value"},
 		{"every: 1h, header: {a: 1}", "every: 1h, key: '', jitter: 1m", "change header a jitter key"},
 		{"every: 1h, count: 3", "every: 1h, count: 4, until: 2031-01-01T00:00:00Z", "change count until"},
-		{"every: 1h, count: 3", "every: 1h, count: 2", "error: the last run"},
+		{"every: 1h, count: 3", "every: 1h, count: 2", "end count"},
+		{"cron: '@daily'", "cron: '@daily', until: 2030-06-15T12:00:30Z", "error: the timetable"},
+		{"", "every: 7d, at: 2030-06-14T00:00:00Z, until: 2030-06-17T00:00:00Z", "create every at until"},
 		{"every: 1h", "every: 2h", "restart every"},
 		{"every: 1h, count: 3", "cron: '@daily'", "restart count cron every"},
 		{"cron: '@daily', tz: CET", "cron: '@daily', tz: CET, start: '2031-01-01T09:00'", "restart start"},
@@ -77,7 +81,7 @@ func TestRecordsAreComparedAsTheServerDoes(t *testing.T) {
 		{"", "every: 1d, at: 2030-06-15T13:00:00Z, count: 1", "create count every at"},
 		{"", "cron: '@daily', start: 2030-06-13T00:00:00Z, count: 3", "nothing"},
 		{"", "cron: '@daily', start: 2030-06-13T00:00:00Z, count: 4", "create count cron start"},
-		{"cron: '@daily'", "cron: '@daily', until: 2030-01-01T00:00:00Z", "error: the last run"},
+		{"cron: '@daily'", "cron: '@daily', until: 2030-01-01T00:00:00Z", "error: the timetable"},
 	} {
 		var old *pending
 		if c.before != "" {

@@ -81,6 +81,8 @@ func (r *report) add(changes []change) error {
 			verb = "would " + c.Action
 		}
 		switch {
+		case c.Ends:
+			remark = ", which ends"
 		case c.Restarts && c.isEdit:
 			remark = ", which gets another timetable"
 		case c.Restarts:

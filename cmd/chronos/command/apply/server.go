@@ -178,16 +178,21 @@ func (s *server) lookUp(ctx context.Context, id jobID) (found *pending, _ error)
 	return found, err
 }
 
-// hasFinished reports whether history says that a recurring record has had its last run. It serves
-// only a warning, so it ignores errors.
-func (s *server) hasFinished(ctx context.Context, id jobID) bool {
+// past reads the history of a record. An error does not fail the run, since older servers lack it.
+func (s *server) past(ctx context.Context, id jobID) past {
 	var h httpapi.History
 	query := url.Values{"topic": {id.topic}, "id": {id.id}}
-	if s.get(ctx, httpapi.HistoryPath+"?"+query.Encode(), &h) != nil || len(h.Topics) == 0 {
-		return false
+	err := s.get(ctx, httpapi.HistoryPath+"?"+query.Encode(), &h)
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound {
+		return past{}
 	}
-	return slices.ContainsFunc(h.Topics[0].Events,
-		func(e httpapi.HistoryEvent) bool { return e.Type == "ended" })
+	if err != nil || h.Searched.TopicsOff > 0 {
+		return past{idleSince: s.now()}
+	}
+	if len(h.Topics) == 0 {
+		return past{idleSince: h.Searched.SinceMs}
+	}
+	return pastOf(&h.Topics[0])
 }
 
 func pathOf(topic string, partition int32, position string) string {

@@ -67,9 +67,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			}
 			defer s.warnOfEarlierJobs(cmd, resp, m.Record)
 			if job != nil {
-				if job, err = s.Client().Recurring(ctx, m.Topic, name); job == nil && err == nil {
-					resp.Warning = "the recurring record has no run left, and has ended"
-				}
+				job, _ = s.Client().Recurring(ctx, m.Topic, name)
 			}
 			return printReceipt(s.Printer(cmd), cmd.ErrOrStderr(), resp, m.Record, job)
 		},

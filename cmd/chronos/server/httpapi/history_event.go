@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/chronosdb/chronosdb/timer/history"
 )
@@ -14,7 +15,7 @@ func eventOf(e history.Event) HistoryEvent {
 	}
 	by := "A producer"
 	if e.Flags.Has(history.ByOperator) {
-		by = "An operator"
+		by = anOperator
 	}
 	switch e.Kind {
 	case history.Accepted:
@@ -55,6 +56,13 @@ func eventOf(e history.Event) HistoryEvent {
 		out.Type, out.Description = fateUnknown, "This broker's version does not know the event."
 	}
 	return out
+}
+
+const anOperator = "An operator"
+
+// IsByOperator reports whether a command has caused the event, and not a produced record.
+func (out *HistoryEvent) IsByOperator() bool {
+	return strings.HasPrefix(out.Description, anOperator)
 }
 
 func (out *HistoryEvent) describeDelivery(e history.Event) {
