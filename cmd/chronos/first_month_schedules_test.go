@@ -45,11 +45,16 @@ func TestARedriveKeepsAQueueUnique(t *testing.T) {
 	}
 	s.await("GET /v1/shares/mails", `"dead_lettered":3`)
 	s.expect("queue redrive mails")
+	s.call(`POST /v1/topics/mails/records {"value":"v","schedule":{"id":"june"}}`)
+	s.expect("queue work mails --count 4 -- sh -c exit${IFS}65")
+	s.await("GET /v1/shares/mails", `"dead_lettered":7`)
+	s.expect("queue redrive mails")
 	if got := s.call(`POST /v1/shares/mails/receive {"wait":"30s","max":9}`); strings.Count(got, `"receipt"`) != 1 {
 		t.Errorf("want one job in %s", got)
 	}
-	s.await("GET /v1/schedules/history?id=june", `"why":"duplicate"`)
-	s.await("GET /v1/schedules/history?id=june", `"fate":"running"`)
+	if got := s.call("GET /v1/schedules/history?id=june"); strings.Contains(got, `"why":"duplicate"`) {
+		t.Errorf("a job was dropped: %s", got)
+	}
 }
 
 func TestInterfacesWarnOfAUsedRun(t *testing.T) {

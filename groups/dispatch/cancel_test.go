@@ -300,19 +300,25 @@ func TestAJobThatFollowsACancellationIsNoDuplicate(t *testing.T) {
 	}
 }
 
-func TestARedrivenJobIsUniqueToo(t *testing.T) {
+func TestARedrivenJobIsNoDuplicate(t *testing.T) {
 	withHarness(t, unique(), func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.deliver(named("a")...)
-		p.appendJobs(true, named("aaccb"))
+		p.appendJobs(true, named("aaab"))
 		w.wantCancelled(dispatch.Cancelled{Dropped: 1, Ready: 1}, "b")
 		m.fetch(1, "0-0:1")
-		m.receive("3-3:1")
-		p.deliver(named("c")...)
+		m.receive("1-1:1")
+		m.ack(ledger.Accept, 0, 0)
 		m.receive("")
-		m.ack(ledger.Reject, 3, 3)
-		p.appendJobs(true, named("c"))
-		m.receive("7-7:1") // A copy is no duplicate of its own dead job.
+		p.deliver(named("aa")...)
+		m.receive("5-5:1") // Only a new job makes another one a duplicate.
+		m.ack(ledger.Accept, 1, 1)
+		m.receive("2-2:1")
+		m.ack(ledger.Reject, 2, 2)
+		m.receive("3-3:1")
+		if got := m.n.d.Metrics().Groups[groupID].Dropped[share.DropDuplicate]; got != 1 {
+			t.Errorf("%d duplicates were dropped, want 1", got)
+		}
 	})
 }
 

@@ -81,9 +81,11 @@ func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
 		if b.HasJobOptions() && b.IsDelivery() { // A redriven run was asked for, and overlaps nothing.
 			addOverlap(&tag, o)
 		}
-		if in.Unique {
+		if in.Unique && b.IsDelivery() {
 			tag.Name = cmp.Or(tag.Name, tag.Series)
 			tag.Series = tag.Name
+		} else if in.Unique { // A redriven job is no longer dead, so dropping it would lose it.
+			tag.Key = cmp.Or(tag.Key, tag.Name)
 		}
 		if len(o.Name) > 0 && t.err == nil {
 			t.err = t.applyCutoffs(&tag, offset, &o)

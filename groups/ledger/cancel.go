@@ -42,7 +42,7 @@ func (l *Ledger) Cancel(
 	for hash := range byName {
 		found = slices.AppendSeq(found, l.names.find(hash, 0))
 		if l.rules.IsUnique {
-			for n := range l.names.find(voided(hash), 0) {
+			for n := range l.names.find(redriven(hash), 0) {
 				found = append(found, name{hash, n.offset, n.at})
 			}
 		}

@@ -25,9 +25,9 @@ type name struct {
 	at     batch.UnixMs
 }
 
-// voided returns the hash under which a unique queue indexes a void record, so that a search for
-// duplicates does not find it.
-func voided(hash uint64) uint64 { return ^hash }
+// redriven returns the hash under which a unique queue indexes a redriven record, so that a search
+// for duplicates does not find it.
+func redriven(hash uint64) uint64 { return ^hash }
 
 func (n name) compare(other name) int {
 	return cmp.Or(cmp.Compare(n.hash, other.hash), cmp.Compare(n.offset, other.offset))
@@ -135,7 +135,7 @@ func (l *Ledger) AddNames(o Offer) {
 		}
 		hash := t.Name
 		if l.rules.IsUnique && t.Series == 0 {
-			hash = voided(hash)
+			hash = redriven(hash)
 		}
 		run = append(run, name{hash, t.Offset, t.At})
 		if t.CancelledBelow > 0 && t.Offset >= l.next {

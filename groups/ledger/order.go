@@ -20,8 +20,8 @@ type Inspection struct {
 	Keys  bool // Tag.Key of every record with a key
 	Names bool // Tag.Name of every record with a schedule ID
 	Lanes bool // Tag.Lane of every record with a key
-	// Unique sets Tag.Series and Tag.Name to the same value in every record that has either. A void
-	// record has no Series.
+	// Unique sets Tag.Series and Tag.Name to the same value in every delivery that has either. A
+	// redriven record has no Series, and its Name is its Key unless it has another.
 	Unique bool
 }
 

@@ -99,8 +99,6 @@ func TestHistories(t *testing.T) {
 			"replace; put x 1 2 rule=r until=50; job x 0; put y 20 21 rule=q; job y 0; ok x 30 gh; ok y 30 gh", 1,
 		},
 
-		{"a redriven duplicate", "unique;" + x + y + "fail x 5 g; ok x 5 h; ok y 30 gh", 0},
-		{"two redriven jobs drop each other", "unique;" + x + y + "fail x 5 g; ok x 5 h; fail y 30 g; ok y 30 h", 2},
 		{"a duplicate of a finished job", "unique;" + x + y + "ok x 5 gh; ok y 30 h", 2},
 		{"a duplicate of a cancelled job", "unique;" + x + "cancel - 10 11;" + y + "ok y 30 h", 2},
 		{"a duplicate in another partition", "unique; put x 1 2; job x 1;" + y + "ok x 30 gh; ok y 30 h", 2},

@@ -201,14 +201,6 @@ func isDuplicate(order []placed, r placed, j Job, g Group) bool {
 			if isAhead && !p.wasFinishedBy(r.Invoked, first, g) {
 				return true
 			}
-			// After an attempt, j may have died, and its redriven copy is behind all other jobs.
-			metCopy := func(a Attempt) bool {
-				return a.Run == j.Run && a.Group == g.Name && !p.wasFinishedBy(a.Began, first, g)
-			}
-			isRival := first.Partition == j.Partition && p.hasSucceeded(first, g)
-			if isRival && slices.ContainsFunc(r.attempts, metCopy) {
-				return true
-			}
 		}
 	}
 	return false

@@ -26,8 +26,8 @@ them, unless --all-groups is given. Consumers outside share groups always see th
 The group stores the progress of the redrive, so you can interrupt the command and run it again. No
 record is sent twice, unless a request fails for a topic that has message IDs disabled. The command
 handles only the dead letters that exist when it starts, so a record that fails again is left for
-the next run. The dead letters remain in the dead-letter topic. A unique queue drops a redriven job
-while another with its schedule ID is unfinished.
+the next run. The dead letters remain in the dead-letter topic. A unique queue runs the redriven
+jobs of one schedule ID in turn, and drops none. A new job with that ID can run beside them.
 
 --key, --dead-from, --dead-to, --topic, --partition and --offset select some of the dead jobs. The
 last three refer to the original record, as chronos share jobs shows it. The other dead jobs stay,
