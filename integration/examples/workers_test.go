@@ -46,6 +46,9 @@ func startWorker(t *testing.T, q quickStart, urls ...string) (*exec.Cmd, *bufio.
 	program, file, _ := strings.Cut(q.worker, " ")
 	cmd := exec.CommandContext(ctx, program, file)
 	cmd.Dir, cmd.Env = filepath.Join(root, q.dir()), append(os.Environ(), "BROKER_URLS="+strings.Join(urls, ","))
+	if len(urls) > 1 { // Only the imitated brokers have users.
+		cmd.Env = append(cmd.Env, "BROKER_LOGIN=ann:pä:ss")
+	}
 	output, err := cmd.StdoutPipe()
 	if err == nil {
 		cmd.Stderr = cmd.Stdout
@@ -69,8 +72,12 @@ func TestWorkerPages(t *testing.T) {
 	forEachWorker(t, func(t *testing.T, q quickStart) {
 		server := harness.Start(t, harness.Options{})
 		cmd, output := startWorker(t, q, "http://"+server.HTTPAddr())
-		if got, code := awaitExit(cmd, output); code != 1 || !strings.Contains(got, "quickstart-mails") {
-			t.Errorf("without its queue, the worker exited with %d, and printed\n%s", code, got)
+		first, _ := output.ReadString('\n') // The comparison shows an early end.
+		if err := cmd.Process.Signal(syscall.SIGINT); err != nil {
+			t.Error(err)
+		}
+		if got, code := awaitExit(cmd, output); code != 0 || !strings.Contains(first, "quickstart-mails") {
+			t.Errorf("without its queue, the worker exited with %d, and printed\n%s", code, first+got)
 		}
 
 		blocks := consoleBlock.FindAllStringSubmatch(section(t, "A worker over HTTP"), -1)
@@ -107,6 +114,9 @@ func TestWorkersOutlastTrouble(t *testing.T) {
 		var polls, extensions, completions atomic.Int32
 		running := make(chan struct{})
 		sound := func(w http.ResponseWriter, r *http.Request) {
+			if user, password, _ := r.BasicAuth(); user != "ann" || password != "pä:ss" {
+				t.Errorf("the worker logs in as %q with %q", user, password)
+			}
 			var body struct{ Receipt string }
 			err := json.NewDecoder(r.Body).Decode(&body)
 			switch route := path.Base(r.URL.Path); {

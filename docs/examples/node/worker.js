@@ -6,6 +6,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 const URLS = (process.env.BROKER_URLS || "http://127.0.0.1:8080").split(",");
 const QUEUE = "quickstart-mails";
 const CONCURRENCY = 4;
+const LOGIN = Buffer.from(process.env.BROKER_LOGIN ?? "").toString("base64");
+const HEADERS = { "Content-Type": "application/json", ...(LOGIN ? { Authorization: `Basic ${LOGIN}` } : {}) };
 let broker = 0;
 let stopping = false;
 
@@ -21,11 +23,12 @@ async function handle(job, signal) {
 async function post(route, body) {
   for (let next = broker; !(stopping && route === "receive"); broker = next) {
     const [status, text] = await fetch(`${URLS[next]}/v1/shares/${QUEUE}/${route}`, {
-      method: "POST", headers: { "Content-Type": "application/json" },
+      method: "POST", headers: HEADERS,
       body: JSON.stringify(body), signal: AbortSignal.timeout(10_000),
     }).then(async (r) => [r.status, await r.text()]).catch((e) => [503, e.cause ?? e]);
     if (status === 200) return JSON.parse(text);
-    if (status < 500 && status !== 429) throw new Error(`${route}: ${status} ${text}`);
+    const awaitsQueue = status === 404 && route === "receive";
+    if (status < 500 && status !== 429 && !awaitsQueue) throw new Error(`${route}: ${status} ${text}`);
     console.error(`${route} at ${URLS[next]}: ${text}; trying again`);
     next = (next + 1) % URLS.length;
     await sleep(1000);

@@ -1,6 +1,6 @@
 """A queue worker that pulls jobs over HTTP, with only the standard library."""
 
-import json, logging, os, signal, threading, time
+import base64, json, logging, os, signal, threading, time
 from concurrent.futures import ThreadPoolExecutor, as_completed, wait
 from http.client import HTTPException
 from typing import Any
@@ -9,6 +9,9 @@ from urllib.request import Request, urlopen
 
 URLS = (os.environ.get("BROKER_URLS") or "http://127.0.0.1:8080").split(",")
 QUEUE, CONCURRENCY = "quickstart-mails", 4
+HEADERS = {"Content-Type": "application/json"}
+if login := os.environ.get("BROKER_LOGIN"):
+    HEADERS["Authorization"] = "Basic " + base64.b64encode(login.encode()).decode()
 broker, stopping = 0, threading.Event()
 
 def handle(job: dict[str, Any], cancelled: threading.Event) -> None:
@@ -25,18 +28,19 @@ def post(route: str, **body: str) -> Any:
     while not (stopping.is_set() and route == "receive"):
         tried = broker
         url = f"{URLS[tried]}/v1/shares/{QUEUE}/{route}"
-        request = Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
+        request = Request(url, json.dumps(body).encode(), HEADERS)
         try:
             with urlopen(request, timeout=10) as response:
                 return json.load(response)
         except (OSError, HTTPException) as error:
-            if isinstance(error, HTTPError) and error.code < 500 and error.code != 429:
+            retried = (404, 429) if route == "receive" else (429,)  # The queue may not exist yet.
+            if isinstance(error, HTTPError) and error.code < 500 and error.code not in retried:
                 problem = f"{route}: {error.code} {error.read().decode()}"
                 if route == "receive":
                     raise RuntimeError(problem) from None
                 logging.error(problem)
                 return None
-            logging.warning("%s at %s: %s; trying again", route, URLS[tried], error)
+            logging.warning("%s: %s; trying again", url, error)
         broker = (tried + 1) % len(URLS)
         time.sleep(1)
     return {"jobs": []}
