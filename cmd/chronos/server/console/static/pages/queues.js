@@ -11,10 +11,11 @@ import { createQueueButton } from './queue_create.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 
-/** @param {{paused?: boolean, state: string, http_workers?: number}} group */
-export function queueBadge({ paused, state, http_workers: httpWorkers }) {
+/** @param {{paused?: boolean, state: string, http_workers?: number, jobs?: Schemas['JobCounts']}} group */
+export function queueBadge({ paused, state, http_workers: httpWorkers, jobs }) {
   if (paused) return ui.badge('Paused', 'warn');
-  return state === 'Stable' || httpWorkers ? ui.badge('Active', 'good') : ui.badge('No workers');
+  if (state === 'Stable' || httpWorkers) return ui.badge('Active', 'good');
+  return ui.badge('No workers', jobs?.ready ? 'warn' : 'plain');
 }
 
 export const brakeBadge = () => ui.badge('Endpoint down', 'bad');
