@@ -235,7 +235,7 @@ func (x teams) testAudit() {
 // throttleShop makes 200 requests of shop wait for its fetch quota, and exceeds its mutation quota too.
 func (x teams) throttleShop() {
 	x.fill("shop", 9)
-	x.run("admin", "quota set --user shop --fetch-rate 500 --mutation-rate 0.001")
+	x.run("admin", "quota set --user shop --fetch-rate 600 --mutation-rate 0.001")
 	x.expect("shop", `POST /v1/topics {"topic":"shop.events"}`, 200, "")
 	x.expect("shop", "GET /v1/topics/shop.q/records/0/0", 200, "")
 	x.expect("shop", "GET /v1/topics/shop.q/records/0/0", 429, "")
