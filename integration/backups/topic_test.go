@@ -149,7 +149,7 @@ func TestTopicRestoreSurvivesKills(t *testing.T) {
 			t.Parallel()
 			w := attach(t, prepare(t, size))
 			o, wire := backUpOrders(w), newTripwire(t, w.Broker(1))
-			args := []string{"topic", "restore", "orders", o.location, "--as", "copy", "--rate=4MiB"}
+			args := []string{"topic", "restore", "orders", o.location, "--as", "copy", "--move-queues", "--rate=4MiB"}
 
 			wire.interrupt(w, args, "/partitions", 1)
 			wantOutput(w, "aborted the restore", "topic", "restore", "copy", "--abort", bootstrap(w.Cluster))
@@ -186,7 +186,7 @@ func TestManyRestoredTopicsShareRaftGroups(t *testing.T) {
 	w := attach(t, prepare(t, 3))
 	o := backUpOrders(w)
 	restore := func(n int, flags ...string) command {
-		args := []string{"topic", "restore", "orders", o.location, "--as", fmt.Sprint("copy", n)}
+		args := []string{"topic", "restore", "orders", o.location, "--as", fmt.Sprint("copy", n), "--move-queues"}
 		return spawn(t, nil, slices.Concat(args, flags, []string{"--http", w.Broker(1).HTTPAddr()})...)
 	}
 	var all []command

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinators"
 	"github.com/chronosdb/chronosdb/replication"
@@ -23,11 +22,6 @@ type topicRestores struct {
 func (r topicRestores) RestorePosition(
 	ctx context.Context, topic metadata.TopicID, p *groups.Position, configs map[string]string,
 ) error {
-	image := r.Image()
-	// The command of version 0.4.0 sends these positions for a copy too.
-	if t := image.IncomingByID(topic); p.IsShare && t != nil && originalOf(image, t) != nil {
-		return httpapi.ErrCopy
-	}
 	err := r.coordinators.RestorePosition(ctx, topic, p)
 	if err != nil || len(configs) == 0 || r.Image().Group(string(p.Group)) != nil {
 		return err
@@ -42,11 +36,6 @@ func (r topicRestores) RestorePosition(
 			}
 			return set, nil
 		}, false)
-}
-
-// originalOf returns the topic of which an unfinished restore is a copy, or nil.
-func originalOf(image *metadata.Image, t *metadata.Topic) *metadata.Topic {
-	return image.TopicByID(t.Restore.Source)
 }
 
 // AbortTopicRestore also removes the positions that the restore has stored.
@@ -73,7 +62,7 @@ func topicRestoreReading(image *metadata.Image) condition.Reading {
 		r.Level = condition.Near
 		r.Summary = "deliveries and retention are held after the restore of " + namesOf(held)
 		r.Remedy = "check the restored data, and then run: chronos restore finish --topic " + held[0].Name
-		if original := originalOf(image, held[0]); original != nil {
+		if original := image.TopicByID(held[0].Restore.Source); original != nil {
 			r.Remedy += "; or delete it, if it is only a copy of " + original.Name + " to look at"
 		}
 	} else if incoming := image.Incoming(); len(incoming) > 0 {

@@ -63,7 +63,7 @@ func NewTopicRestore(c clock.Clock) *cobra.Command {
 	flags.BoolVar(&r.o.SkipsGroups, "no-groups", false,
 		"leave out the positions of consumer groups and share groups")
 	flags.BoolVar(&r.o.MovesQueues, "move-queues", false,
-		"with --as, let the share groups go on in the new topic, if the original is not on this server")
+		"with --as, let the share groups go on in the new topic, and run its unfinished jobs")
 	flags.Var(flagvalue.RateLimit(&r.o.Rate), "rate",
 		"the most bytes per second to send to the server, or unlimited")
 	flags.Var(flagvalue.Duration(&r.timeout, time.Second, 24*time.Hour), "timeout",

@@ -112,10 +112,6 @@ type RestoredPosition struct {
 	Configs map[string]string `json:"configs,omitempty"`
 }
 
-// ErrCopy is why a share group gets no position in a topic that is restored under another name.
-// HTTP workers get the jobs of every topic in which their group has one.
-var ErrCopy = errors.New("its workers would run the jobs of this copy again")
-
 // PositionOutcome is the response to a RestoredPosition.
 type PositionOutcome struct {
 	// Skipped is the reason why the group cannot take the position, if it cannot.
@@ -393,7 +389,7 @@ func restorePosition(c *call) (any, error) {
 		return nil, err
 	}
 	err := c.Restores.RestorePosition(c.ctx, r.TopicID, &r.Position, r.Configs)
-	if errors.Is(err, groups.ErrTypeChanged) || errors.Is(err, ErrCopy) {
+	if errors.Is(err, groups.ErrTypeChanged) {
 		return PositionOutcome{Skipped: err.Error()}, nil
 	} else if err == nil {
 		c.audit("position of a group restored", zap.String("topic", c.topicInPath()),

@@ -140,7 +140,7 @@ func (s *source) read(
 func (r *Result) asCopy(all []httpapi.RestoredPosition) (kept []httpapi.RestoredPosition) {
 	for _, p := range all {
 		if p.IsShare {
-			r.noteSkipped(string(p.Group), httpapi.ErrCopy.Error())
+			r.noteSkipped(string(p.Group), "its workers would run the jobs of this copy again; see --move-queues")
 		} else {
 			kept = append(kept, p)
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup/topicrestore"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
-	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
 )
@@ -234,7 +233,7 @@ func TestQueueMovesToAnotherServer(t *testing.T) {
 	worker.Close()
 	n.produce(producer, 0, "open")
 	m, s := n.backUp()
-	if r := other.restore(m, s); len(r.Groups) > 0 || !strings.Contains(r.Notes[0], httpapi.ErrCopy.Error()) {
+	if r := other.restore(m, s); len(r.Groups) > 0 || !strings.Contains(r.Notes[0], "--move-queues") {
 		t.Errorf("a copy has the groups %v; %v", r.Groups, r.Notes)
 	}
 	o := other.options()
@@ -254,18 +253,6 @@ func TestACopyGivesWorkersNoJobs(t *testing.T) {
 	n := startNode(t)
 	n.run("queue create orders --partitions 1")
 	n.produce(n.client(), 0, "pay")
-	n.intercept = func(path string, body, into any) error {
-		if p, ok := body.(httpapi.Publication); ok { // An older command sends the position.
-			var outcome httpapi.PositionOutcome
-			n.must(n.send(httpapi.TopicRestorePath("copy")+"/groups", httpapi.RestoredPosition{
-				TopicID: p.TopicID, Position: groups.Position{Group: []byte("orders"), IsShare: true},
-			}, &outcome))
-			if outcome.Skipped != httpapi.ErrCopy.Error() {
-				t.Errorf("the server has taken the position: %+v", outcome)
-			}
-		}
-		return n.send(path, body, into)
-	}
 	n.restore(n.backUp())
 	n.run("restore finish --overdue deliver --topic copy")
 	var got httpapi.Received
