@@ -95,10 +95,11 @@ func (e *exploration) explore(t *testing.T, all []uint64, ops int) {
 	}
 }
 
-// runChunk runs histories in a process of their own.
+// runChunk runs histories in a process of their own. Its timeout only ends a hang: the gate runs simulations at a
+// low priority, so they may get almost no CPU time for many minutes.
 func (e *exploration) runChunk(ctx context.Context, chunk []uint64, ops int) (totals, error) {
 	list := strings.Trim(strings.ReplaceAll(fmt.Sprint(chunk), " ", ","), "[]")
-	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^"+e.test+"$", "-test.v", "-test.timeout=5m",
+	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^"+e.test+"$", "-test.v", "-test.timeout=25m",
 		fmt.Sprintf("-%s.seed=%s", e.flags, list), fmt.Sprintf("-%s.ops=%d", e.flags, ops))
 	cmd.Args = append(cmd.Args, "-wholecluster.faults="+*fleetFaults, fmt.Sprint("-wholecluster.trace=", *fleetTrace))
 	out, err := cmd.CombinedOutput()
