@@ -216,7 +216,7 @@ func (l *crl) coversIssuerOf(c *x509.Certificate, trusted []*x509.Certificate) b
 // lists that have all its entries, as when the CA has a new key or divides its list anew.
 func (l *crl) isKeptBy(others []*crl, authorities []*x509.Certificate) bool {
 	signer := l.signer.Load()
-	var heirs []*crl
+	var later []*crl
 	for _, o := range others {
 		hasSameKey := o.mayName(l.issuer, l.keyID)
 		isOfSameCA := hasSameKey
@@ -229,11 +229,11 @@ func (l *crl) isKeptBy(others []*crl, authorities []*x509.Certificate) bool {
 		case hasSameKey && bytes.Equal(o.part, l.part):
 			return true
 		case isOfSameCA:
-			heirs = append(heirs, o)
+			later = append(later, o)
 		}
 	}
 	for serial := range l.serials {
-		if !slices.ContainsFunc(heirs, func(o *crl) bool { return o.serials[serial] }) {
+		if !slices.ContainsFunc(later, func(o *crl) bool { return o.serials[serial] }) {
 			return false
 		}
 	}

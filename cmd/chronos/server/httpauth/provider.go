@@ -291,7 +291,7 @@ func (p *provider) verify(
 	case hasParty && party != p.o.ClientID:
 		return nil, fmt.Errorf("it was issued to the client %.200q", party)
 	case !hasParty && slices.ContainsFunc(verified.Audience, isForeign):
-		// With azp, the issuer vouches for the others. ZITADEL lists all clients of a project.
+		// With azp, other audiences are accepted, because ZITADEL lists all clients of a project.
 		return nil, fmt.Errorf("it has no azp, and an untrusted audience among %.200q", verified.Audience)
 	case verified.Subject == "":
 		return nil, errors.New("it has no sub")
