@@ -193,10 +193,11 @@ func (n *Node) EachGroup(visit func(groups.GroupStats)) {
 	n.monitor.mu.Lock()
 	lags := n.monitor.mu.lags
 	n.monitor.mu.Unlock()
+	now := n.o.Replicas.Clock().Elapsed()
 	n.o.Groups.EachGroup(func(g groups.GroupStats) {
 		if g.IsShare {
 			g.ShareLags, g.OffsetCount = lags[g.ID], max(g.OffsetCount, len(lags[g.ID]))
-			g.Members += n.HTTPWorkers(g.ID)
+			g.Members += n.httpWorkers.update(g.ID, nil, now)
 		}
 		visit(g)
 	})
