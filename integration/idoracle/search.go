@@ -23,6 +23,7 @@ type continuation int
 
 const (
 	startsAfresh continuation = iota
+	changesTimes              // It voids like a new record, but inherits the count.
 	mayContinue
 	continues
 )
@@ -113,10 +114,15 @@ func (s *search) extend(order []placed, rest []*fact) bool {
 }
 
 func (s *search) continuationOf(f *fact, order []placed) continuation {
-	if f.Rule == "" || len(order) == 0 || order[len(order)-1].Rule != f.Rule {
+	if f.Rule == "" || len(order) == 0 || order[len(order)-1].Rule == "" {
 		return startsAfresh
 	}
 	last := order[len(order)-1]
+	if last.Rule != f.Rule && f.wasSeen() {
+		return changesTimes
+	} else if last.Rule != f.Rule {
+		return mayContinue // If its count leaves no run, it ends the record and voids nothing.
+	}
 	wasPending := last.continuation == startsAfresh && f.deadline < last.PendingUntil
 	if wasPending && last.deadline < f.Invoked {
 		return continues

@@ -97,8 +97,9 @@ func (r *run) schedule(rng *rand.Rand, s *step) {
 	switch roll := rng.IntN(100); {
 	case r.has(recurrence) && chance(rng, 30):
 		count := []int{2, 5, 5}[rng.IntN(3)]
-		s.Rule, s.pendingFor = runInterval.String(), time.Duration(count)*runInterval
-		s.schedule["every"], s.schedule["count"] = runInterval.String(), fmt.Sprint(count)
+		every := []time.Duration{runInterval, runInterval, runInterval * 3 / 4}[rng.IntN(3)]
+		s.Rule, s.pendingFor = every.String(), time.Duration(count)*every
+		s.schedule["every"], s.schedule["count"] = every.String(), fmt.Sprint(count)
 		return
 	case roll < 15:
 		return // An ID needs no delay.
