@@ -181,7 +181,9 @@ func (x teams) testRefusedQueues() {
 	const declare = `POST /v1/queues {"name":"small.old","partitions":1}`
 	x.expect("small", declare, 200, "")
 	x.run("admin", "quota set --user small --mutation-rate 0.001")
-	x.expect("small", `POST /v1/topics {"topic":"small.a"}`, 200, "")
+	// Its dead-letter topic uses up the quota, which must not leave half a queue.
+	x.expect("small", `POST /v1/queues {"name":"small.a","partitions":1}`, 200, "")
+	x.expect("small", "GET /v1/topics/small.a", 200, "")
 	x.expect("small", `POST /v1/topics {"topic":"small.b"}`, 429, "controller_mutation_rate")
 	refuse(1, 429, "controller_mutation_rate")
 	x.expect("small", declare, 200, "")

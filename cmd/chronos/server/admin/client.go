@@ -41,6 +41,9 @@ var versions = map[kmsg.Key]int16{
 	kmsg.ShareGroupDescribe: 1, kmsg.DescribeShareGroupOffsets: 0, kmsg.AlterShareGroupOffsets: 0,
 }
 
+// createTopicsOnCredit is the last version that the mutation quota charges, but never refuses.
+const createTopicsOnCredit = 5
+
 // Options configures a Node. Only Authorizer may be nil.
 type Options struct {
 	Replicas *replication.Manager
@@ -80,7 +83,9 @@ type Client struct {
 	n      *Node
 	caller audit.Client
 	wait   time.Duration // for another broker
-	mu     struct {
+	// isAdmitted is set if the mutation quota is checked once for several steps.
+	isAdmitted bool
+	mu         struct {
 		lockorder.Mutex[lockorder.Leaf]
 		unreachable map[int32]bool
 	}
@@ -209,6 +214,9 @@ func (c *Client) local() brokerClient { return c.at(c.n.o.Replicas.NodeID()) }
 // Request implements kmsg.Requestor.
 func (b brokerClient) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
 	r.SetVersion(versions[kmsg.Key(r.Key())])
+	if b.c.isAdmitted && r.Key() == kmsg.CreateTopics.Int16() {
+		r.SetVersion(createTopicsOnCredit)
+	}
 	caller, body := b.c.caller, r.AppendTo(nil)
 	if b == b.c.local() {
 		response, err := b.c.n.o.Kafka(ctx,

@@ -16,7 +16,7 @@ func (c *Client) CreateQueue(ctx context.Context, q *queue.Creation) (*queue.Pla
 	defer cancel()
 	plan, err := q.Run(ctx, c.n.o.Clock, func() (service.Cluster, error) {
 		attempt := c.n.As(c.caller) // It has forgotten which brokers were unreachable.
-		attempt.wait = changeWait
+		attempt.wait, attempt.isAdmitted = changeWait, q.Admit != nil
 		return direct{c: attempt}, nil
 	})
 	if err == nil {
