@@ -54,7 +54,7 @@ func newRoot() *cobra.Command {
 	group("Basics", newServe(), commands.NewProduce(c), commands.NewConsume(c), schedule.New(c))
 	topic := commands.NewTopic(c)
 	topic.AddCommand(backup.NewTopicRestore(c))
-	group("Topics and consumers", topic, commands.NewGroup(c), commands.NewTxn(c))
+	group("Topics and consumers", topic, commands.NewGroup(c), commands.NewTxn(c), newRelay(c))
 	group("Job queues", queue.New(c), queue.NewShare(c))
 	group("Operations", apply.New(c), cluster.New(c), backup.New(c), backup.NewRestore(c),
 		commands.NewClock(c))

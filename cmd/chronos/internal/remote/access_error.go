@@ -48,7 +48,7 @@ func (c *credentials) howToAdd(flags string) string {
 		return fmt.Sprintf("run chronos profile set %s again, with %s", c.profile, flags)
 	default:
 		return "create a profile with chronos profile set NAME --bootstrap LIST " + flags +
-			", and pass --profile NAME"
+			", and pass " + cmp.Or(c.flag, "--profile") + " NAME"
 	}
 }
 

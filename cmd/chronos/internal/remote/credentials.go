@@ -30,6 +30,7 @@ type credentials struct {
 	profile.Security
 	profile  string // the name of the profile that has the settings, if any
 	withheld string // the name of a profile that was not used because it has other addresses
+	flag     string // takes the name of a profile, if that is not --profile
 	tls      *tls.Config
 	password string
 }

@@ -1,0 +1,105 @@
+package relay
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+)
+
+const (
+	// The position topic has records with these keys. A session begins with a barrier.
+	positionKey, barrierKey = "position", "barrier"
+	positionFormat          = 1
+	// The search for the position reads this many offsets, and then this many times as many.
+	searchFactor = 16
+)
+
+// identity changes when a topic is created again, or its cluster is restored.
+type identity struct {
+	Cluster string `json:"cluster"`
+	Topic   string `json:"topic"`
+}
+
+// mark is the place up to which one partition of the source is copied.
+type mark struct {
+	Next int64 `json:"next"`
+	// Epoch and Sum are the leader epoch and the checksum of the record before Next, or -1 and 0.
+	Epoch int32  `json:"epoch"`
+	Sum   uint32 `json:"sum"`
+}
+
+// markAt returns a mark that knows nothing about the record before it.
+func markAt(offset int64) mark { return mark{Next: offset, Epoch: -1} }
+
+// position is the progress of a route, as it is stored in the target.
+type position struct {
+	Format int      `json:"format"`
+	Source identity `json:"source"`
+	// Resumed counts the uses of --resume, so that each of its codes works once.
+	Resumed int    `json:"resumed"`
+	Marks   []mark `json:"partitions"`
+}
+
+// fit adapts a position to the source as it is now. It fails if the source was replaced, unless the
+// operator has agreed to resume.
+func (p position) fit(source topic, resumes bool) (position, error) {
+	now, partitions, first := source.identity(), len(source.leaders), int64(0)
+	hadNoID := p.Source.Topic == topic{}.identity().Topic
+	isNew := p.Source.Topic != now.Topic && (!hadNoID || p.Source.Cluster != now.Cluster)
+	switch {
+	case p.Format == 0 || isNew && resumes:
+		p.Marks, first = nil, service.Earliest
+	case resumes:
+		p.Marks = p.Marks[:min(len(p.Marks), partitions)]
+	case isNew:
+		return p, errors.New("the source topic was created again, or belongs to another cluster, which " +
+			"needs its own --name; to copy it from its start")
+	case p.Source.Cluster != now.Cluster || partitions < len(p.Marks):
+		return p, errors.New("the source was restored, and may lack or repeat records; to go on")
+	}
+	added := slices.Repeat([]mark{markAt(first)}, partitions-len(p.Marks))
+	p.Format, p.Source, p.Marks = positionFormat, now, slices.Concat(p.Marks, added)
+	return p, nil
+}
+
+// load returns the last committed position before a barrier, or the zero value if there is none.
+// Reading the barrier proves that the broker has every earlier transaction.
+func (s *session) load(ctx context.Context, barrier int64) (p position, _ error) {
+	t := s.w.topics[s.id]
+	l := link{broker(s.w.client, t.leaders[0].broker), s.id, t}
+	starts, err := l.offsets(ctx, []*cursor{{}}, service.Earliest)
+	start, ok := starts[0]
+	if err != nil || !ok {
+		return p, errors.Join(err, kerr.OffsetNotAvailable)
+	}
+	var value []byte
+	for span, from := int64(1), barrier; value == nil && from > start; {
+		span *= searchFactor
+		from = max(start, barrier-span)
+		for c := (&cursor{mark: markAt(from)}); c.Next <= barrier; {
+			_, err := l.fetch(ctx, []*cursor{c}, routeBytesMin, func(r record) error {
+				if !r.isSkipped && string(r.key) == positionKey {
+					value = append([]byte{}, r.value...)
+				}
+				return nil
+			})
+			if err := errors.Join(err, c.err); err != nil {
+				return p, err
+			}
+		}
+	}
+	const remedy = "to copy the source from its start, delete that topic"
+	switch {
+	case value == nil && start > 0:
+		return p, errors.New("the position was deleted; " + remedy)
+	case value != nil && (json.Unmarshal(value, &p) != nil || p.Format != positionFormat):
+		return p, fmt.Errorf("%.80q is corrupt, or from a newer relay; %s", value, remedy)
+	}
+	return p, nil
+}

@@ -1,0 +1,214 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
+	"github.com/chronosdb/chronosdb/log/base/task"
+)
+
+// This file reads the metadata of both clusters, and creates the topics that the target lacks.
+
+const (
+	watchInterval = time.Second
+	watchTimeout  = 5 * time.Second
+)
+
+var quickRetries = []kgo.Opt{
+	kgo.RequestRetries(3), kgo.MetadataMinAge(backoffMin), kgo.DisableClientMetrics(),
+	kgo.RetryBackoffFn(func(int) time.Duration { return backoffMin }),
+}
+
+type leader struct{ broker, epoch int32 }
+
+// topic is what a cluster's metadata says about a topic. cluster is empty without a response.
+type topic struct {
+	cluster string
+	id      [16]byte // zero before Kafka 2.8
+	leaders []leader // by partition
+	err     error
+}
+
+func (t topic) identity() identity { return identity{t.cluster, hex.EncodeToString(t.id[:])} }
+
+func (t topic) isMissing() bool { return errors.Is(t.err, kerr.UnknownTopicOrPartition) }
+
+// view is the state of a route's topics.
+type view struct {
+	at             time.Duration // before the first request
+	source, target topic
+	written        map[string]topic // all topics of the target, by name
+	sourceDown     time.Duration    // how long the source has failed
+}
+
+// describe returns an entry for each name. It creates no topic.
+func describe(ctx context.Context, client *kgo.Client, names ...string) map[string]topic {
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	response, err := service.Metadata(ctx, client, names...)
+	all := map[string]topic{}
+	for _, name := range names {
+		all[name] = topic{err: cmp.Or[error](err, kerr.LeaderNotAvailable)}
+	}
+	if err != nil {
+		return all
+	}
+	for _, described := range response.Topics {
+		name := *cmp.Or(described.Topic, new(""))
+		t := topic{
+			cluster: cmp.Or(*cmp.Or(response.ClusterID, new("")), "unknown"), id: described.TopicID,
+			leaders: make([]leader, len(described.Partitions)),
+			err:     service.Refused("describe topic", name, described.ErrorCode, nil),
+		}
+		for _, p := range described.Partitions {
+			if uint(p.Partition) < uint(len(t.leaders)) {
+				t.leaders[p.Partition] = leader{p.Leader, p.LeaderEpoch}
+			}
+		}
+		if t.isMissing() {
+			t.err = service.Codef(kerr.UnknownTopicOrPartition, "topic %s does not exist", name)
+		}
+		if t.err != nil || len(t.leaders) > 0 {
+			all[name] = t
+		}
+	}
+	return all
+}
+
+func (r *route) writtenTopics() []string {
+	if r.o.RejectedTopic == "" {
+		return []string{r.Target, r.id}
+	}
+	return []string{r.Target, r.id, r.o.RejectedTopic}
+}
+
+// watch publishes a view and the source's end offsets at each interval, until ctx ends.
+func (r *route) watch(ctx context.Context) error {
+	hasAnswered, sourceSeen := map[subject]bool{}, r.o.Clock.Elapsed()
+	note := func(side subject, c Cluster, t topic) error {
+		hasAnswered[side] = hasAnswered[side] || t.cluster != ""
+		if t.err == nil || side == aboutTarget && t.isMissing() {
+			r.status.set(about{subject: side}, nil)
+			return nil
+		}
+		isFinal, err := c.Explain(ctx, t.err)
+		if err = fmt.Errorf("%s: %w", side, err); isFinal && !hasAnswered[side] {
+			return err
+		} else if ctx.Err() == nil {
+			r.status.set(about{subject: side}, err)
+		}
+		return nil
+	}
+	for ok := true; ok; ok = task.Sleep(r.o.Clock, watchInterval, ctx.Done()) {
+		v := view{at: r.o.Clock.Elapsed(), source: describe(ctx, r.from, r.Source)[r.Source]}
+		v.written = describe(ctx, r.to, r.writtenTopics()...)
+		v.target = v.written[r.Target]
+		if v.source.cluster != "" && v.source.cluster == v.target.cluster && r.o.feedsItself(r.Route) {
+			// Clusters from one template can have the same ID, but their topics do not.
+			if twin := describe(ctx, r.to, r.Source)[r.Source]; twin.cluster == "" {
+				continue
+			} else if twin.id == v.source.id {
+				return r.errFeedsItself()
+			}
+		}
+		err := cmp.Or(note(aboutSource, r.o.From, v.source), note(aboutTarget, r.o.To, v.target))
+		if err != nil {
+			return err
+		}
+		if v.sourceDown = v.at - sourceSeen; v.source.err == nil {
+			v.sourceDown, sourceSeen = 0, v.at
+		}
+		select {
+		case <-r.views:
+		default:
+		}
+		if r.views <- v; v.source.err == nil {
+			r.measureLag(ctx)
+		}
+	}
+	return nil
+}
+
+func (r *route) measureLag(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	ends, _ := kadm.NewClient(r.from).ListEndOffsets(ctx, r.Source) // Fetchers report failures.
+	ends.Each(func(end kadm.ListedOffset) {
+		if end.Err == nil {
+			r.status.noteEnd(end.Partition, end.Offset, r.o.Clock.Now())
+		}
+	})
+}
+
+// update replaces v with a later view. It keeps the last known source through a short outage, and
+// returns errRejoin after a long one, or if the source is another cluster.
+func (v *view) update(later view) error {
+	if later.source.err != nil {
+		later.source = v.source
+	}
+	if later.source.cluster != v.source.cluster || later.sourceDown > yieldAfter {
+		return errRejoin
+	}
+	*v = later
+	return nil
+}
+
+// createTopics creates the topics that the route writes, unless they exist.
+func (r *route) createTopics(ctx context.Context, v view) error {
+	for _, name := range r.writtenTopics() {
+		if t := v.written[name]; t.err == nil {
+			continue
+		} else if !t.isMissing() {
+			return fmt.Errorf("target: %w", t.err)
+		}
+		partitions, settings := int32(1), map[string]*string{}
+		switch name {
+		case r.id: // Compaction skips the active segment. Some hosted services allow no smaller one.
+			settings["cleanup.policy"], settings["segment.bytes"] = new("compact"), new("52428800")
+		case r.Target:
+			partitions = int32(len(v.source.leaders))
+		default:
+			settings["retention.ms"], settings["retention.bytes"] = new("-1"), new("-1")
+			settings["cleanup.policy"], settings["max.message.bytes"] = new("delete"), new("8388608")
+		}
+		created, err := kadm.NewClient(r.to).CreateTopic(ctx, partitions, -1, settings, name)
+		if code, ok := errors.AsType[*kerr.Error](err); ok {
+			err = service.ErrorOf(code.Code, &created.ErrMessage)
+		}
+		if err == nil {
+			r.logger.Info("topic created", zap.String("topic", name), zap.Int32("partitions", partitions))
+		} else if !errors.Is(err, kerr.TopicAlreadyExists) {
+			return fmt.Errorf("target: cannot create topic %s: %w; see docs/kafka/beside.md", name, err)
+		}
+	}
+	q := configs.Query{Kind: configs.Topic, Keys: []string{"cleanup.policy"}}
+	found, _ := q.Get(ctx, r.to, r.id) // Without the permission, load notices a deleted position.
+	if policy := found[q.Keys[0]].Text; policy != "" && policy != "compact" {
+		return fmt.Errorf("target: retention would delete the position in topic %s; set its "+
+			"cleanup.policy to compact", r.id)
+	}
+	return nil
+}
+
+// isReplaced reports whether a topic was deleted, created again or restored since an earlier view.
+func isReplaced(earlier, later map[string]topic) bool {
+	return !maps.EqualFunc(earlier, later, func(a, b topic) bool {
+		return !b.isMissing() && (b.err != nil || a.identity() == b.identity())
+	})
+}
+
+// broker returns a connection that never repeats a request.
+func broker(client *kgo.Client, id int32) kmsg.Requestor { return client.Broker(int(id)) }
