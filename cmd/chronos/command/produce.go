@@ -136,6 +136,8 @@ const (
 	// retryPause is the time between retries. It is set as the minimum metadata age, because the
 	// client refreshes its metadata before each retry.
 	retryPause = time.Second
+	// unknownTopicRetries lasts some seconds. Kafka reports a topic as unknown while it creates it.
+	unknownTopicRetries = 12
 )
 
 // codecs are the values of --compression.
@@ -166,7 +168,7 @@ func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 	}
 	return []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), kgo.RecordPartitioner(remote.Partitioner{}),
-		kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(remote.RequestRetries),
+		kgo.ProducerBatchCompression(codec), kgo.UnknownTopicRetries(unknownTopicRetries),
 		kgo.RecordRetries(int(o.retries)), kgo.MetadataMinAge(retryPause),
 	}, nil
 }
@@ -210,7 +212,7 @@ func (o *produceCommand) run(
 		return err
 	}
 	defer largeClient.Close()
-	if err := largeClient.Ping(ctx); err != nil {
+	if err := remote.Ping(ctx, largeClient); err != nil {
 		return err // Fail early, because the producer would wait a long time for an unreachable server.
 	}
 	if err := o.checkPartition(ctx, largeClient, topic); err != nil {

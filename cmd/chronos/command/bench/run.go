@@ -84,7 +84,7 @@ func joinErrors(a, b error) error {
 func (r *run) connect(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
-	if err := client.Ping(ctx); err != nil {
+	if err := remote.Ping(ctx, client); err != nil {
 		return fmt.Errorf("%w; %w", err, remote.ErrNoBroker)
 	}
 	return nil

@@ -122,8 +122,8 @@ func (b Broker) diagnose(ctx context.Context, failure error) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
 	defer cancel()
-	hasSASL, err := b.probe(ctx, c.UsesTLS())
-	if hasSASL && !c.UsesSASL() {
+	offered, err := b.probe(ctx, c.UsesTLS())
+	if len(offered) > 0 && !c.UsesSASL() {
 		return accessErrorf("%s requires a SASL login; %s", b.Addr, c.loginRemedy())
 	}
 	if known := c.classify(b.Addr, err); err == nil || known != nil {
@@ -140,18 +140,21 @@ func (b Broker) diagnose(ctx context.Context, failure error) error {
 	}
 }
 
-// probe connects without a login, and reports whether the listener offers a SASL mechanism.
-func (b Broker) probe(ctx context.Context, useTLS bool) (hasSASL bool, _ error) {
+// probe connects without a login, and returns the SASL mechanisms that the listener offers.
+func (b Broker) probe(ctx context.Context, useTLS bool) (offered []string, _ error) {
 	anonymous := &credentials{tls: b.credentials.tls}
 	anonymous.TLS = &useTLS
 	client, err := Broker{Addr: b.Addr, credentials: anonymous}.NewClient("chronos-bootstrap")
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer client.Close()
 	response, err := (&kmsg.SASLHandshakeRequest{Mechanism: "SCRAM-SHA-512"}).
 		RequestWith(ctx, client.SeedBrokers()[0])
-	return err == nil && response.ErrorCode != kerr.IllegalSaslState.Code, err
+	if err != nil || response.ErrorCode == kerr.IllegalSaslState.Code {
+		return nil, err
+	}
+	return response.SupportedMechanisms, nil
 }
 
 // explainDenial adds the remedy to an error that reports a missing ACL. It looks at the text,

@@ -216,7 +216,7 @@ func (t target) reachableBroker(ctx context.Context) (Broker, error) {
 			return b, err
 		}
 		defer client.Close()
-		if err := client.Ping(ctx); err != nil {
+		if err := Ping(ctx, client); err != nil {
 			return b, cmp.Or(b.diagnose(ctx, err), err)
 		}
 		return b, nil

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
@@ -33,10 +34,12 @@ type credentials struct {
 	flag     string // takes the name of a profile, if that is not --profile
 	tls      *tls.Config
 	password string
+	offered  *atomic.Int32 // the index of firstMechanism, which copies share
 }
 
 // load reads the files, and asks for the password if there is no file for it.
 func (c *credentials) load() (err error) {
+	c.offered = new(atomic.Int32)
 	switch c.tls, err = c.TLSConfig(); {
 	case err != nil:
 	case c.TokenFile != "":

@@ -44,7 +44,7 @@ func (b Broker) NewStreamClient(id string, more ...kgo.Opt) (*kgo.Client, error)
 		opts = append(opts, kgo.DialTLSConfig(b.credentials.tls))
 	}
 	if b.credentials.UsesSASL() {
-		opts = append(opts, kgo.SASL(b.credentials.mechanisms()...))
+		opts = append(opts, b.credentials.saslOptions()...)
 	}
 	if b.abort != nil {
 		opts = append(opts, kgo.WithHooks(accessWatcher(b)))
