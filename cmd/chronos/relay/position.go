@@ -79,7 +79,8 @@ func (s *session) load(ctx context.Context, barrier int64) (p position, _ error)
 		return p, errors.Join(err, kerr.OffsetNotAvailable)
 	}
 	var value []byte
-	for span, from := int64(1), barrier; value == nil && from > start; {
+	// Even the first barrier is read, so that a missing ACL shows now and not at a takeover.
+	for span, from := int64(1), barrier+1; value == nil && from > start; {
 		span *= searchFactor
 		from = max(start, barrier-span)
 		for c := (&cursor{mark: markAt(from)}); c.Next <= barrier; {

@@ -182,7 +182,7 @@ func (s *status) report(route Route, now time.Time) Report {
 	defer s.mu.Unlock()
 	r := Report{
 		Source: route.Source, Target: route.Target, Role: s.role, Copied: s.copied, Rejected: s.rejected,
-		Problems: append([]string{}, slices.Sorted(maps.Values(s.problems))...),
+		Problems: append([]string{}, slices.Compact(slices.Sorted(maps.Values(s.problems)))...),
 	}
 	for i, m := range s.marks {
 		p := s.partitions[int32(i)]

@@ -71,7 +71,9 @@ func fence(
 		}
 		return response.ErrorCode, nil
 	})
-	if err != nil && !errors.As(err, new(net.Error)) {
+	if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
+		err = fmt.Errorf("%w; grant Write on it, or accept duplicates with --at-least-once", err)
+	} else if err != nil && !errors.As(err, new(net.Error)) {
 		err = fmt.Errorf("%w; if the target cannot offer transactions, use --at-least-once", err)
 	}
 	return t, err
