@@ -205,4 +205,7 @@ func checkManifests(t *testing.T, p *controlPlane) {
 			"--filename", "rendered.yaml")
 		must(t, err)
 	}
+	_, err = p.run("kubectl", "create", "--dry-run=server", "--validate=strict", "--warnings-as-errors",
+		"--namespace", "valid", "--filename", absolute(t, "../../packaging/relay-kubernetes.yaml"))
+	must(t, err)
 }

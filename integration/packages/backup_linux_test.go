@@ -37,7 +37,7 @@ func TestUnits(t *testing.T) {
 	t.Parallel()
 	sandbox := inFile(t, "packaging/chronosdb.service", `(ProtectSystem=(?:.+\n)+)`)
 	units, err := filepath.Glob("../../packaging/chronosdb*.[st][ei]*")
-	if err != nil || len(units) != 4 {
+	if err != nil || len(units) != 5 {
 		t.Fatalf("the units are %v: %v", units, err)
 	}
 	dir, args := t.TempDir(), []string{"verify", "--man=no"}

@@ -1,0 +1,4 @@
+// Package besidekafka tests chronos relay between real servers and Apache Kafka. It runs the
+// commands and the ACLs of docs/kafka/beside.md and the examples in packaging, kills processes
+// under traffic, and restores backups. It needs Maven and Java 17, and runs with make relay.
+package besidekafka

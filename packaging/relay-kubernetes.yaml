@@ -1,0 +1,64 @@
+# An example of both relays, each with a standby. Set the image, the profiles and the topics, and run:
+#   kubectl create secret generic chronos-relay --from-file ca.crt --from-file relay.password
+#   kubectl apply --filename relay-kubernetes.yaml
+# After changing a profile or the Secret, run `kubectl rollout restart deployment chronos-relay`.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: chronos-relay
+data:
+  # A secure ChronosDB needs the same settings as Kafka.
+  profiles.yaml: |
+    profiles:
+      chronos:
+        bootstrap:
+          - chronosdb:9092
+      kafka:
+        bootstrap:
+          - kafka.example:9093
+        ca: /secrets/ca.crt
+        user: relay
+        password-file: /secrets/relay.password
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: chronos-relay
+spec:
+  replicas: 2
+  selector:
+    matchLabels: &labels {app.kubernetes.io/name: chronos-relay}
+  template:
+    metadata:
+      labels: *labels
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
+      topologySpreadConstraints:
+        - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: *labels}}
+      containers:
+        - name: from-kafka
+          image: &image registry.example/chronosdb:1
+          args: [relay, --from=kafka, --to=chronos, "--http-addr=0.0.0.0:8181", "reminders.in:reminders"]
+          ports: [{name: from-kafka, containerPort: 8181}]
+          # A restart does not cure a 503 of /health, so there is no liveness probe.
+          readinessProbe: {httpGet: {path: /health, port: from-kafka}}
+          env: &env [{name: XDG_CONFIG_HOME, value: /config}]
+          resources: &resources {requests: {cpu: 100m, memory: 256Mi}}
+          securityContext: &security {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          volumeMounts: &mounts
+            - {name: profiles, mountPath: /config/chronos}
+            - {name: secrets, mountPath: /secrets}
+        - name: to-kafka
+          image: *image
+          args: [relay, --from=chronos, --to=kafka, "--http-addr=0.0.0.0:8182", reminders]
+          ports: [{name: to-kafka, containerPort: 8182}]
+          readinessProbe: {httpGet: {path: /health, port: to-kafka}}
+          env: *env
+          resources: *resources
+          securityContext: *security
+          volumeMounts: *mounts
+      volumes:
+        - {name: profiles, configMap: {name: chronos-relay}}
+        - {name: secrets, secret: {secretName: chronos-relay, defaultMode: 0440}}
