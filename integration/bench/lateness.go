@@ -131,10 +131,10 @@ type deliveryCheck func(r *kgo.Record, due time.Time) error
 // readLateness consumes the given number of records from the start of a topic and summarizes their
 // lateness. The check may be nil.
 func readLateness(
-	ctx context.Context, t *target, topic string, records int, check deliveryCheck,
+	ctx context.Context, t *target, topic string, records int, check deliveryCheck, opts ...kgo.Opt,
 ) (latencyStats, error) {
-	cl, err := t.client(kgo.ConsumeTopics(topic),
-		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	cl, err := t.client(append(opts, kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	if err != nil {
 		return latencyStats{}, err
 	}

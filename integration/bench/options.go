@@ -28,6 +28,7 @@ type options struct {
 	plot, profile         string
 	backedUpMB            intList
 	restoredMB            intList
+	relayedMB             intList
 	tieredMB              int
 
 	schedules struct {
@@ -96,6 +97,8 @@ func (o *options) register(f *flag.FlagSet) {
 	f.Var(&o.backedUpMB, "backup-mb", "comma-separated sizes in MB of the backup/copy rows")
 	o.restoredMB = intList{1000, 10_000}
 	f.Var(&o.restoredMB, "topic-mb", "comma-separated sizes in MB of the backup/topic rows")
+	o.relayedMB = intList{1000, 10_000}
+	f.Var(&o.relayedMB, "relay-mb", "comma-separated sizes in MB of the relay rows")
 	f.IntVar(&o.tieredMB, "tier-mb", 2000, "MB in the tier rows; tier/memory grows to ten times that")
 	f.IntVar(&o.console.pending, "console-pending", 10_000_000, "pending records in the console row")
 	f.IntVar(&o.console.partitions, "console-partitions", 5000, "partitions in the console row")
@@ -130,6 +133,7 @@ func (o *options) parse(args []string) error {
 		op.movedMB, op.regrouped = min(op.movedMB, 64), min(op.regrouped, 50)
 		op.drained, o.backedUpMB = min(op.drained, 100), intList{min(o.backedUpMB[0], 64)}
 		o.restoredMB = intList{min(o.restoredMB[0], 64)}
+		o.relayedMB = intList{min(o.relayedMB[0], 200)}
 		o.tieredMB = min(o.tieredMB, tieredMBMin)
 		o.console.pending = min(o.console.pending, 100_000)
 		o.console.partitions = min(o.console.partitions, 100)

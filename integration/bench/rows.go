@@ -20,6 +20,7 @@ const (
 	suiteSecure  = "secure/"  // one node with TLS, SCRAM and ACLs
 	suiteJobs    = "jobs/"    // one node as a job queue, compared with BullMQ and asynq
 	suiteConsole = "console/" // the requests of the web console
+	suiteRelay   = "relay/"   // chronos relay between one node and Kafka
 
 	suiteReminders = "reminders/" // scheduled records and IDs as applications use them
 	suiteStalls    = "stalls/"    // the log on the emulated volume
@@ -94,6 +95,7 @@ func (b *bench) rows() (all []row) {
 	add(suiteSecure, b.secureRows())
 	add(suiteJobs, b.jobRows(), b.namedJobRows(), b.scrapeRows())
 	add(suiteConsole, b.consoleRows())
+	add(suiteRelay, b.relayRows())
 	return all
 }
 
