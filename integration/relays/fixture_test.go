@@ -22,7 +22,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-const patience = 90 * time.Second
+const patience = 60 * time.Second
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "8") // The tests mostly wait for the relay's intervals.
