@@ -2,7 +2,7 @@
 # `make run ARGS='--data-dir /tmp/c'`.
 .DEFAULT_GOAL := help
 .PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
-.PHONY: bench-cluster race-peers bench-jobs profile cluster test-all clients faults
+.PHONY: bench-cluster race-peers bench-jobs profile cluster test-all clients faults relay
 .PHONY: docs demo screenshots bench-operate bench-backup
 
 # With these settings, all builds and all clones share one build cache.
@@ -36,7 +36,7 @@ test: ## run the quick tests; needs only Go
 
 test-all: test ## also run larger counts, simulations, crashes, Java, quick starts, pipelines, packages, browser
 	@.ci/test units simulations simulated_clusters simulated_queues servers upgrades reassignment fulldisk recovery \
-		backups ids noisyclients shareclients libraries languages pipelines keycloak tiers packages kubernetes browser $(ARGS)
+		backups ids noisyclients shareclients libraries languages pipelines relay keycloak tiers packages kubernetes browser $(ARGS)
 
 race: ## run the server's quick tests under the race detector
 	@.ci/test race $(ARGS)
@@ -86,6 +86,9 @@ clients: ## run six client libraries against three brokers, which are killed in 
 
 faults: ## kill, freeze, corrupt and partition three brokers in network namespaces; needs root
 	@.ci/test faults $(ARGS)
+
+relay: ## run chronos relay beside Apache Kafka, with kills and restores; needs Java and Maven
+	@.ci/test relay $(ARGS)
 
 mutants: ## inject known bugs; a specific test must fail for each
 	@.ci/test mutants $(ARGS)
