@@ -42,8 +42,8 @@ spec:
           image: &image registry.example/chronosdb:1
           args: [relay, --from=kafka, --to=chronos, "--http-addr=0.0.0.0:8181", "reminders.in:reminders"]
           ports: [{name: from-kafka, containerPort: 8181}]
-          # A restart does not cure a 503 of /health, so there is no liveness probe.
-          readinessProbe: {httpGet: {path: /health, port: from-kafka}}
+          # No probe uses /health: a restart does not cure its 503, which would also stall the rollout of a remedy.
+          readinessProbe: {httpGet: {path: /metrics, port: from-kafka}}
           env: &env [{name: XDG_CONFIG_HOME, value: /config}]
           resources: &resources {requests: {cpu: 100m, memory: 256Mi}}
           securityContext: &security {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
@@ -54,7 +54,7 @@ spec:
           image: *image
           args: [relay, --from=chronos, --to=kafka, "--http-addr=0.0.0.0:8182", reminders]
           ports: [{name: to-kafka, containerPort: 8182}]
-          readinessProbe: {httpGet: {path: /health, port: to-kafka}}
+          readinessProbe: {httpGet: {path: /metrics, port: to-kafka}}
           env: *env
           resources: *resources
           securityContext: *security

@@ -5,11 +5,13 @@ import (
 	"net/http/httptest"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 )
@@ -171,4 +173,50 @@ func TestRecordThatNoTopicTakesWaitsForTheOperator(t *testing.T) {
 	if to.expect("rejected", ""); len(to.read("out")[3].Headers) > 0 {
 		t.Error("the record has the headers of the rejected topic")
 	}
+}
+
+func TestFullPartitionRejectsNothing(t *testing.T) {
+	from, to := pair(t, 1, 0)
+	to.create("out", 1, "chronos.schedule.max.pending", "2")
+	from.produce(record(0, "a", delay, "1h"), record(0, "b", delay, "1h"), record(0, "c", delay, "1h"))
+	r := start(from, to, relay.Options{RejectedTopic: "rejected"})
+	r.await("Copied:2 Rejected:0 .*offset 2.*POLICY_VIOLATION")
+	to.Advance(2 * time.Hour)
+	r.await("Copied:3 Rejected:0 ")
+	to.Advance(2 * time.Hour)
+	to.expect("out", "a b c")
+}
+
+func TestManyRejectionsTakeShortTransactions(t *testing.T) {
+	from, to := pair(t, 1, 1)
+	var records []*kgo.Record
+	var keys []string
+	for i := range 100 {
+		keys = append(keys, fmt.Sprint(100+i))
+		records = append(records, record(0, keys[i], delay, "soon"), record(0, keys[i]))
+	}
+	from.produce(records...)
+	var requests atomic.Int64
+	start(from, to.tap(func(key kmsg.Key) fate {
+		if key == kmsg.EndTxn {
+			requests.Store(0)
+		} else if key == kmsg.Produce && requests.Add(1) == 100 {
+			t.Error("one transaction takes 100 round trips")
+		}
+		return passes
+	}), relay.Options{RejectedTopic: "rejected"}).await("Copied:100 Rejected:100 ")
+	to.expect("out", strings.Join(keys, " "))
+	to.expect("rejected", strings.Join(keys, " "))
+}
+
+func TestDeletedTargetIsReported(t *testing.T) {
+	from, to := pair(t, 1, 1)
+	from.produce(record(0, "a"))
+	r := start(from, to, relay.Options{})
+	r.await("Copied:1 ")
+	to.must(to.admin.DeleteTopic(t.Context(), "out"))
+	r.await("Role:starting.*topic out was deleted")
+	from.produce(record(0, "b"))
+	to.create("out", 1)
+	to.expect("out", "b")
 }

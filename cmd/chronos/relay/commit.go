@@ -14,8 +14,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// stopTimeout is how long a stop waits for the open transaction.
-const stopTimeout = 10 * time.Second
+const (
+	// stopTimeout is how long a stop waits for the open transaction.
+	stopTimeout = 10 * time.Second
+	// rejectionsMax keeps a transaction within its timeout, because each one costs round trips.
+	rejectionsMax = 16
+)
 
 // commit stores records together with the position that they lead to from base. A partition stops
 // before a record that neither the target nor the rejected topic takes.
@@ -48,6 +52,12 @@ func (s *session) commit(ctx context.Context, base position, records []*record) 
 		}
 		if len(result.blocked) > 0 {
 			continue
+		} else if half := len(records) / 2; result.isTooSlow {
+			if err := s.commit(ctx, base, records[:half]); err != nil {
+				return err
+			}
+			base, records = s.position, records[half:]
+			continue
 		}
 		for _, r := range result.rejected {
 			s.logger.Warn("record rejected", zap.Int32("partition", r.partition),
@@ -69,9 +79,9 @@ func (s *session) hold(records []*record, refused refusal) {
 		func(r *record) bool { return r.partition == refused.partition && r.offset == refused.offset })]
 	r.key, r.value = slices.Clone(r.key), slices.Clone(r.value) // They pin a fetch response.
 	r.headers.Bytes = slices.Clone(r.headers.Bytes)
-	s.held[r.partition], s.isStalled = &r, true
+	s.held[r.partition] = &r
 	remedy := "correct that topic's configs"
-	if s.o.RejectedTopic == "" {
+	if s.o.RejectedTopic == "" && !refused.isTemporary() {
 		remedy = "to set such records aside, restart with --rejected-topic"
 	}
 	s.status.noteRefusal(&r, fmt.Errorf("partition %d of %s waits at offset %d, which topic %s "+
@@ -79,15 +89,23 @@ func (s *session) hold(records []*record, refused refusal) {
 }
 
 // outcome lists the records that the rejected topic has taken, and those that no topic has taken.
-type outcome struct{ rejected, blocked []refusal }
+type outcome struct {
+	rejected, blocked []refusal
+	isTooSlow         bool // It was aborted after rejectionsMax.
+}
 
 // transact writes records, and a value for the position topic. It aborts if a record is blocked,
 // because later records of its partition may already be in other partitions of the target.
 func (s *session) transact(
 	stop context.Context, records []*record, key string, value any,
 ) (o outcome, _ error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(stop), transactionTimeout)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(stop))
 	defer cancel()
+	if s.w.txn != nil { // Each request also has its own timeout.
+		var release context.CancelFunc
+		ctx, release = context.WithTimeout(ctx, transactionTimeout)
+		defer release()
+	}
 	defer context.AfterFunc(stop, func() { s.o.Clock.AfterFunc(stopTimeout, cancel) })()
 	encoded, err := json.Marshal(value)
 	if err != nil {
@@ -109,7 +127,7 @@ func (s *session) transact(
 			switch rejects := s.o.RejectedTopic; {
 			case r.topic == s.id:
 				return o, fmt.Errorf("cannot write to topic %s: %w", s.id, r.reason)
-			case rejects == "" || r.topic == rejects:
+			case rejects == "" || r.topic == rejects || r.isTemporary():
 				o.blocked = append(o.blocked, r)
 			default:
 				o.rejected = append(o.rejected, r)
@@ -117,7 +135,8 @@ func (s *session) transact(
 				s.w.enqueue(to, r.rejected(s.Source, r.reason, now))
 			}
 		}
-		if len(o.blocked) > 0 {
+		o.isTooSlow = s.w.txn != nil && len(o.rejected) > rejectionsMax
+		if len(o.blocked) > 0 || o.isTooSlow {
 			return o, s.w.abort(ctx)
 		}
 	}

@@ -106,11 +106,19 @@ func decodeBatch(
 		offset: -1, timestamp: b.MaxTimestamp(), isLast: int64(b.LastOffset())+1 >= p.LastStableOffset,
 	}
 	var reader batch.Reader
-	if err := reader.ResetInto(nil, b, inflatedBytesMax); err != nil && b.Count() > 0 {
+	if err := reader.Reset(b, inflatedBytesMax); err != nil && b.Count() > 0 {
 		return err
+	}
+	defer reader.Close()
+	var inflated []byte
+	if b.Codec() != compression.None { // The reader's buffer is reused, and may be far larger.
+		inflated = slices.Clone(reader.Records())
 	}
 	for range b.Count() {
 		next, _, err := reader.Next()
+		if err == nil && inflated != nil {
+			next, _, err = batch.ParseRecord(inflated[reader.Pos():])
+		}
 		if err != nil {
 			return err
 		}

@@ -151,6 +151,11 @@ func (r *route) serve(ctx context.Context, v view) error {
 		return err
 	}
 	defer m.leave(ctx)
+	defer func() {
+		if ctx.Err() == nil {
+			r.status.become(Starting)
+		}
+	}()
 	for pause := time.Duration(0); task.Sleep(r.o.Clock, pause, ctx.Done()); {
 		if err := r.standBy(ctx, m, &v); err != nil {
 			return err

@@ -33,7 +33,7 @@ type session struct {
 	source   topic
 	reader   *reader
 	held     map[int32]*record // the refused record at which a partition waits
-	// isStalled is set if the reader has left out or given up a partition.
+	// isStalled is set if the reader has left out or given up a partition that is not held.
 	isStalled             bool
 	retryAt, resumesUntil time.Duration
 }
@@ -117,11 +117,14 @@ func (s *session) withRemedy(err error) error {
 // reopen replaces the reader with one that starts at the committed position.
 func (s *session) reopen(ctx context.Context, source topic) error {
 	s.reader.fetchers.Stop()
-	s.source, s.isStalled, s.reader = source, len(s.held) > 0, s.read(source, nil)
+	s.source, s.isStalled, s.reader = source, false, s.read(source, nil)
 	resumes := slices.Contains(s.o.Resume, s.resumeCode())
 	next, err := s.position.fit(source, resumes)
 	if err != nil {
 		s.status.set(about{subject: aboutIdentity}, s.withRemedy(err))
+		for p := range s.position.Marks {
+			s.status.set(about{aboutReading, int32(p)}, nil)
+		}
 		return nil
 	}
 	if s.status.set(about{subject: aboutIdentity}, nil); resumes {
@@ -159,7 +162,8 @@ func (s *session) observe(ctx context.Context, v *view) error {
 		}
 	}
 	isSame := v.source.id == s.source.id && slices.Equal(v.source.leaders, s.source.leaders)
-	if v.sourceDown > 0 || isSame && (!s.isStalled || v.at < s.retryAt) {
+	isDue := v.at >= s.retryAt && (s.isStalled || len(s.held) > 0)
+	if v.sourceDown > 0 || isSame && !isDue {
 		return nil
 	}
 	s.retryAt = v.at + retryInterval
@@ -167,6 +171,9 @@ func (s *session) observe(ctx context.Context, v *view) error {
 		clear(s.held)
 		if err := s.commit(ctx, s.position, held); err != nil {
 			return err
+		}
+		if isSame && !s.isStalled && len(s.held) == len(held) {
+			return nil // A new reader would interrupt slow fetches.
 		}
 	}
 	return s.reopen(ctx, v.source)

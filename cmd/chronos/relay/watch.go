@@ -36,10 +36,11 @@ type leader struct{ broker, epoch int32 }
 
 // topic is what a cluster's metadata says about a topic. cluster is empty without a response.
 type topic struct {
-	cluster string
-	id      [16]byte // zero before Kafka 2.8
-	leaders []leader // by partition
-	err     error
+	cluster  string
+	id       [16]byte // zero before Kafka 2.8
+	leaders  []leader // by partition
+	replicas int16
+	err      error
 }
 
 func (t topic) identity() identity { return identity{t.cluster, hex.EncodeToString(t.id[:])} }
@@ -76,6 +77,8 @@ func describe(ctx context.Context, client *kgo.Client, names ...string) map[stri
 		for _, p := range described.Partitions {
 			if uint(p.Partition) < uint(len(t.leaders)) {
 				t.leaders[p.Partition] = leader{p.Leader, p.LeaderEpoch}
+				n := int16(len(p.Replicas)) // A reassignment adds some for a while.
+				t.replicas = min(cmp.Or(t.replicas, n), n)
 			}
 		}
 		if t.isMissing() {
@@ -168,6 +171,11 @@ func (v *view) update(later view) error {
 
 // createTopics creates the topics that the route writes, unless they exist.
 func (r *route) createTopics(ctx context.Context, v view) error {
+	if v.target.isMissing() && v.written[r.id].err == nil {
+		return fmt.Errorf("target: topic %s was deleted; create it again to go on, or delete topic %s "+
+			"to copy the source from its start", r.Target, r.id)
+	}
+	replicas := cmp.Or(v.target.replicas, -1) // The position must be as durable as the records.
 	for _, name := range r.writtenTopics() {
 		if t := v.written[name]; t.err == nil {
 			continue
@@ -184,7 +192,7 @@ func (r *route) createTopics(ctx context.Context, v view) error {
 			settings["retention.ms"], settings["retention.bytes"] = new("-1"), new("-1")
 			settings["cleanup.policy"], settings["max.message.bytes"] = new("delete"), new("8388608")
 		}
-		created, err := kadm.NewClient(r.to).CreateTopic(ctx, partitions, -1, settings, name)
+		created, err := kadm.NewClient(r.to).CreateTopic(ctx, partitions, replicas, settings, name)
 		if code, ok := errors.AsType[*kerr.Error](err); ok {
 			err = service.ErrorOf(code.Code, &created.ErrMessage)
 		}

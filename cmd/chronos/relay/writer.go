@@ -72,6 +72,9 @@ type refusal struct {
 	reason error
 }
 
+// isTemporary reports whether the record is valid, but the partition has too many pending ones.
+func (r refusal) isTemporary() bool { return errors.Is(r.reason, kerr.PolicyViolation) }
+
 // step sends one batch of each busy lane.
 func (w *writer) step(ctx context.Context) (refused []refusal, _ error) {
 	requests := map[int32]*kmsg.ProduceRequest{}
