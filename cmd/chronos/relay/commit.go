@@ -82,7 +82,7 @@ func (s *session) hold(records []*record, refused refusal) {
 	s.held[r.partition] = &r
 	remedy := "correct that topic's configs"
 	if s.o.RejectedTopic == "" && !refused.isTemporary() {
-		remedy = "to set such records aside, restart with --rejected-topic"
+		remedy = "to set such records aside, restart with --rejected-topic NAME"
 	}
 	s.status.noteRefusal(&r, fmt.Errorf("partition %d of %s waits at offset %d, which topic %s "+
 		"refuses: %w; %s", r.partition, s.Source, r.offset, refused.topic, refused.reason, remedy))
