@@ -2,10 +2,13 @@ package integration
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
@@ -14,15 +17,21 @@ import (
 
 var oldSharesCommit = flag.String("oldshares.commit", "", "the commit whose server TestWriteOldShares runs")
 
-const oldQueue = "old-queue"
+const (
+	oldQueue = "old-queue"
+	// sharesWithoutCutoffs is the only archive from before feature level 5.
+	sharesWithoutCutoffs = "testdata/shares-ca5b32d.tar.zst"
+)
 
 // TestWriteOldShares writes an archive for TestOldShares. It has one record in each state:
-// released, accepted, rejected but not yet dead-lettered, acquired, and never delivered.
+// released, accepted, rejected but not yet dead-lettered, acquired, and never delivered. A second
+// queue has cancelled and replaced jobs.
 func TestWriteOldShares(t *testing.T) {
 	if *oldSharesCommit == "" {
 		t.Skip("it is run for each format that is to be kept, with CHRONOS_BIN and -oldshares.commit")
 	}
 	s := harness.Start(t, harness.Options{Args: []string{"--journal-size", "64MiB"}})
+	writeCutoffs(cutoffsOperator(t, s))
 	q := &rawQueue{t: t, addr: s.Addr(), name: oldQueue, c: dial(t, s.Addr())}
 	q.id = q.create(q.name, "retention.ms", "-1", "chronos.share.retry.backoff.ms", "1")
 	q.configure("share.auto.offset.reset", "earliest", dlqTopicConfig, "dlq."+q.name)
@@ -46,15 +55,99 @@ func TestOldShares(t *testing.T) {
 		t.Fatal("there is no old data directory: ", err)
 	}
 	for _, file := range files {
-		s := harness.Start(t, harness.Options{
-			DataDir: filepath.Join(archivetest.Unpack(t, file), "data"), Args: []string{"--max-downtime", "0"},
-		})
-		q := &rawQueue{t: t, addr: s.Addr(), name: oldQueue, c: dial(t, s.Addr())}
-		known := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &q.name}}}
-		q.id = rawRequest[*kmsg.MetadataResponse](t, q.c, known).Topics[0].TopicID
-		q.create("dlq."+q.name, dlqEnableConfig, "true")
-		q.awaitOffsets("start 0 lag 3")
-		q.expect("the remaining records", q.newMember("m").acquire(9), "0-0#2 3-3#2 4-4#1")
-		q.wantDeadLetters("2:" + rejectedAt(2))
+		for _, hasIndex := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s/index=%t", filepath.Base(file), hasIndex), func(t *testing.T) {
+				checkOldShares(t, file, hasIndex)
+			})
+		}
 	}
+}
+
+func checkOldShares(t *testing.T, file string, hasIndex bool) {
+	dir := filepath.Join(archivetest.Unpack(t, file), "data")
+	if !hasIndex {
+		if err := os.RemoveAll(filepath.Join(dir, "index")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := harness.Start(t, harness.Options{DataDir: dir, Args: oldArgs()})
+	q := &rawQueue{t: t, addr: s.Addr(), name: oldQueue, c: dial(t, s.Addr())}
+	known := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &q.name}}}
+	q.id = rawRequest[*kmsg.MetadataResponse](t, q.c, known).Topics[0].TopicID
+	q.create("dlq."+q.name, dlqEnableConfig, "true")
+	q.awaitOffsets("start 0 lag 3")
+	q.expect("the remaining records", q.newMember("m").acquire(9), "0-0#2 3-3#2 4-4#1")
+	q.wantDeadLetters("2:" + rejectedAt(2))
+	if file != sharesWithoutCutoffs {
+		snapshot, err := os.ReadFile(filepath.Join(dir, "metadata", "snapshot"))
+		if err != nil || !strings.Contains(string(snapshot), `"level":5`) {
+			t.Fatalf("the snapshot lacks the mark of level 5: %v: %q", err, snapshot)
+		}
+		checkCutoffs(cutoffsOperator(t, s))
+	}
+}
+
+func cutoffsOperator(t *testing.T, s *harness.Server) *shareOperator {
+	return &shareOperator{
+		t: t, brokers: []*harness.Server{s}, group: "cutoffs", topic: "cutoffs",
+		client: newClient(t, s.Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner())),
+	}
+}
+
+// writeCutoffs voids jobs in each way that a staging log stores. Their values begin with "void".
+func writeCutoffs(d *shareOperator) {
+	s := d.brokers[0]
+	d.must("topic", "create", d.topic, "--partitions", "2", "--config", "retention.ms=-1")
+	d.must("queue", "create", d.topic, "--partitions", "2", "--replace-jobs", "--dead-letter-retention", "forever")
+	d.schedule(0, "dead", "dead")
+	d.schedule(0, "dead-cancelled", "void-dead")
+	d.work("cat; echo; exit 65", "dead", "void-dead")
+	d.awaitDeadLetters(2)
+	d.schedule(0, "kept", "kept")
+	for _, id := range []string{"here", "across", "command", "prefix-1", "replaced", "moved", "reused", "committed"} {
+		d.schedule(0, id, "void-"+id)
+	}
+	d.schedule(0, "aborted", "aborted")
+	d.awaitLagOf(10)
+	cancel := func(partition int32, id string) *kgo.Record { return d.record(partition, "", "", headerCancel+"="+id) }
+	d.produce(cancel(0, "here"), cancel(1, "across"), cancel(0, "dead-cancelled"))
+	d.must("schedule", "cancel", "-t", d.topic, "--id", "command", "--yes")
+	d.must("schedule", "cancel", "-t", d.topic, "--id-prefix", "prefix-", "--yes")
+	d.schedule(0, "replaced", "replaced")
+	d.schedule(1, "moved", "moved")
+
+	s.Stop() // The index has the cutoffs above, and a start must replay those below.
+	s.Up()
+	d = cutoffsOperator(d.t, s)
+	d.produce(cancel(0, "reused"))
+	d.schedule(0, "reused", "reused")
+	d.schedule(0, "prefix-2", "prefix-2")
+	client := newClient(d.t, s.Addr(), kgo.TransactionalID(d.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for _, id := range []string{"committed", "aborted"} {
+		if err := client.BeginTransaction(); err != nil {
+			d.t.Fatal(err)
+		}
+		produceSync(d.t, client, cancel(1, id))
+		if err := client.EndTransaction(testContext(d.t), id == "committed"); err != nil {
+			d.t.Fatal(err)
+		}
+	}
+}
+
+func checkCutoffs(d *shareOperator) {
+	finish := func(d *shareOperator, want ...string) {
+		d.t.Helper()
+		d.work("cat; echo", want...)
+		d.awaitJobs("")
+	}
+	// A new group has no state that could hide the void jobs, so it depends on the cutoffs alone. It
+	// works first, because the unfinished jobs of the queue keep those from being cleaned.
+	later := *d
+	later.group = "later"
+	later.configure("share.auto.offset.reset=earliest")
+	finish(&later, "aborted", "dead", "kept", "moved", "prefix-2", "replaced", "reused")
+
+	d.schedule(1, "kept", "kept-anew") // The topic still replaces jobs.
+	d.must(d.redrive()...)
+	finish(d, "aborted", "dead", "kept-anew", "moved", "prefix-2", "replaced", "reused")
 }
