@@ -119,16 +119,17 @@ func (b *bench) runBehind(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	reads := 1
-	if t.kind == kindKafka { // The JVM has to warm up, and the page cache has the backlog anyway.
-		reads += jvmWarmUps
+	read := func() error {
+		rate, err := readBacklog(ctx, t, f.topic, backlogCase.partitions)
+		b.record(metricRate, rate, unitByteRate)
+		return err
 	}
-	var rate float64
-	for ; reads > 0 && err == nil; reads-- {
-		rate, err = readBacklog(ctx, t, f.topic, backlogCase.partitions)
+	if t.kind == kindKafka { // The page cache has the backlog even for the first read.
+		if err := b.warmKafka(t.name, read); err != nil {
+			return err
+		}
 	}
-	b.record(metricRate, rate, unitByteRate)
-	return err
+	return read()
 }
 
 // startCold starts a stopped server, after dropping its files from the page cache.

@@ -80,6 +80,7 @@ func runOrder[T any](servers []T, round int) []T {
 
 // runRow measures a row in rounds. Each round runs the workload once on every server.
 func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error) {
+	b.rowName = r.name
 	if b.against != "" || b.profile != "" {
 		// A verdict needs several independent runs, and perf records until its server exits.
 		r.fresh, r.once, r.diskValueBytes = true, false, 0
@@ -94,15 +95,15 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 	}
 	b.report.stalls = append(b.report.stalls, stallFraction(min(b.warmUp(), time.Second)))
 	for _, s := range servers {
-		if s.kind == kindKafka && !r.fresh { // The JVM needs a run to compile the hot paths.
-			if err := b.runOnce(ctx, r, s); err != nil {
-				return fmt.Errorf("%s, warm-up run: %w", s.name, err)
+		if s.kind == kindKafka && !r.fresh {
+			if err := b.warmKafka(s.name, func() error { return b.runOnce(ctx, r, s) }); err != nil {
+				return err
 			}
 		}
 	}
 	clear(b.longestLoad)
 	stolen := map[string][]string{}
-	for round := 0; round < b.runs && (round == 0 || !r.once); round++ {
+	for round := 0; round < b.runs && (round == 0 || !r.once || b.given["runs"]); round++ {
 		if r.diskValueBytes > 0 {
 			gauges, err := b.diskGauges(r.diskValueBytes)
 			if err != nil {

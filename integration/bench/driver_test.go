@@ -73,14 +73,15 @@ func TestDriver(t *testing.T) {
 	}
 	err := b.runRows(t.Context(), []row{
 		{name: "large", run: func(context.Context, *target) error { return errSkipped }},
-		{name: "good", run: bind(run, 1), with: withDefaults},
+		{name: "good", run: bind(run, 1), with: withDefaults, once: true},
 		{name: "empty", run: bind(run, 0)},
 	})
 	want := `empty: chronos, run 1: the run was too short to measure "server CPU": raise -seconds`
 	if fmt.Sprint(err) != want {
 		t.Errorf("got error %v, want %s", err, want)
 	}
-	wantOrder := []string{kafkaName, chronosName, kafkaName, kafkaName, chronosName, chronosName}
+	wantOrder := append(slices.Repeat([]string{kafkaName}, steadyRuns),
+		chronosName, kafkaName, kafkaName, chronosName, chronosName)
 	if !slices.Equal(order, wantOrder) {
 		t.Errorf("got order %q, want %q", order, wantOrder)
 	}

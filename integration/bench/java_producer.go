@@ -58,5 +58,5 @@ func (b *bench) runJavaProducer(ctx context.Context, t *target) (err error) {
 	if bytes, err := run(ctx, time.Minute, 1); err != nil || bytes == 0 {
 		return errors.Join(errors.New("the Java producer did not start"), err)
 	}
-	return b.measureSustained(ctx, t, run, 1)
+	return b.measureSustained(ctx, t, run, true)
 }

@@ -42,6 +42,7 @@ type bench struct {
 
 	shared   map[string]*target // servers that keep running between runs, by name
 	store    *slowStore         // of the current run, in the tier rows
+	rowName  string             // of the current run
 	metrics  []metric           // recorded by the current run
 	stolen   float64            // the share of the CPUs that the host withheld during the current run
 	report   report
@@ -94,7 +95,7 @@ func run() error {
 		began.UTC().Format("2006-01-02 15:04 MST"), runtime.Version(), cpuModel(), runtime.NumCPU(),
 		b.runs, b.seconds)
 	if err = b.prepareBinaries(); err == nil {
-		err = errors.Join(b.runRows(ctx, rows), b.printReport())
+		err = errors.Join(b.runRows(ctx, rows), b.printReport(), b.writeCurve())
 		fmt.Fprintf(b.out, "\nThe benchmark took %s.\n", time.Since(began).Round(time.Second))
 	}
 	return errors.Join(err, os.RemoveAll(b.dir), harness.RemoveBinary())

@@ -25,7 +25,8 @@ type options struct {
 	given                 map[string]bool // the flags on the command line
 	list, quick, markdown bool
 	dir, tmpfs            string
-	plot, profile         string
+	smallCache            bool
+	plot, chart, profile  string
 	backedUpMB            intList
 	restoredMB            intList
 	relayedMB             intList
@@ -73,6 +74,9 @@ func (o *options) register(f *flag.FlagSet) {
 	f.StringVar(&o.dir, "dir", "", "a directory on the disk to measure (default: $TMPDIR)")
 	f.StringVar(&o.tmpfs, "tmpfs", "/dev/shm", "a directory in memory, for the tmpfs rows")
 	f.StringVar(&o.plot, "plot", "", "draw the comparison with Kafka and NATS into this SVG file")
+	f.StringVar(&o.chart, "chart", "", "draw lateness against load into this SVG file")
+	f.BoolVar(&o.smallCache, "small-cache", false,
+		"limit the tail cache to 16 MiB, as the goals for the server's memory assume")
 	f.StringVar(&o.profile, "profile", "",
 		"profile one run of each row with perf, into this `file`, then file.2 and so on")
 

@@ -60,15 +60,15 @@ func (b *bench) relayRows() (rows []row) {
 	return rows
 }
 
-// warmedUp precedes the first run with one that does not count, for Kafka's JVM.
+// warmedUp precedes the first run with runs that do not count, for Kafka's JVM.
 func (b *bench) warmedUp(run workload) workload {
 	isWarm := b.quick
 	return func(ctx context.Context, t *target) error {
 		if !isWarm {
-			if err := run(ctx, t); err != nil {
+			if err := b.warmKafka(kafkaName, func() error { return run(ctx, t) }); err != nil {
 				return err
 			}
-			isWarm, b.metrics = true, nil
+			isWarm = true
 		}
 		return run(ctx, t)
 	}

@@ -26,10 +26,13 @@ type reminderOptions struct {
 	timeouts, timeoutsPending int
 	peerTimeouts              int
 	failoverCrons             int
+	curveRates                intList
 	lead, loadTime            time.Duration
 }
 
 func (o *reminderOptions) register(f *flag.FlagSet) {
+	o.curveRates = intList{1000, 10_000, 25_000, 50_000, 100_000, 200_000}
+	f.Var(&o.curveRates, "due-rates", "comma-separated records due per second in the rows under load")
 	f.IntVar(&o.scattered, "scattered", 1_000_000, "records in the scattered rows")
 	f.IntVar(&o.large, "scattered-large", 10_000_000, "records in the large scattered row")
 	f.IntVar(&o.dueRate, "scattered-rate", 10_000, "records due per second in the scattered rows")
@@ -50,6 +53,7 @@ func (o *reminderOptions) register(f *flag.FlagSet) {
 
 // shrink applies -quick.
 func (o *reminderOptions) shrink() {
+	o.curveRates = o.curveRates[:min(2, len(o.curveRates))]
 	o.scattered, o.large = min(o.scattered, 20_000), min(o.large, 50_000)
 	o.crons, o.cronPartitions = min(o.crons, 20_000), min(o.cronPartitions, 50)
 	o.bulkIDs, o.lead = min(o.bulkIDs, 50_000), min(o.lead, 2*time.Second)
@@ -71,7 +75,7 @@ func (b *bench) scatteredRows() []row {
 		goals = append(goals, relative(metricP50, 1, otherName), relative(metricP99, 1, otherName))
 		return row{
 			name: name, run: bind(b.runScattered, scatteredCase{records, max(1, soon)}), goals: goals,
-			fresh: true, once: !b.given["runs"],
+			fresh: true, once: true,
 			extraTime: o.lead + o.loadTime + leadFor(soon, o.dueRate) +
 				4*time.Duration(records)*timeoutPerPending,
 		}
@@ -118,11 +122,11 @@ func (b *bench) idRows() (rows []row) {
 	extra := time.Duration(b.reminders.bulkIDs) * timeoutPerPending
 	return append(rows, row{
 		name: "after a load of IDs, a delay of 50 ms", run: b.runDelayAfterLoad,
-		fresh: true, once: !b.given["runs"], extraTime: extra,
+		fresh: true, once: true, extraTime: extra,
 		goals: []goal{absolute(metricLateness, 0.7), absolute(metricLateToLoad, 0.05)},
 	}, row{
 		name: "after a load of IDs, SIGKILL", run: b.runKillAfterLoad,
-		fresh: true, once: !b.given["runs"], extraTime: extra,
+		fresh: true, once: true, extraTime: extra,
 		goals: []goal{relative(metricDelivered, 0.5, otherName)},
 	})
 }
@@ -133,7 +137,7 @@ func (b *bench) nineOClockRows() []row {
 	nine := func(name string, c nineCase, goals ...goal) row {
 		return row{
 			name: prefix + name, run: bind(b.runNineOClock, c), goals: goals,
-			fresh: true, once: !b.given["runs"],
+			fresh: true, once: true,
 			extraTime: o.loadTime + time.Duration(o.crons)*timeoutPerPending,
 		}
 	}

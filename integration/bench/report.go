@@ -77,6 +77,7 @@ type report struct {
 	discarded []string          // one line for each row that failed or was skipped
 	stalls    []float64         // the stallFraction before each row
 	stolen    [][]string        // for each row, its name and the steal time of its runs
+	warmUps   [][]string        // the lines of the warmUpTable
 	runs      int
 	disturbed int // runs that started while the machine was busy
 }
@@ -127,6 +128,7 @@ func (b *bench) printReport() error {
 	rs := &b.report
 	for _, t := range []*table{
 		rs.goalTable(), rs.bottleneckTable(), rs.metricTable(), rs.verdictTable(), rs.stealTable(),
+		rs.warmUpTable(),
 	} {
 		if len(t.rows) > 1 {
 			b.print(t)

@@ -48,7 +48,7 @@ type row struct {
 	goals       []goal
 
 	fresh     bool          // every run gets a new server; otherwise consecutive rows share one
-	once      bool          // the row is slow, and runs only once
+	once      bool          // the row is slow, and runs only once unless -runs is given
 	tmpfs     bool          // the data directories are in memory; requires fresh
 	args      []string      // extra flags for chronos; requires fresh
 	brokers   int           // the size of the cluster, if it is not the suite's; requires fresh
@@ -57,13 +57,6 @@ type row struct {
 	diskValueBytes int
 	// volumeBytes, if set, puts the data on an emulated volume of this size; requires fresh.
 	volumeBytes int64
-}
-
-// limitsMemory reports whether a goal concerns the server's memory, which a large cache would fill.
-func (r row) limitsMemory() bool {
-	return slices.ContainsFunc(r.goals, func(g goal) bool {
-		return g.metric == metricPeak || g.metric == metricResident || g.metric == metricGrowth
-	})
 }
 
 // Common values of row.with.
@@ -86,7 +79,8 @@ func (b *bench) rows() (all []row) {
 	add(suiteStorage, b.storageRows())
 	add(suitePeers, b.peerLiveRows(), b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
-	add(suiteReminders, b.scatteredRows(), b.idRows(), b.nineOClockRows(), b.runningRows())
+	add(suiteReminders, b.curveRows(), b.scatteredRows(), b.idRows(), b.nineOClockRows(),
+		b.runningRows())
 	add(suiteStalls, b.stallRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteOperate, b.operateRows())

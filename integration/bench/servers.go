@@ -145,7 +145,7 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 		}
 		l.Args = []string{"serve", "--data-dir", dir, "--kafka-addr", t.addr, "--http-addr", t.web}
 		l.Args = append(l.Args, r.args...)
-		if r.limitsMemory() { // An older binary ignores the variable, but would refuse the flag.
+		if b.smallCache { // An older binary ignores the variable, but would refuse the flag.
 			l.Env = []string{"CHRONOS_CACHE_MEMORY=16MiB"}
 		}
 		if r.suite == suiteTier {

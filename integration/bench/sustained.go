@@ -17,8 +17,8 @@ const (
 
 	sustainedLength = 90 * time.Second // unless -seconds is given
 	sustainedWarmUp = 2 * time.Second
-	jvmWarmUps      = 3   // how many times as long a JVM warms up, because it compiles meanwhile
-	diskShareMax    = 0.6 // of the free space, which a run on the local disk may fill
+	jvmWarmUp       = 4 * time.Second // one run of a warm-up, for each broker
+	diskShareMax    = 0.6             // of the free space, which a run on the local disk may fill
 )
 
 // source produces until the time is over or its values reach bytesMax, and returns their bytes.
@@ -31,7 +31,7 @@ func (b *bench) sustainedRows() []row {
 	local := func(name string, run workload, goals ...goal) row {
 		return row{
 			name: name, run: run, goals: goals, with: []string{kafkaName}, fresh: true,
-			once: !b.given["runs"], extraTime: 2 * b.sustained,
+			once: true, extraTime: 2*b.sustained + clusterSize*warmUpsMax*jvmWarmUp,
 		}
 	}
 	onVolume := func(name string, run workload, goals ...goal) row {
@@ -67,8 +67,7 @@ func volumeCapacity(d time.Duration) int64 { return int64(d.Seconds() * volume.B
 
 // sustainedVolume returns the size of a volume that a sustained run does not come close to filling.
 func (b *bench) sustainedVolume() int64 {
-	const warmUpMax = 2 * jvmWarmUps * sustainedWarmUp // Kafka and its producer
-	return 2*volumeSpareBytes + volumeCapacity(b.sustained+warmUpMax)
+	return 2*volumeSpareBytes + volumeCapacity(b.sustained+warmUpsMax*jvmWarmUp)
 }
 
 func (b *bench) runFlood(ctx context.Context, t *target, c floodCase) error {
@@ -77,19 +76,16 @@ func (b *bench) runFlood(ctx context.Context, t *target, c floodCase) error {
 		return err
 	}
 	defer f.close()
-	if err := b.measureSustained(ctx, t, f.run, 0); err != nil {
+	if err := b.measureSustained(ctx, t, f.run, t.kind == kindKafka); err != nil {
 		return err
 	}
 	return b.checkCounts(ctx, t, f.topic, int(f.acked.Load()), 0)
 }
 
 // measureSustained warms a server up, and then measures from the first request until all data is
-// on the disk. The source consists of the given number of JVMs.
-func (b *bench) measureSustained(ctx context.Context, t *target, run source, jvms int) error {
-	if t.kind == kindKafka {
-		jvms += len(t.nodes())
-	}
-	warmUp := min(sustainedWarmUp, b.sustained) * time.Duration(max(1, jvms*jvmWarmUps))
+// on the disk. hasJVM says whether the source or the server is a JVM.
+func (b *bench) measureSustained(ctx context.Context, t *target, run source, hasJVM bool) error {
+	share := diskShareMax / warmUpsMax
 	// The limit in bytes keeps the disk from filling. On the volume it also keeps Kafka from accepting
 	// more than it can write back in the given time.
 	produce := func(length time.Duration) (payload int64, acked time.Duration, err error) {
@@ -98,7 +94,7 @@ func (b *bench) measureSustained(ctx context.Context, t *target, run source, jvm
 			if limit, err = freeBytes(t.dir); err != nil || limit == 0 {
 				return 0, 0, cmp.Or(err, fmt.Errorf("%w: it needs Linux", errSkipped))
 			}
-			limit = int64(diskShareMax*float64(limit)) / int64(len(t.nodes()))
+			limit = int64(share*float64(limit)) / int64(len(t.nodes()))
 		}
 		began := time.Now()
 		payload, err = run(ctx, length, limit)
@@ -108,9 +104,10 @@ func (b *bench) measureSustained(ctx context.Context, t *target, run source, jvm
 		return payload, acked, err
 	}
 	flushDisk()
-	if _, _, err := produce(warmUp); err != nil {
+	if err := b.warmSustained(t, produce, hasJVM); err != nil {
 		return err
 	}
+	share = diskShareMax
 	before, beforeErr := t.usage()
 	writtenBefore, err := t.writtenBytes()
 	if err = errors.Join(beforeErr, err); err != nil {
@@ -137,6 +134,20 @@ func (b *bench) measureSustained(ctx context.Context, t *target, run source, jvm
 	b.recordUsage(after.minus(before))
 	fmt.Fprintf(b.out, "%s took %.1f GB in %.1f s.\n", t.name, float64(payload)/1e9, took.Seconds())
 	return nil
+}
+
+func (b *bench) warmSustained(
+	t *target, produce func(time.Duration) (int64, time.Duration, error), hasJVM bool,
+) error {
+	if !hasJVM {
+		_, _, err := produce(min(sustainedWarmUp, b.sustained))
+		return err
+	}
+	return b.warmJVM(t.name, func() (metric, error) {
+		began := time.Now()
+		payload, _, err := produce(min(jvmWarmUp, b.sustained) * time.Duration(len(t.nodes())))
+		return metric{metricRate, float64(payload) / time.Since(began).Seconds(), unitByteRate}, err
+	})
 }
 
 // writtenBytes returns the bytes that each node has written. On the volume they come from the

@@ -42,7 +42,7 @@ func (b *bench) tierProduceRows() (rows []row) {
 	for _, c := range []floodCase{{12, 4, smallBatchBytes}, backlogCase} {
 		name := "produce, " + partitionCount(c.partitions) + ", tiering "
 		off := row{
-			name: name + "off", run: bind(b.runFlood, c), fresh: true, once: !b.given["runs"],
+			name: name + "off", run: bind(b.runFlood, c), fresh: true, once: true,
 			extraTime: 2 * b.sustained, volumeBytes: b.sustainedVolume(),
 		}
 		on := func(suffix string, localBytes int) row {
@@ -90,7 +90,7 @@ func (b *bench) runTieredFlood(ctx context.Context, t *target, c floodCase, loca
 		return err
 	}
 	defer f.close()
-	if err := b.measureSustained(ctx, t, f.run, 0); err != nil {
+	if err := b.measureSustained(ctx, t, f.run, false); err != nil {
 		return err
 	}
 	stored, err := dirBytes(b.store.dir)
