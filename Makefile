@@ -1,7 +1,7 @@
 # Each target is one line of work; `make` alone lists them. ARGS adds arguments, as in
 # `make run ARGS='--data-dir /tmp/c'`.
 .DEFAULT_GOAL := help
-.PHONY: help run build dist test race lint fuzz bench start chain mutants soak guard compact explore
+.PHONY: help run build dist release test race lint fuzz bench start chain mutants soak guard compact explore
 .PHONY: bench-cluster race-peers bench-jobs profile cluster test-all clients faults relay
 .PHONY: docs demo screenshots bench-operate bench-backup
 
@@ -16,6 +16,9 @@ build: ## build the server as bin/chronos
 
 dist: ## build archives, packages and checksums into dist/
 	packaging/build $(ARGS)
+
+release: ## also build the Helm chart and the image; needs Debian or Ubuntu, and Helm
+	packaging/release $(ARGS)
 
 run: build ## build and start the server on 127.0.0.1:9092
 	exec ./bin/chronos serve $(ARGS)

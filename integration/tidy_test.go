@@ -78,7 +78,7 @@ var bans = []ban{
 			`Remove|RemoveAll|Rename|Mkdir|MkdirAll|Stat|Lstat|ReadDir|Truncate|Link|Symlink|Chmod|` +
 			`Chtimes|NewFile|CopyFS|DirFS)$`),
 		instead: "go through vfs.FS, so that the crash file system sees it",
-		allowed: []string{"log/vfs", "cmd", "integration", "kafkaproto/audit"},
+		allowed: []string{"log/vfs", "cmd", "integration", "kafkaproto/audit", "packaging"},
 	},
 	{
 		pkg: "sync", name: regexp.MustCompile(`^(RW)?Mutex$`),
@@ -91,7 +91,7 @@ var bans = []ban{
 	{
 		pkg: "os", name: regexp.MustCompile(`^Exit$`),
 		instead: "return an error",
-		allowed: []string{"cmd", "integration", "docs/examples"},
+		allowed: []string{"cmd", "integration", "docs/examples", "packaging"},
 	},
 	{
 		pkg: "fmt", name: regexp.MustCompile(`^Print(|f|ln)$`),
