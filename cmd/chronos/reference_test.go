@@ -3,6 +3,7 @@ package main
 import (
 	"flag"
 	"fmt"
+	"net/http/httptest"
 	"os"
 	"path"
 	"path/filepath"
@@ -13,10 +14,13 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"go.uber.org/zap"
 	"gopkg.in/yaml.v3"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/metrics"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -52,6 +56,10 @@ func TestManualNamesOnlyExportedMetrics(t *testing.T) {
 		t.Fatalf("no pages under docs/: %v", err)
 	}
 	exported, metric := metricsPage(), regexp.MustCompile("`(chronos|kafka)_[a-z_]+")
+	scrape := httptest.NewRecorder()
+	relay.New(relay.Options{Routes: make([]relay.Route, 1), Clock: clock.Real(), Logger: zap.NewNop()}).
+		Handler().ServeHTTP(scrape, httptest.NewRequest("GET", "/metrics", nil))
+	exported += strings.ReplaceAll(scrape.Body.String(), "# TYPE ", "`")
 	for _, page := range pages {
 		text, err := os.ReadFile(page)
 		if err != nil {
