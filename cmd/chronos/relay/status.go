@@ -40,7 +40,7 @@ type about struct {
 // progress is what the lag of a partition is computed from.
 type progress struct {
 	end       int64
-	since     time.Time // the age of what waits; zero while nothing is known to wait
+	since     time.Time // the time of the oldest record that is not copied yet, or zero
 	refusedAt int64
 }
 
