@@ -18,6 +18,15 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 func getBuffer() *[]byte { return buffers.Get().(*[]byte) }
 
+// reserve makes room for limit bytes, and for the block by which a codec may overshoot them. A
+// failed decompression drops the buffer that it has grown. Without this room, each oversized batch
+// would leave megabytes of garbage, and the collections would delay all clients.
+func reserve(p *[]byte, limit int) {
+	if n := 2 * min(limit, maxPooledBytes/2); cap(*p) < n {
+		*p = make([]byte, 0, n)
+	}
+}
+
 func putBuffer(p *[]byte) {
 	if invariant.Enabled {
 		// Poison the buffer, so that tests reliably detect a slice that outlives its Reader. Filling with

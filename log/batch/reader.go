@@ -1,6 +1,10 @@
 package batch
 
-import "github.com/chronosdb/chronosdb/log/compression"
+import (
+	"errors"
+
+	"github.com/chronosdb/chronosdb/log/compression"
+)
 
 // Reader iterates over the records of a batch. It decompresses a batch once, into a pooled buffer
 // that Close releases, so no record may be used after Close. The zero value is a closed Reader,
@@ -48,6 +52,9 @@ func (r *Reader) Reset(b Batch, limit int) error {
 	buf := getBuffer()
 	out, err := compression.Decompress((*buf)[:0], b.Codec(), b.Records(), limit)
 	if err != nil {
+		if errors.Is(err, compression.ErrBomb) {
+			reserve(buf, limit)
+		}
 		putBuffer(buf)
 		*r = Reader{err: err}
 		return err

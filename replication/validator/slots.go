@@ -1,6 +1,7 @@
 package validator
 
 import (
+	"runtime"
 	"weak"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -40,6 +41,9 @@ func (v *Validator) Inflate(b batch.Batch, limits Limits) (release func()) {
 // acquireLarge waits for a large slot. The time until its release is added to c, unless c is nil.
 func (v *Validator) acquireLarge(c *cost) (slot *largeSlot, release func()) {
 	slot = <-v.large
+	// This thread may be the one that polled the network. Yielding wakes another for that job, which
+	// would otherwise rest for 10 ms or more.
+	runtime.Gosched()
 	began := v.clock.Elapsed()
 	return slot, func() {
 		if c != nil {
