@@ -41,7 +41,7 @@ func (b *bench) relayRows() (rows []row) {
 			rows = append(rows, row{
 				name:  fmt.Sprintf("copy %s %s Kafka", formatBytes(size), direction),
 				run:   b.warmedUp(b.onRoute(c, b.runRelayCopy)),
-				goals: []goal{absolute(metricRelaySpeed, 0.7)},
+				goals: []goal{absolute(metricRelaySpeed, 0.7)}, extraTime: warmUpsMax * time.Minute,
 			})
 		}
 	}

@@ -6,10 +6,12 @@ import (
 	"strings"
 )
 
-// A JVM is warm when its last steadyRuns figures lie within steadySpread of the lowest of them.
+// A JVM is warm when its last steadyRuns figures lie within steadySpread of the lowest of them,
+// and do not drift in one direction by more than driftMax.
 const (
 	steadyRuns   = 3
 	steadySpread = 0.1
+	driftMax     = 0.05
 	warmUpsMax   = 10
 )
 
@@ -18,7 +20,11 @@ func isSteady(figures []float64) bool {
 		return false
 	}
 	last := figures[len(figures)-steadyRuns:]
-	return slices.Min(last) > 0 && slices.Max(last) <= (1+steadySpread)*slices.Min(last)
+	spread := steadySpread
+	if (last[1]-last[0])*(last[2]-last[1]) > 0 {
+		spread = driftMax
+	}
+	return slices.Min(last) > 0 && slices.Max(last) <= (1+spread)*slices.Min(last)
 }
 
 // warmJVM repeats run until its figure is steady, and adds the outcome to the report.
@@ -68,7 +74,7 @@ func mainMetric(metrics []metric) metric {
 func (rs *report) warmUpTable() *table {
 	t := newTable("Warm-up of JVMs", "row", "server", "outcome", "runs that do not count")
 	t.rows = append(t.rows, rs.warmUps...)
-	t.note("A warm-up ends when %d runs in a row are within %.0f %% of the lowest of them, or after "+
-		"%d runs (one with -quick).", steadyRuns, 100*steadySpread, warmUpsMax)
+	t.note("A warm-up ends when %d runs in a row are within %.0f %% of the lowest of them and show "+
+		"no trend, or after %d runs (one with -quick).", steadyRuns, 100*steadySpread, warmUpsMax)
 	return t
 }

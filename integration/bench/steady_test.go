@@ -8,6 +8,8 @@ func TestWarmUpEndsWhenSteadyOrAtItsBound(t *testing.T) {
 		want  string
 	}{
 		{[]float64{100, 110, 105}, "steady"},
+		{[]float64{100, 105, 109, 108}, "steady"},
+		{[]float64{109, 105, 100, 101}, "steady"},
 		{[]float64{20, 60, 100, 111, 108, 112}, "steady"},
 		{[]float64{1, 2, 3, 4, 5, 6, 7, 9, 9, 9}, "steady"},
 		{[]float64{9, 9, 5, 9, 9, 5, 9, 9, 5, 9}, "NEVER STEADY"},
