@@ -295,18 +295,19 @@ func TestSchedulesAndCancellationsInAnOutage(t *testing.T) {
 	s.store.SetHook(tiertest.Down)
 	s.call(`POST /v1/topics/q/records {"value":"wanted","schedule":{"in":"100ms"}}`, 200, "")
 	s.consume(s.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"q": {0: kgo.NewOffset().At(1)}})), "q", 1, 1)
-	cancelled := make(chan error, 1)
-	s.kafka.Produce(s.ctx, &kgo.Record{
+	// Below feature level 5, a cancellation depends on this search, so the search must not skip the backlog.
+	s.call("GET /v1/schedules/jobs?topic=q&id=a", 503, "remote storage has not supplied")
+	s.check(s.kafka.ProduceSync(s.ctx, &kgo.Record{ // A cutoff needs no store.
 		Topic: "q", Headers: []kgo.RecordHeader{{Key: "chronos-schedule-cancel", Value: []byte("a")}},
-	}, func(_ *kgo.Record, err error) { cancelled <- err })
+	}).FirstErr())
 	s.call("GET /v1/shares/q/jobs?state=ready", 503, "remote storage has not supplied")
-	s.call(`POST /v1/shares/q/receive {"wait":"5s"}`, 200, `"jobs":[]`) // It outlasts the first sweep.
-	if len(cancelled) > 0 {
-		t.Fatalf("the producer gets %v before the backlog is searched", <-cancelled)
-	}
+	s.call(`POST /v1/shares/q/receive {"wait":"5s"}`, 200, `"jobs":[]`) // It outlasts the first tidying.
 	s.store.SetHook(nil)
-	s.check(<-cancelled)
-	s.call(`POST /v1/shares/q/receive {"wait":"30s"}`, 200, `"value":"wanted"`)
+	first := s.call(`POST /v1/shares/q/receive {"wait":"30s"}`, 200, `"value":"wanted"`)
+	if strings.Contains(first, "unwanted") {
+		t.Errorf("the cancelled job runs: %s", first)
+	}
+	s.call(`POST /v1/shares/q/receive {"wait":"1s"}`, 200, `"jobs":[]`)
 }
 
 func TestRedriveOfARemoteDeadLetter(t *testing.T) {
