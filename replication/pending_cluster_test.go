@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/replication/progress"
 )
 
 // fillModel creates the model's topics with random records. Each partition has a single replica, so
@@ -50,7 +51,11 @@ func (all *threeBrokers) fillModel(ctx context.Context, t *testing.T) replicatio
 				b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: m.Now}.NoProducer())
 				appendErr := b.Append(f)
 				raw, buildErr := b.Build(nil)
-				ack, err := p.Append(ctx, raw, partition.AppendOptions{AllReplicas: true})
+				var ack *progress.Ack
+				awaitView(ctx, t, all[0], func() bool { // An ID also needs the leader of the new topic's other partition.
+					ack, err = p.Append(ctx, slices.Clone(raw), partition.AppendOptions{AllReplicas: true})
+					return !errors.Is(err, partition.ErrNotEnoughReplicas)
+				})
 				if err := errors.Join(appendErr, buildErr, err); err != nil {
 					t.Fatal(err)
 				}
