@@ -88,6 +88,7 @@ func (m *monitor) runWhileNeeded() {
 			Limits: limitFinding(led.Groups), OldJobs: m.oldJobFinding(),
 			Repeats: m.repeatFinding(led.Groups),
 		})
+		m.n.httpWorkers.forgetInactive(began)
 		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings
 		task.Sleep(clock, min(max(monitorInterval, delay), monitorIntervalMax), m.tasks.Done())
 	}

@@ -103,9 +103,8 @@ func pullError(err error, leader int32) error {
 // httpWorkers remembers, at a coordinator, when the brokers last reported each HTTP worker. Each
 // group has at most pull.WorkersMax, and is forgotten with the last of them.
 type httpWorkers struct {
-	mu      lockorder.Mutex[lockorder.Leaf]
-	seenAt  map[string]map[pull.WorkerID]time.Duration
-	sweptAt time.Duration
+	mu     lockorder.Mutex[lockorder.Leaf]
+	seenAt map[string]map[pull.WorkerID]time.Duration
 }
 
 // update adds the reported workers of a group, and returns the number of its active ones.
@@ -123,18 +122,27 @@ func (w *httpWorkers) update(group string, reported []pull.WorkerID, now time.Du
 			seen[id] = now
 		}
 	}
-	swept := []string{group}
-	if now-w.sweptAt >= pull.ActiveFor {
-		swept, w.sweptAt = slices.Collect(maps.Keys(w.seenAt)), now
-	}
-	for _, id := range swept {
-		maps.DeleteFunc(w.seenAt[id],
-			func(_ pull.WorkerID, at time.Duration) bool { return now-at >= pull.ActiveFor })
-		if len(w.seenAt[id]) == 0 {
-			delete(w.seenAt, id)
+	active := 0
+	for _, at := range w.seenAt[group] {
+		if now-at < pull.ActiveFor {
+			active++
 		}
 	}
-	return len(w.seenAt[group])
+	return active
+}
+
+// forgetInactive ends a round of the monitor. If readers forgot workers, a late round would find
+// none for keepLatest.
+func (w *httpWorkers) forgetInactive(now time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for group, seen := range w.seenAt {
+		maps.DeleteFunc(seen,
+			func(_ pull.WorkerID, at time.Duration) bool { return now-at >= pull.ActiveFor })
+		if len(seen) == 0 {
+			delete(w.seenAt, group)
+		}
+	}
 }
 
 // keepLatest keeps the worker of a group active that was reported last.
