@@ -246,7 +246,8 @@ func (k *kubelet) tend(r *runningPod) error {
 	readiness, failures := r.Spec.Containers[0].ReadinessProbe, 0
 	err := k.report(r, false)
 	for next := time.Now(); err == nil && pause(k.t.Context(), syncInterval/4); {
-		if k.newest(r.Metadata.Name).isDeleted {
+		// The exit code must be 0, but a process that has printed nothing may not handle signals yet.
+		if k.newest(r.Metadata.Name).isDeleted && (r.process.Logs() != "" || r.hasExited()) {
 			return k.terminate(r)
 		}
 		if time.Now().Before(next) {
