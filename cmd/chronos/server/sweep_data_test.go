@@ -171,12 +171,33 @@ func (w *writer) fillQueue() {
 // response has the fields of the HTTP API that the questions need.
 type response struct {
 	Records, Schedules, Jobs []struct{ Key, Value, ID, Receipt string }
-	AtEnd                    bool `json:"at_end"`
-	Unavailable              int  `json:"unavailable_partitions"`
+	NextCursor               string `json:"next_cursor"`
+	AtEnd                    bool   `json:"at_end"`
+	Unavailable              int    `json:"unavailable_partitions"`
 	Partitions               []struct {
 		Topic     string
 		Committed *int64
 	}
+}
+
+// readAll follows the cursor, because a page is also limited by real time, which a busy machine uses up.
+func (s *site) readAll(topic string) (all response, err error) {
+	const pagesMax = 10
+	from := "from=earliest"
+	for range pagesMax {
+		var page response
+		if err := s.call("GET /v1/topics/"+topic+"/records?limit=500&"+from, &page); err != nil {
+			return all, err
+		}
+		if page.Unavailable > 0 {
+			break
+		}
+		if all.Records = append(all.Records, page.Records...); page.AtEnd {
+			return all, nil
+		}
+		from = "cursor=" + page.NextCursor
+	}
+	return all, errors.New("the partition is unavailable")
 }
 
 // ask returns the answer of server 1 to a question. It changes nothing.
@@ -185,10 +206,7 @@ func (s *site) ask(question string) (answer []string, err error) {
 	kind, topic, _ := strings.Cut(question, " ")
 	switch kind {
 	case "records":
-		err = s.call("GET /v1/topics/"+topic+"/records?from=earliest&limit=500", &r)
-		if err == nil && (!r.AtEnd || r.Unavailable > 0) {
-			err = errors.New("the partition is unavailable")
-		}
+		r, err = s.readAll(topic)
 	case "pending":
 		if _, err = s.ask("records " + topic); err == nil { // The list leaves out offline partitions.
 			err = s.call("GET /v1/schedules?topic="+topic, &r)
