@@ -344,11 +344,18 @@ func (w *harness) appendLetters(letters batch.Batch) error {
 func (w *harness) waitIdle() {
 	for synctest.Wait(); len(w.events)+len(w.sent) > 0; synctest.Wait() {
 		if len(w.events) > 0 {
-			(<-w.events)()
+			w.runAlone(<-w.events)
 		} else {
 			w.network = append(w.network, <-w.sent)
 		}
 	}
+}
+
+// runAlone runs a callback, which may change the partitions, while no broker reads them.
+func (w *harness) runAlone(f func()) {
+	synctest.Wait()
+	f()
+	w.fence.Add(1)
 }
 
 // deliver lets one message arrive.
@@ -386,7 +393,7 @@ func (w *harness) wait(d time.Duration) {
 	for {
 		select {
 		case f := <-w.events:
-			f()
+			w.runAlone(f)
 		case <-until.C():
 			w.waitIdle()
 			return
@@ -401,7 +408,7 @@ func (w *harness) advance(d time.Duration) {
 	for w.flush(); ; w.flush() {
 		select {
 		case f := <-w.events:
-			f()
+			w.runAlone(f)
 		case m := <-w.sent:
 			w.network = append(w.network, m)
 		case <-until.C():
