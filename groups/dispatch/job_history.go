@@ -124,7 +124,7 @@ func (s *StoredJob) isPassed() bool {
 // with returns the job's history, given its events in this group.
 func (s *StoredJob) with(events []event) JobHistory {
 	j, hasRunAgain := s.Job, false
-	var outcome, redrive *event
+	var outcome, redrive, attempt *event
 	for i := range events {
 		switch e := &events[i]; {
 		case e.Kind == ledger.EventRedriven:
@@ -132,7 +132,7 @@ func (s *StoredJob) with(events []event) JobHistory {
 				redrive = e
 			}
 		case e.Kind.IsOfAttempt():
-			hasRunAgain = hasRunAgain || e.stateEpoch == s.StateEpoch
+			attempt, hasRunAgain = e, hasRunAgain || e.stateEpoch == s.StateEpoch
 			j.addFailure(e)
 		case outcome == nil || e.stateEpoch == s.StateEpoch ||
 			outcome.stateEpoch != s.StateEpoch && e.At >= outcome.At:
@@ -142,6 +142,10 @@ func (s *StoredJob) with(events []event) JobHistory {
 	if s.isPassed() && outcome != nil && (outcome.stateEpoch == s.StateEpoch || !hasRunAgain) {
 		j.setOutcome(&outcome.Event)
 		j.IsBeforeReset = outcome.stateEpoch != s.StateEpoch
+	}
+	// A crash may have lost the event of the dead letter, but only a dead job is redriven.
+	if j.State == FateUnknown && redrive != nil && (attempt == nil || attempt.At <= redrive.At) {
+		j.State, j.IsBeforeReset = FateDead, attempt != nil && !hasRunAgain
 	}
 	if n := len(j.Failures); n > 0 && s.isPassed() {
 		j.Attempts = cmp.Or(j.Attempts, j.Failures[n-1].Attempt)

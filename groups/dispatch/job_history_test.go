@@ -259,6 +259,29 @@ func TestHistoryFollowsRetentionAndRedrives(t *testing.T) {
 	})
 }
 
+func TestARedriveShowsADeathThatACrashHasLost(t *testing.T) {
+	withHarness(t, ordered(), func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.deliverNamed(1)
+		m.fetch(1, "0-0:1")
+		m.ack(ledger.Reject, 0, 0)
+		w.nodes[0].crash()
+		rejectedAt := w.jobHistories(p)[0].Failures[0].At
+		// A redrive before the last attempt was for an earlier death.
+		p.leader.d.RecordRedrives(groupID, p.key, []ledger.Event{{Kind: ledger.EventRedriven, At: rejectedAt - 1, Copy: 8}})
+		w.wantHistories("unknown [1 rejected]")
+		p.leader.d.RecordRedrives(groupID, p.key, []ledger.Event{{Kind: ledger.EventRedriven, At: rejectedAt + 1, Copy: 9}})
+		w.wantHistories("dead [1 rejected]")
+		if j := w.jobHistories(p)[0]; j.RedrivenTo != 9 {
+			t.Errorf("the job does not lead to its copy: %+v", j)
+		}
+		w.reset(1)
+		w.wantHistories("dead before a reset [1 rejected]")
+		w.reset(0)
+		w.wantHistories("ready [1 rejected]")
+	})
+}
+
 func TestCostOfAcceptances(t *testing.T) {
 	s := defaults()
 	s.LocksMax = 2000
