@@ -88,8 +88,8 @@ func (m *monitor) runWhileNeeded() {
 			Limits: limitFinding(led.Groups), OldJobs: m.oldJobFinding(),
 			Repeats: m.repeatFinding(led.Groups),
 		})
-		m.n.httpWorkers.forgetInactive(began)
-		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings
+		hasWorkers := m.n.httpWorkers.forgetInactive(began)
+		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings || hasWorkers
 		task.Sleep(clock, min(max(monitorInterval, delay), monitorIntervalMax), m.tasks.Done())
 	}
 }

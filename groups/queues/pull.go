@@ -133,7 +133,7 @@ func (w *httpWorkers) update(group string, reported []pull.WorkerID, now time.Du
 
 // forgetInactive ends a round of the monitor. If readers forgot workers, a late round would find
 // none for keepLatest.
-func (w *httpWorkers) forgetInactive(now time.Duration) {
+func (w *httpWorkers) forgetInactive(now time.Duration) (hasWorkers bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for group, seen := range w.seenAt {
@@ -143,6 +143,7 @@ func (w *httpWorkers) forgetInactive(now time.Duration) {
 			delete(w.seenAt, group)
 		}
 	}
+	return len(w.seenAt) > 0
 }
 
 // keepLatest keeps the worker of a group active that was reported last.

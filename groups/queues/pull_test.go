@@ -24,4 +24,7 @@ func TestAScrapeBeforeALateRoundKeepsTheWorkerOfALease(t *testing.T) {
 	if len(w.seenAt) != 1 || len(w.seenAt["busy"]) != 1 {
 		t.Errorf("silent workers are still in memory: %v", w.seenAt)
 	}
+	if !w.forgetInactive(late) || w.forgetInactive(late+pull.ActiveFor) {
+		t.Error("the monitor must stay awake exactly until it has forgotten the last worker")
+	}
 }
