@@ -47,8 +47,8 @@ func (m *Manager) CreateTopic(spec TopicSpec, validateOnly bool) (*metadata.Topi
 }
 
 // CreateTopics creates topics, which are durable and open when it returns. All topics share one
-// directory sync and one metadata commit. With validateOnly, it returns the results without
-// changing anything.
+// sync of the topics directory and one metadata commit. With validateOnly, it returns the results
+// without changing anything.
 //
 // The rejection of one topic does not affect the others. If disk space or file descriptors run out,
 // no topic is created, and the call can be retried.
@@ -328,8 +328,13 @@ func assignmentOf(spec TopicSpec) ([][]int32, error) {
 	return out, nil
 }
 
+// unsyncedDirsMax bounds the new directories whose own blocks a process leaves in the page cache.
+// The kernel writes them back all at once, and the syncs of producers wait for that.
+const unsyncedDirsMax = 4096
+
 // makeDirs durably creates the directories of all planned partitions.
 func (m *Manager) makeDirs(plans []topicPlan) error {
+	toSync := []string{m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)}
 	for i := range plans {
 		p := &plans[i]
 		for p.dirs < len(p.create.Assignment) {
@@ -342,10 +347,18 @@ func (m *Manager) makeDirs(plans []topicPlan) error {
 			if err := m.o.FS.MkdirAll(dir, 0o755); err != nil {
 				return fmt.Errorf("%w: make %s: %w", partition.ErrStorage, dir, err)
 			}
-			p.dirs++
+			if p.dirs++; m.dirsMade.Add(1) > unsyncedDirsMax {
+				toSync = append(toSync, dir)
+			}
 		}
 	}
-	dir := m.o.FS.PathJoin(m.o.DataDir, datadir.Topics)
+	errs := make([]error, len(toSync))
+	m.inParallel(len(toSync), openParallelMax, func(i int) { errs[i] = m.syncDir(toSync[i]) })
+	return cmp.Or(errs...)
+}
+
+// syncDir stops the node if the sync fails for another reason than a shortage.
+func (m *Manager) syncDir(dir string) error {
 	err := m.o.FS.SyncDir(dir)
 	if vfs.IsShortage(err) {
 		return fmt.Errorf("%w: sync %s: %w", partition.ErrStorage, dir, err)

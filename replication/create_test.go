@@ -76,6 +76,30 @@ func TestManyTopicsCostTheSyncsOfOne(t *testing.T) {
 	}
 }
 
+func TestMassCreationLeavesFewDirectoriesUnsynced(t *testing.T) {
+	n, disk, failures := startFaulty(t)
+	syncs := countInPartitions(disk, vfs.OpSyncDir)
+	specs := specsOf(43, 100)
+	for _, spec := range specs[:42] {
+		if _, err := n.CreateTopic(spec, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if left := int64(len(n.partitions())) - syncs.Load(); left != 4096 {
+		t.Errorf("%d directories are left to the kernel, want 4096", left)
+	}
+	disk.Add(vfs.Fault{Op: vfs.OpSyncDir, Nth: 50, Times: 1, Err: unix.ENOSPC})
+	if _, err := n.CreateTopic(specs[42], false); !partition.IsTransient(err) {
+		t.Errorf("a full disk gave %v", err)
+	}
+	if dirs, err := n.fs.List("/data/topics"); err != nil || len(dirs) != len(n.partitions()) {
+		t.Errorf("%d partitions have %d directories: %v", len(n.partitions()), len(dirs), err)
+	}
+	if _, err := n.CreateTopic(specs[42], false); err != nil || len(*failures) > 0 {
+		t.Errorf("the retry gave %v, %v", err, *failures)
+	}
+}
+
 // TestCreateTopicsDuringShortage runs out of disk space or file descriptors at each step of a
 // creation. Each topic must either exist or be rejected with a transient error, and a restart must
 // find no leftovers.

@@ -93,6 +93,8 @@ type Manager struct {
 		failure   error        // error of the last failed allocation
 		failures  atomic.Int64 // number of failed allocations; read without the lock
 	}
+
+	dirsMade atomic.Int64 // by makeDirs; see unsyncedDirsMax
 }
 
 // Image returns the published metadata image, whose topics are open.
