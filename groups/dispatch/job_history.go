@@ -143,8 +143,9 @@ func (s *StoredJob) with(events []event) JobHistory {
 		j.setOutcome(&outcome.Event)
 		j.IsBeforeReset = outcome.stateEpoch != s.StateEpoch
 	}
-	// A crash may have lost the event of the dead letter, but only a dead job is redriven.
-	if j.State == FateUnknown && redrive != nil && (attempt == nil || attempt.At <= redrive.At) {
+	// A crash may have lost the event of the dead letter, but a redrive shows that there was one.
+	if j.State == FateUnknown && outcome == nil && redrive != nil &&
+		(attempt == nil || attempt.At <= redrive.At) {
 		j.State, j.IsBeforeReset = FateDead, attempt != nil && !hasRunAgain
 	}
 	if n := len(j.Failures); n > 0 && s.isPassed() {
@@ -210,6 +211,9 @@ func (d *Dispatcher) JobHistories(
 			}
 		}
 		all[i] = jobs[i].with(own)
+		if j := &all[i]; j.RedrivenAt != 0 && j.DeadLetterTopic == "" { // Its ACLs guard the reasons.
+			j.DeadLetterTopic = log.Settings(string(jobs[i].Group)).DeadLetterTopic
+		}
 		all[i].MayLackEvents = isCut || d.journal.mayHaveLost(p, offset)
 	}
 	return all, log.Check()

@@ -272,13 +272,33 @@ func TestARedriveShowsADeathThatACrashHasLost(t *testing.T) {
 		w.wantHistories("unknown [1 rejected]")
 		p.leader.d.RecordRedrives(groupID, p.key, []ledger.Event{{Kind: ledger.EventRedriven, At: rejectedAt + 1, Copy: 9}})
 		w.wantHistories("dead [1 rejected]")
-		if j := w.jobHistories(p)[0]; j.RedrivenTo != 9 {
-			t.Errorf("the job does not lead to its copy: %+v", j)
+		if j := w.jobHistories(p)[0]; j.RedrivenTo != 9 || j.DeadLetterTopic != "dlq" {
+			t.Errorf("the job does not lead to its dead letter and its copy: %+v", j)
 		}
 		w.reset(1)
 		w.wantHistories("dead before a reset [1 rejected]")
 		w.reset(0)
 		w.wantHistories("ready [1 rejected]")
+	})
+}
+
+func TestARedriveSaysNothingOfARunAfterAReset(t *testing.T) {
+	s := defaults()
+	s.WritesDeadLetters = true
+	withHarness(t, s, func(w *harness) {
+		m, p := w.joined(1)[0], w.parts[0]
+		p.deliverNamed(1)
+		m.fetch(1, "0-0:1")
+		m.ack(ledger.Reject, 0, 0)
+		w.reset(0)
+		m = w.rejoin("0-0:1")
+		m.ack(ledger.Release, 0, 0)
+		m.fetch(1, "0-0:2")
+		m.ack(ledger.Accept, 0, 0)
+		w.nodes[0].crash()
+		at := w.jobHistories(p)[0].Failures[1].At + 1
+		p.leader.d.RecordRedrives(groupID, p.key, []ledger.Event{{Kind: ledger.EventRedriven, At: at, Copy: 9}})
+		w.wantHistories("unknown [1 rejected] [1 released]")
 	})
 }
 
