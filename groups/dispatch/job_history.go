@@ -123,7 +123,7 @@ func (s *StoredJob) isPassed() bool {
 
 // with returns the job's history, given its events in this group.
 func (s *StoredJob) with(events []event) JobHistory {
-	j, hasRunAgain := s.Job, false
+	j, hasRunAgain, spansReset := s.Job, false, false
 	var outcome, redrive, attempt *event
 	for i := range events {
 		switch e := &events[i]; {
@@ -132,6 +132,7 @@ func (s *StoredJob) with(events []event) JobHistory {
 				redrive = e
 			}
 		case e.Kind.IsOfAttempt():
+			spansReset = spansReset || attempt != nil && attempt.stateEpoch != e.stateEpoch
 			attempt, hasRunAgain = e, hasRunAgain || e.stateEpoch == s.StateEpoch
 			j.addFailure(e)
 		case outcome == nil || e.stateEpoch == s.StateEpoch ||
@@ -144,7 +145,8 @@ func (s *StoredJob) with(events []event) JobHistory {
 		j.IsBeforeReset = outcome.stateEpoch != s.StateEpoch
 	}
 	// A crash may have lost the event of the dead letter, but a redrive shows that there was one.
-	if j.State == FateUnknown && outcome == nil && redrive != nil &&
+	// If the job ran on both sides of a reset, that letter may be from the earlier run.
+	if j.State == FateUnknown && outcome == nil && redrive != nil && !spansReset &&
 		(attempt == nil || attempt.At <= redrive.At) {
 		j.State, j.IsBeforeReset = FateDead, attempt != nil && !hasRunAgain
 	}

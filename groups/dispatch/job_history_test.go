@@ -285,21 +285,27 @@ func TestARedriveShowsADeathThatACrashHasLost(t *testing.T) {
 func TestARedriveSaysNothingOfARunAfterAReset(t *testing.T) {
 	s := defaults()
 	s.WritesDeadLetters = true
-	withHarness(t, s, func(w *harness) {
-		m, p := w.joined(1)[0], w.parts[0]
-		p.deliverNamed(1)
-		m.fetch(1, "0-0:1")
-		m.ack(ledger.Reject, 0, 0)
-		w.reset(0)
-		m = w.rejoin("0-0:1")
-		m.ack(ledger.Release, 0, 0)
-		m.fetch(1, "0-0:2")
-		m.ack(ledger.Accept, 0, 0)
-		w.nodes[0].crash()
-		at := w.jobHistories(p)[0].Failures[1].At + 1
-		p.leader.d.RecordRedrives(groupID, p.key, []ledger.Event{{Kind: ledger.EventRedriven, At: at, Copy: 9}})
-		w.wantHistories("unknown [1 rejected] [1 released]")
-	})
+	for _, losesDeath := range []bool{false, true} {
+		withHarness(t, s, func(w *harness) {
+			m, p := w.joined(1)[0], w.parts[0]
+			p.deliverNamed(1)
+			m.fetch(1, "0-0:1")
+			m.ack(ledger.Reject, 0, 0)
+			if losesDeath {
+				w.nodes[0].crash()
+				w.wantHistories("unknown [1 rejected]")
+			}
+			w.reset(0)
+			m = w.rejoin("0-0:1")
+			m.ack(ledger.Release, 0, 0)
+			m.fetch(1, "0-0:2")
+			m.ack(ledger.Accept, 0, 0)
+			w.nodes[0].crash()
+			at := w.jobHistories(p)[0].Failures[1].At + 1
+			p.leader.d.RecordRedrives(groupID, p.key, []ledger.Event{{Kind: ledger.EventRedriven, At: at, Copy: 9}})
+			w.wantHistories("unknown [1 rejected] [1 released]")
+		})
+	}
 }
 
 func TestCostOfAcceptances(t *testing.T) {
