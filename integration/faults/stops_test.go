@@ -4,17 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/history"
@@ -25,11 +29,12 @@ const (
 	defaultProducers = 30
 	defaultTopic     = "defaults"
 	defaultPause     = 50 * time.Millisecond // between the steps of each client
+	lookupsMax       = 16                    // kgo takes turns among three brokers and three seeds
 )
 
 // TestClientsOutliveOrderlyStops restarts the brokers in turn with SIGTERM. No client has an option
-// that concerns retries or time, and none may see an error. With -faults.clients there are thirty
-// stops on a busy machine, and Java and librdkafka take part.
+// that concerns retries or time, and none may see an error, except as fetchOffsets says. With
+// -faults.clients there are thirty stops on a busy machine, and Java and librdkafka take part.
 func TestClientsOutliveOrderlyStops(t *testing.T) {
 	stops, dir := len(nodes), ""
 	if *withClients {
@@ -48,15 +53,21 @@ func TestClientsOutliveOrderlyStops(t *testing.T) {
 		w.occupyProcessors()
 	}
 	load := w.startDefaultLoad()
+	idle := load.connect()
 	for i := range stops {
 		w.AwaitPreferred()
 		load.awaitProgress()
+		if i == stops-len(nodes) { // The idle client connects to each broker, and misses its last stop.
+			_, err := kadm.NewClient(idle).DescribeAllLogDirs(w.Context(), nil)
+			w.Must(err)
+		}
 		node := nodes[i%len(nodes)]
 		w.LogStep("stop %d: broker %d", i+1, node)
 		w.Broker(node).Stop()
 		w.Broker(node).Up()
 	}
 	load.awaitProgress()
+	w.Must(load.fetchOffsets(idle))
 	load.verify()
 	w.awaitWorkers(workers)
 	for _, k := range workers {
@@ -116,20 +127,53 @@ func (w *world) startDefaultLoad() *defaultLoad {
 	})
 	// ListOffsets is left out. kgo does not retry it if two brokers respond with NOT_LEADER_OR_FOLLOWER at
 	// once, or if its cached leader refuses the connection, whatever the server does.
-	admin, days := kadm.NewClient(l.connect()), 0
+	client := l.connect()
+	admin, days := kadm.NewClient(client), 0
 	l.repeat(func() {
 		days = days%7 + 1
-		offsets, unread := admin.FetchOffsets(ctx, defaultTopic)
+		unread := l.fetchOffsets(client)
 		altered, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{
 			{Name: "retention.ms", Value: new(fmt.Sprint(days * 86_400_000))},
 		}, defaultTopic)
 		for _, a := range altered {
 			err = errors.Join(err, a.Err)
 		}
-		l.count("administer", errors.Join(err, unread, offsets.Error()))
+		l.count("administer", errors.Join(err, unread))
 	})
 	w.Cleanup(l.stop)
 	return l
+}
+
+// fetchOffsets reads the group's offsets. For this request, kgo looks up the coordinator only once,
+// on any connection, even one to a broker that has stopped since. No server can prevent that
+// failure, so the call is repeated. Error codes and the plain end of a new connection still count.
+func (l *defaultLoad) fetchOffsets(client *kgo.Client) error {
+	var shard kgo.ResponseShard
+	for range lookupsMax {
+		request := kmsg.NewPtrOffsetFetchRequest()
+		request.Group = defaultTopic
+		if shard = client.RequestSharded(l.ctx, request)[0]; !isLostLookup(shard) {
+			break
+		}
+		l.LogStep("FindCoordinator is repeated after: %v", shard.Err)
+	}
+	err := shard.Err
+	if err != nil {
+		return fmt.Errorf("OffsetFetch at broker %d: %w", shard.Meta.NodeID, err)
+	}
+	group := shard.Resp.(*kmsg.OffsetFetchResponse).Groups[0]
+	for _, topic := range group.Topics {
+		for _, p := range topic.Partitions {
+			err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
+		}
+	}
+	return errors.Join(err, kerr.ErrorForCode(group.ErrorCode))
+}
+
+func isLostLookup(shard kgo.ResponseShard) bool {
+	_, isNew := errors.AsType[*kgo.ErrFirstReadEOF](shard.Err)
+	_, isOfSocket := errors.AsType[syscall.Errno](shard.Err)
+	return shard.Meta.NodeID == -1 && !isNew && (isOfSocket || errors.Is(shard.Err, io.EOF))
 }
 
 func (l *defaultLoad) connect(purpose ...kgo.Opt) *kgo.Client {
