@@ -134,10 +134,16 @@ func (m *Manager) NextProducerID() (batch.ProducerID, error) {
 	return id, nil
 }
 
+// IsIsolated reports whether this node is a broker that has lost contact with the metadata quorum.
+func (m *Manager) IsIsolated() bool { return m.broker != nil && m.broker.View().IsIsolated() }
+
 // allocateIDs commits the command that allocates a block of producer IDs.
 func (m *Manager) allocateIDs(c metadata.Command) (r metadata.Result, err error) {
 	if m.broker == nil {
 		return m.propose(c)
+	}
+	if m.IsIsolated() { // Waiting for the quorum would keep the producer from moving on.
+		return r, cluster.ErrNoMetadataQuorum
 	}
 	_, err = m.broker.Change(context.Background(),
 		func(image *metadata.Image) (_ []metadata.Command, err error) {

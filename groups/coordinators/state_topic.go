@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -124,6 +125,9 @@ func (l *stateLog) Create() error { return l.topic.create() }
 func (t *stateTopic) create() error {
 	if t.replicas.Image().Topic(t.name) != nil {
 		return nil
+	}
+	if t.replicas.IsIsolated() { // Waiting for the quorum would keep the client from moving on.
+		return fmt.Errorf("create topic %s: %w", t.name, cluster.ErrNoMetadataQuorum)
 	}
 	_, err := t.replicas.CreateTopic(replication.TopicSpec{
 		Name: t.name, Partitions: t.count, ReplicationFactor: -1, Configs: t.configs, Internal: true,

@@ -98,7 +98,11 @@ func (c *call) missingListener(t *metadata.Topic, leader int32) int16 {
 
 // controller returns the broker to advertise as the controller: the metadata leader if it is alive
 // and serves clients, and otherwise a deputy. Every broker accepts admin requests.
+// An isolated broker names no controller, so that admin clients ask another broker.
 func (s *Service) controller(c *call, v *topology.View) int32 {
+	if v != nil && v.IsIsolated() {
+		return topology.NoNode
+	}
 	if v != nil {
 		b := v.Broker(v.Controller())
 		if b != nil && b.IsAlive && b.Serves && !v.IsReplaced(b) && s.hasListener(c, v, b.Node) {
@@ -121,7 +125,8 @@ func (s *Service) deputy(c *call, v *topology.View) int32 {
 // for clients that are probably about to connect to the controller, because they would wait 10 s or
 // more for a frozen broker.
 func (s *Service) respondingController(c *call, node int32) int32 {
-	if node != s.o.Replicas.NodeID() && !s.o.Cluster.Responds(c.ctx, node) {
+	isPeer := node != topology.NoNode && node != s.o.Replicas.NodeID()
+	if isPeer && !s.o.Cluster.Responds(c.ctx, node) {
 		return s.deputy(c, s.view())
 	}
 	return node

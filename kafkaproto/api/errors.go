@@ -36,7 +36,8 @@ var (
 	// ErrMalformed means that a request cannot be decoded.
 	ErrMalformed = errors.New("malformed request")
 	// ErrRefused means that the protocol can report the failure only by closing the connection.
-	// Examples are an unsupported API or version, and a failed produce request with acks=0.
+	// Examples are an unsupported API or version, a failed produce request with acks=0, and a
+	// lookup at an isolated broker.
 	ErrRefused = errors.New("request refused")
 )
 

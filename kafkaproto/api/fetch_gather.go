@@ -206,6 +206,9 @@ func (g *fetchPass) read(
 	if g.f.committed {
 		end = part.LastStable()
 	}
+	if g.f.rack != "" && end <= p.read.From && isStranded(g.f.s.view(), topic, p.index) {
+		return state, fmt.Errorf("%w: this replica is cut off, and gets no more records", errNotLeader)
+	}
 	p.found, p.above = part, max(p.read.From, end)
 	r := p.read
 	r.AnyReplica, r.Reader = g.f.rack != "", tier.Reader{Gone: g.w.Ctx.Done()}

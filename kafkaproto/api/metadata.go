@@ -41,6 +41,7 @@ var errManyTopics = fmt.Errorf("%w: one request can auto-create at most %d topic
 //     is stalled. A leader that cannot commit is not advertised.
 //   - A moving partition lists its target replicas, and then those that are being removed.
 //   - A broker whose metadata is stale because its disk is stalled closes the connection.
+//   - An isolated broker names no controller and creates no topic. See also checkIsolation.
 //
 // Version notes:
 //   - v1: controller, internal; v2: cluster ID; v5: offline replicas; v7: leader epoch
@@ -239,6 +240,10 @@ func (c *autoCreator) createMissing(r *kmsg.MetadataRequest) {
 		c.failed[*name] = c.call.authorizeCreation(*name)
 		if c.failed[*name] != nil || metadata.ValidTopicName(*name) != nil ||
 			metadata.IsReservedTopic(*name) {
+			continue
+		}
+		if c.s.isIsolated() { // Waiting for the quorum would keep the client from moving on.
+			c.failed[*name] = fmt.Errorf("%w: %w", errRetryLater, cluster.ErrNoMetadataQuorum)
 			continue
 		}
 		c.failed[*name] = errManyTopics

@@ -70,11 +70,15 @@ func largeView(b testing.TB, n int) *topology.View {
 	if err := errors.Join(err, store.Close()); err != nil {
 		b.Fatal(err)
 	}
-	// Set the leaders by reflection. Only a real broker fills this field, and it would not accept
-	// heartbeats from this many peers.
+	setLeaders(v, leaders)
+	return v
+}
+
+// setLeaders uses reflection. Only a real broker fills this field, and it would not accept
+// heartbeats from a thousand peers.
+func setLeaders(v *topology.View, leaders map[metadata.ReplicaGroupID]topology.Leadership) {
 	field := reflect.ValueOf(v).Elem().FieldByName("leaders")
 	reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Set(reflect.ValueOf(leaders))
-	return v
 }
 
 // BenchmarkMetadataOfManyBrokers builds and encodes responses for 1,000 brokers and a million

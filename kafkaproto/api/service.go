@@ -131,6 +131,7 @@ type Session struct {
 	// countsFromNoOffset follows from the client software that ApiVersions has named.
 	countsFromNoOffset bool
 	hasHiddenOffsets   atomic.Bool // see noticeHiddenOffsets
+	firstLookup        time.Time   // see checkIsolation
 }
 
 // NewSession returns the state for a new connection from clientHost.
@@ -238,6 +239,9 @@ func (s *Service) Start(ctx context.Context, session *Session, frame []byte) (Re
 	body, err := h.parseRest(frame, request.IsFlexible())
 	if err == nil {
 		err = r.decode(request, body, session, len(frame))
+	}
+	if err == nil {
+		err = s.checkIsolation(session, request)
 	}
 	if err != nil {
 		return Response{Header: h}, err

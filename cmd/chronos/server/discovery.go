@@ -63,6 +63,9 @@ func (s *Server) openBackends() httpapi.Backends {
 func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if identity := s.identity.Load(); identity != nil {
 		w.Header().Set(httpapi.IdentityHeader, *identity)
+		if s.replicas.IsIsolated() { // A balancer of TCP connections can move only new ones.
+			w.Header().Set("Connection", "close")
+		}
 	}
 	s.api.ServeHTTP(w, r)
 }

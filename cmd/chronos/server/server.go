@@ -515,6 +515,7 @@ func (s *Server) openFrontend() error {
 	}
 	s.api.Open(backends)
 	s.health.UnreadyWhile(s.unready)
+	s.health.IsolatedWhile(s.isolation)
 	s.health.OutOfSyncWhile(s.outOfSync)
 	s.health.Ready(s.watcher)
 	return nil

@@ -43,6 +43,15 @@ func (s *Server) unready() string {
 	return ""
 }
 
+// isolation returns the reason why clients should prefer another broker, or "" if there is none.
+func (s *Server) isolation() string {
+	if !s.replicas.IsIsolated() {
+		return ""
+	}
+	return "isolated: this broker cannot reach the metadata quorum; start the brokers that are " +
+		"down, or repair the network"
+}
+
 // outOfSync returns the reason why no other broker should be stopped now, or "" if there is none.
 func (s *Server) outOfSync() string {
 	if s.broker == nil {

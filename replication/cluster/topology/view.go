@@ -28,6 +28,7 @@ type View struct {
 	Brokers    []BrokerState // all brokers in Image, sorted by node ID
 	leaders    map[metadata.ReplicaGroupID]Leadership
 	madeAt     Ticks
+	contactAt  Ticks                             // see trackContact
 	isLeaving  bool                              // this broker is about to stop
 	leaderless map[metadata.ReplicaGroupID]Ticks // when each Raft group lost its leader
 	// impaired records since when a Raft group has lacked a working leader. lowerSince records since
@@ -200,6 +201,7 @@ func NewView(
 	v.trackImpaired(older)
 	v.trackCatchUp(older)
 	v.trackSeals(older)
+	v.trackContact(older)
 	return v
 }
 

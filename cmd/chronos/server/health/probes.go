@@ -21,6 +21,7 @@ type Probes struct {
 	watcher atomic.Pointer[Watcher]       // nil until Ready is called
 	unready atomic.Pointer[func() string] // see UnreadyWhile
 	behind  atomic.Pointer[func() string] // see OutOfSyncWhile
+	cutOff  atomic.Pointer[func() string] // see IsolatedWhile
 }
 
 // NewProbes returns Probes in the state "starting".
@@ -42,17 +43,21 @@ func (p *Probes) Ready(w *Watcher) {
 	p.ready.Store(true)
 }
 
-// UnreadyWhile makes /health/ready and /health/synced respond with 503 while reason returns a
-// text. reason must not block.
+// UnreadyWhile makes /health/ready, /health/serving and /health/synced respond with 503 while
+// reason returns a text. reason must not block.
 func (p *Probes) UnreadyWhile(reason func() string) { p.unready.Store(&reason) }
 
 // OutOfSyncWhile is like UnreadyWhile, but affects only /health/synced.
 func (p *Probes) OutOfSyncWhile(reason func() string) { p.behind.Store(&reason) }
 
+// IsolatedWhile is like UnreadyWhile, but affects only /health/serving and /health/synced.
+func (p *Probes) IsolatedWhile(reason func() string) { p.cutOff.Store(&reason) }
+
 // Register adds the routes.
 func (p *Probes) Register(mux *http.ServeMux) {
 	mux.Handle("GET /health", p)
 	mux.Handle("GET /health/ready", probe(p.readiness))
+	mux.Handle("GET /health/serving", probe(p.serving))
 	mux.Handle("GET /health/synced", probe(p.synced))
 	mux.Handle("GET /health/live", probe(p.liveness))
 	mux.HandleFunc("GET /health/details", p.serveDetails)
@@ -64,6 +69,7 @@ func (p *Probes) StatusOnly() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /health", withoutReasons(p.health))
 	mux.Handle("GET /health/ready", withoutReasons(p.readiness))
+	mux.Handle("GET /health/serving", withoutReasons(p.serving))
 	mux.Handle("GET /health/synced", withoutReasons(p.synced))
 	mux.Handle("GET /health/live", withoutReasons(p.liveness))
 	return mux
@@ -133,10 +139,20 @@ func (p *Probes) readiness() (bool, string) {
 	return passesWithout(p.unready.Load())
 }
 
+// serving reports whether the server is ready and not isolated. Readiness itself ignores isolation,
+// because operators reach a lone survivor through whatever depends on it.
+func (p *Probes) serving() (bool, string) {
+	ok, text := p.readiness()
+	if !ok {
+		return false, text
+	}
+	return passesWithout(p.cutOff.Load())
+}
+
 // synced reports whether the server is ready and still in sync, so that another broker may be
 // stopped.
 func (p *Probes) synced() (bool, string) {
-	if ok, text := p.readiness(); !ok {
+	if ok, text := p.serving(); !ok {
 		return false, text
 	}
 	return passesWithout(p.behind.Load())

@@ -63,3 +63,24 @@ func TestOnlySyncedFailsOnABrokerThatFallsBehind(t *testing.T) {
 		t.Errorf("in sync, but not ready: %d %q", code, body)
 	}
 }
+
+func TestAnIsolatedBrokerIsReadyButNotServing(t *testing.T) {
+	h, unready, isolated := newTestProbes(t), "", ""
+	h.UnreadyWhile(func() string { return unready })
+	h.IsolatedWhile(func() string { return isolated })
+	want := func(status int, paths ...string) {
+		t.Helper()
+		for _, path := range paths {
+			code, body := get(t, h.Probes, path)
+			if code != status {
+				t.Errorf("%s with the reasons %q and %q: %d %q", path, unready, isolated, code, body)
+			}
+		}
+	}
+	want(200, "/health/serving")
+	isolated = "it is cut off"
+	want(503, "/health/serving", "/health/synced")
+	want(200, "/health/ready", "/health/live", "/health")
+	unready, isolated = "the disk hangs", ""
+	want(503, "/health/serving")
+}

@@ -37,6 +37,7 @@ func routes(o *Options) []route {
 		{"GET /health", reasonsNeedDescribe, probes},
 		{"GET /health/live", reasonsNeedDescribe, probes},
 		{"GET /health/ready", reasonsNeedDescribe, probes},
+		{"GET /health/serving", reasonsNeedDescribe, probes},
 		{"GET /health/synced", reasonsNeedDescribe, probes},
 		{"GET /health/details", needsDescribe, probes},
 		{"GET /metrics", needsDescribe, metrics},

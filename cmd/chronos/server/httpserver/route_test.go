@@ -42,6 +42,7 @@ func TestRouteMatrix(t *testing.T) {
 		"GET /console/":       {404, 404, 404, false},
 		"GET /health":         {503, 503, 503, true},
 		"GET /health/ready":   {503, 503, 503, true},
+		"GET /health/serving": {503, 503, 503, true},
 		"GET /health/synced":  {503, 503, 503, true},
 		"GET /health/live":    {200, 200, 200, false},
 		"GET /health/details": {200, 403, 401, true},

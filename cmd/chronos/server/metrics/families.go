@@ -30,7 +30,7 @@ var chronosFamilies = []family{
 	},
 	{
 		"chronos_requests_refused_total",
-		"Kafka connections closed because of an invalid frame or an unsupported request.",
+		"Kafka connections closed because of an invalid frame, an unsupported request or isolation.",
 		prometheus.CounterValue, "",
 		scalar(func(s Snapshot) float64 { return float64(s.Kafka.RequestsRefused) }),
 	},
