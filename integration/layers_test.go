@@ -35,7 +35,7 @@ var layers = map[string]int{
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
 	"replication/placement": 6, "replication/scrub": 6, "replication/throttle": 6, "replication/objectstore": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/recordid": 7, "replication/datadir": 7,
-	"replication/raftgroup": 7, "replication/backup/cut": 7, "replication/backup": 8,
+	"replication/raftgroup": 7, "replication/batchorder": 7, "replication/backup/cut": 7, "replication/backup": 8,
 	"replication/partition": 8, "replication/inspect": 8, "replication/tier": 8, "replication/cluster/topology": 8,
 	"replication/cluster": 9, "replication/pending": 9, "replication/reassign": 9, "replication/backup/cutter": 9,
 	"replication/backup/intake": 9,
@@ -83,7 +83,7 @@ var purePackages = []string{
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",
-	"replication/metadata/acl", "replication/throttle", "replication/cluster/topology",
+	"replication/metadata/acl", "replication/throttle", "replication/cluster/topology", "replication/batchorder",
 }
 
 // checkArchitecture enforces forbiddenDeps and purePackages.

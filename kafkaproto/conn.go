@@ -138,6 +138,9 @@ func (c *conn) serve() {
 		<-c.written
 	}
 	c.writer.finish()
+	if errors.Is(err, api.ErrReconnect) {
+		c.awaitHangUp()
+	}
 	c.close()
 	if c.isLoggingIn() {
 		c.loginTimer.Stop()

@@ -37,6 +37,7 @@ func (s *Service) apiVersions(c *call, r *kmsg.ApiVersionsRequest) (Reply, error
 		c.session.countsFromNoOffset = true
 	}
 	if c.Version >= 3 {
+		c.session.library = libraryOf(r.ClientSoftwareName)
 		s.log.Debug("client", zap.String("host", c.session.clientHost),
 			zap.String("software", truncateSoftware(r.ClientSoftwareName)),
 			zap.String("version", truncateSoftware(r.ClientSoftwareVersion)))

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
+	"github.com/chronosdb/chronosdb/replication/batchorder"
 )
 
 // DirectRequest is a Kafka request of a client that has authenticated by another protocol.
@@ -25,7 +26,10 @@ func (s *Service) Do(ctx context.Context, d DirectRequest) (kmsg.Response, error
 	if !known || d.Version < r.servedFrom() || d.Version > r.max {
 		return nil, fmt.Errorf("%w: %s version %d", ErrRefused, nameOf(d.Key), d.Version)
 	}
-	session := &Session{Client: d.Client, clientHost: d.Client.Addr.String(), isDirect: true}
+	session := &Session{
+		Client: d.Client, clientHost: d.Client.Addr.String(), isDirect: true,
+		order: batchorder.New(isRetriable),
+	}
 	request := kmsg.RequestForKey(d.Key)
 	request.SetVersion(d.Version)
 	if err := r.decode(request, d.Body, session, len(d.Body)); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication"
+	"github.com/chronosdb/chronosdb/replication/batchorder"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -142,6 +143,7 @@ var mappings = []mapping{
 	{replication.ErrTooManyPartitions, kerr.PolicyViolation},
 	// On this code, clients resend the batch without refreshing their metadata first.
 	{partition.ErrMessageIDClaimed, kerr.NotEnoughReplicas},
+	{batchorder.ErrOvertakes, kerr.NotEnoughReplicas},
 	{partition.ErrNotSettled, kerr.RequestTimedOut},
 	{partition.ErrReleasing, kerr.RequestTimedOut},
 	{validator.ErrKeyless, kerr.InvalidRecord},

@@ -1,10 +1,9 @@
 package api
 
 import (
-	"strings"
-
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/batchorder"
 )
 
 // A produce response has one offset for a batch, to which clients add the index of each record. It
@@ -20,8 +19,7 @@ func countsFromNoOffset(software, clientID string) bool {
 	if software == "" {
 		return clientID == ""
 	}
-	return software == "sarama" || strings.Contains(software, "rdkafka") ||
-		strings.HasPrefix(software, "confluent-kafka-")
+	return software == "sarama" || libraryOf(software) == batchorder.Librdkafka
 }
 
 // noticeHiddenOffsets logs once for each connection, because most producers ignore offsets.

@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication/batchorder"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -124,11 +125,13 @@ type Session struct {
 	Listener int
 
 	origin     *Origin
+	order      *batchorder.Order
 	clientHost string
 	login      login
 	resets     resetLines
 	isDirect   bool // the session has no connection; see Service.Do
-	// countsFromNoOffset follows from the client software that ApiVersions has named.
+	// library and countsFromNoOffset follow from the client software that ApiVersions has named.
+	library            batchorder.Client
 	countsFromNoOffset bool
 	hasHiddenOffsets   atomic.Bool // see noticeHiddenOffsets
 	firstLookup        time.Time   // see checkIsolation
@@ -139,7 +142,7 @@ func NewSession(clientHost string) *Session {
 	addr, _ := netip.ParseAddr(clientHost) // Without an address, only ACLs for all hosts match.
 	return &Session{
 		Client: audit.Client{Principal: acl.Anonymous, Addr: addr},
-		origin: NewOrigin(), clientHost: clientHost,
+		origin: NewOrigin(), order: batchorder.New(isRetriable), clientHost: clientHost,
 	}
 }
 

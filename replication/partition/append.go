@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/batchorder"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
@@ -26,6 +28,10 @@ import (
 type AppendOptions struct {
 	// Origin is the client connection. It orders the batches of producers that have no producer ID.
 	Origin *Origin
+	// Turn keeps the batch behind the connection's refused batches. It needs an Origin.
+	Turn batchorder.Turn
+	// LeaderWait limits the wait of a batch with IDs for the leaders of the topic's other partitions.
+	LeaderWait time.Duration
 	// Owner is the authenticated producer. The runs of its recurring records count toward its quota.
 	Owner staging.Owner
 	// ExtraRun, if set, makes the batch's record an extra run of a recurring record.
@@ -70,7 +76,7 @@ type AppendOptions struct {
 //
 // The error is ErrNotEnoughReplicas, ErrNoTransactionalID, ErrStorage, ErrNotLeader, ErrClosed or
 // *OfflineError, or it comes from ctx, batch.CheckFromClient, staging.Stage or the packages
-// validator and producers.
+// validator, producers and batchorder.
 func (p *Partition) Append(
 	ctx context.Context, raw batch.Batch, o AppendOptions,
 ) (*progress.Ack, error) {
@@ -255,6 +261,11 @@ func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *produc
 			return a
 		}
 	}
+	if st.hasScheduleHeaders { // This check comes last, so that an outage costs only one connection.
+		if err := st.options.Turn.CheckScheduling(); err != nil {
+			return attempt{err: err}
+		}
+	}
 	return p.passGateLocked(b, st, cmp.Or(p.mu.producerState.Gate(b.ProducerID()), gate))
 }
 
@@ -265,6 +276,7 @@ func (p *Partition) checkSequenceLocked(b batch.Batch, st *appendState) (*produc
 		return nil, err
 	}
 	original, err := p.mu.producerState.Check(b)
+	err = st.options.Turn.CheckSequence(p.mu.producerState.Has(b.ProducerID()), err)
 	if original != nil || err != nil || !b.IsTransactional() {
 		return original, err
 	}

@@ -60,6 +60,7 @@ func (n *Siblings) isRemote(index int32) bool {
 func (p *Partition) lockAndLookUpRemote(
 	ctx context.Context, b batch.Batch, st *appendState, locks *recordid.Locks, all []recordid.Key,
 ) ([]*recordid.LookupResult, error) {
+	sent := p.node.Clock.Elapsed()
 	for {
 		if !locks.Lock(ctx, p.index, all, p.ended) {
 			return nil, p.interruptedError(ctx)
@@ -76,7 +77,7 @@ func (p *Partition) lockAndLookUpRemote(
 		if errors.Is(err, recordid.ErrBusy) {
 			_, err = p.lookUpRemote(ctx, b, st, recordid.WaitOnly)
 		}
-		if err != nil {
+		if err != nil && !p.awaitSiblingLeader(ctx, st, sent, err) {
 			return nil, err
 		}
 	}
@@ -104,13 +105,16 @@ func (p *Partition) sendLookup(
 		return nil, nil
 	}
 	found, err := (*remote).Lookup(ctx, l)
+	if err == nil {
+		p.endOutage()
+	}
 	if err == nil || errors.Is(err, recordid.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
 		return found, err
 	}
 	// The remote error is not wrapped. A client would apply an error such as "not leader" to this
 	// partition.
 	return nil, fmt.Errorf("%w: a batch with schedule IDs or message IDs needs a leader for every partition of topic %s, and one has not responded (%v); retry the batch, and run chronos doctor if this lasts",
-		ErrNotEnoughReplicas, p.topic, err.Error())
+		errSiblingLeader, p.topic, err.Error())
 }
 
 // mergeLookupResults adds the results from other Raft groups to the results of the local lookup.

@@ -55,6 +55,8 @@ type Origin struct {
 	deferred deferredCommit
 	worked   atomic.Int64  // the nanoseconds that TakeWork returns next
 	delayed  time.Duration // by awaitFollowers, since the last Wait
+	// hasPipelined is what TakePipelined returns next.
+	hasPipelined bool
 
 	gates      map[*Partition]*originGate // allocated on first use
 	overlapped []*Overlapped              // since the last Wait; the request's size bounds it
@@ -132,6 +134,15 @@ func (o *Origin) Drain() {
 	if o != nil {
 		o.running.Wait()
 	}
+}
+
+// TakePipelined reports whether a batch was pipelined since the last call. o may be nil.
+func (o *Origin) TakePipelined() bool {
+	if o == nil || !o.hasPipelined {
+		return false
+	}
+	o.hasPipelined = false
+	return true
 }
 
 // TakeWork returns the time that pipelined appends have spent on deduplicating, staging and copying
@@ -282,6 +293,7 @@ func (p *Partition) overlap(
 	run := func() {
 		a.Ack, a.Err = p.appendPrepared(ctx, b, &st)
 		st.previous.wait() // The next batch waits only for this one, even if it has failed.
+		st.options.Turn.Failed(a.Err)
 		p.node.overlaps.Add(-cost)
 		o.end(a, p, st.allIDs())
 		b, st = nil, appendState{} // They no longer count toward the budget.
@@ -292,6 +304,7 @@ func (p *Partition) overlap(
 		go run()
 		return nil, ErrOverlapping
 	}
+	o.hasPipelined = true
 	ack := progress.NewAck(progress.AppendResult{})
 	// The goroutine ends with the batch's commit, or with ctx. Origin.Drain waits for its append.
 	go func() {

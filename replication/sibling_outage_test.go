@@ -1,0 +1,106 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/batchorder"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
+)
+
+// electingRemote stands for other Raft groups, whose next lookups fail.
+type electingRemote struct {
+	emptyRemote
+	failures atomic.Int64
+}
+
+func (r *electingRemote) Lookup(context.Context, *recordid.Lookup) ([]*recordid.LookupResult, error) {
+	if r.failures.Add(-1) >= 0 {
+		return nil, partition.ErrNotLeader
+	}
+	return nil, nil
+}
+
+func (f *overlapFixture) pipeline(p *partition.Partition, b batch.Batch, o partition.AppendOptions) *progress.Ack {
+	f.t.Helper()
+	o.Origin, o.Pipeline = f.origin, true
+	ack, err := p.Append(f.t.Context(), b, o)
+	if err != nil || !f.origin.TakePipelined() || f.origin.TakePipelined() {
+		f.t.Fatalf("the batch must count as pipelined once; the error is %v", err)
+	}
+	return ack
+}
+
+// timeOf advances the clock until the ack is done.
+func (f *overlapFixture) timeOf(ack *progress.Ack) (took time.Duration, err error) {
+	for synctest.Wait(); !ack.IsDone(); synctest.Wait() {
+		if took > time.Minute {
+			f.t.Fatal("the batch still waits")
+		}
+		f.clock.Advance(20 * time.Millisecond)
+		took += 20 * time.Millisecond
+	}
+	_, err = ack.Result()
+	return took, err
+}
+
+func TestBatchesWaitOnceForASiblingsLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, remote := startOverlapping(t, 2), &electingRemote{}
+		topic, err := f.CreateTopic(TopicSpec{Name: "other", Partitions: 2, ReplicationFactor: -1}, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p, other := f.parts[0], f.partitionsOf(topic)[0]
+		partition.NewProbe(p).Siblings().SetRemote(remote)
+		partition.NewProbe(other).Siblings().SetRemote(remote)
+		const s, always = time.Second, 1 << 30
+		for _, c := range []struct {
+			name              string
+			to                *partition.Partition
+			failures          int64
+			wait, least, most time.Duration
+		}{
+			{"an election", p, 100, 15 * s, 2 * s, 3 * s},
+			{"a long outage", p, always, 15 * s, 4 * s, 5 * s},
+			{"its next batch", p, always, 15 * s, 0, 0},
+			{"its next topic", other, always, 15 * s, 0, 0},
+			{"its end", p, 0, 15 * s, 0, s},
+			{"a short timeout in the next outage", p, always, s, s, s},
+			{"a long timeout in that outage", p, always, 15 * s, 3 * s, 4 * s},
+		} {
+			remote.failures.Store(c.failures)
+			took, err := f.timeOf(f.pipeline(c.to, f.withIDs(c.name), partition.AppendOptions{LeaderWait: c.wait}))
+			var want error
+			if c.failures == always {
+				want = partition.ErrNotEnoughReplicas
+			}
+			if took < c.least || took > c.most || !errors.Is(err, want) {
+				t.Errorf("%s: the batch ends after %v with %v", c.name, took, err)
+			}
+		}
+	})
+}
+
+// The connection's writer has not seen the first batch's error when the second one is ready.
+func TestPipelinedRefusalIsNotOvertaken(t *testing.T) {
+	f, remote := startOverlapping(t, 2), &electingRemote{}
+	partition.NewProbe(f.parts[0]).Siblings().SetRemote(remote)
+	remote.failures.Store(1)
+	order := batchorder.New(func(error) bool { return true })
+	for _, want := range []error{partition.ErrNotEnoughReplicas, batchorder.ErrOvertakes} {
+		b := f.withIDs("a!")
+		ack := f.pipeline(f.parts[0], b, partition.AppendOptions{Turn: order.Begin(batchorder.Librdkafka, 0, b)})
+		<-ack.Done()
+		if _, err := ack.Result(); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+}
