@@ -59,14 +59,7 @@ var demoLine = regexp.MustCompile(`sent (\d\d:\d\d:\d\d), read (\d\d:\d\d:\d\d)`
 // TestManual runs the commands of the README and of each page in docs, and compares their output with the page.
 func TestManual(t *testing.T) {
 	t.Parallel()
-	if runtime.GOOS != "linux" {
-		harness.Skip(t, "each page needs a loopback address of its own, which only Linux offers without setup")
-	}
-	for _, program := range []string{"bash", "kcat", "curl", "openssl", "python3"} {
-		if _, err := exec.LookPath(program); err != nil {
-			harness.Missing(t, "%s is not installed: %v", program, err)
-		}
-	}
+	requireManualPrograms(t)
 	paths, err := filepath.Glob("../docs/*/*.md")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("no pages under docs/: %v", err)
@@ -100,6 +93,18 @@ func TestManual(t *testing.T) {
 				runManual(t, steps)
 			}
 		})
+	}
+}
+
+func requireManualPrograms(t *testing.T) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		harness.Skip(t, "each page needs a loopback address of its own, which only Linux offers without setup")
+	}
+	for _, program := range []string{"bash", "kcat", "curl", "openssl", "python3"} {
+		if _, err := exec.LookPath(program); err != nil {
+			harness.Missing(t, "%s is not installed: %v", program, err)
+		}
 	}
 }
 

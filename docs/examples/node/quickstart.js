@@ -8,7 +8,10 @@ const kafka = new Kafka({
   brokers: (process.env.CHRONOS_BOOTSTRAP || "127.0.0.1:9092").split(","),
   logLevel: logLevel.NOTHING, // KafkaJS would also log the error that this program provokes.
 });
-const producer = kafka.producer({ createPartitioner: Partitioners.DefaultPartitioner });
+const producer = kafka.producer({
+  createPartitioner: Partitioners.DefaultPartitioner,
+  idempotent: true, // Keeps a cancellation behind its record.
+});
 
 /**
  * Sends one record, waits for the acknowledgement, and returns the offset.

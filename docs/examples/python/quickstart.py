@@ -97,6 +97,7 @@ def work() -> None:
 def main() -> None:
     producer = Producer({
         "bootstrap.servers": BOOTSTRAP,
+        "enable.idempotence": True,  # Keeps a cancellation behind its record.
         "message.timeout.ms": 30_000,
         "partitioner": "murmur2_random",  # Puts a key in the same partition as HTTP and Java do.
     })

@@ -1,0 +1,51 @@
+package integration
+
+import (
+	"os"
+	"slices"
+	"testing"
+)
+
+// rollingRestarts replaces the page's server with three brokers, and restarts them in turn until the file "finished"
+// exists. Each restart waits for the previous one, as the manual says.
+const rollingRestarts = `
+systemctl stop
+export CHRONOS_BOOTSTRAP=127.0.0.1:9092,127.0.0.1:9093,127.0.0.1:9094
+(
+	set -e
+	start() {
+		chronos serve --node-id $1 --data-dir broker$1 --kafka-addr 127.0.0.1:$((9091 + $1)) \
+			--http-addr 127.0.0.1:$((8079 + $1)) --peer-addr 127.0.0.1:700$1 \
+			--peers 1@127.0.0.1:7001,2@127.0.0.1:7002,3@127.0.0.1:7003 >>broker$1.log 2>&1 &
+		brokers[$1]=$!
+	}
+	trap 'touch started; kill -KILL ${brokers[*]}; wait' EXIT
+	for n in 1 2 3; do start $n; done
+	chronos cluster wait
+	touch started
+	until [ -e finished ]; do
+		for n in 1 2 3; do
+			kill ${brokers[$n]}
+			wait ${brokers[$n]}
+			start $n
+			chronos cluster wait
+		done
+	done
+) >restarts.log 2>&1 &
+restarts=$!
+until [ -e started ]; do sleep 0.1; done
+`
+
+func TestReadmeDuringRollingRestarts(t *testing.T) {
+	t.Parallel()
+	requireManualPrograms(t)
+	page, err := os.ReadFile("../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkDemo(t, runManual(t, slices.Concat(
+		[]manualStep{{command: rollingRestarts}},
+		manualSteps(string(page)),
+		[]manualStep{{command: "touch finished\nwait $restarts\ncat restarts.log\n"}},
+	)))
+}
