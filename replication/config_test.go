@@ -86,14 +86,13 @@ func TestCompactedTopicRequiresKeys(t *testing.T) {
 		}
 		for _, b := range []batch.Batch{n.keyed("a", "", "b", ""), packed} {
 			_, err := n.try(b, nil)
-			var keyless *validator.KeylessError
-			if !errors.As(err, &keyless) || !errors.Is(err, validator.ErrKeyless) {
+			if !errors.Is(err, validator.ErrKeyless) {
 				t.Fatalf("got %v", err)
 			}
 			want := "Compacted topic cannot accept message without key in topic partition t-0."
-			if !slices.Equal(keyless.Records, []int{1, 3}) || keyless.Count != 2 ||
-				keyless.RecordMessage() != want {
-				t.Fatalf("got %+v: %s", keyless, keyless.RecordMessage())
+			if !slices.Equal(blamed(err), []int{1, 3}) || validator.BlamedRecords(err)[1].Err.Error() != want ||
+				err.Error() != "One or more records have been rejected due to 2 record errors in total: "+want {
+				t.Fatalf("got %v for the records %v", err, blamed(err))
 			}
 		}
 		// A scheduled record is checked when it is produced, not when it is delivered.
@@ -116,8 +115,7 @@ func TestKeylessRecordsAreBounded(t *testing.T) {
 	n := startNode(t)
 	n.set(metadata.ConfigCleanupPolicy, "compact,delete")
 	_, err := n.try(n.keyed(make([]string, 500)...), nil)
-	var keyless *validator.KeylessError
-	if !errors.As(err, &keyless) || keyless.Count != 500 || len(keyless.Records) != 100 {
+	if len(blamed(err)) != 100 || !strings.Contains(err.Error(), "500 record errors") {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -303,3 +303,13 @@ func TestProduceShape(t *testing.T) {
 		t.Errorf("declared length of two billion topics: %v", err)
 	}
 }
+
+func TestRecordErrorsGoWithEveryErrorCode(t *testing.T) {
+	b := newFixture(t)
+	b.topic("t", 1)
+	b.replicas.Of("t", 0).Refuse(&batch.RecordError{Index: 2, Err: validator.ErrInvalidTimestamp})
+	p := b.do(produce(8, [16]byte{}, records(t, 5, 10, compression.None))).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+	if p.ErrorCode != kerr.InvalidTimestamp.Code || len(p.ErrorRecords) != 1 || p.ErrorRecords[0].RelativeOffset != 2 {
+		t.Errorf("the response is %+v", p)
+	}
+}

@@ -14,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -344,15 +343,10 @@ func (c *call) logClient() clientlog.Client {
 	return clientlog.Client{ID: c.ClientID, Address: c.session.clientHost}
 }
 
-// recordOf returns the index of the record that caused err, or clientlog.None.
+// recordOf returns the index of the first record that caused err, or clientlog.None.
 func recordOf(err error) int {
-	var record *batch.RecordError
-	if errors.As(err, &record) {
-		return record.Index
-	}
-	var keyless *validator.KeylessError
-	if errors.As(err, &keyless) && len(keyless.Records) > 0 {
-		return keyless.Records[0]
+	if records := validator.BlamedRecords(err); len(records) > 0 {
+		return records[0].Index
 	}
 	return clientlog.None
 }

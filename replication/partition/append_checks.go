@@ -112,30 +112,30 @@ func (st *appendState) readsRecords() bool {
 // findings about control headers in st.
 func (p *Partition) checkRecords(b batch.Batch, st *appendState) error {
 	now := clock.ToMs(p.node.Clock.Now())
-	times := [2]clock.UnixMs{b.BaseTimestamp(), b.MaxTimestamp()}
-	if st.readsRecords() {
-		sum, ids, err := p.scanRecords(b, st)
-		if err != nil {
-			return err
-		}
-		if err := p.node.Validator.CheckRecords(b, st.cfg, sum, st.limits, p.Name); err != nil {
-			return err
-		}
-		times = [2]clock.UnixMs{sum.MinTimestamp, sum.MaxTimestamp}
-		if sum.MaxTimestamp != b.MaxTimestamp() {
-			// Retention and searches by time rely on this field, so it is corrected from the records.
-			b.SetMaxTimestamp(sum.MaxTimestamp)
-			b.SealCRC()
-		}
-		st.messageIDs = ids
-		p.route(b, &sum, st)
-		st.voiding.isOn = st.hasScheduleHeaders && p.node.KeepsCutoffs()
-		p.planExtraRun(st)
-		if sum.Cancels > 0 && !b.IsTransactional() && !st.voiding.isOn {
-			st.cancelMs = now
-		}
+	rules := validator.RecordRules{Config: st.cfg, Clock: p.node.Clock, Now: now, Partition: p}
+	if !st.readsRecords() {
+		return p.node.Validator.CheckRecords(b, nil, rules, &st.limits)
 	}
-	return validator.CheckTimestamps(p.node.Clock, times, st.cfg, now)
+	sum, ids, err := p.scanRecords(b, st)
+	if err != nil {
+		return err
+	}
+	if err := p.node.Validator.CheckRecords(b, &sum, rules, &st.limits); err != nil {
+		return err
+	}
+	if sum.MaxTimestamp != b.MaxTimestamp() {
+		// Retention and searches by time rely on this field, so it is corrected from the records.
+		b.SetMaxTimestamp(sum.MaxTimestamp)
+		b.SealCRC()
+	}
+	st.messageIDs = ids
+	p.route(b, &sum, st)
+	st.voiding.isOn = st.hasScheduleHeaders && p.node.KeepsCutoffs()
+	p.planExtraRun(st)
+	if sum.Cancels > 0 && !b.IsTransactional() && !st.voiding.isOn {
+		st.cancelMs = now
+	}
+	return nil
 }
 
 // scanRecords reads every record to summarize the control headers. It makes further passes only for

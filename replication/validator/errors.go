@@ -2,39 +2,52 @@ package validator
 
 import (
 	"errors"
-	"fmt"
+
+	"github.com/chronosdb/chronosdb/log/batch"
 )
 
 // The validator rejects batches with these errors, and passes on the errors of package batch.
 var (
 	// ErrInvalidTimestamp means that a timestamp lies outside the topic's bounds.
 	ErrInvalidTimestamp = errors.New("timestamp is out of the topic's range")
-	// ErrKeyless is wrapped by KeylessError.
+	// ErrKeyless means that a record for a compacted topic has no key.
 	ErrKeyless = errors.New("record without a key in a compacted topic")
 )
 
-// keylessRecordsMax bounds the records that a KeylessError lists. A request can have millions of
-// small records, and the response has a message for each listed one.
-const keylessRecordsMax = 100
+// keylessLead begins Kafka's message for a batch that has records without a key.
+const keylessLead = "One or more records have been rejected"
 
-// KeylessError rejects a batch for a compacted topic because it has records without a key.
-type KeylessError struct {
-	Partition string
-	Count     int   // how many records have no key
-	Records   []int // the batch indexes of the first such records
-}
+// keylessError is ErrKeyless for the partition with this name.
+type keylessError string
 
 // Error returns the same message as Kafka's LogValidator.
-func (e *KeylessError) Error() string {
-	return fmt.Sprintf("One or more records have been rejected due to %d record errors in total: %s",
-		e.Count, e.RecordMessage())
-}
-
-// RecordMessage returns the error message for each single record.
-func (e *KeylessError) RecordMessage() string {
-	return "Compacted topic cannot accept message without key in topic partition " +
-		e.Partition + "."
+func (e keylessError) Error() string {
+	return "Compacted topic cannot accept message without key in topic partition " + string(e) + "."
 }
 
 // Unwrap gives the sentinel.
-func (e *KeylessError) Unwrap() error { return ErrKeyless }
+func (keylessError) Unwrap() error { return ErrKeyless }
+
+// recordsError is the refusal of a batch, with the records that are at fault.
+type recordsError struct {
+	cause   error
+	records []batch.RecordError
+}
+
+// Error returns the message of the cause.
+func (e *recordsError) Error() string { return e.cause.Error() }
+
+// Unwrap returns the cause, which alone decides the error code.
+func (e *recordsError) Unwrap() error { return e.cause }
+
+// BlamedRecords returns the records for which an append has refused a batch, in their order. It
+// returns none if err is about the whole batch.
+func BlamedRecords(err error) []batch.RecordError {
+	if all, ok := errors.AsType[*recordsError](err); ok {
+		return all.records
+	}
+	if one, ok := errors.AsType[*batch.RecordError](err); ok {
+		return []batch.RecordError{*one}
+	}
+	return nil
+}

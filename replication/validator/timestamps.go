@@ -8,10 +8,10 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// CheckTimestamps checks a batch's earliest and latest timestamp against the server's time. After a
+// checkTimestamps checks a batch's earliest and latest timestamp against the server's time. After a
 // clock jump it is unknown whether the old or the new time is right, so timestamps that are valid
 // by either are accepted. The same applies to a clock that a test has advanced.
-func CheckTimestamps(
+func checkTimestamps(
 	guard *clock.Guard, bounds [2]clock.UnixMs, cfg *metadata.TopicConfig, now clock.UnixMs,
 ) error {
 	err := checkTimestampsAt(bounds, cfg, now)

@@ -3,7 +3,6 @@ package validator
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"runtime"
 	"sync/atomic"
 
@@ -86,46 +85,6 @@ func (v *Validator) walkLarge(
 	limits.exceed(c)
 	sum, err = r.WalkIDs(ControlNames(cfg), limits.headers)
 	return sum, release, err
-}
-
-// CheckRecords applies the topic's rules for single records. partitionName supplies the name for a
-// *KeylessError.
-func (v *Validator) CheckRecords(
-	b batch.Batch, cfg *metadata.TopicConfig, sum batch.ControlSummary, limits Limits,
-	partitionName func() string,
-) error {
-	if b.Codec() != compression.None && int64(sum.Largest) > cfg.MaxDecompressedBytes {
-		return &batch.RecordError{Index: sum.LargestAt, Err: fmt.Errorf(
-			"%w: it has %d bytes, the topic's %s is %d", batch.ErrInvalid, sum.Largest,
-			metadata.ConfigMaxDecompressedBytes, cfg.MaxDecompressedBytes)}
-	}
-	if sum.NullKeys > 0 && cfg.CleanupCompact {
-		return v.keyless(b, sum, limits, partitionName())
-	}
-	return nil
-}
-
-// keyless builds the error that lists the records without a key.
-func (v *Validator) keyless(
-	b batch.Batch, sum batch.ControlSummary, limits Limits, partitionName string,
-) error {
-	e := &KeylessError{Partition: partitionName, Count: sum.NullKeys}
-	defer v.Inflate(b, limits)()
-	r, err := batch.NewReader(b, InflatedBytesMax)
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	for len(e.Records) < min(sum.NullKeys, keylessRecordsMax) {
-		rec, ok, err := r.Next()
-		if err != nil || !ok {
-			return errors.Join(e, err)
-		}
-		if rec.Key == nil {
-			e.Records = append(e.Records, r.Index())
-		}
-	}
-	return e
 }
 
 // ControlNames returns the topic's settings for control headers.
