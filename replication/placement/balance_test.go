@@ -89,7 +89,7 @@ func TestBalance(t *testing.T) {
 			racks   int
 			weights []int32
 			bound   float64
-		}{{0, nil, 1.9}, {3, nil, 1.9}, {0, []int32{100, 200}, 2.4}, {3, []int32{100, 200}, 2.4}} {
+		}{{0, nil, 1.01}, {3, nil, 1.7}, {0, []int32{100, 200}, 1.34}, {3, []int32{100, 200}, 2.4}} {
 			brokers := cluster(n, c.racks, c.weights...)
 			pool := MoreGroups(nil, 3, brokers, 0)
 			checkPool(t, pool, brokers, c.racks)
@@ -189,5 +189,30 @@ func TestLittleMoves(t *testing.T) {
 		// A leader that is full passes partitions on, and that may fill the next.
 		atMost(t, "leaders of a large topic", large, ideal+0.015)
 		atMost(t, "leaders of small topics", small, ideal+0.11)
+	}
+}
+
+func TestEqualBrokersGetEqualShares(t *testing.T) {
+	for _, replicas := range []int{3, 4, 5} {
+		for n := replicas; n <= 24; n++ {
+			for round := range 12 {
+				brokers := cluster(n, 0)
+				if n%3 == 0 && round%2 == 1 {
+					brokers = cluster(n, 3)
+				}
+				for i := range brokers {
+					brokers[i].ID = int32(round/2 + i)
+				}
+				held := make([]int, n)
+				for _, g := range MoreGroups(nil, replicas, brokers, uint32(1+round%2)) {
+					for _, id := range g.Members {
+						held[id-brokers[0].ID]++
+					}
+				}
+				if slices.Max(held) != slices.Min(held) {
+					t.Errorf("with %d replicas, the brokers of round %d are in %v groups", replicas, round, held)
+				}
+			}
+		}
 	}
 }

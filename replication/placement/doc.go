@@ -13,18 +13,18 @@
 //	brokers                               1     2     3     4     5    10   100  1000
 //	load of the fullest broker relative to its fair share, with 12 partitions per broker
 //	  leaders                          1.00  1.00  1.00  1.00  1.00  1.00  1.00  1.00
-//	  replicas                         1.00  1.00  1.00  1.22  1.17  1.25  1.67  1.83
-//	  replicas, 3 racks                1.00  1.00  1.00  1.33  1.67  1.33  1.50  1.58
-//	  replicas, weights 1:2            1.00  1.00  1.33  1.46  1.24  1.25  1.75  2.08
+//	  replicas                         1.00  1.00  1.00  1.00  1.00  1.00  1.00  1.00
+//	  replicas, 3 racks                1.00  1.00  1.00  1.33  1.67  1.17  1.08  1.08
+//	  replicas, weights 1:2            1.00  1.00  1.33  1.12  1.05  1.00  1.08  1.08
 //	percentage of proposals that change when one broker is added, or removed again
 //	  ideal                            50.0  33.3  25.0  20.0  16.7   9.1  0.99  0.10
 //	  members (Fill)                   50.0  33.3  24.6  20.1  16.8   8.9  0.93  0.11
 //	  leaders, 1 topic x 10,000        50.0  33.6  25.0  20.2  17.2   9.4  1.81  0.58
 //	  leaders, 1,000 topics x 1        49.3  36.6  25.9  22.8  20.6  16.1  10.0  0.10
 //
-// Only the load of leaders is bounded, which makes more leaders change than the ideal. The load of
-// replicas varies more, because a broker is in only about a dozen Raft groups, and because a rack
-// with few brokers still holds a replica of every partition.
+// The bound on the load of leaders makes more leaders change than the ideal. Replicas are uneven
+// where racks or weights force it: a rack with few brokers still holds a replica of every
+// partition. They are also uneven after a restore or an added broker, until a PlanBalance.
 //
 // # Plans
 //

@@ -21,17 +21,40 @@ const (
 // MoreGroups returns the Raft groups to add to a pool, with IDs starting at next. Afterwards each
 // broker is the preferred leader of as many groups as there are other brokers, but at most ledMax,
 // or of one group if replicas is 1. The groups of one leader get different second members as far as
-// racks allow, so that a failover spreads its load. Fill chooses the other members.
+// racks allow, so that a failover spreads its load. The other members even out the replicas.
 //
 // While there are fewer brokers than replicas, the pool has earlyGroups groups of one member each.
 // Once there are enough brokers, the caller must Widen those groups first, because that changes
 // their leaders.
 func MoreGroups(pool []Group, replicas int, brokers []Broker, next uint32) []Group {
+	t := newRoleCounts(newRoster(brokers))
+	more := t.beginGroups(pool, replicas, next)
+	if len(more) > 0 && len(t.slots) >= replicas {
+		t.addFollowers(pool, more, replicas)
+	}
+	return more
+}
+
+// RestoredGroups is MoreGroups for the empty pool of a restored cluster, except that Fill chooses
+// the members after the second. Its results must never change: each broker computes them by itself,
+// and a standby has its data where an earlier version has put it.
+func RestoredGroups(replicas int, brokers []Broker, next uint32) []Group {
 	r := newRoster(brokers)
+	pool := newRoleCounts(r).beginGroups(nil, replicas, next)
+	if len(r.slots) >= replicas {
+		for i, g := range pool {
+			pool[i].Members = r.fill(g.ID, g.Members, replicas)
+		}
+	}
+	return pool
+}
+
+// beginGroups returns the groups that a pool lacks, with only their leaders and second members.
+func (t *roleCounts) beginGroups(pool []Group, replicas int, next uint32) []Group {
+	r := t.roster
 	if len(r.slots) == 0 || replicas < 1 {
 		return nil
 	}
-	t := newRoleCounts(r)
 	for _, g := range pool {
 		t.count(g.Members)
 	}
@@ -61,7 +84,7 @@ func MoreGroups(pool []Group, replicas int, brokers []Broker, next uint32) []Gro
 			if replicas > 1 {
 				members = append(members, r.slots[t.second(next, leader, replicas, nil)].id)
 			}
-			add(r.fill(next, members, replicas))
+			add(members)
 		}
 	}
 	return more

@@ -113,7 +113,7 @@ func PlaceRestored(c *metadata.RestoredCluster, source *metadata.Image, peers ma
 		replicas := restoredReplicas(ReplicationFactorOf(source, source.TopicByID(t.ID)), len(nodes))
 		if pools[replicas] == nil {
 			// The IDs that placement hashes must not depend on which other pools exist.
-			for _, g := range placement.MoreGroups(nil, replicas, brokers, uint32(replicas)<<16) {
+			for _, g := range placement.RestoredGroups(replicas, brokers, uint32(replicas)<<16) {
 				pools[replicas] = append(pools[replicas], addGroup(g.Members, replicas))
 			}
 		}
