@@ -44,9 +44,13 @@ func TestInterruptionsDoNotCountAsAttempts(t *testing.T) {
 						interrupt(m, first+1)
 					}
 				}
-				for attempt := 2; attempt <= 5; attempt++ {
+				for attempt := 2; attempt < 5; attempt++ {
 					m.ack(ledger.Release, 11, 19)
 					m.fetch(20, fmt.Sprint("11-19:", attempt))
+				}
+				m.ack(ledger.Release, 11, 19)
+				for offset := 11; offset <= 19; offset++ {
+					m.fetch(20, fmt.Sprintf("%d-%d:5", offset, offset))
 				}
 				if len(w.letters) > 0 {
 					t.Errorf("the dead letters are %+v", w.letters)
@@ -263,5 +267,26 @@ func TestQuiesceWaitsForTheHeldJobs(t *testing.T) {
 		defer cancel()
 		d.Quiesce(ctx, pick)()
 		m.ack(ledger.Accept, 1, 1)
+	})
+}
+
+// A client that asks its brokers in turn needs a round of all brokers for each final attempt.
+func TestAnIdleBrokerDoesNotHoldUpFinalAttempts(t *testing.T) {
+	s := defaults()
+	s.DeliveryLimit = 2
+	withHarness(t, s, func(w *harness) {
+		here, there := w.holdAtBothNodes(2)
+		there.do(request{acks: [2][]ledger.Ack{1: {{Last: 1, Types: []ledger.AckType{ledger.Accept}}}}})
+		here.ack(ledger.Release, 0, 1)
+		for offset := range batch.Offset(2) {
+			here.fetch(9, fmt.Sprintf("%d-%d:2", offset, offset))
+			here.ack(ledger.Accept, offset, offset)
+			there.begin(request{limits: exactly(9), wait: time.Second}, func(result) {})
+			w.advance(100 * time.Millisecond)
+			if isLast := offset == 1; there.isCalling != isLast {
+				t.Errorf("after offset %d, the other fetch waits: %v", offset, there.isCalling)
+			}
+			w.advance(5 * time.Second)
+		}
 	})
 }

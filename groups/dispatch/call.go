@@ -122,6 +122,7 @@ type Call struct {
 	isFetch, isClosing bool
 	isRenewal          bool
 	isExact            bool // Settings.IsExact
+	isOnePerPoll       bool // Leased.IsOnePerPoll, after Acquire
 	// isUrgent means that the call must respond without waiting for records, for example because it
 	// has an error or the result of an acknowledgement to report.
 	isUrgent bool

@@ -48,13 +48,24 @@ type Limits struct {
 	// MinBytes is the amount of data that the fetch waits for. MaxBytes limits the total size of the
 	// batches, except that the first batch is always returned.
 	MinBytes, MaxBytes int
+
+	polls int // LeaseRequest.Polls
 }
 
 func (c *Call) demand(l Limits) ledger.Demand {
 	return ledger.Demand{
 		Owner: c.session.owner, Records: l.Records, IsExact: l.IsExact || c.isExact,
-		NoNew: c.g.d.atMemoryLimit(),
+		NoNew: c.g.d.atMemoryLimit(), Polls: l.polls, IsIndependent: c.isIndependent(l),
 	}
+}
+
+// isIndependent reports whether each record of the response succeeds or fails by itself. Only the
+// workers of the chronos command open a session with a lease, and they run each job separately.
+func (c *Call) isIndependent(l Limits) bool {
+	if c.session.isBrief {
+		return l.polls >= l.Records
+	}
+	return c.session.owner.IsLease()
 }
 
 // available returns the records that the member could acquire from q below end. It sets the fields
@@ -96,7 +107,8 @@ type PollResult struct {
 	// records, which means that this fetch is a prefetch. The client sends its acknowledgements only
 	// after the response, and the fetch may need exactly those acknowledgements to free locks. The
 	// timeout is therefore short, and grows with the time since the last delivery. It is also set
-	// while the group is paused, while another topic has priority, and early in a download.
+	// while the group is paused, while another topic has priority, early in a download, and after
+	// Progress.HasBacklog.
 	Timeout time.Duration
 	// Woken is signaled when another Poll may find more records.
 	Woken <-chan struct{}
@@ -164,6 +176,9 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 	if s.isHeldBack = false; isThrottled {
 		c.throttleLocked(&found, &all, l.Records, at)
 	}
+	if at.Running < s.hurriesUntil {
+		found.limitWait(hurriedWait)
+	}
 	found.IsUrgent, found.Woken = c.isUrgent, c.watcher.C()
 	return found
 }
@@ -222,6 +237,7 @@ func (c *Call) Acquire(buffer []byte, grow Grow, l Limits) []byte {
 			a.acquireFrom(q)
 		}
 	}
+	c.isOnePerPoll = a.demand.IsOnePerPoll || a.demand.IsIndependent
 	return a.buffer
 }
 
@@ -381,6 +397,7 @@ func (a *acquisition) lock(
 	a.c.permitLocked(q, &a.demand, at)
 	if got = q.ledger.Acquire(nil, &a.demand, o, at); len(got) > 0 {
 		a.c.startedLocked(q, recordsIn(got), at)
+		a.c.session.hasFinalAttempt = a.demand.IsOnePerPoll
 	} else {
 		// Even without an acquisition, the ledger may have skipped offsets, which must be stored.
 		g.reconcileLocked(q, at)

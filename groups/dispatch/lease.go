@@ -27,6 +27,8 @@ type LeaseRequest struct {
 	Authorize func(share.Partition) error
 	// Records is a strict limit. Bytes limits the batches, except for the first.
 	Records, Bytes int
+	// Polls is the number of polls among which the caller divides the records. 0 counts as 1.
+	Polls int
 	// Wait is how long the request may wait for a record.
 	Wait time.Duration
 	// Peeks makes the request only wait until it could get a record, and lock nothing.
@@ -44,6 +46,8 @@ type Leased struct {
 	HasSome  bool
 	Outcomes []Outcome
 	Batches  []byte
+	// IsOnePerPoll means that no poll may get two of the records, which may be final attempts.
+	IsOnePerPoll bool
 }
 
 // Lease waits for records, and locks them for a new lease. It returns early if a partition has an
@@ -55,12 +59,13 @@ func (d *Dispatcher) Lease(ctx context.Context, r *LeaseRequest) (Leased, error)
 	}
 	defer c.endBrief(r.Stays)
 	l := Leased{Lease: c.session.owner, Lock: c.Lock}
-	limits := Limits{Records: r.Records, IsExact: true, MaxBytes: r.Bytes}
+	limits := Limits{Records: r.Records, IsExact: true, MaxBytes: r.Bytes, polls: r.Polls}
 	grow := func(p []byte, n int) []byte { return slices.Grow(p, n) }
 	for end := d.now().Running + r.Wait; ctx.Err() == nil; {
 		found := c.Poll(limits)
 		if found.HasSome && !r.Peeks {
 			l.Batches = c.Acquire(nil, grow, limits)
+			l.IsOnePerPoll = c.isOnePerPoll
 		}
 		l.HasSome = len(l.Batches) > 0 || found.HasSome && r.Peeks
 		left := end - d.now().Running

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"slices"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
@@ -20,6 +21,9 @@ const (
 	orderSlack = time.Second
 	// idleConnection is the time without requests after which a client may close a connection as idle.
 	idleConnection = 10 * time.Second
+	// For hurryFor after Progress.HasBacklog, the member's fetches wait for at most hurriedWait. The
+	// report is repeated after hurryEvery.
+	hurryFor, hurryEvery, hurriedWait = 2 * time.Second, time.Second / 2, 5 * time.Millisecond
 )
 
 // Progress tells other brokers that a member has just finished or renewed a record, which it had
@@ -30,20 +34,27 @@ type Progress struct {
 	// HasMore means that the member still holds records from the sending broker that were delivered no
 	// later than that record.
 	HasMore bool `json:"has_more"`
+	// HasBacklog means that the member gets final attempts from the sending broker, one in each fetch,
+	// and that more retries are ready. A client that asks its brokers in turn would otherwise wait at
+	// every idle broker for each of them.
+	HasBacklog bool `json:"has_backlog,omitempty"`
 }
 
 // progressLocked handles an acknowledgement received by this broker. It renews the member's locks
-// and notifies the other brokers if a renewal is due, or if Progress.HasMore has become false.
+// and notifies the other brokers if a renewal or a report of a backlog is due, or if
+// Progress.HasMore has become false.
 func (g *group) progressLocked(s *session, heldFor, lock time.Duration, at ledger.Moment) {
 	s.busyUntil = 0
-	isDue := min(heldFor, at.Running-s.renewedAt) >= lock/renewalsPerLock
+	hasBacklog := s.hasFinalAttempt && slices.ContainsFunc(s.order, (*sessionPartition).hasRetries)
+	isBacklogDue := hasBacklog && at.Running-s.renewedAt >= hurryEvery
+	isDue := isBacklogDue || min(heldFor, at.Running-s.renewedAt) >= lock/renewalsPerLock
 	if !isDue && !s.hasMoreLocal {
 		return
 	}
 	if s.hasMoreLocal = s.holdsSince(at.Running - heldFor); isDue || !s.hasMoreLocal {
 		s.renewedAt = at.Running
 		s.renew(heldFor, at)
-		g.d.o.Host.BroadcastProgress(g.id, Progress{s.member, heldFor, s.hasMoreLocal})
+		g.d.o.Host.BroadcastProgress(g.id, Progress{s.member, heldFor, s.hasMoreLocal, hasBacklog})
 	}
 }
 
@@ -66,8 +77,15 @@ func (d *Dispatcher) HandleProgress(group string, p Progress) {
 		return
 	}
 	defer g.unlock()
-	at := d.now()
-	if s := g.mu.sessions[p.Member]; s != nil && s.renew(min(max(p.HeldFor, 0), at.Running), at) {
+	s, at := g.mu.sessions[p.Member], d.now()
+	if s == nil {
+		return
+	}
+	if p.HasBacklog {
+		s.hurriesUntil = at.Running + hurryFor
+	}
+	hasRenewed := s.renew(min(max(p.HeldFor, 0), at.Running), at)
+	if hasRenewed {
 		// busyUntil ends before the renewed locks expire, because an expiry counts as a failed attempt.
 		s.busyUntil, s.hasMoreRemote = at.Running+lock-lock/renewalsPerLock, p.HasMore
 	}

@@ -64,6 +64,9 @@ type session struct {
 	busyUntil time.Duration
 	// hasMoreLocal is the last Progress.HasMore sent, and hasMoreRemote the last one received.
 	hasMoreLocal, hasMoreRemote bool
+	// hasFinalAttempt means that the last acquisition was limited to final attempts.
+	hasFinalAttempt bool
+	hurriesUntil    time.Duration // see Progress.HasBacklog
 
 	// wants is how many records the last Poll, at wantedAt, could have acquired with enough permits.
 	// isHeldBack means that it found records, but the group's limits or priorities allowed none.
@@ -264,6 +267,10 @@ func (s *session) fetches(q *queue) bool {
 // holds reports whether the member holds records of the partition.
 func (p *sessionPartition) holds() bool {
 	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.AcquiredBy(p.session.owner) > 0
+}
+
+func (p *sessionPartition) hasRetries() bool {
+	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.HasRetries()
 }
 
 func (p *sessionPartition) setFetched(on bool) {

@@ -22,13 +22,17 @@ type Demand struct {
 	// records that it may still lock. A member with less receives nothing, unless three quarters of
 	// its share are free.
 	MinCredit int
-	// HasSome means that the response already contains records, from any partition. A suspect record
-	// must be delivered alone, and so cannot be added.
-	HasSome bool
+	// Polls is the number of polls among which the response is divided. 0 counts as 1. IsIndependent
+	// means that each record succeeds or fails by itself.
+	Polls         int
+	IsIndependent bool
+	// HasSome means that the response already contains records, from any partition. IsOnePerPoll means
+	// that each of them needs a poll of its own. See isolation.go.
+	HasSome, IsOnePerPoll bool
 	// From is the end offset of this partition's batches in the response so far. Offsets in a response
 	// must ascend, so a record that becomes ready below From is left for the next fetch.
 	From batch.Offset
-	// NoNew allows only redeliveries, because there is no memory to track more records.
+	// NoNew allows only redeliveries, as when there is no memory to track more records.
 	NoNew bool
 	// Permits, if HasPermits is set, is a strict limit for the next call of Available or Acquire.
 	Permits    int
@@ -63,9 +67,8 @@ func (l *Ledger) HasReady(w *Demand, end batch.Offset) bool {
 	return l.ready > 0 || mayHaveTurns || l.next < end && !w.NoNew && l.room() > 0
 }
 
-// isSuspect reports whether the record is suspected of crashing or hanging its worker. A suspect is
-// delivered alone, so that no other record is blamed.
-func (e *entry) isSuspect() bool { return e.phase == share.Suspect }
+// HasRetries reports whether a tracked record is ready, or waits only for the turn of its key.
+func (l *Ledger) HasRetries() bool { return l.ready > 0 || l.hasTurns() }
 
 // Availability describes the records that a member could acquire now.
 type Availability struct {
@@ -101,12 +104,17 @@ func (l *Ledger) Available(w *Demand, end batch.Offset) Availability {
 		if !e.isReady() {
 			continue
 		}
-		if e.isSuspect() && w.HasSome {
+		mayJoin := l.mayJoin(e, w)
+		if !mayJoin && (e.isSuspect() || w.From == 0) {
+			// If other records could pass a partition's first ready one, final attempts would pile up.
 			return Availability{}
 		}
-		if e.offset < w.From {
+		if !mayJoin || e.offset < w.From {
 			continue
 		}
+		narrowed := *w
+		l.narrow(e, &narrowed)
+		limit = min(limit, narrowed.Records)
 		s.From, s.Contiguous, s.Records = e.offset, 1, min(s.Records+l.ready, limit)
 		for rest := l.entries[i:]; s.Contiguous < min(limit, len(rest)) && rest[s.Contiguous].isReady() &&
 			rest[s.Contiguous].offset == e.offset+batch.Offset(s.Contiguous); {
@@ -220,14 +228,13 @@ func (t *acquisition) acquireRetries(first, last batch.Offset) bool {
 			t.l.index.addRun(tag) // The run may finish before a scan has reached it.
 			t.l.findDuplicates(tag)
 		}
-		isSuspect := e.isSuspect()
-		if !t.canAcquire() || isSuspect && t.w.HasSome {
+		if !t.canAcquire() || e.isSuspect() && t.w.HasSome {
 			return false
 		}
-		t.l.updateCounts(e, -1)
-		if t.lock(e, tag); isSuspect {
-			t.w.Records = 0
-			return false
+		if t.l.mayJoin(e, t.w) {
+			t.l.narrow(e, t.w)
+			t.l.updateCounts(e, -1)
+			t.lock(e, tag)
 		}
 	}
 	return true

@@ -11,7 +11,8 @@
 //	           Released, Orphaned, Suspect
 //
 // Rejected and Exhausted records are called dead: they wait only for their dead letters to be
-// written. A Suspect record may be crashing its workers and is delivered alone.
+// written. A Suspect record may be crashing its workers and is delivered alone. So is a final
+// attempt, if its worker may fail a whole poll (see isolation.go).
 //
 // A record whose key belongs to an earlier unfinished record is Blocked instead of being delivered.
 // It becomes Released when that record is Done or dead (see index.go and order.go). If the keys

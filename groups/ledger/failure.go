@@ -79,7 +79,7 @@ func (l *Ledger) end(e *entry, at Moment, d Departure) {
 
 // failUnacked fails a delivery that was never acknowledged. The record becomes a suspect, which is
 // delivered alone, if its previous delivery was not acknowledged either or only its final attempt
-// is left.
+// is left. Unlike needsOwnPoll, that also covers workers that run their jobs independently.
 func (l *Ledger) failUnacked(e *entry, at Moment) {
 	if e.prevPhase != share.Released || e.count+1 >= l.rules.DeliveryLimit {
 		l.fail(e, share.Suspect, at)

@@ -159,8 +159,11 @@ func TestMemberWaitsForMinCredit(t *testing.T) {
 // polls its brokers in turn.
 func TestACrashOfTheLeaderMakesNoSuspects(t *testing.T) {
 	held := share.NewState(9, share.Span{First: 0, Last: 8, Phase: share.Acquired, Count: 5})
-	l := open(snapshot(open(held, end, rules)), end, rules) // two crashes in a row
-	if got := acquire(l, 1, 9); !slices.Equal(got, []Range{{0, 8, 5}}) {
+	l := open(snapshot(open(held, end, rules)), end, rules)               // two crashes in a row
+	w := Demand{Owner: 1, Records: 9, IsExact: true, IsIndependent: true} // Only suspects come alone.
+	got := l.Acquire(nil, &w, Offer{End: end, Runs: oneBatch(0, end-1)}, Moment{})
+	l.Send(1, got, Moment{})
+	if !slices.Equal(got, []Range{{0, 8, 5}}) {
 		t.Errorf("a member gets %v", got)
 	}
 	// The first record hangs its worker. The other records must not lose their final attempt.

@@ -37,7 +37,7 @@ func (n *Node) handleLease(
 	bytesMax := min(cmp.Or(q.Bytes, leaseJobBytes), leaseJobBytes)
 	leased, err := n.Dispatcher.Lease(ctx, &dispatch.LeaseRequest{
 		Group: group, Principal: q.Principal, Partitions: q.Partitions,
-		Bytes:   min(bytesMax, leaseReadBytes),
+		Bytes: min(bytesMax, leaseReadBytes), Polls: q.Polls,
 		Records: min(q.Records, pull.JobsMax), Wait: q.Wait, Peeks: q.Peeks, Stays: q.Stays,
 	})
 	reader := jobReader{lease: leased.Lease, bytesMax: bytesMax}
@@ -52,7 +52,9 @@ func (n *Node) handleLease(
 		_, _ = n.handleSettle(ctx, group, new(pull.PutBack(reader.surplus)))
 	}
 	if hasSome := len(reader.jobs) > 0 || q.Peeks && leased.HasSome; hasSome || err == nil {
-		return pull.Leased{Jobs: reader.jobs, Lock: leased.Lock, HasSome: hasSome}, nil
+		return pull.Leased{
+			Jobs: reader.jobs, Lock: leased.Lock, HasSome: hasSome, IsOnePerPoll: leased.IsOnePerPoll,
+		}, nil
 	}
 	return pull.Leased{}, err
 }

@@ -41,6 +41,7 @@ type LeaseRequest struct {
 	Wait       time.Duration     `json:"Wait"`
 	Peeks      bool              `json:"Peeks"`
 	Stays      time.Duration     `json:"Stays,omitempty"`
+	Polls      int               `json:"Polls,omitempty"`
 }
 
 // Leased is the result of a LeaseRequest.
@@ -48,6 +49,8 @@ type Leased struct {
 	Jobs    []Job         `json:"Jobs"`
 	Lock    time.Duration `json:"Lock"`
 	HasSome bool          `json:"HasSome"`
+	// IsOnePerPoll means that no poll may get two of the jobs.
+	IsOnePerPoll bool `json:"IsOnePerPoll,omitempty"`
 }
 
 // Job is one attempt of a job, with its record.

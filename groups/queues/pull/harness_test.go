@@ -40,7 +40,8 @@ type cluster struct {
 	lease   uint32
 	// These count the requests.
 	peeks, takes, settles int
-	losesResponses        int // the number of settle requests whose responses are lost
+	losesResponses        int  // the number of settle requests whose responses are lost
+	isOnePerPoll          bool // all jobs are final attempts
 	workers               []pull.WorkerID
 }
 
@@ -159,10 +160,11 @@ func (c *cluster) tryLease(node int32, q *pull.LeaseRequest) (got pull.Leased, c
 		return got, nil, errNotLeader
 	}
 	c.lease++
+	got.IsOnePerPoll = c.isOnePerPoll
 	for _, p := range q.Partitions {
 		for i := range c.jobs[p.Index] {
 			j := &c.jobs[p.Index][i]
-			if j.owner != 0 || len(got.Jobs) == q.Records {
+			if j.owner != 0 || len(got.Jobs) == q.Records || c.isOnePerPoll && len(got.Jobs) == max(q.Polls, 1) {
 				continue
 			}
 			if got.HasSome = true; !q.Peeks {

@@ -127,7 +127,7 @@ func (l *leader) take(polls []*poll) {
 	var got Leased
 	var err error
 	if wanted > 0 {
-		lease := LeaseRequest{Records: wanted}
+		lease := LeaseRequest{Records: wanted, Polls: len(polls)}
 		if r.Burst != nil {
 			lease.Bytes = r.Burst()
 		}
@@ -146,7 +146,7 @@ func (l *leader) take(polls []*poll) {
 		}
 	}
 	if l.takes--; wanted > 0 {
-		l.mayHave = len(got.Jobs) >= wanted
+		l.mayHave = len(got.Jobs) >= wanted || got.IsOnePerPoll && len(got.Jobs) >= len(polls)
 		l.noteLocked(err)
 	}
 	left := l.dealLocked(polls, &got)
@@ -168,6 +168,9 @@ func (l *leader) dealLocked(polls []*poll, got *Leased) (left []Job) {
 		for _, p := range open[:min(len(open), len(left))] {
 			p.jobs, p.lock = append(p.jobs, left[0]), got.Lock
 			q.heldBytes, left = q.heldBytes+left[0].Bytes(), left[1:]
+		}
+		if got.IsOnePerPoll {
+			break // The other jobs were meant for polls that have left.
 		}
 		open = slices.DeleteFunc(open, func(p *poll) bool { return len(p.jobs) == p.r.Max })
 	}

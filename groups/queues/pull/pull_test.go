@@ -365,3 +365,19 @@ func TestJobsDoNotWaitLongForTheSettlementsOfTheirPoll(t *testing.T) {
 		c.want(1, 0, 1)
 	})
 }
+
+func TestAPollGetsOneFinalAttemptEvenIfAnotherPollLeaves(t *testing.T) {
+	withCluster(t, func(c *cluster) {
+		c.isOnePerPoll = true
+		n, _ := c.broker(9)
+		polls := []*pending{start(n, long(5)), start(n, long(5)), start(n, long(5))}
+		c.enqueue(0, 9)
+		advance(commitTime / 2)
+		c.want(6, 3, 3)
+		polls[0].hangUp()
+		c.await(polls[1], 1).Finish(true)
+		c.await(polls[2], 1).Finish(true)
+		advance(2 * commitTime)
+		c.want(7, 2, 2)
+	})
+}
