@@ -9,10 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
 )
 
-// certificates creates a CA and a certificate for each broker, and returns the peer TLS flags.
-func (w *world) certificates() []string {
+// certificates creates a CA and a certificate for each broker, as the files ca, certN and keyN.
+func (w *world) certificates() (dir string) {
 	const year = 365 * 24 * time.Hour
-	dir := w.TempDir()
+	dir = w.TempDir()
 	write := func(name string, text []byte) { w.Must(os.WriteFile(filepath.Join(dir, name), text, 0o600)) }
 	authority, err := certs.NewAuthority("authority", time.Now(), year)
 	w.Must(err)
@@ -26,5 +26,5 @@ func (w *world) certificates() []string {
 		write(fmt.Sprint("cert", node), pair.Cert)
 		write(fmt.Sprint("key", node), pair.Key)
 	}
-	return []string{"--peer-ca", dir + "/ca", "--peer-cert", dir + "/cert{n}", "--peer-key", dir + "/key{n}"}
+	return dir
 }

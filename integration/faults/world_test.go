@@ -51,7 +51,9 @@ func newWorld(t *testing.T, wired wiring, flags ...string) *world {
 	case namespaces:
 		w.Connect(w.network.StartCluster(append(args, "--peer-allow-plaintext")...))
 	case namespacesWithTLS:
-		w.Connect(w.network.StartCluster(append(args, w.certificates()...)...))
+		dir := w.certificates()
+		w.Connect(w.network.StartCluster(append(args,
+			"--peer-ca", dir+"/ca", "--peer-cert", dir+"/cert{n}", "--peer-key", dir+"/key{n}")...))
 	}
 	return w
 }

@@ -93,6 +93,14 @@ func (n *Network) Namespace(node int32) string { return fmt.Sprintf("%s-%d", n.n
 // must include certificates or --peer-allow-plaintext.
 func (n *Network) StartCluster(args ...string) *Cluster {
 	n.tb.Helper()
+	c := n.PrepareCluster(args...)
+	c.UpAll()
+	return c
+}
+
+// PrepareCluster is like StartCluster, but does not start the brokers.
+func (n *Network) PrepareCluster(args ...string) *Cluster {
+	n.tb.Helper()
 	c := &Cluster{tb: n.tb}
 	for i := range n.size {
 		c.PeerAddrs = append(c.PeerAddrs, net.JoinHostPort(n.Host(int32(i+1)), peerPort))
@@ -108,7 +116,6 @@ func (n *Network) StartCluster(args ...string) *Cluster {
 		s.launch.Binary = "ip"
 		c.Brokers = append(c.Brokers, s)
 	}
-	c.UpAll()
 	return c
 }
 

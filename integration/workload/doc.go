@@ -1,7 +1,8 @@
 // Package workload runs a mixed load on the brokers of a test: plain and scheduled records,
 // schedule IDs, message IDs, a consumer group, transactions and a share group. World.Verify
 // compares the responses that the clients received with the final contents of each replica.
-// Restored does the same for a cluster that was restored from a backup.
+// Restored does the same for a cluster that was restored from a backup. Package apps applies the
+// oracles to the delivery reports of the client libraries in package drivers.
 //
 // Each failure message starts with the letter of the oracle (invariant) that was violated:
 //

@@ -32,7 +32,7 @@ func (w *World) Verify() {
 	if err := w.producer.Flush(w.Ctx); !hangs.Stop() || err != nil {
 		w.Fatalf("V: producers still wait for responses after %s", w.Timeout)
 	}
-	w.Await(w.checkNonePending)
+	w.Await(w.CheckNonePending)
 	var reads []history.Read
 	w.Await(func() error {
 		records, err := w.ReadAll(Events)
@@ -51,9 +51,9 @@ func (w *World) Verify() {
 	w.logStats(reads)
 }
 
-// checkNonePending returns an error while any broker has pending records, whether undelivered or
+// CheckNonePending returns an error while any broker has pending records, whether undelivered or
 // not properly cancelled.
-func (w *World) checkNonePending() error {
+func (w *World) CheckNonePending() error {
 	for _, node := range w.Nodes() {
 		waiting, err := w.Broker(node).Metrics().Sum("chronos_pending_records")
 		if err != nil || waiting > 0 {

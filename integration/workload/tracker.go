@@ -27,6 +27,7 @@ const (
 // The control headers.
 const (
 	HeaderTs        = "chronos-schedule-ts"
+	HeaderDelay     = "chronos-schedule-delay"
 	HeaderID        = "chronos-schedule-id"
 	HeaderCancel    = "chronos-schedule-cancel"
 	HeaderMessageID = "chronos-message-id"
