@@ -56,9 +56,14 @@ func TestSuccessorOfARefusedBatch(t *testing.T) {
 	// Java's first batch is still on its way to the previous leader.
 	c = dialAs(t, addr, "apache-kafka-java")
 	id, epoch = initProducer(t, c)
-	send(1, 1, kerr.OutOfOrderSequenceNumber.Code)
+	send(1, 1, kerr.NotEnoughReplicas.Code)
 	send(0, 1, 0)
 	send(1, 1, 0)
+
+	// An expired producer goes on after one retry.
+	id, epoch = initProducer(t, c)
+	send(7, 1, kerr.NotEnoughReplicas.Code)
+	send(7, 1, 0)
 }
 
 func TestCancellationBehindARefusedBatch(t *testing.T) {

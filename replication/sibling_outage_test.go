@@ -68,7 +68,7 @@ func TestBatchesWaitOnceForASiblingsLeader(t *testing.T) {
 			failures          int64
 			wait, least, most time.Duration
 		}{
-			{"an election", p, 100, 15 * s, 2 * s, 3 * s},
+			{"an election", p, 100, 15 * s, s, 3 * s},
 			{"a long outage", p, always, 15 * s, 4 * s, 5 * s},
 			{"its next batch", p, always, 15 * s, 0, 0},
 			{"its next topic", other, always, 15 * s, 0, 0},
@@ -86,6 +86,18 @@ func TestBatchesWaitOnceForASiblingsLeader(t *testing.T) {
 				t.Errorf("%s: the batch ends after %v with %v", c.name, took, err)
 			}
 		}
+		f.origin = partition.NewOrigin()
+		patient := partition.AppendOptions{LeaderWait: 15 * s}
+		if took, _ := f.timeOf(f.pipeline(p, f.withIDs("a"), patient)); took > 0 {
+			t.Errorf("a new connection waits %v in a topic's long outage", took)
+		}
+		f.origin = partition.NewOrigin()
+		for _, failures := range []int64{0, 100} {
+			remote.failures.Store(failures)
+			if _, err := f.timeOf(f.pipeline(other, f.withIDs("a"), patient)); err != nil {
+				t.Errorf("another connection does not wait for another topic's election: %v", err)
+			}
+		}
 	})
 }
 
@@ -94,9 +106,17 @@ func TestPipelinedRefusalIsNotOvertaken(t *testing.T) {
 	f, remote := startOverlapping(t, 2), &electingRemote{}
 	partition.NewProbe(f.parts[0]).Siblings().SetRemote(remote)
 	remote.failures.Store(1)
-	order := batchorder.New(func(error) bool { return true })
-	for _, want := range []error{partition.ErrNotEnoughReplicas, batchorder.ErrOvertakes} {
-		b := f.withIDs("a!")
+	order := batchorder.New(func(error) bool { return true }, f.clock.Elapsed)
+	for i, want := range []error{partition.ErrNotEnoughReplicas, batchorder.ErrOvertakes} {
+		builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
+		headers := []batch.Header{{Key: batch.HeaderScheduleCancel, Value: []byte{byte('a' + i)}}}
+		if err := builder.Append(batch.RecordFields{Headers: headers}); err != nil {
+			t.Fatal(err)
+		}
+		b, err := builder.Build(nil)
+		if err != nil {
+			t.Fatal(err)
+		}
 		ack := f.pipeline(f.parts[0], b, partition.AppendOptions{Turn: order.Begin(batchorder.Librdkafka, 0, b)})
 		<-ack.Done()
 		if _, err := ack.Result(); !errors.Is(err, want) {

@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
-	"github.com/chronosdb/chronosdb/replication/batchorder"
 )
 
 // DirectRequest is a Kafka request of a client that has authenticated by another protocol.
@@ -28,7 +27,7 @@ func (s *Service) Do(ctx context.Context, d DirectRequest) (kmsg.Response, error
 	}
 	session := &Session{
 		Client: d.Client, clientHost: d.Client.Addr.String(), isDirect: true,
-		order: batchorder.New(isRetriable),
+		order: newOrder(),
 	}
 	request := kmsg.RequestForKey(d.Key)
 	request.SetVersion(d.Version)

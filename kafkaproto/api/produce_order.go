@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/batchorder"
 )
 
@@ -18,10 +19,6 @@ import (
 // The client must be able to read all earlier responses, or it would repeat stored batches.
 var ErrReconnect = fmt.Errorf("%w: a batch could overtake a refused one, so the client must connect again; a producer with enable.idempotence=true rarely needs that",
 	ErrRefused)
-
-// produceJavaRecovers is the first Produce version at which every Java producer raises its epoch
-// after OUT_OF_ORDER_SEQUENCE_NUMBER (KIP-360).
-const produceJavaRecovers = 9
 
 var partitionSeed = maphash.MakeSeed()
 
@@ -36,7 +33,11 @@ func libraryOf(software string) batchorder.Client {
 	return batchorder.Other
 }
 
-func isRetriable(err error) bool { return kafkaError(err).Retriable }
+// newOrder uses the real clock, because the age of a mark is compared with a client's timeout.
+func newOrder() *batchorder.Order {
+	isRetriable := func(err error) bool { return kafkaError(err).Retriable }
+	return batchorder.New(isRetriable, clock.Real().Elapsed)
+}
 
 // beginTurn begins the turn of one batch of a topic. With acks=0 a batch needs none, because an
 // error ends the connection.
@@ -44,13 +45,10 @@ func (p *produceReply) beginTurn(
 	acks int16, t *kmsg.ProduceRequestTopic, entry *kmsg.ProduceRequestTopicPartition,
 ) (turn batchorder.Turn) {
 	if acks != 0 {
-		library := p.call.session.library
-		if library == batchorder.Java && p.call.Version < produceJavaRecovers {
-			library = batchorder.Other
-		}
+		s := p.call.session
 		// A hash keeps a mark small, however long the name of an unknown topic is.
 		topic := maphash.String(partitionSeed, t.Topic) ^ maphash.Bytes(partitionSeed, t.TopicID[:])
-		turn = p.call.session.order.Begin(library, topic+uint64(entry.Partition), entry.Records)
+		turn = s.order.Begin(s.library, topic+uint64(entry.Partition), entry.Records)
 	}
 	p.turns = append(p.turns, turn)
 	return turn

@@ -142,7 +142,7 @@ func NewSession(clientHost string) *Session {
 	addr, _ := netip.ParseAddr(clientHost) // Without an address, only ACLs for all hosts match.
 	return &Session{
 		Client: audit.Client{Principal: acl.Anonymous, Addr: addr},
-		origin: NewOrigin(), order: batchorder.New(isRetriable), clientHost: clientHost,
+		origin: NewOrigin(), order: newOrder(), clientHost: clientHost,
 	}
 }
 

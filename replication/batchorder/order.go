@@ -2,9 +2,9 @@ package batchorder
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"sync/atomic"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -20,7 +20,7 @@ const (
 )
 
 // ErrOvertakes refuses a batch whose predecessor was not stored.
-var ErrOvertakes = errors.New("an earlier batch for this partition was not stored; send both again, in order")
+var ErrOvertakes = errors.New("an earlier batch for this partition may not be stored; send the batches again, in order")
 
 // Client tells how a client library recovers from a refusal.
 type Client uint8
@@ -31,13 +31,14 @@ const (
 	// Librdkafka also does that without idempotence, on a new connection.
 	Librdkafka
 	// Java sends new batches to a new leader while older ones are in flight to the old leader. It
-	// starts again at sequence 0 if its oldest batch is out of order.
+	// repeats a batch only when all older ones have ended.
 	Java
 )
 
 // Order has the streams of one connection. It is safe for concurrent use.
 type Order struct {
 	isResent  func(error) bool
+	now       func() time.Duration
 	mustClose atomic.Bool
 	mu        struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -62,6 +63,7 @@ type stream struct {
 	// isMarked says that the latest response was a refusal. Without a producer ID, it says that any
 	// batch was refused, because a retry looks like a successor.
 	isMarked bool
+	unsequenced
 }
 
 // precedes reports whether b comes after a batch that may not be stored. A batch that repeats the
@@ -78,8 +80,10 @@ func (s *stream) precedes(b batch.Batch) bool {
 }
 
 // New returns the order of a new connection. isResent reports whether a producer without
-// idempotence sends a batch again after an error.
-func New(isResent func(error) bool) *Order { return &Order{isResent: isResent} }
+// idempotence sends a batch again after an error. now reads a monotonic clock.
+func New(isResent func(error) bool, now func() time.Duration) *Order {
+	return &Order{isResent: isResent, now: now}
+}
 
 // MustClose reports whether the connection must end instead of serving another produce request.
 func (o *Order) MustClose() bool { return o.mustClose.Load() }
@@ -88,7 +92,9 @@ func (o *Order) MustClose() bool { return o.mustClose.Load() }
 type Turn struct {
 	order *Order
 	key   streamKey
-	// follows says that an earlier batch of the stream was unanswered or refused at Begin.
+	crc   uint32
+	// follows says that an earlier batch of the stream was unanswered or refused at Begin. Without a
+	// producer ID, it says that the batch looks newer than the one before it.
 	follows bool
 	// mayFollowElsewhere says that an earlier batch may be in flight to another broker.
 	mayFollowElsewhere bool
@@ -101,14 +107,20 @@ func (o *Order) Begin(client Client, partition uint64, b batch.Batch) Turn {
 		return Turn{}
 	}
 	t := Turn{order: o, key: streamKey{partition, b.ProducerID()}}
-	t.mayFollowElsewhere = client == Java && b.BaseSequence() != 0 && !b.IsTransactional()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s := o.mu.streams[t.key]
-	t.follows = o.mu.isFull || s.precedes(b)
-	s.epoch, s.first, s.next = b.ProducerEpoch(), b.BaseSequence(), (b.LastSequence()+1)&math.MaxInt32
+	isMarked := s.isMarked
+	if t.isUnsequenced() {
+		isMarked = t.beginUnsequenced(&s, b)
+	} else {
+		isRefusedHere := s.isMarked && s.epoch == b.ProducerEpoch()
+		t.mayFollowElsewhere = client == Java && b.BaseSequence() != 0 && !isRefusedHere
+		t.follows = o.mu.isFull || s.precedes(b)
+		s.epoch, s.first, s.next = b.ProducerEpoch(), b.BaseSequence(), (b.LastSequence()+1)&math.MaxInt32
+	}
 	s.unanswered++
-	o.putLocked(t.key, s, s.isMarked)
+	o.putLocked(t.key, s, isMarked)
 	return t
 }
 
@@ -151,45 +163,10 @@ func (o *Order) putLocked(key streamKey, s stream, isMarked bool) {
 // the predecessor was truncated, and the connection has not seen that failure yet.
 func (t Turn) CheckSequence(isKnown bool, err error) error {
 	lacksPredecessor := !isKnown || errors.Is(err, producers.ErrOutOfOrderSequence)
-	switch {
-	case t.follows && lacksPredecessor:
+	if t.follows && lacksPredecessor || t.mayFollowElsewhere && !isKnown {
 		return ErrOvertakes
-	case t.mayFollowElsewhere && !isKnown:
-		return fmt.Errorf("%w: producer %d is new to this partition or has expired, and must start at sequence 0",
-			producers.ErrOutOfOrderSequence, t.key.producer)
 	}
 	return err
-}
-
-// isUnsequenced reports whether the turn belongs to a batch without a producer ID.
-func (t Turn) isUnsequenced() bool { return t.order != nil && t.key.producer < 0 }
-
-// CheckScheduling is for a batch that schedules or cancels records, and is about to be appended. If
-// it has no producer ID and may overtake a refused batch, it is refused, and the connection must
-// end. The connection's earlier appends to the partition must have ended.
-func (t Turn) CheckScheduling() error {
-	if !t.isUnsequenced() {
-		return nil
-	}
-	o := t.order
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !o.mu.isFull && !o.mu.streams[t.key].isMarked {
-		return nil
-	}
-	o.mustClose.Store(true)
-	return ErrOvertakes
-}
-
-// Failed reports the batch's error, or nil, as soon as it is known. It may be called repeatedly.
-func (t Turn) Failed(err error) {
-	if err == nil || !t.isUnsequenced() || !t.order.isResent(err) {
-		return
-	}
-	o := t.order
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.putLocked(t.key, o.mu.streams[t.key], true)
 }
 
 // End must be called once, in the order of Begin, before the batch's response is sent. isSettled

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -13,7 +14,9 @@ import (
 
 var errRetriable, errInvalid = errors.New("retriable"), errors.New("invalid")
 
-func newOrder() *Order { return New(func(err error) bool { return !errors.Is(err, errInvalid) }) }
+func newOrder() *Order {
+	return New(func(err error) bool { return !errors.Is(err, errInvalid) }, func() time.Duration { return 0 })
+}
 
 // header returns the header of a batch with one record.
 func header(producer, epoch, sequence int) batch.Batch {
@@ -63,8 +66,8 @@ func TestOnlyTheFaultyCaseIsRefused(t *testing.T) {
 	o, outOfOrder := newOrder(), producers.ErrOutOfOrderSequence
 	o.Begin(Other, 1, header(1, 0, 0)).End(false)
 	o.Begin(Other, 3, header(1, 0, 0))
-	successor, transactional := o.Begin(Other, 1, header(1, 0, 1)), header(5, 0, 1)
-	transactional.SetAttributes(batch.AttrTransactional)
+	o.Begin(Java, 1, header(5, 0, 1)).End(false)
+	successor := o.Begin(Other, 1, header(1, 0, 1))
 	for name, c := range map[string]struct{ got, want error }{
 		"the predecessor is missing":   {successor.CheckSequence(true, outOfOrder), ErrOvertakes},
 		"another leader has stored it": {successor.CheckSequence(true, nil), nil},
@@ -72,10 +75,10 @@ func TestOnlyTheFaultyCaseIsRefused(t *testing.T) {
 		"another partition":            {o.Begin(Other, 2, header(1, 0, 1)).CheckSequence(false, nil), nil},
 		"another producer":             {o.Begin(Other, 1, header(2, 0, 1)).CheckSequence(false, nil), nil},
 		"a gap without a refusal":      {o.Begin(Other, 3, header(1, 0, 5)).CheckSequence(true, outOfOrder), outOfOrder},
-		"Java's second batch":          {o.Begin(Java, 1, header(3, 0, 1)).CheckSequence(false, nil), outOfOrder},
+		"Java's second batch":          {o.Begin(Java, 1, header(3, 0, 1)).CheckSequence(false, nil), ErrOvertakes},
 		"Java's first batch":           {o.Begin(Java, 1, header(4, 0, 0)).CheckSequence(false, nil), nil},
-		"Java's transaction":           {o.Begin(Java, 1, transactional).CheckSequence(false, nil), nil},
-		"a truncated header":           {o.Begin(Java, 1, transactional[:9]).CheckSequence(false, nil), nil},
+		"Java's oldest batch":          {o.Begin(Java, 1, header(5, 0, 1)).CheckSequence(false, nil), nil},
+		"a truncated header":           {o.Begin(Java, 1, make([]byte, 9)).CheckSequence(false, nil), nil},
 	} {
 		if !errors.Is(c.got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, c.got, c.want)
@@ -83,31 +86,46 @@ func TestOnlyTheFaultyCaseIsRefused(t *testing.T) {
 	}
 }
 
+// Each step has a batch's timestamp, which also stands for its contents, and its fate. The batch is refused for a
+// retriable (!) or permanent (x) cause, refused for a predecessor (-), also ends the connection (.), is accepted (+),
+// or is accepted without schedule IDs (p). A w waits for markAgeMax.
 func TestWithoutAProducerID(t *testing.T) {
-	for name, c := range map[string]struct {
-		client    Client
-		err       error
-		partition uint64
-		closes    bool
-	}{
-		"a retriable refusal": {Librdkafka, errRetriable, 1, true},
-		"a permanent refusal": {Librdkafka, errInvalid, 1, false},
-		"no refusal":          {Librdkafka, nil, 1, false},
-		"another partition":   {Librdkafka, errRetriable, 2, false},
-		"another library":     {Java, errRetriable, 1, false},
+	for name, steps := range map[string]string{
+		"a successor is in flight":    "1! 2- 3- 1.",
+		"the cause lasts":             "1! 2- 1! 2- 1! 2- 1.",
+		"the only batch returns":      "1! 1! 1+ 2+",
+		"the only batch is plain":     "1! 1p 2+",
+		"a plain batch lies between":  "1! 2p 3- 1.",
+		"the client gives up":         "1! 2- 2.",
+		"timestamps fall":             "2! 1.",
+		"the refusal is permanent":    "1x 2+",
+		"the leadership returns late": "1! 2! w 3+ 4+",
 	} {
-		o, b := newOrder(), header(-1, -1, -1)
-		first, plain := o.Begin(c.client, 1, b), o.Begin(c.client, 1, b)
-		first.Failed(c.err)
-		first.End(c.err == nil)
-		plain.End(true)
-		if o.MustClose() {
-			t.Errorf("%s: the connection ends before a scheduling operation", name)
+		o, now := newOrder(), time.Duration(0)
+		o.now = func() time.Duration { return now }
+		for i, step := range strings.Fields(steps) {
+			if step == "w" {
+				now += markAgeMax
+				continue
+			}
+			b, fate := header(-1, -1, -1), step[1]
+			b[20], b[34] = step[0], step[0] // the last bytes of the CRC and of the first timestamp
+			turn, err := o.Begin(Librdkafka, 1, b), map[byte]error{'!': errRetriable, 'x': errInvalid}[fate]
+			if err == nil {
+				err = turn.CheckUnsequenced(fate != 'p')
+			}
+			turn.Failed(err)
+			turn.End(err == nil)
+			if (err == nil) != (fate == '+' || fate == 'p') || o.MustClose() != (fate == '.') {
+				t.Errorf("%s: step %d (%s) has the result %v, and MustClose is %v", name, i, step, err, o.MustClose())
+			}
 		}
-		err := o.Begin(c.client, c.partition, b).CheckScheduling()
-		if (err != nil) != c.closes || o.MustClose() != c.closes {
-			t.Errorf("%s: the error is %v, and MustClose is %v", name, err, o.MustClose())
+		if !o.MustClose() && len(o.mu.streams) > 0 {
+			t.Errorf("%s: the order keeps %v", name, o.mu.streams)
 		}
+	}
+	if turn := newOrder().Begin(Java, 1, header(-1, -1, -1)); turn != (Turn{}) {
+		t.Error("Java has a turn, although a new connection would not restore its order")
 	}
 }
 
@@ -125,7 +143,7 @@ func TestStreamsAreBounded(t *testing.T) {
 			t.Errorf("stored %v: %d streams remain, and MustClose is %v", isStored, len(o.mu.streams), o.MustClose())
 		}
 		sequenced := o.Begin(Other, 0, header(1, 0, 1)).CheckSequence(false, nil)
-		unsequenced := o.Begin(Librdkafka, 0, header(-1, -1, -1)).CheckScheduling()
+		unsequenced := o.Begin(Librdkafka, 0, header(-1, -1, -1)).CheckUnsequenced(true)
 		if (sequenced == nil) != isStored || (unsequenced == nil) != isStored {
 			t.Errorf("stored %v: the successors get %v and %v", isStored, sequenced, unsequenced)
 		}

@@ -261,10 +261,9 @@ func (p *Partition) tryAppendLocked(b batch.Batch, st *appendState, gate *produc
 			return a
 		}
 	}
-	if st.hasScheduleHeaders { // This check comes last, so that an outage costs only one connection.
-		if err := st.options.Turn.CheckScheduling(); err != nil {
-			return attempt{err: err}
-		}
+	// This check comes last, so that an outage costs only one connection.
+	if err := st.options.Turn.CheckUnsequenced(st.hasScheduleIDs); err != nil {
+		return attempt{err: err}
 	}
 	return p.passGateLocked(b, st, cmp.Or(p.mu.producerState.Gate(b.ProducerID()), gate))
 }

@@ -38,6 +38,7 @@ type appendState struct {
 	// cancellations.
 	hasScheduleHeaders bool
 	scheduled          int          // the records with such headers
+	hasScheduleIDs     bool         // a record has a schedule ID, or cancels one
 	txnStaged          bool         // the batch is transactional and has control headers
 	onlyCancels        bool         // every record is a cancellation
 	mixed              bool         // the batch has both scheduled and plain records
@@ -169,6 +170,7 @@ func (p *Partition) scanRecords(
 func (p *Partition) route(b batch.Batch, sum *batch.ControlSummary, st *appendState) {
 	st.misspelled, st.scheduled = sum.Misspelled, sum.Schedules
 	st.hasScheduleHeaders = sum.Schedules > 0
+	st.hasScheduleIDs = sum.ScheduleIDs > 0 || sum.Cancels > 0
 	st.onlyCancels = sum.Cancels == sum.Records && sum.Schedules == sum.Records
 	st.txnStaged = b.IsTransactional() && sum.Control > 0
 	st.mixed = st.hasScheduleHeaders && sum.Schedules < sum.Records

@@ -60,7 +60,6 @@ func (n *Siblings) isRemote(index int32) bool {
 func (p *Partition) lockAndLookUpRemote(
 	ctx context.Context, b batch.Batch, st *appendState, locks *recordid.Locks, all []recordid.Key,
 ) ([]*recordid.LookupResult, error) {
-	sent := p.node.Clock.Elapsed()
 	for {
 		if !locks.Lock(ctx, p.index, all, p.ended) {
 			return nil, p.interruptedError(ctx)
@@ -77,7 +76,7 @@ func (p *Partition) lockAndLookUpRemote(
 		if errors.Is(err, recordid.ErrBusy) {
 			_, err = p.lookUpRemote(ctx, b, st, recordid.WaitOnly)
 		}
-		if err != nil && !p.awaitSiblingLeader(ctx, st, sent, err) {
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -105,9 +104,6 @@ func (p *Partition) sendLookup(
 		return nil, nil
 	}
 	found, err := (*remote).Lookup(ctx, l)
-	if err == nil {
-		p.endOutage()
-	}
 	if err == nil || errors.Is(err, recordid.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
 		return found, err
 	}

@@ -34,7 +34,10 @@ func (p *Partition) lockAndLookUp(
 	}
 	var remote []*recordid.LookupResult
 	if n := p.siblings(); n.all() != nil {
-		if remote, err = p.lockAndLookUpRemote(ctx, b, st, n.locks, all); err != nil {
+		lookUp := func(ctx context.Context) ([]*recordid.LookupResult, error) {
+			return p.lockAndLookUpRemote(ctx, b, st, n.locks, all)
+		}
+		if remote, err = p.awaitSiblingLeaders(ctx, st, lookUp); err != nil {
 			return release, err
 		}
 		release = func() { n.unlock(all) }
@@ -260,6 +263,7 @@ type Siblings struct {
 	// remote reaches the partitions in other Raft groups, which are nil in parts. It is nil on a
 	// single node.
 	remote atomic.Pointer[RemotePartitions]
+	outage outage
 	// changing is a semaphore that serializes pausing, resuming and adding partitions, so that a new
 	// partition cannot miss a pause. It is acquired before the manager's admin lock, and may be held
 	// while the disk is full.

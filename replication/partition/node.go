@@ -96,7 +96,6 @@ type Node struct {
 	rejected  rejections
 	activity  activity
 	canceller atomic.Pointer[JobCanceller]
-	outage    atomic.Pointer[outage] // nil while ID lookups succeed
 }
 
 // RaftGroup is the part of raftgroup.Group that a partition uses. Only the method with a context

@@ -57,6 +57,7 @@ type Origin struct {
 	delayed  time.Duration // by awaitFollowers, since the last Wait
 	// hasPipelined is what TakePipelined returns next.
 	hasPipelined bool
+	outage       outage
 
 	gates      map[*Partition]*originGate // allocated on first use
 	overlapped []*Overlapped              // since the last Wait; the request's size bounds it

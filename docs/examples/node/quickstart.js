@@ -10,7 +10,7 @@ const kafka = new Kafka({
 });
 const producer = kafka.producer({
   createPartitioner: Partitioners.DefaultPartitioner,
-  idempotent: true, // Keeps a cancellation behind its record.
+  idempotent: true, // In KafkaJS, this is safe only for one awaited record at a time.
 });
 
 /**
