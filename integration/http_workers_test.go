@@ -109,7 +109,22 @@ func TestHTTPWorkers(t *testing.T) {
 	t.Run("settlements", func(t *testing.T) { p.create(t, "mails", "--ordered --backoff 1ms").testSettlements() })
 	t.Run("limits", func(t *testing.T) { p.create(t, "limited", "--concurrency 1").testLimits() })
 	t.Run("priorities", func(t *testing.T) { p.create(t, "ranked", "").testPriorities() })
+	t.Run("batches", func(t *testing.T) {
+		p.create(t, "rows", "--partitions 1 --attempts 2 --backoff 0s").testFinalAttempts()
+	})
 	t.Run("leaders", func(t *testing.T) { p.create(t, "long", "--partitions 1").testLeaderChanges() })
+}
+
+func (p *puller) testFinalAttempts() {
+	for _, value := range []string{"a", "b", "c"} {
+		p.enqueue("rows", fmt.Sprintf(`{"value":%q}`, value))
+	}
+	for _, j := range p.receive(longPoll, "a:1 b:1 c:1") {
+		p.settle("fail", j, "", 200, "done")
+	}
+	for _, want := range []string{"a:2", "b:2", "c:2"} {
+		p.settle("complete", p.receive(longPoll, want)[0], "", 200, "done")
+	}
 }
 
 func (p *puller) testSettlements() {

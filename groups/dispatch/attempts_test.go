@@ -290,3 +290,18 @@ func TestAnIdleBrokerDoesNotHoldUpFinalAttempts(t *testing.T) {
 		}
 	})
 }
+
+// A stopping client releases the final attempt that it has prefetched.
+func TestADeploymentSparesABacklogOfFinalAttempts(t *testing.T) {
+	s := defaults()
+	s.DeliveryLimit = 2
+	withHarness(t, s, func(w *harness) {
+		m := w.joined(2)
+		w.parts[0].produce(3)
+		m[0].fetch(9, "0-2:1")
+		m[0].ack(ledger.Release, 0, 2)
+		m[0].fetch(9, "0-0:2")
+		m[0].do(request{acks: ackRequest(ledger.Release, 0, 0).acks, closes: true})
+		m[1].fetch(9, "0-0:2")
+	})
+}

@@ -1,7 +1,6 @@
 package dispatch
 
 import (
-	"slices"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
@@ -45,7 +44,7 @@ type Progress struct {
 // Progress.HasMore has become false.
 func (g *group) progressLocked(s *session, heldFor, lock time.Duration, at ledger.Moment) {
 	s.busyUntil = 0
-	hasBacklog := s.hasFinalAttempt && slices.ContainsFunc(s.order, (*sessionPartition).hasRetries)
+	hasBacklog := s.hasBacklog()
 	isBacklogDue := hasBacklog && at.Running-s.renewedAt >= hurryEvery
 	isDue := isBacklogDue || min(heldFor, at.Running-s.renewedAt) >= lock/renewalsPerLock
 	if !isDue && !s.hasMoreLocal {

@@ -186,7 +186,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	}
 	s.stopLingering()
 	at, oldest, d := g.d.now(), s.oldest(), ledger.Departure{IsOrderly: isOrderly}
-	d.IsClustered = g.d.o.IsClustered
+	d.IsClustered, d.HadBacklog = g.d.o.IsClustered, s.hasBacklog()
 	d.WasBusyElsewhere = s.hasMoreRemote && at.Running < s.busyUntil
 	for _, p := range s.order {
 		if p.holds() {
@@ -264,13 +264,16 @@ func (s *session) fetches(q *queue) bool {
 	return p != nil && p.isFetched && p.queue == q
 }
 
+// hasBacklog reports whether the member has last got a final attempt, and more retries are ready.
+func (s *session) hasBacklog() bool {
+	return s.hasFinalAttempt && slices.ContainsFunc(s.order, func(p *sessionPartition) bool {
+		return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.HasRetries()
+	})
+}
+
 // holds reports whether the member holds records of the partition.
 func (p *sessionPartition) holds() bool {
 	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.AcquiredBy(p.session.owner) > 0
-}
-
-func (p *sessionPartition) hasRetries() bool {
-	return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.HasRetries()
 }
 
 func (p *sessionPartition) setFetched(on bool) {

@@ -139,6 +139,9 @@ type Departure struct {
 	HasAcknowledged bool
 	// Records is the number of records that the session held in all partitions.
 	Records int
+	// HadBacklog means that the session got one final attempt in place of a batch of retries. A lone
+	// record is then no sign that the member has started it.
+	HadBacklog bool
 }
 
 // mayHaveStarted reports whether the member may have started to process e. That is assumed unless
@@ -189,7 +192,7 @@ func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 // abandonCurrent ends the delivery of the record that the member was probably working on.
 func (l *Ledger) abandonCurrent(e *entry, at Moment, d Departure) {
 	switch {
-	case e.releasedOnClose && d.Records == 1:
+	case e.releasedOnClose && d.Records == 1 && !d.HadBacklog:
 		l.record(e, EventReleased, "", at)
 		l.fail(e, share.Released, at)
 	case d.IsOrderly && e.prevPhase == share.Released: // Assume a deployment the first time.
