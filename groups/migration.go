@@ -14,22 +14,22 @@ import (
 // consumer then also serves the classic members. When the last such member leaves, the group is
 // downgraded to a classic group.
 
-// upgrade converts a classic group with members to a consumer group. Unlike in Kafka, the group
-// must be Stable, because the coordinator cannot know which partitions the members own during a
-// rebalance.
-func (g *group) upgrade(fx *effects, join bool) error {
+// planUpgrade decides whether a member with the consumer protocol may enter a classic group that
+// has members, and returns the consumer group that would result. It changes nothing. Unlike in
+// Kafka, the group must be Stable, because the coordinator cannot know which partitions the members
+// own during a rebalance.
+func (g *group) planUpgrade(at consumer.Moment, join bool) (*consumer.Group, error) {
 	switch {
 	case g.protocolType != consumerProtocolType:
-		return fmt.Errorf("group %s is not a consumer group: %w", g.id, ErrGroupNotFound)
+		return nil, fmt.Errorf("group %s is not a consumer group: %w", g.id, ErrGroupNotFound)
 	case g.env.o.NoUpgrade:
-		return fmt.Errorf("group %s is a classic group, and the migration policy forbids an upgrade: %w",
-			g.id, ErrGroupNotFound)
+		return nil, g.errStaysClassic("--group-consumer-migration-policy forbids an upgrade")
 	case !join:
-		return fmt.Errorf("group %s is a classic group: %w", g.id, ErrUnknownMember)
+		return nil, fmt.Errorf("group %s is a classic group: %w", g.id, ErrUnknownMember)
 	case len(g.members) >= g.env.o.Consumer.MaxSize:
-		return errGroupFull(g.env.o.Consumer.MaxSize, "--group-consumer-max-size")
+		return nil, errGroupFull(g.env.o.Consumer.MaxSize, "--group-consumer-max-size")
 	case g.state != Stable:
-		return fmt.Errorf("group %s is rebalancing: %w", g.id, ErrCoordinatorNotAvailable)
+		return nil, fmt.Errorf("group %s is rebalancing: %w", g.id, ErrCoordinatorNotAvailable)
 	}
 	members := make([]consumer.ClassicMember, len(g.members))
 	for i, m := range g.members {
@@ -42,13 +42,27 @@ func (g *group) upgrade(fx *effects, join bool) error {
 			Assignment: m.assignment,
 		}
 	}
-	c, err := consumer.Upgrade(g.id, &g.env.o.Consumer, g.env.moment(fx), g.generation, members)
+	c, err := consumer.Upgrade(g.id, &g.env.o.Consumer, at, g.generation, g.protocol, members)
 	if err != nil {
-		return fmt.Errorf("group %s cannot become a consumer group: %w: %w",
-			g.id, ErrGroupNotFound, err)
+		// A wrapped cause would give the response a code of the classic protocol.
+		return nil, g.errStaysClassic(err.Error())
+	}
+	return c, nil
+}
+
+func (g *group) errStaysClassic(reason string) error {
+	return fmt.Errorf("classic group %s cannot become a consumer group while it has members: %s; "+
+		"use another group ID or group.protocol=classic: %w", g.id, reason, ErrGroupNotFound)
+}
+
+// upgrade converts a classic group with members to a consumer group.
+func (g *group) upgrade(fx *effects, join bool) error {
+	c, err := g.planUpgrade(g.env.moment(fx), join)
+	if err != nil {
+		return err
 	}
 	g.env.log.Info("upgrading classic group to a consumer group", zap.String("group", g.id),
-		zap.Int32("generation", g.generation), zap.Int("members", len(members)))
+		zap.Int32("generation", g.generation), zap.Int("members", len(g.members)))
 	for _, m := range g.members { // their retries join the consumer group
 		g.respondJoin(fx, m, JoinResponse{
 			Err: ErrRebalanceInProgress, Generation: -1, MemberID: m.id,

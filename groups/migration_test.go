@@ -315,3 +315,29 @@ func TestGroupsThatCannotUpgrade(t *testing.T) {
 		wantErr(t, w.beat("connect", "new", consumer.JoinEpoch).Get().Err, ErrGroupNotFound)
 	})
 }
+
+// The server cannot produce an assignor's user data, which only the standard assignors do not need.
+func TestAnUpgradeLosesNoUserData(t *testing.T) {
+	for _, c := range []struct {
+		assignor, userData string
+		want               error
+	}{{"stream", "tasks", ErrGroupNotFound}, {"custom", "", nil}, {"cooperative-sticky", "owned", nil}} {
+		withHarness(t, withTopics, func(w *harness) {
+			r := joinRequest("g", "")
+			r.Protocols[0].Name = c.assignor
+			joining := w.join(r)
+			w.Advance(3 * time.Second)
+			m, a := joining.Get(), kmsg.ConsumerMemberAssignment{UserData: []byte(c.userData)}
+			wantErr(w.T, w.sync(SyncRequest{
+				GroupID: "g", MemberID: m.MemberID, Generation: m.Generation,
+				Assignments: []Assignment{{m.MemberID, a.AppendTo(nil)}},
+			}).Get().Err, nil)
+			w.Restart()
+			wantErr(w.T, w.beat("g", "new", consumer.JoinEpoch).Get().Err, c.want)
+			if c.want != nil {
+				w.wantListed("g", "Stable", "classic")
+				wantErr(w.T, w.heartbeat("g", m), nil)
+			}
+		})
+	}
+}

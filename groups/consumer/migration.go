@@ -2,6 +2,7 @@ package consumer
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,10 +18,15 @@ type ClassicMember struct {
 	Assignment   []byte
 }
 
+// standardAssignors are the assignors that client libraries include. Their members work without the
+// user data of an assignment, but may get some: librdkafka copies it from each subscription.
+var standardAssignors = []string{"range", "roundrobin", "sticky", "cooperative-sticky"}
+
 // Upgrade builds a consumer group from a stable classic group. All members keep their assignments.
-// The next operation returns a full snapshot to store.
+// The next operation returns a full snapshot to store. protocol is the classic group's assignor.
+// Upgrade fails if the server could not take that assignor's place.
 func Upgrade(
-	id string, o *Options, at Moment, generation int32, members []ClassicMember,
+	id string, o *Options, at Moment, generation int32, protocol string, members []ClassicMember,
 ) (*Group, error) {
 	g := NewGroup(id, o)
 	g.epoch, g.targetEpoch = generation, generation
@@ -31,7 +37,7 @@ func Upgrade(
 		if err != nil {
 			return nil, err
 		}
-		assigned, err := readClassicAssignment(at.Topics, r.Assignment)
+		assigned, err := readClassicAssignment(at.Topics, protocol, r.Assignment)
 		if err != nil {
 			return nil, fmt.Errorf("assignment of member %s: %w", r.MemberID, err)
 		}
@@ -59,7 +65,9 @@ func (g *Group) isFree(a assignor.Assignment) bool {
 	return true
 }
 
-func readClassicAssignment(topics Topics, raw []byte) (assignor.Assignment, error) {
+func readClassicAssignment(
+	topics Topics, protocol string, raw []byte,
+) (assignor.Assignment, error) {
 	if len(raw) == 0 {
 		return nil, nil // the leader assigned nothing
 	}
@@ -70,6 +78,10 @@ func readClassicAssignment(topics Topics, raw []byte) (assignor.Assignment, erro
 	a := kmsg.NewConsumerMemberAssignment()
 	if err := a.ReadFrom(raw); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInconsistentProtocol, err)
+	}
+	if len(a.UserData) > 0 && !slices.Contains(standardAssignors, protocol) {
+		return nil, fmt.Errorf("the assignor %q adds user data, which the server cannot produce",
+			brief(protocol))
 	}
 	var list []assignor.TopicPartitions
 	for _, t := range a.Topics {

@@ -82,7 +82,7 @@ func (m *model) joinClassic(a *actor) {
 }
 
 func (m *model) assignedClassic(raw []byte) assignor.Assignment {
-	a, err := readClassicAssignment(m.w.topics, raw)
+	a, err := readClassicAssignment(m.w.topics, "range", raw)
 	if err != nil {
 		m.fail("%v", err)
 	}

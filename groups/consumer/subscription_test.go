@@ -354,7 +354,7 @@ func TestClassicTopicListsAreBounded(t *testing.T) {
 		_, second := readSubscription([]Protocol{{Metadata: owned.AppendTo(nil)}})
 		errs := []error{first, second}
 		if count > ClassicTopicsMax {
-			_, third := readClassicAssignment(nil, assigned.AppendTo(nil))
+			_, third := readClassicAssignment(nil, "range", assigned.AppendTo(nil))
 			errs = append(errs, third)
 		}
 		for i, err := range errs {
