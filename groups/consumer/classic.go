@@ -174,13 +174,8 @@ func (g *Group) updateClassic(m *member, r *ClassicJoin, s *kmsg.ConsumerMemberM
 	if !classic.equal(m.classic) {
 		m.classic = classic
 	}
-	changed := g.subscribe(m, s.Topics, "")
-	if m.profile != before {
-		g.storeMember(m)
-	}
-	if changed {
-		g.raiseEpoch()
-	}
+	g.subscribe(m, s.Topics, "")
+	g.profileUpdated(m, before)
 }
 
 // ownedOf returns the partitions that a joining member still owns. With eager assignors there are

@@ -13,9 +13,9 @@
 //
 // # Epochs
 //
-// The group epoch increases whenever the members, subscriptions or topics change. An assignor then
-// computes a target assignment for each member. Members reconcile with their targets independently,
-// through their heartbeats, without a group-wide barrier:
+// The group epoch increases whenever the members, subscriptions, topics or the preferred assignor
+// change. The assignor then computes a target assignment for each member. Members reconcile with
+// their targets independently, through their heartbeats, without a group-wide barrier:
 //
 //	Stable ── new target ──> must the member revoke partitions?
 //	  yes: Unrevoked. It stays in its old epoch until it reports the revocation.

@@ -22,10 +22,10 @@ type Group struct {
 	// targetEpoch is the epoch of the target assignment. It is below epoch while the targets are
 	// stale.
 	targetEpoch int32
-	// topicsHash is a hash of the subscriptions and their topics in the current group epoch.
+	// inputsHash is the result of hashInputs in the current group epoch.
 	// topicsVersion is the topic metadata version for which the hash is valid, or 0 if it must be
 	// recomputed.
-	topicsHash    int64
+	inputsHash    int64
 	topicsVersion int64
 
 	members       map[string]*member       // by member ID
@@ -144,7 +144,7 @@ func (g *Group) fence(m *member) {
 }
 
 // raiseEpoch starts a new group epoch after a change of members or subscriptions. It also
-// invalidates topicsHash.
+// invalidates inputsHash.
 func (g *Group) raiseEpoch() {
 	g.epoch++
 	g.epochChanged = true

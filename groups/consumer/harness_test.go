@@ -159,6 +159,7 @@ type client struct {
 	epoch    int32
 	topics   []string
 	regex    *string
+	assignor *string
 	owned    assignor.Assignment
 	wanted   assignor.Assignment // the last assignment received
 }
@@ -176,7 +177,7 @@ func (w *harness) static(id, instance string) *client {
 // request returns a heartbeat with all fields set.
 func (c *client) request() HeartbeatRequest {
 	return HeartbeatRequest{
-		MemberID: c.id, MemberEpoch: c.epoch, InstanceID: c.instance,
+		MemberID: c.id, MemberEpoch: c.epoch, InstanceID: c.instance, Assignor: c.assignor,
 		RebalanceTimeout: rebalanceTimeout, TopicNames: c.topics, TopicRegex: c.regex,
 		Owned:    append([]assignor.TopicPartitions{}, c.owned...),
 		ClientID: "client", ClientHost: "/127.0.0.1",

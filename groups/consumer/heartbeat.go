@@ -115,7 +115,8 @@ func (g *Group) addNew(id string, instanceID *string) (*member, error) {
 // target and current assignments, so that the restart moves no partitions.
 func (g *Group) replace(old *member, id string) *member {
 	m := *old
-	m.id = id
+	m.id, m.assignor = id, "" // the new process casts its own vote
+	g.topicsVersion = 0
 	m.epoch, m.previousEpoch = JoinEpoch, JoinEpoch
 	m.subscription.members++
 	g.remove(old)
@@ -149,13 +150,11 @@ func (g *Group) leave(r *HeartbeatRequest) error {
 	return nil
 }
 
-// updateMember applies the request's fields to the member. A changed subscription starts a new
-// group epoch.
+// updateMember applies the request's fields to the member.
 func (g *Group) updateMember(m *member, r *HeartbeatRequest) {
 	before := m.profile
 	m.update(r)
 	m.classic = nil
-	changed := false
 	if r.TopicNames != nil || r.TopicRegex != nil {
 		names, regex := r.TopicNames, r.TopicRegex
 		if s := m.subscription; s != nil {
@@ -169,19 +168,28 @@ func (g *Group) updateMember(m *member, r *HeartbeatRequest) {
 		if regex == nil {
 			regex = new(string)
 		}
-		changed = g.subscribe(m, names, *regex)
+		g.subscribe(m, names, *regex)
 	}
+	g.profileUpdated(m, before)
+}
+
+// profileUpdated stores a member's profile if it has changed. A new subscription starts a group
+// epoch. A new vote starts one only if refreshInputs finds that another assignor wins.
+func (g *Group) profileUpdated(m *member, before profile) {
 	if m.profile != before {
 		g.storeMember(m)
 	}
-	if changed {
+	if m.subscription != before.subscription {
 		g.raiseEpoch()
+	}
+	if m.assignor != before.assignor {
+		g.topicsVersion = 0
 	}
 }
 
 // updateTargets recomputes the target assignment if it is stale.
 func (g *Group) updateTargets(at Moment) {
-	if !g.refreshTopics(at) || g.targetEpoch == g.epoch {
+	if !g.refreshInputs(at) || g.targetEpoch == g.epoch {
 		return
 	}
 	members := g.sorted()
@@ -202,10 +210,10 @@ func (g *Group) updateTargets(at Moment) {
 	g.storeTargetEpoch()
 }
 
-// refreshTopics resolves the subscriptions, and starts a new group epoch if their topics have
-// changed. It returns false if a regular expression is not resolved yet, as during the first search
-// after a restart. Members keep their assignments until then.
-func (g *Group) refreshTopics(at Moment) bool {
+// refreshInputs resolves the subscriptions, and starts a new group epoch if their topics or the
+// assignor have changed. It returns false if a regular expression is not resolved yet, as during
+// the first search after a restart. Members keep their assignments until then.
+func (g *Group) refreshInputs(at Moment) bool {
 	if g.topicsVersion == at.Topics.Version() {
 		return true
 	}
@@ -225,11 +233,11 @@ func (g *Group) refreshTopics(at Moment) bool {
 	if done {
 		g.topicsVersion = at.Topics.Version()
 	}
-	hash := g.hashTopics()
-	if hash == g.topicsHash {
+	hash := g.hashInputs()
+	if hash == g.inputsHash {
 		return true
 	}
-	g.topicsHash = hash
+	g.inputsHash = hash
 	if g.epoch == g.targetEpoch { // otherwise the current epoch has no targets yet
 		g.epoch++
 	}
@@ -263,11 +271,15 @@ func (g *Group) subscribedTopics() []assignor.Topic {
 	return sortTopics(all)
 }
 
-// hashTopics hashes the subscriptions and their topics. The hash is stored with the group epoch, so
-// that a restart does not look like a topic change. It covers each subscription separately, because
-// a regular expression may match a topic later than other subscriptions see it.
-func (g *Group) hashTopics() int64 {
+// hashInputs hashes the assignor, the subscriptions and their topics. The hash is stored with the
+// group epoch, so that a restart does not look like a change. It covers each subscription
+// separately, because a regular expression may match a topic later than other subscriptions see it.
+func (g *Group) hashInputs() int64 {
 	h := fnv.New64a()
+	// The hashes of 0.5.0 have no assignor. Without the default, an upgrade leaves most groups alone.
+	if name := g.preferredAssignor(); name != assignor.NameUniform {
+		_, _ = io.WriteString(h, name)
+	}
 	for _, key := range slices.Sorted(maps.Keys(g.subscriptions)) {
 		_, _ = io.WriteString(h, key) // writes to a hash never fail
 		for _, t := range g.subscriptions[key].topics {

@@ -20,7 +20,8 @@ import (
 //   - No two clients own the same partition, unless one was removed and has not noticed yet.
 //   - Member epochs never decrease, and neither does the group epoch across restarts.
 //   - A replay rebuilds the group's state.
-//   - At the end, all partitions of the subscribed topics are assigned evenly.
+//   - At the end, all partitions of the subscribed topics are assigned.
+//   - After each accepted heartbeat, current targets satisfy the assignor that the group reports.
 
 const (
 	modelSteps   = 600
@@ -124,6 +125,7 @@ func (m *model) restartClient(a *actor) {
 	a.id = fmt.Sprint("m", m.made)
 	a.awaiting, a.removedAt = nil, 0
 	a.classic, a.eager = m.rng.IntN(3) == 0, m.rng.IntN(2) == 0
+	a.assignor = []*string{nil, ptr(assignor.NameUniform), ptr(assignor.NameRange)}[m.rng.IntN(3)]
 	a.reset()
 }
 
@@ -232,6 +234,9 @@ func (m *model) send(a *actor, r HeartbeatRequest) {
 		m.w.g.Search(m.w.moment(), &r) // a concurrent heartbeat whose search never finishes
 	}
 	resp, records := m.w.heartbeat(&r)
+	if resp.Err == nil && r.MemberEpoch >= JoinEpoch && m.w.g.topicsVersion == m.w.topics.version {
+		m.checkTargets()
+	}
 	m.await(a, records, func() { m.handleResponse(a, &resp) })
 }
 
@@ -401,7 +406,6 @@ func (m *model) converge() {
 	if d.State != StateStable || len(d.Members) != modelClients {
 		m.fail("the group did not converge: %+v", d)
 	}
-	members := make([]assignor.Member, 0, modelClients)
 	assigned := 0
 	for _, a := range m.actors {
 		own := m.w.g.members[a.id]
@@ -409,20 +413,29 @@ func (m *model) converge() {
 			m.fail("%s in epoch %d has %v, the group says %+v", a.id, a.epoch, a.owned, d)
 		}
 		assigned += a.owned.Count()
-		members = append(members, assignor.Member{
-			ID: a.id, Topics: own.subscription.ids, Assigned: a.owned,
-		})
 	}
-	topics := m.w.g.subscribedTopics()
-	for _, topic := range topics {
+	for _, topic := range m.w.g.subscribedTopics() {
 		assigned -= int(topic.Partitions)
 	}
 	if assigned != 0 {
 		m.fail("%d partitions too many are assigned", assigned)
 	}
-	for i, best := range assignor.Uniform(members, topics) {
-		if !best.Equal(members[i].Assigned) {
-			m.fail("%s has %v, and %v would be more even", members[i].ID, members[i].Assigned, best)
+	m.checkTargets()
+}
+
+// checkTargets requires that the reported assignor would change no target.
+func (m *model) checkTargets() {
+	d := m.w.g.Describe()
+	var members []assignor.Member
+	for _, one := range d.Members {
+		members = append(members, assignor.Member{
+			ID: one.MemberID, InstanceID: one.InstanceID, Assigned: one.TargetAssignment,
+			Topics: m.w.g.members[one.MemberID].subscription.ids,
+		})
+	}
+	for i, want := range assignor.ByName(d.Assignor)(members, m.w.g.subscribedTopics()) {
+		if !want.Equal(members[i].Assigned) {
+			m.fail("%s has the target %v, but %s gives it %v", members[i].ID, members[i].Assigned, d.Assignor, want)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (g *Group) replayTombstone(kind int16, memberID string) {
 	m := g.members[memberID]
 	switch {
 	case kind == kindGroup:
-		g.epoch, g.topicsHash, g.writes.stored = 0, 0, false
+		g.epoch, g.inputsHash, g.writes.stored = 0, 0, false
 	case kind == kindTargetEpoch:
 		g.targetEpoch = 0
 	case m == nil:
@@ -83,10 +83,10 @@ func (g *Group) replayTombstone(kind int16, memberID string) {
 func (g *Group) replayValue(kind int16, memberID string, b *kbin.Reader) {
 	switch kind {
 	case kindGroup:
-		g.epoch, g.topicsHash = b.Int32(), 0
+		g.epoch, g.inputsHash = b.Int32(), 0
 		readTags(b, func(tag uint32, content []byte) {
-			if tag == tagTopicsHash {
-				g.topicsHash = (&kbin.Reader{Src: content}).Int64()
+			if tag == tagInputsHash {
+				g.inputsHash = (&kbin.Reader{Src: content}).Int64()
 			}
 		})
 		return

@@ -109,3 +109,34 @@ func TestAwayMemberReturnsUnderItsID(t *testing.T) {
 	a.epoch, a.owned = JoinEpoch, nil
 	wantErr(t, a.beat().Err, ErrInvalidRequest)
 }
+
+func TestAnotherAssignorStartsAnEpoch(t *testing.T) {
+	w := newHarness(t)
+	a := w.static("a", "i")
+	restartWith := func(vote *string) {
+		a.epoch = StaticLeaveEpoch
+		a.beat()
+		a = w.static(a.id+"a", "i")
+		a.assignor = vote
+	}
+	for i, c := range []struct {
+		change   func()
+		assignor string
+		epoch    int32
+	}{
+		{func() {}, "uniform", 1},
+		{func() { restartWith(ptr("uniform")) }, "uniform", 1},
+		{func() { restartWith(ptr("range")) }, "range", 2},
+		{func() { restartWith(ptr("range")) }, "range", 2},
+		{w.restart, "range", 2},
+		{func() { restartWith(nil) }, "uniform", 3},
+		{func() { w.o.Assignors = []string{"range", "uniform"}; w.restart() }, "range", 4},
+		{func() { a.assignor = ptr("uniform") }, "uniform", 5},
+	} {
+		c.change()
+		wantErr(t, a.beat().Err, nil)
+		if d := w.g.Describe(); d.Assignor != c.assignor || d.AssignmentEpoch != c.epoch {
+			t.Fatalf("step %d: got %s in epoch %d, want %s in %d", i, d.Assignor, d.AssignmentEpoch, c.assignor, c.epoch)
+		}
+	}
+}

@@ -36,13 +36,13 @@ func subscriptionKey(names []string, regex string) string {
 	return string(key)
 }
 
-// subscribe sets the member's subscription and reports whether it changed.
-func (g *Group) subscribe(m *member, names []string, regex string) bool {
+// subscribe sets the member's subscription.
+func (g *Group) subscribe(m *member, names []string, regex string) {
 	names = sortNames(names)
 	key := subscriptionKey(names, regex)
 	s := g.subscriptions[key]
 	if s != nil && s == m.subscription {
-		return false
+		return
 	}
 	if s == nil {
 		s = &subscription{names: names, regex: regex, bytes: subscriptionBytes(names, regex)}
@@ -52,7 +52,6 @@ func (g *Group) subscribe(m *member, names []string, regex string) bool {
 	s.members++
 	g.unsubscribe(m)
 	m.subscription = s
-	return true
 }
 
 func (g *Group) unsubscribe(m *member) {
