@@ -133,7 +133,8 @@ func (g *classicGroup) add(m *member, protocolType string) {
 
 // remove removes a member. Its waiting requests fail with ErrUnknownMember, which makes a live
 // client join again.
-func (g *classicGroup) remove(fx *effects, m *member) {
+func (g *classicGroup) remove(fx *effects, m *member, reason string) {
+	g.env.logRemoval(g.id, m.id, reason)
 	g.respondJoin(fx, m, JoinResponse{Err: ErrUnknownMember, Generation: -1})
 	g.respondSync(fx, m, SyncResponse{Err: ErrUnknownMember})
 	g.setUnsynced(m, false)

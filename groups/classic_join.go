@@ -82,7 +82,7 @@ func (g *group) join(fx *effects, c *joinCall) {
 		c.reject(fx, "", fmt.Errorf("group %s is a share group: %w", g.id, ErrInconsistentGroupProtocol))
 	case !g.hasRoomFor(c):
 		if m := g.byID[c.MemberID]; m != nil {
-			g.remove(fx, m)
+			g.remove(fx, m, removedSurplus)
 		}
 		delete(g.pending, c.MemberID)
 		c.reject(fx, "", errGroupFull(g.env.o.GroupMaxSize, "--group-max-size"))

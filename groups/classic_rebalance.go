@@ -119,7 +119,7 @@ func (g *classicGroup) dropLateMembers(fx *effects) {
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.join == nil && m.instanceID == nil {
 			g.env.count.rebalanceTimeouts.Add(1)
-			g.remove(fx, m)
+			g.remove(fx, m, removedLate)
 		}
 	}
 }
@@ -182,9 +182,8 @@ func (g *classicGroup) expireSessions(fx *effects) {
 		if g.byID[m.id] != m || !m.expectsHeartbeat() || !isDue(m.deadline, fx.Now) {
 			continue
 		}
-		g.env.log.Info("member timed out", zap.String("group", g.id), zap.String("member", m.id))
 		g.env.count.sessionTimeouts.Add(1)
-		g.remove(fx, m)
+		g.remove(fx, m, removedSilent)
 		g.maybeRebalance(fx, "member "+m.id+" timed out")
 	}
 }
@@ -200,7 +199,7 @@ func (g *classicGroup) expireUnsynced(fx *effects) {
 	for _, m := range append([]*member(nil), g.members...) {
 		if m.unsynced {
 			g.env.count.rebalanceTimeouts.Add(1)
-			g.remove(fx, m)
+			g.remove(fx, m, removedUnsynced)
 			removed++
 		}
 	}

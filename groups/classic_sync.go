@@ -195,9 +195,7 @@ func (g *classicGroup) leaveOne(fx *effects, l *LeaveMember) error {
 			return err
 		}
 	}
-	g.env.log.Info("member leaves", zap.String("group", g.id), zap.String("member", m.id),
-		zap.String("reason", l.Reason))
-	g.remove(fx, m)
+	g.remove(fx, m, leftBecause(l.Reason))
 	return nil
 }
 

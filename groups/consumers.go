@@ -151,7 +151,9 @@ func (g *group) consumerHeartbeat(
 	at := g.env.moment(fx)
 	at.Found = found
 	response, records := g.consumers.Heartbeat(at, r)
-	if g.consumers.Size() != size {
+	if g.consumers.Size() < size {
+		g.env.logRemoval(g.id, r.MemberID, removedLeft)
+	} else if g.consumers.Size() > size {
 		g.env.log.Info("consumer group membership changed", zap.String("group", g.id),
 			zap.String("member", r.MemberID), zap.Int32("member epoch", r.MemberEpoch),
 			zap.Int("members", g.consumers.Size()))
@@ -287,11 +289,11 @@ func (g *group) tickConsumers(fx *effects) {
 	epoch := g.consumers.Epoch()
 	removed, records := g.consumers.Tick(fx.Now)
 	for _, r := range removed {
-		g.env.log.Info("member removed", zap.String("group", g.id), zap.String("member", r.MemberID),
-			zap.Bool("late for a rebalance", r.Late))
 		if r.Late {
+			g.env.logRemoval(g.id, r.MemberID, removedLate)
 			g.env.count.rebalanceTimeouts.Add(1)
 		} else {
+			g.env.logRemoval(g.id, r.MemberID, removedSilent)
 			g.env.count.sessionTimeouts.Add(1)
 		}
 	}

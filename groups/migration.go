@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -234,6 +235,10 @@ func (g *group) leaveConsumers(fx *effects, members []LeaveMember) LeaveResponse
 	results := make([]LeaveResult, len(members))
 	for i, l := range leaving {
 		results[i] = LeaveResult{MemberID: l.MemberID, InstanceID: l.InstanceID, Err: errs[i]}
+		if errs[i] == nil {
+			name := cmp.Or(l.MemberID, consumer.OrEmpty(l.InstanceID))
+			g.env.logRemoval(g.id, name, leftBecause(members[i].Reason))
+		}
 	}
 	return LeaveResponse{Members: results}
 }

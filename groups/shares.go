@@ -92,7 +92,9 @@ func (g *group) shareHeartbeat(
 	if response.Err != nil {
 		return response.Err
 	}
-	if g.shares.Size() != size {
+	if g.shares.Size() < size {
+		g.env.logRemoval(g.id, r.MemberID, removedLeft)
+	} else if g.shares.Size() > size {
 		g.env.log.Info("share group membership changed", zap.String("group", g.id),
 			zap.String("member", r.MemberID),
 			zap.Int32("member epoch", r.MemberEpoch), zap.Int("members", g.shares.Size()))
@@ -137,7 +139,7 @@ func (g *group) tickShares(fx *effects) {
 		return
 	}
 	for _, id := range g.shares.Tick(fx.Now) {
-		g.env.log.Info("member removed", zap.String("group", g.id), zap.String("member", id))
+		g.env.logRemoval(g.id, id, removedSilent)
 		g.env.count.sessionTimeouts.Add(1)
 	}
 	g.saveShares(fx, func(*effects, error) {})
