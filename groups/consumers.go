@@ -128,7 +128,7 @@ func (c *Coordinator) consumersOf(
 		return nil, err
 	}
 	if g.state != Empty {
-		return g, g.upgrade(fx, join)
+		return g, g.upgrade(fx, r)
 	}
 	if g.consumers == nil {
 		g.consumers = &consumers{Group: consumer.NewGroup(groupID, &c.o.Consumer)}

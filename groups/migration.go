@@ -19,15 +19,25 @@ import (
 // has members, and returns the consumer group that would result. It changes nothing. Unlike in
 // Kafka, the group must be Stable, because the coordinator cannot know which partitions the members
 // own during a rebalance.
-func (g *group) planUpgrade(at consumer.Moment, join bool) (*consumer.Group, error) {
+func (g *group) planUpgrade(
+	at consumer.Moment, r *consumer.HeartbeatRequest,
+) (*consumer.Group, error) {
+	join, others := r.MemberEpoch == consumer.JoinEpoch, len(g.members)
+	isInstanceTaken := g.memberOf("", r.InstanceID) != nil
+	if isInstanceTaken {
+		others-- // the newcomer would replace that member
+	}
 	switch {
 	case g.protocolType != consumerProtocolType:
 		return nil, fmt.Errorf("group %s is not a consumer group: %w", g.id, ErrGroupNotFound)
 	case g.env.o.NoUpgrade:
 		return nil, g.errStaysClassic("--group-consumer-migration-policy forbids an upgrade")
+	case !join && isInstanceTaken: // ErrUnknownMember would make it rejoin, and fence its successor.
+		return nil, fmt.Errorf("a classic member of group %s has taken over the instance ID %s: %w",
+			g.id, *r.InstanceID, ErrGroupNotFound)
 	case !join:
 		return nil, fmt.Errorf("group %s is a classic group: %w", g.id, ErrUnknownMember)
-	case len(g.members) >= g.env.o.Consumer.MaxSize:
+	case others >= g.env.o.Consumer.MaxSize:
 		return nil, errGroupFull(g.env.o.Consumer.MaxSize, "--group-consumer-max-size")
 	case g.state != Stable:
 		return nil, fmt.Errorf("group %s is rebalancing: %w", g.id, ErrCoordinatorNotAvailable)
@@ -57,8 +67,8 @@ func (g *group) errStaysClassic(reason string) error {
 }
 
 // upgrade converts a classic group with members to a consumer group.
-func (g *group) upgrade(fx *effects, join bool) error {
-	c, err := g.planUpgrade(g.env.moment(fx), join)
+func (g *group) upgrade(fx *effects, r *consumer.HeartbeatRequest) error {
+	c, err := g.planUpgrade(g.env.moment(fx), r)
 	if err != nil {
 		return err
 	}
@@ -153,7 +163,13 @@ func (g *group) joinConsumers(fx *effects, c *joinCall) bool {
 	if g.consumers == nil || g.state == Dead {
 		return false
 	}
+	_, isPending := g.pending[c.MemberID]
+	isNew := c.MemberID == "" || isPending
 	if g.consumers.Size() == 0 {
+		if !isNew {
+			c.reject(fx, c.MemberID, ErrUnknownMember)
+			return true
+		}
 		if g.consumers.lastWrite == nil { // another write would only delay the next join
 			g.deleteConsumers(fx, func(*effects, error) {})
 		}
@@ -171,9 +187,8 @@ func (g *group) joinConsumers(fx *effects, c *joinCall) bool {
 		c.reject(fx, c.MemberID, ErrCoordinatorNotAvailable)
 		return true
 	}
-	_, isPending := g.pending[c.MemberID]
 	r := consumer.ClassicJoin{
-		MemberID: c.MemberID, InstanceID: c.InstanceID, IsNew: c.MemberID == "" || isPending,
+		MemberID: c.MemberID, InstanceID: c.InstanceID, IsNew: isNew,
 		Session: c.SessionTimeout, Rebalance: c.RebalanceTimeout,
 		Protocols: consumerProtocols(c.Protocols), ClientID: c.ClientID, ClientHost: c.ClientHost,
 	}
