@@ -98,7 +98,7 @@ func TestVersion040RefusesTheMarkWhereverItTravels(t *testing.T) {
 	}
 	d.Server.Stop()
 	harness.Grow(t, d.Server)
-	d.Do("cluster status", "at feature level 5")
+	d.Do("cluster status", "at feature level 6")
 }
 
 func TestAClusterOf040GetsLevel5OnlyByItsUpgrade(t *testing.T) {
@@ -129,11 +129,11 @@ func TestAClusterOf040GetsLevel5OnlyByItsUpgrade(t *testing.T) {
 	}
 	restart(3, d.released)
 	restart(3, d.current)
-	d.Do("cluster upgrade", "from 4 to 5")
+	d.Do("cluster upgrade", "from 4 to 6")
 	d.doReleased("backup create " + t.TempDir())
 	for _, words := range newer {
 		d.Do(words)
 	}
 	c.Broker(3).Stop()
-	d.on(c.Broker(3)).wantRefused("feature level 5")
+	d.on(c.Broker(3)).wantRefused("feature level 6")
 }

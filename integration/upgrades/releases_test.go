@@ -13,4 +13,5 @@ const (
 	commit020 = "c27d181fe16fb5ee3993dd022fb364e57d43e7a8" // supports feature level 2
 	commit030 = "3b3168f74e8da75b604e279c4d5c17eca16a015f" // writes no sorted copies of scheduled records
 	commit040 = harness.Commit040
+	commit050 = "2d68c95f589a406683d401618bcbf24c285c6941"
 )

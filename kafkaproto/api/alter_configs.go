@@ -18,8 +18,8 @@ import (
 //   - The configs in the request replace the resource's overrides, and all other configs return to
 //     their defaults. A successful response means that the change is durable. It takes effect at
 //     the next append or periodic check, or at a member's next heartbeat.
-//   - A group need not exist. The consumer group configs are consumer.session.timeout.ms and
-//     consumer.heartbeat.interval.ms, bounded by the server's group.consumer.* settings.
+//   - A group need not exist. The server's group.consumer.* and group.share.* settings bound its
+//     configs.
 //   - The changes to one resource are atomic. A duplicate resource in a request, or a duplicate
 //     config in a resource, gets INVALID_REQUEST.
 //   - On a broker resource (a broker's ID, or the empty name for all brokers), the replication

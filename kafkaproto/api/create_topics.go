@@ -213,7 +213,7 @@ func topicConfigsOf(t *kmsg.CreateTopicsRequestTopic) (map[string]string, error)
 			null = append(null, config.Name)
 			continue
 		}
-		set[config.Name] = *config.Value
+		set[config.Name] = metadata.WithoutRepetitions(config.Name, *config.Value)
 	}
 	if len(null) > 0 {
 		return nil, refusef(kerr.InvalidConfig,

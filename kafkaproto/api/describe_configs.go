@@ -96,6 +96,7 @@ type configEntry struct {
 	kind             metadata.ConfigType
 	source           kmsg.ConfigSource
 	readOnly         bool
+	defaultIsEmpty   bool
 	synonyms         []configSynonym // highest precedence first
 }
 
@@ -196,7 +197,7 @@ func (s *Service) configEntries(
 		c := configEntry{
 			name: def.Name, doc: s.docOf(def), kind: def.Type,
 			synonyms: s.brokerSynonyms(def), value: def.Default,
-			source: kmsg.ConfigSourceDefaultConfig,
+			source: kmsg.ConfigSourceDefaultConfig, defaultIsEmpty: def.DefaultIsEmpty,
 		}
 		if isSet {
 			c.synonyms = slices.Insert(c.synonyms, 0, configSynonym{
@@ -290,7 +291,7 @@ func (c *configEntry) encode(
 	r *kmsg.DescribeConfigsRequest,
 ) kmsg.DescribeConfigsResponseResourceConfig {
 	out := kmsg.NewDescribeConfigsResponseResourceConfig()
-	out.Name, out.Value, out.ReadOnly = c.name, orNull(c.kind, &c.value), c.readOnly
+	out.Name, out.Value, out.ReadOnly = c.name, c.orNull(&c.value, c.source), c.readOnly
 	out.Source = c.source
 	out.IsDefault = c.source == kmsg.ConfigSourceDefaultConfig
 	out.ConfigType = configTypes[c.kind]
@@ -301,16 +302,19 @@ func (c *configEntry) encode(
 		for i := range c.synonyms {
 			from := &c.synonyms[i]
 			to := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
-			to.Name, to.Value, to.Source = from.name, orNull(c.kind, &from.value), from.source
+			to.Name, to.Value, to.Source = from.name, c.orNull(&from.value, from.source), from.source
 			out.ConfigSynonyms = append(out.ConfigSynonyms, to)
 		}
 	}
 	return out
 }
 
-// orNull converts an empty config value to null. Only a list may be reported as empty.
-func orNull(kind metadata.ConfigType, value *string) *string {
-	if *value == "" && kind != metadata.ConfigList {
+// orNull returns null for a config without a value. What a client has set reads back as written.
+func (c *configEntry) orNull(value *string, source kmsg.ConfigSource) *string {
+	isDynamic := source != kmsg.ConfigSourceDefaultConfig &&
+		source != kmsg.ConfigSourceStaticBrokerConfig
+	mayBeEmpty := isDynamic || c.defaultIsEmpty || c.kind == metadata.ConfigList
+	if *value == "" && !mayBeEmpty {
 		return nil
 	}
 	return value

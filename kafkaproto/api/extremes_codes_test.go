@@ -6,7 +6,7 @@ import "github.com/twmb/franz-go/pkg/kerr"
 // and a two-partition topic "t", ordered by the first version that returns each. The share group
 // codes come from the fakes in package apitest; integration/share_protocol_test.go checks a real
 // server. An unlisted API returns no error. Timeouts and errors caused by earlier requests are
-// omitted. kafkaproto/DESIGN.md also lists the differences from Kafka that are noted here.
+// omitted. kafkaproto/APIS.md also lists the differences from Kafka that are noted here.
 
 // smallestCodes are the expected errors for an empty request.
 var smallestCodes = map[string][]*kerr.Error{

@@ -58,7 +58,7 @@ func (o configOp) apply(current map[string]string) (*string, error) {
 	case kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract:
 		return o.changeList(current)
 	default:
-		return o.value, nil
+		return new(metadata.WithoutRepetitions(o.name, *o.value)), nil
 	}
 }
 

@@ -40,6 +40,8 @@ type ConfigDef struct {
 	Type    ConfigType
 	Default string // empty if there is none, or if a server flag provides it
 	Doc     string
+	// DefaultIsEmpty means that the default is the empty string, and not null.
+	DefaultIsEmpty bool
 	// Synonyms are the broker configs that supply the default, highest precedence first
 	// (org.apache.kafka.server.config.ServerTopicConfigSynonyms).
 	Synonyms []BrokerSynonym
@@ -86,6 +88,24 @@ func (def *ConfigDef) Normalize(text string) string {
 		return text
 	}
 	return v.text
+}
+
+// WithoutRepetitions drops the repeated items of a topic config that is a list, as Kafka does. It
+// is for requests, because version 0.5.0 cannot apply a command that has such items.
+func WithoutRepetitions(name, text string) string {
+	if def, ok := LookupConfig(name); !ok || def.Type != ConfigList {
+		return text
+	}
+	var items []string
+	seen := map[string]bool{}
+	for item := range strings.SplitSeq(text, ",") {
+		item = strings.TrimSpace(item)
+		if item == "" || !seen[item] { // checkList refuses an empty item.
+			items = append(items, item)
+		}
+		seen[item] = true
+	}
+	return strings.Join(items, ",")
 }
 
 // parse reads a value as Kafka's ConfigDef.parseType does, and checks it.

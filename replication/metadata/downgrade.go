@@ -33,7 +33,7 @@ func markOf(level int) int {
 
 // DataLevel returns the feature level that a reader of the logs needs, or 0 if version 0.4.0 can
 // read them.
-func (m *Image) DataLevel() int { return max(m.mark, markOf(m.level)) }
+func (m *Image) DataLevel() int { return max(m.mark, markOf(min(m.level, logsLevel))) }
 
 // WithMarkOf returns a copy of the image that has the mark of a later image.
 func (m *Image) WithMarkOf(later *Image) *Image {

@@ -44,7 +44,20 @@ var GroupConfigDefs = slices.SortedFunc(
 	slices.Values(slices.Concat(consumerConfigs, shareConfigs(), queueConfigs)),
 	func(a, b ConfigDef) int { return strings.Compare(a.Name, b.Name) })
 
+// assignsAtOnce ends the description of the configs that tune Kafka's assignments.
+const assignsAtOnce = " Accepted without effect: partitions are assigned at once."
+
 var consumerConfigs = []ConfigDef{
+	{
+		Name: "consumer.assignment.interval.ms", Type: ConfigInt, Default: "1000",
+		Doc:   "The minimum time between two assignments." + assignsAtOnce,
+		check: atLeast(0), level: Release060Level,
+	},
+	{
+		Name: "consumer.assignor.offload.enable", Type: ConfigBoolean, Default: "true",
+		Doc:   "Whether assignments are computed in the background." + assignsAtOnce,
+		level: Release060Level,
+	},
 	{
 		Name: ConfigConsumerHeartbeatInterval, Type: ConfigInt, Default: "5000",
 		Doc:      "How often the members of a consumer group send heartbeats, in milliseconds.",

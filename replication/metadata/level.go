@@ -9,7 +9,13 @@ import (
 // FeatureLevel is the highest level that this version reads and writes. A new cluster starts at it.
 // Level 2 has the configs of share groups, and a cluster rises to it with the first change that
 // sets one. A cluster rises to a higher level only by an operator's command.
-const FeatureLevel = Release050Level
+const FeatureLevel = Release060Level
+
+// Release060Level is the feature level for all that version 0.5.0 cannot read.
+const Release060Level = 6
+
+// logsLevel is the highest feature level that has added a format to the partitions' logs.
+const logsLevel = Release050Level
 
 // Release050Level is the feature level of version 0.5.0, for all that version 0.4.0 cannot read.
 const Release050Level = 5

@@ -130,24 +130,23 @@ var retryConfigs = []ConfigDef{
 
 // shareConfigs returns the rows of the table of group configs that are for share groups.
 func shareConfigs() []ConfigDef {
-	const atOnce = " Accepted without effect: partitions are assigned at once."
 	defs := []ConfigDef{
 		{
 			Name: ConfigDeadLetterCopy, Type: ConfigBoolean, Default: "true",
 			Doc: "Whether a dead letter has the key, value and headers of its record.",
 		},
 		{
-			Name: ConfigDeadLetterTopic, Type: ConfigString, check: deadLetterTopic,
+			Name: ConfigDeadLetterTopic, Type: ConfigString, DefaultIsEmpty: true, check: deadLetterTopic,
 			Doc: "The dead-letter topic for records that are rejected or reach the delivery limit. Empty " +
 				"means none.",
 		},
 		{
 			Name: "share.assignment.interval.ms", Type: ConfigInt, Default: "1000", check: atLeast(0),
-			Doc: "The minimum time between two assignments." + atOnce,
+			Doc: "The minimum time between two assignments." + assignsAtOnce,
 		},
 		{
 			Name: "share.assignor.offload.enable", Type: ConfigBoolean, Default: "true",
-			Doc: "Whether assignments are computed in the background." + atOnce,
+			Doc: "Whether assignments are computed in the background." + assignsAtOnce,
 		},
 		{
 			Name: ConfigShareOffsetReset, Type: ConfigString, Default: "latest", check: offsetReset,
