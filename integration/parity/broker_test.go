@@ -1,4 +1,4 @@
-package aclparity
+package parity
 
 import (
 	"crypto/pbkdf2"
@@ -33,6 +33,7 @@ type broker struct {
 	conns map[string]*harness.Conn // by user
 	// lags is set for Kafka, which acknowledges a change of the metadata before the broker applies it.
 	lags bool
+	stop func() // ends the server before the end of the test
 
 	trials, markers int                 // counters for unique names
 	topics          map[[16]byte]string // names by ID
@@ -40,8 +41,8 @@ type broker struct {
 	fetchSession    int32               // from the last Fetch response
 }
 
-func newBroker(t *testing.T, addr string, lags bool) *broker {
-	b := &broker{addr: addr, lags: lags, conns: map[string]*harness.Conn{}, topics: map[[16]byte]string{}}
+func newBroker(t *testing.T, addr string, lags bool, stop func()) *broker {
+	b := &broker{addr: addr, lags: lags, stop: stop, conns: map[string]*harness.Conn{}, topics: map[[16]byte]string{}}
 	t.Cleanup(func() {
 		for name := range b.conns {
 			b.disconnect(t, name)
@@ -81,9 +82,9 @@ func (b *broker) run(t *testing.T, s scenario, tr trial) string {
 		case st.setUp:
 			b.await(t, admin, req, st.until)
 		case st.until != "":
-			verdicts = append(verdicts, b.await(t, tr.user, req, st.until))
+			verdicts = append(verdicts, b.await(t, tr.name, req, st.until))
 		default:
-			verdicts = append(verdicts, b.send(t, tr.user, req))
+			verdicts = append(verdicts, b.send(t, tr.name, req))
 		}
 		switch kmsg.Key(st.key) {
 		case kmsg.CreateTopics, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.AlterUserSCRAMCredentials:
@@ -91,7 +92,7 @@ func (b *broker) run(t *testing.T, s scenario, tr trial) string {
 				b.catchUp(t)
 			}
 		case kmsg.SASLHandshake, kmsg.SASLAuthenticate, kmsg.ApiVersions:
-			b.disconnect(t, tr.user) // These requests change the state of a connection.
+			b.disconnect(t, tr.name) // These requests change the state of a connection.
 		default:
 		}
 	}
@@ -151,13 +152,33 @@ func (b *broker) send(t *testing.T, name string, req kmsg.Request) string {
 // connect returns the user's connection, and opens it if necessary.
 func (b *broker) connect(t *testing.T, name string) *harness.Conn {
 	if b.conns[name] == nil {
-		conn, err := harness.DialTimeout(b.addr, patience)
-		check(t, err)
-		if b.conns[name] = conn; name != unauthenticated {
-			logIn(t, conn, name)
-		}
+		b.conns[name] = b.dial(t, name)
 	}
 	return b.conns[name]
+}
+
+func (b *broker) dial(t *testing.T, name string) *harness.Conn {
+	conn, err := harness.DialTimeout(b.addr, patience)
+	check(t, err)
+	if name != unauthenticated {
+		logIn(t, conn, name)
+	}
+	return conn
+}
+
+// ask sends a request as the super user. text has the syntax of a scenario's step.
+func ask[R kmsg.Response](t *testing.T, b *broker, text string, args ...any) R {
+	return do[R](t, b, b.parse(t, text, args...))
+}
+
+func (b *broker) parse(t *testing.T, text string, args ...any) kmsg.Request {
+	return b.request(t, parseStep(t, "  "+fmt.Sprintf(text, args...)), 0)
+}
+
+func do[R kmsg.Response](t *testing.T, b *broker, req kmsg.Request) R {
+	resp, err := b.connect(t, admin).Do(req)
+	check(t, err)
+	return resp.(R)
 }
 
 func (b *broker) disconnect(t *testing.T, name string) {

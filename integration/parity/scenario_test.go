@@ -1,4 +1,4 @@
-package aclparity
+package parity
 
 import (
 	"cmp"
@@ -30,7 +30,7 @@ type step struct {
 
 // trial is one run of a scenario.
 type trial struct {
-	user    string
+	name    string // the user, the newcomer or the value that varies, without spaces
 	version int16
 }
 

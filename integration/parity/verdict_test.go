@@ -1,4 +1,4 @@
-package aclparity
+package parity
 
 import (
 	"fmt"
@@ -92,4 +92,12 @@ func (b *broker) describeItems(v reflect.Value) (items []string) {
 
 func hasData(v reflect.Value) bool {
 	return v.CanInt() && v.Int() > 0 || (v.Kind() == reflect.String || v.Kind() == reflect.Slice) && v.Len() > 0
+}
+
+// outcome returns the verdict for an error code.
+func outcome(code int16) string {
+	if code == 0 {
+		return "ok"
+	}
+	return "!" + kerr.TypedErrorForCode(code).Message
 }

@@ -1,4 +1,4 @@
-package aclparity
+package parity
 
 import (
 	"fmt"
