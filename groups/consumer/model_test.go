@@ -139,8 +139,10 @@ func (a *actor) reset() {
 func (m *model) act() {
 	a := m.actors[m.rng.IntN(len(m.actors))]
 	switch n := m.rng.IntN(100); {
-	case n < 50:
+	case n < 47:
 		m.beat(a)
+	case n < 50:
+		a.assignor = ptr(m.w.o.Assignors[m.rng.IntN(len(m.w.o.Assignors))])
 	case n < 62:
 		a.revokeSome(m.rng)
 	case n < 80:
