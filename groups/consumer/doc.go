@@ -13,14 +13,17 @@
 //
 // # Epochs
 //
-// The group epoch increases whenever the members, subscriptions, topics or the preferred assignor
-// change. The assignor then computes a target assignment for each member. Members reconcile with
-// their targets independently, through their heartbeats, without a group-wide barrier:
+// The group epoch increases whenever the members, subscriptions or topics change. An assignor then
+// computes a target assignment for each member. Members reconcile with their targets independently,
+// through their heartbeats, without a group-wide barrier:
 //
 //	Stable ── new target ──> must the member revoke partitions?
 //	  yes: Unrevoked. It stays in its old epoch until it reports the revocation.
 //	  no:  It enters the target epoch and gets the target partitions that are free.
 //	       It is Unreleased while other members still own some, and then Stable.
+//
+// After a replay or a changed vote, the preferred assignor runs again. If it changes a target, that
+// starts an epoch too.
 //
 // A partition has at most one owner. It moves only after the previous owner has reported its
 // revocation, left the group or timed out. A removed member learns of its removal from the error of

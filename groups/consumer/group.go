@@ -22,10 +22,13 @@ type Group struct {
 	// targetEpoch is the epoch of the target assignment. It is below epoch while the targets are
 	// stale.
 	targetEpoch int32
-	// inputsHash is the result of hashInputs in the current group epoch.
+	// mustCheckTargets means that the preferred assignor may not agree with the current epoch's
+	// targets. An assignor leaves its own result unchanged, so a needless check moves nothing.
+	mustCheckTargets bool
+	// topicsHash is a hash of the subscriptions and their topics in the current group epoch.
 	// topicsVersion is the topic metadata version for which the hash is valid, or 0 if it must be
 	// recomputed.
-	inputsHash    int64
+	topicsHash    int64
 	topicsVersion int64
 
 	members       map[string]*member       // by member ID
@@ -144,7 +147,7 @@ func (g *Group) fence(m *member) {
 }
 
 // raiseEpoch starts a new group epoch after a change of members or subscriptions. It also
-// invalidates inputsHash.
+// invalidates topicsHash.
 func (g *Group) raiseEpoch() {
 	g.epoch++
 	g.epochChanged = true

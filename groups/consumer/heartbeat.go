@@ -116,7 +116,7 @@ func (g *Group) addNew(id string, instanceID *string) (*member, error) {
 func (g *Group) replace(old *member, id string) *member {
 	m := *old
 	m.id, m.assignor = id, "" // the new process casts its own vote
-	g.topicsVersion = 0
+	g.mustCheckTargets = g.mustCheckTargets || old.assignor != ""
 	m.epoch, m.previousEpoch = JoinEpoch, JoinEpoch
 	m.subscription.members++
 	g.remove(old)
@@ -174,7 +174,7 @@ func (g *Group) updateMember(m *member, r *HeartbeatRequest) {
 }
 
 // profileUpdated stores a member's profile if it has changed. A new subscription starts a group
-// epoch. A new vote starts one only if refreshInputs finds that another assignor wins.
+// epoch. A new vote starts one only if it changes a target.
 func (g *Group) profileUpdated(m *member, before profile) {
 	if m.profile != before {
 		g.storeMember(m)
@@ -183,15 +183,20 @@ func (g *Group) profileUpdated(m *member, before profile) {
 		g.raiseEpoch()
 	}
 	if m.assignor != before.assignor {
-		g.topicsVersion = 0
+		g.mustCheckTargets = true
 	}
 }
 
-// updateTargets recomputes the target assignment if it is stale.
+// updateTargets recomputes the target assignment if it may be stale. New targets always get a new
+// epoch.
 func (g *Group) updateTargets(at Moment) {
-	if !g.refreshInputs(at) || g.targetEpoch == g.epoch {
+	if !g.refreshTopics(at) {
 		return
 	}
+	if g.targetEpoch == g.epoch && !g.mustCheckTargets {
+		return
+	}
+	g.mustCheckTargets = false
 	members := g.sorted()
 	input := make([]assignor.Member, len(members))
 	for i, m := range members {
@@ -202,18 +207,29 @@ func (g *Group) updateTargets(at Moment) {
 	assign := assignor.ByName(g.preferredAssignor())
 	for i, target := range assign(input, g.subscribedTopics()) {
 		if !target.Equal(members[i].target) {
+			g.openEpoch()
 			members[i].target = target
 			g.storeTarget(members[i])
 		}
 	}
-	g.targetEpoch = g.epoch
-	g.storeTargetEpoch()
+	if g.targetEpoch != g.epoch {
+		g.targetEpoch = g.epoch
+		g.storeTargetEpoch()
+	}
 }
 
-// refreshInputs resolves the subscriptions, and starts a new group epoch if their topics or the
-// assignor have changed. It returns false if a regular expression is not resolved yet, as during
-// the first search after a restart. Members keep their assignments until then.
-func (g *Group) refreshInputs(at Moment) bool {
+// openEpoch starts a group epoch, unless the current one has no targets yet.
+func (g *Group) openEpoch() {
+	if g.epoch == g.targetEpoch {
+		g.epoch++
+		g.epochChanged = true
+	}
+}
+
+// refreshTopics resolves the subscriptions, and starts a new group epoch if their topics have
+// changed. It returns false if a regular expression is not resolved yet, as during the first search
+// after a restart. Members keep their assignments until then.
+func (g *Group) refreshTopics(at Moment) bool {
 	if g.topicsVersion == at.Topics.Version() {
 		return true
 	}
@@ -233,14 +249,12 @@ func (g *Group) refreshInputs(at Moment) bool {
 	if done {
 		g.topicsVersion = at.Topics.Version()
 	}
-	hash := g.hashInputs()
-	if hash == g.inputsHash {
+	hash := g.hashTopics()
+	if hash == g.topicsHash {
 		return true
 	}
-	g.inputsHash = hash
-	if g.epoch == g.targetEpoch { // otherwise the current epoch has no targets yet
-		g.epoch++
-	}
+	g.topicsHash = hash
+	g.openEpoch()
 	g.epochChanged = true
 	return true
 }
@@ -271,15 +285,11 @@ func (g *Group) subscribedTopics() []assignor.Topic {
 	return sortTopics(all)
 }
 
-// hashInputs hashes the assignor, the subscriptions and their topics. The hash is stored with the
-// group epoch, so that a restart does not look like a change. It covers each subscription
-// separately, because a regular expression may match a topic later than other subscriptions see it.
-func (g *Group) hashInputs() int64 {
+// hashTopics hashes the subscriptions and their topics. The hash is stored with the group epoch, so
+// that a restart does not look like a topic change. It covers each subscription separately, because
+// a regular expression may match a topic later than other subscriptions see it.
+func (g *Group) hashTopics() int64 {
 	h := fnv.New64a()
-	// The hashes of 0.5.0 have no assignor. Without the default, an upgrade leaves most groups alone.
-	if name := g.preferredAssignor(); name != assignor.NameUniform {
-		_, _ = io.WriteString(h, name)
-	}
 	for _, key := range slices.Sorted(maps.Keys(g.subscriptions)) {
 		_, _ = io.WriteString(h, key) // writes to a hash never fail
 		for _, t := range g.subscriptions[key].topics {

@@ -32,18 +32,28 @@ const (
 func TestModel(t *testing.T) {
 	var all counts
 	coordinatortest.Histories(t, modelSeeds, func(t *testing.T, seed uint64) {
-		m := newModel(t, seed)
-		for m.step = range modelSteps {
-			m.act()
-			m.check()
-		}
-		m.converge()
-		all.add(&m.counts)
+		all.add(play(t, seed))
 	})
 	t.Logf("%+v", all)
 	if all.synced == 0 || all.crashes == 0 || all.removed == 0 || all.lost == 0 || all.passed == 0 || all.replaced == 0 {
 		t.Errorf("some events never occurred: %+v", all)
 	}
+}
+
+func TestSeedsThatHaveFailed(t *testing.T) {
+	for _, seed := range []uint64{1000050, 1000088} { // A replay found stale targets in a current epoch.
+		play(t, seed)
+	}
+}
+
+func play(t *testing.T, seed uint64) *counts {
+	m := newModel(t, seed)
+	for m.step = range modelSteps {
+		m.act()
+		m.check()
+	}
+	m.converge()
+	return &m.counts
 }
 
 // counts tracks events, so that the test can check its own coverage.

@@ -29,7 +29,7 @@ const valueVersion int16 = 0
 
 // Tagged fields.
 const (
-	tagInputsHash    = 0 // MetadataHash of a group
+	tagTopicsHash    = 0 // MetadataHash of a group
 	tagClassicMember = 0 // ClassicMemberMetadata of a member
 )
 
@@ -49,9 +49,9 @@ func noTags(b []byte) []byte { return append(b, 0) }
 func (g *Group) epochRecord() Record {
 	value := kbin.AppendInt32(kbin.AppendInt16(nil, valueVersion), g.epoch)
 	value = kbin.AppendUvarint(value, 1)
-	value = kbin.AppendUvarint(value, tagInputsHash)
+	value = kbin.AppendUvarint(value, tagTopicsHash)
 	value = kbin.AppendUvarint(value, 8)
-	return Record{groupKey(kindGroup, g.id), kbin.AppendInt64(value, g.inputsHash)}
+	return Record{groupKey(kindGroup, g.id), kbin.AppendInt64(value, g.topicsHash)}
 }
 
 func (g *Group) targetEpochRecord() Record {

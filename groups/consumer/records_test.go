@@ -17,7 +17,7 @@ import (
 // The expected bytes are literals derived from Kafka's message definitions.
 func TestRecordsMatchKafkaFormat(t *testing.T) {
 	w := newHarness(t)
-	w.g.epoch, w.g.targetEpoch, w.g.inputsHash = 7, 6, 0x0102030405060708
+	w.g.epoch, w.g.targetEpoch, w.g.topicsHash = 7, 6, 0x0102030405060708
 	m := &member{
 		id: "m", epoch: 5, previousEpoch: 4, state: stateUnrevoked,
 		profile: profile{

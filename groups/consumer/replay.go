@@ -65,7 +65,7 @@ func (g *Group) replayTombstone(kind int16, memberID string) {
 	m := g.members[memberID]
 	switch {
 	case kind == kindGroup:
-		g.epoch, g.inputsHash, g.writes.stored = 0, 0, false
+		g.epoch, g.topicsHash, g.writes.stored = 0, 0, false
 	case kind == kindTargetEpoch:
 		g.targetEpoch = 0
 	case m == nil:
@@ -83,10 +83,10 @@ func (g *Group) replayTombstone(kind int16, memberID string) {
 func (g *Group) replayValue(kind int16, memberID string, b *kbin.Reader) {
 	switch kind {
 	case kindGroup:
-		g.epoch, g.inputsHash = b.Int32(), 0
+		g.epoch, g.topicsHash = b.Int32(), 0
 		readTags(b, func(tag uint32, content []byte) {
-			if tag == tagInputsHash {
-				g.inputsHash = (&kbin.Reader{Src: content}).Int64()
+			if tag == tagTopicsHash {
+				g.topicsHash = (&kbin.Reader{Src: content}).Int64()
 			}
 		})
 		return
@@ -135,6 +135,8 @@ func (g *Group) replayMember(m *member, b *kbin.Reader) {
 
 // Loaded completes a replay. It gives each member a full session timeout to reconnect.
 func (g *Group) Loaded(now time.Time) {
+	// The server may have other assignors now, and a failed write may have left old targets.
+	g.mustCheckTargets = true
 	members := g.sorted()
 	// Two members can appear to own a partition if the write that revoked it, or removed its owner,
 	// was lost. The previous owner has the lower epoch, so restore the members with higher epochs

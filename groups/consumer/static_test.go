@@ -110,33 +110,34 @@ func TestAwayMemberReturnsUnderItsID(t *testing.T) {
 	wantErr(t, a.beat().Err, ErrInvalidRequest)
 }
 
-func TestAnotherAssignorStartsAnEpoch(t *testing.T) {
+// With two topics of three partitions, uniform gives the first of two members three, and range four.
+func TestAnotherAssignorReassignsTheGroup(t *testing.T) {
 	w := newHarness(t)
-	a := w.static("a", "i")
+	w.topics.set("left", 3)
+	w.topics.set("right", 3)
+	a, b := w.client("a", "left", "right"), w.client("b", "left", "right")
+	a.instance = ptr("i")
 	restartWith := func(vote *string) {
 		a.epoch = StaticLeaveEpoch
 		a.beat()
-		a = w.static(a.id+"a", "i")
-		a.assignor = vote
+		a.id, a.epoch, a.owned, a.assignor = a.id+"a", JoinEpoch, nil, vote
 	}
-	for i, c := range []struct {
-		change   func()
-		assignor string
-		epoch    int32
+	for _, c := range []struct {
+		change     func()
+		epoch      int32
+		partitions int
 	}{
-		{func() {}, "uniform", 1},
-		{func() { restartWith(ptr("uniform")) }, "uniform", 1},
-		{func() { restartWith(ptr("range")) }, "range", 2},
-		{func() { restartWith(ptr("range")) }, "range", 2},
-		{w.restart, "range", 2},
-		{func() { restartWith(nil) }, "uniform", 3},
-		{func() { w.o.Assignors = []string{"range", "uniform"}; w.restart() }, "range", 4},
-		{func() { a.assignor = ptr("uniform") }, "uniform", 5},
+		{func() {}, 2, 3},
+		{func() { restartWith(ptr("uniform")) }, 2, 3},
+		{func() { restartWith(ptr("range")) }, 3, 4},
+		{func() { restartWith(ptr("range")) }, 3, 4},
+		{w.restart, 3, 4},
+		{func() { restartWith(nil) }, 4, 3},
+		{func() { w.o.Assignors = []string{"range", "uniform"}; w.restart() }, 5, 4},
+		{func() { a.assignor = ptr("uniform") }, 6, 3},
 	} {
 		c.change()
-		wantErr(t, a.beat().Err, nil)
-		if d := w.g.Describe(); d.Assignor != c.assignor || d.AssignmentEpoch != c.epoch {
-			t.Fatalf("step %d: got %s in epoch %d, want %s in %d", i, d.Assignor, d.AssignmentEpoch, c.assignor, c.epoch)
-		}
+		converge(a, b)
+		a.want(c.epoch, c.partitions)
 	}
 }
