@@ -67,12 +67,16 @@ func (s *Service) findCoordinator(c *call, r *kmsg.FindCoordinatorRequest) (Repl
 	}), nil
 }
 
+func coordinatorKeys(r *kmsg.FindCoordinatorRequest) []string {
+	if r.Version < 4 {
+		return []string{r.CoordinatorKey}
+	}
+	return r.CoordinatorKeys
+}
+
 // mayFindGroup reports whether the request names a group that the client may describe.
 func mayFindGroup(c *call, r *kmsg.FindCoordinatorRequest) bool {
-	keys := r.CoordinatorKeys
-	if c.Version < 4 {
-		keys = []string{r.CoordinatorKey}
-	}
+	keys := coordinatorKeys(r)
 	return r.CoordinatorType == coordinatorGroup &&
 		slices.ContainsFunc(keys, func(key string) bool { return c.may(acl.Describe, acl.OfGroup(key)) })
 }

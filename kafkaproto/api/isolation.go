@@ -20,13 +20,19 @@ import (
 const (
 	// lookupGrace is how long after a connection's first lookup an isolated broker responds.
 	lookupGrace = time.Second
-	// leaderLookupGrace replaces lookupGrace while the connection may carry records. librdkafka backs
+	// leaderLookupGrace replaces lookupGrace while the connection carries records. librdkafka backs
 	// off ever longer from a broker whose connections last less than 10 s.
 	leaderLookupGrace = 11 * time.Second
 )
 
 var errIsolated = fmt.Errorf("%w: this broker cannot reach the metadata quorum, so the client "+
 	"should try another broker", ErrRefused)
+
+// isolationState is what checkIsolation knows of a connection.
+type isolationState struct {
+	firstLookup time.Time
+	hasRecords  bool // it has last produced or fetched while the broker was isolated
+}
 
 func (s *Service) isIsolated() bool {
 	v := s.view()
@@ -36,17 +42,23 @@ func (s *Service) isIsolated() bool {
 // checkIsolation returns errIsolated if the connection must close instead of running request. It
 // runs on the reader, so earlier requests get their responses, and later ones have no effect.
 func (s *Service) checkIsolation(session *Session, request kmsg.Request) error {
-	if s.o.Cluster == nil || !isLookup(request) {
-		return nil
-	}
-	now := s.o.Clock.Now()
-	if session.firstLookup.IsZero() {
-		session.firstLookup = now
-	}
-	if sendsAway(s.view(), request, now.Sub(session.firstLookup)) {
+	v, state := s.view(), &session.isolation
+	switch {
+	case v == nil:
+	case movesRecords(request):
+		state.hasRecords = v.IsIsolated()
+	case !isLookup(request):
+	case state.firstLookup.IsZero():
+		state.firstLookup = s.o.Clock.Now()
+	case s.sendsAway(v, request, *state):
 		return errIsolated
 	}
 	return nil
+}
+
+func movesRecords(request kmsg.Request) bool {
+	key := kmsg.Key(request.Key())
+	return key == kmsg.Produce || key == kmsg.Fetch || key == kmsg.ShareFetch
 }
 
 func isLookup(request kmsg.Request) bool {
@@ -60,15 +72,30 @@ func isLookup(request kmsg.Request) bool {
 	}
 }
 
-// sendsAway reports whether a lookup closes a connection whose first lookup has the given age.
-func sendsAway(v *topology.View, lookup kmsg.Request, age time.Duration) bool {
+// sendsAway reports whether a lookup other than the first closes its connection.
+func (s *Service) sendsAway(v *topology.View, lookup kmsg.Request, state isolationState) bool {
 	if !v.IsIsolated() || knowsAllLeaders(v, lookup) {
 		return false
 	}
-	if v.LeadsAny() {
+	// A librdkafka client without topics reconnects to the same broker, until several closes in quick
+	// succession have raised its backoff. A search for a coordinator therefore gets no grace.
+	search, isSearch := lookup.(*kmsg.FindCoordinatorRequest)
+	if isSearch {
+		return !s.knowsAllCoordinators(search)
+	}
+	age := s.o.Clock.Now().Sub(state.firstLookup)
+	if state.hasRecords && v.LeadsAny() {
 		return age >= leaderLookupGrace
 	}
 	return age >= lookupGrace
+}
+
+// knowsAllCoordinators does not block at an isolated broker, which creates no internal topic.
+func (s *Service) knowsAllCoordinators(r *kmsg.FindCoordinatorRequest) bool {
+	return !slices.ContainsFunc(coordinatorKeys(r), func(key string) bool {
+		_, err := s.o.Cluster.FindCoordinator(key, r.CoordinatorType == coordinatorTransaction)
+		return err != nil
+	})
 }
 
 // knowsAllLeaders reports whether a lookup names topics, all of whose partitions have leaders.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,6 +26,13 @@ func isolatedView(t *testing.T, led ...metadata.ReplicaGroupID) *topology.View {
 	}
 	setLeaders(v, leaders)
 	return v
+}
+
+func (c staticCluster) FindCoordinator(key string, _ bool) (int32, error) {
+	if key != "local" {
+		return topology.NoNode, kerr.CoordinatorNotAvailable
+	}
+	return c.view.Self, nil
 }
 
 func serviceWithView(v *topology.View) *Service {
@@ -57,17 +65,23 @@ func TestAnIsolatedBrokerClosesAtRepeatedLookups(t *testing.T) {
 		"all topics":            {idle, &kmsg.MetadataRequest{}, lookupGrace},
 		"the controller":        {idle, lookupOf(), lookupGrace},
 		"partitions":            {idle, &kmsg.DescribeTopicPartitionsRequest{}, lookupGrace},
-		"a coordinator":         {idle, &kmsg.FindCoordinatorRequest{}, lookupGrace},
+		"a coordinator":         {leading, &kmsg.FindCoordinatorRequest{}, time.Second / 2},
+		"a working coordinator": {leading, &kmsg.FindCoordinatorRequest{CoordinatorKey: "local"}, never},
 		"a producer ID":         {idle, &kmsg.InitProducerIDRequest{}, lookupGrace},
 		"configs":               {idle, &kmsg.DescribeConfigsRequest{}, never},
 		"records":               {leading, &kmsg.ProduceRequest{}, never},
 		"a transaction":         {leading, &kmsg.InitProducerIDRequest{TransactionalID: new("t")}, never},
 		"a working topic":       {leading, lookupOf("topic-0"), never},
 		"a working topic by ID": {leading, byID, never},
-		"one missing leader":    {leading, lookupOf("topic-0", "topic-1"), leaderLookupGrace},
+		"one missing leader":    {leading, lookupOf("topic-0", "topic-1"), lookupGrace},
+		"a served producer":     {leading, lookupOf("topic-1"), leaderLookupGrace},
+		"a stranded producer":   {idle, lookupOf("topic-1"), lookupGrace},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, session, age := serviceWithView(c.view), NewSession(""), time.Duration(0)
+			if strings.HasSuffix(name, "producer") {
+				_ = s.checkIsolation(session, &kmsg.ProduceRequest{})
+			}
 			for ; age < never && !errors.Is(s.checkIsolation(session, c.request), ErrRefused); age += time.Second / 2 {
 				<-s.o.Clock.NewTimer(time.Second / 2).C()
 			}

@@ -134,7 +134,7 @@ type Session struct {
 	library            batchorder.Client
 	countsFromNoOffset bool
 	hasHiddenOffsets   atomic.Bool // see noticeHiddenOffsets
-	firstLookup        time.Time   // see checkIsolation
+	isolation          isolationState
 }
 
 // NewSession returns the state for a new connection from clientHost.
