@@ -59,6 +59,9 @@ func (b pullBackend) Leaders(topics []string) map[int32][]share.Partition {
 	return b.n.ByLeader(all)
 }
 
+// IsIsolated implements pull.Backend.
+func (b pullBackend) IsIsolated() bool { return b.n.o.Replicas.IsIsolated() }
+
 // Locate implements pull.Backend.
 func (b pullBackend) Locate(p share.Partition) (topic string, leader int32) {
 	t := TopicOf(b.n.o.Replicas.Image(), p)

@@ -21,6 +21,8 @@ type Backend interface {
 	) (topics []string, isFinal bool, err error)
 	// HasPriorities reports whether a group prefers some of its topics.
 	HasPriorities(group string) bool
+	// IsIsolated reports whether this broker has lost contact with the metadata quorum.
+	IsIsolated() bool
 	// Leaders returns the partitions of the topics by leader, always in the same order.
 	Leaders(topics []string) map[int32][]share.Partition
 	// Locate returns a partition's topic and leader. The topic is empty if there is no such partition.

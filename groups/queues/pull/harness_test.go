@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,7 +32,8 @@ var (
 // cluster is a pull.Backend with the group "g" and the topic "t". Its locks never expire, so a job that is locked for
 // nobody stays locked.
 type cluster struct {
-	t *testing.T
+	t          *testing.T
+	isIsolated atomic.Bool
 
 	mu      sync.Mutex
 	changed chan struct{}
@@ -110,6 +112,8 @@ func (c *cluster) Topics(_ context.Context, group string, workers []pull.WorkerI
 }
 
 func (c *cluster) HasPriorities(string) bool { return false }
+
+func (c *cluster) IsIsolated() bool { return c.isIsolated.Load() }
 
 func (c *cluster) Leaders([]string) map[int32][]share.Partition {
 	c.mu.Lock()

@@ -72,6 +72,7 @@ func (l *leader) noteLocked(err error) {
 	l.pause, l.isPausing = pause, true
 	n.spawnLocked(func() {
 		if task.Sleep(n.o.Clock, pause, l.q.ctx.Done()) {
+			l.q.wakeIfStranded() // before the next take claims the polls
 			n.mu.Lock()
 			l.isPausing, l.mayHave = false, true
 			n.mu.Unlock()

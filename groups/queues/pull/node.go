@@ -24,6 +24,9 @@ var (
 	ErrNotAuthorized = errors.New("not authorized")
 )
 
+var errIsolated = fmt.Errorf("%w: this broker cannot reach the metadata quorum; try another broker",
+	ErrUnavailable)
+
 var errStopping = fmt.Errorf("%w: the server is shutting down; send the request again",
 	ErrUnavailable)
 

@@ -220,3 +220,23 @@ func (q *pollQueue) outage(failedFor time.Duration) (err error) {
 	}
 	return err
 }
+
+// isStranded reports whether this broker is isolated, and misses some of the queue's leaders.
+func (q *pollQueue) isStranded() bool {
+	n := q.g.n
+	if !n.o.Backend.IsIsolated() {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.ContainsFunc(q.leaders, func(l *leader) bool { return l.err != nil })
+}
+
+// wakeIfStranded makes the waiting polls start again, so that they notice the isolation.
+func (q *pollQueue) wakeIfStranded() {
+	if q.isStranded() {
+		q.g.n.mu.Lock()
+		defer q.g.n.mu.Unlock()
+		outdateLocked(&q.polls)
+	}
+}

@@ -381,3 +381,23 @@ func TestAPollGetsOneFinalAttemptEvenIfAnotherPollLeaves(t *testing.T) {
 		c.want(7, 2, 2)
 	})
 }
+
+func TestAnIsolatedBrokerSendsWorkersAwayUnlessItHasJobs(t *testing.T) {
+	withCluster(t, func(c *cluster) {
+		n, _ := c.broker(10)
+		c.enqueue(1, 1)
+		running := c.await(start(n, long(1)), 1)
+		running.Finish(true)
+		waiting, began := start(n, long(1)), time.Now()
+		c.do(func() { c.leaders[1] = -1 })
+		advance(4 * time.Second)
+		c.isIsolated.Store(true)
+		<-waiting.done
+		_, err := n.Settle("g", new(anyone()), accept(running.Jobs...))
+		if !errors.Is(waiting.err, pull.ErrUnavailable) || err == nil || time.Since(began) > 6*time.Second {
+			t.Errorf("after %s, the poll has got %v, and the settlement %v", time.Since(began), waiting.err, err)
+		}
+		c.enqueue(0, 1)
+		c.await(start(n, long(1)), 1).Finish(true)
+	})
+}

@@ -140,8 +140,11 @@ func (g *group) receive(ctx context.Context, r *Request, d *Delivery) error {
 			continue
 		}
 		p, failedFor := &poll{}, outageAfter
-		if r.Wait < shortWait {
+		if r.Wait < shortWait || q.isStranded() {
 			p, failedFor = q.askEach(ctx, r), 0
+		}
+		if len(p.jobs) == 0 && !p.isOutdated && q.isStranded() {
+			return errIsolated
 		}
 		if left := end - n.now(); len(p.jobs) == 0 && !p.isOutdated && left > 0 {
 			p = q.await(ctx, r, nil, left)

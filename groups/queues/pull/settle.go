@@ -88,7 +88,7 @@ func (g *group) settle(all []Settlement) (Settled, error) {
 		if pause = nextPause(pause); isComplete {
 			return s, nil
 		}
-		if n.now() >= end {
+		if n.now() >= end || tries > 0 && n.o.Backend.IsIsolated() {
 			return s, fmt.Errorf("%w; the request may have taken effect, and is safe to send again",
 				cmp.Or(failure, fmt.Errorf("%w: the job's partition or group has no leader", ErrUnavailable)))
 		}

@@ -39,6 +39,8 @@ func (*endlessJobs) Topics(context.Context, string, []pull.WorkerID) ([]string, 
 	return []string{"orders"}, false, nil
 }
 
+func (*endlessJobs) IsIsolated() bool { return false }
+
 func (*endlessJobs) HasPriorities(string) bool { return false }
 
 func (*endlessJobs) Leaders([]string) map[int32][]share.Partition {
