@@ -105,12 +105,8 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	if err != nil {
 		return err
 	}
-	isolation := kgo.ReadUncommitted()
-	if o.committed {
-		isolation = kgo.ReadCommitted()
-	}
 	client, err := o.Bootstrap.NewStreamClient("chronos-consume",
-		kgo.ConsumePartitions(span.offsets()), kgo.FetchIsolationLevel(isolation),
+		kgo.ConsumePartitions(span.offsets()), kgo.FetchIsolationLevel(isolationOf(o.committed)),
 		kgo.KeepControlRecords(), kgo.FetchMaxWait(fetchWaitMax),
 		kgo.RequestRetries(remote.RequestRetries))
 	if err != nil {
@@ -120,6 +116,7 @@ func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []s
 	out := bufio.NewWriterSize(cmd.OutOrStdout(), outputBytes)
 	reader := recordReader{
 		client: client, span: span, limit: o.limit, out: out, print: print, committed: o.committed,
+		clock: o.Clock,
 	}
 	if span.until == nil && len(o.partitions) == 0 {
 		reader.growing = topics
@@ -166,6 +163,7 @@ func (o *consumeCommand) formatter() (func(line []byte, r *kgo.Record) []byte, e
 // recordReader fetches the records of a span and prints them.
 type recordReader struct {
 	client *kgo.Client
+	clock  clock.Clock
 	span   *span
 	limit  int64 // maximum number of records to print, or 0 for no limit
 	// committed selects read_committed isolation, which waits for open transactions.
@@ -182,25 +180,18 @@ type recordReader struct {
 	distance *stream.Distance // nil without --until
 }
 
-const (
-	// quietMax is how long the reader waits for records from partitions that have not reached their
-	// initial end offsets. It then checks whether the server is still reachable, and whether an open
-	// transaction is holding the records back.
-	quietMax = time.Second
-	// emptyMax is how long the reader waits after that check before it assumes that the remaining
-	// offsets have no records, for example because of compaction. A client that lost its connection
-	// has reconnected by then.
-	emptyMax = 3 * time.Second
-	// fetchWaitMax is how long the server may hold a fetch that has no data. It is short because a
-	// resumed partition is not fetched until the current fetch returns.
-	fetchWaitMax = 250 * time.Millisecond
-)
+// fetchWaitMax is how long the server may hold a fetch that has no data. It is short because a
+// resumed partition is not fetched until the current fetch returns.
+const fetchWaitMax = 250 * time.Millisecond
 
 func (c *recordReader) run(ctx context.Context) error {
 	merge := stream.NewMerge(c.span.from, c.span.initialEnds)
-	quiet, checkedAt := clock.Real().Now(), time.Time{}
+	probes := prober{
+		client: c.client, span: c.span, merge: merge, committed: c.committed, clock: c.clock,
+		quiet: quietMin, heardAt: c.clock.Now(),
+	}
 	for !c.span.isOver(merge) {
-		wait, cancel := context.WithTimeout(ctx, quietMax/4)
+		wait, cancel := context.WithTimeout(ctx, quietMin/4)
 		fetches := c.client.PollFetches(wait)
 		cancel()
 		if ctx.Err() != nil {
@@ -209,26 +200,9 @@ func (c *recordReader) run(ctx context.Context) error {
 		if err := fetchError(fetches); err != nil {
 			return err
 		}
-		now := clock.Real().Now()
-		if !fetches.Empty() {
-			quiet, checkedAt = now, time.Time{}
-		}
 		fetches.EachRecord(merge.Add)
-		switch waits := merge.Blocking(); {
-		case len(waits) == 0 || now.Sub(quiet) < quietMax:
-		case checkedAt.IsZero():
-			complete, err := c.isComplete(ctx, waits)
-			if err != nil {
-				return err
-			}
-			if quiet = clock.Real().Now(); complete {
-				checkedAt, quiet = quiet, now
-			}
-		case now.Sub(checkedAt) >= emptyMax:
-			for _, tp := range waits {
-				merge.MarkReached(tp)
-			}
-			quiet, checkedAt = now, time.Time{} // Paused partitions may only resume at this point.
+		if err := probes.afterPoll(ctx); err != nil {
+			return err
 		}
 		ended, err := c.printReady(merge)
 		if ended || err != nil {
@@ -243,40 +217,6 @@ func (c *recordReader) run(ctx context.Context) error {
 		c.addNewPartitions(ctx, merge)
 	}
 	return nil
-}
-
-// isComplete reports whether the partitions are readable up to their initial end offsets. With
-// read_committed, an open transaction can prevent that. It returns an error if the server or a
-// partition is unavailable.
-func (c *recordReader) isComplete(
-	ctx context.Context, partitions []stream.TopicPartition,
-) (bool, error) {
-	listOffsets := kadm.NewClient(c.client).ListEndOffsets
-	if c.committed {
-		listOffsets = kadm.NewClient(c.client).ListCommittedOffsets
-	}
-	topics := make([]string, 0, len(partitions))
-	for _, tp := range partitions {
-		topics = append(topics, tp.Topic)
-	}
-	slices.Sort(topics)
-	ends, err := listOffsets(ctx, slices.Compact(topics)...)
-	if err = ignoreLeaderless(err); err != nil {
-		return false, fmt.Errorf("list end offsets: %w", err)
-	}
-	for _, tp := range partitions {
-		end, found := ends.Lookup(tp.Topic, tp.Partition)
-		if !found {
-			end.Err = kerr.LeaderNotAvailable
-		}
-		if end.Err != nil {
-			return false, fmt.Errorf("read %s-%d: %w", tp.Topic, tp.Partition, end.Err)
-		}
-		if end.Offset < c.span.initialEnds[tp] {
-			return false, nil
-		}
-	}
-	return true, nil
 }
 
 // fetchError returns the first error in fetches other than a poll timeout.
@@ -327,7 +267,8 @@ func (c *recordReader) applyBackpressure(merge *stream.Merge) {
 
 // span is the range of offsets to read in each partition.
 type span struct {
-	from map[stream.TopicPartition]int64
+	topicIDs map[string][16]byte
+	from     map[stream.TopicPartition]int64
 	// End offsets when the command started, or until if that is set.
 	initialEnds map[stream.TopicPartition]int64
 	until       map[stream.TopicPartition]int64 // nil without --until
@@ -384,7 +325,9 @@ func (o *consumeCommand) trySpan(ctx context.Context, topics []string) (*span, e
 	if err != nil {
 		return nil, err
 	}
+	s := &span{topicIDs: map[string][16]byte{}}
 	for _, one := range found.Sorted() {
+		s.topicIDs[one.Topic] = one.ID
 		if one.Err != nil {
 			return nil, TopicError(one.Topic, one.Err, "")
 		}
@@ -395,11 +338,11 @@ func (o *consumeCommand) trySpan(ctx context.Context, topics []string) (*span, e
 			}
 		}
 	}
-	bounds := &offsetBounds{admin: admin, topics: topics, partitions: o.partitions, now: o.Clock.Now()}
+	bounds := &offsetBounds{admin: admin, topics: found, partitions: o.partitions, now: o.Clock.Now()}
 	if err := bounds.load(ctx); err != nil {
 		return nil, err
 	}
-	s := &span{initialEnds: maps.Clone(bounds.ends)}
+	s.initialEnds = maps.Clone(bounds.ends)
 	if s.from, err = bounds.resolve(ctx, "--from", o.from); err != nil || o.until == "" {
 		return s, err
 	}
@@ -417,7 +360,7 @@ const offsetsMax = 1_000_000_000_000
 // offsetBounds holds the start and end offsets of the selected partitions.
 type offsetBounds struct {
 	admin        *kadm.Client
-	topics       []string
+	topics       kadm.TopicDetails
 	partitions   partitionFilter
 	now          time.Time
 	starts, ends map[stream.TopicPartition]int64
@@ -429,9 +372,13 @@ func (b *offsetBounds) selected(
 ) (map[stream.TopicPartition]int64, error) {
 	err = ignoreLeaderless(err)
 	all := map[stream.TopicPartition]int64{}
-	listed.Each(func(l kadm.ListedOffset) {
-		if !b.partitions.has(l.Partition) {
+	b.topics.EachPartition(func(p kadm.PartitionDetail) {
+		if !b.partitions.has(p.Partition) {
 			return
+		}
+		l, isListed := listed.Lookup(p.Topic, p.Partition)
+		if !isListed { // It has just lost its leader, and must not pass for empty.
+			l = kadm.ListedOffset{Topic: p.Topic, Partition: p.Partition, Err: kerr.LeaderNotAvailable}
 		}
 		all[stream.TopicPartition{Topic: l.Topic, Partition: l.Partition}] = l.Offset
 		if err == nil && l.Err != nil {
@@ -442,10 +389,10 @@ func (b *offsetBounds) selected(
 }
 
 func (b *offsetBounds) load(ctx context.Context) (err error) {
-	if b.starts, err = b.selected(b.admin.ListStartOffsets(ctx, b.topics...)); err != nil {
+	if b.starts, err = b.selected(b.admin.ListStartOffsets(ctx, b.topics.Names()...)); err != nil {
 		return err
 	}
-	if b.ends, err = b.selected(b.admin.ListEndOffsets(ctx, b.topics...)); err != nil {
+	if b.ends, err = b.selected(b.admin.ListEndOffsets(ctx, b.topics.Names()...)); err != nil {
 		return err
 	}
 	missing := slices.Clone(b.partitions)
@@ -509,7 +456,7 @@ func (b *offsetBounds) resolve(
 		return nil, usage.Errorf("%s must be start, end, an offset, -N or a time: %s",
 			flag, usage.OneLine(err))
 	}
-	all, err := b.selected(b.admin.ListOffsetsAfterMilli(ctx, int64(ms), b.topics...))
+	all, err := b.selected(b.admin.ListOffsetsAfterMilli(ctx, int64(ms), b.topics.Names()...))
 	if err != nil || !ms.Time().After(b.now) {
 		return all, err
 	}

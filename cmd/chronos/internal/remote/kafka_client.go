@@ -39,10 +39,7 @@ func (b Broker) NewClient(id string, more ...kgo.Opt) (*kgo.Client, error) {
 
 // NewStreamClient returns a client with kgo's default retries, which outlast a broker's restart.
 func (b Broker) NewStreamClient(id string, more ...kgo.Opt) (*kgo.Client, error) {
-	opts := []kgo.Opt{kgo.SeedBrokers(b.Addr), kgo.ClientID(id)}
-	if b.credentials.UsesTLS() {
-		opts = append(opts, kgo.DialTLSConfig(b.credentials.tls))
-	}
+	opts := []kgo.Opt{kgo.SeedBrokers(b.Addr), kgo.ClientID(id), kgo.Dialer(b.credentials.dial)}
 	if b.credentials.UsesSASL() {
 		opts = append(opts, b.credentials.saslOptions()...)
 	}

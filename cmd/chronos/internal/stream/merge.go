@@ -33,7 +33,8 @@ type queue struct {
 	records []*kgo.Record // records[next:] have not been released yet.
 	next    int
 	end     int64 // the initial end offset
-	reached bool  // whether all records below end have arrived
+	arrived int64 // all records below this offset have arrived
+	skipped int64 // the offset of the last SkipTo
 	at      int   // index in heads, or -1 if the queue is not in the heap
 }
 
@@ -45,9 +46,9 @@ const queueMax = 5000
 func NewMerge(starts, ends map[TopicPartition]int64) *Merge {
 	m := &Merge{queues: map[TopicPartition]*queue{}}
 	for tp, end := range ends {
-		f := &queue{end: end, reached: starts[tp] >= end, at: -1}
+		f := &queue{end: end, arrived: starts[tp], at: -1}
 		m.queues[tp] = f
-		if !f.reached {
+		if f.isBlocking() {
 			m.numBlocking++
 		}
 	}
@@ -55,29 +56,46 @@ func NewMerge(starts, ends map[TopicPartition]int64) *Merge {
 }
 
 // Include adds a partition that was created after the merge started. The merge never waits for it.
-func (m *Merge) Include(tp TopicPartition) { m.queues[tp] = &queue{reached: true, at: -1} }
+func (m *Merge) Include(tp TopicPartition) { m.queues[tp] = &queue{at: -1} }
 
 // Add buffers a record. The records of a partition must be added in offset order. Transaction
 // markers are not buffered, but count toward reaching the end offset.
 func (m *Merge) Add(r *kgo.Record) {
 	f := m.queues[TopicPartition{r.Topic, r.Partition}]
-	if f == nil {
+	if f == nil || r.Offset < f.skipped {
 		return
 	}
 	wasBlocking := f.isBlocking()
 	if !r.Attrs.IsControl() {
 		f.records = append(f.records, r)
 	}
-	f.reached = f.reached || r.Offset+1 >= f.end
+	f.arrived = max(f.arrived, r.Offset+1)
 	m.update(f, wasBlocking)
 }
 
-// MarkReached declares that a partition has no more records below its initial end offset. Add
-// cannot detect that if the last offsets have no records.
-func (m *Merge) MarkReached(tp TopicPartition) {
+// Position returns the offset below which all records of a partition have arrived.
+func (m *Merge) Position(tp TopicPartition) int64 {
+	f := m.queues[tp]
+	if f == nil {
+		return 0
+	}
+	return f.arrived
+}
+
+// Progress returns a number that grows whenever a partition gets nearer to its initial end offset.
+func (m *Merge) Progress() (sum int64) {
+	for _, f := range m.queues {
+		sum += min(f.arrived, f.end)
+	}
+	return sum
+}
+
+// SkipTo declares that all records of a partition below offset have arrived, which Add cannot tell
+// if the last offsets have none. Add then ignores second copies of those records.
+func (m *Merge) SkipTo(tp TopicPartition, offset int64) {
 	if f := m.queues[tp]; f != nil {
 		wasBlocking := f.isBlocking()
-		f.reached = true
+		f.arrived, f.skipped = max(f.arrived, offset), offset
 		m.update(f, wasBlocking)
 	}
 }
@@ -121,7 +139,7 @@ func (m *Merge) IsDone() bool { return m.numBlocking == 0 && len(m.heads) == 0 }
 
 // isBlocking reports whether the queue is empty and may still receive a record below its initial
 // end offset.
-func (f *queue) isBlocking() bool { return f.next == len(f.records) && !f.reached }
+func (f *queue) isBlocking() bool { return f.next == len(f.records) && f.arrived < f.end }
 
 // update adjusts the heap and the count of blocking queues after f has changed.
 func (m *Merge) update(f *queue, wasBlocking bool) {

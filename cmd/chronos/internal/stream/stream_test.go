@@ -87,11 +87,24 @@ func TestMerge(t *testing.T) {
 			take()
 		}
 		for _, tp := range m.Blocking() {
-			m.MarkReached(tp)
+			m.SkipTo(tp, ends[tp])
 		}
 		take()
 		if !m.IsDone() || !slices.EqualFunc(seen, old, time.Time.Equal) {
 			t.Fatalf("done %v, the times are %v, want %v", m.IsDone(), seen, old)
 		}
+	}
+}
+
+func TestMergeIgnoresSecondCopiesAfterASkip(t *testing.T) {
+	m := NewMerge(nil, map[TopicPartition]int64{{}: 3})
+	first, last := &kgo.Record{Offset: 0}, &kgo.Record{Offset: 2}
+	m.Add(first)
+	m.SkipTo(TopicPartition{}, 2)
+	m.Add(first)
+	m.Add(last)
+	got := []*kgo.Record{m.Next(), m.Next(), m.Next()}
+	if !slices.Equal(got, []*kgo.Record{first, last, nil}) || !m.IsDone() {
+		t.Errorf("got %v", got)
 	}
 }
