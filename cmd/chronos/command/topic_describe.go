@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,7 +30,8 @@ type topicDescribed struct {
 	// Paused is set if the deliveries of any partition are paused.
 	Paused bool `json:"paused,omitempty"`
 
-	pending *int64 // the number of pending records, or nil if the broker does not report it
+	pending  *int64 // the number of pending records, or nil if the broker does not report it
+	hasState bool   // the broker has responded to the request for Paused and pending
 }
 
 // topicPartition describes one partition of a topic.
@@ -65,6 +67,9 @@ func (t *topicCommand) newDescribe() *cobra.Command {
 			}
 			if err := printTopic(p, &all[i]); err != nil {
 				return err
+			}
+			if !all[i].hasState {
+				fmt.Fprintln(p.Notices, remote.SilenceNote("whether "+all[i].Topic+" is paused"))
 			}
 		}
 		return errors.Join(rejected...)
@@ -116,6 +121,7 @@ func (c Admin) describeTopics(
 			Topic: name, Internal: one.IsInternal, Configs: changedConfigs(resources, name),
 			Partitions: []topicPartition{}, // [] instead of null in JSON
 		}
+		d.hasState = states[name] != nil
 		d.Paused = states[name][metadata.StatePaused] > 0
 		if pending, ok := states[name][metadata.StatePending]; ok {
 			d.pending = &pending

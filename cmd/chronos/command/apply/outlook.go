@@ -44,6 +44,8 @@ type past struct {
 	hasFinished bool         // It has had its last run.
 	// cutAfter is the number of its runs if a producer has cancelled it, as an edit that ends it does.
 	cutAfter int64
+	// err is set if the server has not answered, so that idleSince is only a precaution.
+	err error
 }
 
 func pastOf(h *httpapi.TopicHistory) past {

@@ -198,6 +198,10 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 	if old == nil && (want.control.HasCount || want.control.HasUntil) {
 		earlier = to.past(one.id)
 	}
+	if earlier.err != nil && !want.hasEnded(to.now) && want.wouldRepeat(earlier, to.now) {
+		p.errors.add(one.line, "cannot tell whether %q has run: %v; try again", one.id, earlier.err)
+		return
+	}
 	if old == nil && (want.hasEnded(to.now) || want.wouldRepeat(earlier, to.now)) {
 		p.warnings.add(one.line, "%q has ended, so its entry can be removed", one.id)
 		p.unchanged++

@@ -178,13 +178,16 @@ func (s *server) lookUp(ctx context.Context, id jobID) (found *pending, _ error)
 	return found, err
 }
 
-// past reads the history of a record. An error does not fail the run, since older servers lack it.
+// past reads the history of a record. A refusal does not fail the run: older servers lack it.
 func (s *server) past(ctx context.Context, id jobID) past {
 	var h httpapi.History
 	query := url.Values{"topic": {id.topic}, "id": {id.id}}
 	err := s.get(ctx, httpapi.HistoryPath+"?"+query.Encode(), &h)
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusNotFound {
 		return past{}
+	}
+	if remote.IsUnanswered(err) {
+		return past{idleSince: s.now(), err: err}
 	}
 	if err != nil || h.Searched.TopicsOff > 0 {
 		return past{idleSince: s.now()}

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -22,5 +23,27 @@ func TestAListWithoutAnOfflinePartitionIsUnsettled(t *testing.T) {
 	err := s.Run(cmd, "--http", s.Addr)
 	if !errors.As(err, new(unsettled)) || !strings.Contains(err.Error(), "orders-1 is offline") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestATimeoutDoesNotShowThatARecordHasEnded(t *testing.T) {
+	s := commandtest.New(t)
+	c := remote.New(s.Clock)
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	one := mustRead(t, "name: a\nschedules: [{id: job, topic: t, value: a, every: 1h, until: 2026-11-24T17:10:00Z, "+
+		"at: 2026-11-24T10:30:00Z}]").records[0]
+	var p plan
+	cmd := c.NewHTTPCommand(&cobra.Command{RunE: func(*cobra.Command, []string) error {
+		at := &server{clock: s.Clock, http: c.Client()}
+		p.addRecord(one, nil, &destination{
+			values: map[string]string{}, mayWrite: true, level: func() int { return 0 }, now: at.now(),
+			past: func(string) past { return at.past(expired, one.jobID) },
+		}, false)
+		return nil
+	}})
+	err := s.Run(cmd, "--http", s.Addr)
+	if err != nil || len(p.errors) != 1 || !strings.Contains(p.errors[0].Message, "cannot tell") {
+		t.Errorf("the plan is %+v (%v)", p, err)
 	}
 }

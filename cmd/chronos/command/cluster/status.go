@@ -67,6 +67,8 @@ func statusOf(ctx context.Context, s *remote.Command, a httpapi.ClusterResponse)
 		return status{ClusterResponse: a}
 	}
 	all := status{ClusterResponse: a, Operations: s.Client().RunningOperations(ctx)}
+	ctx, cancel := context.WithTimeout(ctx, 2*remote.ExtraTimeout)
+	defer cancel()
 	if checkup, err := s.Client().Checkup(ctx); err == nil {
 		all.Health = checkup.Brokers
 	}

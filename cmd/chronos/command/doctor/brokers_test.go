@@ -63,3 +63,21 @@ func TestDoctorSpeaksForAllBrokers(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUnansweredCheckIsNotHealthy(t *testing.T) {
+	for _, lost := range []string{"/v1/cluster", "/v1/brokers", "/v1/overview"} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == lost {
+				w.Header().Set("Content-Length", "1000") // The response breaks off.
+			}
+			_, _ = w.Write([]byte(`{"status":"ok","cluster":true,"asked":1}`))
+		}))
+		s := commandtest.New(t)
+		err := s.Run(New(s.Clock), "--http", strings.TrimPrefix(server.URL, "http://"))
+		server.Close()
+		text := s.Text.String()
+		if err == nil || strings.Contains(text, "all is well") || !strings.Contains(text, "only one broker") {
+			t.Errorf("without %s: %v\n%s", lost, err, text)
+		}
+	}
+}

@@ -59,10 +59,10 @@ func New(c clock.Clock) *cobra.Command {
 				r.PausedTopics = d.Client().PausedTopics(cmd.Context(), "")
 				r.addCluster(cmd.Context(), d.Client())
 			}
-			if err := r.print(d.Printer(cmd)); err != nil || r.Status == health.StatusOK {
+			if err := r.print(d.Printer(cmd)); err != nil {
 				return err
 			}
-			return errUnhealthy
+			return r.verdict()
 		},
 	})
 	cmd.Flags().StringVar(&d.dataDir, "data-dir", "",
@@ -103,12 +103,17 @@ type report struct {
 	RackRisk string `json:"rack_risk,omitempty"`
 	// Unchecked says why the report does not cover the other brokers.
 	Unchecked string `json:"unchecked,omitempty"`
+
+	isIncomplete bool // Unchecked is due to a failure, and not to a permission or a version
 }
 
 // addCluster adds the health of the other brokers, and the states of a cluster that an operator has
 // chosen and may have forgotten.
 func (r *report) addCluster(ctx context.Context, client *remote.HTTPClient) {
-	c := client.Cluster(ctx)
+	c, err := client.Cluster(ctx)
+	if remote.IsUnanswered(err) && r.Status != health.StatusUnready {
+		r.Unchecked, r.isIncomplete = usage.OneLine(err), true
+	}
 	if c == nil {
 		return
 	}
@@ -123,12 +128,23 @@ func (r *report) addCluster(ctx context.Context, client *remote.HTTPClient) {
 		return
 	}
 	if checkup, err := client.Checkup(ctx); err != nil {
-		r.Unchecked = usage.OneLine(err)
+		r.Unchecked, r.isIncomplete = usage.OneLine(err), remote.IsUnanswered(err)
 	} else {
 		r.addCheckup(c.Responder, checkup)
 	}
 	if !r.has(racksCondition) {
 		r.RackRisk = c.RackRisk
+	}
+}
+
+func (r *report) verdict() error {
+	switch {
+	case r.Status != health.StatusOK:
+		return errUnhealthy
+	case r.isIncomplete:
+		return errors.New("the check is incomplete; repeat it, or ask another broker")
+	default:
+		return nil
 	}
 }
 
@@ -152,7 +168,7 @@ func (r *report) print(p *output.Printer) error {
 	switch {
 	case r.Status == health.StatusUnready:
 		lines = append(lines, "failing: the server does not serve clients yet: "+r.State)
-	case len(r.Conditions) == 0:
+	case len(r.Conditions) == 0 && !r.isIncomplete:
 		lines = append(lines, "all is well")
 	}
 	for _, c := range r.Conditions {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -26,6 +28,7 @@ var ErrNoBroker = errors.New("is the server running? --bootstrap must match its 
 type addresses struct {
 	bootstrap     []string // empty if the flag was not given, like http and profile
 	http, profile string
+	notices       io.Writer // the running command's standard error
 
 	// target calls resolve once, so a running command keeps its cluster if the profile file changes.
 	target func() (target, error)
@@ -34,7 +37,7 @@ type addresses struct {
 }
 
 func newAddresses() *addresses {
-	a := new(addresses)
+	a := &addresses{notices: io.Discard}
 	a.target = sync.OnceValues(func() (target, error) {
 		t, err := a.resolve()
 		if err == nil {
@@ -203,7 +206,7 @@ func (b *Broker) run(cmd *cobra.Command, body func() error) error {
 	}
 }
 
-// reachableBroker returns the first bootstrap broker that responds. It returns a single broker
+// reachableBroker returns the first bootstrap broker that can serve. It returns a single broker
 // without a check, because the command's own requests report a failure.
 func (t target) reachableBroker(ctx context.Context) (Broker, error) {
 	if len(t.Bootstrap) == 1 {
@@ -216,10 +219,14 @@ func (t target) reachableBroker(ctx context.Context) (Broker, error) {
 			return b, err
 		}
 		defer client.Close()
-		if err := Ping(ctx, client); err != nil {
+		known, err := service.Metadata(ctx, client.SeedBrokers()[0])
+		if isHangUp(err) { // See firstMechanism.
+			known, err = service.Metadata(ctx, client.SeedBrokers()[0])
+		}
+		if err != nil {
 			return b, cmp.Or(b.diagnose(ctx, err), err)
 		}
-		return b, nil
+		return b, checkContact(known)
 	})
 	if err != nil && !IsAccessError(err) {
 		err = fmt.Errorf("%w; %w", err, ErrNoBroker)

@@ -44,8 +44,6 @@ func (c *HTTPClient) Checkup(ctx context.Context) (*Checkup, error) {
 }
 
 func (c *HTTPClient) checkOnce(ctx context.Context) (*Checkup, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*ExtraTimeout)
-	defer cancel()
 	// The first request makes the brokers check their health, so the second one gets a fresh result.
 	var list overview.BrokerList
 	if err := c.Call(ctx, "GET", "/v1/brokers", nil, &list); err != nil {

@@ -35,6 +35,7 @@ func (c *Command) NewCommand(cmd *cobra.Command) *cobra.Command {
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 		defer stop()
 		cmd.SetContext(ctx)
+		c.addresses.notices = cmd.ErrOrStderr()
 		return run(cmd, args)
 	}
 	cmd.Flags().SortFlags = false

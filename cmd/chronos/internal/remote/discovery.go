@@ -72,7 +72,7 @@ func discoveryError(err error) error {
 	return fmt.Errorf("cannot find the HTTP API: %w; give the HTTP address with --http", err)
 }
 
-// discover asks the broker at a Kafka address for its HTTP API.
+// discover asks the broker at a Kafka address for its HTTP API. See also errIsolated.
 func (t target) discover(ctx context.Context, kafkaAddr string) (*endpoint, error) {
 	var recorder routeRecorder
 	broker := t.broker(kafkaAddr)
@@ -100,14 +100,15 @@ func (t target) discover(ctx context.Context, kafkaAddr string) (*endpoint, erro
 		e.client.CloseIdleConnections()
 		return nil, err
 	}
-	return e, nil
+	return e, l.contactErr
 }
 
 // httpListener is a broker's description of its HTTP API.
 type httpListener struct {
-	addr     netip.AddrPort
-	isTLS    bool
-	identity string // the value of httpapi.IdentityHeader in the API's responses
+	addr       netip.AddrPort
+	isTLS      bool
+	identity   string // the value of httpapi.IdentityHeader in the API's responses
+	contactErr error  // the result of checkContact
 }
 
 // describeListener asks for the broker config that describes the HTTP API. It needs no ACL.
@@ -128,6 +129,7 @@ func describeListener(ctx context.Context, broker *kgo.Broker) (l httpListener, 
 		return l, fmt.Errorf("broker config %s: %w", httpapi.ListenerConfig, err)
 	}
 	l.isTLS, l.identity = isTLS, httpapi.Identity(*known.ClusterID, id)
+	l.contactErr = checkContact(known)
 	return l, nil
 }
 

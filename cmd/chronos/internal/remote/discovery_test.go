@@ -150,3 +150,46 @@ func TestRequestsMoveToAnotherBrokerAfterFailure(t *testing.T) {
 		t.Errorf("the other broker got %d writes (%v), want 1", otherPosts.Load(), err)
 	}
 }
+
+func TestAnIsolatedBrokerIsTheLastChoice(t *testing.T) {
+	try := func(ctx context.Context, addr string) (string, error) {
+		switch addr {
+		case "dead":
+			return "", errors.New("refused")
+		case "isolated":
+			return addr, errIsolated
+		case "silent":
+			<-ctx.Done()
+		}
+		return addr, ctx.Err()
+	}
+	for list, want := range map[string]string{
+		"isolated": "isolated", "isolated dead": "isolated", "silent isolated silent": "isolated",
+		"isolated well": "well", "isolated silent silent silent well": "well",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), ExtraTimeout)
+			defer cancel()
+			got, err := firstSuccess(ctx, strings.Fields(list), try)
+			if got != want || err != nil {
+				t.Errorf("%s: got %q (%v), want %q", list, got, err, want)
+			}
+		})
+	}
+}
+
+func TestATimeoutOfAnOptionalLookupIsNoted(t *testing.T) {
+	isolate(t)
+	web, _ := fakeAPI(t, "ours", http.StatusOK)
+	c, notices := New(clock.Real()), new(strings.Builder)
+	c.addresses.http, c.addresses.notices = web.Listener.Addr().String(), notices
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	for _, ctx := range []context.Context{t.Context(), expired} {
+		c.Client().PausedTopics(ctx, "")
+		c.Client().RunningOperations(ctx)
+	}
+	if strings.Count(notices.String(), "has not said in time") != 2 {
+		t.Errorf("the notes are %q", notices)
+	}
+}

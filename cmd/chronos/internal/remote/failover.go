@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -14,7 +16,20 @@ const (
 	headStart = 500 * time.Millisecond
 	// attemptTimeout limits the requests to one bootstrap broker.
 	attemptTimeout = 10 * time.Second
+	// fallbackAfter is how long the last broker has to respond if an isolated one has responded.
+	fallbackAfter = 2 * headStart
 )
+
+// errIsolated accompanies a usable result from a broker that cannot reach the metadata quorum.
+var errIsolated = errors.New("the broker knows no controller")
+
+// checkContact returns errIsolated if a response comes from such a broker.
+func checkContact(known *kmsg.MetadataResponse) error {
+	if known.ControllerID < 0 {
+		return errIsolated
+	}
+	return nil
+}
 
 // attempt is the outcome of trying the broker at one index of the bootstrap list.
 type attempt[T any] struct {
@@ -27,6 +42,8 @@ type attempt[T any] struct {
 // successful call returns. It starts the next call as soon as a call fails or has used up
 // headStart. If all calls fail, the error gives the cause for each broker, or is the first
 // accessError, which would usually be the same for all brokers.
+//
+// A call that returns errIsolated succeeds only if no other does, as with a lone survivor.
 func firstSuccess[T any](
 	ctx context.Context, brokers []string, try func(context.Context, string) (T, error),
 ) (none T, _ error) {
@@ -34,6 +51,7 @@ func firstSuccess[T any](
 	defer cancel()
 	outcomes := make(chan attempt[T], len(brokers))
 	causes := make([]error, len(brokers))
+	var fallback *attempt[T]
 	for started, failed := 0, 0; failed < len(brokers); {
 		if index := started; index < len(brokers) {
 			started++
@@ -48,13 +66,23 @@ func firstSuccess[T any](
 				outcomes <- attempt[T]{index, value, err}
 			}()
 		}
-		timer := clock.Real().NewTimer(headStart)
+		wait, mayFallBack := headStart, fallback != nil && started == len(brokers)
+		if mayFallBack {
+			wait = fallbackAfter
+		}
+		timer := clock.Real().NewTimer(wait)
 		select {
 		case <-timer.C():
+			if mayFallBack {
+				return fallback.value, nil
+			}
 		case outcome := <-outcomes:
 			timer.Stop()
 			if outcome.err == nil {
 				return outcome.value, nil
+			}
+			if fallback == nil && errors.Is(outcome.err, errIsolated) {
+				fallback = &outcome
 			}
 			failed++
 			causes[outcome.index] = fmt.Errorf("%s: %w", brokers[outcome.index], outcome.err)
@@ -62,6 +90,9 @@ func firstSuccess[T any](
 		if ctx.Err() != nil {
 			return none, context.Cause(ctx)
 		}
+	}
+	if fallback != nil {
+		return fallback.value, nil
 	}
 	err := causes[0]
 	for _, next := range causes[1:] {

@@ -216,6 +216,9 @@ func (c *HTTPClient) exchange(
 		return err
 	}
 	defer func() { _ = response.Body.Close() }() // Read errors are handled below.
+	if response.StatusCode == http.StatusServiceUnavailable && response.Close {
+		c.LeaveBroker() // It is isolated, or about to stop.
+	}
 	if response.StatusCode != http.StatusOK {
 		text, err := e.readAll(response)
 		if err != nil {

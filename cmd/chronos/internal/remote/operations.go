@@ -10,23 +10,18 @@ import (
 // RunningOperations returns the cluster's running operations. It returns nil if the server cannot
 // tell in time, is a single node, or runs an older version.
 func (c *HTTPClient) RunningOperations(ctx context.Context) []operations.Progress {
-	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
-	defer cancel()
 	var list operations.List
-	if c.Call(ctx, "GET", "/v1/cluster/operations", nil, &list) != nil {
+	if c.getExtra(ctx, "which operations are running", "/v1/cluster/operations", &list) != nil {
 		return nil
 	}
 	return operations.Running(list.Operations)
 }
 
-// Cluster returns the state of the cluster. It returns nil if the server cannot tell in time, or is
-// a single node.
-func (c *HTTPClient) Cluster(ctx context.Context) *httpapi.Cluster {
-	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
-	defer cancel()
+// Cluster returns the state of the cluster, or nil for a single node.
+func (c *HTTPClient) Cluster(ctx context.Context) (*httpapi.Cluster, error) {
 	var a httpapi.ClusterResponse
-	if c.Call(ctx, "GET", "/v1/cluster", nil, &a) != nil {
-		return nil
+	if err := c.Call(ctx, "GET", "/v1/cluster", nil, &a); err != nil {
+		return nil, err
 	}
-	return a.Cluster
+	return a.Cluster, nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"net/http"
 	"net/url"
 	"slices"
 
@@ -37,11 +36,9 @@ func (c *HTTPClient) Recurring(
 	if !name.Declares() {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
-	defer cancel()
 	var page httpapi.Page
 	query := url.Values{"topic": {topic}, "id_base64": {base64.StdEncoding.EncodeToString(name.ID)}}
-	err := c.Call(ctx, http.MethodGet, "/v1/schedules?"+query.Encode(), nil, &page)
+	err := c.getExtra(ctx, "whether the record is pending", "/v1/schedules?"+query.Encode(), &page)
 	if err != nil || len(page.Schedules) == 0 || Newest(page).Recurrence == nil {
 		return nil, err
 	}

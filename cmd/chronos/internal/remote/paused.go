@@ -13,14 +13,12 @@ import (
 // PausedTopics returns the sorted names of the topics that have a paused partition. It checks only
 // topic, unless that is empty. It returns nil if the server cannot tell in time.
 func (c *HTTPClient) PausedTopics(ctx context.Context, topic string) []string {
-	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
-	defer cancel()
 	path := "/v1/schedules/count"
 	if topic != "" {
 		path += "?topic=" + url.QueryEscape(topic)
 	}
 	var counts httpapi.Counts
-	if c.Call(ctx, "GET", path, nil, &counts) != nil {
+	if c.getExtra(ctx, "whether deliveries are paused", path, &counts) != nil {
 		return nil
 	}
 	var topics []string

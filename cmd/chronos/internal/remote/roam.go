@@ -22,8 +22,10 @@ func (c *HTTPClient) LearnBrokers(ctx context.Context) {
 	if _, err := c.addresses.endpoint(ctx); err != nil { // A password prompt must have no timeout.
 		return
 	}
-	a := c.Cluster(ctx)
-	if a == nil {
+	ctx, cancel := context.WithTimeout(ctx, ExtraTimeout)
+	defer cancel()
+	a, err := c.Cluster(ctx)
+	if err != nil || a == nil {
 		return
 	}
 	t, _ := c.addresses.target() // The call has succeeded with this target.

@@ -250,12 +250,15 @@ func (c *Client) Reset(ctx context.Context, id string, r queues.Reset) (_ group.
 
 // checkHasGroups keeps the search for an existing group's coordinator from creating OffsetsTopic.
 func (c *Client) checkHasGroups(ctx context.Context, id string) error {
-	if c.n.broker != nil {
-		if _, err := c.topic(ctx, c.n.o.OffsetsTopic); err != nil {
-			return groupError(id, kerr.GroupIDNotFound)
-		}
+	if c.n.broker == nil {
+		return nil
 	}
-	return nil
+	_, err := c.topic(ctx, c.n.o.OffsetsTopic)
+	refusal, ok := errors.AsType[*Error](err)
+	if ok && refusal.Kind == UnknownTopic {
+		return groupError(id, kerr.GroupIDNotFound)
+	}
+	return err
 }
 
 func groupError(id string, err error) error {

@@ -146,10 +146,15 @@ func (c *Client) topic(ctx context.Context, name string) (*metadata.Topic, error
 	if t == nil {
 		syncing, cancel := context.WithTimeout(ctx, c.wait)
 		defer cancel()
-		if err := c.n.o.Replicas.Peers().Sync(syncing); errors.Is(err, context.Canceled) {
-			return nil, err // After any other error, the local metadata is the best answer.
+		err := c.n.o.Replicas.Peers().Sync(syncing)
+		if errors.Is(err, context.Canceled) {
+			return nil, err
 		}
 		t = c.n.o.Replicas.Image().Topic(name)
+		if t == nil && err != nil {
+			return nil, errorf(Unavailable, "this broker cannot tell whether topic %.249q exists, because "+
+				"the metadata quorum does not respond; try again, or ask another broker", name)
+		}
 	}
 	if t == nil {
 		return nil, errorf(UnknownTopic, "there is no topic %.249q", name)
