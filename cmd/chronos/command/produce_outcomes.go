@@ -39,8 +39,7 @@ type attempt struct {
 	record  *kgo.Record // nil once it is stored
 	outcome outcome
 	err     error
-	// mayBeRetried means that a refusal may be that of a retry, after the record was stored.
-	mayBeRetried bool
+	number  int64 // its position among the records, from 1
 }
 
 // lineSpan is a sequence of records of one file that have the same outcome.
@@ -54,6 +53,9 @@ type lineSpan struct {
 type partitionContext struct {
 	context.Context
 	cancel context.CancelCauseFunc
+	// Up to this record number, a refusal may be that of a retry, after the record was stored.
+	retriedUpTo int64
+	isRefused   bool // the next rewind follows a refusal, and repeats nothing that may be stored
 }
 
 // outcomes tracks which lines of chronos produce are stored.
@@ -63,11 +65,11 @@ type partitionContext struct {
 type outcomes struct {
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
-		stored     []lineSpan // the start of the input, so that an endless input takes no memory
-		rest       []*attempt // from the first record that is not stored
-		partitions map[int32]partitionContext
-		acks       int64
-		lastAck    clock.UnixMs
+		stored      []lineSpan // the start of the input, so that an endless input takes no memory
+		rest        []*attempt // from the first record that is not stored
+		partitions  map[int32]partitionContext
+		added, acks int64
+		lastAck     clock.UnixMs
 	}
 }
 
@@ -75,7 +77,8 @@ func (o *outcomes) add(r *kgo.Record, where origin) *attempt {
 	a := &attempt{where: where, record: r}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.mu.rest = append(o.mu.rest, a)
+	o.mu.added++
+	a.number, o.mu.rest = o.mu.added, append(o.mu.rest, a)
 	return a
 }
 
@@ -100,15 +103,34 @@ func (*outcomes) Level() kgo.LogLevel { return kgo.LogLevelDebug }
 
 // Log notes that kgo retries a batch, after a lost response or a retriable error. No hook of kgo
 // reports a retry. TestRefusedRetryHasAnUnknownOutcome checks that its log still does.
-func (o *outcomes) Log(_ kgo.LogLevel, message string, _ ...any) {
-	if message != "retry batches processed" && !strings.HasPrefix(message, "transitioned sinks") {
+func (o *outcomes) Log(_ kgo.LogLevel, message string, pairs ...any) {
+	isRefusal := message == "batch in a produce request failed" ||
+		strings.HasPrefix(message, "batch errored with OUT_OF_ORDER_SEQUENCE_NUMBER")
+	if !isRefusal && !strings.HasPrefix(message, "rewinding produce sequence") {
 		return
 	}
+	index := loggedNumber(pairs, "partition")
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, a := range o.mu.rest {
-		a.mayBeRetried = true
+	p, ok := o.mu.partitions[index]
+	if !ok {
+		return
 	}
+	if !p.isRefused && loggedNumber(pairs, "rewind_from") != loggedNumber(pairs, "rewind_to") {
+		p.retriedUpTo = o.mu.added
+	}
+	p.isRefused = isRefusal
+	o.mu.partitions[index] = p
+}
+
+// loggedNumber returns the value of a key in a log line of kgo, or 0.
+func loggedNumber(pairs []any, key string) (n int32) {
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if pairs[i] == key {
+			n, _ = pairs[i+1].(int32)
+		}
+	}
+	return n
 }
 
 // settle records the client's result for a record.
@@ -127,10 +149,11 @@ func (o *outcomes) settle(a *attempt, err error, now clock.UnixMs) {
 		a.err = cmp.Or(context.Cause(a.record.Context), err)
 	}
 	code, _ := errors.AsType[*kerr.Error](a.err)
-	if slices.Contains(refusals, code) && !a.mayBeRetried {
+	p := o.mu.partitions[a.record.Partition]
+	if slices.Contains(refusals, code) && a.number > p.retriedUpTo {
 		a.outcome = outcomeRefused
 	}
-	if p := o.mu.partitions[a.record.Partition]; p.Context == a.record.Context {
+	if p.Context == a.record.Context {
 		p.cancel(err)
 	}
 }
