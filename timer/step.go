@@ -96,7 +96,7 @@ func (s *Schedule) stepOnce(isLong bool) (worked bool, err error) {
 	return worked, nil
 }
 
-// stepLocked runs a step on the leader. DESIGN.md describes its phases.
+// stepLocked runs a step on the leader. The package comment describes its phases.
 func (s *Schedule) stepLocked() (worked bool, err error) {
 	st := &s.step
 	now := s.wall()
