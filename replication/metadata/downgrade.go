@@ -67,7 +67,8 @@ func (s *Store) Mark(level int) error {
 		return err
 	}
 	s.image.Store(image)
-	s.mu.applied, s.mu.levels = s.mu.log.End(), storedLevels{snapshot: level}
+	s.mu.applied = s.mu.log.End()
+	s.mu.levels = storedLevels{snapshot: image.neededLevel(FeatureLevel)}
 	s.o.Logger.Info("this data directory and its later backups now need a server with a higher "+
 		"feature level", zap.Int("feature_level", level))
 	return nil
