@@ -70,7 +70,7 @@ func (m *Image) Restored(c RestoredCluster) (_ *Image, err error) {
 		nextProducerID: m.nextProducerID + producerIDsSkipped,
 	}
 	if len(c.Brokers) > 0 {
-		next.level, next.mark, next.version = FeatureLevel, 0, 1
+		next.level, next.mark, next.version = m.restoredLevel(), 0, 1
 		for _, b := range c.Brokers {
 			next, _, _ = applyBroker(next, SetBroker{b})
 		}
@@ -88,6 +88,11 @@ func (m *Image) Restored(c RestoredCluster) (_ *Image, err error) {
 	}
 	return next.WithRestore(c.Restore), nil
 }
+
+// restoredLevel returns the feature level of a cluster that is restored from a backup's image. It
+// must not depend on this program's version: the brokers of a standby are upgraded one at a time,
+// and their cluster ID does not tell the levels from 5 on apart.
+func (m *Image) restoredLevel() int { return max(Release050Level, m.neededLevel(FeatureLevel)) }
 
 // RestoredEnd is the offset that the snapshot of CreateStore covers. It is not 0, so that a broker
 // that joins later finds a log without its start, and fetches the snapshot.

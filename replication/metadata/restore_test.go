@@ -33,3 +33,26 @@ func TestARestoreLastsUntilItIsFinished(t *testing.T) {
 		t.Errorf("the finish needs level %d", level)
 	}
 }
+
+func TestARestoredClusterHasLevel6OnlyIfItsBackupNeedsIt(t *testing.T) {
+	plain := applyAll(t, newImage(), Command{Bootstrap: &bootstrap})
+	set := setGroup("g", map[string]*string{configOfLevel6: new("0")})
+	for source, want := range map[*Image]int{
+		newImage(): 5, plain: 5, applyAll(t, newImage(), set): 6, applyAll(t, plain, proposed(0, set)): 6,
+	} {
+		data, err := source.Encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		m, err := DecodeImage(data)
+		if err == nil {
+			m, err = m.Restored(RestoredCluster{Node: 1, Brokers: []Broker{bootstrap.Broker}})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if m.Level() != want {
+			t.Errorf("got level %d, want %d, from the backup %q", m.Level(), want, data)
+		}
+	}
+}
