@@ -23,6 +23,10 @@ import (
 // ProduceTimeout is the timeout that callers apply to Produce.
 const ProduceTimeout = 30 * time.Second
 
+// failoverMax is how long Produce waits for an election. The rest of ProduceTimeout is for the last
+// response, so that a lasting outage ends with the server's message.
+const failoverMax = ProduceTimeout / 2
+
 // Accepted identifies the partition that accepted a record. It is the JSON output of chronos
 // schedule put.
 type Accepted struct {
@@ -43,7 +47,10 @@ func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
 		return Accepted{}, err
 	}
 	defer client.Close()
-	p := producer{client: client, message: m, warning: MisspelledQueue(ctx, client, m.Topic)}
+	p := producer{
+		client: client, message: m, waitUntil: clock.Real().Now().Add(failoverMax),
+		warning: MisspelledQueue(ctx, client, m.Topic),
+	}
 	if err := p.locate(ctx); err != nil {
 		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
@@ -61,8 +68,9 @@ func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
 
 // producer holds the state of one call to Produce.
 type producer struct {
-	client  *kgo.Client
-	message Message
+	client    *kgo.Client
+	message   Message
+	waitUntil time.Time // see failoverMax
 
 	topicID      [16]byte
 	partition    int32
@@ -85,19 +93,24 @@ func (p *producer) withConnectHint(ctx context.Context, addr string, err error) 
 	}
 }
 
+// awaitsElection reports whether an election may still remove the cause of err. A record with an ID
+// gets NOT_ENOUGH_REPLICAS while any partition of its topic has no leader.
+func (p *producer) awaitsElection(err error) bool {
+	lacksLeader := errors.Is(err, kerr.LeaderNotAvailable) || errors.Is(err, kerr.NotEnoughReplicas)
+	return lacksLeader && p.isReplicated && clock.Real().Now().Before(p.waitUntil)
+}
+
 // locate finds the partition and its leader. The metadata request creates the topic if the server
 // allows automatic creation.
 func (p *producer) locate(ctx context.Context) error {
 	for {
 		topic, err := p.metadata(ctx)
+		mayPass := kerr.IsRetriable(err)
 		if err == nil {
-			return p.choose(topic)
+			err = p.choose(topic)
+			mayPass = p.awaitsElection(err)
 		}
-		var kafkaErr *kerr.Error
-		if !errors.As(err, &kafkaErr) || !kafkaErr.Retriable {
-			return err
-		}
-		if !task.Sleep(clock.Real(), metadataRetry, ctx.Done()) {
+		if !mayPass || !task.Sleep(clock.Real(), metadataRetry, ctx.Done()) {
 			return err
 		}
 	}
@@ -153,13 +166,14 @@ func (p *producer) initProducerID(ctx context.Context) error {
 	return service.ErrorOf(response.ErrorCode, nil)
 }
 
-// sendToLeader sends the record, and retries after a leader failure or a leadership transfer until
-// ctx ends. The producer ID lets the new leader detect a duplicate.
+// sendToLeader sends the record, and retries after a leader failure or a leadership transfer.
+// The producer ID lets the new leader detect a duplicate.
 func (p *producer) sendToLeader(ctx context.Context) error {
 	for {
 		err := p.send(ctx)
-		isFinal := service.IsAnswer(err)
-		if err == nil || !p.isReplicated || isFinal && !errors.Is(err, kerr.NotLeaderForPartition) ||
+		isFinal := service.IsAnswer(err) && !errors.Is(err, kerr.NotLeaderForPartition) &&
+			!p.awaitsElection(err)
+		if err == nil || !p.isReplicated || isFinal ||
 			!task.Sleep(clock.Real(), metadataRetry, ctx.Done()) {
 			return err
 		}
