@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,27 +44,31 @@ type event struct {
 	flags  []string // of the brokers
 
 	brokers, replicas int  // three by default
+	isOutage          bool // selects the flag with its count
 	isDistant         bool // clients have a round-trip time
 	cutsLinks         bool
 	fillsDisks        bool
 }
 
-var (
-	outages = []event{
-		{name: "rolling restart", happen: restartBroker},
-		{name: "kill", happen: killBroker},
-		{name: "silent broker", happen: silenceBroker},
-		{name: "broker that only clients reach", happen: isolateBroker, cutsLinks: true},
-	}
-	changes = []event{
+// lanes run side by side, and take about equally long. More clusters at once would saturate two cores.
+var lanes = [][]event{
+	{
+		{name: "broker that only clients reach", happen: isolateBroker, isOutage: true, cutsLinks: true},
+	},
+	{
+		{name: "rolling restart", happen: restartBroker, isOutage: true},
+		{name: "silent broker", happen: silenceBroker, isOutage: true},
+	},
+	{
+		{name: "kill", happen: killBroker, isOutage: true},
 		{name: "move", happen: movePartition, isDistant: true, brokers: 4},
 		{name: "new topic", happen: addTopic, isDistant: true},
+	},
+	{
 		{name: "added partitions", happen: addPartitions, isDistant: true},
 		{name: "expired producers", happen: expireProducers, isDistant: true, flags: []string{
 			"--producer-id-expiration", "3s", "--retention-check-interval", "500ms",
 		}},
-	}
-	limits = []event{
 		{name: "claimed message ID", happen: claimMessageIDs, isDistant: true},
 		{name: "too few in-sync replicas", happen: shrinkISR},
 		{name: "partition without a leader", happen: loseOnlyReplica, replicas: 1},
@@ -71,30 +76,29 @@ var (
 		{name: "produce quota", happen: throttle, isDistant: true},
 		{name: "pending records", happen: limitPending, isDistant: true},
 		{name: "batch size", happen: limitBatchSize, isDistant: true},
-	}
-)
+	},
+}
 
 // TestApplications checks what franz-go, librdkafka and the Java client tell their applications.
-// Each kind of event has its own cluster, and six of those run at a time.
+// Each kind of event has its own cluster.
 func TestApplications(t *testing.T) {
 	if !*all {
 		t.Skip("make faults runs this")
 	}
 	libraries := []drivers.Library{drivers.Franz{}, drivers.StartLibrdkafka(t), drivers.StartJava(t)}
-	for _, e := range outages {
-		t.Run(e.name, func(t *testing.T) {
-			t.Parallel()
-			e.repeat(t, *outageCount, libraries...)
-		})
-	}
-	for name, events := range map[string][]event{"changes": changes, "limits": limits} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			for _, e := range events {
-				t.Run(e.name, func(t *testing.T) { e.repeat(t, *otherCount, libraries...) })
+	var running sync.WaitGroup
+	for _, lane := range lanes {
+		running.Go(func() {
+			for _, e := range lane {
+				count := *otherCount
+				if e.isOutage {
+					count = *outageCount
+				}
+				t.Run(e.name, func(t *testing.T) { e.repeat(t, count, libraries...) })
 			}
 		})
 	}
+	running.Wait()
 }
 
 // TestLibrdkafkaApplications is the short form of TestApplications.
@@ -131,10 +135,9 @@ func (e event) repeat(t *testing.T, count int, libraries ...drivers.Library) {
 	for s.round = range count {
 		s.partition = allPartitions[s.round%len(allPartitions)]
 		s.victim = s.Leader(orders, s.partition)
-		began := time.Now()
-		s.load.Join(orders, s.partition).AddConsumers()
+		s.joinPartition()
 		s.load.Prepare(orders, allPartitions...)
-		s.awaitClients(began)
+		s.awaitClients(time.Time{})
 		s.LogStep("event %d of %d: broker %d leads partition %d", s.round+1, count, s.victim, s.partition)
 		e.happen(s)
 		s.LogStep("the event is over")
@@ -144,6 +147,15 @@ func (e event) repeat(t *testing.T, count int, libraries ...drivers.Library) {
 		s.load.Dismiss(residents)
 	}
 	s.load.Verify()
+}
+
+// joinPartition starts clients that need only one broker. For consumers, that matters only if the
+// broker can be cut off.
+func (s *stage) joinPartition() {
+	fleet := s.load.Join(orders, s.partition)
+	if s.network != nil {
+		fleet.AddConsumers()
+	}
 }
 
 func (s *stage) awaitClients(since time.Time) {

@@ -49,7 +49,7 @@ func (s *stage) awaitFailover() {
 		})
 	}
 	s.LogStep("the other brokers lead")
-	s.load.Join(orders, s.partition).AddConsumers()
+	s.joinPartition()
 }
 
 func restartBroker(s *stage) {
@@ -95,9 +95,9 @@ func silenceBroker(s *stage) {
 }
 
 func isolateBroker(s *stage) {
-	s.load.Rush()
 	s.network.Cut(s.victim, othersThan(s.victim)...)
 	cut := time.Now()
+	s.load.Rush()
 	s.awaitFailover()
 	err := harness.Eventually(moveOnMax-time.Since(cut), func() error { return s.load.CheckProgress(cut) })
 	if err != nil {
@@ -239,9 +239,9 @@ func throttle(s *stage) {
 			return err
 		}))
 	}
-	alter(kadm.AlterClientQuotaOp{Key: "producer_byte_rate", Value: 800})
+	alter(kadm.AlterClientQuotaOp{Key: "producer_byte_rate", Value: 300})
 	s.load.Rush()
-	s.awaitStall(*hold)
+	s.awaitStall(refuseFor)
 	alter(kadm.AlterClientQuotaOp{Key: "producer_byte_rate", Remove: true})
 }
 

@@ -67,14 +67,11 @@ func (l *Load) Rush() {
 	l.rushed, l.rush = time.Now(), make(chan struct{})
 }
 
-// pace returns the longest pause between two bursts, and a channel that the next Rush closes.
-func (l *Load) pace() (time.Duration, <-chan struct{}) {
+// pace reports whether the producers rush, and returns a channel that the next Rush closes.
+func (l *Load) pace() (isRush bool, next <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if time.Since(l.rushed) < rushFor {
-		return rushPause, l.rush
-	}
-	return calmPause, l.rush
+	return time.Since(l.rushed) < rushFor, l.rush
 }
 
 func (l *Load) present() []*Fleet {

@@ -17,8 +17,9 @@ const (
 	// A burst is several batches for one partition. batchGap exceeds each library's linger time, so
 	// that a batch is usually sent while its predecessor is in flight.
 	burstBatches, batchGap = 3, 12 * time.Millisecond
-	// The pauses between bursts. Slow producers save CPU time while nothing happens.
-	rushPause, calmPause = 250 * time.Millisecond, 2 * time.Second
+	// The longest pauses between steps. To save CPU time, most steps outside a rush send one record.
+	rushPause, calmPause = 400 * time.Millisecond, 2 * time.Second
+	calmBurstEvery       = 5
 	outstandingMax       = 60
 	abortEvery           = 4
 	// staleMax is how outdated the metadata may be that a broker gives to a new client.
@@ -48,8 +49,8 @@ func (p *producer) run(isPrepared bool) {
 	defer p.close()
 	if isPrepared {
 		_, rush := p.load.pace()
-		for p.stays.Err() == nil && p.step(true, p.greet) != nil {
-			p.pause()
+		for p.stays.Err() == nil && p.step(true, func() { p.ping(0) }) != nil {
+			p.pause(time.Now())
 		}
 		select {
 		case <-rush:
@@ -57,24 +58,31 @@ func (p *producer) run(isPrepared bool) {
 		}
 	}
 	for n := 1; p.stays.Err() == nil; n++ {
-		commits := n%abortEvery != 0
-		_ = p.step(commits, func() { // The step has reported its errors.
-			p.burst(n)
-			if p.mode == drivers.Transactional {
-				p.burst(n + 1)
-			}
-		})
-		if commits || p.mode != drivers.Transactional {
-			p.pause()
+		began := time.Now()
+		// Each step reports its own errors.
+		isRush, _ := p.load.pace()
+		switch {
+		case !isRush && p.rng.IntN(calmBurstEvery) > 0:
+			_ = p.step(true, func() { p.ping(n) })
+		case p.mode == drivers.Transactional:
+			_ = p.step(!isRush || n%abortEvery != 0, func() { p.burst(n); p.ping(n + 1) })
+		default:
+			_ = p.step(true, func() { p.burst(n) })
 		}
+		p.pause(began)
 	}
 	_ = p.awaitReports(0) // The errors have been reported.
 }
 
-func (p *producer) pause() {
-	longest, rush := p.load.pace()
+// pause counts from the start of the last step, so that it adds nothing to a wait for the brokers.
+func (p *producer) pause(began time.Time) {
+	isRush, rush := p.load.pace()
+	longest := calmPause
+	if isRush {
+		longest = rushPause
+	}
 	select {
-	case <-time.After(longest - time.Duration(p.rng.Int64N(int64(longest/2)))):
+	case <-time.After(longest - time.Duration(p.rng.Int64N(int64(longest/2))) - time.Since(began)):
 	case <-rush:
 	case <-p.stays.Done():
 	}
@@ -175,7 +183,7 @@ func receive(ctx context.Context, reports <-chan error) error {
 
 func (p *producer) partitionAt(n int) int32 { return p.partitions[(p.number+n)%len(p.partitions)] }
 
-func (p *producer) greet() { p.send(p.partitionAt(0), operation{kind: plain}) }
+func (p *producer) ping(n int) { p.send(p.partitionAt(n), operation{kind: plain}) }
 
 // burst sends a random mix to one partition. Its first reminder is cancelled or replaced at once.
 func (p *producer) burst(n int) {
