@@ -131,19 +131,24 @@ func (p *producer) step(commits bool, send func()) error {
 	return err
 }
 
-// transact runs one transaction, and aborts it if a record fails.
+// transact runs one transaction, and aborts it as soon as a record fails. librdkafka may hold
+// back the other reports until then.
 func (p *producer) transact(commits bool, send func()) error {
 	if err := p.call(drivers.Begin); err != nil {
 		return err
 	}
 	first := len(p.operations)
 	send()
-	failed := p.awaitReports(0)
+	var failed error
+	for failed == nil && p.unawaited > 0 {
+		failed = p.awaitReports(p.unawaited - 1)
+	}
 	end, result := drivers.Abort, discarded
 	if commits && failed == nil {
 		end, result = drivers.Commit, stored
 	}
 	err := p.call(end)
+	_ = p.awaitReports(0) // The errors have been reported.
 	if err != nil && end == drivers.Commit {
 		result = uncertain
 	}
@@ -151,6 +156,11 @@ func (p *producer) transact(commits bool, send func()) error {
 	defer p.load.mu.Unlock()
 	for _, o := range p.operations[first:] {
 		o.outcome = result
+	}
+	if p.library.Name() == drivers.Librdkafka {
+		// This producer must be replaced. It would keep its epoch and skip the refused sequence
+		// numbers, and its next record for that partition would wait for the transaction's timeout.
+		return cmp.Or(err, failed)
 	}
 	return err
 }

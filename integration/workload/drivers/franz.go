@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"os"
 	"sync"
 
@@ -96,8 +97,11 @@ func (c *franzClient) Transact(step Step, report Report) {
 			_, _, err = c.client.ProducerID(c.ctx)
 		case Begin:
 			err = c.client.BeginTransaction()
-		case Commit, Abort:
-			err = c.client.EndTransaction(c.ctx, step == Commit)
+		case Commit:
+			err = c.client.EndTransaction(c.ctx, kgo.TryCommit)
+		case Abort:
+			err = errors.Join(c.client.AbortBufferedRecords(c.ctx),
+				c.client.EndTransaction(c.ctx, kgo.TryAbort))
 		}
 		report(-1, err)
 	})

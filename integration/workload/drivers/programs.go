@@ -9,6 +9,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
+// Librdkafka is the name of that library.
+const Librdkafka = "librdkafka"
+
 // StartLibrdkafka installs librdkafka with pip, and runs its driver until the test ends.
 func StartLibrdkafka(t *testing.T) Library {
 	t.Helper()
@@ -21,7 +24,7 @@ func StartLibrdkafka(t *testing.T) Library {
 		"--requirement", filepath.Join(source, "requirements.txt"))
 	cmd := exec.Command("python3", filepath.Join(source, "driver.py"))
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+dir)
-	p := &process{name: "librdkafka", trust: func(caFile string) []string {
+	p := &process{name: Librdkafka, trust: func(caFile string) []string {
 		return []string{"ssl.ca.location=" + caFile}
 	}}
 	p.start(t, cmd)

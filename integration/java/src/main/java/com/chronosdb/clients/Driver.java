@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -23,7 +24,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public final class Driver {
     private static final Duration POLL = Duration.ofMillis(500);
 
-    private record Command(String id, String client, String verb, List<String> args) {
+    private record Command(String id, String client, String verb, List<String> args, AtomicBoolean hasFailed) {
         Map<String, Object> pairsFrom(int first) {
             Map<String, Object> pairs = new HashMap<>();
             for (String field : args.subList(first, args.size())) {
@@ -37,7 +38,12 @@ public final class Driver {
             say("done", id, "" + offset);
         }
 
+        /** If its transaction fails meanwhile, send both throws and calls back. */
         void failed(Exception e) {
+            boolean isRepeated = hasFailed.getAndSet(true);
+            if (isRepeated) {
+                return;
+            }
             String cause = e.getCause() == null ? "" : ": " + e.getCause();
             say("failed", id, (e + cause).replaceAll("\\s", " "));
         }
@@ -50,7 +56,8 @@ public final class Driver {
         var in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
         for (String line = in.readLine(); line != null; line = in.readLine()) {
             List<String> fields = List.of(line.split("\t"));
-            var command = new Command(fields.get(0), fields.get(1), fields.get(2), fields.subList(3, fields.size()));
+            var command = new Command(fields.get(0), fields.get(1), fields.get(2), fields.subList(3, fields.size()),
+                    new AtomicBoolean());
             switch (command.verb()) {
                 case "producer", "consumer" -> clients.put(command.client(), start(command));
                 case "close" -> clients.remove(command.client()).add(command);
