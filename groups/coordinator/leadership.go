@@ -52,6 +52,23 @@ func (r *Runtime[E]) Confirmed(id string, read func()) error {
 	return nil
 }
 
+// RejectConfirmed passes err to reject once this broker has confirmed that it still leads the
+// shard, and otherwise ErrNotCoordinator. It is for an error that follows from the shard's state,
+// and that clients do not retry. It must be called from a transition.
+func (s *Shard[E]) RejectConfirmed(fx *Effects, err error, reject func(error)) {
+	if s.leaderLog == nil {
+		fx.Respond(func() { reject(err) })
+		return
+	}
+	// The goroutine ends with the confirmation or the shard. Each belongs to an unanswered request.
+	s.Go(func() {
+		if unconfirmed := s.leaderLog.Confirm(s.ctx); unconfirmed != nil {
+			err = fmt.Errorf("shard %d: %w", s.partition, ErrNotCoordinator)
+		}
+		reject(err)
+	})
+}
+
 // VisitConfirmed calls visit for every entity of one shard, under the shard's lock. It returns an
 // error if the shard is not loaded, or if another node may have led it meanwhile.
 func (r *Runtime[E]) VisitConfirmed(ctx context.Context, partition int32, visit func(e E)) error {

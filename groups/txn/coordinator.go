@@ -73,7 +73,9 @@ func (c *Coordinator) serve(id string, mayCreate bool, k *call) {
 	if err := c.run.UpdateAs(k.principal, id, func(fx *effects, t *transaction) error {
 		if t == nil {
 			if !mayCreate {
-				return fmt.Errorf("transactional id %q is not known: %w", id, ErrInvalidProducerIDMapping)
+				err := fmt.Errorf("transactional id %q is not known: %w", id, ErrInvalidProducerIDMapping)
+				c.run.ShardFor(id).RejectConfirmed(fx, err, k.reject)
+				return nil
 			}
 			t = &transaction{c: c, shard: c.run.ShardFor(id), id: id, metadata: uninitialized}
 			if err := c.run.Add(fx, t); err != nil {

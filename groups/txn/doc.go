@@ -20,6 +20,10 @@
 // Only the CompleteCommit or CompleteAbort record is not awaited. If a crash loses it, the markers
 // are written again, which has no effect on a partition where the transaction has ended.
 //
+// A rejection writes no record, so in a cluster it waits until a quorum has confirmed the leader. A
+// deposed coordinator would otherwise fail a producer for good, because it has not seen the
+// transaction that its successor has opened.
+//
 // # Memory
 //
 // Transactional IDs share a memory limit with groups. At the limit, a new ID fails with

@@ -120,7 +120,7 @@ func (t *transaction) try(fx *effects, c *call) bool {
 	c.handled = true
 	if err != nil {
 		err = fmt.Errorf("transactional id %q: %w", t.id, err)
-		fx.Respond(func() { c.reject(err) })
+		t.shard.RejectConfirmed(fx, err, c.reject)
 	}
 	return true
 }
