@@ -17,11 +17,18 @@ func TestOutcomesSeparateStoredAndUnknownLines(t *testing.T) {
 		return a
 	}
 	first, lost := add("a", 1, 0), add("a", 2, 1)
-	o.Log(kgo.LogLevelDebug, "retry batches processed")
+	rewind := func(partition int32) {
+		o.Log(kgo.LogLevelDebug, "rewinding produce sequence", "partition", partition, "rewind_from", int32(1))
+	}
+	rewind(1)
 	o.settle(lost, kerr.TopicAuthorizationFailed, 0)
 	o.settle(add("a", 3, 0), nil, 0)
 	o.settle(add("a", 5, 0), nil, 0) // Line 4 is blank.
-	o.settle(add("a", 6, 2), kerr.InvalidRecord, 0)
+	invalid := add("a", 6, 2)
+	rewind(0) // Neither another partition's retry nor the refusal itself makes the line uncertain.
+	o.Log(kgo.LogLevelInfo, "batch in a produce request failed", "partition", int32(2))
+	rewind(2)
+	o.settle(invalid, kerr.InvalidRecord, 0)
 	o.settle(add("a", 7, 2), context.Canceled, 0)
 	o.settle(add("a", 8, 3), kerr.NotLeaderForPartition, 0)
 	add("a", 9, 0) // It has no response.
