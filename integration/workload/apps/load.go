@@ -99,7 +99,7 @@ func (l *Load) CheckProgress(since time.Time) error {
 		stuck = append(stuck, f.stuck(since)...)
 	}
 	if len(stuck) > 0 {
-		return fmt.Errorf("V: no progress since %s: %q", timeOfDay(since), stuck)
+		return violationf("V", "no progress since %s: %q", timeOfDay(since), stuck)
 	}
 	return nil
 }

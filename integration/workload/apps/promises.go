@@ -212,12 +212,17 @@ func (e *evidence) judgeConsumer(records []drivers.Record) error {
 			return int(e.Offset - offset)
 		})
 		if !exists || log[at].value != r.Value {
-			return fmt.Errorf("P: the consumer has read %+v, which the log does not have", r)
+			return violationf("P", "the consumer has read %+v, which the log does not have", r)
 		}
 		if want, hasBegun := next[r.Partition]; hasBegun && at > want {
-			return fmt.Errorf("L: the consumer has skipped %+v", log[want].Read)
+			return violationf("L", "the consumer has skipped %+v", log[want].Read)
 		}
 		next[r.Partition] = max(next[r.Partition], at+1)
 	}
 	return nil
+}
+
+// violationf returns an error that starts with the letter of its oracle.
+func violationf(oracle, format string, args ...any) error {
+	return fmt.Errorf("%s: %s", oracle, fmt.Sprintf(format, args...))
 }
