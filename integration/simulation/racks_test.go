@@ -229,6 +229,10 @@ func (o *scenario) spreadAll() {
 	o.checkExposures()
 	o.carryOut(settingFactor(o, "main", 3))
 	o.comeToRest()
+	for _, topic := range o.exposedByChoice() {
+		o.carryOut(settingFactor(o, topic, 3))
+		o.comeToRest()
+	}
 	o.carryOut(balancing(o))
 	o.comeToRest()
 	o.checkExposures()
@@ -237,6 +241,23 @@ func (o *scenario) spreadAll() {
 			o.fail("after a balance, %+v depends on rack %v", g, racks)
 		}
 	}
+}
+
+// exposedByChoice returns the topics whose chosen replicas depend on one rack. A balance does not move those.
+func (o *scenario) exposedByChoice() (topics []string) {
+	exposed := map[metadata.ReplicaGroupID]bool{}
+	for _, e := range o.up()[0].m.ClusterReport().Exposures {
+		exposed[e.Group] = e.IsAssigned && e.IsAvoidable
+	}
+	for _, t := range o.latestImage().Topics() {
+		for _, p := range t.Partitions {
+			if exposed[p.Group] {
+				topics = append(topics, t.Name)
+				break
+			}
+		}
+	}
+	return topics
 }
 
 // loseARack kills all brokers of a rack. The others must change the metadata, and accept records.
