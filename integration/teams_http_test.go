@@ -180,12 +180,17 @@ func (x teams) testRefusedQueues() {
 	x.expect("small", `POST /v1/queues {"name":"small.q","partitions":1,"dry_run":true}`, 200, "")
 	const declare = `POST /v1/queues {"name":"small.old","partitions":1}`
 	x.expect("small", declare, 200, "")
+	const update = `POST /v1/queues {"name":"small.old","update":true,`
+	x.expect("small", update+`"attempts":3,"replace_jobs":true}`, 200, `"action":"change"`)
+	x.expect("billing", update+`"attempts":4}`, 403, "")
 	x.run("admin", "quota set --user small --mutation-rate 0.001")
 	// Its dead-letter topic uses up the quota, which must not leave half a queue.
 	x.expect("small", `POST /v1/queues {"name":"small.a","partitions":1}`, 200, "")
 	x.expect("small", "GET /v1/topics/small.a", 200, "")
 	x.expect("small", `POST /v1/topics {"topic":"small.b"}`, 429, "controller_mutation_rate")
 	refuse(1, 429, "controller_mutation_rate")
+	x.expect("small", update+`"attempts":4,"partitions":2}`, 429, "controller_mutation_rate")
+	x.expect("small", update+`"attempts":3}`, 200, `"group":{"name":"small.old","action":"none"`)
 	x.expect("small", declare, 200, "")
 }
 

@@ -54,9 +54,48 @@ func TestInterfacesAgreeOnLimits(t *testing.T) {
 				"apply": {state: create.want.state, because: "its keys are the flags of queue create"},
 			}
 		}
-		cases = append(cases, create, change)
+		update := create
+		update.name, update.given, update.command = "update "+l.flag, change.given, ""
+		update.http = strings.TrimSuffix(create.http, "}") + `,"update":true}`
+		cases = append(cases, create, change, update)
 	}
 	compareInterfaces(t, cases)
+}
+
+func TestInterfacesAgreeOnUpdatingAQueue(t *testing.T) {
+	given := []string{"queue create NAME --partitions 2"}
+	update := func(flag, value, setting, want string) interfaceCase {
+		return interfaceCase{
+			name: flag + "=" + value, given: given, want: interfaceOutcome{state: want},
+			http: fmt.Sprintf(`POST /v1/queues {"name":"NAME","update":true,%q:%q}`,
+				strings.ReplaceAll(flag, "-", "_"), value),
+			apply: fmt.Sprintf("queues: [{name: NAME, %s: %s}]", flag, value),
+			state: func(s *interfaceSession, _ interfaceReply) string {
+				var plan map[string]any
+				s.decode(s.must("queue create NAME --dry-run -o json"), &plan)
+				part, name, _ := strings.Cut(setting, " ")
+				return fmt.Sprint(plan[part].(map[string]any)["settings"].(map[string]any)[name])
+			},
+		}
+	}
+	const attempts = "group share.delivery.count.limit"
+	keep := update("backoff-max", "1m", attempts, "4") // A setting that is left out stays.
+	keep.given = []string{"queue create NAME --attempts 4"}
+	keep.differences = map[string]interfaceOutcome{
+		"apply": {state: "4", warnings: []string{"keeps attempts=4"}, because: "only a file has --reset"},
+	}
+	grow := update("partitions", "3", "topic partitions", "3")
+	grow.want.warnings = []string{"new records can overtake older ones"}
+	shrink := update("partitions", "1", "topic partitions", "2")
+	shrink.want.refusal = "has partitions=2, not 1"
+	compareInterfaces(t, []interfaceCase{
+		update("attempts", "20", attempts, "20"),
+		update("backoff", "2s", "group "+metadata.ConfigRetryBackoff, "2000"),
+		update("lock", "5m", "group share.record.lock.duration.ms", "300000"),
+		update("dead-letter-retention", "forever", "dead_letter_topic retention.ms", "-1"),
+		update("replace-jobs", "true", "topic "+metadata.ConfigScheduleReplaceJobs, "true"),
+		keep, grow, shrink,
+	})
 }
 
 func TestInterfacesAgreeOnReplacingJobs(t *testing.T) {

@@ -115,10 +115,6 @@ func (p *plan) addResource(s *resource, dry *queue.Plan, f *file) {
 				part.Name, cmp.Or(key, name), queue.Spell(key, name, part.Settings[name]), remedy)
 		}
 	}
-	if t := &dry.Topic; t.Grows() {
-		p.warnings.add(s.lineOf("partitions"), "with more partitions, keys of %s map to other "+
-			"partitions, so new records can overtake older ones with the same key", t.Name)
-	}
 	for _, w := range dry.Warnings {
 		isInFile := slices.ContainsFunc(f.resources, func(r *resource) bool { return r.name == w.Topic })
 		if w.Config != metadata.ConfigSharePriority || !isInFile { // The file creates such a topic.

@@ -39,10 +39,11 @@ var versions = map[kmsg.Key]int16{
 	kmsg.DescribeACLs: 3, kmsg.CreateACLs: 3, kmsg.DeleteACLs: 3,
 	kmsg.DescribeUserSCRAMCredentials: 0, kmsg.AlterUserSCRAMCredentials: 0,
 	kmsg.ShareGroupDescribe: 1, kmsg.DescribeShareGroupOffsets: 0, kmsg.AlterShareGroupOffsets: 0,
+	kmsg.CreatePartitions: 3,
 }
 
-// createTopicsOnCredit is the last version that the mutation quota charges, but never refuses.
-const createTopicsOnCredit = 5
+// versionsOnCredit has the last versions that the mutation quota charges, but never refuses.
+var versionsOnCredit = map[kmsg.Key]int16{kmsg.CreateTopics: 5, kmsg.CreatePartitions: 2}
 
 // Options configures a Node. Only Authorizer may be nil.
 type Options struct {
@@ -214,8 +215,8 @@ func (c *Client) local() brokerClient { return c.at(c.n.o.Replicas.NodeID()) }
 // Request implements kmsg.Requestor.
 func (b brokerClient) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
 	r.SetVersion(versions[kmsg.Key(r.Key())])
-	if b.c.isAdmitted && r.Key() == kmsg.CreateTopics.Int16() {
-		r.SetVersion(createTopicsOnCredit)
+	if version, ok := versionsOnCredit[kmsg.Key(r.Key())]; ok && b.c.isAdmitted {
+		r.SetVersion(version)
 	}
 	caller, body := b.c.caller, r.AppendTo(nil)
 	if b == b.c.local() {

@@ -1435,12 +1435,13 @@ paths:
       tags: [queues]
       x-permission: >-
         Describe on the group, and the permissions of chronos queue create for the steps that are
-        missing.
-      summary: Create a job queue with retries and a dead-letter topic
+        missing. An update needs AlterConfigs on what it changes, and Alter on the topic to add partitions.
+      summary: Create a job queue with retries and a dead-letter topic, or change its settings
       description: >-
         Creates what is missing of the topic, the dead-letter topic and the share group. The request
-        is safe to repeat, and never replaces a setting or moves an offset. If an existing setting
-        contradicts the request, nothing changes, and the response is 409 with `conflicts`.
+        is safe to repeat, and never moves an offset. If an existing setting contradicts the request,
+        nothing changes, and the response is 409 with `conflicts`. With `update`, the given fields
+        replace the existing settings instead, as in chronos apply, and the other settings stay.
       requestBody:
         required: true
         content:
@@ -4190,6 +4191,7 @@ components:
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished; partitions then defaults to 1 }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
+        update: { type: boolean, description: Let the given fields replace existing settings. Fewer partitions or other replicas still conflict }
         dry_run: { type: boolean, description: Only validate the plan }
     QueuePlan:
       type: object

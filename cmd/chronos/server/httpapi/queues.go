@@ -15,10 +15,17 @@ import (
 )
 
 // newQueue is a request to create a queue. Its fields are the flags of chronos queue create, with
-// underscores, so the two cannot drift apart.
+// underscores, so the two cannot drift apart. With "update", it is an entry of chronos apply.
 type newQueue struct {
 	*queue.Creation
-	flags *pflag.FlagSet
+	flags   *pflag.FlagSet
+	updates bool
+}
+
+func (q *newQueue) register() {
+	q.flags = pflag.NewFlagSet("", pflag.ContinueOnError)
+	q.Creation = queue.New(q.flags)
+	q.flags.BoolVar(&q.updates, "update", false, "")
 }
 
 // onNewQueue reads the body into c.newQueue. It checks the first step of the creation. Kafka's
@@ -29,8 +36,7 @@ func onNewQueue(c *call) error {
 		return err
 	}
 	q := &c.newQueue
-	q.flags = pflag.NewFlagSet("", pflag.ContinueOnError)
-	q.Creation = queue.New(q.flags)
+	q.register()
 	var name string
 	if json.Unmarshal(fields["name"], &name) != nil || name == "" {
 		return invalidf("name is required, and must be a string")
@@ -40,6 +46,9 @@ func onNewQueue(c *call) error {
 		if err := q.set(field, fields[field]); err != nil {
 			return err
 		}
+	}
+	if q.updates {
+		q.DeclareQueue(nil, nil)
 	}
 	if err := q.Check(name); err != nil {
 		return invalidf("%s", q.reword(err.Error()))

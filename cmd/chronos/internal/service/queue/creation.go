@@ -26,7 +26,7 @@ const unknownReplaceJobs = "Unknown topic config name: " + metadata.ConfigSchedu
 
 // Creation is one request for a queue.
 type Creation struct {
-	// Admit, unless it is nil, may refuse a plan that creates topics, before anything has changed.
+	// Admit, unless it is nil, may refuse a plan that adds partitions, before anything has changed.
 	Admit func() error
 
 	o       *options
@@ -133,7 +133,7 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 		return p, err
 	}
 	createsTopics := p.Topic.Action == ActionCreate || p.DeadLetters.Action == ActionCreate
-	if c.Admit != nil && createsTopics && !c.HasBegun() {
+	if c.Admit != nil && (createsTopics || p.Topic.Grows()) && !c.HasBegun() {
 		if err := c.Admit(); err != nil {
 			return nil, service.Errorf("%v", err)
 		}

@@ -7,7 +7,7 @@
 // interrupted therefore leaves a subset of the queue, which the next run completes.
 //
 // chronos apply uses the same steps for the topics and queues of a file (declare.go). The values
-// that a file names replace the existing ones.
+// that a file names replace the existing ones, and so do those of a request with "update".
 //
 // limits.go has one row for each limit, with its config, its flag and its JSON field. Every way of
 // changing a queue gets its warnings from warnings.go.

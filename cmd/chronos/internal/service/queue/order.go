@@ -60,7 +60,7 @@ func (a admin) orderWarnings(ctx context.Context, o *options, p *Plan) (all []Wa
 	for _, d := range p.Topic.Differences {
 		if d.Name == SettingPartitions && !d.IsConflict && o.declared.isGiven {
 			all = append(all, Warning{d.Name, o.name, fmt.Sprintf("topic %s existed before its queue, and "+
-				"keeps partitions=%s, while a new queue has %s; write the number that you want into the file",
+				"keeps partitions=%s, while a new queue has %s; declare the number that you want",
 				o.name, p.Topic.Settings[d.Name], d.Wanted)})
 		}
 	}

@@ -115,6 +115,11 @@ func keyControls() []string {
 func (a admin) planWarnings(ctx context.Context, p *Plan) []Warning {
 	all := a.priorityWarnings(ctx, p.Group.Settings[metadata.ConfigSharePriority])
 	all = slices.DeleteFunc(all, func(w Warning) bool { return w.Topic == p.Topic.Name })
+	if p.Topic.Grows() {
+		all = append(all, Warning{SettingPartitions, p.Topic.Name, "with more partitions, keys of " +
+			p.Topic.Name + " map to other partitions, so new records can overtake older ones with " +
+			"the same key"})
+	}
 	partitions, _ := strconv.Atoi(p.Topic.Settings[SettingPartitions]) // It is a number, or absent.
 	if p.Group.Settings[metadata.ConfigShareUnique] == "true" {
 		return slices.Concat(all, uniqueWarnings(p.Topic.Name, partitions),
