@@ -1,0 +1,43 @@
+"""The errors that the client raises."""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from ._records import Added
+
+
+class ChronosError(Exception):
+    """The base of all errors. `status` and `type` are set if the server has responded."""
+
+    status: int | None = None
+    type: str | None = None
+    # These say which records of a request are stored, and how long to wait before a retry.
+    _receipts: Sequence[dict[str, Any]] = ()
+    _retry_after = 0.0
+
+
+class ConfigError(ChronosError):
+    """The client's URL or TLS settings are wrong."""
+
+
+class AuthError(ChronosError):
+    """The credentials are wrong, or the user lacks a permission."""
+
+
+class InvalidError(ChronosError, ValueError):
+    """The client or the server has refused an argument. The call has had no effect."""
+
+
+class NotFoundError(ChronosError):
+    """The queue does not exist."""
+
+
+class UnavailableError(ChronosError):
+    """No server has completed the call in time. It may or may not have taken effect."""
+
+
+class BatchError(ChronosError):
+    """Some jobs of `add_many` have failed. `results` has the outcome of each job, in order."""
+
+    results: Sequence["Added | ChronosError"] = ()

@@ -1,0 +1,219 @@
+"""Sends requests: one attempt, the meaning of its failure, and the retries."""
+
+import asyncio
+import contextlib
+import io
+import json
+import math
+import os
+import random
+import socket
+import time
+from typing import Any
+from urllib.parse import quote
+
+import aiohttp
+from aiohttp.connector import Connection
+
+from ._errors import (
+    AuthError,
+    ChronosError,
+    ConfigError,
+    InvalidError,
+    NotFoundError,
+    UnavailableError,
+)
+from ._records import Json, encode
+from ._settings import Settings, log
+
+# All times are seconds. A broker that is silent for ATTEMPT_TIMEOUT loses its turn to the next.
+ATTEMPT_TIMEOUT = 10.0
+_CONNECT_TIMEOUT = 3.0
+_PAUSE_MIN, _PAUSE_MAX = 0.05, 2.0
+_STREAMED_FROM = 1 << 20  # bytes; aiohttp warns of a larger body in one piece
+_PROBLEM = "urn:chronosdb:problem:"
+_URL_ADVICE = "check that the URL is that of the server's --http-addr, whose default port is 8080"
+
+
+def queue_path(name: str, route: str) -> str:
+    return f"queues/{quote(name, safe='')}/{route}"
+
+
+class Backoff:
+    """The pauses between the attempts of one operation."""
+
+    def __init__(self) -> None:
+        self._limit = _PAUSE_MIN
+
+    def after(self, error: ChronosError) -> float:
+        pause = error._retry_after + random.uniform(self._limit / 2, self._limit)
+        self._limit = min(2 * self._limit, _PAUSE_MAX)
+        return pause
+
+
+class _Connector(aiohttp.TCPConnector):
+    """Remembers the connection of the latest request, and looks closed to a forked child.
+
+    The child shares the sockets and the selector. If its garbage collector closed a connection,
+    the parent would never get the next response there.
+    """
+
+    def __init__(self, **options: Any) -> None:
+        self._pid = os.getpid()
+        self.latest: Connection | None = None  # until its attempt ends
+        super().__init__(**options)
+
+    @property
+    def closed(self) -> bool:
+        return super().closed or self._pid != os.getpid()
+
+    def __del__(self, *_: Any) -> None:
+        if not self.closed:
+            super().__del__()
+
+    async def connect(self, *args: Any, **kwargs: Any) -> Connection:
+        self.latest = await super().connect(*args, **kwargs)
+        return self.latest
+
+
+class Http:
+    """A pool of connections, which belongs to the event loop that creates it."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self._turn = 0  # the index of the URL in use
+        # The callers bound the connections. A limit here would make renewals wait for other calls.
+        self._connector = _Connector(limit=0, ssl=settings.tls or True)
+        self._session = aiohttp.ClientSession(
+            connector=self._connector,
+            cookie_jar=aiohttp.DummyCookieJar(),
+            timeout=aiohttp.ClientTimeout(sock_connect=_CONNECT_TIMEOUT),
+            headers={
+                "Content-Type": "application/json",
+                # The server counts workers by this header.
+                "User-Agent": f"chronosdb-python ({os.getpid()})",
+            },
+        )
+
+    async def close(self) -> None:
+        await self._session.close()
+
+    def hang_up(self) -> bool:
+        """Closes the sending side of the latest request, and reports whether it was under way.
+
+        The server then ends a poll, and a response that it has already sent still arrives.
+        """
+        connection = self._connector.latest
+        if connection is not None and connection.transport:
+            with contextlib.suppress(OSError):  # The request fails by itself.
+                connection.transport.get_extra_info("socket").shutdown(socket.SHUT_WR)
+        return connection is not None
+
+    async def call(self, path: str, body: Json | None = None, *, forever: bool = False) -> Json:
+        """Repeats a request while the server is unavailable, until the client's timeout."""
+        deadline = time.monotonic() + (math.inf if forever else self.settings.timeout)
+        encoded, backoff = None if body is None else encode(body), Backoff()
+        while True:
+            try:
+                seconds = min(ATTEMPT_TIMEOUT, deadline - time.monotonic())
+                return await self.attempt(path, encoded, seconds)
+            except UnavailableError as error:
+                pause = backoff.after(error)
+                if time.monotonic() + pause >= deadline:
+                    raise
+            await asyncio.sleep(pause)
+
+    async def attempt(self, path: str, body: bytes | None, seconds: float) -> Json:
+        """Sends a request to one server. If that one fails, the next attempt goes to the next."""
+        turn = self._turn
+        url = self.settings.urls[turn]
+        try:
+            try:
+                async with asyncio.timeout(seconds):
+                    return await self._log_in_and_send(url, path, body)
+            except (aiohttp.ClientError, OSError) as error:
+                raise _connection_error(url, error) from None  # Its request has the credentials.
+        except (UnavailableError, ConfigError) as error:
+            self._turn = (turn + 1) % len(self.settings.urls)
+            if isinstance(error, ConfigError) and self.settings.have_worked:
+                raise UnavailableError(*error.args) from None  # A proxy may have lost its server.
+            raise
+        finally:
+            self._connector.latest = None
+
+    async def _log_in_and_send(self, url: str, path: str, body: bytes | None) -> Json:
+        try:
+            return await self._send(url, path, body)
+        except AuthError as error:
+            if error.status != 401 or not self.settings.forget_token():
+                raise
+        return await self._send(url, path, body)
+
+    async def _send(self, url: str, path: str, body: bytes | None) -> Json:
+        authorization = await self.settings.authorization()
+        async with self._session.request(
+            "GET" if body is None else "POST",
+            f"{url}/v1/{path}",
+            data=io.BytesIO(body) if body and len(body) > _STREAMED_FROM else body,
+            headers={"Authorization": authorization} if authorization else None,
+            allow_redirects=False,
+        ) as response:
+            text = await response.read()
+        try:
+            fields = json.loads(text)
+        except ValueError:
+            fields = None
+        if response.status != 200 or not isinstance(fields, dict):
+            error = _response_error(url, response.status, fields, text)
+            with contextlib.suppress(KeyError, ValueError):  # It is absent, or a date.
+                error._retry_after = int(response.headers["Retry-After"])
+            raise error
+        self.settings.have_worked = True
+        for warning in fields.get("warnings", ()):
+            log.warning("%s: %s", path, warning)
+        return fields
+
+
+def _response_error(url: str, status: int, fields: object, text: bytes) -> ChronosError:
+    problem: Json = fields if isinstance(fields, dict) else {}
+    kind = str(problem.get("type"))
+    is_ours = kind.startswith(_PROBLEM)
+    detail = problem["detail"] if is_ours else f"status {status}"
+    error: ChronosError
+    if status >= 500 or status in (408, 429):
+        error = UnavailableError(f"{url} is unavailable: {detail}")
+    elif status == 401:
+        error = AuthError(f"{url} refuses the login: {detail}; check user and password, or token")
+    elif status == 403:
+        error = AuthError(detail)
+    elif kind in (_PROBLEM + "unknown-topic", _PROBLEM + "unknown-group"):
+        error = NotFoundError(f"{detail} (the client's declare() creates a queue)")
+    elif status == 413 or (is_ours and status in (400, 409)):
+        error = InvalidError(detail)
+    elif status == 400 and b"HTTPS" in text:
+        error = ConfigError(f"{url} needs TLS; begin the URL with https://")
+    else:
+        error = ConfigError(f"{url} is not ChronosDB's HTTP API ({detail}); {_URL_ADVICE}")
+    error.status, error.type = status, kind if is_ours else None
+    error._receipts = problem.get("receipts", ())
+    return error
+
+
+def _connection_error(url: str, error: Exception) -> ChronosError:
+    if isinstance(error, aiohttp.ClientConnectorCertificateError):
+        return ConfigError(
+            f"{url} has a certificate that cannot be verified ({error.certificate_error}); "
+            "pass its CA's file as ca, and use a host name that the certificate has"
+        )
+    if isinstance(error, aiohttp.ClientSSLError) and "EOF" not in str(error.os_error):
+        return ConfigError(f"{url} refuses TLS ({error.os_error}); check if it needs http://")
+    if isinstance(error, aiohttp.ClientResponseError | aiohttp.InvalidURL):
+        return ConfigError(f"{url} does not speak HTTP; {_URL_ADVICE}")
+    if isinstance(error, TimeoutError):
+        return UnavailableError(f"{url} has not responded in time; check the server and the URL")
+    if isinstance(error, aiohttp.ClientConnectorError):
+        cause = error.os_error.strerror or type(error.os_error).__name__
+        return UnavailableError(f"cannot reach {url} ({cause}); start the server, or {_URL_ADVICE}")
+    return UnavailableError(
+        f"{url} has closed the connection, as Kafka's port or a stopping server does; {_URL_ADVICE}"
+    )

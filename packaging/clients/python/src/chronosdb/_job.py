@@ -1,0 +1,95 @@
+"""What a handler gets, and what it may raise."""
+
+import json
+import threading
+from datetime import datetime, timedelta
+from functools import cached_property
+from typing import Any, Literal, TypeAlias
+
+from ._records import Duration, Json, decode_field, duration_text, seconds_of, time_of
+
+StopReason: TypeAlias = Literal["lost", "cancelled", "shutdown"]
+
+
+class FinalError(Exception):
+    """Fails the job for good, so that it goes to the dead letters at once."""
+
+
+class RetryError(Exception):
+    """Fails the attempt. The next one waits for `delay`, or for a longer backoff."""
+
+    def __init__(self, reason: str, delay: Duration) -> None:
+        super().__init__(reason)
+        self.delay = duration_text("delay", delay)
+
+
+class Defer(Exception):
+    """Puts the job off for up to 24 hours, and uses no attempt."""
+
+    def __init__(self, delay: Duration) -> None:
+        self.delay = duration_text("delay", delay)
+        super().__init__(self.delay)
+
+
+class JobStopped(BaseException):
+    """Ends a handler whose job must stop. Like `CancelledError`, it passes `except Exception`."""
+
+
+class Job:
+    """One attempt of a job.
+
+    The job must stop if its lock is lost, if it is cancelled, or if a stopping worker's grace
+    period ends. The worker then cancels an `async` handler. It cannot stop a thread, so any other
+    handler that takes long should call `check` or `sleep` between its steps.
+    """
+
+    def __init__(self, fields: Json) -> None:
+        self._fields = fields
+        self._stopped = threading.Event()
+        self.topic: str = fields["topic"]
+        self.partition: int = fields["partition"]
+        self.offset: int = fields["offset"]
+        self.attempt: int = fields["attempt"]
+        """Counts from 1."""
+        self.id: str | None = fields.get("id")
+        self.key: str | bytes | None = decode_field(fields, "key")
+        """Like a header's value, it is bytes only if it is not UTF-8."""
+        self.deadline: datetime | None = time_of(fields.get("deadline_ms"))
+        self.stop_reason: StopReason | None = None
+        """Why the job must stop. Once it is set, the handler's result no longer counts."""
+
+    @cached_property
+    def data(self) -> Any:
+        """The value as JSON. If it is not JSON, the job fails for good."""
+        try:
+            return json.loads(self.raw)
+        except ValueError as error:
+            raise FinalError(f"the job's value is not JSON ({error}); read job.raw") from None
+
+    @cached_property
+    def raw(self) -> bytes:
+        """The value as it is stored."""
+        value = decode_field(self._fields, "value") or b""
+        return value.encode() if isinstance(value, str) else value
+
+    @cached_property
+    def headers(self) -> dict[str, str | bytes | None]:
+        return {h["name"]: decode_field(h, "value") for h in self._fields.get("headers", ())}
+
+    def check(self) -> None:
+        """Raises `JobStopped` if the job must stop."""
+        if self.stop_reason:
+            raise JobStopped(self.stop_reason)
+
+    def sleep(self, seconds: float | timedelta) -> None:
+        """Blocks like `time.sleep`, but raises `JobStopped` as soon as the job must stop."""
+        self._stopped.wait(seconds_of("seconds", seconds))
+        self.check()
+
+    def __repr__(self) -> str:
+        name = self.id or f"{self.partition}/{self.offset}"
+        return f"<job {name} of {self.topic}, attempt {self.attempt}>"
+
+    def _stop(self, reason: StopReason) -> None:
+        self.stop_reason = reason
+        self._stopped.set()

@@ -1,0 +1,243 @@
+"""Converts between an application's values and the JSON of the HTTP API. Nothing here does I/O."""
+
+import base64
+import json
+import secrets
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, Literal, Self, TypeAlias, TypedDict, Unpack
+
+from ._errors import InvalidError, UnavailableError
+
+Json: TypeAlias = dict[str, Any]
+Duration: TypeAlias = timedelta | str
+"""A `timedelta`, or text with a unit, such as "90s" or "14d"."""
+
+_EPOCH = datetime.fromtimestamp(0, UTC)
+_MILLISECOND = timedelta(milliseconds=1)
+
+
+class JobOptions(TypedDict, total=False):
+    """The options of `add`. `None` means the same as leaving an option out."""
+
+    id: str | None
+    """Names the job for `cancel` and `get`. The job replaces a pending one with this ID."""
+    key: str | bytes | None
+    """The unit of a queue's order, fairness and limits for keys."""
+    headers: Mapping[str, str | bytes] | None
+    delay: Duration | None
+    at: datetime | None
+    jitter: Duration | None
+    deadline: datetime | None
+    """No attempt starts after this time."""
+    cron: str | None
+    every: Duration | None
+    tz: str | None
+    count: int | None
+    start: datetime | None
+    until: datetime | None
+    overlap: Literal["allow", "wait", "skip"] | None
+    max_lateness: Duration | None
+    idempotency_key: str | None
+    """Drops a later job with the same key. By default, each call gets a random one."""
+
+
+class QueueSettings(TypedDict, total=False):
+    """The settings of `declare`. All but `priorities` are flags of `chronos queue create`."""
+
+    attempts: int
+    backoff: Duration
+    backoff_factor: float
+    backoff_max: Duration
+    backoff_jitter: float
+    lock: Duration
+    dead_letter_retention: Duration
+    replace_jobs: bool
+    unique: bool
+    ordered: bool
+    fair: bool
+    rate: str
+    no_burst: bool
+    concurrency: int
+    key_rate: str
+    key_concurrency: int
+    partitions: int
+    replicas: int
+    priorities: Sequence[str] | Mapping[str, int]
+    """The queues of this queue's group, the most urgent first, or a weight for each."""
+
+
+# Each option that goes into a record's "schedule", with its field there.
+_SCHEDULE_FIELDS = {
+    name: {"delay": "in", "at": "due", "deadline": "expire"}.get(name, name)
+    for name in JobOptions.__annotations__
+    if name not in ("key", "headers", "idempotency_key")
+}
+_DURATIONS = {
+    *("delay", "jitter", "every", "max_lateness"),
+    *("backoff", "backoff_max", "lock", "dead_letter_retention"),
+}
+
+
+class NewJob:
+    """One job of `add_many`, with the arguments of `add`."""
+
+    def __init__(self, data: object, **options: Unpack[JobOptions]) -> None:
+        self.data, self.options = data, options
+
+
+@dataclass(frozen=True, slots=True)
+class Added:
+    """A job that the server has stored."""
+
+    due: datetime | None
+    """The first due time of a scheduled job."""
+    duplicate: bool
+    """The server already had the idempotency key, from an earlier call or from a retry."""
+
+    @classmethod
+    def _of(cls, receipt: Json) -> Self:
+        return cls(time_of(receipt.get("due_ms")), receipt["duplicate"])
+
+
+@dataclass(frozen=True, slots=True)
+class JobStatus:
+    """What has become of the job with an ID."""
+
+    state: str
+    """For example "scheduled", "ready", "running", "retrying", "completed" or "dead"."""
+    summary: str
+    """A sentence for people."""
+    due: datetime | None
+    """The next due time, while the job is scheduled."""
+    failure: str | None
+    """The reason of the latest failed attempt."""
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """An encoded record, with the two names that decide its order among others."""
+
+    body: bytes
+    id: str | None
+    key: bytes | None
+
+
+def job_record(job: NewJob) -> Record:
+    if not isinstance(job, NewJob):
+        raise InvalidError(f"add_many has got a {type(job).__name__}; give NewJob(data, ...)")
+    given: Json = {name: value for name, value in job.options.items() if value is not None}
+    key = given.pop("key", None)
+    record: Json = {"idempotency_key": given.pop("idempotency_key", secrets.token_urlsafe(16))}
+    if isinstance(job.data, bytes | bytearray | memoryview):
+        record |= _field("value", bytes(job.data))
+    else:  # The server would store a string without its quotes, so it gets the JSON as text.
+        record["value"] = encode(job.data).decode()
+    if key is not None:
+        record |= _field("key", key)
+    if headers := given.pop("headers", None):
+        record["headers"] = [
+            {"name": name, **_field("value", value, f"the header {name}")}
+            for name, value in headers.items()
+        ]
+    if unknown := given.keys() - _SCHEDULE_FIELDS.keys():
+        known = ", ".join(JobOptions.__annotations__)
+        raise InvalidError(f"unknown option {min(unknown)}; the options are {known}")
+    if given:
+        if not given.keys() & {"delay", "at", "cron", "every"}:
+            given["delay"] = "0s"  # The server accepts an ID or a deadline only with a due time.
+        record["schedule"] = {_SCHEDULE_FIELDS[n]: _convert(n, v) for n, v in given.items()}
+    id = require_text("id", given["id"]) if "id" in given else None
+    return Record(encode(record), id, key.encode() if isinstance(key, str) else key)
+
+
+def cancel_record(id: str) -> Record:
+    record = {"idempotency_key": secrets.token_urlsafe(16), "schedule": {"cancel": id}}
+    return Record(encode(record), require_text("id", id), None)
+
+
+def queue_fields(settings: QueueSettings) -> Json:
+    return {n: _convert(n, v) for n, v in settings.items() if n != "priorities" and v is not None}
+
+
+def priority_list(priorities: Sequence[str] | Mapping[str, int]) -> list[Json]:
+    if isinstance(priorities, str):
+        raise InvalidError('priorities must be a list of queues, such as ["urgent", "bulk"]')
+    if isinstance(priorities, Mapping):
+        return [{"topic": name, "weight": weight} for name, weight in priorities.items()]
+    return [{"topic": name} for name in priorities]
+
+
+def status_of(history: Json) -> JobStatus | None:
+    if history["incomplete"]:
+        raise UnavailableError(f"a part of the history is unavailable: {history['summary']}")
+    if not history["topics"]:
+        return None
+    topic = history["topics"][0]
+    failures = [f for queue in topic["queues"] for job in queue["jobs"] for f in job["failures"]]
+    last: Json = max(failures, key=lambda failure: failure["at_ms"], default={})
+    due = min((record["due_ms"] for record in topic["pending"]), default=None)
+    reason = last.get("reason", last.get("description"))
+    return JobStatus(topic["fate"], topic["summary"], time_of(due), reason)
+
+
+def encode(value: object) -> bytes:
+    try:
+        text = json.dumps(value, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
+        return text.encode()
+    except (TypeError, ValueError) as error:
+        raise InvalidError(f"a value is not JSON: {error}; convert it, or pass bytes") from None
+
+
+def decode_field(fields: Json, name: str) -> str | bytes | None:
+    """Returns a field of a response, which is bytes only if it is not UTF-8."""
+    encoded = fields.get(name + "_base64")
+    return fields.get(name) if encoded is None else base64.b64decode(encoded)
+
+
+def duration_text(name: str, value: object) -> str:
+    if isinstance(value, timedelta):
+        return f"{-(-value // _MILLISECOND)}ms"  # Rounded up, so that no job is early.
+    # The server reads a bare number as milliseconds, while Python's libraries mean seconds.
+    if isinstance(value, str) and (value == "0" or not value.replace(".", "").isdigit()):
+        return value
+    raise InvalidError(f'{name} is {value!r}; give a timedelta, or text with a unit, such as "90s"')
+
+
+def seconds_of(name: str, value: float | timedelta) -> float:
+    seconds = value.total_seconds() if isinstance(value, timedelta) else value
+    if not isinstance(seconds, int | float) or not seconds >= 0:
+        raise InvalidError(f"{name} is {value!r}; give a timedelta or seconds, from 0")
+    return seconds
+
+
+def time_of(unix_ms: int | None) -> datetime | None:
+    if unix_ms is None:
+        return None
+    try:
+        return _EPOCH + unix_ms * _MILLISECOND
+    except OverflowError:  # Another producer may have set a time beyond the year 9999.
+        return datetime.max.replace(tzinfo=UTC)
+
+
+def _convert(name: str, value: object) -> object:
+    if name in _DURATIONS:
+        return duration_text(name, value)
+    if not isinstance(value, datetime):
+        return value
+    if value.utcoffset() is None:
+        raise InvalidError(f"{name} has no time zone; use one, as in datetime.now(UTC)")
+    return value.astimezone(UTC).isoformat()
+
+
+def _field(name: str, value: object, label: str | None = None) -> Json:
+    if isinstance(value, bytes):
+        return {name + "_base64": base64.b64encode(value).decode()}
+    return {name: require_text(label or name, value)}
+
+
+def require_text(name: str, value: object) -> str:
+    if isinstance(value, str):
+        return value
+    raise InvalidError(f"{name} has the type {type(value).__name__}; give a string")

@@ -1,0 +1,106 @@
+"""A client's arguments: its servers, its credentials and its TLS context."""
+
+import asyncio
+import base64
+import inspect
+import logging
+import math
+import os
+import re
+import ssl
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import timedelta
+from typing import TypedDict
+from urllib.parse import urlsplit
+
+from ._errors import ConfigError, UnavailableError
+from ._records import seconds_of
+
+DEFAULT_URL = "http://127.0.0.1:8080"
+_TIMEOUT = 30.0
+_TOKEN_KEPT = 60.0  # seconds for which a callback's token is used
+
+log = logging.getLogger("chronosdb")
+
+
+class ClientOptions(TypedDict, total=False):
+    user: str | None
+    password: str | None
+    token: str | Callable[[], str | Awaitable[str]] | None
+    """A bearer token, or a function that is called for one each minute, and after a refusal."""
+    ca: str | os.PathLike[str] | ssl.SSLContext | None
+    """The file of a private CA, or a whole TLS context, which may have a client certificate."""
+    timeout: float | timedelta
+    """How long a call is retried. The default is 30 seconds."""
+
+
+class Settings:
+    def __init__(self, url: str | Sequence[str], options: ClientOptions) -> None:
+        if unknown := options.keys() - ClientOptions.__annotations__.keys():
+            known = ", ".join(ClientOptions.__annotations__)
+            raise ConfigError(f"unknown option {min(unknown)}; the options are {known}")
+        urls = url.split(",") if isinstance(url, str) else url or ()
+        self.urls = [_check_url(one) for one in urls]
+        self.timeout = seconds_of("timeout", options.get("timeout", _TIMEOUT))
+        if not self.urls or not self.timeout:
+            raise ConfigError("a client needs at least one URL, and a timeout above 0")
+        self.have_worked = False  # A request has succeeded, so the URLs are probably right.
+        self.tls = _tls_context(options.get("ca"))
+        user, password, token = options.get("user"), options.get("password"), options.get("token")
+        if (user is None) != (password is None) or (user is not None and token is not None):
+            raise ConfigError("give either both user and password, or a token")
+        self._fetch_token = token if callable(token) else None
+        self._fetched_at = -math.inf
+        self._authorization = _bearer(token) if isinstance(token, str) else None
+        if user is not None:
+            self._authorization = (
+                "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
+            )
+
+    async def authorization(self) -> str | None:
+        """Returns the value of the header Authorization."""
+        if self._fetch_token and time.monotonic() - self._fetched_at > _TOKEN_KEPT:
+            try:
+                token = await asyncio.to_thread(self._fetch_token)
+                text = await token if inspect.isawaitable(token) else token
+            except Exception as error:  # Its text may quote the identity provider's secrets.
+                name = type(error).__name__
+                raise UnavailableError(f"the token callback has raised {name}") from None
+            self._authorization, self._fetched_at = _bearer(text), time.monotonic()
+        return self._authorization
+
+    def forget_token(self) -> bool:
+        """Reports whether the next request may have another token."""
+        self._fetched_at = -math.inf
+        return self._fetch_token is not None
+
+
+def _check_url(url: str) -> str:
+    url = url.strip().rstrip("/")
+    if "@" in url:
+        raise ConfigError("a URL must not have credentials; pass them as user and password")
+    try:
+        parts = urlsplit(url)
+        is_valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+    except ValueError:
+        is_valid = False
+    if not is_valid or "?" in url or "#" in url:
+        shown = url.partition("?")[0]
+        raise ConfigError(f"{shown!r} is not the URL of a server; write it like {DEFAULT_URL}")
+    return url
+
+
+def _tls_context(ca: str | os.PathLike[str] | ssl.SSLContext | None) -> ssl.SSLContext | None:
+    if ca is None or isinstance(ca, ssl.SSLContext):
+        return ca
+    try:
+        return ssl.create_default_context(cafile=ca)
+    except OSError as error:
+        raise ConfigError(f"ca must name a file with PEM certificates: {error}") from None
+
+
+def _bearer(token: object) -> str:
+    if not isinstance(token, str) or not re.fullmatch(r"[!-~]+", token.strip()):
+        raise ConfigError("the token must be a string of printable ASCII without spaces")
+    return "Bearer " + token.strip()

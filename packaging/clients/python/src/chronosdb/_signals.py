@@ -1,0 +1,50 @@
+"""Passes SIGTERM and SIGINT to the workers for which the main thread waits in `work`."""
+
+import contextlib
+import os
+import signal
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+from ._errors import InvalidError
+from ._worker import AsyncWorker
+
+_workers: set[AsyncWorker] = set()
+_previous: dict[int, Any] = {}  # the application's handlers
+
+
+def require_main_thread() -> None:
+    if threading.current_thread() is not threading.main_thread():
+        raise InvalidError("work() waits for signals, which only the main thread gets; use start()")
+
+
+@contextlib.contextmanager
+def stopping_at_signals(worker: AsyncWorker) -> Iterator[None]:
+    if not _workers:
+        for number in signal.SIGTERM, signal.SIGINT:
+            _previous[number] = signal.signal(number, _interrupt)
+    _workers.add(worker)
+    try:
+        yield
+    finally:
+        _workers.discard(worker)
+        if not _workers:
+            _restore()
+
+
+def _interrupt(*_: object) -> None:
+    # This runs between any two statements, so it raises nothing and changes no state itself.
+    for worker in _workers:
+        worker._loop.call_soon_threadsafe(worker._interrupt)
+
+
+def _restore() -> None:
+    for number, handler in _previous.items():
+        signal.signal(number, signal.SIG_DFL if handler is None else handler)
+    _previous.clear()
+    _workers.clear()
+
+
+if hasattr(os, "register_at_fork"):  # A handler's child process must still end at SIGTERM.
+    os.register_at_fork(after_in_child=_restore)

@@ -1,0 +1,91 @@
+"""A server for an application's tests. With pytest, the fixture `chronos` provides one."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from datetime import datetime
+from typing import Self
+
+from ._errors import ConfigError
+from ._records import Duration, Json, duration_text, encode
+from ._sync import Client, _background
+
+_STOP_TIMEOUT = 10  # seconds
+_ADVANCE_TIMEOUT = 600.0
+
+
+class Server:
+    """Runs `chronos serve --dev` on free ports. `flags` are further flags of that command."""
+
+    def __init__(self, *flags: str) -> None:
+        program = shutil.which("chronos")
+        if program is None:
+            raise ConfigError(
+                "the test server needs the program chronos on the PATH; install ChronosDB's "
+                "package, or run CGO_ENABLED=0 go install ./cmd/chronos in a clone"
+            )
+        addresses = ["--kafka-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"]
+        with tempfile.TemporaryFile("w+") as errors:
+            self._process = subprocess.Popen(
+                [program, "serve", "--dev", *addresses, *flags],
+                # These variables are the settings of the developer's own server.
+                env={k: v for k, v in os.environ.items() if not k.startswith("CHRONOS_")},
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                text=True,
+            )
+            try:
+                addresses_found = self._read_banner()
+                if addresses_found is None:
+                    errors.seek(0)
+                    raise ConfigError(f"the test server has not started: {errors.read().strip()}")
+            except BaseException:
+                self._stop()
+                raise
+        self.bootstrap, self.url = addresses_found
+        """The address for Kafka clients, and the URL for `Client` and `AsyncClient`."""
+        self.client = Client(self.url)
+
+    def advance(self, by: Duration) -> None:
+        """Moves the server's clock forward, and returns when the jobs that are due are ready."""
+        self._request("clock/advance", {"by": duration_text("by", by)})
+
+    def now(self) -> datetime:
+        """Returns the server's time, from which a test should compute `at` and `deadline`."""
+        return datetime.fromisoformat(self._request("clock", None)["now"])
+
+    def close(self) -> None:
+        self.client.close()
+        self._stop()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _request(self, path: str, body: Json | None) -> Json:
+        async def send() -> Json:  # only once, because a repeated advance would count twice
+            http = self.client._async._connections().http
+            return await http.attempt(path, encode(body) if body else None, _ADVANCE_TIMEOUT)
+
+        return _background.run(send())
+
+    def _read_banner(self) -> tuple[str, str] | None:
+        banner = ""
+        for line in self._process.stdout or ():
+            banner += line
+            if found := re.search(r"Kafka clients: (\S+).*console: (\S+)/\n", banner, re.DOTALL):
+                return found[1], found[2]
+        return None
+
+    def _stop(self) -> None:
+        self._process.terminate()
+        try:
+            self._process.communicate(timeout=_STOP_TIMEOUT)
+        except subprocess.TimeoutExpired:
+            self._process.kill()
+            self._process.communicate()

@@ -1,0 +1,33 @@
+"""The tests run against the `chronos` on the PATH. Most share one server, with a queue for each."""
+
+import itertools
+from collections.abc import Iterator
+
+import pytest
+from support import Proxy
+
+from chronosdb import Queue
+from chronosdb.testing import Server
+
+_numbers = itertools.count()
+
+
+@pytest.fixture(scope="session")
+def server() -> Iterator[Server]:
+    with Server("--group-share-min-record-lock-duration", "1s") as running:
+        yield running
+
+
+@pytest.fixture
+def queue(server: Server) -> Queue:
+    """A queue whose failed jobs stay in the state "retrying"."""
+    queue = server.client.queue(f"queue-{next(_numbers)}")
+    queue.declare(partitions=1, backoff="1h")
+    return queue
+
+
+@pytest.fixture
+def proxy(server: Server) -> Iterator[Proxy]:
+    with Proxy(server.url) as running:
+        yield running
+        running.shutdown()

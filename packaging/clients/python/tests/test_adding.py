@@ -1,0 +1,205 @@
+import asyncio
+import json
+import subprocess
+import sys
+import time
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import pytest
+from support import WAIT, Forward, Proxy, Response, drained, reserved_port, status
+
+from chronosdb import (
+    Added,
+    AsyncClient,
+    BatchError,
+    Client,
+    InvalidError,
+    NewJob,
+    Queue,
+    UnavailableError,
+)
+from chronosdb.testing import Server
+
+
+def test_a_reminder_is_postponed_and_cancelled(chronos: Server) -> None:
+    mails = chronos.client.queue("mails")
+    mails.declare(replace_jobs=True)
+    for name in "ann", "bob", "eve":
+        mails.add(name, id=name, delay=timedelta(days=14))
+    later = chronos.now() + timedelta(days=15)
+    assert mails.add("bob", id="bob", at=later).due == later
+    mails.cancel("eve")
+    assert (status(mails, "bob").state, status(mails, "bob").due) == ("scheduled", later)
+    assert status(mails, "eve").state == "cancelled"
+    assert mails.get("nobody") is None
+    for days, due in (13, []), (1, ["ann"]), (1, ["bob"]), (30, []):
+        chronos.advance(timedelta(days=days))
+        assert [job.data for job in drained(mails)] == due
+
+
+def test_a_cron_is_declared_at_each_start(chronos: Server) -> None:
+    mails = chronos.client.queue("mails")
+    mails.declare(replace_jobs=True)
+    mails.add("digest", id="digest", cron="0 9 * * *", tz="UTC")
+    chronos.advance("2d")
+    mails.add("digest", id="digest", cron="0 9 * * *", tz="UTC")
+    chronos.advance("1d")
+    assert len(drained(mails)) == 3
+
+
+def test_declare_applies_what_has_changed(queue: Queue) -> None:
+    queue.declare(attempts=2, backoff="0")
+    queue.declare(attempts=3)
+    queue.add(1)
+    assert queue.drain(lambda job: 1 / 0) == 3
+
+
+def test_priorities(server: Server) -> None:
+    urgent, bulk = (server.client.queue(name, group="sender") for name in ("urgent", "bulk"))
+    urgent.declare(partitions=1)
+    bulk.declare(partitions=1, priorities=["urgent", "bulk"])
+    bulk.add(1)
+    urgent.add(2)
+    assert [job.topic for job in drained(bulk)] == ["urgent", "bulk"]
+
+
+@pytest.mark.parametrize("data", [{"to": ["é"]}, "text", "7", 7, None, False])
+def test_data_arrives_as_it_was_given(queue: Queue, data: object) -> None:
+    queue.add(data)
+    assert [job.data for job in drained(queue)] == [data]
+
+
+def test_bytes_keys_headers_and_deadlines(queue: Queue, server: Server) -> None:
+    deadline = server.now() + timedelta(hours=1)
+    queue.add(b"\xff", id="a", key="ann", headers={"t": "x", "b": b"\xfe"}, deadline=deadline)
+    (job,) = drained(queue)
+    assert (job.raw, job.id, job.key, job.deadline) == (b"\xff", "a", "ann", deadline)
+    assert (job.headers["t"], job.headers["b"], job.attempt) == ("x", b"\xfe", 1)
+
+
+@pytest.mark.parametrize(
+    ("data", "options", "advice"),
+    [
+        (1, {"at": datetime(2040, 1, 1)}, "no time zone"),  # noqa: DTZ001
+        (1, {"delay": 5}, "give a timedelta"),
+        (1, {"delay": "5"}, "give a timedelta"),
+        (1, {"dealy": "5s"}, "unknown option dealy"),
+        (1, {"id": 7}, "give a string"),
+        (1, {"id": ""}, "schedule.id"),
+        (1, {"cron": "61 * * * *"}, "^schedule.cron"),
+        (float("nan"), {}, "not JSON"),
+        (datetime.now(UTC), {}, "not JSON"),
+        (bytes(2 << 20), {}, "max.message.bytes"),
+    ],
+    ids=range(10),
+)
+def test_bad_input_is_refused(queue: Queue, data: object, options: Any, advice: str) -> None:
+    with pytest.raises(InvalidError, match=advice):
+        queue.add(data, **options)
+    assert drained(queue) == []
+
+
+def test_a_warning_reaches_the_log(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
+    queue.add(1, id="bill", cron="0 10 * * ? *", start=datetime.now(UTC) + timedelta(days=1))
+    assert "EventBridge" in caplog.text
+
+
+def test_concurrent_calls_share_a_request_and_fail_alone(queue: Queue, proxy: Proxy) -> None:
+    async def add(invalid: set[int]) -> list[Added | BaseException]:
+        async with AsyncClient(proxy.url) as client:
+            shared = client.queue(queue.name)
+            calls = (shared.add(n, cron="no" if n in invalid else None) for n in range(64))
+            return await asyncio.gather(*calls, return_exceptions=True)
+
+    asyncio.run(add(set()))
+    assert len(proxy.requests) == 1
+    results = asyncio.run(add({5, 40}))
+    assert {n for n, result in enumerate(results) if not isinstance(result, Added)} == {5, 40}
+    assert [job.data for job in drained(queue)] == [*range(64), *sorted({*range(64)} - {5, 40})]
+
+
+def test_calls_with_one_id_or_key_keep_their_order(queue: Queue, proxy: Proxy) -> None:
+    proxy.intercept = lambda _, forward: forward() if len(proxy.requests) % 2 == 0 else (503, b"")
+
+    async def send() -> None:
+        async with AsyncClient(proxy.url) as client:
+            shared = client.queue(queue.name)
+            await asyncio.gather(
+                shared.add("cancelled", id="a", delay="1h"),
+                shared.cancel("a"),
+                shared.add("first", id="a", key="k"),
+                shared.add("second", key="k"),
+            )
+
+    asyncio.run(send())
+    assert [job.data for job in drained(queue)] == ["first", "second"]
+    assert status(queue, "a").due is None
+
+
+def test_a_retry_takes_effect_once(queue: Queue, proxy: Proxy) -> None:
+    def lose_first_response(_: str, forward: Forward) -> Response | None:
+        response = forward()
+        if len(proxy.requests) == 2:
+            queue.add("after the cancellation", id="a", delay="1h")
+        return response if len(proxy.requests) % 2 else None
+
+    flaky = Client(proxy.url).queue(queue.name)
+    proxy.requests.append(("", None))
+    proxy.intercept = lose_first_response
+    flaky.cancel("a")
+    flaky.add("once")
+    assert len(proxy.bodies("records")) == 4
+    assert [job.data for job in drained(queue)] == ["once"]
+    assert status(queue, "a").state == "scheduled"
+
+
+def test_only_the_failed_part_of_a_request_is_retried(queue: Queue, proxy: Proxy) -> None:
+    receipts = [{"duplicate": False}, {"duplicate": False, "error": "no leader"}]
+    problem = {"type": "urn:chronosdb:problem:unavailable", "detail": "", "receipts": receipts}
+    responses = [(503, json.dumps(problem).encode())]
+    proxy.intercept = lambda _, forward: responses.pop() if responses else forward()
+    Client(proxy.url).queue(queue.name).add_many([NewJob(0), NewJob(1)])
+    assert [job.data for job in drained(queue)] == [1]
+
+
+def test_a_retry_waits_as_asked_and_tries_the_next_url(queue: Queue, proxy: Proxy) -> None:
+    proxy.intercept = lambda *_: (429, b"")
+    with reserved_port() as down:
+        urls = [f"http://127.0.0.1:{down.getsockname()[1]}", proxy.url, proxy.target]
+        began = time.monotonic()
+        Client(urls).queue(queue.name).add(1)
+    assert time.monotonic() - began >= 1
+    assert len(proxy.requests) == len(drained(queue)) == 1
+
+
+def test_a_batch_says_which_jobs_are_stored(queue: Queue) -> None:
+    with pytest.raises(BatchError, match=r"1 of 1200 jobs .* index 1100") as raised:
+        queue.add_many(NewJob(n, delay="soon" if n == 1100 else "1h") for n in range(1200))
+    stored = [isinstance(result, Added) for result in raised.value.results]
+    assert stored == [n != 1100 for n in range(1200)]
+
+
+def test_a_batch_gives_up_as_a_whole(proxy: Proxy) -> None:
+    proxy.intercept = lambda *_: (429, b"")
+    with pytest.raises(BatchError) as raised:
+        Client(proxy.url, timeout=1).queue("q").add_many(map(NewJob, range(2500)))
+    assert [type(result) for result in raised.value.results] == [UnavailableError] * 2500
+    assert len(proxy.requests) == 1
+
+
+def test_a_client_survives_a_fork_and_needs_no_close(queue: Queue, server: Server) -> None:
+    program = f"""
+import os, sys, chronosdb
+queue = chronosdb.Client({server.url!r}, timeout=5).queue({queue.name!r})
+queue.add("before")
+if os.fork() == 0:
+    queue.add("child")
+    sys.exit()
+os.wait()
+queue.add("after")
+"""
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=WAIT)
+    assert (ended.returncode, ended.stderr) == (0, "")
+    assert [job.data for job in drained(queue)] == ["before", "child", "after"]

@@ -1,0 +1,149 @@
+import contextlib
+import os
+import subprocess
+import traceback
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from support import Proxy, drained, reserved_port, until
+
+from chronosdb import (
+    AuthError,
+    ChronosError,
+    Client,
+    ConfigError,
+    NotFoundError,
+    Queue,
+    UnavailableError,
+)
+from chronosdb.testing import Server
+
+SECRET = "correct-horse-battery"
+
+
+@contextlib.contextmanager
+def refused(kind: type[ChronosError], advice: str) -> Iterator[None]:
+    with pytest.raises(kind, match=advice) as raised:
+        yield
+    assert SECRET not in "".join(traceback.format_exception(raised.value)) + repr(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("url", "options", "advice"),
+    [
+        ("localhost:8080", {}, "write it like http://"),
+        ("http://localhost:port", {}, "write it like http://"),
+        (f"http://localhost?token={SECRET}", {}, "write it like http://"),
+        (f"http://ann:{SECRET}@localhost", {}, "pass them as user and password"),
+        ([], {}, "at least one URL"),
+        ("http://localhost", {"password": SECRET}, "both user and password"),
+        ("http://localhost", {"token": f"{SECRET}\nmore"}, "printable"),
+        ("http://localhost", {"ca": "missing.crt"}, "PEM"),
+        ("http://localhost", {"pasword": SECRET}, "unknown option pasword"),
+    ],
+)
+def test_wrong_settings(url: str, options: Any, advice: str) -> None:
+    with refused(ConfigError, advice):
+        Client(url, **options)
+
+
+def test_wrong_addresses(server: Server) -> None:
+    with reserved_port() as down:
+        cases: list[tuple[str, type[ChronosError], str]] = [
+            (f"http://127.0.0.1:{down.getsockname()[1]}", UnavailableError, "start the server"),
+            (f"http://{server.bootstrap}", UnavailableError, "Kafka's port.*--http-addr"),
+            (server.url + "/v1", ConfigError, "--http-addr"),
+            (server.url.replace("http", "https"), ConfigError, "http://"),
+        ]
+        for url, kind, advice in cases:
+            with refused(kind, advice):
+                Client(url, token=SECRET, timeout=0.5).queue("mails").add(1)
+
+
+def test_a_missing_queue(server: Server, caplog: pytest.LogCaptureFixture) -> None:
+    queue = server.client.queue("late")
+    with refused(NotFoundError, "declare"):
+        queue.add(1)
+    with refused(NotFoundError, "declare"):
+        queue.drain(print)
+    jobs: list[object] = []
+    with queue.start(jobs.append):
+        until(lambda: caplog.messages)
+        queue.declare()
+        queue.add(1)
+        until(lambda: jobs)
+    (warning,) = caplog.messages
+    assert "declare" in warning
+
+
+def test_a_callback_renews_the_token(queue: Queue, proxy: Proxy) -> None:
+    def fetch() -> str:
+        if token := tokens.pop(0):
+            return token
+        raise OSError(SECRET)
+
+    tokens = ["", "expired", "fresh"]
+    proxy.intercept = lambda _, forward: forward() if not tokens else (401, b"")
+    secured = Client(proxy.url, token=fetch).queue(queue.name)
+    secured.add(1)
+    secured.add(2)
+    assert proxy.logins == ["Bearer expired", "Bearer fresh", "Bearer fresh"]
+    tokens = [""] * 100
+    with refused(UnavailableError, "callback has raised OSError"):
+        Client(proxy.url, token=fetch, timeout=0.3).queue(queue.name).add(3)
+
+
+def test_the_test_server_says_what_is_wrong(monkeypatch: pytest.MonkeyPatch) -> None:
+    with refused(ConfigError, "unknown flag.*no-such-flag"):
+        Server("--no-such-flag")
+    monkeypatch.setenv("PATH", "")
+    with refused(ConfigError, "go install"):
+        Server()
+
+
+def test_a_restricted_team_over_tls(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    environment = {"PATH": os.environ["PATH"], "XDG_CONFIG_HOME": str(tmp_path)}
+
+    def chronos(line: str) -> None:
+        subprocess.run(["chronos", *line.split()], cwd=tmp_path, env=environment, check=True)
+
+    with reserved_port() as a, reserved_port() as b, reserved_port() as c:
+        kafka, mtls, http = (one.getsockname()[1] for one in (a, b, c))
+    ports = f"--kafka-port {kafka} --mtls-port {mtls} --http-port {http}"
+    chronos(f"secure sec --host 127.0.0.1 {ports} --data-dir data")
+    serve = ["chronos", "serve", "--config", "sec/127.0.0.1/chronosdb.yaml"]
+    with contextlib.ExitStack() as stack:
+        process = stack.enter_context(subprocess.Popen(serve, cwd=tmp_path, env=environment))
+        stack.callback(process.kill)
+        (tmp_path / "password").write_text(SECRET)
+        chronos("cluster wait")
+        chronos("user create billing --password-file password")
+        chronos("acl create billing all topic:billing.* topic:dlq.billing.* group:billing.*")
+        url, ca = f"https://127.0.0.1:{http}", tmp_path / "sec/ca.crt"
+
+        client = Client(url, user="billing", password=SECRET, ca=ca)
+        mails = client.queue("billing.mails")
+        mails.declare(partitions=1)
+        mails.declare(attempts=3, replace_jobs=True)
+        mails.add(1, id="a", delay="1h")
+        mails.cancel("a")
+        mails.add(2)
+        assert mails.get("a")
+        assert [job.data for job in drained(mails)] == [2]
+        jobs: list[object] = []
+        with mails.start(jobs.append, concurrency=2):
+            mails.add(3)
+            until(lambda: jobs)
+        assert caplog.messages == []
+
+        with refused(AuthError, "needs"):
+            client.queue("shipping").declare()
+        wrong = Client(url, user="billing", password=SECRET + "!", ca=ca).queue("billing.mails")
+        with refused(AuthError, "check user and password"):
+            wrong.work(print)
+        with refused(ConfigError, "as ca"):
+            Client(url, user="billing", password=SECRET).queue("billing.mails").add(1)
+        with refused(ConfigError, "https://"):
+            Client(url.replace("https", "http")).queue("billing.mails").add(1)

@@ -1,0 +1,272 @@
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Callable
+
+import pytest
+from support import WAIT, Forward, Proxy, Response, drained, status, until
+
+from chronosdb import AsyncClient, Client, Defer, FinalError, Job, NewJob, Queue, RetryError
+from chronosdb.testing import Server
+
+
+class Blocker:
+    """A handler that returns normally as soon as its job must stop, or the test releases it."""
+
+    def __init__(self) -> None:
+        self.jobs: list[Job] = []
+        self.is_released = False
+
+    def __call__(self, job: Job) -> None:
+        self.jobs.append(job)
+        until(lambda: job.stop_reason or self.is_released)
+
+    def first(self) -> Job:
+        until(lambda: self.jobs)
+        return self.jobs[0]
+
+
+def raising(error: BaseException) -> Callable[[Job], None]:
+    def send_mail(_: Job) -> None:
+        raise error
+
+    return send_mail
+
+
+@pytest.mark.parametrize(
+    ("error", "state", "failure"),
+    [
+        (ValueError("full"), "retrying", ["ValueError: full\nTraceback", "in send_mail"]),
+        (ValueError("a" + "é" * 5000 + "\ud800z"), "retrying", ["ValueError: aé", "\\ud800z"]),
+        (FinalError("no such user"), "dead", ["no such user"]),
+        (RetryError("busy", "2h"), "retrying", ["busy"]),
+        (Defer("1h"), "retrying", []),
+        (Defer("25h"), "retrying", ["the limit is 24h"]),
+    ],
+)
+def test_an_exception_decides(
+    queue: Queue, error: Exception, state: str, failure: list[str]
+) -> None:
+    queue.add(1, id="a")
+    assert queue.drain(raising(error)) == 1
+    until(lambda: status(queue, "a").state == state)
+    reason = status(queue, "a").failure
+    assert all(part in reason for part in failure) if reason else not failure
+
+
+def test_delays_and_attempts(chronos: Server) -> None:
+    queue = chronos.client.queue("mails")
+    queue.declare(attempts=2)
+    queue.add(1)
+    for error in Defer("1h"), RetryError("busy", "1h"):
+        assert queue.drain(raising(error)) == 1
+        chronos.advance("59m")
+        assert drained(queue) == []
+        chronos.advance("2m")
+    assert len(drained(queue)) == 1
+
+
+def test_a_value_that_is_not_json_fails_only_its_job(queue: Queue) -> None:
+    queue.add_many([NewJob(b"\xff{", id="bad"), NewJob(1, id="good")])
+    assert queue.drain(lambda job: job.data) == 2
+    until(lambda: [status(queue, id).state for id in ("bad", "good")] == ["dead", "completed"])
+
+
+def test_drain_uses_the_callers_thread(queue: Queue) -> None:
+    queue.declare(ordered=True)
+    queue.add_many(NewJob(n, key="k") for n in range(3))
+    threads: list[int] = []
+    queue.drain(lambda _: threads.append(threading.get_ident()))
+    assert threads == [threading.get_ident()] * 3
+    queue.add(1)
+    with pytest.raises(KeyboardInterrupt):
+        queue.drain(raising(KeyboardInterrupt()))
+
+
+def test_a_poll_asks_for_free_slots_and_carries_completions(queue: Queue, proxy: Proxy) -> None:
+    queue.add_many(map(NewJob, range(12)))
+    seen: list[int] = []
+
+    async def handle(job: Job) -> None:
+        seen.append(job.data)
+
+    with Client(proxy.url).queue(queue.name).start(handle, concurrency=4):
+        until(lambda: len(proxy.requests) >= 4)
+    polls = [(route, body["max"], len(body.get("complete", ()))) for route, body in proxy.requests]
+    assert polls[:4] == [("receive", 4, 0), *[("receive", 4, 4)] * 3]
+    assert sorted(seen) == list(range(12))
+
+
+def test_a_completion_does_not_wait_for_an_idle_poll(queue: Queue) -> None:
+    queue.add(1, id="a")
+    handler = Blocker()
+    with queue.start(handler, concurrency=2):
+        handler.first()
+        handler.is_released = True
+        began = time.monotonic()
+        until(lambda: status(queue, "a").state == "completed")
+        assert time.monotonic() - began < 10
+
+
+def test_locks_are_renewed_until_a_cancellation(queue: Queue, proxy: Proxy) -> None:
+    queue.declare(lock="2s")
+    queue.add(1, id="a")
+    handler = Blocker()
+    with Client(proxy.url).queue(queue.name).start(handler):
+        until(lambda: len(proxy.bodies("extend")) > 3)
+        assert handler.first().stop_reason is None
+        queue.cancel("a")
+        until(lambda: handler.first().stop_reason == "cancelled")
+    until(lambda: status(queue, "a").state in ("cancelled", "dropped"))
+    assert drained(queue) == []
+
+
+@pytest.mark.parametrize(
+    "response", [None, (200, b'{"results":[{"result":"lost"}]}')], ids=["broken", "refused"]
+)
+def test_a_lost_lock_stops_the_job(queue: Queue, proxy: Proxy, response: Response | None) -> None:
+    def refuse_renewals(route: str, forward: Forward) -> Response | None:
+        if len(proxy.requests) == 1:
+            return forward()
+        return response if route == "extend" else None
+
+    queue.declare(lock="2s")
+    queue.add(1)
+    proxy.intercept = refuse_renewals
+    handler = Blocker()
+    with Client(proxy.url).queue(queue.name).start(handler):
+        until(lambda: handler.first().stop_reason == "lost")
+    assert not any("complete" in (route, *body) for route, body in proxy.requests)
+
+
+def test_a_late_response_starts_no_job_that_was_lost(queue: Queue, proxy: Proxy) -> None:
+    def delay_first_poll(_: str, forward: Forward) -> Response | None:
+        if len(proxy.bodies("receive")) > 1:
+            return None
+        response = forward()
+        until(lambda: len(proxy.requests) > 1 or drained(queue))  # Another worker finishes the job.
+        return response
+
+    queue.declare(lock="1s", backoff="0")
+    queue.add(1)
+    proxy.intercept = delay_first_poll
+    jobs: list[Job] = []
+    with Client(proxy.url).queue(queue.name).start(jobs.append):
+        until(lambda: len(proxy.bodies("receive")) > 1)
+    assert jobs == []
+
+
+def test_an_outage_costs_no_job(
+    queue: Queue, proxy: Proxy, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue.add_many([NewJob(1, id="a"), NewJob(2, id="b")])
+    handler = Blocker()
+    with Client(proxy.url, timeout=0.01).queue(queue.name).start(handler) as worker:
+        handler.first()
+        proxy.intercept = lambda *_: None if len(proxy.requests) % 2 else (404, b"no backend")
+        handler.is_released = True
+        until(lambda: len(proxy.bodies("complete")) > 3)
+        proxy.intercept = lambda _, forward: forward()
+        until(lambda: [status(queue, id).state for id in "ab"] == ["completed"] * 2)
+        proxy.intercept = lambda *_: None
+        worker.stop()
+    assert [job.attempt for job in handler.jobs] == [1, 1]
+    assert len(caplog.messages) == 1
+
+
+def test_a_stop_finishes_some_jobs_and_returns_the_others(queue: Queue) -> None:
+    def handle(job: Job) -> None:
+        started.append(job)
+        if job.data == "short":
+            stopping.wait(WAIT)
+        elif job.data == "polite":
+            job.sleep(WAIT)
+        else:
+            ended.wait(WAIT)
+
+    queue.declare(attempts=1)
+    queue.add_many(map(NewJob, ["short", "polite", "deaf"]))
+    started: list[Job] = []
+    stopping, ended = threading.Event(), threading.Event()
+    with queue.start(handle, concurrency=4, grace=0.5) as worker:
+        until(lambda: len(started) == 3)
+        worker.stop()
+        stopping.set()
+    ended.set()
+    assert [job.data for job in drained(queue)] == ["polite", "deaf"]
+
+
+def test_a_stop_returns_the_jobs_of_a_response_under_way(queue: Queue, proxy: Proxy) -> None:
+    def stop_before_response(route: str, forward: Forward) -> Response:
+        response = forward()
+        if route == "receive":
+            worker.stop()
+            until(lambda: worker._async._stopping.is_set())
+        return response
+
+    queue.declare(attempts=1)
+    proxy.intercept = stop_before_response
+    jobs: list[Job] = []
+    worker = Client(proxy.url).queue(queue.name).start(jobs.append)
+    queue.add(1)
+    worker.wait()
+    assert (jobs, len(drained(queue))) == ([], 1)
+
+
+def test_signals_stop_every_async_worker(queue: Queue, server: Server) -> None:
+    async def handle(job: Job) -> None:
+        started.append(job)
+        if len(started) == 2:
+            os.kill(os.getpid(), signal.SIGTERM)
+            signal.raise_signal(signal.SIGINT)  # The second one ends the grace period.
+        await asyncio.Event().wait()
+
+    async def work() -> None:
+        shared = AsyncClient(server.url).queue(queue.name)
+        async with asyncio.timeout(WAIT):
+            await asyncio.gather(*(shared.work(handle, grace=2 * WAIT) for _ in range(2)))
+
+    started: list[Job] = []
+    queue.add_many([NewJob(1), NewJob(2)])
+    asyncio.run(work())
+    assert [job.stop_reason for job in started] == ["shutdown"] * 2
+    assert len(drained(queue)) == 2
+    assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+
+def test_a_handler_may_fork(queue: Queue, server: Server) -> None:
+    program = f"""
+import multiprocessing, os, signal, chronosdb
+def handle(job):
+    context = multiprocessing.get_context("fork")
+    ready = context.Event()
+    child = context.Process(target=lambda: (queue.add("child", delay="1h"), ready.set(), signal.pause()))
+    child.start()
+    ready.wait()
+    child.terminate()
+    child.join()
+    print(child.exitcode)
+    os.kill(os.getpid(), signal.SIGTERM)
+queue = chronosdb.Client({server.url!r}).queue({queue.name!r})
+queue.work(handle)
+"""  # noqa: E501
+    queue.add(1, id="a")
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=WAIT)
+    assert (ended.returncode, ended.stdout) == (0, b"-15\n")
+    assert status(queue, "a").state == "completed"
+
+
+def test_a_blocked_event_loop_gets_a_warning(
+    queue: Queue, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def resize_image(_: Job) -> None:
+        time.sleep(0.8)  # noqa: ASYNC251
+
+    queue.declare(lock="1s")
+    queue.add(1)
+    queue.drain(lambda job: resize_image(job))
+    assert "event loop was blocked" in caplog.text
