@@ -77,6 +77,10 @@ var lanes = [][]event{
 		{name: "pending records", happen: limitPending, isDistant: true},
 		{name: "batch size", happen: limitBatchSize, isDistant: true},
 	},
+	{ // Most of this lane's clients only wait.
+		{name: "producers that give up", happen: outlastProducers, isDistant: true},
+		{name: "long freeze", happen: outlastRequests},
+	},
 }
 
 // TestApplications checks what franz-go, librdkafka and the Java client tell their applications.

@@ -9,7 +9,8 @@
 // them, and make faults runs all.
 //
 // TestApplications checks the guarantees as applications see them, through franz-go, librdkafka and
-// the Java client with their default timeouts, with and without TLS. Its events are in the table
-// lanes, and its oracles in package workload/apps. make faults runs it too.
+// the Java client with their default timeouts, with and without TLS. One event adds producers with
+// short timeouts. The events are in the table lanes, and the oracles in package workload/apps.
+// make faults runs it too.
 // With -short=false, go test runs a short form with librdkafka alone.
 package faults

@@ -24,6 +24,10 @@ const (
 	leaderlessFor = 7 * time.Second
 	// unansweredFor is shorter than an election timeout.
 	unansweredFor = 200 * time.Millisecond
+	// giveUpAfter is the delivery timeout of impatient producers.
+	giveUpAfter = 3 * time.Second
+	// By default, franz-go and Java abandon a request within 30 s, and librdkafka after a minute.
+	abandonedAfter, frozenMax = 31 * time.Second, 65 * time.Second
 )
 
 func (s *stage) awaitStall(least time.Duration) {
@@ -94,6 +98,22 @@ func silenceBroker(s *stage) {
 	}
 }
 
+// outlastRequests freezes a broker until its clients have abandoned their requests and sent them to
+// the new leaders. The broker then reads the old requests.
+func outlastRequests(s *stage) {
+	s.load.ExpectFailedTransactions()
+	s.load.Rush()
+	s.Broker(s.victim).Pause()
+	frozen := time.Now()
+	s.awaitFailover()
+	s.awaitStall(abandonedAfter)
+	// A client may wait for the frozen broker twice in a row, which no server can prevent.
+	err := harness.Eventually(frozenMax-time.Since(frozen), func() error { return s.load.CheckProgress(frozen) })
+	s.LogStep("the broker resumes; clients that still wait: %v", err)
+	s.load.Rush()
+	s.Broker(s.victim).Resume()
+}
+
 func isolateBroker(s *stage) {
 	s.network.Cut(s.victim, othersThan(s.victim)...)
 	cut := time.Now()
@@ -116,6 +136,7 @@ func movePartition(s *stage) {
 		return errors.Join(err, moved.Error())
 	}))
 	s.Await(func() error {
+		s.load.KeepRushing()
 		moving, err := s.Admin.ListPartitionReassignments(s.Ctx, kadm.TopicsSet{orders: {s.partition: {}}})
 		if len(moving.Sorted()) > 0 || s.Leader(orders, s.partition) == s.victim {
 			return fmt.Errorf("V: partition %d has not moved: %v", s.partition, moving)
@@ -165,6 +186,7 @@ func expireProducers(s *stage) {
 	sinceMs := time.Now().UnixMilli()
 	s.Await(func() error {
 		known, err := s.Admin.DescribeProducers(s.Ctx, kadm.TopicsSet{orders: nil})
+		known.EachPartition(func(p kadm.DescribedProducersPartition) { err = errors.Join(err, p.Err) })
 		known.EachProducer(func(p kadm.DescribedProducer) {
 			if p.LastTimestamp < sinceMs {
 				err = fmt.Errorf("a producer has not expired: %+v", p)
@@ -183,6 +205,26 @@ func claimMessageIDs(s *stage) {
 	abort := s.load.Claim()
 	s.load.Rush()
 	s.awaitStall(refuseFor)
+	abort()
+}
+
+// outlastProducers refuses a batch of each producer until some have closed and others have given up
+// on it. The latter must go on in the same partition while the message IDs are still claimed.
+func outlastProducers(s *stage) {
+	impatient := s.load.JoinImpatient(giveUpAfter, orders, s.partition)
+	desert := s.load.JoinDeserters(orders, s.partition)
+	s.awaitClients(time.Time{})
+	claimed := time.Now()
+	abort := s.load.Claim()
+	s.load.Rush()
+	s.Await(func() error { return impatient.CheckGaveUp(claimed) })
+	desert()
+	s.LogStep("the producers have given up")
+	gaveUp := time.Now()
+	s.Await(func() error {
+		s.load.KeepRushing()
+		return impatient.CheckWentOn(gaveUp)
+	})
 	abort()
 }
 

@@ -7,8 +7,12 @@
 // settings promise:
 //
 //	L  A record that was reported as stored is in the log, unless it was cancelled or replaced.
-//	   Consumers skip no record.
-//	D  A record with an ID is stored once. With idempotence, so is every other record.
+//	   A transaction whose commit has failed is there in whole or not at all. Consumers skip no
+//	   record.
+//	D  A record with an ID is stored once. With idempotence, so is every other record,
+//	   unless it was outstanding when its producer gave up on a record. D and O then hold within each
+//	   of that producer's epochs.
+//	   A consumer without a group reads no record twice.
 //	P  No record is stored that was refused, aborted, cancelled or replaced. Without idempotence,
 //	   a cancellation or a replacement may overtake a record that has no report yet, but only
 //	   after a timeout or a change of that partition's leader.

@@ -34,9 +34,9 @@ type Load struct {
 	mu        sync.Mutex
 	producers map[int]*producer // by number, from 1
 	rushed    time.Time
-	rush      chan struct{}  // closed by the next Rush
-	refusal   *regexp.Regexp // nil unless a limit refuses records for good
-	refused   time.Time      // when a producer last got that error
+	rush      chan struct{} // closed by the next Rush
+	causes    causes
+	refused   time.Time      // when a producer last got a refusal
 	errors    map[string]int // how often each profile got each error
 }
 
@@ -65,6 +65,13 @@ func (l *Load) Rush() {
 	defer l.mu.Unlock()
 	close(l.rush)
 	l.rushed, l.rush = time.Now(), make(chan struct{})
+}
+
+// KeepRushing prolongs a rush, or begins one after each producer's current pause.
+func (l *Load) KeepRushing() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.rushed = time.Now()
 }
 
 // pace reports whether the producers rush, and returns a channel that the next Rush closes.
@@ -145,7 +152,14 @@ func (l *Load) Claim() (abort func()) {
 func (l *Load) ExpectRefusals(pattern string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.refusal = regexp.MustCompile(pattern)
+	l.causes.refusal = regexp.MustCompile(pattern)
+}
+
+// ExpectFailedTransactions allows all errors of transactional producers.
+func (l *Load) ExpectFailedTransactions() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.causes.outlastsTransactions = true
 }
 
 // CheckRefused returns an error until a producer has got an expected refusal after since.

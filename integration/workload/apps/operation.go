@@ -40,12 +40,14 @@ type operation struct {
 	kind      kind
 	messageID string
 	ends      *operation // the reminder that this one cancels or replaces, in the same partition
+	begins    *operation // the first of its transaction, if it has one
 
 	// The producer's view of the partition's leader is no older than informed.
 	informed, sent, reported time.Time
 
-	outcome outcome
-	offset  int64 // negative if the report has none
+	outcome   outcome
+	hasFailed bool  // its own report is an error
+	offset    int64 // negative if the report has none
 }
 
 func idOf(key history.Key) string { return fmt.Sprintf("%d-%d", key.Producer, key.Number) }
@@ -81,5 +83,8 @@ func timeOfDay(t time.Time) string { return t.Format("15:04:05.000") }
 type ledger struct {
 	name         string
 	isIdempotent bool
-	operations   []*operation
+	// renumbers says that the producer may give up on a record, and then send its unanswered batches
+	// again in a new epoch. No broker can recognize those as retries.
+	renumbers  bool
+	operations []*operation
 }

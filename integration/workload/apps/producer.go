@@ -155,7 +155,7 @@ func (p *producer) transact(commits bool, send func()) error {
 	p.load.mu.Lock()
 	defer p.load.mu.Unlock()
 	for _, o := range p.operations[first:] {
-		o.outcome = result
+		o.outcome, o.begins = result, p.operations[first]
 	}
 	if p.library.Name() == drivers.Librdkafka {
 		// This producer must be replaced. It would keep its epoch and skip the refused sequence
@@ -168,7 +168,7 @@ func (p *producer) transact(commits bool, send func()) error {
 func (p *producer) call(step drivers.Step) error {
 	report := make(chan error, 1)
 	p.client.Transact(step, func(_ int64, err error) { report <- err })
-	if err := receive(p.load.ctx, report); err != nil {
+	if err := receive(p.waits, report); err != nil {
 		return fmt.Errorf("%s: %w", step, err)
 	}
 	return nil
@@ -177,7 +177,7 @@ func (p *producer) call(step drivers.Step) error {
 // awaitReports waits until at most the given number of records lack a report.
 func (p *producer) awaitReports(left int) (err error) {
 	for ; p.unawaited > left; p.unawaited-- {
-		err = errors.Join(err, receive(p.load.ctx, p.reports))
+		err = errors.Join(err, receive(p.waits, p.reports))
 	}
 	return err
 }
@@ -252,7 +252,7 @@ func (p *producer) recordReport(o *operation, offset int64, err error) {
 	}
 	p.load.mu.Lock()
 	defer p.load.mu.Unlock()
-	o.reported, o.offset = time.Now(), offset
+	o.reported, o.offset, o.hasFailed = time.Now(), offset, err != nil
 	if p.mode != drivers.Transactional {
 		o.outcome = result
 	}

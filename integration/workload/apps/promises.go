@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/history"
 	"github.com/chronosdb/chronosdb/integration/workload"
-	"github.com/chronosdb/chronosdb/integration/workload/drivers"
 )
 
 // requestTimeout is librdkafka's default. No request has timed out if its report took less.
@@ -17,8 +16,15 @@ const requestTimeout = 30 * time.Second
 // entry is a committed record of the final log.
 type entry struct {
 	history.Read
-	epoch int32
-	value string
+	epoch   int32
+	value   string
+	session session
+}
+
+// session is what a broker knows an idempotent producer by.
+type session struct {
+	id    int64
+	epoch int16
 }
 
 type termID struct{ partition, epoch int32 }
@@ -78,12 +84,15 @@ func (e *evidence) mustEnd(l *ledger, o *operation) bool {
 	if l.isIdempotent {
 		return true
 	}
-	last := slices.MaxFunc([]time.Time{o.reported, o.ends.reported}, time.Time.Compare)
-	if o.ends.outcome == uncertain || last.Sub(o.ends.sent) >= requestTimeout {
+	if o.ends.outcome != stored || l.mayHaveTimedOut(o.ends.sent, o.ends.reported) {
 		return false
 	}
 	if o.ends.reported.Before(o.sent) {
 		return true
+	}
+	last := slices.MaxFunc([]time.Time{o.reported, o.ends.reported}, time.Time.Compare)
+	if l.mayHaveTimedOut(o.ends.sent, last) {
+		return false
 	}
 	for id, t := range e.terms {
 		if id.partition == o.Partition && t.from.Before(o.ends.informed) && t.to.After(last) {
@@ -91,6 +100,32 @@ func (e *evidence) mustEnd(l *ledger, o *operation) bool {
 		}
 	}
 	return false
+}
+
+// mayHaveTimedOut reports whether a timeout may have ended a connection in a period.
+func (l *ledger) mayHaveTimedOut(from, to time.Time) bool {
+	failsMeanwhile := func(o *operation) bool {
+		return o.outcome == uncertain && !o.reported.Before(from) && !o.reported.After(to)
+	}
+	return to.Sub(from) >= requestTimeout || slices.ContainsFunc(l.operations, failsMeanwhile)
+}
+
+// settleCommits counts a transaction whose commit has failed as stored if the log has any of its
+// records, and otherwise as aborted. Each transaction has a plain record, which nothing removes.
+func (l *ledger) settleCommits(found map[history.Key][]history.Read) {
+	isCommitted := map[*operation]bool{}
+	for _, o := range l.operations {
+		isCommitted[o.begins] = isCommitted[o.begins] || len(found[o.Key]) > 0
+	}
+	for _, o := range l.operations {
+		if o.begins == nil || o.outcome != uncertain {
+			continue
+		}
+		o.outcome = discarded
+		if isCommitted[o.begins] {
+			o.outcome = stored
+		}
+	}
 }
 
 // judgeProducers returns one error for each producer with a broken promise.
@@ -105,7 +140,9 @@ func (e *evidence) judgeProducers() (broken []error) {
 		for _, r := range e.reads[producer] {
 			found[r.Key] = append(found[r.Key], r)
 		}
-		err := errors.Join(e.judgeContents(l, found, e.reads[producer]), e.judgeEach(l, found))
+		l.settleCommits(found)
+		err := errors.Join(e.judgeContents(l, found, e.reads[producer]), e.judgeEach(l, found),
+			e.judgeSessions(producer, l))
 		if err != nil {
 			broken = append(broken, fmt.Errorf("%s:\n%w", l.name, err))
 		}
@@ -156,13 +193,14 @@ func (e *evidence) judgeContents(
 			r.DueMs = e.releasedMs
 		}
 		timed = append(timed, r)
-		if l.isIdempotent && o.kind == plain {
+		isSequenced := l.isIdempotent && (!l.renumbers || !l.mayHaveTimedOut(o.sent, o.reported))
+		if isSequenced && o.kind == plain {
 			ordered = append(ordered, r)
 		}
 		if o.ends != nil {
 			r.Key = o.ends.Key // They share a schedule ID.
 		}
-		if l.isIdempotent || o.kind == message || o.kind == reminder {
+		if isSequenced || o.kind == message || o.kind == reminder {
 			once = append(once, r)
 		}
 	}
@@ -174,6 +212,28 @@ func (e *evidence) judgeContents(
 		workload.OracleError("O", history.OutOfOrder(ordered)),
 		workload.OracleError("S", history.Early(timed)),
 	)
+}
+
+// judgeSessions checks the plain records of a producer that renumbers, within each of its epochs.
+func (e *evidence) judgeSessions(producer int, l *ledger) (err error) {
+	if !l.renumbers {
+		return nil
+	}
+	sessions := map[session][]history.Read{}
+	for _, log := range e.partitions {
+		for _, r := range log {
+			isSent := r.Producer == producer && r.Number < len(l.operations)
+			if isSent && l.operations[r.Number].kind == plain {
+				sessions[r.session] = append(sessions[r.session], r.Read)
+			}
+		}
+	}
+	for s, reads := range sessions {
+		if broken := errors.Join(history.Duplicate(reads), history.OutOfOrder(reads)); broken != nil {
+			err = errors.Join(err, violationf("D", "within %+v: %v", s, broken))
+		}
+	}
+	return err
 }
 
 // judgeEach checks the effects of cancellations and replacements, and the reported offsets.
@@ -202,11 +262,11 @@ func summarize(anomaly string, cases []string) error {
 	return fmt.Errorf("%s: %d times, such as: %s", anomaly, len(cases), cases[0])
 }
 
-// judgeConsumer checks that a consumer has read a part of each partition without a gap. It may have
-// gone back, as a member of a group does after a rebalance.
-func (e *evidence) judgeConsumer(records []drivers.Record) error {
+// judgeConsumer checks that a consumer has read a part of each partition without a gap. A member of
+// a group begins at the start, and may go back after a rebalance. Any other reads each record once.
+func (e *evidence) judgeConsumer(c *consumer) error {
 	next := map[int32]int{}
-	for _, r := range records {
+	for _, r := range c.records {
 		log := e.partitions[r.Partition]
 		at, exists := slices.BinarySearchFunc(log, r.Offset, func(e entry, offset int64) int {
 			return int(e.Offset - offset)
@@ -214,8 +274,14 @@ func (e *evidence) judgeConsumer(records []drivers.Record) error {
 		if !exists || log[at].value != r.Value {
 			return violationf("P", "the consumer has read %+v, which the log does not have", r)
 		}
-		if want, hasBegun := next[r.Partition]; hasBegun && at > want {
+		want, hasBegun := next[r.Partition]
+		switch {
+		case at > want && (hasBegun || c.isMember):
 			return violationf("L", "the consumer has skipped %+v", log[want].Read)
+		case at < want && !c.isMember:
+			return violationf("D", "the consumer has gone back to %+v", log[at].Read)
+		case r.atMs < log[at].DueMs:
+			return violationf("S", "the consumer has read %+v at %d", log[at].Read, r.atMs)
 		}
 		next[r.Partition] = max(next[r.Partition], at+1)
 	}

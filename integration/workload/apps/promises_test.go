@@ -34,10 +34,12 @@ func second(n int64) time.Time { return time.Unix(n, 0) }
 
 // story is a correct history of one producer in one partition, which a test case then changes.
 type story struct {
-	ops       []*operation
-	log       []int // the numbers of the stored operations
-	stampMs   int64
-	lastEpoch int32 // of another producer's record after the story; its record before has epoch 0
+	ops         []*operation
+	log         []int // the numbers of the stored operations
+	stampMs     int64
+	renumbers   bool
+	lastSession session // of the last record of the story
+	lastEpoch   int32   // of another producer's record after the story; its record before has epoch 0
 }
 
 func newStory() *story {
@@ -74,8 +76,10 @@ func (s *story) violated(isIdempotent bool) string {
 	for _, n := range s.log {
 		store(s.ops[n], 0)
 	}
+	log[len(log)-1].session = s.lastSession
 	store(witness.operations[1], s.lastEpoch)
-	ledgers := map[int]*ledger{1: {isIdempotent: isIdempotent, operations: s.ops}, 2: witness}
+	author := &ledger{isIdempotent: isIdempotent, renumbers: s.renumbers && isIdempotent, operations: s.ops}
+	ledgers := map[int]*ledger{1: author, 2: witness}
 	return lettersOf(errors.Join(newEvidence(ledgers, log, releasedAt*1000).judgeProducers()...))
 }
 
@@ -85,6 +89,14 @@ func lettersOf(err error) string {
 }
 
 type edits []func(*story)
+
+func (e edits) story() *story {
+	s := newStory()
+	for _, edit := range e {
+		edit(s)
+	}
+	return s
+}
 
 func add(n int) func(*story) { return func(s *story) { s.log = append(s.log, n) } }
 
@@ -99,6 +111,15 @@ func TestProducerOracles(t *testing.T) {
 	stale := func(s *story) { s.ops[cancelled].informed = second(informedAt - 2) }
 	timeout := func(s *story) { s.ops[cancelled].reported = second(sentAt).Add(requestTimeout) }
 	awaited := func(s *story) { s.ops[cancels].sent = second(reportedAt + 1) }
+	slow := func(s *story) { s.ops[cancels].reported = second(releasedAt - 1) }
+	impatient := func(s *story) { s.renumbers = true }
+	renumbers := func(s *story) { s.renumbers, s.lastSession.epoch = true, 1 }
+	empty := func(s *story) { s.log = nil }
+	commitFails := func(s *story) {
+		for _, o := range s.ops {
+			o.begins, o.outcome = s.ops[0], uncertain
+		}
+	}
 	for _, c := range []struct {
 		name          string
 		edits         edits
@@ -114,6 +135,11 @@ func TestProducerOracles(t *testing.T) {
 		{"message ID doubled", edits{add(duplicate)}, "D", "D"},
 		{"reminder doubled", edits{add(kept)}, "D", "D"},
 		{"plain record doubled", edits{add(secondPlain)}, "D", ""},
+		{"it is doubled while another times out", edits{add(secondPlain), tell(kept, uncertain)}, "D", ""},
+		{"it is renumbered while another times out", edits{add(firstPlain), tell(kept, uncertain), renumbers}, "", ""},
+		{"it is doubled in one epoch", edits{add(firstPlain), tell(kept, uncertain), impatient}, "D", ""},
+		{"it is renumbered without a timeout", edits{add(firstPlain), renumbers}, "DO", ""},
+		{"message ID renumbered", edits{add(duplicate), tell(kept, uncertain), renumbers}, "D", "D"},
 		{"scheduled record doubled", edits{add(delayed)}, "D", ""},
 		{"plain records swapped", edits{drop(firstPlain), add(firstPlain)}, "O", ""},
 		{"right offset", edits{func(s *story) { s.ops[firstPlain].offset = 1 }}, "", ""},
@@ -132,35 +158,45 @@ func TestProducerOracles(t *testing.T) {
 		{"it overtakes with stale metadata", edits{add(cancelled), stale}, "P", ""},
 		{"it overtakes after a timeout", edits{add(cancelled), timeout}, "P", ""},
 		{"it misses a reported reminder", edits{add(cancelled), failover, awaited}, "P", "P"},
+		{"a slow one misses a reported reminder", edits{add(cancelled), awaited, slow}, "P", "P"},
+		{"it overtakes while another record times out", edits{add(cancelled), tell(kept, uncertain)}, "P", ""},
+		{"it overtakes a reminder without a report", edits{add(cancelled), tell(cancelled, outstanding)}, "P", ""},
+		{"failed commit stores all", edits{commitFails}, "", ""},
+		{"failed commit stores nothing", edits{commitFails, empty}, "", ""},
+		{"failed commit loses a reminder", edits{commitFails, drop(kept)}, "L", "L"},
+		{"failed commit loses a cancellation", edits{commitFails, add(cancelled)}, "P", "P"},
 		{"replacement overtakes", edits{add(replaced), drop(replaces)}, "P", "P"},
 		{"replacement overtakes in a failover", edits{add(replaced), drop(replaces), failover}, "P", ""},
 		{"replacement leaves both", edits{add(replaced), failover}, "DP", "D"},
 	} {
-		s := newStory()
-		for _, edit := range c.edits {
-			edit(s)
-		}
-		if with, without := s.violated(true), s.violated(false); with != c.with || without != c.without {
+		with, without := c.edits.story().violated(true), c.edits.story().violated(false)
+		if with != c.with || without != c.without {
 			t.Errorf("%s: violates %q with idempotence and %q without, want %q and %q", c.name, with, without,
 				c.with, c.without)
 		}
 	}
 }
 
-// A digit stands for the record at that offset. Offset 2 is aborted, and offset 5 has another value.
+// A digit stands for the record at that offset. Offset 2 is aborted, offset 5 has another value,
+// and offset 6 is not due.
 func TestConsumerOracle(t *testing.T) {
-	var log []entry
-	for _, offset := range []int64{0, 1, 3, 4, 5} {
-		log = append(log, entry{Read: history.Read{Offset: offset}})
+	log := []entry{{}, {}, {}, {}, {value: "changed"}, {Read: history.Read{DueMs: 1}}}
+	for i, offset := range []int64{0, 1, 3, 4, 5, 6} {
+		log[i].Offset = offset
 	}
-	log[len(log)-1].value = "changed"
-	for offsets, want := range map[string]string{"0134": "", "34": "", "013134": "", "014": "L", "012": "P", "45": "P"} {
-		var records []drivers.Record
-		for _, digit := range offsets {
-			records = append(records, drivers.Record{Offset: int64(digit - '0')})
+	for _, c := range []struct{ offsets, member, other string }{
+		{"0134", "", ""}, {"34", "L", ""}, {"013134", "", "D"}, {"011", "", "D"}, {"014", "L", "L"},
+		{"012", "P", "P"}, {"01345", "P", "P"}, {"6", "L", "S"},
+	} {
+		var records []arrival
+		for _, digit := range c.offsets {
+			records = append(records, arrival{Record: drivers.Record{Offset: int64(digit - '0')}})
 		}
-		if err := newEvidence(nil, log, 0).judgeConsumer(records); lettersOf(err) != want {
-			t.Errorf("reading %s: got %v, want the oracle %q", offsets, err, want)
+		for isMember, want := range map[bool]string{true: c.member, false: c.other} {
+			err := newEvidence(nil, log, 0).judgeConsumer(&consumer{isMember: isMember, records: records})
+			if lettersOf(err) != want {
+				t.Errorf("reading %s (in a group: %t): got %v, want the oracle %q", c.offsets, isMember, err, want)
+			}
 		}
 	}
 }

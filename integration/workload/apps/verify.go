@@ -12,6 +12,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/workload"
 )
 
+// excusedMax is how many cancellations and replacements of a profile may all coincide with events.
+const excusedMax = 20
+
 // Verify stops the clients, delivers the pending reminders, and runs the oracles. The brokers must
 // accept writes over HTTP.
 func (l *Load) Verify() {
@@ -45,7 +48,12 @@ func (l *Load) Verify() {
 		w.Logf("%s: %d producers stored %d records; %d of %d cancellations and replacements had to "+
 			"hold; longest wait %s", label, t.producers, t.stored, t.promised, t.ends,
 			t.longest.Round(time.Millisecond))
+		if t.promised == 0 && t.ends > excusedMax {
+			w.Errorf("the oracles excuse every cancellation and replacement of %s", label)
+		}
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, label := range slices.Sorted(maps.Keys(l.errors)) {
 		w.Logf("%d errors of %s", l.errors[label], label)
 	}
@@ -69,7 +77,8 @@ func (l *Load) deliverReminders(topic string) error {
 func (l *Load) readLog(topic string) (log []entry) {
 	records, reads := l.w.AwaitWritten(topic, nil)
 	for i, r := range records {
-		log = append(log, entry{reads[i], r.LeaderEpoch, string(r.Value)})
+		s := session{r.ProducerID, r.ProducerEpoch}
+		log = append(log, entry{reads[i], r.LeaderEpoch, string(r.Value), s})
 	}
 	return log
 }
@@ -87,7 +96,7 @@ func (l *Load) judge(fleets []*Fleet, log []entry, releasedMs int64, totals map[
 	l.w.Check(e.judgeProducers()...)
 	for _, f := range fleets {
 		for _, c := range f.consumers {
-			if err := e.judgeConsumer(c.records); err != nil {
+			if err := e.judgeConsumer(c); err != nil {
 				l.w.Errorf("%s:\n%v", c.name, err)
 			}
 		}

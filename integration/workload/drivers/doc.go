@@ -1,6 +1,7 @@
 // Package drivers gives the workload one interface to the producers and consumers of franz-go,
 // librdkafka and the Java client. A driver decides nothing: it passes on records, and reports what
-// its library tells the application. Each client has its library's default timeouts and retries.
+// its library tells the application. Each client has its library's default timeouts and retries,
+// unless its Settings have a DeliveryTimeout.
 //
 // All clients of librdkafka run in one process of driver.py, and those of Java in one of
 // Driver.java in integration/java. Both read commands and print reports, as lines with tabs between

@@ -26,6 +26,9 @@ func (Franz) Producer(s Settings, mode Mode) (Producer, error) {
 	if mode == Transactional {
 		options = append(options, kgo.TransactionalID(s.ID))
 	}
+	if s.DeliveryTimeout > 0 {
+		options = append(options, kgo.RecordDeliveryTimeout(s.DeliveryTimeout))
+	}
 	return newFranzClient(s, options)
 }
 

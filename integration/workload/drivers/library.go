@@ -1,6 +1,10 @@
 package drivers
 
-import "github.com/twmb/franz-go/pkg/kgo"
+import (
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
 
 // Library creates the clients of one client library. It is safe for concurrent use.
 type Library interface {
@@ -26,6 +30,8 @@ type Listener struct {
 type Settings struct {
 	Listener
 	ID string // the client ID, and also the group ID or the transactional ID
+	// DeliveryTimeout is when a producer gives up on a record. Zero keeps the library's default.
+	DeliveryTimeout time.Duration
 }
 
 // Mode says how a producer differs from its library's defaults.

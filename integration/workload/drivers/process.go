@@ -25,6 +25,7 @@ type process struct {
 	name         string
 	isIdempotent bool
 	trust        func(caFile string) (configs []string)
+	giveUp       func(afterMs int64) (configs []string)
 
 	commands io.Writer     // a pipe, whose writes Go serializes
 	ended    chan struct{} // closed after the last report
@@ -105,6 +106,9 @@ func (p *process) Producer(s Settings, mode Mode) (Producer, error) {
 		fields = append(fields, "enable.idempotence=true")
 	case Transactional:
 		fields = append(fields, "transactional.id="+s.ID)
+	}
+	if s.DeliveryTimeout > 0 {
+		fields = append(fields, p.giveUp(s.DeliveryTimeout.Milliseconds())...)
 	}
 	c := remoteClient{p, p.newID()}
 	return c, c.open(s, fields)

@@ -1,6 +1,7 @@
 package drivers
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,9 @@ import (
 
 // Librdkafka is the name of that library.
 const Librdkafka = "librdkafka"
+
+// javaLingerMs is the Java client's default. Its delivery timeout must cover that and one request.
+const javaLingerMs = 5
 
 // StartLibrdkafka installs librdkafka with pip, and runs its driver until the test ends.
 func StartLibrdkafka(t *testing.T) Library {
@@ -26,6 +30,8 @@ func StartLibrdkafka(t *testing.T) Library {
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+dir)
 	p := &process{name: Librdkafka, trust: func(caFile string) []string {
 		return []string{"ssl.ca.location=" + caFile}
+	}, giveUp: func(afterMs int64) []string {
+		return []string{fmt.Sprint("delivery.timeout.ms=", afterMs)}
 	}}
 	p.start(t, cmd)
 	return p
@@ -43,6 +49,11 @@ func StartJava(t *testing.T) Library {
 	build(t, "mvn", "-q", "-B", "-f", sourceOf(t, "java"), "-Doutput="+dir, "process-classes")
 	p := &process{name: "java", isIdempotent: true, trust: func(caFile string) []string {
 		return []string{"ssl.truststore.type=PEM", "ssl.truststore.location=" + caFile}
+	}, giveUp: func(afterMs int64) []string {
+		return []string{
+			fmt.Sprint("delivery.timeout.ms=", afterMs),
+			fmt.Sprint("request.timeout.ms=", afterMs-javaLingerMs),
+		}
 	}}
 	p.start(t, exec.Command("java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.showDateTime=true",
