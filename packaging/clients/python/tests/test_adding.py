@@ -73,7 +73,9 @@ def test_data_arrives_as_it_was_given(queue: Queue, data: object) -> None:
 def test_bytes_keys_headers_and_deadlines(queue: Queue, server: Server) -> None:
     deadline = server.now() + timedelta(hours=1)
     queue.add(b"\xff", id="a", key="ann", headers={"t": "x", "b": b"\xfe"}, deadline=deadline)
-    (job,) = drained(queue)
+    queue.add(1, deadline=deadline)
+    job, other = drained(queue)
+    assert other.deadline == deadline
     assert (job.raw, job.id, job.key, job.deadline) == (b"\xff", "a", "ann", deadline)
     assert (job.headers["t"], job.headers["b"], job.attempt) == ("x", b"\xfe", 1)
 

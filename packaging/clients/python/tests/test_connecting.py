@@ -78,6 +78,13 @@ def test_a_missing_queue(server: Server, caplog: pytest.LogCaptureFixture) -> No
     assert "declare" in warning
 
 
+def test_a_worker_waits_for_a_queue_that_is_half_created(queue: Queue, proxy: Proxy) -> None:
+    problem = b'{"type": "urn:chronosdb:problem:refused", "detail": "the group reads no topic"}'
+    proxy.intercept = lambda *_: (409, problem)
+    with Client(proxy.url).queue(queue.name).start(print):
+        until(lambda: len(proxy.requests) > 1)
+
+
 def test_a_callback_renews_the_token(queue: Queue, proxy: Proxy) -> None:
     def fetch() -> str:
         if token := tokens.pop(0):

@@ -260,13 +260,24 @@ queue.work(handle)
     assert status(queue, "a").state == "completed"
 
 
-def test_a_blocked_event_loop_gets_a_warning(
-    queue: Queue, caplog: pytest.LogCaptureFixture
-) -> None:
-    async def resize_image(_: Job) -> None:
-        time.sleep(0.8)  # noqa: ASYNC251
+def test_a_blocked_event_loop(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
+    async def resize_image(job: Job) -> None:
+        started.append(job)
+        time.sleep(1.1)  # noqa: ASYNC251
 
+    started: list[Job] = []
     queue.declare(lock="1s")
-    queue.add(1)
-    queue.drain(lambda job: resize_image(job))
-    assert "event loop was blocked" in caplog.text
+    queue.add_many([NewJob(1), NewJob(2)])
+    with queue.start(resize_image, concurrency=2):
+        until(lambda: "event loop was blocked" in caplog.text)
+    assert "resize_image" in caplog.text
+    assert len(started) == 1, "the second job had lost its lock before it could start"
+
+
+def test_a_lambda_may_return_a_coroutine(queue: Queue) -> None:
+    async def send(to: str) -> None:
+        raise FinalError(to)
+
+    queue.add("ann", id="a")
+    queue.drain(lambda job: send(job.data))
+    until(lambda: status(queue, "a").state == "dead")

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal, Self, TypeAlias, TypedDict, Unpack
 
-from ._errors import InvalidError, UnavailableError
+from ._errors import InvalidError
 
 Json: TypeAlias = dict[str, Any]
 Duration: TypeAlias = timedelta | str
@@ -145,8 +145,6 @@ def job_record(job: NewJob) -> Record:
         known = ", ".join(JobOptions.__annotations__)
         raise InvalidError(f"unknown option {min(unknown)}; the options are {known}")
     if given:
-        if not given.keys() & {"delay", "at", "cron", "every"}:
-            given["delay"] = "0s"  # The server accepts an ID or a deadline only with a due time.
         record["schedule"] = {_SCHEDULE_FIELDS[n]: _convert(n, v) for n, v in given.items()}
     id = require_text("id", given["id"]) if "id" in given else None
     return Record(encode(record), id, key.encode() if isinstance(key, str) else key)
@@ -170,10 +168,10 @@ def priority_list(priorities: Sequence[str] | Mapping[str, int]) -> list[Json]:
 
 
 def status_of(history: Json) -> JobStatus | None:
-    if history["incomplete"]:
-        raise UnavailableError(f"a part of the history is unavailable: {history['summary']}")
     if not history["topics"]:
-        return None
+        return (
+            JobStatus("unknown", history["summary"], None, None) if history["incomplete"] else None
+        )
     topic = history["topics"][0]
     failures = [f for queue in topic["queues"] for job in queue["jobs"] for f in job["failures"]]
     last: Json = max(failures, key=lambda failure: failure["at_ms"], default={})

@@ -149,7 +149,8 @@ class AsyncWorker:
 
     def _endure(self, error: ChronosError) -> None:
         """Raises an error that only a person can cure, and warns once of any other."""
-        may_pass = self._has_polled or isinstance(error, UnavailableError | NotFoundError)
+        is_missing = isinstance(error, NotFoundError) or error.status == 409  # or half created
+        may_pass = self._has_polled or is_missing or isinstance(error, UnavailableError)
         if self._drains or isinstance(error, AuthError) or not may_pass:
             raise error
         if self._trouble is not type(error):
@@ -203,11 +204,13 @@ class AsyncWorker:
             expiry, lock = await self._renew(batch, time.monotonic() + lock, lock)
         keeper = asyncio.create_task(self._keep_locks(batch, expiry, lock))
         try:
-            await asyncio.gather(*(self._run_job(attempt) for attempt in batch))
+            await asyncio.gather(*(self._run_job(attempt, expiry) for attempt in batch))
         finally:
             keeper.cancel()
 
-    async def _run_job(self, attempt: Attempt) -> None:
+    async def _run_job(self, attempt: Attempt, expiry: float) -> None:
+        if time.monotonic() > expiry:
+            _lose(attempt, "an earlier handler has blocked the event loop")
         self._count += not attempt.job.stop_reason
         error = await attempt.run(self._handler, self._threads)
         if attempt in self._running:
