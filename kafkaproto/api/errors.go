@@ -149,6 +149,7 @@ var mappings = []mapping{
 	{validator.ErrKeyless, kerr.InvalidRecord},
 	{partition.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
 	{partition.ErrJobsNotCancelled, kerr.RequestTimedOut},
+	{batchorder.ErrAcknowledgesPredecessor, kerr.RequestTimedOut},
 	{partition.ErrOverlapping, kerr.RequestTimedOut},
 	{partition.ErrUnknownPartition, kerr.UnknownTopicOrPartition},
 	{partition.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
