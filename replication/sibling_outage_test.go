@@ -109,8 +109,8 @@ func TestPipelinedRefusalIsNotOvertaken(t *testing.T) {
 	order := batchorder.New(func(error) bool { return true }, f.clock.Elapsed)
 	for i, want := range []error{partition.ErrNotEnoughReplicas, batchorder.ErrOvertakes} {
 		builder := batch.NewBuilder(batch.BuilderOptions{}.NoProducer())
-		headers := []batch.Header{{Key: batch.HeaderScheduleCancel, Value: []byte{byte('a' + i)}}}
-		if err := builder.Append(batch.RecordFields{Headers: headers}); err != nil {
+		headers := []batch.Header{{Key: batch.HeaderScheduleCancel, Value: []byte("a")}}
+		if err := builder.Append(batch.RecordFields{Headers: headers, Key: []byte{byte(i)}}); err != nil {
 			t.Fatal(err)
 		}
 		b, err := builder.Build(nil)
@@ -121,6 +121,39 @@ func TestPipelinedRefusalIsNotOvertaken(t *testing.T) {
 		<-ack.Done()
 		if _, err := ack.Result(); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+}
+
+// A single partition does not otherwise list a batch's schedule IDs.
+func TestOnlyABatchWithARefusedIDIsHeldBack(t *testing.T) {
+	n := startNode(t)
+	order := batchorder.New(func(error) bool { return true }, n.clock.Elapsed)
+	send := func(headers ...string) (batchorder.Turn, error) {
+		defer n.idle()
+		b := n.record("v", headers...)
+		turn := order.Begin(batchorder.Librdkafka, 0, b)
+		_, err := n.part().Append(t.Context(), b, partition.AppendOptions{Origin: partition.NewOrigin(), Turn: turn})
+		return turn, err
+	}
+	for _, headers := range [][]string{nil, {"chronos-schedule-id=a", inAMinute}} {
+		turn, err := send(headers...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		turn.Failed(partition.ErrStorage)
+	}
+	for _, c := range []struct {
+		headers []string
+		want    error
+	}{
+		{[]string{"chronos-schedule-id=b", inAMinute}, nil},
+		{[]string{"chronos-schedule-cancel=b"}, nil},
+		{[]string{"chronos-schedule-cancel=a"}, batchorder.ErrOvertakes},
+		{[]string{"chronos-schedule-id=a", "chronos-schedule-delay=2h"}, batchorder.ErrOvertakes},
+	} {
+		if _, err := send(c.headers...); !errors.Is(err, c.want) {
+			t.Errorf("%v: got %v, want %v", c.headers, err, c.want)
 		}
 	}
 }

@@ -47,6 +47,7 @@ type Order struct {
 	mu        struct {
 		lockorder.Mutex[lockorder.Leaf]
 		streams map[streamKey]stream
+		refused refusedIDs
 		marks   int  // the marked streams
 		isLarge bool // streams has exceeded idleStreamsMax
 		isFull  bool // marksMax was reached: streams is gone, and every stream counts as marked
@@ -97,6 +98,7 @@ type Turn struct {
 	order *Order
 	key   streamKey
 	crc   uint32
+	ids   *batchIDs // nil with a producer ID
 	// follows says that an earlier batch of the stream was unanswered or refused at Begin. Without a
 	// producer ID, it says that the batch looks newer than the one before it.
 	follows bool
@@ -145,6 +147,9 @@ func (o *Order) putLocked(key streamKey, s stream, isMarked bool) {
 		mu.marks--
 	}
 	s.isMarked = isMarked
+	if mu.marks == 0 {
+		mu.refused = refusedIDs{}
+	}
 	switch {
 	case mu.marks >= marksMax:
 		mu.streams, mu.isFull = nil, true

@@ -88,7 +88,8 @@ func TestOnlyTheFaultyCaseIsRefused(t *testing.T) {
 
 // Each step has a batch's timestamp, which also stands for its contents, and its fate. The batch is refused for a
 // retriable (!) or permanent (x) cause, refused for a predecessor (-), also ends the connection (.), is accepted (+),
-// or is accepted without schedule IDs (p). A w waits for markAgeMax.
+// or is accepted without schedule IDs (p). A w waits for markAgeMax, and an r for resendWait. The batch's IDs
+// follow a colon, and are unknown without one.
 func TestWithoutAProducerID(t *testing.T) {
 	for name, steps := range map[string]string{
 		"a successor is in flight":    "1! 2- 3- 1.",
@@ -100,17 +101,30 @@ func TestWithoutAProducerID(t *testing.T) {
 		"timestamps fall":             "2! 1.",
 		"the refusal is permanent":    "1x 2+",
 		"the leadership returns late": "1! 2! w 3+ 4+",
+		"the IDs differ":              "1!:a 2+:b 3+:c 1+:a",
+		"an ID is shared":             "1!:ab 2-:bc 3+:d 4-:c 1.:ab",
+		"the refused batch has no ID": "1!: 2!: 3+:a",
+		"it was not read":             "1! 2-:a 1.:b",
+		"the client has no retries":   "1!:a 2+:b r 3+:c 4.:a",
+		"the retries go on":           "1!:a 2-:a r 1!:a 2-:a 1.:a",
 	} {
 		o, now := newOrder(), time.Duration(0)
 		o.now = func() time.Duration { return now }
 		for i, step := range strings.Fields(steps) {
-			if step == "w" {
-				now += markAgeMax
+			if wait := map[string]time.Duration{"w": markAgeMax, "r": resendWait}[step]; wait > 0 {
+				now += wait
 				continue
 			}
 			b, fate := header(-1, -1, -1), step[1]
 			b[20], b[34] = step[0], step[0] // the last bytes of the CRC and of the first timestamp
 			turn, err := o.Begin(Librdkafka, 1, b), map[byte]error{'!': errRetriable, 'x': errInvalid}[fate]
+			if _, ids, isKnown := strings.Cut(step, ":"); isKnown {
+				var hashes []uint64
+				for _, id := range ids {
+					hashes = append(hashes, uint64(id))
+				}
+				turn.SetIDs(hashes)
+			}
 			if err == nil {
 				err = turn.CheckUnsequenced(fate != 'p')
 			}
@@ -120,7 +134,7 @@ func TestWithoutAProducerID(t *testing.T) {
 				t.Errorf("%s: step %d (%s) has the result %v, and MustClose is %v", name, i, step, err, o.MustClose())
 			}
 		}
-		if !o.MustClose() && len(o.mu.streams) > 0 {
+		if !o.MustClose() && len(o.mu.streams)+len(o.mu.refused.hashes) > 0 {
 			t.Errorf("%s: the order keeps %v", name, o.mu.streams)
 		}
 	}
@@ -147,5 +161,13 @@ func TestStreamsAreBounded(t *testing.T) {
 		if (sequenced == nil) != isStored || (unsequenced == nil) != isStored {
 			t.Errorf("stored %v: the successors get %v and %v", isStored, sequenced, unsequenced)
 		}
+	}
+}
+
+func TestRefusedIDsAreBounded(t *testing.T) {
+	var r refusedIDs
+	r.add(&batchIDs{make([]uint64, refusedIDsMax+1), true})
+	if r.hashes != nil || !r.mayShare(&batchIDs{[]uint64{1}, true}) {
+		t.Errorf("above the bound, %d IDs are kept, or another ID passes", len(r.hashes))
 	}
 }

@@ -115,6 +115,9 @@ func (p *Partition) checkRecords(b batch.Batch, st *appendState) error {
 	now := clock.ToMs(p.node.Clock.Now())
 	rules := validator.RecordRules{Config: st.cfg, Clock: p.node.Clock, Now: now, Partition: p}
 	if !st.readsRecords() {
+		if turn := st.options.Turn; turn.NeedsIDs() {
+			turn.SetIDs(nil)
+		}
 		return p.node.Validator.CheckRecords(b, nil, rules, &st.limits)
 	}
 	sum, ids, err := p.scanRecords(b, st)
@@ -156,6 +159,9 @@ func (p *Partition) scanRecords(
 		again := r
 		st.scheduleIDs, err = recordid.OfRecords(&again, st.cfg, &sum)
 	}
+	if err == nil && st.options.Turn.NeedsIDs() {
+		st.describeTurn(r, &sum)
+	}
 	if err == nil && sum.MessageIDs > 0 {
 		ids, err = validator.MessageIDs(&r, sum.MessageIDs)
 	}
@@ -163,6 +169,19 @@ func (p *Partition) scanRecords(
 		p.node.rejected.count(err)
 	}
 	return sum, ids, err
+}
+
+// describeTurn passes the batch's schedule IDs to its turn, and lists them if nothing else has.
+func (st *appendState) describeTurn(r batch.Reader, sum *batch.ControlSummary) {
+	ids := st.scheduleIDs.All()
+	if len(ids) == 0 && sum.ScheduleIDs > 0 {
+		listed, err := recordid.OfRecords(&r, st.cfg, sum)
+		if err != nil {
+			return // Staging reports the invalid record.
+		}
+		ids = listed.All()
+	}
+	st.options.Turn.SetIDs(recordid.Hashes(ids))
 }
 
 // route chooses the log from the batch's control headers. Duplicate message IDs can still redirect
