@@ -3,12 +3,17 @@ package replication
 import (
 	"errors"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // acknowledge commits a batch without running a step of the schedule.
@@ -91,4 +96,41 @@ func TestTheFirstStagedBatchOfATransactionIsReported(t *testing.T) {
 	want(send(0, 3, later), nil, 0) // The next transaction of an old client has the same epoch.
 	n.end(5, 1, true)
 	want(send(1, 0, later), nil, 1)
+}
+
+func TestEveryLookupSaysThatAnIndexLags(t *testing.T) {
+	n, ctx := startNode(t), t.Context()
+	n.crashWithBacklog(func() {})
+	disk := n.reopenFaulty()
+	disk.Add(vfs.Fault{
+		Op: vfs.OpAny, Err: syscall.EMFILE, If: func(path string) bool { return strings.Contains(path, "/staging/") },
+	})
+	for _, isLagging := range []bool{true, false} {
+		want := func(operation string, gaps pending.Gaps, err error) {
+			if err != nil || gaps.IsLagging != isLagging {
+				t.Errorf("the %s has the gaps %+v (%v), want lagging=%v", operation, gaps, err, isLagging)
+			}
+		}
+		f := pending.Filter{Partition: -1, Limit: 10, IDPrefix: "a"}
+		page, err := n.ListPending(ctx, f)
+		want("list", page.Gaps, err)
+		matches, err := n.MatchPending(ctx, f)
+		want("match", matches.Gaps, err)
+		f.ByDue = true
+		page, err = n.BrowsePending(ctx, f)
+		want("page", page.Gaps, err)
+		_, gaps, err := n.CountAllowedPending(ctx, "", nil)
+		want("count", gaps, err)
+		h, err := n.PendingHistogram(ctx, "", nil, 0)
+		want("histogram", h.Gaps, err)
+		line, err := n.PendingTimeline(ctx, "", nil, pending.TimeRange{StepMs: 1, Buckets: 1})
+		want("timeline", line.Gaps, err)
+		_, err = n.GetPending("t", 0, entry.Position{Offset: 1 << 40})
+		if errors.Is(err, pending.ErrUnavailable) != isLagging || errors.Is(err, pending.ErrNotPending) == isLagging {
+			t.Errorf("with lagging=%v, an unknown position gives %v", isLagging, err)
+		}
+		disk.Clear()
+		n.advance(time.Minute)
+		n.idle()
+	}
 }

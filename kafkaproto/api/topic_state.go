@@ -37,13 +37,15 @@ func (s *Service) topicState(c *call, topic string, names []string) []configEntr
 	}
 	counts, err := s.o.Replicas.CountPending(c.ctx, topic)
 	var pending, paused int64
+	isExact := err == nil
 	for _, c := range counts {
 		pending += c.Pending
+		isExact = isExact && !c.IsLagging
 		if c.Paused {
 			paused++
 		}
 	}
-	if err == nil {
+	if isExact {
 		add(metadata.StatePending, pending, "The number of pending records.")
 	}
 	if err == nil || paused > 0 {

@@ -39,7 +39,7 @@ func (l *lister) listByDue(
 ) (next string, _ error) {
 	sources, lookups := make(dueHeap, 0, len(parts)), pageScanMax
 	for rank, part := range parts {
-		if err := l.f.updateIndex(indexCtx, part); err != nil {
+		if err := l.updateIndex(indexCtx, part); err != nil {
 			return "", err
 		}
 		s := &dueSource{source: source{part: part, next: l.f.resume(part, after)}, rank: rank}

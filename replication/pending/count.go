@@ -17,6 +17,8 @@ type Count struct {
 	// NextDue ignores records that are being delivered. It is undefined if no record is pending.
 	NextDue timer.UnixMs `json:"NextDue"`
 	Paused  bool         `json:"Paused"`
+	// IsLagging is Gaps.IsLagging for this partition.
+	IsLagging bool `json:"Lagging,omitempty"`
 }
 
 // Histogram groups pending records by the time until they are due. The earliest records are counted
@@ -27,6 +29,12 @@ type Histogram struct {
 	Estimated int64    `json:"Estimated"`
 	Buckets   []Bucket `json:"Buckets"`
 	Gaps      `json:"-"`
+}
+
+// wireHistogram is one node's histogram.
+type wireHistogram struct {
+	Histogram
+	Lagging bool `json:"Lagging,omitempty"`
 }
 
 // Bucket counts the records that are due within a time from now, excluding those of the earlier
@@ -70,7 +78,7 @@ func (h *Histogram) Add(o Histogram) {
 // CountByPartition counts the pending records of each partition of a topic, or of all topics if
 // topic is empty. It reads the index only where a partition's first entry has changed.
 func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error) {
-	parts, err := updatedPartitions(ctx, n, topic, -1)
+	parts, lagging, err := updatedPartitions(ctx, n, topic, -1)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +89,7 @@ func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error
 		}
 		one := Count{
 			Topic: part.Topic(), Partition: part.Index(), Pending: part.Schedule().Pending(),
-			Paused: part.Schedule().IsPaused(),
+			Paused: part.Schedule().IsPaused(), IsLagging: lagging[part],
 		}
 		if one.Pending > 0 {
 			if one.NextDue, _, err = part.Schedule().FirstDue(); err != nil {
@@ -99,10 +107,11 @@ func CountByDue(
 	ctx context.Context, n Node, topic string, now timer.UnixMs, scans int,
 ) (Histogram, error) {
 	h := newHistogram()
-	parts, err := updatedPartitions(ctx, n, topic, -1)
+	parts, lagging, err := updatedPartitions(ctx, n, topic, -1)
 	if err != nil {
 		return h, err
 	}
+	h.IsLagging = len(lagging) > 0
 	c := NewHistogramBuilder(ctx, schedulesOf(parts), now, scans)
 	for _, part := range parts {
 		if err := ctx.Err(); err != nil {

@@ -18,8 +18,8 @@ const (
 	// strictTimeout bounds the wait of a lookup that must see every acknowledged batch. The lookup
 	// then fails.
 	strictTimeout = 10 * time.Second
-	// browseTimeout bounds the wait of any other lookup. It then reads the stale index, because an
-	// operator needs a list most when the server is in trouble.
+	// browseTimeout bounds the wait of any other lookup. It then reads the stale index and says so,
+	// because an operator needs a list most when the server is in trouble.
 	browseTimeout = time.Second
 )
 
@@ -35,18 +35,32 @@ func (f *Filter) withTimeout(ctx context.Context) (context.Context, context.Canc
 }
 
 // updateIndex brings a partition's index up to date for the filter. ctx comes from withTimeout.
-func (f *Filter) updateIndex(ctx context.Context, part *partition.Partition) error {
+// Only a lookup that is not strict gets isLagging instead of an error.
+func (f *Filter) updateIndex(
+	ctx context.Context, part *partition.Partition,
+) (isLagging bool, _ error) {
 	err := part.UpdateIndex(ctx, f.ID)
 	isBehind := errors.Is(err, timer.ErrIndexBehind)
 	switch {
 	case err == nil, !f.isStrict() && (isBehind || log.IsTransient(err)):
-		return nil
+		return err != nil, nil
 	case isBehind:
-		return fmt.Errorf("%w: partition %s: %w; repeat the request, and see /health if this persists",
-			ErrUnavailable, part.Name(), err)
+		return false, lagError(part)
 	default:
-		return part.ScheduleError(err)
+		return false, part.ScheduleError(err)
 	}
+}
+
+func lagError(part *partition.Partition) error {
+	return fmt.Errorf("%w: partition %s: %w; repeat the request, and see /health if this persists",
+		ErrUnavailable, part.Name(), timer.ErrIndexBehind)
+}
+
+// updateIndex is Filter.updateIndex for a page.
+func (l *lister) updateIndex(ctx context.Context, part *partition.Partition) error {
+	isLagging, err := l.f.updateIndex(ctx, part)
+	l.isLagging = l.isLagging || isLagging
+	return err
 }
 
 // updatedPartitions calls partitionsIn and updates the indexes, for counts and lookups by position.
@@ -54,20 +68,24 @@ func (f *Filter) updateIndex(ctx context.Context, part *partition.Partition) err
 // log decides a command's effect.
 func updatedPartitions(
 	ctx context.Context, n Node, topic string, index int32,
-) ([]*partition.Partition, error) {
-	parts, err := partitionsIn(n, topic, index)
-	if err != nil {
-		return nil, err
+) (parts []*partition.Partition, lagging map[*partition.Partition]bool, err error) {
+	if parts, err = partitionsIn(n, topic, index); err != nil {
+		return nil, nil, err
 	}
+	lagging = map[*partition.Partition]bool{}
 	var browse Filter
 	indexCtx, cancel := browse.withTimeout(ctx)
 	defer cancel()
 	for _, part := range parts {
-		if err := browse.updateIndex(indexCtx, part); err != nil {
-			return nil, err
+		isLagging, err := browse.updateIndex(indexCtx, part)
+		if err != nil {
+			return nil, nil, err
+		}
+		if isLagging {
+			lagging[part] = true
 		}
 	}
-	return parts, nil
+	return parts, lagging, nil
 }
 
 // awaitRecovery waits until a partition's schedule has caught up after a start. Until then, its
@@ -81,5 +99,6 @@ func awaitRecovery(ctx context.Context, n Node, topic string, index int32) error
 	strict := Filter{ForCommand: true}
 	ctx, cancel := strict.withTimeout(ctx)
 	defer cancel()
-	return strict.updateIndex(ctx, parts[0])
+	_, err = strict.updateIndex(ctx, parts[0])
+	return err
 }

@@ -103,7 +103,7 @@ func (l *lister) run(n Node) (next string, _ error) {
 		case c == 0 && begin.less(after):
 			begin = after
 		}
-		if err := f.updateIndex(indexCtx, part); err != nil {
+		if err := l.updateIndex(indexCtx, part); err != nil {
 			return "", err
 		}
 		full, err := l.list(part, begin)
@@ -162,6 +162,8 @@ type lister struct {
 	source  source // of the current partition, unless the list is by due time
 	records []Record
 	next    cursor // where the next page begins, if this one is full
+
+	isLagging bool // see Gaps.IsLagging
 
 	reads    int // the remaining budget in records
 	bytes    int // the remaining budget in bytes

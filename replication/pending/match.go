@@ -21,6 +21,7 @@ type Matches struct {
 type wireMatches struct {
 	Partitions []partitionMatches `json:"Partitions"`
 	Next       string             `json:"Next"`
+	IsLagging  bool               `json:"Lagging,omitempty"`
 }
 
 type partitionMatches struct {
@@ -34,7 +35,7 @@ func matchByPartition(ctx context.Context, n Node, f Filter) (wireMatches, error
 	l := newLister(ctx, &f)
 	l.isCounting = true
 	next, err := l.run(n)
-	return wireMatches{l.counts, next}, err
+	return wireMatches{l.counts, next, l.isLagging}, err
 }
 
 // matchesAll reports whether all of a partition's records are known to match the filter and to be

@@ -29,6 +29,9 @@ type Gaps struct {
 	Unreachable []int32
 	// Offline names the offline partitions of a single node, up to offlineNamedMax.
 	Offline []string
+	// IsLagging says that an index had not applied all acknowledged batches in time. The result may
+	// lack records, or have cancelled ones. A leader before version 0.6.0 does not report it.
+	IsLagging bool
 }
 
 var (
@@ -58,10 +61,11 @@ var (
 			return CountByPartition(ctx, n, topic)
 		},
 	}
-	histogramOp = fanOut[timer.UnixMs, Histogram]{
+	histogramOp = fanOut[timer.UnixMs, wireHistogram]{
 		"count pending by due",
-		func(ctx context.Context, n *leaderView, now timer.UnixMs) (Histogram, error) {
-			return CountByDue(ctx, n, "", now, ScanMax)
+		func(ctx context.Context, n *leaderView, now timer.UnixMs) (wireHistogram, error) {
+			h, err := CountByDue(ctx, n, "", now, ScanMax)
+			return wireHistogram{h, h.IsLagging}, err
 		},
 	}
 	executeOp = fanOut[Command, Result]{
@@ -86,9 +90,14 @@ var (
 )
 
 func listAsLeader(ctx context.Context, n *leaderView, f wireFilter) (wirePage, error) {
-	records, next, err := List(ctx, n, f.filter())
-	return pageToWire(records, next), err
+	l := newLister(ctx, new(f.filter()))
+	next, err := l.run(n)
+	page := pageToWire(l.records, next)
+	page.IsLagging = l.isLagging
+	return page, err
 }
+
+func isPageLagging(page wirePage) bool { return page.IsLagging }
 
 // NewOperations also registers the RPC handlers with which a broker serves the partitions that it
 // leads. pausesAtOnce bounds the partitions that are paused concurrently.
@@ -124,6 +133,7 @@ func (c *Operations) ListPending(ctx context.Context, f Filter) (page Page, _ er
 		op = browseOp
 	}
 	pages, gaps, err := op.gather(ctx, c, s, filterToWire(f))
+	gaps.IsLagging = slices.ContainsFunc(pages, isPageLagging)
 	if page.Gaps = gaps; err == nil {
 		page.Records, page.Next, err = mergePages(&f, pages)
 	}
@@ -137,6 +147,7 @@ func (c *Operations) BrowsePending(ctx context.Context, f Filter) (page Page, _ 
 	}
 	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
 	pages, gaps, err := browseOp.gatherSome(ctx, c, s, filterToWire(f), nil)
+	gaps.IsLagging = slices.ContainsFunc(pages, isPageLagging)
 	if page.Gaps = gaps; err == nil {
 		page.Records, page.Next, err = mergePages(&f, pages)
 	}
@@ -157,6 +168,7 @@ func (c *Operations) MatchPending(ctx context.Context, f Filter) (Matches, error
 	}
 	m, err := mergeMatches(responses)
 	m.Gaps = gaps
+	m.IsLagging = slices.ContainsFunc(responses, func(r wireMatches) bool { return r.IsLagging })
 	return m, err
 }
 
@@ -174,6 +186,7 @@ func (c *Operations) PendingTimeline(
 	}
 	t := mergeTimeline(r, parts, largest)
 	t.Gaps = gaps
+	t.IsLagging = slices.ContainsFunc(parts, func(p timelinePart) bool { return p.IsLagging })
 	return t, err
 }
 
@@ -212,7 +225,8 @@ func callLeader[A any](
 	return responses[0], nil
 }
 
-// CountPending is CountAllowedPending for a caller that cannot show gaps. A gap is an error.
+// CountPending is CountAllowedPending for a caller that cannot show gaps. A missing partition is
+// an error.
 func (c *Operations) CountPending(ctx context.Context, topic string) ([]Count, error) {
 	counts, gaps, err := c.CountAllowedPending(ctx, topic, nil)
 	if err == nil && len(gaps.Offline) > 0 {
@@ -228,6 +242,7 @@ func (c *Operations) CountAllowedPending(
 ) ([]Count, Gaps, error) {
 	responses, gaps, err := countOp.gather(ctx, c, allows.scopeOf(c.node.Image(), topic, -1), topic)
 	counts := slices.Concat(responses...)
+	gaps.IsLagging = slices.ContainsFunc(counts, func(c Count) bool { return c.IsLagging })
 	slices.SortFunc(counts, func(a, b Count) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
@@ -243,7 +258,8 @@ func (c *Operations) PendingHistogram(
 	h := newHistogram()
 	h.Gaps = gaps
 	for _, one := range responses {
-		h.Add(one)
+		h.Add(one.Histogram)
+		h.IsLagging = h.IsLagging || one.Lagging
 	}
 	return h, err
 }

@@ -224,7 +224,7 @@ func (q *overdueRequest) unfinished(
 			case part.Schedule() == nil, q.From[part.Number()] == entry.MaxKey:
 				continue
 			}
-			if err := strict.updateIndex(ctx, part); err != nil {
+			if _, err := strict.updateIndex(ctx, part); err != nil {
 				return nil, err
 			}
 			// The records of a paused topic were held back on purpose, and stay so after the restore.

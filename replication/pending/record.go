@@ -128,10 +128,14 @@ func read(part *partition.Partition, e entry.Entry) (Record, staging.Record, err
 func Get(
 	n Node, topic string, index int32, p entry.Position,
 ) (Record, error) {
-	if _, err := updatedPartitions(context.Background(), n, topic, max(index, 0)); err != nil {
+	parts, lagging, err := updatedPartitions(context.Background(), n, topic, max(index, 0))
+	if err != nil {
 		return Record{}, err
 	}
 	part, e, err := find(n, topic, index, p)
+	if errors.Is(err, ErrNotPending) && len(lagging) > 0 {
+		err = lagError(parts[0])
+	}
 	if err != nil {
 		return Record{}, err
 	}

@@ -80,6 +80,7 @@ type timelinePart struct {
 	Series      []Series         `json:"Series"`
 	Rest        Series           `json:"Rest"`
 	RestTotals  map[string]int64 `json:"RestTotals"` // the totals of the topics in Rest
+	IsLagging   bool             `json:"Lagging,omitempty"`
 }
 
 func (r TimeRange) edges() ([]timer.UnixMs, error) {
@@ -101,7 +102,7 @@ func (q timelineRequest) count(ctx context.Context, n Node) (timelinePart, error
 	if err != nil {
 		return t, err
 	}
-	parts, err := updatedPartitions(ctx, n, "", -1)
+	parts, lagging, err := updatedPartitions(ctx, n, "", -1)
 	if err != nil {
 		return t, err
 	}
@@ -119,7 +120,7 @@ func (q timelineRequest) count(ctx context.Context, n Node) (timelinePart, error
 			clear(tally.Counts)
 		}
 	}
-	t.IsEstimated = slices.Max(tally.Estimated) > 0
+	t.IsEstimated, t.IsLagging = slices.Max(tally.Estimated) > 0, len(lagging) > 0
 	return t, nil
 }
 

@@ -61,9 +61,9 @@ func TestMergedTimelineHasTheLargestTopics(t *testing.T) {
 func TestMergedMatchesEndAtTheFirstCursor(t *testing.T) {
 	early, late := cursor{topic: "b", partition: 1}, cursor{topic: "c"}
 	got, err := mergeMatches([]wireMatches{
-		{[]partitionMatches{{"a", 5, 1}, {"b", 2, 1000}, {"c", 0, 1000}}, late.text()},
-		{[]partitionMatches{{"b", 1, 10}}, early.text()},
-		{[]partitionMatches{{"b", 0, 100}, {"d", 0, 1000}}, ""},
+		{[]partitionMatches{{"a", 5, 1}, {"b", 2, 1000}, {"c", 0, 1000}}, late.text(), false},
+		{[]partitionMatches{{"b", 1, 10}}, early.text(), false},
+		{[]partitionMatches{{"b", 0, 100}, {"d", 0, 1000}}, "", false},
 	})
 	if err != nil || got.Matched != 111 || got.Next != early.text() {
 		t.Errorf("got %+v, %v", got, err)

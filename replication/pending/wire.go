@@ -22,8 +22,9 @@ type (
 		Value []byte `json:"Value"`
 	}
 	wirePage struct {
-		Records []wireRecord `json:"Records"`
-		Next    string       `json:"Next"`
+		Records   []wireRecord `json:"Records"`
+		Next      string       `json:"Next"`
+		IsLagging bool         `json:"Lagging,omitempty"`
 	}
 )
 

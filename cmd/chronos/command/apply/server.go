@@ -151,7 +151,7 @@ func (s *server) level(ctx context.Context) int {
 	return response.FeatureLevel
 }
 
-// list returns a page of pending records. It fails if the page leaves out a partition.
+// list returns a page of pending records. It fails if the page may be incomplete.
 func (s *server) list(ctx context.Context, query url.Values) (page httpapi.Page, _ error) {
 	err := s.http.Call(ctx, http.MethodGet, "/v1/schedules?"+query.Encode(), nil, &page)
 	switch {
@@ -159,6 +159,8 @@ func (s *server) list(ctx context.Context, query url.Values) (page httpapi.Page,
 		err = unsettledf("the partitions of broker %d are unavailable", page.Unreachable[0])
 	case len(page.Offline) > 0:
 		err = unsettledf("%s", page.Offline.Clause())
+	case page.Lagging:
+		err = unsettledf("%s", httpapi.LagClause)
 	}
 	return page, err
 }

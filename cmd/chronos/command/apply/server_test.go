@@ -10,19 +10,24 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	records "github.com/chronosdb/chronosdb/replication/pending"
 )
 
-func TestAListWithoutAnOfflinePartitionIsUnsettled(t *testing.T) {
-	s := commandtest.New(t)
-	c := remote.New(s.Clock)
-	s.Schedules.Offline = []string{"orders-1"}
-	cmd := c.NewHTTPCommand(&cobra.Command{RunE: func(*cobra.Command, []string) error {
-		_, err := (&server{http: c.Client()}).list(t.Context(), nil)
-		return err
-	}})
-	err := s.Run(cmd, "--http", s.Addr)
-	if !errors.As(err, new(unsettled)) || !strings.Contains(err.Error(), "orders-1 is offline") {
-		t.Errorf("got %v", err)
+func TestAnIncompleteListIsUnsettled(t *testing.T) {
+	for want, gaps := range map[string]records.Gaps{
+		"orders-1 is offline": {Offline: []string{"orders-1"}}, "has not applied": {IsLagging: true},
+	} {
+		s := commandtest.New(t)
+		c := remote.New(s.Clock)
+		s.Schedules.Gaps = gaps
+		cmd := c.NewHTTPCommand(&cobra.Command{RunE: func(*cobra.Command, []string) error {
+			_, err := (&server{http: c.Client()}).list(t.Context(), nil)
+			return err
+		}})
+		err := s.Run(cmd, "--http", s.Addr)
+		if !errors.As(err, new(unsettled)) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v", err)
+		}
 	}
 }
 

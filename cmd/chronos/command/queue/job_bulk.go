@@ -199,4 +199,8 @@ func (s *shareCommand) noteScheduled(cmd *cobra.Command, topic string) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: uncounted scheduled jobs may remain, because %s; see "+
 			"chronos doctor\n", output.Graphic(counts.Offline.Clause()))
 	}
+	if counts.Lagging {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: uncounted scheduled jobs may remain, because %s\n",
+			httpapi.LagClause)
+	}
 }

@@ -28,6 +28,7 @@ func (s *scheduleCommand) confirm(cmd *cobra.Command, o operation, sel *selectio
 		return err
 	}
 	warnOffline(cmd, c.Offline)
+	warnLagging(cmd, c.Lagging)
 	fmt.Fprintf(cmd.ErrOrStderr(), "%s the records that match %s, of %d pending in the topic? [y/N] ",
 		o.doing, sel.text(), c.Pending)
 	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')

@@ -29,6 +29,7 @@ type preview struct {
 
 	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
 	Offline httpapi.Offline        `json:"offline,omitempty"`
+	Lagging bool                   `json:"lagging,omitempty"`
 	Note    string                 `json:"note,omitempty"`
 }
 
@@ -63,6 +64,7 @@ func (s *scheduleCommand) dryRun(
 		v.Note = noteOn(ctx, s.Client(), selected)
 	}
 	defer warnOffline(cmd, v.Offline)
+	defer warnLagging(cmd, v.Lagging)
 	return v.print(p, o)
 }
 
@@ -105,6 +107,7 @@ func (s *scheduleCommand) previewSelection(
 		}
 		v.Matched += len(page.Schedules)
 		v.Offline = union(v.Offline, page.Offline)
+		v.Lagging = v.Lagging || page.Lagging
 		room := min(previewMax-len(v.Schedules), len(page.Schedules))
 		v.Schedules = append(v.Schedules, page.Schedules[:room]...)
 		if page.NextCursor == "" {

@@ -45,6 +45,7 @@ func (s *scheduleCommand) newList() *cobra.Command {
 				return err
 			}
 			warnOffline(cmd, l.offline)
+			warnLagging(cmd, l.isLagging)
 			for _, topic := range l.client.PausedTopics(cmd.Context(), f.topic) {
 				fmt.Fprintln(cmd.ErrOrStderr(), remote.PausedNote(topic))
 			}
@@ -74,6 +75,16 @@ type lister struct {
 	params  map[string]any
 	limit   int // the number of records left to print
 	offline httpapi.Offline
+
+	isLagging bool
+}
+
+// warnLagging says that a command has read an outdated index.
+func warnLagging(cmd *cobra.Command, isLagging bool) {
+	if isLagging {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the result may be incomplete or outdated, because %s; "+
+			"repeat the command, and see chronos doctor if this persists\n", httpapi.LagClause)
+	}
 }
 
 // warnOffline says that a command has left out the records of some partitions.
@@ -109,6 +120,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 		l.printer.Now = l.client.ServerTime(l.printer.Now)
 		l.limit -= len(page.Schedules)
 		l.offline = union(l.offline, page.Offline)
+		l.isLagging = l.isLagging || page.Lagging
 		for _, one := range page.Schedules {
 			if l.printer.JSON {
 				if err := l.printer.Object(one); err != nil {
@@ -123,7 +135,7 @@ func (l *lister) run(ctx context.Context, cursor string) (next string, err error
 			continue
 		}
 		switch {
-		case l.printer.JSON, len(rows) == 1 && len(l.offline) > 0:
+		case l.printer.JSON, len(rows) == 1 && (len(l.offline) > 0 || l.isLagging):
 			return cursor, nil
 		case len(rows) == 1:
 			return cursor, l.printer.Result(nil, "there are no pending records%s",
@@ -306,6 +318,7 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 					return err
 				}
 				defer warnOffline(cmd, h.Offline)
+				defer warnLagging(cmd, h.Lagging)
 				return printHistogram(p, h)
 			}
 			var c httpapi.Counts
@@ -315,6 +328,7 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 			}
 			p.Now = client.ServerTime(p.Now)
 			defer warnOffline(cmd, c.Offline)
+			defer warnLagging(cmd, c.Lagging)
 			return printCounts(p, c)
 		},
 	})

@@ -36,3 +36,18 @@ func TestPromptNamesAnOfflinePartition(t *testing.T) {
 		t.Errorf("%v: %s", err, s.Text.String())
 	}
 }
+
+func TestCommandsSayThatAnIndexLags(t *testing.T) {
+	for _, line := range []string{
+		"list", "list -o json", "list --id-prefix none", "count", "count --by-due", "cancel -t orders --dry-run",
+	} {
+		s := newScheduleTranscript(t)
+		s.Fill()
+		s.Schedules.IsLagging = true
+		err := s.run(strings.Fields(line)...)
+		said := s.Text.String()
+		if err != nil || !strings.Contains(said, "may be incomplete") || strings.Contains(said, "there are no") {
+			t.Errorf("%s: %v: %s", line, err, said)
+		}
+	}
+}

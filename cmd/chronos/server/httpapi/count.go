@@ -14,6 +14,7 @@ type Counts struct {
 	Partitions []PartitionCount `json:"partitions"`
 	More       bool             `json:"more,omitempty"` // Partitions is truncated
 	Offline    Offline          `json:"offline,omitempty"`
+	Lagging    bool             `json:"lagging,omitempty"`
 }
 
 // PartitionCount is the number of pending records in one partition.
@@ -37,6 +38,7 @@ type Histogram struct {
 	Estimated int64    `json:"estimated"`
 	Buckets   []Bucket `json:"buckets"`
 	Offline   Offline  `json:"offline,omitempty"`
+	Lagging   bool     `json:"lagging,omitempty"`
 }
 
 // Bucket counts the records that are due within WithinMs and are not in an earlier bucket.
@@ -55,7 +57,7 @@ func countSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	response := Counts{Partitions: []PartitionCount{}, Offline: gaps.Offline}
+	response := Counts{Partitions: []PartitionCount{}, Offline: gaps.Offline, Lagging: gaps.IsLagging}
 	for _, p := range all {
 		response.Pending += p.Pending
 		if p.Pending == 0 && !p.Paused {
@@ -87,7 +89,7 @@ func histogramOfSchedules(c *call) (any, error) {
 		return nil, err
 	}
 	response := Histogram{
-		NowMs: now, Pending: h.Pending, Estimated: h.Estimated, Offline: h.Offline,
+		NowMs: now, Pending: h.Pending, Estimated: h.Estimated, Offline: h.Offline, Lagging: h.IsLagging,
 		Buckets: make([]Bucket, 0, len(h.Buckets)),
 	}
 	for i, b := range h.Buckets {

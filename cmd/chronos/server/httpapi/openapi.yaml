@@ -2836,6 +2836,7 @@ components:
           items: { type: integer, format: int64 }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
+        lagging: { $ref: "#/components/schemas/Lagging" }
         note: { $ref: "#/components/schemas/Note" }
     Note:
       type: string
@@ -3033,6 +3034,7 @@ components:
               paused: { type: boolean }
         more: { type: boolean, description: The list of partitions is truncated }
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
+        lagging: { $ref: "#/components/schemas/Lagging" }
     Timeline:
       type: object
       required: [now_ms, from_ms, step_ms, pending, before, after, estimated, series]
@@ -3063,6 +3065,7 @@ components:
           items: { type: integer, format: int64 }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
+        lagging: { $ref: "#/components/schemas/Lagging" }
     Matches:
       type: object
       required: [matched]
@@ -3074,6 +3077,7 @@ components:
           items: { type: integer, format: int64 }
           description: The brokers whose partitions are missing, because they are down, slow or of an older version
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
+        lagging: { $ref: "#/components/schemas/Lagging" }
     Histogram:
       type: object
       required: [now_ms, pending, estimated, buckets]
@@ -3094,6 +3098,7 @@ components:
               pending: { type: integer, format: int64 }
               estimated: { type: integer, format: int64, description: The part of pending that is estimated }
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
+        lagging: { $ref: "#/components/schemas/Lagging" }
     Due:
       type: object
       additionalProperties: false
@@ -3712,6 +3717,9 @@ components:
                 description: Replication lag in Raft entries; 0 if the member is in sync or the lag is unknown
               joining: { type: boolean, description: An operation is adding the replica }
               leaving: { type: boolean, description: An operation is removing the replica }
+    Lagging:
+      type: boolean
+      description: A schedule index had not applied all acknowledged records within 1 s. The result may lack records, or have cancelled ones. Absent if false
     OfflinePartitions:
       type: array
       description: Up to 100 offline partitions of a single node, such as orders-1. The request has left out their records. Absent if there are none

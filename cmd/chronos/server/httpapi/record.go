@@ -73,8 +73,12 @@ type Page struct {
 	NextCursor  string     `json:"next_cursor,omitempty"` // absent on the last page
 	Unreachable []int32    `json:"unreachable,omitempty"`
 	Offline     Offline    `json:"offline,omitempty"`
-	Note        string     `json:"note,omitempty"` // on request: the state of the ID
+	Lagging     bool       `json:"lagging,omitempty"` // see LagClause
+	Note        string     `json:"note,omitempty"`    // on request: the state of the ID
 }
+
+// LagClause explains the field lagging of a response.
+const LagClause = "a schedule index has not applied all acknowledged records yet"
 
 // Offline names the offline partitions that a response leaves out.
 type Offline []string
@@ -160,7 +164,8 @@ func listSchedules(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	page, now := Page{[]Schedule{}, found.Next, found.Unreachable, found.Offline, ""}, c.now()
+	page := Page{[]Schedule{}, found.Next, found.Unreachable, found.Offline, found.IsLagging, ""}
+	now := c.now()
 	if explains {
 		page.Note = c.noteOnRecord(&f)
 	}

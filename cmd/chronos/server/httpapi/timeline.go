@@ -29,6 +29,7 @@ type Timeline struct {
 	Series      []Series     `json:"series"`
 	Unreachable []int32      `json:"unreachable,omitempty"`
 	Offline     Offline      `json:"offline,omitempty"`
+	Lagging     bool         `json:"lagging,omitempty"`
 }
 
 // Series has the counts of one topic in a Timeline, or of all other topics.
@@ -44,6 +45,7 @@ type Matches struct {
 	NextCursor  string  `json:"next_cursor,omitempty"`
 	Unreachable []int32 `json:"unreachable,omitempty"`
 	Offline     Offline `json:"offline,omitempty"`
+	Lagging     bool    `json:"lagging,omitempty"`
 }
 
 // Preview has the first due times of a schedule.
@@ -68,7 +70,7 @@ func timelineOfSchedules(c *call) (any, error) {
 	response := Timeline{
 		NowMs: now, FromMs: r.From, StepMs: r.StepMs, Pending: t.Pending, Before: t.Before,
 		After: t.After, Estimated: t.IsEstimated, FirstDueMs: t.FirstDue, LastDueMs: t.LastDue,
-		Series: []Series{}, Unreachable: t.Unreachable, Offline: t.Offline,
+		Series: []Series{}, Unreachable: t.Unreachable, Offline: t.Offline, Lagging: t.IsLagging,
 	}
 	for _, s := range t.Series {
 		response.Series = append(response.Series, Series(s))
@@ -110,7 +112,7 @@ func countMatches(c *call) (any, error) {
 		return nil, err
 	}
 	m, err := c.Schedules.MatchPending(c.ctx, f)
-	return Matches{m.Matched, m.Next, m.Unreachable, m.Offline}, err
+	return Matches{m.Matched, m.Next, m.Unreachable, m.Offline, m.IsLagging}, err
 }
 
 // previewSchedule computes the first due times of a schedule, and stores nothing.

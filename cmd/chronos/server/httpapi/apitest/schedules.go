@@ -122,7 +122,8 @@ func (s *Schedules) checkTopicLocked(topic string) error {
 // ListPending implements httpapi.Schedules.
 func (s *Schedules) ListPending(ctx context.Context, f pending.Filter) (pending.Page, error) {
 	records, next, err := s.list(ctx, f)
-	return pending.Page{Records: records, Next: next, Gaps: pending.Gaps{Offline: s.Offline}}, err
+	gaps := pending.Gaps{Offline: s.Offline, IsLagging: s.IsLagging}
+	return pending.Page{Records: records, Next: next, Gaps: gaps}, err
 }
 
 func (s *Schedules) list(

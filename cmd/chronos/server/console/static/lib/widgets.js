@@ -87,11 +87,14 @@ export function offlineText(names) {
 
 /**
  * Says that a response lacks the data of some brokers or partitions.
- * @param {{unreachable?: number[], offline?: string[]}} response
+ * @param {{unreachable?: number[], offline?: string[], lagging?: boolean}} response
  */
-export function partial({ unreachable = [], offline = [] }) {
+export function partial({ unreachable = [], offline = [], lagging = false }) {
   if (offline.length > 0) {
     return notice('warn', 'partial', `${offlineText(offline)}, so this page is incomplete.`);
+  }
+  if (lagging && unreachable.length === 0) {
+    return notice('warn', 'partial', 'A schedule index is behind, so this page may be outdated.');
   }
   const brokers = `${unreachable.length > 1 ? 'Brokers' : 'Broker'} ${unreachable.join(', ')}`;
   const text = `${brokers} did not respond, so this page may be incomplete.`;

@@ -42,7 +42,7 @@ async function countMatches(filter) {
     const page = await get('/v1/schedules/matches', { ...filter, cursor });
     matched += page.matched;
     cursor = page.next_cursor ?? '';
-    isPartial ||= Boolean(page.unreachable?.length || page.offline?.length);
+    isPartial ||= Boolean(page.unreachable?.length || page.offline?.length || page.lagging);
   } while (++requests < countRequestsMax && cursor);
   isPartial ||= cursor !== '';
   return {
