@@ -1,11 +1,13 @@
 package doctor
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/log/base/testenv"
@@ -79,5 +81,28 @@ func TestAnUnansweredCheckIsNotHealthy(t *testing.T) {
 		if err == nil || strings.Contains(text, "all is well") || !strings.Contains(text, "only one broker") {
 			t.Errorf("without %s: %v\n%s", lost, err, text)
 		}
+	}
+}
+
+func TestDoctorGivesUpOnASilentBroker(t *testing.T) {
+	for _, silent := range []string{"/health/details", "/v1/cluster", "/v1/overview"} {
+		patience, cancel := context.WithTimeout(t.Context(), responseTimeout)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == silent {
+				select {
+				case <-r.Context().Done():
+					return
+				case <-patience.Done():
+				}
+			}
+			_, _ = w.Write([]byte(`{"status":"ok","cluster":true,"asked":1}`))
+		}))
+		s := commandtest.New(t)
+		err := s.Run(newWithin(s.Clock, 200*time.Millisecond), "--http", strings.TrimPrefix(server.URL, "http://"))
+		if err == nil || strings.Contains(s.Text.String(), "all is well") {
+			t.Errorf("the command waits for %s: %v\n%s", silent, err, &s.Text)
+		}
+		cancel()
+		server.Close()
 	}
 }

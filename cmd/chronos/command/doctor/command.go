@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -34,15 +35,21 @@ broker, running operation and recent recovery. A note does not count as a proble
 Exit codes: 0 if there are no problems, 1 if there are problems or the server is unreachable, 2 if
 the command line is invalid.`
 
+// responseTimeout limits each request. A broker waits for the others for much less.
+const responseTimeout = 10 * time.Second
+
 // command holds the flags of chronos doctor.
 type command struct {
 	remote.Command // provides --http and --output
 	dataDir        string
+	timeout        time.Duration
 }
 
 // New returns the chronos doctor command.
-func New(c clock.Clock) *cobra.Command {
-	d := &command{Command: remote.New(c)}
+func New(c clock.Clock) *cobra.Command { return newWithin(c, responseTimeout) }
+
+func newWithin(c clock.Clock, timeout time.Duration) *cobra.Command {
+	d := &command{Command: remote.New(c), timeout: timeout}
 	cmd := d.NewHTTPCommand(&cobra.Command{
 		Use:     "doctor",
 		Short:   "Diagnose a server's problems and suggest remedies",
@@ -57,7 +64,7 @@ func New(c clock.Clock) *cobra.Command {
 			r := report{Details: found}
 			if d.dataDir == "" {
 				r.PausedTopics = d.Client().PausedTopics(cmd.Context(), "")
-				r.addCluster(cmd.Context(), d.Client())
+				r.addCluster(cmd.Context(), d.ClientWithin(d.timeout))
 			}
 			if err := r.print(d.Printer(cmd)); err != nil {
 				return err
@@ -80,7 +87,7 @@ func (d *command) examine(cmd *cobra.Command) (found health.Details, err error) 
 		logtool.WarnIfInUse(vfs.OS(), d.dataDir, cmd.ErrOrStderr())
 		return examineFiles(cmd.Context(), d.dataDir)
 	}
-	err = d.Client().Call(cmd.Context(), "GET", "/health/details", nil, &found)
+	err = d.ClientWithin(d.timeout).Call(cmd.Context(), "GET", "/health/details", nil, &found)
 	if err != nil && !remote.IsAccessError(err) {
 		err = fmt.Errorf("%w; to check the files of a stopped server, run chronos doctor --data-dir",
 			err)

@@ -45,7 +45,8 @@ func newClient(transport *http.Transport) *http.Client {
 // HTTPClient calls the HTTP API of a server.
 type HTTPClient struct {
 	addresses *addresses
-	serverMs  atomic.Int64 // the server's time in the latest response that had one, or 0
+	timeout   time.Duration // replaces requestTimeout unless it is 0
+	serverMs  atomic.Int64  // the server's time in the latest response that had one, or 0
 }
 
 // ServerTime returns the server's time at its latest response to this client, or fallback if the
@@ -56,6 +57,12 @@ func (c *HTTPClient) ServerTime(fallback clock.UnixMs) clock.UnixMs {
 
 // Client returns a client for the server that the flags, the environment or the profile select.
 func (c *Command) Client() *HTTPClient { return &HTTPClient{addresses: c.addresses} }
+
+// ClientWithin is like Client, but gives up on a response after timeout. The wait for a password or
+// for the user's quota does not count.
+func (c *Command) ClientWithin(timeout time.Duration) *HTTPClient {
+	return &HTTPClient{addresses: c.addresses, timeout: timeout}
+}
 
 // endpoint is an HTTP address and the way in which it was found.
 type endpoint struct {
@@ -81,6 +88,17 @@ func (e *endpoint) url(path string) string {
 		return "https://" + e.addr + path
 	}
 	return "http://" + e.addr + path
+}
+
+// within returns an endpoint that shares the connections of e, and has another timeout.
+func (e *endpoint) within(timeout time.Duration) *endpoint {
+	if timeout == 0 {
+		return e
+	}
+	limited := *e
+	limited.client = new(*e.client)
+	limited.client.Timeout = timeout
+	return &limited
 }
 
 func (e *endpoint) isDiscovered() bool { return e.HTTP == "" }
@@ -210,7 +228,7 @@ func (c *HTTPClient) exchange(
 	if body != nil {
 		request.Header.Set("Content-Type", mediaType)
 	}
-	response, err := e.sendPaced(request)
+	response, err := e.within(c.timeout).sendPaced(request)
 	if err != nil {
 		c.LeaveBroker()
 		return err
