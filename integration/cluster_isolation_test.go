@@ -33,6 +33,7 @@ func TestAnIsolatedBrokerLetsItsClientsGo(t *testing.T) {
 	x.awaitHTTP("POST /v1/shares/mails/receive", "200")
 
 	network.Cut(1, 2, 3)
+	x.run(0, "schedule list --topic mails", "no pending records") // The broker has not noticed yet.
 	x.awaitHTTP("GET /health/serving", "503 isolated")
 	x.awaitHTTP("GET /health/ready", "200 OK")
 	x.awaitHTTP("POST /v1/shares/mails/receive", "try another broker")

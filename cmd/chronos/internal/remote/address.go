@@ -34,6 +34,9 @@ type addresses struct {
 	target func() (target, error)
 	chosen atomic.Pointer[endpoint]     // nil before the first HTTP request and after a failed one
 	others atomic.Pointer[otherBrokers] // nil unless HTTPClient.LearnBrokers has set it
+
+	first        atomic.Pointer[endpoint] // the first value of chosen
+	hasRechecked atomic.Bool              // see HTTPClient.leavesCutOffBroker
 }
 
 func newAddresses() *addresses {

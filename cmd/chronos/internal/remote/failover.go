@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -18,6 +21,8 @@ const (
 	attemptTimeout = 10 * time.Second
 	// fallbackAfter is how long the last broker has to respond if an isolated one has responded.
 	fallbackAfter = 2 * headStart
+	// isolationDelay is how long a broker may fail requests before it says that it is isolated.
+	isolationDelay = 2500 * time.Millisecond
 )
 
 // errIsolated accompanies a usable result from a broker that cannot reach the metadata quorum.
@@ -29,6 +34,28 @@ func checkContact(known *kmsg.MetadataResponse) error {
 		return errIsolated
 	}
 	return nil
+}
+
+// leavesCutOffBroker reports whether a read that has failed with err can be repeated at another
+// broker. A command may have chosen its broker in the first seconds of a cut, so it chooses again
+// after its first status 503. A broker that is still in contact wins again.
+func (c *HTTPClient) leavesCutOffBroker(ctx context.Context, err error) bool {
+	p, isProblem := errors.AsType[*httpapi.Problem](err)
+	if !isProblem || p.Status != http.StatusServiceUnavailable {
+		return false
+	}
+	a := c.addresses
+	first := a.first.Load()
+	if !first.isDiscovered() || len(first.Bootstrap) < 2 {
+		return false
+	}
+	wasRechecked := a.hasRechecked.Swap(true)
+	if wasRechecked || !task.Sleep(clock.Real(), isolationDelay, ctx.Done()) {
+		return false
+	}
+	c.LeaveBroker()
+	next, err := a.endpoint(ctx)
+	return err == nil && next.addr != first.addr
 }
 
 // attempt is the outcome of trying the broker at one index of the bootstrap list.

@@ -124,6 +124,7 @@ func (a *addresses) endpoint(ctx context.Context) (*endpoint, error) {
 	} else if e, err = firstSuccess(ctx, t.Bootstrap, t.discover); err != nil {
 		return nil, t.explain(discoveryError(err))
 	}
+	a.first.CompareAndSwap(nil, e)
 	a.chosen.Store(e)
 	return e, nil
 }
@@ -157,6 +158,14 @@ func (e *endpoint) send(request *http.Request) (*http.Response, error) {
 // Call sends one request and decodes the JSON response. It encodes body as JSON unless body is nil.
 // An error response of the API is returned as *httpapi.Problem.
 func (c *HTTPClient) Call(ctx context.Context, method, path string, body, into any) error {
+	err := c.callOnce(ctx, method, path, body, into)
+	if method == http.MethodGet && c.leavesCutOffBroker(ctx, err) {
+		return c.callOnce(ctx, method, path, body, into)
+	}
+	return err
+}
+
+func (c *HTTPClient) callOnce(ctx context.Context, method, path string, body, into any) error {
 	return c.exchange(ctx, method, path, body, func(e *endpoint, response *http.Response) error {
 		text, err := e.readAll(response)
 		if err != nil {
