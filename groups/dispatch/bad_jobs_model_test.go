@@ -15,7 +15,8 @@ import (
 )
 
 // TestOnlyBadJobsDie runs random histories of workers that fail every poll with a bad job in it.
-// Members and HTTP workers share two partitions, while jobs arrive and leaders move or crash.
+// Members, HTTP workers and clients that merge the responses of both brokers share two partitions,
+// while jobs arrive and leaders move or crash.
 func TestOnlyBadJobsDie(t *testing.T) {
 	coordinatortest.Histories(t, *histories, func(t *testing.T, seed uint64) {
 		rng, s := rand.New(rand.NewPCG(seed, 0)), defaults()
@@ -50,35 +51,49 @@ func TestWrongFatesAreNoticed(t *testing.T) {
 
 type batchWorkers struct {
 	*harness
-	rng  *rand.Rand
-	jobs [2][]jobFate
+	rng     *rand.Rand
+	jobs    [2][]jobFate
+	mergers []*merger
 }
 
 func (b *batchWorkers) play() {
 	const batches, stepsMax = 6, 5000
 	members := []*member{b.member("a", b.nodes[0]), b.member("b", b.nodes[1])}
+	b.mergers = []*merger{b.merger("c"), b.merger("d")}
+	if b.rng.IntN(2) == 0 {
+		b.move(b.parts[1], b.nodes[1])
+	}
+	onlyMerges := b.rng.IntN(2) == 0
 	b.onLetter = func(l letter) { b.jobs[l.Partition][l.Offset].letters++ }
 	isOpen := func(p *partition) bool { return b.state(p).Start() < p.end }
 	for step, sent := 0, 0; step < stepsMax && (sent < batches || slices.ContainsFunc(b.parts[:], isOpen)); step++ {
 		switch p, m, n := b.parts[b.rng.IntN(2)], members[b.rng.IntN(2)], b.rng.IntN(100); {
 		case n < 2:
-			p.leader.leads[p.key.Index] = 0
-			b.lead(p, m.n)
+			b.pollAll()
+			b.move(p, m.n)
 		case n < 4: // The leader crashes during a delivery.
+			b.pollAll()
 			m.do(request{limits: exactly(20)})
 			m.n.crash()
 			m.disconnect()
-		case n < 20:
+			b.advance(time.Second) // The other broker repeats its reservations during the restart.
+		case n < 10:
+			b.pollAll()
 			b.advance(time.Second)
+		case n < 20:
+			b.advance(time.Duration(b.rng.IntN(50)) * time.Millisecond)
 		case n < 40 && sent < batches:
 			b.produce(p)
 			sent++
-		case n < 75:
+		case onlyMerges || n >= 80:
+			b.workAsMerger(b.mergers[b.rng.IntN(2)])
+		case n < 65:
 			b.workAsMember(m)
 		default:
 			b.workOverHTTP(m.n)
 		}
 	}
+	b.pollAll()
 	for part, jobs := range b.jobs {
 		for offset, f := range jobs {
 			if !f.isRight() {
@@ -114,6 +129,7 @@ func (b *batchWorkers) workAsMember(m *member) {
 	poll := m.do(request{limits: limits}).deliveries
 	a, types := request{}, []ledger.AckType{b.work(poll)}
 	if types[0] == ledger.Release && b.rng.IntN(10) == 0 { // The worker hangs instead.
+		b.pollAll()
 		b.advance(b.settings.Lock)
 		return
 	}
@@ -121,6 +137,38 @@ func (b *batchWorkers) workAsMember(m *member) {
 		a.acks[d.part] = append(a.acks[d.part], ledger.Ack{First: d.offset, Last: d.offset, Types: types})
 	}
 	m.do(a)
+}
+
+// workAsMerger takes one step of the client or its worker.
+func (b *batchWorkers) workAsMerger(m *merger) {
+	switch n := b.rng.IntN(8); {
+	case n < 4:
+		m.fetch(n%2, 1+b.rng.IntN(60))
+	case n < 6:
+		b.waitIdle()
+		if len(b.network) > 0 {
+			b.deliver(b.rng.IntN(len(b.network)))
+		}
+	case n < 7:
+		b.pollOnce(m)
+	default:
+		m.flushAcks()
+	}
+}
+
+func (b *batchWorkers) pollOnce(m *merger) {
+	poll := m.poll()
+	m.acknowledge(poll, b.work(poll))
+}
+
+// pollAll lets the clients finish all that they hold. A record whose lock ends before that would be
+// accepted twice.
+func (b *batchWorkers) pollAll() {
+	for _, m := range b.mergers {
+		m.awaitResponses()
+		b.pollOnce(m)
+		m.flushAcks()
+	}
 }
 
 func (b *batchWorkers) workOverHTTP(n *node) {

@@ -126,8 +126,10 @@ type Call struct {
 	// isUrgent means that the call must respond without waiting for records, for example because it
 	// has an error or the result of an acknowledgement to report.
 	isUrgent bool
-	watcher  *progress.Watcher
-	watched  map[Log]struct{}
+	// waitsBriefly means that a reservation has limited the wait, which only the first Poll can do.
+	hasPolled, waitsBriefly bool
+	watcher                 *progress.Watcher
+	watched                 map[Log]struct{}
 	// isCommitted is true if watcher follows the last stable offset instead of the high watermark.
 	isCommitted bool
 
@@ -284,6 +286,7 @@ func (c *Call) Finish(ctx context.Context) ([]Outcome, error) {
 	for i := range c.outcomes {
 		c.finishOutcomeLocked(&c.outcomes[i], ctx.Err() == nil, at)
 	}
+	c.session.noteFinish()
 	return c.outcomes, ctx.Err()
 }
 

@@ -227,6 +227,7 @@ func TestAUniqueIDLastsUntilItsJobIsFinished(t *testing.T) {
 				m.receive("0-0:2")
 				p.deliver(named("a")...)
 				finish(m)
+				w.advance(time.Second) // No response directly follows a final attempt that is still held.
 				p.deliver(jobSpec{name: "a"}, jobSpec{}, jobSpec{})
 				m.receive("3-5:1")
 				// The cancellation may find offset 2 before the search for duplicates does.

@@ -59,6 +59,7 @@ type Dispatcher struct {
 	tasks *task.Group
 
 	sessions, partitions, bytes atomic.Int64
+	foreignTickets              atomic.Int64  // in all groups
 	claims                      atomic.Uint64 // last share.Claim.Number used
 	opened                      atomic.Uint64 // number of sessions ever opened
 	isDraining, isFull          atomic.Bool
@@ -77,13 +78,15 @@ type Dispatcher struct {
 		lockorder.Mutex[lockorder.Leaf]
 		groups map[string]*group
 		counts map[string]*counts // by group ID; outlives the entry in groups
+		// lastTicket is the highest Ticket.Number that this broker has drawn or heard of.
+		lastTicket uint64
 	}
 }
 
 // group is the state of one share group on this broker: a session for each member that fetches
 // here, and a queue for each partition in use. It knows nothing of group membership, which the
-// coordinator manages. A group is removed from the dispatcher when it has neither sessions nor
-// queues.
+// coordinator manages. A group is removed from the dispatcher when it has no sessions, queues
+// or foreign tickets.
 type group struct {
 	d      *Dispatcher
 	id     string
@@ -97,6 +100,9 @@ type group struct {
 		sessions  map[string]*session // by member ID
 		queues    map[share.Partition]*queue
 		lastOwner ledger.Owner
+		// foreignTickets has the reservations of other brokers by member ID, oldest first. The member
+		// need not have a session here yet.
+		foreignTickets map[string][]*foreignTicket
 		// pending lists the queues that have a claim or a change for the coordinator, oldest first.
 		pending   []*queue
 		isWriting bool
@@ -191,7 +197,7 @@ func (d *Dispatcher) find(id string) *group {
 	if g == nil {
 		g = &group{d: d, id: id}
 		g.mu.sessions, g.mu.queues = map[string]*session{}, map[share.Partition]*queue{}
-		g.mu.writeDone = make(chan struct{})
+		g.mu.writeDone, g.mu.foreignTickets = make(chan struct{}), map[string][]*foreignTicket{}
 		d.mu.groups[id] = g
 	}
 	return g
@@ -203,7 +209,7 @@ func (g *group) unlock() {
 	if (len(g.mu.pending) > 0 || g.mu.throttle.needsReport) && !g.mu.isWriting {
 		g.mu.isWriting = g.d.tasks.Go(g.writeLoop)
 	}
-	if !g.mu.isRemoved && len(g.mu.sessions) == 0 && len(g.mu.queues) == 0 {
+	if !g.mu.isRemoved && len(g.mu.sessions)+len(g.mu.queues)+len(g.mu.foreignTickets) == 0 {
 		if g.mu.isRemoved = true; g.mu.throttle.timer != nil {
 			g.mu.throttle.timer.Stop()
 		}

@@ -50,6 +50,7 @@
 // letters, and one that reads the keys of its unfinished records. A partition has at most one that
 // writes the events of its jobs. All start on demand and exit when they have no work. A timer per
 // queue expires locks and ends retry backoffs. A timer per group makes it ask for permits.
+// A session has a goroutine while it has or asks for a reservation.
 //
 // group.mu guards the sessions, queues and ledgers of a group, and is never held during I/O.
 // queue.readMu serializes the fetches that read one queue. The lock order is queue.readMu,
@@ -72,6 +73,7 @@
 // goroutines. jobs.go serves the commands for single jobs. journal.go and note.go store the
 // failures and outcomes of jobs, and job_history.go reads them. progress.go renews locks
 // automatically, and quiesce.go prepares a leadership transfer.
+// reservation.go keeps a final attempt apart from the records of other brokers.
 // lease.go and settle.go serve workers without a session. metrics.go and report.go produce metrics
 // and log warnings. remote.go waits for records in remote storage.
 package dispatch

@@ -107,19 +107,33 @@ type PollResult struct {
 	// records, which means that this fetch is a prefetch. The client sends its acknowledgements only
 	// after the response, and the fetch may need exactly those acknowledgements to free locks. The
 	// timeout is therefore short, and grows with the time since the last delivery. It is also set
-	// while the group is paused, while another topic has priority, early in a download, and after
-	// Progress.HasBacklog.
+	// while the group is paused, while another topic has priority, early in a download, while
+	// brokers contend for the member (reservation.go), and after Progress.HasBacklog.
 	Timeout time.Duration
 	// Woken is signaled when another Poll may find more records.
 	Woken <-chan struct{}
 
 	isLoading bool // the state of a partition or a download is about to arrive
+	// verdicts, if not nil, is closed at the first verdicts on a new reservation.
+	verdicts <-chan struct{}
 }
 
 func (r *PollResult) limitWait(d time.Duration) { r.Timeout = min(cmp.Or(r.Timeout, d), d) }
 
-// Poll checks all partitions of the session for available records. It does not read the logs.
-func (c *Call) Poll(l Limits) (found PollResult) {
+// Poll checks all partitions of the session for available records. It does not read the logs. If it
+// has to ask for a reservation, it waits for the first verdicts, for at most verdictsWaitMax. A
+// fetch that must respond at once could otherwise never get a final attempt.
+func (c *Call) Poll(l Limits) PollResult {
+	found := c.poll(l)
+	if found.verdicts != nil {
+		c.g.d.awaitWake(c.g.d.ctx, found.verdicts, verdictsWaitMax)
+		found = c.poll(l)
+	}
+	c.hasPolled = true
+	return found
+}
+
+func (c *Call) poll(l Limits) (found PollResult) {
 	g, s := c.g, c.session
 	g.mu.Lock()
 	defer g.unlock()
@@ -129,14 +143,14 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 			c.watcher = progress.NewCommittedWatcher()
 		}
 		s.wake()
-		s.parked = c.watcher
+		s.parked, s.awaitsNextFetch = c.watcher, false
 	}
 	// Respond at once if the session has ended or a later request has superseded this one.
 	if c.isUrgent = c.isUrgent || s.isEnded || s.parked != c.watcher; s.isEnded {
 		return PollResult{IsUrgent: true}
 	}
 	c.policy = g.d.o.Host.Policy(g.id)
-	isThrottled, all := c.policy.IsActive(), candidates{}
+	isThrottled, all, hasFinal := c.policy.IsActive(), candidates{}, false
 	demand, at, bytes, records := c.demand(l), g.d.now(), 0, 0
 	for _, p := range s.order {
 		if p.holds() {
@@ -162,7 +176,7 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 		available := c.available(q, &demand, end, at)
 		bytes, records = bytes+available.Records*q.recordBytes, records+available.Records
 		if available.Records > 0 {
-			found.HasSome = true
+			found.HasSome, hasFinal = true, hasFinal || available.IsFinal
 			found.HasEnough = found.HasEnough || available.AtLimit || q.recordBytes == 0
 		}
 		if isThrottled && g.hasReadyLocked(q, &demand, at) {
@@ -176,6 +190,7 @@ func (c *Call) Poll(l Limits) (found PollResult) {
 	if s.isHeldBack = false; isThrottled {
 		c.throttleLocked(&found, &all, l.Records, at)
 	}
+	c.reserveLocked(&found, hasFinal, at)
 	if at.Running < s.hurriesUntil {
 		found.limitWait(hurriedWait)
 	}
@@ -329,7 +344,7 @@ func (a *acquisition) plan(q *queue) (r readPlan, ok bool) {
 	defer g.unlock()
 	left, at := a.maxBytes-len(a.buffer), g.d.now()
 	if g.refreshLocked(q, at) != nil || !a.c.session.fetches(q) ||
-		len(a.buffer) > 0 && left < q.batchBytes {
+		!g.mayAcquireLocked(a.c.session, &a.demand) || len(a.buffer) > 0 && left < q.batchBytes {
 		return r, false
 	}
 	r.readsCommitted, r.inspection = q.settings.ReadsCommitted, q.ledger.Inspection()
@@ -378,7 +393,7 @@ func (a *acquisition) lock(
 	g := a.c.g
 	g.mu.Lock()
 	defer g.unlock()
-	if !a.c.session.fetches(q) || g.isSuspended(q) {
+	if !a.c.session.fetches(q) || g.isSuspended(q) || !g.mayAcquireLocked(a.c.session, &a.demand) {
 		return nil, 0
 	}
 	if !q.remote.isActive {
@@ -398,6 +413,7 @@ func (a *acquisition) lock(
 	if got = q.ledger.Acquire(nil, &a.demand, o, at); len(got) > 0 {
 		a.c.startedLocked(q, recordsIn(got), at)
 		a.c.session.hasFinalAttempt = a.demand.IsOnePerPoll
+		a.c.session.noteAcquisition()
 	} else {
 		// Even without an acquisition, the ledger may have skipped offsets, which must be stored.
 		g.reconcileLocked(q, at)

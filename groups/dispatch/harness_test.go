@@ -64,6 +64,8 @@ type harness struct {
 	onExchange func(n *node, q *share.Exchange) func(share.ExchangeResponse)
 	events     chan func() // callbacks that other goroutines pass to the test goroutine
 
+	losesReservations bool
+
 	letters       []letter // contents of the dead-letter topic
 	onLetter      func(l letter)
 	rejectLetters func(letters batch.Batch) error
@@ -263,6 +265,26 @@ func (n *node) BroadcastProgress(group string, p dispatch.Progress) {
 			}
 		}
 	}
+}
+
+func (n *node) Reserve(ctx context.Context, group string, r dispatch.Reservation) []dispatch.Verdict {
+	verdicts := make(chan dispatch.Verdict, 1)
+	n.w.events <- func() {
+		for _, other := range n.w.nodes {
+			if other != n && !n.w.losesReservations {
+				verdicts <- other.d.HandleReservation(group, r)
+			}
+		}
+	}
+	timer := n.w.clock.NewTimer(dispatch.ReserveWaitMax)
+	defer timer.Stop()
+	select {
+	case v := <-verdicts:
+		return []dispatch.Verdict{v}
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+	return nil
 }
 
 // message is an exchange or a batch of dead letters in flight.

@@ -35,6 +35,9 @@ type Host interface {
 	// BroadcastProgress sends p to Dispatcher.HandleProgress on all other brokers. It does not block,
 	// and the message may be lost.
 	BroadcastProgress(group string, p Progress)
+	// Reserve sends r to Dispatcher.HandleReservation on all other running brokers, even if ctx has
+	// ended. It returns the verdicts that arrive within ReserveWaitMax.
+	Reserve(ctx context.Context, group string, r Reservation) []Verdict
 }
 
 // Log gives access to a partition during one leader epoch. Only Read, InitialOffset, AppendNotes,

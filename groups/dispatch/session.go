@@ -67,6 +67,10 @@ type session struct {
 	// hasFinalAttempt means that the last acquisition was limited to final attempts.
 	hasFinalAttempt bool
 	hurriesUntil    time.Duration // see Progress.HasBacklog
+	// awaitsNextFetch means that no fetch has begun since the last acquisition. ticket is nil unless
+	// the session takes part in a reservation.
+	awaitsNextFetch bool
+	ticket          *ownTicket
 
 	// wants is how many records the last Poll, at wantedAt, could have acquired with enough permits.
 	// isHeldBack means that it found records, but the group's limits or priorities allowed none.
@@ -176,6 +180,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	}
 	s.isEnded = true
 	s.wake()
+	s.ticket.signal()
 	if delete(g.mu.sessions, s.member); s.isBrief {
 		g.endBriefLocked(s)
 		return
@@ -265,8 +270,11 @@ func (s *session) fetches(q *queue) bool {
 }
 
 // hasBacklog reports whether the member has last got a final attempt, and more retries are ready.
-func (s *session) hasBacklog() bool {
-	return s.hasFinalAttempt && slices.ContainsFunc(s.order, func(p *sessionPartition) bool {
+func (s *session) hasBacklog() bool { return s.hasFinalAttempt && s.hasRetries() }
+
+// hasRetries reports whether a retry is ready in one of the session's partitions.
+func (s *session) hasRetries() bool {
+	return slices.ContainsFunc(s.order, func(p *sessionPartition) bool {
 		return p.queue != nil && p.queue.ledger != nil && p.queue.ledger.HasRetries()
 	})
 }

@@ -34,6 +34,8 @@ type Demand struct {
 	From batch.Offset
 	// NoNew allows only redeliveries, as when there is no memory to track more records.
 	NoNew bool
+	// NoFinal excludes the records that need a poll of their own, as when other brokers may add to it.
+	NoFinal bool
 	// Permits, if HasPermits is set, is a strict limit for the next call of Available or Acquire.
 	Permits    int
 	HasPermits bool
@@ -85,6 +87,8 @@ type Availability struct {
 	Next          batch.Offset
 	// NeedsDeal means that Records is a guess, and that none can be acquired before a Deal.
 	NeedsDeal bool
+	// IsFinal means that the record at From needs a poll of its own.
+	IsFinal bool
 }
 
 // Available returns the records that w could acquire from a partition that is readable up to end.
@@ -114,7 +118,7 @@ func (l *Ledger) Available(w *Demand, end batch.Offset) Availability {
 		}
 		narrowed := *w
 		l.narrow(e, &narrowed)
-		limit = min(limit, narrowed.Records)
+		limit, s.IsFinal = min(limit, narrowed.Records), l.needsOwnPoll(e, w)
 		s.From, s.Contiguous, s.Records = e.offset, 1, min(s.Records+l.ready, limit)
 		for rest := l.entries[i:]; s.Contiguous < min(limit, len(rest)) && rest[s.Contiguous].isReady() &&
 			rest[s.Contiguous].offset == e.offset+batch.Offset(s.Contiguous); {

@@ -19,6 +19,9 @@ func (l *Ledger) needsOwnPoll(e *entry, w *Demand) bool {
 
 // mayJoin reports whether a ready record may be added to the response.
 func (l *Ledger) mayJoin(e *entry, w *Demand) bool {
+	if w.NoFinal && l.needsOwnPoll(e, w) {
+		return false
+	}
 	return !w.HasSome || !e.isSuspect() && l.needsOwnPoll(e, w) == w.IsOnePerPoll
 }
 

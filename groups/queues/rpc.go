@@ -170,6 +170,7 @@ func (n *Node) serve() {
 	offsetsCall.Handle(n, n.handleOffsets)
 	probeCall.Handle(n, n.handleProbe)
 	progressCall.Handle(n, n.handleProgress)
+	reserveCall.Handle(n, n.handleReservation)
 	reportCall.Handle(n, n.handleReport)
 	resetAsCall.Handle(n, n.handleResetAs)
 	resetCall.Handle(n, n.handleReset)

@@ -2,11 +2,11 @@
 // Java's KafkaShareConsumer from 4.2 on, and librdkafka's preview through Confluent's Python
 // package.
 //
-// With -short=false it runs franz-go and librdkafka against one broker. integration/java covers the
-// newest Java client and Kafka's tools. With -shareclients.all, which `make clients` passes, it
-// adds the older Java clients and runs each library against three brokers that are killed under
-// load. That flag also enables TestOrderAndLimitsSurviveKills, and TestADayOfAQueue, whose length
-// -shareclients.day sets.
+// With -short=false it runs franz-go and librdkafka against one broker, and a franz-go worker that
+// takes batches against three. integration/java covers the newest Java client and Kafka's tools.
+// With -shareclients.all, which `make clients` passes, it adds the older Java clients and runs each
+// library against three brokers that are killed under load. That flag also enables
+// TestOrderAndLimitsSurviveKills, and TestADayOfAQueue, whose length -shareclients.day sets.
 //
 // The tests need Python 3 with pip, a JDK and Maven for Java, and Node.js for the day. They
 // download the client libraries.
