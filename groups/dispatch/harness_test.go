@@ -64,7 +64,7 @@ type harness struct {
 	onExchange func(n *node, q *share.Exchange) func(share.ExchangeResponse)
 	events     chan func() // callbacks that other goroutines pass to the test goroutine
 
-	losesReservations bool
+	losesReservations, losesVerdicts bool
 
 	letters       []letter // contents of the dead-letter topic
 	onLetter      func(l letter)
@@ -272,7 +272,10 @@ func (n *node) Reserve(ctx context.Context, group string, r dispatch.Reservation
 	n.w.events <- func() {
 		for _, other := range n.w.nodes {
 			if other != n && !n.w.losesReservations {
-				verdicts <- other.d.HandleReservation(group, r)
+				v := other.d.HandleReservation(group, r)
+				if !n.w.losesVerdicts {
+					verdicts <- v
+				}
 			}
 		}
 	}

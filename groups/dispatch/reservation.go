@@ -33,7 +33,7 @@ const (
 	// reservedFor is how long one reservation serves a backlog of final attempts.
 	reservedFor = 200 * time.Millisecond
 	// A reservation lapses at the other brokers after lapseAfter, unless its request is repeated.
-	// A granted one is repeated after repeatAfter.
+	// A granted one is repeated repeatAfter after its verdicts, which can take ReserveWaitMax.
 	repeatAfter, lapseAfter = time.Second, 3 * time.Second
 	// verdictsWaitMax is how long a Poll waits for the first verdicts.
 	verdictsWaitMax = 50 * time.Millisecond
@@ -248,9 +248,6 @@ func (s *session) noteAcquisition() {
 func (s *session) noteFinish() {
 	if own := s.ticket; own != nil && own.isGranted {
 		own.isInUse = false
-		if !s.hasRetries() {
-			own.until = 0
-		}
 		own.signal()
 	}
 }
@@ -269,8 +266,10 @@ func (g *group) reserveLoop(s *session, own *ownTicket) {
 			d.awaitWake(d.ctx, own.changed, min(wait, repeatAt-now))
 			continue
 		}
-		repeatAt = now + repeatAfter
-		if !g.receiveVerdicts(s, own, d.o.Host.Reserve(d.ctx, g.id, request)) {
+		verdicts := d.o.Host.Reserve(d.ctx, g.id, request)
+		// After the wait for a silent broker, an immediate repetition would delay the end again.
+		repeatAt = d.now().Running + repeatAfter
+		if !g.receiveVerdicts(s, own, verdicts) {
 			pause := (now - own.drawnAt) / askAgainDivisor
 			d.awaitWake(d.ctx, own.changed, min(max(pause, askAgainMin), askAgainMax))
 		}
@@ -288,6 +287,10 @@ func (g *group) checkReservation(
 	defer g.unlock()
 	at := g.d.now()
 	if s.ticket == own {
+		// Another member may have taken the final attempt, and this one may never fetch here again.
+		if !s.hasRetries() {
+			own.until = 0
+		}
 		s.endReservationIfDone(at)
 	}
 	if s.ticket != own || s.isEnded {

@@ -220,3 +220,28 @@ func TestAReservationCoversASessionThatOpensLater(t *testing.T) {
 		there.briefly("0-0:1")
 	})
 }
+
+// The worker never returns to the first broker, as when it has lost that partition.
+func TestAReservationEndsWhenAnotherMemberTakesItsJob(t *testing.T) {
+	withFinalAttempts(t, 1, func(w *harness, here, there *member) {
+		w.parts[1].produce(1)
+		there.briefly("0-0:1")
+		here.briefly("")
+		w.member("other", w.nodes[0]).briefly("0-0:2")
+		w.advance(time.Second)
+		w.parts[1].produce(1)
+		there.briefly("1-1:1")
+	})
+}
+
+func TestASilentBrokerDoesNotProlongAReservation(t *testing.T) {
+	withFinalAttempts(t, 1, func(w *harness, here, there *member) {
+		w.losesVerdicts = true
+		here.briefly("")
+		w.advance(dispatch.ReserveWaitMax)
+		here.briefly("0-0:2")
+		here.ack(ledger.Accept, 0, 0)
+		w.parts[1].produce(1)
+		there.briefly("0-0:1")
+	})
+}
