@@ -1,0 +1,104 @@
+/** The parts of a problem response that the client uses. */
+export interface Problem {
+  type: string;
+  detail: string;
+  receipts?: unknown[];
+}
+
+interface Details {
+  cause?: unknown;
+  status?: number;
+  problem?: Problem;
+  retryAfterMs?: number;
+}
+
+/** The base of the client's errors. */
+export class ChronosError extends Error {
+  override name = 'ChronosError';
+  /** The HTTP status, if there was a response. */
+  readonly status?: number;
+  /** The server's description, if it sent one. */
+  readonly problem?: Problem;
+  readonly retryAfterMs?: number;
+
+  constructor(message: string, { cause, ...details }: Details = {}) {
+    super(message, cause === undefined ? {} : { cause });
+    Object.assign(this, details);
+  }
+}
+
+/** The URL or the TLS settings are wrong, or another program listens at the URL. */
+export class ConfigError extends ChronosError {
+  override name = 'ConfigError';
+}
+
+/** The login has failed, or the user lacks a permission. */
+export class AuthError extends ChronosError {
+  override name = 'AuthError';
+}
+
+/** The queue does not exist. */
+export class NotFoundError extends ChronosError {
+  override name = 'NotFoundError';
+}
+
+/** The client or the server has refused an argument. The call has had no effect. */
+export class InvalidError extends ChronosError {
+  override name = 'InvalidError';
+}
+
+/** No server has completed the call in time. It may or may not have taken effect. */
+export class UnavailableError extends ChronosError {
+  override name = 'UnavailableError';
+}
+
+const PROBLEM_PREFIX = 'urn:chronosdb:problem:';
+const URL_ADVICE =
+  "give the URL of the server's --http-addr (port 8080 by default), not of its Kafka port, " +
+  'and check whether it needs http:// or https://';
+
+/** Explains a response that is not the success of a ChronosDB server. */
+export function responseError(
+  url: string,
+  status: number,
+  body: unknown,
+  retryAfter?: string,
+): ChronosError {
+  const claimed = body as Partial<Problem> | null | undefined;
+  const problem = String(claimed?.type).startsWith(PROBLEM_PREFIX) ? (body as Problem) : undefined;
+  const details = { status, problem };
+  // Another program's response is not quoted, because it may repeat the credentials.
+  const text = problem?.detail ?? `${url} responds with status ${status}`;
+  if (status >= 500 || status === 408 || status === 429) {
+    return new UnavailableError(text, { ...details, retryAfterMs: 1000 * Number(retryAfter) || 0 });
+  }
+  if (status === 401) {
+    return new AuthError(`${text}; check the client's user and password, or its token`, details);
+  }
+  if (status === 413) return new InvalidError(text, details);
+  if (!problem || problem.type === `${PROBLEM_PREFIX}unknown-path`) {
+    return new ConfigError(
+      `${url} is not ChronosDB's API (status ${status}); ${URL_ADVICE}`,
+      details,
+    );
+  }
+  if (status === 403) return new AuthError(text, details);
+  if (status === 404) return new NotFoundError(`${text}; declare() creates a queue`, details);
+  return new InvalidError(text, details);
+}
+
+/** Explains a request without a complete response. */
+export function connectionError(url: string, cause: NodeJS.ErrnoException): ChronosError {
+  const code = cause.code ?? '';
+  if (/CERT|SIGNATURE|ISSUER/.test(code)) {
+    const advice = "check the host name, and give the PEM text of the server's CA as the option ca";
+    return new ConfigError(`TLS with ${url} has failed: ${cause.message}; ${advice}`, { cause });
+  }
+  if (/^(HPE_|EPROTO$|ERR_SSL_|ERR_INVALID_)/.test(code)) {
+    return new ConfigError(`cannot talk to ${url} (${code}); ${URL_ADVICE}`, { cause });
+  }
+  const advice = 'check that the server runs, and that this is its --http-addr, not its Kafka port';
+  return new UnavailableError(`cannot reach ${url}: ${code || cause.message}; ${advice}`, {
+    cause,
+  });
+}

@@ -1,0 +1,132 @@
+import type { Duration } from './record.js';
+
+/** One attempt of a job. */
+export interface Job<T = unknown> {
+  /** The value, parsed as JSON. If it is not JSON, reading this fails the job for good. */
+  readonly data: T;
+  /** The value as it is stored. */
+  readonly bytes: Uint8Array;
+  readonly id?: string;
+  readonly key?: string;
+  readonly headers: Record<string, string>;
+  readonly topic: string;
+  /** Counts from 1. */
+  readonly attempt: number;
+  readonly deadline?: Date;
+  /**
+   * Tells the handler to stop, because the job was cancelled, its lock is lost, or the worker's
+   * grace period is over. Pass it to whatever the handler waits for. Once it has fired, the
+   * handler's outcome is ignored.
+   */
+  readonly signal: AbortSignal;
+}
+
+/** Completes the job by returning, and fails the attempt by throwing. */
+export type Handler<T = unknown> = (job: Job<T>) => unknown;
+
+/** A handler throws this to make its job dead at once. */
+export class FinalError extends Error {
+  override name = 'FinalError';
+}
+
+/** A handler throws this to fail the attempt, and to have the next one wait at least for `delay`. */
+export class RetryError extends Error {
+  override name = 'RetryError';
+  constructor(
+    message: string,
+    readonly delay: Duration,
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
+/** A handler throws this to put its job off for up to 24 hours, without using an attempt. */
+export class Defer extends Error {
+  override name = 'Defer';
+  constructor(readonly delay: Duration) {
+    super('the job is put off');
+  }
+}
+
+/** A job in the response to a poll. */
+export interface Received {
+  receipt: string;
+  topic: string;
+  partition: number;
+  offset: number;
+  attempt: number;
+  deadline_ms?: number;
+  id?: string;
+  key?: string;
+  value?: string;
+  value_base64?: string;
+  headers?: { name: string; value?: string }[];
+}
+
+/**
+ * Why a handler was told to stop. `lost` means that the attempt is over. After `interrupted`, the
+ * lock may still be valid.
+ */
+export type Stop = 'interrupted' | 'lost';
+
+/** The worker's side of a job. What only some handlers need is created on first use. */
+export class Attempt<T = unknown> implements Job<T> {
+  readonly id?: string;
+  readonly key?: string;
+  readonly topic: string;
+  readonly attempt: number;
+  readonly deadline?: Date;
+  readonly #received: Received;
+  readonly #abort = new AbortController();
+  #parsed?: { data: T };
+  #stop?: Stop;
+
+  constructor(received: Received) {
+    this.#received = received;
+    ({ id: this.id, key: this.key, topic: this.topic, attempt: this.attempt } = received);
+    if (received.deadline_ms) this.deadline = new Date(received.deadline_ms);
+  }
+
+  get data(): T {
+    try {
+      return (this.#parsed ??= { data: JSON.parse(this.#received.value ?? '') as T }).data;
+    } catch (cause) {
+      throw new FinalError("the job's value is not JSON; job.bytes has any value", { cause });
+    }
+  }
+
+  get bytes(): Uint8Array {
+    const { value, value_base64 = '' } = this.#received;
+    return value === undefined ? Buffer.from(value_base64, 'base64') : Buffer.from(value);
+  }
+
+  get headers(): Record<string, string> {
+    const headers = this.#received.headers ?? [];
+    return Object.fromEntries(
+      headers.flatMap((h) => (h.value === undefined ? [] : [[h.name, h.value]])),
+    );
+  }
+
+  get signal(): AbortSignal {
+    return this.#abort.signal;
+  }
+
+  get receipt(): string {
+    return this.#received.receipt;
+  }
+
+  get stopped(): Stop | undefined {
+    return this.#stop;
+  }
+
+  stop(kind: Stop, why: string): void {
+    if (this.#stop !== 'lost') this.#stop = kind;
+    this.#abort.abort(new Error(`${this} must stop: ${why}`));
+  }
+
+  toString(): string {
+    const { id, topic, partition, offset } = this.#received;
+    return `job ${id ?? `${partition}/${offset}`} of ${topic}`;
+  }
+}

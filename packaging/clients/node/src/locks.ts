@@ -1,0 +1,148 @@
+import type { Attempt, Stop } from './job.js';
+import { ATTEMPT_MS, type Transport } from './transport.js';
+
+/** The result for one receipt. */
+export interface Settled {
+  result: string;
+  cancelled?: boolean;
+}
+
+interface Lock {
+  /** When the lock runs out, by performance.now(). */
+  endsAt: number;
+  isRenewable: boolean;
+}
+
+const TICK_MS = 100;
+/** A renewal also reports cancellations, so it comes at least this often. */
+const RENEWAL_MAX_MS = 5000;
+const RETRY_MAX_MS = 1000;
+
+/** Renews the locks of a worker's running jobs in one request, and stops a job that loses its own. */
+export class Locks {
+  readonly #transport: Transport;
+  readonly #path: string;
+  readonly #held = new Map<Attempt, Lock>();
+  readonly #closed = new AbortController();
+  #lockMs = 0;
+  #timer?: NodeJS.Timeout;
+  #tickedAt = 0;
+  /** Infinity while a renewal is in flight. */
+  #renewsAt = 0;
+
+  constructor(transport: Transport, queuePath: string) {
+    this.#transport = transport;
+    this.#path = `${queuePath}/extend`;
+  }
+
+  /** Takes the jobs of a poll that was sent at `sentAt`. They may start when this has resolved. */
+  async hold(jobs: Attempt[], lockMs: number, sentAt: number): Promise<void> {
+    const now = performance.now();
+    this.#lockMs = lockMs;
+    // A late response may have waited for a frozen process, while another worker got its jobs.
+    const isLate = now - sentAt > lockMs / 3;
+    const endsAt = (isLate ? now : sentAt) + lockMs;
+    for (const job of jobs) this.#held.set(job, { endsAt, isRenewable: true });
+    if (!this.#timer) {
+      this.#timer = setInterval(() => this.#tick(), TICK_MS);
+      this.#tickedAt = now;
+      if (this.#renewsAt !== Infinity) this.#renewsAt = now + this.#periodMs();
+    }
+    if (!isLate || (await this.#extend(jobs))) return;
+    for (const job of jobs) this.#stop(job, 'interrupted', 'its lock cannot be confirmed');
+  }
+
+  /** Stops the job if its lock has run out. */
+  check(job: Attempt): void {
+    const lock = this.#held.get(job);
+    if (!lock || performance.now() < lock.endsAt) return;
+    lock.endsAt = Infinity;
+    // A server that was away may have kept the lock, so the renewals go on.
+    if (lock.isRenewable) this.#stop(job, 'interrupted', 'its lock was not renewed in time');
+    else this.#stop(job, 'lost', 'its lock has expired, and the queue allows no renewals');
+  }
+
+  release(job: Attempt): void {
+    this.#noticeBlocking();
+    this.#held.delete(job);
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#closed.abort();
+  }
+
+  #periodMs(): number {
+    return Math.min(this.#lockMs / 3, RENEWAL_MAX_MS);
+  }
+
+  #noticeBlocking(): void {
+    const now = performance.now();
+    const blockedMs = now - this.#tickedAt;
+    if (blockedMs < this.#lockMs / 2 + TICK_MS || this.#held.size === 0) return;
+    this.#tickedAt = now;
+    this.#transport.log(
+      `the event loop was blocked, or the process was frozen, for ${Math.round(blockedMs)} ms. ` +
+        `No lock is renewed meanwhile, and one lasts ${this.#lockMs} ms. ` +
+        "Move synchronous work to a worker thread, or raise the queue's lock",
+    );
+  }
+
+  #tick(): void {
+    this.#noticeBlocking();
+    const now = (this.#tickedAt = performance.now());
+    if (this.#held.size === 0) {
+      clearInterval(this.#timer);
+      this.#timer = undefined;
+      return;
+    }
+    for (const job of this.#held.keys()) this.check(job);
+    if (now >= this.#renewsAt) void this.#renewAll(now);
+  }
+
+  async #renewAll(now: number): Promise<void> {
+    this.#renewsAt = Infinity;
+    const jobs = [...this.#held].filter(([, lock]) => lock.isRenewable).map(([job]) => job);
+    if (jobs.length === 0 || (await this.#extend(jobs))) this.#renewsAt = now + this.#periodMs();
+    else this.#renewsAt = performance.now() + Math.min(this.#lockMs / 10, RETRY_MAX_MS);
+  }
+
+  /** Sends one renewal, and reports whether the server has responded. */
+  async #extend(jobs: Attempt[]): Promise<boolean> {
+    const sentAt = performance.now();
+    try {
+      const response = await this.#transport.attempt<{ results: Settled[]; lock_ms?: number }>({
+        path: this.#path,
+        body: JSON.stringify({ receipts: jobs.map((job) => job.receipt) }),
+        limitMs: Math.min(this.#lockMs / 4, ATTEMPT_MS), // leaves time for another broker
+        signal: this.#closed.signal,
+      });
+      this.#lockMs = response.lock_ms ?? this.#lockMs;
+      for (const [i, job] of jobs.entries()) this.#apply(job, response.results[i]!, sentAt);
+      return true;
+    } catch (error) {
+      const text = `cannot renew the locks of jobs: ${(error as Error).message}`;
+      if (!this.#closed.signal.aborted) this.#transport.warn(text);
+      return false;
+    }
+  }
+
+  #apply(job: Attempt, { result, cancelled }: Settled, sentAt: number): void {
+    const lock = this.#held.get(job);
+    if (!lock) return;
+    if (result === 'done' || result === 'repeated') {
+      lock.endsAt = sentAt + this.#lockMs;
+      if (cancelled) this.#stop(job, 'interrupted', 'it was cancelled');
+      return;
+    }
+    lock.isRenewable = false;
+    if (result === 'not_renewable') return;
+    lock.endsAt = Infinity;
+    this.#stop(job, 'lost', 'its lock is lost, so another worker may have it');
+  }
+
+  #stop(job: Attempt, kind: Stop, why: string): void {
+    if (!job.stopped) this.#transport.log(`stopping ${job}: ${why}`);
+    job.stop(kind, why);
+  }
+}

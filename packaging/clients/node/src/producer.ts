@@ -1,0 +1,148 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+
+import { ChronosError, InvalidError, UnavailableError, responseError } from './errors.js';
+import type { Encoded } from './record.js';
+import { type Transport, backoffMs, pause } from './transport.js';
+
+/** What has become of an added job. */
+export interface Added {
+  /** The first due time of a scheduled job. It is absent if a response was lost. */
+  due?: Date;
+  /** The queue has seen the given idempotency key, and has dropped this job. */
+  duplicate: boolean;
+}
+
+/** Some jobs of `addMany` have failed. `results` has the outcome of each job, in order. */
+export class BatchError extends ChronosError {
+  override name = 'BatchError';
+
+  constructor(readonly results: PromiseSettledResult<Added>[]) {
+    const errors = results.flatMap((r) => (r.status === 'rejected' ? [r.reason as Error] : []));
+    const count = `${errors.length} of ${results.length} jobs have failed`;
+    super(`${count}; the first: ${errors[0]?.message}`, { cause: errors[0] });
+  }
+}
+
+interface Receipt {
+  due_ms?: number;
+  duplicate: boolean;
+  error?: string;
+}
+
+interface Call {
+  record: Encoded;
+  deadline: number;
+  resolve(added: Added): void;
+  reject(error: unknown): void;
+}
+
+/** The server takes 1,000 records and 4 MiB, and a character has up to three bytes. */
+const RECORDS_MAX = 1000;
+const CHARACTERS_MAX = 1 << 20;
+
+/**
+ * Sends the jobs and cancellations of one topic. One request is in flight, and the calls that
+ * arrive meanwhile share the next one, so all calls keep their order. While the server is away, the
+ * client's timeout bounds the waiting calls.
+ */
+export class Producer {
+  readonly #transport: Transport;
+  readonly #path: string;
+  #waiting: Call[] = [];
+  #isSending = false;
+
+  constructor(transport: Transport, topic: string) {
+    this.#transport = transport;
+    this.#path = `queues/${encodeURIComponent(topic)}/records`;
+  }
+
+  send(record: Encoded): Promise<Added> {
+    return new Promise((resolve, reject) => {
+      const deadline = performance.now() + this.#transport.timeoutMs;
+      this.#waiting.push({ record, deadline, resolve, reject });
+      if (!this.#isSending) void this.#sendAll();
+    });
+  }
+
+  async #sendAll(): Promise<void> {
+    this.#isSending = true;
+    let size = RECORDS_MAX;
+    let failures = 0;
+    // The turn lets the callers of the last request join the next one.
+    for (await nextTurn(); this.#waiting.length > 0; await nextTurn()) {
+      const { error, failed } = await this.#post(this.#take(size));
+      failures = error instanceof UnavailableError ? failures + 1 : 0;
+      if (!error) {
+        size = Math.min(2 * size, RECORDS_MAX);
+      } else if (error instanceof UnavailableError) {
+        this.#waiting.unshift(...failed);
+        await this.#backOff(failures, error);
+      } else if (error instanceof InvalidError && failed.length > 1) {
+        // One invalid job fails its whole request. Halving finds it.
+        this.#waiting.unshift(...failed);
+        size = Math.ceil(failed.length / 2);
+      } else {
+        for (const call of failed) call.reject(error);
+      }
+    }
+    this.#isSending = false;
+  }
+
+  /** Removes the calls of the next request. The server refuses a request that repeats an ID. */
+  #take(size: number): Call[] {
+    const ids = new Set<string>();
+    let count = 0;
+    let characters = 0;
+    for (const { record } of this.#waiting) {
+      characters += record.json.length;
+      const isFull = count === size || (count > 0 && characters > CHARACTERS_MAX);
+      if (isFull || (record.id !== undefined && ids.has(record.id))) break;
+      if (record.id !== undefined) ids.add(record.id);
+      count++;
+    }
+    return this.#waiting.splice(0, count);
+  }
+
+  /** Resolves the calls whose records are stored, and returns the others. */
+  async #post(calls: Call[]): Promise<{ error?: ChronosError; failed: Call[] }> {
+    const records = calls.map((call) => call.record.json).join();
+    // The errors about a record that is sent alone have no index.
+    const body = calls.length === 1 ? records : `{"records":[${records}]}`;
+    let receipts: Receipt[] | undefined;
+    let error: ChronosError | undefined;
+    try {
+      ({ receipts } = await this.#transport.attempt<{ receipts?: Receipt[] }>({
+        path: this.#path,
+        body,
+      }));
+      if (receipts?.length !== calls.length) throw responseError('the URL', 200, undefined);
+    } catch (thrown) {
+      error = thrown as ChronosError;
+      receipts = error.problem?.receipts as Receipt[] | undefined;
+    }
+    const failed: Call[] = [];
+    for (const [i, call] of calls.entries()) {
+      const receipt = receipts?.[i];
+      if (receipt && !receipt.error) call.resolve(addedOf(receipt, call.record));
+      else failed.push(call);
+    }
+    return { error, failed };
+  }
+
+  /** Fails the calls whose time ends before the next attempt, and waits for that. */
+  async #backOff(failures: number, error: UnavailableError): Promise<void> {
+    const waitMs = backoffMs(failures, error);
+    const retryAt = performance.now() + waitMs;
+    for (const call of this.#waiting) if (call.deadline <= retryAt) call.reject(error);
+    this.#waiting = this.#waiting.filter((call) => call.deadline > retryAt);
+    if (this.#waiting.length === 0) return;
+    this.#transport.warn(`${error.message}; trying again`);
+    await pause(waitMs);
+  }
+}
+
+function addedOf({ due_ms, duplicate }: Receipt, record: Encoded): Added {
+  const due = due_ms === undefined ? undefined : new Date(due_ms);
+  // A duplicate of the client's own key means that an earlier attempt of this call has succeeded.
+  return { due, duplicate: duplicate && record.hasOwnKey };
+}

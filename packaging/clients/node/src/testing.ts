@@ -1,0 +1,99 @@
+// A server for an application's tests, with any test runner.
+import { type ChildProcess, spawn } from 'node:child_process';
+import { createInterface } from 'node:readline';
+
+import { Client } from './client.js';
+import { ConfigError } from './errors.js';
+import { type Duration, durationText } from './record.js';
+import { type ClientOptions, Transport } from './transport.js';
+
+export interface ServerOptions extends Pick<ClientOptions, 'logger'> {
+  /** The server's program. The default is `chronos` on the PATH. */
+  binary?: string;
+  /** More flags for `chronos serve`. */
+  args?: readonly string[];
+}
+
+export interface TestServer {
+  readonly client: Client;
+  readonly url: string;
+  /** The address for Kafka clients. */
+  readonly bootstrap: string;
+  /** Moves the server's clock forward. The jobs that were due meanwhile are then ready. */
+  advance(by: Duration): Promise<void>;
+  /** Returns the server's time, from which a test must compute due times. */
+  now(): Promise<Date>;
+  /** Stops the server, which deletes its data. */
+  close(): Promise<void>;
+}
+
+interface Addresses {
+  http_addr: string;
+  kafka_addr: string;
+}
+
+const START_MS = 60_000;
+const ADVANCE_MS = 300_000;
+const OUTPUT_CHARACTERS_MAX = 4000;
+const FLAGS = '--dev --kafka-addr 127.0.0.1:0 --http-addr 127.0.0.1:0 --log-format json';
+
+/** The servers that end with this process, if a test does not close them. */
+const running = new Set<ChildProcess>();
+process.once('exit', () => running.forEach((server) => server.kill()));
+
+/** Starts `chronos serve --dev` with its own ports, data and clock. */
+export async function startServer(options: ServerOptions = {}): Promise<TestServer> {
+  const { binary = 'chronos', args = [], logger } = options;
+  // The settings of a developer's own server must not reach this one.
+  const env = Object.entries(process.env).filter(([name]) => !name.startsWith('CHRONOS_'));
+  const server = spawn(binary, ['serve', ...FLAGS.split(' '), ...args], {
+    env: Object.fromEntries(env),
+    stdio: ['ignore', 'ignore', 'pipe'],
+  });
+  running.add(server);
+  const exited = new Promise((resolve) => server.once('close', resolve));
+  void exited.then(() => running.delete(server));
+  const { http_addr, kafka_addr } = await awaitAddresses(server, binary);
+  // A server that a test forgets to close does not keep the process alive.
+  const handles = [server, server.stderr as unknown as Pick<ChildProcess, 'ref' | 'unref'>];
+  for (const handle of handles) handle.unref();
+  const url = `http://${http_addr}`;
+  const transport = new Transport([url], { logger });
+  return {
+    client: new Client(url, { logger }),
+    url,
+    bootstrap: kafka_addr,
+    async advance(by) {
+      // It is not retried, because the clock would move twice.
+      const body = JSON.stringify({ by: durationText(by) });
+      await transport.attempt({ path: 'clock/advance', body, limitMs: ADVANCE_MS });
+    },
+    async now() {
+      return new Date((await transport.call<{ now_ms: number }>({ path: 'clock' })).now_ms);
+    },
+    async close() {
+      for (const handle of handles) handle.ref();
+      server.kill();
+      await exited;
+    },
+  };
+}
+
+/** Reads the server's log until it names the ports. */
+function awaitAddresses(server: ChildProcess, binary: string): Promise<Addresses> {
+  const timer = setTimeout(() => server.kill('SIGKILL'), START_MS);
+  return new Promise<Addresses>((resolve, reject) => {
+    let output = '';
+    createInterface(server.stderr!).on('line', (line) => {
+      output = `${output}\n${line}`.slice(-OUTPUT_CHARACTERS_MAX);
+      if (line.includes('"msg":"serving"')) resolve(JSON.parse(line) as Addresses);
+    });
+    server.once('close', () => reject(new ConfigError(`${binary} has not started:${output}`)));
+    server.on('error', (cause) => {
+      const advice =
+        'install it with "CGO_ENABLED=0 go install ./cmd/chronos" in a clone of ChronosDB, ' +
+        'and put it on the PATH';
+      reject(new ConfigError(`cannot run ${binary}: ${cause.message}; ${advice}`, { cause }));
+    });
+  }).finally(() => clearTimeout(timer));
+}

@@ -1,0 +1,221 @@
+import * as http from 'node:http';
+import * as https from 'node:https';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import {
+  ChronosError,
+  ConfigError,
+  UnavailableError,
+  connectionError,
+  responseError,
+} from './errors.js';
+
+export interface ClientOptions {
+  user?: string;
+  password?: string;
+  /** A bearer token, or a function that is called again when the server refuses its token. */
+  token?: string | (() => string | Promise<string>);
+  /** The PEM text of a private CA. */
+  ca?: string | Uint8Array;
+  /** The PEM text of a client certificate. */
+  cert?: string | Uint8Array;
+  /** The PEM text of the certificate's key. */
+  key?: string | Uint8Array;
+  /** How long a call is retried. The default is 30,000. */
+  timeoutMs?: number;
+  /** Gets the warnings of the server and the client, and failed jobs. The default is console. */
+  logger?: { warn(message: string): void };
+}
+
+export interface Request {
+  /** The path below /v1. */
+  path: string;
+  /** JSON text. A request without it is a GET. */
+  body?: string;
+  /** The time for one attempt. */
+  limitMs?: number;
+  signal?: AbortSignal;
+}
+
+/** A broker that takes longer than this is left for the next one. */
+export const ATTEMPT_MS = 10_000;
+/** How long an aborted request waits for a response that may be on its way. */
+const HANG_UP_MS = 2000;
+/** A broker closes an idle connection after 60 s. */
+const IDLE_MS = 30_000;
+const BACKOFF_MIN_MS = 100;
+const BACKOFF_MAX_MS = 2000;
+/** A warning is not repeated within this time, unless WARNINGS_MAX others have come. */
+const WARNING_PAUSE_MS = 60_000;
+const WARNINGS_MAX = 100;
+
+/** Returns the pause after a number of failures in a row. */
+export function backoffMs(failures: number, error: unknown): number {
+  const ceiling = Math.min(BACKOFF_MIN_MS * 2 ** (failures - 1), BACKOFF_MAX_MS);
+  const demanded = error instanceof ChronosError ? (error.retryAfterMs ?? 0) : 0;
+  return demanded + (ceiling * (1 + Math.random())) / 2;
+}
+
+/** Waits for the time or the signal, whichever comes first. */
+export function pause(ms: number, signal?: AbortSignal): Promise<void> {
+  return sleep(Math.max(ms, 0), undefined, { signal }).catch(() => {});
+}
+
+function parseUrl(text: string): string {
+  const url = URL.canParse(text) ? new URL(text) : undefined;
+  // The errors do not quote the text, because it may have a password.
+  if (url?.protocol !== 'http:' && url?.protocol !== 'https:') {
+    throw new ConfigError('the URL is invalid; give one like "http://127.0.0.1:8080"');
+  }
+  if (url.username || url.password) {
+    throw new ConfigError('the URL has a login; give it as the options user and password');
+  }
+  return url.origin + url.pathname.replace(/\/$/, '');
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Sends the requests of one client. It stays with a broker until a request to that one fails. */
+export class Transport {
+  readonly timeoutMs: number;
+  readonly #urls: string[];
+  readonly #options: ClientOptions;
+  readonly #plain = new http.Agent({ keepAlive: true, timeout: IDLE_MS });
+  readonly #secure: https.Agent;
+  readonly #warnedAt = new Map<string, number>();
+  #current = 0;
+  #hasSucceeded = false;
+  #authorization?: Promise<string | undefined>;
+
+  constructor(urls: readonly string[], options: ClientOptions) {
+    if (urls.length === 0) throw new ConfigError('the list of URLs is empty; give at least one');
+    this.#urls = urls.map(parseUrl);
+    this.#options = options;
+    this.timeoutMs = options.timeoutMs ?? 30_000;
+    if (!(this.timeoutMs > 0)) throw new ConfigError('timeoutMs must be a number above 0');
+    const [ca, cert, key] = [options.ca, options.cert, options.key].map((x) => x && Buffer.from(x));
+    this.#secure = new https.Agent({ keepAlive: true, timeout: IDLE_MS, ca, cert, key });
+  }
+
+  log(message: string): void {
+    (this.#options.logger ?? console).warn(`chronosdb: ${message}`);
+  }
+
+  /** Logs a message unless it was logged recently. */
+  warn(message: string): void {
+    const now = performance.now();
+    if (now - (this.#warnedAt.get(message) ?? -Infinity) < WARNING_PAUSE_MS) return;
+    if (this.#warnedAt.size >= WARNINGS_MAX) this.#warnedAt.clear();
+    this.#warnedAt.set(message, now);
+    this.log(message);
+  }
+
+  /** Repeats a request while the server is unavailable, until the timeout or the signal. */
+  async call<R>(request: Request, timeoutMs = this.timeoutMs): Promise<R> {
+    const deadline = performance.now() + timeoutMs;
+    for (let failures = 1; ; failures++) {
+      try {
+        return await this.attempt<R>(request);
+      } catch (error) {
+        const waitMs = backoffMs(failures, error);
+        const isInTime = performance.now() + waitMs < deadline;
+        if (!(error instanceof UnavailableError) || !isInTime) throw error;
+        this.warn(`${error.message}; trying again`);
+        await pause(waitMs, request.signal);
+        if (request.signal?.aborted) throw error;
+      }
+    }
+  }
+
+  /** Sends a request once, or twice if a token must be renewed. It throws only ChronosErrors. */
+  async attempt<R>(request: Request, mayRenew = true): Promise<R> {
+    const index = this.#current;
+    const authorization = (this.#authorization ??= this.#authorize());
+    try {
+      const body = await this.#exchange(this.#urls[index]!, request, await authorization);
+      this.#hasSucceeded = true;
+      for (const warning of body.warnings ?? []) this.warn(warning);
+      return body as R;
+    } catch (error) {
+      const isRefused = (error as ChronosError).status === 401;
+      if (isRefused && this.#authorization === authorization) this.#authorization = undefined;
+      if (isRefused && mayRenew && typeof this.#options.token === 'function') {
+        return this.attempt(request, false);
+      }
+      const blamesBroker = error instanceof UnavailableError || error instanceof ConfigError;
+      if (blamesBroker && index === this.#current && !request.signal?.aborted) {
+        this.#current = (index + 1) % this.#urls.length;
+      }
+      // Once a URL has worked, a strange response comes from a proxy whose server is away.
+      if (error instanceof ConfigError && this.#hasSucceeded) {
+        throw new UnavailableError(error.message, { cause: error });
+      }
+      throw error;
+    }
+  }
+
+  async #authorize(): Promise<string | undefined> {
+    const { user, password = '', token } = this.#options;
+    if (token === undefined) {
+      return user && `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
+    }
+    try {
+      // The function runs after the caller has stored this promise, so a failure can remove it.
+      const text = typeof token === 'string' ? token : await Promise.resolve().then(token);
+      return `Bearer ${text.trim()}`;
+    } catch (cause) {
+      this.#authorization = undefined;
+      throw new UnavailableError("the client's token function has failed", { cause });
+    }
+  }
+
+  #exchange(url: string, request: Request, authorization?: string) {
+    const { path, body, signal, limitMs = Math.min(ATTEMPT_MS, this.timeoutMs) } = request;
+    const headers: http.OutgoingHttpHeaders = { 'User-Agent': `chronosdb-node (${process.pid})` };
+    if (body !== undefined) headers['Content-Type'] = 'application/json';
+    if (authorization) headers.Authorization = authorization;
+    const agent = url.startsWith('https:') ? this.#secure : this.#plain;
+    const options = { method: body === undefined ? 'GET' : 'POST', headers, agent };
+    let cleanUp = () => {};
+    return new Promise<{ warnings?: string[] }>((resolve, reject) => {
+      signal?.throwIfAborted();
+      const sent = (agent === this.#secure ? https : http).request(`${url}/v1/${path}`, options);
+      const giveUp = () => sent.destroy(new Error('no response in time'));
+      let timer = setTimeout(giveUp, limitMs);
+      // Closing only the sending side ends a poll, and still lets its response be read. A full
+      // close could discard jobs that the server has just sent, which would cost them an attempt.
+      const hangUp = () => {
+        if (!sent.writableFinished) return giveUp();
+        sent.socket?.end();
+        clearTimeout(timer);
+        timer = setTimeout(giveUp, HANG_UP_MS);
+      };
+      signal?.addEventListener('abort', hangUp);
+      cleanUp = () => {
+        clearTimeout(timer);
+        signal?.removeEventListener('abort', hangUp);
+      };
+      sent.on('error', reject).on('response', (response) => {
+        let text = '';
+        response.setEncoding('utf8').on('error', reject);
+        response.on('data', (chunk: string) => (text += chunk));
+        response.on('end', () => {
+          cleanUp(); // Another request may get the socket now.
+          const [status, parsed] = [response.statusCode ?? 0, parseJson(text)];
+          if (status === 200 && typeof parsed === 'object' && parsed) resolve(parsed);
+          else reject(responseError(url, status, parsed, response.headers['retry-after']));
+        });
+      });
+      sent.end(body);
+    }).catch((error: Error) => {
+      cleanUp();
+      throw error instanceof ChronosError ? error : connectionError(url, error);
+    });
+  }
+}

@@ -1,0 +1,146 @@
+// Tests with an imitated server, for the responses and races that a real one seldom produces.
+import assert from 'node:assert/strict';
+import { EventEmitter, once } from 'node:events';
+import { createServer } from 'node:http';
+import { json } from 'node:stream/consumers';
+import { test } from 'node:test';
+import { inspect } from 'node:util';
+
+import { AuthError, Client } from 'chronosdb';
+
+/**
+ * @typedef {object} Call
+ * @property {string} route
+ * @property {{records?: {value: string}[], receipts?: string[], complete?: string[], max?: number}} body
+ * @property {import('node:http').IncomingMessage} request
+ * @property {(body: object, status?: number, headers?: Record<string, string>) => void} respond
+ */
+
+/**
+ * Returns a queue, and a function that waits for the queue's next request, which must have the route.
+ * @param {import('node:test').TestContext} t
+ * @param {import('chronosdb').ClientOptions} options
+ */
+async function imitate(t, options = {}) {
+  /** @type {Call[]} */
+  const calls = [];
+  const arrivals = new EventEmitter();
+  const server = createServer(async (request, response) => {
+    calls.push({
+      route: String(request.url?.split('/').at(-1)),
+      body: /** @type {Call['body']} */ (await json(request)),
+      request,
+      respond: (body, status = 200, headers) =>
+        response.writeHead(status, headers).end(JSON.stringify(body)),
+    });
+    arrivals.emit('call');
+  });
+  Object.assign(server, { httpAllowHalfOpen: true });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address());
+  const client = new Client(`http://127.0.0.1:${port}`, { logger: { warn() {} }, ...options });
+  /** @param {string} route */
+  async function next(route) {
+    while (calls.length === 0) await once(arrivals, 'call');
+    const [call] = calls.splice(0, 1);
+    assert.equal(call.route, route);
+    return call;
+  }
+  return { client, queue: client.queue('mails'), next };
+}
+
+/** @param {string} kind */
+const problem = (kind) => ({ type: `urn:chronosdb:problem:${kind}`, detail: kind });
+/** @param {string[]} receipts */
+const polled = (...receipts) => ({
+  lock_ms: 60_000,
+  jobs: receipts.map((receipt) => ({ receipt, id: receipt })),
+});
+const DONE = { results: [{ result: 'done' }] };
+
+test('calls share a request, and a retry repeats the failed records after Retry-After', async (t) => {
+  const { queue, next } = await imitate(t);
+  const calls = [1, 2, 3].map((data) => queue.add(data));
+  const first = await next('records');
+  const refusedAt = performance.now();
+  const receipts = [{}, { error: 'no leader' }, { error: 'no leader' }];
+  first.respond({ ...problem('unavailable'), receipts }, 503, { 'Retry-After': '1' });
+  await calls[0];
+  const second = await next('records');
+  assert.ok(performance.now() - refusedAt >= 1000);
+  assert.deepEqual(second.body.records, first.body.records?.slice(1));
+  second.respond({ receipts: [{ duplicate: true }, { duplicate: false }] });
+  assert.equal((await calls[1]).duplicate, false);
+});
+
+test('a refused token is renewed once, and appears in no error', async (t) => {
+  let issued = 0;
+  const { client, queue, next } = await imitate(t, { token: async () => `secret-${++issued}` });
+  const added = queue.add(1).catch((error) => error);
+  for (const token of ['secret-1', 'secret-2']) {
+    const { request, respond } = await next('records');
+    assert.equal(request.headers.authorization, `Bearer ${token}`);
+    respond({ echo: token }, 401);
+  }
+  assert.ok((await added) instanceof AuthError);
+  assert.doesNotMatch(inspect([await added, client, queue], { depth: null }), /secret/);
+});
+
+test('a poll asks for the free slots, and its completions survive its failure', async (t) => {
+  const { queue, next } = await imitate(t);
+  const worker = queue.work((job) => job.id === 'slow' && once(job.signal, 'abort'), {
+    concurrency: 3,
+    graceMs: 0,
+  });
+  (await next('receive')).respond(polled('quick', 'slow'));
+  const carrying = await next('receive');
+  assert.deepEqual([carrying.body.max, carrying.body.complete], [2, ['quick']]);
+  carrying.respond(problem('unavailable'), 503, { 'Retry-After': '60' });
+  const completion = await next('complete');
+  assert.deepEqual(completion.body.receipts, ['quick']);
+  completion.respond(DONE);
+  const closed = worker.close();
+  const returned = await next('defer');
+  assert.deepEqual(returned.body.receipts, ['slow']);
+  returned.respond(DONE);
+  await closed;
+});
+
+test('a worker waits while its queue is being created', async (t) => {
+  const { queue, next } = await imitate(t);
+  const worker = queue.work(() => {});
+  (await next('receive')).respond(problem('unknown-group'), 404);
+  (await next('receive')).respond(problem('refused'), 409);
+  (await next('receive')).respond(problem('forbidden'), 403);
+  await assert.rejects(worker.done, AuthError);
+});
+
+test('a closing worker returns the jobs that were on their way', async (t) => {
+  const { queue, next } = await imitate(t);
+  const handler = t.mock.fn();
+  const worker = queue.work(handler);
+  const poll = await next('receive');
+  const closed = worker.close();
+  await once(poll.request.socket, 'end');
+  poll.respond(polled('late'));
+  const returned = await next('defer');
+  assert.deepEqual(returned.body.receipts, ['late']);
+  returned.respond(DONE);
+  await closed;
+  assert.equal(handler.mock.callCount(), 0);
+});
+
+test('a job from a late response starts only if its lock is confirmed', async (t) => {
+  const { queue, next } = await imitate(t);
+  const handler = t.mock.fn();
+  const worker = queue.work(handler);
+  const poll = await next('receive');
+  const later = performance.now() + 30_000;
+  t.mock.method(performance, 'now', () => later);
+  poll.respond(polled('stale'));
+  (await next('extend')).respond({ results: [{ result: 'lost' }] });
+  (await next('receive')).respond(problem('unauthenticated'), 401);
+  await assert.rejects(worker.done, AuthError);
+  assert.equal(handler.mock.callCount(), 0);
+});

@@ -1,0 +1,238 @@
+// Tests with a real server. integration/appclients has the scenarios that all workers share.
+import assert from 'node:assert/strict';
+import { createRequire } from 'node:module';
+import { after, test } from 'node:test';
+
+import { BatchError, Client, ConfigError, Defer, InvalidError, RetryError } from 'chronosdb';
+import { startServer } from 'chronosdb/testing';
+
+const chronos = await startServer({ args: ['--group-share-min-record-lock-duration', '1s'] });
+after(chronos.close);
+
+/**
+ * Declares a queue with a client of its own.
+ * @param {string} name
+ * @param {import('chronosdb').QueueSettings} settings
+ */
+async function open(name, settings = {}) {
+  /** @type {string[]} */
+  const log = [];
+  const client = new Client(chronos.url, { logger: { warn: (line) => log.push(line) } });
+  const queue = client.queue(name);
+  await queue.declare({ partitions: 1, backoff: '1h', backoffJitter: 0, ...settings });
+  return { client, queue, log };
+}
+
+/**
+ * Drains a queue, and returns the data of its jobs.
+ * @param {import('chronosdb').Queue} queue
+ */
+async function drained(queue) {
+  /** @type {unknown[]} */
+  const data = [];
+  assert.equal(await queue.drain((job) => data.push(job.data)), data.length);
+  return data;
+}
+
+/** @param {string} name */
+async function jobsOf(name) {
+  const response = await fetch(`${chronos.url}/v1/queues/${name}/jobs`);
+  const page = await response.json();
+  return /** @type {{jobs: {state_name: string, failure: string}[]}} */ (page).jobs;
+}
+
+test('require gets the classes that import gets', () => {
+  const require = createRequire(import.meta.url);
+  assert.equal(require('chronosdb').Defer, Defer);
+  assert.equal(require('chronosdb/testing').startServer, startServer);
+});
+
+test('a server that cannot start says why', async () => {
+  await assert.rejects(startServer({ binary: 'no-such-chronos' }), /ConfigError: .*install it/);
+  await assert.rejects(startServer({ args: ['--no-such-flag'] }), /no-such-flag/);
+});
+
+test('a reminder is postponed, and another is cancelled', async () => {
+  const { queue, log } = await open('reminders');
+  const at = new Date((await chronos.now()).getTime() + 14 * 86_400_000);
+  await queue.add('first', { id: 'a', delay: 60_000 });
+  assert.deepEqual((await queue.add('postponed', { id: 'a', at })).due, at);
+  await queue.add('cancelled', { id: 'b', delay: '1d' });
+  await queue.cancel('b');
+  assert.deepEqual((await queue.get('a'))?.due, at);
+  assert.equal((await queue.get('b'))?.state, 'cancelled');
+  await chronos.advance('13d');
+  assert.deepEqual(await drained(queue), []);
+  await chronos.advance('1d');
+  assert.deepEqual(await drained(queue), ['postponed']);
+  assert.equal((await queue.get('a'))?.state, 'completed');
+  assert.equal(await queue.get('c'), undefined);
+  assert.equal(log.length, 0);
+  await queue.cancel('c');
+  assert.match(log.join(), /cancellation had no effect/);
+});
+
+test('a declaration applies what has changed', async () => {
+  const { queue } = await open('changed', { attempts: 5 });
+  await queue.declare({ attempts: 2, backoff: 60_000 });
+  await queue.add(1);
+  const fail = () => assert.fail('always');
+  assert.equal(await queue.drain(fail), 1);
+  await chronos.advance('1m');
+  assert.equal(await queue.drain(fail), 1);
+  assert.equal((await jobsOf('changed'))[0].state_name, 'dead');
+});
+
+test('a recurring job that is added again keeps its timetable and its count', async () => {
+  const { queue } = await open('recurring');
+  const declare = () => queue.add('run', { id: 'a', every: '1h', count: 2 });
+  const { due } = await declare();
+  await chronos.advance('10m');
+  await declare();
+  assert.deepEqual((await queue.get('a'))?.due, due);
+  await chronos.advance('55m');
+  await declare();
+  await chronos.advance('5h');
+  assert.deepEqual(await drained(queue), ['run', 'run']);
+});
+
+test('data and options arrive unchanged', async () => {
+  const { queue } = await open('values');
+  const values = ['7', '', null, 0, { a: ['ü', '\ud800'] }];
+  await queue.addMany(values.map((data) => ({ data })));
+  assert.deepEqual(await drained(queue), values);
+
+  const deadline = new Date((await chronos.now()).getTime() + 3_600_000);
+  await queue.add(Uint8Array.of(255, 0), { id: 'a', key: 'k', headers: { h: 'v' }, deadline });
+  await chronos.advance(1);
+  /** @type {import('chronosdb').Job[]} */
+  const jobs = [];
+  await queue.drain((job) => jobs.push(job));
+  assert.deepEqual(
+    jobs.map((job) => [[...job.bytes], job.id, job.key, job.headers.h, job.deadline, job.attempt]),
+    [[[255, 0], 'a', 'k', 'v', deadline, 1]],
+  );
+  const twice = await queue.addMany([1, 2].map((data) => ({ data, idempotencyKey: 'once' })));
+  assert.deepEqual(
+    twice.map((added) => added.duplicate),
+    [false, true],
+  );
+});
+
+test('an invalid job fails only its own call', async () => {
+  const { queue } = await open('invalid');
+  const invalid = [
+    { data: 1n },
+    { data: undefined },
+    { data: 0, cron: '0 9 *' },
+    { data: 0, delay: NaN },
+    { data: 0, at: new Date('soon') },
+    { data: 0, dleay: '1s' },
+    { data: 'x'.repeat(5 << 20) },
+  ];
+  const error = await queue
+    .addMany(invalid.flatMap((job, i) => [job, { data: i }]))
+    .catch((e) => e);
+  assert.ok(error instanceof BatchError);
+  assert.deepEqual(
+    error.results.map((result) => result.status === 'rejected' && result.reason.name),
+    invalid.flatMap(() => ['InvalidError', false]),
+  );
+  assert.deepEqual(await drained(queue), [...invalid.keys()]);
+});
+
+test('concurrent calls with one ID keep their order', async () => {
+  const { client, queue } = await open('order');
+  await Promise.all([
+    queue.add('old', { id: 'a', delay: '1m' }),
+    queue.add('cancelled', { id: 'b', delay: '1m' }),
+    client.queue('order').cancel('a'),
+    queue.add('new', { id: 'a', delay: '1m' }),
+    queue.cancel('b'),
+  ]);
+  await chronos.advance('1m');
+  assert.deepEqual(await drained(queue), ['new']);
+});
+
+test('a batch may exceed the limits of a request', async () => {
+  const { queue } = await open('large');
+  const jobs = Array.from({ length: 1500 }, (_, i) => ({ data: `${i} ${'€'.repeat(1500)}` }));
+  await queue.addMany(jobs);
+  /** @type {unknown[]} */
+  const data = [];
+  const worker = queue.work((job) => data.push(job.data) === jobs.length && void worker.close(), {
+    concurrency: 1000,
+  });
+  await worker.done;
+  assert.deepEqual(
+    data,
+    jobs.map((job) => job.data),
+  );
+  assert.deepEqual(await jobsOf('large'), []);
+});
+
+test('the urgent queue of a group comes first', async () => {
+  const urgent = chronos.client.queue('urgent', { group: 'sender' });
+  const bulk = chronos.client.queue('bulk', { group: 'sender' });
+  await bulk.declare();
+  await urgent.declare({ priorities: ['urgent', 'bulk'] });
+  await bulk.add('newsletter');
+  await urgent.add('password');
+  assert.deepEqual(await drained(bulk), ['password', 'newsletter']);
+});
+
+test('a failure keeps its cause, and fails only its own job', async () => {
+  const { queue, log } = await open('failures');
+  await queue.addMany(
+    [Buffer.from('{'), 'error', 'defer', 'retry', 'ok'].map((data) => ({ data })),
+  );
+  /** @param {import('chronosdb').Job} job */
+  function sendMail({ data }) {
+    if (data === 'error') throw new Error('outer \ud800', { cause: new Error('inner') });
+    if (data === 'defer') throw new Defer('30d');
+    if (data === 'retry') throw new RetryError('later', '5h');
+  }
+  assert.equal(await queue.drain(sendMail), 5);
+  const failures = (await jobsOf('failures'))
+    .map((job) => `${job.state_name} ${job.failure}`)
+    .sort();
+  assert.equal(failures.length, 4);
+  assert.match(failures[0], /^dead FinalError: .*not JSON/);
+  assert.match(failures[1], /^retrying Error: outer.*at .*sendMail.*inner/s);
+  assert.match(failures[2], /^retrying Error: the handler's delay is invalid/);
+  assert.equal(log.length, 4);
+  await chronos.advance('2h');
+  assert.deepEqual(await drained(queue), ['error', 'defer']);
+  await chronos.advance('3h');
+  assert.deepEqual(await drained(queue), ['retry']);
+});
+
+test('a blocked event loop is named, and a job whose lock it has cost does not start', async () => {
+  const { queue, log } = await open('blocked', { lock: '2s' });
+  await queue.addMany([{ data: 1 }, { data: 2 }]);
+  let runs = 0;
+  function block() {
+    runs++;
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2100);
+    void worker.close();
+  }
+  const worker = queue.work(block, { concurrency: 2 });
+  await worker.done;
+  assert.equal(runs, 1);
+  assert.match(log.join(), /the event loop was blocked/);
+});
+
+test('wrong arguments are refused at once', async () => {
+  for (const url of ['localhost:8080', 'http://ann:secret@localhost', 'secret', []]) {
+    assert.throws(
+      () => new Client(url),
+      (e) => e instanceof ConfigError && !/secret/.test(e.message),
+    );
+  }
+  assert.throws(() => chronos.client.queue(''), InvalidError);
+  assert.throws(() => chronos.client.queue('q').work(() => {}, { concurrency: 0 }), InvalidError);
+  await chronos.client
+    .queue('q')
+    .work(() => {})
+    .close();
+});
