@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -28,11 +29,12 @@ const scriptMax = 8 * time.Minute
 type quickStart struct {
 	language string
 	heading  string
-	source   string // file that the section quotes
-	probe    string // command that fails if a required program is missing
-	debian   string // packages that provide the required programs
-	check    string // command that checks the types, unless the compiler does
-	worker   string // command that starts the HTTP worker, if the page has one
+	source   string             // file that the section quotes
+	probe    string             // command that fails if a required program is missing
+	debian   string             // packages that provide the required programs
+	check    string             // command that checks the types, unless the compiler does
+	worker   string             // command that starts the HTTP worker, if the page has one
+	client   *appclients.Client // library that the worker needs
 }
 
 var quickStarts = []quickStart{
@@ -43,12 +45,12 @@ var quickStarts = []quickStart{
 	},
 	{
 		language: "python", heading: "Python", source: "quickstart.py", worker: "python3 worker.py",
-		probe: "python3 -c 'import ensurepip'", debian: "python3-venv",
-		check: ".venv/bin/pip install --quiet --no-compile mypy==2.5.0 && .venv/bin/mypy --strict *.py",
+		probe: "python3 -c 'import ensurepip'", debian: "python3-venv", client: appclients.Python,
+		check: ".venv/bin/pip install --quiet --no-compile mypy==2.5.0 && .venv/bin/mypy --strict quickstart.py endpoint.py",
 	},
 	{
 		language: "node", heading: "Node.js", source: "quickstart.js", worker: "node worker.js",
-		probe: "command -v node && command -v npm", debian: "npm",
+		probe: "command -v node && command -v npm", debian: "npm", client: appclients.Node,
 		check: "npm run check",
 	},
 	{language: "go", heading: "Go", source: "main.go", probe: "command -v go", debian: "golang"},
@@ -59,7 +61,7 @@ const colorReset = "\x1b[0m"
 
 var consoleBlock = regexp.MustCompile("(?s)```console\n(.*?) *```")
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) { harness.Main(m, appclients.Remove) }
 
 func (q quickStart) dir() string { return path.Join("docs/examples", q.language) }
 

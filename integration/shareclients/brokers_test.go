@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -38,7 +39,7 @@ var serverFlags = []string{
 
 func TestMain(m *testing.M) {
 	if addrs := os.Getenv(workerVariable); addrs == "" {
-		harness.Main(m)
+		harness.Main(m, appclients.Remove)
 	} else if err := runFranzWorker(addrs); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -25,10 +25,13 @@ const (
 	mailLock, shortMail, longMail = 15 * time.Second, 6 * time.Second, 90 * time.Second
 )
 
-// mailWorkers are the commands of the quick starts' HTTP workers, which run unchanged.
-var mailWorkers = [][]string{
-	{"node", "../../docs/examples/node/worker.js"},
-	{"python3", "../../docs/examples/python/worker.py"},
+// mailWorkers are the quick starts' HTTP workers, which run unchanged.
+var mailWorkers = []struct {
+	client *appclients.Client
+	source string
+}{
+	{appclients.Node, "../../docs/examples/node/worker.js"},
+	{appclients.Python, "../../docs/examples/python/worker.py"},
 }
 
 // mailQueue is the day's queue of long jobs.
@@ -53,6 +56,9 @@ func startMailQueue(d *day) *mailQueue {
 	q := &mailQueue{day: d, length: shortMail, starts: map[string][]string{}}
 	if isLongDay() {
 		q.length = longMail
+	}
+	for _, w := range mailWorkers {
+		w.client.Need(d.t) // The jobs must not pile up during the installation.
 	}
 	d.chronos("queue", "create", mailQueueName, "--partitions", "3")
 	d.chronos("share", "config", mailQueueName,
@@ -94,8 +100,8 @@ func (q *mailQueue) startTraffic() {
 // deploy replaces the workers. The old ones finish their jobs during the next events.
 func (q *mailQueue) deploy() {
 	q.stopWorkers()
-	for i, line := range mailWorkers {
-		q.startWorker(line, i)
+	for i, w := range mailWorkers {
+		q.startWorker(w.client, w.source, i)
 	}
 }
 
@@ -119,17 +125,14 @@ func (q *mailQueue) awaitWorking() {
 }
 
 // startWorker gives a worker the URLs of all brokers, beginning with the one at the index first.
-func (q *mailQueue) startWorker(line []string, first int) {
+func (q *mailQueue) startWorker(client *appclients.Client, source string, first int) {
 	t, brokers := q.day.t, q.day.cluster.Brokers
-	if _, err := exec.LookPath(line[0]); err != nil {
-		harness.Missing(t, "%v (Debian: apt-get install nodejs python3)", err)
-	}
 	var urls []string
 	for i := range brokers {
 		urls = append(urls, "http://"+brokers[(first+i)%len(brokers)].HTTPAddr())
 	}
-	w := &mailWorker{cmd: exec.CommandContext(t.Context(), line[0], line[1:]...), working: make(chan struct{})}
-	w.cmd.Env = append(os.Environ(), "BROKER_URLS="+strings.Join(urls, ","))
+	w := &mailWorker{cmd: client.Command(t.Context(), t, source), working: make(chan struct{})}
+	w.cmd.Env = append(w.cmd.Env, "BROKER_URLS="+strings.Join(urls, ","))
 	output, err := w.cmd.StdoutPipe()
 	must(t, err)
 	w.cmd.Stderr = w.cmd.Stdout
@@ -140,11 +143,11 @@ func (q *mailQueue) startWorker(line []string, first int) {
 		for lines := bufio.NewScanner(output); lines.Scan(); {
 			attempt, job, isStart := strings.Cut(lines.Text(), ": mail to ")
 			if !isStart {
-				t.Logf("%s: %s", line[0], lines.Text())
+				t.Logf("%s: %s", client.Name, lines.Text())
 				continue
 			}
 			q.mu.Lock()
-			q.starts[job] = append(q.starts[job], line[0]+", "+attempt)
+			q.starts[job] = append(q.starts[job], client.Name+", "+attempt)
 			q.mu.Unlock()
 			announce()
 		}
