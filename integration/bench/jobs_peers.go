@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
@@ -30,7 +31,7 @@ import (
 // BullMQ's calls. --workers is the number of workers, and each runs --concurrency jobs at once.
 //
 // The rows over HTTP run integration/bullmq/chronos.js against ChronosDB. It has the command work,
-// where a poll asks for --batch jobs. It shares one more command with BullMQ's driver:
+// and shares one more command with BullMQ's driver:
 //
 //	add      is like enqueue, but each of the --producers waits for one job at a time
 //
@@ -53,7 +54,7 @@ type driverResult struct {
 // driverTuning has the flags with which each peer did best. BullMQ starts delayed jobs sooner with
 // a lower concurrency than a backlog needs.
 var driverTuning = map[string]map[string]string{
-	chronosName: {"add": "--producers 64", "work": "--concurrency 256 --batch 128"},
+	chronosName: {"add": "--producers 64", "work": "--concurrency 256"},
 	bullMQName: {
 		"add":      "--producers 64",
 		"enqueue":  "--producers 4 --batch 250",
@@ -108,8 +109,14 @@ func (b *bench) driver(name string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the driver of %s: %w", name, err)
 	}
-	if name == chronosName { // This driver needs no packages.
-		return []string{"node", filepath.Join(root, "integration", "bullmq", "chronos.js")}, nil
+	if name == chronosName {
+		dir, source := filepath.Join(b.dir, "client"), filepath.Join(root, "integration", "bullmq")
+		err := errors.Join(appclients.Node.Install(dir), copyFiles(dir, source, "chronos.js", "load.js"))
+		if err != nil {
+			return nil, err
+		}
+		b.drivers[name] = []string{"node", filepath.Join(dir, "chronos.js")}
+		return b.drivers[name], nil
 	}
 	source := filepath.Join(root, "integration", strings.ToLower(name))
 	path := filepath.Join(b.dir, name)

@@ -23,7 +23,7 @@ func TestJobPeers(t *testing.T) {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			for _, program := range map[string][]string{
-				bullMQName: {"redis-server", "npm"}, asynqName: {"redis-server"}, chronosName: {"node"},
+				bullMQName: {"redis-server", "npm"}, asynqName: {"redis-server"}, chronosName: {"npm"},
 			}[s.name] {
 				if _, err := exec.LookPath(program); err != nil {
 					harness.Missing(t, "%s is missing; install Debian's package of that name", program)
