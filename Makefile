@@ -17,7 +17,7 @@ build: ## build the server as bin/chronos
 dist: ## build archives, packages and checksums into dist/
 	packaging/build $(ARGS)
 
-release: ## also build the Helm chart and the image; needs Debian or Ubuntu, and Helm
+release: ## also build the Helm chart, the image and the client libraries; needs Debian or Ubuntu, Helm, pip and npm
 	packaging/release $(ARGS)
 
 run: build ## build and start the server on 127.0.0.1:9092

@@ -21,7 +21,7 @@ jobs:
           go-version: "1.26"
           check-latest: true
           cache: false # A release uses nothing that another run has built.
-      - run: make release # The runner has Helm.
+      - run: make release # The runner has Helm, Python and npm.
         env:
           TAG: ${{ github.ref_name }}
       - uses: actions/upload-artifact@v4

@@ -35,14 +35,20 @@ func TestVersionNamesTheCommitWhereKnown(t *testing.T) {
 	}
 }
 
-func TestHelmChartHasTheVersion(t *testing.T) {
-	chart, err := os.ReadFile("../../packaging/helm/chronosdb/Chart.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range []string{"version: " + version, `appVersion: "` + version + `"`} {
-		if !strings.Contains(string(chart), "\n"+line+"\n") {
-			t.Errorf("Chart.yaml needs the line %s", line)
+func TestPackagesHaveTheVersion(t *testing.T) {
+	for file, lines := range map[string][]string{
+		"helm/chronosdb/Chart.yaml":     {"version: " + version, `appVersion: "` + version + `"`},
+		"clients/python/pyproject.toml": {`version = "` + version + `"`},
+		"clients/node/package.json":     {`  "version": "` + version + `",`},
+	} {
+		text, err := os.ReadFile("../../packaging/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, line := range lines {
+			if !strings.Contains(string(text), "\n"+line+"\n") {
+				t.Errorf("packaging/%s needs the line %s", file, line)
+			}
 		}
 	}
 }

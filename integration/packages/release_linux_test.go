@@ -29,7 +29,7 @@ func TestRelease(t *testing.T) {
 	}
 	want := strings.Fields(strings.ReplaceAll(`chronosdb-V-1.aarch64.rpm chronosdb-V-1.x86_64.rpm chronosdb-V.tgz
 		chronosdb_V_amd64.deb chronosdb_V_arm64.deb chronosdb_V_linux_amd64.tar.gz chronosdb_V_linux_arm64.tar.gz
-		chronosdb_V_oci.tar`, "V", version))
+		chronosdb_V_oci.tar chronosdb-V-py3-none-any.whl chronosdb-V.tar.gz chronosdb-node-V.tgz`, "V", version))
 	verified := output(t, "env", "-C", dir, "LC_ALL=C", "sha256sum", "--check", "--strict", "SHA256SUMS")
 	for _, name := range want {
 		if !strings.Contains(verified, name+": OK") {
