@@ -153,7 +153,7 @@ func (b *bench) callDriver(
 ) (r driverResult, u usage, _ error) {
 	name, addr, tuning := t.name, t.addr, b.driverFlags
 	if t.kind == kindChronos {
-		name, addr, tuning = chronosName, t.web, ""
+		name, addr = chronosName, t.web
 	}
 	line, err := b.driver(name)
 	if err != nil {

@@ -65,7 +65,7 @@ func (o *options) register(f *flag.FlagSet) {
 	f.BoolVar(&o.withSynced, "synced", false, "also run Kafka and NATS with a sync for each write")
 	f.BoolVar(&o.withRedis, "redis", false, "include BullMQ and asynq; needs redis-server and npm")
 	f.StringVar(&o.driverFlags, "redis-tuning", "",
-		"flags that override the tuning of BullMQ and asynq, such as '--workers 4 --concurrency 64'")
+		"flags that override the tuning of the job drivers, such as '--workers 4 --concurrency 64'")
 	f.IntVar(&o.runs, "runs", 0, "runs per row and server (default 3, or 6 with -against and -noise)")
 	f.Float64Var(&o.seconds, "seconds", 5,
 		"length of one run in seconds, without the warm-up; unless given, a sustained run takes 90")
