@@ -54,6 +54,8 @@ type event struct {
 var lanes = [][]event{
 	{
 		{name: "broker that only clients reach", happen: isolateBroker, isOutage: true, cutsLinks: true},
+		{name: "producers that give up", happen: outlastProducers, isDistant: true},
+		{name: "long freeze", happen: outlastRequests},
 	},
 	{
 		{name: "rolling restart", happen: restartBroker, isOutage: true},
@@ -76,10 +78,6 @@ var lanes = [][]event{
 		{name: "produce quota", happen: throttle, isDistant: true},
 		{name: "pending records", happen: limitPending, isDistant: true},
 		{name: "batch size", happen: limitBatchSize, isDistant: true},
-	},
-	{ // Most of this lane's clients only wait.
-		{name: "producers that give up", happen: outlastProducers, isDistant: true},
-		{name: "long freeze", happen: outlastRequests},
 	},
 }
 
