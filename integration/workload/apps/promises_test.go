@@ -185,8 +185,14 @@ func TestConsumerOracle(t *testing.T) {
 		log[i].Offset = offset
 	}
 	for _, c := range []struct{ offsets, member, other string }{
-		{"0134", "", ""}, {"34", "L", ""}, {"013134", "", "D"}, {"011", "", "D"}, {"014", "L", "L"},
-		{"012", "P", "P"}, {"01345", "P", "P"}, {"6", "L", "S"},
+		{"0134", "", ""},
+		{"34", "L", ""},
+		{"013134", "", "D"},
+		{"011", "", "D"},
+		{"014", "L", "L"},
+		{"012", "P", "P"},
+		{"01345", "P", "P"},
+		{"6", "L", "S"},
 	} {
 		var records []arrival
 		for _, digit := range c.offsets {
