@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from support import WAIT, Forward, Proxy, Response, drained, reserved_port, status
+from support import WAIT, Forward, Proxy, Response, drained, reserved_port, status, until
 
 from chronosdb import (
     Added,
@@ -150,10 +150,65 @@ def test_a_retry_takes_effect_once(queue: Queue, proxy: Proxy) -> None:
     proxy.requests.append(("", None))
     proxy.intercept = lose_first_response
     flaky.cancel("a")
-    flaky.add("once")
+    assert not flaky.add("once").duplicate
     assert len(proxy.bodies("records")) == 4
     assert [job.data for job in drained(queue)] == ["once"]
     assert status(queue, "a").state == "scheduled"
+
+
+def test_a_refused_retry_leaves_the_outcome_unknown(queue: Queue, proxy: Proxy) -> None:
+    def store_and_refuse(_: str, forward: Forward) -> Response:
+        if len(proxy.requests) > 1:
+            return 400, b'{"type": "urn:chronosdb:problem:invalid", "detail": "too late"}'
+        forward()
+        return 502, b""
+
+    proxy.intercept = store_and_refuse
+    with pytest.raises(UnavailableError, match=r"may have taken effect.*too late"):
+        Client(proxy.url).queue(queue.name).add(1)
+    assert len(drained(queue)) == 1
+    with reserved_port() as down, pytest.raises(InvalidError):  # Nothing has reached the first URL.
+        Client([f"http://127.0.0.1:{down.getsockname()[1]}", proxy.url]).queue(queue.name).add(1)
+
+
+def test_a_cancellation_waits_for_a_long_batch(queue: Queue, server: Server) -> None:
+    async def send() -> None:
+        async with AsyncClient(server.url) as client:
+            shared = client.queue(queue.name)
+            jobs = [NewJob(n, id=str(n), delay="1h") for n in range(1002)]
+            await asyncio.gather(shared.add_many(jobs), shared.cancel("1001"))
+
+    asyncio.run(send())
+    assert status(queue, "1001").state == "cancelled"
+
+
+def test_a_call_during_a_close_keeps_its_order(queue: Queue, proxy: Proxy) -> None:
+    responses: list[Response] = [(429, b"")]
+    proxy.intercept = lambda _, forward: responses.pop() if responses else forward()
+
+    async def send() -> None:
+        async def cancel() -> None:
+            await asyncio.to_thread(until, lambda: not responses)
+            await shared.cancel("a")
+
+        async with AsyncClient(proxy.url) as client:
+            shared = client.queue(queue.name)
+            await asyncio.gather(shared.add(1, id="a", delay="1h"), client.close(), cancel())
+
+    asyncio.run(send())
+    assert status(queue, "a").state == "cancelled"
+
+
+def test_a_call_that_has_given_up_delays_no_other(queue: Queue, proxy: Proxy) -> None:
+    proxy.retry_after = round(2 * WAIT)
+    responses: list[Response] = [(429, b"")]
+    proxy.intercept = lambda _, forward: responses.pop() if responses else forward()
+    throttled = Client(proxy.url).queue(queue.name)
+    began = time.monotonic()
+    with pytest.raises(UnavailableError):
+        throttled.add(1)
+    throttled.add(2)
+    assert time.monotonic() - began < WAIT
 
 
 def test_only_the_failed_part_of_a_request_is_retried(queue: Queue, proxy: Proxy) -> None:
@@ -180,6 +235,12 @@ def test_a_batch_says_which_jobs_are_stored(queue: Queue) -> None:
         queue.add_many(NewJob(n, delay="soon" if n == 1100 else "1h") for n in range(1200))
     stored = [isinstance(result, Added) for result in raised.value.results]
     assert stored == [n != 1100 for n in range(1200)]
+
+
+def test_a_job_that_is_not_json_fails_alone_in_a_batch(queue: Queue) -> None:
+    with pytest.raises(BatchError, match=r"1 of 3 jobs .* index 1: .*not JSON"):
+        queue.add_many(map(NewJob, [0, {1}, 2]))
+    assert [job.data for job in drained(queue)] == [0, 2]
 
 
 def test_a_batch_gives_up_as_a_whole(proxy: Proxy) -> None:

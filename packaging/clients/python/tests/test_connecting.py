@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import Proxy, drained, reserved_port, until
+from support import WAIT, Proxy, drained, reserved_port, until
 
 from chronosdb import (
     AuthError,
@@ -53,13 +53,40 @@ def test_wrong_addresses(server: Server) -> None:
     with reserved_port() as down:
         cases: list[tuple[str, type[ChronosError], str]] = [
             (f"http://127.0.0.1:{down.getsockname()[1]}", UnavailableError, "start the server"),
-            (f"http://{server.bootstrap}", UnavailableError, "Kafka's port.*--http-addr"),
+            (f"http://{server.bootstrap}", ConfigError, "is Kafka's port.*--http-addr"),
+            (f"https://{server.bootstrap}", ConfigError, "is Kafka's port.*--http-addr"),
             (server.url + "/v1", ConfigError, "--http-addr"),
             (server.url.replace("http", "https"), ConfigError, "http://"),
         ]
         for url, kind, advice in cases:
             with refused(kind, advice):
-                Client(url, token=SECRET, timeout=0.5).queue("mails").add(1)
+                timeout = 0.5 if kind is UnavailableError else WAIT
+                Client(url, token=SECRET, timeout=timeout).queue("mails").add(1)
+    with refused(ConfigError, "is Kafka's port"):
+        Client(f"http://{server.bootstrap}").queue("mails").work(print)
+
+
+def test_another_servers_success_is_refused(proxy: Proxy) -> None:
+    proxy.intercept = lambda *_: (200, b'{"status": "ok"}')
+    queue = Client(proxy.url).queue("mails")
+    for call in queue.declare, lambda: queue.add(1), lambda: queue.work(print):
+        with refused(ConfigError, "is not ChronosDB's HTTP API"):
+            call()
+
+
+def test_only_the_servers_refusal_ends_a_worker(
+    queue: Queue, proxy: Proxy, caplog: pytest.LogCaptureFixture
+) -> None:
+    responses = [
+        (403, b'{"type": "urn:chronosdb:problem:forbidden", "detail": "needs Read"}'),
+        (403, b"a proxy's page"),
+        (200, b'{"jobs": []}'),
+    ]
+    proxy.intercept = lambda *_: responses.pop()
+    worker = Client(proxy.url).queue(queue.name).start(print)
+    until(lambda: "the worker has ended: needs Read" in caplog.text)  # although nobody waits for it
+    with refused(AuthError, "needs Read"):
+        worker.close()
 
 
 def test_a_missing_queue(server: Server, caplog: pytest.LogCaptureFixture) -> None:
@@ -150,6 +177,9 @@ def test_a_restricted_team_over_tls(tmp_path: Path, caplog: pytest.LogCaptureFix
         wrong = Client(url, user="billing", password=SECRET + "!", ca=ca).queue("billing.mails")
         with refused(AuthError, "check user and password"):
             wrong.work(print)
+        for scheme in "http", "https":
+            with refused(ConfigError, "is Kafka's port"):
+                Client(f"{scheme}://127.0.0.1:{kafka}", ca=ca).queue("billing.mails").add(1)
         with refused(ConfigError, "as ca"):
             Client(url, user="billing", password=SECRET).queue("billing.mails").add(1)
         with refused(ConfigError, "https://"):

@@ -125,6 +125,16 @@ def test_locks_are_renewed_until_a_cancellation(queue: Queue, proxy: Proxy) -> N
     assert drained(queue) == []
 
 
+def test_a_cancellation_does_not_wait_for_a_long_lock(queue: Queue) -> None:
+    queue.declare(lock="5m")
+    queue.add(1, id="a")
+    handler = Blocker()
+    with queue.start(handler):
+        handler.first()
+        queue.cancel("a")
+        until(lambda: handler.first().stop_reason == "cancelled")
+
+
 @pytest.mark.parametrize(
     "response", [None, (200, b'{"results":[{"result":"lost"}]}')], ids=["broken", "refused"]
 )

@@ -11,7 +11,7 @@ from ._errors import BatchError, ChronosError, InvalidError
 from ._handlers import Handler, Threads
 from ._http import Http, queue_path
 from ._records import Added, JobOptions, JobStatus, NewJob, QueueSettings, Record
-from ._sender import RECORDS_MAX, Sender
+from ._sender import Sender
 from ._settings import DEFAULT_URL, ClientOptions, Settings
 from ._signals import require_main_thread, stopping_at_signals
 from ._worker import GRACE, AsyncWorker
@@ -43,9 +43,10 @@ class AsyncClient:
 
     async def close(self) -> None:
         """Finishes the calls of `add`, and closes the connections. A later call opens new ones."""
-        if connections := self._by_loop.pop(asyncio.get_running_loop(), None):
-            for sender in connections.senders.values():
-                await sender.finish()
+        # The senders stay, so that a call that comes meanwhile overtakes none of theirs.
+        if connections := self._by_loop.get(asyncio.get_running_loop()):
+            if results := [r for sender in connections.senders.values() for r in sender.results()]:
+                await asyncio.wait(results)
             await connections.http.close()
 
     async def __aenter__(self) -> Self:
@@ -85,16 +86,13 @@ class AsyncQueue:
         return await self._send(_records.job_record(NewJob(data, **options)))
 
     async def add_many(self, jobs: Iterable[NewJob]) -> list[Added]:
-        records = [_records.job_record(job) for job in jobs]
+        encoded = [_encode(job) for job in jobs]  # If this raises, nothing has been sent.
+        calls = [self._send(one) if isinstance(one, Record) else _refuse(one) for one in encoded]
         results: list[Added | ChronosError] = []
-        while part := records[len(results) : len(results) + RECORDS_MAX]:
-            for result in await asyncio.gather(*map(self._send, part), return_exceptions=True):
-                if not isinstance(result, Added | ChronosError):
-                    raise result
-                results.append(result)
-            for result in results[-len(part) :]:
-                if not isinstance(result, Added | InvalidError):  # The rest would fail too.
-                    results += [result] * (len(records) - len(results))
+        for result in await asyncio.gather(*calls, return_exceptions=True):
+            if not isinstance(result, Added | ChronosError):
+                raise result
+            results.append(result)
         added = [result for result in results if isinstance(result, Added)]
         for index, result in enumerate(results):
             if isinstance(result, ChronosError):
@@ -142,3 +140,16 @@ class AsyncQueue:
         if self.name not in connections.senders:
             connections.senders[self.name] = Sender(connections.http, self.name)
         return connections.senders[self.name].send(record)
+
+
+def _encode(job: NewJob) -> Record | InvalidError:
+    try:
+        return _records.job_record(job)
+    except InvalidError as error:
+        return error
+
+
+def _refuse(error: InvalidError) -> asyncio.Future[Added]:
+    result: asyncio.Future[Added] = asyncio.get_running_loop().create_future()
+    result.set_exception(error)
+    return result

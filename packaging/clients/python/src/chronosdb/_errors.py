@@ -15,6 +15,7 @@ class ChronosError(Exception):
     # These say which records of a request are stored, and how long to wait before a retry.
     _receipts: Sequence[dict[str, Any]] = ()
     _retry_after = 0.0
+    _is_in_doubt = False  # The request may have taken effect.
 
 
 class ConfigError(ChronosError):

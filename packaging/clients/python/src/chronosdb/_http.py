@@ -8,8 +8,9 @@ import math
 import os
 import random
 import socket
+import ssl
 import time
-from typing import Any
+from typing import Any, cast
 from urllib.parse import quote
 
 import aiohttp
@@ -23,6 +24,7 @@ from ._errors import (
     NotFoundError,
     UnavailableError,
 )
+from ._kafka import speaks_kafka
 from ._records import Json, encode
 from ._settings import Settings, log
 
@@ -33,6 +35,14 @@ _PAUSE_MIN, _PAUSE_MAX = 0.05, 2.0
 _STREAMED_FROM = 1 << 20  # bytes; aiohttp warns of a larger body in one piece
 _PROBLEM = "urn:chronosdb:problem:"
 _URL_ADVICE = "check that the URL is that of the server's --http-addr, whose default port is 8080"
+# A field that each success of a route has. It tells ChronosDB from another server's status 200.
+_SUCCESS_FIELDS = {
+    "queues": "dead_letter_topic",
+    "records": "receipts",
+    "receive": "jobs",
+    "history": "topics",
+    **dict.fromkeys(("complete", "fail", "defer", "extend"), "results"),
+}
 
 
 def queue_path(name: str, route: str) -> str:
@@ -82,28 +92,37 @@ class Http:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self._turn = 0  # the index of the URL in use
-        # The callers bound the connections. A limit here would make renewals wait for other calls.
-        self._connector = _Connector(limit=0, ssl=settings.tls or True)
-        self._session = aiohttp.ClientSession(
-            connector=self._connector,
-            cookie_jar=aiohttp.DummyCookieJar(),
-            timeout=aiohttp.ClientTimeout(sock_connect=_CONNECT_TIMEOUT),
-            headers={
-                "Content-Type": "application/json",
-                # The server counts workers by this header.
-                "User-Agent": f"chronosdb-python ({os.getpid()})",
-            },
-        )
+        self._connector: _Connector | None = None
+        self._session: aiohttp.ClientSession | None = None
+
+    def _open(self) -> aiohttp.ClientSession:
+        if self._session is None:
+            # The callers bound the connections. A limit would make renewals wait for other calls.
+            self._connector = _Connector(limit=0, ssl=self.settings.tls or True)
+            self._session = aiohttp.ClientSession(
+                connector=self._connector,
+                cookie_jar=aiohttp.DummyCookieJar(),
+                timeout=aiohttp.ClientTimeout(sock_connect=_CONNECT_TIMEOUT),
+                headers={
+                    "Content-Type": "application/json",
+                    # The server counts workers by this header.
+                    "User-Agent": f"chronosdb-python ({os.getpid()})",
+                },
+            )
+        return self._session
 
     async def close(self) -> None:
-        await self._session.close()
+        """Closes the connections. A later attempt opens new ones."""
+        session, self._session = self._session, None
+        if session:
+            await session.close()
 
     def hang_up(self) -> bool:
         """Closes the sending side of the latest request, and reports whether it was under way.
 
         The server then ends a poll, and a response that it has already sent still arrives.
         """
-        connection = self._connector.latest
+        connection = self._connector.latest if self._connector else None
         if connection is not None and connection.transport:
             with contextlib.suppress(OSError):  # The request fails by itself.
                 connection.transport.get_extra_info("socket").shutdown(socket.SHUT_WR)
@@ -112,10 +131,10 @@ class Http:
     async def call(self, path: str, body: Json | None = None, *, forever: bool = False) -> Json:
         """Repeats a request while the server is unavailable, until the client's timeout."""
         deadline = time.monotonic() + (math.inf if forever else self.settings.timeout)
+        seconds = ATTEMPT_TIMEOUT if forever else min(ATTEMPT_TIMEOUT, self.settings.timeout)
         encoded, backoff = None if body is None else encode(body), Backoff()
         while True:
             try:
-                seconds = min(ATTEMPT_TIMEOUT, deadline - time.monotonic())
                 return await self.attempt(path, encoded, seconds)
             except UnavailableError as error:
                 pause = backoff.after(error)
@@ -132,6 +151,9 @@ class Http:
                 async with asyncio.timeout(seconds):
                     return await self._log_in_and_send(url, path, body)
             except (aiohttp.ClientError, OSError) as error:
+                is_new = not self.settings.have_worked
+                if is_new and _has_hung_up(error) and await speaks_kafka(url, self.settings.tls):
+                    raise ConfigError(f"{url} is Kafka's port; {_URL_ADVICE}") from None
                 raise _connection_error(url, error) from None  # Its request has the credentials.
         except (UnavailableError, ConfigError) as error:
             self._turn = (turn + 1) % len(self.settings.urls)
@@ -139,19 +161,22 @@ class Http:
                 raise UnavailableError(*error.args) from None  # A proxy may have lost its server.
             raise
         finally:
-            self._connector.latest = None
+            if self._connector:
+                self._connector.latest = None
 
     async def _log_in_and_send(self, url: str, path: str, body: bytes | None) -> Json:
-        try:
-            return await self._send(url, path, body)
-        except AuthError as error:
-            if error.status != 401 or not self.settings.forget_token():
-                raise
-        return await self._send(url, path, body)
-
-    async def _send(self, url: str, path: str, body: bytes | None) -> Json:
         authorization = await self.settings.authorization()
-        async with self._session.request(
+        try:
+            return await self._send(url, path, body, authorization)
+        except AuthError as error:
+            if error.status != 401 or not self.settings.forget_token(authorization):
+                raise
+        return await self._send(url, path, body, await self.settings.authorization())
+
+    async def _send(
+        self, url: str, path: str, body: bytes | None, authorization: str | None
+    ) -> Json:
+        async with self._open().request(
             "GET" if body is None else "POST",
             f"{url}/v1/{path}",
             data=io.BytesIO(body) if body and len(body) > _STREAMED_FROM else body,
@@ -163,7 +188,9 @@ class Http:
             fields = json.loads(text)
         except ValueError:
             fields = None
-        if response.status != 200 or not isinstance(fields, dict):
+        needed = _SUCCESS_FIELDS.get(path.partition("?")[0].rpartition("/")[2])
+        is_ours = isinstance(fields, dict) and (needed is None or needed in fields)
+        if response.status != 200 or not is_ours:
             error = _response_error(url, response.status, fields, text)
             with contextlib.suppress(KeyError, ValueError):  # It is absent, or a date.
                 error._retry_after = int(response.headers["Retry-After"])
@@ -171,7 +198,7 @@ class Http:
         self.settings.have_worked = True
         for warning in fields.get("warnings", ()):
             log.warning("%s: %s", path, warning)
-        return fields
+        return cast(Json, fields)
 
 
 def _response_error(url: str, status: int, fields: object, text: bytes) -> ChronosError:
@@ -184,7 +211,7 @@ def _response_error(url: str, status: int, fields: object, text: bytes) -> Chron
         error = UnavailableError(f"{url} is unavailable: {detail}")
     elif status == 401:
         error = AuthError(f"{url} refuses the login: {detail}; check user and password, or token")
-    elif status == 403:
+    elif status == 403 and is_ours:
         error = AuthError(detail)
     elif kind in (_PROBLEM + "unknown-topic", _PROBLEM + "unknown-group"):
         error = NotFoundError(f"{detail} (the client's declare() creates a queue)")
@@ -195,8 +222,15 @@ def _response_error(url: str, status: int, fields: object, text: bytes) -> Chron
     else:
         error = ConfigError(f"{url} is not ChronosDB's HTTP API ({detail}); {_URL_ADVICE}")
     error.status, error.type = status, kind if is_ours else None
-    error._receipts = problem.get("receipts", ())
+    error._receipts = problem.get("receipts", ()) if is_ours else ()
+    error._is_in_doubt = status >= 500
     return error
+
+
+def _has_hung_up(error: Exception) -> bool:
+    if isinstance(error, aiohttp.ClientConnectorError):  # A TLS handshake is part of connecting.
+        return isinstance(error.os_error, ConnectionResetError | ssl.SSLEOFError)
+    return isinstance(error, aiohttp.ServerDisconnectedError | aiohttp.ClientOSError)
 
 
 def _connection_error(url: str, error: Exception) -> ChronosError:
@@ -209,11 +243,10 @@ def _connection_error(url: str, error: Exception) -> ChronosError:
         return ConfigError(f"{url} refuses TLS ({error.os_error}); check if it needs http://")
     if isinstance(error, aiohttp.ClientResponseError | aiohttp.InvalidURL):
         return ConfigError(f"{url} does not speak HTTP; {_URL_ADVICE}")
-    if isinstance(error, TimeoutError):
-        return UnavailableError(f"{url} has not responded in time; check the server and the URL")
     if isinstance(error, aiohttp.ClientConnectorError):
         cause = error.os_error.strerror or type(error.os_error).__name__
         return UnavailableError(f"cannot reach {url} ({cause}); start the server, or {_URL_ADVICE}")
-    return UnavailableError(
-        f"{url} has closed the connection, as Kafka's port or a stopping server does; {_URL_ADVICE}"
-    )
+    what = "not responded in time" if isinstance(error, TimeoutError) else "closed the connection"
+    failure = UnavailableError(f"{url} has {what}; check the server, and {_URL_ADVICE}")
+    failure._is_in_doubt = not isinstance(error, aiohttp.ConnectionTimeoutError)
+    return failure

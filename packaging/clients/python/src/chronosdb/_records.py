@@ -92,13 +92,14 @@ class Added:
     """A job that the server has stored."""
 
     due: datetime | None
-    """The first due time of a scheduled job."""
+    """The first due time of a scheduled job. It is `None` if a response was lost."""
     duplicate: bool
-    """The server already had the idempotency key, from an earlier call or from a retry."""
+    """The queue already had the given `idempotency_key`, from an earlier call or a retry."""
 
     @classmethod
-    def _of(cls, receipt: Json) -> Self:
-        return cls(time_of(receipt.get("due_ms")), receipt["duplicate"])
+    def _of(cls, receipt: Json, record: "Record") -> Self:
+        # A duplicate of a random key means that an earlier attempt of this call has succeeded.
+        return cls(time_of(receipt.get("due_ms")), receipt["duplicate"] and record.has_own_key)
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,11 +118,11 @@ class JobStatus:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """An encoded record, with the two names that decide its order among others."""
+    """A job or a cancellation that is ready to be sent."""
 
     body: bytes
     id: str | None
-    key: bytes | None
+    has_own_key: bool  # The application has chosen the idempotency key.
 
 
 def job_record(job: NewJob) -> Record:
@@ -147,12 +148,12 @@ def job_record(job: NewJob) -> Record:
     if given:
         record["schedule"] = {_SCHEDULE_FIELDS[n]: _convert(n, v) for n, v in given.items()}
     id = require_text("id", given["id"]) if "id" in given else None
-    return Record(encode(record), id, key.encode() if isinstance(key, str) else key)
+    return Record(encode(record), id, job.options.get("idempotency_key") is not None)
 
 
 def cancel_record(id: str) -> Record:
     record = {"idempotency_key": secrets.token_urlsafe(16), "schedule": {"cancel": id}}
-    return Record(encode(record), require_text("id", id), None)
+    return Record(encode(record), require_text("id", id), False)
 
 
 def queue_fields(settings: QueueSettings) -> Json:

@@ -4,11 +4,9 @@ import asyncio
 import base64
 import inspect
 import logging
-import math
 import os
 import re
 import ssl
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 from typing import TypedDict
@@ -19,7 +17,6 @@ from ._records import seconds_of
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 _TIMEOUT = 30.0
-_TOKEN_KEPT = 60.0  # seconds for which a callback's token is used
 
 log = logging.getLogger("chronosdb")
 
@@ -28,7 +25,7 @@ class ClientOptions(TypedDict, total=False):
     user: str | None
     password: str | None
     token: str | Callable[[], str | Awaitable[str]] | None
-    """A bearer token, or a function that is called for one each minute, and after a refusal."""
+    """A bearer token, or a function that is called again when the server refuses its token."""
     ca: str | os.PathLike[str] | ssl.SSLContext | None
     """The file of a private CA, or a whole TLS context, which may have a client certificate."""
     timeout: float | timedelta
@@ -51,7 +48,6 @@ class Settings:
         if (user is None) != (password is None) or (user is not None and token is not None):
             raise ConfigError("give either both user and password, or a token")
         self._fetch_token = token if callable(token) else None
-        self._fetched_at = -math.inf
         self._authorization = _bearer(token) if isinstance(token, str) else None
         if user is not None:
             self._authorization = (
@@ -60,19 +56,20 @@ class Settings:
 
     async def authorization(self) -> str | None:
         """Returns the value of the header Authorization."""
-        if self._fetch_token and time.monotonic() - self._fetched_at > _TOKEN_KEPT:
+        if self._fetch_token and self._authorization is None:
             try:
                 token = await asyncio.to_thread(self._fetch_token)
                 text = await token if inspect.isawaitable(token) else token
             except Exception as error:  # Its text may quote the identity provider's secrets.
                 name = type(error).__name__
                 raise UnavailableError(f"the token callback has raised {name}") from None
-            self._authorization, self._fetched_at = _bearer(text), time.monotonic()
+            self._authorization = _bearer(text)
         return self._authorization
 
-    def forget_token(self) -> bool:
+    def forget_token(self, refused: str | None) -> bool:
         """Reports whether the next request may have another token."""
-        self._fetched_at = -math.inf
+        if self._fetch_token and self._authorization == refused:
+            self._authorization = None
         return self._fetch_token is not None
 
 

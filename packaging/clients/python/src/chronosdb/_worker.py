@@ -22,6 +22,7 @@ _HANG_UP = 2.0  # for a broker to end a poll
 _IDLE_WAIT = 20
 _BUSY_WAIT = 1  # of a poll with completions, whose results come only when it ends
 _POLL_MARGIN = 5
+_RENEWAL_MAX = 5.0  # A renewal also reports cancellations, so it comes at least this often.
 _JOBS_MAX = 1000  # the server's limit for the jobs or receipts of a request
 
 
@@ -59,6 +60,7 @@ class AsyncWorker:
         self._is_polling = self._is_completing = self._has_polled = self._is_hurried = False
         self._trouble: type[ChronosError] | None = None  # what the last warning was about
         self._count = 0
+        self._is_awaited = False
         self._main = asyncio.create_task(self._run())
 
     def stop(self) -> None:
@@ -68,6 +70,7 @@ class AsyncWorker:
 
     async def wait(self) -> None:
         """Waits for the worker's end, and raises the error that has ended it, if any."""
+        self._is_awaited = True
         await asyncio.shield(self._main)
 
     async def close(self) -> None:
@@ -101,8 +104,10 @@ class AsyncWorker:
             self._threads.close()
             await self._polls.close()
             await self._http.close()
-        if not poller.cancelled():
-            poller.result()
+        if not poller.cancelled() and (error := poller.exception()):
+            if not self._is_awaited:  # The application may not call close() for days.
+                log.error("%s: the worker has ended: %s", self._group, error)
+            raise error
 
     async def _shut_down(self, poller: asyncio.Task[None]) -> None:
         grace_end = time.monotonic() + self._grace
@@ -218,9 +223,10 @@ class AsyncWorker:
 
     async def _keep_locks(self, batch: list[Attempt], expiry: float, lock: float) -> None:
         while any(attempt.is_locked for attempt in batch):
-            due = max(expiry - lock * 2 / 3, time.monotonic())
+            now = time.monotonic()
+            due = min(max(expiry - lock * 2 / 3, now), now + _RENEWAL_MAX)
             try:
-                await asyncio.sleep(due - time.monotonic())
+                await asyncio.sleep(due - now)
             finally:  # A handler that has blocked the loop may be the last of its batch.
                 if (late := time.monotonic() - due) > lock / 3:
                     log.warning(
