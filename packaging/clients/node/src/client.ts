@@ -39,8 +39,8 @@ export interface QueueSettings {
   keyConcurrency?: number;
   partitions?: number;
   replicas?: number;
-  /** The queues of this queue's group, the most urgent first. */
-  priorities?: string[];
+  /** The queues of this queue's group, the most urgent first, or a weight for each. */
+  priorities?: string[] | Record<string, number>;
 }
 
 /** Later servers may add states. */
@@ -67,10 +67,23 @@ export interface JobStatus {
   summary: string;
   /** The next due time, if the job is pending. */
   due?: Date;
+  /** The reason of the latest failed attempt. */
+  failure?: string;
+}
+
+interface Failure {
+  at_ms: number;
+  reason?: string;
+  description?: string;
 }
 
 interface History {
-  topics: { fate: JobState; summary: string; pending: { due_ms: number }[] }[];
+  topics: {
+    fate: JobState;
+    summary: string;
+    pending: { due_ms: number }[];
+    queues: { jobs: { failures: Failure[] }[] }[];
+  }[];
   incomplete: boolean;
   summary: string;
 }
@@ -81,15 +94,19 @@ export class Client {
   /** The calls for a topic keep their order, from whichever Queue they come. */
   readonly #producers = new Map<string, Producer>();
 
-  /** @param urls The HTTP address of the server, or those of several brokers. */
+  /** @param urls The HTTP address of the server, or those of several brokers, in a list or with commas. */
   constructor(urls: string | readonly string[], options: ClientOptions = {}) {
-    this.#transport = new Transport([urls].flat(), options);
+    const list = typeof urls === 'string' ? urls.split(',') : [urls].flat();
+    this.#transport = new Transport(list, options);
   }
 
   /** Names a queue. Queues with the same `group` share their workers, and can have priorities. */
   queue<T = unknown>(name: string, { group = name }: { group?: string } = {}): Queue<T> {
-    if (!name || !group)
-      throw new InvalidError('a queue needs a name, and its group must not be empty');
+    for (const one of [name, group]) {
+      if (typeof one !== 'string' || ['', '.', '..'].includes(one)) {
+        throw new InvalidError(`"${one}" cannot be the name of a queue or of a group`);
+      }
+    }
     const producer = this.#producers.get(name) ?? new Producer(this.#transport, name);
     this.#producers.set(name, producer);
     return new Queue(name, group, this.#transport, producer);
@@ -116,7 +133,10 @@ export class Queue<T = unknown> {
     const queue = { ...fieldsOf(settings), name: this.name, group: this.group, update: true };
     await this.#transport.call({ path: 'queues', body: JSON.stringify(queue) });
     if (!priorities) return;
-    const body = JSON.stringify({ priorities: priorities.map((topic) => ({ topic })) });
+    const list = Array.isArray(priorities)
+      ? priorities.map((topic) => ({ topic }))
+      : Object.entries(priorities).map(([topic, weight]) => ({ topic, weight }));
+    const body = JSON.stringify({ priorities: list });
     await this.#transport.call({ path: `queues/${encodeURIComponent(this.group)}/limits`, body });
   }
 
@@ -140,12 +160,20 @@ export class Queue<T = unknown> {
 
   /** Returns what has become of the job with this ID, unless the server's history has none. */
   async get(id: string): Promise<JobStatus | undefined> {
+    if (typeof id !== 'string') throw new InvalidError(`the ID is ${id}; give a string`);
     const path = `schedules/history?${new URLSearchParams({ topic: this.name, id })}`;
     const { topics, incomplete, summary } = await this.#transport.call<History>({ path });
     if (!topics[0]) return incomplete ? { state: 'unknown', summary } : undefined;
-    const [pending] = topics[0].pending;
-    const due = pending && new Date(pending.due_ms);
-    return { state: topics[0].fate, summary: topics[0].summary, due };
+    const { fate, pending, queues } = topics[0];
+    const dueMs = Math.min(...pending.map((run) => run.due_ms));
+    const failures = queues.flatMap(({ jobs }) => jobs.flatMap((job) => job.failures));
+    const last = failures.sort((a, b) => a.at_ms - b.at_ms).at(-1);
+    return {
+      state: fate,
+      summary: topics[0].summary,
+      due: pending.length > 0 ? new Date(dueMs) : undefined,
+      failure: last?.reason ?? last?.description,
+    };
   }
 
   /** Starts a worker. It waits for a queue that is missing, and for a server that is away. */

@@ -53,6 +53,7 @@ export class UnavailableError extends ChronosError {
 }
 
 const PROBLEM_PREFIX = 'urn:chronosdb:problem:';
+const UNCONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN)$/;
 const URL_ADVICE =
   "give the URL of the server's --http-addr (port 8080 by default), not of its Kafka port, " +
   'and check whether it needs http:// or https://';
@@ -85,6 +86,28 @@ export function responseError(
   if (status === 403) return new AuthError(text, details);
   if (status === 404) return new NotFoundError(`${text}; declare() creates a queue`, details);
   return new InvalidError(text, details);
+}
+
+export function kafkaPortError(url: string): ConfigError {
+  const advice = "give the URL of the server's --http-addr, whose default port is 8080";
+  return new ConfigError(`${url} is Kafka's port; ${advice}`);
+}
+
+/** Returns the code of the system's error behind a request without a response, if any. */
+export function codeOf(error: ChronosError): string | undefined {
+  return (error.cause as NodeJS.ErrnoException | undefined)?.code;
+}
+
+/** Reports whether a failed request may have taken effect. */
+export function isInDoubt(error: ChronosError): boolean {
+  if (error.status !== undefined) return error.status >= 500;
+  return error.cause !== undefined && !UNCONNECTED.test(codeOf(error) ?? '');
+}
+
+/** Refuses a misspelled option, which JavaScript would ignore. */
+export function checkNames(options: object, known: string[], Kind: typeof ChronosError): void {
+  const unknown = Object.keys(options).find((name) => !known.includes(name));
+  if (unknown) throw new Kind(`unknown option ${unknown}; the options are ${known.join(', ')}`);
 }
 
 /** Explains a request without a complete response. */

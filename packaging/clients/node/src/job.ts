@@ -1,3 +1,5 @@
+import { inspect, types } from 'node:util';
+
 import type { Duration } from './record.js';
 
 /** One attempt of a job. */
@@ -5,7 +7,7 @@ export interface Job<T = unknown> {
   /** The value, parsed as JSON. If it is not JSON, reading this fails the job for good. */
   readonly data: T;
   /** The value as it is stored. */
-  readonly bytes: Uint8Array;
+  readonly raw: Uint8Array;
   readonly id?: string;
   readonly key?: string;
   readonly headers: Record<string, string>;
@@ -47,6 +49,29 @@ export class Defer extends Error {
   constructor(readonly delay: Duration) {
     super('the job is put off');
   }
+}
+
+const ERRORS_MAX = 5;
+
+/**
+ * Returns what a handler has thrown, with its stack and its causes. It leaves out an error's other
+ * fields, because those of an HTTP library have the request's credentials.
+ */
+export function reasonOf(thrown: unknown): string {
+  const errors = [thrown];
+  const texts: string[] = [];
+  for (const error of errors) {
+    if (texts.length === ERRORS_MAX) break;
+    if (!(error instanceof Error || types.isNativeError(error))) {
+      texts.push(inspect(error, { depth: 0 }));
+      continue;
+    }
+    const frames = `${error.stack}`.split('\n').filter((line) => /^\s+at /.test(line));
+    texts.push([`${error.name}: ${error.message}`, ...frames].join('\n'));
+    if (error.cause !== undefined) errors.push(error.cause);
+    if (error instanceof AggregateError) errors.push(...error.errors.slice(0, ERRORS_MAX));
+  }
+  return texts.join('\nCaused by: ');
 }
 
 /** A job in the response to a poll. */
@@ -92,11 +117,11 @@ export class Attempt<T = unknown> implements Job<T> {
     try {
       return (this.#parsed ??= { data: JSON.parse(this.#received.value ?? '') as T }).data;
     } catch (cause) {
-      throw new FinalError("the job's value is not JSON; job.bytes has any value", { cause });
+      throw new FinalError("the job's value is not JSON; job.raw has any value", { cause });
     }
   }
 
-  get bytes(): Uint8Array {
+  get raw(): Uint8Array {
     const { value, value_base64 = '' } = this.#received;
     return value === undefined ? Buffer.from(value_base64, 'base64') : Buffer.from(value);
   }

@@ -1,6 +1,12 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
-import { ChronosError, InvalidError, UnavailableError, responseError } from './errors.js';
+import {
+  ChronosError,
+  InvalidError,
+  UnavailableError,
+  isInDoubt,
+  responseError,
+} from './errors.js';
 import type { Encoded } from './record.js';
 import { type Transport, backoffMs, pause } from './transport.js';
 
@@ -8,7 +14,7 @@ import { type Transport, backoffMs, pause } from './transport.js';
 export interface Added {
   /** The first due time of a scheduled job. It is absent if a response was lost. */
   due?: Date;
-  /** The queue has seen the given idempotency key, and has dropped this job. */
+  /** The queue already had the given `idempotencyKey`, from an earlier call or a retry. */
   duplicate: boolean;
 }
 
@@ -31,7 +37,9 @@ interface Receipt {
 
 interface Call {
   record: Encoded;
-  deadline: number;
+  beganAt: number;
+  /** An earlier attempt may have stored the record. */
+  isInDoubt?: boolean;
   resolve(added: Added): void;
   reject(error: unknown): void;
 }
@@ -50,6 +58,8 @@ export class Producer {
   readonly #path: string;
   #waiting: Call[] = [];
   #isSending = false;
+  /** When the last request succeeded. */
+  #storedAt = 0;
 
   constructor(transport: Transport, topic: string) {
     this.#transport = transport;
@@ -58,8 +68,7 @@ export class Producer {
 
   send(record: Encoded): Promise<Added> {
     return new Promise((resolve, reject) => {
-      const deadline = performance.now() + this.#transport.timeoutMs;
-      this.#waiting.push({ record, deadline, resolve, reject });
+      this.#waiting.push({ record, beganAt: performance.now(), resolve, reject });
       if (!this.#isSending) void this.#sendAll();
     });
   }
@@ -73,8 +82,10 @@ export class Producer {
       const { error, failed } = await this.#post(this.#take(size));
       failures = error instanceof UnavailableError ? failures + 1 : 0;
       if (!error) {
+        this.#storedAt = performance.now();
         size = Math.min(2 * size, RECORDS_MAX);
       } else if (error instanceof UnavailableError) {
+        for (const call of failed) call.isInDoubt ||= isInDoubt(error);
         this.#waiting.unshift(...failed);
         await this.#backOff(failures, error);
       } else if (error instanceof InvalidError && failed.length > 1) {
@@ -82,7 +93,7 @@ export class Producer {
         this.#waiting.unshift(...failed);
         size = Math.ceil(failed.length / 2);
       } else {
-        for (const call of failed) call.reject(error);
+        for (const call of failed) call.reject(call.isInDoubt ? refusedRetry(error) : error);
       }
     }
     this.#isSending = false;
@@ -132,13 +143,20 @@ export class Producer {
   /** Fails the calls whose time ends before the next attempt, and waits for that. */
   async #backOff(failures: number, error: UnavailableError): Promise<void> {
     const waitMs = backoffMs(failures, error);
-    const retryAt = performance.now() + waitMs;
-    for (const call of this.#waiting) if (call.deadline <= retryAt) call.reject(error);
-    this.#waiting = this.#waiting.filter((call) => call.deadline > retryAt);
+    const cutoff = performance.now() + waitMs - this.#transport.timeoutMs;
+    // The wait behind requests that have succeeded does not count.
+    const hasTime = (call: Call) => Math.max(call.beganAt, this.#storedAt) > cutoff;
+    for (const call of this.#waiting) if (!hasTime(call)) call.reject(error);
+    this.#waiting = this.#waiting.filter(hasTime);
     if (this.#waiting.length === 0) return;
     this.#transport.warn(`${error.message}; trying again`);
     await pause(waitMs);
   }
+}
+
+function refusedRetry(cause: ChronosError): UnavailableError {
+  const text = `the call may have taken effect, but its retry has failed: ${cause.message}`;
+  return new UnavailableError(text, { cause });
 }
 
 function addedOf({ due_ms, duplicate }: Receipt, record: Encoded): Added {

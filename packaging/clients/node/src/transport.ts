@@ -1,14 +1,19 @@
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { createSecureContext } from 'node:tls';
 
 import {
   ChronosError,
   ConfigError,
   UnavailableError,
+  checkNames,
+  codeOf,
   connectionError,
+  kafkaPortError,
   responseError,
 } from './errors.js';
+import { speaksKafka } from './kafka.js';
 
 export interface ClientOptions {
   user?: string;
@@ -26,6 +31,8 @@ export interface ClientOptions {
   /** Gets the warnings of the server and the client, and failed jobs. The default is console. */
   logger?: { warn(message: string): void };
 }
+
+type TlsOptions = { ca?: Buffer; cert?: Buffer; key?: Buffer };
 
 export interface Request {
   /** The path below /v1. */
@@ -48,6 +55,18 @@ const BACKOFF_MAX_MS = 2000;
 /** A warning is not repeated within this time, unless WARNINGS_MAX others have come. */
 const WARNING_PAUSE_MS = 60_000;
 const WARNINGS_MAX = 100;
+const OPTIONS = ['user', 'password', 'token', 'ca', 'cert', 'key', 'timeoutMs', 'logger'];
+/** A field that each success of a route has. It tells ChronosDB from another server's status 200. */
+const SUCCESS_FIELDS: Record<string, string> = {
+  queues: 'dead_letter_topic',
+  records: 'receipts',
+  receive: 'jobs',
+  history: 'topics',
+  complete: 'results',
+  fail: 'results',
+  defer: 'results',
+  extend: 'results',
+};
 
 /** Returns the pause after a number of failures in a row. */
 export function backoffMs(failures: number, error: unknown): number {
@@ -73,12 +92,62 @@ function parseUrl(text: string): string {
   return url.origin + url.pathname.replace(/\/$/, '');
 }
 
+function tlsOptions(options: ClientOptions): TlsOptions {
+  const bytes = (text?: string | Uint8Array) => (text ? Buffer.from(text) : undefined);
+  const [ca, cert, key] = [options.ca, options.cert, options.key].map(bytes);
+  const advice = "give PEM text, not a file's name";
+  if (ca && !ca.includes('-----BEGIN')) throw new ConfigError(`ca is invalid; ${advice}`);
+  try {
+    if (cert || key) createSecureContext({ cert, key });
+  } catch (cause) {
+    throw new ConfigError(`cert or key is invalid; ${advice}`, { cause });
+  }
+  return { ca, cert, key };
+}
+
+function bearer(token: unknown): string {
+  if (typeof token === 'string' && /^[!-~]+$/.test(token.trim())) return `Bearer ${token.trim()}`;
+  throw new ConfigError('the token must be a string of printable ASCII without spaces');
+}
+
+function fixedAuthorization({ user, password, token }: ClientOptions): string | undefined {
+  if (!user !== !password || (user && token)) {
+    throw new ConfigError('give either both user and password, or a token');
+  }
+  if (user) return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
+  return token && typeof token !== 'function' ? bearer(token) : undefined;
+}
+
+/** Calls the application's function for at most the time of an attempt. */
+async function fetchToken(
+  callback: () => string | Promise<string>,
+  limitMs: number,
+): Promise<string> {
+  const returned = (async () => callback())().catch((error: unknown) => {
+    // Its text and its fields may have the secrets of the identity provider.
+    const name = error instanceof Error ? error.name : 'a value';
+    throw new UnavailableError(`the token function has thrown ${name}`);
+  });
+  let timer: NodeJS.Timeout | undefined;
+  const late = new Promise((_, reject) => {
+    const fail = () => reject(new UnavailableError('the token function has not returned in time'));
+    timer = setTimeout(fail, limitMs);
+  });
+  return bearer(await Promise.race([returned, late]).finally(() => clearTimeout(timer)));
+}
+
 function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
     return undefined;
   }
+}
+
+function isSuccess(path: string, status: number, body: unknown): body is object {
+  if (status !== 200 || typeof body !== 'object' || !body) return false;
+  const needed = SUCCESS_FIELDS[path.replace(/\?.*/, '').replace(/.*\//, '')];
+  return needed === undefined || needed in body;
 }
 
 /** Sends the requests of one client. It stays with a broker until a request to that one fails. */
@@ -88,19 +157,24 @@ export class Transport {
   readonly #options: ClientOptions;
   readonly #plain = new http.Agent({ keepAlive: true, timeout: IDLE_MS });
   readonly #secure: https.Agent;
+  readonly #tls: TlsOptions;
   readonly #warnedAt = new Map<string, number>();
   #current = 0;
   #hasSucceeded = false;
-  #authorization?: Promise<string | undefined>;
+  /** The value of the header. It is absent until the token function has returned. */
+  #authorization?: string;
+  #fetchingToken?: Promise<string>;
 
   constructor(urls: readonly string[], options: ClientOptions) {
     if (urls.length === 0) throw new ConfigError('the list of URLs is empty; give at least one');
     this.#urls = urls.map(parseUrl);
+    checkNames(options, OPTIONS, ConfigError);
     this.#options = options;
+    this.#authorization = fixedAuthorization(options);
     this.timeoutMs = options.timeoutMs ?? 30_000;
     if (!(this.timeoutMs > 0)) throw new ConfigError('timeoutMs must be a number above 0');
-    const [ca, cert, key] = [options.ca, options.cert, options.key].map((x) => x && Buffer.from(x));
-    this.#secure = new https.Agent({ keepAlive: true, timeout: IDLE_MS, ca, cert, key });
+    this.#tls = tlsOptions(options);
+    this.#secure = new https.Agent({ keepAlive: true, timeout: IDLE_MS, ...this.#tls });
   }
 
   log(message: string): void {
@@ -136,17 +210,18 @@ export class Transport {
   /** Sends a request once, or twice if a token must be renewed. It throws only ChronosErrors. */
   async attempt<R>(request: Request, mayRenew = true): Promise<R> {
     const index = this.#current;
-    const authorization = (this.#authorization ??= this.#authorize());
+    const url = this.#urls[index]!;
+    const authorization = this.#authorization ?? (await this.#authorize());
     try {
-      const body = await this.#exchange(this.#urls[index]!, request, await authorization);
+      const body = await this.#exchange(url, request, authorization);
       this.#hasSucceeded = true;
       for (const warning of body.warnings ?? []) this.warn(warning);
       return body as R;
-    } catch (error) {
-      const isRefused = (error as ChronosError).status === 401;
-      if (isRefused && this.#authorization === authorization) this.#authorization = undefined;
-      if (isRefused && mayRenew && typeof this.#options.token === 'function') {
-        return this.attempt(request, false);
+    } catch (thrown) {
+      const error = thrown as ChronosError;
+      if (error.status === 401 && typeof this.#options.token === 'function') {
+        if (this.#authorization === authorization) this.#authorization = undefined;
+        if (mayRenew) return this.attempt(request, false);
       }
       const blamesBroker = error instanceof UnavailableError || error instanceof ConfigError;
       if (blamesBroker && index === this.#current && !request.signal?.aborted) {
@@ -154,25 +229,26 @@ export class Transport {
       }
       // Once a URL has worked, a strange response comes from a proxy whose server is away.
       if (error instanceof ConfigError && this.#hasSucceeded) {
-        throw new UnavailableError(error.message, { cause: error });
+        throw new UnavailableError(error.message, { cause: error.cause, status: error.status });
+      }
+      const hasHungUp =
+        /^(ECONNRESET|EPIPE)$/.test(codeOf(error) ?? '') && !request.signal?.aborted;
+      if (hasHungUp && !this.#hasSucceeded && (await speaksKafka(url, this.#tls))) {
+        throw kafkaPortError(url);
       }
       throw error;
     }
   }
 
+  /** Gets a token, if the client has a function for that. Concurrent requests share the call. */
   async #authorize(): Promise<string | undefined> {
-    const { user, password = '', token } = this.#options;
-    if (token === undefined) {
-      return user && `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
-    }
-    try {
-      // The function runs after the caller has stored this promise, so a failure can remove it.
-      const text = typeof token === 'string' ? token : await Promise.resolve().then(token);
-      return `Bearer ${text.trim()}`;
-    } catch (cause) {
-      this.#authorization = undefined;
-      throw new UnavailableError("the client's token function has failed", { cause });
-    }
+    const { token } = this.#options;
+    if (typeof token !== 'function') return undefined;
+    this.#fetchingToken ??= fetchToken(token, Math.min(ATTEMPT_MS, this.timeoutMs)).finally(() => {
+      this.#fetchingToken = undefined;
+    });
+    this.#authorization = await this.#fetchingToken;
+    return this.#authorization;
   }
 
   #exchange(url: string, request: Request, authorization?: string) {
@@ -208,7 +284,7 @@ export class Transport {
         response.on('end', () => {
           cleanUp(); // Another request may get the socket now.
           const [status, parsed] = [response.statusCode ?? 0, parseJson(text)];
-          if (status === 200 && typeof parsed === 'object' && parsed) resolve(parsed);
+          if (isSuccess(path, status, parsed)) resolve(parsed);
           else reject(responseError(url, status, parsed, response.headers['retry-after']));
         });
       });

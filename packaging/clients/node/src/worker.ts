@@ -1,9 +1,23 @@
 import { setMaxListeners } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { inspect } from 'node:util';
 
-import { type ChronosError, InvalidError, NotFoundError, UnavailableError } from './errors.js';
-import { Attempt, Defer, FinalError, type Handler, type Received, RetryError } from './job.js';
+import {
+  AuthError,
+  type ChronosError,
+  InvalidError,
+  NotFoundError,
+  UnavailableError,
+  checkNames,
+} from './errors.js';
+import {
+  Attempt,
+  Defer,
+  FinalError,
+  type Handler,
+  type Received,
+  RetryError,
+  reasonOf,
+} from './job.js';
 import { Locks, type Settled } from './locks.js';
 import { durationText } from './record.js';
 import { ATTEMPT_MS, type Transport, backoffMs, pause } from './transport.js';
@@ -40,8 +54,6 @@ const TIMER_MAX_MS = 2 ** 31 - 1;
 const IDLE_WAIT_MS = 20_000;
 /** The results of completions come when their poll ends, so that one waits only briefly. */
 const CARRYING_WAIT_MS = 1000;
-/** How long the outcome of a job is sent to a server that is away. */
-const REPORT_MS = 300_000;
 /** After the grace period, handlers get this time to stop, and then the reports get theirs. */
 const STOP_MS = 1000;
 const LAST_REPORTS_MS = 5000;
@@ -73,6 +85,7 @@ export class Runner<T> {
   #wake = () => {};
 
   constructor(transport: Transport, group: string, handler: Handler<T>, options: WorkOptions) {
+    checkNames(options, ['concurrency', 'graceMs'], InvalidError);
     const { concurrency = 1, graceMs = 20_000 } = options;
     if (typeof handler !== 'function') throw new InvalidError('the handler must be a function');
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > CONCURRENCY_MAX) {
@@ -121,6 +134,7 @@ export class Runner<T> {
   async #pollUntilClosed(): Promise<void> {
     const { signal } = this.#closing;
     let failures = 0;
+    let hasPolled = false;
     for (;;) {
       this.#isPollNext = true;
       await this.#until(() => this.#freeSlots() > 0 || signal.aborted);
@@ -130,11 +144,13 @@ export class Runner<T> {
       try {
         await this.#poll();
         failures = 0;
+        hasPolled = true;
       } catch (error) {
         if (signal.aborted) return;
         // A queue that is being created, or a user with too many polls, gets 409.
         const isWaiting = error instanceof NotFoundError || (error as ChronosError).status === 409;
-        if (!isWaiting && !(error instanceof UnavailableError)) throw error;
+        const mayPass = hasPolled || isWaiting || error instanceof UnavailableError;
+        if (!mayPass || error instanceof AuthError) throw error;
         this.#transport.warn(`${(error as Error).message}; trying again`);
         await pause(backoffMs(++failures, error), signal);
       }
@@ -165,11 +181,10 @@ export class Runner<T> {
       throw error;
     }
     this.#checkResults(carried, polled.results);
-    if (signal.aborted)
-      return void this.#report(
-        'defer',
-        polled.jobs.map((job) => new Attempt(job)),
-      );
+    if (signal.aborted) {
+      const unwanted = polled.jobs.map((job) => new Attempt<T>(job));
+      return void this.#report('defer', unwanted);
+    }
     this.#isPollNext = true;
     if (polled.jobs.length > 0) this.#start(polled, sentAt);
   }
@@ -215,13 +230,13 @@ export class Runner<T> {
     if (error instanceof Defer)
       return void this.#report('defer', [job], { in: durationText(error.delay) });
     // The round trip replaces halves of surrogate pairs, which are not valid in JSON.
-    const reason = Buffer.from(inspect(error).slice(0, REASON_CHARACTERS_MAX)).toString();
+    const reason = Buffer.from(reasonOf(error).slice(0, REASON_CHARACTERS_MAX)).toString();
     this.#transport.log(`attempt ${job.attempt} of ${job} has failed: ${reason}`);
     const retry_in = error instanceof RetryError ? durationText(error.delay) : undefined;
     void this.#report('fail', [job], { reason, retry_in, final: error instanceof FinalError });
   }
 
-  /** Sends the outcome of jobs until the server has it. */
+  /** Sends the outcome of jobs until the server has it, or the worker has closed. */
   async #report(
     route: 'complete' | 'fail' | 'defer',
     jobs: Attempt<T>[],
@@ -231,8 +246,9 @@ export class Runner<T> {
     this.#reporting += jobs.length;
     try {
       const body = JSON.stringify({ ...fields, receipts: jobs.map((job) => job.receipt) });
-      const request = { path: `${this.#path}/${route}`, body, signal: this.#abandoned.signal };
-      const { results } = await this.#transport.call<{ results: Settled[] }>(request, REPORT_MS);
+      const { signal } = this.#abandoned;
+      const request = { path: `${this.#path}/${route}`, body, limitMs: ATTEMPT_MS, signal };
+      const { results } = await this.#transport.call<{ results: Settled[] }>(request, Infinity);
       if (route === 'complete') this.#checkResults(jobs, results);
     } catch (error) {
       const hasDelay = (fields.in ?? fields.retry_in) !== undefined;

@@ -6,7 +6,7 @@ import { json } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
 
-import { AuthError, Client } from 'chronosdb';
+import { AuthError, Client, ConfigError, InvalidError } from 'chronosdb';
 
 /**
  * @typedef {object} Call
@@ -47,7 +47,7 @@ async function imitate(t, options = {}) {
     assert.equal(call.route, route);
     return call;
   }
-  return { client, queue: client.queue('mails'), next };
+  return { url: `http://127.0.0.1:${port}`, client, queue: client.queue('mails'), next };
 }
 
 /** @param {string} kind */
@@ -72,6 +72,56 @@ test('calls share a request, and a retry repeats the failed records after Retry-
   assert.deepEqual(second.body.records, first.body.records?.slice(1));
   second.respond({ receipts: [{ duplicate: true }, { duplicate: false }] });
   assert.equal((await calls[1]).duplicate, false);
+});
+
+test('a refused retry leaves the outcome unknown', async (t) => {
+  const { url, queue, next } = await imitate(t);
+  const added = assert.rejects(queue.add(1), /UnavailableError: .*may have taken effect.*invalid/);
+  (await next('records')).respond({}, 502);
+  (await next('records')).respond(problem('invalid'), 400);
+  await added;
+
+  const down = createServer();
+  await once(down.listen(0, '127.0.0.1'), 'listening');
+  const { port } = /** @type {import('node:net').AddressInfo} */ (down.address());
+  await once(down.close(), 'close');
+  const client = new Client([`http://127.0.0.1:${port}`, url], { logger: { warn() {} } });
+  const refused = assert.rejects(client.queue('mails').add(1), InvalidError);
+  (await next('records')).respond(problem('invalid'), 400);
+  await refused;
+});
+
+test('the wait behind requests that succeed does not count toward the timeout', async (t) => {
+  const { queue, next } = await imitate(t);
+  const added = queue.addMany([1, 2].map((data) => ({ data, id: 'a' })));
+  const first = await next('records');
+  const later = performance.now() + 60_000;
+  t.mock.method(performance, 'now', () => later);
+  first.respond({ receipts: [{}] });
+  (await next('records')).respond(problem('unavailable'), 503);
+  await Promise.all([added, next('records').then((retry) => retry.respond({ receipts: [{}] }))]);
+});
+
+test("another server's success is refused", async (t) => {
+  const { queue, next } = await imitate(t);
+  const declared = assert.rejects(queue.declare(), ConfigError);
+  (await next('queues')).respond({ status: 'ok' });
+  await declared;
+  const worker = queue.work(() => {});
+  (await next('receive')).respond({ status: 'ok' });
+  await assert.rejects(worker.done, ConfigError);
+});
+
+test('a token function that hangs or throws stalls nothing, and is not quoted', async (t) => {
+  const hanging = await imitate(t, { token: () => new Promise(() => {}), timeoutMs: 50 });
+  const worker = hanging.queue.work(() => {});
+  await assert.rejects(hanging.queue.add(1), /token function has not returned/);
+  await worker.close();
+  const token = () => Promise.reject(new TypeError('secret'));
+  const { queue } = await imitate(t, { token, timeoutMs: 50 });
+  const error = await queue.add(1).catch((e) => e);
+  assert.match(error.message, /has thrown TypeError/);
+  assert.doesNotMatch(inspect(error), /secret/);
 });
 
 test('a refused token is renewed once, and appears in no error', async (t) => {
@@ -105,6 +155,20 @@ test('a poll asks for the free slots, and its completions survive its failure', 
   assert.deepEqual(returned.body.receipts, ['slow']);
   returned.respond(DONE);
   await closed;
+});
+
+test('a result is sent until the server is back', async (t) => {
+  const { queue, next } = await imitate(t);
+  const worker = queue.work(() => assert.fail('always'));
+  (await next('receive')).respond(polled('a'));
+  const first = await next('fail');
+  const later = performance.now() + 3_600_000;
+  t.mock.method(performance, 'now', () => later);
+  first.respond(problem('unavailable'), 503);
+  (await next('fail')).respond(DONE);
+  (await next('receive')).respond(problem('invalid'), 400); // It does not end a worker that has polled.
+  (await next('receive')).respond(problem('forbidden'), 403);
+  await assert.rejects(worker.done, AuthError);
 });
 
 test('a worker waits while its queue is being created', async (t) => {

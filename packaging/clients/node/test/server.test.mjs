@@ -109,7 +109,7 @@ test('data and options arrive unchanged', async () => {
   const jobs = [];
   await queue.drain((job) => jobs.push(job));
   assert.deepEqual(
-    jobs.map((job) => [[...job.bytes], job.id, job.key, job.headers.h, job.deadline, job.attempt]),
+    jobs.map((job) => [[...job.raw], job.id, job.key, job.headers.h, job.deadline, job.attempt]),
     [[[255, 0], 'a', 'k', 'v', deadline, 1]],
   );
   const twice = await queue.addMany([1, 2].map((data) => ({ data, idempotencyKey: 'once' })));
@@ -179,6 +179,8 @@ test('the urgent queue of a group comes first', async () => {
   await bulk.add('newsletter');
   await urgent.add('password');
   assert.deepEqual(await drained(bulk), ['password', 'newsletter']);
+  await urgent.declare({ priorities: { urgent: 3, bulk: 1 } });
+  await assert.rejects(urgent.declare({ priorities: { urgent: -1, bulk: 1 } }), /weight/);
 });
 
 test('a failure keeps its cause, and fails only its own job', async () => {
@@ -207,6 +209,26 @@ test('a failure keeps its cause, and fails only its own job', async () => {
   assert.deepEqual(await drained(queue), ['retry']);
 });
 
+test("a failure's reason has its causes, but not the fields of its error", async () => {
+  const { queue, log } = await open('fields');
+  await queue.add(1, { id: 'a' });
+  const refusal = Object.assign(new Error('status 500'), { headers: { Authorization: 'secret' } });
+  refusal.cause = refusal;
+  await queue.drain(() => Promise.reject(new AggregateError([refusal], 'no host')));
+  const failure = (await queue.get('a'))?.failure;
+  assert.match(String(failure), /^AggregateError: no host.*Caused by: Error: status 500/s);
+  assert.doesNotMatch(`${failure} ${log}`, /secret/);
+});
+
+test("Kafka's port is named at once", async () => {
+  for (const scheme of ['http', 'https']) {
+    const logger = { warn: assert.fail };
+    const queue = new Client(`${scheme}://${chronos.bootstrap}`, { logger }).queue('q');
+    await assert.rejects(queue.add(1), /ConfigError: .* is Kafka's port.*--http-addr/);
+    await assert.rejects(queue.work(() => {}).done, /ConfigError: .* is Kafka's port/);
+  }
+});
+
 test('a blocked event loop is named, and a job whose lock it has cost does not start', async () => {
   const { queue, log } = await open('blocked', { lock: '2s' });
   await queue.addMany([{ data: 1 }, { data: 2 }]);
@@ -229,7 +251,20 @@ test('wrong arguments are refused at once', async () => {
       (e) => e instanceof ConfigError && !/secret/.test(e.message),
     );
   }
-  assert.throws(() => chronos.client.queue(''), InvalidError);
+  /** @type {object[]} */
+  const wrong = [{ pasword: 'secret' }, { password: 'secret' }, { token: 'secret\nmore' }];
+  for (const options of [...wrong, { ca: 'ca.crt' }, { cert: 'ann.crt', key: 'secret' }]) {
+    assert.throws(
+      () => new Client(chronos.url, options),
+      (e) => e instanceof ConfigError && !/secret/.test(e.message),
+    );
+  }
+  await new Client(`${chronos.url}, ${chronos.url}`).queue('commas').declare();
+  for (const name of ['', '..']) assert.throws(() => chronos.client.queue(name), InvalidError);
+  // @ts-expect-error The ID is missing.
+  await assert.rejects(chronos.client.queue('commas').get(), InvalidError);
+  // @ts-expect-error The option is graceMs.
+  assert.throws(() => chronos.client.queue('q').work(() => {}, { grace: 1 }), /option grace;/);
   assert.throws(() => chronos.client.queue('q').work(() => {}, { concurrency: 0 }), InvalidError);
   await chronos.client
     .queue('q')
