@@ -3,6 +3,7 @@ import json
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -53,6 +54,14 @@ def test_declare_applies_what_has_changed(queue: Queue) -> None:
     queue.declare(attempts=3)
     queue.add(1)
     assert queue.drain(lambda job: 1 / 0) == 3
+
+
+def test_instances_that_start_together_may_all_add_partitions(chronos: Server) -> None:
+    mails = chronos.client.queue("mails")
+    mails.declare(partitions=1)
+    with ThreadPoolExecutor(8) as instances:
+        for started in [instances.submit(mails.declare, partitions=4) for _ in range(8)]:
+            started.result()
 
 
 def test_priorities(server: Server) -> None:

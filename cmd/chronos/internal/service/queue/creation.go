@@ -85,12 +85,13 @@ func (c *Creation) HasBegun() bool { return c.first != nil }
 // IsUnreachable reports whether Run has failed with err because no broker responds.
 func (c *Creation) IsUnreachable(err error) bool { return isConnectionError(err) && !c.isConnected }
 
-// isTransient reports whether a new plan may succeed. A topic that already exists, or a group that
-// has members, means that another client has acted since the plan was made. If only the
-// bootstrap broker is reachable, the cluster is about to replace a leader.
+// isTransient reports whether a new plan may succeed. A topic that already exists or has grown, or
+// a group that has members, means that another client has acted since the plan was made. If only
+// the bootstrap broker is reachable, the cluster is about to replace a leader.
 func (c *Creation) isTransient(err error) bool {
 	return kerr.IsRetriable(err) || errors.Is(err, kerr.TopicAlreadyExists) ||
-		errors.Is(err, kerr.NonEmptyGroup) || c.isConnected && isConnectionError(err)
+		errors.Is(err, errHasGrown) || errors.Is(err, kerr.NonEmptyGroup) ||
+		c.isConnected && isConnectionError(err)
 }
 
 // isConnectionError reports whether a request has got no response.

@@ -252,6 +252,9 @@ func (a admin) setConfigs(ctx context.Context, validateOnly bool, plan *Plan) er
 	return configs.Alter(ctx, a, validateOnly, changes...)
 }
 
+// errHasGrown means that a topic has got more partitions since the plan was made.
+var errHasGrown = errors.New("another client has added partitions")
+
 // addPartitions raises the partition count of an existing topic, if the plan does.
 func (a admin) addPartitions(ctx context.Context, validateOnly bool, p *Part) error {
 	if !p.Grows() {
@@ -265,6 +268,9 @@ func (a admin) addPartitions(ctx context.Context, validateOnly bool, p *Part) er
 	for i := 0; err == nil && i < len(response.Topics); i++ {
 		t := &response.Topics[i]
 		err = service.Refused("add partitions to topic", t.Topic, t.ErrorCode, t.ErrorMessage)
+	}
+	if errors.Is(err, kerr.InvalidPartitions) && count <= metadata.MaxPartitionsPerTopic {
+		return fmt.Errorf("%w: %w", errHasGrown, err)
 	}
 	return err
 }
