@@ -1,4 +1,4 @@
-import { InvalidError } from './errors.js';
+import { InvalidError, checkNames } from './errors.js';
 import type { Handler } from './job.js';
 import { type Added, BatchError, Producer } from './producer.js';
 import {
@@ -8,85 +8,64 @@ import {
   encodeJob,
   fieldsOf,
 } from './record.js';
+import { type History, type JobStatus, statusOf } from './status.js';
 import { type ClientOptions, Transport } from './transport.js';
 import { Runner, type WorkOptions, type Worker } from './worker.js';
 
 /** The settings of `chronos queue create`, with the same defaults. */
 export interface QueueSettings {
-  attempts?: number;
+  attempts?: number | undefined;
   /** The wait before the first retry. */
-  backoff?: Duration;
-  backoffFactor?: number;
-  backoffMax?: Duration;
-  backoffJitter?: number;
+  backoff?: Duration | undefined;
+  backoffFactor?: number | undefined;
+  backoffMax?: Duration | undefined;
+  /** Lengthens a retry's wait at random by up to this share. The default is 0.2; tests want 0. */
+  backoffJitter?: number | undefined;
   /** How long a worker holds a job without renewing its lock. */
-  lock?: Duration;
-  deadLetterRetention?: Duration;
+  lock?: Duration | undefined;
+  deadLetterRetention?: Duration | undefined;
   /** A job with an ID also replaces the queued and dead jobs with that ID. */
-  replaceJobs?: boolean;
+  replaceJobs?: boolean | undefined;
   /** A job is dropped while another with its ID is unfinished. */
-  unique?: boolean;
+  unique?: boolean | undefined;
   /** Jobs with the same key run in order, one at a time. */
-  ordered?: boolean;
+  ordered?: boolean | undefined;
   /** The keys take turns. */
-  fair?: boolean;
+  fair?: boolean | undefined;
   /** The most jobs that start, such as "100/s". */
-  rate?: string;
-  keyRate?: string;
-  noBurst?: boolean;
+  rate?: string | undefined;
+  keyRate?: string | undefined;
+  noBurst?: boolean | undefined;
   /** The most jobs that all workers together run at once. */
-  concurrency?: number;
-  keyConcurrency?: number;
-  partitions?: number;
-  replicas?: number;
+  concurrency?: number | undefined;
+  keyConcurrency?: number | undefined;
+  partitions?: number | undefined;
+  replicas?: number | undefined;
   /** The queues of this queue's group, the most urgent first, or a weight for each. */
-  priorities?: string[] | Record<string, number>;
+  priorities?: string[] | Record<string, number> | undefined;
 }
 
-/** Later servers may add states. */
-export type JobState =
-  | 'scheduled'
-  | 'recurring'
-  | 'paused'
-  | 'cancelled'
-  | 'expired'
-  | 'ended'
-  | 'delivered'
-  | 'ready'
-  | 'running'
-  | 'retrying'
-  | 'blocked'
-  | 'dead'
-  | 'completed'
-  | 'dropped'
-  | 'unknown';
-
-export interface JobStatus {
-  state: JobState;
-  /** The state as a sentence. */
-  summary: string;
-  /** The next due time, if the job is pending. */
-  due?: Date;
-  /** The reason of the latest failed attempt. */
-  failure?: string;
-}
-
-interface Failure {
-  at_ms: number;
-  reason?: string;
-  description?: string;
-}
-
-interface History {
-  topics: {
-    fate: JobState;
-    summary: string;
-    pending: { due_ms: number }[];
-    queues: { jobs: { failures: Failure[] }[] }[];
-  }[];
-  incomplete: boolean;
-  summary: string;
-}
+const SETTINGS: (keyof QueueSettings)[] = [
+  'attempts',
+  'backoff',
+  'backoffFactor',
+  'backoffMax',
+  'backoffJitter',
+  'lock',
+  'deadLetterRetention',
+  'replaceJobs',
+  'unique',
+  'ordered',
+  'fair',
+  'rate',
+  'keyRate',
+  'noBurst',
+  'concurrency',
+  'keyConcurrency',
+  'partitions',
+  'replicas',
+  'priorities',
+];
 
 /** A client of one server or cluster. It connects on first use, and needs no closing. */
 export class Client {
@@ -101,7 +80,9 @@ export class Client {
   }
 
   /** Names a queue. Queues with the same `group` share their workers, and can have priorities. */
-  queue<T = unknown>(name: string, { group = name }: { group?: string } = {}): Queue<T> {
+  queue<T = unknown>(name: string, options: { group?: string | undefined } = {}): Queue<T> {
+    checkNames(options, ['group'], InvalidError);
+    const { group = name } = options;
     for (const one of [name, group]) {
       if (typeof one !== 'string' || ['', '.', '..'].includes(one)) {
         throw new InvalidError(`"${one}" cannot be the name of a queue or of a group`);
@@ -129,7 +110,9 @@ export class Queue<T = unknown> {
   }
 
   /** Creates the queue, or applies the settings that have changed. Call it at each start. */
-  async declare({ priorities, ...settings }: QueueSettings = {}): Promise<void> {
+  async declare(options: QueueSettings = {}): Promise<void> {
+    checkNames(options, SETTINGS, InvalidError);
+    const { priorities, ...settings } = options;
     const queue = { ...fieldsOf(settings), name: this.name, group: this.group, update: true };
     await this.#transport.call({ path: 'queues', body: JSON.stringify(queue) });
     if (!priorities) return;
@@ -142,6 +125,9 @@ export class Queue<T = unknown> {
 
   /** Resolves when the job is durable. The data is stored as JSON, unless it is a Uint8Array. */
   async add(data: T, options: AddOptions = {}): Promise<Added> {
+    if (arguments.length > 2) {
+      throw new InvalidError('add takes (data, options); put a name for the job into its data');
+    }
     return this.#producer.send(encodeJob(data, options));
   }
 
@@ -153,27 +139,16 @@ export class Queue<T = unknown> {
     return Promise.all(calls);
   }
 
-  /** Cancels the job with this ID in any state, and signals a running one to stop. */
+  /** Cancels the job with this ID in any state, and stops a running one. `get` shows the effect. */
   async cancel(id: string): Promise<void> {
     await this.#producer.send(encodeCancellation(id));
   }
 
-  /** Returns what has become of the job with this ID, unless the server's history has none. */
+  /** Returns what has become of the job with this ID, by default until 7 days after its end. */
   async get(id: string): Promise<JobStatus | undefined> {
     if (typeof id !== 'string') throw new InvalidError(`the ID is ${id}; give a string`);
     const path = `schedules/history?${new URLSearchParams({ topic: this.name, id })}`;
-    const { topics, incomplete, summary } = await this.#transport.call<History>({ path });
-    if (!topics[0]) return incomplete ? { state: 'unknown', summary } : undefined;
-    const { fate, pending, queues } = topics[0];
-    const dueMs = Math.min(...pending.map((run) => run.due_ms));
-    const failures = queues.flatMap(({ jobs }) => jobs.flatMap((job) => job.failures));
-    const last = failures.sort((a, b) => a.at_ms - b.at_ms).at(-1);
-    return {
-      state: fate,
-      summary: topics[0].summary,
-      due: pending.length > 0 ? new Date(dueMs) : undefined,
-      failure: last?.reason ?? last?.description,
-    };
+    return statusOf(await this.#transport.call<History>({ path }));
   }
 
   /** Starts a worker. It waits for a queue that is missing, and for a server that is away. */
@@ -181,7 +156,7 @@ export class Queue<T = unknown> {
     return new Runner(this.#transport, this.group, handler, options).work();
   }
 
-  /** Runs jobs one at a time until none is ready, and counts the runs, including failed ones. */
+  /** Runs the ready jobs one at a time, and counts the runs. A failed one counts, and does not throw. */
   async drain(handler: Handler<T>): Promise<number> {
     return new Runner(this.#transport, this.group, handler, {}).drain();
   }

@@ -57,10 +57,13 @@ const UNCONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN)$/;
 const URL_ADVICE =
   "give the URL of the server's --http-addr (port 8080 by default), not of its Kafka port, " +
   'and check whether it needs http:// or https://';
+/** The requests that name only one queue, so that nothing else can be missing. */
+const QUEUE_IN_PATH = /(?<=^queues\/)[^/]+(?=\/(records|receive)$)|(?<=\?topic=)[^&]+/;
 
 /** Explains a response that is not the success of a ChronosDB server. */
 export function responseError(
   url: string,
+  path: string,
   status: number,
   body: unknown,
   retryAfter?: string,
@@ -78,13 +81,16 @@ export function responseError(
   }
   if (status === 413) return new InvalidError(text, details);
   if (!problem || problem.type === `${PROBLEM_PREFIX}unknown-path`) {
-    return new ConfigError(
-      `${url} is not ChronosDB's API (status ${status}); ${URL_ADVICE}`,
-      details,
-    );
+    const prefix = /\/\/[^/]+(\/.+)/.exec(url)?.[1];
+    const advice = prefix ? `check or remove the URL's path ${prefix}; ${URL_ADVICE}` : URL_ADVICE;
+    return new ConfigError(`${url} is not ChronosDB's API (status ${status}); ${advice}`, details);
   }
   if (status === 403) return new AuthError(text, details);
-  if (status === 404) return new NotFoundError(`${text}; declare() creates a queue`, details);
+  if (status === 404) {
+    const name = QUEUE_IN_PATH.exec(path)?.[0].replaceAll('+', ' ');
+    const missing = name ? `there is no queue ${decodeURIComponent(name)}` : text;
+    return new NotFoundError(`${missing}; create the queue with declare()`, details);
+  }
   return new InvalidError(text, details);
 }
 
@@ -106,6 +112,9 @@ export function isInDoubt(error: ChronosError): boolean {
 
 /** Refuses a misspelled option, which JavaScript would ignore. */
 export function checkNames(options: object, known: string[], Kind: typeof ChronosError): void {
+  if (typeof options !== 'object' || !options || Array.isArray(options)) {
+    throw new Kind(`the options must be an object with any of ${known.join(', ')}`);
+  }
   const unknown = Object.keys(options).find((name) => !known.includes(name));
   if (unknown) throw new Kind(`unknown option ${unknown}; the options are ${known.join(', ')}`);
 }

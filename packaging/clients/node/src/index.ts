@@ -1,6 +1,6 @@
 // The package is built once, as CommonJS, so that `import` and `require` get the same classes.
 export { Client, Queue } from './client.js';
-export type { JobState, JobStatus, QueueSettings } from './client.js';
+export type { QueueSettings } from './client.js';
 export {
   AuthError,
   ChronosError,
@@ -14,5 +14,6 @@ export type { Handler, Job } from './job.js';
 export { BatchError } from './producer.js';
 export type { Added } from './producer.js';
 export type { AddOptions, Duration } from './record.js';
+export type { JobState, JobStatus } from './status.js';
 export type { ClientOptions } from './transport.js';
 export type { Worker, WorkOptions } from './worker.js';

@@ -126,7 +126,9 @@ export class Producer {
         path: this.#path,
         body,
       }));
-      if (receipts?.length !== calls.length) throw responseError('the URL', 200, undefined);
+      if (receipts?.length !== calls.length) {
+        throw responseError('the URL', this.#path, 200, undefined);
+      }
     } catch (thrown) {
       error = thrown as ChronosError;
       receipts = error.problem?.receipts as Receipt[] | undefined;

@@ -1,39 +1,42 @@
-// Translates arguments to the server's JSON. The server checks them, and refuses unknown names.
+// Translates arguments to the server's JSON. The server checks their values.
 import { randomUUID } from 'node:crypto';
 import { types } from 'node:util';
 
-import { InvalidError } from './errors.js';
+import { InvalidError, checkNames } from './errors.js';
 
 /** A text with a unit, such as "90s" or "14d", or a number of milliseconds. */
 export type Duration = string | number;
 
 export interface AddOptions {
-  /** Names the job for `cancel` and `get`. The job replaces a pending one with this ID. */
-  id?: string;
+  /**
+   * Names the job for `cancel` and `get`. A recurring job needs it. The job replaces one with this
+   * ID that is not due yet, and with the queue's `replaceJobs` also one that is.
+   */
+  id?: string | undefined;
   /** Groups jobs for a queue's `ordered`, `fair`, `keyRate` and `keyConcurrency`. */
-  key?: string;
-  headers?: Record<string, string>;
-  delay?: Duration;
+  key?: string | undefined;
+  headers?: Record<string, string> | undefined;
+  delay?: Duration | undefined;
   /** The due time, in place of a delay. */
-  at?: Date | string;
+  at?: Date | string | undefined;
   /** Spreads the due time at random over this duration. */
-  jitter?: Duration;
+  jitter?: Duration | undefined;
   /** The job is dropped if it has not started by this time. */
-  deadline?: Date | string;
-  cron?: string;
-  every?: Duration;
+  deadline?: Date | string | undefined;
+  cron?: string | undefined;
+  every?: Duration | undefined;
   /** An IANA time zone, such as "Europe/Berlin". */
-  tz?: string;
+  tz?: string | undefined;
   /** The number of runs of a recurring job. */
-  count?: number;
-  start?: Date | string;
-  until?: Date | string;
+  count?: number | undefined;
+  start?: Date | string | undefined;
+  until?: Date | string | undefined;
   /** What a run does while the previous one is unfinished. */
-  overlap?: 'allow' | 'wait' | 'skip';
+  overlap?: 'allow' | 'wait' | 'skip' | undefined;
   /** A run that is later than this is skipped. */
-  maxLateness?: Duration;
+  maxLateness?: Duration | undefined;
   /** The queue drops a job whose key it has seen, by default within 7 days. */
-  idempotencyKey?: string;
+  idempotencyKey?: string | undefined;
 }
 
 /** A job or a cancellation that is ready to be sent. */
@@ -44,6 +47,24 @@ export interface Encoded {
   hasOwnKey: boolean;
 }
 
+const OPTIONS: (keyof AddOptions)[] = [
+  'id',
+  'key',
+  'headers',
+  'delay',
+  'at',
+  'jitter',
+  'deadline',
+  'cron',
+  'every',
+  'tz',
+  'count',
+  'start',
+  'until',
+  'overlap',
+  'maxLateness',
+  'idempotencyKey',
+];
 const RENAMED: Record<string, string> = { delay: 'in', at: 'due', deadline: 'expire' };
 const DURATIONS = new Set(
   'delay jitter every maxLateness backoff backoffMax lock deadLetterRetention'.split(' '),
@@ -82,6 +103,14 @@ function valueOf(data: unknown): { value: string } | { value_base64: string } {
 }
 
 export function encodeJob(data: unknown, options: AddOptions): Encoded {
+  checkNames(options, OPTIONS, InvalidError);
+  if (types.isDate(options.delay)) {
+    throw new InvalidError('delay is a Date; give a due time as the option at');
+  }
+  if ((options.cron ?? options.every) && !options.id) {
+    const why = 'without one, each start adds it again, and cancel() cannot name it';
+    throw new InvalidError(`a recurring job needs the option id; ${why}`);
+  }
   const { key, headers, idempotencyKey, ...timing } = options;
   const schedule = fieldsOf(timing);
   const json = JSON.stringify({

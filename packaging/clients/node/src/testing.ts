@@ -3,19 +3,20 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 
 import { Client } from './client.js';
-import { ConfigError } from './errors.js';
+import { ConfigError, checkNames } from './errors.js';
 import { type Duration, durationText } from './record.js';
 import { type ClientOptions, Transport } from './transport.js';
 
 export interface ServerOptions extends Pick<ClientOptions, 'logger'> {
   /** The server's program. The default is `chronos` on the PATH. */
-  binary?: string;
+  binary?: string | undefined;
   /** More flags for `chronos serve`. */
-  args?: readonly string[];
+  args?: readonly string[] | undefined;
 }
 
 export interface TestServer {
   readonly client: Client;
+  /** The URL for another `Client`. */
   readonly url: string;
   /** The address for Kafka clients. */
   readonly bootstrap: string;
@@ -43,6 +44,7 @@ process.once('exit', () => running.forEach((server) => server.kill()));
 
 /** Starts `chronos serve --dev` with its own ports, data and clock. */
 export async function startServer(options: ServerOptions = {}): Promise<TestServer> {
+  checkNames(options, ['binary', 'args', 'logger'], ConfigError);
   const { binary = 'chronos', args = [], logger } = options;
   // The settings of a developer's own server must not reach this one.
   const env = Object.entries(process.env).filter(([name]) => !name.startsWith('CHRONOS_'));

@@ -16,20 +16,20 @@ import {
 import { speaksKafka } from './kafka.js';
 
 export interface ClientOptions {
-  user?: string;
-  password?: string;
+  user?: string | undefined;
+  password?: string | undefined;
   /** A bearer token, or a function that is called again when the server refuses its token. */
-  token?: string | (() => string | Promise<string>);
+  token?: string | (() => string | Promise<string>) | undefined;
   /** The PEM text of a private CA. */
-  ca?: string | Uint8Array;
+  ca?: string | Uint8Array | undefined;
   /** The PEM text of a client certificate. */
-  cert?: string | Uint8Array;
+  cert?: string | Uint8Array | undefined;
   /** The PEM text of the certificate's key. */
-  key?: string | Uint8Array;
+  key?: string | Uint8Array | undefined;
   /** How long a call is retried. The default is 30,000. */
-  timeoutMs?: number;
+  timeoutMs?: number | undefined;
   /** Gets the warnings of the server and the client, and failed jobs. The default is console. */
-  logger?: { warn(message: string): void };
+  logger?: { warn(message: string): void } | undefined;
 }
 
 type TlsOptions = { ca?: Buffer; cert?: Buffer; key?: Buffer };
@@ -285,7 +285,7 @@ export class Transport {
           cleanUp(); // Another request may get the socket now.
           const [status, parsed] = [response.statusCode ?? 0, parseJson(text)];
           if (isSuccess(path, status, parsed)) resolve(parsed);
-          else reject(responseError(url, status, parsed, response.headers['retry-after']));
+          else reject(responseError(url, path, status, parsed, response.headers['retry-after']));
         });
       });
       sent.end(body);

@@ -24,9 +24,9 @@ import { ATTEMPT_MS, type Transport, backoffMs, pause } from './transport.js';
 
 export interface WorkOptions {
   /** How many jobs run at once, from 1 to 1,000. The default is 1. */
-  concurrency?: number;
+  concurrency?: number | undefined;
   /** How long `close` lets running jobs finish. The default is 20,000. */
-  graceMs?: number;
+  graceMs?: number | undefined;
 }
 
 export interface Worker {

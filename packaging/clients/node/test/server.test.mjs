@@ -70,6 +70,7 @@ test('a reminder is postponed, and another is cancelled', async () => {
   assert.equal(log.length, 0);
   await queue.cancel('c');
   assert.match(log.join(), /cancellation had no effect/);
+  assert.equal(await queue.get('c'), undefined);
 });
 
 test('a declaration applies what has changed', async () => {
@@ -124,7 +125,7 @@ test('an invalid job fails only its own call', async () => {
   const invalid = [
     { data: 1n },
     { data: undefined },
-    { data: 0, cron: '0 9 *' },
+    { data: 0, id: 'a', cron: '0 9 *' },
     { data: 0, delay: NaN },
     { data: 0, at: new Date('soon') },
     { data: 0, dleay: '1s' },
@@ -242,6 +243,60 @@ test('a blocked event loop is named, and a job whose lock it has cost does not s
   await worker.done;
   assert.equal(runs, 1);
   assert.match(log.join(), /the event loop was blocked/);
+});
+
+test('a failure belongs to the job that the state describes', async () => {
+  for (const replaceJobs of [true, false]) {
+    const { queue } = await open(`replaced-${replaceJobs}`, { replaceJobs });
+    await queue.add(1, { id: 'a' });
+    await queue.drain(() => assert.fail('old'));
+    await queue.add(2, { id: 'a', delay: '1m' });
+    assert.equal(Boolean((await queue.get('a'))?.failure), !replaceJobs);
+    await chronos.advance('1m');
+    assert.deepEqual(await drained(queue), [2]);
+    const status = await queue.get('a');
+    assert.equal(status?.state, replaceJobs ? 'completed' : 'retrying');
+    assert.equal(Boolean(status?.failure), !replaceJobs);
+  }
+});
+
+test('a missing queue and a path in the URL are named', async () => {
+  const queue = chronos.client.queue('missing');
+  const message = 'there is no queue missing; create the queue with declare()';
+  const calls = [
+    () => queue.add(1),
+    () => queue.cancel('a'),
+    () => queue.get('a'),
+    () => drained(queue),
+  ];
+  for (const call of calls) await assert.rejects(call, { name: 'NotFoundError', message });
+  for (const path of ['/v1', '/api']) {
+    const added = new Client(chronos.url + path).queue('q').add(1);
+    await assert.rejects(added, new RegExp(`ConfigError: .*remove the URL's path ${path};`));
+  }
+});
+
+test('wrong options are refused in the terms of the client', async () => {
+  const { client, queue } = await open('options');
+  /** @type {[object, RegExp][]} */
+  const wrong = [
+    [{ dealy: '1s' }, /unknown option dealy; the options are id, key, headers, delay,/],
+    [{ delay: new Date() }, /the option at$/],
+    [{ cron: '0 9 * * *' }, /needs the option id; .*each start/],
+    [{ every: '1h' }, /needs the option id/],
+  ];
+  for (const [options, advice] of wrong) await assert.rejects(queue.add(1, options), advice);
+  // @ts-expect-error These are BullMQ's arguments.
+  await assert.rejects(queue.add('mail', {}, { delay: 1000 }), /takes \(data, options\)/);
+  // @ts-expect-error The second argument is not the data.
+  await assert.rejects(queue.add('mail', 7), /must be an object/);
+  assert.deepEqual(await drained(queue), []);
+  /** @type {object} */
+  const unknown = { dryRun: true };
+  await assert.rejects(queue.declare(unknown), /option dryRun; the options are attempts,/);
+  assert.throws(() => client.queue('q', unknown), /option dryRun; the options are group$/);
+  await assert.rejects(startServer(unknown), /option dryRun; the options are binary,/);
+  assert.ok(new Client(chronos.url, { token: process.env.UNSET_TOKEN })); // It must compile.
 });
 
 test('wrong arguments are refused at once', async () => {

@@ -1,5 +1,6 @@
 import asyncio
 import json
+import pickle
 import subprocess
 import sys
 import time
@@ -15,9 +16,12 @@ from chronosdb import (
     AsyncClient,
     BatchError,
     Client,
+    Defer,
+    FinalError,
     InvalidError,
     NewJob,
     Queue,
+    RetryError,
     UnavailableError,
 )
 from chronosdb.testing import Server
@@ -33,6 +37,8 @@ def test_a_reminder_is_postponed_and_cancelled(chronos: Server) -> None:
     mails.cancel("eve")
     assert (status(mails, "bob").state, status(mails, "bob").due) == ("scheduled", later)
     assert status(mails, "eve").state == "cancelled"
+    assert mails.get("nobody") is None
+    mails.cancel("nobody")
     assert mails.get("nobody") is None
     for days, due in (13, []), (1, ["ann"]), (1, ["bob"]), (30, []):
         chronos.advance(timedelta(days=days))
@@ -92,23 +98,67 @@ def test_bytes_keys_headers_and_deadlines(queue: Queue, server: Server) -> None:
 @pytest.mark.parametrize(
     ("data", "options", "advice"),
     [
-        (1, {"at": datetime(2040, 1, 1)}, "no time zone"),  # noqa: DTZ001
+        (1, {"at": datetime(2040, 1, 1)}, "no time zone, and tz= does not apply to at"),  # noqa: DTZ001
         (1, {"delay": 5}, "give a timedelta"),
         (1, {"delay": "5"}, "give a timedelta"),
         (1, {"dealy": "5s"}, "unknown option dealy"),
         (1, {"id": 7}, "give a string"),
         (1, {"id": ""}, "schedule.id"),
-        (1, {"cron": "61 * * * *"}, "^schedule.cron"),
+        (1, {"id": "a", "cron": "61 * * * *"}, "^schedule.cron"),
+        (1, {"cron": "0 9 * * *"}, "needs the option id; .*each start"),
+        (1, {"every": "1h"}, "needs the option id"),
+        (1, {"delay": datetime.now(UTC)}, "the option at$"),
         (float("nan"), {}, "not JSON"),
         (datetime.now(UTC), {}, "not JSON"),
         (bytes(2 << 20), {}, "max.message.bytes"),
     ],
-    ids=range(10),
+    ids=range(13),
 )
 def test_bad_input_is_refused(queue: Queue, data: object, options: Any, advice: str) -> None:
     with pytest.raises(InvalidError, match=advice):
         queue.add(data, **options)
     assert drained(queue) == []
+
+
+@pytest.mark.parametrize("name", ["atempts", "name", "update", "dry_run"])
+def test_declare_lists_its_own_options(queue: Queue, name: str) -> None:
+    options: Any = {name: True}
+    with pytest.raises(InvalidError, match=f"^unknown option {name}; the options are attempts,"):
+        queue.declare(**options)
+
+
+@pytest.mark.parametrize("replaces", [True, False])
+def test_a_failure_belongs_to_the_job_that_the_state_describes(
+    queue: Queue, server: Server, replaces: bool
+) -> None:
+    queue.declare(replace_jobs=replaces)
+    queue.add(1, id="a")
+    queue.drain(lambda job: 1 / 0)
+    queue.add(2, id="a", delay="1m")
+    assert (status(queue, "a").failure is None) == replaces
+    server.advance("1m")
+    assert [job.data for job in drained(queue)] == [2]
+    assert status(queue, "a").state == ("completed" if replaces else "retrying")
+    assert (status(queue, "a").failure is None) == replaces
+
+
+def test_errors_survive_pickling(queue: Queue) -> None:
+    with pytest.raises(BatchError) as raised:
+        queue.add_many([NewJob(1), NewJob(2, delay="soon")])
+    refusal = raised.value.results[1]
+    for error in raised.value, refusal, RetryError("busy", "5s"), Defer("5s"), FinalError("no"):
+        copy = pickle.loads(pickle.dumps(error))
+        assert (repr(copy), repr(vars(copy))) == (repr(error), repr(vars(error)))
+
+
+def test_the_first_failure_of_a_call_is_logged(
+    queue: Queue, proxy: Proxy, caplog: pytest.LogCaptureFixture
+) -> None:
+    proxy.intercept = lambda _, forward: forward() if len(proxy.requests) % 3 == 0 else (503, b"")
+    flaky = Client(proxy.url).queue(queue.name)
+    flaky.add(1)
+    flaky.declare()
+    assert caplog.messages == [f"{proxy.url} is unavailable: status 503; trying again"] * 2
 
 
 def test_a_warning_reaches_the_log(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
@@ -120,7 +170,7 @@ def test_concurrent_calls_share_a_request_and_fail_alone(queue: Queue, proxy: Pr
     async def add(invalid: set[int]) -> list[Added | BaseException]:
         async with AsyncClient(proxy.url) as client:
             shared = client.queue(queue.name)
-            calls = (shared.add(n, cron="no" if n in invalid else None) for n in range(64))
+            calls = (shared.add(n, delay="soon" if n in invalid else None) for n in range(64))
             return await asyncio.gather(*calls, return_exceptions=True)
 
     asyncio.run(add(set()))

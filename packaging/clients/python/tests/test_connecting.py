@@ -55,7 +55,8 @@ def test_wrong_addresses(server: Server) -> None:
             (f"http://127.0.0.1:{down.getsockname()[1]}", UnavailableError, "start the server"),
             (f"http://{server.bootstrap}", ConfigError, "is Kafka's port.*--http-addr"),
             (f"https://{server.bootstrap}", ConfigError, "is Kafka's port.*--http-addr"),
-            (server.url + "/v1", ConfigError, "--http-addr"),
+            (server.url + "/v1", ConfigError, "remove the URL's path /v1;.*--http-addr"),
+            (server.url + "/api", ConfigError, "remove the URL's path /api;"),
             (server.url.replace("http", "https"), ConfigError, "http://"),
         ]
         for url, kind, advice in cases:
@@ -91,10 +92,10 @@ def test_only_the_servers_refusal_ends_a_worker(
 
 def test_a_missing_queue(server: Server, caplog: pytest.LogCaptureFixture) -> None:
     queue = server.client.queue("late")
-    with refused(NotFoundError, "declare"):
-        queue.add(1)
-    with refused(NotFoundError, "declare"):
-        queue.drain(print)
+    message = r"^there is no queue late; create the queue with declare\(\)$"
+    for call in queue.add, queue.cancel, queue.get, lambda _: drained(queue):
+        with refused(NotFoundError, message):
+            call("a")
     jobs: list[object] = []
     with queue.start(jobs.append):
         until(lambda: caplog.messages)
@@ -102,7 +103,7 @@ def test_a_missing_queue(server: Server, caplog: pytest.LogCaptureFixture) -> No
         queue.add(1)
         until(lambda: jobs)
     (warning,) = caplog.messages
-    assert "declare" in warning
+    assert "there is no queue late" in warning
 
 
 def test_a_worker_waits_for_a_queue_that_is_half_created(queue: Queue, proxy: Proxy) -> None:

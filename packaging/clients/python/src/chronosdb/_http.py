@@ -7,11 +7,12 @@ import json
 import math
 import os
 import random
+import re
 import socket
 import ssl
 import time
 from typing import Any, cast
-from urllib.parse import quote
+from urllib.parse import quote, unquote_plus, urlsplit
 
 import aiohttp
 from aiohttp.connector import Connection
@@ -35,6 +36,8 @@ _PAUSE_MIN, _PAUSE_MAX = 0.05, 2.0
 _STREAMED_FROM = 1 << 20  # bytes; aiohttp warns of a larger body in one piece
 _PROBLEM = "urn:chronosdb:problem:"
 _URL_ADVICE = "check that the URL is that of the server's --http-addr, whose default port is 8080"
+# The requests that name only one queue, so that nothing else can be missing.
+_QUEUE_IN_PATH = re.compile(r"(?<=^queues/)[^/]+(?=/(records|receive)$)|(?<=\?topic=)[^&]+")
 # A field that each success of a route has. It tells ChronosDB from another server's status 200.
 _SUCCESS_FIELDS = {
     "queues": "dead_letter_topic",
@@ -54,11 +57,17 @@ class Backoff:
 
     def __init__(self) -> None:
         self._limit = _PAUSE_MIN
+        self._has_warned = False
 
     def after(self, error: ChronosError) -> float:
         pause = error._retry_after + random.uniform(self._limit / 2, self._limit)
         self._limit = min(2 * self._limit, _PAUSE_MAX)
         return pause
+
+    def warn_once(self, error: ChronosError) -> None:
+        if not self._has_warned:
+            log.warning("%s; trying again", error)
+        self._has_warned = True
 
 
 class _Connector(aiohttp.TCPConnector):
@@ -140,6 +149,8 @@ class Http:
                 pause = backoff.after(error)
                 if time.monotonic() + pause >= deadline:
                     raise
+                if not forever:  # A worker warns of an outage itself.
+                    backoff.warn_once(error)
             await asyncio.sleep(pause)
 
     async def attempt(self, path: str, body: bytes | None, seconds: float) -> Json:
@@ -191,7 +202,7 @@ class Http:
         needed = _SUCCESS_FIELDS.get(path.partition("?")[0].rpartition("/")[2])
         is_ours = isinstance(fields, dict) and (needed is None or needed in fields)
         if response.status != 200 or not is_ours:
-            error = _response_error(url, response.status, fields, text)
+            error = _response_error(url, path, response.status, fields, text)
             with contextlib.suppress(KeyError, ValueError):  # It is absent, or a date.
                 error._retry_after = int(response.headers["Retry-After"])
             raise error
@@ -201,7 +212,7 @@ class Http:
         return cast(Json, fields)
 
 
-def _response_error(url: str, status: int, fields: object, text: bytes) -> ChronosError:
+def _response_error(url: str, path: str, status: int, fields: object, text: bytes) -> ChronosError:
     problem: Json = fields if isinstance(fields, dict) else {}
     kind = str(problem.get("type"))
     is_ours = kind.startswith(_PROBLEM)
@@ -214,13 +225,19 @@ def _response_error(url: str, status: int, fields: object, text: bytes) -> Chron
     elif status == 403 and is_ours:
         error = AuthError(detail)
     elif kind in (_PROBLEM + "unknown-topic", _PROBLEM + "unknown-group"):
-        error = NotFoundError(f"{detail} (the client's declare() creates a queue)")
+        name = _QUEUE_IN_PATH.search(path)
+        missing = f"there is no queue {unquote_plus(name[0])}" if name else detail
+        error = NotFoundError(f"{missing}; create the queue with declare()")
     elif status == 413 or (is_ours and status in (400, 409)):
         error = InvalidError(detail)
     elif status == 400 and b"HTTPS" in text:
         error = ConfigError(f"{url} needs TLS; begin the URL with https://")
     else:
-        error = ConfigError(f"{url} is not ChronosDB's HTTP API ({detail}); {_URL_ADVICE}")
+        prefix = urlsplit(url).path
+        advice = (
+            f"check or remove the URL's path {prefix}; {_URL_ADVICE}" if prefix else _URL_ADVICE
+        )
+        error = ConfigError(f"{url} is not ChronosDB's HTTP API ({detail}); {advice}")
     error.status, error.type = status, kind if is_ours else None
     error._receipts = problem.get("receipts", ()) if is_ours else ()
     error._is_in_doubt = status >= 500

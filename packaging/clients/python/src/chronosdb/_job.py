@@ -22,6 +22,9 @@ class RetryError(Exception):
         super().__init__(reason)
         self.delay = duration_text("delay", delay)
 
+    def __reduce__(self) -> tuple[object, ...]:  # Pickling would pass only the reason.
+        return type(self), (*self.args, self.delay), self.__dict__
+
 
 class Defer(Exception):
     """Puts the job off for up to 24 hours, and uses no attempt."""

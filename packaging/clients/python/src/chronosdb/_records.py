@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal, Self, TypeAlias, TypedDict, Unpack
 
-from ._errors import InvalidError
+from ._errors import ChronosError, InvalidError
 
 Json: TypeAlias = dict[str, Any]
 Duration: TypeAlias = timedelta | str
@@ -22,7 +22,8 @@ class JobOptions(TypedDict, total=False):
     """The options of `add`. `None` means the same as leaving an option out."""
 
     id: str | None
-    """Names the job for `cancel` and `get`. The job replaces a pending one with this ID."""
+    """Names the job for `cancel` and `get`. A recurring job needs it. The job replaces one with
+    this ID that is not due yet, and with the queue's `replace_jobs` also one that is."""
     key: str | bytes | None
     """The unit of a queue's order, fairness and limits for keys."""
     headers: Mapping[str, str | bytes] | None
@@ -51,6 +52,7 @@ class QueueSettings(TypedDict, total=False):
     backoff_factor: float
     backoff_max: Duration
     backoff_jitter: float
+    """Lengthens a retry's wait at random by up to this share. The default is 0.2; tests want 0."""
     lock: Duration
     dead_letter_retention: Duration
     replace_jobs: bool
@@ -107,13 +109,15 @@ class JobStatus:
     """What has become of the job with an ID."""
 
     state: str
-    """For example "scheduled", "ready", "running", "retrying", "completed" or "dead"."""
+    """Before delivery "scheduled", "recurring" or "paused"; then "ready", "blocked", "running" or
+    "retrying"; at the end "completed", "dead", "cancelled", "expired", "dropped" or "ended".
+    It is "delivered" or "unknown" if the history says no more. Later servers may add states."""
     summary: str
     """A sentence for people."""
     due: datetime | None
     """The next due time, while the job is scheduled."""
     failure: str | None
-    """The reason of the latest failed attempt."""
+    """Why the latest failed attempt of this job, or of its latest run, has failed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,10 +129,23 @@ class Record:
     has_own_key: bool  # The application has chosen the idempotency key.
 
 
+def check_names(options: Mapping[str, object], shape: type, kind: type[ChronosError]) -> None:
+    """Refuses an option that the TypedDict `shape` lacks."""
+    if unknown := options.keys() - shape.__annotations__.keys():
+        known = ", ".join(shape.__annotations__)
+        raise kind(f"unknown option {min(unknown)}; the options are {known}")
+
+
 def job_record(job: NewJob) -> Record:
     if not isinstance(job, NewJob):
         raise InvalidError(f"add_many has got a {type(job).__name__}; give NewJob(data, ...)")
+    check_names(job.options, JobOptions, InvalidError)
     given: Json = {name: value for name, value in job.options.items() if value is not None}
+    if isinstance(given.get("delay"), datetime):
+        raise InvalidError("delay is a datetime; give a due time as the option at")
+    if given.keys() & {"cron", "every"} and not given.get("id"):
+        why = "without one, each start adds it again, and cancel() cannot name it"
+        raise InvalidError(f"a recurring job needs the option id; {why}")
     key = given.pop("key", None)
     record: Json = {"idempotency_key": given.pop("idempotency_key", secrets.token_urlsafe(16))}
     if isinstance(job.data, bytes | bytearray | memoryview):
@@ -142,9 +159,6 @@ def job_record(job: NewJob) -> Record:
             {"name": name, **_field("value", value, f"the header {name}")}
             for name, value in headers.items()
         ]
-    if unknown := given.keys() - _SCHEDULE_FIELDS.keys():
-        known = ", ".join(JobOptions.__annotations__)
-        raise InvalidError(f"unknown option {min(unknown)}; the options are {known}")
     if given:
         record["schedule"] = {_SCHEDULE_FIELDS[n]: _convert(n, v) for n, v in given.items()}
     id = require_text("id", given["id"]) if "id" in given else None
@@ -157,6 +171,7 @@ def cancel_record(id: str) -> Record:
 
 
 def queue_fields(settings: QueueSettings) -> Json:
+    check_names(settings, QueueSettings, InvalidError)
     return {n: _convert(n, v) for n, v in settings.items() if n != "priorities" and v is not None}
 
 
@@ -169,16 +184,32 @@ def priority_list(priorities: Sequence[str] | Mapping[str, int]) -> list[Json]:
 
 
 def status_of(history: Json) -> JobStatus | None:
-    if not history["topics"]:
+    if not history["topics"] or _has_only_misses(history["topics"][0]):
         return (
             JobStatus("unknown", history["summary"], None, None) if history["incomplete"] else None
         )
     topic = history["topics"][0]
-    failures = [f for queue in topic["queues"] for job in queue["jobs"] for f in job["failures"]]
-    last: Json = max(failures, key=lambda failure: failure["at_ms"], default={})
+    failures = _current_job(topic).get("failures")
+    last: Json = failures[-1] if failures else {}
     due = min((record["due_ms"] for record in topic["pending"]), default=None)
     reason = last.get("reason", last.get("description"))
     return JobStatus(topic["fate"], topic["summary"], time_of(due), reason)
+
+
+def _has_only_misses(topic: Json) -> bool:
+    """A cancellation leaves an event even if no job has ever had its ID."""
+    are_misses = all(event["type"] == "cancel_missed" for event in topic["events"])
+    return are_misses and topic["fate"] == "unknown" and not topic.get("truncated")
+
+
+def _current_job(topic: Json) -> Json:
+    """Returns the job that the state describes. The history also has earlier jobs with the ID."""
+    jobs: list[Json] = [job for queue in topic["queues"] for job in queue["jobs"]]
+    if in_state := [job for job in jobs if job["state"] == topic["fate"]]:
+        return in_state[-1]
+    steps = [event for event in topic["events"] if event["type"] in ("accepted", "delivered")]
+    is_undelivered = steps and steps[-1]["type"] == "accepted" and not steps[-1].get("recurring")
+    return jobs[-1] if jobs and not is_undelivered else {}
 
 
 def encode(value: object) -> bytes:
@@ -226,7 +257,8 @@ def _convert(name: str, value: object) -> object:
     if not isinstance(value, datetime):
         return value
     if value.utcoffset() is None:
-        raise InvalidError(f"{name} has no time zone; use one, as in datetime.now(UTC)")
+        advice = "give it one, as in datetime.now(UTC)"
+        raise InvalidError(f"{name} has no time zone, and tz= does not apply to {name}; {advice}")
     return value.astimezone(UTC).isoformat()
 
 

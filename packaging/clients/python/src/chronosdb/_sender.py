@@ -72,7 +72,7 @@ class Sender:
                 self._stored_at = time.monotonic()
                 limit, backoff = min(2 * limit, _RECORDS_MAX), Backoff()
             except UnavailableError as error:
-                await self._back_off(backoff.after(error), error)
+                await self._back_off(backoff, error)
             except ChronosError as error:
                 if isinstance(error, InvalidError) and len(batch) > 1:
                     limit = len(batch) // 2  # Halve the request until the culprit is alone.
@@ -80,14 +80,16 @@ class Sender:
                     for call in batch:
                         call.fail(error)
 
-    async def _back_off(self, pause: float, error: UnavailableError) -> None:
+    async def _back_off(self, backoff: Backoff, error: UnavailableError) -> None:
         """Fails the calls whose time ends before the next attempt, and waits for that."""
+        pause = backoff.after(error)
         cutoff = time.monotonic() + pause - self._http.settings.timeout
         for call in self._calls:
             # The wait behind requests that have succeeded does not count.
             if max(call.began, self._stored_at) <= cutoff:
                 call.fail(error)
         if not all(call.result.done() for call in self._calls):
+            backoff.warn_once(error)
             await asyncio.sleep(pause)
 
     def _next_batch(self, limit: int) -> list[_Call]:

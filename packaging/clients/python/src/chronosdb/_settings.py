@@ -13,7 +13,7 @@ from typing import TypedDict
 from urllib.parse import urlsplit
 
 from ._errors import ConfigError, UnavailableError
-from ._records import seconds_of
+from ._records import check_names, seconds_of
 
 DEFAULT_URL = "http://127.0.0.1:8080"
 _TIMEOUT = 30.0
@@ -34,9 +34,7 @@ class ClientOptions(TypedDict, total=False):
 
 class Settings:
     def __init__(self, url: str | Sequence[str], options: ClientOptions) -> None:
-        if unknown := options.keys() - ClientOptions.__annotations__.keys():
-            known = ", ".join(ClientOptions.__annotations__)
-            raise ConfigError(f"unknown option {min(unknown)}; the options are {known}")
+        check_names(options, ClientOptions, ConfigError)
         urls = url.split(",") if isinstance(url, str) else url or ()
         self.urls = [_check_url(one) for one in urls]
         self.timeout = seconds_of("timeout", options.get("timeout", _TIMEOUT))

@@ -112,11 +112,11 @@ class Queue:
         return _background.run(self._async.add_many(list(jobs)))
 
     def cancel(self, id: str) -> None:
-        """Cancels the scheduled, waiting and dead jobs with an ID, and stops a running one."""
+        """Cancels the job with an ID in any state, even a running one. `get` shows the effect."""
         _background.run(self._async.cancel(id))
 
     def get(self, id: str) -> JobStatus | None:
-        """Looks a job up by its ID, and returns `None` if the history does not have it."""
+        """Looks a job up by its ID. By default, the result is `None` from 7 days after its end."""
         return _background.run(self._async.get(id))
 
     def start(
@@ -143,7 +143,10 @@ class Queue:
             worker.wait()
 
     def drain(self, handler: Handler) -> int:
-        """Runs the jobs that are ready, one at a time in this thread, and counts the attempts."""
+        """Runs the jobs that are ready, one at a time in this thread, and counts the attempts.
+
+        A failed attempt counts too, and raises nothing.
+        """
         threads = Threads(0)
         count = _background.submit(self._async._drain(handler, threads))
         count.add_done_callback(lambda _: threads.close())
