@@ -166,7 +166,8 @@ func (w *harness) stable(group string, n int) []JoinResponse {
 	}
 	members := make([]JoinResponse, n)
 	for i, c := range calls {
-		if members[i] = c.Get(); members[i].Err != nil {
+		members[i] = c.Get()
+		if members[i].Err != nil {
 			w.T.Fatalf("member %d: %v", i, members[i].Err)
 		}
 	}

@@ -122,7 +122,8 @@ func (c *Coordinator) ShareStats() map[string]ShareStats {
 		var sum ShareStats
 		for _, p := range g.shares.Progress(g.env.o.Topics()) {
 			t := p.State.Stats(0)
-			if sum.Waiting += t.Ready + t.Waiting; g.shares.Size() == 0 {
+			sum.Waiting += t.Ready + t.Waiting
+			if g.shares.Size() == 0 {
 				// Without members, only leases are running. Other locks are left over from a leader crash.
 				sum.Waiting += t.Acquired - p.State.Leased()
 			}

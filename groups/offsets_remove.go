@@ -74,7 +74,8 @@ func (g *group) delete(fx *effects, then func(fx *effects, err error)) {
 		if first == nil {
 			first = err
 		}
-		if parts--; parts > 0 {
+		parts--
+		if parts > 0 {
 			return
 		}
 		fx.Touch(g)

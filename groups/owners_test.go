@@ -79,7 +79,8 @@ func TestUserMemoryIsLimitedAcrossRestarts(t *testing.T) {
 			t.Errorf("a deleted group has kept its owner: %v", users)
 		}
 		wantErr(t, w.commitAs("User:a", "one more", 0), nil)
-		if w.Close(); len(w.o.Memory.Users()) > 0 {
+		w.Close()
+		if len(w.o.Memory.Users()) > 0 {
 			t.Errorf("a closed coordinator charges %v", w.o.Memory.Users())
 		}
 	})
@@ -93,7 +94,8 @@ func TestFirstUserWithALimitOwnsAGroup(t *testing.T) {
 		}
 		stale := commitRequest("g", 1)
 		stale.Principal, stale.MemberID, stale.Generation = "User:b", "stranger", 7
-		if w.commit(stale).Get(); w.ownerRecords() > 0 || len(w.o.Memory.Users()) > 0 {
+		w.commit(stale).Get()
+		if w.ownerRecords() > 0 || len(w.o.Memory.Users()) > 0 {
 			t.Error("a refused request has made its user the owner")
 		}
 		w.log.Reject(errors.New("the disk is full"))

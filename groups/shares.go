@@ -218,7 +218,8 @@ func (g *group) sharesLoaded(fx *effects) {
 	if g.shares == nil {
 		return
 	}
-	if g.shares.Loaded(fx.Now, g.env.o.ShareOf(g.id)); g.shares.IsRemovable() {
+	g.shares.Loaded(fx.Now, g.env.o.ShareOf(g.id))
+	if g.shares.IsRemovable() {
 		g.shares = nil
 		return
 	}

@@ -55,7 +55,8 @@ func (c *Coordinator) ExchangeShares(
 func (g *group) storeShares(
 	fx *effects, writes []share.Write, then func(fx *effects, err error),
 ) {
-	if fx.Touch(g); len(writes) == 0 {
+	fx.Touch(g)
+	if len(writes) == 0 {
 		then(fx, nil)
 		return
 	}
@@ -66,7 +67,8 @@ func (g *group) storeShares(
 		n := 0
 		for bytes := int64(0); n < len(writes); n++ {
 			more := appendStamped(records, writes[n].Records, fx)
-			if bytes += recordBytes(more[len(records):]); n > 0 && bytes > appendBytesMax/2 {
+			bytes += recordBytes(more[len(records):])
+			if n > 0 && bytes > appendBytesMax/2 {
 				break
 			}
 			records = more

@@ -87,7 +87,8 @@ func (w *harness) wantStarts(want ...batch.Offset) {
 		for _, p := range w.describeShares().Partitions {
 			got = append(got, p.State.Start())
 		}
-		if w.checkMemory(); !slices.Equal(got, want) {
+		w.checkMemory()
+		if !slices.Equal(got, want) {
 			w.T.Fatalf("%s a restart the starts are %v, want %v", when, got, want)
 		}
 		w.Restart()
@@ -100,7 +101,8 @@ func (w *harness) wantLiveKeys(want int) {
 	live := map[string]bool{}
 	records, _ := w.log.Records()
 	for _, r := range records {
-		if live[string(r.Key)] = true; r.Value == nil {
+		live[string(r.Key)] = true
+		if r.Value == nil {
 			delete(live, string(r.Key))
 		}
 	}

@@ -55,7 +55,8 @@ func withShareHarness(t *testing.T, change func(o *Options), scenario func(w *sh
 	s := &shareHarness{}
 	s.topics.Store(&someTopics{1, map[string]assignor.Topic{"orders": orders}})
 	withHarness(t, func(o *Options) {
-		if o.Topics = func() consumer.Topics { return s.topics.Load() }; change != nil {
+		o.Topics = func() consumer.Topics { return s.topics.Load() }
+		if change != nil {
 			change(o)
 		}
 	}, func(w *harness) {
@@ -67,7 +68,8 @@ func withShareHarness(t *testing.T, change func(o *Options), scenario func(w *sh
 // setTopic creates or changes a topic, or deletes it if t has no partitions.
 func (w *shareHarness) setTopic(name string, t assignor.Topic) {
 	next := &someTopics{w.topics.Load().version + 1, maps.Clone(w.topics.Load().byName)}
-	if next.byName[name] = t; t.Partitions == 0 {
+	next.byName[name] = t
+	if t.Partitions == 0 {
 		delete(next.byName, name)
 	}
 	w.topics.Store(next)
@@ -101,7 +103,8 @@ func (w *harness) wantSharers(want ...string) {
 	for _, m := range w.describeShares().Members {
 		got = append(got, m.MemberID)
 	}
-	if w.checkMemory(); !slices.Equal(got, want) {
+	w.checkMemory()
+	if !slices.Equal(got, want) {
 		w.T.Fatalf("the members are %v, want %v", got, want)
 	}
 }
@@ -305,7 +308,8 @@ func TestShareGroupRejectsOtherProtocols(t *testing.T) {
 			_, err := w.C.Describe("g")
 			wantErr(t, err, ErrGroupNotFound)
 			_, err = w.C.DescribeConsumers("g")
-			if wantErr(t, err, ErrGroupNotFound); w.log.size() != size {
+			wantErr(t, err, ErrGroupNotFound)
+			if w.log.size() != size {
 				t.Errorf("refusals have written %d records", w.log.size()-size)
 			}
 		}
@@ -346,7 +350,8 @@ func TestOtherGroupsRejectShareRequests(t *testing.T) {
 					wantErr(t, w.resetShares(5, ordersAt(0)), share.ErrNotShareGroup)
 					wantErr(t, w.removeShares(orders.ID), share.ErrNotShareGroup)
 					_, err := w.C.DescribeShares("g")
-					if wantErr(t, err, share.ErrNotShareGroup); w.claim(ordersAt(0)).Verdict != share.NotSubscribed {
+					wantErr(t, err, share.ErrNotShareGroup)
+					if w.claim(ordersAt(0)).Verdict != share.NotSubscribed {
 						t.Error("a claim is not refused")
 					}
 					next()

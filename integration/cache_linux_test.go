@@ -94,7 +94,8 @@ func TestTieringFitsASmallContainer(t *testing.T) {
 		clients.Go(func() {
 			for left := 2 * records; left > 0 && !t.Failed(); {
 				fetches := cl.PollFetches(ctx)
-				if left -= fetches.NumRecords(); fetches.Err() != nil {
+				left -= fetches.NumRecords()
+				if fetches.Err() != nil {
 					t.Errorf("%d records are unread: %v", left, fetches.Err())
 				}
 			}

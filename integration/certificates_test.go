@@ -38,7 +38,8 @@ func newCompanyCA(t *testing.T) *companyCA {
 		t.Fatal(err)
 	}
 	ca := &companyCA{t: t, dir: t.TempDir()}
-	if ca.pair, err = authority.TLS(); err != nil {
+	ca.pair, err = authority.TLS()
+	if err != nil {
 		t.Fatal(err)
 	}
 	store, err := pkcs12.LegacyDES.EncodeTrustStore([]*x509.Certificate{ca.pair.Leaf}, "trust")

@@ -290,7 +290,8 @@ func (d *clusterOperator) run(words string) (out string, ok bool) {
 func (d *clusterOperator) wantOutput(want, words string) string {
 	d.t.Helper()
 	out, ok := d.run(words)
-	if d.t.Logf("chronos %s\n%s", words, out); !ok || !strings.Contains(out, want) {
+	d.t.Logf("chronos %s\n%s", words, out)
+	if !ok || !strings.Contains(out, want) {
 		d.t.Fatalf("chronos %s has failed, or does not say %q", words, want)
 	}
 	return out

@@ -82,7 +82,8 @@ func TestProducersThatWaitForIDsFailTogether(t *testing.T) {
 			}
 		})
 	}
-	if all.Wait(); time.Since(begin) > producers*5*time.Second {
+	all.Wait()
+	if time.Since(begin) > producers*5*time.Second {
 		t.Errorf("the last request waited for %v", time.Since(begin))
 	}
 }

@@ -155,7 +155,8 @@ func wantCommitted(t *testing.T, at *harness.Server, group, topic string, want i
 func (d *clusterOperator) wantFailure(want, words string) {
 	d.t.Helper()
 	out, ok := d.run(words)
-	if d.t.Logf("chronos %s\n%s", words, out); ok || !strings.Contains(out, want) {
+	d.t.Logf("chronos %s\n%s", words, out)
+	if ok || !strings.Contains(out, want) {
 		d.t.Fatalf("chronos %s has succeeded, or does not say %q", words, want)
 	}
 }

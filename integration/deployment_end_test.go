@@ -47,7 +47,8 @@ func TestAnEditThatEndsARecord(t *testing.T) {
 		t.Error("an edit that leaves a run warns")
 	}
 	d.expect(0, put+" --until "+day(2), warning)
-	if d.server.Stop(); !strings.Contains(d.server.Logs(), warning) {
+	d.server.Stop()
+	if !strings.Contains(d.server.Logs(), warning) {
 		t.Error("the log has no warning")
 	}
 }

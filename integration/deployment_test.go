@@ -263,7 +263,8 @@ func TestApplySaysWhenARecordRunsNext(t *testing.T) {
 		var response any
 		body := fmt.Sprintf(`{"value": "v", "schedule": {"id": "a", "every": "4d", "due": %q, "count": %d}}`, day(0), count)
 		status := d.post("/topics/q/records", body, &response)
-		if t.Log(response); status/100 != 2 || strings.Contains(d.expect(0, "schedule list", ""), day(4)) != (count > 1) {
+		t.Log(response)
+		if status/100 != 2 || strings.Contains(d.expect(0, "schedule list", ""), day(4)) != (count > 1) {
 			t.Errorf("with the count %d: %d %v", count, status, response)
 		}
 	}

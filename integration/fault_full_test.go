@@ -109,7 +109,8 @@ func (f *filler) fill() {
 		if err := kerr.ErrorForCode(code); !kerr.IsRetriable(err) {
 			f.t.Fatalf("produce to a full disk returned %v, which is not retriable", err)
 		}
-		if refused++; refused == fullRefusals {
+		refused++
+		if refused == fullRefusals {
 			return
 		}
 	}

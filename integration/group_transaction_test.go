@@ -109,7 +109,8 @@ func copyOnce(t *testing.T, opts []kgo.Opt) {
 		if err != nil { // The next session fences this one.
 			c.close()
 		}
-		if read += n; killed < kills && read > (killed+1)*count/(kills+1) {
+		read += n
+		if killed < kills && read > (killed+1)*count/(kills+1) {
 			s.Restart()
 			killed++
 		}

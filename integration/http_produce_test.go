@@ -52,7 +52,8 @@ func post(s *harness.Server, topic, body string, idempotencyKey ...string) (p po
 	}
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
-	if p.text = string(text); err == nil && json.Unmarshal(text, &p.Produced) == nil {
+	p.text = string(text)
+	if err == nil && json.Unmarshal(text, &p.Produced) == nil {
 		p.status = response.StatusCode
 	}
 	return p
@@ -167,7 +168,8 @@ func checkHTTPReceipts(t *testing.T, s *harness.Server, topic string, sent []htt
 			isPending && (waiting.Partition != receipt.Partition || waiting.DueMs != *receipt.DueMs):
 			t.Errorf("%+v has the wrong receipt %+v", r, receipt)
 		}
-		if accepted[r.IdempotencyKey] += want; copies[r.Value] != want || r.IdempotencyKey == "" && want == 0 {
+		accepted[r.IdempotencyKey] += want
+		if copies[r.Value] != want || r.IdempotencyKey == "" && want == 0 {
 			t.Errorf("%+v with the receipt %+v is stored %d times", r, receipt, copies[r.Value])
 		}
 	}
@@ -322,7 +324,8 @@ func TestHTTPProduceSurvivesAKilledLeader(t *testing.T) {
 					if p.status == 200 {
 						return nil
 					}
-					if failed.Add(1); p.status != 0 && p.status != 503 {
+					failed.Add(1)
+					if p.status != 0 && p.status != 503 {
 						t.Errorf("%d %s", p.status, p.text)
 					}
 					return fmt.Errorf("%d %s", p.status, p.text)

@@ -25,7 +25,8 @@ type puller struct {
 }
 
 func (p *puller) next() *harness.Server {
-	if p.counter++; p.counter%3+1 == p.down {
+	p.counter++
+	if p.counter%3+1 == p.down {
 		p.counter++
 	}
 	return p.c.Broker(p.counter%3 + 1)

@@ -120,7 +120,8 @@ func killsDuring(
 			}
 			return
 		case <-responses:
-			if next--; next == 0 && kills < adminKills {
+			next--
+			if next == 0 && kills < adminKills {
 				s.Restart()
 				kills++
 				next = 1 + rng.IntN(max(expected/adminKills/2, 1))

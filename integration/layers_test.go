@@ -184,7 +184,8 @@ func parseSource(t *testing.T, name, text string) *source {
 	t.Helper()
 	s := &source{name: name, dir: path.Dir(name), bytes: []byte(text), set: token.NewFileSet()}
 	var err error
-	if s.file, err = parser.ParseFile(s.set, name, text, parser.ParseComments); err != nil {
+	s.file, err = parser.ParseFile(s.set, name, text, parser.ParseComments)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return s

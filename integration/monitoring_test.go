@@ -186,7 +186,8 @@ func (e exportedSeries) add(samples harness.Metrics) {
 			e[name] = map[string][]string{"job": nil, "instance": nil, "backups": nil} // Prometheus adds these.
 		}
 		for _, m := range promMatcher.FindAllStringSubmatch(labels, -1) {
-			if e[name][m[1]] = append(e[name][m[1]], m[3]); m[1] == "le" && !strings.Contains(m[3], ".") {
+			e[name][m[1]] = append(e[name][m[1]], m[3])
+			if m[1] == "le" && !strings.Contains(m[3], ".") {
 				e[name]["le"] = append(e[name]["le"], m[3]+".0") // as Prometheus 3 stores it
 			}
 		}

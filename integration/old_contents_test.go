@@ -76,7 +76,8 @@ func (k *oldCluster) await(what string, check func(context.Context) error) {
 	for all := testContext(k.t); ; time.Sleep(50 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(k.t.Context(), oldCheckTimeout)
 		err := check(ctx)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return
 		}
 		if all.Err() != nil {
@@ -101,7 +102,8 @@ func (k *oldCluster) connect(nodes ...int32) {
 			for _, b := range resp.Brokers {
 				got = append(got, fmt.Sprintf("%s:%d", b.Host, b.Port))
 			}
-			if slices.Sort(got); !slices.Equal(got, want) {
+			slices.Sort(got)
+			if !slices.Equal(got, want) {
 				return fmt.Errorf("broker %d names %v, want %v", node, got, want)
 			}
 			return nil
@@ -251,7 +253,8 @@ func (k *oldCluster) lines(ctx context.Context) (map[string][]string, error) {
 	left, from := 0, map[string]map[int32]kgo.Offset{}
 	ends.Each(func(end kadm.ListedOffset) {
 		if start, _ := starts.Lookup(end.Topic, end.Partition); start.Offset < end.Offset {
-			if left++; from[end.Topic] == nil {
+			left++
+			if from[end.Topic] == nil {
 				from[end.Topic] = map[int32]kgo.Offset{}
 			}
 			from[end.Topic][end.Partition] = kgo.NewOffset().At(start.Offset)

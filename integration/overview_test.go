@@ -112,7 +112,8 @@ func checkBrokerList(q watchedQueue) {
 				b.StartedMs > 0 && b.Disk.DataBytes > 0 && b.Disk.FreeBytes < b.Disk.TotalBytes {
 				up++
 			}
-			if leaders += b.Leaders; b.IsController {
+			leaders += b.Leaders
+			if b.IsController {
 				controllers++
 			}
 		}

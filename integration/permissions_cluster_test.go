@@ -57,7 +57,8 @@ func (c aclCluster) send(s *harness.Server, user, line string) (response string)
 		r, err := http.NewRequestWithContext(c.t.Context(), words[0], "https://"+s.HTTPAddr()+words[1],
 			strings.NewReader(words[2]))
 		c.must(err)
-		if r.Header.Set("Content-Type", "application/json"); strings.HasPrefix(user, "Bearer ") {
+		r.Header.Set("Content-Type", "application/json")
+		if strings.HasPrefix(user, "Bearer ") {
 			r.Header.Set("Authorization", user)
 		} else if user != "" {
 			r.SetBasicAuth(user, everyUsersPassword)

@@ -109,7 +109,8 @@ func TestKeyOfACancelledRecordIsWarnedOf(t *testing.T) {
 		" --topic "+topic, partition.DuplicateWarning)
 	post(s, topic, `{"value":"plain"}`, "first").want(t, 200, `"duplicate":true`+withoutWarnings)
 	post(s, topic, reminder, "second").want(t, 200, `"duplicate":false`+withoutWarnings)
-	if s.Stop(); strings.Count(s.Logs(), partition.DuplicateWarning) != 2 {
+	s.Stop()
+	if strings.Count(s.Logs(), partition.DuplicateWarning) != 2 {
 		t.Error("the log should have one warning for each protocol")
 	}
 }

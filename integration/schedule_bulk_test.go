@@ -42,7 +42,8 @@ func TestBulkMoveReleasesOneRunOfEachRecurringRecord(t *testing.T) {
 		var page httpapi.BulkResponse
 		err = json.NewDecoder(response.Body).Decode(&page)
 		response.Body.Close()
-		if released += page.Done; err != nil || response.StatusCode != http.StatusOK || released > len(records) {
+		released += page.Done
+		if err != nil || response.StatusCode != http.StatusOK || released > len(records) {
 			t.Fatalf("status %d, %v, after %d of %d records", response.StatusCode, err, released, len(records))
 		}
 		consume(t, s.Addr(), "jobs", released) // The next runs are now pending.
@@ -52,7 +53,8 @@ func TestBulkMoveReleasesOneRunOfEachRecurringRecord(t *testing.T) {
 		body = fmt.Sprintf(`{"topic":"jobs","limit":2,"due":%d,"cursor":%q}`, page.DueMs, page.NextCursor)
 	}
 	got := slices.Sorted(maps.Values(storedValues(t, s.Addr(), "jobs")))
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("delivered %q, want each record once", got)
 	}
 }

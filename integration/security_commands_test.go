@@ -97,7 +97,8 @@ func (w *workstation) serve(host, flags string) {
 	p, err := harness.Launch{Binary: w.binary, Args: append(args, strings.Fields(flags)...)}.Spawn()
 	w.check(err)
 	w.t.Cleanup(func() {
-		if p.Kill(); w.t.Failed() {
+		p.Kill()
+		if w.t.Failed() {
 			w.t.Logf("the log of %s:\n%s", host, p.Logs())
 		}
 	})

@@ -214,7 +214,8 @@ func (l *rolloutLoad) round(n int64) error {
 			return fmt.Errorf("fetch: %w", err)
 		}
 		for _, r := range fetches.Records() {
-			if missing--; r.Offset != n || string(r.Value) != value {
+			missing--
+			if r.Offset != n || string(r.Value) != value {
 				return fmt.Errorf("partition %d has %q at offset %d", r.Partition, r.Value, r.Offset)
 			}
 			offsets.AddOffset(r.Topic, r.Partition, n+1, -1)

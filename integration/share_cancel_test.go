@@ -368,7 +368,8 @@ func (q watchedQueue) measureCancellations(topic string) [3]float64 {
 	cpu := func() (sum time.Duration) {
 		for _, b := range q.brokers {
 			used, err := harness.CPU(b.Process().Pid())
-			if sum += used; err != nil {
+			sum += used
+			if err != nil {
 				q.t.Fatal(err)
 			}
 		}

@@ -355,7 +355,8 @@ func testConcurrentRedrives(t *testing.T, brokers []*harness.Server) {
 		}
 	}
 	for _, j := range d.jobs("-n", "1000") {
-		if outcomes[*j.ID]++; j.State != "ready" || outcomes[*j.ID] > 1 {
+		outcomes[*j.ID]++
+		if j.State != "ready" || outcomes[*j.ID] > 1 {
 			t.Errorf("job %s is %s, and was sent or dropped %d times", *j.ID, j.State, outcomes[*j.ID])
 		}
 	}

@@ -132,7 +132,8 @@ func (b *jobTracker) each(ctx context.Context, client *kgo.Client, f func(job in
 		for r := range client.PollFetches(ctx).RecordsAll() {
 			job, err := strconv.Atoi(string(r.Value))
 			b.Lock()
-			if f(job, r); err != nil {
+			f(job, r)
+			if err != nil {
 				b.faults = append(b.faults, err.Error())
 			}
 			b.Unlock()
@@ -142,7 +143,8 @@ func (b *jobTracker) each(ctx context.Context, client *kgo.Client, f func(job in
 
 func (b *jobTracker) work(job int, r *kgo.Record) {
 	count := r.DeliveryCount()
-	if b.counts[job] = max(b.counts[job], count); count > jobLimit {
+	b.counts[job] = max(b.counts[job], count)
+	if count > jobLimit {
 		b.faults = append(b.faults, fmt.Sprintf("job %d has come with count %d", job, count))
 	}
 	switch kind := job % jobKinds; {

@@ -71,7 +71,8 @@ func TestShareConfigsAreBounded(t *testing.T) {
 func (m *rawMember) renew(byFetch bool, first, last int64) string {
 	m.t.Helper()
 	r, f := m.acknowledge(ackRange(first, last, ackRenew)), m.fetch(0, ackRange(first, last, ackRenew))
-	if r.IsRenewAck, f.IsRenewAck, f.MaxBytes = true, true, 0; byFetch {
+	r.IsRenewAck, f.IsRenewAck, f.MaxBytes = true, true, 0
+	if byFetch {
 		return m.do(f)
 	}
 	return m.do(r)
@@ -198,7 +199,8 @@ func TestShareFetchBytes(t *testing.T) {
 	q.expect("accept all, so that the next fetch may wait long", a.ack(ackRange(0, 6, ackAccept)), "ok")
 	r, began := a.waitingFetch(100), time.Now()
 	r.MinBytes, r.MaxWaitMillis = 2*size, 200
-	if q.expect("too little", a.do(r), "7-7#1"); time.Since(began) < 200*time.Millisecond {
+	q.expect("too little", a.do(r), "7-7#1")
+	if time.Since(began) < 200*time.Millisecond {
 		t.Errorf("a fetch below MinBytes returned after only %v", time.Since(began))
 	}
 	q.expect("accepting it", a.ack(ackRange(7, 7, ackAccept)), "ok")
@@ -208,7 +210,8 @@ func TestShareFetchBytes(t *testing.T) {
 	for range 3 {
 		q.append(q.batchOf(1, 1000))
 	}
-	if q.expect("enough", a.receive(), "8-10#1"); time.Since(began) >= 10*time.Second {
+	q.expect("enough", a.receive(), "8-10#1")
+	if time.Since(began) >= 10*time.Second {
 		t.Error("a fetch that reached MinBytes returned only at its timeout")
 	}
 }

@@ -35,7 +35,8 @@ func TestShareGroupKeepsItsProgress(t *testing.T) {
 	q.expect("the first fetch", m.acquire(1), "0-0#1")
 	q.expect("the acknowledgement", m.ack(ackRange(0, 0, ackAccept)), "ok")
 	for i, want := range []string{"1-1#1", "2-2#1", "3-3#1", "4-4#1"} {
-		if s.Kill(); i == 2 {
+		s.Kill()
+		if i == 2 {
 			harness.Grow(t, s)
 		} else {
 			s.Up()

@@ -247,7 +247,8 @@ func TestIdleShareMembersGetTheHotPartition(t *testing.T) {
 				r := m.heartbeat(m.epoch)
 				r.SubscribedTopicNames = []string{q.topic}
 				out := m.beat(r)
-				if m.epoch = out.MemberEpoch; out.Assignment == nil || out.Assignment.TopicPartitions[0].Partitions[0] != 0 {
+				m.epoch = out.MemberEpoch
+				if out.Assignment == nil || out.Assignment.TopicPartitions[0].Partitions[0] != 0 {
 					err = fmt.Errorf("member %s lacks partition 0: %+v", m.member, out)
 				}
 			}

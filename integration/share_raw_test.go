@@ -298,7 +298,8 @@ func (m *rawMember) summarize(resp kmsg.Response) string {
 	if topLevelCode != 0 {
 		return "request " + codeName(topLevelCode)
 	}
-	if m.session++; len(words) == 0 {
+	m.session++
+	if len(words) == 0 {
 		return "ok"
 	}
 	return strings.Join(words, " ")

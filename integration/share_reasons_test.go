@@ -51,7 +51,8 @@ func TestReasonsSurviveRestarts(t *testing.T) {
 		d.work(exitWithSuffix, "a1", "b65", "c65")
 		for _, b := range q.brokers {
 			b.Stop()
-			if b.Up(); q.cluster != nil {
+			b.Up()
+			if q.cluster != nil {
 				q.cluster.AwaitInSync()
 			}
 		}

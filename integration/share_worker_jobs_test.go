@@ -200,7 +200,8 @@ func testPushStatuses(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers, "share.delivery.count.limit=2")
 	endpoint := &hookLog{respond: func(w http.ResponseWriter, _ *http.Request, body string) {
 		status, _ := strconv.Atoi(body)
-		if w.Header().Set("Location", "/elsewhere"); status == http.StatusTooManyRequests {
+		w.Header().Set("Location", "/elsewhere")
+		if status == http.StatusTooManyRequests {
 			w.Header().Set("Retry-After", "1")
 		}
 		http.Error(w, "about "+body, status)
@@ -325,7 +326,8 @@ func testPushSignal(t *testing.T, brokers []*harness.Server) {
 		t.Fatal(err)
 	}
 	d.awaitLine(lines, "stopping after the 4 running jobs")
-	if close(gate); lines.Scan() || cmd.Wait() != nil {
+	close(gate)
+	if lines.Scan() || cmd.Wait() != nil {
 		t.Fatalf("the worker says %q, and ends with %v", lines.Text(), cmd.ProcessState)
 	}
 	d.metric("delivered_records_total{group=%q}", 4)

@@ -64,7 +64,8 @@ func (s standbyProcess) awaitHealth(code int, text string) harness.Metrics {
 
 func (s standbyProcess) wantLastLine(suffix string) {
 	s.t.Helper()
-	if noError(s.t, s.Stop()); !strings.HasSuffix(s.Logs(), suffix+"\n") {
+	noError(s.t, s.Stop())
+	if !strings.HasSuffix(s.Logs(), suffix+"\n") {
 		s.t.Errorf("the last line does not end with %q:\n%s", suffix, s.Logs())
 	}
 }

@@ -75,7 +75,8 @@ func TestSystemdLearnsWhenTheServerAcceptsClients(t *testing.T) {
 
 	// The Go runtime ends a crash with code 2 by default, after which the unit does not restart.
 	noError(t, syscall.Kill(s.Pid(), syscall.SIGQUIT))
-	if <-s.Exited(); s.ExitCode() >= 0 {
+	<-s.Exited()
+	if s.ExitCode() >= 0 {
 		t.Errorf("a crash ends with the code %d, and not with a signal", s.ExitCode())
 	}
 }

@@ -51,14 +51,16 @@ func startTeams(tb testing.TB, names ...string) teams {
 }
 
 func (x teams) must(err error) {
-	if x.Helper(); err != nil {
+	x.Helper()
+	if err != nil {
 		x.Fatal(err)
 	}
 }
 
 func (x teams) command(user, line string) *exec.Cmd {
 	binary, err := harness.Binary()
-	if x.must(err); user != "" {
+	x.must(err)
+	if user != "" {
 		line += " --profile " + user
 	}
 	cmd := exec.CommandContext(x.Context(), binary, strings.Fields(line)...)

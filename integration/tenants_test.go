@@ -78,7 +78,8 @@ func (c aclCluster) testPartitionLimit() {
 	r := kmsg.NewPtrMetadataRequest()
 	r.AllowAutoTopicCreation, r.Topics = true, []kmsg.MetadataRequestTopic{{Topic: new("a.auto")}}
 	response, err := r.RequestWith(testContext(c.t), c.client("a"))
-	if c.must(err); response.Topics[0].ErrorCode != kerr.PolicyViolation.Code {
+	c.must(err)
+	if response.Topics[0].ErrorCode != kerr.PolicyViolation.Code {
 		c.t.Errorf("an automatic topic beyond the limit: %+v", response.Topics)
 	}
 }

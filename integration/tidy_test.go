@@ -164,6 +164,7 @@ func TestTidy(t *testing.T) {
 		checkFunctions(s, report)
 		checkImports(s, report)
 		checkCalls(s, report)
+		checkConditions(s, report)
 		if !s.test {
 			checkExportedDocs(s, report)
 			checkGoroutines(s, report)
@@ -498,7 +499,8 @@ func Bare() {
 	_ = sync.Mutex{}
 	fmt.Println("` + strings.Repeat("w", lineColumnsMax) + `")
 	panic(` + strings.Repeat("w", lineColumnsMax) + `)
-	os.Exit(1)
+	if os.Exit(1); true {
+	}
 ` + strings.Repeat("\n", fileLinesMax) + "}\n"
 	s := parseSource(t, "log/util.go", text)
 	var found []string
@@ -511,6 +513,7 @@ func Bare() {
 	checkFunctions(s, report)
 	checkImports(s, report)
 	checkCalls(s, report)
+	checkConditions(s, report)
 	checkExportedDocs(s, report)
 	checkGoroutines(s, report)
 	all := strings.Join(found, "\n")
@@ -521,7 +524,7 @@ func Bare() {
 		"attached package comments", "name the file after its subject", "split it by subject",
 		"columns wide", "extract smaller functions", "imports log: use zap", "import downwards only",
 		"time.Sleep", "time.Now", "os.Remove", "fmt.Println", "panic:", "os.Exit", "Bare is exported",
-		"how the goroutine ends", "sync.Mutex",
+		"how the goroutine ends", "sync.Mutex", "on its own line",
 	} {
 		if !strings.Contains(all, want) {
 			t.Errorf("a file that breaks the rule did not yield %q; found:\n%s", want, all)

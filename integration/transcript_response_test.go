@@ -53,7 +53,8 @@ func (p *replay) normalize(field string, value any) any {
 			delete(v, "LogStartOffset")
 		}
 		for _, name := range slices.Sorted(maps.Keys(v)) {
-			if v[name] = p.normalize(name, v[name]); v[name] == nil || slices.Contains(ignoredFields, name) {
+			v[name] = p.normalize(name, v[name])
+			if v[name] == nil || slices.Contains(ignoredFields, name) {
 				delete(v, name)
 			}
 		}

@@ -185,7 +185,8 @@ func (p *replay) batch(fields []string) {
 	numbers := make([]int64, 4)
 	for i, field := range fields[1:5] {
 		var err error
-		if numbers[i], err = strconv.ParseInt(cmp.Or(p.values[field], field), 10, 64); err != nil {
+		numbers[i], err = strconv.ParseInt(cmp.Or(p.values[field], field), 10, 64)
+		if err != nil {
 			p.t.Fatal(err)
 		}
 	}
@@ -213,7 +214,8 @@ func (p *replay) send(conn, text string) error {
 	}
 	key := int16(0)
 	for kmsg.NameForKey(key) != fields[0] {
-		if key++; key > kmsg.MaxKey {
+		key++
+		if key > kmsg.MaxKey {
 			return fmt.Errorf("there is no request %s", fields[0])
 		}
 	}

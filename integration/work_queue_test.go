@@ -71,7 +71,8 @@ func checkWorkQueue(t *testing.T, steps []manualStep) {
 	tries, ended := map[string][]time.Time{}, make(chan error, 1)
 	go func() {
 		ended <- work(ctx, other.Addr(), func(to []byte) error {
-			if tries[string(to)] = append(tries[string(to)], time.Now()); !slices.Contains(to, '@') {
+			tries[string(to)] = append(tries[string(to)], time.Now())
+			if !slices.Contains(to, '@') {
 				return errors.New("no address")
 			}
 			return nil
@@ -85,7 +86,8 @@ func checkWorkQueue(t *testing.T, steps []manualStep) {
 	}
 	steps = slices.Insert(steps, describe, manualStep{line: steps[describe].line, command: awaitArchived})
 	began := time.Now()
-	if runManual(t, steps); time.Since(began) < 8*time.Second {
+	runManual(t, steps)
+	if time.Since(began) < 8*time.Second {
 		t.Errorf("the retries in the shell took only %v", time.Since(began))
 	}
 	letterCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -99,7 +101,8 @@ func checkWorkQueue(t *testing.T, steps []manualStep) {
 	}
 	for i, want := range retryWaits {
 		waited := tries["nobody"][i+1].Sub(tries["nobody"][i])
-		if t.Logf("retry %d after %v", i+1, waited); waited < want || waited > want+want/5+retrySlack {
+		t.Logf("retry %d after %v", i+1, waited)
+		if waited < want || waited > want+want/5+retrySlack {
 			t.Errorf("retry %d has come after %v, want %v", i+1, waited, want)
 		}
 	}

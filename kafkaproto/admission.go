@@ -159,7 +159,8 @@ func (cs *connections) remove(c *conn) {
 	if cs.perHostLimit == 0 {
 		return
 	}
-	if cs.perHost[c.host]--; cs.perHost[c.host] == 0 {
+	cs.perHost[c.host]--
+	if cs.perHost[c.host] == 0 {
 		delete(cs.perHost, c.host)
 	}
 }
@@ -215,7 +216,8 @@ func (s *Server) admit(l *listener, nc net.Conn) {
 		s.done.Add(1)
 	}
 	s.mu.Unlock()
-	if s.applyAdmission(c, victim, err); err != nil {
+	s.applyAdmission(c, victim, err)
+	if err != nil {
 		return
 	}
 	s.metrics.connectionsTotal.Add(1)

@@ -164,7 +164,8 @@ func (c *conn) close() {
 // closes the socket and not the TLS connection, whose alert could block.
 func (c *conn) abort() {
 	c.closeOnce.Do(func() {
-		if c.cancel(); c.s.stopping() {
+		c.cancel()
+		if c.s.stopping() {
 			c.resetIfNew()
 		}
 		_ = c.nc.Close() // A failed close cannot be handled.

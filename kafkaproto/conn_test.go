@@ -302,7 +302,8 @@ func TestOneByteAtATime(t *testing.T) {
 		requests := []kmsg.Request{apiVersions(), produceTo(id, -1, oneBatch(t, 100)), apiVersions()}
 		for number, r := range requests {
 			for _, b := range encode(int32(number), r) {
-				if synctest.Wait(); int(p.server.writes.Load()) > number {
+				synctest.Wait()
+				if int(p.server.writes.Load()) > number {
 					t.Fatal("the server responded before the request was complete")
 				}
 				if _, err := p.Write([]byte{b}); err != nil {

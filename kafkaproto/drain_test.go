@@ -39,7 +39,8 @@ func TestLingerLastsWhileClientsAreConnected(t *testing.T) {
 			t.Helper()
 			synctest.Wait()
 			began := time.Now()
-			if h.server.Linger(t.Context()); time.Since(began) != want {
+			h.server.Linger(t.Context())
+			if time.Since(began) != want {
 				t.Errorf("Linger took %v, want %v", time.Since(began), want)
 			}
 		}

@@ -368,7 +368,8 @@ func (f *stormFetcher) handleResponse(r *kmsg.FetchRequest, out *kmsg.FetchRespo
 	for tp, next := range f.next {
 		f.inSession[tp] = next
 	}
-	switch f.id = out.SessionID; {
+	f.id = out.SessionID
+	switch {
 	case f.id == 0 || f.version < 7:
 		f.epoch = int32(-f.rng.IntN(2))
 	case f.epoch <= 0:

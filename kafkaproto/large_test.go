@@ -61,7 +61,8 @@ func TestIdleBuffersAreBounded(t *testing.T) {
 		t.Fatalf("the largest buffer was not used again: %d bytes are idle", p.large.bytes)
 	}
 	p.put(again)
-	if p.get(largeBytes); p.large.bytes > largeStaleBytesMax {
+	p.get(largeBytes)
+	if p.large.bytes > largeStaleBytesMax {
 		t.Errorf("another size leaves %d idle bytes", p.large.bytes)
 	}
 }
@@ -69,7 +70,8 @@ func TestIdleBuffersAreBounded(t *testing.T) {
 func TestPoisonReachesEveryByte(t *testing.T) {
 	for _, n := range []int{0, 1, 2, 3, 1000, 4 << 10} {
 		b := make([]byte, n)
-		if poison(b); bytes.Count(b, []byte{0xDB}) != n {
+		poison(b)
+		if bytes.Count(b, []byte{0xDB}) != n {
 			t.Errorf("%d of %d bytes are poisoned", bytes.Count(b, []byte{0xDB}), n)
 		}
 	}

@@ -116,7 +116,8 @@ func newHarness(t *testing.T, o Options) *harness {
 		}
 	}
 	var err error
-	if h.server, err = NewServer(o); err != nil {
+	h.server, err = NewServer(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	// Serve returns when the test closes the server.

@@ -97,7 +97,8 @@ func (s *streaming) fill(t *testing.T, sizes [][]int) {
 			<-ack.Done()
 		}
 		all := partition.FetchRead{MaxBytes: 1 << 30, CurrentEpoch: -1, LastFetchedEpoch: -1}
-		if s.stored[index], _, err = p.Read(nil, all); err != nil {
+		s.stored[index], _, err = p.Read(nil, all)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -121,7 +122,8 @@ func (p *peer) fetch(r *kmsg.FetchRequest) *kmsg.FetchResponse {
 	p.t.Helper()
 	p.send(1, r)
 	body, response := p.expect(1), kmsg.NewPtrFetchResponse()
-	if response.Version = r.Version; r.IsFlexible() {
+	response.Version = r.Version
+	if r.IsFlexible() {
 		body = body[1:]
 	}
 	if err := response.ReadFrom(body); err != nil || !bytes.Equal(response.AppendTo(nil), body) {

@@ -20,7 +20,8 @@ type recordCursor struct {
 func (c *recordCursor) advance(b []byte) (n int) {
 	for ; c.left == 0 && n < len(b); n++ {
 		c.length = c.length<<8 | uint16(b[n])
-		if c.header++; c.header == recordHeaderBytes {
+		c.header++
+		if c.header == recordHeaderBytes {
 			c.header, c.left = 0, int(c.length)
 		}
 	}

@@ -69,7 +69,8 @@ func (t *tlsSocket) Read(p []byte) (int, error) {
 	}
 	n := t.cursor.advance(t.unread[:min(len(p), len(t.unread))])
 	copy(p, t.unread[:n])
-	if t.unread = t.unread[n:]; len(t.unread) == 0 {
+	t.unread = t.unread[n:]
+	if len(t.unread) == 0 {
 		t.releaseAhead()
 	}
 	return n, nil

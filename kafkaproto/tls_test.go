@@ -187,7 +187,8 @@ func TestTLSOnSockets(t *testing.T) {
 			raw := oneBatch(t, size)
 			p.do(produceTo(id, -1, raw))
 			got := p.do(fetchFrom(id, offset, 0)).(*kmsg.FetchResponse).Topics[0].Partitions[0].RecordBatches
-			if offset++; !bytes.HasSuffix(got, raw[16:]) { // The server sets the offset and the epoch.
+			offset++
+			if !bytes.HasSuffix(got, raw[16:]) { // The server sets the offset and the epoch.
 				t.Fatalf("a batch of %d bytes came back changed, with %d bytes", len(raw), len(got))
 			}
 		}
@@ -260,7 +261,8 @@ func TestTLSEndsWithCloseNotify(t *testing.T) {
 	p.expect(1)
 	before := len(tap.read)
 	noError(t, s.server.Drain(t.Context()))
-	if p.expectClosed("drained"); len(tap.read) == before {
+	p.expectClosed("drained")
+	if len(tap.read) == before {
 		t.Error("the server sent no alert")
 	}
 }

@@ -73,7 +73,8 @@ func (a *arena) take(class uint8) (k arenaBlock, left int64) {
 		from++
 	}
 	if from > pageClass {
-		if a.missed = true; a.freeBytes == 0 {
+		a.missed = true
+		if a.freeBytes == 0 {
 			return arenaBlock{}, 0
 		}
 		for from = class; len(a.free[from]) == 0; {
@@ -191,7 +192,8 @@ func (a *arena) retireLocked(n int64) {
 	slices.SortFunc(a.pages, func(p, q *arenaPage) int { return cmp.Compare(p.used, q.used) })
 	a.pages = slices.DeleteFunc(a.pages, func(page *arenaPage) bool {
 		free := vfs.HugeBytes - page.used
-		if n -= free; n < 0 || free == 0 {
+		n -= free
+		if n < 0 || free == 0 {
 			return false
 		}
 		page.retired = true

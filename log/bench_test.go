@@ -55,7 +55,8 @@ func BenchmarkAppendFlush(b *testing.B) {
 				if err := f.SyncData(); err != nil {
 					b.Fatal(err)
 				}
-				if pos += int64(len(p)); pos > SegmentBytesDefault {
+				pos += int64(len(p))
+				if pos > SegmentBytesDefault {
 					pos = 0
 					if err := f.Truncate(0); err != nil {
 						b.Fatal(err)

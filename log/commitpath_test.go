@@ -342,16 +342,19 @@ func TestConfirmRetriesOnFullJournal(t *testing.T) {
 	idle := c.newIdleTimer()
 	defer idle.stop()
 	for range 3 {
-		if c.confirmIfIdle(idle); !idle.armed || j.Stats().Confirms > 0 {
+		c.confirmIfIdle(idle)
+		if !idle.armed || j.Stats().Confirms > 0 {
 			t.Fatalf("full: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 		}
 	}
 	for c.writeBackForJournal() {
 	}
-	if c.confirmIfIdle(idle); idle.armed || j.Stats().Confirms != 1 {
+	c.confirmIfIdle(idle)
+	if idle.armed || j.Stats().Confirms != 1 {
 		t.Errorf("with free space: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 	}
-	if c.confirmIfIdle(idle); idle.armed || j.Stats().Confirms != 1 {
+	c.confirmIfIdle(idle)
+	if idle.armed || j.Stats().Confirms != 1 {
 		t.Errorf("confirmed already: armed %v, %d confirmations", idle.armed, j.Stats().Confirms)
 	}
 }

@@ -72,7 +72,8 @@ func TestReadsWithChangeAtEveryOperation(t *testing.T) {
 					hits++
 				}
 			}
-			if t.Logf("%s during %s: %d operations", what, change, hits); hits == 0 {
+			t.Logf("%s during %s: %d operations", what, change, hits)
+			if hits == 0 {
 				t.Error("no file operation was intercepted")
 			}
 		}

@@ -50,7 +50,8 @@ func TestCompactionOfALargeLog(t *testing.T) {
 		res, err := l.Compact(CompactionRequest{
 			To: newest.sealed, Now: 1, DeleteRetentionMs: 1, MapBytes: largeMapBytes,
 			Pace: func(int) error {
-				if calls++; calls%64 == 0 {
+				calls++
+				if calls%64 == 0 {
 					runtime.ReadMemStats(&m)
 					peak = max(peak, m.HeapInuse)
 				}

@@ -306,7 +306,8 @@ func (m *compactModel) compact() {
 	if m.rng.IntN(15) == 0 {
 		left := m.rng.IntN(20)
 		r.Pace = func(int) error {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				return errTestQuit
 			}
 			return nil

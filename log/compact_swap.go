@@ -36,7 +36,8 @@ func parseSwapName(name string) (s swapName, ok bool) {
 		return s, false
 	}
 	left, right, _ := strings.Cut(stem, "-")
-	if s.base, ok = parseSegmentName(left + logSuffix); !ok {
+	s.base, ok = parseSegmentName(left + logSuffix)
+	if !ok {
 		return s, false
 	}
 	s.end, ok = parseSegmentName(right + logSuffix)

@@ -459,7 +459,8 @@ func changeDuringCompaction(
 			l, crash, _, o := swapLog(t, 4)
 			calls := 0
 			res, err := compact(l, func(int) error {
-				if calls++; calls == at {
+				calls++
+				if calls == at {
 					return change(l)
 				}
 				return nil

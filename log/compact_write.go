@@ -149,7 +149,8 @@ func (w *cleanedSegment) paths() []*string {
 func (w *cleanedSegment) add(b batch.Batch, floor compaction.MinKeep) error {
 	before := len(w.buf)
 	var err error
-	if w.buf, err = w.c.filter(w.buf, b, floor); err != nil {
+	w.buf, err = w.c.filter(w.buf, b, floor)
+	if err != nil {
 		return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
 	}
 	filtered := batch.Batch(w.buf[before:])
@@ -199,7 +200,8 @@ func (w *cleanedSegment) write() error {
 	w.pos += int64(len(w.buf))
 	w.dirty += int64(len(w.buf))
 	w.c.res.BytesWritten += int64(len(w.buf))
-	if w.buf = w.buf[:0]; cap(w.buf) > 2*compactWriteBytes {
+	w.buf = w.buf[:0]
+	if cap(w.buf) > 2*compactWriteBytes {
 		w.buf = nil // do not retain a buffer that grew for one large batch
 	}
 	if w.dirty < compactDirtyBytesMax {

@@ -224,7 +224,8 @@ func TestQuietLogUsesLittleMemory(t *testing.T) {
 			t.Errorf("%d bytes of batches use %d bytes of memory", l.Size(), dirty)
 		}
 		for l.Size() < 3*vfs.DirectAlign {
-			if mustAppend(t, l, 2); flushes {
+			mustAppend(t, l, 2)
+			if flushes {
 				mustFlush(t, l)
 			}
 		}

@@ -204,7 +204,8 @@ func (l *Log) enterEpochLocked(e LeaderEpoch) error {
 	}
 	l.flushing.file.needsDirSync.Store(false) // A first append has synced the directory above.
 	if first {
-		if l.noteState(recoveryState{}); !l.journaling() { // Otherwise the journal shows the log's use.
+		l.noteState(recoveryState{})
+		if !l.journaling() { // Otherwise the journal shows the log's use.
 			l.o.Inventory.Save()
 		}
 	}

@@ -54,7 +54,8 @@ func TestExtentMatchesRead(t *testing.T) {
 		if _, _, err := l.Append(b, 1); err != nil {
 			t.Fatal(err)
 		}
-		if written += len(b); rng.IntN(10) == 0 {
+		written += len(b)
+		if rng.IntN(10) == 0 {
 			mustFlush(t, l)
 		}
 	}
@@ -142,7 +143,8 @@ func TestExtentDetectsTruncation(t *testing.T) {
 		e := l.Extent(ReadRequest{Bound: l.End(), MaxBytes: 1 << 30}, 1)
 		reads := 0
 		fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: segmentName(0), Before: func(string) {
-			if reads++; reads != nth {
+			reads++
+			if reads != nth {
 				return
 			}
 			if err := l.Truncate(1); err != nil {

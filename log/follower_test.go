@@ -285,11 +285,13 @@ func (h *followerHistory) restart() (err error) {
 	h.fs, h.crashed = h.crashed, nil
 	fs, in := h.fs, 1+h.rng.IntN(80)
 	fs.OnSync = func(string, int) {
-		if in--; in == 0 {
+		in--
+		if in == 0 {
 			h.crashed = fs.Crash([]float64{0, 0.5, 1}[h.rng.IntN(3)], h.rng)
 		}
 	}
-	if h.followerNode, err = openFollowerNode(fs, 1); err != nil {
+	h.followerNode, err = openFollowerNode(fs, 1)
+	if err != nil {
 		return err
 	}
 	l, m := h.logs[0], &h.model

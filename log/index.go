@@ -211,10 +211,12 @@ func (l *Log) locateBoundary(s *segment, o, end Offset) (boundary, error) {
 // errBadIndex if an index is corrupt.
 func (l *Log) pointWithin(s *segment, at boundary) (p recoveryPoint, err error) {
 	p = recoveryPoint{offset: at.offset, segment: s.base, pos: at.pos}
-	if p.maxTime, err = l.maxTimeBefore(s, at.offset); err != nil {
+	p.maxTime, err = l.maxTimeBefore(s, at.offset)
+	if err != nil {
 		return p, err
 	}
-	if p.firstTime, err = firstTimeOf(s, at.offset); err != nil {
+	p.firstTime, err = firstTimeOf(s, at.offset)
+	if err != nil {
 		return p, err
 	}
 	rel := uint32(at.offset - s.base)

@@ -43,7 +43,8 @@ func newInspected(t *testing.T) *inspected {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		if in.files[name], err = fs.ReadFile(fs.PathJoin(testDir, name)); err != nil {
+		in.files[name], err = fs.ReadFile(fs.PathJoin(testDir, name))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -159,7 +160,8 @@ func TestVerifyIntactLog(t *testing.T) {
 		sum.Records != 360 || sum.Bytes != bytes || sum.Segments != len(in.bases()) {
 		t.Errorf("summary %+v, shown %d batches and %d bytes", sum, batches, bytes)
 	}
-	if in.verify(); t.Failed() {
+	in.verify()
+	if t.Failed() {
 		return
 	}
 	wrong := errors.New("enough")

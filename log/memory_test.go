@@ -36,7 +36,8 @@ func newCacheFixture(t *testing.T, cached bool) *cacheFixture {
 	f.l = mustOpen(t, Options{FS: f.fs, Buffers: f.b, Cached: cached})
 	t.Cleanup(func() {
 		mustClose(t, f.l)
-		if f.b.arena.shrink(math.MaxInt64); f.resident() != 0 || f.b.Stats() != (BuffersStats{}) {
+		f.b.arena.shrink(math.MaxInt64)
+		if f.resident() != 0 || f.b.Stats() != (BuffersStats{}) {
 			t.Errorf("after Close, %d bytes are resident: %+v", f.resident(), f.b.Stats())
 		}
 	})
@@ -126,7 +127,8 @@ func TestTheCacheGivesWayToTheHeap(t *testing.T) {
 		t.Errorf("the %d bytes of a slow reader have changed", len(held))
 	}
 	f.room = math.MaxInt64
-	if f.b.tend(2); f.b.CacheLimit() != testCacheBytes {
+	f.b.tend(2)
+	if f.b.CacheLimit() != testCacheBytes {
 		t.Errorf("the limit has returned to %d", f.b.CacheLimit())
 	}
 }

@@ -29,7 +29,8 @@ func TestModel(t *testing.T) {
 		return
 	}
 	for seed := range seeds.Many(*modelHistories) {
-		if runHistory(t, seed); t.Failed() {
+		runHistory(t, seed)
+		if t.Failed() {
 			t.Fatalf("rerun with -run TestModel -model.seed=%d", seed)
 		}
 	}
@@ -159,7 +160,8 @@ func (m *model) armCrash() {
 	m.trace("(power fails at sync %d, keeps %v)", in, keep)
 	fs := m.fs
 	fs.OnSync = func(string, int) {
-		if in--; in == 0 {
+		in--
+		if in == 0 {
 			m.crashed = fs.Crash(keep, m.rng)
 		}
 	}

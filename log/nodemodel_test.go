@@ -32,7 +32,8 @@ func TestNodeModel(t *testing.T) {
 		return
 	}
 	for seed := range seeds.Many(*nodeHistories) {
-		if runNode(t, seed); t.Failed() {
+		runNode(t, seed)
+		if t.Failed() {
 			t.Fatalf("rerun with -run TestNodeModel -node.seed=%d", seed)
 		}
 	}
@@ -98,7 +99,8 @@ func runNodeWith(t *testing.T, seed uint64, shares bool) {
 	}
 	m.fileBytes = alignUp(int64(16<<10 + rng.IntN(200<<10)))
 	m.o = CommitterOptions{Mode: Mode(rng.IntN(2)), Manual: true, DirectBytes: int64(1 + rng.IntN(30_000))}
-	if m.shares = shares; shares {
+	m.shares = shares
+	if shares {
 		m.o.Mode = Batch
 	}
 	for i := range 1 + rng.IntN(4) {
@@ -121,7 +123,8 @@ func runNodeWith(t *testing.T, seed uint64, shares bool) {
 		if t.Failed() {
 			return
 		}
-		if m.step(); shares && rng.IntN(3) == 0 {
+		m.step()
+		if shares && rng.IntN(3) == 0 {
 			m.stepSharing()
 		}
 	}
@@ -247,7 +250,8 @@ func (m *nodeModel) restartIfDown() {
 // only transient errors.
 func (m *nodeModel) toggleShortage() {
 	free, fds := int64(-1), 0
-	if m.scarce = !m.scarce && m.journal != nil; m.scarce {
+	m.scarce = !m.scarce && m.journal != nil
+	if m.scarce {
 		free = int64(m.rng.IntN(100_000))
 		if m.rng.IntN(2) == 0 {
 			free, fds = -1, max(m.fs.OpenFDs()+m.rng.IntN(4)-1, 1)
@@ -288,7 +292,8 @@ func (m *nodeModel) armCrash() {
 	m.trace("(power fails at sync %d, keeps %v)", in, keep)
 	fs := m.disk
 	fs.OnSync = func(string, int) {
-		if in--; in == 0 {
+		in--
+		if in == 0 {
 			m.crashed = fs.Crash(keep, m.rng)
 		}
 	}
@@ -397,7 +402,8 @@ func (m *nodeModel) open() {
 	m.scarce = false
 	fs := pooled(m.fs, m.seed)
 	unreserved := m.rng.IntN(2) == 0
-	if m.fs.SetReserving(!unreserved); m.rng.IntN(8) == 0 {
+	m.fs.SetReserving(!unreserved)
+	if m.rng.IntN(8) == 0 {
 		m.armKill()
 	}
 	var v *inventory.Inventory

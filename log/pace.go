@@ -96,7 +96,8 @@ func (p *pacer) lift() {
 // may be slow from its size alone.
 func (p *pacer) observe(began, ended time.Duration, small bool) {
 	w := &p.window
-	if w.commits++; w.commits == 1 {
+	w.commits++
+	if w.commits == 1 {
 		w.began = began
 	}
 	if took := ended - began; small && took >= stallMin {

@@ -45,7 +45,8 @@ func noisyDisk(after func(stalled time.Duration) time.Duration) modelDisk {
 // inBursts schedules a stall every 60 ms during the first part of each period.
 func inBursts(lasting, period time.Duration) func(time.Duration) time.Duration {
 	return func(at time.Duration) time.Duration {
-		if at += 60 * time.Millisecond; at%period >= lasting {
+		at += 60 * time.Millisecond
+		if at%period >= lasting {
 			at += period - at%period
 		}
 		return at
@@ -158,7 +159,8 @@ func TestPacerIgnoresUnrelatedStalls(t *testing.T) {
 		if free := (1 - stalled) * float64(time.Second/modelCommit); rate < 0.8*free {
 			t.Errorf("%s: %.0f commits per second, %.0f without pacing", name, rate, free)
 		}
-		if p.run(quickDisk, 10*time.Second); p.bound != 0 {
+		p.run(quickDisk, 10*time.Second)
+		if p.bound != 0 {
 			t.Errorf("%s: a bound of %.0f after the stalls are over", name, p.bound)
 		}
 	}
@@ -184,7 +186,8 @@ func TestPacerSetsNoNeedlessLimit(t *testing.T) {
 		p := newPaced(t)
 		p.large, p.idle = c.large, c.idle
 		for range 100 {
-			if p.run(c.disk, paceWindow/2); p.bound != 0 {
+			p.run(c.disk, paceWindow/2)
+			if p.bound != 0 {
 				t.Fatalf("%s: a bound of %.0f", name, p.bound)
 			}
 		}

@@ -111,7 +111,8 @@ func TestReadDuringTruncation(t *testing.T) {
 		old := readAll(t, l)
 		reads, cut := 0, false
 		fs.Add(vfs.Fault{Op: vfs.OpRead, Glob: segmentName(0), Before: func(string) {
-			if reads++; reads != nth || cut {
+			reads++
+			if reads != nth || cut {
 				return
 			}
 			cut = true

@@ -217,7 +217,8 @@ func (b *Buffers) releaseWindow(w *window) {
 // releaseWindowLocked drops a reference. A window counts against the memory limit until its last
 // reference is gone, which can take as long as a slow client needs to receive it.
 func (b *Buffers) releaseWindowLocked(w *window) {
-	if w.refs--; w.refs > 0 {
+	w.refs--
+	if w.refs > 0 {
 		return
 	}
 	b.mu.windowCount--

@@ -228,7 +228,8 @@ func TestReadAheadIsBounded(t *testing.T) {
 		if _, _, err := fetch(t, l, from, 1<<20); err != nil {
 			t.Fatal(err)
 		}
-		if loadQueued(b); b.Stats().RecentBytes > limit {
+		loadQueued(b)
+		if b.Stats().RecentBytes > limit {
 			t.Fatalf("%d bytes were read ahead", b.Stats().RecentBytes)
 		}
 	}
@@ -353,7 +354,8 @@ func TestWindowsEndWithTheirSegment(t *testing.T) {
 			t.Errorf("%s changed the %d bytes in use, or the log still serves removed batches", name, len(first))
 		}
 		e.Release()
-		if loadQueued(b); b.Stats().RecentBytes > 0 || e.seg.refs.Load() > 0 {
+		loadQueued(b)
+		if b.Stats().RecentBytes > 0 || e.seg.refs.Load() > 0 {
 			t.Errorf("after %s, %d bytes are held, or the segment is pinned", name, b.Stats().RecentBytes)
 		}
 	}

@@ -23,7 +23,8 @@ type chunkQueue struct {
 }
 
 func (q *chunkQueue) push(c *chunk) {
-	if c.older = q.newest; c.older != nil {
+	c.older = q.newest
+	if c.older != nil {
 		c.older.newer = c
 	} else {
 		q.oldest = c

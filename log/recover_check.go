@@ -206,7 +206,8 @@ func (t *tailCheck) add(seq journal.Sequence, e journal.Entry) error {
 // begin verifies the batches that the recovery state calls flushed.
 func (t *tailCheck) begin() error {
 	r := t.r
-	if t.at = r.state.recovery.position(); t.at.pos > 0 {
+	t.at = r.state.recovery.position()
+	if t.at.pos > 0 {
 		s := r.segmentAt(t.at.segment)
 		if s == nil || s.base != t.at.segment {
 			return r.missingSegment(t.at.segment)

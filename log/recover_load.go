@@ -23,7 +23,8 @@ const dirPerm = 0o750
 func (r *recovery) load() error {
 	fs, dir := r.l.o.FS, r.l.dir
 	r.l.swapping.stored = true // a missing compaction file represents the zero state
-	if r.untouched = r.l.o.DirState == DirEmpty; r.untouched {
+	r.untouched = r.l.o.DirState == DirEmpty
+	if r.untouched {
 		return r.checkUnused()
 	}
 	names, err := fs.List(dir)
@@ -31,14 +32,16 @@ func (r *recovery) load() error {
 		return fmt.Errorf("list: %w", wrapReadError(err))
 	}
 	r.findUnreplayed(names)
-	if r.untouched = !slices.ContainsFunc(names, isLogFile); r.untouched {
+	r.untouched = !slices.ContainsFunc(names, isLogFile)
+	if r.untouched {
 		return r.loadUntouched(isNotExist(err))
 	}
 	if err := r.loadState(); err != nil {
 		return err
 	}
 	r.hasEpochsFile = slices.Contains(names, epochsName)
-	if r.epochs, r.epochsKnown, err = loadEpochs(fs, dir); err != nil {
+	r.epochs, r.epochsKnown, err = loadEpochs(fs, dir)
+	if err != nil {
 		return err
 	}
 	if slices.ContainsFunc(names, isCompactionFile) {
@@ -72,7 +75,8 @@ func (r *recovery) loadUntouched(isMissing bool) error {
 // loadState reads the newest intact slot of the recovery-point file, if there is one.
 func (r *recovery) loadState() (err error) {
 	l := r.l
-	if l.flushing.file, r.hasState, err = loadRecoveryFile(l.o.FS, l.dir); err != nil {
+	l.flushing.file, r.hasState, err = loadRecoveryFile(l.o.FS, l.dir)
+	if err != nil {
 		return err
 	}
 	r.state, r.stateCorrupt = l.flushing.file.state, l.flushing.file.corrupt

@@ -173,7 +173,8 @@ func TestRewriteCrashedAtEveryOperation(t *testing.T) {
 			}
 		}
 	}
-	if t.Logf("%d operations", ops); halfway == 0 {
+	t.Logf("%d operations", ops)
+	if halfway == 0 {
 		t.Error("no crash came between two segments")
 	}
 }

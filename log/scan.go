@@ -132,7 +132,8 @@ func (l *Log) eachSegment(from, to Offset, fn segmentWalk) error {
 			// A walk reads ahead, so it can fail because of a truncation above its range. Retry in that
 			// case.
 			truncatedAbove := (before%2 == 1 || l.truncations.Load() != before) && to <= l.End()
-			if rereads++; next == noOffset || !truncatedAbove || rereads > rereadsMax {
+			rereads++
+			if next == noOffset || !truncatedAbove || rereads > rereadsMax {
 				return err
 			}
 			l.awaitSwap() // Truncate holds l.swapping

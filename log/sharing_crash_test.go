@@ -184,7 +184,8 @@ func TestUnsharingSurvivesACorruptRecoverySlot(t *testing.T) {
 		}
 		return count
 	}
-	if n.checkUnshares(); covering() != checkpointSlots {
+	n.checkUnshares()
+	if covering() != checkpointSlots {
 		t.Errorf("unsharing has covered the extents in %d checkpoint slots", covering())
 	}
 	for at := 0; at < recoveryFileBytes; at += slotBytes {
@@ -236,7 +237,8 @@ func TestDamagedSharedFilesAreReportedAndRepaired(t *testing.T) {
 		for _, mode := range []string{"open", "closed", "collected"} {
 			t.Run(name+", "+mode, func(t *testing.T) {
 				n, file := damagedNode(t)
-				if c.damage(n, file); mode == "collected" {
+				c.damage(n, file)
+				if mode == "collected" {
 					n.collect(true)
 					n.collect(true)
 				}
@@ -277,7 +279,8 @@ func TestUnsharingLeavesLostBytes(t *testing.T) {
 	for _, kept := range []int{0, 9000} {
 		n, file := damagedNode(t)
 		content := n.readFile(file)
-		if n.must(n.disk.Remove(file)); kept > 0 {
+		n.must(n.disk.Remove(file))
+		if kept > 0 {
 			n.editFile(file, func([]byte) []byte { return content[:kept] })
 		}
 		n.collect(true)
@@ -299,12 +302,14 @@ func TestTheNameOfALostSharedFileIsNotUsedAgain(t *testing.T) {
 		n.write(1, 300, 0)
 		n.close()
 		lost := n.files()[0]
-		if n.must(n.disk.Remove(lost)); !hasInventory {
+		n.must(n.disk.Remove(lost))
+		if !hasInventory {
 			n.must(n.disk.Remove("/data/inventory"))
 		}
 		n.leftClosed = 0
 		n.open()
-		if n.write(1, 300, 1); len(n.files()) != 1 || n.files()[0] == lost {
+		n.write(1, 300, 1)
+		if len(n.files()) != 1 || n.files()[0] == lost {
 			t.Errorf("%v follows the lost %s", n.files(), lost)
 		}
 	}
@@ -350,7 +355,8 @@ func TestSharingUnderLoad(t *testing.T) {
 	writers.Wait()
 	isDone.Store(true)
 	others.Wait()
-	if n.check(); n.c.Stats().SharedBytes == 0 {
+	n.check()
+	if n.c.Stats().SharedBytes == 0 {
 		t.Error("nothing was shared")
 	}
 	n.close()

@@ -119,7 +119,8 @@ func (n *sharedNode) open(faults ...vfs.Fault) {
 	})
 	n.c.checkLoad()
 	for i := range n.logs {
-		if n.logs[i] = nil; i != n.leftClosed {
+		n.logs[i] = nil
+		if i != n.leftClosed {
 			n.openLog(i)
 		}
 	}
@@ -268,7 +269,8 @@ func (n *sharedNode) files() []string {
 func (n *sharedNode) checkUnshares() {
 	n.t.Helper()
 	n.check()
-	if n.collect(true); len(n.files()) > 0 {
+	n.collect(true)
+	if len(n.files()) > 0 {
 		n.t.Fatalf("an idle node keeps %v", n.files())
 	}
 	n.check()

@@ -49,7 +49,8 @@ func (g *loadGauge) observe(began, ended time.Duration, costlyBytes int64) {
 			g.until = ended + calmTime
 		}
 	case g.busy.Seconds() >= busyShare*period.Seconds() && g.bytes > g.commits*saturatedCommitBytes:
-		if g.saturated++; g.saturated == saturatedWindows {
+		g.saturated++
+		if g.saturated == saturatedWindows {
 			g.saturated, g.rate, g.until = 0, rate, ended+calmTime
 		}
 	default:
@@ -74,7 +75,8 @@ func (g *groupCommit) measure() {
 			}
 		}
 	}
-	if g.c.costlyBytes += small; largeLogs > fewLogs || g.c.o.Sharing.hasManyLogs() {
+	g.c.costlyBytes += small
+	if largeLogs > fewLogs || g.c.o.Sharing.hasManyLogs() {
 		g.c.costlyBytes += large
 	}
 }

@@ -25,7 +25,8 @@ func TestSharingModel(t *testing.T) {
 		return
 	}
 	for seed := range seeds.Many(*sharingHistories) {
-		if runNodeWith(t, seed, true); t.Failed() {
+		runNodeWith(t, seed, true)
+		if t.Failed() {
 			t.Fatalf("rerun with -run TestSharingModel -sharing.seed=%d", seed)
 		}
 	}
@@ -98,7 +99,8 @@ func (m *nodeModel) rewrite(n *nodeLog) {
 
 func (m *nodeModel) collect(isIdle bool) {
 	m.trace("collect, idle: %v", isIdle)
-	if m.isIdle = isIdle; m.rng.IntN(2) == 0 {
+	m.isIdle = isIdle
+	if m.rng.IntN(2) == 0 {
 		m.o.Sharing.store.Seal()
 	}
 	_, err := m.c.CollectOnce()

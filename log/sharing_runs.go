@@ -81,7 +81,8 @@ func (l *Log) awaitSharingLocked(s *segment, n int64, end Offset) {
 	sharing := l.o.Sharing
 	sharing.mu.Lock()
 	defer sharing.mu.Unlock()
-	if sharing.queued.Add(n); !h.isQueued {
+	sharing.queued.Add(n)
+	if !h.isQueued {
 		h.isQueued, sharing.mu.queue = true, append(sharing.mu.queue, l)
 	}
 }
@@ -102,7 +103,8 @@ func (l *Log) dropRunsBelowLocked(at position) {
 	for ; n < len(h.runs) && h.runs[n].to.offset <= at.offset; n++ {
 		l.setStateLocked(h.runs[n], runDropped)
 	}
-	if h.runs = slices.Delete(h.runs, 0, n); len(h.runs) == 0 {
+	h.runs = slices.Delete(h.runs, 0, n)
+	if len(h.runs) == 0 {
 		return
 	}
 	if r := h.runs[0]; r.state == runWaiting && r.from.offset < at.offset {

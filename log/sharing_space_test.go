@@ -25,7 +25,8 @@ func TestSharedBytesAreWrittenAndAllocatedOnce(t *testing.T) {
 	if got := n.blocks.used() - used; got > payload*11/10 {
 		t.Errorf("%d bytes take %d of the disk", payload, got)
 	}
-	if n.checkUnshares(); n.c.Stats().UnsharedBytes > payload*101/100 {
+	n.checkUnshares()
+	if n.c.Stats().UnsharedBytes > payload*101/100 {
 		t.Errorf("%d bytes were copied for %d", n.c.Stats().UnsharedBytes, payload)
 	}
 }
@@ -84,7 +85,8 @@ func TestASharedWriteWithoutSpaceGoesToTheSegments(t *testing.T) {
 	for _, op := range []vfs.Op{vfs.OpOpen, vfs.OpAllocate, vfs.OpWrite} {
 		n := newSharedNode(t)
 		n.fs.Add(vfs.Fault{Op: op, Glob: "*.shared", Err: vfs.ErrNoSpace})
-		if n.write(1, 3000, 0, 1); n.c.Stats().DirectBytes < 6000 {
+		n.write(1, 3000, 0, 1)
+		if n.c.Stats().DirectBytes < 6000 {
 			t.Errorf("%v: %d bytes were written directly", op, n.c.Stats().DirectBytes)
 		}
 		n.afterPowerCut(0).checkUnshares()
@@ -110,7 +112,8 @@ func TestALogThatIsNotOpenKeepsItsSharedFiles(t *testing.T) {
 				n.write(3, 3000, 0, 1)
 				hide(n)
 				n.expire(1)
-				if n.collect(true); len(n.files()) == 0 {
+				n.collect(true)
+				if len(n.files()) == 0 {
 					t.Fatal("the files are gone")
 				}
 				if !isDeleted {
@@ -119,7 +122,8 @@ func TestALogThatIsNotOpenKeepsItsSharedFiles(t *testing.T) {
 					return
 				}
 				n.must(n.fs.RemoveAll(sharedLogDir(0)))
-				if n.collect(false); len(n.files()) > 0 {
+				n.collect(false)
+				if len(n.files()) > 0 {
 					t.Fatalf("the deleted log keeps %v", n.files())
 				}
 				if _, err := n.disk.CrashClone(0, nil).Stat(sharedLogDir(0)); err == nil {
@@ -151,7 +155,8 @@ func TestReadersOfSharedFilesSurviveRetention(t *testing.T) {
 	}
 	frozen.Release()
 	extent.Release()
-	if n.collect(false); len(n.files()) > 0 {
+	n.collect(false)
+	if len(n.files()) > 0 {
 		t.Errorf("%v are left", n.files())
 	}
 }
@@ -192,7 +197,8 @@ func fullNode(t *testing.T) *sharedNode {
 	n.c.o.Sharing.store.Seal()
 	mustFlush(t, n.logs[1])
 	mustFlush(t, n.logs[2])
-	if n.leave(0); n.reserve.Level() != space.Full {
+	n.leave(0)
+	if n.reserve.Level() != space.Full {
 		t.Fatalf("the disk is not full: %+v", n.reserve.Usage())
 	}
 	return n
@@ -204,7 +210,8 @@ func TestAFullDiskFreesItsSharedFiles(t *testing.T) {
 		if restarts {
 			n.open()
 		}
-		if n.collect(false); len(n.files()) > 0 || n.reserve.Level() >= space.Full {
+		n.collect(false)
+		if len(n.files()) > 0 || n.reserve.Level() >= space.Full {
 			t.Errorf("restart %t: %d files are left: %+v", restarts, len(n.files()), n.reserve.Usage())
 		}
 		n.write(1, 10_000, 0)
@@ -229,12 +236,14 @@ func TestFutileUnsharingDoesNotFillTheDisk(t *testing.T) {
 				worst, remove = space.HalfSpent, n.fs.Clear
 			}
 			for range 3 {
-				if n.collect(false); n.reserve.Level() > worst {
+				n.collect(false)
+				if n.reserve.Level() > worst {
 					t.Fatalf("the copies have spent the reserve: %+v", n.reserve.Usage())
 				}
 			}
 			remove()
-			if n.collect(false); len(n.files()) > 0 {
+			n.collect(false)
+			if len(n.files()) > 0 {
 				t.Errorf("%d files are left: %+v", len(n.files()), n.reserve.Usage())
 			}
 			n.check()
@@ -289,7 +298,8 @@ func TestAnUnreadableMapKeepsOnlyItsOwnFiles(t *testing.T) {
 	n.expire(1)
 	n.c.o.Sharing.store.Seal()
 	n.closeLog(0) // This makes the collector count its files again.
-	if n.collect(false); !slices.Equal(n.files(), kept) {
+	n.collect(false)
+	if !slices.Equal(n.files(), kept) {
 		t.Fatalf("the files are %v, want %v", n.files(), kept)
 	}
 	n.fs.Clear()

@@ -133,7 +133,8 @@ func (s *Sharing) takeLogs() []*Log {
 	}
 	logs := slices.Clone(s.mu.queue[:n])
 	s.mu.queue = slices.Delete(s.mu.queue, 0, n)
-	if s.mu.inFlight++; len(s.mu.queue) == 0 {
+	s.mu.inFlight++
+	if len(s.mu.queue) == 0 {
 		s.queued.Store(0)
 	} else {
 		s.queued.Store(max(s.queued.Load()-bytes, 1))
@@ -211,7 +212,8 @@ func (w *sharedWrite) addExtents() (waiters []*CommitParticipant, isComplete boo
 		l.dropRunsBelowLocked(l.mu.syncedTo) // Retention may have removed their segments.
 		for _, r := range w.runs[i] {
 			at := done
-			switch done += r.bytes(); {
+			done += r.bytes()
+			switch {
 			case r.state == runDropped:
 				isComplete = false
 			case w.err != nil:

@@ -74,7 +74,8 @@ func (s Stored) withSegment(from Offset, fn func(t *storedSegment) error) (err e
 	if err != nil {
 		return err
 	}
-	if t.disk, err = vfs.OpenUncached(s.fs, t.path); err == nil {
+	t.disk, err = vfs.OpenUncached(s.fs, t.path)
+	if err == nil {
 		defer t.disk.Close()
 		err = fn(t)
 	} else if isNotExist(err) {
@@ -145,7 +146,8 @@ func (s Stored) findInDir(from Offset) (*storedSegment, error) {
 	}
 	t.gapsBelow.Store(int64(compacted.gapsBelow))
 	// The file may lack the epochs from the recovery point on; see Options.EpochsWithBatches.
-	if t.epochs, _, err = loadEpochs(s.fs, s.dir); err != nil {
+	t.epochs, _, err = loadEpochs(s.fs, s.dir)
+	if err != nil {
 		return nil, err
 	}
 	info, err := s.fs.Stat(t.path)
@@ -160,7 +162,8 @@ func (s Stored) findInDir(from Offset) (*storedSegment, error) {
 func (t *storedSegment) read(pos, n int64) (p []byte, err error) {
 	if pos < t.windowPos || pos+n > t.windowPos+int64(len(t.window)) {
 		t.windowPos = pos
-		if t.window, err = t.readDisk(pos, max(n, min(scanBlockBytes, t.size-pos))); err != nil {
+		t.window, err = t.readDisk(pos, max(n, min(scanBlockBytes, t.size-pos)))
+		if err != nil {
 			t.window, err = t.readDisk(pos, n) // The bad sector may be in the read-ahead only.
 		}
 		if err != nil {

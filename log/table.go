@@ -315,7 +315,8 @@ func (t *table) read(f vfs.LogFile, first, n int) ([]entry, error) {
 	}
 	entries := make([]entry, n)
 	for i := range entries {
-		if entries[i], err = t.decode(p[i*entryBytes:], first+i); err != nil {
+		entries[i], err = t.decode(p[i*entryBytes:], first+i)
+		if err != nil {
 			return nil, err
 		}
 	}

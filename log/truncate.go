@@ -53,7 +53,8 @@ func (l *Log) Truncate(to Offset) error {
 	if _, err := l.flushLocked(flushOptions{}); err != nil {
 		return err
 	}
-	if files.extents, err = files.segment.extents.Load().PrepareCut(cut.pos); err != nil {
+	files.extents, err = files.segment.extents.Load().PrepareCut(cut.pos)
+	if err != nil {
 		return fmt.Errorf("truncate log %s: %w", l.dir, wrapMapError(err))
 	}
 	// New records will reuse these offsets, and must not count as compacted.
@@ -94,7 +95,8 @@ func (l *Log) openForTruncation(cut recoveryPoint) (*truncationFiles, error) {
 		return nil, ErrClosed
 	}
 	var err error
-	if files.file, err = files.segment.file(); err == nil {
+	files.file, err = files.segment.file()
+	if err == nil {
 		files.dir, err = openSwapDir(l.o.FS, l.dir)
 	}
 	if err == nil {

@@ -185,7 +185,8 @@ func (u OfflineUnshare) copyLog(dir string, files shared.Span) error {
 		if base, ok := parseSegmentName(stem + logSuffix); ok && isMap {
 			s := newSegment(u.FS, dir, base)
 			err := copySegment(s, files)
-			if s.release(); err != nil {
+			s.release()
+			if err != nil {
 				return fmt.Errorf("unshare segment %s: %w", s.path, err)
 			}
 		}

@@ -35,7 +35,8 @@ func (m *Manager) openBrokerStore() (err error) {
 	if noted > 0 && !m.has(datadir.Metadata, metadata.LogName) && !m.o.AcceptLoss {
 		return refusal // Opening would create a directory in the place of the original.
 	}
-	switch m.store, err = metadata.OpenStore(options); {
+	m.store, err = metadata.OpenStore(options)
+	switch {
 	case err != nil:
 		return fmt.Errorf("open %s: %w", options.Dir, err)
 	case int64(m.store.End()) >= noted:

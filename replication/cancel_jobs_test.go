@@ -63,7 +63,8 @@ func TestARetriedCancellationKeepsItsTime(t *testing.T) {
 					got = c.Before
 				}
 			}))
-			if n.appendAcked(cancellation); got != want {
+			n.appendAcked(cancellation)
+			if got != want {
 				t.Errorf("the retry cancels the jobs before %d, want %d", got, want)
 			}
 		})

@@ -69,7 +69,8 @@ func TestDelaysWhileTheClockIsSet(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := &node{t: t, Manager: m}
-	if n.topic, err = m.CreateTopic(TopicSpec{Name: "t", Partitions: 1, ReplicationFactor: -1}, false); err != nil {
+	n.topic, err = m.CreateTopic(TopicSpec{Name: "t", Partitions: 1, ReplicationFactor: -1}, false)
+	if err != nil {
 		t.Fatal(err)
 	}
 	var sent [count]time.Time // Due times are rounded to milliseconds.
@@ -261,7 +262,8 @@ func TestAStalledPartitionHoldsBackOnlyItsOwnDeliveries(t *testing.T) {
 	}
 	create := func(name string) *node {
 		n := &node{t: t, Manager: m}
-		if n.topic, err = m.CreateTopic(TopicSpec{Name: name, Partitions: 1, ReplicationFactor: -1}, false); err != nil {
+		n.topic, err = m.CreateTopic(TopicSpec{Name: name, Partitions: 1, ReplicationFactor: -1}, false)
+		if err != nil {
 			t.Fatal(err)
 		}
 		send(n, "before")

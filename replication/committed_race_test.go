@@ -89,7 +89,8 @@ func alternateTransactions(p *partition.Partition, turns int, committed *atomic.
 		if err != nil {
 			return err
 		}
-		if <-ack.Done(); commit {
+		<-ack.Done()
+		if commit {
 			committed.Store(int64(i))
 		}
 	}

@@ -265,7 +265,8 @@ func TestTransactionsAreInspected(t *testing.T) {
 		if err := n.fs.WriteFileAtomic(path, corrupted); err != nil {
 			t.Fatal(err)
 		}
-		if verify(); len(found) != 1 || found[0].Severity != log.SeverityDerived || found[0].File != path {
+		verify()
+		if len(found) != 1 || found[0].Severity != log.SeverityDerived || found[0].File != path {
 			t.Errorf("%s: found %v", what, found)
 		}
 	}

@@ -362,7 +362,8 @@ func TestCloseEndsACompaction(t *testing.T) {
 	closed := make(chan error, 1)
 	calls := 0
 	progress, err := p.Compact(plan.To, partition.CompactionRequest{Throttle: func(int, <-chan struct{}) bool {
-		if calls++; calls == 3 {
+		calls++
+		if calls == 3 {
 			go func() { closed <- p.Close() }()
 			for !p.IsClosed() {
 				runtime.Gosched()

@@ -505,7 +505,8 @@ func TestRetentionBytes(t *testing.T) {
 	if got := retain("50000"); got < 50_000 || got >= 50_000+17_000 {
 		t.Errorf("retention.bytes=50000 keeps %d bytes in segments of 16 KiB", got)
 	}
-	if retain("0"); n.part().Stats().Log.Segments != 1 {
+	retain("0")
+	if n.part().Stats().Log.Segments != 1 {
 		t.Errorf("retention.bytes=0 keeps %d segments", n.part().Stats().Log.Segments)
 	}
 }

@@ -186,7 +186,8 @@ func (m *Manager) planTopic(
 ) (next *metadata.Image, plan topicPlan, err error) {
 	plan.create = metadata.CreateTopic{Name: spec.Name, Internal: spec.Internal, Configs: spec.Configs}
 	plan.create.Creator = m.creatorIn(image, spec.Creator)
-	if plan.create.ID = spec.ID; spec.ID == (metadata.TopicID{}) {
+	plan.create.ID = spec.ID
+	if spec.ID == (metadata.TopicID{}) {
 		if _, err := rand.Read(plan.create.ID[:]); err != nil {
 			return nil, plan, fmt.Errorf("generate a topic ID: %w", err)
 		}
@@ -282,7 +283,8 @@ func (m *Manager) assign(image *metadata.Image, spec TopicSpec, plan *topicPlan)
 	}
 	switch {
 	case len(spec.Assignment) > 0:
-		if w.Assignment, err = assignmentOf(spec); err != nil {
+		w.Assignment, err = assignmentOf(spec)
+		if err != nil {
 			return err
 		}
 	case w.Count < 1 || w.Count > metadata.MaxPartitionsPerTopic:
@@ -347,7 +349,8 @@ func (m *Manager) makeDirs(plans []topicPlan) error {
 			if err := m.o.FS.MkdirAll(dir, 0o755); err != nil {
 				return fmt.Errorf("%w: make %s: %w", partition.ErrStorage, dir, err)
 			}
-			if p.dirs++; m.dirsMade.Add(1) > unsyncedDirsMax {
+			p.dirs++
+			if m.dirsMade.Add(1) > unsyncedDirsMax {
 				toSync = append(toSync, dir)
 			}
 		}

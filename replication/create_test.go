@@ -218,7 +218,8 @@ func TestDirectoryWorkDoesNotBlockAdmin(t *testing.T) {
 	n, disk, _ := startFaulty(t)
 	large, others := specsOf(1, 50)[0], 0
 	meanwhile := func(string) {
-		if others++; others > 1 {
+		others++
+		if others > 1 {
 			return
 		}
 		small, err := n.CreateTopic(TopicSpec{Name: "small", Partitions: 1, ReplicationFactor: -1}, false)
@@ -279,7 +280,8 @@ func TestPartitionsHaveALimit(t *testing.T) {
 	}
 	var err error
 	o := Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, PartitionsMax: 10}
-	if n.Manager, err = Open(o); err != nil {
+	n.Manager, err = Open(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	made := n.CreateTopics(specsOf(4, 3), false) // One partition exists already.

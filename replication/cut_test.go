@@ -154,7 +154,8 @@ func TestACutGivesWayWhenTheDiskRunsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk, err := vfs.NewFaulty(n.fs), error(nil)
-	if n.Manager, err = Open(Options{DataDir: "/data", FS: disk, Clock: n.clock, Manual: true}); err != nil {
+	n.Manager, err = Open(Options{DataDir: "/data", FS: disk, Clock: n.clock, Manual: true})
+	if err != nil {
 		t.Fatal(err)
 	}
 	c := n.takeCut()

@@ -38,7 +38,8 @@ func startQueued(t *testing.T, partitions int32, configs ...string) *node {
 		spec.Configs[name] = "true"
 	}
 	var err error
-	if n.topic, err = n.CreateTopic(spec, false); err != nil {
+	n.topic, err = n.CreateTopic(spec, false)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return n
@@ -80,7 +81,8 @@ func (n *node) wantVoid(want ...string) {
 			}
 		})
 	}
-	if slices.Sort(void); !slices.Equal(void, want) {
+	slices.Sort(void)
+	if !slices.Equal(void, want) {
 		n.t.Fatalf("the void jobs are %q, want %q", void, want)
 	}
 }
@@ -182,7 +184,8 @@ func TestACancellationStoresNothingWithoutAJob(t *testing.T) {
 						n.sendAcked(0, "", inAMinute)
 						n.setFloor(noGroup)
 					}
-					if cancelIn(n, index); n.countRows() != 0 {
+					cancelIn(n, index)
+					if n.countRows() != 0 {
 						t.Error("the cancellation has left a row")
 					}
 					if state == "no group" && n.IsEnabled(metadata.FeatureCutoffs) {
@@ -242,7 +245,8 @@ func TestAPinKeepsADeadJobWithinReach(t *testing.T) {
 		n.cleanAll(allFinished)
 		n.loseIndex()
 		n.open()
-		if n.setFloor(allFinished); !byPrefix {
+		n.setFloor(allFinished)
+		if !byPrefix {
 			n.sendAcked(1, "", cancel)
 		} else if err := n.at(0).CancelJobsByPrefix(t.Context(), "reminder-"); err != nil {
 			t.Fatal(err)
@@ -251,7 +255,8 @@ func TestAPinKeepsADeadJobWithinReach(t *testing.T) {
 		n.cleanAll(allFinished)
 		n.wantVoid("dead")
 		n.advance(pinMs * time.Millisecond)
-		if n.cleanAll(allFinished); n.countRows() != 0 {
+		n.cleanAll(allFinished)
+		if n.countRows() != 0 {
 			t.Error("the pin outlives the dead letter")
 		}
 	}
@@ -392,7 +397,8 @@ func TestALaterBatchIsNotAcknowledgedBeforeAPropagation(t *testing.T) {
 				t.Error("its retry is acknowledged first")
 			}
 			n.propagator.request(n.at(1))
-			if n.idle(); !retry.IsDone() {
+			n.idle()
+			if !retry.IsDone() {
 				t.Error("it is never acknowledged")
 			}
 		})
@@ -433,7 +439,8 @@ func TestTheIDsOfJobsStayWithinTheirBudget(t *testing.T) {
 	n.wantVoid("a")
 	for floor, want := range map[batch.Offset]bool{0: true, 1: false} {
 		s := n.at(0).Schedule()
-		if s.BeginFloor()(timer.Floor{Offset: floor}); s.HasTooManyJobs() != want {
+		s.BeginFloor()(timer.Floor{Offset: floor})
+		if s.HasTooManyJobs() != want {
 			t.Errorf("at floor %d, too many jobs: %v", floor, !want)
 		}
 	}

@@ -26,7 +26,8 @@ func (m *Manager) ConfigOf(t *metadata.Topic) metadata.TopicConfig {
 	if t.Restore != nil {
 		c.HeldAt = t.Restore.TakenAt
 	}
-	if c.Remote.Generation = t.RemoteGeneration; c.Remote.IsEnabled {
+	c.Remote.Generation = t.RemoteGeneration
+	if c.Remote.IsEnabled {
 		c.Remote.Area = metadata.RemoteArea(m.store.Image().ClusterID(), t)
 		c.CleanupCompact = false // A startup default may ask for it.
 	}

@@ -60,7 +60,8 @@ func TestNotesShareTheNextCommit(t *testing.T) {
 			}
 			<-ack.Done()
 		}
-		if produce(); f.parts[0].EnsureSchedule() != nil {
+		produce()
+		if f.parts[0].EnsureSchedule() != nil {
 			t.Fatal("cannot create the schedule")
 		}
 		for _, isIdle := range []bool{false, true} {
@@ -70,7 +71,8 @@ func TestNotesShareTheNextCommit(t *testing.T) {
 				t.Fatal(err)
 			}
 			go func() { done <- f.parts[0].AwaitNotes(t.Context(), due) }()
-			if synctest.Wait(); len(done) > 0 || f.committer.Stats().Commits != before {
+			synctest.Wait()
+			if len(done) > 0 || f.committer.Stats().Commits != before {
 				t.Fatal("the notes have started a commit")
 			}
 			if isIdle {
@@ -78,7 +80,8 @@ func TestNotesShareTheNextCommit(t *testing.T) {
 			} else {
 				produce()
 			}
-			if synctest.Wait(); len(done) == 0 || <-done != nil || f.committer.Stats().Commits != before+1 {
+			synctest.Wait()
+			if len(done) == 0 || <-done != nil || f.committer.Stats().Commits != before+1 {
 				t.Fatalf("idle %v: the notes were not stored by one commit", isIdle)
 			}
 		}

@@ -18,7 +18,8 @@ import (
 
 // openReserve opens the disk reserve, if the node keeps one, and makes m.o.FS draw on it.
 func (m *Manager) openReserve(fsys vfs.FS) (err error) {
-	if m.o.FS = fsys; m.o.DiskReserve == 0 {
+	m.o.FS = fsys
+	if m.o.DiskReserve == 0 {
 		return nil
 	}
 	root := fsys.PathJoin(m.o.DataDir, datadir.Topics)

@@ -203,7 +203,8 @@ func TestDueRecordsWaitForSpace(t *testing.T) {
 		}
 	})
 	n.clock.Advance(time.Minute)
-	if n.idle(); n.part().HighWatermark() != 40 {
+	n.idle()
+	if n.part().HighWatermark() != 40 {
 		t.Fatalf("the full node has %d records", n.part().HighWatermark())
 	}
 	n.deleteAll()
@@ -230,12 +231,14 @@ func TestUpkeepLeavesSpaceForDeletions(t *testing.T) {
 	var err error
 	for appended := 0; err == nil; appended++ {
 		_, err = n.part().AppendLocal(n.batch(-1, -1, rec{value: strings.Repeat("x", 5000)}))
-		if n.idle(); err != nil && (appended < 100 || !errors.Is(err, space.ErrFull)) {
+		n.idle()
+		if err != nil && (appended < 100 || !errors.Is(err, space.ErrFull)) {
 			t.Fatalf("append %d gets %v", appended, err)
 		}
 	}
 	n.deleteAll()
-	if n.KeepReserve(); n.Disk().Level > space.Full {
+	n.KeepReserve()
+	if n.Disk().Level > space.Full {
 		t.Errorf("the deletion has left %+v", n.Disk())
 	}
 }

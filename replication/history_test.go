@@ -113,7 +113,8 @@ func TestHistoryAndNotesSurviveDeletionAndALostIndex(t *testing.T) {
 	n.appendNote(0, "second")
 	n.idle()
 	n.restart()
-	if n.CleanStaging(); n.part().StagingStart() == 0 {
+	n.CleanStaging()
+	if n.part().StagingStart() == 0 {
 		t.Fatal("the staging log was not cleaned")
 	}
 	n.loseIndex()
@@ -123,7 +124,8 @@ func TestHistoryAndNotesSurviveDeletionAndALostIndex(t *testing.T) {
 
 	n.set(metadata.ConfigScheduleHistory, "0")
 	n.appendNote(0, "third")
-	if n.wantEvents("a", ""); !n.historyOf("a").IsOff {
+	n.wantEvents("a", "")
+	if !n.historyOf("a").IsOff {
 		t.Error("history is not off")
 	}
 	n.set(metadata.ConfigScheduleHistory, "")

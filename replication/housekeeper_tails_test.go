@@ -161,7 +161,8 @@ func TestCheckpointsUnderLoad(t *testing.T) {
 				for len(k.wake) > 0 {
 					<-k.wake
 					before := disk.checkpoints.Load()
-					if k.keepPace(); disk.checkpoints.Load() == before {
+					k.keepPace()
+					if disk.checkpoints.Load() == before {
 						continue
 					}
 					if sinceLast < spacing {
@@ -253,7 +254,8 @@ func TestHousekeeperTimers(t *testing.T) {
 	n.Manager.o.Clock = timers
 	k.tasks.Go(k.run)
 	for deadline := time.Now().Add(time.Minute); disk.checkpoints.Load() == 0; runtime.Gosched() {
-		if timers.Advance(time.Second); time.Now().After(deadline) {
+		timers.Advance(time.Second)
+		if time.Now().After(deadline) {
 			t.Fatal("the tail got no checkpoint")
 		}
 	}

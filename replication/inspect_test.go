@@ -72,7 +72,8 @@ func (v *verifyFixture) collect(dir string) {
 			v.collect(path)
 			continue
 		}
-		if v.files[path], err = v.fs.ReadFile(path); err != nil {
+		v.files[path], err = v.fs.ReadFile(path)
+		if err != nil {
 			v.t.Fatal(err)
 		}
 	}
@@ -283,7 +284,8 @@ func TestVerifyDuringSlowDeletion(t *testing.T) {
 			for verifyDuringDeletion(t, gone, vfs.Fault{Op: op, Nth: hits + 1, Times: 1}) {
 				hits++
 			}
-			if t.Logf("without %s, %v: %d operations", gone, op, hits); hits < 3 {
+			t.Logf("without %s, %v: %d operations", gone, op, hits)
+			if hits < 3 {
 				t.Error("too few operations were covered")
 			}
 		}

@@ -236,7 +236,8 @@ func TestAScheduleStartsOnce(t *testing.T) {
 		return bytes.Count(stacks.Bytes(), []byte("timer.(*Schedule).Start in goroutine"))
 	}
 	before := loops()
-	if p.Start(); before == 0 || loops() > before {
+	p.Start()
+	if before == 0 || loops() > before {
 		t.Errorf("%d schedules ran, and %d do now", before, loops())
 	}
 }

@@ -477,7 +477,8 @@ func TestTruncatedPauseOfNewPartition(t *testing.T) {
 	c.must(errors.Join(n.at(1).EnsureSchedule(), n.at(1).BeginPause(), n.CommitOnce()))
 	c.elect()
 	raftGroupOf(c.followers()[1].Manager).SetNotServing(false)
-	if c.catchUp(); n.at(1).Schedule() == nil || n.at(1).IsPaused() {
+	c.catchUp()
+	if n.at(1).Schedule() == nil || n.at(1).IsPaused() {
 		t.Fatal("the truncation should leave an empty schedule that is not paused")
 	}
 	c.transferTo(n)

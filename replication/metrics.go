@@ -109,7 +109,8 @@ func (m *Manager) Metrics() Metrics {
 		PartitionsMax: m.o.PartitionsMax, Commits: m.committer.Stats(), Clock: m.ClockState(),
 		IndexBytes: m.index.DiskBytes(), IndexReads: m.index.Reads(), Remote: m.remote.Stats(),
 	}
-	if s.Scrub = m.ScrubReport(); m.broker != nil {
+	s.Scrub = m.ScrubReport()
+	if m.broker != nil {
 		s.Repairs = m.broker.Repairs()
 	}
 	if m.buffers != nil {
@@ -135,7 +136,8 @@ func (m *Manager) Metrics() Metrics {
 		for _, p := range t.parts {
 			one.Remote = one.Remote.Plus(m.RemoteReportOf(p).Totals())
 			schedule := m.countedSchedule(p)
-			if addMetrics(&s, &one, p, schedule != nil); schedule == nil {
+			addMetrics(&s, &one, p, schedule != nil)
+			if schedule == nil {
 				continue
 			}
 			// A failed index leaves nothing to count, and its error is reported elsewhere.
@@ -167,7 +169,8 @@ func (m *Manager) Backlog() (name string, worst timer.Backlog) {
 	for _, p := range m.partitions() {
 		if s := m.countedSchedule(p); s != nil {
 			b := s.Backlog()
-			if worst.Retries += b.Retries; b.Overdue > worst.Overdue {
+			worst.Retries += b.Retries
+			if b.Overdue > worst.Overdue {
 				name, worst.Overdue, worst.Bottleneck = p.Name(), b.Overdue, b.Bottleneck
 			}
 		}

@@ -20,7 +20,8 @@ func TestTheFirstBrokerRejoinsWithAnEmptyDisk(t *testing.T) {
 		s.must(b[0].create("t", 3, -1))
 		s.stop(b[0])
 		again := s.start(flags(1, 1), nil)
-		if s.must(nil, s.outcome(again)); again.m.ClusterID() != b[1].m.ClusterID() || again.m.Image().Topic("t") == nil {
+		s.must(nil, s.outcome(again))
+		if again.m.ClusterID() != b[1].m.ClusterID() || again.m.Image().Topic("t") == nil {
 			s.t.Fatalf("it is in cluster %s, and the others are in %s", again.m.ClusterID(), b[1].m.ClusterID())
 		}
 		s.awaitInSync(again, b[1], b[2])
@@ -46,7 +47,8 @@ func TestWipedInitialBrokersDoNotBootstrapAgain(t *testing.T) {
 		b = founders()
 		s.advance(2 * time.Second)
 		s.start(flags(3, 3, 1), third)
-		if s.advance(20 * time.Second); b[0].Serves() || b[1].Serves() {
+		s.advance(20 * time.Second)
+		if b[0].Serves() || b[1].Serves() {
 			s.t.Error("there is a second cluster")
 		}
 	})

@@ -136,7 +136,8 @@ func TestRoundsAreSharedAndFresh(t *testing.T) {
 			c.want(c.send(nil, c.led[1][0], "x"), 0)
 			c.want(c.send(nil, c.led[0][3], "x"), -1)
 		})
-		if sendSlowly(40, "b", func() {}); calls.Load() > 6 {
+		sendSlowly(40, "b", func() {})
+		if calls.Load() > 6 {
 			t.Errorf("40 batches took %d RPCs", calls.Load())
 		}
 	})
@@ -202,7 +203,8 @@ func TestPipelinesCompeteForIDs(t *testing.T) {
 	withIDs(t, func(c *idCluster) {
 		frames := 0
 		c.intercept(func(frame []byte) []byte {
-			if frames++; frames%3 == 0 {
+			frames++
+			if frames%3 == 0 {
 				return bytes.Replace(frame, []byte(roundVerb), []byte("unknown"), 1)
 			}
 			return frame

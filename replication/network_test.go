@@ -102,7 +102,8 @@ func (s *simNetwork) start(o cluster.Options, earlier *process) *process {
 		p.fs = earlier.fs
 	}
 	s.mu.Lock()
-	if s.all = append(s.all, p); s.at[o.PeerAddr] == nil {
+	s.all = append(s.all, p)
+	if s.at[o.PeerAddr] == nil {
 		s.at[o.PeerAddr] = p
 	}
 	s.mu.Unlock()
@@ -113,7 +114,8 @@ func (s *simNetwork) start(o cluster.Options, earlier *process) *process {
 			WheelSize: 512, OnFailure: func(err error) { s.t.Errorf("broker %d exits: %v", o.Node, err) },
 		})
 		if p.err == nil {
-			if p.err = p.AwaitReady(ctx); p.err == nil {
+			p.err = p.AwaitReady(ctx)
+			if p.err == nil {
 				p.Serve()
 			}
 		}
@@ -133,7 +135,8 @@ func (s *simNetwork) stop(all ...*process) {
 	s.mu.Unlock()
 	for _, p := range all {
 		p.cancel()
-		if <-p.done; p.m != nil {
+		<-p.done
+		if p.m != nil {
 			_ = p.m.Close()
 			p.m = nil
 		}

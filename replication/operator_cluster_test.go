@@ -82,7 +82,8 @@ func startThreeBrokers(ctx context.Context, t *testing.T) *threeBrokers {
 			}
 		})
 	}
-	if starts.Wait(); errors.Join(errs[:]...) != nil {
+	starts.Wait()
+	if errors.Join(errs[:]...) != nil {
 		t.Fatal(errs)
 	}
 	return all

@@ -44,7 +44,8 @@ func TestALaggingIndexStartsTheDeferredCommit(t *testing.T) {
 		}
 	}
 	send(1, true)
-	if send(1, false); !partition.NewProbe(p).DefersCommit(origin) {
+	send(1, false)
+	if !partition.NewProbe(p).DefersCommit(origin) {
 		t.Error("the commit was started although the index keeps up")
 	}
 	if err := n.CommitOnce(); err != nil {
@@ -53,7 +54,8 @@ func TestALaggingIndexStartsTheDeferredCommit(t *testing.T) {
 	for i := 0; i < 20 && !p.Schedule().IsIndexBehind(); i++ {
 		send(10_000, true)
 	}
-	if send(1, false); partition.NewProbe(p).DefersCommit(origin) {
+	send(1, false)
+	if partition.NewProbe(p).DefersCommit(origin) {
 		t.Error("the commit is still deferred")
 	}
 }

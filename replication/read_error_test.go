@@ -47,13 +47,15 @@ func TestFetchAndDeliveryResumeAfterReadErrors(t *testing.T) {
 			t.Fatalf("the fetch returned %v, want a transient error", err)
 		}
 		n.clock.Advance(time.Hour)
-		if n.idle(); n.part().HighWatermark() != 1 {
+		n.idle()
+		if n.part().HighWatermark() != 1 {
 			t.Fatalf("%s: the delivery met no read error", glob)
 		}
 		disk.Clear()
 		n.clock.Advance(time.Minute)
 		n.idle()
-		if n.wantValues("plain", "staged"); len(*failures) > 0 {
+		n.wantValues("plain", "staged")
+		if len(*failures) > 0 {
 			t.Fatal(*failures)
 		}
 	}
@@ -73,10 +75,12 @@ func TestUnreadablePartitionIsReopened(t *testing.T) {
 		n.idle()
 		n.fs = n.fs.Crash(1, nil)
 		disk := vfs.NewFaulty(n.fs, vfs.Fault{Op: vfs.OpRead, Glob: n.partDir() + file, Err: vfs.ErrIO})
-		if n.openOver(disk, failures); n.reopener.reopen() || n.OfflinePartitions().Unreadable != 1 {
+		n.openOver(disk, failures)
+		if n.reopener.reopen() || n.OfflinePartitions().Unreadable != 1 {
 			t.Fatalf("%s: offline are %+v", file, n.OfflinePartitions())
 		}
-		if disk.Clear(); !n.reopener.reopen() {
+		disk.Clear()
+		if !n.reopener.reopen() {
 			t.Fatalf("%s: the partition does not come back", file)
 		}
 		n.clock.Advance(time.Hour)

@@ -61,7 +61,8 @@ func TestAnEditNeitherRepeatsNorSkipsARun(t *testing.T) {
 				}
 				n.idle()
 				n.restart()
-				if n.idle(); len(n.all()) != runs {
+				n.idle()
+				if len(n.all()) != runs {
 					t.Errorf("the edit has delivered a run: %q", n.all())
 				}
 				if c.hour == ends {

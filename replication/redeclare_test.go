@@ -52,7 +52,8 @@ func TestRedeclaredJobKeepsItsTimesAndItsCount(t *testing.T) {
 					once.advance(period * 2 / 5)
 					n.advance(period * 2 / 5)
 				}
-				if n.advance(period); len(n.all()) != 4 || n.Metrics().Pending != 0 {
+				n.advance(period)
+				if len(n.all()) != 4 || n.Metrics().Pending != 0 {
 					t.Errorf("the runs are %q, and %d records are pending", n.all(), n.Metrics().Pending)
 				}
 			})
@@ -100,7 +101,8 @@ func TestADeclarationStartsAfreshIfItsJobEndsAfterTheLookup(t *testing.T) {
 				if err := errors.Join(err, buildErr, appendErr); err != nil {
 					t.Fatal(err)
 				}
-				if n.idle(); n.job().Due != want {
+				n.idle()
+				if n.job().Due != want {
 					t.Errorf("%s after %s in partition %d is due at %d, want %d", content, overtaking, index, n.job().Due, want)
 				}
 			}
@@ -114,7 +116,8 @@ func TestAPropagationDoesNotRestartTheJobOfADeclaration(t *testing.T) {
 	want := n.job().Due
 	n.advance(time.Second)
 	n.sendTo(0, "new", everyMinute, scheduleID)
-	if n.sendAcked(1, "new", everyMinute, scheduleID); n.job().Due != want || n.job().Partition != 0 {
+	n.sendAcked(1, "new", everyMinute, scheduleID)
+	if n.job().Due != want || n.job().Partition != 0 {
 		t.Errorf("the job is %+v, want it due at %d in partition 0", n.job(), want)
 	}
 }
@@ -128,7 +131,8 @@ func TestOverdueRunIsTakenOverOnce(t *testing.T) {
 		n.sendAcked(index, "new", everyMinute, scheduleID)
 		n.restart()
 		n.idle()
-		if n.wantAll("new"); n.job().Due != want {
+		n.wantAll("new")
+		if n.job().Due != want {
 			t.Errorf("the next run is at %d, want %d", n.job().Due, want)
 		}
 	}

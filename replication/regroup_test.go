@@ -63,7 +63,8 @@ func (s *simNetwork) insist(all []*process, topic metadata.TopicID, index int32,
 				_, err = ack.Result()
 			}
 		}
-		if s.advance(5 * time.Millisecond); err == nil {
+		s.advance(5 * time.Millisecond)
+		if err == nil {
 			return
 		}
 	}

@@ -96,7 +96,8 @@ func TestARestoreHoldsDeliveriesUntilItIsFinished(t *testing.T) {
 
 	// Producers do not wait for the hold, even with a record that is due at once.
 	ack := n.append(n.batch(-1, 0, rec{value: "plain"}, rec{"now", at(0)}))
-	if n.idle(); !ack.IsDone() {
+	n.idle()
+	if !ack.IsDone() {
 		t.Fatal("the producer is not acknowledged")
 	}
 	n.execute(pending.Cancel, n.list(pending.Filter{Partition: -1, ID: "c"}, 1)[0], 0)

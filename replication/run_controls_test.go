@@ -84,7 +84,8 @@ func TestPausedJobEndsAtItsEndTime(t *testing.T) {
 	until := clock.ToMs(n.clock.Now()).Add(90 * time.Second)
 	n.sendAcked(0, "job", everyMinute, scheduleID, fmt.Sprint("chronos-schedule-until=", until))
 	n.steer(pending.PauseRecord)
-	if n.advance(time.Minute); n.Metrics().Pending != 0 {
+	n.advance(time.Minute)
+	if n.Metrics().Pending != 0 {
 		t.Error("the job is still pending")
 	}
 	n.sendAcked(0, "single", inAMinute, scheduleID)
@@ -108,7 +109,8 @@ func TestDeploymentKeepsAJobPaused(t *testing.T) {
 			n.steer(pending.PauseRecord)
 			n.sendAcked(index, "job", append(headers, scheduleID)...)
 			n.powerCut()
-			if n.advance(time.Hour); !n.job().Paused || len(n.all()) > 0 {
+			n.advance(time.Hour)
+			if !n.job().Paused || len(n.all()) > 0 {
 				t.Fatalf("after %q in partition %d: %+v, and the runs %q", headers, index, n.job(), n.all())
 			}
 			n.steer(pending.ResumeRecord)
@@ -136,7 +138,8 @@ func TestTransactionKeepsAJobPaused(t *testing.T) {
 	n.steer(pending.PauseRecord)
 	n.sendInTxn(1, n.txnWithHeaders(5, 0, headers(batch.HeaderScheduleEvery, "2m", batch.HeaderScheduleID, "job")))
 	n.commitIn(1)
-	if n.idle(); !n.job().Paused || n.job().Partition != 1 {
+	n.idle()
+	if !n.job().Paused || n.job().Partition != 1 {
 		t.Errorf("the job is %+v", n.job())
 	}
 }
@@ -149,7 +152,8 @@ func TestPauseIsNotLostToAReplacement(t *testing.T) {
 		old := n.job()
 		n.sendTo(index, "new", everyMinute, scheduleID)
 		result := n.execute(pending.PauseRecord, old, 0)
-		if n.idle(); result.Done != n.job().Paused {
+		n.idle()
+		if result.Done != n.job().Paused {
 			t.Errorf("partition %d: the pause reports %+v, and the job is %+v", index, result, n.job())
 		}
 	}
@@ -179,7 +183,8 @@ func TestChangedLatenessKeepsTheRunsAndAChangedStartDoesNot(t *testing.T) {
 	due := n.job().Due
 	n.advance(time.Second)
 	n.sendAcked(1, "job", everyMinute, scheduleID, "chronos-schedule-max-lateness=10s")
-	if n.wantJob(false, due); n.job().MaxLateness != 10*time.Second {
+	n.wantJob(false, due)
+	if n.job().MaxLateness != 10*time.Second {
 		t.Errorf("the job is %+v", n.job())
 	}
 	for _, days := range []time.Duration{30, 3} {
@@ -190,7 +195,8 @@ func TestChangedLatenessKeepsTheRunsAndAChangedStartDoesNot(t *testing.T) {
 		}
 		declare(0)
 		declare(1)
-		if n.wantJob(false, clock.ToMs(start)); n.job().Partition != 0 {
+		n.wantJob(false, clock.ToMs(start))
+		if n.job().Partition != 0 {
 			t.Error("an unchanged declaration with a local time has replaced the job")
 		}
 	}
@@ -232,7 +238,8 @@ func TestJobStaysPausedWhileAnotherPartitionIsOffline(t *testing.T) {
 		takeOffline(n.at(2))
 		n.sendAcked(index, "new", everyMinute, "chronos-schedule-id=job")
 		n.restart()
-		if n.idle(); !n.job().Paused || n.job().Partition != index {
+		n.idle()
+		if !n.job().Paused || n.job().Partition != index {
 			t.Errorf("after a declaration in partition %d, the job is %+v", index, n.job())
 		}
 	}

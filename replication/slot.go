@@ -72,7 +72,8 @@ func (m *Manager) openSlot(t *metadata.Topic, index int32, spec partition.Spec) 
 func (m *Manager) openInto(o openTask, spec partition.Spec) {
 	t, s := o.topic, o.slot
 	spec.Topic, spec.Index, spec.Meta = t.Name, o.index, t.Partitions[o.index]
-	if spec.Dir, spec.Siblings = m.dirOf(o), s.siblings; s.member != nil {
+	spec.Dir, spec.Siblings = m.dirOf(o), s.siblings
+	if s.member != nil {
 		spec.Group = s.member
 		spec.IsOnlyReplica = m.store.Image().ReplicaGroup(spec.Meta.Group).HasOneReplica()
 	}
@@ -84,7 +85,8 @@ func (m *Manager) openInto(o openTask, spec partition.Spec) {
 		spec.Config = m.ConfigOf(t)
 		s.partition, err = partition.Open(m.node, spec)
 	}
-	if m.noteOpened(spec.Dir, err); err != nil {
+	m.noteOpened(spec.Dir, err)
+	if err != nil {
 		m.markOpenFailed(o, err)
 	} else if s.member != nil {
 		s.member.Add(s.partition)

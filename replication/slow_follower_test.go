@@ -54,11 +54,13 @@ func TestASlowFollowerKeepsTheDeliveriesThatItHasNotRead(t *testing.T) {
 	n.deleteBelow(partition.BeforeHighWatermark, 1)
 	c.catchUp()
 	local := f.partitions()[0].Replica().Log(0)
-	if c.must(f.CheckpointAll()); local.Start() != 0 {
+	c.must(f.CheckpointAll())
+	if local.Start() != 0 {
 		t.Error("the follower has deleted a delivery that its index lacks")
 	}
 	c.stepFollower(f)
-	if c.must(f.Retain()); local.Start() != 1 {
+	c.must(f.Retain())
+	if local.Start() != 1 {
 		t.Error("the follower keeps a delivery that its index has")
 	}
 }
@@ -69,7 +71,8 @@ func TestASlowFollowerLeadsBeforeItHasCaughtUp(t *testing.T) {
 		n, f := c.leader, c.followers()[0]
 		n.put(rec{"delivered", at(100)}, rec{"unheard", at(2000)})
 		n.sendAcked(0, "cancelled", "chronos-schedule-delay=2s", "chronos-schedule-id=x")
-		if n.advance(time.Second); isPaused {
+		n.advance(time.Second)
+		if isPaused {
 			_, err := n.part().Command(t.Context(), []staging.Command{{Op: staging.OpPause}})
 			c.must(err)
 		}
@@ -78,7 +81,8 @@ func TestASlowFollowerLeadsBeforeItHasCaughtUp(t *testing.T) {
 			t.Fatalf("with a pause: %v; the new leader is recovering: %v, and paused: %v", isPaused, s.IsRecovering(), s.IsPaused())
 		}
 		f.sendAcked(0, "", "chronos-schedule-cancel=x")
-		if f.advance(time.Second); isPaused {
+		f.advance(time.Second)
+		if isPaused {
 			f.wantValues("delivered")
 		} else {
 			f.wantValues("delivered", "unheard")
@@ -145,7 +149,8 @@ func TestRunningFollowerWithAStuckIndex(t *testing.T) {
 	for range 8 { // Each would wait for an eighth of the time if they did not share one rate.
 		producers.Go(func() { send(1, thousand...) })
 	}
-	if producers.Wait(); time.Since(began) < 4000*timer.RecordDelayMax/2 {
+	producers.Wait()
+	if time.Since(began) < 4000*timer.RecordDelayMax/2 {
 		t.Errorf("8,000 records were accepted after %v", time.Since(began))
 	}
 	for release(); delay() > 0; {

@@ -65,7 +65,8 @@ func (n *node) appendStepping(
 		if ctx.Err() != nil {
 			return
 		}
-		if n.idle(); !goOn() {
+		n.idle()
+		if !goOn() {
 			cancel()
 		}
 	}}, slices.Clone(b), o)
@@ -111,7 +112,8 @@ func TestScheduleIDDoesNotReorderABatch(t *testing.T) {
 						t.Errorf("record %d has the receipt %+v", i, r)
 					}
 				}
-				if n.powerCut(); id >= 0 {
+				n.powerCut()
+				if id >= 0 {
 					n.appendAcked(b)
 				}
 				n.wantValues(want...)
@@ -141,7 +143,8 @@ func TestRetryAppendsOnlyTheMissingPieces(t *testing.T) {
 						n.idle()
 					}
 				}}, slices.Clone(b), partition.AppendOptions{})
-				if n.idle(); err == nil || len(n.values()) != 3+visible/2 {
+				n.idle()
+				if err == nil || len(n.values()) != 3+visible/2 {
 					t.Fatalf("the append has stored %q, with the error %v", n.values(), err)
 				}
 				switch crash {
@@ -158,7 +161,8 @@ func TestRetryAppendsOnlyTheMissingPieces(t *testing.T) {
 				case "power cut":
 					n.powerCut()
 				}
-				if n.appendAcked(b); c == nil {
+				n.appendAcked(b)
+				if c == nil {
 					n.powerCut()
 				}
 				n.appendAcked(b)
@@ -188,7 +192,8 @@ func TestPauseBetweenThePiecesHoldsNoPlainRecord(t *testing.T) {
 			}
 			return true
 		})
-		if n.idle(); err != nil {
+		n.idle()
+		if err != nil {
 			t.Fatal(err)
 		}
 		n.wantValues("p0", "i1", "p2", "p4", "p6")
@@ -208,7 +213,8 @@ func TestDeliveriesPassABarrierThatDoesNotMove(t *testing.T) {
 		}
 		return true
 	})
-	if n.idle(); err != nil {
+	n.idle()
+	if err != nil {
 		t.Fatal(err)
 	}
 	n.wantValues("i1", "p0")

@@ -105,7 +105,8 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 
 func (m *Manager) open(ctx context.Context) (err error) {
 	m.mu.slots = map[metadata.TopicID][]slot{}
-	if m.peers = cluster.Alone(m.o.NodeID, m.Partition); m.broker != nil {
+	m.peers = cluster.Alone(m.o.NodeID, m.Partition)
+	if m.broker != nil {
 		m.peers = m.broker.Peers()
 	}
 	m.scrubber = m.newScrubber()
@@ -200,7 +201,8 @@ func (m *Manager) serve() {
 	})
 	m.intake = intake.NewService(m.incoming, m.peers, m.Image)
 	m.Operations = pending.NewOperations(m.peers, m, m.pausesAtOnce())
-	if m.opened = true; m.broker != nil {
+	m.opened = true
+	if m.broker != nil {
 		m.reassigner = reassign.New(m.broker, m, m.o.Clock, m.o.Logger)
 		m.broker.Start()
 		return
@@ -337,7 +339,8 @@ func (m *Manager) openSlots(todo []openTask) {
 	m.inParallel(len(todo), openParallelMax, func(i int) { // Failures are stored in the slots.
 		read := &partitionRead{all: progress}
 		spec := partition.Spec{CleanShutdown: m.cleanShutdown && !m.opened, OnRead: read.onRead}
-		if m.openInto(todo[i], spec); !m.opened {
+		m.openInto(todo[i], spec)
+		if !m.opened {
 			progress.done(dirs[i], read.bytes)
 		}
 	})

@@ -30,7 +30,8 @@ func (m *Manager) acceptsLoss() bool { return m.o.AcceptLoss && m.broker == nil 
 
 // openStore opens the metadata, unless it or the commit journal is missing or outdated.
 func (m *Manager) openStore() (err error) {
-	if m.inventory, err = inventory.Read(m.o.FS, m.o.DataDir, m.o.Logger); err != nil {
+	m.inventory, err = inventory.Read(m.o.FS, m.o.DataDir, m.o.Logger)
+	if err != nil {
 		return err
 	}
 	isClean, err := journal.Check(m.journalOptions())
@@ -48,7 +49,8 @@ func (m *Manager) openStore() (err error) {
 			return err
 		}
 	}
-	if m.store, err = metadata.OpenStore(options); err != nil {
+	m.store, err = metadata.OpenStore(options)
+	if err != nil {
 		return m.refuse(err)
 	}
 	return m.refuse(m.contents().CheckMetadata(m.store.Image(), m.store.End(), isClean))
@@ -174,7 +176,8 @@ func (m *Manager) giveUpPartitions() error {
 		if !errors.Is(cause, log.ErrCorrupt) || errors.Is(cause, log.ErrOnlyStateOutdated) {
 			continue
 		}
-		if o.Inventory = nil; log.Check(dir, o, nil) != nil {
+		o.Inventory = nil
+		if log.Check(dir, o, nil) != nil {
 			continue // The log would stay offline anyway, so it keeps its journal entries.
 		}
 		m.o.Logger.Error("giving up data because of --accept-loss", zap.Error(cause))

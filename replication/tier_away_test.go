@@ -38,7 +38,8 @@ func TestTierKeepsAForeignRoundThatWasPartlyAway(t *testing.T) {
 			}
 			toMonday()
 			n.write(10)
-			if n.restart(); accident == "manifests" {
+			n.restart()
+			if accident == "manifests" {
 				n.deleteBelow(34, 34)
 			} else {
 				n.bucket.Poke(key, nil)

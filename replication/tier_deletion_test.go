@@ -44,7 +44,8 @@ func TestTierMovesTheStartBeforeObjectsVanish(t *testing.T) {
 	n.powerCut()
 	n.wantFrom(8)
 	n.clock.Advance(tierDelay) // The delay counts from before the restart.
-	if n.must(n.CollectRemote()); n.bucket.Peek(first) != nil {
+	n.must(n.CollectRemote())
+	if n.bucket.Peek(first) != nil {
 		t.Fatal("the expired object is still there")
 	}
 	n.wantFrom(8)
@@ -92,7 +93,8 @@ func TestTierRetentionWaitsForShareGroups(t *testing.T) {
 	n.clock.Advance(time.Hour)
 	n.upload()
 	n.must(n.Retain())
-	if n.wantFrom(8); n.part().DiskBytes() > 0 {
+	n.wantFrom(8)
+	if n.part().DiskBytes() > 0 {
 		t.Fatal("local retention waits too")
 	}
 }
@@ -138,7 +140,8 @@ func TestTierPurgesADeletedTopic(t *testing.T) {
 	n.must(errors.Join(err, n.CollectRemote(), n.CollectRemote()))
 	n.bucket.Poke(object+".copy", []byte("a late upload"))
 	n.clock.Advance(tierDelay)
-	if n.must(n.CollectRemote()); n.bucket.Peek(object) == nil {
+	n.must(n.CollectRemote())
+	if n.bucket.Peek(object) == nil {
 		t.Fatal("the purge has not waited")
 	}
 	n.sent = nil
@@ -173,7 +176,8 @@ func TestTierIsTurnedOffAndOn(t *testing.T) {
 	n.upload()
 	n.powerCut()
 	n.collect()
-	if n.wantFrom(start); len(n.bucket.Keys("")) != 1 {
+	n.wantFrom(start)
+	if len(n.bucket.Keys("")) != 1 {
 		t.Fatalf("the store has %q", n.bucket.Keys(""))
 	}
 }
@@ -216,7 +220,8 @@ func TestTierCollectsNothingOnAGuess(t *testing.T) {
 		n.bucket.Poke(key, nil)
 	}
 	for range 2 {
-		if n.clock.Advance(tierDelay); n.CollectRemote() == nil {
+		n.clock.Advance(tierDelay)
+		if n.CollectRemote() == nil {
 			t.Error("the collection has ignored the missing pages")
 		}
 	}

@@ -116,7 +116,8 @@ func TestTierDeletesOnlyItsOwnHistory(t *testing.T) {
 		abandoned, keys := n.sent[20:], n.bucket.Keys("")
 		toMonday()
 		n.set(metadata.ConfigRemoteTakeover, "true")
-		if n.write(100); uploadsFirst {
+		n.write(100)
+		if uploadsFirst {
 			n.spill(0)
 		}
 		n.deleteBelow(120, 120)
@@ -226,12 +227,14 @@ func TestTierTakeoverRefusesALoneForeignHistory(t *testing.T) {
 				n.bucket.Poke(key, nil)
 			}
 		}
-		if n.restart(); !c.hasState {
+		n.restart()
+		if !c.hasState {
 			n.loseState()
 		}
 		n.set(metadata.ConfigRemoteTakeover, "true")
 		n.runJobs()
-		if n.wantRetriable(25, "remote storage"); !strings.Contains(n.state().UploadProblem, "another history") {
+		n.wantRetriable(25, "remote storage")
+		if !strings.Contains(n.state().UploadProblem, "another history") {
 			t.Fatalf("%+v: the status is %+v", c, n.state())
 		}
 		n.deleteBelow(30, 30)
@@ -283,8 +286,10 @@ func TestTierTakeoverAdoptsOnlyItsOwnHistory(t *testing.T) {
 		n.loseState()
 		n.set(metadata.ConfigRemoteTakeover, "true")
 		n.runJobs()
-		if n.wantStored(abandoned, true); !hasOverlap {
-			if n.wantRetriable(30, "no manifest"); !strings.Contains(n.state().UploadProblem, "two histories") {
+		n.wantStored(abandoned, true)
+		if !hasOverlap {
+			n.wantRetriable(30, "no manifest")
+			if !strings.Contains(n.state().UploadProblem, "two histories") {
 				t.Fatalf("the status is %+v", n.state())
 			}
 			for _, key := range n.bucket.Keys("") {
@@ -308,7 +313,8 @@ func (n *tierNode) wantFinding(name string) {
 			}
 		},
 	})
-	if n.must(err); strings.Join(files, " ") != name {
+	n.must(err)
+	if strings.Join(files, " ") != name {
 		n.t.Fatalf("the verification reports %q, want %q", files, name)
 	}
 }
@@ -324,17 +330,20 @@ func TestTierStateFileIsAwayForOneStart(t *testing.T) {
 			n.spill(60)
 			n.deleteBelow(8, 8)
 			n.upload()
-			if n.must(n.Close()); !hasCopy {
+			n.must(n.Close())
+			if !hasCopy {
 				n.setFile(datadir.TierCopy, nil)
 			}
 			n.wantFinding("")
 			intact := n.setFile(datadir.Tier, map[string][]byte{"empty": {}, "outdated": outdated}[accident])
 			n.wantFinding(datadir.Tier)
-			if n.open(); n.offsetFor(partition.EarliestTimestamp) > 8 {
+			n.open()
+			if n.offsetFor(partition.EarliestTimestamp) > 8 {
 				t.Fatalf("with the file %s, consumers and queues skip the remote records", accident)
 			}
 			n.write(40)
-			if n.runJobs(); hasCopy {
+			n.runJobs()
+			if hasCopy {
 				n.wantFrom(8)
 			} else {
 				n.wantRetriable(50, "no manifest")
@@ -406,7 +415,8 @@ func TestTierDeletesPartOfAnObject(t *testing.T) {
 		n.wantFrom(start)
 		n.runJobs()
 		n.wantFrom(start)
-		if n.wantStored(n.sent[:start], false); n.state().Damage != "" {
+		n.wantStored(n.sent[:start], false)
+		if n.state().Damage != "" {
 			t.Fatal(n.state().Damage)
 		}
 	}
@@ -424,13 +434,15 @@ func TestTierDeletesWhatAFailedUploadHasLeft(t *testing.T) {
 		if n.tryUpload() == nil {
 			t.Fatal("the upload has succeeded")
 		}
-		if n.deleteBelow(40, 40); c.restarts {
+		n.deleteBelow(40, 40)
+		if c.restarts {
 			n.clock.Advance(tierDelay)
 			n.powerCut()
 		}
 		n.runJobs()
 		n.wantStored(n.sent[:1], c.problem != "")
-		if n.wantCleanupProblem(c.problem); c.problem == "" {
+		n.wantCleanupProblem(c.problem)
+		if c.problem == "" {
 			n.wantStored(n.sent, false)
 		}
 	}
@@ -446,11 +458,13 @@ func TestTierReportsAFailedPurge(t *testing.T) {
 		}
 		return do()
 	})
-	if n.runJobs(); !strings.Contains(n.Remote().PurgeProblem(), "denied") {
+	n.runJobs()
+	if !strings.Contains(n.Remote().PurgeProblem(), "denied") {
 		t.Fatalf("the purge reports %q", n.Remote().PurgeProblem())
 	}
 	n.bucket.SetHook(nil)
-	if n.runJobs(); n.Remote().PurgeProblem() != "" || len(n.bucket.Keys("")) != 1 {
+	n.runJobs()
+	if n.Remote().PurgeProblem() != "" || len(n.bucket.Keys("")) != 1 {
 		t.Fatalf("the purge reports %q, and has left %q", n.Remote().PurgeProblem(), n.bucket.Keys(""))
 	}
 }
@@ -462,7 +476,8 @@ func TestTierPurgeEndsAfterTheStoreWasGivenUp(t *testing.T) {
 		n.set(metadata.ConfigRemoteDelete, "true")
 		n.set(metadata.ConfigRemoteStorageEnable, "false")
 		n.bucket = &tiertest.Store{}
-		if n.tiering.Open = n.bucket.Open; dropsFlag {
+		n.tiering.Open = n.bucket.Open
+		if dropsFlag {
 			n.tiering.Open = nil
 		}
 		n.restart()
@@ -475,7 +490,8 @@ func TestTierPurgeEndsAfterTheStoreWasGivenUp(t *testing.T) {
 		n.collect()
 		n.tiering.Open = nil
 		n.restart()
-		if n.runJobs(); n.Remote().PurgeProblem() != "" {
+		n.runJobs()
+		if n.Remote().PurgeProblem() != "" {
 			t.Fatal(n.Remote().PurgeProblem())
 		}
 	}

@@ -49,7 +49,8 @@ func TestTierTrimsAQuietPartition(t *testing.T) {
 		n.set(metadata.ConfigLocalRetentionMs, "60000")
 		n.append(stamped(t, n.clock.Now().Add(ahead), -1, -1, rec{value: "only"}))
 		n.idle()
-		if n.upload(); n.part().LocalStart() != 0 || n.state().End != 0 {
+		n.upload()
+		if n.part().LocalStart() != 0 || n.state().End != 0 {
 			t.Fatalf("a new record has moved: %+v", n.state())
 		}
 		for range 2 {
@@ -152,7 +153,8 @@ func TestTierHonorsTheCopyConfigs(t *testing.T) {
 	step := func(config, value string, want batch.Offset) {
 		t.Helper()
 		n.set(config, value)
-		if n.upload(); n.state().End != want {
+		n.upload()
+		if n.state().End != want {
 			t.Fatalf("with %s=%s, the uploads end at %d, want %d", config, value, n.state().End, want)
 		}
 	}
@@ -175,7 +177,8 @@ func TestTierTakesAFormerlyCompactedLog(t *testing.T) {
 	n.CompactAll()
 	n.set(metadata.ConfigCleanupPolicy, "delete")
 	n.set(metadata.ConfigRemoteStorageEnable, "true")
-	if n.sent = n.committed(); len(n.sent) > 40 {
+	n.sent = n.committed()
+	if len(n.sent) > 40 {
 		t.Fatalf("compaction has left %d records", len(n.sent))
 	}
 	n.spill(60)
@@ -231,7 +234,8 @@ func TestTierReportsAndRepairsDamage(t *testing.T) {
 			n.bucket.Poke(key, harm(slices.Clone(intact)))
 			n.wantRetriable(4, key)
 			n.must(n.readAt(8))
-			if n.must(n.CollectRemote()); !strings.Contains(n.state().Damage, "before offset 8") {
+			n.must(n.CollectRemote())
+			if !strings.Contains(n.state().Damage, "before offset 8") {
 				t.Fatalf("the status is %+v", n.state())
 			}
 			n.bucket.Poke(key, intact)
@@ -250,7 +254,8 @@ func TestTierReportsAndRepairsDamage(t *testing.T) {
 			n.must(n.Retain())
 			n.spill(0)
 			n.collect()
-			if n.wantFrom(0); n.state().Damage != "" {
+			n.wantFrom(0)
+			if n.state().Damage != "" {
 				t.Fatal(n.state().Damage)
 			}
 		})
@@ -267,7 +272,8 @@ func TestTierAdoptsAManifest(t *testing.T) {
 		n.upload()
 		n.setFile(datadir.TierCopy, nil)
 		path := n.partDir() + "/" + datadir.Tier
-		if n.must(n.fs.WriteFileAtomic(path, []byte("garbled"))); isMissing {
+		n.must(n.fs.WriteFileAtomic(path, []byte("garbled")))
+		if isMissing {
 			n.must(n.fs.Remove(path))
 		}
 		n.restart()
@@ -278,7 +284,8 @@ func TestTierAdoptsAManifest(t *testing.T) {
 			t.Fatal("the uploads go on")
 		}
 		n.wantRetriable(5, metadata.ConfigRemoteTakeover)
-		if n.collect(); !slices.Equal(before, n.bucket.Keys("")) {
+		n.collect()
+		if !slices.Equal(before, n.bucket.Keys("")) {
 			t.Fatal("a partition without a root has changed the store")
 		}
 		n.set(metadata.ConfigRemoteTakeover, "true")
@@ -298,7 +305,8 @@ func TestTierRationsSmallObjects(t *testing.T) {
 		n.upload()
 	}
 	n.clock.Advance(time.Minute)
-	if n.upload(); len(n.bucket.Keys(".data")) > 40 || n.part().DiskBytes() > 0 {
+	n.upload()
+	if len(n.bucket.Keys(".data")) > 40 || n.part().DiskBytes() > 0 {
 		t.Fatalf("there are %d objects and %d local bytes", len(n.bucket.Keys(".data")), n.part().DiskBytes())
 	}
 }

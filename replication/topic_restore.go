@@ -165,7 +165,8 @@ func (m *Manager) planTopicRestore(
 		},
 	}
 	// Clients may remember any epoch that this cluster has given to a topic of the same name.
-	if begin.Restore.Epoch, err = topology.RestoredEpoch(image, 0); err != nil {
+	begin.Restore.Epoch, err = topology.RestoredEpoch(image, 0)
+	if err != nil {
 		return c, err
 	}
 	begin.Restore.Epoch = max(begin.Restore.Epoch, spec.Epoch)

@@ -332,7 +332,8 @@ func (c *trio) failOver(rng *rand.Rand) *node {
 	for range rng.IntN(4) {
 		c.exchange()
 	}
-	if c.isolated = c.leader; rng.IntN(2) == 0 {
+	c.isolated = c.leader
+	if rng.IntN(2) == 0 {
 		c.cutPower(c.leader, rng.Float64(), rng)
 	}
 	old := c.leader

@@ -170,7 +170,8 @@ func (h *txnHistory) step() {
 // restartNow restarts cleanly or after a power cut. It may remove files that can be rebuilt from
 // the log.
 func (h *txnHistory) restartNow() {
-	if h.crash.fs = nil; h.rng.IntN(2) == 0 {
+	h.crash.fs = nil
+	if h.rng.IntN(2) == 0 {
 		h.must(h.Manager.Close())
 	} else {
 		h.crash.highWater = h.part().HighWatermark()

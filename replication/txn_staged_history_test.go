@@ -409,7 +409,8 @@ func (h *stagedTxnHistory) record(
 	if isScheduled {
 		r.dueMs = now + clock.UnixMs(h.rng.IntN(8000)-1000)
 		add(batch.HeaderScheduleTs, strconv.FormatInt(int64(r.dueMs), 10))
-		if r.named = h.rng.IntN(3) > 0; r.named {
+		r.named = h.rng.IntN(3) > 0
+		if r.named {
 			add(batch.HeaderScheduleID, value[:strings.IndexByte(value+".", '.')])
 		}
 	}

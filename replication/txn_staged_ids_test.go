@@ -61,7 +61,8 @@ func TestTransactionKeepsOrderOfIDs(t *testing.T) {
 					n.stageInTxn(to, sent[to], batch.HeaderScheduleID, id, batch.HeaderScheduleDelay, "1m")
 					waits[id] = fmt.Sprintf("5.%d in %d", sent[to], to)
 				}
-				if sent[to]++; rng.IntN(6) == 0 {
+				sent[to]++
+				if rng.IntN(6) == 0 {
 					n.powerCut()
 				}
 			}

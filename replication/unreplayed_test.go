@@ -33,7 +33,8 @@ func TestUnreadableRecoveryPointTakesOnePartitionOffline(t *testing.T) {
 	}
 	options := Options{DataDir: "/data", FS: disk, Clock: n.clock, Manual: true}
 	for run := range 2 {
-		if n.Manager, err = Open(options); err != nil {
+		n.Manager, err = Open(options)
+		if err != nil {
 			t.Fatalf("run %d: %v", run, err)
 		}
 		_, err := n.Partition(n.topic.ID, 0)

@@ -105,7 +105,8 @@ func forgetTiers(o UnshareOptions, partitionDirs []string) error {
 func emptyJournal(o UnshareOptions) (err error) {
 	m := &Manager{o: Options{FS: o.FS, DataDir: o.DataDir, Clock: o.Clock, Manual: true}}
 	m.o.EnsureDefaults()
-	if m.inventory, err = inventory.Read(o.FS, o.DataDir, m.o.Logger); err != nil {
+	m.inventory, err = inventory.Read(o.FS, o.DataDir, m.o.Logger)
+	if err != nil {
 		return err
 	}
 	if len(m.inventory.Unreplayed()) > 0 {

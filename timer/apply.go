@@ -184,14 +184,16 @@ func (ap *applier) cancel(d *staging.Decision, at Offset) error {
 	if err != nil {
 		return err
 	}
-	if ap.beginStaged(history.Cancelled, options.Cancel, d, at); len(options.Superseded) > 0 {
+	ap.beginStaged(history.Cancelled, options.Cancel, d, at)
+	if len(options.Superseded) > 0 {
 		ap.cause.Flags |= history.Forwarded
 	}
 	if d.IsByOperator() {
 		ap.cause.Flags |= history.ByOperator | history.OfID
 	}
 	removed, err := ap.supersede(d, options.Cancel)
-	if ap.finishCancel(); d.IsByOperator() {
+	ap.finishCancel()
+	if d.IsByOperator() {
 		ap.outcomes = slices.Repeat([]Outcome{OutcomeDone}, int(removed))
 	}
 	ap.count.cancelled += removed
@@ -275,7 +277,8 @@ func (ap *applier) get(k entry.Key) (e entry.Entry, ok bool, err error) {
 		return ap.index.Get(ap.p, k)
 	}
 	if ap.cursor == nil {
-		if ap.cursor, err = ap.index.Cursor(ap.p); err != nil {
+		ap.cursor, err = ap.index.Cursor(ap.p)
+		if err != nil {
 			return e, false, err
 		}
 	}

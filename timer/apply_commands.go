@@ -45,7 +45,8 @@ func (ap *applier) applyEach(
 		if ap.states.Covers(&commands[i], b.BaseOffset()) {
 			continue
 		}
-		if ap.beginCommand(&commands[i], b); commands[i].Op.IsOperatorOp() {
+		ap.beginCommand(&commands[i], b)
+		if commands[i].Op.IsOperatorOp() {
 			var outcome Outcome
 			outcome, err = ap.operatorCommand(&commands[i])
 			outcomes = append(outcomes, outcome)

@@ -53,7 +53,8 @@ func appendRow(commands []staging.Command, r *index.Row) []staging.Command {
 		{Op: staging.OpCancelJobsByPrefix, Key: entry.Key{Position: r.Prefixed}},
 		{Op: staging.OpPin, Key: entry.Key{Due: r.PinnedAt}},
 	} {
-		if c.ID = []byte(r.ID); c.Key != (entry.Key{}) {
+		c.ID = []byte(r.ID)
+		if c.Key != (entry.Key{}) {
 			commands = append(commands, c)
 		}
 	}
@@ -65,7 +66,8 @@ func (c *cleaner) deleteRows() error {
 	deleted := 0
 	for from, isOver := "", false; !isOver; {
 		page, n, err := c.deleteRowsFrom(from)
-		if deleted += n; err == nil {
+		deleted += n
+		if err == nil {
 			err = c.pace(len(page) * rowBytesUsual)
 		}
 		if err != nil {

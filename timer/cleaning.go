@@ -263,7 +263,8 @@ func (c *cleaner) prepare() (ready bool, err error) {
 		return false, err
 	}
 	if c.r.Append != nil {
-		if c.seal, err = c.s.archiveHistory(c.pace); err != nil {
+		c.seal, err = c.s.archiveHistory(c.pace)
+		if err != nil {
 			return false, err
 		}
 		if err = c.repeatRows(); err != nil {
@@ -301,7 +302,8 @@ func (c *cleaner) begin() (index.Snapshot, error) {
 		return nil, err
 	}
 	s.wakeLoop() // The applied batches may change the loop's next wake time.
-	if c.asOf = s.step.applied; c.asOf.Staging < c.to || s.step.role == roleIdle {
+	c.asOf = s.step.applied
+	if c.asOf.Staging < c.to || s.step.role == roleIdle {
 		return nil, nil
 	}
 	s.step.touched = &touched{below: c.to, offsets: roaring64.New()}
@@ -330,7 +332,8 @@ func (c *cleaner) scanPending(snapshot index.Snapshot) (err error) {
 	states := staging.States{AsOf: c.asOf.Staging, Paused: c.asOf.Paused}
 	seen := 0
 	scanErr := snapshot.Scan(func(e entry.Entry) bool {
-		if seen++; seen%paceEntries == 0 {
+		seen++
+		if seen%paceEntries == 0 {
 			err = c.pace(paceEntries * index.EntryBytesUsual)
 		}
 		// A record cancelled or replaced during its delivery is never read for delivery again.

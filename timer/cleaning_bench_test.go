@@ -25,7 +25,8 @@ func (w *bench) cleaning() CleanRequest {
 func (w *bench) cleanable(n int) {
 	i := 0
 	w.stage(n, func() UnixMs {
-		if i++; i%2 == 0 {
+		i++
+		if i%2 == 0 {
 			return 0
 		}
 		return 3_600_000 + UnixMs(w.rng.IntN(86_400_000))
@@ -91,7 +92,8 @@ func lateness(b *testing.B, cleans bool) {
 	o := w.opts
 	o.Clock, o.Manual = runningClock{clock.Real(), time.Now()}, false
 	var err error
-	if w.s, err = Open(o); err != nil {
+	w.s, err = Open(o)
+	if err != nil {
 		b.Fatal(err)
 	}
 	b.StartTimer()
@@ -121,7 +123,8 @@ func lateness(b *testing.B, cleans bool) {
 	stats := w.s.Stats()
 	count, worst, late := int64(0), 0.0, int64(0)
 	for i, k := range stats.LatenessCount {
-		if count += k; k > 0 && i < len(LatenessBucketsMs) {
+		count += k
+		if k > 0 && i < len(LatenessBucketsMs) {
 			worst = LatenessBucketsMs[i]
 		}
 		if i >= 5 {

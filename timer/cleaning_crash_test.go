@@ -104,7 +104,8 @@ func TestCleaningAfterAnError(t *testing.T) {
 		h.checkIndex()
 		h.close()
 	}
-	if t.Logf("%d passes were postponed", failed); failed < 3 {
+	t.Logf("%d passes were postponed", failed)
+	if failed < 3 {
 		t.Error("too few errors")
 	}
 }

@@ -163,7 +163,8 @@ func TestDeliveriesDuringCleaning(t *testing.T) {
 	w.advance(150) // The first remaining records become due.
 	steps := 0
 	res, err := w.tryClean(w.cleaning(func() {
-		if steps++; steps%3 == 0 {
+		steps++
+		if steps%3 == 0 {
 			w.advance(1)
 		}
 		w.commit()

@@ -96,7 +96,8 @@ func (s *plainHistory) clean() {
 	})
 	left, pace := s.rng.IntN(60), r.Pace // Some passes are interrupted.
 	r.Pace = func(n int) error {
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			return errInterrupted
 		}
 		return pace(n)

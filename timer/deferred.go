@@ -254,7 +254,8 @@ func (s *Schedule) commandFor(e *deferredEntry, now UnixMs) (staging.Command, er
 		s.logger.Error("cannot compute the next due time of a recurring record; ending its recurrence",
 			zap.Stringer("position", e.Position), zap.Error(err))
 	}
-	if c.Due = last.next; last.hasNext {
+	c.Due = last.next
+	if last.hasNext {
 		s.chargeRun(e, &c, now)
 	} else {
 		c.Op = staging.OpEnd

@@ -162,13 +162,16 @@ func (s *Schedule) examine(
 			return nil
 		}
 	}
-	if c.record, err = s.recordOf(due, d.limit); err != nil {
+	c.record, err = s.recordOf(due, d.limit)
+	if err != nil {
 		return err
 	}
-	if c.decision, err = checkEntry(c.record, e); err != nil {
+	c.decision, err = checkEntry(c.record, e)
+	if err != nil {
 		// Cleaning may just have rewritten the batch, leaving other bytes that resemble the record at its
 		// old byte position.
-		if c.record, _, err = s.readRecord(e); err == nil {
+		c.record, _, err = s.readRecord(e)
+		if err == nil {
 			c.decision, err = checkEntry(c.record, e)
 		}
 	}
@@ -191,7 +194,8 @@ func (s *Schedule) recordOf(due []entry.Entry, size int) ([]byte, error) {
 	}
 	r.entries = append(r.entries[:0], due[0])
 	for i := 1; i < len(due) && size > 0; i++ {
-		if size -= int(due[i].Length); s.readAhead.get(due[i].Position) == nil {
+		size -= int(due[i].Length)
+		if s.readAhead.get(due[i].Position) == nil {
 			r.entries = append(r.entries, due[i])
 		}
 	}

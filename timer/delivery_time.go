@@ -103,7 +103,8 @@ func deliveryInfoOf(b batch.Batch) deliveryInfo {
 // the deferred set, where it waits for the command with its next due time. due is the due time in
 // the delivery.
 func (s *Schedule) deferReplayed(e entry.Entry, r cachedOptions, due UnixMs) {
-	if r.delivery.due = e.Due; e.Flags.Has(entry.Moved) {
+	r.delivery.due = e.Due
+	if e.Flags.Has(entry.Moved) {
 		r.delivery.due = due // The record may have been moved after the delivery.
 	}
 	s.step.deferred.put(deferredEntry{Entry: e, cachedOptions: r, op: staging.OpNext})

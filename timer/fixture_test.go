@@ -75,7 +75,8 @@ func (r *reached) add(o reached) {
 
 func (r *reached) check(t *testing.T) {
 	t.Helper()
-	if t.Logf("%+v", *r); min(r.loaded, r.sorted, r.limited) == 0 {
+	t.Logf("%+v", *r)
+	if min(r.loaded, r.sorted, r.limited) == 0 {
 		t.Error("the histories did not reach all limits")
 	}
 }

@@ -37,7 +37,8 @@ func (r *recorder) begin(id []byte, e history.Event) {
 // noteEffect reports that the cause affects the record of e. For a cancellation it does not matter
 // whether a delivery is in flight, because history.Resolve compares it with the deliveries.
 func (r *recorder) noteEffect(e *entry.Entry) {
-	if r.hasFound = true; r.cause.Kind == 0 {
+	r.hasFound = true
+	if r.cause.Kind == 0 {
 		return
 	}
 	event := r.cause
@@ -59,7 +60,8 @@ func (r *recorder) noteAccepted(e *entry.Entry, o *staging.ScheduleOptions) {
 	if o.HasExpire() {
 		r.cause.Expire = o.Expire
 	}
-	if r.cause.Kind = history.Accepted; e.Flags.Has(entry.Paused) {
+	r.cause.Kind = history.Accepted
+	if e.Flags.Has(entry.Paused) {
 		r.cause.Flags |= history.WhilePaused
 	}
 	r.noteEffect(e)
@@ -94,7 +96,8 @@ func (r *recorder) beginCommand(c *staging.Command, b batch.Batch) {
 	case c.Op == staging.OpResumeRecord:
 		e.Kind, e.Flags = history.Resumed, history.ByOperator|history.Recurs
 	case c.Op == staging.OpSkip:
-		if e.Kind, e.Flags = history.RunSkipped, history.Recurs; c.Due != entry.Never {
+		e.Kind, e.Flags = history.RunSkipped, history.Recurs
+		if c.Due != entry.Never {
 			e.NewDue = c.Due
 		}
 		if c.Cause == staging.CausePaused {
@@ -151,7 +154,8 @@ func (s *Schedule) noteMissedRuns(e *deferredEntry, c *staging.Command, now Unix
 	}
 	if !last.hasRegular {
 		due, ok, _ := e.recur.Next(e.Occurrence+1, e.scheduled, e.scheduled) // commandFor logs errors.
-		if last.hasRegular, last.regular = true, entry.Never; ok {
+		last.hasRegular, last.regular = true, entry.Never
+		if ok {
 			last.regular = due
 		}
 	}
@@ -159,7 +163,8 @@ func (s *Schedule) noteMissedRuns(e *deferredEntry, c *staging.Command, now Unix
 		Kind: history.RunsMissed, Flags: history.Recurs, Time: now, Position: e.Position,
 		Due: last.regular,
 	}}
-	if event.Position.Occurrence++; c.Op == staging.OpNext {
+	event.Position.Occurrence++
+	if c.Op == staging.OpNext {
 		event.NewDue = c.Due
 	}
 	if isOverQuota {

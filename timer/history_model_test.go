@@ -59,7 +59,8 @@ func (h *optionsHistory) witnessCrash() {
 		}
 	}
 	for p, d := range h.witness.deliveries {
-		if d.before = min(d.before, h.staging.End()); d.Offset >= h.partitionLog.End() {
+		d.before = min(d.before, h.staging.End())
+		if d.Offset >= h.partitionLog.End() {
 			delete(h.witness.deliveries, p)
 		}
 	}
@@ -106,7 +107,8 @@ func (l *life) end(kind history.Kind, flags history.Flags, at Offset) {
 }
 
 func (l *life) deliver(e history.Event) {
-	if l.isSent = true; l.record.every > 0 {
+	l.isSent = true
+	if l.record.every > 0 {
 		e.Flags = history.Recurs
 	} else {
 		l.record = nil
@@ -138,7 +140,8 @@ func (l *life) command(c *staging.Command, at Offset) {
 		l.end(history.Ended, 0, at)
 	case c.Op == staging.OpNext:
 		l.key.Occurrence++
-		if l.key.Due = l.scheduled + l.record.every; l.key.Due != c.Due {
+		l.key.Due = l.scheduled + l.record.every
+		if l.key.Due != c.Due {
 			l.add(history.RunsMissed, 0, at, c.Due)
 		}
 		l.key.Due, l.scheduled, l.isSent = c.Due, c.Due, false
@@ -226,7 +229,8 @@ func (h *optionsHistory) verifyHistory() {
 			got, err := s.History(id, history.Unbounded)
 			h.must(err)
 			for i := range got.Events {
-				if h.operator.count[got.Events[i].Kind.String()+" event"]++; got.Events[i].Kind != history.Delivered {
+				h.operator.count[got.Events[i].Kind.String()+" event"]++
+				if got.Events[i].Kind != history.Delivered {
 					got.Events[i].Time = 0
 				}
 			}

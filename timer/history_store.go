@@ -187,7 +187,8 @@ func (s *Schedule) expireHistory(maxBytes int64) error {
 	var c index.Change
 	st.Lock()
 	if st.journal == journal && st.failed == nil && st.role != roleIdle && !st.follower.needsRecovery {
-		if st.isJournalNew = false; ok {
+		st.isJournalNew = false
+		if ok {
 			journal.Expire(&c, x)
 		}
 		if err = s.storeChange(&c, nil); err != nil {

@@ -122,7 +122,8 @@ func TestHistoryOutlivesItsSources(t *testing.T) {
 		t.Errorf("the logs still have records, such as %v", left)
 	}
 	h, err := w.s.History("sent", history.Unbounded)
-	if w.must(err); h.Events[1].Lateness() != 250 {
+	w.must(err)
+	if h.Events[1].Lateness() != 250 {
 		t.Errorf("the delivery is %+v", h.Events[1])
 	}
 }
@@ -134,7 +135,8 @@ func TestHistoryOfAControlledJob(t *testing.T) {
 	w.idle()
 	for _, op := range []staging.Op{staging.OpPauseRecord, staging.OpPauseRecord, staging.OpResumeRecord} {
 		w.operate(staging.Command{Op: op, Key: w.dump()[0].Key, ID: []byte("job")})
-		if w.idle(); op == staging.OpPauseRecord {
+		w.idle()
+		if op == staging.OpPauseRecord {
 			w.elapse(1000)
 		}
 	}
@@ -200,7 +202,8 @@ func TestCatchUpFindsTheDeliveryOfACancelledRecord(t *testing.T) {
 		w.must(w.s.Checkpoint(true))
 		w.elapse(100)
 		w.submit(batch.HeaderScheduleCancel, "a")
-		if w.idle(); isDeleted {
+		w.idle()
+		if isDeleted {
 			w.deleteDeliveries()
 		}
 		w.crash(0, rand.New(rand.NewPCG(1, 1)))
@@ -315,7 +318,8 @@ func TestRebuildOfAReplicaThatCleanedLater(t *testing.T) {
 		t.Errorf("the history is %q, and the log has %v", got, w.stagedOffsets())
 	}
 	h, err := rebuilt.History("b", history.Unbounded)
-	if w.must(err); len(h.Events) != 1 || h.Events[0].Flags != history.Unsure {
+	w.must(err)
+	if len(h.Events) != 1 || h.Events[0].Flags != history.Unsure {
 		t.Errorf("a cancellation that may have found an older record is %+v", h.Events)
 	}
 }
@@ -327,7 +331,8 @@ func TestAFullDiskDeletesWithoutAnArchive(t *testing.T) {
 	w.elapse(100)
 	hasRoom = false
 	w.deleteDeliveries()
-	if w.wantSince(w.rebuiltCopy(), 101); w.archives() != 0 || len(w.delivered()) != 0 {
+	w.wantSince(w.rebuiltCopy(), 101)
+	if w.archives() != 0 || len(w.delivered()) != 0 {
 		t.Errorf("there are %d archives and %d deliveries", w.archives(), len(w.delivered()))
 	}
 	hasRoom = true
@@ -393,7 +398,8 @@ func TestHistoryExpires(t *testing.T) {
 	w.elapse(100)
 	w.submitID("c", "1h")
 	w.must(w.s.expireHistory(24))
-	if w.wantSince(w.s, 2102); w.story(w.s, "c") != "accepted@2201" {
+	w.wantSince(w.s, 2102)
+	if w.story(w.s, "c") != "accepted@2201" {
 		t.Errorf("the bound of the size has left %q", w.story(w.s, "c"))
 	}
 }
@@ -439,7 +445,8 @@ func TestArchivesStopForAShutdownOrAFullDisk(t *testing.T) {
 		t.Errorf("a shutdown settles up to %d, with %d archives: %v", to, w.archives(), err)
 	}
 	fillsUp = true
-	if w.deleteDeliveries(); w.archives() != 0 || len(w.delivered()) != 0 {
+	w.deleteDeliveries()
+	if w.archives() != 0 || len(w.delivered()) != 0 {
 		t.Errorf("there are %d archives and %d deliveries", w.archives(), len(w.delivered()))
 	}
 	w.wantSince(w.rebuiltCopy(), 101)

@@ -102,7 +102,8 @@ func (s *Schedule) noteDeliveredJobs() {
 			hashes = append(hashes, idfilter.Hash(r.extraOf))
 		}
 	}
-	if s.step.jobHashes = hashes; len(hashes) > 0 {
+	s.step.jobHashes = hashes
+	if len(hashes) > 0 {
 		s.noteJobs(hashes, s.partitionLog.End()+Offset(len(s.step.sending)))
 	}
 }
@@ -238,7 +239,8 @@ func (s *Schedule) readRows(isStale bool) {
 		s.rows.mu.next = next
 		s.rows.mu.Unlock()
 	}
-	if s.step.Unlock(); next != nil {
+	s.step.Unlock()
+	if next != nil {
 		s.summarizeRows(next)
 	}
 }
@@ -255,8 +257,10 @@ func (s *Schedule) raiseFloor(f Floor, term int) (isIdle bool) {
 		return true // A new leader asks for itself.
 	}
 	j.floor, j.pinMs = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs
-	if j.isKnown = true; !isHeld && j.floor >= j.mark.partitionLog {
-		if j.older, j.newer = j.newer, nil; j.mark.partitionLog > j.coveredFrom {
+	j.isKnown = true
+	if !isHeld && j.floor >= j.mark.partitionLog {
+		j.older, j.newer = j.newer, nil
+		if j.mark.partitionLog > j.coveredFrom {
 			j.coveredFrom = min(j.mark.partitionLog, j.coveredTo)
 		}
 		now.partitionLog = max(now.partitionLog, j.coveredTo)

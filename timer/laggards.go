@@ -71,7 +71,8 @@ func (r *Resources) ProducerDelays() (delays map[string]time.Duration) {
 	l.Lock()
 	schedules, before := l.schedules, l.ramps
 	l.schedules, l.ramps = nil, nil
-	if l.Unlock(); len(schedules) == 0 {
+	l.Unlock()
+	if len(schedules) == 0 {
 		return nil
 	}
 	lags := map[string]int64{}

@@ -335,7 +335,8 @@ func (h *optionsHistory) clean() {
 	})
 	left, pace := h.rng.IntN(60), r.Pace
 	r.Pace = func(n int) error {
-		if left--; left == 0 {
+		left--
+		if left == 0 {
 			return errInterrupted
 		}
 		return pace(n)

@@ -25,7 +25,8 @@ func (h *optionsHistory) writeSkipping() {
 		tsHeader(a.due), header(batch.HeaderScheduleID, a.id), header(batch.HeaderScheduleEvery, fmt.Sprint(a.every)),
 		header(batch.HeaderScheduleCount, fmt.Sprint(a.count)),
 	}
-	if a.skips = h.rng.IntN(2) == 0; a.skips {
+	a.skips = h.rng.IntN(2) == 0
+	if a.skips {
 		a.maxLateness = UnixMs(1000 + h.rng.IntN(200))
 		headers = append(headers, header(batch.HeaderScheduleMaxLateness, fmt.Sprint(a.maxLateness)))
 	}
@@ -109,7 +110,8 @@ func runPauseHistory(t *testing.T, seed uint64) (pausedAtEnd int) {
 		default:
 			h.step()
 		}
-		if h.latestMs = max(h.latestMs, h.now()); h.rng.IntN(10) == 0 && !h.s.IsRecovering() {
+		h.latestMs = max(h.latestMs, h.now())
+		if h.rng.IntN(10) == 0 && !h.s.IsRecovering() {
 			h.checkPauses()
 		}
 	}
@@ -139,7 +141,8 @@ func TestRandomPauseHistories(t *testing.T) {
 			return
 		}
 	}
-	if t.Logf("%d records were paused at the end", pausedAtEnd); !testenv.Short() && pausedAtEnd < 10 {
+	t.Logf("%d records were paused at the end", pausedAtEnd)
+	if !testenv.Short() && pausedAtEnd < 10 {
 		t.Error("the histories covered too few pauses")
 	}
 }
@@ -202,7 +205,8 @@ func TestPauseKeepsAFirstDueTimeInThePast(t *testing.T) {
 	var due UnixMs
 	w.onDeliver = func(d staging.Delivered, _ string) { due = d.Due }
 	w.idle()
-	if w.wantStory("job", "accepted@0 paused@0 resumed@0 delivered@0"); due != testNow-300 {
+	w.wantStory("job", "accepted@0 paused@0 resumed@0 delivered@0")
+	if due != testNow-300 {
 		t.Errorf("the run was scheduled for %d, want -300", due-testNow)
 	}
 }

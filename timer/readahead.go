@@ -90,7 +90,8 @@ func (r *readAhead) release(delivered []entry.Entry) {
 func (r *readAhead) removeLocked(p entry.Position) {
 	if record, ok := r.mu.records[p]; ok {
 		r.share.Hold(r.share.Held() - len(record.bytes) - loadedOverhead)
-		if delete(r.mu.records, p); len(r.mu.records) == 0 {
+		delete(r.mu.records, p)
+		if len(r.mu.records) == 0 {
 			r.mu.records = nil // A map does not shrink.
 		}
 	}
@@ -211,7 +212,8 @@ func (s *Schedule) loadRecords(from entry.Key, resets int) {
 func (s *Schedule) warmIndex(frontier entry.Key) {
 	r := &s.readAhead
 	horizon := s.wall() + UnixMs(s.o.WheelSlots*s.o.TickMs) + s.limits.LeadMs
-	if r.warmedTo = entry.Max(r.warmedTo, frontier); r.warmedTo.Due > horizon {
+	r.warmedTo = entry.Max(r.warmedTo, frontier)
+	if r.warmedTo.Due > horizon {
 		r.warmedTo = entry.FirstKeyAt(horizon) // The clock may have gone back.
 		return
 	}

@@ -30,11 +30,13 @@ func TestLoadedRecordObeysLaterChanges(t *testing.T) {
 		for _, isApplied := range []bool{false, true} {
 			w := newSortFixture(t)
 			w.stageWith(testNow, w.named("a", due, 0, header(batch.HeaderScheduleExpireTs, fmt.Sprint(int64(due+6000)))))
-			if w.runTo(laterMs - 1); w.s.Stats().LoadedBytes == 0 {
+			w.runTo(laterMs - 1)
+			if w.s.Stats().LoadedBytes == 0 {
 				t.Fatal("the record is not loaded")
 			}
 			// A pause takes effect only when it is committed.
-			if c.change(w); isApplied || name == "pause" {
+			c.change(w)
+			if isApplied || name == "pause" {
 				w.commit()
 			}
 			w.advance(1)
@@ -86,7 +88,8 @@ func TestRecordReplacedInFlightLeavesItsID(t *testing.T) {
 		end, err := w.staging.Flush()
 		w.must(err)
 		w.s.Advance(end, 0)
-		if w.runOnce(); restarts {
+		w.runOnce()
+		if restarts {
 			w.restart()
 		}
 		w.idle()

@@ -20,7 +20,8 @@ func TestNewIDsCauseNoReadsAfterARestart(t *testing.T) {
 	w.idle()
 	before := w.index.Reads()
 	w.stageNamed(ids)
-	if w.idle(); w.index.Reads()-before > ids/50 {
+	w.idle()
+	if w.index.Reads()-before > ids/50 {
 		t.Errorf("%d new IDs have caused %d reads", ids, w.index.Reads()-before)
 	}
 }
@@ -38,7 +39,8 @@ func TestACancellationReadsAtMostOnce(t *testing.T) {
 	for isRecent, want := range map[bool]int64{true: 0, false: count} {
 		w := newFixture(t, Options{})
 		w.stageNamed(count)
-		if w.idle(); !isRecent {
+		w.idle()
+		if !isRecent {
 			w.restart()
 			w.idle()
 		}
@@ -102,7 +104,8 @@ func TestAFollowerMakesNoPointReadsForDeliveries(t *testing.T) {
 		before, bytes := w.index.Reads(), w.disk.BytesReadUnder("/p/staging")
 		if !c.isTogether {
 			follower.Advance(staged, w.partitionLog.End())
-			if w.must(follower.CatchUp()); w.disk.BytesReadUnder("/p/staging") > bytes {
+			w.must(follower.CatchUp())
+			if w.disk.BytesReadUnder("/p/staging") > bytes {
 				t.Errorf("%s: the follower has read the staged records", c.name)
 			}
 		}
@@ -126,7 +129,8 @@ func TestACommittedRunIsKnownWithoutItsFlag(t *testing.T) {
 	w.commandErr = errDiskFull
 	w.idle()
 	e, _, err := w.s.LookupID(valueOf(0))
-	if w.must(err); e.Flags.Has(entry.Committed) || !w.s.Delivering([]entry.Entry{e})[0] {
+	w.must(err)
+	if e.Flags.Has(entry.Committed) || !w.s.Delivering([]entry.Entry{e})[0] {
 		t.Errorf("the flag is stored, or the run counts as undelivered: %s", formatEntry(e))
 	}
 	if due, _, _ := w.s.FirstDue(); due != testNow+5000 {
@@ -137,7 +141,8 @@ func TestACommittedRunIsKnownWithoutItsFlag(t *testing.T) {
 		t.Errorf("a declaration would take over the run %s", next.Position)
 	}
 	w.restart()
-	if w.idle(); len(w.delivered()) != 1 {
+	w.idle()
+	if len(w.delivered()) != 1 {
 		t.Errorf("%d runs after a restart, want 1", len(w.delivered()))
 	}
 }
@@ -156,7 +161,8 @@ func TestAFollowerCrossesTombstonesOnlyWhenItHasTime(t *testing.T) {
 	w.must(follower.CatchUp())
 	behind := follower.Low().Due
 	follower.progress.takeover = takeover{}
-	if w.must(follower.CatchUp()); behind > testNow+1000 || follower.Low().Due != testNow+61_000 {
+	w.must(follower.CatchUp())
+	if behind > testNow+1000 || follower.Low().Due != testNow+61_000 {
 		t.Errorf("the bound is at %d ms while behind, and then at %d ms", behind-testNow, follower.Low().Due-testNow)
 	}
 }

@@ -65,7 +65,8 @@ func (s *Schedule) classify(
 	}
 	r.cachedOptions = s.cacheOptions(&options, deliveryInfo{})
 	r.known, r.due = true, d.DueOf(e)
-	if r.scheduled, err = s.scheduledFor(e, d); err != nil {
+	r.scheduled, err = s.scheduledFor(e, d)
+	if err != nil {
 		return r, verdictDeliver, err
 	}
 	if e.Flags.Has(entry.HasID) {

@@ -28,7 +28,8 @@ func (c *countingIndex) Apply(p index.PartitionNumber, change *index.Change) err
 }
 
 func (c *countingIndex) FindID(p index.PartitionNumber, id string) (index.IDMapping, bool, error) {
-	if c.operations++; c.onLookup != nil {
+	c.operations++
+	if c.onLookup != nil {
 		c.onLookup()
 	}
 	return c.Index.FindID(p, id)

@@ -184,7 +184,8 @@ func (s *Schedule) resumeRelocation() error {
 func (s *Schedule) eachInRelocation(
 	moving index.Relocation, fn func(entries []entry.Entry) error,
 ) error {
-	if moving.From = max(moving.From, s.stagingLog.Start()); moving.IsNone() {
+	moving.From = max(moving.From, s.stagingLog.Start())
+	if moving.IsNone() {
 		return nil
 	}
 	everyBatch := func(Offset) bool { return true }

@@ -121,7 +121,8 @@ func (s *Schedule) borrowBuffers() (giveBack func()) {
 	swap()
 	return func() {
 		isEmpty := ap.length() == 0 // After an error, the applier is not used again.
-		if swap(); isEmpty {
+		swap()
+		if isEmpty {
 			spareBuffers.Put(b)
 		}
 	}

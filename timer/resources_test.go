@@ -140,11 +140,13 @@ func TestBlockedLongStepStopsNoOther(t *testing.T) {
 		for _, w := range []*fixture{stuck, long, short} {
 			w.commit()
 		}
-		if elapse(20 * time.Millisecond); short.s.Stats().Delivered != 1 || long.s.Stats().Delivered != 0 {
+		elapse(20 * time.Millisecond)
+		if short.s.Stats().Delivered != 1 || long.s.Stats().Delivered != 0 {
 			t.Errorf("without a turn, %d records of the short step and %d of the long one are pending",
 				short.s.Pending(), long.s.Pending())
 		}
-		if elapse(stepPatience); long.s.Pending() != 0 {
+		elapse(stepPatience)
+		if long.s.Pending() != 0 {
 			t.Error("the long step still waits for the blocked one")
 		}
 	})
@@ -168,14 +170,16 @@ func TestAwaitIndex(t *testing.T) {
 				synctest.Wait()
 				return result
 			}
-			if w.stage(make([]UnixMs, sortLimits.Unapplied+1)...); len(await(t.Context())) == 0 {
+			w.stage(make([]UnixMs, sortLimits.Unapplied+1)...)
+			if len(await(t.Context())) == 0 {
 				t.Fatal("a producer waits for records that the index cannot apply yet")
 			}
 			w.commit()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			patient, impatient := await(t.Context()), await(ctx)
-			if elapse(stuckAfter - time.Millisecond); len(patient) > 0 || !errors.Is(<-impatient, ctx.Err()) {
+			elapse(stuckAfter - time.Millisecond)
+			if len(patient) > 0 || !errors.Is(<-impatient, ctx.Err()) {
 				t.Fatal("the producers do not wait until their deadlines")
 			}
 			end(w)
@@ -230,7 +234,8 @@ func TestBacklogCountsWhatTheIndexLacks(t *testing.T) {
 	if b := w.s.Backlog(); b.Overdue != time.Minute || b.Bottleneck != BottleneckIndex {
 		t.Errorf("without a step: %+v, want a minute for the index", b)
 	}
-	if w.idle(); w.s.Backlog().Overdue != 0 {
+	w.idle()
+	if w.s.Backlog().Overdue != 0 {
 		t.Errorf("after the delivery: %+v", w.s.Backlog())
 	}
 }
@@ -239,12 +244,14 @@ func TestLoadOfOneTimerIsShort(t *testing.T) {
 	w := newFixture(t, Options{})
 	w.stage(append(slices.Repeat([]UnixMs{3_600_000}, 1000), 100_000)...)
 	w.idle()
-	if w.advance(90_000); w.s.hasLongStep() {
+	w.advance(90_000)
+	if w.s.hasLongStep() {
 		t.Error("one timer waits for a turn, because many are pending for later")
 	}
 	w.advance(10_000)
 	w.idle()
-	if w.advance(3_490_000); !w.s.hasLongStep() {
+	w.advance(3_490_000)
+	if !w.s.hasLongStep() {
 		t.Error("the load of a burst takes no turn")
 	}
 }

@@ -98,7 +98,8 @@ func (s *Schedule) StepUnlessResting() (worked bool, err error) {
 	worked, err = s.Step()
 	// Nor does a simulation wait for the poll that finds the clock trusted, or the disk free again.
 	polls := !s.o.ClockTrusted() || !s.o.HasRoom()
-	if s.restBegan = 0; !polls && s.beginRest(worked) {
+	s.restBegan = 0
+	if !polls && s.beginRest(worked) {
 		s.restBegan = s.wall()
 	}
 	return worked, err

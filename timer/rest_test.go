@@ -124,10 +124,12 @@ func TestBatchesThatDoNotWaitForARest(t *testing.T) {
 		w.stageTimeout(10)
 		w.runLoop()
 		w.runLoop()
-		if stage(w); w.s.IndexLag() > 0 {
+		stage(w)
+		if w.s.IndexLag() > 0 {
 			t.Fatalf("%s is committed too early", name)
 		}
-		if w.runLoop(); w.s.IndexLag() > 0 {
+		w.runLoop()
+		if w.s.IndexLag() > 0 {
 			t.Errorf("%s waits", name)
 		}
 	}
@@ -151,7 +153,8 @@ func TestTheLoopEndsItsRest(t *testing.T) {
 		t.Fatal("the loop sleeps beyond its rest")
 	}
 	w.stageTimeout(60_000)
-	if w.commit(); paths.Rests.Load() != 1 {
+	w.commit()
+	if paths.Rests.Load() != 1 {
 		t.Errorf("%d commits have waited, want only the one during the rest", paths.Rests.Load())
 	}
 }

@@ -114,7 +114,8 @@ func (r *Risen) IsEmpty() bool { return len(r.IDs) == 0 && !r.IsAll }
 // Add adds what another Risen describes.
 func (r *Risen) Add(more Risen) {
 	r.IDs, r.HasDead = append(r.IDs, more.IDs...), r.HasDead || more.HasDead
-	if r.IsAll = r.IsAll || more.IsAll || len(r.IDs) > risenMax; r.IsAll {
+	r.IsAll = r.IsAll || more.IsAll || len(r.IDs) > risenMax
+	if r.IsAll {
 		r.IDs = nil
 	}
 }
@@ -138,13 +139,15 @@ func (s *Schedule) noteRows(changed []index.Row) {
 	mu.Lock()
 	for i := range changed {
 		mu.ready.add(&changed[i])
-		if mu.next.add(&changed[i]); changed[i].HasRisen {
+		mu.next.add(&changed[i])
+		if changed[i].HasRisen {
 			mu.risen.Add(risenOf(&changed[i]))
 		}
 	}
 	hasRisen := !mu.risen.IsEmpty()
 	mu.Unlock()
-	if s.needFloor(); hasRisen {
+	s.needFloor()
+	if hasRisen {
 		s.o.OnCutoffs()
 	}
 }
@@ -177,7 +180,8 @@ func (s *Schedule) summarizeRows(next *rowSummary) {
 			return errSuperseded
 		}
 		for i := range page {
-			if next.add(&page[i]); mu.ready == nil && page[i].HasCutoff() {
+			next.add(&page[i])
+			if mu.ready == nil && page[i].HasCutoff() {
 				mu.risen.Add(risenOf(&page[i]))
 			}
 		}
@@ -241,7 +245,8 @@ func (s *Schedule) Cutoffs(id []byte) (c entry.Cutoffs, _ error) {
 		if err != nil {
 			return c, err
 		}
-		if c.Cancelled = entry.Later(c.Cancelled, r.Prefixed); n == len(id) {
+		c.Cancelled = entry.Later(c.Cancelled, r.Prefixed)
+		if n == len(id) {
 			c.Cancelled, c.Replaced = entry.Later(c.Cancelled, r.Cancelled), r.Replaced
 		}
 	}

@@ -45,7 +45,8 @@ func (s *Schedule) chargeRun(e *deferredEntry, c *staging.Command, now UnixMs) {
 		return
 	}
 	due, ok, _ := e.recur.Next(e.Occurrence+1, e.scheduled, e.allowedAt) // An error ends the record.
-	if c.Due, c.Cause = due, staging.CauseOverQuota; !ok {
+	c.Due, c.Cause = due, staging.CauseOverQuota
+	if !ok {
 		c.Op = staging.OpEnd
 	}
 	if q, elapsed := &s.step.runQuota, s.o.Clock.Elapsed(); elapsed >= q.logFrom {

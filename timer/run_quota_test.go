@@ -24,7 +24,8 @@ func TestRunsAreChargedToTheirOwner(t *testing.T) {
 		b := &burst{fixture: newFixture(t, Options{
 			MaxBatchBytes: func() int { return 1 },
 			ChargeRun: func(owner staging.Owner, bytes int) time.Duration {
-				if charged[owner]++; bytes < 500 {
+				charged[owner]++
+				if bytes < 500 {
 					t.Errorf("a run of 500 bytes is charged with %d", bytes)
 				}
 				return map[staging.Owner]time.Duration{slow: 2500 * time.Millisecond}[owner]
@@ -96,7 +97,8 @@ func TestRunIsChargedAfterALostCommand(t *testing.T) {
 	w.restart()
 	w.idle()
 	w.advance(60_000)
-	if w.idle(); charged != 2 || len(w.delivered()) != 1 {
+	w.idle()
+	if charged != 2 || len(w.delivered()) != 1 {
 		t.Errorf("%d charges and %d runs, want a charge by each leader and one run", charged, len(w.delivered()))
 	}
 }

@@ -70,7 +70,8 @@ func (w *fixture) sortAll() {
 	w.t.Helper()
 	w.idle()
 	for i := 0; w.s.unsorted() > 0 || w.s.copies.HasChores(); i++ {
-		if w.runOnce(); i > 100 {
+		w.runOnce()
+		if i > 100 {
 			w.t.Fatal("the sorting never ends")
 		}
 	}
@@ -196,7 +197,8 @@ func TestOnlyScatteredRecordsAreCopied(t *testing.T) {
 			w.stageAt(2, c.size, func(i UnixMs) UnixMs { return c.dueOf(w.s.wall(), i) })
 			w.advance(2000)
 		}
-		if w.sortAll(); w.s.Stats().SortedBytes != 0 {
+		w.sortAll()
+		if w.s.Stats().SortedBytes != 0 {
 			t.Errorf("%s: the records have copies in %v", name, w.sortedFiles())
 		}
 	}
@@ -217,7 +219,8 @@ func TestRestartDoesNotSortAgain(t *testing.T) {
 		}
 		w.restart()
 		reads := w.countOps(vfs.OpRead, stagingDir)
-		if w.sortAll(); *reads > 0 || !slices.Equal(w.sortedFiles(), files) {
+		w.sortAll()
+		if *reads > 0 || !slices.Equal(w.sortedFiles(), files) {
 			t.Errorf("%s: %d reads have made %v of %v", name, *reads, w.sortedFiles(), files)
 		}
 	}
@@ -236,7 +239,8 @@ func TestPowerCutWhileSorting(t *testing.T) {
 		disks = append(disks, w.fs.CrashClone([]float64{0.7, 1}[len(disks)%2], rng))
 	}})
 	w.stageScattered(10)
-	if w.sortAll(); len(w.sortedFiles()) != 1 {
+	w.sortAll()
+	if len(w.sortedFiles()) != 1 {
 		t.Fatalf("%v were not merged", w.sortedFiles())
 	}
 	w.advance(laterMs + spreadMs/2)
@@ -290,7 +294,8 @@ func TestFailedSortIsRetried(t *testing.T) {
 	w := newSortFixture(t)
 	w.disk.Add(vfs.Fault{Op: vfs.OpWrite, Glob: sortedDir + "*", Err: errDiskFull})
 	w.stageScattered(100)
-	if w.idle(); len(w.sortedFiles()) > 0 {
+	w.idle()
+	if len(w.sortedFiles()) > 0 {
 		t.Errorf("%v are left", w.sortedFiles())
 	}
 	w.disk.Clear()

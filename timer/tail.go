@@ -130,7 +130,8 @@ func (s *Schedule) tailStaging(bound Offset) (more bool, err error) {
 		st.applied.Staging = b.LastOffset() + 1
 		return nil
 	})
-	if st.stalled = log.IsTransient(err); st.stalled {
+	st.stalled = log.IsTransient(err)
+	if st.stalled {
 		s.retryLater(st.window.Now(), err) // The earlier batches were applied completely.
 		return false, nil
 	}

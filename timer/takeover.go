@@ -84,7 +84,8 @@ func (s *Schedule) Prepare() error {
 		p.takeover = takeover{isOn: true, to: to}
 		s.beginRecovery()
 	}
-	if p.Unlock(); !postpones {
+	p.Unlock()
+	if !postpones {
 		return s.CatchUp()
 	}
 	s.o.Recoveries.renewGuesses()
@@ -141,12 +142,14 @@ func (s *Schedule) finishTakeover() bool {
 	t := p.takeover
 	isReached := a.Staging >= t.to.staging && a.PartitionLog >= t.to.partitionLog
 	leads := isReached && t.mayLead
-	if p.takeover.isFinishing = leads; isReached && t.isAbandoned {
+	p.takeover.isFinishing = leads
+	if isReached && t.isAbandoned {
 		p.takeover = takeover{}
 		s.endRecovery()
 		s.wakeLoop() // More may have been committed.
 	}
-	if p.Unlock(); !leads {
+	p.Unlock()
+	if !leads {
 		return false
 	}
 	s.leadLocked(t.lastDeliveryMs)

@@ -57,7 +57,8 @@ func TestATakeoverEndsWithTheLeadership(t *testing.T) {
 	w.s.Resign()
 	w.must(w.s.Follow(w.staging.End(), 0))
 	w.advance(1000)
-	if w.runOnce(); w.s.IsRecovering() || w.runOnce() || w.partitionLog.End() > 0 {
+	w.runOnce()
+	if w.s.IsRecovering() || w.runOnce() || w.partitionLog.End() > 0 {
 		t.Errorf("recovering: %v; %d are delivered", w.s.IsRecovering(), w.partitionLog.End())
 	}
 }
@@ -93,12 +94,14 @@ func TestALongCatchUpHoldsUpNoElectionAndNoCheckpoint(t *testing.T) {
 func TestAnElectionAfterAnAbandonedTakeoverReadsAllBatches(t *testing.T) {
 	w := electLaggard(t, 1000, func(*fixture) {})
 	w.s.Resign()
-	if w.must(w.s.Follow(w.staging.End(), 0)); !w.s.IsRecovering() {
+	w.must(w.s.Follow(w.staging.End(), 0))
+	if !w.s.IsRecovering() {
 		t.Error("a request that has waited for the takeover may read an empty index")
 	}
 	w.must(w.s.CatchUp())
 	w.stageNamed(1)
-	if w.must(w.s.Prepare()); w.s.Pending() != 1001 {
+	w.must(w.s.Prepare())
+	if w.s.Pending() != 1001 {
 		t.Fatalf("the new leader knows %d of 1001 records", w.s.Pending())
 	}
 	w.s.Lead(0)
@@ -122,7 +125,8 @@ type flushAfter struct {
 
 func (f *flushAfter) Apply(p index.PartitionNumber, c *index.Change) error {
 	err := f.Index.Apply(p, c)
-	if f.changes--; err != nil || f.changes != 0 {
+	f.changes--
+	if err != nil || f.changes != 0 {
 		return err
 	}
 	return f.Flush()
@@ -141,7 +145,8 @@ func TestDeliveriesThatAreDeletedAfterACatchUpStayDelivered(t *testing.T) {
 		w.idle()
 		follower.index = &flushAfter{follower.index, changes}
 		follower.Advance(w.staging.End(), 10)
-		if w.must(follower.Checkpoint(false)); follower.NeedsLogBelow(10) {
+		w.must(follower.Checkpoint(false))
+		if follower.NeedsLogBelow(10) {
 			t.Fatal("the follower may not delete the deliveries")
 		}
 		w.must(w.partitionLog.AdvanceStart(10))
@@ -159,7 +164,8 @@ func TestAFollowerReportsWhenItHasReadTheLog(t *testing.T) {
 	w.plain()
 	w.commit()
 	needed := w.s.NeedsLogBelow(1)
-	if w.idle(); !needed || w.s.NeedsLogBelow(1) || calls != 1 {
+	w.idle()
+	if !needed || w.s.NeedsLogBelow(1) || calls != 1 {
 		t.Errorf("the log was needed: %v; %d calls, want 1", needed, calls)
 	}
 }

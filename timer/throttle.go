@@ -45,7 +45,8 @@ func (s *Schedule) AwaitIndex(ctx context.Context) error {
 			s.progress.isStuck = true
 			s.progress.Unlock()
 		}
-		if stuck.Stop(); ctx.Err() != nil {
+		stuck.Stop()
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}

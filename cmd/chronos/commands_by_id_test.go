@@ -120,7 +120,8 @@ func TestACommandCancelsJobsInEveryState(t *testing.T) {
 			want := func(line, text string) {
 				t.Helper()
 				s.Text.Reset()
-				if s.expect(line); !strings.Contains(s.Text.String(), text) {
+				s.expect(line)
+				if !strings.Contains(s.Text.String(), text) {
 					t.Errorf("want %q in\n%s", text, s.Text.String())
 				}
 			}

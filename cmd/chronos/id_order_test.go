@@ -190,7 +190,8 @@ func (h *orderHistory) checkList(id string) {
 		}
 	}
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		h.t.Fatalf("%s lists %q, want %q", path, got, want)
 	}
 }
@@ -272,7 +273,8 @@ func (b *innerBroker) awaitServing() {
 
 func (b *innerBroker) stop() {
 	b.cancel()
-	if <-b.exited; b.err != nil {
+	<-b.exited
+	if b.err != nil {
 		b.t.Errorf("broker %d: %v", b.config.NodeID, b.err)
 	}
 }

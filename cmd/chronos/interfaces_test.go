@@ -201,7 +201,8 @@ func (s *interfaceSession) request(method, path, body string) interfaceReply {
 	}
 	reply := interfaceReply{output: s.unnamed(string(text))}
 	s.decode(reply.output, &fields)
-	if reply.warnings = fields.Warnings; response.StatusCode >= http.StatusBadRequest {
+	reply.warnings = fields.Warnings
+	if response.StatusCode >= http.StatusBadRequest {
 		reply.refusal = cmp.Or(fields.Detail, response.Status)
 	}
 	return reply

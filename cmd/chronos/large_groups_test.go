@@ -48,7 +48,8 @@ func TestLargeGroupRequests(t *testing.T) {
 			g := connectLargeGroups(t, addrs)
 			g.store()
 			for _, b := range brokers {
-				if b.stop(); count > 1 {
+				b.stop()
+				if count > 1 {
 					connectLargeGroups(t, addrs).check()
 				}
 				b.start()

@@ -150,7 +150,8 @@ func (g *grownCluster) inSync(want []int32) error {
 	}
 	for _, topic := range all.Topics {
 		for _, p := range topic.Partitions {
-			if slices.Sort(p.ISR); !slices.Equal(p.ISR, want) || !slices.Contains(want, p.Leader) {
+			slices.Sort(p.ISR)
+			if !slices.Equal(p.ISR, want) || !slices.Contains(want, p.Leader) {
 				return fmt.Errorf("%s-%d has %v in sync, and %d leads", *topic.Topic, p.Partition, p.ISR, p.Leader)
 			}
 		}

@@ -43,7 +43,8 @@ func TestFailedImportNamesTheStoredLines(t *testing.T) {
 		}
 		var input strings.Builder
 		for n := 1; n <= test.lines; n++ {
-			if fmt.Fprintf(&input, `{"key":"%d","value":"%[1]d"`, n); n == test.invalid {
+			fmt.Fprintf(&input, `{"key":"%d","value":"%[1]d"`, n)
+			if n == test.invalid {
 				input.WriteString(`,"headers":[{"name":"chronos-schedule-delay","value":"soon"}]`)
 			}
 			input.WriteString("}\n")
@@ -55,7 +56,8 @@ func TestFailedImportNamesTheStoredLines(t *testing.T) {
 		stored, named := strings.Fields(c.consume(topic, "--until", "end")), storedLines(err)
 		wantWords(t, err, fmt.Sprintf(`line %d: chronos-schedule-delay: "soon"`, test.invalid))
 		slices.Sort(stored)
-		if slices.Sort(named); !slices.Equal(stored, named) {
+		slices.Sort(named)
+		if !slices.Equal(stored, named) {
 			t.Errorf("%+v: the topic has %d lines, which differ from those in: %v", test, len(stored), err)
 		}
 	}

@@ -126,7 +126,8 @@ func TestPurgeEndsAndSparesOtherQueues(t *testing.T) {
 	}
 	drop()
 	s.enqueue("a", numbered(7))
-	if drop(); step != (httpapi.JobsChanged{Matched: 5000, Changed: 5000}) {
+	drop()
+	if step != (httpapi.JobsChanged{Matched: 5000, Changed: 5000}) {
 		t.Errorf("the second step is %+v", step)
 	}
 	s.Text.Reset()

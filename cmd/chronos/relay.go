@@ -42,13 +42,16 @@ func newRelay(c clock.Clock) *cobra.Command {
 		Example: `  chronos relay --from kafka:9092 --to chronos:9092 reminders.in:reminders
   chronos relay --from chronos:9092 --to kafka:9092 reminders`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if o.Routes, err = parseRoutes(args, &o); err != nil {
+			o.Routes, err = parseRoutes(args, &o)
+			if err != nil {
 				return err
 			}
-			if o.From, err = remote.NamedBy("--from", from); err != nil {
+			o.From, err = remote.NamedBy("--from", from)
+			if err != nil {
 				return err
 			}
-			if o.To, err = remote.NamedBy("--to", to); err != nil {
+			o.To, err = remote.NamedBy("--to", to)
+			if err != nil {
 				return err
 			}
 			return runRelay(cmd, o, httpAddr)
@@ -101,7 +104,8 @@ func parseRoutes(args []string, o *relay.Options) (routes []relay.Route, _ error
 }
 
 func runRelay(cmd *cobra.Command, o relay.Options, httpAddr string) (err error) {
-	if o.Logger, err = newLogger("info", "auto"); err != nil {
+	o.Logger, err = newLogger("info", "auto")
+	if err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)

@@ -168,7 +168,8 @@ func (b *balance) placeTopic(t int32) {
 			continue
 		}
 		b.give(t, int32(p), members[next])
-		if next++; next == len(members) || load[members[next]] >= load[members[0]] {
+		next++
+		if next == len(members) || load[members[next]] >= load[members[0]] {
 			next = 0
 		}
 	}

@@ -275,7 +275,8 @@ func (g *Group) LeaveClassic(members ...ClassicLeave) ([]error, []Record) {
 			l.MemberID = g.static[*l.InstanceID].id
 		}
 		m, err := g.validateMember(l.MemberID, l.InstanceID)
-		if errs[i] = err; err == nil {
+		errs[i] = err
+		if err == nil {
 			g.fence(m)
 		}
 	}

@@ -114,7 +114,8 @@ func (w *harness) moment() Moment { return Moment{Now: w.now, Topics: w.topics} 
 func (w *harness) heartbeat(r *HeartbeatRequest) (HeartbeatResponse, []Record) {
 	w.t.Helper()
 	at := w.moment()
-	if at.Found = w.g.Search(at, r); at.Found != nil {
+	at.Found = w.g.Search(at, r)
+	if at.Found != nil {
 		if late, err := at.Found.Run(w.clock); late || err != nil {
 			w.t.Errorf("a search is late: %v, %v", late, err)
 		}

@@ -268,7 +268,8 @@ func (m *model) append(records []Record) *write {
 	}
 	w.end = len(m.w.log)
 	if n := len(m.writes); !w.stored && n > 0 {
-		if w.after = m.writes[n-1]; !w.after.stored {
+		w.after = m.writes[n-1]
+		if !w.after.stored {
 			w.after = w.after.after
 		}
 	}

@@ -134,7 +134,8 @@ func (s *Search) match(
 		if pattern.MatchString(name) && (s.canDescribe == nil || s.canDescribe(name)) {
 			found = append(found, topic)
 		}
-		if names++; names%searchStride == 0 && c.Elapsed() > until {
+		names++
+		if names%searchStride == 0 && c.Elapsed() > until {
 			return nil, false
 		}
 	}

@@ -60,7 +60,8 @@ func (g *Group) unsubscribe(m *member) {
 		return
 	}
 	m.subscription = nil
-	if s.members--; s.members == 0 {
+	s.members--
+	if s.members == 0 {
 		g.subscriptionBytes -= s.size()
 		delete(g.subscriptions, subscriptionKey(s.names, s.regex))
 	}

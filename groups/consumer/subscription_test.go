@@ -150,7 +150,8 @@ type slowCatalog struct {
 func (c slowCatalog) All() iter.Seq2[string, assignor.Topic] {
 	return func(yield func(string, assignor.Topic) bool) {
 		for name, topic := range c.catalog.All() {
-			if c.pass(); !yield(name, topic) {
+			c.pass()
+			if !yield(name, topic) {
 				return
 			}
 		}

@@ -131,8 +131,11 @@ func (s *Shard[E]) restoreOwnersLocked(fx *Effects) {
 	for id, owner := range s.replayedOwners {
 		if b := s.billOf(id); b != nil {
 			*b = bill{owner: owner, isStored: true, mayBeStored: true}
-		} else if orphans++; orphans <= cap(s.writes)/2 { // Requests need room in the queue too.
-			s.forgetOwnerLocked(fx, id)
+		} else {
+			orphans++
+			if orphans <= cap(s.writes)/2 { // Requests need room in the queue too.
+				s.forgetOwnerLocked(fx, id)
+			}
 		}
 	}
 	s.replayedOwners = nil

@@ -54,8 +54,11 @@ func (s *Shard[E]) Append(w Write) error {
 	u := &inFlightWrite{Write: w}
 	if len(s.mu.deferred) > 0 || !s.mu.log.Exists() {
 		s.mu.deferred = append(s.mu.deferred, u)
-	} else if s.appendLocked(u); u.err != nil {
-		return u.err
+	} else {
+		s.appendLocked(u)
+		if u.err != nil {
+			return u.err
+		}
 	}
 	s.writes <- u
 	return nil
@@ -63,7 +66,8 @@ func (s *Shard[E]) Append(w Write) error {
 
 func (s *Shard[E]) appendLocked(u *inFlightWrite) {
 	var err error
-	if u.pending, err = u.appendTo(s.mu.log); err != nil {
+	u.pending, err = u.appendTo(s.mu.log)
+	if err != nil {
 		level := zap.WarnLevel
 		if errors.Is(err, ErrStaleProducer) || s.leaderLog != nil && !s.leaderLog.IsLeader() {
 			level = zap.DebugLevel // a retrying client would flood the server log

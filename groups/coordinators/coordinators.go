@@ -49,7 +49,8 @@ func Open(
 	o.Topics, o.Logger = newTopicSource(replicas).current, logger
 	o.Truncations = func() groups.Truncations { return replicas.Image() }
 	o.Clock = clock.Unadvanced(replicas.Clock())
-	if c.Groups, err = groups.Open(o); err != nil {
+	c.Groups, err = groups.Open(o)
+	if err != nil {
 		return nil, err
 	}
 	var writer txn.Markers = markers{replicas, c.Groups}
@@ -63,7 +64,8 @@ func Open(
 		return txn.TopicPartition{Topic: OffsetsTopic, Partition: c.Groups.PartitionFor(groupID)}
 	}
 	t.Memory, t.Clock, t.Logger = o.Memory, o.Clock, logger
-	if c.Transactions, err = txn.Open(t); err != nil {
+	c.Transactions, err = txn.Open(t)
+	if err != nil {
 		return nil, errors.Join(err, c.Groups.Close())
 	}
 	return c, nil

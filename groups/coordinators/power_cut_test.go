@@ -64,7 +64,8 @@ func (h *crashHarness) open() {
 		}
 	}
 	o := groups.Options{Memory: memory.NewAccount(memory.LimitDefault, zap.NewNop())}
-	if h.c, err = Open(replicas, o, txn.Options{}, clock.Real(), zap.NewNop()); err != nil {
+	h.c, err = Open(replicas, o, txn.Options{}, clock.Real(), zap.NewNop())
+	if err != nil {
 		h.t.Fatal(err)
 	}
 	<-h.c.Groups.Ready()

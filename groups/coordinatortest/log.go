@@ -50,7 +50,8 @@ func (w *Write) Err() error { return w.err }
 
 // Complete finishes the write with err. It takes the log's durable length and returns the new one.
 func (w *Write) Complete(err error, durable int) int {
-	if w.err = err; err == nil {
+	w.err = err
+	if err == nil {
 		durable = max(durable, w.end)
 	}
 	close(w.done)

@@ -108,7 +108,8 @@ func (p Progress) Apply(c *Change, now batch.UnixMs) (Progress, error) {
 func (p Progress) Below(end batch.Offset) Progress {
 	kept := Progress{Done: p.Done.below(end)}
 	for _, c := range p.Claims {
-		if c.Offsets = c.Offsets.below(end); !c.Offsets.IsEmpty() {
+		c.Offsets = c.Offsets.below(end)
+		if !c.Offsets.IsEmpty() {
 			kept.Claims = append(kept.Claims, c)
 		}
 	}
@@ -162,7 +163,8 @@ func (p Progress) Stored() (position batch.Offset, metadata string) {
 
 // ReadProgress decodes the result of Progress.Stored.
 func ReadProgress(position batch.Offset, metadata string) (p Progress, err error) {
-	if p.Done = Range(0, position); metadata == "" {
+	p.Done = Range(0, position)
+	if metadata == "" {
 		return p, nil
 	}
 	err = decode(metadata, func(d *varint.Reader) {
@@ -186,7 +188,8 @@ func decode(text string, read func(*varint.Reader)) error {
 		return fmt.Errorf("%w: %w", errEncoding, err)
 	}
 	d := varint.NewReader(b)
-	if read(&d); !d.IsDone() {
+	read(&d)
+	if !d.IsDone() {
 		return errEncoding
 	}
 	return nil

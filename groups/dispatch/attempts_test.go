@@ -40,7 +40,8 @@ func TestInterruptionsDoNotCountAsAttempts(t *testing.T) {
 					for held := 0; held < int(20-first); {
 						held += len(m.await(20).deliveries)
 					}
-					if m.ack(ledger.Accept, first, first); first < 10 {
+					m.ack(ledger.Accept, first, first)
+					if first < 10 {
 						interrupt(m, first+1)
 					}
 				}
@@ -136,7 +137,8 @@ func TestCrashCountsAgainstCurrentJob(t *testing.T) {
 				here.ack(ledger.Accept, offset, offset)
 			}
 			there.disconnect()
-			if w.flush(); w.state(w.parts[1]).Stats(0).Waiting != want {
+			w.flush()
+			if w.state(w.parts[1]).Stats(0).Waiting != want {
 				t.Errorf("after %d jobs the second broker has %v", finished, w.state(w.parts[1]))
 			}
 		})
@@ -193,7 +195,8 @@ func TestSteadyProgressKeepsTheLocks(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		here, there := w.holdAtBothNodes(20)
 		for offset := range batch.Offset(20) {
-			if w.advance(20 * time.Second); offset == 3 {
+			w.advance(20 * time.Second)
+			if offset == 3 {
 				there.hangUp()
 			}
 			here.ack(ledger.Accept, offset, offset)
@@ -255,7 +258,8 @@ func TestQuiesceWaitsForTheHeldJobs(t *testing.T) {
 		m.fetch(1, "0-0:1")
 		go func() { done <- d.Quiesce(w.t.Context(), pick) }()
 		w.advance(time.Second)
-		if m.fetch(1, ""); len(done) > 0 {
+		m.fetch(1, "")
+		if len(done) > 0 {
 			t.Error("Quiesce returns while a job is held")
 		}
 		m.ack(ledger.Accept, 0, 0)

@@ -43,7 +43,8 @@ func TestRevocationReachesOpenSession(t *testing.T) {
 		parked, _ := m.park(exactly(10))
 		isRevoked.Store(true)
 		w.parts[0].produce(2)
-		if w.flush(); !errors.Is(parked.errs[0], errDenied) || len(parked.deliveries) > 0 {
+		w.flush()
+		if !errors.Is(parked.errs[0], errDenied) || len(parked.deliveries) > 0 {
 			t.Errorf("the parked fetch got %+v", *parked)
 		}
 

@@ -148,16 +148,19 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 		return nil, err
 	}
 	c := d.newCall(r)
-	if c.g = d.lock(r.Group); c.g == nil {
+	c.g = d.lock(r.Group)
+	if c.g == nil {
 		return nil, fmt.Errorf("%w: the server is shutting down", ErrNoSession)
 	}
 	g, at := c.g, d.now()
 	defer g.unlock()
 	var err error
-	if c.session, err = g.sessionForLocked(r); err != nil {
+	c.session, err = g.sessionForLocked(r)
+	if err != nil {
 		return nil, err
 	}
-	if c.session.lastRequestAt = at.Running; r.IsFetch && !c.isClosing {
+	c.session.lastRequestAt = at.Running
+	if r.IsFetch && !c.isClosing {
 		if err := g.addLocked(c.session, r); err != nil {
 			return nil, err
 		}
@@ -168,7 +171,8 @@ func (d *Dispatcher) Begin(r *Request) (*Call, error) {
 			c.deny(o, err, len(acks) > 0)
 		} else if len(acks) > 0 {
 			c.isUrgent = true
-			if o.AckErr = ledger.CheckAcks(acks, r.MayRenew); o.AckErr == nil {
+			o.AckErr = ledger.CheckAcks(acks, r.MayRenew)
+			if o.AckErr == nil {
 				o.acked, o.AckErr = c.acknowledgeLocked(o.Partition, acks, at)
 			}
 		}

@@ -264,7 +264,8 @@ func TestAJobThatFollowsACancellationIsNoDuplicate(t *testing.T) {
 		t.Run(first, func(t *testing.T) {
 			withHarness(t, unique(), func(w *harness) {
 				m, p := w.joined(1)[0], w.parts[0]
-				if p.deliver(named("a")...); first != "unread" {
+				p.deliver(named("a")...)
+				if first != "unread" {
 					m.receive("0-0:1")
 				}
 				w.advance(time.Millisecond)
@@ -288,7 +289,8 @@ func TestAJobThatFollowsACancellationIsNoDuplicate(t *testing.T) {
 				}); err != nil {
 					t.Fatal(err)
 				}
-				if done(); first != "retrying" {
+				done()
+				if first != "retrying" {
 					m.receive("1-1:1")
 				}
 				m.ack(ledger.Accept, 1, 1)

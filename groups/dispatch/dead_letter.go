@@ -126,9 +126,10 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 	task.worker, task.reasons = q.worker, reasons{g: g, q: q}
 	change := changeRef{q, q.targetSerial()}
 	g.reconcileLocked(q, at)
-	if g.awaitLocked(g.d.ctx, func() bool {
+	g.awaitLocked(g.d.ctx, func() bool {
 		return !change.isPending()
-	}); q.durableSerial < change.serial {
+	})
+	if q.durableSerial < change.serial {
 		task.dead = nil
 	}
 	return task

@@ -83,7 +83,8 @@ func TestRetryBackoffDoesNotBlockOtherRecords(t *testing.T) {
 			m.ack(ledger.Accept, next, next)
 			r, at := m.park(exactly(5))
 			w.advance(wait + time.Second)
-			if m.want(*r, fmt.Sprint("0-0:", i+2)); at.Sub(released) != wait+time.Millisecond {
+			m.want(*r, fmt.Sprint("0-0:", i+2))
+			if at.Sub(released) != wait+time.Millisecond {
 				t.Errorf("delivery %d arrived after %v, want %v", i+2, at.Sub(released), wait)
 			}
 		}
@@ -107,7 +108,8 @@ func TestLockExpiresUnlessRenewed(t *testing.T) {
 		for i, after := range []time.Duration{30 * time.Second, 50 * time.Second} {
 			r, at := m[1].park(exactly(5))
 			w.advance(20 * time.Second)
-			if m[1].want(*r, fmt.Sprintf("%d-%d:2", i, i)); at.Sub(sent) != after {
+			m[1].want(*r, fmt.Sprintf("%d-%d:2", i, i))
+			if at.Sub(sent) != after {
 				t.Errorf("record %d was redelivered after %v, want %v", i, at.Sub(sent), after)
 			}
 		}
@@ -330,7 +332,8 @@ func TestDeadLetterIsRetriedAfterMemberLeaves(t *testing.T) {
 		m.disconnect()
 		w.advance(5 * time.Second)
 		w.rejectLetters = nil
-		if w.advance(10 * time.Second); len(w.letters) != 1 {
+		w.advance(10 * time.Second)
+		if len(w.letters) != 1 {
 			t.Errorf("the letters are %+v", w.letters)
 		}
 	})
@@ -427,7 +430,8 @@ func TestOffsetsReusedAfterTruncationAreNew(t *testing.T) {
 		p.produce(7)
 		m.disconnect()
 		m.want(m.do(request{limits: exactly(20), parks: true}), "4-4:2 5-11:1")
-		if m.ack(ledger.Reject, 6, 6); len(w.letters) != 2 {
+		m.ack(ledger.Reject, 6, 6)
+		if len(w.letters) != 2 {
 			t.Errorf("two records were rejected at the same offset, but the dead letters are %+v", w.letters)
 		}
 	})
@@ -519,7 +523,8 @@ func TestOneRecordOfALargeBatchComesWithoutTheOthers(t *testing.T) {
 		p.add(p.build(100, 1000, batch.BuilderOptions{}.NoProducer()))
 		m.fetch(1, "0-0:1")
 		r := m.do(request{limits: exactly(2)})
-		if m.want(r, "1-2:1"); r.bytes > 2200 {
+		m.want(r, "1-2:1")
+		if r.bytes > 2200 {
 			t.Errorf("the response with two records has %d bytes", r.bytes)
 		}
 	})
@@ -533,7 +538,8 @@ func TestAFetchWaitsForItsMinimumAndKeepsToItsMaximum(t *testing.T) {
 		m.want(m.do(request{limits: dispatch.Limits{Records: 9, MaxBytes: 1}}), "0-0:1")
 		r, at := m.park(dispatch.Limits{Records: 9, MinBytes: 2500, MaxBytes: 2500})
 		for range 3 {
-			if w.flush(); !at.IsZero() {
+			w.flush()
+			if !at.IsZero() {
 				t.Fatalf("the fetch returned early with %+v", *r)
 			}
 			large()
@@ -579,7 +585,8 @@ func TestSessions(t *testing.T) {
 		m.fetch(1, "0-0:1")
 		wantErr := func(m *member, epoch int32, a request, want error) {
 			t.Helper()
-			if m.epoch = epoch; !errors.Is(m.do(a).err, want) {
+			m.epoch = epoch
+			if !errors.Is(m.do(a).err, want) {
 				t.Errorf("%s in epoch %d with %+v does not get %v", m.id, epoch, a, want)
 			}
 		}

@@ -180,7 +180,8 @@ func (d *Dispatcher) lock(id string) *group {
 		if g == nil {
 			return nil
 		}
-		if g.mu.Lock(); !g.mu.isRemoved {
+		g.mu.Lock()
+		if !g.mu.isRemoved {
 			return g
 		}
 		g.mu.Unlock()
@@ -210,7 +211,8 @@ func (g *group) unlock() {
 		g.mu.isWriting = g.d.tasks.Go(g.writeLoop)
 	}
 	if !g.mu.isRemoved && len(g.mu.sessions)+len(g.mu.queues)+len(g.mu.foreignTickets) == 0 {
-		if g.mu.isRemoved = true; g.mu.throttle.timer != nil {
+		g.mu.isRemoved = true
+		if g.mu.throttle.timer != nil {
 			g.mu.throttle.timer.Stop()
 		}
 		g.d.mu.Lock()

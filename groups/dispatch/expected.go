@@ -44,7 +44,8 @@ func (d *Dispatcher) ExpectCancellations(
 		defer x.Unlock()
 		for _, key := range keys {
 			i := slices.Index(x.before[key], before)
-			if x.before[key] = slices.Delete(x.before[key], i, i+1); len(x.before[key]) == 0 {
+			x.before[key] = slices.Delete(x.before[key], i, i+1)
+			if len(x.before[key]) == 0 {
 				delete(x.before, key)
 			}
 		}

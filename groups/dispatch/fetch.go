@@ -139,14 +139,16 @@ func (c *Call) poll(l Limits) (found PollResult) {
 	defer g.unlock()
 	if c.watcher == nil {
 		c.watcher, c.watched = progress.NewWatcher(), map[Log]struct{}{}
-		if c.isCommitted = g.d.o.Host.Settings(g.id).ReadsCommitted; c.isCommitted {
+		c.isCommitted = g.d.o.Host.Settings(g.id).ReadsCommitted
+		if c.isCommitted {
 			c.watcher = progress.NewCommittedWatcher()
 		}
 		s.wake()
 		s.parked, s.awaitsNextFetch = c.watcher, false
 	}
 	// Respond at once if the session has ended or a later request has superseded this one.
-	if c.isUrgent = c.isUrgent || s.isEnded || s.parked != c.watcher; s.isEnded {
+	c.isUrgent = c.isUrgent || s.isEnded || s.parked != c.watcher
+	if s.isEnded {
 		return PollResult{IsUrgent: true}
 	}
 	c.policy = g.d.o.Host.Policy(g.id)
@@ -187,7 +189,8 @@ func (c *Call) poll(l Limits) (found PollResult) {
 		}
 	}
 	found.HasEnough = found.HasEnough || found.HasSome && (bytes >= l.MinBytes || records >= l.Records)
-	if s.isHeldBack = false; isThrottled {
+	s.isHeldBack = false
+	if isThrottled {
 		c.throttleLocked(&found, &all, l.Records, at)
 	}
 	c.reserveLocked(&found, hasFinal, at)
@@ -298,7 +301,8 @@ func (a *acquisition) acquireFrom(q *queue) {
 			break
 		}
 		got, serial := a.lock(q, offer, len(a.buffer)-before)
-		if a.buffer = keepAcquired(a.buffer, before, got); len(got) > 0 {
+		a.buffer = keepAcquired(a.buffer, before, got)
+		if len(got) > 0 {
 			acquired, change = append(acquired, got...), changeRef{q, serial}
 			firstSerial = cmp.Or(firstSerial, serial)
 			hasNames = hasNames || slices.ContainsFunc(offer.Runs,
@@ -306,10 +310,12 @@ func (a *acquisition) acquireFrom(q *queue) {
 			a.demand.From = batchEnd(a.buffer[before:])
 		}
 	}
-	if a.demand.From = 0; len(acquired) > 0 {
+	a.demand.From = 0
+	if len(acquired) > 0 {
 		o := a.c.outcome(q.partition)
 		o.Acquired, o.From, o.To, o.acquired, o.Err = acquired, start, len(a.buffer), change, nil
-		if o.firstSerial = firstSerial; hasNames {
+		o.firstSerial = firstSerial
+		if hasNames {
 			o.leadership = q.log.Confirm()
 		}
 		q.log.Acquired(a.c.g.id, acquired[len(acquired)-1].Last)
@@ -401,7 +407,8 @@ func (a *acquisition) lock(
 	}
 	records, batches := 0, 0
 	for _, run := range o.Runs {
-		if records += int(run.Last-run.First) + 1; run.EndsBatch {
+		records += int(run.Last-run.First) + 1
+		if run.EndsBatch {
 			batches++
 		}
 	}

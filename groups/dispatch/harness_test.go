@@ -359,7 +359,8 @@ func (w *harness) appendLetters(letters batch.Batch) error {
 		if slices.ContainsFunc(w.letters, func(old letter) bool { return old.id == l.id }) {
 			return
 		}
-		if w.letters = append(w.letters, l); w.onLetter != nil {
+		w.letters = append(w.letters, l)
+		if w.onLetter != nil {
 			w.onLetter(l)
 		}
 	})
@@ -512,7 +513,8 @@ func (m *member) begin(a request, then func(result)) {
 			r.Forgotten = append(r.Forgotten, p.key)
 		}
 	}
-	if m.epoch++; a.closes {
+	m.epoch++
+	if a.closes {
 		r.Epoch, m.epoch = dispatch.CloseEpoch, 0
 	}
 	call, err := m.n.d.Begin(&r)
@@ -564,7 +566,8 @@ func (m *member) begin(a request, then func(result)) {
 // read decodes a response. It checks that the batches are valid, ascend and contain all acquired
 // records.
 func (w *harness) read(outcomes []dispatch.Outcome, buffer []byte, err error) (r result) {
-	if r.err = err; err != nil {
+	r.err = err
+	if err != nil {
 		return r
 	}
 	for _, o := range outcomes {
@@ -596,7 +599,8 @@ func (m *member) do(a request) (r result) {
 	hasResponse := false
 	m.begin(a, func(got result) { r, hasResponse = got, true })
 	for tries := 0; !hasResponse; tries++ {
-		if m.w.flush(); !hasResponse {
+		m.w.flush()
+		if !hasResponse {
 			m.w.advance(250 * time.Millisecond)
 		}
 		if tries == 100 {

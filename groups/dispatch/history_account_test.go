@@ -118,7 +118,8 @@ func (h *history) checkAccounts() {
 		t, open := stored.Totals, stored.State.Stats(0)
 		sum := open.Ready + open.Acquired + open.Waiting + open.Dead
 		for k, n := range [...]int64{t.Accepted, t.DeadLettered, t.Dropped, t.Skipped} {
-			if sum += n; n < lo[k] || n > hi[k] {
+			sum += n
+			if n < lo[k] || n > hi[k] {
 				h.t.Fatalf("partition %d has the totals %+v, want from %v to %v", i, t, lo, hi)
 			}
 		}

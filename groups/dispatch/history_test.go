@@ -160,7 +160,8 @@ func (h *history) play() {
 			}
 		}
 		h.checkAccounts()
-		if h.markWritten(); step%50 == 49 {
+		h.markWritten()
+		if step%50 == 49 {
 			h.checkJobHistories()
 		}
 	}
@@ -208,7 +209,8 @@ func (h *history) fault(m *member) {
 		h.crash(n)
 	case kind == 5:
 		h.tracef("the coordinator crashes")
-		if h.crashCoordinator(h.rng); h.rng.IntN(2) == 0 {
+		h.crashCoordinator(h.rng)
+		if h.rng.IntN(2) == 0 {
 			h.crash(n)
 		}
 	case kind == 6:
@@ -218,7 +220,8 @@ func (h *history) fault(m *member) {
 		h.waitIdle()
 	case len(h.network) > 0:
 		i := h.rng.IntN(len(h.network))
-		if h.timeOut(i); kind == 8 {
+		h.timeOut(i)
+		if kind == 8 {
 			h.network = slices.Delete(h.network, i, i+1)
 		} else if kind == 9 {
 			h.deliver(i)
@@ -279,13 +282,15 @@ func (h *history) exchanging(n *node, q *share.Exchange) func(share.ExchangeResp
 			if a.Claims[i].Verdict != share.Granted {
 				continue
 			}
-			if h.tracef("%s has claimed %+v", n.name, c); c.LeaderEpoch < b.epoch {
+			h.tracef("%s has claimed %+v", n.name, c)
+			if c.LeaderEpoch < b.epoch {
 				h.t.Fatalf("epoch %d is granted after %d", c.LeaderEpoch, b.epoch)
 			}
 			b.era, b.epoch = b.era+1, c.LeaderEpoch
 			b.eraOf[n] = b.era
 			for _, r := range b.records {
-				if r.owner = nil; !r.isBackoffStored {
+				r.owner = nil
+				if !r.isBackoffStored {
 					r.notBefore = time.Time{}
 				}
 			}
@@ -301,7 +306,8 @@ func (h *history) randomRequest(m *member) (a request) {
 			Records: 1 + h.rng.IntN(30), IsExact: h.rng.IntN(2) == 0, MaxBytes: 100 << h.rng.IntN(8),
 		}
 	}
-	if a.closes = m.epoch > 0 && a.limits.Records == 0 && h.rng.IntN(10) == 0; m.epoch == 0 {
+	a.closes = m.epoch > 0 && a.limits.Records == 0 && h.rng.IntN(10) == 0
+	if m.epoch == 0 {
 		return a
 	}
 	types := []ledger.AckType{ledger.Accept, ledger.Accept, ledger.Release, ledger.Release, ledger.Renew}
@@ -418,13 +424,15 @@ func (h *history) acknowledge(m *member, part int, acks []ledger.Ack, closes boo
 		if closes {
 			hi = max(hi, h.settings.Lock) + h.settings.Lock
 		}
-		switch deliveries[d] = r.deliveries; {
+		deliveries[d] = r.deliveries
+		switch {
 		case mustFail:
 		case t == ledger.Renew && mustCount:
 			h.lockFor(r, m)
 		case t == ledger.Renew:
 			// The renewal may or may not succeed, so the model does not know when the lock expires.
-			if r.notAfter = began.Add(h.settings.Lock + hi); r.owner == m {
+			r.notAfter = began.Add(h.settings.Lock + hi)
+			if r.owner == m {
 				r.isLockCertain, r.notBefore = false, time.Time{}
 			}
 		default:
@@ -493,12 +501,14 @@ func (h *history) delivered(m *member, d delivery, era, claims int) {
 	}
 	r.mayBeAccepted, r.mayBeRejected = false, false
 	r.mayBeSpared = (r.era != era || r.mayBeSpared) && d.count == h.settings.DeliveryLimit
-	if r.attempt = [2]int16{d.count, min(d.count, hi)}; d.count == 2 {
+	r.attempt = [2]int16{d.count, min(d.count, hi)}
+	if d.count == 2 {
 		r.attempt[0] = lo
 	}
 	r.deliveries++
 	r.count, r.era, r.isLockCertain = d.count, era, claims == b.claims && m.n == h.parts[d.part].leader
-	if h.lockFor(r, m); b.held(nil) > h.settings.LocksMax {
+	h.lockFor(r, m)
+	if b.held(nil) > h.settings.LocksMax {
 		h.fail(d, "%d records are held", b.held(nil))
 	}
 }
@@ -519,7 +529,8 @@ func (h *history) checkDeadLetter(l letter) {
 	r := h.of(d)
 	isDue := l.Message == deadletter.Rejected && r.mayBeRejected ||
 		l.Message == deadletter.Exhausted && r.attempt[1] == h.settings.DeliveryLimit
-	if r.letters++; !isDue || r.letters > 1 || r.isAccepted || l.Count < r.attempt[0] || l.Count > r.attempt[1] ||
+	r.letters++
+	if !isDue || r.letters > 1 || r.isAccepted || l.Count < r.attempt[0] || l.Count > r.attempt[1] ||
 		l.value != valueOf(d.offset) && !r.isDeleted {
 		h.fail(d, "unexpected dead letter %+v", l)
 	}

@@ -102,7 +102,8 @@ func StoredJobOf(group string, p *share.Progress, offset batch.Offset, now clock
 		j.State = FateNotRead
 	}
 	for span := range p.State.Between(offset, offset+1) {
-		switch j.State, j.Attempts = FateReady, span.Count; {
+		j.State, j.Attempts = FateReady, span.Count
+		switch {
 		case span.Phase == share.Acquired:
 			j.State, j.IsCancelled = FateRunning, span.Due&share.FlagCancelled != 0
 		case span.IsUnread():
@@ -171,7 +172,8 @@ func (j *JobHistory) addFailure(e *event) {
 }
 
 func (j *JobHistory) setOutcome(e *ledger.Event) {
-	switch j.At, j.Attempts = e.At, e.Attempt; e.Kind {
+	j.At, j.Attempts = e.At, e.Attempt
+	switch e.Kind {
 	case ledger.EventAccepted:
 		j.State = FateCompleted
 	case ledger.EventDeadLettered:

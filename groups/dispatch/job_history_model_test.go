@@ -31,7 +31,8 @@ type sentAck struct {
 // explain gives most acknowledgements a reason of their own.
 func (h *history) explain(acks []ledger.Ack) {
 	for i := range acks {
-		if h.reasons++; h.reasons%4 > 0 {
+		h.reasons++
+		if h.reasons%4 > 0 {
 			acks[i].Failure = &ledger.Failure{Reason: fmt.Sprint("reason ", h.reasons)}
 		}
 	}
@@ -78,7 +79,8 @@ func (h *history) checkJobHistories() {
 				h.fail(d, "the history is false: %+v", j)
 			}
 			for _, f := range j.Failures {
-				if h.seen["history: "+f.Cause]++; !h.mayHaveFailed(r, f) {
+				h.seen["history: "+f.Cause]++
+				if !h.mayHaveFailed(r, f) {
 					h.fail(d, "the failure %+v has not happened", f)
 				}
 			}

@@ -317,7 +317,8 @@ func TestCostOfAcceptances(t *testing.T) {
 		p.deliver(make([]jobSpec, 524)...)
 		m.fetch(2000, "0-1023:1")
 		m.ack(ledger.Accept, 0, 1023)
-		if w.advance(time.Second); p.notes.appends > 0 {
+		w.advance(time.Second)
+		if p.notes.appends > 0 {
 			t.Errorf("jobs without IDs have caused %d appends", p.notes.appends)
 		}
 		p.deliverNamed(1024)
@@ -325,7 +326,8 @@ func TestCostOfAcceptances(t *testing.T) {
 		for first := batch.Offset(1024); first < 2048; first += 64 {
 			m.ack(ledger.Accept, first, first+63)
 		}
-		if w.advance(writtenAfter); p.notes.appends != 2 || p.notes.bytes > 1024 {
+		w.advance(writtenAfter)
+		if p.notes.appends != 2 || p.notes.bytes > 1024 {
 			t.Errorf("1,024 jobs with IDs have caused %d appends of %d bytes", p.notes.appends, p.notes.bytes)
 		}
 	})
@@ -341,7 +343,8 @@ func TestPartitionWithoutScheduleStoresOnlyReasons(t *testing.T) {
 		m.ack(ledger.Release, 1, 1)
 		must(0, w.dropJob(1))
 		w.advance(time.Second)
-		if m.explain(ledger.Release, 2, "why"); p.notes.appends != 1 {
+		m.explain(ledger.Release, 2, "why")
+		if p.notes.appends != 1 {
 			t.Errorf("there are %d appends", p.notes.appends)
 		}
 	})
@@ -414,7 +417,8 @@ func TestATransferDoesNotWaitForACommitToShare(t *testing.T) {
 		m.ack(ledger.Accept, 0, 0)
 		m.ack(ledger.Accept, 1, 1)
 		go w.nodes[0].d.QuiesceForShutdown(t.Context())
-		if w.advance(200 * time.Millisecond); p.notes.appends != 2 {
+		w.advance(200 * time.Millisecond)
+		if p.notes.appends != 2 {
 			t.Errorf("there are %d appends", p.notes.appends)
 		}
 	})

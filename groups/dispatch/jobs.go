@@ -91,7 +91,8 @@ func (g *group) jobsLocked(q *queue, query JobQuery) JobPage {
 		members[p.session.owner] = p.session.member
 	}
 	for jobs := range q.ledger.Jobs(query.From, page.Undelivered, at) {
-		if examined, page.Next = examined+1, jobs.First; examined > jobsExaminedMax {
+		examined, page.Next = examined+1, jobs.First
+		if examined > jobsExaminedMax {
 			return page
 		}
 		if len(query.States) > 0 && !slices.Contains(query.States, jobs.State) {
@@ -268,7 +269,8 @@ func (d *Dispatcher) tryCommand(
 
 // awaitQueueLocked waits for the coordinator to make cond true. It releases group.mu meanwhile.
 func (g *group) awaitQueueLocked(ctx context.Context, q *queue, cond func() bool) error {
-	if g.awaitLocked(ctx, func() bool { return cond() || q.dropErr != nil }); cond() {
+	g.awaitLocked(ctx, func() bool { return cond() || q.dropErr != nil })
+	if cond() {
 		return nil
 	}
 	return cmp.Or(q.dropErr, ctx.Err(), fmt.Errorf("%w after %v", ErrNotStored, storeWaitMax))

@@ -217,7 +217,8 @@ func TestAKeyWaitsForTheLockOfADepartedWorker(t *testing.T) {
 			began := time.Now()
 			r, at := other.park(exactly(9))
 			w.advance(s.Lock + time.Second)
-			if other.want(*r, "0-0:2"); at.Sub(began) != s.Lock {
+			other.want(*r, "0-0:2")
+			if at.Sub(began) != s.Lock {
 				t.Errorf("without its %s, the job runs again after %v", name, at.Sub(began))
 			}
 		})
@@ -319,7 +320,8 @@ func TestARunningJobKeepsItsKeyAfterItsRecordIsDeleted(t *testing.T) {
 			began := time.Now()
 			r, at := m.park(exactly(9))
 			w.advance(w.settings.Lock + time.Second)
-			if m.want(*r, "1-1:1"); at.Sub(began) < w.settings.Lock {
+			m.want(*r, "1-1:1")
+			if at.Sub(began) < w.settings.Lock {
 				t.Errorf("after %s, the next job of the key starts after %v", name, at.Sub(began))
 			}
 		})

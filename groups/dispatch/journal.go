@@ -111,7 +111,8 @@ func (j *journal) add(
 		b = &backlog{}
 		j.backlogs[p] = b
 	}
-	if b.latest = from; b.recent == nil {
+	b.latest = from
+	if b.recent == nil {
 		b.recent = &eventSet{byKey: map[int64][]event{}}
 	}
 	for _, e := range events {
@@ -128,7 +129,8 @@ func (j *journal) add(
 		b.hurry() // Waiting must not cost events.
 	}
 	starts = writes && !b.isWriting
-	if b.isWriting = b.isWriting || writes; b.older == nil && b.recent.bytes > journalBytesMax/2 {
+	b.isWriting = b.isWriting || writes
+	if b.older == nil && b.recent.bytes > journalBytesMax/2 {
 		j.shiftLocked(b) // The limit must not cost the latest events.
 	}
 	for j.bytes > journalBytesMax {
@@ -158,7 +160,8 @@ func (j *journal) forgetLocked() (l loss) {
 	if b.older != nil && b.isWriting {
 		l = loss{largest, b.latest, b.older.span}
 	}
-	if j.shiftLocked(b); b.older == nil && !b.isWriting {
+	j.shiftLocked(b)
+	if b.older == nil && !b.isWriting {
 		delete(j.backlogs, largest)
 	}
 	return l
@@ -169,7 +172,8 @@ func (j *journal) next(p share.Partition, endWait context.CancelFunc) *eventSet 
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	b := j.backlogs[p]
-	if b.endWait = endWait; b.older == nil {
+	b.endWait = endWait
+	if b.older == nil {
 		j.shiftLocked(b)
 	}
 	if b.older == nil {
@@ -183,7 +187,8 @@ func (j *journal) finish(p share.Partition, s *eventSet, hasFailed bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	b := j.backlogs[p]
-	if b.isFailing = hasFailed; !hasFailed && b.older == s {
+	b.isFailing = hasFailed
+	if !hasFailed && b.older == s {
 		j.bytes, b.older = j.bytes-s.bytes, nil
 	}
 }
@@ -215,7 +220,8 @@ func (d *Dispatcher) writeNotes(
 		return pause, true
 	}
 	err = log.AppendNotes(d.journal.ctx, d.encode(s), due)
-	switch d.journal.finish(p, s, err != nil); {
+	d.journal.finish(p, s, err != nil)
+	switch {
 	case err == nil:
 		return notePauseMin, true
 	case d.ctx.Err() != nil:

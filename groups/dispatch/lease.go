@@ -82,7 +82,8 @@ func (d *Dispatcher) Lease(ctx context.Context, r *LeaseRequest) (Leased, error)
 			d.awaitWake(ctx, found.Woken, min(left, cmp.Or(found.Timeout, left)))
 		}
 	}
-	if l.Outcomes, err = c.Finish(ctx); !r.Peeks {
+	l.Outcomes, err = c.Finish(ctx)
+	if !r.Peeks {
 		l.HasSome = slices.ContainsFunc(l.Outcomes, func(o Outcome) bool { return len(o.Acquired) > 0 })
 	}
 	return l, err
@@ -109,7 +110,8 @@ func (d *Dispatcher) beginBrief(r *LeaseRequest) (*Call, error) {
 		in.Partitions = append(in.Partitions, RequestPartition{Partition: p})
 	}
 	c := d.newCall(&Request{Group: r.Group, IsFetch: true, Authorize: r.Authorize})
-	if c.g = d.lock(r.Group); c.g == nil {
+	c.g = d.lock(r.Group)
+	if c.g == nil {
 		return nil, ErrFenced
 	}
 	g := c.g

@@ -32,7 +32,8 @@ func TestAMemberGivesUpTheInheritedLocksThatItDoesNotKnow(t *testing.T) {
 			t.Fatalf("while the leader loads the state, a renewal gets %+v", r)
 		}
 		r := next.do(ackRequest(ledger.Renew, 0, 0))
-		if next.want(r, ""); !slices.Equal(r.lease.Inherited, []share.Lock{{Partition: w.parts[0].key, Offset: 1}}) {
+		next.want(r, "")
+		if !slices.Equal(r.lease.Inherited, []share.Lock{{Partition: w.parts[0].key, Offset: 1}}) {
 			t.Fatalf("the status is %+v", r.lease)
 		}
 		giveUp := ackRequest(ledger.Release, 1, 1)
@@ -88,11 +89,13 @@ func TestATransferWaitsForASessionWithALease(t *testing.T) {
 	withHarness(t, defaults(), func(w *harness) {
 		m, done := w.leaseHolder(), make(chan func(), 1)
 		go func() { done <- w.nodes[0].d.Quiesce(w.t.Context(), func(share.Partition) bool { return true }) }()
-		if w.advance(time.Second); len(done) > 0 {
+		w.advance(time.Second)
+		if len(done) > 0 {
 			t.Error("the transfer has not waited")
 		}
 		m.ack(ledger.Accept, 0, 1)
-		if w.advance(time.Second); len(done) == 0 {
+		w.advance(time.Second)
+		if len(done) == 0 {
 			t.Error("the transfer is still waiting")
 		}
 	})

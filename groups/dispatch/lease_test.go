@@ -108,7 +108,8 @@ func TestALeaseThatIsGivenUpCostsNoAttempt(t *testing.T) {
 		}()
 		w.flush()
 		w.parts[0].deliver(keyed("-")...)
-		if w.waitIdle(); len(w.network) == 0 {
+		w.waitIdle()
+		if len(w.network) == 0 {
 			t.Fatal("the waiting request has not acquired the record")
 		}
 		hangUp()

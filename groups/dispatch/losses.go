@@ -44,7 +44,8 @@ func (d *Dispatcher) lose(l loss) {
 		j.losses = losses{}
 	}
 	logs := !isKnown || now >= sum.logFrom
-	if sum.Add(l.Loss); logs {
+	sum.Add(l.Loss)
+	if logs {
 		sum.logFrom = now + lossLogInterval
 	}
 	j.losses[l.partition] = sum

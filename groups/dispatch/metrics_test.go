@@ -15,7 +15,8 @@ func TestIdleGroupCountersAreEvicted(t *testing.T) {
 		defer d.Close()
 		wantAfter := func(wait time.Duration, want int) {
 			t.Helper()
-			if <-time.After(wait); len(d.Metrics().Groups) != want {
+			<-time.After(wait)
+			if len(d.Metrics().Groups) != want {
 				t.Fatalf("%d groups are counted, want %d", len(d.Metrics().Groups), want)
 			}
 		}

@@ -94,7 +94,8 @@ func appendNotes(notes []Note, key int64, events []event, fit func(*ledger.Event
 				continue
 			}
 			text := fit(e)
-			if written++; text == e.Text { // A later event may be entitled to the whole text.
+			written++
+			if text == e.Text { // A later event may be entitled to the whole text.
 				texts[text] = written
 			}
 			b = append(binary.AppendVarint(b, int64(len(text))), text...)

@@ -42,7 +42,8 @@ func (l *leaderLog) StoresNotes() (stores bool) {
 
 func (l *leaderLog) AppendNotes(_ context.Context, notes []dispatch.Note, due <-chan struct{}) (err error) {
 	waits := false
-	if l.p.notes.change(func(s *noteStore) { waits = s.isIdle }); waits {
+	l.p.notes.change(func(s *noteStore) { waits = s.isIdle })
+	if waits {
 		<-due
 	}
 	if l.Check() != nil || l.epoch < l.p.epoch || l.n.isCrashing.Load() {
@@ -55,7 +56,8 @@ func (l *leaderLog) AppendNotes(_ context.Context, notes []dispatch.Note, due <-
 		if s.isFailing && !s.keepsFailed {
 			return
 		}
-		if s.appends++; s.byKey == nil {
+		s.appends++
+		if s.byKey == nil {
 			s.byKey = map[int64][][]byte{}
 		}
 		for _, n := range notes {

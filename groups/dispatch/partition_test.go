@@ -129,7 +129,8 @@ func (p *partition) transact(records int, commits bool) {
 	})
 	p.batches, p.end = append(p.batches, b), b.LastOffset()+1 // No fetch may wake before the marker.
 	marker := batch.BuildMarker(batch.Marker{Commit: commits}, 7, 0, 0)
-	if marker.SetBaseOffset(p.end); !commits {
+	marker.SetBaseOffset(p.end)
+	if !commits {
 		p.aborted = append(p.aborted, abortedTxn{dispatch.Aborted{ProducerID: 7, First: first}, p.end})
 	}
 	p.add(marker)
@@ -197,7 +198,8 @@ func (l *leaderLog) End(bool) batch.Offset {
 }
 
 func (l *leaderLog) Watch(w *progress.Watcher, above batch.Offset) {
-	if l.p.watchers.Add(w, above); l.End(false) > above {
+	l.p.watchers.Add(w, above)
+	if l.End(false) > above {
 		w.Wake()
 	}
 }

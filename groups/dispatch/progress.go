@@ -50,7 +50,8 @@ func (g *group) progressLocked(s *session, heldFor, lock time.Duration, at ledge
 	if !isDue && !s.hasMoreLocal {
 		return
 	}
-	if s.hasMoreLocal = s.holdsSince(at.Running - heldFor); isDue || !s.hasMoreLocal {
+	s.hasMoreLocal = s.holdsSince(at.Running - heldFor)
+	if isDue || !s.hasMoreLocal {
 		s.renewedAt = at.Running
 		s.renew(heldFor, at)
 		g.d.o.Host.BroadcastProgress(g.id, Progress{s.member, heldFor, s.hasMoreLocal, hasBacklog})

@@ -128,7 +128,8 @@ func (g *group) attachLocked(p *sessionPartition, at ledger.Moment) error {
 	if p.queue == nil {
 		p.queue, q.sessions[p] = q, struct{}{}
 		q.worker = p.session.principal
-		if q.needsCheck = q.needsCheck || !p.session.isBrief; p.isFetched {
+		q.needsCheck = q.needsCheck || !p.session.isBrief
+		if p.isFetched {
 			q.sharers++
 		}
 	}
@@ -175,7 +176,8 @@ func (g *group) queueLocked(p share.Partition, at ledger.Moment) (*queue, error)
 // checkTokenLocked schedules the claim of a new queue, or a check of the fencing token if one is
 // due.
 func (g *group) checkTokenLocked(q *queue, at ledger.Moment) {
-	if q.needsCheck = q.needsCheck || at.Running-q.checkedAt >= tokenCheckAfter; q.needsCheck &&
+	q.needsCheck = q.needsCheck || at.Running-q.checkedAt >= tokenCheckAfter
+	if q.needsCheck &&
 		!q.isInFlight {
 		g.scheduleWriteLocked(q)
 	}
@@ -292,7 +294,8 @@ func (g *group) setTimerLocked(q *queue, at ledger.Moment, wait time.Duration) {
 	if q.armedAt != 0 && q.armedAt <= at.Running+wait {
 		return
 	}
-	if q.armedAt = at.Running + wait; q.timer != nil {
+	q.armedAt = at.Running + wait
+	if q.timer != nil {
 		q.timer.Reset(wait)
 		return
 	}

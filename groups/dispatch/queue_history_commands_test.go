@@ -67,7 +67,8 @@ func (h *queueHistory) command(
 		err := f(h.t.Context(), d)
 		h.events <- func() {
 			h.tracef("%s %v of partition %d returns %v", what, target, p.key.Index, err)
-			if h.commands--; err == nil {
+			h.commands--
+			if err == nil {
 				confirm()
 			} else if errors.Is(err, ledger.ErrJobState) || errors.Is(err, ledger.ErrUnknownJob) {
 				h.seen["refused commands"]++
@@ -96,7 +97,8 @@ func (h *queueHistory) cancel(p *partition, id string) {
 	named := h.all(func(j *queueJob) bool { return j.part == p.key.Index && j.name == id && j.appendedAt.Before(before) })
 	var delivered []*queueJob
 	for _, j := range named {
-		if j.mayHaveEnded, j.mayBeCancelled = true, true; j.deliveries > 0 {
+		j.mayHaveEnded, j.mayBeCancelled = true, true
+		if j.deliveries > 0 {
 			delivered = append(delivered, j)
 		}
 	}
@@ -111,7 +113,8 @@ func (h *queueHistory) cancel(p *partition, id string) {
 		return err
 	}, func() {
 		for _, j := range reached {
-			if j.isCancelled = true; !j.isGone && j.deliveries == 0 {
+			j.isCancelled = true
+			if !j.isGone && j.deliveries == 0 {
 				h.seen["cancelled in the backlog"]++
 			}
 			j.isGone = true

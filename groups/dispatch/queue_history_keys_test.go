@@ -14,7 +14,8 @@ import (
 
 // randomKeyRules lets the keys take turns in half of the histories.
 func randomKeyRules(rng *rand.Rand, hasNoBurst bool) (r ledger.KeyRules) {
-	if r.IsFair = rng.IntN(2) == 0; r.IsFair {
+	r.IsFair = rng.IntN(2) == 0
+	if r.IsFair {
 		r.Concurrency = []int{0, 1, 2}[rng.IntN(3)]
 		r.Pace = flow.PaceOf([]float64{0, 0, 0.5, 10}[rng.IntN(4)], hasNoBurst)
 	}
@@ -86,14 +87,16 @@ func (h *queueHistory) checkRates() {
 					allowed++
 				}
 			}
-			if started++; h.policy.Rate > 0 && started > allowed {
+			started++
+			if h.policy.Rate > 0 && started > allowed {
 				h.fail(nil, "%v jobs have started in %v s from %v", started, seconds, from.Sub(h.clock.began))
 			}
 			if keyRate == 0 || !s.job.hasKeyOf(first.job) {
 				continue
 			}
 			leaders := float64(1 + s.claims[1] - h.claimsAt(first))
-			if ofKey++; ofKey > leaders*(1.001+keyRate*saved)+keyRate*seconds {
+			ofKey++
+			if ofKey > leaders*(1.001+keyRate*saved)+keyRate*seconds {
 				h.fail(s.job, "%v jobs of the key have started in %v s from %v", ofKey, seconds, from.Sub(h.clock.began))
 			}
 			h.seen["starts under the rate of a key"]++

@@ -130,7 +130,8 @@ func (h *queueHistory) settling(r receipt, s dispatch.Settlement) func(dispatch.
 		case s.Type == ledger.Accept || s.Type == ledger.Reject:
 			j.isGone = true
 		case s.Failure != nil && j.deliveries == r.deliveries:
-			if j.isPutOff = true; isAlone && j.retries == retries {
+			j.isPutOff = true
+			if isAlone && j.retries == retries {
 				j.notBefore = began.Add(s.Failure.RetryAfter)
 			}
 		}

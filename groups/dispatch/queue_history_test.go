@@ -29,7 +29,8 @@ func TestQueueHistories(t *testing.T) {
 		if rng.IntN(4) > 0 {
 			s.Backoff = ledger.Backoff{FirstMs: 2000, MaxMs: 8000, Factor: 2}
 		}
-		if s.LimitsConcurrency = rng.IntN(4) == 0; s.LimitsConcurrency {
+		s.LimitsConcurrency = rng.IntN(4) == 0
+		if s.LimitsConcurrency {
 			limits.Concurrency = 1 + rng.IntN(8)
 		}
 		if rng.IntN(4) == 0 {
@@ -39,7 +40,8 @@ func TestQueueHistories(t *testing.T) {
 		s.Keys = randomKeyRules(rng, limits.HasNoBurst)
 		s.IsUnique = seed%3 == 0
 		withHarness(t, s, func(w *harness) {
-			if w.policy.Limits = limits; rng.IntN(4) == 0 {
+			w.policy.Limits = limits
+			if rng.IntN(4) == 0 {
 				w.prioritize(0, 0)
 			}
 			newQueueHistory(w, rng, seen).play()
@@ -260,7 +262,8 @@ func (h *queueHistory) fault(m *member) {
 		h.waitIdle()
 	case len(h.network) > 0:
 		i := h.rng.IntN(len(h.network))
-		if h.timeOut(i); kind == 8 {
+		h.timeOut(i)
+		if kind == 8 {
 			h.network = slices.Delete(h.network, i, i+1)
 		} else if kind > 9 {
 			h.deliver(i)

@@ -108,10 +108,12 @@ func (g *group) deferRemote(q *queue, e *RemoteError) {
 	g.mu.Lock()
 	defer g.unlock()
 	w, now := &q.remote, g.d.now().Running
-	if w.localStart = e.LocalStart; w.isActive {
+	w.localStart = e.LocalStart
+	if w.isActive {
 		return
 	}
-	if w.isActive = true; w.readyUntil == 0 {
+	w.isActive = true
+	if w.readyUntil == 0 {
 		w.readyUntil = now + downloadPatience
 	}
 	resume := func() { // It is harmless after the queue is dropped, so nothing stops it.

@@ -37,7 +37,8 @@ func withBadStore(t *testing.T, s dispatch.Settings, test func(w *harness, withh
 					h.Notify = func(wake func()) func() bool { return context.AfterFunc(ctx, wake) }
 				}
 				test(w, func() { h.LocalStart = p.end; p.withheld.Store(h) }, func() {
-					if w.advance(10 * time.Second); p.reads.Load() > 50 {
+					w.advance(10 * time.Second)
+					if p.reads.Load() > 50 {
 						w.t.Errorf("the wait has taken %d reads", p.reads.Load())
 					}
 					cancel()
@@ -120,7 +121,8 @@ func TestDeadLetterWaitsForItsRemoteRecord(t *testing.T) {
 		m.fetch(1, "0-0:1")
 		withhold()
 		m.ack(ledger.Reject, 0, 0)
-		if restore(); len(w.letters) != 1 || w.letters[0].value != valueOf(0) {
+		restore()
+		if len(w.letters) != 1 || w.letters[0].value != valueOf(0) {
 			w.t.Errorf("the dead letters are %+v", w.letters)
 		}
 	})
@@ -168,7 +170,8 @@ func TestOnlyANewGroupWaitsForARemoteSearch(t *testing.T) {
 		withBadStore(t, defaults(), func(w *harness, withhold, restore func()) {
 			p := w.parts[0]
 			p.produce(2)
-			if p.startsAtEnd = true; hasState {
+			p.startsAtEnd = true
+			if hasState {
 				w.joined(1)
 				w.nodes[0].restart()
 			}

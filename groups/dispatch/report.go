@@ -81,7 +81,8 @@ func (g *group) logger(q *queue) *zap.Logger {
 func offsetsField(o ledger.Offsets) zap.Field {
 	parts := make([]string, len(o.Ranges))
 	for i, r := range o.Ranges {
-		if parts[i] = fmt.Sprint(r[0]); r[1] > r[0] {
+		parts[i] = fmt.Sprint(r[0])
+		if r[1] > r[0] {
 			parts[i] = fmt.Sprint(r[0], "-", r[1])
 		}
 	}

@@ -181,7 +181,8 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	s.isEnded = true
 	s.wake()
 	s.ticket.signal()
-	if delete(g.mu.sessions, s.member); s.isBrief {
+	delete(g.mu.sessions, s.member)
+	if s.isBrief {
 		g.endBriefLocked(s)
 		return
 	}

@@ -236,9 +236,11 @@ func (g *group) nextScan(q *queue) (r readPlan, ok bool) {
 	if !ok {
 		r, ok = search, needsNames
 	}
-	if q.isScanning = ok; !ok {
+	q.isScanning = ok
+	if !ok {
 		q.wake()
-		if g.notifyWaitersLocked(); q.settings.IsUnique {
+		g.notifyWaitersLocked()
+		if q.settings.IsUnique {
 			g.reconcileLocked(q, g.d.now()) // The queue may have stayed only for this goroutine.
 		}
 	}

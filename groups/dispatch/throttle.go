@@ -94,7 +94,8 @@ func (g *group) slotsOfLocked(s *session, limit, sharers int) int {
 
 // permitLocked limits the next acquisition from q to what the policy allows.
 func (c *Call) permitLocked(q *queue, demand *ledger.Demand, at ledger.Moment) {
-	if demand.HasPermits = c.policy.IsActive(); demand.HasPermits {
+	demand.HasPermits = c.policy.IsActive()
+	if demand.HasPermits {
 		demand.Permits = min(c.allowance, c.shares[q.partition.Topic],
 			c.g.mu.throttle.gate.Permits(&c.policy, at.Running))
 	}
@@ -114,7 +115,8 @@ func (c *Call) startedLocked(q *queue, records int, at ledger.Moment) {
 func (g *group) reportFlowLocked(starts int, at ledger.Moment) *flow.Report {
 	policy := g.d.o.Host.Policy(g.id)
 	if !policy.IsActive() {
-		if g.mu.throttle.gate = (flow.Gate{}); g.mu.throttle.needsReport {
+		g.mu.throttle.gate = (flow.Gate{})
+		if g.mu.throttle.needsReport {
 			for _, s := range g.mu.sessions { // The limits have just been lifted.
 				s.wake()
 			}
@@ -169,7 +171,8 @@ func (g *group) armThrottleLocked(policy *flow.Policy, isWaiting bool, at ledger
 	if !ok || len(g.mu.sessions) == 0 || t.armedAt != 0 && t.armedAt <= at.Running+wait {
 		return
 	}
-	if t.armedAt = at.Running + wait; t.timer != nil {
+	t.armedAt = at.Running + wait
+	if t.timer != nil {
 		t.timer.Reset(wait)
 		return
 	}

@@ -52,7 +52,8 @@ func (c *crew) work(m *member, a request) {
 		c.peak = max(c.peak, c.running)
 		m.w.clock.AfterFunc(time.Millisecond+c.jobTime*time.Duration(min(len(r.deliveries), 1)), func() {
 			m.w.events <- func() {
-				if c.running -= len(r.deliveries); !c.isStopped {
+				c.running -= len(r.deliveries)
+				if !c.isStopped {
 					c.work(m, next)
 				}
 			}

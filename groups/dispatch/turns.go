@@ -52,7 +52,8 @@ func (a *acquisition) deal(q *queue) {
 		if err == nil {
 			g.endScan(q)
 		}
-		if g.mu.Lock(); err == nil {
+		g.mu.Lock()
+		if err == nil {
 			g.reachAheadLocked(q, r, o)
 		} else if asRemote(err) != nil {
 			q.isBehind = true // scanLoop waits for the records.

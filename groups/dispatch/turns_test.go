@@ -124,7 +124,8 @@ func TestAKeysSlotOutlastsItsSessionAndItsLeader(t *testing.T) {
 		began := time.Now()
 		got, at := m[1].park(exactly(9))
 		w.advance(time.Minute)
-		if m[1].want(*got, "0-0:2"); at.Sub(began) < w.settings.Lock {
+		m[1].want(*got, "0-0:2")
+		if at.Sub(began) < w.settings.Lock {
 			t.Errorf("the slot was free after %v", at.Sub(began))
 		}
 	})
@@ -143,7 +144,8 @@ func TestTheRateOfAKeyOutlastsItsJobsAndItsWorkers(t *testing.T) {
 		m.ack(ledger.Accept, 2, 4)
 		got, at := m.park(exactly(9))
 		w.advance(6 * time.Minute)
-		if m.want(*got, "1-1:1"); (at.Sub(began) - 10*time.Minute).Abs() > time.Second {
+		m.want(*got, "1-1:1")
+		if (at.Sub(began) - 10*time.Minute).Abs() > time.Second {
 			t.Errorf("the key's second job has started after %v", at.Sub(began))
 		}
 	})
@@ -228,7 +230,8 @@ func (w *harness) startsAfterAnIdleTime(jobs int) (starts []time.Time) {
 		})
 	}
 	fetch()
-	if w.advance(10 * time.Second); len(starts) != jobs {
+	w.advance(10 * time.Second)
+	if len(starts) != jobs {
 		w.t.Fatalf("%d of %d jobs have started", len(starts), jobs)
 	}
 	return starts

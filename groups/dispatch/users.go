@@ -40,7 +40,8 @@ func (d *Dispatcher) dismiss(principal string) {
 	d.users.Lock()
 	defer d.users.Unlock()
 	d.sessions.Add(-1)
-	if d.users.open[principal]--; d.users.open[principal] == 0 {
+	d.users.open[principal]--
+	if d.users.open[principal] == 0 {
 		delete(d.users.open, principal)
 	}
 }

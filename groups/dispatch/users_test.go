@@ -58,10 +58,12 @@ func TestDeadLettersWaitForTheWorkersQuota(t *testing.T) {
 		m.ack(ledger.Reject, 0, 0)
 		w.advance(time.Second)
 		m.ack(ledger.Reject, 1, 1)
-		if w.advance(50 * time.Second); len(w.letters) != 1 {
+		w.advance(50 * time.Second)
+		if len(w.letters) != 1 {
 			t.Errorf("%d dead letters while the worker is over its quota", len(w.letters))
 		}
-		if w.advance(20 * time.Second); len(w.letters) != 2 {
+		w.advance(20 * time.Second)
+		if len(w.letters) != 2 {
 			t.Errorf("%d dead letters after the wait", len(w.letters))
 		}
 	})

@@ -41,7 +41,8 @@ func (d *Dispatcher) Tidy(
 			from = l.NamesEnd()
 		}
 		err := g.walkLocked(ctx, q, readPlan{from: from, end: end}, nil, func(o ledger.Offer) {
-			if l.DropVoid(o.Tags, d.now()); len(ids) > 0 && q.mayIndexNames {
+			l.DropVoid(o.Tags, d.now())
+			if len(ids) > 0 && q.mayIndexNames {
 				l.AddNames(o)
 				q.keptUntil = d.now().Running + searchKeptFor
 			}

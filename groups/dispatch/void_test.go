@@ -213,7 +213,8 @@ func TestACancelledUniqueJobMakesNoDuplicate(t *testing.T) {
 		t.Run(state, func(t *testing.T) {
 			withHarness(t, uniqueJobs(), func(w *harness) {
 				m, p := w.joined(1)[0], w.parts[0]
-				if p.deliver(named("a")...); state != "unread" {
+				p.deliver(named("a")...)
+				if state != "unread" {
 					m.fetch(9, "0-0:1")
 				}
 				p.void("a", true)
@@ -238,11 +239,13 @@ func TestAVoidRunOverlapsOnlyWhileItIsRunning(t *testing.T) {
 			withHarness(t, s, func(w *harness) {
 				m, p := w.joined(1)[0], w.parts[0]
 				p.deliver(jobSpec{name: "a", overlap: batch.OverlapSkip, staged: 1})
-				if m.fetch(9, "0-0:1"); state != "running" {
+				m.fetch(9, "0-0:1")
+				if state != "running" {
 					m.ack(ledger.Release, 0, 0)
 				}
 				p.void("a", cancels)
-				if p.deliver(jobSpec{name: "a", overlap: batch.OverlapSkip, staged: 2}); state == "tidied" {
+				p.deliver(jobSpec{name: "a", overlap: batch.OverlapSkip, staged: 2})
+				if state == "tidied" {
 					w.tidy("a")
 				}
 				m.receive(want)
@@ -302,7 +305,8 @@ func TestADeadJobIsPinnedBeforeItsDeadLetter(t *testing.T) {
 		m.fetch(9, "0-2:1")
 		p.void("a", false)
 		m.ack(ledger.Reject, 0, 1)
-		if w.flush(); w.progress(p).Totals.DeadLettered != 0 {
+		w.flush()
+		if w.progress(p).Totals.DeadLettered != 0 {
 			t.Fatal("a dead letter was written without a pin")
 		}
 		p.withIDs(func(ids *scheduleIDs) { ids.pinErr = nil })

@@ -91,11 +91,13 @@ func (g *group) collect() *exchange {
 			// A change whose Serial stays 0 stores nothing and only checks the fencing token.
 			c := share.Change{Partition: q.partition, FencingToken: q.token}
 			if q.ledger.IsDirty() || q.needsSnapshot {
-				if q.serial++; q.ledger.IsBackedUp() {
+				q.serial++
+				if q.ledger.IsBackedUp() {
 					q.wake()
 				}
 				c.Serial = q.serial
-				if c.State, c.IsSnapshot = q.ledger.Change(q.needsSnapshot); q.hasTotals {
+				c.State, c.IsSnapshot = q.ledger.Change(q.needsSnapshot)
+				if q.hasTotals {
 					c.Totals = new(q.ledger.Totals())
 				}
 			}
@@ -187,7 +189,8 @@ func (g *group) handleResponse(
 	}
 	at := g.d.now()
 	for i, q := range x.claiming {
-		if q.isInFlight = false; hasResponse {
+		q.isInFlight = false
+		if hasResponse {
 			g.handleGrantLocked(q, response.Claims[i], at)
 		} else {
 			g.scheduleWriteLocked(q)

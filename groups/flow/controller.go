@@ -53,7 +53,8 @@ func (c *Controller) Advise(r *Report, g Group, now time.Time) (a Advice) {
 	c.refill(PaceOf(r.Rate, r.HasNoBurst), now)
 	overRate := r.Rate > 0 && float64(r.Starts) > c.tokens
 	overConcurrency := r.Concurrency > 0 && g.Running > r.Concurrency
-	if a.IsRefused = r.Starts > 0 && (overRate || overConcurrency); !a.IsRefused && r.Rate > 0 {
+	a.IsRefused = r.Starts > 0 && (overRate || overConcurrency)
+	if !a.IsRefused && r.Rate > 0 {
 		c.tokens -= float64(r.Starts)
 	}
 	a.OthersStarted = r.Wants > 0 && b.starts != c.starts
@@ -148,7 +149,8 @@ func (c *Controller) addRounds(rounds []Rounds) (leads []Rounds) {
 		}
 	}
 	for id, lead := range c.leads {
-		if c.leads[id] = min(lead-least, leadWindows*window); c.leads[id] > 0 {
+		c.leads[id] = min(lead-least, leadWindows*window)
+		if c.leads[id] > 0 {
 			leads = append(leads, Rounds{id, c.leads[id]})
 		} else {
 			delete(c.leads, id)

@@ -125,7 +125,8 @@ func (g *Gate) Report(p *Policy, r *Report) {
 
 // Receive applies the response to the last report. a is nil if the exchange has failed.
 func (g *Gate) Receive(a *Advice, now time.Duration) {
-	if g.advice.Permits, g.reported = 0, nil; a != nil {
+	g.advice.Permits, g.reported = 0, nil
+	if a != nil {
 		if a.OthersStarted {
 			g.startedAt = max(g.startedAt, g.advisedAt)
 		}

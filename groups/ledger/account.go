@@ -134,7 +134,8 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 		}
 		l.setParked(l.parked.Since(start))
 		l.trimmedTo = start
-		if l.trimIndex(start); l.lanes != nil {
+		l.trimIndex(start)
+		if l.lanes != nil {
 			l.lanes.dropped += int(l.totals.Dropped - before)
 		}
 	}
@@ -171,7 +172,8 @@ func (l *Ledger) Dead(limit int) (first []Dead) {
 	l.load(l.parked.Dead(int64(limit - l.dead)))
 	for i := range l.entries {
 		if e := &l.entries[i]; e.phase.IsDead() {
-			if e.isDeadLettering = len(first) < limit; e.isDeadLettering {
+			e.isDeadLettering = len(first) < limit
+			if e.isDeadLettering {
 				first = append(first, Dead{e.offset, e.count, e.phase})
 			}
 		}

@@ -178,7 +178,8 @@ func (l *Ledger) Acquire(ranges []Range, w *Demand, o Offer, at Moment) []Range 
 	t := acquisition{l: l, w: w, credit: l.credit(w), ranges: ranges, tags: o.Tags, at: at}
 	t.tagsEnd = cmp.Or(o.TagsEnd, never)
 	from := o.From
-	if l.sampleAge(at); l.lanes != nil {
+	l.sampleAge(at)
+	if l.lanes != nil {
 		l.lanes.now = max(l.lanes.now, at.Running)
 	}
 	l.dropExpired(o.Tags, at)
@@ -274,7 +275,8 @@ func (t *acquisition) canAcquire() bool { return t.credit > 0 && (t.w.Records > 
 
 // lock acquires one record. The entry must not be included in the per-phase counters yet.
 func (t *acquisition) lock(e *entry, tag *Tag) {
-	if e.prevPhase = e.phase; tag != nil && tag.Deadline > 0 {
+	e.prevPhase = e.phase
+	if tag != nil && tag.Deadline > 0 {
 		t.l.deadlines[e.offset] = min(tag.Deadline, never-1)
 	}
 	e.isExclusive = t.l.rules.LimitsConcurrency || tag != nil && (tag.Key != 0 || tag.Series != 0) ||
@@ -313,7 +315,8 @@ func (l *Ledger) Send(h Owner, ranges []Range, at Moment) {
 	l.eachUnsent(h, ranges, func(e *entry) {
 		l.renew(e, at)
 		e.sentAt = at.Running
-		if l.counts.Delivered++; l.deliveryCount(e) > 1 {
+		l.counts.Delivered++
+		if l.deliveryCount(e) > 1 {
 			l.counts.Redelivered++
 		}
 	})

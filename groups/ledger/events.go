@@ -86,7 +86,8 @@ func (l *Ledger) TakeLoss() (lost Loss) {
 func (s *events) add(e Event) {
 	if n := len(s.all); n > s.changed && s.all[n-1].Last+1 == e.First {
 		joined := e
-		if joined.First, joined.Last = s.all[n-1].First, s.all[n-1].Last; joined == s.all[n-1] {
+		joined.First, joined.Last = s.all[n-1].First, s.all[n-1].Last
+		if joined == s.all[n-1] {
 			s.all[n-1].Last = e.Last
 			return
 		}
@@ -130,7 +131,8 @@ func (l *Ledger) TakeEvents(at Moment) []Event {
 	taken := s.all[:s.changed]
 	s.all, s.changed = slices.Clone(s.all[s.changed:]), 0
 	for i := range taken {
-		if s.bytes -= taken[i].Bytes(); taken[i].At == 0 { // Ledger.move does not know the time.
+		s.bytes -= taken[i].Bytes()
+		if taken[i].At == 0 { // Ledger.move does not know the time.
 			taken[i].At = at.Now
 		}
 	}

@@ -170,7 +170,8 @@ func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
 			l.rollback(e)
 			continue
 		case d.HasOldest && e.sentAt == first && !e.isInherited && d.mayHaveStarted(e):
-			if e.ending, d.HasOldest = endFailed, false; d.IsClustered {
+			e.ending, d.HasOldest = endFailed, false
+			if d.IsClustered {
 				e.ending = endFailedCluster
 			}
 		case e.prevPhase == share.Suspect,

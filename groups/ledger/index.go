@@ -150,7 +150,8 @@ func (x *index) finish(offset, next batch.Offset) {
 		return
 	}
 	c := x.chains[h.key]
-	if c.holders--; c.holders == 0 && len(c.blocked) == 0 {
+	c.holders--
+	if c.holders == 0 && len(c.blocked) == 0 {
 		delete(x.chains, h.key)
 		return
 	}

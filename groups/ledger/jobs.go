@@ -52,7 +52,8 @@ func (l *Ledger) Jobs(first, end batch.Offset, at Moment) iter.Seq[Jobs] {
 			switch {
 			case span.Phase == share.Acquired:
 				j.State, j.Owner, j.IsCancelled = JobAcquired, e.owner, e.isCancelled
-				if j.LockLeft = l.rules.Lock; e.until != never {
+				j.LockLeft = l.rules.Lock
+				if e.until != never {
 					j.LockLeft = time.Duration(e.until) - at.Running
 				}
 			case span.Phase == share.Blocked:
@@ -203,7 +204,8 @@ func (l *Ledger) Reach(o Offer, last batch.Offset, at Moment) {
 				return
 			}
 			span := share.Span{First: offset, Last: offset, Phase: phase}
-			if passed.Add(span); phase != share.Done {
+			passed.Add(span)
+			if phase != share.Done {
 				l.enter(offset, &span, tag)
 			}
 		}

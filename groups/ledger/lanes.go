@@ -132,7 +132,8 @@ func (t *lanes) setSeat(offset batch.Offset, old seat, state seatState) {
 	}
 	n := t.of(old.key)
 	n.count(old.state, -1)
-	if n.count(state, 1); state == seatInLine {
+	n.count(state, 1)
+	if state == seatInLine {
 		n.again, t.listed = append(n.again, offset), t.listed+1
 	}
 	t.place(n)
@@ -141,7 +142,8 @@ func (t *lanes) setSeat(offset batch.Offset, old seat, state seatState) {
 // finish forgets a record that will not be delivered again.
 func (t *lanes) finish(offset batch.Offset) {
 	s := t.seats[offset]
-	if delete(t.seats, offset); s.state >= seatDealt {
+	delete(t.seats, offset)
+	if s.state >= seatDealt {
 		n := t.byKey[s.key]
 		n.count(s.state, -1)
 		t.place(n)
@@ -183,7 +185,8 @@ func (t *lanes) place(n *lane) {
 		}
 		return
 	}
-	switch n.restUntil = t.readyAt(n); {
+	n.restUntil = t.readyAt(n)
+	switch {
 	case n.restUntil == never:
 	case n.restUntil > t.now:
 		heap.Push(&t.resting, n)
@@ -202,7 +205,8 @@ func (t *lanes) place(n *lane) {
 func (t *lanes) deal(limit int) (offsets []batch.Offset) {
 	for runMax := max(limit/turnsPerDeal, 1); t.first != nil && len(offsets) < limit; {
 		n := t.first
-		if t.first, n.next, n.isInRing, t.inRing = n.next, nil, false, t.inRing-1; t.first == nil {
+		t.first, n.next, n.isInRing, t.inRing = n.next, nil, false, t.inRing-1
+		if t.first == nil {
 			t.last, n.debt = nil, 0
 		}
 		if n.debt > 0 {
@@ -228,7 +232,8 @@ func (t *lanes) takeRun(n *lane, dealt []batch.Offset, limit int) []batch.Offset
 		if len(dealt) > before && offset != dealt[len(dealt)-1]+1 {
 			break
 		}
-		if *from, t.listed = (*from)[1:], t.listed-1; len(*from) == 0 {
+		*from, t.listed = (*from)[1:], t.listed-1
+		if len(*from) == 0 {
 			*from = nil
 		}
 		if from == &n.fresh || t.seats[offset].state == seatInLine {
@@ -278,7 +283,8 @@ func (t *lanes) setStart(key uint64, s start) {
 
 // advance sets the time, and reports whether that has ended the rest of a lane.
 func (t *lanes) advance(now time.Duration) (hasWoken bool) {
-	if t.now = max(t.now, now); t.olderUntil <= t.now {
+	t.now = max(t.now, now)
+	if t.olderUntil <= t.now {
 		t.older = nil
 	}
 	if t.recentUntil <= t.now {

@@ -144,7 +144,8 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 // Configure replaces the rules. Existing lock deadlines and backoffs do not change.
 func (l *Ledger) Configure(rules Rules) {
 	old := l.rules
-	if l.rules = rules; rules.IsUnique != old.IsUnique {
+	l.rules = rules
+	if rules.IsUnique != old.IsUnique {
 		l.ForgetNames() // The search has not looked for duplicates.
 	}
 	if rules.OrdersByKey != old.OrdersByKey || rules.Keys != old.Keys ||
@@ -157,10 +158,12 @@ func (l *Ledger) Configure(rules Rules) {
 func (l *Ledger) updateCounts(e *entry, by int) {
 	switch {
 	case e.phase == share.Acquired:
-		if l.locks += by; e.owner.IsLease() {
+		l.locks += by
+		if e.owner.IsLease() {
 			l.leased += by
 		}
-		if l.held[e.owner] += by; l.held[e.owner] == 0 {
+		l.held[e.owner] += by
+		if l.held[e.owner] == 0 {
 			delete(l.held, e.owner)
 		}
 	case e.phase == share.Done:
@@ -286,7 +289,8 @@ func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
 		if e.phase != share.Acquired && len(l.deadlines) > 0 {
 			delete(l.deadlines, e.offset)
 		}
-		if e.isDirty = false; e.shouldPark() {
+		e.isDirty = false
+		if e.shouldPark() {
 			parking.Add(e.span())
 			l.updateCounts(&e, -1)
 		} else if e.phase != share.Done {

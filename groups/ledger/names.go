@@ -145,7 +145,8 @@ func (l *Ledger) AddNames(o Offer) {
 			l.duplicates = append(l.duplicates, t.Offset)
 		}
 	}
-	if x.end = max(x.end, end); len(run) < cap(run)/2 {
+	x.end = max(x.end, end)
+	if len(run) < cap(run)/2 {
 		run = slices.Clone(run)
 	}
 	x.add(run)

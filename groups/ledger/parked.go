@@ -35,7 +35,8 @@ func (e *entry) shouldPark() bool {
 }
 
 func (l *Ledger) setParked(s share.State) {
-	if l.parked, l.parkedDead = s, s.Stats(never).Dead; l.lanes != nil {
+	l.parked, l.parkedDead = s, s.Stats(never).Dead
+	if l.lanes != nil {
 		l.parkedDue = s.FirstBackoffEnd()
 	} else {
 		l.parkedDue = s.FirstDue()
@@ -132,7 +133,8 @@ func (l *Ledger) sampleAge(at Moment) {
 	if at.Running-l.ages[len(l.ages)-1].since < time.Second {
 		return
 	}
-	if l.ages = l.ages[l.ageOf(l.start()):]; len(l.ages) == agesMax {
+	l.ages = l.ages[l.ageOf(l.start()):]
+	if len(l.ages) == agesMax {
 		// Thin out the samples. The oldest record is so old that the lost precision does not matter.
 		step := (at.Running - l.ages[0].since) / (agesMax / 2)
 		l.ages = slices.CompactFunc(l.ages, func(a, b age) bool { return a.since/step == b.since/step })

@@ -86,7 +86,8 @@ func (l *Ledger) reseat(e *entry, to share.Phase, until int64) int64 {
 		}
 		t.setSeat(e.offset, s, state)
 	default:
-		if t.finish(e.offset); e.until == inLine {
+		t.finish(e.offset)
+		if e.until == inLine {
 			t.dropped++
 		}
 	}
@@ -96,7 +97,8 @@ func (l *Ledger) reseat(e *entry, to share.Phase, until int64) int64 {
 // lineUp prepares the entry of a parked retry with the given due time. One without is in line
 // already. Another needs a Change, which parks it again.
 func (l *Ledger) lineUp(e *entry, due clock.UnixMs) {
-	if e.until = inLine; due > 0 {
+	e.until = inLine
+	if due > 0 {
 		e.until, e.isDirty, l.isDirty = int64(due), true, true
 		e.until = l.reseat(e, e.phase, 0)
 	}
@@ -131,7 +133,8 @@ func (l *Ledger) ReadAhead() int {
 // undealt is Available for a ledger whose keys take turns, and that has no ready record.
 func (l *Ledger) undealt(w *Demand, end batch.Offset, limit int) Availability {
 	s := Availability{From: l.next, Next: l.next, NeedsDeal: true}
-	if s.CanAcquireNew = !w.NoNew && l.ReadAhead() > 0; s.CanAcquireNew {
+	s.CanAcquireNew = !w.NoNew && l.ReadAhead() > 0
+	if s.CanAcquireNew {
 		s.Records = int(max(min(end-l.next, batch.Offset(limit)), 0))
 	}
 	if l.hasTurns() {

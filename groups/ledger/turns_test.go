@@ -34,7 +34,8 @@ func TestAMillionKeysTakeBoundedMemory(t *testing.T) {
 		l.Change(false)
 		accepted, most = accepted+1000, max(most, l.Bytes())
 	}
-	if t.Logf("at most %d bytes", most); most > 16<<20 {
+	t.Logf("at most %d bytes", most)
+	if most > 16<<20 {
 		t.Errorf("the ledger has taken %d bytes", most)
 	}
 }

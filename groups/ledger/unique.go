@@ -41,7 +41,8 @@ func (l *Ledger) freeCancelled(t *Tag) {
 	if e := l.entryAt(s.last); !l.rules.IsUnique && e != nil && e.phase == share.Acquired {
 		return // The runs of a recurring record must not overlap in any case.
 	}
-	if l.freeID(s.last); x.series[t.Series].unfinished > 0 { // They are older than the setting.
+	l.freeID(s.last)
+	if x.series[t.Series].unfinished > 0 { // They are older than the setting.
 		for offset, h := range x.holdings {
 			if h.series == t.Series {
 				l.freeID(offset)
@@ -122,7 +123,8 @@ func (l *Ledger) freeID(offset batch.Offset) {
 	if h.series == 0 {
 		return
 	}
-	if x.holdings[offset] = (holding{key: h.key}); h.key == 0 {
+	x.holdings[offset] = (holding{key: h.key})
+	if h.key == 0 {
 		delete(x.holdings, offset)
 	}
 	s := x.series[h.series]

@@ -32,7 +32,8 @@ func (l *Ledger) Horizon() batch.Offset { return max(l.next, l.unread.state.Next
 
 // loadUnread takes the unread spans from the end of a stored state, and returns the rest.
 func (l *Ledger) loadUnread(stored share.State) share.State {
-	if l.unread.storedTo = stored.Next; !stored.HasUnread() {
+	l.unread.storedTo = stored.Next
+	if !stored.HasUnread() {
 		return stored
 	}
 	var tracked share.Builder
@@ -81,7 +82,8 @@ func (l *Ledger) IsUnread(offset batch.Offset) bool {
 // advance moves l.next to an offset, or to the end of the hole that the offset is in.
 func (l *Ledger) advance(to batch.Offset) {
 	u := &l.unread
-	if l.next, l.isDirty = to, true; to < u.spanEnd || to >= u.state.Next {
+	l.next, l.isDirty = to, true
+	if to < u.spanEnd || to >= u.state.Next {
 		return
 	}
 	l.next = u.state.Next
@@ -122,10 +124,12 @@ func (l *Ledger) dropUnread(
 func (l *Ledger) withUnread(change share.State, isSnapshot bool, from batch.Offset) share.State {
 	u := &l.unread
 	storedTo, dropped := u.storedTo, u.dropped
-	if u.storedTo, u.dropped = l.Horizon(), nil; u.state.Next <= from {
+	u.storedTo, u.dropped = l.Horizon(), nil
+	if u.state.Next <= from {
 		return change
 	}
-	if u.state = u.state.Since(l.next); isSnapshot {
+	u.state = u.state.Since(l.next)
+	if isSnapshot {
 		return change.With(u.state)
 	}
 	// The stored state may have unread spans for the records that were read and finished since.

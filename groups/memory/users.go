@@ -41,7 +41,8 @@ func (a *Account) ChargeUser(principal string, u Usage) {
 }
 
 func (a *Account) chargeUserLocked(principal string, u Usage) {
-	if a.users[principal] = a.users[principal].Plus(u); a.users[principal] == (Usage{}) {
+	a.users[principal] = a.users[principal].Plus(u)
+	if a.users[principal] == (Usage{}) {
 		delete(a.users, principal)
 	}
 }

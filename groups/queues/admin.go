@@ -173,7 +173,8 @@ func partitionsIn(measured []measurement) (all []Partition) {
 func (n *Node) handleDescribe(
 	ctx context.Context, group string, q *describeRequest,
 ) (d GroupView, err error) {
-	if d.Description, err = n.o.Groups.DescribeShares(group); err != nil {
+	d.Description, err = n.o.Groups.DescribeShares(group)
+	if err != nil {
 		return d, err
 	}
 	d.HTTPWorkers = n.noteHTTPWorkers(group, q.HTTPWorkers)
@@ -252,7 +253,8 @@ func (n *Node) Inspect(ctx context.Context, group string) (Description, *GroupVi
 		d.Members = append(d.Members,
 			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count(), m.IsBraking})
 	}
-	if d.Partitions = known.Stats; d.Partitions == nil { // An older coordinator sends states.
+	d.Partitions = known.Stats
+	if d.Partitions == nil { // An older coordinator sends states.
 		d.Partitions = n.partitionStats(ctx, group, &known.Description)
 	}
 	return d, &known, nil
@@ -370,7 +372,8 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		if !hasFirst || !hasTarget {
 			return nil, NoLeader(m.Topic, m.Index)
 		}
-		if m.To = target; r.Offset != nil {
+		m.To = target
+		if r.Offset != nil {
 			m.To = max(first, min(*r.Offset, target))
 		}
 		if i, ok := slices.BinarySearchFunc(known.Partitions, key,

@@ -416,7 +416,8 @@ func (n *Node) handleCancel(
 		results, err := InParallel(some, func(p busyPartition) ([]dispatch.Cancelled, error) {
 			return n.cancelIn(ctx, p, q)
 		})
-		if addCancelled(sum, results...); err != nil {
+		addCancelled(sum, results...)
+		if err != nil {
 			return sum, LeaderError(err)
 		}
 	}
@@ -457,7 +458,8 @@ func (n *Node) confirmedEnds(
 		return led.HighWatermark(), nil
 	})
 	for i, key := range keys {
-		if ends[key] = found[i]; found[i] == batch.NoOffset {
+		ends[key] = found[i]
+		if found[i] == batch.NoOffset {
 			delete(ends, key)
 		}
 	}

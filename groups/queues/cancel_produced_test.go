@@ -20,11 +20,13 @@ func TestAFailedCancellationIsExpectedAgain(t *testing.T) {
 		fail(awaitedIDsMax)
 		fail(1)
 		by.Advance(retryAwaitedFor - time.Second)
-		if synctest.Wait(); len(ended) != 1 || <-ended != 1 {
+		synctest.Wait()
+		if len(ended) != 1 || <-ended != 1 {
 			t.Fatal("only the batch above the limit should have ended")
 		}
 		by.Advance(time.Second)
-		if synctest.Wait(); len(ended) != 1 || c.awaitedIDs.Load() != 0 {
+		synctest.Wait()
+		if len(ended) != 1 || c.awaitedIDs.Load() != 0 {
 			t.Errorf("%d IDs are still expected", c.awaitedIDs.Load())
 		}
 	})

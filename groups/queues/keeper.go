@@ -152,7 +152,8 @@ func (k *keeper) tidy(
 	for _, p := range parts {
 		if s := p.Schedule(); s != nil && p.IsLeader() {
 			r := cmp.Or(left[p], &timer.Risen{})
-			if r.Add(s.TakeRisen()); !r.IsEmpty() {
+			r.Add(s.TakeRisen())
+			if !r.IsEmpty() {
 				risen[p], byTopic[p.Topic()] = r, append(byTopic[p.Topic()], p)
 			}
 		}

@@ -132,11 +132,13 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		a := activityOf(g, httpWorkers, &n.config(g.ID).Queue, partitions)
 		isExcused := a.isPaused || isLeased || httpWorkers > 0
 		w := m.waits.sum(g, partitions, isExcused, n.now(), n.o.Replicas.Clock().Elapsed())
-		if waiting[g.ID] = w; w.Unattended >= unattendedAfter {
+		waiting[g.ID] = w
+		if w.Unattended >= unattendedAfter {
 			r.Unattended.add(w.text(g.ID))
 		}
 		s := m.stalls[g.ID].next(a, n.o.Replicas.Clock().Elapsed())
-		if stalls[g.ID] = s; s.isStalled() {
+		stalls[g.ID] = s
+		if s.isStalled() {
 			r.Stalls.add(s.text(g.ID))
 		}
 		r.addSampledTopics(image, g.ID, partitions)
@@ -168,7 +170,8 @@ func (m *monitor) send(visits map[int32][]visit, r *report) {
 func (m *monitor) setRetentionFinding(f finding) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.mu.retention = f; f.Count > 0 {
+	m.mu.retention = f
+	if f.Count > 0 {
 		m.wakeUp.Notify()
 	}
 }

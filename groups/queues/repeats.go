@@ -57,7 +57,8 @@ func (r repeats) isRecurring() bool { return r.jobs > 0 && r.last-r.first >= inc
 func (m *monitor) repeatFinding(led map[string]dispatch.GroupMetrics) (f finding) {
 	next, repeated := map[string]repeats{}, map[string]int64{}
 	for id, g := range led {
-		if repeated[id] = 0; g.Late+g.Expired > 0 {
+		repeated[id] = 0
+		if g.Late+g.Expired > 0 {
 			lock := lockSetting{host{m.n}.Settings(id).Lock, m.n.o.Replicas.Image().Group(id) != nil}
 			next[id] = m.repeats[id].next(g.Late, g.Expired, lock, m.n.o.Replicas.Clock().Elapsed())
 		}
@@ -67,7 +68,8 @@ func (m *monitor) repeatFinding(led map[string]dispatch.GroupMetrics) (f finding
 		if !r.isRecurring() {
 			continue
 		}
-		if repeated[id] = r.jobs; id == "" { // It stands for the groups without counters of their own.
+		repeated[id] = r.jobs
+		if id == "" { // It stands for the groups without counters of their own.
 			f.add(fmt.Sprintf("groups that the log names finished %d jobs too late", r.jobs))
 		} else {
 			f.add(fmt.Sprintf("%s finished %d jobs after their lock of %v had expired", groupText(id),

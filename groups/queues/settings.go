@@ -17,7 +17,8 @@ type Settings struct {
 
 func (n *Node) settingsOf(group string) (s Settings) {
 	if g := n.o.Replicas.Image().Group(group); g != nil {
-		if s.QueueConfig = g.Share.Queue; s.Rate > 0 {
+		s.QueueConfig = g.Share.Queue
+		if s.Rate > 0 {
 			s.RateText = g.Configs[metadata.ConfigShareRate]
 		}
 		if s.KeyRate > 0 {

@@ -50,7 +50,8 @@ func activityOf(
 		}
 		// A partition without a leader has a condition of its own.
 		if p.Undelivered >= 0 && (httpWorkers > 0 || slices.Contains(g.Subscribed, p.Topic)) {
-			if a.ready += p.Ready + p.Undelivered; g.IsBraking {
+			a.ready += p.Ready + p.Undelivered
+			if g.IsBraking {
 				a.ready += p.Waiting + p.Acquired // The brake puts each job off as soon as it is ready.
 			}
 		}

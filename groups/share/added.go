@@ -54,7 +54,8 @@ func (g *Group) Migrate(topics consumer.Topics) (writes []Write) {
 	for _, p := range g.sortedPartitions() {
 		if s := g.partitions[p]; s.initial == 0 && s.inFlight == 0 {
 			next := s.version
-			if next.account = g.accountOf(p, topics); next.initial > 0 {
+			next.account = g.accountOf(p, topics)
+			if next.initial > 0 {
 				writes = append(writes, g.beginWrite(p, &next))
 			}
 		}

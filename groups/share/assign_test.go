@@ -27,7 +27,8 @@ func TestOverdueMembersPartitionsAreReassigned(t *testing.T) {
 				r.TopicNames = []string{"t"}
 			}
 			a := g.Heartbeat(consumer.Moment{Now: time.Time{}.Add(at), Topics: eightPartitions{}}, DefaultOptions(), &r)
-			if epochs[i] = a.MemberEpoch; a.Err != nil {
+			epochs[i] = a.MemberEpoch
+			if a.Err != nil {
 				t.Fatal(a.Err)
 			} else if a.HasAssignment {
 				has[i] = a.Assignment.Count()
@@ -44,7 +45,8 @@ func TestOverdueMembersPartitionsAreReassigned(t *testing.T) {
 		{11 * time.Second, []int{0}, 8},
 		{12 * time.Second, []int{1, 2, 3, 0}, 8},
 	} {
-		if beat(step.at, step.members...); has[0] != step.want || g.Size() != 4 {
+		beat(step.at, step.members...)
+		if has[0] != step.want || g.Size() != 4 {
 			t.Errorf("after %v a member of %d has %d partitions, want %d", step.at, g.Size(), has[0], step.want)
 		}
 	}

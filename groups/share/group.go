@@ -216,7 +216,8 @@ func (g *Group) Heartbeat(at consumer.Moment, o Options, r *HeartbeatRequest) He
 	}
 	m.resetDeadlines(at.Now, o)
 	g.update(m, r)
-	if g.updateOverdue(at.Now); g.assignsAll != o.AssignsAll {
+	g.updateOverdue(at.Now)
+	if g.assignsAll != o.AssignsAll {
 		g.assignsAll = o.AssignsAll
 		g.raiseEpoch()
 	}

@@ -109,7 +109,8 @@ func (b *Builder) Add(span Span) {
 		b.open[n].Last = span.Last
 		return
 	}
-	if b.open = append(b.open, span); len(b.open) == 2*pageSpans {
+	b.open = append(b.open, span)
+	if len(b.open) == 2*pageSpans {
 		b.pages = append(b.pages, newPage(b.open[:pageSpans]))
 		b.open = append(b.open[:0], b.open[pageSpans:]...)
 	}

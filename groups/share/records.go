@@ -148,7 +148,8 @@ func (g *Group) Replay(key, value []byte) (err error) {
 	}
 	switch kind {
 	case kindGroup:
-		if g.epoch, g.isStored = 0, b != nil; g.isStored {
+		g.epoch, g.isStored = 0, b != nil
+		if g.isStored {
 			g.epoch = b.Int32()
 		}
 	case kindMember:
@@ -177,7 +178,8 @@ func (g *Group) Replay(key, value []byte) (err error) {
 }
 
 func (g *Group) replayMember(id string, b *kbin.Reader) {
-	if delete(g.members, id); b == nil {
+	delete(g.members, id)
+	if b == nil {
 		return
 	}
 	m := &member{id: id, epoch: b.Int32(), previousEpoch: b.Int32()}
@@ -193,7 +195,8 @@ func (g *Group) replayMember(id string, b *kbin.Reader) {
 
 func (g *Group) replayAccount(p Partition, b *kbin.Reader) (err error) {
 	s := g.partition(p)
-	if s.account = (account{}); b != nil {
+	s.account = (account{})
+	if b != nil {
 		s.initial = b.Int32()
 		s.Totals, err = readTotals(b.Src)
 	}
@@ -209,7 +212,8 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 	}
 	s := g.partition(p)
 	if b == nil {
-		if s.deltaKeys &^= 1 << slot; slot == 0 {
+		s.deltaKeys &^= 1 << slot
+		if slot == 0 {
 			g.set(s, nil)
 		}
 		return nil
@@ -220,7 +224,8 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 	} else {
 		next.token, next.serial, next.deltas = Token(b.Int64()), uint64(b.Int64()), slot
 	}
-	if next.State, err = readState(b.Src); err != nil {
+	next.State, err = readState(b.Src)
+	if err != nil {
 		return err
 	}
 	if slot > 0 {

@@ -274,7 +274,8 @@ func (s State) With(change State) State {
 	b, old := Builder{pages: make([]*page, 0, len(s.pages)+1)}, cursor{pages: s.pages}
 	for span := range change.All() {
 		old.moveBelow(span.First, &b)
-		if old.moveBelow(span.Last+1, nil); span.Phase != Done {
+		old.moveBelow(span.Last+1, nil)
+		if span.Phase != Done {
 			b.Add(span)
 		}
 	}
@@ -340,7 +341,8 @@ type Stats struct {
 func (s State) Stats(now clock.UnixMs) (t Stats) {
 	for _, p := range s.pages {
 		t.Acquired, t.Dead, t.Blocked = t.Acquired+p.acquired, t.Dead+p.dead, t.Blocked+p.blocked
-		switch t.Ready += p.unread; {
+		t.Ready += p.unread
+		switch {
 		case p.lastDue <= now:
 			t.Ready += p.retries
 		case p.firstDue <= now:

@@ -37,7 +37,8 @@ func (f flat) change(rng *rand.Rand, next batch.Offset) State {
 		span := Span{Phase: phase, Count: int16(rng.IntN(2)), Due: clock.UnixMs(rng.IntN(2) << 41)}
 		for offset, n := batch.Offset(rng.Int64N(int64(next))), rng.IntN(6); n >= 0 && offset < next; n-- {
 			span.First, span.Last = offset, offset
-			if change[offset], f[offset] = span, span; span.Phase == Done {
+			change[offset], f[offset] = span, span
+			if span.Phase == Done {
 				delete(f, offset)
 			}
 			offset++

@@ -90,7 +90,8 @@ func (g *Group) beginWrite(p Partition, next *version, records ...consumer.Recor
 	if next != nil && (next.account != s.account || s.lastWriteFailed || s.inFlight > 0) {
 		records = append(records, g.accountRecord(p, next))
 	}
-	if s.inFlight, s.isRemoving = s.inFlight+1, next == nil; next != nil {
+	s.inFlight, s.isRemoving = s.inFlight+1, next == nil
+	if next != nil {
 		s.writtenAcquired = next.acquired
 	}
 	return Write{Records: records, partition: p, next: next}
@@ -132,7 +133,8 @@ func (g *Group) partition(p Partition) *storedPartition {
 // set installs next as the durable version. nil removes the state.
 func (g *Group) set(s *storedPartition, next *version) {
 	g.stateBytes -= s.bytes
-	if s.version, s.exists = (version{}), next != nil; s.exists {
+	s.version, s.exists = (version{}), next != nil
+	if s.exists {
 		s.version = *next
 	}
 	g.stateBytes += s.bytes
@@ -152,7 +154,8 @@ func (g *Group) CompleteWrite(w Write, isDurable bool) {
 	s.inFlight, s.lastWriteFailed, s.failed = s.inFlight-1, !isDurable, nil
 	switch {
 	case isDurable:
-		if g.set(s, w.next); w.endsSweeps {
+		g.set(s, w.next)
+		if w.endsSweeps {
 			s.sweepKeys = 0
 		}
 	case s.isLarge():

@@ -110,14 +110,16 @@ func TestAReplayFindsALargeState(t *testing.T) {
 			s.token = s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}}).Claims[0].FencingToken
 		}
 		c := Change{FencingToken: s.token, Serial: s.partitions[Partition{}].serial + 1, IsSnapshot: rng.IntN(8) == 0}
-		if c.State = model.change(rng, rng.IntN(100), 10<<rng.IntN(4)); c.IsSnapshot {
+		c.State = model.change(rng, rng.IntN(100), 10<<rng.IntN(4))
+		if c.IsSnapshot {
 			c.State = model.state()
 		}
 		a := s.exchange(Exchange{Changes: []Change{c}})
 		if bytes := len(s.log[len(s.log)-1].Value); a.Changes[0] != Granted || bytes > 400_000 {
 			t.Fatalf("a change returned %v and wrote %d bytes", a, bytes)
 		}
-		if s.log = compacted(s.log, len(s.log)-rng.IntN(3)); rng.IntN(4) == 0 {
+		s.log = compacted(s.log, len(s.log)-rng.IntN(3))
+		if rng.IntN(4) == 0 {
 			s.Group = replayed(t, s.log)
 		}
 		model.check(t, s.Progress(s.topics)[0].State)
@@ -130,7 +132,8 @@ func TestAReplayFindsALargeState(t *testing.T) {
 	}
 	clear(model[10:])
 	s.exchange(Exchange{Changes: []Change{{FencingToken: s.token, Serial: 99, IsSnapshot: true, State: model.state()}}})
-	if model.check(t, replayed(t, s.log).Progress(s.topics)[0].State); len(live(s.log)) != 4 {
+	model.check(t, replayed(t, s.log).Progress(s.topics)[0].State)
+	if len(live(s.log)) != 4 {
 		t.Errorf("a state that is small again has %d records", len(live(s.log)))
 	}
 }
@@ -142,7 +145,8 @@ func TestAFailedWriteOfALargeStateIsRepeated(t *testing.T) {
 		s, model := largeFixture(rng)
 		failed := Exchange{Changes: []Change{{FencingToken: s.token, Serial: 2, State: model.change(rng, 0, 100)}}}
 		_, writes := s.Exchange(&failed, s.moment(), s.newToken, false)
-		if s.CompleteWrite(writes[0], false); isInLog {
+		s.CompleteWrite(writes[0], false)
+		if isInLog {
 			s.log = append(s.log, writes[0].Records...)
 		}
 		s.exchange(Exchange{Claims: []Claim{{LeaderEpoch: 3}}})

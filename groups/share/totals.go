@@ -85,7 +85,8 @@ func (t *Totals) AddDropped(records int64, last Drop) {
 	if records <= 0 {
 		return
 	}
-	if t.Dropped += min(records, math.MaxInt64-t.Dropped); !last.Reason.IsRequested() {
+	t.Dropped += min(records, math.MaxInt64-t.Dropped)
+	if !last.Reason.IsRequested() {
 		t.LastDrop = last
 	}
 }

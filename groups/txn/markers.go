@@ -79,7 +79,8 @@ func (t *transaction) writeMarkersOnce(
 	others := make([]markerWrite, 0, len(all))
 	for _, tp := range all {
 		w := markerWrite{to: tp}
-		if w.pending, w.err = t.c.o.Markers.Write(tp, m); staged.has(tp) {
+		w.pending, w.err = t.c.o.Markers.Write(tp, m)
+		if staged.has(tp) {
 			awaited = append(awaited, w)
 		} else {
 			others = append(others, w)

@@ -119,14 +119,16 @@ func (w *stagedHarness) finish(commit bool) endResponse {
 
 func (w *stagedHarness) wantWaiting(e endResponse) {
 	w.T.Helper()
-	if w.WaitIdle(); len(e) > 0 {
+	w.WaitIdle()
+	if len(e) > 0 {
 		w.T.Fatalf("EndTxn returned %+v before the markers of its staged batches were durable", <-e)
 	}
 }
 
 func (w *stagedHarness) want(e endResponse, err error) Producer {
 	w.T.Helper()
-	if w.WaitIdle(); len(e) == 0 {
+	w.WaitIdle()
+	if len(e) == 0 {
 		w.T.Fatal("EndTxn is still waiting")
 	}
 	r := <-e

@@ -169,7 +169,8 @@ func (c *cluster) checkParkedShareFetch() {
 	leaked := make(chan bool, 1)
 	go func() { leaked <- receives("revoked") }()
 	c.addACL(kmsg.ACLPermissionTypeDeny, kmsg.ACLOperationRead, kmsg.ACLResourceTypeGroup, "jobs")
-	if c.must(produce("revoked")); <-leaked {
+	c.must(produce("revoked"))
+	if <-leaked {
 		c.t.Error("a waiting fetch got a record that was produced after the revocation")
 	}
 }

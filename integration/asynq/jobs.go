@@ -76,7 +76,8 @@ func runJobs(l load) (starts []start, err error) {
 		if seen[id] {
 			err = fmt.Errorf("job %s ran twice", id)
 		}
-		if seen[id], starts = true, append(starts, start{at, task.Payload()}); len(starts) == l.jobs {
+		seen[id], starts = true, append(starts, start{at, task.Payload()})
+		if len(starts) == l.jobs {
 			close(finished)
 		}
 		return nil

@@ -53,7 +53,8 @@ func wantInvisible(w *workload.World, topic string) {
 	w.Helper()
 	for _, node := range w.Nodes() {
 		m, err := harness.Metadata(w.Broker(node).Addr(), topic)
-		if w.Must(err); m.Topics[0].ErrorCode == 0 || len(m.Topics[0].Partitions) > 0 {
+		w.Must(err)
+		if m.Topics[0].ErrorCode == 0 || len(m.Topics[0].Partitions) > 0 {
 			w.Fatalf("broker %d shows the incoming topic: %+v", node, m.Topics[0])
 		}
 	}
@@ -161,7 +162,8 @@ func TestTopicRestoreSurvivesKills(t *testing.T) {
 				for _, b := range w.Brokers {
 					b.Kill()
 				}
-				if w.UpAll(); step.path != "/publish" {
+				w.UpAll()
+				if step.path != "/publish" {
 					wantInvisible(w, "copy")
 				}
 			}
@@ -205,7 +207,8 @@ func TestManyRestoredTopicsShareRaftGroups(t *testing.T) {
 		groups := 0.0
 		for _, b := range w.Brokers {
 			led, err := b.Metrics().Sum("chronos_replica_groups_led")
-			if groups += led; err != nil {
+			groups += led
+			if err != nil {
 				return err
 			}
 		}

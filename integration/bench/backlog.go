@@ -80,8 +80,11 @@ func readBacklogInto(
 		for _, p := range open {
 			if at := next[p.Partition]; at == p.FetchOffset {
 				waiting = append(waiting, p)
-			} else if p.FetchOffset = at; at < ends[topic][p.Partition].Offset {
-				served = append(served, p)
+			} else {
+				p.FetchOffset = at
+				if at < ends[topic][p.Partition].Offset {
+					served = append(served, p)
+				}
 			}
 		}
 		open = slices.Concat(waiting, served)

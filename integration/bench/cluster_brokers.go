@@ -44,7 +44,8 @@ func (b *bench) startCluster(s server, r row) (*target, error) {
 	}
 	brokers := make([]*target, len(peers))
 	for i := range brokers {
-		if brokers[i], err = b.prepare(s, r, i+1, peers); err != nil {
+		brokers[i], err = b.prepare(s, r, i+1, peers)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -52,7 +53,8 @@ func (b *bench) startCluster(s server, r row) (*target, error) {
 		server: s, addr: brokers[0].addr, dir: brokers[0].dir, peer: peers[0], brokers: []*target{},
 	}
 	for _, n := range brokers {
-		if n.Process, err = n.launch.Spawn(); err != nil {
+		n.Process, err = n.launch.Spawn()
+		if err != nil {
 			return nil, errors.Join(err, killAndRemove(t))
 		}
 		t.brokers = append(t.brokers, n)

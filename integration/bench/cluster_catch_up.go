@@ -87,7 +87,8 @@ func (b *bench) steadyDuring(
 	sent := 0
 	err = atTrafficRate(ctx, do, func(due time.Time) {
 		cl.Produce(ctx, &kgo.Record{Value: value}, a.since(due))
-		if sent++; sent%residentEvery == 0 {
+		sent++
+		if sent%residentEvery == 0 {
 			// The error can be ignored: if the broker has exited, the records fail.
 			now, _ := harness.Resident(watched.Pid())
 			growth = max(growth, now-before)

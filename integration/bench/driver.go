@@ -157,11 +157,13 @@ func (b *bench) runOnce(ctx context.Context, r row, s server) (err error) {
 	if err != nil {
 		return err
 	}
-	if b.report.runs++; !quiet {
+	b.report.runs++
+	if !quiet {
 		b.report.disturbed++
 	}
 	if r.suite == suiteTier {
-		if b.store, err = startSlowStore(b.home); err != nil {
+		b.store, err = startSlowStore(b.home)
+		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, b.store.close()) }()

@@ -127,7 +127,8 @@ func (rs *report) checkGoal(r *result, g goal) []string {
 			return []string{r.name(), r.unit.format(ours), basis, "", "not measured", ""}
 		}
 		ratio = fmt.Sprintf("%.2f", quotient(ours, base.values.median(g.server)))
-		if threshold *= base.values.median(g.server); threshold < g.floor {
+		threshold *= base.values.median(g.server)
+		if threshold < g.floor {
 			threshold, basis = g.floor, "the floor of "+basis
 		}
 	}

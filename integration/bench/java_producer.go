@@ -23,7 +23,8 @@ func (b *bench) runJavaProducer(ctx context.Context, t *target) (err error) {
 		return fmt.Errorf("%w: it needs Java and Maven", errSkipped)
 	}
 	if b.kafkaTools == "" {
-		if b.kafkaTools, err = apachekafka.FetchTools(filepath.Join(b.home, "kafka-tools")); err != nil {
+		b.kafkaTools, err = apachekafka.FetchTools(filepath.Join(b.home, "kafka-tools"))
+		if err != nil {
 			return err
 		}
 	}

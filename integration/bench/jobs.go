@@ -138,7 +138,8 @@ func (b *bench) runOrdered(ctx context.Context, t *target) error {
 // fails if a job starts early.
 func (b *bench) runJobLateness(ctx context.Context, t *target, l dueLoad) error {
 	measure := b.shareLateness
-	if l.lead = leadFor(l.records, acceptMin); t.kind == kindRedis {
+	l.lead = leadFor(l.records, acceptMin)
+	if t.kind == kindRedis {
 		measure, l.lead = b.peerLateness, leadFor(l.records, peerAcceptMin)
 	}
 	late, err := retryOverrun(l,
@@ -146,7 +147,8 @@ func (b *bench) runJobLateness(ctx context.Context, t *target, l dueLoad) error 
 	if err != nil {
 		return err
 	}
-	if slices.Sort(late); len(late) != l.records {
+	slices.Sort(late)
+	if len(late) != l.records {
 		return fmt.Errorf("%d of %d jobs have started", len(late), l.records)
 	}
 	if late[0] < 0 {

@@ -73,7 +73,8 @@ var driverTuning = map[string]map[string]string{
 // prepareRedis makes t a Redis that syncs before each response. Its snapshots and the rewriting of
 // its log are off, because they would only slow it down.
 func prepareRedis(t *target) (err error) {
-	if t.launch.Binary, err = exec.LookPath("redis-server"); err != nil {
+	t.launch.Binary, err = exec.LookPath("redis-server")
+	if err != nil {
 		return fmt.Errorf("%w; install Debian's redis-server, or leave out -redis", err)
 	}
 	host, port, _ := net.SplitHostPort(t.addr)
@@ -121,7 +122,8 @@ func (b *bench) driver(name string) ([]string, error) {
 	source := filepath.Join(root, "integration", strings.ToLower(name))
 	path := filepath.Join(b.dir, name)
 	line, setup := []string{path}, exec.Command("go", "build", "-o", path, ".")
-	if setup.Dir = source; name == bullMQName { // The packages are installed outside the repository.
+	setup.Dir = source
+	if name == bullMQName { // The packages are installed outside the repository.
 		line = []string{"node", filepath.Join(path, "driver.js")}
 		setup = exec.Command("npm", "ci", "--omit=dev", "--ignore-scripts", "--prefer-offline",
 			"--no-audit", "--no-fund")

@@ -23,7 +23,8 @@ const kafkaCipher = "ssl.cipher.suites=TLS_AES_128_GCM_SHA256\n"
 // first call fetches Kafka's jars.
 func (b *bench) prepareKafka(t *target, node int, controllers []string) (err error) {
 	if b.kafka == "" {
-		if b.kafka, err = apachekafka.Fetch(filepath.Join(b.home, "kafka")); err != nil {
+		b.kafka, err = apachekafka.Fetch(filepath.Join(b.home, "kafka"))
+		if err != nil {
 			return err
 		}
 	}

@@ -85,7 +85,8 @@ func run() error {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if b.dir, err = os.MkdirTemp(b.dir, "chronos-bench-"); err != nil {
+	b.dir, err = os.MkdirTemp(b.dir, "chronos-bench-")
+	if err != nil {
 		return fmt.Errorf("create the working directory: %w", err)
 	}
 	b.home = b.dir

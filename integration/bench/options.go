@@ -142,7 +142,8 @@ func (o *options) parse(args []string) error {
 		o.console.pending = min(o.console.pending, 100_000)
 		o.console.partitions = min(o.console.partitions, 100)
 	}
-	if o.sustained = sustainedLength; o.quick || o.given["seconds"] {
+	o.sustained = sustainedLength
+	if o.quick || o.given["seconds"] {
 		o.sustained = time.Duration(o.seconds * float64(time.Second))
 	}
 	switch {

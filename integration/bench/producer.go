@@ -93,7 +93,8 @@ func roundRobinClient(t *target, topic string, opts ...kgo.Opt) (*kgo.Client, er
 
 // fillEvenly runs p, which must have a limit, with a round-robin client.
 func fillEvenly(ctx context.Context, t *target, topic string, p *load.Producer) (err error) {
-	if p.Client, err = roundRobinClient(t, topic); err != nil {
+	p.Client, err = roundRobinClient(t, topic)
+	if err != nil {
 		return err
 	}
 	defer p.Client.Close()

@@ -22,7 +22,8 @@ func (b *bench) startRecording(ctx context.Context, nodes []*target) (*recording
 		pids = append(pids, strconv.Itoa(n.Pid()))
 	}
 	r := &recording{file: b.profile, pids: strings.Join(pids, ",")}
-	if b.profiles++; b.profiles > 1 {
+	b.profiles++
+	if b.profiles > 1 {
 		r.file += "." + strconv.Itoa(b.profiles)
 	}
 	r.perf = exec.CommandContext(ctx, "perf", "record", "-g", "--freq", "999", "--output", r.file,

@@ -52,7 +52,8 @@ func (s *scramSession) Challenge(message []byte) (done bool, response []byte, _ 
 	}
 	m.once.Do(func() {
 		salt, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(fields[1], "s="))
-		if m.err = err; err == nil {
+		m.err = err
+		if err == nil {
 			m.salted, m.err = pbkdf2.Key(sha256.New, password, salt, scramIterations, sha256.Size)
 		}
 	})

@@ -179,7 +179,8 @@ func cpuUntilRest(ctx context.Context, t *target, cores float64) (sum time.Durat
 	for range secondsMax {
 		u, err := usageOfASecond(ctx, t)
 		resting := time.Duration(cores * float64(u.wall))
-		if sum += max(0, u.cpu-resting); err != nil || u.cpu < resting+resting/2+slack {
+		sum += max(0, u.cpu-resting)
+		if err != nil || u.cpu < resting+resting/2+slack {
 			return sum, err
 		}
 	}

@@ -78,7 +78,8 @@ func (b *bench) estimateLoad(ctx context.Context, s server, l timedLoad) (time.D
 func (b *bench) loadOnce(
 	ctx context.Context, t *target, l timedLoad, allowed time.Duration,
 ) (done loaded, err error) {
-	if done.topic, err = b.newStagedTopic(ctx, t, l.partitions); err != nil {
+	done.topic, err = b.newStagedTopic(ctx, t, l.partitions)
+	if err != nil {
 		return done, err
 	}
 	flushDisk()
@@ -98,10 +99,12 @@ func (b *bench) loadOnce(
 	if err == nil {
 		err = b.awaitPending(inTime, t, l.partitions+l.records)
 	}
-	if done.indexed = time.Since(began); err == nil {
+	done.indexed = time.Since(began)
+	if err == nil {
 		err = awaitSorted(inTime, t)
 	}
-	if done.took = time.Since(began); ctx.Err() == nil && inTime.Err() != nil {
+	done.took = time.Since(began)
+	if ctx.Err() == nil && inTime.Err() != nil {
 		return done, overrun{done.took - allowed}
 	}
 	return done, err

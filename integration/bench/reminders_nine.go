@@ -29,7 +29,8 @@ func (c nineCase) generator(due time.Time) func(int, *kgo.Record) {
 	hour, minute, second := due.UTC().Clock()
 	daily := fmt.Appendf(nil, "%d %d %d * * *", second, minute, hour)
 	return func(i int, r *kgo.Record) {
-		if r.Headers = once; c.crons {
+		r.Headers = once
+		if c.crons {
 			r.Headers = headerList{
 				{Key: batch.HeaderScheduleCron, Value: daily}, {Key: headerID, Value: load.RecordID(uint64(i))},
 			}

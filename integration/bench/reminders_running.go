@@ -117,7 +117,8 @@ func sumMetric(nodes []*target, name string) (sum float64, ok bool) {
 			return 0, false
 		}
 		value, err := m.Sum(name)
-		if sum += value; err != nil {
+		sum += value
+		if err != nil {
 			return 0, false
 		}
 	}

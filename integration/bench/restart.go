@@ -118,8 +118,11 @@ func (a *recovery) probe(
 			}
 			if string(r.Value) == overdueValue {
 				a.overdue = at.Sub(began)
-			} else if a.lateness = late; late <= onTime {
-				a.onTime = at.Sub(began)
+			} else {
+				a.lateness = late
+				if late <= onTime {
+					a.onTime = at.Sub(began)
+				}
 			}
 		}
 		if a.served == 0 || a.overdue == 0 {

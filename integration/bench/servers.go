@@ -132,7 +132,8 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 	}
 	t := &target{server: s, addr: addrs[0], web: addrs[1], dir: dir, onVolume: r.volumeBytes > 0}
 	if r.suite == suiteSecure {
-		if t.security, err = newSecurity(b.dir); err != nil {
+		t.security, err = newSecurity(b.dir)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -140,7 +141,8 @@ func (b *bench) prepare(s server, r row, node int, peers []string) (*target, err
 	l.HTTPAddr = t.web
 	switch s.kind {
 	case kindChronos:
-		if l.Binary = b.bin; s.name == otherName || s.name == otherAgainName {
+		l.Binary = b.bin
+		if s.name == otherName || s.name == otherAgainName {
 			l.Binary = b.against
 		}
 		l.Args = []string{"serve", "--data-dir", dir, "--kafka-addr", t.addr, "--http-addr", t.web}

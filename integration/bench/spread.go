@@ -72,7 +72,8 @@ func (b *bench) produceSpread(
 		if err := c.Send(harness.ProduceRequest(topic, raw, 30*time.Second)); err != nil {
 			return err
 		}
-		if inFlight++; inFlight < spreadInFlight {
+		inFlight++
+		if inFlight < spreadInFlight {
 			continue
 		}
 		if err := receiveProduced(c); err != nil {

@@ -54,7 +54,8 @@ func (t *target) start() error {
 	if err != nil {
 		return err
 	}
-	if t.Process = p; t.restarted != nil {
+	t.Process = p
+	if t.restarted != nil {
 		return t.restarted(t)
 	}
 	return nil
@@ -218,10 +219,12 @@ func (t *target) usage() (usage, error) {
 func (t *target) procUsage() (usage, error) {
 	u := usage{wall: time.Duration(time.Now().UnixNano())}
 	var err error
-	if _, u.idle, err = harness.MachineCPU(); err != nil {
+	_, u.idle, err = harness.MachineCPU()
+	if err != nil {
 		return u, err
 	}
-	if u.client, err = harness.CPU(os.Getpid()); err != nil {
+	u.client, err = harness.CPU(os.Getpid())
+	if err != nil {
 		return u, err
 	}
 	for _, n := range t.nodes() {

@@ -77,7 +77,8 @@ func (s *slowStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case key == "":
 		type ListBucketResult struct{ Contents []storedObject }
 		var result ListBucketResult
-		if result.Contents, err = s.list(r.FormValue("prefix")); err == nil {
+		result.Contents, err = s.list(r.FormValue("prefix"))
+		if err == nil {
 			err = xml.NewEncoder(w).Encode(result)
 		}
 	case r.Method == http.MethodPut:

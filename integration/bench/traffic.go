@@ -249,7 +249,8 @@ func startClient(ctx context.Context, binary string, args ...string) (*clientPro
 	b := &clientProcess{cmd: exec.CommandContext(ctx, binary, args...), stderr: &bytes.Buffer{}}
 	b.cmd.Stderr = b.stderr
 	var err error
-	if b.in, err = b.cmd.StdinPipe(); err != nil {
+	b.in, err = b.cmd.StdinPipe()
+	if err != nil {
 		return nil, fmt.Errorf("start traffic: %w", err)
 	}
 	out, err := b.cmd.StdoutPipe()

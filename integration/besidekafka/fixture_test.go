@@ -86,7 +86,8 @@ func spawn(t *testing.T, name string, l harness.Launch) *harness.Process {
 	p, err := l.Spawn()
 	must(t, err)
 	t.Cleanup(func() {
-		if p.Kill(); t.Failed() {
+		p.Kill()
+		if t.Failed() {
 			logs := p.Logs()
 			t.Logf("%s:\n%s", name, logs[max(len(logs)-3000, 0):])
 		}
@@ -151,7 +152,8 @@ func (r *relay) await(what string, holds func(health) bool) (h health) {
 		var body struct{ Routes []health }
 		must(r.t, json.NewDecoder(response.Body).Decode(&body))
 		h = body.Routes[0]
-		if h.status = response.StatusCode; !holds(h) {
+		h.status = response.StatusCode
+		if !holds(h) {
 			return fmt.Errorf("%s: want %s, got %+v", r.command, what, h)
 		}
 		return nil

@@ -71,7 +71,8 @@ func startTraffic(c clients) *traffic {
 		wave := 0
 		for pace := time.Tick(waveInterval); ctx.Err() == nil && (wave < wavesMin || !l.mayEnd.Load()); wave++ {
 			<-pace
-			if l.schedule(wave); wave >= revisionLag {
+			l.schedule(wave)
+			if wave >= revisionLag {
 				l.revise(wave - revisionLag)
 			}
 		}
@@ -107,7 +108,8 @@ func (l *traffic) schedule(wave int) {
 		p := promise{due: time.Now().Add(shortLead * time.Duration(1+i%5)), times: 1}
 		headers := []string{"chronos-schedule-id", id}
 		if i < waveSize/2 {
-			if p.witness = fmt.Sprint("witness ", wave); i >= waveSize/20 {
+			p.witness = fmt.Sprint("witness ", wave)
+			if i >= waveSize/20 {
 				p.due = time.Now().Add(longLead)
 			}
 		} else if i >= waveSize*9/10 {
@@ -169,7 +171,8 @@ func (l *traffic) finish() {
 	revised, inTime, arrived := 0, 0, 0
 	for value, p := range l.promises {
 		if p.witness != "" {
-			if revised++; l.arrivals[p.witness][0].read.Before(p.due) {
+			revised++
+			if l.arrivals[p.witness][0].read.Before(p.due) {
 				l.promises[value] = promise{}
 				inTime++
 			}

@@ -51,7 +51,8 @@ func serverAddr(t *testing.T) string {
 }
 
 var startServer = sync.OnceValue(func() (err error) {
-	if server.dir, err = os.MkdirTemp("", "chronos-clients-"); err != nil {
+	server.dir, err = os.MkdirTemp("", "chronos-clients-")
+	if err != nil {
 		return err
 	}
 	launch, addr, err := harness.ServeLaunch(server.dir, "--compaction-check-interval", "50ms")

@@ -74,7 +74,8 @@ func (w *world) random() *class {
 	}
 	at := w.rng.IntN(sum)
 	for i := range classes {
-		if at -= classes[i].weight; at < 0 {
+		at -= classes[i].weight
+		if at < 0 {
 			return &classes[i]
 		}
 	}

@@ -42,7 +42,8 @@ func TestFewSharedPoints(t *testing.T) {
 	var seeds []uint64
 	for seed := uint64(firstSharingSeed); len(seeds) < 8; seed++ {
 		w := newWorld(seed)
-		if w.mayShare(); w.o.sharing != nil {
+		w.mayShare()
+		if w.o.sharing != nil {
 			seeds = append(seeds, seed)
 		}
 	}

@@ -41,7 +41,8 @@ func (w *world) runSuites(binary string) {
 	for lines.Scan() {
 		request, isRequest := strings.CutPrefix(lines.Text(), "please ")
 		if !isRequest {
-			if w.Log(lines.Text()); !strings.HasPrefix(lines.Text(), "%") {
+			w.Log(lines.Text())
+			if !strings.HasPrefix(lines.Text(), "%") {
 				report = append(report, lines.Text())
 			}
 			continue
@@ -65,7 +66,8 @@ func (w *world) runSuites(binary string) {
 	if err := cmd.Wait(); err != nil {
 		w.Fatalf("the suites have failed: %v\n%s", err, strings.Join(report, "\n"))
 	}
-	if w.LogStep("the suites have run, with these kills: %v", kills); len(kills) < len(roles) {
+	w.LogStep("the suites have run, with these kills: %v", kills)
+	if len(kills) < len(roles) {
 		w.Error("not each kind of leader was killed")
 	}
 	w.reviveAll()

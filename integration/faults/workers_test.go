@@ -108,7 +108,8 @@ func (w *world) killUnderWorkers(workers []*worker) {
 		held, node := map[int32][]string{}, int32(0)
 		for _, role := range slices.Sorted(maps.Keys(roles)) {
 			holder := roles[role]()
-			if held[holder] = append(held[holder], role); len(held[holder]) > len(held[node]) {
+			held[holder] = append(held[holder], role)
+			if len(held[holder]) > len(held[node]) {
 				node = holder
 			}
 		}

@@ -303,7 +303,8 @@ func (w *smallDisks) expectUpkeep() {
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { acks = append(acks, results.Error()) }))
 	for n := 0; n < upkeepJobs; w.Must(worker.FlushAcks(ctx)) {
 		for _, r := range worker.PollFetches(ctx).Records() {
-			if n++; n == 1 {
+			n++
+			if n == 1 {
 				r.Ack(kgo.AckReject) // Its dead letter has to wait.
 			} else {
 				r.Ack(kgo.AckAccept)

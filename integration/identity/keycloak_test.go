@@ -77,7 +77,8 @@ func startKeycloak(t *testing.T) string {
 	}.Spawn()
 	check(t, err)
 	t.Cleanup(func() {
-		if p.Kill(); t.Failed() {
+		p.Kill()
+		if t.Failed() {
 			t.Log(p.Logs())
 		}
 	})

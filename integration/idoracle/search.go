@@ -94,7 +94,8 @@ func (s *search) choose(applied, optional []*fact) bool {
 
 // extend tries each way to append the remaining operations to an order.
 func (s *search) extend(order []placed, rest []*fact) bool {
-	if s.steps++; s.isExhausted() {
+	s.steps++
+	if s.isExhausted() {
 		return false
 	}
 	if len(rest) == 0 {

@@ -57,8 +57,11 @@ func (f *franz) send(rng *rand.Rand, door string, onSend func(int32, step), onAc
 			defer inFlight.Done()
 			if err == nil {
 				onAck(s)
-			} else if hasFailed.Store(true); s.Transaction == "" {
-				s.Stream = "" // The client begins a new sequence, which says nothing about this record.
+			} else {
+				hasFailed.Store(true)
+				if s.Transaction == "" {
+					s.Stream = "" // The client begins a new sequence, which says nothing about this record.
+				}
 			}
 		})
 	}

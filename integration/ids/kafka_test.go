@@ -140,7 +140,8 @@ func (p *producer) askCoordinator(
 // initialize begins new sequences, and ends an open transaction.
 func (p *producer) initialize(rng *rand.Rand) error {
 	request := kmsg.NewPtrInitProducerIDRequest()
-	if request.TransactionTimeoutMillis = 60_000; p.transactionalID != "" {
+	request.TransactionTimeoutMillis = 60_000
+	if p.transactionalID != "" {
 		request.TransactionalID = &p.transactionalID
 	}
 	var got kmsg.InitProducerIDResponse

@@ -201,7 +201,8 @@ func (r *run) createQueues(rng *rand.Rand) {
 	if r.has(tiering) {
 		configs["remote.storage.enable"], configs["local.retention.bytes"] = "true", "0"
 	}
-	if r.history.ReplacesJobs = r.has(replacement); r.history.ReplacesJobs {
+	r.history.ReplacesJobs = r.has(replacement)
+	if r.history.ReplacesJobs {
 		configs["chronos.schedule.replace.jobs"] = "true"
 	}
 	r.must("configure the topic", func() error {
@@ -273,7 +274,8 @@ func (r *run) judge() {
 	var byAssertion [4]int
 	var report strings.Builder
 	for _, v := range result.Violations {
-		if byAssertion[v.Assertion]++; byAssertion[v.Assertion] <= violationsShown {
+		byAssertion[v.Assertion]++
+		if byAssertion[v.Assertion] <= violationsShown {
 			fmt.Fprintf(&report, "\nID %s violates assertion %d: %s\n%s", v.ID, v.Assertion, v.Reason, h.Describe(v.ID))
 		}
 	}

@@ -49,7 +49,8 @@ func TestSimulatedQueues(t *testing.T) {
 			if s.cleanings.Load() == 0 || r.has(tiering) && len(s.store.Keys("")) < 2*partitions {
 				t.Errorf("seed %d %v has not cleaned or tiered its logs", seed, r.features)
 			}
-			if takeovers.Add(s.paths.Takeovers.Load()); s.isTight() && s.paths.Rests.Load() == 0 {
+			takeovers.Add(s.paths.Takeovers.Load())
+			if s.isTight() && s.paths.Rests.Load() == 0 {
 				t.Errorf("seed %d %v has shared no change of the index", seed, r.features)
 			}
 		})

@@ -288,7 +288,8 @@ func (s *site) read(topic string) (all topicRecords, err error) {
 				return all, fmt.Errorf("read %s: %w", topic, err)
 			}
 			for r := range fetches.RecordsAll() {
-				if next[r.Partition] = r.Offset + 1; !r.Attrs.IsControl() {
+				next[r.Partition] = r.Offset + 1
+				if !r.Attrs.IsControl() {
 					all[r.Partition] = append(all[r.Partition], r)
 				}
 			}

@@ -80,7 +80,8 @@ func startService(t *testing.T, s composeService, namespace, hosts string) *cont
 	process, err := c.start("serve")
 	must(t, err)
 	t.Cleanup(func() {
-		if process.Kill(); t.Failed() {
+		process.Kill()
+		if t.Failed() {
 			t.Log(process.Logs())
 		}
 	})

@@ -113,7 +113,8 @@ func (p *controlPlane) call(method, path, body string, result any) error {
 		return err
 	}
 	req.Header.Set("Authorization", "Bearer "+p.token)
-	if req.Header.Set("Content-Type", "application/json"); method == "PATCH" {
+	req.Header.Set("Content-Type", "application/json")
+	if method == "PATCH" {
 		req.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 	resp, err := p.client.Do(req)

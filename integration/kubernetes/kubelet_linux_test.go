@@ -181,7 +181,8 @@ func (k *kubelet) start(r *runningPod) (err error) {
 	if k.starting != nil {
 		k.starting(r)
 	}
-	if r.process, err = r.start(r.args...); err != nil {
+	r.process, err = r.start(r.args...)
+	if err != nil {
 		return err
 	}
 	k.pods = append(k.pods, r)
@@ -254,7 +255,8 @@ func (k *kubelet) tend(r *runningPod) error {
 			continue
 		}
 		next = time.Now().Add(readiness.period())
-		if failures++; r.probe(readiness) == nil {
+		failures++
+		if r.probe(readiness) == nil {
 			failures = 0
 		}
 		isReady := failures == 0 || r.isReady && failures < readiness.FailureThreshold && !r.hasExited()

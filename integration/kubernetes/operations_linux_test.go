@@ -74,7 +74,8 @@ func (r *release) checkFlagForOnePod(replacements []string) {
 		r.t.Errorf("the flag has not reached exactly one pod: %v", flagged.args)
 	}
 	r.operate("# Turn the flag off.", replacements...)
-	if r.awaitReplaced(flagged); slices.Contains(r.pod(1).args, flag) {
+	r.awaitReplaced(flagged)
+	if slices.Contains(r.pod(1).args, flag) {
 		r.t.Error("the pod keeps the flag")
 	}
 	r.awaitReplaced(first)

@@ -73,7 +73,8 @@ func TestTheValuesOfTheFirstReleaseSuffice(t *testing.T) {
 	must(t, err)
 	must(t, os.WriteFile(h.path("chart/values.yaml"), released, 0o600))
 	got, err := h.run("helm", "template", "a", "chart", "--values", absolute(t, "testdata/everything.yaml"))
-	if must(t, err); got != want {
+	must(t, err)
+	if got != want {
 		t.Errorf("with the released defaults, the manifests are\n%s", got)
 	}
 }
@@ -86,7 +87,8 @@ func TestARestoreWithoutANameGetsAWarning(t *testing.T) {
 	} {
 		out, err := home(t.TempDir()).run("helm", "install", "a", absolute(t, chart), "--dry-run=client",
 			"--set", "image=x,restore.location=s3://b/a,restore.backup=x,"+values)
-		if must(t, err); strings.Contains(out, "WARNING: restore.name") != warns {
+		must(t, err)
+		if strings.Contains(out, "WARNING: restore.name") != warns {
 			t.Errorf("with %s, a warning is expected: %v", values, warns)
 		}
 	}

@@ -30,7 +30,8 @@ func (k *kubelet) syncRoutes() error {
 	slices.Sort(hosts)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.routes = routes; k.hosts == strings.Join(hosts, "") {
+	k.routes = routes
+	if k.hosts == strings.Join(hosts, "") {
 		return err
 	}
 	k.hosts = strings.Join(hosts, "")
@@ -54,7 +55,8 @@ func addRoutes(routes map[string]string, s service, slice endpointSlice, namespa
 		for _, target := range slice.Ports {
 			port := s.Spec.Ports[slices.IndexFunc(s.Spec.Ports, func(p servicePort) bool { return p.Name == target.Name })]
 			addr := fmt.Sprintf("%s:%d", e.Addresses[0], target.Port)
-			if routes[fmt.Sprintf("%s:%d", name, port.Port)] = addr; port.NodePort != 0 {
+			routes[fmt.Sprintf("%s:%d", name, port.Port)] = addr
+			if port.NodePort != 0 {
 				routes[fmt.Sprintf("%s:%d", externalHost, port.NodePort)] = addr
 			}
 		}

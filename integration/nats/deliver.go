@@ -45,7 +45,8 @@ func deliver(ctx context.Context, c *client, l load) error {
 		return err
 	}
 	d := delivered{Accepted: time.Since(began)}
-	if d.Overran = time.Since(time.UnixMilli(first)); d.Overran > 0 {
+	d.Overran = time.Since(time.UnixMilli(first))
+	if d.Overran > 0 {
 		return printJSON(d) // The lateness would include the publisher's delay.
 	}
 	d.Overran = 0

@@ -58,7 +58,8 @@ func (e *scaleTest) run(ctx context.Context, out io.Writer, secure bool) (err er
 		return fmt.Errorf("create the data directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if e.target, err = newTarget(dir, e.files, secure); err != nil {
+	e.target, err = newTarget(dir, e.files, secure)
+	if err != nil {
 		return err
 	}
 	if err := e.start(ctx); err != nil {
@@ -68,7 +69,8 @@ func (e *scaleTest) run(ctx context.Context, out io.Writer, secure bool) (err er
 	if err := e.createUser(ctx); err != nil {
 		return err
 	}
-	if e.client, err = e.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner())); err != nil {
+	e.client, err = e.newClient(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
 		return fmt.Errorf("make a client: %w", err)
 	}
 	defer e.client.Close()

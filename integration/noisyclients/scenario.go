@@ -83,7 +83,8 @@ func (t *trial) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if t.process, err = server.launch.Start(); err != nil {
+	t.process, err = server.launch.Start()
+	if err != nil {
 		return err
 	}
 	defer t.process.Kill()
@@ -98,7 +99,8 @@ func (t *trial) run(ctx context.Context) (err error) {
 	t.noisy = newNoisyClients(server)
 	defer t.noisy.httpClient.CloseIdleConnections()
 	t.probe = &probe{target: server}
-	if t.victim, err = newVictim(ctx, server); err == nil {
+	t.victim, err = newVictim(ctx, server)
+	if err == nil {
 		defer t.victim.close()
 		err = t.measure(ctx)
 	}

@@ -15,10 +15,12 @@ type usage struct{ server, guard, machine time.Duration }
 
 // usageOf samples the CPU time of the server, of this process and of the machine.
 func usageOf(pid int) (u usage, err error) {
-	if u.server, err = harness.CPU(pid); err != nil {
+	u.server, err = harness.CPU(pid)
+	if err != nil {
 		return u, err
 	}
-	if u.guard, err = harness.CPU(os.Getpid()); err != nil {
+	u.guard, err = harness.CPU(os.Getpid())
+	if err != nil {
 		return u, err
 	}
 	u.machine, err = machineCPU()

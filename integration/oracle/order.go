@@ -97,7 +97,8 @@ func parsePosition(text string) (parts [3]int64, err error) {
 		return parts, fmt.Errorf("%w: %q", ErrPosition, text)
 	}
 	for i, f := range fields {
-		if parts[i], err = strconv.ParseInt(f, 10, 64); err != nil || parts[i] < 0 {
+		parts[i], err = strconv.ParseInt(f, 10, 64)
+		if err != nil || parts[i] < 0 {
 			return parts, fmt.Errorf("%w: %q", ErrPosition, text)
 		}
 	}

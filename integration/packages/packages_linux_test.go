@@ -182,7 +182,8 @@ func (s *system) configure() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if s.addr, err = harness.FreeAddr(); err != nil {
+	s.addr, err = harness.FreeAddr()
+	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.write(configFile, fmt.Sprintf("data-dir: %s\nkafka-addr: %s\nhttp-addr: %s\n", dataDir, s.addr, web))

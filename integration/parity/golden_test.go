@@ -96,7 +96,8 @@ func encodeVerdicts(trials []trial, verdicts []string) string {
 	for i, tr := range trials {
 		switch verdict := verdicts[i]; {
 		case i == 0 || trials[i-1].name != tr.name:
-			if newest[verdict] = append(newest[verdict], tr.name); len(newest[verdict]) > len(newest[commonest]) {
+			newest[verdict] = append(newest[verdict], tr.name)
+			if len(newest[verdict]) > len(newest[commonest]) {
 				commonest = verdict
 			}
 		case verdict != verdicts[i-1]:

@@ -80,7 +80,8 @@ func (p proxy) start(t *testing.T, flags ...string) site {
 	process, err := harness.Launch{Binary: binary, Args: strings.Fields(strings.ReplaceAll(p.args, "DIR", dir))}.Spawn()
 	s.must(err)
 	t.Cleanup(func() {
-		if process.Kill(); t.Failed() {
+		process.Kill()
+		if t.Failed() {
 			t.Logf("%s:\n%s", p.program, process.Logs())
 		}
 	})

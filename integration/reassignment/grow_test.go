@@ -129,7 +129,8 @@ func (c *chaos) operate(words string, leaver int32) {
 		for range *kills {
 			command := c.Spawn(c.anyBroker(), words)
 			c.awaitStart(command)
-			if c.pause(killWithin); c.rng.IntN(2) == 0 {
+			c.pause(killWithin)
+			if c.rng.IntN(2) == 0 {
 				operator.KillIfRunning(command)
 			}
 			wasRunning := c.isOperating()

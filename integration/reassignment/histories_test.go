@@ -95,7 +95,8 @@ func TestCancel(t *testing.T) {
 				w.AwaitSettled()
 			})
 			all, err := w.Operations(1)
-			if w.Must(err); len(all) != i+1 || all[i].State != "cancelled" {
+			w.Must(err)
+			if len(all) != i+1 || all[i].State != "cancelled" {
 				t.Errorf("the operations are %+v", all)
 			}
 			w.WantReplicas(before)
@@ -144,7 +145,8 @@ func TestBadInputChangesNothing(t *testing.T) {
 		}
 		w.WantReplicas(before)
 		all, err := w.Operations(1)
-		if w.Must(err); len(all) != operations {
+		w.Must(err)
+		if len(all) != operations {
 			t.Errorf("the operations are %+v", all)
 		}
 		w.AwaitStatus(func(s operator.Status) error {

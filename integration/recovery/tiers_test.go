@@ -23,7 +23,8 @@ func TestSavingTheRecordsOfACorruptTieredPartition(t *testing.T) {
 	w.Chronos(0, "topic create "+operator.TieredTopic+" --partitions 1 --config remote.storage.enable=true --bootstrap "+s.Addr())
 	cl := w.Client()
 	for i := range 7 {
-		if w.PutTiered(cl, fmt.Sprint("record-", i)); i == 1 || i == 3 {
+		w.PutTiered(cl, fmt.Sprint("record-", i))
+		if i == 1 || i == 3 {
 			w.Offload(int64(i + 1))
 		}
 	}

@@ -120,7 +120,8 @@ func (s *side) read(topic string) (all []*kgo.Record) {
 			fetches := client.PollFetches(ctx)
 			s.must(nil, fetches.Err())
 			for r := range fetches.RecordsAll() {
-				if next[r.Partition] = r.Offset + 1; !r.Attrs.IsControl() {
+				next[r.Partition] = r.Offset + 1
+				if !r.Attrs.IsControl() {
 					all = append(all, r)
 				}
 			}
@@ -148,7 +149,8 @@ func (s *side) expect(topic, want string) {
 	for _, r := range s.await(topic, len(strings.Fields(want))) {
 		keys = append(keys, string(r.Key))
 	}
-	if slices.Sort(keys); strings.Join(keys, " ") != want {
+	slices.Sort(keys)
+	if strings.Join(keys, " ") != want {
 		s.t.Fatalf("%s has %q, want %q", topic, keys, want)
 	}
 }

@@ -170,7 +170,8 @@ func TestRecordThatNoTopicTakesWaitsForTheOperator(t *testing.T) {
 	to.must(to.admin.AlterTopicConfigs(t.Context(), raise, "out"))
 	to.expect("out", "0 1 2 3 4")
 	r.await(isWell)
-	if to.expect("rejected", ""); len(to.read("out")[3].Headers) > 0 {
+	to.expect("rejected", "")
+	if len(to.read("out")[3].Headers) > 0 {
 		t.Error("the record has the headers of the rejected topic")
 	}
 }

@@ -37,7 +37,8 @@ type tapped struct {
 
 func (c *tapped) Write(p []byte) (int, error) {
 	f := c.decide(kmsg.Key(binary.BigEndian.Uint16(p[4:])))
-	if c.isDeaf.Store(f == losesResponse); f == losesRequest {
+	c.isDeaf.Store(f == losesResponse)
+	if f == losesRequest {
 		_ = c.Close()
 	}
 	return c.Conn.Write(p)
@@ -80,7 +81,8 @@ func TestStandbyAndIdleRelayWriteNothing(t *testing.T) {
 	other.create("in", 1)
 	stranger := start(other, counted, relay.Options{})
 	stranger.await("its own --name")
-	if stranger.stop(); written.Load() > 0 {
+	stranger.stop()
+	if written.Load() > 0 {
 		t.Errorf("%d requests have written", written.Load())
 	}
 	first.stop()

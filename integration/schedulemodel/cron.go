@@ -63,7 +63,8 @@ func parseCron(text, zone string) (c cron, err error) {
 	c.wildcardHour = strings.HasPrefix(fields[2], "*")
 	bounds := [6][2]int{{0, 59}, {0, 59}, {0, 23}, {1, 31}, {1, 12}, {0, 6}}
 	for i, into := range []*field{&c.second, &c.minute, &c.hour, &c.day, &c.month, &c.weekday} {
-		if *into, err = parseField(fields[i], bounds[i][0], bounds[i][1]); err != nil {
+		*into, err = parseField(fields[i], bounds[i][0], bounds[i][1])
+		if err != nil {
 			return c, err
 		}
 	}

@@ -139,7 +139,8 @@ func (k *Model) Append(b *Batch, m Moment) error {
 		}
 		if r.delivered == 0 {
 			var err error
-			if r.times, err = r.firstTimes(); err != nil {
+			r.times, err = r.firstTimes()
+			if err != nil {
 				return err
 			}
 			r.armedAt = 0
@@ -179,7 +180,8 @@ func (k *Model) Stepped(byMs int64, right bool, m Moment) error {
 				continue
 			}
 			before, err := r.times, error(nil)
-			if r.times, err = r.firstTimes(); err != nil {
+			r.times, err = r.firstTimes()
+			if err != nil {
 				return err
 			}
 			for _, due := range before {

@@ -183,7 +183,8 @@ func (q *mailQueue) check() {
 	}
 	byWorker := map[string]int{}
 	for job, runs := range q.starts {
-		if byWorker[runs[0]]++; len(runs) > 1 {
+		byWorker[runs[0]]++
+		if len(runs) > 1 {
 			t.Errorf("the long job %s ran %d times: %q", job, len(runs), runs)
 		}
 	}

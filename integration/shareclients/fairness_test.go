@@ -68,14 +68,16 @@ func (q keyedQueue) work(workers int, records int32, run func(r *kgo.Record) boo
 			defer cl.Close()
 			for ctx.Err() == nil {
 				cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
-					if r.Ack(kgo.AckAccept); ctx.Err() == nil && !run(r) {
+					r.Ack(kgo.AckAccept)
+					if ctx.Err() == nil && !run(r) {
 						cancel()
 					}
 				})
 			}
 		})
 	}
-	if all.Wait(); !errors.Is(context.Cause(ctx), context.Canceled) {
+	all.Wait()
+	if !errors.Is(context.Cause(ctx), context.Canceled) {
 		q.tb.Fatal("the workers have not finished in time")
 	}
 }

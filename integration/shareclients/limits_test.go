@@ -94,7 +94,8 @@ func checkOrder(t *testing.T, runs []timing) {
 		last[key] = r
 		byLibrary[r.library]++
 	}
-	if t.Logf("runs of %d jobs: %v", limitedKeys*jobsPerKey, byLibrary); len(byLibrary) != 2 {
+	t.Logf("runs of %d jobs: %v", limitedKeys*jobsPerKey, byLibrary)
+	if len(byLibrary) != 2 {
 		t.Error("a library has run no job")
 	}
 }

@@ -55,7 +55,8 @@ func (r *restoredSite) restoreOn(m *machine, b *takenBackup) {
 			r.primary.fail("restore backup %s on broker %d of %d: %w", b.ID, m.id, len(r.machines), err)
 		}
 		m.cutPower(0, r.rng)
-		if m.mount(m.cutOff().left); !isInterrupted {
+		m.mount(m.cutOff().left)
+		if !isInterrupted {
 			return
 		}
 		r.primary.totals[interruptedRestores]++
@@ -68,7 +69,8 @@ func (r *restoredSite) check() (state string) {
 	err := r.run(func() {
 		state = r.begin()
 		r.checkClosure()
-		if r.resume(); r.afterResume != nil {
+		r.resume()
+		if r.afterResume != nil {
 			r.afterResume()
 		}
 		r.checkDeliveries()
@@ -129,10 +131,12 @@ func (r *restoredSite) checkLog(at partitionOf, p *partition.Partition) {
 		if isDeleted && int(offset) == len(original) { // The topic was gone before the consumer got there.
 			original = append(original, l)
 		}
-		if found[int(offset)] = true; int(offset) >= len(original) {
+		found[int(offset)] = true
+		if int(offset) >= len(original) {
 			r.fail("offset %d of %s has %+v, which the primary has never committed", offset, at, l)
 		}
-		if l.seenAt = original[offset].seenAt; l != original[offset] {
+		l.seenAt = original[offset].seenAt
+		if l != original[offset] {
 			r.fail("offset %d of %s has %+v, and the primary %+v", offset, at, l, original[offset])
 		}
 	}); err != nil {
@@ -254,7 +258,8 @@ func (r *restoredSite) resume() {
 	}
 	for range 4 {
 		old, w := oneOf(r.rng, r.primary.writes...), toMain(r.rng.Int32N(4))
-		if w.id = fmt.Sprint("m", r.rng.IntN(1+len(r.primary.writes)/20)); old.scheduleID != "" {
+		w.id = fmt.Sprint("m", r.rng.IntN(1+len(r.primary.writes)/20))
+		if old.scheduleID != "" {
 			w.id, w.cancels = "", old.scheduleID
 		}
 		r.finish("a new write is acknowledged", r.submit(w))
@@ -263,7 +268,8 @@ func (r *restoredSite) resume() {
 		r.harm()
 		r.rounds(5)
 	}
-	if r.settle(); r.oneIn(3) {
+	r.settle()
+	if r.oneIn(3) {
 		r.finish("the logs are shrunk", r.shrinkLogs(oneOf(r.rng, r.machines...)))
 	}
 }

@@ -49,7 +49,8 @@ func (c *backupClient) backUpStalled(text string, m *machine, meanwhile func()) 
 		c.duringCut = c.awaitCut
 		c.delay(func(f *frame) bool { return f.has(text) && (f.to == m || f.from == m) })
 		for i := 0; len(c.late) == 0; i++ {
-			if c.moment(); i == 20 {
+			c.moment()
+			if i == 20 {
 				c.fail("the cut sends no frame with %s", text)
 			}
 		}
@@ -108,7 +109,8 @@ func TestADeposedLeaderHasNoPartInACut(t *testing.T) {
 func TestACutHasATopicThatItsCoordinatorDidNotKnow(t *testing.T) {
 	withBackups(t, 3, func(c *backupClient, m []*machine) {
 		c.drops = func(f *frame) bool { return f.to == m[2] && f.isOfMetadata() }
-		if c.finish("the topic exists", c.addTopic(m[0])); len(c.created) != 2 {
+		c.finish("the topic exists", c.addTopic(m[0]))
+		if len(c.created) != 2 {
 			c.fail("the topic was not created")
 		}
 		c.finish("a record is acknowledged", c.submit(&write{message: message{topic: c.created[1]}}))
@@ -145,7 +147,8 @@ func TestACutAtEachStepOfATransaction(t *testing.T) {
 					c.backUpStalled(holdFrames, m[1], func() { c.moments(20) })
 				}
 				c.settle()
-				if c.checkRestore(c.taken[0], 3); c.totals[openTransactions] < 3 || c.totals[halfMarked] < 2 {
+				c.checkRestore(c.taken[0], 3)
+				if c.totals[openTransactions] < 3 || c.totals[halfMarked] < 2 {
 					c.fail("the cut has met too few transactions: %s", c.totals)
 				}
 			})
@@ -172,7 +175,8 @@ func TestALeaderDiesOrIsCutOffDuringACut(t *testing.T) {
 // atRead runs fn once, before the nth read from now.
 func (c *backupClient) atRead(nth int, fn func()) {
 	c.beforeRead = func() {
-		if nth--; nth == 0 {
+		nth--
+		if nth == 0 {
 			fn()
 		}
 	}
@@ -189,7 +193,8 @@ func TestALeaderDiesWhileItsLogsAreRead(t *testing.T) {
 			c.busy(5)
 		})
 		c.backUp()
-		if c.wantCount(cutsTaken, 3); c.totals[continuedElsewhere] == 0 {
+		c.wantCount(cutsTaken, 3)
+		if c.totals[continuedElsewhere] == 0 {
 			c.fail("no log was continued from another replica")
 		}
 	})
@@ -226,7 +231,8 @@ func TestLogsShrinkWhileTheyAreRead(t *testing.T) {
 			c.wantCount(cutsTaken, 1)
 			b := c.backUp()
 			c.settle()
-			if c.checkRestore(b, 3); c.totals[cleanedLogs] == 0 || c.totals[compactedRecords] == 0 {
+			c.checkRestore(b, 3)
+			if c.totals[cleanedLogs] == 0 || c.totals[compactedRecords] == 0 {
 				c.fail("the second backup has no shrunk logs: %s", c.totals)
 			}
 		})
@@ -276,7 +282,8 @@ func TestThreeBrokersBecomeOneAndFiveAndFiveThree(t *testing.T) {
 		withBackups(t, sizes[0], func(c *backupClient, _ []*machine) {
 			c.busy(10)
 			b := c.backUp()
-			if c.settle(); c.checkRestore(b, sizes[1]) != c.checkRestore(b, 1) {
+			c.settle()
+			if c.checkRestore(b, sizes[1]) != c.checkRestore(b, 1) {
 				c.fail("%d brokers and a single node start in different states", sizes[1])
 			}
 		})

@@ -90,7 +90,8 @@ func (c *backupClient) backUp() *takenBackup {
 	}
 	c.disk = c.disk.Crash(0, c.rng) // A complete backup is durable.
 	b := c.last
-	if b.Manifest, err = backup.Load(c.ctx(), c.store(), result.ID); err != nil {
+	b.Manifest, err = backup.Load(c.ctx(), c.store(), result.ID)
+	if err != nil {
 		c.fail("load the backup: %w", err)
 	}
 	c.logf("backup %s is complete; its cut was taken between the times %d and %d", b.ID, b.began, b.ended)
@@ -156,7 +157,8 @@ func (c *backupClient) Take(ctx context.Context, mayLack ...string) (taken *cut.
 		c.last = takenBackup{began: began, ended: c.stamp(), endedAt: c.now}
 		return err
 	})
-	if c.logf("the cut ends: %v", err); err != nil {
+	c.logf("the cut ends: %v", err)
+	if err != nil {
 		c.totals[failedCuts]++
 		return nil, err
 	}
@@ -252,7 +254,8 @@ func (c *backupClient) disturbCut(take *task, meddle func()) {
 		before := c.totals[acked]
 		c.writeSomething()
 		meddle()
-		if take.isStalled = len(c.late) > 0 && !c.oneIn(10); c.oneIn(slowness) {
+		take.isStalled = len(c.late) > 0 && !c.oneIn(10)
+		if c.oneIn(slowness) {
 			c.round()
 		} else {
 			c.moment()

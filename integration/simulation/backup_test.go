@@ -131,7 +131,8 @@ func (c *backupClient) backUpDisturbed() *takenBackup {
 		return true
 	}
 	c.beforeRetry = func() {
-		if c.via = nil; c.oneIn(3) {
+		c.via = nil
+		if c.oneIn(3) {
 			c.clearFaults()
 		}
 		c.busy(2)

@@ -155,7 +155,8 @@ func (c *cluster) pauseLeader() {
 func (c *cluster) disturbFormerLeaders() {
 	w := c.w
 	for _, n := range c.others() {
-		if n.isPaused = false; !n.status().Leads || n.status().Term >= c.term {
+		n.isPaused = false
+		if !n.status().Leads || n.status().Term >= c.term {
 			continue
 		}
 		w.logf("member %d believes that it leads", n.id)
@@ -230,7 +231,8 @@ func (c *cluster) converge() bool {
 		quietTicks := 0
 		c.waitUntil("all members have caught up", func() bool {
 			// A few more ticks make that state durable, and let the members contact each other.
-			if quietTicks++; !c.isConverged() {
+			quietTicks++
+			if !c.isConverged() {
 				quietTicks = 0
 			}
 			return quietTicks > 3 || c.w.isDown()
@@ -252,7 +254,8 @@ func (c *cluster) loseDisk() {
 	c.w.clearDiskFaults()
 	c.stopFaults()
 	isConverged := c.converge()
-	if c.w.quiet = false; !isConverged {
+	c.w.quiet = false
+	if !isConverged {
 		return
 	}
 	if n.backup == nil && c.oneIn(2) {

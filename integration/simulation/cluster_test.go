@@ -201,7 +201,8 @@ func (c *cluster) waitUntil(what string, cond func() bool) {
 		if !c.exchange(100_000) {
 			c.fail("the brokers never stop sending frames")
 		}
-		if c.checkFollowers(); cond() {
+		c.checkFollowers()
+		if cond() {
 			return
 		}
 		if ticks > 0 && ticks%faultTicksMax == 0 {
@@ -219,7 +220,8 @@ func (c *cluster) clearFaults() {
 	clear(c.isolated)
 	c.checkFollowers()
 	for _, m := range c.machines {
-		if m.isPaused = false; !m.isRunning {
+		m.isPaused = false
+		if !m.isRunning {
 			c.start(m)
 		}
 	}
@@ -249,7 +251,8 @@ func (c *cluster) awaitCommit(m *machine) {
 // elect waits for a leader with a higher term than any before, and makes it the serving broker.
 func (c *cluster) elect() {
 	w, old := c.w, c.serving
-	if c.serving = nil; old != nil && !old.isRunning && (w.quiet || w.oneIn(2)) {
+	c.serving = nil
+	if old != nil && !old.isRunning && (w.quiet || w.oneIn(2)) {
 		c.start(old)
 	}
 	c.waitUntil("a broker leads", func() bool {
@@ -272,7 +275,8 @@ func (c *cluster) elect() {
 // stopFaults ends the faults of all brokers except the serving one.
 func (c *cluster) stopFaults() {
 	for _, m := range c.machines {
-		if m.disarmCut(); m.isRunning && m != c.serving {
+		m.disarmCut()
+		if m.isRunning && m != c.serving {
 			m.clearDiskFaults()
 			m.isEnding = m.isEnding || c.w.hazards.diskErrorsKill && m.diskFailed()
 		}

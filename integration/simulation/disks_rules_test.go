@@ -125,7 +125,8 @@ func TestFullLeaderHandsOver(t *testing.T) {
 		}
 		before := terms()
 		d.postToAll(d.main, 4)
-		if d.rounds(150); terms() != before {
+		d.rounds(150)
+		if terms() != before {
 			d.fail("the leadership keeps changing")
 		}
 	})

@@ -80,7 +80,8 @@ func (m *machine) usedBytes() int64 {
 func (m *machine) leave(bytes int64) {
 	m.f.logf("the disk of broker %d has %d bytes free", m.id, bytes)
 	m.capacity = m.usedBytes() + bytes
-	if m.disk.SetFree(bytes); m.isUp() {
+	m.disk.SetFree(bytes)
+	if m.isUp() {
 		m.m.KeepReserve()
 	}
 }
@@ -113,7 +114,8 @@ func (d *diskScenario) afterRound() {
 		if d.sharer != nil && d.sharer.oneIn(10) {
 			m.collect()
 		}
-		if m.m.KeepReserve(); m.m.Disk().Level == space.Exhausted {
+		m.m.KeepReserve()
+		if m.m.Disk().Level == space.Exhausted {
 			d.fail("broker %d has spent its reserve: %+v", m.id, m.m.Disk())
 		}
 	}
@@ -207,7 +209,8 @@ func (d *diskScenario) isInSync() bool {
 // restartOne ends a broker. The others must carry on if none of them has fallen behind.
 func (d *diskScenario) restartOne() {
 	m, mayLoseOne := oneOf(d.rng, d.machines...), d.isInSync()
-	if d.interrupt(m); mayLoseOne {
+	d.interrupt(m)
+	if mayLoseOne {
 		if d.countFull() >= 2 {
 			d.totals[fullElections]++
 		}

@@ -47,7 +47,8 @@ func TestANewClusterOutlivesItsLargestRack(t *testing.T) {
 func TestAGrownClusterOutlivesEachRackAfterABalance(t *testing.T) {
 	inRacks(t, func(o *scenario) {
 		o.growInRacks("aabc")
-		if o.expectVoters(1, 3, 4); o.checkExposures() == 0 {
+		o.expectVoters(1, 3, 4)
+		if o.checkExposures() == 0 {
 			o.fail("no partition depends on rack a before the balance")
 		}
 		o.carryOut(balancing(o))
@@ -68,7 +69,8 @@ func TestAnExchangeOfVotersIsUndoneIfTheNewVoterDies(t *testing.T) {
 		o.machines[2].flags.Rack = "c"
 		o.start(o.machines[2])
 		o.until("the exchange has begun", o.isDemoting)
-		if o.rounds(30); !o.isDemoting() {
+		o.rounds(30)
+		if !o.isDemoting() {
 			o.fail("the exchange has ended without broker 4: %+v", o.voters())
 		}
 		o.end(m)

@@ -107,7 +107,8 @@ func (o *scenario) bootstrapInRacks(layout string) {
 func (o *scenario) growInRacks(layout string) {
 	for i, rack := range layout {
 		o.joinInRack(string(rack))
-		if o.converge(); i == 2 {
+		o.converge()
+		if i == 2 {
 			o.makeMain(o.machines[0])
 		}
 	}
@@ -115,7 +116,8 @@ func (o *scenario) growInRacks(layout string) {
 
 func (o *scenario) joinInRack(rack string) *machine {
 	m := o.add()
-	if m.flags.Rack = rack; m.id > 1 {
+	m.flags.Rack = rack
+	if m.id > 1 {
 		m.flags.Join = o.otherAddrs(m)
 	}
 	o.start(m)
@@ -309,7 +311,8 @@ func (o *scenario) planForSmallDisks() {
 		for node := range free {
 			o.machines[node-1].disk.SetFree(-1)
 		}
-		switch o.finish("the plan is made", planning); {
+		o.finish("the plan is made", planning)
+		switch {
 		case err == nil:
 			o.checkFit(plan, free)
 		case kind == 0 || len(free) == 0 && strings.Contains(err.Error(), "do not fit"):

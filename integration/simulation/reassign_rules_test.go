@@ -164,7 +164,8 @@ func TestReassignReplacesAndCancelsSinglePartitions(t *testing.T) {
 		o.expectReplicas("wide", 1, []int32{4, 3, 2})
 		image := o.latestImage()
 		g := image.ReplicaGroup(image.Topic("wide").Partitions[2].Group)
-		if o.expectReplicas("wide", 2, []int32{5, 4, 1}); g.Partitions != 28 {
+		o.expectReplicas("wide", 2, []int32{5, 4, 1})
+		if g.Partitions != 28 {
 			o.fail("the partitions with one list were not merged: %+v", g)
 		}
 	})

@@ -208,7 +208,8 @@ func (o *scenario) removeAndAdd() {
 		plan, err = s.Remove(o.ctx(), []int32{m.id}, false)
 		return err
 	})
-	if o.logf("broker %d is to be removed: %v", m.id, err); errors.Is(err, reassign.ErrRefused) {
+	o.logf("broker %d is to be removed: %v", m.id, err)
+	if errors.Is(err, reassign.ErrRefused) {
 		return // A topic has a replica on every broker.
 	} else if err != nil {
 		o.fail("the removal is refused: %w", err)

@@ -94,7 +94,8 @@ func (o *regrouper) regroup(split ...int32) { o.awaitEnd(o.seal(o.sealOfMain(spl
 func (o *regrouper) withoutRebuild(do func()) {
 	before := o.machines[0].m.Image().NextIncarnation()
 	do()
-	if o.converge(); o.machines[0].m.Image().NextIncarnation() != before {
+	o.converge()
+	if o.machines[0].m.Image().NextIncarnation() != before {
 		o.fail("an intact member was rebuilt")
 	}
 }
@@ -285,7 +286,8 @@ func TestABrokerDiesAfterItsReportAndMissesLaterChanges(t *testing.T) {
 		// The broker becomes a member again before it has learned that its replicas are outdated.
 		rounds := 0
 		o.moveGroupOf(0, []int32{1, 2, 3}, func() {
-			if rounds++; rounds == 30 {
+			rounds++
+			if rounds == 30 {
 				o.clearFaults()
 			}
 		})
@@ -307,7 +309,8 @@ func (o *regrouper) regroupWithout(m *machine) {
 	isNew := func(path string) bool { return strings.Contains(path, fmt.Sprint("/groups/", next)) }
 	m.disk.Add(vfs.Fault{Op: vfs.OpMkdir, If: isNew, Err: vfs.ErrNoSpace})
 	o.regroup(0)
-	if o.rounds(3); m.broker.Member(next).Group() != nil {
+	o.rounds(3)
+	if m.broker.Member(next).Group() != nil {
 		o.fail("the successor has opened")
 	}
 	o.postToAll(o.main, 1)
@@ -325,7 +328,8 @@ func TestASuccessorStartsFromTheRaftLogsOnItsDisk(t *testing.T) {
 func TestASuccessorWithShorterLogsIsRebuilt(t *testing.T) {
 	for _, hasInventory := range []bool{true, false} { // Without it, only the Raft log shows the loss.
 		inRegroups(t, 3, twoGroups, func(o *regrouper, m []*machine) {
-			if o.regroupWithout(m[2]); hasInventory {
+			o.regroupWithout(m[2])
+			if hasInventory {
 				o.end(m[2])
 			} else {
 				o.stop(m[2])
@@ -413,7 +417,8 @@ func TestADiskIsReplacedDuringASeal(t *testing.T) {
 	for name, hasReported := range map[string]bool{"before its report": false, "after its report": true} {
 		t.Run(name, func(t *testing.T) {
 			inRegroups(t, 3, oneGroup, func(o *regrouper, m []*machine) {
-				if o.freezeOnceSealed(m[2]); !hasReported {
+				o.freezeOnceSealed(m[2])
+				if !hasReported {
 					o.holdReports()
 				}
 				id := o.seal(o.sealOfMain(0))
@@ -454,7 +459,8 @@ func TestALookupFailsInAGroupThatARegroupHasReplaced(t *testing.T) {
 		}
 		m[1].check(lookUp())
 		o.regroup()
-		if o.converge(); !p.IsLeader() || lookUp() == nil {
+		o.converge()
+		if !p.IsLeader() || lookUp() == nil {
 			o.fail("a lookup has used the locks of a former group")
 		}
 	})
@@ -510,7 +516,8 @@ func TestADiskFromBeforeARegroupIsGivenUpOnceNoGroupNeedsIt(t *testing.T) {
 		o.drops = func(one *frame) bool { return one.isOfData() } // The new groups lose their leaders.
 		o.rounds(30)
 		o.start(m[2])
-		if o.rounds(50); m[2].refusal != nil {
+		o.rounds(50)
+		if m[2].refusal != nil {
 			o.fail("a broker exits although its groups have no quorum: %w", m[2].refusal)
 		}
 		o.drops = nil

@@ -96,7 +96,8 @@ func historyOfRegroups(seed uint64, ops int) (totals, error) {
 		o.begin([]int{3, 3, 4, 4}[seed%4])
 		o.afterRound = func() {
 			o.watch()
-			if o.watchEpochs(); o.incident != nil && o.incident.faultFreeSince.IsZero() && o.oneIn(25) {
+			o.watchEpochs()
+			if o.incident != nil && o.incident.faultFreeSince.IsZero() && o.oneIn(25) {
 				o.sealSome()
 			}
 		}
@@ -349,7 +350,8 @@ func (o *scenario) moveGroupOf(index int32, target []int32, eachRound func()) {
 		})
 		return err
 	})
-	if o.logf("the group of main-%d moves to %v: %v", index, target, err); err != nil {
+	o.logf("the group of main-%d moves to %v: %v", index, target, err)
+	if err != nil {
 		o.fail("start a move: %w", err)
 	}
 	o.until("the group has moved", func() bool {

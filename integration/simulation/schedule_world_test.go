@@ -208,7 +208,8 @@ func (p *planner) checkRecord(i int32, d schedulemodel.Delivery, marked bool) {
 		}
 		return
 	}
-	if d.Inline = !marked; marked || p.models[i].Has(d.Value) {
+	d.Inline = !marked
+	if marked || p.models[i].Has(d.Value) {
 		if err := p.models[i].Observe(d, p.moment()); err != nil {
 			p.fail(fmt.Errorf("partition %d, offset %d: %w", i, d.Offset, err))
 		}

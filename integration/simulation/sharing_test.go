@@ -138,7 +138,8 @@ func (w *world) mayShare(seed uint64) {
 
 func (w *world) stepSharing() {
 	s := w.sharer
-	if s.changeLoad(); !w.quiet && s.oneIn(10) {
+	s.changeLoad()
+	if !w.quiet && s.oneIn(10) {
 		s.fillDisk(w.node)
 	}
 	w.logf("collect shared files; calm: %t, idle: %t", s.isCalm, s.isIdle)

@@ -88,7 +88,8 @@ func (s *site) produce(w *write) {
 	w.sent = s.stamp()
 	w.value = fmt.Sprint("w", w.sent)
 	var err error
-	if w.raw, err = w.encode(s.now); err != nil {
+	w.raw, err = w.encode(s.now)
+	if err != nil {
 		s.fail("encode %s: %w", w, err)
 	}
 	s.writes, s.dueTimes[w.value] = append(s.writes, w), w.due
@@ -127,7 +128,8 @@ func (s *site) writeSomething() {
 	case choice < 58:
 		w.cancels = fmt.Sprint("n", len(s.writes)/40, "-", s.rng.IntN(2))
 	case choice < 68:
-		if w.id = fmt.Sprint("m", s.rng.IntN(1+len(s.writes)/20)); s.oneIn(3) {
+		w.id = fmt.Sprint("m", s.rng.IntN(1+len(s.writes)/20))
+		if s.oneIn(3) {
 			w.due = s.soon()
 		}
 	case choice < 82:
@@ -142,7 +144,8 @@ func (s *site) writeSomething() {
 		w.due, w.recurs = s.now.Add(time.Second), true
 	default: // to a topic or partition that may be new
 		m := oneOf(s.rng, s.machines...)
-		if w.topic = oneOf(s.rng, s.created...); !m.isLive() || m.m == nil || m.m.Image().TopicByID(w.topic) == nil {
+		w.topic = oneOf(s.rng, s.created...)
+		if !m.isLive() || m.m == nil || m.m.Image().TopicByID(w.topic) == nil {
 			return
 		}
 		w.index = int32(len(m.m.Image().TopicByID(w.topic).Partitions)) - 1
@@ -164,7 +167,8 @@ func (s *site) pay(from int32, commits bool) *task {
 	note := func() *write { return &write{message: message{topic: decisionsTopic}} }
 	t := &payment{commits: commits, began: note(), decided: note(), isEnded: note()}
 	debit, credit := toMain(from), toMain((from+1)%4)
-	if credit.due, credit.hasCompanion = s.soon(), s.oneIn(3); s.oneIn(3) { // The credit replaces the debit.
+	credit.due, credit.hasCompanion = s.soon(), s.oneIn(3)
+	if s.oneIn(3) { // The credit replaces the debit.
 		for _, w := range []*write{debit, credit} {
 			w.scheduleID, w.due = fmt.Sprint("x", len(s.payments)), s.now.Add(farAhead)
 		}

@@ -47,7 +47,8 @@ func newSite(seed uint64, size int) *site {
 	peers := map[int32]string{}
 	for range size {
 		m := s.add()
-		if m.isSingle = size == 1; !m.isSingle {
+		m.isSingle = size == 1
+		if !m.isSingle {
 			m.flags.Peers, peers[m.id] = peers, m.addr
 		}
 	}
@@ -149,7 +150,8 @@ func (s *site) consumeAll() {
 			return
 		}
 		m.check(eachLogged(p, next, func(offset batch.Offset, l logged) {
-			if l.seenAt = s.stamp(); int(offset) != len(s.consumed[at]) {
+			l.seenAt = s.stamp()
+			if int(offset) != len(s.consumed[at]) {
 				s.fail("the consumer of %s is at offset %d, and gets %d", at, len(s.consumed[at]), offset)
 			}
 			if due := s.dueTimes[l.value]; s.now.Before(due) {

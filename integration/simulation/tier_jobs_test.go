@@ -104,7 +104,8 @@ func (d *tiering) freezeIfDue(j *tierJob) error {
 	if j == nil {
 		return nil
 	}
-	if j.freezeIn--; j.freezeIn != 0 && j.m.isLive() {
+	j.freezeIn--
+	if j.freezeIn != 0 && j.m.isLive() {
 		return nil
 	}
 	d.totals[frozenJobs]++
@@ -145,7 +146,8 @@ func (d *tiering) runJob(m *machine, index int32, kind string, freezeIn int, do 
 		return d.thaw(d.jobs[i])
 	}
 	j.task = d.spawn(m, func() {
-		if j.err = d.await(m); j.err == nil {
+		j.err = d.await(m)
+		if j.err == nil {
 			j.err = do(j)
 		}
 		d.jobs = slices.DeleteFunc(d.jobs, func(other *tierJob) bool { return other == j })
@@ -167,10 +169,12 @@ func (d *tiering) thaw(j *tierJob) *tierJob {
 	}
 	d.fleet.step(j.m)
 	for j.isFrozen = false; !j.isDone && !j.isFrozen; {
-		if d.watchTiers(); j.kind == "upload" && j.p.IsLeader() {
+		d.watchTiers()
+		if j.kind == "upload" && j.p.IsLeader() {
 			d.noteDoubtfulRound(j.p, j.index)
 		}
-		switch d.resume(j.task); {
+		d.resume(j.task)
+		switch {
 		case j.isDone || j.isFrozen:
 		case d.isHasty && d.oneIn(6):
 			d.exchange(d.rng.IntN(3))

@@ -271,7 +271,8 @@ func (d *tiering) garbage(index int32) []string {
 			needed[prefix+o.Name], next = o.End > s.Start, max(o.End, s.Start)
 		}
 	}
-	if walk(s.Root); next != s.Next() {
+	walk(s.Root)
+	if next != s.Next() {
 		d.fail("the objects in %s end at %d, want %d", prefix, next, s.Next())
 	}
 	return slices.DeleteFunc(d.store.Keys(prefix), func(key string) bool { return needed[key] })
@@ -282,7 +283,8 @@ func (d *tiering) garbage(index int32) []string {
 func (d *tiering) verifyTier(index int32) {
 	d.wantAllReadable(index)
 	d.write(index, 3)
-	if d.uploadAll(index); d.models[index].hasDoubtfulRound {
+	d.uploadAll(index)
+	if d.models[index].hasDoubtfulRound {
 		d.discardForeign(index)
 	}
 	d.collectAll(index)

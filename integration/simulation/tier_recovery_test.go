@@ -134,7 +134,8 @@ func TestTieredRecoveryWithoutBounds(t *testing.T) {
 	for _, growsFirst := range []bool{false, true} {
 		inTiers(t, func(d *tiering, m []*machine) {
 			d.wipe(m[0])
-			if d.recoverInTransfer(); growsFirst {
+			d.recoverInTransfer()
+			if growsFirst {
 				d.converge()
 				d.elect(m[2])
 			}

@@ -90,7 +90,8 @@ func (d *tiering) wantError(err error, text string) {
 // withoutChanges requires that do neither adds nor deletes an object.
 func (d *tiering) withoutChanges(do func()) {
 	before := d.store.Keys("")
-	if do(); !slices.Equal(before, d.store.Keys("")) {
+	do()
+	if !slices.Equal(before, d.store.Keys("")) {
 		d.fail("the store had %v, and now has %v", before, d.store.Keys(""))
 	}
 }
@@ -103,11 +104,13 @@ func TestTieredBytesCountOnceAtANewLeader(t *testing.T) {
 		d.elect(m[2])
 		d.must(d.retain(m[2], 0)) // It has not read the manifest yet.
 		d.uploadAll(0)
-		if d.must(d.retain(m[2], 0)); d.models[0].earliest != 0 {
+		d.must(d.retain(m[2], 0))
+		if d.models[0].earliest != 0 {
 			d.fail("retention has deleted below its limit")
 		}
 		d.extend(6)
-		if d.must(d.retain(d.leader(0), 0)); d.models[0].earliest == 0 {
+		d.must(d.retain(d.leader(0), 0))
+		if d.models[0].earliest == 0 {
 			d.fail("retention has deleted nothing above its limit")
 		}
 	})
@@ -166,7 +169,8 @@ func (d *tiering) freezeUpload() *tierJob {
 func (d *tiering) wantFenced(j *tierJob) {
 	before := d.models[0].state
 	d.thaw(j)
-	if d.converge(); d.models[0].state != before {
+	d.converge()
+	if d.models[0].state != before {
 		d.fail("a superseded %s has replaced %+v with %+v", j.kind, before, d.models[0].state)
 	}
 }
@@ -247,7 +251,8 @@ func (d *tiering) overtake(j *tierJob, isReelected bool) {
 	d.must(d.deleteRecords(d.leader(0), 0, 4*bulkRecords+1))
 	d.extend(3)
 	d.collectAll(0)
-	if j.m.isPaused = false; isReelected {
+	j.m.isPaused = false
+	if isReelected {
 		d.converge()
 		d.elect(j.m)
 	}
@@ -272,7 +277,8 @@ func TestTieredDeposedCollectorSparesLaterObjects(t *testing.T) {
 func (d *tiering) collectAlone(m *machine) {
 	d.must(d.collect(m, 0, 0))
 	d.passTime(d.remote.DeleteDelay)
-	if d.must(d.collect(m, 0, 0)); !d.replicaOn(m, 0).IsLeader() {
+	d.must(d.collect(m, 0, 0))
+	if !d.replicaOn(m, 0).IsLeader() {
 		d.fail("broker %d has resigned", m.id)
 	}
 }
@@ -299,7 +305,8 @@ func TestTieredLeaderDeletesOnlyByCommittedState(t *testing.T) {
 		before := p.LocalStart()
 		d.isolate(m[1])
 		d.must(d.upload(m[1], 0, 0))
-		if d.must(d.retain(m[1], 0)); p.LocalStart() != before {
+		d.must(d.retain(m[1], 0))
+		if p.LocalStart() != before {
 			d.fail("the local log starts at %d without a commit", p.LocalStart())
 		}
 		d.collectAlone(m[1])
@@ -316,7 +323,8 @@ func TestTieredUploadStopsAtTheHighWatermark(t *testing.T) {
 		}
 		d.round()
 		before := len(d.store.Keys(".data"))
-		if d.must(d.upload(m[1], 0, 0)); len(d.store.Keys(".data")) != before+1 {
+		d.must(d.upload(m[1], 0, 0))
+		if len(d.store.Keys(".data")) != before+1 {
 			d.fail("the two committed batches are in %d objects", len(d.store.Keys(".data"))-before)
 		}
 		d.depose(m[1])

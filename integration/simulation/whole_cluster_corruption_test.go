@@ -50,7 +50,8 @@ func TestAClosedLogDoesNotCountAsIntact(t *testing.T) {
 			return false
 		}
 		v.corruptAll(m[1:])
-		if v.rounds(600); isVerified {
+		v.rounds(600)
+		if isVerified {
 			v.fail("a corrupt log was taken for intact")
 		}
 		for _, one := range m {
@@ -94,10 +95,12 @@ func TestANeededReplicaWithoutCorruptionReturnsSoon(t *testing.T) {
 		m[0].check(err)
 		_, _, _ = p.Read(nil, partition.FetchRead{MaxBytes: 1 << 20, CurrentEpoch: -1, LastFetchedEpoch: -1})
 		flipInBatch(m[0], v.segment(), 2, batch.HeaderBytes+3)
-		if v.rounds(2); v.member(m[0]).Condition != raftgroup.Corrupt {
+		v.rounds(2)
+		if v.member(m[0]).Condition != raftgroup.Corrupt {
 			v.fail("the read did not detect the flipped bit, or it was repaired")
 		}
-		if v.rounds(int(20 * time.Second / roundTime)); !v.member(m[0]).Leads && !v.member(m[1]).Leads {
+		v.rounds(int(20 * time.Second / roundTime))
+		if !v.member(m[0]).Leads && !v.member(m[1]).Leads {
 			v.fail("the group has no leader: %+v", v.member(m[0]))
 		}
 	})

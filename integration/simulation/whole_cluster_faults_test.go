@@ -135,7 +135,8 @@ func (o *scenario) failReads(machines ...*machine) func() {
 		o.logf("reads fail on broker %d", m.id)
 		m.indexReadFaults.Store(o.rng.Int32N(2))
 		m.readFaults.Add(1)
-		if o.consume(m); o.oneIn(4) {
+		o.consume(m)
+		if o.oneIn(4) {
 			o.interrupt(m)
 		}
 	}
@@ -268,7 +269,8 @@ func (o *scenario) flipBit(m *machine) func() {
 		if len(bytes.TrimRight(files[name], "\x00")) == 0 || path.Base(name) == "LOCK" {
 			continue
 		}
-		if byKind[kind] = append(byKind[kind], name); len(byKind[kind]) == 1 {
+		byKind[kind] = append(byKind[kind], name)
+		if len(byKind[kind]) == 1 {
 			choices = append(choices, slices.Repeat([]int{kind}, fileKinds[kind].weight)...)
 		}
 	}
@@ -455,7 +457,8 @@ func (o *scenario) restoreAll(*machine) func() {
 	epochs := maps.Clone(o.watched.epochs)
 	for _, i := range o.rng.Perm(len(o.machines)) {
 		m := o.machines[i]
-		if o.backUp(m); m.isUp() {
+		o.backUp(m)
+		if m.isUp() {
 			o.incident.imageOfBackup[m] = m.m.Image()
 		}
 		o.work(1 + o.rng.IntN(10))

@@ -72,7 +72,8 @@ func TestABrokerWithAnEmptyDiskIsReadyOnlyWithItsReplicas(t *testing.T) {
 		o.drops = func(f *frame) bool { return f.to == m[2] && f.data[1] == ofGroup && !f.isOfMetadata() }
 		o.start(m[2])
 		o.until("the broker serves", func() bool { return m[2].isUp() && m[2].broker.Serves() })
-		if o.rounds(100); m[2].broker.View().IsReady() {
+		o.rounds(100)
+		if m[2].broker.View().IsReady() {
 			o.fail("it is ready although it cannot copy its replicas")
 		}
 		o.drops = nil

@@ -127,7 +127,8 @@ func (o *scenario) heal() {
 	steady := 0
 	o.until("the cluster has converged after the incident", func() bool {
 		o.operate()
-		if steady++; o.clients > 0 || o.incident.isRecovering() || !o.isConverged() || !o.allTookWrites() {
+		steady++
+		if o.clients > 0 || o.incident.isRecovering() || !o.isConverged() || !o.allTookWrites() {
 			steady = 0
 		}
 		return steady > 3
@@ -158,7 +159,8 @@ func (o *scenario) scrub(m *machine) {
 	o.passTime(scrubInterval)
 	due := o.now
 	o.until("the scrub finds nothing corrupt", func() bool {
-		if o.operate(); !m.isUp() {
+		o.operate()
+		if !m.isUp() {
 			return len(m.flipped) == 0
 		}
 		r := m.m.ScrubReport()

@@ -148,7 +148,8 @@ func TestSomeBrokerDiesAtEachCommandOfAMove(t *testing.T) {
 				}
 				d.logf("the %s dies after command %d", role, commands)
 				victim.cutPower(d.rng.Float64(), d.rng)
-				if d.isHeld = false; victim != joiner {
+				d.isHeld = false
+				if victim != joiner {
 					d.until("the move has finished without the broker", d.hasArrived)
 				}
 				d.fill()
@@ -168,7 +169,8 @@ func TestABrokerLeavesAndReturnsWhileItIsDown(t *testing.T) {
 		d.start(m[2])
 		d.settle()
 		d.until("the returned broker leads", func() bool { return d.leader() == m[2] })
-		if d.fill(); d.countLogged("rebuilding") > 0 {
+		d.fill()
+		if d.countLogged("rebuilding") > 0 {
 			d.fail("the broker has returned as the member that was removed")
 		}
 	})
@@ -276,7 +278,8 @@ func TestALeaderWithOldMetadataKeepsNewVoters(t *testing.T) {
 				d.leader().broker.Member(d.id).Group().TransferLeadership(
 					raftgroup.MemberID(self.Incarnation)*10_000_000_000 + 2)
 				d.until("the outdated broker leads", func() bool { return old.Status().Leads })
-				if d.rounds(10); !slices.Equal(old.Status().Voters, voters) {
+				d.rounds(10)
+				if !slices.Equal(old.Status().Voters, voters) {
 					d.fail("the outdated leader has changed the voters to %v", old.Status().Voters)
 				}
 			})
@@ -371,7 +374,8 @@ func TestADrainedBrokerLeadsOnlyIfItMust(t *testing.T) {
 			d.fail("before its share groups are ready, the drained broker leads %v", led)
 		}
 		mayTransfer = true
-		if d.rounds(5); !slices.Equal(m[2].broker.View().LedBy(1), want[2:]) {
+		d.rounds(5)
+		if !slices.Equal(m[2].broker.View().LedBy(1), want[2:]) {
 			d.fail("the drained broker leads %v", m[2].broker.View().LedBy(1))
 		}
 		d.stop(m[0])
@@ -515,7 +519,8 @@ func TestNobodyLooksForARemovedBroker(t *testing.T) {
 		added := d.add()
 		added.flags.Peers = m[0].flags.Peers
 		d.start(added)
-		if d.rounds(30); !added.isUp() || !added.broker.Serves() {
+		d.rounds(30)
+		if !added.isUp() || !added.broker.Serves() {
 			d.fail("a new broker waits for the removed one")
 		}
 		d.drops = nil

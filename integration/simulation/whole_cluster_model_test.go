@@ -159,7 +159,8 @@ func (o *scenario) producerID() batch.ProducerID {
 		}
 		m.isTakingIDs = true
 		survived := o.call(m, func(r *replication.Manager) { id, err = r.NextProducerID() })
-		if m.isTakingIDs = false; !survived || err != nil {
+		m.isTakingIDs = false
+		if !survived || err != nil {
 			continue
 		}
 		if o.ids[id] {

@@ -334,13 +334,15 @@ func (d *mover) removeOne() {
 		for _, other := range d.machines {
 			other.isPaused = false
 			other.disarmCut()
-			if other.clearDiskFaults(); !other.isRunning && (other != m || !isDead) {
+			other.clearDiskFaults()
+			if !other.isRunning && (other != m || !isDead) {
 				d.start(other)
 			}
 		}
 	}
 	for i := 0; len(d.up()) == 0 || d.image().Broker(m.id) != nil; i++ {
-		switch d.evacuate(m); {
+		d.evacuate(m)
+		switch {
 		case i == roundsMax:
 			d.fail("timed out waiting until broker %d is removed", m.id)
 		case i < 40 && d.oneIn(8):

@@ -77,7 +77,8 @@ func (o *scenario) replaceDisk(m *machine) {
 		delete(o.incident.imageOfBackup, m)
 		o.forgetUnknownIDs()
 	}
-	if m.flags = flags; !m.hasSeeds() {
+	m.flags = flags
+	if !m.hasSeeds() {
 		o.totals[emptyFirstDisks]++
 	}
 }
@@ -207,7 +208,8 @@ func (o *scenario) recoverAt(b *brokers.Broker) {
 	_, err = b.Recover(o.ctx(), topology.RecoveryRequest{
 		Lost: plan.Lost, PlanID: plan.ID, AcceptLoss: plan.MayLose(), AcceptEmpty: plan.EmptiesPartitions(),
 	})
-	if o.logf("the recovery ends with %v", err); err == nil {
+	o.logf("the recovery ends with %v", err)
+	if err == nil {
 		o.totals[recoveries]++
 		i.recordIntervention()
 		image := b.View().Image

@@ -280,7 +280,8 @@ func (o *scenario) clearFaults() {
 	for _, m := range o.machines {
 		m.isPaused = false
 		m.clock.Set(o.now)
-		if m.disarmCut(); m.isRunning && !m.isLive() {
+		m.disarmCut()
+		if m.isRunning && !m.isLive() {
 			o.end(m)
 		}
 		if !m.isRunning {
@@ -299,7 +300,8 @@ func (o *scenario) converge() {
 			o.clearFaults()
 		}
 		o.acceptClocks()
-		if steady++; o.clients > 0 || !o.isConverged() {
+		steady++
+		if o.clients > 0 || !o.isConverged() {
 			steady = 0
 		}
 		return steady > 3
@@ -323,7 +325,8 @@ func (o *scenario) setClock() {
 		m.clock.Set(o.now)
 	}
 	m, off := oneOf(o.rng, o.machines...), oneOf(o.rng, 400*time.Millisecond, time.Hour)
-	if o.skew = 400 * time.Millisecond; o.oneIn(2) {
+	o.skew = 400 * time.Millisecond
+	if o.oneIn(2) {
 		off = -off
 	}
 	if m.isUp() {

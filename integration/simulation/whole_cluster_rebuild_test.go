@@ -48,7 +48,8 @@ func TestACorruptRaftLogCostsOneReplica(t *testing.T) {
 		v.corruptRaftLog(m[0])
 		v.start(m[0])
 		v.until("the replica is rebuilt", func() bool { return m[0].isUp() && v.isRebuilt(m[0]) })
-		if v.converge(); v.countLogged("Raft log is corrupt") != 1 {
+		v.converge()
+		if v.countLogged("Raft log is corrupt") != 1 {
 			v.fail("the corruption is logged %d times", v.countLogged("Raft log is corrupt"))
 		}
 		v.postToAll(v.topic.ID, 1)
@@ -108,7 +109,8 @@ func TestARaftLogWhoseReadsKeepFailingCostsOneReplica(t *testing.T) {
 		segments := fmt.Sprint(dataDir, "/groups/", v.topic.Partitions[0].Group, "/*.log")
 		m[1].disk.Add(vfs.Fault{Op: vfs.OpRead, Glob: segments, Err: vfs.ErrIO})
 		v.until("the start ends", m[1].isUp)
-		if v.rounds(100); v.countLogged("Raft log is corrupt") > 0 {
+		v.rounds(100)
+		if v.countLogged("Raft log is corrupt") > 0 {
 			v.fail("the Raft log was given up before the error had lasted")
 		}
 		v.until("the replica is rebuilt", func() bool { return v.isRebuilt(m[1]) })
@@ -121,7 +123,8 @@ func TestOnlyAnOlderVersionCountsAsVerifiedWithoutAResponse(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		replace := func(f *frame, old, with string) { f.data = bytes.Replace(f.data, []byte(old), []byte(with), 1) }
 		wantKept := func(why string) {
-			if v.rounds(600); v.isRebuilt(m[0]) {
+			v.rounds(600)
+			if v.isRebuilt(m[0]) {
 				v.fail("the replica was dropped although %s", why)
 			}
 		}

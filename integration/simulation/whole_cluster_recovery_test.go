@@ -160,7 +160,8 @@ func TestRecoveryRefusesAndChangesNothing(t *testing.T) {
 		o.end(m[1])
 		o.end(m[2])
 		o.wantRefusal(request(topology.RecoveryRequest{PlanID: plan.ID, AcceptLoss: true}), "the plan has changed")
-		if o.converge(); m[0].m.Image().RecoveryIncarnation() != 0 || o.countLogged("suspended") > 0 {
+		o.converge()
+		if m[0].m.Image().RecoveryIncarnation() != 0 || o.countLogged("suspended") > 0 {
 			o.fail("something was changed")
 		}
 	})
@@ -325,8 +326,11 @@ func TestRecoveryIsFinishedAfterACrash(t *testing.T) {
 					o.start(m[victim])
 					o.until("the broker is open", m[victim].isUp)
 					o.mustRecover(m[0], lost...)
-				} else if m[victim].disarmCut(); err != nil {
-					o.fail("recover: %w", err)
+				} else {
+					m[victim].disarmCut()
+					if err != nil {
+						o.fail("recover: %w", err)
+					}
 				}
 				o.wantThreeReplicas()
 			})
@@ -389,7 +393,8 @@ func TestRecoveryFromBackupsOfDifferentTimes(t *testing.T) {
 				o.fail("the plan says %+v", g)
 			}
 		}
-		if o.wantThreeReplicas(); o.countLogged("disk is stale") > stale {
+		o.wantThreeReplicas()
+		if o.countLogged("disk is stale") > stale {
 			o.fail("a member is stale again after the recovery")
 		}
 	})
@@ -474,7 +479,8 @@ func TestRecoveryEndsTheWaitAfterATornWrite(t *testing.T) {
 		}
 		o.start(m[0])
 		o.start(m[1])
-		if o.rounds(100); len(m[0].broker.Member(id).Status().AwaitsVoters) == 0 {
+		o.rounds(100)
+		if len(m[0].broker.Member(id).Status().AwaitsVoters) == 0 {
 			o.fail("broker 1 does not wait")
 		}
 		if plan := o.mustRecover(m[1], m[2]); len(plan.Groups) != 1 || !plan.MayLose() {

@@ -86,7 +86,8 @@ func TestAMemberDoesNotFollowAnotherHistory(t *testing.T) {
 		o.create(m[0], onBrokers("other", 1, 2, 3))
 		release()
 		o.start(m[3])
-		if o.rounds(15); o.countLogged("the other disks were restored from copies") == 0 {
+		o.rounds(15)
+		if o.countLogged("the other disks were restored from copies") == 0 {
 			o.fail("the learner has not noticed that the leader has another history")
 		}
 	})

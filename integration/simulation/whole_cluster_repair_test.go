@@ -203,7 +203,8 @@ func TestACorruptLeaderEpochAfterTheRecoveryPointIsRepaired(t *testing.T) {
 				v.until("the replica is repaired", func() bool { return m[1].isUp() && m[1].broker.Repairs() == 1 })
 				v.awaitRepair(m[1])
 				p, err = m[1].m.Partition(v.topic.ID, 0)
-				if m[1].check(err); p.Replica().Log(0).EpochAt(7) != want {
+				m[1].check(err)
+				if p.Replica().Log(0).EpochAt(7) != want {
 					v.fail("offset 7 has epoch %d, want %d", p.Replica().Log(0).EpochAt(7), want)
 				}
 			})
@@ -219,7 +220,8 @@ func TestAScrubFindingIsRepairedWhileThePartitionLeads(t *testing.T) {
 		flipInBatch(m[0], v.segment(), 2, 15) // the leader epoch, which no read checks
 		v.until("it is found", func() bool { return len(m[0].m.ScrubReport().Corrupt) == 1 })
 		v.until("it is gone", func() bool { return len(m[0].m.ScrubReport().Corrupt) == 0 })
-		if v.awaitRepair(m[0]); v.member(m[0]).Term != term {
+		v.awaitRepair(m[0])
+		if v.member(m[0]).Term != term {
 			v.fail("the leader has changed")
 		}
 	})
@@ -254,7 +256,8 @@ func TestCorruptMetadataMemberIsRepairedAndReopened(t *testing.T) {
 		for i, one := range m[:2] { // Each detects it as the leader, while the third broker catches up.
 			flipInBatch(one, newestSegment(one, dataDir+"/metadata/log"), -1-i, batch.HeaderBytes+3)
 		}
-		if v.converge(); v.countLogged("are intact; reopening them") == 0 {
+		v.converge()
+		if v.countLogged("are intact; reopening them") == 0 {
 			v.fail("no member was opened again")
 		}
 		v.create(m[0], onBrokers("later", 1, 2, 3))
@@ -293,7 +296,8 @@ func TestStartClearsCorruptStateOnlyIfIntact(t *testing.T) {
 				v.fail("broker %d is %s with an intact replica", one.id, c)
 			}
 		}
-		if restartAll(); v.member(m[0]).Condition != raftgroup.Healthy {
+		restartAll()
+		if v.member(m[0]).Condition != raftgroup.Healthy {
 			v.fail("the member is marked as corrupt again")
 		}
 	})
@@ -326,7 +330,8 @@ func TestALeaderWhoseReadsFailHandsOver(t *testing.T) {
 			v.fail("the fetch ends with %v", err)
 		}
 		for range 3 { // It does not take the lead back either.
-			if v.rounds(40); v.member(m[0]).Leads || len(m[0].m.ScrubReport().Unreadable) != 1 {
+			v.rounds(40)
+			if v.member(m[0]).Leads || len(m[0].m.ScrubReport().Unreadable) != 1 {
 				v.fail("it still leads, or reports %v", m[0].m.ScrubReport().Unreadable)
 			}
 		}
@@ -351,7 +356,8 @@ func TestAReadErrorAtAStartIsRetried(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		v.startUnreadable(m[1])
 		v.rounds(100)
-		if v.converge(); v.loggedCorruption() || v.isRebuilt(m[1]) {
+		v.converge()
+		if v.loggedCorruption() || v.isRebuilt(m[1]) {
 			v.fail("the read error is treated as corruption")
 		}
 	})

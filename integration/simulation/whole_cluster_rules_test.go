@@ -93,7 +93,8 @@ func TestAllLosePowerRightAfterATopicIsMade(t *testing.T) {
 		for _, one := range m {
 			one.cutPower(0, o.rng)
 		}
-		if o.converge(); o.loggedCorruption() {
+		o.converge()
+		if o.loggedCorruption() {
 			o.fail("an intact disk is reported as corrupt")
 		}
 	})
@@ -111,7 +112,8 @@ func TestAChangeIsPlannedAgainWhenAnotherComesDuringThePlan(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
 		plans := 0
 		plan := func(*metadata.Image) (_ []metadata.Command, err error) {
-			if plans++; plans > 1 {
+			plans++
+			if plans > 1 {
 				return nil, nil
 			}
 			if _, err = m[1].m.NextProducerID(); err == nil {
@@ -158,7 +160,8 @@ func TestAFrozenBrokerTakesAPartOfARequestsTime(t *testing.T) {
 			}
 			return created.Err
 		})
-		if o.drops = nil; err != nil || o.now.Sub(began) > time.Second {
+		o.drops = nil
+		if err != nil || o.now.Sub(began) > time.Second {
 			o.fail("after %v: %v", o.now.Sub(began), err)
 		}
 	})
@@ -200,7 +203,8 @@ func TestSingleNodeGrowsIntoClusterWithItsData(t *testing.T) {
 		o.drops = func(one *frame) bool { return one.from.id == 1 && one.data[1] == 1 && !one.isOfMetadata() }
 		o.join()
 		o.join()
-		if o.rounds(80); o.countLogged("this member became the leader map[broker:2")+
+		o.rounds(80)
+		if o.countLogged("this member became the leader map[broker:2")+
 			o.countLogged("this member became the leader map[broker:3") > 0 {
 			o.fail("a broker without data became a leader")
 		}
@@ -225,11 +229,13 @@ func TestATopicIsDeletedWhileABrokerIsDown(t *testing.T) {
 		o.postToAll(old.ID, 1)
 		o.end(m[2])
 		o.postToAll(old.ID, 1)
-		if o.deleted[old.ID] = true; o.do(m[1], func() error { return m[1].m.DeleteTopic(old.ID) }) != nil {
+		o.deleted[old.ID] = true
+		if o.do(m[1], func() error { return m[1].m.DeleteTopic(old.ID) }) != nil {
 			o.fail("the topic is not deleted")
 		}
 		o.postToAll(o.create(m[0], onBrokers("t", 1, 2, 3)).ID, 1)
-		if o.rounds(30); !m[0].m.Image().IsDeleted(old.ID) {
+		o.rounds(30)
+		if !m[0].m.Image().IsDeleted(old.ID) {
 			o.fail("the topic is forgotten while a broker has its files")
 		}
 	})
@@ -265,10 +271,12 @@ func TestCorruptReplicaIsKeptWhileNeeded(t *testing.T) {
 		v.postToAll(v.topic.ID, 1)
 		v.truncate(m[1])
 		v.start(m[1])
-		if v.rounds(200); v.member(m[1]).Condition != raftgroup.Corrupt || v.isRebuilt(m[1]) {
+		v.rounds(200)
+		if v.member(m[1]).Condition != raftgroup.Corrupt || v.isRebuilt(m[1]) {
 			v.fail("the replica was dropped although only one other member has the record")
 		}
-		if v.converge(); !v.isRebuilt(m[1]) {
+		v.converge()
+		if !v.isRebuilt(m[1]) {
 			v.fail("the replica was not rebuilt")
 		}
 	})
@@ -282,7 +290,8 @@ func TestAPartitionThatGoesOfflineLeadsNoMore(t *testing.T) {
 		p, err := m[0].m.Partition(created.ID, 0)
 		m[0].check(err)
 		p.JobFailed("a test", log.ErrCorrupt)
-		if o.converge(); p.IsLeader() {
+		o.converge()
+		if p.IsLeader() {
 			o.fail("it still leads")
 		}
 	})
@@ -343,7 +352,8 @@ func TestFastFailoverAndReturnToPreferredLeader(t *testing.T) {
 		o.end(m[1])
 		m[0].broker.Gone(addrOf(2))
 		m[2].broker.Gone(addrOf(2))
-		if o.rounds(2); m[0].broker.View().Leadership(g).Node != 3 {
+		o.rounds(2)
+		if m[0].broker.View().Leadership(g).Node != 3 {
 			o.fail("two ticks after a death, %+v leads", m[0].broker.View().Leadership(g))
 		}
 		o.converge()
@@ -429,7 +439,8 @@ func TestADiskThatWasReplacedIsRefused(t *testing.T) {
 		m[2].mount(old)
 		m[2].mayBeRefused = true
 		o.start(m[2])
-		if o.until("the start ends", func() bool { return !m[2].isRunning }); !errors.Is(m[2].refusal, brokers.ErrRefused) {
+		o.until("the start ends", func() bool { return !m[2].isRunning })
+		if !errors.Is(m[2].refusal, brokers.ErrRefused) {
 			o.fail("it ends with %v", m[2].refusal)
 		}
 		m[2].mount(replacing)
@@ -457,7 +468,8 @@ func TestASecondEmptyDiskWaits(t *testing.T) {
 		old := m[2].fs
 		o.wipe(m[2])
 		o.start(m[2])
-		if o.rounds(100); m[2].isUp() || o.countLogged("without its old disk") != 1 {
+		o.rounds(100)
+		if m[2].isUp() || o.countLogged("without its old disk") != 1 {
 			o.fail("registered: %v; the reason is logged %d times", m[2].isUp(), o.countLogged("without its old disk"))
 		}
 		o.end(m[2])

@@ -61,7 +61,8 @@ func TestARunningBrokerReportsThatItIsOutOfSync(t *testing.T) {
 				o.drops = func(f *frame) bool { return drops(f, m[2]) }
 				o.rounds(100)
 				for range 100 {
-					if o.round(); !isBehind(m[2]) || isBehind(m[1]) || !m[2].broker.View().IsReady() {
+					o.round()
+					if !isBehind(m[2]) || isBehind(m[1]) || !m[2].broker.View().IsReady() {
 						o.fail("broker 3 is behind in %v, and broker 2 in %v", m[2].broker.View().OutOfSync(),
 							m[1].broker.View().OutOfSync())
 					}

@@ -153,7 +153,8 @@ func (o *largeFleet) checkIdleTraffic() {
 		}
 		o.rounds(10)
 	})
-	if o.t.Logf("a heartbeat has %d bytes", bytes/heartbeats); bytes/heartbeats > heartbeatBytesMax {
+	o.t.Logf("a heartbeat has %d bytes", bytes/heartbeats)
+	if bytes/heartbeats > heartbeatBytesMax {
 		o.fail("heartbeats are too large")
 	}
 }

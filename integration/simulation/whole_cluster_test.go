@@ -263,7 +263,8 @@ func (f *fleet) start(m *machine) {
 	}
 	f.spawn(m, func() {
 		err := m.open()
-		if m.check(err); err == nil && m.broker != nil && m.broker.AwaitReady(f.ctx()) == nil {
+		m.check(err)
+		if err == nil && m.broker != nil && m.broker.AwaitReady(f.ctx()) == nil {
 			m.broker.Serve()
 		}
 	})
@@ -280,7 +281,8 @@ func (f *fleet) spawn(on *machine, do func()) *task {
 		do()
 		t.isDone, f.idle = true, append(f.idle, t.coroutine)
 	}
-	if f.resume(t); !t.isDone {
+	f.resume(t)
+	if !t.isDone {
 		f.tasks = append(f.tasks, t)
 	}
 	return t
@@ -323,7 +325,8 @@ func (f *fleet) await(m *machine) error {
 		on := t.on
 		t.on = m // A client's task is executing on this machine.
 		t.yield(struct{}{})
-		if t.on = on; m == nil || m.isResponsive() || m.blocked == t {
+		t.on = on
+		if m == nil || m.isResponsive() || m.blocked == t {
 			break
 		}
 	}
@@ -342,7 +345,8 @@ func (f *fleet) end(m *machine) {
 	f.drain(m)
 	if cut := m.endProcess(); cut != nil {
 		f.logf("broker %d has lost power", m.id)
-		if f.totals[powerCuts]++; cut.atSync {
+		f.totals[powerCuts]++
+		if cut.atSync {
 			f.totals[cutsAtSyncs]++
 		}
 	}
@@ -428,7 +432,8 @@ func (f *fleet) exchange(trips int) bool {
 		for _, m := range f.machines {
 			f.step(m)
 		}
-		if idle++; f.deliverFrames() {
+		idle++
+		if f.deliverFrames() {
 			idle = 0
 		} else if idle > f.idleTrips {
 			return true

@@ -76,7 +76,8 @@ func (o *scenario) watch() {
 
 func (o *scenario) checkCluster(m *machine) {
 	id := m.m.Image().ClusterID()
-	if o.watched.clusterID = cmp.Or(o.watched.clusterID, id); id != "" && id != o.watched.clusterID {
+	o.watched.clusterID = cmp.Or(o.watched.clusterID, id)
+	if id != "" && id != o.watched.clusterID {
 		o.fail("broker %d has begun a second cluster", m.id)
 	}
 }
@@ -145,10 +146,12 @@ func (o *scenario) checkWrites() {
 			if reports[m] == nil {
 				reports[m] = m.m.ClusterReport()
 			}
-			if o.totals[outagesChecked]++; !m.broker.Serves() || !reportsOK(reports[m], t.Partitions[index].Group) {
+			o.totals[outagesChecked]++
+			if !m.broker.Serves() || !reportsOK(reports[m], t.Partitions[index].Group) {
 				continue
 			}
-			if p.reportedOK[m] += roundTime; p.reportedOK[m] > falseOKMax {
+			p.reportedOK[m] += roundTime
+			if p.reportedOK[m] > falseOKMax {
 				o.fail("%s-%d has taken no write for %v, and broker %d has reported no problem for %v", t.Name, index,
 					o.incident.now.Sub(p.failingSince), m.id, falseOKMax)
 			}
@@ -172,7 +175,8 @@ func reportsOK(r *topology.Report, id metadata.ReplicaGroupID) bool {
 // a leader.
 func (o *scenario) checkHungDisks() {
 	for _, hung := range o.up() {
-		if hung.hungFor += roundTime; !hung.hangs() || hung.hungFor <= hungLeaderMax {
+		hung.hungFor += roundTime
+		if !hung.hangs() || hung.hungFor <= hungLeaderMax {
 			continue
 		}
 		for _, m := range o.up() {
@@ -187,7 +191,8 @@ func (o *scenario) checkHungDisks() {
 
 // sendProbe offers a new record to each broker that believes that it leads a partition.
 func (o *scenario) sendProbe(at partitionOf, p *probe) {
-	if p.nextAt = o.incident.now.Add(probeAgain); p.failingSince.IsZero() {
+	p.nextAt = o.incident.now.Add(probeAgain)
+	if p.failingSince.IsZero() {
 		p.failingSince, p.reportedOK = o.incident.now, map[*machine]time.Duration{}
 	}
 	for _, m := range o.up() {

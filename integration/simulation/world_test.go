@@ -238,7 +238,8 @@ func draw[L any](w *world, load L, ops []op[L]) {
 	}
 	n := w.rng.IntN(sum)
 	for _, o := range ops {
-		if n -= o.weight; n < 0 {
+		n -= o.weight
+		if n < 0 {
 			w.runOrRestart(func() { o.do(load) })
 			return
 		}

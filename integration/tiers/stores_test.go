@@ -103,7 +103,8 @@ func (w world) objects(store *seaweed.Server) (keys []string) {
 	client, err := store.Client()
 	w.Must(err)
 	for o := range client.ListObjectsIter(w.Context(), seaweed.Bucket, minio.ListObjectsOptions{Recursive: true}) {
-		if w.Must(o.Err); filepath.Ext(o.Key) != "" {
+		w.Must(o.Err)
+		if filepath.Ext(o.Key) != "" {
 			keys = append(keys, o.Key)
 		}
 	}

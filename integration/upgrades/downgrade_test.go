@@ -106,7 +106,8 @@ func (d downgrade) wantKept(stop func()) {
 	}
 	stop()
 	for i, binary := range []string{d.released, d.current} {
-		if d.startAs(binary); !maps.Equal(d.state(), want) {
+		d.startAs(binary)
+		if !maps.Equal(d.state(), want) {
 			d.T.Fatalf("%s has\n%q, want\n%q", binary, d.state(), want)
 		}
 		d.rejectJob(2 + i)

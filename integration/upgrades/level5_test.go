@@ -93,7 +93,8 @@ func TestVersion040RefusesTheMarkWhereverItTravels(t *testing.T) {
 	d.wantRefused(knowsUpTo4)
 	d.Chronos(0, "log unshare --data-dir "+d.Server.DataDir(), "version 0.4.0 refuses it too")
 	d.wantRefused(knowsUpTo4)
-	if d.startAs(d.current); !maps.Equal(d.state(), want) {
+	d.startAs(d.current)
+	if !maps.Equal(d.state(), want) {
 		t.Errorf("after the refusals, the node has\n%q, want\n%q", d.state(), want)
 	}
 	d.Server.Stop()

@@ -130,7 +130,8 @@ func (r reminders) await(metric string, isReached func(n float64) bool) {
 	r.Helper()
 	r.must(harness.Eventually(reminderPatience, func() error {
 		n, err := r.s.Metrics().Sum(metric)
-		if r.must(err); !isReached(n) {
+		r.must(err)
+		if !isReached(n) {
 			return fmt.Errorf("%s is %v", metric, n)
 		}
 		return nil

@@ -277,7 +277,8 @@ func (r *Restored) damage(reads []history.Read) (d Damage) {
 	}
 	for key, e := range r.final.entries {
 		if e.isAcked && !e.mayEnd {
-			if d.Acknowledged++; !restored[key] {
+			d.Acknowledged++
+			if !restored[key] {
 				d.Lost++
 			}
 		}

@@ -132,11 +132,13 @@ func (m matrixCell) run(t *testing.T) {
 		}
 	}
 	b = fresh(authz.Enforce, m.needs...)
-	if b.expect(m.request(b), allowed...); b.authorizer.Denials() != 0 {
+	b.expect(m.request(b), allowed...)
+	if b.authorizer.Denials() != 0 {
 		t.Error("an allowed request was counted as denied")
 	}
 	if b = fresh(authz.Enforce, m.needs...).as(acl.Anonymous); len(m.needs) == 0 {
-		if b.do(m.request(b)); b.authorizer.Denials() != 0 {
+		b.do(m.request(b))
+		if b.authorizer.Denials() != 0 {
 			t.Error("an unrestricted API was denied")
 		}
 		return
@@ -167,8 +169,11 @@ func (m matrixCell) run(t *testing.T) {
 	b = fresh(authz.Audit)
 	if slices.Contains([]string{"CreateAcls", "DeleteAcls", "AlterUserScramCredentials"}, m.name) {
 		m.checkDenied(b, m.needs[0])
-	} else if b.expect(m.request(b), allowed...); b.authorizer.Denials() == 0 {
-		t.Error("audit mode did not report the missing permission")
+	} else {
+		b.expect(m.request(b), allowed...)
+		if b.authorizer.Denials() == 0 {
+			t.Error("audit mode did not report the missing permission")
+		}
 	}
 }
 
@@ -257,7 +262,8 @@ func TestChangesAreAudited(t *testing.T) {
 			} else if run == "validate only" {
 				continue
 			}
-			if b.do(r); b.hasLogged("verdict", alice, detail) != (run == "allowed") {
+			b.do(r)
+			if b.hasLogged("verdict", alice, detail) != (run == "allowed") {
 				t.Errorf("%s, %s: the logs have %v", key.Name(), run, b.seen.All())
 			}
 		}

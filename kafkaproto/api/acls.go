@@ -70,7 +70,8 @@ func (s *Service) createACLs(c *call, r *kmsg.CreateACLsRequest) (Reply, error) 
 				Name: from.ResourceName, Principal: from.Principal, Host: from.Host,
 				Operation: acl.Operation(from.Operation), Permission: acl.Permission(from.PermissionType),
 			}
-			if invalid[i] = cmp.Or(s.checkAuthorizer(), rule.Check()); invalid[i] == nil {
+			invalid[i] = cmp.Or(s.checkAuthorizer(), rule.Check())
+			if invalid[i] == nil {
 				change.Create = append(change.Create, rule)
 			}
 		}

@@ -104,7 +104,8 @@ func (s *Service) alterAll(c *call, alterations []alteration) []error {
 			errs[i] = refusef(kerr.InvalidRequest, "Each resource must appear at most once.")
 			continue
 		}
-		if errs[i] = s.alterResource(c, a); !a.validateOnly {
+		errs[i] = s.alterResource(c, a)
+		if !a.validateOnly {
 			c.auditChange(errs[i], acl.AlterConfigs, a.resource.inACLs(), a.describe())
 		}
 	}
@@ -208,7 +209,8 @@ func (a alteration) renameToTopicConfigs() error {
 			readOnly = append(readOnly, op.name)
 			continue
 		}
-		if op.name = def.Name; op.value != nil {
+		op.name = def.Name
+		if op.value != nil {
 			op.value = &value
 		}
 	}

@@ -196,7 +196,8 @@ func TestTransactionalBatchNeedsItsID(t *testing.T) {
 	b.grant("Write topic t")
 	b.as(alice).expect(r, txnDenied, txnDenied)
 	b.grant("Write txn x")
-	if b.expect(r, topicDenied, topicDenied); b.state() != before {
+	b.expect(r, topicDenied, topicDenied)
+	if b.state() != before {
 		t.Error("a denied batch was appended, or its partition was added to the transaction")
 	}
 	b.grant("Write txn x", "Write topic t")
@@ -337,7 +338,8 @@ func TestShareRequestsCarryTheirClient(t *testing.T) {
 		if r.Principal != alice || r.Authorize(p) != nil || r.Authorize(share.Partition{}) == nil {
 			t.Errorf("%s: the dispatcher got %+v", key.Name(), r)
 		}
-		if b.grant("Read group g", "Describe topic t"); r.Authorize(p) == nil {
+		b.grant("Read group g", "Describe topic t")
+		if r.Authorize(p) == nil {
 			t.Errorf("%s: the topic is allowed without Read", key.Name())
 		}
 	}

@@ -161,7 +161,8 @@ func (f *topicFinder) findEach(name string, indexes []int32) (*metadata.Topic, [
 	topic, err := f.find(false, name, [16]byte{}, lastIndex(indexes, identity))
 	errs := make([]error, len(indexes))
 	for i, index := range indexes {
-		if errs[i] = err; err == nil || errors.Is(err, errUnknownTopic) {
+		errs[i] = err
+		if err == nil || errors.Is(err, errUnknownTopic) {
 			errs[i] = findPartition(topic, name, index)
 		}
 	}

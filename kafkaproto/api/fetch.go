@@ -212,7 +212,8 @@ func (f *fetchReply) finishResponse(
 	}
 	g.e.setSession(start, id)
 	f.recordServed()
-	if w.gaps = g.e.gaps; len(w.gaps) > 0 {
+	w.gaps = g.e.gaps
+	if len(w.gaps) > 0 {
 		// This part of the reservation is for the streaming buffer, so fit must not count it toward the
 		// response buffer.
 		reserved.shared += int64(max(w.gaps.bytes(), FetchChunkBytes))

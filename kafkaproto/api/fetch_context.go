@@ -28,7 +28,8 @@ func (f *fetchReply) resolveSession(w *Waiter) {
 		c.opens = c.epoch == sessionInitialEpoch && len(f.partitions) > 0 && f.isCacheable()
 		return
 	}
-	if f.err = f.resume(w); f.err != nil {
+	f.err = f.resume(w)
+	if f.err != nil {
 		f.topics, f.partitions = nil, nil
 	}
 }

@@ -286,7 +286,8 @@ func (g *fetchPass) reserveMemory(r *partition.FetchRead, expected int) reservat
 			return reservation{}
 		}
 		want = chunk
-		if got, g.err = g.w.reserveChunk(want); g.err != nil {
+		got, g.err = g.w.reserveChunk(want)
+		if g.err != nil {
 			return reservation{}
 		}
 	}

@@ -226,7 +226,8 @@ func TestFetchIsChargedForItsBuffer(t *testing.T) {
 				t.Errorf("%d bytes with memory for %d: %d are held in a buffer of %d, %d are charged",
 					size, memory, len(raw), held, charged)
 			}
-			if b.waiter.ReleaseReserved(); m != have {
+			b.waiter.ReleaseReserved()
+			if m != have {
 				t.Errorf("free memory after release is %+v, want %+v", m, have)
 			}
 		}

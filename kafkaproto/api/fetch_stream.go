@@ -113,7 +113,8 @@ func (s *stream) fill(records *partition.Extent) (err error) {
 		began := s.w.Clock.Now()
 		prepared := records.Prepared()
 		if isJoining = prepared != nil; !isJoining && len(s.part) <= joinBytesMax {
-			if s.part, err = records.Next(s.part); err != nil {
+			s.part, err = records.Next(s.part)
+			if err != nil {
 				return fmt.Errorf("%w: %w", ErrUnfinished, err)
 			}
 		}
@@ -127,7 +128,8 @@ func (s *stream) fill(records *partition.Extent) (err error) {
 
 func (s *stream) flush() error {
 	part := s.part
-	if s.part = part[:0]; len(part) == 0 {
+	s.part = part[:0]
+	if len(part) == 0 {
 		return nil
 	}
 	return s.send(part)

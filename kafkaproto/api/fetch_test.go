@@ -435,7 +435,8 @@ func TestFetchWithoutMemory(t *testing.T) {
 		if held < int64((got[0]+got[1])*batchBytes) {
 			t.Errorf("%+v: %d bytes are held for %d batches", c.have, held, got)
 		}
-		if b.waiter.ReleaseReserved(); have != c.have {
+		b.waiter.ReleaseReserved()
+		if have != c.have {
 			t.Errorf("free memory after release is %+v, want %+v", have, c.have)
 		}
 	}
@@ -466,7 +467,8 @@ func TestFetchOfOneBatchIsCharged(t *testing.T) {
 		if got < int64(c.size) || held < got {
 			t.Errorf("%+v: %d bytes are held for %d", c.have, held, got)
 		}
-		if b.waiter.ReleaseReserved(); have != c.have {
+		b.waiter.ReleaseReserved()
+		if have != c.have {
 			t.Errorf("free memory after release is %+v, want %+v", have, c.have)
 		}
 	}

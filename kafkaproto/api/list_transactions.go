@@ -27,7 +27,8 @@ func (s *Service) listTransactions(c *call, r *kmsg.ListTransactionsRequest) (Re
 		}
 		if pattern := orEmpty(r.TransactionalIDPattern); pattern != "" {
 			var err error
-			if f.ID, err = consumer.CompileRegex(pattern); err != nil {
+			f.ID, err = consumer.CompileRegex(pattern)
+			if err != nil {
 				out.ErrorCode = c.codeOf(fmt.Errorf("%w: %w", errInvalidPattern, err), aboutAll)
 				return out, nil
 			}

@@ -107,7 +107,8 @@ func (s *Service) checkLogin(session *Session, key int16) error {
 		l.err = ErrUserDeleted
 	case key == saslHandshakeKey: // An idle client may re-authenticate after its session has ended.
 	case l.identity == nil:
-		if l.versionRequests++; key != apiVersionsKey || l.versionRequests > versionRequestsMax {
+		l.versionRequests++
+		if key != apiVersionsKey || l.versionRequests > versionRequestsMax {
 			l.err = &LoginError{Kind: BadFrame, Cause: fmt.Sprintf(
 				"unexpected request before authentication; set security.protocol=%s",
 				listener.Protocol.KafkaName())}

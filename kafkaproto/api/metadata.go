@@ -57,7 +57,8 @@ func (s *Service) metadata(c *call, r *kmsg.MetadataRequest) (Reply, error) {
 		out := kmsg.NewPtrMetadataResponse()
 		out.Version, out.AuthorizedOperations = c.Version, operationsOmitted
 		defer func() { // Runs last, so that the broker list includes every leader in the response.
-			if s.describeBrokers(c, out); len(out.Topics) == 0 { // typical of admin clients
+			s.describeBrokers(c, out)
+			if len(out.Topics) == 0 { // typical of admin clients
 				out.ControllerID = s.respondingController(c, out.ControllerID)
 			}
 		}()

@@ -110,7 +110,8 @@ func (m *commitBuilder) addTopic(name string, id [16]byte, last int32) {
 // the response.
 func (m *commitBuilder) addPartition(p groups.CommitPartition, code *int16) {
 	m.held += elementBytes + int64(len(p.Metadata))
-	if *code = m.code; m.code == 0 && m.codes.expect(m.c, m.topic, p.Partition, code) {
+	*code = m.code
+	if m.code == 0 && m.codes.expect(m.c, m.topic, p.Partition, code) {
 		last := &m.known[len(m.known)-1]
 		last.Partitions = append(last.Partitions, p)
 	}

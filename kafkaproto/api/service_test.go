@@ -54,7 +54,8 @@ func newFixture(t testing.TB, changes ...func(o *api.Options)) *fixture {
 		change(&o)
 	}
 	var err error
-	if b.service, err = api.NewService(o); err != nil {
+	b.service, err = api.NewService(o)
+	if err != nil {
 		t.Fatal(err)
 	}
 	b.waiter = api.Waiter{

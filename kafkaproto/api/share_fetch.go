@@ -52,7 +52,8 @@ func (s *Service) shareFetch(c *call, r *kmsg.ShareFetchRequest) (Reply, error) 
 		acquires: r.MaxRecords > 0 && r.ShareSessionEpoch != dispatch.CloseEpoch,
 	}
 	f.limits.MinBytes = min(int(r.MinBytes), f.limits.MaxBytes)
-	if f.err = checkShareFetch(r); f.err != nil {
+	f.err = checkShareFetch(r)
+	if f.err != nil {
 		return f, nil
 	}
 	in := dispatch.Request{
@@ -143,7 +144,8 @@ func (f *shareFetchReply) AppendBody(w *Waiter, dst []byte) (_ []byte, err error
 	if f.hasLease {
 		setLeaseStatus(&out.UnknownTags, f.shareCall)
 	}
-	if f.add(out, outcomes, records); len(records) == 0 {
+	f.add(out, outcomes, records)
+	if len(records) == 0 {
 		return w.encode(dst, out)
 	}
 	w.Throttle(f.call.chargeQuota(metadata.QuotaFetched, float64(len(records))))

@@ -109,7 +109,8 @@ func (s *Service) shareOffsets(
 			p.ErrorCode, p.ErrorMessage = code, text
 			key := share.Partition{Topic: to.TopicID, Index: index}
 			if l, ok := lags[key]; ok && denied == nil {
-				if p.StartOffset, p.Lag = int64(l.Start), l.Lag; l.Start >= 0 {
+				p.StartOffset, p.Lag = int64(l.Start), l.Lag
+				if l.Start >= 0 {
 					p.LeaderEpoch = placementOf(s.view(), topic, index).epoch
 				}
 			}

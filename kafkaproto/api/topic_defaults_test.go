@@ -16,7 +16,8 @@ func TestDefaultsOfTopicsCanBeChanged(t *testing.T) {
 		t.Helper()
 		r := kmsg.NewPtrIncrementalAlterConfigsRequest()
 		config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		if config.Name, config.Value = name, &value; value == "" {
+		config.Name, config.Value = name, &value
+		if value == "" {
 			config.Op, config.Value = kmsg.IncrementalAlterConfigOpDelete, nil
 		}
 		r.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{

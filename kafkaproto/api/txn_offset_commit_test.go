@@ -70,7 +70,8 @@ func TestTxnOffsetCommit(t *testing.T) {
 			txn.ErrNotInTransaction: kerr.TransactionAbortable.Code,
 		} {
 			b.txns.Fail(err)
-			if want[1] = code; code == kerr.TransactionAbortable.Code && version < 4 {
+			want[1] = code
+			if code == kerr.TransactionAbortable.Code && version < 4 {
 				want[1] = kerr.InvalidTxnState.Code
 			}
 			if got := codes(); !slices.Equal(got, want) {

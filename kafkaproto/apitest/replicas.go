@@ -283,7 +283,8 @@ func (r *Replicas) ChangeConfigs(
 		}
 		next := *t
 		next.Configs = changed(t.Configs, set)
-		if next.Config, err = metadata.ParseConfigs(next.Configs); err != nil || validateOnly {
+		next.Config, err = metadata.ParseConfigs(next.Configs)
+		if err != nil || validateOnly {
 			return err
 		}
 		r.mu.topics[name] = &next
@@ -359,7 +360,8 @@ func (r *Replicas) ChangeGroupConfigs(
 		return err
 	}
 	g.Configs = changed(g.Configs, set)
-	if g.Config, err = metadata.ParseGroupConfigs(g.Configs); err != nil || validateOnly {
+	g.Config, err = metadata.ParseGroupConfigs(g.Configs)
+	if err != nil || validateOnly {
 		return err
 	}
 	r.mu.groups[id] = g

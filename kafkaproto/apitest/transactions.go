@@ -98,7 +98,8 @@ func (c *Transactions) AddPartitions(r txn.PartitionsRequest, reply func(error))
 func (c *Transactions) Verify(r txn.PartitionsRequest) []error {
 	all := make([]error, len(r.Partitions))
 	for i, tp := range r.Partitions {
-		if all[i] = c.respond(r.Producer).Err; all[i] == nil && tp.Partition > 0 && tp != groupPartition {
+		all[i] = c.respond(r.Producer).Err
+		if all[i] == nil && tp.Partition > 0 && tp != groupPartition {
 			all[i] = txn.ErrNotInTransaction
 		}
 	}

@@ -40,7 +40,8 @@ func TestLoginsAndReadsAreOffByDefault(t *testing.T) {
 	l, lines := openObserved(t, Options{})
 	l.Login(alice, "PLAIN")
 	l.Read(alice, acl.OfTopic("t"))
-	if l.Close(); lines.Len() != 0 {
+	l.Close()
+	if lines.Len() != 0 {
 		t.Errorf("got %v", lines.All())
 	}
 }
@@ -56,7 +57,8 @@ func TestRepeatedLoginsTakeTwoLinesInEachPeriod(t *testing.T) {
 				l.Login(c, "PLAIN")
 			}
 			now.Advance(accessPeriod)
-			if synctest.Wait(); lines.Len() != 2*period || eventsIn(lines) != int64(1000*period) {
+			synctest.Wait()
+			if lines.Len() != 2*period || eventsIn(lines) != int64(1000*period) {
 				t.Fatalf("after period %d: %v", period, lines.All())
 			}
 		}
@@ -101,7 +103,8 @@ func TestNoReadHidesBehindOthers(t *testing.T) {
 	for i := range userAccessesMax {
 		l.Read(alice, acl.OfTopic(strconv.Itoa(i)))
 	}
-	if l.Read(alice, acl.OfTopic("salaries")); lines.FilterField(zap.String("resource", "Topic:salaries")).Len() != 1 {
+	l.Read(alice, acl.OfTopic("salaries"))
+	if lines.FilterField(zap.String("resource", "Topic:salaries")).Len() != 1 {
 		t.Error("the read has no line")
 	}
 }

@@ -65,7 +65,8 @@ func Open(o Options) (*Log, error) {
 	l := &Log{o: o}
 	if o.Path != "" {
 		var err error
-		if l.file, err = openFile(o.Path); err != nil {
+		l.file, err = openFile(o.Path)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -126,7 +127,8 @@ func eventOf(c Client, v Verdict, cause string) clientlog.Event {
 	e := clientlog.Event{
 		Message: string(v), API: c.API, Cause: cause, Principal: c.Principal, Listener: c.Listener,
 	}
-	if e.ID = c.ClientID; c.Addr.IsValid() {
+	e.ID = c.ClientID
+	if c.Addr.IsValid() {
 		e.Address = c.Addr.Unmap().String()
 	}
 	return e

@@ -46,7 +46,8 @@ func TestFileIsReopenedAfterRotation(t *testing.T) {
 	if err := os.Mkdir(path, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if change(l); logged.FilterFieldKey("error").FilterFieldKey("detail").Len() != 1 {
+	change(l)
+	if logged.FilterFieldKey("error").FilterFieldKey("detail").Len() != 1 {
 		t.Errorf("a line that cannot be written to the file must reach the server's log: %v", logged.All())
 	}
 	if _, err := Open(Options{Path: path}); err == nil || !strings.Contains(err.Error(), "--audit-log") {

@@ -18,7 +18,8 @@ func (a *Authenticator) lookup(name string) (account, error) {
 	case a.isAdmin(name):
 		acc.user = a.admin.Load().user
 	case a.o.Image != nil:
-		if acc.image = a.o.Image(); acc.image == nil {
+		acc.image = a.o.Image()
+		if acc.image == nil {
 			return acc, unavailable("the server is starting and has not loaded its users")
 		}
 		if !IsReserved(name) {

@@ -110,7 +110,8 @@ func wait(ctx context.Context, c clock.Clock, d time.Duration) bool {
 
 // compute runs work in a slot of the pool. work must not wait for the network.
 func (t *attempt) compute(ctx context.Context, work func() error) (err error) {
-	if t.leftQueue = !t.acquireSlot(ctx); t.leftQueue {
+	t.leftQueue = !t.acquireSlot(ctx)
+	if t.leftQueue {
 		return unavailable("too many logins are waiting")
 	}
 	t.began = runningTime(t.clock)

@@ -109,7 +109,8 @@ func (a *Authenticator) commonFormats(image *metadata.Image) map[metadata.Mechan
 		for _, user := range users {
 			if c := user.Credential(m); c != nil {
 				f := formatOf(*c)
-				if counts[f]++; counts[f] > counts[formats[m]] {
+				counts[f]++
+				if counts[f] > counts[formats[m]] {
 					formats[m] = f
 				}
 			}

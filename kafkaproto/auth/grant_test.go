@@ -52,7 +52,8 @@ func TestPersonOfAGrant(t *testing.T) {
 				return claims, nil
 			}
 			g := auth.Grant{UserInfo: func() (map[string]any, error) { return parse(c.userInfo) }}
-			if g.IDClaims, _ = parse(c.id); name == "it is forged" {
+			g.IDClaims, _ = parse(c.id)
+			if name == "it is forged" {
 				g.AccessToken = f.sign(stranger, c.access+`,"iss":"`+issuer.URL+`"`)
 			} else if c.access != "" {
 				g.AccessToken = f.sign(issuer, c.access)
@@ -74,7 +75,8 @@ func TestABearerTokenWithAnUnverifiedAddressIsReported(t *testing.T) {
 	f := newFixture(t, auth.Options{OAuth: &auth.OAuth{Issuer: issuer.URL, Audience: "a", PrincipalClaim: "email"}})
 	f.wantLogin(f.sign(issuer, `"aud":"a","email":"ann","email_verified":false`), "User:ann[]")
 	first := f.Stats().Doubt
-	if f.clock.Advance(time.Hour); !strings.Contains(first, "not verified") || f.Stats().Doubt != "" {
+	f.clock.Advance(time.Hour)
+	if !strings.Contains(first, "not verified") || f.Stats().Doubt != "" {
 		t.Errorf("got %q, and after an hour %q", first, f.Stats().Doubt)
 	}
 }

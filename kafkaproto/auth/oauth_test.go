@@ -80,7 +80,8 @@ func TestKeysAreCachedAndRefreshed(t *testing.T) {
 	var fetches atomic.Int32
 	var isUp atomic.Bool
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if fetches.Add(1); !isUp.Load() {
+		fetches.Add(1)
+		if !isUp.Load() {
 			http.Redirect(w, r, issuer.JWKSURL, http.StatusFound)
 		} else if keys, err := http.Get(issuer.JWKSURL); err == nil {
 			defer keys.Body.Close()

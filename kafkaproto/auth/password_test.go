@@ -102,7 +102,8 @@ func TestAdminPasswordIsReloaded(t *testing.T) {
 		"\ufeffroot-secret\r\n": true, "root-secret": true, "": false, " \n": false, "a\nb": false, "\xff\xfea\x00": false,
 	} {
 		f.adminFile = text
-		if f.Reload(); !f.PasswordUnchanged(id) || (f.Stats().ReloadErr == nil) != isValid {
+		f.Reload()
+		if !f.PasswordUnchanged(id) || (f.Stats().ReloadErr == nil) != isValid {
 			t.Errorf("after %q: unchanged %v, %+v", text, f.PasswordUnchanged(id), f.Stats())
 		}
 		_, err := auth.New(auth.Options{AdminPassword: func() ([]byte, error) { return []byte(text), nil }})
@@ -111,7 +112,8 @@ func TestAdminPasswordIsReloaded(t *testing.T) {
 		}
 	}
 	f.adminFile = "new"
-	if f.Reload(); f.PasswordUnchanged(id) || !f.Exists(id) || f.Stats().ReloadErr != nil {
+	f.Reload()
+	if f.PasswordUnchanged(id) || !f.Exists(id) || f.Stats().ReloadErr != nil {
 		t.Errorf("the new password is not in use: %+v", f.Stats())
 	}
 	f.wantCause(errorOf(f.Password(t.Context(), addr, "admin", "root-secret")), "wrong password")

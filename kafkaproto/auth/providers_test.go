@@ -164,7 +164,8 @@ func TestIssuersAreApart(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", principal, err, want)
 		}
 	}
-	if a.GroupsClaim = ""; f.CheckPrincipal("Group:x") == nil || f.CheckPrincipal("Group:k8s:x") != nil {
+	a.GroupsClaim = ""
+	if f.CheckPrincipal("Group:x") == nil || f.CheckPrincipal("Group:k8s:x") != nil {
 		t.Error("only the groups of the second issuer can have members")
 	}
 }

@@ -94,7 +94,8 @@ func TestParallelGuessesGetOneExemption(t *testing.T) {
 					})
 				})
 			}
-			if logins.Wait(); early.Load() != []int64{100, 1}[want] {
+			logins.Wait()
+			if early.Load() != []int64{100, 1}[want] {
 				t.Errorf("%d passwords with the result %v were checked without a delay", early.Load(), result())
 			}
 		}

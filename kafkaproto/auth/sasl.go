@@ -51,7 +51,8 @@ func (e *Exchange) Step(ctx context.Context, token []byte) (reply []byte, done b
 		}
 		e.identity, err = e.a.passwordAttempt(ctx, e.addr, e.scram.account.name, check)
 	default:
-		if e.scram, err = e.a.challenge(e.mechanism, message); err == nil {
+		e.scram, err = e.a.challenge(e.mechanism, message)
+		if err == nil {
 			return []byte(e.scram.serverFirst), false, nil
 		}
 		e.identity, err = e.fail(ctx, err)

@@ -93,7 +93,8 @@ func (l *crl) parse(der []byte) (rest []byte, err error) {
 			_, _ = asn1.Unmarshal(e.Value, &id) // The ID is optional.
 			l.keyID = id.Key
 		case oidDistributionPoint:
-			if l.part = e.Value; isIndirect(e.Value) {
+			l.part = e.Value
+			if isIndirect(e.Value) {
 				l.flaw = "is an indirect CRL"
 			}
 		case oidCRLNumber, oidIssuerAltName:

@@ -127,7 +127,8 @@ func TestAnUnchangedFileIsNotDecodedAgain(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	r.Reload()
-	if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > 1<<20 {
+	runtime.ReadMemStats(&after)
+	if after.TotalAlloc-before.TotalAlloc > 1<<20 {
 		t.Errorf("the reload has allocated %d bytes", after.TotalAlloc-before.TotalAlloc)
 	}
 }

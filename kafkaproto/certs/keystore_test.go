@@ -91,7 +91,8 @@ func TestAReloadReadsThePasswords(t *testing.T) {
 		t.Fatal("a key store was opened without its password")
 	}
 	wantError(t, s.State().ReloadErr, "cannot be decrypted")
-	if disk["pw"] = []byte("changeit"); !isRenewed() || s.State().ReloadErr != nil {
+	disk["pw"] = []byte("changeit")
+	if !isRenewed() || s.State().ReloadErr != nil {
 		t.Errorf("the new password is not used: %v", s.State().ReloadErr)
 	}
 }

@@ -157,7 +157,8 @@ func ParseCertificates(text []byte) ([]*x509.Certificate, error) {
 	}
 	certs := make([]*x509.Certificate, len(blocks))
 	for i, block := range blocks {
-		if certs[i], err = x509.ParseCertificate(block.Bytes); err != nil {
+		certs[i], err = x509.ParseCertificate(block.Bytes)
+		if err != nil {
 			return nil, fmt.Errorf("has a certificate, number %d, that cannot be read (%w); "+
 				"copy or issue it again", i+1, err)
 		}

@@ -23,7 +23,8 @@ func TestARenewalKeepsTheAdvertisedHosts(t *testing.T) {
 		t.Error(err)
 	}
 	disk["crt"], disk["key"] = wider.Cert, wider.Key
-	if s.Reload(); s.State().ReloadErr != nil || !s.Covers("c.test") {
+	s.Reload()
+	if s.State().ReloadErr != nil || !s.Covers("c.test") {
 		t.Errorf("a certificate with the host is refused: %v", s.State().ReloadErr)
 	}
 }
@@ -44,7 +45,8 @@ func TestNoCAOfABundleIsDropped(t *testing.T) {
 		{joined, ""},
 	} {
 		disk["ca"] = c.text
-		if s.Reload(); c.want != "" {
+		s.Reload()
+		if c.want != "" {
 			wantError(t, s.State().ReloadErr, c.want)
 		}
 		if err := handshake(s.ServerConfig(RequiredClientCert), first, "a", client); err != nil {

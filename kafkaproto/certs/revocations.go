@@ -27,7 +27,8 @@ func OpenRevocations(
 	read := func() (files []File, err error) {
 		files = make([]File, len(paths))
 		for i, path := range paths {
-			if files[i], err = readNamed(readFile, flag, path); err != nil {
+			files[i], err = readNamed(readFile, flag, path)
+			if err != nil {
 				return nil, err
 			}
 		}

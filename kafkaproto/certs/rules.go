@@ -60,7 +60,8 @@ func ParseRules(text string) (Rules, error) {
 }
 
 func (r *rule) compile(pattern, replacement string) (err error) {
-	if r.pattern, err = regexp.Compile(pattern); err == nil {
+	r.pattern, err = regexp.Compile(pattern)
+	if err == nil {
 		r.whole, err = regexp.Compile(`^(?:` + pattern + `)$`)
 	}
 	if err != nil {

@@ -76,7 +76,8 @@ func Open(o Options) (*Store, error) {
 	o.Clock, o.Logger = cmp.Or(o.Clock, clock.Real()), cmp.Or(o.Logger, zap.NewNop())
 	s := &Store{o: o}
 	var err error
-	if s.files, err = NewReloader("TLS", s.read, s.parse, o.Clock.Now()); err != nil {
+	s.files, err = NewReloader("TLS", s.read, s.parse, o.Clock.Now())
+	if err != nil {
 		return nil, err
 	}
 	if len(o.CRLFiles) > 0 {
@@ -155,7 +156,8 @@ func (s *Store) read() (files []File, err error) {
 	}
 	add(passwordFlag, s.o.PasswordFile)
 	for i, path := range s.o.CertFiles {
-		if add("--tls-cert", path); len(s.o.KeyFiles) > 0 {
+		add("--tls-cert", path)
+		if len(s.o.KeyFiles) > 0 {
 			add("--tls-key", s.o.KeyFiles[i])
 		} else {
 			cert := files[len(files)-1]

@@ -81,7 +81,8 @@ func (b *limiter) nextPeriod() {
 		b.lost = 0
 	}
 	for key, k := range b.kinds {
-		if k.left--; k.left > 0 {
+		k.left--
+		if k.left > 0 {
 			continue
 		}
 		switch {

@@ -44,7 +44,8 @@ func TestFirstAtOnceThenCounted(t *testing.T) {
 		refused("shop", "payments", "record 0: bad"),
 		refused("shop", "orders", "record 0: worse"),
 	} {
-		if p.add(other); !strings.HasSuffix(p.take(), "x1") {
+		p.add(other)
+		if !strings.HasSuffix(p.take(), "x1") {
 			t.Errorf("%v was not logged although it is a new kind", other)
 		}
 	}
@@ -137,7 +138,8 @@ func TestOneClientLeavesRoom(t *testing.T) {
 		t.Errorf("%d lines of one client", len(p.lines))
 	}
 	p.lines = nil
-	if p.add(refused("shop", "orders", "bad")); len(p.lines) != 1 {
+	p.add(refused("shop", "orders", "bad"))
+	if len(p.lines) != 1 {
 		t.Error("another client's event was not logged")
 	}
 }

@@ -124,7 +124,8 @@ func TestLogLimiterIsBounded(t *testing.T) {
 			t.Fatalf("wrong result of allow for key %d", i)
 		}
 	}
-	if clock.Advance(logInterval); !c.allow("new", "cause") || len(c.lastLogged) != 1 {
+	clock.Advance(logInterval)
+	if !c.allow("new", "cause") || len(c.lastLogged) != 1 {
 		t.Errorf("the limiter tracks %d keys, want 1", len(c.lastLogged))
 	}
 }

@@ -20,7 +20,8 @@ func TestAChainExpiresWithItsFirstCertificate(t *testing.T) {
 		chain := []*identity{nil}
 		for i := range 3 {
 			chain = append(chain, chain[i].issue(t, func(c *x509.Certificate) {
-				if signs(c); i == short {
+				signs(c)
+				if i == short {
 					c.NotAfter = soon
 				}
 			}))

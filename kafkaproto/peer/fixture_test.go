@@ -101,7 +101,8 @@ func (n *node) awaitLog(t testing.TB, words ...string) {
 			for _, word := range words {
 				found = found && strings.Contains(line, word)
 			}
-			if all += line + "\n"; found {
+			all += line + "\n"
+			if found {
 				return
 			}
 		}

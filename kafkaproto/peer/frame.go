@@ -148,7 +148,8 @@ func (w *frameWriter) flush() {
 	w.listCopied()
 	if w.err == nil {
 		w.buffers = w.vector
-		if w.err = w.out(&w.buffers); w.err == nil {
+		w.err = w.out(&w.buffers)
+		if w.err == nil {
 			w.written = w.added
 		}
 	}

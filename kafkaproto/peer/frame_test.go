@@ -37,7 +37,8 @@ func TestSmallPartsAreJoinedAndLargeOnesNotCopied(t *testing.T) {
 	small, large := []byte("small"), make([]byte, copiedPartMax+1)
 	writes := 0
 	w := frameWriter{out: func(b *net.Buffers) error {
-		if writes++; len(*b) != 3 || &(*b)[1][0] != &large[0] {
+		writes++
+		if len(*b) != 3 || &(*b)[1][0] != &large[0] {
 			t.Errorf("%d buffers, or the large part was copied", len(*b))
 		}
 		return nil

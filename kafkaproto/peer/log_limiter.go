@@ -50,7 +50,8 @@ func (c *logLimiter) allow(addr, cause string) bool {
 		return false
 	}
 	if len(c.lastLogged) >= logKeysMax {
-		if maps.DeleteFunc(c.lastLogged, old); len(c.lastLogged) >= logKeysMax {
+		maps.DeleteFunc(c.lastLogged, old)
+		if len(c.lastLogged) >= logKeysMax {
 			return false
 		}
 	}

@@ -33,7 +33,8 @@ func TestFramesArriveWholeAndInOrder(t *testing.T) {
 			var total int64
 			for i, parts := range frames {
 				got := next(t, b.frames)
-				if total += int64(len(got)); !bytes.Equal(got, bytes.Join(parts, nil)) {
+				total += int64(len(got))
+				if !bytes.Equal(got, bytes.Join(parts, nil)) {
 					t.Fatalf("frame %d differs", i)
 				}
 			}
@@ -124,7 +125,8 @@ func TestQueueEvictionAndExpiry(t *testing.T) {
 		t.Fatalf("%d queues", queues())
 	}
 	for began := time.Now(); queues() != 1; runtime.Gosched() {
-		if c.Advance(idleMax); time.Since(began) > testTimeout {
+		c.Advance(idleMax)
+		if time.Since(began) > testTimeout {
 			t.Fatalf("%d queues are left, want the connected one", queues())
 		}
 	}
@@ -169,7 +171,8 @@ func TestUnresponsivePeerIsNotReportedDown(t *testing.T) {
 	check(t, first.Close())
 	acceptOne(t, l)
 	c.Advance(dialTimeout)
-	if a.awaitLog(t, "info", "dial timeout"); len(a.down) > 0 {
+	a.awaitLog(t, "info", "dial timeout")
+	if len(a.down) > 0 {
 		t.Error("an unresponsive peer was reported down")
 	}
 }

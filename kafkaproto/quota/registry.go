@@ -147,7 +147,8 @@ func (b *Registry) sweepLocked(now time.Duration) bool {
 	}
 	b.mu.lastSweep = now
 	for key, a := range b.mu.buckets {
-		if a.drain(now); a.level == 0 {
+		a.drain(now)
+		if a.level == 0 {
 			delete(b.mu.buckets, key)
 		}
 	}

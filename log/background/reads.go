@@ -33,7 +33,8 @@ func (g *Gate) ReadAt(l *Limiter, f io.ReaderAt, p []byte, pos int64) (n int, er
 		var got int
 		got, err = f.ReadAt(p[n:n+bytes], pos+int64(n))
 		took := l.now() - began
-		if n += got; !isWarm {
+		n += got
+		if !isWarm {
 			l.release(bytes, max(took, fastPiece)) // A cached read says nothing about the disk.
 		}
 		g.isWarm.Store(took < fastPiece+time.Duration(bytes>>10)*cachedPerKiB)

@@ -42,7 +42,8 @@ func AcceptMessageIDs(b Batch, o AcceptOptions) (out Batch, added int, err error
 	} else {
 		buf := getBuffer()
 		defer putBuffer(buf)
-		if *buf, err = appendAcceptedRecords((*buf)[:0], &r); err != nil {
+		*buf, err = appendAcceptedRecords((*buf)[:0], &r)
+		if err != nil {
 			return nil, 0, err
 		}
 		added = len(*buf) - len(r.Records())

@@ -124,7 +124,8 @@ func FuzzControl(f *testing.F) {
 		for _, name := range append([]string{name}, controlHeaders[:]...) {
 			c, present, err := controlOf(t, ControlNames{}, Header{name, value})
 			isAbsent := c.nulls != 0
-			if c.nulls = 0; present != (IsControlHeader([]byte(name)) && !isAbsent) || isAbsent && value != nil {
+			c.nulls = 0
+			if present != (IsControlHeader([]byte(name)) && !isAbsent) || isAbsent && value != nil {
 				t.Errorf("%q: present is %v", name, present)
 			}
 			if err != nil {

@@ -71,7 +71,8 @@ func (r *Reader) ResetInto(buf []byte, b Batch, limit int) error {
 	}
 	r.Close()
 	records, err := compression.Decompress(buf[:0], b.Codec(), b.Records(), limit)
-	if r.err = err; err == nil {
+	r.err = err
+	if err == nil {
 		r.b, r.records = b, records
 	}
 	return err

@@ -21,7 +21,8 @@ func Recompress(b Batch, c compression.Codec, level compression.Level, limit int
 		buf := getBuffer()
 		defer putBuffer(buf)
 		var err error
-		if *buf, err = compression.Decompress((*buf)[:0], b.Codec(), records, limit); err != nil {
+		*buf, err = compression.Decompress((*buf)[:0], b.Codec(), records, limit)
+		if err != nil {
 			*buf = nil
 			return nil, err
 		}

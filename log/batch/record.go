@@ -131,16 +131,20 @@ const minBodyBytes = 6
 func (r *Record) parse(p []byte) error {
 	r.Attributes = int8(p[0])
 	at := 1
-	if r.TimestampDelta, at = varlong(p, at); at < 0 {
+	r.TimestampDelta, at = varlong(p, at)
+	if at < 0 {
 		return invalid("its timestamp delta is malformed")
 	}
-	if r.OffsetDelta, at = varint(p, at); at < 0 {
+	r.OffsetDelta, at = varint(p, at)
+	if at < 0 {
 		return invalid("its offset delta is malformed")
 	}
-	if r.Key, at = nullable(p, at); at < 0 {
+	r.Key, at = nullable(p, at)
+	if at < 0 {
 		return invalid("its key runs past its end")
 	}
-	if r.Value, at = nullable(p, at); at < 0 {
+	r.Value, at = nullable(p, at)
+	if at < 0 {
 		return invalid("its value runs past its end")
 	}
 	n, at := varint(p, at)

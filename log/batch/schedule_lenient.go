@@ -29,7 +29,8 @@ func (c *Control) timeOf(
 // setDelay parses the value of chronos-schedule-delay into c, and returns the rejection reason.
 func (c *Control) setDelay(v []byte) (reason string) {
 	c.HasDelay = true
-	if c.Delay, c.delayIsPlain, reason = timetext.Delay(v); reason != "" {
+	c.Delay, c.delayIsPlain, reason = timetext.Delay(v)
+	if reason != "" {
 		if hasSign, why := timetext.NegativeDelay(v); hasSign {
 			c.lenient, reason = c.lenient|kindDelay, why
 		}

@@ -45,7 +45,8 @@ func TestNullHeadersAreAbsent(t *testing.T) {
 			want, wantPresent, _ := controlOf(t, names, sentHeaders(rest)...)
 			for _, all := range []string{null + " " + rest, rest + " " + null} {
 				got, present, err := controlOf(t, names, sentHeaders(all)...)
-				if got.nulls = 0; err != nil || present != wantPresent || !reflect.DeepEqual(got, want) {
+				got.nulls = 0
+				if err != nil || present != wantPresent || !reflect.DeepEqual(got, want) {
 					t.Errorf("%s: %+v, %v, %v; want %+v", all, got, present, err, want)
 				}
 			}

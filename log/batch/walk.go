@@ -133,14 +133,16 @@ func (w *walker) record(p []byte, index int) bool {
 		}
 	}
 	offset := uint32(p[at])
-	if at++; offset >= 0x80 {
+	at++
+	if offset >= 0x80 {
 		offset, at = uvarint(p, at-1)
 	}
 	if at < 0 || at >= len(p) || offset != uint32(index)<<1 {
 		return false
 	}
 	size := uint32(p[at])
-	if at++; size >= 0x80 {
+	at++
+	if size >= 0x80 {
 		size, at = uvarint(p, at-1)
 	}
 	switch {
@@ -189,7 +191,8 @@ func (w *walker) headers(p []byte, at, index int) bool {
 	if at < 0 || n < 0 || int(n) > (len(p)-at)/minHeaderBytes {
 		return false
 	}
-	if w.headersLeft -= int(n); w.headersLeft < 0 {
+	w.headersLeft -= int(n)
+	if w.headersLeft < 0 {
 		return false
 	}
 	found, first, headers := foundHeaders{}, w.first, at
@@ -198,7 +201,8 @@ func (w *walker) headers(p []byte, at, index int) bool {
 			return false
 		}
 		size := uint32(p[at])
-		if at++; size >= 0x80 {
+		at++
+		if size >= 0x80 {
 			size, at = uvarint(p, at-1)
 		}
 		if at < 0 || size&1 != 0 || int(size>>1) >= len(p)-at {
@@ -208,7 +212,8 @@ func (w *walker) headers(p []byte, at, index int) bool {
 		at += int(size >> 1)
 		nameEnd := at
 		size = uint32(p[at])
-		if at++; size >= 0x80 {
+		at++
+		if size >= 0x80 {
 			size, at = uvarint(p, at-1)
 		}
 		valueAt := at
@@ -283,7 +288,8 @@ func (w *walker) match(name []byte) bool {
 	if !hasNamespace(name) {
 		return w.names.isTs(name)
 	}
-	if w.headersLeft -= spellingCost(name); w.headersLeft < 0 {
+	w.headersLeft -= spellingCost(name)
+	if w.headersLeft < 0 {
 		return false
 	}
 	if w.names.Match(name) {

@@ -362,7 +362,8 @@ func addToSummary(s *ControlSummary, b Batch, i int, r Record) {
 	}
 	s.MinTimestamp, s.MaxTimestamp = min(s.MinTimestamp, ts), max(s.MaxTimestamp, ts)
 	if r.Key == nil {
-		if s.NullKeys++; s.NullKeys == 1 {
+		s.NullKeys++
+		if s.NullKeys == 1 {
 			s.FirstNullKey = i
 		}
 	}
@@ -402,7 +403,8 @@ func addToSummary(s *ControlSummary, b Batch, i int, r Record) {
 	s.Schedules += schedules
 	s.MessageIDs += messageIDs
 	if schedules+messageIDs > 0 {
-		if s.Control++; s.Control == 1 {
+		s.Control++
+		if s.Control == 1 {
 			s.FirstControl = i
 		}
 	}

@@ -467,7 +467,8 @@ func TestFullMapEndsAtARecord(t *testing.T) {
 	for i := 2; i < 20; i++ {
 		want += fmt.Sprintf("%d=%d:1 ", i, i)
 	}
-	if want += "20=0:2 21=1:2]"; got != want {
+	want += "20=0:2 21=1:2]"
+	if got != want {
 		t.Errorf("left %s, want %s", got, want)
 	}
 }

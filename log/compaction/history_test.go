@@ -99,7 +99,8 @@ func (h *history) append() {
 	switch {
 	case open != nil && h.rng.IntN(3) == 0:
 		kind := markerCommit
-		if open.aborted = h.rng.IntN(2) == 0; open.aborted {
+		open.aborted = h.rng.IntN(2) == 0
+		if open.aborted {
 			kind = markerAbort
 		}
 		b = marker(kind, id)

@@ -83,7 +83,8 @@ func (m *OffsetMap) find(h [2]uint64) *slot {
 		if s.at == 0 || s.hash == h {
 			return s
 		}
-		if i++; i == len(m.slots) {
+		i++
+		if i == len(m.slots) {
 			i = 0
 		}
 	}

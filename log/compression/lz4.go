@@ -143,7 +143,8 @@ func parseLz4Frame(src []byte) (lz4Frame, error) {
 	f.blockBytes = 1 << (8 + 2*size) // 4 is 64 KiB, 7 is 4 MiB.
 	end := 6
 	if f.flags&lz4FlagContentSize != 0 {
-		if end += 8; len(src) <= end {
+		end += 8
+		if len(src) <= end {
 			return lz4Frame{}, badCompression(Lz4, "%d bytes do not hold a frame", len(src))
 		}
 		f.contentSize = binary.LittleEndian.Uint64(src[6:])

@@ -40,7 +40,8 @@ func decode(text string) map[string][]int64 {
 			n, _ := strconv.ParseInt(field, 10, 64) // The checksum shows that encode wrote it.
 			row = append(row, n)
 		}
-		if rows[name] = row; row == nil {
+		rows[name] = row
+		if row == nil {
 			delete(rows, name)
 		}
 	}

@@ -96,7 +96,8 @@ func (v *Inventory) Set(name string, row ...int64) bool {
 	if slices.Equal(v.mu.rows[name], row) {
 		return false
 	}
-	if v.mu.rows[name], v.mu.changed[name] = row, true; len(row) == 0 {
+	v.mu.rows[name], v.mu.changed[name] = row, true
+	if len(row) == 0 {
 		delete(v.mu.rows, name)
 	}
 	return true
@@ -143,7 +144,8 @@ func (v *Inventory) Sync() (err error) {
 	if err != nil && !f.hasFailed {
 		v.logger.Warn("cannot write the inventory; a start may overlook missing files", zap.Error(err))
 	}
-	if v.skips.Store(0); err != nil {
+	v.skips.Store(0)
+	if err != nil {
 		v.skips.Store(int64(len(rows) / rowsPerSkip))
 	}
 	f.size, f.hasFailed = f.size+int64(len(text)), err != nil
@@ -155,7 +157,8 @@ func (v *Inventory) takeRows(isWhole bool) (rows map[string][]int64, isChanged b
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	changed := v.mu.changed
-	if v.mu.changed = map[string]bool{}; isWhole {
+	v.mu.changed = map[string]bool{}
+	if isWhole {
 		return maps.Clone(v.mu.rows), len(changed) > 0
 	}
 	rows = make(map[string][]int64, len(changed))

@@ -69,9 +69,12 @@ func TestRecordCodec(t *testing.T) {
 		got, ok := decodeRecordHeader(p, f, pos)
 		return ok && got.crc == recordCRC(p, f.salt)
 	}
-	if got, ok := decodeRecordHeader(p, f, firstRecord); !ok || !intact(f, firstRecord) {
+	got, ok := decodeRecordHeader(p, f, firstRecord)
+	if !ok || !intact(f, firstRecord) {
 		t.Fatalf("%+v became %+v, %t", h, got, ok)
-	} else if got.crc = 0; got != h {
+	}
+	got.crc = 0
+	if got != h {
 		t.Fatalf("%+v became %+v", h, got)
 	}
 	for bit := range len(p) * 8 {

@@ -53,7 +53,8 @@ func (h *history) files(t testing.TB) map[string][]byte {
 	must(t, err)
 	all := map[string][]byte{}
 	for _, name := range names {
-		if all[name], err = h.fs.ReadFile(path.Join(testDir, name)); err != nil {
+		all[name], err = h.fs.ReadFile(path.Join(testDir, name))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

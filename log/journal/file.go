@@ -130,7 +130,8 @@ func (f *file) usable(o *Options) bool {
 
 // loadHeader reads the newest intact copy of the header. ok is false if there is none.
 func (f *file) loadHeader() (ok bool, err error) {
-	if f.size, err = f.log.Size(); err != nil {
+	f.size, err = f.log.Size()
+	if err != nil {
 		return false, fmt.Errorf("size of %s: %w", f.path, err)
 	}
 	block := make([]byte, headerBytes)

@@ -94,7 +94,8 @@ func TestAHeavyLoadGetsTheWholeJournal(t *testing.T) {
 				g.commit(8*perFile, load.logs, size, true)
 				g.expect(6, largeFile)
 				g.releases = 0
-				if g.commit(3*perFile, load.logs, size, true); g.releases != 3 {
+				g.commit(3*perFile, load.logs, size, true)
+				if g.releases != 3 {
 					t.Errorf("%d releases while three large files were filled", g.releases)
 				}
 				must(t, g.j.Close())

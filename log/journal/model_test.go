@@ -74,7 +74,8 @@ func (m *model) run(t *testing.T) {
 		o.FileBytesMin, o.FileBytes = o.FileBytes, o.FileBytes*int64(1+m.rng.IntN(4))
 	}
 	var err error
-	if m.j, err = Open(o); err != nil {
+	m.j, err = Open(o)
+	if err != nil {
 		m.expectCrash(t, err)
 		return
 	}

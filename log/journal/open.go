@@ -113,7 +113,8 @@ func openFiles(o *Options) (used, incomplete []*file, err error) {
 			continue
 		}
 		f := &file{path: o.FS.PathJoin(o.Dir, name), slot: slot}
-		if f.log, err = o.FS.OpenLog(f.path); err != nil {
+		f.log, err = o.FS.OpenLog(f.path)
+		if err != nil {
 			return used, incomplete, err
 		}
 		if ok, err = f.loadHeader(); err == nil && !ok {

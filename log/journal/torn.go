@@ -18,7 +18,8 @@ func resemblesRecord(p []byte, f header, sequence Sequence, position int64) bool
 }
 
 func (j *Journal) setTorn(at location) {
-	if j.mu.isTorn = at.file != nil; j.mu.isTorn {
+	j.mu.isTorn = at.file != nil
+	if j.mu.isTorn {
 		j.o.Logger.Warn("dropping the last commit record of the journal: a crash has torn it, or it is"+
 			" corrupt", zap.String("file", at.file.path), zap.Int64("byte", at.pos))
 	}

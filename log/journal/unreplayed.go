@@ -64,7 +64,8 @@ type savedWriter struct {
 }
 
 func (w *savedWriter) open() (err error) {
-	if w.file, err = w.fs.OpenLog(w.path); err != nil {
+	w.file, err = w.fs.OpenLog(w.path)
+	if err != nil {
 		return err
 	}
 	return w.file.Truncate(0)
@@ -164,7 +165,8 @@ func ReplaySaved(
 
 // loadSaved reads and verifies the header of a file written by SaveUnreplayed.
 func (f *file) loadSaved() (k Saved, err error) {
-	if f.size, err = f.log.Size(); err != nil {
+	f.size, err = f.log.Size()
+	if err != nil {
 		return k, err
 	}
 	header := make([]byte, savedHeaderBytes)

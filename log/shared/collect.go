@@ -78,7 +78,8 @@ func (s *Store) takeStale() (stale Span) {
 	if open.First <= open.Last {
 		s.mu.stale = open
 	}
-	if stale.Last = min(stale.Last, limit-1); stale.First == 0 || stale.First > stale.Last {
+	stale.Last = min(stale.Last, limit-1)
+	if stale.First == 0 || stale.First > stale.Last {
 		return Span{}
 	}
 	return stale

@@ -52,7 +52,8 @@ func (f *mapFile) decode(i int) (e Extent, salt uint32, ok bool) {
 		}
 		f.pageAt = i - i%pageEntries
 		n, err := f.file.ReadAt(f.page, int64(f.pageAt)*entryBytes)
-		if clear(f.page[n:]); err != nil && !errors.Is(err, io.EOF) {
+		clear(f.page[n:])
+		if err != nil && !errors.Is(err, io.EOF) {
 			f.err = fmt.Errorf("read %s at byte %d: %w", f.path, f.pageAt*entryBytes, err)
 		}
 	}

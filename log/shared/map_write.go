@@ -179,7 +179,8 @@ func (m *Map) prepare(freed Span, edit func([]Extent) []Extent) (*Replacement, e
 }
 
 func (r *Replacement) write(extents []Extent, previousSalt uint32) error {
-	if r.isEmpty = len(extents) == 0; r.isEmpty {
+	r.isEmpty = len(extents) == 0
+	if r.isEmpty {
 		return nil
 	}
 	path := r.m.path + tmpSuffix

@@ -77,7 +77,8 @@ func Plan(files []Usage, s Situation) (plan []Usage) {
 	})
 	room := min(s.Room, batchBytesMax)
 	for i, u := range plan {
-		if room -= u.Live; room < 0 && i > 0 {
+		room -= u.Live
+		if room < 0 && i > 0 {
 			plan = plan[:i]
 			break
 		}

@@ -76,7 +76,8 @@ func (m *Map) read(own io.ReaderAt, p []byte, pos int64, access Access) (int, er
 			to = int(extents[n].Pos - pos)
 		}
 		got, err := m.readFromFile(own, p[done:to], pos+int64(done), extents[:n], access)
-		if done += got; err != nil {
+		done += got
+		if err != nil {
 			return done, err
 		}
 		extents = extents[n:]

@@ -185,7 +185,8 @@ func (s *Store) unregister(m *Map, isRetired bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.mu.maps, m)
-	if s.mu.stale = s.mu.stale.With(span); !isRetired && span != (Span{}) {
+	s.mu.stale = s.mu.stale.With(span)
+	if !isRetired && span != (Span{}) {
 		// A reader may release the map of an earlier Open after that of a later one.
 		s.mu.closed[m.path] = s.mu.closed[m.path].With(span)
 	}

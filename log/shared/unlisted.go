@@ -38,7 +38,8 @@ type unlisted struct {
 }
 
 func (u *unlisted) open(v *inventory.Inventory, last FileID) {
-	if u.last = LastUnlisted(v, last); u.last > 0 {
+	u.last = LastUnlisted(v, last)
+	if u.last > 0 {
 		u.isKept = map[FileID]bool{}
 		v.Set(unlistedRow, int64(u.last))
 		v.Raise(DirName, int64(last)+1)

@@ -78,7 +78,8 @@ func (s *Store) createLocked(size int64, floor FileID) (err error) {
 	s.mu.open, s.mu.nextID = append(s.mu.open, id), id+1
 	s.mu.Unlock()
 	f.refs.Store(1)
-	if f.file, err = s.o.FS.OpenLog(f.path); err == nil {
+	f.file, err = s.o.FS.OpenLog(f.path)
+	if err == nil {
 		if _, err = s.o.Reserve.Preallocate(f.file, f.path, 0, size, size); err == nil {
 			err = f.file.Truncate(size)
 		}

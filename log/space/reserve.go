@@ -74,7 +74,8 @@ func Open(o Options) (*Reserve, error) {
 	r := &Reserve{o: o}
 	r.usage.Store(&Usage{})
 	var err error
-	if r.canPreallocate, err = o.FS.Reserves(o.Dir); err != nil {
+	r.canPreallocate, err = o.FS.Reserves(o.Dir)
+	if err != nil {
 		return nil, fmt.Errorf("open the disk reserve: %w", err)
 	}
 	info, err := o.FS.Stat(r.path())
@@ -107,7 +108,8 @@ func (r *Reserve) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.mu.file
-	if r.mu.file, r.mu.isStarted = nil, false; f == nil {
+	r.mu.file, r.mu.isStarted = nil, false
+	if f == nil {
 		return nil
 	}
 	return f.Close()
@@ -165,7 +167,8 @@ func (r *Reserve) resizeLocked() (hasGrown bool, err error) {
 	}
 	u := &r.mu.usage
 	size := cmp.Or(r.o.Bytes, sizeFor(u.Total, r.mu.stored, r.canPreallocate))
-	if u.Size = min(u.Size, size); u.Held > size {
+	u.Size = min(u.Size, size)
+	if u.Held > size {
 		return false, r.truncateLocked(size)
 	}
 	step := min(size-u.Held, u.Free-slackBytes, stepBytesMax) &^ (stepBytesMin - 1)
@@ -181,7 +184,8 @@ func (r *Reserve) resizeLocked() (hasGrown bool, err error) {
 
 func (r *Reserve) growLocked(step int64) (err error) {
 	if r.mu.file == nil {
-		if r.mu.file, err = r.o.FS.OpenLog(r.path()); err != nil {
+		r.mu.file, err = r.o.FS.OpenLog(r.path())
+		if err != nil {
 			return err
 		}
 	}

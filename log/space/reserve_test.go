@@ -89,13 +89,15 @@ func TestEachShareLeavesTheRest(t *testing.T) {
 			{ShareAll, 0, Exhausted},
 		} {
 			d.exhaust(step.share)
-			if d.mustBe(step.level); d.Usage().Held != step.held {
+			d.mustBe(step.level)
+			if d.Usage().Held != step.held {
 				t.Fatalf("share %d leaves %d bytes, want %d", step.share, d.Usage().Held, step.held)
 			}
 		}
 		d.raw.SetFree(64 * testBytes)
 		d.must(d.Keep(0))
-		if d.mustBe(Ample); d.changes != 4 || d.raw.Free() != 63*testBytes {
+		d.mustBe(Ample)
+		if d.changes != 4 || d.raw.Free() != 63*testBytes {
 			t.Errorf("the level changed %d times, and %d bytes are free", d.changes, d.raw.Free())
 		}
 	}

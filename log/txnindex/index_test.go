@@ -132,7 +132,8 @@ func (h *history) scan(below batch.Offset, add func(Txn) error) error {
 		if t.Marker < h.below || t.Marker >= below {
 			continue
 		}
-		if h.compacted[t.Marker] = h.compacted[t.Marker] || h.rng.IntN(4) == 0; h.compacted[t.Marker] {
+		h.compacted[t.Marker] = h.compacted[t.Marker] || h.rng.IntN(4) == 0
+		if h.compacted[t.Marker] {
 			continue
 		}
 		if err := add(t); err != nil {

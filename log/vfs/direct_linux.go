@@ -51,7 +51,8 @@ func writeVector(f *os.File, bufs [][]byte, off int64) error {
 		off += int64(n)
 		for n > 0 {
 			k := min(n, len(bufs[0]))
-			if bufs[0], n = bufs[0][k:], n-k; len(bufs[0]) == 0 {
+			bufs[0], n = bufs[0][k:], n-k
+			if len(bufs[0]) == 0 {
 				bufs = bufs[1:]
 			}
 		}

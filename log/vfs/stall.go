@@ -84,7 +84,8 @@ func (t *StallTimer) Tick(d time.Duration) {
 	wasStalled, isSilent := t.Stall() > 0, t.mu.now-t.mu.syncedAt >= StallAfter
 	isStalled := oldest >= stallAnywayAfter || single >= StallAfter && (isSilent || wasStalled)
 	if isStalled {
-		if t.stall.Store(int64(oldest)); !wasStalled {
+		t.stall.Store(int64(oldest))
+		if !wasStalled {
 			close(t.mu.stalled)
 		}
 	} else if wasStalled {

@@ -57,17 +57,20 @@ func TestEveryKindOfOperationIsTimed(t *testing.T) {
 			timer := TimerOf(fs)
 			stalled := timer.Stalled()
 			inner.Add(Fault{Op: op, Times: 1, Before: func(string) {
-				if tickFor(timer, StallAfter-stallTick); timer.Stall() != 0 {
+				tickFor(timer, StallAfter-stallTick)
+				if timer.Stall() != 0 {
 					t.Error("the stall is reported early")
 				}
-				if timer.Tick(stallTick); timer.Stall() != StallAfter {
+				timer.Tick(stallTick)
+				if timer.Stall() != StallAfter {
 					t.Errorf("the stall is %v, want %v", timer.Stall(), StallAfter)
 				}
 			}})
 			if err := do(fs); err != nil || !isClosed(stalled) {
 				t.Fatalf("error %v; stall reported: %v", err, isClosed(stalled))
 			}
-			if timer.Tick(stallTick); timer.Stall() != 0 || isClosed(timer.Stalled()) {
+			timer.Tick(stallTick)
+			if timer.Stall() != 0 || isClosed(timer.Stalled()) {
 				t.Error("the stall outlasts the operation")
 			}
 		})
@@ -80,7 +83,8 @@ func TestASlowDiskDoesNotHang(t *testing.T) {
 	for last, i := timer.Begin(), 0; i <= 50; i++ {
 		tickFor(timer, 2*time.Second)
 		next := timer.Begin()
-		if last.End(); timer.Stall() != 0 {
+		last.End()
+		if timer.Stall() != 0 {
 			t.Fatal("a busy disk counts as hung")
 		}
 		if last = next; i == 50 {
@@ -91,7 +95,8 @@ func TestASlowDiskDoesNotHang(t *testing.T) {
 	timer.Begin()
 	for elapsed := time.Second; elapsed <= stallAnywayAfter; elapsed += time.Second {
 		timer.endSync(timer.Begin())
-		if tickFor(timer, time.Second); (timer.Stall() != 0) != (elapsed == stallAnywayAfter) {
+		tickFor(timer, time.Second)
+		if (timer.Stall() != 0) != (elapsed == stallAnywayAfter) {
 			t.Fatalf("%v into a long operation beside short syncs, the stall is %v", elapsed, timer.Stall())
 		}
 	}
@@ -108,13 +113,15 @@ func TestAStallLastsUntilTheOperationReturns(t *testing.T) {
 	for _, o := range others {
 		timer.endSync(o)
 	}
-	if timer.Tick(stallTick); timer.Stall() != (3*stallSlots+1)*stallTick {
+	timer.Tick(stallTick)
+	if timer.Stall() != (3*stallSlots+1)*stallTick {
 		t.Fatalf("the stall is %v", timer.Stall())
 	}
 	first.End()
 	timer.Tick(stallTick)
 	timer.beginBulk()
-	if tickFor(timer, 2*StallAfter); timer.Stall() != 0 {
+	tickFor(timer, 2*StallAfter)
+	if timer.Stall() != 0 {
 		t.Fatal("removing a large directory counts as a stall")
 	}
 }

@@ -198,7 +198,8 @@ func (c *creation) warn(err error) {
 
 // inspect reads the store's marker and the earlier backups. It changes nothing.
 func (c *creation) inspect(ctx context.Context) (err error) {
-	if c.marker, err = readMarker(ctx, c.s); err != nil {
+	c.marker, err = readMarker(ctx, c.s)
+	if err != nil {
 		return err
 	}
 	if !c.marker.exists {
@@ -569,7 +570,8 @@ func (m *Manifest) fill(jobs []*job, earlier []*Manifest) {
 	}
 	for _, c := range chunksOf(m.Partitions) {
 		m.ObjectBytes += c.objectBytes()
-		if m.Bytes += c.Bytes; !isKnown[c.SHA256] {
+		m.Bytes += c.Bytes
+		if !isKnown[c.SHA256] {
 			m.NewBytes += c.Bytes
 			isKnown[c.SHA256] = true
 		}

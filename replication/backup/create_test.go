@@ -163,7 +163,8 @@ func TestAnInterruptedBackupResumes(t *testing.T) {
 				w.clock.Advance(progressSaveEvery)
 			}
 			if n == 7 {
-				if cancel(); isKilled {
+				cancel()
+				if isKilled {
 					w.store.before = func(string, string) error { return errInjected }
 				}
 			}

@@ -200,7 +200,8 @@ func (m *Manifest) unseal(k *Keys) (err error) {
 	if m.KeyID == "" {
 		return nil
 	}
-	if m.Metadata, err = k.decrypt(nil, m.sealed); errors.Is(err, ErrKey) {
+	m.Metadata, err = k.decrypt(nil, m.sealed)
+	if errors.Is(err, ErrKey) {
 		return m.keyError(k, "give a file with its secret key as --key-file")
 	} else if err != nil {
 		return fmt.Errorf("the metadata of backup %s: %w", m.ID, err)

@@ -507,7 +507,8 @@ func (w *world) compare(got Log, want modelLog) error {
 	}
 	values, wantValues := map[int]batch.Offset{}, map[int]batch.Offset{}
 	note := func(values map[int]batch.Offset, b modelBatch) {
-		if delete(values, b.key); !b.isTombstone && b.end() > got.Start {
+		delete(values, b.key)
+		if !b.isTombstone && b.end() > got.Start {
 			values[b.key] = b.end()
 		}
 	}

@@ -66,7 +66,8 @@ func TestACompactedLogResumesUntilItIsCompactedAgain(t *testing.T) {
 		cancel()
 		wantError(t, err, context.Canceled)
 		w.heal()
-		if l.append(1, 1, 0); isCompactedAgain {
+		l.append(1, 1, 0)
+		if isCompactedAgain {
 			l.fill(1)
 			l.compact(len(l.live))
 		}

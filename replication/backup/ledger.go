@@ -131,7 +131,8 @@ func (g *ledger) add(j *job, position int, c Chunk, wasUploaded bool) {
 		j.log.Chunks, j.log.End = append(j.log.Chunks, next), next.End
 		p := g.mu.copies[j.key()]
 		p.Topic, p.TopicID, p.Index = j.partition.Topic, j.partition.TopicID, j.partition.Index
-		if p.Logs[j.kind] = j.log; j.kind == progress.PartitionLog {
+		p.Logs[j.kind] = j.log
+		if j.kind == progress.PartitionLog {
 			p.Producers = j.partition.Producers
 		}
 		g.mu.copies[j.key()] = p

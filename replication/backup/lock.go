@@ -114,7 +114,8 @@ func (l *lock) acquire(ctx context.Context, o LockOptions) error {
 		return err
 	}
 	var isListed bool
-	if l.writtenAt, isListed = refreshed[l.name]; !isListed {
+	l.writtenAt, isListed = refreshed[l.name]
+	if !isListed {
 		return fmt.Errorf("%w: %s does not list %s, which was just written",
 			ErrLockLost, l.s, l.name+lockSuffix)
 	}

@@ -190,7 +190,8 @@ func TestParallelCopies(t *testing.T) {
 		w.onCall = func(op string) error {
 			w.mu.Lock()
 			defer w.mu.Unlock()
-			if reads++; op == "read" && reads == lostAt {
+			reads++
+			if op == "read" && reads == lostAt {
 				clear(w.leases)
 			}
 			return nil

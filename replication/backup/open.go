@@ -61,7 +61,8 @@ func Open(ctx context.Context, s objectstore.Store, id string, o OpenOptions) (*
 		b.Notes = append(b.Notes, "The backup was taken with --local-only, so these partitions lack "+
 			"their older records: "+joinSome(m.localOnly())+". chronos backup list shows other backups.")
 	}
-	switch b.Close, err = protect(ctx, s, id, o); {
+	b.Close, err = protect(ctx, s, id, o)
+	switch {
 	case err == nil:
 	case ctx.Err() != nil, errors.Is(err, ErrNoBackup):
 		b.Close()

@@ -115,7 +115,8 @@ func unpack(c Chunk, object []byte, keys *Keys) (data []byte, err error) {
 	scratch := unpackBuffers.Get().(*[]byte)
 	defer unpackBuffers.Put(scratch)
 	if c.IsEncrypted {
-		if *scratch, err = keys.decrypt((*scratch)[:0], object); err != nil {
+		*scratch, err = keys.decrypt((*scratch)[:0], object)
+		if err != nil {
 			return nil, err
 		}
 	} else {

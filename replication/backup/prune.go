@@ -134,7 +134,8 @@ func (p *pruning) runLocked(ctx context.Context) error {
 // process has a conflicting lock. Only this machine's clock can then tell the age of locks.
 func (p *pruning) tryLock(ctx context.Context) error {
 	err := p.lock.acquire(ctx, p.o.Lock)
-	if p.isLocked = err == nil; !errors.Is(err, objectstore.ErrFull) {
+	p.isLocked = err == nil
+	if !errors.Is(err, objectstore.ErrFull) {
 		return err
 	}
 	refreshed, err := listLocks(ctx, p.s)
@@ -240,7 +241,8 @@ func (p *pruning) listObjects(ctx context.Context) (chunkList, error) {
 
 // selectBackups divides the backups into kept and removed ones, and finds the unneeded chunks.
 func (p *pruning) selectBackups(ctx context.Context) (err error) {
-	if p.entries, err = listManifests(ctx, p.s); err != nil {
+	p.entries, err = listManifests(ctx, p.s)
+	if err != nil {
 		return err
 	}
 	listed, err := p.listObjects(ctx)
@@ -272,14 +274,18 @@ func (p *pruning) selectBackups(ctx context.Context) (err error) {
 				"%s.* is deleted, because it may need any of them: %w", e.id, manifestPrefix+e.id, m.Damage))
 			clear(p.unneeded)
 			clear(p.damaged)
-		} else if m.Damage = trusted.check(m.Partitions); m.Damage != nil {
-			r.Warnings = append(r.Warnings, fmt.Errorf("backup %s is damaged: %w", e.id, m.Damage))
-		} else if m.IsPartial() {
-			newer.partial++
-		} else if m.IsLocalOnly() {
-			newer.localOnly++
 		} else {
-			newer.complete++
+			m.Damage = trusted.check(m.Partitions)
+			switch {
+			case m.Damage != nil:
+				r.Warnings = append(r.Warnings, fmt.Errorf("backup %s is damaged: %w", e.id, m.Damage))
+			case m.IsPartial():
+				newer.partial++
+			case m.IsLocalOnly():
+				newer.localOnly++
+			default:
+				newer.complete++
+			}
 		}
 		r.Kept = append(r.Kept, m.Summary)
 		p.keepChunks(m)

@@ -134,7 +134,8 @@ func TestPruneKeepsWhatAMissingManifestShares(t *testing.T) {
 		w.history(1)
 		w.clock.Advance(48 * time.Hour)
 		id := w.create().ID
-		if w.history(1); isFromOldVersion {
+		w.history(1)
+		if isFromOldVersion {
 			delete(w.store.objects, receiptKey(id))
 			_, err := w.prune(3)
 			w.must(err)

@@ -103,7 +103,8 @@ func (c *creation) checkObjects(ctx context.Context, chunks []Chunk) ([]error, e
 			}
 			return nil
 		}
-		if c.pacer.poll(ctx); !c.pacer.isInline {
+		c.pacer.poll(ctx)
+		if !c.pacer.isInline {
 			group.Go(check) // The goroutine ends after one chunk, and Wait below waits for it.
 		} else if err := check(); err != nil {
 			return nil, errors.Join(err, group.Wait())

@@ -35,7 +35,8 @@ func (m *Manifest) validate(id string) error {
 	}
 	var total int64
 	for _, c := range chunksOf(m.Partitions) {
-		if total += c.Bytes; c.IsEncrypted != (m.KeyID != "") {
+		total += c.Bytes
+		if c.IsEncrypted != (m.KeyID != "") {
 			return fmt.Errorf("%s is not encrypted like the backup", c.Key())
 		}
 	}

@@ -88,7 +88,8 @@ func Verify(ctx context.Context, s objectstore.Store, o VerifyOptions) (*Report,
 		chunks = collectChunks(chunks, gapsBelow, m)
 	}
 	r.Chunks, r.Bytes = len(chunks), sizeOf(chunks)
-	if r.BadChunks, err = verifyChunks(ctx, s, chunks, gapsBelow, o); err != nil {
+	r.BadChunks, err = verifyChunks(ctx, s, chunks, gapsBelow, o)
+	if err != nil {
 		return nil, err
 	}
 	if len(r.BadChunks) > 0 {

@@ -183,7 +183,8 @@ func TestAFailedReadIsNoDamage(t *testing.T) {
 	_, loadErr := Load(t.Context(), brokenReads{w.store, manifestKey(id)}, id)
 	_, chunkErr := ReadChunk(t.Context(), brokenReads{w.store, c.Key()}, c, nil)
 	for _, err := range []error{loadErr, chunkErr} {
-		if wantError(t, err, io.ErrUnexpectedEOF); errors.Is(err, ErrDamaged) {
+		wantError(t, err, io.ErrUnexpectedEOF)
+		if errors.Is(err, ErrDamaged) {
 			t.Errorf("%v counts as damage", err)
 		}
 	}

@@ -103,7 +103,8 @@ func (b *Broker) AddressConflicts() (all []AddressConflict) {
 		}
 		// A broker with another's peer address receives nothing, so it cannot update the metadata.
 		now := *known
-		if now.PeerAddr = b.addrOf(now.Node); now.Node == b.o.Node {
+		now.PeerAddr = b.addrOf(now.Node)
+		if now.Node == b.o.Node {
 			now = b.registration(now.Incarnation)
 		}
 		for _, other := range running {

@@ -176,7 +176,8 @@ func (b *Broker) submit(
 	b.proposing.Store(own)
 	defer b.proposing.Store(nil)
 	// End waits for a commit in progress, which may have called onApplied before own was stored.
-	if b.store.End(); b.store.Image().Version() > p.After {
+	b.store.End()
+	if b.store.Image().Version() > p.After {
 		return false, nil // Another proposal committed during planning, and p was never sent.
 	}
 	for err = errTimeout; errors.Is(err, errTimeout) && b.now() < until; {

@@ -164,7 +164,8 @@ func (b *Broker) Receive(frame []byte) error {
 // rejectForeign rejects a frame from another cluster. It responds to a heartbeat, so that both
 // sides report the contact.
 func (b *Broker) rejectForeign(kind frameKind, from identity, body []byte) error {
-	if b.recordForeign(from); kind == frameHeartbeat {
+	b.recordForeign(from)
+	if kind == frameHeartbeat {
 		_ = handleJSON(from, body, func(n *heartbeatBody) { // The frame is rejected anyway.
 			b.sendJSON(n.PeerAddr, frameJoinResponse, &joinResponse{Token: n.Token, Now: n.SentAt})
 		})

@@ -22,7 +22,8 @@ func TestReportedAddressesTakeTurns(t *testing.T) {
 	reported := map[int32]string{}
 	for turn := range brokers/reportedAddrsMax + 1 {
 		addrs := addrsToReport(all, alive, turn)
-		if maps.Copy(reported, addrs); len(addrs) != reportedAddrsMax {
+		maps.Copy(reported, addrs)
+		if len(addrs) != reportedAddrsMax {
 			t.Fatalf("a heartbeat has %d addresses", len(addrs))
 		}
 	}
@@ -40,10 +41,12 @@ func TestWhichHeartbeatsCauseAView(t *testing.T) {
 		m.b.ticks.Add(1)
 		for node, n := range m.statuses() {
 			before := m.b.View()
-			if n.IsPeriodic = isPeriodic; node != 1 {
+			n.IsPeriodic = isPeriodic
+			if node != 1 {
 				m.b.handleHeartbeat(m.store.Image().Broker(node).Member(), n)
 			}
-			if m.b.heartbeater.step(m.b.heartbeat); m.b.View() != before {
+			m.b.heartbeater.step(m.b.heartbeat)
+			if m.b.View() != before {
 				views++
 			}
 		}

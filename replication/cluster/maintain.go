@@ -87,7 +87,8 @@ func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *topology.View) []met
 	if known == nil || known.Incarnation != own.Incarnation || !canRecord(image, own.Security) {
 		return nil
 	}
-	if own.Token = known.Token; reflect.DeepEqual(&own, known) {
+	own.Token = known.Token
+	if reflect.DeepEqual(&own, known) {
 		return nil
 	}
 	return []metadata.Command{{SetBroker: &metadata.SetBroker{Broker: own}}}

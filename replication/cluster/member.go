@@ -123,7 +123,8 @@ func (m *Member) Add(p *partition.Partition) {
 // nil if the failure may be transient.
 func (m *Member) AddUnopened(number metadata.PartitionNumber, dir string, corruption error) {
 	m.mu.Lock()
-	if m.mu.partitions[raftgroup.PartitionID(number)] = nil; corruption != nil {
+	m.mu.partitions[raftgroup.PartitionID(number)] = nil
+	if corruption != nil {
 		m.mu.corrupt[raftgroup.PartitionID(number)] = unopened{dir, corruption}
 	}
 	m.mu.Unlock()

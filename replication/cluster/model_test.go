@@ -167,7 +167,8 @@ func (m *model) statuses() topology.Heartbeats {
 		}
 		for _, node := range members {
 			s := topology.MemberState{Group: g.ID, Condition: raftgroup.Healthy, Term: l.Term, Leader: l.Node, Last: 1_000_000}
-			if s.Leads = node == l.Node; s.Leads {
+			s.Leads = node == l.Node
+			if s.Leads {
 				s.Voters, s.InSync = slices.Sorted(slices.Values(g.Nodes())), l.InSync
 			} else if m.isLate(g, node) {
 				s.Term, s.Leader = l.Term-1, m.dead

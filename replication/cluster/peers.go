@@ -179,7 +179,8 @@ func (all Calls[A]) Wait(ctx context.Context) []Reply[A] { return all.WaitFor(ct
 func (all Calls[A]) WaitFor(ctx context.Context, d time.Duration) []Reply[A] {
 	replies := make([]Reply[A], len(all))
 	for i, c := range all { // This node works while the others do.
-		if replies[i].Node = c.node; c.direct != nil {
+		replies[i].Node = c.node
+		if c.direct != nil {
 			replies[i].Response, replies[i].Err = c.direct(ctx)
 		}
 	}

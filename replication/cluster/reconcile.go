@@ -57,7 +57,8 @@ func (b *Broker) Open(
 		return err
 	}
 	err := b.applyImage(image, true)
-	if b.disk.CleanShutdown = false; log.IsReadError(err) {
+	b.disk.CleanShutdown = false
+	if log.IsReadError(err) {
 		b.reconciling.failed, err = err, nil // Retry later, and start the other Raft groups now.
 	}
 	return err
@@ -179,14 +180,16 @@ func (b *Broker) makeMembers(image *metadata.Image) (hasChanged bool, err error)
 		}
 		m := NewMember(b.node)
 		m.rack, m.view = b.o.Rack, b.View
-		if m.id = g.ID; slices.Contains(g.Origin.Successors(), own) {
+		m.id = g.ID
+		if slices.Contains(g.Origin.Successors(), own) {
 			m.origin = g.Origin
 		}
 		if old != nil {
 			delete(b.reconciling.desired, &old.runner)
 			err = errors.Join(err, m.replace(old, own))
 		}
-		if m.self, m.onStatus = own, b.triggerHeartbeat; own.Incarnation != self.Incarnation {
+		m.self, m.onStatus = own, b.triggerHeartbeat
+		if own.Incarnation != self.Incarnation {
 			m.rebuild = own.Incarnation
 		}
 		members[g.ID], hasChanged = m, true

@@ -108,7 +108,8 @@ func (b *Broker) compare(ctx context.Context, s *topology.StuckGroup, survivors 
 	s.Tails = map[int32]map[raftgroup.PartitionID]raftgroup.PartitionTails{}
 	s.Names = map[raftgroup.PartitionID]topology.PartitionName{}
 	for node, r := range responses {
-		if maps.Copy(s.Names, r.Names); s.Summaries[node] != nil {
+		maps.Copy(s.Names, r.Names)
+		if s.Summaries[node] != nil {
 			s.Tails[node] = r.Tails
 		}
 	}

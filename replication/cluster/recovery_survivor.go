@@ -228,7 +228,8 @@ func (b *Broker) appendDecision(d *topology.Decision, after raftgroup.Ends) erro
 		return err
 	}
 	p := &metadata.Proposal{ID: rand.Text(), After: image.Version()}
-	if p.Commands, err = d.Commands(image); err != nil {
+	p.Commands, err = d.Commands(image)
+	if err != nil {
 		return err
 	}
 	if err := topology.ValidProposal(image, p); err != nil {

@@ -75,7 +75,8 @@ func (m *Member) Succeeds(old *Member) bool {
 func (m *Member) claimPartitions() {
 	for _, id := range m.Partitions() {
 		p := m.partition(id)
-		if p.SetGroup(m); p.Offline() != nil {
+		p.SetGroup(m)
+		if p.Offline() != nil {
 			m.Report(p.Offline())
 		}
 	}
@@ -93,7 +94,8 @@ func (b *Broker) keepSourceRaftLog(m *Member) {
 
 // addInheritance completes the options of a member for regroups.
 func (b *Broker) addInheritance(o *raftgroup.Options, m *Member, image *metadata.Image) {
-	if o.Seal = topology.AttemptIn(image, m.id); !m.IsSuccessor() {
+	o.Seal = topology.AttemptIn(image, m.id)
+	if !m.IsSuccessor() {
 		return
 	}
 	o.InitialVoters, o.AdoptsAt = topology.MemberIDs(m.origin.Successors()), 0
@@ -109,7 +111,8 @@ func (b *Broker) localSources(origin metadata.Origin) (sources []raftgroup.Sourc
 	for _, s := range origin {
 		own, _ := (&metadata.ReplicaGroup{Members: s.Members}).MemberOn(b.o.Node)
 		if sourceRaftLogs[s.Group] == nil {
-			if sourceRaftLogs[s.Group], err = b.readSourceRaftLog(s.Group, own); err != nil {
+			sourceRaftLogs[s.Group], err = b.readSourceRaftLog(s.Group, own)
+			if err != nil {
 				return nil, err
 			}
 		}

@@ -51,7 +51,8 @@ func (m *Member) replace(old *Member, self metadata.Member) error {
 	if old.self != self {
 		return err
 	}
-	if m.repair.isVerified.Store(true); err != nil {
+	m.repair.isVerified.Store(true)
+	if err != nil {
 		return fmt.Errorf("close a replica group after a repair: %v", err.Error())
 	}
 	return nil

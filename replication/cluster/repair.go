@@ -87,7 +87,8 @@ func (b *Broker) Repairs() int64 {
 func (b *Broker) repair() {
 	report, open := b.disk.Scrub.Report(), map[*runner]bool{}
 	b.eachRunner(func(id metadata.ReplicaGroupID, r *runner) {
-		if open[r] = true; r.repair.reopens.Load() {
+		open[r] = true
+		if r.repair.reopens.Load() {
 			return
 		}
 		w := b.repairs.work[r]
@@ -147,7 +148,8 @@ func (b *Broker) repairMember(
 		}
 		left = append(left, rest...)
 	}
-	if w.suspects = left; b.ctx.Err() != nil {
+	w.suspects = left
+	if b.ctx.Err() != nil {
 		return
 	}
 	if len(left) == 0 && w.isFullScan {
@@ -222,7 +224,8 @@ func (b *Broker) repairRange(
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if s.from = done.Next; err == nil {
+		s.from = done.Next
+		if err == nil {
 			continue
 		}
 		isLasting := slices.ContainsFunc(b.failuresIn(s.log), scrub.ReadFailure.IsPermanent)
@@ -372,7 +375,8 @@ func (b *Broker) fallBack(id metadata.ReplicaGroupID, r *runner, w *repairWork) 
 	// Verification may have repaired the source, so retry the repair once more before a rebuild.
 	isSafe := w.source.isIntact(b.now())
 	if !isSafe {
-		if b.checkSources(id, &w.source); w.source.isIntact(b.now()) {
+		b.checkSources(id, &w.source)
+		if w.source.isIntact(b.now()) {
 			w.retryAt = 0
 		}
 	}

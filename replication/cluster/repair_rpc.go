@@ -149,7 +149,8 @@ func (b *Broker) checkSources(id metadata.ReplicaGroupID, c *sourceCheck) {
 			hasRefusal = hasRefusal || errors.Is(err, ErrOlderBroker)
 		}
 	}
-	if c.refusals++; hasResponse || !hasRefusal {
+	c.refusals++
+	if hasResponse || !hasRefusal {
 		c.refusals = 0
 	}
 	if isIntact || c.refusals >= refusalsMax {

@@ -277,7 +277,8 @@ func (c *calls) begin(pending *pendingCall, req *rpcRequest) {
 // serve starts the handler for a request, or responds with an error if it cannot.
 func (c *calls) serve(from int32, req *rpcRequest) {
 	reply := func(resp *rpcResponse) {
-		if resp.Serial = req.Serial; from == c.b.o.Node {
+		resp.Serial = req.Serial
+		if from == c.b.o.Node {
 			c.complete(from, resp)
 		} else {
 			c.b.sendResponse(from, resp)

@@ -24,7 +24,8 @@ func TestCallFailsWhenTargetRestarts(t *testing.T) {
 			return false
 		}
 	}
-	if m.receive(m.round()); isDone(restarted) || isDone(other) {
+	m.receive(m.round())
+	if isDone(restarted) || isDone(other) {
 		t.Fatal("a call was abandoned although its target has not restarted")
 	}
 

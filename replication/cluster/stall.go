@@ -99,7 +99,8 @@ func (b *Broker) addLeaderState(state *topology.MemberState, s *raftgroup.Status
 	b.leading[state.Group] = l
 	state.Voters, state.InSync = topology.NodesOf(s.Voters), topology.NodesOf(s.InSync)
 	state.Promoting = topology.NodesOf(s.Promoting)
-	if state.Removed = membersOf(s.Removed); state.Group != metadata.MetadataGroup {
+	state.Removed = membersOf(s.Removed)
+	if state.Group != metadata.MetadataGroup {
 		state.CaughtUp = membersOf(s.CaughtUp)
 	}
 	state.CommitsNothing = now-l.progressAt >= commitTimeout

@@ -147,7 +147,8 @@ func (v *dirVerification) run(ctx context.Context, job verifyJob) error {
 		// Report the error and continue with the other directories.
 		findings.add(log.Finding{Severity: log.SeverityCorrupt, File: job.dir, Err: err})
 	}
-	if findings.report(); findings.isDeleted {
+	findings.report()
+	if findings.isDeleted {
 		return nil
 	}
 	v.out.Lock()

@@ -30,7 +30,8 @@ func findMissing(fsys vfs.FS, dataDir string) (found []log.Finding) {
 		}
 	}
 	v, err := inventory.Read(fsys, dataDir, zap.NewNop())
-	if add(inventory.FileName, err); err != nil {
+	add(inventory.FileName, err)
+	if err != nil {
 		return found
 	}
 	journalDir := fsys.PathJoin(dataDir, datadir.Journal)
@@ -44,7 +45,8 @@ func findMissing(fsys vfs.FS, dataDir string) (found []log.Finding) {
 	}
 	end := metadata.InspectEnd(fsys, fsys.PathJoin(dataDir, datadir.Metadata))
 	image, err := metadata.Inspect(fsys, fsys.PathJoin(dataDir, datadir.Metadata))
-	if add(datadir.Metadata, err); err != nil {
+	add(datadir.Metadata, err)
+	if err != nil {
 		return found
 	}
 	contents := datadir.Contents{FS: fsys, Dir: dataDir, Inventory: v}

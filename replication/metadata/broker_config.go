@@ -88,7 +88,8 @@ func applyBrokerConfigs(m *Image, c SetBrokerConfigs) (*Image, Result, error) {
 		return m, Result{}, err
 	}
 	next := m.clone()
-	if next.brokerConfigs = with(m.brokerConfigs, c.Node, configs); len(configs) == 0 {
+	next.brokerConfigs = with(m.brokerConfigs, c.Node, configs)
+	if len(configs) == 0 {
 		delete(next.brokerConfigs, c.Node)
 	}
 	return next, Result{}, nil

@@ -107,7 +107,8 @@ func applyGroupConfigs(m *Image, c SetGroupConfigs) (*Image, Result, error) {
 	}
 	configs := withChanges(g.Configs, c.Set)
 	var err error
-	if g.Config, err = ParseGroupConfigs(configs); err != nil {
+	g.Config, err = ParseGroupConfigs(configs)
+	if err != nil {
 		return m, Result{}, err
 	}
 	if old == nil && len(configs) > 0 && len(m.groups) >= groupsMax {
@@ -138,7 +139,8 @@ func (m *Image) Groups() []*Group {
 
 // restoreGroup adds a group from a snapshot.
 func (m *Image) restoreGroup(g *Group) (err error) {
-	if g.Config, err = ParseGroupConfigs(g.Configs); err != nil {
+	g.Config, err = ParseGroupConfigs(g.Configs)
+	if err != nil {
 		return fmt.Errorf("group %q: %w", g.ID, err)
 	}
 	g.Share, m.groups[g.ID] = shareConfigOf(g.Configs), g

@@ -57,7 +57,8 @@ func TestGroupLimitsValidate(t *testing.T) {
 		if err := l.Validate(); err != nil {
 			t.Fatal(err)
 		}
-		if change(&l); l.Validate() == nil {
+		change(&l)
+		if l.Validate() == nil {
 			t.Errorf("accepted: %+v", l)
 		}
 	}

@@ -38,7 +38,8 @@ type replayed struct {
 // replayCommand applies a stored command, for the server and for the offline tools. The command was
 // accepted when it was written, so any rejection but a conflict is ErrCorruptCommand.
 func replayCommand(image *Image, offset batch.Offset, text []byte) (r replayed, err error) {
-	if r.command, err = decodeCommand(text); err == nil {
+	r.command, err = decodeCommand(text)
+	if err == nil {
 		r.image, _, r.conflict = Apply(image, r.command)
 	}
 	if r.conflict != nil && !isConflict(image, r.command, r.conflict) {

@@ -87,7 +87,8 @@ func TestImageSurvivesPowerLoss(t *testing.T) {
 		must(s.MaybeSnapshot())
 	}
 	must(s.Reset(batch.Offset(100)))
-	if fs.OnSync("", 0); !s.IsBlank() || shown != 12 {
+	fs.OnSync("", 0)
+	if !s.IsBlank() || shown != 12 {
 		t.Errorf("version %d; blank: %v", shown, s.IsBlank())
 	}
 }

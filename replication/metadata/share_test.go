@@ -127,7 +127,8 @@ func TestShareBounds(t *testing.T) {
 				continue // The config itself refuses that.
 			}
 			c, want := shareWith(t, name, strconv.FormatInt(value, 10)), defaults
-			if want[i] = holds; l.Effective(c) != want {
+			want[i] = holds
+			if l.Effective(c) != want {
 				t.Errorf("%s=%d: %v hold, want %v", name, value, l.Effective(c), want)
 			}
 			err := l.Check(c)
@@ -194,7 +195,8 @@ func TestShareLimitsValidate(t *testing.T) {
 		if err := l.Validate(); err != nil {
 			t.Fatal(err)
 		}
-		if l.Numbers[c.number] = c.Bounded; l.Validate() == nil {
+		l.Numbers[c.number] = c.Bounded
+		if l.Validate() == nil {
 			t.Errorf("accepted: %+v", c)
 		}
 	}

@@ -89,7 +89,8 @@ func decodeSnapshot(p []byte) (s snapshot, err error) {
 	if err != nil {
 		return s, err
 	}
-	if s.unknown = exactjson.UnmarshalStrict(data, &s); s.unknown == nil {
+	s.unknown = exactjson.UnmarshalStrict(data, &s)
+	if s.unknown == nil {
 		return s, nil
 	}
 	if err := exactjson.Unmarshal(data, &s); err != nil {
@@ -168,7 +169,8 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	image.defaults = snap.Defaults
 	image.inheritedDefaults, image.truncations = snap.InheritedDefaults, snap.Truncations
 	for _, t := range slices.Concat(snap.Topics, snap.Incoming) {
-		if t.Config, err = ParseConfigs(t.Configs); err != nil {
+		t.Config, err = ParseConfigs(t.Configs)
+		if err != nil {
 			return nil, 0, fmt.Errorf("topic %s: %w", t.Name, err)
 		}
 	}

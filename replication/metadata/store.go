@@ -212,7 +212,8 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	results, accepted := make([]Result, len(commands)), make([]Command, 0, len(commands))
 	for i, c := range commands {
 		next, r, err := Apply(image, c)
-		if results[i] = r; err != nil {
+		results[i] = r
+		if err != nil {
 			results[i] = Result{Rejected: err}
 			continue
 		}

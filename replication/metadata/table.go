@@ -43,7 +43,8 @@ func (t table[K, V]) copyFor(key K) (table[K, V], map[K]V) {
 	if t.shards != nil {
 		*shards = *t.shards
 	}
-	if shards[i] = maps.Clone(shards[i]); shards[i] == nil {
+	shards[i] = maps.Clone(shards[i])
+	if shards[i] == nil {
 		shards[i] = map[K]V{}
 	}
 	return table[K, V]{shards}, shards[i]

@@ -171,7 +171,8 @@ func applyCredentials(m *Image, c SetCredentials) (*Image, Result, error) {
 		next.lastUserSerial++
 		user.Serial = next.lastUserSerial
 	}
-	if next.users = m.users.with(c.Name, user); m.saltSecret == nil {
+	next.users = m.users.with(c.Name, user)
+	if m.saltSecret == nil {
 		next.saltSecret = c.SaltSecret
 	}
 	return next, Result{}, nil

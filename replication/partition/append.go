@@ -154,7 +154,8 @@ func (p *Partition) appendPrepared(
 	}
 
 	// Reserve buffer memory before taking mu, because the goroutines that free memory need mu.
-	if st.unreserve, err = p.reserve(ctx, st.storedBytes(b)); err != nil {
+	st.unreserve, err = p.reserve(ctx, st.storedBytes(b))
+	if err != nil {
 		return nil, err
 	}
 	defer st.releaseBuffer()
@@ -316,7 +317,8 @@ func (p *Partition) appendNewLocked(b batch.Batch, st *appendState, gate *produc
 		return p.reject(err, &w.info, st)
 	}
 	var err error
-	if w.base, w.end, err = p.logOf(st.kind).Append(w.stored, p.LeaderEpoch()); err != nil {
+	w.base, w.end, err = p.logOf(st.kind).Append(w.stored, p.LeaderEpoch())
+	if err != nil {
 		return attempt{next: stepHandleWriteError, err: err}
 	}
 	if st.kind == progress.Staging {
@@ -346,7 +348,8 @@ func (p *Partition) stampLocked(b batch.Batch, st *appendState, w *written) (err
 		w.stored = b
 		return nil
 	}
-	if w.stored, w.info, err = p.stageLocked(b, st, w.now); err == nil {
+	w.stored, w.info, err = p.stageLocked(b, st, w.now)
+	if err == nil {
 		w.pending, err = p.admitLocked(&w.info, st)
 	}
 	return err

@@ -57,7 +57,8 @@ func (p *Partition) cancelJobs(ack *progress.Ack, st *appendState) (_ *progress.
 	}
 	c := Cancellations{p.Topic(), st.scheduleIDs.Cancelled, st.cancelMs, ack}
 	if st.original != nil { // A retry spares the jobs that were sent after its original.
-		if c.Before, err = p.cancelTimeOf(st.original); err != nil {
+		c.Before, err = p.cancelTimeOf(st.original)
+		if err != nil {
 			return nil, p.readError(err)
 		}
 	}

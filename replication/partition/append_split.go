@@ -265,7 +265,8 @@ func (p *Partition) buildPlainPart(
 	ctx context.Context, b batch.Batch, st *appendState, base batch.Offset,
 ) (err error) {
 	if st.split.pieces == nil {
-		if st.split.pieces, err = p.piecesOf(b, st, base); err != nil {
+		st.split.pieces, err = p.piecesOf(b, st, base)
+		if err != nil {
 			return p.readError(err)
 		}
 	}
@@ -275,7 +276,8 @@ func (p *Partition) buildPlainPart(
 		kind: progress.PartitionLog, cfg: st.cfg, limits: validator.LimitsOfAccepted(st.limits),
 	}
 	if st.messageIDs != nil && !b.IsTransactional() {
-		if _, part.messageIDs, err = p.scanRecords(plain, &part); err != nil {
+		_, part.messageIDs, err = p.scanRecords(plain, &part)
+		if err != nil {
 			return err
 		}
 	}

@@ -76,7 +76,8 @@ func (p *Partition) AppendNotes(notes []history.Note) error {
 	payload := history.Payload{Type: history.NewEvents}
 	for i := range notes {
 		raw := notes[i].Raw()
-		if payload.Add(&raw); payload.Len() < history.PayloadBytesUsual && i < len(notes)-1 {
+		payload.Add(&raw)
+		if payload.Len() < history.PayloadBytesUsual && i < len(notes)-1 {
 			continue
 		}
 		b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), nil)

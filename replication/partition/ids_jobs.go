@@ -110,7 +110,8 @@ func (p *Partition) planVoiding(st *appendState) error {
 	if !v.isOn || st.txnStaged || len(n.Cancelled) == 0 && !st.cfg.ReplacesJobs {
 		return nil
 	}
-	if v.here, v.elsewhere = p.scheduleWithQueues() != nil, len(n.Jobs) > 0; !v.here && !v.elsewhere {
+	v.here, v.elsewhere = p.scheduleWithQueues() != nil, len(n.Jobs) > 0
+	if !v.here && !v.elsewhere {
 		return nil
 	}
 	n.SupersedeJobs()
@@ -174,7 +175,8 @@ func (p *Partition) fenceLocked(end batch.Offset, info *staging.Info) {
 // waits for it.
 func (p *Partition) fenceScheduleLocked(end batch.Offset, info *staging.Info) {
 	s := p.staging.Load().schedule
-	if s.Fence(end, info.IDHashes); info.Voids&staging.VoidsHere != 0 {
+	s.Fence(end, info.IDHashes)
+	if info.Voids&staging.VoidsHere != 0 {
 		s.ExpectCutoffs(end)
 	}
 }

@@ -64,7 +64,8 @@ func (p *Partition) lockAndLookUp(
 // allIDs returns the keys of a batch's scheduled IDs, cancelled IDs and message IDs, in that order.
 func (st *appendState) allIDs() []recordid.Key {
 	if st.keys == nil {
-		if st.keys = recordid.Hashes(st.scheduleIDs.All()); st.messageIDs != nil {
+		st.keys = recordid.Hashes(st.scheduleIDs.All())
+		if st.messageIDs != nil {
 			st.keys = append(st.keys, st.messageIDs.Hashes()...)
 		}
 	}

@@ -66,7 +66,8 @@ func (p *Partition) PinJobs(ctx context.Context, ids []string) (next entry.Posit
 
 // CancelJobsByPrefix voids the delivered records whose schedule IDs have a prefix.
 func (p *Partition) CancelJobsByPrefix(ctx context.Context, prefix string) error {
-	if p.awaitFloors(ctx); p.scheduleWithQueues() == nil || len(prefix) > staging.CommandIDMax {
+	p.awaitFloors(ctx)
+	if p.scheduleWithQueues() == nil || len(prefix) > staging.CommandIDMax {
 		return nil
 	}
 	err := p.node.EnableCutoffs()

@@ -59,7 +59,8 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 		dir: spec.Dir, node: node, ended: make(chan struct{}),
 		declaring: make(chan struct{}, 1),
 	}
-	if p.SetSiblings(spec.Siblings); spec.Group != nil {
+	p.SetSiblings(spec.Siblings)
+	if spec.Group != nil {
 		p.SetGroup(spec.Group)
 	}
 	p.epoch.Store(int32(spec.Meta.LeaderEpoch))
@@ -69,7 +70,8 @@ func Open(node *Node, spec Spec) (*Partition, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.log, err = p.openLog(progress.PartitionLog, r, &spec); err != nil {
+	p.log, err = p.openLog(progress.PartitionLog, r, &spec)
+	if err != nil {
 		return nil, err
 	}
 	stagingLog, err := p.openExistingStaging(r, &spec)

@@ -238,12 +238,14 @@ func (p *Partition) appendInOrder(
 		return p.appendPrepared(ctx, b, st)
 	}
 	for _, earlier := range o.sharing(st.allIDs()) {
-		if earlier.wait(); st.cancelMs != 0 {
+		earlier.wait()
+		if st.cancelMs != 0 {
 			st.cancelMs = clock.ToMs(p.node.Clock.Now()) // The earlier batch must not be spared.
 		}
 	}
 	looksUp := len(st.allIDs()) > 0 && p.siblings().hasRemote()
-	if st.previous = o.latestTo(p); !looksUp {
+	st.previous = o.latestTo(p)
+	if !looksUp {
 		st.previous.wait()
 	}
 	isPipelined := looksUp && st.options.Pipeline
@@ -340,7 +342,8 @@ func (n *Node) YieldToAppends() {
 		if before == 0 {
 			return
 		}
-		if runtime.Gosched(); n.overlaps.Load() >= before {
+		runtime.Gosched()
+		if n.overlaps.Load() >= before {
 			return
 		}
 	}

@@ -46,7 +46,8 @@ func (l tierLog) Facts() (*tier.Facts, error) {
 		f.Lagged = p.localPoint(f.Config.LagMs, f.Config.LagBytes, durable)
 	}
 	var err error
-	if f.WaitingBytes, err = p.bytesFromLocked(f.State.Next()); err != nil {
+	f.WaitingBytes, err = p.bytesFromLocked(f.State.Next())
+	if err != nil {
 		return nil, p.readError(err)
 	}
 	return f, nil

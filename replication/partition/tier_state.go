@@ -89,7 +89,8 @@ func (p *Partition) openTier() error {
 	if isLost && (isCorrupt || !p.isReplica()) {
 		s = lost
 	}
-	if p.mu.bounds.proposed.Tier = s; p.isReplica() {
+	p.mu.bounds.proposed.Tier = s
+	if p.isReplica() {
 		return nil
 	}
 	if !isLost && s != states[0] {

@@ -142,7 +142,8 @@ func (p *Partition) prepareRelease(
 	if p.siblings().all() == nil && !r.info.Recurs && !st.voiding.isOn || len(r.info.IDHashes) == 0 {
 		return r, func() {}, nil
 	}
-	if st.scheduleIDs, err = recordid.OfStaged(r.batch, r.info.Recurs); err != nil {
+	st.scheduleIDs, err = recordid.OfStaged(r.batch, r.info.Recurs)
+	if err != nil {
 		return r, nil, p.readError(err)
 	}
 	if unlock, err = p.lockIDs(context.Background(), r.batch, st); err != nil {
@@ -176,7 +177,8 @@ func buildReleased(l *log.Log, base batch.Offset, c staging.Commit) (r releasedB
 	if err != nil {
 		return r, err
 	}
-	if r.batch, r.info, err = staging.Release(nil, stored, c); err != nil {
+	r.batch, r.info, err = staging.Release(nil, stored, c)
+	if err != nil {
 		return r, err
 	}
 	err = staging.EachMessageID(r.batch, func(id []byte, _ clock.UnixMs) error {

@@ -43,7 +43,8 @@ func (l *lister) listByDue(
 			return "", err
 		}
 		s := &dueSource{source: source{part: part, next: l.f.resume(part, after)}, rank: rank}
-		if l.skip(&s.source); !s.isAtEnd() {
+		l.skip(&s.source)
+		if !s.isAtEnd() {
 			if err := l.fillByID(&s.source, &lookups); err != nil {
 				return "", part.ScheduleError(err)
 			}
@@ -114,7 +115,8 @@ func (l *lister) fillByID(s *source, lookups *int) (err error) {
 		// Even without a budget, a partition that has no such ID need not be scanned.
 		ids, err := schedule.PendingIDs(l.f.IDPrefix, "", max(*lookups, 0)+1)
 		isTooMany := len(ids) > max(*lookups, 0)
-		if *lookups -= len(ids); err != nil || isTooMany {
+		*lookups -= len(ids)
+		if err != nil || isTooMany {
 			return err
 		}
 		for _, id := range ids {

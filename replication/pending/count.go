@@ -92,7 +92,8 @@ func CountByPartition(ctx context.Context, n Node, topic string) ([]Count, error
 			Paused: part.Schedule().IsPaused(), IsLagging: lagging[part],
 		}
 		if one.Pending > 0 {
-			if one.NextDue, _, err = part.Schedule().FirstDue(); err != nil {
+			one.NextDue, _, err = part.Schedule().FirstDue()
+			if err != nil {
 				return nil, part.ScheduleError(err)
 			}
 		}

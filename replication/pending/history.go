@@ -98,7 +98,8 @@ func historyAsLeader(
 
 // scope checks the query, removes the quotes around its ID, and returns the partitions to ask.
 func (q *HistoryQuery) scope(image *metadata.Image) (scope, error) {
-	if q.ID = string(batch.WithoutQuotes([]byte(q.ID))); q.ID == "" {
+	q.ID = string(batch.WithoutQuotes([]byte(q.ID)))
+	if q.ID == "" {
 		return scope{}, fmt.Errorf("%w: a history needs a schedule ID", ErrBadFilter)
 	}
 	if q.Cursor != "" && q.Topic == "" {
@@ -267,7 +268,8 @@ func mergeHistory(
 	}
 	page, passed, isTruncated := history.Merge(events)
 	// Each cursor leaves out more than the previous one, so the pages end.
-	if h.Events, h.IsTruncated = page, h.IsTruncated || isTruncated; h.IsTruncated && len(passed) > 0 {
+	h.Events, h.IsTruncated = page, h.IsTruncated || isTruncated
+	if h.IsTruncated && len(passed) > 0 {
 		h.Next = at.after(passed).String()
 	}
 	return h

@@ -272,7 +272,8 @@ func (g *gathering[Q, A]) followRegroups() error {
 // round calls the leaders of the remaining Raft groups. isOver reports that another round is
 // unnecessary or cannot succeed.
 func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
-	if g.err = g.followRegroups(); g.err != nil {
+	g.err = g.followRegroups()
+	if g.err != nil {
 		return true
 	}
 	view, groups := g.b.View(), map[int32][]metadata.ReplicaGroupID{}
@@ -301,7 +302,8 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 				delete(g.remaining, id)
 			}
 		case g.isPartial && (errors.Is(err, ctx.Err()) || isOlder || errors.Is(err, ErrUnavailable)):
-			if g.skipped = append(g.skipped, r.Node); isOlder {
+			g.skipped = append(g.skipped, r.Node)
+			if isOlder {
 				g.older = append(g.older, r.Node)
 			}
 		case g.name == browseOp.name && isOlder:
@@ -399,7 +401,8 @@ func confirmLeadership[Q any](
 		if isMissing = isMissing || err != nil; isMissing {
 			return
 		}
-		if n.parts[meta.Number] = (ledPartition{Partition: p}); !isSeen[meta.Group] {
+		n.parts[meta.Number] = (ledPartition{Partition: p})
+		if !isSeen[meta.Group] {
 			isSeen[meta.Group], n.epochs[p], firsts = true, p.LeaderEpoch(), append(firsts, p)
 		}
 	})

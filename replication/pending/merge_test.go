@@ -64,7 +64,8 @@ func modelPage(t *testing.T, r *rand.Rand, f *Filter, own []Record) wirePage {
 		if len(page) == f.Limit || reads == 0 {
 			return pageToWire(page, place.text())
 		}
-		if reads--; one.Position.Offset%2 == 0 {
+		reads--
+		if one.Position.Offset%2 == 0 {
 			page = append(page, one)
 		}
 	}

@@ -51,7 +51,8 @@ func ParseMoveCursor(text string) (c MoveCursor, _ error) {
 		last.end = last.first + timer.Offset(next(math.MaxInt64-int64(last.first)))
 		c.seen = append(c.seen, last)
 	}
-	if c.List = list; !isValid {
+	c.List = list
+	if !isValid {
 		return MoveCursor{}, badCursor(text)
 	}
 	return c, nil
@@ -114,7 +115,8 @@ func (c MoveCursor) After(page []Record, next string) (MoveCursor, error) {
 		return MoveCursor{}, nil
 	}
 	c = c.With(page)
-	if c.List = next; len(page) > 0 {
+	c.List = next
+	if len(page) > 0 {
 		current := page[len(page)-1].Partition
 		c.seen = slices.DeleteFunc(c.seen, func(s offsetSpan) bool { return s.partition < current })
 	}

@@ -134,7 +134,8 @@ func (c *Operations) ListPending(ctx context.Context, f Filter) (page Page, _ er
 	}
 	pages, gaps, err := op.gather(ctx, c, s, filterToWire(f))
 	gaps.IsLagging = slices.ContainsFunc(pages, isPageLagging)
-	if page.Gaps = gaps; err == nil {
+	page.Gaps = gaps
+	if err == nil {
 		page.Records, page.Next, err = mergePages(&f, pages)
 	}
 	return page, err
@@ -148,7 +149,8 @@ func (c *Operations) BrowsePending(ctx context.Context, f Filter) (page Page, _ 
 	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
 	pages, gaps, err := browseOp.gatherSome(ctx, c, s, filterToWire(f), nil)
 	gaps.IsLagging = slices.ContainsFunc(pages, isPageLagging)
-	if page.Gaps = gaps; err == nil {
+	page.Gaps = gaps
+	if err == nil {
 		page.Records, page.Next, err = mergePages(&f, pages)
 	}
 	return page, err

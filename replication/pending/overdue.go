@@ -165,7 +165,8 @@ func (q *overdueRequest) run(ctx context.Context, n Node, atOnce int) (r overdue
 	if err != nil {
 		return r, err
 	}
-	if r.HasMore = len(parts) > roundPartitionsMax; r.HasMore {
+	r.HasMore = len(parts) > roundPartitionsMax
+	if r.HasMore {
 		parts = parts[:roundPartitionsMax]
 	}
 	r.Partitions = make([]partitionOverdue, len(parts))
@@ -247,7 +248,8 @@ func (q *overdueRequest) scan(
 	}
 	result.Next = entry.MaxKey
 	err := part.Schedule().ScanPending(from, math.MaxInt, func(e entry.Entry) bool {
-		switch limit--; {
+		limit--
+		switch {
 		case e.Due > q.AsOf:
 			return false
 		case limit < 0:
@@ -317,7 +319,8 @@ func skipCommand(r *Record, isDelivered bool, asOf timer.UnixMs) staging.Command
 	}
 	due, ok, err := r.rule().Next(run, cmp.Or(r.Scheduled, r.Due), asOf)
 	// A schedule also ends the recurrence after an error.
-	if c.Op = end; err == nil && ok {
+	c.Op = end
+	if err == nil && ok {
 		c.Op, c.Due = goOn, due
 	}
 	return c

@@ -54,7 +54,8 @@ func pauseCommands(r *Record, pause bool, now timer.UnixMs) []staging.Command {
 	if pause {
 		return []staging.Command{c}
 	}
-	if c.Op = staging.OpResumeRecord; !r.Paused || r.Due > now || r.State == StateDelivering {
+	c.Op = staging.OpResumeRecord
+	if !r.Paused || r.Due > now || r.State == StateDelivering {
 		return []staging.Command{c}
 	}
 	skip := r.rule().Skip(c.Key, r.ID, cmp.Or(r.Scheduled, r.Due), now, staging.CausePaused)

@@ -152,7 +152,8 @@ func Get(
 	r.Value, r.IsTopicPaused = staged.Record.Value, part.IsPaused()
 	left := staged.Record.Headers.Count - 1 // The last header is internal.
 	err = staged.Record.EachHeader(func(key, value []byte) bool {
-		if left--; left < 0 {
+		left--
+		if left < 0 {
 			return false
 		}
 		r.Headers = append(r.Headers, batch.Header{Key: string(key), Value: value})

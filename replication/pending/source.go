@@ -45,7 +45,8 @@ func (l *lister) fill(s *source, limit int) error {
 	s.entries, s.next = s.buffer[:0], entry.MaxKey
 	l.entries -= seekEntries
 	err := s.part.Schedule().ScanPending(from, math.MaxInt, func(e entry.Entry) bool {
-		switch l.entries--; {
+		l.entries--
+		switch {
 		case l.f.DueTo != 0 && e.Due >= l.f.DueTo:
 			return false
 		case len(s.entries) == limit, misses == 2*seekEntries:

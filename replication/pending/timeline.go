@@ -148,7 +148,8 @@ func (t *timelinePart) addTopic(topic string, slots []int64, wanted []string) {
 	at, _ := slices.BinarySearchFunc(t.Series, s, largestFirst)
 	if at < candidatesMax && (len(wanted) == 0 || slices.Contains(wanted, topic)) {
 		s.Counts = slices.Clone(s.Counts)
-		if t.Series = slices.Insert(t.Series, at, s); len(t.Series) <= candidatesMax {
+		t.Series = slices.Insert(t.Series, at, s)
+		if len(t.Series) <= candidatesMax {
 			return
 		}
 		s, t.Series = t.Series[candidatesMax], t.Series[:candidatesMax]
@@ -208,7 +209,8 @@ func mergeTimeline(r TimeRange, parts []timelinePart, topics []string) Timeline 
 			t.Pending += s.Total
 		}
 	}
-	if t.Pending += t.Before + t.After; t.FirstDue == entry.Never {
+	t.Pending += t.Before + t.After
+	if t.FirstDue == entry.Never {
 		t.FirstDue, t.LastDue = 0, 0
 	}
 	slices.SortFunc(t.Series[:len(topics)], largestFirst)

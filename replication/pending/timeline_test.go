@@ -25,7 +25,8 @@ func TestMergedTimelineHasTheLargestTopics(t *testing.T) {
 			}
 			want = append(want, s)
 		}
-		if slices.SortFunc(want, largestFirst); len(want) > seriesMax {
+		slices.SortFunc(want, largestFirst)
+		if len(want) > seriesMax {
 			rest := Series{Counts: make([]int64, 2)}
 			for _, s := range want[seriesMax:] {
 				rest.add(s)

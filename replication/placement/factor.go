@@ -25,7 +25,8 @@ func PlanReplicas(c Cluster, topic [16]byte, factor int) ([]Move, error) {
 		if len(p.partitions) == 0 || len(p.from) == factor && p.group.ReplicationFactor == factor {
 			continue
 		}
-		if p.to = l.resize(p, factor); len(p.to) < factor {
+		p.to = l.resize(p, factor)
+		if len(p.to) < factor {
 			return nil, fmt.Errorf("%w: replication factor %d needs %d brokers, but only %d can hold "+
 				"a replica; add brokers, start those that are down, or choose a lower factor",
 				ErrTooFewBrokers, factor, factor, len(p.to))

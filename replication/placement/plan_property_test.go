@@ -76,7 +76,8 @@ func forRandomClusters(
 		if err != nil && !errors.Is(err, ErrTooFewBrokers) {
 			t.Error(err)
 		}
-		if check(c, seed, moves, err); t.Failed() {
+		check(c, seed, moves, err)
+		if t.Failed() {
 			t.Fatalf("seed %d: %+v", seed, moves)
 		}
 	}

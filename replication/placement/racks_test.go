@@ -64,7 +64,8 @@ func TestABalanceStaysWithinTheRooms(t *testing.T) {
 		for _, m := range PlanBalance(c) {
 			added := without(m.To, m.From)
 			for _, id := range added {
-				if arriving[id] += m.Bytes / int64(len(added)); arriving[id] > c.Rooms[id] || c.Rooms[id] == 0 {
+				arriving[id] += m.Bytes / int64(len(added))
+				if arriving[id] > c.Rooms[id] || c.Rooms[id] == 0 {
 					t.Fatalf("seed %d: broker %d gets %d bytes, and has room for %d", seed, id, arriving[id], c.Rooms[id])
 				}
 			}

@@ -23,7 +23,8 @@ func TestALeaderThatIsCutOffIsNotConfirmed(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		leader := w.elect(1)
 		first, follower := leader.ReadIndex(), w.node(2).ReadIndex()
-		if w.settle(); !first.IsConfirmed() || follower.IsConfirmed() {
+		w.settle()
+		if !first.IsConfirmed() || follower.IsConfirmed() {
 			w.fail("the leader is confirmed: %v; a follower: %v", first.IsConfirmed(), follower.IsConfirmed())
 		}
 		w.isolate(1)
@@ -57,7 +58,8 @@ func TestStaleMembershipRemovesNoMember(t *testing.T) {
 		w.want(1, 2, 3)
 		w.until("three vote", hasVoters(1, 2, 3))
 		w.want(1)
-		if w.runTicks(50); !hasVoters(1, 2, 3)() {
+		w.runTicks(50)
+		if !hasVoters(1, 2, 3)() {
 			w.fail("the voters are %v", w.node(1).Status().Voters)
 		}
 		w.add(nil)
@@ -93,7 +95,8 @@ func TestISR(t *testing.T) {
 	inWorld(t, 1, 3, func(w *world) {
 		leader := w.elect(1)
 		want := func(when string, ticks int, ids ...MemberID) {
-			if w.runTicks(ticks); !slices.Equal(leader.Status().InSync, ids) {
+			w.runTicks(ticks)
+			if !slices.Equal(leader.Status().InSync, ids) {
 				w.fail("%s, %v are in sync", when, leader.Status().InSync)
 			}
 		}
@@ -183,7 +186,8 @@ func TestCorruptionCountsOnceOthersVote(t *testing.T) {
 			first := w.elect(1)
 			first.offline[1] = true
 			first.Report(log.ErrCorrupt)
-			if w.runTicks(electionTicks); first.Status().Condition != Healthy || first.epoch == 0 {
+			w.runTicks(electionTicks)
+			if first.Status().Condition != Healthy || first.epoch == 0 {
 				w.fail("the sole voter stopped leading")
 			}
 			first.offline[1] = isStillOffline // Its topic may have been deleted.
@@ -191,7 +195,8 @@ func TestCorruptionCountsOnceOthersVote(t *testing.T) {
 			w.add(nil)
 			w.want(1, 2, 3)
 			w.until("others vote", func() bool { return len(first.Status().Voters) > 1 })
-			if w.runTicks(silenceTicks + 1); first.Status().Condition != want {
+			w.runTicks(silenceTicks + 1)
+			if first.Status().Condition != want {
 				w.fail("its condition is %v, want %v", first.Status().Condition, want)
 			}
 		})
@@ -234,7 +239,8 @@ func TestRestartDoesNotLogOldChanges(t *testing.T) {
 		before = reported()
 		w.cutPower(w.node(2), 1)
 		w.must(w.node(2), w.node(2).open())
-		if w.mustCommit(1, 2, 3, 4); reported() != before {
+		w.mustCommit(1, 2, 3, 4)
+		if reported() != before {
 			w.fail("the restart logged %d old changes", reported()-before)
 		}
 	})

@@ -77,7 +77,8 @@ func TestRestartedFollowerLeavesISR(t *testing.T) {
 			n.SetNotServing(downTicks == 0) // as a broker does while it starts
 			w.runTicks(2 * heartbeatTicks)
 			n.SetNotServing(false)
-			if w.runTicks(electionTicks); slices.Contains(leader.Status().InSync, 3) {
+			w.runTicks(electionTicks)
+			if slices.Contains(leader.Status().InSync, 3) {
 				w.fail("the follower is in sync with only %d of %d marks", n.Status().Last, leader.Status().Last)
 			}
 			w.drops = nil

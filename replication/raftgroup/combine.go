@@ -37,7 +37,8 @@ func (g *Group) awaitsMoreAppends() bool {
 
 func (g *Group) noteProposal() {
 	c := &g.leader.combining
-	if c.proposedAt = g.now; g.o.CombinesMarks && !c.isNear {
+	c.proposedAt = g.now
+	if g.o.CombinesMarks && !c.isNear {
 		c.proposedMs = g.o.Now()
 	}
 }

@@ -58,7 +58,8 @@ func TestSmallMarksAreCombined(t *testing.T) {
 
 func TestSimulationWithCombinedMarks(t *testing.T) {
 	for seed := range uint64(10) {
-		if simulateWith(t, seed, nil, (*world).combineMarks); testenv.Short() {
+		simulateWith(t, seed, nil, (*world).combineMarks)
+		if testenv.Short() {
 			return
 		}
 	}

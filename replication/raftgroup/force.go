@@ -169,7 +169,8 @@ func (g *Group) writeForcedSnapshot(s *RaftSnapshot, term Term, isCopying bool) 
 // restartAfterWrite restarts Raft and returns ErrBusy, because the write is not durable yet.
 func (g *Group) restartAfterWrite() error {
 	g.mailbox.signal()
-	if g.failed = g.restartRaft(); g.failed != nil {
+	g.failed = g.restartRaft()
+	if g.failed != nil {
 		return g.failed
 	}
 	return ErrBusy

@@ -153,7 +153,8 @@ func (g *Group) publish() {
 		Seal: g.sealStatus(), Promoting: g.promoting(),
 	}
 	status.CaughtUp, status.Removed = g.leader.members.caughtUp, g.leader.members.removed
-	if status.IsCopyPaused = g.copying > 0 && g.health.isCopyPaused; g.leader.leads {
+	status.IsCopyPaused = g.copying > 0 && g.health.isCopyPaused
+	if g.leader.leads {
 		status.QuorumLevel = g.quorumLevel()
 	}
 	g.mailbox.quorumLevel.Store(uint32(status.QuorumLevel))
@@ -266,7 +267,8 @@ func (g *Group) handleCommands(in *input) error {
 	}
 	g.greetSuccessors()
 	if in.notServing != nil {
-		if g.health.isNotServing = *in.notServing; g.health.isNotServing && g.isLeader() {
+		g.health.isNotServing = *in.notServing
+		if g.health.isNotServing && g.isLeader() {
 			g.transferToAny(g.successors(g.o.ID))
 		}
 	}

@@ -401,7 +401,8 @@ func (g *Group) batchesOf(
 			}
 			read[index] = loaded
 		}
-		if all[i] = loaded.bytes; loaded.buffer != nil {
+		all[i] = loaded.bytes
+		if loaded.buffer != nil {
 			buffers = append(buffers, loaded.buffer)
 		}
 	}

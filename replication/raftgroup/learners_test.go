@@ -73,13 +73,15 @@ func TestStaleDiskOfPromotedLearner(t *testing.T) {
 		old := n.fs.CrashClone(1, w.rng)
 		w.drops = func(m *Message) bool { return m.From == 2 && m.To == 1 }
 		w.want(1, 2, 3)
-		if w.settle(); len(other.Status().Voters) != 3 || other.Status().Changing {
+		w.settle()
+		if len(other.Status().Voters) != 3 || other.Status().Changing {
 			w.fail("the learners were not promoted")
 		}
 		w.isolate(1) // It gets no ticks, so it still believes that it leads.
 		n.ReportDown(1)
 		other.ReportDown(1)
-		if w.settle(); w.leader() == first {
+		w.settle()
+		if w.leader() == first {
 			w.fail("members 2 and 3 have elected no leader")
 		}
 		w.write(w.leader(), 8)

@@ -115,7 +115,8 @@ func (n *node) Tick() {
 // setFull sets whether the partitions' logs fail to allocate disk space.
 func (n *node) setFull(full bool) {
 	n.isFull = full
-	if n.disk.Clear(); full {
+	n.disk.Clear()
+	if full {
 		n.disk.Add(vfs.Fault{Op: vfs.OpAllocate, Glob: "/d/p*/*.log", Err: vfs.ErrNoSpace})
 	}
 }
@@ -205,7 +206,8 @@ func (r *replica) path(name string) string { return fmt.Sprintf("/d/p%d%s", r.id
 func (r *replica) open(o log.Options) (err error) {
 	for kind, name := range [2]string{partitionLog: "v", staging: "s"} {
 		o.Name = r.path(name)[len("/d/"):]
-		if r.logs[kind], err = log.Open(r.path(name), o); err != nil {
+		r.logs[kind], err = log.Open(r.path(name), o)
+		if err != nil {
 			return err
 		}
 		r.members[kind] = r.n.committer.Join(r.logs[kind], func(Offset) {})
@@ -262,7 +264,8 @@ func (r *replica) Commit(at Position) error {
 }
 
 func (r *replica) Snapshot() (s ProducerSnapshot, err error) {
-	if s.Data, err = r.n.disk.ReadFile(r.path("snapshot")); errors.Is(err, fs.ErrNotExist) {
+	s.Data, err = r.n.disk.ReadFile(r.path("snapshot"))
+	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
 	}
 	if err == nil {
@@ -323,7 +326,8 @@ func itemOf(b batch.Batch) item {
 
 // applyTo adds or cancels the item's key.
 func (i item) applyTo(keys map[uint64]bool) {
-	if delete(keys, i.key); i.key == i.offset {
+	delete(keys, i.key)
+	if i.key == i.offset {
 		keys[i.key] = true
 	}
 }

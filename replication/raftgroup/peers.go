@@ -119,7 +119,8 @@ func (g *Group) checkClock() {
 	alive, faster, slower := 0, 0, 0
 	for _, id := range g.marks.applied.voters() {
 		if p := g.peers[id]; p != nil && p.isAlive(g.now) && len(p.ahead) > 0 {
-			if alive++; p.aheadMs() < -clockSkewMaxMs {
+			alive++
+			if p.aheadMs() < -clockSkewMaxMs {
 				faster++
 			} else if p.theirAheadMs < -clockSkewMaxMs {
 				slower++
@@ -137,7 +138,8 @@ func (g *Group) checkClock() {
 	if verdict == g.health.clock {
 		return
 	}
-	if g.health.clock = verdict; g.o.MuteClockLog {
+	g.health.clock = verdict
+	if g.o.MuteClockLog {
 		return
 	}
 	bound := zap.Int("bound_ms", clockSkewMaxMs)

@@ -27,7 +27,8 @@ func (w *world) keepBusy(leader *node, syncs int) {
 		}
 		for _, n := range w.up() {
 			_, err := n.committer.CommitOnce()
-			if w.must(n, err); i%10 == 0 {
+			w.must(n, err)
+			if i%10 == 0 {
 				n.Tick()
 			}
 		}
@@ -53,7 +54,8 @@ func TestBusyLeaderServesSnapshot(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {
 		n := w.lag(leader)
 		missed := leader.Status().Last
-		if w.keepBusy(leader, seeds.Count(2000)); n.Status().Applied < missed {
+		w.keepBusy(leader, seeds.Count(2000))
+		if n.Status().Applied < missed {
 			w.fail("the follower has applied %d, want at least %d", n.Status().Applied, missed)
 		}
 	})
@@ -73,7 +75,8 @@ func (w *world) copySlowly(ticks int, cond func() bool) {
 		for _, m := range arriving[now] {
 			w.node(m.To).Receive(m)
 		}
-		if w.runTicks(1); now > 3000 {
+		w.runTicks(1)
+		if now > 3000 {
 			w.fail("the snapshot transfer did not finish")
 		}
 	}
@@ -129,7 +132,8 @@ func TestCorruptMemberFetchesNoSnapshot(t *testing.T) {
 		leader.o.MarkBytes = 4 << 10
 		w.runTicks(2 * silenceTicks)
 		for range 2 * silenceTicks {
-			if w.runTicks(1); leader.Status().IsSource {
+			w.runTicks(1)
+			if leader.Status().IsSource {
 				w.fail("the leader reports a snapshot transfer")
 			}
 		}
@@ -208,14 +212,16 @@ func TestSlowFollowerRespondsBetweenAppends(t *testing.T) {
 		}
 		appends, responses, silence := 0, 0, 0
 		slow.parts[0].onAppend = func() {
-			if slow.Tick(); len(w.network) > responses {
+			slow.Tick()
+			if len(w.network) > responses {
 				responses, silence = len(w.network), 0
 			}
 			if appends, silence = appends+1, silence+1; silence >= electionTicks/2 {
 				w.fail("the follower was silent for %d ticks", silence)
 			}
 		}
-		if w.must(slow, slow.advance(-1)); appends != 3*electionTicks {
+		w.must(slow, slow.advance(-1))
+		if appends != 3*electionTicks {
 			w.fail("the follower appended %d marks", appends)
 		}
 	})
@@ -245,7 +251,8 @@ func TestLogStartsInsideBatchAfterCrash(t *testing.T) {
 		w.must(n, r.Reset(partitionLog, 101))
 		chunk.Logs[partitionLog] = SourceLog{First: 100, Start: 102}
 		_, err := f.resetStaleLogs(0, r, chunk)
-		if w.must(n, err); r.logs[partitionLog].End() != 100 {
+		w.must(n, err)
+		if r.logs[partitionLog].End() != 100 {
 			w.fail("the log ends at %d, not at the base offset of the source's first batch", r.logs[partitionLog].End())
 		}
 	})
@@ -261,7 +268,8 @@ func TestCopyOfATrimmedLogWastesOneBatch(t *testing.T) {
 		req.To[partitionLog] = l.End()
 		buffer, err := readChunkBatches(chunk, r, req, 1<<20)
 		defer buffer.Release()
-		if w.must(leader, err); len(chunk.Batches) != batch.Batch(chunk.Batches).Length() {
+		w.must(leader, err)
+		if len(chunk.Batches) != batch.Batch(chunk.Batches).Length() {
 			w.fail("the chunk that makes the requester empty its log has %d bytes", len(chunk.Batches))
 		}
 	})

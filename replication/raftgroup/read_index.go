@@ -57,7 +57,8 @@ func (g *Group) startReadIndex() {
 	if g.readIndex != nil {
 		return
 	}
-	if g.readIndex = g.mailbox.takeReadIndex(); g.readIndex == nil {
+	g.readIndex = g.mailbox.takeReadIndex()
+	if g.readIndex == nil {
 		return
 	}
 	if !g.leader.leads {

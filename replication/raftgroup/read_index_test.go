@@ -20,7 +20,8 @@ func TestAReadIndexIsConfirmedAfterTheOtherVotersHaveLeft(t *testing.T) {
 			return len(leader.Status().Voters) == 1 && !leader.Status().Changing
 		})
 		w.drops = nil
-		if w.runTicks(heartbeatTicks); !read.IsConfirmed() {
+		w.runTicks(heartbeatTicks)
+		if !read.IsConfirmed() {
 			w.fail("the request still waits for the removed voters")
 		}
 	})

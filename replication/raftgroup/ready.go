@@ -169,7 +169,8 @@ func (g *Group) appendWrite(r *readyWrite) error {
 	}
 	r.isWritten, g.needsHeader = true, false
 	for _, m := range g.marks.after(record.keep) {
-		if m.offset = at; !g.tiebreak.lacksBatches {
+		m.offset = at
+		if !g.tiebreak.lacksBatches {
 			r.addTargets(m, g.o.Host)
 		}
 	}

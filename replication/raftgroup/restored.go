@@ -76,7 +76,8 @@ func (g *Group) recordLastEntry(from MemberID, last EntryID) {
 		f.last = map[MemberID]EntryID{}
 	}
 	_, isKnown := f.last[from]
-	if f.last[from] = last; !isKnown && g.o.PreferLeaders &&
+	f.last[from] = last
+	if !isKnown && g.o.PreferLeaders &&
 		last.isBefore(g.marks.idOf(g.marks.last())) &&
 		g.now >= g.campaign.until {
 		g.scheduleCampaign(0)

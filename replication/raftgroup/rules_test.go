@@ -201,7 +201,8 @@ func TestAFullFollowerAcknowledgesNothing(t *testing.T) {
 		w.isolate(3)
 		before := w.model[0].ends
 		w.write(leader, 4)
-		if w.runTicks(electionTicks); w.model[0].ends != before {
+		w.runTicks(electionTicks)
+		if w.model[0].ends != before {
 			w.fail("the leader has committed alone")
 		}
 		full.setFull(false)
@@ -260,7 +261,8 @@ func TestSnapshotResumesAtLogEnd(t *testing.T) {
 		w.write(leader, 400)
 		w.drops = nil
 		w.mustCommit(3)
-		if w.tracef("collecting totals"); w.totals["snapshot transfer completed"] == 0 || w.totals["logs emptied"] > 0 {
+		w.tracef("collecting totals")
+		if w.totals["snapshot transfer completed"] == 0 || w.totals["logs emptied"] > 0 {
 			w.fail("the totals are %v", w.totals)
 		}
 	})
@@ -551,7 +553,8 @@ func TestStalledGroup(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		for records := 0; leader.AwaitRoom(ctx) == nil; records += 4 {
-			if w.write(leader, 4); records > 100 {
+			w.write(leader, 4)
+			if records > 100 {
 				w.fail("%d records are uncommitted and producers are not blocked", records)
 			}
 		}

@@ -100,7 +100,8 @@ func simulateWith(t *testing.T, seed uint64, limits *rates, prepare ...func(*wor
 	return inWorld(t, seed, []int{3, 3, 3, 5, 1}[seed%5], func(w *world) {
 		s := &simulation{world: w, images: map[MemberID]*vfs.Crash{}, faultInterval: 40 << w.rng.IntN(3)}
 		w.noFaults, w.markBytes = false, []int{4 << 10, 16 << 10, 1 << 20}[w.rng.IntN(3)]
-		if w.prefers, w.rates = seed%3 == 0, limits; limits != nil {
+		w.prefers, w.rates = seed%3 == 0, limits
+		if limits != nil {
 			for _, n := range w.up() {
 				w.restart(n)
 			}
@@ -174,7 +175,8 @@ func (s *simulation) start(n *node) {
 	s.tracef("%d starts", n.id)
 	if fs, in := n.fs, 1+s.rng.IntN(300); s.oneIn(3) {
 		fs.OnSync = func(string, int) {
-			if in--; in == 0 && !s.noFaults {
+			in--
+			if in == 0 && !s.noFaults {
 				n.crashed = fs.Crash(s.keep(), s.rng)
 			}
 		}
@@ -248,7 +250,8 @@ func (s *simulation) corruptLastWrite(n *node) {
 		return other != n && other.condition() < Copying && min(other.durable, other.marks.commit) >= committed &&
 			slices.Contains(at.voters(), other.id) && slices.Contains(s.desired, other.id)
 	})
-	if s.cutPower(n, 0); hasCopy && !at.isJoint() {
+	s.cutPower(n, 0)
+	if hasCopy && !at.isJoint() {
 		n.wasFlipped = s.flipLastWrite(n) || n.wasFlipped
 	}
 }
@@ -370,7 +373,8 @@ func (s *simulation) recoverIfUndecidable() {
 				best.marks.idOf(best.durable).isBefore(holder.marks.idOf(holder.durable))
 		}
 	}
-	if s.undecidedTicks++; !isUndecidable {
+	s.undecidedTicks++
+	if !isUndecidable {
 		s.undecidedTicks = 0
 	}
 	if s.undecidedTicks < stallTicks {
@@ -390,7 +394,8 @@ func (s *simulation) recoverIfUndecidable() {
 // end stops all faults and checks that the Raft group reaches the desired membership and commits.
 func (s *simulation) end() {
 	s.tracef("faults stop")
-	if s.noFaults, s.drops = true, nil; s.rates != nil {
+	s.noFaults, s.drops = true, nil
+	if s.rates != nil {
 		s.rates = &rates{300_000, 200_000} // Several copies of all data must fit into the timeout.
 	}
 	for _, n := range s.nodes {

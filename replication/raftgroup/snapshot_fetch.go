@@ -111,7 +111,8 @@ func (g *Group) acceptResponse(from MemberID, serial uint64) bool {
 		f.term != Term(g.raft.BasicStatus().GetTerm()) {
 		return false
 	}
-	if f.outstanding = nil; g.now-f.sentAt <= 1 {
+	f.outstanding = nil
+	if g.now-f.sentAt <= 1 {
 		f.timeout = max(f.timeout/2, electionTicks)
 	}
 	return true
@@ -205,7 +206,8 @@ func (g *Group) requestChunk() error {
 			return nil
 		}
 	}
-	if f.needsPass = f.needsPass || g.hasBacklog(); f.needsPass {
+	f.needsPass = f.needsPass || g.hasBacklog()
+	if f.needsPass {
 		g.requestSnapshot()
 	}
 	return nil
@@ -232,7 +234,8 @@ func (g *Group) handleChunk(from MemberID, chunk *Chunk) error {
 	if f.pause != nil {
 		return g.handleProbe(chunk)
 	}
-	if g.chargeChunk(chunk); f.pace.isHeld {
+	g.chargeChunk(chunk)
+	if f.pace.isHeld {
 		return nil // tickFetch asks again.
 	}
 	id := f.todo[0]
@@ -278,7 +281,8 @@ func (g *Group) syncChunk(id PartitionID, r Replica, chunk *Chunk) {
 	r.AddToCommit()
 	g.raftLog.participant.Dirty()
 	end := []syncTarget{{l, l.End(), id}}
-	switch f.unsyncedBytes += len(chunk.Batches); {
+	f.unsyncedBytes += len(chunk.Batches)
+	switch {
 	case chunk.Kind == progress.Staging && l.End() >= f.snapshot.positions[id].Ends[chunk.Kind]:
 		g.write = &readyWrite{isWritten: true, targets: end}
 		f.syncing, f.unsyncedBytes = nil, 0

@@ -50,7 +50,8 @@ func (g *Group) handleChunkRequest(requester MemberID, req *ChunkRequest) error 
 	served, chunk := &g.peer(requester).served, &Chunk{Serial: req.Serial}
 	maxBytes := g.o.MessageBytes
 	if req.IsPaced {
-		if chunk.Pace, maxBytes = g.paceAsSource(requester, req.Allowance); chunk.Pace.IsHeld {
+		chunk.Pace, maxBytes = g.paceAsSource(requester, req.Allowance)
+		if chunk.Pace.IsHeld {
 			g.send(requester, chunk)
 			return nil
 		}
@@ -76,12 +77,14 @@ func (g *Group) handleChunkRequest(requester MemberID, req *ChunkRequest) error 
 		return err
 	}
 	for _, kind := range kinds {
-		if chunk.Logs[kind], err = describe(r.Log(kind)); err != nil {
+		chunk.Logs[kind], err = describe(r.Log(kind))
+		if err != nil {
 			return err
 		}
 	}
 	if len(chunk.Batches) == 0 {
-		if chunk.Snapshot, err = r.Snapshot(); err != nil {
+		chunk.Snapshot, err = r.Snapshot()
+		if err != nil {
 			return err
 		}
 	}

@@ -108,7 +108,8 @@ func TestCopyThatAQuorumAwaitsIsNotThrottled(t *testing.T) {
 	withThrottle(t, rates{0, 0}, func(w *world, leader *node, _ int) {
 		n := w.lag(leader)
 		w.runTicks(2 * silenceTicks)
-		if w.mustBe(n, Copying); n.pacing.priority != throttle.AtRisk || n.throttle.Receive.Stats().Bytes > 0 {
+		w.mustBe(n, Copying)
+		if n.pacing.priority != throttle.AtRisk || n.throttle.Receive.Stats().Bytes > 0 {
 			w.fail("the copy has priority %d, and %+v", n.pacing.priority, n.throttle.Receive.Stats())
 		}
 		w.cutPower(w.node(2), 0)
@@ -125,12 +126,14 @@ func TestNewRateAppliesToRunningCopy(t *testing.T) {
 		w.runTicks(1)
 		before := n.storedBytes()
 		for range 3 * silenceTicks {
-			if w.runTicks(1); before == 0 || n.storedBytes() != before || !leader.Status().IsSource {
+			w.runTicks(1)
+			if before == 0 || n.storedBytes() != before || !leader.Status().IsSource {
 				w.fail("a paused copy went from %d to %d bytes; the leader has %+v", before, n.storedBytes(), leader.Status())
 			}
 		}
 		w.rates.receive = throttle.Unlimited
-		if w.runTicks(3); !w.votes(n) {
+		w.runTicks(3)
+		if !w.votes(n) {
 			w.fail("the copy has %d bytes without a limit", n.storedBytes())
 		}
 	})

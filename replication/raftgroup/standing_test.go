@@ -22,7 +22,8 @@ func TestStandingsConfirmOnlyTheCurrentLeader(t *testing.T) {
 			w.fail("a paused leader is confirmed by %+v", of(2, 3))
 		}
 		closed := w.node(2).Group
-		if w.must(w.node(2), closed.Close()); closed.Standing().Term != 0 {
+		w.must(w.node(2), closed.Close())
+		if closed.Standing().Term != 0 {
 			w.fail("a closed member has the standing %+v", closed.Standing())
 		}
 		w.cutPower(w.node(2), 1)

@@ -130,7 +130,8 @@ func TestBarrierBlocksParticipation(t *testing.T) {
 	for _, isWiped := range []bool{false, true} {
 		withLeader(t, 3, func(w *world, leader *node) {
 			n := w.node(2)
-			if w.cutPower(n, 1); isWiped {
+			w.cutPower(n, 1)
+			if isWiped {
 				n.fs = vfs.NewCrash(1)
 			}
 			w.must(n, n.open())
@@ -142,7 +143,8 @@ func TestBarrierBlocksParticipation(t *testing.T) {
 				}}})
 			}
 			w.network = nil
-			if w.must(n, n.advance(-1)); len(w.network) > 0 || n.raftLog.FlushedEnd() != count {
+			w.must(n, n.advance(-1))
+			if len(w.network) > 0 || n.raftLog.FlushedEnd() != count {
 				w.fail("the member sent %d messages and wrote %d records", len(w.network), n.raftLog.FlushedEnd()-count)
 			}
 		})
@@ -162,7 +164,8 @@ func TestHeldVoteIsGranted(t *testing.T) {
 		}
 		leader.sendHellos()
 		w.drops = func(m *Message) bool { _, isRaft := m.Body.(*Raft); return isRaft && m.To == 1 }
-		if w.settle(); !w.node(3).Status().Leads {
+		w.settle()
+		if !w.node(3).Status().Leads {
 			w.fail("member 3 does not lead")
 		}
 	})

@@ -196,7 +196,8 @@ func (g *Group) Shortfall(other map[PartitionID]PartitionTails) (s Shortfall) {
 // tailsAt returns the fingerprints of r's logs up to ends. r may be nil.
 func tailsAt(r Replica, ends Ends) (tails [2]Tail) {
 	for _, kind := range kinds {
-		if tails[kind].End = ends[kind]; r != nil {
+		tails[kind].End = ends[kind]
+		if r != nil {
 			tails[kind].Sum = batchSum(r.Log(kind), ends[kind]-1)
 		}
 	}

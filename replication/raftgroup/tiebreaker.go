@@ -99,7 +99,8 @@ func (g *Group) sendToTiebreaker(m *pb.Message) {
 	if Index(m.GetIndex())+Index(len(m.GetEntries())) > g.durable {
 		return
 	}
-	if g.tiebreak.usedInTerm = Term(m.GetTerm()); m.GetType() == pb.MsgSnap {
+	g.tiebreak.usedInTerm = Term(m.GetTerm())
+	if m.GetType() == pb.MsgSnap {
 		g.peer(to).copyingUntil = g.now + silenceTicks
 	}
 	g.send(to, &Raft{Message: m, Batches: make([]MarkBatches, len(m.GetEntries()))})

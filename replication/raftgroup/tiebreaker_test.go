@@ -40,7 +40,8 @@ func TestTwoCorruptVotersAreReplaced(t *testing.T) {
 		w.corrupt(second)
 		leader.o.MarkBytes = 4 << 10
 		w.write(leader, 400)
-		if w.runTicks(campaignDelayTicks); second.Status().IsDispensable || second.tiebreak.lacksBatches {
+		w.runTicks(campaignDelayTicks)
+		if second.Status().IsDispensable || second.tiebreak.lacksBatches {
 			w.fail("a corrupt member is a tiebreaker despite an intact quorum")
 		}
 		w.corrupt(first)
@@ -63,7 +64,8 @@ func TestNoTiebreakerForAVoterThatIsDown(t *testing.T) {
 		w.corrupt(n)
 		w.cutPower(w.node(3), 0)
 		w.write(leader, 8)
-		if w.runTicks(3 * stallTicks); n.tiebreak.lacksBatches || n.Status().IsDispensable {
+		w.runTicks(3 * stallTicks)
+		if n.tiebreak.lacksBatches || n.Status().IsDispensable {
 			w.fail("the corrupt member has become a tiebreaker")
 		}
 	})

@@ -207,10 +207,12 @@ func (g *Group) checkTornWrite() error {
 			awaited = append(awaited, id)
 		}
 	}
-	if slices.Sort(awaited); g.raft.BasicStatus().Lead != raft.None {
+	slices.Sort(awaited)
+	if g.raft.BasicStatus().Lead != raft.None {
 		awaited = nil // The leader is about to end the wait.
 	}
-	if t.awaited = awaited; len(awaited) > 0 && g.now >= campaignDelayTicks && !g.health.isWaitLogged {
+	t.awaited = awaited
+	if len(awaited) > 0 && g.now >= campaignDelayTicks && !g.health.isWaitLogged {
 		g.health.isWaitLogged = true
 		g.o.Logger.Warn("this member's last write before a crash was torn or corrupt, and may have been"+
 			" acknowledged; it does not vote until these members are back and intact. Start their"+

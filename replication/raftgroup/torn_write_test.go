@@ -66,10 +66,12 @@ func (w *world) flipLastWrite(n *node) bool {
 // loseLastWrite cuts the power of a node, corrupts its last write, and starts it again.
 func (w *world) loseLastWrite(n *node) {
 	last := n.Status().Last
-	if w.cutPower(n, 0); !w.flipLastWrite(n) {
+	w.cutPower(n, 0)
+	if !w.flipLastWrite(n) {
 		w.fail("the last write of %d cannot be flipped", n.id)
 	}
-	if w.must(n, n.open()); n.Status().Last >= last {
+	w.must(n, n.open())
+	if n.Status().Last >= last {
 		w.fail("member %d still has mark %d", n.id, last)
 	}
 }
@@ -78,14 +80,16 @@ func (w *world) loseLastWrite(n *node) {
 func (w *world) commitSmall(leader *node) {
 	before := w.model[0].ends
 	w.must(leader, leader.parts[0].produce(partitionLog, 10))
-	if w.settle(); w.model[0].ends == before {
+	w.settle()
+	if w.model[0].ends == before {
 		w.fail("the record is not committed")
 	}
 }
 
 func (w *world) mustStayLeaderless(ticks int) {
 	for range ticks {
-		if w.runTicks(1); w.leader() != nil {
+		w.runTicks(1)
+		if w.leader() != nil {
 			w.fail("member %d leads", w.leader().id)
 		}
 	}
@@ -151,7 +155,8 @@ func TestFollowersLoseTheirLastWrite(t *testing.T) {
 				w.exchange(100)
 			}
 			for _, n := range w.up() {
-				if w.mustBe(n, Healthy); n.parts[0].committed != w.model[0].ends {
+				w.mustBe(n, Healthy)
+				if n.parts[0].committed != w.model[0].ends {
 					w.fail("member %d has %d of %d", n.id, n.parts[0].committed, w.model[0].ends)
 				}
 			}
@@ -198,7 +203,8 @@ func TestCorruptBytesOfTheLastMark(t *testing.T) {
 		w.cutPower(leader, 0)
 		w.cutPower(n, 0)
 		w.flipBit(n.fs, "/d/p0v/00000000000000000000.log", size-100)
-		if w.must(n, n.open()); n.Status().Last != last-1 {
+		w.must(n, n.open())
+		if n.Status().Last != last-1 {
 			w.fail("the last index is %d, and was %d before the crash", n.Status().Last, last)
 		}
 		w.drops = nil
@@ -221,7 +227,8 @@ func TestAVoteOutlivesACorruptLastWrite(t *testing.T) {
 		term := n.Status().Term
 		w.cutPower(n, 0)
 		w.flipLastWrite(n)
-		if w.must(n, n.open()); n.marks.term != term || n.marks.vote != 3 {
+		w.must(n, n.open())
+		if n.marks.term != term || n.marks.vote != 3 {
 			w.fail("it had voted for 3 in term %d, and remembers %d in term %d", term, n.marks.vote, n.marks.term)
 		}
 	})
@@ -239,7 +246,8 @@ func TestATermIsPublishedOnceItIsDurable(t *testing.T) {
 			}
 			w.must(n, n.advance(commits))
 			reported := n.Status().Term
-			if w.restart(n); n.marks.term < reported || commits == 2 && reported != leader.Status().Term+1 {
+			w.restart(n)
+			if n.marks.term < reported || commits == 2 && reported != leader.Status().Term+1 {
 				w.fail("after %d commits it has published term %d, and starts in term %d", commits, reported, n.marks.term)
 			}
 		})
@@ -264,7 +272,8 @@ func TestACorruptWriteOfManyCommitIndexes(t *testing.T) {
 			}
 			w.drops = nil
 			w.runTicks(2 * heartbeatTicks) // The records are synced, and the peers learn their number.
-			if w.cutPower(leader, 0); !w.flipLastWrite(leader) {
+			w.cutPower(leader, 0)
+			if !w.flipLastWrite(leader) {
 				w.fail("the last write cannot be flipped")
 			}
 			w.must(leader, leader.open())
@@ -283,7 +292,8 @@ func TestAJoinerLosesItsLastWrite(t *testing.T) {
 		w.until("the leader has seen the last write", func() bool {
 			return n.copying > 0 && leader.peer(4).count == n.raftLog.End()
 		})
-		if w.cutPower(n, 0); !w.flipLastWrite(n) {
+		w.cutPower(n, 0)
+		if !w.flipLastWrite(n) {
 			w.fail("the last write cannot be flipped")
 		}
 		w.drops = nil

@@ -81,7 +81,8 @@ func TestInvalidMessagesAreDropped(t *testing.T) {
 				}
 				w.deliver(m)
 				w.mustCommit(1, 2, 3)
-				if w.mustLogOnce(n.id, "dropped an invalid message"); n.Status().Term != term {
+				w.mustLogOnce(n.id, "dropped an invalid message")
+				if n.Status().Term != term {
 					w.fail("the term has changed from %d to %d", term, n.Status().Term)
 				}
 				w.restart(n)

@@ -244,7 +244,8 @@ func (w *world) runBusyTicks(ticks int) {
 // until ticks until cond holds, and fails the test after a timeout.
 func (w *world) until(what string, cond func() bool) {
 	for range 6 * stallTicks {
-		if w.settle(); cond() {
+		w.settle()
+		if cond() {
 			return
 		}
 		w.runTicks(1)
@@ -347,7 +348,8 @@ func (w *world) checkBarrier(n *node) {
 // checkLeader checks that a term has only one leader, and that it starts with exactly the committed
 // data.
 func (w *world) checkLeader(n *node) {
-	if w.tracef("%d leads in %d", n.id, n.epoch); w.isUnchecked {
+	w.tracef("%d leads in %d", n.id, n.epoch)
+	if w.isUnchecked {
 		return
 	}
 	if other, ok := w.leaders[n.epoch]; ok {

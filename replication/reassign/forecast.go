@@ -62,7 +62,8 @@ func newForecast(l *layout, measured *survey) *forecast {
 // count adds the move of one partition, or takes it back if sign is -1.
 func (f *forecast) count(number metadata.PartitionNumber, to []int32, sign int64) {
 	g, size := f.groupOf(number), f.sizes[number].Bytes
-	if delete(f.moving, number); sign > 0 {
+	delete(f.moving, number)
+	if sign > 0 {
 		f.moving[number] = to
 	}
 	for _, node := range to {

@@ -55,7 +55,8 @@ func (s *Service) sortTargets(
 		if err == nil {
 			err = s.checkTarget(l, number, target.Replicas, allowsFactorChange)
 		}
-		if errs[i] = err; err != nil || isSeen[number] {
+		errs[i] = err
+		if err != nil || isSeen[number] {
 			continue
 		}
 		isSeen[number] = true
@@ -63,7 +64,8 @@ func (s *Service) sortTargets(
 		if isMoving && slices.Equal(t.move().To, target.Replicas) {
 			continue
 		}
-		if errs[i] = f.redirect(number, target.Replicas); errs[i] != nil {
+		errs[i] = f.redirect(number, target.Replicas)
+		if errs[i] != nil {
 			continue
 		}
 		if isMoving {

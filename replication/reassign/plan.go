@@ -180,7 +180,8 @@ func convert[To, From ~uint64](numbers []From) (converted []To) {
 func storedMoves(moves []placement.Move) (stored []metadata.Move) {
 	for _, m := range moves {
 		one := metadata.Move{To: m.To, ReplicationFactor: m.ReplicationFactor, Bytes: m.Bytes}
-		if one.Partitions = convert[metadata.PartitionNumber](m.Partitions); one.Partitions == nil {
+		one.Partitions = convert[metadata.PartitionNumber](m.Partitions)
+		if one.Partitions == nil {
 			one.Group = metadata.ReplicaGroupID(m.Group)
 		}
 		stored = append(stored, one)

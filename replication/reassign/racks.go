@@ -32,7 +32,8 @@ func rackChanges(l *layout, moves []PlannedMove, removed []int32) (all []RackCha
 		if changes[rack] == nil {
 			changes[rack] = &RackChange{Rack: rack}
 		}
-		if changes[rack].Before.Brokers++; !slices.Contains(removed, node) {
+		changes[rack].Before.Brokers++
+		if !slices.Contains(removed, node) {
 			changes[rack].After.Brokers++
 		}
 	}

@@ -60,7 +60,8 @@ func nextStep(l *layout, v *topology.View, now clock.UnixMs) *step {
 		}
 	}
 	for _, o := range running(l.image) {
-		if s.steerOperation(o); s.queued[o.ID] {
+		s.steerOperation(o)
+		if s.queued[o.ID] {
 			s.wait(o, "further moves start when running ones have finished")
 		}
 	}

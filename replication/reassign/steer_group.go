@@ -168,7 +168,8 @@ func (s *step) split(g *metadata.ReplicaGroup, tasks []task) {
 	}
 	if room = min(room, len(tasks)); room <= 0 {
 		for _, t := range tasks {
-			if s.queued[t.operation.ID] = true; temporary == 0 {
+			s.queued[t.operation.ID] = true
+			if temporary == 0 {
 				s.wait(t.operation, fmt.Sprintf("one of the brokers %v has reached the limit of %d "+
 					"replica groups", g.Nodes(), topology.GroupsMax))
 			}

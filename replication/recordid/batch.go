@@ -62,7 +62,8 @@ func OfRecords(
 	if listed != nil && !recurs && sum.Cancels == 0 {
 		return Batch{Scheduled: listed}, nil
 	}
-	if n.Scheduled = listed; recurs {
+	n.Scheduled = listed
+	if recurs {
 		n.Declarations, n.ShouldStay = make(staging.Declarations, len(listed)), map[string]bool{}
 	}
 	for {

@@ -105,7 +105,8 @@ func (s *Summary) build(stop <-chan struct{}) {
 		s.mu.Lock()
 		s.mu.Next.AddNew(keys)
 		s.mu.Unlock()
-		if c.from = next; next == "" {
+		c.from = next
+		if next == "" {
 			c.source++
 		}
 		runtime.Gosched() // Deliveries and requests go first.

@@ -13,7 +13,8 @@ type window struct {
 }
 
 func (w *window) ScanIDs(from string, limit int) (keys []Key, next string, ok bool) {
-	if w.scans++; w.scans%3 == 0 {
+	w.scans++
+	if w.scans%3 == 0 {
 		return nil, "", false
 	}
 	at, _ := strconv.Atoi(from)

@@ -46,7 +46,8 @@ type pass struct {
 // step.
 func (p *pass) step(now time.Duration) time.Duration {
 	if !p.isLoaded {
-		if p.isLoaded = p.load(); !p.isLoaded {
+		p.isLoaded = p.load()
+		if !p.isLoaded {
 			return retryPause
 		}
 		p.resumeAt = now + min(startPause, p.o.Interval)
@@ -95,7 +96,8 @@ func (p *pass) untilDue() time.Duration {
 // advance reads the next chunk of the pass. After an error, the rest of the segment becomes a bad
 // range.
 func (p *pass) advance(now time.Duration) {
-	if p.isUnsaved = true; p.saved.At == nil {
+	p.isUnsaved = true
+	if p.saved.At == nil {
 		p.saved.Began, p.saved.At, p.queue = clock.ToMs(p.o.Clock.Now()), &span{}, nil
 	}
 	if p.saved.At.From >= p.saved.At.End && !p.nextLog() {
@@ -129,7 +131,8 @@ func (p *pass) nextLog() bool {
 	}
 	for len(p.queue) > 0 {
 		l := p.queue[0]
-		if p.queue[0], p.queue = nil, p.queue[1:]; l.Start() < l.End() {
+		p.queue[0], p.queue = nil, p.queue[1:]
+		if l.Start() < l.End() {
 			p.saved.At = &span{Log: p.nameOf(l), From: l.Start(), End: l.End(), log: l}
 			return true
 		}

@@ -69,7 +69,8 @@ func (p *pass) save() {
 	if err == nil {
 		err = p.o.FS.WriteFileAtomic(p.path(), data)
 	}
-	if p.isUnsaved = false; err != nil {
+	p.isUnsaved = false
+	if err != nil {
 		p.o.Logger.Warn("the progress of the scrub was not saved", zap.Error(err))
 	}
 }

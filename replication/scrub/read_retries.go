@@ -36,7 +36,8 @@ func (r *readRetries) step(o *Options, now time.Duration) time.Duration {
 			zap.Error(failures[0].Err))
 	}
 	r.retryAt = now + retryPause
-	if o.FS.Retry(); r.isWarned && len(o.FS.Failures()) == 0 {
+	o.FS.Retry()
+	if r.isWarned && len(o.FS.Failures()) == 0 {
 		r.isWarned = false
 		o.Logger.Info("reads from the disk succeed again")
 	}

@@ -91,18 +91,22 @@ func (n *node) setByte(at int64, to byte) {
 
 func TestAPassKeepsToItsRateAndItsInterval(t *testing.T) {
 	n := newNode(t)
-	if n.run(startPause + 3*time.Second); n.Report().Bytes == 0 || n.Report().Bytes > 5<<20 {
+	n.run(startPause + 3*time.Second)
+	if n.Report().Bytes == 0 || n.Report().Bytes > 5<<20 {
 		t.Fatalf("after three seconds it has read %d bytes", n.Report().Bytes)
 	}
-	if n.run(week - time.Minute); n.Report().Bytes != n.size || n.Report().Finished == 0 {
+	n.run(week - time.Minute)
+	if n.Report().Bytes != n.size || n.Report().Finished == 0 {
 		t.Fatalf("before the week is over: %+v of %d bytes", n.Report(), n.size)
 	}
 	n.restart()
-	if n.run(2 * time.Minute); n.Report().Bytes != n.size {
+	n.run(2 * time.Minute)
+	if n.Report().Bytes != n.size {
 		t.Fatalf("the second pass has read %d of %d bytes", n.Report().Bytes, n.size)
 	}
 	n.restart()
-	if n.run(24 * time.Hour); n.Report().Bytes != 0 {
+	n.run(24 * time.Hour)
+	if n.Report().Bytes != 0 {
 		t.Fatal("a restart begins another pass")
 	}
 }
@@ -125,7 +129,8 @@ func TestAPassDoesNotChaseALogThatGrows(t *testing.T) {
 		for range 6 {
 			n.append(n.logs[1])
 		}
-		if n.run(time.Second); i > 12 {
+		n.run(time.Second)
+		if i > 12 {
 			t.Fatal("the pass does not end")
 		}
 	}
@@ -143,7 +148,8 @@ func TestAFindingStaysUntilItsBytesAreRight(t *testing.T) {
 			t.Fatalf("findings are %+v, want one at byte %d", c, position)
 		}
 	}
-	if want(size); n.Report().Finished == 0 || n.lines.FilterMessageSnippet("corrupt").Len() != 1 {
+	want(size)
+	if n.Report().Finished == 0 || n.lines.FilterMessageSnippet("corrupt").Len() != 1 {
 		t.Fatalf("the pass has not gone on, or the log has %v", n.lines.All())
 	}
 	n.restart()
@@ -151,7 +157,8 @@ func TestAFindingStaysUntilItsBytesAreRight(t *testing.T) {
 	n.setByte(size+1000, 0)
 	want(3 * size)
 	n.setByte(3*size+1000, 0)
-	if n.run(time.Minute); len(n.Report().Corrupt) != 0 {
+	n.run(time.Minute)
+	if len(n.Report().Corrupt) != 0 {
 		t.Fatalf("findings are %+v", n.Report().Corrupt)
 	}
 }
@@ -168,7 +175,8 @@ func TestAReadErrorIsNoFindingAndLeavesNothingUnread(t *testing.T) {
 		t.Fatalf("a minute later: %+v, in %d lines", n.Report(), lines)
 	}
 	n.disk.Clear()
-	if n.run(time.Minute); len(n.Report().Unreadable) != 0 || n.Report().Bytes != n.size {
+	n.run(time.Minute)
+	if len(n.Report().Unreadable) != 0 || n.Report().Bytes != n.size {
 		t.Fatalf("in the end: %+v of %d bytes", n.Report(), n.size)
 	}
 }
@@ -178,7 +186,8 @@ func TestUnusableProgressCostsOnePass(t *testing.T) {
 	for _, text := range []string{"", "{", odd} {
 		n := newNode(t)
 		n.check(n.disk.WriteFileAtomic("/data/scrub", []byte(text)))
-		if n.run(time.Hour); n.Report().Finished == 0 || len(n.Report().Corrupt) != 0 {
+		n.run(time.Hour)
+		if n.Report().Finished == 0 || len(n.Report().Corrupt) != 0 {
 			t.Errorf("%q: %+v", text, n.Report())
 		}
 	}

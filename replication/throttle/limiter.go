@@ -94,7 +94,8 @@ func (l *Limiter) Ask(c *Copy, priority Priority, written int64) (allowance int6
 		c.priority = priority
 		s.schedule()
 	}
-	switch c.silent = 0; {
+	c.silent = 0
+	switch {
 	case !c.runs:
 		return 0
 	case s.isFree(c):
@@ -113,7 +114,8 @@ func (l *Limiter) Moved(c *Copy, bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.moved += bytes
-	if c.unused = 0; c.isListed && !l.mu.isFree(c) {
+	c.unused = 0
+	if c.isListed && !l.mu.isFree(c) {
 		c.tokens -= bytes
 		c.settle()
 	}
@@ -133,7 +135,8 @@ func (l *Limiter) End(c *Copy) {
 
 func (s *limiter) remove(isOver func(*Copy) bool) {
 	s.line = slices.DeleteFunc(s.line, func(c *Copy) bool {
-		if c.isListed = !isOver(c); !c.isListed {
+		c.isListed = !isOver(c)
+		if !c.isListed {
 			s.debt += max(0, -c.tokens)
 		}
 		return !c.isListed
@@ -165,7 +168,8 @@ func (l *Limiter) tick(rate, automatic Rate) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &l.mu.limiter
-	if s.rate, s.isAutomatic = rate, rate == Automatic; s.isAutomatic {
+	s.rate, s.isAutomatic = rate, rate == Automatic
+	if s.isAutomatic {
 		s.rate = automatic
 	}
 	for _, c := range s.line {

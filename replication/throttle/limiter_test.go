@@ -28,7 +28,8 @@ func (c *transfer) step() (moved int64) {
 		n := min(c.left, max(1, min(allowance, 1<<20)/c.batch)*c.batch)
 		c.from.Send.Moved(&c.sent, n)
 		c.to.Receive.Moved(&c.received, n)
-		if c.left, moved = c.left-n, moved+n; c.left == 0 {
+		c.left, moved = c.left-n, moved+n
+		if c.left == 0 {
 			c.from.Send.End(&c.sent)
 			c.to.Receive.End(&c.received)
 		}

@@ -35,8 +35,11 @@ func (p *Partition) begin(ctx context.Context, f *Facts, folder Folder, isDue bo
 	s := State{Area: f.Config.Area, Generation: f.Config.Generation, Start: f.LocalStart}
 	if highestSerial(all) > 0 {
 		s.Start = 0
-	} else if p.uploader.surveyed = f.areaEpoch(); !isDue && f.LocalStart == 0 {
-		return false, nil
+	} else {
+		p.uploader.surveyed = f.areaEpoch()
+		if !isDue && f.LocalStart == 0 {
+			return false, nil
+		}
 	}
 	return p.commit(ctx, f, s)
 }

@@ -23,11 +23,13 @@ func TestUploadBuffersAreBoundedAndFreed(t *testing.T) {
 	for range seen.Range {
 		made++
 	}
-	if b.shrink(); made > 2 || len(b.spare) != made {
+	b.shrink()
+	if made > 2 || len(b.spare) != made {
 		t.Errorf("%d buffers were made, and a busy service keeps %d", made, len(b.spare))
 	}
 	b.shrink()
-	if b.shrink(); len(b.spare) > 0 {
+	b.shrink()
+	if len(b.spare) > 0 {
 		t.Errorf("an idle service keeps %d buffers", len(b.spare))
 	}
 }

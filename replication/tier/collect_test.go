@@ -28,7 +28,8 @@ func TestARootClaimsItsRunsAndWhatPrecededThem(t *testing.T) {
 	const lastOld = 10 // the serial of the last root of version 0.4.0
 	e := &Edit{Stamp: Stamp{1, lastOld}}
 	want := func(run, serial int64, isClaimed bool) {
-		if t.Helper(); e.next.claims(e.Stamp, Stamp{1, serial}.name(kindData, nil), run) != isClaimed {
+		t.Helper()
+		if e.next.claims(e.Stamp, Stamp{1, serial}.name(kindData, nil), run) != isClaimed {
 			t.Fatalf("root %v claims serial %d of run %d: %v", e.Stamp, serial, run, !isClaimed)
 		}
 	}

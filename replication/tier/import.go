@@ -45,7 +45,8 @@ func (f Folder) ImportManifest(
 	}
 	e := &Edit{Folder: f, Stamp: importStamp, state: s, sizes: DefaultSizes}
 	for _, o := range objects {
-		if o.UploadedAt = at; o.MaxTime < 0 {
+		o.UploadedAt = at
+		if o.MaxTime < 0 {
 			o.AgesFrom = at
 		}
 		if err := e.Append(&Object{Entry: o.Entry, epochs: o.Epochs}); err != nil {

@@ -41,7 +41,8 @@ func InspectObject(name string, data []byte) (batches []byte, _ []Aborted, _ err
 	end := int64(0)
 	for _, b := range index.Blocks {
 		isInside := b.At == end && b.Bytes >= 0 && b.Bytes <= int64(len(data))-end
-		if end += b.Bytes; !isInside || crc32.ChecksumIEEE(data[b.At:end]) != b.CRC {
+		end += b.Bytes
+		if !isInside || crc32.ChecksumIEEE(data[b.At:end]) != b.CRC {
 			return data, index.Aborted, fmt.Errorf("the %d bytes from byte %d do not match their checksum",
 				b.Bytes, b.At)
 		}

@@ -101,7 +101,8 @@ func (o *Object) Put(
 		return err
 	}
 	o.Name, o.IndexBytes, o.UploadedAt = s.name(kindData, index), int64(len(index)), now
-	if o.AgesFrom = o.MaxTime; o.MaxTime < 0 {
+	o.AgesFrom = o.MaxTime
+	if o.MaxTime < 0 {
 		o.AgesFrom = now
 	}
 	data := append(o.batches, index...)

@@ -202,7 +202,8 @@ func (g *gathered) readObject(v view, e Entry) error {
 			return fmt.Errorf("offsets %d to %d: %w", g.From, min(b.End, e.End)-1, err)
 		}
 		hasRoom := err == nil && g.take(data.batches, bound)
-		if data.Release(); !hasRoom {
+		data.Release()
+		if !hasRoom {
 			break
 		}
 	}
@@ -262,7 +263,8 @@ func (v view) readAhead(from, bound batch.Offset, bytes int64) {
 	v.isAhead = true
 	count := 0
 	for e, err := range v.objects(from, anyTime) {
-		if count++; err != nil || e.Base >= bound || count > downloadsMax {
+		count++
+		if err != nil || e.Base >= bound || count > downloadsMax {
 			return
 		}
 		index, err := v.footer(e) // It is requested one object earlier than the blocks.

@@ -60,7 +60,8 @@ func withObjects(t *testing.T, objects int, cacheBytes int64, test func(f *readF
 }
 
 func (f *readFixture) must(err error) {
-	if f.t.Helper(); err != nil {
+	f.t.Helper()
+	if err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -108,7 +109,8 @@ func TestAColdSeekIsSharedAndSmall(t *testing.T) {
 			readers.Go(func() { f.must(f.await(41)) })
 		}
 		readers.Wait()
-		if f.s.pause(time.Second); f.requests.Load() != 4 {
+		f.s.pause(time.Second)
+		if f.requests.Load() != 4 {
 			f.t.Fatalf("the seek took %d requests", f.requests.Load())
 		}
 	})
@@ -188,7 +190,8 @@ func TestCloseLeavesAHungJobBehind(t *testing.T) {
 		mounted, began := make(chan struct{}), f.s.o.Clock.Elapsed()
 		defer close(mounted)
 		f.s.tasks.Go(func() { <-mounted })
-		if f.s.Close(); f.s.o.Clock.Elapsed()-began != closeWaitMax {
+		f.s.Close()
+		if f.s.o.Clock.Elapsed()-began != closeWaitMax {
 			f.t.Fatal("Close has not waited for the job")
 		}
 	})

@@ -141,7 +141,8 @@ func (p *Partition) scrubObjects(
 		if !isSuspect && i != sample {
 			continue
 		}
-		if checked++; checked > damageMax {
+		checked++
+		if checked > damageMax {
 			break
 		}
 		index, err := f.readFooter(ctx, e)
@@ -194,7 +195,8 @@ func (p *Partition) repair(ctx context.Context, f *Facts, e *Edit, objects []Ent
 		if err == nil {
 			err = p.putObject(ctx, f, e, o)
 		}
-		if p.s.buffers.put(buffer); err == nil {
+		p.s.buffers.put(buffer)
+		if err == nil {
 			err = e.replace(ctx, o.Entry)
 		}
 		if err != nil {

@@ -145,7 +145,8 @@ func (c *cache) endRead(who Reader, t *turn, err error) {
 }
 
 func (c *cache) countRefusalLocked(r *readerState) {
-	if r.refusals++; r.refusals < refusalsMax {
+	r.refusals++
+	if r.refusals < refusalsMax {
 		return
 	}
 	r.refusals = 0

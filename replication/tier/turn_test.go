@@ -114,7 +114,8 @@ func (b *backlog) drain(who Reader, partitions []*Partition, h habit) {
 			if from == b.state.End {
 				continue
 			}
-			if next[i] = b.take(who, partitions[i], from, h); next[i] == from {
+			next[i] = b.take(who, partitions[i], from, h)
+			if next[i] == from {
 				continue
 			}
 			if next[i] == b.state.End {
@@ -156,7 +157,8 @@ func TestABacklogIsDownloadedAboutOnce(t *testing.T) {
 		for _, h := range []habit{{jobs: 1}, {jobs: 10}, {bytes: 1}, {bytes: 5 << 10}, {bytes: 16 << 10}, {bytes: 1 << 20}} {
 			for _, h.pause = range []time.Duration{time.Millisecond, 15 * time.Second} {
 				for _, batchRecords := range []int{2, blockRecords, 2 * blockRecords} {
-					if cases++; cases%stride != 0 && !*backlogAll {
+					cases++
+					if cases%stride != 0 && !*backlogAll {
 						continue
 					}
 					withBacklog(t, c.partitions, c.blocks, batchRecords, func(b *backlog) {
@@ -175,7 +177,8 @@ func TestABacklogIsDownloadedAboutOnce(t *testing.T) {
 func TestMoreReadersThanBlocksWaitForEachOther(t *testing.T) {
 	withBacklog(t, 40, 4, 4, func(b *backlog) {
 		ratio := b.ratio(40, habit{bytes: 1, pause: 300 * time.Millisecond})
-		if t.Logf("downloaded %.2f times", ratio); ratio > 1.5 {
+		t.Logf("downloaded %.2f times", ratio)
+		if ratio > 1.5 {
 			t.Fail()
 		}
 	})

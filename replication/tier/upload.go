@@ -66,8 +66,11 @@ func (p *Partition) Upload(ctx context.Context) (hasCommitted bool, _ error) {
 		u.pause = min(max(2*u.pause, tickInterval), retryMax)
 		u.retryAt = p.s.o.Clock.Elapsed() + u.pause
 		p.s.counters.uploadErrors.Add(1)
-	} else if u.pause = 0; f.awaitsTransaction() {
-		problem = fmt.Errorf("a transaction is still open at offset %d", f.Stable)
+	} else {
+		u.pause = 0
+		if f.awaitsTransaction() {
+			problem = fmt.Errorf("a transaction is still open at offset %d", f.Stable)
+		}
 	}
 	p.report("the upload to remote storage", &p.mu.uploadErr, problem)
 	p.log.Trim(ctx)

@@ -61,7 +61,8 @@ func TestSendersWaitByTheirCostAndTheirNumber(t *testing.T) {
 	for i, delay := range []time.Duration{3 * time.Millisecond, 7 * time.Millisecond, delayMax} {
 		now.Advance(began + delay - 1 - now.Elapsed())
 		before := now.Armed()
-		if now.Advance(1); before != 3-i || now.Armed() != 2-i {
+		now.Advance(1)
+		if before != 3-i || now.Armed() != 2-i {
 			t.Fatalf("at %v the waiting senders go from %d to %d", delay, before, now.Armed())
 		}
 	}
@@ -84,7 +85,8 @@ func TestChargedBatchesAreStagedInTurns(t *testing.T) {
 	if v.AwaitStaging(ended, &Limits{cost: new(cost)}) == nil {
 		t.Error("two charged batches are staged at once")
 	}
-	if v.Charge(ended, first, nil); len(v.staging) != 0 {
+	v.Charge(ended, first, nil)
+	if len(v.staging) != 0 {
 		t.Error("the turn has not ended")
 	}
 }

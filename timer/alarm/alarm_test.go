@@ -37,10 +37,12 @@ func TestAlarms(t *testing.T) {
 				}
 				s.Remove(ring)
 			}
-			if manual.Advance(Interval); manual.Armed() != 0 {
+			manual.Advance(Interval)
+			if manual.Armed() != 0 {
 				t.Fatal("the timer runs without an alarm")
 			}
-			if s.Add(rings[0], now.Add(time.Hour), now); manual.Armed() != 1 {
+			s.Add(rings[0], now.Add(time.Hour), now)
+			if manual.Armed() != 1 {
 				t.Fatal("a new alarm does not restart the timer")
 			}
 		})

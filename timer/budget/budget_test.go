@@ -21,7 +21,8 @@ func TestGreedyMembersGetEqualShares(t *testing.T) {
 	}
 	for range 100 * members {
 		s := all[rng.IntN(members)]
-		if s.Hold(s.Limit()); p.Used() >= 2*total {
+		s.Hold(s.Limit())
+		if p.Used() >= 2*total {
 			t.Fatalf("the members hold %d", p.Used())
 		}
 	}
@@ -42,7 +43,8 @@ func TestTurnsBoundBlockedWork(t *testing.T) {
 		var started atomic.Int64
 		want := func(n int64) {
 			t.Helper()
-			if synctest.Wait(); started.Load() != n {
+			synctest.Wait()
+			if started.Load() != n {
 				t.Errorf("%d pieces have started, want %d", started.Load(), n)
 			}
 		}
@@ -72,7 +74,8 @@ func TestTopicsAlternate(t *testing.T) {
 				t.Errorf("the other topic waited for %d pieces", i)
 			}
 		}
-		if synctest.Wait(); len(turns.mu.lines) > 0 {
+		synctest.Wait()
+		if len(turns.mu.lines) > 0 {
 			t.Errorf("%d lines are left", len(turns.mu.lines))
 		}
 	})

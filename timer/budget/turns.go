@@ -81,7 +81,8 @@ func (t *Turns) count(topic string, change int) *line {
 		l = &line{first: make(chan struct{}, 1)}
 		t.mu.lines[topic] = l
 	}
-	if l.waiting += change; l.waiting == 0 {
+	l.waiting += change
+	if l.waiting == 0 {
 		delete(t.mu.lines, topic)
 	}
 	return l

@@ -82,7 +82,8 @@ func (m *Tracker) ScanIDs(from string, limit int) (hashes []uint64, next string,
 		hashes = m.unsavedHashes() // This comes first, because IDs move from memory to the store.
 	}
 	err := m.store.Scan([]byte(idPrefix+from), func(key, _ []byte) bool {
-		if limit--; limit < 0 {
+		limit--
+		if limit < 0 {
 			next = string(key[len(idPrefix):])
 		} else {
 			hashes = append(hashes, idfilter.HashBytes(key[len(idPrefix):]))

@@ -30,7 +30,8 @@ func (s *set) changes() int { return len(s.added) + len(s.removed) }
 
 // change is like note, and keeps the number of noted changes bounded.
 func (s *set) change(due UnixMs, delta int64) {
-	if s.note(due, delta); s.changes() >= min(max(len(s.sorted)/8, changesMin), changesMax) {
+	s.note(due, delta)
+	if s.changes() >= min(max(len(s.sorted)/8, changesMin), changesMax) {
 		s.all()
 	}
 }

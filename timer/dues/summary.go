@@ -82,7 +82,8 @@ func (s *Summary) Read(entries []entry.Entry, isEnd bool) {
 		}
 	}
 	if isEnd {
-		if s.unread = entry.MaxKey; len(entries) > 0 {
+		s.unread = entry.MaxKey
+		if len(entries) > 0 {
 			s.SetLast(entries[len(entries)-1].Due)
 		}
 	}
@@ -146,7 +147,8 @@ func (s *Summary) recur(k entry.Key, delta int64) {
 	if !k.Less(s.unread) {
 		return
 	}
-	if s.recurs += delta; s.recurs > recurringMax {
+	s.recurs += delta
+	if s.recurs > recurringMax {
 		s.recurring, s.hasManyRecurring = set{}, true
 	}
 	if !s.hasManyRecurring {

@@ -18,7 +18,8 @@ func recurring(n int) (entries []entry.Entry, keys []entry.Key) {
 func TestManyRecurringRecordsAreNotKept(t *testing.T) {
 	s := New(1, 0, entry.MinKey)
 	entries, keys := recurring(recurringMax + 1)
-	if s.Add(entries); s.Next(99_999, true) != 99_999 || len(s.recurring.all()) != 0 {
+	s.Add(entries)
+	if s.Next(99_999, true) != 99_999 || len(s.recurring.all()) != 0 {
 		t.Fatalf("the next is at %d, and %d are kept", s.Next(99_999, true), len(s.recurring.all()))
 	}
 	s.Remove(keys[3:])
@@ -26,7 +27,8 @@ func TestManyRecurringRecordsAreNotKept(t *testing.T) {
 	if _, ok := s.Unread(); !ok {
 		t.Fatal("the summary does not ask for the remaining records")
 	}
-	if s.Read(entries[:3], true); s.Next(1, true) != 10 || s.Next(21, true) != entry.Never {
+	s.Read(entries[:3], true)
+	if s.Next(1, true) != 10 || s.Next(21, true) != entry.Never {
 		t.Errorf("the next are at %d and %d", s.Next(1, true), s.Next(21, true))
 	}
 }
@@ -36,7 +38,8 @@ func TestWindowsWithoutReadersShrinkToTheHead(t *testing.T) {
 	later := Query{Edges: []UnixMs{5, 1 << 40}, From: 5, Limit: 1 << 20}
 	s.EndScan(s.BeginScan(&later, true))
 	entries, _ := recurring(10 * HeadMax)
-	if s.Add(entries); s.Window(&later) != nil {
+	s.Add(entries)
+	if s.Window(&later) != nil {
 		t.Fatal("a window was kept")
 	}
 	soon := Query{Edges: []UnixMs{entries[HeadMax].Due}, From: Earliest, Limit: 1 << 20}

@@ -25,7 +25,8 @@ func (s *Summary) Tally(q *Query, w *Window, skip int64, t *Tally) {
 	}
 	eachSlot(q.Edges, known, func(slot, n int) { t.Counts[slot] += int64(n) })
 	hasEarlier, hasLater := w.from != Earliest && w.from > s.low.Due, w.to != entry.Never
-	if rest -= skip; rest <= 0 || !hasEarlier && !hasLater {
+	rest -= skip
+	if rest <= 0 || !hasEarlier && !hasLater {
 		return
 	}
 	estimate := func(slot int, n int64) {
@@ -60,7 +61,8 @@ func (s *Summary) Tally(q *Query, w *Window, skip int64, t *Tally) {
 // eachSlot calls fn for each slot that has some of the sorted times.
 func eachSlot(edges, sorted []UnixMs, fn func(slot, n int)) {
 	for slot := 0; len(sorted) > 0; slot++ {
-		if slot += below(edges[slot:], sorted[0]+1); slot == len(edges) {
+		slot += below(edges[slot:], sorted[0]+1)
+		if slot == len(edges) {
 			fn(slot, len(sorted))
 			return
 		}

@@ -121,7 +121,8 @@ func (r *Restorer) Add(p *Payload, at Offset, time UnixMs) {
 // AddUnsealed takes in a settlement without a seal, which has the given time and allows the
 // deletion of the logs below deleted.
 func (r *Restorer) AddUnsealed(deleted Ends, time UnixMs) {
-	if r.unsealed = r.unsealed.union(deleted); deleted.Staging > 0 {
+	r.unsealed = r.unsealed.union(deleted)
+	if deleted.Staging > 0 {
 		r.stagingAt = max(r.stagingAt, time)
 	}
 	if deleted.PartitionLog > 0 {

@@ -142,7 +142,8 @@ func (j *Journal) Flush(w Writer) error {
 		w.SetHistory(seqKey(tableOutline, c.first), c.outline)
 		j.next += seq(len(c.outline)-outlineHeaderBytes) / hashBytes
 		j.bytes += int64(len(c.events))
-		if j.unindexed++; j.unindexed >= runChunks || j.next-j.indexed >= runEvents {
+		j.unindexed++
+		if j.unindexed >= runChunks || j.next-j.indexed >= runEvents {
 			if err := j.writeRun(w, stored, j.chunks[from:i+1]); err != nil {
 				return err
 			}

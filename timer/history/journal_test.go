@@ -34,7 +34,8 @@ func (m *memory) DeleteHistory(from, to []byte) {
 
 func (m *memory) Get(key []byte, fn func(value []byte) error) error {
 	v, ok := m.values[string(key)]
-	if m.read += len(v); !ok {
+	m.read += len(v)
+	if !ok {
 		return nil
 	}
 	return fn(v)
@@ -46,7 +47,8 @@ func (m *memory) Scan(from, to []byte, fn func(key, value []byte) bool) error {
 	}
 	at, _ := slices.BinarySearch(m.sorted, string(from))
 	for _, k := range m.sorted[at:] {
-		if m.read += len(m.values[k]); k >= string(to) || !fn([]byte(k), m.values[k]) {
+		m.read += len(m.values[k])
+		if k >= string(to) || !fn([]byte(k), m.values[k]) {
 			break
 		}
 	}
@@ -88,13 +90,15 @@ func checkJournal(t *testing.T, total, changeMax int) (*Journal, *memory) {
 		nextCheck += total / 6
 		cutoff := UnixMs(n - total/4)
 		x, ok, err := j.PlanExpiry(m, UnixMs(n), cutoff, cutoff, 1<<40)
-		if must(t, err); ok {
+		must(t, err)
+		if ok {
 			j.Expire(m, x)
 			must(t, j.Flush(m))
 		}
 		j = NewJournal(m, j.isOn)
 		isNew, err := j.Load(Stamp{}, Ends{}, 0)
-		if must(t, err); isNew || j.Since > max(cutoff, 0) || j.Since < cutoff-1000 {
+		must(t, err)
+		if isNew || j.Since > max(cutoff, 0) || j.Since < cutoff-1000 {
 			t.Fatalf("after the expiry before %d, history begins at %d; new: %v", cutoff, j.Since, isNew)
 		}
 		for i := range 200 {
@@ -106,7 +110,8 @@ func checkJournal(t *testing.T, total, changeMax int) (*Journal, *memory) {
 				}
 			}
 			got, isTruncated, err := j.Lookup(m, []byte(strconv.Itoa(id)), Unbounded)
-			if must(t, err); isTruncated || !slices.Equal(got, want) {
+			must(t, err)
+			if isTruncated || !slices.Equal(got, want) {
 				t.Fatalf("after %d events, ID %d has %v, want %v", n, id, got, want)
 			}
 		}
@@ -146,7 +151,8 @@ func TestNotesAreBoundedAndApartFromIDs(t *testing.T) {
 	j.Add(&Raw{ID: noteID(7), Event: Event{Kind: Accepted}})
 	must(t, j.Flush(m))
 	notes, isTruncated, err := j.Notes(m, 7)
-	if must(t, err); len(notes) != NotesMax || !isTruncated || string(notes[0].Data) != "10" {
+	must(t, err)
+	if len(notes) != NotesMax || !isTruncated || string(notes[0].Data) != "10" {
 		t.Errorf("%d notes begin with %+v; truncated: %v", len(notes), notes[0], isTruncated)
 	}
 	if events, _, err := j.Lookup(m, noteID(7), Unbounded); err != nil || len(events) != 1 {
@@ -168,13 +174,15 @@ func TestEachEventIsArchivedOnce(t *testing.T) {
 		seal, err := j.WriteArchives(m, Ends{}, 1, func(encoded []byte) error {
 			p, err := ReadPayload(encoded, 0)
 			p.each(func(r *Raw) {
-				if next++; r.Event != nth(next-1, 1000).Event || len(encoded) > PayloadBytesUsual+2*chunkBytes {
+				next++
+				if r.Event != nth(next-1, 1000).Event || len(encoded) > PayloadBytesUsual+2*chunkBytes {
 					t.Fatalf("event %d is %+v, in %d bytes", next-1, r.Event, len(encoded))
 				}
 			})
 			return err
 		})
-		if must(t, err); next != end || round == 4 && int64(m.read) > j.bytes*6/10 {
+		must(t, err)
+		if next != end || round == 4 && int64(m.read) > j.bytes*6/10 {
 			t.Fatalf("round %d has archived %d events, and read %d of %d bytes", round, next, m.read, j.bytes)
 		}
 		j.Advance(Stamp{}, Ends{Staging: Offset(end), PartitionLog: Offset(round)}) // The logs move on.
@@ -220,7 +228,8 @@ func TestEventsFromTheFutureExpireWithTheNextChunk(t *testing.T) {
 	}
 	for cutoff, want := range map[UnixMs]Expiry{5: {}, 15: {}, 30: {to: 4, latest: 20}, 60: {to: 6, latest: 50}} {
 		x, ok, err := j.PlanExpiry(m, 100, cutoff, cutoff, 1<<40)
-		if must(t, err); x.to != want.to || x.latest != want.latest || ok != (want.to > 0) {
+		must(t, err)
+		if x.to != want.to || x.latest != want.latest || ok != (want.to > 0) {
 			t.Errorf("the expiry before %d is %+v, want %+v", cutoff, x, want)
 		}
 	}
@@ -236,7 +245,8 @@ func TestASealOverrulesOneFromTheFuture(t *testing.T) {
 			follower.Apply(&seal, 0, since+50)
 			r.Add(&seal, 0, since+50)
 		}
-		if r.Finish(); rebuilt.Since != want || follower.archivedSince != want {
+		r.Finish()
+		if rebuilt.Since != want || follower.archivedSince != want {
 			t.Errorf("the seals begin at %d and %d, want %d", rebuilt.Since, follower.archivedSince, want)
 		}
 	}

@@ -18,19 +18,23 @@ func busyID(rng *rand.Rand, records int) (raw []Event) {
 		raw = append(raw, e)
 	}
 	for range records {
-		if staged++; pending >= 0 {
+		staged++
+		if pending >= 0 {
 			add(Replaced, staged, pending, 50, 0)
 		}
 		pending = staged
-		if add(Accepted, staged, pending, 50, 0); rng.IntN(3) == 0 {
+		add(Accepted, staged, pending, 50, 0)
+		if rng.IntN(3) == 0 {
 			continue
 		}
 		due := UnixMs(50)
-		if staged++; rng.IntN(2) == 0 {
+		staged++
+		if rng.IntN(2) == 0 {
 			add(Moved, staged, pending, 50, 60)
 			due = UnixMs(50 + 10*rng.IntN(2))
 		}
-		if staged++; rng.IntN(2) == 0 {
+		staged++
+		if rng.IntN(2) == 0 {
 			add(Cancelled, staged, pending, due, 0)
 		}
 		add(Delivered, delivered, pending, due, 0)
@@ -48,7 +52,8 @@ func TestPagesHaveEachEventOnce(t *testing.T) {
 		j, m := newJournal()
 		for i, e := range raw {
 			j.Add(&Raw{ID: id, Event: e})
-			if j.Add(nth(i, 100)); rng.IntN(changeMax) == 0 || i == len(raw)-1 {
+			j.Add(nth(i, 100))
+			if rng.IntN(changeMax) == 0 || i == len(raw)-1 {
 				must(t, j.Flush(m))
 			}
 		}
@@ -57,7 +62,8 @@ func TestPagesHaveEachEventOnce(t *testing.T) {
 		for before, hasMore := Unbounded, true; hasMore; {
 			m.read = 0
 			found, isCut, err := j.Lookup(m, id, before)
-			if must(t, err); m.read > readBytesMax || len(found) > 2*(classChunksMax+laterEventsMax) {
+			must(t, err)
+			if m.read > readBytesMax || len(found) > 2*(classChunksMax+laterEventsMax) {
 				t.Fatalf("a lookup has read %d bytes, and returned %d events", m.read, len(found))
 			}
 			events := slices.DeleteFunc(resolve(found), func(e Event) bool { return !before.Has(&e) })

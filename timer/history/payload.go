@@ -80,7 +80,8 @@ func ReadPayload(encoded []byte, at Offset) (p Payload, _ error) {
 		return p, nil
 	}
 	d := varint.NewReader(encoded)
-	if p.Type = PayloadType(d.Byte()); p.Type != NewEvents {
+	p.Type = PayloadType(d.Byte())
+	if p.Type != NewEvents {
 		p.To = Ends{Offset(d.Unsigned(math.MaxInt64)), Offset(d.Unsigned(math.MaxInt64))}
 		p.Since, p.Previous = UnixMs(d.Signed()), UnixMs(d.Signed())
 	}

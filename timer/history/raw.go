@@ -97,7 +97,8 @@ func eachRaw(p []byte, fn func(r *Raw) error) error {
 	for d := varint.NewReader(p); d.Len() > 0; {
 		r = Raw{Event: Event{Kind: Kind(d.Byte()), Flags: Flags(d.Unsigned(math.MaxUint16))}}
 		r.ID, r.Time = d.Text(math.MaxUint16), UnixMs(d.Signed())
-		if r.Offset = Offset(d.Unsigned(math.MaxInt64)); r.Kind == noted {
+		r.Offset = Offset(d.Unsigned(math.MaxInt64))
+		if r.Kind == noted {
 			r.Data = d.Text(NoteBytesMax)
 			d.Require(len(r.ID) == 8)
 		} else {

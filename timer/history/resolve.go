@@ -178,7 +178,8 @@ func (r *resolver) add(e Event) {
 			return
 		}
 	}
-	if r.emit(e); e.Kind == RunSkipped && e.NewDue == 0 {
+	r.emit(e)
+	if e.Kind == RunSkipped && e.NewDue == 0 {
 		e.Kind, e.Flags = Ended, Recurs
 		r.emit(e)
 	}
@@ -198,7 +199,8 @@ func (r *resolver) ofPending(e Event) Event {
 }
 
 func (r *resolver) emit(e Event) {
-	if e.Flags &^= NotFound; e.Kind != CancelMissed || r.isKnown {
+	e.Flags &^= NotFound
+	if e.Kind != CancelMissed || r.isKnown {
 		e.Flags &^= Unsure
 	}
 	switch {

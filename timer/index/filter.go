@@ -40,7 +40,8 @@ const yieldKeys = 1024
 // AddKey adds a key to the filter unless it is an entry key. It is our only code that a flush or
 // compaction calls regularly, so it also yields the CPU, which they would hold for 10 to 20 ms.
 func (w *fileFilterWriter) AddKey(key []byte) {
-	if w.keys++; w.keys%yieldKeys == 0 {
+	w.keys++
+	if w.keys%yieldKeys == 0 {
 		runtime.Gosched()
 	}
 	if !isUnfiltered(key) {

@@ -67,7 +67,8 @@ type pacedFile struct {
 func (f *pacedFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	before := f.written / pacedBytes
-	if f.written += int64(n); err == nil && f.written/pacedBytes > before {
+	f.written += int64(n)
+	if err == nil && f.written/pacedBytes > before {
 		_, err = f.SyncTo(f.written / pacedBytes * pacedBytes)
 	}
 	return n, err

@@ -119,7 +119,8 @@ func (ix *Pebble) PlanIDFilter(p PartitionNumber, idsMax int64) (build func(stop
 	if !isFirst {
 		idsMax = min(idsMax, n.built+n.changes)
 	}
-	if n.RUnlock(); !isDue {
+	n.RUnlock()
+	if !isDue {
 		return nil
 	}
 	if isFirst && idsMax > fewIDs { // Millions of pending records may have no ID.

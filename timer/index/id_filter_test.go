@@ -37,7 +37,8 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 		var c Change
 		for range rng.IntN(20) {
 			name := IDMapping{ID: fmt.Sprint(rng.IntN(ids)), Deleted: rng.IntN(2) == 0}
-			if delete(has, name.ID); !name.Deleted {
+			delete(has, name.ID)
+			if !name.Deleted {
 				name.Due, name.Length = UnixMs(i), int32(rng.IntN(2))
 				has[name.ID] = name.Key
 			}
@@ -53,7 +54,8 @@ func TestLookupIDInEveryFilterState(t *testing.T) {
 			clear(has)
 			from = nil
 		case 2, 3, 4, 5: // Simulate many changes.
-			if ix.filters.of(1).changes += idChangesMin + 1; ix.PlanIDFilter(1, ids) != nil {
+			ix.filters.of(1).changes += idChangesMin + 1
+			if ix.PlanIDFilter(1, ids) != nil {
 				from, made = spaceKey(spaceIDs, 1), made+1
 			}
 		case 6, 7, 8, 9, 10, 11, 12, 13:

@@ -185,7 +185,8 @@ func appendIDValue(dst []byte, m *IDMapping) []byte {
 
 // mappingOf decodes the output of appendIDValue. An empty value stands for an absent ID.
 func mappingOf(id string, v []byte) (m IDMapping, _ error) {
-	if m.ID, m.Deleted = id, len(v) == 0; m.Deleted {
+	m.ID, m.Deleted = id, len(v) == 0
+	if m.Deleted {
 		return m, nil
 	}
 	key := v
@@ -198,7 +199,8 @@ func mappingOf(id string, v []byte) (m IDMapping, _ error) {
 		}
 	}
 	var ok bool
-	if m.Key, ok = keyOf(key); !ok {
+	m.Key, ok = keyOf(key)
+	if !ok {
 		return m, fmt.Errorf("%w: corrupt schedule ID mapping %x", ErrFailed, string(v))
 	}
 	return m, nil

@@ -75,7 +75,8 @@ func (r *recentIDs) change(key, value []byte) {
 	defer r.Unlock()
 	b := r.bucketLocked(key)
 	b.version++
-	if b.remove(key); len(value) > 0 {
+	b.remove(key)
+	if len(value) > 0 {
 		b.add(key, value)
 	}
 }

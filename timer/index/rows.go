@@ -54,7 +54,8 @@ func rowOf(id string, v []byte) (Row, error) {
 		p.Epoch = batch.LeaderEpoch(d.Unsigned(math.MaxInt32))
 		p.Offset = Offset(d.Unsigned(math.MaxInt64))
 	}
-	if r.PinnedAt, r.At = UnixMs(d.Signed()), Offset(d.Unsigned(math.MaxInt64)); !d.IsDone() {
+	r.PinnedAt, r.At = UnixMs(d.Signed()), Offset(d.Unsigned(math.MaxInt64))
+	if !d.IsDone() {
 		return Row{}, fmt.Errorf("%w: corrupt row of a schedule ID %x", ErrFailed, v)
 	}
 	return r, nil

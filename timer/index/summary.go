@@ -118,7 +118,8 @@ func (s *Summary) load(a *Applied) error {
 	s.gate <- struct{}{}
 	defer s.leave()
 	var isLoaded bool
-	if s.locked(func() { isLoaded = s.mu.isLoaded }); isLoaded {
+	s.locked(func() { isLoaded = s.mu.isLoaded })
+	if isLoaded {
 		return nil
 	}
 	summary, current := dues.New(uint64(s.p), a.Pending, a.Low), stampOf(a)
@@ -126,7 +127,8 @@ func (s *Summary) load(a *Applied) error {
 	if a.Pending > 0 {
 		err := s.ix.get(spaceKey(spaceSummary, s.p), func(v []byte) error {
 			if rest, ok := bytes.CutPrefix(v, current[:]); ok {
-				if summary.Restore(rest); summary.IsComplete() {
+				summary.Restore(rest)
+				if summary.IsComplete() {
 					stored = &current
 				}
 			}
@@ -212,7 +214,8 @@ func (s *Summary) Complete(ctx context.Context) error {
 	var chunk []entry.Entry
 	for {
 		var isNeeded bool
-		if s.locked(func() { _, isNeeded = s.mu.Unread() }); !isNeeded || ctx.Err() != nil {
+		s.locked(func() { _, isNeeded = s.mu.Unread() })
+		if !isNeeded || ctx.Err() != nil {
 			return nil
 		}
 		select {
@@ -230,7 +233,8 @@ func (s *Summary) Complete(ctx context.Context) error {
 		if err == nil {
 			s.locked(func() { s.mu.Read(chunk, len(chunk) < summaryChunk) })
 		}
-		if s.leave(); err != nil {
+		s.leave()
+		if err != nil {
 			return err
 		}
 		if len(chunk) < summaryChunk { // Also fill the head of the windows.
@@ -261,7 +265,8 @@ const firstScanMax = 1024
 // entry.MaxKey. If many entries that do not await it come first, the key is a lower bound.
 func (s *Summary) First(from entry.Key) (first entry.Key, err error) {
 	var isExact bool
-	if s.locked(func() { first, isExact = s.mu.First() }); isExact && !first.Less(from) {
+	s.locked(func() { first, isExact = s.mu.First() })
+	if isExact && !first.Less(from) {
 		return first, nil
 	}
 	keep := s.tryEnter()
@@ -275,7 +280,8 @@ func (s *Summary) First(from entry.Key) (first entry.Key, err error) {
 	from, first = first, entry.MaxKey
 	left := firstScanMax
 	err = s.ix.Scan(s.p, from, math.MaxInt, func(e entry.Entry) bool {
-		if left--; left > 0 && !dues.AwaitsDelivery(e.Flags) {
+		left--
+		if left > 0 && !dues.AwaitsDelivery(e.Flags) {
 			return true
 		}
 		first = e.Key
@@ -290,7 +296,8 @@ func (s *Summary) First(from entry.Key) (first entry.Key, err error) {
 // Last returns the latest due time, or dues.Earliest if there is no entry.
 func (s *Summary) Last() (last UnixMs, err error) {
 	var isExact bool
-	if s.locked(func() { last, isExact = s.mu.Last() }); isExact {
+	s.locked(func() { last, isExact = s.mu.Last() })
+	if isExact {
 		return last, nil
 	}
 	if err := s.ix.check(); err != nil {
@@ -344,7 +351,8 @@ func (s *Summary) scanAndTally(q *dues.Query, skip int64, t *dues.Tally) error {
 		}
 		return scan.Take(e.Due)
 	})
-	if leave(); err != nil {
+	leave()
+	if err != nil {
 		return err
 	}
 	s.locked(func() { s.mu.Tally(q, s.mu.EndScan(scan), skip, t) })

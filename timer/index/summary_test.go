@@ -77,7 +77,8 @@ func (m *summaryModel) change(adds int) {
 		switch {
 		case i < earliest || m.r.IntN(20) == 0:
 			c.Remove = append(c.Remove, e.Key)
-			if delete(m.entries, e.Key); e.Flags.Has(entry.Recurs) {
+			delete(m.entries, e.Key)
+			if e.Flags.Has(entry.Recurs) {
 				c.RemoveRecurring = append(c.RemoveRecurring, e.Key)
 			}
 		case i < earliest+2 && m.r.IntN(2) == 0:
@@ -189,17 +190,20 @@ func TestSummarySurvivesOnlyACleanClose(t *testing.T) {
 	m := newSummaryModel(t, 1)
 	isComplete := func() bool { return m.ix.Summary(1).mu.IsComplete() }
 	m.change(3 * summaryChunk)
-	if m.restart(true); !isComplete() {
+	m.restart(true)
+	if !isComplete() {
 		t.Fatal("the summary was not stored")
 	}
 	m.check()
 	m.change(10)
-	if m.restart(false); isComplete() {
+	m.restart(false)
+	if isComplete() {
 		t.Fatal("an outdated summary is in use")
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if m.must(m.ix.Summary(1).Complete(ended)); isComplete() {
+	m.must(m.ix.Summary(1).Complete(ended))
+	if isComplete() {
 		t.Fatal("Complete has ignored its context")
 	}
 	m.check()

@@ -77,7 +77,8 @@ func parseUncached(text, zone string) (Cron, error) {
 	c, problem := parseFields(own)
 	if problem == "" {
 		var err error
-		if c.zone, err = zoneOf(zone); err != nil {
+		c.zone, err = zoneOf(zone)
+		if err != nil {
 			return Cron{}, err
 		}
 		return c, nil

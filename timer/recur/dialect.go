@@ -87,7 +87,8 @@ func joinTranslated(text string, fields []string, from int) (own, problem string
 		return text, ": " + quoted(fields[weekdayField]) + " is not a list of days of the week; write " +
 			"names, or numbers from 1 for Sunday to 7 for Saturday"
 	}
-	if fields[weekdayField] = weekdays; fields[yearField] == "*" {
+	fields[weekdayField] = weekdays
+	if fields[yearField] == "*" {
 		fields = fields[from:yearField]
 	}
 	return respell(strings.Join(fields, " ")), ""
@@ -97,7 +98,8 @@ func joinTranslated(text string, fields []string, from int) (own, problem string
 func namedWeekdays(field string) (named string, ok bool) {
 	items := strings.Split(field, ",")
 	for i, item := range items {
-		if items[i], ok = namedItem(item); !ok {
+		items[i], ok = namedItem(item)
+		if !ok {
 			return "", false
 		}
 	}

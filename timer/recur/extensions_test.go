@@ -43,7 +43,8 @@ func TestExtensions(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"0 9 * JUL WED", "0 0 9 ? jul wed", "@weekly", "@every P7D from 2026-10-20T09:00:00"} {
-		if parse(t, text, ""); IsExtended(text) {
+		parse(t, text, "")
+		if IsExtended(text) {
 			t.Errorf("%q counts as extended", text)
 		}
 	}

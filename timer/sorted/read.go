@@ -154,7 +154,8 @@ func (r *fileReader) bytes(at, n int64) ([]byte, error) {
 		size := int((at+n+blockBytes-1)&^(blockBytes-1) - at&^(blockBytes-1))
 		r.at, r.buf = at&^(blockBytes-1), slices.Grow(r.buf[:0], size)[:size]
 		got, err := r.file.ReadAt(r.buf, r.at)
-		if r.buf = r.buf[:got]; r.at+int64(got) < at+n {
+		r.buf = r.buf[:got]
+		if r.at+int64(got) < at+n {
 			return nil, fmt.Errorf("read %d bytes at byte %d: %w", n, at, err)
 		}
 	}

@@ -117,7 +117,8 @@ func (d *Decision) start(c *batch.Control, options *ScheduleOptions, jitter Jitt
 	if p.MaxDelay > 0 && due.Add(jitter.Window).Sub(p.Now) > p.MaxDelay {
 		return tooFar(c, due, p)
 	}
-	if d.Due = due.Add(jitter.Offset); d.Due <= p.Now {
+	d.Due = due.Add(jitter.Offset)
+	if d.Due <= p.Now {
 		d.Flags |= FlagDueNow
 	} else if isRelative(c) {
 		d.setClockEpoch(p.ClockEpoch)

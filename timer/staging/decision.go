@@ -94,7 +94,8 @@ func (d *Decision) setOptionsIn(scratch []byte, opts *ScheduleOptions) error {
 			owner = Owner{}
 		}
 		d.options = opts.appendRunControls(owner.append(opts.Recur.appendExtension(d.options)))
-		if d.version = decisionVersionControls; opts.Voids != 0 {
+		d.version = decisionVersionControls
+		if opts.Voids != 0 {
 			d.version, d.options = decisionVersionVoids, append(d.options, byte(opts.Voids))
 		}
 	case opts.Recur.recurs() && !d.owner.IsZero():
@@ -224,7 +225,8 @@ func decisionOf(rec []byte) (Decision, error) {
 		decisionVersionControls, decisionVersionVoids:
 		d.version = v[0]
 		var ok bool
-		if d.options, ok = optionsBefore(rec[:at]); !ok {
+		d.options, ok = optionsBefore(rec[:at])
+		if !ok {
 			return Decision{}, fmt.Errorf("%w: the decision header is missing or corrupt", ErrBadDecision)
 		}
 	default:

@@ -295,7 +295,8 @@ func deliveredOf(rec batch.Record) (d Delivered, err error) {
 	if string(lastKey) != batch.HeaderPosition {
 		return d, fmt.Errorf("%w: its last header is %.40q", entry.ErrBadPosition, lastKey)
 	}
-	if d.Position, err = entry.ParsePosition(lastValue); err != nil {
+	d.Position, err = entry.ParsePosition(lastValue)
+	if err != nil {
 		return d, err
 	}
 	if ms, err := strconv.ParseInt(string(due), 10, 64); err == nil {

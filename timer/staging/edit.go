@@ -48,7 +48,8 @@ func (d Declaration) Resume(earlier Declaration, job Running, now UnixMs) Runnin
 	}
 	counted := earlier.Count - job.Left // A job without a count has counted no run.
 	job.Left = max(d.Count-counted, 0)
-	if job.IsRetimed = d.Times != earlier.Times || !d.keepsFirst(earlier); job.IsRetimed {
+	job.IsRetimed = d.Times != earlier.Times || !d.keepsFirst(earlier)
+	if job.IsRetimed {
 		d.retime(&job, earlier.Times, now)
 	}
 	isTooLate := !job.HasOwnTime && !job.IsMoved && job.Due.Add(-job.Jitter.Offset) > d.Until

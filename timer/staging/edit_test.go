@@ -17,7 +17,8 @@ func TestAnotherTimetableKeepsAnOverdueRun(t *testing.T) {
 		if got := d.Resume(earlier, job, testNow); got.HasOwnTime || got.Due != job.Due || got.Cron != "" {
 			t.Errorf("%+v becomes %+v", job, got)
 		}
-		if job.IsPaused = true; !d.Resume(earlier, job, testNow).HasOwnTime {
+		job.IsPaused = true
+		if !d.Resume(earlier, job, testNow).HasOwnTime {
 			t.Errorf("%+v keeps a run that its pause skips", job)
 		}
 	}

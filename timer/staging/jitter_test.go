@@ -119,7 +119,8 @@ func TestExtendedOptionsAreDecodedOrRejected(t *testing.T) {
 	want.Recur.Jitter = Jitter{Window: time.Hour, Offset: time.Hour - time.Millisecond}
 	decode := func(change func(*Recurrence)) (ScheduleOptions, error) {
 		options, d := want, Decision{}
-		if change(&options.Recur); d.setOptions(options) != nil {
+		change(&options.Recur)
+		if d.setOptions(options) != nil {
 			t.Fatal("the options are too long")
 		}
 		return d.Options()

@@ -117,7 +117,8 @@ func (r Recurrence) CountRuns(from, before UnixMs, budget *int) (n int) {
 	}
 	offset := UnixMs(r.Jitter.Offset.Milliseconds())
 	for due, ok := from-offset, true; ok && due < before-offset; n++ {
-		if *budget--; *budget < 0 {
+		*budget--
+		if *budget < 0 {
 			return 0
 		}
 		due, ok = rule.NextAfterDelivery(due, due)

@@ -207,7 +207,8 @@ func partFrame(src batch.Batch, info *Info, isTxn bool) frame {
 
 // countDueNow counts the latest record, which is staged and due now.
 func (i *Info) countDueNow(p *Plan) {
-	if i.DueNow++; p.InlineDue && i.EndsPlain {
+	i.DueNow++
+	if p.InlineDue && i.EndsPlain {
 		i.Cuts, i.EndsPlain = append(i.Cuts, i.Count-1), false
 	}
 }

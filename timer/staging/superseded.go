@@ -74,7 +74,8 @@ func (opts *ScheduleOptions) appendPropagations(out []Propagation) []Propagation
 	for _, e := range opts.Superseded {
 		c.Key = entry.Key{Position: e.Before}
 		out = append(out, Propagation{Partition: e.Partition, Command: c})
-		if voids.Key = c.Key; opts.Voids&VoidsElsewhere != 0 {
+		voids.Key = c.Key
+		if opts.Voids&VoidsElsewhere != 0 {
 			out = append(out, Propagation{Partition: e.Partition, Command: voids})
 		}
 	}

@@ -119,7 +119,8 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	i.countUntrusted(d)
 	options.Superseded = nil // The txn-staged references only served EarlierInTxn.
 	continues := isPending && job.keepsRuns()
-	if options.findSuperseded(c.FindSuperseded); !continues {
+	options.findSuperseded(c.FindSuperseded)
+	if !continues {
 		options.findVoids(c.FindVoids)
 	}
 	if len(options.Superseded) > 0 || d.hasSuperseded() || options.Voids != 0 {

@@ -143,7 +143,8 @@ func (w *Window) HasMoreDueThan(now UnixMs, entries, bytes int) bool {
 	if next, ok := w.wheel.Next(); ok && next <= now && w.wheel.NextExceeds(entries) {
 		return true
 	}
-	if w.Advance(now); w.readyLen() > entries {
+	w.Advance(now)
+	if w.readyLen() > entries {
 		return true
 	}
 	for i := w.head; i < len(w.ready); i++ {

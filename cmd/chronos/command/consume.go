@@ -243,7 +243,8 @@ func (c *recordReader) printReady(merge *stream.Merge) (ended bool, err error) {
 		if c.bar != nil {
 			c.bar.Add(c.distance.Advance(r))
 		}
-		if c.done++; c.done == c.limit {
+		c.done++
+		if c.done == c.limit {
 			return true, nil
 		}
 	}
@@ -343,10 +344,12 @@ func (o *consumeCommand) trySpan(ctx context.Context, topics []string) (*span, e
 		return nil, err
 	}
 	s.initialEnds = maps.Clone(bounds.ends)
-	if s.from, err = bounds.resolve(ctx, "--from", o.from); err != nil || o.until == "" {
+	s.from, err = bounds.resolve(ctx, "--from", o.from)
+	if err != nil || o.until == "" {
 		return s, err
 	}
-	if s.until, err = bounds.resolve(ctx, "--until", o.until); err != nil {
+	s.until, err = bounds.resolve(ctx, "--until", o.until)
+	if err != nil {
 		return nil, err
 	}
 	s.initialEnds = s.until // The merge must not wait for records beyond --until.
@@ -389,10 +392,12 @@ func (b *offsetBounds) selected(
 }
 
 func (b *offsetBounds) load(ctx context.Context) (err error) {
-	if b.starts, err = b.selected(b.admin.ListStartOffsets(ctx, b.topics.Names()...)); err != nil {
+	b.starts, err = b.selected(b.admin.ListStartOffsets(ctx, b.topics.Names()...))
+	if err != nil {
 		return err
 	}
-	if b.ends, err = b.selected(b.admin.ListEndOffsets(ctx, b.topics.Names()...)); err != nil {
+	b.ends, err = b.selected(b.admin.ListEndOffsets(ctx, b.topics.Names()...))
+	if err != nil {
 		return err
 	}
 	missing := slices.Clone(b.partitions)

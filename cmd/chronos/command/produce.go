@@ -392,7 +392,8 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 	if !s.command.keepTimestamp {
 		r.Timestamp = time.Time{} // The client sets the current time.
 	}
-	if r.Topic = s.topic; len(r.Headers) == 0 {
+	r.Topic = s.topic
+	if len(r.Headers) == 0 {
 		r.Headers = s.headers
 	} else {
 		r.Headers = slices.Concat(r.Headers, s.headers)

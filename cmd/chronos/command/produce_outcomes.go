@@ -145,7 +145,8 @@ func (o *outcomes) settle(a *attempt, err error, now clock.UnixMs) {
 		}
 		return
 	}
-	if a.err = err; errors.Is(err, context.Canceled) {
+	a.err = err
+	if errors.Is(err, context.Canceled) {
 		a.err = cmp.Or(context.Cause(a.record.Context), err)
 	}
 	code, _ := errors.AsType[*kerr.Error](a.err)

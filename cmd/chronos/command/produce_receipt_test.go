@@ -41,7 +41,8 @@ func TestProduceReceiptShowsTheJitterWindow(t *testing.T) {
 			"warning: --at is in the past, so delivery is immediate\n"},
 	} {
 		var got strings.Builder
-		if test.command.printDueAt(&got, 2, now); got.String() != "scheduled: 2 records, due "+test.want {
+		test.command.printDueAt(&got, 2, now)
+		if got.String() != "scheduled: 2 records, due "+test.want {
 			t.Errorf("the receipt is %q, want %q", got.String(), test.want)
 		}
 	}

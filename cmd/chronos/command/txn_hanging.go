@@ -204,7 +204,8 @@ func (a *txnLocation) abort(
 		return service.Errorf("%s: no open transaction starts at offset %d", name, a.startOffset)
 	}
 	o := open[at]
-	if o.DryRun = dryRun; dryRun {
+	o.DryRun = dryRun
+	if dryRun {
 		return p.Result(o, "would abort: the transaction in %s that starts at offset %d\n%s", name,
 			o.StartOffset, commonflag.NothingChanged)
 	}

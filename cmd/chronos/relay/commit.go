@@ -34,7 +34,8 @@ func (s *session) commit(ctx context.Context, base position, records []*record) 
 		}
 		next, last, count := base, make([]*record, len(base.Marks)), 0
 		for _, r := range records {
-			if last[r.partition] = r; !r.isSkipped {
+			last[r.partition] = r
+			if !r.isSkipped {
 				count++
 			}
 		}
@@ -153,7 +154,8 @@ func (s *session) enqueue(records []*record) {
 			continue
 		}
 		partition := int(r.partition) % n
-		if keyed.Key = r.key; r.key != nil && !s.o.KeepPartitions {
+		keyed.Key = r.key
+		if r.key != nil && !s.o.KeepPartitions {
 			partition = likeJava.Partition(keyed, n)
 		}
 		s.w.enqueue(place{s.Target, int32(partition)}, r)

@@ -22,7 +22,8 @@ func (r *Relay) Handler() http.Handler {
 		routes := r.Reports()
 		isWell := !slices.ContainsFunc(routes,
 			func(r Report) bool { return r.Role == Starting || len(r.Problems) > 0 })
-		if w.Header().Set("Content-Type", "application/json"); !isWell {
+		w.Header().Set("Content-Type", "application/json")
+		if !isWell {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		_ = json.NewEncoder(w).Encode(map[string]any{"ok": isWell, "routes": routes}) // The client left.

@@ -50,7 +50,8 @@ func (c *cursor) diverged(resumeAt int64) error {
 
 // check compares the mark with the log's bounds, and with the end of its leader epoch, or -1.
 func (c *cursor) check(start, end, epochEnd int64) error {
-	switch c.start = start; {
+	c.start = start
+	switch {
 	case c.Next == service.Earliest:
 	case epochEnd >= 0 && epochEnd < c.Next:
 		return c.diverged(epochEnd)
@@ -155,7 +156,8 @@ func (l link) fetch(
 	for _, c := range cursors {
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.CurrentLeaderEpoch = c.partition, l.topic.leaders[c.partition].epoch
-		if p.FetchOffset, p.PartitionMaxBytes = c.Next, int32(bytesMax); c.Sum != 0 {
+		p.FetchOffset, p.PartitionMaxBytes = c.Next, int32(bytesMax)
+		if c.Sum != 0 {
 			p.FetchOffset--
 		}
 		t.Partitions, byPartition[c.partition] = append(t.Partitions, p), c
@@ -179,7 +181,8 @@ func (l link) fetch(
 }
 
 func (c *cursor) read(p *kmsg.FetchResponseTopicPartition, visit func(record) error) error {
-	if c.idle++; len(p.RecordBatches) > 0 {
+	c.idle++
+	if len(p.RecordBatches) > 0 {
 		c.idle = 0
 	}
 	return decode(p, func(r record) error {

@@ -80,7 +80,8 @@ func (r *reader) follow(l link, cursors []*cursor, fetchBytes int) {
 			next = chunk{}
 		}
 		for _, c := range cursors {
-			if c.err = cmp.Or(c.err, err); c.err != nil {
+			c.err = cmp.Or(c.err, err)
+			if c.err != nil {
 				r.send(chunk{failed: c})
 			}
 		}
@@ -117,7 +118,8 @@ func (r *reader) take(first chunk, bytesMax int) (records []*record, failed []*c
 		if c.failed != nil {
 			failed = append(failed, c.failed)
 		}
-		if bytes += c.bytes; bytes >= bytesMax || len(r.chunks) == 0 {
+		bytes += c.bytes
+		if bytes >= bytesMax || len(r.chunks) == 0 {
 			r.memory.Release(int64(bytes))
 			return records, failed
 		}

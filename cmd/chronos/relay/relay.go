@@ -113,11 +113,13 @@ type route struct {
 var errRejoin = errors.New("the instance joins its group again")
 
 func (r *route) run(ctx context.Context) (err error) {
-	if r.from, err = r.o.From.NewStreamClient(DefaultName, quickRetries...); err != nil {
+	r.from, err = r.o.From.NewStreamClient(DefaultName, quickRetries...)
+	if err != nil {
 		return err
 	}
 	defer r.from.Close()
-	if r.to, err = r.o.To.NewStreamClient(DefaultName, quickRetries...); err != nil {
+	r.to, err = r.o.To.NewStreamClient(DefaultName, quickRetries...)
+	if err != nil {
 		return err
 	}
 	defer r.to.Close()

@@ -87,7 +87,8 @@ func (s *session) begin(ctx context.Context, m *member) (err error) {
 		return err
 	}
 	if !s.o.AtLeastOnce {
-		if s.w.txn, err = fence(ctx, s.w.client, s.id, s.o.Clock); err != nil {
+		s.w.txn, err = fence(ctx, s.w.client, s.id, s.o.Clock)
+		if err != nil {
 			return err
 		}
 	}
@@ -100,7 +101,8 @@ func (s *session) begin(ctx context.Context, m *member) (err error) {
 	if _, err := s.transact(ctx, nil, barrierKey, s.Route.String()); err != nil {
 		return err
 	}
-	if s.position, err = s.load(ctx, s.w.lanes[place{s.id, 0}].response.BaseOffset); err != nil {
+	s.position, err = s.load(ctx, s.w.lanes[place{s.id, 0}].response.BaseOffset)
+	if err != nil {
 		return fmt.Errorf("cannot read the position in topic %s: %w", s.id, err)
 	}
 	s.status.become(Active, s.position.Marks...)
@@ -127,7 +129,8 @@ func (s *session) reopen(ctx context.Context, source topic) error {
 		}
 		return nil
 	}
-	if s.status.set(about{subject: aboutIdentity}, nil); resumes {
+	s.status.set(about{subject: aboutIdentity}, nil)
+	if resumes {
 		s.logger.Warn("resuming with the source as it is now", zap.String("code", s.resumeCode()))
 		next.Resumed, s.resumesUntil = next.Resumed+1, s.o.Clock.Elapsed()+resumeWindow
 	}

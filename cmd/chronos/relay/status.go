@@ -70,7 +70,8 @@ func (s *status) set(key about, err error) {
 
 func (s *status) setLocked(key about, err error) {
 	if old, exists := s.problems[key]; err == nil && exists {
-		if delete(s.problems, key); len(s.problems) == 0 {
+		delete(s.problems, key)
+		if len(s.problems) == 0 {
 			s.logger.Info("no problem remains")
 		}
 	} else if err != nil && err.Error() != old {
@@ -120,7 +121,8 @@ func (s *status) noteEnd(partition int32, end int64, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p := s.partitions[partition]
-	if p.end = end; int(partition) >= len(s.marks) || end <= max(s.marks[partition].Next, 0) {
+	p.end = end
+	if int(partition) >= len(s.marks) || end <= max(s.marks[partition].Next, 0) {
 		p.since = time.Time{}
 	} else if p.since.IsZero() {
 		p.since = now
@@ -143,7 +145,8 @@ func (s *status) noteCommit(marks []mark, last []*record, copied, rejected int) 
 	s.setMarks(marks)
 	for _, r := range last {
 		p := s.partitions[r.partition]
-		if p.since = timeOf(r); r.isLast {
+		p.since = timeOf(r)
+		if r.isLast {
 			p.since = time.Time{}
 		}
 		s.partitions[r.partition] = p
@@ -187,7 +190,8 @@ func (s *status) report(route Route, now time.Time) Report {
 	for i, m := range s.marks {
 		p := s.partitions[int32(i)]
 		lag := max(p.end-max(m.Next, 0), 0)
-		if r.LagRecords += lag; lag > 0 && !p.since.IsZero() {
+		r.LagRecords += lag
+		if lag > 0 && !p.since.IsZero() {
 			r.LagSeconds = max(r.LagSeconds, now.Sub(p.since).Round(time.Millisecond).Seconds())
 		}
 	}

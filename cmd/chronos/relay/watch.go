@@ -131,14 +131,16 @@ func (r *route) watch(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if v.sourceDown = v.at - sourceSeen; v.source.err == nil {
+		v.sourceDown = v.at - sourceSeen
+		if v.source.err == nil {
 			v.sourceDown, sourceSeen = 0, v.at
 		}
 		select {
 		case <-r.views:
 		default:
 		}
-		if r.views <- v; v.source.err == nil {
+		r.views <- v
+		if v.source.err == nil {
 			r.measureLag(ctx)
 		}
 	}

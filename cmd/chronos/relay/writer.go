@@ -60,7 +60,8 @@ func (w *writer) enqueue(to place, r *record) {
 		l = &lane{place: to, limit: batchRecordsMax}
 		w.lanes[to] = l
 	}
-	if l.queue = append(l.queue, r); len(l.queue) == 1 {
+	l.queue = append(l.queue, r)
+	if len(l.queue) == 1 {
 		w.busy = append(w.busy, l)
 	}
 }
@@ -180,7 +181,8 @@ func (l *lane) advance() (refused *refusal, _ error) {
 	default:
 		refused = &refusal{l.queue[0], l.topic, err}
 	}
-	if l.queue = l.queue[l.sent:]; len(l.queue) == 0 {
+	l.queue = l.queue[l.sent:]
+	if len(l.queue) == 0 {
 		l.queue = nil // The records pin their fetch responses.
 	}
 	return refused, nil

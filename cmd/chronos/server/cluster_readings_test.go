@@ -39,7 +39,8 @@ func TestEveryLastingProblemIsACondition(t *testing.T) {
 			!strings.Contains(got.Summary, "CAUSE") || !strings.Contains(got.Remedy, "REMEDY") {
 			t.Errorf("%s: %+v", want, active)
 		}
-		if r.Groups[0].Problem.IsBrief = true; len(activeReadings(r, 0)) > 0 {
+		r.Groups[0].Problem.IsBrief = true
+		if len(activeReadings(r, 0)) > 0 {
 			t.Errorf("%s: an election is reported", want)
 		}
 	}

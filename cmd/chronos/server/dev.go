@@ -54,7 +54,8 @@ func (s *Server) createDevDir() (err error) {
 	if s.dev == nil {
 		return nil
 	}
-	if s.dev.dir, err = os.MkdirTemp("", "chronos-dev-"); err != nil {
+	s.dev.dir, err = os.MkdirTemp("", "chronos-dev-")
+	if err != nil {
 		return fmt.Errorf("create the data directory for --dev: %w; set TMPDIR to a writable "+
 			"directory", err)
 	}

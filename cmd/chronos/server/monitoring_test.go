@@ -57,7 +57,8 @@ func TestMonitoringRevealsNoRecords(t *testing.T) {
 			addr = s.monitoring.Addr()
 		}
 		r, _ := http.NewRequestWithContext(t.Context(), words[0], "http://"+addr.String()+words[1], strings.NewReader(words[2]))
-		if r.Header.Set("Content-Type", "application/json"); step.from == proxied {
+		r.Header.Set("Content-Type", "application/json")
+		if step.from == proxied {
 			r.Header.Set("X-Forwarded-For", "192.0.2.7")
 		}
 		r.Close = true

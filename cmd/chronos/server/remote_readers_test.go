@@ -84,7 +84,8 @@ func (s *coldServer) offload(topic string, end int64) {
 }
 
 func (s *coldServer) check(err error) {
-	if s.t.Helper(); err != nil {
+	s.t.Helper()
+	if err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -107,7 +108,8 @@ func (s *coldServer) call(line string, status int, want string) string {
 	s.check(err)
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
-	if s.check(err); response.StatusCode != status || !strings.Contains(string(body), want) {
+	s.check(err)
+	if response.StatusCode != status || !strings.Contains(string(body), want) {
 		s.t.Errorf("%s: got %s %.500s, want %d %s", line, response.Status, body, status, want)
 	}
 	return string(body)
@@ -209,7 +211,8 @@ func TestFetchOfManyRemotePartitionsKeepsItsLimits(t *testing.T) {
 				if p.ErrorCode != 0 || p.LogStartOffset != 0 || len(p.RecordBatches) > int(asked.PartitionMaxBytes) {
 					t.Fatalf("code %d, log start %d, %d bytes", p.ErrorCode, p.LogStartOffset, len(p.RecordBatches))
 				}
-				if bytes += len(p.RecordBatches); len(p.RecordBatches) > 0 {
+				bytes += len(p.RecordBatches)
+				if len(p.RecordBatches) > 0 {
 					asked.FetchOffset, left = asked.FetchOffset+1, left-1
 				}
 			}
@@ -344,7 +347,8 @@ func TestSmallFetchesDownloadABacklogOnce(t *testing.T) {
 		before := downloaded()
 		s.consume(s.client(append(options, kgo.ConsumeTopics("cold"))...), "cold", 0, s.partitions*coldRecords)
 		ratio := (downloaded() - before) / float64(s.partitions*coldRecords*coldBytes)
-		if t.Logf("the %s has downloaded the backlog %.2f times", name, ratio); ratio > 1.5 {
+		t.Logf("the %s has downloaded the backlog %.2f times", name, ratio)
+		if ratio > 1.5 {
 			t.Fail()
 		}
 	}

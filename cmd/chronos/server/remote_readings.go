@@ -72,7 +72,8 @@ func (w *worstPartition) add(level condition.Level, name, cause string) {
 	if cause == "" {
 		return
 	}
-	if w.count++; level > w.level {
+	w.count++
+	if level > w.level {
 		w.level, w.name, w.cause = level, name, cause
 	}
 }

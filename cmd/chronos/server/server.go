@@ -243,7 +243,8 @@ func (s *Server) open(ctx context.Context) error {
 // openAccess loads the certificates and the admin password, and starts to reload them. It runs
 // before any port is opened.
 func (s *Server) openAccess() (err error) {
-	if s.peerTLS, err = s.config.Cluster.LoadTLS(s.clock.Now()); err != nil {
+	s.peerTLS, err = s.config.Cluster.LoadTLS(s.clock.Now())
+	if err != nil {
 		return err
 	}
 	s.peerTLS.KeepHost(hostOf(s.config.AdvertisedPeerAddr()))
@@ -336,7 +337,8 @@ func (s *Server) dataDirError(err error) error {
 
 // openStorage recovers the data directory and opens the coordinators.
 func (s *Server) openStorage(ctx context.Context) error {
-	if s.health.NotReady("recovering"); s.broker != nil {
+	s.health.NotReady("recovering")
+	if s.broker != nil {
 		s.health.NotReady("recovering, or looking for the cluster")
 	}
 	mode, err := log.ParseMode(s.config.FsyncMode)
@@ -388,7 +390,8 @@ func (s *Server) openStorage(ctx context.Context) error {
 	if s.o.tuneStorage != nil {
 		s.o.tuneStorage(&o)
 	}
-	if s.replicas, err = replication.OpenContext(ctx, o); err != nil {
+	s.replicas, err = replication.OpenContext(ctx, o)
+	if err != nil {
 		return s.dataDirError(err)
 	}
 	return s.openCoordinators()

@@ -87,7 +87,8 @@ func (w *sweep) find(s *site, stop string, names []string) []accident {
 // followAdvice expects a refused start, and gives the path up as the message says.
 func (s *site) followAdvice() {
 	s.start()
-	if s.stop(); !strings.Contains(s.said(), "start once with --accept-loss and run chronos cluster recover") {
+	s.stop()
+	if !strings.Contains(s.said(), "start once with --accept-loss and run chronos cluster recover") {
 		s.t.Fatalf("the broker says:\n%s", s.said())
 	}
 	s.forceRecovery()
@@ -107,7 +108,8 @@ func (s *site) forceRecovery() {
 	s.stop()
 	s.acceptsLoss = false
 	s.start()
-	if pass(collectTime); strings.Contains(s.said(), "chronos.remote.takeover") { // The Raft log named the manifest.
+	pass(collectTime)
+	if strings.Contains(s.said(), "chronos.remote.takeover") { // The Raft log named the manifest.
 		s.check(s.call(`POST /v1/topics/tiered/configs {"set":{"chronos.remote.takeover":"true"}}`, nil))
 	}
 }

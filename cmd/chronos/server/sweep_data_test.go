@@ -192,7 +192,8 @@ func (s *site) readAll(topic string) (all response, err error) {
 		if page.Unavailable > 0 {
 			break
 		}
-		if all.Records = append(all.Records, page.Records...); page.AtEnd {
+		all.Records = append(all.Records, page.Records...)
+		if page.AtEnd {
 			return all, nil
 		}
 		from = "cursor=" + page.NextCursor

@@ -30,7 +30,8 @@ func (s *site) accidents(disk, older *vfs.Crash) (all []accident) {
 			base = generatedName.ReplaceAllString(path.Base(name), "N")
 		}
 		label := labels[path.Dir(name)] + ":" + base
-		if counts[label]++; counts[label] > 1 {
+		counts[label]++
+		if counts[label] > 1 {
 			label += fmt.Sprint("#", counts[label])
 		}
 		labels[name] = label

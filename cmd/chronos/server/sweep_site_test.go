@@ -63,7 +63,8 @@ type site struct {
 }
 
 func (s *site) check(err error) {
-	if s.t.Helper(); err != nil {
+	s.t.Helper()
+	if err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -112,7 +113,8 @@ func (s *site) serve(ctx context.Context, o server.Options, onStarted func()) {
 	}
 	timeout := time.AfterFunc(patience, func() { o.OnFailure(errors.New("the start does not finish")) })
 	one, err := server.Start(ctx, o)
-	if timeout.Stop(); err != nil {
+	timeout.Stop()
+	if err != nil {
 		o.OnFailure(err)
 		onStarted()
 		return

@@ -139,7 +139,8 @@ func (b *brake) observeSuccess(o outcome) (hasReleased bool) {
 	if _, hasFailed := b.failed[o.id]; hasFailed && o.isAccepted {
 		b.failed = nil // One job has recovered, so the others may have met the same outage.
 	}
-	if b.workedAt = max(b.workedAt, o.deliveredAt); o.deliveredAt < b.since {
+	b.workedAt = max(b.workedAt, o.deliveredAt)
+	if o.deliveredAt < b.since {
 		return false
 	}
 	hasReleased, b.streak = b.isEngaged, streak{}
@@ -166,7 +167,8 @@ func (b *brake) count(o outcome) bool {
 	if b.jobs == nil {
 		b.jobs, b.since = map[recordID]bool{}, o.deliveredAt
 	}
-	switch b.jobs[o.id] = true; {
+	b.jobs[o.id] = true
+	switch {
 	case o.outage == Unreachable:
 		return true
 	case o.outage == Unavailable || !o.canPutOff:
@@ -177,7 +179,8 @@ func (b *brake) count(o outcome) bool {
 
 // countProbe counts a failed probe, and starts a pause after the last one of a round.
 func (b *brake) countProbe(isLone bool, now time.Duration) (hasPaused bool) {
-	if b.probed++; b.pause > 0 && b.probed < b.probes && !isLone {
+	b.probed++
+	if b.pause > 0 && b.probed < b.probes && !isLone {
 		return false
 	}
 	switch {

@@ -50,10 +50,12 @@ func TestFailingJobsStallNoSoundOnes(t *testing.T) {
 			simulate(t, 1, c.concurrency, func(s *simulation) {
 				s.put(0, 200)
 				s.startFailing(c.failure, func(j *Job) bool { return j.Offset < 100 })
-				if s.wait(c.within); s.count(0, isAccepted) != 100 {
+				s.wait(c.within)
+				if s.count(0, isAccepted) != 100 {
 					t.Errorf("%d sound jobs are done", s.count(0, isAccepted))
 				}
-				if s.wait(20 * time.Second); s.count(0, isDead) != 100 || s.braking() {
+				s.wait(20 * time.Second)
+				if s.count(0, isDead) != 100 || s.braking() {
 					t.Errorf("%d failing jobs are dead; braking: %t", s.count(0, isDead), s.braking())
 				}
 				s.stop()
@@ -90,10 +92,12 @@ func TestAnOutageBuriesNoQueue(t *testing.T) {
 				s.put(0, jobs)
 				end := s.Clock.Elapsed() + outage
 				s.startFailing(c.failure, func(*Job) bool { return s.Clock.Elapsed() < end })
-				if s.wait(outage - time.Second); !s.braking() || len(s.jobs()) > c.requests {
+				s.wait(outage - time.Second)
+				if !s.braking() || len(s.jobs()) > c.requests {
 					t.Errorf("braking: %t, after %d requests", s.braking(), len(s.jobs()))
 				}
-				if s.wait(outage); s.count(0, isAccepted) != jobs-c.dead || s.braking() {
+				s.wait(outage)
+				if s.count(0, isAccepted) != jobs-c.dead || s.braking() {
 					t.Errorf("%d jobs are accepted; braking: %t", s.count(0, isAccepted), s.braking())
 				}
 				s.stop()
@@ -118,11 +122,13 @@ func TestAQueueOfFailingJobsEndsInTheDeadLetters(t *testing.T) {
 			simulate(t, 1, 16, func(s *simulation) {
 				s.put(0, c.jobs)
 				s.startFailing(c.failure, func(*Job) bool { return true })
-				if s.wait(c.within); s.count(0, isDead) != c.jobs {
+				s.wait(c.within)
+				if s.count(0, isDead) != c.jobs {
 					t.Errorf("%d jobs are dead after %d requests", s.count(0, isDead), len(s.jobs()))
 				}
 				s.put(0, c.jobs) // These meet an engaged brake, and must still survive a short outage.
-				if s.wait(grace); s.count(0, isDead) != c.jobs {
+				s.wait(grace)
+				if s.count(0, isDead) != c.jobs {
 					t.Errorf("%d of the later jobs are dead", s.count(0, isDead)-c.jobs)
 				}
 				s.stop()
@@ -168,7 +174,8 @@ func TestASingleSuccessBuriesNoQueue(t *testing.T) {
 			s.startFailing(notFound, func(j *Job) bool { return !c.succeeds(s, j) })
 			s.wait(time.Second)
 			s.put(0, 99)
-			if s.wait(10 * time.Second); s.count(0, isDead) > c.dead || s.count(0, isAccepted) != 1 {
+			s.wait(10 * time.Second)
+			if s.count(0, isDead) > c.dead || s.count(0, isAccepted) != 1 {
 				t.Errorf("%s: %d jobs are dead, and %d accepted", name, s.count(0, isDead), s.count(0, isAccepted))
 			}
 			s.stop()
@@ -180,7 +187,8 @@ func TestAFewFailingJobsUseTheirAttempts(t *testing.T) {
 	simulate(t, 1, 16, func(s *simulation) {
 		s.put(0, suspectedJobs-1)
 		s.startFailing(serverError, func(*Job) bool { return true })
-		if s.wait(time.Second); s.count(0, isDead) != suspectedJobs-1 {
+		s.wait(time.Second)
+		if s.count(0, isDead) != suspectedJobs-1 {
 			t.Errorf("%d jobs are dead", s.count(0, isDead))
 		}
 		s.stop()
@@ -195,7 +203,8 @@ func TestARefusedJobDoesNotEndAnOutage(t *testing.T) {
 	for offset := range int64(100) {
 		fail(offset, Suspected, time.Second)
 	}
-	if fail(100, 0, 2*time.Second); fail(50, Suspected, 3*time.Second).putOff == 0 {
+	fail(100, 0, 2*time.Second)
+	if fail(50, Suspected, 3*time.Second).putOff == 0 {
 		t.Error("after one response with status 413, the next 404 rejects its job")
 	}
 }

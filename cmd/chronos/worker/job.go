@@ -215,7 +215,8 @@ func (w *worker) noteCancellation(j *job) {
 	if j == nil || j.phase != running || j.isCancelled {
 		return
 	}
-	if j.isCancelled = true; w.StopsCancelled {
+	j.isCancelled = true
+	if w.StopsCancelled {
 		j.cancel(errCancelled)
 	} else {
 		w.logf("%s: cancelled; it may finish, but is not retried", j)
@@ -225,7 +226,8 @@ func (w *worker) noteCancellation(j *job) {
 // finish queues the acknowledgement of a job.
 func (w *worker) finish(j *job, result Result) {
 	result.Summary = result.Summary[:min(len(result.Summary), summaryBytesMax)]
-	if j.phase, j.result = finished, result; result.Status != kgo.AckAccept {
+	j.phase, j.result = finished, result
+	if result.Status != kgo.AckAccept {
 		j.reason = result.reason()
 	}
 	j.from.finished = append(j.from.finished, j)
@@ -233,7 +235,8 @@ func (w *worker) finish(j *job, result Result) {
 
 // forget frees the slot of a job.
 func (w *worker) forget(j *job) {
-	if delete(j.from.jobs, j); w.latest[j.id()] == j {
+	delete(j.from.jobs, j)
+	if w.latest[j.id()] == j {
 		delete(w.latest, j.id())
 	}
 }

@@ -19,7 +19,8 @@ func TestReason(t *testing.T) {
 		"": "exit status 1", " \n": "exit status 1", "a\nb\n": "exit status 1: a\nb", "\xff": "exit status 1: \ufffd",
 	} {
 		r := Result{Summary: "exit status 1"}
-		if fmt.Fprint(&r.Output, output); r.reason() != want {
+		fmt.Fprint(&r.Output, output)
+		if r.reason() != want {
 			t.Errorf("%q gives %q, want %q", output, r.reason(), want)
 		}
 	}

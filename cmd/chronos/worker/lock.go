@@ -148,7 +148,8 @@ func (w *worker) handleRenewal(j *job, sentAt time.Duration, err error) {
 		w.logf("%s: the lock was not renewed, and the command is killed if it expires: %v", j, err)
 	}
 	j.isAdrift = j.isAdrift && hasCode(err, kerr.RequestTimedOut)
-	switch j.isAlone = false; j.phase {
+	j.isAlone = false
+	switch j.phase {
 	case unconfirmed:
 		w.start(j)
 	case running:

@@ -114,7 +114,8 @@ func (w *worker) handleHeartbeat(a *kmsg.ShareGroupHeartbeatResponse, err error)
 		w.stop(err)
 		return
 	}
-	if w.noteTrouble(fromHeartbeats, err); err != nil || a.Assignment == nil {
+	w.noteTrouble(fromHeartbeats, err)
+	if err != nil || a.Assignment == nil {
 		return
 	}
 	w.assigned, w.isRouted, w.refreshAt = nil, false, w.now

@@ -46,7 +46,8 @@ func TestRouteWithStaleMetadata(t *testing.T) {
 	} {
 		w := newWorker(Options{}, m)
 		w.assigned, w.isRouted = assigned, true
-		if w.handleMetadata(a, nil); w.isRouted != (name == "known") {
+		w.handleMetadata(a, nil)
+		if w.isRouted != (name == "known") {
 			t.Errorf("%s: routed: %v", name, w.isRouted)
 		}
 	}
@@ -75,7 +76,8 @@ func TestPersistentTransientErrorIsLoggedOnce(t *testing.T) {
 	w := newWorker(Options{Log: &logged}, nil)
 	for _, want := range []int{0, 0, 1, 1} {
 		w.noteTrouble(fromMetadata, errUnassigned)
-		if w.noteTrouble(fromHeartbeats, errUnassigned); strings.Count(logged.String(), errUnassigned.Error()) != want {
+		w.noteTrouble(fromHeartbeats, errUnassigned)
+		if strings.Count(logged.String(), errUnassigned.Error()) != want {
 			t.Fatalf("after %v the worker logged %q", w.now, &logged)
 		}
 		w.now += transientGrace / 2

@@ -96,7 +96,8 @@ func (w *worker) move(j *job, l leader) {
 	from, to := j.from, w.sessionWith(l.node)
 	delete(from.jobs, j)
 	from.finished = slices.DeleteFunc(from.finished, func(other *job) bool { return other == j })
-	if to.jobs[j] = struct{}{}; j.phase == finished {
+	to.jobs[j] = struct{}{}
+	if j.phase == finished {
 		to.finished = append(to.finished, j)
 	}
 	j.isInDoubt = j.isInDoubt || j.request != nil && !j.request.isRenewal

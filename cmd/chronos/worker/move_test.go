@@ -52,7 +52,8 @@ func TestPlannedOperationsRepeatNoJob(t *testing.T) {
 					n, p, next := rng.IntN(4), rng.IntN(brokers), rng.Int32N(int32(brokers))
 					s.put(rng.IntN(brokers), n)
 					s.wait(time.Duration(rng.Int64N(int64(time.Second))))
-					if jobs += n; rng.IntN(3) == 0 {
+					jobs += n
+					if rng.IntN(3) == 0 {
 						s.restart(int32(p), next, time.Duration(rng.Int64N(int64(simLock/4))))
 						s.wait(time.Second)
 					} else {
@@ -63,7 +64,8 @@ func TestPlannedOperationsRepeatNoJob(t *testing.T) {
 				for i := 0; i < 120 && s.count(-1, isDone) < jobs; i++ {
 					s.wait(time.Second)
 				}
-				if s.stop(); s.count(-1, isDone) != jobs || len(s.jobs()) != jobs {
+				s.stop()
+				if s.count(-1, isDone) != jobs || len(s.jobs()) != jobs {
 					t.Errorf("%d of %d jobs are done after %q:\n%s", s.count(-1, isDone), jobs, s.jobs(), &s.logged)
 				}
 			})
@@ -99,7 +101,8 @@ func TestAJobLeavesAFrozenLeader(t *testing.T) {
 			s.moveLocked(s.partitions[0], 2)
 		})
 		s.wait(4 * simLock)
-		if s.stop(); s.count(0, isDone) != 1 || len(s.jobs()) != 1 {
+		s.stop()
+		if s.count(0, isDone) != 1 || len(s.jobs()) != 1 {
 			t.Errorf("the jobs are %q:\n%s", s.jobs(), &s.logged)
 		}
 	})
@@ -166,7 +169,8 @@ func TestAnUnreceivedLockIsGivenUp(t *testing.T) {
 			a.err = io.ErrUnexpectedEOF
 		}
 		s.start(s.takes(time.Millisecond))
-		if s.wait(simLock / 3); s.count(0, isDone) != 1 || s.partitions[0].records[0].attempts != 0 {
+		s.wait(simLock / 3)
+		if s.count(0, isDone) != 1 || s.partitions[0].records[0].attempts != 0 {
 			t.Errorf("the record is %+v", s.partitions[0].records[0])
 		}
 		s.stop()
@@ -183,7 +187,8 @@ func TestALockWhoseDeliveryIsOnItsWayIsKept(t *testing.T) {
 		s.afterAcquire, s.responseDelay = func(*response) { s.moveLocked(s.partitions[0], 1) }, simLock/3
 		s.start(s.takes(simLock))
 		s.wait(3 * simLock)
-		if s.stop(); s.count(0, isDone) != 1 || s.partitions[0].records[0].deliveries != 1 {
+		s.stop()
+		if s.count(0, isDone) != 1 || s.partitions[0].records[0].deliveries != 1 {
 			t.Errorf("the jobs are %q", s.jobs())
 		}
 	})
@@ -207,7 +212,8 @@ func TestAReleaseInDoubtIsNotRepeated(t *testing.T) {
 			})
 			return Result{Status: kgo.AckRelease, Summary: "failed"}
 		})
-		if s.wait(simLock / 3); s.count(0, isDone) != 1 || s.partitions[0].records[0].attempts != 1 {
+		s.wait(simLock / 3)
+		if s.count(0, isDone) != 1 || s.partitions[0].records[0].attempts != 1 {
 			t.Errorf("the record is %+v", s.partitions[0].records[0])
 		}
 		s.stop()

@@ -60,7 +60,8 @@ func (w *worker) noteTrouble(source any, err error) {
 	for _, t := range w.troubles {
 		isNew = isNew && t.logged != err.Error()
 	}
-	if own.logged = err.Error(); isNew {
+	own.logged = err.Error()
+	if isNew {
 		w.logf("%v; trying again", err)
 	}
 }

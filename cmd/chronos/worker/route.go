@@ -68,7 +68,8 @@ func (r *routes) adopt(a *kmsg.MetadataResponse) (err error) {
 		if t.Topic == nil {
 			continue
 		}
-		if r.names[t.TopicID] = *t.Topic; t.ErrorCode != 0 && err == nil {
+		r.names[t.TopicID] = *t.Topic
+		if t.ErrorCode != 0 && err == nil {
 			err = &TopicError{*t.Topic, errorForCode(t.ErrorCode, nil)}
 		}
 	}
@@ -102,7 +103,8 @@ func (w *worker) maybeRefresh(ctx context.Context) {
 }
 
 func (w *worker) handleMetadata(a *kmsg.MetadataResponse, err error) {
-	if w.isRefreshing = false; err == nil {
+	w.isRefreshing = false
+	if err == nil {
 		err = w.adopt(a)
 		if w.route() == 0 {
 			err = cmp.Or(err, errUnassigned)
@@ -177,7 +179,8 @@ func (w *worker) watchOverdue(ctx context.Context) {
 	w.goroutines.Go(func() {
 		a, err := w.metadata(ctx, node, checkTimeout)
 		w.post(func() {
-			if w.checkAt = w.now + retryBackoff; err == nil {
+			w.checkAt = w.now + retryBackoff
+			if err == nil {
 				w.handleCheck(leadersOf(a))
 			}
 		})

@@ -153,7 +153,8 @@ func (w *worker) loop(ctx context.Context) {
 		}
 		w.stop(ctx.Err())
 		w.moment = moment{now: w.Clock.Elapsed(), next: never}
-		if w.step(ctx); w.isStopping() && !slices.ContainsFunc(w.sessions, (*session).isBusy) {
+		w.step(ctx)
+		if w.isStopping() && !slices.ContainsFunc(w.sessions, (*session).isBusy) {
 			return
 		}
 		timer.Reset(min(w.next-w.now, time.Hour))
@@ -201,7 +202,8 @@ func (w *worker) isStopping() bool {
 }
 
 func (w *worker) handleSignal() {
-	if w.signals++; w.signals > 1 {
+	w.signals++
+	if w.signals > 1 {
 		for _, j := range w.running() {
 			j.cancel(errInterrupted)
 		}
@@ -214,7 +216,8 @@ func (w *worker) announceStop() {
 		return
 	}
 	jobs := w.running()
-	switch w.isAnnounced = len(jobs) > 0; {
+	w.isAnnounced = len(jobs) > 0
+	switch {
 	case len(jobs) == 1:
 		w.logf("%s: stopping after this job; another signal kills it", jobs[0])
 	case len(jobs) > 1:

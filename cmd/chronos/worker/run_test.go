@@ -62,7 +62,8 @@ func TestJobAtAnotherBrokerIsFoundSoon(t *testing.T) {
 			for i := range 20 {
 				s.wait(time.Duration(i+1) * 3 * time.Millisecond)
 				s.put(1, 1)
-				if s.wait(c.within); s.count(1, isDone) != i+1 {
+				s.wait(c.within)
+				if s.count(1, isDone) != i+1 {
 					t.Errorf("%+v: job %d is not done", c, i)
 				}
 			}
@@ -86,7 +87,8 @@ func TestLongJobsStarveNoBroker(t *testing.T) {
 			s.put(0, backlog)
 			s.put(1, 1000)
 			s.put(2, 1000)
-			if s.wait(time.Second); min(s.count(1, isDone), s.count(2, isDone)) < 50 {
+			s.wait(time.Second)
+			if min(s.count(1, isDone), s.count(2, isDone)) < 50 {
 				t.Errorf("the brokers have %d and %d jobs done", s.count(1, isDone), s.count(2, isDone))
 			}
 			s.stop()
@@ -99,14 +101,17 @@ func TestBurstFillsTheSlotsAtOnce(t *testing.T) {
 		s.start(s.takes(time.Minute))
 		s.wait(time.Second + 10*time.Millisecond)
 		s.put(2, 100)
-		if s.wait(10 * time.Millisecond); s.count(-1, isRunning) < 28 {
+		s.wait(10 * time.Millisecond)
+		if s.count(-1, isRunning) < 28 {
 			t.Errorf("%d jobs are running at first", s.count(-1, isRunning))
 		}
-		if s.wait(idleRound / 3); s.count(-1, isRunning) != 30 {
+		s.wait(idleRound / 3)
+		if s.count(-1, isRunning) != 30 {
 			t.Errorf("%d jobs are running after the other fetches have ended", s.count(-1, isRunning))
 		}
 		s.stop()
-		if s.wantLogged("stopping after the 30 running jobs", 1); s.count(-1, isDone) != 30 || len(s.jobs()) != 30 {
+		s.wantLogged("stopping after the 30 running jobs", 1)
+		if s.count(-1, isDone) != 30 || len(s.jobs()) != 30 {
 			t.Errorf("%d jobs are done, and %d have started", s.count(-1, isDone), len(s.jobs()))
 		}
 	})
@@ -115,14 +120,16 @@ func TestBurstFillsTheSlotsAtOnce(t *testing.T) {
 func TestRequestsAreFew(t *testing.T) {
 	simulate(t, 3, 192, func(s *simulation) {
 		s.start(s.takes(time.Millisecond))
-		if s.wait(10 * time.Second); s.sent() > 310 {
+		s.wait(10 * time.Second)
+		if s.sent() > 310 {
 			t.Errorf("%d requests in 10 idle seconds", s.sent())
 		}
 		idle := s.sent()
 		for p := range 3 {
 			s.put(p, 3000)
 		}
-		if s.wait(300 * time.Millisecond); s.count(-1, isDone) != 9000 || s.sent()-idle > 9000/20 {
+		s.wait(300 * time.Millisecond)
+		if s.count(-1, isDone) != 9000 || s.sent()-idle > 9000/20 {
 			t.Errorf("%d jobs are done with %d requests", s.count(-1, isDone), s.sent()-idle)
 		}
 		s.stop()
@@ -182,7 +189,8 @@ func TestRedeliveryReplacesItsRunningJob(t *testing.T) {
 		s.locked(func() { s.moveLocked(s.partitions[0], 0) })
 		s.wait(2100 * time.Millisecond)
 		s.stop()
-		if s.wantLogged("delivery 1: finished, but probably not accepted", 1); s.count(0, isDone) != 1 {
+		s.wantLogged("delivery 1: finished, but probably not accepted", 1)
+		if s.count(0, isDone) != 1 {
 			t.Errorf("the record is not done after %q", s.jobs())
 		}
 	})
@@ -200,7 +208,8 @@ func TestFrozenLeader(t *testing.T) {
 		})
 		s.wait(time.Second)
 		s.wantLogged("the lock is lost: broker 2 has become the partition's leader", 2)
-		if s.wait(5 * time.Second); s.count(-1, isDone) != 3 || len(s.jobs()) != 5 {
+		s.wait(5 * time.Second)
+		if s.count(-1, isDone) != 3 || len(s.jobs()) != 5 {
 			t.Errorf("%d jobs are done after %q", s.count(-1, isDone), s.jobs())
 		}
 		s.stop()
@@ -215,7 +224,8 @@ func TestJobEndsBeforeItsLock(t *testing.T) {
 		s.wait(time.Minute + 100*time.Millisecond)
 		var lockEnd time.Duration
 		s.locked(func() { s.brokers[0].isFrozen, lockEnd = true, s.partitions[0].records[0].lockEnd })
-		if s.wait(lockEnd - s.Clock.Elapsed() - time.Millisecond); s.count(-1, isRunning) != 0 {
+		s.wait(lockEnd - s.Clock.Elapsed() - time.Millisecond)
+		if s.count(-1, isRunning) != 0 {
 			t.Error("the job is still running")
 		}
 		s.wantLogged("killed and not accepted, because the lock is lost: it was not renewed in time", 1)
@@ -234,7 +244,8 @@ func TestStaleDelivery(t *testing.T) {
 			s.responseDelay, s.hasLostLocks = delay, true
 			s.start(s.takes(time.Second))
 			s.wait(2 * simLock)
-			if s.stop(); !slices.Equal(s.jobs(), []string{want}) || s.count(0, isDone) != 1 {
+			s.stop()
+			if !slices.Equal(s.jobs(), []string{want}) || s.count(0, isDone) != 1 {
 				t.Errorf("after a delay of %v, these jobs have started: %q", delay, s.jobs())
 			}
 		})
@@ -308,10 +319,12 @@ func TestOutageCostsFewAttempts(t *testing.T) {
 			}
 			return Result{Status: kgo.AckRelease, Summary: "down", Outage: Unavailable}
 		})
-		if s.wait(outage); len(s.jobs()) > concurrency+unavailableJobs+6+int(outage/lonePauseMax) {
+		s.wait(outage)
+		if len(s.jobs()) > concurrency+unavailableJobs+6+int(outage/lonePauseMax) {
 			t.Errorf("the outage has cost %d attempts", len(s.jobs()))
 		}
-		if s.wait(lonePauseMax + 2*time.Second); s.count(-1, isDone) != 1500 {
+		s.wait(lonePauseMax + 2*time.Second)
+		if s.count(-1, isDone) != 1500 {
 			t.Errorf("%d jobs are done after the outage", s.count(-1, isDone))
 		}
 		s.stop()
@@ -354,7 +367,8 @@ func TestRandomFaults(t *testing.T) {
 				for i := 0; i < 120 && s.count(-1, isLeft) > 0; i++ {
 					s.wait(time.Second)
 				}
-				if s.stop(); s.count(-1, isLeft) > 0 {
+				s.stop()
+				if s.count(-1, isLeft) > 0 {
 					t.Errorf("%d jobs are left:\n%s", s.count(-1, isLeft), &s.logged)
 				}
 			})

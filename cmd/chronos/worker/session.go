@@ -177,10 +177,12 @@ func (w *worker) handleResponse(s *session, r *request, a *response) {
 		}
 		p := j.id().partition
 		err := cmp.Or(a.err, a.ackErrs[p])
-		switch j.request = nil; {
+		j.request = nil
+		switch {
 		case w.keepTrying(j, r, a, err):
 		case isAmbiguous[p]:
-			if j.isAlone = true; !r.isRenewal {
+			j.isAlone = true
+			if !r.isRenewal {
 				s.finished = append(s.finished, j)
 			}
 		case r.isRenewal:
@@ -220,14 +222,16 @@ func ambiguousPartitions(r *request, a *response) map[partition]bool {
 func (w *worker) handleFetch(s *session, r *request, a *response) {
 	s.fetchedAt, s.hasMore = w.now, len(a.deliveries) > 0
 	if len(a.deliveries) > 0 {
-		if s.deliveredAt = w.now; len(s.jobs) == 0 {
+		s.deliveredAt = w.now
+		if len(s.jobs) == 0 {
 			s.renewAt = w.now + renewalPause(s.lock)
 		}
 	}
 	asked := r.records
 	for _, d := range a.deliveries {
 		j := w.hold(s, d.Job, lease{deliveredAt: w.now, from: r.sentAt, length: s.lock})
-		switch j.isLeased = a.lease != nil; {
+		j.isLeased = a.lease != nil
+		switch {
 		case errors.Is(d.err, errGap):
 			w.finish(j, Result{Status: ackGap})
 		case d.err != nil || asked == 0: // A server that ignores the strict limit returns more.

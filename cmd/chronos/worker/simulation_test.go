@@ -149,7 +149,8 @@ func (s *simulation) start(handler Handler) {
 		var r *simRecord
 		s.locked(func() {
 			r = s.partitions[j.Partition].records[j.Offset]
-			if s.running++; r.isRunning || s.running > s.Concurrency {
+			s.running++
+			if r.isRunning || s.running > s.Concurrency {
 				s.t.Errorf("%s is job %d of %d; its record is running: %t", j, s.running, s.Concurrency, r.isRunning)
 			}
 			r.isRunning, s.started = true, append(s.started, j.String())
@@ -221,7 +222,8 @@ func (s *simulation) moveLocked(p *simPartition, node int32) {
 	keeps, now := s.brokers[p.node].keepsLeases && s.brokers[node].keepsLeases, s.Clock.Elapsed()
 	p.leader, s.hasLostLocks = leader{node, p.epoch + 1}, true
 	for _, r := range p.records {
-		if r.isInherited = keeps && r.lockEnd > now; r.isInherited {
+		r.isInherited = keeps && r.lockEnd > now
+		if r.isInherited {
 			r.lockEnd = now + simLock
 		} else {
 			r.lockEnd = 0
@@ -322,14 +324,16 @@ func (s *simulation) exchange(ctx context.Context, r *request) (a response) {
 		b.isBusy, s.requests = true, s.requests+1
 	})
 	defer s.locked(func() {
-		if b.isBusy = false; a.err != nil || r.epoch == lastEpoch {
+		b.isBusy = false
+		if a.err != nil || r.epoch == lastEpoch {
 			s.endSessionLocked(r.node)
 			a = response{err: a.err}
 		} else {
 			a.lease = s.leaseStatusLocked(r.node)
 		}
 	})
-	if a.err = s.reach(ctx, r.node); a.err != nil {
+	a.err = s.reach(ctx, r.node)
+	if a.err != nil {
 		return a
 	}
 	s.locked(func() { a = s.beginLocked(r) })

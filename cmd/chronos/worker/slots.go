@@ -36,14 +36,16 @@ func (w *worker) rivalsOf(s *session) (r rivals) {
 		switch {
 		case other == s:
 		case other.hasMore && other.canFetch(&w.moment):
-			if r.backlogs++; isIdle {
+			r.backlogs++
+			if isIdle {
 				r.idle++
 			}
 			if isIdle && len(other.jobs) == 0 {
 				r.starving++
 			}
 		default:
-			if r.occupied += other.slots(); isIdle && other.isProbeDue(&w.moment) {
+			r.occupied += other.slots()
+			if isIdle && other.isProbeDue(&w.moment) {
 				r.starving++
 			}
 		}
@@ -71,7 +73,8 @@ func (w *worker) usage() (used, left int) {
 		left = int(min(w.Count-w.delivered, math.MaxInt32))
 	}
 	for _, s := range w.sessions {
-		if used += s.slots(); s.request != nil {
+		used += s.slots()
+		if s.request != nil {
 			left -= s.request.records
 		}
 	}

@@ -63,7 +63,8 @@ type BulkResult struct {
 func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkResult, err error) {
 	states := slices.Concat(b.States, b.Counted)
 	q := Query{Filter: b.Filter, States: states, Limit: BulkMax, Sees: b.Sees}
-	if q.Cursor, q.end, err = splitBulkCursor(b.Cursor); err != nil {
+	q.Cursor, q.end, err = splitBulkCursor(b.Cursor)
+	if err != nil {
 		return r, err
 	}
 	changesDead := slices.Contains(b.States, ledger.JobDead)
@@ -166,7 +167,8 @@ func (l *jobList) changeAll(b *Bulk, jobs []Job) (c ledger.Changed, _ error) {
 	case jobs[0].DeadLetter != nil:
 		for i := range jobs {
 			run, err := l.redrive(&jobs[i], b.Redrive)
-			if c.Jobs += int(run.Sent); err != nil {
+			c.Jobs += int(run.Sent)
+			if err != nil {
 				return c, err
 			}
 		}

@@ -52,7 +52,8 @@ func (t *tally) appliesTo(p *letterPartition) bool {
 }
 
 func (t *tally) add(at batch.Offset, isOurs bool) {
-	if t.read++; !isOurs {
+	t.read++
+	if !isOurs {
 		return
 	}
 	t.found++
@@ -158,7 +159,8 @@ func (n *Service) countLetters(
 	all, d := map[string]*queues.LetterCount{}, &deadLetters{n: n, ctx: ctx}
 	d.scanned = scanBytesMax - tallyBytesMax
 	for group, topic := range topics { // The random order gives each group its turn to read.
-		if all[group] = (&queues.LetterCount{}); topic != nil {
+		all[group] = (&queues.LetterCount{})
+		if topic != nil {
 			d.group, d.topic = group, topic.Name
 			all[group] = d.count(topic, firsts, ends)
 		}

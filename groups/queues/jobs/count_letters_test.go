@@ -49,10 +49,12 @@ func TestTalliesAreBounded(t *testing.T) {
 		c.store(key, tally{})
 	}
 	c.store(tallyKey{}, tally{usedAt: tallyLifetime})
-	if c.makeRoom(tallyLifetime); len(c.mu.all) != talliesMax {
+	c.makeRoom(tallyLifetime)
+	if len(c.mu.all) != talliesMax {
 		t.Errorf("there are %d tallies; want %d", len(c.mu.all), talliesMax)
 	}
-	if c.makeRoom(tallyLifetime + 1); len(c.mu.all) != 1 {
+	c.makeRoom(tallyLifetime + 1)
+	if len(c.mu.all) != 1 {
 		t.Errorf("%d tallies are left; want only the one that is in use", len(c.mu.all))
 	}
 }

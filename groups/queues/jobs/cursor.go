@@ -39,7 +39,8 @@ func parseCursor(text string) (c cursor, _ error) {
 	}
 	c.partition = int32(binary.BigEndian.Uint32(b))
 	c.offset = batch.Offset(binary.BigEndian.Uint64(b[4:]))
-	if c.topic = string(b[cursorHeaderBytes:]); c.partition < 0 || c.offset < 0 {
+	c.topic = string(b[cursorHeaderBytes:])
+	if c.partition < 0 || c.offset < 0 {
 		return c, ErrBadCursor
 	}
 	return c, nil

@@ -74,7 +74,8 @@ func (n *Service) readRecord(
 	batches, err := readCall.AtLeader(ctx, n.Node, p, &readRequest{p, at, 1})
 	for b := range dispatch.Batches(batches) {
 		err = dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
-			if size += sizeOf(r); offset == at && !b.IsControl() {
+			size += sizeOf(r)
+			if offset == at && !b.IsControl() {
 				found = new(cloneRecord(r))
 			}
 		})
@@ -223,7 +224,8 @@ func (d *deadLetters) scan(
 				l.isOurs = l.isOurs && l.Group == d.group
 				isStopped = !visit(&l)
 			}
-			if d.scanned += sizeOf(r); isStopped {
+			d.scanned += sizeOf(r)
+			if isStopped {
 				next = offset
 			}
 		})

@@ -157,7 +157,8 @@ func (n *Service) QueueHistories(
 func (s *historySearch) follow(at queueJob) QueueHistory {
 	h := QueueHistory{Group: at.group, IsPaused: s.image.ShareConfig(at.group).Queue.IsPaused}
 	for j, ok := s.found[at]; ok; j, ok = s.found[at] {
-		if h.Jobs = append(h.Jobs, j); j.RedrivenTo <= at.Offset {
+		h.Jobs = append(h.Jobs, j)
+		if j.RedrivenTo <= at.Offset {
 			break
 		}
 		at.Offset = j.RedrivenTo
@@ -180,7 +181,8 @@ func (s *historySearch) addGap(p share.Partition, what string, err error) {
 		return
 	}
 	// The error may contain file paths, so only the log gets it.
-	if s.gaps = append(s.gaps, gap); !isOlder && !queues.IsTransient(err) && s.ctx.Err() == nil {
+	s.gaps = append(s.gaps, gap)
+	if !isOlder && !queues.IsTransient(err) && s.ctx.Err() == nil {
 		s.n.o.Logger.Warn("cannot read the history of jobs", zap.String("topic", gap.Topic),
 			zap.Int32("partition", gap.Partition), zap.Error(err))
 	}

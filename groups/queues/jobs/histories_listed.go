@@ -50,7 +50,8 @@ func (s *historySearch) searchLists(
 	}
 	topics, budget := map[string]bool{}, scanBytesMax
 	for i := range schedule {
-		if topics[schedule[i].Topic] = true; len(schedule[i].Events) > 0 {
+		topics[schedule[i].Topic] = true
+		if len(schedule[i].Events) > 0 {
 			budget = knownScanBytesMax
 		}
 	}

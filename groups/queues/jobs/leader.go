@@ -187,7 +187,8 @@ func (s *jobScan) read(at batch.Offset, isCommitted bool) (aborted []dispatch.Ab
 		s.buffer, aborted, err = s.log.Read(s.buffer[:0], at, jobReadBytes, isCommitted)
 		return err
 	})
-	if s.Room.ScanBytes -= readBytesMin; err != nil && at < s.log.Start() {
+	s.Room.ScanBytes -= readBytesMin
+	if err != nil && at < s.log.Start() {
 		s.buffer, err = s.buffer[:0], nil
 	}
 	return aborted, err
@@ -195,7 +196,8 @@ func (s *jobScan) read(at batch.Offset, isCommitted bool) (aborted []dispatch.Ab
 
 // add appends a job to the response if the request selects it.
 func (s *jobScan) add(j listedJob) {
-	if s.Next = j.Job.Offset + 1; s.q.hasJob(&j) {
+	s.Next = j.Job.Offset + 1
+	if s.q.hasJob(&j) {
 		s.Jobs = append(s.Jobs, j)
 		s.Room.take(&j)
 	}
@@ -208,7 +210,8 @@ func (s *jobScan) addRecord(job dispatch.Job, b batch.Batch, r batch.Record) {
 	if id := j.Summary.ScheduleID; len(id) > 0 && job.State != ledger.JobAcquired && !s.isUnchecked &&
 		s.log.HasCutoffs() {
 		c, err := s.log.Cutoffs(id)
-		if s.isUnchecked = err != nil; c.Voids(namedJobOf(r).Position, s.isUnique) {
+		s.isUnchecked = err != nil
+		if c.Voids(namedJobOf(r).Position, s.isUnique) {
 			s.Next = job.Offset + 1
 			return
 		}

@@ -145,10 +145,12 @@ func (l *jobList) addPage(at cursor) (err error) {
 		!hasState(q.States, ledger.JobDead) || !l.hasLetterTopic() {
 		return err
 	}
-	if l.page.HidesDeadLetters = !q.Sees(acl.Read, l.DeadLetterTopic); l.page.HidesDeadLetters {
+	l.page.HidesDeadLetters = !q.Sees(acl.Read, l.DeadLetterTopic)
+	if l.page.HidesDeadLetters {
 		return nil
 	}
-	if l.letters, err = l.n.openDeadLetters(l.ctx, l.group, l.known, q.Sees); err == nil {
+	l.letters, err = l.n.openDeadLetters(l.ctx, l.group, l.known, q.Sees)
+	if err == nil {
 		err = l.addDeadLetters(at, nil)
 		l.hideVoidLetters()
 	}
@@ -192,7 +194,8 @@ func (l *jobList) addUnfinished(at cursor) error {
 		// A leader of the first release applies only a part of the filter.
 		a.Jobs = slices.DeleteFunc(a.Jobs, func(j listedJob) bool { return !q.hasJob(&j) })
 		if l.q.FirstPerPartition {
-			if a.Room.Jobs = l.room.Jobs - len(a.Jobs); len(a.Jobs) > 0 {
+			a.Room.Jobs = l.room.Jobs - len(a.Jobs)
+			if len(a.Jobs) > 0 {
 				a.Next = batch.NoOffset
 			}
 		}
@@ -202,7 +205,8 @@ func (l *jobList) addUnfinished(at cursor) error {
 				Owner: l.member(j.Job.Member),
 			})
 		}
-		if l.room = a.Room; a.Next != batch.NoOffset {
+		l.room = a.Room
+		if a.Next != batch.NoOffset {
 			l.page.Next = cursor{p.Topic, p.Index, a.Next}.String()
 			return nil
 		}
@@ -351,8 +355,10 @@ func (n *Service) findJob(ctx context.Context, group string, r *Ref) (*Job, *job
 	if err == nil && r.DeadLetter == nil {
 		err = l.addUnfinished(cursor{})
 	}
-	if l.keepsRecords = true; err == nil && len(l.page.Jobs) == 0 && l.hasLetterTopic() {
-		if l.letters, err = n.openDeadLetters(ctx, group, l.known, r.May); err == nil {
+	l.keepsRecords = true
+	if err == nil && len(l.page.Jobs) == 0 && l.hasLetterTopic() {
+		l.letters, err = n.openDeadLetters(ctx, group, l.known, r.May)
+		if err == nil {
 			err = l.addDeadLetters(cursor{}, r.DeadLetter)
 		}
 	}

@@ -146,7 +146,8 @@ func (r *redriveRun) step(p *letterPartition, from, end batch.Offset) (batch.Off
 		s.stop = s.add(l)
 		return s.stop == nil
 	})
-	if s.endRun(next); err == nil && !r.o.DryRun {
+	s.endRun(next)
+	if err == nil && !r.o.DryRun {
 		err = s.commit()
 	}
 	if err != nil {
@@ -302,7 +303,8 @@ func (s *redriveStep) commit() (err error) {
 		return nil
 	}
 	if s.n.KeepsCutoffs() {
-		if s.records, err = s.withoutVoid(s.records, true, func(*redriveRecord) {}); err != nil {
+		s.records, err = s.withoutVoid(s.records, true, func(*redriveRecord) {})
+		if err != nil {
 			return err
 		}
 	}

@@ -75,7 +75,8 @@ func (n *Service) tidyLetters(
 			var void []deadletter.Offsets
 			found, err = d.withoutVoid(found, false,
 				func(r *redriveRecord) { void = append(void, deadletter.Range(r.at, r.at+1)) })
-			if live += len(found); err == nil && len(void) > 0 && !isDryRun {
+			live += len(found)
+			if err == nil && len(void) > 0 && !isDryRun {
 				err = d.change(p, deadletter.Change{Done: deadletter.Union(void...)})
 			}
 		}
@@ -125,7 +126,8 @@ func (d *deadLetters) withoutVoid(
 			return nil, err
 		}
 		for i, r := range some {
-			if r.isVoid = found.IsVoid[i]; r.isVoid {
+			r.isVoid = found.IsVoid[i]
+			if r.isVoid {
 				onVoid(r)
 			} else if isRedrive && r.job.Position.Compare(found.Next) >= 0 {
 				r.setPosition(found.Next)

@@ -61,7 +61,8 @@ func (g *group) countLocked(c *Caller, isPoll bool, delta int) {
 	}
 	if mu := &g.n.mu; isPoll {
 		mu.polls += delta
-		if mu.pollsBy[c.Principal] += int64(delta); mu.pollsBy[c.Principal] == 0 {
+		mu.pollsBy[c.Principal] += int64(delta)
+		if mu.pollsBy[c.Principal] == 0 {
 			delete(mu.pollsBy, c.Principal)
 		}
 	}
@@ -99,7 +100,8 @@ func (g *group) applyLocked(topics []string, isFinal bool, err error) (isOver bo
 	now, wasLoaded := g.n.now(), g.topics != nil
 	isOver = isFinal || g.requests == 0 && now-g.usedAt >= ActiveFor
 	hasChanged := isOver || err == nil && !slices.Equal(topics, g.topics)
-	if g.err = err; hasChanged {
+	g.err = err
+	if hasChanged {
 		g.topics = topics
 	}
 	if hasChanged && !wasLoaded {

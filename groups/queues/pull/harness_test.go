@@ -87,7 +87,8 @@ func (c *cluster) count() (ready, locked, attempts int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, j := range slices.Concat(c.jobs[:]...) {
-		if attempts += j.attempts; j.owner != 0 && !j.isDone {
+		attempts += j.attempts
+		if j.owner != 0 && !j.isDone {
 			locked++
 		} else if !j.isDone {
 			ready++
@@ -171,7 +172,8 @@ func (c *cluster) tryLease(node int32, q *pull.LeaseRequest) (got pull.Leased, c
 			if j.owner != 0 || len(got.Jobs) == q.Records || c.isOnePerPoll && len(got.Jobs) == max(q.Polls, 1) {
 				continue
 			}
-			if got.HasSome = true; !q.Peeks {
+			got.HasSome = true
+			if !q.Peeks {
 				j.owner, j.attempts = ledger.NewLease(c.lease), j.attempts+1
 				got.Jobs = append(got.Jobs, pull.Job{
 					Receipt: pull.Receipt{Partition: p, Offset: batch.Offset(i), Lease: j.owner}, Value: make([]byte, j.bytes),
@@ -225,7 +227,8 @@ func start(n *pull.Node, r pull.Request) *pending {
 	p := &pending{hangUp: cancel, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
-		if p.Delivery, p.err = n.Receive(ctx, "g", &r); p.err == nil && len(p.Jobs) == 0 {
+		p.Delivery, p.err = n.Receive(ctx, "g", &r)
+		if p.err == nil && len(p.Jobs) == 0 {
 			p.Finish(true)
 		}
 	}()

@@ -65,7 +65,8 @@ func (l *leader) noteLocked(err error) {
 	if l.err == nil {
 		l.failedAt, l.pause = n.now(), 0
 	}
-	if l.err = err; err == nil || l.isPausing || l.isReplaced {
+	l.err = err
+	if err == nil || l.isPausing || l.isReplaced {
 		return
 	}
 	pause := nextPause(l.pause)
@@ -95,7 +96,8 @@ func (l *leader) startTakeLocked() (hasStarted bool) {
 			polls, wanted = append(polls, p), wanted+p.r.Max
 		}
 	}
-	if collect(&l.askers); l.mayHave {
+	collect(&l.askers)
+	if l.mayHave {
 		collect(&l.q.polls)
 	}
 	if len(polls) == 0 {
@@ -146,7 +148,8 @@ func (l *leader) take(polls []*poll) {
 			close(p.done)
 		}
 	}
-	if l.takes--; wanted > 0 {
+	l.takes--
+	if wanted > 0 {
 		l.mayHave = len(got.Jobs) >= wanted || got.IsOnePerPoll && len(got.Jobs) >= len(polls)
 		l.noteLocked(err)
 	}
@@ -179,7 +182,8 @@ func (l *leader) dealLocked(polls []*poll, got *Leased) (left []Job) {
 		isAsker := p.list == &l.askers
 		// A take that has found jobs may have stopped early, so an asker tries again.
 		isOver := len(p.jobs) > 0 || p.isDue || isAsker && len(got.Jobs) == 0
-		if p.isOutdated = !isOver && (q.isDropped || isAsker && l.isReplaced); isOver || p.isOutdated {
+		p.isOutdated = !isOver && (q.isDropped || isAsker && l.isReplaced)
+		if isOver || p.isOutdated {
 			close(p.done)
 		} else {
 			p.element = p.list.PushFront(p)

@@ -113,7 +113,8 @@ func (n *Node) Polls() (polls, limit int) {
 
 // releaseLocked undoes an increment of busy. Nothing increments it once Close has begun.
 func (n *Node) releaseLocked() {
-	if n.mu.busy--; n.mu.busy == 0 {
+	n.mu.busy--
+	if n.mu.busy == 0 {
 		close(n.drained)
 	}
 }

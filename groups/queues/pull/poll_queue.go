@@ -66,7 +66,8 @@ func (g *group) newQueueLocked(principal string, topics []string) *pollQueue {
 	q.ctx, q.cancel = context.WithCancel(g.n.stopping)
 	g.n.spawnLocked(func() {
 		defer close(q.opened)
-		if q.route(); q.attend() {
+		q.route()
+		if q.attend() {
 			task.Sleep(g.n.o.Clock, adviceSpread, q.ctx.Done())
 		}
 	})
@@ -103,7 +104,8 @@ func (q *pollQueue) route() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	q.leaders = slices.DeleteFunc(slices.Clone(q.leaders), func(l *leader) bool {
-		if l.isReplaced = !slices.Equal(l.partitions, led[l.node]); l.isReplaced {
+		l.isReplaced = !slices.Equal(l.partitions, led[l.node])
+		if l.isReplaced {
 			outdateLocked(&l.askers)
 		} else {
 			delete(led, l.node)
@@ -164,7 +166,8 @@ func (q *pollQueue) await(ctx context.Context, r *Request, only *leader, wait ti
 		due = timer.C()
 	}
 	n.mu.Lock()
-	if p.isOutdated = q.isDropped || only != nil && only.isReplaced; !p.isOutdated {
+	p.isOutdated = q.isDropped || only != nil && only.isReplaced
+	if !p.isOutdated {
 		p.element = p.list.PushBack(p)
 		q.pumpLocked()
 	}
@@ -182,7 +185,8 @@ func (q *pollQueue) await(ctx context.Context, r *Request, only *leader, wait ti
 		// A poll that is due in the middle of a take waits for the take's jobs.
 		p.isDue, isWaiting = true, isDue && p.element == nil
 	}
-	if p.isGone = true; p.element != nil {
+	p.isGone = true
+	if p.element != nil {
 		p.unlinkLocked()
 	}
 	n.mu.Unlock()

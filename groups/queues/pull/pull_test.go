@@ -52,7 +52,8 @@ func TestAPollWithoutAWaitAsksEveryLeader(t *testing.T) {
 		}
 		c.do(func() { c.leaders = [partitions]int32{-1, -1, -1} })
 		p := start(n, pull.Request{Caller: anyone(), Max: 1})
-		if <-p.done; !errors.Is(p.err, errNotLeader) {
+		<-p.done
+		if !errors.Is(p.err, errNotLeader) {
 			t.Errorf("without leaders: %v", p.err)
 		}
 	})
@@ -113,7 +114,8 @@ func TestARevocationReachesAWaitingPoll(t *testing.T) {
 		c.enqueue(0, 1)
 		c.await(other, 1).Finish(true)
 		_, err := n.Settle("g", &r.Caller, accept(other.Jobs...))
-		if <-revoked.done; !errors.Is(revoked.err, pull.ErrNotAuthorized) || !errors.Is(err, pull.ErrNotAuthorized) {
+		<-revoked.done
+		if !errors.Is(revoked.err, pull.ErrNotAuthorized) || !errors.Is(err, pull.ErrNotAuthorized) {
 			t.Errorf("the poll has ended with %v, and the settlement with %v", revoked.err, err)
 		}
 		c.want(0, 1, 1)
@@ -135,7 +137,8 @@ func TestSettlementsShareRequestsAndOutlastAnElection(t *testing.T) {
 		for _, j := range p.Jobs[:99] {
 			workers.Go(func() { complete(j) })
 		}
-		if workers.Wait(); c.settles > 4 {
+		workers.Wait()
+		if c.settles > 4 {
 			t.Errorf("99 completions took %d requests", c.settles)
 		}
 		c.do(func() { c.losesResponses = 1 })
@@ -161,7 +164,8 @@ func TestAPollCompletesJobsBeforeItEnds(t *testing.T) {
 		c.enqueue(1, 1)
 		advance(r.Charge(0) - time.Millisecond)
 		c.want(1, 0, 1)
-		if c.await(second, 1).Finish(true); !slices.Equal(second.Settled.Results, []dispatch.Settled{dispatch.Applied}) {
+		c.await(second, 1).Finish(true)
+		if !slices.Equal(second.Settled.Results, []dispatch.Settled{dispatch.Applied}) {
 			t.Errorf("got %v", second.Settled)
 		}
 	})
@@ -174,7 +178,8 @@ func TestCloseEndsPollsAtOnceAndPutsJobsBack(t *testing.T) {
 		c.enqueue(0, 1)
 		synctest.Wait()
 		began := time.Now()
-		if stop(); time.Since(began) > 2*commitTime {
+		stop()
+		if time.Since(began) > 2*commitTime {
 			t.Errorf("Close took %v", time.Since(began))
 		}
 		c.await(p, 0)
@@ -243,7 +248,8 @@ func TestHistories(t *testing.T) {
 			rng, jobs := rand.New(rand.NewPCG(seed, 0)), 0
 			for range 60 {
 				more, index, node := rng.IntN(5), rng.IntN(partitions), int32(rng.IntN(4))
-				if c.enqueue(rng.IntN(partitions), more); rng.IntN(4) == 0 {
+				c.enqueue(rng.IntN(partitions), more)
+				if rng.IntN(4) == 0 {
 					c.do(func() { c.leaders[index], c.losesResponses = []int32{-1, 1, 2, 3}[node], more%2 })
 				}
 				jobs += more
@@ -269,11 +275,13 @@ func (c *cluster) work(ctx context.Context, n *pull.Node, rng *rand.Rand) {
 		}
 		own, hangUp := context.WithTimeout(ctx, patience)
 		d, err := n.Receive(own, "g", &r)
-		if hangUp(); err != nil {
+		hangUp()
+		if err != nil {
 			continue
 		}
 		isSent := rng.IntN(5) > 0
-		if d.Finish(isSent); !isSent {
+		d.Finish(isSent)
+		if !isSent {
 			continue
 		}
 		s, err := n.Settle("g", &r.Caller, accept(d.Jobs...))
@@ -317,13 +325,15 @@ func TestLongPollsEndTogetherAndNeverLate(t *testing.T) {
 				p := start(n, pull.Request{Caller: anyone(), Max: 1, Wait: wait})
 				all.Go(func() {
 					<-p.done
-					if _, ends[i] = clock.Real().Read(); ends[i] > began+wait || ends[i] < began+wait-early {
+					_, ends[i] = clock.Real().Read()
+					if ends[i] > began+wait || ends[i] < began+wait-early {
 						t.Errorf("a wait of %s has taken %s", wait, ends[i]-began)
 					}
 				})
 				advance(100 * time.Millisecond)
 			}
-			if all.Wait(); early > 0 && len(slices.Compact(ends)) > 2 {
+			all.Wait()
+			if early > 0 && len(slices.Compact(ends)) > 2 {
 				t.Errorf("the polls of one second have ended at %v", ends)
 			}
 		})
@@ -340,7 +350,8 @@ func TestARefusedPollStillCompletesItsJobs(t *testing.T) {
 		r := long(1)
 		r.Settle = accept(p.Jobs...)
 		refused := start(n, r)
-		if <-refused.done; !errors.Is(refused.err, pull.ErrBusy) {
+		<-refused.done
+		if !errors.Is(refused.err, pull.ErrBusy) {
 			t.Errorf("a poll beyond the limit: %v", refused.err)
 		}
 		c.want(0, 0, 1)

@@ -86,8 +86,11 @@ func (n *Node) Receive(ctx context.Context, groupID string, r *Request) (*Delive
 	d := &Delivery{g: g, caller: &r.Caller}
 	if len(r.Settle) > 0 && r.Wait >= shortWait {
 		err = g.settleWhileReceiving(ctx, r, d)
-	} else if d.Settled, err = g.settle(r.Settle); err == nil {
-		err = g.receive(ctx, r, d) // The settlements may have made room for these jobs.
+	} else {
+		d.Settled, err = g.settle(r.Settle)
+		if err == nil {
+			err = g.receive(ctx, r, d) // The settlements may have made room for these jobs.
+		}
 	}
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		d.Finish(false)
@@ -107,7 +110,8 @@ func (g *group) settleWhileReceiving(ctx context.Context, r *Request, d *Deliver
 	// This function waits for the goroutine, which ends within settleWaitMax.
 	go func() {
 		var err error
-		if d.Settled, err = g.settle(r.Settle); err != nil {
+		d.Settled, err = g.settle(r.Settle)
+		if err != nil {
 			cancel()
 		}
 		settled <- err
@@ -149,7 +153,8 @@ func (g *group) receive(ctx context.Context, r *Request, d *Delivery) error {
 		if left := end - n.now(); len(p.jobs) == 0 && !p.isOutdated && left > 0 {
 			p = q.await(ctx, r, nil, left)
 		}
-		if d.Jobs, d.Lock = p.jobs, p.lock; len(p.jobs) > 0 {
+		d.Jobs, d.Lock = p.jobs, p.lock
+		if len(p.jobs) > 0 {
 			d.queue = q
 			return nil
 		}

@@ -135,7 +135,8 @@ func (g *group) submit(all []Settlement, results []dispatch.Settled) map[int32]*
 			g.lanes[node] = &lane{}
 		}
 		l := g.lanes[node]
-		if l.waiting = append(l.waiting, p); l.senders < sendersMax {
+		l.waiting = append(l.waiting, p)
+		if l.senders < sendersMax {
 			l.senders++
 			n.spawnLocked(func() { g.sendLoop(node, l) })
 		}
@@ -154,7 +155,8 @@ func (g *group) sendLoop(node int32, l *lane) {
 			all = append(all, l.waiting[count].settlements...)
 		}
 		parcels := l.waiting[:count]
-		if l.waiting = l.waiting[count:]; count == 0 {
+		l.waiting = l.waiting[count:]
+		if count == 0 {
 			l.senders, l.waiting = l.senders-1, nil
 			n.mu.Unlock()
 			return
@@ -163,7 +165,8 @@ func (g *group) sendLoop(node int32, l *lane) {
 		s, err := n.o.Backend.Settle(n.ctx, node, g.id, all)
 		isValid := err == nil && len(s.Results) == len(all)
 		for _, p := range parcels {
-			if p.err = err; isValid {
+			p.err = err
+			if isValid {
 				p.Results, p.Lock, s.Results = s.Results[:len(p.indexes)], s.Lock, s.Results[len(p.indexes):]
 			}
 			close(p.done)

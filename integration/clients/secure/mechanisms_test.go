@@ -61,7 +61,8 @@ func TestEveryClientWithEveryMechanism(t *testing.T) {
 					t.Run(c.name+"/"+mechanism, func(t *testing.T) {
 						t.Parallel()
 						got := c.roundTrip(s.login(t, c.name, mechanism))
-						if slices.Sort(got); !slices.Equal(got, []string{"0", "1", "2"}) {
+						slices.Sort(got)
+						if !slices.Equal(got, []string{"0", "1", "2"}) {
 							t.Errorf("read %q, want one record from each partition", got)
 						}
 					})

@@ -58,7 +58,8 @@ func (saramaMember) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
 func (m saramaMember) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	if message, ok := <-claim.Messages(); ok {
-		if m.values <- string(message.Value); len(m.values) == partitions {
+		m.values <- string(message.Value)
+		if len(m.values) == partitions {
 			m.stop()
 		}
 	}

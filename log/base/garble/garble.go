@@ -18,7 +18,8 @@ func Frame(rng *rand.Rand, frame []byte) []byte {
 	}
 	var v any
 	d := json.NewDecoder(bytes.NewReader(frame[at:]))
-	if d.UseNumber(); d.Decode(&v) != nil {
+	d.UseNumber()
+	if d.Decode(&v) != nil {
 		return frame
 	}
 	body, err := json.Marshal(withWrongField(rng, v))

@@ -170,7 +170,8 @@ func (s *Service) collectInCluster(
 		if call == nil {
 			continue
 		}
-		if parts[i], err = call.Wait(ctx); err != nil {
+		parts[i], err = call.Wait(ctx)
+		if err != nil {
 			parts[i].Failure = err.Error()
 		}
 	}
@@ -235,7 +236,8 @@ type missingPartitions struct {
 }
 
 func (m *missingPartitions) add(t *metadata.Topic, index int32) {
-	if m.count++; m.count <= namedMax {
+	m.count++
+	if m.count <= namedMax {
 		m.names = append(m.names, fmt.Sprintf("%s-%d", t.Name, index))
 	}
 }

@@ -224,7 +224,8 @@ func (d *Disk) Complete(ctx context.Context, c *Completion) (Outcome, error) {
 		case done <- r:
 			d.release(w, err)
 		case <-ctx.Done():
-			if w.unreported = r.err; err == nil {
+			w.unreported = r.err
+			if err == nil {
 				d.release(w, nil)
 			} else {
 				<-w.turn // The writer stays, so that the next request gets the error.

@@ -136,8 +136,10 @@ func (w *writer) append(p *Piece, batches []byte) (batch.Offset, error) {
 		return 0, err
 	}
 	end, err := l.AppendAsFollower(batches, p.GapsBelow)
-	if w.unsynced += len(batches); err == nil && w.unsynced >= checkpointBytes {
-		if w.unsynced, err = 0, w.checkpoint.Wait(); err == nil {
+	w.unsynced += len(batches)
+	if err == nil && w.unsynced >= checkpointBytes {
+		w.unsynced, err = 0, w.checkpoint.Wait()
+		if err == nil {
 			w.checkpoint.Go(l.Checkpoint) // The next checkpoint and closeLogs wait for it.
 		}
 	}

@@ -95,7 +95,8 @@ func (f *fetcher) advance(done, total int64) int64 {
 	defer f.mu.Unlock()
 	p := &f.mu.progress
 	p.Done += done
-	if p.Total = max(p.Total, p.Done+total); f.onProgress != nil {
+	p.Total = max(p.Total, p.Done+total)
+	if f.onProgress != nil {
 		f.onProgress(*p)
 	}
 	return p.Done
@@ -169,7 +170,8 @@ func (f *fetcher) each(
 			}
 			queue = append(queue, f.begin(ctx, chunks[i+len(queue)], buf))
 		}
-		if queue[0].done.Wait(); queue[0].err != nil {
+		queue[0].done.Wait()
+		if queue[0].err != nil {
 			return queue[0].err
 		}
 		if err := use(c, queue[0].buf); err != nil {
@@ -198,7 +200,8 @@ func (f *fetcher) begin(ctx context.Context, c backup.Chunk, buf []byte) *fetch 
 	one := &fetch{buf: buf}
 	read := func() {
 		var data []byte
-		if data, one.err = f.read(ctx, c, buf[:0]); one.err == nil {
+		data, one.err = f.read(ctx, c, buf[:0])
+		if one.err == nil {
 			one.buf = data
 		}
 	}

@@ -107,7 +107,8 @@ func (s *site) launch(node int32) *broker {
 			Remote: tiering(s.bucket),
 		})
 		if b.err == nil {
-			if b.err = b.AwaitReady(ctx); b.err == nil {
+			b.err = b.AwaitReady(ctx)
+			if b.err == nil {
 				b.Serve()
 			}
 		}
@@ -150,7 +151,8 @@ func (s *site) stop(nodes ...int32) {
 		delete(s.brokers, s.peers[node])
 		s.mu.Unlock()
 		b.cancel()
-		if <-b.done; b.m != nil {
+		<-b.done
+		if b.m != nil {
 			_ = b.m.Close() // It fails after OnFailure.
 		}
 	}
@@ -298,7 +300,8 @@ func TestBrokersOfDifferentBackupsRefuseEachOther(t *testing.T) {
 		s.restore(h.store, "", 2)
 		s.start(0, 1)
 		b := s.launch(2)
-		if <-b.done; b.err == nil || !strings.Contains(b.err.Error(), "the same --backup") {
+		<-b.done
+		if b.err == nil || !strings.Contains(b.err.Error(), "the same --backup") {
 			t.Fatalf("the broker starts with %v", b.err)
 		}
 		s.stop(2)
@@ -358,7 +361,8 @@ func TestUnpropagatedReplacementsAndMessageIDs(t *testing.T) {
 		ack := must(partitionOf(h.Manager, "t", 1).Append(t.Context(), record(plain(began), "k=new", inAMinute, id),
 			partition.AppendOptions{}))
 		check(h.CommitOnce())
-		if h.backUp(h.store); ack.IsDone() {
+		h.backUp(h.store)
+		if ack.IsDone() {
 			t.Fatal("the replacement was propagated before the cut")
 		}
 		<-time.After(59*time.Minute + 30*time.Second)
@@ -387,7 +391,8 @@ func TestPlacementIsStableAndEven(t *testing.T) {
 		for _, topic := range l.image.Topics() {
 			for i, p := range topic.Partitions {
 				nodes := l.image.ReplicaGroup(p.Group).Nodes()
-				if all[fmt.Sprint(topic.Name, i)] = fmt.Sprint(nodes); topic.Name == "wide" && i < 40 {
+				all[fmt.Sprint(topic.Name, i)] = fmt.Sprint(nodes)
+				if topic.Name == "wide" && i < 40 {
 					leads[nodes[0]]++
 				}
 			}

@@ -21,7 +21,8 @@ func TestFollow(t *testing.T) {
 		}()
 		round := func(want ...error) {
 			t.Helper()
-			if synctest.Wait(); len(reports) == 0 {
+			synctest.Wait()
+			if len(reports) == 0 {
 				<-time.After(interval)
 				synctest.Wait()
 			}

@@ -15,7 +15,8 @@ func TestHistoryOfAnIDIsRestored(t *testing.T) {
 	h.create("t", 1)
 	for round := range 2 {
 		h.send("t", 0, "k=v", "chronos-schedule-id=a", "chronos-schedule-delay=1s")
-		if h.advance(time.Second); round == 0 { // Only an archive then shows the first delivery.
+		h.advance(time.Second)
+		if round == 0 { // Only an archive then shows the first delivery.
 			must(partitionOf(h.Manager, "t", 0).DeleteRecords(t.Context(), partition.BeforeHighWatermark))
 		}
 	}

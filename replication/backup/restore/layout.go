@@ -69,7 +69,8 @@ func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
 		return nil, fmt.Errorf("read the topic defaults of backup %s: %w; use the release of chronos that "+
 			"took it", m.ID, err)
 	}
-	if c.Topics, err = chooseTopics(source, o.Topics); err != nil {
+	c.Topics, err = chooseTopics(source, o.Topics)
+	if err != nil {
 		return nil, err
 	}
 	c.Truncation = truncationOf(m, source)
@@ -80,7 +81,8 @@ func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
 	}
 	l := &layout{manifest: m, recovery: source.RecoveryIncarnation()}
 	remoteNotes := detachFromSource(c.Topics, o)
-	if l.image, err = source.Restored(c); err != nil {
+	l.image, err = source.Restored(c)
+	if err != nil {
 		return nil, err
 	}
 	// Hashing the result also separates brokers whose versions of chronos place partitions

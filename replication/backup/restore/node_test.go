@@ -176,7 +176,8 @@ func visible(p *partition.Partition, isCompacted bool) (texts []string) {
 			})
 			return err
 		})
-		if check(err); len(data) == 0 {
+		check(err)
+		if len(data) == 0 {
 			break
 		}
 		for rest := data; len(rest) > 0; rest = rest[batch.Batch(rest).Length():] {
@@ -196,7 +197,8 @@ func appendTexts(texts []string, b batch.Batch, isCompacted bool) []string {
 	defer r.Close()
 	for {
 		one, ok, err := r.Next()
-		if check(err); !ok {
+		check(err)
+		if !ok {
 			return texts
 		}
 		key := string(one.Key) + "="

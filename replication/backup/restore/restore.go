@@ -87,7 +87,8 @@ func restore(
 	ctx context.Context, s objectstore.Store, o *Options, m *backup.Manifest, onlyForward bool,
 ) (result *Result, err error) {
 	r := &run{o: o, chunks: newFetcher(m, s, downloadsOf(o), o)}
-	if r.layout, err = newLayout(m, o); err != nil {
+	r.layout, err = newLayout(m, o)
+	if err != nil {
 		return nil, err
 	}
 	// The first look takes no lock: that would change a directory that is refused, and could make a
@@ -124,7 +125,8 @@ func restore(
 // inspect reads the state of the directory. It returns a result if there is nothing to do.
 func (r *run) inspect(onlyForward bool) (_ *Result, err error) {
 	r.isClean, r.isOlder = false, false
-	if r.before, err = inspectTarget(r.o.FS, r.o.DataDir); r.before == nil {
+	r.before, err = inspectTarget(r.o.FS, r.o.DataDir)
+	if r.before == nil {
 		return nil, err
 	}
 	m, before := r.manifest, r.before
@@ -192,7 +194,8 @@ func (r *run) checkResources(ctx context.Context) error {
 			one.Logs[kind].Chunks = slices.DeleteFunc(slices.Clone(p.missing(kind)), r.chunks.isDownloaded)
 			fetched += sizeOf(one.Logs[kind].Chunks)
 		}
-		if needed += partitionBytes; len(one.Logs[0].Chunks)+len(one.Logs[1].Chunks) > 0 {
+		needed += partitionBytes
+		if len(one.Logs[0].Chunks)+len(one.Logs[1].Chunks) > 0 {
 			wanted = append(wanted, one)
 		}
 	}

@@ -171,7 +171,8 @@ func TestAFailedUpdateKeepsTheEarlierBackup(t *testing.T) {
 		fs := disk.CrashClone(1, nil)
 		h.objects.Add(vfs.Fault{Op: vfs.OpOpen, Nth: nth, Err: vfs.ErrIO})
 		_, err := h.restore(fs, "")
-		if h.objects.Clear(); err == nil {
+		h.objects.Clear()
+		if err == nil {
 			h.want(fs, second)
 			break
 		}
@@ -398,7 +399,8 @@ func TestPowerFailureOfABroker(t *testing.T) {
 				t.Fatalf("power failure %d leaves an incomplete restore of %s", i, state.Backup)
 			}
 		}
-		if run(fs); describe(fs) != after {
+		run(fs)
+		if describe(fs) != after {
 			t.Fatalf("the restore after power failure %d has other files", i)
 		}
 	}

@@ -40,7 +40,8 @@ func TestAPruneKeepsTheBackupOfARunningRestore(t *testing.T) {
 	}))
 	h.want(disk, first)
 	during := removed
-	if prune(); during != 0 || removed != 1 {
+	prune()
+	if during != 0 || removed != 1 {
 		t.Errorf("prunes have removed %d backups during the restore, and %d in all", during, removed)
 	}
 }

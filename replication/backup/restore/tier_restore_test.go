@@ -70,7 +70,8 @@ func TestTieredRestoresBesideTheirSource(t *testing.T) {
 		t.Errorf("the restored node has %d records, and its local log starts at %d", got, n.first().LocalStart())
 	}
 	check(n.DeleteTopic(n.Image().Topic("plain").ID))
-	if n.collect(); !slices.Equal(bucket.Keys(".data"), before) {
+	n.collect()
+	if !slices.Equal(bucket.Keys(".data"), before) {
 		t.Errorf("the bucket has %q, want %q", bucket.Keys(".data"), before)
 	}
 	h.want(h.fs, s)
@@ -112,7 +113,8 @@ func TestTieredUpdatesMatchTheSource(t *testing.T) {
 // failAfter lets a bucket fail all requests after the next n.
 func failAfter(bucket *tiertest.Store, n int) {
 	bucket.SetHook(func(_ context.Context, _, _ string, do func() error) error {
-		if n--; n < 0 {
+		n--
+		if n < 0 {
 			return tiertest.ErrDown
 		}
 		return do()
@@ -153,7 +155,8 @@ func TestTieredStandby(t *testing.T) {
 	h.want(disk, third)
 
 	check(h.DeleteTopic(h.Image().Topic("plain").ID))
-	if must(h.restore(disk, h.backUp(h.store))); len(bucket.Keys("restored-")) != 2 {
+	must(h.restore(disk, h.backUp(h.store)))
+	if len(bucket.Keys("restored-")) != 2 {
 		t.Errorf("want only the marker and the claim in %q", bucket.Keys("restored-"))
 	}
 }

@@ -176,7 +176,8 @@ func scanChunk(data []byte, from, to batch.Offset) (*scan, error) {
 			return nil, err
 		} else if ok {
 			found := marker{id, b.BaseOffset(), m.Commit}
-			if s.end(found); !hasMarker[id] {
+			s.end(found)
+			if !hasMarker[id] {
 				s.markers, hasMarker[id] = append(s.markers, found), true
 			}
 		}

@@ -180,7 +180,8 @@ func (r *run) appendChunks(
 		if err != nil {
 			return fmt.Errorf("chunk %s: %w", c.SHA256, err)
 		}
-		if unsynced += len(data); unsynced < checkpointBytes {
+		unsynced += len(data)
+		if unsynced < checkpointBytes {
 			return nil
 		}
 		if unsynced = 0; r.o.Workers == 1 {

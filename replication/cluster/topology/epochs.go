@@ -48,7 +48,8 @@ func (v *View) keepEpochs(older *View) {
 			if !ok {
 				since = v.madeAt
 			}
-			if v.lowerSince[g.ID] = since; v.madeAt-since >= lowerTermTicks {
+			v.lowerSince[g.ID] = since
+			if v.madeAt-since >= lowerTermTicks {
 				continue
 			}
 		}
@@ -66,7 +67,8 @@ func (v *View) majorityTerm(id metadata.ReplicaGroupID, members []metadata.Membe
 			terms[i] = v.memberState(m.Node, id).Term
 		}
 	}
-	if slices.Sort(terms); len(terms) == 0 {
+	slices.Sort(terms)
+	if len(terms) == 0 {
 		return 0
 	}
 	return terms[(len(terms)-1)/2]

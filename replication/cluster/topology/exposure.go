@@ -79,7 +79,8 @@ func DescribeExposures(all []Exposure) string {
 	for _, e := range all {
 		for _, rack := range e.Racks {
 			l := losses[rack]
-			if l.partitions += e.Partitions; e.Group == metadata.MetadataGroup {
+			l.partitions += e.Partitions
+			if e.Group == metadata.MetadataGroup {
 				l.hasMetadata = true
 			} else {
 				l.groups++

@@ -123,7 +123,8 @@ func admit(image *metadata.Image, g *metadata.ReplicaGroup, nodes []int32) {
 	members := make([]metadata.Member, len(nodes))
 	for i, node := range nodes {
 		var has bool
-		if members[i], has = g.ReplicaOn(node); !has {
+		members[i], has = g.ReplicaOn(node)
+		if !has {
 			members[i] = NewMember(image, g.ID, node)
 		}
 	}

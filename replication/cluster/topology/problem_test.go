@@ -191,7 +191,8 @@ func TestABrokerIsReadyOnceItHasCaughtUp(t *testing.T) {
 	s.member(3).Last = 0
 	want("while the leader lists its previous disk", 1, false)
 	s.member(3).Last, s.member(1).Last, s.member(1).InSync = 100, 200, []int32{1, 2}
-	if want("while it is not in sync", 1, false); !slices.Equal(s.view.CatchingUp(), []metadata.ReplicaGroupID{0}) {
+	want("while it is not in sync", 1, false)
+	if !slices.Equal(s.view.CatchingUp(), []metadata.ReplicaGroupID{0}) {
 		t.Fatalf("the broker waits for %v", s.view.CatchingUp())
 	}
 	s.member(1).InSync = []int32{1, 2, 3}
@@ -207,7 +208,8 @@ func TestALeavingBrokerDoesNotListItself(t *testing.T) {
 	s.all[3].Serves = false
 	v := s.after(1)
 	starting := len(v.ForClients())
-	if v.isLeaving = true; starting != 3 || len(v.ForClients()) != 2 {
+	v.isLeaving = true
+	if starting != 3 || len(v.ForClients()) != 2 {
 		t.Fatalf("a starting broker lists %d brokers, and a leaving one %d", starting, len(v.ForClients()))
 	}
 }
@@ -218,7 +220,8 @@ func TestAHungBrokerKnowsThatItsMetadataIsStale(t *testing.T) {
 	if v := s.after(1); v.IsStale() || len(v.ForClients()) != 2 {
 		t.Fatalf("stale: %v; brokers for clients: %d", v.IsStale(), len(v.ForClients()))
 	}
-	if s.all[1].Version = s.image.Version() + 1; !s.after(1).IsStale() {
+	s.all[1].Version = s.image.Version() + 1
+	if !s.after(1).IsStale() {
 		t.Fatal("the broker does not report stale metadata")
 	}
 }

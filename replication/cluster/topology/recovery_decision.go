@@ -88,7 +88,8 @@ func (d *Decision) restart(image *metadata.Image, g, old *metadata.ReplicaGroup)
 	stuck := d.Groups[g.ID]
 	source := stuck.Source
 	g.Joining, g.Leaving = nil, nil
-	if g.IsForced = source.Incarnation != 0; !g.IsForced && len(g.Members) == 0 {
+	g.IsForced = source.Incarnation != 0
+	if !g.IsForced && len(g.Members) == 0 {
 		brokers := stayingBrokers(image)
 		if len(brokers) == 0 {
 			brokers = placementBrokers(image.Brokers())

@@ -336,7 +336,8 @@ func (c *Survey) Plan() *RecoveryPlan {
 	_, _ = fmt.Fprintln(hash, p.Lost, max(p.Level, 2)) // Writing to a hash cannot fail.
 	for _, s := range c.Stuck {
 		g := s.plan()
-		if p.Groups = append(p.Groups, g); g.MayLose {
+		p.Groups = append(p.Groups, g)
+		if g.MayLose {
 			_, _ = fmt.Fprintln(hash, g.ID, g.Source == NoNode, g.Partitions)
 		}
 	}

@@ -20,10 +20,12 @@ func TestAGroupIsImpairedIfOnlyALearnerHasACommittedEntry(t *testing.T) {
 			Member: ids[i], Last: 27, Applied: 27, Quorums: [][]raftgroup.MemberID{ids[:3]}, CanVote: true, IsUsable: true,
 		}
 	}
-	if s.Summaries[4].Last = 28; c.isImpaired(s) {
+	s.Summaries[4].Last = 28
+	if c.isImpaired(s) {
 		t.Error("an entry that is not committed calls for a recovery")
 	}
-	if s.Summaries[4].Applied = 28; !c.isImpaired(s) {
+	s.Summaries[4].Applied = 28
+	if !c.isImpaired(s) {
 		t.Error("the voters lack a committed entry, but the group is not impaired")
 	}
 }

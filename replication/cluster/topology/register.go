@@ -67,7 +67,8 @@ func PlanRegistration(
 		}
 		if !g.IsChanging() || g.ID == metadata.MetadataGroup { // Otherwise a move decides its size.
 			_, wasMember := g.MemberOn(joiner.Node)
-			if w.widen(&g); !wasMember {
+			w.widen(&g)
+			if !wasMember {
 				g = withMember(&g, joiner.Member()) // The incarnation of a new disk is fresh too.
 			}
 		}

@@ -23,7 +23,8 @@ func TestAnElectionIsAwaitedForAWhile(t *testing.T) {
 	} {
 		older, own := v, &Heartbeat{aliveUntil: step.now + 1, Groups: []MemberState{{Group: 1, Leader: step.leader}}}
 		v = viewOf(&metadata.Image{}, 1, Heartbeats{1: own}, step.now)
-		if v.trackLeaderless(older); v.IsElecting(1) != step.isElecting {
+		v.trackLeaderless(older)
+		if v.IsElecting(1) != step.isElecting {
 			t.Errorf("%+v: wrong IsElecting", step)
 		}
 	}
@@ -41,10 +42,12 @@ func TestAnElectionIsAwaitedAfterAnOutage(t *testing.T) {
 		v.trackLeaderless(older)
 	}
 	observe(1, 1)
-	if observe(2*leaderlessTicks, 1); v.IsElecting(g) {
+	observe(2*leaderlessTicks, 1)
+	if v.IsElecting(g) {
 		t.Error("IsElecting is true with one of three brokers alive")
 	}
-	if observe(2*leaderlessTicks+1, 1, 2, 3); !v.IsElecting(g) {
+	observe(2*leaderlessTicks+1, 1, 2, 3)
+	if !v.IsElecting(g) {
 		t.Error("the outage counts toward the election time")
 	}
 }

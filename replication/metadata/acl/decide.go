@@ -35,10 +35,12 @@ func (s Set) AllowsSome(c Client, op Operation, t ResourceType) bool {
 			if e.Type != t || e.Permission != Allow || !q.appliesTo(e) {
 				continue
 			}
-			if q.isPrefix = e.Pattern == Prefixed; !q.isPrefix && e.Name == Wildcard {
+			q.isPrefix = e.Pattern == Prefixed
+			if !q.isPrefix && e.Name == Wildcard {
 				q.resource.Name = "" // Only a Deny of the wildcard covers the wildcard.
 			}
-			if q.search(s, c); q.deny == nil {
+			q.search(s, c)
+			if q.deny == nil {
 				return true
 			}
 		}

@@ -73,7 +73,8 @@ func (s Set) changed(rules []Rule, add bool) Set {
 	for _, r := range slices.Compact(slices.SortedFunc(slices.Values(rules), Compare)) {
 		changes[r.Principal] = append(changes[r.Principal], r)
 	}
-	if s.byPrincipal = maps.Clone(s.byPrincipal); s.byPrincipal == nil {
+	s.byPrincipal = maps.Clone(s.byPrincipal)
+	if s.byPrincipal == nil {
 		s.byPrincipal = map[string]entries{}
 	}
 	for principal, sorted := range changes {
@@ -93,7 +94,8 @@ func (s Set) changed(rules []Rule, add bool) Set {
 				s.count, s.size = s.count-1, s.size-r.Size()
 			}
 		}
-		if s.byPrincipal[principal] = append(merged, rest...); len(merged)+len(rest) == 0 {
+		s.byPrincipal[principal] = append(merged, rest...)
+		if len(merged)+len(rest) == 0 {
 			delete(s.byPrincipal, principal)
 		}
 	}

@@ -90,7 +90,8 @@ func Open(ctx context.Context, o Options) (objectstore.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b.encryption, err = newServerEncryption(o.Encryption, o.KMSKey); err != nil {
+	b.encryption, err = newServerEncryption(o.Encryption, o.KMSKey)
+	if err != nil {
 		return nil, err
 	}
 	source, err := chooseSource(s, o)

@@ -67,7 +67,8 @@ func lookupOf(style string, endpoint *url.URL) (minio.BucketLookupType, error) {
 func env(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
 func loadSettings(o Options) (s settings, err error) {
-	if s.profile, err = loadProfile(o.FS); err != nil {
+	s.profile, err = loadProfile(o.FS)
+	if err != nil {
 		return s, err
 	}
 	s.endpoint, err = parseEndpoint(cmp.Or(strings.TrimSpace(o.Endpoint), env("AWS_ENDPOINT_URL_S3"),
@@ -75,7 +76,8 @@ func loadSettings(o Options) (s settings, err error) {
 	if err != nil {
 		return s, err
 	}
-	if s.lookup, err = lookupOf(o.Addressing, s.endpoint); err != nil {
+	s.lookup, err = lookupOf(o.Addressing, s.endpoint)
+	if err != nil {
 		return s, err
 	}
 	s.region = cmp.Or(o.Region, s3utils.GetRegionFromURL(*s.endpoint), env("AWS_REGION"),

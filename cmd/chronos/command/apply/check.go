@@ -64,7 +64,8 @@ func (c *checker) checkResources(ctx context.Context) error {
 	c.topics = map[string]*queue.Part{}
 	groups := map[string]*queue.Plan{}
 	for _, s := range c.file.resources {
-		if c.topics[s.name] = nil; s.isBroken {
+		c.topics[s.name] = nil
+		if s.isBroken {
 			continue
 		}
 		if s.isQueue {
@@ -78,7 +79,8 @@ func (c *checker) checkResources(ctx context.Context) error {
 			continue
 		}
 		c.plan.addResource(s, dry, c.file)
-		if c.topics[s.name] = &dry.Topic; s.isQueue {
+		c.topics[s.name] = &dry.Topic
+		if s.isQueue {
 			groups[s.creation.Group()] = dry
 		}
 	}

@@ -75,7 +75,8 @@ func New(clk clock.Clock) *cobra.Command {
 			if len(args) > 0 || len(paths) != 1 || paths[0] == "" {
 				return usage.Errorf("apply requires exactly one -f FILE; -f - reads standard input")
 			}
-			if c.path = paths[0]; cmd.Flags().Changed("http") && !cmd.Flags().Changed("bootstrap") {
+			c.path = paths[0]
+			if cmd.Flags().Changed("http") && !cmd.Flags().Changed("bootstrap") {
 				return usage.Errorf("apply also uses the Kafka protocol, so --http requires --bootstrap")
 			}
 			return nil

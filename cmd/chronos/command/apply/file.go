@@ -157,7 +157,8 @@ func (r *reader) resource(item *yaml.Node, isQueue bool) {
 	}
 	var topicConfigs, groupConfigs map[string]string
 	for _, f := range fields {
-		switch s.lines[f.key] = f.line; {
+		s.lines[f.key] = f.line
+		switch {
 		case !slices.Contains(s.keys, f.key):
 			r.unknown(f, s.keys)
 		case f.key == "name":
@@ -170,7 +171,8 @@ func (r *reader) resource(item *yaml.Node, isQueue bool) {
 			r.setFlag(flags, f)
 		}
 	}
-	if s.creation.DeclareTopic(topicConfigs); isQueue {
+	s.creation.DeclareTopic(topicConfigs)
+	if isQueue {
 		s.creation.DeclareQueue(topicConfigs, groupConfigs)
 	}
 	if s.lines["name"] == 0 {
@@ -285,7 +287,8 @@ func (r *reader) fields(node *yaml.Node, examples string, fold func(string) stri
 		if node = resolved(node); isSeen[node] {
 			return
 		}
-		if isSeen[node] = true; node.Kind != yaml.MappingNode {
+		isSeen[node] = true
+		if node.Kind != yaml.MappingNode {
 			r.add(line, `want lines of the form "key: value", with keys such as %s`, examples)
 			return
 		}

@@ -52,13 +52,15 @@ func pastOf(h *httpapi.TopicHistory) past {
 	p, runs := past{idleSince: h.SinceMs}, int64(0)
 	for _, e := range h.Events {
 		at, _ := timerentry.ParsePosition([]byte(e.Position)) // The server has formatted it.
-		switch p.idleSince = max(p.idleSince, e.AtMs); e.Type {
+		p.idleSince = max(p.idleSince, e.AtMs)
+		switch e.Type {
 		case "replaced":
 			runs += int64(at.Occurrence)
 		case "ended":
 			p.hasFinished, p.cutAfter, runs = true, 0, 0
 		case "cancelled":
-			if p.cutAfter, runs = runs+int64(at.Occurrence), 0; e.IsByOperator() {
+			p.cutAfter, runs = runs+int64(at.Occurrence), 0
+			if e.IsByOperator() {
 				p.cutAfter = 0
 			}
 		}
@@ -85,14 +87,17 @@ func (j *job) firstRun(now clock.UnixMs) outlook {
 
 // resume adds what want inherits from a pending record, and reports whether the timetable stays.
 func (o *outlook) resume(want, has *job, state staging.Running, now clock.UnixMs) (stays bool) {
-	if o.isEdit = want.Edits(has.Declaration, now); o.isEdit {
+	o.isEdit = want.Edits(has.Declaration, now)
+	if o.isEdit {
 		next := want.Resume(has.Declaration, state, now)
-		if o.RunsLeft, stays = next.Left, !next.IsRetimed; !next.HasOwnTime {
+		o.RunsLeft, stays = next.Left, !next.IsRetimed
+		if !next.HasOwnTime {
 			o.NextRunMs, o.Ends = next.Due, false
 		}
 		o.Ends = o.Ends || next.Ends
 	}
-	if o.IsPaused = state.IsPaused; o.IsPaused {
+	o.IsPaused = state.IsPaused
+	if o.IsPaused {
 		o.NextRunMs = 0
 	} else if o.NextRunMs != state.Due {
 		o.FormerRunMs = state.Due

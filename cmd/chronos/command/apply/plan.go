@@ -225,9 +225,12 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 			p.warnings.add(one.line, "a broker before version 0.5.0 would start %q afresh, whatever this "+
 				"plan says; finish the upgrade first", one.id)
 		}
-	} else if c.Restarts = want.control.HasCount && earlier.hasFinished; c.Restarts {
-		p.warnings.add(one.lineOf("count"), "%q has had its last run, and starts again; remove its "+
-			"entry if it should not", one.id)
+	} else {
+		c.Restarts = want.control.HasCount && earlier.hasFinished
+		if c.Restarts {
+			p.warnings.add(one.lineOf("count"), "%q has had its last run, and starts again; remove its "+
+				"entry if it should not", one.id)
+		}
 	}
 	p.addDeclaration(s, c, &want, before, to)
 }

@@ -62,7 +62,8 @@ func (r *reader) record(item *yaml.Node) {
 	one, before := &declared{entry: entry{line: item.Line, lines: map[string]int{}}}, len(r.problems)
 	one.fields.Value = []byte{}
 	for _, f := range r.fields(item, "id, topic and cron", foldKey) {
-		switch one.lines[f.key] = f.line; {
+		one.lines[f.key] = f.line
+		switch {
 		case !slices.Contains(keys, f.key):
 			r.unknown(f, keys)
 		case f.key == "header":
@@ -156,7 +157,8 @@ func (r *reader) checkOptions(one *declared) {
 		if err == nil || isOption && isReported[rejected.Header] {
 			return
 		}
-		if r.problems = append(r.problems, one.problemOf(err)); !isOption {
+		r.problems = append(r.problems, one.problemOf(err))
+		if !isOption {
 			return
 		}
 		var value []byte
@@ -215,7 +217,8 @@ func jobOf(fields batch.RecordFields) (j job, _ error) {
 	if err != nil {
 		return j, err
 	}
-	if j.control, err = staging.ParseControl(parsed, batch.ControlNames{}); err != nil {
+	j.control, err = staging.ParseControl(parsed, batch.ControlNames{})
+	if err != nil {
 		return j, err
 	}
 	all := staging.Declarations{}

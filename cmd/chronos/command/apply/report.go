@@ -71,7 +71,8 @@ func (r *report) add(changes []change) error {
 	} else { // Another run has made the change since the check.
 		r.Unchanged++
 	}
-	if r.Changes = append(r.Changes, changes...); r.printer.JSON {
+	r.Changes = append(r.Changes, changes...)
+	if r.printer.JSON {
 		return nil
 	}
 	var text strings.Builder
@@ -128,7 +129,8 @@ func (r *report) finish(err error) error {
 	if len(r.Changes) == 0 {
 		summary = "no changes"
 	}
-	if summary += fmt.Sprintf(", %d unchanged", r.Unchanged); r.DryRun {
+	summary += fmt.Sprintf(", %d unchanged", r.Unchanged)
+	if r.DryRun {
 		summary += "\n" + commonflag.NothingChanged
 	}
 	return r.printer.Result(nil, "%s", summary)

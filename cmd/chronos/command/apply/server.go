@@ -132,8 +132,11 @@ func (s *server) destination(
 	}
 	if planned != nil {
 		d.values = planned.Values()
-	} else if d.values, err = queue.TopicValues(ctx, client, name); err == nil && d.values == nil {
-		err = fmt.Errorf("there is no topic %s; check its spelling, or add it to topics or queues", name)
+	} else {
+		d.values, err = queue.TopicValues(ctx, client, name)
+		if err == nil && d.values == nil {
+			err = fmt.Errorf("there is no topic %s; check its spelling, or add it to topics or queues", name)
+		}
 	}
 	return d, err
 }

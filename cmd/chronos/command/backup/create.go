@@ -82,7 +82,8 @@ func (c *command) newCreate() *cobra.Command {
 		Example: "  chronos backup create /mnt/backups/chronos\n" +
 			"  chronos backup create s3://backups/chronos --bootstrap kafka1,kafka2 --rate 200MB/s",
 		Args: func(cmd *cobra.Command, args []string) (err error) {
-			if o.Exclude, err = parseExcluded(excluded); err != nil {
+			o.Exclude, err = parseExcluded(excluded)
+			if err != nil {
 				return err
 			}
 			return checkOutsideDataDir(cmd, args)

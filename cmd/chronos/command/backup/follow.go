@@ -78,7 +78,8 @@ func (r *restoration) follow(cmd *cobra.Command, s objectstore.Store, m *meter) 
 			stop(err)
 		}
 	})
-	switch m.end(); {
+	m.end()
+	switch {
 	case errors.Is(err, restore.ErrStarted):
 		return r.printStarted(cmd)
 	case cmd.Context().Err() != nil:
@@ -96,7 +97,8 @@ func (r *restoration) follow(cmd *cobra.Command, s objectstore.Store, m *meter) 
 // failure is the error of the last round, or nil.
 func (r *restoration) standbyStatus(failure error) (s standby.Status) {
 	var err error
-	if s.Backup, s.TakenAt, err = restore.Current(r.o.FS, r.o.DataDir); failure == nil {
+	s.Backup, s.TakenAt, err = restore.Current(r.o.FS, r.o.DataDir)
+	if failure == nil {
 		failure = err
 	}
 	if failure != nil {

@@ -31,7 +31,8 @@ type listed struct {
 func listedOf(all []backup.Summary) []listed {
 	list := make([]listed, len(all))
 	for i, b := range all {
-		if list[i].Summary = b; b.Damage != nil {
+		list[i].Summary = b
+		if b.Damage != nil {
 			list[i].Problem = lineOf(b.Damage)
 		}
 	}
@@ -61,7 +62,8 @@ func (c *command) list(cmd *cobra.Command, s objectstore.Store) error {
 			damage = append(damage, fmt.Errorf("backup %s cannot be restored: %w", b.ID, b.Damage))
 		}
 	}
-	if warn(cmd, damage); len(damage) > 0 {
+	warn(cmd, damage)
+	if len(damage) > 0 {
 		return fmt.Errorf("found damage in %s", count(len(damage), "backup"))
 	}
 	return nil

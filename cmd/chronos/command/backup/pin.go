@@ -32,7 +32,8 @@ func (c *command) newPin() *cobra.Command {
 		func(cmd *cobra.Command, s objectstore.Store) (err error) {
 			m := newMeter(cmd, c.clock, "pinned")
 			id, err = backup.Pin(cmd.Context(), s, id, c.sharedLock(m))
-			if m.end(); err != nil {
+			m.end()
+			if err != nil {
 				return err
 			}
 			return c.Printer(cmd).Result(pinned{id, true}, "pinned backup %s; every prune keeps it", id)

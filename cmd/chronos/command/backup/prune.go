@@ -42,7 +42,8 @@ func (c *command) newPrune() *cobra.Command {
 		Example: "  chronos backup prune /mnt/backups/chronos --keep 7 --dry-run\n" +
 			"  chronos backup prune s3://backups/chronos --keep-for 30d",
 		Args: func(*cobra.Command, []string) error {
-			if o.Keep = int(keep); o.Keep == 0 && o.KeepFor == 0 {
+			o.Keep = int(keep)
+			if o.Keep == 0 && o.KeepFor == 0 {
 				return usage.Errorf("say which backups to keep, such as --keep 7 or --keep-for 30d")
 			}
 			return nil

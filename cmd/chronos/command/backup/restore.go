@@ -152,7 +152,8 @@ func (r *restoration) check(cmd *cobra.Command, args []string) (err error) {
 		}
 	}
 	r.o.NodeID = int32(r.nodeID)
-	switch r.o.Peers, err = r.cluster.PeerList(); {
+	r.o.Peers, err = r.cluster.PeerList()
+	switch {
 	case err != nil:
 		return err
 	case len(r.o.Peers) > 0 && !cmd.Flags().Changed("node-id"):
@@ -181,7 +182,8 @@ func (r *restoration) run(cmd *cobra.Command, location string) error {
 	m := newMeter(cmd, r.clock, "restored")
 	defer m.end()
 	r.o.Lock = new(r.sharedLock(m))
-	if r.o.OnProgress = m.show; r.follows {
+	r.o.OnProgress = m.show
+	if r.follows {
 		err = r.follow(cmd, s, m)
 	} else {
 		err = r.once(cmd, s, m)

@@ -46,7 +46,8 @@ func TestRestoreRefusesBadInput(t *testing.T) {
 	refused := func(flags string, texts ...string) {
 		t.Helper()
 		before := filesIn(t, target)
-		if expect(t, "restore "+dir+" --data-dir "+target+flags, 1, texts...); !maps.Equal(filesIn(t, target), before) {
+		expect(t, "restore "+dir+" --data-dir "+target+flags, 1, texts...)
+		if !maps.Equal(filesIn(t, target), before) {
 			t.Errorf("the target has changed after the error with %q", texts)
 		}
 	}

@@ -78,7 +78,8 @@ func TestRefusalsEndCreateAtOnce(t *testing.T) {
 			respond(w)
 			return true
 		})
-		if expect(t, "backup create "+dir+" --http "+addr, 1, want); requests.Load() != 1 || len(filesIn(t, dir)) > 0 {
+		expect(t, "backup create "+dir+" --http "+addr, 1, want)
+		if requests.Load() != 1 || len(filesIn(t, dir)) > 0 {
 			t.Errorf("%s: %d requests, and the files %v", want, requests.Load(), filesIn(t, dir))
 		}
 	}

@@ -107,7 +107,8 @@ func (r *topicRestoration) run(cmd *cobra.Command, args []string) error {
 	began := r.clock.Elapsed()
 	result, err := r.restore(cmd.Context(), location, m)
 	advice := "run the same command again to resume, or add --abort to give up"
-	if m.end(); errors.Is(err, backup.ErrMissing) || errors.Is(err, backup.ErrDamaged) {
+	m.end()
+	if errors.Is(err, backup.ErrMissing) || errors.Is(err, backup.ErrDamaged) {
 		advice = "chronos backup verify --all finds an intact backup for --backup"
 		if errors.Is(err, topicrestore.ErrUnfinished) {
 			advice += "; first give up this restore with --abort"

@@ -127,7 +127,8 @@ func (r *reader) readWhile(
 ) error {
 	var done atomic.Int64
 	total := left()
-	if p.done = done.Load; p.bar.Label != "" {
+	p.done = done.Load
+	if p.bar.Label != "" {
 		p.bar.Total = total
 	}
 	ctx, stop := r.run.watch(ctx, p)

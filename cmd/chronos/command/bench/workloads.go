@@ -20,7 +20,8 @@ func (r *run) produce(ctx context.Context) (*report, error) {
 		return nil, err
 	}
 	defer s.producer.Client.Close()
-	if s.pace = r.rate; s.pace == 0 {
+	s.pace = r.rate
+	if s.pace == 0 {
 		s.length = r.duration
 	}
 	if err := s.send(ctx, "producing"); err != nil {

@@ -273,7 +273,8 @@ func groupRecoveryRow(g httpapi.GroupRecovery) []string {
 		row[4] = "the newest may be lost"
 	}
 	if g.Source < 0 {
-		if row[1] = "nothing"; g.MayLose {
+		row[1] = "nothing"
+		if g.MayLose {
 			row[4] = "all lost"
 		}
 	}

@@ -192,7 +192,8 @@ func membersCell(members []httpapi.Member) string {
 		if m.BehindMarks > 0 {
 			notes = append(notes, fmt.Sprintf("lag %d", m.BehindMarks))
 		}
-		if cells[i] = output.NodeCell(m.Node); len(notes) > 0 {
+		cells[i] = output.NodeCell(m.Node)
+		if len(notes) > 0 {
 			cells[i] += " (" + strings.Join(notes, ", ") + ")"
 		}
 	}

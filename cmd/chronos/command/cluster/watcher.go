@@ -92,7 +92,8 @@ func (w *watcher) watch(
 			return fmt.Errorf("no broker has reported the progress for %s (%s)",
 				flagvalue.ShortDuration(contactTimeout), output.Graphic(usage.OneLine(err)))
 		default:
-			if w.client.LeaveBroker(); now-seenAt >= quietFor {
+			w.client.LeaveBroker()
+			if now-seenAt >= quietFor {
 				const text = "waiting: no broker reports the progress at the moment"
 				w.show(observation{share: -1, text: text, waitsFor: text}, now)
 			}

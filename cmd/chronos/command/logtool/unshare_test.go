@@ -114,7 +114,8 @@ func TestUnshareSurvivesPowerFailures(t *testing.T) {
 			t.Errorf("step %d: the journal still has record %d", i, r.Sequence)
 			return nil
 		}))
-		if n.open(fs); !bytes.Equal(n.read(), want) {
+		n.open(fs)
+		if !bytes.Equal(n.read(), want) {
 			t.Errorf("step %d: the records have changed", i)
 		}
 		n.must(n.Close())

@@ -84,7 +84,8 @@ func (s *shareCommand) newQueueDelete() *cobra.Command {
 		defer cancel()
 		for _, part := range parts {
 			text := part.text("would delete", "would keep")
-			if part.DryRun = dryRun; !dryRun {
+			part.DryRun = dryRun
+			if !dryRun {
 				text = part.text("deleted", "kept")
 			}
 			if part.apply != nil && !dryRun {
@@ -220,7 +221,8 @@ func (c deleter) groupUses(ctx context.Context) (map[string]*groupUse, error) {
 	uses := map[string]*groupUse{}
 	var consumers, sharers []string
 	for _, g := range all {
-		if uses[g.Group] = (&groupUse{isShare: g.Type == "share"}); uses[g.Group].isShare {
+		uses[g.Group] = (&groupUse{isShare: g.Type == "share"})
+		if uses[g.Group].isShare {
 			sharers = append(sharers, g.Group)
 		} else {
 			consumers = append(consumers, g.Group)

@@ -169,7 +169,8 @@ func attentionLines(d *httpapi.Share) (text string) {
 		text = "\noldest ready job: " + flagvalue.ShortDuration(age.Truncate(time.Second))
 	}
 	if j := d.Jobs; j != nil && j.Dead != nil && *j.Dead > 0 {
-		if text += fmt.Sprint("\ndead jobs: ", *j.Dead); j.DeadIsEstimate {
+		text += fmt.Sprint("\ndead jobs: ", *j.Dead)
+		if j.DeadIsEstimate {
 			text += " (estimated)"
 		}
 	}

@@ -65,10 +65,12 @@ func (b *bulk) registerGuards(flags *pflag.FlagSet) {
 
 // runSelected changes the jobs that the flags select.
 func (b *bulk) runSelected(cmd *cobra.Command, group string) (err error) {
-	if b.body.JobFilter, err = b.filter.selected(); err != nil {
+	b.body.JobFilter, err = b.filter.selected()
+	if err != nil {
 		return err
 	}
-	if b.body.States, err = b.state.selected(); err != nil {
+	b.body.States, err = b.state.selected()
+	if err != nil {
 		return err
 	}
 	// A topic alone is what remains of a single job whose partition and offset were forgotten.
@@ -152,10 +154,12 @@ func (b *bulk) steps(ctx context.Context, group string, isDryRun bool) (sum bulk
 		sum.Matched, sum.Changed = sum.Matched+a.Matched, sum.Changed+a.Changed
 		sum.Redriven, sum.LeftOut.Dead = sum.Redriven+a.Redriven, sum.LeftOut.Dead+a.LeftOut.Dead
 		sum.LeftOut.Running += a.LeftOut.Running
-		if sum.LeftOut.Blocked += a.LeftOut.Blocked; sum.Matched == 0 {
+		sum.LeftOut.Blocked += a.LeftOut.Blocked
+		if sum.Matched == 0 {
 			sum.Note = a.Note
 		}
-		if sum.Running, body.Cursor = sum.Running+a.Running, a.NextCursor; body.Cursor == "" {
+		sum.Running, body.Cursor = sum.Running+a.Running, a.NextCursor
+		if body.Cursor == "" {
 			return sum, nil
 		}
 	}
@@ -168,7 +172,8 @@ func (s *shareCommand) newPurge() *cobra.Command {
 		Use: "purge GROUP", Short: "Drop all unfinished jobs", Long: purgeHelp, Args: oneNamedGroup,
 		Example: "  chronos queue purge mails --dry-run\n  chronos queue purge mails --dead --yes",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if b.body.All = true; cmd.Flags().Changed("topic") {
+			b.body.All = true
+			if cmd.Flags().Changed("topic") {
 				b.body.Topic = &topic
 			}
 			if hasDead {

@@ -84,7 +84,8 @@ func (s *shareCommand) eachJob(
 	visit func(*httpapi.Job) error,
 ) (httpapi.JobPage, error) {
 	for {
-		if query.Set("limit", strconv.Itoa(min(count, pageMax))); cursor != "" {
+		query.Set("limit", strconv.Itoa(min(count, pageMax)))
+		if cursor != "" {
 			query.Set("cursor", cursor)
 		}
 		var page httpapi.JobPage
@@ -126,7 +127,8 @@ func (s *shareCommand) list(
 	case err != nil || p.JSON:
 	case len(rows) == 1:
 		var explained httpapi.JobPage
-		if query.Set("explain", "true"); query.Has("id") || query.Has("id_base64") {
+		query.Set("explain", "true")
+		if query.Has("id") || query.Has("id_base64") {
 			// An older server refuses the parameter.
 			_ = s.Client().Call(cmd.Context(), "GET", httpapi.SharePath(group)+"/jobs?"+query.Encode(),
 				nil, &explained)

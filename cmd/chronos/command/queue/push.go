@@ -106,7 +106,8 @@ func (s *shareCommand) newPush() *cobra.Command {
 // options checks the URL and reads the files.
 func (f *pushFlags) options() (o push.Options, err error) {
 	o.ContentType, o.Concurrency, o.FinalStatuses = f.contentType, int(f.concurrency), f.finalStatuses
-	if o.URL, err = push.ParseURL(f.url); err != nil {
+	o.URL, err = push.ParseURL(f.url)
+	if err != nil {
 		return o, usage.Errorf("--url: %v", err)
 	}
 	if f.caFile != "" && o.URL.Scheme != "https" {
@@ -138,7 +139,8 @@ func parseFile[T any](flag, path string, parse func([]byte) (T, error), value *T
 	if err != nil {
 		return usage.Errorf("%s: %v", flag, err)
 	}
-	if *value, err = parse(text); err != nil {
+	*value, err = parse(text)
+	if err != nil {
 		return usage.Errorf("%s %s: %v", flag, path, err)
 	}
 	return nil

@@ -180,7 +180,8 @@ func (s *shareCommand) newQueueList() *cobra.Command {
 					return err
 				}
 				all, unreachable = append(all, page.Groups...), append(unreachable, page.Unreachable...)
-				if query.Set("cursor", page.NextCursor); page.NextCursor == "" {
+				query.Set("cursor", page.NextCursor)
+				if page.NextCursor == "" {
 					break
 				}
 			}

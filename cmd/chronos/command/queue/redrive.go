@@ -93,7 +93,8 @@ func (s *shareCommand) newRedrive() *cobra.Command {
 
 // readFilter moves the flags that select jobs into r.body, and reports whether there are any.
 func (r *redrive) readFilter(flags *pflag.FlagSet) (isSet bool, err error) {
-	if r.body.JobFilter, err = r.filter.selected(); err != nil {
+	r.body.JobFilter, err = r.filter.selected()
+	if err != nil {
 		return false, err
 	}
 	var times [2]*httpapi.Timestamp
@@ -124,7 +125,8 @@ func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 		r.body.Cursor, r.body.Until = a.NextCursor, a.Until
 		r.sum.Topic, r.sum.Until, r.sum.Others = a.Topic, a.Until, r.sum.Others+a.Others
 		*r.sum.Matched += *cmp.Or(a.Matched, new(int64))
-		if r.sum.Targets = a.Targets; *r.sum.Matched == 0 {
+		r.sum.Targets = a.Targets
+		if *r.sum.Matched == 0 {
 			r.sum.Note = a.Note
 		}
 	}
@@ -232,7 +234,8 @@ func (r *redrive) step(ctx context.Context) error {
 	}
 	r.sum.Sent, r.sum.Others = r.sum.Sent+a.Sent, r.sum.Others+a.Others
 	r.sum.Lost, r.sum.Left = r.sum.Lost+a.Lost, a.Left
-	if r.body.Cursor = a.NextCursor; r.sum.Sent == 0 {
+	r.body.Cursor = a.NextCursor
+	if r.sum.Sent == 0 {
 		r.sum.Note = a.Note
 	}
 	return err

@@ -46,7 +46,8 @@ func (s *scheduleCommand) dryRun(
 	p.Now = server.NowMs
 	v := preview{DryRun: true, Schedules: []httpapi.Schedule{}}
 	var err error
-	if v.DueMs, err = newDue(body, p.Now); err != nil {
+	v.DueMs, err = newDue(body, p.Now)
+	if err != nil {
 		return err
 	}
 	if len(args) > 0 {
@@ -153,7 +154,8 @@ func (v *preview) print(p *output.Printer, o operation) error {
 	if v.Matched > previewMax {
 		text += fmt.Sprintf(", of which the first %d are shown", previewMax)
 	}
-	if text += output.NoteLine(v.Note); o.body != nil {
+	text += output.NoteLine(v.Note)
+	if o.body != nil {
 		text += "\nnew due time: " + dueText(v.DueMs, p.Now)
 	}
 	if !p.JSON && v.Matched > 0 {

@@ -58,7 +58,8 @@ func (s *scheduleCommand) newHistory() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if p.Now = client.ServerTime(p.Now); p.JSON {
+			p.Now = client.ServerTime(p.Now)
+			if p.JSON {
 				err = p.Object(h)
 			} else {
 				err = printHistory(p, &h)

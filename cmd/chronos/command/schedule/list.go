@@ -230,7 +230,8 @@ func locate(
 	if err != nil {
 		return nil, err
 	}
-	if warnOffline(cmd, page.Offline); len(page.Schedules) == 0 {
+	warnOffline(cmd, page.Offline)
+	if len(page.Schedules) == 0 {
 		return nil, fmt.Errorf("found no pending record with this schedule ID in topic %s%s", topic,
 			output.NoteLine(noteOn(cmd.Context(), client, selected)))
 	}

@@ -149,7 +149,8 @@ func (p *put) message(cmd *cobra.Command) (remote.Message, error) {
 		m.Record.Key = []byte(p.key)
 	}
 	var err error
-	if m.Record.Headers, err = record.ParseHeaders(p.headers); err != nil {
+	m.Record.Headers, err = record.ParseHeaders(p.headers)
+	if err != nil {
 		return m, err
 	}
 	for _, h := range m.Record.Headers {

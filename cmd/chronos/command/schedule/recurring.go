@@ -88,7 +88,8 @@ func (s *scheduleCommand) pauseRecord(cmd *cobra.Command, verb, topic, id string
 func (s *scheduleCommand) callByID(
 	cmd *cobra.Command, verb, topic, id string, body map[string]any,
 ) (resp httpapi.CommandResponse, _ error) {
-	switch body["topic"] = topic; {
+	body["topic"] = topic
+	switch {
 	case id == "":
 		return resp, usage.Errorf("--id must be the schedule ID of a recurring record")
 	case utf8.ValidString(id):

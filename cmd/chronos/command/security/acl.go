@@ -55,7 +55,8 @@ func (s *aclSelection) parse(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	s.hasOperations = len(args) > 1
-	switch s.named, err = s.rules(principal, args[1:]); {
+	s.named, err = s.rules(principal, args[1:])
+	switch {
 	case err != nil:
 		return err
 	case s.all && (len(s.named) > 0 || cmd.Flags().Changed("deny") || cmd.Flags().Changed("host")):

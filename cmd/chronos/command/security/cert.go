@@ -123,10 +123,12 @@ func (s *certCommand) checkIsNew(stem string) error {
 // renewed returns the replacement of a certificate file.
 func (s *certCommand) renewed(ca *certs.Authority, stem string) (f file, err error) {
 	f = file{name: stem + ".crt", mode: publicMode}
-	if f.data, err = s.read(f.name); err != nil {
+	f.data, err = s.read(f.name)
+	if err != nil {
 		return f, fmt.Errorf("%w; omit --renew to issue a new certificate", err)
 	}
-	if f.data, err = ca.Renew(f.data, s.now, s.validFor()); err != nil {
+	f.data, err = ca.Renew(f.data, s.now, s.validFor())
+	if err != nil {
 		return f, fmt.Errorf("renew %s: %w", s.path(f.name), err)
 	}
 	return f, nil

@@ -94,7 +94,8 @@ func TestRefusedCommandsChangeNoFile(t *testing.T) {
 		"cert issue sec --user u --host b":      "either one --user or one --host",
 		"cert issue sec/a --user u":             "that chronos secure has written",
 	} {
-		if expect(t, line, want); !maps.Equal(before, snapshot(t)) {
+		expect(t, line, want)
+		if !maps.Equal(before, snapshot(t)) {
 			t.Fatalf("%s has changed the files", line)
 		}
 	}

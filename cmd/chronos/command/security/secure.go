@@ -217,7 +217,8 @@ func (s *secureCommand) saveProfile(r *secured) error {
 		return err
 	}
 	name := strings.TrimLeft(strings.ReplaceAll(s.Hosts[0], ":", "-"), "-_")
-	if r.Profile = cmp.Or(s.profile, fmt.Sprintf("%.64s", name)); f.Current != r.Profile {
+	r.Profile = cmp.Or(s.profile, fmt.Sprintf("%.64s", name))
+	if f.Current != r.Profile {
 		r.Previous = f.Current
 	}
 	if err := f.Add(r.Profile, profile.Profile{

@@ -94,7 +94,8 @@ func (c *command) newUserCreate() *cobra.Command {
 				"to change it", visible(user))
 		}
 		saved := savedUser{User: user, ACLs: listACLs(rules)}
-		if saved.Password, err = source.apply(cmd, a, user); err != nil {
+		saved.Password, err = source.apply(cmd, a, user)
+		if err != nil {
 			return err
 		}
 		if _, err := a.accounts().CreateACLs(cmd.Context(), rules); err != nil {
@@ -156,7 +157,8 @@ func (c *command) newUserPassword() *cobra.Command {
 		if _, err := a.mechanismsOf(cmd.Context(), saved.User); err != nil {
 			return err
 		}
-		if saved.Password, err = source.apply(cmd, a, saved.User); err != nil {
+		saved.Password, err = source.apply(cmd, a, saved.User)
+		if err != nil {
 			return err
 		}
 		return c.Printer(cmd).Result(saved, "changed: the password of %s%s", visible(saved.User),

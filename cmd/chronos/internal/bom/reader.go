@@ -120,7 +120,8 @@ func peekRune(r *bufio.Reader, order binary.ByteOrder, at int) (c rune, size int
 		if err != nil {
 			return 0, 0, err
 		}
-		if units[i] = rune(order.Uint16(p[len(p)-unitBytes:])); !utf16.IsSurrogate(units[0]) {
+		units[i] = rune(order.Uint16(p[len(p)-unitBytes:]))
+		if !utf16.IsSurrogate(units[0]) {
 			return units[0], size, nil
 		}
 	}
@@ -143,7 +144,8 @@ type utf16Reader struct {
 func (u *utf16Reader) Read(p []byte) (int, error) {
 	for u.err == nil && len(u.decoded) < len(p) && !bytes.HasSuffix(u.decoded, []byte("\n")) {
 		c, size, err := peekRune(u.in, u.order, 0)
-		if u.err = err; err == nil {
+		u.err = err
+		if err == nil {
 			_, _ = u.in.Discard(size) // The bytes are buffered.
 			u.decoded = utf8.AppendRune(u.decoded, c)
 		}

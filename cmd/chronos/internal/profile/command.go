@@ -149,7 +149,8 @@ func (c *command) newUse() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := strings.Join(args, "") // empty with --none
 			if err := update(func(f *File) (err error) {
-				if f.Current = name; !none {
+				f.Current = name
+				if !none {
 					_, err = f.Find(name)
 				}
 				return err

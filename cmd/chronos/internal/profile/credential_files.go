@@ -63,7 +63,8 @@ func (s *Security) TLSConfig() (*tls.Config, error) {
 	passwords := certs.Passwords{Flag: "--cert-password-file"}
 	if s.CertPasswordFile != "" {
 		var err error
-		if passwords.Text, err = ReadTextFile(s.CertPasswordFile); err != nil {
+		passwords.Text, err = ReadTextFile(s.CertPasswordFile)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -75,7 +76,8 @@ func (s *Security) TLSConfig() (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(text) {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(text) {
 			return nil, fmt.Errorf("%s has no certificate in PEM format; --ca must name a file "+
 				"such as the ca.crt of chronos secure", s.CA)
 		}
@@ -97,13 +99,17 @@ func (s *Security) TLSConfig() (*tls.Config, error) {
 
 func (s *Security) keyPair(passwords certs.Passwords) (pair tls.Certificate, err error) {
 	cert, key := certs.File{Name: "--cert " + s.Cert}, certs.File{Name: "--cert-key " + s.Key}
-	if cert.Text, err = ReadTextFile(s.Cert); err != nil {
+	cert.Text, err = ReadTextFile(s.Cert)
+	if err != nil {
 		return pair, err
 	}
 	if s.Key == "" {
 		key = certs.File{Name: cert.Name + ", without --cert-key,", Text: cert.Text}
-	} else if key.Text, err = ReadTextFile(s.Key); err != nil {
-		return pair, err
+	} else {
+		key.Text, err = ReadTextFile(s.Key)
+		if err != nil {
+			return pair, err
+		}
 	}
 	certText, keyText, err := passwords.OpenPair(cert, key)
 	if err != nil {

@@ -181,7 +181,8 @@ func (c *Command) AddBootstrapFlags(cmd *cobra.Command, broker *Broker) {
 		if err != nil {
 			return err
 		}
-		if *broker, err = t.reachableBroker(cmd.Context()); err == nil {
+		*broker, err = t.reachableBroker(cmd.Context())
+		if err == nil {
 			err = broker.run(cmd, func() error { return run(cmd, args) })
 		}
 		if errors.Is(err, ErrNoBroker) {

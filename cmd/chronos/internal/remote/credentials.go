@@ -40,14 +40,16 @@ type credentials struct {
 // load reads the files, and asks for the password if there is no file for it.
 func (c *credentials) load() (err error) {
 	c.offered = new(atomic.Int32)
-	switch c.tls, err = c.TLSConfig(); {
+	c.tls, err = c.TLSConfig()
+	switch {
 	case err != nil:
 	case c.TokenFile != "":
 		_, err = c.token()
 	case c.PasswordFile != "":
 		c.password, err = profile.ReadSecretFile(c.PasswordFile)
 	case c.User != "":
-		if c.password, err = prompt.Password("Password of " + c.User); err != nil {
+		c.password, err = prompt.Password("Password of " + c.User)
+		if err != nil {
 			return usage.Errorf("%v; to avoid the prompt, set profile %s again with --password-file", err,
 				c.profile)
 		}

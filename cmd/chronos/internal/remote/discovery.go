@@ -88,7 +88,8 @@ func (t target) discover(ctx context.Context, kafkaAddr string) (*endpoint, erro
 		return nil, err
 	}
 	e := &endpoint{target: t, isTLS: l.isTLS, reportedBy: kafkaAddr, identity: l.identity}
-	if e.addr, err = recorder.Load().httpAddr(l.addr); err != nil {
+	e.addr, err = recorder.Load().httpAddr(l.addr)
+	if err != nil {
 		return nil, err
 	}
 	// HTTPS has the same certificate as the Kafka port, so it must be valid for the same host. The
@@ -125,7 +126,8 @@ func describeListener(ctx context.Context, broker *kgo.Broker) (l httpListener, 
 		return l, errors.New("the broker does not report an HTTP address, so it may run an older version")
 	}
 	addr, isTLS := strings.CutPrefix(value, "https://")
-	if l.addr, err = netip.ParseAddrPort(addr); err != nil {
+	l.addr, err = netip.ParseAddrPort(addr)
+	if err != nil {
 		return l, fmt.Errorf("broker config %s: %w", httpapi.ListenerConfig, err)
 	}
 	l.isTLS, l.identity = isTLS, httpapi.Identity(*known.ClusterID, id)

@@ -270,7 +270,8 @@ func (e *endpoint) sendPaced(r *http.Request) (*http.Response, error) {
 			return response, err
 		}
 		wait, _ := time.ParseDuration(response.Header.Get("Retry-After") + "s")
-		if left -= wait; wait <= 0 || left < 0 || !task.Sleep(clock.Real(), wait, r.Context().Done()) {
+		left -= wait
+		if wait <= 0 || left < 0 || !task.Sleep(clock.Real(), wait, r.Context().Done()) {
 			return response, nil
 		}
 		_ = response.Body.Close() // Only its header matters.
@@ -319,7 +320,8 @@ func (e *endpoint) responseError(response *http.Response, text []byte) error {
 		p.Detail != "" {
 		return e.withRemedy(&p)
 	}
-	if p.Status = response.StatusCode; IsAccessError(&p) && strings.HasPrefix(kind, "text/plain") {
+	p.Status = response.StatusCode
+	if IsAccessError(&p) && strings.HasPrefix(kind, "text/plain") {
 		p.Detail = output.Graphic(fmt.Sprintf("%.500s", text)) // The health routes respond in text.
 		return e.withRemedy(&p)
 	}

@@ -25,7 +25,8 @@ func NamedBy(flag, value string) (n Named, err error) {
 			return n, usage.Errorf("%s %q: %v", flag, value, err)
 		}
 	default:
-		if n.target, err = fromProfile(value, flag+", where an address needs a port"); err != nil {
+		n.target, err = fromProfile(value, flag+", where an address needs a port")
+		if err != nil {
 			return n, err
 		}
 	}

@@ -140,7 +140,8 @@ func (p *producer) choose(topic kmsg.MetadataResponseTopic) error {
 	p.partition = p.message.Partition
 	if r, n := &p.message.Record, len(topic.Partitions); p.partition == PartitionAny {
 		var ok bool
-		if p.partition, ok = record.Partition(r.Key, record.NameOf(r.Headers), n); !ok {
+		p.partition, ok = record.Partition(r.Key, record.NameOf(r.Headers), n)
+		if !ok {
 			p.partition = rand.Int32N(int32(n))
 		}
 	}

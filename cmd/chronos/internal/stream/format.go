@@ -78,7 +78,8 @@ func ParseFormat(text string) (Format, error) {
 			literal = append(literal, c)
 			continue
 		}
-		if i++; i == len(text) {
+		i++
+		if i == len(text) {
 			return nil, fmt.Errorf("the format ends with %q; double the character to print it literally",
 				text[i-1:])
 		}

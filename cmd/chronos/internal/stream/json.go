@@ -105,10 +105,12 @@ func parseJSON(line []byte) (r *kgo.Record, err error) {
 	if c.TimestampMs != nil {
 		r.Timestamp = time.UnixMilli(*c.TimestampMs)
 	}
-	if r.Key, err = fieldBytes("key", c.Key, c.KeyBase64); err != nil {
+	r.Key, err = fieldBytes("key", c.Key, c.KeyBase64)
+	if err != nil {
 		return nil, err
 	}
-	if r.Value, err = fieldBytes("value", c.Value, c.ValueBase64); err != nil {
+	r.Value, err = fieldBytes("value", c.Value, c.ValueBase64)
+	if err != nil {
 		return nil, err
 	}
 	for i, h := range c.Headers {

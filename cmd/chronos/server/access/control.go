@@ -101,7 +101,8 @@ func (c *Control) openAuthenticator() (err error) {
 		Image: c.image, AdminPassword: readerOf(s.AdminPasswordFile), Clock: c.o.Clock,
 		Logger: c.o.Logger.Named("auth"),
 	}
-	if o.Rules, err = certs.ParseRules(s.PrincipalRules); err != nil {
+	o.Rules, err = certs.ParseRules(s.PrincipalRules)
+	if err != nil {
 		return fmt.Errorf("--tls-principal-rules: %w", err)
 	}
 	o.Rules.PrefersSPIFFE = s.TLS.PrefersSPIFFE()

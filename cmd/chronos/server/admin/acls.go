@@ -73,7 +73,8 @@ func (a *ACL) rule() (acl.Rule, error) {
 	r.Permission, errs[3] = ParseEnum("permission", a.Permission, acl.Deny, acl.Allow)
 	if a.ResourceBase64 != nil {
 		name, err := base64.StdEncoding.DecodeString(*a.ResourceBase64)
-		if r.Name = string(name); err != nil {
+		r.Name = string(name)
+		if err != nil {
 			return r, errorf(Invalid, "resource_base64 is not standard base64 with padding")
 		}
 	}

@@ -50,7 +50,8 @@ func (s *scanner) each(
 			if wholeBatches {
 				from = b.BaseOffset()
 			}
-			if s.bytes += len(b); isCommittedData(b, &state.Aborted) {
+			s.bytes += len(b)
+			if isCommittedData(b, &state.Aborted) {
 				if stop, err := s.eachIn(b, from, end, visit); err != nil || stop < end {
 					return max(next, stop), err
 				}
@@ -113,7 +114,8 @@ func scannedOf(index int32, b batch.Batch, r batch.Record, isWhole bool) scanned
 	}
 	if isWhole {
 		_ = r.EachHeader(func(key, value []byte) bool { // The reader has checked the headers.
-			if limit -= headerBytes + len(key) + len(value); limit < 0 {
+			limit -= headerBytes + len(key) + len(value)
+			if limit < 0 {
 				out.IsCut = true
 				return false
 			}

@@ -39,7 +39,8 @@ type coordinatorOf struct {
 func (o coordinatorOf) Request(ctx context.Context, r kmsg.Request) (_ kmsg.Response, err error) {
 	to := o.c.local()
 	if o.c.n.broker != nil {
-		if to.node, err = o.c.n.o.Coordinator(o.group); to.node == topology.NoNode {
+		to.node, err = o.c.n.o.Coordinator(o.group)
+		if to.node == topology.NoNode {
 			o.c.coordinators() // records the brokers that are down
 			return nil, errorf(Unavailable, "%v", err)
 		}

@@ -53,7 +53,8 @@ func TestPagesCoverAListWithLongKeys(t *testing.T) {
 		var got []string
 		for q := (Query{Limit: limit}); len(got) == 0 || q.Cursor != ""; {
 			page, next, err := l.page(q)
-			if got, q.Cursor = append(got, page...), next; err != nil || len(next) > 500 || len(got) > len(all) {
+			got, q.Cursor = append(got, page...), next
+			if err != nil || len(next) > 500 || len(got) > len(all) {
 				t.Fatalf("after %d items: a cursor of %d bytes, %v", len(got), len(next), err)
 			}
 		}

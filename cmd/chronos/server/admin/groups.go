@@ -134,7 +134,8 @@ func (c *Client) Groups(ctx context.Context, q Query) (GroupPage, error) {
 		}
 		for _, listed := range some {
 			g := described[listed.Group]
-			if page.Groups = append(page.Groups, summaryOf(listed, g)); g != nil {
+			page.Groups = append(page.Groups, summaryOf(listed, g))
+			if g != nil {
 				partitions += len(g.Partitions)
 			}
 		}
@@ -196,7 +197,8 @@ func (c *Client) Group(ctx context.Context, id string, q Query) (ConsumerGroup, 
 	}
 	g, err := group.Describe(ctx, direct{c: c}, id)
 	err = groupError(id, err)
-	if out.Partial = c.partial(); isKind(err, Unavailable) && out.Unreachable != nil {
+	out.Partial = c.partial()
+	if isKind(err, Unavailable) && out.Unreachable != nil {
 		out.GroupHead = headOf(id, "Unknown", "unknown")
 		return out, nil
 	} else if err != nil {

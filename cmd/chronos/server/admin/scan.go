@@ -212,7 +212,8 @@ func (s *scanner) spansOf(n *Node) (spans, toFind []span) {
 			s.Unavailable++
 			continue
 		}
-		switch one.from = max(from, p.LogStart()); {
+		one.from = max(from, p.LogStart())
+		switch {
 		case s.q.IsLast:
 			s.Next[index] = one.end
 		case s.q.IsWhole && from < one.end:
@@ -239,11 +240,13 @@ func (s *scanner) findTime(all []span) (spans []span) {
 			break
 		}
 		var err error
-		if one.from, err = one.p.OffsetAt(s.q.Time, true); err != nil {
+		one.from, err = one.p.OffsetAt(s.q.Time, true)
+		if err != nil {
 			s.skip(err)
 			continue
 		}
-		if s.Next[one.p.Index()] = one.from; one.from < one.end {
+		s.Next[one.p.Index()] = one.from
+		if one.from < one.end {
 			spans = append(spans, one)
 		}
 	}
@@ -255,7 +258,8 @@ func (s *scanner) findTime(all []span) (spans []span) {
 func (s *scanner) sort(spans []span) {
 	for i := range spans {
 		one := &spans[i]
-		if one.rank = math.MinInt64; len(spans) == 1 || s.isLate() {
+		one.rank = math.MinInt64
+		if len(spans) == 1 || s.isLate() {
 			continue
 		}
 		// An error shows again when the batch is read.
@@ -296,7 +300,8 @@ func (s *scanner) readBackward(in span) error {
 		seen := 0
 		next, err := s.each(window, true, func(b batch.Batch, r batch.Record) bool {
 			offset := b.BaseOffset() + batch.Offset(r.OffsetDelta)
-			if in.end = min(in.end, offset); offset >= in.from {
+			in.end = min(in.end, offset)
+			if offset >= in.from {
 				if len(ring) < needed {
 					ring = append(ring, scanned{})
 				}

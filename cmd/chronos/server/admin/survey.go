@@ -84,11 +84,13 @@ func (n *Node) stateOf(id metadata.TopicID, index int32, time int64) (*partition
 		return nil, err
 	}
 	s := &partitionState{Start: p.LogStart(), Bytes: p.DiskBytes(), IsPaused: p.IsPaused()}
-	if s.At, err = p.OffsetAt(time, false); err != nil {
+	s.At, err = p.OffsetAt(time, false)
+	if err != nil {
 		return nil, err
 	}
 	s.Tiers = n.o.Replicas.RemoteReportOf(p)
-	if s.End = p.HighWatermark(); p.Schedule() != nil {
+	s.End = p.HighWatermark()
+	if p.Schedule() != nil {
 		s.Pending = p.Schedule().Pending()
 	}
 	return s, nil

@@ -166,7 +166,8 @@ func detailOf(
 			isComplete = false
 			continue
 		}
-		if to.Start, to.End, to.Pending = &state.Start, &state.End, &state.Pending; seesBytes {
+		to.Start, to.End, to.Pending = &state.Start, &state.End, &state.Pending
+		if seesBytes {
 			to.Bytes, to.Tiers = &state.Bytes, state.Tiers
 		}
 		s.Paused = s.Paused || state.IsPaused
@@ -175,7 +176,8 @@ func detailOf(
 		tiers = tiers.Plus(state.Tiers.Totals())
 	}
 	if isComplete {
-		if s.Pending, s.Records = &pending, &records; seesBytes {
+		s.Pending, s.Records = &pending, &records
+		if seesBytes {
 			s.Bytes, s.Tiers = &bytes, tiers
 		}
 	}

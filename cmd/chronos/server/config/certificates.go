@@ -106,7 +106,8 @@ func (c *Cluster) readTLS() (files peer.Files, err error) {
 		if file[1] == "" {
 			continue
 		}
-		if files[i], err = readDecoded(file[1]); err != nil {
+		files[i], err = readDecoded(file[1])
+		if err != nil {
 			return files, fmt.Errorf("--peer-%s: %w", file[0], err)
 		}
 	}

@@ -89,7 +89,8 @@ func TestReportedValuesAndSources(t *testing.T) {
 		if _, twice := reported[one.Name]; twice {
 			t.Errorf("%s is reported twice", one.Name)
 		}
-		if reported[one.Name] = one; one.Set != (one.Name == "offsets.retention.minutes" || one.Name == "fetch.max.bytes") {
+		reported[one.Name] = one
+		if one.Set != (one.Name == "offsets.retention.minutes" || one.Name == "fetch.max.bytes") {
 			t.Errorf("%s is set: %v", one.Name, one.Set)
 		}
 	}

@@ -108,10 +108,12 @@ func parseListener(item string) (l Listener, err error) {
 		return l, errors.New("want NAME=PROTOCOL://HOST:PORT, such as apps=sasl_ssl://0.0.0.0:9094")
 	}
 	name, protocol, isNamed := strings.Cut(strings.ToLower(head), "=")
-	if l.Name = name; !isNamed {
+	l.Name = name
+	if !isNamed {
 		protocol = name
 	}
-	switch l.Protocol, err = api.ParseProtocol(strings.ReplaceAll(protocol, "-", "_")); {
+	l.Protocol, err = api.ParseProtocol(strings.ReplaceAll(protocol, "-", "_"))
+	switch {
 	case err != nil:
 		return l, fmt.Errorf("%w, as in apps=sasl_ssl://0.0.0.0:9094", err)
 	case l.IsDefault():

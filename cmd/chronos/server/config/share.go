@@ -77,7 +77,8 @@ func (s *Share) Limits() metadata.ShareLimits {
 	l.DeadLetterPrefix = s.DeadLetterPrefix
 	for i, n := range s.Numbers {
 		l.Numbers[i] = metadata.Bounded{Default: n[0].value(), Min: n[1].value(), Max: n[2].value()}
-		if l.Wide[i].Default = n[0].value(); n[1].isGiven {
+		l.Wide[i].Default = n[0].value()
+		if n[1].isGiven {
 			l.Wide[i].Min = n[1].value()
 		}
 		if n[2].isGiven {

@@ -145,7 +145,8 @@ func TestEmbeddedFiles(t *testing.T) {
 			t.Errorf("%s refers to other sites: %q", path, urls)
 		}
 	}
-	if t.Logf("%d bytes compressed", total); total >= gzippedBytesMax {
+	t.Logf("%d bytes compressed", total)
+	if total >= gzippedBytesMax {
 		t.Errorf("the files must stay under %d bytes", gzippedBytesMax)
 	}
 	if page, err := fs.ReadFile(embedded, pageName); strings.Count(string(page), modulesMarker) != 1 {

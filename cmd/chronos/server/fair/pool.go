@@ -67,7 +67,8 @@ func (p *Pool) Release(user string, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.free += n
-	if p.held[user] -= n; p.held[user] == 0 {
+	p.held[user] -= n
+	if p.held[user] == 0 {
 		delete(p.held, user)
 	}
 	for _, isOwn := range [...]bool{false, true} {

@@ -17,7 +17,8 @@ func TestAUserGetsHalfOfWhatTheOthersLeave(t *testing.T) {
 			t.Errorf("user %s got %d, want %d", user, got, want)
 		}
 	}
-	if p.Release("a", 2); p.TryTake("a", 1) || !p.TryTake("g", 1) {
+	p.Release("a", 2)
+	if p.TryTake("a", 1) || !p.TryTake("g", 1) {
 		t.Error("what the largest holder releases must go to a smaller one")
 	}
 }
@@ -41,7 +42,8 @@ func TestALongLineDelaysOnlyItsUser(t *testing.T) {
 		cancel()
 		synctest.Wait()
 		p.Release("b", 1)
-		if p.Release("c", 1); p.free != 2 || len(p.held)+len(p.waiters)+len(granted) > 0 {
+		p.Release("c", 1)
+		if p.free != 2 || len(p.held)+len(p.waiters)+len(granted) > 0 {
 			t.Errorf("%d are free, and %v held", p.free, p.held)
 		}
 	})

@@ -11,18 +11,21 @@ func TestStatsAreServedWhileTheDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results, stalled := make(chan int, 1), make(chan struct{})
 		s := NewSampler(func() int { return <-results }, clock.Real(), func() <-chan struct{} { return stalled })
-		if results <- 1; s.Get() != 1 {
+		results <- 1
+		if s.Get() != 1 {
 			t.Fatal("the first read is not returned")
 		}
 		got := make(chan int)
 		go func() { got <- s.Get() }() // This read blocks before the stall is noticed.
 		synctest.Wait()
-		if close(stalled); <-got != 1 || s.Get() != 1 {
+		close(stalled)
+		if <-got != 1 || s.Get() != 1 {
 			t.Fatal("the previous result is not returned during the stall")
 		}
 		results <- 2
 		synctest.Wait()
-		if results <- 3; s.Get() != 3 {
+		results <- 3
+		if s.Get() != 3 {
 			t.Fatal("a read that does not block is not returned")
 		}
 	})

@@ -31,7 +31,8 @@ func fails(line string, status int, texts ...string) adminStep {
 func runAdminSteps(t *testing.T, authorization string, steps ...adminStep) {
 	c := config.Default()
 	c.DataDir, c.JournalBytes, c.KafkaAddr, c.HTTPAddr = t.TempDir(), 16<<20, "127.0.0.1:0", "127.0.0.1:0"
-	if c.Security.Authorization = authorization; authorization == "enforce" {
+	c.Security.Authorization = authorization
+	if authorization == "enforce" {
 		c.Security.SuperUsers = "User:ANONYMOUS"
 	}
 	s, err := server.Start(t.Context(), server.Options{Config: c})
@@ -57,7 +58,8 @@ func runAdminSteps(t *testing.T, authorization string, steps ...adminStep) {
 			t.Errorf("%.300s: got %s %.500s, %v; want %d", step.line, response.Status, body, err, step.status)
 			continue
 		}
-		if wantTexts(t, string(body), step.texts...); step.schema != "" {
+		wantTexts(t, string(body), step.texts...)
+		if step.schema != "" {
 			httpapi.CheckSchema(t, step.schema, body)
 		}
 	}

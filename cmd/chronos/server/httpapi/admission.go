@@ -187,7 +187,8 @@ func (c *call) reveal(rt route, response any) (any, error) {
 			return nil, err
 		}
 	}
-	if c.auditRead(response); rt.quota != fetched {
+	c.auditRead(response)
+	if rt.quota != fetched {
 		return response, nil
 	}
 	e := encode(http.StatusOK, "application/json", response)

@@ -77,7 +77,8 @@ func TestRoutesObeyQuotasAndRevocation(t *testing.T) {
 			if w := x.expect(x.as("bob", line), 429, row.quota); w.Header().Get("Retry-After") != "60" || x.state() != before {
 				t.Errorf("a throttled request has had an effect, or lacks Retry-After: %v", w.Header())
 			}
-			if x.expect(x.as("alice", line), row.status); row.quota == producerRate || row.status != 200 {
+			x.expect(x.as("alice", line), row.status)
+			if row.quota == producerRate || row.status != 200 {
 				return
 			}
 			if charged == 0 {

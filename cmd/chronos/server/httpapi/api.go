@@ -181,7 +181,8 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 		return rt.document, rt.check(c)
 	}
 	var err error
-	if c.query, err = readQuery(r, rt.query); err != nil {
+	c.query, err = readQuery(r, rt.query)
+	if err != nil {
 		return nil, err
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, classes[rt.class].bodyBytesMax)

@@ -309,7 +309,8 @@ func TestRelativeMoveNeedsTrustedClock(t *testing.T) {
 	}
 	x.schedules.AcceptClock()
 	var a httpapi.BulkResponse
-	if x.mustSucceed("POST", "/v1/schedules/move", move, &a); a.Done != 1 {
+	x.mustSucceed("POST", "/v1/schedules/move", move, &a)
+	if a.Done != 1 {
 		t.Errorf("with the clock accepted: %+v", a)
 	}
 }

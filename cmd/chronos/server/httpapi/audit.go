@@ -18,7 +18,8 @@ func (c *call) audit(message string, fields ...zap.Field) {
 	c.api.o.Logger.Info(message, append(fields, zap.String("remote", c.request.RemoteAddr))...)
 	detail, values := []string{message}, zapcore.NewMapObjectEncoder()
 	for _, f := range fields {
-		if f.AddTo(values); f.Key != "" {
+		f.AddTo(values)
+		if f.Key != "" {
 			detail = append(detail, fmt.Sprintf("%s=%v", f.Key, values.Fields[f.Key]))
 		}
 	}

@@ -250,7 +250,8 @@ func readBatches(c *call, id cut.ID) (any, error) {
 		return nil, c.waitError("other reads of a backup")
 	}
 	b := &batches{call: c, buffer: batchBuffers.Get().(*[]byte)}
-	if b.data, err = c.Backups.Read(c.ctx, (*b.buffer)[:0], r); err != nil {
+	b.data, err = c.Backups.Read(c.ctx, (*b.buffer)[:0], r)
+	if err != nil {
 		b.release()
 		return nil, err
 	}

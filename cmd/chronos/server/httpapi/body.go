@@ -118,13 +118,15 @@ func (b filterBody) filter() (f pending.Filter, err error) {
 			return f, invalidf("limit is %d; want 1 to %d", f.Limit, limitMax)
 		}
 	}
-	if f.Key, err = (Octets{b.Key, b.KeyBase64}).Bytes("key"); err != nil {
+	f.Key, err = (Octets{b.Key, b.KeyBase64}).Bytes("key")
+	if err != nil {
 		return f, err
 	}
 	if err := b.ids(&f); err != nil {
 		return f, err
 	}
-	if f.Recurring = b.Recurring != nil; f.Recurring && !*b.Recurring {
+	f.Recurring = b.Recurring != nil
+	if f.Recurring && !*b.Recurring {
 		return f, invalidf("recurring is false; set it to true, or leave it out to match all records")
 	}
 	if b.DueFrom != nil {

@@ -45,7 +45,8 @@ func TestBodyMayHaveAByteOrderMark(t *testing.T) {
 	}
 	for _, text := range []string{"\ufeff" + body, utf16} {
 		var response httpapi.BulkResponse
-		if newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/cancel", text, &response); response.Done != 1 {
+		newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/cancel", text, &response)
+		if response.Done != 1 {
 			t.Errorf("%q cancelled %d records, want 1", text, response.Done)
 		}
 	}

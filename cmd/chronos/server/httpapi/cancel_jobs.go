@@ -99,7 +99,8 @@ func (m *bulkCommand) cancelWithJobs(
 		return nil, err
 	}
 	// This only lets the caller's next list agree. The partitions' leaders also tidy by themselves.
-	if tidying.Tidies = true; jobs.Dropped+jobs.Running+m.counts.NotPending > 0 {
+	tidying.Tidies = true
+	if jobs.Dropped+jobs.Running+m.counts.NotPending > 0 {
 		ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
 		defer cancel()
 		_, _ = c.Shares.CancelJobs(ctx, tidying)
@@ -114,7 +115,8 @@ func (m *bulkCommand) cancelID(
 	for !o.IsLocal && slices.Contains(offline, fmt.Sprintf("%s-%d", o.Topic, o.Partition)) {
 		o.Partition++
 	}
-	if o.IsPending = len(records) > 0; o.IsPending {
+	o.IsPending = len(records) > 0
+	if o.IsPending {
 		o.Partition = records[0].Partition
 	}
 	isDone, err := m.call.Schedules.CancelID(m.call.ctx, o)
@@ -171,7 +173,8 @@ func (c *call) sweepJobs(
 			g.Unsearched, jobs.Uncounted = 0, cmp.Or(jobs.Uncounted, "a backlog is too long to search")
 		}
 		jobs.Dropped, jobs.Running = jobs.Dropped+g.Dropped+g.Dead, jobs.Running+g.Running
-		if jobs.Unsearched += g.Unsearched; c.sees(acl.Describe, acl.OfGroup(g.Group)) {
+		jobs.Unsearched += g.Unsearched
+		if c.sees(acl.Describe, acl.OfGroup(g.Group)) {
 			jobs.Queues = append(jobs.Queues, CancelledInQueue{
 				groupIDOf(g.Group), g.Ready, g.Running, g.Retrying, g.Blocked, g.Dead, g.Unsearched,
 			})

@@ -22,7 +22,8 @@ type lateArrival struct {
 }
 
 func (s *lateArrival) CancelID(_ context.Context, o pending.IDCancellation) (bool, error) {
-	if s.cancelled = append(s.cancelled, string(o.ID)); o.IsPrefix {
+	s.cancelled = append(s.cancelled, string(o.ID))
+	if o.IsPrefix {
 		s.Add(pending.Record{Topic: "orders", Position: entry.Position{Epoch: 3, Offset: 9}, State: "pending", ID: "id-late"})
 	}
 	return true, nil

@@ -152,7 +152,8 @@ func brokerOf(s topology.BrokerState) Broker {
 	if s.IsAlive {
 		ahead := s.Ahead.Milliseconds()
 		b.CatchingUp = s.IsCatchingUp
-		if b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level; s.DiskHangs {
+		b.State, b.ClockAheadMs, b.FeatureLevel = "up", &ahead, s.Level
+		if s.DiskHangs {
 			b.State = stateDiskHangs
 		} else if !s.Serves {
 			b.State = memberStates[raftgroup.NotServing]

@@ -41,12 +41,14 @@ func showHistory(c *call) (any, error) {
 	}
 	q := pending.HistoryQuery{ID: f.ID, Topic: f.Topic, Allows: c.allows}
 	h, err := c.history(q, c.seesGroup)
-	if q.Cursor = f.Cursor; err != nil || q.Cursor == "" {
+	q.Cursor = f.Cursor
+	if err != nil || q.Cursor == "" {
 		return h, err
 	}
 	// Older events do not show the fate, so every page takes it from the first.
 	older, err := c.history(q, c.seesGroup)
-	if older.Summary = h.Summary; len(older.Topics) > 0 && len(h.Topics) > 0 {
+	older.Summary = h.Summary
+	if len(older.Topics) > 0 && len(h.Topics) > 0 {
 		older.Topics[0].Fate, older.Topics[0].Summary = h.Topics[0].Fate, h.Topics[0].Summary
 	}
 	for _, gap := range h.Gaps {
@@ -162,7 +164,8 @@ func (c *call) topicHistoryOf(found *pending.History, queues *jobs.QueueHistorie
 	}
 	for i, one := range found.Events {
 		e := eventOf(one)
-		if t.Events = append(t.Events, e); e.Type == eventDelivered {
+		t.Events = append(t.Events, e)
+		if e.Type == eventDelivered {
 			addJobs(jobs.Delivery{Topic: t.Topic, Partition: one.Partition, Offset: one.Offset}, e.Run,
 				false, found.Events[i+1:])
 		}

@@ -95,7 +95,8 @@ func (t *TopicHistory) countSkippedRuns(records []pending.Record) {
 		if at < 0 || wasMoved {
 			continue
 		}
-		if e.Runs = records[at].CountRuns(e.DueMs, e.NextDueMs, &budget); e.Runs > 0 {
+		e.Runs = records[at].CountRuns(e.DueMs, e.NextDueMs, &budget)
+		if e.Runs > 0 {
 			verb := "were"
 			if e.Runs == 1 {
 				verb = "was"

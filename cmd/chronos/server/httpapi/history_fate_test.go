@@ -58,12 +58,14 @@ func TestTheJobThatMattersDecidesTheFate(t *testing.T) {
 		},
 	} {
 		x := newNode(t, 0, false)
-		if x.setJobs(test.runs, test.mayBeGone, test.events...); test.pending.Due != 0 {
+		x.setJobs(test.runs, test.mayBeGone, test.events...)
+		if test.pending.Due != 0 {
 			test.pending.Topic, test.pending.ID = "orders", "x"
 			x.schedules.Add(test.pending)
 		}
 		h := x.history("id=x")
-		if wantTexts(t, h.Summary, test.text); h.Topics[0].Fate != test.fate {
+		wantTexts(t, h.Summary, test.text)
+		if h.Topics[0].Fate != test.fate {
 			t.Errorf("got %s: %s\nwant %s", h.Topics[0].Fate, h.Summary, test.fate)
 		}
 	}

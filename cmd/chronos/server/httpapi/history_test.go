@@ -184,7 +184,8 @@ func TestHistoryExplainsItsEvents(t *testing.T) {
 		{events: events{{Kind: history.Delivered}, {Kind: history.CancelMissed, Time: 6}}, want: "It applies to"},
 	} {
 		x := newNode(t, 0, false)
-		if x.setHistory(test.events, cancelled); test.rule.Recurs() {
+		x.setHistory(test.events, cancelled)
+		if test.rule.Recurs() {
 			test.rule.Topic, test.rule.ID, test.rule.Due = "orders", "x", start+9*hour
 			x.schedules.Add(test.rule)
 		}

@@ -133,7 +133,8 @@ type JobFilter struct {
 }
 
 func (b *JobFilter) filter() (f jobs.Filter, err error) {
-	if f.ScheduleID, err = (Octets{b.ID, b.IDBase64}).Bytes("id"); err != nil {
+	f.ScheduleID, err = (Octets{b.ID, b.IDBase64}).Bytes("id")
+	if err != nil {
 		return f, err
 	}
 	f.ScheduleID, f.Failure = batch.WithoutQuotes(f.ScheduleID), *cmp.Or(b.Failure, new(""))
@@ -141,7 +142,8 @@ func (b *JobFilter) filter() (f jobs.Filter, err error) {
 	if b.Topic != nil {
 		f.Topic = *b.Topic
 	}
-	switch f.Key, err = (Octets{b.Key, b.KeyBase64}).Bytes("key"); {
+	f.Key, err = (Octets{b.Key, b.KeyBase64}).Bytes("key")
+	switch {
 	case err != nil:
 		return f, err
 	case f.Key != nil && len(f.Key) == 0:
@@ -303,10 +305,12 @@ func listJobs(c *call) (any, error) {
 // jobRef parses the job in the request path, and the parameters listed in jobQuery.
 func (c *call) jobRef() (r jobs.Ref, err error) {
 	r.Topic, r.May = c.jobTopic(), c.mayUseTopic
-	if r.Partition, err = c.partitionInPath(); err != nil {
+	r.Partition, err = c.partitionInPath()
+	if err != nil {
 		return r, err
 	}
-	if r.Offset, err = parseOffset(c.request.PathValue("offset")); err != nil {
+	r.Offset, err = parseOffset(c.request.PathValue("offset"))
+	if err != nil {
 		return r, err
 	}
 	text, err := c.query.text("dead_letter", false)
@@ -334,7 +338,8 @@ func showJob(c *call) (any, error) {
 		return nil, c.refusalOf(err)
 	}
 	j := c.jobOf(&found)
-	if j.RecordDeleted = found.Record == nil; j.RecordDeleted {
+	j.RecordDeleted = found.Record == nil
+	if j.RecordDeleted {
 		return j, nil
 	}
 	value := octetsOf(found.Record.Value)

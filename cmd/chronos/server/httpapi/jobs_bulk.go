@@ -42,7 +42,8 @@ type LeftOut struct {
 
 func (s *JobSelection) bulk(drops bool) (b jobs.Bulk, err error) {
 	b.Drops, b.DryRun, b.Cursor = drops, s.DryRun, s.Cursor
-	if b.Filter, err = s.filter(); err != nil {
+	b.Filter, err = s.filter()
+	if err != nil {
 		return b, err
 	}
 	if s.States != nil && len(s.States) == 0 { // Generated clients and faulty scripts send it.
@@ -93,7 +94,8 @@ func (c *call) changeJobs(message string, drops bool) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if b.Sees = c.seesTopic; b.Topic != "" && !c.mayUseTopic(acl.Read, b.Topic) {
+	b.Sees = c.seesTopic
+	if b.Topic != "" && !c.mayUseTopic(acl.Read, b.Topic) {
 		return nil, c.caller.Deny("not authorized: the request needs Read on " +
 			nameOf(acl.OfTopic(b.Topic)))
 	}

@@ -121,13 +121,15 @@ func (q query) sharePage() (p sharePage, err error) {
 		p.search = strings.ToLower(*search)
 	}
 	if counts != nil {
-		if p.hasCounts, err = strconv.ParseBool(*counts); err != nil {
+		p.hasCounts, err = strconv.ParseBool(*counts)
+		if err != nil {
 			return p, invalidf("counts is %.40q; want true or false", *counts)
 		}
 	}
 	if cursor != nil {
 		after, err := base64.RawURLEncoding.DecodeString(*cursor)
-		if p.after = string(after); err != nil {
+		p.after = string(after)
+		if err != nil {
 			return p, jobs.ErrBadCursor
 		}
 	}
@@ -147,7 +149,8 @@ func pageOfShares(c *call) (any, error) {
 	})
 	page := all[:min(len(all), p.limit)]
 	list := c.shareList(page)
-	if list.Unreachable = unreachable; len(page) < len(all) {
+	list.Unreachable = unreachable
+	if len(page) < len(all) {
 		list.NextCursor = base64.RawURLEncoding.EncodeToString([]byte(page[len(page)-1].Group))
 	}
 	if p.hasCounts {

@@ -152,7 +152,8 @@ func responseOf(result ingest.Result) (any, error) {
 	var first, transient error
 	failed := 0
 	for i, r := range result.Receipts {
-		if response.Receipts[i] = receiptOf(r); r.Err != nil {
+		response.Receipts[i] = receiptOf(r)
+		if r.Err != nil {
 			first, failed = cmp.Or(first, r.Err), failed+1
 		}
 		if errors.Is(r.Err, ingest.ErrUnavailable) {

@@ -88,7 +88,8 @@ func (s *span) UnmarshalJSON(data []byte) error {
 		return invalidf(`the duration %.40s has no unit; write a string such as "20s" or "500ms"`, data)
 	}
 	d, err := timetext.ParseDelay(text, 0)
-	if *s = span(d); err != nil {
+	*s = span(d)
+	if err != nil {
 		return invalidf("the duration %v", err)
 	}
 	return nil
@@ -155,7 +156,8 @@ func receiveJobs(c *call) (any, error) {
 	}
 	r := &pull.Request{Caller: c.worker(), Max: 1}
 	if body.Max != nil {
-		if r.Max = *body.Max; r.Max < 1 || r.Max > pull.JobsMax {
+		r.Max = *body.Max
+		if r.Max < 1 || r.Max > pull.JobsMax {
 			return nil, invalidf("max is %d; want 1 to %d", r.Max, pull.JobsMax)
 		}
 	}

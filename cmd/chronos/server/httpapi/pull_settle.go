@@ -52,7 +52,8 @@ func parseReceipts(
 	}
 	l.results = make([]Settled, len(texts))
 	for i, text := range texts {
-		switch action.Receipt, err = receipts.Parse(text); {
+		action.Receipt, err = receipts.Parse(text)
+		switch {
 		case errors.Is(err, pull.ErrForeignReceipt):
 			l.results[i].Result = resultForeign
 		case err != nil:

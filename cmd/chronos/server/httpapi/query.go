@@ -64,7 +64,8 @@ func (q query) filter() (f filterBody, err error) {
 	f.DueTo = timeParam(text("due_to"), "due_to", &err)
 	if t := text("recurring"); t != nil {
 		isSet, parseErr := strconv.ParseBool(*t)
-		if f.Recurring = &isSet; parseErr != nil {
+		f.Recurring = &isSet
+		if parseErr != nil {
 			err = invalidf("recurring is %.40q; set it to true, or leave it out", *t)
 		}
 	}

@@ -66,7 +66,8 @@ func (q *newQueue) set(field string, value json.RawMessage) error {
 		value[0] == '"' && json.Unmarshal(value, &text) != nil {
 		return invalidf("%s must be a string, a number or a boolean; or leave it out", field)
 	}
-	if flag.Changed = true; flag.Value.Type() == "bool" && text != "true" && text != "false" {
+	flag.Changed = true
+	if flag.Value.Type() == "bool" && text != "true" && text != "false" {
 		return invalidf("%s is %.40q; want true or false", field, text)
 	}
 	if err := flag.Value.Set(text); err != nil {

@@ -103,7 +103,8 @@ func scheduleOf(r pending.Record, now timer.UnixMs) Schedule {
 		s.ID, s.IDBase64 = id.Text, id.Base64
 	}
 	if r.Recurs() {
-		if s.Paused = r.Paused; !r.Paused {
+		s.Paused = r.Paused
+		if !r.Paused {
 			s.NextRunsMs = r.NextRuns(now)
 		}
 		s.Recurrence = &Recurrence{
@@ -137,7 +138,8 @@ func (c *call) listFilter() (f pending.Filter, err error) {
 		return f, err
 	}
 	order, err := c.query.text("order", false)
-	if f.ByDue = order != nil; f.ByDue && !strings.EqualFold(*order, "due") {
+	f.ByDue = order != nil
+	if f.ByDue && !strings.EqualFold(*order, "due") {
 		return f, invalidf("order is %.40q; set it to due, or leave it out", *order)
 	}
 	f.Allows = c.allows

@@ -142,7 +142,8 @@ func recoverCluster(c *call) (any, error) {
 		return nil, recoveryProblem(err)
 	}
 	response := recoveryPlanOf(plan)
-	if response.IsDone = r.PlanID != ""; response.IsDone && !plan.IsEmpty() {
+	response.IsDone = r.PlanID != ""
+	if response.IsDone && !plan.IsEmpty() {
 		c.audit("cluster recovered", zap.Int32s("lost", plan.Lost), zap.String("plan_id", plan.ID))
 	}
 	return response, nil

@@ -60,7 +60,8 @@ func onTriggeredID(c *call) error {
 	if err := c.checkRecordID(&body, &body.recordIDBody); err != nil || body.IdempotencyKey == nil {
 		return err
 	}
-	if c.idempotencyKey = *body.IdempotencyKey; c.idempotencyKey == "" {
+	c.idempotencyKey = *body.IdempotencyKey
+	if c.idempotencyKey == "" {
 		return invalidf("idempotency_key is empty; give it a value, or leave it out")
 	}
 	return nil

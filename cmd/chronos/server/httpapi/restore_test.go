@@ -28,7 +28,8 @@ func TestRestoreRoutes(t *testing.T) {
 		{"GET", "/v1/restore", "", "Restore", `{"held":false}`},
 	} {
 		body := x.do(request(c.method, c.target, c.body)).Body
-		if httpapi.CheckSchema(t, c.component, body.Bytes()); !strings.Contains(body.String(), c.want) {
+		httpapi.CheckSchema(t, c.component, body.Bytes())
+		if !strings.Contains(body.String(), c.want) {
 			t.Errorf("%s %s %s responds with %s, want %s", c.method, c.target, c.body, body, c.want)
 		}
 	}

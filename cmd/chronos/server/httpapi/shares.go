@@ -278,7 +278,8 @@ func describeShare(c *call) (any, error) {
 		s.Partitions = append(s.Partitions, sharePartitionOf(&p))
 	}
 	s.HTTPWorkers = d.HTTPWorkers
-	if s.Jobs = c.describedJobs(&d); hasDetails {
+	s.Jobs = c.describedJobs(&d)
+	if hasDetails {
 		c.addDetails(&s, &d)
 	}
 	return s, nil
@@ -288,7 +289,8 @@ func describeShare(c *call) (any, error) {
 // because they cannot add up the fields of the partitions.
 func runnable(d *queues.Description) (jobs int64) {
 	for _, p := range d.Partitions {
-		if jobs += p.Acquired; !d.Settings.IsPaused {
+		jobs += p.Acquired
+		if !d.Settings.IsPaused {
 			jobs += p.Ready + max(p.Undelivered, 0)
 		}
 	}
@@ -316,13 +318,15 @@ type resetBody struct {
 func (b *resetBody) reset() (queues.Reset, error) {
 	r := queues.Reset{Partition: -1, Offset: b.ToOffset, DryRun: b.DryRun}
 	if b.Topic != nil {
-		if r.Topic = *b.Topic; r.Topic == "" {
+		r.Topic = *b.Topic
+		if r.Topic == "" {
 			return r, invalidf(
 				"topic is empty; leave it out to reset all partitions in which the group has state")
 		}
 	}
 	if b.Partition != nil {
-		switch r.Partition = *b.Partition; {
+		r.Partition = *b.Partition
+		switch {
 		case r.Partition < 0:
 			return r, invalidf("partition is %d; partitions count from 0", r.Partition)
 		case r.Topic == "":
@@ -334,7 +338,8 @@ func (b *resetBody) reset() (queues.Reset, error) {
 		times := map[string]int64{
 			"earliest": partition.EarliestTimestamp, "latest": partition.LatestTimestamp,
 		}
-		if r.Time = times[*b.To]; r.Time == 0 {
+		r.Time = times[*b.To]
+		if r.Time == 0 {
 			return r, invalidf("to is %.40q; want earliest or latest", *b.To)
 		}
 	case b.To != nil || (b.ToOffset == nil) == (b.ToTime == nil):
@@ -444,11 +449,13 @@ func (b *Redrive) options() (o jobs.Redrive, err error) {
 		Limit: limitDefault, Until: b.Until, AllGroups: b.AllGroups, Cursor: b.Cursor,
 		DryRun: b.DryRun, ResendsUnconfirmed: b.ResendUnconfirmed,
 	}
-	if o.Filter, err = b.filter(); err != nil {
+	o.Filter, err = b.filter()
+	if err != nil {
 		return o, err
 	}
 	if b.Limit != nil {
-		if o.Limit = *b.Limit; o.Limit < 1 || o.Limit > jobs.RedriveMax {
+		o.Limit = *b.Limit
+		if o.Limit < 1 || o.Limit > jobs.RedriveMax {
 			return o, invalidf("limit is %d; want 1 to %d", o.Limit, jobs.RedriveMax)
 		}
 	}

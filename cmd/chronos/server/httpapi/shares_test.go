@@ -39,7 +39,8 @@ func TestRunnableJobs(t *testing.T) {
 	for command, want := range map[string]int64{"resume": 1 + 2 + 4 + 64 + 128, "pause": 2 + 64} {
 		var d httpapi.Share
 		x.mustSucceed("POST", "/v1/shares/g/"+command, "", new(httpapi.ShareSettings))
-		if x.mustSucceed("GET", "/v1/shares/g", "", &d); *d.Runnable != want {
+		x.mustSucceed("GET", "/v1/shares/g", "", &d)
+		if *d.Runnable != want {
 			t.Errorf("%d jobs are runnable after a %s, want %d", *d.Runnable, command, want)
 		}
 	}
@@ -138,7 +139,8 @@ func TestRedriveReportsProgressAndResumes(t *testing.T) {
 		{`{"until":[7]}`, "{dlq.mails 0 0 0 0 [7] <nil>  [] }"},
 	} {
 		var r httpapi.Redriven
-		if x.mustSucceed("POST", "/v1/shares/idle/redrive", step.body, &r); fmt.Sprint(r) != step.want {
+		x.mustSucceed("POST", "/v1/shares/idle/redrive", step.body, &r)
+		if fmt.Sprint(r) != step.want {
 			t.Errorf("%s: %v; want %s", step.body, r, step.want)
 		}
 	}

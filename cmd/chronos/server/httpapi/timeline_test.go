@@ -79,7 +79,8 @@ func TestPreview(t *testing.T) {
 		fmt.Sprintf(`{"in":"1s","every":"2s","until":%d}`, now+3000): {now + 1000, now + 3000},
 	} {
 		var got httpapi.Preview
-		if x.mustSucceed("POST", "/v1/schedules/preview", body, &got); got.RunsMs == nil || !slices.Equal(got.RunsMs, want) {
+		x.mustSucceed("POST", "/v1/schedules/preview", body, &got)
+		if got.RunsMs == nil || !slices.Equal(got.RunsMs, want) {
 			t.Errorf("%s: got %v, want %v", body, got.RunsMs, want)
 		}
 	}

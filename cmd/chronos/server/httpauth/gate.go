@@ -129,7 +129,8 @@ func (g *Gate) Identify(r *http.Request) (*Caller, *Refusal) {
 	if err != nil {
 		return c, g.loginFailed(c.Client, err)
 	}
-	if c.Principal, c.Groups = id.Principal, id.Groups; header != "" {
+	c.Principal, c.Groups = id.Principal, id.Groups
+	if header != "" {
 		c.login = &id
 	}
 	g.o.Audit.Login(c.Client, mechanism)

@@ -148,7 +148,8 @@ func TestHSTS(t *testing.T) {
 		{time.Hour, from(local), true, "localhost:8080", ""},
 		{0, from(remote), true, "kafka1.example", ""},
 	} {
-		if o.HSTS, test.r.Host = test.age, test.host; test.isTLS {
+		o.HSTS, test.r.Host = test.age, test.host
+		if test.isTLS {
 			test.r.TLS = &tls.ConnectionState{}
 		}
 		w := httptest.NewRecorder()

@@ -88,7 +88,8 @@ func (s *sso) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		maps.Copy(body, s.userInfo)
 	}
 	s.mu.Unlock()
-	if w.Header().Set("Content-Type", "application/json"); handler != nil {
+	w.Header().Set("Content-Type", "application/json")
+	if handler != nil {
 		handler(w, r)
 		return
 	}

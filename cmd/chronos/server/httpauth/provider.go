@@ -91,7 +91,8 @@ func (p *provider) countLogins(addr netip.Addr, by int) chan struct{} {
 		t = &addressTurns{calls: make(chan struct{}, addressCallsMax)}
 		p.mu.turns[addr] = t
 	}
-	if t.logins += by; t.logins == 0 {
+	t.logins += by
+	if t.logins == 0 {
 		delete(p.mu.turns, addr)
 	}
 	return t.calls
@@ -245,7 +246,8 @@ func (p *provider) exchange(
 	ctx context.Context, config *oauth2.Config, a attempt, code string,
 ) (_ *oauth2.Token, err error) {
 	if p.o.Secret != nil {
-		if config.ClientSecret, err = p.o.Secret(); err != nil {
+		config.ClientSecret, err = p.o.Secret()
+		if err != nil {
 			return nil, unusable("the server cannot read its client secret", err)
 		}
 	}

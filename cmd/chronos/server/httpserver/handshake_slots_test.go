@@ -38,7 +38,8 @@ func TestHandshakesShareTheSlots(t *testing.T) {
 		if err := <-third; !errors.Is(err, net.ErrClosed) {
 			t.Fatalf("an evicted connection ended its wait with %v", err)
 		}
-		if read(stalling); len(second) != 1 {
+		read(stalling)
+		if len(second) != 1 {
 			t.Fatal("a stalled client keeps its slot")
 		}
 		endHandshake(tls.Server(waiting, nil), http.StateActive)

@@ -126,12 +126,14 @@ func checkJSON(body []byte) error {
 // own, its message ID is the request's key with a suffix.
 func decodeRecord(name string, f fields, requestKey, suffix string) (r Record, err error) {
 	r = Record{name: name, Partition: anyPartition}
-	if r.Key, err = f.bytes("key"); err != nil {
+	r.Key, err = f.bytes("key")
+	if err != nil {
 		return r, err
 	}
 	if v, ok := f["partition"]; ok {
 		n, err := strconv.ParseInt(string(v.raw), 10, 32)
-		if r.Partition = int32(n); err != nil || n < 0 {
+		r.Partition = int32(n)
+		if err != nil || n < 0 {
 			return r, invalidf("%s must be a whole number from 0, not %.20s", v.name, v.raw)
 		}
 	}
@@ -146,12 +148,16 @@ func decodeRecord(name string, f fields, requestKey, suffix string) (r Record, e
 		}
 	}
 	if v, ok := f["idempotency_key"]; ok {
-		if r.idempotencyKey, err = v.text(); err != nil {
+		r.idempotencyKey, err = v.text()
+		if err != nil {
 			return r, err
 		}
 		r.addOption(v.name, batch.HeaderMessageID, r.idempotencyKey)
-	} else if r.idempotencyKey = requestKey; requestKey != "" {
-		r.addOption("Idempotency-Key", batch.HeaderMessageID, requestKey+suffix)
+	} else {
+		r.idempotencyKey = requestKey
+		if requestKey != "" {
+			r.addOption("Idempotency-Key", batch.HeaderMessageID, requestKey+suffix)
+		}
 	}
 	err = r.decodeValue(f)
 	return r, err
@@ -176,8 +182,11 @@ func (r *Record) decodeValue(f fields) (err error) {
 		var compact bytes.Buffer
 		_ = json.Compact(&compact, v.raw) // The JSON is valid.
 		r.Value = compact.Bytes()
-	} else if r.Value, err = f.bytes("value"); err != nil {
-		return err
+	} else {
+		r.Value, err = f.bytes("value")
+		if err != nil {
+			return err
+		}
 	}
 	switch {
 	case isTombstone && r.Value != nil:
@@ -213,7 +222,8 @@ func (r *Record) decodeHeaders(v value) error {
 			return invalidf("%s has no name", element.name)
 		}
 		var h batch.Header
-		if h.Key, err = f["name"].text(); err == nil {
+		h.Key, err = f["name"].text()
+		if err == nil {
 			h.Value, err = f.bytes("value")
 		}
 		r.Headers = append(r.Headers, h)

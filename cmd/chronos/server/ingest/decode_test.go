@@ -205,7 +205,8 @@ func FuzzPlan(f *testing.F) {
 		for index, queue := range parcels {
 			last := -1
 			for _, p := range queue {
-				if total += len(p.records); len(p.batch) > 400 || p.records[0] <= last || index < 0 || index > 3 {
+				total += len(p.records)
+				if len(p.batch) > 400 || p.records[0] <= last || index < 0 || index > 3 {
 					t.Fatalf("partition %d has a batch of %d bytes with %v", index, len(p.batch), p.records)
 				}
 				last = p.records[len(p.records)-1]

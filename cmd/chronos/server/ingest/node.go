@@ -119,7 +119,8 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 					appended, err = n.send(ctx, topic, q)
 				}
 				for i, at := range p.records {
-					if result.Receipts[at] = (Receipt{Partition: index, Err: err}); err == nil {
+					result.Receipts[at] = (Receipt{Partition: index, Err: err})
+					if err == nil {
 						result.Receipts[at].Receipt = appended.Receipts[i].receipt()
 					}
 				}

@@ -149,7 +149,8 @@ func (r *Record) explain(err error) error {
 func (t *target) checkOptions(r *Record, w *record.Warnings) error {
 	scheduleOptions := len(r.options)
 	if name := r.options[batch.HeaderMessageID]; name != "" {
-		if scheduleOptions--; w.Undeduplicated != "" {
+		scheduleOptions--
+		if w.Undeduplicated != "" {
 			return errorf(ErrRefused, "%s would have no effect, because topic %s has %s=false; leave it "+
 				"out, or turn deduplication on", name, t.name, metadata.ConfigDedupEnable)
 		}

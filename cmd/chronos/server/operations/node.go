@@ -30,7 +30,8 @@ func (n *Node) Drain(ctx context.Context, broker int32, isDrained, isDryRun bool
 	if err != nil {
 		return nil, err
 	}
-	if d.IsDryRun = isDryRun; isDryRun {
+	d.IsDryRun = isDryRun
+	if isDryRun {
 		return d, nil
 	}
 	d.IsDrained = isDrained

@@ -88,7 +88,8 @@ func (d *BrokerDetail) count(g *topology.GroupReport) {
 		if m.Node != d.Node {
 			continue
 		}
-		if d.Replicas += g.Partitions; m.IsOutOfSync() {
+		d.Replicas += g.Partitions
+		if m.IsOutOfSync() {
 			d.OutOfSync += g.Partitions
 		}
 	}

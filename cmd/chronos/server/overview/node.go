@@ -169,7 +169,8 @@ func (n *Node) report(q *request) Report {
 	if stats.Disk.Total > 0 {
 		r.Disk = &Disk{stats.Disk.Total, stats.Disk.Free, c.dataBytes}
 	}
-	if r.Census = c.id; q.Topics && q.KnownCensus != c.id {
+	r.Census = c.id
+	if q.Topics && q.KnownCensus != c.id {
 		r.Topics = c.topics
 	}
 	if q.Traffic {

@@ -82,7 +82,8 @@ func (g *Gathered) Overview(seesTopic func(name string) bool, seesCluster bool) 
 		if seesTopic != nil && !seesTopic(t.Topic) {
 			continue
 		}
-		if o.Pending += t.Pending; t.Pending > 0 {
+		o.Pending += t.Pending
+		if t.Pending > 0 {
 			o.TopicsWithPending++
 		}
 		if len(o.Topics) < busiestTopicsMax || t.Paused && len(o.Topics) < topicsMax {

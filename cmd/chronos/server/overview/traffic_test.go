@@ -52,7 +52,8 @@ func TestTrafficSurvivesClockChanges(t *testing.T) {
 	if got := g.traffic().Points[stepsShown-1]; got != want {
 		t.Errorf("with a test server's clock, the newest point is %+v; want %+v", got, want)
 	}
-	if r.advance(stepAt(epoch)-100, partition.Activity{Produced: 9}); len(r.recent()) != 0 {
+	r.advance(stepAt(epoch)-100, partition.Activity{Produced: 9})
+	if len(r.recent()) != 0 {
 		t.Errorf("after the clock was set back, the ring has samples of the future: %v", r.recent())
 	}
 }

@@ -23,7 +23,8 @@ func readFDs() (f fdStats, ok bool) {
 	if err != nil {
 		return f, false
 	}
-	if f.open = info.Size(); f.open > 0 {
+	f.open = info.Size()
+	if f.open > 0 {
 		return f, true
 	}
 	// Linux before 6.2 does not report the count as the directory's size. Listing the directory needs

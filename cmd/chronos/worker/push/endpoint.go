@@ -90,7 +90,8 @@ func (e *Endpoint) Handle(ctx context.Context, j *worker.Job) worker.Result {
 		if hasConnected.Load() {
 			result.Outage = worker.Unavailable
 		}
-		if result.WasAborted = ctx.Err() != nil; result.WasAborted {
+		result.WasAborted = ctx.Err() != nil
+		if result.WasAborted {
 			result.Summary = context.Cause(ctx).Error()
 		} else if errors.Is(err, io.EOF) {
 			result.Summary = "the endpoint closed the connection without a response"

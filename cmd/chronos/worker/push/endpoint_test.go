@@ -38,7 +38,8 @@ func endpointAt(t *testing.T, server *httptest.Server, o Options) *Endpoint {
 	t.Helper()
 	t.Cleanup(server.Close)
 	var err error
-	if o.URL, err = ParseURL(server.URL + "/hooks?token=hidden"); err != nil {
+	o.URL, err = ParseURL(server.URL + "/hooks?token=hidden")
+	if err != nil {
 		t.Fatal(err)
 	}
 	o.Group, o.ContentType, o.Concurrency, o.Clock = "g", "application/json", 2, clock.NewManual(testTime)
@@ -124,7 +125,8 @@ func TestFinalStatuses(t *testing.T) {
 func TestDeferHeader(t *testing.T) {
 	for value, want := range map[string]time.Duration{"90": 90 * time.Second, "0": deferMin, "later": deferMin} {
 		e := endpointOf(t, func(w http.ResponseWriter, r *http.Request) {
-			if w.Header().Set("chronos-defer", value); r.ContentLength > 0 {
+			w.Header().Set("chronos-defer", value)
+			if r.ContentLength > 0 {
 				w.WriteHeader(http.StatusConflict)
 			}
 		})
@@ -328,7 +330,8 @@ func TestWebhookIDIdentifiesTheJob(t *testing.T) {
 		"timestamp": func(j *worker.Job) { j.Timestamp = j.Timestamp.Add(time.Millisecond) },
 	} {
 		j := newJob("")
-		if change(j); (webhookID("g", j) == id) != (name == "delivery") || webhookID("h", j) == id {
+		change(j)
+		if (webhookID("g", j) == id) != (name == "delivery") || webhookID("h", j) == id {
 			t.Errorf("with another %s, the ID is %s instead of %s", name, webhookID("g", j), id)
 		}
 	}

@@ -67,7 +67,8 @@ func (e *Endpoint) headerFor(j *worker.Job) http.Header {
 		set(jobPrefix+"Omitted-Headers", strconv.Itoa(omitted))
 	}
 	if parent, state := traceContext(j.Headers); parent != "" {
-		if set("Traceparent", parent); state != "" {
+		set("Traceparent", parent)
+		if state != "" {
 			set("Tracestate", state)
 		}
 	}

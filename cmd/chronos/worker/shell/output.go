@@ -105,7 +105,8 @@ func unixConn(f *os.File) (*net.UnixConn, error) {
 func (o *outputs) close(c clock.Clock) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.closeLocked(); o.exited == nil {
+	o.closeLocked()
+	if o.exited == nil {
 		return
 	}
 	task.Sleep(c, relayExitWait, o.exited)

@@ -108,7 +108,8 @@ func startRelayed(pipes []*os.File, streams []stream) *relayed {
 			from, to := pipes[i], streams[i].to
 			defer closeAll(from) // After an error, the command's next write fails too.
 			err := r.copy(to, from)
-			if r.drained.Done(); err == nil && from.SetReadDeadline(time.Time{}) == nil {
+			r.drained.Done()
+			if err == nil && from.SetReadDeadline(time.Time{}) == nil {
 				_, _ = io.Copy(to, from) // This is the output of children that outlive the command.
 			}
 		})

@@ -84,7 +84,8 @@ func (r gatedReader) Read(p []byte) (int, error) {
 // Handle is a worker.Handler. It runs the command, and decides by its exit code.
 func (r *Runner) Handle(ctx context.Context, j *worker.Job) worker.Result {
 	result := worker.Result{Status: kgo.AckRelease, Summary: "the command did not start"}
-	if result.WasAborted = ctx.Err() != nil; result.WasAborted {
+	result.WasAborted = ctx.Err() != nil
+	if result.WasAborted {
 		return result
 	}
 	// The command gets the record's value once guarded is closed. If the worker dies before the
@@ -181,7 +182,8 @@ func (r *Runner) checkFatal(j *worker.Job, exitCode int, hasFailed bool) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := r.unstarted
-	switch r.unstarted = nil; {
+	r.unstarted = nil
+	switch {
 	case hasFailed && (hasNoReader(r.outputs.out) || hasNoReader(r.outputs.errOut)):
 		return ErrNoReader
 	case exitCode != exitCannotRun && exitCode != exitNotFound:

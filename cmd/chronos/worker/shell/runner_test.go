@@ -134,7 +134,8 @@ func TestAbortKillsTheProcessGroup(t *testing.T) {
 	go func() { results <- r.Handle(ctx, newJob(0)) }()
 	_, err := bufio.NewReader(read).ReadString('\n')
 	alive, openErr := os.Open("alive")
-	if cancel(); err != nil || openErr != nil {
+	cancel()
+	if err != nil || openErr != nil {
 		t.Fatal(err, openErr)
 	}
 	defer alive.Close()
@@ -262,7 +263,8 @@ func TestWatchdogKillsEachGroupAtItsOwnDeadline(t *testing.T) {
 		}
 	}
 	r.watchdog.stop()
-	if jobs[1].LockEnd <- 0; <-ended != 1 {
+	jobs[1].LockEnd <- 0
+	if <-ended != 1 {
 		t.Error("another job has ended")
 	}
 	r.watchdog.mu.Lock()

@@ -57,7 +57,8 @@ func (d *watchdog) watch(group processGroup, deadline time.Duration) error {
 func (d *watchdog) forget(group processGroup) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if delete(d.deadlines, group); d.cmd != nil {
+	delete(d.deadlines, group)
+	if d.cmd != nil {
 		_ = d.sendLocked(group) // A dead watchdog kills nothing, and the next watch replaces it.
 	}
 }
@@ -122,7 +123,8 @@ func runWatchdog(input io.Reader) {
 		if old := timers[group]; old != nil {
 			old.Stop()
 		}
-		if delete(timers, group); timeout != unwatch {
+		delete(timers, group)
+		if timeout != unwatch {
 			timers[group] = clock.Real().AfterFunc(timeout, group.kill)
 		}
 	}

@@ -99,7 +99,8 @@ func (s *source) restore(ctx context.Context, from objectstore.Store, o Options)
 		return nil, err
 	}
 	for _, p := range positions {
-		if request.Groups = append(request.Groups, p.Group); len(p.Configs) > 0 {
+		request.Groups = append(request.Groups, p.Group)
+		if len(p.Configs) > 0 {
 			request.Configured = append(request.Configured, p.Group)
 		}
 	}
@@ -110,7 +111,8 @@ func (s *source) restore(ctx context.Context, from objectstore.Store, o Options)
 	for _, p := range positions {
 		r.Groups = append(r.Groups, string(p.Group))
 	}
-	if slices.Sort(r.Groups); o.IsDryRun {
+	slices.Sort(r.Groups)
+	if o.IsDryRun {
 		return r, nil
 	}
 	u := newUpload(s, &o, begun.TopicID, r.Bytes)
@@ -168,7 +170,8 @@ func (u *upload) run(
 	for pass := 1; ; pass++ {
 		var outcome httpapi.PublicationOutcome
 		err := u.post(ctx, "/publish", httpapi.Publication{TopicID: u.id}, &outcome)
-		if r.SentBytes = u.sentBytes(); err != nil || outcome.Incomplete == "" {
+		r.SentBytes = u.sentBytes()
+		if err != nil || outcome.Incomplete == "" {
 			return err
 		} else if pass == passesMax {
 			return errors.New(outcome.Incomplete)

@@ -78,7 +78,8 @@ func TestLostPieceIsSentAgain(t *testing.T) {
 	pieces := 0
 	n.intercept = func(path string, body, into any) error {
 		if b, ok := body.(remote.Batches); ok && len(b) > 0 {
-			if pieces++; pieces == 2 {
+			pieces++
+			if pieces == 2 {
 				into.(*httpapi.LogEnd).End = 2
 				return nil
 			}
@@ -239,7 +240,8 @@ func TestQueueMovesToAnotherServer(t *testing.T) {
 	o := other.options()
 	o.As, o.MovesQueues = "moved", true
 	r, err := topicrestore.Run(t.Context(), m, s, o)
-	if n.must(err); fmt.Sprint(r.Groups) != "[orders]" {
+	n.must(err)
+	if fmt.Sprint(r.Groups) != "[orders]" {
 		t.Errorf("the restored groups are %v; %v", r.Groups, r.Notes)
 	}
 	out := other.run("share describe orders")

@@ -46,7 +46,8 @@ func newSource(m *backup.Manifest, s objectstore.Store, topic string) (*source, 
 	} else if src.topic == nil {
 		return nil, fmt.Errorf("backup %s: %w", m.ID, restore.UnknownTopicError(image, topic))
 	}
-	if src.epoch, err = restore.FirstEpoch(m, image); err != nil {
+	src.epoch, err = restore.FirstEpoch(m, image)
+	if err != nil {
 		return nil, fmt.Errorf("restore backup %s: %w", m.ID, err)
 	}
 	return src, src.checkWhole(topic, "")

@@ -96,7 +96,8 @@ func (s *source) findOpen(ctx context.Context, stored *backup.Partition) (*parti
 		}
 	}
 	err = s.eachBatch(ctx, &p.Logs[progress.Staging], p.at.TxnStagedFrom, func(b batch.Batch) error {
-		if p.staged.Add(b, 0); p.staged.Batches(b.ProducerID()) == 0 {
+		p.staged.Add(b, 0)
+		if p.staged.Batches(b.ProducerID()) == 0 {
 			delete(p.open[progress.Staging], b.ProducerID())
 		} else if b.Kind() == batch.KindTransaction && b.Count() > 0 {
 			p.open[progress.Staging][b.ProducerID()] = b.ProducerEpoch()
@@ -118,7 +119,8 @@ func (s *source) addMarkers(p *partition, id batch.ProducerID, commits bool) {
 			b.SetAttributes(b.Attributes() | batch.KindTransaction.Attributes())
 			b.SealCRC()
 		}
-		if p.add(kind, b, s.epoch-1); kind == progress.PartitionLog && !commits {
+		p.add(kind, b, s.epoch-1)
+		if kind == progress.PartitionLog && !commits {
 			p.at.AbortedEnd = p.at.Ends[kind]
 		}
 	}
@@ -149,7 +151,8 @@ func (s *source) release(ctx context.Context, all []*partition, id batch.Produce
 	for i, p := range all {
 		u := &todo[i]
 		from, released, ok := p.staged.Next(id)
-		if u.released, u.first = released, p.at.Ends[progress.Staging]; !ok {
+		u.released, u.first = released, p.at.Ends[progress.Staging]
+		if !ok {
 			continue
 		}
 		if err := s.eachBatch(ctx, &p.Logs[progress.Staging], from, func(b batch.Batch) error {

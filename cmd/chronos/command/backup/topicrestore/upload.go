@@ -147,7 +147,8 @@ func (u *upload) sendLog(ctx context.Context, p *partition, kind progress.LogKin
 	}
 	piece.From = piece.First
 	var err error
-	if piece.From, err = u.sendPiece(ctx, &piece, nil); err != nil {
+	piece.From, err = u.sendPiece(ctx, &piece, nil)
+	if err != nil {
 		return err
 	}
 	done := bytesBelow(l, piece.From)

@@ -41,7 +41,8 @@ func (h *Histogram) Add(d time.Duration) {
 func (h *Histogram) Quantile(q float64) time.Duration {
 	below := rank(q, h.count)
 	for i, n := range h.buckets[:] {
-		if below -= n; below < 0 {
+		below -= n
+		if below < 0 {
 			shift := max(i>>precisionBits-1, 0)
 			lowest := time.Duration(i-shift<<precisionBits) << shift
 			return min(lowest|(1<<shift-1), h.max)

@@ -53,7 +53,8 @@ func (g *Group) measure(topics map[string]service.Topic) {
 		for i, o := range topics[name].Partitions {
 			c := g.committed[partitionID{name, int32(i)}]
 			p := Partition{Topic: name, Index: int32(i), Committed: c.offset, End: o.End}
-			if p.Err = cmp.Or(c.err, o.Err); p.Err == nil {
+			p.Err = cmp.Or(c.err, o.Err)
+			if p.Err == nil {
 				next := max(o.Start, *cmp.Or(c.offset, &o.Start))
 				p.Lag = max(o.End-next, 0)
 			} else {

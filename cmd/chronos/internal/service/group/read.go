@@ -106,7 +106,8 @@ func (r *reading) answered(id string, code int16, message *string) *Group {
 		return nil
 	}
 	delete(r.open, id)
-	if g.Err = service.ErrorOf(code, message); g.Err != nil {
+	g.Err = service.ErrorOf(code, message)
+	if g.Err != nil {
 		return nil
 	}
 	return g

@@ -107,7 +107,8 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 	defer client.Close()
 	c.admin = admin{client}
 	id, broker, err := client.AnyBroker(ctx)
-	if c.isConnected = err == nil; err != nil {
+	c.isConnected = err == nil
+	if err != nil {
 		return nil, err
 	}
 	s, err := c.admin.look(ctx, c.o, id, broker)

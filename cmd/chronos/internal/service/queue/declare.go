@@ -247,7 +247,8 @@ func (p *Part) reset(name string) {
 		p.Settings[name] = p.wanted[i].value
 	}
 	p.Differences = slices.DeleteFunc(p.Differences, func(d Difference) bool { return d.Name == name })
-	if p.Set = append(p.Set, name); p.Action == ActionNone {
+	p.Set = append(p.Set, name)
+	if p.Action == ActionNone {
 		p.Action = ActionChange
 	}
 }

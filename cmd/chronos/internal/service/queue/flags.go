@@ -140,7 +140,8 @@ func (o *options) check(name string) error {
 	if strings.HasPrefix(name, "__") {
 		return usage.Errorf("NAME must not begin with __, as internal topics do")
 	}
-	if o.name = name; o.group == "" {
+	o.name = name
+	if o.group == "" {
 		o.group = name
 	}
 	for _, flag := range []string{"backoff-factor", "backoff-max", "backoff-jitter"} {

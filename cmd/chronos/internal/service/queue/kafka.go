@@ -42,20 +42,25 @@ func (a admin) look(
 	}
 	// The offsets are read before the settings. Another run of the command writes them last, so a
 	// queue that has offsets is seen with all its settings.
-	if s.groupTopics, err = a.groupTopics(ctx, o.group); err != nil {
+	s.groupTopics, err = a.groupTopics(ctx, o.group)
+	if err != nil {
 		return s, err
 	}
-	if s.topic, err = a.lookAtTopic(ctx, o.name); err != nil {
+	s.topic, err = a.lookAtTopic(ctx, o.name)
+	if err != nil {
 		return s, err
 	}
 	exists := s.group.exists
-	if s.group, err = a.configs(ctx, configs.Group, o.group); err != nil {
+	s.group, err = a.configs(ctx, configs.Group, o.group)
+	if err != nil {
 		return s, err
 	}
 	s.group.exists = exists || len(s.groupTopics) > 0
-	if s.deadLetterTopic = s.group.values[metadata.ConfigDeadLetterTopic]; s.deadLetterTopic == "" {
+	s.deadLetterTopic = s.group.values[metadata.ConfigDeadLetterTopic]
+	if s.deadLetterTopic == "" {
 		prefix, err := deadLetterPrefix(ctx, id, broker)
-		if s.deadLetterTopic = prefix + o.name; err != nil {
+		s.deadLetterTopic = prefix + o.name
+		if err != nil {
 			return s, err
 		}
 	}

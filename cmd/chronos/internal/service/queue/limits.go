@@ -208,7 +208,8 @@ type Rate string
 
 // UnmarshalJSON accepts a number or a string.
 func (r *Rate) UnmarshalJSON(data []byte) error {
-	if *r = Rate(data); data[0] == '"' {
+	*r = Rate(data)
+	if data[0] == '"' {
 		return json.Unmarshal(data, (*string)(r))
 	}
 	return nil

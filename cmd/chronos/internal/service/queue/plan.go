@@ -152,7 +152,8 @@ func planPart(name string, wanted []setting, c current, mayAdd func(setting) boo
 		if _, isKnown := c.values[s.name]; !isKnown && !s.isRequired { // The server is older.
 			continue
 		}
-		if p.Settings[s.name] = c.values[s.name]; !s.matches(c.values[s.name]) {
+		p.Settings[s.name] = c.values[s.name]
+		if !s.matches(c.values[s.name]) {
 			p.Differences = append(p.Differences, Difference{s.name, s.value, s.isRequired})
 		}
 	}

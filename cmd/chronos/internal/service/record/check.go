@@ -49,7 +49,8 @@ func Check(r Record, t Topic, now clock.UnixMs) (out Result, err error) {
 		return out, nil
 	}
 	if r.Encoded == nil {
-		if r.Encoded, err = Encode(batch.RecordFields{Headers: r.Headers}); err != nil {
+		r.Encoded, err = Encode(batch.RecordFields{Headers: r.Headers})
+		if err != nil {
 			return out, err
 		}
 	}
@@ -61,7 +62,8 @@ func Check(r Record, t Topic, now clock.UnixMs) (out Result, err error) {
 	if err != nil {
 		return out, err
 	}
-	if out.Control = c; !c.Schedules() {
+	out.Control = c
+	if !c.Schedules() {
 		return out, nil
 	}
 	staged, info, err := staging.Stage(nil, r.Encoded, staging.Plan{

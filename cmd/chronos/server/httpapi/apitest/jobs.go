@@ -195,7 +195,8 @@ func (s *Shares) ChangeSettings(
 	all := map[string]string{}
 	maps.Copy(all, g.configs)
 	for name, value := range set {
-		if delete(all, name); value != nil {
+		delete(all, name)
+		if value != nil {
 			all[name] = *value
 		}
 	}

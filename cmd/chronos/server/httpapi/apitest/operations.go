@@ -87,11 +87,13 @@ func take[T any](o *Operations, responses *[]T) T {
 }
 
 func (o *Operations) plan(kind string, isDryRun bool, args ...any) (*operations.Plan, error) {
-	if o.record(isDryRun, append([]any{kind}, args...)...); o.Err != nil {
+	o.record(isDryRun, append([]any{kind}, args...)...)
+	if o.Err != nil {
 		return nil, o.Err
 	}
 	plan := o.Plan
-	if plan.Kind, plan.IsDryRun, plan.Brokers = kind, isDryRun, []int32{}; isDryRun {
+	plan.Kind, plan.IsDryRun, plan.Brokers = kind, isDryRun, []int32{}
+	if isDryRun {
 		plan.Operation = 0
 	}
 	return &plan, nil

@@ -330,7 +330,8 @@ func (s *Schedules) Execute(ctx context.Context, o pending.Command) (pending.Res
 	if err := cmp.Or(ctx.Err(), s.checkTopicLocked(o.Topic)); err != nil {
 		return pending.Result{}, err
 	}
-	if s.mu.commands++; s.mu.failure != nil && s.mu.commands > s.mu.failAt {
+	s.mu.commands++
+	if s.mu.failure != nil && s.mu.commands > s.mu.failAt {
 		return pending.Result{}, s.mu.failure
 	}
 	i := s.findLocked(o.Topic, o.Partition, o.Position)

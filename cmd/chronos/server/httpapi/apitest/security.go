@@ -43,7 +43,8 @@ func NewSecurity(t testing.TB, mode authz.Mode) *Security {
 	s := &Security{AdminPassword: "the admin's secret", issuer: authtest.NewIssuer(t), lines: lines}
 	s.SetACLs()
 	var err error
-	if s.Audit, err = audit.Open(audit.Options{Logger: zap.New(core), Access: true}); err != nil {
+	s.Audit, err = audit.Open(audit.Options{Logger: zap.New(core), Access: true})
+	if err != nil {
 		t.Fatal(err)
 	}
 	s.close = sync.OnceFunc(s.Audit.Close)
