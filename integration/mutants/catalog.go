@@ -24,6 +24,8 @@ type detector struct {
 	fault string // the mutant's name
 	dir   string // the test's directory, relative to the module root
 	test  string // the test, or a subtest as TestA/b
+	// asserts is set if the test is built with assertions, and must fail at one.
+	asserts bool
 }
 
 // edit changes one place in a file.
@@ -76,8 +78,8 @@ func parseCatalog(name, text string) ([]*mutant, error) {
 			return nil, fmt.Errorf("%s: an entry must begin with \"mutant NAME\"", where)
 		case keyword == ">":
 			m.description = strings.TrimSpace(m.description + rest)
-		case keyword == "test" && len(args) == 2:
-			m.detectors = append(m.detectors, detector{m.name, args[0], args[1]})
+		case (keyword == "test" || keyword == "assert") && len(args) == 2:
+			m.detectors = append(m.detectors, detector{m.name, args[0], args[1], keyword == "assert"})
 		case keyword == "edit" && len(args) == 1:
 			m.edits = append(m.edits, edit{where: where, file: args[0]})
 		case slices.Contains([]string{"-", "+", "="}, keyword) && len(m.edits) > 0:

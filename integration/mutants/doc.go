@@ -14,7 +14,8 @@
 //	+ return q.allow != nil || mutant.On("allow-without-rule"), q.allow
 //
 // A mutant may have several tests and several edits. A test is a directory and a name, which is
-// TestA/b for a subtest. A line that begins with # is a comment.
+// TestA/b for a subtest. With "assert" in place of "test", the test is built with the tag
+// assertions, and must stop at a broken invariant. A line that begins with # is a comment.
 //
 // An edit removes its - lines, adds its + lines, and keeps its = lines, which only locate it. The
 // - and = lines together must match exactly one run of whole lines in the file. Indentation, blank

@@ -37,6 +37,8 @@ const (
 	failed  verdict = "FAIL"
 	skipped verdict = "skip"
 	unclear verdict = "no verdict" // the binary crashed, timed out, or has no such test
+	// failedLater means that the test has noticed a fault that an assertion should have.
+	failedLater verdict = "FAIL at no assertion"
 )
 
 func main() {
@@ -106,9 +108,9 @@ type runner struct {
 
 // build compiles the server, and a test binary for each package that has one of the detectors.
 func (r *runner) build(ctx context.Context, overlay string, rows []detector) error {
-	dirs := make(map[string]bool)
+	binaries := make(map[string]detector)
 	for _, h := range rows {
-		dirs[h.dir] = true
+		binaries[r.testBinary(h)] = h
 	}
 	// Debug information accounts for much of the link time.
 	flags := []string{"-overlay", overlay, "-ldflags=-w", "-o"}
@@ -118,17 +120,24 @@ func (r *runner) build(ctx context.Context, overlay string, rows []detector) err
 	}
 	var group errgroup.Group
 	group.SetLimit(runtime.GOMAXPROCS(0))
-	for dir := range dirs {
-		// Vet cannot run on package mutant, which has no directory.
-		args := slices.Concat([]string{"-c", "-vet=off"}, flags, []string{r.testBinary(dir), "./" + dir})
+	for binary, h := range binaries {
+		args := []string{"-c", "-vet=off"} // Vet cannot run on package mutant, which has no directory.
+		if h.asserts {
+			args = append(args, "-tags", "assertions")
+		}
+		args = slices.Concat(args, flags, []string{binary, "./" + h.dir})
 		// group.Wait below waits for this goroutine.
 		group.Go(func() error { return goCommand(ctx, "test", args) })
 	}
 	return group.Wait()
 }
 
-func (r *runner) testBinary(dir string) string {
-	return filepath.Join(r.bin, strings.ReplaceAll(dir, "/", "-")+".test")
+func (r *runner) testBinary(h detector) string {
+	name := strings.ReplaceAll(h.dir, "/", "-")
+	if h.asserts {
+		name += ".assertions"
+	}
+	return filepath.Join(r.bin, name+".test")
 }
 
 func (r *runner) server() string { return filepath.Join(r.bin, "chronos") }
@@ -173,7 +182,7 @@ func (r *runner) try(ctx context.Context, h detector) (line string, noticed bool
 	}))
 	before := baseline.(func() verdict)()
 	after, out := r.test(ctx, h)
-	for try := 1; after == passed && try < triesMax; try++ {
+	for try := 1; (after == passed || after == failedLater) && try < triesMax; try++ {
 		after, out = r.test(ctx, h)
 	}
 	if after == unclear {
@@ -222,7 +231,7 @@ func (r *runner) test(ctx context.Context, h detector) (verdict, []byte) {
 	for i, name := range names {
 		names[i] = "^" + name + "$"
 	}
-	cmd := exec.CommandContext(ctx, r.testBinary(h.dir), "-test.v", "-test.count=1",
+	cmd := exec.CommandContext(ctx, r.testBinary(h), "-test.v", "-test.count=1",
 		"-test.failfast", "-test.run", strings.Join(names, "/"), "-test.timeout", testMax.String())
 	cmd.Dir = h.dir
 	cmd.Env = append(os.Environ(), "CHRONOS_MUTANT="+h.fault, "CHRONOS_BIN="+r.server())
@@ -230,7 +239,22 @@ func (r *runner) test(ctx context.Context, h detector) (verdict, []byte) {
 	if r.verbose {
 		fmt.Printf("--- CHRONOS_MUTANT=%s %s %s\n%s\n", h.fault, h.dir, h.test, out)
 	}
+	if h.asserts && h.fault != "" {
+		return assertionVerdictOf(string(out), h.test), out
+	}
 	return verdictOf(string(out), h.test), out
+}
+
+// assertionVerdictOf counts only a broken invariant as a failure. An assertion in another goroutine
+// ends the binary before the test has a result.
+func assertionVerdictOf(out, test string) verdict {
+	if strings.Contains(out, "invariant broken: ") {
+		return failed
+	}
+	if verdictOf(out, test) == failed {
+		return failedLater
+	}
+	return verdictOf(out, test)
 }
 
 // verdictOf parses the result of the named test from the output of the testing package.

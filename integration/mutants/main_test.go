@@ -28,7 +28,7 @@ func TestOutcomes(t *testing.T) {
 			r := &runner{bin: t.TempDir()}
 			script := "#!/bin/sh\nif [ -z \"$CHRONOS_MUTANT\" ]; then echo '" + c.without +
 				"'; else echo '" + c.with + "'; fi\n"
-			if err := os.WriteFile(r.testBinary("."), []byte(script), 0o700); err != nil {
+			if err := os.WriteFile(r.testBinary(detector{dir: "."}), []byte(script), 0o700); err != nil {
 				t.Fatal(err)
 			}
 			h := detector{fault: "some-fault", dir: ".", test: "TestX"}
@@ -42,6 +42,20 @@ func TestOutcomes(t *testing.T) {
 				t.Errorf("stderr is %q", stderr)
 			}
 		})
+	}
+}
+
+func TestOnlyABrokenInvariantSatisfiesAnAssertLine(t *testing.T) {
+	for out, want := range map[string]outcome{
+		"panic: invariant broken: applied 3, committed 2":     noticedFault,
+		"--- FAIL: TestX (0.00s)\npanic: invariant broken: a": noticedFault,
+		"--- FAIL: TestX (0.00s)":                             survives,
+		"--- PASS: TestX (0.00s)":                             survives,
+		"panic: runtime error: index out of range":            survives,
+	} {
+		if got := outcomeOf(passed, assertionVerdictOf(out, "TestX")); got != want {
+			t.Errorf("the output %q gives %s, want %s", out, got, want)
+		}
 	}
 }
 
