@@ -53,3 +53,18 @@ jobs:
           CI_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       - if: github.event_name == 'schedule'
         run: .ci/run full
+
+  # A new advisory needs no commit, so this job runs every night, and not in the gate.
+  advisories:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    container:
+      image: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./cmd/... ./integration/chronostest
+        env:
+          GOFLAGS: -buildvcs=false # The checkout does not belong to root.
