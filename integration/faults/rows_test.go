@@ -23,8 +23,8 @@ var (
 	onLoopback = flag.Bool("faults.loopback", false, "only rows that cut links get namespaces; the others need no root")
 )
 
-// rows are the fault scenarios, numbered as in the fault matrix. Each starts with the workload
-// running, and must leave all brokers up.
+// rows are the fault scenarios. A number in a name only serves to select it with -run. Each starts
+// with the workload running, and must leave all brokers up.
 var rows = []struct {
 	name    string
 	fault   func(*world)

@@ -1,6 +1,24 @@
 // Package simulation runs randomized simulations of a node or a cluster with injected faults.
 // Models that are independent of the server check the results.
 //
+// # What it does not cover
+//
+// A simulated node runs in manual mode (Options.Manual and Options.Await): it starts no background
+// goroutines, and the simulator calls their steps one at a time. So a history has no data race, no
+// deadlock and no missed wake-up. In three places, that mode also selects other code than a server
+// runs:
+//
+//   - Appends to one partition never overlap (Partition.overlapCost).
+//   - A request that waits for its IDs to reach other partitions propagates them itself
+//     (awaitPropagated).
+//   - Schedule.StepUnlessResting imitates the schedule's loop.
+//
+// The simulator also leaves out the directories groups and kafkaproto: connections, the handlers of
+// Kafka's APIs, the coordinators and queues.
+//
+// Add no branch for manual mode. Test new concurrency with the whole server, as integration/ids
+// does, and with make race.
+//
 // # Histories
 //
 // A history is a seeded sequence of hundreds or thousands of random operations. The simulator has
