@@ -115,7 +115,8 @@ func (x *index) add(t *Tag, mayBlock bool) (isBlocked bool) {
 		x.chained++
 	} else {
 		c.holders++
-		x.holdings[t.Offset] = holding{t.Key, t.Series}
+		// The record stays in the series that counts it, even if its tag no longer has that series.
+		x.holdings[t.Offset] = holding{t.Key, x.holdings[t.Offset].series}
 	}
 	x.chains[t.Key] = c
 	return isBlocked

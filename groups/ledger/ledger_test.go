@@ -253,6 +253,32 @@ func TestAnOverlappingRunIsSkippedWhileTheIndexIsRebuilt(t *testing.T) {
 	}
 }
 
+// The scan after a change of the rules finds the key of a running job, but no longer its series.
+func TestAUniqueIDIsFreedAfterAScanWithoutIt(t *testing.T) {
+	ordered := rules
+	ordered.OrdersByKey = true
+	unique := ordered
+	unique.IsUnique = true
+	l, w := open(share.State{}, end, unique), Demand{Owner: 1, Records: 9}
+	l.Send(1, l.Acquire(nil, &w, tagged(l, Tag{Offset: 0, Key: 1, Series: 2}), Moment{}), Moment{})
+	l.Configure(ordered)
+	l.Scan(tagged(l, Tag{Offset: 0, Key: 1}))
+	if err := ack(l, 1, 0, 0, Accept); err != nil {
+		t.Fatal(err)
+	}
+	l.Configure(unique)
+	got := l.Acquire(nil, &w, tagged(l, Tag{Offset: 1, Key: 1, Series: 2}), Moment{})
+	if !slices.Equal(got, []Range{{1, 1, 1}}) {
+		t.Errorf("got %v, want the next job with the ID; the totals are %+v", got, l.Totals())
+	}
+}
+
+// tagged returns an offer of consecutive records.
+func tagged(l *Ledger, tags ...Tag) Offer {
+	first, last := tags[0].Offset, tags[len(tags)-1].Offset
+	return Offer{From: first, End: last + 1, Runs: oneBatch(first, last), Tags: tags, Inspection: l.Inspection()}
+}
+
 func oneBatch(first, last batch.Offset) []Run {
 	return []Run{{First: first, Last: last, EndsBatch: true}}
 }
