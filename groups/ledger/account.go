@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -19,6 +20,9 @@ type Counts struct {
 
 // TakeCounts returns the counters and resets them.
 func (l *Ledger) TakeCounts() (c Counts) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	c, l.counts = l.counts, Counts{}
 	return c
 }
@@ -63,6 +67,9 @@ func (l *Ledger) HasReport() bool { return l.report != nil }
 
 // TakeReport returns the report collected since the last call, or nil.
 func (l *Ledger) TakeReport() (r *Report) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	r, l.report = l.report, nil
 	return r
 }
@@ -119,6 +126,9 @@ func (l *Ledger) countDroppedFrom(
 // Trim drops the records below the log start offset that were waiting for a delivery or a retry. It
 // reports whether there were any.
 func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	before := l.totals.Dropped
 	// The parked records are scanned only when the log start advances. A record that is parked below
 	// it afterwards is dropped once it has been loaded again.
@@ -169,6 +179,9 @@ func (l *Ledger) HasDead() bool { return l.dead > 0 || l.parkedDead > 0 }
 
 // Dead returns up to limit dead records in offset order, and keeps them loaded for Archive.
 func (l *Ledger) Dead(limit int) (first []Dead) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	l.load(l.parked.Dead(int64(limit - l.dead)))
 	for i := range l.entries {
 		if e := &l.entries[i]; e.phase.IsDead() {
@@ -185,6 +198,9 @@ func (l *Ledger) Dead(limit int) (first []Dead) {
 // letters are durable in topic. Otherwise the group no longer writes dead letters, and the records
 // count as dropped.
 func (l *Ledger) Archive(dead []Dead, haveLetters bool, topic string, at Moment) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	for _, d := range dead {
 		e := &l.from(d.Offset)[0]
 		if !haveLetters {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -89,6 +90,9 @@ func CheckAcks(acks []Ack, mayRenew bool) error {
 func (l *Ledger) Acknowledge(
 	h Owner, acks []Ack, isClosing bool, at Moment, observe func(d time.Duration, finished int),
 ) error {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	start := l.start()
 	for i := range acks {
 		if err := l.checkHeld(h, &acks[i], start); errors.Is(err, ErrNotHeld) {
@@ -168,6 +172,9 @@ func (l *Ledger) recordLate(acks []Ack, end batch.Offset) {
 
 // CountLate counts and reports records that were accepted without their locks.
 func (l *Ledger) CountLate(first, last batch.Offset) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	l.counts.Late += int64(last-first) + 1
 	l.openReport().Late.add(first, last)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -172,6 +173,10 @@ type acquisition struct {
 // Acquire locks records of an offer for a member, appends them to ranges, and subtracts them from
 // w. The caller must then call either Send, which starts the lock timeouts, or Rollback.
 func (l *Ledger) Acquire(ranges []Range, w *Demand, o Offer, at Moment) []Range {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+		defer l.checkShare(w, l.held[w.Owner])
+	}
 	if o.Inspection != l.Inspection() {
 		return ranges // The rules have changed during the read.
 	}
@@ -312,6 +317,9 @@ func (l *Ledger) eachUnsent(h Owner, ranges []Range, f func(e *entry)) {
 // response is sent, so the member gets the full lock duration however long it took to store the
 // acquisition.
 func (l *Ledger) Send(h Owner, ranges []Range, at Moment) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	l.eachUnsent(h, ranges, func(e *entry) {
 		l.renew(e, at)
 		e.sentAt = at.Running
@@ -330,6 +338,9 @@ func (l *Ledger) renew(e *entry, at Moment) {
 // RenewSince renews the locks of the records delivered to h at or after since, a monotonic time. It
 // reports whether there were any.
 func (l *Ledger) RenewSince(h Owner, since time.Duration, at Moment) (hasRenewed bool) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	for i := 0; i < len(l.entries) && l.rules.CanRenew; i++ {
 		if e := &l.entries[i]; e.isHeldBy(h) && e.sentAt >= since {
 			isInherited := e.isInherited // Work on other records does not show that h has got this one.
@@ -342,7 +353,12 @@ func (l *Ledger) RenewSince(h Owner, since time.Duration, at Moment) (hasRenewed
 
 // Rollback undoes Acquire for records that will not be sent. The acquisition does not count as an
 // attempt.
-func (l *Ledger) Rollback(h Owner, ranges []Range) { l.eachUnsent(h, ranges, l.rollback) }
+func (l *Ledger) Rollback(h Owner, ranges []Range) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
+	l.eachUnsent(h, ranges, l.rollback)
+}
 
 func (l *Ledger) rollback(e *entry) {
 	if l.lanes != nil && e.until == never {

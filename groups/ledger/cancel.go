@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -38,6 +39,9 @@ func (c *Cancellation) count(state JobState) {
 func (l *Ledger) Cancel(
 	byName map[uint64]Cancellation, more []Tag, isDryRun bool, at Moment,
 ) (isDone bool) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	var found []name
 	for hash := range byName {
 		found = slices.AppendSeq(found, l.names.find(hash, 0))

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -79,6 +80,9 @@ func (l *Loss) Add(other Loss) {
 
 // TakeLoss returns the events that were lost to the memory limit since the last call.
 func (l *Ledger) TakeLoss() (lost Loss) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	lost, l.events.lost = l.events.lost, Loss{}
 	return lost
 }
@@ -124,6 +128,9 @@ func (l *Ledger) record(e *entry, kind EventKind, reason string, at Moment) {
 
 // TakeEvents returns the events up to the last Change, which the coordinator must have stored.
 func (l *Ledger) TakeEvents(at Moment) []Event {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	s := &l.events
 	if s.changed == 0 {
 		return nil

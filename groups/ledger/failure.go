@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 )
 
 // A delivery that is neither accepted nor rejected either fails or is interrupted. A failure counts
@@ -160,6 +161,9 @@ func (d Departure) mayHaveStarted(e *entry) bool {
 // acknowledges whole batches. A record that is interrupted twice in a row therefore becomes a
 // suspect, and is delivered alone to find out whether it is the cause.
 func (l *Ledger) Abandon(h Owner, at Moment, d Departure) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	first, _ := l.FirstSent(h)
 	for i := 0; i < len(l.entries) && l.held[h] > 0; i++ {
 		e := &l.entries[i]

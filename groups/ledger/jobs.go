@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -101,6 +102,9 @@ func (l *Ledger) loadJob(offset batch.Offset, mayBeBlocked bool) (*entry, error)
 
 // Retry ends the backoff of a record below Next.
 func (l *Ledger) Retry(offset batch.Offset) error {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	e, err := l.loadJob(offset, false)
 	if err == nil {
 		l.move(e, e.phase, 0, 0)
@@ -110,6 +114,9 @@ func (l *Ledger) Retry(offset batch.Offset) error {
 
 // Drop finishes a record below Next without delivering it.
 func (l *Ledger) Drop(offset batch.Offset, at Moment) error {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	e, err := l.loadJob(offset, true)
 	if err == nil {
 		l.drop(e, share.DropOperator, at)
@@ -126,6 +133,9 @@ type Changed struct {
 
 // RetryAll ends the backoffs of the records at ascending offsets. It skips all other records.
 func (l *Ledger) RetryAll(offsets []batch.Offset, at Moment) (c Changed) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	parked := slices.DeleteFunc(l.parked.Select(offsets),
 		func(s share.Span) bool { return !s.Phase.AwaitsRetry() || s.Due <= at.Now })
 	for _, offset := range offsets {
@@ -148,6 +158,9 @@ func (l *Ledger) RetryAll(offsets []batch.Offset, at Moment) (c Changed) {
 // DropAll finishes the records at ascending offsets without delivering them. It skips the records
 // that are finished or dead, and those that a worker holds unless marksRunning is set.
 func (l *Ledger) DropAll(offsets []batch.Offset, marksRunning bool, at Moment) Changed {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	return l.dropAll(offsets, nil, marksRunning, share.DropOperator, at)
 }
 
@@ -186,6 +199,9 @@ func (l *Ledger) CanReach(offset batch.Offset) bool {
 // Reach moves Next over the records of an offer, up to and including last, without delivering them.
 // They become ready or blocked. It stops early if the offer is outdated or the index is incomplete.
 func (l *Ledger) Reach(o Offer, last batch.Offset, at Moment) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	if o.Inspection != l.Inspection() || o.From > l.next {
 		return
 	}

@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -52,6 +53,9 @@ type Expiry struct {
 
 // TakeExpired returns the expiries since its last call.
 func (l *Ledger) TakeExpired() (all []Expiry) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	all, l.expired = l.expired, nil
 	return all
 }

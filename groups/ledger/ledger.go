@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -106,6 +107,8 @@ type Ledger struct {
 	events events
 
 	expired []Expiry // until TakeExpired
+
+	audit audit // used only if invariant.Enabled
 }
 
 // New builds a ledger from the state that the coordinator has granted. It discards the state at and
@@ -120,7 +123,11 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 	if grant.Totals != nil {
 		l.totals = *grant.Totals
 	}
-	l.setParked(l.loadUnread(state.With(share.State{Next: l.next})))
+	state = state.With(share.State{Next: l.next})
+	if invariant.Enabled {
+		l.audit = newAudit(state, grant.Totals) // Tick makes the first check.
+	}
+	l.setParked(l.loadUnread(state))
 	l.changedTo = l.next
 	l.resetIndex()
 	// A crash or a leader change has ended the sessions. Their deliveries do not count as attempts.
@@ -143,6 +150,9 @@ func New(grant *share.Grant, end batch.Offset, rules Rules, at Moment) *Ledger {
 
 // Configure replaces the rules. Existing lock deadlines and backoffs do not change.
 func (l *Ledger) Configure(rules Rules) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	old := l.rules
 	l.rules = rules
 	if rules.IsUnique != old.IsUnique {
@@ -206,6 +216,9 @@ func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
 // Tick expires the locks and ends the backoffs that are due, and makes the records ready whose keys
 // have become free. It reports whether there were any, or whether a key may get a turn again.
 func (l *Ledger) Tick(at Moment) bool {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	hasFreed := l.tickLanes(at)
 	hasFreed = l.endTimeouts(at) || hasFreed
 	hasFreed = l.dropDuplicates(at) || hasFreed
@@ -273,6 +286,9 @@ func (l *Ledger) IsDirty() bool { return l.isDirty }
 // Change returns the changes since its last call, or the full state if isSnapshot is true. It also
 // removes the Done entries, and parks the records that wait for a backoff, a key or a dead letter.
 func (l *Ledger) Change(wantSnapshot bool) (_ share.State, isSnapshot bool) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	var change, parking share.Builder
 	isSnapshot, kept := wantSnapshot || l.needsSnapshot, l.entries[:0]
 	var passed []share.Span // the records that Reach has parked

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -123,6 +124,9 @@ func (l *Ledger) NameInspection() Inspection {
 
 // AddNames adds the schedule IDs of an offer to the index. It ignores an outdated offer.
 func (l *Ledger) AddNames(o Offer) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	x, end := &l.names, min(o.End, l.SearchEnd())
 	if _, hasGap := l.NextSearch(x.end, o.From); hasGap || o.Inspection != l.NameInspection() {
 		return
@@ -154,6 +158,9 @@ func (l *Ledger) AddNames(o Offer) {
 
 // ForgetNames frees the memory of the index, and reports whether it had any.
 func (l *Ledger) ForgetNames() bool {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	hadSome := l.names.count > 0
 	l.names = nameIndex{}
 	return hadSome

@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -38,6 +39,9 @@ func (l *Ledger) IsBackedUp() bool { return l.blocked >= blockedEntriesMax }
 
 // ObserveEnd tells the ledger where the log ends, which decides what overlaps a run that finishes.
 func (l *Ledger) ObserveEnd(end func() batch.Offset) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	if x := &l.index; len(x.series) > 0 {
 		x.logEnd = end()
 		x.forgetSeries(l.decidedTo())
@@ -54,6 +58,9 @@ func (l *Ledger) HoldsKeys() bool {
 // delivering new records would free it otherwise. A run that overlapped one of them is then
 // delivered. It also forgets the starts of keys, each of which may then start one job early.
 func (l *Ledger) ForgetFinishedRuns() bool {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	hadSome := len(l.index.finishedSeries) > 0 || l.HasRecentStarts()
 	if l.lanes != nil {
 		l.lanes.recent, l.lanes.older = nil, nil
@@ -175,6 +182,9 @@ func (l *Ledger) NeedsScan() bool { return !l.index.isComplete() && l.index.need
 
 // NextScan returns the offset from which Scan needs an offer, or false if the index is complete.
 func (l *Ledger) NextScan() (batch.Offset, bool) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	x := &l.index
 	for span := range l.unfinished(x.scanFrom, x.scanTo) {
 		x.scanFrom = span.First
@@ -189,6 +199,9 @@ func (l *Ledger) NextScan() (batch.Offset, bool) {
 // It stops at an exclusive lock whose record has been deleted, because any later record could have
 // the same key. The caller must then wait and scan again, until that lock has ended.
 func (l *Ledger) Scan(o Offer) (mustWait bool) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	x, tags := &l.index, tagCursor(o.Tags)
 	if o.Inspection != l.Inspection() || o.From != x.scanFrom {
 		return false

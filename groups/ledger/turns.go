@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -148,6 +149,9 @@ func (l *Ledger) undealt(w *Demand, end batch.Offset, limit int) Availability {
 // turns. It waits until the last deal is used up, because records are acquired in offset order, and
 // those with high offsets would otherwise starve. It reports whether any record is ready.
 func (l *Ledger) Deal(w *Demand, limit int, at Moment) bool {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	if limit = min(limit, w.Records, l.credit(w)); l.lanes == nil || limit <= 0 {
 		return l.ready > 0
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -17,7 +18,12 @@ import (
 type Expectation func(name uint64, earlier, later batch.UnixMs) bool
 
 // Expect tells the ledger how to learn of the cancellations that have not reached Cancel yet.
-func (l *Ledger) Expect(e Expectation) { l.expects = e }
+func (l *Ledger) Expect(e Expectation) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
+	l.expects = e
+}
 
 func (l *Ledger) isCancelledBetween(name uint64, earlier, later batch.UnixMs) bool {
 	return l.rules.IsUnique && l.expects != nil && l.expects(name, earlier, later)

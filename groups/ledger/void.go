@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -13,6 +14,9 @@ import (
 // DropVoid drops the unfinished and unread records whose tags are void. A cancelled record that a
 // member holds is dropped unless its attempt succeeds. A replacement leaves the attempt alone.
 func (l *Ledger) DropVoid(tags []Tag, at Moment) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	l.dropTrackedVoid(tags, at)
 	var backlog []batch.Offset
 	for i, end := 0, l.SearchEnd(); i < len(tags) && tags[i].Offset < end; i++ {
@@ -63,6 +67,9 @@ func (l *Ledger) CountVoid(c *Cancellation, tags []Tag, at Moment) {
 
 // DropDead drops records that the last call of Dead has returned, because they are void.
 func (l *Ledger) DropDead(void []Dead, at Moment) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
 	for _, d := range void {
 		l.drop(l.entryAt(d.Offset), share.DropCancelled, at)
 	}
