@@ -13,6 +13,8 @@ require (
 	github.com/go-jose/go-jose/v4 v4.1.8
 	github.com/klauspost/compress v1.20.3
 	github.com/minio/minio-go/v7 v7.4.1
+	// go-cron stays at 0.9.1, because stored rules depend on its parser. It reads "0 24-6 * * *" as
+	// the hours 0 to 6, and 0.19.0 rejects that. See timer/recur/parser_test.go.
 	github.com/netresearch/go-cron v0.9.1
 	github.com/pierrec/lz4/v4 v4.1.33
 	github.com/prometheus/client_golang v1.25.0

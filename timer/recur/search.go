@@ -102,6 +102,9 @@ func (c *Cron) nextLocal(from localTime) (localTime, bool) {
 
 // nextDay returns the first matching day at or after from. Both are in days since 1 January 1970.
 func (c *Cron) nextDay(from localTime) (localTime, bool) {
+	if c.months == 0 { // The parser accepts ranges such as 20-2, and a stored rule may have one.
+		return 0, false
+	}
 	year, month, day := time.Unix(int64(from)*secondsPerDay, 0).UTC().Date()
 	for year <= lastYear {
 		if !c.years.has(year) {
