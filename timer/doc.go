@@ -82,6 +82,7 @@
 //	pending.go, ids.go, update_index.go  queries
 //	history_*.go                         the events of schedule IDs; see package history
 //	operator.go, metrics.go              outcomes of operator commands, and statistics
+//	invariants.go                        the assertions after each step
 //
 // Package entry defines positions, keys and index entries, and package staging encodes the batches.
 // Packages index and window implement the two derived structures. DESIGN.md has the rules and the

@@ -6,6 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/index"
@@ -73,6 +74,9 @@ func (s *Schedule) storeChange(c *index.Change, a *index.Applied) error {
 		if err := st.journal.Flush(c); err != nil {
 			return err
 		}
+	}
+	if invariant.Enabled {
+		s.checkRowsRise(c.Rows)
 	}
 	err := s.index.Apply(s.partition, c)
 	if err == nil && len(c.Rows) > 0 && st.role == roleLeader {

@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/timer/budget"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -92,6 +93,9 @@ func (s *Schedule) stepOnce(isLong bool) (worked bool, err error) {
 	}
 	if err != nil && !s.idleIfDeposed(err) {
 		return worked, s.failLocked(err)
+	}
+	if invariant.Enabled {
+		s.checkInvariants()
 	}
 	return worked, nil
 }
