@@ -29,7 +29,7 @@ var layers = map[string]int{
 
 	"timer/dues":    3,
 	"timer/staging": 4, "timer/index": 4, "timer/window": 4, "timer/dedup": 4, "timer/idfilter": 4,
-	"timer/timertest": 4, "timer/sorted": 4, "timer/budget": 4, "timer/history": 4,
+	"timer/timertest": 4, "timer/sorted": 4, "timer/budget": 4, "timer/history": 4, "timer/jobfloor": 4,
 	"timer": 5,
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
@@ -56,6 +56,8 @@ var forbiddenDeps = map[string][]string{
 	"timer/window":  {"log", "log/vfs", "timer/index", "timer/staging", pebble},
 	"timer/index":   {"log", "timer/staging", "timer/window"},
 
+	"timer/jobfloor": {"log", "log/vfs", "timer/index", pebble},
+
 	"replication/progress":  {"log", "log/vfs", "timer/entry", "replication/metadata"},
 	"replication/producers": {"log", "log/vfs", "timer", "timer/index", "replication/metadata"},
 	"replication/validator": {"timer", "replication/producers", "replication/progress"},
@@ -79,7 +81,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
 	"cmd/chronos/internal/service/record",
-	"log/batch/timetext",
+	"log/batch/timetext", "timer/jobfloor",
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",

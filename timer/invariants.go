@@ -12,10 +12,10 @@ import (
 func (s *Schedule) checkInvariants() {
 	st := &s.step
 	checkTakeover(s)
-	checkJobIDs(s)
 	if st.role == roleIdle || st.follower.needsRecovery {
 		return // The next recovery replaces the state of the steps.
 	}
+	s.jobFloor.CheckInvariants(st.role == roleLeader)
 	checkApplied(s)
 	if st.role == roleLeader {
 		checkLeader(s)
@@ -33,21 +33,6 @@ func checkTakeover(s *Schedule) {
 		isRecovering, t, t.isOn)
 	if s.step.role == roleLeader {
 		invariant.Check(!t.isOn, "a leader has the takeover %+v, want none", t)
-	}
-}
-
-func checkJobIDs(s *Schedule) {
-	j := &s.jobIDs.mu
-	j.Lock()
-	defer j.Unlock()
-	invariant.Check(j.coveredFrom <= j.coveredTo,
-		"the filters of jobs begin at %d, want at most their end %d", j.coveredFrom, j.coveredTo)
-	claimed := min(j.claims[0], j.claims[1])
-	invariant.Check(j.floor <= claimed, "the floor is %d, want at most the claim %d", j.floor, claimed)
-	if s.step.role != roleIdle {
-		isLeader := s.step.role == roleLeader
-		invariant.Check(j.isLeader == isLeader, "the filters of jobs are in use: %v, want %v",
-			j.isLeader, isLeader)
 	}
 }
 

@@ -1,82 +1,36 @@
 package timer
 
 import (
-	"math"
-	"sync/atomic"
-	"time"
-
-	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
 	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/jobfloor"
 )
 
-// This file knows for which schedule IDs a share group may still have a job, so that the other
-// cancellations store no cutoff. The floor is the lowest offset of the partition log that any group
-// needs. Whatever the leader does not know counts as a job. See "Jobs" in DESIGN.md.
+// This file says for which schedule IDs a share group may still have a job, so that the other
+// cancellations store no cutoff. It gives package jobfloor the deliveries, the log ends and the
+// time, and adds what the rows know about dead jobs. See "Jobs" in DESIGN.md.
+
+// Floor is what the coordinators of share groups have said about a partition.
+type Floor = jobfloor.Floor
 
 // NoFloor is the floor of a partition that no share group reads.
-const NoFloor Offset = math.MaxInt64
-
-// claimHeldFor is the least time for which LowerFloor has an effect. It is longer than a request
-// may take to store the position that it has announced.
-const claimHeldFor = 30 * time.Second
-
-// jobIDs is the leader's memory of the IDs that it has delivered from about the floor on.
-type jobIDs struct {
-	hasAsked atomic.Bool // Options.NeedsFloor was called since the last BeginFloor
-
-	mu struct {
-		lockorder.Mutex[lockorder.Leaf]
-		isLeader bool
-		term     int // counts the leaderships
-		floor    Offset
-		isKnown  bool // the coordinators have responded in this term
-		// claims has the lowest offset given to LowerFloor since claimsAt, and in the period before.
-		claims   [2]Offset
-		claimsAt time.Duration
-
-		// The filters have the IDs of all deliveries from coveredFrom up to coveredTo. newer has those
-		// after mark. Either may be nil.
-		older, newer           *idfilter.Filter
-		coveredFrom, coveredTo Offset
-		overflowedAt           Offset // coveredTo when the filters last exceeded their share
-		// The floor has passed the moment settled, and has yet to pass mark.
-		mark, settled moment
-		pinMs         int64 // see Floor.PinMs
-	}
-}
-
-// moment relates the two logs and the clock. A record that a batch below staging has voided was
-// delivered below partitionLog, and so was a record that was redriven before the time at.
-type moment struct {
-	staging, partitionLog Offset
-	at                    UnixMs
-}
+const NoFloor = jobfloor.None
 
 // forgetJobs returns to the state of a follower, which knows nothing.
 func (s *Schedule) forgetJobs() {
 	s.rows.mu.Lock()
 	s.rows.mu.ready, s.rows.mu.next, s.rows.mu.risen = nil, nil, Risen{}
 	s.rows.mu.Unlock()
-	j := &s.jobIDs.mu
-	j.Lock()
-	defer j.Unlock()
-	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{NoFloor, NoFloor}
-	j.older, j.newer, j.coveredFrom, j.coveredTo, j.overflowedAt = nil, nil, 0, 0, 0
-	j.mark, j.settled, j.isKnown = moment{}, moment{}, false
-	s.shares.jobIDs.Hold(0)
+	s.jobFloor.Forget()
 }
 
 // beginJobs starts a leadership. The caller has the step lock.
 func (s *Schedule) beginJobs() {
-	j, end := &s.jobIDs.mu, s.partitionLog.End()
+	end := s.partitionLog.End()
 	if s.step.applied.Staging == 0 {
 		end = 0 // Nothing was ever delivered.
 	}
-	j.Lock()
-	j.isLeader, j.coveredFrom, j.coveredTo = true, end, end
-	j.Unlock()
-	s.jobIDs.hasAsked.Store(true)
+	s.jobFloor.Lead(end)
 	// BeginFloor reads any rows, which could take long.
 	if first, err := s.index.ListRows(s.partition, "", 1); err == nil && len(first) == 0 {
 		s.rows.mu.Lock()
@@ -87,7 +41,7 @@ func (s *Schedule) beginJobs() {
 }
 
 func (s *Schedule) needFloor() {
-	if asked := &s.jobIDs.hasAsked; !asked.Load() && !asked.Swap(true) {
+	if isFirst := s.jobFloor.WantQuery(); isFirst {
 		s.o.NeedsFloor(false)
 	}
 }
@@ -118,43 +72,12 @@ func (s *Schedule) noteJobs(hashes []uint64, end Offset) {
 	if hasQueues {
 		s.needFloor()
 	}
-	j := &s.jobIDs.mu
-	j.Lock()
-	defer j.Unlock()
-	j.coveredTo = max(j.coveredTo, end)
-	isKept := hasQueues && j.floor != NoFloor
-	if isKept {
-		if j.newer == nil {
-			j.newer = idfilter.New(0)
-		}
-		j.newer.AddNew(hashes)
-	}
-	if isKept && s.jobIDBytesLocked() > s.shares.jobIDs.Limit() {
-		isKept, j.overflowedAt = false, j.coveredTo
-	}
-	if !isKept {
-		j.older, j.newer, j.coveredFrom = nil, nil, j.coveredTo
-	}
-	s.shares.jobIDs.Hold(s.jobIDBytesLocked())
-}
-
-func (s *Schedule) jobIDBytesLocked() (bytes int) {
-	for _, f := range [...]*idfilter.Filter{s.jobIDs.mu.older, s.jobIDs.mu.newer} {
-		if f != nil {
-			bytes += int(f.Bytes())
-		}
-	}
-	return bytes
+	s.jobFloor.Add(hashes, end, hasQueues)
 }
 
 // HasTooManyJobs reports whether a share group still needs deliveries whose IDs the leader has
 // forgotten for lack of memory.
-func (s *Schedule) HasTooManyJobs() bool {
-	j := &s.jobIDs.mu
-	j.Lock()
-	defer j.Unlock()
-	return j.floor < j.overflowedAt
-}
+func (s *Schedule) HasTooManyJobs() bool { return s.jobFloor.HasOverflowed() }
 
 // HasQueues returns false if no share group reads the partition or has a dead job from it.
 func (s *Schedule) HasQueues() bool {
@@ -165,59 +88,33 @@ func (s *Schedule) HasQueues() bool {
 	s.rows.mu.Lock()
 	hasPins := s.rows.mu.ready == nil || s.rows.mu.ready.hasPins
 	s.rows.mu.Unlock()
-	s.jobIDs.mu.Lock()
-	defer s.jobIDs.mu.Unlock()
-	return hasPins || s.jobIDs.mu.floor != NoFloor
+	return hasPins || s.jobFloor.MayHaveGroups()
 }
 
 // KnowsFloor reports whether the coordinators have responded since this leadership began.
-func (s *Schedule) KnowsFloor() bool {
-	s.jobIDs.mu.Lock()
-	defer s.jobIDs.mu.Unlock()
-	return s.jobIDs.mu.isKnown
-}
+func (s *Schedule) KnowsFloor() bool { return s.jobFloor.IsKnown() }
 
 // MayHaveJob returns false if no share group has an unfinished or dead job with the hashed ID. Only
 // a delivery or a pin changes that. It reads nothing from the disk.
 func (s *Schedule) MayHaveJob(hash uint64) bool {
-	j := &s.jobIDs.mu
-	j.Lock()
-	mayHave := !j.isLeader || j.floor < j.coveredFrom ||
-		j.older != nil && j.older.HasHash(hash) || j.newer != nil && j.newer.HasHash(hash)
-	j.Unlock()
+	mayHave := s.jobFloor.MayHave(hash)
 	// A pause can hold an extra run for longer than the filters remember it.
 	return mayHave || s.MayBePaused() || s.MayHaveDead(hash)
 }
 
 // LowerFloor announces that a share group needs the records from an offset on, or soon will.
-func (s *Schedule) LowerFloor(from Offset) {
-	j := &s.jobIDs.mu
-	j.Lock()
-	defer j.Unlock()
-	j.floor, j.claims[0] = min(j.floor, from), min(j.claims[0], from)
-}
-
-// Floor is what the coordinators of share groups have said about a partition.
-type Floor struct {
-	Offset Offset // or NoFloor
-	// PinMs is the time after which no group has a dead letter any more.
-	PinMs int64
-}
+func (s *Schedule) LowerFloor(from Offset) { s.jobFloor.Claim(from) }
 
 // BeginFloor is called before the coordinators are asked for the floor, and may read all rows. The
 // caller passes their answer to finish, or else begins again later.
 func (s *Schedule) BeginFloor() (finish func(Floor)) {
-	s.jobIDs.hasAsked.Store(false)
-	j, now := &s.jobIDs.mu, s.o.Clock.Elapsed()
-	j.Lock()
-	if now-j.claimsAt >= claimHeldFor {
-		j.claims, j.claimsAt = [2]Offset{NoFloor, j.claims[0]}, now
-	}
-	term := j.term
-	j.Unlock()
+	term := s.jobFloor.BeginQuery(s.o.Clock.Elapsed())
 	s.readRows(false)
 	return func(f Floor) {
-		if isIdle := s.raiseFloor(f, term); !isIdle {
+		now := jobfloor.Moment{Staging: s.NowDone()}
+		now.PartitionLog, now.At = s.partitionLog.End(), s.wall()
+		isHeld := s.MayBePaused() || !s.o.ClockTrusted() // NowDone then passes undelivered records.
+		if isIdle := s.jobFloor.FinishQuery(term, f, now, isHeld); !isIdle {
 			s.needFloor()
 		}
 	}
@@ -245,40 +142,11 @@ func (s *Schedule) readRows(isStale bool) {
 	}
 }
 
-// raiseFloor forgets the IDs that the floor has passed, and reports whether none is left.
-func (s *Schedule) raiseFloor(f Floor, term int) (isIdle bool) {
-	now := moment{staging: s.NowDone()}
-	now.partitionLog, now.at = s.partitionLog.End(), s.wall()
-	isHeld := s.MayBePaused() || !s.o.ClockTrusted() // NowDone then passes undelivered records.
-	j := &s.jobIDs.mu
-	j.Lock()
-	defer j.Unlock()
-	if j.term != term || !j.isLeader {
-		return true // A new leader asks for itself.
-	}
-	j.floor, j.pinMs = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs
-	j.isKnown = true
-	if !isHeld && j.floor >= j.mark.partitionLog {
-		j.older, j.newer = j.newer, nil
-		if j.mark.partitionLog > j.coveredFrom {
-			j.coveredFrom = min(j.mark.partitionLog, j.coveredTo)
-		}
-		now.partitionLog = max(now.partitionLog, j.coveredTo)
-		j.settled, j.mark = j.mark, now
-		s.shares.jobIDs.Hold(s.jobIDBytesLocked())
-	}
-	return j.older == nil && j.newer == nil && j.floor == f.Offset && j.floor >= j.coveredFrom &&
-		j.settled.staging >= now.staging
-}
-
 // neededRows returns a test of whether a row may still void a job, or keeps the ID of a dead one.
 func (s *Schedule) neededRows() func(r *index.Row) bool {
 	s.needFloor()
-	j := &s.jobIDs.mu
-	j.Lock()
-	defer j.Unlock()
-	settled, pinMs := j.settled, j.pinMs
+	settled, pinMs := s.jobFloor.Settled()
 	return func(r *index.Row) bool {
-		return r.At >= settled.staging || r.PinnedAt != 0 && int64(settled.at-r.PinnedAt) <= pinMs
+		return r.At >= settled.Staging || r.PinnedAt != 0 && int64(settled.At-r.PinnedAt) <= pinMs
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/jobfloor"
 	"github.com/chronosdb/chronosdb/timer/sorted"
 	"github.com/chronosdb/chronosdb/timer/staging"
 	"github.com/chronosdb/chronosdb/timer/window"
@@ -294,8 +295,8 @@ type Schedule struct {
 	}
 	fence *fence
 
-	jobIDs jobIDs
-	rows   rows
+	jobFloor *jobfloor.Tracker
+	rows     rows
 
 	futures *commandFutures
 
@@ -391,6 +392,7 @@ func Open(o Options) (*Schedule, error) {
 	}
 	s.limits, s.shares = &o.Resources.limits, o.Resources.join()
 	s.readAhead.share, s.step.selector = s.shares.ahead, s.newSelector()
+	s.jobFloor = jobfloor.New(s.shares.jobIDs)
 	s.openCopies()
 	s.lastMs.Store(int64(o.LastDeliveryMs))
 	s.step.Lock()

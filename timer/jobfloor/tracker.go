@@ -1,0 +1,225 @@
+package jobfloor
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/idfilter"
+)
+
+// Offset is an offset in the staging log or in the partition log.
+type Offset = batch.Offset
+
+// None is the floor of a partition that no share group reads.
+const None Offset = math.MaxInt64
+
+// claimHeldFor is the least time for which Claim has an effect. It is longer than a request may
+// take to store the position that it has announced.
+const claimHeldFor = 30 * time.Second
+
+// Floor is what the coordinators of share groups have said about a partition.
+type Floor struct {
+	Offset Offset // or None
+	// PinMs is the time after which no group has a dead letter any more.
+	PinMs int64
+}
+
+// Moment relates the two logs and the clock. A record that a batch below Staging has voided was
+// delivered below PartitionLog, and so was a record that was redriven before the time At.
+type Moment struct {
+	Staging, PartitionLog Offset
+	At                    clock.UnixMs
+}
+
+// Term identifies a leadership.
+type Term int
+
+// Budget bounds the bytes of a tracker's filters. Its methods run under a leaf lock.
+type Budget interface {
+	// Limit returns the bytes that the filters may have now.
+	Limit() int
+	// Hold reports the bytes that they have.
+	Hold(bytes int)
+}
+
+// Tracker is a leader's memory of the floor, and of the IDs that it has delivered from about there
+// on. It is safe for concurrent use.
+type Tracker struct {
+	budget        Budget
+	isQueryWanted atomic.Bool // since the last BeginQuery
+
+	mu struct {
+		lockorder.Mutex[lockorder.Leaf]
+		isLeader bool
+		term     Term
+		floor    Offset
+		isKnown  bool // the coordinators have responded in this term
+		// claims has the lowest offset given to Claim since claimsAt, and in the period before.
+		claims   [2]Offset
+		claimsAt time.Duration
+
+		// The filters have the IDs of all deliveries from coveredFrom up to coveredTo. newer has those
+		// after mark. Either may be nil.
+		older, newer           *idfilter.Filter
+		coveredFrom, coveredTo Offset
+		overflowedAt           Offset // coveredTo when the filters last exceeded their budget
+		// The floor has passed the moment settled, and has yet to pass mark.
+		mark, settled Moment
+		pinMs         int64 // see Floor.PinMs
+	}
+}
+
+// New returns the tracker of a follower.
+func New(budget Budget) *Tracker {
+	t := &Tracker{budget: budget}
+	t.Forget()
+	return t
+}
+
+// Forget ends the term, and returns to the state of a follower, which knows nothing.
+func (t *Tracker) Forget() {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{None, None}
+	j.older, j.newer, j.coveredFrom, j.coveredTo, j.overflowedAt = nil, nil, 0, 0, 0
+	j.mark, j.settled, j.isKnown = Moment{}, Moment{}, false
+	t.budget.Hold(0)
+}
+
+// Lead starts a leadership. All earlier deliveries are below end. The caller must arrange a query.
+func (t *Tracker) Lead(end Offset) {
+	j := &t.mu
+	j.Lock()
+	j.isLeader, j.coveredFrom, j.coveredTo = true, end, end
+	j.Unlock()
+	t.isQueryWanted.Store(true)
+}
+
+// Add remembers the hashed IDs of deliveries that end at an offset of the partition log. If no
+// share group reads the partition, or beyond the budget, it forgets all IDs instead. hasQueues is
+// false if the node has no share group at all.
+func (t *Tracker) Add(hashes []uint64, end Offset, hasQueues bool) {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	j.coveredTo = max(j.coveredTo, end)
+	isKept := hasQueues && j.floor != None
+	if isKept {
+		if j.newer == nil {
+			j.newer = idfilter.New(0)
+		}
+		j.newer.AddNew(hashes)
+	}
+	if isKept && t.bytesLocked() > t.budget.Limit() {
+		isKept, j.overflowedAt = false, j.coveredTo
+	}
+	if !isKept {
+		j.older, j.newer, j.coveredFrom = nil, nil, j.coveredTo
+	}
+	t.budget.Hold(t.bytesLocked())
+}
+
+func (t *Tracker) bytesLocked() (bytes int) {
+	for _, f := range [...]*idfilter.Filter{t.mu.older, t.mu.newer} {
+		if f != nil {
+			bytes += int(f.Bytes())
+		}
+	}
+	return bytes
+}
+
+// MayHave returns false if no record with the hashed ID was delivered at or above the floor.
+func (t *Tracker) MayHave(hash uint64) bool {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	isBlind := !j.isLeader || j.floor < j.coveredFrom
+	return isBlind ||
+		j.older != nil && j.older.HasHash(hash) || j.newer != nil && j.newer.HasHash(hash)
+}
+
+// HasOverflowed reports whether a share group still needs deliveries whose IDs the tracker has
+// forgotten for lack of memory.
+func (t *Tracker) HasOverflowed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.floor < t.mu.overflowedAt
+}
+
+// MayHaveGroups returns false if no share group reads the partition.
+func (t *Tracker) MayHaveGroups() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.floor != None
+}
+
+// IsKnown reports whether a query has finished in this term.
+func (t *Tracker) IsKnown() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.isKnown
+}
+
+// Settled returns a moment that the floor has passed, and the last Floor.PinMs.
+func (t *Tracker) Settled() (settled Moment, pinMs int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.settled, t.mu.pinMs
+}
+
+// Claim announces that a share group needs the records from an offset on, or soon will. For 30 s at
+// least, no query raises the floor above it.
+func (t *Tracker) Claim(from Offset) {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	j.floor, j.claims[0] = min(j.floor, from), min(j.claims[0], from)
+}
+
+// WantQuery notes that the floor should be queried again. It returns true if the caller must
+// arrange that, and false if another caller has done so since the last BeginQuery.
+func (t *Tracker) WantQuery() (isFirst bool) {
+	return !t.isQueryWanted.Load() && !t.isQueryWanted.Swap(true)
+}
+
+// BeginQuery is called before the coordinators are asked for the floor. now is a monotonic time.
+func (t *Tracker) BeginQuery(now time.Duration) Term {
+	t.isQueryWanted.Store(false)
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	if now-j.claimsAt >= claimHeldFor {
+		j.claims, j.claimsAt = [2]Offset{None, j.claims[0]}, now
+	}
+	return j.term
+}
+
+// FinishQuery takes the coordinators' response, and forgets the IDs that the floor has passed. It
+// forgets none if isHeld says that records below now.Staging may be undelivered. isIdle is true if
+// a further query would free nothing.
+func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isIdle bool) {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	if j.term != term || !j.isLeader {
+		return true // A new leader asks for itself.
+	}
+	j.floor, j.pinMs = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs
+	j.isKnown = true
+	if !isHeld && j.floor >= j.mark.PartitionLog {
+		j.older, j.newer = j.newer, nil
+		if j.mark.PartitionLog > j.coveredFrom {
+			j.coveredFrom = min(j.mark.PartitionLog, j.coveredTo)
+		}
+		now.PartitionLog = max(now.PartitionLog, j.coveredTo)
+		j.settled, j.mark = j.mark, now
+		t.budget.Hold(t.bytesLocked())
+	}
+	return j.older == nil && j.newer == nil && j.floor == f.Offset && j.floor >= j.coveredFrom &&
+		j.settled.Staging >= now.Staging
+}
