@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -18,9 +20,10 @@ const (
 // Barrier lets an append write plain records before a due-now record of the same batch. Deliveries
 // stop at that record until the barrier is moved or ended. Cuts are kept only in memory.
 type Barrier struct {
-	s    *Schedule
-	base Offset // of the staged batch
-	wake func()
+	all      *barriers
+	base     Offset // of the staged batch
+	wake     func()
+	wakeLoop task.Signal
 	// The lock of barriers guards these fields.
 	from      Offset // the first staging offset that is held back
 	isReached bool
@@ -39,15 +42,21 @@ type barriers struct {
 // NewBarrier holds back the due-now records of the uncommitted batch at base, from the given index
 // on. A step calls wake when the barrier is reached. The caller must call End.
 func (s *Schedule) NewBarrier(base Offset, index int, wake func()) *Barrier {
-	b := &Barrier{s: s, base: base, wake: wake, from: base + Offset(index)}
-	s.barriers.mu.Lock()
-	defer s.barriers.mu.Unlock()
-	if s.barriers.mu.byBase == nil {
-		s.barriers.mu.byBase = map[Offset]*Barrier{}
+	b := &Barrier{
+		all: &s.barriers, base: base, wake: wake, wakeLoop: s.wake, from: base + Offset(index),
 	}
-	s.barriers.mu.byBase[base] = b
-	s.barriers.count.Add(1)
+	s.barriers.add(b)
 	return b
+}
+
+func (all *barriers) add(b *Barrier) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.mu.byBase == nil {
+		all.mu.byBase = map[Offset]*Barrier{}
+	}
+	all.mu.byBase[b.base] = b
+	all.count.Add(1)
 }
 
 // IsReached reports whether deliveries have reached the barrier, which implies that its batch is
@@ -56,17 +65,17 @@ func (b *Barrier) IsReached() bool {
 	if b == nil {
 		return false
 	}
-	b.s.barriers.mu.Lock()
-	defer b.s.barriers.mu.Unlock()
+	b.all.mu.Lock()
+	defer b.all.mu.Unlock()
 	return b.isReached
 }
 
 // Move lets deliveries continue up to the record at index.
 func (b *Barrier) Move(index int) {
-	b.s.barriers.mu.Lock()
+	b.all.mu.Lock()
 	b.from, b.isReached = b.base+Offset(index), false
-	b.s.barriers.mu.Unlock()
-	b.s.wakeLoop()
+	b.all.mu.Unlock()
+	b.wakeLoop.Notify()
 }
 
 // End lets deliveries continue. It must be called once. b may be nil.
@@ -74,27 +83,27 @@ func (b *Barrier) End() {
 	if b == nil {
 		return
 	}
-	all := &b.s.barriers
+	all := b.all
 	all.mu.Lock()
 	if all.mu.byBase[b.base] == b { // After a truncation, another batch may have the offset.
 		delete(all.mu.byBase, b.base)
 	}
 	all.mu.Unlock()
 	all.count.Add(-1)
-	b.s.wakeLoop()
+	b.wakeLoop.Notify()
 }
 
-// beforeBarrier returns the due entries that precede the first barrier. If there are none, that
-// barrier is reached.
-func (s *Schedule) beforeBarrier(due []entry.Entry) []entry.Entry {
-	if s.barriers.count.Load() == 0 {
-		return due
+// before returns the due entries that precede the first barrier. If there are none, that barrier is
+// reached.
+func (all *barriers) before(due []entry.Entry, c clock.Clock) (_ []entry.Entry, isAtBarrier bool) {
+	if all.count.Load() == 0 {
+		return due, false
 	}
-	now, wake := s.o.Clock.Elapsed(), func() {}
-	s.barriers.mu.Lock()
+	now, wake := c.Elapsed(), func() {}
+	all.mu.Lock()
 	for i := range due {
 		e := &due[i]
-		b := s.barriers.mu.byBase[e.Base()]
+		b := all.mu.byBase[e.Base()]
 		if b == nil || !e.Flags.Has(entry.DueNow) || e.Offset < b.from ||
 			b.isReached && now-b.reachedAt >= barrierTimeMax {
 			continue
@@ -102,10 +111,10 @@ func (s *Schedule) beforeBarrier(due []entry.Entry) []entry.Entry {
 		if i == 0 && !b.isReached {
 			b.isReached, b.reachedAt, wake = true, now, b.wake
 		}
-		due, s.step.isAtBarrier = due[:i], i == 0
+		due, isAtBarrier = due[:i], i == 0
 		break
 	}
-	s.barriers.mu.Unlock()
+	all.mu.Unlock()
 	wake()
-	return due
+	return due, isAtBarrier
 }

@@ -42,7 +42,8 @@ func (s *Schedule) deliver(quota *int) (worked bool, err error) {
 
 	// Build a batch from as many due records as fit.
 	due := st.window.Due(now, *quota)
-	if due = s.beforeBarrier(due[:affordable(due, *quota)]); len(due) == 0 {
+	due, st.isAtBarrier = s.barriers.before(due[:affordable(due, *quota)], s.o.Clock)
+	if len(due) == 0 {
 		return false, nil
 	}
 	// With half of the share, one batch can be built while another commits.

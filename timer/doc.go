@@ -72,7 +72,8 @@
 //	record_options.go, deferred.go       records that have an ID, expire or recur
 //	delivery_time.go, redeclare.go       the next run of a recurring record
 //	pause.go, run_quota.go               runs that are paused, too late or over a quota
-//	rows.go, clean_rows.go, job_ids.go   cutoffs, and which IDs need one; see package jobfloor
+//	rows.go, row_cache.go, clean_rows.go the cutoffs and pins of schedule IDs
+//	job_ids.go                           which IDs need a cutoff; see package jobfloor
 //	cancel_fence.go, due_now.go          the fence, and producers that wait for deliveries
 //	recover.go, catch_up.go, rebuild.go  recovery
 //	recover_later.go                     a catch-up that runs while the node serves

@@ -82,10 +82,7 @@ func checkLeader(s *Schedule) {
 func checkFollower(s *Schedule) {
 	entries := s.step.window.Len()
 	invariant.Check(entries == 0, "a follower has %d entries in its window, want 0", entries)
-	s.rows.mu.Lock()
-	hasSummary := s.rows.mu.ready != nil
-	s.rows.mu.Unlock()
-	invariant.Check(!hasSummary, "a follower has a summary of its rows, want none")
+	invariant.Check(!s.rows.hasSummary(), "a follower has a summary of its rows, want none")
 }
 
 // checkRowsRise asserts that no cutoff or pin falls. It runs before the index stores the changed

@@ -18,9 +18,7 @@ const NoFloor = jobfloor.None
 
 // forgetJobs returns to the state of a follower, which knows nothing.
 func (s *Schedule) forgetJobs() {
-	s.rows.mu.Lock()
-	s.rows.mu.ready, s.rows.mu.next, s.rows.mu.risen = nil, nil, Risen{}
-	s.rows.mu.Unlock()
+	s.rows.forget()
 	s.jobFloor.Forget()
 }
 
@@ -33,9 +31,7 @@ func (s *Schedule) beginJobs() {
 	s.jobFloor.Lead(end)
 	// BeginFloor reads any rows, which could take long.
 	if first, err := s.index.ListRows(s.partition, "", 1); err == nil && len(first) == 0 {
-		s.rows.mu.Lock()
-		s.rows.mu.ready = &rowSummary{}
-		s.rows.mu.Unlock()
+		s.rows.setEmpty()
 	}
 	s.o.NeedsFloor(true)
 }
@@ -85,10 +81,7 @@ func (s *Schedule) HasQueues() bool {
 		return false
 	}
 	s.needFloor()
-	s.rows.mu.Lock()
-	hasPins := s.rows.mu.ready == nil || s.rows.mu.ready.hasPins
-	s.rows.mu.Unlock()
-	return hasPins || s.jobFloor.MayHaveGroups()
+	return s.rows.mayHavePins() || s.jobFloor.MayHaveGroups()
 }
 
 // KnowsFloor reports whether the coordinators have responded since this leadership began.
@@ -117,28 +110,6 @@ func (s *Schedule) BeginFloor() (finish func(Floor)) {
 		if isIdle := s.jobFloor.FinishQuery(term, f, now, isHeld); !isIdle {
 			s.needFloor()
 		}
-	}
-}
-
-// readRows builds the summary of a leader's rows, if it has none or if isStale is set.
-func (s *Schedule) readRows(isStale bool) {
-	var next *rowSummary
-	s.rows.mu.Lock()
-	isNeeded := isStale || s.rows.mu.ready == nil
-	s.rows.mu.Unlock()
-	if !isNeeded || s.IsRecovering() {
-		return
-	}
-	s.step.Lock() // A follower's changes would not reach the summary.
-	if s.step.role == roleLeader {
-		next = &rowSummary{}
-		s.rows.mu.Lock()
-		s.rows.mu.next = next
-		s.rows.mu.Unlock()
-	}
-	s.step.Unlock()
-	if next != nil {
-		s.summarizeRows(next)
 	}
 }
 

@@ -75,7 +75,7 @@ func (s *Schedule) Follow(staging, partitionLog Offset) error {
 func (s *Schedule) forgetAppends() {
 	s.futures.reopen()
 	s.fence.release(math.MaxInt64)
-	s.rows.end.Store(0)
+	s.rows.expectNone()
 }
 
 func (s *Schedule) recoverAsFollower(to ends) error {
