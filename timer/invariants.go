@@ -28,11 +28,12 @@ func checkTakeover(s *Schedule) {
 	s.progress.Lock() // A takeover begins and ends its recovery under this lock.
 	t, isRecovering := s.progress.takeover, s.IsRecovering()
 	s.progress.Unlock()
-	invariant.Check(!t.isFinishing, "the takeover is %+v after a step, want it finished", t)
-	invariant.Check(isRecovering == t.isOn, "recovering is %v with the takeover %+v, want %v",
-		isRecovering, t, t.isOn)
+	invariant.Check(t.state != takeoverFinishing,
+		"the takeover is %v after a step, want none", t.state)
+	invariant.Check(isRecovering == t.isOn(), "recovering is %v while the takeover is %v, want %v",
+		isRecovering, t.state, t.isOn())
 	if s.step.role == roleLeader {
-		invariant.Check(!t.isOn, "a leader has the takeover %+v, want none", t)
+		invariant.Check(!t.isOn(), "a leader's takeover is %v, want none", t.state)
 	}
 }
 

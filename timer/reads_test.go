@@ -157,7 +157,7 @@ func TestAFollowerCrossesTombstonesOnlyWhenItHasTime(t *testing.T) {
 	w.stage(slices.Repeat([]UnixMs{60_000}, 1000)...)
 	w.commit()
 	follower.Advance(w.staging.End(), w.partitionLog.End())
-	follower.progress.takeover = takeover{isOn: true, to: delivered} // This ends the catch-up early.
+	follower.progress.takeover = takeover{state: takeoverPrepared, to: delivered} // This ends the catch-up early.
 	w.must(follower.CatchUp())
 	behind := follower.Low().Due
 	follower.progress.takeover = takeover{}

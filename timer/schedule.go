@@ -491,7 +491,7 @@ func (s *Schedule) Pending() int64 { return s.stats.pending.Load() }
 func (s *Schedule) Progress() (pending int64, applied Offset) {
 	s.progress.Lock()
 	defer s.progress.Unlock()
-	if p := &s.progress; p.takeover.isOn {
+	if p := &s.progress; p.takeover.isOn() {
 		return p.pending + int64(max(p.takeover.to.staging-p.applied, 0)), 0
 	}
 	return s.progress.pending, s.progress.applied

@@ -12,18 +12,34 @@ const takeoverLagPart = 128
 
 func (s *Schedule) shortLagMax() int64 { return int64(s.limits.Unapplied / takeoverLagPart) }
 
+// takeoverState says how far a takeover has come.
+type takeoverState uint8
+
+const (
+	takeoverNone takeoverState = iota
+	// takeoverPrepared follows a Prepare that has left the catch-up to the steps.
+	takeoverPrepared
+	// takeoverAllowed follows Lead. The schedule becomes the leader when it has caught up.
+	takeoverAllowed
+	// takeoverFinishing lasts while a step makes the schedule the leader.
+	takeoverFinishing
+	// takeoverAbandoned means that the leadership has ended first. The requests that wait for the
+	// takeover still must not read the index before it has caught up.
+	takeoverAbandoned
+)
+
+func (s takeoverState) String() string {
+	return [...]string{"none", "prepared", "allowed", "finishing", "abandoned"}[s]
+}
+
 // takeover is the state of a schedule between a postponing Prepare and its leadership.
 type takeover struct {
-	isOn bool
-	to   ends
-	// mayLead is set by Lead, whose argument lastDeliveryMs is.
-	mayLead        bool
-	lastDeliveryMs UnixMs
-	// isAbandoned is set if the leadership has ended first. The requests that wait for the takeover
-	// still must not read the index before it has reached to.
-	isAbandoned bool
-	isFinishing bool // a step is making the schedule the leader
+	state          takeoverState
+	to             ends   // the offsets that the catch-up must reach
+	lastDeliveryMs UnixMs // the argument of Lead
 }
+
+func (t takeover) isOn() bool { return t.state != takeoverNone }
 
 // IndexLag returns roughly how many committed records the index lacks. It never waits for a step.
 func (s *Schedule) IndexLag() int64 {
@@ -80,8 +96,8 @@ func (s *Schedule) Prepare() error {
 	to, p := s.watermarks(), &s.progress
 	p.Lock()
 	postpones := isLong && int64(p.applied) >= s.pauseTo.Load() && !task.IsClosed(s.failed)
-	if postpones || p.takeover.isOn { // An abandoned takeover may be unfinished.
-		p.takeover = takeover{isOn: true, to: to}
+	if postpones || p.takeover.isOn() { // An abandoned takeover may be unfinished.
+		p.takeover = takeover{state: takeoverPrepared, to: to}
 		s.beginRecovery()
 	}
 	p.Unlock()
@@ -106,10 +122,10 @@ func (s *Schedule) allowTakeover(lastDeliveryMs UnixMs) bool {
 	s.progress.Lock()
 	defer s.progress.Unlock()
 	t := &s.progress.takeover
-	if t.isOn {
-		t.mayLead, t.lastDeliveryMs = true, lastDeliveryMs
+	if t.isOn() && t.state != takeoverFinishing {
+		t.state, t.lastDeliveryMs = takeoverAllowed, lastDeliveryMs
 	}
-	return t.isOn
+	return t.isOn()
 }
 
 // abandonTakeover returns true if the schedule has not become leader yet, and never will in this
@@ -118,10 +134,10 @@ func (s *Schedule) abandonTakeover(to ends) bool {
 	s.progress.Lock()
 	defer s.progress.Unlock()
 	t := &s.progress.takeover
-	if !t.isOn || t.isFinishing {
+	if !t.isOn() || t.state == takeoverFinishing {
 		return false
 	}
-	*t = takeover{isOn: true, to: to, isAbandoned: true}
+	*t = takeover{state: takeoverAbandoned, to: to}
 	return true
 }
 
@@ -129,7 +145,7 @@ func (s *Schedule) abandonTakeover(to ends) bool {
 // own leadership need a leader's step, which releases their fence and reports their outcomes.
 func (s *Schedule) followTo() ends {
 	to := s.watermarks() // The takeover begins before they pass its offsets, so read them first.
-	if t := s.currentTakeover(); t.isOn {
+	if t := s.currentTakeover(); t.isOn() {
 		return t.to
 	}
 	return to
@@ -141,9 +157,11 @@ func (s *Schedule) finishTakeover() bool {
 	p.Lock()
 	t := p.takeover
 	isReached := a.Staging >= t.to.staging && a.PartitionLog >= t.to.partitionLog
-	leads := isReached && t.mayLead
-	p.takeover.isFinishing = leads
-	if isReached && t.isAbandoned {
+	leads := isReached && t.state == takeoverAllowed
+	if leads {
+		p.takeover.state = takeoverFinishing
+	}
+	if isReached && t.state == takeoverAbandoned {
 		p.takeover = takeover{}
 		s.endRecovery()
 		s.wakeLoop() // More may have been committed.
@@ -162,7 +180,7 @@ func (s *Schedule) finishTakeover() bool {
 func (s *Schedule) endTakeover() {
 	s.progress.Lock()
 	defer s.progress.Unlock()
-	if s.progress.takeover.isOn {
+	if s.progress.takeover.isOn() {
 		s.progress.takeover = takeover{}
 		s.endRecovery()
 	}
