@@ -15,7 +15,7 @@ import (
 // which saves a second read of the staging log.
 type cachedOptions struct {
 	id        string
-	extraOf   string // the ID of the job of which this is an extra run
+	extraOf   string // the ID of the recurring record of which this is an extra run
 	recur     staging.Recurrence
 	owner     staging.Owner
 	scheduled UnixMs // time of this occurrence by the rule, ignoring moves

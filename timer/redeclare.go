@@ -12,18 +12,18 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file compares new declarations with the pending jobs. A job is a recurring record with a
-// schedule ID, and a declaration is a produced record that defines a job. A run is one delivery of
-// a job. A declaration continues the pending job with its ID, unless it names a new first run; see
+// This file compares new declarations with the pending recurring records. A declaration is a
+// produced recurring record with a schedule ID, and a run is one delivery of a recurring record. A
+// declaration continues the pending record with its ID, unless it names a new first run; see
 // staging/edit.go. If it differs, the new record replaces the old one and delivers the next run.
 // Until then, a hold keeps the old record from delivering that run.
 
 const (
-	// holdTime is how long the next run of a recurring job is held back while a new declaration
-	// replaces the job. The run is delayed this long only if neither the new record nor EndHolds
+	// holdTime is how long the next run of a recurring record is held back while a new declaration
+	// replaces the record. The run is delayed this long only if neither the new record nor EndHolds
 	// follows.
 	holdTime = 5 * time.Second
-	// lookupsPerLock is the number of jobs read per acquisition of the step lock (Schedule.step).
+	// lookupsPerLock is the number of records read per acquisition of the step lock (Schedule.step).
 	// Deliveries wait while that lock is held.
 	lookupsPerLock = 256
 	// holdsMax bounds the held runs of a partition.
@@ -72,13 +72,13 @@ func (s *Schedule) IsRecurring(ctx context.Context, id string) (bool, error) {
 	return ok && e.Flags.Has(entry.Recurs), err
 }
 
-// EachContinuedJob calls fn for each declaration that continues a pending recurring job of this
-// partition. job tells the new record where to resume: the next due time and the runs left. If the
-// content has changed, the job's next run is held back so that only the new record delivers it.
+// EachContinuedJob calls fn for each declaration that continues a pending recurring record of this
+// partition. running tells the new record where to resume: the next due time and the runs left. If
+// the content has changed, the next run is held back so that only the new record delivers it.
 // ids, hashes and declared are parallel slices. fn must not block.
 func (s *Schedule) EachContinuedJob(
 	ctx context.Context, ids []string, hashes []uint64, declared []staging.Declaration,
-	fn func(i int, job staging.Running),
+	fn func(i int, running staging.Running),
 ) error {
 	if err := s.updateTo(ctx, s.UnappliedEnd(ids)); err != nil {
 		return err
@@ -92,13 +92,13 @@ func (s *Schedule) EachContinuedJob(
 			return ErrIndexBehind
 		}
 		for _, i := range chunk {
-			job, ok, err := s.continuedJobLocked(ids[i], declared[i])
+			running, ok, err := s.continuedLocked(ids[i], declared[i])
 			if err != nil {
 				s.step.Unlock()
 				return err
 			}
 			if ok {
-				fn(i, job)
+				fn(i, running)
 			}
 		}
 		s.step.Unlock()
@@ -106,26 +106,26 @@ func (s *Schedule) EachContinuedJob(
 	return nil
 }
 
-// continuedJobLocked returns the state of the job with the given ID. ok is false if d neither
-// continues a job in this partition nor replaces a paused one. If the content changes, it holds the
-// job's next run. The caller has the step lock.
-func (s *Schedule) continuedJobLocked(
+// continuedLocked returns the state of the recurring record with the given ID. ok is false if d
+// neither continues a record in this partition nor replaces a paused one. If the content changes,
+// it holds the record's next run. The caller has the step lock.
+func (s *Schedule) continuedLocked(
 	id string, d staging.Declaration,
-) (job staging.Running, ok bool, err error) {
+) (running staging.Running, ok bool, err error) {
 	e, ok, err := s.LookupID(id)
 	if err != nil || !ok || !e.Flags.Has(entry.Recurs) || s.step.role != roleLeader {
-		return job, false, err
+		return running, false, err
 	}
 	r, err := s.ReadPending(e)
 	if errors.Is(err, ErrSettled) {
-		return job, false, nil
+		return running, false, nil
 	} else if err != nil {
-		return job, false, err
+		return running, false, err
 	}
 	// The decision is the header in which the leader stored the due time and recurrence rule.
 	options, err := r.Decision.Options()
 	if err != nil {
-		return job, false, err
+		return running, false, err
 	}
 	// A record with headers that only an older version accepted matches no new declaration.
 	earlier, parseErr := r.Declaration(&options)
@@ -136,7 +136,7 @@ func (s *Schedule) continuedJobLocked(
 	}
 	scheduled, err := s.scheduledFor(e, &r.Decision)
 	if err != nil {
-		return job, false, err
+		return running, false, err
 	}
 	if r.Decision.DueOf(e) != e.Due {
 		e.Flags &^= entry.Moved // At most a pause has set the flag.
@@ -177,7 +177,7 @@ func (s *Schedule) nextRun(
 		delivered = d.delivery.at
 	}
 	next.Occurrence++
-	next.Due, ok, _ = r.Next(next.Occurrence, scheduled, delivered) // An error ends the job.
+	next.Due, ok, _ = r.Next(next.Occurrence, scheduled, delivered) // An error ends the record.
 	return next, ok
 }
 
@@ -195,8 +195,8 @@ func (s *Schedule) hold(run entry.Key) {
 	h.ends[run.Position] = s.o.Clock.Elapsed() + holdTime
 }
 
-// EndHolds releases the held runs of the jobs with the given IDs, because no new record will take
-// them over.
+// EndHolds releases the held runs of the records with the given IDs, because no new record will
+// take them over.
 func (s *Schedule) EndHolds(ctx context.Context, ids []string) error {
 	var runs []entry.Position
 	for _, id := range ids {
