@@ -61,6 +61,7 @@
 // # Files
 //
 //   - API and main loop: interfaces.go, options.go, mailbox.go, group.go, ready.go, open.go.
+//   - Assertions: invariants.go.
 //   - Replication: lead.go, combine.go, follow.go, catch_up.go, replicas.go, read_index.go,
 //     standing.go.
 //   - Storage: mark.go, marks.go, raft_log*.go, record.go, compact.go, inspect.go.

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -166,8 +167,12 @@ func (g *Group) writeForcedSnapshot(s *RaftSnapshot, term Term, isCopying bool) 
 	return g.restartAfterWrite()
 }
 
-// restartAfterWrite restarts Raft and returns ErrBusy, because the write is not durable yet.
+// restartAfterWrite ends a step of a forced recovery. It restarts Raft and returns ErrBusy, because
+// the write is not durable yet.
 func (g *Group) restartAfterWrite() error {
+	if invariant.Enabled {
+		g.checked.allowForcedRecovery()
+	}
 	g.mailbox.signal()
 	g.failed = g.restartRaft()
 	if g.failed != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/space"
 )
 
@@ -85,6 +86,7 @@ type Group struct {
 	pacing  pacing
 
 	regroup regroupState
+	checked checkedState
 }
 
 // Status is a point-in-time description of a member.
@@ -187,6 +189,9 @@ const iterationsMax = 64
 func (g *Group) Advance() (wantsCommit bool, err error) {
 	if g.failed == nil {
 		wantsCommit, g.failed = g.advance()
+	}
+	if invariant.Enabled && g.failed == nil {
+		g.checkInvariants()
 	}
 	return wantsCommit, g.failed
 }
