@@ -59,6 +59,7 @@
 //
 //	append*.go                     the produce path; start with Append
 //	fetch.go, watermarks.go        reads, high watermarks and acknowledgements
+//	invariants.go                  assertions on the watermarks and acknowledgements
 //	ids_*.go                       schedule IDs and message IDs across a topic
 //	txn*.go                        transactions
 //	replica*.go                    leading and following in a Raft group

@@ -137,6 +137,7 @@ type Partition struct {
 		checkpointRequested bool
 		checkpointedEnds    [2]batch.Offset
 		bounds              boundsState
+		checked             checkedState
 		closed              error // the reason why appends are rejected
 	}
 }

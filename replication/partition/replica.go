@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -179,6 +180,9 @@ func (p replica) discardDerivedLocked() error {
 	p.mu.checkpointedEnds = raftgroup.Ends{}
 	p.hw[progress.PartitionLog].Store(0)
 	p.hw[progress.Staging].Store(0)
+	if invariant.Enabled {
+		p.mu.checked.allowBlank()
+	}
 	p.mu.Unlock()
 	if s := p.staging.Load(); s != nil {
 		if err := s.schedule.Forget(); err != nil {
@@ -225,6 +229,11 @@ func (p replica) Restore(snapshot []byte) error {
 		p.following.Lock()
 		defer p.following.Unlock()
 		p.following.followerState = followerState{}
+		if invariant.Enabled {
+			p.mu.Lock()
+			p.mu.checked.allowBlank()
+			p.mu.Unlock()
+		}
 	}
 	return err
 }

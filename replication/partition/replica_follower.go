@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/bufpool"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/bounds"
@@ -220,6 +221,9 @@ func (p *Partition) applyCommitted(to raftgroup.Ends) error {
 	p.firstUnstable.Store(int64(p.mu.unstable.First()))
 	p.hw[partitionLog].Store(int64(to[partitionLog]))
 	p.hw[staged].Store(int64(to[staged]))
+	if invariant.Enabled {
+		p.checkInvariants()
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/dedup"
@@ -90,6 +91,9 @@ func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []pro
 	before := batch.Offset(p.hw[kind].Load())
 	if end <= before || !p.isReplica() && p.node.CommitHold.Defers(p) {
 		return nil
+	}
+	if invariant.Enabled {
+		defer p.checkInvariants()
 	}
 	p.hw[kind].Store(int64(end))
 	p.wakeWaitersLocked()
@@ -189,6 +193,9 @@ func (p *Partition) onNowDone(done, end batch.Offset) {
 		p.mu.acks[progress.PartitionLog].Push(w)
 	}
 	reached := p.mu.acks[progress.PartitionLog].PopReached(p.HighWatermark(), nil)
+	if invariant.Enabled && p.isLeader.Load() { // A follower does not use nowDone, and may be blank.
+		p.checkInvariants()
+	}
 	p.mu.Unlock()
 	for _, w := range reached {
 		w.Ack.Complete(nil)

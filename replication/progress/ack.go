@@ -128,6 +128,10 @@ func (q *AckQueue) PopReached(watermark batch.Offset, out []QueuedAck) []QueuedA
 	return out
 }
 
+// Waiting returns the queued acks, oldest first. The result is valid until the queue changes, and
+// must not be modified.
+func (q *AckQueue) Waiting() []QueuedAck { return q.items[q.head:] }
+
 // PopAll empties the queue, for a partition that closes or fails.
 func (q *AckQueue) PopAll(out []QueuedAck) []QueuedAck {
 	out = append(out, q.items[q.head:]...)
