@@ -13,4 +13,9 @@
 // A scenario fails if the victim or the probe slows down too much, if a record is lost, duplicated
 // or reordered, or if the server exits. It is aborted and fails if the server exceeds its memory
 // limit.
+//
+// The two measurements have different times, so a stall of the host or its disk can hit only the
+// second. A "witness" therefore syncs a file of its own throughout. If only time in which it waited
+// too exceeds a limit, the trial has no verdict, and another follows. A scenario passes only with a
+// trial that keeps the limits as measured, and fails after three trials without a verdict.
 package main

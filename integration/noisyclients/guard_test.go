@@ -79,7 +79,7 @@ func TestOutcome(t *testing.T) {
 			at := time.Duration(i) * time.Millisecond
 			all = append(all, wait{baseline.from.Add(at), inBaseline}, wait{loaded.from.Add(at), inLoaded})
 		}
-		return compare(all, baseline, loaded)
+		return compare(all, baseline, loaded, nil)
 	}
 	const ms = time.Millisecond
 	for _, test := range []struct {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"regexp"
@@ -14,6 +15,9 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
+
+// trialsMax limits the trials of a scenario in which the whole machine stalls.
+const trialsMax = 3
 
 // errFailed means that a scenario failed. Its line of output has the reason.
 var errFailed = errors.New("not all scenarios passed")
@@ -66,11 +70,10 @@ func guard(
 	failed := 0
 	for _, r := range chosen {
 		r.secure = r.secure || secure
-		line, err := r.result(ctx, duration)
+		err := judge(os.Stdout, r.name, func() (string, error) { return r.result(ctx, duration) })
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		fmt.Println(line)
 		if err != nil {
 			failed++
 		}
@@ -79,6 +82,21 @@ func guard(
 		return fmt.Errorf("%w: %d of %d failed", errFailed, failed, len(chosen))
 	}
 	return nil
+}
+
+// judge prints a scenario's trials until one has a verdict, and returns its failure, if any. Stalls
+// in every trial are a failure, because a server that saturates the disk stalls the witness too.
+func judge(out io.Writer, name string, trial func() (line string, err error)) error {
+	for range trialsMax {
+		line, err := trial()
+		fmt.Fprintln(out, line)
+		if !errors.Is(err, errStalled) {
+			return err
+		}
+	}
+	fmt.Fprintf(out, "%-*s FAIL: all %d trials stalled; the server causes that, or the machine is busy\n",
+		nameColumns, name, trialsMax)
+	return errStalled
 }
 
 // result runs the scenario and returns its summary line and its failure, if any.

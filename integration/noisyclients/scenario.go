@@ -60,6 +60,7 @@ type trial struct {
 	noisy    *noisyClients
 	victim   *victim
 	probe    *probe
+	witness  *witness
 	outcome  *outcome
 }
 
@@ -99,6 +100,7 @@ func (t *trial) run(ctx context.Context) (err error) {
 	t.noisy = newNoisyClients(server)
 	defer t.noisy.httpClient.CloseIdleConnections()
 	t.probe = &probe{target: server}
+	t.witness = &witness{dir: dir}
 	t.victim, err = newVictim(ctx, server)
 	if err == nil {
 		defer t.victim.close()
@@ -160,11 +162,13 @@ func (t *trial) measure(ctx context.Context) error {
 	defer stopReading()
 	consuming.Go(func() { t.victim.consume(reading) })
 	baseline, loaded, clientErr := t.phases(ctx, act)
-	t.outcome.probe = compare(t.probe.all(), baseline, loaded)
+	stalls := stallsOf(t.witness.rounds, baseline)
+	t.outcome.stall = longest(loaded.in(t.witness.rounds))
+	t.outcome.probe = compare(t.probe.all(), baseline, loaded, stalls)
 	draining, cancel := context.WithTimeout(ctx, drainMax)
 	defer cancel()
 	t.victim.drain(draining)
-	t.outcome.victim = compare(t.victim.waits(), baseline, loaded)
+	t.outcome.victim = compare(t.victim.waits(), baseline, loaded, stalls)
 	err = errors.Join(clientErr, t.victim.check())
 	if t.noisy.summary() == "" {
 		err = errors.Join(err, errIdle)
@@ -183,13 +187,18 @@ func (t *trial) prepare(ctx context.Context) (clientFunc, error) {
 	return t.scenario.setup(ctx, t.noisy)
 }
 
-// phases runs the victim's producer and the probe, first alone and then with the noisy clients. It
-// returns the two intervals.
+// phases runs the victim's producer, the probe and the witness, first alone and then with the noisy
+// clients. It returns the two intervals.
 func (t *trial) phases(ctx context.Context, act clientFunc) (baseline, loaded span, err error) {
 	var producing sync.WaitGroup
+	var witnessErr error
 	ctx, stop := context.WithCancel(ctx)
-	defer producing.Wait()
-	defer stop()
+	defer func() {
+		stop()
+		producing.Wait()
+		err = errors.Join(err, witnessErr)
+	}()
+	producing.Go(func() { witnessErr = t.witness.run(ctx) })
 	producing.Go(func() { t.victim.produce(ctx) })
 	producing.Go(func() { t.probe.run(ctx) })
 	pause(ctx, warmUp)
