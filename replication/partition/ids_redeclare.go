@@ -14,14 +14,16 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file handles batches that declare a job again. timer/redeclare.go defines the terms.
+// This file handles batches that declare a recurring record again. timer/redeclare.go defines the
+// terms.
 
-// declareWaitMax bounds the wait for the lookup of the jobs that a batch declares.
+// declareWaitMax bounds the wait for the lookup of the recurring records that a batch declares.
 const declareWaitMax = 10 * time.Second
 
 // lockIDs locks the batch's schedule IDs and message IDs and looks them up in the whole topic (see
-// lockAndLookUp). If the batch has declarations, it also finds the jobs that they continue. Such
-// batches are serialized within a partition, so that each sees the effect of the previous one.
+// lockAndLookUp). If the batch has declarations, it also finds the recurring records that they
+// continue. Such batches are serialized within a partition, so that each sees the effect of the
+// previous one.
 func (p *Partition) lockIDs(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (release func(), err error) {
@@ -60,7 +62,7 @@ func (p *Partition) lockIDs(
 
 // watchDeclared begins to note which of the IDs other batches use. The batches of one partition
 // share the lock of an ID, so a cancellation or a single record can overtake a declaration after
-// its lookup. That ends the job which the declaration would continue.
+// its lookup. That ends the recurring record which the declaration would continue.
 func (p *Partition) watchDeclared(ids []string) {
 	var declared map[uint64]bool
 	if len(ids) > 0 {
@@ -83,8 +85,8 @@ func (p *Partition) overtakeLocked(hashes []uint64) {
 	}
 }
 
-// dropOvertakenLocked removes the jobs that have ended since their lookup, and reports whether
-// there were any. Their declarations start afresh.
+// dropOvertakenLocked removes the recurring records that have ended since their lookup, and reports
+// whether there were any. Their declarations start afresh.
 func (p *Partition) dropOvertakenLocked(running map[string]staging.Running) bool {
 	before := len(running)
 	maps.DeleteFunc(running,
@@ -92,10 +94,11 @@ func (p *Partition) dropOvertakenLocked(running map[string]staging.Running) bool
 	return len(running) < before
 }
 
-// findContinuedJobs sets n.Running to the jobs that the batch continues. It continues none if a
-// partition is offline or its leader runs an older version. That partition may have accepted a
-// cancellation that has not reached the job yet. Continuing the job would then be unsafe, so the
-// batch replaces it. An offline partition does not keep the batch from inheriting a pause.
+// findContinuedJobs sets n.Running to the recurring records that the batch continues. It continues
+// none if a partition is offline or its leader runs an older version. That partition may have
+// accepted a cancellation that has not reached the record yet. Continuing the record would then be
+// unsafe, so the batch replaces it. An offline partition does not keep the batch from inheriting a
+// pause.
 func (p *Partition) findContinuedJobs(
 	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
@@ -116,12 +119,12 @@ func (p *Partition) findContinuedJobs(
 		return p.findPausedJobs(ctx, b, n, ids)
 	}
 	// The first request has no declarations and is only a barrier. It waits until earlier
-	// cancellations have reached the partitions that have the jobs. responses is nil after an error,
-	// or if a leader does not support the request.
+	// cancellations have reached the partitions that have the recurring records. responses is nil
+	// after an error, or if a leader does not support the request.
 	if responses, err := p.broadcastDeclared(ctx, b, &recordid.Declared{IDs: ids}); responses == nil {
 		return err
 	}
-	// The second request reads the jobs, and holds those whose content changes.
+	// The second request reads the recurring records, and holds those whose content changes.
 	q := &recordid.Declared{IDs: ids}
 	for _, id := range ids {
 		q.Declarations = append(q.Declarations, n.Declarations[id])
@@ -131,14 +134,14 @@ func (p *Partition) findContinuedJobs(
 	return err
 }
 
-// findPausedJobs sets n.Running to the paused jobs that the batch replaces in the partitions that
-// are online.
+// findPausedJobs sets n.Running to the paused recurring records that the batch replaces in the
+// partitions that are online.
 func (p *Partition) findPausedJobs(
 	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
 	check := p.node.RequireLevel
 	if mayBePaused := check == nil || check(staging.RunControlsLevel) == nil; !mayBePaused {
-		return nil // Below this feature level, no job is paused.
+		return nil // Below this feature level, no record is paused.
 	}
 	q := &recordid.Declared{
 		IDs: ids, Declarations: slices.Repeat([]staging.Declaration{staging.Restarting}, len(ids)),
@@ -152,9 +155,9 @@ func (p *Partition) findPausedJobs(
 	return err
 }
 
-// endUnusedHolds lifts the holds on the jobs that the batch did not replace after all. A retried or
-// rejected batch replaces no job, and neither does a duplicate record. The caller still has the
-// batch's ID locks, so no other batch depends on these holds.
+// endUnusedHolds lifts the holds on the recurring records that the batch did not replace after all.
+// A retried or rejected batch replaces no record, and neither does a duplicate record. The caller
+// still has the batch's ID locks, so no other batch depends on these holds.
 func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appendState) {
 	q := &recordid.Declared{EndHolds: true}
 	staged := slices.Sorted(slices.Values(st.stagedIDs))
@@ -204,7 +207,8 @@ func (p *Partition) broadcastDeclared(
 // respondToDeclared handles q for the partitions of one Raft group. The fields of q select one of
 // three requests:
 //   - With IDs only, it is a barrier that waits until earlier operations on the IDs are propagated.
-//   - With Declarations, it also returns the continued jobs, and holds those whose content changes.
+//   - With Declarations, it also returns the continued records, and holds those whose content
+//     changes.
 //   - With EndHolds, it only ends the holds.
 func respondToDeclared(
 	ctx context.Context, parts []*Partition, q *recordid.Declared,
@@ -215,7 +219,8 @@ func respondToDeclared(
 	}
 	hashes := recordid.Hashes(q.IDs)
 	response := &recordid.Continued{Jobs: map[int][]staging.Running{}}
-	// A request that continues no job does not depend on the cancellations of an offline partition.
+	// A request that continues no recurring record does not depend on the cancellations of an offline
+	// partition.
 	continuesNone := len(q.Declarations) > 0 && !slices.ContainsFunc(q.Declarations,
 		func(d staging.Declaration) bool { return d != staging.Restarting })
 	for _, p := range parts {
