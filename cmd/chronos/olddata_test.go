@@ -28,6 +28,19 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
+// oldVersions has the version of each archive, by the commit that wrote it.
+var oldVersions = map[string]archivetest.Version{
+	"13abde0": {Format: 2},
+	"0f6a219": {Format: 3},
+	"10feccf": {Format: 4},
+	"37bb01b": {Format: 4},
+	"65959b8": {Format: 4},
+	"2d68c95": {Format: unreplayedFormat}, // version 0.5.0
+}
+
+// A directory has unreplayedFormat until a start has replayed its files in unreplayed/.
+const unreplayedFormat, replayedFormat = 7, 6
+
 // TestOldData opens data directories that released servers left when they were killed, and advances
 // the clock through the years in which their records are due. Every acknowledged record must be
 // present and must be delivered once, at its due time.
@@ -45,7 +58,8 @@ func TestOldData(t *testing.T) {
 		for name, lost := range map[string]string{"whole": "", "without its index": "index"} {
 			t.Run(commit+" "+name, func(t *testing.T) {
 				t.Parallel()
-				w := newOldFixture(t, file)
+				w, version := newOldFixture(t, file), oldVersions[commit]
+				version.Expect(t, w.dir)
 				if lost != "" {
 					if err := os.RemoveAll(filepath.Join(w.dir, lost)); err != nil {
 						t.Fatal(err)
@@ -53,9 +67,14 @@ func TestOldData(t *testing.T) {
 				}
 				w.open()
 				w.compare()
+				if version.Format == unreplayedFormat {
+					w.expectReplayed()
+				}
 				w.sendDuplicates()
 				w.endTxnsAndResume()
 				w.deliverAll()
+				w.close()
+				version.ExpectLevel(t, w.dir)
 			})
 		}
 	}
@@ -155,6 +174,15 @@ func (w *oldFixture) compare() {
 		if was[key] == nil && !w.isHeld(one) {
 			t.Errorf("unexpected pending record: %v", one)
 		}
+	}
+}
+
+// expectReplayed checks that the start has emptied unreplayed/, and has lowered the format again.
+func (w *oldFixture) expectReplayed() {
+	w.t.Helper()
+	left, err := filepath.Glob(filepath.Join(w.dir, "unreplayed", "*"))
+	if format := archivetest.VersionOf(w.t, w.dir).Format; err != nil || len(left) > 0 || format != replayedFormat {
+		w.t.Errorf("after the start, the directory has format %d and the files %q: %v", format, left, err)
 	}
 }
 

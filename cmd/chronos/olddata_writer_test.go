@@ -82,21 +82,21 @@ const (
 	topicForgotten    = "forgotten" // deleted records with message IDs
 	topicCompacted    = "compacted"
 	topicTransactions = "transactions"
+	topicOffline      = "offline" // from format 7 on; its last record is only in unreplayed/
 )
 
 // TestWriteOldData uses a released server to write a data directory with every kind of state, and
 // archives it for TestOldData. Run it once for each format version:
 //
-//	go test ./cmd/chronos -run TestWriteOldData -olddata.server ./chronos -olddata.commit 13abde0
+//	go test ./cmd/chronos -run TestWriteOldData -olddata.server BINARY -olddata.commit COMMIT
 func TestWriteOldData(t *testing.T) {
 	if *oldServer == "" || *oldCommit == "" {
 		t.Skip("set -olddata.server and -olddata.commit to archive the data of a release")
 	}
 	dir := t.TempDir()
-	cmd := command(t, serveArgs(filepath.Join(dir, "data"), "--journal-size=64MiB", "--compaction-check-interval=20ms")...)
-	cmd.Path = *oldServer
-	r := startCommand(t, cmd)
-	w := &dataWriter{dataClient: newDataClient(t, r.kafka, r.http), now: time.Now().Truncate(time.Millisecond)}
+	w := &dataWriter{dir: filepath.Join(dir, "data"), now: time.Now().Truncate(time.Millisecond)}
+	w.start(t)
+	offline, repair := w.takeOffline()
 	w.plain()
 	w.compacted()
 	w.ids()
@@ -105,12 +105,14 @@ func TestWriteOldData(t *testing.T) {
 	w.transactions()
 	w.offsets()
 	w.captureState()
-	_, metrics := get(t, "http://"+r.http+"/metrics")
+	w.Records[topicOffline], w.Settled[topicOffline] = offline, offline
+	_, metrics := get(t, "http://"+w.http+"/metrics")
 	if !regexp.MustCompile(`\nchronos_journal_unreleased_records [1-9]`).MatchString(metrics) {
 		t.Error("the commit journal has no records to replay at startup")
 	}
-	r.stop(t, syscall.SIGKILL)
+	w.stop(syscall.SIGKILL)
 	w.Stopped = clock.ToMs(time.Now()) + 1
+	repair()
 	text, err := json.MarshalIndent(w.oldData, "", "\t")
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, "written.json"), text, 0o600)
@@ -127,7 +129,52 @@ func TestWriteOldData(t *testing.T) {
 type dataWriter struct {
 	*dataClient
 	oldData
-	now time.Time
+	dir    string
+	server *serverProcess
+	now    time.Time
+}
+
+func (w *dataWriter) start(t *testing.T) {
+	t.Helper()
+	cmd := command(t, serveArgs(w.dir, "--journal-size=64MiB", "--compaction-check-interval=20ms")...)
+	cmd.Path = *oldServer
+	w.server = startCommand(t, cmd)
+	w.dataClient = newDataClient(t, w.server.kafka, w.server.http)
+}
+
+func (w *dataWriter) stop(signal syscall.Signal) {
+	w.t.Helper()
+	w.server.stop(w.t, signal)
+	w.client.Close()
+}
+
+// takeOffline gives the directory format 7. It empties the segment of the first topic after a crash,
+// so the next start saves that topic's journal entries in unreplayed/. It returns the topic's
+// records, and a function that puts the segment back as it was before those entries.
+func (w *dataWriter) takeOffline() (records []string, repair func()) {
+	w.create(topicOffline, 1)
+	w.send(dataRecord(topicOffline, 0, "in the segment"))
+	w.stop(syscall.SIGTERM)
+	segments, err := filepath.Glob(filepath.Join(w.dir, "topics", "*", "*.log"))
+	if err != nil || len(segments) != 1 {
+		w.t.Fatalf("want one segment, got %q: %v", segments, err)
+	}
+	synced, err := os.ReadFile(segments[0])
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	replace := func(content []byte) {
+		if err := os.WriteFile(segments[0], content, 0o600); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	w.start(w.t)
+	w.send(dataRecord(topicOffline, 0, "unreplayed", "name", "value"))
+	records = w.lines(topicOffline, kgo.ReadUncommitted())
+	w.stop(syscall.SIGKILL)
+	replace(nil)
+	w.start(w.t)
+	return records, func() { replace(synced) }
 }
 
 func (w *dataWriter) create(topic string, partitions int32, configs ...string) {
