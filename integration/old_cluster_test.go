@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 var oldBrokersCommit = flag.String("oldbrokers.commit", "",
@@ -21,7 +22,15 @@ const (
 	lastSingle = "../cmd/chronos/testdata/data-65959b8.tar.zst"
 	// firstBrokers has the data directories of three brokers in the first cluster format.
 	firstBrokers = "testdata/brokers-75c7acc.tar.zst"
+	// brokers050 has the data directories and a backup of three brokers of version 0.5.0.
+	brokers050 = "testdata/brokers-2d68c95.tar.zst"
 )
+
+// oldBrokerVersions has the version of each archive.
+var oldBrokerVersions = map[string]archivetest.Version{
+	firstBrokers: {Format: 5, Level: 1},
+	brokers050:   {Format: 5, Level: 5},
+}
 
 // oldArgs returns flags that make a server trust the clock, however old its data directory is.
 func oldArgs() []string {
@@ -76,22 +85,39 @@ func TestOldBrokers(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			k := prepareOldBrokers(t, file)
+			k, version := prepareOldBrokers(t, file), oldBrokerVersions[file]
 			for _, s := range k.Brokers {
+				version.Expect(t, s.DataDir())
 				inspectFiles(t, true, "log", "verify", "--data-dir", s.DataDir())
 			}
 			k.UpAll()
 			k.connect(1, 2, 3)
-			k.await("all data is readable", k.verify)
-			k.await("all are in sync", k.inSync)
-			k.resume()
-			k.await("the records of the paused topic are delivered", k.verify)
+			k.checkContents(version)
 			for i, s := range k.Brokers {
 				if strings.Contains(s.Logs(), "rebuilding it from the leader") {
 					t.Errorf("broker %d could not use its own replica", i+1)
 				}
 			}
 		})
+	}
+}
+
+// checkContents checks all that TestWriteOldBrokers has written. It then stops the brokers, which must
+// still have the archive's feature level.
+func (k *oldCluster) checkContents(version archivetest.Version) {
+	k.t.Helper()
+	k.await("all data is readable", k.verify)
+	if len(k.Brokers) > 1 {
+		k.await("all are in sync", k.inSync)
+	}
+	k.resume()
+	k.await("the records of the paused topic are delivered", k.verify)
+	if version.Level >= metadata.FeatureCutoffs.Level {
+		checkCutoffs(cutoffsOperator(k.t, k.Cluster))
+	}
+	for _, s := range k.Brokers {
+		s.Stop()
+		version.ExpectLevel(k.t, s.DataDir())
 	}
 }
 
@@ -109,13 +135,17 @@ func (k *oldCluster) dirOf(node int) string { return filepath.Join(k.dir, fmt.Sp
 
 // TestWriteOldBrokers has released brokers write an archive for TestOldBrokers. The cluster grows
 // from a single node, so it has all kinds of single-node data, and groups from both before and
-// after the growth.
+// after the growth. It also has cancelled and replaced jobs. The archive includes a backup of it.
 func TestWriteOldBrokers(t *testing.T) {
 	if *oldBrokersCommit == "" {
 		t.Skip("it is run for each format that is to be kept, with CHRONOS_BIN and -oldbrokers.commit")
 	}
 	k := growOld(t)
 	k.joinTwo()
+	writeCutoffs(t, k.Cluster)
+	k.connect(1, 2, 3)
+	k.await("all are in sync", k.inSync)
+	inspectFiles(t, true, "backup", "create", k.backupDir(), "--bootstrap", k.broker.Addr())
 	for _, s := range k.Brokers {
 		s.Kill()
 	}

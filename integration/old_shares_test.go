@@ -13,15 +13,19 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 var oldSharesCommit = flag.String("oldshares.commit", "", "the commit whose server TestWriteOldShares runs")
 
-const (
-	oldQueue = "old-queue"
-	// sharesWithoutCutoffs is the only archive from before feature level 5.
-	sharesWithoutCutoffs = "testdata/shares-ca5b32d.tar.zst"
-)
+const oldQueue = "old-queue"
+
+// oldShareVersions has the version of each archive.
+var oldShareVersions = map[string]archivetest.Version{
+	"testdata/shares-ca5b32d.tar.zst": {Format: 4},
+	"testdata/shares-1e2d505.tar.zst": {Format: 4, Level: 5},
+	"testdata/shares-2d68c95.tar.zst": {Format: 4, Level: 5}, // version 0.5.0
+}
 
 // TestWriteOldShares writes an archive for TestOldShares. It has one record in each state:
 // released, accepted, rejected but not yet dead-lettered, acquired, and never delivered. A second
@@ -30,8 +34,10 @@ func TestWriteOldShares(t *testing.T) {
 	if *oldSharesCommit == "" {
 		t.Skip("it is run for each format that is to be kept, with CHRONOS_BIN and -oldshares.commit")
 	}
-	s := harness.Start(t, harness.Options{Args: []string{"--journal-size", "64MiB"}})
-	writeCutoffs(cutoffsOperator(t, s))
+	c := harness.PrepareSingle(t, "--journal-size", "64MiB")
+	c.UpAll()
+	writeCutoffs(t, c)
+	s := c.Broker(1)
 	q := &rawQueue{t: t, addr: s.Addr(), name: oldQueue, c: dial(t, s.Addr())}
 	q.id = q.create(q.name, "retention.ms", "-1", "chronos.share.retry.backoff.ms", "1")
 	q.configure("share.auto.offset.reset", "earliest", dlqTopicConfig, "dlq."+q.name)
@@ -64,7 +70,8 @@ func TestOldShares(t *testing.T) {
 }
 
 func checkOldShares(t *testing.T, file string, hasIndex bool) {
-	dir := filepath.Join(archivetest.Unpack(t, file), "data")
+	dir, version := filepath.Join(archivetest.Unpack(t, file), "data"), oldShareVersions[file]
+	version.Expect(t, dir)
 	if !hasIndex {
 		if err := os.RemoveAll(filepath.Join(dir, "index")); err != nil {
 			t.Fatal(err)
@@ -78,25 +85,32 @@ func checkOldShares(t *testing.T, file string, hasIndex bool) {
 	q.awaitOffsets("start 0 lag 3")
 	q.expect("the remaining records", q.newMember("m").acquire(9), "0-0#2 3-3#2 4-4#1")
 	q.wantDeadLetters("2:" + rejectedAt(2))
-	if file != sharesWithoutCutoffs {
+	if version.Level >= metadata.FeatureCutoffs.Level {
 		snapshot, err := os.ReadFile(filepath.Join(dir, "metadata", "snapshot"))
 		if err != nil || !strings.Contains(string(snapshot), `"level":5`) {
 			t.Fatalf("the snapshot lacks the mark of level 5: %v: %q", err, snapshot)
 		}
-		checkCutoffs(cutoffsOperator(t, s))
+		checkCutoffs(cutoffsOperator(t, &harness.Cluster{Brokers: []*harness.Server{s}}))
 	}
+	s.Stop()
+	version.ExpectLevel(t, dir)
 }
 
-func cutoffsOperator(t *testing.T, s *harness.Server) *shareOperator {
+// cutoffsOperator first waits for a cluster's preferred leaders, because a change of leaders could
+// deliver a job twice.
+func cutoffsOperator(t *testing.T, c *harness.Cluster) *shareOperator {
+	if len(c.Brokers) > 1 {
+		c.AwaitPreferred()
+	}
 	return &shareOperator{
-		t: t, brokers: []*harness.Server{s}, group: "cutoffs", topic: "cutoffs",
-		client: newClient(t, s.Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner())),
+		t: t, brokers: c.Brokers, group: "cutoffs", topic: "cutoffs",
+		client: newClient(t, c.Broker(1).Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner())),
 	}
 }
 
 // writeCutoffs voids jobs in each way that a staging log stores. Their values begin with "void".
-func writeCutoffs(d *shareOperator) {
-	s := d.brokers[0]
+func writeCutoffs(t *testing.T, c *harness.Cluster) {
+	d := cutoffsOperator(t, c)
 	d.must("topic", "create", d.topic, "--partitions", "2", "--config", "retention.ms=-1")
 	d.must("queue", "create", d.topic, "--partitions", "2", "--replace-jobs", "--dead-letter-retention", "forever")
 	d.schedule(0, "dead", "dead")
@@ -116,13 +130,15 @@ func writeCutoffs(d *shareOperator) {
 	d.schedule(0, "replaced", "replaced")
 	d.schedule(1, "moved", "moved")
 
-	s.Stop() // The index has the cutoffs above, and a start must replay those below.
-	s.Up()
-	d = cutoffsOperator(d.t, s)
+	for _, s := range c.Brokers {
+		s.Stop() // The index has the cutoffs above, and a start must replay those below.
+	}
+	c.UpAll()
+	d = cutoffsOperator(t, c)
 	d.produce(cancel(0, "reused"))
 	d.schedule(0, "reused", "reused")
 	d.schedule(0, "prefix-2", "prefix-2")
-	client := newClient(d.t, s.Addr(), kgo.TransactionalID(d.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	client := newClient(t, c.Broker(1).Addr(), kgo.TransactionalID(d.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for _, id := range []string{"committed", "aborted"} {
 		if err := client.BeginTransaction(); err != nil {
 			d.t.Fatal(err)
