@@ -33,15 +33,24 @@ var route = relay.Route{Source: "in", Target: "out"}
 
 // side is one server. It implements relay.Cluster.
 type side struct {
-	*chronostest.Server
+	*chronostest.Server // nil for a server that writes or opens an archive
+
 	t      *testing.T
+	addr   string
 	client *kgo.Client
 	admin  *kadm.Client
 	more   []kgo.Opt // for the relay's clients
 }
 
 func newSide(t *testing.T) *side {
-	s := &side{Server: chronostest.Start(t, "--group-initial-rebalance-delay=0s"), t: t}
+	server := chronostest.Start(t, "--group-initial-rebalance-delay=0s")
+	s := sideAt(t, server.Addr())
+	s.Server = server
+	return s
+}
+
+func sideAt(t *testing.T, addr string) *side {
+	s := &side{t: t, addr: addr}
 	s.client = s.connect()
 	s.admin = kadm.NewClient(s.client)
 	return s
@@ -57,7 +66,7 @@ func pair(t *testing.T, sources, targets int32) (from, to *side) {
 }
 
 func (s *side) NewStreamClient(id string, more ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(slices.Concat(more, s.more, []kgo.Opt{kgo.SeedBrokers(s.Addr()), kgo.ClientID(id)})...)
+	return kgo.NewClient(slices.Concat(more, s.more, []kgo.Opt{kgo.SeedBrokers(s.addr), kgo.ClientID(id)})...)
 }
 
 func (*side) Explain(_ context.Context, err error) (bool, error) { return false, err }
@@ -71,7 +80,7 @@ func (s *side) must(_ any, err error) {
 
 func (s *side) connect(more ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(s.Addr()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("in"),
+		kgo.SeedBrokers(s.addr), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DefaultProduceTopic("in"),
 		kgo.MetadataMinAge(10 * time.Millisecond),
 	}, more...)...)
 	s.must(nil, err)
