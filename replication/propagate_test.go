@@ -288,3 +288,22 @@ func TestIDLookupWarnsOfOfflinePartition(t *testing.T) {
 		}
 	}
 }
+
+// In manual mode a request propagates by itself. If its context never ends, that resembles a start,
+// after which a single node forgets the ends of its producer snapshot. A replica must keep them.
+func TestAPropagationKeepsTheSnapshotOfAReplica(t *testing.T) {
+	n := startTrioWith(t, 1, TopicSpec{Partitions: 2}).leader
+	n.sendAcked(0, "old", inAMinute, scheduleID)
+	n.sendAcked(1, "deleted")
+	if _, err := n.at(1).DeleteRecords(t.Context(), 1); err != nil {
+		t.Fatal(err)
+	}
+	want := n.at(1).Replica().SnapshotEnds()
+	if _, err := n.at(1).CancelID(context.Background(), "reminder-7", false); err != nil {
+		t.Fatal(err)
+	}
+	n.sendAcked(1, "kept")
+	if got := n.at(1).Replica().SnapshotEnds(); !got.Covers(want) {
+		t.Errorf("the producer snapshot ends at %d, want at least %d", got, want)
+	}
+}

@@ -158,7 +158,9 @@ func (p *Partition) propagateReady(quit <-chan struct{}) error {
 		if err := p.propagate(propagations, quit); err != nil {
 			return err
 		}
-		for _, w := range p.finishPropagation(ready, quit == nil) {
+		// A replica never propagates at startup. Its quit is nil if a request's context never ends.
+		atStartup := quit == nil && !p.isReplica()
+		for _, w := range p.finishPropagation(ready, atStartup) {
 			w.Ack.Complete(nil)
 		}
 	}
