@@ -267,8 +267,8 @@ func mergeHistory(
 		h.IsTruncated = h.IsTruncated || part.IsTruncated || len(part.Events) > history.EventsMax
 	}
 	page, passed, isTruncated := history.Merge(events)
-	// Each cursor leaves out more than the previous one, so the pages end.
 	h.Events, h.IsTruncated = page, h.IsTruncated || isTruncated
+	// Each cursor leaves out more than the previous one, so the pages end.
 	if h.IsTruncated && len(passed) > 0 {
 		h.Next = at.after(passed).String()
 	}

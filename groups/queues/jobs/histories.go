@@ -180,8 +180,8 @@ func (s *historySearch) addGap(p share.Partition, what string, err error) {
 	if slices.Contains(s.gaps, gap) {
 		return
 	}
-	// The error may contain file paths, so only the log gets it.
 	s.gaps = append(s.gaps, gap)
+	// The error may contain file paths, so only the log gets it.
 	if !isOlder && !queues.IsTransient(err) && s.ctx.Err() == nil {
 		s.n.o.Logger.Warn("cannot read the history of jobs", zap.String("topic", gap.Topic),
 			zap.Int32("partition", gap.Partition), zap.Error(err))
