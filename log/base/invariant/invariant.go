@@ -1,6 +1,9 @@
 package invariant
 
-import "fmt"
+import (
+	"fmt"
+	"os"
+)
 
 // Check panics with the formatted message unless cond is true. The message should state the actual
 // and the expected value ("append at 7, want 9"). The arguments are evaluated and boxed even if
@@ -14,4 +17,11 @@ func Check(cond bool, format string, args ...any) {
 // Unreachable panics with the formatted text. It marks a branch that cannot be taken.
 func Unreachable(format string, args ...any) { fail(format, args) }
 
-func fail(format string, args []any) { panic("invariant broken: " + fmt.Sprintf(format, args...)) }
+func fail(format string, args []any) {
+	message := "invariant broken: " + fmt.Sprintf(format, args...)
+	if Enabled {
+		// A test runs its cleanup before it prints a panic, and hangs there if the caller holds a lock.
+		fmt.Fprintln(os.Stderr, message)
+	}
+	panic(message)
+}
