@@ -16,6 +16,7 @@
 //
 // The two measurements have different times, so a stall of the host or its disk can hit only the
 // second. A "witness" therefore syncs a file of its own throughout. If only time in which it waited
-// too exceeds a limit, the trial has no verdict, and another follows. A scenario passes only with a
-// trial that keeps the limits as measured, and fails after three trials without a verdict.
+// too exceeds a limit, the trial has no verdict, and more follow. A scenario passes only if most of
+// its trials keep the limits as measured, and fails at the third without a verdict. So a server that
+// only sometimes saturates the machine may pass: read the lines that say "no verdict".
 package main

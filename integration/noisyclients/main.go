@@ -16,8 +16,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// trialsMax limits the trials of a scenario in which the whole machine stalls.
-const trialsMax = 3
+// stallsMax is the number of trials without a verdict at which a scenario fails.
+const stallsMax = 3
 
 // errFailed means that a scenario failed. Its line of output has the reason.
 var errFailed = errors.New("not all scenarios passed")
@@ -67,10 +67,11 @@ func guard(
 	}
 	vfs.GrowFDTable() // Growing the table later would stall this process's clients.
 	fmt.Println(heading)
-	failed := 0
+	failed, stalled := 0, 0
 	for _, r := range chosen {
 		r.secure = r.secure || secure
-		err := judge(os.Stdout, r.name, func() (string, error) { return r.result(ctx, duration) })
+		n, err := judge(os.Stdout, r.name, func() (string, error) { return r.result(ctx, duration) })
+		stalled += n
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -78,25 +79,35 @@ func guard(
 			failed++
 		}
 	}
+	fmt.Printf("Trials without a verdict: %d\n", stalled)
 	if failed > 0 {
 		return fmt.Errorf("%w: %d of %d failed", errFailed, failed, len(chosen))
 	}
 	return nil
 }
 
-// judge prints a scenario's trials until one has a verdict, and returns its failure, if any. Stalls
-// in every trial are a failure, because a server that saturates the disk stalls the witness too.
-func judge(out io.Writer, name string, trial func() (line string, err error)) error {
-	for range trialsMax {
+// judge prints a scenario's trials until one fails, or more have passed than stalled. It returns the
+// number that stalled, and the failure, if any. Stalls count against the server, because one that
+// saturates the disk stalls the witness too.
+func judge(out io.Writer, name string, trial func() (string, error)) (stalled int, _ error) {
+	for passed := 0; passed <= stalled; {
 		line, err := trial()
 		fmt.Fprintln(out, line)
-		if !errors.Is(err, errStalled) {
-			return err
+		switch {
+		case err == nil:
+			passed++
+		case errors.Is(err, errStalled):
+			stalled++
+		default:
+			return stalled, err
+		}
+		if stalled == stallsMax {
+			fmt.Fprintf(out, "%-*s FAIL: %d trials stalled; the server causes that, or the machine is busy\n",
+				nameColumns, name, stalled)
+			return stalled, errStalled
 		}
 	}
-	fmt.Fprintf(out, "%-*s FAIL: all %d trials stalled; the server causes that, or the machine is busy\n",
-		nameColumns, name, trialsMax)
-	return errStalled
+	return stalled, nil
 }
 
 // result runs the scenario and returns its summary line and its failure, if any.

@@ -40,12 +40,18 @@ func TestOnlyASimultaneousStallLeavesNoVerdict(t *testing.T) {
 	}
 }
 
-func TestOnlyATrialWithoutAVerdictIsRepeated(t *testing.T) {
+func TestPassedTrialsMustOutnumberStalledOnes(t *testing.T) {
 	for _, trials := range [][]error{
-		{nil}, {errIdle}, {errStalled, nil}, {errStalled, errIdle}, {errStalled, errStalled, errStalled},
+		{nil},
+		{errIdle},
+		{errStalled, nil, nil},
+		{errStalled, nil, errIdle},
+		{errStalled, nil, errStalled, nil, nil},
+		{errStalled, nil, errStalled, nil, errStalled},
+		{errStalled, errStalled, errStalled},
 	} {
 		ran := 0
-		got := judge(io.Discard, "a", func() (string, error) {
+		_, got := judge(io.Discard, "a", func() (string, error) {
 			ran++
 			return "", trials[ran-1]
 		})
