@@ -54,7 +54,8 @@ func TestAConnectionToTheWrongBrokerIsDialledAgain(t *testing.T) {
 	a.Identify(id)
 	t.Cleanup(a.Close)
 	connectAs := func(name string) (net.Conn, chan struct{}) {
-		a.Send(l.Addr().String(), true, [][]byte{[]byte(name)}, nil)
+		written := make(chan struct{})
+		a.Send(l.Addr().String(), true, [][]byte{[]byte(name)}, func() { close(written) })
 		conn, ended := acceptOne(t, l), make(chan struct{})
 		check(t, conn.SetDeadline(time.Time{}))
 		r := fakeAccept(t, conn)
@@ -63,6 +64,7 @@ func TestAConnectionToTheWrongBrokerIsDialledAgain(t *testing.T) {
 		if frame, err := readFrame(r); err != nil || string(frame) != name {
 			t.Fatalf("got %q, %v", frame, err)
 		}
+		<-written // The manual clock would turn a write that has not yet returned into a stall.
 		go func() {
 			_, _ = io.Copy(io.Discard, r)
 			close(ended)
