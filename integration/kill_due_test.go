@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/history"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Parameters of TestKillWhileDue.
@@ -35,6 +36,7 @@ const (
 // TestKillWhileDue kills the server five times while 20,000 records fall due. Each is delivered
 // once, none early, in due order within its partition, and a last restart delivers none again.
 func TestKillWhileDue(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	stretched(t, killWhileDue)
 }

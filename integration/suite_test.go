@@ -60,7 +60,8 @@ var shared struct {
 
 // TestMain names the quick tests: the project's rules, and scheduled delivery across stops and SIGKILL.
 func TestMain(m *testing.M) {
-	harness.QuickTests(TestTidy, TestTidyFindsFaults, TestArchitectureNamesExistingPackages,
+	harness.QuickTests(TestTidy, TestTidyFindsFaults, TestTidyFindsSideEffectsInConditions,
+		TestArchitectureNamesExistingPackages,
 		TestArchitectureFindsViolations, TestKgoSchedules, TestPastIsDueNow, TestDueOrder, TestStopAndStart,
 		TestKillWhileDue)
 	harness.Main(m, stopShared)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"unicode/utf8"
 )
@@ -177,9 +178,17 @@ func TestTidy(t *testing.T) {
 	}
 }
 
-// readSources parses every Go file of both modules.
+// readSources returns every Go file of both modules. Callers must not change them.
 func readSources(t *testing.T) []*source {
 	t.Helper()
+	sources, err := parseSources()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sources
+}
+
+var parseSources = sync.OnceValues(func() ([]*source, error) {
 	root := os.DirFS("..")
 	var sources []*source
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
@@ -203,11 +212,8 @@ func readSources(t *testing.T) []*source {
 		sources = append(sources, s)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return sources
-}
+	return sources, err
+})
 
 func checkTopLevel(t *testing.T, report report) {
 	t.Helper()

@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
 	"github.com/chronosdb/chronosdb/kafkaproto/apitest"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
@@ -88,6 +89,7 @@ type storm struct {
 // at random. Meanwhile records are produced and a topic is deleted and recreated. Batches must
 // arrive intact and in order, every consumer must reach the end, and nothing may leak.
 func TestFetchStorm(t *testing.T) {
+	testenv.Slow(t)
 	before := runtime.NumGoroutine()
 	m, err := replication.Open(replication.Options{
 		DataDir: "/data", FS: vfs.NewCrash(1), OnFailure: func(err error) { t.Error(err) },

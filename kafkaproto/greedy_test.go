@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -63,6 +64,7 @@ func describeGroup(name string) kmsg.Request {
 // A client that stalls within a frame is charged only for the bytes it has sent, and delays no
 // other client. If stalled clients exhaust a pool, those with the greatest lag are evicted.
 func TestStalledSenders(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		name    string
 		key     int16

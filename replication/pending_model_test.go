@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -167,6 +168,7 @@ func (m PendingModel) Check(ctx context.Context, t *testing.T, n *Manager) {
 }
 
 func TestPendingQueriesMatchTheModel(t *testing.T) {
+	testenv.Slow(t)
 	for seed := range uint64(3) {
 		n, r := startNode(t), rand.New(rand.NewPCG(seed, 0))
 		for i := range ModelTopics {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -19,6 +20,7 @@ import (
 // TestTierModel gives the same appends and deletions to a tiered node with a faulty store, and to a
 // node without tiering. No client may see a difference.
 func TestTierModel(t *testing.T) {
+	testenv.Slow(t)
 	ambiguous := []uint64{4857487651767201683, 4857487651767201686}
 	for _, seed := range slices.AppendSeq(ambiguous, seeds.First(uint64(seeds.Count(10)))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/compression"
@@ -103,11 +104,17 @@ func (r *stagedRecord) isCancelled() bool {
 // TestTxnStagedHistories checks that committed records appear exactly once, and scheduled records
 // only after their due time and commit. Aborted transactions must neither deliver nor cancel
 // anything.
-func TestTxnStagedHistories(t *testing.T) { runStagedTxnHistories(t, false) }
+func TestTxnStagedHistories(t *testing.T) {
+	testenv.Slow(t)
+	runStagedTxnHistories(t, false)
+}
 
 // TestTxnStagedHistoriesOfAGroup runs the same histories on a Raft group, with failovers instead of
 // restarts.
-func TestTxnStagedHistoriesOfAGroup(t *testing.T) { runStagedTxnHistories(t, true) }
+func TestTxnStagedHistoriesOfAGroup(t *testing.T) {
+	testenv.Slow(t)
+	runStagedTxnHistories(t, true)
+}
 
 func runStagedTxnHistories(t *testing.T, isReplicated bool) {
 	t.Helper()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -46,6 +47,7 @@ func (n *node) commitIn(indexes ...int) {
 // TestTransactionKeepsOrderOfIDs checks that a transaction's last operation on an ID wins,
 // regardless of partitions, marker order and power cuts.
 func TestTransactionKeepsOrderOfIDs(t *testing.T) {
+	testenv.Slow(t)
 	const partitions = 3
 	for seed := range seeds.First(60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

@@ -295,6 +295,7 @@ func (s *plainHistory) verify() {
 }
 
 func TestRandomHistories(t *testing.T) {
+	testenv.Slow(t)
 	chosen := []uint64{*crashSeed}
 	if *crashSeed == 0 {
 		chosen = slices.Collect(seeds.Many(60))

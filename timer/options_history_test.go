@@ -538,6 +538,7 @@ func (h *optionsHistory) quiesce() {
 }
 
 func TestRandomOptionsHistories(t *testing.T) {
+	testenv.Slow(t)
 	chosen := []uint64{*optionsSeed}
 	if *optionsSeed == 0 {
 		chosen = slices.Collect(seeds.Many(*optionsHistories))

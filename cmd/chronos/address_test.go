@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // deadBroker returns the address of a listener that closes every connection.
@@ -43,6 +45,7 @@ func expect(t *testing.T, env []string, line string, code int, want string) {
 }
 
 func TestOneAddressForAllCommands(t *testing.T) {
+	testenv.Slow(t)
 	serve := command(t, serveArgs(t.TempDir())...)
 	serve.Env = append(serve.Env, "CHRONOS_BOOTSTRAP="+deadBroker(t), "CHRONOS_PROFILE=missing")
 	r := startCommand(t, serve)

@@ -6,10 +6,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // Each command either acts on the record of an ID, or names its state. Without history, only the lists know it.
 func TestCommandsByIDFindEveryState(t *testing.T) {
+	testenv.Slow(t)
 	for name, historyMs := range map[string]int{"history": 3_600_000, "no_history": 0} {
 		t.Run(name, func(t *testing.T) { testCommandsByID(t, historyMs) })
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -86,6 +87,7 @@ func TestCommandsHaveTheCommonFlags(t *testing.T) {
 
 // TestPausedTopicIsShown checks that each command reports a pause, and only while it lasts.
 func TestPausedTopicIsShown(t *testing.T) {
+	testenv.Slow(t)
 	r := start(t, t.TempDir())
 	defer r.stop(t, syscall.SIGTERM)
 	kafka, http := " --bootstrap "+r.kafka, " --http "+r.http

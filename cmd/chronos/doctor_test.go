@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestDoctor runs chronos doctor against healthy and unhealthy servers and data directories.
@@ -62,6 +63,7 @@ func TestDoctor(t *testing.T) {
 // TestDoctorReportsServerConditions runs chronos doctor against a server that has too little
 // memory.
 func TestDoctorReportsServerConditions(t *testing.T) {
+	testenv.Slow(t)
 	cmd := command(t, serveArgs(t.TempDir())...)
 	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")
 	r := startCommand(t, cmd)
@@ -82,6 +84,7 @@ func TestDoctorReportsServerConditions(t *testing.T) {
 // TestLowGOMEMLIMITIsReported gives a server less memory than it needs when idle. The server runs,
 // but garbage collection uses much of the CPU, so the log and /health must give the reason.
 func TestLowGOMEMLIMITIsReported(t *testing.T) {
+	testenv.Slow(t)
 	cmd := command(t, serveArgs(t.TempDir())...)
 	cmd.Env = append(cmd.Env, "GOMEMLIMIT=4MiB")
 	r := startCommand(t, cmd)

@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // halfCommitted leaves a group at the end of partition 0, and without an offset in partition 1.
@@ -67,6 +69,7 @@ func TestInterfacesAgreeOnLag(t *testing.T) {
 }
 
 func TestInterfacesAgreeOnResets(t *testing.T) {
+	testenv.Slow(t)
 	const unchanged, leftOut = "map[0:2]", "leaves out 1 partition of NAME"
 	reset := func(name, flags, fields string, want interfaceOutcome) interfaceCase {
 		return interfaceCase{

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -26,6 +27,7 @@ func storedLimits(s *interfaceSession, _ interfaceReply) string {
 }
 
 func TestInterfacesAgreeOnLimits(t *testing.T) {
+	testenv.Slow(t)
 	var cases []interfaceCase
 	for _, l := range []struct{ flag, value, field, config string }{
 		{"ordered", "true", `"key_ordering":true`, "key.ordering.enable=true"},

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const (
@@ -112,6 +113,7 @@ var recordCases = []struct {
 }
 
 func TestInterfacesAgreeOnRecords(t *testing.T) {
+	testenv.Slow(t)
 	var all []interfaceCase
 	for _, r := range recordCases {
 		add := func(name, via, arguments string, c interfaceCase) {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // startWithRecords starts a server and fills its data directory with plain, pending and delivered
@@ -181,6 +182,7 @@ func TestVerifyIsInterrupted(t *testing.T) {
 // TestLogCommandsReportCorruption flips a bit in each kind of file, and expects verify and dump to
 // name the file.
 func TestLogCommandsReportCorruption(t *testing.T) {
+	testenv.Slow(t)
 	dir, r := startWithRecords(t)
 	if code, _ := r.stop(t, syscall.SIGTERM); code != 0 {
 		t.Fatalf("exit %d", code)

@@ -17,12 +17,14 @@ import (
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // TestCommandsWithAnOfflinePartition checks that the commands name the offline partition, and can
 // still describe and read the other partition.
 func TestCommandsWithAnOfflinePartition(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	r := start(t, dir, "--num-partitions", "2")
 	s := &commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}

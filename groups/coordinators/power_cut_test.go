@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -282,6 +283,7 @@ func (h *crashHarness) runUntilCrash(producers []*txnProducer, ends int, keep fl
 // TestPowerCutsKeepTransactionsAtomic checks that each transaction ends exactly once despite power
 // failures. Its outcome must be the same in every partition and match the acknowledgement.
 func TestPowerCutsKeepTransactionsAtomic(t *testing.T) {
+	testenv.Slow(t)
 	for seed := range seeds.First(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			h := &crashHarness{t: t, disk: vfs.NewCrash(seed)}

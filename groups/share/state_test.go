@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -124,6 +125,7 @@ func replayed(t *testing.T, log []consumer.Record) *Group {
 // A replay restores the state however far compaction has progressed, and full compaction leaves few
 // records.
 func TestAReplayFindsTheState(t *testing.T) {
+	testenv.Slow(t)
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	s, model, deltas := newFixture(), flat{}, 0
 	for serial := uint64(1); serial <= 400; serial++ {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 const resumeCode = `.*--resume (\w+-\d+)`
@@ -60,6 +61,7 @@ func TestSourceThatIsCreatedAgain(t *testing.T) {
 
 // Each case edits the position into one that another history of the source would have left.
 func TestSourceWithAnotherHistory(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	for _, c := range []struct{ name, old, edited, problem, want string }{
 		{"other record", `"sum":\d+`, `"sum":1`, "offset 0 is not the one that was copied", "a a b"},

@@ -3,11 +3,14 @@ package main
 import (
 	"slices"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestEveryRandomTestTakesASeed checks all tests of the module. The failure of a random test
 // without a seed could not be reproduced.
 func TestEveryRandomTestTakesASeed(t *testing.T) {
+	testenv.Slow(t)
 	found, unseeded, err := find("../..")
 	if err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -13,6 +14,7 @@ func TestMain(m *testing.M) {
 
 // TestSeedsThatHaveFailed is a part of make test. Add every seed with which a history fails.
 func TestSeedsThatHaveFailed(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		exploration
 		ops   int

@@ -8,11 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 func TestWireFormat(t *testing.T) {
+	testenv.Slow(t)
 	p := load(t)
 	s := &schemas{untagged: map[*types.Var]bool{}, nested: map[*types.Var]bool{}}
 	compare(t, "testdata/rpc.golden", p.describeMethods(t, s))

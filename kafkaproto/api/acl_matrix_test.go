@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -95,6 +96,7 @@ var permissionsNeeded = map[string][]string{
 // TestACLMatrix sends every version of every API with exactly the permissions that it needs, without
 // each of them, without authentication, and in audit mode.
 func TestACLMatrix(t *testing.T) {
+	testenv.Slow(t)
 	for _, a := range newFixture(t).service.List() {
 		needs, ok := permissionsNeeded[a.Name]
 		if !ok {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
@@ -214,6 +215,7 @@ func TestFetchSessionSkipsOverlongNames(t *testing.T) {
 // TestFetchSessionAgreesWithFullFetches runs random histories against an incremental consumer and a
 // sessionless consumer. Both must see the same partition state.
 func TestFetchSessionAgreesWithFullFetches(t *testing.T) {
+	testenv.Slow(t)
 	for seed := range seeds.First(uint64(seeds.Count(60))) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		version := []int16{7, 11, 12, 13, 18}[rng.IntN(5)]

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -24,6 +25,7 @@ func toolFiles() (files, Options) {
 }
 
 func TestFilesOfOpenSSLAndKeytool(t *testing.T) {
+	testenv.Slow(t)
 	disk, o := toolFiles()
 	disk["both"] = slices.Concat(disk["pkcs8.key"], disk["ec.crt"])
 	disk["cut.p12"] = disk["openssl.p12"][:900]

@@ -14,6 +14,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var codecs = []Codec{Gzip, Snappy, Lz4, Zstd}
@@ -62,6 +64,7 @@ func TestCodecsRoundTrip(t *testing.T) {
 // TestLevels compresses at valid and out-of-range levels. The output must round-trip, and a high
 // level must compress better than a low one.
 func TestLevels(t *testing.T) {
+	testenv.Slow(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	var src []byte
 	for len(src) < 300_000 {

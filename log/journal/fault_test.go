@@ -8,12 +8,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 // TestFaultAnywhere fails each operation, once or from then on, and then cuts the power. No commit
 // may succeed after a fatal error, and every acknowledged record must survive the restart.
 func TestFaultAnywhere(t *testing.T) {
+	testenv.Slow(t)
 	for _, op := range []vfs.Op{
 		vfs.OpOpen, vfs.OpCreate, vfs.OpRead, vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename,
 		vfs.OpRemove, vfs.OpMkdir, vfs.OpList, vfs.OpStat,

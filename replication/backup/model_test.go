@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -163,6 +164,7 @@ func atEveryOperation(t *testing.T, command func(*world) error) {
 }
 
 func TestCreateFailsAtEveryOperation(t *testing.T) {
+	testenv.Slow(t)
 	atEveryOperation(t, func(w *world) error {
 		o := w.options()
 		o.Rate = 200 // It is slow enough to save progress and to renew.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 var sizes = []int{1, 2, 3, 4, 5, 10, 100, 1000}
@@ -82,6 +83,7 @@ func atMost(t *testing.T, what string, got, bound float64) {
 }
 
 func TestBalance(t *testing.T) {
+	testenv.Slow(t)
 	t.Log("fullest broker in times its share, leaders/replicas: equal, 3 racks, weights 1:2, both")
 	for _, n := range sizes {
 		row := fmt.Sprintf("%5d", n)

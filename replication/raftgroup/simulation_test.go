@@ -34,6 +34,7 @@ func TestTornWriteBesideAnEarlyBackup(t *testing.T) { simulate(t, 31845492445227
 
 // TestSeedsThatHaveFailed runs the other seeds with which TestSimulation has ever failed.
 func TestSeedsThatHaveFailed(t *testing.T) {
+	testenv.Slow(t)
 	for _, seed := range []uint64{
 		662445168204615656, 783665557577194599, 2505610380833697833, 10820747119060791175,
 		12111230901021770795, 16691358219394416985, 33210402759203531,

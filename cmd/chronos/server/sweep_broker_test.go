@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // TestBrokerKeepsItsOnlyReplicas has the accidents that the sweep cannot judge, because they involve several paths or
 // are never undone.
 func TestBrokerKeepsItsOnlyReplicas(t *testing.T) {
+	testenv.Slow(t)
 	w := newSweep(t, 3)
 	after := func(stop, names string, test func(s *site, all []accident)) {
 		t.Run(names, func(t *testing.T) {

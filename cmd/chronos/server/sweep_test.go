@@ -15,6 +15,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/inspect"
 )
@@ -37,6 +38,7 @@ var sweepsAll = flag.Bool("sweep.all", false, "run all cases of TestSweep on a b
 //	LOST      an answer is wrong after the return
 //	STUCK     something is unavailable after the return
 func TestSweep(t *testing.T) {
+	testenv.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	t.Run("node", func(t *testing.T) { newSweep(t, 1).run(t) })
 	t.Run("broker", func(t *testing.T) { newSweep(t, 3).run(t) })

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func isDead(r *simRecord) bool { return r.isDead }
@@ -109,6 +110,7 @@ func TestAnOutageBuriesNoQueue(t *testing.T) {
 }
 
 func TestAQueueOfFailingJobsEndsInTheDeadLetters(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		failure Result
 		jobs    int

@@ -2,4 +2,5 @@
 //
 // A plain go test runs the quick tests, as if it had -short. A run has the long tests and the full
 // counts if it passes -short=false, selects tests with -run, or sets a flag of the package's tests.
+// [Slow] marks the tests in between, which CI adds to every short run.
 package testenv

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
@@ -241,6 +242,7 @@ func overdue(t *testing.T, seed uint64) (*history, snapshot) {
 
 // TestAnySize restores each cluster from a backup of the previous one.
 func TestAnySize(t *testing.T) {
+	testenv.Slow(t)
 	inBubble(t, func(t *testing.T) {
 		h, want := overdue(t, 1)
 		from := h.store

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/backup"
@@ -80,6 +81,7 @@ func files(fs vfs.FS, dir string) string {
 }
 
 func TestPowerFailureAtEveryOperation(t *testing.T) {
+	testenv.Slow(t)
 	h := newHistory(t, 3)
 	h.create("passing", 1)
 	h.send("passing", 0, "k=v")

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
@@ -91,6 +92,7 @@ func ofGroup(name string, p acl.Permission, rules []acl.Rule) (all []acl.Rule) {
 // is necessary. The topic checks of a reset and a redrive need a real backend, and are tested in
 // package integration.
 func TestRouteMatrix(t *testing.T) {
+	testenv.Slow(t)
 	const record = "/v1/schedules/{topic}/{partition}/{position}"
 	orders, idle := acl.OfTopic("orders"), acl.OfGroup("idle")
 	change := grant(orders, acl.Write, acl.Read)

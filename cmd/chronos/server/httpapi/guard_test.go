@@ -3,9 +3,12 @@ package httpapi_test
 import (
 	"net/http"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 func TestGuard(t *testing.T) {
+	testenv.Slow(t)
 	const local, remote, v6 = "127.0.0.1:5000", "192.0.2.7:5000", "[::1]:5000"
 	type headers map[string]string
 	for _, test := range []struct {

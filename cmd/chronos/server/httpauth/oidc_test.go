@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/auth/authtest"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -239,6 +240,7 @@ func TestTheSecretIsSentAsTheProviderAsks(t *testing.T) {
 }
 
 func TestOIDCRefusals(t *testing.T) {
+	testenv.Slow(t)
 	claim := func(name string, value any) func(*sso, *visit) {
 		return func(s *sso, _ *visit) { s.change(func() { s.claims = map[string]any{name: value} }) }
 	}
