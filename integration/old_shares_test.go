@@ -138,7 +138,8 @@ func writeCutoffs(t *testing.T, c *harness.Cluster) {
 	d.produce(cancel(0, "reused"))
 	d.schedule(0, "reused", "reused")
 	d.schedule(0, "prefix-2", "prefix-2")
-	client := newClient(t, c.Broker(1).Addr(), kgo.TransactionalID(d.topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	client := newClient(t, c.Broker(1).Addr(), kgo.TransactionalID(d.topic),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for _, id := range []string{"committed", "aborted"} {
 		if err := client.BeginTransaction(); err != nil {
 			d.t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -36,6 +37,7 @@ func hog(id [16]byte, n int) []byte {
 
 // Requests that are queued behind parked fetches do not delay other connections.
 func TestOneConnectionCannotTakeTheBudget(t *testing.T) {
+	testenv.Slow(t)
 	for _, hogs := range []int{1, 40} {
 		inBubble(t, Options{}, func(t *testing.T, h *harness) {
 			id := h.topic("t")

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
@@ -39,6 +40,7 @@ func readExtent(t *testing.T, e *Extent) (all []byte, err error) {
 // TestExtentMatchesRead checks that an extent returns the same bytes as Read, from memory and from
 // the file.
 func TestExtentMatchesRead(t *testing.T) {
+	testenv.Slow(t)
 	t.Parallel()
 	seed := seeds.New(t)
 	t.Logf("seed %d", seed)

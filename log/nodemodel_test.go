@@ -398,8 +398,7 @@ func (m *nodeModel) reopen() {
 // open opens the node, checks that it lost no more than a crash may lose, and updates the model.
 func (m *nodeModel) open() {
 	var err error
-	m.fs = vfs.NewFaulty(m.disk)
-	m.scarce = false
+	m.fs, m.scarce = vfs.NewFaulty(m.disk), false
 	fs := pooled(m.fs, m.seed)
 	unreserved := m.rng.IntN(2) == 0
 	m.fs.SetReserving(!unreserved)

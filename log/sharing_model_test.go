@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compaction"
 	"github.com/chronosdb/chronosdb/log/shared"
@@ -20,6 +21,7 @@ var (
 // TestSharingModel is TestNodeModel with shared files. A write to such a file may stay in flight
 // during other operations, and the files are collected and unshared at random moments.
 func TestSharingModel(t *testing.T) {
+	testenv.Slow(t)
 	if *sharingSeed != 0 {
 		runNodeWith(t, *sharingSeed, true)
 		return

@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Each job is declared at midnight UTC, and edited 60 hours later.
 func TestAnEditNeitherRepeatsNorSkipsARun(t *testing.T) {
+	testenv.Slow(t)
 	const ends = 0
 	for _, c := range []struct {
 		before, after string

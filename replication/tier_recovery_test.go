@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
@@ -321,6 +322,7 @@ func (n *tierNode) wantFinding(name string) {
 
 // A directory of version 0.4.0 has no second copy of the file.
 func TestTierStateFileIsAwayForOneStart(t *testing.T) {
+	testenv.Slow(t)
 	for _, hasCopy := range []bool{false, true} {
 		for _, accident := range []string{"missing", "empty", "outdated"} {
 			n := startTierNode(t)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -73,6 +74,7 @@ func TestIndexBacklogDoesNotThrottleSlowProducers(t *testing.T) {
 // A producer overflows the fence during a compaction backlog. An indexed record with an ID must
 // still be delivered on time.
 func TestIndexBacklogDoesNotBlockRecordsWithIDs(t *testing.T) {
+	testenv.Slow(t)
 	w := newFixture(t, Options{})
 	now := clock.ToMs(w.clock.Now())
 	named := func(due UnixMs, id string) clientRecord {

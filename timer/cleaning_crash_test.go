@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -79,6 +80,7 @@ func TestCleaningCrashedAtEveryOperation(t *testing.T) {
 // TestCleaningAfterAnError fails each file operation of a pass once with a full disk. The next pass
 // must finish the work.
 func TestCleaningAfterAnError(t *testing.T) {
+	testenv.Slow(t)
 	failed := 0
 	for nth := 1; ; nth++ {
 		h := busyHistory(t)

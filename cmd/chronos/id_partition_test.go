@@ -13,6 +13,7 @@ import (
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
 // doors returns a function for each interface that sends a record without a key to the topic jobs.
@@ -84,6 +85,7 @@ func TestScheduleIDChoosesThePartition(t *testing.T) {
 }
 
 func TestClientThatBreaksAControlIsReported(t *testing.T) {
+	testenv.Slow(t)
 	byCRC := kgo.RecordPartitioner(kgo.StickyKeyPartitioner(
 		func(key []byte, n int) int { return int(crc32.ChecksumIEEE(key) % uint32(n)) }))
 	scatter := func(s queueSession, topic, value string, headers ...string) {

@@ -101,6 +101,7 @@ func TestInterfacesAgreeOnUpdatingAQueue(t *testing.T) {
 }
 
 func TestInterfacesAgreeOnReplacingJobs(t *testing.T) {
+	testenv.Slow(t)
 	described := func(s *interfaceSession, _ interfaceReply) string {
 		_, rest, _ := strings.Cut(s.must("queue describe NAME"), "\nreplace-jobs: ")
 		line, _, _ := strings.Cut(rest, "\n")

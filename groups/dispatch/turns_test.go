@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/flow"
 	"github.com/chronosdb/chronosdb/groups/ledger"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -191,6 +192,7 @@ func TestTheGroupCanMakeARecordLimitExact(t *testing.T) {
 }
 
 func TestWithoutTheBurstNoSecondExceedsTheRate(t *testing.T) {
+	testenv.Slow(t)
 	for _, rate := range []float64{10, 200} {
 		for _, isOfKey := range []bool{false, true} {
 			t.Run(fmt.Sprint(rate, isOfKey), func(t *testing.T) {

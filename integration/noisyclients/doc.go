@@ -17,6 +17,6 @@
 // The two measurements have different times, so a stall of the host or its disk can hit only the
 // second. A "witness" therefore syncs a file of its own throughout. If only time in which it waited
 // too exceeds a limit, the trial has no verdict, and more follow. A scenario passes only if most of
-// its trials keep the limits as measured, and fails at the third without a verdict. So a server that
-// only sometimes saturates the machine may pass: read the lines that say "no verdict".
+// its trials keep the limits as measured, and fails at the third without a verdict. So a server
+// that only sometimes saturates the machine may pass: read the lines that say "no verdict".
 package main

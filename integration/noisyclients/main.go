@@ -86,9 +86,9 @@ func guard(
 	return nil
 }
 
-// judge prints a scenario's trials until one fails, or more have passed than stalled. It returns the
-// number that stalled, and the failure, if any. Stalls count against the server, because one that
-// saturates the disk stalls the witness too.
+// judge prints a scenario's trials until one fails, or more have passed than stalled. It returns
+// the number that stalled, and the failure, if any. Stalls count against the server, because one
+// that saturates the disk stalls the witness too.
 func judge(out io.Writer, name string, trial func() (string, error)) (stalled int, _ error) {
 	for passed := 0; passed <= stalled; {
 		line, err := trial()

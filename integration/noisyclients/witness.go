@@ -14,9 +14,9 @@ const (
 	witnessBytes    = 4096
 )
 
-// witness measures the machine without the server. Like a produce request, each of its rounds needs
-// a processor and then a sync of the server's disk. A virtual machine's host can withhold either for
-// hundreds of milliseconds.
+// witness measures the machine without the server. Like a produce request, each of its rounds
+// needs a processor and then a sync of the server's disk. A virtual machine's host can withhold
+// either for hundreds of milliseconds.
 type witness struct {
 	dir    string // on the server's disk
 	rounds []wait // from the time when a round was due; read them after run has returned

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
@@ -171,6 +172,7 @@ func (h *history) checkCorruption(t *testing.T, o Options, at map[Sequence]Recor
 
 // TestBitFlipAnywhere flips bits of every byte that is used, and of a sample of the others.
 func TestBitFlipAnywhere(t *testing.T) {
+	testenv.Slow(t)
 	for name, h := range histories(t) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/producers"
@@ -142,6 +143,7 @@ func TestLostChunksAreStoredAgain(t *testing.T) {
 }
 
 func TestFrequentBackupsStaySmall(t *testing.T) {
+	testenv.Slow(t)
 	w := newWorld(t)
 	plain, compacted := w.orders(0), w.orders(1)
 	o := w.options()

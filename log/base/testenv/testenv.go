@@ -17,8 +17,8 @@ var (
 // Short replaces testing.Short, with the default that the package comment describes.
 var Short = sync.OnceValue(func() bool { return testing.Short() || isPlain(flag.CommandLine) })
 
-// Slow skips a test in a short run, unless CHRONOS_TEST_SLOW is set, as it is in CI. It is for tests
-// whose short form still takes more than about a second of CPU time.
+// Slow skips a test in a short run, unless CHRONOS_TEST_SLOW is set, as it is in CI. It is for
+// tests whose short form still takes more than about a second of CPU time.
 func Slow(t testing.TB) {
 	t.Helper()
 	if Short() && os.Getenv("CHRONOS_TEST_SLOW") == "" {

@@ -24,6 +24,7 @@ import (
 // TestUpdatesMatchTheSource moves one directory through the backups of a random history, first in
 // order and then at random. After each update it must behave like the source after a power failure.
 func TestUpdatesMatchTheSource(t *testing.T) {
+	testenv.Slow(t)
 	for seed := range uint64(seeds.Count(6)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h, standby := newHistory(t, seed), vfs.NewCrash(seed)
