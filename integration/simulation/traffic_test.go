@@ -37,7 +37,7 @@ var histories = exploration{
 		{powerCuts, 18, 5},
 		{cutsAtSyncs, 12, 1},
 		{startCrashes, 1, 0},
-		{droppedBytes, 60_000, 100},
+		{droppedBytes, 30_000, 100},
 		// A history may turn chronos.schedule.enable off early and never come to turning it on again.
 		{deliveries, 500, 0},
 		{kills, 3, 0},
