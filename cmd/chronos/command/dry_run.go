@@ -41,32 +41,27 @@ func (t topicToDelete) contents() string {
 
 // confirmTopicDeletion asks only at a terminal, because scripts have never needed --yes.
 func (c Admin) confirmTopicDeletion(ctx context.Context, cmd *cobra.Command, names []string) error {
-	err := commonflag.Confirm(cmd, func() (text string, _ error) {
-		all, _, _ := c.describeTopics(ctx, names) // A topic that is broken can still be deleted.
-		for _, name := range names {
-			contents := "which is missing or cannot be described"
-			for _, d := range all {
-				if d.Topic == name {
-					records := retainedOffsets(d.Partitions)
-					contents = topicToDelete{false, name, len(d.Partitions), records, d.pending}.contents()
-				}
-			}
-			text += "to delete: " + output.Visible(&name, nil) + ", " + contents + "\n"
+	err := commonflag.Confirm(cmd, func(p *output.Printer) error {
+		// A topic that is broken can still be deleted.
+		rejected, err := c.previewTopicDeletion(ctx, p, names)
+		if err := errors.Join(append(rejected, err)...); err != nil {
+			p.Warn("the preview is incomplete: " + usage.OneLine(err))
 		}
-		return text + "Delete " + output.CountOf(int64(len(names)), "topic") + "?", nil
-	})
+		return nil
+	}, "Delete "+output.CountOf(int64(len(names)), "topic")+"?")
 	if err == nil || errors.As(err, new(*usage.Error)) {
 		return nil
 	}
 	return service.Errorf("%v", err)
 }
 
+// previewTopicDeletion prints the topics that exist, and returns an error for each of the others.
 func (c Admin) previewTopicDeletion(
 	ctx context.Context, p *output.Printer, names []string,
-) error {
-	all, rejected, err := c.describeTopics(ctx, names)
+) (rejected []error, _ error) {
+	all, rejected, err := c.describeContents(ctx, names)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, d := range all {
 		name := output.Visible(&d.Topic, nil)
@@ -76,15 +71,15 @@ func (c Admin) previewTopicDeletion(
 		}
 		one := topicToDelete{true, d.Topic, len(d.Partitions), retainedOffsets(d.Partitions), d.pending}
 		if err := p.Result(one, "would delete: %s, %s", name, one.contents()); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return errors.Join(append(rejected, commonflag.EndDryRun(p))...)
+	return rejected, nil
 }
 
 // Contents describes what the deletion of a queue's topic destroys. Each item follows a comma.
 func (c Admin) Contents(ctx context.Context, topic string) (text string, _ error) {
-	described, _, err := c.describeTopics(ctx, []string{topic})
+	described, _, err := c.describeContents(ctx, []string{topic})
 	for _, d := range described {
 		if records := retainedOffsets(d.Partitions); records != nil {
 			text = ", " + output.CountOf(*records, "record")

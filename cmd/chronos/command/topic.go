@@ -264,7 +264,11 @@ func (t *topicCommand) newDelete() *cobra.Command {
 		Args:    AtLeastOne("TOPIC"),
 	}, func(ctx context.Context, admin Admin, p *output.Printer, args []string) error {
 		if dryRun {
-			return admin.previewTopicDeletion(ctx, p, args)
+			rejected, err := admin.previewTopicDeletion(ctx, p, args)
+			if err != nil {
+				return err
+			}
+			return errors.Join(append(rejected, commonflag.EndDryRun(p))...)
 		}
 		if !yes {
 			if err := admin.confirmTopicDeletion(ctx, cmd, args); err != nil {

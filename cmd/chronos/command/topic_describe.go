@@ -76,9 +76,38 @@ func (t *topicCommand) newDescribe() *cobra.Command {
 	})
 }
 
-// describeTopics fetches the metadata, offsets and configs of the named topics. The result rejected
-// has an error for each topic that cannot be described.
+// describeTopics is like describeContents, and adds the configs and the tiers.
 func (c Admin) describeTopics(
+	ctx context.Context, names []string,
+) (all []topicDescribed, rejected []error, err error) {
+	all, rejected, err = c.describeContents(ctx, names)
+	if len(all) == 0 {
+		return nil, rejected, err
+	}
+	var existing []string
+	for _, d := range all {
+		existing = append(existing, d.Topic)
+	}
+	resources, err := configs.Query{Kind: configs.Topic}.Describe(ctx, c.Raw, existing...)
+	for _, r := range resources {
+		if errors.Is(r.Err, kerr.TopicAuthorizationFailed) {
+			err = r.Err // Otherwise the topic would seem to have the defaults.
+		}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	for i := range all {
+		all[i].Configs = changedConfigs(resources, all[i].Topic)
+	}
+	c.addTiers(ctx, all)
+	return all, rejected, nil
+}
+
+// describeContents fetches the metadata, offsets and states of the named topics. The result
+// rejected has an error for each topic that cannot be described. It needs only Describe, which
+// Delete includes. Without DescribeConfigs, the state of a topic is unknown.
+func (c Admin) describeContents(
 	ctx context.Context, names []string,
 ) (all []topicDescribed, rejected []error, err error) {
 	found, err := c.Metadata(ctx, names...)
@@ -105,20 +134,11 @@ func (c Admin) describeTopics(
 	if err = ignoreLeaderless(err); err != nil {
 		return nil, nil, err
 	}
-	resources, err := configs.Query{Kind: configs.Topic}.Describe(ctx, c.Raw, existing...)
-	for _, r := range resources {
-		if errors.Is(r.Err, kerr.TopicAuthorizationFailed) {
-			err = r.Err // Otherwise the topic would seem to have the defaults.
-		}
-	}
-	if err != nil {
-		return nil, nil, err
-	}
 	states := remote.TopicStates(ctx, c.Raw, existing, metadata.StatePaused, metadata.StatePending)
 	for _, name := range existing {
 		one := topics[name]
 		d := topicDescribed{
-			Topic: name, Internal: one.IsInternal, Configs: changedConfigs(resources, name),
+			Topic: name, Internal: one.IsInternal,
 			Partitions: []topicPartition{}, // [] instead of null in JSON
 		}
 		d.hasState = states[name] != nil
@@ -136,7 +156,6 @@ func (c Admin) describeTopics(
 		}
 		all = append(all, d)
 	}
-	c.addTiers(ctx, all)
 	return all, rejected, nil
 }
 

@@ -109,3 +109,17 @@ test('a bulk delivery runs each recurring record once', async ({ page, server })
     .toEqual(times(1100, (i) => `job-${i}`).sort());
   await expect.poll(async () => (await pending(server, 'jobs')).length).toBe(1100);
 });
+
+test('a cancellation by ID names the jobs that it drops', async ({ page, server }) => {
+  await server.chronos('queue create mails --partitions 1');
+  const job = (/** @type {number} */ i) => ({ value: 'v', schedule: { id: `a-${i}`, in: '0s' } });
+  await s.produce(server, 'mails', [...times(3, job), dueAt('a-later', noon)]);
+  await expect.poll(async () => (await s.delivered(server, 'mails')).length).toBe(3);
+  const dialog = page.getByRole('dialog');
+  await open(page, server, '#/pending?topic=mails&id=a-');
+  await button(page, 'Cancel all').click();
+  await expect(dialog).toContainText('This also drops 3 jobs in queues.');
+  await expect(dialog).toContainText('mails: 3 waiting, 0 dead');
+  await button(dialog, 'Cancel 1 record').click();
+  await expect(report(page)).toContainText('Cancelled 1 record. Dropped 3 jobs in queues.');
+});

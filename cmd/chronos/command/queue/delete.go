@@ -54,6 +54,33 @@ func (q *queuePart) text(deleted, kept string) string {
 	return kept + ": " + name + ", because " + q.Reason
 }
 
+// queueParts are the parts of a queue, in the order of their deletion.
+type queueParts []queuePart
+
+func (all queueParts) preview(p *output.Printer) error {
+	for _, part := range all {
+		part.DryRun = true
+		if err := p.Result(part, "%s", part.text("would delete", "would keep")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (all queueParts) delete(ctx context.Context, p *output.Printer) error {
+	for _, part := range all {
+		if part.apply != nil {
+			if err := part.apply(ctx); err != nil {
+				return err
+			}
+		}
+		if err := p.Result(part, "%s", part.text("deleted", "kept")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (s *shareCommand) newQueueDelete() *cobra.Command {
 	var cmd *cobra.Command
 	id, dryRun, yes := "", false, false
@@ -71,37 +98,21 @@ func (s *shareCommand) newQueueDelete() *cobra.Command {
 		},
 	}, func(ctx context.Context, admin command.Admin, p *output.Printer, args []string) error {
 		parts, err := deleter{admin}.planQueueDeletion(ctx, args[0], cmp.Or(id, args[0]))
-		if err == nil {
-			p.Warn(group.DeletionWarnings(ctx, admin.Raw, cmp.Or(id, args[0]))...)
-		}
-		if err == nil && !dryRun && !yes {
-			err = confirmQueueDeletion(cmd, parts)
-		}
 		if err != nil {
 			return err
 		}
+		p.Warn(group.DeletionWarnings(ctx, admin.Raw, cmp.Or(id, args[0]))...)
+		if dryRun {
+			return cmp.Or(parts.preview(p), commonflag.EndDryRun(p))
+		}
+		if !yes {
+			if err := confirmQueueDeletion(cmd, parts); err != nil {
+				return err
+			}
+		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), command.Timeout) // The user has taken time.
 		defer cancel()
-		for _, part := range parts {
-			text := part.text("would delete", "would keep")
-			part.DryRun = dryRun
-			if !dryRun {
-				text = part.text("deleted", "kept")
-			}
-			if part.apply != nil && !dryRun {
-				err = part.apply(ctx)
-			}
-			if err != nil {
-				return err
-			}
-			if err := p.Result(part, "%s", text); err != nil {
-				return err
-			}
-		}
-		if dryRun {
-			return commonflag.EndDryRun(p)
-		}
-		return nil
+		return parts.delete(ctx, p)
 	})
 	cmd.Flags().Var(flagvalue.Name(&id), "group", "ID of the queue's share group (default NAME)")
 	commonflag.DryRun(cmd.Flags(), &dryRun)
@@ -109,13 +120,8 @@ func (s *shareCommand) newQueueDelete() *cobra.Command {
 	return cmd
 }
 
-func confirmQueueDeletion(cmd *cobra.Command, parts []queuePart) error {
-	err := commonflag.Confirm(cmd, func() (text string, _ error) {
-		for _, part := range parts {
-			text += part.text("to delete", "to keep") + "\n"
-		}
-		return text + "Delete this queue?", nil
-	})
+func confirmQueueDeletion(cmd *cobra.Command, parts queueParts) error {
+	err := commonflag.Confirm(cmd, parts.preview, "Delete this queue?")
 	if err != nil && !errors.As(err, new(*usage.Error)) {
 		return service.Errorf("%v", err)
 	}
@@ -136,10 +142,9 @@ type groupUse struct {
 	err error
 }
 
-// planQueueDeletion returns the parts of a queue in the order of their deletion.
 func (c deleter) planQueueDeletion(
 	ctx context.Context, name, group string,
-) (parts []queuePart, _ error) {
+) (parts queueParts, _ error) {
 	uses, err := c.groupUses(ctx)
 	own, id := uses[group], output.Visible(&group, nil)
 	switch {

@@ -84,20 +84,23 @@ func (b *bulk) runSelected(cmd *cobra.Command, group string) (err error) {
 
 func (b *bulk) run(cmd *cobra.Command, group string) error {
 	ctx, p := cmd.Context(), b.Printer(cmd)
-	if b.body.DryRun {
+	preview := func(p *output.Printer) error {
 		r, err := b.steps(ctx, group, true)
 		if err != nil {
 			return err
 		}
-		return p.Result(r, "would %s: %s%s\n%s", b.verb, jobsText(r.Matched-r.Running, r.Running),
-			r.remarks(b.verb), commonflag.NothingChanged)
+		return p.Result(r, "would %s: %s%s", b.verb, jobsText(r.Matched-r.Running, r.Running),
+			r.remarks(b.verb))
+	}
+	if b.body.DryRun {
+		if err := preview(p); err != nil {
+			return err
+		}
+		return commonflag.EndDryRun(p)
 	}
 	if b.verb == "drop" && !b.yes {
-		if err := commonflag.Confirm(cmd, func() (string, error) {
-			r, err := b.steps(ctx, group, true)
-			return fmt.Sprintf("to drop from %s: %s\nDrop these jobs?", output.Visible(&group, nil),
-				jobsText(r.Matched-r.Running, r.Running)), err
-		}); err != nil {
+		question := "Drop these jobs from " + output.Visible(&group, nil) + "?"
+		if err := commonflag.Confirm(cmd, preview, question); err != nil {
 			return err
 		}
 	}

@@ -21,9 +21,9 @@ only from the server's own machine, unless the server was started with --http-al
 
 A pending record is identified by its topic, partition and position, as shown by list. cancel, move
 and now also accept a selection: --topic, narrowed by --partition, --key, --id, --id-prefix,
---due-from and --due-to. Unless the selection is a single --id, they ask for confirmation, or
-require --yes if there is no terminal. These operations are safe to repeat, because they skip
-records that are no longer pending. --dry-run shows the records without changing them.
+--due-from and --due-to. Unless the selection is a single --id, they show what they would change and
+then ask, or require --yes if there is no terminal. --dry-run only shows it. These operations are
+safe to repeat, because they skip records that are no longer pending.
 
 cancel with --id also reaches a delivered job that is unfinished in a share group.
 

@@ -12,7 +12,9 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch/timetext"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -33,36 +35,49 @@ type preview struct {
 	Note    string                 `json:"note,omitempty"`
 }
 
-// dryRun prints the records that an operation would change: the one that args names, or else the
-// selected ones. It sends only GET requests.
-func (s *scheduleCommand) dryRun(
-	cmd *cobra.Command, o operation, args []string, selected, body map[string]any,
-) error {
-	ctx, p := cmd.Context(), s.Printer(cmd)
-	var server httpapi.ClockResponse
-	if err := s.Client().Call(ctx, "GET", "/v1/clock", nil, &server); err != nil {
+// dryRun prints a preview, and changes nothing.
+func (s *scheduleCommand) dryRun(cmd *cobra.Command, show commonflag.Preview) error {
+	p := s.Printer(cmd)
+	if err := show(p); err != nil {
 		return err
 	}
-	p.Now = server.NowMs
+	return commonflag.EndDryRun(p)
+}
+
+// confirm prints the preview of an operation on a selection, and returns nil if the user agrees.
+func (s *scheduleCommand) confirm(cmd *cobra.Command, o operation, show commonflag.Preview) error {
+	if !s.interactive() {
+		return usage.Errorf("the selection may match many records: add --yes, or review them first " +
+			"with --dry-run")
+	}
+	return commonflag.Ask(cmd, show, o.question)
+}
+
+// showPreview prints the records and the jobs that an operation would change: the record that args
+// names, or else the selected ones. It only reads the topic, which the operation must do too.
+func (s *scheduleCommand) showPreview(
+	cmd *cobra.Command, p *output.Printer, o operation, args []string, selected, body map[string]any,
+) (err error) {
+	ctx, client := cmd.Context(), s.Client()
 	v := preview{DryRun: true, Schedules: []httpapi.Schedule{}}
-	var err error
+	if len(args) > 0 {
+		err = v.addOne(ctx, client, [3]string(args))
+	} else {
+		err = v.addSelection(ctx, client, maps.Clone(selected))
+	}
+	if err == nil && o.use == "cancel" {
+		err = v.addJobs(ctx, client, selected)
+	}
+	if err != nil {
+		return err
+	}
+	p.Now = client.ServerTime(s.Printer(cmd).Now)
 	v.DueMs, err = newDue(body, p.Now)
 	if err != nil {
 		return err
 	}
-	if len(args) > 0 {
-		err = s.previewOne(ctx, &v, [3]string(args))
-	} else {
-		err = s.previewSelection(ctx, &v, maps.Clone(selected))
-	}
-	if err == nil && o.use == "cancel" {
-		err = s.previewJobs(ctx, &v, selected)
-	}
-	if err != nil {
-		return err
-	}
 	if v.Matched == 0 && o.use != "cancel" {
-		v.Note = noteOn(ctx, s.Client(), selected)
+		v.Note = noteOn(ctx, client, selected)
 	}
 	defer warnOffline(cmd, v.Offline)
 	defer warnLagging(cmd, v.Lagging)
@@ -85,9 +100,9 @@ func newDue(body map[string]any, now clock.UnixMs) (clock.UnixMs, error) {
 	return now.Add(delay), nil
 }
 
-func (s *scheduleCommand) previewOne(ctx context.Context, v *preview, name [3]string) error {
+func (v *preview) addOne(ctx context.Context, client *remote.HTTPClient, name [3]string) error {
 	var one httpapi.Schedule
-	err := s.Client().Call(ctx, "GET", schedulePath(name, ""), nil, &one)
+	err := client.Call(ctx, "GET", schedulePath(name, ""), nil, &one)
 	var problem *httpapi.Problem
 	if errors.As(err, &problem) && strings.HasSuffix(problem.Type, ":not-pending") {
 		return nil // The operation itself would also succeed, and change nothing.
@@ -97,11 +112,11 @@ func (s *scheduleCommand) previewOne(ctx context.Context, v *preview, name [3]st
 	return err
 }
 
-func (s *scheduleCommand) previewSelection(
-	ctx context.Context, v *preview, params map[string]any,
+func (v *preview) addSelection(
+	ctx context.Context, client *remote.HTTPClient, params map[string]any,
 ) error {
 	params["limit"] = pageMax
-	for client := s.Client(); ; {
+	for {
 		var page httpapi.Page
 		if err := client.Call(ctx, "GET", query("/v1/schedules", params), nil, &page); err != nil {
 			return err
@@ -118,9 +133,9 @@ func (s *scheduleCommand) previewSelection(
 	}
 }
 
-// previewJobs counts the jobs in share groups that a cancellation by schedule ID would reach.
-func (s *scheduleCommand) previewJobs(
-	ctx context.Context, v *preview, params map[string]any,
+// addJobs counts the jobs in share groups that a cancellation by schedule ID would reach.
+func (v *preview) addJobs(
+	ctx context.Context, client *remote.HTTPClient, params map[string]any,
 ) error {
 	hasID := false
 	for name := range params {
@@ -134,7 +149,7 @@ func (s *scheduleCommand) previewJobs(
 		return nil
 	}
 	var jobs httpapi.CancelledJobs
-	err := s.Client().Call(ctx, "GET", query("/v1/schedules/jobs", params), nil, &jobs)
+	err := client.Call(ctx, "GET", query("/v1/schedules/jobs", params), nil, &jobs)
 	var problem *httpapi.Problem
 	if errors.As(err, &problem) && (strings.HasSuffix(problem.Type, ":unknown-path") ||
 		problem.Status == http.StatusBadRequest) {
@@ -167,5 +182,5 @@ func (v *preview) print(p *output.Printer, o operation) error {
 			return err
 		}
 	}
-	return p.Result(v, "%s%s\n%s", text, jobsText("to drop", v.Jobs), commonflag.NothingChanged)
+	return p.Result(v, "%s%s", text, jobsText("to drop", v.Jobs))
 }

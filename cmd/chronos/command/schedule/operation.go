@@ -17,7 +17,8 @@ type operation struct {
 	method, path string // the HTTP method and path suffix for a single record
 	bulkPath     string // the HTTP path for a selection
 	done         string // the verb in the result line, such as "moved"
-	doing        string // the verb in the prompt and in a dry run, such as "move"
+	doing        string // the verb in a preview, such as "move"
+	question     string // follows the preview in a confirmation
 	// body builds the request body from the flags that register adds. Both are nil if the operation
 	// has no parameters.
 	body     func() (map[string]any, error)
@@ -32,7 +33,7 @@ func (s *scheduleCommand) newCancel() *cobra.Command {
 			"  chronos schedule cancel --topic orders --id-prefix reminder- --dry-run\n" +
 			"  chronos schedule cancel --topic orders --due-from 2030-12-24T00:00:00Z --yes",
 		method: "DELETE", bulkPath: "/v1/schedules/cancel", done: "cancelled",
-		doing: "cancel",
+		doing: "cancel", question: "Cancel all of these?",
 	})
 }
 
@@ -41,7 +42,7 @@ func (s *scheduleCommand) newNow() *cobra.Command {
 		use: "now", short: "Deliver pending records now", long: nowHelp,
 		example: "  chronos schedule now orders 0 3.1042.0",
 		method:  "POST", path: "/now", bulkPath: "/v1/schedules/move", done: "rescheduled for now",
-		doing: "deliver now",
+		doing: "deliver now", question: "Deliver these records now?",
 	})
 }
 
@@ -52,7 +53,7 @@ func (s *scheduleCommand) newMove() *cobra.Command {
 		example: "  chronos schedule move orders 0 3.1042.0 --in 10m\n" +
 			"  chronos schedule move --topic orders --key customer-7 --at 2030-12-24T18:00:00+01:00 --yes",
 		method: "POST", path: "/move", bulkPath: "/v1/schedules/move", done: "moved",
-		doing: "move",
+		doing: "move", question: "Move these records?",
 		register: func(cmd *cobra.Command) {
 			cmd.Flags().StringVar(&in, "in", "", "new delay from now: 90s, 1h30m, PT15M or milliseconds")
 			cmd.Flags().StringVar(&at, "at", "", "new due time: RFC 3339 or Unix milliseconds")
@@ -88,12 +89,13 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 				}
 			}
 			selected := sel.params()
+			show := func(p *output.Printer) error { return s.showPreview(cmd, p, o, args, selected, body) }
 			if len(selected) == 0 {
 				if err := oneRecord(cmd, args); err != nil {
 					return usage.Errorf("%v; or select records with --topic", err)
 				}
 				if dryRun {
-					return s.dryRun(cmd, o, args, nil, body)
+					return s.dryRun(cmd, show)
 				}
 				return s.applyOne(cmd, o, [3]string(args), body)
 			}
@@ -103,9 +105,9 @@ func (s *scheduleCommand) newOperation(o operation) *cobra.Command {
 			case sel.topic == "":
 				return usage.Errorf("a selection requires --topic")
 			case dryRun:
-				return s.dryRun(cmd, o, nil, selected, body)
+				return s.dryRun(cmd, show)
 			case sel.id == "" && !yes:
-				if err := s.confirm(cmd, o, &sel); err != nil {
+				if err := s.confirm(cmd, o, show); err != nil {
 					return err
 				}
 			}

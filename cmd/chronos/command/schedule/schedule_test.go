@@ -261,3 +261,23 @@ func TestScheduleRaw(t *testing.T) {
 		t.Errorf("%v %q", err, s.Text.String())
 	}
 }
+
+func TestAConfirmationShowsTheDryRun(t *testing.T) {
+	s := newScheduleTranscript(t)
+	s.Fill()
+	shown := func(line, end string) string {
+		s.Text.Reset()
+		cmd := newFor(s.Clock, func() bool { return true })
+		cmd.SetIn(strings.NewReader("n\n"))
+		_ = s.Run(cmd, strings.Fields(line)...)
+		_, text, _ := strings.Cut(s.Text.String(), "\n")
+		before, _, _ := strings.Cut(text, end)
+		return before[:strings.LastIndex(before, "\n")+1]
+	}
+	for _, line := range []string{"cancel -t orders --id-prefix rem", "move -t orders --in 1h", "now -t parcels"} {
+		want := shown(line+" --dry-run", "nothing was changed")
+		if got := shown(line+" -o json", "[y/N]"); got != want || !strings.Contains(got, "would ") {
+			t.Errorf("%s asks after\n%s\nbut its dry run prints\n%s", line, got, want)
+		}
+	}
+}

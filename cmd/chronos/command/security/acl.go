@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/prompt"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -176,16 +174,15 @@ func (c *command) newACLDelete() *cobra.Command {
 		}
 		pending := a.countPending(cmd.Context(), rules)
 		if !c.dryRun {
-			if err := s.confirm(cmd, rules); err != nil {
+			if err := s.confirm(cmd, rules, pending); err != nil {
 				return err
 			}
 			if err := a.accounts().DeleteACLs(cmd.Context(), rules); err != nil {
 				return err
 			}
 		}
-		lines := append(aclLines(c.deletedWord(), rules), pending.lines()...)
 		return c.Printer(cmd).Result(deletion{c.dryRun, s.user, listACLs(rules), pending}, "%s%s",
-			strings.Join(lines, "\n"), c.dryRunNote())
+			deletedACLsText(c.deletedWord(), rules, pending), c.dryRunNote())
 	})
 	s.register(cmd.Flags())
 	cmd.Flags().BoolVar(&s.deny, "deny", false, "delete Deny ACLs instead of Allow ACLs")
@@ -233,19 +230,17 @@ func (s *aclSelection) isStillNeeded(r acl.Rule, stored []acl.Rule) bool {
 	return false
 }
 
-func (s *aclSelection) confirm(cmd *cobra.Command, rules []acl.Rule) error {
+func (s *aclSelection) confirm(cmd *cobra.Command, rules []acl.Rule, pending pendingReport) error {
 	if !s.all || s.yes {
 		return nil
 	}
-	in, isFile := cmd.InOrStdin().(*os.File)
-	if !isFile || !output.IsTerminal(in) {
-		return usage.Errorf("--all may match many ACLs: add --yes, or review them first with --dry-run")
-	}
-	question := strings.Join(append(aclLines("to delete", rules), "Delete these ACLs?"), "\n")
-	if !prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), question) {
-		return errors.New("nothing was changed: the deletion was not confirmed")
-	}
-	return nil
+	return commonflag.Confirm(cmd, func(p *output.Printer) error {
+		return p.Result(nil, "%s", deletedACLsText(wouldDelete, rules, pending))
+	}, "Delete these ACLs?")
+}
+
+func deletedACLsText(verb string, rules []acl.Rule, pending pendingReport) string {
+	return strings.Join(append(aclLines(verb, rules), pending.lines()...), "\n")
 }
 
 // errDenied makes chronos acl check exit with code 1 after it has printed the verdict.

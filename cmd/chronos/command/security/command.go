@@ -119,10 +119,12 @@ func responseError(code int16, message *string) error {
 	return service.ErrorOf(code, message)
 }
 
+const wouldDelete = "would delete"
+
 // deletedWord begins the lines that a delete command prints.
 func (c *command) deletedWord() string {
 	if c.dryRun {
-		return "would delete"
+		return wouldDelete
 	}
 	return "deleted"
 }

@@ -73,18 +73,30 @@ func Yes(flags *pflag.FlagSet, yes *bool) {
 	flags.BoolVarP(yes, "yes", "y", false, "do not ask for confirmation")
 }
 
-// Confirm returns nil if the user agrees to a question. Without a terminal, it asks for --yes.
-func Confirm(cmd *cobra.Command, question func() (string, error)) error {
+// Preview prints what a command would change. Its --dry-run and its confirmation call the same one,
+// so a question never has a count of its own.
+type Preview func(*output.Printer) error
+
+// Confirm is like Ask. Without a terminal, it returns a usage error that asks for --yes.
+func Confirm(cmd *cobra.Command, preview Preview, question string) error {
 	in, isFile := cmd.InOrStdin().(*os.File)
 	if !isFile || !output.IsTerminal(in) {
 		return usage.Errorf("there is no terminal to ask for confirmation: add --yes, or review the " +
 			"effect first with --dry-run")
 	}
-	text, err := question()
-	if err == nil && !prompt.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), text) {
-		err = errors.New("nothing was changed: the command was not confirmed")
+	return Ask(cmd, preview, question)
+}
+
+// Ask prints a preview as text on standard error, and returns nil if the user then agrees.
+func Ask(cmd *cobra.Command, preview Preview, question string) error {
+	screen := cmd.ErrOrStderr()
+	if err := preview(&output.Printer{Out: screen, Notices: screen}); err != nil {
+		return err
 	}
-	return err
+	if !prompt.Confirm(cmd.Context(), cmd.InOrStdin(), screen, question) {
+		return errors.New("nothing was changed: the command was not confirmed")
+	}
+	return nil
 }
 
 // AcceptYes adds -y/--yes to a command that does not ask for confirmation, so that a script can

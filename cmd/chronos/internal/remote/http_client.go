@@ -246,15 +246,15 @@ func (c *HTTPClient) exchange(
 	if response.StatusCode == http.StatusServiceUnavailable && response.Close {
 		c.LeaveBroker() // It is isolated, or about to stop.
 	}
+	if ms, err := strconv.ParseInt(response.Header.Get(httpapi.TimeHeader), 10, 64); err == nil {
+		c.serverMs.Store(ms)
+	}
 	if response.StatusCode != http.StatusOK {
 		text, err := e.readAll(response)
 		if err != nil {
 			return err
 		}
 		return e.responseError(response, text)
-	}
-	if ms, err := strconv.ParseInt(response.Header.Get(httpapi.TimeHeader), 10, 64); err == nil {
-		c.serverMs.Store(ms)
 	}
 	return read(e, response)
 }

@@ -35,8 +35,11 @@ function filterOf(query) {
   };
 }
 
-/** @param {Filter} filter */
-async function countMatches(filter) {
+/**
+ * @param {Filter} filter
+ * @param {boolean} cancels
+ */
+async function countMatches(filter, cancels) {
   let [matched, cursor, isPartial, requests] = [0, '', false, 0];
   do {
     const page = await get('/v1/schedules/matches', { ...filter, cursor });
@@ -48,7 +51,35 @@ async function countMatches(filter) {
   return {
     records: `${isPartial ? 'at least ' : ''}${plural(matched, 'record')}`,
     isEmpty: matched === 0 && !isPartial,
+    jobs: cancels ? await countJobs(filter) : undefined,
   };
+}
+
+/**
+ * Counts the jobs that a cancellation would also reach. Only one by nothing but an ID reaches any.
+ * @param {Filter} filter
+ */
+async function countJobs({ topic, id_prefix, ...rest }) {
+  if (!topic || !id_prefix || Object.values(rest).some(Boolean)) return undefined;
+  return get('/v1/schedules/jobs', { topic, id_prefix });
+}
+
+/** @param {Schemas['CancelledJobs']} jobs */
+function jobsNotice({ dropped, running, uncounted, queues = [] }) {
+  if (dropped + running === 0 && !uncounted) return undefined;
+  const lines = queues.map((q) => {
+    const waiting = count(q.ready + q.retrying + q.blocked);
+    const name = userText(dataOf(q.group, q.group_base64));
+    return h('p', {}, name, `: ${waiting} waiting, ${count(q.dead ?? 0)} dead`);
+  });
+  const jobs = `${uncounted ? 'at least ' : ''}${plural(dropped, 'job')}`;
+  return ui.notice(
+    'warn',
+    'jobs',
+    h('p', {}, `This also drops ${jobs} in queues.`),
+    ...lines,
+    running > 0 && h('p', {}, `Running jobs (${count(running)}) can finish, but are not retried.`),
+  );
 }
 
 /** @param {Filter} filter */
@@ -86,6 +117,7 @@ async function changeAll(verb, progress, step) {
     `${verb} ${plural(done, 'record')}.`,
     // A later page finds moved records again, so the number of unchanged ones says little.
     done === 0 && unchanged > 0 ? ' The matching records already had this due time.' : '',
+    page.jobs?.dropped ? ` Dropped ${plural(page.jobs.dropped, 'job')} in queues.` : '',
     late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
     page.next_cursor ? ' The change was stopped before it reached the others.' : '',
     offline ? ` ${ui.offlineText(offline)}, so the change is incomplete.` : '',
@@ -96,12 +128,12 @@ async function changeAll(verb, progress, step) {
  * @param {Filter} filter
  * @param {Matches} matches
  */
-function cancelAll(filter, { records }) {
+function cancelAll(filter, { records, jobs }) {
   const warning =
     'They will never be delivered, and recurring records stop. This cannot be undone.';
   ask({
     title: `Cancel ${records}?`,
-    body: [describe(filter), h('p', {}, warning)],
+    body: [describe(filter), h('p', {}, warning), jobs && jobsNotice(jobs)],
     confirm: `Cancel ${records}`,
     danger: true,
     run: (_, progress) =>
@@ -138,17 +170,17 @@ function moveAll(filter, { records }, isNow) {
 /** @param {Filter} filter */
 function bulkButtons(filter) {
   if (!filter.topic) return ui.muted('Filter by topic to change many records at once.');
-  const counting = (/** @type {(matches: Matches) => void} */ confirm) =>
+  const counting = (/** @type {(matches: Matches) => void} */ confirm, cancels = false) =>
     act(async () => {
       const place = location.hash;
-      const matches = await countMatches(filter);
+      const matches = await countMatches(filter, cancels);
       if (location.hash !== place) return; // The reader has left the page meanwhile.
       if (matches.isEmpty) throw new Error('no pending record matches the filter');
       confirm(matches);
     });
   const move = counting((matches) => moveAll(filter, matches, false));
   const deliver = counting((matches) => moveAll(filter, matches, true));
-  const cancel = counting((matches) => cancelAll(filter, matches));
+  const cancel = counting((matches) => cancelAll(filter, matches), true);
   return ui.row(
     ui.button('Move all', move, 'small'),
     ui.button('Deliver all now', deliver, 'small'),
