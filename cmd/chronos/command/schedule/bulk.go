@@ -63,7 +63,7 @@ func (s *scheduleCommand) applyBulk(
 	cmd *cobra.Command, o operation, sel *selection, body map[string]any,
 ) error {
 	selected := sel.params()
-	m := &bulkOperation{client: s.Client(), path: o.bulkPath, body: maps.Clone(selected)}
+	m := &bulkOperation{client: s.PacedClient(), path: o.bulkPath, body: maps.Clone(selected)}
 	maps.Copy(m.body, body)
 	if o.use == "now" {
 		m.body["in"] = "0"

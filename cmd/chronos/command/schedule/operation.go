@@ -134,7 +134,7 @@ func (s *scheduleCommand) applyOne(
 	if body != nil {
 		sent = body
 	}
-	err := s.Client().Call(cmd.Context(), o.method, schedulePath(name, o.path), sent, &resp)
+	err := s.PacedClient().Call(cmd.Context(), o.method, schedulePath(name, o.path), sent, &resp)
 	if err != nil {
 		return err
 	}

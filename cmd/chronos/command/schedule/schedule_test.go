@@ -3,8 +3,11 @@ package schedule
 import (
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -279,5 +282,26 @@ func TestAConfirmationShowsTheDryRun(t *testing.T) {
 		if got := shown(line+" -o json", "[y/N]"); got != want || !strings.Contains(got, "would ") {
 			t.Errorf("%s asks after\n%s\nbut its dry run prints\n%s", line, got, want)
 		}
+	}
+}
+
+func TestAMoveWaitsForTheQuota(t *testing.T) {
+	testenv.Slow(t)
+	s := newScheduleTranscript(t)
+	var requests atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); !strings.Contains(string(body), `"id":"report"`) {
+			t.Errorf("the body is %s", body)
+		}
+		if requests.Add(1) == 1 {
+			w.Header().Set("Retry-After", "1")
+			w.WriteHeader(http.StatusTooManyRequests)
+		}
+		fmt.Fprint(w, `{"matched":1,"done":1}`)
+	}))
+	defer server.Close()
+	s.Addr = strings.TrimPrefix(server.URL, "http://")
+	if err := s.run("now", "-t", "orders", "--id", "report"); err != nil || requests.Load() != 2 {
+		t.Errorf("%v after %d requests", err, requests.Load())
 	}
 }

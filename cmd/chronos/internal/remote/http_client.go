@@ -46,6 +46,7 @@ func newClient(transport *http.Transport) *http.Client {
 type HTTPClient struct {
 	addresses *addresses
 	timeout   time.Duration // replaces requestTimeout unless it is 0
+	isPaced   bool          // changes wait for the user's quota, as reads do
 	serverMs  atomic.Int64  // the server's time in the latest response that had one, or 0
 }
 
@@ -62,6 +63,12 @@ func (c *Command) Client() *HTTPClient { return &HTTPClient{addresses: c.address
 // for the user's quota does not count.
 func (c *Command) ClientWithin(timeout time.Duration) *HTTPClient {
 	return &HTTPClient{addresses: c.addresses, timeout: timeout}
+}
+
+// PacedClient is like Client, but its changes also wait for the user's quota. It suits only routes
+// that change nothing when they respond with 429.
+func (c *Command) PacedClient() *HTTPClient {
+	return &HTTPClient{addresses: c.addresses, isPaced: true}
 }
 
 // endpoint is an HTTP address and the way in which it was found.
@@ -237,7 +244,7 @@ func (c *HTTPClient) exchange(
 	if body != nil {
 		request.Header.Set("Content-Type", mediaType)
 	}
-	response, err := e.within(c.timeout).sendPaced(request)
+	response, err := e.within(c.timeout).sendPaced(request, c.isPaced || method == http.MethodGet)
 	if err != nil {
 		c.LeaveBroker()
 		return err
@@ -259,14 +266,14 @@ func (c *HTTPClient) exchange(
 	return read(e, response)
 }
 
-// quotaWaitMax limits the time that one read waits for the user's quota.
+// quotaWaitMax limits the time that one request waits for the user's quota.
 const quotaWaitMax = time.Minute
 
-// sendPaced repeats a throttled read, so that a quota slows a long list and does not end it.
-func (e *endpoint) sendPaced(r *http.Request) (*http.Response, error) {
+// sendPaced repeats a throttled request, so that a quota slows a command and does not end it.
+func (e *endpoint) sendPaced(r *http.Request, mayRepeat bool) (*http.Response, error) {
 	for left := quotaWaitMax; ; {
 		response, err := e.send(r)
-		if err != nil || r.Method != http.MethodGet || response.StatusCode != http.StatusTooManyRequests {
+		if err != nil || !mayRepeat || response.StatusCode != http.StatusTooManyRequests {
 			return response, err
 		}
 		wait, _ := time.ParseDuration(response.Header.Get("Retry-After") + "s")
@@ -275,6 +282,10 @@ func (e *endpoint) sendPaced(r *http.Request) (*http.Response, error) {
 			return response, nil
 		}
 		_ = response.Body.Close() // Only its header matters.
+		if r.GetBody != nil {
+			r = r.Clone(r.Context())
+			r.Body, _ = r.GetBody() // The body is in memory.
+		}
 	}
 }
 

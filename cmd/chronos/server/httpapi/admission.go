@@ -39,6 +39,7 @@ const (
 	polled                    // is paced by package pull, because its completions must not wait
 	produced                  // is refused over the produce quota, and charges what it writes
 	redriven                  // is like produced, if its body asks to send dead jobs again
+	advanced                  // is like produced, if it brings a recurring record forward
 	backedUp                  // is exempt, so that a default for users cannot stop a backup
 )
 
@@ -115,7 +116,7 @@ func (c *call) awaitQuota(m metering) error {
 		if !task.Sleep(clock.Real(), wait, c.ctx.Done()) {
 			return c.waitError("the quota " + metadata.QuotaFetched)
 		}
-	case noRecords, polled, redriven, backedUp:
+	case noRecords, polled, redriven, advanced, backedUp:
 	}
 	return nil
 }

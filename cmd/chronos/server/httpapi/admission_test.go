@@ -11,7 +11,10 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
+	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 const consumerRate, producerRate = "consumer_byte_rate", "producer_byte_rate"
@@ -34,6 +37,10 @@ var recordRoutes = map[string]struct {
 	"POST /v1/schedules/{topic}/{partition}/{position}/trigger":       {"", producerRate, 200},
 	"POST /v1/shares/{group}/jobs/{topic}/{partition}/{offset}/retry": {"", producerRate, 200},
 
+	"POST /v1/schedules/{topic}/{partition}/{position}/now":  {"", producerRate, 200},
+	"POST /v1/schedules/{topic}/{partition}/{position}/move": {` {"in":"1s"}`, producerRate, 200},
+
+	"POST /v1/schedules/move":                 {` {"topic":"orders","in":"0s"}`, producerRate, 200},
 	"POST /v1/topics/{topic}/records":         {` {"value":"x"}`, producerRate, 200},
 	"POST /v1/queues/{topic}/records":         {` {"value":"x"}`, producerRate, 200},
 	"POST /v1/schedules/trigger":              {` {"topic":"orders","id":"a"}`, producerRate, 200},
@@ -69,6 +76,9 @@ func TestRoutesObeyQuotasAndRevocation(t *testing.T) {
 			x, _ := newWorkersNode(t, authz.Enforce, quota)
 			x.useRecords(x.backends.Records, quota)
 			x.SetACLs(allowAll("alice", "bob")...)
+			if strings.HasSuffix(pattern, "/now") || strings.HasSuffix(pattern, "/move") {
+				line = strings.Replace(line, "3.0.0", x.addRecurring(), 1)
+			}
 			if row.quota == "" {
 				x.expect(x.as("bob", line), row.status)
 				return
@@ -110,6 +120,47 @@ func TestRoutesObeyQuotasAndRevocation(t *testing.T) {
 			})
 			x.expect(withPassword, status, text)
 		})
+	}
+}
+
+// addRecurring adds a recurring record of 700 bytes that is due in an hour, and returns its position.
+func (x secureNode) addRecurring() string {
+	r := pending.Record{
+		Topic: "orders", Position: entry.Position{Epoch: 4}, ID: "report", State: pending.StatePending,
+		Due: clock.ToMs(epoch).Add(time.Hour), Every: time.Hour, Bytes: 700,
+	}
+	x.schedules.Add(r)
+	return r.Position.String()
+}
+
+func TestOnlyAMoveThatAddsARunIsCharged(t *testing.T) {
+	const move = `POST /v1/schedules/move {"topic":"orders",`
+	for line, want := range map[string]int{
+		move + `"in":"0s"}`:                            700,
+		move + `"in":"1ms","id":"report"}`:             700,
+		"POST /v1/schedules/orders/0/4.0.0/now":        700,
+		move + `"in":"2h"}`:                            0,
+		move + `"in":"0s","id":"id-1"}`:                0,
+		"POST /v1/schedules/orders/0/3.0.0/now":        0,
+		`POST /v1/schedules/cancel {"topic":"orders"}`: 0,
+		"DELETE /v1/schedules/orders/0/4.0.0":          0,
+	} {
+		x, charged := newSecureNode(t, authz.Enforce), 0
+		x.useRecords(x.backends.Records, func(principal, _ string, bytes int) time.Duration {
+			charged += bytes
+			return map[string]time.Duration{"User:bob": time.Minute}[principal]
+		})
+		x.SetACLs(allowAll("alice", "bob")...)
+		x.addRecurring()
+		if want == 0 {
+			x.expect(x.as("bob", line), 200)
+		} else {
+			x.expect(x.as("bob", line), 429)
+			x.expect(x.as("alice", line), 200)
+		}
+		if charged != want {
+			t.Errorf("%s is charged %d bytes, want %d", line, charged, want)
+		}
 	}
 }
 

@@ -90,6 +90,11 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 		}
 	}
 	records = slices.DeleteFunc(records, func(r pending.Record) bool { return cursor.HasSeen(&r) })
+	if op == pending.Move { // A page is admitted as a whole, so that a refused one can be repeated.
+		if err := c.admitEarlierRuns(due, records...); err != nil {
+			return nil, err
+		}
+	}
 	bulk := bulkCommand{call: c, op: op, due: due}
 	var jobs *CancelledJobs
 	if op == pending.Cancel && next == "" && c.reachesJobs(&f) {

@@ -98,6 +98,27 @@ func usedRunWarnings(records ...pending.Record) (warnings []string) {
 	return warnings
 }
 
+// admitEarlierRuns treats each run that a move to due brings forward like an extra run: it is
+// refused over the caller's produce quota, and is otherwise charged. Each such run lets the next one
+// follow, so moves could write a recurring record at any rate. A single record is already paid for.
+func (c *call) admitEarlierRuns(due timer.UnixMs, records ...pending.Record) error {
+	due = max(due, c.now())
+	runs, bytes := 0, 0
+	for i := range records {
+		if r := &records[i]; r.Recurs() && !r.Paused && due < r.Due {
+			runs, bytes = runs+1, bytes+int(r.Bytes)
+		}
+	}
+	if runs == 0 {
+		return nil
+	}
+	if err := c.checkProduceQuota(); err != nil {
+		return err
+	}
+	c.chargeProduced(bytes)
+	return nil
+}
+
 // runCommand applies a command to the record that the request path identifies.
 func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 	at, err := c.recordRef()
@@ -105,9 +126,14 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 		return nil, err
 	}
 	var warnings []string
-	if c.deliversNow(op, due) {
+	if op != pending.Cancel {
 		r, _ := c.Schedules.GetPending(at.topic, at.partition, at.position) // Execute reports an error.
-		warnings = usedRunWarnings(r)
+		if err := c.admitEarlierRuns(due, r); err != nil {
+			return nil, err
+		}
+		if c.deliversNow(op, due) {
+			warnings = usedRunWarnings(r)
+		}
 	}
 	result, err := c.Schedules.Execute(c.ctx, pending.Command{
 		Op: op, Topic: at.topic, Partition: at.partition, Position: at.position, Due: due,

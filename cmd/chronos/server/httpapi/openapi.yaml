@@ -362,6 +362,7 @@ paths:
       tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Change the due time of one pending record
+      description: A run of a recurring record that is brought forward counts toward the caller's quota.
       requestBody:
         required: true
         content:
@@ -385,7 +386,7 @@ paths:
       tags: [schedules]
       x-permission: Write and Read on the topic
       summary: Make one pending record due now
-      description: On a recurring record, this uses up the next run. A paused record is not changed.
+      description: On a recurring record, this uses up the next run, which counts toward the caller's quota. A paused record is not changed.
       responses:
         "200": { $ref: "#/components/responses/Order" }
         default: { $ref: "#/components/responses/Problem" }
@@ -515,6 +516,7 @@ paths:
       summary: Change the due time of a topic's matching pending records, one page at a time
       description: >-
         If the first request uses `in`, pass the `due_ms` of its response as `due` for later pages.
+        A run of a recurring record that is brought forward counts toward the caller's quota.
       requestBody:
         required: true
         content:

@@ -119,11 +119,11 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: schedulePath + "/move", body: true, mutates: true,
-		check: onTopic(changesRecords...), handle: moveSchedule,
+		check: onTopic(changesRecords...), handle: moveSchedule, quota: advanced,
 	},
 	{
 		method: "POST", path: schedulePath + "/now", mutates: true,
-		check: onTopic(changesRecords...), handle: deliverNow,
+		check: onTopic(changesRecords...), handle: deliverNow, quota: advanced,
 	},
 	{
 		method: "POST", path: schedulePath + "/pause", mutates: true,
@@ -155,7 +155,7 @@ var routes = []route{
 	},
 	{
 		method: "POST", path: "/v1/schedules/move", body: true, mutates: true,
-		check: onBulkMove, handle: moveMany,
+		check: onBulkMove, handle: moveMany, quota: advanced,
 	},
 	{
 		method: "GET", path: "/v1/topics", query: []string{"search", "internal", "limit", "cursor"},
