@@ -26,7 +26,8 @@ const topicRestoreHelp = `Restore one topic from a backup into a running server 
 
 Records keep their partitions and offsets. Pending records, message IDs, the topic's configs and the
 positions of consumer groups and share groups come back. No topic of that name may exist: delete it
-first, or choose another name with --as. Queues then get its jobs only with --move-queues.
+first, or choose another name with --as. While the original exists, queues get the jobs of that copy
+only with --move-queues.
 
 Clients see the topic only when it is complete. If the command is interrupted, run it again to
 resume, or with --abort to give up. The restored topic delivers no scheduled record, and lets no
@@ -63,7 +64,7 @@ func NewTopicRestore(c clock.Clock) *cobra.Command {
 	flags.BoolVar(&r.o.SkipsGroups, "no-groups", false,
 		"leave out the positions of consumer groups and share groups")
 	flags.BoolVar(&r.o.MovesQueues, "move-queues", false,
-		"with --as, let the share groups go on in the new topic, and run its unfinished jobs")
+		"with --as, let the share groups run the new topic's unfinished jobs, although the original exists")
 	flags.Var(flagvalue.RateLimit(&r.o.Rate), "rate",
 		"the most bytes per second to send to the server, or unlimited")
 	flags.Var(flagvalue.Duration(&r.timeout, time.Second, 24*time.Hour), "timeout",

@@ -41,7 +41,7 @@ type node struct {
 	*testing.T
 	kafka, web string
 	admin      *kadm.Client
-	// intercept, if not nil, replaces each request of a restore. It may call n.send.
+	// intercept, if not nil, replaces each POST of a restore. It may call n.send.
 	intercept func(path string, body, into any) error
 }
 
@@ -166,7 +166,11 @@ func (n *node) restore(m *backup.Manifest, s objectstore.Store) *topicrestore.Re
 func (*node) LearnBrokers(context.Context) {}
 func (*node) LeaveBroker()                 {}
 
-func (n *node) Call(_ context.Context, _, path string, body, into any) error {
+func (n *node) Call(_ context.Context, method, path string, body, into any) error {
+	if method == http.MethodGet {
+		response, err := http.Get("http://" + n.web + path)
+		return decode(response, err, into)
+	}
 	if n.intercept != nil {
 		return n.intercept(path, body, into)
 	}
@@ -181,6 +185,10 @@ func (n *node) send(path string, body, into any) error {
 		mediaType = "application/json"
 	}
 	response, err := http.Post("http://"+n.web+path, mediaType, bytes.NewReader(data))
+	return decode(response, err, into)
+}
+
+func decode(response *http.Response, err error, into any) error {
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ type Options struct {
 	Topic, As string
 	// SkipsGroups leaves out the positions of the groups.
 	SkipsGroups bool
-	// MovesQueues restores the positions of share groups under another name too.
+	// MovesQueues restores the positions of share groups under another name, even beside the original.
 	MovesQueues bool
 	// IsDryRun makes all checks, and changes nothing.
 	IsDryRun bool
@@ -132,10 +132,31 @@ func (s *source) read(
 	if err == nil && !o.SkipsGroups {
 		positions, err = s.positions(ctx)
 	}
+	if err == nil {
+		err = r.chooseQueues(ctx, o, positions)
+	}
 	if o.As != o.Topic && !o.MovesQueues {
 		positions = r.asCopy(positions)
 	}
 	return partitions, positions, err
+}
+
+// chooseQueues sets o.MovesQueues if a queue's topic gets another name, and its original is gone.
+// Without its position, a group that is pointed to that name would run the finished jobs again.
+func (r *Result) chooseQueues(
+	ctx context.Context, o *Options, all []httpapi.RestoredPosition,
+) error {
+	isShare := func(p httpapi.RestoredPosition) bool { return p.IsShare }
+	if o.As == o.Topic || o.MovesQueues || !slices.ContainsFunc(all, isShare) {
+		return nil
+	}
+	isGone, err := o.Server.lacks(ctx, o.Topic)
+	if isGone {
+		o.MovesQueues = true
+		r.Notes = append(r.Notes, fmt.Sprintf("The server has no topic %s, so its share groups go on in "+
+			"%s. With --no-groups, they would not.", o.Topic, o.As))
+	}
+	return err
 }
 
 // asCopy leaves out the positions and configs of share groups, and says who may read the copy.

@@ -234,15 +234,23 @@ func TestQueueMovesToAnotherServer(t *testing.T) {
 	worker.Close()
 	n.produce(producer, 0, "open")
 	m, s := n.backUp()
-	if r := other.restore(m, s); len(r.Groups) > 0 || !strings.Contains(r.Notes[0], "--move-queues") {
-		t.Errorf("a copy has the groups %v; %v", r.Groups, r.Notes)
-	}
-	o := other.options()
-	o.As, o.MovesQueues = "moved", true
-	r, err := topicrestore.Run(t.Context(), m, s, o)
-	n.must(err)
-	if fmt.Sprint(r.Groups) != "[orders]" {
-		t.Errorf("the restored groups are %v; %v", r.Groups, r.Notes)
+	for i, c := range []struct {
+		on           *node
+		moves, skips bool
+		groups, note string
+	}{
+		{on: n, groups: "[]", note: "--move-queues"},
+		{on: n, moves: true, groups: "[orders]"},
+		{on: other, skips: true, groups: "[]"},
+		{on: other, groups: "[orders]", note: "has no topic orders"},
+	} {
+		o := c.on.options()
+		o.As, o.MovesQueues, o.SkipsGroups = fmt.Sprint("copy", i), c.moves, c.skips
+		r, err := topicrestore.Run(t.Context(), m, s, o)
+		n.must(err)
+		if fmt.Sprint(r.Groups) != c.groups || !strings.Contains(fmt.Sprint(r.Notes), c.note) {
+			t.Errorf("%s has the groups %v, want %s; %v", o.As, r.Groups, c.groups, r.Notes)
+		}
 	}
 	out := other.run("share describe orders")
 	if !strings.Contains(out, "lag 1") || !strings.Contains(out, "dlq.orders") {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -103,6 +104,22 @@ func (s *Server) Unfinished(ctx context.Context, topic string) (*httpapi.TopicRe
 		}
 	}
 	return nil, err
+}
+
+// lacks reports whether the server is known to have no topic with a name, not even an incoming one.
+func (s *Server) lacks(ctx context.Context, topic string) (bool, error) {
+	// The list comes first, because a topic that leaves it is visible by then.
+	if incoming, err := s.Unfinished(ctx, topic); err != nil || incoming != nil {
+		return false, err
+	}
+	err := s.call(ctx, http.MethodGet, "/v1/topics/"+url.PathEscape(topic), nil, new(struct{}))
+	switch p, isProblem := errors.AsType[*httpapi.Problem](err); {
+	case isProblem && strings.HasSuffix(p.Type, ":unknown-topic"):
+		return true, nil
+	case remote.IsAccessError(err): // A restore under another name needs no right to the original.
+		return false, nil
+	}
+	return false, err
 }
 
 // Abort deletes a topic that is being restored, unless clients can already see it.
