@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 )
@@ -19,11 +20,48 @@ const (
 	newGroupHelp = `A new group starts at the end of the topic, unless you set share.auto.offset.reset=earliest with
 chronos share config.`
 	awaitHelp = `The worker waits until chronos apply or chronos queue create has created the queue,
-unless the topic exists and is empty.`
+unless the topic exists and is empty, or is already the queue of another group. A new group gets the
+jobs that arrive from then on, and has no backoff and no dead letters.`
 )
 
-// awaitPause is the time between two looks for a missing queue.
-const awaitPause = 500 * time.Millisecond
+const (
+	// awaitPause is the time between two looks for a missing queue.
+	awaitPause = 500 * time.Millisecond
+	// graceLooks is how often a waiting worker finds the queue of another group before it joins. The
+	// deployment that has created that queue may be about to create the worker's.
+	graceLooks = 20
+)
+
+// queueWait is the state of a worker that looks for its queue.
+type queueWait struct {
+	client       service.Cluster
+	group, topic string
+	wasMissing   bool
+	othersSeen   int // the looks since wasMissing that have found the queue of another group
+}
+
+// look reports whether the worker may join. The notice says what its new group lacks.
+func (w *queueWait) look(ctx context.Context) (mayJoin bool, notice string, _ error) {
+	const lacks = ", so its jobs have no backoff and no dead letters; use chronos apply or chronos " +
+		"queue create"
+	found, err := queue.Find(ctx, w.client, w.topic, w.group)
+	if err != nil || found == queue.Present {
+		return err == nil, "", err
+	}
+	isEmpty := !w.wasMissing && queue.StartIfEmpty(ctx, w.client, w.topic, w.group)
+	if found == queue.Missing {
+		w.wasMissing = true
+		return isEmpty, w.topic + " is not a queue yet" + lacks, nil
+	}
+	notice = "group " + output.Visible(&w.group, nil) + " is new in queue " + w.topic + lacks +
+		" with --group"
+	if !w.wasMissing {
+		return true, notice, nil
+	}
+	// Jobs may have arrived during the wait, and Kafka's default would skip them.
+	w.othersSeen++
+	return w.othersSeen >= graceLooks && queue.StartAtEarliest(ctx, w.client, w.group), notice, nil
+}
 
 // awaitQueue waits until a queue exists, because a worker that joined earlier would skip its jobs
 // and ignore its limits. It returns false after a signal.
@@ -35,6 +73,7 @@ func (s *shareCommand) awaitQueue(
 		return false, err
 	}
 	defer client.Close()
+	wait := queueWait{client: client, group: group, topic: topic}
 	pause := s.Clock.NewTimer(awaitPause)
 	defer pause.Stop()
 	for isFirst, said := true, ""; ; isFirst = false {
@@ -45,18 +84,19 @@ func (s *shareCommand) awaitQueue(
 				return false, err
 			}
 		}
-		exists, err := queue.Exists(ctx, client, topic, group)
-		if isFirst && !exists && err == nil && queue.StartIfEmpty(ctx, client, topic, group) {
-			exists = true
-			fmt.Fprintf(cmd.ErrOrStderr(), "chronos: %s is not a queue yet, so its jobs have no backoff "+
-				"and no dead letters; use chronos apply or chronos queue create\n", topic)
-		}
+		mayJoin, notice, err := wait.look(ctx)
 		cancel()
-		if exists || service.IsAnswer(err) && !kerr.IsRetriable(err) {
+		if mayJoin && notice != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "chronos:", notice)
+		}
+		if mayJoin || service.IsAnswer(err) && !kerr.IsRetriable(err) {
 			return true, nil // The worker explains a refusal.
 		}
-		cause := "create it with chronos apply or chronos queue create, or read a plain topic with " +
-			"chronos share " + cmd.Name()
+		cause := "create it with chronos apply or chronos queue create"
+		if group != topic {
+			cause += " --group " + output.ShellWord(group)
+		}
+		cause += ", or read the topic as it is with chronos share " + cmd.Name()
 		if err != nil {
 			cause = err.Error()
 		}

@@ -12,29 +12,72 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // This file deals with the workers and producers that start before their queue is created.
 
-// Exists reports whether a worker can join a queue's group without creating it with Kafka's
-// defaults. The topic must exist, and the group must have start offsets or a config.
-func Exists(ctx context.Context, c service.Cluster, topic, id string) (bool, error) {
+// Presence says how much of a worker's queue exists.
+type Presence int
+
+// These are the values of Presence.
+const (
+	// Missing means that the topic does not exist, or is not known to be a queue's.
+	Missing Presence = iota
+	// OfOthers means that the topic is another group's queue, and that the worker's group is new.
+	OfOthers
+	// Present means that the worker can join without creating its group with Kafka's defaults. The
+	// topic exists, and the group has start offsets or a config.
+	Present
+)
+
+// Find looks for the queue of a worker.
+func Find(ctx context.Context, c service.Cluster, topic, id string) (Presence, error) {
 	a := admin{client: c}
 	response, err := service.Metadata(ctx, c.Coordinator(id), topic)
 	if err == nil && len(response.Topics) > 0 {
 		err = kerr.ErrorForCode(response.Topics[0].ErrorCode)
 	}
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return false, nil
+		return Missing, nil
 	} else if err != nil {
-		return false, err
+		return Missing, err
 	}
-	if topics, err := a.groupTopics(ctx, id); err != nil || len(topics) > 0 {
-		return err == nil, err
+	topics, err := a.groupTopics(ctx, id)
+	if err != nil {
+		return Missing, err
+	}
+	if len(topics) > 0 {
+		return Present, nil
 	}
 	own, _ := a.configs(ctx, configs.Group, id) // A worker may lack this permission.
-	return slices.Contains(slices.Collect(maps.Values(own.isSet)), true), nil
+	if slices.Contains(slices.Collect(maps.Values(own.isSet)), true) {
+		return Present, nil
+	}
+	return a.findOthers(ctx, topic, id)
+}
+
+// findOthers recognizes a queue's topic by its config, because the ACLs may hide its group.
+func (a admin) findOthers(ctx context.Context, topic, id string) (Presence, error) {
+	const mark = metadata.ConfigRetentionWaits
+	c, err := a.configs(ctx, configs.Topic, topic)
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return Missing, nil
+	}
+	if err != nil || !c.isSet[mark] || !isTrue(c.values[mark]) {
+		return Missing, err
+	}
+	if id != topic {
+		return OfOthers, nil
+	}
+	// A topic that was restored without its groups has the config too, and its own group is to come.
+	for _, other := range group.ShareGroups(ctx, a.client.Coordinator(id)) {
+		if topics, _ := a.groupTopics(ctx, other); slices.Contains(topics, topic) {
+			return OfOthers, nil
+		}
+	}
+	return Missing, nil
 }
 
 // StartIfEmpty lets a new group read all records that an empty topic will get, and reports whether
@@ -46,6 +89,11 @@ func StartIfEmpty(ctx context.Context, c service.Cluster, topic, id string) bool
 	if err != nil || len(partitions) == 0 || slices.ContainsFunc(partitions, mayHaveRecords) {
 		return false
 	}
+	return StartAtEarliest(ctx, c, id)
+}
+
+// StartAtEarliest lets a new group read all records of its topics, and reports whether it has.
+func StartAtEarliest(ctx context.Context, c service.Cluster, id string) bool {
 	set := map[string]*string{metadata.ConfigShareOffsetReset: new("earliest")}
 	change := configs.Change{Kind: configs.Group, Name: id, Set: set}
 	return configs.Alter(ctx, admin{client: c}, false, change) == nil
