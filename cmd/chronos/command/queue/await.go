@@ -20,8 +20,8 @@ const (
 	newGroupHelp = `A new group starts at the end of the topic, unless you set share.auto.offset.reset=earliest with
 chronos share config.`
 	awaitHelp = `The worker waits until chronos apply or chronos queue create has created the queue,
-unless the topic exists and is empty, or is already the queue of another group. A new group gets the
-jobs that arrive from then on, and has no backoff and no dead letters.`
+unless the topic exists and is empty, or is already the queue of another group. A new group then
+gets the jobs that arrive, and has no backoff and no dead letters.`
 )
 
 const (

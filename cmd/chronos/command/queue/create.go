@@ -24,6 +24,9 @@ const createHelp = `Create a job queue that loses no job. It has three parts:
                          failed job after a backoff with jitter.
   the topic dlq.NAME     It gets the jobs that were rejected or failed their final attempt.
 
+With --group, the ACLs may give you or the group's workers dlq.GROUP, but not dlq.NAME, because the
+topic is another team's. A new dead-letter topic is then called dlq.GROUP.
+
 The server validates all steps before the first is applied. The command is safe to repeat, and it
 completes a run that was interrupted. It can also turn an existing topic into a queue.
 

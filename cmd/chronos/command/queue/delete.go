@@ -20,8 +20,10 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
 const queueDeleteHelp = `Delete a queue with all its jobs: the topic, the dead-letter topic, and the
@@ -174,6 +176,17 @@ func (c deleter) planQueueDeletion(
 		last.apply = func(ctx context.Context) error { return c.leaveTopic(ctx, group, name) }
 	} else if own.deadLetterTopic != "" && own.deadLetterTopic != name {
 		topics = append(topics, queuePart{Resource: "dead-letter topic", Name: own.deadLetterTopic})
+	}
+	if len(topics) > 1 && name != group && strings.HasSuffix(own.deadLetterTopic, group) {
+		// The dead-letter topic is named after the group, so the topic may be another team's.
+		may, err := queue.Permitted(ctx, c.Raw, []string{name}, acl.Delete)
+		if err != nil {
+			return nil, err
+		}
+		if !may[name] {
+			topics[0].Reason = "you may not delete it"
+			parts, topics = append(parts, topics[0]), topics[1:]
+		}
 	}
 	for _, part := range topics {
 		if exists, err := c.planTopicDeletion(ctx, &part, uses); err != nil {

@@ -99,8 +99,8 @@ func usedRunWarnings(records ...pending.Record) (warnings []string) {
 }
 
 // admitEarlierRuns treats each run that a move to due brings forward like an extra run: it is
-// refused over the caller's produce quota, and is otherwise charged. Each such run lets the next one
-// follow, so moves could write a recurring record at any rate. A single record is already paid for.
+// refused over the caller's produce quota, and is otherwise charged. Each such run lets the next
+// one follow, so moves could write a recurring record at any rate. A one-off record is paid for.
 func (c *call) admitEarlierRuns(due timer.UnixMs, records ...pending.Record) error {
 	due = max(due, c.now())
 	runs, bytes := 0, 0

@@ -28,7 +28,7 @@ type Options struct {
 	Topic, As string
 	// SkipsGroups leaves out the positions of the groups.
 	SkipsGroups bool
-	// MovesQueues restores the positions of share groups under another name, even beside the original.
+	// MovesQueues restores the positions of share groups even in a copy beside its original.
 	MovesQueues bool
 	// IsDryRun makes all checks, and changes nothing.
 	IsDryRun bool

@@ -9,6 +9,8 @@
 // chronos apply uses the same steps for the topics and queues of a file (declare.go). The values
 // that a file names replace the existing ones, and so do those of a request with "update".
 //
+// dead_letter_name.go says when a new dead-letter topic is named after the group.
+//
 // limits.go has one row for each limit, with its config, its flag and its JSON field. Every way of
 // changing a queue gets its warnings from warnings.go.
 package queue

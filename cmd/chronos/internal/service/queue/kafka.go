@@ -59,7 +59,9 @@ func (a admin) look(
 	s.deadLetterTopic = s.group.values[metadata.ConfigDeadLetterTopic]
 	if s.deadLetterTopic == "" {
 		prefix, err := deadLetterPrefix(ctx, id, broker)
-		s.deadLetterTopic = prefix + o.name
+		if err == nil {
+			s.deadLetterTopic, err = a.nameDeadLetters(ctx, o, prefix)
+		}
 		if err != nil {
 			return s, err
 		}
