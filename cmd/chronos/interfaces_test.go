@@ -80,10 +80,15 @@ func compareInterfaces(t *testing.T, cases []interfaceCase) {
 	}
 }
 
+// startInProcess starts a server whose clients are the restricted team of team_test.go.
 func startInProcess(t *testing.T) *server.Server {
 	c, flags := config.Default(), pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	c.Dev, c.KafkaAddr, c.HTTPAddr = true, "127.0.0.1:0", "127.0.0.1:0"
 	c.Register(flags)
+	args, _ := enforcing(t)
+	if err := flags.Parse(args); err != nil {
+		t.Fatal(err)
+	}
 	if err := c.Resolve(flags, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -99,6 +104,7 @@ func startInProcess(t *testing.T) *server.Server {
 	if !s.AwaitCoordinators(t.Context()) {
 		t.Fatal("the coordinators did not start")
 	}
+	admitTeam(t, s.HTTPAddr().String())
 	return s
 }
 

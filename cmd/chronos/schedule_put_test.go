@@ -24,7 +24,7 @@ var changingDue = regexp.MustCompile(`(due  )[^,]+|("in_ms":-)\d+`)
 // TestSchedulePut sends records to a real server. The golden file has the records as a consumer
 // sees them, and the server's error messages for the rejected ones.
 func TestSchedulePut(t *testing.T) {
-	r := start(t, t.TempDir(), "--num-partitions", "3")
+	r := startForTeam(t, "--num-partitions", "3")
 	s := commandtest.New(t)
 	s.Clock = clock.Real() // The server compares record timestamps with its own, real clock.
 	put := func(line ...string) error {
@@ -86,7 +86,7 @@ func TestSchedulePut(t *testing.T) {
 }
 
 func TestSchedulePutPrintsOneLineOnStandardOutput(t *testing.T) {
-	addr := start(t, t.TempDir()).kafka
+	addr := startForTeam(t).kafka
 	code, stdout, stderr := run(t, command(t, "schedule", "put", "-t", "orders", "--value", "x",
 		"--every", "1h", "--id", "report", "--bootstrap", addr))
 	rows := regexp.MustCompile(`^due .*, in 1h\nid +report\nrecurs .*\n$`)
@@ -96,7 +96,7 @@ func TestSchedulePutPrintsOneLineOnStandardOutput(t *testing.T) {
 }
 
 func TestReceiptsOfIgnoredSchedules(t *testing.T) {
-	chronos := start(t, t.TempDir()).kafka
+	chronos := startForTeam(t).kafka
 	expect(t, nil, "topic create plain --config chronos.schedule.enable=false --bootstrap "+chronos, 0, "created")
 	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "plain"))
 	if err != nil {
