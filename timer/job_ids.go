@@ -28,7 +28,7 @@ func (s *Schedule) beginJobs() {
 	if s.step.applied.Staging == 0 {
 		end = 0 // Nothing was ever delivered.
 	}
-	s.jobFloor.Lead(end)
+	s.jobFloor.Lead(end, s.uncommittedDueNowFrom() < s.stagingLog.End())
 	// BeginFloor reads any rows, which could take long.
 	if first, err := s.index.ListRows(s.partition, "", 1); err == nil && len(first) == 0 {
 		s.rows.setEmpty()
@@ -90,13 +90,14 @@ func (s *Schedule) KnowsFloor() bool { return s.jobFloor.IsKnown() }
 // MayHaveJob returns false if no share group has an unfinished or dead job with the hashed ID. Only
 // a delivery or a pin changes that. It reads nothing from the disk.
 func (s *Schedule) MayHaveJob(hash uint64) bool {
-	mayHave := s.jobFloor.MayHave(hash)
-	// A pause can hold an extra run for longer than the filters remember it.
-	return mayHave || s.MayBePaused() || s.MayHaveDead(hash)
+	return s.jobFloor.MayHave(hash) || s.rows.mayHavePin(hash)
 }
 
 // LowerFloor announces that a share group needs the records from an offset on, or soon will.
-func (s *Schedule) LowerFloor(from Offset) { s.jobFloor.Claim(from) }
+func (s *Schedule) LowerFloor(from Offset) {
+	s.jobFloor.Claim(from)
+	s.wakeForJobIDs()
+}
 
 // BeginFloor is called before the coordinators are asked for the floor, and may read all rows. The
 // caller passes their answer to finish, or else begins again later.
@@ -104,12 +105,12 @@ func (s *Schedule) BeginFloor() (finish func(Floor)) {
 	term := s.jobFloor.BeginQuery(s.o.Clock.Elapsed())
 	s.readRows(false)
 	return func(f Floor) {
-		now := jobfloor.Moment{Staging: s.NowDone()}
-		now.PartitionLog, now.At = s.partitionLog.End(), s.wall()
-		isHeld := s.MayBePaused() || !s.o.ClockTrusted() // NowDone then passes undelivered records.
-		if isIdle := s.jobFloor.FinishQuery(term, f, now, isHeld); !isIdle {
+		now := jobfloor.Moment{Staging: Offset(s.dueNowFrom.Load())}
+		now.PartitionLog, now.StagingEnd, now.At = s.partitionLog.End(), s.stagingLog.End(), s.wall()
+		if isIdle := s.jobFloor.FinishQuery(term, f, now, !s.o.ClockTrusted()); !isIdle {
 			s.needFloor()
 		}
+		s.wakeForJobIDs()
 	}
 }
 

@@ -55,6 +55,7 @@ type Resources struct {
 	entries, ahead, flight, unapplied *budget.Pool
 	jobIDs                            *budget.Pool
 	steps, loads, sorts, filters      *budget.Turns
+	jobReads                          *budget.Turns
 	isDiskShort                       atomic.Bool // see CheckDisk
 	laggards                          laggards
 }
@@ -73,6 +74,8 @@ func NewResources(l Limits) *Resources {
 		steps:  budget.NewTurns(max(cpus-1, 1), longStepsMax, stepPatience),
 		loads:  budget.NewTurns(max(cpus/2, 1), loadsMax, loadPatience),
 		sorts:  budget.NewTurns(1, 1, 0), filters: budget.NewTurns(1, 1, 0),
+
+		jobReads: budget.NewTurns(1, 1, 0),
 	}
 }
 

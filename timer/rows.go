@@ -155,4 +155,12 @@ func (s *Schedule) Cutoffs(id []byte) (c entry.Cutoffs, _ error) {
 }
 
 // MayHaveDead reports whether a job with the hashed ID may have a dead letter.
-func (s *Schedule) MayHaveDead(hash uint64) bool { return s.rows.mayHavePin(hash) }
+func (s *Schedule) MayHaveDead(hash uint64) bool {
+	return s.jobFloor.HasUnpinned() || s.rows.mayHavePin(hash)
+}
+
+// IsPinned reports whether the index has a pin of a schedule ID. It reads the disk.
+func (s *Schedule) IsPinned(id string) (bool, error) {
+	r, err := s.index.Row(s.partition, id)
+	return r.PinnedAt != 0, err
+}

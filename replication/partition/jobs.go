@@ -43,6 +43,20 @@ func (p *Partition) Cutoffs(id []byte) (c entry.Cutoffs, err error) {
 	return c, err
 }
 
+// Baseline returns a position that is at or above all cutoffs so far, and below those of all
+// operations that begin later. It is zero if nothing was ever staged.
+func (p *Partition) Baseline() entry.Position {
+	if p.staging.Load() == nil {
+		return entry.Position{}
+	}
+	last := p.nextPosition()
+	if last.Offset == 0 {
+		return entry.Position{}
+	}
+	last.Offset--
+	return last
+}
+
 // PinJobs keeps schedule IDs within the reach of cancellations for as long as their dead letters
 // can exist. It returns a position after all records that the partition has accepted.
 func (p *Partition) PinJobs(ctx context.Context, ids []string) (next entry.Position, err error) {
@@ -60,7 +74,9 @@ func (p *Partition) PinJobs(ctx context.Context, ids []string) (next entry.Posit
 		}
 	}
 	next = p.nextPosition()
-	_, err = p.Command(ctx, commands)
+	if len(commands) > 0 {
+		_, err = p.Command(ctx, commands)
+	}
 	return next, err
 }
 

@@ -12,6 +12,17 @@ func Later(a, b Position) Position {
 	return a
 }
 
+// After returns the cutoffs that a share group with a baseline obeys, which are the later ones.
+func (c Cutoffs) After(baseline Position) Cutoffs {
+	if c.Cancelled.Compare(baseline) <= 0 {
+		c.Cancelled = Position{}
+	}
+	if c.Replaced.Compare(baseline) <= 0 {
+		c.Replaced = Position{}
+	}
+	return c
+}
+
 // Cancels reports whether a cancellation has followed the record at p.
 func (c Cutoffs) Cancels(p Position) bool { return p.First().Compare(c.Cancelled) < 0 }
 

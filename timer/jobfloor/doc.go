@@ -4,7 +4,7 @@
 //
 // A leader's [Tracker] has Bloom filters of the IDs delivered from some offset on. While the floor
 // is below that offset, the tracker is blind, and every ID counts as a job. It thus never denies a
-// job at or above the floor.
+// job at or above the floor. A [Rebuild] reads the missing IDs from the logs.
 //
 // A filter cannot delete an ID, so there are two, and a mark in the log separates them:
 //
@@ -14,6 +14,7 @@
 // When the floor has passed the mark, the tracker drops the older filter and sets a new mark.
 //
 // The package reads no log and no clock: the caller passes offsets and times. It does slow work
-// between two calls, of which the first returns a [Term]. The second ignores the result if the
-// leadership has ended meanwhile. "Jobs" in ../DESIGN.md has the rules that build on the floor.
+// between two calls, of which the first returns a [Term] or a [Rebuild]. The second ignores the
+// result if the leadership has ended meanwhile. "Jobs" in ../DESIGN.md has the rules that build on
+// the floor.
 package jobfloor

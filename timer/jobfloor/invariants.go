@@ -15,6 +15,7 @@ func (t *Tracker) CheckInvariants(isLeader bool) {
 		j.isLeader, isLeader)
 	invariant.Check(j.coveredFrom <= j.coveredTo,
 		"the filters of jobs begin at %d, want at most their end %d", j.coveredFrom, j.coveredTo)
+	invariant.Check(j.isLeader || j.rebuilding == 0, "a follower rebuilds the filters of jobs")
 	claimed := min(j.claims[0], j.claims[1])
 	invariant.Check(j.floor <= claimed, "the floor is %d, want at most the claim %d", j.floor, claimed)
 }

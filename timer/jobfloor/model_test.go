@@ -44,6 +44,14 @@ type query struct {
 	leadership int
 }
 
+// reading is a rebuild, with the jobs that it has yet to add.
+type reading struct {
+	Rebuild
+	left []job
+	// isStale is set once the tracker must ignore it, and isUnwanted once it may.
+	isStale, isUnwanted bool
+}
+
 // model has the whole partition log. The tracker has some freedom, so the model bounds its floor from both sides.
 type model struct {
 	t       *testing.T
@@ -57,7 +65,10 @@ type model struct {
 	jobs       []job
 	end        Offset
 	now        time.Duration
+	held       []job // accepted and undelivered, with their staging offsets
+	stagingEnd Offset
 	queries    []query
+	readings   []*reading
 	leadership int
 	knowledge
 }
@@ -70,12 +81,14 @@ type knowledge struct {
 	floorHighest          Offset // of all values of floorMost
 	// forgottenTo is the offset below which the tracker may have forgotten deliveries.
 	forgottenTo Offset
+	lacksHeld   bool   // it may have forgotten undelivered records
 	respondedAt Offset // the end of the log at the last response
 	// passes has the IDs that the tracker may still remember, and how often the floor has caught up since.
 	passes map[uint64]int
 }
 
-// A tracker never denies a job at or above the floor. It does deny every other ID, unless it is blind or the floor
+// A tracker never denies a job at or above the floor, or a record that will become one.
+// It does deny every other ID, unless it is blind or the floor
 // has passed that ID only recently.
 func TestModel(t *testing.T) {
 	seen := map[string]int{}
@@ -90,7 +103,10 @@ func TestModel(t *testing.T) {
 			m.check()
 		}
 	}
-	for _, rule := range []string{"job", "denial", "denial beside jobs", "denial of a finished job", "stale", "overflow"} {
+	for _, rule := range []string{
+		"job", "denial", "denial beside jobs", "denial of a finished job", "stale", "overflow", "rebuilt jobs",
+		"stale rebuild", "held",
+	} {
 		if seen[rule] == 0 {
 			t.Errorf("no history has the case %q", rule)
 		}
@@ -108,7 +124,11 @@ func (m *model) oneIn(n int) bool { return m.rng.IntN(n) == 0 }
 func (m *model) recentOffset() Offset { return max(m.end-Offset(m.rng.IntN(12)), 0) }
 
 func (m *model) act() {
-	switch n := m.rng.IntN(100); {
+	switch n := m.rng.IntN(125); {
+	case n >= 123:
+		m.holdOrRelease()
+	case n >= 100:
+		m.rebuild()
 	case n < 25:
 		m.deliver()
 	case n < 30:
@@ -124,8 +144,8 @@ func (m *model) act() {
 	case n < 93:
 		m.resign()
 	case !m.isLeader:
-		m.tracker.Lead(m.end)
-		m.isLeader, m.forgottenTo = true, m.end
+		m.tracker.Lead(m.end, len(m.held) > 0)
+		m.isLeader, m.forgottenTo, m.lacksHeld = true, m.end, len(m.held) > 0
 	}
 }
 
@@ -139,6 +159,63 @@ func (m *model) deliver() {
 	if !m.isLeader && m.oneIn(2) {
 		return // Another broker has delivered them. Otherwise they are redriven during a takeover.
 	}
+	m.add(hashes)
+}
+
+// holdOrRelease accepts an extra run during a pause, or ends the pause.
+func (m *model) holdOrRelease() {
+	if !m.isLeader {
+		return
+	}
+	if len(m.held) == 0 {
+		m.held = []job{{m.hashes[m.rng.IntN(len(m.hashes))], m.stagingEnd}}
+		m.stagingEnd++
+		m.add([]uint64{m.held[0].hash})
+		return
+	}
+	m.jobs, m.held = append(m.jobs, job{m.held[0].hash, m.end}), nil
+	m.end++
+	m.add([]uint64{m.jobs[len(m.jobs)-1].hash})
+}
+
+// rebuild takes one step of a rebuild, so that anything can happen between two steps.
+func (m *model) rebuild() {
+	if r, ok := m.tracker.BeginRebuild(); ok {
+		left := slices.DeleteFunc(slices.Clone(m.jobs), func(j job) bool { return j.offset < r.From || j.offset >= r.To })
+		m.readings = append(m.readings, &reading{Rebuild: r, left: append(left, m.held...)})
+		return
+	}
+	if len(m.readings) == 0 {
+		return
+	}
+	r := m.readings[0]
+	if len(r.left) > 0 && !m.oneIn(30) {
+		var hashes []uint64
+		for n := 1 + m.rng.IntN(len(r.left)); n > 0; n-- {
+			hashes, m.passes[r.left[0].hash], r.left = append(hashes, r.left[0].hash), 0, r.left[1:]
+		}
+		m.budget.isTight = m.oneIn(30)
+		r.isUnwanted = !m.tracker.AddRebuilt(r.Rebuild, hashes) || r.isUnwanted
+		if m.budget.isTight {
+			m.forgottenTo, m.lacksHeld = m.end, true
+		}
+		return
+	}
+	m.readings = m.readings[1:]
+	isWanted := m.tracker.AddRebuilt(r.Rebuild, nil) && !r.isUnwanted
+	m.tracker.FinishRebuild(r.Rebuild, len(r.left) == 0)
+	switch {
+	case r.isStale && isWanted:
+		m.fail("the tracker wants a rebuild from an earlier leadership")
+	case r.isStale:
+		m.seen["stale rebuild"]++
+	case isWanted && len(r.left) == 0:
+		m.forgottenTo, m.lacksHeld = r.From, false
+		m.seen["rebuilt jobs"] += int(min(r.To-r.From, 1))
+	}
+}
+
+func (m *model) add(hashes []uint64) {
 	hasQueues := !m.oneIn(30)
 	m.budget.isTight = m.oneIn(30)
 	m.tracker.Add(hashes, m.end, hasQueues)
@@ -146,7 +223,7 @@ func (m *model) deliver() {
 		m.passes[hash] = 0
 	}
 	if !hasQueues || m.budget.isTight || m.floorMost == None {
-		m.forgottenTo = m.end
+		m.forgottenTo, m.lacksHeld = m.end, true
 	}
 	if m.budget.held > m.budget.Limit() {
 		m.fail("the filters have %d bytes, want at most %d", m.budget.held, m.budget.Limit())
@@ -169,6 +246,9 @@ func (m *model) claim(from Offset) {
 func (m *model) resign() {
 	m.tracker.Forget()
 	m.leadership++
+	for _, r := range m.readings {
+		r.isStale = true
+	}
 	m.knowledge, m.end = knowledge{passes: map[uint64]int{}}, m.recentOffset()
 	m.jobs = slices.DeleteFunc(m.jobs, func(j job) bool { return j.offset >= m.end })
 }
@@ -194,7 +274,8 @@ func (m *model) finishQuery() {
 	q, isHeld := m.queries[0], m.oneIn(10)
 	m.queries = m.queries[1:]
 	floor := [...]Offset{m.end, m.end, m.end, m.recentOffset(), m.recentOffset(), None}[m.rng.IntN(6)]
-	isIdle := m.tracker.FinishQuery(q.term, Floor{Offset: floor}, Moment{PartitionLog: m.end}, isHeld)
+	now := Moment{Staging: m.stagingEnd - Offset(len(m.held)), StagingEnd: m.stagingEnd, PartitionLog: m.end}
+	isIdle := m.tracker.FinishQuery(q.term, Floor{Offset: floor}, now, isHeld)
 	if q.leadership != m.leadership || !m.isLeader {
 		m.seen["stale"]++
 		return
@@ -210,7 +291,7 @@ func (m *model) finishQuery() {
 		m.floorHighest = max(m.floorHighest, m.floorMost)
 		m.forgottenTo = max(m.forgottenTo, min(m.floorMost, m.respondedAt))
 	}
-	if !isHeld && m.floorLeast >= m.respondedAt {
+	if !isHeld && len(m.held)+len(m.readings) == 0 && m.floorLeast >= m.respondedAt {
 		for hash := range m.passes {
 			m.passes[hash]++
 		}
@@ -239,7 +320,13 @@ func (m *model) check() {
 			m.fail("the tracker denies the job at %d, and the floor is %d", m.jobs[i].offset, m.floorMost)
 		}
 	}
-	if m.isLeader && m.floorLeast >= m.forgottenTo {
+	if len(m.held) > 0 && m.floorMost != None {
+		m.seen["held"]++
+		if !m.tracker.MayHave(m.held[0].hash) {
+			m.fail("the tracker denies the undelivered record at %d", m.held[0].offset)
+		}
+	}
+	if m.isLeader && m.floorLeast >= m.forgottenTo && (!m.lacksHeld || m.floorLeast == None) {
 		m.checkDenials(hasJobs)
 	}
 }

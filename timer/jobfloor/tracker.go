@@ -26,6 +26,8 @@ type Floor struct {
 	Offset Offset // or None
 	// PinMs is the time after which no group has a dead letter any more.
 	PinMs int64
+	// HasUnpinned means that a dead letter may lack its pin, so that any ID may have a dead job.
+	HasUnpinned bool
 }
 
 // Moment relates the two logs and the clock. A record that a batch below Staging has voided was
@@ -33,6 +35,8 @@ type Floor struct {
 type Moment struct {
 	Staging, PartitionLog Offset
 	At                    clock.UnixMs
+	// StagingEnd follows every record that Add has reported before its delivery.
+	StagingEnd Offset
 }
 
 // Term identifies a leadership.
@@ -67,9 +71,16 @@ type Tracker struct {
 		older, newer           *idfilter.Filter
 		coveredFrom, coveredTo Offset
 		overflowedAt           Offset // coveredTo when the filters last exceeded their budget
+		// lacksUndelivered means that they may lack the ID of an accepted record that will become a job.
+		lacksUndelivered bool
 		// The floor has passed the moment settled, and has yet to pass mark.
 		mark, settled Moment
 		pinMs         int64 // see Floor.PinMs
+		hasUnpinned   bool  // see Floor.HasUnpinned
+
+		wasAsked             bool // MayHave was called in this term
+		rebuilds, rebuilding int  // the numbers of the last rebuild, and of the running one or 0
+		retryIn              int  // the queries that must precede the next rebuild
 	}
 }
 
@@ -87,15 +98,17 @@ func (t *Tracker) Forget() {
 	defer j.Unlock()
 	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{None, None}
 	j.older, j.newer, j.coveredFrom, j.coveredTo, j.overflowedAt = nil, nil, 0, 0, 0
-	j.mark, j.settled, j.isKnown = Moment{}, Moment{}, false
+	j.mark, j.settled, j.isKnown, j.hasUnpinned = Moment{}, Moment{}, false, false
+	j.wasAsked, j.rebuilding, j.retryIn = false, 0, 0
 	t.budget.Hold(0)
 }
 
-// Lead starts a leadership. All earlier deliveries are below end. The caller must arrange a query.
-func (t *Tracker) Lead(end Offset) {
+// Lead starts a leadership. All earlier deliveries are below end. hasUndelivered says that accepted
+// records may be about to become jobs. The caller must arrange a query.
+func (t *Tracker) Lead(end Offset, hasUndelivered bool) {
 	j := &t.mu
 	j.Lock()
-	j.isLeader, j.coveredFrom, j.coveredTo = true, end, end
+	j.isLeader, j.coveredFrom, j.coveredTo, j.lacksUndelivered = true, end, end, hasUndelivered
 	j.Unlock()
 	t.isQueryWanted.Store(true)
 }
@@ -108,20 +121,34 @@ func (t *Tracker) Add(hashes []uint64, end Offset, hasQueues bool) {
 	j.Lock()
 	defer j.Unlock()
 	j.coveredTo = max(j.coveredTo, end)
-	isKept := hasQueues && j.floor != None
-	if isKept {
-		if j.newer == nil {
-			j.newer = idfilter.New(0)
-		}
-		j.newer.AddNew(hashes)
+	if hasQueues && j.floor != None {
+		t.keepLocked(hashes)
+	} else {
+		t.dropLocked()
 	}
-	if isKept && t.bytesLocked() > t.budget.Limit() {
-		isKept, j.overflowedAt = false, j.coveredTo
+}
+
+// keepLocked adds hashes to the newer filter, which outlives the older one.
+func (t *Tracker) keepLocked(hashes []uint64) {
+	j := &t.mu
+	if j.newer == nil {
+		j.newer = idfilter.New(0)
 	}
-	if !isKept {
-		j.older, j.newer, j.coveredFrom = nil, nil, j.coveredTo
+	j.newer.AddNew(hashes)
+	if t.bytesLocked() > t.budget.Limit() {
+		j.overflowedAt = j.coveredTo
+		t.dropLocked()
+	} else {
+		t.budget.Hold(t.bytesLocked())
 	}
-	t.budget.Hold(t.bytesLocked())
+}
+
+// dropLocked forgets all IDs, including those of a running rebuild.
+func (t *Tracker) dropLocked() {
+	j := &t.mu
+	j.older, j.newer, j.coveredFrom, j.lacksUndelivered = nil, nil, j.coveredTo, true
+	j.rebuilding = 0
+	t.budget.Hold(0)
 }
 
 func (t *Tracker) bytesLocked() (bytes int) {
@@ -133,14 +160,22 @@ func (t *Tracker) bytesLocked() (bytes int) {
 	return bytes
 }
 
-// MayHave returns false if no record with the hashed ID was delivered at or above the floor.
+// MayHave returns false if no record with the hashed ID was delivered at or above the floor, or has
+// a dead letter without a pin.
 func (t *Tracker) MayHave(hash uint64) bool {
 	j := &t.mu
 	j.Lock()
 	defer j.Unlock()
-	isBlind := !j.isLeader || j.floor < j.coveredFrom
-	return isBlind ||
+	j.wasAsked = true
+	return t.isBlindLocked() || j.hasUnpinned ||
 		j.older != nil && j.older.HasHash(hash) || j.newer != nil && j.newer.HasHash(hash)
+}
+
+// HasUnpinned returns the last Floor.HasUnpinned, or true before the first.
+func (t *Tracker) HasUnpinned() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.mu.hasUnpinned || !t.mu.isKnown
 }
 
 // HasOverflowed reports whether a share group still needs deliveries whose IDs the tracker has
@@ -200,8 +235,8 @@ func (t *Tracker) BeginQuery(now time.Duration) Term {
 }
 
 // FinishQuery takes the coordinators' response, and forgets the IDs that the floor has passed. It
-// forgets none if isHeld says that records below now.Staging may be undelivered. isIdle is true if
-// a further query would free nothing.
+// forgets none if isHeld says that now.At is unreliable. isIdle is true if a further query would
+// free nothing.
 func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isIdle bool) {
 	j := &t.mu
 	j.Lock()
@@ -210,16 +245,21 @@ func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isId
 		return true // A new leader asks for itself.
 	}
 	j.floor, j.pinMs = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs
-	j.isKnown = true
-	if !isHeld && j.floor >= j.mark.PartitionLog {
+	j.isKnown, j.hasUnpinned, j.retryIn = true, f.HasUnpinned, max(j.retryIn-1, 0)
+	hasPassedMark := j.floor >= j.mark.PartitionLog && now.Staging >= j.mark.StagingEnd
+	// A rebuild counts on finding all its IDs in the filters when it ends.
+	if hasPassedMark && !isHeld && j.rebuilding == 0 {
 		j.older, j.newer = j.newer, nil
 		if j.mark.PartitionLog > j.coveredFrom {
 			j.coveredFrom = min(j.mark.PartitionLog, j.coveredTo)
 		}
 		now.PartitionLog = max(now.PartitionLog, j.coveredTo)
-		j.settled, j.mark = j.mark, now
+		if !f.HasUnpinned { // Otherwise any row may void a dead job.
+			j.settled = j.mark
+		}
+		j.mark = now
 		t.budget.Hold(t.bytesLocked())
 	}
-	return j.older == nil && j.newer == nil && j.floor == f.Offset && j.floor >= j.coveredFrom &&
-		j.settled.Staging >= now.Staging
+	return j.older == nil && j.newer == nil && j.floor == f.Offset && !t.isBlindLocked() &&
+		(j.settled.Staging >= now.Staging || f.HasUnpinned)
 }
