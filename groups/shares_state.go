@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 func newToken() share.Token { return share.Token(1 + rand.Uint64N(math.MaxUint64)) }
@@ -92,6 +93,8 @@ type ShareStart struct {
 	Offset    batch.Offset    `json:"Offset"`
 	// LeaderEpoch is a leader epoch in which the log had reached Offset, or batch.NoLeaderEpoch.
 	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
+	// Baseline is the position up to which the group will ignore cutoffs.
+	Baseline entry.Position `json:"Baseline,omitzero"`
 }
 
 // ResetSharesAs sets the start offsets of an empty share group, creating the group if needed. Each
@@ -116,8 +119,8 @@ func (c *Coordinator) ResetSharesAs(
 		g.saveShares(fx, func(_ *effects, err error) { unsaved = err })
 		writes, dropped := make([]share.Write, len(starts)), make([]int64, len(starts))
 		for i, s := range starts {
-			writes[i], dropped[i] = g.shares.Reset(s.Partition, s.Offset, s.LeaderEpoch, g.env.moment(fx),
-				newToken)
+			writes[i], dropped[i] = g.shares.Reset(s.Partition, s.Offset, s.LeaderEpoch, s.Baseline,
+				g.env.moment(fx), newToken)
 		}
 		g.storeShares(fx, writes, func(fx *effects, err error) {
 			for i := 0; err == nil && i < len(starts); i++ {

@@ -66,7 +66,7 @@ func (w *harness) work(p share.Partition) share.Token {
 func (w *harness) resetShares(offset batch.Offset, partitions ...share.Partition) error {
 	var starts []ShareStart
 	for _, p := range partitions {
-		starts = append(starts, ShareStart{p, offset, batch.NoLeaderEpoch})
+		starts = append(starts, ShareStart{Partition: p, Offset: offset, LeaderEpoch: batch.NoLeaderEpoch})
 	}
 	c := coordinatortest.NewResponse[error](w.T)
 	w.C.ResetSharesAs("", "g", starts, c.Reply)

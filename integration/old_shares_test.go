@@ -1,10 +1,12 @@
 package integration
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,8 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
+	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/vfs"
+	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 var oldSharesCommit = flag.String("oldshares.commit", "", "the commit whose server TestWriteOldShares runs")
@@ -70,13 +78,21 @@ func TestOldShares(t *testing.T) {
 }
 
 func checkOldShares(t *testing.T, file string, hasIndex bool) {
-	dir, version := filepath.Join(archivetest.Unpack(t, file), "data"), oldShareVersions[file]
-	version.Expect(t, dir)
-	if !hasIndex {
-		if err := os.RemoveAll(filepath.Join(dir, "index")); err != nil {
-			t.Fatal(err)
+	version := oldShareVersions[file]
+	unpack := func() string {
+		dir := filepath.Join(archivetest.Unpack(t, file), "data")
+		version.Expect(t, dir)
+		if !hasIndex {
+			if err := os.RemoveAll(filepath.Join(dir, "index")); err != nil {
+				t.Fatal(err)
+			}
 		}
+		return dir
 	}
+	if version.Level >= metadata.FeatureCutoffs.Level {
+		checkStoredCutoffs(t, unpack())
+	}
+	dir := unpack()
 	s := harness.Start(t, harness.Options{DataDir: dir, Args: oldArgs()})
 	q := &rawQueue{t: t, addr: s.Addr(), name: oldQueue, c: dial(t, s.Addr())}
 	known := &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &q.name}}}
@@ -151,18 +167,59 @@ func writeCutoffs(t *testing.T, c *harness.Cluster) {
 	}
 }
 
+// oldVoidJobs has the values of the jobs that writeCutoffs voids, in order.
+var oldVoidJobs = []string{
+	"void-across", "void-command", "void-committed", "void-dead", "void-here", "void-moved", "void-prefix-1",
+	"void-replaced", "void-reused",
+}
+
+// checkStoredCutoffs reads the cutoffs of a stopped node. The queue has dropped most void jobs, and a new group
+// ignores their cutoffs, so no client would notice if they were misread.
+func checkStoredCutoffs(t *testing.T, dir string) {
+	image, err := metadata.Inspect(vfs.OS(), filepath.Join(dir, "metadata"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := replication.Open(replication.Options{DataDir: dir, NodeID: image.Node()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	p, err := m.Peers().Leading(image.Topic("cutoffs").ID, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	batches, _, err := p.Read(nil, partition.FetchRead{
+		MaxBytes: 1 << 20, CurrentEpoch: batch.NoLeaderEpoch, LastFetchedEpoch: batch.NoLeaderEpoch,
+	})
+	var void []string
+	for b := range dispatch.Batches(batches) {
+		err = errors.Join(err, dispatch.EachRecord(b, func(_ batch.Offset, r batch.Record) {
+			job := batch.ReadJobOptions(r)
+			position, _ := entry.ParsePosition(job.Position)
+			if c, _ := p.Cutoffs(job.Name); len(job.Name) > 0 && c.Voids(position, false) {
+				void = append(void, string(r.Value))
+			}
+		}))
+	}
+	slices.Sort(void)
+	if err != nil || !slices.Equal(void, oldVoidJobs) {
+		t.Errorf("the void jobs are %q, want %q: %v", void, oldVoidJobs, err)
+	}
+}
+
 func checkCutoffs(d *shareOperator) {
 	finish := func(d *shareOperator, want ...string) {
 		d.t.Helper()
 		d.work("cat; echo", want...)
 		d.awaitJobs("")
 	}
-	// A new group has no state that could hide the void jobs, so it depends on the cutoffs alone. It
-	// works first, because the unfinished jobs of the queue keep those from being cleaned.
+	// A new group replays every record, whichever cutoffs the old version has stored.
 	later := *d
 	later.group = "later"
 	later.configure("share.auto.offset.reset=earliest")
-	finish(&later, "aborted", "dead", "kept", "moved", "prefix-2", "replaced", "reused")
+	live := []string{"aborted", "dead", "kept", "moved", "prefix-2", "replaced", "reused"}
+	finish(&later, append(live, oldVoidJobs...)...)
 
 	d.schedule(1, "kept", "kept-anew") // The topic still replaces jobs.
 	d.must(d.redrive()...)

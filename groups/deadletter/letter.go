@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // The headers of a dead letter. All values are text.
@@ -26,6 +27,8 @@ const (
 	HeaderOmitted = headerPrefix + "record.omitted"
 	// HeaderReason is the worker's explanation of the last failure. Kafka does not have it either.
 	HeaderReason = headerPrefix + "reason"
+	// HeaderBaseline holds Letter.Baseline, unless that is zero. Kafka does not have it either.
+	HeaderBaseline = headerPrefix + "baseline"
 )
 
 // Kafka's values for HeaderMessage.
@@ -63,6 +66,9 @@ type Letter struct {
 	// Omitted explains why the original record is not included. It is empty if the record is included.
 	Omitted string
 	TopicID string // used only if Omitted is set
+	// Baseline is the position up to which the group ignored cutoffs when the job died. The dead job
+	// keeps it through later resets, which replay only the original record.
+	Baseline entry.Position
 }
 
 // Fields builds the dead-letter record for the original record r. It ignores r if Omitted is set.
@@ -82,6 +88,9 @@ func (l *Letter) Fields(r batch.Record, id string, now batch.UnixMs) batch.Recor
 	add(HeaderMessage, l.Message)
 	if l.Reason != "" {
 		add(HeaderReason, l.Reason)
+	}
+	if l.Baseline != (entry.Position{}) {
+		add(HeaderBaseline, l.Baseline.String())
 	}
 	if l.Omitted != "" {
 		add(HeaderOmitted, l.Omitted)
@@ -130,6 +139,9 @@ func Read(r batch.Record) (l Letter, ok bool) {
 		Group: values[HeaderGroup], Topic: values[HeaderTopic], Partition: int32(partition),
 		Offset: batch.Offset(offset), Count: int16(count), Message: values[HeaderMessage],
 		Omitted: values[HeaderOmitted], TopicID: values[HeaderTopicID], Reason: values[HeaderReason],
+	}
+	if text, ok := values[HeaderBaseline]; ok {
+		l.Baseline, _ = entry.ParsePosition([]byte(text)) // Without one, all cutoffs apply.
 	}
 	return l, badPartition == nil && badOffset == nil && l.Topic != ""
 }

@@ -244,6 +244,7 @@ func (w *letterBuilder) add(r batch.Record, omitted string) {
 	l := deadletter.Letter{
 		Group: w.g.id, Topic: w.q.log.Topic(), Partition: p.Index, Offset: d.Offset, Count: d.Count,
 		Message: deadletter.Exhausted, Omitted: omitted, TopicID: deadletter.TopicID(p.Topic),
+		Baseline: w.q.baseline,
 	}
 	if !w.isKeyed { // The topic may have refused the dead letter because of the reason's size.
 		l.Reason = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)

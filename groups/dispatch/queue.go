@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // tokenCheckAfter is the time without a request to the coordinator after which a queue checks that
@@ -33,6 +34,9 @@ type queue struct {
 	readMu lockorder.Mutex[lockorder.ShareFetch]
 	// initialOffset caches Log.InitialOffset, or is NoOffset. Only the writer goroutine uses it.
 	initialOffset batch.Offset
+	// baseline is the position up to which the group ignores cutoffs. The writer goroutine proposes
+	// one in the claim, and sets the stored one with the ledger. It never changes after that.
+	baseline entry.Position
 	// unreadableUntil is a monotonic time shortly after the last failed read; see unreadableFor.
 	unreadableUntil atomic.Int64
 

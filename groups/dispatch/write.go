@@ -128,6 +128,7 @@ func (g *group) buildClaims(x *exchange) {
 	claiming := x.claiming[:0]
 	for i, q := range x.claiming {
 		if q.initialOffset == batch.NoOffset {
+			q.baseline = q.log.Baseline() // It comes first, so that it precedes the group's records.
 			first, err := q.log.InitialOffset(g.id)
 			if remote := asRemote(err); remote != nil {
 				first = batch.NoOffset // A group that has a state does not need it.
@@ -146,8 +147,8 @@ func (g *group) buildClaims(x *exchange) {
 		x.Claims = append(x.Claims, share.Claim{
 			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: max(q.initialOffset, 0),
 			LacksStart: q.initialOffset == batch.NoOffset,
-			Number:     x.number,
-			PrevEpoch:  epochEnd(q.log, x.prevEpochs[i]),
+			Number:     x.number, Baseline: q.baseline,
+			PrevEpoch: epochEnd(q.log, x.prevEpochs[i]),
 		})
 	}
 	x.claiming = claiming
@@ -229,7 +230,7 @@ func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment)
 		q.ledger = ledger.New(&grant, q.log.End(false), q.settings.Rules, at)
 		q.ledger.Expect(g.d.expected.in(q.log.Topic()))
 		q.log.Claimed(grant.State.Start())
-		q.hasTotals = grant.Totals != nil
+		q.hasTotals, q.baseline = grant.Totals != nil, grant.Baseline
 		q.ledger.Trim(q.log.Start(), at)
 		if grant.Lost > 0 {
 			g.d.o.Logger.Warn(

@@ -57,7 +57,7 @@ var (
 
 func validStarts(q *[]groups.ShareStart) (err error) {
 	for _, s := range *q {
-		err = cmp.Or(err, ValidStart(s.Partition, s.Offset))
+		err = cmp.Or(err, ValidStart(s.Partition, s.Offset), validBaseline(s.Baseline))
 	}
 	return err
 }
@@ -306,6 +306,8 @@ type Reset struct {
 	Principal string
 	// OnHTTPWorkers, unless it is nil, learns their number. They do not prevent a reset.
 	OnHTTPWorkers func(int)
+	// OnReplay, unless it is nil, learns each topic that has records from the new offsets on.
+	OnReplay func(topic string)
 }
 
 // Move is one partition's start offset before and after a reset. From is -1 if the group had no
@@ -383,6 +385,7 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		moves, starts = append(moves, m), append(starts, groups.ShareStart{Partition: key, Offset: m.To})
 	}
 	slices.SortStableFunc(moves, func(a, b Move) int { return cmp.Compare(a.Topic, b.Topic) })
+	n.reportReplays(ctx, image, starts, r.OnReplay)
 	if r.DryRun {
 		return moves, nil
 	}

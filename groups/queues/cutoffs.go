@@ -47,9 +47,11 @@ func (l *leaderLog) Confirm() dispatch.Confirmation {
 	return nil
 }
 
+func (l *leaderLog) Baseline() entry.Position { return l.p.Baseline() }
+
 func (l *leaderLog) Claimed(from batch.Offset) {
 	if s := l.p.Schedule(); s != nil {
-		s.LowerFloor(from)
+		s.LowerFloor(max(from, l.Start()))
 	}
 }
 
@@ -86,6 +88,8 @@ type VoidQuery struct {
 	Jobs      []NamedJob      `json:"Jobs"`
 	// Pins lets later cancellations reach the jobs, even if an older version wrote their dead letters.
 	Pins bool `json:"Pins"`
+	// KeepsPins limits Pins to the IDs that have no pin. An older leader pins them all.
+	KeepsPins bool `json:"KeepsPins,omitempty"`
 }
 
 // VoidJobs is the response to a VoidQuery.
@@ -106,16 +110,26 @@ func (n *Node) AskVoid(ctx context.Context, group string, q *VoidQuery) (VoidJob
 	return found, err
 }
 
+// idsToPin returns the IDs that the query pins in a schedule, which may be nil.
+func (q *VoidQuery) idsToPin(s *timer.Schedule) (ids []string) {
+	for i := range q.Jobs {
+		id, isPinned := string(q.Jobs[i].ID), false
+		if q.KeepsPins && s != nil {
+			isPinned, _ = s.IsPinned(id) // A second pin does no harm.
+		}
+		if !isPinned {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 func (n *Node) handleVoid(
 	ctx context.Context, group string, q *VoidQuery,
 ) (found VoidJobs, _ error) {
 	p, err := n.Leading(q.Partition)
 	if err == nil && q.Pins {
-		ids := make([]string, len(q.Jobs))
-		for i := range q.Jobs {
-			ids[i] = string(q.Jobs[i].ID)
-		}
-		found.Next, err = p.PinJobs(ctx, ids)
+		found.Next, err = p.PinJobs(ctx, q.idsToPin(p.Schedule()))
 	}
 	for i := 0; i < len(q.Jobs) && err == nil; i++ {
 		var c entry.Cutoffs

@@ -34,14 +34,19 @@ const (
 type keeper struct {
 	n     *Node
 	tasks *task.Group
-	// tidyLetters drops the void dead letters of a group's topic.
-	tidyLetters atomic.Pointer[func(ctx context.Context, group, topic string) error]
+
+	letters    atomic.Pointer[LetterUpkeep]
+	oldLetters oldLetters
 }
 
-// SetLetterTidier sets the function that drops the void dead letters that a group has of a topic.
-func (n *Node) SetLetterTidier(tidy func(ctx context.Context, group, topic string) error) {
-	n.keeper.tidyLetters.Store(&tidy)
+// LetterUpkeep has the background work on the dead letters that a group has of a topic.
+type LetterUpkeep struct {
+	// Tidy drops the void ones. Pin also pins the IDs that have no pin.
+	Tidy, Pin func(ctx context.Context, group, topic string) error
 }
+
+// SetLetterUpkeep lets the node start that work.
+func (n *Node) SetLetterUpkeep(u LetterUpkeep) { n.keeper.letters.Store(&u) }
 
 func (k *keeper) start() {
 	work, groups := k.n.o.Replicas.Queues(), k.n.o.Groups
@@ -59,6 +64,7 @@ func (k *keeper) start() {
 			return pause
 		})
 	}
+	k.tasks.Go(k.pinOldLetters)
 	risen := map[*partition.Partition]*timer.Risen{} // what is left after a failure
 	k.serve(work.Tidying, func(parts []*partition.Partition) time.Duration {
 		began := k.n.o.Replicas.Clock().Elapsed()
@@ -109,7 +115,7 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 	if len(asked) == 0 {
 		return nil
 	}
-	all, err := k.n.collectHolds(k.tasks.Context(), slices.Collect(maps.Values(asked)))
+	all, err := k.n.collectHolds(k.tasks.Context(), slices.Collect(maps.Values(asked)), true)
 	pinMs := k.pinMs()
 	for p, key := range asked {
 		switch h, isHeld := all[key]; {
@@ -117,7 +123,7 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 			list.Add(p)
 		case isHeld:
 			h.From = max(h.From, p.LogStart())
-			finish[p](timer.Floor{Offset: h.From, PinMs: pinMs})
+			finish[p](timer.Floor{Offset: h.From, PinMs: pinMs, HasUnpinned: h.HasUnpinned})
 			if hasTooManyJobs(p) {
 				k.n.monitor.noteOldJob(p, h)
 			}
@@ -189,11 +195,11 @@ func (k *keeper) tidyTopic(
 		}
 		return k.n.cancelIn(ctx, b, &q)
 	})
-	tidyLetters, isDone := k.tidyLetters.Load(), map[string]bool{}
+	letters, isDone := k.letters.Load(), map[string]bool{}
 	for _, b := range busy {
-		if group := string(b.Group); tidyLetters != nil && !isDone[group] &&
+		if group := string(b.Group); letters != nil && !isDone[group] &&
 			risen[byIndex[b.Partition.Index]].HasDead {
-			isDone[group], failed = true, cmp.Or((*tidyLetters)(ctx, group, topic), failed)
+			isDone[group], failed = true, cmp.Or(letters.Tidy(ctx, group, topic), failed)
 		}
 	}
 	return cmp.Or(err, missed, failed)

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // peerTimeout limits the wait for data from other brokers. It is shorter than the RPC timeout, so
@@ -32,6 +33,8 @@ type Partition struct {
 	Undelivered int64        `json:"Undelivered"` // offsets not yet delivered to any member
 	share.Stats
 	Totals share.Totals `json:"Totals"`
+	// Baseline is the position up to which the group ignores cutoffs.
+	Baseline entry.Position `json:"Baseline,omitzero"`
 }
 
 // measurement extends Partition with fields that only this package uses.
@@ -43,6 +46,8 @@ type measurement struct {
 	hasDeleted bool
 	// isUnfetched is set if the group has no state in the partition.
 	isUnfetched bool
+	// looksBack is set if its reset policy would then give it existing records.
+	looksBack bool
 }
 
 // TopicOf returns the topic of a partition, or nil.
@@ -136,7 +141,7 @@ func (t offsetTable) measure(topic string, p share.Progress, now clock.UnixMs) m
 		state = state.Since(first)
 	}
 	m.Partition, m.state = unknownPartition(topic, p.Partition.Index), state
-	m.Start, m.Stats, m.Totals = state.Start(), state.Stats(now), p.Totals
+	m.Start, m.Stats, m.Totals, m.Baseline = state.Start(), state.Stats(now), p.Totals, p.Baseline
 	if first >= 0 && end >= 0 {
 		m.End, m.Lag, m.Undelivered = end, state.Lag(end), int64(max(end-state.Next, 0))
 	}
@@ -145,6 +150,7 @@ func (t offsetTable) measure(topic string, p share.Progress, now clock.UnixMs) m
 
 func (t offsetTable) measureUnfetched(topic string, p share.Partition, time int64) measurement {
 	m := measurement{Partition: unknownPartition(topic, p.Index), key: p, isUnfetched: true}
+	m.looksBack = time != partition.LatestTimestamp
 	if start, end := t[time][p], t[partition.LatestTimestamp][p]; start >= 0 && end >= 0 {
 		m.Start, m.End = min(start, end), end
 		m.state.Next = m.Start

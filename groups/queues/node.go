@@ -70,7 +70,7 @@ type Node struct {
 func Open(o Options) *Node {
 	n := &Node{o: o, peers: o.Replicas.Peers(), transfers: newTransfers()}
 	n.monitor, n.canceller = newMonitor(n), newCanceller(n)
-	n.keeper = &keeper{n: n, tasks: task.NewGroup()}
+	n.keeper = &keeper{n: n, tasks: task.NewGroup(), oldLetters: oldLetters{added: task.NewSignal()}}
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
 		IsClustered: o.Replicas.Broker() != nil, ChargeLetters: o.ChargeLetters,

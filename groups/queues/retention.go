@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups"
@@ -23,6 +24,8 @@ type holdsRequest struct {
 	// Version is the sender's metadata version. The coordinator waits for it, because older metadata
 	// may lack a partition.
 	Version metadata.Version `json:"Version"`
+	// ChecksPins asks for hold.HasUnpinned.
+	ChecksPins bool `json:"ChecksPins,omitempty"`
 }
 
 // hold records that a group still needs a partition's records, starting at offset From.
@@ -30,27 +33,32 @@ type hold struct {
 	Partition share.Partition `json:"Partition"`
 	Group     string          `json:"Group"`
 	From      batch.Offset    `json:"From"`
+	// HasUnpinned means that some group may have a dead letter without a pin. See old_letters.go.
+	HasUnpinned bool `json:"HasUnpinned,omitempty"`
 }
 
 // holds keeps the hold with the lowest offset for each partition.
 type holds map[share.Partition]hold
 
 func (all holds) add(h hold) {
-	old, ok := all[h.Partition]
-	if !ok || cmp.Or(cmp.Compare(h.From, old.From), cmp.Compare(h.Group, old.Group)) < 0 {
-		all[h.Partition] = h
+	lowest, ok := all[h.Partition]
+	hasUnpinned := h.HasUnpinned || lowest.HasUnpinned
+	if !ok || cmp.Or(cmp.Compare(h.From, lowest.From), cmp.Compare(h.Group, lowest.Group)) < 0 {
+		lowest = h
 	}
+	lowest.HasUnpinned = hasUnpinned
+	all[h.Partition] = lowest
 }
 
 func (all holds) addGroup(image *metadata.Image, g *groups.ShareOverview) {
 	for _, p := range g.Partitions {
-		all.add(hold{p.Partition, g.ID, p.State.Start()})
+		all.add(hold{Partition: p.Partition, Group: g.ID, From: p.State.Start()})
 	}
 	// With the policy "latest", only a member that is about to fetch can need existing records.
 	isLatest := image.ShareConfig(g.ID).LookbackMs() == metadata.ResetToLatest
 	for _, p := range unfetched(image, g) {
 		if !isLatest || slices.Contains(g.Subscribed, TopicOf(image, p).Name) {
-			all.add(hold{p, g.ID, 0})
+			all.add(hold{Partition: p, Group: g.ID})
 		}
 	}
 }
@@ -59,7 +67,10 @@ func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (foun
 	if err := n.peers.AwaitApplied(ctx, q.Version); err != nil {
 		return nil, err
 	}
-	all := holds{}
+	all, checksPins := holds{}, map[share.Partition]bool{}
+	for _, p := range q.Partitions {
+		checksPins[p] = q.ChecksPins
+	}
 	for _, shard := range slices.Compact(slices.Sorted(slices.Values(q.Shards))) {
 		overviews, err := n.o.Groups.ConfirmedShareOverviews(ctx, shard)
 		if err != nil {
@@ -67,6 +78,9 @@ func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (foun
 		}
 		for i := range overviews {
 			all.addGroup(n.o.Replicas.Image(), &overviews[i])
+			for _, p := range n.keeper.unpinnedIn(&overviews[i], checksPins) {
+				all.add(hold{Partition: p, From: math.MaxInt64, HasUnpinned: true})
+			}
 		}
 	}
 	for _, p := range q.Partitions {
@@ -80,7 +94,9 @@ func (n *Node) handleHolds(ctx context.Context, _ string, q *holdsRequest) (foun
 
 // collectHolds asks all coordinator shards for their holds on the partitions. It fails unless every
 // shard responds, because any shard may have a group that reads them.
-func (n *Node) collectHolds(ctx context.Context, partitions []share.Partition) (holds, error) {
+func (n *Node) collectHolds(
+	ctx context.Context, partitions []share.Partition, checksPins bool,
+) (holds, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	if err := n.peers.Sync(ctx); err != nil {
@@ -88,7 +104,7 @@ func (n *Node) collectHolds(ctx context.Context, partitions []share.Partition) (
 	}
 	all, image := holds{}, n.o.Replicas.Image()
 	for leader, shards := range n.ByLeader(KeysOf(image.Topic(n.o.OffsetsTopic))) {
-		q := holdsRequest{Partitions: partitions, Version: image.Version()}
+		q := holdsRequest{Partitions: partitions, Version: image.Version(), ChecksPins: checksPins}
 		for _, shard := range shards {
 			q.Shards = append(q.Shards, shard.Index)
 		}
@@ -121,7 +137,7 @@ func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
 		}
 	}
 	keys := slices.SortedFunc(maps.Keys(byKey), share.Partition.Compare)
-	all, err := m.n.collectHolds(m.tasks.Context(), keys)
+	all, err := m.n.collectHolds(m.tasks.Context(), keys, false)
 	for _, key := range keys {
 		p := byKey[key]
 		if err != nil {

@@ -5,16 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -22,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/replication/validator"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // Call defines an RPC of the queues, with request type Q and response type A.
@@ -152,7 +149,6 @@ var (
 	}
 	appendCall  = Call[appendRequest, none]{Name: "append for shares"}
 	offsetsCall = Call[offsetsRequest, []batch.Offset]{Name: "offsets for shares"}
-	endsCall    = Call[[]share.Partition, []share.EpochEnd]{Name: "ends for shares"}
 )
 
 // serve registers the RPC handlers.
@@ -181,7 +177,7 @@ func (n *Node) serve() {
 
 func validExchange(q *share.Exchange) (err error) {
 	for _, c := range q.Claims {
-		err = cmp.Or(err, ValidStart(c.Partition, c.Start))
+		err = cmp.Or(err, ValidStart(c.Partition, c.Start), validBaseline(c.Baseline))
 	}
 	if q.Flow != nil {
 		err = cmp.Or(err, q.Flow.Validate())
@@ -193,6 +189,13 @@ func validExchange(q *share.Exchange) (err error) {
 func ValidStart(p share.Partition, offset batch.Offset) error {
 	if p.Index < 0 || offset < 0 {
 		return fmt.Errorf("%w: invalid offset %d or partition %d", ErrRefused, offset, p.Index)
+	}
+	return nil
+}
+
+func validBaseline(p entry.Position) error {
+	if p.Epoch < 0 || p.Offset < 0 {
+		return fmt.Errorf("%w: invalid baseline %s", ErrRefused, p)
 	}
 	return nil
 }
@@ -318,80 +321,4 @@ func (n *Node) ByLeader(partitions []share.Partition) map[int32][]share.Partitio
 		led[leader] = append(led[leader], p)
 	}
 	return led
-}
-
-// handleEnds returns each partition's leader epoch and high watermark. The epoch is
-// batch.NoLeaderEpoch if this node is not the leader. Every reset asks for them before it is
-// stored, so they also announce that a group may soon need any record.
-func (n *Node) handleEnds(
-	_ context.Context, _ string, q *[]share.Partition,
-) ([]share.EpochEnd, error) {
-	ends := make([]share.EpochEnd, len(*q))
-	for i, key := range *q {
-		ends[i].Epoch = batch.NoLeaderEpoch
-		if l, err := n.OpenLog(key); err == nil {
-			l.Claimed(0)
-			if end := l.End(false); l.Check() == nil {
-				ends[i] = share.EpochEnd{Epoch: l.LeaderEpoch(), End: end}
-			}
-		}
-	}
-	return ends, nil
-}
-
-// The timeout and the retry interval for fetching leader epochs. A leader may be missing during an
-// election or just after a partition is created.
-const (
-	epochTimeout       = 3 * time.Second
-	epochRetryInterval = 50 * time.Millisecond
-)
-
-// FillLeaderEpochs sets the LeaderEpoch of each start offset to the partition's current epoch,
-// unless the offset is beyond the high watermark. A later leader uses the epoch to detect that the
-// log has lost records before that offset. The call therefore fails unless every leader responds.
-//
-// It also announces a reset to the leaders. The caller repeats it once the reset is stored, for a
-// leader that was elected in between.
-func (n *Node) FillLeaderEpochs(ctx context.Context, starts []groups.ShareStart) error {
-	ctx, cancel := context.WithTimeout(ctx, epochTimeout)
-	defer cancel()
-	remaining := map[share.Partition]*groups.ShareStart{}
-	for i := range starts {
-		starts[i].LeaderEpoch, remaining[starts[i].Partition] = batch.NoLeaderEpoch, &starts[i]
-	}
-	for n.fetchEpochs(ctx, remaining); len(remaining) > 0; n.fetchEpochs(ctx, remaining) {
-		if !task.Sleep(n.o.Replicas.Clock(), epochRetryInterval, ctx.Done()) {
-			return n.noLeaderError(slices.MinFunc(slices.Collect(maps.Keys(remaining)),
-				share.Partition.Compare))
-		}
-	}
-	return nil
-}
-
-// fetchEpochs asks each leader once, and removes the partitions that got a response from remaining.
-func (n *Node) fetchEpochs(ctx context.Context, remaining map[share.Partition]*groups.ShareStart) {
-	requests := n.ByLeader(slices.Collect(maps.Keys(remaining)))
-	for _, r := range endsCall.Each(n, requests).Wait(ctx) {
-		led, ends := requests[r.Node], r.Response
-		for i := range min(len(ends), len(led)) {
-			if ends[i].Epoch == batch.NoLeaderEpoch {
-				continue
-			}
-			if s := remaining[led[i]]; s.Offset <= ends[i].End {
-				s.LeaderEpoch = ends[i].Epoch
-			}
-			delete(remaining, led[i])
-		}
-	}
-}
-
-// noLeaderError returns an error with a retriable code that a coordinator may send. The message
-// asks for a retry, because franz-go leaves the retry to the application.
-func (n *Node) noLeaderError(p share.Partition) error {
-	name := "a deleted topic"
-	if topic := n.o.Replicas.Image().TopicByID(metadata.TopicID(p.Topic)); topic != nil {
-		name = fmt.Sprintf("%s-%d", topic.Name, p.Index)
-	}
-	return fmt.Errorf("%w: no leader responds for %s; nothing was reset, so try again",
-		groups.ErrCoordinatorLoading, name)
 }

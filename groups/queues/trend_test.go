@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 func TestTrend(t *testing.T) {
@@ -34,5 +35,15 @@ func TestANewBacklogKeepsItsMembersAndAttractsNone(t *testing.T) {
 	got := trend{}.next([]measurement{{}}, 0).next([]measurement{{Partition: Partition{End: 9, Undelivered: 9}}}, 1)
 	if backlog, isListed := got.backlogs[share.Partition{}]; !isListed || backlog != 0 {
 		t.Errorf("the backlogs are %v", got.backlogs)
+	}
+}
+
+// The claim stores the baseline. It must not wait for a job, whose cancellation would then come too early.
+func TestAGroupThatLooksBackClaimsAnEmptyPartition(t *testing.T) {
+	for time, want := range map[int64]int{partition.EarliestTimestamp: 1, partition.LatestTimestamp: 0} {
+		table := offsetTable{partition.EarliestTimestamp: {{}: 0}, partition.LatestTimestamp: {{}: 0}}
+		if got := needVisits([]measurement{table.measureUnfetched("t", share.Partition{}, time)}, false); len(got) != want {
+			t.Errorf("with the start at %d, the monitor visits %v", time, got)
+		}
 	}
 }

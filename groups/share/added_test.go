@@ -7,6 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // startOf claims a partition whose leader says that share.auto.offset.reset leads to offset 50.
@@ -35,7 +36,7 @@ func TestAGroupWithoutMembersClaimsOnlyInItsTopics(t *testing.T) {
 	claim := func(p Partition) Grant {
 		return s.exchange(Exchange{Claims: []Claim{{Partition: p, Start: 50}}}).Claims[0]
 	}
-	w, _ := s.Reset(Partition{}, 0, 3, s.moment(), s.newToken)
+	w, _ := s.Reset(Partition{}, 0, 3, entry.Position{}, s.moment(), s.newToken)
 	s.store([]Write{w})
 	if got := claim(Partition{Index: 1}); got.Verdict != Granted || got.State.Next != 50 {
 		t.Errorf("a claim in the group's topic returned %+v", got)
@@ -54,7 +55,7 @@ func TestAResetCountsTheJobsThatItSkips(t *testing.T) {
 	state := NewState(10, Span{First: 2, Last: 4, Phase: Released, Count: 1})
 	s.exchange(Exchange{Changes: []Change{{FencingToken: s.token, Serial: 1, State: state, Totals: &Totals{Accepted: 7}}}})
 	for _, start := range []batch.Offset{15, 0} {
-		w, _ := s.Reset(Partition{}, start, 3, s.moment(), s.newToken)
+		w, _ := s.Reset(Partition{}, start, 3, entry.Position{}, s.moment(), s.newToken)
 		s.store([]Write{w})
 		want := Totals{Accepted: 7, Dropped: 3 + 5, LastDrop: Drop{7, 14, DropReset}}
 		if got := replayed(t, s.log).Progress(s.topics)[0].Totals; got != want {

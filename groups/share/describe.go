@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // Description describes a group for the admin APIs. Its slices must not be modified.
@@ -44,6 +45,8 @@ type Progress struct {
 	Totals    Totals    `json:"Totals"`
 	// StateEpoch is 0 for an added partition without a stored state, and from an older release.
 	StateEpoch Token `json:"Round,omitempty"`
+	// Baseline is the position up to which the group ignores cutoffs.
+	Baseline entry.Position `json:"Baseline,omitzero"`
 }
 
 // Describe returns a description of the group. It shows the target assignments, which members may
@@ -73,7 +76,8 @@ func (g *Group) Progress(topics consumer.Topics) (all []Progress) {
 		if !s.exists {
 			continue
 		}
-		if all = append(all, Progress{p, s.State, s.Totals, s.stateEpoch}); !isListed[p.Topic] {
+		all = append(all, Progress{p, s.State, s.Totals, s.stateEpoch, s.baseline})
+		if !isListed[p.Topic] {
 			all, isListed[p.Topic] = append(all, g.added(topics, p.Topic)...), true
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // Partition identifies a topic partition.
@@ -44,6 +45,8 @@ type Claim struct {
 	// claim.
 	Number uint64       `json:"Number"`
 	Start  batch.Offset `json:"Start"` // used if the partition has no state yet
+	// Baseline goes with Start. An older leader sends none.
+	Baseline entry.Position `json:"Baseline,omitzero"`
 	// LacksStart means that the leader is still searching remote storage for Start. All brokers of a
 	// cluster with tiered storage know this field.
 	LacksStart bool `json:"LacksStart,omitempty"`
@@ -109,6 +112,8 @@ type Grant struct {
 	State      State `json:"State"`
 	// Totals is nil if the coordinator runs a release that does not store totals.
 	Totals *Totals `json:"Totals,omitempty"`
+	// Baseline is the position up to which the group ignores cutoffs.
+	Baseline entry.Position `json:"Baseline,omitzero"`
 	// PrevEpoch is the leader epoch whose end offset NeedsEpochEnd asks for.
 	PrevEpoch batch.LeaderEpoch `json:"Former"`
 	// Lost is the number of offsets by which the state was rewound because the log was truncated.
@@ -160,13 +165,17 @@ func (g *Group) Exchange(
 	return a, writes
 }
 
-// grant returns the write that stores a new fencing token, and sets grant.Totals.
+// grant returns the write that stores a new fencing token, and completes the grant.
 func (g *Group) grant(c Claim, grant *Grant, at consumer.Moment) Write {
 	s := g.partition(c.Partition)
+	grant.Baseline = s.baseline
+	if !s.exists && !g.isAdded(c.Partition) { // An added partition has only later cutoffs.
+		grant.Baseline = c.Baseline
+	}
 	next := version{
 		State: grant.State, stateEpoch: grant.StateEpoch, token: grant.FencingToken,
-		leaderEpoch: c.LeaderEpoch,
-		claim:       c.Number, account: g.accountOf(c.Partition, at.Topics),
+		leaderEpoch: c.LeaderEpoch, baseline: grant.Baseline,
+		claim: c.Number, account: g.accountOf(c.Partition, at.Topics),
 	}
 	next.AddDropped(s.Len()-next.Len(), Drop{clock.ToMs(at.Now), s.Next - 1, DropTruncation})
 	grant.Totals = new(next.Totals)
@@ -255,7 +264,7 @@ func (g *Group) change(c *Change) (_ Write, fits bool) {
 		return Write{}, false
 	case sweeps:
 		return g.beginWrite(c.Partition, &next, g.sweepRecord(c.Partition, &next, change)), true
-	case c.IsSnapshot, s.isLarge(), s.sweepKeys > 0, s.lastWriteFailed, next.deltas == deltasMax,
+	case c.IsSnapshot, s.isLarge(), s.sweepKeys > 0, s.lastWriteFailed, next.deltas >= deltasMax,
 		next.spans <= spansFew+change.spans:
 		return g.snapshot(c.Partition, next), true
 	}
@@ -266,14 +275,15 @@ func (g *Group) change(c *Change) (_ Write, fits bool) {
 
 // Reset moves the group to the offset start and invalidates the fencing token. epoch is the leader
 // epoch in which the log had reached start, or NoLeaderEpoch if that is unknown. Unfinished and
-// undelivered records below start count as dropped.
+// undelivered records below start count as dropped. An older broker sends no baseline, so the
+// stored one never falls.
 func (g *Group) Reset(
-	p Partition, start batch.Offset, epoch batch.LeaderEpoch, at consumer.Moment,
-	newToken func() Token,
+	p Partition, start batch.Offset, epoch batch.LeaderEpoch, baseline entry.Position,
+	at consumer.Moment, newToken func() Token,
 ) (_ Write, dropped int64) {
 	next := version{
 		State: State{Next: start}, stateEpoch: newToken(), token: newToken(), leaderEpoch: epoch,
-		account: g.accountOf(p, at.Topics),
+		account: g.accountOf(p, at.Topics), baseline: entry.Later(baseline, g.partition(p).baseline),
 	}
 	if s := g.partition(p); s.exists || g.isAdded(p) {
 		dropped = s.With(next.State).Len() + int64(max(start-s.Next, 0))

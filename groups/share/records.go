@@ -67,12 +67,13 @@ func (v *version) header() []byte {
 	return kbin.AppendInt32(value, int32(v.leaderEpoch))
 }
 
-// readHeader decodes a header into a new version that has v's account and an empty state.
+// readHeader decodes a header into a new version that has v's account and baseline, and an empty
+// state.
 func (v *version) readHeader(b *kbin.Reader) version {
 	return version{
 		account: v.account, token: Token(b.Int64()), serial: uint64(b.Int64()),
 		stateEpoch:  Token(b.Int64()),
-		leaderEpoch: batch.LeaderEpoch(b.Int32()),
+		leaderEpoch: batch.LeaderEpoch(b.Int32()), baseline: v.baseline,
 	}
 }
 
@@ -207,7 +208,7 @@ func (g *Group) replayAccount(p Partition, b *kbin.Reader) (err error) {
 // current state. In that case compaction has removed the delta's snapshot or an earlier delta,
 // which happens only if a newer snapshot follows in the log.
 func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
-	if slot > deltasMax {
+	if slot > baselineSlot {
 		return fmt.Errorf("invalid delta slot %d: %w", slot, errRecord)
 	}
 	s := g.partition(p)
@@ -227,6 +228,9 @@ func (g *Group) replayState(p Partition, slot int, b *kbin.Reader) (err error) {
 	next.State, err = readState(b.Src)
 	if err != nil {
 		return err
+	}
+	if slot == baselineSlot {
+		s.replayBaseline(&next)
 	}
 	if slot > 0 {
 		s.deltaKeys |= 1 << slot

@@ -8,6 +8,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file carries a group's progress in one topic from a backup to a running coordinator.
@@ -19,6 +20,8 @@ type Saved struct {
 	Totals Totals `json:"totals"`
 	// Initial is how many partitions the topic had when the group began to read it, or 0.
 	Initial int32 `json:"initial_partitions"`
+	// Baseline is the position up to which the group ignores cutoffs.
+	Baseline entry.Position `json:"baseline,omitzero"`
 }
 
 // Bytes returns the memory that the progress takes, which is a little more than its stored size.
@@ -35,7 +38,7 @@ func IsNeededFor(topic assignor.TopicID, key []byte) bool {
 func (g *Group) SavedIn(topic assignor.TopicID) (all []Saved) {
 	for _, p := range g.sortedPartitions() {
 		if s := g.partitions[p]; p.Topic == topic && s.exists {
-			all = append(all, Saved{p.Index, s.State, s.Totals, s.initial})
+			all = append(all, Saved{p.Index, s.State, s.Totals, s.initial, s.baseline})
 		}
 	}
 	return all
@@ -55,6 +58,7 @@ func (g *Group) Restore(
 		}
 		writes = append(writes, g.snapshot(p, version{
 			State: State{}.With(saved.State), account: account{saved.Totals, saved.Initial},
+			baseline: saved.Baseline, // The restored topic's leader epochs are above those of the backup.
 			// No leader has claimed the partition, and its log has every offset of the state.
 			stateEpoch: newToken(), token: newToken(), leaderEpoch: batch.NoLeaderEpoch,
 		}))
@@ -66,6 +70,9 @@ func (g *Group) Restore(
 func (s *Saved) Check() error {
 	if s.Index < 0 || s.Initial < 0 {
 		return fmt.Errorf("partition %d of %d does not exist", s.Index, s.Initial)
+	}
+	if s.Baseline.Epoch < 0 || s.Baseline.Offset < 0 {
+		return fmt.Errorf("partition %d has the invalid baseline %s", s.Index, s.Baseline)
 	}
 	if s.State.bytes > changeBytesMax {
 		return fmt.Errorf("the %d unfinished jobs of partition %d do not fit into one write",

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // storedPartition holds the durable state of a partition and tracks its writes.
@@ -17,6 +18,8 @@ type storedPartition struct {
 	exists bool // false while no version is durable
 	// deltaKeys has a bit for each delta slot that may have a record in the log.
 	deltaKeys uint32
+	// hasBaselineRecord is set if the log may have a record with a baseline.
+	hasBaselineRecord bool
 	// sweepKeys is an exclusive upper bound on the slice keys that may be in the log (see sweep.go).
 	sweepKeys int32
 	// inFlight counts the writes whose outcome is not known yet. Claims and changes get Retry while it
@@ -44,6 +47,7 @@ type version struct {
 	serial            uint64
 	deltas            int // since the last snapshot
 	sweep             sweep
+	baseline          entry.Position // see baseline.go
 }
 
 // account holds a partition's totals. It is stored in a separate record, which the first release
@@ -57,7 +61,7 @@ type account struct {
 const (
 	// deltasMax limits the deltas between two snapshots. Their keys are reused after each snapshot, so
 	// compaction leaves at most this many.
-	deltasMax = 31
+	deltasMax = 30
 	// spansFew is the number of additional spans up to which a snapshot is as cheap as a delta.
 	spansFew = 16
 )
@@ -90,10 +94,10 @@ func (g *Group) beginWrite(p Partition, next *version, records ...consumer.Recor
 	if next != nil && (next.account != s.account || s.lastWriteFailed || s.inFlight > 0) {
 		records = append(records, g.accountRecord(p, next))
 	}
-	s.inFlight, s.isRemoving = s.inFlight+1, next == nil
 	if next != nil {
-		s.writtenAcquired = next.acquired
+		records, s.writtenAcquired = g.appendBaseline(records, p, next), next.acquired
 	}
+	s.inFlight, s.isRemoving = s.inFlight+1, next == nil
 	return Write{Records: records, partition: p, next: next}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file lists and changes the unfinished jobs of a partition that this node leads.
@@ -94,6 +95,8 @@ type jobsRequest struct {
 	// the partition, only if From is below that.
 	Undelivered batch.Offset `json:"Undelivered"`
 	Room        room         `json:"Room"`
+	// Baseline is the position up to which the group ignores cutoffs.
+	Baseline entry.Position `json:"Baseline,omitzero"`
 }
 
 // room is what is left of the limits of one list request.
@@ -211,7 +214,7 @@ func (s *jobScan) addRecord(job dispatch.Job, b batch.Batch, r batch.Record) {
 		s.log.HasCutoffs() {
 		c, err := s.log.Cutoffs(id)
 		s.isUnchecked = err != nil
-		if c.Voids(namedJobOf(r).Position, s.isUnique) {
+		if c.After(s.q.Baseline).Voids(namedJobOf(r).Position, s.isUnique) {
 			s.Next = job.Offset + 1
 			return
 		}

@@ -219,7 +219,7 @@ func (l *jobList) addUnfinished(at cursor) error {
 func (l *jobList) requestFor(p *queues.Partition, from batch.Offset) (q jobsRequest, ok bool) {
 	q = jobsRequest{
 		From: from, End: math.MaxInt64, States: l.q.States, Content: l.q.Content, Room: l.room,
-		Undelivered: p.End - batch.Offset(p.Undelivered), Values: l.q.Values,
+		Undelivered: p.End - batch.Offset(p.Undelivered), Values: l.q.Values, Baseline: p.Baseline,
 	}
 	if l.q.FirstPerPartition {
 		q.Room.Jobs = 1
@@ -313,7 +313,7 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 		l.letters.topic, LetterRef{p.key.Index, one.at}, one.time, one.Message, p.IsClaimed(one.at),
 	}
 	if content != nil {
-		found.named = namedJobOf(*content)
+		found.named = one.namedJob(*content)
 	}
 	if l.keepsRecords && content != nil {
 		found.Record = new(cloneRecord(*content))

@@ -278,7 +278,7 @@ func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic)
 			batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
 	}
 	to := queues.KeyOf(topic, l.Partition)
-	return redriveRecord{fields, topic, to, l.Offset, l.at, hasOptions, id, namedJobOf(r), false}
+	return redriveRecord{fields, topic, to, l.Offset, l.at, hasOptions, id, l.namedJob(r), false}
 }
 
 // checkSend returns an error if another redrive's claim forbids sending the record.
@@ -303,7 +303,7 @@ func (s *redriveStep) commit() (err error) {
 		return nil
 	}
 	if s.n.KeepsCutoffs() {
-		s.records, err = s.withoutVoid(s.records, true, func(*redriveRecord) {})
+		s.records, err = s.withoutVoid(s.records, queues.VoidQuery{Pins: true}, func(*redriveRecord) {})
 		if err != nil {
 			return err
 		}

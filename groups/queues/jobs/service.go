@@ -37,13 +37,14 @@ func New(node *queues.Node) *Service {
 	redrivenCall.Handle(node, n.handleRedriven)
 	redrivesCall.Handle(node, n.handleRedrives)
 	storedJobsCall.Handle(node, n.handleStoredJobs)
-	node.SetLetterTidier(func(ctx context.Context, group, topic string) error {
+	tidy := func(ctx context.Context, group, topic string) error {
 		_, err := n.tidyLetters(ctx, group, topic, nil, false)
 		if errors.Is(err, queues.ErrRefused) || errors.Is(err, share.ErrNotShareGroup) {
 			return nil // Another attempt would not help.
 		}
 		return err
-	})
+	}
+	node.SetLetterUpkeep(queues.LetterUpkeep{Tidy: tidy, Pin: n.pinLetters})
 	return n
 }
 

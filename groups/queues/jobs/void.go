@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/deadletter"
@@ -49,6 +50,14 @@ func namedJobOf(r batch.Record) queues.NamedJob {
 	return queues.NamedJob{ID: bytes.Clone(o.Name), Position: position}
 }
 
+// namedJob is namedJobOf for the content of a dead letter. Only the cutoffs above the letter's
+// baseline void it, so it counts as accepted no earlier than that.
+func (l *letter) namedJob(content batch.Record) queues.NamedJob {
+	job := namedJobOf(content)
+	job.Position = entry.Later(job.Position, l.Baseline)
+	return job
+}
+
 // selector selects jobs by their partition and schedule ID.
 type selector func(share.Partition, []byte) bool
 
@@ -56,6 +65,25 @@ type selector func(share.Partition, []byte) bool
 // scanBytesMax allows. It returns the number of those that are not. selects may be nil.
 func (n *Service) tidyLetters(
 	ctx context.Context, group, topic string, selects selector, isDryRun bool,
+) (live int, _ error) {
+	return n.walkLetters(ctx, group, topic, letterWalk{selects: selects, isDryRun: isDryRun})
+}
+
+// pinLetters is like tidyLetters for all dead letters from a topic, however many there are. It also
+// pins the IDs that have no pin.
+func (n *Service) pinLetters(ctx context.Context, group, topic string) error {
+	_, err := n.walkLetters(ctx, group, topic, letterWalk{pins: true})
+	return err
+}
+
+// letterWalk has the options of tidyLetters and pinLetters.
+type letterWalk struct {
+	selects        selector
+	isDryRun, pins bool
+}
+
+func (n *Service) walkLetters(
+	ctx context.Context, group, topic string, w letterWalk,
 ) (live int, _ error) {
 	if image := n.o.Replicas.Image(); image.Topic(image.ShareConfig(group).DeadLetterTopic) == nil {
 		return 0, nil
@@ -69,15 +97,21 @@ func (n *Service) tidyLetters(
 		p := &d.partitions[i]
 		for from := p.Done.Skip(0); err == nil && from < p.end && d.canScan(); from = p.Done.Skip(from) {
 			var found []redriveRecord
-			if found, from, err = d.scanNamed(p, from, topic, selects); err != nil {
+			if found, from, err = d.scanNamed(p, from, topic, w.selects); err != nil {
 				break
 			}
 			var void []deadletter.Offsets
-			found, err = d.withoutVoid(found, false,
+			found, err = d.withoutVoid(found, queues.VoidQuery{Pins: w.pins, KeepsPins: w.pins},
 				func(r *redriveRecord) { void = append(void, deadletter.Range(r.at, r.at+1)) })
 			live += len(found)
-			if err == nil && len(void) > 0 && !isDryRun {
+			if err == nil && len(void) > 0 && !w.isDryRun {
 				err = d.change(p, deadletter.Change{Done: deadletter.Union(void...)})
+				if w.pins && errors.Is(err, queues.ErrRefused) { // The progress is full.
+					err = nil
+				}
+			}
+			if w.pins { // No request waits for this walk, so it has no limit.
+				d.scanned, err = 0, cmp.Or(err, ctx.Err())
 			}
 		}
 	}
@@ -95,7 +129,7 @@ func (d *deadLetters) scanNamed(
 		}
 		var content *batch.Record
 		if content, failed = d.content(l); content != nil {
-			r := redriveRecord{to: queues.KeyOf(source, l.Partition), at: l.at, job: namedJobOf(*content)}
+			r := redriveRecord{to: queues.KeyOf(source, l.Partition), at: l.at, job: l.namedJob(*content)}
 			if len(r.job.ID) > 0 && (selects == nil || selects(r.to, r.job.ID)) {
 				found = append(found, r)
 			}
@@ -106,9 +140,9 @@ func (d *deadLetters) scanNamed(
 }
 
 // withoutVoid asks the leaders about the records that have a schedule ID, and removes the void
-// ones. isRedrive prepares the others for their append.
+// ones. ask has the options of the queries. With Pins, it prepares the others for their append.
 func (d *deadLetters) withoutVoid(
-	records []redriveRecord, isRedrive bool, onVoid func(*redriveRecord),
+	records []redriveRecord, ask queues.VoidQuery, onVoid func(*redriveRecord),
 ) ([]redriveRecord, error) {
 	named := map[share.Partition][]*redriveRecord{}
 	for i := range records {
@@ -117,7 +151,8 @@ func (d *deadLetters) withoutVoid(
 		}
 	}
 	for to, some := range named {
-		q := queues.VoidQuery{Partition: to, Pins: isRedrive}
+		q := ask
+		q.Partition = to
 		for _, r := range some {
 			q.Jobs = append(q.Jobs, r.job)
 		}
@@ -129,7 +164,7 @@ func (d *deadLetters) withoutVoid(
 			r.isVoid = found.IsVoid[i]
 			if r.isVoid {
 				onVoid(r)
-			} else if isRedrive && r.job.Position.Compare(found.Next) >= 0 {
+			} else if q.Pins && r.job.Position.Compare(found.Next) >= 0 {
 				r.setPosition(found.Next)
 			}
 		}
@@ -159,6 +194,7 @@ func (l *jobList) hideVoidLetters() {
 				redriveRecord{to: queues.KeyOf(topic, j.Partition), at: batch.Offset(i), job: j.named})
 		}
 	}
-	_, _ = l.letters.withoutVoid(letters, false, func(r *redriveRecord) { l.page.Jobs[r.at] = Job{} })
+	_, _ = l.letters.withoutVoid(letters, queues.VoidQuery{},
+		func(r *redriveRecord) { l.page.Jobs[r.at] = Job{} })
 	l.page.Jobs = slices.DeleteFunc(l.page.Jobs, func(j Job) bool { return j.State == "" })
 }
