@@ -26,7 +26,12 @@ type queueSession struct {
 
 func newQueueSession(t *testing.T, flags ...string) queueSession {
 	t.Helper()
-	r := start(t, t.TempDir(), flags...)
+	return newQueueSessionIn(t, t.TempDir(), flags...)
+}
+
+func newQueueSessionIn(t *testing.T, dir string, flags ...string) queueSession {
+	t.Helper()
+	r := start(t, dir, flags...)
 	t.Cleanup(func() {
 		if r.cmd.ProcessState == nil {
 			r.stop(t, syscall.SIGKILL)

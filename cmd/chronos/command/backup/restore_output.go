@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/backup/restore"
@@ -61,6 +62,7 @@ func (r *restoration) printRestored(
 	p *output.Printer, result *restore.Result, took time.Duration,
 ) error {
 	b := result.Backup
+	result.Notes = append(result.Notes, group.RestoreWarning)
 	lines := []string{
 		fmt.Sprintf("restored backup %s to %s: %s", b.ID, r.o.DataDir,
 			contentsOf(result.Topics, result.Partitions, result.Bytes)),

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -194,6 +195,9 @@ func (r *topicRestoration) print(
 	if !result.IsUnchanged && !r.o.IsDryRun {
 		lines[1] = fmt.Sprintf("sent %s in %s; %s", flagvalue.RoundedSize(result.SentBytes),
 			roughly(took), lines[1])
+	}
+	if !result.IsUnchanged {
+		result.Notes = append(result.Notes, group.RestoreWarning)
 	}
 	lines = append(lines, detailsOf(result)...)
 	if !r.o.IsDryRun {

@@ -1444,6 +1444,7 @@ paths:
         is safe to repeat, and never moves an offset. If an existing setting contradicts the request,
         nothing changes, and the response is 409 with `conflicts`. With `update`, the given fields
         replace the existing settings instead, as in chronos apply, and the other settings stay.
+        A new queue gets all records of an existing topic, including the jobs that were cancelled or replaced.
       requestBody:
         required: true
         content:
@@ -1555,7 +1556,8 @@ paths:
       x-permission: Read on the group and on each topic that is reset
       summary: Reset the start offsets of a share group that has no members
       description: >-
-        All records from the new offsets on are delivered as if for the first time. If the request
+        All records from the new offsets on are delivered as if for the first time, including the jobs
+        that were cancelled or replaced, of which the response warns. If the request
         names a topic, a missing group is created.
       requestBody:
         required: true
@@ -4131,7 +4133,7 @@ components:
       type: object
       required: [moves]
       properties:
-        warnings: { type: array, items: { type: string }, description: What a consumer group's reset leaves out or would be refused for }
+        warnings: { type: array, items: { type: string }, description: "What the reset leaves out, revives or would be refused for" }
         moves:
           type: array
           items:

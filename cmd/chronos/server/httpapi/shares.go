@@ -359,6 +359,9 @@ func resetShare(c *call) (any, error) {
 	return c.reset(func(ctx context.Context, id string, r queues.Reset) (ShareMoves, error) {
 		a := ShareMoves{Moves: []group.Move{}}
 		r.OnHTTPWorkers = func(workers int) { a.Warnings = group.HTTPWorkerWarnings(id, workers) }
+		r.OnReplay = func(topic string) {
+			a.Warnings = append(a.Warnings, group.ReplayWarning(id, topic))
+		}
 		moves, err := c.Shares.Reset(ctx, id, r)
 		for _, m := range moves {
 			a.Moves = append(a.Moves, group.Move{

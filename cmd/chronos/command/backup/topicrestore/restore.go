@@ -13,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 const (
@@ -211,7 +212,14 @@ func (u *upload) sendPositions(
 		var outcome httpapi.PositionOutcome
 		for _, part := range divide(p.Position) {
 			body := httpapi.RestoredPosition{TopicID: u.id, Position: part, Configs: p.Configs}
-			if err := u.post(ctx, "/groups", body, &outcome); err != nil {
+			err := u.post(ctx, "/groups", body, &outcome)
+			if err != nil && strings.Contains(err.Error(), `"baseline"`) { // 0.5.0 lacks the field.
+				for i := range part.Shares {
+					part.Shares[i].Baseline = entry.Position{}
+				}
+				err = u.post(ctx, "/groups", body, &outcome)
+			}
+			if err != nil {
 				return fmt.Errorf("group %q: %w", name, err)
 			}
 		}

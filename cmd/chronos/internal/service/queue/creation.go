@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -119,7 +120,8 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 		s.assume(c.o.declared.earlier)
 	}
 	p := new(makePlan(c.o, &s))
-	p.Warnings = append(c.admin.planWarnings(ctx, p), c.admin.orderWarnings(ctx, c.o, p)...)
+	p.Warnings = slices.Concat(c.admin.planWarnings(ctx, p), c.admin.orderWarnings(ctx, c.o, p),
+		c.admin.replayWarnings(ctx, p))
 	group := output.Visible(&c.o.group, nil)
 	switch {
 	case s.deadLetterTopic == c.o.name:

@@ -84,7 +84,6 @@ func (a admin) findOthers(ctx context.Context, topic, id string) (Presence, erro
 // it has. A worker then neither skips a job, nor runs a record that was not meant for it.
 func StartIfEmpty(ctx context.Context, c service.Cluster, topic, id string) bool {
 	listed, err := c.Offsets(ctx, service.OffsetQuery{Topics: []string{topic}, Time: service.Latest})
-	mayHaveRecords := func(p service.Offsets) bool { return p.Err != nil || p.Start < p.End }
 	partitions := listed[topic].Partitions
 	if err != nil || len(partitions) == 0 || slices.ContainsFunc(partitions, mayHaveRecords) {
 		return false
@@ -121,6 +120,22 @@ func (a admin) orderWarnings(ctx context.Context, o *options, p *Plan) (all []Wa
 	}
 	return all
 }
+
+// replayWarnings warns of a new queue whose topic already has records, or may have some.
+func (a admin) replayWarnings(ctx context.Context, p *Plan) []Warning {
+	if !p.SetsOffsets || p.Topic.Action == ActionCreate {
+		return nil
+	}
+	name := p.Topic.Name
+	q := service.OffsetQuery{Topics: []string{name}, Time: service.Latest}
+	listed, err := a.client.Offsets(ctx, q)
+	if err == nil && !slices.ContainsFunc(listed[name].Partitions, mayHaveRecords) {
+		return nil
+	}
+	return []Warning{{metadata.ConfigShareOffsetReset, name, group.ReplayWarning(p.Group.Name, name)}}
+}
+
+func mayHaveRecords(p service.Offsets) bool { return p.Err != nil || p.Start < p.End }
 
 // recordsBeforeStart counts the offsets before the group's start. It omits what it cannot read.
 func (a admin) recordsBeforeStart(ctx context.Context, o *options) (n int64) {

@@ -1,0 +1,156 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
+)
+
+// replaySession works with the jobs of the topic mails, whose values are their IDs.
+type replaySession struct {
+	queueSession
+	test *testing.T
+	dir  string
+	ends int // the records that settle has appended
+}
+
+func newReplaySession(t *testing.T) *replaySession {
+	testenv.Slow(t)
+	s := &replaySession{test: t, dir: t.TempDir()}
+	s.queueSession = newQueueSessionIn(t, s.dir)
+	return s
+}
+
+func (s *replaySession) crash() {
+	s.server.stop(s.test, syscall.SIGKILL)
+	s.queueSession = newQueueSessionIn(s.test, s.dir)
+}
+
+func (s *replaySession) put(ids ...string) {
+	for _, id := range ids {
+		s.call(fmt.Sprintf(`POST /v1/topics/mails/records {"value":%q,"schedule":{"id":%[1]q}}`, id))
+	}
+}
+
+func (s *replaySession) cancel(ids ...string) {
+	for _, id := range ids {
+		s.call(fmt.Sprintf(`POST /v1/topics/mails/records {"schedule":{"cancel":%q}}`, id))
+	}
+}
+
+// settle completes or fails all jobs of a group up to a new last one, and checks their IDs.
+func (s *replaySession) settle(group, verb string, want ...string) {
+	s.test.Helper()
+	s.ends++
+	last := fmt.Sprint("end-", s.ends)
+	s.call(`POST /v1/topics/mails/records {"value":"` + last + `"}`)
+	var got []string
+	for isOver := false; !isOver; {
+		var response struct {
+			Jobs []struct{ Value, Receipt string }
+		}
+		text := s.call("POST /v1/shares/" + group + `/receive {"wait":"20s","max":99}`)
+		if err := json.Unmarshal([]byte(strings.TrimPrefix(text, "200 ")), &response); err != nil || len(response.Jobs) == 0 {
+			s.test.Fatalf("after the jobs %q, the worker gets %s", got, text)
+		}
+		for _, j := range response.Jobs {
+			how := verb
+			if strings.HasPrefix(j.Value, "end-") {
+				how, isOver = "complete", j.Value == last
+			} else {
+				got = append(got, j.Value)
+			}
+			s.call(fmt.Sprintf(`POST /v1/shares/%s/%s {"receipt":%q}`, group, how, j.Receipt))
+		}
+	}
+	if !slices.Equal(got, want) {
+		s.test.Fatalf("group %s runs %q, want %q", group, got, want)
+	}
+}
+
+func (s *replaySession) says(line, text string) bool {
+	s.Text.Reset()
+	s.expect(line)
+	return strings.Contains(s.Text.String(), text)
+}
+
+// reset reports whether a reset of the group mails warns of cancelled jobs.
+func (s *replaySession) reset(flags string) bool {
+	return s.says("share reset mails --http "+s.server.http+" "+flags, revives)
+}
+
+const revives = "including any jobs that were cancelled"
+
+func TestAResetReplaysCancelledJobsAndObeysLaterCancellations(t *testing.T) {
+	s := newReplaySession(t)
+	s.expect("queue create mails --partitions 1", "queue create mails --group other")
+	s.put("a", "b", "c")
+	s.cancel("a")
+	s.settle("mails", "complete", "b", "c")
+	s.cancel("b") // The other group makes the partition store this cutoff.
+	if s.reset("--to-latest") || !s.reset("--to-earliest --dry-run") || !s.reset("--to-earliest") {
+		t.Errorf("only a reset that replays records must warn:\n%s", s.Text.String())
+	}
+	s.cancel("c")
+	s.crash()
+	s.await("GET /v1/shares/mails/jobs?id=a", `"state":"ready"`)
+	s.settle("mails", "complete", "a", "b")
+	s.settle("other", "complete")
+}
+
+func TestALaterQueueReplaysCancelledJobs(t *testing.T) {
+	s := newReplaySession(t)
+	if s.says("queue create mails --partitions 1", revives) {
+		t.Error("a queue without records warns")
+	}
+	s.put("a", "b")
+	s.cancel("a")
+	if !s.says("queue create mails --group later", revives) || s.says("queue create mails --group later", revives) {
+		t.Error("only the creation of the later queue must warn")
+	}
+	s.cancel("b")
+	s.settle("later", "complete", "a")
+}
+
+func TestADeadJobKeepsItsBaseline(t *testing.T) {
+	s := newReplaySession(t)
+	s.expect("queue create mails --partitions 1 --attempts 1")
+	s.put("revived", "cancelled")
+	s.cancel("revived", "cancelled")
+	s.reset("--to-earliest")
+	s.settle("mails", "fail", "revived", "cancelled")
+	s.await("GET /v1/shares/mails", `"dead_lettered":2`)
+	s.cancel("cancelled")
+	s.reset("--to-latest")
+	s.expect("queue redrive mails")
+	s.settle("mails", "complete", "revived")
+}
+
+// The letter of the job "old" is written as below feature level 5, without a pin.
+func TestACancellationReachesADeadJobWithoutAPin(t *testing.T) {
+	for _, waits := range []bool{false, true} {
+		s := newReplaySession(t)
+		s.expect("queue create mails --partitions 1 --attempts 1")
+		s.put("new")
+		s.settle("mails", "fail", "new")
+		s.await("GET /v1/shares/mails", `"dead_lettered":1`)
+		s.call(`POST /v1/topics/dlq.mails/records {"value":"old","headers":{"chronos-job-name":"old",` +
+			`"chronos-position":"0.0.0","__dlq.errors.topic":"mails","__dlq.errors.partition":"0",` +
+			`"__dlq.errors.offset":"0","__dlq.errors.group":"mails"}}`)
+		s.crash()
+		s.await("GET /v1/shares/mails/jobs?id=old", "dead_letter")
+		if waits { // The warning shows that the leader no longer takes every ID for a job.
+			s.await(`POST /v1/topics/mails/records {"schedule":{"cancel":"nothing"}}`, "warnings")
+		}
+		if !s.says("schedule cancel --http "+s.server.http+" --topic mails --id old", "1 dead") {
+			t.Errorf("the cancellation does not count the dead job:\n%s", s.Text.String())
+		}
+		s.expect("queue redrive mails")
+		s.settle("mails", "complete", "new")
+	}
+}
