@@ -2,6 +2,9 @@ package replication
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +16,8 @@ import (
 
 // watchingCanceller passes the name of each call to a function.
 type watchingCanceller func(call string, c partition.Cancellations)
+
+func (watchingCanceller) MayHaveJobs(string) bool { return true }
 
 func (w watchingCanceller) BeforeAppend(c partition.Cancellations) func() {
 	w("before", c)
@@ -27,8 +32,9 @@ func (w watchingCanceller) AfterAppend(c partition.Cancellations) *progress.Ack 
 // A job in the same batch can be delivered as soon as the batch is appended.
 func TestACancellationIsAnnouncedBeforeItsAppend(t *testing.T) {
 	n, calls := startWide(t, 1), ""
+	p := n.at(0)
 	n.SetJobCanceller(watchingCanceller(func(call string, c partition.Cancellations) {
-		calls += fmt.Sprintf("%s %v appended=%v; ", call, c.IDs, !n.at(0).IsStagingEmpty())
+		calls += fmt.Sprintf("%s %v appended=%v; ", call, slices.Collect(maps.Keys(c.Before)), !p.IsStagingEmpty())
 	}))
 	n.sendHeaders(0, batch.HeaderScheduleCancel, "a")
 	if want := "before [a] appended=false; after [a] appended=true; done [a] appended=true; "; calls != want {
@@ -60,7 +66,7 @@ func TestARetriedCancellationKeepsItsTime(t *testing.T) {
 			var got clock.UnixMs
 			n.SetJobCanceller(watchingCanceller(func(call string, c partition.Cancellations) {
 				if call == "after" {
-					got = c.Before
+					got = c.Before["a"]
 				}
 			}))
 			n.appendAcked(cancellation)
@@ -68,5 +74,73 @@ func TestARetriedCancellationKeepsItsTime(t *testing.T) {
 				t.Errorf("the retry cancels the jobs before %d, want %d", got, want)
 			}
 		})
+	}
+}
+
+// lines builds a batch with a record for each line, which has its value and then its headers.
+func (n *node) lines(o batch.BuilderOptions, lines ...string) batch.Batch {
+	n.t.Helper()
+	o.BaseTimestamp = clock.ToMs(n.clock.Now())
+	b := batch.NewBuilder(o)
+	for _, line := range lines {
+		words := strings.Fields(line)
+		f := batch.RecordFields{TimestampMs: o.BaseTimestamp, Value: []byte(words[0])}
+		for _, h := range words[1:] {
+			name, value, _ := strings.Cut(h, "=")
+			f.Headers = append(f.Headers, batch.Header{Key: "chronos-" + name, Value: []byte(value)})
+		}
+		n.noError(b.Append(f))
+	}
+	built, err := b.Build(nil)
+	n.noError(err)
+	return built
+}
+
+var noProducer = batch.BuilderOptions{}.NoProducer()
+
+// The batches of a case are one second apart, and the first is at second 0.
+func TestASweepHasOnlyWhatIsStored(t *testing.T) {
+	const a1, b1 = "- schedule-cancel=a message-id=1", "- schedule-cancel=b message-id=1"
+	producer, filler := batch.BuilderOptions{ProducerID: 7}, slices.Repeat([]string{"- schedule-delay=1h"}, 500)
+	for name, c := range map[string]struct {
+		from    batch.BuilderOptions
+		batches [][]string
+		want    string // the calls for the last batch, with the second of each ID
+	}{
+		"duplicate":               {noProducer, [][]string{{a1}, {a1}}, "after map[a:0] "},
+		"duplicate, much later":   {noProducer, [][]string{{a1}, filler, {a1}}, "after map[a:0] "},
+		"duplicate of another ID": {noProducer, [][]string{{a1}, {b1}}, ""},
+		"duplicate of a job":      {noProducer, [][]string{{"job message-id=1"}, {a1}}, ""},
+		"duplicate in its batch":  {noProducer, [][]string{{a1, b1}}, "before map[a:0] after map[a:0] "},
+		"duplicate and new": {
+			noProducer, [][]string{{a1}, {a1, "- schedule-cancel=b"}}, "before map[b:1] after map[a:0 b:1] ",
+		},
+		"retry with a duplicate": {producer, [][]string{{a1, b1}, {a1, b1}}, "after map[a:0] "},
+		"retry with another ID":  {producer, [][]string{{a1}, {b1}}, ""},
+	} {
+		for _, restarts := range []bool{false, true} {
+			n, got := startWide(t, 1), ""
+			start, last := clock.ToMs(n.clock.Now()), len(c.batches)-1
+			for _, earlier := range c.batches[:last] {
+				n.appendAcked(n.lines(c.from, earlier...))
+				n.advance(time.Second)
+			}
+			if restarts {
+				n.powerCut()
+			}
+			n.SetJobCanceller(watchingCanceller(func(call string, c partition.Cancellations) {
+				seconds := map[string]clock.UnixMs{}
+				for id, at := range c.Before {
+					seconds[id] = (at - start) / 1000
+				}
+				if call != "done" {
+					got += fmt.Sprintf("%s %v ", call, seconds)
+				}
+			}))
+			n.appendAcked(n.lines(c.from, c.batches[last]...))
+			if got != c.want {
+				t.Errorf("%s, restart %v: got %q, want %q", name, restarts, got, c.want)
+			}
+		}
 	}
 }

@@ -3,13 +3,13 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -72,7 +72,29 @@ func TestDeclarationAfterAnUnacknowledgedCancelIsKept(t *testing.T) {
 	}
 }
 
-// The canceller of feature level 4 is called between a batch's lookup and its append.
+// appendAround calls between after the lookup of a staged batch and before its append. The batch
+// waits at the gate for a plain record.
+func (n *node) appendAround(index int32, b batch.Batch, between func()) {
+	n.t.Helper()
+	p, o, result := n.at(index), partition.AppendOptions{Origin: partition.NewOrigin()}, make(chan error, 1)
+	_, err := p.Append(n.t.Context(), n.record("plain"), o)
+	n.noError(err)
+	// This goroutine ends when the gate opens.
+	go func() {
+		_, err := p.Append(n.t.Context(), b, o)
+		result <- err
+	}()
+	for !partition.NewProbe(p).HasWaiters() {
+		runtime.Gosched()
+		if len(result) > 0 {
+			n.t.Fatalf("the batch has not waited: %v", <-result)
+		}
+	}
+	between()
+	n.noError(n.CommitOnce())
+	n.noError(<-result)
+}
+
 func TestADeclarationStartsAfreshIfItsJobEndsAfterTheLookup(t *testing.T) {
 	for _, content := range []string{"job", "changed"} {
 		for _, overtaking := range [][]string{{cancel}, {inAMinute, scheduleID}} {
@@ -81,26 +103,8 @@ func TestADeclarationStartsAfreshIfItsJobEndsAfterTheLookup(t *testing.T) {
 				n.sendAcked(0, "job", everyMinute, scheduleID)
 				n.advance(time.Second)
 				want := n.job().Due.Add(time.Second)
-				n.SetJobCanceller(watchingCanceller(func(call string, c partition.Cancellations) {
-					if call == "before" && c.IDs[0] == "other" {
-						n.sendTo(index, "", overtaking...)
-					}
-				}))
-				now := clock.ToMs(n.clock.Now())
-				b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
-				err := errors.Join(
-					b.Append(batch.RecordFields{TimestampMs: now, Value: []byte(content), Headers: []batch.Header{
-						{Key: batch.HeaderScheduleEvery, Value: []byte("1m")},
-						{Key: batch.HeaderScheduleID, Value: []byte("reminder-7")},
-					}}),
-					b.Append(batch.RecordFields{TimestampMs: now, Headers: []batch.Header{
-						{Key: batch.HeaderScheduleCancel, Value: []byte("other")},
-					}}))
-				raw, buildErr := b.Build(nil)
-				_, appendErr := n.at(index).Append(t.Context(), raw, partition.AppendOptions{})
-				if err := errors.Join(err, buildErr, appendErr); err != nil {
-					t.Fatal(err)
-				}
+				n.appendAround(index, n.record(content, everyMinute, scheduleID),
+					func() { n.sendTo(index, "", overtaking...) })
 				n.idle()
 				if n.job().Due != want {
 					t.Errorf("%s after %s in partition %d is due at %d, want %d", content, overtaking, index, n.job().Due, want)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -57,6 +58,7 @@ type canceller struct {
 // cancellingBatch is a batch with cancellations, and the ack that its producer waits for.
 type cancellingBatch struct {
 	partition.Cancellations
+	ids []string // the keys of Before
 	ack *progress.Ack
 	// swept ends the dispatcher's expectation of the cancellations.
 	swept func()
@@ -68,27 +70,34 @@ func newCanceller(n *Node) *canceller {
 	return c
 }
 
-func (c *canceller) mayHaveJobs(topic string) bool {
+// MayHaveJobs implements partition.JobCanceller.
+func (c *canceller) MayHaveJobs(topic string) bool {
 	image := c.n.o.Replicas.Image()
 	return len(c.n.shardsFor(image, image.Topic(topic))) > 0 || c.n.hasPlainGroups(topic)
 }
 
 // BeforeAppend implements partition.JobCanceller.
-func (c *canceller) BeforeAppend(arrived partition.Cancellations) (done func()) {
-	if !c.mayHaveJobs(arrived.Topic) {
-		return func() {}
+func (c *canceller) BeforeAppend(stored partition.Cancellations) (done func()) {
+	byTime := map[clock.UnixMs][]string{}
+	for id, before := range stored.Before {
+		byTime[before] = append(byTime[before], id)
 	}
-	return c.n.ExpectCancellations(arrived.Topic, arrived.IDs, arrived.Before)
+	var ends []func()
+	for before, ids := range byTime {
+		ends = append(ends, c.n.ExpectCancellations(stored.Topic, ids, before))
+	}
+	return func() {
+		for _, end := range ends {
+			end()
+		}
+	}
 }
 
 // AfterAppend implements partition.JobCanceller.
-func (c *canceller) AfterAppend(appended partition.Cancellations) *progress.Ack {
-	if !c.mayHaveJobs(appended.Topic) {
-		return appended.Append
-	}
+func (c *canceller) AfterAppend(stored partition.Cancellations) *progress.Ack {
 	b := cancellingBatch{
-		appended, progress.NewAck(progress.AppendResult{}),
-		c.n.ExpectCancellations(appended.Topic, appended.IDs, appended.Before),
+		stored, slices.Sorted(maps.Keys(stored.Before)), progress.NewAck(progress.AppendResult{}),
+		c.BeforeAppend(stored),
 	}
 	if err := c.start(b); err != nil {
 		c.expectRetry(c.n.o.Replicas.Clock(), b)
@@ -106,7 +115,7 @@ func (c *canceller) start(b cancellingBatch) error {
 	if isStarted := c.tasks.Go(func() { c.run(b) }); !isStarted {
 		return context.Canceled
 	}
-	c.mu.batches, c.mu.ids = c.mu.batches+1, c.mu.ids+len(b.IDs)
+	c.mu.batches, c.mu.ids = c.mu.batches+1, c.mu.ids+len(b.ids)
 	return nil
 }
 
@@ -164,8 +173,8 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 	}
 	var all []dispatch.Cancellation
 	for _, b := range batches {
-		for _, id := range b.IDs {
-			all = append(all, dispatch.Cancellation{ID: []byte(id), Before: b.Before})
+		for _, id := range b.ids {
+			all = append(all, dispatch.Cancellation{ID: []byte(id), Before: b.Before[id]})
 		}
 	}
 	var results []dispatch.Cancelled
@@ -182,12 +191,12 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 	}
 	for _, b := range batches {
 		result, _ := b.Append.Result()
-		for i, id := range b.IDs {
+		for i, id := range b.ids {
 			if results[i].Dropped+results[i].Running > 0 {
 				result.Warnings = partition.WithoutWarningFor(result.Warnings, id)
 			}
 		}
-		if len(b.IDs) > 0 && results[0].Unsearched > 0 {
+		if len(b.ids) > 0 && results[0].Unsearched > 0 {
 			result.Warnings = append(slices.Clip(result.Warnings), fmt.Sprintf("the cancellation did not "+
 				"reach the newest %d records of a share group's backlog", results[0].Unsearched))
 		}
@@ -195,7 +204,7 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 			result.Warnings = append(slices.Clip(result.Warnings),
 				fmt.Sprintf("%s (%s); send it again later", MissedWarning, MissedText(missed)))
 		}
-		results = results[len(b.IDs):]
+		results = results[len(b.ids):]
 		c.finish(b, result, nil)
 	}
 }
@@ -223,7 +232,7 @@ func (c *canceller) cancelSome(
 
 func (c *canceller) finish(b cancellingBatch, result progress.AppendResult, err error) {
 	c.mu.Lock()
-	c.mu.batches, c.mu.ids = c.mu.batches-1, c.mu.ids-len(b.IDs)
+	c.mu.batches, c.mu.ids = c.mu.batches-1, c.mu.ids-len(b.ids)
 	c.mu.Unlock()
 	if err != nil {
 		c.expectRetry(c.n.o.Replicas.Clock(), b)
@@ -236,7 +245,7 @@ func (c *canceller) finish(b cancellingBatch, result progress.AppendResult, err 
 // expectRetry keeps expecting the cancellations of a failed batch for a while. A unique job that
 // follows them would otherwise be dropped as a duplicate of the job that the retry then cancels.
 func (c *canceller) expectRetry(by clock.Clock, b cancellingBatch) {
-	ids, swept := int64(len(b.IDs)), b.swept
+	ids, swept := int64(len(b.ids)), b.swept
 	end := func() {
 		c.awaitedIDs.Add(-ids)
 		swept()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 func TestAFailedCancellationIsExpectedAgain(t *testing.T) {
@@ -14,7 +13,7 @@ func TestAFailedCancellationIsExpectedAgain(t *testing.T) {
 		c, by, ended := &canceller{}, clock.NewManual(time.Unix(1, 0)), make(chan int, 3)
 		fail := func(ids int) {
 			c.expectRetry(by, cancellingBatch{
-				Cancellations: partition.Cancellations{IDs: make([]string, ids)}, swept: func() { ended <- ids },
+				ids: make([]string, ids), swept: func() { ended <- ids },
 			})
 		}
 		fail(awaitedIDsMax)

@@ -239,9 +239,6 @@ func (p *Partition) appendInOrder(
 	}
 	for _, earlier := range o.sharing(st.allIDs()) {
 		earlier.wait()
-		if st.cancelMs != 0 {
-			st.cancelMs = clock.ToMs(p.node.Clock.Now()) // The earlier batch must not be spared.
-		}
 	}
 	looksUp := len(st.allIDs()) > 0 && p.siblings().hasRemote()
 	st.previous = o.latestTo(p)

@@ -31,12 +31,15 @@ type Entry struct {
 	Kind        progress.LogKind
 	Base, End   batch.Offset  // the batch's offset range in that log
 	AppendMs    clock.UnixMs  // the log append time in the response, or -1
-	CancelMs    clock.UnixMs  // when a batch with cancellations arrived, or 0; it is not stored
 	Ack         *progress.Ack // nil after completion, and for a replayed batch
 	Replayed    bool          // the entry was recovered from a log or snapshot
 	IsSplit     bool          // only the staged part is stored; a retry appends the rest
 	// PlainFrom is the index of the record from which the plain part of a split batch is missing.
 	PlainFrom int32
+	// CancelMs is the append time of a batch that has started a sweep of jobs, or 0. CancelDigest
+	// identifies the IDs that it cancels. Neither is stored.
+	CancelMs     clock.UnixMs
+	CancelDigest uint64
 }
 
 // producer is the state of one producer ID.
