@@ -63,7 +63,13 @@ func noGroup(batch.Offset) batch.Offset         { return timer.NoFloor }
 // wantVoid checks the values of the delivered records that a queue would drop.
 func (n *node) wantVoid(want ...string) {
 	n.t.Helper()
-	var void []string
+	if void := n.voidJobs(false); !slices.Equal(void, want) {
+		n.t.Fatalf("the void jobs are %q, want %q", void, want)
+	}
+}
+
+func (n *node) voidJobs(isUnique bool) (void []string) {
+	n.t.Helper()
 	for i := range n.topic.Partitions {
 		p := n.at(int32(i))
 		n.eachRecord(p, func(r batch.Record) {
@@ -76,15 +82,13 @@ func (n *node) wantVoid(want ...string) {
 			if err = errors.Join(invalid, err); err != nil {
 				n.t.Fatal(err)
 			}
-			if c.Voids(position, false) {
+			if c.Voids(position, isUnique) {
 				void = append(void, string(r.Value))
 			}
 		})
 	}
 	slices.Sort(void)
-	if !slices.Equal(void, want) {
-		n.t.Fatalf("the void jobs are %q, want %q", void, want)
-	}
+	return void
 }
 
 func (n *node) countRows() (count int) {

@@ -227,6 +227,9 @@ func (ap *applier) addWithOptions(e entry.Entry, d *staging.Decision) error {
 		}
 		ap.count.replaced += removed
 		ap.noteAccepted(&e, &options)
+	} else if len(options.ExtraRunOf) > 0 && d.IsDetached() {
+		ap.beginStaged(history.Accepted, options.ExtraRunOf, d, e.Offset)
+		ap.noteAccepted(&e, &options)
 	} else if len(options.ExtraRunOf) > 0 {
 		ap.beginStaged(history.ExtraRun, options.ExtraRunOf, d, e.Offset)
 		ap.noteEffect(&e)

@@ -210,7 +210,7 @@ func (k *Model) apply(b *Batch) {
 		}
 		if id := r.ID + r.Cancel; id != "" {
 			if held := k.byScheduleID[id]; held != nil {
-				k.cancel(held, b.inFlightEnd)
+				k.supersede(held, r)
 				r.mayContinue(held)
 			}
 			delete(k.byScheduleID, id)
@@ -219,6 +219,18 @@ func (k *Model) apply(b *Batch) {
 			}
 		}
 	}
+}
+
+// supersede ends held, whose ID r reuses or cancels. Of two records with one ID that were both
+// accepted before either's delivery, one that was due at once may be delivered nevertheless.
+func (k *Model) supersede(held, r *Record) {
+	isDue := held.mayBeDueAtOnce()
+	r.followsDue = r.followsDue || isDue && held.delivered == 0
+	if isDue && (held.followsDue || !r.isCancel && (r.batch == held.batch || r.mayBeDueAtOnce())) {
+		held.lateCancel = true
+		return
+	}
+	k.cancel(held, r.batch.inFlightEnd)
 }
 
 // Remember records that the partition log durably holds a record with this message ID.

@@ -46,6 +46,7 @@ type Record struct {
 	// moved to, is near again. That can take a while if the clock has stepped back.
 	stalled    bool
 	lateCancel bool // a cancellation arrived too late, but a crash may undo the delivery
+	followsDue bool // its predecessor with the same ID may have been due at once
 
 	times        []int64 // possible scheduled times of the next occurrence
 	moves        []int64 // times to which operators may have moved it
@@ -61,6 +62,14 @@ type Record struct {
 
 // recurs reports whether the record has a recurrence rule.
 func (r *Record) recurs() bool { return r.EveryMs > 0 || r.Cron != "" }
+
+// mayBeDueAtOnce reports whether r is a single record that an attempt may have appended when due.
+func (r *Record) mayBeDueAtOnce() bool {
+	if r.HasDelay {
+		return !r.recurs() && r.DelayMs <= 0
+	}
+	return !r.recurs() && r.DueMs <= slices.Max(r.batch.appended)
+}
 
 // Batch is a produced batch, or the log entry of an operator's cancellation.
 type Batch struct {

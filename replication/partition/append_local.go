@@ -24,8 +24,10 @@ type ownAppend struct {
 	waits bool
 	// warms reads the log's last block before mu is locked.
 	warms bool
-	// These run with mu held, and may be nil. An error of before rejects the append.
+	// These run with mu held, and may be nil. An error of before rejects the append. adjust follows
+	// it, and returns the batch to append.
 	before     func() error
+	adjust     func() (batch.Batch, error)
 	onAppended func(base, end batch.Offset)
 }
 
@@ -51,6 +53,9 @@ func (p *Partition) appendOwn(
 	p.mu.Lock()
 	if err = p.checkWritableLocked(); err == nil && a.before != nil {
 		err = a.before()
+	}
+	if err == nil && a.adjust != nil {
+		b, err = a.adjust()
 	}
 	if err != nil {
 		p.mu.Unlock()

@@ -32,6 +32,9 @@ func (p *Partition) lockAndLookUp(
 	if st.voiding.isOn && len(st.scheduleIDs.Cancelled) > 0 {
 		p.awaitFloors(ctx)
 	}
+	if err := p.awaitDetached(ctx, st); err != nil {
+		return release, err
+	}
 	var remote []*recordid.LookupResult
 	if n := p.siblings(); n.all() != nil {
 		lookUp := func(ctx context.Context) ([]*recordid.LookupResult, error) {
@@ -116,6 +119,9 @@ func (n *Siblings) lookUp(
 			st.scheduleIDs.Offline = append(st.scheduleIDs.Offline, int32(i))
 			continue
 		}
+		if err := q.awaitDetached(ctx, st); err != nil {
+			return err
+		}
 		if len(scheduled) > 0 {
 			if err := q.findScheduleIDs(ctx, scheduled, hashes, st); err != nil {
 				return err
@@ -157,7 +163,9 @@ func (p *Partition) findScheduleIDs(
 		}
 	}
 	var before entry.Position
+	var found []string
 	err := s.schedule.EachPendingID(ids, hashes, func(i int) {
+		found = append(found, ids[i])
 		if n.Superseded == nil {
 			n.Superseded = map[string][]staging.SupersededRef{}
 		}
@@ -167,7 +175,10 @@ func (p *Partition) findScheduleIDs(
 		here := staging.SupersededRef{Partition: p.index, Before: before}
 		n.Superseded[ids[i]] = recordid.AppendRef(n.Superseded[ids[i]], here)
 	})
-	return p.lookupError(err)
+	if err != nil {
+		return p.lookupError(err)
+	}
+	return p.awaitReplaced(ctx, found, st)
 }
 
 // findMessageIDs finds the message IDs of another partition's batch that this partition already

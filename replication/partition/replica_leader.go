@@ -153,6 +153,7 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.nowDone, p.mu.bounds.proposed = nowDone, committed
+	p.mu.dueIDs.Reset(nowDone, p.endsLocked()[progress.Staging])
 	// A forced recovery may have lost the bounds, or kept some that are older than the log.
 	lost := p.lostTier()
 	if lost.Area != "" && committed.Tier.Area == "" && committed.Start < p.log.Start() {

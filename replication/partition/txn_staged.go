@@ -110,22 +110,42 @@ func (p *Partition) releaseBatch(
 		return ok && at == base && currentEpoch == clockEpoch && p.LeaderEpoch() == epoch &&
 			check.holdsLocked() && !p.dropOvertakenLocked(r.running)
 	}
-	_, err = sink{p}.append(progress.Staging, r.batch, isNext, func(base, end batch.Offset) {
-		p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
-		p.fenceLocked(end, &r.info)
-		if r.info.Recurs {
-			p.staging.Load().schedule.ExpectRecurring(end)
-		}
-		p.mu.unapplied.Add(end, r.info.Pending())
-		p.trackUntrustedLocked(&r.info)
-		if len(r.ids) > 0 {
-			p.trackMessageIDsLocked(r.ids, progress.Staging, base, end, clock.ToMs(p.node.Clock.Now()))
-		}
-		if r.info.Supersedes {
-			p.queuePropagationLocked(r.batch, base, progress.QueuedAck{WaitOffset: end})
-		}
+	_, reached, err := p.appendOwn(r.batch, ownAppend{
+		kind: progress.Staging, waits: true, warms: true,
+		adjust: func() (_ batch.Batch, err error) {
+			if !isNext() {
+				return nil, timer.ErrFenced
+			}
+			r.batch, err = p.keepDueLocked(r.batch, &r.info, r.state)
+			return r.batch, err
+		},
+		onAppended: func(base, end batch.Offset) { p.trackReleasedLocked(&r, base, end) },
 	})
+	if errors.Is(err, errUndelivered) { // The caller then tries the same batch again.
+		return p.awaitDue(context.Background(), r.state.due.waitsFor, true)
+	}
+	if err == nil {
+		p.notifyAppended(progress.Staging, reached)
+	}
 	return err
+}
+
+// trackReleasedLocked makes a released batch visible to later checks.
+func (p *Partition) trackReleasedLocked(r *releasedBatch, base, end batch.Offset) {
+	p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
+	p.fenceLocked(end, &r.info)
+	p.trackDueLocked(end, &r.info, r.state)
+	if r.info.Recurs {
+		p.staging.Load().schedule.ExpectRecurring(end)
+	}
+	p.mu.unapplied.Add(end, r.info.Pending())
+	p.trackUntrustedLocked(&r.info)
+	if len(r.ids) > 0 {
+		p.trackMessageIDsLocked(r.ids, progress.Staging, base, end, clock.ToMs(p.node.Clock.Now()))
+	}
+	if r.info.Supersedes {
+		p.queuePropagationLocked(r.batch, base, progress.QueuedAck{WaitOffset: end})
+	}
 }
 
 // prepareRelease builds the staged form of a txn-staged batch. Its schedule IDs now take effect in
@@ -138,6 +158,7 @@ func (p *Partition) prepareRelease(
 		return r, nil, p.readError(err)
 	}
 	st := &appendState{isRelease: true, cfg: p.config.Load()}
+	r.state = st
 	st.voiding.isOn = (r.info.Cancels > 0 || st.cfg.ReplacesJobs) && p.node.KeepsCutoffs()
 	if p.siblings().all() == nil && !r.info.Recurs && !st.voiding.isOn || len(r.info.IDHashes) == 0 {
 		return r, func() {}, nil
@@ -157,7 +178,7 @@ func (p *Partition) prepareRelease(
 			return r, nil, p.readError(err)
 		}
 	}
-	r.running = c.Running
+	r.running, r.state = c.Running, st
 	p.logEnded(r.running)
 	return r, unlock, nil
 }
@@ -169,6 +190,7 @@ type releasedBatch struct {
 	ids   []string // message IDs
 	// running has the jobs that the batch continues.
 	running map[string]staging.Running
+	state   *appendState // set by prepareRelease
 }
 
 // buildReleased converts the txn-staged batch at offset base for a transaction that commits now.

@@ -99,6 +99,7 @@ func (p *Partition) advanceLocked(kind progress.LogKind, end batch.Offset) []pro
 	p.wakeWaitersLocked()
 	reached := p.mu.acks[kind].PopReached(end, nil)
 	if kind == progress.PartitionLog {
+		p.mu.dueIDs.Committed(end)
 		p.mu.unstable.Advance(end)
 		first := p.mu.unstable.First()
 		p.firstUnstable.Store(int64(first))
@@ -187,6 +188,8 @@ func (p *Partition) onNowDone(done, end batch.Offset) {
 		return
 	}
 	p.mu.nowDone = done
+	p.mu.dueIDs.Delivered(done, end)
+	p.mu.dueIDs.Committed(p.HighWatermark())
 	p.wakeWaitersLocked()
 	for _, w := range p.mu.nowAcks.PopReached(done, nil) {
 		w = progress.QueuedAck{WaitOffset: max(end, w.ThenOffset), Ack: w.Ack}

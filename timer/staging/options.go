@@ -33,7 +33,8 @@ type ScheduleOptions struct {
 	// Owner is set by decoding, if the record recurs and its decision names the producer.
 	Owner StoredOwner
 	// ExtraRunOf is the schedule ID of the recurring record of which this single record is an extra
-	// run. Recur then has only that record's overlap policy, and ID is empty.
+	// run. Recur then has only that record's overlap policy, and ID is empty. A detached record has
+	// its own ID here; see KeepDue.
 	ExtraRunOf []byte
 	// Voids says where the record also ends the jobs that were delivered with its ID.
 	Voids Voids

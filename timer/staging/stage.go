@@ -83,6 +83,9 @@ type Info struct {
 	// IDHashes holds the hashes of the schedule IDs that the records use or cancel. Pass it to
 	// Schedule.Fence when the batch takes effect.
 	IDHashes []uint64
+	// DueIDs has those of the single records that are due at once. Detached has those of the records
+	// that KeepDue has detached, which are in neither list.
+	DueIDs, Detached []uint64
 	// ScheduleIDs is the set of IDs that the records use. It is only filled if Plan.WantIDs is set.
 	ScheduleIDs map[string]struct{}
 	// Supersedes is set if commands must be propagated to other partitions once the batch is durable.
@@ -175,7 +178,7 @@ func StageFrom(
 		}
 		dst = appendStaged(dst, rec, &d)
 		if d.Flags&FlagDueNow != 0 {
-			info.countDueNow(&p)
+			info.countDueNow(&d, &p)
 		}
 	}
 	if info.Count == 0 || info.Count != src.Count() {
@@ -206,8 +209,11 @@ func partFrame(src batch.Batch, info *Info, isTxn bool) frame {
 }
 
 // countDueNow counts the latest record, which is staged and due now.
-func (i *Info) countDueNow(p *Plan) {
+func (i *Info) countDueNow(d *Decision, p *Plan) {
 	i.DueNow++
+	if d.isDueWithID() {
+		i.DueIDs = append(i.DueIDs, i.IDHashes[len(i.IDHashes)-1])
+	}
 	if p.InlineDue && i.EndsPlain {
 		i.Cuts, i.EndsPlain = append(i.Cuts, i.Count-1), false
 	}

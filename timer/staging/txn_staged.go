@@ -64,7 +64,8 @@ type Commit struct {
 }
 
 // Release converts a txn-staged batch to a staged batch when its transaction commits, and appends
-// it to dst. Records that were due before the commit become due at the commit time.
+// it to dst. Records that were due before the commit become due at the commit time. A single record
+// that was due when it was produced gets FlagDueNow.
 func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, error) {
 	start := len(dst)
 	dst = beginBatch(slices.Grow(dst, len(txnStaged)))
@@ -103,6 +104,7 @@ func (i *Info) release(d *Decision, c *Commit) error {
 		return err
 	}
 	d.owner = options.Owner.Copy(Owner{}) // The options may be encoded again.
+	isDueNow := d.Due <= min(d.Appended, c.Now) && !options.Recur.recurs()
 	if d.clockEpoch() != 0 && c.Postpone != nil {
 		all, _ := c.Postpone(d.clockEpoch(), d.Appended)
 		d.Due = d.Due.Add(roundToInterval(all, options.Recur.Every))
@@ -140,6 +142,10 @@ func (i *Info) release(d *Decision, c *Commit) error {
 	case ActionDeliver:
 		if options.ID != nil {
 			i.IDHashes = append(i.IDHashes, HashID(options.ID))
+		}
+		if isDueNow {
+			d.Flags |= FlagDueNow
+			i.countDueNow(d, &Plan{})
 		}
 	}
 	return nil

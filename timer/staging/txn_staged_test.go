@@ -156,7 +156,7 @@ func formatDecisions(t *testing.T, b batch.Batch, from UnixMs) (all []string) {
 		if options.MessageID != nil {
 			one += " " + string(options.MessageID)
 		}
-		if d.Appended != from || d.Flags&FlagDueNow != 0 {
+		if d.Appended != from || (d.Flags&FlagDueNow != 0) != (one == "deliver 0") {
 			t.Errorf("%s was appended at %d with flags %s", one, d.Appended, d.Flags)
 		}
 		all = append(all, one)

@@ -1,0 +1,180 @@
+package replication
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/pending"
+)
+
+// operations converts words to the lines of records with one schedule ID. A record is due at once
+// if its word is a number, and in an hour if that begins with "later". "x" is a cancellation.
+func operations(words string) (lines []string) {
+	for _, word := range strings.Fields(words) {
+		switch {
+		case word == "x":
+			lines = append(lines, "x schedule-cancel=a")
+		case strings.HasPrefix(word, "later"):
+			lines = append(lines, word+" schedule-id=a schedule-delay=1h")
+		default:
+			lines = append(lines, word+" schedule-id=a")
+		}
+	}
+	return lines
+}
+
+// batching is a way in which a client sends records to a topic of two partitions.
+type batching struct {
+	size             int // records in a batch
+	isTxn, alternate bool
+	between          func(*node) // may be nil
+}
+
+var batchings = map[string]batching{
+	"acknowledged":           {size: 1, between: (*node).idle},
+	"one batch":              {size: 100},
+	"pipelined":              {size: 1},
+	"pipelined pairs":        {size: 2},
+	"two partitions":         {size: 1, alternate: true},
+	"pairs in two":           {size: 2, alternate: true},
+	"one transactional":      {size: 100, isTxn: true},
+	"transaction":            {size: 1, isTxn: true},
+	"transaction in two":     {size: 1, isTxn: true, alternate: true},
+	"power cuts":             {size: 1, between: (*node).cutAfterCommit},
+	"power cuts, two":        {size: 1, alternate: true, between: (*node).cutAfterCommit},
+	"power cuts after pairs": {size: 2, between: (*node).cutAfterCommit},
+}
+
+func (n *node) cutAfterCommit() {
+	n.noError(n.CommitOnce())
+	n.powerCut()
+}
+
+func (n *node) sendAs(way batching, lines []string) {
+	n.t.Helper()
+	var index int32
+	var sent [2]batch.Sequence
+	for some := range slices.Chunk(lines, way.size) {
+		o := batch.BuilderOptions{ProducerID: 5, BaseSequence: sent[index]}
+		if way.isTxn {
+			o.Attributes = batch.AttrTransactional
+		}
+		_, err := n.at(index).Append(n.t.Context(), n.lines(o, some...), partition.AppendOptions{Transactional: way.isTxn})
+		n.noError(err)
+		sent[index] += batch.Sequence(len(some))
+		if way.between != nil {
+			way.between(n)
+		}
+		if way.alternate {
+			index = 1 - index
+		}
+	}
+	if way.isTxn {
+		n.idle()
+		n.commitIn(1, 0)
+	}
+	n.idle()
+}
+
+// jobs returns the sorted values of the records that a queue runs.
+func (n *node) jobs(isUnique bool) string {
+	void := n.voidJobs(isUnique)
+	return strings.Join(slices.DeleteFunc(n.all(), func(v string) bool { return slices.Contains(void, v) }), " ")
+}
+
+func TestBatchingDecidesNoOutcome(t *testing.T) {
+	// With replace-jobs, a unique queue still gets all of these jobs, and keeps the first.
+	for _, c := range []struct{ sent, jobs, replacing string }{
+		{"1 2 3", "1 2 3", "3"},
+		{"later 1 2", "1 2", "2"},
+		{"1 later1 later2", "1 later2", "later2"},
+		{"1 2 later 3 4", "1 2 3 4", "4"},
+		{"1 2 x", "", ""},
+		{"1 x 2 3", "2 3", "3"},
+	} {
+		for name, way := range batchings {
+			t.Run(c.sent+"/"+name, func(t *testing.T) {
+				for _, configs := range [][]string{nil, {metadata.ConfigScheduleReplaceJobs}} {
+					n, want := startQueued(t, 2, configs...), c.jobs
+					n.sendAcked(0, "", "chronos-schedule-cancel=none")
+					n.sendAcked(1, "", "chronos-schedule-cancel=none")
+					n.setFloor(noneFinished)
+					n.sendAs(way, operations(c.sent))
+					n.advance(2 * time.Hour)
+					if configs != nil {
+						want = c.replacing
+					}
+					if got, unique := n.jobs(false), n.jobs(true); got != want || unique != c.jobs {
+						t.Errorf("%v: the jobs are %q and %q, want %q and %q", configs, got, unique, want, c.jobs)
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestADueRecordIsPendingInAPausedTopic(t *testing.T) {
+	for name, way := range batchings {
+		t.Run(name, func(t *testing.T) {
+			n := startWide(t, 2)
+			n.noError(n.PauseTopic(t.Context(), n.topic.Name, true))
+			n.sendAs(way, operations("1 2 3"))
+			n.noError(n.PauseTopic(t.Context(), n.topic.Name, false))
+			n.idle()
+			n.wantAll("3")
+		})
+	}
+}
+
+// A producer that sends one ID again and again must not wait for a commit each time.
+func TestDueRecordsWithOneIDShareACommit(t *testing.T) {
+	n := startWide(t, 1)
+	for i := range 3 {
+		_, err := n.try(n.lines(noProducer, operations(fmt.Sprint(i))...), nil)
+		n.noError(err)
+	}
+	n.noError(n.CommitOnce())
+	n.loseIndex()
+	n.open()
+	n.idle()
+	n.wantValues("0", "1", "2")
+	n.eachRecord(n.at(0), func(r batch.Record) {
+		if name := batch.ReadJobOptions(r).Name; string(name) != "a" {
+			t.Errorf("job %s has the ID %q", r.Value, name)
+		}
+	})
+	n.wantEvents("a", strings.TrimSpace(strings.Repeat("accepted/0 delivered/0 ", 3)))
+}
+
+func TestNoRecordIsDeliveredAfterItsCancellation(t *testing.T) {
+	for index := range int32(2) {
+		n := startWide(t, 2)
+		_, err := n.try(n.lines(noProducer, operations("1 2")...), nil)
+		n.noError(err)
+		n.sendTo(index, "x", "chronos-schedule-cancel=a")
+		before := n.at(0).LogEnd()
+		n.idle()
+		if end := n.at(0).LogEnd(); end != before {
+			t.Errorf("%d records follow a cancellation in partition %d", end-before, index)
+		}
+	}
+}
+
+func TestATimeoutThatPassesBeforeItsCommitIsStillReplaced(t *testing.T) {
+	n := startWide(t, 1)
+	n.stageInTxn(0, 0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1s")
+	n.stageInTxn(0, 1, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1m")
+	n.advance(2 * time.Second)
+	n.commitIn(0)
+	n.idle()
+	n.wantAll()
+	if left := n.list(pending.Filter{Topic: n.topic.Name, Partition: -1}, 10); len(left) != 1 {
+		t.Errorf("pending: %+v", left)
+	}
+}

@@ -1,0 +1,203 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/recordid"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// A single record that is due at once is a job from its acceptance on, although it is pending until
+// its delivery. This file keeps a later record with its schedule ID from replacing it in that
+// moment. See "Due records with one ID" in timer/DESIGN.md.
+
+// dueCheck is the result of keepDueLocked.
+type dueCheck struct {
+	waitsFor    batch.Offset // for errUndelivered
+	isRewritten bool
+	// replacesDue is set if the feature level has kept the batch from detaching a record.
+	replacesDue bool
+}
+
+// errUndelivered tells the caller to run awaitDue without mu, and then to stage the batch again.
+var errUndelivered = errors.New("a due record with the same schedule ID is not delivered yet")
+
+const replacedDueWarning = "a record that was due at once is not delivered, because a later record " +
+	"of its batch has its schedule ID; run chronos cluster upgrade, or send them in separate batches"
+
+// keepDueLocked returns the form in which a staged batch may be appended, and updates its info.
+// The error may be errUndelivered or errRecovering.
+func (p *Partition) keepDueLocked(
+	staged batch.Batch, info *staging.Info, st *appendState,
+) (batch.Batch, error) {
+	st.due = dueCheck{}
+	if len(info.IDHashes) == 0 {
+		return staged, nil
+	}
+	due, s := &p.mu.dueIDs, p.Schedule()
+	if due.UnknownEnd() > 0 && len(info.DueIDs) > 0 && !st.isRelease && s.IsRecovering() {
+		return nil, errRecovering // Its ack would wait for the recovery in any case.
+	}
+	if end := p.unknownEndLocked(); end > 0 && len(info.IDHashes) > info.Cancels {
+		st.due.waitsFor = end
+		return nil, errUndelivered
+	}
+	isUndelivered := func(hash uint64) bool { return due.PendingEnd(hash) > 0 }
+	if !info.RepeatsDueID() && (due.IsEmpty() || !slices.ContainsFunc(info.IDHashes, isUndelivered)) {
+		return staged, nil
+	}
+	// While deliveries are suspended, a due record is pending like any other.
+	delivers := !s.IsPaused() && p.trustsClock() && p.hasRoom()
+	hasLevel := p.node.RequireLevel == nil || p.node.RequireLevel(staging.RunControlsLevel) == nil
+	k := staging.Keeping{
+		UndeliveredEnd: due.PendingEnd, MayDetach: delivers && hasLevel,
+		ReplacesJobs: st.cfg.ReplacesJobs, FindVoids: st.findVoids(func(uint64) bool { return true }),
+	}
+	if !delivers {
+		k.UndeliveredEnd = func(uint64) batch.Offset { return 0 }
+	}
+	kept, err := staging.KeepDue(staged, info, k)
+	if kept.WaitsFor > 0 {
+		st.due.waitsFor = kept.WaitsFor
+		return nil, errUndelivered
+	}
+	st.due.isRewritten, st.due.replacesDue = true, delivers && kept.Replaced > 0
+	return kept.Batch, err
+}
+
+// unknownEndLocked returns the end of the earlier leaders' batches, if their due records are about
+// to be delivered. Otherwise it returns 0.
+func (p *Partition) unknownEndLocked() batch.Offset {
+	end := p.mu.dueIDs.UnknownEnd()
+	if end == 0 || p.IsRecovering() || !p.hasRoom() {
+		return 0
+	}
+	return end
+}
+
+// trackDueLocked remembers the due records of an appended batch until they are delivered.
+func (p *Partition) trackDueLocked(end batch.Offset, info *staging.Info, st *appendState) {
+	if st.due.isRewritten {
+		p.mu.dueIDs.Forget(info.IDHashes)
+	}
+	p.mu.dueIDs.Add(end, info.DueIDs, info.Detached)
+	if len(info.Detached) > 0 {
+		p.Schedule().ExpectJobs(info.Detached...)
+	}
+}
+
+// awaitReplaced waits until this partition has delivered the due records that a batch for another
+// partition would replace. ids have been found pending here.
+func (p *Partition) awaitReplaced(ctx context.Context, ids []string, st *appendState) error {
+	if len(ids) == 0 || st.txnStaged || p.mu.dueIDs.IsEmpty() {
+		return nil
+	}
+	isCancelled := make(map[string]bool, len(st.scheduleIDs.Cancelled))
+	for _, id := range st.scheduleIDs.Cancelled {
+		isCancelled[id] = true
+	}
+	hashes := recordid.Hashes(slices.DeleteFunc(ids, func(id string) bool { return isCancelled[id] }))
+	_, err := p.awaitIDs(ctx, hashes, p.mu.dueIDs.PendingEnd, st)
+	return err
+}
+
+// awaitDetached waits until this partition has delivered the detached records that a batch for any
+// partition cancels. A cancellation reaches them only as jobs.
+func (p *Partition) awaitDetached(ctx context.Context, st *appendState) error {
+	cancelled := st.scheduleIDs.Cancelled
+	if len(cancelled) == 0 || st.txnStaged || !p.mu.dueIDs.MayHaveDetached() {
+		return nil
+	}
+	hasWaited, err := p.awaitIDs(ctx, recordid.Hashes(cancelled), p.mu.dueIDs.DetachedEnd, st)
+	if hasWaited && !p.node.Manual && !p.node.KeepsCutoffs() {
+		// A sweep spares the deliveries of its cancellation's own millisecond.
+		task.Sleep(clock.Real(), time.Millisecond, ctx.Done())
+	}
+	return err
+}
+
+// awaitIDs waits for the batches that endOf, which runs with mu held, returns for the hashed IDs.
+func (p *Partition) awaitIDs(
+	ctx context.Context, hashes []uint64, endOf func(uint64) batch.Offset, st *appendState,
+) (hasWaited bool, _ error) {
+	var end batch.Offset
+	p.mu.Lock()
+	for _, hash := range hashes {
+		end = max(end, endOf(hash))
+	}
+	if len(hashes) > 0 {
+		end = max(end, p.unknownEndLocked())
+	}
+	p.mu.Unlock()
+	if end == 0 {
+		return false, nil
+	}
+	err := p.awaitDue(ctx, end, st.isRelease)
+	if p.closed.Load() {
+		return false, nil // An offline partition must not fail the batches of the others.
+	}
+	return true, err
+}
+
+// awaitDue waits until the due records below a staging offset are delivered and committed, or until
+// deliveries are suspended.
+func (p *Partition) awaitDue(ctx context.Context, end batch.Offset, isRelease bool) error {
+	if isRelease { // Consumers and a shutdown wait for its commit marker.
+		limited, cancel := context.WithTimeout(ctx, releaseTimeout)
+		defer cancel()
+		if err := p.awaitDue(limited, end, false); err == nil || limited.Err() == nil {
+			return err
+		}
+		return fmt.Errorf("%w: partition %s has not delivered an earlier record with the same "+
+			"schedule ID yet; retry the marker", ErrReleasing, p.Name())
+	}
+	isOver := func() bool { return p.mu.dueIDs.HasPassed(end) || !p.hasRoom() }
+	if p.node.Manual {
+		return p.stepWhileDue(ctx, isOver)
+	}
+	p.node.Committer.Wake() // A request may have deferred the commit of its earlier batches.
+	if p.node.FsyncMode == log.Periodic {
+		// Only durable records are delivered, and the next fsync may be a long time away.
+		if err := p.flushLogs(); err != nil {
+			return p.appendError(err)
+		}
+	}
+	if ok, err := p.await(ctx.Done(), isOver); ok || err != nil {
+		return err
+	}
+	return p.interruptedError(ctx)
+}
+
+// dueStepsMax bounds stepWhileDue.
+const dueStepsMax = 16
+
+// stepWhileDue replaces the background goroutines in manual mode. A caller whose context has ended
+// runs them itself. isOver runs with mu held.
+func (p *Partition) stepWhileDue(ctx context.Context, isOver func() bool) error {
+	for steps := 0; ; steps++ {
+		p.mu.Lock()
+		ok := isOver()
+		p.mu.Unlock()
+		if ok {
+			return nil
+		}
+		if ctx.Err() != nil || steps == dueStepsMax {
+			return cmp.Or(ctx.Err(), p.uncommittedError())
+		}
+		if err := p.node.CommitOnce(); err != nil {
+			return err
+		}
+		if _, err := p.Schedule().Step(); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,127 @@
+package progress
+
+import (
+	"sync/atomic"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+)
+
+// DueIDs has the hashed schedule IDs of a leader's single records that were due at their append,
+// until their deliveries are committed. The requests in flight and the committing transactions
+// bound it. The partition's mutex guards it, except for IsEmpty and MayHaveDetached.
+type DueIDs struct {
+	batches []dueBatch // in log order
+	// delivered counts the leading batches that have a deliveredTo.
+	delivered int
+	// The maps give the end of the last batch with an ID. See staging.KeepDue for detached records.
+	pending, detached map[uint64]batch.Offset
+	unknownEnd        batch.Offset
+
+	hasBatches, mayHaveDetached atomic.Bool
+}
+
+type dueBatch struct {
+	end               batch.Offset // in the staging log
+	deliveredTo       batch.Offset // in the partition log
+	pending, detached []uint64
+}
+
+// Reset starts a leadership whose staging log ends at end. Its earlier batches may have undelivered
+// records with any ID, unless nowDone has reached that offset.
+func (d *DueIDs) Reset(nowDone, end batch.Offset) {
+	d.batches, d.delivered, d.unknownEnd = nil, 0, 0
+	d.pending, d.detached = nil, nil
+	if nowDone < end {
+		d.batches, d.unknownEnd = []dueBatch{{end: end}}, end
+	}
+	d.publish()
+}
+
+// Add tracks the IDs of a batch that ends at a staging offset. It keeps the slices.
+func (d *DueIDs) Add(end batch.Offset, pending, detached []uint64) {
+	if len(pending)+len(detached) == 0 {
+		return
+	}
+	d.batches = append(d.batches, dueBatch{end: end, pending: pending, detached: detached})
+	d.pending, d.detached = withEnd(d.pending, pending, end), withEnd(d.detached, detached, end)
+	d.publish()
+}
+
+func withEnd(ends map[uint64]batch.Offset, ids []uint64, end batch.Offset) map[uint64]batch.Offset {
+	if ends == nil && len(ids) > 0 {
+		ends = make(map[uint64]batch.Offset, len(ids))
+	}
+	for _, id := range ids {
+		ends[id] = end
+	}
+	return ends
+}
+
+// Forget drops the pending records that a batch has cancelled or replaced after all.
+func (d *DueIDs) Forget(ids []uint64) {
+	for _, id := range ids {
+		delete(d.pending, id)
+	}
+}
+
+// Delivered notes that Watermarks.NowDone has advanced, while the partition log ends at end.
+func (d *DueIDs) Delivered(nowDone, end batch.Offset) {
+	for ; d.delivered < len(d.batches) && d.batches[d.delivered].end <= nowDone; d.delivered++ {
+		d.batches[d.delivered].deliveredTo = end
+	}
+}
+
+// Committed forgets the batches whose deliveries are below the partition log's high watermark.
+func (d *DueIDs) Committed(highWatermark batch.Offset) {
+	n := 0
+	for n < d.delivered && d.batches[n].deliveredTo <= highWatermark {
+		n++
+	}
+	if n == 0 {
+		return
+	}
+	if n == len(d.batches) {
+		d.Reset(0, 0) // This also frees the memory of a burst.
+		return
+	}
+	for _, b := range d.batches[:n] {
+		dropEnd(d.pending, b.pending, b.end)
+		dropEnd(d.detached, b.detached, b.end)
+	}
+	clear(d.batches[:n])
+	d.batches, d.delivered, d.unknownEnd = d.batches[n:], d.delivered-n, 0
+	d.publish()
+}
+
+func dropEnd(ends map[uint64]batch.Offset, ids []uint64, end batch.Offset) {
+	for _, id := range ids {
+		if ends[id] == end {
+			delete(ends, id)
+		}
+	}
+}
+
+func (d *DueIDs) publish() {
+	d.hasBatches.Store(len(d.batches) > 0)
+	d.mayHaveDetached.Store(len(d.detached) > 0 || d.unknownEnd > 0)
+}
+
+// IsEmpty reports whether all deliveries are committed.
+func (d *DueIDs) IsEmpty() bool { return !d.hasBatches.Load() }
+
+// MayHaveDetached returns false if DetachedEnd and UnknownEnd return only 0.
+func (d *DueIDs) MayHaveDetached() bool { return d.mayHaveDetached.Load() }
+
+// PendingEnd returns the end of the batch whose record the index maps an ID to, or 0.
+func (d *DueIDs) PendingEnd(id uint64) batch.Offset { return d.pending[id] }
+
+// DetachedEnd returns the end of the last batch that has a detached record with an ID, or 0.
+func (d *DueIDs) DetachedEnd(id uint64) batch.Offset { return d.detached[id] }
+
+// UnknownEnd returns the end of the batches of earlier leaders, or 0 once they are delivered.
+func (d *DueIDs) UnknownEnd() batch.Offset { return d.unknownEnd }
+
+// HasPassed reports whether the deliveries of the batches up to a staging offset are committed.
+func (d *DueIDs) HasPassed(end batch.Offset) bool {
+	return len(d.batches) == 0 || d.batches[0].end > end
+}
