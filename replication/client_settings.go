@@ -41,6 +41,9 @@ func (m *Manager) KeepsCutoffs() bool { return m.node.KeepsCutoffs() }
 // SetJobCanceller lets produced cancellations reach jobs while KeepsCutoffs is false.
 func (m *Manager) SetJobCanceller(c partition.JobCanceller) { m.node.SetJobCanceller(c) }
 
+// SetOrderWatcher shows w the batches that may break the order of a queue.
+func (m *Manager) SetOrderWatcher(w partition.OrderWatcher) { m.node.SetOrderWatcher(w) }
+
 // GroupConfig returns the effective config of a group. Configured values are clamped to the
 // server's limits, and unset values take the server's defaults.
 func (m *Manager) GroupConfig(id string) metadata.GroupConfig {

@@ -26,11 +26,14 @@ type report struct {
 	OldJobs     finding `json:"OldJobs,omitzero"`
 	Unattended  finding `json:"Unattended,omitzero"`
 	Repeats     finding `json:"Repeats,omitzero"`
+	Overtaken   finding `json:"Overtaken,omitzero"`
 	// Ordered and Unique list topics whose keys or schedule IDs the leaders sample; see keyWatch.
 	Ordered []string `json:"Ordered,omitempty"`
 	Unique  []string `json:"Unique,omitempty"`
 	// Plain lists the topics of the groups that mayHoldJobs does not select; see hasPlainGroups.
 	Plain []string `json:"Plain,omitempty"`
+	// InOrder lists the topics of ordered queues with another name; see Node.IsOrdered.
+	InOrder []string `json:"InOrder,omitempty"`
 }
 
 type receivedReport struct {
@@ -41,7 +44,7 @@ type receivedReport struct {
 func (r *report) hasFindings() bool {
 	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count,
 		r.Stalls.Count, r.KeyOrder.Count, r.OldJobs.Count, r.Unattended.Count, r.Repeats.Count) > 0 ||
-		len(r.Ordered)+len(r.Unique)+len(r.Plain) > 0
+		r.Overtaken.Count > 0 || len(r.Ordered)+len(r.Unique)+len(r.Plain)+len(r.InOrder) > 0
 }
 
 func (r *report) merge(other *report) {
@@ -54,6 +57,7 @@ func (r *report) merge(other *report) {
 	r.OldJobs.merge(other.OldJobs)
 	r.Unattended.merge(other.Unattended)
 	r.Repeats.merge(other.Repeats)
+	r.Overtaken.merge(other.Overtaken)
 }
 
 func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error) {
@@ -63,10 +67,11 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 	received := receivedReport{at: n.o.Replicas.Clock().Elapsed()}
 	received.merge(q)
 	received.Ordered, received.Unique, received.Plain = q.Ordered, q.Unique, q.Plain
+	received.InOrder = q.InOrder
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
 	n.monitor.mu.reports[q.Node] = received
-	sampled, plain := map[subject]bool{}, map[string]bool{}
+	sampled, plain, ordered := map[subject]bool{}, map[string]bool{}, map[string]bool{}
 	for _, r := range n.monitor.mu.reports {
 		for i := 0; i < len(r.Ordered) && received.at-r.at < reportLifetime; i++ {
 			sampled[subject{topic: r.Ordered[i]}] = true
@@ -77,8 +82,12 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 		for i := 0; i < len(r.Plain) && received.at-r.at < reportLifetime; i++ {
 			plain[r.Plain[i]] = true
 		}
+		for i := 0; i < len(r.InOrder) && received.at-r.at < reportLifetime; i++ {
+			ordered[r.InOrder[i]] = true
+		}
 	}
 	n.plainTopics.Store(&plain)
+	n.orderedTopics.Store(&ordered)
 	n.keys.announced.Store(&sampled)
 	return none{}, nil
 }
@@ -86,6 +95,7 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 // Problems describes the first few cases of each kind of problem. A text is empty if there is none.
 type Problems struct {
 	Drops, DeadLetters, Limits, Retention, Stalls, KeyOrder, OldJobs, Unattended, Repeats string
+	Overtaken                                                                             string
 }
 
 // Problems returns the problems of all share groups in the cluster. It does not block.
@@ -108,5 +118,6 @@ func problemsOf(reports map[int32]receivedReport, now time.Duration) Problems {
 		Drops: all.Drops.text(), DeadLetters: all.DeadLetters.text(), Limits: all.Limits.text(),
 		Retention: all.Retention.text(), Stalls: all.Stalls.text(), KeyOrder: all.KeyOrder.text(),
 		OldJobs: all.OldJobs.text(), Unattended: all.Unattended.text(), Repeats: all.Repeats.text(),
+		Overtaken: all.Overtaken.text(),
 	}
 }

@@ -86,7 +86,7 @@ func (m *monitor) runWhileNeeded() {
 		delay := monitorPauseFactor * (clock.Elapsed() - began)
 		m.round(overviews, report{
 			Limits: limitFinding(led.Groups), OldJobs: m.oldJobFinding(),
-			Repeats: m.repeatFinding(led.Groups),
+			Repeats: m.repeatFinding(led.Groups), Overtaken: m.n.overtakings.finding(m.n.IsOrdered, began),
 		})
 		hasWorkers := m.n.httpWorkers.forgetInactive(began)
 		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings || hasWorkers
@@ -143,6 +143,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		}
 		r.addSampledTopics(image, g.ID, partitions)
 		r.Plain = append(r.Plain, plainTopics(image, g.ID, partitions)...)
+		r.InOrder = append(r.InOrder, orderedTopics(image, g.ID, partitions)...)
 		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
 	}
 	m.trends, r.Drops, r.Node = trends, dropFinding(drops), n.o.Replicas.NodeID()

@@ -56,13 +56,14 @@ type Node struct {
 	keeper    *keeper
 	keys      keyWatch
 
+	overtakings overtakingWatch
 	httpWorkers httpWorkers
 	// holdingShards caches a result of shardsFor.
 	holdingShards atomic.Pointer[holdingShards]
 	// outageUntil is a monotonic time; see outageFor.
 	outageUntil atomic.Int64
-	// plainTopics has the topics of report.Plain, from all brokers.
-	plainTopics atomic.Pointer[map[string]bool]
+	// These have the topics of report.Plain and report.InOrder, from all brokers.
+	plainTopics, orderedTopics atomic.Pointer[map[string]bool]
 }
 
 // Open starts a Node and registers its RPC handlers. The Node must be closed before
@@ -85,6 +86,7 @@ func Open(o Options) *Node {
 	n.monitor.start()
 	n.keeper.start()
 	o.Replicas.SetJobCanceller(n.canceller)
+	o.Replicas.SetOrderWatcher(n)
 	return n
 }
 

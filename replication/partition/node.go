@@ -91,11 +91,12 @@ type Node struct {
 	// CommitHold is begun and ended by the cut of a backup.
 	CommitHold CommitHold
 
-	overlaps  atomic.Int32 // the used part of overlapBudget
-	delayed   atomic.Int32 // the producers in awaitFollowers
-	rejected  rejections
-	activity  activity
-	canceller atomic.Pointer[JobCanceller]
+	overlaps     atomic.Int32 // the used part of overlapBudget
+	delayed      atomic.Int32 // the producers in awaitFollowers
+	rejected     rejections
+	activity     activity
+	canceller    atomic.Pointer[JobCanceller]
+	orderWatcher atomic.Pointer[OrderWatcher]
 }
 
 // RaftGroup is the part of raftgroup.Group that a partition uses. Only the method with a context

@@ -135,6 +135,7 @@ func (p *Partition) trackReleasedLocked(r *releasedBatch, base, end batch.Offset
 	p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
 	p.fenceLocked(end, &r.info)
 	p.trackDueLocked(end, &r.info, r.state)
+	p.keepOrderLocked(r, end)
 	if r.info.Recurs {
 		p.staging.Load().schedule.ExpectRecurring(end)
 	}
@@ -446,7 +447,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 		First: b.BaseSequence(), Last: b.LastSequence(),
 		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsSplit(),
 	}
-	st.stagedIDs = info.IDHashes
+	st.stagedIDs, st.isAllNew = info.IDHashes, info.Duplicates == 0
 	if !entry.IsSplit {
 		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
 		p.queueAckLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: entry.Ack})

@@ -42,6 +42,8 @@ func queueReadings(p queues.Problems) []condition.Reading {
 		reading(p.Repeats, "share_repeated_jobs", condition.Near, "jobs keep running twice",
 			dispatch.LateRemedy),
 		reading(p.KeyOrder, "share_key_order", condition.Near, keyorder.Effect, keyorder.Remedy),
+		reading(p.Overtaken, "share_overtaken_jobs", condition.Near, queues.OvertakingEffect,
+			queues.OvertakingRemedy),
 		reading(p.OldJobs, "share_old_jobs", condition.Near,
 			"cancellations are slower, because too many schedule IDs follow an unfinished job",
 			"run the group's workers, drop the job with chronos queue drop, or remove an unused group "+
