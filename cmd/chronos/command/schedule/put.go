@@ -2,18 +2,14 @@ package schedule
 
 import (
 	"context"
-	"encoding/base64"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
@@ -65,7 +61,7 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer s.warnOfEarlierJobs(cmd, resp, m.Record)
+			defer s.warnOfEarlierJobs(cmd, resp, m)
 			if job != nil {
 				job, _ = s.Client().Recurring(ctx, m.Topic, name)
 			}
@@ -80,32 +76,15 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 	return cmd
 }
 
-// warnOfEarlierJobs warns if a record seems to postpone one that already waits in a queue. A
-// running job does not count, because it may schedule its own successor.
+// warnOfEarlierJobs warns if a record seems to postpone one that already waits in a queue.
 func (s *scheduleCommand) warnOfEarlierJobs(
-	cmd *cobra.Command, a remote.Accepted, fields batch.RecordFields,
+	cmd *cobra.Command, a remote.Accepted, m remote.Message,
 ) {
-	sent := record.Record{Key: fields.Key, Headers: fields.Headers}
-	checked, err := record.Check(sent, a.Rules, a.ServerTime)
-	if err != nil || len(checked.Control.ID) == 0 || checked.Control.Recurs() || a.Rules.ReplacesJobs {
-		return
-	}
-	due, _, err := checked.Due()
-	if err != nil || due <= a.ServerTime.Add(remote.ProduceTimeout+remote.ExtraTimeout) {
-		return // The count could include the record's own job.
-	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), remote.ExtraTimeout)
-	defer cancel()
-	var jobs httpapi.CancelledJobs
-	id := base64.StdEncoding.EncodeToString(checked.Control.ID)
-	path := query("/v1/schedules/jobs", map[string]any{"topic": a.Topic, "id_base64": id})
-	_ = s.Client().Call(ctx, "GET", path, nil, &jobs) // The record is stored, even if this fails.
-	for _, q := range jobs.Queues {
-		if q.Ready+q.Retrying+q.Blocked > 0 {
-			s.Printer(cmd).Warn(fmt.Sprintf("an earlier job with this ID waits in queue %s, and still "+
-				"runs; to postpone a job, cancel its ID first, or give the queue --replace-jobs",
-				output.Visible(q.Group, q.GroupBase64)))
-		}
+	elapsed := func() batch.UnixMs { return s.Printer(cmd).Now - m.Created }
+	warning := s.Client().PostponeWarning(cmd.Context(), a.Topic, m.Record.Headers, a.Scheduling,
+		elapsed)
+	if warning != "" {
+		s.Printer(cmd).Warn(warning)
 	}
 }
 

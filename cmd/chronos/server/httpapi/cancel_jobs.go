@@ -24,7 +24,8 @@ const countWaitMax = 5 * time.Second
 // CancelledJobs counts the jobs in share groups that a cancellation by schedule ID reaches.
 type CancelledJobs struct {
 	Dropped int `json:"dropped"`
-	Running int `json:"running"` // they are not retried if their attempt fails
+	Dead    int `json:"dead,omitempty"` // a part of Dropped
+	Running int `json:"running"`        // they are not retried if their attempt fails
 	// Unsearched counts the newest records of the backlogs that the cancellation has not reached. Like
 	// Incomplete, it is set only below feature level 5.
 	Unsearched int `json:"unsearched,omitempty"`
@@ -173,7 +174,7 @@ func (c *call) sweepJobs(
 			g.Unsearched, jobs.Uncounted = 0, cmp.Or(jobs.Uncounted, "a backlog is too long to search")
 		}
 		jobs.Dropped, jobs.Running = jobs.Dropped+g.Dropped+g.Dead, jobs.Running+g.Running
-		jobs.Unsearched += g.Unsearched
+		jobs.Dead, jobs.Unsearched = jobs.Dead+g.Dead, jobs.Unsearched+g.Unsearched
 		if c.sees(acl.Describe, acl.OfGroup(g.Group)) {
 			jobs.Queues = append(jobs.Queues, CancelledInQueue{
 				groupIDOf(g.Group), g.Ready, g.Running, g.Retrying, g.Blocked, g.Dead, g.Unsearched,

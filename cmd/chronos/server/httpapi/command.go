@@ -126,8 +126,9 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 		return nil, err
 	}
 	var warnings []string
+	var r pending.Record
 	if op != pending.Cancel {
-		r, _ := c.Schedules.GetPending(at.topic, at.partition, at.position) // Execute reports an error.
+		r, _ = c.Schedules.GetPending(at.topic, at.partition, at.position) // Execute reports an error.
 		if err := c.admitEarlierRuns(due, r); err != nil {
 			return nil, err
 		}
@@ -150,7 +151,7 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 		zap.Bool("done", result.Done))
 	response := CommandResponse{Done: result.Done, Reason: result.Reason, Warnings: warnings}
 	if result.Done {
-		response.DueMs = due
+		response.DueMs, response.Warnings = due, append(warnings, c.movedWarnings(due, r)...)
 	} else if result.Reason == pending.ReasonNotPending {
 		response.Reason += historyAdvice
 	}

@@ -3207,6 +3207,7 @@ components:
       required: [dropped, running]
       properties:
         dropped: { type: integer, format: int64, description: "Jobs that were dead, or were waiting for a retry, a key or a worker" }
+        dead: { type: integer, format: int64, description: Those of the dropped jobs that were dead }
         running: { type: integer, format: int64, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
         unsearched: { type: integer, format: int64, description: The newest records of backlogs that are too long to search completely. Only below feature level 5 }
         incomplete: { type: string, description: Why the cancellation may have missed other jobs. Repeat it later. Only below feature level 5 }
