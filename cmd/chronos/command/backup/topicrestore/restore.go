@@ -213,7 +213,7 @@ func (u *upload) sendPositions(
 		for _, part := range divide(p.Position) {
 			body := httpapi.RestoredPosition{TopicID: u.id, Position: part, Configs: p.Configs}
 			err := u.post(ctx, "/groups", body, &outcome)
-			if err != nil && strings.Contains(err.Error(), `"baseline"`) { // 0.5.0 lacks the field.
+			if err != nil && strings.Contains(err.Error(), `.baseline"`) { // 0.5.0 lacks the field.
 				for i := range part.Shares {
 					part.Shares[i].Baseline = entry.Position{}
 				}
