@@ -120,7 +120,7 @@ func (g *group) searchLocked(
 			return nil, err
 		}
 		if moreTo == 0 && q.mayIndexNames {
-			l.AddNames(o)
+			l.AddNames(o, at)
 			q.keptUntil = at.Running + searchKeptFor
 			g.reconcileLocked(q, at)
 		} else {

@@ -303,28 +303,6 @@ func TestAJobThatFollowsACancellationIsNoDuplicate(t *testing.T) {
 	}
 }
 
-func TestARedrivenJobIsNoDuplicate(t *testing.T) {
-	withHarness(t, unique(), func(w *harness) {
-		m, p := w.joined(1)[0], w.parts[0]
-		p.deliver(named("a")...)
-		p.appendJobs(true, named("aaab"))
-		w.wantCancelled(dispatch.Cancelled{Dropped: 1, Ready: 1}, "b")
-		m.fetch(1, "0-0:1")
-		m.receive("1-1:1")
-		m.ack(ledger.Accept, 0, 0)
-		m.receive("")
-		p.deliver(named("aa")...)
-		m.receive("5-5:1") // Only a new job makes another one a duplicate.
-		m.ack(ledger.Accept, 1, 1)
-		m.receive("2-2:1")
-		m.ack(ledger.Reject, 2, 2)
-		m.receive("3-3:1")
-		if got := m.n.d.Metrics().Groups[groupID].Dropped[share.DropDuplicate]; got != 1 {
-			t.Errorf("%d duplicates were dropped, want 1", got)
-		}
-	})
-}
-
 func TestTheIndexOfIDsHoldsUpNoQueue(t *testing.T) {
 	s := ordered()
 	s.WaitingMax = ledger.WaitingMax

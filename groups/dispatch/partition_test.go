@@ -75,14 +75,15 @@ func (p *partition) produce(records int) {
 
 // jobSpec describes a record with a key or schedule options.
 type jobSpec struct {
-	key, name string
-	deadline  time.Time
-	overlap   batch.Overlap
-	staged    batch.Offset // the position of a redriven job
+	key, name  string
+	deadline   time.Time
+	overlap    batch.Overlap
+	staged     batch.Offset // the position of a redriven job
+	isRedriven bool         // is the same for all jobs of a batch
 }
 
 // deliver appends a batch as scheduled delivery would.
-func (p *partition) deliver(jobs ...jobSpec) { p.appendJobs(false, jobs) }
+func (p *partition) deliver(jobs ...jobSpec) { p.appendJobs(len(jobs) > 0 && jobs[0].isRedriven, jobs) }
 
 func (p *partition) appendJobs(isRedrive bool, jobs []jobSpec) {
 	now := clock.ToMs(time.Now())

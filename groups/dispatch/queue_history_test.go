@@ -53,6 +53,7 @@ func TestQueueHistories(t *testing.T) {
 		"at the concurrency limit", "refused starts", "priority probes", "pauses", "leader changes",
 		"turn probes", "at the limit of a key", "starts under the rate of a key", "adopted", "stale receipts",
 		"settled at a new leader", "put off", "cancelled in the backlog", "duplicates", "after its ID",
+		"after a redriven job",
 	} {
 		if played >= 100 && seen[what] == 0 {
 			t.Errorf("no history has %q", what)
@@ -194,13 +195,18 @@ func (h *queueHistory) produce(p *partition) {
 		h.append(p)
 		return
 	}
-	specs := make([]jobSpec, 1+h.rng.IntN(8))
+	specs, isRedrive := make([]jobSpec, 1+h.rng.IntN(8)), h.rng.IntN(8) == 0
 	for i := range specs {
 		s := &specs[i]
+		s.isRedriven = isRedrive
 		s.key = []string{"", "a", "a", "b", "c", fmt.Sprint("key ", h.rng.IntN(20))}[h.rng.IntN(6)]
-		switch h.rng.IntN(12) {
-		case 0:
+		kind := h.rng.IntN(12)
+		switch kind {
+		case 0, 7:
 			s.deadline = time.Now().Add(time.Duration(h.rng.IntN(8000)) * time.Millisecond)
+			if kind == 7 {
+				s.name = fmt.Sprint("id ", h.rng.IntN(3))
+			}
 		case 1:
 			s.key, s.overlap = "", batch.OverlapWait
 		case 2:
@@ -388,7 +394,8 @@ func (h *queueHistory) acknowledge(j *queueJob, a ledger.Ack, closes bool) func(
 		case a.Types[0] != ledger.Release:
 			j.isGone = true
 			for _, next := range later {
-				if next != nil && h.excludes(j, next) && !h.mayHaveFreedID(j) {
+				if next != nil && h.excludes(j, next) && !h.mayHaveFreedID(j) &&
+					!(h.isUnique(j) && j.isExpired(time.Now())) {
 					next.skippedAt = claims
 				}
 			}
@@ -411,14 +418,14 @@ func (h *queueHistory) mayBeFinished(j *queueJob) bool {
 
 func (h *queueHistory) mayBeSkipped(j *queueJob) bool {
 	return j.overlap == batch.OverlapSkip && j.deliveries == 0 && slices.ContainsFunc(h.jobs[j.part][:j.offset],
-		func(old *queueJob) bool { return old != nil && old.overlap == batch.OverlapSkip })
+		func(old *queueJob) bool { return old != nil && h.excludes(old, j) })
 }
 
 func (h *queueHistory) delivered(m *member, j *queueJob, count int16) {
 	h.checkLease(j, count)
 	h.checkKeyConcurrency(j)
 	for _, other := range h.all(func(other *queueJob) bool { return other.part == j.part }) {
-		isRun := h.excludes(other, j) && !(other.offset < j.offset && h.mayHaveFreedID(other))
+		isRun := h.sharesSeries(other, j) && !(other.offset < j.offset && h.mayHaveFreedID(other))
 		switch {
 		case !isRun && !h.sharesKey(j, other):
 		case other.isRunning():
@@ -427,6 +434,8 @@ func (h *queueHistory) delivered(m *member, j *queueJob, count int16) {
 			h.fail(j, "offset %d has overtaken the job", other.offset)
 		case other.offset < j.offset && !h.mayBeFinished(other):
 			h.fail(j, "offset %d is unfinished", other.offset)
+		case other.offset < j.offset && other.deliveries > 0 && other.isRedriven && isRun:
+			h.seen["after a redriven job"]++
 		case other.offset < j.offset && other.deliveries > 0 && h.isUnique(j) && isRun:
 			h.seen["after its ID"]++
 		case other.offset < j.offset && other.deliveries > 0:

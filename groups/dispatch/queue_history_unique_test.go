@@ -13,6 +13,11 @@ func (h *queueHistory) isUnique(j *queueJob) bool { return h.settings.IsUnique &
 
 // excludes reports whether b is dropped if it arrives in a's partition while a is unfinished.
 func (h *queueHistory) excludes(a, b *queueJob) bool {
+	return h.sharesSeries(a, b) && !a.isRedriven && !b.isRedriven
+}
+
+// sharesSeries reports whether two jobs of a partition must not run at once.
+func (h *queueHistory) sharesSeries(a, b *queueJob) bool {
 	return a.overlap == batch.OverlapSkip && b.overlap == batch.OverlapSkip || h.isUnique(a) && a.name == b.name
 }
 
@@ -20,14 +25,15 @@ func (h *queueHistory) excludes(a, b *queueJob) bool {
 func (h *queueHistory) mayHaveFreedID(j *queueJob) bool { return h.isUnique(j) && j.mayBeCancelled }
 
 // mayBeDuplicate is called when j arrives. The job must run if each earlier one with its ID is
-// stored as finished, or has a confirmed cancellation.
+// stored as finished, has expired, or has a confirmed cancellation.
 func (h *queueHistory) mayBeDuplicate(j *queueJob) bool {
 	if !h.isUnique(j) {
 		return false
 	}
 	stored := h.state(h.parts[j.part])
 	return slices.ContainsFunc(h.jobs[j.part], func(old *queueJob) bool {
-		return old != nil && old.name == j.name && !old.isCancelled && !isFinishedIn(stored, old.offset)
+		return old != nil && h.excludes(old, j) && !old.isCancelled && !old.isExpired(j.appendedAt) &&
+			!isFinishedIn(stored, old.offset)
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -71,21 +72,14 @@ func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
 		tag.Lane = hashOf(keySeed, r.Key)
 	}
 	if b.HasJobOptions() || (in.Names || t.read.cutoffs != nil) && b.IsDelivery() {
-		o := batch.ReadJobOptions(r)
+		o := deadletter.OptionsOf(b, r)
 		if in.Names && len(o.Name) > 0 {
 			tag.Name, tag.At = hashOf(nameSeed, o.Name), b.Timestamp(r)
 		}
-		if b.HasJobOptions() {
-			tag.Deadline = o.Deadline
-		}
-		if b.HasJobOptions() && b.IsDelivery() { // A redriven run was asked for, and overlaps nothing.
-			addOverlap(&tag, o)
-		}
-		if in.Unique && b.IsDelivery() {
-			tag.Name = cmp.Or(tag.Name, tag.Series)
-			tag.Series = tag.Name
-		} else if in.Unique { // A redriven job is no longer dead, so dropping it would lose it.
-			tag.Key = cmp.Or(tag.Key, tag.Name)
+		tag.Deadline = o.Deadline
+		addSeries(&tag, &o, in.Unique)
+		if tag.Series != 0 && !b.IsDelivery() { // A redriven job has left the dead jobs; never drop it.
+			tag.Name, tag.Series, tag.WaitsForSeries = tag.Series, 0, true
 		}
 		if len(o.Name) > 0 && t.err == nil {
 			t.err = t.applyCutoffs(&tag, offset, &o)
@@ -118,24 +112,28 @@ func (t *tagger) applyCutoffs(
 		cutoffs.Cancelled = entry.Later(cutoffs.Cancelled, cutoffs.Replaced)
 	}
 	if isUnique && tag.IsVoid {
-		tag.Series = 0
+		tag.Series, tag.WaitsForSeries = 0, false
 	} else if tag.Series != 0 {
 		tag.Staged, tag.CancelledBelow = position.Offset, min(cutoffs.Cancelled.Offset, position.Offset)
 	}
 	return nil
 }
 
-// addOverlap applies the overlap policy of a recurring record. Its schedule ID identifies it even
-// after it has been declared again. With "wait", a record key that already orders the runs is kept.
-func addOverlap(t *ledger.Tag, o batch.JobOptions) {
-	series := hashOf(seriesSeed, o.Series)
-	if len(o.Name) > 0 {
-		series = hashOf(nameSeed, o.Name)
+// addSeries applies uniqueness and the overlap policy. A recurring record's schedule ID identifies
+// it even after it has been declared again. With "wait", a record key that already orders the runs
+// is kept.
+func addSeries(t *ledger.Tag, o *batch.JobOptions, isUnique bool) {
+	if o.Overlap != batch.OverlapAllow {
+		series := cmp.Or(hashOf(nameSeed, o.Name), hashOf(seriesSeed, o.Series))
+		if o.Overlap == batch.OverlapSkip {
+			t.Series = series
+		} else if t.Key == 0 {
+			t.Key = series
+		}
 	}
-	if o.Overlap == batch.OverlapSkip {
-		t.Series = series
-	} else if o.Overlap == batch.OverlapWait && t.Key == 0 {
-		t.Key = series
+	if isUnique {
+		t.Name = cmp.Or(t.Name, t.Series)
+		t.Series = t.Name
 	}
 }
 
@@ -209,11 +207,11 @@ func (g *group) applyScan(q *queue, r readPlan, o ledger.Offer) (mustWait bool) 
 		q.unreadableUntil.Store(0)
 		g.reachAheadLocked(q, r, o)
 	case r.isForNames:
-		q.ledger.AddNames(o)
+		q.ledger.AddNames(o, g.d.now())
 		q.wake() // Nobody has to wait for the end of this search.
 		g.notifyWaitersLocked()
 	default:
-		return q.ledger.Scan(o)
+		return q.ledger.Scan(o, g.d.now())
 	}
 	g.reconcileLocked(q, g.d.now())
 	return false

@@ -49,7 +49,7 @@ func (d *Dispatcher) Tidy(
 		err := g.walkLocked(ctx, q, readPlan{from: from, end: end}, nil, func(o ledger.Offer) {
 			l.DropVoid(o.Tags, d.now())
 			if len(ids) > 0 && q.mayIndexNames {
-				l.AddNames(o)
+				l.AddNames(o, d.now())
 				q.keptUntil = d.now().Running + searchKeptFor
 			}
 		})

@@ -96,6 +96,9 @@ func (l *Ledger) drop(e *entry, why share.DropReason, at Moment) {
 
 // dropFrom is drop for a record in a given state, which only the event of a cancellation keeps.
 func (l *Ledger) dropFrom(state JobState, e *entry, why share.DropReason, at Moment) {
+	if e.phase != share.Acquired {
+		l.freeDropped(e.offset, why, at)
+	}
 	l.move(e, share.Done, 0, 0)
 	l.countDroppedFrom(state, e.offset, e.offset, why, at)
 }

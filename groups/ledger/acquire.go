@@ -284,7 +284,7 @@ func (t *acquisition) lock(e *entry, tag *Tag) {
 	if tag != nil && tag.Deadline > 0 {
 		t.l.deadlines[e.offset] = min(tag.Deadline, never-1)
 	}
-	e.isExclusive = t.l.rules.LimitsConcurrency || tag != nil && (tag.Key != 0 || tag.Series != 0) ||
+	e.isExclusive = t.l.rules.LimitsConcurrency || tag != nil && (tag.Key != 0 || tag.isInSeries()) ||
 		t.l.rules.OrdersByKey && t.l.index.mayHoldKey(e.offset) ||
 		t.l.rules.IsUnique && t.l.index.holdings[e.offset].series != 0
 	if t.l.lanes != nil && t.l.lanes.begin(e.offset) {

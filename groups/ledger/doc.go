@@ -15,8 +15,9 @@
 // attempt, if its worker may fail a whole poll (see isolation.go).
 //
 // A record whose key belongs to an earlier unfinished record is Blocked instead of being delivered.
-// It becomes Released when that record is Done or dead (see index.go and order.go). If the keys
-// take turns, a Released record also waits for the turn of its key (see turns.go and lanes.go).
+// It becomes Released when that record is Done or dead (see index.go and order.go). A redriven
+// record waits for its series in the same way (see lines.go). If the keys take turns, a Released
+// record also waits for the turn of its key (see turns.go and lanes.go).
 //
 // A cancelled record and a duplicate become Done at once, even before the group has read them (see
 // cancel.go, unique.go and unread.go).

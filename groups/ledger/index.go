@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"slices"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -24,6 +26,9 @@ type Tag struct {
 	Deadline batch.UnixMs
 	// A void record is not delivered. IsCancelled tells a cancellation from a replacement.
 	IsVoid, IsCancelled bool
+	// WaitsForSeries marks a redriven record of the series Name. It has no Series, because it is no
+	// duplicate and makes none. See lines.go.
+	WaitsForSeries bool
 	// Staged orders the records of one Series by their acceptance. Those below CancelledBelow are
 	// void.
 	Staged, CancelledBelow batch.Offset
@@ -40,6 +45,7 @@ type index struct {
 	unblocked []batch.Offset
 
 	series map[uint64]series
+	lines  lines
 	// finishedSeries lists, by ascending offset, when each series can be forgotten.
 	finishedSeries []seriesEnd
 	logEnd         batch.Offset
@@ -68,6 +74,7 @@ type series struct {
 	skipBelow    batch.Offset
 	at           batch.UnixMs // the Tag.At of the latest run
 	last, staged batch.Offset // its Tag.Offset and Tag.Staged
+	deadline     batch.UnixMs // the latest of the unfinished runs, or 0 if one has none
 }
 
 type seriesEnd struct {
@@ -87,8 +94,8 @@ func (x *index) mayHoldKey(offset batch.Offset) bool {
 }
 
 func (x *index) bytes() int64 {
-	return int64(len(x.holdings)*holdingBytes + len(x.chains)*chainBytes +
-		(len(x.series)+len(x.finishedSeries))*seriesBytes + (x.chained+len(x.unblocked))*offsetBytes)
+	return x.lines.bytes() + int64(len(x.holdings)*holdingBytes+len(x.chains)*chainBytes+
+		(len(x.series)+len(x.finishedSeries))*seriesBytes+(x.chained+len(x.unblocked))*offsetBytes)
 }
 
 // overlaps reports whether a run was appended while an earlier run of its series was unfinished.
@@ -100,12 +107,22 @@ func (x *index) overlaps(t *Tag) bool {
 	return s.unfinished > 0 || t.Offset < s.skipBelow
 }
 
-// add enters an unfinished record. If mayBlock is set and another record holds its key, the record
-// is queued behind that one, and add returns true.
+// add enters an unfinished record. If mayBlock is set and another record holds its key or is ahead
+// in its line, the record is queued behind that one, and add returns true.
 func (x *index) add(t *Tag, mayBlock bool) (isBlocked bool) {
+	if !t.isInSeries() {
+		return x.addKey(t, mayBlock)
+	}
+	x.lineUp(t)
 	if t.Series != 0 {
 		x.addRun(t)
 	}
+	return x.addKey(t, mayBlock) || mayBlock && x.lines.holdBack(t.Offset)
+}
+
+func (t *Tag) isInSeries() bool { return t.Series != 0 || t.WaitsForSeries }
+
+func (x *index) addKey(t *Tag, mayBlock bool) (isBlocked bool) {
 	if t.Key == 0 {
 		return false
 	}
@@ -126,15 +143,41 @@ func (x *index) add(t *Tag, mayBlock bool) (isBlocked bool) {
 func (x *index) addRun(t *Tag) {
 	if h := x.holdings[t.Offset]; h.series == 0 {
 		s := x.series[t.Series]
+		if s.unfinished == 0 || t.Deadline == 0 || s.deadline != 0 && s.deadline < t.Deadline {
+			s.deadline = t.Deadline
+		}
 		s.unfinished, s.at = s.unfinished+1, max(s.at, t.At)
 		s.last, s.staged = max(s.last, t.Offset), max(s.staged, t.Staged)
 		x.series[t.Series], x.holdings[t.Offset] = s, holding{h.key, t.Series}
 	}
 }
 
-// finish removes a record that will not be delivered again, and passes its key on. It is
-// idempotent. next is the first offset that the ledger has not seen.
+// runsOf returns the ascending offsets of the unfinished records of a series.
+func (x *index) runsOf(series uint64) (offsets []batch.Offset) {
+	s := x.series[series]
+	if s.unfinished == 0 {
+		return nil
+	}
+	if s.unfinished == 1 && x.holdings[s.last].series == series {
+		return []batch.Offset{s.last}
+	}
+	for offset, h := range x.holdings { // The others are older than the setting.
+		if h.series == series {
+			offsets = append(offsets, offset)
+		}
+	}
+	slices.Sort(offsets)
+	return offsets
+}
+
+// finish removes a record that will not be delivered again, and passes its key and its turn on. It
+// is idempotent. next is the first offset that the ledger has not seen.
 func (x *index) finish(offset, next batch.Offset) {
+	if len(x.lines.places) > 0 {
+		if first, isFreed := x.lines.leave(offset); isFreed {
+			x.unblocked = append(x.unblocked, first)
+		}
+	}
 	if len(x.holdings) == 0 {
 		return
 	}

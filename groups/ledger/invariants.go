@@ -56,6 +56,7 @@ func (l *Ledger) checkInvariants() {
 	l.checkAccounted()
 	l.checkHoldings()
 	l.checkBlocked()
+	l.checkLines()
 	l.checkSizes()
 	if l.lanes != nil {
 		l.checkSeats()
@@ -68,7 +69,7 @@ func (l *Ledger) checkInvariants() {
 func (l *Ledger) checkCost() int {
 	x := &l.index
 	cost := len(l.entries) + int(l.parked.Len()+l.unread.state.Bytes()) + len(l.events.all) +
-		len(x.holdings) + len(x.series) + x.chained + len(x.unblocked)
+		len(x.holdings) + len(x.series) + x.chained + len(x.unblocked) + len(x.lines.places)
 	if l.lanes != nil {
 		cost += len(l.lanes.byKey) + len(l.lanes.seats)
 	}
@@ -255,6 +256,11 @@ func (l *Ledger) checkBlocked() {
 	}
 	checkEqual("the count of chained records", x.chained, len(waiting))
 	waiting = append(waiting, x.unblocked...)
+	for offset, p := range x.lines.places {
+		if p.waits {
+			waiting = append(waiting, offset)
+		}
+	}
 	slices.Sort(waiting)
 	var live []batch.Offset // unfinished and not dead, in offset order
 	for span := range l.unfinished(0, l.next) {
@@ -274,6 +280,32 @@ func (l *Ledger) checkBlocked() {
 		if !isLive && !waits {
 			invariant.Unreachable("ledger: offset %d is finished or dead and holds %+v, want nothing",
 				offset, h)
+		}
+	}
+}
+
+// checkLines asserts rule 36: each line begins with an unfinished record that does not wait for it,
+// and lists all records that have a place in it.
+func (l *Ledger) checkLines() {
+	x, listed := &l.index.lines, 0
+	for series, line := range x.bySeries {
+		if p := x.places[line[0]]; p != (place{series: series}) {
+			invariant.Unreachable("ledger: line %x begins with %+v, want a free record", series, p)
+		}
+		for _, offset := range line {
+			if _, ok := x.places[offset]; ok {
+				listed++
+			}
+		}
+	}
+	checkEqual("the count of places in lines", len(x.places), listed)
+	for offset := range x.places {
+		isLive := false
+		for span := range l.unfinished(offset, offset+1) {
+			isLive = !span.Phase.IsDead()
+		}
+		if !isLive {
+			invariant.Unreachable("ledger: offset %d is finished or dead, want it in no line", offset)
 		}
 	}
 }

@@ -58,6 +58,7 @@ func TestCheckInvariantsFindsEachFault(t *testing.T) {
 			l.index.chains[1], l.index.chained = chain{holders: 1}, 0
 		},
 		"offset 9 is finished or dead and holds":   func(l *Ledger) { l.index.add(&Tag{Offset: 9, Key: 9}, true) },
+		"want it in no line":                       func(l *Ledger) { l.index.lines.join(7, 9) },
 		"names is 1, want 0":                       func(l *Ledger) { l.names.count++ },
 		"the seat of offset 0 has state 0, want 3": func(l *Ledger) { delete(l.lanes.seats, 0) },
 		"lane 1 counts 2 running records, want 1":  func(l *Ledger) { l.lanes.byKey[1].running++ },

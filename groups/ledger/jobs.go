@@ -174,9 +174,6 @@ func (l *Ledger) dropAll(
 		switch e := l.entryAt(offset); {
 		case e == nil || e.phase.IsDead():
 		case e.phase != share.Acquired:
-			if why == share.DropCancelled {
-				l.freeID(offset)
-			}
 			l.dropFrom(states[offset], e, why, at)
 			c.Jobs++
 		case marksRunning:

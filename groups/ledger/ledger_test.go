@@ -239,7 +239,7 @@ func TestAnOverlappingRunIsSkippedWhileTheIndexIsRebuilt(t *testing.T) {
 				case "reset":
 					reset(l)
 				case "scan":
-					l.Scan(offer(0, 1))
+					l.Scan(offer(0, 1), Moment{})
 				case "finish":
 					if err := ack(l, 1, 0, 0, Accept); err != nil {
 						t.Fatal(err)
@@ -262,7 +262,7 @@ func TestAUniqueIDIsFreedAfterAScanWithoutIt(t *testing.T) {
 	l, w := open(share.State{}, end, unique), Demand{Owner: 1, Records: 9}
 	l.Send(1, l.Acquire(nil, &w, tagged(l, Tag{Offset: 0, Key: 1, Series: 2}), Moment{}), Moment{})
 	l.Configure(ordered)
-	l.Scan(tagged(l, Tag{Offset: 0, Key: 1}))
+	l.Scan(tagged(l, Tag{Offset: 0, Key: 1}), Moment{})
 	if err := ack(l, 1, 0, 0, Accept); err != nil {
 		t.Fatal(err)
 	}

@@ -123,7 +123,7 @@ func (l *Ledger) NameInspection() Inspection {
 }
 
 // AddNames adds the schedule IDs of an offer to the index. It ignores an outdated offer.
-func (l *Ledger) AddNames(o Offer) {
+func (l *Ledger) AddNames(o Offer, at Moment) {
 	if invariant.Enabled {
 		defer l.checkInvariants()
 	}
@@ -145,7 +145,7 @@ func (l *Ledger) AddNames(o Offer) {
 		if t.CancelledBelow > 0 && t.Offset >= l.next {
 			x.cancellations = append(x.cancellations, cancellation{t.Offset, t.CancelledBelow})
 		}
-		if l.rules.IsUnique && t.Offset >= l.next && l.overlaps(t) {
+		if l.rules.IsUnique && t.Offset >= l.next && l.overlaps(t, at) {
 			l.duplicates = append(l.duplicates, t.Offset)
 		}
 	}

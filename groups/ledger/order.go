@@ -22,7 +22,7 @@ type Inspection struct {
 	Names bool // Tag.Name of every record with a schedule ID
 	Lanes bool // Tag.Lane of every record with a key
 	// Unique sets Tag.Series and Tag.Name to the same value in every delivery that has either. A
-	// redriven record has no Series, and its Name is its Key unless it has another.
+	// redriven record has Tag.WaitsForSeries in place of the Series.
 	Unique bool
 }
 
@@ -50,8 +50,8 @@ func (l *Ledger) ObserveEnd(end func() batch.Offset) {
 
 // HoldsKeys reports whether any unfinished record holds a key or a unique ID, or waits in a lane.
 func (l *Ledger) HoldsKeys() bool {
-	return len(l.index.chains) > 0 || l.lanes != nil && len(l.lanes.byKey) > 0 ||
-		l.rules.IsUnique && len(l.index.series) > 0
+	return len(l.index.chains)+len(l.index.lines.places) > 0 ||
+		l.lanes != nil && len(l.lanes.byKey) > 0 || l.rules.IsUnique && len(l.index.series) > 0
 }
 
 // ForgetFinishedRuns frees the memory of finished runs, and reports whether there were any. Only
@@ -70,14 +70,14 @@ func (l *Ledger) ForgetFinishedRuns() bool {
 }
 
 func (t *Tag) isExpired(at Moment) bool {
-	return t != nil && t.Deadline != 0 && at.Now > t.Deadline
+	return t != nil && !canStart(false, t.Deadline, at)
 }
 
 // admit passes the record at l.next, and returns its phase: Released, Blocked, or Done if it was
 // dropped. The caller adds an unfinished record to the ledger. admit does nothing and returns false
 // if the index has to be completed first.
 func (l *Ledger) admit(t *Tag, at Moment) (_ share.Phase, ok bool) {
-	if t != nil && (t.Key != 0 || t.Series != 0) && !l.index.isComplete() {
+	if t != nil && (t.Key != 0 || t.isInSeries()) && !l.index.isComplete() {
 		l.index.needsKeys = true
 		return 0, false
 	}
@@ -91,7 +91,7 @@ func (l *Ledger) admit(t *Tag, at Moment) (_ share.Phase, ok bool) {
 	case t.isExpired(at):
 		l.countDropped(t.Offset, t.Offset, share.DropExpired, at)
 		return share.Done, true
-	case l.overlaps(t):
+	case l.overlaps(t, at):
 		l.countDropped(t.Offset, t.Offset, l.overlapReason(), at)
 		return share.Done, true
 	case l.index.add(t, true):
@@ -105,7 +105,8 @@ func (l *Ledger) admit(t *Tag, at Moment) (_ share.Phase, ok bool) {
 // own when it gets its key, and the other keys would wait for all those reads.
 func (l *Ledger) dropExpired(tags []Tag, at Moment) {
 	var offsets []batch.Offset
-	for i := 0; i < len(tags) && tags[i].Offset < l.next && l.index.chained > 0; i++ {
+	mayHaveBlocked := l.index.chained+len(l.index.lines.places) > 0
+	for i := 0; i < len(tags) && tags[i].Offset < l.next && mayHaveBlocked; i++ {
 		if tags[i].isExpired(at) {
 			offsets = append(offsets, tags[i].Offset)
 		}
@@ -126,6 +127,9 @@ func (l *Ledger) unblock() (hasFreed bool) {
 	for len(x.unblocked) > 0 && l.ready < 2*readyMax {
 		offsets := x.unblocked[:min(len(x.unblocked), readyMax)]
 		x.unblocked = x.unblocked[len(offsets):]
+		if len(x.lines.places) > 0 {
+			offsets = slices.DeleteFunc(offsets, x.lines.holdBack)
+		}
 		slices.Sort(offsets)
 		l.load(l.parked.Select(offsets))
 		for _, offset := range offsets {
@@ -149,14 +153,21 @@ func (l *Ledger) trimIndex(start batch.Offset) {
 			x.chains[key] = c
 		}
 	}
-	for offset := range x.holdings {
+	trim := func(offset batch.Offset) {
 		if offset < start && l.entryAt(offset) == nil {
+			l.freeID(offset)
 			x.finish(offset, l.next)
 		}
 	}
+	for offset := range x.holdings {
+		trim(offset)
+	}
+	for offset := range x.lines.places {
+		trim(offset)
+	}
 }
 
-// resetIndex removes the keys from the index, which then needs a scan. It keeps the runs,
+// resetIndex removes the keys and lines from the index, which then needs a scan. It keeps the runs,
 // because the scan cannot restore one that finishes before the scan reaches it.
 func (l *Ledger) resetIndex() {
 	old := l.index
@@ -198,7 +209,7 @@ func (l *Ledger) NextScan() (batch.Offset, bool) {
 //
 // It stops at an exclusive lock whose record has been deleted, because any later record could have
 // the same key. The caller must then wait and scan again, until that lock has ended.
-func (l *Ledger) Scan(o Offer) (mustWait bool) {
+func (l *Ledger) Scan(o Offer, at Moment) (mustWait bool) {
 	if invariant.Enabled {
 		defer l.checkInvariants()
 	}
@@ -217,8 +228,11 @@ func (l *Ledger) Scan(o Offer) (mustWait bool) {
 		isBlocked := span.Phase == share.Blocked
 		for offset := span.First; offset <= span.Last; offset++ {
 			t := tags.at(offset)
-			if t != nil && e != nil && e.isCancelled && l.rules.IsUnique {
-				t.Series = 0 // See freeID.
+			if t != nil && t.Series != 0 {
+				t.IsVoid = t.IsVoid || e != nil && e.isCancelled
+				if !l.keepsID(t, at) {
+					t.Series = 0
+				}
 			}
 			l.findDuplicates(t)
 			if (t == nil || !x.add(t, isBlocked)) && isBlocked {

@@ -29,34 +29,68 @@ func (l *Ledger) isCancelledBetween(name uint64, earlier, later batch.UnixMs) bo
 	return l.rules.IsUnique && l.expects != nil && l.expects(name, earlier, later)
 }
 
+// canStart reports whether a worker may still get a job.
+func canStart(isVoid bool, deadline batch.UnixMs, at Moment) bool {
+	return !isVoid && (deadline == 0 || at.Now <= deadline)
+}
+
+// keepsID decides whether an unfinished job of a series still makes later ones duplicates or
+// overlapping runs, and frees its ID if not. A job does so while it can start, in whichever state
+// it waits. Otherwise neither it nor the later one might run.
+func (l *Ledger) keepsID(t *Tag, at Moment) bool {
+	if canStart(t.IsVoid, t.Deadline, at) {
+		return true
+	}
+	e := l.entryAt(t.Offset)
+	switch isRunning := e != nil && e.phase == share.Acquired; {
+	case isRunning && !l.rules.IsUnique:
+		return true // The runs of a recurring record must not overlap in any case.
+	case isRunning && !t.IsVoid: // Nothing aborts this attempt, so the next job waits for its end.
+		l.index.lines.join(t.Series, t.Offset)
+		l.deadlines[t.Offset] = t.Deadline
+	}
+	l.freeID(t.Offset)
+	return false
+}
+
 // overlaps reports whether a new record has to be dropped because of an earlier one. A job is no
 // duplicate of one that is about to be cancelled, or neither would run.
-func (l *Ledger) overlaps(t *Tag) bool {
-	l.freeCancelled(t)
+func (l *Ledger) overlaps(t *Tag, at Moment) bool {
+	if t.Series == 0 {
+		return false
+	}
+	l.reviewSeries(t, at)
 	return l.index.overlaps(t) && !l.isCancelledBetween(t.Series, l.index.series[t.Series].at, t.At)
 }
 
-// freeCancelled keeps the jobs that were cancelled before a new record from making it a duplicate,
-// even if they are still running or have finished.
-func (l *Ledger) freeCancelled(t *Tag) {
+// reviewSeries applies keepsID to the jobs before a new record. A job that was cancelled or expired
+// when the record arrived does not make it a duplicate even if it has finished.
+func (l *Ledger) reviewSeries(t *Tag, at Moment) {
 	x := &l.index
 	s, ok := x.series[t.Series]
-	if !ok || s.staged >= t.CancelledBelow {
+	earlier := Tag{Series: t.Series, Deadline: s.deadline, IsVoid: s.staged < t.CancelledBelow}
+	if !ok || canStart(earlier.IsVoid, earlier.Deadline, at) {
 		return
 	}
-	if e := l.entryAt(s.last); !l.rules.IsUnique && e != nil && e.phase == share.Acquired {
-		return // The runs of a recurring record must not overlap in any case.
+	for _, earlier.Offset = range x.runsOf(t.Series) {
+		l.keepsID(&earlier, at)
 	}
-	l.freeID(s.last)
-	if x.series[t.Series].unfinished > 0 { // They are older than the setting.
-		for offset, h := range x.holdings {
-			if h.series == t.Series {
-				l.freeID(offset)
-			}
-		}
+	s = x.series[t.Series]
+	if s.unfinished == 0 && !canStart(earlier.IsVoid, earlier.Deadline, Moment{Now: t.At}) {
+		s.skipBelow = 0
+		x.series[t.Series] = s
 	}
-	s.unfinished, s.skipBelow = 0, 0
-	x.series[t.Series] = s
+}
+
+// freeDropped is called for a record that is dropped while it waits. Unless an operator gives up a
+// job that could have started, the jobs that have arrived meanwhile take its place.
+func (l *Ledger) freeDropped(offset batch.Offset, why share.DropReason, at Moment) {
+	if series := l.index.holdings[offset].series; series != 0 {
+		l.keepsID(&Tag{
+			Offset: offset, Series: series, Deadline: l.index.series[series].deadline,
+			IsVoid: why != share.DropOperator,
+		}, at)
+	}
 }
 
 // spareLater keeps a job that has finished just ahead of its cancellation from making duplicates of
@@ -121,8 +155,8 @@ func (l *Ledger) decidedTo() batch.Offset {
 	return l.next
 }
 
-// freeID lets later records have the schedule ID of a cancelled record. A job that is sent after a
-// cancellation would otherwise be lost while the cancelled one is still running.
+// freeID takes an unfinished record out of its series. Unlike index.finish, it makes no duplicates
+// of the records that are in the log already.
 func (l *Ledger) freeID(offset batch.Offset) {
 	x := &l.index
 	h := x.holdings[offset]

@@ -15,7 +15,7 @@ func TestUnreadRecordsBeforeADeliveredOneAreBlocked(t *testing.T) {
 	if l.Next() != 4 || l.Horizon() != 7 || !l.NeedsScan() {
 		t.Fatalf("the ledger has read up to %d of %d", l.Next(), l.Horizon())
 	}
-	l.Scan(Offer{End: 4, Runs: []Run{{First: 0, Last: 3}}})
+	l.Scan(Offer{End: 4, Runs: []Run{{First: 0, Last: 3}}}, Moment{})
 	l.Tick(Moment{})
 	if got, want := acquire(l, 1, 6), []Range{{0, 1, 1}, {2, 2, 2}, {4, 5, 1}, {7, 7, 1}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
