@@ -184,7 +184,7 @@ func TestHistoryPagesReachEveryRun(t *testing.T) {
 	q, seen, counts := pending.HistoryQuery{ID: "a", Topic: n.topic.Name}, map[history.Event]bool{}, map[string]int{}
 	for isFirst := true; isFirst || q.Cursor != ""; isFirst = false {
 		all, err := n.HistoryOf(t.Context(), q)
-		if err != nil || all[0].IsCancelledLater == isFirst || all[0].IsTruncated != (all[0].Next != "") {
+		if err != nil || all[0].IsTruncated != (all[0].Next != "") {
 			t.Fatalf("the page at %q is %+v: %v", q.Cursor, all, err)
 		}
 		for _, e := range all[0].Events {

@@ -42,8 +42,6 @@ type History struct {
 	Events      []history.Event // oldest first
 	IsTruncated bool            // older events are left out
 	Next        string          // the cursor of the older events, if they can be read
-	// IsCancelledLater is set if an earlier page had an event with CancelsID.
-	IsCancelledLater bool
 
 	Pending     []Record
 	Unavailable []UnavailablePartition // if there are any, the history is incomplete
@@ -249,7 +247,7 @@ func mergeHistory(
 	partOf func(t *metadata.Topic, i int32) partitionHistory,
 ) History {
 	keepMs := t.Config.HistoryMs
-	h := History{Topic: t.Name, IsOff: keepMs == 0, IsCancelledLater: at.isCancelled}
+	h := History{Topic: t.Name, IsOff: keepMs == 0}
 	h.Since = clock.ToMs(n.Clock().Now()) - clock.UnixMs(keepMs)
 	var events [][]history.Event
 	for i := range int32(len(t.Partitions)) {

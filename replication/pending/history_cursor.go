@@ -13,7 +13,6 @@ import (
 
 // historyCursor is the place at which the history of an ID in one topic continues.
 type historyCursor struct {
-	isCancelled bool // see History.IsCancelledLater
 	// before has an entry for each partition of which an earlier page had events.
 	before map[int32]history.Bounds
 }
@@ -27,22 +26,18 @@ func boundsOf(before map[int32]history.Bounds, partition int32) history.Bounds {
 
 // after returns the cursor of the page that follows one with these events.
 func (c historyCursor) after(passed []history.Event) historyCursor {
-	next := historyCursor{c.isCancelled, map[int32]history.Bounds{}}
+	next := historyCursor{map[int32]history.Bounds{}}
 	maps.Copy(next.before, c.before)
 	for i := range passed {
 		e := &passed[i]
 		next.before[e.Partition] = boundsOf(next.before, e.Partition).Without(e)
-		next.isCancelled = next.isCancelled || e.CancelsID()
 	}
 	return next
 }
 
 // String encodes the cursor for a client.
 func (c historyCursor) String() string {
-	b := []byte{0}
-	if c.isCancelled {
-		b[0] = 1
-	}
+	b := []byte{0} // Version 0.5.0 has a flag here.
 	for _, partition := range slices.Sorted(maps.Keys(c.before)) {
 		b = binary.AppendUvarint(b, uint64(partition))
 		for _, offset := range c.before[partition] {
@@ -59,7 +54,8 @@ func parseHistoryCursor(text string) (c historyCursor, _ error) {
 	}
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	d := varint.NewReader(b)
-	c = historyCursor{d.Unsigned(1) == 1, map[int32]history.Bounds{}}
+	d.Unsigned(1)
+	c = historyCursor{map[int32]history.Bounds{}}
 	for d.Len() > 0 && !d.Failed() {
 		partition, bounds := int32(d.Unsigned(math.MaxInt32)), history.Bounds{}
 		for i := range bounds {

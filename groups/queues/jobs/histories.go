@@ -66,9 +66,9 @@ type QueueHistory struct {
 	IsPaused bool
 	// Jobs starts with the delivered record. Each further job is a redriven copy of the previous one.
 	Jobs []dispatch.JobHistory
-	// MayBeGone means that the last job is dead, and that a cancellation may have removed it, because
-	// the queue's list does not show it.
-	MayBeGone bool
+	// These are set if the last job has died, and the queue's list no longer shows it. IsVoid means
+	// that it was cancelled or replaced, and IsUnlisted that it has left the list in another way.
+	IsVoid, IsUnlisted bool
 }
 
 // QueueGap is a part of the history that could not be read.
@@ -101,6 +101,7 @@ type historySearch struct {
 	gaps        []QueueGap
 	listed      map[queueJob]*Job
 	hasAllDead  map[string]bool // listed has all dead jobs of the group that have the ID
+	began       batch.UnixMs
 }
 
 // QueueHistories returns what each share group that allowsGroup accepts has done with the
@@ -114,16 +115,16 @@ func (n *Service) QueueHistories(
 	s := historySearch{
 		n: n, ctx: ctx, image: n.o.Replicas.Image(), allowsGroup: allowsGroup,
 		found: map[queueJob]dispatch.JobHistory{}, listed: map[queueJob]*Job{},
-		hasAllDead: map[string]bool{},
+		hasAllDead: map[string]bool{}, began: n.now(),
 	}
-	deliveries := map[jobAt]Delivery{}
+	deliveries, named := map[jobAt]Delivery{}, map[Delivery]queues.NamedJob{}
 	for i := range schedule {
 		topic := s.image.Topic(schedule[i].Topic)
 		for _, e := range schedule[i].Events {
 			if topic != nil && e.Kind == idhistory.Delivered {
-				deliveries[jobAt{queues.KeyOf(topic, e.Partition), e.Offset}] = Delivery{
-					topic.Name, e.Partition, e.Offset,
-				}
+				d := Delivery{topic.Name, e.Partition, e.Offset}
+				deliveries[jobAt{queues.KeyOf(topic, e.Partition), e.Offset}] = d
+				named[d] = queues.NamedJob{ID: []byte(schedule[i].ID), Position: e.Position}
 			}
 		}
 	}
@@ -146,6 +147,7 @@ func (n *Service) QueueHistories(
 			result.Queues[d] = append(result.Queues[d], s.follow(first))
 		}
 	}
+	s.markGone(result.Queues, named)
 	s.addListed(&result)
 	for _, queues := range result.Queues {
 		slices.SortFunc(queues, func(a, b QueueHistory) int { return cmp.Compare(a.Group, b.Group) })
@@ -163,11 +165,6 @@ func (s *historySearch) follow(at queueJob) QueueHistory {
 		}
 		at.Offset = j.RedrivenTo
 	}
-	// Without a complete list, the feature level tells whether a cancellation reaches a dead job.
-	last, canTell := &h.Jobs[len(h.Jobs)-1], s.n.o.Replicas.Supports(metadata.FeatureCutoffs)
-	canTell = canTell || s.hasAllDead[at.group] && last.DeadLetterTopic != ""
-	h.MayBeGone = last.State == dispatch.FateDead && last.RedrivenAt == 0 && s.listed[at] == nil &&
-		canTell
 	return h
 }
 

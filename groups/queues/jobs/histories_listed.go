@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues"
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
@@ -152,5 +153,46 @@ func (s *historySearch) addListed(result *QueueHistories) {
 	slices.SortFunc(result.Listed, func(a, b Delivery) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition),
 			cmp.Compare(a.Offset, b.Offset))
+	})
+}
+
+// markGone finds the dead jobs that the lists no longer show. It asks the leaders which of them are
+// void, as a list does, and takes no response for a no.
+func (s *historySearch) markGone(
+	all map[Delivery][]QueueHistory, named map[Delivery]queues.NamedJob,
+) {
+	type place struct {
+		group     string
+		partition share.Partition
+	}
+	histories, queries := map[place][]*QueueHistory{}, map[place][]queues.NamedJob{}
+	for d, groups := range all {
+		p := queues.KeyOf(s.image.Topic(d.Topic), d.Partition)
+		for i := range groups {
+			h := &groups[i]
+			last := &h.Jobs[len(h.Jobs)-1]
+			isListed := s.listed[queueJob{jobAt{p, last.Offset}, h.Group}] != nil
+			if last.State != dispatch.FateDead || last.RedrivenAt != 0 || isListed {
+				continue
+			}
+			// The list may have been read before a recent dead letter.
+			h.IsUnlisted = s.hasAllDead[h.Group] && last.DeadLetterTopic != "" && last.At < s.began
+			at := place{h.Group, p}
+			histories[at], queries[at] = append(histories[at], h), append(queries[at], named[d])
+		}
+	}
+	if !s.n.KeepsCutoffs() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, historyCallWait)
+	defer cancel()
+	_, _ = queues.InParallel(slices.Collect(maps.Keys(queries)), func(at place) (struct{}, error) {
+		found, err := s.n.AskVoid(ctx, at.group,
+			&queues.VoidQuery{Partition: at.partition, Jobs: queries[at]})
+		for i, h := range histories[at] {
+			h.IsVoid = err == nil && found.IsVoid[i]
+			h.IsUnlisted = h.IsUnlisted && !h.IsVoid
+		}
+		return struct{}{}, nil
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
-	"github.com/chronosdb/chronosdb/timer/history"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -137,10 +136,7 @@ func (c *call) topicHistoryOf(found *pending.History, queues *jobs.QueueHistorie
 		t.Pending = append(t.Pending, c.pendingRunOf(&found.Pending[i]))
 	}
 	var groups []string // the names of t.Queues, sorted
-	// addJobs adds the jobs of a delivery, after which the given events have happened.
-	addJobs := func(at jobs.Delivery, run int64, isListedOnly bool, later []history.Event) {
-		isCancelled := found.IsCancelledLater ||
-			slices.ContainsFunc(later, func(e history.Event) bool { return e.CancelsID() })
+	addJobs := func(at jobs.Delivery, run int64, isListedOnly bool) {
 		for _, q := range queues.Queues[at] {
 			i, isKnown := slices.BinarySearch(groups, q.Group)
 			if !isKnown {
@@ -151,7 +147,9 @@ func (c *call) topicHistoryOf(found *pending.History, queues *jobs.QueueHistorie
 			for k := range q.Jobs {
 				j := c.jobHistoryOf(&q.Jobs[k], at)
 				j.Run, j.ListedOnly = run, isListedOnly
-				j.Cancelled = j.Cancelled || isCancelled && q.MayBeGone && k == len(q.Jobs)-1
+				if k == len(q.Jobs)-1 {
+					j.Cancelled, j.Unlisted = j.Cancelled || q.IsVoid, q.IsUnlisted
+				}
 				j.Summary = "The job " + j.predicate(q.IsPaused) + "."
 				t.Queues[i].Jobs = append(t.Queues[i].Jobs, j)
 			}
@@ -159,15 +157,15 @@ func (c *call) topicHistoryOf(found *pending.History, queues *jobs.QueueHistorie
 	}
 	for _, at := range queues.Listed {
 		if at.Topic == t.Topic {
-			addJobs(at, 0, true, nil)
+			addJobs(at, 0, true)
 		}
 	}
-	for i, one := range found.Events {
+	for _, one := range found.Events {
 		e := eventOf(one)
 		t.Events = append(t.Events, e)
 		if e.Type == eventDelivered {
 			addJobs(jobs.Delivery{Topic: t.Topic, Partition: one.Partition, Offset: one.Offset}, e.Run,
-				false, found.Events[i+1:])
+				false)
 		}
 	}
 	t.explainExpiries()

@@ -17,7 +17,7 @@ import (
 )
 
 // setJobs gives the ID "x" one delivered record for each job of the queue a, and then the other events.
-func (x *node) setJobs(all []dispatch.JobHistory, mayBeGone bool, others ...history.Event) {
+func (x *node) setJobs(all []dispatch.JobHistory, isVoid bool, others ...history.Event) {
 	var events []history.Event
 	x.shares.Histories.Queues = map[jobs.Delivery][]jobs.QueueHistory{}
 	for i, j := range all {
@@ -25,7 +25,7 @@ func (x *node) setJobs(all []dispatch.JobHistory, mayBeGone bool, others ...hist
 		events = append(events, history.Event{Kind: history.Accepted},
 			history.Event{Kind: history.Delivered, Offset: j.Offset})
 		x.shares.Histories.Queues[jobs.Delivery{Topic: "orders", Offset: j.Offset}] = []jobs.QueueHistory{
-			{Group: "a", Jobs: []dispatch.JobHistory{j}, MayBeGone: mayBeGone},
+			{Group: "a", Jobs: []dispatch.JobHistory{j}, IsVoid: isVoid},
 		}
 	}
 	x.schedules.Histories = map[[2]string]pending.History{{"orders", "x"}: {Events: append(events, others...)}}
@@ -37,7 +37,7 @@ func TestTheJobThatMattersDecidesTheFate(t *testing.T) {
 	dead, later := runs{{State: "dead"}}, clock.ToMs(epoch).Add(time.Hour)
 	for _, test := range []struct {
 		runs       runs
-		mayBeGone  bool
+		isVoid     bool
 		events     []history.Event
 		pending    pending.Record
 		fate, text string
@@ -49,16 +49,16 @@ func TestTheJobThatMattersDecidesTheFate(t *testing.T) {
 		{runs: runs{{State: "ready"}}, events: eventsOf(history.Accepted, history.Expired), fate: "ready", text: "expired"},
 		{runs: runs{{State: "ready"}}, pending: pending.Record{Due: later}, fate: "ready", text: "is scheduled"},
 		{runs: runs{{State: "ready"}}, pending: pending.Record{Due: later, Every: time.Hour}, fate: "recurring", text: "worker"},
-		{runs: dead, mayBeGone: true, events: eventsOf(history.CancelMissed), fate: "cancelled", text: "never run again"},
-		{runs: dead, mayBeGone: true, fate: "dead", text: "!cancelled"},
+		{runs: dead, isVoid: true, events: eventsOf(history.CancelMissed), fate: "cancelled", text: "never run again"},
+		{runs: dead, isVoid: true, fate: "cancelled", text: "cancelled or replaced"},
 		{runs: dead, events: eventsOf(history.CancelMissed), fate: "dead", text: "!cancelled"},
 		{
-			runs: dead, mayBeGone: true, fate: "cancelled", text: "queue a is dead",
+			runs: dead, fate: "cancelled", text: "queue a is dead",
 			events: []history.Event{{Kind: history.Accepted}, {Kind: history.Cancelled, Flags: history.ByOperator}},
 		},
 	} {
 		x := newNode(t, 0, false)
-		x.setJobs(test.runs, test.mayBeGone, test.events...)
+		x.setJobs(test.runs, test.isVoid, test.events...)
 		if test.pending.Due != 0 {
 			test.pending.Topic, test.pending.ID = "orders", "x"
 			x.schedules.Add(test.pending)
@@ -75,7 +75,6 @@ func TestEveryPageOfAHistoryHasThePresentFate(t *testing.T) {
 	x := newNode(t, 0, false)
 	x.setJobs([]dispatch.JobHistory{{State: "dead"}}, true)
 	older := x.schedules.Histories[[2]string{"orders", "x"}]
-	older.IsCancelledLater = true
 	x.schedules.Histories = map[[2]string]pending.History{
 		{"orders", "x"}:     {Events: eventsOf(history.Expired), IsTruncated: true, Next: "more"},
 		{"orders", "xmore"}: older,

@@ -119,6 +119,8 @@ type JobHistory struct {
 	BeforeReset     bool         `json:"before_reset,omitempty"`
 	DeadLetterTopic string       `json:"dead_letter_topic,omitempty"`
 	RedrivenMs      clock.UnixMs `json:"redriven_ms,omitempty"`
+	// Unlisted is set if the job was dead, and an operator or retention has removed it since.
+	Unlisted bool `json:"unlisted,omitempty"`
 
 	Failures        []FailedAttempt `json:"failures"` // oldest first
 	OmittedFailures int             `json:"omitted_failures,omitempty"`

@@ -282,6 +282,8 @@ func (j *JobHistory) fate() string {
 	switch {
 	case j.State == fateDead && j.Cancelled:
 		return eventCancelled
+	case j.Unlisted:
+		return "dropped"
 	case j.State == "dropped" && (j.Why == eventCancelled || j.Why == eventExpired):
 		return j.Why
 	case j.State == "not_read", j.State == fateUnknown:
@@ -312,7 +314,9 @@ func (j *JobHistory) predicate(isQueuePaused bool) string {
 	}[j.State]
 	switch {
 	case j.Cancelled && j.State == fateDead:
-		text = "was dead" + after + ", and was then cancelled, so it will never run again"
+		text = "was dead" + after + ", and was then cancelled or replaced, so it will never run again"
+	case j.Unlisted:
+		text = "was dead" + after + ", and is no longer among the queue's dead jobs"
 	case j.Cancelled:
 		text += ", but was cancelled and will not be retried"
 	case cancelledStates[j.CancelledAs] != "":

@@ -4485,6 +4485,7 @@ components:
         attempts: { type: integer, format: int64, description: "The attempts so far, including a running or successful one" }
         next_attempt_ms: { type: integer, format: int64 }
         cancelled: { type: boolean, description: "The job is running or dead, and will not run again" }
+        unlisted: { type: boolean, description: "The job was dead, and an operator or retention has removed it since" }
         before_reset: { type: boolean, description: The outcome is older than the last reset of the queue's offsets }
         dead_letter_topic: { type: string }
         redriven_ms: { type: integer, format: int64, description: When the dead job was redriven }

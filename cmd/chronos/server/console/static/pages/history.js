@@ -70,7 +70,8 @@ const isCancelled = ({ state, why, cancelled }) =>
   why === 'cancelled' || (state === 'dead' && !!cancelled);
 
 /** @param {Job} job */
-const jobBadge = (job) => badge(isCancelled(job) ? 'cancelled' : job.state);
+const jobBadge = (job) =>
+  badge(isCancelled(job) ? 'cancelled' : job.unlisted ? 'dropped' : job.state);
 
 /** @param {Schemas['QueueHistory']} queue */
 const nameOf = (queue) => dataOf(queue.group, queue.group_base64) ?? '';
@@ -156,6 +157,7 @@ function jobOf(topic, queue, job, subject) {
     job.reasons_hidden && ' Its reasons need Read on the dead-letter topic.',
     listedStates.includes(job.state) &&
       !job.redriven_ms &&
+      !job.unlisted &&
       !isCancelled(job) && [
         ' ',
         ui.link(href(['queues', name, topic, partition, offset]), 'Open the job'),
