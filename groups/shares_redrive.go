@@ -3,14 +3,17 @@ package groups
 import (
 	"cmp"
 	"math"
+	"slices"
 
+	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
 // This file stores the progress of a share group's redrives. Each partition of the dead-letter
-// topic has an ordinary committed offset of the group, which clients cannot commit.
+// topic has an ordinary committed offset of the group, which clients cannot commit. The origins of
+// a restored topic are the metadata of such an offset in its first partition.
 
 func (g *group) progressOf(
 	k topicPartition, c *committed, topic TopicID,
@@ -84,4 +87,40 @@ func (c *Coordinator) Redrives(
 		}
 		return first
 	})
+}
+
+// AddOrigin records which topic the position is from, so that a share group's dead jobs can follow
+// it. A group that reads its own dead-letter topic keeps the progress of its redrives instead.
+func (p *Position) AddOrigin(o deadletter.Origin) {
+	if len(p.Shares) == 0 {
+		return
+	}
+	i := slices.IndexFunc(p.Offsets, func(s SavedOffset) bool { return s.Partition == 0 })
+	if i < 0 {
+		p.Offsets = append(p.Offsets,
+			SavedOffset{LeaderEpoch: -1, Metadata: []byte(deadletter.AddOrigin("", o))})
+	} else if old := string(p.Offsets[i].Metadata); deadletter.HasOrigins(old) {
+		p.Offsets[i].Metadata = []byte(deadletter.AddOrigin(old, o))
+	}
+}
+
+// Origins returns the origins of a share group's restored topics, by their present names.
+func (c *Coordinator) Origins(groupID string) (all map[string][]deadletter.Origin, err error) {
+	err = c.update(groupID, func(_ *effects, g *group) error {
+		if err := g.checkShares(groupID); err != nil {
+			return err
+		}
+		for topic, partitions := range g.offsets.byTopic {
+			first := partitions[0]
+			_, exists := c.o.Topics().Name(assignor.TopicID(first.topicID))
+			if exists && deadletter.HasOrigins(first.metadata) {
+				if all == nil {
+					all = map[string][]deadletter.Origin{}
+				}
+				all[topic] = deadletter.ReadOrigins(first.metadata)
+			}
+		}
+		return nil
+	})
+	return all, err
 }

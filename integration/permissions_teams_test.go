@@ -1,6 +1,8 @@
 package integration
 
 import (
+	"fmt"
+
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 )
 
@@ -19,6 +21,28 @@ func (c aclCluster) testForeignRedrive() {
 	c.must(c.produce(c.admin, "foreign", 0, "marker"))
 	c.expect("admin", redrive+`{"topic":"foreign"}`, "200 OK")
 	c.expectValues("foreign", "marker", "forged")
+}
+
+// testRetryOfADeadJob checks that a team can retry its own dead jobs, and learns which permission it lacks.
+func (c aclCluster) testRetryOfADeadJob() {
+	const byID = `POST /v1/shares/retried/jobs/retry {"id":"b"}`
+	c.createTopic("retried", 1)
+	c.createTopic("dlq.retried", 1, "errors.deadletterqueue.group.enable=true")
+	c.createQueue("retried")
+	for offset, id := range []string{"a", "b"} {
+		c.must(c.produce(c.admin, "dlq.retried", 0, id, deadletter.HeaderGroup+"=retried", "chronos-job-name="+id,
+			deadletter.HeaderTopic+"=retried", deadletter.HeaderPartition+"=0",
+			fmt.Sprint(deadletter.HeaderOffset, "=", offset)))
+	}
+	c.createUser("retrier", "Read group retried", "Read topic retried")
+	c.expect("retrier", byID, "403 Forbidden", "needs Read on the group's dead-letter topic")
+	c.setPermission("retrier", "Read topic dlq.retried", true)
+	c.expect("retrier", byID, "403 Forbidden", `needs Write on topic \"retried\"`)
+	c.setPermission("retrier", "Write topic retried", true)
+	c.must(c.check(c.Brokers[0], "retrier", "POST /v1/shares/retried/jobs/retried/0/0/retry?dead_letter=0.0",
+		"200 OK", `"done":true`))
+	c.must(c.check(c.Brokers[1], "retrier", byID, "200 OK", `"redriven":1`))
+	c.expectValues("retried", "a", "b")
 }
 
 func (c aclCluster) testOwnPassword() {

@@ -31,6 +31,7 @@ func TestPermissionsAcrossBrokers(t *testing.T) {
 		{"reset", aclCluster.testReset},
 		{"forged dead letter", aclCluster.testForgedDeadLetter},
 		{"foreign redrive", aclCluster.testForeignRedrive},
+		{"retry of a dead job", aclCluster.testRetryOfADeadJob},
 		{"own password", aclCluster.testOwnPassword},
 		{"dead jobs", aclCluster.testDeadJobs},
 		{"queues", aclCluster.testQueues},

@@ -5,5 +5,6 @@
 // failed record. Any leader can therefore repeat the write, and a topic with deduplication stores
 // it once. The same holds for a redrive, which sends the record back to its source topic.
 //
-// Progress tracks which dead letters a group has redriven or dropped.
+// Progress tracks which dead letters a group has redriven or dropped. A Job keeps its schedule ID
+// and its policies on the way, and an Origin leads it to its topic after a restore.
 package deadletter

@@ -71,12 +71,12 @@ type Letter struct {
 	Baseline entry.Position
 }
 
-// Fields builds the dead-letter record for the original record r. It ignores r if Omitted is set.
-func (l *Letter) Fields(r batch.Record, id string, now batch.UnixMs) batch.RecordFields {
+// Fields builds the dead-letter record for a job. It ignores j if Omitted is set.
+func (l *Letter) Fields(j *Job, id string, now batch.UnixMs) batch.RecordFields {
 	if l.Omitted != "" {
-		r = batch.Record{}
+		j = &Job{}
 	}
-	f := Copy(r, id, now)
+	f := Copy(j, id, now)
 	add := func(name, value string) {
 		f.Headers = append(f.Headers, batch.Header{Key: name, Value: append([]byte{}, value...)})
 	}
@@ -99,12 +99,12 @@ func (l *Letter) Fields(r batch.Record, id string, now batch.UnixMs) batch.Recor
 	return f
 }
 
-// Copy prepares r, an original record or a dead letter, for another topic and gives it the message
-// ID id. The result aliases r. Copy removes the dead-letter headers, and the control headers that
-// the destination would act on. It keeps the producer's message ID only if r is marked as already
-// accepted, because the destination then ignores that ID.
-func Copy(r batch.Record, id string, now batch.UnixMs) batch.RecordFields {
-	isAccepted := false
+// Copy prepares j, an original record or a dead letter, for another topic and gives it the message
+// ID id. The result aliases j, and has the same options. Copy removes the dead-letter headers, and
+// the control headers that the destination would act on. It keeps the producer's message ID only if
+// j is marked as already accepted, because the destination then ignores that ID.
+func Copy(j *Job, id string, now batch.UnixMs) batch.RecordFields {
+	r, isAccepted := j.Record, false
 	_ = r.EachHeader(func(name, _ []byte) bool { // The headers of a stored record are valid.
 		isAccepted = batch.IsAcceptedHeader(name)
 		return !isAccepted
@@ -119,6 +119,9 @@ func Copy(r batch.Record, id string, now batch.UnixMs) batch.RecordFields {
 		}
 		return true
 	})
+	if j.isPlain {
+		f.Headers = append(f.Headers, batch.Header{Key: HeaderPlain, Value: []byte("true")})
+	}
 	f.Headers = append(f.Headers, batch.Header{Key: batch.HeaderMessageID, Value: []byte(id)})
 	return f
 }

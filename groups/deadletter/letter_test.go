@@ -45,11 +45,11 @@ func TestDeadLetterAndRedriveRoundTrip(t *testing.T) {
 	}})
 	for trip := range 12 {
 		l := Letter{Group: "g", Topic: "t", Partition: 3, Offset: batch.Offset(trip), Count: 5, Message: Exhausted}
-		letter, id := stored(t, l.Fields(r, ID("there", trip), 0))
+		letter, id := stored(t, l.Fields(&Job{Record: r}, ID("there", trip), 0))
 		if read, ok := Read(letter); !ok || read != l || id != ID("there", trip) {
 			t.Fatalf("trip %d: the letter is %+v with the id %q", trip, read, id)
 		}
-		r, id = stored(t, Copy(letter, ID("back", trip), 0))
+		r, id = stored(t, Copy(&Job{Record: letter}, ID("back", trip), 0))
 		want := [][2]string{{"trace", "1"}, {batch.HeaderMessageID, "order-7"}, {batch.HeaderMessageID, id}}
 		if !reflect.DeepEqual(headersOf(r), want) || id != ID("back", trip) || string(r.Key)+string(r.Value) != "kv" {
 			t.Fatalf("trip %d: the record has %q", trip, headersOf(r))
@@ -71,7 +71,7 @@ func TestCopyRemovesControlHeaders(t *testing.T) {
 	}
 	b, _ := builder.Build(nil)
 	plain, _, _ := batch.ParseRecord(b.Records())
-	if r, id := stored(t, Copy(plain, ID(1), 0)); len(headersOf(r)) != 1 || id != ID(1) {
+	if r, id := stored(t, Copy(&Job{Record: plain}, ID(1), 0)); len(headersOf(r)) != 1 || id != ID(1) {
 		t.Errorf("the copy has %q", headersOf(r))
 	}
 }

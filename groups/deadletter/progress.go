@@ -164,7 +164,7 @@ func (p Progress) Stored() (position batch.Offset, metadata string) {
 // ReadProgress decodes the result of Progress.Stored.
 func ReadProgress(position batch.Offset, metadata string) (p Progress, err error) {
 	p.Done = Range(0, position)
-	if metadata == "" {
+	if metadata == "" || HasOrigins(metadata) {
 		return p, nil
 	}
 	err = decode(metadata, func(d *varint.Reader) {

@@ -178,7 +178,7 @@ func (t *deadLetterTask) writeBatch(
 	}
 	for w.canAdd() {
 		if omitted != "" {
-			w.add(batch.Record{}, omitted)
+			w.add(deadletter.Job{}, omitted)
 		} else if err := w.copyRecords(); asRemote(err) != nil && w.builder.Count() > 0 {
 			break // The next batch continues here.
 		} else if err != nil {
@@ -227,19 +227,19 @@ func (w *letterBuilder) copyRecords() (err error) {
 	for b := range Batches(w.buffer) {
 		if err := EachRecord(b, func(offset batch.Offset, r batch.Record) {
 			if w.canAdd() && w.dead[0].Offset == offset {
-				w.add(r, "")
+				w.add(deadletter.JobOf(b, r), "")
 			}
 		}); err != nil {
 			return err
 		}
 	}
 	if len(w.dead) == left {
-		w.add(batch.Record{}, omittedDeleted)
+		w.add(deadletter.Job{}, omittedDeleted)
 	}
 	return nil
 }
 
-func (w *letterBuilder) add(r batch.Record, omitted string) {
+func (w *letterBuilder) add(j deadletter.Job, omitted string) {
 	d, p := w.dead[0], w.q.partition
 	l := deadletter.Letter{
 		Group: w.g.id, Topic: w.q.log.Topic(), Partition: p.Index, Offset: d.Offset, Count: d.Count,
@@ -253,7 +253,7 @@ func (w *letterBuilder) add(r batch.Record, omitted string) {
 		l.Message = deadletter.Rejected
 	}
 	id := deadletter.ID(w.q.stateEpoch, d.Offset)
-	fields := l.Fields(r, id, w.now)
+	fields := l.Fields(&j, id, w.now)
 	if w.isKeyed {
 		fields.Key = []byte(id)
 	}

@@ -154,6 +154,8 @@ type GroupView struct {
 	Stats    []Partition            `json:"Figures,omitempty"`
 	// Redrives includes Redriven. An older coordinator does not send it.
 	Redrives map[int32]deadletter.Progress `json:"Redrives,omitempty"`
+	// Origins is by restored topic, and is set only by Starts. An older coordinator does not send it.
+	Origins map[string][]deadletter.Origin `json:"Origins,omitempty"`
 
 	HTTPWorkers int                      `json:"HTTPWorkers,omitempty"`
 	OldestReady map[string]time.Duration `json:"OldestReady,omitempty"` // see Waiting.Oldest
@@ -198,6 +200,9 @@ func (n *Node) handleDescribe(
 	for index, progress := range d.Redrives {
 		d.Redriven[index] = progress.Done.Skip(0)
 	}
+	if err == nil && q.StartsOnly {
+		d.Origins, err = n.o.Groups.Origins(group)
+	}
 	return d, err
 }
 
@@ -224,7 +229,7 @@ type Member struct {
 
 // Describe returns a share group's members and its durable progress.
 func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
-	d, _, err := n.Inspect(ctx, group)
+	d, err := n.Inspect(ctx, group)
 	for _, name := range slices.Sorted(maps.Keys(CountByTopic(d.Partitions))) {
 		if t := n.o.Replicas.Image().Topic(name); t != nil && n.o.Replicas.ConfigOf(t).ReplacesJobs {
 			d.ReplacingTopics = append(d.ReplacingTopics, name)
@@ -238,11 +243,11 @@ func (n *Node) Starts(ctx context.Context, group string) (GroupView, error) {
 	return describeCall.AtCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
 }
 
-// Inspect is like Describe, but also returns the coordinator's view.
-func (n *Node) Inspect(ctx context.Context, group string) (Description, *GroupView, error) {
+// Inspect is like Describe, but leaves out Description.ReplacingTopics.
+func (n *Node) Inspect(ctx context.Context, group string) (Description, error) {
 	known, err := describeCall.AtCoordinator(ctx, n, group, &describeRequest{Stats: true})
 	if err != nil {
-		return Description{}, nil, err
+		return Description{}, err
 	}
 	d := Description{
 		State: stateWith(known.HTTPWorkers, known.State), Settings: n.settingsOf(group),
@@ -257,7 +262,7 @@ func (n *Node) Inspect(ctx context.Context, group string) (Description, *GroupVi
 	if d.Partitions == nil { // An older coordinator sends states.
 		d.Partitions = n.partitionStats(ctx, group, &known.Description)
 	}
-	return d, &known, nil
+	return d, nil
 }
 
 // SourceTopics returns the topics whose records a group may copy to its dead-letter topic: those

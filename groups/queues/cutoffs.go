@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -67,7 +68,7 @@ func (l *leaderLog) Pin(ctx context.Context, ids []string) error {
 func expectRedriven(p *partition.Partition, b batch.Batch) {
 	var hashes []uint64
 	_ = dispatch.EachRecord(b, func(_ batch.Offset, r batch.Record) { // The partition has checked b.
-		if id := batch.ReadJobOptions(r).Name; len(id) > 0 {
+		if id := deadletter.OptionsOf(b, r).Name; len(id) > 0 {
 			hashes = append(hashes, staging.HashID(id))
 		}
 	})

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // This file locks and settles the jobs of HTTP workers, in the partitions that this node leads.
@@ -95,19 +95,10 @@ func (r *jobReader) read(topic string, o *dispatch.Outcome, batches []byte) (err
 	return err
 }
 
-// JobOptionsOf returns the options of a record in b. They count only where the dispatcher applies
-// them, because a client may have copied their headers from another record.
-func JobOptionsOf(b batch.Batch, r batch.Record) (scheduleID []byte, deadline clock.UnixMs) {
-	if !b.IsDelivery() && !b.HasJobOptions() {
-		return nil, 0
-	}
-	o := batch.ReadJobOptions(r)
-	return bytes.Clone(o.Name), o.Deadline
-}
-
 func copyRecord(j *pull.Job, b batch.Batch, r batch.Record) {
 	j.Key, j.Value, j.Timestamp = bytes.Clone(r.Key), bytes.Clone(r.Value), b.Timestamp(r)
-	j.ScheduleID, j.Deadline = JobOptionsOf(b, r)
+	o := deadletter.OptionsOf(b, r)
+	j.ScheduleID, j.Deadline = bytes.Clone(o.Name), o.Deadline
 	_ = r.EachHeader(func(name, value []byte) bool { // The batch's reader has checked the headers.
 		j.Headers = append(j.Headers, batch.Header{Key: string(name), Value: bytes.Clone(value)})
 		return true

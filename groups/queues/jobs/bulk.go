@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,6 +57,8 @@ type BulkResult struct {
 	// LeftOut counts the jobs that match the filter, and that the step may not or cannot change.
 	LeftOut map[ledger.JobState]int
 	Next    string // empty after the last step
+	// Obstacle is as in Redriven, for the dead jobs among LeftOut.
+	Obstacle string
 }
 
 // ChangeJobs runs one step. It is safe to repeat. After an error, the result counts the jobs that
@@ -84,6 +87,11 @@ func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkR
 		return r, fmt.Errorf("%w: dropping dead jobs needs Read on the group's dead-letter topic",
 			queues.ErrNotAuthorized)
 	}
+	if !b.Drops && changesDead && b.Cursor == "" && l.page.Next == "" {
+		if err := l.checkRetry(); err != nil {
+			return r, err
+		}
+	}
 	jobs := slices.DeleteFunc(l.page.Jobs, func(j Job) bool {
 		isBeingWritten := j.State == ledger.JobDead && j.DeadLetter == nil
 		return isBeingWritten || j.DeadLetter != nil && !b.Sees(acl.Read, j.Topic)
@@ -92,6 +100,9 @@ func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkR
 	jobs = slices.DeleteFunc(jobs, func(j Job) bool {
 		isLeftOut := !slices.Contains(b.States, j.State) || j.DeadLetter != nil && !b.Drops &&
 			(n.checkSelective() != nil || !b.Sees(acl.Write, j.Topic))
+		if !isLeftOut && !b.Drops && j.obstacle != "" {
+			isLeftOut, r.Obstacle = true, cmp.Or(r.Obstacle, j.obstacle)
+		}
 		if isLeftOut {
 			r.LeftOut[j.State]++
 		}
@@ -110,6 +121,29 @@ func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkR
 		r.Changed, r.Running, jobs = r.Changed+c.Jobs, r.Running+c.Running, jobs[count:]
 	}
 	return r, err
+}
+
+// checkRetry refuses a retry that has nothing to do only because the caller lacks a permission for
+// dead jobs. A caller without those permissions may still retry the other jobs.
+func (l *jobList) checkRetry() error {
+	var needed string
+	if l.page.HidesDeadLetters {
+		needed = "Read on the group's dead-letter topic"
+	}
+	for i := range l.page.Jobs {
+		switch j := &l.page.Jobs[i]; {
+		case j.DeadLetter != nil && !l.q.Sees(acl.Read, j.Topic):
+			needed = fmt.Sprintf("Read on topic %.249q", j.Topic)
+		case j.DeadLetter != nil && !l.q.Sees(acl.Write, j.Topic):
+			needed = fmt.Sprintf("Write on topic %.249q", j.Topic)
+		case j.DeadLetter != nil, j.State != ledger.JobDead:
+			return nil
+		}
+	}
+	if needed == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: retrying dead jobs needs %s", queues.ErrNotAuthorized, needed)
 }
 
 // isStoredWith reports whether two jobs are in the same partition of a source or dead-letter topic.

@@ -66,17 +66,17 @@ func (n *Service) handleRead(ctx context.Context, _ string, q *readRequest) ([]b
 	return batches, err
 }
 
-// readRecord reads one record at its partition's leader. It returns nil if the record is gone. size
-// is the cost of the read.
-func (n *Service) readRecord(
+// readJob reads one record at its partition's leader. It returns nil if the record is gone. size is
+// the cost of the read.
+func (n *Service) readJob(
 	ctx context.Context, p share.Partition, at batch.Offset,
-) (found *batch.Record, size int, err error) {
+) (found *deadletter.Job, size int, err error) {
 	batches, err := readCall.AtLeader(ctx, n.Node, p, &readRequest{p, at, 1})
 	for b := range dispatch.Batches(batches) {
 		err = dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
 			size += sizeOf(r)
 			if offset == at && !b.IsControl() {
-				found = new(cloneRecord(r))
+				found = new(deadletter.JobOf(b, cloneRecord(r)))
 			}
 		})
 	}
@@ -134,6 +134,7 @@ type deadLetters struct {
 	group      string
 	topic      string
 	partitions []letterPartition
+	targets    targets
 	scanned    int // see scanBytesMax
 }
 
@@ -153,10 +154,15 @@ type letter struct {
 	record batch.Record // valid only during the scan's callback
 }
 
-// openDeadLetters looks up the range of each partition. The caller needs Read on the topic.
+// openDeadLetters looks up the range of each partition, and what the group reads. The caller needs
+// Read on the topic.
 func (n *Service) openDeadLetters(
-	ctx context.Context, group string, known *queues.GroupView, may queues.TopicCheck,
+	ctx context.Context, group string, may queues.TopicCheck,
 ) (*deadLetters, error) {
+	known, err := n.Starts(ctx, group)
+	if err != nil {
+		return nil, err
+	}
 	name := n.o.Replicas.Image().ShareConfig(group).DeadLetterTopic
 	topic := n.o.Replicas.Image().Topic(name)
 	switch {
@@ -170,6 +176,7 @@ func (n *Service) openDeadLetters(
 		return nil, fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, name)
 	}
 	d, keys := &deadLetters{n: n, ctx: ctx, group: group, topic: name}, queues.KeysOf(topic)
+	d.targets = targetsOf(n.o.Replicas.Image(), group, &known)
 	firsts := n.Offsets(ctx, keys, partition.EarliestTimestamp)
 	ends := n.Offsets(ctx, keys, partition.LatestTimestamp)
 	if len(firsts) < len(keys) || len(ends) < len(keys) {
@@ -222,6 +229,7 @@ func (d *deadLetters) scan(
 				l := letter{at: offset, time: b.Timestamp(r), record: r}
 				l.Letter, l.isOurs = deadletter.Read(r)
 				l.isOurs = l.isOurs && l.Group == d.group
+				d.targets.follow(d.n.o.Replicas.Image(), &l)
 				isStopped = !visit(&l)
 			}
 			d.scanned += sizeOf(r)
@@ -247,17 +255,22 @@ func (d *deadLetters) source(l *letter) *metadata.Topic {
 	return topic
 }
 
-// content returns the key, value and headers of a dead job, or nil if they are gone. If the dead
+// obstacle explains why the group would not get the copy of a dead job, or returns "".
+func (d *deadLetters) obstacle(l *letter) string {
+	return d.targets.obstacle(d.n.o.Replicas.Image(), l, d.source(l))
+}
+
+// content returns the record and the options of a dead job, or nil if they are gone. If the dead
 // letter omits them, they come from the source topic, on which the caller must have Read.
-func (d *deadLetters) content(l *letter) (*batch.Record, error) {
+func (d *deadLetters) content(l *letter) (*deadletter.Job, error) {
 	if l.Omitted == "" {
-		return &l.record, nil
+		return new(deadletter.JobInLetter(l.record)), nil
 	}
 	topic := d.source(l)
 	if topic == nil {
 		return nil, nil //nolint:nilnil // A deleted original is not an error.
 	}
-	original, size, err := d.n.readRecord(d.ctx, queues.KeyOf(topic, l.Partition), l.Offset)
+	original, size, err := d.n.readJob(d.ctx, queues.KeyOf(topic, l.Partition), l.Offset)
 	d.scanned += size
 	return original, err
 }

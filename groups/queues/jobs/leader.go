@@ -8,6 +8,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues"
@@ -62,10 +63,9 @@ func excerptOf(value []byte) *Excerpt {
 	return &Excerpt{bytes.Clone(value[:n]), len(value)}
 }
 
-// summaryOf returns the summary of a record in b.
-func summaryOf(b batch.Batch, r batch.Record, hasValue bool) Summary {
-	s := Summary{Key: bytes.Clone(r.Key), Timestamp: b.Timestamp(r)}
-	s.ScheduleID, s.Deadline = queues.JobOptionsOf(b, r)
+// summaryOf returns the summary of a record, without its timestamp.
+func summaryOf(r batch.Record, o *batch.JobOptions, hasValue bool) Summary {
+	s := Summary{Key: bytes.Clone(r.Key), ScheduleID: bytes.Clone(o.Name), Deadline: o.Deadline}
 	if hasValue {
 		s.Value = excerptOf(r.Value)
 	}
@@ -209,12 +209,14 @@ func (s *jobScan) add(j listedJob) {
 // addRecord is add for the job of a record in b. It leaves out a void job that waits to be tidied
 // away. If the partition cannot tell, the list shows its remaining jobs unchecked.
 func (s *jobScan) addRecord(job dispatch.Job, b batch.Batch, r batch.Record) {
-	j := listedJob{job, summaryOf(b, r, s.q.Values)}
+	o := deadletter.OptionsOf(b, r)
+	j := listedJob{job, summaryOf(r, &o, s.q.Values)}
+	j.Summary.Timestamp = b.Timestamp(r)
 	if id := j.Summary.ScheduleID; len(id) > 0 && job.State != ledger.JobAcquired && !s.isUnchecked &&
 		s.log.HasCutoffs() {
 		c, err := s.log.Cutoffs(id)
 		s.isUnchecked = err != nil
-		if c.After(s.q.Baseline).Voids(namedJobOf(r).Position, s.isUnique) {
+		if c.After(s.q.Baseline).Voids(namedJobOf(&o).Position, s.isUnique) {
 			s.Next = job.Offset + 1
 			return
 		}

@@ -1,7 +1,6 @@
 package jobs
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -42,7 +41,9 @@ type Job struct {
 	// Record is set only by ShowJob. It is nil if the record is gone.
 	Record *batch.Record
 
-	named queues.NamedJob // of a dead letter
+	// These are set for a dead letter.
+	named    queues.NamedJob
+	obstacle string // see targets.obstacle
 }
 
 // DeadLetter describes the dead letter of a job.
@@ -94,7 +95,6 @@ type jobList struct {
 	group string
 	q     Query
 	queues.Description
-	known   *queues.GroupView
 	letters *deadLetters // nil until the list reaches them
 	room    room
 	page    Page
@@ -106,7 +106,7 @@ type jobList struct {
 func (n *Service) newJobList(ctx context.Context, group string, q Query) (l *jobList, err error) {
 	l = &jobList{n: n, ctx: ctx, group: group, q: q}
 	l.room = room{q.Limit, pageBytesMax, cmp.Or(q.scanBytes, scanBytesMax)}
-	l.Description, l.known, err = n.Inspect(ctx, group)
+	l.Description, err = n.Inspect(ctx, group)
 	return l, err
 }
 
@@ -149,7 +149,7 @@ func (l *jobList) addPage(at cursor) (err error) {
 	if l.page.HidesDeadLetters {
 		return nil
 	}
-	l.letters, err = l.n.openDeadLetters(l.ctx, l.group, l.known, q.Sees)
+	l.letters, err = l.n.openDeadLetters(l.ctx, l.group, q.Sees)
 	if err == nil {
 		err = l.addDeadLetters(at, nil)
 		l.hideVoidLetters()
@@ -293,30 +293,27 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 	j := listedJob{Job: dispatch.Job{
 		Offset: one.Offset, State: ledger.JobDead, Attempts: one.Count, Failure: one.Reason,
 	}}
-	var content *batch.Record
+	var content *deadletter.Job
 	if one.Omitted == "" || l.q.Sees(acl.Read, one.Topic) {
 		content, err = l.letters.content(one)
 	}
 	if content != nil {
-		o := batch.ReadJobOptions(*content)
-		j.Summary = Summary{Key: content.Key, ScheduleID: o.Name, Deadline: o.Deadline}
-		if l.q.Values && l.q.Sees(acl.Read, one.Topic) { // as for ShowJob
-			j.Summary.Value = excerptOf(content.Value)
-		}
+		hasValue := l.q.Values && l.q.Sees(acl.Read, one.Topic) // as for ShowJob
+		j.Summary = summaryOf(content.Record, &content.Options, hasValue)
 	}
 	if err != nil || !l.q.hasJob(&j) {
 		return err
 	}
-	j.Summary.Key, j.Summary.ScheduleID = bytes.Clone(j.Summary.Key), bytes.Clone(j.Summary.ScheduleID)
 	found := Job{Topic: one.Topic, Partition: one.Partition, Job: j.Job, Summary: j.Summary}
 	found.DeadLetter = &DeadLetter{
 		l.letters.topic, LetterRef{p.key.Index, one.at}, one.time, one.Message, p.IsClaimed(one.at),
 	}
+	found.obstacle = l.letters.obstacle(one)
 	if content != nil {
-		found.named = one.namedJob(*content)
+		found.named = one.namedJob(&content.Options)
 	}
 	if l.keepsRecords && content != nil {
-		found.Record = new(cloneRecord(*content))
+		found.Record = new(cloneRecord(content.Record))
 	}
 	l.page.Jobs = append(l.page.Jobs, found)
 	l.room.take(&j)
@@ -357,7 +354,7 @@ func (n *Service) findJob(ctx context.Context, group string, r *Ref) (*Job, *job
 	}
 	l.keepsRecords = true
 	if err == nil && len(l.page.Jobs) == 0 && l.hasLetterTopic() {
-		l.letters, err = n.openDeadLetters(ctx, group, l.known, r.May)
+		l.letters, err = n.openDeadLetters(ctx, group, r.May)
 		if err == nil {
 			err = l.addDeadLetters(cursor{}, r.DeadLetter)
 		}
@@ -381,7 +378,10 @@ func (n *Service) ShowJob(ctx context.Context, group string, r Ref) (Job, error)
 		return Job{}, err
 	}
 	if topic := n.o.Replicas.Image().Topic(r.Topic); j.DeadLetter == nil && topic != nil {
-		j.Record, _, err = n.readRecord(ctx, queues.KeyOf(topic, r.Partition), r.Offset)
+		var found *deadletter.Job
+		if found, _, err = n.readJob(ctx, queues.KeyOf(topic, r.Partition), r.Offset); found != nil {
+			j.Record = &found.Record
+		}
 	}
 	return *j, err
 }
@@ -411,8 +411,10 @@ func (n *Service) RetryJob(ctx context.Context, group string, r Ref) (Change, er
 	switch run, err := l.redrive(j, o); {
 	case err != nil:
 		return Change{}, err
+	case run.Unreachable > 0:
+		return Change{j.State, run.Obstacle}, nil
 	case run.Lost > 0:
-		return Change{j.State, "the job is lost, because its record or its topic was deleted"}, nil
+		return Change{j.State, "the job is lost, because its record was deleted"}, nil
 	case run.Sent == 0:
 		return Change{}, r.unknown()
 	}
@@ -422,9 +424,8 @@ func (n *Service) RetryJob(ctx context.Context, group string, r Ref) (Change, er
 // redrive sends one dead job of the list again. It sets the filter and the limit of o.
 func (l *jobList) redrive(j *Job, o Redrive) (Redriven, error) {
 	o.Filter, o.Limit = Filter{Topic: j.Topic, Partition: &j.Partition, Offset: &j.Offset}, 1
-	run := redriveRun{deadLetters: l.letters, o: o}
+	run := l.letters.newRedrive(o, "")
 	run.scanned = 0
-	run.Targets = queues.TopicsWithState(l.n.o.Replicas.Image(), l.known.Partitions)
 	at := j.DeadLetter.LetterRef
 	_, err := run.step(&run.partitions[at.Partition], at.Offset, at.Offset+1)
 	return run.Redriven, err

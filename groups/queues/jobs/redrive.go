@@ -66,9 +66,13 @@ type Redrive struct {
 type Redriven struct {
 	Topic string
 	// Sent counts the records appended to their source partitions. Others counts skipped records that
-	// are not dead letters of this group. Lost counts dead letters whose original record or topic no
-	// longer exists.
+	// are not dead letters of this group. Lost counts dead letters whose original record no longer
+	// exists.
 	Sent, Others, Lost, Matched int64
+	// Unreachable counts the jobs that stay dead, because the group would not get them. Without a
+	// cursor, the next call counts them again. Obstacle is a sentence with the cause for the first.
+	Unreachable int64
+	Obstacle    string
 	// Left is the number of offsets that remain to be processed.
 	Left  int64
 	Until []batch.Offset
@@ -82,6 +86,22 @@ type redriveRun struct {
 	*deadLetters
 	o Redrive
 	Redriven
+	// insistsOn is a topic that gets its records even if the group does not read it, or "".
+	insistsOn string
+}
+
+// newRedrive prepares every kind of redrive. named is the topic that the caller has chosen, or "".
+func (d *deadLetters) newRedrive(o Redrive, named string) *redriveRun {
+	r := &redriveRun{deadLetters: d, o: o, Redriven: Redriven{Topic: d.topic}}
+	if o.OwnTopicsOnly && named != "" {
+		r.Targets = []string{named}
+	} else if o.OwnTopicsOnly {
+		r.Targets = d.targets.topics
+	}
+	if (o.OwnTopicsOnly || o.AllGroups) && !d.targets.reads(named) {
+		r.insistsOn = named
+	}
+	return r
 }
 
 // Redrive appends a group's dead-lettered records to their source partitions as new records.
@@ -91,11 +111,7 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 	if err != nil || at.topic != "" {
 		return Redriven{}, ErrBadCursor
 	}
-	known, err := n.Starts(ctx, group)
-	if err != nil {
-		return Redriven{}, err
-	}
-	d, err := n.openDeadLetters(ctx, group, &known, o.May)
+	d, err := n.openDeadLetters(ctx, group, o.May)
 	if err == nil && !o.IsEmpty() {
 		err = n.checkSelective()
 	}
@@ -103,12 +119,7 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 		return Redriven{}, err
 	}
 	o.Limit = min(o.Limit, RedriveMax)
-	r := redriveRun{d, o, Redriven{Topic: d.topic}}
-	if o.OwnTopicsOnly && o.Topic != "" {
-		r.Targets = []string{o.Topic}
-	} else if o.OwnTopicsOnly {
-		r.Targets = queues.TopicsWithState(n.o.Replicas.Image(), known.Partitions)
-	}
+	r := d.newRedrive(o, o.Topic)
 	for i := range d.partitions {
 		p := &d.partitions[i]
 		end := p.end
@@ -126,6 +137,11 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 			r.Next = cursor{"", p.key.Index, from}.String()
 		}
 		r.Left, r.Until = r.Left+p.Done.Missing(from, end), append(r.Until, end)
+	}
+	isStuck := r.Unreachable > 0 && r.Left > 0 && r.Next == "" && r.o.Limit == o.Limit && !d.canScan()
+	if err == nil && isStuck { // The next call would read the same dead letters.
+		err = fmt.Errorf("%w: too many dead jobs cannot be sent; select the others by their topic. %s",
+			queues.ErrRefused, r.Obstacle)
 	}
 	if r.Sent > 0 && !o.AllGroups && !n.o.Replicas.Supports(metadata.FeatureRedrives) {
 		n.o.Logger.Warn("a broker of an older version would deliver these redriven records to all"+
@@ -203,35 +219,51 @@ func (s *redriveStep) add(l *letter) error {
 	if err != nil {
 		return err
 	}
-	switch topic := s.source(l); {
-	case !isSelected:
+	if !isSelected {
 		s.endRun(l.at)
 		return nil
+	}
+	switch topic, obstacle := s.source(l), s.obstacle(l); {
 	case s.o.OwnTopicsOnly && topic != nil && !slices.Contains(s.Targets, topic.Name):
 		return fmt.Errorf("%w: the dead letter at offset %d of %s-%d names the topic %s, which the "+
-			"group does not read; drop the job if it is forged, or else redrive with --topic %[5]s",
+			"group does not read; drop the job if it is forged, or else let the group read the topic. "+
+			"A redrive with --topic %[5]s sends it even if the group will not get it",
 			queues.ErrRefused, l.at, s.topic, s.p.key.Index, topic.Name)
+	case obstacle != "" && (topic == nil || topic.Name != s.insistsOn):
+		return s.leave(l, obstacle)
 	case s.o.DryRun:
 		s.Matched++
 	case topic == nil || content == nil:
 		s.lost++
-		s.n.o.Logger.Info("cannot redrive a dead letter: its original record or topic no longer exists",
+		s.n.o.Logger.Info("cannot redrive a dead letter: its original record no longer exists",
 			zap.String("group", s.group), zap.String("topic", l.Topic),
 			zap.Int32("partition", l.Partition), zap.Int64("offset", int64(l.Offset)))
 	default:
-		r := s.recordOf(l, cloneRecord(*content), topic)
+		r := s.recordOf(l, *content, topic)
 		if err := s.checkSend(&r, 0); err != nil {
 			return err
 		}
-		s.records, s.bytes = append(s.records, r), s.bytes+sizeOf(*content)
+		s.records, s.bytes = append(s.records, r), s.bytes+sizeOf(content.Record)
 	}
 	s.o.Limit, s.runHasJob = s.o.Limit-1, true
 	return nil
 }
 
+// leave passes over a dead job that the group would not get.
+func (s *redriveStep) leave(l *letter, obstacle string) error {
+	if s.n.checkSelective() != nil { // The progress cannot have a gap.
+		return fmt.Errorf("%w: %s", queues.ErrRefused, obstacle)
+	}
+	s.Unreachable, s.Obstacle = s.Unreachable+1, cmp.Or(s.Obstacle, obstacle)
+	s.endRun(l.at)
+	return nil
+}
+
 // selectLetter applies the filter and the caller's permissions. It returns the job's content,
 // unless that is gone. The permissions come first, so that lost does not reveal which topics exist.
-func (s *redriveStep) selectLetter(l *letter) (content *batch.Record, isSelected bool, err error) {
+func (s *redriveStep) selectLetter(
+	l *letter,
+) (content *deadletter.Job, isSelected bool, err error) {
 	if !s.o.hasLetter(l) {
 		return nil, false, nil
 	}
@@ -255,17 +287,16 @@ func (s *redriveStep) selectLetter(l *letter) (content *batch.Record, isSelected
 	if err != nil || !s.o.needsRecord() {
 		return content, true, err
 	}
-	if content == nil || !s.o.hasRecord(content.Key, batch.ReadJobOptions(*content).Name) {
+	if content == nil || !s.o.hasRecord(content.Key, content.Options.Name) {
 		return nil, false, nil
 	}
 	return content, true, require(acl.Write)
 }
 
-func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic) redriveRecord {
-	id := deadletter.ID(s.group, s.p.key, l.at)
-	fields := deadletter.Copy(r, id, s.n.now())
-	options := batch.ReadJobOptions(r)
-	hasOptions := len(options.Name) > 0 || options.Deadline != 0
+func (s *redriveStep) recordOf(l *letter, j deadletter.Job, topic *metadata.Topic) redriveRecord {
+	id, hasOptions := deadletter.ID(s.group, s.p.key, l.at), j.HasOptions()
+	j.Record = cloneRecord(j.Record)
+	fields := deadletter.Copy(&j, id, s.n.now())
 	// With the topic's custom due-time header, the scheduler would deliver the record in a new batch,
 	// which all groups receive and which has no job options.
 	if names := validator.ControlNames(&topic.Config); names.Ts != "" && !names.NoSchedules &&
@@ -277,8 +308,8 @@ func (s *redriveStep) recordOf(l *letter, r batch.Record, topic *metadata.Topic)
 		fields.Headers = append(fields.Headers,
 			batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
 	}
-	to := queues.KeyOf(topic, l.Partition)
-	return redriveRecord{fields, topic, to, l.Offset, l.at, hasOptions, id, l.namedJob(r), false}
+	to, named := queues.KeyOf(topic, l.Partition), l.namedJob(&j.Options)
+	return redriveRecord{fields, topic, to, l.Offset, l.at, hasOptions, id, named, false}
 }
 
 // checkSend returns an error if another redrive's claim forbids sending the record.

@@ -41,8 +41,7 @@ func (n *Service) CancelJobs(
 
 // namedJobOf returns the schedule ID and the position of a job. The position is the greatest one if
 // the record has none, so that nothing voids it.
-func namedJobOf(r batch.Record) queues.NamedJob {
-	o := batch.ReadJobOptions(r)
+func namedJobOf(o *batch.JobOptions) queues.NamedJob {
 	position, err := entry.ParsePosition(o.Position)
 	if err != nil {
 		position = entry.MaxKey.Position
@@ -52,8 +51,8 @@ func namedJobOf(r batch.Record) queues.NamedJob {
 
 // namedJob is namedJobOf for the content of a dead letter. Only the cutoffs above the letter's
 // baseline void it, so it counts as accepted no earlier than that.
-func (l *letter) namedJob(content batch.Record) queues.NamedJob {
-	job := namedJobOf(content)
+func (l *letter) namedJob(o *batch.JobOptions) queues.NamedJob {
+	job := namedJobOf(o)
 	job.Position = entry.Later(job.Position, l.Baseline)
 	return job
 }
@@ -88,11 +87,7 @@ func (n *Service) walkLetters(
 	if image := n.o.Replicas.Image(); image.Topic(image.ShareConfig(group).DeadLetterTopic) == nil {
 		return 0, nil
 	}
-	known, err := n.Starts(ctx, group)
-	if err != nil {
-		return 0, err
-	}
-	d, err := n.openDeadLetters(ctx, group, &known, func(acl.Operation, string) bool { return true })
+	d, err := n.openDeadLetters(ctx, group, func(acl.Operation, string) bool { return true })
 	for i := 0; err == nil && i < len(d.partitions); i++ {
 		p := &d.partitions[i]
 		for from := p.Done.Skip(0); err == nil && from < p.end && d.canScan(); from = p.Done.Skip(from) {
@@ -127,9 +122,10 @@ func (d *deadLetters) scanNamed(
 		if !l.isOurs || l.Topic != topic || source == nil {
 			return true
 		}
-		var content *batch.Record
+		var content *deadletter.Job
 		if content, failed = d.content(l); content != nil {
-			r := redriveRecord{to: queues.KeyOf(source, l.Partition), at: l.at, job: l.namedJob(*content)}
+			r := redriveRecord{to: queues.KeyOf(source, l.Partition), at: l.at}
+			r.job = l.namedJob(&content.Options)
 			if len(r.job.ID) > 0 && (selects == nil || selects(r.to, r.job.ID)) {
 				found = append(found, r)
 			}

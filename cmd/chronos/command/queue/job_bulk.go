@@ -158,7 +158,7 @@ func (b *bulk) steps(ctx context.Context, group string, isDryRun bool) (sum bulk
 		sum.Redriven, sum.LeftOut.Dead = sum.Redriven+a.Redriven, sum.LeftOut.Dead+a.LeftOut.Dead
 		sum.LeftOut.Running += a.LeftOut.Running
 		sum.LeftOut.Blocked += a.LeftOut.Blocked
-		if sum.Matched == 0 {
+		if sum.Matched == 0 || a.Note != "" && a.Matched > 0 {
 			sum.Note = a.Note
 		}
 		sum.Running, body.Cursor = sum.Running+a.Running, a.NextCursor

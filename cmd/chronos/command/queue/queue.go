@@ -148,7 +148,9 @@ func shareArguments(cmd *cobra.Command, group string, args []string) []string {
 // selectTopic sets --topic if the group also serves other queues, whose jobs the command must not
 // touch, or if --partition needs it. A redrive is cheaper without a filter.
 func (s *shareCommand) selectTopic(cmd *cobra.Command, name, group string) error {
-	if name == group && !cmd.Flags().Changed("partition") {
+	mayOmit := name == group && !cmd.Flags().Changed("partition")
+	isForGroup := cmd.Name() == "redrive" && !cmd.Flags().Changed("all-groups")
+	if mayOmit || isForGroup {
 		var d httpapi.Share
 		if err := s.request(cmd.Context(), "GET", httpapi.SharePath(group), nil, &d); err != nil {
 			return err
@@ -157,8 +159,12 @@ func (s *shareCommand) selectTopic(cmd *cobra.Command, name, group string) error
 		all := len(d.Partitions)
 		drops := cmd.Name() == "purge" || cmd.Name() == "drop"
 		others := len(slices.DeleteFunc(d.Partitions, isOurs))
-		if others == 0 || others == all && !drops {
+		if mayOmit && (others == 0 || others == all && !drops) {
 			return nil
+		}
+		if isForGroup && others == all { // A secure server would take --topic as an order to send anyway.
+			return fmt.Errorf("the dead jobs stay in the list, because group %q does not read topic %q, or "+
+				"you may not describe it; use the topic's present name, or run chronos queue create", group, name)
 		}
 	}
 	return cmd.Flags().Set("topic", name)

@@ -26,8 +26,8 @@ them, unless --all-groups is given. Consumers outside share groups always see th
 The group stores the progress of the redrive, so you can interrupt the command and run it again. No
 record is sent twice, unless a request fails for a topic that has message IDs disabled. The command
 handles only the dead letters that exist when it starts, so a record that fails again is left for
-the next run. The dead letters remain in the dead-letter topic. A unique queue runs the redriven
-jobs of one schedule ID in turn, and drops none. A new job with that ID can run beside them.
+the next run. The dead letters remain in the dead-letter topic. A job keeps its schedule ID and its
+overlap policy, but is never dropped as a duplicate or an overlapping run: it waits for its turn.
 
 --key, --dead-from, --dead-to, --topic, --partition and --offset select some of the dead jobs. The
 last three refer to the original record, as chronos share jobs shows it. The other dead jobs stay,
@@ -36,8 +36,9 @@ and no later redrive sends the selected ones again.
 With authorization, records go only to the topics that the group reads, or to the one that --topic
 names. The command stops at a dead letter that names another topic, because it may be forged.
 
-Dead letters of other groups are skipped. A dead letter counts as lost if its original topic was
-deleted, or if it has no copy of the record and the original was deleted. The server logs each one.`
+Dead letters of other groups are skipped. A job stays dead if its topic is absent or the group would
+not get it, and the command says why. A dead letter counts as lost if it has no copy of the record
+and the original was deleted. The server logs each one.`
 
 const (
 	// redriveRate is the default rate in records per second. It is low enough that the queue's other
@@ -55,6 +56,7 @@ type redrive struct {
 	path        string
 	rate, limit int64
 	dryRun      bool
+	hasFilter   bool
 	filter      jobFilter
 	body        httpapi.Redrive // the fields that all steps have, and the cursor
 	bar         *progressbar.Bar
@@ -126,12 +128,29 @@ func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 		r.sum.Topic, r.sum.Until, r.sum.Others = a.Topic, a.Until, r.sum.Others+a.Others
 		*r.sum.Matched += *cmp.Or(a.Matched, new(int64))
 		r.sum.Targets = a.Targets
-		if *r.sum.Matched == 0 {
-			r.sum.Note = a.Note
-		}
+		r.addNote(&a, *r.sum.Matched)
 	}
 	return p.Result(r.sum, "would redrive: %s from %s%s\n%s", output.CountOf(*r.sum.Matched, "record"),
-		output.Graphic(r.sum.Topic), output.NoteLine(r.sum.Note), r.dryRunEnd())
+		output.Graphic(r.sum.Topic), r.remarks(), r.dryRunEnd())
+}
+
+// addNote adds what a step says about the jobs that it has not found or cannot send.
+func (r *redrive) addNote(a *httpapi.Redriven, found int64) {
+	if r.hasFilter {
+		r.sum.Unreachable += a.Unreachable
+	} else { // Each step passes over the same jobs again.
+		r.sum.Unreachable = max(r.sum.Unreachable, a.Unreachable)
+	}
+	if a.Unreachable > 0 || found+r.sum.Unreachable == 0 {
+		r.sum.Note = a.Note
+	}
+}
+
+func (r *redrive) remarks() (text string) {
+	if r.sum.Unreachable > 0 {
+		text = "\nnot sent: " + output.CountOf(r.sum.Unreachable, "job")
+	}
+	return text + output.NoteLine(r.sum.Note)
 }
 
 func (r *redrive) dryRunEnd() (text string) {
@@ -150,11 +169,12 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	}
 	ctx, p := cmd.Context(), r.Printer(cmd)
 	r.path = httpapi.SharePath(args[0]) + "/redrive"
-	hasFilter, err := r.readFilter(cmd.Flags())
+	var err error
+	r.hasFilter, err = r.readFilter(cmd.Flags())
 	if err != nil {
 		return err
 	}
-	if hasFilter && r.dryRun {
+	if r.hasFilter && r.dryRun {
 		return r.countSelected(ctx, p)
 	}
 	if err := r.request(ctx, "POST", r.path, httpapi.Redrive{DryRun: true}, &r.sum); err != nil {
@@ -184,7 +204,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	return errors.Join(err, p.Result(r.sum,
 		"redriven: %s from %s; from other groups: %d; lost: %d; remaining: %d%s",
 		output.CountOf(r.sum.Sent, "record"), output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost,
-		r.sum.Left, output.NoteLine(r.sum.Note)))
+		r.sum.Left, r.remarks()))
 }
 
 // send repeats step at the configured rate until no dead letters are left or the limit is reached.
@@ -235,8 +255,6 @@ func (r *redrive) step(ctx context.Context) error {
 	r.sum.Sent, r.sum.Others = r.sum.Sent+a.Sent, r.sum.Others+a.Others
 	r.sum.Lost, r.sum.Left = r.sum.Lost+a.Lost, a.Left
 	r.body.Cursor = a.NextCursor
-	if r.sum.Sent == 0 {
-		r.sum.Note = a.Note
-	}
+	r.addNote(a, r.sum.Sent)
 	return err
 }

@@ -30,7 +30,8 @@ type JobsChanged struct {
 	NextCursor string `json:"next_cursor,omitempty"` // absent after the last step
 
 	LeftOut LeftOut `json:"left_out,omitzero"`
-	Note    string  `json:"note,omitempty"` // why the last step of a request by ID has matched nothing
+	// Note says why dead jobs are left out, or why a request by ID has matched nothing.
+	Note string `json:"note,omitempty"`
 }
 
 // LeftOut counts the jobs that match a filter, and that a request without states does not change.
@@ -117,11 +118,11 @@ func (c *call) changeJobs(message string, drops bool) (any, error) {
 	}
 	a := JobsChanged{
 		Matched: r.Matched, Changed: r.Changed, Running: r.Running, Redriven: r.Redriven,
-		NextCursor: r.Next, LeftOut: LeftOut{
+		NextCursor: r.Next, Note: r.Obstacle, LeftOut: LeftOut{
 			r.LeftOut[ledger.JobAcquired], r.LeftOut[ledger.JobBlocked], r.LeftOut[ledger.JobDead],
 		},
 	}
-	if r.Matched == 0 && r.Next == "" {
+	if r.Matched == 0 && r.Next == "" && a.Note == "" {
 		a.Note = c.noteOnJob(b.ScheduleID, b.Topic)
 	}
 	return a, nil

@@ -2845,8 +2845,8 @@ components:
     Note:
       type: string
       description: >-
-        For people: the state of the schedule ID, and what can be done in that state. A request by ID has it if it
-        has matched nothing, and if the ID is known. The history has the state as fate
+        For people: why a dead job cannot be sent, or the state of the schedule ID and what can be done in that state.
+        A request by ID has it if it has matched nothing, and if the ID is known. The history has the state as fate
     Schedule:
       type: object
       required: [topic, partition, position, state, due_ms, appended_ms, created_ms, bytes]
@@ -4270,7 +4270,13 @@ components:
         topic: { type: string, description: The dead-letter topic }
         sent: { type: integer, format: int64, description: Records appended to their source partitions }
         others: { type: integer, format: int64, description: Skipped records that are not dead letters of this group }
-        lost: { type: integer, format: int64, description: Dead letters whose original record or topic no longer exists }
+        lost: { type: integer, format: int64, description: Dead letters whose original record no longer exists }
+        unreachable:
+          type: integer
+          format: int64
+          description: >-
+            Jobs that stay dead, because their topic is absent or the group would not get them. `note` has
+            the cause. Without a cursor, the next request counts them again
         left: { type: integer, format: int64, description: Offsets that remain to be processed }
         until: { type: array, items: { type: integer, format: int64 }, description: Pass this value in the next request }
         matched: { type: integer, format: int64, description: The dead letters that this step of a dry run with a filter has selected }

@@ -420,12 +420,14 @@ type Redriven struct {
 	Left   int64          `json:"left"`
 	Until  []batch.Offset `json:"until"`
 
+	Unreachable int64 `json:"unreachable,omitempty"` // Note has the cause
+
 	// Only a redrive with a filter has these fields.
 	Matched    *int64 `json:"matched,omitempty"` // in a dry run
 	NextCursor string `json:"next_cursor,omitempty"`
 
 	Targets []string `json:"targets,omitempty"` // in a dry run, unless authorization is off
-	Note    string   `json:"note,omitempty"`    // why a redrive by ID has sent nothing
+	Note    string   `json:"note,omitempty"`    // why jobs are unreachable, or an ID is not found
 }
 
 func (b *Redrive) filter() (jobs.Filter, error) {
@@ -492,8 +494,11 @@ func redriveShare(c *call) (any, error) {
 	options.Charge = c.chargeProduced
 	r, err := c.Shares.Redrive(c.ctx, c.group(), options)
 	err = c.refusalOf(err)
-	a := Redriven{r.Topic, r.Sent, r.Others, r.Lost, r.Left, r.Until, nil, r.Next, nil, ""}
-	if err == nil && r.Sent+r.Matched+r.Left == 0 {
+	a := Redriven{
+		Topic: r.Topic, Sent: r.Sent, Others: r.Others, Lost: r.Lost, Left: r.Left, Until: r.Until,
+		Unreachable: r.Unreachable, NextCursor: r.Next, Note: r.Obstacle,
+	}
+	if err == nil && r.Sent+r.Matched+r.Left+r.Unreachable == 0 {
 		a.Note = c.noteOnJob(options.ScheduleID, options.Topic)
 	}
 	for _, topic := range r.Targets {

@@ -10,6 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/coordinators"
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/txn"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/backup"
@@ -163,6 +164,9 @@ func (s *source) positions(ctx context.Context) (all []httpapi.RestoredPosition,
 				o := &p.Offsets[i]
 				o.Offset = s.image.ResumeOffset(s.topic.Name, o.Partition, o.Offset, o.CommittedAt)
 			}
+			p.AddOrigin(deadletter.Origin{
+				Topic: s.topic.Name, TopicID: deadletter.TopicID(s.topic.ID), Until: s.manifest.TakenAt,
+			})
 			r := httpapi.RestoredPosition{Position: p}
 			if g := s.image.Group(string(p.Group)); g != nil {
 				r.Configs = g.Configs

@@ -55,15 +55,17 @@ export async function redrive(group) {
     ),
     confirm: `Redrive ${dead}`,
     async run(_, progress) {
-      let [sent, lost, left] = [0, 0, 0];
+      let [sent, lost, left, stayed] = [0, 0, 0, ''];
       do {
         const step = await post(path, { group }, { until, limit: redriveBatchSize });
         [sent, lost, left] = [sent + step.sent, lost + step.lost, step.left];
+        if (step.unreachable) stayed = ` Not sent: ${count(step.unreachable)}. ${step.note}`;
         progress.show(`Redrove ${plural(sent, 'job')} so far. Close stops the redrive.`);
       } while (left > 0 && !progress.isStopped());
       return [
         `Redrove ${plural(sent, 'job')}.`,
         lost > 0 ? ` ${count(lost)} could not be sent, because their records no longer exist.` : '',
+        stayed,
         left > 0 ? ' The redrive was stopped before it reached the others.' : '',
       ].join('');
     },

@@ -84,7 +84,9 @@ function redriveOf(group, { key, id, failure }) {
       const step = await post('/v1/shares/{group}/redrive', { group }, body);
       until ??= step.until;
       const { matched = step.sent + step.lost, sent: changed, next_cursor } = step;
-      return { matched, changed, running: 0, next_cursor };
+      const { unreachable: dead, note = '' } = step;
+      const stayed = dead ? { left_out: { dead }, note } : {};
+      return { matched, changed, running: 0, next_cursor, ...stayed };
     },
   };
 }
@@ -124,6 +126,7 @@ async function apply(change, progress) {
     `${change.done} ${plural(total.changed, 'job')}.`,
     total.running > 0 ? ` ${plural(total.running, 'running job')} will not be retried.` : '',
     missed > 0 ? ` ${count(missed)} had started, ended or been deleted meanwhile.` : '',
+    total.note ? ` ${total.note}` : '',
     total.next_cursor ? ' The change was stopped before it reached the others.' : '',
   ].join('');
 }
@@ -141,6 +144,7 @@ async function confirm(change, { key, id, failure }, onlyDead) {
   const states = change.states.map((state) => jobStates[state]?.[0] ?? state).join(', ');
   if (found.matched === 0 && !found.next_cursor) {
     if (onlyDead && found.left_out?.dead) return void (await onlyDead());
+    if (found.left_out?.dead && found.note) throw new Error(found.note.replace(/\.$/, ''));
     const note = found.note ? `. ${found.note.replace(/\.$/, '')}` : '';
     throw new Error(`no job in these states matches the filter: ${states}${note}`);
   }

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/log/base/testenv"
+)
+
+// kill produces a record, and lets the queue mails reject its job.
+func (s queueSession) kill(topic, record string) {
+	s.T.Helper()
+	s.call("POST /v1/topics/" + topic + "/records " + record)
+	s.expect("queue work " + topic + " --group mails --count 1 -- sh -c exit${IFS}65")
+}
+
+// wantOutput runs a command, and checks that its output has the texts.
+func (s queueSession) wantOutput(line string, texts ...string) {
+	s.T.Helper()
+	s.Text.Reset()
+	s.expect(line)
+	for _, text := range texts {
+		if !strings.Contains(s.Text.String(), text) {
+			s.T.Errorf("want %q in\n%s", text, s.Text.String())
+		}
+	}
+}
+
+func TestARedriveLeavesAJobThatTheQueueWouldNotGet(t *testing.T) {
+	testenv.Slow(t)
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1", "queue create old --partitions 1 --group mails")
+	s.kill("old", `{"value":"first","schedule":{"id":"a"}}`)
+	s.await("GET /v1/shares/mails/jobs?id=a", "dead_letter")
+	s.kill("mails", `{"value":"second","schedule":{"id":"b"}}`)
+	s.await("GET /v1/shares/mails/jobs?id=b", "dead_letter")
+	s.expect("topic delete old --yes")
+	const absent, unread = `old" does not exist`, "does not read"
+	s.wantOutput("queue redrive mails", "redriven: 1 record", "lost: 0; remaining: 0", "not sent: 1 job", absent)
+	s.wantOutput("queue redrive mails --id a --dry-run", "would redrive: 0 records", absent)
+	s.wantOutput("queue retry mails --id a", "left out: 1 dead", absent)
+	s.wantOutput("queue retry old 0 0 --group mails", "not retried", absent)
+	s.expect("topic create old --partitions 1")
+	s.wantOutput("queue retry mails --id a", "left out: 1 dead", unread)
+	s.wantOutput("!queue redrive mails", unread) // With authorization, the dead letter counts as forged.
+	s.wantOutput("!queue redrive old --group mails", unread)
+	s.expect("queue create old --partitions 1 --group mails")
+	s.wantOutput("queue redrive old --group mails", "redriven: 1 record")
+	s.await("GET /v1/shares/mails/jobs?id=a", `"state":"ready"`)
+}
+
+func TestCopiedHeadersGiveADeadJobNoID(t *testing.T) {
+	testenv.Slow(t)
+	for _, copies := range []string{"true", "false"} {
+		s := newQueueSession(t)
+		s.expect("queue create mails --partitions 1 --replace-jobs",
+			"share config mails --config errors.deadletterqueue.copy.record.enable="+copies)
+		s.kill("mails", `{"value":"v","headers":[{"name":"chronos-job-name","value":"a"},`+
+			`{"name":"chronos-position","value":"0.0.0"},{"name":"chronos-job-deadline","value":"1"}]}`)
+		for range 2 {
+			s.await("GET /v1/shares/mails/jobs?state=dead", "dead_letter")
+			s.call(`POST /v1/topics/mails/records {"value":"v","schedule":{"id":"a","in":"1h"}}`)
+			s.wantOutput("queue jobs mails --id a", "there are no such jobs")
+			s.wantOutput("queue redrive mails", "redriven: 1 record")
+			s.expect("queue work mails --count 1 -- sh -c exit${IFS}65")
+		}
+	}
+}
+
+func TestHistoryAgreesWithTheListOfDeadJobs(t *testing.T) {
+	testenv.Slow(t)
+	const history = "GET /v1/schedules/history?id="
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1 --replace-jobs")
+	for _, id := range []string{"replaced", "dropped"} {
+		s.kill("mails", `{"value":"v","schedule":{"id":"`+id+`"}}`)
+		s.await("GET /v1/shares/mails/jobs?id="+id, "dead_letter")
+		s.await(history+id, `"fate":"dead"`)
+	}
+	s.call(`POST /v1/topics/mails/records {"value":"v","schedule":{"id":"replaced","in":"1h"}}`)
+	s.await(history+"replaced", "cancelled or replaced, so it will never run again")
+	s.await(history+"dropped", `"fate":"dead"`)
+	s.expect("queue drop mails --id dropped --state dead --yes")
+	s.await(history+"dropped", `"fate":"dropped"`)
+	s.wantOutput("queue retry mails --id dropped", "no longer among the queue's dead jobs")
+}
