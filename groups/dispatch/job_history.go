@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file says what has happened to a job. The coordinator's state shows whether the job is
@@ -88,6 +89,8 @@ type StoredJob struct {
 	Group      []byte      `json:"Group"`
 	StateEpoch share.Token `json:"StateEpoch"`
 	Job        JobHistory  `json:"Job"`
+	// Baseline is the position up to which the group ignores cutoffs.
+	Baseline entry.Position `json:"Baseline,omitzero"`
 }
 
 // StoredJobOf looks a job up in a stored state. A finished job has FateUnknown.
@@ -115,7 +118,7 @@ func StoredJobOf(group string, p *share.Progress, offset batch.Offset, now clock
 			j.State, j.NextAttempt = FateRetrying, span.Due
 		}
 	}
-	return StoredJob{[]byte(group), p.StateEpoch, j}
+	return StoredJob{[]byte(group), p.StateEpoch, j, p.Baseline}
 }
 
 func (s *StoredJob) isPassed() bool {

@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer/entry"
 	idhistory "github.com/chronosdb/chronosdb/timer/history"
 )
 
@@ -102,6 +103,7 @@ type historySearch struct {
 	listed      map[queueJob]*Job
 	hasAllDead  map[string]bool // listed has all dead jobs of the group that have the ID
 	began       batch.UnixMs
+	baselines   map[queueJob]entry.Position
 }
 
 // QueueHistories returns what each share group that allowsGroup accepts has done with the
@@ -115,7 +117,7 @@ func (n *Service) QueueHistories(
 	s := historySearch{
 		n: n, ctx: ctx, image: n.o.Replicas.Image(), allowsGroup: allowsGroup,
 		found: map[queueJob]dispatch.JobHistory{}, listed: map[queueJob]*Job{},
-		hasAllDead: map[string]bool{}, began: n.now(),
+		hasAllDead: map[string]bool{}, began: n.now(), baselines: map[queueJob]entry.Position{},
 	}
 	deliveries, named := map[jobAt]Delivery{}, map[Delivery]queues.NamedJob{}
 	for i := range schedule {
@@ -240,7 +242,8 @@ func (s *historySearch) askLeaders(jobs map[share.Partition][]dispatch.StoredJob
 			if o.Err == nil {
 				j = o.Response[k]
 			}
-			s.found[queueJob{jobAt{p, j.Offset}, string(jobs[p][k].Group)}] = j
+			at := queueJob{jobAt{p, j.Offset}, string(jobs[p][k].Group)}
+			s.found[at], s.baselines[at] = j, jobs[p][k].Baseline
 			if to := (jobAt{p, j.RedrivenTo}); to.Offset > j.Offset && !slices.Contains(next, to) {
 				next = append(next, to)
 			}

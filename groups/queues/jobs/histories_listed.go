@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file searches the queues' lists for the jobs of a schedule ID. A queue keeps a job for
@@ -171,14 +172,17 @@ func (s *historySearch) markGone(
 		for i := range groups {
 			h := &groups[i]
 			last := &h.Jobs[len(h.Jobs)-1]
-			isListed := s.listed[queueJob{jobAt{p, last.Offset}, h.Group}] != nil
-			if last.State != dispatch.FateDead || last.RedrivenAt != 0 || isListed {
+			key, job := queueJob{jobAt{p, last.Offset}, h.Group}, named[d]
+			if last.State != dispatch.FateDead || last.RedrivenAt != 0 || s.listed[key] != nil {
 				continue
+			}
+			if !last.IsBeforeReset { // See letter.namedJob.
+				job.Position = entry.Later(job.Position, s.baselines[key])
 			}
 			// The list may have been read before a recent dead letter.
 			h.IsUnlisted = s.hasAllDead[h.Group] && last.DeadLetterTopic != "" && last.At < s.began
 			at := place{h.Group, p}
-			histories[at], queries[at] = append(histories[at], h), append(queries[at], named[d])
+			histories[at], queries[at] = append(histories[at], h), append(queries[at], job)
 		}
 	}
 	if !s.n.KeepsCutoffs() {
