@@ -24,11 +24,13 @@ type queueSession struct {
 	server *serverProcess
 }
 
+// newQueueSession runs the commands as the restricted team of team_test.go.
 func newQueueSession(t *testing.T, flags ...string) queueSession {
 	t.Helper()
-	return newQueueSessionIn(t, t.TempDir(), flags...)
+	return queueSessionOf(t, startForTeam(t, flags...))
 }
 
+// newQueueSessionIn starts an open server in a data directory.
 func newQueueSessionIn(t *testing.T, dir string, flags ...string) queueSession {
 	t.Helper()
 	r := start(t, dir, flags...)
@@ -37,6 +39,11 @@ func newQueueSessionIn(t *testing.T, dir string, flags ...string) queueSession {
 			r.stop(t, syscall.SIGKILL)
 		}
 	})
+	return queueSessionOf(t, r)
+}
+
+func queueSessionOf(t *testing.T, r *serverProcess) queueSession {
+	t.Helper()
 	return queueSession{&commandtest.Transcript{T: t, Clock: clock.Real(), Addr: r.kafka}, groupClient(t, r.kafka), r}
 }
 
