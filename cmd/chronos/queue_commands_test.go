@@ -26,6 +26,9 @@ func (s queueSession) call(line string) string {
 		s.T.Fatal(err)
 	}
 	r.Header.Set("Content-Type", "application/json")
+	if strings.HasPrefix(path, "/health") { // A team may not read the details.
+		r.SetBasicAuth("admin", teamPassword)
+	}
 	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		s.T.Fatal(err)

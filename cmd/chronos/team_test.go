@@ -153,3 +153,11 @@ func startForTeam(t *testing.T, args ...string) *serverProcess {
 	admitTeam(t, r.http)
 	return r
 }
+
+func TestTheTeamIsRestricted(t *testing.T) {
+	s := newQueueSession(t)
+	s.expect("queue create mails", "!topic create Foreign", "!topic create dlq.Foreign", "!queue create a --group Foreign")
+	if got := s.call("GET /v1/clock"); !strings.Contains(got, "needs Describe on the cluster") {
+		t.Errorf("the team gets %s", got)
+	}
+}
