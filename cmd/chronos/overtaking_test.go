@@ -12,7 +12,7 @@ import (
 
 func TestProducerThatOvertakesItsOwnJobIsReported(t *testing.T) {
 	testenv.Slow(t)
-	s := newQueueSession(t)
+	s := newQueueSessionIn(t, t.TempDir()) // The manual's team has no transactional IDs.
 	for _, name := range []string{"outbox", "paused", "repaired", "resumed"} {
 		s.expect("queue create " + name + " --ordered --partitions 1")
 	}
