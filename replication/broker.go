@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/cluster"
+	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -46,6 +47,21 @@ func (m *Manager) Require(f metadata.Feature) error {
 		return nil
 	}
 	return m.Image().Require(f)
+}
+
+// RemembersEnded reports whether recurring records are remembered after their end. Older brokers
+// can read that memory, but ignore it, and so would not clear it at a cancellation. Below level 5,
+// an operator's cancellation does not reach it either.
+func (m *Manager) RemembersEnded() bool {
+	if m.broker == nil {
+		return true
+	}
+	isOlder := func(b topology.BrokerState) bool { // The level is 0 before the first heartbeat.
+		return b.Level != 0 && b.Level < metadata.Release060Level
+	}
+	level := m.Image().Level()
+	return level >= metadata.Release060Level ||
+		level >= metadata.Release050Level && !slices.ContainsFunc(m.broker.View().Brokers, isOlder)
 }
 
 // IsEnabled reports whether the logs may have the data of a feature of level 5 or higher.

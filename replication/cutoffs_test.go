@@ -310,6 +310,10 @@ func TestADeclarationThatContinuesAJobKeepsItsRuns(t *testing.T) {
 	n.idle()
 	n.wantVoid()
 	n.sendAcked(1, "new rule", "chronos-schedule-every=1h", scheduleID)
+	n.sendAcked(0, "afresh", "chronos-schedule-every=1h", inAMinute, scheduleID)
+	n.sendAcked(1, "ended", "chronos-schedule-every=1h", "chronos-schedule-until=2001-01-01T00:00Z", scheduleID)
+	n.wantVoid()
+	n.sendAcked(1, "single", inAMinute, scheduleID)
 	n.wantVoid("run")
 }
 

@@ -61,6 +61,7 @@ type Manager struct {
 	eraser        *eraser
 	saver         *worker // saves message IDs to the index
 	propagator    *worker // propagates cancellations and replacements
+	holdChecker   *worker // releases recurring records whose edit has not arrived
 	reopener      *reopener
 	scrubber      *scrub.Scrubber
 	broker        *cluster.Broker // nil on a single node

@@ -45,6 +45,9 @@ func (m *Manager) DeliverOnce() (worked bool, err error) {
 	if m.propagator.hasRequests() && m.propagator.serveRequests() {
 		worked = true
 	}
+	if m.holdChecker.hasRequests() && m.holdChecker.serveRequests() {
+		worked = true
+	}
 	return worked, nil
 }
 

@@ -130,6 +130,8 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	m.propagator = newWorker(m, "propagating cancellations and replacements to other partitions",
 		(*partition.Partition).Propagate)
 	m.propagator.isConcurrent = m.broker != nil
+	m.holdChecker = newWorker(m, "releasing recurring records", (*partition.Partition).CheckHolds)
+	m.holdChecker.isConcurrent = true
 	m.reopener = newReopener(m)
 	m.remote = m.newRemote()
 	m.node = m.newPartitionNode()
@@ -181,6 +183,7 @@ func (m *Manager) serve() {
 	m.propagateAtStart(m.partitions()...)
 	m.saver.start()
 	m.propagator.start()
+	m.holdChecker.start()
 	m.startSchedules()
 	for _, t := range m.Image().Topics() {
 		all := m.partitionsOf(t)
@@ -226,6 +229,7 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Inventory: m.inventory, OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
 		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,
+		RequestHoldCheck: m.holdChecker.request, RemembersEnded: m.RemembersEnded,
 		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, RequireLevel: m.RequireLevel,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, Jobs: task.NewGroup(),
 		Queues:          partition.NewQueues(m.o.ServesQueues),

@@ -106,6 +106,9 @@ func (m *Manager) stopJobs() {
 	if m.saver != nil {
 		m.saver.tasks.Stop()
 	}
+	if m.holdChecker != nil {
+		m.holdChecker.tasks.Stop()
+	}
 	if m.propagator != nil {
 		m.propagator.tasks.Stop()
 	}

@@ -34,9 +34,11 @@ type applier struct {
 
 	changeBuffer
 	recorder
-	count   outcomeCounts
-	paused  bool // set and cleared by pause and resume commands
-	idReads int  // lookups of the current staged batch that have read the database
+	count outcomeCounts
+	// storesHolds is set for a replica. A single node propagates before its first delivery instead.
+	storesHolds bool
+	paused      bool // set and cleared by pause and resume commands
+	idReads     int  // lookups of the current staged batch that have read the database
 	// awaitingNext counts the recurring entries that were delivered and still lack the command with
 	// their next due time. The count is only complete in a rebuild.
 	awaitingNext int64
@@ -65,6 +67,8 @@ type applier struct {
 	onDueNowDone func(o Offset)
 	// onStaged, if set, is called for each new record. The bytes are valid only during the call.
 	onStaged func(e entry.Entry, appended UnixMs, record []byte)
+	// onSuperseded, if set, is called for each ID that is cancelled or reused.
+	onSuperseded func(id string)
 	// deferred, if set, may return an indexed entry from memory.
 	deferred func(k entry.Key) (e entry.Entry, ok bool)
 
@@ -95,6 +99,8 @@ type changeBuffer struct {
 	ids             map[string]idChange               // buffered changes of schedule IDs
 	overrides       map[entry.Position]index.Override // due-time overrides, by first position
 	rows            map[string]index.Row              // changed rows
+	holds           map[string]bool                   // nil unless a hold changes
+	ended           int64                             // change in the number of ended records
 	// added locates the entries in add that have schedule options or were moved.
 	added map[entry.Position]int
 }
@@ -110,6 +116,7 @@ func newChangeBuffer() changeBuffer {
 // idChange is a buffered update or deletion of the mapping from a schedule ID to an entry.
 type idChange struct {
 	entry.Entry
+	ended   string // see index.IDMapping
 	deleted bool
 }
 
@@ -123,7 +130,7 @@ type outcomeCounts struct {
 func (s *Schedule) newApplier() *applier {
 	return &applier{
 		index: s.index, p: s.partition, base: noBase, changeBuffer: newChangeBuffer(),
-		recorder: recorder{journal: s.step.journal},
+		recorder: recorder{journal: s.step.journal}, storesHolds: s.o.Replicated,
 	}
 }
 
@@ -149,6 +156,8 @@ func (ap *applier) applyStaged(b batch.Batch) (dueNow int, err error) {
 		switch err = ap.voidEarlier(&d, e.Position); {
 		case err != nil:
 		case d.Action == staging.ActionDrop:
+		case d.IsEnding():
+			err = ap.applyEnding(&d, e.Position, b[e.At:][:e.Length])
 		case d.Action == staging.ActionCancel:
 			err = ap.cancel(&d, e.Offset)
 		case known:
@@ -323,7 +332,7 @@ func (ap *applier) find(k entry.Key) (e entry.Entry, ok bool, err error) {
 // removeByID removes the pending record with the given schedule ID, and reports whether that
 // prevented a delivery. A record in flight is only flagged.
 func (ap *applier) removeByID(id string) (removed bool, err error) {
-	e, ok, err := ap.lookupID(id)
+	e, ok, err := ap.freeID(id)
 	if err != nil || !ok {
 		return false, err
 	}
@@ -419,7 +428,7 @@ func (ap *applier) unmapID(id string, e entry.Entry) {
 		other, isBuffered := ap.ids[id]
 		if !isBuffered {
 			stored, _, _ := ap.index.FindID(ap.p, id)
-			other = idChange{stored.Entry, stored.Deleted}
+			other = idChange{stored.Entry, stored.Ended, stored.Deleted}
 		}
 		invariant.Check(other.deleted || other.First() == e.First(),
 			"record %s ends the ID %q of record %s", e.Position, id, other.Position)
@@ -446,7 +455,7 @@ func (ap *applier) commitWithOptions(e entry.Entry, id string, cancelled bool) {
 // length returns the number of buffered index operations.
 func (ap *applier) length() int {
 	return len(ap.add) + len(ap.remove) + len(ap.update) + len(ap.ids) + len(ap.overrides) +
-		len(ap.rows) + ap.journal.Operations()
+		len(ap.rows) + len(ap.holds) + ap.journal.Operations()
 }
 
 // moveTo moves the buffered operations into the empty change c, updates the pending counts in a,
@@ -482,8 +491,10 @@ func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 		c.Update = append(c.Update, e)
 	}
 	for id, mapping := range ap.ids {
-		c.IDs = append(c.IDs, index.IDMapping{ID: id, Entry: mapping.Entry, Deleted: mapping.deleted})
+		c.IDs = append(c.IDs,
+			index.IDMapping{ID: id, Entry: mapping.Entry, Ended: mapping.ended, Deleted: mapping.deleted})
 	}
+	c.Holds, a.Ended, ap.holds, ap.ended = ap.holds, a.Ended+ap.ended, nil, 0
 	for _, ov := range ap.overrides {
 		c.Overrides = append(c.Overrides, ov)
 	}

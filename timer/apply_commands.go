@@ -35,6 +35,9 @@ func (ap *applier) applyCommands(b batch.Batch) (outcomes []Outcome, err error) 
 		outcomes, err = ap.applyEach(commands, b)
 		return err
 	})
+	if err == nil {
+		err = ap.applyAnnotations(b)
+	}
 	return outcomes, err
 }
 
@@ -107,8 +110,8 @@ func (ap *applier) applyCommand(c *staging.Command) error {
 // applyPropagated applies a cancellation or replacement that another partition accepted. The
 // pending record with the ID is removed only if it was staged before the command's position.
 func (ap *applier) applyPropagated(c *staging.Command) error {
-	e, ok, err := ap.lookupID(string(c.ID))
-	if err != nil || !ok || e.First().Compare(c.Key.Position) >= 0 {
+	e, err := ap.lookupID(string(c.ID))
+	if err != nil || e.deleted || e.First().Compare(c.Key.Position) >= 0 {
 		return err
 	}
 	removed, err := ap.removeByID(string(c.ID))

@@ -14,35 +14,55 @@ import (
 // than lookAhead.
 const recordsPerRead = 16
 
-// lookupID returns the entry with the given schedule ID, taking buffered changes into account. The
-// entry may lack its byte position.
-func (ap *applier) lookupID(id string) (e entry.Entry, ok bool, err error) {
-	mapping, isBuffered := ap.ids[id]
+// lookupID returns what has the given schedule ID, taking buffered changes into account. An entry
+// may lack its byte position.
+func (ap *applier) lookupID(id string) (m idChange, _ error) {
+	m, isBuffered := ap.ids[id]
 	if !isBuffered {
 		stored, wasRead, err := ap.index.FindID(ap.p, id)
 		if wasRead {
 			ap.idReads++
 		}
 		if err != nil || stored.Deleted {
-			return e, false, err
+			return idChange{deleted: true}, err
 		}
 		if stored.IsWhole() {
 			ap.checkWhole(&stored)
-			return stored.Entry, true, nil
+			return idChange{Entry: stored.Entry}, nil
 		}
-		mapping.Entry = stored.Entry
+		m = idChange{Entry: stored.Entry, ended: stored.Ended}
 	}
-	if mapping.deleted {
-		return e, false, nil
+	if !m.isPending() {
+		return m, nil
 	}
-	if e, ok, err = ap.get(mapping.Key); ok || err != nil {
-		return e, ok, err
+	e, ok, err := ap.get(m.Key)
+	if !ok && err == nil {
+		var ov index.Override
+		ov, ok, err = ap.override(m.Position) // A run leaves the mapping as it is.
+		if ok && err == nil {
+			e, ok, err = ap.get(ov.Key)
+		}
 	}
-	ov, ok, err := ap.override(mapping.Position) // A run leaves the mapping as it is.
-	if !ok || err != nil {
-		return entry.Entry{}, false, err
+	return idChange{Entry: e, deleted: !ok}, err
+}
+
+func (m *idChange) isPending() bool { return !m.deleted && m.ended == "" }
+
+// freeID is called when an ID is cancelled or reused. It forgets the ended record and the hold of
+// the ID, and returns its pending record.
+func (ap *applier) freeID(id string) (e entry.Entry, ok bool, _ error) {
+	m, err := ap.lookupID(id)
+	if err != nil {
+		return e, false, err
 	}
-	return ap.get(ov.Key)
+	if ap.onSuperseded != nil {
+		ap.onSuperseded(id)
+	}
+	ap.forget(id, &m)
+	if m.isPending() && m.Flags.Has(entry.Recurs) {
+		ap.setHeld(id, false)
+	}
+	return m.Entry, m.isPending(), nil
 }
 
 // checkWhole asserts that every change of a single record's entry has also changed its mapping.

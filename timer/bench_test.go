@@ -63,6 +63,9 @@ func (w *bench) Command(b batch.Batch) (Offset, error) {
 	return end, err
 }
 
+// CommandIf appends to the staging log.
+func (w *bench) CommandIf(b batch.Batch, _ func() bool) (Offset, error) { return w.Command(b) }
+
 // Deliver appends to the partition log.
 func (w *bench) Deliver(b batch.Batch, _ func() bool) (Offset, error) {
 	w.delivered += b.Count()

@@ -270,6 +270,12 @@ func (c *cleaner) prepare() (ready bool, err error) {
 		if err = c.repeatRows(); err != nil {
 			return false, err
 		}
+		if err = c.repeatHolds(); err != nil {
+			return false, err
+		}
+		if isDone, err := c.repeatEnded(); !isDone {
+			return false, err
+		}
 	}
 	c.loadRetained()
 	if err := c.scanPending(snapshot); err != nil || c.r.Append == nil {

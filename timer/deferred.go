@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"errors"
 	"fmt"
 
 	"go.uber.org/zap"
@@ -26,6 +27,8 @@ type deferredSet struct {
 	low         entry.Key        // lower bound of the entries' keys
 	fenced      int              // number of fenced entries
 	needCommand []entry.Position // entries whose command is not appended yet
+	// fencedEnds has the entries whose last command waits until the index has applied more.
+	fencedEnds []entry.Position
 	// awaitingNext tracks, by partition-log offset, the deliveries of recurring records whose next due
 	// time is not in the index yet.
 	awaitingNext window.Outstanding
@@ -127,6 +130,7 @@ func (ds *deferredSet) rekey(moved entry.Entry) bool {
 // offset, and calls fn for each. These entries were not cancelled after all, for example because
 // two IDs had the same hash.
 func (ds *deferredSet) release(to Offset, fn func(e entry.Entry)) {
+	ds.needCommand, ds.fencedEnds = append(ds.needCommand, ds.fencedEnds...), nil
 	if ds.fenced == 0 {
 		return
 	}
@@ -167,12 +171,26 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 	}
 	st.command, st.missedRuns = st.command[:0], history.Payload{}
 	n := min(len(st.deferred.needCommand), commandsMax)
-	for _, p := range st.deferred.needCommand[:n] {
+	var ends endings
+	var fenced []entry.Position
+	for i, p := range st.deferred.needCommand[:n] {
+		if ends.bytes > annotationBytesMax {
+			n = i
+			break
+		}
 		e, ok := st.deferred.entries[p]
 		if !ok || e.sent {
 			continue // The record was cancelled or replaced, or its command is already appended.
 		}
+		isFenced := false
 		c, err := s.commandFor(e, now)
+		if err == nil {
+			isFenced, err = s.noteEnd(&ends, e, &c, now)
+		}
+		if isFenced {
+			fenced = append(fenced, p)
+			continue
+		}
 		if log.IsTransient(err) {
 			s.retryLater(now, err)
 			return false, nil
@@ -185,7 +203,10 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 	}
 	if len(st.command) > 0 {
 		b := staging.WithHistory(staging.BuildCommands(now, st.command), s.takeMissedRuns())
-		_, err := s.o.Sink.Command(b)
+		_, err := s.appendCommands(b, &ends)
+		if errors.Is(err, ErrFenced) {
+			return true, nil // The next attempt leaves out the fenced records.
+		}
 		if log.IsTransient(err) {
 			s.retryLater(now, err)
 			return false, nil
@@ -197,6 +218,7 @@ func (s *Schedule) sendCommands() (worked bool, err error) {
 			st.deferred.entries[st.command[i].Key.Position].sent = true
 		}
 	}
+	st.deferred.fencedEnds = append(st.deferred.fencedEnds, fenced...)
 	st.deferred.needCommand = st.deferred.needCommand[:copy(st.deferred.needCommand,
 		st.deferred.needCommand[n:])]
 	return true, nil

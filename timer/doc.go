@@ -63,6 +63,7 @@
 // # Files
 //
 //	schedule.go, loop.go, step.go        Schedule, its goroutine, and one step
+//	checkpoint.go                        storing how far the index has come
 //	rest.go                              sharing a change of the index among small batches
 //	tail.go, apply*.go                   applying the logs to the index
 //	deliver.go                           building deliveries
@@ -71,6 +72,7 @@
 //	resources.go, throttle.go            the node's budget, and slowing down producers
 //	record_options.go, deferred.go       records that have an ID, expire or recur
 //	delivery_time.go, redeclare.go       the next run of a recurring record
+//	holds.go, ended.go                   recurring records during an edit, and after their end
 //	pause.go, run_quota.go               runs that are paused, too late or over a quota
 //	rows.go, row_cache.go, clean_rows.go the cutoffs and pins of schedule IDs
 //	job_ids.go                           which IDs need a cutoff; see package jobfloor

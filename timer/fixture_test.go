@@ -51,6 +51,8 @@ type fixture struct {
 	nextValue  int
 	reached    reached
 	due        map[string]UnixMs // due times of all staged records, by value
+
+	beforeCommandIf func()
 }
 
 // smallLimits makes a history of a few hundred records reach every limit.
@@ -178,6 +180,17 @@ func (w *fixture) Command(b batch.Batch) (Offset, error) {
 		w.onCommand(b)
 	}
 	return end, err
+}
+
+// CommandIf appends a command unless it is fenced.
+func (w *fixture) CommandIf(b batch.Batch, allowed func() bool) (Offset, error) {
+	if w.beforeCommandIf != nil {
+		w.beforeCommandIf()
+	}
+	if !allowed() {
+		return 0, ErrFenced
+	}
+	return w.Command(b)
 }
 
 // Deliver appends a delivery, and fails the test if a record is early.
@@ -415,6 +428,9 @@ func (w *fixture) checkIndex() {
 	if got, want := w.idsAndOverrides(5), w.idsAndOverrides(6); !maps.Equal(got, want) {
 		w.t.Fatalf("the index has %q, a rebuilt one %q", got, want)
 	}
+	if got, want := w.s.Applied().Ended, s.Applied().Ended; got != want {
+		w.t.Fatalf("the index counts %d ended records, a rebuilt one %d", got, want)
+	}
 	if got, want := w.s.Applied().Paused, s.Applied().Paused; got != want {
 		w.t.Fatalf("paused is %v, a rebuild says %v", got, want)
 	}
@@ -450,6 +466,12 @@ func (w *fixture) idsAndOverrides(p index.PartitionNumber) map[string]string {
 		w.must(err)
 		out["id "+id] = fmt.Sprint(k, k.Due, ok)
 	}
+	w.must(w.index.ScanIDs(p, "", "", func(m index.IDMapping) bool {
+		if m.Ended != "" {
+			out["ended "+m.ID] = fmt.Sprint(m.Position, m.Ended)
+		}
+		return true
+	}))
 	for first := range w.overridden {
 		ov, ok, err := w.index.Override(p, first)
 		w.must(err)

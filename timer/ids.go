@@ -10,8 +10,8 @@ import (
 // stored with its JSON quotes. The fence blocks the delivery of a record while a change to it is in
 // the staging log but not yet in the index.
 
-// EachPendingID calls fn(i) for each ids[i] that a pending record of this partition may have,
-// either in the index or in a batch that is not applied yet. hashes must come from
+// EachPendingID calls fn(i) for each ids[i] that a pending or an ended record of this partition may
+// have, either in the index or in a batch that is not applied yet. hashes must come from
 // staging.HashIDString. The caller must prevent concurrent appends of these IDs to this partition.
 func (s *Schedule) EachPendingID(ids []string, hashes []uint64, fn func(i int)) error {
 	// The fence lacks the IDs of the batches that a recovering schedule has yet to read.
@@ -55,7 +55,7 @@ func (s *Schedule) planFilter() func() {
 	if s.step.failed != nil || s.isBuildingFilter.Load() {
 		return nil
 	}
-	build := s.index.PlanIDFilter(s.partition, s.Pending())
+	build := s.index.PlanIDFilter(s.partition, s.Pending()+s.stats.ended.Load())
 	if build == nil {
 		return nil
 	}
@@ -75,7 +75,11 @@ func (s *Schedule) eachPendingOrQuotedID(ids []string, fn func(i int)) error {
 		if err != nil {
 			return err
 		}
-		if isFenced || len(entries) > 0 {
+		m, _, err := s.index.FindID(s.partition, id)
+		if err != nil {
+			return err
+		}
+		if isFenced || len(entries) > 0 || m.Ended != "" {
 			fn(i)
 		}
 	}
@@ -94,7 +98,11 @@ func (s *Schedule) ScanIDs(from string, limit int) (hashes []uint64, next string
 	if !ok {
 		return nil, "", false
 	}
-	ids, err := s.index.ListIDs(s.partition, "", from, limit+1)
+	var ids []string
+	err := s.index.ScanIDs(s.partition, "", from, func(m index.IDMapping) bool {
+		ids = append(ids, m.ID)
+		return len(ids) <= limit
+	})
 	if len(ids) > limit {
 		ids, next = ids[:limit], ids[limit]
 	}
@@ -107,7 +115,9 @@ func (s *Schedule) ScanIDs(from string, limit int) (hashes []uint64, next string
 }
 
 // CountIDs estimates the number of schedule IDs, on the assumption that every record has one.
-func (s *Schedule) CountIDs() int64 { return s.Pending() + int64(s.fence.size()) }
+func (s *Schedule) CountIDs() int64 {
+	return s.Pending() + s.stats.ended.Load() + int64(s.fence.size())
+}
 
 // LookupID returns the pending record with exactly the given schedule ID.
 func (s *Schedule) LookupID(id string) (e entry.Entry, ok bool, err error) {

@@ -50,7 +50,7 @@ type Stats struct {
 // them.
 type counters struct {
 	pending, nextDue                    atomic.Int64 // nextDue is MaxInt64 if none is pending
-	pendingBytes                        atomic.Int64
+	pendingBytes, ended                 atomic.Int64
 	delivered, settled, retries         atomic.Int64
 	heldBack, rewinds                   atomic.Int64
 	cancelled, noOpCancels              atomic.Int64

@@ -21,6 +21,7 @@ type cachedOptions struct {
 	scheduled UnixMs // time of this occurrence by the rule, ignoring moves
 	known     bool   // if false, the options have not been read yet
 	delivery  deliveryInfo
+	declared  *staging.Declaration // may be set for a last run; see noteLastRun
 }
 
 // cacheOptions copies a record's options. The caller sets scheduled and known.
@@ -76,7 +77,7 @@ func (s *Schedule) classify(
 			return r, verdictFence, nil
 		}
 	}
-	if _, isHeld := s.step.holds.ends[e.Position]; isHeld {
+	if e.Flags.Has(entry.Recurs) && s.step.holds.has(r.id) {
 		r.until = untilHoldEnds
 		return r, verdictFence, nil
 	}

@@ -112,7 +112,7 @@ func (s *Schedule) initStep() {
 	st.applier.onDrop, st.applier.onDueNowDone = s.dropFromMemory, s.releaseDueNow
 	st.applier.onMove, st.applier.paused = s.rekey, st.applied.Paused
 	st.applier.onStaged, st.applier.deferred = s.noteStaged, s.deferredAt
-	st.applier.onFlags = s.updateFlags
+	st.applier.onFlags, st.applier.onSuperseded = s.updateFlags, s.endHold
 	if st.role == roleFollower {
 		s.publishAsFollower()
 		return

@@ -99,7 +99,7 @@ func (s *Schedule) resetMemory() {
 	s.shares.entries.Hold(0)
 	s.shares.flight.Hold(0)
 	s.forgetJobs()
-	st.drops, st.follower = nil, follower{}
+	st.drops, st.follower, st.holds = nil, follower{}, holds{}
 	st.rewinding, st.stalled, st.retryAt, st.backoff, st.tailAt = false, false, 0, 0, 0
 	st.wakeAt, st.loadAt = entry.Never, entry.Never
 }

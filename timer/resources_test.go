@@ -85,6 +85,8 @@ func startLoop(t *testing.T, r *Resources, blocked chan struct{}) *loopSink {
 
 func (l *loopSink) Command(batch.Batch) (Offset, error) { return 0, errBroken }
 
+func (l *loopSink) CommandIf(batch.Batch, func() bool) (Offset, error) { return 0, errBroken }
+
 func (l *loopSink) Deliver(b batch.Batch, _ func() bool) (Offset, error) {
 	if l.blocked != nil {
 		<-l.blocked

@@ -2,9 +2,9 @@ package schedulemodel
 
 import "slices"
 
-// A record that redeclares a pending recurring job inherits its next occurrence and its remaining
-// count. The model cannot know which deliveries were in flight at that time, so it allows each
-// possible outcome.
+// A record that redeclares a pending or an ended recurring record inherits its next occurrence and
+// its remaining count. The model cannot know which deliveries were in flight at that time, so it
+// allows each possible outcome.
 
 // mayContinue is called when r replaces earlier. Unless r names a new first run, it records that r
 // may inherit from earlier.
@@ -12,8 +12,7 @@ func (r *Record) mayContinue(earlier *Record) {
 	isLongAgo := slices.ContainsFunc(r.batch.appended,
 		func(at int64) bool { return r.DueMs+r.EveryMs <= at })
 	isEdit := !r.HasDelay && (r.DueMs == 0 || r.DueMs == earlier.DueMs || isLongAgo)
-	if isEdit && r.recurs() && earlier.recurs() && !earlier.ended &&
-		!slices.Contains(r.continues, earlier) {
+	if isEdit && r.recurs() && earlier.recurs() && !slices.Contains(r.continues, earlier) {
 		r.continues = append(r.continues, earlier)
 	}
 }
@@ -23,8 +22,10 @@ func (r *Record) inherit() error {
 	if r.delivered > 0 {
 		return nil
 	}
+	isOver := r.ID != "" && r.UntilMs > 0 && r.UntilMs < slices.Max(r.batch.appended)
+	r.mayEnd = r.mayEnd || isOver
 	for _, earlier := range r.continues {
-		r.mayEnd = r.mayEnd || r.Count > 0 && r.Count < earlier.Count && r.earlierRuns() >= r.Count
+		r.mayEnd = r.mayEnd || r.Count > 0 && earlier.Count > 0 && r.earlierRuns() >= r.Count
 		if r.DueMs != 0 && (r.DueMs != earlier.DueMs || r.EveryMs != earlier.EveryMs) {
 			for _, at := range r.batch.appended { // It may go on with its first run that is ahead.
 				ahead := NextEvery(r.DueMs, r.EveryMs, at)

@@ -199,6 +199,11 @@ func (s sink) Command(b batch.Batch) (batch.Offset, error) {
 	return s.append(progress.Staging, b, nil, nil)
 }
 
+// CommandIf is Command with the condition of Deliver.
+func (s sink) CommandIf(b batch.Batch, allowed func() bool) (batch.Offset, error) {
+	return s.append(progress.Staging, b, allowed, nil)
+}
+
 // append appends a batch that the server created. allowed runs before the append and onAppended
 // after it, both with mu held. Either may be nil.
 func (s sink) append(

@@ -3,7 +3,6 @@ package partition
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -14,11 +13,21 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file warns of effects on a recurring record that its producer seldom intends: a single
-// record or an edit ends it, or a changed declaration moves it to another partition.
+// This file tells a producer that a declaration has no effect. It also warns of effects on a
+// recurring record that are seldom intended: a single record or an edit ends it, or a declaration
+// restarts its count or moves it to another partition.
 
-// RecurringWarning begins these warnings.
-const RecurringWarning = "the recurring record "
+// The commands recognize the messages by these parts.
+const (
+	// RecurringWarning begins the warnings.
+	RecurringWarning = "the recurring record "
+	// UnchangedNotice follows the ID in the notice about a declaration that is pending already.
+	UnchangedNotice = " changes nothing, because the same record is pending"
+	// OverWarning and EndsWarning follow the ID of a declaration that leaves no run. The first has no
+	// effect, and the second ends a pending record.
+	OverWarning = " has ended, so this declaration has no effect"
+	EndsWarning = " ends, because its new count or end time leaves no run"
+)
 
 // recurringWaitMax bounds the time that a batch waits for the index only for the sake of a warning.
 const recurringWaitMax = time.Second
@@ -78,46 +87,68 @@ func findRecurringIn(ctx context.Context, parts []*Partition, n *recordid.Batch)
 // describeRecurring adds to r what the appended batch has done to recurring records.
 func (st *appendState) describeRecurring(r *progress.AppendResult) {
 	n := &st.scheduleIDs
-	if len(n.Recurring) == 0 && len(n.Running) == 0 {
+	r.Warnings = append(r.Warnings, endWarnings(&st.effects)...)
+	for _, id := range st.effects.Unchanged {
+		r.Notices = append(r.Notices, fmt.Sprintf("the declaration of %q"+UnchangedNotice, id))
+	}
+	if len(n.Recurring) == 0 && len(n.Running) == 0 && !st.isForgetful {
 		return
 	}
 	// Duplicates and unchanged declarations are not staged with their IDs, and replace nothing.
 	staged := slices.Sorted(slices.Values(st.stagedIDs))
 	for _, id := range n.Scheduled {
-		from, recurs := n.Recurring[id]
 		_, isStaged := slices.BinarySearch(staged, staging.HashIDString(id))
-		ends := n.Running[id].Ends
-		if !recurs && !ends || !isStaged || len(r.Warnings) >= warningsMax {
-			continue
-		}
-		hasPolicy, shouldStay := n.ShouldStay[id]
-		switch isSingle := (n.Declarations[id] == staging.Declaration{}); {
-		case ends:
-			r.Warnings = append(r.Warnings, endedByEdit(id))
-		case isSingle && !slices.Contains(n.Cancelled, id):
-			r.Warnings = append(r.Warnings, fmt.Sprintf(RecurringWarning+"%q ends, because a single "+
-				"record with its schedule ID replaces it: to keep it, declare it again, and add a run with "+
-				"chronos schedule trigger or POST /v1/schedules/trigger", id))
-		case !isSingle && shouldStay && !st.txnStaged: // Only a commit compares declarations.
-			r.Moves = append(r.Moves, progress.Move{ID: id, From: from, HasPolicy: hasPolicy})
-			r.Warnings = append(r.Warnings, fmt.Sprintf(RecurringWarning+"%q has moved here from "+
-				"partition %d, so its next run can overlap with an unfinished one there: always declare it "+
-				"with the same key or partition", id, from))
+		ends := slices.Contains(st.effects.Ended, id) || slices.Contains(st.effects.Over, id)
+		if isStaged && !ends && !n.Running[id].Ends && len(r.Warnings) < warningsMax {
+			st.describeReplacement(r, id)
 		}
 	}
 }
 
-func endedByEdit(id string) string {
-	return fmt.Sprintf(RecurringWarning+"%q ends, because its new count or end time leaves no run: "+
-		"remove its declaration, since declaring it again starts it afresh", id)
+// describeReplacement adds the warnings about a record that becomes pending.
+func (st *appendState) describeReplacement(r *progress.AppendResult, id string) {
+	n := &st.scheduleIDs
+	warn := func(format string, args ...any) {
+		subject := fmt.Sprintf(RecurringWarning+"%q ", id)
+		r.Warnings = append(r.Warnings, subject+fmt.Sprintf(format, args...))
+	}
+	from, recurs := n.Recurring[id]
+	hasPolicy, shouldStay := n.ShouldStay[id]
+	switch isSingle := (n.Declarations[id] == staging.Declaration{}); {
+	case !recurs:
+	case isSingle && !slices.Contains(n.Cancelled, id):
+		warn("ends, because a single record with its schedule ID replaces it: to keep it, declare it " +
+			"again, and add a run with chronos schedule trigger or POST /v1/schedules/trigger")
+	case !isSingle && shouldStay && !st.txnStaged: // Only a commit compares declarations.
+		r.Moves = append(r.Moves, progress.Move{ID: id, From: from, HasPolicy: hasPolicy})
+		warn("has moved here from partition %d, so its next run can overlap with an unfinished one "+
+			"there: always declare it with the same key or partition", from)
+	}
+	if n.Running[id].HadCount {
+		warn("starts afresh and counts its runs anew, because it has a delay or a new first time: to " +
+			"declare it at each start, give it a fixed first time, or none")
+	} else if st.isForgetful && n.Declarations[id].Count > 0 {
+		warn("would start afresh if it were declared after its last run: to prevent that, upgrade all " +
+			"brokers, and run chronos cluster upgrade")
+	}
 }
 
-// logEnded warns of one job that a transaction ends, because a commit's response has no warnings.
-func (p *Partition) logEnded(running map[string]staging.Running) {
-	for _, id := range slices.Sorted(maps.Keys(running)) {
-		if running[id].Ends {
-			p.Logger().Warn("a transaction ends a recurring record", zap.String("warning", endedByEdit(id)))
-			return
-		}
+func endWarnings(effects *staging.Effects) (all []string) {
+	for _, id := range effects.Ended {
+		all = append(all, fmt.Sprintf(RecurringWarning+"%q"+EndsWarning, id))
+	}
+	for _, id := range effects.Over {
+		all = append(all, fmt.Sprintf(RecurringWarning+"%q"+OverWarning+"; to start a new series, "+
+			"cancel its ID first, and name no end in the past", id))
+	}
+	return all[:min(len(all), warningsMax)]
+}
+
+// logEnded warns of one declaration in a transaction that leaves no run, because a commit's
+// response has no warnings.
+func (p *Partition) logEnded(effects *staging.Effects) {
+	if all := endWarnings(effects); len(all) > 0 {
+		p.Logger().Warn("a transaction ends a recurring record, or declares one that has ended",
+			zap.String("warning", all[0]))
 	}
 }

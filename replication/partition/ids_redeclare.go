@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,10 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/dedup"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -35,6 +38,7 @@ func (p *Partition) lockIDs(
 		}
 	}
 	ids := st.scheduleIDs.DeclaredIDs()
+	st.isForgetful = len(ids) > 0 && !p.node.RemembersEnded()
 	if err != nil || len(ids) == 0 || st.txnStaged {
 		// The declarations of a transaction take effect at its commit.
 		return unlock, err
@@ -95,10 +99,7 @@ func (p *Partition) dropOvertakenLocked(running map[string]staging.Running) bool
 }
 
 // findContinuedJobs sets n.Running to the recurring records that the batch continues. It continues
-// none if a partition is offline or its leader runs an older version. That partition may have
-// accepted a cancellation that has not reached the record yet. Continuing the record would then be
-// unsafe, so the batch replaces it. An offline partition does not keep the batch from inheriting a
-// pause.
+// none if a leader does not support the lookup.
 func (p *Partition) findContinuedJobs(
 	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
@@ -112,68 +113,70 @@ func (p *Partition) findContinuedJobs(
 	ids = slices.DeleteFunc(ids, func(id string) bool {
 		return !isHere[id] && n.Superseded[id] == nil
 	})
-	if len(ids) == 0 {
+	remembers := p.node.RemembersEnded()
+	q := &recordid.Declared{IDs: ids, From: &p.index, SkipsOffline: len(n.Offline) > 0}
+	check := p.node.RequireLevel
+	mayBePaused := check == nil || check(staging.RunControlsLevel) == nil
+	if len(ids) == 0 || q.SkipsOffline && !mayBePaused {
 		return nil
-	}
-	if len(n.Offline) > 0 {
-		return p.findPausedJobs(ctx, b, n, ids)
 	}
 	// The first request has no declarations and is only a barrier. It waits until earlier
 	// cancellations have reached the partitions that have the recurring records. responses is nil
 	// after an error, or if a leader does not support the request.
-	if responses, err := p.broadcastDeclared(ctx, b, &recordid.Declared{IDs: ids}); responses == nil {
-		return err
-	}
-	// The second request reads the recurring records, and holds those whose content changes.
-	q := &recordid.Declared{IDs: ids}
+	barrier := *q
 	for _, id := range ids {
-		q.Declarations = append(q.Declarations, n.Declarations[id])
+		q.Declarations = append(q.Declarations, comparedAs(n.Declarations[id], q.SkipsOffline, remembers))
 	}
-	responses, err := p.broadcastDeclared(ctx, b, q)
-	n.Continue(ids, responses)
-	return err
-}
-
-// findPausedJobs sets n.Running to the paused recurring records that the batch replaces in the
-// partitions that are online.
-func (p *Partition) findPausedJobs(
-	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
-) error {
-	check := p.node.RequireLevel
-	if mayBePaused := check == nil || check(staging.RunControlsLevel) == nil; !mayBePaused {
-		return nil // Below this feature level, no record is paused.
+	if q.SkipsOffline && !remembers {
+		barrier = *q // An older broker skips an offline partition only for this, which holds no run.
 	}
-	q := &recordid.Declared{
-		IDs: ids, Declarations: slices.Repeat([]staging.Declaration{staging.Restarting}, len(ids)),
-	}
-	// This request holds no run, so it also serves as the barrier.
-	if _, err := p.broadcastDeclared(ctx, b, q); err != nil {
+	if responses, err := p.broadcastDeclared(ctx, b, &barrier); responses == nil {
 		return err
 	}
+	// The second request reads the recurring records, and holds those that change.
 	responses, err := p.broadcastDeclared(ctx, b, q)
 	n.Continue(ids, responses)
+	for id, job := range n.Running {
+		if !remembers && !job.HasEnded {
+			job.Memory = nil
+			n.Running[id] = job
+		}
+	}
 	return err
 }
 
-// endUnusedHolds lifts the holds on the recurring records that the batch did not replace after all.
-// A retried or rejected batch replaces no record, and neither does a duplicate record. The caller
-// still has the batch's ID locks, so no other batch depends on these holds.
+// comparedAs returns the form in which a declaration is looked up. An offline partition may have a
+// cancellation that has not reached the pending record yet, so a declaration must then replace that
+// record even if it is the same. With older brokers, it inherits only a pause.
+func comparedAs(d staging.Declaration, isAnyOffline, areAllNew bool) staging.Declaration {
+	switch {
+	case !isAnyOffline:
+		return d
+	case areAllNew:
+		return d.Changed()
+	default:
+		return staging.Restarting
+	}
+}
+
+// endUnusedHolds asks for the release of the recurring records that the batch did not replace after
+// all. A retried or rejected batch replaces no record, and neither does a duplicate record.
 func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appendState) {
 	q := &recordid.Declared{EndHolds: true}
 	staged := slices.Sorted(slices.Values(st.stagedIDs))
 	for id, job := range st.scheduleIDs.Running {
-		if _, isStaged := slices.BinarySearch(staged, staging.HashIDString(id)); !isStaged &&
-			!job.IsSame && !job.Restarts {
+		_, isStaged := slices.BinarySearch(staged, staging.HashIDString(id))
+		if !isStaged && job.IsHeld() {
 			q.IDs = append(q.IDs, id)
 		}
 	}
 	if len(q.IDs) == 0 {
 		return
 	}
-	// Wait even if the client has gone, so that the request cannot end the holds of a later batch.
+	// Wait even if the client has gone, or an older broker could end the holds of a later batch.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), declareWaitMax)
 	defer cancel()
-	_, _ = p.broadcastDeclared(ctx, b, q) // After a failure the holds expire by themselves.
+	_, _ = p.broadcastDeclared(ctx, b, q) // After a failure, the holds are checked later.
 }
 
 // broadcastDeclared sends q to all Raft groups of the topic, including the local one. See
@@ -207,9 +210,8 @@ func (p *Partition) broadcastDeclared(
 // respondToDeclared handles q for the partitions of one Raft group. The fields of q select one of
 // three requests:
 //   - With IDs only, it is a barrier that waits until earlier operations on the IDs are propagated.
-//   - With Declarations, it also returns the continued records, and holds those whose content
-//     changes.
-//   - With EndHolds, it only ends the holds.
+//   - With Declarations, it also returns the continued records, and holds those that change.
+//   - With EndHolds, it only has the holds checked.
 func respondToDeclared(
 	ctx context.Context, parts []*Partition, q *recordid.Declared,
 ) (*recordid.Continued, error) {
@@ -217,18 +219,17 @@ func respondToDeclared(
 		return nil, fmt.Errorf("%w: %d declarations for %d ids", batch.ErrInvalid, len(q.Declarations),
 			len(q.IDs))
 	}
-	hashes := recordid.Hashes(q.IDs)
 	response := &recordid.Continued{Jobs: map[int][]staging.Running{}}
 	// A request that continues no recurring record does not depend on the cancellations of an offline
 	// partition.
 	continuesNone := len(q.Declarations) > 0 && !slices.ContainsFunc(q.Declarations,
 		func(d staging.Declaration) bool { return d != staging.Restarting })
 	for _, p := range parts {
-		if p == nil || p.staging.Load() == nil || continuesNone && p.closed.Load() {
+		if p == nil || p.staging.Load() == nil || (continuesNone || q.SkipsOffline) && p.closed.Load() {
 			continue
 		}
 		if q.EndHolds {
-			if err := p.Schedule().EndHolds(ctx, q.IDs); err != nil {
+			if err := p.Schedule().CheckHoldsSoon(ctx, q.IDs); err != nil {
 				return nil, err
 			}
 			continue
@@ -239,18 +240,45 @@ func respondToDeclared(
 		if len(q.Declarations) == 0 {
 			continue
 		}
-		err := p.staging.Load().schedule.EachContinuedJob(ctx, q.IDs, hashes, q.Declarations,
-			func(i int, job staging.Running) { response.Jobs[i] = append(response.Jobs[i], job) })
-		switch {
-		case errors.Is(err, timer.ErrIndexBehind):
+		if err := p.addContinued(ctx, q, response); err != nil {
 			return nil, err
-		case err != nil && !p.IsLeader():
-			return nil, p.notLeader()
-		case err != nil:
-			return nil, p.lookupError(err)
 		}
 	}
 	return response, nil
+}
+
+// addContinued adds this partition's records to a response. It returns once neither a crash nor
+// another leader can undo what it has reported.
+func (p *Partition) addContinued(
+	ctx context.Context, q *recordid.Declared, response *recordid.Continued,
+) error {
+	s, epoch := p.Schedule(), p.LeaderEpoch()
+	var moving []string
+	isChanged := false
+	err := s.EachContinuedJob(ctx, q.IDs, recordid.Hashes(q.IDs), q.Declarations,
+		func(i int, found staging.Running) {
+			if job, ok := q.Adapt(found); ok {
+				response.Jobs[i] = append(response.Jobs[i], job)
+			}
+			isChanged = isChanged || !found.IsSame && !found.Restarts
+			if found.IsHeld() && (q.From == nil || *q.From != p.index) {
+				moving = append(moving, q.IDs[i])
+			}
+		})
+	switch {
+	case errors.Is(err, timer.ErrIndexBehind), err == nil && !isChanged:
+		return err
+	case err != nil && !p.IsLeader():
+		return p.notLeader()
+	case err != nil:
+		return p.lookupError(err)
+	}
+	var ends dedup.Ends
+	ends[progress.Staging], ends[progress.PartitionLog], err = s.SecureHolds(ctx, moving)
+	if err == nil {
+		err = p.awaitOriginals(ctx, ends)
+	}
+	return cmp.Or(err, p.checkLeader(epoch))
 }
 
 // awaitIDsPropagated waits until this partition's records with the given schedule IDs are

@@ -70,6 +70,8 @@ type Node struct {
 	// before a cutoff or a pin is stored, and may write to the disk unless HasCutoffs is true.
 	SupportsCutoffs, HasCutoffs func() bool
 	EnableCutoffs               func() error
+	// RemembersEnded reports whether every replica keeps the memory of ended recurring records.
+	RemembersEnded func() bool
 	// KeepsOwner reports whether recurring records are stored with their owner. It runs with
 	// Partition.mu held.
 	KeepsOwner func(staging.Owner) bool
@@ -87,6 +89,7 @@ type Node struct {
 	RequestCheckpoint  func(*Partition) // requests a call of Checkpoint
 	RequestIDSave      func(*Partition) // requests a call of SaveIDs
 	RequestPropagation func(*Partition) // requests a call of Propagate
+	RequestHoldCheck   func(*Partition) // requests a call of CheckHolds
 
 	// CommitHold is begun and ended by the cut of a backup.
 	CommitHold CommitHold

@@ -108,6 +108,10 @@ func (p *Partition) CheckIndex(scratch index.Index) error {
 				datadir.ErrInconsistent, i, got[i], want[i])
 		}
 	}
+	if got, want := s.schedule.Applied().Ended, rebuilt.Applied().Ended; got != want {
+		return fmt.Errorf("%w: the index has %d ended records, but %d after a rebuild",
+			datadir.ErrInconsistent, got, want)
+	}
 	return rebuilt.Close()
 }
 
@@ -119,6 +123,9 @@ func (noSink) Deliver(batch.Batch, func() bool) (batch.Offset, error) { return 0
 
 // Command always fails.
 func (noSink) Command(batch.Batch) (batch.Offset, error) { return 0, ErrClosed }
+
+// CommandIf always fails.
+func (noSink) CommandIf(batch.Batch, func() bool) (batch.Offset, error) { return 0, ErrClosed }
 
 func dump(s *timer.Schedule) ([]entry.Entry, error) {
 	var all []entry.Entry

@@ -173,14 +173,15 @@ func (p *Partition) prepareRelease(
 	}
 	c.FindSuperseded, c.Running = recordid.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
 	c.FindVoids = st.findVoids(check.mayHaveJob)
-	if c.FindSuperseded != nil || c.FindVoids != nil || len(c.Running) > 0 {
+	c.IsLookedUp = true
+	if c.FindSuperseded != nil || c.FindVoids != nil || r.info.Recurs {
 		if r, err = buildReleased(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()
 			return r, nil, p.readError(err)
 		}
 	}
 	r.running, r.state = c.Running, st
-	p.logEnded(r.running)
+	p.logEnded(&r.info.Effects)
 	return r, unlock, nil
 }
 

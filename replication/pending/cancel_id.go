@@ -18,7 +18,7 @@ type IDCancellation struct {
 	Partition int32  `json:"Partition"`
 	IsLocal   bool   `json:"IsLocal"`
 	ID        []byte `json:"ID"`
-	// IsPrefix selects all IDs that begin with ID, but only in delivered records.
+	// IsPrefix selects all IDs that begin with ID, but only in delivered and ended records.
 	IsPrefix bool `json:"IsPrefix"`
 	// IsPending means that the caller has found a pending record.
 	IsPending bool `json:"IsPending"`
@@ -34,7 +34,10 @@ var cancelIDOp = fanOut[IDCancellation, Result]{
 			case p.err != nil:
 				return p.err
 			case c.IsPrefix:
-				return p.CancelJobsByPrefix(ctx, string(c.ID))
+				if err := p.CancelJobsByPrefix(ctx, string(c.ID)); err != nil {
+					return err
+				}
+				return p.ForgetEnded(ctx, string(c.ID))
 			default:
 				removed, err := p.CancelID(ctx, string(c.ID), c.IsLocal)
 				r.Done, n.isDone = removed > 0 || !c.IsPending, removed > 0

@@ -115,6 +115,7 @@ func NewOperations(peers *cluster.Peers, n Node, pausesAtOnce int) *Operations {
 	histogramOp.serve(c)
 	executeOp.serve(c)
 	cancelIDOp.serve(c)
+	endedOp.serve(c)
 	pauseOp.serve(c)
 	overdueOp.serve(c)
 	expiredOp.serve(c)

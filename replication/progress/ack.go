@@ -20,6 +20,8 @@ type AppendResult struct {
 	LogStart batch.Offset
 	// Warnings are sent to the producer and logged. They are nil for most batches.
 	Warnings []string
+	// Notices are sent to a Kafka producer after the warnings. They are usual, and are not logged.
+	Notices []string
 	// Moves lists the recurring records that the batch has taken from other partitions.
 	Moves []Move
 }

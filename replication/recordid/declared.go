@@ -17,6 +17,23 @@ type Declared struct {
 	// EndHolds marks a third request, which is sent only if the batch did not replace the jobs after
 	// all. It releases the runs that the second request has held back.
 	EndHolds bool `json:"end_holds,omitempty"`
+	// From is the partition of the batch. A broker before version 0.6.0 omits it.
+	From *int32 `json:"from,omitempty"`
+	// SkipsOffline means that the sender knows of offline partitions, and does not depend on them.
+	SkipsOffline bool `json:"skips_offline,omitempty"`
+}
+
+// Adapt returns a state in a form that the sender of q understands. ok is false if it must be left
+// out. An older sender gets Restarts only with a pause, and would forget a record that Ends.
+func (q *Declared) Adapt(job staging.Running) (_ staging.Running, ok bool) {
+	switch {
+	case q.From != nil:
+		return job, true
+	case job.HasEnded && job.Ends:
+		return staging.Running{IsSame: true}, true
+	default:
+		return job, !job.Restarts || job.IsPaused
+	}
 }
 
 // Continued is the response to Declared.
@@ -35,13 +52,21 @@ func (n *Batch) DeclaredIDs() []string {
 }
 
 // Continue sets Running from the responses. An ID can have several jobs only after a partition has
-// been offline. The declaration then replaces all of them.
+// been offline. The declaration then replaces all of them, but an ended one is outdated by any.
 func (n *Batch) Continue(ids []string, responses []*Continued) {
 	n.Running = map[string]staging.Running{}
 	for i, id := range ids {
 		var jobs []staging.Running
 		for _, r := range responses {
 			jobs = append(jobs, r.Jobs[i]...)
+		}
+		hasEnded := func(job staging.Running) bool { return job.HasEnded }
+		if first := slices.IndexFunc(jobs, hasEnded); first >= 0 && len(jobs) > 1 {
+			ended := jobs[first]
+			jobs = slices.DeleteFunc(jobs, hasEnded)
+			if len(jobs) == 0 {
+				jobs = append(jobs, ended)
+			}
 		}
 		if len(jobs) == 1 {
 			n.Running[id] = jobs[0]

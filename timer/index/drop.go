@@ -11,7 +11,7 @@ import (
 func (ix *Pebble) Drop(p PartitionNumber) error {
 	err := ix.Summary(p).reset(func() error {
 		return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceSummary,
-			spaceHistory, spaceRows)
+			spaceHistory, spaceRows, spaceHolds)
 	})
 	if err == nil {
 		ix.filters.empty(p)
@@ -28,7 +28,7 @@ func (ix *Pebble) Purge(p PartitionNumber) error {
 	ix.filters.drop(p)
 	ix.summaries.remove(p)
 	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux, spaceSummary,
-		spaceHistory, spaceRows)
+		spaceHistory, spaceRows, spaceHolds)
 }
 
 // dropUsed deletes the partition's keys in the given keyspaces, skipping empty ones. After each
@@ -76,7 +76,7 @@ func (ix *Pebble) drop(p PartitionNumber, spaces ...byte) error {
 func (ix *Pebble) EraseOthers(ctx context.Context, used []PartitionNumber) error {
 	from := PartitionNumber(1)
 	for _, to := range used {
-		for _, space := range []byte{spaceIDs, spaceAux, spaceHistory, spaceRows} {
+		for _, space := range []byte{spaceIDs, spaceAux, spaceHistory, spaceRows, spaceHolds} {
 			err := ix.check()
 			if err == nil && from < to {
 				err = dbOf(ix).Compact(ctx, spaceKey(space, from), spaceKey(space, to), false)

@@ -23,12 +23,15 @@ func (ix *Pebble) LookupID(p PartitionNumber, id string) (key entry.Key, ok bool
 	}
 	var m IDMapping
 	err = ix.find(appendIDKey(nil, p, id), func(v []byte) (err error) {
-		ok = true
 		m, err = mappingOf(id, v)
+		ok = m.Ended == ""
 		return err
 	})
-	if !ok || err != nil || m.IsWhole() {
-		return m.Key, ok && err == nil, err
+	if !ok || err != nil {
+		return entry.Key{}, false, err
+	}
+	if m.IsWhole() {
+		return m.Key, true, nil
 	}
 	ov, hasMoved, err := ix.Override(p, m.First())
 	if hasMoved {
@@ -121,7 +124,7 @@ func (ix *Pebble) writeThrough(generation uint64, ids []IDMapping) {
 	var key, value [usualKeyBytes]byte
 	for i := range ids {
 		v := value[:0]
-		if !ids[i].Deleted && !ids[i].Flags.Has(entry.Recurs) {
+		if !ids[i].Deleted && ids[i].Ended == "" && !ids[i].Flags.Has(entry.Recurs) {
 			v = appendIDValue(v, &ids[i])
 		}
 		ix.recent.change(recentKey(key[:0], generation, ids[i].ID), v)

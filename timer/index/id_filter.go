@@ -124,8 +124,11 @@ func (ix *Pebble) PlanIDFilter(p PartitionNumber, idsMax int64) (build func(stop
 		return nil
 	}
 	if isFirst && idsMax > fewIDs { // Millions of pending records may have no ID.
-		if some, _ := ix.ListIDs(p, "", "", fewIDs); len(some) < fewIDs {
-			idsMax = int64(len(some))
+		var some int64
+		// The build reports an error.
+		_ = ix.ScanIDs(p, "", "", func(IDMapping) bool { some++; return some < fewIDs })
+		if some < fewIDs {
+			idsMax = some
 		}
 	}
 	next := idfilter.New(2 * idsMax)

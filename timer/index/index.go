@@ -28,7 +28,8 @@ type Applied struct {
 	DueNowFrom Offset
 	// Relocation is the staging range in which the entries' byte positions may be stale.
 	Relocation Relocation
-	Paused     bool // an operator has paused the deliveries
+	Ended      int64 // ID mappings of ended records
+	Paused     bool  // an operator has paused the deliveries
 }
 
 // Change is an atomic update of one partition's index. Removals take effect before additions.
@@ -39,6 +40,7 @@ type Change struct {
 	IDs       []IDMapping
 	Overrides []Override
 	Rows      []Row
+	Holds     map[string]bool // schedule IDs that become held, or that no longer are
 	// RemoveFrom and RemoveTo additionally delete the key range [RemoveFrom, RemoveTo), which may be
 	// empty.
 	RemoveFrom, RemoveTo entry.Key
@@ -64,13 +66,17 @@ func (c *Change) Reset() {
 
 // Len returns the number of operations in the change.
 func (c *Change) Len() int {
-	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.IDs) + len(c.Overrides) + len(c.Rows)
+	return len(c.Add) + len(c.Update) + len(c.Remove) + len(c.IDs) + len(c.Overrides) + len(c.Rows) +
+		len(c.Holds)
 }
 
 // IDMapping maps a schedule ID to its entry. The entry's byte position is not stored.
 type IDMapping struct {
 	ID string
 	entry.Entry
+	// Ended, unless it is empty, is the stored form of a staging.Ended. The record then has no entry,
+	// and Entry has only its first position.
+	Ended   string
 	Deleted bool // there is no mapping, and Entry is ignored
 }
 
@@ -141,9 +147,14 @@ type Index interface {
 	// built. The call must be serialized with the partition's changes, and follow the end of any
 	// earlier build. build may run beside the changes, and reads three million IDs in about a second.
 	PlanIDFilter(p PartitionNumber, idsMax int64) (build func(stop <-chan struct{}))
-	// ListIDs returns up to limit schedule IDs that have the prefix, in ascending order starting at
-	// from.
+	// ListIDs returns up to limit schedule IDs of entries that have the prefix, in ascending order
+	// starting at from.
 	ListIDs(p PartitionNumber, prefix, from string, limit int) (ids []string, err error)
+	// ScanIDs is like ListIDs, but includes ended records, and stops when fn returns false. The
+	// mappings of entries have only their ID.
+	ScanIDs(p PartitionNumber, prefix, from string, fn func(m IDMapping) bool) error
+	// ListHolds returns the schedule IDs that are held.
+	ListHolds(p PartitionNumber) ([]string, error)
 	// Row returns the row of a schedule ID. It has only the ID if there is none.
 	Row(p PartitionNumber, id string) (Row, error)
 	// ListRows returns up to limit rows, in ascending order of their IDs, starting at from.
@@ -158,7 +169,8 @@ type Index interface {
 	Snapshot(p PartitionNumber) (Snapshot, error)
 	// History returns a reader of the keys that Change.SetHistory has written.
 	History(p PartitionNumber) History
-	// Drop deletes the partition's entries, ID mappings, overrides, rows, history and Applied.
+	// Drop deletes the partition's entries, ID mappings, overrides, rows, holds, history and
+	// Applied.
 	Drop(p PartitionNumber) error
 	// Flush makes all changes so far durable.
 	Flush() error

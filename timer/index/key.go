@@ -21,6 +21,7 @@ const (
 	spaceSummary   byte = 6 // partition -> stamp, dues.Summary
 	spaceHistory   byte = 7 // partition, any bytes -> see package history
 	spaceRows      byte = 8 // partition, schedule ID -> Row
+	spaceHolds     byte = 9 // partition, schedule ID -> nothing
 )
 
 const (
@@ -36,6 +37,8 @@ const (
 	// appliedVersion 6 makes version 0.4.0 rebuild the index, whose ID mappings it would misread.
 	// Those of appliedVersionMin remain valid.
 	appliedVersion, appliedVersionMin = 6, 5
+	// appliedVersionEnded does the same to version 0.5.0, while the index has ended records.
+	appliedVersionEnded = 7
 
 	appliedBytes  = 1 + 3*8 + 24 + 5*8 + 1
 	appliedPaused = 1 // flag
@@ -170,12 +173,16 @@ func appendIDKey(dst []byte, p PartitionNumber, id string) []byte {
 	return append(append(dst, k[:]...), id...)
 }
 
-// wholeMapping begins the value of a mapping that IsWhole. Any other value begins with the top byte
-// of a due time with its sign flipped, which is near 0x80.
-const wholeMapping = 1
+// wholeMapping begins the value of a mapping that IsWhole, and endedMapping that of an ended
+// record. Any other value begins with the top byte of a due time with its sign flipped, near 0x80.
+const wholeMapping, endedMapping = 1, 2
 
 // appendIDValue appends the value of an ID mapping.
 func appendIDValue(dst []byte, m *IDMapping) []byte {
+	if m.Ended != "" {
+		dst = binary.AppendUvarint(append(dst, endedMapping), uint64(m.Epoch))
+		return append(binary.AppendUvarint(dst, uint64(m.Offset)), m.Ended...)
+	}
 	if m.IsWhole() {
 		dst = append(dst, wholeMapping, byte(m.Flags))
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(m.Delta)), uint64(m.Length))
@@ -187,6 +194,16 @@ func appendIDValue(dst []byte, m *IDMapping) []byte {
 func mappingOf(id string, v []byte) (m IDMapping, _ error) {
 	m.ID, m.Deleted = id, len(v) == 0
 	if m.Deleted {
+		return m, nil
+	}
+	if v[0] == endedMapping {
+		d := varint.NewReader(v[1:])
+		m.Epoch = batch.LeaderEpoch(d.Unsigned(math.MaxInt32))
+		m.Offset = Offset(d.Unsigned(math.MaxInt64))
+		if d.Failed() || d.Len() == 0 {
+			return m, fmt.Errorf("%w: corrupt mapping of an ended record %x", ErrFailed, string(v))
+		}
+		m.Ended = string(v[len(v)-d.Len():])
 		return m, nil
 	}
 	key := v
@@ -238,7 +255,14 @@ func overrideOf(first entry.Position, v []byte) (Override, error) {
 // appendApplied appends the value of an Applied.
 func appendApplied(dst []byte, a Applied) []byte {
 	be := binary.BigEndian
-	dst = append(dst, appliedVersion)
+	version, flags := byte(appliedVersion), byte(0)
+	if a.Ended != 0 {
+		version = appliedVersionEnded
+	}
+	if a.Paused {
+		flags = appliedPaused
+	}
+	dst = append(dst, version)
 	dst = be.AppendUint64(dst, uint64(a.Staging))
 	dst = be.AppendUint64(dst, uint64(a.PartitionLog))
 	dst = be.AppendUint64(dst, uint64(a.SettledTo))
@@ -251,18 +275,22 @@ func appendApplied(dst []byte, a Applied) []byte {
 	dst = be.AppendUint64(dst, uint64(a.PendingBytes))
 	dst = be.AppendUint64(dst, uint64(a.Relocation.From))
 	dst = be.AppendUint64(dst, uint64(a.Relocation.To))
-	if a.Paused {
-		return append(dst, appliedPaused)
+	dst = append(dst, flags)
+	if a.Ended != 0 {
+		dst = be.AppendUint64(dst, uint64(a.Ended))
 	}
-	return append(dst, 0)
+	return dst
 }
 
 // appliedOf decodes an Applied. ok is false if it has a different version.
 func appliedOf(v []byte) (a Applied, ok bool) {
-	if len(v) != appliedBytes || v[0] < appliedVersionMin || v[0] > appliedVersion {
+	be := binary.BigEndian
+	var ended int64
+	if len(v) == appliedBytes+8 && v[0] == appliedVersionEnded {
+		ended = int64(be.Uint64(v[appliedBytes:]))
+	} else if len(v) != appliedBytes || v[0] < appliedVersionMin || v[0] > appliedVersion {
 		return a, false
 	}
-	be := binary.BigEndian
 	return Applied{
 		Staging:      Offset(be.Uint64(v[1:])),
 		PartitionLog: Offset(be.Uint64(v[9:])),
@@ -279,6 +307,7 @@ func appliedOf(v []byte) (a Applied, ok bool) {
 		DueNowFrom:   Offset(be.Uint64(v[57:])),
 		PendingBytes: int64(be.Uint64(v[65:])),
 		Relocation:   Relocation{From: Offset(be.Uint64(v[73:])), To: Offset(be.Uint64(v[81:]))},
+		Ended:        ended,
 		Paused:       v[89]&appliedPaused != 0,
 	}, true
 }

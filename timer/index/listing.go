@@ -1,10 +1,6 @@
 package index
 
-import (
-	"strings"
-
-	"github.com/cockroachdb/pebble/v2"
-)
+import "strings"
 
 // This file has the queries for operators and metrics.
 
@@ -12,23 +8,33 @@ import (
 func (ix *Pebble) ListIDs(
 	p PartitionNumber, prefix, from string, limit int,
 ) (ids []string, err error) {
-	if err := ix.check(); err != nil {
-		return nil, err
+	if limit <= 0 {
+		return nil, ix.check()
 	}
-	lower := appendIDKey(nil, p, max(prefix, from))
-	upper := endOfSpace(spaceIDs, p)
-	it, err := dbOf(ix).NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return nil, ix.handleError("scan schedule IDs", err)
-	}
-	for ok := it.First(); ok && len(ids) < limit; ok = it.Next() {
-		id := string(it.Key()[spaceKeyBytes:])
-		if !strings.HasPrefix(id, prefix) {
-			break
+	err = ix.ScanIDs(p, prefix, from, func(m IDMapping) bool {
+		if m.Ended == "" {
+			ids = append(ids, m.ID)
 		}
-		ids = append(ids, id)
+		return len(ids) < limit
+	})
+	return ids, err
+}
+
+// ScanIDs implements Index.
+func (ix *Pebble) ScanIDs(p PartitionNumber, prefix, from string, fn func(IDMapping) bool) error {
+	var bad error
+	lower := appendIDKey(nil, p, max(prefix, from))
+	err := ix.scanPairs(lower, endOfSpace(spaceIDs, p), func(k, v []byte) bool {
+		m := IDMapping{ID: string(k)}
+		if len(v) > 0 && v[0] == endedMapping {
+			m, bad = mappingOf(m.ID, v)
+		}
+		return bad == nil && strings.HasPrefix(m.ID, prefix) && fn(m)
+	})
+	if err == nil {
+		err = ix.handleError("scan schedule IDs", bad)
 	}
-	return ids, ix.handleError("scan schedule IDs", it.Close())
+	return err
 }
 
 // DiskBytes returns how much disk space the index takes.

@@ -301,6 +301,9 @@ func (ix *Pebble) Apply(p PartitionNumber, c *Change) error {
 	if err := putRows(b, p, c.Rows); err != nil {
 		return ix.handleError("store rows", err)
 	}
+	if err := putHolds(b, p, c.Holds); err != nil {
+		return ix.handleError("store holds", err)
+	}
 	if err := putHistory(b, p, &c.history); err != nil {
 		return ix.handleError("store history", err)
 	}

@@ -3,6 +3,7 @@ package index
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 	"math/bits"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
@@ -106,7 +107,7 @@ func (b *bucket) remove(key []byte) {
 // add evicts the oldest items as necessary.
 func (b *bucket) add(key, value []byte) {
 	size, evicted := itemHeaderBytes+len(key)+len(value), 0
-	if size > bucketBytes {
+	if size > bucketBytes || len(value) > math.MaxUint8 {
 		return
 	}
 	if n := min(len(b.items)+size, bucketBytes); n > cap(b.items) { // Few IDs take little memory.

@@ -74,24 +74,24 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 	if options.Recur.Cron != "" && info.Warning == "" {
 		info.Warning = recur.Warning(options.Recur.Cron)
 	}
-	return d, d.schedule(&control, &options, drawJitter(control.Jitter, rec, p), p)
+	return d, d.schedule(rec, &control, &options, p, &info.Effects)
 }
 
 // schedule sets the due time and the options of a record that is not a cancellation.
 func (d *Decision) schedule(
-	c *batch.Control, options *ScheduleOptions, jitter Jitter, p *Plan,
+	rec *batch.Record, c *batch.Control, options *ScheduleOptions, p *Plan, effects *Effects,
 ) (err error) {
+	jitter := drawJitter(c.Jitter, rec, p)
 	if c.Recurs() {
 		options.Recur.Jitter = jitter // A single record needs only its due time.
 	} else if r := p.ExtraRun; r != nil && len(r.ID) > 0 && c.Schedules() && c.ID == nil {
 		options.ExtraRunOf, options.Recur.Overlap = r.ID, r.Overlap
 	}
-	job, isPending := p.Running[string(c.ID)]
-	if !isPending || !job.keepsRuns() {
+	if !c.Recurs() { // The next run of a recurring record does not stand in for earlier ones.
 		options.findVoids(p.FindVoids)
 	}
-	continues := isPending && !job.Restarts
-	if !continues || job.IsRetimed || job.Ends { // An invalid rule must not end a job.
+	job, continues := runningOf(p.Running, options, !p.Transactional, p.Now)
+	if !continues || job.IsRetimed || job.Ends && !job.IsSame { // An invalid rule must not end a job.
 		err = d.start(c, options, jitter, p)
 	}
 	if continues && err == nil {
@@ -99,6 +99,10 @@ func (d *Decision) schedule(
 	}
 	if err != nil {
 		return err
+	}
+	if continues {
+		effects.add(c.ID, d, &job)
+		job.storeMemory(rec)
 	}
 	d.inheritPause(&job, options)
 	return d.checkLevel(options, p)
@@ -185,7 +189,8 @@ func firstDue(c *batch.Control, r *Recurrence, now UnixMs) (UnixMs, error) {
 		return 0, headerError(batch.HeaderScheduleCron,
 			"has no future occurrence; write a cron expression that has one")
 	}
-	if c.HasUntil && c.Until < due {
+	isOver := c.ID != nil && c.Until < now // Such a declaration is late, and not invalid.
+	if c.HasUntil && c.Until < due && !isOver {
 		return 0, headerError(batch.HeaderScheduleUntil,
 			fmt.Sprintf("%d is before the first occurrence of "+
 				"the cron expression, %d; write a later time, or omit the header", c.Until, due))

@@ -25,8 +25,8 @@ type Declaration struct {
 	// the jitter window and the maximum lateness. It is empty if a batch declares the ID with
 	// different contents.
 	Content string `json:"content"`
-	// Untraced is like Content without the trace headers, and is empty if the record has none. Content
-	// keeps them, because a broker of version 0.4.0 compares it with a digest of its own.
+	// Untraced is like Content without the headers that describe only one request, and is empty if the
+	// record has none. Content keeps them, because version 0.4.0 compares it with a digest of its own.
 	Untraced string `json:"untraced,omitempty"`
 	// These fields spell out what Rule covers. A broker of version 0.4.0 neither sends nor reads them.
 	Times      Timetable `json:"times,omitzero"`
@@ -35,7 +35,8 @@ type Declaration struct {
 	LocalFirst UnixMs    `json:"local_first,omitempty"` // see batch.Control.LocalDue
 }
 
-// HasContentOf reports whether two declarations have the same content, apart from trace headers.
+// HasContentOf reports whether two declarations have the same content, apart from trace headers and
+// message IDs.
 func (d Declaration) HasContentOf(other Declaration) bool {
 	return cmp.Or(d.Untraced, d.Content) == cmp.Or(other.Untraced, other.Content)
 }
@@ -53,6 +54,12 @@ var (
 		"x-instana-", "x_instana_",
 	}
 )
+
+// isRequestHeader reports whether a header differs between two requests with the same declaration.
+func isRequestHeader(name []byte) bool {
+	isMessageID := batch.ControlNames{NoSchedules: true}.Match(name) || batch.IsAcceptedHeader(name)
+	return isMessageID || isTraceHeader(name)
+}
 
 func isTraceHeader(name []byte) bool {
 	lower := strings.ToLower(string(name))
@@ -110,11 +117,11 @@ func declarationOf(rec batch.Record, c *batch.Control, timeHeader string) (Decla
 	var err error
 	isTraced := false
 	d.Content, err = contentDigest(rec, c, timeHeader, func(name []byte) bool {
-		isTraced = isTraced || isTraceHeader(name)
+		isTraced = isTraced || isRequestHeader(name)
 		return false
 	})
 	if err == nil && isTraced {
-		d.Untraced, err = contentDigest(rec, c, timeHeader, isTraceHeader)
+		d.Untraced, err = contentDigest(rec, c, timeHeader, isRequestHeader)
 	}
 	return d, err
 }
@@ -176,10 +183,16 @@ func withoutDecision(rec batch.Record, d *Decision) batch.Record {
 type Declarations map[string]Declaration
 
 // Restarting continues no job, and so can only inherit a pause. It stands for a declaration with a
-// delay, for records with different rules in one batch, and for any while a partition is offline.
+// delay, and for records with different first times in one batch.
 var Restarting = Declaration{Rule: "restart", First: entry.Never}
 
-// Add adds the next record of the batch.
+// Changed returns d with a content that no pending record has, so that it always replaces one.
+func (d Declaration) Changed() Declaration {
+	d.Content, d.Untraced = "", ""
+	return d
+}
+
+// Add adds the next record of the batch. The last rule of an ID counts.
 func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader string) error {
 	switch {
 	case c.Cancel != nil:
@@ -195,10 +208,12 @@ func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader strin
 		switch before, ok := all[string(c.ID)]; {
 		case ok && before == Declaration{}:
 			d = before
-		case c.HasDelay, ok && (d.Rule != before.Rule || d.First != before.First):
+		case c.HasDelay, ok && (before == Restarting || d.First != before.First):
 			d = Restarting
-		case ok && !d.HasContentOf(before):
-			d.Content, d.Untraced = "", ""
+		case ok && d.Rule != before.Rule && c.MessageID != nil:
+			d = Restarting // If the record is a duplicate, the earlier one must not get its rule's state.
+		case ok && (d.Rule != before.Rule || !d.HasContentOf(before)):
+			d = d.Changed()
 		}
 		all[string(c.ID)] = d
 	}
@@ -238,7 +253,7 @@ func DeclarationsOf(b batch.Batch) (Declarations, error) {
 // Running is the state of the pending job that a declaration continues. Brokers exchange it as
 // JSON.
 type Running struct {
-	// IsSame is set if the content is unchanged too. The other fields are then unset.
+	// IsSame is set if the declaration changes nothing. It is dropped unless Ends is set too.
 	IsSame bool `json:"same,omitempty"`
 	// Due is the time of the next run.
 	Due UnixMs `json:"due,omitempty"`
@@ -251,20 +266,26 @@ type Running struct {
 	// Jitter is the job's jitter. Due includes its offset, unless an operator has set Due (IsMoved).
 	Jitter  Jitter `json:"jitter,omitzero"`
 	IsMoved bool   `json:"moved,omitempty"`
-	// IsPaused is set if an operator has paused the job. Restarts is then set, and no other field is,
-	// if the declaration does not continue the job.
+	// IsPaused is set if an operator has paused the job.
 	IsPaused bool `json:"paused,omitempty"`
+	// Restarts is set if the declaration inherits only the pause. HadCount then says that it discards
+	// a count of runs.
 	Restarts bool `json:"restarts,omitempty"`
+	HadCount bool `json:"had_count,omitempty"`
 	// IsRetimed is set if the declaration has another timetable. With HasOwnTime, its next run is that
 	// of a new record, and it inherits only Left and the pause.
 	IsRetimed  bool `json:"retimed,omitempty"`
 	HasOwnTime bool `json:"own_time,omitempty"`
-	// Ends is set if the declaration's count or end time leaves no run.
-	Ends bool `json:"ends,omitempty"`
+	// Ends is set if the declaration's count or end time leaves no run. Memory, unless it is nil, then
+	// takes the place of the record.
+	Ends   bool   `json:"ends,omitempty"`
+	Memory *Ended `json:"memory,omitempty"`
+	// HasEnded is set if the record has had its last run before the declaration.
+	HasEnded bool `json:"ended,omitempty"`
 }
 
-// keepsRuns reports whether the job's delivered runs stay in a queue that replaces jobs.
-func (r *Running) keepsRuns() bool { return !r.Restarts && (!r.IsRetimed || r.Ends) }
+// IsHeld reports whether the lookup has stopped the runs of the record that is replaced.
+func (r *Running) IsHeld() bool { return !r.IsSame && !r.Restarts && !r.HasEnded }
 
 // inheritPause keeps a paused job paused when a declaration replaces it.
 func (d *Decision) inheritPause(job *Running, options *ScheduleOptions) {
@@ -277,6 +298,9 @@ func (d *Decision) inheritPause(job *Running, options *ScheduleOptions) {
 func (r Running) Check() error {
 	if r.Left < 0 || r.Due < 0 || r.Due == entry.Never || len(r.Cron)+len(r.Tz) > optionBytesMax {
 		return fmt.Errorf("a recurring job is out of range: due at %d, %d runs left", r.Due, r.Left)
+	}
+	if m := r.Memory; m != nil && len(m.Times.Cron)+len(m.Times.Tz) > optionBytesMax {
+		return fmt.Errorf("an ended recurring record has a rule of %d bytes", len(m.Times.Cron))
 	}
 	if !r.Jitter.isValid() {
 		return fmt.Errorf("a recurring job has the offset %v in a jitter window of %v", r.Jitter.Offset,
@@ -299,10 +323,7 @@ func (d *Decision) continueJob(job Running, options *ScheduleOptions) error {
 	}
 	d.Flags &^= flagsClockEpoch | FlagDueNow
 	if job.Ends {
-		end := noOptions
-		end.Cancel, end.MessageID, end.Superseded = options.ID, options.MessageID, options.Superseded
-		*options, d.Action, d.Due = end, ActionCancel, d.Appended
-		return d.setOptions(end)
+		return d.end(&job, options)
 	}
 	if job.IsSame {
 		messageID := options.MessageID

@@ -47,14 +47,34 @@ func (d Declaration) Resume(earlier Declaration, job Running, now UnixMs) Runnin
 		return job
 	}
 	counted := earlier.Count - job.Left // A job without a count has counted no run.
-	job.Left = max(d.Count-counted, 0)
-	job.IsRetimed = d.Times != earlier.Times || !d.keepsFirst(earlier)
+	job.IsRetimed = d.retimes(earlier)
 	if job.IsRetimed {
 		d.retime(&job, earlier.Times, now)
 	}
-	isTooLate := !job.HasOwnTime && !job.IsMoved && job.Due.Add(-job.Jitter.Offset) > d.Until
-	job.Ends = isTooLate || d.Count > 0 && job.Left == 0
+	d.limit(&job, earlier, counted, now)
 	return job
+}
+
+// retimes reports whether d has another timetable.
+func (d Declaration) retimes(earlier Declaration) bool {
+	return d.Times != earlier.Times || !d.keepsFirst(earlier)
+}
+
+// limit applies the count and the end time of d to a job that has had some counted runs. Another
+// timetable together with another count is a new series, to which those runs do not belong.
+func (d Declaration) limit(job *Running, earlier Declaration, counted int32, now UnixMs) {
+	if d.retimes(earlier) && d.Count != earlier.Count {
+		counted = 0
+	}
+	job.Left = max(d.Count-counted, 0)
+	isTooLate := !job.IsMoved && job.Due.Add(-job.Jitter.Offset) > d.Until
+	if job.HasOwnTime {
+		isTooLate = now > d.Until
+	}
+	job.Ends = isTooLate || d.Count > 0 && job.Left == 0
+	if job.Ends {
+		job.Memory = d.End(counted, now)
+	}
 }
 
 // EndsBeforeNextRun reports whether d's first time has passed, and its end leaves no run after now.

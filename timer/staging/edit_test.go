@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 func TestAnotherTimetableKeepsAnOverdueRun(t *testing.T) {
@@ -24,5 +25,26 @@ func TestAnotherTimetableKeepsAnOverdueRun(t *testing.T) {
 	}
 	if old := (Declaration{Rule: d.Rule, First: d.First}); old.Edits(earlier, testNow) || !old.Edits(d, testNow) {
 		t.Error("a broker of version 0.4.0 gets a response that it does not expect")
+	}
+}
+
+func TestTheMemoryOfAnEndedRecordIsStoredExactly(t *testing.T) {
+	for _, want := range []Ended{
+		{Times: Timetable{Every: time.Hour}, First: entry.Never, Until: entry.Never, Count: 3, Runs: 5, KeptUntil: testNow},
+		{Times: Timetable{Cron: "@daily", Tz: "Asia/Tokyo", Start: testNow}, First: -1, Until: -2},
+	} {
+		p := want.Encode()
+		b := WithAnnotations(WithHistory(BuildCommands(testNow, nil), []byte("events")),
+			[]Annotation{{Kind: AnnotateEnded, ID: "a", Memory: string(p)}})
+		all, err := ReadAnnotations(b)
+		if _, commandsErr := ReadCommands(b); err != nil || commandsErr != nil || string(HistoryOf(b)) != "events" {
+			t.Fatal(err, commandsErr)
+		}
+		if got, err := DecodeEnded([]byte(all[0].Memory)); err != nil || *got != want {
+			t.Errorf("%+v becomes %+v (%v)", want, got, err)
+		}
+		if _, err := DecodeEnded(p[:len(p)-1]); err == nil {
+			t.Error("a truncated memory is accepted")
+		}
 	}
 }

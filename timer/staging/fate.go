@@ -15,7 +15,7 @@ const (
 	FateScheduled                    // the record is delivered at its due time
 	FateCancellation                 // the record cancels a pending record, if there is one
 	FateDuplicate                    // the topic already has the record's message ID
-	FateUnchanged                    // the record declares a recurring job that is already pending
+	FateUnchanged                    // the record is a declaration that has no effect
 )
 
 // fate does not apply to the records of a transaction.

@@ -65,12 +65,17 @@ func singleFrame(kind batch.Kind, now UnixMs) frame {
 
 // sealRecord builds a batch with a single record that has no headers.
 func (f frame) sealRecord(key, value []byte) batch.Batch {
-	p := beginBatch(make([]byte, 0, batch.HeaderBytes+len(key)+len(value)+24))
-	p = binary.AppendVarint(p, int64(3+batch.BytesLen(key)+batch.BytesLen(value)+1))
+	return f.sealWithHeader(key, value, nil)
+}
+
+// sealWithHeader is like sealRecord, but adds one encoded header unless that is empty.
+func (f frame) sealWithHeader(key, value, header []byte) batch.Batch {
+	p := beginBatch(make([]byte, 0, batch.HeaderBytes+len(key)+len(value)+len(header)+24))
+	p = binary.AppendVarint(p, int64(3+batch.BytesLen(key)+batch.BytesLen(value)+1+len(header)))
 	p = append(p, 0, 0, 0) // attributes, timestamp delta, offset delta
 	p = batch.AppendBytes(p, key)
 	p = batch.AppendBytes(p, value)
-	return f.seal(binary.AppendVarint(p, 0))
+	return f.seal(append(binary.AppendVarint(p, int64(min(len(header), 1))), header...))
 }
 
 var (

@@ -94,6 +94,7 @@ type Info struct {
 	Voids      Voids // of all records
 	// Warning describes the first cron expression that may not mean what its producer intends.
 	Warning string
+	Effects Effects
 	// DropsScheduled is set if one of the Duplicates asks for a delivery with a schedule.
 	DropsScheduled bool
 	// Cuts has the index of each staged due-now record that is the first one after a record of the

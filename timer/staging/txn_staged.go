@@ -61,6 +61,8 @@ type Commit struct {
 	FindSuperseded func(id string) []SupersededRef // as in Plan
 	FindVoids      FindVoids                       // as in Plan
 	Running        map[string]Running              // as in Plan
+	// IsLookedUp is set if Running is known. Otherwise the declarations stay as they were sent.
+	IsLookedUp bool
 }
 
 // Release converts a txn-staged batch to a staged batch when its transaction commits, and appends
@@ -86,7 +88,7 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 		rec = withoutDecision(rec, &d)
 		info.Recurs = info.Recurs || e.Flags.Has(entry.Recurs)
 		rec.OffsetDelta = int32(info.Count)
-		if err := info.release(&d, &c); err != nil {
+		if err := info.release(&rec, &d, &c); err != nil {
 			return nil, info, err
 		}
 		dst = appendStaged(dst, rec, &d)
@@ -98,7 +100,7 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 }
 
 // release updates a record's decision for the commit and counts the record in i.
-func (i *Info) release(d *Decision, c *Commit) error {
+func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 	options, err := d.Options()
 	if err != nil {
 		return err
@@ -111,18 +113,20 @@ func (i *Info) release(d *Decision, c *Commit) error {
 		d.setClockEpoch(c.ClockEpoch) // Treat the record as sent now with its remaining delay.
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
-	job, isPending := c.Running[string(options.ID)]
-	if isPending && !job.Restarts {
+	id, recurs := options.ID, options.Recur.recurs()
+	job, continues := runningOf(c.Running, &options, c.IsLookedUp, c.Now)
+	if continues {
 		if err := d.continueJob(job, &options); err != nil {
 			return err
 		}
+		i.Effects.add(id, d, &job)
+		job.storeMemory(rec)
 	}
 	d.inheritPause(&job, &options)
 	i.countUntrusted(d)
 	options.Superseded = nil // The txn-staged references only served EarlierInTxn.
-	continues := isPending && job.keepsRuns()
 	options.findSuperseded(c.FindSuperseded)
-	if !continues {
+	if !recurs {
 		options.findVoids(c.FindVoids)
 	}
 	if len(options.Superseded) > 0 || d.hasSuperseded() || options.Voids != 0 {
