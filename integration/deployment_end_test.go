@@ -34,12 +34,12 @@ func TestAnEditThatEndsARecord(t *testing.T) {
 	run(50)
 	d.await("apply -f chronos.yaml --dry-run", "runs left: 48")
 	end("id: b, every: 1d, count: 2")
-	run(3) // A higher count starts it again, and so does any count after a pruning.
-	d.await("apply -f chronos.yaml --dry-run", "runs left: 2")
+	run(4) // A higher count continues it, and any count starts it again after a pruning.
+	d.await("apply -f chronos.yaml --dry-run", "runs left: 1")
 	d.apply(0, "name: a\nschedules: []", "--prune", "pruned")
 	d.apply(0, file("id: b, every: 1d, count: 1"), "", "created")
 
-	const warning = "declaring it again starts it afresh"
+	const warning = "leaves no run"
 	put := "schedule put -t q --id c --value v --every 168h --at " + day(-8)
 	d.expect(0, put, "")
 	d.await("schedule list", day(6)[:19])

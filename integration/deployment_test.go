@@ -270,9 +270,10 @@ func TestApplySaysWhenARecordRunsNext(t *testing.T) {
 	}
 	d.await("queue describe q", "lag 1")
 
-	d.apply(0, file("id: once, every: 1d, count: 1"), "", "an apply would start")
+	d.apply(0, file("id: once, every: 1d, count: 1"), "", "runs left: 1")
 	d.expect(0, "schedule now -t q --id once", "")
-	d.await("apply -f chronos.yaml --dry-run", "has had its last run, and starts again")
+	d.await("apply -f chronos.yaml --dry-run", "has ended, so its entry can be removed")
+	d.apply(0, file("id: once, every: 1d, count: 3"), "", "runs left: 2")
 }
 
 func TestApplyLogsOnlyWhatHappened(t *testing.T) {

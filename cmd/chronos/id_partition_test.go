@@ -84,6 +84,31 @@ func TestScheduleIDChoosesThePartition(t *testing.T) {
 	}
 }
 
+func TestADeclarationWithoutAnEffectSaysSo(t *testing.T) {
+	const post = `POST /v1/topics/jobs/records {"value":"v","schedule":{"id":"pay","every":"1h","count":1}}`
+	s := newQueueSession(t)
+	put := func(want string) {
+		t.Helper()
+		defer s.Text.Reset()
+		err := s.Run(schedule.New(s.Clock), strings.Fields("put -t jobs --id pay --value v --every 1h -n 1")...)
+		if err != nil || !strings.Contains(s.Text.String(), want) {
+			t.Errorf("put prints %s (%v), want %q", s.Text.String(), err, want)
+		}
+	}
+	s.expect("topic create jobs --partitions 3")
+	s.await(post, "200 ")
+	s.await(post, `"unchanged":true`)
+	put("none, because the same record is pending")
+	s.call(`POST /v1/schedules/move {"topic":"jobs","id":"pay","in":"0s"}`)
+	s.await("GET /v1/schedules/ended?topic=jobs&id=pay", `"count":1,"runs":1`)
+	s.await(post, `"unchanged":true}],"warnings":["the recurring record \"pay\" has ended`)
+	put("has ended, so this declaration has no effect")
+	s.call(`POST /v1/schedules/cancel {"topic":"jobs","id":"pay"}`)
+	if got := s.call(post); !strings.Contains(got, "due_ms") {
+		t.Errorf("after a cancellation: %s", got)
+	}
+}
+
 func TestClientThatBreaksAControlIsReported(t *testing.T) {
 	testenv.Slow(t)
 	byCRC := kgo.RecordPartitioner(kgo.StickyKeyPartitioner(

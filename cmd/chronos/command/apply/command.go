@@ -125,6 +125,9 @@ func (c *command) run(cmd *cobra.Command) error {
 		err = fmt.Errorf("%s in %s; nothing was changed", count, c.path)
 	default:
 		err = c.runSteps(ctx, p.steps, r)
+		for i := 0; i < len(p.renewals) && err == nil && !c.dryRun; i++ {
+			_, _ = c.declare(ctx, p.renewals[i], remote.PartitionAny) // The next run tries again.
+		}
 	}
 	return r.finish(err)
 }
@@ -189,7 +192,11 @@ func (c *command) runSteps(ctx context.Context, steps []step, r *report) error {
 func (c *command) runStep(ctx context.Context, s *step) error {
 	switch {
 	case s.record != nil:
-		return c.declare(ctx, s.record, s.partition)
+		isUnchanged, err := c.declare(ctx, s.record, s.partition)
+		if isUnchanged {
+			s.changes = nil
+		}
+		return err
 	case s.pruned != nil:
 		return c.prune(ctx, s.pruned)
 	}

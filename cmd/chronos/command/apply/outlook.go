@@ -38,50 +38,20 @@ func stateOf(s *httpapi.Schedule) staging.Running {
 	return state
 }
 
-// past is what history says of a record that is not pending.
-type past struct {
-	idleSince   clock.UnixMs // It has certainly not run after this time.
-	hasFinished bool         // It has had its last run.
-	// cutAfter is the number of its runs if a producer has cancelled it, as an edit that ends it does.
-	cutAfter int64
-	// err is set if the server has not answered, so that idleSince is only a precaution.
-	err error
-}
-
-func pastOf(h *httpapi.TopicHistory) past {
-	p, runs := past{idleSince: h.SinceMs}, int64(0)
-	for _, e := range h.Events {
-		at, _ := timerentry.ParsePosition([]byte(e.Position)) // The server has formatted it.
-		p.idleSince = max(p.idleSince, e.AtMs)
-		switch e.Type {
-		case "replaced":
-			runs += int64(at.Occurrence)
-		case "ended":
-			p.hasFinished, p.cutAfter, runs = true, 0, 0
-		case "cancelled":
-			p.cutAfter, runs = runs+int64(at.Occurrence), 0
-			if e.IsByOperator() {
-				p.cutAfter = 0
-			}
-		}
-	}
-	return p
-}
-
-// wouldRepeat reports whether declaring a record that is not pending could only repeat its runs.
-func (j *job) wouldRepeat(p past, now clock.UnixMs) bool {
-	if j.Count > 0 && p.cutAfter >= int64(j.Count) {
-		return true
-	}
-	return j.First <= p.idleSince && j.EndsBeforeNextRun(now)
-}
-
 // firstRun returns the outlook of a record that starts afresh.
 func (j *job) firstRun(now clock.UnixMs) outlook {
-	due, _ := staging.FirstDue(&j.control, now) // hasEnded covers the errors.
+	due, _ := staging.FirstDue(&j.control, now) // hasElapsed covers the errors.
 	return outlook{
-		NextRunMs: max(due, now), RunsLeft: j.Count, now: now, Ends: j.hasEnded(now),
+		NextRunMs: max(due, now), RunsLeft: j.Count, now: now, Ends: j.hasElapsed(now),
 		hasJitter: j.control.Jitter > 0,
+	}
+}
+
+// revive adds what a record inherits from an ended one.
+func (o *outlook) revive(next staging.Running) {
+	o.RunsLeft, o.Ends = next.Left, false
+	if !next.HasOwnTime {
+		o.NextRunMs = next.Due
 	}
 }
 

@@ -8,11 +8,13 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -75,8 +77,9 @@ type step struct {
 // plan holds the steps in their order, and what the comparison has found.
 type plan struct {
 	steps            []step
-	unchanged        int // entries of the file
-	known            int // records of the file that are pending under its name
+	renewals         []*declared // ended records that are sent, so that the server keeps their memory
+	unchanged        int         // entries of the file
+	known            int         // records of the file that are pending under its name
 	errors, warnings problems
 }
 
@@ -156,6 +159,8 @@ type destination struct {
 	now      clock.UnixMs // the server's time
 	// level returns the cluster's feature level. It is 0 for a single node, and if it is unknown.
 	level func() int
+	// ended asks the server about an ID that has no pending record.
+	ended func(id string) httpapi.EndedResponse
 	// past looks up an ID in the history.
 	past func(id string) past
 }
@@ -189,50 +194,71 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 		Action: queue.ActionCreate, Kind: kindRecord, Name: one.id, Topic: one.topic, Line: one.line,
 	}
 	s := step{record: one, partition: remote.PartitionAny}
-	var before batch.RecordFields
-	var earlier past
-	if old == nil && (want.control.HasCount || want.control.HasUntil) {
-		earlier = to.past(one.id)
-	}
-	if earlier.err != nil && !want.hasEnded(to.now) && want.wouldRepeat(earlier, to.now) {
-		p.errors.add(one.line, "cannot tell whether %q has run: %v; try again", one.id, earlier.err)
+	c.outlook = want.firstRun(to.now)
+	if old == nil {
+		p.addNew(s, c, &want, to)
 		return
 	}
-	if old == nil && (want.hasEnded(to.now) || want.wouldRepeat(earlier, to.now)) {
-		p.warnings.add(one.line, "%q has ended, so its entry can be removed", one.id)
+	if owner := old.owner(); owner != string(valueOf(one.fields, headerOwner)) && !adopts {
+		p.errors.add(one.lineOf("id"), "%s has a pending record with the ID %q, which %s; choose "+
+			"another ID, or take the record over with --adopt", one.topic, one.id, ownerText(owner))
+		return
+	}
+	p.known++
+	has, _ := jobOf(old.fields) // The server also replaces a record that it cannot parse.
+	if want.Continues(has.Declaration) && want.HasContentOf(has.Declaration) {
 		p.unchanged++
 		return
 	}
-	c.outlook = want.firstRun(to.now)
-	if old != nil {
-		if owner := old.owner(); owner != string(valueOf(one.fields, headerOwner)) && !adopts {
-			p.errors.add(one.lineOf("id"), "%s has a pending record with the ID %q, which %s; choose "+
-				"another ID, or take the record over with --adopt", one.topic, one.id, ownerText(owner))
+	if one.fields.Key == nil || bytes.Equal(one.fields.Key, old.fields.Key) {
+		s.partition = old.partition
+	}
+	continues := c.resume(&want, &has, old.state, to.now)
+	c.Action, c.Restarts = queue.ActionChange, !continues
+	if !want.Continues(has.Declaration) && to.requireLevel(editsLevel) != nil {
+		p.warnings.add(one.line, "a broker before version 0.5.0 would start %q afresh, whatever this "+
+			"plan says; finish the upgrade first", one.id)
+	}
+	p.addDeclaration(s, c, &want, old.fields, to)
+}
+
+// renewAfter is the age at which an apply renews the server's memory of an ended record.
+const renewAfter = 24 * time.Hour
+
+// addNew adds a recurring record whose ID has no pending record.
+func (p *plan) addNew(s step, c change, want *job, to *destination) {
+	one, next := s.record, staging.Running{Restarts: true}
+	ended := to.ended(one.id).Ended
+	if ended != nil {
+		next = want.After(ended.Memory(), to.now)
+	}
+	switch {
+	case next.Ends || !next.Restarts && want.isPastItsEnd(to.now):
+		p.addEnded(one)
+		isFresh := next.IsSame && ended.KeptUntilMs > to.now.Add(staging.EndedKeptFor-renewAfter)
+		if !isFresh && to.mayWrite {
+			p.renewals = append(p.renewals, one)
+		}
+		return
+	case !next.Restarts:
+		c.revive(next)
+	case want.control.HasCount || want.control.HasUntil || want.isPastItsEnd(to.now):
+		earlier := to.past(one.id)
+		if p.addForgotten(one, want, earlier, to.now) {
 			return
 		}
-		p.known++
-		has, _ := jobOf(old.fields) // The server also replaces a record that it cannot parse.
-		if want.Continues(has.Declaration) && want.HasContentOf(has.Declaration) {
-			p.unchanged++
-			return
-		}
-		if one.fields.Key == nil || bytes.Equal(one.fields.Key, old.fields.Key) {
-			s.partition = old.partition
-		}
-		continues := c.resume(&want, &has, old.state, to.now)
-		c.Action, c.Restarts, before = queue.ActionChange, !continues, old.fields
-		if !want.Continues(has.Declaration) && to.requireLevel(editsLevel) != nil {
-			p.warnings.add(one.line, "a broker before version 0.5.0 would start %q afresh, whatever this "+
-				"plan says; finish the upgrade first", one.id)
-		}
-	} else {
 		c.Restarts = want.control.HasCount && earlier.hasFinished
 		if c.Restarts {
 			p.warnings.add(one.lineOf("count"), "%q has had its last run, and starts again; remove its "+
 				"entry if it should not", one.id)
 		}
 	}
-	p.addDeclaration(s, c, &want, before, to)
+	p.addDeclaration(s, c, want, batch.RecordFields{}, to)
+}
+
+func (p *plan) addEnded(one *declared) {
+	p.warnings.add(one.line, "%q has ended, so its entry can be removed", one.id)
+	p.unchanged++
 }
 
 // addDeclaration adds the step that sends a record, which has had the fields before.
@@ -240,7 +266,7 @@ func (p *plan) addDeclaration(
 	s step, c change, want *job, before batch.RecordFields, to *destination,
 ) {
 	one, continues := s.record, c.Action == queue.ActionChange && !c.Restarts && !c.Ends
-	if c.Ends && want.hasEnded(to.now) {
+	if c.Ends && want.hasElapsed(to.now) {
 		p.errors.add(one.line, "the timetable of %q has no run ahead; to end the pending record, "+
 			"remove its entry and use --prune", one.id)
 		return
@@ -288,7 +314,7 @@ func (p *plan) checkRecord(one *declared, want *job, to *destination, continues 
 	}
 	if _, err := record.Check(record.Record{Headers: one.fields.Headers}, rest, now); err != nil {
 		p.errors = append(p.errors, one.problemOf(err))
-	} else if want.control.HasCount && !want.hasStart() {
+	} else if want.control.HasCount && !want.hasStart() && !to.ended(one.id).Remembers {
 		p.warnings.add(one.lineOf("count"), "after its last run, an apply would start %q again; to "+
 			`prevent that, add "start" to a cron, or "at" to an interval`, one.id)
 	}

@@ -1,12 +1,15 @@
 package apply
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // recordOf reads a recurring record of the file with the given name.
@@ -17,12 +20,14 @@ func recordOf(t *testing.T, name, keys string) *declared {
 
 func pendingOf(one *declared) *pending { return &pending{jobID: one.jobID, fields: one.fields} }
 
+func noMemory(string) httpapi.EndedResponse { return httpapi.EndedResponse{} }
+
 // summaryOf plans a record at noon on 15 June 2030, in a cluster at feature level 3.
 func summaryOf(one *declared, old *pending, adopts bool, configs ...string) string {
 	to := &destination{
 		values: map[string]string{}, mayWrite: true, level: func() int { return 3 },
-		past: func(string) past { return past{} },
-		now:  clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),
+		past: func(string) past { return past{} }, ended: noMemory,
+		now: clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),
 	}
 	for _, config := range configs {
 		name, value, _ := strings.Cut(config, "=")
@@ -72,7 +77,7 @@ func TestRecordsAreComparedAsTheServerDoes(t *testing.T) {
 		{"cron: '@daily', tz: CET", "cron: '@daily', tz: CET, start: '2031-01-01T09:00'", "restart start"},
 		{"every: 1h", "every: 1h, max-lateness: 5m", "error: max-lateness: "},
 
-		// A record that has had its last run must not start again.
+		// A record that the server has forgotten must not start again either.
 		{"", "cron: '@daily', until: 2030-06-15T23:00:00Z", "nothing"},
 		{"", "cron: '@daily', until: 2030-06-16T00:00:00Z", "create cron until"},
 		{"", "every: 1h, at: 2030-01-01T00:00:00Z, until: 2030-06-01T00:00:00Z", "nothing"},
@@ -91,6 +96,39 @@ func TestRecordsAreComparedAsTheServerDoes(t *testing.T) {
 		isSameError := strings.HasPrefix(c.want, "error") && strings.HasPrefix(got, c.want)
 		if got != c.want && !isSameError {
 			t.Errorf("{%s} to {%s}: %s, want %s", c.before, c.after, got, c.want)
+		}
+	}
+}
+
+func TestThePlanFollowsTheMemoryOfAnEndedRecord(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, c := range []struct {
+		keys string
+		age  time.Duration
+		want string
+	}{
+		{"every: 1d, count: 3", time.Hour, "0 renewed, runs []"},
+		{"every: 1d, count: 3, value: other", 2 * day, "1 renewed, runs []"},
+		{"every: 2d, count: 3", time.Hour, "1 renewed, runs []"},
+		{"every: 1d, count: 5", time.Hour, "0 renewed, runs [2]"},
+		{"every: 2d, count: 2", time.Hour, "0 renewed, runs [2]"},
+	} {
+		now := clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC))
+		var p plan
+		p.addRecord(recordOf(t, "a", c.keys), nil, &destination{
+			mayWrite: true, level: func() int { return 0 }, now: now,
+			ended: func(string) httpapi.EndedResponse {
+				return httpapi.EndedResponse{Remembers: true, Ended: &httpapi.EndedRecord{
+					EveryMs: day.Milliseconds(), Count: 3, Runs: 3, KeptUntilMs: now.Add(staging.EndedKeptFor - c.age),
+				}}
+			},
+		}, false)
+		var runs []int32
+		for _, s := range p.steps {
+			runs = append(runs, s.changes[0].RunsLeft)
+		}
+		if got := fmt.Sprint(len(p.renewals), " renewed, runs ", runs); got != c.want || len(p.errors) > 0 {
+			t.Errorf("{%s}: %s, want %s; errors: %v", c.keys, got, c.want, p.errors)
 		}
 	}
 }

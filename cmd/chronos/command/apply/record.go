@@ -11,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/timer/recur"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -20,8 +19,6 @@ const (
 	headerOwner = "chronos-declared-by"
 	// longAgo is the time at which a file is checked by itself, so that no end time has passed.
 	longAgo clock.UnixMs = 1_000_000_000_000
-	// countedRunsMax bounds the runs of a cron that are computed to find its last one.
-	countedRunsMax = 100_000
 )
 
 // options maps the keys of a file to control headers.
@@ -226,29 +223,3 @@ func jobOf(fields batch.RecordFields) (j job, _ error) {
 	j.Declaration, j.bytes = all[string(j.control.ID)], len(b)
 	return j, err
 }
-
-// hasEnded reports whether the record's timetable has no run left. The server forgets a record
-// after its last run, and would start it again.
-func (j *job) hasEnded(now clock.UnixMs) bool {
-	c := j.control
-	c.HasUntil = false
-	next, err := staging.FirstDue(&c, now) // The file was checked, so only the years can be over.
-	if err != nil || j.control.HasUntil && j.control.Until < max(next, now) {
-		return true
-	}
-	if !c.HasCount || !j.hasStart() {
-		return false
-	}
-	if c.Every > 0 {
-		return int64(now-c.Due)/c.Every.Milliseconds() >= int64(c.Count-1) && now > c.Due
-	}
-	cron, err := recur.Parse(string(c.Cron), string(c.Tz))
-	run, ok := c.Start-1, err == nil && c.Count <= countedRunsMax
-	for i := int32(0); ok && i < c.Count && run < now; i++ {
-		run, ok = cron.Next(run)
-	}
-	return ok && run < now
-}
-
-// hasStart reports whether the times of the runs are the same whenever the record is declared.
-func (j *job) hasStart() bool { return j.control.HasTs || j.control.Start != 0 }

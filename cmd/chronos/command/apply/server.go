@@ -183,6 +183,17 @@ func (s *server) lookUp(ctx context.Context, id jobID) (found *pending, _ error)
 	return found, err
 }
 
+// ended reads the server's memory of a record. An error does not fail the run, because the leader
+// applies that memory anyway. Older servers lack the route.
+func (s *server) ended(ctx context.Context, id jobID) (response httpapi.EndedResponse) {
+	query := url.Values{"topic": {id.topic}, "id": {id.id}}
+	err := s.get(ctx, httpapi.EndedPath+"?"+query.Encode(), &response)
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
+		response.Remembers = strings.HasSuffix(p.Type, ":unknown-topic") // The file creates it.
+	}
+	return response
+}
+
 // past reads the history of a record. A refusal does not fail the run: older servers lack it.
 func (s *server) past(ctx context.Context, id jobID) past {
 	var h httpapi.History
@@ -308,12 +319,14 @@ func (s *server) prune(ctx context.Context, old *pending) error {
 	})
 }
 
-// declare sends a recurring record.
-func (s *server) declare(ctx context.Context, one *declared, partition int32) error {
+// declare sends a recurring record, and reports whether the server has found it to have no effect.
+func (s *server) declare(
+	ctx context.Context, one *declared, partition int32,
+) (isUnchanged bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, remote.ProduceTimeout)
 	defer cancel()
-	_, err := remote.Produce(ctx, s.broker, remote.Message{
+	accepted, err := remote.Produce(ctx, s.broker, remote.Message{
 		Topic: one.topic, Partition: partition, Record: one.fields, Created: s.now(),
 	})
-	return err
+	return accepted.Unchanged, err
 }

@@ -43,7 +43,7 @@ func TestATimeoutDoesNotShowThatARecordHasEnded(t *testing.T) {
 		at := &server{clock: s.Clock, http: c.Client()}
 		p.addRecord(one, nil, &destination{
 			values: map[string]string{}, mayWrite: true, level: func() int { return 0 }, now: at.now(),
-			past: func(string) past { return at.past(expired, one.jobID) },
+			past: func(string) past { return at.past(expired, one.jobID) }, ended: noMemory,
 		}, false)
 		return nil
 	}})

@@ -111,7 +111,7 @@ func (d *dumper) batch(b log.BatchAt, commands bool) error {
 	case h.Kind() == batch.KindSettlement:
 		err = errors.Join(d.settlement(h), d.historyOf(h))
 	case h.Kind() == batch.KindCommand:
-		err = errors.Join(d.stagingCommands(h), d.historyOf(h))
+		err = errors.Join(d.stagingCommands(h), d.annotations(h), d.historyOf(h))
 	case h.Kind() == batch.KindMessageIDs:
 		err = dedup.Each(h, d.messageID)
 	case commands:
@@ -245,6 +245,27 @@ func (d *dumper) stagingCommands(b batch.Batch) error {
 		}
 	}
 	return nil
+}
+
+// annotations dumps what a command batch says about ended and held recurring records.
+func (d *dumper) annotations(b batch.Batch) error {
+	all, err := staging.ReadAnnotations(b)
+	for i := 0; i < len(all) && err == nil; i++ {
+		a := &all[i]
+		fields := []dumpField{
+			kv("offset", b.BaseOffset()), kv("verb", a.Kind.String()), kv("id", d.text([]byte(a.ID))),
+		}
+		if a.Kind == staging.AnnotateEnded {
+			ended, err := staging.DecodeEnded([]byte(a.Memory))
+			if err != nil {
+				return err
+			}
+			fields = append(fields, kv("position", a.Of.String()), kv("runs", ended.Runs),
+				kv("kept_until", output.Timestamp(ended.KeptUntil)))
+		}
+		err = d.out.line(dumpLine{kind: "annotation", depth: 2, fields: fields})
+	}
+	return err
 }
 
 // messageID dumps the message ID of a record that is no longer in the logs.

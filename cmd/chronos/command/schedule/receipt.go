@@ -55,7 +55,7 @@ func printReceipt(
 		}
 	}
 	err = p.Result(r, "accepted in %s-%d", a.Topic, a.Partition)
-	if err != nil || p.JSON || isIgnored {
+	if err != nil || p.JSON || isIgnored || a.Ended {
 		return err
 	}
 	rows := [][]string{{"due", dueText(r.DueMs, a.ServerTime)}}
@@ -67,6 +67,9 @@ func printReceipt(
 	}
 	if r.Recurrence != nil {
 		rows = append(rows, []string{"recurs", recurs(r.Recurrence)})
+	}
+	if a.Unchanged {
+		rows = append(rows, []string{"effect", "none, because the same record is pending"})
 	}
 	_ = (&output.Printer{Out: notices}).Table(rows) // The record is stored, even if this fails.
 	return nil

@@ -34,6 +34,9 @@ type Accepted struct {
 	Partition int32  `json:"partition"`
 	// Warning is about a misspelled queue, a duplicate, or a recurring record that was replaced.
 	Warning string `json:"warning,omitempty"`
+	// Unchanged is set for a declaration without an effect, and Ended for one that leaves no run.
+	Unchanged bool `json:"unchanged,omitempty"`
+	Ended     bool `json:"ended,omitempty"`
 	// Scheduling is the leader's response just before it accepted the record. Its time is
 	// Message.Created if the leader does not report one.
 	Scheduling `json:"-"`
@@ -61,8 +64,11 @@ func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
 	if err := p.sendToLeader(ctx); err != nil {
 		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
+	isOver := strings.Contains(p.remarks, partition.OverWarning)
 	return Accepted{
 		Topic: m.Topic, Partition: p.partition, Warning: p.warning, Scheduling: scheduling,
+		Unchanged: isOver || strings.Contains(p.remarks, partition.UnchangedNotice),
+		Ended:     isOver || strings.Contains(p.remarks, partition.EndsWarning),
 	}, nil
 }
 
@@ -79,6 +85,7 @@ type producer struct {
 	id           batch.ProducerID
 	epoch        batch.ProducerEpoch
 	warning      string
+	remarks      string // the message of a successful response
 }
 
 // withConnectHint adds a hint to check the server's address, unless the error came from the server.
@@ -218,6 +225,7 @@ func (p *producer) send(ctx context.Context) error {
 	}
 	message := result.ErrorMessage
 	if result.ErrorCode == 0 && message != nil { // The caller can predict the warnings before it.
+		p.remarks = *message
 		if at := strings.Index(*message, partition.RecurringWarning); at >= 0 {
 			p.warning = (*message)[at:]
 		} else if strings.Contains(*message, partition.DuplicateWarning) {

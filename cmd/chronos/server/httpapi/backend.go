@@ -50,6 +50,8 @@ type Schedules interface {
 		ctx context.Context, topic string, allows pending.TopicFilter, r pending.TimeRange,
 	) (pending.Timeline, error)
 	HistoryOf(context.Context, pending.HistoryQuery) ([]pending.History, error)
+	FindEnded(ctx context.Context, topic, id string) (*pending.EndedRecord, error)
+	RemembersEnded() bool
 	GetPending(
 		topic string, partition int32, p entry.Position,
 	) (pending.Record, error)

@@ -162,6 +162,7 @@ func TestRouteMatrix(t *testing.T) {
 		"POST /v1/shares/{group}/jobs/drop":  {` {"topic":"orders"}`, changesJob, 200, 403, 401},
 
 		"GET /v1/schedules/history":      {"?topic=orders&id=a", grant(orders, acl.Read), 200, 403, 401},
+		"GET /v1/schedules/ended":        {"?topic=orders&id=a", grant(orders, acl.Read), 200, 403, 401},
 		"GET /v1/schedules/jobs":         {"?topic=orders&id=a", grant(orders, acl.Read), 200, 403, 401},
 		"GET /v1/shares/{group}/jobs":    {"?topic=orders", seesJob, 200, 403, 401},
 		"GET " + job:                     {"", seesJob, 200, 403, 401},

@@ -289,6 +289,26 @@ paths:
                 incomplete: false
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/schedules/ended:
+    get:
+      operationId: getEndedSchedule
+      tags: [schedules]
+      x-permission: Read on the topic
+      summary: Show what is remembered of a recurring record that has had its last run
+      description: The parameter topic is required, and so is a schedule ID.
+      parameters:
+        - { $ref: "#/components/parameters/topic" }
+        - { $ref: "#/components/parameters/id" }
+        - { $ref: "#/components/parameters/id_base64" }
+      responses:
+        "200":
+          description: The ended record, if there is one
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Ended" }
+              example: { remembers: true, ended: { partition: 0, every_ms: 86400000, count: 3, runs: 3, kept_until_ms: 1833321600000 } }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/schedules/jobs:
     get:
       operationId: countCancellableJobs
@@ -3014,7 +3034,7 @@ components:
           due: { type: string, description: "RFC 3339 in UTC; absent beyond the year 9999" }
           due_ms: { type: integer, format: int64, description: The first due time of a scheduled record }
           duplicate: { type: boolean, description: "The topic already has the idempotency key, and has dropped this record" }
-          unchanged: { type: boolean, description: The record declares a recurring job that is already pending }
+          unchanged: { type: boolean, description: "The record is a declaration without an effect: the same recurring record is pending, or it has ended" }
           error: { type: string, description: "Only in a problem: why the record has failed" }
     Counts:
       type: object
@@ -3202,6 +3222,26 @@ components:
           $ref: "#/components/schemas/CancelledJobs"
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
         note: { $ref: "#/components/schemas/Note" }
+    Ended:
+      type: object
+      required: [remembers]
+      properties:
+        remembers: { type: boolean, description: False in a cluster that has older brokers or is below feature level 5 }
+        ended:
+          type: object
+          description: The last declaration. Absent if the record is pending, cancelled or unknown
+          required: [partition, kept_until_ms]
+          properties:
+            partition: { type: integer, format: int64 }
+            cron: { type: string }
+            tz: { type: string }
+            every_ms: { type: integer, format: int64 }
+            start_ms: { type: integer, format: int64 }
+            first_ms: { type: integer, format: int64, description: The declared time of the first run }
+            until_ms: { type: integer, format: int64 }
+            count: { type: integer, format: int64 }
+            runs: { type: integer, format: int64, description: The runs that count toward the count }
+            kept_until_ms: { type: integer, format: int64, description: When the record is forgotten unless it is declared again }
     CancelledJobs:
       type: object
       required: [dropped, running]

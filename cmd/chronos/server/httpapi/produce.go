@@ -49,7 +49,7 @@ type Receipt struct {
 	Due       string        `json:"due,omitempty"`
 	DueMs     *timer.UnixMs `json:"due_ms,omitempty"`
 	Duplicate bool          `json:"duplicate"`
-	Unchanged bool          `json:"unchanged,omitempty"` // the recurring job was already pending
+	Unchanged bool          `json:"unchanged,omitempty"` // the declaration has no effect
 	Error     string        `json:"error,omitempty"`     // only in a Problem
 }
 

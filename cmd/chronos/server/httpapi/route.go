@@ -100,6 +100,10 @@ var routes = []route{
 		check: onQueriedTopics(acl.Describe), handle: previewSchedule,
 	},
 	{
+		method: "GET", path: EndedPath, query: []string{"topic", "id", "id_base64"}, scans: true,
+		check: onQueriedTopics(acl.Read), handle: showEnded,
+	},
+	{
 		method: "GET", path: "/v1/schedules/jobs", scans: true,
 		query: []string{"topic", "partition", "id", "id_base64", "id_prefix", "id_prefix_base64"},
 		check: onQueriedTopics(acl.Read), handle: countCancellableJobs, downloads: true,

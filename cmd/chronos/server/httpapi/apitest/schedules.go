@@ -309,6 +309,16 @@ func (s *Schedules) PendingHistogram(
 	return h, nil
 }
 
+// FindEnded implements httpapi.Schedules. No record ever ends.
+func (s *Schedules) FindEnded(_ context.Context, topic, _ string) (*pending.EndedRecord, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return nil, s.checkTopicLocked(topic)
+}
+
+// RemembersEnded implements httpapi.Schedules.
+func (s *Schedules) RemembersEnded() bool { return true }
+
 // CancelID implements httpapi.Schedules.
 func (s *Schedules) CancelID(ctx context.Context, o pending.IDCancellation) (bool, error) {
 	s.mu.Lock()
