@@ -152,7 +152,7 @@ func (k *Keeping) rewrite(
 			info.DueIDs = append(info.DueIDs, hash)
 		}
 		info.IDHashes = append(info.IDHashes, hash)
-		if !u.hasDetached || k.FindVoids == nil || o.Recur.recurs() {
+		if !u.hasDetached || k.FindVoids == nil || o.Recur.recurs() || d.IsEnding() {
 			dst = append(dst, raw...)
 			return nil
 		}
