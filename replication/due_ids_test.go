@@ -14,12 +14,15 @@ import (
 )
 
 // operations converts words to the lines of records with one schedule ID. A record is due at once
-// if its word is a number, and in an hour if that begins with "later". "x" is a cancellation.
+// if its word is a number, and in an hour if that begins with "later". "x" is a cancellation, and
+// "cron" recurs, but not within a test.
 func operations(words string) (lines []string) {
 	for _, word := range strings.Fields(words) {
 		switch {
 		case word == "x":
 			lines = append(lines, "x schedule-cancel=a")
+		case word == "cron":
+			lines = append(lines, "cron schedule-id=a schedule-every=24h")
 		case strings.HasPrefix(word, "later"):
 			lines = append(lines, word+" schedule-id=a schedule-delay=1h")
 		default:
@@ -97,6 +100,9 @@ func TestBatchingDecidesNoOutcome(t *testing.T) {
 		{"1 2 later 3 4", "1 2 3 4", "4"},
 		{"1 2 x", "", ""},
 		{"1 x 2 3", "2 3", "3"},
+		{"1 2 cron", "1 2", "2"},
+		{"1 2 3 cron", "1 2 3", "3"},
+		{"1 cron 2 cron", "1 2", "2"},
 	} {
 		for name, way := range batchings {
 			t.Run(c.sent+"/"+name, func(t *testing.T) {
@@ -115,6 +121,25 @@ func TestBatchingDecidesNoOutcome(t *testing.T) {
 					}
 				}
 			})
+		}
+	}
+}
+
+func TestADueRecordReplacesJobsBeforeARecurringOneOfItsBatch(t *testing.T) {
+	for _, partitions := range []int32{1, 2} {
+		for _, name := range []string{"one batch", "one transactional", "power cuts after pairs"} {
+			n := startQueued(t, partitions, metadata.ConfigScheduleReplaceJobs)
+			for index := range partitions {
+				n.sendAcked(index, "old", dueNow, "chronos-schedule-id=a")
+			}
+			n.setFloor(noneFinished)
+			if way := batchings[name]; partitions > 1 || !way.isTxn { // sendAs commits in two partitions.
+				n.sendAs(way, operations("1 cron"))
+				n.cleanAll(noneFinished)
+				n.loseIndex()
+				n.open()
+				n.wantVoid(slices.Repeat([]string{"old"}, int(partitions))...)
+			}
 		}
 	}
 }

@@ -61,6 +61,7 @@ func (p *Partition) keepDueLocked(
 	k := staging.Keeping{
 		UndeliveredEnd: due.PendingEnd, MayDetach: delivers && hasLevel,
 		ReplacesJobs: st.cfg.ReplacesJobs, FindVoids: st.findVoids(func(uint64) bool { return true }),
+		Here: staging.SupersededRef{Partition: p.index, Before: p.nextPosition()},
 	}
 	if !delivers {
 		k.UndeliveredEnd = func(uint64) batch.Offset { return 0 }

@@ -254,7 +254,7 @@ func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan st
 	n := p.siblings()
 	ends, sendErr := p.appendToSiblings(n, propagations)
 	sendErr = cmp.Or(sendErr, p.propagateRemote(propagations))
-	others := n.all()
+	others := p.recipients(n)
 	for i, end := range ends {
 		err := others[i].awaitStagingDurable(end, quit)
 		switch {
@@ -266,6 +266,15 @@ func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan st
 		}
 	}
 	return sendErr
+}
+
+// recipients returns the local partitions by their indexes. A partition can propagate to itself,
+// even if it is the only one; see staging.KeepDue.
+func (p *Partition) recipients(n *Siblings) []*Partition {
+	if all := n.all(); all != nil || p.index != 0 {
+		return all
+	}
+	return []*Partition{p}
 }
 
 // appendToSiblings appends the commands for local partitions, and returns the end offset of the
@@ -280,7 +289,7 @@ func (p *Partition) appendToSiblings(
 			byPartition[prop.Partition] = append(byPartition[prop.Partition], prop.Command)
 		}
 	}
-	others := n.all()
+	others := p.recipients(n)
 	ends = map[int32]batch.Offset{}
 	for i, commands := range byPartition {
 		if int(i) < len(others) && others[i] == nil {

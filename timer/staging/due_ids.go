@@ -45,6 +45,8 @@ type Keeping struct {
 	ReplacesJobs   bool
 	// FindVoids must assume that the partition has a job with every ID. It may be nil.
 	FindVoids FindVoids
+	// Here has the batch's partition, and the position that its first offset will have.
+	Here SupersededRef
 }
 
 // Kept is the result of KeepDue.
@@ -62,10 +64,14 @@ type idUses struct {
 	// mayReplace is set if one of them needs its ID, even if only a due record is pending with it.
 	mayReplace  bool
 	hasDetached bool
+	// voids are those that the last detached record would have had, and detachedAt is its delta.
+	voids      Voids
+	detachedAt int32
 }
 
 // KeepDue returns a form of a staged batch that replaces no single record that is due at once, and
-// updates the IDs and Voids of its info. A cancellation still removes the records before it.
+// updates the IDs, Voids and Supersedes of its info. A cancellation still removes the records
+// before it.
 func KeepDue(staged batch.Batch, info *Info, k Keeping) (Kept, error) {
 	uses, err := usesOf(staged)
 	if err != nil {
@@ -141,6 +147,10 @@ func (k *Keeping) rewrite(
 			dst = append(dst, raw...)
 			return nil
 		case isDue && e.Delta < u.last && k.MayDetach:
+			if u.hasDetached {
+				o.findVoids(k.FindVoids)
+			}
+			u.voids, u.detachedAt = o.Voids, e.Delta
 			u.hasDetached, info.Detached = true, append(info.Detached, hash)
 			o.ID, o.ExtraRunOf, o.Superseded, o.Voids = nil, o.ID, nil, 0
 			d.Flags |= flagDetached
@@ -152,21 +162,41 @@ func (k *Keeping) rewrite(
 			info.DueIDs = append(info.DueIDs, hash)
 		}
 		info.IDHashes = append(info.IDHashes, hash)
-		if !u.hasDetached || k.FindVoids == nil || o.Recur.recurs() || d.IsEnding() {
+		switch {
+		case o.Recur.recurs() && u.voids != 0:
+			k.voidFor(u, o)
+		case !u.hasDetached || k.FindVoids == nil || o.Recur.recurs() || d.IsEnding():
 			dst = append(dst, raw...)
 			return nil
+		default:
+			o.findVoids(k.FindVoids) // The detached records are jobs, of which no filter has heard yet.
 		}
-		o.findVoids(k.FindVoids) // The detached records are jobs, of which no filter has heard yet.
-		info.Voids |= o.Voids
+		u.voids, info.Voids = 0, info.Voids|o.Voids
+		info.Supersedes = info.Supersedes || len(o.Superseded) > 0
 		dst, err = appendWithOptions(dst, raw, d, o)
 		return err
 	})
 	if err != nil {
 		return Kept{}, err
 	}
-	resealFrame(dst, staged.Count())
 	kept.Batch = dst
+	if info.Supersedes {
+		kept.Batch.SetAttributes(staged.Attributes() | batch.AttrSupersedes)
+	}
+	resealFrame(dst, staged.Count())
 	return kept, nil
+}
+
+// voidFor lets a recurring record replace the jobs on behalf of the detached record before it,
+// which has no ID for a cutoff. The recurring record's own position would void that record too, so
+// it names its own partition like another one, with the detached record's position.
+func (k *Keeping) voidFor(u *idUses, o *ScheduleOptions) {
+	o.Voids = VoidsElsewhere
+	if u.voids&VoidsHere != 0 {
+		here := k.Here
+		here.Before.Offset += Offset(u.detachedAt)
+		o.Superseded = append(o.Superseded, here)
+	}
 }
 
 // appendWithOptions appends the staged record raw, whose decision is d, with other options.
