@@ -2,131 +2,401 @@ package idoracle
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
 
-// parse reads a history whose events are separated by semicolons. The groups are g and h, the ID is a unless
-// id= names another, and the recovery ends at 100. An acknowledgement at 0 is none.
-//
-//	put VALUE INVOKED ACKED, cancel - INVOKED ACKED, prefix - INVOKED ACKED; with options such as stream=s
-//	job VALUE PARTITION, which appends to that partition
-//	ok VALUE BEGAN GROUPS, fail VALUE BEGAN GROUPS; for a job that ends at once
-//	replace, unique; the latter concerns g
-func parse(text string) *History {
-	h := &History{Groups: []Group{{Name: "g"}, {Name: "h"}}, Recovered: 100}
-	at := func(word string) Time {
-		n, _ := strconv.Atoi(word)
-		return Time(n)
-	}
-	for event := range strings.SplitSeq(text, ";") {
-		switch w := strings.Fields(event); w[0] {
-		case "replace":
-			h.ReplacesJobs = true
-		case "unique":
-			h.Groups[0].IsUnique = true
-		case "job":
-			h.Jobs = append(h.Jobs, Job{Run{Value: w[1]}, int32(at(w[2])), int64(len(h.Jobs))})
-		case "ok", "fail":
-			for _, group := range w[3] {
-				a := Attempt{Run: Run{Value: w[1]}, Group: string(group), Began: at(w[2]), Ended: at(w[2]) + 1}
-				if w[0] == "ok" {
-					a.Succeeded, a.Confirmed = true, a.Ended
-				}
-				h.Attempts = append(h.Attempts, a)
-			}
-		default:
-			options := map[string]string{"id": "a"}
-			for _, option := range w[4:] {
-				name, value, _ := strings.Cut(option, "=")
-				options[name] = value
-			}
-			h.Ops = append(h.Ops, Op{
-				Kind: map[string]Kind{"put": Put, "cancel": Cancel, "prefix": CancelPrefix}[w[0]], ID: options["id"],
-				Value: strings.Trim(w[1], "-"), Invoked: at(w[2]), Acked: at(w[3]), Stream: options["stream"],
-				Transaction: options["txn"], Rule: options["rule"], PendingUntil: at(options["until"]),
-				IsAborted: slices.Contains(w, "aborted"),
-			})
-		}
-	}
-	return h
+// twins are two histories that begin alike. The oracle must reject one with a complaint, and accept the other.
+type twins struct {
+	name               string
+	complaint          Complaint
+	both, wrong, right string
 }
 
-func TestHistories(t *testing.T) {
-	const x, y = "put x 1 2; job x 0; ", "put y 20 21; job y 0; "
-	for _, c := range []struct {
-		name, history string
-		violates      int
-	}{
-		{"a job runs", x + "ok x 5 gh", 0},
-		{"a job is lost in one group", x + "ok x 5 g", 2},
-		{"a retry is lost", x + "ok x 5 g; fail x 5 h", 2},
-		{"a record is lost", "put x 1 2", 2},
-		{"nobody sent the job", "job x 0", 3},
+// These are the beginnings of many histories.
+const (
+	x = "put x 1 2; job x 0; "
+	y = "put y 20 21; job y 0; "
+	// cron has three runs, at 10, 20 and 30, of which one has been delivered.
+	cron = "alone; put c 1 2 every=10 count=3 content=1; job c.1 0 at=10; "
+	// ended has had both its runs.
+	ended = "alone; put c 1 2 every=10 count=2 content=1; job c.1 0 at=10; job c.2 0 at=20; ok c.1 11 g; ok c.2 21 g; "
+	// timed has had its runs at 10 and 20, which is the last before its end time.
+	timed = "alone; put c 1 2 every=10 until=25 content=1; job c.1 0 at=10; job c.2 0 at=20; ok c.1 11 g; ok c.2 21 g; "
+)
 
-		{"a cancelled job is dropped", x + "cancel - 10 11", 0},
-		{"a fetch overlaps the cancellation", x + "cancel - 10 13; ok x 12 g", 0},
-		{"a cancelled job runs", x + "cancel - 10 11; ok x 12 g", 1},
-		{"a cancelled job is retried", x + "fail x 5 g; cancel - 10 11; fail x 200 g", 1},
-		{"a later job is dropped", "cancel - 10 11;" + y + "ok y 30 g", 2},
-		{"a concurrent job runs", "cancel - 10 25;" + y + "ok y 30 gh", 0},
-		{"the groups disagree about the order", "cancel - 10 25;" + y + "ok y 30 g", 2},
-		{"a delivery orders an unanswered put", "put x 1 0; job x 0; fail x 5 g; cancel - 10 11; ok x 12 gh", 1},
+var deliveries = []twins{
+	{
+		"a record is appended twice with one position", AppendedTwice, x + "dead x 3 g", "job x 0; ok x 5 gh",
+		"ok x 4 h; job x 0 for=g; ok x 5 g",
+	},
+	{"a single record has two positions", AppendedTwice, x + "ok x 5 gh", "job x.2 0; ok x.2 6 gh", ""},
+	{"nobody has sent a job", Invented, "job x 0; ok x 5 gh", "", "put x 1 2"},
+	{"a job is missing from the topic", Invented, "put x 1 2", "ok x 5 gh", "job x 0; ok x 5 gh"},
+	{"an aborted put is delivered", Invented, "put x 1 0 aborted", "job x 0; ok x 5 gh", ""},
+	{"a job runs again after its completion", RunsAgain, x, "ok x 5 gh; ok x 9 g", "ok x 5 gh unconfirmed; ok x 9 g"},
+	{
+		"a completed job is redriven", RunsAgain, x + "ok x 5 h", "ok x 5 g; job x 0 for=g; ok x 30 g",
+		"ok x 5 g done=20; job x 0 for=g; ok x 30 g",
+	},
+	{"a job runs early", Early, "put x 1 2 pending=50; job x 0", "ok x 49 gh", "ok x 50 gh"},
+	{
+		"a record is delivered early", Early, "put x 1 2", "job x 0 due=50 at=49; ok x 60 gh",
+		"job x 0 due=50 at=50; ok x 60 gh",
+	},
+	{"a run starts before its time", Early, "put x 1 2; job x 0 at=50; ok x 48 gh", "skew 1", "skew 2"},
+	{"a job starts after its deadline", Late, "put x 1 2 deadline=9; job x 0", "ok x 10 g", "ok x 8 g"},
+	{
+		"a redriven job starts after its deadline", Late, "put x 1 2 deadline=9; job x 0; dead x 3 g; job x 0 for=g",
+		"ok x 10 g", "",
+	},
+	{"a job expires before its deadline", Lost, "job x 0", "put x 1 2 deadline=999", "put x 1 2 deadline=9"},
+	{"a job is lost in one group", Lost, x, "ok x 5 g", "ok x 5 gh"},
+	{"a retry is lost", Lost, x + "ok x 5 g; fail x 5 h", "", "ok x 9 h"},
+	{"a record is lost", Lost, "", "put x 1 2", "put x 1 0"},
+}
 
-		{"a sequence spares the job", "cancel - 20 21 stream=s; put y 20 21 stream=s; job y 0", 2},
-		{"a sequence cancels the job", "put y 20 21 stream=s; cancel - 20 21 stream=s; job y 0; ok y 30 gh", 1},
-		{"a later batch acknowledges", x + "cancel - 10 0 stream=s; cancel - 11 12 stream=s id=b; ok x 13 gh", 1},
+var cancellations = []twins{
+	{"a cancelled job runs", NotWithdrawn, x + "ok x 12 g", "cancel - 10 11", "cancel - 10 13"},
+	{"a cancelled job is retried", NotWithdrawn, x + "fail x 5 g; cancel - 10 11", "fail x 200 g", ""},
+	{"a later job is dropped", Lost, "cancel - 10 11;" + y, "ok y 30 g", "ok y 30 gh"},
+	{"the groups disagree about the order", Lost, "cancel - 10 25;" + y, "ok y 30 g", "ok y 30 gh"},
+	{
+		"a delivery orders an unanswered put", NotWithdrawn, "put x 1 0; job x 0; cancel - 10 11; ok x 12 gh",
+		"fail x 5 g", "",
+	},
+	{
+		"a cancellation overtakes in a sequence", Lost, "job y 0", "cancel - 20 21 stream=s; put y 20 21 stream=s",
+		"put y 20 21 stream=s; cancel - 20 21 stream=s",
+	},
+	{
+		"a put overtakes in a sequence", NotWithdrawn, "put y 20 21 stream=s; job y 0; ok y 30 gh",
+		"cancel - 20 21 stream=s", "cancel - 20 21",
+	},
+	{
+		"a later batch acknowledges", NotWithdrawn, x + "cancel - 10 0 stream=s; ok x 13 gh",
+		"cancel - 11 12 stream=s id=b", "cancel - 11 12 id=b",
+	},
+	{
+		"a replaced record is delivered", NotWithdrawn, "put x 1 2 pending=50;" + y + "ok y 30 gh",
+		"job x 1; ok x 60 gh", "",
+	},
+	{
+		"an overdue record is delivered after its replacement", NotWithdrawn, "put x 1 2 pending=9;" + y + "ok y 30 gh",
+		"job x 1 at=22; ok x 60 gh", "job x 1 at=20; ok x 60 gh",
+	},
+	{"a job is replaced without the config", Lost, x + y + "ok y 30 gh", "", "replace"},
+	{"a replaced job runs", NotWithdrawn, x + y + "ok x 30 gh; ok y 30 gh", "replace", ""},
+	{"a unique queue replaces", Lost, "replace; unique;" + x + y, "ok y 30 gh", "ok x 30 g; ok y 30 h"},
+	{"an acknowledged prefix misses a job", NotWithdrawn, x + "ok x 200 g", "prefix - 10 11 id=", "prefix - 10 0 id="},
 
-		{"a pending record is replaced", "put x 1 2 until=50;" + y + "ok y 30 gh", 0},
-		{"a replaced record is delivered", "put x 1 2 until=50; job x 1; ok x 60 gh;" + y + "ok y 30 gh", 1},
-		{"a job is not replaced", x + y + "ok x 30 gh; ok y 30 gh", 0},
-		{"a job is replaced without the config", x + y + "ok y 30 gh", 2},
-		{"a job is replaced", "replace;" + x + y + "ok y 30 gh", 0},
-		{"a replaced job runs", "replace;" + x + y + "ok x 30 g; ok y 30 gh", 1},
-		{"a unique queue keeps the old job", "replace; unique;" + x + y + "ok x 30 g; ok y 30 h", 0},
-		{"a unique queue replaces", "replace; unique;" + x + y + "ok y 30 gh", 2},
-		{
-			"a declaration keeps the runs",
-			"replace; put x 1 2 rule=r until=50; job x 0; put y 20 21 rule=r; job y 0; ok x 30 gh; ok y 30 gh", 0,
-		},
-		{
-			"a declaration loses a run",
-			"replace; put x 1 2 rule=r until=50; job x 0; put y 20 21 rule=r; job y 0; ok y 30 gh", 2,
-		},
-		{
-			"another rule keeps the runs",
-			"replace; put x 1 2 rule=r until=50; job x 0; put y 20 21 rule=q; job y 0; ok x 30 gh; ok y 30 gh", 1,
-		},
+	{"unanswered, in one group", NotAtomic, x + "cancel - 10 0", "ok x 200 g", "ok x 200 gh"},
+	{"unanswered, after the recovery", NotAtomic, x + "cancel - 10 0", "ok x 200 g", "ok x 50 g"},
+	{
+		"unanswered, in one partition", NotAtomic, x + "put y 3 4; job y 1; cancel - 10 0; ok x 200 gh", "",
+		"ok y 200 gh",
+	},
+	{
+		"an unanswered put replaces nothing", NotAtomic, "replace;" + x + "put y 20 0; job y 1; ok y 200 gh",
+		"ok x 200 gh", "",
+	},
+	{"an aborted cancellation applies", NotAtomic, x + "cancel - 10 0 txn=t aborted", "", "ok x 20 gh"},
+	{
+		"half a commit", NotAtomic, x + "cancel - 10 0 txn=t; put y 10 0 txn=t id=b; job y 0; ok y 30 gh",
+		"ok x 200 gh", "",
+	},
+	{
+		"half a commit of cancellations", NotAtomic,
+		x + "put y 1 2 id=b; job y 0; cancel - 10 0 txn=t; cancel - 10 0 txn=t id=b; ok x 200 gh", "", "ok y 200 gh",
+	},
+}
 
-		{"a duplicate of a finished job", "unique;" + x + y + "ok x 5 gh; ok y 30 h", 2},
-		{"a duplicate of a cancelled job", "unique;" + x + "cancel - 10 11;" + y + "ok y 30 h", 2},
-		{"a duplicate in another partition", "unique; put x 1 2; job x 1;" + y + "ok x 30 gh; ok y 30 h", 2},
+// declarations are about the rule that a declaration adds or removes no past run.
+var declarations = []twins{
+	{
+		"a start repeats an ended series at level 5", TooManyRuns,
+		ended + "put d 40 41 every=10 count=2 content=1; job d.1 0; job d.2 0; ok d.1 70 g; ok d.2 70 g", "level 5",
+		"level 4",
+	},
+	{
+		"a start passes an end time at level 4", TooManyRuns,
+		"level 4;" + timed + "put d 40 41 every=10 until=25 content=1", "job d.1 0 due=10 at=40; ok d.1 41 g", "",
+	},
+	{
+		"a cron vanishes when it is declared again", TooFewRuns,
+		cron + "ok c.1 11 g; put d 12 13 every=10 count=3 content=1", "",
+		"job c.2 0 at=20; job c.3 0 at=30; ok c.2 40 g; ok c.3 40 g",
+	},
+	{
+		"a cron with an end time vanishes", TooFewRuns,
+		"alone; put c 1 2 every=10 until=25; job c.1 0 at=10; ok c.1 11 g; put d 12 13 every=10 until=25", "",
+		"job d.1 0 at=20; ok d.1 21 g",
+	},
+	{"a cron never starts", TooFewRuns, "alone; put c 1 2 every=10 count=1", "", "job c.1 0; ok c.1 11 g"},
+	{
+		"a replaced cron keeps delivering", NotWithdrawn, cron + "ok c.1 11 g; job c.2 0 at=20; ok c.2 21 g",
+		"put z 12 13; job z 0; ok z 14 g", "put z 22 23; job z 0; ok z 24 g",
+	},
+	{
+		"an edited cron keeps its old content", NotWithdrawn,
+		cron + "job c.2 0 at=20; job c.3 0 at=30; ok c.1 40 g; ok c.2 40 g; ok c.3 40 g",
+		"put d 12 13 every=10 count=3 content=2", "put d 12 13 every=10 count=3 content=1",
+	},
+	{
+		"a cancelled cron keeps delivering", NotWithdrawn, cron + "cancel - 12 13", "job c.2 0 at=20",
+		"job c.9 0 at=14 extra",
+	},
+	{
+		"an edit drops a waiting run", Lost,
+		"replace;" + cron + "put d 12 13 every=5 count=3; job d.1 0; job d.2 0; ok d.1 40 g; ok d.2 40 g", "",
+		"ok c.1 40 g",
+	},
+	{
+		"a new series drops a dead run", Lost,
+		"replace;" + cron + "dead c.1 11 g; put d 12 13 every=5 count=1; job d.1 0; ok d.1 40 g", "",
+		"job c.1 0 for=g; ok c.1 200 g",
+	},
+	{
+		"a single record spares the runs that it replaces", NotWithdrawn, "replace;" + cron + y + "ok y 30 g",
+		"ok c.1 30 g", "",
+	},
+	{
+		"an edit begins the count again", TooManyRuns,
+		cron + "ok c.1 11 g; put d 12 13 every=5 count=3; job d.1 0; job d.2 0; ok d.1 40 g; ok d.2 40 g",
+		"job d.3 0; ok d.3 40 g", "job d.3 0 extra; ok d.3 40 g",
+	},
+	{
+		"an edit repeats a run", TooManyRuns, cron + "ok c.1 11 g; put d 9 13 every=10 count=3; job d.2 1 at=30; ok d.2 40 g",
+		"job d.1 1 due=10 at=12; ok d.1 40 g", "job d.1 1 at=20; ok d.1 40 g",
+	},
+	{
+		"a higher count is ignored", TooFewRuns, cron + "ok c.1 11 g; put d 12 13 every=10 count=4; job d.1 0; " +
+			"job d.2 0; ok d.1 40 g; ok d.2 40 g", "", "job d.3 0; ok d.3 50 g",
+	},
+	{
+		"a start repeats a series that has had its count", TooManyRuns, ended + "put d 40 41 every=10 count=2 content=1",
+		"job d.1 0 at=50; ok d.1 51 g", "",
+	},
+	{
+		"an edit revives a series that has had its count", TooManyRuns, ended + "put d 40 41 every=5 count=2 content=2",
+		"job d.1 0 at=50; ok d.1 51 g", "",
+	},
+	{
+		"a start repeats a series after its end time", TooManyRuns, timed + "put d 40 41 every=10 until=25 content=1",
+		"job d.1 0 due=10 at=40; ok d.1 41 g", "",
+	},
+	{
+		"an edit revives a series after its end time", TooManyRuns, timed + "put d 40 41 every=5 until=25",
+		"job d.1 0 due=10 at=40; ok d.1 41 g", "",
+	},
+	{"a run is due after the end time", TooManyRuns, timed, "job c.3 0 at=30; ok c.3 31 g", ""},
+	{
+		"no series begins after a cancellation", TooFewRuns, ended + "cancel - 30 31; put d 40 41 every=10 count=2", "",
+		"job d.1 0; job d.2 0; ok d.1 70 g; ok d.2 70 g",
+	},
+	{
+		"no series begins with another timetable and count", TooFewRuns, ended + "put d 40 41 every=5 count=1", "",
+		"job d.1 0; ok d.1 70 g",
+	},
+}
 
-		{"unanswered, nowhere", x + "cancel - 10 0; ok x 200 gh", 0},
-		{"unanswered, everywhere by the recovery", x + "cancel - 10 0; ok x 50 g", 0},
-		{"unanswered, in one group", x + "cancel - 10 0; ok x 200 g", 3},
-		{"unanswered, in one partition", x + "put y 3 4; job y 1; cancel - 10 0; ok x 200 gh", 3},
-		{"an unanswered put replaces nothing", "replace;" + x + "put y 20 0; job y 1; ok x 200 gh; ok y 200 gh", 3},
-		{"a prefix stops halfway", x + "prefix - 10 0 id=; ok x 200 g", 0},
-		{"an acknowledged prefix is exact", x + "prefix - 10 11 id=; ok x 200 g", 1},
-		{"an aborted cancellation applies", x + "cancel - 10 0 txn=t aborted", 3},
-		{"an aborted put applies", "put x 1 0 aborted; job x 0; ok x 5 gh", 3},
-		{"half a commit", x + "cancel - 10 0 txn=t; put y 10 0 txn=t id=b; job y 0; ok y 30 gh; ok x 200 gh", 3},
-		{
-			"half a commit of cancellations",
-			x + "put y 1 2 id=b; job y 0; cancel - 10 0 txn=t; cancel - 10 0 txn=t id=b; ok x 200 gh", 3,
-		},
-	} {
-		h := parse(c.history)
-		r := Check(h)
-		got := 0
-		if len(r.Violations) > 0 {
-			got = r.Violations[0].Assertion
-		}
-		if got != c.violates || r.Undecided != 0 {
-			t.Errorf("%s: got %+v, want the assertion %d\n%s", c.name, r, c.violates, h.Describe("a"))
-		}
+// identities are about the rule that a job keeps its ID, its policy and its queue, and holds its ID only while it
+// can still start.
+var identities = []twins{
+	{
+		"a job runs beside one that is past its deadline", Overlaps,
+		"alone; unique; put x 1 2 deadline=16; job x 0;" + y + "ok x 15 g done=24", "ok y 22 g", "ok y 25 g",
+	},
+	{
+		"a redriven job swallows the next one", Lost,
+		"alone; unique;" + x + "dead x 5 g; job x 0 for=g; ok x 30 g;" + y, "", "ok y 40 g",
+	},
+	{
+		"a unique queue runs two jobs with one ID at once", Overlaps, "alone;" + x + y + "ok x 19 g done=25; ok y 22 g",
+		"unique", "",
+	},
+	{
+		"a unique queue runs a job during another's backoff", Overlaps,
+		"alone; unique;" + x + y + "fail x 5 g; ok x 30 g", "ok y 22 g", "",
+	},
+	{
+		"a unique queue runs two jobs without a cancellation", Overlaps,
+		"alone; unique;" + x + y + "ok x 15 g done=24; ok y 22 g", "", "cancel - 17 18",
+	},
+	{
+		"a redriven job runs beside a new one", Overlaps,
+		"alone; unique;" + x + "dead x 5 g;" + y + "job x 0 for=g; ok y 22 g done=25", "ok x 23 g", "ok x 26 g",
+	},
+	{
+		"a redriven job is dropped as a duplicate", Lost, "alone; unique; put y 1 2; job y 0; ok y 5 g unconfirmed;" +
+			"put x 7 8; job x 0; dead x 9 g; job x 0 for=g", "", "ok x 30 g",
+	},
+	{
+		"runs that should wait overlap", Overlaps, "alone; put c 1 2 every=10 count=2 overlap=wait; job c.1 0; job c.2 0;" +
+			"ok c.1 30 g done=35", "ok c.2 31 g", "ok c.2 36 g",
+	},
+	{
+		"redriven runs overlap", Overlaps, "alone; put c 1 2 every=10 count=2 overlap=wait; job c.1 0; job c.2 0;" +
+			"dead c.1 21 g; dead c.2 22 g; job c.1 0 for=g; job c.2 0 for=g; ok c.1 30 g done=35", "ok c.2 31 g",
+		"ok c.2 36 g",
+	},
+	{
+		"a run that should be skipped overlaps", Overlaps,
+		"alone; put c 1 2 every=10 count=2 overlap=skip; job c.1 0 at=10; job c.2 0 at=20; ok c.1 19 g done=25",
+		"ok c.2 21 g", "",
+	},
+	{
+		"a run is skipped without an overlap", Lost,
+		"alone; put c 1 2 every=10 count=2 overlap=skip; job c.1 0 at=10; job c.2 0 at=20", "ok c.1 11 g", "ok c.1 21 g",
+	},
+	{
+		"a run that should wait is skipped", Lost, "alone; job c.1 0 at=10; job c.2 0 at=20; ok c.1 21 g",
+		"put c 1 2 every=10 count=2 overlap=wait", "put c 1 2 every=10 count=2 overlap=skip",
+	},
+	{
+		"a redriven job loses its ID", LostIdentity, "alone;" + x + "dead x 5 g", "job x 0 for=g id=b; ok x 9 g",
+		"job x 0 for=g; ok x 9 g",
+	},
+	{
+		"a redriven job goes to another queue", LostIdentity, x + "dead x 5 g; job x 0 for=g; ok x 9 g", "ok x 9 h",
+		"ok x 9 h first",
+	},
+	{
+		"a cancelled job is redriven", NotWithdrawn, "alone;" + x + "dead x 5 g; cancel - 10 11",
+		"job x 0 for=g; ok x 200 g", "",
+	},
+	{
+		"an expired job swallows the next one", Lost, "alone; unique; job x 0;" + y, "put x 1 2 deadline=15",
+		"put x 1 2 deadline=25",
+	},
+	{"a finished job swallows the next one", Lost, "alone; unique;" + x + y, "ok x 5 g", "ok x 25 g"},
+	{
+		"a dead job swallows the next one", Lost, "alone; unique;" + x, "dead x 5 g;" + y + "job x 0 for=g; ok x 30 g",
+		"fail x 5 g;" + y + "ok x 30 g",
+	},
+	{"a cancelled job swallows the next one", Lost, "alone; unique;" + x + "cancel - 10 11;" + y, "", "ok y 30 g"},
+	{
+		"a duplicate swallows the next one", Lost, "alone; unique;" + x + "put z 3 4; job z 0; ok x 5 g;" + y, "",
+		"ok y 30 g",
+	},
+	{
+		"a job in another partition swallows the next one", Lost, "alone; unique; put x 1 2",
+		"job x 1;" + y + "ok x 30 g", "job x 0;" + y + "ok x 30 g",
+	},
+}
+
+// accidents are about the rule that no accident decides an outcome.
+var accidents = []twins{
+	{
+		"a record replaces one that is due at once", Lost, "put x 1 9 now; put y 2 3 pending=5; job y 0; ok y 9 gh",
+		"outage 10 12", "outage 1 2",
+	},
+	{
+		"the immediate jobs of a batch replace each other", Lost,
+		"outage 1 2; put x 1 2 now stream=s; put y 1 2 now stream=s",
+		"job y 0; ok y 5 gh", "job x 0; job y 0; ok x 5 gh; ok y 5 gh",
+	},
+	{
+		"the immediate jobs of a transaction replace each other", Lost, "job y 0; ok y 5 gh",
+		"put x 1 2 now txn=t stream=s; put y 1 2 now txn=t stream=s",
+		"put x 1 2 txn=t stream=s; put y 1 2 now txn=t stream=s",
+	},
+	{
+		"a duplicate is delivered", DuplicateTaken, "put x 1 2 message=m; job x 0; ok x 5 gh; put y 20 21 message=m",
+		"job y 0; ok y 30 gh", "",
+	},
+	{
+		"a duplicate replaces its original", Lost, "put x 1 2 pending=50 message=m; put y 20 21 message=m", "",
+		"job x 0; ok x 60 gh",
+	},
+	{
+		"a resend is dropped without an original", Lost, "put x 1 0 message=m aborted; put y 20 21 message=m", "",
+		"job y 0; ok y 30 gh",
+	},
+	{
+		"a duplicate cancellation drops a later job", Lost, "cancel - 10 11 message=m;" + y, "cancel - 30 31 message=m",
+		"cancel - 30 31",
+	},
+	{
+		"a duplicate cancellation drops a later job at level 4", Lost, "level 4; cancel - 10 11 message=m;" + y +
+			"cancel - 30 31 message=m", "", "ok y 40 gh",
+	},
+	{
+		"a duplicate is acknowledged before its original applies", NotWithdrawn,
+		x + "cancel - 10 0 message=m; cancel - 20 21 message=m", "ok x 22 g", "ok x 19 g",
+	},
+	{"a cancelled job runs at level 5", NotWithdrawn, x + "cancel - 10 11; ok x 12 g", "level 5", "level 4"},
+	{
+		"a cancelled record is delivered at level 4", NotWithdrawn, "level 4; put x 1 2 pending=50; cancel - 10 11",
+		"job x 0; ok x 60 gh", "",
+	},
+}
+
+// replays are about the rule that a reset or a later group replays every record.
+var replays = []twins{
+	{"a later queue skips a cancelled job", Lost, "later 30 31;" + x + "cancel - 10 11", "", "ok x 40 h"},
+	{"a later queue skips a replaced job", Lost, "later 30 31; replace;" + x + y + "ok y 40 gh", "", "ok x 40 h"},
+	{
+		"a reset skips a completed job that was cancelled", Lost, "reset 30 31;" + x + "ok x 5 g; cancel - 10 11", "",
+		"ok x 40 h",
+	},
+	{"a reset skips a completed job", Lost, "reset 30 31;" + x + "ok x 5 g", "", "ok x 40 h"},
+	{
+		"a replay ignores a later cancellation", NotWithdrawn, "reset 30 31;" + x + "ok x 5 g; ok x 50 h",
+		"cancel - 40 41", "cancel - 30 41",
+	},
+	{
+		"a later queue revives a job of the first", NotWithdrawn, "later 30 31;" + x + "cancel - 10 11", "ok x 40 gh",
+		"ok x 40 h",
+	},
+	{
+		"a replay runs one record twice", RunsAgain, "reset 30 31;" + x + "dead x 5 g; job x 0 for=g; ok x 40 h first",
+		"ok x 41 h first", "ok x 41 h",
+	},
+}
+
+var orders = []twins{
+	{
+		"a job overtakes its key's first", OutOfOrder, "alone; put x 1 2; job x 0 key=k; put y 3 4 id=b; job y 0 key=k;" +
+			"ok y 5 g; ok x 6 g", "ordered", "",
+	},
+	{
+		"two jobs of a key run at once", OutOfOrder, "alone; ordered; put x 1 2; job x 0 key=k; put y 3 4 id=b;" +
+			"ok x 5 g done=9", "job y 0 key=k; ok y 6 g", "job y 0 key=l; ok y 6 g",
+	},
+	{
+		"a job runs before its predecessor's lock has expired", OutOfOrder, "alone; ordered; put x 1 2; job x 0 key=k;" +
+			"put y 3 4 id=b; job y 0 key=k; ok x 5 g done=30", "ok y 14 g", "ok y 16 g",
+	},
+	{
+		"a job runs during its predecessor's backoff", OutOfOrder, "alone; ordered; put x 1 2; job x 0 key=k;" +
+			"put y 3 4 id=b; job y 0 key=k; ok y 6 g", "fail x 5 g; ok x 9 g", "dead x 5 g; job x 0 key=k for=g; ok x 9 g",
+	},
+	{
+		"a record overtakes in its producer's sequence", OutOfOrder, "put x 1 2 now stream=s; put y 1 2 now stream=s id=b",
+		"job y 0; job x 0; ok x 5 gh; ok y 5 gh", "job x 0; job y 0; ok x 5 gh; ok y 5 gh",
+	},
+}
+
+func TestWrongHistories(t *testing.T) {
+	for _, c := range slices.Concat(deliveries, cancellations, declarations, identities, accidents, replays, orders) {
+		t.Run(c.name, func(t *testing.T) {
+			wantComplaints(t, c.both+";"+c.wrong, c.complaint)
+			wantComplaints(t, c.both+";"+c.right)
+		})
+	}
+}
+
+func wantComplaints(t *testing.T, history string, want ...Complaint) {
+	t.Helper()
+	h := parse(history)
+	r := Check(h)
+	var got []Complaint
+	for _, v := range r.Violations {
+		got = append(got, v.Complaint)
+	}
+	if !slices.Equal(got, want) || r.Undecided != 0 {
+		t.Errorf("%s\ngot %+v, want %q\n%s", history, r, want, h.Describe("a"))
 	}
 }
 

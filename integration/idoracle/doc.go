@@ -1,16 +1,27 @@
-// Package idoracle checks the rule of schedule IDs: an operation on an ID applies to every
-// unfinished or dead record that was accepted before it, and to none that was accepted after it.
+// Package idoracle judges what the clients of a topic and its queues have seen. Its properties come
+// from the manual's guarantees, and it shares no code with the server. Package integration/ids
+// records the histories.
 //
-// It knows only what clients have seen. For each ID, Check searches for one order of the operations
-// that explains all partitions and groups. Only responses, the sequences of a producer in a
-// partition, and commits restrict that order. It must satisfy three assertions:
+// Some properties concern single records and attempts:
 //
-//  1. No fetch that begins after the acknowledgement of a cancellation, or of a replacement of
-//     jobs, gets an earlier record. A record that was replaced while pending is never delivered.
-//  2. Every accepted record runs to its success in each group, unless a later operation, or an
-//     uncancelled predecessor in a unique queue, explains its absence.
-//  3. After the recovery, an unanswered operation has applied everywhere or nowhere. An aborted one
-//     has applied nowhere.
+//	once.go        A run is appended once, and only if a client has sent it.
+//	timing.go      A job starts neither before its due time nor after its deadline.
+//	completion.go  A job does not run again after its confirmed completion.
+//	identity.go    A job keeps its ID and its queue through a redrive.
+//	exclusion.go   Unique jobs, and the runs under an overlap policy, take place one at a time.
+//	ordering.go    The jobs of a key run in the order in which they were sent.
 //
-// The package shares no code with the server. Package integration/ids records the histories.
+// The others depend on the order of the operations on an ID. Check searches for one order that
+// explains all partitions and groups. Only responses, the sequences of a producer in a partition,
+// and commits restrict that order.
+//
+//	withdrawal.go   A cancellation or replacement applies to everything before it.
+//	loss.go         Everything else runs, in each group.
+//	series.go       Declaring a recurring record again adds no run and drops none.
+//	message_ids.go  Of the operations with one message ID, only the first has an effect.
+//	atomicity.go    An unanswered operation has applied everywhere or nowhere.
+//
+// reach.go says to which groups an operation applies, given resets and the feature level.
+//
+// Each property has a wrong history in TestWrongHistories, beside a right one that differs little.
 package idoracle

@@ -1,9 +1,6 @@
 package idoracle
 
 import (
-	"cmp"
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 )
@@ -22,17 +19,44 @@ const (
 	CancelPrefix Kind = "cancel prefix"
 )
 
+// Overlap is the overlap policy of a recurring record. The zero value allows overlaps.
+type Overlap string
+
+// These are the overlap policies.
+const (
+	Wait Overlap = "wait"
+	Skip Overlap = "skip"
+)
+
+// Rule is the recurrence of a record. The zero value is that of a single record.
+type Rule struct {
+	// Timetable names the interval or the cron expression, and Every is the time between two runs.
+	// All declarations of an ID that name a first time name the same one.
+	Timetable string
+	Every     time.Duration
+	// The record ends after Count runs, or at Until. It has one of the two.
+	Count int
+	Until Time
+}
+
 // Op is an operation on a schedule ID, including all its retries.
 type Op struct {
 	Kind Kind
 	ID   string // or the prefix
-	// Value is unique among all puts.
+	// Value is unique among all puts. It can be in a trace header, which is no part of the content.
 	Value string
-	// Rule is the recurrence of a put, or empty. A put may continue a record with the same rule.
-	Rule string
-	// PendingUntil is a time until which the record is certainly pending, if no other operation
-	// interferes. For a recurring record, it concerns the last run.
+	// Content is the same for two puts with the same key, value and options, or else empty.
+	Content string
+	Rule    Rule
+	Overlap Overlap
+	// IsImmediate is set for a single record without a delay.
+	IsImmediate bool
+	// PendingUntil is a time before which the record is certainly not due.
 	PendingUntil Time
+	// Deadline is the expiry of a single record.
+	Deadline Time
+	// MessageID is empty, or is shared only with operations on the same ID.
+	MessageID string
 	// In a transaction, Invoked and Acked are the times of the commit.
 	Invoked, Acked Time
 	// IsAborted is set if the operation was never sent, or its transaction was never committed.
@@ -47,26 +71,46 @@ type Op struct {
 }
 
 // Run identifies one delivery of a record. A redriven copy is the same run.
-type Run struct{ Value, Position string }
+type Run struct {
+	Value     string
+	Partition int32
+	Position  string
+}
 
-// Job is a run as a plain consumer has read it at the end.
+// Job is a record of the topic, as a plain consumer has read it at the end.
 type Job struct {
 	Run
-	Partition int32
-	Offset    int64
+	Offset  int64
+	ID, Key string
+	// Due and Appended are by a broker's clock, and may be 0 if they are unknown.
+	Due, Appended Time
+	// IsExtra is set for a run that a client has triggered.
+	IsExtra bool
+	// RedrivenFor is the queue of a redriven copy, and is empty for a delivery.
+	RedrivenFor string
 }
+
+// Verdict is a worker's response to a job.
+type Verdict string
+
+// These are the verdicts. A rejected job is dead at once.
+const (
+	Succeeds   Verdict = "succeeds"
+	Fails      Verdict = "fails"
+	IsRejected Verdict = "is rejected"
+)
 
 // Attempt is a job that a worker has received.
 type Attempt struct {
 	Run
-	Group string
+	Offset int64
+	Group  string
 	// Began and Ended are the times of the fetch.
 	Began, Ended Time
-	// Succeeded is set if the worker has tried to complete the job, and Confirmed is the time at
-	// which the server confirmed that.
-	Succeeded bool
-	Confirmed Time
-	// Door describes the worker and its response, for reports.
+	// The worker sent its Verdict after Reported, and had the server's confirmation by Confirmed.
+	Verdict             Verdict
+	Reported, Confirmed Time
+	// Door describes the worker, for reports.
 	Door string
 }
 
@@ -76,86 +120,56 @@ type Note struct {
 	At       Time
 }
 
-// Group is a queue that existed before the first operation.
+// Group is one pass of a queue through the topic. It begins with the queue's creation, or with a
+// reset to the earliest offsets.
 type Group struct {
-	Name     string
-	IsUnique bool
+	// Queue is the name of the share group. Name is the same, except after a reset.
+	Name, Queue         string
+	IsUnique, IsOrdered bool
+	// Invoked and Acked are the times of the creation or the reset, or 0 if that preceded the load.
+	Invoked, Acked Time
+	// IsAbandoned is set if a reset has ended the pass.
+	IsAbandoned bool
 }
+
+// Outage is a time in which a broker has crashed, or may have lost its leaderships.
+type Outage struct{ From, To Time }
 
 // History is what the clients of one topic have seen, up to the end of all jobs.
 type History struct {
-	Groups []Group
+	// Level is the cluster's feature level.
+	Level int
 	// ReplacesJobs is the topic's config chronos.schedule.replace.jobs.
 	ReplacesJobs bool
+	// Lock is the lock duration of all groups.
+	Lock time.Duration
+	// Skew bounds the difference between any two clocks.
+	Skew   time.Duration
+	Groups []Group
 	// Ops has the operations of each stream in their order.
 	Ops []Op
 	// Jobs has the jobs of each partition in their order.
 	Jobs     []Job
 	Attempts []Attempt
+	Outages  []Outage
 	Notes    []Note
-	// Recovered is a time after all operations, at which no server was still working on one.
-	Recovered Time
+	// Recovered is a time after all operations, at which no server was still working on one. By
+	// Drained, all jobs had ended.
+	Recovered, Drained Time
 }
+
+// slack bounds the error of a time that a broker has read, which is in whole milliseconds.
+func (h *History) slack() time.Duration { return h.Skew + 2*time.Millisecond }
 
 func (o *Op) concerns(id string) bool {
 	return o.ID == id || o.Kind == CancelPrefix && strings.HasPrefix(id, o.ID)
 }
 
-// String describes the operation without its times.
-func (o *Op) String() string {
-	words := strings.Fields(fmt.Sprint(o.Kind, " ", cmp.Or(o.Value, o.ID), " ", o.Rule))
-	return fmt.Sprintf("%s (%s)", strings.Join(words, " "), o.Door)
-}
+func (o *Op) recurs() bool { return o.Rule != Rule{} }
 
-// Describe returns all events of an ID, one on each line.
-func (h *History) Describe(id string) string {
-	type event struct {
-		at   Time
-		text string
-	}
-	events, values := []event{{h.Recovered, "recovered"}}, map[string]bool{}
-	for _, o := range h.Ops {
-		if !o.concerns(id) {
-			continue
-		}
-		values[o.Value] = true
-		text := fmt.Sprint(&o, " ", o.Stream, ": ", o.outcome())
-		if o.PendingUntil > o.Invoked {
-			text += fmt.Sprintf(", pending until %.6f", o.PendingUntil.Seconds())
-		}
-		events = append(events, event{o.Invoked, text})
-	}
-	for _, a := range h.Attempts {
-		if values[a.Value] {
-			events = append(events, event{a.Began, fmt.Sprintf("    %s gets %s at %s by %.6f (%s)",
-				a.Group, a.Value, a.Position, a.Ended.Seconds(), a.Door)})
-		}
-	}
-	for _, n := range h.Notes {
-		if n.ID == id {
-			events = append(events, event{n.At, n.Text})
-		}
-	}
-	slices.SortStableFunc(events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
-	var text strings.Builder
-	for _, e := range events {
-		fmt.Fprintf(&text, "%11.6f %s\n", e.at.Seconds(), e.text)
-	}
-	for _, j := range h.Jobs {
-		if values[j.Value] {
-			fmt.Fprintf(&text, "partition %d, offset %d: %s at %s\n", j.Partition, j.Offset, j.Value,
-				j.Position)
-		}
-	}
-	return text.String()
-}
+func (j *Job) isCopy() bool { return j.RedrivenFor != "" }
 
-func (o *Op) outcome() string {
-	switch {
-	case o.IsAborted:
-		return "aborted"
-	case o.Acked == 0:
-		return "unanswered"
-	}
-	return fmt.Sprintf("acknowledged at %.6f", o.Acked.Seconds())
-}
+// isFor reports whether a group has to read the record.
+func (j *Job) isFor(g Group) bool { return !j.isCopy() || j.RedrivenFor == g.Queue }
+
+func (g *Group) isAfterReset() bool { return g.Name != g.Queue }

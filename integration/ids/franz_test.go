@@ -47,9 +47,8 @@ func (f *franz) send(rng *rand.Rand, door string, onSend func(int32, step), onAc
 	for range 1 + rng.IntN(3) {
 		s := f.next(rng, door, partition, false)
 		record := &kgo.Record{Topic: topic, Partition: partition, Key: []byte(s.key), Value: []byte(s.payload)}
-		for name, value := range s.schedule {
-			header := kgo.RecordHeader{Key: "chronos-schedule-" + name, Value: []byte(value)}
-			record.Headers = append(record.Headers, header)
+		for name, value := range s.headers() {
+			record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 		}
 		onSend(partition, s)
 		inFlight.Add(1)

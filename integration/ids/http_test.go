@@ -129,7 +129,8 @@ func (r *run) trigger(rng *rand.Rand) {
 	}
 	var result struct{ Done bool }
 	began := r.now()
-	err := r.call(rng, "/v1/schedules/trigger", object{"topic": topic, "id": n.id}, &result)
+	command := object{"topic": topic, "id": n.id, "idempotency_key": fmt.Sprint(extraRunPrefix, int64(began))}
+	err := r.call(rng, "/v1/schedules/trigger", command, &result)
 	if result.Done || err != nil && !errors.Is(err, errNotSent) && !strings.HasPrefix(err.Error(), "4") {
 		text := fmt.Sprintf("trigger: ended at %.6f, error %.80v", r.now().Seconds(), err)
 		r.mu.Lock()

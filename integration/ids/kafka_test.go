@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/idoracle"
 )
 
 // This file is a Kafka client that does what libraries hide: it abandons requests, loses responses, and tells when
@@ -169,8 +168,10 @@ func (p *producer) newBatch(rng *rand.Rand, door string, partition int32) batch 
 	}
 	for range 1 + rng.IntN(2) {
 		s := p.next(rng, door, partition, false)
-		record := harness.Record(s.payload, s.headers()...)
-		record.Key = []byte(s.key)
+		record := kmsg.Record{Key: []byte(s.key), Value: []byte(s.payload)}
+		for name, value := range s.headers() {
+			record.Headers = append(record.Headers, kmsg.Header{Key: name, Value: []byte(value)})
+		}
 		b.steps, raw.Records = append(b.steps, s), append(raw.Records, record)
 		p.sequences[partition]++
 	}
@@ -300,60 +301,4 @@ func (p *producer) sendInTransaction(rng *rand.Rand, x *transaction) error {
 		_, err := p.send(rng, requestMax, partition, batches, func(...step) {})
 		return err
 	})
-}
-
-// jobsIn decodes the batches of a fetch, and returns the offset after them.
-func jobsIn(partition int32, raw []byte) (jobs []idoracle.Job, end int64, _ error) {
-	batches, err := harness.SplitBatches(raw)
-	for _, b := range batches {
-		if end = b.FirstOffset + int64(b.LastOffsetDelta) + 1; b.Attributes&controlBit != 0 {
-			continue
-		}
-		records, err := harness.Records(b)
-		if err != nil {
-			return nil, 0, err
-		}
-		for _, record := range records {
-			j := idoracle.Job{Partition: partition, Offset: b.FirstOffset + int64(record.OffsetDelta)}
-			j.Value = valueOf(string(record.Value))
-			for _, h := range record.Headers {
-				if h.Key == positionHeader {
-					j.Position = string(h.Value)
-				}
-			}
-			jobs = append(jobs, j)
-		}
-	}
-	return jobs, end, err
-}
-
-// readJobs reads the whole topic as a plain consumer.
-func (r *run) readJobs(rng *rand.Rand) error {
-	r.history.Jobs = nil
-	for partition := range int32(partitions) {
-		node, err := r.leader(rng, partition)
-		if err != nil {
-			return err
-		}
-		for next, end := int64(0), int64(1); next < end; {
-			from := kmsg.NewFetchRequestTopicPartition()
-			from.Partition, from.FetchOffset, from.PartitionMaxBytes = partition, next, 8<<20
-			request := kmsg.NewPtrFetchRequest()
-			request.MaxWaitMillis, request.MinBytes = 1000, 1
-			request.Topics = []kmsg.FetchRequestTopic{{
-				Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{from},
-			}}
-			var response kmsg.FetchResponse
-			if err := r.ask(node, requestMax, request, &response); err != nil {
-				return err
-			}
-			p := response.Topics[0].Partitions[0]
-			jobs, after, err := jobsIn(partition, p.RecordBatches)
-			if err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode)); err != nil || after <= next {
-				return errors.Join(err, fmt.Errorf("partition %d has returned nothing at offset %d", partition, next))
-			}
-			r.history.Jobs, next, end = append(r.history.Jobs, jobs...), after, p.HighWatermark
-		}
-	}
-	return nil
 }

@@ -42,7 +42,7 @@ type step struct {
 	key, payload string
 	// schedule has the names of the chronos-schedule headers without that prefix.
 	schedule map[string]string
-	// pendingFor is the least time for which the record is pending.
+	// pendingFor is the least time for which a single record is pending.
 	pendingFor time.Duration
 }
 
@@ -82,7 +82,7 @@ func (r *run) next(rng *rand.Rand, door string, partition int32, onlyCancels boo
 		r.plan.values++
 		s.Kind, s.Value = idoracle.Put, fmt.Sprint("v", r.plan.values)
 		r.schedule(rng, &s)
-		n.due = time.Now().Add(s.pendingFor)
+		n.due = time.Now().Add(s.pendingFor + time.Duration(s.Rule.Count)*s.Rule.Every)
 	}
 	r.plan.mu.Unlock()
 	s.payload = s.Value + " " + strings.Repeat(".", r.paddingBytes)
@@ -98,29 +98,26 @@ func (r *run) schedule(rng *rand.Rand, s *step) {
 	case r.has(recurrence) && chance(rng, 30):
 		count := []int{2, 5, 5}[rng.IntN(3)]
 		every := []time.Duration{runInterval, runInterval, runInterval * 3 / 4}[rng.IntN(3)]
-		s.Rule, s.pendingFor = every.String(), time.Duration(count)*every
+		s.Rule = idoracle.Rule{Timetable: every.String(), Every: every, Count: count}
 		s.schedule["every"], s.schedule["count"] = every.String(), fmt.Sprint(count)
 		return
-	case roll < 15:
-		return // An ID needs no delay.
 	case roll < 55:
 	case roll < 85:
 		s.pendingFor = between(rng, 5*time.Millisecond, raceWaitMax).Truncate(time.Millisecond)
 	default:
 		s.pendingFor = between(rng, time.Second, 4*time.Second).Truncate(time.Millisecond)
 	}
-	s.schedule["delay"] = fmt.Sprint(s.pendingFor.Milliseconds(), "ms")
+	s.IsImmediate = s.pendingFor == 0
+	if !s.IsImmediate || chance(rng, 70) { // An ID needs no delay.
+		s.schedule["delay"] = fmt.Sprint(s.pendingFor.Milliseconds(), "ms")
+	}
 }
 
-func valueOf(payload string) string {
-	value, _, _ := strings.Cut(payload, " ")
-	return value
-}
-
-// headers returns names and values in turn.
-func (s step) headers() (all []string) {
+// headers returns the headers that a Kafka client sends.
+func (s step) headers() map[string]string {
+	all := map[string]string{}
 	for name, value := range s.schedule {
-		all = append(all, "chronos-schedule-"+name, value)
+		all["chronos-schedule-"+name] = value
 	}
 	return all
 }

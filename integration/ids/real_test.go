@@ -90,8 +90,8 @@ func (r *run) produceWithKcat(rng *rand.Rand) {
 		"-P", "-E", "-b", strings.Join(r.kafkaAddrs, ","), "-t", topic, "-p", fmt.Sprint(partition), "-k", s.key,
 		"-X", "enable.idempotence=true", "-X", "message.timeout.ms=8000",
 	}
-	for name, value := range s.schedule {
-		args = append(args, "-H", "chronos-schedule-"+name+"="+value)
+	for name, value := range s.headers() {
+		args = append(args, "-H", name+"="+value)
 	}
 	ctx, cancel := context.WithTimeout(r.t.Context(), 2*requestMax)
 	defer cancel()

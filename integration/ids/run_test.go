@@ -2,7 +2,6 @@ package ids
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -30,8 +29,6 @@ const (
 	acksBetweenFaults     = 20
 	// patience bounds each step that must succeed.
 	patience = 3 * time.Minute
-	// violationsShown bounds the histories that a failed run prints.
-	violationsShown = 3
 )
 
 // serverFlags make cleaning, tiering and the expiry of locks happen within a run.
@@ -65,12 +62,13 @@ type run struct {
 	plan      plan
 	faults    []string
 	loadEnded idoracle.Time
-	holds     [2]atomic.Bool // by group: its workers do not fetch
-	isFinal   atomic.Bool    // The recovery is over, and every attempt succeeds.
+	queues    []*queue
+	isFinal   atomic.Bool // The recovery is over, and every attempt succeeds.
 
 	mu      sync.Mutex
 	last    idoracle.Time
 	ops     []*idoracle.Op
+	passes  []*idoracle.Group
 	acked   map[idoracle.Kind]int
 	history idoracle.History
 }
@@ -150,15 +148,17 @@ func (r *run) perform() {
 		if from := r.now(); r.has(moves) && chance(rng, 40) {
 			r.faults = append(r.faults, fmt.Sprintf("%.3f: %s", from.Seconds(), r.move(rng)))
 		} else if r.has(faults) {
-			what := r.disturb(rng)
-			r.faults = append(r.faults, fmt.Sprintf("%.3f to %.3f: %s", from.Seconds(), r.now().Seconds(), what))
+			what, to := r.disturb(rng), r.now()
+			r.faults = append(r.faults, fmt.Sprintf("%.3f to %.3f: %s", from.Seconds(), to.Seconds(), what))
+			r.history.Outages = append(r.history.Outages, idoracle.Outage{From: from, To: to})
 		}
 		acksBefore = r.acks(idoracle.Put)
 	}
 	producers.stop()
 	r.loadEnded = r.now()
-	r.holds[0].Store(true) // The last operations must still have their jobs after the recovery.
-	r.holds[1].Store(true)
+	for _, q := range r.queues {
+		q.isHeld.Store(true) // The last operations must still have their jobs after the recovery.
+	}
 	r.must("end the last transaction", func() error { return transactor.initialize(rng) })
 	r.must("reach all partitions", func() error { return r.readJobs(rng) })
 	time.Sleep(quietTime)
@@ -181,36 +181,6 @@ func (r *run) acks(kind idoracle.Kind) int {
 	return r.acked[kind]
 }
 
-func (r *run) createQueues(rng *rand.Rand) {
-	r.history.Groups = []idoracle.Group{{Name: "first", IsUnique: r.has(uniqueness)}}
-	if r.has(twoGroups) {
-		r.history.Groups = append(r.history.Groups, idoracle.Group{Name: "second"})
-	}
-	for _, g := range r.history.Groups {
-		queue := object{
-			"name": topic, "group": g.Name, "partitions": partitions, "attempts": 3, "backoff": "300ms",
-			"lock": lockTime.String(), "unique": g.IsUnique, "ordered": r.has(ordering),
-			"fair": r.has(fairness) || r.has(ordering),
-		}
-		r.must("create a queue", func() error { return r.call(rng, "/v1/queues", queue, nil) })
-	}
-	configs := object{"chronos.share.retention.wait": "true"}
-	if !r.has(history) {
-		configs["chronos.schedule.history.ms"] = "0"
-	}
-	if r.has(tiering) {
-		configs["remote.storage.enable"], configs["local.retention.bytes"] = "true", "0"
-	}
-	r.history.ReplacesJobs = r.has(replacement)
-	if r.history.ReplacesJobs {
-		configs["chronos.schedule.replace.jobs"] = "true"
-	}
-	r.must("configure the topic", func() error {
-		return r.call(rng, "/v1/topics/"+topic+"/configs", object{"set": configs}, nil)
-	})
-	time.Sleep(time.Second) // Brokers apply a config shortly after its acknowledgement.
-}
-
 func (r *run) move(rng *rand.Rand) string {
 	to := rng.Perm(len(r.httpAddrs))[:3]
 	for i := range to {
@@ -218,80 +188,4 @@ func (r *run) move(rng *rand.Rand) string {
 	}
 	move := object{"topic": topic, "partitions": []int{rng.IntN(partitions)}, "to": to}
 	return fmt.Sprint("move ", move, ": ", r.call(rng, "/v1/cluster/move", move, nil))
-}
-
-// checkDrained redrives the dead jobs, and fails unless nothing is left to run. It asks in the order in which a
-// record passes through the states, so that it misses none.
-func (r *run) checkDrained(rng *rand.Rand) error {
-	var count struct {
-		Pending int
-		Offline []string
-	}
-	if err := r.call(rng, "/v1/schedules/count?topic="+topic, nil, &count); err != nil {
-		return err
-	}
-	var errs []error
-	if count.Pending+len(count.Offline) > 0 {
-		errs = append(errs, fmt.Errorf("the schedule has %+v", count))
-	}
-	for _, g := range r.history.Groups {
-		var share struct {
-			Partitions []struct{ Start, End int64 }
-		}
-		errs = append(errs, r.call(rng, "/v1/shares/"+g.Name, nil, &share))
-		drained := 0
-		for _, p := range share.Partitions {
-			if p.Start == p.End && p.End > 0 {
-				drained++
-			}
-		}
-		if drained < partitions {
-			errs = append(errs, fmt.Errorf("the group %s has %+v", g.Name, share))
-		}
-		errs = append(errs, r.redrive(rng, g.Name))
-	}
-	return errors.Join(errs...)
-}
-
-// redrive fails unless the group had no dead job.
-func (r *run) redrive(rng *rand.Rand, group string) error {
-	var result struct{ Sent, Left int }
-	if err := r.call(rng, "/v1/shares/"+group+"/redrive", object{}, &result); err != nil {
-		return err
-	}
-	if result.Sent+result.Left > 0 {
-		return fmt.Errorf("the redrive of %s has %+v", group, result)
-	}
-	return nil
-}
-
-func (r *run) judge() {
-	h, acked := &r.history, r.acked
-	for _, o := range r.ops {
-		h.Ops = append(h.Ops, *o)
-	}
-	result := idoracle.Check(h)
-	var byAssertion [4]int
-	var report strings.Builder
-	for _, v := range result.Violations {
-		byAssertion[v.Assertion]++
-		if byAssertion[v.Assertion] <= violationsShown {
-			fmt.Fprintf(&report, "\nID %s violates assertion %d: %s\n%s", v.ID, v.Assertion, v.Reason, h.Describe(v.ID))
-		}
-	}
-	summary := fmt.Sprintf("seed %d %v: %d operations, acknowledged %v; %d IDs, %d undecided; %d jobs, %d voided; "+
-		"%d attempts; load until %.0f s, recovered at %.0f s, drained at %.0f s", r.seed, r.features, len(h.Ops), acked, result.IDs,
-		result.Undecided, len(h.Jobs), result.Voided, len(h.Attempts), r.loadEnded.Seconds(),
-		h.Recovered.Seconds(), r.now().Seconds())
-	isIdle := acked[idoracle.Put] < 50 || len(h.Attempts) < 20 || result.Undecided > result.IDs/10
-	isUncontested := r.has(reuse) && (acked[idoracle.Cancel] < 20 || result.Voided == 0)
-	switch {
-	case len(result.Violations) > 0:
-		r.t.Errorf("%s\nviolations of each assertion: %v\n%s\n%s", summary, byAssertion[1:],
-			strings.Join(r.faults, "\n"), &report)
-	case isIdle || isUncontested:
-		r.t.Errorf("the run was too idle to mean anything: %s\n%s", summary, strings.Join(r.faults, "\n"))
-	default:
-		r.t.Log(summary)
-	}
 }

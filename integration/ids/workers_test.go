@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"time"
 
@@ -14,99 +15,99 @@ import (
 )
 
 const (
-	positionHeader = "chronos-position"
-	pollTime       = 200 * time.Millisecond
+	pollTime = 200 * time.Millisecond
+	// workTimeMax bounds the time that a slow job takes. Jobs that should take turns can overlap only meanwhile.
+	workTimeMax = 40 * time.Millisecond
 )
 
-// verdict is a worker's response to a job. The values are Kafka's types of acknowledgement.
-type verdict int8
-
-const (
-	accept verdict = iota + 1
-	release
-	reject
-)
-
-func (v verdict) String() string { return [...]string{"", "succeeds", "fails", "is rejected"}[v] }
+// acknowledgeTypes has Kafka's number for each verdict.
+var acknowledgeTypes = map[idoracle.Verdict]int8{idoracle.Succeeds: 1, idoracle.Fails: 2, idoracle.IsRejected: 3}
 
 // startWorkers adds the workers to one crew, and what holds them back and redrives their jobs to the other.
 func (r *run) startWorkers(workers, load *crew) {
-	for i, g := range r.history.Groups {
-		for _, work := range []func(*rand.Rand, string){r.workOverHTTP, r.workOverKafka} {
+	for i, q := range r.queues {
+		for _, work := range []func(*rand.Rand, *idoracle.Group){r.workOverHTTP, r.workOverKafka} {
 			workers.add(r.newRand(), pollTime/2, func(rng *rand.Rand) {
-				if r.isFinal.Load() || !r.holds[i].Load() {
-					work(rng, g.Name)
+				q.mu.RLock()
+				defer q.mu.RUnlock()
+				if q.pass != nil && (r.isFinal.Load() || !q.isHeld.Load()) {
+					work(rng, q.pass)
 				}
 			})
 		}
-		r.holds[i].Store(true)
-		if i > 0 && r.has(backlog) {
+		q.isHeld.Store(true)
+		if i == 1 && r.has(backlog) {
 			continue
 		}
-		load.add(r.newRand(), 2*time.Second, func(rng *rand.Rand) { r.holds[i].Store(chance(rng, 40)) })
+		load.add(r.newRand(), 2*time.Second, func(rng *rand.Rand) { q.isHeld.Store(chance(rng, 40)) })
 		if r.has(redrives) {
-			load.add(r.newRand(), 4*time.Second, func(rng *rand.Rand) { _ = r.redrive(rng, g.Name) })
+			load.add(r.newRand(), 4*time.Second, func(rng *rand.Rand) { _ = r.redrive(rng, q.name) })
 		}
 	}
 }
 
-// attempt decides on a job that a fetch has returned.
-func (r *run) attempt(rng *rand.Rand, a *idoracle.Attempt) verdict {
-	v := accept
+// verdict decides on a job that a fetch has returned.
+func (r *run) verdict(rng *rand.Rand) idoracle.Verdict {
 	switch {
 	case r.isFinal.Load():
 	case r.has(retries) && chance(rng, 35):
-		v = release
+		return idoracle.Fails
 	case r.has(deadLetters) && chance(rng, 35):
-		v = reject
+		return idoracle.IsRejected
 	}
-	a.Succeeded, a.Door = v == accept, fmt.Sprint(a.Door, ", ", v)
-	return v
+	return idoracle.Succeeds
 }
 
-func (r *run) record(a idoracle.Attempt, reportErr error) {
-	if a.Succeeded && reportErr == nil {
-		a.Confirmed = r.now()
+// report calls send, which gives the server the verdicts of some attempts, and adds them to the history.
+func (r *run) report(rng *rand.Rand, send func() error, attempts ...idoracle.Attempt) {
+	if len(attempts) > 0 && chance(rng, 10) {
+		time.Sleep(between(rng, 0, workTimeMax))
+	}
+	reported, confirmed := r.now(), idoracle.Time(0)
+	if send() == nil {
+		confirmed = r.now()
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.history.Attempts = append(r.history.Attempts, a)
+	for _, a := range attempts {
+		a.Reported, a.Confirmed = reported, confirmed
+		r.history.Attempts = append(r.history.Attempts, a)
+	}
 }
 
-func (r *run) workOverHTTP(rng *rand.Rand, group string) {
+func (r *run) workOverHTTP(rng *rand.Rand, g *idoracle.Group) {
 	var response struct {
 		Jobs []struct {
 			Receipt, Value string
+			Partition      int32
 			Offset         int64
 			Headers        []struct{ Name, Value string }
 		}
 	}
-	broker, path := rng.IntN(len(r.httpAddrs)), "/v1/shares/"+group
-	began := r.now()
+	broker, path := rng.IntN(len(r.httpAddrs)), "/v1/shares/"+g.Queue
+	a := idoracle.Attempt{Group: g.Name, Began: r.now(), Door: fmt.Sprint("HTTP, broker ", broker+1)}
 	poll := object{"max": 1 + rng.IntN(12), "wait": pollTime.String()}
 	if r.callBroker(broker, requestMax, path+"/receive", poll, &response) != nil {
 		return
 	}
-	ended := r.now()
+	a.Ended = r.now()
 	for _, j := range response.Jobs {
-		a := idoracle.Attempt{Group: group, Began: began, Ended: ended}
-		a.Value, a.Door = valueOf(j.Value), fmt.Sprintf("HTTP, broker %d, offset %d", broker+1, j.Offset)
+		headers := map[string]string{}
 		for _, h := range j.Headers {
-			if h.Name == positionHeader {
-				a.Position = h.Value
-			}
+			headers[h.Name] = h.Value
 		}
-		route, report := "/complete", object{"receipt": j.Receipt}
-		if v := r.attempt(rng, &a); v != accept {
-			route, report["final"] = "/fail", v == reject
+		a.Run, a.Offset, a.Verdict = runOf(j.Partition, j.Value, headers), j.Offset, r.verdict(rng)
+		route, body := "/complete", object{"receipt": j.Receipt}
+		if a.Verdict != idoracle.Succeeds {
+			route, body["final"] = "/fail", a.Verdict == idoracle.IsRejected
 		}
-		r.record(a, r.callBroker(broker, requestMax, path+route, report, nil))
+		r.report(rng, func() error { return r.callBroker(broker, requestMax, path+route, body, nil) }, a)
 	}
 }
 
 // workOverKafka has a share session of one fetch. It asks any broker for all partitions, so that it also reaches
 // a leader that was deposed.
-func (r *run) workOverKafka(rng *rand.Rand, group string) {
+func (r *run) workOverKafka(rng *rand.Rand, g *idoracle.Group) {
 	node := r.anyNode(rng)
 	t, err := r.describeTopic(node)
 	if err != nil {
@@ -118,7 +119,7 @@ func (r *run) workOverKafka(rng *rand.Rand, group string) {
 	}
 	defer conn.Close()
 	fetch := kmsg.NewPtrShareFetchRequest()
-	fetch.GroupID, fetch.MemberID = &group, new(fmt.Sprintf("%022x", rng.Uint64()))
+	fetch.GroupID, fetch.MemberID = &g.Queue, new(fmt.Sprintf("%022x", rng.Uint64()))
 	fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxRecords, fetch.BatchSize = int32(pollTime.Milliseconds()), 1, 20, 20
 	fetch.Topics = []kmsg.ShareFetchRequestTopic{{TopicID: t.TopicID}}
 	for p := range int32(partitions) {
@@ -126,7 +127,7 @@ func (r *run) workOverKafka(rng *rand.Rand, group string) {
 			kmsg.ShareFetchRequestTopicPartition{Partition: p})
 	}
 	var response kmsg.ShareFetchResponse
-	a := idoracle.Attempt{Group: group, Began: r.now()}
+	a := idoracle.Attempt{Group: g.Name, Began: r.now(), Door: fmt.Sprint("Kafka, broker ", node)}
 	if exchange(conn, fetch, &response) != nil || len(response.Topics) == 0 {
 		return
 	}
@@ -136,10 +137,10 @@ func (r *run) workOverKafka(rng *rand.Rand, group string) {
 	for _, p := range response.Topics[0].Partitions {
 		own := kmsg.ShareAcknowledgeRequestTopicPartition{Partition: p.Partition}
 		for _, j := range r.acquiredIn(&p) {
-			a.Run, a.Door = j.Run, fmt.Sprintf("Kafka, broker %d, offset %d", node, j.Offset)
+			a.Run, a.Offset, a.Verdict = j.Run, j.Offset, r.verdict(rng)
 			own.AcknowledgementBatches = append(own.AcknowledgementBatches,
 				kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{
-					FirstOffset: j.Offset, LastOffset: j.Offset, AcknowledgeTypes: []int8{int8(r.attempt(rng, &a))},
+					FirstOffset: j.Offset, LastOffset: j.Offset, AcknowledgeTypes: []int8{acknowledgeTypes[a.Verdict]},
 				})
 			attempts = append(attempts, a)
 		}
@@ -147,26 +148,29 @@ func (r *run) workOverKafka(rng *rand.Rand, group string) {
 			acks.Partitions = append(acks.Partitions, own)
 		}
 	}
-	var result kmsg.ShareAcknowledgeResponse
-	err = exchange(conn, &kmsg.ShareAcknowledgeRequest{
-		GroupID: &group, MemberID: fetch.MemberID, ShareSessionEpoch: -1,
+	request := &kmsg.ShareAcknowledgeRequest{
+		GroupID: &g.Queue, MemberID: fetch.MemberID, ShareSessionEpoch: -1,
 		Topics: []kmsg.ShareAcknowledgeRequestTopic{acks},
-	}, &result)
+	}
+	r.report(rng, func() error { return sendAcknowledgements(conn, request) }, attempts...)
+}
+
+func sendAcknowledgements(conn net.Conn, request *kmsg.ShareAcknowledgeRequest) error {
+	var result kmsg.ShareAcknowledgeResponse
+	err := exchange(conn, request, &result)
 	err = errors.Join(err, kerr.ErrorForCode(result.ErrorCode))
 	for _, t := range result.Topics {
 		for _, p := range t.Partitions {
 			err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
-	for _, a := range attempts {
-		r.record(a, err)
-	}
+	return err
 }
 
 // acquiredIn omits the records that are in a response only because they share a batch with an acquired one.
 func (r *run) acquiredIn(p *kmsg.ShareFetchResponseTopicPartition) []idoracle.Job {
 	type acquired = kmsg.ShareFetchResponseTopicPartitionAcquiredRecord
-	jobs, _, err := jobsIn(p.Partition, p.Records)
+	jobs, _, err := r.jobsIn(p.Partition, p.Records)
 	if err != nil {
 		r.t.Errorf("decode a share fetch of partition %d: %v", p.Partition, err)
 	}

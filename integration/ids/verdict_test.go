@@ -1,0 +1,59 @@
+package ids
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/replication/metadata"
+)
+
+// violationsShown bounds the histories that a failed run prints for each complaint.
+const violationsShown = 3
+
+// judge completes the history, and fails the test if the oracle rejects it or if it says too little.
+func (r *run) judge() {
+	h, acked := &r.history, r.acked
+	h.Level, h.Lock, h.Skew, h.Drained = metadata.FeatureLevel, lockTime, r.skewMax, r.now()
+	for _, o := range r.ops {
+		h.Ops = append(h.Ops, *o)
+	}
+	for _, g := range r.passes {
+		h.Groups = append(h.Groups, *g)
+	}
+	result := idoracle.Check(h)
+	complaints := map[idoracle.Complaint]int{}
+	var report strings.Builder
+	for _, v := range result.Violations {
+		complaints[v.Complaint]++
+		if complaints[v.Complaint] <= violationsShown {
+			fmt.Fprintf(&report, "\nID %s, %s: %s\n%s", v.ID, v.Complaint, v.Reason, h.Describe(v.ID))
+		}
+	}
+	summary := fmt.Sprintf("seed %d %v: %d operations, acknowledged %v; %d IDs, %d undecided; %d jobs, %d attempts; "+
+		"load until %.0f s, recovered at %.0f s, drained at %.0f s", r.seed, r.features, len(h.Ops), acked, result.IDs,
+		result.Undecided, len(h.Jobs), len(h.Attempts), r.loadEnded.Seconds(), h.Recovered.Seconds(),
+		h.Drained.Seconds())
+	isIdle := acked[idoracle.Put] < 50 || len(h.Attempts) < 20 || result.Undecided > result.IDs/10
+	isUncontested := r.has(reuse) && (acked[idoracle.Cancel] < 20 || !hasVoidedJob(h))
+	switch {
+	case len(result.Violations) > 0:
+		r.t.Errorf("%s\ncomplaints: %v\n%s\n%s", summary, complaints, strings.Join(r.faults, "\n"), &report)
+	case isIdle || isUncontested:
+		r.t.Errorf("the run was too idle to mean anything: %s\n%s", summary, strings.Join(r.faults, "\n"))
+	default:
+		r.t.Log(summary)
+	}
+}
+
+// hasVoidedJob reports whether any job has never succeeded in some group.
+func hasVoidedJob(h *idoracle.History) bool {
+	return slices.ContainsFunc(h.Jobs, func(j idoracle.Job) bool {
+		return slices.ContainsFunc(h.Groups, func(g idoracle.Group) bool {
+			return !g.IsAbandoned && !slices.ContainsFunc(h.Attempts, func(a idoracle.Attempt) bool {
+				return a.Run == j.Run && a.Group == g.Name && a.Verdict == idoracle.Succeeds
+			})
+		})
+	})
+}
