@@ -16,7 +16,10 @@ var (
 	showsLogs = flag.Bool("ids.logs", false, "print the warnings of the simulated servers")
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) {
+	harness.QuickTests(TestDefaultSeedsHaveEveryFeature)
+	harness.Main(m)
+}
 
 type feature string
 
@@ -75,20 +78,46 @@ var chances = []struct {
 type features []feature
 
 // seedBlock is the default number of seeds. The seeds of one block draw from different quarters of the percentages,
-// so together they have every feature.
+// so together they draw every feature.
 const seedBlock = 4
+
+// needs lists the features that another one brings with it.
+var needs = map[feature]features{
+	moves:   {replicated},
+	backlog: {twoGroups},
+}
 
 func featuresOf(seed uint64) (all features) {
 	const part = 100 / seedBlock
 	rng := rand.New(rand.NewPCG(seed/seedBlock, 0))
 	for _, c := range chances {
 		roll := rng.Perm(seedBlock)[seed%seedBlock]*part + rng.IntN(part)
-		isImplied := c.feature == replicated && all.has(moves) || c.feature == twoGroups && all.has(backlog)
-		if (roll < c.percent || isImplied) && !slices.Contains(strings.Split(*without, ","), string(c.feature)) {
-			all = append(all, c.feature)
+		if roll < c.percent && !isOmitted(c.feature) {
+			all = append(append(all, c.feature), needs[c.feature]...)
 		}
 	}
-	return all
+	if !all.has(recurrence) {
+		all = all.except(extraRuns)
+	}
+	if !all.has(deadLetters) {
+		all = all.except(redrives)
+	}
+	slices.Sort(all)
+	return slices.DeleteFunc(slices.Compact(all), isOmitted)
+}
+
+func isOmitted(f feature) bool { return slices.Contains(strings.Split(*without, ","), string(f)) }
+
+func TestDefaultSeedsHaveEveryFeature(t *testing.T) {
+	var all features
+	for seed := range uint64(seedBlock) {
+		all = append(all, featuresOf(seed)...)
+	}
+	for _, c := range chances {
+		if !all.has(c.feature) && !isOmitted(c.feature) {
+			t.Errorf("no default seed has the feature %s", c.feature)
+		}
+	}
 }
 
 func (all features) has(f feature) bool { return slices.Contains(all, f) }

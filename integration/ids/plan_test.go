@@ -199,7 +199,7 @@ func (r *run) startProducers(c *crew, transactor *producer) {
 		c.add(r.newRand(), 2*pause, transactor.transact)
 		c.add(r.newRand(), 4*pause, (&franz{run: r}).transact)
 	}
-	if r.has(recurrence) && r.has(extraRuns) {
+	if r.has(extraRuns) {
 		c.add(r.newRand(), pause, r.trigger)
 	}
 	for _, client := range r.clients {

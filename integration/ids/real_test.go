@@ -20,6 +20,7 @@ func TestRealBrokers(t *testing.T) {
 	if _, err := exec.LookPath("kcat"); err != nil {
 		harness.Missing(t, "kcat is not installed (Debian: apt-get install kcat): %v", err)
 	}
+	all := newTally(t)
 	for seed := range seeds.First(cmp.Or(*seedCount, seedBlock)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
@@ -30,6 +31,7 @@ func TestRealBrokers(t *testing.T) {
 			}
 			r.clients = append(r.clients, r.produceWithKcat)
 			r.perform()
+			all.addFeatures(r)
 		})
 	}
 }

@@ -37,6 +37,7 @@ const (
 )
 
 func TestSimulatedQueues(t *testing.T) {
+	all := newTally(t)
 	var takeovers atomic.Int64
 	t.Cleanup(func() { t.Log(takeovers.Load(), "takeovers in the background") }) // They depend on real time.
 	for seed := range seeds.First(cmp.Or(*seedCount, seedBlock)) {
@@ -46,6 +47,7 @@ func TestSimulatedQueues(t *testing.T) {
 			s := simulate(r)
 			defer s.stop()
 			r.perform()
+			all.addFeatures(r)
 			if s.cleanings.Load() == 0 || r.has(tiering) && len(s.store.Keys("")) < 2*partitions {
 				t.Errorf("seed %d %v has not cleaned or tiered its logs", seed, r.features)
 			}

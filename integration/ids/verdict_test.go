@@ -2,7 +2,6 @@ package ids
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/chronosdb/chronosdb/integration/idoracle"
@@ -36,7 +35,7 @@ func (r *run) judge() {
 		result.Undecided, len(h.Jobs), len(h.Attempts), r.loadEnded.Seconds(), h.Recovered.Seconds(),
 		h.Drained.Seconds())
 	isIdle := acked[idoracle.Put] < 50 || len(h.Attempts) < 20 || result.Undecided > result.IDs/10
-	isUncontested := r.has(reuse) && (acked[idoracle.Cancel] < 20 || !hasVoidedJob(h))
+	isUncontested := r.has(reuse) && acked[idoracle.Cancel] < 20
 	switch {
 	case len(result.Violations) > 0:
 		r.t.Errorf("%s\ncomplaints: %v\n%s\n%s", summary, complaints, strings.Join(r.faults, "\n"), &report)
@@ -45,15 +44,4 @@ func (r *run) judge() {
 	default:
 		r.t.Log(summary)
 	}
-}
-
-// hasVoidedJob reports whether any job has never succeeded in some group.
-func hasVoidedJob(h *idoracle.History) bool {
-	return slices.ContainsFunc(h.Jobs, func(j idoracle.Job) bool {
-		return slices.ContainsFunc(h.Groups, func(g idoracle.Group) bool {
-			return !g.IsAbandoned && !slices.ContainsFunc(h.Attempts, func(a idoracle.Attempt) bool {
-				return a.Run == j.Run && a.Group == g.Name && a.Verdict == idoracle.Succeeds
-			})
-		})
-	})
 }

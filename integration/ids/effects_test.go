@@ -1,0 +1,119 @@
+package ids
+
+import (
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/idoracle"
+)
+
+// This file makes sure that the features do something. One that never changes an outcome cannot reveal a fault.
+
+// effects counts how often a feature has made a difference in a history that the oracle has accepted. The features
+// without an entry only set up the site or its clients.
+var effects = map[feature]func(r *run) int{
+	reuse:       explained(func(h *idoracle.History) { h.Ops = withoutKind(h.Ops, idoracle.Cancel) }),
+	prefixes:    explained(func(h *idoracle.History) { h.Ops = withoutKind(h.Ops, idoracle.CancelPrefix) }),
+	replacement: explained(func(h *idoracle.History) { h.ReplacesJobs = false }),
+	uniqueness:  explainedByGroups(func(g *idoracle.Group) { g.IsUnique = false }),
+	transactions: func(r *run) int {
+		return count(r.history.Ops, func(o idoracle.Op) bool { return o.Transaction != "" && o.Acked != 0 })
+	},
+	recurrence: func(r *run) int {
+		return count(r.history.Ops, func(o idoracle.Op) bool {
+			isRun := func(j idoracle.Job) bool { return j.Value == o.Value && j.RedrivenFor == "" && !j.IsExtra }
+			return count(r.history.Jobs, isRun) > 1
+		})
+	},
+	extraRuns:   func(r *run) int { return count(r.history.Jobs, func(j idoracle.Job) bool { return j.IsExtra }) },
+	retries:     verdicts(idoracle.Fails),
+	deadLetters: verdicts(idoracle.IsRejected),
+	redrives: func(r *run) int {
+		return count(r.history.Jobs, func(j idoracle.Job) bool { return j.RedrivenFor != "" && j.Appended < r.loadEnded })
+	},
+	ordering: func(r *run) int { return waits(r, func(a, b *idoracle.Job) bool { return a.Key == b.Key }) },
+	faults:   func(r *run) int { return len(r.faults) },
+}
+
+// tally adds up the effects of a test's seeds.
+type tally struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+// newTally fails the test at its end if something that any seed has counted has never happened.
+func newTally(t *testing.T) *tally {
+	all := &tally{counts: map[string]int{}}
+	t.Cleanup(func() {
+		t.Log("effects:", all.counts)
+		for name, n := range all.counts {
+			if n == 0 && !t.Failed() {
+				t.Errorf("no seed has shown an effect of %s, so the test says nothing about it", name)
+			}
+		}
+	})
+	return all
+}
+
+func (all *tally) add(name string, n int) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.counts[name] += n
+}
+
+func (all *tally) addFeatures(r *run) {
+	for _, f := range r.features {
+		if measure := effects[f]; measure != nil && !r.t.Failed() {
+			all.add(string(f), measure(r))
+		}
+	}
+}
+
+func count[T any](all []T, matches func(T) bool) (n int) {
+	for _, one := range all {
+		if matches(one) {
+			n++
+		}
+	}
+	return n
+}
+
+// explained counts the IDs that only a feature explains: the oracle rejects them once erase has removed the feature.
+func explained(erase func(h *idoracle.History)) func(r *run) int {
+	return func(r *run) int {
+		h := r.history
+		h.Ops, h.Groups = slices.Clone(h.Ops), slices.Clone(h.Groups)
+		erase(&h)
+		return len(idoracle.Check(&h).Violations)
+	}
+}
+
+func explainedByGroups(erase func(g *idoracle.Group)) func(r *run) int {
+	return explained(func(h *idoracle.History) {
+		for i := range h.Groups {
+			erase(&h.Groups[i])
+		}
+	})
+}
+
+func withoutKind(ops []idoracle.Op, kind idoracle.Kind) []idoracle.Op {
+	return slices.DeleteFunc(ops, func(o idoracle.Op) bool { return o.Kind == kind })
+}
+
+func verdicts(v idoracle.Verdict) func(r *run) int {
+	return func(r *run) int {
+		return count(r.history.Attempts, func(a idoracle.Attempt) bool { return a.Verdict == v })
+	}
+}
+
+// waits counts the attempts during which a later job of the same line was in the partition.
+func waits(r *run, isSameLine func(a, b *idoracle.Job) bool) int {
+	jobs := r.history.Jobs
+	return count(r.history.Attempts, func(a idoracle.Attempt) bool {
+		i := slices.IndexFunc(jobs, func(j idoracle.Job) bool { return j.Run == a.Run && j.Offset == a.Offset })
+		return slices.ContainsFunc(jobs[i+1:], func(j idoracle.Job) bool {
+			return j.Partition == a.Partition && j.Appended < a.Began && isSameLine(&jobs[i], &j)
+		})
+	})
+}
