@@ -32,8 +32,9 @@ var effects = map[feature]func(r *run) int{
 	redrives: func(r *run) int {
 		return count(r.history.Jobs, func(j idoracle.Job) bool { return j.RedrivenFor != "" && j.Appended < r.loadEnded })
 	},
-	ordering: func(r *run) int { return waits(r, func(a, b *idoracle.Job) bool { return a.Key == b.Key }) },
-	faults:   func(r *run) int { return len(r.faults) },
+	ordering:   func(r *run) int { return waits(r, func(a, b *idoracle.Job) bool { return a.Key == b.Key }) },
+	faults:     func(r *run) int { return len(r.faults) },
+	messageIDs: explainedByOps(func(o *idoracle.Op) { o.MessageID = "" }),
 }
 
 // tally adds up the effects of a test's seeds.
@@ -87,6 +88,14 @@ func explained(erase func(h *idoracle.History)) func(r *run) int {
 		erase(&h)
 		return len(idoracle.Check(&h).Violations)
 	}
+}
+
+func explainedByOps(erase func(o *idoracle.Op)) func(r *run) int {
+	return explained(func(h *idoracle.History) {
+		for i := range h.Ops {
+			erase(&h.Ops[i])
+		}
+	})
 }
 
 func explainedByGroups(erase func(g *idoracle.Group)) func(r *run) int {

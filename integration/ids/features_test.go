@@ -45,6 +45,7 @@ const (
 	twoGroups    feature = "two-groups"
 	backlog      feature = "backlog" // The last group has no workers until the recovery.
 	skew         feature = "skew"
+	messageIDs   feature = "message-ids"
 )
 
 // chances gives the percentage of the seeds that have each feature.
@@ -73,6 +74,7 @@ var chances = []struct {
 	{replicated, 50},
 	{twoGroups, 50},
 	{extraRuns, 85},
+	{messageIDs, 60},
 }
 
 type features []feature

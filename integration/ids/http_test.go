@@ -2,6 +2,7 @@ package ids
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -93,12 +94,21 @@ func (r *run) post(rng *rand.Rand, s step, path string, body object, into any, i
 
 func (r *run) produceOverHTTP(rng *rand.Rand) {
 	partition := rng.Int32N(partitions)
-	s := r.next(rng, "HTTP record", partition, false)
+	r.postRecord(rng, r.next(rng, "HTTP record", partition, false), partition)
+}
+
+// scheduleFields has the fields whose names differ from those of their headers.
+var scheduleFields = map[string]string{"delay": "in"}
+
+func (r *run) postRecord(rng *rand.Rand, s step, partition int32) {
 	schedule := object{}
 	for name, value := range s.schedule {
-		schedule[strings.Replace(name, "delay", "in", 1)] = value
+		schedule[cmp.Or(scheduleFields[name], name)] = value
 	}
 	record := object{"partition": partition, "key": s.key, "value": s.payload, "schedule": schedule}
+	if s.MessageID != "" {
+		record["idempotency_key"] = s.MessageID
+	}
 	r.post(rng, s, "/v1/topics/"+topic+"/records", record, nil, func() bool { return true })
 }
 

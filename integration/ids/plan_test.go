@@ -34,6 +34,8 @@ type name struct {
 	id        string // Two IDs share the prefix that ends with the hyphen.
 	ops, life int
 	due       time.Time // of the latest record
+	// messageIDs has the latest message ID of a put, and that of a cancellation.
+	messageIDs map[idoracle.Kind]string
 }
 
 // step is an operation that a client is about to send.
@@ -60,6 +62,7 @@ func (p *plan) pick(rng *rand.Rand, isReused bool) (n *name, isOld bool) {
 			p.retired = append(p.retired, n)
 		}
 		n = &name{id: fmt.Sprintf("k%d-%d", p.names/2, p.names%2), life: 1 + rng.IntN(liveOpsMax)}
+		n.messageIDs = map[idoracle.Kind]string{}
 		*slot = n
 		p.names++
 	}
@@ -76,13 +79,21 @@ func (r *run) next(rng *rand.Rand, door string, partition int32, onlyCancels boo
 		s.Door += fmt.Sprint(", partition ", partition)
 	}
 	wait := time.Until(n.due) + between(rng, -4*time.Millisecond, 2*time.Millisecond)
-	if onlyCancels || n.ops > 1 && chance(rng, 25) || isOld && chance(rng, 60) {
+	// A resent cancellation matters most as an ID's last operation, because nothing else then excuses a loss.
+	resendsCancel := n.messageIDs[idoracle.Cancel] != "" && n.ops >= n.life && chance(rng, 60)
+	if onlyCancels || resendsCancel || n.ops > 1 && chance(rng, 25) || isOld && chance(rng, 60) {
 		s.Kind, s.schedule = idoracle.Cancel, map[string]string{"cancel": n.id}
 	} else {
 		r.plan.values++
 		s.Kind, s.Value = idoracle.Put, fmt.Sprint("v", r.plan.values)
 		r.schedule(rng, &s)
 		n.due = time.Now().Add(s.pendingFor + time.Duration(s.Rule.Count)*s.Rule.Every)
+	}
+	if r.has(messageIDs) && !onlyCancels && (resendsCancel || chance(rng, 45)) {
+		if n.messageIDs[s.Kind] == "" || !resendsCancel && chance(rng, 40) {
+			n.messageIDs[s.Kind] = fmt.Sprint(n.id, "/", n.ops)
+		}
+		s.MessageID = n.messageIDs[s.Kind]
 	}
 	r.plan.mu.Unlock()
 	s.payload = s.Value + " " + strings.Repeat(".", r.paddingBytes)
@@ -118,6 +129,9 @@ func (s step) headers() map[string]string {
 	all := map[string]string{}
 	for name, value := range s.schedule {
 		all["chronos-schedule-"+name] = value
+	}
+	if s.MessageID != "" {
+		all["chronos-message-id"] = s.MessageID
 	}
 	return all
 }
