@@ -35,6 +35,7 @@ var effects = map[feature]func(r *run) int{
 	ordering:   func(r *run) int { return waits(r, func(a, b *idoracle.Job) bool { return a.Key == b.Key }) },
 	faults:     func(r *run) int { return len(r.faults) },
 	messageIDs: explainedByOps(func(o *idoracle.Op) { o.MessageID = "" }),
+	deadlines:  explainedByOps(func(o *idoracle.Op) { o.Deadline = 0 }),
 }
 
 // tally adds up the effects of a test's seeds.

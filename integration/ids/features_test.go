@@ -46,6 +46,7 @@ const (
 	backlog      feature = "backlog" // The last group has no workers until the recovery.
 	skew         feature = "skew"
 	messageIDs   feature = "message-ids"
+	deadlines    feature = "deadlines"
 )
 
 // chances gives the percentage of the seeds that have each feature.
@@ -75,6 +76,7 @@ var chances = []struct {
 	{twoGroups, 50},
 	{extraRuns, 85},
 	{messageIDs, 60},
+	{deadlines, 50},
 }
 
 type features []feature

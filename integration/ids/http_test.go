@@ -98,7 +98,7 @@ func (r *run) produceOverHTTP(rng *rand.Rand) {
 }
 
 // scheduleFields has the fields whose names differ from those of their headers.
-var scheduleFields = map[string]string{"delay": "in"}
+var scheduleFields = map[string]string{"delay": "in", "expire-ts": "expire"}
 
 func (r *run) postRecord(rng *rand.Rand, s step, partition int32) {
 	schedule := object{}

@@ -122,6 +122,14 @@ func (r *run) schedule(rng *rand.Rand, s *step) {
 	if !s.IsImmediate || chance(rng, 70) { // An ID needs no delay.
 		s.schedule["delay"] = fmt.Sprint(s.pendingFor.Milliseconds(), "ms")
 	}
+	if r.has(deadlines) && s.pendingFor < raceWaitMax && chance(rng, 35) {
+		life := between(rng, 50*time.Millisecond, 2*time.Second)
+		if chance(rng, 25) {
+			life = time.Hour // It excuses no loss.
+		}
+		ms := time.Now().Add(s.pendingFor + life).UnixMilli()
+		s.Deadline, s.schedule["expire-ts"] = r.timeOf(ms), fmt.Sprint(ms)
+	}
 }
 
 // headers returns the headers that a Kafka client sends.
