@@ -36,6 +36,11 @@ var effects = map[feature]func(r *run) int{
 	faults:     func(r *run) int { return len(r.faults) },
 	messageIDs: explainedByOps(func(o *idoracle.Op) { o.MessageID = "" }),
 	deadlines:  explainedByOps(func(o *idoracle.Op) { o.Deadline = 0 }),
+	overlaps: func(r *run) int { // Both policies must have had an effect.
+		skips := explainedByOps(func(o *idoracle.Op) { o.Overlap = "" })
+		mustWait := func(a, b *idoracle.Job) bool { return a.ID == b.ID && r.overlapOf(a.ID) == idoracle.Wait }
+		return min(skips(r), waits(r, mustWait))
+	},
 }
 
 // tally adds up the effects of a test's seeds.

@@ -47,6 +47,7 @@ const (
 	skew         feature = "skew"
 	messageIDs   feature = "message-ids"
 	deadlines    feature = "deadlines"
+	overlaps     feature = "overlaps"
 )
 
 // chances gives the percentage of the seeds that have each feature.
@@ -77,6 +78,7 @@ var chances = []struct {
 	{extraRuns, 85},
 	{messageIDs, 60},
 	{deadlines, 50},
+	{overlaps, 50},
 }
 
 type features []feature
@@ -87,8 +89,9 @@ const seedBlock = 4
 
 // needs lists the features that another one brings with it.
 var needs = map[feature]features{
-	moves:   {replicated},
-	backlog: {twoGroups},
+	moves:    {replicated},
+	backlog:  {twoGroups},
+	overlaps: {recurrence},
 }
 
 func featuresOf(seed uint64) (all features) {

@@ -2,6 +2,7 @@ package ids
 
 import (
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -111,6 +112,7 @@ func (r *run) schedule(rng *rand.Rand, s *step) {
 		every := []time.Duration{runInterval, runInterval, runInterval * 3 / 4}[rng.IntN(3)]
 		s.Rule = idoracle.Rule{Timetable: every.String(), Every: every, Count: count}
 		s.schedule["every"], s.schedule["count"] = every.String(), fmt.Sprint(count)
+		s.setOverlap(r.overlapOf(s.ID))
 		return
 	case roll < 55:
 	case roll < 85:
@@ -129,6 +131,20 @@ func (r *run) schedule(rng *rand.Rand, s *step) {
 		}
 		ms := time.Now().Add(s.pendingFor + life).UnixMilli()
 		s.Deadline, s.schedule["expire-ts"] = r.timeOf(ms), fmt.Sprint(ms)
+	}
+}
+
+// overlapOf gives all recurring records of an ID one policy, so that the runs of different records meet under it.
+func (r *run) overlapOf(id string) idoracle.Overlap {
+	if !r.has(overlaps) {
+		return ""
+	}
+	return []idoracle.Overlap{"", idoracle.Wait, idoracle.Skip}[crc32.ChecksumIEEE([]byte(id))%3]
+}
+
+func (s *step) setOverlap(policy idoracle.Overlap) {
+	if policy != "" {
+		s.Overlap, s.schedule["overlap"] = policy, string(policy)
 	}
 }
 
