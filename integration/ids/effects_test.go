@@ -41,6 +41,7 @@ var effects = map[feature]func(r *run) int{
 		mustWait := func(a, b *idoracle.Job) bool { return a.ID == b.ID && r.overlapOf(a.ID) == idoracle.Wait }
 		return min(skips(r), waits(r, mustWait))
 	},
+	deployments: deploymentEffects,
 }
 
 // tally adds up the effects of a test's seeds.

@@ -48,6 +48,7 @@ const (
 	messageIDs   feature = "message-ids"
 	deadlines    feature = "deadlines"
 	overlaps     feature = "overlaps"
+	deployments  feature = "deployments"
 )
 
 // chances gives the percentage of the seeds that have each feature.
@@ -79,6 +80,7 @@ var chances = []struct {
 	{messageIDs, 60},
 	{deadlines, 50},
 	{overlaps, 50},
+	{deployments, 70},
 }
 
 type features []feature

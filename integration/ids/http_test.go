@@ -98,14 +98,23 @@ func (r *run) produceOverHTTP(rng *rand.Rand) {
 }
 
 // scheduleFields has the fields whose names differ from those of their headers.
-var scheduleFields = map[string]string{"delay": "in", "expire-ts": "expire"}
+var scheduleFields = map[string]string{"delay": "in", "expire-ts": "expire", "ts": "due"}
+
+// anyPartition leaves the choice to the server.
+const anyPartition = -1
 
 func (r *run) postRecord(rng *rand.Rand, s step, partition int32) {
 	schedule := object{}
 	for name, value := range s.schedule {
 		schedule[cmp.Or(scheduleFields[name], name)] = value
 	}
-	record := object{"partition": partition, "key": s.key, "value": s.payload, "schedule": schedule}
+	record := object{"value": s.payload, "schedule": schedule}
+	if partition != anyPartition {
+		record["partition"], record["key"] = partition, s.key
+	}
+	if s.isTraced {
+		record["headers"] = []object{{"name": traceHeader, "value": s.Value}}
+	}
 	if s.MessageID != "" {
 		record["idempotency_key"] = s.MessageID
 	}
@@ -119,6 +128,10 @@ func (r *run) cancelOverHTTP(rng *rand.Rand) {
 		s.Kind, s.ID = idoracle.CancelPrefix, s.ID[:len(s.ID)-1]
 		command = object{"topic": topic, "id_prefix": s.ID}
 	}
+	r.postCancel(rng, s, command)
+}
+
+func (r *run) postCancel(rng *rand.Rand, s step, command object) {
 	var result struct {
 		Cursor  string `json:"next_cursor"`
 		Offline []string

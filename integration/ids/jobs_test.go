@@ -1,6 +1,7 @@
 package ids
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -17,12 +18,16 @@ import (
 
 // This file turns the records of the topic into the jobs of the history.
 
-// extraRunPrefix begins the idempotency key of a trigger. Nothing else tells an extra run from a regular one.
-const extraRunPrefix = "extra-"
+const (
+	positionHeader = "chronos-position"
+	// extraRunPrefix begins the idempotency key of a trigger. Nothing else tells an extra run from a regular one.
+	extraRunPrefix = "extra-"
+)
 
 func runOf(partition int32, payload string, headers map[string]string) idoracle.Run {
 	value, _, _ := strings.Cut(payload, " ")
-	return idoracle.Run{Value: value, Partition: partition, Position: headers["chronos-position"]}
+	value = cmp.Or(headers[traceHeader], value)
+	return idoracle.Run{Value: value, Partition: partition, Position: headers[positionHeader]}
 }
 
 // timeOf converts Unix milliseconds to the time of the history.

@@ -159,20 +159,30 @@ type batch struct {
 }
 
 func (p *producer) newBatch(rng *rand.Rand, door string, partition int32) batch {
-	b := batch{request: &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 4000}}
+	var steps []step
+	for range 1 + rng.IntN(2) {
+		steps = append(steps, p.next(rng, door, partition, false))
+	}
+	return p.batchOf(partition, steps...)
+}
+
+func (p *producer) batchOf(partition int32, steps ...step) batch {
+	b := batch{&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 4000}, steps}
 	raw := harness.Batch{
 		ProducerID: p.id, Epoch: p.epoch, Sequence: p.sequences[partition], Timestamp: time.Now().UnixMilli(),
 	}
 	if p.transactionalID != "" {
 		raw.Attributes, b.request.TransactionID = transactionalBit, &p.transactionalID
 	}
-	for range 1 + rng.IntN(2) {
-		s := p.next(rng, door, partition, false)
-		record := kmsg.Record{Key: []byte(s.key), Value: []byte(s.payload)}
+	for _, s := range steps {
+		record := kmsg.Record{Value: []byte(s.payload)}
+		if s.key != "" {
+			record.Key = []byte(s.key)
+		}
 		for name, value := range s.headers() {
 			record.Headers = append(record.Headers, kmsg.Header{Key: name, Value: []byte(value)})
 		}
-		b.steps, raw.Records = append(b.steps, s), append(raw.Records, record)
+		raw.Records = append(raw.Records, record)
 		p.sequences[partition]++
 	}
 	records, _ := raw.Encode() // Only compression can fail.
@@ -228,6 +238,11 @@ func (p *producer) produce(rng *rand.Rand) {
 	if p.isKnown[partition] && chance(rng, 40) {
 		batches = append(batches, p.newBatch(rng, "header", partition))
 	}
+	p.deliver(rng, partition, batches)
+}
+
+// deliver sends the batches until they are acknowledged or abandoned.
+func (p *producer) deliver(rng *rand.Rand, partition int32, batches []batch) {
 	for _, b := range batches {
 		p.invoke(fmt.Sprintf("producer %d.%d/%d", p.id, p.epoch, partition), b.steps...)
 	}

@@ -1,6 +1,7 @@
 package ids
 
 import (
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
@@ -24,11 +25,12 @@ const (
 
 // plan chooses the IDs.
 type plan struct {
-	mu      sync.Mutex
-	live    [liveIDs]*name
-	retired []*name
-	names   int
-	values  int
+	mu       sync.Mutex
+	live     [liveIDs]*name
+	retired  []*name
+	names    int
+	values   int
+	declared int // the IDs of deployments
 }
 
 type name struct {
@@ -47,6 +49,10 @@ type step struct {
 	schedule map[string]string
 	// pendingFor is the least time for which a single record is pending.
 	pendingFor time.Duration
+	// first is the time that a recurring record names for its first run, or 0.
+	first idoracle.Time
+	// isTraced puts the value into traceHeader, because the payload is the same for several operations.
+	isTraced bool
 }
 
 // pick returns an ID, and whether it was retired. By then, its jobs may be finished, dead, cleaned or tiered.
@@ -85,8 +91,7 @@ func (r *run) next(rng *rand.Rand, door string, partition int32, onlyCancels boo
 	if onlyCancels || resendsCancel || n.ops > 1 && chance(rng, 25) || isOld && chance(rng, 60) {
 		s.Kind, s.schedule = idoracle.Cancel, map[string]string{"cancel": n.id}
 	} else {
-		r.plan.values++
-		s.Kind, s.Value = idoracle.Put, fmt.Sprint("v", r.plan.values)
+		s.Kind, s.Value = idoracle.Put, r.plan.newValue()
 		r.schedule(rng, &s)
 		n.due = time.Now().Add(s.pendingFor + time.Duration(s.Rule.Count)*s.Rule.Every)
 	}
@@ -97,12 +102,19 @@ func (r *run) next(rng *rand.Rand, door string, partition int32, onlyCancels boo
 		s.MessageID = n.messageIDs[s.Kind]
 	}
 	r.plan.mu.Unlock()
-	s.payload = s.Value + " " + strings.Repeat(".", r.paddingBytes)
+	s.payload = r.padded(s.Value)
 	if s.Kind == idoracle.Cancel && wait < raceWaitMax && chance(rng, 70) {
 		time.Sleep(wait)
 	}
 	return s
 }
+
+func (p *plan) newValue() string {
+	p.values++
+	return fmt.Sprint("v", p.values)
+}
+
+func (r *run) padded(text string) string { return text + " " + strings.Repeat(".", r.paddingBytes) }
 
 func (r *run) schedule(rng *rand.Rand, s *step) {
 	s.schedule = map[string]string{"id": s.ID}
@@ -157,6 +169,9 @@ func (s step) headers() map[string]string {
 	if s.MessageID != "" {
 		all["chronos-message-id"] = s.MessageID
 	}
+	if s.isTraced {
+		all[traceHeader] = s.Value
+	}
 	return all
 }
 
@@ -168,7 +183,7 @@ func (r *run) invoke(stream string, steps ...step) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, s := range steps {
-		s.Invoked, s.Stream, s.PendingUntil = now, stream, now+s.pendingFor-r.skewMax-rounding
+		s.Invoked, s.Stream, s.PendingUntil = now, stream, cmp.Or(s.first, now+s.pendingFor)-r.skewMax-rounding
 		r.ops = append(r.ops, s.Op)
 	}
 }
@@ -179,7 +194,9 @@ func (r *run) acknowledge(steps ...step) {
 	defer r.mu.Unlock()
 	for _, s := range steps {
 		s.Acked = now
-		r.acked[s.Kind]++
+		if !s.isTraced { // The load goes on until the other clients have done enough.
+			r.acked[s.Kind]++
+		}
 	}
 }
 
@@ -239,6 +256,9 @@ func (r *run) startProducers(c *crew, transactor *producer) {
 	}
 	if r.has(extraRuns) {
 		c.add(r.newRand(), pause, r.trigger)
+	}
+	for i := 0; i < 2 && r.has(deployments); i++ {
+		c.add(r.newRand(), startPauseMax, (&application{run: r}).start)
 	}
 	for _, client := range r.clients {
 		c.add(r.newRand(), 2*pause, client)

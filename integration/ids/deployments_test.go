@@ -1,0 +1,185 @@
+package ids
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/idoracle"
+)
+
+// This file has an application whose two instances declare the same recurring records at each start. A series lasts
+// about as long as the pause between two starts, so many declarations come after its end.
+
+const (
+	// After startsMax starts, an application takes new IDs. That bounds the orders that the oracle has to try.
+	startsMax     = 4
+	startPauseMax = 1500 * time.Millisecond
+	everySecond   = "* * * * * *"
+	// traceHeader has the value of a declaration. Instances differ in such headers, and in nothing else.
+	traceHeader = "baggage"
+)
+
+// declaration is a recurring record as an application's code has it.
+type declaration struct {
+	id        string
+	key       string // may be empty
+	partition int32  // of the key
+	version   int    // of the payload
+	timetable string
+	// The record has either a count, or a first time and an end time.
+	count            int
+	firstMs, untilMs int64
+}
+
+type application struct {
+	*run
+	starts  int
+	records []declaration
+}
+
+func (a *application) newDeclaration(rng *rand.Rand) declaration {
+	a.plan.mu.Lock()
+	a.plan.declared++
+	d := declaration{id: fmt.Sprint("d", a.plan.declared), partition: rng.Int32N(partitions), count: 2 + rng.IntN(5)}
+	a.plan.mu.Unlock()
+	if chance(rng, 40) {
+		d.key = d.id
+	}
+	if chance(rng, 60) {
+		d.firstMs = time.Now().Add(between(rng, 0, raceWaitMax)).UnixMilli()
+		if chance(rng, 50) {
+			d.count, d.untilMs = 0, d.firstMs+between(rng, 500*time.Millisecond, 2*time.Second).Milliseconds()
+		}
+	}
+	d.retime(rng)
+	return d
+}
+
+// retime chooses another timetable.
+func (d *declaration) retime(rng *rand.Rand) {
+	all := []string{"200ms", "300ms"}
+	if d.firstMs == 0 && d.count < 4 {
+		all = append(all, everySecond)
+	}
+	all = slices.DeleteFunc(all, func(timetable string) bool { return timetable == d.timetable })
+	d.timetable = all[rng.IntN(len(all))]
+}
+
+// edit makes the change of a new release, which is often none.
+func (a *application) edit(rng *rand.Rand, d *declaration) {
+	roll := rng.IntN(100)
+	if roll < 25 {
+		d.version++
+	}
+	if roll >= 20 && roll < 45 {
+		d.retime(rng)
+	}
+	if roll >= 38 && roll < 52 && d.count > 0 {
+		d.count = 2 + (d.count-1+rng.IntN(4))%5 // another one
+	}
+	if roll >= 93 {
+		s := step{Op: &idoracle.Op{Kind: idoracle.Cancel, ID: d.id, Door: "deployment"}}
+		a.postCancel(rng, s, object{"topic": topic, "id": d.id})
+	}
+}
+
+// start starts both instances at once. As in a rolling deployment, one of them may still have the previous release.
+func (a *application) start(rng *rand.Rand) {
+	releases := [2][]declaration{a.records, a.records}
+	if a.starts%startsMax == 0 {
+		a.records = []declaration{a.newDeclaration(rng), a.newDeclaration(rng)}
+	} else {
+		a.records = slices.Clone(a.records)
+		for i := range a.records {
+			a.edit(rng, &a.records[i])
+		}
+	}
+	releases[0] = a.records
+	if a.starts%startsMax == 0 || chance(rng, 80) {
+		releases[1] = a.records
+	}
+	a.starts++
+	var instances sync.WaitGroup
+	for _, records := range releases {
+		own := rand.New(rand.NewPCG(rng.Uint64(), 0))
+		instances.Go(func() { a.declare(own, records) })
+	}
+	instances.Wait()
+}
+
+// declare sends the records of one instance. Without a key, a Kafka client chooses any partition, and HTTP none.
+func (a *application) declare(rng *rand.Rand, records []declaration) {
+	p, usesKafka := &producer{run: a.run}, chance(rng, 60)
+	for _, d := range records {
+		partition := d.partition
+		switch {
+		case !usesKafka && d.key == "":
+			a.postRecord(rng, a.stepOf(d, "deployment over HTTP"), anyPartition)
+		case !usesKafka:
+			a.postRecord(rng, a.stepOf(d, "deployment over HTTP"), partition)
+		case p.isReady || p.initialize(rng) == nil:
+			if d.key == "" {
+				partition = rng.Int32N(partitions)
+			}
+			s := a.stepOf(d, fmt.Sprint("deployment over Kafka, partition ", partition))
+			p.deliver(rng, partition, []batch{p.batchOf(partition, s)})
+		}
+	}
+}
+
+func (a *application) stepOf(d declaration, door string) step {
+	s := step{key: d.key, schedule: map[string]string{"id": d.id}, isTraced: true}
+	s.Op = &idoracle.Op{Kind: idoracle.Put, ID: d.id, Door: door, Content: fmt.Sprint("release", d.version)}
+	a.plan.mu.Lock()
+	s.Value = a.plan.newValue()
+	a.plan.mu.Unlock()
+	s.payload = a.padded(s.Content)
+	s.Rule = idoracle.Rule{Timetable: d.timetable, Count: d.count}
+	if d.timetable == everySecond {
+		s.Rule.Every, s.schedule["cron"] = time.Second, d.timetable
+	} else {
+		s.Rule.Every, _ = time.ParseDuration(d.timetable) // The other timetables are durations.
+		s.schedule["every"] = d.timetable
+	}
+	if d.firstMs != 0 {
+		s.first, s.schedule["ts"] = a.timeOf(d.firstMs), fmt.Sprint(d.firstMs)
+	}
+	if d.count > 0 {
+		s.schedule["count"] = fmt.Sprint(d.count)
+	} else {
+		s.Rule.Until, s.schedule["until"] = a.timeOf(d.untilMs), fmt.Sprint(d.untilMs)
+	}
+	s.setOverlap(a.overlapOf(d.id))
+	return s
+}
+
+// deploymentEffects is the least of three counts: the edits that have delivered a run, and the declarations that
+// came after the last run of a series with a count, or with an end time.
+func deploymentEffects(r *run) int {
+	var edits, afterCount, afterEnd int
+	first, lastRun := map[string]idoracle.Op{}, map[string]idoracle.Time{}
+	for _, j := range r.history.Jobs {
+		if j.RedrivenFor == "" {
+			lastRun[j.ID] = max(lastRun[j.ID], j.Appended)
+		}
+	}
+	for _, o := range r.history.Ops {
+		earlier, isRepeated := first[o.ID]
+		hasRun := slices.ContainsFunc(r.history.Jobs, func(j idoracle.Job) bool { return j.Value == o.Value })
+		switch {
+		case o.Content == "" || o.Acked == 0:
+		case !isRepeated:
+			first[o.ID] = o
+		case hasRun && (o.Content != earlier.Content || o.Rule != earlier.Rule):
+			edits++
+		case o.Invoked > lastRun[o.ID] && o.Rule.Count > 0:
+			afterCount++
+		case o.Invoked > lastRun[o.ID]:
+			afterEnd++
+		}
+	}
+	return min(edits, afterCount, afterEnd)
+}
