@@ -42,6 +42,8 @@ var effects = map[feature]func(r *run) int{
 		return min(skips(r), waits(r, mustWait))
 	},
 	deployments: deploymentEffects,
+	resets:      revived(func(g *idoracle.Group) bool { return g.Name != g.Queue }),
+	laterQueue:  revived(func(g *idoracle.Group) bool { return g.Name == g.Queue }),
 }
 
 // tally adds up the effects of a test's seeds.

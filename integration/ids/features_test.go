@@ -49,6 +49,8 @@ const (
 	deadlines    feature = "deadlines"
 	overlaps     feature = "overlaps"
 	deployments  feature = "deployments"
+	resets       feature = "resets"
+	laterQueue   feature = "later-queue"
 )
 
 // chances gives the percentage of the seeds that have each feature.
@@ -81,6 +83,8 @@ var chances = []struct {
 	{deadlines, 50},
 	{overlaps, 50},
 	{deployments, 70},
+	{resets, 35},
+	{laterQueue, 35},
 }
 
 type features []feature
@@ -92,6 +96,7 @@ const seedBlock = 4
 // needs lists the features that another one brings with it.
 var needs = map[feature]features{
 	moves:    {replicated},
+	resets:   {twoGroups},
 	backlog:  {twoGroups},
 	overlaps: {recurrence},
 }

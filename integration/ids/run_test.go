@@ -139,6 +139,7 @@ func (r *run) perform() {
 	defer producers.stop()
 	transactor := &producer{run: r, transactionalID: "raw"}
 	r.startProducers(&producers, transactor)
+	r.startReplays(&producers)
 	r.startWorkers(&workers, &producers)
 	for began, acksBefore := time.Now(), 0; r.needsLoad(time.Since(began)); {
 		time.Sleep(between(rng, time.Second, 3*time.Second))
