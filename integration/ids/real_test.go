@@ -44,6 +44,12 @@ func startBrokers(r *run) {
 	} else {
 		c = harness.PrepareSingle(r.t, args...)
 	}
+	switch {
+	case r.has(level4):
+		c.FoundWith(harness.BuildReleased(r.t, harness.Commit040))
+	case r.has(level5):
+		c.FoundWith(harness.BuildReleased(r.t, harness.Commit050))
+	}
 	c.UpAll()
 	r.site = site{kafkaAddrs: c.Addrs(), dial: harness.DialClient}
 	if r.has(tiering) {
