@@ -1,11 +1,16 @@
-// Package ids tests the rule of schedule IDs from end to end. Clients reuse a few IDs through every
-// door while workers are held back and brokers fail. At the end, all dead jobs are redriven, the
-// queues are drained, and package idoracle judges what the clients have seen.
+// Package ids tests the rules of schedule IDs and jobs from end to end. Clients reuse a few IDs
+// through every door, and an application declares its recurring records at each start. Meanwhile,
+// workers are held back, queues are reset or created, and brokers fail. At the end, all dead jobs
+// are redriven, the queues are drained, and package idoracle judges what the clients have seen.
 //
 // TestSimulatedQueues runs complete servers in one process, with power cuts, lost indexes,
 // isolated and deposed leaders, skewed clocks and outages of the store. TestRealBrokers kills and
-// freezes processes, and adds librdkafka. It also runs against a release that
-// CHRONOS_BIN names.
+// freezes processes, and adds librdkafka. It builds the versions 0.4.0 and 0.5.0 once, to found
+// clusters at their feature levels. It also runs against a release that CHRONOS_BIN names. For
+// version 0.4.0, leave out the feature level-5.
+//
+// Each seed has some of the features in features_test.go, and the default seeds together have all.
+// A test fails if a feature has had no effect in any of its seeds; see effects_test.go.
 //
 // A seed fixes the features and each client's choices, but not the order of goroutines, so a
 // failure may need several runs to recur. These flags help to find its cause:
@@ -15,5 +20,5 @@
 //	-ids.without A  features to leave out, separated by commas
 //	-ids.logs       print the servers' warnings
 //
-// Without the feature reuse, each ID has one record and no cancellation.
+// Without the features reuse and deployments, each ID has one record and no cancellation.
 package ids
