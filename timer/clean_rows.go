@@ -80,6 +80,9 @@ func (c *cleaner) deleteRows() error {
 	if deleted > 0 {
 		c.s.readRows(true)
 	}
+	if c.s.limits.Paths != nil {
+		c.s.limits.Paths.DeletedRows.Add(int64(deleted))
+	}
 	return nil
 }
 

@@ -90,7 +90,14 @@ func (s *Schedule) KnowsFloor() bool { return s.jobFloor.IsKnown() }
 // MayHaveJob returns false if no share group has an unfinished or dead job with the hashed ID. Only
 // a delivery or a pin changes that. It reads nothing from the disk.
 func (s *Schedule) MayHaveJob(hash uint64) bool {
-	return s.jobFloor.MayHave(hash) || s.rows.mayHavePin(hash)
+	if s.jobFloor.MayHave(hash) {
+		return true
+	}
+	isPinned := s.rows.mayHavePin(hash)
+	if isPinned && s.limits.Paths != nil {
+		s.limits.Paths.NeededPins.Add(1)
+	}
+	return isPinned
 }
 
 // LowerFloor announces that a share group needs the records from an offset on, or soon will.

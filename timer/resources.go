@@ -27,12 +27,22 @@ type Limits struct {
 	LeadMs UnixMs
 	// BusySteps is the number of steps in quick succession from which a loop rests. 0 means never.
 	BusySteps int
-	Paths     *Paths // optional
+	// ClaimHeldFor is the least time for which a share group's claim holds the floor. 0 stands for
+	// jobfloor.ClaimHeldFor.
+	ClaimHeldFor time.Duration
+	Paths        *Paths // optional
 }
 
-// Paths tells a simulation how many commits have waited for a rest, and how many takeovers have
-// begun.
-type Paths struct{ Rests, Takeovers atomic.Int64 }
+// Paths tells a simulation how often the rarer paths were taken.
+type Paths struct {
+	Rests       atomic.Int64 // commits that have waited for a rest
+	Takeovers   atomic.Int64
+	NeededPins  atomic.Int64 // lookups in which only a pin has shown that an ID may have a job
+	DeletedRows atomic.Int64
+}
+
+// DefaultLimits returns the limits for which the zero value stands.
+func DefaultLimits() Limits { return defaultLimits }
 
 var defaultLimits = Limits{
 	Entries: 262_144, AheadBytes: 32 << 20, FlightBytes: 8 << 20, Unapplied: 65_536,

@@ -44,6 +44,7 @@ var effects = map[feature]func(r *run) int{
 	deployments: deploymentEffects,
 	resets:      revived(func(g *idoracle.Group) bool { return g.Name != g.Queue }),
 	laterQueue:  revived(func(g *idoracle.Group) bool { return g.Name == g.Queue }),
+	cleanup:     func(r *run) int { return int(min(r.paths.DeletedRows.Load(), r.paths.NeededPins.Load())) },
 }
 
 // tally adds up the effects of a test's seeds.

@@ -54,6 +54,7 @@ const (
 	laterQueue   feature = "later-queue"
 	level4       feature = "level-4"
 	level5       feature = "level-5"
+	cleanup      feature = "cleanup" // Dead jobs are cancelled after the servers have forgotten all finished ones.
 )
 
 // chances gives the percentage of the seeds that have each feature.
@@ -90,6 +91,7 @@ var chances = []struct {
 	{laterQueue, 35},
 	{level4, 25},
 	{level5, 50}, // It shares the roll of level4, and gets the half that is left.
+	{cleanup, 50},
 }
 
 type features []feature
@@ -104,6 +106,7 @@ var needs = map[feature]features{
 	resets:   {twoGroups},
 	level4:   {replicated},
 	level5:   {replicated},
+	cleanup:  {deadLetters},
 	backlog:  {twoGroups},
 	overlaps: {recurrence},
 }
@@ -121,7 +124,7 @@ func featuresOf(seed uint64) (all features) {
 		}
 	}
 	if all.has(level4) { // At this level, a cancellation compares the clocks of two brokers.
-		all = all.except(level5, replacement, prefixes, skew)
+		all = all.except(level5, replacement, prefixes, cleanup, skew)
 	}
 	if !all.has(recurrence) {
 		all = all.except(extraRuns)

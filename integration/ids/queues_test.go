@@ -64,9 +64,18 @@ func (r *run) beginPass(q *queue, g idoracle.Group) {
 	r.passes = append(r.passes, q.pass)
 }
 
-// checkDrained redrives the dead jobs, and fails unless nothing is left to run. It asks in the order in which a
-// record passes through the states, so that it misses none.
+// checkDrained redrives the dead jobs, and fails unless nothing is left to run.
 func (r *run) checkDrained(rng *rand.Rand) error {
+	errs := []error{r.checkFinished(rng)}
+	for _, q := range r.queues {
+		errs = append(errs, r.redrive(rng, q.name))
+	}
+	return errors.Join(errs...)
+}
+
+// checkFinished fails unless all jobs are finished or dead. It asks in the order in which a record passes through the
+// states, so that it misses none.
+func (r *run) checkFinished(rng *rand.Rand) error {
 	var count struct {
 		Pending int
 		Offline []string
@@ -92,7 +101,6 @@ func (r *run) checkDrained(rng *rand.Rand) error {
 		if drained < partitions {
 			errs = append(errs, fmt.Errorf("the group %s has %+v", q.name, share))
 		}
-		errs = append(errs, r.redrive(rng, q.name))
 	}
 	return errors.Join(errs...)
 }

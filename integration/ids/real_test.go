@@ -24,7 +24,7 @@ func TestRealBrokers(t *testing.T) {
 	for seed := range seeds.First(cmp.Or(*seedCount, seedBlock)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			r := newRun(t, seed, featuresOf(seed).except(skew))
+			r := newRun(t, seed, featuresOf(seed).except(skew, cleanup))
 			startBrokers(r)
 			if !r.knowsReplacement() {
 				r.features = r.except(replacement, prefixes)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/timer"
 )
 
 const (
@@ -49,6 +50,8 @@ type site struct {
 	paddingBytes int
 	// skewMax bounds the difference between the clocks of two brokers.
 	skewMax time.Duration
+	// paths counts what no client can see. Only a simulation has it.
+	paths *timer.Paths
 }
 
 // run is the load of one seed, and its history.
@@ -165,6 +168,9 @@ func (r *run) perform() {
 	time.Sleep(quietTime)
 	r.history.Recovered = r.now()
 	r.isFinal.Store(true)
+	if r.has(cleanup) {
+		r.cancelAfterCleanup(rng)
+	}
 	r.must("drain the queues", func() error { return r.checkDrained(rng) })
 	workers.stop()
 	r.must("read the topic", func() error { return r.readJobs(rng) })

@@ -34,6 +34,8 @@ import (
 const (
 	dataDir   = "/data"
 	offsetMax = 400 * time.Millisecond
+	// claimHeldFor lets the floor rise within a run.
+	claimHeldFor = time.Second
 )
 
 func TestSimulatedQueues(t *testing.T) {
@@ -99,7 +101,7 @@ func simulate(r *run) *simulation {
 	rng := r.newRand()
 	s := &simulation{run: r, latencyMax: []time.Duration{1, 3, 10}[rng.IntN(3)] * time.Millisecond}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	r.site = site{dial: s.dial, disturb: s.causeFault, paddingBytes: 900}
+	r.site = site{dial: s.dial, disturb: s.causeFault, paddingBytes: 900, paths: &s.paths}
 	if r.has(skew) {
 		r.skewMax = 2 * offsetMax
 	}
@@ -212,12 +214,14 @@ func (s *simulation) options(rng *rand.Rand, p *process) server.Options {
 		p.broker.Store(o.Broker)
 		o.SegmentBytes, o.JournalBytes, o.DiskReserve, o.WheelSize = 16<<10, 2<<20, 1<<20, 512
 		o.CompactionMapBytes = 64 << 10
+		o.ScheduleLimits = timer.DefaultLimits()
 		if s.isTight() {
 			o.ScheduleLimits = timer.Limits{
 				Entries: 1 << 18, AheadBytes: 1 << 20, FlightBytes: 1 << 20, SortBytes: 1 << 20, JobIDBytes: 64 << 20,
-				LeadMs: 3000, Unapplied: 100, BusySteps: 1, Paths: &s.paths,
+				LeadMs: 3000, Unapplied: 100, BusySteps: 1,
 			}
 		}
+		o.ScheduleLimits.ClaimHeldFor, o.ScheduleLimits.Paths = claimHeldFor, &s.paths
 		o.Remote = tier.Config{
 			Open:        func(context.Context) (objectstore.Store, error) { return storeClient{&s.store, p.life}, nil },
 			DeleteDelay: time.Second, Sizes: tier.Sizes{ObjectBytes: 32 << 10, BlockBytes: 8 << 10, PageObjects: 4},

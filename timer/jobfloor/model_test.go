@@ -94,7 +94,7 @@ func TestModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range seeds.Many(400) {
 		m := &model{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), seen: seen}
-		m.tracker, m.passes = New(&m.budget), map[uint64]int{}
+		m.tracker, m.passes = New(&m.budget, ClaimHeldFor), map[uint64]int{}
 		for range 12 {
 			m.hashes = append(m.hashes, m.rng.Uint64())
 		}

@@ -4,7 +4,7 @@ import "testing"
 
 // leading returns a tracker whose leadership has begun at end, and that has learned a floor.
 func leading(end Offset, f Floor) *Tracker {
-	t := New(&testBudget{})
+	t := New(&testBudget{}, ClaimHeldFor)
 	t.Lead(end, false)
 	t.respond(f, end)
 	return t

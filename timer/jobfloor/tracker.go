@@ -17,9 +17,9 @@ type Offset = batch.Offset
 // None is the floor of a partition that no share group reads.
 const None Offset = math.MaxInt64
 
-// claimHeldFor is the least time for which Claim has an effect. It is longer than a request may
-// take to store the position that it has announced.
-const claimHeldFor = 30 * time.Second
+// ClaimHeldFor is the least time for which a server lets Claim have an effect. It is longer than a
+// request may take to store the position that it has announced.
+const ClaimHeldFor = 30 * time.Second
 
 // Floor is what the coordinators of share groups have said about a partition.
 type Floor struct {
@@ -54,6 +54,7 @@ type Budget interface {
 // on. It is safe for concurrent use.
 type Tracker struct {
 	budget        Budget
+	claimHeldFor  time.Duration
 	isQueryWanted atomic.Bool // since the last BeginQuery
 
 	mu struct {
@@ -84,9 +85,9 @@ type Tracker struct {
 	}
 }
 
-// New returns the tracker of a follower.
-func New(budget Budget) *Tracker {
-	t := &Tracker{budget: budget}
+// New returns the tracker of a follower. Only a simulation passes another time than ClaimHeldFor.
+func New(budget Budget, claimHeldFor time.Duration) *Tracker {
+	t := &Tracker{budget: budget, claimHeldFor: claimHeldFor}
 	t.Forget()
 	return t
 }
@@ -207,8 +208,8 @@ func (t *Tracker) Settled() (settled Moment, pinMs int64) {
 	return t.mu.settled, t.mu.pinMs
 }
 
-// Claim announces that a share group needs the records from an offset on, or soon will. For 30 s at
-// least, no query raises the floor above it.
+// Claim announces that a share group needs the records from an offset on, or soon will. No query
+// raises the floor above it for claimHeldFor at least.
 func (t *Tracker) Claim(from Offset) {
 	j := &t.mu
 	j.Lock()
@@ -228,7 +229,7 @@ func (t *Tracker) BeginQuery(now time.Duration) Term {
 	j := &t.mu
 	j.Lock()
 	defer j.Unlock()
-	if now-j.claimsAt >= claimHeldFor {
+	if now-j.claimsAt >= t.claimHeldFor {
 		j.claims, j.claimsAt = [2]Offset{None, j.claims[0]}, now
 	}
 	return j.term

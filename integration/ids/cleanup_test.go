@@ -1,0 +1,69 @@
+package ids
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/idoracle"
+)
+
+// Under load, some job always holds the floor back. This file lets the queues catch up before the last redrive, until
+// the leaders have forgotten the finished jobs and cleaning has deleted their rows. Only the pins then connect a dead
+// job with its cancellation, whether that came before or comes now.
+
+const (
+	// lateCancelsMax bounds the cancellations of dead jobs, each of which excuses any loss of its ID.
+	lateCancelsMax = 12
+	fillerBytes    = 8 << 10
+)
+
+func (r *run) cancelAfterCleanup(rng *rand.Rand) {
+	r.must("finish the jobs", func() error { return r.checkFinished(rng) })
+	before := r.paths.DeletedRows.Load()
+	r.must("have rows deleted", func() error {
+		if err := r.fillStagingLogs(rng); err != nil || r.paths.DeletedRows.Load() > before {
+			return err
+		}
+		return errors.New("cleaning has deleted no row since the last job")
+	})
+	ids := r.deadIDs()
+	for _, id := range ids[:min(len(ids), lateCancelsMax)] {
+		s := step{Op: &idoracle.Op{Kind: idoracle.Cancel, ID: id, Door: "after the cleanup"}}
+		r.invoke("", s)
+		r.must("cancel a dead job", func() error { return r.postSchedule(rng, 0, "", object{"cancel": id}) })
+		r.acknowledge(s)
+		time.Sleep(raceWaitMax / 2)
+	}
+	r.must("cancel the filler", func() error { return r.postSchedule(rng, 0, "", object{"cancel": "filler"}) })
+}
+
+// fillStagingLogs gives cleaning a reason to run. The records replace each other, and none is ever delivered.
+func (r *run) fillStagingLogs(rng *rand.Rand) (err error) {
+	for p := 0; p < partitions && err == nil; p++ {
+		err = r.postSchedule(rng, p, strings.Repeat(".", fillerBytes), object{"id": "filler", "in": "1h"})
+	}
+	return err
+}
+
+func (r *run) postSchedule(rng *rand.Rand, partition int, value string, schedule object) error {
+	record := object{"partition": partition, "value": value, "schedule": schedule}
+	return r.call(rng, "/v1/topics/"+topic+"/records", record, nil)
+}
+
+// deadIDs returns the IDs of the jobs that were rejected and have not succeeded since, from the oldest on.
+func (r *run) deadIDs() (ids []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, a := range r.history.Attempts {
+		isLast := a.Verdict == idoracle.IsRejected && !slices.ContainsFunc(r.history.Attempts[i+1:],
+			func(later idoracle.Attempt) bool { return later.Run == a.Run && later.Group == a.Group })
+		put := slices.IndexFunc(r.ops, func(o *idoracle.Op) bool { return o.Value == a.Value })
+		if isLast && put >= 0 && !slices.Contains(ids, r.ops[put].ID) {
+			ids = append(ids, r.ops[put].ID)
+		}
+	}
+	return ids
+}
