@@ -267,25 +267,48 @@ func TestAnOfflinePartitionRestartsNoCount(t *testing.T) {
 	p.wantRuns(3)
 }
 
-func TestTwoEditsInOneBatchKeepTheCount(t *testing.T) {
-	p := startProgram(t, 1)
-	p.declare(0, "every=1h;count=3")
-	p.pass(2)
+// declareTogether sends several rules in one batch. Each has a message ID, unless that is empty.
+func (p *program) declareTogether(rulesAndIDs ...string) {
+	p.t.Helper()
 	now := clock.ToMs(p.clock.Now())
 	b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
 	var err error
-	for _, count := range []string{"5", "4"} {
-		err = errors.Join(err, b.Append(batch.RecordFields{TimestampMs: now, Headers: headers(
-			batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleEvery, "1h", batch.HeaderScheduleCount, count)}))
+	for pair := range slices.Chunk(rulesAndIDs, 2) {
+		all := strings.Split(strings.ReplaceAll(strings.Join(p.headers(pair[0]), ";"), "=", ";"), ";")
+		if pair[1] != "" {
+			all = append(all, "chronos-message-id", pair[1])
+		}
+		err = errors.Join(err, b.Append(batch.RecordFields{TimestampMs: now, Headers: headers(all...)}))
 	}
 	raw, buildErr := b.Build(nil)
-	_, appendErr := p.part().Append(t.Context(), raw, partition.AppendOptions{})
+	_, appendErr := p.part().Append(p.t.Context(), raw, partition.AppendOptions{})
 	if err := errors.Join(err, buildErr, appendErr); err != nil {
-		t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	p.idle()
-	p.pass(5)
-	p.wantRuns(4)
+}
+
+func TestTwoEditsInOneBatchKeepTheCount(t *testing.T) {
+	for _, messageID := range []string{"", "m-1"} {
+		for hours := 2; hours <= 3; hours++ {
+			p := startProgram(t, 1)
+			p.declare(0, "every=1h;count=3")
+			p.pass(hours)
+			p.declareTogether("every=1h;count=5", "", "every=1h;count=4", messageID)
+			p.pass(5)
+			p.wantRuns(4)
+		}
+	}
+}
+
+func TestADuplicateEditEndsNoRecordOfItsBatch(t *testing.T) {
+	p := startProgram(t, 1)
+	p.declareTogether("every=1h;count=1", "m-1")
+	p.declare(0, "every=1h;count=9")
+	p.pass(2)
+	p.declareTogether("every=1h", "", "every=1h;count=1", "m-1")
+	p.pass(3)
+	p.wantRuns(5)
 }
 
 func TestADelayThatRestartsACountIsWarnedOf(t *testing.T) {

@@ -3,6 +3,7 @@ package timer
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -126,12 +127,60 @@ func (s *Schedule) appendCommands(b batch.Batch, with *endings) (end Offset, _ e
 		func() bool { return !s.isAnyFenced(with.hashes...) })
 }
 
+// AppendSkips appends an operator's commands that skip runs, with the memory of each recurring
+// record that they leave no run. An OpCancel among them is such a skip. write must append the batch
+// only if allowed holds, as Sink.CommandIf does. Its error is returned.
+func (s *Schedule) AppendSkips(
+	ctx context.Context, commands []staging.Command,
+	write func(b batch.Batch, allowed func() bool) error,
+) error {
+	// The lock keeps the index from applying a cancellation, and so from lifting its fence.
+	if !s.lockStep(ctx, math.MaxInt64) {
+		return ErrIndexBehind
+	}
+	defer s.step.Unlock()
+	var all endings
+	now := s.wall()
+	for i := range commands {
+		if err := s.noteSkip(&all, &commands[i], now); err != nil {
+			return err
+		}
+	}
+	return write(staging.WithAnnotations(staging.BuildCommands(now, commands), all.annotations),
+		func() bool { return !s.isAnyFenced(all.hashes...) })
+}
+
+// noteSkip is noteEnd for a command of AppendSkips.
+func (s *Schedule) noteSkip(all *endings, c *staging.Command, now UnixMs) error {
+	if len(c.ID) == 0 || !endsSeries(c) {
+		return nil
+	}
+	e, ok, err := s.LookupID(string(c.ID))
+	if err != nil || !ok || e.Key != c.Key || !e.Flags.Has(entry.Recurs) {
+		return err
+	}
+	skipped, isFenced := deferredEntry{Entry: e}, false
+	if err = s.loadOptions(&skipped); err == nil {
+		isFenced, err = s.noteEnd(all, &skipped, c, now)
+	}
+	if isFenced {
+		return ErrFenced
+	}
+	return err
+}
+
+// endsSeries reports whether a command of the schedule or of AppendSkips leaves its record no run.
+func endsSeries(c *staging.Command) bool {
+	return c.Op == staging.OpEnd || c.Op == staging.OpCancel ||
+		c.Op == staging.OpSkip && c.Due == entry.Never
+}
+
 // noteEnd adds the memory of a record to all, if the command c ends it. If isFenced is set, the
 // command must wait until the index has applied another operation on the record.
 func (s *Schedule) noteEnd(
 	all *endings, e *deferredEntry, c *staging.Command, now UnixMs,
 ) (isFenced bool, _ error) {
-	ends := c.Op == staging.OpEnd || c.Op == staging.OpSkip && c.Due == entry.Never
+	ends := endsSeries(c)
 	if !ends || !e.canBeRemembered() || !s.o.RemembersEnded() {
 		return false, nil
 	}

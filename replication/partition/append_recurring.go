@@ -29,6 +29,9 @@ const (
 	EndsWarning = " ends, because its new count or end time leaves no run"
 )
 
+const restartWarning = "starts afresh and counts its runs anew, because it has a delay or a new " +
+	"first time: to declare it at each start, give it a fixed first time, or none"
+
 // recurringWaitMax bounds the time that a batch waits for the index only for the sake of a warning.
 const recurringWaitMax = time.Second
 
@@ -91,7 +94,8 @@ func (st *appendState) describeRecurring(r *progress.AppendResult) {
 	for _, id := range st.effects.Unchanged {
 		r.Notices = append(r.Notices, fmt.Sprintf("the declaration of %q"+UnchangedNotice, id))
 	}
-	if len(n.Recurring) == 0 && len(n.Running) == 0 && !st.isForgetful {
+	missesSome := len(n.Offline) > 0 && len(n.Declarations) > 0
+	if len(n.Recurring) == 0 && len(n.Running) == 0 && !st.isForgetful && !missesSome {
 		return
 	}
 	// Duplicates and unchanged declarations are not staged with their IDs, and replace nothing.
@@ -125,8 +129,11 @@ func (st *appendState) describeReplacement(r *progress.AppendResult, id string) 
 			"there: always declare it with the same key or partition", from)
 	}
 	if n.Running[id].HadCount {
-		warn("starts afresh and counts its runs anew, because it has a delay or a new first time: to " +
-			"declare it at each start, give it a fixed first time, or none")
+		warn("%s", restartWarning)
+	} else if _, isFound := n.Running[id]; !isFound && len(n.Offline) > 0 && !st.txnStaged &&
+		n.Declarations[id].Count > 0 {
+		warn("counts its runs from 0, and repeats any that it has had in partition %d, which is "+
+			"offline: if it is not new, cancel it now", n.Offline[0])
 	} else if st.isForgetful && n.Declarations[id].Count > 0 {
 		warn("would start afresh if it were declared after its last run: to prevent that, upgrade all " +
 			"brokers, and run chronos cluster upgrade")
@@ -150,5 +157,14 @@ func (p *Partition) logEnded(effects *staging.Effects) {
 	if all := endWarnings(effects); len(all) > 0 {
 		p.Logger().Warn("a transaction ends a recurring record, or declares one that has ended",
 			zap.String("warning", all[0]))
+	}
+}
+
+// logRestarted is like logEnded, for a declaration that discards a count of runs.
+func (p *Partition) logRestarted(n *recordid.Batch) {
+	i := slices.IndexFunc(n.Scheduled, func(id string) bool { return n.Running[id].HadCount })
+	if i >= 0 {
+		p.Logger().Warn("a transaction starts a recurring record afresh", zap.String("warning",
+			fmt.Sprintf(RecurringWarning+"%q "+restartWarning, n.Scheduled[i])))
 	}
 }

@@ -135,6 +135,9 @@ func (p *Partition) findContinuedJobs(
 	}
 	// The second request reads the recurring records, and holds those that change.
 	responses, err := p.broadcastDeclared(ctx, b, q)
+	if q.ChangeDoubled(responses) {
+		responses, err = p.broadcastDeclared(ctx, b, q)
+	}
 	n.Continue(ids, responses)
 	for id, job := range n.Running {
 		if !remembers && !job.HasEnded {

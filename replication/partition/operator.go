@@ -135,6 +135,15 @@ func (p *Partition) appendCommands(
 func (p *Partition) Command(
 	ctx context.Context, commands []staging.Command,
 ) ([]timer.Outcome, error) {
+	return p.runCommands(ctx, func(s *stagingState) (*timer.CommandFuture, error) {
+		return p.appendCommands(s, commands)
+	})
+}
+
+// runCommands calls write, which appends an operator's batch, and waits for its outcomes.
+func (p *Partition) runCommands(
+	ctx context.Context, write func(*stagingState) (*timer.CommandFuture, error),
+) ([]timer.Outcome, error) {
 	if err := p.checkRoom(upkeepRefusedFrom); err != nil {
 		return nil, err
 	}
@@ -147,7 +156,7 @@ func (p *Partition) Command(
 			return nil, ctx.Err()
 		}
 	}
-	future, err := p.appendCommands(s, commands)
+	future, err := write(s)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// PauseRecord is like Command, for commands that pause or resume one record. The first of them is
+// PauseRecord is like SkipRuns, for commands that pause or resume one record. The first of them is
 // the only operator command.
 //
 // A declaration of the job reads the pause before it is appended, and passes it on to the new
@@ -35,7 +35,7 @@ func (p *Partition) PauseRecord(
 			return 0, ctx.Err()
 		}
 	}
-	outcomes, err := p.Command(ctx, commands)
+	outcomes, err := p.SkipRuns(ctx, commands)
 	if err != nil {
 		return 0, err
 	}

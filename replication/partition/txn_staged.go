@@ -182,6 +182,7 @@ func (p *Partition) prepareRelease(
 	}
 	r.running, r.state = c.Running, st
 	p.logEnded(&r.info.Effects)
+	p.logRestarted(&st.scheduleIDs)
 	return r, unlock, nil
 }
 

@@ -292,7 +292,7 @@ func (q *overdueRequest) skip(
 	if len(commands) == 0 {
 		return nil
 	}
-	outcomes, err := part.Command(ctx, commands)
+	outcomes, err := part.SkipRuns(ctx, commands)
 	for i, outcome := range outcomes {
 		if outcome == timer.OutcomeDone {
 			result.count(awaited[i])

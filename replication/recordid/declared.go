@@ -1,6 +1,7 @@
 package recordid
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -51,25 +52,48 @@ func (n *Batch) DeclaredIDs() []string {
 	})
 }
 
-// Continue sets Running from the responses. An ID can have several jobs only after a partition has
-// been offline. The declaration then replaces all of them, but an ended one is outdated by any.
+// ChangeDoubled makes q ask for the state of each unchanged record that is one of several with its
+// ID, and reports whether there is one. The declaration has to replace them all.
+func (q *Declared) ChangeDoubled(responses []*Continued) (isChanged bool) {
+	isSame := func(job staging.Running) bool { return job.IsSame }
+	for i := range q.Declarations {
+		if jobs := jobsOf(responses, i); len(jobs) > 1 && slices.ContainsFunc(jobs, isSame) {
+			q.Declarations[i], isChanged = q.Declarations[i].Changed(), true
+		}
+	}
+	return isChanged
+}
+
+// jobsOf returns the records with one ID. There are several only after a partition has been
+// offline. An ended one is then outdated by any other.
+func jobsOf(responses []*Continued, i int) (jobs []staging.Running) {
+	for _, r := range responses {
+		jobs = append(jobs, r.Jobs[i]...)
+	}
+	hasEnded := func(job staging.Running) bool { return job.HasEnded }
+	if first := slices.IndexFunc(jobs, hasEnded); first >= 0 && len(jobs) > 1 {
+		ended := jobs[first]
+		jobs = slices.DeleteFunc(jobs, hasEnded)
+		if len(jobs) == 0 {
+			jobs = append(jobs, ended)
+		}
+	}
+	return jobs
+}
+
+// Continue sets Running from the responses. Of several records with one ID, the declaration
+// continues the one that has got furthest, and replaces all.
 func (n *Batch) Continue(ids []string, responses []*Continued) {
 	n.Running = map[string]staging.Running{}
 	for i, id := range ids {
-		var jobs []staging.Running
-		for _, r := range responses {
-			jobs = append(jobs, r.Jobs[i]...)
+		jobs := jobsOf(responses, i)
+		if len(jobs) > 1 {
+			jobs = slices.DeleteFunc(jobs, func(job staging.Running) bool { return !job.IsHeld() })
 		}
-		hasEnded := func(job staging.Running) bool { return job.HasEnded }
-		if first := slices.IndexFunc(jobs, hasEnded); first >= 0 && len(jobs) > 1 {
-			ended := jobs[first]
-			jobs = slices.DeleteFunc(jobs, hasEnded)
-			if len(jobs) == 0 {
-				jobs = append(jobs, ended)
-			}
-		}
-		if len(jobs) == 1 {
-			n.Running[id] = jobs[0]
+		if len(jobs) > 0 {
+			n.Running[id] = slices.MinFunc(jobs, func(a, b staging.Running) int {
+				return cmp.Or(cmp.Compare(a.Left, b.Left), cmp.Compare(b.Due, a.Due))
+			})
 		}
 	}
 }

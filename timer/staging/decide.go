@@ -91,6 +91,9 @@ func (d *Decision) schedule(
 		options.findVoids(p.FindVoids)
 	}
 	job, continues := runningOf(p.Running, options, !p.Transactional, p.Now)
+	if continues && !job.IsSame && p.Declarations.hasLaterRule(c) {
+		continues = false // That record replaces this one, unless it turns out to be a duplicate.
+	}
 	if !continues || job.IsRetimed || job.Ends && !job.IsSame { // An invalid rule must not end a job.
 		err = d.start(c, options, jitter, p)
 	}

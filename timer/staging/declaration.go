@@ -210,14 +210,18 @@ func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader strin
 			d = before
 		case c.HasDelay, ok && (before == Restarting || d.First != before.First):
 			d = Restarting
-		case ok && d.Rule != before.Rule && c.MessageID != nil:
-			d = Restarting // If the record is a duplicate, the earlier one must not get its rule's state.
 		case ok && (d.Rule != before.Rule || !d.HasContentOf(before)):
 			d = d.Changed()
 		}
 		all[string(c.ID)] = d
 	}
 	return nil
+}
+
+// hasLaterRule reports whether a record's ID was looked up with the rule of a later record.
+func (all Declarations) hasLaterRule(c *batch.Control) bool {
+	d := all[string(c.ID)]
+	return d.Content == "" && d.Rule != "" && d.Rule != ruleDigest(c)
 }
 
 // DeclarationsOf returns the declarations of a staged batch.

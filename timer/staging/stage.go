@@ -36,6 +36,8 @@ type Plan struct {
 	FindVoids FindVoids
 	// Running holds the pending jobs that the batch declares again, by schedule ID.
 	Running map[string]Running
+	// Declarations has the declarations with which those were looked up.
+	Declarations Declarations
 	// QuotedIDs is set if pending records may have IDs in JSON quotes, as older versions stored them.
 	// See Schedule.HasQuotedIDs.
 	QuotedIDs bool
