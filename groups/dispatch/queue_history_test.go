@@ -208,7 +208,7 @@ func (h *queueHistory) produce(p *partition) {
 				s.name = fmt.Sprint("id ", h.rng.IntN(3))
 			}
 		case 1:
-			s.key, s.overlap = "", batch.OverlapWait
+			s.overlap = batch.OverlapWait
 		case 2:
 			s.overlap = batch.OverlapSkip
 		case 3, 4, 5, 6:

@@ -160,3 +160,27 @@ func TestARedrivenJobNeedsBothItsKeyAndItsTurn(t *testing.T) {
 		})
 	}
 }
+
+func TestRunsWaitForEachOtherAfterAnEditOfTheirKey(t *testing.T) {
+	for _, id := range []string{"", "a"} {
+		for _, restarts := range []bool{false, true} {
+			s := seriesSettings("wait")
+			s.IsUnique = id == "" // Uniqueness must not drop runs that have no ID.
+			withHarness(t, s, func(w *harness) {
+				m, p := w.joined(1)[0], w.parts[0]
+				for _, key := range []string{"old", "new", "", "old"} {
+					p.deliver(jobSpec{key: key, name: id, overlap: batch.OverlapWait})
+				}
+				p.deliver(jobSpec{key: "old"})
+				for offset := range batch.Offset(5) {
+					if restarts {
+						m.restart()
+					}
+					m.receive(fmt.Sprintf("%d-%[1]d:1", offset))
+					m.receive("")
+					m.ack(ledger.Accept, offset, offset)
+				}
+			})
+		}
+	}
+}

@@ -77,7 +77,7 @@ func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
 			tag.Name, tag.At = hashOf(nameSeed, o.Name), b.Timestamp(r)
 		}
 		tag.Deadline = o.Deadline
-		addSeries(&tag, &o, in.Unique)
+		addSeries(&tag, &o, in)
 		if tag.Series != 0 && !b.IsDelivery() { // A redriven job has left the dead jobs; never drop it.
 			tag.Name, tag.Series, tag.WaitsForSeries = tag.Series, 0, true
 		}
@@ -120,20 +120,23 @@ func (t *tagger) applyCutoffs(
 }
 
 // addSeries applies uniqueness and the overlap policy. A recurring record's schedule ID identifies
-// it even after it has been declared again. With "wait", a record key that already orders the runs
-// is kept.
-func addSeries(t *ledger.Tag, o *batch.JobOptions, isUnique bool) {
+// it even after it has been declared again. With "wait", that is the key of a run that has none.
+func addSeries(t *ledger.Tag, o *batch.JobOptions, in ledger.Inspection) {
+	var series uint64
 	if o.Overlap != batch.OverlapAllow {
-		series := cmp.Or(hashOf(nameSeed, o.Name), hashOf(seriesSeed, o.Series))
-		if o.Overlap == batch.OverlapSkip {
-			t.Series = series
-		} else if t.Key == 0 {
-			t.Key = series
-		}
+		series = cmp.Or(hashOf(nameSeed, o.Name), hashOf(seriesSeed, o.Series))
 	}
-	if isUnique {
+	if o.Overlap == batch.OverlapSkip {
+		t.Series = series
+	} else {
+		t.Key = cmp.Or(t.Key, series)
+	}
+	if in.Unique {
 		t.Name = cmp.Or(t.Name, t.Series)
 		t.Series = t.Name
+	}
+	if in.Keys && series != 0 && t.Series == 0 { // An edit may have given the runs different keys.
+		t.Name, t.WaitsForSeries = series, true
 	}
 }
 
