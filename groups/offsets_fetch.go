@@ -25,7 +25,7 @@ func (g *group) fetch(r *FetchRequest) FetchResponse {
 			switch {
 			case r.RequireStable && g.offsets.open.has(k):
 				found[j].Err = ErrUnstableOffset
-			case ok && isSameTopic(c.topicID, t.TopicID):
+			case ok && isSameTopic(c.topicID, t.TopicID) && !g.isOrigins(&c):
 				found[j] = g.fetched(k, &c)
 			}
 		}
@@ -44,6 +44,9 @@ func (g *group) fetchAll(requireStable bool) FetchResponse {
 		t := FetchTopicResult{Topic: topic}
 		for _, p := range slices.Sorted(maps.Keys(partitions)) {
 			c := partitions[p]
+			if g.isOrigins(&c) {
+				continue
+			}
 			t.TopicID = c.topicID
 			one := g.fetched(topicPartition{topic, p}, &c)
 			if requireStable && g.offsets.open.has(topicPartition{topic, p}) {
@@ -51,7 +54,9 @@ func (g *group) fetchAll(requireStable bool) FetchResponse {
 			}
 			t.Partitions = append(t.Partitions, one)
 		}
-		resp.Topics = append(resp.Topics, t)
+		if len(t.Partitions) > 0 {
+			resp.Topics = append(resp.Topics, t)
+		}
 	}
 	return resp
 }

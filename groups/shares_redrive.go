@@ -104,6 +104,11 @@ func (p *Position) AddOrigin(o deadletter.Origin) {
 	}
 }
 
+// isOrigins reports whether an offset only holds origins. Clients would take it for a position.
+func (g *group) isOrigins(c *committed) bool {
+	return g.shares != nil && deadletter.HasOrigins(c.metadata)
+}
+
 // Origins returns the origins of a share group's restored topics, by their present names.
 func (c *Coordinator) Origins(groupID string) (all map[string][]deadletter.Origin, err error) {
 	err = c.update(groupID, func(_ *effects, g *group) error {
@@ -113,7 +118,7 @@ func (c *Coordinator) Origins(groupID string) (all map[string][]deadletter.Origi
 		for topic, partitions := range g.offsets.byTopic {
 			first := partitions[0]
 			_, exists := c.o.Topics().Name(assignor.TopicID(first.topicID))
-			if exists && deadletter.HasOrigins(first.metadata) {
+			if exists && g.isOrigins(&first) {
 				if all == nil {
 					all = map[string][]deadletter.Origin{}
 				}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/backup/topicrestore"
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
@@ -69,6 +71,11 @@ func TestADeadJobFollowsItsQueue(t *testing.T) {
 				n.move(test.names[i], as)
 			}
 			last := test.names[len(test.names)-1]
+			offsets, err := kadm.NewClient(n.client()).FetchOffsets(n.Context(), "orders")
+			if err != nil || len(offsets) > 0 {
+				t.Errorf("clients see the offsets %v, %v", offsets, err)
+			}
+			n.run("share reset orders --to-latest --topic " + last)
 			n.awaitText("queue jobs orders --state dead -o json", `"topic":"`+last+`"`)
 			if got := n.run("queue redrive orders"); !strings.Contains(got, "redriven: 1 record") {
 				t.Fatal(got)
