@@ -19,6 +19,7 @@ func (c aclCluster) testForeignRedrive() {
 	c.expect("admin", redrive+"{}", "409 Conflict", "--topic foreign")
 	c.expect("admin", "POST /v1/shares/ours/jobs/foreign/0/0/retry", "409 Conflict", "--topic foreign")
 	c.must(c.produce(c.admin, "foreign", 0, "marker"))
+	c.must(c.check(c.Brokers[0], "admin", redrive+`{"topic":"foreign"}`, `"warning":"The group does not read`))
 	c.expect("admin", redrive+`{"topic":"foreign"}`, "200 OK")
 	c.expectValues("foreign", "marker", "forged")
 }
@@ -36,6 +37,7 @@ func (c aclCluster) testRetryOfADeadJob() {
 	}
 	c.createUser("retrier", "Read group retried", "Read topic retried")
 	c.expect("retrier", byID, "403 Forbidden", "needs Read on the group's dead-letter topic")
+	c.expect("retrier", `POST /v1/shares/retried/jobs/retry {"id":"none"}`, "200 OK", `"matched":0`)
 	c.setPermission("retrier", "Read topic dlq.retried", true)
 	c.expect("retrier", byID, "403 Forbidden", `needs Write on topic \"retried\"`)
 	c.setPermission("retrier", "Write topic retried", true)

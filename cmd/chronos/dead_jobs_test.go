@@ -1,6 +1,7 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -11,7 +12,18 @@ import (
 func (s queueSession) kill(topic, record string) {
 	s.T.Helper()
 	s.call("POST /v1/topics/" + topic + "/records " + record)
-	s.expect("queue work " + topic + " --group mails --count 1 -- sh -c exit${IFS}65")
+	s.rejectNext()
+}
+
+// rejectNext lets the next job of the queue mails fail for good.
+func (s queueSession) rejectNext() {
+	s.T.Helper()
+	got := s.call(`POST /v1/shares/mails/receive {"max":1,"wait":"20s"}`)
+	receipt := regexp.MustCompile(`"receipt":("[^"]+")`).FindStringSubmatch(got)
+	if receipt == nil {
+		s.T.Fatalf("the worker gets %s", got)
+	}
+	s.call(`POST /v1/shares/mails/fail {"final":true,"receipts":[` + receipt[1] + "]}")
 }
 
 // wantOutput runs a command, and checks that its output has the texts.
@@ -43,10 +55,26 @@ func TestARedriveLeavesAJobThatTheQueueWouldNotGet(t *testing.T) {
 	s.expect("topic create old --partitions 1")
 	s.wantOutput("queue retry mails --id a", "left out: 1 dead", unread)
 	s.wantOutput("!queue redrive mails", unread) // With authorization, the dead letter counts as forged.
-	s.wantOutput("!queue redrive old --group mails", unread)
+	s.wantOutput("queue redrive old --group mails --dry-run", "would redrive: 0", "not sent: 1 job", unread)
+	s.wantOutput("queue redrive old --group mails", "redriven: 0", "not sent: 1 job", unread)
+	s.wantOutput("queue redrive old --group mails -o json", `"sent":0`, `"unreachable":1`)
+	s.wantOutput("queue redrive mails --topic old --dry-run", "would redrive: 1", "its workers do not get them")
 	s.expect("queue create old --partitions 1 --group mails")
 	s.wantOutput("queue redrive old --group mails", "redriven: 1 record")
 	s.await("GET /v1/shares/mails/jobs?id=a", `"state":"ready"`)
+}
+
+func TestARedriveForAllGroupsReachesAQueuesSuccessor(t *testing.T) {
+	testenv.Slow(t)
+	s := newQueueSessionIn(t, t.TempDir())
+	s.expect("queue create mails --partitions 1", "queue create old --partitions 1 --group mails")
+	s.kill("old", `{"value":"first","schedule":{"id":"a"}}`)
+	s.await("GET /v1/shares/mails/jobs?id=a", "dead_letter")
+	s.expect("topic delete old --yes", "queue create old --partitions 1")
+	s.wantOutput("queue redrive mails --topic old", "redriven: 0", "not sent: 1 job", "--all-groups")
+	s.wantOutput("queue redrive old --group mails", "redriven: 0", "not sent: 1 job")
+	s.wantOutput("queue redrive mails --all-groups", "redriven: 1 record", "its workers do not get them")
+	s.await("GET /v1/shares/old/jobs?id=a", `"state":"ready"`)
 }
 
 func TestCopiedHeadersGiveADeadJobNoID(t *testing.T) {
@@ -62,7 +90,7 @@ func TestCopiedHeadersGiveADeadJobNoID(t *testing.T) {
 			s.call(`POST /v1/topics/mails/records {"value":"v","schedule":{"id":"a","in":"1h"}}`)
 			s.wantOutput("queue jobs mails --id a", "there are no such jobs")
 			s.wantOutput("queue redrive mails", "redriven: 1 record")
-			s.expect("queue work mails --count 1 -- sh -c exit${IFS}65")
+			s.rejectNext()
 		}
 	}
 }

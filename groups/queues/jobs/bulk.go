@@ -127,9 +127,6 @@ func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkR
 // dead jobs. A caller without those permissions may still retry the other jobs.
 func (l *jobList) checkRetry() error {
 	var needed string
-	if l.page.HidesDeadLetters {
-		needed = "Read on the group's dead-letter topic"
-	}
 	for i := range l.page.Jobs {
 		switch j := &l.page.Jobs[i]; {
 		case j.DeadLetter != nil && !l.q.Sees(acl.Read, j.Topic):
@@ -140,10 +137,28 @@ func (l *jobList) checkRetry() error {
 			return nil
 		}
 	}
+	if l.page.HidesDeadLetters && l.mayHideDeadJob() {
+		needed = "Read on the group's dead-letter topic"
+	}
 	if needed == "" {
 		return nil
 	}
 	return fmt.Errorf("%w: retrying dead jobs needs %s", queues.ErrNotAuthorized, needed)
+}
+
+// mayHideDeadJob reports whether a dead job may have the filter's schedule ID, in a topic that the
+// caller may read. A history tells that caller as much. It ignores the rest of the filter, which
+// would reveal the content of dead letters.
+func (l *jobList) mayHideDeadJob() bool {
+	page, err := l.n.ListJobs(l.ctx, l.group, Query{
+		Filter: Filter{Topic: l.q.Topic, Content: Content{ScheduleID: l.q.ScheduleID}},
+		States: []ledger.JobState{ledger.JobDead}, Limit: BulkMax,
+		Sees: func(op acl.Operation, topic string) bool {
+			return topic == l.DeadLetterTopic || l.q.Sees(op, topic)
+		},
+	})
+	return err != nil || page.Next != "" ||
+		slices.ContainsFunc(page.Jobs, func(j Job) bool { return l.q.Sees(acl.Read, j.Topic) })
 }
 
 // isStoredWith reports whether two jobs are in the same partition of a source or dead-letter topic.

@@ -246,18 +246,17 @@ func (d *deadLetters) scan(
 
 // source returns the topic of a dead letter's original record, or nil if it no longer exists.
 func (d *deadLetters) source(l *letter) *metadata.Topic {
-	topic := d.n.o.Replicas.Image().Topic(l.Topic)
+	return sourceOf(d.n.o.Replicas.Image(), l)
+}
+
+func sourceOf(image *metadata.Image, l *letter) *metadata.Topic {
+	topic := image.Topic(l.Topic)
 	if topic == nil || topic.Internal || int(l.Partition) >= len(topic.Partitions) ||
 		// If the topic was recreated, the offset refers to a different record.
 		l.Omitted != "" && l.TopicID != deadletter.TopicID(topic.ID) {
 		return nil
 	}
 	return topic
-}
-
-// obstacle explains why the group would not get the copy of a dead job, or returns "".
-func (d *deadLetters) obstacle(l *letter) string {
-	return d.targets.obstacle(d.n.o.Replicas.Image(), l, d.source(l))
 }
 
 // content returns the record and the options of a dead job, or nil if they are gone. If the dead

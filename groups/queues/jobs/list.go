@@ -308,7 +308,7 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 	found.DeadLetter = &DeadLetter{
 		l.letters.topic, LetterRef{p.key.Index, one.at}, one.time, one.Message, p.IsClaimed(one.at),
 	}
-	found.obstacle = l.letters.obstacle(one)
+	found.obstacle = l.letters.targets.obstacle(l.n.o.Replicas.Image(), one)
 	if content != nil {
 		found.named = one.namedJob(&content.Options)
 	}

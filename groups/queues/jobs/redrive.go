@@ -73,6 +73,8 @@ type Redriven struct {
 	// cursor, the next call counts them again. Obstacle is a sentence with the cause for the first.
 	Unreachable int64
 	Obstacle    string
+	// Warning is a sentence, if a selected job goes to a topic that the group does not read.
+	Warning string
 	// Left is the number of offsets that remain to be processed.
 	Left  int64
 	Until []batch.Offset
@@ -86,8 +88,6 @@ type redriveRun struct {
 	*deadLetters
 	o Redrive
 	Redriven
-	// insistsOn is a topic that gets its records even if the group does not read it, or "".
-	insistsOn string
 }
 
 // newRedrive prepares every kind of redrive. named is the topic that the caller has chosen, or "".
@@ -98,10 +98,13 @@ func (d *deadLetters) newRedrive(o Redrive, named string) *redriveRun {
 	} else if o.OwnTopicsOnly {
 		r.Targets = d.targets.topics
 	}
-	if (o.OwnTopicsOnly || o.AllGroups) && !d.targets.reads(named) {
-		r.insistsOn = named
-	}
 	return r
+}
+
+// isMeantForOthers reports whether the caller wants records in a permitted topic that the group
+// does not read. With OwnTopicsOnly, such a topic is permitted only if the caller has named it.
+func (r *redriveRun) isMeantForOthers(topic *metadata.Topic) bool {
+	return !r.targets.reads(topic.Name) && (r.o.OwnTopicsOnly || r.o.AllGroups)
 }
 
 // Redrive appends a group's dead-lettered records to their source partitions as new records.
@@ -138,9 +141,10 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 		}
 		r.Left, r.Until = r.Left+p.Done.Missing(from, end), append(r.Until, end)
 	}
-	isStuck := r.Unreachable > 0 && r.Left > 0 && r.Next == "" && r.o.Limit == o.Limit && !d.canScan()
-	if err == nil && isStuck { // The next call would read the same dead letters.
-		err = fmt.Errorf("%w: too many dead jobs cannot be sent; select the others by their topic. %s",
+	// The next call would read the same dead letters, or the progress has no room for more gaps.
+	isStuck := err == nil && r.Left > 0 && r.Next == "" && r.o.Limit == o.Limit && !d.canScan()
+	if r.Unreachable > 0 && (isStuck || errors.Is(err, deadletter.ErrFragmented)) {
+		err = fmt.Errorf("%w: too many dead jobs that cannot be sent are in the way of the others. %s",
 			queues.ErrRefused, r.Obstacle)
 	}
 	if r.Sent > 0 && !o.AllGroups && !n.o.Replicas.Supports(metadata.FeatureRedrives) {
@@ -223,17 +227,19 @@ func (s *redriveStep) add(l *letter) error {
 		s.endRun(l.at)
 		return nil
 	}
-	switch topic, obstacle := s.source(l), s.obstacle(l); {
+	image := s.n.o.Replicas.Image() // The topic and the obstacle must agree.
+	topic, obstacle := sourceOf(image, l), s.targets.obstacle(image, l)
+	switch {
 	case s.o.OwnTopicsOnly && topic != nil && !slices.Contains(s.Targets, topic.Name):
 		return fmt.Errorf("%w: the dead letter at offset %d of %s-%d names the topic %s, which the "+
 			"group does not read; drop the job if it is forged, or else let the group read the topic. "+
 			"A redrive with --topic %[5]s sends it even if the group will not get it",
 			queues.ErrRefused, l.at, s.topic, s.p.key.Index, topic.Name)
-	case obstacle != "" && (topic == nil || topic.Name != s.insistsOn):
+	case topic == nil, obstacle != "" && !s.isMeantForOthers(topic):
 		return s.leave(l, obstacle)
 	case s.o.DryRun:
 		s.Matched++
-	case topic == nil || content == nil:
+	case content == nil:
 		s.lost++
 		s.n.o.Logger.Info("cannot redrive a dead letter: its original record no longer exists",
 			zap.String("group", s.group), zap.String("topic", l.Topic),
@@ -244,6 +250,10 @@ func (s *redriveStep) add(l *letter) error {
 			return err
 		}
 		s.records, s.bytes = append(s.records, r), s.bytes+sizeOf(content.Record)
+	}
+	if obstacle != "" && s.Warning == "" {
+		s.Warning = fmt.Sprintf("The group does not read topic %q. The jobs that go there leave its "+
+			"list, and its workers do not get them.", topic.Name)
 	}
 	s.o.Limit, s.runHasJob = s.o.Limit-1, true
 	return nil

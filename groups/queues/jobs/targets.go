@@ -76,10 +76,9 @@ func (t *targets) follow(image *metadata.Image, l *letter) {
 	}
 }
 
-// obstacle explains why the group would not get the copy of a dead job, or returns "". source is
-// the result of deadLetters.source.
-func (t *targets) obstacle(image *metadata.Image, l *letter, source *metadata.Topic) string {
-	var cause string
+// obstacle explains why the group would not get the copy of a dead job, or returns "".
+func (t *targets) obstacle(image *metadata.Image, l *letter) string {
+	cause, source := "", sourceOf(image, l)
 	switch named := image.Topic(l.Topic); {
 	case named == nil || named.Internal:
 		cause = "its topic %.249q does not exist; restore it or create the queue again"
@@ -89,7 +88,8 @@ func (t *targets) obstacle(image *metadata.Image, l *letter, source *metadata.To
 		cause = "its record was in an earlier topic named %.249q; restore that topic"
 	case t.hasState[queues.KeyOf(source, l.Partition)]:
 	case !t.reads(l.Topic):
-		cause = "the group does not read its topic %.249q; add it with chronos queue create"
+		cause = "the group does not read its topic %.249q; add it with chronos queue create, " +
+			"redrive with --topic and --all-groups for its other readers"
 	case t.startsAtEnd:
 		cause = "the group has no start offset in its partition of %.249q, and would skip it; " +
 			"start a worker"

@@ -38,7 +38,7 @@ func New(c clock.Clock) *cobra.Command {
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	s := &shareCommand{command.NewKafka(c)}
+	s := &shareCommand{Kafka: command.NewKafka(c)}
 	cmd.AddCommand(s.newCreate(), s.newQueueList(), s.newQueueDelete())
 	for _, one := range append(s.jobCommands(),
 		s.newDescribe(), s.newRedrive(), s.newPurge(), s.newWork(), s.newPush(), s.newConfig()) {
@@ -162,10 +162,7 @@ func (s *shareCommand) selectTopic(cmd *cobra.Command, name, group string) error
 		if mayOmit && (others == 0 || others == all && !drops) {
 			return nil
 		}
-		if isForGroup && others == all { // A secure server would take --topic as an order to send anyway.
-			return fmt.Errorf("the dead jobs stay in the list, because group %q does not read topic %q, or "+
-				"you may not describe it; use the topic's present name, or run chronos queue create", group, name)
-		}
+		s.isTopicUnread = isForGroup && others == all
 	}
 	return cmd.Flags().Set("topic", name)
 }

@@ -37,8 +37,10 @@ With authorization, records go only to the topics that the group reads, or to th
 names. The command stops at a dead letter that names another topic, because it may be forged.
 
 Dead letters of other groups are skipped. A job stays dead if its topic is absent or the group would
-not get it, and the command says why. A dead letter counts as lost if it has no copy of the record
-and the original was deleted. The server logs each one.`
+not get it. The command says why, and still exits with 0; its JSON counts such jobs as unreachable.
+--all-groups, or --topic with authorization, sends to a topic that the group does not read, with a
+warning. A dead letter counts as lost if it has no copy of the record and the original was deleted.
+The server logs each one.`
 
 const (
 	// redriveRate is the default rate in records per second. It is low enough that the queue's other
@@ -116,7 +118,8 @@ func (r *redrive) readFilter(flags *pflag.FlagSet) (isSet bool, err error) {
 	return isSet || r.body.JobFilter != httpapi.JobFilter{}, nil
 }
 
-// countSelected is the dry run of a redrive with a filter.
+// countSelected is the dry run of a redrive with a filter. It also replaces the redrive if the
+// group does not read the queue's topic, because a secure server takes --topic as an order to send.
 func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 	r.body.DryRun, r.body.Limit, r.sum.Matched = true, new(jobs.RedriveMax), new(int64)
 	for isFirst := true; isFirst || r.body.Cursor != ""; isFirst = false {
@@ -130,8 +133,25 @@ func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 		r.sum.Targets = a.Targets
 		r.addNote(&a, *r.sum.Matched)
 	}
+	if r.isTopicUnread {
+		r.leaveSelected()
+	}
+	if !r.dryRun {
+		r.sum.Matched = nil
+		return r.printTotals(p)
+	}
 	return p.Result(r.sum, "would redrive: %s from %s%s\n%s", output.CountOf(*r.sum.Matched, "record"),
 		output.Graphic(r.sum.Topic), r.remarks(), r.dryRunEnd())
+}
+
+// leaveSelected counts the selected jobs as unreachable.
+func (r *redrive) leaveSelected() {
+	if r.sum.Unreachable == 0 {
+		r.sum.Note = "The group does not read this topic, or you may not describe it, so no dead job " +
+			"leaves the list. Use the topic's present name, or add it with chronos queue create."
+	}
+	r.sum.Unreachable += *r.sum.Matched
+	r.sum.Matched, r.sum.Targets, r.sum.Warning = new(int64), nil, ""
 }
 
 // addNote adds what a step says about the jobs that it has not found or cannot send.
@@ -144,13 +164,14 @@ func (r *redrive) addNote(a *httpapi.Redriven, found int64) {
 	if a.Unreachable > 0 || found+r.sum.Unreachable == 0 {
 		r.sum.Note = a.Note
 	}
+	r.sum.Warning = cmp.Or(r.sum.Warning, a.Warning)
 }
 
 func (r *redrive) remarks() (text string) {
 	if r.sum.Unreachable > 0 {
 		text = "\nnot sent: " + output.CountOf(r.sum.Unreachable, "job")
 	}
-	return text + output.NoteLine(r.sum.Note)
+	return text + output.NoteLine(r.sum.Note) + output.NoteLine(r.sum.Warning)
 }
 
 func (r *redrive) dryRunEnd() (text string) {
@@ -174,7 +195,7 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if r.hasFilter && r.dryRun {
+	if r.hasFilter && r.dryRun || r.isTopicUnread {
 		return r.countSelected(ctx, p)
 	}
 	if err := r.request(ctx, "POST", r.path, httpapi.Redrive{DryRun: true}, &r.sum); err != nil {
@@ -201,10 +222,13 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		err = fmt.Errorf("%w; run the command again to send the remaining records", err)
 	}
-	return errors.Join(err, p.Result(r.sum,
-		"redriven: %s from %s; from other groups: %d; lost: %d; remaining: %d%s",
+	return errors.Join(err, r.printTotals(p))
+}
+
+func (r *redrive) printTotals(p *output.Printer) error {
+	return p.Result(r.sum, "redriven: %s from %s; from other groups: %d; lost: %d; remaining: %d%s",
 		output.CountOf(r.sum.Sent, "record"), output.Graphic(r.sum.Topic), r.sum.Others, r.sum.Lost,
-		r.sum.Left, r.remarks()))
+		r.sum.Left, r.remarks())
 }
 
 // send repeats step at the configured rate until no dead letters are left or the limit is reached.

@@ -35,7 +35,11 @@ const unavailableMax, unavailablePause = 30 * time.Second, 250 * time.Millisecon
 var errInterrupted = errors.New("interrupted")
 
 // shareCommand holds the state that the subcommands of chronos share have in common.
-type shareCommand struct{ command.Kafka }
+type shareCommand struct {
+	command.Kafka
+	// isTopicUnread is set if a redrive takes --topic from a NAME that the group does not read.
+	isTopicUnread bool
+}
 
 // NewShare returns the chronos share command.
 func NewShare(c clock.Clock) *cobra.Command {
@@ -46,7 +50,7 @@ func NewShare(c clock.Clock) *cobra.Command {
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	s := &shareCommand{command.NewKafka(c)}
+	s := &shareCommand{Kafka: command.NewKafka(c)}
 	cmd.AddCommand(s.newList(), s.newDescribe(), s.newConfig(), s.newReset())
 	cmd.AddCommand(s.jobCommands()...)
 	cmd.AddCommand(s.newRedrive(), s.newWork(), s.newPush())

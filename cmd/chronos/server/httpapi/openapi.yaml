@@ -4317,6 +4317,11 @@ components:
           description: >-
             Jobs that stay dead, because their topic is absent or the group would not get them. `note` has
             the cause. Without a cursor, the next request counts them again
+        warning:
+          type: string
+          description: >-
+            For people. Present if jobs go to a topic that the group does not read. That needs `all_groups`, or
+            `topic` on a server with authorization
         left: { type: integer, format: int64, description: Offsets that remain to be processed }
         until: { type: array, items: { type: integer, format: int64 }, description: Pass this value in the next request }
         matched: { type: integer, format: int64, description: The dead letters that this step of a dry run with a filter has selected }

@@ -428,6 +428,7 @@ type Redriven struct {
 
 	Targets []string `json:"targets,omitempty"` // in a dry run, unless authorization is off
 	Note    string   `json:"note,omitempty"`    // why jobs are unreachable, or an ID is not found
+	Warning string   `json:"warning,omitempty"` // jobs go to a topic that the group does not read
 }
 
 func (b *Redrive) filter() (jobs.Filter, error) {
@@ -500,6 +501,13 @@ func redriveShare(c *call) (any, error) {
 	}
 	if err == nil && r.Sent+r.Matched+r.Left+r.Unreachable == 0 {
 		a.Note = c.noteOnJob(options.ScheduleID, options.Topic)
+	}
+	if r.Sent+r.Matched > 0 {
+		a.Warning = r.Warning
+	}
+	if r.Unreachable > 0 && !body.DryRun && (r.Left == 0 || r.Next != "") {
+		c.audit("dead letters not redriven", zap.String("group", c.group()),
+			zap.Int64("unreachable", r.Unreachable), zap.String("cause", r.Obstacle))
 	}
 	for _, topic := range r.Targets {
 		if body.DryRun && c.seesTopic(acl.Describe, topic) {
