@@ -109,14 +109,16 @@ func TestASweepHasOnlyWhatIsStored(t *testing.T) {
 	}{
 		"duplicate":               {noProducer, [][]string{{a1}, {a1}}, "after map[a:0] "},
 		"duplicate, much later":   {noProducer, [][]string{{a1}, filler, {a1}}, "after map[a:0] "},
-		"duplicate of another ID": {noProducer, [][]string{{a1}, {b1}}, ""},
-		"duplicate of a job":      {noProducer, [][]string{{"job message-id=1"}, {a1}}, ""},
+		"duplicate of another ID": {noProducer, [][]string{{a1}, {b1}}, "after map[b:0] "},
+		"duplicate of a job":      {noProducer, [][]string{{"job schedule-id=a message-id=1"}, {a1}}, "after map[a:0] "},
+		"duplicate after another": {noProducer, [][]string{{a1}, {"- schedule-cancel=a"}, {a1}}, "after map[a:0] "},
+		"retry of a duplicate":    {producer, [][]string{{a1}, {a1}, {a1}}, "after map[a:0] "},
 		"duplicate in its batch":  {noProducer, [][]string{{a1, b1}}, "before map[a:0] after map[a:0] "},
 		"duplicate and new": {
 			noProducer, [][]string{{a1}, {a1, "- schedule-cancel=b"}}, "before map[b:1] after map[a:0 b:1] ",
 		},
 		"retry with a duplicate": {producer, [][]string{{a1, b1}, {a1, b1}}, "after map[a:0] "},
-		"retry with another ID":  {producer, [][]string{{a1}, {b1}}, ""},
+		"retry with another ID":  {producer, [][]string{{a1}, {"- schedule-cancel=b message-id=2"}}, ""},
 	} {
 		for _, restarts := range []bool{false, true} {
 			n, got := startWide(t, 1), ""
@@ -140,6 +142,35 @@ func TestASweepHasOnlyWhatIsStored(t *testing.T) {
 			n.appendAcked(n.lines(c.from, c.batches[last]...))
 			if got != c.want {
 				t.Errorf("%s, restart %v: got %q, want %q", name, restarts, got, c.want)
+			}
+		}
+	}
+}
+
+// The original's sweep may have failed, so a duplicate must repeat it wherever the original is.
+func TestADuplicateSweepsWithTheTimeOfItsOriginal(t *testing.T) {
+	clean := func(n *node) {
+		for range 3 {
+			n.appendAcked(n.lines(noProducer, slices.Repeat([]string{"- schedule-delay=0s"}, 500)...))
+		}
+		n.noError(n.at(0).Checkpoint(nil))
+		n.CleanStaging()
+		n.restart()
+	}
+	for name, between := range map[string]func(*node){
+		"running": func(*node) {}, "restart": (*node).restart, "power cut": (*node).powerCut, "cleaning": clean,
+	} {
+		for index := range int32(2) {
+			n := startWide(t, 2)
+			want := clock.ToMs(n.clock.Now())
+			n.sendAcked(0, "", cancel, messageID)
+			n.advance(time.Second)
+			between(n)
+			var got map[string]clock.UnixMs
+			n.SetJobCanceller(watchingCanceller(func(_ string, c partition.Cancellations) { got = c.Before }))
+			n.sendAcked(index, "", cancel, messageID)
+			if len(got) != 1 || got["reminder-7"] != want {
+				t.Errorf("%s, partition %d: the sweep has %v, want the time %d", name, index, got, want)
 			}
 		}
 	}

@@ -6,21 +6,20 @@ import (
 	"maps"
 	"slices"
 
-	"go.uber.org/zap"
-
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/validator"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // This file is needed only below feature level 5, which has ids_jobs.go instead. It passes stored
 // cancellations on to a sweep of the share groups. A cancellation in a transaction starts no sweep.
 //
-// A sweep takes its IDs and their times from the staging log, so repeating it cannot reach a later
-// job. A retry or a duplicate does repeat it, because the sweep of its original may have failed.
+// A retry or a duplicate repeats the sweep, because that of its original may have failed. It takes
+// the stored time of the original, so it cannot reach a later job.
 
 // Cancellations are stored cancellations that a batch has to sweep.
 type Cancellations struct {
@@ -60,7 +59,15 @@ type sweep struct {
 	// stored is a copy of the entry of the batch, or of its original if the batch is a retry.
 	stored producers.Entry
 	done   func() // the result of BeforeAppend, or nil
+	// before has the cancellations that a new batch stores. It is nil for a retry.
+	before map[string]clock.UnixMs
+	// lacksTimes is set if an older broker has reported a duplicate without its original's time.
+	lacksTimes bool
 }
+
+const unsweptWarning = "a duplicate of a cancellation may not have reached the jobs of share " +
+	"groups, because a broker with an older version has its original; if the original has failed, " +
+	"cancel the ID with a new message ID"
 
 func (s *sweep) end() {
 	if s.done != nil {
@@ -73,7 +80,7 @@ func (p *Partition) beginSweepLocked(st *appendState, w *written) error {
 	before := map[string]clock.UnixMs{}
 	err := staging.EachCancellation(w.stored,
 		func(id []byte, at clock.UnixMs) { before[string(id)] = at })
-	w.cancelMs, w.cancelDigest = w.now, digestOf(before)
+	w.cancelMs, w.cancelDigest, st.sweep.before = w.now, digestOf(before), before
 	if c := p.node.cancellerOf(p.Topic()); c != nil && len(before) > 0 {
 		st.sweep.done = c.BeforeAppend(Cancellations{Topic: p.Topic(), Before: before})
 	}
@@ -88,20 +95,27 @@ func digestOf(ids map[string]clock.UnixMs) (digest uint64) {
 	return digest
 }
 
-// cancelJobs returns an ack that also waits for the sweep.
-func (p *Partition) cancelJobs(ack *progress.Ack, st *appendState) (*progress.Ack, error) {
+// cancelJobs returns an ack that also waits for the sweep of the client's batch b.
+func (p *Partition) cancelJobs(
+	b batch.Batch, ack *progress.Ack, st *appendState,
+) (*progress.Ack, error) {
 	c := p.node.cancellerOf(p.Topic())
 	if c == nil {
 		return ack, nil
 	}
-	before, missing, err := p.findCancellations(st.scheduleIDs.Cancelled, &st.sweep.stored)
+	before, err := p.storedCancellations(st)
 	if err != nil {
 		return nil, p.readError(err)
 	}
-	if missing > 0 {
-		p.Logger().Warn("a repeated cancellation is not applied to the jobs of share groups again, "+
-			"because its original is too old or in another partition; if the original has failed, "+
-			"cancel the ID anew", zap.Int("ids", missing))
+	isMissing := func(id string) bool { return before[id] == 0 }
+	if st.messageIDs != nil && slices.ContainsFunc(st.scheduleIDs.Cancelled, isMissing) {
+		if err := p.addDuplicates(before, b, st); err != nil {
+			return nil, err
+		}
+	}
+	if slices.ContainsFunc(st.scheduleIDs.Cancelled, isMissing) {
+		p.Logger().Warn("a repeated cancellation is not applied to the jobs of share groups again, " +
+			"because the time of its original is unknown; if the original has failed, cancel the ID anew")
 	}
 	if len(before) == 0 {
 		return ack, nil
@@ -109,64 +123,90 @@ func (p *Partition) cancelJobs(ack *progress.Ack, st *appendState) (*progress.Ac
 	return c.AfterAppend(Cancellations{p.Topic(), before, ack}), nil
 }
 
-const (
-	// The search for the original of a cancellation reads about searchBytesMax at most. It goes back
-	// by searchOffsetsMin offsets, and then twice as far each time.
-	searchBytesMax   = 32 << 20
-	searchOffsetsMin = 64
-)
-
-var errSearchEnded = errors.New("the search has read enough")
-
-// findCancellations returns the time of the last cancellation of each ID that is stored in the
-// batch e or before it, and the number of IDs for which it has found none.
-func (p *Partition) findCancellations(
-	ids []string, e *producers.Entry,
-) (before map[string]clock.UnixMs, missing int, err error) {
-	before = make(map[string]clock.UnixMs, len(ids))
-	for _, id := range ids {
+// storedCancellations returns a new map with the append time of each cancellation that the batch
+// has stored. For a retry, these are the ones that it shares with its original.
+func (p *Partition) storedCancellations(st *appendState) (map[string]clock.UnixMs, error) {
+	if st.sweep.before != nil {
+		return maps.Clone(st.sweep.before), nil
+	}
+	before, e := map[string]clock.UnixMs{}, &st.sweep.stored
+	for _, id := range st.scheduleIDs.Cancelled {
 		before[id] = e.CancelMs
 	}
 	if e.CancelMs != 0 && e.CancelDigest == digestOf(before) {
-		return before, 0, nil // This needs no read, and holds even after cleaning.
+		return before, nil // This needs no read, and holds even after cleaning.
 	}
-	for id := range before {
-		before[id] = 0
-	}
-	missing = len(before)
-	note := func(id []byte, at clock.UnixMs) {
-		last, isWanted := before[string(id)]
-		if isWanted && last == 0 {
-			missing--
-		}
-		if isWanted {
-			before[string(id)] = max(last, at)
-		}
-	}
-	l, bytes := p.logs()[progress.Staging], 0
-	to := e.End
+	requested := before
+	before = map[string]clock.UnixMs{}
 	if e.Kind != progress.Staging {
-		to = batch.Offset(p.hw[progress.Staging].Load())
+		return before, nil
 	}
-	for n := batch.Offset(searchOffsetsMin); err == nil && missing > 0 && l != nil; n *= 2 {
-		from := max(to-n, l.Start())
-		if from >= to {
-			break
+	stored, err := readStaged(p.logOf(progress.Staging), e.Base)
+	if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, producers.ErrInvalidTxnState) {
+		return before, nil // Cleaning has removed the batch.
+	} else if err != nil {
+		return nil, err
+	}
+	return before, staging.EachCancellation(stored, func(id []byte, at clock.UnixMs) {
+		if _, isRequested := requested[string(id)]; isRequested {
+			before[string(id)] = at
 		}
-		err = l.Batches(from, to, func(b batch.Batch) error {
-			if bytes >= searchBytesMax {
-				return errSearchEnded
-			}
-			bytes += len(b)
-			return staging.EachCancellation(b, note)
-		})
-		to = from
+	})
+}
+
+// addDuplicates adds the cancellations of b whose message IDs an earlier batch has used, each with
+// the time of that batch. It leaves the IDs alone that before already has.
+func (p *Partition) addDuplicates(
+	before map[string]clock.UnixMs, b batch.Batch, st *appendState,
+) error {
+	byIndex, err := p.cancellationsWithMessageIDs(b, st)
+	if err != nil {
+		return err
 	}
-	if errors.Is(err, errSearchEnded) || errors.Is(err, log.ErrOffsetOutOfRange) {
-		err = nil
+	found := map[string]clock.UnixMs{}
+	for i, id := range byIndex {
+		if before[id] != 0 {
+			continue
+		}
+		at, err := p.ids.AppendTime(st.messageIDs, i)
+		if err != nil {
+			return p.lookupError(err)
+		}
+		if at > 0 {
+			found[id] = max(found[id], at)
+		}
 	}
-	maps.DeleteFunc(before, func(_ string, at clock.UnixMs) bool { return at == 0 })
-	return before, missing, err
+	maps.Copy(before, found)
+	return nil
+}
+
+// cancellationsWithMessageIDs returns the cancelled IDs of b by their index in st.messageIDs. It
+// leaves out the duplicates of b's own records, whose originals need no second sweep.
+func (p *Partition) cancellationsWithMessageIDs(
+	b batch.Batch, st *appendState,
+) (map[int]string, error) {
+	firstUse := map[string]int{}
+	for i, id := range slices.Backward(st.messageIDs.IDs()) {
+		firstUse[id] = i
+	}
+	defer p.node.Validator.Inflate(b, st.limits)()
+	var r batch.Reader
+	if err := r.Reset(b, validator.StoredBytesMax); err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	byIndex, names := map[int]string{}, validator.ControlNames(st.cfg)
+	for {
+		record, ok, err := r.Next()
+		if err != nil || !ok {
+			return byIndex, err
+		}
+		c, _, _ := batch.ParseControl(record, names) // The append has validated it.
+		if i, isFirst := firstUse[string(c.MessageID)]; isFirst && c.Cancel != nil {
+			byIndex[i] = string(c.Cancel)
+		}
+		delete(firstUse, string(c.MessageID))
+	}
 }
 
 const noEffect = "had no effect"

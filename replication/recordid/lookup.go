@@ -87,6 +87,9 @@ type LookupResult struct {
 	Jobs map[int][]staging.SupersededRef `json:"Jobs,omitempty"`
 	// Recurring has the partition of each superseded record that recurs. An older broker omits it.
 	Recurring map[int]int32 `json:"Recurring,omitempty"`
+	// DuplicatesAt has the append time of each of Duplicates, if the lookup has cancellations. An
+	// older broker omits it.
+	DuplicatesAt []staging.UnixMs `json:"DuplicatesAt,omitempty"`
 }
 
 // IsEmpty reports whether the lookup has found nothing.
