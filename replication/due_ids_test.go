@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -218,4 +219,62 @@ func TestAPlainRecordFollowsTheDueRecordsOfACommit(t *testing.T) {
 	n.append(n.batch(5, 1, rec{value: "deposit"}))
 	n.idle()
 	n.wantCommitted("5.0", "deposit")
+}
+
+// crashBeforeDelivery leaves a recovering partition 0 that has stored the records, but not
+// delivered them.
+func (n *node) crashBeforeDelivery(words string) {
+	n.t.Helper()
+	n.crashWithBacklog(func() { n.append(n.lines(noProducer, operations(words)...)) })
+	n.wantAll()
+}
+
+// A retry would get an acknowledgement for the replaced record, and a transaction already has one.
+func TestNoSuccessorReplacesADueRecordDuringARecovery(t *testing.T) {
+	testenv.Slow(t)
+	for _, isTxn := range []bool{false, true} {
+		for index := range int32(2) {
+			n := startWide(t, 2)
+			n.crashBeforeDelivery("1")
+			send := func(seq batch.Sequence, id string) {
+				if !isTxn {
+					n.sendTo(index, id, inAMinute, "chronos-schedule-id="+id)
+					return
+				}
+				o := batch.BuilderOptions{ProducerID: 5, BaseSequence: seq, Attributes: batch.AttrTransactional}
+				b := n.lines(o, id+" schedule-delay=1m schedule-id="+id)
+				_, err := n.at(index).Append(t.Context(), b, partition.AppendOptions{Transactional: true})
+				n.noError(err)
+				n.commitIn(int(index))
+			}
+			send(0, "other")
+			n.wantRecovering(true) // Other IDs do not wait.
+			send(1, "a")
+			n.idle()
+			n.advance(time.Minute)
+			n.wantAll("1", "a", "other")
+		}
+	}
+}
+
+func TestNoRecordIsDeliveredAfterItsCancellationDuringARecovery(t *testing.T) {
+	testenv.Slow(t)
+	for index := range int32(2) {
+		n := startWide(t, 2)
+		n.crashBeforeDelivery("1 2")
+		n.sendTo(index, "x", "chronos-schedule-cancel=a")
+		n.wantAll("1", "2")
+	}
+}
+
+// No consumer sees a record that its own batch or transaction cancels, and none misses a record
+// that was acknowledged before its cancellation was sent.
+func TestACancellationRacesOnlyWithAnUnacknowledgedRecord(t *testing.T) {
+	for name, want := range map[string][]string{
+		"one batch": nil, "one transactional": nil, "acknowledged": {"1"},
+	} {
+		n := startWide(t, 2)
+		n.sendAs(batchings[name], operations("1 x"))
+		n.wantAll(want...)
+	}
 }

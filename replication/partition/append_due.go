@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -22,13 +23,16 @@ import (
 
 // dueCheck is the result of keepDueLocked.
 type dueCheck struct {
-	waitsFor    batch.Offset // for errUndelivered
+	// For errUndelivered, either waitsFor or inherited is set. ids belongs to inherited.
+	waitsFor    batch.Offset
+	inherited   *progress.InheritedIDs
+	ids         []uint64
 	isRewritten bool
 	// replacesDue is set if the feature level has kept the batch from detaching a record.
 	replacesDue bool
 }
 
-// errUndelivered tells the caller to run awaitDue without mu, and then to stage the batch again.
+// errUndelivered tells the caller to run awaitKept without mu, and then to stage the batch again.
 var errUndelivered = errors.New("a due record with the same schedule ID is not delivered yet")
 
 const replacedDueWarning = "a record that was due at once is not delivered, because a later record " +
@@ -44,16 +48,24 @@ func (p *Partition) keepDueLocked(
 		return staged, nil
 	}
 	due, s := &p.mu.dueIDs, p.Schedule()
-	if due.UnknownEnd() > 0 && len(info.DueIDs) > 0 && !st.isRelease && s.IsRecovering() {
-		return nil, errRecovering // Its ack would wait for the recovery in any case.
-	}
-	if end := p.unknownEndLocked(); end > 0 && len(info.IDHashes) > info.Cancels {
-		st.due.waitsFor = end
-		return nil, errUndelivered
+	isRecovering := s.IsRecovering()
+	if len(info.IDHashes) > info.Cancels {
+		inherited := due.Inherited()
+		if isRecovering && inherited != nil && inherited.MayHavePending(info.IDHashes) {
+			st.due.inherited, st.due.ids = inherited, info.IDHashes
+			return nil, errUndelivered
+		}
+		if end := p.unknownEndLocked(); end > 0 {
+			st.due.waitsFor = end
+			return nil, errUndelivered
+		}
 	}
 	isUndelivered := func(hash uint64) bool { return due.PendingEnd(hash) > 0 }
 	if !info.RepeatsDueID() && (due.IsEmpty() || !slices.ContainsFunc(info.IDHashes, isUndelivered)) {
 		return staged, nil
+	}
+	if isRecovering && len(info.IDHashes) > info.Cancels { // A pause or a resume may be unread.
+		return nil, errRecovering
 	}
 	// While deliveries are suspended, a due record is pending like any other.
 	delivers := !s.IsPaused() && p.trustsClock() && p.hasRoom()
@@ -107,7 +119,7 @@ func (p *Partition) awaitReplaced(ctx context.Context, ids []string, st *appendS
 		isCancelled[id] = true
 	}
 	hashes := recordid.Hashes(slices.DeleteFunc(ids, func(id string) bool { return isCancelled[id] }))
-	_, err := p.awaitIDs(ctx, hashes, p.mu.dueIDs.PendingEnd, st)
+	_, err := p.awaitIDs(ctx, hashes, false, st)
 	return err
 }
 
@@ -118,7 +130,7 @@ func (p *Partition) awaitDetached(ctx context.Context, st *appendState) error {
 	if len(cancelled) == 0 || st.txnStaged || !p.mu.dueIDs.MayHaveDetached() {
 		return nil
 	}
-	hasWaited, err := p.awaitIDs(ctx, recordid.Hashes(cancelled), p.mu.dueIDs.DetachedEnd, st)
+	hasWaited, err := p.awaitIDs(ctx, recordid.Hashes(cancelled), true, st)
 	if hasWaited && !p.node.Manual && !p.node.KeepsCutoffs() {
 		// A sweep spares the deliveries of its cancellation's own millisecond.
 		task.Sleep(clock.Real(), time.Millisecond, ctx.Done())
@@ -126,41 +138,98 @@ func (p *Partition) awaitDetached(ctx context.Context, st *appendState) error {
 	return err
 }
 
-// awaitIDs waits for the batches that endOf, which runs with mu held, returns for the hashed IDs.
+// awaitIDs waits for the delivery of the detached records with the hashed IDs, or of the others.
 func (p *Partition) awaitIDs(
-	ctx context.Context, hashes []uint64, endOf func(uint64) batch.Offset, st *appendState,
+	ctx context.Context, hashes []uint64, isDetached bool, st *appendState,
 ) (hasWaited bool, _ error) {
-	var end batch.Offset
-	p.mu.Lock()
-	for _, hash := range hashes {
-		end = max(end, endOf(hash))
-	}
-	if len(hashes) > 0 {
-		end = max(end, p.unknownEndLocked())
-	}
-	p.mu.Unlock()
-	if end == 0 {
+	if len(hashes) == 0 {
 		return false, nil
 	}
-	err := p.awaitDue(ctx, end, st.isRelease)
+	err := p.withinRelease(ctx, st.isRelease, func(ctx context.Context) error {
+		if p.IsRecovering() {
+			p.mu.Lock()
+			inherited := p.mu.dueIDs.Inherited()
+			p.mu.Unlock()
+			if err := p.awaitInherited(ctx, inherited, hashes, isDetached); err != nil {
+				return err
+			}
+		}
+		end := p.undeliveredEnd(hashes, isDetached)
+		if end == 0 {
+			return nil
+		}
+		hasWaited = true
+		return p.awaitDue(ctx, end)
+	})
 	if p.closed.Load() {
 		return false, nil // An offline partition must not fail the batches of the others.
 	}
-	return true, err
+	return hasWaited, err
+}
+
+// undeliveredEnd returns the staging offset that awaitIDs has to wait for, or 0.
+func (p *Partition) undeliveredEnd(hashes []uint64, isDetached bool) batch.Offset {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	end, endOf := p.unknownEndLocked(), p.mu.dueIDs.PendingEnd
+	if isDetached {
+		endOf = p.mu.dueIDs.DetachedEnd
+	}
+	for _, hash := range hashes {
+		end = max(end, endOf(hash))
+	}
+	return end
+}
+
+// awaitInherited waits for the schedule's recovery if an earlier leader may have left a due record
+// with one of the hashed IDs undelivered. inherited may be nil.
+func (p *Partition) awaitInherited(
+	ctx context.Context, inherited *progress.InheritedIDs, hashes []uint64, isDetached bool,
+) error {
+	if inherited == nil {
+		return nil
+	}
+	readCtx, mayHave := ctx, inherited.MayHavePending
+	if p.node.Manual { // Like a recovery, the read then runs in the caller.
+		readCtx = context.WithoutCancel(ctx)
+	}
+	if isDetached {
+		mayHave = inherited.MayHaveDetached
+	}
+	if err := inherited.Read(readCtx, p.logOf(progress.Staging)); err != nil || !mayHave(hashes) {
+		return err
+	}
+	return p.AwaitSchedule(ctx)
+}
+
+// awaitKept waits for what keepDueLocked has named.
+func (p *Partition) awaitKept(ctx context.Context, check *dueCheck) error {
+	if check.inherited != nil {
+		return p.awaitInherited(ctx, check.inherited, check.ids, false)
+	}
+	return p.awaitDue(ctx, check.waitsFor)
+}
+
+// withinRelease runs wait. It limits the time of a release, because consumers and a shutdown wait
+// for the commit marker.
+func (p *Partition) withinRelease(
+	ctx context.Context, isRelease bool, wait func(context.Context) error,
+) error {
+	if !isRelease {
+		return wait(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+	defer cancel()
+	if err := wait(ctx); err == nil || ctx.Err() == nil {
+		return err
+	}
+	return fmt.Errorf("%w: partition %s has not delivered an earlier record with the same "+
+		"schedule ID yet; retry the marker", ErrReleasing, p.Name())
 }
 
 // awaitDue waits until the due records below a staging offset are delivered and committed, or until
 // deliveries are suspended.
-func (p *Partition) awaitDue(ctx context.Context, end batch.Offset, isRelease bool) error {
-	if isRelease { // Consumers and a shutdown wait for its commit marker.
-		limited, cancel := context.WithTimeout(ctx, releaseTimeout)
-		defer cancel()
-		if err := p.awaitDue(limited, end, false); err == nil || limited.Err() == nil {
-			return err
-		}
-		return fmt.Errorf("%w: partition %s has not delivered an earlier record with the same "+
-			"schedule ID yet; retry the marker", ErrReleasing, p.Name())
-	}
+func (p *Partition) awaitDue(ctx context.Context, end batch.Offset) error {
 	isOver := func() bool { return p.mu.dueIDs.HasPassed(end) || !p.hasRoom() }
 	if p.node.Manual {
 		return p.stepWhileDue(ctx, isOver)

@@ -121,10 +121,13 @@ func (p *Partition) releaseBatch(
 		},
 		onAppended: func(base, end batch.Offset) { p.trackReleasedLocked(&r, base, end) },
 	})
-	if errors.Is(err, errUndelivered) { // The caller then tries the same batch again.
-		return p.awaitDue(context.Background(), r.state.due.waitsFor, true)
-	}
-	if err == nil {
+	switch { // After a wait, the caller tries the same batch again.
+	case errors.Is(err, errUndelivered):
+		return p.withinRelease(context.Background(), true,
+			func(ctx context.Context) error { return p.awaitKept(ctx, &r.state.due) })
+	case errors.Is(err, errRecovering):
+		return p.withinRelease(context.Background(), true, p.AwaitSchedule)
+	case err == nil:
 		p.notifyAppended(progress.Staging, reached)
 	}
 	return err

@@ -15,7 +15,8 @@ type DueIDs struct {
 	delivered int
 	// The maps give the end of the last batch with an ID. See staging.KeepDue for detached records.
 	pending, detached map[uint64]batch.Offset
-	unknownEnd        batch.Offset
+	// inherited describes batches[0] while that stands for the batches of earlier leaders.
+	inherited *InheritedIDs
 
 	hasBatches, mayHaveDetached atomic.Bool
 }
@@ -29,10 +30,10 @@ type dueBatch struct {
 // Reset starts a leadership whose staging log ends at end. Its earlier batches may have undelivered
 // records with any ID, unless nowDone has reached that offset.
 func (d *DueIDs) Reset(nowDone, end batch.Offset) {
-	d.batches, d.delivered, d.unknownEnd = nil, 0, 0
+	d.batches, d.delivered, d.inherited = nil, 0, nil
 	d.pending, d.detached = nil, nil
 	if nowDone < end {
-		d.batches, d.unknownEnd = []dueBatch{{end: end}}, end
+		d.batches, d.inherited = []dueBatch{{end: end}}, newInheritedIDs(nowDone, end)
 	}
 	d.publish()
 }
@@ -89,7 +90,7 @@ func (d *DueIDs) Committed(highWatermark batch.Offset) {
 		dropEnd(d.detached, b.detached, b.end)
 	}
 	clear(d.batches[:n])
-	d.batches, d.delivered, d.unknownEnd = d.batches[n:], d.delivered-n, 0
+	d.batches, d.delivered, d.inherited = d.batches[n:], d.delivered-n, nil
 	d.publish()
 }
 
@@ -103,7 +104,7 @@ func dropEnd(ends map[uint64]batch.Offset, ids []uint64, end batch.Offset) {
 
 func (d *DueIDs) publish() {
 	d.hasBatches.Store(len(d.batches) > 0)
-	d.mayHaveDetached.Store(len(d.detached) > 0 || d.unknownEnd > 0)
+	d.mayHaveDetached.Store(len(d.detached) > 0 || d.inherited != nil)
 }
 
 // IsEmpty reports whether all deliveries are committed.
@@ -119,7 +120,15 @@ func (d *DueIDs) PendingEnd(id uint64) batch.Offset { return d.pending[id] }
 func (d *DueIDs) DetachedEnd(id uint64) batch.Offset { return d.detached[id] }
 
 // UnknownEnd returns the end of the batches of earlier leaders, or 0 once they are delivered.
-func (d *DueIDs) UnknownEnd() batch.Offset { return d.unknownEnd }
+func (d *DueIDs) UnknownEnd() batch.Offset {
+	if d.inherited == nil {
+		return 0
+	}
+	return d.batches[0].end
+}
+
+// Inherited returns the IDs of the batches of earlier leaders, or nil once they are delivered.
+func (d *DueIDs) Inherited() *InheritedIDs { return d.inherited }
 
 // HasPassed reports whether the deliveries of the batches up to a staging offset are committed.
 func (d *DueIDs) HasPassed(end batch.Offset) bool {

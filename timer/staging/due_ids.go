@@ -26,6 +26,32 @@ func (d *Decision) isDueWithID() bool {
 		d.options[0]&(optID|optCron|optEvery) == optID
 }
 
+// EachDueID calls fn with the hashed ID of each single record of b that was due at once. b is any
+// batch of the staging log whose CRC was checked.
+func EachDueID(b batch.Batch, fn func(hash uint64, isDetached bool)) error {
+	if b.Kind() != batch.KindStaged {
+		return nil
+	}
+	for w := Walk(b); ; {
+		_, d, ok, err := w.Next()
+		if err != nil || !ok {
+			return err
+		}
+		if d.Action != ActionDeliver || d.Flags&FlagDueNow == 0 || len(d.options) == 0 {
+			continue
+		}
+		options, err := d.Options()
+		switch {
+		case err != nil:
+			return err
+		case d.isDueWithID():
+			fn(HashID(options.ID), false)
+		case len(options.ExtraRunOf) > 0 && d.IsDetached():
+			fn(HashID(options.ExtraRunOf), true)
+		}
+	}
+}
+
 // RepeatsDueID reports whether KeepDue is needed because of the batch's own records.
 func (i *Info) RepeatsDueID() bool {
 	if len(i.DueIDs) == 0 || len(i.IDHashes) < 2 {
