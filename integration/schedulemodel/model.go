@@ -61,6 +61,7 @@ type Moment struct {
 	PassedMs   int64 // true elapsed time since the start of the test
 	BackMs     int64 // total of the small backward clock steps so far
 	Paused     bool  // an operator paused deliveries before this step
+	Pausing    bool  // a pause or resume has no response yet, so either state is possible
 	Held       bool  // deliveries are held because the clock is untrusted
 	Recovered  bool  // the event was found by recovery and happened earlier
 	ClockWrong bool  // the clock is far off, and will be corrected or accepted later
@@ -102,6 +103,7 @@ type Model struct {
 	orders       []order  // sort keys of the deliveries so far
 	stampMs      int64    // timestamp of the last delivery
 	senders      map[any]*sender
+	suspensions  int // counts the reported moments at which deliveries may have been suspended
 
 	Delivered, Dropped, Expired int64 // counts for the tests' minimum coverage checks
 }
@@ -119,6 +121,7 @@ func NewModel() *Model {
 // Its replacements and cancellations take effect from this point.
 func (k *Model) Append(b *Batch, m Moment) error {
 	again := len(b.appended) > 0
+	k.noteAttempt(b, m)
 	b.appended = with(b.appended, m.NowMs)
 	b.acceptedUnpaused = b.acceptedUnpaused || !m.Paused && !m.Held
 	if m.ClockWrong {
@@ -152,6 +155,8 @@ func (k *Model) Append(b *Batch, m Moment) error {
 		// The earlier attempt may have been lost.
 		b.inFlightEnd = end
 		k.replay()
+	} else if k.involvesDue(b) {
+		k.replay() // This attempt may have found other records due, or deliveries suspended.
 	}
 	for _, r := range b.Records {
 		if err := r.inherit(); err != nil {
@@ -198,6 +203,7 @@ func (k *Model) Stepped(byMs int64, right bool, m Moment) error {
 func (k *Model) apply(b *Batch) {
 	if b.cancels != nil {
 		k.cancel(b.cancels, b.inFlightEnd)
+		b.cancels.isOwed = false
 	}
 	for _, r := range b.Records {
 		if r.MessageID != "" && !r.Copied {
@@ -219,18 +225,6 @@ func (k *Model) apply(b *Batch) {
 			}
 		}
 	}
-}
-
-// supersede ends held, whose ID r reuses or cancels. Of two records with one ID that were both
-// accepted before either's delivery, one that was due at once may be delivered nevertheless.
-func (k *Model) supersede(held, r *Record) {
-	isDue := held.mayBeDueAtOnce()
-	r.followsDue = r.followsDue || isDue && held.delivered == 0
-	if isDue && (held.followsDue || !r.isCancel && (r.batch == held.batch || r.mayBeDueAtOnce())) {
-		held.lateCancel = true
-		return
-	}
-	k.cancel(held, r.batch.inFlightEnd)
 }
 
 // Remember records that the partition log durably holds a record with this message ID.
@@ -272,6 +266,7 @@ func (k *Model) replay() {
 	for _, b := range k.log {
 		for _, r := range b.Records {
 			r.cancelled, r.dropped = false, false
+			r.earlier, r.isOwed, r.mayBeReplaced = nil, false, false
 		}
 	}
 	for _, b := range k.log {
@@ -281,6 +276,7 @@ func (k *Model) replay() {
 
 // Grow records that the partition log has grown to the offset end.
 func (k *Model) Grow(end int64, m Moment) {
+	k.noteSuspension(m)
 	for int64(len(k.writtenAt)) < end {
 		k.writtenAt = append(k.writtenAt, m)
 	}
@@ -329,6 +325,9 @@ func (k *Model) Idle(m Moment) error {
 	held := m.Paused || m.Held
 	for _, b := range k.log {
 		for _, r := range b.Records {
+			if r.isLost(m) {
+				return fmt.Errorf("%w: %.20s was due at once, and was replaced", ErrLost, r.Value)
+			}
 			if r.isSettled() {
 				continue
 			}
@@ -354,7 +353,7 @@ func (k *Model) Idle(m Moment) error {
 			case r.mayExpire:
 				r.expired = true
 				k.Expired++
-			case r.lateCancel:
+			case r.lateCancel, r.mayBeReplaced:
 				r.cancelled, r.inFlightEnd = true, 0
 			default:
 				return fmt.Errorf("%w: %.20s was due at %v, and the time is %d", ErrLate, r.Value, r.dues(),
@@ -373,7 +372,7 @@ func (k *Model) Pending() (lower, upper int64) {
 				continue
 			}
 			upper++
-			if !r.mayExpire && !r.mayEnd && !r.lateCancel {
+			if !r.mayExpire && !r.mayEnd && !r.lateCancel && !r.mayBeReplaced {
 				lower++
 			}
 		}
@@ -571,7 +570,9 @@ func (k *Model) NotPending(r *Record, occurrence int32, cancel, lost bool) error
 		r.mayEnd = true // the occurrence was in flight, and may have been the last
 		return nil
 	}
-	if r.isSettled() || r.mayExpire || r.mayEnd || r.lateCancel || occurrence < r.delivered {
+	r.mayBeWithdrawn = r.mayBeWithdrawn || cancel && lost
+	mayBeGone := r.mayExpire || r.mayEnd || r.lateCancel || r.mayBeReplaced
+	if r.isSettled() || mayBeGone || occurrence < r.delivered {
 		return nil
 	}
 	if cancel && lost {

@@ -46,7 +46,12 @@ type Record struct {
 	// moved to, is near again. That can take a while if the clock has stepped back.
 	stalled    bool
 	lateCancel bool // a cancellation arrived too late, but a crash may undo the delivery
-	followsDue bool // its predecessor with the same ID may have been due at once
+
+	earlier *Record // the previous record with its ID, unless a cancellation came between
+	// isOwed means that it has a successor, and must be delivered nevertheless. mayBeReplaced means
+	// that the model cannot know. See due.go.
+	isOwed, mayBeReplaced bool
+	mayBeWithdrawn        bool // the response to an operator's cancellation was lost
 
 	times        []int64 // possible scheduled times of the next occurrence
 	moves        []int64 // times to which operators may have moved it
@@ -62,14 +67,6 @@ type Record struct {
 
 // recurs reports whether the record has a recurrence rule.
 func (r *Record) recurs() bool { return r.EveryMs > 0 || r.Cron != "" }
-
-// mayBeDueAtOnce reports whether r is a single record that an attempt may have appended when due.
-func (r *Record) mayBeDueAtOnce() bool {
-	if r.HasDelay {
-		return !r.recurs() && r.DelayMs <= 0
-	}
-	return !r.recurs() && r.DueMs <= slices.Max(r.batch.appended)
-}
 
 // Batch is a produced batch, or the log entry of an operator's cancellation.
 type Batch struct {
@@ -87,6 +84,8 @@ type Batch struct {
 	// acceptedUnpaused means that the batch was accepted while deliveries were running. Records that
 	// were already due then stay among its plain records, even if a crash delays their write.
 	acceptedUnpaused bool
+	// These are Model.suspensions before the first attempt, and after the last.
+	suspensionsBefore, suspensionsAfter int
 }
 
 // firstTimes returns the record's first due time for each possible append time.

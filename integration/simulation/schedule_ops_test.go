@@ -452,7 +452,7 @@ func (p *planner) setPause(to bool) {
 			p.totals[pauses]++
 		}
 		was := p.paused
-		p.paused = false // Either state is possible until the response.
+		p.paused, p.pausing = false, true // Either state is possible until the response.
 		full := false
 		survived := p.act(fmt.Sprintf("pause %v", to), func() error {
 			err := p.pauseTopic(context.Background(), scheduleTopic, to)
@@ -463,7 +463,7 @@ func (p *planner) setPause(to bool) {
 			return err
 		})
 		if survived && !full {
-			p.paused = to
+			p.paused, p.pausing = to, false
 			return
 		}
 		if survived && full {

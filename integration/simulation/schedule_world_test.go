@@ -41,6 +41,7 @@ type planner struct {
 	exports    metadata.TopicID
 	consumed   []consumed // the most recently read records
 	paused     bool
+	pausing    bool          // a pause or resume has no response yet
 	held       bool          // the clock has jumped ahead, and is distrusted
 	off        time.Duration // offset of the clock from the true time
 	accepted   time.Duration // sum of the accepted jumps
@@ -144,7 +145,7 @@ func (p *planner) now() int64 {
 func (p *planner) moment() schedulemodel.Moment {
 	return schedulemodel.Moment{
 		Step: p.step, NowMs: p.now(), PassedMs: p.clock.Elapsed().Milliseconds(), BackMs: p.backMs,
-		Paused: p.paused, Held: p.held, ClockWrong: p.isUntrusted(),
+		Paused: p.paused, Pausing: p.pausing, Held: p.held, ClockWrong: p.isUntrusted(),
 	}
 }
 
