@@ -87,7 +87,7 @@ func (g *group) shareHeartbeat(
 			return asMemoryError(ErrGroupMaxSizeReached, err)
 		}
 	}
-	size := g.shares.Size()
+	size, starts := g.shares.Size(), g.shares.NewStarts(g.env.o.Topics(), r)
 	response := g.shares.Heartbeat(g.env.moment(fx), g.env.o.ShareOf(g.id), r)
 	if response.Err != nil {
 		return response.Err
@@ -99,10 +99,18 @@ func (g *group) shareHeartbeat(
 			zap.String("member", r.MemberID),
 			zap.Int32("member epoch", r.MemberEpoch), zap.Int("members", g.shares.Size()))
 	}
+	writesLeft := 2
+	respond := func(fx *effects) {
+		writesLeft--
+		if writesLeft == 0 {
+			fx.Respond(func() { reply(response) })
+		}
+	}
 	g.saveShares(fx, func(fx *effects, err error) {
 		response.Err = err
-		fx.Respond(func() { reply(response) })
+		respond(fx)
 	})
+	g.startShares(fx, starts, respond)
 	return nil
 }
 

@@ -15,8 +15,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/memory"
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 func newToken() share.Token { return share.Token(1 + rand.Uint64N(math.MaxUint64)) }
@@ -88,14 +86,7 @@ func (g *group) storeShares(
 }
 
 // ShareStart is the new start offset of a share group in one partition.
-type ShareStart struct {
-	Partition share.Partition `json:"Partition"`
-	Offset    batch.Offset    `json:"Offset"`
-	// LeaderEpoch is a leader epoch in which the log had reached Offset, or batch.NoLeaderEpoch.
-	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
-	// Baseline is the position up to which the group will ignore cutoffs.
-	Baseline entry.Position `json:"Baseline,omitzero"`
-}
+type ShareStart = share.Start
 
 // ResetSharesAs sets the start offsets of an empty share group, creating the group if needed. Each
 // partition may appear only once. Its errors include ErrNonEmptyGroup and share.ErrNotShareGroup.
@@ -132,6 +123,36 @@ func (c *Coordinator) ResetSharesAs(
 	}); err != nil {
 		reply(err)
 	}
+}
+
+// UnreadShareTopics returns those of some topics that a share group does not read yet. It returns
+// none if this node cannot coordinate such a group now.
+func (c *Coordinator) UnreadShareTopics(
+	groupID string, topics []assignor.TopicID,
+) (unread []assignor.TopicID) {
+	_ = c.update(groupID, func(_ *effects, g *group) error { // The heartbeat reports the error.
+		for _, id := range topics {
+			if g == nil || g.shares != nil && !g.shares.Reads(c.o.Topics(), id) {
+				unread = append(unread, id)
+			}
+		}
+		return nil
+	})
+	return unread
+}
+
+// startShares stores the start offsets that a join has brought. If that fails, the leaders' claims
+// store them later, without a baseline.
+func (g *group) startShares(fx *effects, starts []ShareStart, then func(fx *effects)) {
+	var writes []share.Write
+	if fx.Grow(g, memory.Usage{Retained: int64(len(starts)) * memory.SharePartition}) == nil {
+		for _, s := range starts {
+			w, _ := g.shares.Reset(s.Partition, s.Offset, s.LeaderEpoch, s.Baseline, g.env.moment(fx),
+				newToken)
+			writes = append(writes, w)
+		}
+	}
+	g.storeShares(fx, writes, func(fx *effects, _ error) { then(fx) })
 }
 
 // CheckShareRoom returns the error with which the memory limits would refuse the state of further

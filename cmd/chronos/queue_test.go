@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/apply"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
@@ -52,7 +53,7 @@ func (s queueSession) expect(lines ...string) {
 	s.T.Helper()
 	roots := map[string]func(clock.Clock) *cobra.Command{
 		"queue": queue.New, "topic": commands.NewTopic, "share": queue.NewShare, "group": commands.NewGroup,
-		"schedule": schedule.New,
+		"schedule": schedule.New, "apply": apply.New,
 	}
 	for _, line := range lines {
 		words := strings.Fields(strings.TrimPrefix(line, "!"))

@@ -3,11 +3,16 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
@@ -115,6 +120,85 @@ func TestALaterQueueReplaysCancelledJobs(t *testing.T) {
 	}
 	s.cancel("b")
 	s.settle("later", "complete", "a")
+}
+
+// heartbeat is that of a member that never fetches.
+func (s *replaySession) heartbeat(group string, epoch int32) {
+	s.test.Helper()
+	r := kmsg.ShareGroupHeartbeatRequest{
+		GroupID: group, MemberID: "m", MemberEpoch: epoch, SubscribedTopicNames: []string{"mails"},
+	}
+	if response, err := r.RequestWith(s.test.Context(), s.client); err != nil || response.ErrorCode != 0 {
+		s.test.Fatalf("the heartbeat gets %+v, %v", response, err)
+	}
+}
+
+func TestAGroupObeysEveryCancellationAfterItsFirstJoin(t *testing.T) {
+	for _, hasOtherQueue := range []bool{false, true} { // That one makes the partition store all cutoffs.
+		s := newReplaySession(t)
+		if hasOtherQueue {
+			s.expect("queue create mails --partitions 1")
+		} else {
+			s.expect("topic create mails --partitions 1")
+		}
+		s.expect("share config later --config share.auto.offset.reset=earliest")
+		s.put("before", "after", "between", "kept")
+		s.cancel("before")
+		s.heartbeat("later", share.JoinEpoch)
+		s.cancel("after")
+		s.heartbeat("later", share.LeaveEpoch)
+		s.cancel("between")
+		s.heartbeat("later", share.JoinEpoch)
+		s.crash()
+		s.settle("later", "complete", "before", "kept")
+	}
+}
+
+func TestAGroupObeysEveryCancellationInATopicThatIsNewerThanItsJoin(t *testing.T) {
+	s := newReplaySession(t)
+	s.heartbeat("mails", share.JoinEpoch)
+	s.expect("queue create mails --partitions 1")
+	s.put("cancelled", "kept")
+	s.cancel("cancelled")
+	s.await("GET /v1/shares/mails/jobs?id=kept", `"state":"ready"`)
+	s.await(`POST /v1/shares/mails/receive {"max":9}`, `"value":"kept"`)
+	if got := s.call("GET /v1/shares/mails/jobs"); strings.Contains(got, `"cancelled"`) {
+		t.Errorf("the queue has the cancelled job: %s", got)
+	}
+}
+
+func TestApplyWarnsOfTheJobsThatANewQueueRevives(t *testing.T) {
+	s, file := newReplaySession(t), filepath.Join(t.TempDir(), "chronos.yaml")
+	if err := os.WriteFile(file, []byte("queues: [{name: mails, partitions: 1}]"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.expect("topic create mails --partitions 1")
+	s.put("a")
+	s.cancel("a")
+	line := "apply --bootstrap " + s.Addr + " --http " + s.server.http + " -f " + file
+	if !s.says(line+" --dry-run", revives) || !s.says(line, revives) || s.says(line, revives) {
+		t.Errorf("only the dry run and the creation must warn:\n%s", s.Text.String())
+	}
+	s.settle("mails", "complete", "a")
+}
+
+func TestAUniqueQueueThatReplaysWarnsOfDuplicatesAndItsRemedyWorks(t *testing.T) {
+	const drops = "drops later jobs with their IDs as duplicates"
+	s := newReplaySession(t)
+	s.expect("topic create mails --partitions 1")
+	send := func(value string) {
+		s.call(`POST /v1/topics/mails/records {"value":"` + value + `","schedule":{"id":"x"}}`)
+	}
+	send("first")
+	s.cancel("x")
+	send("second")
+	if s.says("queue create mails --group plain", drops) || !s.says("queue create mails --unique", drops) ||
+		!s.says("share reset mails --to-earliest --http "+s.server.http, drops) {
+		t.Errorf("only a unique queue must warn of duplicates:\n%s", s.Text.String())
+	}
+	s.cancel("x")
+	send("resent")
+	s.settle("mails", "complete", "resent")
 }
 
 func TestADeadJobKeepsItsBaseline(t *testing.T) {

@@ -128,9 +128,9 @@ func withHarness(t *testing.T, s dispatch.Settings, test func(w *harness)) {
 
 // heartbeat sends a heartbeat for the only member that the coordinator knows. Share sessions do not
 // require membership.
-func (w *harness) heartbeat(epoch int32) {
+func (w *harness) heartbeat(epoch int32, starts ...share.Start) {
 	w.coordinator.ShareHeartbeat(groupID,
-		share.HeartbeatRequest{MemberID: "m", MemberEpoch: epoch, TopicNames: []string{topicName}},
+		share.HeartbeatRequest{MemberID: "m", MemberEpoch: epoch, TopicNames: []string{topicName}, Starts: starts},
 		func(a share.HeartbeatResponse) {
 			if a.Err != nil {
 				w.t.Error(a.Err)

@@ -100,8 +100,6 @@ type ScheduleIDs interface {
 	// Confirm asks whether this broker still leads the partition, because a successor could have
 	// accepted a cancellation. It returns nil if there is no need to ask.
 	Confirm() Confirmation
-	// Baseline returns a position that separates the cutoffs so far from all later ones.
-	Baseline() entry.Position
 	// Claimed reports the first offset that a group needs.
 	Claimed(from batch.Offset)
 	// NeedsPins reports whether Pin has to be called before a job's dead letter is written.

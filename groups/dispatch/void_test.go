@@ -67,16 +67,6 @@ func (l *leaderLog) Confirm() (c dispatch.Confirmation) {
 	return c
 }
 
-// Baseline is at the latest cutoff, as if each had been the last batch of the staging log.
-func (l *leaderLog) Baseline() (last entry.Position) {
-	l.p.withIDs(func(ids *scheduleIDs) {
-		for _, c := range ids.cutoffs {
-			last = entry.Later(last, entry.Later(c.Cancelled, c.Replaced))
-		}
-	})
-	return last
-}
-
 func (l *leaderLog) Claimed(from batch.Offset) {
 	l.p.withIDs(func(ids *scheduleIDs) { ids.claims = append(ids.claims, from) })
 }
@@ -156,20 +146,21 @@ func TestNoVoidJobIsHandedOutEvenWithoutTidying(t *testing.T) {
 	}
 }
 
-func TestAGroupObeysOnlyTheCutoffsAfterItsFirstClaim(t *testing.T) {
+func TestAGroupObeysOnlyTheCutoffsAfterItsBaseline(t *testing.T) {
 	for _, cancels := range []bool{true, false} {
 		withHarness(t, defaults(), func(w *harness) {
-			p := w.parts[0]
-			p.deliver(named("ab")...)
+			p, start := w.parts[0], share.Start{Partition: share.Partition{Topic: topicID}, LeaderEpoch: batch.NoLeaderEpoch}
+			p.deliver(named("abc")...)
 			p.void("a", cancels)
+			p.withIDs(func(ids *scheduleIDs) {
+				start.Baseline = entry.Later(ids.cutoffs["a"].Cancelled, ids.cutoffs["a"].Replaced)
+			})
+			w.heartbeat(share.LeaveEpoch)
+			w.heartbeat(share.JoinEpoch, start)
+			p.deliver(named("d")...)
+			p.void("b", cancels) // No leader has claimed the partition yet.
 			m := w.member("later", w.nodes[0])
-			m.receive("0-1:1")
-			m.ack(ledger.Release, 0, 1)
-			p.deliver(named("c")...)
-			p.void("b", cancels)
-			w.advance(time.Hour)
-			m.restart() // The next claim must not move the baseline.
-			m.receive("0-0:2 2-2:1")
+			m.receive("0-0:1 2-3:1")
 		})
 	}
 }

@@ -128,7 +128,6 @@ func (g *group) buildClaims(x *exchange) {
 	claiming := x.claiming[:0]
 	for i, q := range x.claiming {
 		if q.initialOffset == batch.NoOffset {
-			q.baseline = q.log.Baseline() // It comes first, so that it precedes the group's records.
 			first, err := q.log.InitialOffset(g.id)
 			if remote := asRemote(err); remote != nil {
 				first = batch.NoOffset // A group that has a state does not need it.
@@ -147,8 +146,8 @@ func (g *group) buildClaims(x *exchange) {
 		x.Claims = append(x.Claims, share.Claim{
 			Partition: q.partition, LeaderEpoch: q.log.LeaderEpoch(), Start: max(q.initialOffset, 0),
 			LacksStart: q.initialOffset == batch.NoOffset,
-			Number:     x.number, Baseline: q.baseline,
-			PrevEpoch: epochEnd(q.log, x.prevEpochs[i]),
+			Number:     x.number,
+			PrevEpoch:  epochEnd(q.log, x.prevEpochs[i]),
 		})
 	}
 	x.claiming = claiming

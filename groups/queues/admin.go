@@ -312,7 +312,7 @@ type Reset struct {
 	// OnHTTPWorkers, unless it is nil, learns their number. They do not prevent a reset.
 	OnHTTPWorkers func(int)
 	// OnReplay, unless it is nil, learns each topic that has records from the new offsets on.
-	OnReplay func(topic string)
+	OnReplay func(topic string, isUnique bool)
 }
 
 // Move is one partition's start offset before and after a reset. From is -1 if the group had no
@@ -390,7 +390,11 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		moves, starts = append(moves, m), append(starts, groups.ShareStart{Partition: key, Offset: m.To})
 	}
 	slices.SortStableFunc(moves, func(a, b Move) int { return cmp.Compare(a.Topic, b.Topic) })
-	n.reportReplays(ctx, image, starts, r.OnReplay)
+	if r.OnReplay != nil {
+		for _, topic := range n.replayedTopics(ctx, image, starts) {
+			r.OnReplay(topic, image.ShareConfig(group).Queue.IsUnique)
+		}
+	}
 	if r.DryRun {
 		return moves, nil
 	}

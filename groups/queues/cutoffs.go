@@ -48,8 +48,6 @@ func (l *leaderLog) Confirm() dispatch.Confirmation {
 	return nil
 }
 
-func (l *leaderLog) Baseline() entry.Position { return l.p.Baseline() }
-
 func (l *leaderLog) Claimed(from batch.Offset) {
 	if s := l.p.Schedule(); s != nil {
 		s.LowerFloor(max(from, l.Start()))

@@ -40,12 +40,16 @@ func (n *Node) handleEnds(ctx context.Context, _ string, q *[]announcedStart) ([
 	ends, confirmations := make([]leaderEnd, len(*q)), map[int]dispatch.Confirmation{}
 	for i, start := range *q {
 		ends[i].Epoch = batch.NoLeaderEpoch
+		p, err := n.Leading(start.Partition)
+		if err != nil {
+			continue
+		}
 		l, err := n.OpenLog(start.Partition)
 		if err != nil {
 			continue
 		}
 		l.Claimed(start.From) // From here on, each cancellation that can meet a job stores a cutoff.
-		end := leaderEnd{share.EpochEnd{Epoch: l.LeaderEpoch(), End: l.End(false)}, l.Baseline()}
+		end := leaderEnd{share.EpochEnd{Epoch: l.LeaderEpoch(), End: l.End(false)}, p.Baseline()}
 		if l.Check() != nil {
 			continue
 		}
@@ -135,13 +139,11 @@ func (n *Node) noLeaderError(p share.Partition) error {
 		groups.ErrCoordinatorLoading, name)
 }
 
-// reportReplays implements Reset.OnReplay. A partition whose end is unknown counts as replayed.
-func (n *Node) reportReplays(
-	ctx context.Context, image *metadata.Image, starts []groups.ShareStart, report func(topic string),
-) {
-	if report == nil {
-		return
-	}
+// replayedTopics returns the topics that have records from their new start offsets on. A partition
+// whose end is unknown counts as replayed.
+func (n *Node) replayedTopics(
+	ctx context.Context, image *metadata.Image, starts []groups.ShareStart,
+) []string {
 	keys, topics := make([]share.Partition, len(starts)), map[string]bool{}
 	for i := range starts {
 		keys[i] = starts[i].Partition
@@ -152,7 +154,5 @@ func (n *Node) reportReplays(
 			topics[TopicOf(image, s.Partition).Name] = true
 		}
 	}
-	for _, topic := range slices.Sorted(maps.Keys(topics)) {
-		report(topic)
-	}
+	return slices.Sorted(maps.Keys(topics))
 }

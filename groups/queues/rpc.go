@@ -177,7 +177,7 @@ func (n *Node) serve() {
 
 func validExchange(q *share.Exchange) (err error) {
 	for _, c := range q.Claims {
-		err = cmp.Or(err, ValidStart(c.Partition, c.Start), validBaseline(c.Baseline))
+		err = cmp.Or(err, ValidStart(c.Partition, c.Start))
 	}
 	if q.Flow != nil {
 		err = cmp.Or(err, q.Flow.Validate())

@@ -70,7 +70,7 @@ func deadLettersProgressed(old, p *Partition) bool {
 // needVisits returns the partitions whose leaders have work to do even if no member fetches:
 // writing dead letters, dropping deleted offsets, releasing the records of members that have left,
 // or storing a first state. Without a state, jobs that retention deletes would not be counted, and
-// a group that looks back would not obey the cancellations until its first fetch.
+// a group that looks back would start afresh if its members left and joined again.
 // checksLocks means that acquired records may belong to members that have left.
 func needVisits(partitions []measurement, checksLocks bool) (keys []share.Partition) {
 	for i := range partitions {

@@ -7,7 +7,7 @@ import (
 )
 
 // A group's baseline in a partition is the last position of the partition's staging log at the
-// moment when the group got its start offset, by a reset or by its first claim. The group ignores
+// moment when the group got its start offset, by a reset or by a join. The group ignores
 // the cutoffs up to there, so that it replays every record. See "Jobs" in timer/DESIGN.md.
 //
 // The baseline is stored in the form of a delta that follows no change. Older releases skip such a

@@ -16,9 +16,9 @@ func (s *fixture) reset(baseline entry.Position) Write {
 	return w
 }
 
-// claimWith claims a partition for a leader that proposes a baseline, and returns the granted one.
-func (s *fixture) claimWith(index int32, baseline entry.Position) entry.Position {
-	c := Claim{Partition: Partition{Index: index}, LeaderEpoch: 3, Baseline: baseline}
+// grantedBaseline claims a partition.
+func (s *fixture) grantedBaseline(index int32) entry.Position {
+	c := Claim{Partition: Partition{Index: index}, LeaderEpoch: 3}
 	grant := s.exchange(Exchange{Claims: []Claim{c}}).Claims[0]
 	s.token = grant.FencingToken
 	return grant.Baseline
@@ -41,7 +41,7 @@ func (s *fixture) wantBaseline(t *testing.T, want entry.Position) {
 func TestABaselineLastsFromAResetToTheNext(t *testing.T) {
 	s := newFixture()
 	s.store([]Write{s.reset(early)})
-	if got := s.claimWith(0, late); got != early {
+	if got := s.grantedBaseline(0); got != early {
 		t.Fatalf("a later claim gets the baseline %s", got)
 	}
 	var many Builder
@@ -58,19 +58,40 @@ func TestABaselineLastsFromAResetToTheNext(t *testing.T) {
 	s.wantBaseline(t, late)
 }
 
-func TestOnlyTheFirstClaimOfAnOriginalPartitionSetsABaseline(t *testing.T) {
+func TestAFirstClaimSetsNoBaseline(t *testing.T) {
 	s := newFixture()
 	s.store([]Write{s.reset(late)})
 	s.Group = replayed(t, s.log)
 	s.store(s.Remove(func(assignor.TopicID) bool { return true }))
 	s.log = compacted(s.log, len(s.log))
 	s.Group = replayed(t, s.log)
-	s.claimWith(0, early)
-	s.wantBaseline(t, early)
+	s.grantedBaseline(0)
+	s.wantBaseline(t, entry.Position{})
 	s.topics.added = 1
-	if got := s.claimWith(1, late); got != (entry.Position{}) {
+	if got := s.grantedBaseline(1); got != (entry.Position{}) {
 		t.Errorf("an added partition ignores the cutoffs up to %s", got)
 	}
+}
+
+func TestOnlyTheJoinThatBeginsToReadATopicStartsTheGroup(t *testing.T) {
+	s := &fixture{Group: NewGroup("g")}
+	join := HeartbeatRequest{MemberID: "m", TopicNames: []string{"t"}, Starts: []Start{{Baseline: late}}}
+	leave := HeartbeatRequest{MemberID: "m", MemberEpoch: LeaveEpoch, Starts: join.Starts}
+	want := func(when string, r *HeartbeatRequest, n int) {
+		t.Helper()
+		if got := s.NewStarts(s.topics, r); len(got) != n {
+			t.Errorf("%s, the heartbeat stores %v", when, got)
+		}
+	}
+	want("in a new group", &join, 1)
+	want("for a member that leaves", &leave, 0)
+	s.Heartbeat(s.moment(), DefaultOptions(), &join)
+	want("after another join", &join, 0)
+	s.Heartbeat(s.moment(), DefaultOptions(), &leave)
+	w := s.reset(early)
+	want("during a reset", &join, 0)
+	s.store([]Write{w})
+	want("with a state", &join, 0)
 }
 
 func TestAResetThatFailsLeavesNoBaselineBehind(t *testing.T) {
@@ -78,7 +99,7 @@ func TestAResetThatFailsLeavesNoBaselineBehind(t *testing.T) {
 	w := s.reset(late)
 	s.log = append(s.log, w.Records...)
 	s.CompleteWrite(w, false)
-	s.claimWith(0, late)
+	s.grantedBaseline(0)
 	s.wantBaseline(t, entry.Position{})
 }
 
@@ -99,7 +120,7 @@ func TestTheRecordOfABaselineIsADeltaForOlderReleases(t *testing.T) {
 		t.Errorf("the record is %s: %s", key, value)
 	}
 	s.store([]Write{s.reset(late)})
-	s.claimWith(0, late)
+	s.grantedBaseline(0)
 	s.log = append(s.log, s.deltaRecord(&Change{FencingToken: s.token, Serial: 1, State: State{Next: 7}}, baselineSlot))
 	s.Group = replayed(t, s.log)
 	s.wantBaseline(t, entry.Position{})

@@ -45,8 +45,6 @@ type Claim struct {
 	// claim.
 	Number uint64       `json:"Number"`
 	Start  batch.Offset `json:"Start"` // used if the partition has no state yet
-	// Baseline goes with Start. An older leader sends none.
-	Baseline entry.Position `json:"Baseline,omitzero"`
 	// LacksStart means that the leader is still searching remote storage for Start. All brokers of a
 	// cluster with tiered storage know this field.
 	LacksStart bool `json:"LacksStart,omitempty"`
@@ -168,10 +166,7 @@ func (g *Group) Exchange(
 // grant returns the write that stores a new fencing token, and completes the grant.
 func (g *Group) grant(c Claim, grant *Grant, at consumer.Moment) Write {
 	s := g.partition(c.Partition)
-	grant.Baseline = s.baseline
-	if !s.exists && !g.isAdded(c.Partition) { // An added partition has only later cutoffs.
-		grant.Baseline = c.Baseline
-	}
+	grant.Baseline = s.baseline // A claim sets none, because it may come long after the join.
 	next := version{
 		State: grant.State, stateEpoch: grant.StateEpoch, token: grant.FencingToken,
 		leaderEpoch: c.LeaderEpoch, baseline: grant.Baseline,

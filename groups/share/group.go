@@ -137,6 +137,8 @@ type HeartbeatRequest struct {
 	MayRead func(topic string) bool
 	// Principal is the client, who may become the owner of the group. See groups/memory.
 	Principal string
+	// Starts proposes start offsets in the topics of TopicNames. See NewStarts.
+	Starts []Start
 }
 
 // HeartbeatResponse is a ShareGroupHeartbeat response.

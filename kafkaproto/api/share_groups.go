@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -27,6 +28,10 @@ type Shares interface {
 	// FillLeaderEpochs requests the leader epoch of each start offset from the partition leaders. It
 	// fails if any leader does not respond.
 	FillLeaderEpochs(ctx context.Context, starts []groups.ShareStart) error
+	// PartitionsToStart returns the partitions in which a heartbeat would start its group at earlier
+	// records, without blocking. FindStarts asks their leaders for the start offsets.
+	PartitionsToStart(group string, r *share.HeartbeatRequest) []share.Partition
+	FindStarts(ctx context.Context, group string, keys []share.Partition) []groups.ShareStart
 	// SourceTopics asks a group's coordinator for the topics that the group has state for or
 	// subscribes to. An unknown group has none.
 	SourceTopics(ctx context.Context, group string) ([]string, error)
@@ -48,6 +53,8 @@ type Shares interface {
 //   - A member of an unknown group gets UNKNOWN_MEMBER_ID and rejoins. Kafka returns
 //     GROUP_ID_NOT_FOUND, which this server uses for a group of another type.
 //   - Each partition is assigned to at least two members, if there are that many.
+//   - Unless share.auto.offset.reset is latest, the first subscription to a topic stores the
+//     group's start offsets. Kafka finds them at the first fetch.
 func (s *Service) shareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatRequest) (Reply, error) {
 	in := share.HeartbeatRequest{
 		MemberID: r.MemberID, MemberEpoch: r.MemberEpoch, RackID: r.RackID, Principal: c.client.Principal,
@@ -61,10 +68,36 @@ func (s *Service) shareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatReques
 	respond := func(a share.HeartbeatResponse) { p.resolve(shareHeartbeat(c, group, in.MemberID, a)) }
 	if strings.TrimSpace(group) == "" {
 		respond(share.HeartbeatResponse{Err: refusef(kerr.InvalidRequest, "GroupId can't be empty.")})
-	} else {
-		s.o.Groups.ShareHeartbeat(group, in, respond)
+		return p, nil
 	}
+	if keys := s.o.Shares.PartitionsToStart(group, &in); len(keys) > 0 {
+		return s.startShareGroup(c, group, in, keys), nil
+	}
+	s.o.Groups.ShareHeartbeat(group, in, respond)
 	return p, nil
+}
+
+// startShareGroup handles a heartbeat that starts its group in some partitions.
+func (s *Service) startShareGroup(
+	c *call, group string, in share.HeartbeatRequest, keys []share.Partition,
+) Reply {
+	return deferredReply(func(w *Waiter) (kmsg.Response, error) {
+		in.Starts = s.o.Shares.FindStarts(w.Ctx, group, keys)
+		var a share.HeartbeatResponse
+		refusal, err := awaitOutcome(w, func(reply func(error)) {
+			s.o.Groups.ShareHeartbeat(group, in, func(got share.HeartbeatResponse) {
+				a = got
+				reply(got.Err)
+			})
+		})
+		if err != nil {
+			return nil, err
+		}
+		if refusal == nil { // This announces the offsets to a leader that was elected meanwhile.
+			_ = s.o.Shares.FillLeaderEpochs(w.Ctx, slices.Clone(in.Starts))
+		}
+		return shareHeartbeat(c, group, in.MemberID, a), nil
+	})
 }
 
 func authorizeShareGroupHeartbeat(c *call, r *kmsg.ShareGroupHeartbeatRequest) error {

@@ -80,6 +80,14 @@ func (Shares) FillLeaderEpochs(_ context.Context, starts []groups.ShareStart) er
 	return nil
 }
 
+// PartitionsToStart implements api.Shares, as if every group started at the end.
+func (Shares) PartitionsToStart(string, *share.HeartbeatRequest) []share.Partition { return nil }
+
+// FindStarts implements api.Shares. No leader responds.
+func (Shares) FindStarts(context.Context, string, []share.Partition) []groups.ShareStart {
+	return nil
+}
+
 // SampleKeys does nothing.
 func (Shares) SampleKeys(*metadata.Topic, int32, batch.Batch, string, string) {}
 

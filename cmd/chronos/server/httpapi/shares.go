@@ -359,8 +359,8 @@ func resetShare(c *call) (any, error) {
 	return c.reset(func(ctx context.Context, id string, r queues.Reset) (ShareMoves, error) {
 		a := ShareMoves{Moves: []group.Move{}}
 		r.OnHTTPWorkers = func(workers int) { a.Warnings = group.HTTPWorkerWarnings(id, workers) }
-		r.OnReplay = func(topic string) {
-			a.Warnings = append(a.Warnings, group.ReplayWarning(id, topic))
+		r.OnReplay = func(topic string, isUnique bool) {
+			a.Warnings = append(a.Warnings, group.ReplayWarning(id, topic, isUnique))
 		}
 		moves, err := c.Shares.Reset(ctx, id, r)
 		for _, m := range moves {

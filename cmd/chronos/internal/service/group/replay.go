@@ -10,11 +10,15 @@ import (
 // cancellations and replacements that follow its start offset's creation or reset.
 
 // ReplayWarning is for a reset or a new queue that gives a share group records which a topic
-// already has.
-func ReplayWarning(id, topic string) string {
+// already has. A second cancellation also reaches the job's successor, so that must follow again.
+func ReplayWarning(id, topic string, isUnique bool) string {
+	var duplicates string
+	if isUnique {
+		duplicates = ", and drops later jobs with their IDs as duplicates"
+	}
 	return fmt.Sprintf("group %s gets the earlier records of %s, including any jobs that were "+
-		"cancelled or replaced; cancel those again before its workers start",
-		output.Visible(&id, nil), topic)
+		"cancelled or replaced%s; before its workers start, cancel those IDs again, and then resend "+
+		"the jobs that took their place", output.Visible(&id, nil), topic, duplicates)
 }
 
 // RestoreWarning is for the restore of a backup, or of one topic.

@@ -132,7 +132,9 @@ func (a admin) replayWarnings(ctx context.Context, p *Plan) []Warning {
 	if err == nil && !slices.ContainsFunc(listed[name].Partitions, mayHaveRecords) {
 		return nil
 	}
-	return []Warning{{metadata.ConfigShareOffsetReset, name, group.ReplayWarning(p.Group.Name, name)}}
+	isUnique := isTrue(p.Group.Settings[metadata.ConfigShareUnique])
+	text := group.ReplayWarning(p.Group.Name, name, isUnique)
+	return []Warning{{metadata.ConfigShareOffsetReset, name, text}}
 }
 
 func mayHaveRecords(p service.Offsets) bool { return p.Err != nil || p.Start < p.End }

@@ -1,0 +1,54 @@
+package share
+
+import (
+	"github.com/chronosdb/chronosdb/groups/assignor"
+	"github.com/chronosdb/chronosdb/groups/consumer"
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
+
+// The heartbeat with which a group begins to read a topic may bring its start offsets. Their
+// baselines are then older than the response, so the group obeys every cancellation that follows.
+
+// Start is the new start offset of a share group in one partition.
+type Start struct {
+	Partition Partition    `json:"Partition"`
+	Offset    batch.Offset `json:"Offset"`
+	// LeaderEpoch is a leader epoch in which the log had reached Offset, or batch.NoLeaderEpoch.
+	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
+	// Baseline is the position up to which the group will ignore cutoffs.
+	Baseline entry.Position `json:"Baseline,omitzero"`
+}
+
+// Reads reports whether a member subscribes to a topic, or the group has or is writing state in it.
+func (g *Group) Reads(topics consumer.Topics, id assignor.TopicID) bool {
+	if g.isSubscribed(topics, id) {
+		return true
+	}
+	for p := range g.partitions {
+		if p.Topic == id {
+			return true
+		}
+	}
+	return false
+}
+
+// NewStarts returns the starts of a heartbeat in the topics that the group does not read yet. The
+// others come too late, because an earlier join may have got its response.
+func (g *Group) NewStarts(topics consumer.Topics, r *HeartbeatRequest) (starts []Start) {
+	if len(r.Starts) == 0 || r.MemberEpoch == LeaveEpoch {
+		return nil
+	}
+	isNew := map[assignor.TopicID]bool{}
+	for _, s := range r.Starts {
+		id := s.Partition.Topic
+		if _, isKnown := isNew[id]; !isKnown {
+			_, exists := topics.Name(id)
+			isNew[id] = exists && !g.Reads(topics, id)
+		}
+		if isNew[id] {
+			starts = append(starts, s)
+		}
+	}
+	return starts
+}
