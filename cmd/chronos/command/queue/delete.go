@@ -179,11 +179,11 @@ func (c deleter) planQueueDeletion(
 	}
 	if len(topics) > 1 && name != group && strings.HasSuffix(own.deadLetterTopic, group) {
 		// The dead-letter topic is named after the group, so the topic may be another team's.
-		may, err := queue.Permitted(ctx, c.Raw, []string{name}, acl.Delete)
+		may, err := queue.Permitted(ctx, c.Raw, name, acl.Delete)
 		if err != nil {
 			return nil, err
 		}
-		if !may[name] {
+		if !may {
 			topics[0].Reason = "you may not delete it"
 			parts, topics = append(parts, topics[0]), topics[1:]
 		}

@@ -26,16 +26,25 @@ func (a admin) nameDeadLetters(ctx context.Context, o *options, prefix string) (
 	if ofGroup == ofTopic || metadata.ValidTopicName(ofGroup) != nil {
 		return ofTopic, nil
 	}
-	may, err := Permitted(ctx, a, []string{ofTopic, ofGroup}, acl.Write, acl.DescribeConfigs)
-	if err != nil || !may[ofGroup] {
+	granted, err := operationsOn(ctx, a, ofTopic, ofGroup)
+	if err != nil || !granted[ofGroup].includes(acl.Write, acl.DescribeConfigs) {
 		return ofTopic, err
 	}
-	if !may[ofTopic] {
+	if !granted[ofTopic].includes(acl.Write, acl.DescribeConfigs) {
 		return ofGroup, nil
+	}
+	// The server logs each refusal, so only a caller who may list the ACLs asks for them.
+	if granted[ofTopic] == unrestricted || granted[ofGroup] == unrestricted {
+		return ofTopic, nil
+	}
+	request := kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true}
+	cluster, err := request.RequestWith(ctx, a)
+	if err != nil || !operations(cluster.ClusterAuthorizedOperations).includes(acl.Describe) {
+		return ofTopic, err
 	}
 	rules, err := accounts.Client{Broker: a, ErrorOf: service.ErrorOf}.DescribeACLs(ctx, nil)
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.SecurityDisabled) {
-		return ofTopic, nil // The caller does not administer other teams.
+		return ofTopic, nil
 	}
 	if workersNeed(rules, o.group, ofGroup, ofTopic) {
 		return ofGroup, nil
@@ -68,11 +77,28 @@ func addressIn(host string) netip.Addr {
 	return addr
 }
 
-// Permitted reports, by name, whether the caller has all of the operations on each of the topics.
-// They need not exist.
+// operations has a bit for each operation that the caller has on a resource.
+type operations int32
+
+// unrestricted stands for the operations on a missing topic of a server without ACLs.
+const unrestricted operations = -1
+
+func (o operations) includes(ops ...acl.Operation) bool {
+	return !slices.ContainsFunc(ops, func(op acl.Operation) bool { return o&(1<<op) == 0 })
+}
+
+// Permitted reports whether the caller has an operation on a topic, which need not exist.
 func Permitted(
-	ctx context.Context, broker kmsg.Requestor, topics []string, ops ...acl.Operation,
-) (map[string]bool, error) {
+	ctx context.Context, broker kmsg.Requestor, topic string, op acl.Operation,
+) (bool, error) {
+	granted, err := operationsOn(ctx, broker, topic)
+	return granted[topic].includes(op), err
+}
+
+// operationsOn returns the caller's operations by topic.
+func operationsOn(
+	ctx context.Context, broker kmsg.Requestor, topics ...string,
+) (map[string]operations, error) {
 	request := kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: true}
 	for _, name := range topics {
 		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
@@ -81,13 +107,11 @@ func Permitted(
 	if err != nil {
 		return nil, err
 	}
-	may := map[string]bool{}
+	granted := map[string]operations{}
 	for _, t := range response.Topics {
-		isReported := t.AuthorizedOperations >= 0 // Without ACLs, a missing topic has none.
-		lacks := func(op acl.Operation) bool { return isReported && t.AuthorizedOperations&(1<<op) == 0 }
 		if t.Topic != nil && t.ErrorCode != kerr.TopicAuthorizationFailed.Code {
-			may[*t.Topic] = !slices.ContainsFunc(ops, lacks)
+			granted[*t.Topic] = max(operations(t.AuthorizedOperations), unrestricted)
 		}
 	}
-	return may, nil
+	return granted, nil
 }
