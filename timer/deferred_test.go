@@ -2,6 +2,7 @@ package timer
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -87,6 +88,28 @@ func TestAFencedRecordIsNotLoadedAgain(t *testing.T) {
 				t.Errorf("%d delivered in all, %d pending", n, w.s.Pending())
 			}
 		})
+	}
+}
+
+// A replacement from another partition arrives late, and is older than the record with its ID.
+func TestNoDueRecordOvertakesAFencedOne(t *testing.T) {
+	w := newFixture(t, Options{})
+	w.onDeliver = func(staging.Delivered, string) {}
+	for _, id := range []string{"open", "deposit", "close"} {
+		w.stageWith(testNow, clientRecord{Value: id, Headers: []batch.Header{header(batch.HeaderScheduleID, id)}})
+	}
+	w.commit()
+	for _, id := range []string{"open", "close"} {
+		late := staging.Command{Op: staging.OpReplacedElsewhere, ID: []byte(id)}
+		end, err := w.Command(staging.BuildCommands(testNow, []staging.Command{late}))
+		w.must(err)
+		w.s.Fence(end, []uint64{staging.HashID(late.ID)})
+	}
+	for w.runOnce() { // The commands are not durable yet.
+	}
+	w.idle()
+	if got, want := w.values(), []string{"open", "deposit", "close"}; !slices.Equal(got, want) {
+		t.Errorf("delivered %q, want %q", got, want)
 	}
 }
 
