@@ -42,8 +42,7 @@ func (c *checker) checkTransactions(id string, s *search, needs map[need]string)
 			}
 			needs[need{f.Transaction, applies}] = id
 			if other, ok := needs[opposite]; ok {
-				c.report(id, NotAtomic, "the transaction of %s has applied to only one of %s and %s", f, id,
-					other)
+				c.reportPair(id, other, NotAtomic, "the transaction of %s has applied to only one ID", f)
 			}
 		}
 	}

@@ -33,6 +33,8 @@ type Violation struct {
 	Complaint Complaint
 	// Reason has the details. If no order explains the ID, it concerns one of the possible orders.
 	Reason string
+	// Other is a second ID that takes part, or is empty.
+	Other string
 }
 
 // Result is the verdict on a history.
@@ -81,8 +83,13 @@ func Check(h *History) Result {
 }
 
 func (c *checker) report(id string, complaint Complaint, format string, args ...any) {
+	c.reportPair(id, "", complaint, format, args...)
+}
+
+func (c *checker) reportPair(id, other string, complaint Complaint, format string, args ...any) {
 	isKnown := func(v Violation) bool { return v.ID == id && v.Complaint == complaint }
 	if !slices.ContainsFunc(c.Violations, isKnown) {
-		c.Violations = append(c.Violations, Violation{id, complaint, fmt.Sprintf(format, args...)})
+		reason := fmt.Sprintf(format, args...)
+		c.Violations = append(c.Violations, Violation{id, complaint, reason, other})
 	}
 }

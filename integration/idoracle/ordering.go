@@ -21,8 +21,8 @@ func (c *checker) checkKeys(g Group, facts []*fact) {
 		for _, b := range turns {
 			isBehind := a.Key != "" && a.Key == b.Key && a.Partition == b.Partition && a.Offset < b.Offset
 			if isBehind && b.from < a.to {
-				c.report(a.of.ID, OutOfOrder, "%s got %s (ID %s, offset %d) by %s, before %s had finished",
-					g.Name, b.label(), b.of.ID, b.Offset, seconds(b.from), a.label())
+				c.reportPair(a.of.ID, b.of.ID, OutOfOrder, "%s got %s by %s, before %s had finished", g.Name,
+					b.label(), seconds(b.from), a.label())
 			}
 		}
 	}
@@ -36,8 +36,7 @@ func (c *checker) checkStreams(facts []*fact) {
 		}
 		j := f.jobs[0]
 		if earlier, ok := last[f.Stream]; ok && earlier.Offset > j.Offset {
-			c.report(f.ID, OutOfOrder, "%s has overtaken %s (ID %s, offset %d)", f, earlier.Value,
-				earlier.ID, earlier.Offset)
+			c.reportPair(f.ID, earlier.ID, OutOfOrder, "%s has overtaken %s", f, earlier.Value)
 		}
 		last[f.Stream] = j
 	}

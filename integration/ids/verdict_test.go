@@ -27,6 +27,9 @@ func (r *run) judge() {
 		complaints[v.Complaint]++
 		if complaints[v.Complaint] <= violationsShown {
 			fmt.Fprintf(&report, "\nID %s, %s: %s\n%s", v.ID, v.Complaint, v.Reason, h.Describe(v.ID))
+			if v.Other != "" && v.Other != v.ID {
+				fmt.Fprintf(&report, "The other ID is %s:\n%s", v.Other, h.Describe(v.Other))
+			}
 		}
 	}
 	summary := fmt.Sprintf("seed %d %v: %d operations, acknowledged %v; %d IDs, %d undecided; %d jobs, %d attempts; "+
