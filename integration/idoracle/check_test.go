@@ -114,6 +114,12 @@ var cancellations = []twins{
 // declarations are about the rule that a declaration adds or removes no past run.
 var declarations = []twins{
 	{
+		"a start exceeds its count after an edit at level 4", TooManyRuns,
+		"level 4;" + ended + "put d 20 21 every=10 count=3; job d.1 0; ok d.1 40 g; put e 50 51 every=10 count=3;" +
+			"job e.1 0; job e.2 0; job e.3 0; ok e.1 90 g; ok e.2 90 g; ok e.3 90 g",
+		"job e.4 0; ok e.4 95 g", "",
+	},
+	{
 		"a start repeats an ended series at level 5", TooManyRuns,
 		ended + "put d 40 41 every=10 count=2 content=1; job d.1 0; job d.2 0; ok d.1 70 g; ok d.2 70 g", "level 5",
 		"level 4",

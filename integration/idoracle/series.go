@@ -22,7 +22,7 @@ func (s *search) hasRightRuns(order []*fact) bool {
 			continue
 		case i > longest && f.departsFrom(order[i-1]):
 			shortest, longest = i, i
-		case s.Level < memoryLevel && s.mayHaveEnded(order[shortest:i], f):
+		case s.Level < memoryLevel && s.mayHaveEnded(order[longest:i], f):
 			shortest = i
 		}
 		if !s.addsNoRun(order[shortest : i+1]) {
