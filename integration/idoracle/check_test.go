@@ -295,11 +295,11 @@ var identities = []twins{
 var accidents = []twins{
 	{
 		"a record replaces one that is due at once", Lost, "put x 1 9 now; put y 2 3 pending=5; job y 0; ok y 9 gh",
-		"outage 10 12", "outage 1 2",
+		"", "skew 1",
 	},
 	{
 		"the immediate jobs of a batch replace each other", Lost,
-		"outage 1 2; put x 1 2 now stream=s; put y 1 2 now stream=s",
+		"skew 1; put x 1 2 now stream=s; put y 1 2 now stream=s",
 		"job y 0; ok y 5 gh", "job x 0; job y 0; ok x 5 gh; ok y 5 gh",
 	},
 	{

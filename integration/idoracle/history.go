@@ -132,9 +132,6 @@ type Group struct {
 	IsAbandoned bool
 }
 
-// Outage is a time in which a broker has crashed, or may have lost its leaderships.
-type Outage struct{ From, To Time }
-
 // History is what the clients of one topic have seen, up to the end of all jobs.
 type History struct {
 	// Level is the cluster's feature level.
@@ -151,7 +148,6 @@ type History struct {
 	// Jobs has the jobs of each partition in their order.
 	Jobs     []Job
 	Attempts []Attempt
-	Outages  []Outage
 	Notes    []Note
 	// Recovered is a time after all operations, at which no server was still working on one. By
 	// Drained, all jobs had ended.

@@ -3,8 +3,8 @@ package idoracle
 import "slices"
 
 // Every accepted single record is delivered, unless a later operation or its deadline explains its
-// absence. A record that is due at once is not pending, so no put replaces it, unless an outage or
-// a wrong clock has held it up. Even then, a record of its own batch does not.
+// absence. A record that is due at once is not pending, so no put replaces it, unless an untrusted
+// clock has held it up. Even then, a record of its own batch does not.
 //
 // Every job runs to its success in each group, unless a later operation reaches it, its deadline
 // passes, or it arrives while another job holds its ID.
@@ -40,15 +40,8 @@ func (h *History) mayWithdraw(p, r *fact) bool {
 	if p.Kind != Put || !r.IsImmediate {
 		return true
 	}
-	if r.Stream != "" && p.Stream == r.Stream && p.Invoked == r.Invoked {
-		return false
-	}
-	pendingTo := r.inForce
-	if r.Transaction != "" { // The response to a commit does not wait for the delivery.
-		pendingTo = p.inForce
-	}
-	return h.Skew > 0 || slices.ContainsFunc(h.Outages,
-		func(o Outage) bool { return r.Invoked < o.To && o.From < pendingTo })
+	sharesBatch := r.Stream != "" && p.Stream == r.Stream && p.Invoked == r.Invoked
+	return h.Skew > 0 && !sharesBatch
 }
 
 func (h *History) highestReach(ops []*fact, g Group) (highest reach) {

@@ -20,7 +20,7 @@ import (
 //	replace, unique, ordered      the last two concern g
 //	alone                         there is no group h
 //	later|reset INVOKED ACKED     h is created then, or is what follows a reset of g
-//	outage FROM TO, level N, skew N
+//	level N, skew N
 //
 // A run is a value, such as x, or a value with a number, such as x.1.
 func parse(text string) *History {
@@ -53,8 +53,6 @@ func parse(text string) *History {
 			fallthrough
 		case "later":
 			h.Groups[1].Invoked, h.Groups[1].Acked = at(w[1]), at(w[2])
-		case "outage":
-			h.Outages = append(h.Outages, Outage{at(w[1]), at(w[2])})
 		case "level":
 			h.Level = number(w[1])
 		case "skew":

@@ -152,9 +152,8 @@ func (r *run) perform() {
 		if from := r.now(); r.has(moves) && chance(rng, 40) {
 			r.faults = append(r.faults, fmt.Sprintf("%.3f: %s", from.Seconds(), r.move(rng)))
 		} else if r.has(faults) {
-			what, to := r.disturb(rng), r.now()
-			r.faults = append(r.faults, fmt.Sprintf("%.3f to %.3f: %s", from.Seconds(), to.Seconds(), what))
-			r.history.Outages = append(r.history.Outages, idoracle.Outage{From: from, To: to})
+			what := r.disturb(rng)
+			r.faults = append(r.faults, fmt.Sprintf("%.3f to %.3f: %s", from.Seconds(), r.now().Seconds(), what))
 		}
 		acksBefore = r.acks(idoracle.Put)
 	}
