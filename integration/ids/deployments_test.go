@@ -40,7 +40,7 @@ type application struct {
 	records []declaration
 }
 
-func (a *application) newDeclaration(rng *rand.Rand) declaration {
+func (a *application) newDeclaration(rng *rand.Rand, hasEndTime bool) declaration {
 	a.plan.mu.Lock()
 	a.plan.declared++
 	d := declaration{id: fmt.Sprint("d", a.plan.declared), partition: rng.Int32N(partitions), count: 2 + rng.IntN(5)}
@@ -48,11 +48,11 @@ func (a *application) newDeclaration(rng *rand.Rand) declaration {
 	if chance(rng, 40) {
 		d.key = d.id
 	}
-	if chance(rng, 60) {
+	if hasEndTime || chance(rng, 40) {
 		d.firstMs = time.Now().Add(between(rng, 0, raceWaitMax)).UnixMilli()
-		if chance(rng, 50) {
-			d.count, d.untilMs = 0, d.firstMs+between(rng, 500*time.Millisecond, 2*time.Second).Milliseconds()
-		}
+	}
+	if hasEndTime {
+		d.count, d.untilMs = 0, d.firstMs+between(rng, 500*time.Millisecond, 2*time.Second).Milliseconds()
 	}
 	d.retime(rng)
 	return d
@@ -90,7 +90,7 @@ func (a *application) edit(rng *rand.Rand, d *declaration) {
 func (a *application) start(rng *rand.Rand) {
 	releases := [2][]declaration{a.records, a.records}
 	if a.starts%startsMax == 0 {
-		a.records = []declaration{a.newDeclaration(rng), a.newDeclaration(rng)}
+		a.records = []declaration{a.newDeclaration(rng, false), a.newDeclaration(rng, true)}
 	} else {
 		a.records = slices.Clone(a.records)
 		for i := range a.records {
@@ -156,9 +156,9 @@ func (a *application) stepOf(d declaration, door string) step {
 	return s
 }
 
-// deploymentEffects is the least of three counts: the edits that have delivered a run, and the declarations that
-// came after the last run of a series with a count, or with an end time.
-func deploymentEffects(r *run) int {
+// addDeployments counts the edits that have delivered a run, and the declarations that came after the last run of a
+// series with a count, or with an end time.
+func (all *tally) addDeployments(r *run) {
 	var edits, afterCount, afterEnd int
 	first, lastRun := map[string]idoracle.Op{}, map[string]idoracle.Time{}
 	for _, j := range r.history.Jobs {
@@ -181,5 +181,7 @@ func deploymentEffects(r *run) int {
 			afterEnd++
 		}
 	}
-	return min(edits, afterCount, afterEnd)
+	all.add("edits", edits)
+	all.add("starts after a count", afterCount)
+	all.add("starts after an end time", afterEnd)
 }

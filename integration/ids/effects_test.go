@@ -10,8 +10,8 @@ import (
 
 // This file makes sure that the features do something. One that never changes an outcome cannot reveal a fault.
 
-// effects counts how often a feature has made a difference in a history that the oracle has accepted. The features
-// without an entry only set up the site or its clients.
+// effects counts how often a feature has made a difference in a history that the oracle has accepted. Deployments
+// have several counts, and the other features without an entry only set up the site or its clients.
 var effects = map[feature]func(r *run) int{
 	reuse:       explained(func(h *idoracle.History) { h.Ops = withoutKind(h.Ops, idoracle.Cancel) }),
 	prefixes:    explained(func(h *idoracle.History) { h.Ops = withoutKind(h.Ops, idoracle.CancelPrefix) }),
@@ -41,10 +41,9 @@ var effects = map[feature]func(r *run) int{
 		mustWait := func(a, b *idoracle.Job) bool { return a.ID == b.ID && r.overlapOf(a.ID) == idoracle.Wait }
 		return min(skips(r), waits(r, mustWait))
 	},
-	deployments: deploymentEffects,
-	resets:      revived(func(g *idoracle.Group) bool { return g.Name != g.Queue }),
-	laterQueue:  revived(func(g *idoracle.Group) bool { return g.Name == g.Queue }),
-	cleanup:     func(r *run) int { return int(min(r.paths.DeletedRows.Load(), r.paths.NeededPins.Load())) },
+	resets:     revived(func(g *idoracle.Group) bool { return g.Name != g.Queue }),
+	laterQueue: revived(func(g *idoracle.Group) bool { return g.Name == g.Queue }),
+	cleanup:    func(r *run) int { return int(min(r.paths.DeletedRows.Load(), r.paths.NeededPins.Load())) },
 }
 
 // tally adds up the effects of a test's seeds.
@@ -78,6 +77,9 @@ func (all *tally) addFeatures(r *run) {
 		if measure := effects[f]; measure != nil && !r.t.Failed() {
 			all.add(string(f), measure(r))
 		}
+	}
+	if r.has(deployments) {
+		all.addDeployments(r)
 	}
 }
 

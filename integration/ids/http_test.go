@@ -124,7 +124,7 @@ func (r *run) postRecord(rng *rand.Rand, s step, partition int32) {
 func (r *run) cancelOverHTTP(rng *rand.Rand) {
 	s := r.next(rng, "HTTP command", 0, true)
 	command := object{"topic": topic, "id": s.ID}
-	if r.has(prefixes) && chance(rng, 30) {
+	if r.has(prefixes) && chance(rng, 65) {
 		s.Kind, s.ID = idoracle.CancelPrefix, s.ID[:len(s.ID)-1]
 		command = object{"topic": topic, "id_prefix": s.ID}
 	}
