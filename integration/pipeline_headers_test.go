@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,7 +55,10 @@ func TestOutboxRows(t *testing.T) {
 	checkRecordError(t, send(outboxRow("neighbour"), stray), 1, "is null")
 	s.Restart()
 	// A cancellation that found no record would have a message, and a job that started afresh would run again.
-	accept(-1, outboxRow("again", headerMessageID, "m"), outboxRow("cancel", cancel, "a"), job)
+	accept(-1, outboxRow("again", headerMessageID, "m"), outboxRow("cancel", cancel, "a"))
+	if p := send(job); p.ErrorCode != 0 || p.BaseOffset != -1 || !strings.Contains(text(p.ErrorMessage), "changes nothing") {
+		t.Fatalf("a repeated declaration: code %d, offset %d, message %s", p.ErrorCode, p.BaseOffset, text(p.ErrorMessage))
+	}
 	accept(-1, outboxRow("last", headerDelay, fence))
 
 	want := []string{"plain", "once", "late", "between", "past", "job", "beside", "last"}
