@@ -32,7 +32,7 @@ var layers = map[string]int{
 	"timer/timertest": 4, "timer/sorted": 4, "timer/budget": 4, "timer/history": 4, "timer/jobfloor": 4,
 	"timer": 5,
 
-	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6,
+	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6, "replication/dueids": 6,
 	"replication/placement": 6, "replication/scrub": 6, "replication/throttle": 6, "replication/objectstore": 6,
 	"replication/producers": 7, "replication/validator": 7, "replication/recordid": 7, "replication/datadir": 7,
 	"replication/raftgroup": 7, "replication/batchorder": 7, "replication/backup/cut": 7, "replication/backup": 8,

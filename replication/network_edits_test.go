@@ -18,7 +18,8 @@ func (c *idCluster) declare(p *partition.Partition, value string) *progress.Ack 
 	now := clock.ToMs(time.Now())
 	b := batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer())
 	c.must(nil, b.Append(batch.RecordFields{TimestampMs: now, Value: []byte(value), Headers: []batch.Header{
-		{Key: batch.HeaderScheduleID, Value: []byte("sync")}, {Key: batch.HeaderScheduleEvery, Value: []byte("3s")},
+		{Key: batch.HeaderScheduleID, Value: []byte("sync")},
+		{Key: batch.HeaderScheduleEvery, Value: []byte("3s")},
 		{Key: batch.HeaderScheduleCount, Value: []byte("8")},
 	}}))
 	raw, _ := b.Build(nil)

@@ -23,7 +23,8 @@ func TestAJobKeepsItsOptionsAndGainsNone(t *testing.T) {
 	plain := batch.BuilderOptions{}.NoProducer()
 	delivery := batch.BuilderOptions{Attributes: batch.AttrDelivery}.WithJobOptions()
 	headers := []batch.Header{
-		{Key: batch.HeaderJobName, Value: []byte("a")}, {Key: batch.HeaderJobDeadline, Value: []byte("7")},
+		{Key: batch.HeaderJobName, Value: []byte("a")},
+		{Key: batch.HeaderJobDeadline, Value: []byte("7")},
 		{Key: batch.HeaderJobOverlap, Value: []byte("wait")},
 	}
 	// A producer may also copy the mark of a redriven job.

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/dueids"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -25,7 +26,7 @@ import (
 type dueCheck struct {
 	// For errUndelivered, either waitsFor or inherited is set. ids belongs to inherited.
 	waitsFor    batch.Offset
-	inherited   *progress.InheritedIDs
+	inherited   *dueids.Inherited
 	ids         []uint64
 	isRewritten bool
 	// replacesDue is set if the feature level has kept the batch from detaching a record.
@@ -184,7 +185,7 @@ func (p *Partition) undeliveredEnd(hashes []uint64, isDetached bool) batch.Offse
 // awaitInherited waits for the schedule's recovery if an earlier leader may have left a due record
 // with one of the hashed IDs undelivered. inherited may be nil.
 func (p *Partition) awaitInherited(
-	ctx context.Context, inherited *progress.InheritedIDs, hashes []uint64, isDetached bool,
+	ctx context.Context, inherited *dueids.Inherited, hashes []uint64, isDetached bool,
 ) error {
 	if inherited == nil {
 		return nil

@@ -1,4 +1,4 @@
-package progress
+package dueids
 
 import (
 	"sync/atomic"
@@ -6,17 +6,17 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// DueIDs has the hashed schedule IDs of a leader's single records that were due at their append,
+// Tracker has the hashed schedule IDs of a leader's single records that were due at their append,
 // until their deliveries are committed. The requests in flight and the committing transactions
 // bound it. The partition's mutex guards it, except for IsEmpty and MayHaveDetached.
-type DueIDs struct {
+type Tracker struct {
 	batches []dueBatch // in log order
 	// delivered counts the leading batches that have a deliveredTo.
 	delivered int
 	// The maps give the end of the last batch with an ID. See staging.KeepDue for detached records.
 	pending, detached map[uint64]batch.Offset
 	// inherited describes batches[0] while that stands for the batches of earlier leaders.
-	inherited *InheritedIDs
+	inherited *Inherited
 
 	hasBatches, mayHaveDetached atomic.Bool
 }
@@ -29,17 +29,17 @@ type dueBatch struct {
 
 // Reset starts a leadership whose staging log ends at end. Its earlier batches may have undelivered
 // records with any ID, unless nowDone has reached that offset.
-func (d *DueIDs) Reset(nowDone, end batch.Offset) {
+func (d *Tracker) Reset(nowDone, end batch.Offset) {
 	d.batches, d.delivered, d.inherited = nil, 0, nil
 	d.pending, d.detached = nil, nil
 	if nowDone < end {
-		d.batches, d.inherited = []dueBatch{{end: end}}, newInheritedIDs(nowDone, end)
+		d.batches, d.inherited = []dueBatch{{end: end}}, newInherited(nowDone, end)
 	}
 	d.publish()
 }
 
 // Add tracks the IDs of a batch that ends at a staging offset. It keeps the slices.
-func (d *DueIDs) Add(end batch.Offset, pending, detached []uint64) {
+func (d *Tracker) Add(end batch.Offset, pending, detached []uint64) {
 	if len(pending)+len(detached) == 0 {
 		return
 	}
@@ -59,21 +59,21 @@ func withEnd(ends map[uint64]batch.Offset, ids []uint64, end batch.Offset) map[u
 }
 
 // Forget drops the pending records that a batch has cancelled or replaced after all.
-func (d *DueIDs) Forget(ids []uint64) {
+func (d *Tracker) Forget(ids []uint64) {
 	for _, id := range ids {
 		delete(d.pending, id)
 	}
 }
 
-// Delivered notes that Watermarks.NowDone has advanced, while the partition log ends at end.
-func (d *DueIDs) Delivered(nowDone, end batch.Offset) {
+// Delivered notes that the schedule's NowDone has advanced, while the partition log ends at end.
+func (d *Tracker) Delivered(nowDone, end batch.Offset) {
 	for ; d.delivered < len(d.batches) && d.batches[d.delivered].end <= nowDone; d.delivered++ {
 		d.batches[d.delivered].deliveredTo = end
 	}
 }
 
 // Committed forgets the batches whose deliveries are below the partition log's high watermark.
-func (d *DueIDs) Committed(highWatermark batch.Offset) {
+func (d *Tracker) Committed(highWatermark batch.Offset) {
 	n := 0
 	for n < d.delivered && d.batches[n].deliveredTo <= highWatermark {
 		n++
@@ -102,25 +102,25 @@ func dropEnd(ends map[uint64]batch.Offset, ids []uint64, end batch.Offset) {
 	}
 }
 
-func (d *DueIDs) publish() {
+func (d *Tracker) publish() {
 	d.hasBatches.Store(len(d.batches) > 0)
 	d.mayHaveDetached.Store(len(d.detached) > 0 || d.inherited != nil)
 }
 
 // IsEmpty reports whether all deliveries are committed.
-func (d *DueIDs) IsEmpty() bool { return !d.hasBatches.Load() }
+func (d *Tracker) IsEmpty() bool { return !d.hasBatches.Load() }
 
 // MayHaveDetached returns false if DetachedEnd and UnknownEnd return only 0.
-func (d *DueIDs) MayHaveDetached() bool { return d.mayHaveDetached.Load() }
+func (d *Tracker) MayHaveDetached() bool { return d.mayHaveDetached.Load() }
 
 // PendingEnd returns the end of the batch whose record the index maps an ID to, or 0.
-func (d *DueIDs) PendingEnd(id uint64) batch.Offset { return d.pending[id] }
+func (d *Tracker) PendingEnd(id uint64) batch.Offset { return d.pending[id] }
 
 // DetachedEnd returns the end of the last batch that has a detached record with an ID, or 0.
-func (d *DueIDs) DetachedEnd(id uint64) batch.Offset { return d.detached[id] }
+func (d *Tracker) DetachedEnd(id uint64) batch.Offset { return d.detached[id] }
 
 // UnknownEnd returns the end of the batches of earlier leaders, or 0 once they are delivered.
-func (d *DueIDs) UnknownEnd() batch.Offset {
+func (d *Tracker) UnknownEnd() batch.Offset {
 	if d.inherited == nil {
 		return 0
 	}
@@ -128,9 +128,9 @@ func (d *DueIDs) UnknownEnd() batch.Offset {
 }
 
 // Inherited returns the IDs of the batches of earlier leaders, or nil once they are delivered.
-func (d *DueIDs) Inherited() *InheritedIDs { return d.inherited }
+func (d *Tracker) Inherited() *Inherited { return d.inherited }
 
 // HasPassed reports whether the deliveries of the batches up to a staging offset are committed.
-func (d *DueIDs) HasPassed(end batch.Offset) bool {
+func (d *Tracker) HasPassed(end batch.Offset) bool {
 	return len(d.batches) == 0 || d.batches[0].end > end
 }

@@ -1,4 +1,4 @@
-package progress
+package dueids
 
 import (
 	"context"
@@ -11,13 +11,13 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// inheritedIDsMax bounds each set of an InheritedIDs. A larger set counts as having every ID.
+// inheritedIDsMax bounds each set of an Inherited. A larger set counts as having every ID.
 const inheritedIDsMax = 1 << 16
 
-// InheritedIDs has the hashed schedule IDs of the due records that earlier leaders may have left
+// Inherited has the hashed schedule IDs of the due records that earlier leaders may have left
 // undelivered. Reading them from the staging log is far quicker than a recovery of the index, so
 // only the batches with these IDs need to wait for that. It is safe for concurrent use.
-type InheritedIDs struct {
+type Inherited struct {
 	// reading is a semaphore. It guards the other fields until isRead is set, which freezes them.
 	reading           chan struct{}
 	next, end         batch.Offset // the unread range
@@ -46,24 +46,24 @@ func (s *idSet) hasAny(hashes []uint64) bool {
 	return slices.ContainsFunc(hashes, func(hash uint64) bool { return s.hasAll || s.hashes[hash] })
 }
 
-func newInheritedIDs(from, end batch.Offset) *InheritedIDs {
-	return &InheritedIDs{reading: make(chan struct{}, 1), next: from, end: end}
+func newInherited(from, end batch.Offset) *Inherited {
+	return &Inherited{reading: make(chan struct{}, 1), next: from, end: end}
 }
 
 // MayHavePending reports whether a record that a successor would replace may have one of the IDs.
 // That holds for every ID until Read has succeeded.
-func (i *InheritedIDs) MayHavePending(hashes []uint64) bool {
+func (i *Inherited) MayHavePending(hashes []uint64) bool {
 	return !i.isRead.Load() || i.pending.hasAny(hashes)
 }
 
 // MayHaveDetached is like MayHavePending, for the detached records.
-func (i *InheritedIDs) MayHaveDetached(hashes []uint64) bool {
+func (i *Inherited) MayHaveDetached(hashes []uint64) bool {
 	return !i.isRead.Load() || i.detached.hasAny(hashes)
 }
 
 // Read collects the IDs, unless that is done. It returns only the error of ctx, after which the
 // next call continues. If the log is unreadable, every ID counts, and the recovery says why.
-func (i *InheritedIDs) Read(ctx context.Context, stagingLog *log.Log) error {
+func (i *Inherited) Read(ctx context.Context, stagingLog *log.Log) error {
 	if i.isRead.Load() {
 		return nil
 	}
@@ -93,7 +93,7 @@ func (i *InheritedIDs) Read(ctx context.Context, stagingLog *log.Log) error {
 	return nil
 }
 
-func (i *InheritedIDs) add(hash uint64, isDetached bool) {
+func (i *Inherited) add(hash uint64, isDetached bool) {
 	if isDetached {
 		i.detached.add(hash)
 	} else {
