@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -264,6 +266,31 @@ func TestNoRecordIsDeliveredAfterItsCancellationDuringARecovery(t *testing.T) {
 		n.crashBeforeDelivery("1 2")
 		n.sendTo(index, "x", "chronos-schedule-cancel=a")
 		n.wantAll("1", "2")
+	}
+}
+
+// The due record waits until the clock has caught up, and so does its successor.
+func TestOtherIDsPassADueRecordAfterTheClockStepsBack(t *testing.T) {
+	for index := range int32(2) {
+		n := startWide(t, 2)
+		n.append(n.lines(noProducer, operations("1")...))
+		n.noError(n.CommitOnce())
+		n.clock.Set(n.clock.Now().Add(-10 * time.Second))
+		n.powerCut()
+		n.idle()
+		n.wantAll()
+
+		n.sendAcked(index, "other", inAMinute, "chronos-schedule-id=other")
+		n.sendAcked(index, "x", "chronos-schedule-cancel=unknown")
+		successor := n.record("a", inAMinute, "chronos-schedule-id=a")
+		_, err := n.at(index).Append(t.Context(), slices.Clone(successor), partition.AppendOptions{})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("the successor in partition %d has not waited: %v", index, err)
+		}
+		n.advance(10 * time.Second)
+		n.sendAcked(index, "a", inAMinute, "chronos-schedule-id=a")
+		n.advance(time.Minute)
+		n.wantAll("1", "a", "other")
 	}
 }
 

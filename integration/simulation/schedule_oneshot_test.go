@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/chronosdb/chronosdb/integration/schedulemodel"
@@ -30,7 +31,7 @@ func (p *planner) send(c *retrier, what string, to func() (*partition.Partition,
 	topic := p.topic
 	for range sendTriesMax {
 		var ack *progress.Ack
-		full := false
+		full, held := false, false
 		survived := p.act(what, func() error {
 			part, err := to()
 			if err != nil {
@@ -39,8 +40,8 @@ func (p *planner) send(c *retrier, what string, to func() (*partition.Partition,
 			before()
 			ack, err = part.Append(context.Background(), append(batch.Batch(nil), raw...),
 				partition.AppendOptions{Origin: c.origin})
-			full = p.isFull(err)
-			if full {
+			full, held = p.isFull(err), errors.Is(err, context.DeadlineExceeded)
+			if full || held {
 				return nil
 			}
 			return err
@@ -50,7 +51,7 @@ func (p *planner) send(c *retrier, what string, to func() (*partition.Partition,
 			return 0, false
 		case full:
 			p.logf("there is no space for it")
-		case survived && !isDone(ack): // A due-now record must be delivered first.
+		case survived && (held || !isDone(ack)): // A due-now record must be delivered first.
 			p.runUntilIdle()
 			// After a crash the batch may wait for earlier due-now records, and the clock may have stepped
 			// back since.

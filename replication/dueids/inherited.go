@@ -15,8 +15,8 @@ import (
 const inheritedIDsMax = 1 << 16
 
 // Inherited has the hashed schedule IDs of the due records that earlier leaders may have left
-// undelivered. Reading them from the staging log is far quicker than a recovery of the index, so
-// only the batches with these IDs need to wait for that. It is safe for concurrent use.
+// undelivered. The delivery may wait for a recovery of the index, or for a clock that has stepped
+// back. Only the batches with these IDs need to wait as long. It is safe for concurrent use.
 type Inherited struct {
 	// reading is a semaphore. It guards the other fields until isRead is set, which freezes them.
 	reading           chan struct{}
@@ -49,6 +49,9 @@ func (s *idSet) hasAny(hashes []uint64) bool {
 func newInherited(from, end batch.Offset) *Inherited {
 	return &Inherited{reading: make(chan struct{}, 1), next: from, end: end}
 }
+
+// End returns the staging offset at which the batches of the earlier leaders end.
+func (i *Inherited) End() batch.Offset { return i.end }
 
 // MayHavePending reports whether a record that a successor would replace may have one of the IDs.
 // That holds for every ID until Read has succeeded.

@@ -110,7 +110,7 @@ func (d *Tracker) publish() {
 // IsEmpty reports whether all deliveries are committed.
 func (d *Tracker) IsEmpty() bool { return !d.hasBatches.Load() }
 
-// MayHaveDetached returns false if DetachedEnd and UnknownEnd return only 0.
+// MayHaveDetached returns false if DetachedEnd returns only 0, and Inherited nil.
 func (d *Tracker) MayHaveDetached() bool { return d.mayHaveDetached.Load() }
 
 // PendingEnd returns the end of the batch whose record the index maps an ID to, or 0.
@@ -118,14 +118,6 @@ func (d *Tracker) PendingEnd(id uint64) batch.Offset { return d.pending[id] }
 
 // DetachedEnd returns the end of the last batch that has a detached record with an ID, or 0.
 func (d *Tracker) DetachedEnd(id uint64) batch.Offset { return d.detached[id] }
-
-// UnknownEnd returns the end of the batches of earlier leaders, or 0 once they are delivered.
-func (d *Tracker) UnknownEnd() batch.Offset {
-	if d.inherited == nil {
-		return 0
-	}
-	return d.batches[0].end
-}
 
 // Inherited returns the IDs of the batches of earlier leaders, or nil once they are delivered.
 func (d *Tracker) Inherited() *Inherited { return d.inherited }

@@ -50,22 +50,16 @@ func (p *Partition) keepDueLocked(
 	}
 	due, s := &p.mu.dueIDs, p.Schedule()
 	isRecovering := s.IsRecovering()
-	if len(info.IDHashes) > info.Cancels {
-		inherited := due.Inherited()
-		if isRecovering && inherited != nil && inherited.MayHavePending(info.IDHashes) {
-			st.due.inherited, st.due.ids = inherited, info.IDHashes
-			return nil, errUndelivered
-		}
-		if end := p.unknownEndLocked(); end > 0 {
-			st.due.waitsFor = end
-			return nil, errUndelivered
-		}
+	inherited, hasRecords := p.inheritedLocked(), len(info.IDHashes) > info.Cancels
+	if hasRecords && inherited != nil && inherited.MayHavePending(info.IDHashes) {
+		st.due.inherited, st.due.ids = inherited, info.IDHashes
+		return nil, errUndelivered
 	}
 	isUndelivered := func(hash uint64) bool { return due.PendingEnd(hash) > 0 }
 	if !info.RepeatsDueID() && (due.IsEmpty() || !slices.ContainsFunc(info.IDHashes, isUndelivered)) {
 		return staged, nil
 	}
-	if isRecovering && len(info.IDHashes) > info.Cancels { // A pause or a resume may be unread.
+	if isRecovering && hasRecords { // A pause or a resume may be unread.
 		return nil, errRecovering
 	}
 	// While deliveries are suspended, a due record is pending like any other.
@@ -88,14 +82,14 @@ func (p *Partition) keepDueLocked(
 	return kept.Batch, err
 }
 
-// unknownEndLocked returns the end of the earlier leaders' batches, if their due records are about
-// to be delivered. Otherwise it returns 0.
-func (p *Partition) unknownEndLocked() batch.Offset {
-	end := p.mu.dueIDs.UnknownEnd()
-	if end == 0 || p.IsRecovering() || !p.hasRoom() {
-		return 0
+// inheritedLocked returns the IDs of the earlier leaders' batches, if their due records are about
+// to be delivered. Otherwise it returns nil.
+func (p *Partition) inheritedLocked() *dueids.Inherited {
+	inherited := p.mu.dueIDs.Inherited()
+	if inherited == nil || !p.IsRecovering() && !p.hasRoom() {
+		return nil
 	}
-	return end
+	return inherited
 }
 
 // trackDueLocked remembers the due records of an appended batch until they are delivered.
@@ -147,17 +141,11 @@ func (p *Partition) awaitIDs(
 		return false, nil
 	}
 	err := p.withinRelease(ctx, st.isRelease, func(ctx context.Context) error {
-		if p.IsRecovering() {
-			p.mu.Lock()
-			inherited := p.mu.dueIDs.Inherited()
-			p.mu.Unlock()
-			if err := p.awaitInherited(ctx, inherited, hashes, isDetached); err != nil {
-				return err
-			}
-		}
-		end := p.undeliveredEnd(hashes, isDetached)
-		if end == 0 {
-			return nil
+		inherited, end := p.undelivered(hashes, isDetached)
+		var err error
+		hasWaited, err = p.awaitInherited(ctx, inherited, hashes, isDetached)
+		if err != nil || end == 0 {
+			return err
 		}
 		hasWaited = true
 		return p.awaitDue(ctx, end)
@@ -168,27 +156,30 @@ func (p *Partition) awaitIDs(
 	return hasWaited, err
 }
 
-// undeliveredEnd returns the staging offset that awaitIDs has to wait for, or 0.
-func (p *Partition) undeliveredEnd(hashes []uint64, isDetached bool) batch.Offset {
+// undelivered returns what awaitIDs has to wait for: the IDs of earlier leaders or nil, and a
+// staging offset of this leader or 0.
+func (p *Partition) undelivered(
+	hashes []uint64, isDetached bool,
+) (_ *dueids.Inherited, end batch.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	end, endOf := p.unknownEndLocked(), p.mu.dueIDs.PendingEnd
+	endOf := p.mu.dueIDs.PendingEnd
 	if isDetached {
 		endOf = p.mu.dueIDs.DetachedEnd
 	}
 	for _, hash := range hashes {
 		end = max(end, endOf(hash))
 	}
-	return end
+	return p.inheritedLocked(), end
 }
 
-// awaitInherited waits for the schedule's recovery if an earlier leader may have left a due record
-// with one of the hashed IDs undelivered. inherited may be nil.
+// awaitInherited waits for the delivery of the earlier leaders' due records, if one of them may
+// have one of the hashed IDs. inherited may be nil.
 func (p *Partition) awaitInherited(
 	ctx context.Context, inherited *dueids.Inherited, hashes []uint64, isDetached bool,
-) error {
+) (hasWaited bool, _ error) {
 	if inherited == nil {
-		return nil
+		return false, nil
 	}
 	readCtx, mayHave := ctx, inherited.MayHavePending
 	if p.node.Manual { // Like a recovery, the read then runs in the caller.
@@ -198,15 +189,19 @@ func (p *Partition) awaitInherited(
 		mayHave = inherited.MayHaveDetached
 	}
 	if err := inherited.Read(readCtx, p.logOf(progress.Staging)); err != nil || !mayHave(hashes) {
-		return err
+		return false, err
 	}
-	return p.AwaitSchedule(ctx)
+	if err := p.AwaitSchedule(ctx); err != nil {
+		return false, err
+	}
+	return true, p.awaitDue(ctx, inherited.End())
 }
 
 // awaitKept waits for what keepDueLocked has named.
 func (p *Partition) awaitKept(ctx context.Context, check *dueCheck) error {
 	if check.inherited != nil {
-		return p.awaitInherited(ctx, check.inherited, check.ids, false)
+		_, err := p.awaitInherited(ctx, check.inherited, check.ids, false)
+		return err
 	}
 	return p.awaitDue(ctx, check.waitsFor)
 }
@@ -252,7 +247,8 @@ func (p *Partition) awaitDue(ctx context.Context, end batch.Offset) error {
 const dueStepsMax = 16
 
 // stepWhileDue replaces the background goroutines in manual mode. A caller whose context has ended
-// runs them itself. isOver runs with mu held.
+// runs them itself. No time passes here, so a wait for a clock that has stepped back ends like a
+// request that has timed out. isOver runs with mu held.
 func (p *Partition) stepWhileDue(ctx context.Context, isOver func() bool) error {
 	for steps := 0; ; steps++ {
 		p.mu.Lock()
@@ -262,7 +258,7 @@ func (p *Partition) stepWhileDue(ctx context.Context, isOver func() bool) error 
 			return nil
 		}
 		if ctx.Err() != nil || steps == dueStepsMax {
-			return cmp.Or(ctx.Err(), p.uncommittedError())
+			return cmp.Or(ctx.Err(), context.DeadlineExceeded)
 		}
 		if err := p.node.CommitOnce(); err != nil {
 			return err
