@@ -30,6 +30,10 @@ func NameOf(headers []batch.Header) (n Name) {
 // belongs in the partition of the recurring record that it replaces.
 func (n Name) Declares() bool { return n.Recurs && len(n.ID) > 0 }
 
+// byKey is shared, because a new one seeds a random generator, which takes longer than an append.
+// It touches no state for a record with a key.
+var byKey = kgo.StickyKeyPartitioner(nil).ForTopic("")
+
 // Partition hashes a record's key as Java's producer does. A record without a key follows its
 // schedule ID, because uniqueness and overlap policies hold within a partition. ok is false if the
 // record has neither.
@@ -39,6 +43,5 @@ func Partition(key []byte, name Name, partitions int) (index int32, ok bool) {
 			return 0, false
 		}
 	}
-	byKey := kgo.StickyKeyPartitioner(nil).ForTopic("")
 	return int32(byKey.Partition(&kgo.Record{Key: key}, partitions)), true
 }
