@@ -184,3 +184,25 @@ func TestRunsWaitForEachOtherAfterAnEditOfTheirKey(t *testing.T) {
 		}
 	}
 }
+
+func TestRunsDoNotOverlapAfterAnEditOfTheirPolicy(t *testing.T) {
+	const wait, skip = batch.OverlapWait, batch.OverlapSkip
+	for _, policies := range [][2]batch.Overlap{{wait, skip}, {skip, wait}} {
+		for _, restarts := range []bool{false, true} {
+			withHarness(t, defaults(), func(w *harness) {
+				m, p := w.joined(1)[0], w.parts[0]
+				for _, policy := range policies {
+					p.deliver(jobSpec{name: "a", overlap: policy})
+				}
+				for offset := range batch.Offset(2) {
+					if restarts {
+						m.restart()
+					}
+					m.receive(fmt.Sprintf("%d-%[1]d:1", offset))
+					m.receive("")
+					m.ack(ledger.Accept, offset, offset)
+				}
+			})
+		}
+	}
+}

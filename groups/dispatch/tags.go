@@ -135,7 +135,7 @@ func addSeries(t *ledger.Tag, o *batch.JobOptions, in ledger.Inspection) {
 		t.Name = cmp.Or(t.Name, t.Series)
 		t.Series = t.Name
 	}
-	if in.Keys && series != 0 && t.Series == 0 { // An edit may have given the runs different keys.
+	if series != 0 && t.Series == 0 { // An edit may have given the runs other keys or policies.
 		t.Name, t.WaitsForSeries = series, true
 	}
 }
