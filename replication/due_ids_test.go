@@ -18,7 +18,7 @@ import (
 
 // operations converts words to the lines of records with one schedule ID. A record is due at once
 // if its word is a number, and in an hour if that begins with "later". "x" is a cancellation, and
-// "cron" recurs, but not within a test.
+// "cron" recurs, but not within a test. "over" is a declaration whose end has passed.
 func operations(words string) (lines []string) {
 	for _, word := range strings.Fields(words) {
 		switch {
@@ -26,6 +26,8 @@ func operations(words string) (lines []string) {
 			lines = append(lines, "x schedule-cancel=a")
 		case word == "cron":
 			lines = append(lines, "cron schedule-id=a schedule-every=24h")
+		case word == "over":
+			lines = append(lines, "over schedule-id=a schedule-every=24h schedule-until=1000000000000")
 		case strings.HasPrefix(word, "later"):
 			lines = append(lines, word+" schedule-id=a schedule-delay=1h")
 		default:
@@ -106,6 +108,10 @@ func TestBatchingDecidesNoOutcome(t *testing.T) {
 		{"1 2 cron", "1 2", "2"},
 		{"1 2 3 cron", "1 2 3", "3"},
 		{"1 cron 2 cron", "1 2", "2"},
+		{"1 over", "1", "1"},
+		{"1 2 3 over", "1 2 3", "3"},
+		{"1 2 cron over", "1 2", "2"},
+		{"1 over 2 over", "1 2", "2"},
 	} {
 		for name, way := range batchings {
 			t.Run(c.sent+"/"+name, func(t *testing.T) {

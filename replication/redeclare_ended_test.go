@@ -301,6 +301,58 @@ func TestTwoEditsInOneBatchKeepTheCount(t *testing.T) {
 	}
 }
 
+// Each record is due five times, and is edited after three runs or after all. The message ID m-1 is
+// a duplicate.
+func TestABatchActsLikeItsRecordsOneByOne(t *testing.T) {
+	testenv.Slow(t)
+	const rule = "every=1h;ts=+1h;count=5"
+	for _, c := range []struct {
+		sent             []string
+		pending, ofEnded int // the runs in total
+	}{
+		{[]string{rule, "", "every=1h;count=5", ""}, 5, 5},
+		{[]string{"every=1h;ts=+1h;count=6", "", "every=1h;count=7", ""}, 7, 7},
+		{[]string{"every=1h;count=6", "", "every=1h;ts=+1h;count=7", ""}, 10, 12}, // a new timetable and count
+		{[]string{"every=1h;ts=+30m;count=5", "", "every=1h;ts=+40m;count=5", ""}, 5, 5},
+		{[]string{"every=1h;count=6", "", "every=1h;count=9", "m-1"}, 6, 6},
+		{[]string{"every=1h;count=6", "m-2", "every=1h;count=9", "m-2"}, 6, 6},
+		{[]string{"every=1h;delay=1h;count=5", "m-1", rule, ""}, 5, 5},
+		{[]string{"delay=1h", "m-1", rule, ""}, 5, 5},
+		{[]string{"every=1h;count=2", "", "every=1h;count=6", ""}, 6, 6},
+		{[]string{"every=1h;count=6", "", "every=1h;count=2", ""}, 3, 5},
+		{[]string{"every=2h;count=2", "", "every=1h;count=5", ""}, 8, 10},
+		{[]string{"every=1h;ts=+7h;count=1", "", "every=1h;count=2", ""}, 5, 7},
+		{[]string{"delay=1h", "", rule, ""}, 8, 10},
+	} {
+		for hours, want := range map[int]int{3: c.pending, 5: c.ofEnded} {
+			for _, size := range []int{2, len(c.sent)} {
+				t.Run(fmt.Sprint(c.sent, hours, size), func(t *testing.T) {
+					p := startProgram(t, 2)
+					p.declareTogether(rule, "m-1")
+					p.declare(1, "every=1h;ts=+1h;count=5;overlap=wait") // The record moves.
+					p.pass(hours)
+					for some := range slices.Chunk(c.sent, size) {
+						p.declareTogether(some...)
+					}
+					p.pass(7)
+					p.wantRuns(want)
+				})
+			}
+		}
+	}
+}
+
+func TestTwoFirstTimesInATransactionsBatchKeepTheCount(t *testing.T) {
+	p := startProgram(t, 2)
+	const line = "pay schedule-id=reminder-7 schedule-every=1h schedule-count=4"
+	withFirst := fmt.Sprint(line, " schedule-ts=", p.began.Add(time.Hour).UnixMilli())
+	p.declare(1, "every=1h;ts=+1h;count=4")
+	p.pass(3)
+	p.sendAs(batchings["one transactional"], []string{line, withFirst})
+	p.pass(5)
+	p.wantRuns(4)
+}
+
 func TestADuplicateEditEndsNoRecordOfItsBatch(t *testing.T) {
 	p := startProgram(t, 1)
 	p.declareTogether("every=1h;count=1", "m-1")

@@ -135,7 +135,7 @@ func (s *Schedule) resume(
 		return running, err
 	}
 	earlier, isPaused, now := declarationOf(&r), e.Flags.Has(entry.Paused), s.wall()
-	if earlier == nil || !d.Edits(*earlier, now) {
+	if earlier == nil || !d.WantsState && !d.Edits(*earlier, now) {
 		return staging.Running{Restarts: true, IsPaused: isPaused, HadCount: options.Recur.Count > 0}, nil
 	}
 	scheduled, err := s.scheduledFor(e, &r.Decision)
@@ -146,7 +146,7 @@ func (s *Schedule) resume(
 		e.Flags &^= entry.Moved // At most a pause has set the flag.
 	}
 	next, hasNext := s.nextRun(e, scheduled, options.Recur)
-	if d.Continues(*earlier) && (d.HasContentOf(*earlier) || !hasNext) {
+	if !d.WantsState && d.Continues(*earlier) && (d.HasContentOf(*earlier) || !hasNext) {
 		return staging.Running{IsSame: true, HasEnded: !hasNext}, nil // No hold is needed.
 	}
 	if s.step.inFlight[e.Position] != nil { // A crash could still lose that run.

@@ -62,7 +62,7 @@ func (p *Partition) findRecurringHere(ctx context.Context, n *recordid.Batch) (e
 		return nil
 	}
 	ids := slices.DeleteFunc(slices.Clone(n.Scheduled), func(id string) bool {
-		return n.Declarations[id] != staging.Declaration{}
+		return n.Declarations[id].Rule != ""
 	})
 	// The append itself reports an index that has failed.
 	_ = p.staging.Load().schedule.EachPendingID(ids, recordid.Hashes(ids), func(i int) {
@@ -118,7 +118,7 @@ func (st *appendState) describeReplacement(r *progress.AppendResult, id string) 
 	}
 	from, recurs := n.Recurring[id]
 	hasPolicy, shouldStay := n.ShouldStay[id]
-	switch isSingle := (n.Declarations[id] == staging.Declaration{}); {
+	switch isSingle := n.Declarations[id].Rule == ""; {
 	case !recurs:
 	case isSingle && !slices.Contains(n.Cancelled, id):
 		warn("ends, because a single record with its schedule ID replaces it: to keep it, declare it " +
@@ -128,7 +128,7 @@ func (st *appendState) describeReplacement(r *progress.AppendResult, id string) 
 		warn("has moved here from partition %d, so its next run can overlap with an unfinished one "+
 			"there: always declare it with the same key or partition", from)
 	}
-	if n.Running[id].HadCount {
+	if slices.Contains(st.effects.Restarted, id) {
 		warn("%s", restartWarning)
 	} else if _, isFound := n.Running[id]; !isFound && len(n.Offline) > 0 && !st.txnStaged &&
 		n.Declarations[id].Count > 0 {
@@ -161,10 +161,9 @@ func (p *Partition) logEnded(effects *staging.Effects) {
 }
 
 // logRestarted is like logEnded, for a declaration that discards a count of runs.
-func (p *Partition) logRestarted(n *recordid.Batch) {
-	i := slices.IndexFunc(n.Scheduled, func(id string) bool { return n.Running[id].HadCount })
-	if i >= 0 {
+func (p *Partition) logRestarted(effects *staging.Effects) {
+	if len(effects.Restarted) > 0 {
 		p.Logger().Warn("a transaction starts a recurring record afresh", zap.String("warning",
-			fmt.Sprintf(RecurringWarning+"%q "+restartWarning, n.Scheduled[i])))
+			fmt.Sprintf(RecurringWarning+"%q "+restartWarning, effects.Restarted[0])))
 	}
 }

@@ -139,12 +139,6 @@ func (p *Partition) findContinuedJobs(
 		responses, err = p.broadcastDeclared(ctx, b, q)
 	}
 	n.Continue(ids, responses)
-	for id, job := range n.Running {
-		if !remembers && !job.HasEnded {
-			job.Memory = nil
-			n.Running[id] = job
-		}
-	}
 	return err
 }
 

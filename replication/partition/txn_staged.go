@@ -176,7 +176,7 @@ func (p *Partition) prepareRelease(
 	}
 	c.FindSuperseded, c.Running = recordid.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
 	c.FindVoids = st.findVoids(check.mayHaveJob)
-	c.IsLookedUp = true
+	c.IsLookedUp, c.Declarations, c.IsForgetful = true, st.scheduleIDs.Declarations, st.isForgetful
 	if c.FindSuperseded != nil || c.FindVoids != nil || r.info.Recurs {
 		if r, err = buildReleased(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()
@@ -185,7 +185,7 @@ func (p *Partition) prepareRelease(
 	}
 	r.running, r.state = c.Running, st
 	p.logEnded(&r.info.Effects)
-	p.logRestarted(&st.scheduleIDs)
+	p.logRestarted(&r.info.Effects)
 	return r, unlock, nil
 }
 

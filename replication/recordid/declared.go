@@ -87,6 +87,11 @@ func (n *Batch) Continue(ids []string, responses []*Continued) {
 	n.Running = map[string]staging.Running{}
 	for i, id := range ids {
 		jobs := jobsOf(responses, i)
+		for _, job := range jobs {
+			if job.Of != nil && (len(jobs) > 1 || len(n.Offline) > 0) {
+				*job.Of = job.Of.Changed() // Even the same declaration has to replace the record.
+			}
+		}
 		if len(jobs) > 1 {
 			jobs = slices.DeleteFunc(jobs, func(job staging.Running) bool { return !job.IsHeld() })
 		}

@@ -66,6 +66,7 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 	if control.Cancel != nil {
 		d.Action = ActionCancel
 		options.findVoids(p.FindVoids)
+		p.series.note(control.Cancel, &d, &options, &Running{}, false)
 		return d, d.setOptions(options)
 	}
 	if p.Names.Ts != "" && control.HasTs {
@@ -90,10 +91,7 @@ func (d *Decision) schedule(
 	if !c.Recurs() { // The next run of a recurring record does not stand in for earlier ones.
 		options.findVoids(p.FindVoids)
 	}
-	job, continues := runningOf(p.Running, options, !p.Transactional, p.Now)
-	if continues && !job.IsSame && p.Declarations.hasLaterRule(c) {
-		continues = false // That record replaces this one, unless it turns out to be a duplicate.
-	}
+	job, continues := p.series.next(rec, options)
 	if !continues || job.IsRetimed || job.Ends && !job.IsSame { // An invalid rule must not end a job.
 		err = d.start(c, options, jitter, p)
 	}
@@ -103,11 +101,10 @@ func (d *Decision) schedule(
 	if err != nil {
 		return err
 	}
-	if continues {
-		effects.add(c.ID, d, &job)
-		job.storeMemory(rec)
-	}
+	effects.add(c.ID, d, &job)
+	job.storeMemory(rec)
 	d.inheritPause(&job, options)
+	p.series.note(c.ID, d, options, &job, d.Flags&FlagDueNow != 0)
 	return d.checkLevel(options, p)
 }
 

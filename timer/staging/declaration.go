@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -33,6 +34,9 @@ type Declaration struct {
 	Count      int32     `json:"count,omitempty"`
 	Until      UnixMs    `json:"until,omitempty"`       // or entry.Never
 	LocalFirst UnixMs    `json:"local_first,omitempty"` // see batch.Control.LocalDue
+	// WantsState is set if a batch has different records with the ID. The lookup then returns
+	// Running.Of. The other fields are for a broker before version 0.6.0, which ignores this one.
+	WantsState bool `json:"wants_state,omitempty"`
 }
 
 // HasContentOf reports whether two declarations have the same content, apart from trace headers and
@@ -178,12 +182,12 @@ func withoutDecision(rec batch.Record, d *Decision) batch.Record {
 	return rec
 }
 
-// Declarations maps the schedule IDs of one batch to their declarations. An ID maps to the zero
-// Declaration if the batch ends the running job, through a cancellation or a single record.
+// Declarations maps the schedule IDs of one batch to their declarations. That of an ID has no Rule
+// if the batch has a cancellation or a single record for it.
 type Declarations map[string]Declaration
 
 // Restarting continues no job, and so can only inherit a pause. It stands for a declaration with a
-// delay, and for records with different first times in one batch.
+// delay.
 var Restarting = Declaration{Rule: "restart", First: entry.Never}
 
 // Changed returns d with a content that no pending record has, so that it always replaces one.
@@ -192,36 +196,41 @@ func (d Declaration) Changed() Declaration {
 	return d
 }
 
-// Add adds the next record of the batch. The last rule of an ID counts.
-func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader string) error {
+// Add adds the next record of the batch.
+func (all Declarations) Add(rec batch.Record, c *batch.Control, timeHeader string) (err error) {
+	id, d := c.ID, Declaration{}
 	switch {
 	case c.Cancel != nil:
-		all[string(c.Cancel)] = Declaration{}
+		id = c.Cancel
 	case c.ID == nil:
+		return nil
 	case !c.Recurs():
-		all[string(c.ID)] = Declaration{}
+	case c.HasDelay:
+		d = Restarting
 	default:
-		d, err := declarationOf(rec, c, timeHeader)
-		if err != nil {
+		if d, err = declarationOf(rec, c, timeHeader); err != nil {
 			return err
 		}
-		switch before, ok := all[string(c.ID)]; {
-		case ok && before == Declaration{}:
-			d = before
-		case c.HasDelay, ok && (before == Restarting || d.First != before.First):
-			d = Restarting
-		case ok && (d.Rule != before.Rule || !d.HasContentOf(before)):
-			d = d.Changed()
-		}
-		all[string(c.ID)] = d
 	}
+	if before, ok := all[string(id)]; ok {
+		d = before.then(d)
+	}
+	all[string(id)] = d
 	return nil
 }
 
-// hasLaterRule reports whether a record's ID was looked up with the rule of a later record.
-func (all Declarations) hasLaterRule(c *batch.Control) bool {
-	d := all[string(c.ID)]
-	return d.Content == "" && d.Rule != "" && d.Rule != ruleDigest(c)
+// then returns the form in which d and the next record with its ID are looked up together.
+func (d Declaration) then(next Declaration) Declaration {
+	switch isRepeated := d.Rule == next.Rule && d.First == next.First && d.HasContentOf(next); {
+	case isRepeated && !d.WantsState:
+		return next
+	case d.Rule == "" || next.Rule == "":
+		next = Declaration{}
+	case d.Rule == Restarting.Rule || d.First != next.First:
+		next = Restarting
+	}
+	next.WantsState = true
+	return next.Changed()
 }
 
 // DeclarationsOf returns the declarations of a staged batch.
@@ -286,6 +295,9 @@ type Running struct {
 	Memory *Ended `json:"memory,omitempty"`
 	// HasEnded is set if the record has had its last run before the declaration.
 	HasEnded bool `json:"ended,omitempty"`
+	// Of, in response to WantsState, is the declaration of the record that was found. The other fields
+	// are then that record's own, or its Memory if it HasEnded.
+	Of *Declaration `json:"of,omitempty"`
 }
 
 // IsHeld reports whether the lookup has stopped the runs of the record that is replaced.
@@ -305,6 +317,9 @@ func (r Running) Check() error {
 	}
 	if m := r.Memory; m != nil && len(m.Times.Cron)+len(m.Times.Tz) > optionBytesMax {
 		return fmt.Errorf("an ended recurring record has a rule of %d bytes", len(m.Times.Cron))
+	}
+	if r.Of != nil && r.HasEnded && r.Memory == nil {
+		return errors.New("an ended recurring record has no rule")
 	}
 	if !r.Jitter.isValid() {
 		return fmt.Errorf("a recurring job has the offset %v in a jitter window of %v", r.Jitter.Offset,
@@ -334,6 +349,7 @@ func (d *Decision) continueJob(job Running, options *ScheduleOptions) error {
 		*options = noOptions
 		options.MessageID = messageID
 		d.Action, d.Due, d.options, d.unchanged = ActionDrop, d.Appended, nil, true
+		d.id = nil
 		return d.setOptions(*options)
 	}
 	d.Due, options.Recur.Count = job.Due, job.Left

@@ -131,7 +131,7 @@ func usesOf(staged batch.Batch) (map[string]*idUses, error) {
 			uses[string(d.id)] = u
 		}
 		u.last = e.Delta
-		if d.Action == ActionCancel {
+		if d.Action == ActionCancel && !d.IsEnding() {
 			u.lastCancel = e.Delta
 		}
 		u.mayReplace = u.mayReplace || !d.isDueWithID() || len(o.Superseded) > 0

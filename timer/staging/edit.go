@@ -43,6 +43,10 @@ func (d Declaration) isSameLocally(earlier Declaration) bool {
 
 // Resume returns the state with which d goes on, given that of the job which it edits.
 func (d Declaration) Resume(earlier Declaration, job Running, now UnixMs) Running {
+	if d.WantsState {
+		job.Of = &earlier
+		return job
+	}
 	if d.Continues(earlier) {
 		return job
 	}

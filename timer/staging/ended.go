@@ -38,10 +38,22 @@ func (d Declaration) End(runs int32, now UnixMs) *Ended {
 	return &Ended{d.Times, d.First, d.Count, d.Until, runs, now.Add(EndedKeptFor)}
 }
 
+func (e *Ended) declaration() Declaration {
+	return Declaration{Times: e.Times, First: e.First, Count: e.Count}
+}
+
+// state returns the response to Declaration.WantsState.
+func (e *Ended) state() Running {
+	return Running{Of: new(e.declaration()), HasEnded: true, Memory: e}
+}
+
 // After returns the state with which d goes on after the end of the record with its ID. It treats
 // that record like a pending one without a next run.
 func (d Declaration) After(ended *Ended, now UnixMs) Running {
-	earlier := Declaration{Times: ended.Times, First: ended.First, Count: ended.Count}
+	if d.WantsState {
+		return ended.state()
+	}
+	earlier := ended.declaration()
 	if !d.Edits(earlier, now) {
 		return Running{Restarts: true, HasEnded: true, HadCount: ended.Count > 0}
 	}
@@ -107,20 +119,6 @@ func DecodeEnded(p []byte) (*Ended, error) {
 	return e, nil
 }
 
-// runningOf returns the state with which a record goes on, and whether it inherits that state. If
-// isFinal is set, running has the result of the lookup, and the record takes effect at now.
-func runningOf(
-	running map[string]Running, options *ScheduleOptions, isFinal bool, now UnixMs,
-) (job Running, continues bool) {
-	job, isKnown := running[string(options.ID)]
-	continues = isKnown && !job.Restarts
-	isOver := isFinal && options.ID != nil && options.Recur.recurs() && options.Recur.Until < now
-	if isOver && !job.Ends && (!continues || job.HasOwnTime) {
-		return Running{Ends: true, HasEnded: !isKnown || job.HasEnded}, true
-	}
-	return job, continues
-}
-
 // end turns a declaration that leaves no run into an ending: a cancellation that voids no job. Its
 // expiry time tells it from a producer's cancellation, which cannot have one.
 func (d *Decision) end(job *Running, options *ScheduleOptions) error {
@@ -147,12 +145,13 @@ func (r *Running) storeMemory(rec *batch.Record) {
 	}
 }
 
-// Effects lists the schedule IDs of the declarations in a batch that do not become pending. Each
+// Effects lists the schedule IDs of the declarations in a batch that have an unusual effect. Each
 // list has at most effectsMax.
 type Effects struct {
 	Unchanged []string // the same record is pending
 	Over      []string // the record had ended before, or its end time has passed
 	Ended     []string // the declaration ends a pending record
+	Restarted []string // the declaration discards a count of runs
 }
 
 const effectsMax = 8
@@ -167,6 +166,8 @@ func (e *Effects) add(id []byte, d *Decision, job *Running) {
 		list = &e.Unchanged
 	case d.IsEnding():
 		list = &e.Ended
+	case job.HadCount:
+		list = &e.Restarted
 	}
 	if list != nil && len(*list) < effectsMax {
 		*list = append(*list, string(id))

@@ -38,6 +38,8 @@ type Plan struct {
 	Running map[string]Running
 	// Declarations has the declarations with which those were looked up.
 	Declarations Declarations
+	// IsForgetful is set while a replica may ignore ended records, so that no new one is stored.
+	IsForgetful bool
 	// QuotedIDs is set if pending records may have IDs in JSON quotes, as older versions stored them.
 	// See Schedule.HasQuotedIDs.
 	QuotedIDs bool
@@ -67,6 +69,7 @@ type Plan struct {
 	Fates []Fate
 
 	scratch []byte // holds the options of the current decision
+	series  series
 }
 
 // Info summarizes the decisions for a batch.
@@ -76,6 +79,7 @@ type Info struct {
 	// Cancels counts the cancellation records, and Duplicates the records with a known message ID.
 	// Neither kind is delivered.
 	Cancels, Duplicates int
+	Endings             int    // declarations that leave no run
 	Unchanged           int    // declarations that leave a pending job as it is
 	Recurs              bool   // a record recurs; only Release sets it
 	Untrusted           int    // records staged under an untrusted clock
@@ -109,7 +113,7 @@ type Info struct {
 // Pending returns the number of records that wait for their due time or for the end of their
 // transaction.
 func (i *Info) Pending() int64 {
-	return int64(i.Count - i.Cancels - i.Duplicates - i.Unchanged - i.Plain)
+	return int64(i.Count - i.Cancels - i.Endings - i.Duplicates - i.Unchanged - i.Plain)
 }
 
 // Stage converts the client batch src to a staged batch, appends it to dst, and returns the
@@ -137,6 +141,7 @@ func StageFrom(
 	dst = slices.Grow(dst, len(src)+src.Count()*(decisionHeaderBytes+2))
 	dst = beginBatch(dst)
 	info, left := Info{MaxDue: entry.MinKey.Due, MinDue: entry.Never}, 0
+	p.series = p.newSeries()
 	for {
 		rec, ok, err := r.Next()
 		if err != nil {
@@ -229,6 +234,8 @@ func (i *Info) countDecision(d *Decision, p *Plan) {
 		i.MinDue = min(i.MinDue, d.Due)
 	}
 	switch {
+	case d.IsEnding():
+		i.Endings++
 	case d.Action == ActionCancel:
 		i.Cancels++
 	case d.unchanged:

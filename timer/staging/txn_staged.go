@@ -61,8 +61,12 @@ type Commit struct {
 	FindSuperseded func(id string) []SupersededRef // as in Plan
 	FindVoids      FindVoids                       // as in Plan
 	Running        map[string]Running              // as in Plan
+	Declarations   Declarations                    // as in Plan
+	IsForgetful    bool                            // as in Plan
 	// IsLookedUp is set if Running is known. Otherwise the declarations stay as they were sent.
 	IsLookedUp bool
+
+	series series
 }
 
 // Release converts a txn-staged batch to a staged batch when its transaction commits, and appends
@@ -72,6 +76,7 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 	start := len(dst)
 	dst = beginBatch(slices.Grow(dst, len(txnStaged)))
 	info := Info{MaxDue: entry.MinKey.Due}
+	c.series = c.newSeries()
 	w := Walk(txnStaged)
 	for {
 		e, d, ok, err := w.Next()
@@ -114,15 +119,19 @@ func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 	}
 	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
 	id, recurs := options.ID, options.Recur.recurs()
-	job, continues := runningOf(c.Running, &options, c.IsLookedUp, c.Now)
+	if options.Cancel != nil {
+		id = options.Cancel
+	}
+	job, continues := c.series.next(rec, &options)
 	if continues {
 		if err := d.continueJob(job, &options); err != nil {
 			return err
 		}
-		i.Effects.add(id, d, &job)
-		job.storeMemory(rec)
 	}
+	i.Effects.add(id, d, &job)
+	job.storeMemory(rec)
 	d.inheritPause(&job, &options)
+	c.series.note(id, d, &options, &job, isDueNow)
 	i.countUntrusted(d)
 	options.Superseded = nil // The txn-staged references only served EarlierInTxn.
 	options.findSuperseded(c.FindSuperseded)
@@ -139,7 +148,7 @@ func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 	i.MaxDue = max(i.MaxDue, d.Due)
 	switch d.Action {
 	case ActionCancel:
-		i.Cancels++
+		i.countDecision(d, &Plan{})
 		i.IDHashes = append(i.IDHashes, HashID(options.Cancel))
 	case ActionDrop:
 		i.Duplicates++
