@@ -1,10 +1,12 @@
 package replication
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
@@ -80,8 +82,73 @@ func TestADeclarationMergesTheRecordsThatAnOutageHasLeft(t *testing.T) {
 	if got := p.declare(0, rule); !strings.Contains(got, "counts its runs from 0") {
 		t.Errorf("the warnings are %s", got)
 	}
+	// The mark is lost, as in a crash just after the append.
+	s, ids := p.at(0).Schedule(), []string{"reminder-7"}
+	p.idle()
+	p.noError(s.EndUnmerged(t.Context(), ids))
+	p.noError(s.ReleaseHolds(t.Context(), ids, func() error { return nil }))
+	p.idle()
 	p.restart()
 	p.declare(1, rule)
 	p.pass(6)
 	p.wantRuns(4)
+}
+
+// Each record has had three runs when its partition goes offline.
+func TestTheReturnOfAPartitionMergesItsRecords(t *testing.T) {
+	testenv.Slow(t)
+	for _, c := range []struct {
+		before, during string
+		outage, runs   int // hours, and the runs until six hours after it
+	}{
+		{"every=1h;count=4", "every=1h;count=4", 0, 4},
+		{"every=1h;count=3", "every=1h;count=3", 0, 3},
+		{"every=1h;count=3", "every=1h;count=5", 0, 5},
+		{"every=1h;count=4", "every=2h;count=2", 0, 5},
+		{"every=1h;count=4", "every=1h;count=4;delay=1h", 0, 7},
+		{"every=1h;count=3", "every=1h;count=3;ts=+4h", 2, 6},
+		{"every=1h", "every=1h", 0, 9},
+		{"cron=0 * * * *", "every=2h", 0, 6},
+	} {
+		for _, way := range []string{"plain", "transaction", "rebuild"} {
+			t.Run(fmt.Sprint(c, way), func(t *testing.T) {
+				p := startProgram(t, 3)
+				p.declare(2, c.before)
+				p.pass(3)
+				takeOffline(p.at(2))
+				if way == "transaction" {
+					p.declareInTxn(c.during)
+				} else {
+					p.declare(0, c.during)
+				}
+				p.advance(time.Minute) // A check finds the partition still offline.
+				p.pass(c.outage)
+				if way == "rebuild" {
+					p.loseIndex()
+					p.open()
+				} else {
+					p.restart()
+				}
+				p.idle()
+				p.pass(6)
+				p.wantRuns(c.runs)
+			})
+		}
+	}
+}
+
+func TestANewRecordRunsWhileAPartitionIsOffline(t *testing.T) {
+	p := startProgram(t, 2)
+	takeOffline(p.at(1))
+	p.declare(0, "every=1h;count=4")
+	p.pass(2)
+	if n := p.at(0).HighWatermark(); n != 2 {
+		t.Errorf("the record has had %d runs, want 2", n)
+	}
+	p.restart()
+	p.pass(4)
+	p.wantRuns(4)
+	if ids, err := p.at(0).Schedule().Unmerged(t.Context(), []string{"reminder-7"}); len(ids) > 0 || err != nil {
+		t.Errorf("the marks are %q, %v", ids, err)
+	}
 }

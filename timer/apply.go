@@ -34,11 +34,9 @@ type applier struct {
 
 	changeBuffer
 	recorder
-	count outcomeCounts
-	// storesHolds is set for a replica. A single node propagates before its first delivery instead.
-	storesHolds bool
-	paused      bool // set and cleared by pause and resume commands
-	idReads     int  // lookups of the current staged batch that have read the database
+	count   outcomeCounts
+	paused  bool // set and cleared by pause and resume commands
+	idReads int  // lookups of the current staged batch that have read the database
 	// awaitingNext counts the recurring entries that were delivered and still lack the command with
 	// their next due time. The count is only complete in a rebuild.
 	awaitingNext int64
@@ -69,6 +67,8 @@ type applier struct {
 	onStaged func(e entry.Entry, appended UnixMs, record []byte)
 	// onSuperseded, if set, is called for each ID that is cancelled or reused.
 	onSuperseded func(id string)
+	// onUnmerged, if set, is called for each record that gets that mark.
+	onUnmerged func(id string)
 	// deferred, if set, may return an indexed entry from memory.
 	deferred func(k entry.Key) (e entry.Entry, ok bool)
 
@@ -99,7 +99,7 @@ type changeBuffer struct {
 	ids             map[string]idChange               // buffered changes of schedule IDs
 	overrides       map[entry.Position]index.Override // due-time overrides, by first position
 	rows            map[string]index.Row              // changed rows
-	holds           map[string]bool                   // nil unless a hold changes
+	holds           map[string]index.Hold             // nil unless a hold changes
 	ended           int64                             // change in the number of ended records
 	// added locates the entries in add that have schedule options or were moved.
 	added map[entry.Position]int
@@ -130,7 +130,7 @@ type outcomeCounts struct {
 func (s *Schedule) newApplier() *applier {
 	return &applier{
 		index: s.index, p: s.partition, base: noBase, changeBuffer: newChangeBuffer(),
-		recorder: recorder{journal: s.step.journal}, storesHolds: s.o.Replicated,
+		recorder: recorder{journal: s.step.journal},
 	}
 }
 
@@ -494,7 +494,7 @@ func (ap *applier) moveTo(c *index.Change, a *index.Applied) {
 		c.IDs = append(c.IDs,
 			index.IDMapping{ID: id, Entry: mapping.Entry, Ended: mapping.ended, Deleted: mapping.deleted})
 	}
-	c.Holds, a.Ended, ap.holds, ap.ended = ap.holds, a.Ended+ap.ended, nil, 0
+	ap.moveMarksTo(c, a)
 	for _, ov := range ap.overrides {
 		c.Overrides = append(c.Overrides, ov)
 	}

@@ -1,9 +1,13 @@
 package timer
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/history"
+	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -26,8 +30,12 @@ func (ap *applier) applyAnnotations(b batch.Batch) error {
 			ap.remember(a.ID, &m, a.Of, a.Memory)
 		case staging.AnnotateForgotten:
 			ap.forget(a.ID, &m)
-		case staging.AnnotateHeld, staging.AnnotateReleased:
-			ap.setHeld(a.ID, a.Kind == staging.AnnotateHeld && m.isPending())
+		case staging.AnnotateAllForgotten:
+			if err := ap.forgetAll(); err != nil {
+				return err
+			}
+		case staging.AnnotateHeld, staging.AnnotateReleased, staging.AnnotateUnmerged:
+			ap.applyHold(a, &m)
 		}
 	}
 	return nil
@@ -74,12 +82,61 @@ func (ap *applier) forget(id string, has *idChange) {
 	}
 }
 
-func (ap *applier) setHeld(id string, isHeld bool) {
-	if !ap.storesHolds {
-		return
+// forgetAll frees the IDs of all ended records.
+func (ap *applier) forgetAll() error {
+	ids := slices.Collect(maps.Keys(ap.ids))
+	err := ap.index.ScanIDs(ap.p, "", "", func(m index.IDMapping) bool {
+		if m.Ended != "" {
+			ids = append(ids, m.ID)
+		}
+		return true
+	})
+	if err != nil {
+		return err
 	}
+	for _, id := range ids {
+		m, err := ap.lookupID(id)
+		if err != nil {
+			return err
+		}
+		ap.forget(id, &m)
+	}
+	ap.mark(index.EndedMark, index.NotHeld)
+	return nil
+}
+
+// applyHold changes the mark of an ID. has is the result of lookupID.
+func (ap *applier) applyHold(a *staging.Annotation, has *idChange) {
+	switch {
+	case a.Kind == staging.AnnotateReleased || !has.isPending() || !has.Flags.Has(entry.Recurs):
+		ap.mark(a.ID, index.NotHeld)
+	case a.Kind == staging.AnnotateHeld:
+		ap.mark(a.ID, index.Held)
+	default:
+		ap.mark(a.ID, index.Unmerged)
+		if ap.onUnmerged != nil {
+			ap.onUnmerged(a.ID)
+		}
+	}
+}
+
+func (ap *applier) mark(id string, h index.Hold) {
 	if ap.holds == nil {
-		ap.holds = map[string]bool{}
+		ap.holds = map[string]index.Hold{}
 	}
-	ap.holds[id] = isHeld
+	ap.holds[id] = h
+}
+
+// moveMarksTo is the part of moveTo for the marks and the number of ended records.
+func (ap *applier) moveMarksTo(c *index.Change, a *index.Applied) {
+	_, isAllForgotten := ap.holds[index.EndedMark]
+	a.Ended += ap.ended
+	switch {
+	case ap.ended == 0 && !isAllForgotten:
+	case a.Ended > 0:
+		ap.mark(index.EndedMark, index.HasEnded)
+	default:
+		ap.mark(index.EndedMark, index.NotHeld)
+	}
+	c.Holds, ap.holds, ap.ended = ap.holds, nil, 0
 }

@@ -60,7 +60,7 @@ func (ap *applier) freeID(id string) (e entry.Entry, ok bool, _ error) {
 	}
 	ap.forget(id, &m)
 	if m.isPending() && m.Flags.Has(entry.Recurs) {
-		ap.setHeld(id, false)
+		ap.mark(id, index.NotHeld)
 	}
 	return m.Entry, m.isPending(), nil
 }

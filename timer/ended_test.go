@@ -6,6 +6,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -64,6 +65,34 @@ func TestNoMemoryFollowsItsCancellation(t *testing.T) {
 			w.wantEnded(id, want)
 		}
 		w.checkIndex()
+	}
+}
+
+// Version 0.5.0 rebuilds the index without the ended records, and so tells no cancellation of them.
+func TestARebuildRestoresNoMemoryFromBeforeADowngrade(t *testing.T) {
+	w := newFixture(t, Options{})
+	reopen := func(change func()) {
+		w.reopen(func(*Options) { change() })
+		w.idle()
+	}
+	end := func(i int) {
+		w.stageCounted(i, 1)
+		w.advance(1000)
+		w.idle()
+	}
+	end(0)
+	reopen(func() {})
+	w.wantEnded("0", true)
+	applied := w.s.Applied()
+	applied.Ended = 0
+	reopen(func() {
+		w.must(w.index.Apply(5, &index.Change{IDs: []index.IDMapping{{ID: "0", Deleted: true}}, Applied: &applied}))
+	})
+	end(1)
+	for range 2 {
+		reopen(func() { w.must(w.index.Drop(5)) })
+		w.wantEnded("0", false)
+		w.wantEnded("1", true)
 	}
 }
 

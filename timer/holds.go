@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -37,11 +38,13 @@ type holds struct {
 type hold struct {
 	checkAt  time.Duration
 	isStored bool // the staging log has it
+	// isUnmerged keeps the hold after a release. It then isLifted, and lets the record run.
+	isUnmerged, isLifted bool
 }
 
 func (h *holds) has(id string) bool {
-	_, ok := h.byID[id]
-	return ok
+	one, ok := h.byID[id]
+	return ok && !one.isLifted
 }
 
 func (h *holds) put(id string, one hold) {
@@ -57,21 +60,32 @@ func (s *Schedule) endHold(id string) { delete(s.step.holds.byID, id) }
 // loadHolds reads the holds of earlier leaders, before this one delivers anything.
 func (s *Schedule) loadHolds() error {
 	h := &s.step.holds
-	if h.isLoaded || !s.o.Replicated {
+	if h.isLoaded {
 		return nil
 	}
-	ids, err := s.index.ListHolds(s.partition)
-	for _, id := range ids {
-		h.put(id, hold{isStored: true})
+	marks, err := s.index.ListHolds(s.partition)
+	if err != nil {
+		return err
 	}
-	h.isLoaded = err == nil
-	return err
+	if marks[index.EndedMark] == index.HasEnded && s.step.applied.Ended == 0 {
+		// Version 0.5.0 has run, and has passed no cancellation on to the ended records. A rebuild must
+		// not bring them back. After a failure, the mark stays for the next leader.
+		_ = s.annotate(staging.AnnotateAllForgotten, []string{""})
+	}
+	delete(marks, index.EndedMark)
+	for id, mark := range marks {
+		h.put(id, hold{isStored: true, isUnmerged: mark == index.Unmerged})
+	}
+	h.isLoaded = true
+	return nil
 }
 
 // hold holds a record. A producer that keeps retrying cannot postpone the check.
 func (s *Schedule) hold(id string) {
 	if h := &s.step.holds; !h.has(id) {
-		h.put(id, hold{checkAt: s.o.Clock.Elapsed() + holdCheckAfter})
+		one := h.byID[id]
+		one.checkAt, one.isLifted = s.o.Clock.Elapsed()+holdCheckAfter, false
+		h.put(id, one)
 	}
 }
 
@@ -126,7 +140,8 @@ func (s *Schedule) CheckHoldsSoon(ctx context.Context, ids []string) error {
 	h := &s.step.holds
 	for _, id := range ids {
 		if one, isHeld := h.byID[id]; isHeld {
-			h.byID[id], h.sweepAt = hold{isStored: one.isStored}, 0
+			one.checkAt = 0
+			h.byID[id], h.sweepAt = one, 0
 		}
 	}
 	return nil
@@ -182,7 +197,13 @@ func (s *Schedule) ReleaseHolds(ctx context.Context, ids []string, isLeader func
 	st := &s.step
 	var stored []string
 	for _, id := range ids {
-		if st.holds.byID[id].isStored {
+		one := st.holds.byID[id]
+		if one.isUnmerged {
+			one.checkAt, one.isLifted = s.o.Clock.Elapsed()+holdCheckAfter, true
+			st.holds.put(id, one)
+			continue
+		}
+		if one.isStored {
 			stored = append(stored, id)
 		}
 		s.endHold(id)
@@ -207,6 +228,10 @@ func (c *cleaner) repeatHolds() error {
 	if err := s.loadHolds(); err != nil {
 		return err
 	}
-	ids := s.step.holds.sorted(func(one hold) bool { return one.isStored })
-	return s.annotate(staging.AnnotateHeld, ids)
+	ids := s.step.holds.sorted(func(one hold) bool { return one.isStored && !one.isUnmerged })
+	if err := s.annotate(staging.AnnotateHeld, ids); err != nil {
+		return err
+	}
+	ids = s.step.holds.sorted(func(one hold) bool { return one.isUnmerged })
+	return s.annotate(staging.AnnotateUnmerged, ids)
 }

@@ -113,6 +113,7 @@ func (s *Schedule) initStep() {
 	st.applier.onMove, st.applier.paused = s.rekey, st.applied.Paused
 	st.applier.onStaged, st.applier.deferred = s.noteStaged, s.deferredAt
 	st.applier.onFlags, st.applier.onSuperseded = s.updateFlags, s.endHold
+	st.applier.onUnmerged = s.noteUnmerged
 	if st.role == roleFollower {
 		s.publishAsFollower()
 		return

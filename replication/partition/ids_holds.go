@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -69,5 +70,9 @@ func (p *Partition) releaseHolds(ctx context.Context, ids []string) error {
 	if _, err := p.broadcastDeclared(ctx, header, barrier); err != nil {
 		return err
 	}
-	return p.Schedule().ReleaseHolds(ctx, ids, func() error { return p.checkLeader(st.epoch) })
+	if !barrier.SkipsOffline {
+		err = p.mergeMissed(ctx, header, st) // After a failure, the records run until the next check.
+	}
+	isLeader := func() error { return p.checkLeader(st.epoch) }
+	return cmp.Or(p.Schedule().ReleaseHolds(ctx, ids, isLeader), err)
 }

@@ -50,7 +50,7 @@ func (p *Partition) lockIDs(
 		p.watchDeclared(ids)
 		finish := func() { p.watchDeclared(nil); <-p.declaring }
 		if err = p.findContinuedJobs(limited, b, &st.scheduleIDs, ids); err == nil {
-			return func() { finish(); unlock() }, nil
+			return func() { p.markUnmerged(ctx, &st.scheduleIDs); finish(); unlock() }, nil
 		}
 		finish()
 	case <-limited.Done():

@@ -7,16 +7,32 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
+// Hold is the stored mark of a schedule ID.
+type Hold uint8
+
+// These values are stored in the index, except for NotHeld.
+const (
+	NotHeld Hold = iota
+	Held
+	Unmerged
+	// HasEnded is the mark of the ID EndedMark while Applied.Ended is positive. It survives a rebuild
+	// by version 0.5.0, which drops the ended records but does not know this keyspace.
+	HasEnded
+)
+
+// EndedMark is no valid schedule ID.
+const EndedMark = ""
+
 // putHolds writes Change.Holds into a batch.
-func putHolds(b *pebble.Batch, p PartitionNumber, holds map[string]bool) (err error) {
+func putHolds(b *pebble.Batch, p PartitionNumber, holds map[string]Hold) (err error) {
 	if len(holds) == 0 {
 		return nil
 	}
 	k := spaceKey(spaceHolds, p)
 	for _, id := range slices.Sorted(maps.Keys(holds)) {
 		k = append(k[:spaceKeyBytes], id...)
-		if holds[id] {
-			err = b.Set(k, nil, nil)
+		if holds[id] != NotHeld {
+			err = b.Set(k, []byte{byte(holds[id])}, nil)
 		} else {
 			err = b.Delete(k, nil)
 		}
@@ -28,10 +44,14 @@ func putHolds(b *pebble.Batch, p PartitionNumber, holds map[string]bool) (err er
 }
 
 // ListHolds implements Index.
-func (ix *Pebble) ListHolds(p PartitionNumber) (ids []string, _ error) {
-	err := ix.scanPairs(spaceKey(spaceHolds, p), endOfSpace(spaceHolds, p), func(k, _ []byte) bool {
-		ids = append(ids, string(k))
+func (ix *Pebble) ListHolds(p PartitionNumber) (map[string]Hold, error) {
+	all := map[string]Hold{}
+	err := ix.scanPairs(spaceKey(spaceHolds, p), endOfSpace(spaceHolds, p), func(k, v []byte) bool {
+		all[string(k)] = Held
+		if len(v) > 0 {
+			all[string(k)] = Hold(v[0])
+		}
 		return true
 	})
-	return ids, err
+	return all, err
 }

@@ -40,7 +40,7 @@ type Change struct {
 	IDs       []IDMapping
 	Overrides []Override
 	Rows      []Row
-	Holds     map[string]bool // schedule IDs that become held, or that no longer are
+	Holds     map[string]Hold // the schedule IDs whose marks change
 	// RemoveFrom and RemoveTo additionally delete the key range [RemoveFrom, RemoveTo), which may be
 	// empty.
 	RemoveFrom, RemoveTo entry.Key
@@ -153,8 +153,8 @@ type Index interface {
 	// ScanIDs is like ListIDs, but includes ended records, and stops when fn returns false. The
 	// mappings of entries have only their ID.
 	ScanIDs(p PartitionNumber, prefix, from string, fn func(m IDMapping) bool) error
-	// ListHolds returns the schedule IDs that are held.
-	ListHolds(p PartitionNumber) ([]string, error)
+	// ListHolds returns the marks of the schedule IDs that have one.
+	ListHolds(p PartitionNumber) (map[string]Hold, error)
 	// Row returns the row of a schedule ID. It has only the ID if there is none.
 	Row(p PartitionNumber, id string) (Row, error)
 	// ListRows returns up to limit rows, in ascending order of their IDs, starting at from.

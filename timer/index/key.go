@@ -21,7 +21,7 @@ const (
 	spaceSummary   byte = 6 // partition -> stamp, dues.Summary
 	spaceHistory   byte = 7 // partition, any bytes -> see package history
 	spaceRows      byte = 8 // partition, schedule ID -> Row
-	spaceHolds     byte = 9 // partition, schedule ID -> nothing
+	spaceHolds     byte = 9 // partition, schedule ID -> Hold
 )
 
 const (

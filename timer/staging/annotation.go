@@ -27,14 +27,19 @@ const (
 	// AnnotateHeld stops the runs of the recurring record with the ID, and AnnotateReleased ends that.
 	AnnotateHeld
 	AnnotateReleased
+	// AnnotateUnmerged says that the declaration of the recurring record with the ID has skipped an
+	// offline partition. AnnotateReleased ends that too.
+	AnnotateUnmerged
+	// AnnotateAllForgotten has no ID, and frees those of all ended records.
+	AnnotateAllForgotten
 )
 
 // String returns the kind's name. The text is part of the output format of chronos log.
 func (k AnnotationKind) String() string {
-	if k < AnnotateEnded || k > AnnotateReleased {
+	if k < AnnotateEnded || k > AnnotateAllForgotten {
 		return fmt.Sprintf("Annotation(%d)", uint8(k))
 	}
-	return [...]string{"", "ended", "forgotten", "held", "released"}[k]
+	return [...]string{"", "ended", "forgotten", "held", "released", "unmerged", "all-forgotten"}[k]
 }
 
 // Annotation takes effect after the commands of its batch.

@@ -1,0 +1,130 @@
+package partition
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/progress"
+	"github.com/chronosdb/chronosdb/replication/recordid"
+	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// This file merges a recurring record that was declared while a partition was offline with the
+// record that it has missed there. See "Unmerged records" in timer/DESIGN.md.
+
+// markUnmerged follows the append of declarations, if their lookup has skipped a partition.
+func (p *Partition) markUnmerged(ctx context.Context, n *recordid.Batch) {
+	if len(n.Offline) == 0 || p.Schedule() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), declareWaitMax)
+	defer cancel()
+	if err := p.Schedule().MarkUnmerged(ctx, n.DeclaredIDs()); err != nil && p.IsLeader() {
+		p.Logger().Warn("recurring records may run twice when an offline partition is back; declare "+
+			"them again then", zap.Int32("offline_partition", n.Offline[0]), zap.Error(err))
+	}
+}
+
+// mergeMissed merges the unmerged records among the IDs of st. The caller has the locks of a
+// declaration, and its lookup has reached every partition.
+func (p *Partition) mergeMissed(ctx context.Context, header batch.Batch, st *appendState) error {
+	n, s := &st.scheduleIDs, p.Schedule()
+	unmerged, err := s.Unmerged(ctx, n.Scheduled)
+	if err != nil || len(unmerged) == 0 {
+		return err
+	}
+	p.watchDeclared(unmerged)
+	defer p.watchDeclared(nil)
+	if err := p.UpdateIndex(ctx, ""); err != nil {
+		return err
+	}
+	for _, id := range unmerged {
+		if len(n.Superseded[id]) > 0 {
+			if err := p.merge(ctx, header, id, st); err != nil {
+				return err
+			}
+		}
+	}
+	// A merged record loses its mark only with its replacement, which a crash could still undo.
+	isDoubled := func(id string) bool { return len(n.Superseded[id]) > 0 && p.isRecurringHere(id) }
+	return s.EndUnmerged(ctx, slices.DeleteFunc(unmerged, isDoubled))
+}
+
+func (p *Partition) isRecurringHere(id string) bool {
+	e, ok, err := p.Schedule().LookupID(id)
+	return err != nil || ok && e.Flags.Has(entry.Recurs)
+}
+
+// merge replaces all records with an ID by a successor of this partition's.
+func (p *Partition) merge(
+	ctx context.Context, header batch.Batch, id string, st *appendState,
+) error {
+	e, ok, err := p.Schedule().LookupID(id)
+	if err != nil || !ok || !e.Flags.Has(entry.Recurs) {
+		return err
+	}
+	r, err := p.Schedule().ReadPending(e)
+	if err != nil {
+		return err
+	}
+	own, missed, err := r.MergeQueries()
+	if err != nil {
+		return err
+	}
+	ask := func(d staging.Declaration) *recordid.Declared {
+		return &recordid.Declared{
+			IDs: []string{id}, Declarations: []staging.Declaration{d}, From: &p.index,
+		}
+	}
+	here := &recordid.Continued{Jobs: map[int][]staging.Running{}}
+	err = p.addContinued(ctx, ask(own), here)
+	if err != nil || len(here.Jobs[0]) == 0 || !here.Jobs[0][0].IsHeld() {
+		return err
+	}
+	responses, err := p.broadcastDeclared(ctx, header, ask(missed))
+	if err != nil {
+		return err
+	}
+	var found []staging.Running
+	for _, response := range responses {
+		found = append(found, response.Jobs[0]...)
+	}
+	now := clock.ToMs(p.node.Clock.Now())
+	job := own.Merge(here.Jobs[0][0], found, now)
+	err = p.restage(&r, st.epoch, staging.Commit{
+		Now: now, FindSuperseded: recordid.RefsOf(st.scheduleIDs.Superseded), IsLookedUp: true,
+		Running: map[string]staging.Running{id: job}, IsForgetful: !p.node.RemembersEnded(),
+	})
+	if errors.Is(err, timer.ErrFenced) {
+		return nil
+	}
+	if err == nil {
+		p.Logger().Info("a recurring record has replaced the one in a partition that was offline",
+			zap.String("id", id), zap.Int32("runs_left", job.Left), zap.Bool("ended", job.Ends))
+	}
+	return err
+}
+
+// restage appends the successor of a record. The error is timer.ErrFenced if another batch has
+// replaced that meanwhile.
+func (p *Partition) restage(r *staging.Record, epoch batch.LeaderEpoch, c staging.Commit) error {
+	b, info, err := r.Restage(c)
+	if err != nil {
+		return err
+	}
+	isCurrent := func() bool { return p.LeaderEpoch() == epoch && !p.dropOvertakenLocked(c.Running) }
+	_, err = sink{p}.append(progress.Staging, b, isCurrent, func(base, end batch.Offset) {
+		p.fenceLocked(end, &info)
+		p.Schedule().ExpectRecurring(end)
+		p.mu.unapplied.Add(end, info.Pending())
+		p.queuePropagationLocked(b, base, progress.QueuedAck{WaitOffset: end})
+	})
+	return err
+}

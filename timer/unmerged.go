@@ -1,0 +1,71 @@
+package timer
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/chronosdb/chronosdb/timer/staging"
+)
+
+// A recurring record is unmerged if its declaration has skipped an offline partition, which may
+// have a record with the same ID. Its mark is a stored hold that lets it run, and is checked until
+// that partition is back. See "Unmerged records" in DESIGN.md.
+
+// unmergedMax leaves room for the holds of edits.
+const unmergedMax = holdsMax / 2
+
+var errTooManyUnmerged = errors.New("too many recurring records wait for an offline partition")
+
+// MarkUnmerged marks the recurring records that have the IDs at the end of the staging log.
+func (s *Schedule) MarkUnmerged(ctx context.Context, ids []string) error {
+	if !s.lockStep(ctx, math.MaxInt64) {
+		return ErrIndexBehind
+	}
+	defer s.step.Unlock()
+	if len(s.step.holds.byID) >= unmergedMax {
+		return errTooManyUnmerged
+	}
+	return s.annotate(staging.AnnotateUnmerged, ids)
+}
+
+// noteUnmerged implements applier.onUnmerged.
+func (s *Schedule) noteUnmerged(id string) {
+	h := &s.step.holds
+	if !h.isLoaded {
+		return // loadHolds finds the mark in the index.
+	}
+	one, ok := h.byID[id]
+	if !ok {
+		one = hold{checkAt: s.o.Clock.Elapsed() + holdCheckAfter, isLifted: true}
+	}
+	one.isStored, one.isUnmerged = true, true
+	h.put(id, one)
+}
+
+// Unmerged returns those of the IDs that have a mark.
+func (s *Schedule) Unmerged(ctx context.Context, ids []string) ([]string, error) {
+	if !s.lockStep(ctx, math.MaxInt64) {
+		return nil, ErrIndexBehind
+	}
+	defer s.step.Unlock()
+	isMerged := func(id string) bool { return !s.step.holds.byID[id].isUnmerged }
+	return slices.DeleteFunc(slices.Clone(ids), isMerged), nil
+}
+
+// EndUnmerged turns marks into ordinary holds, which ReleaseHolds then ends.
+func (s *Schedule) EndUnmerged(ctx context.Context, ids []string) error {
+	if !s.lockStep(ctx, math.MaxInt64) {
+		return ErrIndexBehind
+	}
+	defer s.step.Unlock()
+	h := &s.step.holds
+	for _, id := range ids {
+		if one, ok := h.byID[id]; ok {
+			one.isUnmerged = false
+			h.put(id, one)
+		}
+	}
+	return nil
+}
