@@ -55,27 +55,35 @@ func (s *replaySession) settle(group, verb string, want ...string) {
 	last := fmt.Sprint("end-", s.ends)
 	s.call(`POST /v1/topics/mails/records {"value":"` + last + `"}`)
 	var got []string
-	for isOver := false; !isOver; {
-		var response struct {
-			Jobs []struct{ Value, Receipt string }
-		}
-		text := s.call("POST /v1/shares/" + group + `/receive {"wait":"20s","max":99}`)
-		if err := json.Unmarshal([]byte(strings.TrimPrefix(text, "200 ")), &response); err != nil || len(response.Jobs) == 0 {
-			s.test.Fatalf("after the jobs %q, the worker gets %s", got, text)
-		}
-		for _, j := range response.Jobs {
-			how := verb
-			if strings.HasPrefix(j.Value, "end-") {
-				how, isOver = "complete", j.Value == last
-			} else {
-				got = append(got, j.Value)
-			}
-			s.call(fmt.Sprintf(`POST /v1/shares/%s/%s {"receipt":%q}`, group, how, j.Receipt))
-		}
+	for !slices.Contains(got, last) {
+		got = append(got, s.poll(group, verb)...)
 	}
-	if !slices.Equal(got, want) {
+	if got = slices.DeleteFunc(got, isEnd); !slices.Equal(got, want) {
 		s.test.Fatalf("group %s runs %q, want %q", group, got, want)
 	}
+}
+
+func isEnd(value string) bool { return strings.HasPrefix(value, "end-") }
+
+// poll completes or fails the jobs of one response, and returns their values.
+func (s *replaySession) poll(group, verb string) (values []string) {
+	s.test.Helper()
+	var response struct {
+		Jobs []struct{ Value, Receipt string }
+	}
+	text := s.call("POST /v1/shares/" + group + `/receive {"wait":"20s","max":99}`)
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(text, "200 ")), &response); err != nil || len(response.Jobs) == 0 {
+		s.test.Fatalf("the worker of %s gets %s", group, text)
+	}
+	for _, j := range response.Jobs {
+		how := verb
+		if isEnd(j.Value) {
+			how = "complete"
+		}
+		values = append(values, j.Value)
+		s.call(fmt.Sprintf(`POST /v1/shares/%s/%s {"receipt":%q}`, group, how, j.Receipt))
+	}
+	return values
 }
 
 func (s *replaySession) says(line, text string) bool {
@@ -183,7 +191,7 @@ func TestApplyWarnsOfTheJobsThatANewQueueRevives(t *testing.T) {
 }
 
 func TestAUniqueQueueThatReplaysWarnsOfDuplicatesAndItsRemedyWorks(t *testing.T) {
-	const drops = "drops later jobs with their IDs as duplicates"
+	const drops = "may drop later jobs with their IDs as duplicates"
 	s := newReplaySession(t)
 	s.expect("topic create mails --partitions 1")
 	send := func(value string) {
@@ -199,6 +207,26 @@ func TestAUniqueQueueThatReplaysWarnsOfDuplicatesAndItsRemedyWorks(t *testing.T)
 	s.cancel("x")
 	send("resent")
 	s.settle("mails", "complete", "resent")
+}
+
+func TestAResetOfAUniqueQueueKeepsTheSuccessorOfACancelledJob(t *testing.T) {
+	s := newReplaySession(t)
+	s.expect("queue create mails --unique")
+	send := func(values ...string) {
+		for _, value := range values {
+			s.call(`POST /v1/topics/mails/records {"value":"` + value + `","schedule":{"id":"x"}}`)
+		}
+	}
+	send("first", "duplicate")
+	s.cancel("x")
+	send("second", "duplicate")
+	s.reset("--to-earliest")
+	for _, want := range []string{"first", "second"} { // They run one at a time.
+		if got := s.poll("mails", "complete"); !slices.Equal(got, []string{want}) {
+			t.Fatalf("the worker gets %q, want %q", got, want)
+		}
+	}
+	s.settle("mails", "complete")
 }
 
 func TestADeadJobKeepsItsBaseline(t *testing.T) {

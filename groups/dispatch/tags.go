@@ -95,11 +95,11 @@ func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
 func (t *tagger) applyCutoffs(
 	tag *ledger.Tag, offset batch.Offset, o *batch.JobOptions,
 ) (err error) {
-	var cutoffs entry.Cutoffs
+	var stored entry.Cutoffs
 	if t.read.cutoffs != nil {
-		cutoffs, err = t.read.cutoffs(offset, o.Name)
+		stored, err = t.read.cutoffs(offset, o.Name)
 	}
-	isUnique := t.o.Inspection.Unique
+	cutoffs, isUnique := stored.After(t.read.baseline), t.o.Inspection.Unique
 	if err != nil || tag.Series == 0 && cutoffs == (entry.Cutoffs{}) {
 		return err
 	}
@@ -111,9 +111,13 @@ func (t *tagger) applyCutoffs(
 	if !isUnique {
 		cutoffs.Cancelled = entry.Later(cutoffs.Cancelled, cutoffs.Replaced)
 	}
-	if isUnique && tag.IsVoid {
+	switch {
+	case isUnique && tag.IsVoid:
 		tag.Series, tag.WaitsForSeries = 0, false
-	} else if tag.Series != 0 {
+	case tag.Series == 0:
+	case isUnique && stored.Cancels(position):
+		tag.Revive()
+	default:
 		tag.Staged, tag.CancelledBelow = position.Offset, min(cutoffs.Cancelled.Offset, position.Offset)
 	}
 	return nil

@@ -20,15 +20,10 @@ import (
 // cancellation that came before one of the records.
 func (q *queue) withCutoffs(r readPlan) readPlan {
 	if r.cutoffs == nil && q.log.HasCutoffs() {
-		r.cutoffs = func(_ batch.Offset, id []byte) (entry.Cutoffs, error) { return q.cutoffs(id) }
+		r.cutoffs = func(_ batch.Offset, id []byte) (entry.Cutoffs, error) { return q.log.Cutoffs(id) }
 	}
+	r.baseline = q.baseline
 	return r
-}
-
-// cutoffs returns the cutoffs of a schedule ID that the group obeys.
-func (q *queue) cutoffs(id []byte) (entry.Cutoffs, error) {
-	c, err := q.log.Cutoffs(id)
-	return c.After(q.baseline), err
 }
 
 // Tidy drops the void jobs with one of some schedule IDs, or all void jobs if there is no ID. The
@@ -137,7 +132,7 @@ func (t *deadLetterTask) pin() error {
 			return entry.Cutoffs{}, nil
 		}
 		ids = append(ids, string(id))
-		return q.cutoffs(id)
+		return q.log.Cutoffs(id)
 	}
 	for i := 0; i < len(t.dead); i, _ = indexOf(r.from) {
 		r.from = t.dead[i].Offset

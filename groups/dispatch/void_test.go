@@ -146,17 +146,78 @@ func TestNoVoidJobIsHandedOutEvenWithoutTidying(t *testing.T) {
 	}
 }
 
+// startLater starts the group with a baseline that covers the cutoffs of the ID "a".
+func (w *harness) startLater() {
+	start := share.Start{Partition: share.Partition{Topic: topicID}, LeaderEpoch: batch.NoLeaderEpoch}
+	w.parts[0].withIDs(func(ids *scheduleIDs) {
+		start.Baseline = entry.Later(ids.cutoffs["a"].Cancelled, ids.cutoffs["a"].Replaced)
+	})
+	w.heartbeat(share.LeaveEpoch)
+	w.heartbeat(share.JoinEpoch, start)
+}
+
+// replayUnique has a cancelled job at offset 0 and its successor at 2. Each has a duplicate behind it.
+func replayUnique(w *harness) *member {
+	p := w.parts[0]
+	p.deliver(named("aa")...)
+	p.void("a", true)
+	p.deliver(named("aa")...)
+	w.startLater()
+	return w.member("later", w.nodes[0])
+}
+
+func TestARevivedJobMakesNoDuplicateOfItsSuccessor(t *testing.T) {
+	for _, records := range []int{1, 9} { // With one, only the search of the backlog sees the others.
+		for _, restarts := range []bool{false, true} {
+			withHarness(t, unique(), func(w *harness) {
+				m := replayUnique(w)
+				m.want(m.do(request{limits: exactly(records), wait: time.Second}), "0-0:1")
+				w.advance(time.Second)
+				if restarts {
+					m.ack(ledger.Release, 0, 0)
+					m.restart()
+					w.advance(24 * time.Hour)
+					m.receive("0-0:2")
+				}
+				m.ack(ledger.Accept, 0, 0)
+				m.receive("2-2:1")
+				m.ack(ledger.Accept, 2, 2)
+				m.receive("")
+			})
+		}
+	}
+}
+
+func TestALaterCancellationReachesARevivedJob(t *testing.T) {
+	for name, cancel := range map[string]func(w *harness){
+		"with a cutoff": func(w *harness) { w.parts[0].void("a", true); w.tidy("a") },
+		"without one":   func(w *harness) { w.cancel("a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHarness(t, unique(), func(w *harness) {
+				m := replayUnique(w)
+				m.receive("0-0:1")
+				m.ack(ledger.Release, 0, 0)
+				w.tidy("b") // It fills the index, through which the cancellation must find the jobs.
+				cancel(w)
+				if got := w.state(w.parts[0]).Stats(0); got != (share.Stats{}) {
+					t.Errorf("the coordinator counts %+v", got)
+				}
+				w.advance(time.Second)
+				w.parts[0].deliver(named("a")...)
+				m.receive("4-4:1")
+			})
+		})
+	}
+}
+
 func TestAGroupObeysOnlyTheCutoffsAfterItsBaseline(t *testing.T) {
 	for _, cancels := range []bool{true, false} {
 		withHarness(t, defaults(), func(w *harness) {
-			p, start := w.parts[0], share.Start{Partition: share.Partition{Topic: topicID}, LeaderEpoch: batch.NoLeaderEpoch}
+			p := w.parts[0]
 			p.deliver(named("abc")...)
 			p.void("a", cancels)
-			p.withIDs(func(ids *scheduleIDs) {
-				start.Baseline = entry.Later(ids.cutoffs["a"].Cancelled, ids.cutoffs["a"].Replaced)
-			})
-			w.heartbeat(share.LeaveEpoch)
-			w.heartbeat(share.JoinEpoch, start)
+			w.startLater()
 			p.deliver(named("d")...)
 			p.void("b", cancels) // No leader has claimed the partition yet.
 			m := w.member("later", w.nodes[0])

@@ -44,9 +44,8 @@ func (l *Ledger) Cancel(
 	}
 	var found []name
 	for hash := range byName {
-		found = slices.AppendSeq(found, l.names.find(hash, 0))
-		if l.rules.IsUnique {
-			for n := range l.names.find(redriven(hash), 0) {
+		for _, form := range formsOf(hash) {
+			for n := range l.names.find(form, 0) {
 				found = append(found, name{hash, n.offset, n.at})
 			}
 		}

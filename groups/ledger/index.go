@@ -26,8 +26,8 @@ type Tag struct {
 	Deadline batch.UnixMs
 	// A void record is not delivered. IsCancelled tells a cancellation from a replacement.
 	IsVoid, IsCancelled bool
-	// WaitsForSeries marks a record that runs in turn with the others of the series Name. It has no
-	// Series, because it is no duplicate and makes none. See lines.go.
+	// WaitsForSeries marks a record that runs in turn with the others of the series Name. It does not
+	// have that Series, because it is no duplicate of them and makes none. See lines.go.
 	WaitsForSeries bool
 	// Staged orders the records of one Series by their acceptance. Those below CancelledBelow are
 	// void.

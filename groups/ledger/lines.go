@@ -2,10 +2,11 @@ package ledger
 
 import "github.com/chronosdb/chronosdb/log/batch"
 
-// A series normally has one unfinished job, because the later ones are dropped. Two kinds of jobs
-// make no duplicates, and must still not run beside another: a redriven job, and one that runs past
-// its deadline. While a series has such a job, its jobs form a line and run one at a time. So do
-// the runs with the policy "wait", of which an edit can change the key or the policy.
+// A series normally has one unfinished job, because the later ones are dropped. Three kinds of
+// jobs make no duplicates, and must still not run beside another: a redriven job, a revived one,
+// and one that runs past its deadline. While a series has such a job, its jobs form a line and run
+// one at a time. So do the runs with the policy "wait", of which an edit can change the key or the
+// policy.
 //
 // A record first gets its key, and then waits for its line. Both are passed on in offset order, so
 // a record only waits for earlier ones, and no two wait for each other.

@@ -30,6 +30,13 @@ type name struct {
 // for duplicates does not find it.
 func redriven(hash uint64) uint64 { return ^hash }
 
+// revived returns the series of the records that Tag.Revive has marked, and so their hash in the
+// index. It is never 0.
+func revived(hash uint64) uint64 { return max(hash^(1<<63), 1) }
+
+// formsOf returns all hashes under which the index may have the records with a name.
+func formsOf(hash uint64) [3]uint64 { return [...]uint64{hash, redriven(hash), revived(hash)} }
+
 func (n name) compare(other name) int {
 	return cmp.Or(cmp.Compare(n.hash, other.hash), cmp.Compare(n.offset, other.offset))
 }
@@ -138,8 +145,8 @@ func (l *Ledger) AddNames(o Offer, at Moment) {
 			continue
 		}
 		hash := t.Name
-		if l.rules.IsUnique && t.Series == 0 {
-			hash = redriven(hash)
+		if l.rules.IsUnique {
+			hash = cmp.Or(t.Series, redriven(hash))
 		}
 		run = append(run, name{hash, t.Offset, t.At})
 		if t.CancelledBelow > 0 && t.Offset >= l.next {

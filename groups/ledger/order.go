@@ -22,7 +22,7 @@ type Inspection struct {
 	Names bool // Tag.Name of every record with a schedule ID
 	Lanes bool // Tag.Lane of every record with a key
 	// Unique sets Tag.Series and Tag.Name to the same value in every delivery that has either. A
-	// redriven record has Tag.WaitsForSeries in place of the Series.
+	// redriven record has Tag.WaitsForSeries in place of the Series. See also Tag.Revive.
 	Unique bool
 }
 

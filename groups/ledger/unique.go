@@ -29,6 +29,11 @@ func (l *Ledger) isCancelledBetween(name uint64, earlier, later batch.UnixMs) bo
 	return l.rules.IsUnique && l.expects != nil && l.expects(name, earlier, later)
 }
 
+// Revive marks a job of a unique queue that was cancelled, and runs only because its group replays
+// it. Such jobs form a series of their own. They can be duplicates of each other, as they were
+// before their cancellation, but their successors only wait for them.
+func (t *Tag) Revive() { t.Series, t.WaitsForSeries = revived(t.Name), true }
+
 // canStart reports whether a worker may still get a job.
 func canStart(isVoid bool, deadline batch.UnixMs, at Moment) bool {
 	return !isVoid && (deadline == 0 || at.Now <= deadline)

@@ -79,7 +79,7 @@ func (l *Ledger) DropDead(void []Dead, at Moment) {
 // records may be finished.
 func (l *Ledger) Named(hashes []uint64) (offsets []batch.Offset) {
 	for _, hash := range hashes {
-		for _, form := range [...]uint64{hash, redriven(hash)} {
+		for _, form := range formsOf(hash) {
 			for n := range l.names.find(form, 0) {
 				offsets = append(offsets, n.offset)
 			}

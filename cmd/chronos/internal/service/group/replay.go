@@ -14,7 +14,7 @@ import (
 func ReplayWarning(id, topic string, isUnique bool) string {
 	var duplicates string
 	if isUnique {
-		duplicates = ", and drops later jobs with their IDs as duplicates"
+		duplicates = ", and may drop later jobs with their IDs as duplicates"
 	}
 	return fmt.Sprintf("group %s gets the earlier records of %s, including any jobs that were "+
 		"cancelled or replaced%s; before its workers start, cancel those IDs again, and then resend "+
