@@ -99,6 +99,7 @@ func (g *group) shareHeartbeat(
 			zap.String("member", r.MemberID),
 			zap.Int32("member epoch", r.MemberEpoch), zap.Int("members", g.shares.Size()))
 	}
+	g.startLeftShares(fx)
 	writesLeft := 2
 	respond := func(fx *effects) {
 		writesLeft--
@@ -150,6 +151,7 @@ func (g *group) tickShares(fx *effects) {
 		g.env.logRemoval(g.id, id, removedSilent)
 		g.env.count.sessionTimeouts.Add(1)
 	}
+	g.startLeftShares(fx)
 	g.saveShares(fx, func(*effects, error) {})
 }
 

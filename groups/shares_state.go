@@ -155,6 +155,14 @@ func (g *group) startShares(fx *effects, starts []ShareStart, then func(fx *effe
 	g.storeShares(fx, writes, func(fx *effects, _ error) { then(fx) })
 }
 
+// startLeftShares stores share.Group.LeftStarts. The caller stores the membership afterwards, so no
+// crash leaves the group with neither.
+func (g *group) startLeftShares(fx *effects) {
+	if starts := g.shares.LeftStarts(g.env.o.Topics(), g.env.o.ShareOf(g.id)); len(starts) > 0 {
+		g.startShares(fx, starts, func(*effects) {})
+	}
+}
+
 // CheckShareRoom returns the error with which the memory limits would refuse the state of further
 // partitions in a share group. It changes nothing.
 func (c *Coordinator) CheckShareRoom(principal, groupID string, partitions int32) error {

@@ -297,3 +297,36 @@ func TestARefusedShareRequestMakesNoGroup(t *testing.T) {
 		w.wantNothingLeft()
 	})
 }
+
+func TestTheLastSubscriberOfALaterTopicLeavesAStartWithoutABaseline(t *testing.T) {
+	for name, leave := range map[string]func(w *shareHarness, id string){
+		"leaves":       func(w *shareHarness, id string) { w.shares(id, share.LeaveEpoch) },
+		"unsubscribes": func(w *shareHarness, id string) { w.shares(id, share.JoinEpoch, "missing") },
+		"times out":    func(w *shareHarness, _ string) { w.Advance(consumer.SessionTimeoutDefault) },
+	} {
+		for _, isEarliest := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, "/", isEarliest), func(t *testing.T) {
+				settings := share.DefaultOptions()
+				settings.StartsAtEarliest = isEarliest
+				withShareHarness(t, func(o *Options) {
+					o.ShareOf = func(string) share.Options { return settings }
+				}, func(w *shareHarness) {
+					w.shares("a", share.JoinEpoch, "jobs")
+					w.shares("b", share.JoinEpoch, "jobs")
+					w.setTopic("jobs", jobs)
+					w.shares("a", share.LeaveEpoch)
+					w.wantStarts()
+					leave(w, "b")
+					if !isEarliest {
+						w.wantStarts()
+						return
+					}
+					w.wantStarts(0, 0, 0)
+					if unread := w.C.UnreadShareTopics("g", []assignor.TopicID{jobs.ID}); len(unread) > 0 {
+						t.Error("the next join would take a baseline")
+					}
+				})
+			})
+		}
+	}
+}

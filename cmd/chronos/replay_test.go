@@ -175,6 +175,19 @@ func TestAGroupObeysEveryCancellationInATopicThatIsNewerThanItsJoin(t *testing.T
 	}
 }
 
+func TestARejoinRevivesNoJobOfATopicThatIsNewerThanTheFirstJoin(t *testing.T) {
+	s := newReplaySession(t)
+	s.heartbeat("mails", share.JoinEpoch)
+	s.expect("queue create mails --partitions 1")
+	s.put("as a member", "between", "kept")
+	s.cancel("as a member")
+	s.heartbeat("mails", share.LeaveEpoch)
+	s.cancel("between")
+	s.crash()
+	s.heartbeat("mails", share.JoinEpoch)
+	s.settle("mails", "complete", "kept")
+}
+
 func TestApplyWarnsOfTheJobsThatANewQueueRevives(t *testing.T) {
 	s, file := newReplaySession(t), filepath.Join(t.TempDir(), "chronos.yaml")
 	if err := os.WriteFile(file, []byte("queues: [{name: mails, partitions: 1}]"), 0o600); err != nil {

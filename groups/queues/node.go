@@ -105,7 +105,8 @@ func OptionsOf(c *metadata.ShareConfig, limits *metadata.ShareLimits, maxSize in
 	return share.Options{
 		SessionTimeout:    milliseconds(n[metadata.ShareSessionTimeout]),
 		HeartbeatInterval: milliseconds(n[metadata.ShareHeartbeatInterval]), MaxSize: maxSize,
-		AssignsAll: len(c.Queue.Priorities) > 0,
+		AssignsAll:       len(c.Queue.Priorities) > 0,
+		StartsAtEarliest: c.LookbackMs() == metadata.ResetToEarliest,
 	}
 }
 

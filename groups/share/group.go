@@ -37,6 +37,8 @@ type Options struct {
 	// AssignsAll gives each member all partitions of its topics. Priorities need that, because a
 	// member that lacks the partition with the urgent jobs would get no jobs at all.
 	AssignsAll bool
+	// StartsAtEarliest is set if the reset policy is "earliest". See LeftStarts.
+	StartsAtEarliest bool
 }
 
 // DefaultOptions returns Kafka's defaults.
@@ -63,6 +65,8 @@ type Group struct {
 	unsaved map[string]struct{}
 	// isStored means that the log may contain a record of the group.
 	isStored bool
+	// left has the topics that members have stopped reading since the last call of LeftStarts.
+	left []string
 
 	partitions map[Partition]*storedPartition
 	// memberBytes and stateBytes are the memory used by the members and the partitions.
@@ -277,6 +281,7 @@ func (g *Group) update(m *member, r *HeartbeatRequest) {
 		}
 	}
 	if !slices.Equal(m.topics, before.topics) {
+		g.noteLeft(&before)
 		g.raiseEpoch()
 	} else if m.clientID == before.clientID && m.clientHost == before.clientHost &&
 		m.rackID == before.rackID && slices.Equal(m.denied, before.denied) {
@@ -287,6 +292,7 @@ func (g *Group) update(m *member, r *HeartbeatRequest) {
 }
 
 func (g *Group) remove(m *member) {
+	g.noteLeft(m)
 	delete(g.members, m.id)
 	g.memberBytes -= m.bytes
 	g.unsaved[m.id] = struct{}{}

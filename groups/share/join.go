@@ -1,6 +1,8 @@
 package share
 
 import (
+	"slices"
+
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/consumer"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -48,6 +50,37 @@ func (g *Group) NewStarts(topics consumer.Topics, r *HeartbeatRequest) (starts [
 		}
 		if isNew[id] {
 			starts = append(starts, s)
+		}
+	}
+	return starts
+}
+
+func (g *Group) noteLeft(m *member) {
+	for _, name := range m.topics {
+		if m.mayRead(name) {
+			g.left = append(g.left, name)
+		}
+	}
+}
+
+// LeftStarts returns the starts in the topics whose last subscriber has just left before the group
+// had a state there, as when a topic is newer than the join. They have no baseline. The next join
+// would otherwise take one, and revive the jobs that were cancelled during the subscription.
+func (g *Group) LeftStarts(topics consumer.Topics, o Options) (starts []Start) {
+	names := g.left
+	g.left = nil
+	if !o.StartsAtEarliest {
+		return nil
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		t, exists := topics.Topic(name)
+		if !exists || g.Reads(topics, t.ID) {
+			continue
+		}
+		for i := range t.Partitions {
+			p := Partition{t.ID, i}
+			starts = append(starts, Start{Partition: p, LeaderEpoch: batch.NoLeaderEpoch})
 		}
 	}
 	return starts
