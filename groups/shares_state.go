@@ -98,12 +98,19 @@ func (c *Coordinator) ResetSharesAs(
 		if g, err = c.sharesOf(fx, g, groupID); err != nil {
 			return err
 		}
+		if err := g.checkNoShareMembers(); err != nil {
+			return err
+		}
+		starts, isBusy := g.shares.NeededStarts(g.env.o.Topics(), starts)
+		if isBusy {
+			return fmt.Errorf("%w: another request is changing the start offsets of %s; try again",
+				ErrCoordinatorLoading, g.id)
+		}
 		q := share.Exchange{}
 		for _, s := range starts {
 			q.Claims = append(q.Claims, share.Claim{Partition: s.Partition})
 		}
-		err = cmp.Or(g.checkNoShareMembers(), fx.Grow(g, memory.Usage{Retained: g.shares.Growth(&q)}))
-		if err != nil {
+		if err := fx.Grow(g, memory.Usage{Retained: g.shares.Growth(&q)}); err != nil {
 			return err
 		}
 		var unsaved error

@@ -330,3 +330,23 @@ func TestTheLastSubscriberOfALaterTopicLeavesAStartWithoutABaseline(t *testing.T
 		}
 	}
 }
+
+func TestAResetThatKeepsStateStartsOnlyANewTopic(t *testing.T) {
+	withShareHarness(t, nil, func(w *shareHarness) {
+		w.setTopic("jobs", jobs)
+		start := func(offset batch.Offset, partitions ...share.Partition) {
+			var starts []ShareStart
+			for _, p := range partitions {
+				starts = append(starts, ShareStart{Partition: p, Offset: offset, KeepsState: true})
+			}
+			c := coordinatortest.NewResponse[error](w.T)
+			w.C.ResetSharesAs("", "g", starts, c.Reply)
+			wantErr(t, c.Get(), nil)
+		}
+		start(7, ordersAt(0), ordersAt(1))
+		start(3, ordersAt(0), ordersAt(1))
+		w.wantStarts(7, 7)
+		start(3, ordersAt(0), share.Partition{Topic: jobs.ID})
+		w.wantStarts(7, 7, 3)
+	})
+}

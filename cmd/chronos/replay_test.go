@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -10,8 +11,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
@@ -128,6 +133,42 @@ func TestALaterQueueReplaysCancelledJobs(t *testing.T) {
 	}
 	s.cancel("b")
 	s.settle("later", "complete", "a")
+}
+
+// overtakenCluster lets another client act just before the request that sets a group's start offsets.
+type overtakenCluster struct {
+	service.Cluster
+	other func()
+}
+
+func (c overtakenCluster) Coordinator(string) kmsg.Requestor { return c }
+
+func (c overtakenCluster) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
+	if alter, ok := r.(*kmsg.AlterShareGroupOffsetsRequest); ok && alter.Topics[0].Partitions[0].Partition >= 0 {
+		c.other()
+	}
+	return c.Cluster.Coordinator("mails").Request(ctx, r)
+}
+
+func TestTheSlowerOfTwoCreationsResetsNothing(t *testing.T) {
+	s := newReplaySession(t)
+	s.expect("topic create mails --partitions 1")
+	c := queue.New(pflag.NewFlagSet("", pflag.ContinueOnError))
+	if err := c.Check("mails"); err != nil {
+		t.Fatal(err)
+	}
+	_, err := c.Run(t.Context(), s.Clock, func() (service.Cluster, error) {
+		return overtakenCluster{remote.Cluster{Client: groupClient(t, s.Addr)}, func() {
+			s.expect("queue create mails")
+			s.put("done", "cancelled")
+			s.cancel("cancelled")
+			s.settle("mails", "complete", "done")
+		}}, nil
+	})
+	if err != nil || s.ends != 1 {
+		t.Fatalf("the creation was overtaken %d times: %v", s.ends, err)
+	}
+	s.settle("mails", "complete")
 }
 
 // heartbeat is that of a member that never fetches.

@@ -94,6 +94,20 @@ func TestOnlyTheJoinThatBeginsToReadATopicStartsTheGroup(t *testing.T) {
 	want("with a state", &join, 0)
 }
 
+func TestAStartThatKeepsStateWaitsForAnEarlierReset(t *testing.T) {
+	for isDurable, want := range map[bool]int{true: 0, false: 1} {
+		s, starts := &fixture{Group: NewGroup("g")}, []Start{{KeepsState: true}}
+		w := s.reset(early)
+		if _, isBusy := s.NeededStarts(s.topics, starts); !isBusy {
+			t.Error("the start does not wait for the write")
+		}
+		s.CompleteWrite(w, isDurable)
+		if needed, isBusy := s.NeededStarts(s.topics, starts); isBusy || len(needed) != want {
+			t.Errorf("after a write with the outcome %t, the reset stores %v, or waits: %t", isDurable, needed, isBusy)
+		}
+	}
+}
+
 func TestAResetThatFailsLeavesNoBaselineBehind(t *testing.T) {
 	s := newFixture()
 	w := s.reset(late)

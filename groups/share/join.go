@@ -20,6 +20,9 @@ type Start struct {
 	LeaderEpoch batch.LeaderEpoch `json:"LeaderEpoch"`
 	// Baseline is the position up to which the group will ignore cutoffs.
 	Baseline entry.Position `json:"Baseline,omitzero"`
+	// KeepsState makes a reset skip the start if the group has state in the topic. Only a request
+	// to the coordinator itself sets it.
+	KeepsState bool `json:"-"`
 }
 
 // Reads reports whether a member subscribes to a topic, or the group has or is writing state in it.
@@ -53,6 +56,23 @@ func (g *Group) NewStarts(topics consumer.Topics, r *HeartbeatRequest) (starts [
 		}
 	}
 	return starts
+}
+
+// NeededStarts returns the starts of a reset, except those that give way to the group's state.
+// isBusy means that the outcome of an earlier write decides, so the caller must try again.
+func (g *Group) NeededStarts(topics consumer.Topics, all []Start) (needed []Start, isBusy bool) {
+	isKept := map[assignor.TopicID]bool{}
+	for _, s := range all {
+		id := s.Partition.Topic
+		if _, isKnown := isKept[id]; s.KeepsState && !isKnown {
+			isKept[id] = g.hasState(id)
+			isBusy = isBusy || !isKept[id] && g.Reads(topics, id)
+		}
+		if !s.KeepsState || !isKept[id] {
+			needed = append(needed, s)
+		}
+	}
+	return needed, isBusy
 }
 
 func (g *Group) noteLeft(m *member) {

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/assignor"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
@@ -164,6 +165,7 @@ func awaitOutcome(w *Waiter, begin func(reply func(error))) (outcome, err error)
 //     three seconds, nothing changes and the group gets COORDINATOR_LOAD_IN_PROGRESS.
 //   - Unlike in Kafka, a request for only partition -1 checks that the group has the memory for as
 //     many more partitions as its offset says. The creation of a queue validates with it.
+//   - A topic with the tag of workertag.SetKeepsState is skipped if the group has state in it.
 func (s *Service) alterShareGroupOffsets(
 	c *call, r *kmsg.AlterShareGroupOffsetsRequest,
 ) (Reply, error) {
@@ -249,7 +251,7 @@ func alteredShares(
 		if err == nil {
 			starts = append(starts, groups.ShareStart{
 				Partition: share.Partition{Topic: out.TopicID, Index: p.Partition},
-				Offset:    batch.Offset(p.StartOffset),
+				Offset:    batch.Offset(p.StartOffset), KeepsState: workertag.KeepsState(&t.UnknownTags),
 			})
 		}
 		out.Partitions = append(out.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{

@@ -16,4 +16,7 @@
 // engaged.
 //
 // Tag 17231 in a group of a ShareGroupDescribe response has the number of HTTP workers in 4 bytes.
+//
+// Tag 17232 in a topic of an AlterShareGroupOffsets request is empty, and means that a group with
+// state in that topic keeps it. The creation of a queue sets it.
 package workertag

@@ -14,6 +14,7 @@ const (
 	leaseNumber, brakeNumber = 0x434c, 0x434d
 	cancelledNumber          = 0x434e
 	httpWorkersNumber        = 0x434f
+	keepsStateNumber         = 0x4350
 	leaseBytes, lockBytes    = 4, 28
 	stoppingBit              = 1
 )
@@ -105,4 +106,13 @@ func HTTPWorkers(tags *kmsg.Tags) int {
 		return int(binary.BigEndian.Uint32(value))
 	}
 	return 0
+}
+
+// SetKeepsState marks a topic of a reset, which then applies only if the group has no state there.
+func SetKeepsState(tags *kmsg.Tags) { tags.Set(keepsStateNumber, nil) }
+
+// KeepsState reports whether a topic has that mark.
+func KeepsState(tags *kmsg.Tags) bool {
+	_, ok := find(tags, keepsStateNumber)
+	return ok
 }

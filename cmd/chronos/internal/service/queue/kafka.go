@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/kafkaproto/workertag"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -318,8 +319,8 @@ func (a admin) setOffsets(ctx context.Context, p *Plan) error {
 	if err = cmp.Or(err, topic.Err); err != nil {
 		return fmt.Errorf("cannot list the offsets of topic %s: %w", p.Topic.Name, err)
 	}
-	// The request is unconditional, and another run may have finished the queue since the plan was
-	// made. The server refuses the request while the group has members.
+	// Another run may have finished the queue since the plan was made, and a server before version
+	// 0.6.0 would reset it. Every server refuses the request while the group has members.
 	if topics, err := a.groupTopics(ctx, p.Group.Name); err != nil ||
 		slices.Contains(topics, p.Topic.Name) {
 		return err
@@ -335,6 +336,7 @@ func (a admin) alterOffsets(
 		GroupID: p.Group.Name,
 		Topics:  []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: p.Topic.Name, Partitions: starts}},
 	}
+	workertag.SetKeepsState(&request.Topics[0].UnknownTags)
 	response, err := request.RequestWith(ctx, a.client.Coordinator(p.Group.Name))
 	if err != nil {
 		return err
