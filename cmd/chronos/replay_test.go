@@ -121,6 +121,21 @@ func TestAResetReplaysCancelledJobsAndObeysLaterCancellations(t *testing.T) {
 	s.settle("other", "complete")
 }
 
+// A cancelled extra run is such a record, but only a race with the pause can make one.
+func TestADueRecordThatAPauseHoldsCountsAsReplayed(t *testing.T) {
+	s := newReplaySession(t)
+	s.expect("queue create mails --partitions 1")
+	const create = "queue create mails --group later --dry-run"
+	s.await("POST /v1/topics/mails/pause", "200 ")
+	if s.reset("--to-latest") || s.says(create, revives) {
+		t.Errorf("a pause that holds nothing causes a warning:\n%s", s.Text.String())
+	}
+	s.put("held")
+	if !s.reset("--to-latest") || !s.says(create, revives) {
+		t.Errorf("the warning is missing:\n%s", s.Text.String())
+	}
+}
+
 func TestALaterQueueReplaysCancelledJobs(t *testing.T) {
 	s := newReplaySession(t)
 	if s.says("queue create mails --partitions 1", revives) {

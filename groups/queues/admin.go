@@ -311,7 +311,7 @@ type Reset struct {
 	Principal string
 	// OnHTTPWorkers, unless it is nil, learns their number. They do not prevent a reset.
 	OnHTTPWorkers func(int)
-	// OnReplay, unless it is nil, learns each topic that has records from the new offsets on.
+	// OnReplay, unless it is nil, learns each topic whose earlier records the group may get.
 	OnReplay func(topic string, isUnique bool)
 }
 

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -129,12 +130,21 @@ func (a admin) replayWarnings(ctx context.Context, p *Plan) []Warning {
 	name := p.Topic.Name
 	q := service.OffsetQuery{Topics: []string{name}, Time: service.Latest}
 	listed, err := a.client.Offsets(ctx, q)
-	if err == nil && !slices.ContainsFunc(listed[name].Partitions, mayHaveRecords) {
+	isEmpty := err == nil && !slices.ContainsFunc(listed[name].Partitions, mayHaveRecords)
+	if isEmpty && !a.holdsRecords(ctx, name) {
 		return nil
 	}
 	isUnique := isTrue(p.Group.Settings[metadata.ConfigShareUnique])
 	text := group.ReplayWarning(p.Group.Name, name, isUnique)
 	return []Warning{{metadata.ConfigShareOffsetReset, name, text}}
+}
+
+// holdsRecords reports whether a pause may hold records of a topic, such as a cancelled extra run.
+func (a admin) holdsRecords(ctx context.Context, topic string) bool {
+	const paused, pending = metadata.StatePaused, metadata.StatePending
+	q := configs.Query{Kind: configs.Topic, Keys: []string{paused, pending}}
+	state, _ := q.Get(ctx, a, topic) // An older server reports neither.
+	return cmp.Or(state[paused].Text, "0") != "0" && state[pending].Text != "0"
 }
 
 func mayHaveRecords(p service.Offsets) bool { return p.Err != nil || p.Start < p.End }
