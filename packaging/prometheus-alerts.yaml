@@ -54,8 +54,8 @@ groups:
 
       - alert: ChronosDBConditionWarning
         expr: |
-          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_overtaken_jobs|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|racks|share_dropped_jobs|share_workers|share_repeated_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
-          or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_overtaken_jobs|share_old_jobs|remote_cleanup|disk_cleanup"}) == 1
+          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|racks|share_dropped_jobs|share_workers|share_repeated_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
+          or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|remote_cleanup|disk_cleanup"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -56,4 +56,8 @@ func TestProducerThatOvertakesItsOwnJobIsReported(t *testing.T) {
 			t.Errorf("want %s, and two cases, in %s", want, health)
 		}
 	}
+	code, out, _ := run(t, command(t, "doctor", "--http", s.server.http))
+	if code != 0 || !strings.Contains(out, "note: jobs of an ordered queue") || !strings.Contains(out, "connector") {
+		t.Errorf("doctor exits with %d, and prints:\n%s", code, out)
+	}
 }

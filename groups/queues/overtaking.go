@@ -23,7 +23,7 @@ import (
 // each. Beyond them a breach may go unnoticed.
 const holdsMax, heldKeysMax = 256, 1024
 
-// These texts describe the health condition.
+// These texts describe the note of the health check.
 const (
 	OvertakingEffect = "jobs of an ordered queue run out of order"
 	OvertakingRemedy = "give the plain records of that producer the header " +

@@ -2,6 +2,7 @@ package server
 
 import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/queues/keyorder"
@@ -42,11 +43,21 @@ func queueReadings(p queues.Problems) []condition.Reading {
 		reading(p.Repeats, "share_repeated_jobs", condition.Near, "jobs keep running twice",
 			dispatch.LateRemedy),
 		reading(p.KeyOrder, "share_key_order", condition.Near, keyorder.Effect, keyorder.Remedy),
-		reading(p.Overtaken, "share_overtaken_jobs", condition.Near, queues.OvertakingEffect,
-			queues.OvertakingRemedy),
 		reading(p.OldJobs, "share_old_jobs", condition.Near,
 			"cancellations are slower, because too many schedule IDs follow an unfinished job",
 			"run the group's workers, drop the job with chronos queue drop, or remove an unused group "+
 				"with chronos group delete"),
 	}
+}
+
+// queueNotes returns what is no condition, because it would fail the monitoring of an application
+// that has always worked this way.
+func queueNotes(p queues.Problems) []health.Note {
+	if p.Overtaken == "" {
+		return nil
+	}
+	return []health.Note{{
+		Name: "share_overtaken_jobs", Summary: queues.OvertakingEffect + ": " + p.Overtaken,
+		Remedy: queues.OvertakingRemedy,
+	}}
 }

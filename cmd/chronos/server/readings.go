@@ -47,7 +47,8 @@ func (s *Server) startWatcher() *health.Watcher {
 		f.Others = append([]condition.Reading{stallReading(stalls.Stall())}, f.Others...)
 		f.Others = append(f.Others, restoreReading(s.replicas.Image().Restore()))
 		f.Others = append(f.Others, topicRestoreReading(s.replicas.Image()))
-		f.Others = append(f.Others, queueReadings(s.shares.Problems())...)
+		problems := s.shares.Problems()
+		f.Others, f.Notes = append(f.Others, queueReadings(problems)...), queueNotes(problems)
 		f.Others = append(f.Others, s.securityReadings()...)
 		f.Others = append(f.Others, exposureReading(s.config, s.web.Addr()))
 		if r := s.replicas.ClusterReport(); r != nil {

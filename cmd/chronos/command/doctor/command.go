@@ -30,7 +30,8 @@ In a cluster, the broker that is asked collects the problems of all brokers. The
 with each broker's disk, and a broker that does not respond counts as a problem.
 
 It prints one line per problem, most severe first, and then a note for each paused topic, drained
-broker, running operation and recent recovery. A note does not count as a problem.
+broker, running operation and recent recovery, and for a producer that has overtaken its own job in
+an ordered queue. A note does not count as a problem.
 
 Exit codes: 0 if there are no problems, 1 if there are problems or the server is unreachable, 2 if
 the command line is invalid.`
@@ -183,6 +184,9 @@ func (r *report) print(p *output.Printer) error {
 			c.Summary = fmt.Sprintf("on broker %d, %s", *c.Broker, c.Summary)
 		}
 		lines = append(lines, fmt.Sprintf("%s: %s", c.Level, health.Line(c.Condition)))
+	}
+	for _, n := range r.Notes {
+		lines = append(lines, "note: "+output.Graphic(n.Summary+"; "+n.Remedy))
 	}
 	if r.Unchecked != "" {
 		lines = append(lines, "note: only one broker was checked: "+output.Graphic(r.Unchecked))

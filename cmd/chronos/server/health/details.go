@@ -19,6 +19,14 @@ type Details struct {
 	Status     string      `json:"status"`
 	State      string      `json:"state"` // the server's current phase, such as "serving"
 	Conditions []Condition `json:"conditions"`
+	Notes      []Note      `json:"notes,omitempty"`
+}
+
+// Note is something that an operator should know, but that changes no status, metric or exit code.
+type Note struct {
+	Name    string `json:"name"`
+	Summary string `json:"what"`
+	Remedy  string `json:"do"`
 }
 
 // DetailsOf returns the Details for a server with the given state and active conditions.
@@ -45,7 +53,9 @@ func (p *Probes) serveDetails(w http.ResponseWriter, _ *http.Request) {
 	details := DetailsOf(*p.state.Load(), nil)
 	details.Status = StatusUnready
 	if p.ready.Load() {
-		details = DetailsOf("serving", p.watcher.Load().Now().active)
+		result := p.watcher.Load().Now()
+		details = DetailsOf("serving", result.active)
+		details.Notes = result.Notes
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")

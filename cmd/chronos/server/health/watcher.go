@@ -30,6 +30,7 @@ type Stats struct {
 	Limits []condition.Limit
 	Disk   condition.Space
 	Others []condition.Reading
+	Notes  []Note
 }
 
 // readings converts all inputs to readings.
