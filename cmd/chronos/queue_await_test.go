@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"io"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -13,7 +14,12 @@ import (
 // waits for that job.
 func (s queueSession) startWorker(flags string) (notice string, job func() string) {
 	s.T.Helper()
-	cmd := command(s.T, strings.Fields("queue work mails -n 1 --bootstrap "+s.Addr+" "+flags+" -- cat")...)
+	line := "queue work mails -n 1 --bootstrap " + s.Addr + " " + flags + " -- cat"
+	return watchWorker(s.T, command(s.T, strings.Fields(line)...))
+}
+
+func watchWorker(t *testing.T, cmd *exec.Cmd) (notice string, job func() string) {
+	t.Helper()
 	var out strings.Builder
 	cmd.Stdout = &out
 	notices, err := cmd.StderrPipe()
@@ -21,13 +27,13 @@ func (s queueSession) startWorker(flags string) (notice string, job func() strin
 		err = cmd.Start()
 	}
 	if err != nil {
-		s.T.Fatal(err)
+		t.Fatal(err)
 	}
 	notice, _ = bufio.NewReader(notices).ReadString('\n') // The caller checks the line.
 	return notice, func() string {
 		rest, _ := io.ReadAll(notices)
 		if err := cmd.Wait(); err != nil {
-			s.T.Errorf("%v: %s%s", err, notice, rest)
+			t.Errorf("%v: %s%s", err, notice, rest)
 		}
 		return strings.TrimSpace(out.String())
 	}
@@ -62,4 +68,31 @@ func TestAWorkerThatHasWaitedSkipsNoJobOfAnotherGroupsQueue(t *testing.T) {
 	if got := job(); got != "first" {
 		t.Errorf("the worker runs %q", got)
 	}
+}
+
+func TestAWorkerThatMayOnlyConsumeJoinsAnotherGroupsQueue(t *testing.T) {
+	testenv.Slow(t)
+	s := newSite(t)
+	s.expect("admin", teamCommands(t, "billing")[0], "") // The manual's command for producers and consumers.
+	s.expect("admin", "acl create billing describe-configs topic:billing.* --deny", "")
+	s.addProfile("billing", "billing.password")
+	work := func(topic, group, want string) (job func() string) {
+		t.Helper()
+		cmd := command(t, "queue", "work", topic, "--group", group, "-n", "1", "--", "cat")
+		cmd.Dir, cmd.Env = s.home, append(cmd.Env, "HOME="+s.home, "CHRONOS_PROFILE=billing")
+		notice, job := watchWorker(t, cmd)
+		if !strings.Contains(notice, want) {
+			t.Fatalf("the worker of %s says: %s", group, notice)
+		}
+		return job
+	}
+	s.expect("admin", "queue create billing.mails --partitions 1 --group hidden", "")
+	s.expect("billing", "produce billing.mails", "")
+	waiting := work("billing.mails", "billing.early", "needs DescribeConfigs on topic billing.mails")
+	s.expect("admin", "queue create billing.mails", "")
+	if got := waiting(); got != "hello" {
+		t.Errorf("the worker that has waited runs %q", got)
+	}
+
+	work("billing.mails", "billing.audit", "group billing.audit is new in queue billing.mails")
 }

@@ -37,7 +37,8 @@ type queueWait struct {
 	client       service.Cluster
 	group, topic string
 	wasMissing   bool
-	othersSeen   int // the looks since wasMissing that have found the queue of another group
+	isHidden     bool // as of the last look
+	othersSeen   int  // the looks since wasMissing that have found the queue of another group
 }
 
 // look reports whether the worker may join. The notice says what its new group lacks.
@@ -49,7 +50,8 @@ func (w *queueWait) look(ctx context.Context) (mayJoin bool, notice string, _ er
 		return err == nil, "", err
 	}
 	isEmpty := !w.wasMissing && queue.StartIfEmpty(ctx, w.client, w.topic, w.group)
-	if found == queue.Missing {
+	w.isHidden = found == queue.Hidden
+	if found != queue.OfOthers {
 		w.wasMissing = true
 		return isEmpty, w.topic + " is not a queue yet" + lacks, nil
 	}
@@ -60,7 +62,22 @@ func (w *queueWait) look(ctx context.Context) (mayJoin bool, notice string, _ er
 	}
 	// Jobs may have arrived during the wait, and Kafka's default would skip them.
 	w.othersSeen++
-	return w.othersSeen >= graceLooks && queue.StartAtEarliest(ctx, w.client, w.group), notice, nil
+	mayJoin = w.othersSeen >= graceLooks && queue.StartAtEarliest(ctx, w.client, w.topic, w.group)
+	return mayJoin, notice, nil
+}
+
+// remedy says how to end the wait.
+func (w *queueWait) remedy(verb string) string {
+	text := "create it with chronos apply or chronos queue create"
+	if w.group != w.topic {
+		text += " --group " + output.ShellWord(w.group)
+	}
+	text += ", or read the topic as it is with chronos share " + verb
+	if w.isHidden {
+		text += "; to recognize another group's queue, the worker needs DescribeConfigs on topic " +
+			w.topic + " or Describe on that group"
+	}
+	return text
 }
 
 // awaitQueue waits until a queue exists, because a worker that joined earlier would skip its jobs
@@ -92,11 +109,7 @@ func (s *shareCommand) awaitQueue(
 		if mayJoin || service.IsAnswer(err) && !kerr.IsRetriable(err) {
 			return true, nil // The worker explains a refusal.
 		}
-		cause := "create it with chronos apply or chronos queue create"
-		if group != topic {
-			cause += " --group " + output.ShellWord(group)
-		}
-		cause += ", or read the topic as it is with chronos share " + cmd.Name()
+		cause := wait.remedy(cmd.Name())
 		if err != nil {
 			cause = err.Error()
 		}

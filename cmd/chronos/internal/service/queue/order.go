@@ -24,8 +24,10 @@ type Presence int
 
 // These are the values of Presence.
 const (
-	// Missing means that the topic does not exist, or is not known to be a queue's.
+	// Missing means that the topic does not exist, or is no queue's.
 	Missing Presence = iota
+	// Hidden means that the topic exists, but that the ACLs do not let the worker see a queue in it.
+	Hidden
 	// OfOthers means that the topic is another group's queue, and that the worker's group is new.
 	OfOthers
 	// Present means that the worker can join without creating its group with Kafka's defaults. The
@@ -59,26 +61,35 @@ func Find(ctx context.Context, c service.Cluster, topic, id string) (Presence, e
 	return a.findOthers(ctx, topic, id)
 }
 
-// findOthers recognizes a queue's topic by its config, because the ACLs may hide its group.
+// findOthers recognizes a queue's topic by its config, because the ACLs may hide its group. If they
+// hide the config, a group that has start offsets in the topic suffices.
 func (a admin) findOthers(ctx context.Context, topic, id string) (Presence, error) {
 	const mark = metadata.ConfigRetentionWaits
 	c, err := a.configs(ctx, configs.Topic, topic)
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		return Missing, nil
+		if a.hasGroup(ctx, topic, id) {
+			return OfOthers, nil
+		}
+		return Hidden, nil
 	}
 	if err != nil || !c.isSet[mark] || !isTrue(c.values[mark]) {
 		return Missing, err
 	}
-	if id != topic {
+	// A topic that was restored without its groups has the config too, and its own group is to come.
+	if id != topic || a.hasGroup(ctx, topic, id) {
 		return OfOthers, nil
 	}
-	// A topic that was restored without its groups has the config too, and its own group is to come.
+	return Missing, nil
+}
+
+// hasGroup reports whether a share group that the caller may describe has start offsets in a topic.
+func (a admin) hasGroup(ctx context.Context, topic, id string) bool {
 	for _, other := range group.ShareGroups(ctx, a.client.Coordinator(id)) {
 		if topics, _ := a.groupTopics(ctx, other); slices.Contains(topics, topic) {
-			return OfOthers, nil
+			return true
 		}
 	}
-	return Missing, nil
+	return false
 }
 
 // StartIfEmpty lets a new group read all records that an empty topic will get, and reports whether
@@ -89,14 +100,25 @@ func StartIfEmpty(ctx context.Context, c service.Cluster, topic, id string) bool
 	if err != nil || len(partitions) == 0 || slices.ContainsFunc(partitions, mayHaveRecords) {
 		return false
 	}
-	return StartAtEarliest(ctx, c, id)
+	return admin{client: c}.setEarliest(ctx, id) == nil
 }
 
-// StartAtEarliest lets a new group read all records of its topics, and reports whether it has.
-func StartAtEarliest(ctx context.Context, c service.Cluster, id string) bool {
+// StartAtEarliest lets a new group read all records of a topic, and reports whether it has. If the
+// worker may not change the group's config, it sets the start offsets, as every consumer may.
+func StartAtEarliest(ctx context.Context, c service.Cluster, topic, id string) bool {
+	a := admin{client: c}
+	err := a.setEarliest(ctx, id)
+	if errors.Is(err, kerr.GroupAuthorizationFailed) {
+		p := Plan{Topic: Part{Name: topic}, Group: Part{Name: id}, SetsOffsets: true}
+		err = a.setOffsets(ctx, &p)
+	}
+	return err == nil
+}
+
+func (a admin) setEarliest(ctx context.Context, id string) error {
 	set := map[string]*string{metadata.ConfigShareOffsetReset: new("earliest")}
 	change := configs.Change{Kind: configs.Group, Name: id, Set: set}
-	return configs.Alter(ctx, admin{client: c}, false, change) == nil
+	return configs.Alter(ctx, a, false, change)
 }
 
 // orderWarnings says what a plan cannot repair after a producer has created the queue's topic, or a
