@@ -38,7 +38,7 @@ func (d downgrade) wantEnded(id, rule string, want bool) {
 
 func TestEndedSeriesSurviveARollingUpgrade(t *testing.T) {
 	t.Parallel()
-	const slow, fast = "--every 1000h --count 2", "--every 20ms --count 2"
+	const slow, fast = "--every 1000h --count 2", "--every 100ms --count 2"
 	released, c := harness.BuildReleased(t, commit050), harness.PrepareCluster(t, make([]string, 3))
 	for _, s := range c.Brokers {
 		s.UseBinary(released)
@@ -94,7 +94,7 @@ func TestEndedSeriesSurviveARollingUpgrade(t *testing.T) {
 
 func TestARebuildKeepsACancellationOfVersion050(t *testing.T) {
 	t.Parallel()
-	const rule = "--every 20ms --count 2 --partition 0"
+	const rule = "--every 100ms --count 2 --partition 0"
 	released, c := harness.BuildReleased(t, commit050), harness.PrepareSingle(t)
 	current, err := harness.Binary()
 	d := downgrade{operator.Cold{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}, current, released}
