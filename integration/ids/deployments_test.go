@@ -181,7 +181,7 @@ func (all *tally) addDeployments(r *run) {
 			afterEnd++
 		}
 	}
-	all.add("edits", edits)
-	all.add("starts after a count", afterCount)
-	all.add("starts after an end time", afterEnd)
+	all.add(effect{deployments, "edits"}, edits)
+	all.add(effect{deployments, "starts after a count"}, afterCount)
+	all.add(effect{deployments, "starts after an end time"}, afterEnd)
 }

@@ -10,7 +10,8 @@
 // version 0.4.0, leave out the feature level-5.
 //
 // Each seed has some of the features in features_test.go, and the default seeds together have all.
-// A test fails if a feature has had no effect in any of its seeds; see effects_test.go.
+// If a feature has had no effect, a test adds a few seeds with it, and fails if it still has none.
+// See effects_test.go and seeds_test.go.
 //
 // A seed fixes the features and each client's choices, but not the order of goroutines, so a
 // failure may need several runs to recur. These flags help to find its cause:

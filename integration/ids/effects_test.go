@@ -2,8 +2,6 @@ package ids
 
 import (
 	"slices"
-	"sync"
-	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/idoracle"
 )
@@ -46,36 +44,10 @@ var effects = map[feature]func(r *run) int{
 	cleanup:    func(r *run) int { return int(min(r.paths.DeletedRows.Load(), r.paths.NeededPins.Load())) },
 }
 
-// tally adds up the effects of a test's seeds.
-type tally struct {
-	mu     sync.Mutex
-	counts map[string]int
-}
-
-// newTally fails the test at its end if something that any seed has counted has never happened.
-func newTally(t *testing.T) *tally {
-	all := &tally{counts: map[string]int{}}
-	t.Cleanup(func() {
-		t.Log("effects:", all.counts)
-		for name, n := range all.counts {
-			if n == 0 && !t.Failed() {
-				t.Errorf("no seed has shown an effect of %s, so the test says nothing about it", name)
-			}
-		}
-	})
-	return all
-}
-
-func (all *tally) add(name string, n int) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	all.counts[name] += n
-}
-
 func (all *tally) addFeatures(r *run) {
 	for _, f := range r.features {
-		if measure := effects[f]; measure != nil && !r.t.Failed() {
-			all.add(string(f), measure(r))
+		if measure := effects[f]; measure != nil {
+			all.add(effect{f, ""}, measure(r))
 		}
 	}
 	if r.has(deployments) {

@@ -18,7 +18,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	harness.QuickTests(TestDefaultSeedsHaveEveryFeature)
+	harness.QuickTests(TestDefaultSeedsHaveEveryFeature, TestAMissingEffectGetsFurtherSeeds)
 	harness.Main(m)
 }
 

@@ -3,10 +3,10 @@ package ids
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/chronosdb/chronosdb/integration/idoracle"
 )
@@ -41,10 +41,33 @@ func (r *run) createQueues(rng *rand.Rand) {
 	if r.history.ReplacesJobs {
 		configs["chronos.schedule.replace.jobs"] = "true"
 	}
-	r.must("configure the topic", func() error {
-		return r.call(rng, "/v1/topics/"+topic+"/configs", object{"set": configs}, nil)
-	})
-	time.Sleep(time.Second) // Brokers apply a config shortly after its acknowledgement.
+	r.configure(rng, configs)
+	// A broker shows a change just before its partitions have it, but shows no later one until they do.
+	r.configure(rng, object{"delete.retention.ms": "3600000"}) // The topic is not compacted.
+}
+
+// configure changes the topic's configs, and waits until each broker shows them.
+func (r *run) configure(rng *rand.Rand, configs object) {
+	const path = "/v1/topics/" + topic + "/configs"
+	r.must("configure the topic", func() error { return r.call(rng, path, object{"set": configs}, nil) })
+	for broker := range r.httpAddrs {
+		r.must("see the topic's configs", func() error {
+			var shown struct {
+				Configs []struct{ Name, Value string }
+			}
+			err := r.callBroker(broker, requestMax, path, nil, &shown)
+			missing := maps.Clone(configs)
+			for _, c := range shown.Configs {
+				if missing[c.Name] == c.Value {
+					delete(missing, c.Name)
+				}
+			}
+			if err == nil && len(missing) > 0 {
+				err = fmt.Errorf("broker %d does not show %v", broker+1, missing)
+			}
+			return err
+		})
+	}
 }
 
 func (r *run) create(rng *rand.Rand, q *queue) error {

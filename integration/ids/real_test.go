@@ -1,7 +1,6 @@
 package ids
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -13,27 +12,22 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
 
 func TestRealBrokers(t *testing.T) {
 	if _, err := exec.LookPath("kcat"); err != nil {
 		harness.Missing(t, "kcat is not installed (Debian: apt-get install kcat): %v", err)
 	}
-	all := newTally(t)
-	for seed := range seeds.First(cmp.Or(*seedCount, seedBlock)) {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Parallel()
-			r := newRun(t, seed, featuresOf(seed).except(skew, cleanup))
-			startBrokers(r)
-			if !r.knowsReplacement() {
-				r.features = r.except(replacement, prefixes)
-			}
-			r.clients = append(r.clients, r.produceWithKcat)
-			r.perform()
-			all.addFeatures(r)
-		})
-	}
+	playSeeds(t, func(t *testing.T, seed uint64) *run {
+		r := newRun(t, seed, featuresOf(seed).except(skew, cleanup))
+		startBrokers(r)
+		if !r.knowsReplacement() {
+			r.features = r.except(replacement, prefixes)
+		}
+		r.clients = append(r.clients, r.produceWithKcat)
+		r.perform()
+		return r
+	})
 }
 
 func startBrokers(r *run) {

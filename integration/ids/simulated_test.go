@@ -1,7 +1,6 @@
 package ids
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -20,7 +19,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
-	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication"
@@ -39,26 +37,22 @@ const (
 )
 
 func TestSimulatedQueues(t *testing.T) {
-	all := newTally(t)
 	var takeovers atomic.Int64
-	t.Cleanup(func() { t.Log(takeovers.Load(), "takeovers in the background") }) // They depend on real time.
-	for seed := range seeds.First(cmp.Or(*seedCount, seedBlock)) {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Parallel()
-			r := newRun(t, seed, featuresOf(seed))
-			s := simulate(r)
-			defer s.stop()
-			r.perform()
-			all.addFeatures(r)
-			if s.cleanings.Load() == 0 || r.has(tiering) && len(s.store.Keys("")) < 2*partitions {
-				t.Errorf("seed %d %v has not cleaned or tiered its logs", seed, r.features)
-			}
-			takeovers.Add(s.paths.Takeovers.Load())
-			if s.isTight() && s.paths.Rests.Load() == 0 {
-				t.Errorf("seed %d %v has shared no change of the index", seed, r.features)
-			}
-		})
-	}
+	playSeeds(t, func(t *testing.T, seed uint64) *run {
+		r := newRun(t, seed, featuresOf(seed))
+		s := simulate(r)
+		defer s.stop()
+		r.perform()
+		if s.cleanings.Load() == 0 || r.has(tiering) && len(s.store.Keys("")) < 2*partitions {
+			t.Errorf("seed %d %v has not cleaned or tiered its logs", seed, r.features)
+		}
+		takeovers.Add(s.paths.Takeovers.Load())
+		if s.isTight() && s.paths.Rests.Load() == 0 {
+			t.Errorf("seed %d %v has shared no change of the index", seed, r.features)
+		}
+		return r
+	})
+	t.Log(takeovers.Load(), "takeovers in the background") // They depend on real time.
 }
 
 // simulation runs complete servers, whose disks, store and network are in memory. Its time is real: servers hold
