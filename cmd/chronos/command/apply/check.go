@@ -102,7 +102,9 @@ func (c *checker) checkRecords(ctx context.Context, topic string, all []*declare
 		return nil
 	}
 	to.level = sync.OnceValue(func() int { return c.level(ctx) })
-	to.ended = func(id string) httpapi.EndedResponse { return c.ended(ctx, jobID{topic, id}) }
+	to.ended = func(id string) (httpapi.EndedResponse, error) {
+		return c.ended(ctx, jobID{topic, id})
+	}
 	to.past = func(id string) past { return c.past(ctx, jobID{topic, id}) }
 	for _, one := range all {
 		// The request is sent for a new topic too, so that a first run finds a missing permission or an

@@ -125,11 +125,20 @@ func (c *command) run(cmd *cobra.Command) error {
 		err = fmt.Errorf("%s in %s; nothing was changed", count, c.path)
 	default:
 		err = c.runSteps(ctx, p.steps, r)
-		for i := 0; i < len(p.renewals) && err == nil && !c.dryRun; i++ {
-			_, _ = c.declare(ctx, p.renewals[i], remote.PartitionAny) // The next run tries again.
+		if err == nil && !c.dryRun {
+			c.renew(ctx, p.renewals)
 		}
 	}
 	return r.finish(err)
+}
+
+// renew sends ended records again. The next run sends those that fail, or that it has no time for.
+func (c *command) renew(ctx context.Context, ended []*declared) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	for i := 0; i < len(ended) && ctx.Err() == nil; i++ {
+		_, _ = c.declare(ctx, ended[i], remote.PartitionAny)
+	}
 }
 
 func (c *command) readFile(ctx context.Context, in io.Reader) ([]byte, error) {

@@ -1,6 +1,8 @@
 package apply
 
 import (
+	"cmp"
+
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/clock"
 	timerentry "github.com/chronosdb/chronosdb/timer/entry"
@@ -15,15 +17,22 @@ import (
 // countedRunsMax bounds the runs of a cron that are computed to find its last one.
 const countedRunsMax = 100_000
 
-// addForgotten reports whether a record without a pending or ended one has probably ended.
-func (p *plan) addForgotten(one *declared, want *job, earlier past, now clock.UnixMs) bool {
+// addForgotten reports whether a record without a pending or ended one has probably ended. err is
+// set if the server has not said whether it has an ended one, which the record might continue.
+func (p *plan) addForgotten(
+	one *declared, want *job, earlier past, err error, now clock.UnixMs,
+) bool {
 	switch {
-	case earlier.err != nil && !want.hasElapsed(now) && want.wouldRepeat(earlier, now):
-		p.errors.add(one.line, "cannot tell whether %q has run: %v; try again", one.id, earlier.err)
-	case want.hasElapsed(now) || want.wouldRepeat(earlier, now):
-		p.addEnded(one)
+	case want.hasElapsed(now):
+	case want.wouldRepeat(earlier, now):
+		err = cmp.Or(err, earlier.err)
 	default:
 		return false
+	}
+	if err != nil {
+		p.errors.add(one.line, "cannot tell whether %q has run: %v; try again", one.id, err)
+	} else {
+		p.addEnded(one)
 	}
 	return true
 }
@@ -84,6 +93,8 @@ func pastOf(h *httpapi.TopicHistory) past {
 			if e.IsByOperator() {
 				p.cutAfter = 0
 			}
+		case "cancel_missed": // A cancellation after the end asks for a new series.
+			p.cutAfter = 0
 		}
 	}
 	return p

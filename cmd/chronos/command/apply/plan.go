@@ -160,7 +160,7 @@ type destination struct {
 	// level returns the cluster's feature level. It is 0 for a single node, and if it is unknown.
 	level func() int
 	// ended asks the server about an ID that has no pending record.
-	ended func(id string) httpapi.EndedResponse
+	ended func(id string) (httpapi.EndedResponse, error)
 	// past looks up an ID in the history.
 	past func(id string) past
 }
@@ -170,6 +170,12 @@ func (d *destination) requireLevel(needed int) error {
 		return nil
 	}
 	return metadata.RequireLevel(d.level(), needed)
+}
+
+// forgets reports whether the server is known to keep no memory of ended records.
+func (d *destination) forgets(id string) bool {
+	memory, err := d.ended(id)
+	return err == nil && !memory.Remembers
 }
 
 // limit returns the value of a numeric config, or the largest number if the server has none.
@@ -228,7 +234,8 @@ const renewAfter = 24 * time.Hour
 // addNew adds a recurring record whose ID has no pending record.
 func (p *plan) addNew(s step, c change, want *job, to *destination) {
 	one, next := s.record, staging.Running{Restarts: true}
-	ended := to.ended(one.id).Ended
+	memory, unanswered := to.ended(one.id)
+	ended := memory.Ended
 	if ended != nil {
 		next = want.After(ended.Memory(), to.now)
 	}
@@ -236,18 +243,21 @@ func (p *plan) addNew(s step, c change, want *job, to *destination) {
 	case next.Ends || !next.Restarts && want.isPastItsEnd(to.now):
 		p.addEnded(one)
 		isFresh := next.IsSame && ended.KeptUntilMs > to.now.Add(staging.EndedKeptFor-renewAfter)
-		if !isFresh && to.mayWrite {
+		if next.Ends && !isFresh && to.mayWrite { // The server would reject the others.
 			p.renewals = append(p.renewals, one)
 		}
 		return
 	case !next.Restarts:
 		c.revive(next)
 	case want.control.HasCount || want.control.HasUntil || want.isPastItsEnd(to.now):
-		earlier := to.past(one.id)
-		if p.addForgotten(one, want, earlier, to.now) {
+		earlier := past{hasFinished: true} // With a memory, the record names a new first run.
+		if ended == nil {
+			earlier = to.past(one.id)
+		}
+		if p.addForgotten(one, want, earlier, unanswered, to.now) {
 			return
 		}
-		c.Restarts = want.control.HasCount && earlier.hasFinished
+		c.Restarts = want.control.HasCount && earlier.hasFinished && unanswered == nil
 		if c.Restarts {
 			p.warnings.add(one.lineOf("count"), "%q has had its last run, and starts again; remove its "+
 				"entry if it should not", one.id)
@@ -314,7 +324,7 @@ func (p *plan) checkRecord(one *declared, want *job, to *destination, continues 
 	}
 	if _, err := record.Check(record.Record{Headers: one.fields.Headers}, rest, now); err != nil {
 		p.errors = append(p.errors, one.problemOf(err))
-	} else if want.control.HasCount && !want.hasStart() && !to.ended(one.id).Remembers {
+	} else if want.control.HasCount && !want.hasStart() && to.forgets(one.id) {
 		p.warnings.add(one.lineOf("count"), "after its last run, an apply would start %q again; to "+
 			`prevent that, add "start" to a cron, or "at" to an interval`, one.id)
 	}

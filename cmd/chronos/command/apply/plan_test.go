@@ -20,7 +20,7 @@ func recordOf(t *testing.T, name, keys string) *declared {
 
 func pendingOf(one *declared) *pending { return &pending{jobID: one.jobID, fields: one.fields} }
 
-func noMemory(string) httpapi.EndedResponse { return httpapi.EndedResponse{} }
+func noMemory(string) (httpapi.EndedResponse, error) { return httpapi.EndedResponse{}, nil }
 
 // summaryOf plans a record at noon on 15 June 2030, in a cluster at feature level 3.
 func summaryOf(one *declared, old *pending, adopts bool, configs ...string) string {
@@ -112,15 +112,18 @@ func TestThePlanFollowsTheMemoryOfAnEndedRecord(t *testing.T) {
 		{"every: 2d, count: 3", time.Hour, "1 renewed, runs []"},
 		{"every: 1d, count: 5", time.Hour, "0 renewed, runs [2]"},
 		{"every: 2d, count: 2", time.Hour, "0 renewed, runs [2]"},
+		{"every: 1d, count: 3, at: 2030-07-01T00:00:00Z", time.Hour, "0 renewed, runs [3]"},
+		{"every: 1d, count: 5, until: 2030-06-15T13:00:00Z", time.Hour, "0 renewed, runs []"},
 	} {
 		now := clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC))
 		var p plan
 		p.addRecord(recordOf(t, "a", c.keys), nil, &destination{
 			mayWrite: true, level: func() int { return 0 }, now: now,
-			ended: func(string) httpapi.EndedResponse {
+			past: func(string) past { return past{cutAfter: 3} }, // An edit has ended the record.
+			ended: func(string) (httpapi.EndedResponse, error) {
 				return httpapi.EndedResponse{Remembers: true, Ended: &httpapi.EndedRecord{
 					EveryMs: day.Milliseconds(), Count: 3, Runs: 3, KeptUntilMs: now.Add(staging.EndedKeptFor - c.age),
-				}}
+				}}, nil
 			},
 		}, false)
 		var runs []int32
@@ -130,6 +133,18 @@ func TestThePlanFollowsTheMemoryOfAnEndedRecord(t *testing.T) {
 		if got := fmt.Sprint(len(p.renewals), " renewed, runs ", runs); got != c.want || len(p.errors) > 0 {
 			t.Errorf("{%s}: %s, want %s; errors: %v", c.keys, got, c.want, p.errors)
 		}
+	}
+}
+
+func TestACancellationAfterTheEndStartsANewSeries(t *testing.T) {
+	want, _ := jobOf(recordOf(t, "a", "every: 1d, count: 2").fields)
+	h := httpapi.TopicHistory{Events: []httpapi.HistoryEvent{{Type: "cancelled", Position: "0.1.2"}}}
+	if !want.wouldRepeat(pastOf(&h), longAgo) {
+		t.Error("a record that an edit has ended starts again")
+	}
+	h.Events = append(h.Events, httpapi.HistoryEvent{Type: "cancel_missed"})
+	if want.wouldRepeat(pastOf(&h), longAgo) {
+		t.Error("the record stays ended after its cancellation")
 	}
 }
 

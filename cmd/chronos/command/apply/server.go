@@ -183,15 +183,18 @@ func (s *server) lookUp(ctx context.Context, id jobID) (found *pending, _ error)
 	return found, err
 }
 
-// ended reads the server's memory of a record. An error does not fail the run, because the leader
-// applies that memory anyway. Older servers lack the route.
-func (s *server) ended(ctx context.Context, id jobID) (response httpapi.EndedResponse) {
+// ended reads the server's memory of a record. A refusal counts as no memory, because older servers
+// lack the route. The error says that the server has not answered.
+func (s *server) ended(ctx context.Context, id jobID) (response httpapi.EndedResponse, _ error) {
 	query := url.Values{"topic": {id.topic}, "id": {id.id}}
 	err := s.get(ctx, httpapi.EndedPath+"?"+query.Encode(), &response)
+	if remote.IsUnanswered(err) {
+		return httpapi.EndedResponse{}, err
+	}
 	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
 		response.Remembers = strings.HasSuffix(p.Type, ":unknown-topic") // The file creates it.
 	}
-	return response
+	return response, nil
 }
 
 // past reads the history of a record. A refusal does not fail the run: older servers lack it.

@@ -3,6 +3,9 @@ package apply
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -10,6 +13,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/commandtest"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	records "github.com/chronosdb/chronosdb/replication/pending"
 )
 
@@ -50,5 +54,42 @@ func TestATimeoutDoesNotShowThatARecordHasEnded(t *testing.T) {
 	err := s.Run(cmd, "--http", s.Addr)
 	if err != nil || len(p.errors) != 1 || !strings.Contains(p.errors[0].Message, "cannot tell") {
 		t.Errorf("the plan is %+v (%v)", p, err)
+	}
+}
+
+func TestOnlyAnAnswerShowsThatNothingIsRemembered(t *testing.T) {
+	const elapsed, counted = "every: 1h, at: 2026-11-01T00:00:00Z, count: 5", "every: 1h, count: 5"
+	for _, c := range []struct {
+		status     int
+		keys, want string
+	}{
+		{http.StatusNotFound, elapsed, "0 steps, 1 warnings, 0 errors"}, // Version 0.5.0 lacks the route.
+		{http.StatusNotFound, counted, "1 steps, 2 warnings, 0 errors"},
+		{http.StatusInternalServerError, elapsed, "0 steps, 0 warnings, 1 errors"}, // Its count may have risen.
+		{http.StatusInternalServerError, counted, "1 steps, 0 warnings, 0 errors"}, // The leader decides.
+	} {
+		s := commandtest.New(t)
+		web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(c.status)
+			fmt.Fprintf(w, `{"type":"urn:chronos:problem:test","title":"no","detail":"no","status":%d}`, c.status)
+		}))
+		t.Cleanup(web.Close)
+		client, one := remote.New(s.Clock), recordOf(t, "a", c.keys)
+		var p plan
+		cmd := client.NewHTTPCommand(&cobra.Command{RunE: func(*cobra.Command, []string) error {
+			at := &server{clock: s.Clock, http: client.Client()}
+			p.addRecord(one, nil, &destination{
+				mayWrite: true, level: func() int { return 0 }, now: at.now(),
+				past:  func(string) past { return past{hasFinished: true} },
+				ended: func(string) (httpapi.EndedResponse, error) { return at.ended(t.Context(), one.jobID) },
+			}, false)
+			return nil
+		}})
+		err := s.Run(cmd, "--http", strings.TrimPrefix(web.URL, "http://"))
+		got := fmt.Sprintf("%d steps, %d warnings, %d errors", len(p.steps), len(p.warnings), len(p.errors))
+		if err != nil || got != c.want {
+			t.Errorf("{%s} with status %d: %s, want %s; %+v (%v)", c.keys, c.status, got, c.want, p, err)
+		}
 	}
 }
