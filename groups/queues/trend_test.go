@@ -38,7 +38,7 @@ func TestANewBacklogKeepsItsMembersAndAttractsNone(t *testing.T) {
 	}
 }
 
-// The claim stores the baseline. It must not wait for a job, whose cancellation would then come too early.
+// Without a state, such a group would start afresh if its members left and joined again.
 func TestAGroupThatLooksBackClaimsAnEmptyPartition(t *testing.T) {
 	for time, want := range map[int64]int{partition.EarliestTimestamp: 1, partition.LatestTimestamp: 0} {
 		table := offsetTable{partition.EarliestTimestamp: {{}: 0}, partition.LatestTimestamp: {{}: 0}}
