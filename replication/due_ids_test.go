@@ -213,6 +213,16 @@ func TestATimeoutThatPassesBeforeItsCommitIsStillReplaced(t *testing.T) {
 	}
 }
 
+// The first run is ahead of record 1, and cannot be delivered while the edit holds it.
+func TestAnEditDoesNotWaitForTheRunThatItHolds(t *testing.T) {
+	const rule = " schedule-id=r schedule-every=1h schedule-ts=2001-01-01T00:00:07Z"
+	n := startWide(t, 1)
+	n.append(n.lines(noProducer, "old"+rule, "1 schedule-id=a"))
+	n.appendAcked(n.lines(noProducer, "new"+rule, "2 schedule-id=a schedule-delay=1h"))
+	n.advance(time.Hour)
+	n.wantAll("1", "2", "new", "old")
+}
+
 type orderedTopics struct{}
 
 func (orderedTopics) IsOrdered(string) bool          { return true }

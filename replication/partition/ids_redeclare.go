@@ -43,6 +43,11 @@ func (p *Partition) lockIDs(
 		// The declarations of a transaction take effect at its commit.
 		return unlock, err
 	}
+	// A held run that is due at once would keep this wait from ending, so the wait comes first.
+	if err := p.awaitReplaced(ctx, slices.Clone(st.scheduleIDs.Scheduled), st); err != nil {
+		unlock()
+		return func() {}, err
+	}
 	limited, cancel := context.WithTimeout(ctx, declareWaitMax)
 	defer cancel()
 	select {
@@ -62,6 +67,21 @@ func (p *Partition) lockIDs(
 			ErrStorage, p.topic, err.Error())
 	}
 	return func() {}, err
+}
+
+// awaitKeptAfterLookup is awaitKept for a produced batch. A batch with declarations may hold the
+// run that the wait depends on, and keeps all holds from being checked, so it gives up in the end.
+func (p *Partition) awaitKeptAfterLookup(ctx context.Context, st *appendState) error {
+	if len(st.scheduleIDs.Declarations) == 0 {
+		return p.awaitKept(ctx, &st.due)
+	}
+	limited, cancel := context.WithTimeout(ctx, declareWaitMax)
+	defer cancel()
+	if err := p.awaitKept(limited, &st.due); err == nil || limited.Err() == nil || ctx.Err() != nil {
+		return err
+	}
+	return fmt.Errorf("%w: partition %s has not delivered an earlier record with the same schedule "+
+		"ID yet; retry the batch", ErrStorage, p.Name())
 }
 
 // watchDeclared begins to note which of the IDs other batches use. The batches of one partition
