@@ -2,10 +2,12 @@ package timer
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/idfilter"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // fence blocks the delivery of records whose cancellation, replacement or move has been appended to
@@ -25,7 +27,14 @@ type fence struct {
 		// positions counts the queue entries that are positions. While it is zero, records without an ID
 		// need no check.
 		positions int
+		sparing   []sparingBatch // unapplied, in log order
 	}
+}
+
+// sparingBatch is a batch that may leave a fenced record pending, if its position is from or later.
+type sparingBatch struct {
+	end  Offset
+	from entry.Position
 }
 
 type fenceEntry struct {
@@ -75,6 +84,32 @@ func (f *fence) addPositions(end Offset, hashes []uint64) {
 		f.mu.ends[hash] = end
 		f.mu.queue = append(f.mu.queue, fenceEntry{hash: hash, end: end, position: true})
 	}
+}
+
+// addSparing registers the commands of a batch with the given end offset.
+func (f *fence) addSparing(end Offset, commands []staging.Command) {
+	b := sparingBatch{end, entry.MaxKey.Position}
+	for i := range commands {
+		c := &commands[i]
+		removesOrMoves := c.Op == staging.OpCancel || c.Op == staging.OpMove
+		if !removesOrMoves && c.Key.Position.Compare(b.from) < 0 {
+			b.from = c.Key.Position
+		}
+	}
+	if b.from != entry.MaxKey.Position {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.mu.sparing = append(f.mu.sparing, b)
+	}
+}
+
+// maySpare reports whether a blocked record may still be due when the fence releases it, other than
+// through a collision of hashes.
+func (f *fence) maySpare(p entry.Position) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.mu.overflowEnd > 0 ||
+		slices.ContainsFunc(f.mu.sparing, func(b sparingBatch) bool { return b.from.Compare(p) <= 0 })
 }
 
 // addLocked adds an entry. If the fence is full, it records the overflow and returns false.
@@ -128,6 +163,7 @@ func (f *fence) release(to Offset) {
 	if to >= f.mu.overflowEnd {
 		f.mu.overflowEnd = 0
 	}
+	f.mu.sparing = slices.DeleteFunc(f.mu.sparing, func(b sparingBatch) bool { return b.end <= to })
 	q := &f.mu.queue
 	for f.mu.first < len(*q) && (*q)[f.mu.first].end <= to {
 		e := (*q)[f.mu.first]

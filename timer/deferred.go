@@ -27,9 +27,9 @@ type deferredSet struct {
 	low         entry.Key        // lower bound of the entries' keys
 	fenced      int              // number of fenced entries
 	needCommand []entry.Position // entries whose command is not appended yet
-	// dueNowUntil is the staging offset that releases the fenced due-now entries. Until then the later
-	// ones are fenced too, so that none overtakes.
-	dueNowUntil Offset
+	// orderUntil is the staging offset that releases a fenced entry which may be delivered after all.
+	// Until then the later entries are fenced too, so that none overtakes.
+	orderUntil Offset
 	// fencedEnds has the entries whose last command waits until the index has applied more.
 	fencedEnds []entry.Position
 	// awaitingNext tracks, by partition-log offset, the deliveries of recurring records whose next due
@@ -67,9 +67,6 @@ func (ds *deferredSet) put(e deferredEntry) {
 	}
 	if e.until > 0 {
 		ds.fenced++
-		if e.Flags.Has(entry.DueNow) && e.until != untilHoldEnds {
-			ds.dueNowUntil = e.until
-		}
 	} else {
 		ds.needCommand = append(ds.needCommand, e.Position)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/compression"
+	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -110,6 +111,40 @@ func TestNoDueRecordOvertakesAFencedOne(t *testing.T) {
 	w.idle()
 	if got, want := w.values(), []string{"open", "deposit", "close"}; !slices.Equal(got, want) {
 		t.Errorf("delivered %q, want %q", got, want)
+	}
+}
+
+func TestADelayedRecordWaitsOnlyForAFencedOneThatMayStay(t *testing.T) {
+	for name, test := range map[string]struct {
+		lookup       entry.Position
+		early, total []string
+	}{
+		"older lookup": {entry.Position{}, nil, []string{"open", "deposit"}},
+		"newer lookup": {entry.Position{Epoch: 99}, []string{"deposit"}, []string{"deposit"}},
+	} {
+		w := newFixture(t, Options{})
+		w.onDeliver = func(staging.Delivered, string) {}
+		for _, id := range []string{"open", "deposit"} {
+			headers := []batch.Header{header(batch.HeaderScheduleID, id), tsHeader(testNow + 100)}
+			w.stageWith(testNow, clientRecord{Value: id, Headers: headers})
+		}
+		w.idle()
+		late := []staging.Command{{Op: staging.OpReplacedElsewhere, ID: []byte("open")}}
+		late[0].Key.Position = test.lookup
+		end, err := w.Command(staging.BuildCommands(testNow, late))
+		w.must(err)
+		w.s.ExpectPropagation(end, late)
+		w.s.Fence(end, []uint64{staging.HashID(late[0].ID)})
+		w.clock.Set((testNow + 100).Time())
+		for w.runOnce() { // The command is not durable yet.
+		}
+		if got := w.s.Stats().Delivered; got != int64(len(test.early)) {
+			t.Errorf("%s: %d records are delivered before the command is applied, want %q", name, got, test.early)
+		}
+		w.idle()
+		if got := w.values(); !slices.Equal(got, test.total) {
+			t.Errorf("%s: delivered %q, want %q", name, got, test.total)
+		}
 	}
 }
 

@@ -94,6 +94,7 @@ func (s *Schedule) CommandsAppended(base, end Offset, commands []staging.Command
 			hashes = append(hashes, hashPosition(commands[i].Key.Position))
 		}
 	}
+	s.fence.addSparing(end, commands)
 	s.fence.addPositions(end, hashes)
 	return s.futures.register(base)
 }

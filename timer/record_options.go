@@ -122,6 +122,11 @@ func (s *Schedule) deferEntry(e entry.Entry, r optionsRecord, v verdict) {
 	deferred := deferredEntry{Entry: e, cachedOptions: r.cachedOptions, op: staging.OpExpire}
 	if v == verdictFence {
 		deferred.until = r.until
+		// A timeout that is cancelled at its due time must not hold up the others.
+		mayStay := e.Flags.Has(entry.DueNow) || s.fence.maySpare(e.Position)
+		if mayStay && r.until != untilHoldEnds {
+			st.deferred.orderUntil = r.until
+		}
 	} else if v == verdictSkip {
 		deferred.op, deferred.skipped = staging.OpSkip, r.skipped
 	}

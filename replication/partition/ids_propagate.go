@@ -353,8 +353,10 @@ func (p *Partition) appendPropagated(commands []staging.Command) (end batch.Offs
 		err = withJobCheck(s.schedule, func(check *jobCheck) error {
 			kept, info := neededCommands(part, check)
 			b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), kept)
-			end, err = sink{p}.append(progress.Staging, b, check.holdsLocked,
-				func(_, at batch.Offset) { p.fenceScheduleLocked(at, &info) })
+			end, err = sink{p}.append(progress.Staging, b, check.holdsLocked, func(_, at batch.Offset) {
+				s.schedule.ExpectPropagation(at, kept)
+				p.fenceScheduleLocked(at, &info)
+			})
 			return err
 		})
 		if err != nil {
