@@ -200,6 +200,22 @@ func TestNoRecordIsDeliveredAfterItsCancellation(t *testing.T) {
 	}
 }
 
+func TestNoRecordIsDeliveredAfterItsCancellationInAPause(t *testing.T) {
+	for index := range int32(2) {
+		n := startWide(t, 2)
+		_, err := n.try(n.lines(noProducer, operations("1 2")...), nil)
+		n.noError(err)
+		n.noError(n.PauseTopic(t.Context(), n.topic.Name, true))
+		n.sendAcked(index, "x", "chronos-schedule-cancel=a")
+		before := n.at(0).LogEnd()
+		n.noError(n.PauseTopic(t.Context(), n.topic.Name, false))
+		n.idle()
+		if end := n.at(0).LogEnd(); end != before {
+			t.Errorf("%d records follow a cancellation in partition %d", end-before, index)
+		}
+	}
+}
+
 func TestATimeoutThatPassesBeforeItsCommitIsStillReplaced(t *testing.T) {
 	n := startWide(t, 1)
 	n.stageInTxn(0, 0, batch.HeaderScheduleID, "a", batch.HeaderScheduleDelay, "1s")

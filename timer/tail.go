@@ -80,6 +80,7 @@ func (s *Schedule) applyBuffered(before index.Applied) (worked bool, err error) 
 	// least one of them.
 	s.fence.release(st.applied.Staging)
 	s.committedTo.Store(int64(st.applied.PartitionLog))
+	s.stats.paused.Store(st.applied.Paused) // An append that follows the command must see it.
 	s.futures.resolve()
 	if st.applied.Staging > before.Staging && s.index.IsBehind() {
 		st.tailAt = max(st.tailAt, s.o.Clock.Elapsed()) + time.Duration(c.Len())*tailPace

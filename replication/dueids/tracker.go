@@ -113,6 +113,9 @@ func (d *Tracker) IsEmpty() bool { return !d.hasBatches.Load() }
 // MayHaveDetached returns false if DetachedEnd returns only 0, and Inherited nil.
 func (d *Tracker) MayHaveDetached() bool { return d.mayHaveDetached.Load() }
 
+// HasDetached reports whether a record that this leader has detached is undelivered.
+func (d *Tracker) HasDetached() bool { return len(d.detached) > 0 }
+
 // PendingEnd returns the end of the batch whose record the index maps an ID to, or 0.
 func (d *Tracker) PendingEnd(id uint64) batch.Offset { return d.pending[id] }
 

@@ -29,6 +29,8 @@ type dueCheck struct {
 	inherited   *dueids.Inherited
 	ids         []uint64
 	isRewritten bool
+	// followsPause is set for errUndelivered if the batch waits for a pause instead.
+	followsPause bool
 	// replacesDue is set if the feature level has kept the batch from detaching a record.
 	replacesDue bool
 }
@@ -61,6 +63,10 @@ func (p *Partition) keepDueLocked(
 	}
 	if isRecovering && hasRecords { // A pause or a resume may be unread.
 		return nil, errRecovering
+	}
+	if p.mu.pauses > 0 && len(info.IDHashes) > info.Cancels {
+		st.due.followsPause = true
+		return nil, errUndelivered
 	}
 	// While deliveries are suspended, a due record is pending like any other.
 	delivers := !s.IsPaused() && p.trustsClock() && p.hasRoom()
@@ -199,6 +205,9 @@ func (p *Partition) awaitInherited(
 
 // awaitKept waits for what keepDueLocked has named.
 func (p *Partition) awaitKept(ctx context.Context, check *dueCheck) error {
+	if check.followsPause {
+		return p.awaitPauses(ctx)
+	}
 	if check.inherited != nil {
 		_, err := p.awaitInherited(ctx, check.inherited, check.ids, false)
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -36,9 +37,47 @@ func (p *Partition) Pause(ctx context.Context, pause bool) error {
 	c := staging.Command{Op: staging.OpResume}
 	if pause {
 		c.Op = staging.OpPause
+		defer p.stopDetaching(ctx)()
 	}
 	_, err = p.Command(ctx, []staging.Command{c})
 	return err
+}
+
+// detachedWaitMax bounds the time for which a backlog before a detached record can delay a pause.
+const detachedWaitMax = 2 * time.Second
+
+// stopDetaching waits for the delivery of this leader's detached records, because no cancellation
+// could remove them during a pause. Until end is called, a batch that would detach another waits.
+func (p *Partition) stopDetaching(ctx context.Context) (end func()) {
+	p.mu.Lock()
+	p.mu.pauses++
+	// A pause does not wait for an earlier leader's records, which follow all the overdue ones.
+	hasDetached := p.mu.dueIDs.HasDetached()
+	staged := p.endsLocked()[progress.Staging]
+	p.mu.Unlock()
+	if hasDetached {
+		ctx, cancel := context.WithTimeout(ctx, detachedWaitMax)
+		defer cancel()
+		_ = p.awaitDue(ctx, staged) // The pause is more urgent, and reports a lasting failure itself.
+	}
+	return func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.mu.pauses--
+		p.wakeWaitersLocked()
+	}
+}
+
+// awaitPauses waits until no pause is in progress.
+func (p *Partition) awaitPauses(ctx context.Context) error {
+	isOver := func() bool { return p.mu.pauses == 0 }
+	if p.node.Manual {
+		return p.stepWhileDue(ctx, isOver)
+	}
+	if ok, err := p.await(ctx.Done(), isOver); ok || err != nil {
+		return err
+	}
+	return p.interruptedError(ctx)
 }
 
 // IsPaused reports whether deliveries are paused.
