@@ -180,13 +180,14 @@ func (c aclCluster) testForgedDeadLetter() {
 
 	// The markers show that each record is redriven only after the grant that it needs.
 	for _, step := range []struct{ refusal, left, grant string }{
-		{"Read on the group's dead-letter topic", "5", "Read topic dlq.jobs"},
-		{`offset 1 of dlq.jobs-0 needs Write on topic \"payments\"`, "4", "Write topic payments"},
-		{`offset 2 of dlq.jobs-0 needs Read on topic \"payments\"`, "3", "Read topic payments"},
-		{`offset 4 of dlq.jobs-0 needs Write on topic \"missing\"`, "1", "Write topic missing"},
+		{"Read on the group's dead-letter topic", "4", "Read topic dlq.jobs"},
+		{`offset 1 of dlq.jobs-0 needs Write on topic \"payments\"`, "3", "Write topic payments"},
+		{`offset 2 of dlq.jobs-0 needs Read on topic \"payments\"`, "2", "Read topic payments"},
+		{`offset 4 of dlq.jobs-0 needs Write on topic \"missing\"`, "0", "Write topic missing"},
 	} {
 		c.expect("forger", "POST /v1/shares/jobs/redrive {}", "403 Forbidden", step.refusal)
-		c.expect("admin", `POST /v1/shares/jobs/redrive {"dry_run":true}`, `"left":`+step.left)
+		c.expect("admin", `POST /v1/shares/jobs/redrive {"dry_run":true}`, `"left":`+step.left,
+			`"unreachable":1`)
 		c.must(c.produce(c.admin, "payments", 0, "marker"), c.produce(c.admin, "jobs", 0, "marker"))
 		c.setPermission("forger", step.grant, true)
 	}

@@ -49,6 +49,8 @@ func TestARedriveLeavesAJobThatTheQueueWouldNotGet(t *testing.T) {
 	s.expect("topic delete old --yes")
 	const absent, unread = `old" does not exist`, "does not read"
 	s.wantOutput("queue redrive mails", "redriven: 1 record", "lost: 0; remaining: 0", "not sent: 1 job", absent)
+	s.wantOutput("queue redrive mails --dry-run", "0 dead-letter records left", "not sent: 1 job", absent)
+	s.wantOutput("queue redrive mails", "redriven: 0", "remaining: 0", "not sent: 1 job", absent)
 	s.wantOutput("queue redrive mails --id a --dry-run", "would redrive: 0 records", absent)
 	s.wantOutput("queue retry mails --id a", "left out: 1 dead", absent)
 	s.wantOutput("queue retry old 0 0 --group mails", "not retried", absent)
@@ -64,17 +66,28 @@ func TestARedriveLeavesAJobThatTheQueueWouldNotGet(t *testing.T) {
 	s.await("GET /v1/shares/mails/jobs?id=a", `"state":"ready"`)
 }
 
-func TestARedriveForAllGroupsReachesAQueuesSuccessor(t *testing.T) {
+func TestARedriveReachesAnUnreadTopicOnlyOnPurpose(t *testing.T) {
 	testenv.Slow(t)
+	const warning = "its workers do not get them"
 	s := newQueueSessionIn(t, t.TempDir())
 	s.expect("queue create mails --partitions 1", "queue create old --partitions 1 --group mails")
-	s.kill("old", `{"value":"first","schedule":{"id":"a"}}`)
-	s.await("GET /v1/shares/mails/jobs?id=a", "dead_letter")
+	for _, id := range []string{"a", "b", "c"} {
+		s.kill("old", `{"value":"v","schedule":{"id":"`+id+`"}}`)
+		s.await("GET /v1/shares/mails/jobs?id="+id, "dead_letter")
+		s.call(`POST /v1/topics/dlq.mails/records {"value":"of another group"}`)
+	}
 	s.expect("topic delete old --yes", "queue create old --partitions 1")
-	s.wantOutput("queue redrive mails --topic old", "redriven: 0", "not sent: 1 job", "--all-groups")
-	s.wantOutput("queue redrive old --group mails", "redriven: 0", "not sent: 1 job")
-	s.wantOutput("queue redrive mails --all-groups", "redriven: 1 record", "its workers do not get them")
-	s.await("GET /v1/shares/old/jobs?id=a", `"state":"ready"`)
+	s.wantOutput("queue redrive mails --dry-run -o json", `"left":1`, `"unreachable":3`) // The last record.
+	s.wantOutput("queue redrive mails", "redriven: 0", "remaining: 0", "not sent: 3 jobs", "--all-groups")
+	s.wantOutput("queue redrive mails --dry-run -o json", `"left":0`, `"unreachable":3`)
+	s.wantOutput("queue redrive old --group mails", "redriven: 0", "not sent: 3 jobs")
+	s.wantOutput("queue redrive mails --topic old --id a -o json", `"sent":1`, warning)
+	if got := s.call(`POST /v1/shares/mails/redrive {"topic":"old","id":"b"}`); !strings.Contains(got, `"sent":1`) ||
+		!strings.Contains(got, warning) {
+		t.Errorf("the response is %s", got)
+	}
+	s.wantOutput("queue redrive mails --all-groups", "redriven: 1 record", warning)
+	s.await("GET /v1/shares/old/jobs?id=c", `"state":"ready"`)
 }
 
 func TestCopiedHeadersGiveADeadJobNoID(t *testing.T) {
@@ -111,4 +124,25 @@ func TestHistoryAgreesWithTheListOfDeadJobs(t *testing.T) {
 	s.expect("queue drop mails --id dropped --state dead --yes")
 	s.await(history+"dropped", `"fate":"dropped"`)
 	s.wantOutput("queue retry mails --id dropped", "no longer among the queue's dead jobs")
+}
+
+// The group other is behind, so the partition stores the cutoff. It might as well have had none.
+func TestARevivedJobReachesAllGroupsDespiteAStoredCutoff(t *testing.T) {
+	for _, copies := range []string{"true", "false"} {
+		s := newReplaySession(t)
+		s.expect("queue create mails --partitions 1 --attempts 1", "queue create mails --group other --attempts 1",
+			"share config other --config errors.deadletterqueue.copy.record.enable="+copies)
+		s.put("revived", "cancelled")
+		s.cancel("revived", "cancelled")
+		s.reset("--to-earliest")
+		s.settle("mails", "fail", "revived", "cancelled")
+		s.await("GET /v1/shares/mails", `"dead_lettered":2`)
+		s.wantOutput("queue redrive mails --all-groups", "redriven: 2 records", "even if they were cancelled")
+		s.cancel("cancelled")
+		s.await("GET /v1/shares/other/jobs?id=revived", `"state":"ready"`)
+		s.settle("other", "fail", "revived")
+		s.await("GET /v1/shares/other/jobs?id=revived", "dead_letter")
+		s.wantOutput("share redrive other --http "+s.server.http, "redriven: 1 record")
+		s.settle("other", "complete", "revived")
+	}
 }

@@ -1,6 +1,9 @@
 package deadletter
 
-import "github.com/chronosdb/chronosdb/log/batch"
+import (
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
+)
 
 // This file decides which schedule ID, deadline and overlap policy a job has while it waits, when
 // it is dead and after a redrive. Headers carry them, but a producer may have copied those from
@@ -14,7 +17,9 @@ const HeaderPlain = headerPrefix + "record.plain"
 type Job struct {
 	batch.Record
 	Options batch.JobOptions
-	isPlain bool // the record has job headers, and they do not apply
+	// Baseline is set by JobOf. See BaselineOf.
+	Baseline entry.Position
+	isPlain  bool // the record has job headers, and they do not apply
 }
 
 // OptionsOf returns the options of a record in a queue's topic. They are zero for a plain record.
@@ -30,9 +35,24 @@ func OptionsOf(b batch.Batch, r batch.Record) (o batch.JobOptions) {
 	return o
 }
 
+// BaselineOf returns the position up to which all groups ignore the cutoffs of a record in a
+// queue's topic. Only a redriven job has one. Whether those cutoffs are stored is an accident.
+func BaselineOf(b batch.Batch, r batch.Record) (baseline entry.Position) {
+	if b.IsDelivery() || !b.HasJobOptions() {
+		return baseline
+	}
+	_ = r.EachHeader(func(name, value []byte) bool { // The headers of a stored record are valid.
+		if string(name) == HeaderBaseline {
+			baseline, _ = entry.ParsePosition(value) // Without one, all cutoffs apply.
+		}
+		return true
+	})
+	return baseline
+}
+
 // JobOf returns the job of a record in a queue's topic.
 func JobOf(b batch.Batch, r batch.Record) Job {
-	j := Job{Record: r, Options: OptionsOf(b, r)}
+	j := Job{Record: r, Options: OptionsOf(b, r), Baseline: BaselineOf(b, r)}
 	j.isPlain = !j.HasOptions() && hasOptions(batch.ReadJobOptions(r))
 	return j
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 func jobIn(t *testing.T, o batch.BuilderOptions, f batch.RecordFields) Job {
@@ -72,5 +73,21 @@ func TestOriginsFollowRestoresInARow(t *testing.T) {
 	}
 	if p, err := ReadProgress(0, metadata); err != nil || !p.Done.IsEmpty() {
 		t.Errorf("as the progress of redrives, the origins are %v: %v", p, err)
+	}
+}
+
+func TestOnlyARedrivenJobHasABaseline(t *testing.T) {
+	plain, want := batch.BuilderOptions{}.NoProducer(), entry.Position{Epoch: 1, Offset: 7}
+	f := batch.RecordFields{Headers: []batch.Header{{Key: HeaderBaseline, Value: want.AppendText(nil)}}}
+	delivery := batch.BuilderOptions{Attributes: batch.AttrDelivery}.WithJobOptions()
+	for _, o := range []batch.BuilderOptions{plain, delivery} {
+		if got := jobIn(t, o, f).Baseline; got != (entry.Position{}) {
+			t.Errorf("a producer has set the baseline %v", got)
+		}
+	}
+	j := jobIn(t, plain.WithJobOptions(), f)
+	record, _ := stored(t, (&Letter{Topic: "t"}).Fields(&j, ID(1), 0))
+	if l, _ := Read(record); j.Baseline != want || l.Baseline != want {
+		t.Errorf("the job has the baseline %v, and its dead letter %v, want %v", j.Baseline, l.Baseline, want)
 	}
 }

@@ -27,7 +27,8 @@ const (
 	HeaderOmitted = headerPrefix + "record.omitted"
 	// HeaderReason is the worker's explanation of the last failure. Kafka does not have it either.
 	HeaderReason = headerPrefix + "reason"
-	// HeaderBaseline holds Letter.Baseline, unless that is zero. Kafka does not have it either.
+	// HeaderBaseline holds Letter.Baseline, unless that is zero. A redriven job that is older than
+	// the baseline keeps it. Kafka does not have it either.
 	HeaderBaseline = headerPrefix + "baseline"
 )
 
@@ -89,8 +90,8 @@ func (l *Letter) Fields(j *Job, id string, now batch.UnixMs) batch.RecordFields 
 	if l.Reason != "" {
 		add(HeaderReason, l.Reason)
 	}
-	if l.Baseline != (entry.Position{}) {
-		add(HeaderBaseline, l.Baseline.String())
+	if baseline := entry.Later(l.Baseline, j.Baseline); baseline != (entry.Position{}) {
+		add(HeaderBaseline, baseline.String())
 	}
 	if l.Omitted != "" {
 		add(HeaderOmitted, l.Omitted)

@@ -82,7 +82,7 @@ func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
 			tag.Name, tag.Series, tag.WaitsForSeries = tag.Series, 0, true
 		}
 		if len(o.Name) > 0 && t.err == nil {
-			t.err = t.applyCutoffs(&tag, offset, &o)
+			t.err = t.applyCutoffs(&tag, offset, &o, deadletter.BaselineOf(b, r))
 		}
 	}
 	if tag != (ledger.Tag{}) {
@@ -93,13 +93,13 @@ func (t *tagger) add(b batch.Batch, offset batch.Offset, r batch.Record) {
 
 // applyCutoffs completes the tag of a record that has a schedule ID.
 func (t *tagger) applyCutoffs(
-	tag *ledger.Tag, offset batch.Offset, o *batch.JobOptions,
+	tag *ledger.Tag, offset batch.Offset, o *batch.JobOptions, baseline entry.Position,
 ) (err error) {
 	var stored entry.Cutoffs
 	if t.read.cutoffs != nil {
 		stored, err = t.read.cutoffs(offset, o.Name)
 	}
-	cutoffs, isUnique := stored.After(t.read.baseline), t.o.Inspection.Unique
+	cutoffs, isUnique := stored.After(t.read.baseline).After(baseline), t.o.Inspection.Unique
 	if err != nil || tag.Series == 0 && cutoffs == (entry.Cutoffs{}) {
 		return err
 	}

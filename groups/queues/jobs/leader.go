@@ -216,7 +216,8 @@ func (s *jobScan) addRecord(job dispatch.Job, b batch.Batch, r batch.Record) {
 		s.log.HasCutoffs() {
 		c, err := s.log.Cutoffs(id)
 		s.isUnchecked = err != nil
-		if c.After(s.q.Baseline).Voids(namedJobOf(&o).Position, s.isUnique) {
+		c = c.After(s.q.Baseline).After(deadletter.BaselineOf(b, r))
+		if c.Voids(positionOf(&o), s.isUnique) {
 			s.Next = job.Offset + 1
 			return
 		}

@@ -310,7 +310,7 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 	}
 	found.obstacle = l.letters.targets.obstacle(l.n.o.Replicas.Image(), one)
 	if content != nil {
-		found.named = one.namedJob(&content.Options)
+		found.named = one.namedJob(content)
 	}
 	if l.keepsRecords && content != nil {
 		found.Record = new(cloneRecord(content.Record))

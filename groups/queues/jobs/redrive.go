@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"go.uber.org/zap"
 
@@ -30,6 +31,8 @@ const (
 	// redriveBufferBytes limits the records that one step buffers. They can be far larger than the
 	// bytes read, if the dead letters are compressed or only refer to their original records.
 	redriveBufferBytes = 8 << 20
+	// countBytesMax limits what a dry run without a filter reads once it has found a job to send.
+	countBytesMax = 4 << 20
 	// abandonedID is the ID of every claim that a failed step has left. No step releases such a claim.
 	abandonedID = 1
 )
@@ -37,7 +40,7 @@ const (
 // Redrive selects the dead letters to append to their source partitions again.
 type Redrive struct {
 	Filter
-	Limit int // maximum selected dead letters to process; 0 only computes Left
+	Limit int // maximum selected dead letters to process; a dry run without a filter has none
 	// Until holds the offset at which to stop in each partition of the dead-letter topic. The default
 	// is the current end offset. Follow-up calls must pass the Until of the first result. Otherwise a
 	// record that immediately fails again would be redriven forever.
@@ -45,7 +48,7 @@ type Redrive struct {
 	// Cursor is the Next of the previous result. Without it, a call reads the dead letters that the
 	// filter has passed over again.
 	Cursor string
-	// DryRun only counts the selected dead letters, in Matched.
+	// DryRun only counts the selected dead letters, in Matched. Without a filter, it computes Left.
 	DryRun bool
 	// AllGroups delivers the records to every share group of their topic, not only to this one.
 	AllGroups bool
@@ -73,9 +76,11 @@ type Redriven struct {
 	// cursor, the next call counts them again. Obstacle is a sentence with the cause for the first.
 	Unreachable int64
 	Obstacle    string
-	// Warning is a sentence, if a selected job goes to a topic that the group does not read.
+	// Warning has a sentence if a selected job goes to a topic that the group does not read, and one
+	// if a job may reach groups for which it was cancelled.
 	Warning string
-	// Left is the number of offsets that remain to be processed.
+	// Left is the number of offsets that remain to be processed. Unreachable jobs are not among them,
+	// once they have been read.
 	Left  int64
 	Until []batch.Offset
 	Next  string // set if there is a filter, and Left is not 0
@@ -86,13 +91,16 @@ type Redriven struct {
 // redriveRun is the state of one Redrive call. Limit counts down.
 type redriveRun struct {
 	*deadLetters
-	o Redrive
+	o       Redrive
+	isNamed bool // the caller has chosen the topic
+	// hasAdvanced is set once a step has marked something as done.
+	hasAdvanced bool
 	Redriven
 }
 
 // newRedrive prepares every kind of redrive. named is the topic that the caller has chosen, or "".
 func (d *deadLetters) newRedrive(o Redrive, named string) *redriveRun {
-	r := &redriveRun{deadLetters: d, o: o, Redriven: Redriven{Topic: d.topic}}
+	r := &redriveRun{deadLetters: d, o: o, isNamed: named != "", Redriven: Redriven{Topic: d.topic}}
 	if o.OwnTopicsOnly && named != "" {
 		r.Targets = []string{named}
 	} else if o.OwnTopicsOnly {
@@ -102,9 +110,16 @@ func (d *deadLetters) newRedrive(o Redrive, named string) *redriveRun {
 }
 
 // isMeantForOthers reports whether the caller wants records in a permitted topic that the group
-// does not read. With OwnTopicsOnly, such a topic is permitted only if the caller has named it.
+// does not read.
 func (r *redriveRun) isMeantForOthers(topic *metadata.Topic) bool {
-	return !r.targets.reads(topic.Name) && (r.o.OwnTopicsOnly || r.o.AllGroups)
+	return !r.targets.reads(topic.Name) && (r.isNamed || r.o.AllGroups)
+}
+
+// warn adds a sentence to the warning. Only the first topic that the group does not read is named.
+func (r *redriveRun) warn(beginning, rest string) {
+	if !strings.Contains(r.Warning, beginning) {
+		r.Warning = strings.TrimSpace(r.Warning + " " + beginning + rest)
+	}
 }
 
 // Redrive appends a group's dead-lettered records to their source partitions as new records.
@@ -132,6 +147,10 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 			}
 		}
 		from := p.Done.Skip(at.startIn("", p.key.Index))
+		if o.DryRun && o.IsEmpty() {
+			r.Left, r.Until = r.Left+r.countLeft(p, from, end), append(r.Until, end)
+			continue
+		}
 		for err == nil && from < end && r.o.Limit > 0 && d.canScan() && (o.DryRun || o.Charge.add(0)) {
 			from, err = r.step(p, from, end)
 			from = p.Done.Skip(from)
@@ -142,7 +161,8 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 		r.Left, r.Until = r.Left+p.Done.Missing(from, end), append(r.Until, end)
 	}
 	// The next call would read the same dead letters, or the progress has no room for more gaps.
-	isStuck := err == nil && r.Left > 0 && r.Next == "" && r.o.Limit == o.Limit && !d.canScan()
+	isStuck := err == nil && r.Left > 0 && r.Next == "" && !o.DryRun && !r.hasAdvanced &&
+		!d.canScan()
 	if r.Unreachable > 0 && (isStuck || errors.Is(err, deadletter.ErrFragmented)) {
 		err = fmt.Errorf("%w: too many dead jobs that cannot be sent are in the way of the others. %s",
 			queues.ErrRefused, r.Obstacle)
@@ -155,18 +175,47 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 	return r.Redriven, err
 }
 
-// step redrives the dead letters of one read, and returns the offset at which to continue. At a
-// dead letter that it may not send, it commits the earlier ones and fails.
-func (r *redriveRun) step(p *letterPartition, from, end batch.Offset) (batch.Offset, error) {
-	s := redriveStep{redriveRun: r, p: p, runFirst: from}
-	next, err := r.scan(p, from, end, readBytesMax, func(l *letter) bool {
+// countLeft returns the number of offsets that a redrive without a filter would mark as done, so
+// that it is 0 after such a redrive. It counts those too that it cannot read or may not judge.
+func (r *redriveRun) countLeft(p *letterPartition, from, end batch.Offset) (left int64) {
+	r.o.Limit = math.MaxInt
+	for from < end && r.canScan() && (r.Matched == 0 || r.scanned < countBytesMax) {
+		s, next, err := r.read(p, from, end)
+		if err != nil {
+			break
+		}
+		after := deadletter.Union(append(s.runs, p.Done)...)
+		left += p.Done.Missing(from, next) - after.Missing(from, next)
+		from = p.Done.Skip(next)
+		if s.stop != nil {
+			break
+		}
+	}
+	return left + p.Done.Missing(from, end)
+}
+
+// read prepares the step for the dead letters of one read, which ends before next.
+func (r *redriveRun) read(
+	p *letterPartition, from, end batch.Offset,
+) (s *redriveStep, next batch.Offset, err error) {
+	s = &redriveStep{redriveRun: r, p: p, runFirst: from}
+	next, err = r.scan(p, from, end, readBytesMax, func(l *letter) bool {
 		if r.o.Limit == 0 || s.bytes >= redriveBufferBytes {
 			return false
 		}
 		s.stop = s.add(l)
 		return s.stop == nil
 	})
+	// Otherwise each later redrive would read all records of other groups behind an unreachable job.
+	s.runHasJob = s.runHasJob || r.o.IsEmpty()
 	s.endRun(next)
+	return s, next, err
+}
+
+// step redrives the dead letters of one read, and returns the offset at which to continue. At a
+// dead letter that it may not send, it commits the earlier ones and fails.
+func (r *redriveRun) step(p *letterPartition, from, end batch.Offset) (batch.Offset, error) {
+	s, next, err := r.read(p, from, end)
 	if err == nil && !r.o.DryRun {
 		err = s.commit()
 	}
@@ -174,6 +223,7 @@ func (r *redriveRun) step(p *letterPartition, from, end batch.Offset) (batch.Off
 		return from, err
 	}
 	r.Sent, r.Others, r.Lost = r.Sent+s.sent, r.Others+s.others, r.Lost+s.lost
+	r.hasAdvanced = r.hasAdvanced || len(s.runs) > 0
 	return next, s.stop
 }
 
@@ -207,7 +257,8 @@ type redriveRecord struct {
 
 // endRun ends the current run before an offset. It leaves out a run that would only add a gap.
 func (s *redriveStep) endRun(end batch.Offset) {
-	if s.runFirst < end && (s.runHasJob || s.runFirst == 0 || s.p.Done.Has(s.runFirst-1)) {
+	isNew := s.p.Done.Missing(s.runFirst, end) > 0
+	if isNew && (s.runHasJob || s.runFirst == 0 || s.p.Done.Has(s.runFirst-1)) {
 		s.runs = append(s.runs, deadletter.Range(s.runFirst, end))
 	}
 	s.runFirst, s.runHasJob = end+1, false
@@ -251,9 +302,13 @@ func (s *redriveStep) add(l *letter) error {
 		}
 		s.records, s.bytes = append(s.records, r), s.bytes+sizeOf(content.Record)
 	}
-	if obstacle != "" && s.Warning == "" {
-		s.Warning = fmt.Sprintf("The group does not read topic %q. The jobs that go there leave its "+
-			"list, and its workers do not get them.", topic.Name)
+	if obstacle != "" {
+		s.warn("The group does not read topic ", fmt.Sprintf("%q. The jobs that go there leave its "+
+			"list, and its workers do not get them.", topic.Name))
+	}
+	if s.o.AllGroups && content != nil && l.predatesBaseline(content) {
+		s.warn("Some jobs are older than the group or its reset. ",
+			"The other groups get them too, even if they were cancelled or replaced before that.")
 	}
 	s.o.Limit, s.runHasJob = s.o.Limit-1, true
 	return nil
@@ -318,7 +373,11 @@ func (s *redriveStep) recordOf(l *letter, j deadletter.Job, topic *metadata.Topi
 		fields.Headers = append(fields.Headers,
 			batch.Header{Key: deadletter.HeaderRedriveGroup, Value: []byte(s.group)})
 	}
-	to, named := queues.KeyOf(topic, l.Partition), l.namedJob(&j.Options)
+	to, named := queues.KeyOf(topic, l.Partition), l.namedJob(&j)
+	if l.predatesBaseline(&j) {
+		fields.Headers = append(fields.Headers,
+			batch.Header{Key: deadletter.HeaderBaseline, Value: named.Position.AppendText(nil)})
+	}
 	return redriveRecord{fields, topic, to, l.Offset, l.at, hasOptions, id, named, false}
 }
 

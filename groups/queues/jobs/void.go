@@ -39,22 +39,26 @@ func (n *Service) CancelJobs(
 	return r, err
 }
 
-// namedJobOf returns the schedule ID and the position of a job. The position is the greatest one if
-// the record has none, so that nothing voids it.
-func namedJobOf(o *batch.JobOptions) queues.NamedJob {
+// positionOf returns the position of a job. That is the greatest one if the record has none, so
+// that nothing voids it.
+func positionOf(o *batch.JobOptions) entry.Position {
 	position, err := entry.ParsePosition(o.Position)
 	if err != nil {
-		position = entry.MaxKey.Position
+		return entry.MaxKey.Position
 	}
-	return queues.NamedJob{ID: bytes.Clone(o.Name), Position: position}
+	return position
 }
 
-// namedJob is namedJobOf for the content of a dead letter. Only the cutoffs above the letter's
-// baseline void it, so it counts as accepted no earlier than that.
-func (l *letter) namedJob(o *batch.JobOptions) queues.NamedJob {
-	job := namedJobOf(o)
-	job.Position = entry.Later(job.Position, l.Baseline)
-	return job
+// namedJob returns the schedule ID and the position of a dead letter's content. Only the cutoffs
+// above the baselines of both void it, so it counts as accepted no earlier than those.
+func (l *letter) namedJob(j *deadletter.Job) queues.NamedJob {
+	position := entry.Later(positionOf(&j.Options), entry.Later(l.Baseline, j.Baseline))
+	return queues.NamedJob{ID: bytes.Clone(j.Options.Name), Position: position}
+}
+
+// predatesBaseline reports whether a baseline may have saved a dead letter's job from a cutoff.
+func (l *letter) predatesBaseline(j *deadletter.Job) bool {
+	return len(j.Options.Name) > 0 && l.namedJob(j).Position != positionOf(&j.Options)
 }
 
 // selector selects jobs by their partition and schedule ID.
@@ -125,7 +129,7 @@ func (d *deadLetters) scanNamed(
 		var content *deadletter.Job
 		if content, failed = d.content(l); content != nil {
 			r := redriveRecord{to: queues.KeyOf(source, l.Partition), at: l.at}
-			r.job = l.namedJob(&content.Options)
+			r.job = l.namedJob(content)
 			if len(r.job.ID) > 0 && (selects == nil || selects(r.to, r.job.ID)) {
 				found = append(found, r)
 			}
@@ -171,8 +175,9 @@ func (d *deadLetters) withoutVoid(
 // setPosition lets later cancellations reach a record whose position is missing, or is from another
 // topic of the same name.
 func (r *redriveRecord) setPosition(p entry.Position) {
-	r.Headers = slices.DeleteFunc(r.Headers,
-		func(h batch.Header) bool { return h.Key == batch.HeaderPosition })
+	r.Headers = slices.DeleteFunc(r.Headers, func(h batch.Header) bool {
+		return h.Key == batch.HeaderPosition || h.Key == deadletter.HeaderBaseline
+	})
 	r.Headers = append(r.Headers, batch.Header{Key: batch.HeaderPosition, Value: p.AppendText(nil)})
 }
 

@@ -38,9 +38,9 @@ names. The command stops at a dead letter that names another topic, because it m
 
 Dead letters of other groups are skipped. A job stays dead if its topic is absent or the group would
 not get it. The command says why, and still exits with 0; its JSON counts such jobs as unreachable.
---all-groups, or --topic with authorization, sends to a topic that the group does not read, with a
-warning. A dead letter counts as lost if it has no copy of the record and the original was deleted.
-The server logs each one.`
+--topic or --all-groups sends to a topic that the group does not read, with a warning. A dead letter
+counts as lost if it has no copy of the record and the original was deleted. The server logs each
+one. With --all-groups, a cancelled job that a reset has revived reaches the other groups too.`
 
 const (
 	// redriveRate is the default rate in records per second. It is low enough that the queue's other
@@ -119,7 +119,7 @@ func (r *redrive) readFilter(flags *pflag.FlagSet) (isSet bool, err error) {
 }
 
 // countSelected is the dry run of a redrive with a filter. It also replaces the redrive if the
-// group does not read the queue's topic, because a secure server takes --topic as an order to send.
+// group does not read the queue's topic, because the server takes --topic as an order to send.
 func (r *redrive) countSelected(ctx context.Context, p *output.Printer) error {
 	r.body.DryRun, r.body.Limit, r.sum.Matched = true, new(jobs.RedriveMax), new(int64)
 	for isFirst := true; isFirst || r.body.Cursor != ""; isFirst = false {
@@ -198,15 +198,17 @@ func (r *redrive) run(cmd *cobra.Command, args []string) error {
 	if r.hasFilter && r.dryRun || r.isTopicUnread {
 		return r.countSelected(ctx, p)
 	}
-	if err := r.request(ctx, "POST", r.path, httpapi.Redrive{DryRun: true}, &r.sum); err != nil {
+	count := httpapi.Redrive{DryRun: true, AllGroups: r.body.AllGroups}
+	if err := r.request(ctx, "POST", r.path, count, &r.sum); err != nil {
 		return err
 	}
 	if r.dryRun {
-		return p.Result(r.sum, "%s left to process in %s, including any of other groups\n%s",
-			output.CountOf(r.sum.Left, "dead-letter record"), output.Graphic(r.sum.Topic), r.dryRunEnd())
+		return p.Result(r.sum, "%s left to process in %s, including any of other groups%s\n%s",
+			output.CountOf(r.sum.Left, "dead-letter record"), output.Graphic(r.sum.Topic), r.remarks(),
+			r.dryRunEnd())
 	}
-	total := r.sum.Left
-	r.sum.Targets = nil
+	total := r.sum.Left + r.sum.Unreachable // The count has no filter, and --topic may reach those.
+	r.sum = httpapi.Redriven{Topic: r.sum.Topic, Left: total, Until: r.sum.Until}
 	if r.limit > 0 {
 		total = min(total, r.limit)
 	}

@@ -4320,9 +4320,9 @@ components:
         warning:
           type: string
           description: >-
-            For people. Present if jobs go to a topic that the group does not read. That needs `all_groups`, or
-            `topic` on a server with authorization
-        left: { type: integer, format: int64, description: Offsets that remain to be processed }
+            For people. Present if jobs go to a topic that the group does not read, which needs `topic` or
+            `all_groups`, or if `all_groups` may give a cancelled job that a reset has revived to other groups
+        left: { type: integer, format: int64, description: "Offsets that remain to be processed, without the jobs counted as `unreachable`" }
         until: { type: array, items: { type: integer, format: int64 }, description: Pass this value in the next request }
         matched: { type: integer, format: int64, description: The dead letters that this step of a dry run with a filter has selected }
         next_cursor: { type: string, description: Present if there is a filter and left is above 0 }

@@ -428,7 +428,7 @@ type Redriven struct {
 
 	Targets []string `json:"targets,omitempty"` // in a dry run, unless authorization is off
 	Note    string   `json:"note,omitempty"`    // why jobs are unreachable, or an ID is not found
-	Warning string   `json:"warning,omitempty"` // jobs go to a topic that the group does not read
+	Warning string   `json:"warning,omitempty"` // jobs go where the caller may not expect them
 }
 
 func (b *Redrive) filter() (jobs.Filter, error) {
