@@ -137,6 +137,38 @@ func TestTheReturnOfAPartitionMergesItsRecords(t *testing.T) {
 	}
 }
 
+// The marked record's partition goes offline too, and misses the successor.
+func TestAMergeUndoesNoLaterOperation(t *testing.T) {
+	for _, c := range []struct {
+		successor   string
+		after       time.Duration
+		staysBeside bool // the server cannot tell that the successor is newer
+	}{
+		{"every=24h", time.Hour, false},
+		{"every=24h", 0, true},
+		{"delay=24h", time.Hour, true},
+	} {
+		for _, order := range [][2]int32{{0, 1}, {1, 0}} {
+			p := startProgram(t, 3)
+			takeOffline(p.at(2))
+			p.declare(order[0], "every=100h")
+			takeOffline(p.at(order[0]))
+			p.advance(c.after)
+			p.sendAcked(order[1], "successor", p.headers(c.successor)...)
+			p.restart()
+			p.idle()
+			p.advance(time.Minute)
+			p.advance(time.Minute)
+			left := p.list(pending.Filter{Topic: p.topic.Name, Partition: -1}, 10)
+			if (len(left) == 2) != c.staysBeside {
+				t.Errorf("%v: %d records are pending", c, len(left))
+			}
+			p.advance(24 * time.Hour)
+			p.wantAll("successor")
+		}
+	}
+}
+
 func TestANewRecordRunsWhileAPartitionIsOffline(t *testing.T) {
 	p := startProgram(t, 2)
 	takeOffline(p.at(1))

@@ -136,7 +136,10 @@ func (s *Schedule) resume(
 	}
 	earlier, isPaused, now := declarationOf(&r), e.Flags.Has(entry.Paused), s.wall()
 	if earlier == nil || !d.WantsState && !d.Edits(*earlier, now) {
-		return staging.Running{Restarts: true, IsPaused: isPaused, HadCount: options.Recur.Count > 0}, nil
+		return staging.Running{
+			Restarts: true, IsPaused: isPaused, HadCount: options.Recur.Count > 0,
+			Appended: r.Decision.Appended,
+		}, nil
 	}
 	scheduled, err := s.scheduledFor(e, &r.Decision)
 	if err != nil {
@@ -162,7 +165,7 @@ func (s *Schedule) resume(
 		Due: max(next.Due, 0), Left: max(options.Recur.Count-int32(next.Occurrence), 0),
 		Cron: options.Recur.Cron, Tz: options.Recur.Tz, Jitter: options.Recur.Jitter,
 		IsMoved:  e.Flags.Has(entry.Moved) && next.Occurrence == e.Occurrence && e.Due != scheduled,
-		IsPaused: isPaused,
+		IsPaused: isPaused, Appended: r.Decision.Appended,
 	}, now), nil
 }
 

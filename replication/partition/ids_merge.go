@@ -3,7 +3,6 @@ package partition
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"go.uber.org/zap"
 
@@ -45,17 +44,29 @@ func (p *Partition) mergeMissed(ctx context.Context, header batch.Batch, st *app
 	if err := p.UpdateIndex(ctx, ""); err != nil {
 		return err
 	}
+	var finished []string
 	for _, id := range unmerged {
-		if len(n.Superseded[id]) > 0 {
-			if err := p.merge(ctx, header, id, st); err != nil {
-				return err
-			}
+		if len(n.Superseded[id]) == 0 {
+			finished = append(finished, id)
+			continue
+		}
+		err := p.merge(ctx, header, id, st)
+		switch {
+		case errors.Is(err, errNotNewest):
+			p.Logger().Warn("after an outage, a recurring record may not be the latest with its ID; if "+
+				"another stays pending beside it, send the right one again", zap.String("id", id))
+			finished = append(finished, id)
+		case err != nil:
+			return err
+		case !p.isRecurringHere(id):
+			// A merged record loses its mark only with its replacement, which a crash could still undo.
+			finished = append(finished, id)
 		}
 	}
-	// A merged record loses its mark only with its replacement, which a crash could still undo.
-	isDoubled := func(id string) bool { return len(n.Superseded[id]) > 0 && p.isRecurringHere(id) }
-	return s.EndUnmerged(ctx, slices.DeleteFunc(unmerged, isDoubled))
+	return s.EndUnmerged(ctx, finished)
 }
+
+var errNotNewest = errors.New("another record with the ID may be newer")
 
 func (p *Partition) isRecurringHere(id string) bool {
 	e, ok, err := p.Schedule().LookupID(id)
@@ -95,6 +106,9 @@ func (p *Partition) merge(
 	var found []staging.Running
 	for _, response := range responses {
 		found = append(found, response.Jobs[0]...)
+	}
+	if !r.IsNewest(found) {
+		return errNotNewest
 	}
 	now := clock.ToMs(p.node.Clock.Now())
 	job := own.Merge(here.Jobs[0][0], found, now)

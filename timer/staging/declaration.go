@@ -295,6 +295,8 @@ type Running struct {
 	Memory *Ended `json:"memory,omitempty"`
 	// HasEnded is set if the record has had its last run before the declaration.
 	HasEnded bool `json:"ended,omitempty"`
+	// Appended is the append time of a recurring record that the declaration changes, or 0.
+	Appended UnixMs `json:"appended,omitempty"`
 	// Of, in response to WantsState, is the declaration of the record that was found. The other fields
 	// are then that record's own, or its Memory if it HasEnded.
 	Of *Declaration `json:"of,omitempty"`

@@ -1,6 +1,8 @@
 package staging
 
 import (
+	"time"
+
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
@@ -21,6 +23,22 @@ func (r *Record) MergeQueries() (own, missed Declaration, _ error) {
 		missed = Restarting
 	}
 	return own.Changed(), missed.Changed(), nil
+}
+
+// mergeMargin is the difference between two brokers' clocks that a merge allows for.
+const mergeMargin = time.Minute
+
+// IsNewest reports whether r was certainly appended after the other pending records with its ID.
+// One of them may instead be its successor, which has missed it in turn. found includes r.
+func (r *Record) IsNewest(found []Running) bool {
+	candidates := 0
+	for _, job := range found {
+		isOlder := job.Appended > 0 && job.Appended.Add(mergeMargin) < r.Decision.Appended
+		if !isOlder && !job.HasEnded {
+			candidates++
+		}
+	}
+	return candidates == 1
 }
 
 // Merge returns the state with which the record that has d goes on. It keeps its own run times, and
