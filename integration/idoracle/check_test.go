@@ -346,6 +346,18 @@ var replays = []twins{
 		"a reset skips a completed job that was cancelled", Lost, "reset 30 31;" + x + "ok x 5 g; cancel - 10 11", "",
 		"ok x 40 h",
 	},
+	{
+		"a duplicate cancellation reaches a replay at level 5", Lost,
+		"reset 30 31;" + x + "cancel - 10 11 message=m; cancel - 40 41 message=m", "level 5", "level 4",
+	},
+	{
+		"a duplicate cancellation before a reset reaches its replay", Lost,
+		"level 4; reset 30 31;" + x + "cancel - 10 11 message=m", "cancel - 20 21 message=m", "cancel - 40 41 message=m",
+	},
+	{
+		"a duplicate cancellation drops the replay of a later job", Lost,
+		"level 4; reset 30 31; cancel - 10 11 message=m;" + y + "ok y 25 g; cancel - 40 41 message=m", "", "ok y 50 h",
+	},
 	{"a reset skips a completed job", Lost, "reset 30 31;" + x + "ok x 5 g", "", "ok x 40 h"},
 	{
 		"a replay ignores a later cancellation", NotWithdrawn, "reset 30 31;" + x + "ok x 5 g; ok x 50 h",

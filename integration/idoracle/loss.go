@@ -44,9 +44,9 @@ func (h *History) mayWithdraw(p, r *fact) bool {
 	return h.Skew > 0 && !sharesBatch
 }
 
-func (h *History) highestReach(ops []*fact, g Group) (highest reach) {
+func (s *search) highestReach(ops []*fact, g Group) (highest reach) {
 	for _, p := range ops {
-		highest = max(highest, h.reachOf(p, g))
+		highest = max(highest, s.reachOf(p, g), s.reachOfRepeats(p, g))
 	}
 	return highest
 }

@@ -1,5 +1,7 @@
 package idoracle
 
+import "slices"
+
 // A cancellation reaches the earlier jobs of every queue. So does a single record if the topic
 // replaces jobs, except in a unique queue. A recurring record reaches no job.
 //
@@ -27,4 +29,17 @@ func (h *History) reachOf(f *fact, g Group) reach {
 		return maybe
 	}
 	return always
+}
+
+// reachOfRepeats is like reachOf, for the duplicates of a cancellation. Below feature level 5, each
+// repeats the sweep of the jobs before its original, which may have failed. That reaches a replay.
+func (s *search) reachOfRepeats(original *fact, g Group) reach {
+	repeats := func(f *fact) bool {
+		return f.Kind == Cancel && f.MessageID == original.MessageID && s.reachOf(f, g) != never
+	}
+	if s.Level < jobsLevel && original.Kind == Cancel && original.MessageID != "" &&
+		slices.ContainsFunc(s.facts, repeats) {
+		return maybe
+	}
+	return never
 }
