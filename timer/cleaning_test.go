@@ -52,7 +52,10 @@ func (w *fixture) cleanWithCrash(nth int, keep float64, rng *rand.Rand) bool {
 	w.t.Helper()
 	var after *vfs.Crash
 	w.disk.Add(vfs.Fault{Nth: nth, Times: 1, Before: func(string) { after = w.fs.CrashClone(keep, rng) }})
-	w.clean()
+	// A pass repeats ended records as commands, so it may be the one that meets commandErr.
+	if _, err := w.tryClean(w.cleaning(func() {})); !errors.Is(err, errDiskFull) {
+		w.must(err)
+	}
 	w.disk.Clear()
 	if after == nil {
 		return false

@@ -342,7 +342,7 @@ func (h *optionsHistory) clean() {
 		return pace(n)
 	}
 	res, err := h.tryClean(r)
-	if errors.Is(err, errInterrupted) {
+	if errors.Is(err, errInterrupted) || errors.Is(err, errDiskFull) { // See cleanWithCrash.
 		err = nil
 	}
 	h.must(err)
