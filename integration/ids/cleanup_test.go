@@ -23,6 +23,10 @@ const (
 func (r *run) cancelAfterCleanup(rng *rand.Rand) {
 	r.must("finish the jobs", func() error { return r.checkFinished(rng) })
 	before := r.paths.DeletedRows.Load()
+	// Cleaning may have deleted every row already. A prefix always gets one, which is the last to go.
+	r.must("store a row", func() error {
+		return r.call(rng, "/v1/schedules/cancel", object{"topic": topic, "id_prefix": "filler"}, nil)
+	})
 	r.must("have rows deleted", func() error {
 		if err := r.fillStagingLogs(rng); err != nil || r.paths.DeletedRows.Load() > before {
 			return err
