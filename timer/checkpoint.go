@@ -34,6 +34,7 @@ func (s *Schedule) checkpointLocked() error {
 		if _, err := s.tail(); err != nil {
 			return s.failLocked(err)
 		}
+		s.publishPending() // The loop may be resting.
 	}
 	st.applied.SettledTo = max(st.applied.SettledTo, s.SettledTo())
 	st.applied.DueNowFrom = st.dueNowUncommitted.Low(st.applied.Staging)

@@ -41,6 +41,23 @@ func (w *fixture) cancelTimeout(id string) {
 	delete(w.due, id)
 }
 
+// UpdateIndex has nothing left to apply after a checkpoint, so that must have published the count.
+func TestACheckpointDuringARestKeepsTheCountCurrent(t *testing.T) {
+	w, paths := restingFixture(t, 1)
+	for want := int64(1); want <= 10; want++ {
+		w.stageTimeout(60_000)
+		w.runLoop()
+		w.must(w.s.Checkpoint(false))
+		w.must(w.s.UpdateIndex(t.Context(), ""))
+		if got := w.s.Pending(); got != want {
+			t.Fatalf("%d records are pending, want %d", got, want)
+		}
+	}
+	if paths.Rests.Load() == 0 {
+		t.Error("the loop has never rested")
+	}
+}
+
 // A rest makes no delivery and no command late, and keeps the index within its two bounds.
 func TestRestsDelayOnlyTheIndex(t *testing.T) {
 	for seed := range seeds.First(4) {

@@ -101,6 +101,7 @@ func (s *Schedule) commitUpTo(upTo Offset) (ready bool, err error) {
 		if _, err := s.tail(); err != nil {
 			return false, s.failLocked(err)
 		}
+		s.publishPending()
 		// The applied batches may change the loop's next wake time.
 		s.wakeLoop()
 	}
