@@ -50,7 +50,7 @@ func (s *Server) startWatcher() *health.Watcher {
 		problems := s.shares.Problems()
 		f.Others, f.Notes = append(f.Others, queueReadings(problems)...), queueNotes(problems)
 		f.Others = append(f.Others, s.securityReadings()...)
-		f.Others = append(f.Others, exposureReading(s.config, s.web.Addr()))
+		f.Others = append(f.Others, exposureReading(s.config, s.web.Addr()), dataDirReading(s.config))
 		if r := s.replicas.ClusterReport(); r != nil {
 			_, now := s.clock.Read()
 			f.Others = append(f.Others, clusterReadings(r, now-began)...)

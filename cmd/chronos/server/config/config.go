@@ -60,6 +60,9 @@ type Config struct {
 	ConfigFile       string
 
 	given string // the flags that the operator has set, separated by spaces
+
+	overrides       string // the lines of Overrides
+	dataDirConflict string
 }
 
 // Valid ranges of the flags. Like those in the rows, they are sanity limits, not measured optima.

@@ -21,7 +21,7 @@ func issuersInFile(t *testing.T, text string) ([]OAuth, error) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := applyFile(flags, path); err != nil {
+	if err := newOrigins(flags).applyFile(path); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(c.checkOAuth(), c.Security.checkSuperUsers()); err != nil {

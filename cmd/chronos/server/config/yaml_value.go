@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -51,8 +52,8 @@ type item struct {
 }
 
 // applyValue sets a flag from its key and value in the file at path.
-func applyValue(flags *pflag.FlagSet, path string, key, value *yaml.Node) error {
-	flag := flags.Lookup(key.Value)
+func (o *origins) applyValue(path string, key, value *yaml.Node) error {
+	flag := o.flags.Lookup(key.Value)
 	c, isCollection := collections[flag.Value.Type()]
 	if value = resolved(value); flag.Value.Type() == issuersKind && !isScalar(value) {
 		var err error
@@ -76,7 +77,7 @@ func applyValue(flags *pflag.FlagSet, path string, key, value *yaml.Node) error 
 	if isPEM(whole.text) {
 		return usage.Errorf("%s:%d: key %q %s", path, key.Line, key.Value, pemAdvice)
 	}
-	err := setUnlessChanged(flags, flag, whole.text)
+	err := o.set(flag, whole.text, fmt.Sprintf("the key %q in %s", key.Value, path))
 	if err == nil {
 		return nil
 	}
