@@ -23,9 +23,22 @@ func main() {
 	if shell.RunHelper() {
 		return
 	}
+	if os.Getpid() == 1 && runsJobs(os.Args[1:]) {
+		code, err := shell.RunAsInit()
+		if err != nil {
+			exitWithError(err)
+		}
+		os.Exit(code)
+	}
 	if err := newRoot().Execute(); err != nil {
 		exitWithError(err)
 	}
+}
+
+// runsJobs reports whether args are those of queue work or share work, whose jobs can leave orphans.
+func runsJobs(args []string) bool {
+	cmd, _, err := newRoot().Find(args)
+	return err == nil && cmd.Name() == "work"
 }
 
 // exitWithError prints err on one line and ends the process.
