@@ -12,7 +12,7 @@ x-broker: &broker
   read_only: true
   cap_drop: [ALL]
   healthcheck:
-    test: [CMD, /chronos, cluster, wait, --timeout, 10s]
+    test: [CMD, /chronos, healthcheck]
     interval: 10s
     timeout: 15s
     start_period: 60s

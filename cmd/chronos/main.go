@@ -35,7 +35,7 @@ func main() {
 	}
 }
 
-// runsJobs reports whether args are those of queue work or share work, whose jobs can leave orphans.
+// runsJobs reports whether args name queue work or share work, whose jobs can leave orphans.
 func runsJobs(args []string) bool {
 	cmd, _, err := newRoot().Find(args)
 	return err == nil && cmd.Name() == "work"

@@ -1,7 +1,10 @@
 package main
 
 import (
+	"errors"
+
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	commands "github.com/chronosdb/chronosdb/cmd/chronos/command"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/apply"
@@ -9,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/bench"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/cluster"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/doctor"
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/healthcheck"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/queue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/schedule"
@@ -41,7 +45,7 @@ func newRoot() *cobra.Command {
 		Args:          cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 	}
 	root.RunE = usage.HelpOrNearest
-	root.SetFlagErrorFunc(usage.CommandFlagError)
+	root.SetFlagErrorFunc(flagError)
 	usage.SimplifyHelp(root)
 	c := clock.Real()
 	group := func(title string, members ...*cobra.Command) {
@@ -58,9 +62,20 @@ func newRoot() *cobra.Command {
 	group("Job queues", queue.New(c), queue.NewShare(c))
 	group("Operations", apply.New(c), cluster.New(c), backup.New(c), backup.NewRestore(c),
 		commands.NewClock(c))
-	group("Diagnostics", doctor.New(c), logtool.New(), bench.New(c))
+	group("Diagnostics", doctor.New(c), healthcheck.New(), logtool.New(), bench.New(c))
 	group("Security", security.Commands(c)...)
 	root.AddCommand(profile.New(), newVersion())
 	root.InitDefaultCompletionCmd("serve")
 	return root
+}
+
+// flagError recognizes a flag of the server without its command, as in docker run IMAGE --dev.
+func flagError(cmd *cobra.Command, err error) error {
+	var unknown *pflag.NotExistError
+	if !cmd.HasParent() && cmd.Flags().NArg() == 0 && errors.As(err, &unknown) {
+		if name := unknown.GetSpecifiedName(); newServe().Flags().Lookup(name) != nil {
+			return usage.Errorf("unknown flag --%s; did you mean chronos serve --%[1]s?", name)
+		}
+	}
+	return usage.CommandFlagError(cmd, err)
 }

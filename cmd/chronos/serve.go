@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/command/healthcheck"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
@@ -52,6 +53,9 @@ func newServe() *cobra.Command {
 				return err
 			}
 			defer func() { _ = logger.Sync() }() // Sync fails harmlessly on a terminal.
+			for _, override := range c.Overrides() {
+				logger.Warn("a setting has no effect: " + override)
+			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()
 			// Restore default handling after the first signal, so that a second one ends the process.
@@ -74,6 +78,8 @@ func serve(ctx context.Context, o server.Options) error {
 	// A storage failure ends the process immediately. After a failed write or fsync the state of the
 	// disk is unknown, and a graceful shutdown would write more.
 	o.Version, o.OnFailure = versionText(), exitWithError
+	responder := healthcheck.Listen(healthcheck.Socket(), clock.Real())
+	defer responder.Close()
 	stopWaiting := notifyDespiteQuorum(o)
 	s, err := server.Start(ctx, o)
 	stopWaiting()
@@ -82,6 +88,7 @@ func serve(ctx context.Context, o server.Options) error {
 	} else if err != nil {
 		return err
 	}
+	responder.Follow(s.IsReady)
 	notifyReady(o.Logger, "serving")
 	select {
 	case <-ctx.Done():

@@ -52,10 +52,12 @@ func TestCompose(t *testing.T) {
 	for i, name := range names {
 		containers = append(containers, startService(t, project.Services[name], network.Namespace(int32(i+1)), hosts))
 	}
-	await(t, "the health check passes", func() error {
-		_, err := containers[0].exec(project.Services[names[0]].Healthcheck.Test[1:]...)
-		return err
-	})
+	for i, name := range names {
+		await(t, "the health check of "+name+" passes", func() error {
+			_, err := containers[i].exec(project.Services[name].Healthcheck.Test[1:]...)
+			return err
+		})
+	}
 	_, err = containers[1].exec("/chronos", "topic", "create", "orders", "--partitions", "6",
 		"--bootstrap", "broker3:9092")
 	must(t, err)

@@ -183,6 +183,9 @@ func (s *Server) KafkaAddr() net.Addr { return s.kafka.Addr() }
 // HTTPAddr returns the address of /health, /metrics and /v1.
 func (s *Server) HTTPAddr() net.Addr { return s.web.Addr() }
 
+// IsReady reports whether /health/ready passes. It does not block.
+func (s *Server) IsReady() bool { return s.health.IsReady() }
+
 // AwaitCoordinators waits up to a minute for groups and transactions to load, and reports whether
 // they have. Until then, their requests fail with an error that Kafka clients retry.
 func (s *Server) AwaitCoordinators(ctx context.Context) bool {
@@ -332,7 +335,7 @@ func (s *Server) checkDataDirLock() error {
 }
 
 func (s *Server) dataDirError(err error) error {
-	return fmt.Errorf("data directory %s: %w", s.config.DataDir, err)
+	return fmt.Errorf("data directory %s: %w", s.config.DataDir, adviseOwner(err, s.config.DataDir))
 }
 
 // openStorage recovers the data directory and opens the coordinators.

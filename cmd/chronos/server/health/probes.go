@@ -139,6 +139,12 @@ func (p *Probes) readiness() (bool, string) {
 	return passesWithout(p.unready.Load())
 }
 
+// IsReady reports whether /health/ready passes.
+func (p *Probes) IsReady() bool {
+	ok, _ := p.readiness()
+	return ok
+}
+
 // serving reports whether the server is ready and not isolated. Readiness itself ignores isolation,
 // because operators reach a lone survivor through whatever depends on it.
 func (p *Probes) serving() (bool, string) {
