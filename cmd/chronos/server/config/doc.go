@@ -1,7 +1,7 @@
 // Package config builds a Config from the flags, the environment and the configuration file of
 // chronos serve. It opens and starts no part of the server.
 //
-// Call Default and Register, parse the command line, and then call ApplySources and Check.
+// Call Default and Register, parse the command line, and then call Resolve.
 //
 // To add a setting:
 //  1. Add a field in config.go or in the file for its subject.
