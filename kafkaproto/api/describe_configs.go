@@ -143,11 +143,17 @@ func (s *Service) configsOfBroker(r *kmsg.DescribeConfigsRequestResource) ([]con
 		return s.withMinInSync(s.brokerConfigs()), nil
 	case ok && asksForThrottles:
 		return s.throttlesOf(node), nil
+	case asksOnlyForPublicConfig(r):
+		return nil, fmt.Errorf("%w, expected %d, but received %s", errOtherBroker, own, r.ResourceName)
 	default:
 		return nil, fmt.Errorf("%w: unexpected broker id, expected %d or empty string, "+
 			"but received %s", errInvalidRequest, own, r.ResourceName)
 	}
 }
+
+// errOtherBroker is routine. Metadata does not say which broker has responded, so a command asks it
+// for a public config under the IDs of all brokers.
+var errOtherBroker = fmt.Errorf("%w: unexpected broker id", errInvalidRequest)
 
 // publicConfigs are the broker configs that every user's commands must be able to read: the address
 // of the HTTP API, the prefix of dead-letter topics, and the length of passwords. Like the

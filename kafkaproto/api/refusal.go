@@ -190,11 +190,11 @@ var describeKeys = []int16{describeGroupsKey, describeConsumersKey, describeShar
 // topicProbeKeys are the APIs with which tools check a topic or their rights before creating it.
 var topicProbeKeys = []int16{metadataKey, describeConfigsKey, alterSharesKey}
 
-// transientErrors clear up on retry, so they are routine regardless of the code that the client
-// gets.
+// transientErrors clear up on retry, or at another broker, so they are routine regardless of the
+// code that the client gets.
 var transientErrors = []error{
 	txn.ErrConcurrentTransactions, groups.ErrCoordinatorLoading, groups.ErrCoordinatorNotAvailable,
-	partition.ErrMessageIDClaimed, context.Canceled,
+	partition.ErrMessageIDClaimed, context.Canceled, errOtherBroker,
 }
 
 // fileErrors are the errors whose messages may contain server file paths, which are meant only for
