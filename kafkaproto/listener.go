@@ -71,6 +71,21 @@ func (l *Listener) describe() (api.Listener, error) {
 	}, nil
 }
 
+// Advertise changes the advertised "host:port" of a single node's first listener.
+func (s *Server) Advertise(addr string) error {
+	l, err := (&Listener{Advertised: addr}).describe()
+	if err == nil {
+		s.api.Advertise(l.Host, l.Port)
+	}
+	return err
+}
+
+// Advertised returns the "host:port" that the first listener advertises now.
+func (s *Server) Advertised() string {
+	l := s.api.Listener(0)
+	return net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port)))
+}
+
 // listener is a Listener of a running server.
 type listener struct {
 	Listener

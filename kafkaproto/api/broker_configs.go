@@ -122,7 +122,8 @@ func (s *Service) synonymConfigs() (out []BrokerConfig) {
 // case, and the default listener is named after its protocol.
 func (s *Service) advertisedListeners() string {
 	var all []string
-	for _, l := range s.o.Listeners {
+	for i := range s.o.Listeners {
+		l := s.Listener(i)
 		name := strings.ToUpper(l.Name)
 		if l.Name == metadata.DefaultListener {
 			name = l.Protocol.KafkaName()

@@ -52,4 +52,19 @@ type Listener struct {
 }
 
 // listener returns the listener on which the request arrived.
-func (c *call) listener() *Listener { return &c.s.o.Listeners[c.session.Listener] }
+func (c *call) listener() *Listener { return c.s.Listener(c.session.Listener) }
+
+// Listener returns the current state of a listener, given its index in Options.Listeners.
+func (s *Service) Listener(index int) *Listener {
+	if l := s.readvertised.Load(); l != nil && index == 0 {
+		return l
+	}
+	return &s.o.Listeners[index]
+}
+
+// Advertise changes the advertised address of the first listener. Other brokers do not learn of it.
+func (s *Service) Advertise(host string, port int32) {
+	l := s.o.Listeners[0]
+	l.Host, l.Port = host, port
+	s.readvertised.Store(&l)
+}

@@ -73,6 +73,7 @@ type Service struct {
 	quotas    *quota.Meter
 
 	lastReassignments atomic.Pointer[imageReassignments] // a cache; see reassignments
+	readvertised      atomic.Pointer[Listener]           // replaces the first listener; see Advertise
 }
 
 // FetchSessions returns the stats of the fetch session cache.

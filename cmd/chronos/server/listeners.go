@@ -19,6 +19,12 @@ type endpoint struct {
 
 func (e endpoint) advertised() string { return advertisedFor(e.Advertised, e.Addr, e.bound) }
 
+// advertised returns the address that clients of the first listener get now.
+func (s *Server) advertised() string { return s.kafka.Advertised() }
+
+// advertise replaces that address. Only a single node may do so, because it registers nowhere.
+func (s *Server) advertise(addr string) error { return s.kafka.Advertise(addr) }
+
 // listenForClients binds all Kafka listeners and records them in s.endpoints.
 func (s *Server) listenForClients() (all []kafkaproto.Listener, _ error) {
 	for _, l := range s.config.Listeners() {

@@ -22,8 +22,8 @@ var clusterConditions = []string{
 func (s *Server) openOverview() {
 	s.overview = overview.Open(overview.Options{
 		Replicas: s.replicas, Clock: s.clock, Version: s.o.Version,
-		KafkaAddr: s.endpoints[0].advertised(),
-		Health:    s.watcher.Latest, Unready: s.unready, Certificates: s.certificates,
+		KafkaAddr: s.advertised, KafkaProtocol: s.endpoints[0].Protocol.String(),
+		Health: s.watcher.Latest, Unready: s.unready, Certificates: s.certificates,
 		Check:       func() { s.watcher.Now() },
 		IsOfCluster: func(name string) bool { return slices.Contains(clusterConditions, name) },
 	})

@@ -302,7 +302,7 @@ func (s *Server) openWeb() error {
 		LocalReads: s.config.HTTPLocalReads,
 	}
 	if s.config.Dev {
-		api.DevClock = s
+		api.DevClock, api.DevAdvertise = s, s.advertise
 	}
 	s.api = httpapi.New(api)
 	web := httpserver.Options{

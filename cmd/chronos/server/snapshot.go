@@ -13,7 +13,7 @@ func newExporter(s *Server) *metrics.Exporter {
 		_, backlog := s.replicas.Backlog()
 		return metrics.Snapshot{
 			Node:    int32(s.config.NodeID),
-			Address: s.endpoints[0].advertised(),
+			Address: s.advertised(),
 			Kafka:   s.kafka.Metrics(), Replicas: replicas, Groups: s.coordinators.Groups.Metrics(),
 			Transactions: s.coordinators.Transactions.Metrics(), Memory: s.memory.Metrics(),
 			Shares: s.shares.Metrics(), Users: s.userUsage(),

@@ -37,6 +37,8 @@ type Options struct {
 	ClientLog *clientlog.Log
 	// DevClock is nil unless the server runs with --dev.
 	DevClock DevClock
+	// DevAdvertise changes the advertised address of the first listener. It is nil like DevClock.
+	DevAdvertise func(addr string) error
 	// Gate identifies and authorizes clients. The default has authorization off.
 	Gate *httpauth.Gate
 }

@@ -346,6 +346,7 @@ func TestBadInputDoesNothing(t *testing.T) {
 		{"POST", "/v1/schedules/cancel", `{"topic":"orders","id_prefix":""}`, 400, "leave it out"},
 		{"POST", "/v1/clock/accept", "{}", 400, "no body"},
 		{"POST", "/v1/clock/advance", `{"by":"14d"}`, 409, "chronos serve --dev"},
+		{"PUT", "/v1/advertised-addr", `{"addr":"a:1"}`, 409, "chronos serve --dev"},
 		{"DELETE", "/v1/clock", "", 405, "GET"},
 		{"GET", "/v1/schedules?key=a&key_base64=YQ%3D%3D", "", 400, "give one"},
 		{"GET", "/v1/schedules?key_base64=%21", "", 400, "base64"},

@@ -822,6 +822,28 @@ paths:
         "200": { $ref: "#/components/responses/Clock" }
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/advertised-addr:
+    put:
+      operationId: setAdvertisedAddr
+      tags: [cluster]
+      x-permission: Alter on the cluster
+      summary: Change the --advertised-addr of a server for tests, such as one behind a random port
+      description: A server without --dev responds with 409.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/AdvertisedAddrChange" }
+            example: { addr: "localhost:49153" }
+      responses:
+        "200":
+          description: The address that Kafka clients now get
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AdvertisedAddr" }
+              example: { addr: "localhost:49153" }
+        default: { $ref: "#/components/responses/Problem" }
+
   /v1/restore:
     get:
       operationId: showRestore
@@ -3390,6 +3412,17 @@ components:
       required: [by]
       properties:
         by: { type: string, minLength: 1, description: "A duration, such as 90s, 14d or PT15M. 0s only waits for the due records" }
+    AdvertisedAddr:
+      type: object
+      required: [addr]
+      properties:
+        addr: { type: string }
+    AdvertisedAddrChange:
+      type: object
+      additionalProperties: false
+      required: [addr]
+      properties:
+        addr: { type: string, minLength: 1, description: "The host:port at which Kafka clients reach the server" }
     Cluster:
       type: object
       required: [cluster]
@@ -3864,6 +3897,7 @@ components:
         state: { type: string, description: As in Broker, x-extensible-enum: [up, aside, disk_hangs, down] }
         controller: { type: boolean }
         kafka_addr: { type: string }
+        kafka_protocol: { type: string, description: "The security protocol at kafka_addr, in lower case; absent in a cluster" }
         rack: { type: string }
         version: { type: string }
         started_ms: { type: integer, format: int64, description: When the broker began to serve clients }

@@ -26,6 +26,7 @@ func TestResponsesMatchSpec(t *testing.T) {
 		{"GET", "/v1/schedules/count", "", "Counts"},
 		{"GET", "/v1/schedules/histogram", "", "Histogram"},
 		{"POST", "/v1/clock/advance", `{"by":"14d"}`, "Problem"},
+		{"PUT", "/v1/advertised-addr", `{"addr":"a:1"}`, "Problem"},
 		{"GET", "/v1/schedules/orders/0/3.4.0", "", "Schedule"},
 		{"DELETE", "/v1/schedules/orders/0/3.4.0", "", "Order"},
 		{"DELETE", "/v1/schedules/orders/0/3.4.0", "", "Order"},

@@ -219,6 +219,10 @@ var routes = []route{
 		check: onCluster(acl.Alter), handle: advanceClock,
 	},
 	{
+		method: "PUT", path: "/v1/advertised-addr", body: true, mutates: true,
+		check: onCluster(acl.Alter), handle: setAdvertisedAddr,
+	},
+	{
 		method: "GET", path: "/v1/cluster", early: true,
 		check: onCluster(acl.Describe), handle: showCluster,
 	},

@@ -22,6 +22,8 @@ type BrokerDetail struct {
 	Leaders      int    `json:"leaders"`
 	Replicas     int    `json:"replicas"`
 	OutOfSync    int    `json:"out_of_sync"`
+	// KafkaProtocol is set only for a single node. The state of a cluster has all its listeners.
+	KafkaProtocol string `json:"kafka_protocol,omitempty"`
 	// The remaining fields are empty if the broker is unreachable.
 	Version      string        `json:"version,omitempty"`
 	StartedMs    int64         `json:"started_ms,omitempty"`
@@ -52,7 +54,7 @@ func (g *Gathered) Brokers(
 	if c == nil {
 		d := g.detailOf(g.Reports[0].Node)
 		d.State, d.IsController, d.KafkaAddr = "up", true, g.KafkaAddr
-		d.Leaders, d.Replicas = g.Partitions, g.Partitions
+		d.Leaders, d.Replicas, d.KafkaProtocol = g.Partitions, g.Partitions, g.KafkaProtocol
 		list.Brokers = append(list.Brokers, d)
 		return list
 	}

@@ -20,9 +20,12 @@ const peerTimeout = time.Second
 
 // Options configures a Node. All fields are required, and only Check may block.
 type Options struct {
-	Replicas           *replication.Manager
-	Clock              clock.Clock // the system clock, even on a test server
-	Version, KafkaAddr string
+	Replicas *replication.Manager
+	Clock    clock.Clock // the system clock, even on a test server
+	Version  string
+	// KafkaAddr and KafkaProtocol describe the first listener.
+	KafkaAddr     func() string
+	KafkaProtocol string
 
 	// Health returns the inputs of the last health check, and the active conditions.
 	Health func() (health.Stats, []condition.Condition)
@@ -74,8 +77,8 @@ type Gathered struct {
 	SystemTime  time.Time // differs from Now on a test server
 
 	// A single node has no cluster report, so Brokers needs these fields.
-	KafkaAddr  string
-	Partitions int
+	KafkaAddr, KafkaProtocol string
+	Partitions               int
 }
 
 var reportMethod = cluster.Method[request, Report]{
@@ -184,7 +187,8 @@ func (n *Node) report(q *request) Report {
 func (n *Node) Gather(ctx context.Context, parts Parts) *Gathered {
 	m := n.o.Replicas
 	g := &Gathered{
-		Now: m.ClockState().Now, SystemTime: n.o.Clock.Now(), KafkaAddr: n.o.KafkaAddr,
+		Now: m.ClockState().Now, SystemTime: n.o.Clock.Now(),
+		KafkaAddr: n.o.KafkaAddr(), KafkaProtocol: n.o.KafkaProtocol,
 		Partitions: m.Image().Partitions(),
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
