@@ -46,15 +46,16 @@ func newRelay(c clock.Clock) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			o.From, err = remote.NamedBy("--from", from)
+			warn := func(err error) { o.Logger.Warn("an advertised address is wrong", zap.Error(err)) }
+			o.From, err = remote.NamedBy("--from", from, warn)
 			if err != nil {
 				return err
 			}
-			o.To, err = remote.NamedBy("--to", to)
+			o.To, err = remote.NamedBy("--to", to, warn)
 			if err != nil {
 				return err
 			}
-			return runRelay(cmd, o, httpAddr)
+			return runRelay(cmd, &o, httpAddr)
 		},
 	}
 	f := cmd.Flags()
@@ -103,14 +104,14 @@ func parseRoutes(args []string, o *relay.Options) (routes []relay.Route, _ error
 	return routes, nil
 }
 
-func runRelay(cmd *cobra.Command, o relay.Options, httpAddr string) (err error) {
+func runRelay(cmd *cobra.Command, o *relay.Options, httpAddr string) (err error) {
 	o.Logger, err = newLogger("info", "auto")
 	if err != nil {
 		return err
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	r := relay.New(o)
+	r := relay.New(*o)
 	if httpAddr != "" {
 		listener, err := net.Listen("tcp", httpAddr)
 		if err != nil {

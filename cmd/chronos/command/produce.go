@@ -90,8 +90,13 @@ func NewProduce(c clock.Clock) *cobra.Command {
 			if o.topic == "" {
 				o.topic, args = args[0], args[1:]
 			}
-			sent := new(outcomes)
-			err := o.run(cmd.Context(), cmd, o.topic, args, sent)
+			ctx, giveUp := context.WithCancelCause(cmd.Context())
+			defer giveUp(nil)
+			sent := &outcomes{giveUp: giveUp}
+			err := o.run(ctx, cmd, o.topic, args, sent)
+			if cause := context.Cause(ctx); err != nil && errors.Is(cause, service.ErrMisadvertised) {
+				return fmt.Errorf("%w; sent in total: %s", cause, sent.summary())
+			}
 			if err != nil && cmd.Context().Err() != nil {
 				return service.Errorf("interrupted; sent in total: %s", sent.summary())
 			}

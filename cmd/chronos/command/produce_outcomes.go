@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
@@ -63,6 +64,8 @@ type partitionContext struct {
 // A failure withdraws the later records of its own partition, which would overtake the failed ones.
 // The other partitions finish, because kgo does not say whether it has sent a withdrawn record.
 type outcomes struct {
+	giveUp func(error) // ends the command
+
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
 		stored      []lineSpan // the start of the input, so that an endless input takes no memory
@@ -102,35 +105,41 @@ func (o *outcomes) OnProduceRecordPartitioned(r *kgo.Record, _ int32) {
 func (*outcomes) Level() kgo.LogLevel { return kgo.LogLevelDebug }
 
 // Log notes that kgo retries a batch, after a lost response or a retriable error. No hook of kgo
-// reports a retry. TestRefusedRetryHasAnUnknownOutcome checks that its log still does.
+// reports a retry. TestRefusedRetryHasAnUnknownOutcome checks that its log still does. Only
+// the log shows either that records wait for a leader whose advertised address is wrong.
 func (o *outcomes) Log(_ kgo.LogLevel, message string, pairs ...any) {
+	if strings.HasPrefix(message, "produce request failed") {
+		if wrong, ok := errors.AsType[*remote.AddressError](logged[error](pairs, "err")); ok {
+			o.giveUp(wrong)
+		}
+	}
 	isRefusal := message == "batch in a produce request failed" ||
 		strings.HasPrefix(message, "batch errored with OUT_OF_ORDER_SEQUENCE_NUMBER")
 	if !isRefusal && !strings.HasPrefix(message, "rewinding produce sequence") {
 		return
 	}
-	index := loggedNumber(pairs, "partition")
+	index := logged[int32](pairs, "partition")
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	p, ok := o.mu.partitions[index]
 	if !ok {
 		return
 	}
-	if !p.isRefused && loggedNumber(pairs, "rewind_from") != loggedNumber(pairs, "rewind_to") {
+	if !p.isRefused && logged[int32](pairs, "rewind_from") != logged[int32](pairs, "rewind_to") {
 		p.retriedUpTo = o.mu.added
 	}
 	p.isRefused = isRefusal
 	o.mu.partitions[index] = p
 }
 
-// loggedNumber returns the value of a key in a log line of kgo, or 0.
-func loggedNumber(pairs []any, key string) (n int32) {
+// logged returns the value of a key in a log line of kgo, or the zero value.
+func logged[T any](pairs []any, key string) (value T) {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i] == key {
-			n, _ = pairs[i+1].(int32)
+			value, _ = pairs[i+1].(T)
 		}
 	}
-	return n
+	return value
 }
 
 // settle records the client's result for a record.

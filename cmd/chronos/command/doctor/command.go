@@ -29,6 +29,9 @@ that does not start, --data-dir checks the free disk space and reads every file,
 In a cluster, the broker that is asked collects the problems of all brokers. The report then begins
 with each broker's disk, and a broker that does not respond counts as a problem.
 
+The command dials each advertised address. Another server there is a problem. So is no response, if
+--bootstrap is on another machine; otherwise that is a note.
+
 It prints one line per problem, most severe first, and then a note for each paused topic, drained
 broker, running operation and recent recovery, and for a producer that has overtaken its own job in
 an ordered queue. A note does not count as a problem.
@@ -65,7 +68,9 @@ func newWithin(c clock.Clock, timeout time.Duration) *cobra.Command {
 			r := report{Details: found}
 			if d.dataDir == "" {
 				r.PausedTopics = d.Client().PausedTopics(cmd.Context(), "")
-				r.addCluster(cmd.Context(), d.ClientWithin(d.timeout))
+				client := d.ClientWithin(d.timeout)
+				r.addCluster(cmd.Context(), client)
+				r.checkAddresses(cmd.Context(), client)
 			}
 			if err := r.print(d.Printer(cmd)); err != nil {
 				return err
@@ -113,6 +118,8 @@ type report struct {
 	Unchecked string `json:"unchecked,omitempty"`
 
 	isIncomplete bool // Unchecked is due to a failure, and not to a permission or a version
+
+	cluster *httpapi.Cluster // nil on a single node
 }
 
 // addCluster adds the health of the other brokers, and the states of a cluster that an operator has
@@ -122,6 +129,7 @@ func (r *report) addCluster(ctx context.Context, client *remote.HTTPClient) {
 	if remote.IsUnanswered(err) && r.Status != health.StatusUnready {
 		r.Unchecked, r.isIncomplete = usage.OneLine(err), true
 	}
+	r.cluster = c
 	if c == nil {
 		return
 	}

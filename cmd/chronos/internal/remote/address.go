@@ -17,8 +17,8 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/defaults"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/profile"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // ErrNoBroker is the hint that ends the error of a failed Kafka connection.
@@ -192,13 +192,24 @@ func (c *Command) AddBootstrapFlags(cmd *cobra.Command, broker *Broker) {
 	}
 }
 
-// run calls the body of a command that uses b, and explains failures of TLS, SASL and ACLs.
+// run calls the body of a command that uses b, and explains failures of TLS, SASL, ACLs and
+// advertised addresses.
 func (b *Broker) run(cmd *cobra.Command, body func() error) error {
 	ctx, abort := context.WithCancelCause(cmd.Context())
 	defer abort(nil)
 	cmd.SetContext(ctx)
 	b.abort = abort
-	switch err := body(); {
+	only := target{Bootstrap: []string{b.Addr}, credentials: *b.credentials}
+	b.watch = newAddressWatch(only, clock.Real(), func(err error) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", err)
+	})
+	defer b.watch.stop()
+	defer context.AfterFunc(ctx, b.watch.stop)()
+	err := body()
+	if ctx.Err() == nil {
+		err = b.watch.explain(err)
+	}
+	switch {
 	case IsAccessError(context.Cause(ctx)):
 		return context.Cause(ctx)
 	case err == nil:
@@ -218,15 +229,7 @@ func (t target) reachableBroker(ctx context.Context) (Broker, error) {
 	}
 	b, err := firstSuccess(ctx, t.Bootstrap, func(ctx context.Context, addr string) (Broker, error) {
 		b := t.broker(addr)
-		client, err := b.NewClient("chronos-bootstrap")
-		if err != nil {
-			return b, err
-		}
-		defer client.Close()
-		known, err := service.Metadata(ctx, client.SeedBrokers()[0])
-		if isHangUp(err) { // See firstMechanism.
-			known, err = service.Metadata(ctx, client.SeedBrokers()[0])
-		}
+		known, err := b.inspect(ctx, attemptTimeout, nil)
 		if err != nil {
 			return b, cmp.Or(b.diagnose(ctx, err), err)
 		}

@@ -76,10 +76,17 @@ func (c Cluster) Offsets(
 		return topics, nil // An empty list would request the offsets of all topics.
 	}
 	listed := map[int64]kadm.ListedOffsets{service.Earliest: nil, service.Latest: nil, q.Time: nil}
+	var missing error = kerr.LeaderNotAvailable
 	for _, at := range slices.Sorted(maps.Keys(listed)) { // The start comes before the end.
 		listed[at], err = kadm.NewClient(c.Client).ListOffsetsAfterMilli(ctx, at, readable...)
-		if err != nil && !errors.As(err, new(*kadm.ShardErrors)) { // Those leave partitions out.
+		shards, isPartial := errors.AsType[*kadm.ShardErrors](err) // Those leave partitions out.
+		if err != nil && !isPartial {
 			return nil, err
+		}
+		for i := 0; isPartial && i < len(shards.Errs); i++ {
+			if wrong, ok := errors.AsType[*AddressError](shards.Errs[i].Err); ok {
+				missing = wrong
+			}
 		}
 	}
 	for name, t := range topics {
@@ -88,7 +95,7 @@ func (c Cluster) Offsets(
 			offsetAt := func(at int64) int64 {
 				one, ok := listed[at].Lookup(name, int32(i))
 				if !ok || one.Offset < 0 || one.Err != nil {
-					p.Err = cmp.Or[error](p.Err, one.Err, kerr.LeaderNotAvailable)
+					p.Err = cmp.Or(p.Err, one.Err, missing)
 				}
 				return one.Offset
 			}

@@ -10,7 +10,8 @@
 // (roam.go).
 //
 // Every Kafka and HTTP client of the commands is created here, with the profile's TLS settings and
-// login (credentials.go). access_error.go explains their failures.
+// login (credentials.go). access_error.go explains their failures, and addressWatch tells a wrong
+// advertised address from a broker that is down.
 //
 // The package defines no commands itself. It imports profile, prompt, output, flagvalue, usage,
 // defaults, log/batch, and httpapi for the response types.

@@ -48,6 +48,8 @@ type HTTPClient struct {
 	timeout   time.Duration // replaces requestTimeout unless it is 0
 	isPaced   bool          // changes wait for the user's quota, as reads do
 	serverMs  atomic.Int64  // the server's time in the latest response that had one, or 0
+
+	identity atomic.Pointer[string] // the latest httpapi.IdentityHeader, or nil
 }
 
 // ServerTime returns the server's time at its latest response to this client, or fallback if the
@@ -255,6 +257,9 @@ func (c *HTTPClient) exchange(
 	}
 	if ms, err := strconv.ParseInt(response.Header.Get(httpapi.TimeHeader), 10, 64); err == nil {
 		c.serverMs.Store(ms)
+	}
+	if identity := response.Header.Get(httpapi.IdentityHeader); identity != "" {
+		c.identity.Store(&identity)
 	}
 	if response.StatusCode != http.StatusOK {
 		text, err := e.readAll(response)

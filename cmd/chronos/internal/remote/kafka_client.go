@@ -2,8 +2,8 @@ package remote
 
 import (
 	"context"
+	"fmt"
 	"net"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,6 +24,7 @@ type Broker struct {
 	Addr        string
 	credentials *credentials
 	abort       context.CancelCauseFunc // ends the command; nil while the broker is only being tried
+	watch       *addressWatch           // nil while the broker is only being tried
 }
 
 // Security returns the settings with which clients connect.
@@ -43,6 +44,9 @@ func (b Broker) NewStreamClient(id string, more ...kgo.Opt) (*kgo.Client, error)
 	if b.credentials.UsesSASL() {
 		opts = append(opts, b.credentials.saslOptions()...)
 	}
+	if b.watch != nil {
+		opts = append(opts, kgo.Dialer(b.watch.dial), kgo.WithHooks(b.watch))
+	}
 	if b.abort != nil {
 		opts = append(opts, kgo.WithHooks(accessWatcher(b)))
 	}
@@ -57,8 +61,13 @@ type accessWatcher Broker
 func (w accessWatcher) OnBrokerConnect(
 	broker kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error,
 ) {
-	addr := net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port)))
-	if err := w.credentials.classify(addr, err); err != nil {
+	addr := joinAddr(broker.Host, broker.Port)
+	err = w.credentials.classify(addr, err)
+	if err != nil && broker.NodeID >= 0 && addr != w.Addr { // The bootstrap broker has accepted them.
+		err = fmt.Errorf("%w; broker %d advertises that address, so check its --advertised-addr too",
+			err, broker.NodeID)
+	}
+	if err != nil {
 		w.abort(err)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strconv"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -52,7 +51,7 @@ func (m firstMechanism) OnBrokerConnect(
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), ExtraTimeout)
 	defer cancel()
-	addr := net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port)))
+	addr := joinAddr(broker.Host, broker.Port)
 	offered, _ := Broker{Addr: addr, credentials: m.credentials}.probe(ctx, m.credentials.UsesTLS())
 	isOffered := func(one sasl.Mechanism) bool { return slices.Contains(offered, one.Name()) }
 	if i := slices.IndexFunc(m.all, isOffered); i >= 0 {

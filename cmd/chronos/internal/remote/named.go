@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -9,14 +10,19 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Named is one of several clusters of a command. Neither the environment nor the current profile
 // applies to it, so the credentials of one cluster never reach another.
-type Named struct{ target target }
+type Named struct {
+	target target
+	watch  *addressWatch
+}
 
 // NamedBy resolves the value of a flag, which has bootstrap addresses or the name of a profile.
-func NamedBy(flag, value string) (n Named, err error) {
+// warn is told of wrong advertised addresses.
+func NamedBy(flag, value string, warn func(error)) (n Named, err error) {
 	switch value = strings.TrimSpace(value); {
 	case value == "":
 		return n, usage.Errorf("%s is required; give HOST:PORT or the name of a profile", flag)
@@ -32,13 +38,18 @@ func NamedBy(flag, value string) (n Named, err error) {
 	}
 	n.target.credentials.flag = flag
 	err = n.target.credentials.load()
+	n.watch = newAddressWatch(n.target, clock.Real(), func(err error) {
+		warn(fmt.Errorf("%s: %w", flag, err))
+	})
 	return n, err
 }
 
 // NewStreamClient is like that of Broker, but the client knows all bootstrap addresses.
 func (n Named) NewStreamClient(id string, more ...kgo.Opt) (*kgo.Client, error) {
 	all := append([]kgo.Opt{kgo.SeedBrokers(n.target.Bootstrap...)}, more...)
-	return n.target.broker(n.target.Bootstrap[0]).NewStreamClient(id, all...)
+	b := n.target.broker(n.target.Bootstrap[0])
+	b.watch = n.watch
+	return b.NewStreamClient(id, all...)
 }
 
 // Explain adds the remedy to a failure of TLS or of the login, and reports whether it is one.

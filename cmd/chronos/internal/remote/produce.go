@@ -180,7 +180,7 @@ func (p *producer) sendToLeader(ctx context.Context) error {
 	for {
 		err := p.send(ctx)
 		isFinal := service.IsAnswer(err) && !errors.Is(err, kerr.NotLeaderForPartition) &&
-			!p.awaitsElection(err)
+			!p.awaitsElection(err) || errors.Is(err, service.ErrMisadvertised)
 		if err == nil || !p.isReplicated || isFinal ||
 			!task.Sleep(clock.Real(), metadataRetry, ctx.Done()) {
 			return err

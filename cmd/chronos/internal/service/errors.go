@@ -29,6 +29,10 @@ func (e *Error) Unwrap() error {
 	return e.Code
 }
 
+// ErrMisadvertised is the cause of a request that has failed because a running broker advertises a
+// wrong address. Unlike after other connection failures, no election will help.
+var ErrMisadvertised = errors.New("a broker advertises a wrong address")
+
 // IsAnswer reports whether err is an *Error or a Kafka error code, and so no connection failure.
 func IsAnswer(err error) bool {
 	return errors.As(err, new(*Error)) || errors.As(err, new(*kerr.Error))

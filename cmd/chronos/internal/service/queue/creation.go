@@ -92,7 +92,7 @@ func (c *Creation) IsUnreachable(err error) bool { return isConnectionError(err)
 func (c *Creation) isTransient(err error) bool {
 	return kerr.IsRetriable(err) || errors.Is(err, kerr.TopicAlreadyExists) ||
 		errors.Is(err, errHasGrown) || errors.Is(err, kerr.NonEmptyGroup) ||
-		c.isConnected && isConnectionError(err)
+		c.isConnected && isConnectionError(err) && !errors.Is(err, service.ErrMisadvertised)
 }
 
 // isConnectionError reports whether a request has got no response.
