@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/tier/tiertest"
 )
 
 // withoutRun returns a data object as version 0.4.0 has written it.
@@ -61,16 +60,14 @@ func TestTierKeepsAForeignRoundThatWasPartlyAway(t *testing.T) {
 	}
 }
 
+// The round is the original's, so the copy does not know its run. Neither would it that of version 0.5.0.
 func TestTierDeletesAFailedRoundThatItHasCompared(t *testing.T) {
 	n := startTierNode(t)
 	n.write(40)
-	n.restart()
-	n.before("put", ".manifest", func() error { return tiertest.ErrDown })
-	if n.tryUpload() == nil {
-		t.Fatal("the upload has succeeded")
-	}
+	toCopy := n.copyDirectory()
+	n.interruptUpload(".manifest")
 	n.clock.Advance(tierDelay)
-	n.powerCut()
+	toCopy()
 	n.spill(0)
 	n.deleteBelow(40, 40)
 	n.restart()

@@ -21,8 +21,8 @@ import (
 // node without tiering. No client may see a difference.
 func TestTierModel(t *testing.T) {
 	testenv.Slow(t)
-	ambiguous := []uint64{4857487651767201683, 4857487651767201686}
-	for _, seed := range slices.AppendSeq(ambiguous, seeds.First(uint64(seeds.Count(10)))) {
+	failed := []uint64{4857487651767201683, 4857487651767201686}
+	for _, seed := range slices.AppendSeq(failed, seeds.First(uint64(seeds.Count(10)))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &tierModel{tiered: startTierNode(t), plain: untieredNode(t), rng: rand.New(rand.NewPCG(seed, 0))}
 			m.tiered.set(metadata.ConfigLocalRetentionMs, "1800000")
@@ -33,7 +33,7 @@ func TestTierModel(t *testing.T) {
 				m.compare()
 			}
 			m.tiered.upload()
-			m.collect()
+			m.tiered.collect()
 			m.compare()
 			if m.tiered.state().Root == "" {
 				t.Fatal("nothing was uploaded")
@@ -46,31 +46,6 @@ type tierModel struct {
 	tiered, plain *tierNode
 	rng           *rand.Rand
 	sequences     [3]batch.Sequence
-	unfinished    *unfinishedRound // since the last committed root
-	// isAmbiguous means that an unfinished round has lost both its leader and some of its records. The next
-	// leader cannot tell it from another history's: see "Another history" in tier/DESIGN.md.
-	isAmbiguous bool
-}
-
-type unfinishedRound struct {
-	from       batch.Offset
-	isOrphaned bool
-}
-
-// collect requires a clean collection, unless the objects are ambiguous. Those must then stay reported.
-func (m *tierModel) collect() {
-	n := m.tiered
-	if !m.isAmbiguous || n.CollectRemote() == nil {
-		n.collect()
-		return
-	}
-	n.set(metadata.ConfigRemoteTakeover, "true")
-	for range 3 {
-		if err := n.CollectRemote(); err == nil || !strings.Contains(err.Error(), "from another history") {
-			n.t.Fatalf("a collection beside ambiguous objects gives %v", err)
-		}
-		n.clock.Advance(tierDelay)
-	}
 }
 
 func (m *tierModel) both(do func(n *tierNode)) {
@@ -100,10 +75,7 @@ func (m *tierModel) step() {
 		to := p.LogStart() + batch.Offset(rng.IntN(int(p.HighWatermark()-p.LogStart())+1)>>rng.IntN(4))
 		m.both(func(n *tierNode) { n.deleteBelow(to, to) })
 	case choice < 80:
-		m.both((*tierNode).powerCut)
-		if m.unfinished != nil {
-			m.unfinished.isOrphaned = true
-		}
+		m.both(func(n *tierNode) { n.clock.Advance(time.Second); n.powerCut() }) // The time identifies a run.
 	case choice < 84:
 		m.both(func(n *tierNode) { n.clock.Advance(20 * time.Minute) })
 	default:
@@ -115,20 +87,9 @@ func (m *tierModel) step() {
 			}
 			return tiertest.ErrDown
 		})
-		root := n.state().Root
-		err := n.tryUpload()
-		if n.state().Root != root {
-			m.unfinished = nil
-		}
-		if err != nil && m.unfinished == nil {
-			m.unfinished = &unfinishedRound{from: n.part().LogStart()} // A round may also rewrite the first object.
-		}
-		_ = n.CollectRemote()
+		_, _ = n.tryUpload(), n.CollectRemote()
 		n.bucket.SetHook(nil)
 		n.must(n.Retain())
-	}
-	if r := m.unfinished; r != nil && r.isOrphaned && n.part().LogStart() > r.from {
-		m.isAmbiguous = true
 	}
 }
 

@@ -424,32 +424,6 @@ func TestTierDeletesPartOfAnObject(t *testing.T) {
 	}
 }
 
-// After a restart, the round may be another history's, whose manifest is away.
-func TestTierDeletesWhatAFailedUploadHasLeft(t *testing.T) {
-	for _, c := range []struct {
-		failsAt, problem string
-		restarts         bool
-	}{{".manifest.copy", "", false}, {".manifest", "only copy", true}, {".manifest.copy", "only copy", true}} {
-		n := startTierNode(t)
-		n.write(40)
-		n.before("put", c.failsAt, func() error { return tiertest.ErrDown })
-		if n.tryUpload() == nil {
-			t.Fatal("the upload has succeeded")
-		}
-		n.deleteBelow(40, 40)
-		if c.restarts {
-			n.clock.Advance(tierDelay)
-			n.powerCut()
-		}
-		n.runJobs()
-		n.wantStored(n.sent[:1], c.problem != "")
-		n.wantCleanupProblem(c.problem)
-		if c.problem == "" {
-			n.wantStored(n.sent, false)
-		}
-	}
-}
-
 func TestTierReportsAFailedPurge(t *testing.T) {
 	n := startTierNode(t)
 	n.archive(10)

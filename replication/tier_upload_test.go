@@ -66,9 +66,12 @@ func TestTierTrimsAQuietPartition(t *testing.T) {
 
 // TestTierResumesAfterACrash is R 8959: no record follows the crash.
 func TestTierResumesAfterACrash(t *testing.T) {
-	for _, kind := range []string{".data", ".page", ".manifest", ".manifest.copy"} {
+	for i, kind := range []string{".manifest.copy", ".data", ".page", ".manifest", ".manifest.copy"} {
 		n := startTierNode(t)
 		n.write(60)
+		if i > 0 {
+			n.recordRun()
+		}
 		crashed := n.fs
 		n.before("put", kind, func() error {
 			crashed = n.fs.Crash(0, rand.New(rand.NewPCG(1, 2)))
@@ -90,10 +93,13 @@ func TestTierResumesAfterACrash(t *testing.T) {
 
 // TestTierDeletionDuringAnUpload is R 4624 and R 11579.
 func TestTierDeletionDuringAnUpload(t *testing.T) {
-	for _, at := range [][2]string{{"list", "/"}, {"put", ".data"}, {"put", ".manifest"}} {
+	for i, at := range [][2]string{{"list", "/"}, {"put", ".manifest"}, {"put", ".data"}, {"put", ".manifest"}} {
 		for _, start := range []batch.Offset{2, 50} {
 			n := startTierNode(t)
 			n.write(100)
+			if i > 1 {
+				n.recordRun()
+			}
 			n.before(at[0], at[1], func() error { n.deleteBelow(start, start); return nil })
 			n.upload()
 			n.wantFrom(start)

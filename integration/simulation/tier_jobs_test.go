@@ -66,14 +66,7 @@ func newTiering(seed uint64) *tiering {
 }
 
 // serve is the hook of the store. Only an outage affects the requests that belong to no job.
-func (d *tiering) serve(_ context.Context, op, key string, request func() error) error {
-	do := func() error {
-		err := request()
-		if op == "put" && err == nil {
-			d.noteLateUpload(key)
-		}
-		return err
-	}
+func (d *tiering) serve(_ context.Context, op, _ string, do func() error) error {
 	var j *tierJob
 	if i := slices.IndexFunc(d.jobs, func(j *tierJob) bool { return j.task == d.running }); i >= 0 {
 		j = d.jobs[i]
@@ -170,9 +163,6 @@ func (d *tiering) thaw(j *tierJob) *tierJob {
 	d.fleet.step(j.m)
 	for j.isFrozen = false; !j.isDone && !j.isFrozen; {
 		d.watchTiers()
-		if j.kind == "upload" && j.p.IsLeader() {
-			d.noteDoubtfulRound(j.p, j.index)
-		}
 		d.resume(j.task)
 		switch {
 		case j.isDone || j.isFrozen:

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
 	"sort"
 	"strings"
@@ -26,11 +25,6 @@ type tieredLog struct {
 	epoch    batch.LeaderEpoch
 	earliest batch.Offset
 	state    tier.State
-	// hasDoubtfulRound is set once the start has passed an object of a round that was not committed.
-	// A later leader cannot tell that round from another history's.
-	hasDoubtfulRound bool
-	// late has the data objects that arrived under a later leader. They are doubtful too once the start has passed them.
-	late []string
 }
 
 func (l *tieredLog) end() batch.Offset {
@@ -68,12 +62,7 @@ func (d *tiering) watchTiers() {
 
 func (d *tiering) watchLeader(m *machine, p *partition.Partition, l *tieredLog) {
 	status, _ := p.RemoteStatus()
-	for _, key := range l.late {
-		if data := d.store.Peek(key); data != nil && batch.Batch(data).LastOffset() < status.Start {
-			l.hasDoubtfulRound = true
-		}
-	}
-	if strings.Contains(status.CollectProblem, "another history") && d.totals[recoveries] == 0 && !l.hasDoubtfulRound {
+	if strings.Contains(status.CollectProblem, "another history") && d.totals[recoveries] == 0 {
 		d.fail("broker %d reports for %s: %s", m.id, p.Name(), status.CollectProblem)
 	}
 	if status.End > l.end() {
@@ -93,56 +82,6 @@ func (d *tiering) watchLeader(m *machine, p *partition.Partition, l *tieredLog) 
 		d.totals[startsAdvanced]++
 	}
 	l.epoch, l.earliest, l.state = p.LeaderEpoch(), earliest, status.State
-}
-
-func (d *tiering) noteDoubtfulRound(p *partition.Partition, index int32) {
-	s := stateOf(p)
-	prefix, root := tier.Prefix(s.Area, index), stampOf(s.Root)
-	for _, key := range d.store.Keys(prefix) {
-		n := stampOf(path.Base(key))
-		if !tier.IsDataName(path.Base(key)) || n.Serial <= root.Serial || n.Epoch >= p.LeaderEpoch() {
-			continue
-		}
-		if batch.Batch(d.store.Peek(key)).LastOffset() < s.Start {
-			d.models[index].hasDoubtfulRound = true
-		}
-	}
-}
-
-func (d *tiering) noteLateUpload(key string) {
-	for i, l := range d.models {
-		name, isOfLog := strings.CutPrefix(key, tier.Prefix(l.state.Area, int32(i)))
-		if isOfLog && tier.IsDataName(name) && stampOf(name).Epoch < l.epoch {
-			d.models[i].late = append(l.late, key)
-		}
-	}
-}
-
-func stampOf(name string) (s tier.Stamp) {
-	_, _ = fmt.Sscanf(name, "%d-%d-", &s.Epoch, &s.Serial) // A state without a root has the zero stamp.
-	return s
-}
-
-// discardForeign deletes the objects that the root calls foreign, and the late ones, as an operator would.
-func (d *tiering) discardForeign(index int32) {
-	var root struct {
-		Foreign []map[string]int64 `json:"foreign"`
-	}
-	s := d.models[index].state
-	if err := json.Unmarshal(d.store.Peek(tier.Prefix(s.Area, index)+s.Root), &root); err != nil {
-		d.fail("read %s: %w", s.Root, err)
-	}
-	for _, key := range d.garbage(index) {
-		if slices.Contains(d.models[index].late, key) {
-			d.store.Poke(key, nil)
-		}
-		n := stampOf(path.Base(key))
-		for _, span := range root.Foreign {
-			if span["epoch"] == int64(n.Epoch) && span["first"] <= n.Serial && n.Serial <= span["last"] {
-				d.store.Poke(key, nil)
-			}
-		}
-	}
 }
 
 // allowRetention notes what the newest configs let a leader delete now. Its uncommitted batches count, as in Kafka.
@@ -284,9 +223,6 @@ func (d *tiering) verifyTier(index int32) {
 	d.wantAllReadable(index)
 	d.write(index, 3)
 	d.uploadAll(index)
-	if d.models[index].hasDoubtfulRound {
-		d.discardForeign(index)
-	}
 	d.collectAll(index)
 	if left := d.garbage(index); len(left) > 0 {
 		d.fail("garbage remains: %v", left)

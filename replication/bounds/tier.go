@@ -22,7 +22,8 @@ type Tier struct {
 	Area       string
 	Generation int64
 	// Start is the log start offset that clients see. End is the offset after the last uploaded batch,
-	// and may lie below Start.
+	// and may lie below Start. A deletion moves it along, up to the end of the root's leader epoch,
+	// because that leader may have uploaded those batches without a commit.
 	Start, End batch.Offset
 	// GapsBelow is the offset below which the log was compacted before it was tiered.
 	GapsBelow batch.Offset

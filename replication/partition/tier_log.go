@@ -36,6 +36,7 @@ func (l tierLog) Facts() (*tier.Facts, error) {
 	if proposed, _ := p.proposedTier(); f.State.Area == "" {
 		f.State.Generation = proposed.Generation
 	}
+	f.RootEpochEnd = p.rootEpochEnd(f.State)
 	row := p.node.Inventory.Get(p.lastDeletedRow())
 	if len(row) == 2 && row[0] == int64(f.LocalStart) {
 		f.LastDeleted = uint32(row[1])

@@ -173,5 +173,19 @@ func (p *Partition) hideLocked(to batch.Offset, quit <-chan struct{}) error {
 		return nil
 	}
 	s.Start = max(s.Start, to)
+	s.End = max(s.End, min(p.rootEpochEnd(s), s.Start)) // The log will forget its epochs below Start.
 	return p.commitTierLocked(p.LeaderEpoch(), s, quit)
+}
+
+// rootEpochEnd returns tier.Facts.RootEpochEnd. The caller holds work.
+func (p *Partition) rootEpochEnd(s tier.State) batch.Offset {
+	if s.Root == "" {
+		return s.End
+	}
+	_, end := p.log.EpochEnd(tier.RootEpoch(s))
+	// For an epoch that it has forgotten, the log gives the start of the oldest one that it knows.
+	if isKnown := end > p.log.Start() && p.log.EpochAt(end-1) >= 0; !isKnown {
+		return s.End
+	}
+	return max(s.End, end)
 }

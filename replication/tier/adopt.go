@@ -68,12 +68,13 @@ func (p *Partition) adopt(ctx context.Context, f *Facts, folder Folder, cause er
 	if err != nil {
 		return false, err
 	}
-	found, err := c.foreignAfter(ctx, lastOwn)
+	found, err := c.foreignAfter(ctx, lastOwn, writer{})
 	if err != nil {
 		return false, err
 	}
 	e := newEdit(folder, s, m.withForeign(p.foreign(f, m.manifest).with(found)), f.Epoch, p.s.o.Sizes)
 	e.Stamp.Serial = max(e.Stamp.Serial, highestSerial(all)+1)
+	e.next.Writers = e.next.Writers.finished() // Another history may have set their ends.
 	p.claim(e, lastOwn)
 	if err = e.truncate(ctx, s.End); err == nil {
 		s, err = e.Save(ctx, p.topic)

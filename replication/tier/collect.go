@@ -37,8 +37,8 @@ type collector struct {
 	lastAt    time.Duration
 	cleanRoot string // the root under which the last collection has left no garbage
 	samples   uint64
-	// One collection is due at settleAt, soon after the first root of an epoch. It compares the last
-	// uploads of the previous leader, before the start can pass them.
+	// One collection is due at settleAt, soon after the first root of an epoch. It finds the late
+	// uploads of the previous leader, which a root of 0.5.0 does not claim once the start passes them.
 	rootEpoch batch.LeaderEpoch
 	settleAt  time.Duration
 	// loggedForeign is the number of foreign objects that the log has last named.
@@ -178,10 +178,10 @@ func (c comparison) keepUnproven(
 	g, verdicts := c.p.s.newGroup(ctx), make([]verdict, len(names))
 	for i := 0; i < len(names) && g.ctx.Err() == nil; i++ {
 		g.run(func() error {
-			v, run, err := c.judge(g.ctx, names[i])
+			v, index, err := c.judge(g.ctx, names[i])
 			_, wasProven := isWaiting[names[i]]
-			needsClaim := v == notCompared || v == unreadable && run != 0
-			if needsClaim && !wasProven && !c.m.claims(root, names[i], run) {
+			needsClaim := v == notCompared || v == unreadable && index.Run != 0
+			if needsClaim && !wasProven && !c.m.claims(root, names[i], index) {
 				v = unclaimed
 			}
 			verdicts[i] = v

@@ -29,7 +29,7 @@ func TestARootClaimsItsRunsAndWhatPrecededThem(t *testing.T) {
 	e := &Edit{Stamp: Stamp{1, lastOld}}
 	want := func(run, serial int64, isClaimed bool) {
 		t.Helper()
-		if e.next.claims(e.Stamp, Stamp{1, serial}.name(kindData, nil), run) != isClaimed {
+		if e.next.claims(e.Stamp, Stamp{1, serial}.name(kindData, nil), &footer{Run: run}) != isClaimed {
 			t.Fatalf("root %v claims serial %d of run %d: %v", e.Stamp, serial, run, !isClaimed)
 		}
 	}

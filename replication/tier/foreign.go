@@ -95,14 +95,14 @@ type comparison struct {
 	m      *manifest // has the offsets below f.State.End
 }
 
-// judge also returns the run that has written the object.
-func (c comparison) judge(ctx context.Context, name string) (_ verdict, run int64, _ error) {
+// judge also returns the object's footer, which is empty if it is damaged.
+func (c comparison) judge(ctx context.Context, name string) (verdict, *footer, error) {
 	index, err := c.folder.findFooter(ctx, name, c.all[name])
 	if err != nil {
-		return unreadable, 0, ignoreDamage(err)
+		return unreadable, &footer{}, ignoreDamage(err)
 	}
 	v, err := c.compare(ctx, name, index)
-	return v, index.Run, err
+	return v, index, err
 }
 
 func (c comparison) compare(ctx context.Context, name string, index *footer) (verdict, error) {
@@ -151,18 +151,19 @@ func (c comparison) committedAt(ctx context.Context, offset batch.Offset) ([]bat
 }
 
 // foreignAfter examines the objects that were written after a root, before this leader adds any.
-// They are all foreign unless each is a copy. Even a round without a manifest may be one that
-// another history has committed, because the manifest may be away.
-func (c comparison) foreignAfter(ctx context.Context, root Stamp) (spans, error) {
+// They are all foreign unless each is a copy, or the root's author has left it. Even a round
+// without a manifest may be one that another history has committed, whose manifest is away.
+func (c comparison) foreignAfter(ctx context.Context, root Stamp, author writer) (spans, error) {
 	later := c.all.after(root, c.m.Foreign)
 	data := slices.DeleteFunc(slices.Clone(later), func(n string) bool { return !IsDataName(n) })
 	c.p.uploader.copies = nil
 	for _, name := range slices.Backward(data) {
-		v, _, err := c.judge(ctx, name)
+		v, index, err := c.judge(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		if isCopy := v == storedTwice || v == stillLocal; !isCopy {
+		isLeftover := v == notCompared && author.hasLeft(parseName(name).Stamp, index)
+		if isCopy := v == storedTwice || v == stillLocal; !isCopy && !isLeftover {
 			return spansFrom(later, c.all), nil
 		}
 	}
@@ -178,7 +179,7 @@ func (p *Partition) survey(ctx context.Context, f *Facts, folder Folder, o *outl
 		return err
 	}
 	root := o.stamp()
-	found, err := comparison{p, f, folder, all, o.manifest}.foreignAfter(ctx, root)
+	found, err := comparison{p, f, folder, all, o.manifest}.foreignAfter(ctx, root, o.author(f))
 	if err != nil {
 		return err
 	}

@@ -42,6 +42,9 @@ type Facts struct {
 	IsStateMissing bool
 	// LastDeleted is the CRC of the batch before LocalStart, or 0 if that is unknown.
 	LastDeleted uint32
+	// RootEpochEnd is an offset below which this log has had the same records as the leader that has
+	// written the root. It is the end of that leader's epoch, if that is known.
+	RootEpochEnd batch.Offset
 	// Committed is the high watermark.
 	Committed batch.Offset
 	// Stable is the offset below which records are committed, durable, and in no open transaction.
@@ -186,6 +189,9 @@ func highestSerial(all listing) (serial int64) {
 	return serial
 }
 
+// RootEpoch returns the leader epoch in which the root of s was written.
+func RootEpoch(s State) batch.LeaderEpoch { return parseName(s.Root).Epoch }
+
 // Newer returns the later of two States of one partition, or a if neither is later.
 func Newer(a, b State) State {
 	order := cmp.Or(cmp.Compare(a.Generation, b.Generation), cmp.Compare(len(a.Area), len(b.Area)),
@@ -195,6 +201,9 @@ func Newer(a, b State) State {
 	}
 	if a.Area == b.Area {
 		a.Start = max(a.Start, b.Start)
+	}
+	if a.Area == b.Area && a.Root == b.Root {
+		a.End = max(a.End, b.End)
 	}
 	return a
 }

@@ -181,26 +181,32 @@ func (p *Partition) mustRecordStart(o *outline, s State) bool {
 
 // needsRoot reports whether the cleanup needs a new manifest, even if it has the same records.
 func (p *Partition) needsRoot(f *Facts, o *outline) bool {
-	hasDeletedLeftovers := p.uploader.hasLeftovers && f.State.Start > f.State.End
+	hasDeletedLeftovers := p.uploader.hasLeftovers && !f.State.HasRecords()
 	hasNewForeign := len(p.foreign(f, o.manifest)) > len(o.Foreign)
 	return hasDeletedLeftovers || hasNewForeign || o.isLost || p.mustShorten(o, f.State)
 }
 
-// edit uploads objects, stores the manifest that lists them, and commits it.
+// edit uploads objects, stores the manifest that lists them, and commits it. The first edit of a
+// leadership uploads nothing, and only records its run.
 func (p *Partition) edit(
 	ctx context.Context, f *Facts, folder Folder, o *outline, plan upload, repairs []Entry,
 ) (bool, error) {
 	s := f.State
 	s.GapsBelow = max(s.GapsBelow, f.GapsBelow)
 	e := newEdit(folder, s, o.withForeign(p.foreign(f, o.manifest)), f.Epoch, p.s.o.Sizes)
+	e.next.Writers = o.Writers.withAuthor(o.author(f))
 	p.claim(e, o.stamp())
-	needsRoot, hadLeftovers := p.needsRoot(f, o), p.uploader.hasLeftovers
+	isFirst := !p.isAuthor(f, o)
+	if isFirst {
+		plan, repairs = upload{}, nil
+	}
+	needsRoot, hadLeftovers := isFirst || p.needsRoot(f, o), p.uploader.hasLeftovers
 	p.uploader.hasLeftovers = true
 	err := p.putObjects(ctx, f, e, plan)
 	if err == nil {
 		err = p.repair(ctx, f, e, repairs)
 	}
-	if err == nil && p.mustShorten(o, s) {
+	if err == nil && !isFirst && p.mustShorten(o, s) {
 		err = p.shorten(ctx, e, o.first())
 	}
 	if err == nil && o.hasObjectBelow(s.Start) {
@@ -225,7 +231,7 @@ func (p *Partition) edit(
 		return false, err
 	}
 	p.uploader.hasLeftovers, p.uploader.copies = false, nil
-	if isForced := f.Excess > s.Next(); !isForced && !p.hasBacklog() {
+	if isForced := f.Excess > s.Next(); !isForced && !isFirst && !p.hasBacklog() {
 		p.uploader.ration.spend(p.s.o.Clock.Elapsed())
 	}
 	if next.End > s.End {
