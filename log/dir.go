@@ -2,7 +2,6 @@ package log
 
 import (
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strconv"
@@ -34,7 +33,7 @@ const (
 
 // Dir is a data directory that this process has locked.
 type Dir struct {
-	lock io.Closer
+	lock *vfs.DirLock
 }
 
 // OpenDir creates the data directory if necessary, locks it, and checks its format version. It
@@ -53,6 +52,14 @@ func OpenDir(fs vfs.FS, dir string, now time.Time) (*Dir, error) {
 		return nil, fmt.Errorf("open data directory %s: %w", dir, err)
 	}
 	return &Dir{lock: lock}, nil
+}
+
+// Check returns vfs.ErrRemoved if the directory was removed or replaced. A nil Dir passes.
+func (d *Dir) Check() error {
+	if d == nil {
+		return nil
+	}
+	return d.lock.Check()
 }
 
 // Close unlocks the directory.

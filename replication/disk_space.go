@@ -78,7 +78,8 @@ const (
 	reclaimInterval = 2 * time.Second
 )
 
-// diskKeeper keeps the disk reserve at its size. The Manager owns its goroutine.
+// diskKeeper keeps the disk reserve at its size, and watches the data directory. The Manager owns
+// its goroutines.
 type diskKeeper struct {
 	m     *Manager
 	tasks *task.Group
@@ -87,6 +88,9 @@ type diskKeeper struct {
 // startDiskKeeper fills the reserve, so that a node that starts on a full disk accepts no record.
 func startDiskKeeper(m *Manager) *diskKeeper {
 	k := &diskKeeper{m: m, tasks: task.NewGroup()}
+	if !m.o.Manual {
+		k.tasks.Go(k.watchDir)
+	}
 	if m.reserve == nil {
 		return k
 	}

@@ -126,7 +126,7 @@ type Options struct {
 	AcceptLoss bool
 	// Logger receives the log output, which is discarded by default.
 	Logger *zap.Logger
-	// OnFailure is called once, when a write or fsync error has made the data directory unusable. The
+	// OnFailure is called once, when a write or fsync has failed, or the data directory is gone. The
 	// process must then exit, because no further write is acknowledged. It is required unless Manual
 	// is set.
 	OnFailure func(error)

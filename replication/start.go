@@ -122,7 +122,7 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	m.committer = log.NewCommitter(log.CommitterOptions{
 		Mode: m.o.FsyncMode, Interval: m.o.FsyncInterval, Clock: m.o.Clock,
 		Manual: m.o.Manual, OnFailure: m.fail, Journal: m.journal, Buffers: m.buffers,
-		Sharing: m.sharing,
+		Sharing: m.sharing, Dir: m.dir,
 	})
 	m.keeper = newHousekeeper(m)
 	m.cleaner = newCleaner(m)

@@ -11,6 +11,7 @@ import (
 // Close stops deliveries, flushes and checkpoints every partition, and releases the directory.
 func (m *Manager) Close() error {
 	if m.beginClose() {
+		m.checkDir() // The checkpoints must not go into a directory that has replaced this one.
 		return m.closeComponents()
 	}
 	return nil

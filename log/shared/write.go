@@ -136,6 +136,9 @@ func (w *Write) Store(pieces [][]byte) error {
 	if err := f.file.SyncData(); err != nil {
 		return syncError(f.path, err)
 	}
+	if err := f.file.CheckLinked(); err != nil {
+		return syncError(f.path, err)
+	}
 	if !f.isListed.Load() {
 		if err := w.store.o.FS.SyncDir(w.store.dir); err != nil {
 			return syncError(w.store.dir, err)

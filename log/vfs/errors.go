@@ -28,6 +28,9 @@ var ErrCrashed = errors.New("file system lost power")
 // no descriptor and could not be reopened.
 var ErrGone = errors.New("file was removed while no file descriptor was available to keep it open")
 
+// ErrRemoved means that another program has removed or replaced a file that is in use.
+var ErrRemoved = errors.New("removed or replaced by another program")
+
 // ErrTooLarge is wrapped by the error of ReadFile for a file larger than ReadFileBytesMax.
 var ErrTooLarge = errors.New("file is too large to read into memory")
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -38,10 +39,10 @@ func (e *HeldError) Error() string {
 // Unwrap returns ErrLocked.
 func (e *HeldError) Unwrap() error { return ErrLocked }
 
-// LockDir locks the directory, which must exist, for this process until the returned Closer is
+// LockDir locks the directory, which must exist, for this process until the returned lock is
 // closed or the process ends, however it ends. When it is locked already, by this process or by
 // another, the error is a *HeldError that names the holder.
-func LockDir(fs FS, dir string, holder Holder) (io.Closer, error) {
+func LockDir(fs FS, dir string, holder Holder) (*DirLock, error) {
 	name := fs.PathJoin(dir, lockName)
 	lock, err := fs.Lock(name)
 	if errors.Is(err, ErrLocked) {
@@ -55,7 +56,11 @@ func LockDir(fs FS, dir string, holder Holder) (io.Closer, error) {
 	if err := writeHolder(fs, name, holder); err != nil && !IsNoSpace(err) {
 		return nil, errors.Join(fmt.Errorf("lock directory %s: %w", dir, err), lock.Close())
 	}
-	return &dirLock{fs: fs, name: name, lock: lock}, nil
+	d := &DirLock{fs: fs, name: name, lock: lock}
+	if file, isReal := lock.(*os.File); isReal {
+		d.watch = watchLock(file)
+	}
+	return d, nil
 }
 
 // HolderOf returns the process named in the directory's LOCK file, which may have been killed
@@ -63,16 +68,29 @@ func LockDir(fs FS, dir string, holder Holder) (io.Closer, error) {
 // a server's startup fail.
 func HolderOf(fs FS, dir string) Holder { return readHolder(fs, fs.PathJoin(dir, lockName)) }
 
-// dirLock is a held directory lock.
-type dirLock struct {
-	fs   FS
-	name string
-	lock io.Closer
+// DirLock is a held directory lock.
+type DirLock struct {
+	fs    FS
+	name  string
+	lock  io.Closer
+	watch *lockWatch // nil on a simulated disk
+}
+
+// Check returns ErrRemoved if the directory or its LOCK file was removed or replaced. A directory
+// that was only renamed passes, until something else takes its path.
+func (d *DirLock) Check() error {
+	if d.watch == nil {
+		return nil
+	}
+	return d.watch.check()
 }
 
 // Close empties the file, so that it names no former holder, and releases the lock. It does not
 // remove the file, because two processes could then lock different files of the same name.
-func (d *dirLock) Close() error {
+func (d *DirLock) Close() error {
+	if d.Check() != nil { // The path may be another server's now.
+		return d.lock.Close()
+	}
 	return errors.Join(writeText(d.fs, d.name, ""), d.lock.Close())
 }
 

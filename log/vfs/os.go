@@ -162,6 +162,21 @@ func (l *osLogFile) SyncData() error {
 	return nil
 }
 
+func (l *osLogFile) CheckLinked() error {
+	isUnlinked := false
+	_ = l.raw.Control(func(fd uintptr) { isUnlinked = hasNoLinks(int(fd)) })
+	if !isUnlinked {
+		return nil
+	}
+	// Some user-space file systems report no links for any file.
+	held, heldErr := l.f.Stat()
+	named, err := os.Stat(l.f.Name())
+	if heldErr == nil && err == nil && os.SameFile(held, named) {
+		return nil
+	}
+	return fmt.Errorf("%s was %w", l.f.Name(), ErrRemoved)
+}
+
 func (l *osLogFile) Size() (int64, error) {
 	info, err := l.f.Stat()
 	if err != nil {

@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"container/list"
+	"errors"
 	"fmt"
 	"io/fs"
 	"sync/atomic"
@@ -298,6 +299,26 @@ func (f *pooledFile) sync(do func(file LogFile) error) error {
 	}
 	f.synced.Store(max(f.synced.Load(), written))
 	return nil
+}
+
+// CheckLinked implements LogFile.
+func (f *pooledFile) CheckLinked() error {
+	file, err := f.acquire()
+	if errors.Is(err, fs.ErrNotExist) { // It was evicted after its sync.
+		return err
+	} else if err != nil {
+		return nil // A shortage proves nothing.
+	}
+	defer f.release()
+	if err = file.CheckLinked(); err == nil {
+		return nil
+	}
+	f.state.Lock()
+	defer f.state.Unlock()
+	if f.state.pinned { // The pool pins a file before it removes it.
+		return nil
+	}
+	return err
 }
 
 // Size returns the length in bytes.

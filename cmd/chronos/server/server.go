@@ -449,9 +449,14 @@ func (s *Server) recovering(p replication.OpenProgress) {
 
 // storageFailed adds the data directory and the remedy to a fatal error, and reports it.
 func (s *Server) storageFailed(err error) {
-	if s.dev != nil {
+	s.health.NotReady("failed: " + err.Error())
+	switch {
+	case s.dev != nil:
 		err = errors.Join(err, s.removeDevDir()) // OnFailure may end the process.
-	} else if !errors.Is(err, cluster.ErrRefused) {
+	case errors.Is(err, vfs.ErrRemoved):
+		err = fmt.Errorf("%w; stop that program, and put the files back or restore a backup: "+
+			"a single node starts empty in an empty directory, and a broker copies from the others", err)
+	case !errors.Is(err, cluster.ErrRefused):
 		err = fmt.Errorf("%w; check the disk, then start again: acknowledged writes will be recovered",
 			err)
 	}
