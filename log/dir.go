@@ -170,10 +170,13 @@ func createFormat(fs vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range []string{"topics", "metadata", "index", "journal"} {
+	for _, name := range []string{
+		"topics", "metadata", "index", "journal", "shared", "groups", "unreplayed",
+		"inventory", "broker", "clean-stop", "clock", "reserve", "scrub",
+	} {
 		if slices.Contains(names, name) {
-			return fmt.Errorf("directory %s exists, but file %s is missing: %w", name, formatName,
-				ErrFormatUnknown)
+			return fmt.Errorf("%s exists, but file %s is missing; if this is a copy, finish it: %w",
+				name, formatName, ErrFormatUnknown)
 		}
 	}
 	// An earlier run may have created the directory and crashed before it synced the parent.

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
@@ -152,6 +153,11 @@ func (m *Manager) joinCluster(ctx context.Context) error {
 	if err != nil || entry != cluster.MustBootstrap && !m.broker.IsBootstrapping(m.isPastBootstrap()) {
 		return err
 	}
+	if m.broker.HasFoundItsCluster() {
+		return fmt.Errorf("%w: %s is missing, although this broker has created its cluster. Finish the "+
+			"copy or put the original back. If it is lost, start with an empty data directory",
+			cluster.ErrRefused, m.o.FS.PathJoin(m.o.DataDir, datadir.Groups))
+	}
 	store, err := metadata.OpenStore(m.storeOptions(false))
 	if err != nil {
 		return err
@@ -212,7 +218,10 @@ func (m *Manager) checkpointAsSingleNode() error {
 			strings.Join(offline.Names,
 				", "))
 	}
-	return errors.Join(err, single.Close())
+	if err = errors.Join(err, single.Close()); err == nil {
+		m.inventory, err = inventory.Read(m.o.FS, m.o.DataDir, m.o.Logger)
+	}
+	return err
 }
 
 // host adapts a Manager to the cluster.Host interface.

@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -32,8 +33,11 @@ func (m *Manager) openBrokerStore() (err error) {
 	refusal := fmt.Errorf("%w. Put the original back, and start again. If it is lost, start with an "+
 		"empty data directory; or, if some partitions have no other replica, start once with "+
 		"--accept-loss and run chronos cluster recover", outdated)
-	if noted > 0 && !m.has(datadir.Metadata, metadata.LogName) && !m.o.AcceptLoss {
-		return refusal // Opening would create a directory in the place of the original.
+	isLost := !m.has(datadir.Metadata, metadata.LogName) ||
+		!m.has(datadir.Metadata, metadata.LogName, log.RecoveryPointName) &&
+			int64(metadata.InspectEnd(m.o.FS, options.Dir)) < noted
+	if noted > 0 && isLost && !m.o.AcceptLoss {
+		return refusal // Opening would create files in the place of the originals.
 	}
 	m.store, err = metadata.OpenStore(options)
 	switch {

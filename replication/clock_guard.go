@@ -51,7 +51,6 @@ func (m *Manager) guardClock() error {
 			zap.Time("clock", s.Wall), zap.Time("newest", s.Server), zap.Duration("ahead", s.Jump),
 			zap.Duration("maxDowntime", m.o.MaxDowntime))
 	}
-	m.clocks.saveOrWarn() // Start even on a full disk, so that space can be freed.
 	return nil
 }
 

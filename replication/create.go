@@ -81,9 +81,9 @@ func (m *Manager) CreateTopicsContext(
 			}
 		}
 	}
-	// Make the directories durable first. A later start can then treat a missing directory as data
-	// loss, instead of silently creating an empty partition. A crash before the command leaves only
-	// empty directories. Their names contain the new topic ID, so this step needs no lock.
+	// Make the directories durable first, because an older version takes a missing one for data loss.
+	// A crash before the command leaves only empty directories. Their names contain the new topic ID,
+	// so this step needs no lock.
 	if err := m.makeDirs(plans); err != nil {
 		reject(err)
 		return created

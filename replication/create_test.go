@@ -168,7 +168,10 @@ func TestPartitionsAreReopened(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.idle()
+	kept := n.topic
+	n.topic = corrupt
+	n.sendAcked(0, "lost")
+	n.topic = kept
 	if err := n.Manager.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -68,18 +68,19 @@ func (m *Manager) journalOptions() journal.Options {
 	}
 }
 
-// replayJournal opens the commit journal, and makes its records unnecessary.
+// replayJournal takes the commit journal from checkBeforeReplay or opens it, and makes its records
+// unnecessary.
 func (m *Manager) replayJournal(
 	o journal.Options, isDead func(string) bool,
-) (*journal.Journal, error) {
-	j, err := journal.Open(o)
+) (j *journal.Journal, err error) {
+	j, m.journal = m.journal, nil
+	if j == nil {
+		j, err = journal.Open(o)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if err = m.checkBeforeReplay(j, isDead); err == nil {
-		err = m.replay(j, isDead)
-	}
-	if err == nil {
+	if err = m.replay(j, isDead); err == nil {
 		err = cluster.MarkTornWrites(cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir}, j)
 	}
 	if err == nil {

@@ -96,6 +96,10 @@ type Manager struct {
 	}
 
 	dirsMade atomic.Int64 // by makeDirs; see unsyncedDirsMax
+
+	hasPassedChecks   bool // A start that is refused before that saves no state.
+	listsAllLogs      bool // datadir.Contents.ListsAllLogs, as this start has found the directory
+	isInventoryMarked atomic.Bool
 }
 
 // Image returns the published metadata image, whose topics are open.

@@ -112,11 +112,10 @@ func (m *Manager) markOpenFailed(o openTask, err error) {
 }
 
 // isDirEmpty reports whether a partition's directory is empty. Its log checks that it may be.
-// Directories are created before their topic, so a missing directory was removed externally.
 func (m *Manager) isDirEmpty(dir string) (empty bool, err error) {
 	names, err := m.o.FS.List(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("its directory %s is missing: %w", dir, err)
+		err = m.remakeUnusedDir(dir)
 	}
 	return err == nil && len(names) == 0, err
 }

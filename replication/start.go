@@ -79,7 +79,10 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err = m.checkMembership(); err == nil && m.broker != nil {
+	if err = m.checkMembership(); err == nil {
+		err = m.readInventory()
+	}
+	if err == nil && m.broker != nil {
 		err = adviseRestored(restored, m.joinCluster(ctx))
 	}
 	if err == nil {
@@ -91,15 +94,21 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 	if err == nil {
 		err = m.openStore()
 	}
+	if err == nil {
+		err = m.checkBeforeReplay()
+	}
 	if err != nil {
 		return err
 	}
+	m.hasPassedChecks = true
+	m.clocks.saveOrWarn() // Start even on a full disk, so that space can be freed.
 	m.image.Store(m.store.Image())
 	m.followRestore(m.store.Image())
 	m.cleanShutdown = m.cleanShutdown || m.wasStoppedCleanly() // before this run's first command
 	if m.broker != nil {
 		return m.removeCleanStop()
 	}
+	m.judgeInventory()
 	return m.beginEpoch()
 }
 
@@ -147,6 +156,7 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	m.noteAllOpened()
 	m.saveInventory()
 	m.serve()
 	return nil

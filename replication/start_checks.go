@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer/index"
 )
 
@@ -28,12 +29,32 @@ func (m *Manager) contents() datadir.Contents {
 // a cluster, only a forced recovery can decide that.
 func (m *Manager) acceptsLoss() bool { return m.o.AcceptLoss && m.broker == nil }
 
-// openStore opens the metadata, unless it or the commit journal is missing or outdated.
-func (m *Manager) openStore() (err error) {
+// readInventory refuses a directory whose inventory is lost. It precedes the first write, and the
+// contact with other brokers.
+func (m *Manager) readInventory() (err error) {
 	m.inventory, err = inventory.Read(m.o.FS, m.o.DataDir, m.o.Logger)
 	if err != nil {
 		return err
 	}
+	err = m.contents().CheckFinished()
+	if _, ok := errors.AsType[*datadir.UnfinishedError](err); !ok {
+		return m.refuse(err)
+	}
+	if m.o.AcceptLoss {
+		m.o.Logger.Error("overlooking missing files because of --accept-loss", zap.Error(err))
+		return m.rebuildIndex()
+	}
+	giveUp := "restore a backup, or start once with --accept-loss to go on with the files that exist"
+	if m.broker != nil {
+		giveUp = "start with an empty data directory; or, if some partitions have no other replica, " +
+			"start once with --accept-loss to go on with the files that exist"
+	}
+	return fmt.Errorf("%w. Finish the copy or put the original back, and start again. If it is "+
+		"lost, %s", err, giveUp)
+}
+
+// openStore opens the metadata, unless it or the commit journal is missing or outdated.
+func (m *Manager) openStore() (err error) {
 	isClean, err := journal.Check(m.journalOptions())
 	if err := m.refuse(err); err != nil {
 		return err
@@ -42,10 +63,14 @@ func (m *Manager) openStore() (err error) {
 		return m.openBrokerStore()
 	}
 	options := m.storeOptions(false)
-	_, err = m.o.FS.Stat(m.o.FS.PathJoin(options.Dir, metadata.LogName))
-	if errors.Is(err, fs.ErrNotExist) && !m.cleanShutdown {
-		// Opening would create a directory in the place of the original.
-		if err := m.refuse(m.contents().CheckMetadata(nil, 0, isClean)); err != nil {
+	if !m.has(datadir.Metadata, metadata.LogName, log.RecoveryPointName) && !m.cleanShutdown {
+		// Opening would create files in the place of the originals.
+		image, _ := metadata.Inspect(m.o.FS, options.Dir) // Without it, all partitions are unknown.
+		end := metadata.InspectEnd(m.o.FS, options.Dir)
+		if !m.has(datadir.Metadata, metadata.LogName) {
+			image, end = nil, 0
+		}
+		if err := m.refuse(m.contents().CheckMetadata(image, end, isClean)); err != nil {
 			return err
 		}
 	}
@@ -91,7 +116,7 @@ func (m *Manager) skipLostCommands(raise metadata.Command) []metadata.Command {
 }
 
 // offlineRow names the inventory's row which says that the partition of a log has failed to open.
-func offlineRow(logName string) string { return partitionOf(logName) + "/offline*" }
+func offlineRow(logName string) string { return datadir.OfflineRow(partitionOf(logName)) }
 
 func partitionOf(logName string) string { return strings.TrimSuffix(logName, "/"+datadir.Staging) }
 
@@ -107,12 +132,20 @@ func (m *Manager) noteOpened(dir string, err error) {
 // checkBeforeReplay refuses a start after a crash if a log without other replicas lacks files. The
 // operator is likely to copy the whole partition or directory again. If the journal had been
 // replayed and reused, that copy would overwrite the only one of the newest records. A partition
-// that was offline before the crash does not stop the others.
-func (m *Manager) checkBeforeReplay(j *journal.Journal, isDead func(string) bool) error {
-	journaled := j.Logs()
-	if len(journaled) == 0 || m.o.AcceptLoss {
+// that was offline before the crash does not stop the others. The journal stays open for the replay.
+func (m *Manager) checkBeforeReplay() (err error) {
+	if m.o.AcceptLoss || !m.has(datadir.Journal) {
 		return nil
 	}
+	m.journal, err = journal.Open(m.journalOptions())
+	if err != nil {
+		return err
+	}
+	journaled := m.journal.Logs()
+	if len(journaled) == 0 {
+		return nil
+	}
+	isDead := m.deadLogs()
 	names := slices.Concat(m.inventory.Names(), journaled)
 	slices.Sort(names)
 	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool {
@@ -209,7 +242,46 @@ func (m *Manager) openIndex() (err error) {
 // saveInventory stores the inventory, with a new stamp for the index.
 func (m *Manager) saveInventory() { m.index.Restamp(m.inventory, m.o.Clock.Now().UnixNano()) }
 
-func (m *Manager) noteMetadata() { m.contents().NoteMetadata(m.store.Image(), m.store.End()) }
+// noteMetadata saves the inventory, and then records in the metadata log that there is one.
+func (m *Manager) noteMetadata() {
+	m.contents().NoteMetadata(m.store.Image(), m.store.End())
+	if m.isInventoryMarked.Load() {
+		return
+	}
+	isMarked, err := m.contents().MarkInventory()
+	if err != nil {
+		m.o.Logger.Warn("cannot mark the metadata log; a start may overlook a missing inventory",
+			zap.Error(err))
+	}
+	m.isInventoryMarked.Store(isMarked)
+}
+
+// judgeInventory sets listsAllLogs, before this run's first command.
+func (m *Manager) judgeInventory() {
+	m.listsAllLogs = m.contents().ListsAllLogs(m.store.Image())
+	if !m.listsAllLogs {
+		m.inventory.Set(datadir.UnlistedRow, 1)
+	}
+}
+
+// noteAllOpened follows the opening of all partitions, which has given their logs rows.
+func (m *Manager) noteAllOpened() {
+	if m.inventory.Sync() == nil {
+		m.inventory.Set(datadir.UnlistedRow)
+	}
+}
+
+// remakeUnusedDir creates the missing directory of a partition, if that was never written.
+func (m *Manager) remakeUnusedDir(dir string) error {
+	if !m.listsAllLogs || m.contents().MayHaveFiles(m.o.FS.PathBase(dir)) {
+		return fmt.Errorf("its directory %s is missing: %w", dir, fs.ErrNotExist)
+	}
+	if err := m.o.FS.MkdirAll(dir, 0o755); err != nil {
+		return fmt.Errorf("%w: make %s: %v", partition.ErrStorage, dir, err.Error())
+	}
+	m.o.Logger.Info("created the missing directory of an unused partition", zap.String("dir", dir))
+	return m.syncDir(m.o.FS.PathDir(dir))
+}
 
 // deadLogs returns datadir.Contents.DeadLogs for the latest metadata.
 func (m *Manager) deadLogs() func(name string) bool {

@@ -175,7 +175,8 @@ func TestAnOperatorsCopyIsNotTakenForAReplica(t *testing.T) {
 func TestTheFirstStartAfterAnUpgradeChecksToo(t *testing.T) {
 	for path, want := range map[string]error{"/data/metadata": metadata.ErrOutdated, "/data/topics": ErrIncomplete} {
 		n := killAfterTwoRuns(t)
-		n.noError(errors.Join(n.fs.Remove("/data/inventory"), n.fs.Rename(path, "/away")))
+		n.makeLike040()
+		n.noError(n.fs.Rename(path, "/away"))
 		n.wantRefusal(want, path)
 		n.noError(errors.Join(n.fs.RemoveAll(path), n.fs.Rename("/away", path)))
 		n.open()
@@ -186,8 +187,9 @@ func TestTheFirstStartAfterAnUpgradeChecksToo(t *testing.T) {
 func TestALeftoverDirectoryDoesNotStopAnUpgrade(t *testing.T) {
 	n := startNode(t)
 	stray := n.partitionDir(metadata.TopicID{1}, 0)
-	n.noError(errors.Join(n.Close(), n.fs.Remove("/data/inventory"), n.fs.MkdirAll(stray, 0o755),
+	n.noError(errors.Join(n.Close(), n.fs.MkdirAll(stray, 0o755),
 		n.fs.WriteFileAtomic(stray+"/file", []byte("kept")), n.fs.SyncDir("/data/topics")))
+	n.makeLike040()
 	n.open()
 	n.powerCut()
 	if len(filesWith(n.fs, stray, "kept")) != 1 {

@@ -70,7 +70,7 @@ func (m *Manager) closeComponents() error {
 	if m.opened {
 		m.saveInventory()
 	}
-	if m.guard != nil {
+	if m.hasPassedChecks {
 		m.clocks.saveOrWarn()
 	}
 	if m.opened && errors.Join(errs...) == nil && !m.hasOffline() {

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -333,7 +334,10 @@ func TestASuccessorWithShorterLogsIsRebuilt(t *testing.T) {
 				o.end(m[2])
 			} else {
 				o.stop(m[2])
-				m[2].check(m[2].fs.Remove(dataDir + "/inventory"))
+				const marked = dataDir + "/metadata/log/recovery-point" // Version 0.4.0 leaves none of these.
+				state, err := m[2].fs.ReadFile(marked)
+				m[2].check(errors.Join(err, m[2].fs.WriteFileAtomic(marked, bytes.TrimSuffix(state, []byte("inventory\n"))),
+					m[2].fs.Remove(dataDir+"/inventory"), m[2].fs.Remove(dataDir+"/index/STAMP")))
 			}
 			m[2].check(m[2].fs.RemoveAll(dataDir + "/topics/" + datadir.PartitionDir(o.main, 2)))
 			o.converge()

@@ -3,8 +3,8 @@
 //
 // The inventory is a table of named rows of numbers, and each row has one owner, who defines its
 // meaning. A row is a lower bound: it is set only after what it describes is durable. An inventory
-// that is missing, cut short or left behind by an older version therefore detects less, but accuses
-// no intact file. For the same reason, a failed write stops nothing.
+// that a crash or an older version has left behind therefore detects less, but accuses no intact
+// file. For the same reason, a failed write stops nothing.
 //
 // replication/DELETIONS.md describes the checks, and FORMAT.md in package log has the rows.
 package inventory

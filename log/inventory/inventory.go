@@ -17,9 +17,6 @@ import (
 // FileName is the name of the inventory in a data directory.
 const FileName = "inventory"
 
-// slackBytes is how far the file may grow beyond twice its last complete version.
-const slackBytes = 64 << 10
-
 // After a failure, Save skips one call for this many rows. On a full disk, retention would
 // otherwise try to write all rows for each partition.
 const rowsPerSkip = 100
@@ -30,12 +27,13 @@ type Inventory struct {
 	dir    string
 	logger *zap.Logger
 	skips  atomic.Int64 // see rowsPerSkip
+	found  Condition
 
 	file struct {
 		lockorder.Mutex[lockorder.InventoryFile]
-		size, sizeMax int64  // The next write replaces the file unless size is below sizeMax.
-		sum           uint32 // of the last line
-		hasFailed     bool
+		end, size int    // The next write replaces the file unless it fits between them.
+		sum       uint32 // of the last line
+		hasFailed bool
 	}
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -48,13 +46,22 @@ type Inventory struct {
 // Read reads the inventory of a data directory, which need not have one. It writes nothing.
 func Read(fsys vfs.FS, dataDir string, logger *zap.Logger) (*Inventory, error) {
 	v := &Inventory{fs: fsys, dir: dataDir, logger: logger}
-	text, err := fsys.ReadFile(v.path())
+	data, err := fsys.ReadFile(v.path())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read %s: %w; repair the disk, or remove this file", v.path(), err)
+		return nil, fmt.Errorf("read %s: %w; repair the disk, or remove this file and start once "+
+			"with --accept-loss", v.path(), err)
 	}
-	v.mu.rows, v.mu.changed = decode(string(text)), map[string]bool{}
+	text := string(data)
+	rows, intact := decode(text)
+	if err == nil {
+		v.found = conditionOf(text, intact)
+	}
+	v.mu.rows, v.mu.changed = rows, map[string]bool{}
 	return v, v.findUnreplayed()
 }
+
+// Found returns the condition in which Read has found the file.
+func (v *Inventory) Found() Condition { return v.found }
 
 func (v *Inventory) path() string { return v.fs.PathJoin(v.dir, FileName) }
 
@@ -127,19 +134,19 @@ func (v *Inventory) Sync() (err error) {
 	f := &v.file
 	f.Lock()
 	defer f.Unlock()
-	isWhole := f.hasFailed || f.size >= f.sizeMax
-	rows, isChanged := v.takeRows(isWhole)
-	if !isChanged && !f.hasFailed {
+	rows := v.takeRows(false)
+	if len(rows) == 0 && !f.hasFailed {
 		return nil
 	}
-	var text []byte
-	if isWhole {
-		text, f.sum = encode(rows, 0)
-		f.size, f.sizeMax = 0, 2*int64(len(text))+slackBytes
+	text, sum := encode(rows, f.sum)
+	if f.hasFailed || f.end+len(text) > f.size {
+		rows = v.takeRows(true)
+		text, f.end, f.sum = encodeFile(rows)
+		f.size = len(text)
 		err = v.fs.WriteFileAtomic(v.path(), text)
 	} else {
-		text, f.sum = encode(rows, f.sum)
-		err = v.writeAt(text, f.size)
+		err = v.writeAt(text, int64(f.end))
+		f.end, f.sum = f.end+len(text), sum
 	}
 	if err != nil && !f.hasFailed {
 		v.logger.Warn("cannot write the inventory; a start may overlook missing files", zap.Error(err))
@@ -148,24 +155,24 @@ func (v *Inventory) Sync() (err error) {
 	if err != nil {
 		v.skips.Store(int64(len(rows) / rowsPerSkip))
 	}
-	f.size, f.hasFailed = f.size+int64(len(text)), err != nil
+	f.hasFailed = err != nil
 	return err
 }
 
 // takeRows returns the changed rows, or all. A removed row is nil.
-func (v *Inventory) takeRows(isWhole bool) (rows map[string][]int64, isChanged bool) {
+func (v *Inventory) takeRows(isWhole bool) map[string][]int64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	changed := v.mu.changed
 	v.mu.changed = map[string]bool{}
 	if isWhole {
-		return maps.Clone(v.mu.rows), len(changed) > 0
+		return maps.Clone(v.mu.rows)
 	}
-	rows = make(map[string][]int64, len(changed))
+	rows := make(map[string][]int64, len(changed))
 	for name := range changed {
 		rows[name] = v.mu.rows[name]
 	}
-	return rows, len(changed) > 0
+	return rows
 }
 
 func (v *Inventory) writeAt(text []byte, pos int64) error {

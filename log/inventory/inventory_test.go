@@ -47,14 +47,37 @@ func TestCorruptionOnlyLosesRows(t *testing.T) {
 	for bit := range 8 * len(text) {
 		corrupt := slices.Clone(text)
 		corrupt[bit/8] ^= 1 << (bit % 8)
-		for name, row := range decode(string(corrupt)) {
+		got, _ := decode(string(corrupt))
+		for name, row := range got {
 			if !slices.Equal(row, rows[name]) {
 				t.Fatalf("with bit %d flipped, row %q is %v", bit, name, row)
 			}
 		}
 	}
 	stale, _ := encode(map[string][]int64{"a": {9}}, 0)
-	if got := decode(string(text) + string(stale)); len(got) != 3 || got["a"][0] != 1 {
+	if got, _ := decode(string(text) + string(stale)); len(got) != 3 || got["a"][0] != 1 {
 		t.Errorf("with a line of another file at the end, the rows are %v", got)
+	}
+}
+
+func TestEveryCutIsNoticed(t *testing.T) {
+	rows := map[string][]int64{"a": {1, 20}, "b": {300}}
+	judge := func(file []byte) Condition {
+		_, intact := decode(string(file))
+		return conditionOf(string(file), intact)
+	}
+	file, end, _ := encodeFile(rows)
+	for size := range len(file) {
+		if got := judge(file[:size]); got != CutShort {
+			t.Fatalf("after %d of %d bytes, the condition is %d", size, len(file), got)
+		}
+	}
+	copy(file[end:], "a torn line")
+	if got, _ := decode(string(file)); judge(file) != Whole || len(got) != len(rows) {
+		t.Errorf("after a crash, the condition is %d, and the rows are %v", judge(file), got)
+	}
+	old, _ := encode(rows, 0) // as version 0.5.0 writes it
+	if whole, torn := judge(old), judge(append(old, "a torn line"...)); whole != Unsized || torn != Damaged {
+		t.Errorf("without a size, the conditions are %d and %d", whole, torn)
 	}
 }

@@ -39,6 +39,13 @@ func (b *Broker) IsBootstrapping(isFinished bool) bool {
 	return b.identity().Incarnation == topology.FirstIncarnation && !isFinished
 }
 
+// HasFoundItsCluster reports whether a member of this directory's cluster has responded to Join.
+// There is none before the end of Bootstrap.
+func (b *Broker) HasFoundItsCluster() bool {
+	id := b.identity().ClusterID
+	return id != "" && clusterAmong(b.joinResponses()) == id
+}
+
 // Bootstrap creates a cluster with this broker as its only member, and keeps any topics that a
 // single node has left in store. That node must have been shut down cleanly. After a crash,
 // Bootstrap is called again.

@@ -45,16 +45,28 @@ func ReadIdentity(fsys vfs.FS, path string) (id Identity, err error) {
 	return id, nil
 }
 
-// CheckIdentityExists returns an error if a data directory has replicated metadata but no file
+// CheckIdentityExists returns an error if a data directory has a broker's files but no file
 // Broker, which is written first. The directory would pass for that of a single node.
 func CheckIdentityExists(fsys vfs.FS, dataDir string) error {
 	path := fsys.PathJoin(dataDir, Broker)
 	if _, err := fsys.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if _, err := fsys.Stat(fsys.PathJoin(dataDir, Metadata, metadata.AppliedName)); err != nil {
+	if !hasBrokerFiles(fsys, dataDir) {
 		return nil
 	}
-	return fmt.Errorf("%s is missing, but the directory has a broker's metadata. Put the original "+
+	return fmt.Errorf("%s is missing, but the directory has a broker's files. Put the original "+
 		"back. If it is lost, move the directory away, and start with an empty data directory", path)
+}
+
+func hasBrokerFiles(fsys vfs.FS, dataDir string) bool {
+	dir := fsys.PathJoin(dataDir, Metadata)
+	if _, err := fsys.Stat(fsys.PathJoin(dir, metadata.AppliedName)); err == nil {
+		return true
+	}
+	if _, err := fsys.Stat(fsys.PathJoin(dataDir, Groups)); err != nil {
+		return false
+	}
+	image, err := metadata.Inspect(fsys, dir)
+	return err != nil || image.ClusterID() == "" || image.IsCluster()
 }

@@ -235,16 +235,33 @@ func (v *dirVerification) topics(meta string) (names []string, expected layout, 
 	if expected.isBroker {
 		return names, expected, nil // See planBroker.
 	}
-	for _, subdir := range slices.Sorted(maps.Keys(expected.partitions)) {
-		path := v.o.FS.PathJoin(dir, subdir)
-		if !slices.Contains(names, subdir) && !IsDeleted(v.o.FS, path) {
-			v.report(log.Finding{
-				Severity: log.SeverityCorrupt, File: path,
-				Err: fmt.Errorf("the directory of partition %s is missing", expected.partitions[subdir].name),
-			})
-		}
-	}
+	v.reportMissingDirs(expected, names)
 	return names, expected, nil
+}
+
+// reportMissingDirs reports the partitions of a single node that are not among the sorted names.
+func (v *dirVerification) reportMissingDirs(expected layout, names []string) {
+	var isUnused func(subdir string) bool
+	for _, subdir := range slices.Sorted(maps.Keys(expected.partitions)) {
+		path := v.o.FS.PathJoin(v.o.DataDir, datadir.Topics, subdir)
+		if _, ok := slices.BinarySearch(names, subdir); ok {
+			continue
+		}
+		if isUnused == nil {
+			isUnused = unusedPartitions(v.o.FS, v.o.DataDir)
+		}
+		f := log.Finding{
+			Severity: log.SeverityCorrupt, File: path,
+			Err: fmt.Errorf("the directory of partition %s is missing", expected.partitions[subdir].name),
+		}
+		if isUnused(subdir) {
+			f.Severity = log.SeverityInfo
+			f.Err = fmt.Errorf("%w; a start creates it unless the journal has records for it", f.Err)
+		} else if IsDeleted(v.o.FS, path) {
+			continue
+		}
+		v.report(f)
+	}
 }
 
 // totalBytes returns the size of the segments that the jobs will read. It ignores errors, which the

@@ -25,6 +25,9 @@ func findMissing(fsys vfs.FS, dataDir string) (found []log.Finding) {
 		if corrupt, ok := errors.AsType[*log.CorruptError](err); ok {
 			f.File, f.Position, f.Err = corrupt.File, corrupt.Position, corrupt.Err
 		}
+		if unfinished, ok := errors.AsType[*datadir.UnfinishedError](err); ok {
+			f.File = unfinished.Path
+		}
 		if err != nil {
 			found = append(found, f)
 		}
@@ -34,6 +37,8 @@ func findMissing(fsys vfs.FS, dataDir string) (found []log.Finding) {
 	if err != nil {
 		return found
 	}
+	contents := datadir.Contents{FS: fsys, Dir: dataDir, Inventory: v}
+	add(datadir.Metadata, contents.CheckFinished())
 	journalDir := fsys.PathJoin(dataDir, datadir.Journal)
 	isClean, err := journal.Check(journal.Options{FS: fsys, Dir: journalDir, Inventory: v})
 	if errors.Is(err, journal.ErrMissing) { // Whoever reads the journal reports its other faults.
@@ -49,7 +54,6 @@ func findMissing(fsys vfs.FS, dataDir string) (found []log.Finding) {
 	if err != nil {
 		return found
 	}
-	contents := datadir.Contents{FS: fsys, Dir: dataDir, Inventory: v}
 	if !isBroker(fsys, dataDir) || v.Get(datadir.Metadata) != nil {
 		add(datadir.Metadata, contents.CheckMetadata(image, end, isClean))
 	}
@@ -64,6 +68,16 @@ func findMissing(fsys vfs.FS, dataDir string) (found []log.Finding) {
 		}
 	}
 	return found
+}
+
+// unusedPartitions returns a function that reports whether the inventory of a single node rules out
+// that a partition had files. findMissing reports those that only the commit journal knows.
+func unusedPartitions(fsys vfs.FS, dataDir string) func(subdir string) bool {
+	v, err := inventory.Read(fsys, dataDir, zap.NewNop())
+	image, imageErr := metadata.Inspect(fsys, fsys.PathJoin(dataDir, datadir.Metadata))
+	c := datadir.Contents{FS: fsys, Dir: dataDir, Inventory: v}
+	listsAll := err == nil && imageErr == nil && c.ListsAllLogs(image)
+	return func(subdir string) bool { return listsAll && !c.MayHaveFiles(subdir) }
 }
 
 // entriesByLog returns the intact entries of the commit journal, without their payloads.

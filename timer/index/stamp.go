@@ -23,12 +23,28 @@ func IsForeign(fsys vfs.FS, dir string, v *inventory.Inventory) bool {
 	if _, err := fsys.Stat(dir); want == 0 || errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
-	var previous, current int64
+	previous, current, err := readStamps(fsys, dir)
+	return err != nil || want != previous && want != current
+}
+
+// HasStamp reports whether the index in dir has had an inventory, which is written first.
+func HasStamp(fsys vfs.FS, dir string) bool {
+	_, err := fsys.Stat(fsys.PathJoin(dir, stampFile))
+	return err == nil
+}
+
+// HasNewestStamp reports whether the inventory has the row of the latest Restamp.
+func HasNewestStamp(fsys vfs.FS, dir string, v *inventory.Inventory) bool {
+	_, current, err := readStamps(fsys, dir)
+	return err == nil && current == v.Number(stampRow)
+}
+
+func readStamps(fsys vfs.FS, dir string) (previous, current int64, _ error) {
 	text, err := fsys.ReadFile(fsys.PathJoin(dir, stampFile))
 	if err == nil {
 		_, err = fmt.Sscanf(string(text), stampText, &previous, &current)
 	}
-	return err != nil || want != previous && want != current
+	return previous, current, err
 }
 
 // RequestRebuild makes the next Open wipe the index in dir, if there is one.

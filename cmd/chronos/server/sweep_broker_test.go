@@ -57,6 +57,7 @@ func TestBrokerKeepsItsOnlyReplicas(t *testing.T) {
 	// A directory of version 0.4.0 has no inventory.
 	for _, names := range []string{"older metadata, missing inventory", "missing metadata, missing groups"} {
 		after("killed", names, func(s *site, all []accident) {
+			s.forgetInventory()
 			s.start()
 			s.stop()
 			for _, a := range all {
@@ -74,6 +75,15 @@ func TestBrokerKeepsItsOnlyReplicas(t *testing.T) {
 		s.undo(all[0], w.disks["clean"])
 		s.start()
 	})
+}
+
+// forgetInventory removes the evidence that a missing inventory has existed.
+func (s *site) forgetInventory() {
+	const marked = sweptDir + "/metadata/log/recovery-point"
+	if !exists(s.disk, sweptDir+"/inventory") {
+		s.check(s.disk.RemoveAll(sweptDir + "/index/STAMP"))
+		s.writeFile(s.disk, marked, []byte(strings.TrimSuffix(s.contents(s.disk, marked)[marked], "inventory\n")))
+	}
 }
 
 func (w *sweep) find(s *site, stop string, names []string) []accident {

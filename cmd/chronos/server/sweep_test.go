@@ -26,14 +26,16 @@ const collectTime = 4 * time.Second
 // brokerStride thins out the cases of a broker, each of which costs as much as five of a node.
 const brokerStride = 5
 
-var sweepsAll = flag.Bool("sweep.all", false, "run all cases of TestSweep on a broker")
+var sweepsAll = flag.Bool("sweep.all", false, "run all cases of TestSweep on a broker, and all cut copies")
 
 // TestSweep hides, empties and outdates each path of a data directory and of the store for one start, and then returns
-// it. A case is named like node/killed/missing/data:journal, and fails with one of these words:
+// it. It also starts on copies that were cut short. A case is named like node/killed/missing/data:journal, and fails
+// with one of these words:
 //
 //	MISLED    an answer was wrong while the path was away
 //	UNNAMED   the start was refused or a partition was offline, but no message named the path
 //	UNSEEN    the same, but chronos doctor --data-dir finds no problem
+//	CHANGED   a start has refused a copy, but has changed it
 //	UNHEALED  a broker has not repaired a replicated partition by itself
 //	LOST      an answer is wrong after the return
 //	STUCK     something is unavailable after the return
@@ -95,6 +97,7 @@ func (w *sweep) run(t *testing.T) {
 		stride *= brokerStride
 	}
 	for _, stop := range slices.Sorted(maps.Keys(w.disks)) {
+		w.runCuts(t, stop)
 		all := w.accidents[stop]
 		slices.SortStableFunc(all, func(a, b accident) int { return cmp.Compare(a.label, b.label) })
 		all = append([]accident{{"missing", sweptDir + "/nothing", "nothing"}}, all...)

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,9 +14,11 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // foundFilesMax limits the number of findings that are listed. chronos log verify lists all of
@@ -46,6 +49,11 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 					"this " +
 					"broker is rebuilt from them"
 			}
+			if isOfWholeDir(f.Err) {
+				c.Summary = f.Err.Error()
+				c.Remedy = "keep the original, and see \"Missing or outdated files\" in the manual; a " +
+					"server refuses to start on this directory"
+			}
 			switch {
 			case ok && len(found) < foundFilesMax:
 				found = append(found, c)
@@ -67,6 +75,12 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	}
 	condition.SortWorstFirst(found)
 	return health.DetailsOf("stopped", found), nil
+}
+
+// isOfWholeDir reports whether a finding is a missing path that concerns all partitions.
+func isOfWholeDir(err error) bool {
+	_, isUnfinished := errors.AsType[*datadir.UnfinishedError](err)
+	return isUnfinished || errors.Is(err, metadata.ErrOutdated) || errors.Is(err, journal.ErrMissing)
 }
 
 // fileCondition converts a finding to a health condition. It returns false for an informational
