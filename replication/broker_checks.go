@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -27,7 +28,7 @@ func (m *Manager) isPastBootstrap() bool {
 
 // openBrokerStore opens a broker's metadata, unless it is older than an image that the broker has
 // reconciled. The broker would otherwise undo the later changes of its directories.
-func (m *Manager) openBrokerStore() (err error) {
+func (m *Manager) openBrokerStore(journaled []string) (err error) {
 	options, noted := m.storeOptions(true), m.inventory.Number(datadir.Metadata)
 	outdated := fmt.Errorf("%s %w: it had %d commands", options.Dir, metadata.ErrOutdated, noted)
 	refusal := fmt.Errorf("%w. Put the original back, and start again. If it is lost, start with an "+
@@ -38,6 +39,9 @@ func (m *Manager) openBrokerStore() (err error) {
 			int64(metadata.InspectEnd(m.o.FS, options.Dir)) < noted
 	if noted > 0 && isLost && !m.o.AcceptLoss {
 		return refusal // Opening would create files in the place of the originals.
+	}
+	if err := m.checkMetadataGroup(journaled); err != nil {
+		return err
 	}
 	m.store, err = metadata.OpenStore(options)
 	switch {
@@ -50,5 +54,20 @@ func (m *Manager) openBrokerStore() (err error) {
 	}
 	m.o.Logger.Error("starting with outdated metadata because of --accept-loss", zap.Error(outdated))
 	m.inventory.Set(datadir.Metadata)
+	return nil
+}
+
+// checkMetadataGroup refuses a start if the metadata's Raft log lacks files. Its member would fail
+// to open too, but only after the start has changed the directory.
+func (m *Manager) checkMetadataGroup(journaled []string) error {
+	name := fmt.Sprintf("%s/%d", datadir.Groups, metadata.MetadataGroup)
+	if m.o.AcceptLoss || !m.inventory.Has(name) {
+		return nil
+	}
+	o := log.Options{FS: m.o.FS, Name: name, Inventory: m.inventory}
+	err := log.CheckFiles(m.o.FS.PathJoin(m.o.DataDir, name), o, slices.Contains(journaled, name))
+	if errors.Is(err, log.ErrCorrupt) {
+		return fmt.Errorf("the metadata's Raft log: %w", err)
+	}
 	return nil
 }

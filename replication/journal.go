@@ -68,7 +68,7 @@ func (m *Manager) journalOptions() journal.Options {
 	}
 }
 
-// replayJournal takes the commit journal from checkBeforeReplay or opens it, and makes its records
+// replayJournal takes the commit journal from readJournal or opens it, and makes its records
 // unnecessary.
 func (m *Manager) replayJournal(
 	o journal.Options, isDead func(string) bool,

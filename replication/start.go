@@ -94,9 +94,6 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 	if err == nil {
 		err = m.openStore()
 	}
-	if err == nil {
-		err = m.checkBeforeReplay()
-	}
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -53,15 +54,53 @@ func (m *Manager) readInventory() (err error) {
 		"lost, %s", err, giveUp)
 }
 
-// openStore opens the metadata, unless it or the commit journal is missing or outdated.
-func (m *Manager) openStore() (err error) {
+// openStore opens the metadata, unless it, the commit journal or a log that the start needs is
+// missing or outdated. The checks come first, because opening recovers the metadata log.
+func (m *Manager) openStore() error {
 	isClean, err := journal.Check(m.journalOptions())
 	if err := m.refuse(err); err != nil {
 		return err
 	}
-	if m.broker != nil {
-		return m.openBrokerStore()
+	journaled, err := m.readJournal()
+	if err != nil {
+		return err
 	}
+	isChecked := len(journaled) == 0
+	if !isChecked {
+		dir := m.storeOptions(false).Dir
+		if image, err := metadata.Inspect(m.o.FS, dir); err == nil { // The store reports errors.
+			isChecked = true
+			if err := m.checkBeforeReplay(journaled, image, metadata.InspectEnd(m.o.FS, dir)); err != nil {
+				return err
+			}
+		}
+	}
+	if m.broker != nil {
+		err = m.openBrokerStore(journaled)
+	} else {
+		err = m.openNodeStore(isClean)
+	}
+	if err != nil || isChecked {
+		return err
+	}
+	return m.checkBeforeReplay(journaled, m.store.Image(), m.store.End())
+}
+
+// readJournal opens the commit journal for the replay, and returns the logs that it has entries
+// for. It returns none if the operator accepts their loss.
+func (m *Manager) readJournal() (logs []string, err error) {
+	if m.o.AcceptLoss || !m.has(datadir.Journal) {
+		return nil, nil
+	}
+	m.journal, err = journal.Open(m.journalOptions())
+	if err != nil {
+		return nil, err
+	}
+	return m.journal.Logs(), nil
+}
+
+// openNodeStore opens a single node's metadata, unless it is missing or outdated.
+func (m *Manager) openNodeStore(isClean bool) (err error) {
 	options := m.storeOptions(false)
 	if !m.has(datadir.Metadata, metadata.LogName, log.RecoveryPointName) && !m.cleanShutdown {
 		// Opening would create files in the place of the originals.
@@ -132,25 +171,16 @@ func (m *Manager) noteOpened(dir string, err error) {
 // checkBeforeReplay refuses a start after a crash if a log without other replicas lacks files. The
 // operator is likely to copy the whole partition or directory again. If the journal had been
 // replayed and reused, that copy would overwrite the only one of the newest records. A partition
-// that was offline before the crash does not stop the others. The journal stays open for the replay.
-func (m *Manager) checkBeforeReplay() (err error) {
-	if m.o.AcceptLoss || !m.has(datadir.Journal) {
-		return nil
-	}
-	m.journal, err = journal.Open(m.journalOptions())
-	if err != nil {
-		return err
-	}
-	journaled := m.journal.Logs()
-	if len(journaled) == 0 {
-		return nil
-	}
-	isDead := m.deadLogs()
+// that was offline before the crash does not stop the others.
+func (m *Manager) checkBeforeReplay(
+	journaled []string, image *metadata.Image, end batch.Offset,
+) error {
+	isDead := m.contents().DeadLogs(image, end, m.o.NodeID)
 	names := slices.Concat(m.inventory.Names(), journaled)
 	slices.Sort(names)
 	names = slices.DeleteFunc(slices.Compact(names), func(name string) bool {
 		return !datadir.IsLogName(name) || isDead(name) || m.inventory.Has(offlineRow(name)) ||
-			!m.isOnlyReplica(name)
+			datadir.Replicas(image, m.o.NodeID, name) != 1
 	})
 	faults, isReplayed := make([]error, len(names)), map[string]bool{}
 	for _, name := range journaled {

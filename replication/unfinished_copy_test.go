@@ -134,6 +134,14 @@ func TestAPartitionThatMayHaveRecordsStaysOffline(t *testing.T) {
 		"listed":           plain,
 		"only scheduled":   func(n *node) { n.sendAcked(1, "b", inAMinute); n.noError(n.Close()) },
 		"of version 0.4.0": func(n *node) { plain(n); n.makeLike040() },
+		"killed without a journal": func(n *node) {
+			n.noError(n.Close())
+			m, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, FsyncMode: log.Periodic})
+			n.noError(err)
+			n.Manager = m
+			n.sendAcked(1, "b")
+			n.fs = n.fs.Crash(0, nil)
+		},
 		"after a downgrade": func(n *node) {
 			n.noError(n.Close())
 			inventory, stamp := n.copyOf(inventoryPath), n.copyOf(stampPath)
