@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 
 	"go.uber.org/zap"
 
@@ -40,7 +39,7 @@ func (m *Manager) openBrokerStore(journaled []string) (err error) {
 	if noted > 0 && isLost && !m.o.AcceptLoss {
 		return refusal // Opening would create files in the place of the originals.
 	}
-	if err := m.checkMetadataGroup(journaled); err != nil {
+	if err := m.broker.CheckRaftLogs(m.inventory, journaled); err != nil {
 		return err
 	}
 	m.store, err = metadata.OpenStore(options)
@@ -54,20 +53,5 @@ func (m *Manager) openBrokerStore(journaled []string) (err error) {
 	}
 	m.o.Logger.Error("starting with outdated metadata because of --accept-loss", zap.Error(outdated))
 	m.inventory.Set(datadir.Metadata)
-	return nil
-}
-
-// checkMetadataGroup refuses a start if the metadata's Raft log lacks files. Its member would fail
-// to open too, but only after the start has changed the directory.
-func (m *Manager) checkMetadataGroup(journaled []string) error {
-	name := fmt.Sprintf("%s/%d", datadir.Groups, metadata.MetadataGroup)
-	if m.o.AcceptLoss || !m.inventory.Has(name) {
-		return nil
-	}
-	o := log.Options{FS: m.o.FS, Name: name, Inventory: m.inventory}
-	err := log.CheckFiles(m.o.FS.PathJoin(m.o.DataDir, name), o, slices.Contains(journaled, name))
-	if errors.Is(err, log.ErrCorrupt) {
-		return fmt.Errorf("the metadata's Raft log: %w", err)
-	}
 	return nil
 }
