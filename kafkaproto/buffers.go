@@ -1,6 +1,8 @@
 package kafkaproto
 
 import (
+	"cmp"
+	"runtime"
 	"slices"
 	"sync"
 
@@ -43,6 +45,8 @@ const (
 // bufferPool recycles byte buffers by size class. Idle small buffers stay until the garbage
 // collector clears them. Only a few large buffers are kept, and none above the largest class.
 type bufferPool struct {
+	idleBytesMax int // limits large.idle; 0 means largeIdleBytesMax
+
 	classes [len(bufferClasses)]sync.Pool // holds *[]byte with exactly the class's capacity
 	large   struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -68,7 +72,22 @@ func (p *bufferPool) get(n int) []byte {
 	return make([]byte, 0, n) // Unreachable: getLarge handles these sizes.
 }
 
+func (p *bufferPool) idleLimit() int { return cmp.Or(p.idleBytesMax, largeIdleBytesMax) }
+
 func (p *bufferPool) getLarge(size int) []byte {
+	if b := p.takeIdle(size); b != nil {
+		return b
+	}
+	if size > p.idleLimit() && size <= largeIdleBytesMax {
+		// A small budget keeps no such buffer, so the previous one is garbage. A small container has no
+		// room for both, and the new one would fill before a concurrent collection has freed the old.
+		runtime.GC()
+	}
+	return make([]byte, 0, size)
+}
+
+// takeIdle returns an idle buffer of the size. If there is none, it trims the list and returns nil.
+func (p *bufferPool) takeIdle(size int) []byte {
 	p.large.Lock()
 	defer p.large.Unlock()
 	idle := p.large.idle
@@ -79,8 +98,8 @@ func (p *bufferPool) getLarge(size int) []byte {
 			return b
 		}
 	}
-	p.dropLargeLocked(largeStaleBytesMax)
-	return make([]byte, 0, size)
+	p.dropLargeLocked(min(largeStaleBytesMax, p.idleLimit()/3))
+	return nil
 }
 
 // dropLargeLocked drops the oldest idle large buffers until at most keep bytes remain.
@@ -112,7 +131,7 @@ func (p *bufferPool) put(b []byte) {
 	defer p.large.Unlock()
 	p.large.idle = append(p.large.idle, b)
 	p.large.bytes += cap(b)
-	p.dropLargeLocked(largeIdleBytesMax)
+	p.dropLargeLocked(p.idleLimit())
 }
 
 // Grow returns a buffer with the content of b and room for n more bytes. If b is too small, Grow

@@ -3,6 +3,7 @@ package kafkaproto
 import (
 	"bytes"
 	"testing"
+	"weak"
 
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -64,6 +65,17 @@ func TestIdleBuffersAreBounded(t *testing.T) {
 	p.get(largeBytes)
 	if p.large.bytes > largeStaleBytesMax {
 		t.Errorf("another size leaves %d idle bytes", p.large.bytes)
+	}
+}
+
+// A small budget serves a buffer that it cannot keep, and frees it before it makes the next.
+func TestASmallBudgetHoldsOneOversizedBuffer(t *testing.T) {
+	p := bufferPool{idleBytesMax: largeBytes / 2}
+	first := p.get(largeBytes)[:1]
+	memory := weak.Make(&first[0])
+	p.put(first)
+	if second := p.get(2 * largeBytes); cap(second) < 2*largeBytes || memory.Value() != nil {
+		t.Errorf("the first buffer is still in memory beside one of %d bytes", cap(second))
 	}
 }
 

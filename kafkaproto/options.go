@@ -75,7 +75,7 @@ type Options struct {
 	// idle one. PerAddressMax limits the connections from one non-loopback address; 0 means unlimited.
 	ConnectionsMax, PerAddressMax int
 	// RequestMemoryBytes and ResponseMemoryBytes limit the total memory of the requests and of the
-	// responses in flight.
+	// responses in flight. Less memory delays requests and shortens fetches, but refuses nothing.
 	RequestMemoryBytes, ResponseMemoryBytes int64
 	// IdleTimeout is the time after which an idle connection is closed.
 	IdleTimeout time.Duration
@@ -132,9 +132,9 @@ func (o *Options) Validate() error {
 		return fmt.Errorf("kafkaproto: max-request-bytes is %d; use 0 for the default of %d, or up to %d",
 			o.MaxRequestBytes, MaxRequestBytesDefault, maxRequestBytesMax)
 	}
-	if o.ResponseMemoryBytes < int64(o.FetchBytesMax) {
-		return fmt.Errorf("kafkaproto: ResponseMemoryBytes is %d; a single response may need %d",
-			o.ResponseMemoryBytes, o.FetchBytesMax)
+	if o.ResponseMemoryBytes < api.FetchChunkBytes {
+		return fmt.Errorf("kafkaproto: ResponseMemoryBytes is %d; use at least %d",
+			o.ResponseMemoryBytes, api.FetchChunkBytes)
 	}
 	for _, f := range []struct {
 		name  string

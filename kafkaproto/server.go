@@ -92,6 +92,7 @@ func NewServer(o Options) (*Server, error) {
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.budget = newRequestBudget(o.RequestMemoryBytes, o.Clock, s.evictSlow)
+	s.buffers.idleBytesMax = int(min(o.RequestMemoryBytes/2, largeIdleBytesMax))
 	s.loginBudget = newRequestBudget(loginMemoryBytes, o.Clock, s.evictSlow)
 	s.responses = newResponseBudget(o.ResponseMemoryBytes, o.Clock, s.evictSlow)
 	s.mu.connections = newConnections(&s.o)

@@ -220,6 +220,25 @@ func TestCommitErrorsAreFatal(t *testing.T) {
 	}
 }
 
+// Deliveries skip Reserve, so a busy node always has some dirty memory.
+func TestALargeAppendFitsBesideDirtyMemory(t *testing.T) {
+	const limit = 8 * chunkBytesMin
+	b := testBuffers(t, 0)
+	b.o.DirtyBytesMax = limit
+	b.newChunk(chunkBytesMin)
+	if !b.Fits(limit) || !b.Fits(4*limit) {
+		t.Fatalf("a large append waits beside %+v", b.Stats())
+	}
+	done, err := b.Reserve(t.Context(), 4*limit)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer done()
+	if b.Fits(1) {
+		t.Error("another append fits beside the large one")
+	}
+}
+
 // TestReserveBoundsMemory checks that Reserve blocks at the memory limit, can be cancelled, and
 // continues after a write-back.
 func TestReserveBoundsMemory(t *testing.T) {

@@ -54,7 +54,8 @@ func (m *Manager) openJournal() error {
 	}
 	m.buffers, err = log.NewBuffers(log.BuffersOptions{
 		Background: m.background, Reserve: m.reserve,
-		CacheBytesMax: m.o.CacheBytes, CacheRoom: m.o.CacheRoom,
+		DirtyBytesMax: m.o.DirtyBytesMax, RecentBytesMax: m.o.RecentBytesMax,
+		ConsumerBytesMax: m.o.ConsumerBytesMax, CacheBytesMax: m.o.CacheBytes, CacheRoom: m.o.CacheRoom,
 	})
 	return err
 }

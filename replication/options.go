@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/tier"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -97,11 +98,15 @@ type Options struct {
 	OpenCatchUpMax int64
 	// ScheduleLimits is the memory budget of all schedules.
 	ScheduleLimits timer.Limits
+	// IndexMemory is the memory budget of the schedule index.
+	IndexMemory index.Memory
+	// DirtyBytesMax, RecentBytesMax and ConsumerBytesMax are those of log.BuffersOptions.
+	DirtyBytesMax, RecentBytesMax, ConsumerBytesMax int64
 	// CompactionInterval is how long the cleaner sleeps when there is nothing to compact; default 15
 	// seconds, like Kafka's log.cleaner.backoff.ms.
 	CompactionInterval time.Duration
 	// CacheBytes limits the memory that keeps the newest records of partitions for consumers. By
-	// default, they share 16 MiB with all other logs.
+	// default, they share RecentBytesMax with all other logs.
 	CacheBytes int64
 	// CacheRoom returns how much memory the process can spare for that cache. It may be nil.
 	CacheRoom func() int64

@@ -265,7 +265,7 @@ func (m *Manager) openIndex() (err error) {
 			return err
 		}
 	}
-	m.index, err = index.Open(m.o.FS, m.indexDir(), m.o.Logger)
+	m.index, err = index.OpenWithin(m.o.IndexMemory, m.o.FS, m.indexDir(), m.o.Logger)
 	return err
 }
 

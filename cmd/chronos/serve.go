@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -60,11 +59,11 @@ func newServe() *cobra.Command {
 			defer stop()
 			// Restore default handling after the first signal, so that a second one ends the process.
 			context.AfterFunc(ctx, stop)
-			c.CacheMemory = process.CacheBytes(c.CacheMemory, logger)
-			c.Remote.CacheBytes = cmp.Or(c.Remote.CacheBytes, process.RemoteCacheBytes())
+			o := server.Options{Config: c, Banner: cmd.OutOrStdout(), Logger: logger}
+			o.FitInto(process.ReadMemoryLimits())
 			process.SpareProcessors()
 			vfs.GrowFDTable()
-			return serve(ctx, server.Options{Config: c, Banner: cmd.OutOrStdout(), Logger: logger})
+			return serve(ctx, o)
 		},
 	}
 	usage.GroupFlags(cmd, config.HelpSections)
@@ -74,7 +73,7 @@ func newServe() *cobra.Command {
 
 // serve runs a server until ctx ends or the Kafka listener fails.
 func serve(ctx context.Context, o server.Options) error {
-	defer process.StartMemoryLimiter(clock.Real()).Close()
+	defer process.StartMemoryLimiter(clock.Real(), o.Budgets).Close()
 	// A storage failure ends the process immediately. After a failed write or fsync the state of the
 	// disk is unknown, and a graceful shutdown would write more.
 	o.Version, o.OnFailure = versionText(), exitWithError

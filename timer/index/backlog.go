@@ -6,7 +6,7 @@ import (
 
 // pollBytes is the number of bytes written between checks of the backlog. A check acquires the
 // database's lock.
-const pollBytes = memTableBytes / 4
+const pollBytes = memTableBytesDefault / 4
 
 // backlog detects when too many L0 sublevels are waiting for compaction. With hundreds of millions
 // of entries a compaction takes ten seconds, and at sublevelsMax Pebble stalls all writes,
@@ -46,7 +46,7 @@ func (ix *Pebble) AwaitRoom(stop <-chan struct{}) {
 	}
 	var used uint64
 	err := d.guard(func() error { used = dbOf(ix).Metrics().MemTable.Size; return nil })
-	if err != nil || used <= (memTablesMax-1)*memTableBytes {
+	if err != nil || used <= (memTablesMax-1)*uint64(ix.memory.MemTableBytes) {
 		return
 	}
 	select {

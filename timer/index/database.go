@@ -75,9 +75,9 @@ func optionsOf(d *database) *pebble.Options {
 		Logger:                      pebbleLogger{d},
 		DisableWAL:                  true,
 		FormatMajorVersion:          pebble.FormatNewest,
-		MemTableSize:                memTableBytes,
+		MemTableSize:                uint64(d.ix.memory.MemTableBytes),
 		MemTableStopWritesThreshold: memTablesMax,
-		CacheSize:                   cacheBytes,
+		CacheSize:                   d.ix.memory.cacheBytes(),
 		MaxOpenFiles:                filesMax,
 		L0CompactionThreshold:       2 * sublevelsCompact, // Pebble starts at half of this.
 		L0StopWritesThreshold:       sublevelsMax,

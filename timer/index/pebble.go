@@ -17,12 +17,8 @@ import (
 )
 
 const (
-	memTableBytes = 8 << 20
 	// memTablesMax limits the unflushed memtables. Apply blocks at this limit.
 	memTablesMax = 3
-	// cacheBytes leaves 16 MiB for cached blocks and filters. Pebble charges its memtables, including
-	// one spare, to the cache, so their size has to be added.
-	cacheBytes = 16<<20 + (memTablesMax+1)*memTableBytes
 	// The target file size grows with the level. The maximum keeps a file's filter small enough for a
 	// cache shard.
 	fileBytesMin = 2 << 20
@@ -55,6 +51,7 @@ type Pebble struct {
 	fs     vfs.FS
 	dir    string
 	logger *zap.Logger
+	memory Memory
 	lock   io.Closer // directory lock, held across all attempts to open
 
 	backlog   backlog
@@ -73,13 +70,19 @@ type Pebble struct {
 // Open opens or creates the index in dir. It wipes an index that is corrupt or was marked for
 // rebuild, and the schedules then rebuild it from their logs.
 func Open(fs vfs.FS, dir string, logger *zap.Logger) (*Pebble, error) {
+	return OpenWithin(Memory{}, fs, dir, logger)
+}
+
+// OpenWithin is like Open, with another budget than the default.
+func OpenWithin(m Memory, fs vfs.FS, dir string, logger *zap.Logger) (*Pebble, error) {
+	m.EnsureDefaults()
 	if logger == nil {
 		logger = zap.NewNop()
 	}
 	ix := &Pebble{
-		fs: fs, dir: dir, logger: logger.Named("index"),
+		fs: fs, dir: dir, logger: logger.Named("index"), memory: m,
 		serving: make(chan struct{}), closing: make(chan struct{}),
-		recent: recentIDs{bucketCount: recentBytes / bucketBytes},
+		recent: recentIDs{bucketCount: m.RecentIDBytes / bucketBytes},
 	}
 	ix.summaries.mu.of = map[PartitionNumber]*Summary{}
 	if err := fs.MkdirAll(dir, 0o755); err != nil {

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	// recentBytes is the node's budget for recent IDs, which holds about 400,000 UUIDs.
-	recentBytes = 24 << 20
 	bucketBytes = 1024
 	// An item begins with the lengths of its key (2) and its value (1).
 	itemHeaderBytes = 3

@@ -51,6 +51,7 @@ func (s *Server) startWatcher() *health.Watcher {
 		f.Others, f.Notes = append(f.Others, queueReadings(problems)...), queueNotes(problems)
 		f.Others = append(f.Others, s.securityReadings()...)
 		f.Others = append(f.Others, exposureReading(s.config, s.web.Addr()), dataDirReading(s.config))
+		f.Others, f.Notes = append(f.Others, s.o.Budgets.Reading()), append(f.Notes, s.memoryNotes()...)
 		if r := s.replicas.ClusterReport(); r != nil {
 			_, now := s.clock.Read()
 			f.Others = append(f.Others, clusterReadings(r, now-began)...)

@@ -60,6 +60,8 @@ type Options struct {
 	Banner io.Writer
 	// Version identifies the build in the banner and in the log.
 	Version string
+	// Budgets divides the memory, and is set by FitInto. The default suits 1 GiB or more.
+	Budgets process.Budgets
 
 	// Clock drives storage, schedules, coordinators and the cluster. The default is the system clock.
 	// Client connections and health checks always use the system clock.
@@ -206,6 +208,7 @@ func (s *Server) open(ctx context.Context) error {
 		return err
 	}
 	began := s.clock.Now()
+	s.warnOfMemory()
 	if err := s.createDevDir(); err != nil {
 		return err
 	}
@@ -390,6 +393,7 @@ func (s *Server) openStorage(ctx context.Context) error {
 		OnFailure:      s.storageFailed,
 		OnOpenProgress: s.recovering,
 	}
+	s.budgetStorage(&o)
 	if s.o.tuneStorage != nil {
 		s.o.tuneStorage(&o)
 	}
@@ -501,6 +505,8 @@ func (s *Server) openFrontend() error {
 		BrokerConfigs:      append(s.config.BrokerConfigs(), s.publishHTTP()),
 		Clock:              s.clock,
 		Logger:             s.logger,
+
+		RequestMemoryBytes: s.o.Budgets.Requests, ResponseMemoryBytes: s.o.Budgets.Responses,
 	})
 	if err != nil {
 		closeListeners(listeners)

@@ -29,7 +29,7 @@ const (
 // BrokerConfigs returns the server's settings for DescribeConfigs. As in Kafka, a setting that the
 // operator has given counts as set, even if its value is the default.
 func (c *Config) BrokerConfigs() []api.BrokerConfig {
-	defaults, given := new(Default()).rows(), strings.Fields(c.given)
+	defaults := new(Default()).rows()
 	out := slices.Concat(c.listenerConfigs(), fixedShareConfigs())
 	out = append(out, c.Remote.brokerConfig())
 	if length := c.Security.PasswordMinLength; length > 0 {
@@ -43,7 +43,7 @@ func (c *Config) BrokerConfigs() []api.BrokerConfig {
 		for _, config := range r.configs {
 			out = append(out, api.BrokerConfig{
 				Name: config.name, Type: config.kind, Value: config.format(r.value),
-				Set: slices.Contains(given, r.name) || r.value.String() != defaults[i].value.String(),
+				Set: c.IsSet(r.name) || r.value.String() != defaults[i].value.String(),
 				Doc: strings.ToUpper(r.help[:1]) + r.help[1:] + " (--" + r.name + ").",
 			})
 		}

@@ -3,6 +3,8 @@ package config
 import (
 	"cmp"
 	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
@@ -74,6 +76,9 @@ const (
 	cacheMemoryMax  = 1 << 40
 	connectionsMax  = 1 << 20
 )
+
+// IsSet reports whether the operator has set a flag, even to its default.
+func (c *Config) IsSet(flag string) bool { return slices.Contains(strings.Fields(c.given), flag) }
 
 // Check rejects inconsistent settings.
 func (c *Config) Check() error {

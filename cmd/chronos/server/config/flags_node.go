@@ -117,7 +117,8 @@ func (c *Config) retentionFlags() []setting {
 			"interval between checks for logs to compact and for finished scheduled records to remove "+
 				"from disk").preset(15*time.Second).config("log.cleaner.backoff.ms", asLong),
 		newFlag("compaction-memory", flagvalue.Size(&c.CompactionMemory, 1<<20, 1<<40),
-			"memory for the key map of log compaction; keys that do not fit need more passes").
+			"memory for the key map of log compaction; keys that do not fit need more passes; "+
+				"the default shrinks if the container or machine has less than 1GiB").
 			preset(compaction.MapBytesDefault).config("log.cleaner.dedupe.buffer.size", asLong),
 		newFlag("compaction-bytes-per-second", flagvalue.Size(&c.CompactionRate, 0, 1<<40),
 			"rate to which compaction reads and writes are throttled; 0 is unlimited").

@@ -2,9 +2,6 @@ package process
 
 import (
 	"math"
-	"os"
-
-	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/replication/tier"
 )
@@ -21,28 +18,6 @@ const (
 	remoteCacheShare, remoteCacheMin = 2 * cacheShare, 32 << 20
 )
 
-// CacheBytes returns the size of the cache for a value of --cache-memory, in which 0 means the
-// default. It warns of a size that does not fit into the memory.
-func CacheBytes(configured int64, logger *zap.Logger) int64 {
-	limit := memoryLimit()
-	if configured == 0 {
-		// An operator sets GOMEMLIMIT where the server cannot see the real limit.
-		return defaultCacheBytes(lowestLimit(limit, goMemoryLimit()))
-	}
-	if room := max(cacheRoom(memoryStats{}, limit), cacheBytesMin); configured > room {
-		logger.Warn("--cache-memory does not fit into the memory of the container or machine, so the "+
-			"cache stays smaller; lower it, or add memory", zap.Int64("cache_memory", configured),
-			zap.Int64("memory", limit), zap.Int64("fits", room))
-		return room
-	}
-	return configured
-}
-
-// RemoteCacheBytes returns the default of --remote-cache-size.
-func RemoteCacheBytes() int64 {
-	return remoteCacheBytes(lowestLimit(memoryLimit(), goMemoryLimit()))
-}
-
 func remoteCacheBytes(limit int64) int64 {
 	if limit == 0 {
 		return tier.CacheBytesDefault
@@ -53,12 +28,9 @@ func remoteCacheBytes(limit int64) int64 {
 // CacheRoom returns a function that tells how much memory the cache can have beside the current
 // heap. The kernel cannot reclaim the cache, so the cache must give way by itself.
 func CacheRoom() func() int64 {
-	limit := memoryLimit()
-	return func() int64 { return cacheRoom(readMemory(), limit) }
+	limit := ReadMemoryLimits().physical()
+	return func() int64 { return max(cacheRoom(readMemory(), limit), cacheBytesMin) }
 }
-
-// memoryLimit returns the memory of the container or else the machine, or 0 if it is unknown.
-func memoryLimit() int64 { return lowestLimit(containerMemory(), machineMemory(os.DirFS("/"))) }
 
 // lowestLimit returns the lower of two limits, of which 0 means none.
 func lowestLimit(a, b int64) int64 {
@@ -76,6 +48,6 @@ func cacheRoom(m memoryStats, limit int64) int64 {
 	if limit == 0 {
 		return math.MaxInt64
 	}
-	heap := max(softLimitFor(m, 0), m.heap+m.nonHeap)
+	heap := max(softLimitFor(m, Budgets{}), m.heap+m.nonHeap)
 	return max(limit-limit/containerSpare-buffersBytes-heap, 0)
 }

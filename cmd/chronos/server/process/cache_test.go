@@ -1,12 +1,8 @@
 package process
 
 import (
-	"math"
 	"testing"
 	"testing/fstest"
-
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 )
 
 func TestTheDefaultCacheFits(t *testing.T) {
@@ -27,7 +23,7 @@ func TestTheCacheAndTheHeapShareAContainer(t *testing.T) {
 	if got := cacheRoom(memoryStats{heap: 1700 << 20}, 2<<30); got != 0 {
 		t.Errorf("garbage that GOMEMLIMIT allows leaves room for %d bytes", got)
 	}
-	if got := softLimitFor(memoryStats{mapped: 160 << 20}, 512<<20); got != 288<<20 {
+	if got := softLimitFor(memoryStats{mapped: 160 << 20}, inContainer(512<<20)); got != 288<<20 {
 		t.Errorf("beside mapped memory, the limit of the heap is %d", got)
 	}
 }
@@ -36,17 +32,6 @@ func TestMachineMemory(t *testing.T) {
 	root := fstest.MapFS{"proc/meminfo": {Data: []byte("MemTotal:       2048 kB\nMemFree: 1 kB\n")}}
 	if got, unknown := machineMemory(root), machineMemory(fstest.MapFS{}); got != 2<<20 || unknown != 0 {
 		t.Errorf("got %d, and %d without the file", got, unknown)
-	}
-}
-
-func TestAnOversizedCacheIsReduced(t *testing.T) {
-	core, logs := observer.New(zap.WarnLevel)
-	if got := CacheBytes(1<<20, zap.New(core)); got != 1<<20 || logs.Len() > 0 {
-		t.Errorf("a small cache became %d bytes, with %d warnings", got, logs.Len())
-	}
-	limit := memoryLimit()
-	if got := CacheBytes(math.MaxInt64, zap.New(core)); limit > 0 && (got >= limit || logs.Len() != 1) {
-		t.Errorf("the cache has %d of %d bytes, with %d warnings", got, limit, logs.Len())
 	}
 }
 

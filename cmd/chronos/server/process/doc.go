@@ -4,5 +4,6 @@
 // Limits, DiskSpace and DiskInodes return resource usage for package condition to evaluate. A value
 // that the operating system does not provide is omitted without an error. StartMemoryLimiter and
 // SpareProcessors tune the Go runtime, unless the operator has set GOMEMLIMIT or GOMAXPROCS.
-// NotifyReady reports the start to systemd. The package does not depend on the server's components.
+// BudgetsFor divides the memory among the server's components, and NotifyReady reports the start to
+// systemd.
 package process

@@ -16,18 +16,19 @@ const (
 // Limits returns the usage of memory, file descriptors and inodes, whose limits are set outside the
 // server.
 func Limits(dataDir string) []condition.Limit {
-	memory := readMemory().needed()
+	m := readMemory()
 	all := []condition.Limit{
 		{
 			Name: "go_memory", Title: "Memory (GOMEMLIMIT)",
-			Used: memory, Max: goMemoryLimit(), Bytes: true,
+			Used: m.needed(), Max: goMemoryLimit(), Bytes: true,
 			Suffix: "of GOMEMLIMIT are in use after garbage collection",
 			Remedy: "raise GOMEMLIMIT: near the limit, the garbage collector uses up to half of the CPU " +
 				"time",
 		},
 		{
 			Name: "container_memory", Title: "Container memory",
-			Used: memory, Max: containerMemory(), Bytes: true,
+			// Mapped memory beyond the buffers is the cache, which gives way.
+			Used: m.needed() + min(m.mapped, buffersBytes), Max: containerMemory(), Bytes: true,
 			Suffix: "of the container's memory are in use after garbage collection",
 			Remedy: "give the container more memory: the kernel's OOM killer ends a process that exceeds " +
 				"the " +

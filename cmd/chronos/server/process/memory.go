@@ -46,6 +46,22 @@ func readMemory() memoryStats {
 	}
 }
 
+// MemoryLimits holds the limits on the process's memory in bytes. 0 means none or unknown.
+type MemoryLimits struct {
+	Container, Machine int64
+	Go                 int64 // GOMEMLIMIT
+}
+
+// ReadMemoryLimits returns the limits of this process.
+func ReadMemoryLimits() MemoryLimits {
+	return MemoryLimits{
+		Container: containerMemory(), Machine: machineMemory(os.DirFS("/")), Go: goMemoryLimit(),
+	}
+}
+
+// physical returns the memory of the container or else the machine.
+func (l MemoryLimits) physical() int64 { return lowestLimit(l.Container, l.Machine) }
+
 // goMemoryLimit returns the value of GOMEMLIMIT in bytes, or 0 if there is no limit.
 func goMemoryLimit() int64 {
 	if os.Getenv("GOMEMLIMIT") == "" {

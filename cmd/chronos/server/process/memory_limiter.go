@@ -35,22 +35,21 @@ type MemoryLimiter struct {
 }
 
 // StartMemoryLimiter starts to manage the soft memory limit. It does nothing if GOMEMLIMIT is set.
-func StartMemoryLimiter(clk clock.Clock) *MemoryLimiter {
+func StartMemoryLimiter(clk clock.Clock, b Budgets) *MemoryLimiter {
 	c := &MemoryLimiter{tasks: task.NewGroup()}
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return c
 	}
-	container := containerMemory()
-	debug.SetMemoryLimit(softLimitFor(memoryStats{}, container))
+	debug.SetMemoryLimit(softLimitFor(memoryStats{}, b))
 	// Close stops this goroutine and waits for it.
 	c.tasks.Go(func() {
 		defer debug.SetMemoryLimit(math.MaxInt64)
-		adjustLimitLoop(c.tasks.Context(), clk, container)
+		adjustLimitLoop(c.tasks.Context(), clk, b)
 	})
 	return c
 }
 
-func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
+func adjustLimitLoop(ctx context.Context, clk clock.Clock, b Budgets) {
 	var idle idleHeap
 	percent, setsPercent := gcPercentDefault, os.Getenv("GOGC") == ""
 	defer func() {
@@ -60,7 +59,7 @@ func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
 	}()
 	for task.Sleep(clk, adjustInterval, ctx.Done()) {
 		m := readMemory()
-		debug.SetMemoryLimit(softLimitFor(m, container))
+		debug.SetMemoryLimit(softLimitFor(m, b))
 		// The first sample includes the start of the server, which is no load.
 		next := steadyGCPercent(m.live, m.allocated-idle.allocated)
 		if setsPercent && idle.allocated > 0 && next != percent {
@@ -76,13 +75,20 @@ func adjustLimitLoop(ctx context.Context, clk clock.Clock, container int64) {
 
 // softLimitFor returns the soft memory limit for the current usage. The kernel kills a process that
 // exceeds its container's memory, so a small container lowers the limit to trigger a collection
-// first. The memory that the logs have mapped is not available to the heap.
-func softLimitFor(m memoryStats, container int64) int64 {
-	least := int64(softLimitBytes)
-	if container > 0 {
-		least = min(least, container-container/containerSpare-m.mapped)
+// first. The memory that the logs may map is not available to the heap, even before they have mapped
+// it, because they can do so between two adjustments.
+func softLimitFor(m memoryStats, b Budgets) int64 {
+	wanted := m.needed() + (m.live+m.stacks)/scannedPerGarbage
+	container := b.Limits.Container
+	if container == 0 {
+		return max(softLimitBytes, wanted)
 	}
-	return max(least, m.needed()+(m.live+m.stacks)/scannedPerGarbage)
+	room := b.heapRoom(m.mapped)
+	if container < fullBudgetsBytes {
+		// No cache is left to give way, and frequent collections are better than a kill.
+		wanted = min(wanted, max(room+container/containerSpare/2, m.needed()))
+	}
+	return max(min(softLimitBytes, room), wanted)
 }
 
 // Close stops the limiter and removes the limit that it has set.

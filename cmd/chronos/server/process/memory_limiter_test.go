@@ -16,20 +16,26 @@ func TestMemoryLimiter(t *testing.T) {
 		{400 << 20, 50 << 20, 0, 550 << 20},
 		{100 << 20, 50 << 20, 4 << 30, softLimitBytes},
 		// In a small container, the kernel would kill the process before it reached the default limit.
-		{100 << 20, 50 << 20, 256 << 20, 224 << 20},
-		{200 << 20, 50 << 20, 256 << 20, 300 << 20},
+		// The 52 MiB of the logs are subtracted before they are mapped.
+		{0, 0, 256 << 20, 172 << 20},
+		{100 << 20, 50 << 20, 256 << 20, 175 << 20},
+		// There, garbage gets only the room that is left.
+		{160 << 20, 15 << 20, 256 << 20, 188 << 20},
+		{200 << 20, 50 << 20, 256 << 20, 250 << 20},
+		{0, 0, 1 << 30, softLimitBytes},
+		{800 << 20, 50 << 20, 1 << 30, 1050 << 20},
 	} {
-		if got := softLimitFor(memoryStats{live: c.live, nonHeap: c.nonHeap}, c.container); got != c.want {
+		if got := softLimitFor(memoryStats{live: c.live, nonHeap: c.nonHeap}, inContainer(c.container)); got != c.want {
 			t.Errorf("%+v: the limit is %d", c, got)
 		}
 	}
-	if got := softLimitFor(memoryStats{live: 200 << 20, stacks: 80 << 20, nonHeap: 200 << 20}, 0); got != 470<<20 {
+	if got := softLimitFor(memoryStats{live: 200 << 20, stacks: 80 << 20, nonHeap: 200 << 20}, Budgets{}); got != 470<<20 {
 		t.Errorf("with the stacks of many connections, the limit is %d", got)
 	}
 	t.Setenv("GOMEMLIMIT", "")
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
-	running := StartMemoryLimiter(clock.Real())
+	running := StartMemoryLimiter(clock.Real(), Budgets{})
 	if got := debug.SetMemoryLimit(-1); got != softLimitBytes {
 		t.Errorf("the limit is %d", got)
 	}
@@ -39,7 +45,7 @@ func TestMemoryLimiter(t *testing.T) {
 	}
 	t.Setenv("GOMEMLIMIT", "1GiB")
 	debug.SetMemoryLimit(1 << 30)
-	StartMemoryLimiter(clock.Real()).Close()
+	StartMemoryLimiter(clock.Real(), Budgets{}).Close()
 	if got := debug.SetMemoryLimit(-1); got != 1<<30 {
 		t.Errorf("the operator's limit became %d", got)
 	}

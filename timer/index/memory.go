@@ -1,0 +1,31 @@
+package index
+
+import "cmp"
+
+// The defaults of Memory. That of the recent IDs holds about 400,000 UUIDs.
+const memTableBytesDefault, recentIDBytesDefault = 8 << 20, 24 << 20
+
+// MemTableBytesMin keeps a change of ChangeOperationsMax within half a memtable, and a file's filter
+// within a shard of the cache.
+const MemTableBytesMin = 4 << 20
+
+// cachedMemTables is the room for cached blocks and filters, in multiples of a memtable.
+const cachedMemTables = 2
+
+// Memory is the memory budget of an index. A zero field means its default. It may differ from one
+// Open to the next.
+type Memory struct {
+	MemTableBytes int // one memtable; the database takes six times as much
+	RecentIDBytes int // the values of the schedule IDs that were last used
+}
+
+// EnsureDefaults sets every zero field to its default.
+func (m *Memory) EnsureDefaults() {
+	m.MemTableBytes = cmp.Or(m.MemTableBytes, memTableBytesDefault)
+	m.RecentIDBytes = cmp.Or(m.RecentIDBytes, recentIDBytesDefault)
+}
+
+// cacheBytes returns the size of Pebble's cache, to which it charges its memtables and a spare one.
+func (m Memory) cacheBytes() int64 {
+	return int64(cachedMemTables+memTablesMax+1) * int64(m.MemTableBytes)
+}
