@@ -280,7 +280,7 @@ func (d *clusterOperator) run(words string) (out string, ok bool) {
 	if strings.HasPrefix(words, "schedule put") {
 		to[0] = "--kafka"
 	} else if slices.Contains([]string{"schedule", "clock", "cluster", "doctor"}, args[0]) &&
-		!strings.HasPrefix(words, "cluster throttle") {
+		!strings.HasPrefix(words, "cluster throttle") && !strings.HasPrefix(words, "cluster log-level") {
 		to = []string{"--http", d.at.HTTPAddr()}
 	}
 	text, err := exec.CommandContext(testContext(d.t), binary, append(args, to...)...).CombinedOutput()

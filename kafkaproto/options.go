@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/kafkaproto/certs"
+	"github.com/chronosdb/chronosdb/kafkaproto/loglevel"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -83,6 +84,8 @@ type Options struct {
 	Clock clock.Clock
 	// Logger records rejected connections and failures.
 	Logger *zap.Logger
+	// LogLevels is api.Options.LogLevels.
+	LogLevels *loglevel.Levels
 
 	// backend replaces the lower layers in tests.
 	backend *api.Options
@@ -186,6 +189,6 @@ func (o *Options) apiOptions() (api.Options, error) {
 			c.Value = strconv.Itoa(o.ConnectionsMax) // fitFDLimit may have lowered it.
 		}
 	}
-	a.Clock, a.Logger = o.Clock, o.Logger
+	a.Clock, a.Logger, a.LogLevels = o.Clock, o.Logger, o.LogLevels
 	return a, nil
 }

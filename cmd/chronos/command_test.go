@@ -35,7 +35,8 @@ func TestMain(m *testing.M) {
 	case "":
 		testenv.Main(m)
 	case "storage-failure":
-		exitWithError(fmt.Errorf("data directory ./data: fdatasync of segment 7:\n%w", syscall.EIO))
+		log, _ := newLog("info", "json")
+		log.fail(fmt.Errorf("data directory ./data: fdatasync of segment 7:\n%w", syscall.EIO))
 	case "in-the-past":
 		fmt.Fprintln(os.Stderr, serveInThePast(os.Args[1], os.Args[2:]))
 		os.Exit(exitFailed)
@@ -179,7 +180,9 @@ func startCommand(t *testing.T, cmd *exec.Cmd) *serverProcess {
 func spawnCommand(t *testing.T, cmd *exec.Cmd) *serverProcess {
 	t.Helper()
 	r := &serverProcess{cmd: cmd, rest: make(chan string, 1)}
-	r.cmd.Stderr = &r.stderr
+	if cmd.Stderr == nil {
+		cmd.Stderr = &r.stderr
+	}
 	stdout, err := r.cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -257,7 +258,10 @@ func (b *innerBroker) start() {
 	b.serving, b.exited = &bannerSignal{printed: make(chan struct{})}, make(chan struct{})
 	go func() {
 		defer close(b.exited)
-		b.err = serve(ctx, server.Options{Config: b.config, Banner: b.serving, Logger: zap.NewNop()})
+		b.err = serve(ctx, server.Options{
+			Config: b.config, Banner: b.serving, Logger: zap.NewNop(),
+			OnFailure: func(err error) { exitWithError(os.Stderr, err) },
+		})
 	}()
 }
 

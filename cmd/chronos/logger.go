@@ -2,11 +2,14 @@ package main
 
 import (
 	"os"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/logqueue"
+	"github.com/chronosdb/chronosdb/kafkaproto/loglevel"
 )
 
 // Log lines are sampled, so that a client that repeats a rejected request cannot fill the disk.
@@ -17,23 +20,36 @@ const (
 	logSampleEvery = 100
 )
 
-// newLogger builds the server's logger. It writes to standard error, so that standard output
-// contains only the startup banner.
-func newLogger(level, format string) (*zap.Logger, error) {
-	lowest, err := zapcore.ParseLevel(level)
+// processLog is the log of a server or a relay.
+type processLog struct {
+	logger *zap.Logger
+	levels *loglevel.Levels
+	queue  *logqueue.Queue
+}
+
+// newLog builds a log that writes to standard error, so that standard output contains only the
+// startup banner. The caller flushes its queue.
+func newLog(level, format string) (processLog, error) {
+	root, err := loglevel.Parse(level)
 	if err != nil {
-		return nil, err
+		return processLog{}, err
 	}
-	config := zap.NewProductionConfig()
-	config.Level = zap.NewAtomicLevelAt(lowest)
-	config.Sampling = &zap.SamplingConfig{Initial: logSampleFirst, Thereafter: logSampleEvery}
-	config.DisableCaller = true
-	config.DisableStacktrace = true
-	config.EncoderConfig.EncodeTime = zapcore.ISO8601TimeEncoder
-	config.EncoderConfig.EncodeDuration = zapcore.StringDurationEncoder
+	config, newEncoder := zap.NewProductionEncoderConfig(), zapcore.NewJSONEncoder
+	config.EncodeTime = zapcore.ISO8601TimeEncoder
+	config.EncodeDuration = zapcore.StringDurationEncoder
 	if format == "console" || format == "auto" && output.IsTerminal(os.Stderr) {
-		config.Encoding = "console"
-		config.EncoderConfig.EncodeLevel = zapcore.CapitalLevelEncoder
+		config.EncodeLevel, newEncoder = zapcore.CapitalLevelEncoder, zapcore.NewConsoleEncoder
 	}
-	return config.Build()
+	queue, core := logqueue.NewCore(os.Stderr, newEncoder(config))
+	core = zapcore.NewSamplerWithOptions(core, time.Second, logSampleFirst, logSampleEvery)
+	levels := loglevel.New(root)
+	logger := zap.New(levels.Filter(core), zap.ErrorOutput(zapcore.AddSync(queue)))
+	return processLog{logger: logger, levels: levels, queue: queue}, nil
+}
+
+// fail ends the process after a storage failure, without a shutdown. After a failed write or fsync
+// the state of the disk is unknown, and a graceful shutdown would write more.
+func (l processLog) fail(err error) {
+	l.queue.Flush()
+	exitWithError(l.queue, err)
 }

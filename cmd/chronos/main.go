@@ -3,10 +3,12 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/logqueue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker/shell"
 )
@@ -26,12 +28,13 @@ func main() {
 	if os.Getpid() == 1 && runsJobs(os.Args[1:]) {
 		code, err := shell.RunAsInit()
 		if err != nil {
-			exitWithError(err)
+			exitWithError(os.Stderr, err)
 		}
 		os.Exit(code)
 	}
-	if err := newRoot().Execute(); err != nil {
-		exitWithError(err)
+	cmd, err := newRoot().ExecuteC()
+	if err != nil {
+		exitWithError(cmd.ErrOrStderr(), err)
 	}
 }
 
@@ -41,9 +44,15 @@ func runsJobs(args []string) bool {
 	return err == nil && cmd.Name() == "work"
 }
 
-// exitWithError prints err on one line and ends the process.
-func exitWithError(err error) {
-	fmt.Fprintf(os.Stderr, "chronos: %s\n", usage.OneLine(err))
+// exitWithError prints err on one line and ends the process. A command that runs unattended has a
+// queue as its standard error, and ends even if nothing reads that.
+func exitWithError(stderr io.Writer, err error) {
+	line := fmt.Appendf(nil, "chronos: %s\n", usage.OneLine(err))
+	if queue, ok := stderr.(*logqueue.Queue); ok {
+		queue.WriteLast(line)
+	} else {
+		_, _ = stderr.Write(line) // The exit code still reports the failure.
+	}
 	var usageErr *usage.Error
 	if errors.As(err, &usageErr) {
 		os.Exit(exitUsage)

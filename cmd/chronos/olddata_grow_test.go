@@ -257,11 +257,11 @@ func serveInThePast(behind string, args []string) error {
 	if err := errors.Join(err, flags.Parse(args), c.Check()); err != nil {
 		return err
 	}
-	logger, err := newLogger(c.LogLevel, c.LogFormat)
+	log, err := newLog(c.LogLevel, c.LogFormat)
 	if err != nil {
 		return err
 	}
 	return serve(context.Background(), server.Options{
-		Config: c, Logger: logger, Banner: os.Stdout, Clock: pastClock{clock.Real(), by},
+		Config: c, Logger: log.logger, OnFailure: log.fail, Banner: os.Stdout, Clock: pastClock{clock.Real(), by},
 	})
 }

@@ -104,11 +104,14 @@ func parseRoutes(args []string, o *relay.Options) (routes []relay.Route, _ error
 	return routes, nil
 }
 
-func runRelay(cmd *cobra.Command, o *relay.Options, httpAddr string) (err error) {
-	o.Logger, err = newLogger("info", "auto")
+func runRelay(cmd *cobra.Command, o *relay.Options, httpAddr string) error {
+	log, err := newLog("info", "auto")
 	if err != nil {
 		return err
 	}
+	o.Logger = log.logger
+	cmd.SetErr(log.queue)
+	defer log.queue.Flush()
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	r := relay.New(*o)

@@ -14,6 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/healthcheck"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/logqueue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -47,19 +48,25 @@ func newServe() *cobra.Command {
 			if err := c.Resolve(cmd.Flags(), os.Environ()); err != nil {
 				return err
 			}
-			logger, err := newLogger(c.LogLevel, c.LogFormat)
+			log, err := newLog(c.LogLevel, c.LogFormat)
 			if err != nil {
 				return err
 			}
-			defer func() { _ = logger.Sync() }() // Sync fails harmlessly on a terminal.
+			cmd.SetErr(log.queue)
+			defer log.queue.Flush()
+			banner := logqueue.NewPlain(cmd.OutOrStdout()) // It often has the same reader as the log.
+			defer banner.Flush()
 			for _, override := range c.Overrides() {
-				logger.Warn("a setting has no effect: " + override)
+				log.logger.Warn("a setting has no effect: " + override)
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()
 			// Restore default handling after the first signal, so that a second one ends the process.
 			context.AfterFunc(ctx, stop)
-			o := server.Options{Config: c, Banner: cmd.OutOrStdout(), Logger: logger}
+			o := server.Options{
+				Config: c, Banner: banner, Logger: log.logger, LogLevels: log.levels, LogQueue: log.queue,
+				OnFailure: log.fail,
+			}
 			o.FitInto(process.ReadMemoryLimits())
 			process.SpareProcessors()
 			vfs.GrowFDTable()
@@ -74,9 +81,7 @@ func newServe() *cobra.Command {
 // serve runs a server until ctx ends or the Kafka listener fails.
 func serve(ctx context.Context, o server.Options) error {
 	defer process.StartMemoryLimiter(clock.Real(), o.Budgets).Close()
-	// A storage failure ends the process immediately. After a failed write or fsync the state of the
-	// disk is unknown, and a graceful shutdown would write more.
-	o.Version, o.OnFailure = versionText(), exitWithError
+	o.Version = versionText()
 	responder := healthcheck.Listen(healthcheck.Socket(), clock.Real())
 	defer responder.Close()
 	stopWaiting := notifyDespiteQuorum(o)

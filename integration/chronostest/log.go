@@ -6,6 +6,8 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
+
+	"github.com/chronosdb/chronosdb/kafkaproto/loglevel"
 )
 
 // keptLinesMax limits the log lines that are kept for a failing test. The oldest are dropped.
@@ -15,6 +17,7 @@ const keptLinesMax = 200
 // to a test that has ended panics.
 type testLog struct {
 	t        TB
+	levels   *loglevel.Levels
 	mu       sync.Mutex
 	kept     []string // recent lines below warning level
 	isClosed bool
@@ -28,20 +31,21 @@ func (w lineWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// logger returns a logger for the messages from the given --log-level upwards.
+// logger returns a logger for the messages from the given --log-level upwards, and sets l.levels.
 func (l *testLog) logger(level string) (*zap.Logger, error) {
-	lowest, err := zapcore.ParseLevel(level)
+	root, err := loglevel.Parse(level)
 	if err != nil {
 		return nil, err
 	}
+	l.levels = loglevel.New(root)
 	core := func(w lineWriter, from, to zapcore.Level) zapcore.Core {
 		return zapcore.NewCore(zapcore.NewConsoleEncoder(zap.NewDevelopmentEncoderConfig()),
 			zapcore.AddSync(w),
-			zap.LevelEnablerFunc(func(at zapcore.Level) bool { return max(from, lowest) <= at && at <= to }))
+			zap.LevelEnablerFunc(func(at zapcore.Level) bool { return from <= at && at <= to }))
 	}
-	return zap.New(zapcore.NewTee(
+	return zap.New(l.levels.Filter(zapcore.NewTee(
 		core(l.keep, zap.DebugLevel, zap.InfoLevel), core(l.print, zap.WarnLevel, zap.FatalLevel),
-	)), nil
+	))), nil
 }
 
 // whileOpen runs f under the lock, unless the test has ended.

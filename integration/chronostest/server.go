@@ -49,7 +49,7 @@ func Start(t TB, flags ...string) *Server {
 		t.Fatalf("chronostest: %v", err)
 	}
 	s, err := server.Start(context.Background(), server.Options{
-		Config: c, Logger: logger, Version: "chronostest", OnFailure: log.fail,
+		Config: c, Logger: logger, LogLevels: log.levels, Version: "chronostest", OnFailure: log.fail,
 	})
 	if err != nil {
 		t.Fatalf("chronostest: start the server: %v", err)

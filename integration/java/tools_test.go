@@ -48,6 +48,12 @@ func TestKafkaTools(t *testing.T) {
 		},
 		{"ConfigCommand", "--describe --entity-type clients", "producer_byte_rate=1000000.0"},
 		{"ConfigCommand", "--alter --broker-defaults --add-config log.retention.ms=9000", "Completed updating"},
+		{
+			"ConfigCommand", "--alter --entity-type broker-loggers --entity-name 1 --add-config txn=DEBUG",
+			"Completed updating",
+		},
+		{"ConfigCommand", "--describe --entity-type broker-loggers --entity-name 1", "txn=DEBUG"},
+		{"ConfigCommand", "--alter --broker-logger 1 --delete-config txn", "Completed updating"},
 		{"GroupsCommand", "--list", ""},
 	} {
 		// Some tools need --bootstrap-server before their subcommand.

@@ -72,7 +72,10 @@ var configDifferences = []difference{
 	{"the synonyms of a group config that has no flag", []rewrite{
 		{"group config (errors.*|(consumer|share).assignment.*|share.(auto|isolation|renew).*)", "synonyms", ".+", "[]"},
 	}},
-	{"the resources `BROKER_LOGGER` and `CLIENT_METRICS`", []rewrite{
-		{"other config resources", "", `\d; describe ok`, "0; describe !INVALID_REQUEST"},
+	{"the resource `CLIENT_METRICS`", []rewrite{
+		{"other config resources", "CLIENT_METRICS", "describe ok", "describe !INVALID_REQUEST"},
+	}},
+	{"a log level in lower case", []rewrite{
+		{"broker loggers", "lower-case", "^!INVALID_CONFIG", "ok"},
 	}},
 }

@@ -2,6 +2,7 @@ package parity
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,6 +59,43 @@ func TestConfigs(t *testing.T) {
 	}
 	others := []trial{{name: "BROKER_LOGGER"}, {name: "CLIENT_METRICS"}}
 	recorded.judge(t, "other config resources", checksum(others), others, b.tryResourceType)
+	var changes []trial
+	for _, name := range slices.Sorted(maps.Keys(loggerChanges)) {
+		changes = append(changes, trial{name: name})
+	}
+	recorded.judge(t, "broker loggers", checksum(loggerChanges), changes, b.tryLoggerChange)
+}
+
+// loggerChanges are the trials of BROKER_LOGGER. OTHER is a logger of the server other than root.
+var loggerChanges = map[string]string{
+	"set":            `ResourceName: "1", Configs: [{Name: root, Value: ERROR}]`,
+	"trace":          `ResourceName: "1", Configs: [{Name: "OTHER", Value: TRACE}]`,
+	"fatal":          `ResourceName: "1", Configs: [{Name: root, Value: FATAL}]`,
+	"off":            `ResourceName: "1", Configs: [{Name: root, Value: "OFF"}]`,
+	"lower-case":     `ResourceName: "1", Configs: [{Name: root, Value: debug}]`,
+	"null":           `ResourceName: "1", Configs: [{Name: root}]`,
+	"unknown":        `ResourceName: "1", Configs: [{Name: unknown, Value: INFO}]`,
+	"delete":         `ResourceName: "1", Configs: [{Name: "OTHER", Op: 1}]`,
+	"delete-root":    `ResourceName: "1", Configs: [{Name: root, Op: 1}]`,
+	"delete-unknown": `ResourceName: "1", Configs: [{Name: unknown, Op: 1}]`,
+	"append":         `ResourceName: "1", Configs: [{Name: root, Op: 2, Value: INFO}]`,
+	"other-broker":   `ResourceName: "2", Configs: [{Name: root, Value: INFO}]`,
+	"all-brokers":    `Configs: [{Name: root, Value: INFO}]`,
+}
+
+// tryLoggerChange only validates, because TRACE would slow Kafka down.
+func (b *broker) tryLoggerChange(t *testing.T, tr trial) string {
+	loggers := ask[*kmsg.DescribeConfigsResponse](t, b,
+		`DescribeConfigs 4 {Resources: [{ResourceType: 8, ResourceName: "1"}]}`).Resources[0].Configs
+	other := slices.IndexFunc(loggers, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+		return c.Name != "root" && !strings.Contains(c.Name, "$")
+	})
+	if other < 0 {
+		t.Fatalf("the loggers are %v", loggers)
+	}
+	return outcome(ask[*kmsg.IncrementalAlterConfigsResponse](t, b,
+		"IncrementalAlterConfigs 1 {ValidateOnly: true, Resources: [{ResourceType: 8, %s}]}",
+		strings.Replace(loggerChanges[tr.name], "OTHER", loggers[other].Name, 1)).Resources[0].ErrorCode)
 }
 
 // tryResourceType lists the resources of a type, and describes one.

@@ -66,6 +66,11 @@ type alteration struct {
 	validateOnly bool
 }
 
+// changesMetadata is false for log levels, which operators must be able to change without a quorum.
+func (a alteration) changesMetadata() bool {
+	return a.resource.kind != kmsg.ConfigResourceTypeBrokerLogger
+}
+
 // describe returns the changes for the audit log. No config that can be changed is a secret.
 func (a alteration) describe() string {
 	changes := make([]string, len(a.ops))
@@ -77,6 +82,9 @@ func (a alteration) describe() string {
 	}
 	if a.replace {
 		changes = append(changes, "delete all other configs")
+	}
+	if a.resource.kind == kmsg.ConfigResourceTypeBrokerLogger {
+		return "log levels: " + strings.Join(changes, "; ")
 	}
 	return strings.Join(changes, "; ")
 }
@@ -95,11 +103,16 @@ func (s *Service) alterAll(c *call, alterations []alteration) []error {
 	for i := range alterations {
 		counts[alterations[i].resource]++
 	}
-	if err := s.catchUp(c.ctx); err != nil {
-		return slices.Repeat([]error{err}, len(alterations))
+	var stale error
+	if slices.ContainsFunc(alterations, alteration.changesMetadata) {
+		stale = s.catchUp(c.ctx)
 	}
 	errs := make([]error, len(alterations))
 	for i, a := range alterations {
+		if stale != nil && a.changesMetadata() {
+			errs[i] = stale
+			continue
+		}
 		if counts[a.resource] > 1 {
 			errs[i] = refusef(kerr.InvalidRequest, "Each resource must appear at most once.")
 			continue
@@ -116,6 +129,9 @@ func (s *Service) alterAll(c *call, alterations []alteration) []error {
 func (s *Service) alterResource(c *call, a alteration) error {
 	if err := checkOps(a.ops); err != nil {
 		return err
+	}
+	if a.replace && a.resource.kind == kmsg.ConfigResourceTypeBrokerLogger {
+		return refusef(kerr.InvalidRequest, "only IncrementalAlterConfigs can change log levels")
 	}
 	if err := c.authorize(acl.AlterConfigs, a.resource.inACLs()); err != nil {
 		return err
@@ -137,6 +153,8 @@ func (s *Service) alterResource(c *call, a alteration) error {
 		return s.o.Replicas.ChangeGroupConfigs(a.resource.name, c.guardDeadLetters(a), a.validateOnly)
 	case kmsg.ConfigResourceTypeBroker:
 		return s.alterBroker(a)
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return s.alterLoggers(c, a)
 	default:
 		return refusef(kerr.InvalidRequest,
 			"configs of %v resources are not supported by this version", a.resource.kind)

@@ -34,6 +34,7 @@ var configTypes = map[metadata.ConfigType]kmsg.ConfigType{
 //     reported only if it is set.
 //   - A null or empty list of names selects all configs, as in Kafka. Unknown names are ignored.
 //   - A topic also reports the state of its deliveries if the request names it; see topicState.
+//   - BROKER_LOGGER reports the log levels of this broker.
 //   - Other resource types get INVALID_REQUEST.
 //
 // Version notes:
@@ -126,6 +127,8 @@ func (s *Service) configsOf(
 		return s.groupConfigs(s.o.Replicas.Image().Group(r.ResourceName)), nil
 	case kmsg.ConfigResourceTypeBroker:
 		return s.configsOfBroker(r)
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return s.loggerConfigs(r.ResourceName)
 	default:
 		return nil, fmt.Errorf("%w: configs of %v resources are not supported by this version",
 			errInvalidRequest, r.ResourceType)

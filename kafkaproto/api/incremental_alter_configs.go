@@ -16,6 +16,8 @@ import (
 //   - SET and DELETE apply to all configs. APPEND and SUBTRACT apply to lists, and start from the
 //     default if the topic has no override. Appending a present item or subtracting an absent one
 //     is a no-op.
+//   - BROKER_LOGGER changes the log levels of this broker until it restarts. DELETE makes a logger
+//     follow the root.
 //   - The other rules of AlterConfigs apply.
 //
 // Version notes:

@@ -18,8 +18,8 @@ var listedResources = []int8{
 // ListConfigResources (key 74) lists the resources that have or can have configs.
 //
 // Behavior:
-//   - The response lists topics, brokers, and groups with config overrides. The lists of broker
-//     loggers and client metrics are empty, because DescribeConfigs refuses those.
+//   - The response lists topics, brokers, their loggers, and groups with config overrides. The list
+//     of client metrics is empty, because DescribeConfigs refuses those.
 //
 // Version notes:
 //   - v0: client metrics only; v1: the requested resource types, or all types
@@ -62,7 +62,7 @@ func (s *Service) resourceNames(c *call, t kmsg.ConfigResourceType) (names []str
 		for _, topic := range image.Topics() {
 			names = append(names, topic.Name)
 		}
-	case kmsg.ConfigResourceTypeBroker:
+	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
 		for _, b := range s.brokers(c, s.view()) {
 			names = append(names, strconv.Itoa(int(b.node)))
 		}
@@ -70,7 +70,7 @@ func (s *Service) resourceNames(c *call, t kmsg.ConfigResourceType) (names []str
 		for _, g := range image.Groups() {
 			names = append(names, g.ID)
 		}
-	default: // There are no broker loggers or client metrics.
+	default: // There are no client metrics.
 	}
 	return names
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/chronosdb/chronosdb/kafkaproto/auth"
 	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
+	"github.com/chronosdb/chronosdb/kafkaproto/loglevel"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/log/vfs"
@@ -42,6 +43,8 @@ type Options struct {
 	BrokerConfigs []BrokerConfig
 	Clock         clock.Clock
 	Logger        *zap.Logger
+	// LogLevels are the configs of the resource BROKER_LOGGER. With nil, the resource is refused.
+	LogLevels *loglevel.Levels
 	// ClientLog receives every rejected request. nil disables this logging.
 	ClientLog *clientlog.Log
 	// FetchBytesMax limits the records in a Fetch or ShareFetch response; 0 means the default.

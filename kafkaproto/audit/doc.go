@@ -6,5 +6,5 @@
 //
 // Only authenticated or permitted clients cause successful logins and reads, so their limit is for
 // each user, and no user can hide another (access.go). The first of equal events is written before
-// its response is sent. A crash loses only the counts of repeats.
+// its response is sent, or is queued if the server's log is behind. It is never dropped.
 package audit

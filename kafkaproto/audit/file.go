@@ -1,14 +1,21 @@
 package audit
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
+	"github.com/chronosdb/chronosdb/log/clock"
 )
+
+// A path such as /dev/stdout can be a pipe, whose reader may hang. A write then fails after
+// pipeWaitMax, and the following ones after pipeRetryWaitMax, until one succeeds.
+const pipeWaitMax, pipeRetryWaitMax = 2 * time.Second, 10 * time.Millisecond
 
 // file appends JSON lines to a path. It reopens the path when the file has been rotated.
 type file struct {
@@ -20,6 +27,8 @@ type file struct {
 		open     *os.File
 		identity os.FileInfo
 		isClosed bool
+		isHung   bool // the last write has timed out
+		isTorn   bool // the file ends within a line
 	}
 }
 
@@ -38,7 +47,7 @@ func (f *file) reopenLocked() error {
 	if f.mu.open != nil {
 		_ = f.mu.open.Close() // Each write has reported its own error.
 	}
-	f.mu.open = next
+	f.mu.open, f.mu.isTorn = next, false
 	f.mu.identity, _ = next.Stat() // Without an identity, the next write opens the path again.
 	return nil
 }
@@ -60,7 +69,23 @@ func (f *file) write(entry zapcore.Entry, fields []zap.Field) error {
 			return err
 		}
 	}
-	_, err = f.mu.open.Write(line.Bytes())
+	return f.appendLocked(line.Bytes())
+}
+
+func (f *file) appendLocked(line []byte) error {
+	wait := pipeWaitMax
+	if f.mu.isHung {
+		wait = pipeRetryWaitMax
+	}
+	if f.mu.isTorn {
+		line = append([]byte{'\n'}, line...)
+	}
+	_ = f.mu.open.SetWriteDeadline(clock.Real().Now().Add(wait)) // A regular file has no deadlines.
+	n, err := f.mu.open.Write(line)
+	f.mu.isHung = errors.Is(err, os.ErrDeadlineExceeded)
+	if n > 0 {
+		f.mu.isTorn = line[n-1] != '\n'
+	}
 	return err
 }
 

@@ -15,6 +15,9 @@ import (
 // textBytesMax limits each client-supplied text in the line of a change. Every ACL fits.
 const textBytesMax = 8192
 
+// LoggerName marks the lines that go to Options.Logger, whose output must not drop them.
+const LoggerName = "audit"
+
 // Client identifies the sender of a request.
 type Client struct {
 	Principal string // such as "User:alice"
@@ -112,12 +115,15 @@ func (l *Log) Denial(c Client, v Verdict, op acl.Operation, res acl.Resource, ru
 }
 
 // Change records a change or an operator's command. detail must contain neither a secret nor the
-// contents of a record.
+// contents of a record. Change returns when the line is written.
 func (l *Log) Change(c Client, op acl.Operation, res acl.Resource, rule, detail string) {
 	if l != nil {
 		e := eventOf(c, allowed, rule)
 		e.Code, e.Kind, e.Name = op.String(), res.Type.String(), res.Name
-		l.write(appendText(l.fields(e), "detail", detail))
+		isInFile := l.write(appendText(l.fields(e), "detail", detail))
+		if !isInFile {
+			_ = l.o.Logger.Sync() // The line may be in a queue. Sync fails harmlessly on a terminal.
+		}
 	}
 }
 
@@ -175,15 +181,16 @@ func appendText(fields []zap.Field, key, value string) []zap.Field {
 	return append(fields, zap.String(key, clientlog.Sanitize(value, textBytesMax)))
 }
 
-func (l *Log) write(fields []zap.Field) {
-	entry := zapcore.Entry{Time: l.o.Clock.Now(), LoggerName: "audit", Message: "audit"}
+func (l *Log) write(fields []zap.Field) (isInFile bool) {
+	entry := zapcore.Entry{Time: l.o.Clock.Now(), LoggerName: LoggerName, Message: "audit"}
 	if l.file != nil {
 		err := l.file.write(entry, fields)
 		if err == nil {
-			return
+			return true
 		}
 		entry.Level, fields = zapcore.ErrorLevel, append(fields, zap.Error(err))
 	}
 	// Writing to the core bypasses the log level. If that fails too, there is no place to report it.
 	_ = l.o.Logger.Core().Write(entry, fields)
+	return false
 }

@@ -2,16 +2,19 @@ package audit
 
 import (
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
@@ -52,6 +55,33 @@ func TestFileIsReopenedAfterRotation(t *testing.T) {
 	}
 	if _, err := Open(Options{Path: path}); err == nil || !strings.Contains(err.Error(), "--audit-log") {
 		t.Errorf("opening a directory: %v", err)
+	}
+}
+
+func TestLinesForAHungPipeGoToTheLogger(t *testing.T) {
+	testenv.Slow(t)
+	path := filepath.Join(t.TempDir(), "pipe")
+	if err := syscall.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	reader, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	core, logged := observer.New(zap.InfoLevel)
+	l, err := Open(Options{Path: path, Logger: zap.New(core)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	changes := 0
+	for ; logged.Len() < 3; changes++ {
+		change(l)
+	}
+	l.Close()
+	text, err := io.ReadAll(reader)
+	if piped := strings.Count(string(text), "\n"); err != nil || piped+logged.Len() != changes {
+		t.Errorf("of %d changes, the pipe has %d (%v), and the logger %d", changes, piped, err, logged.Len())
 	}
 }
 

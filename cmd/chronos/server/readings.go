@@ -49,6 +49,7 @@ func (s *Server) startWatcher() *health.Watcher {
 		f.Others = append(f.Others, topicRestoreReading(s.replicas.Image()))
 		problems := s.shares.Problems()
 		f.Others, f.Notes = append(f.Others, queueReadings(problems)...), queueNotes(problems)
+		f.Notes = append(f.Notes, s.logLevelNotes()...)
 		f.Others = append(f.Others, s.securityReadings()...)
 		f.Others = append(f.Others, exposureReading(s.config, s.web.Addr()), dataDirReading(s.config))
 		f.Others, f.Notes = append(f.Others, s.o.Budgets.Reading()), append(f.Notes, s.memoryNotes()...)
@@ -84,7 +85,7 @@ func (s *Server) collectHealth() health.Stats {
 		clockReading(s.replicas.ClockState()),
 		offlineReading(s.replicas.OfflinePartitions()), cleanupReading(s.replicas.CleanupProblem()),
 		s.backlog.reading(partition, backlog, now),
-		s.coordinatorsReading(),
+		s.coordinatorsReading(), s.logOutputReading(now),
 	}
 	readsFail := s.remoteReads.update(s.replicas.Remote().Stats().DownloadErrors, now, false)
 	f.Others = append(f.Others, remoteReadings(s.replicas.RemoteProblems(), storeProblems{

@@ -25,6 +25,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpauth"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpserver"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/logqueue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/process"
 	"github.com/chronosdb/chronosdb/groups/consumer"
@@ -36,6 +37,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/kafkaproto"
 	"github.com/chronosdb/chronosdb/kafkaproto/clientlog"
+	"github.com/chronosdb/chronosdb/kafkaproto/loglevel"
 	"github.com/chronosdb/chronosdb/kafkaproto/peer"
 	"github.com/chronosdb/chronosdb/kafkaproto/quota"
 	"github.com/chronosdb/chronosdb/log"
@@ -56,6 +58,10 @@ type Options struct {
 	Config config.Config
 	// Logger receives the server's log. The default discards it.
 	Logger *zap.Logger
+	// LogLevels are the levels that filter Logger. If they are set, clients can change them.
+	LogLevels *loglevel.Levels
+	// LogQueue is the queue before Logger's output, for health and metrics. Close releases it.
+	LogQueue *logqueue.Queue
 	// Banner receives the start-up text with the server's addresses. The default discards it.
 	Banner io.Writer
 	// Version identifies the build in the banner and in the log.
@@ -121,6 +127,7 @@ type Server struct {
 	refused      struct{ space, fds growthTracker } // used only by collectHealth
 	backlog      backlogTracker                     // used only by collectHealth
 	remoteReads  growthTracker                      // used only by collectHealth
+	droppedLines growthTracker                      // used only by collectHealth
 	stopTicking  func()                             // stops the stall timer; nil on a broker
 	served       chan struct{}                      // closed when kafka.Serve has returned
 	serveErr     error                              // set before served is closed
@@ -505,6 +512,7 @@ func (s *Server) openFrontend() error {
 		BrokerConfigs:      append(s.config.BrokerConfigs(), s.publishHTTP()),
 		Clock:              s.clock,
 		Logger:             s.logger,
+		LogLevels:          s.o.LogLevels,
 
 		RequestMemoryBytes: s.o.Budgets.Requests, ResponseMemoryBytes: s.o.Budgets.Responses,
 	})
@@ -560,6 +568,7 @@ func (s *Server) announce(took time.Duration) {
 // been closed.
 func (s *Server) close() error {
 	s.health.NotReady("draining")
+	s.o.LogQueue.Release()
 	if s.workers != nil {
 		s.workers.Close()
 	}

@@ -25,7 +25,7 @@ func newExporter(s *Server) *metrics.Exporter {
 	return metrics.New(func() metrics.Snapshot {
 		all, seen := sampler.Get(), s.watcher.Now()
 		all.Levels, all.Limits, all.Disk, all.Stall = seen.Levels, seen.Limits, seen.Disk, stalls.Stall()
-		all.Reserve = s.replicas.Disk()
+		all.Reserve, all.DroppedLines = s.replicas.Disk(), s.o.LogQueue.Check().Dropped
 		all.Security = metrics.Security{
 			TLS: s.access.TLS.State(), Authentications: s.access.Authenticator.Stats(),
 			Denials: s.access.Authorizer.Denials(), FailedHandshakes: s.web.FailedHandshakes(),

@@ -25,6 +25,6 @@ func New(c clock.Clock) *cobra.Command {
 	start := &starter{Command: &s, clock: c}
 	cmd.AddCommand(start.newDrain(), start.newRemove(), start.newBalance(), newOperations(&s, c),
 		newCancel(&s))
-	cmd.AddCommand(newThrottle(&s), newUpgrade(&s), newRecover(&s))
+	cmd.AddCommand(newThrottle(&s), newLogLevel(&s), newUpgrade(&s), newRecover(&s))
 	return cmd
 }

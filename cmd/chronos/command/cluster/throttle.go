@@ -3,22 +3,16 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -95,7 +89,7 @@ func newThrottle(s *remote.Command) *cobra.Command {
 				return err
 			}
 			defer client.Close()
-			a := throttleAdmin{client.SeedBrokers()[0], bootstrap.Addr}
+			a := throttleAdmin{oneBroker{client.SeedBrokers()[0], bootstrap.Addr}}
 			result, err := a.run(ctx, int32(node), len(args) > 0, rate)
 			if err != nil {
 				return err
@@ -132,35 +126,19 @@ func parseRate(text string) (*string, error) {
 	return new(strconv.FormatInt(bytes, 10)), nil
 }
 
-// throttleAdmin sends all requests to one broker, so that they work while others are down.
-type throttleAdmin struct {
-	broker *kgo.Broker
-	addr   string
-}
-
-// Request implements kmsg.Requestor.
-func (a throttleAdmin) Request(ctx context.Context, r kmsg.Request) (kmsg.Response, error) {
-	response, err := a.broker.RetriableRequest(ctx, r)
-	if err != nil && !errors.As(err, new(*kerr.Error)) {
-		err = fmt.Errorf("%s: %w; %w", a.addr, err, remote.ErrNoBroker)
-	}
-	return response, err
-}
+type throttleAdmin struct{ oneBroker }
 
 // run sets the rate of a broker or of metadata.AllBrokers if sets is true, and returns the rates.
 func (a throttleAdmin) run(
 	ctx context.Context, node int32, sets bool, rate *string,
 ) (throttles, error) {
-	nodes, err := a.nodes(ctx)
+	brokers, err := a.brokers(ctx, node)
 	if err != nil {
 		return throttles{}, err
 	}
-	if node != metadata.AllBrokers {
-		if !slices.Contains(nodes, node) {
-			return throttles{}, fmt.Errorf("there is no broker %d; the brokers are %s", node,
-				strings.ReplaceAll(strings.Trim(fmt.Sprint(nodes), "[]"), " ", ", "))
-		}
-		nodes = []int32{node}
+	var nodes []int32
+	for _, b := range brokers {
+		nodes = append(nodes, b.NodeID)
 	}
 	current, err := a.describe(ctx, nodes)
 	if err != nil || !sets {
@@ -177,21 +155,6 @@ func (a throttleAdmin) run(
 		}
 	}
 	return a.describe(ctx, nodes)
-}
-
-// nodes returns the IDs of all brokers, including those that are down.
-func (a throttleAdmin) nodes(ctx context.Context) (nodes []int32, _ error) {
-	request := kmsg.NewPtrDescribeClusterRequest()
-	request.IncludeFencedBrokers = true
-	response, err := request.RequestWith(ctx, a)
-	if err != nil {
-		return nil, err
-	}
-	for _, b := range response.Brokers {
-		nodes = append(nodes, b.NodeID)
-	}
-	slices.Sort(nodes)
-	return nodes, service.Refused("list the brokers", "", response.ErrorCode, response.ErrorMessage)
 }
 
 func (a throttleAdmin) set(ctx context.Context, node int32, rate *string) error {

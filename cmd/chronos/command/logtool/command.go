@@ -20,7 +20,9 @@ import (
 const logHelp = `Inspect the files of a data directory.
 
 dump and verify are read-only and take no lock, so they can run while a server uses the directory.
-Writes in progress are not reported as corruption. unshare changes the directory of a stopped server.`
+Writes in progress are not reported as corruption. unshare changes the directory of a stopped server.
+
+For the messages of a server, see chronos cluster log-level.`
 
 // New returns the chronos log command.
 func New() *cobra.Command {

@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/logqueue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker"
 	"github.com/chronosdb/chronosdb/cmd/chronos/worker/shell"
@@ -189,6 +190,10 @@ func (s *shareCommand) runWorker(
 	pipes := make(chan os.Signal, 1)
 	signal.Notify(pipes, syscall.SIGPIPE)
 	defer signal.Stop(pipes)
+	// The main loop logs, and must renew locks and take signals even if nothing reads the log.
+	log := logqueue.NewPlain(cmd.ErrOrStderr())
+	cmd.SetErr(log)
+	defer log.Flush()
 	group := names[0]
 	if cmd.Parent().Name() == "queue" {
 		if mayJoin, err := s.awaitQueue(cmd, group, names[1], signals); !mayJoin {
@@ -198,7 +203,7 @@ func (s *shareCommand) runWorker(
 	return s.workerError(group, worker.Run(cmd.Context(), worker.Options{
 		Client: client, Clock: s.Clock, Group: group, Topics: names[1:], Handler: handler,
 		Concurrency: int(f.concurrency), Timeout: f.timeout, Count: f.count, HasNoBrake: f.hasNoBrake,
-		Signals: signals, Log: cmd.ErrOrStderr(), StopsCancelled: f.stopsCancelled,
+		Signals: signals, Log: log, StopsCancelled: f.stopsCancelled,
 		DeliveryLimit: func(ctx context.Context) int { return deliveryLimit(ctx, client, group) },
 	}))
 }

@@ -35,6 +35,10 @@ var conditionFamilies = []family{
 		prometheus.GaugeValue, "", scalar(func(s Snapshot) float64 { return s.Stall.Seconds() }),
 	},
 	{
+		"chronos_logger_dropped_lines_total", "Log lines that standard error did not take.",
+		prometheus.CounterValue, "", scalar(func(s Snapshot) float64 { return float64(s.DroppedLines) }),
+	},
+	{
 		"chronos_limit_used_ratio", "Fraction of each resource limit in use; 1 means exhausted. Limits " +
 			"that are not set have no sample.", prometheus.GaugeValue, "limit",
 		func(s Snapshot) map[string]float64 {

@@ -39,6 +39,7 @@ type Snapshot struct {
 	Disk         condition.Space // disk of the data directory
 	Reserve      space.Usage     // the reserve on that disk
 	Stall        time.Duration   // how long that disk has been hanging
+	DroppedLines int64           // of the log
 	Now          clock.UnixMs
 	LastBackup   clock.UnixMs     // 0 if there is none
 	Cluster      *topology.Report // nil on a single node

@@ -17,9 +17,13 @@ const (
 	Topic  = kmsg.ConfigResourceTypeTopic
 	Group  = kmsg.ConfigResourceTypeGroupConfig
 	Broker = kmsg.ConfigResourceTypeBroker
+	// Loggers has a broker's log levels, which only that broker serves.
+	Loggers = kmsg.ConfigResourceTypeBrokerLogger
 )
 
-var nouns = map[kmsg.ConfigResourceType]string{Topic: "topic", Group: "group", Broker: "broker"}
+var nouns = map[kmsg.ConfigResourceType]string{
+	Topic: "topic", Group: "group", Broker: "broker", Loggers: "the loggers of broker",
+}
 
 // Query selects the configs of resources of one kind.
 type Query struct {
