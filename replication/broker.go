@@ -37,12 +37,10 @@ func (m *Manager) Peers() *cluster.Peers { return m.peers }
 // config changes, so it must not delete any data until it has caught up.
 func (m *Manager) knowsConfigs() bool { return m.broker == nil || m.broker.Serves() }
 
-// Supports reports whether this node may use a feature. A single node may use all of them.
-func (m *Manager) Supports(f metadata.Feature) bool {
-	return m.broker == nil || m.Image().Supports(f)
-}
+// Supports reports whether the level of this node or its cluster has a feature.
+func (m *Manager) Supports(f metadata.Feature) bool { return m.Level() >= f.Level }
 
-// Require is like Supports, but returns an error that says how to get the feature.
+// Require returns an error that says how to get a feature of level 4 or lower, if it is missing.
 func (m *Manager) Require(f metadata.Feature) error {
 	if m.broker == nil {
 		return nil
@@ -54,25 +52,21 @@ func (m *Manager) Require(f metadata.Feature) error {
 // can read that memory, but ignore it, and so would not clear it at a cancellation. Below level 5,
 // an operator's cancellation does not reach it either.
 func (m *Manager) RemembersEnded() bool {
-	if m.broker == nil {
-		return true
-	}
 	isOlder := func(b topology.BrokerState) bool { // The level is 0 before the first heartbeat.
 		return b.Level != 0 && b.Level < metadata.Release060Level
 	}
-	level := m.Image().Level()
+	level := m.Level() // On a single node, it is never 5.
 	return level >= metadata.Release060Level ||
 		level >= metadata.Release050Level && !slices.ContainsFunc(m.broker.View().Brokers, isOlder)
 }
 
 // IsEnabled reports whether the logs may have the data of a feature of level 5 or higher.
-func (m *Manager) IsEnabled(f metadata.Feature) bool {
-	return m.store.Image().DataLevel() >= f.Level
-}
+func (m *Manager) IsEnabled(f metadata.Feature) bool { return m.DataLevel() >= f.Level }
 
 // Enable must return true before each write that needs a feature of level 5 or higher. It returns
 // false if the cluster is below that level. On a single node, the first call marks the directory
-// under lockorder.MetadataStore, and may fail with partition.ErrStorage.
+// under lockorder.MetadataStore, and may fail with partition.ErrStorage. That also raises the
+// node's level, so only an operator's request may get here without Supports.
 func (m *Manager) Enable(f metadata.Feature) (bool, error) {
 	if isEnabled := m.IsEnabled(f); isEnabled || m.broker != nil {
 		return isEnabled, nil

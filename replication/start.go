@@ -119,6 +119,7 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	if err := m.openMetadata(ctx); err != nil {
 		return err
 	}
+	m.chooseLevel()
 	m.noteMetadata()
 	for _, step := range []func() error{m.makeTopicsDir, m.openJournal, m.openIndex, m.openSharing} {
 		if err := step(); err != nil {

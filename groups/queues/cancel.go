@@ -107,7 +107,7 @@ type JobCancellation struct {
 	Topic     string
 	Partition int32 // -1 for all
 	ID        []byte
-	IsPrefix  bool // ID is the beginning of the IDs; it needs KeepsCutoffs
+	IsPrefix  bool // ID is the beginning of the IDs; it reaches no job without KeepsCutoffs
 	DryRun    bool
 	// Tidies drops only the jobs that a stored cancellation has made void, and counts none. It needs
 	// KeepsCutoffs.
@@ -128,6 +128,8 @@ type CancelResult struct {
 	Missed error
 	// IsUpgrading means that the only cause of Missed is a broker of an older version.
 	IsUpgrading bool
+	// Unreached, if set, is a warning about the jobs that only feature level 5 would reach.
+	Unreached string
 }
 
 // CancelJobs drops the jobs with a schedule ID that wait in any share group, and keeps the running
@@ -136,6 +138,13 @@ func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (r CancelResul
 	results := sweepResults{}
 	missed, err := n.sweep(ctx, func() (busy []busyPartition, err error) {
 		busy, r.Missed, err = n.findAllBusy(ctx, c.Topic, c.Partition)
+		switch {
+		case n.KeepsCutoffs():
+		case c.IsPrefix && len(busy) > 0:
+			r.Unreached, busy = unreachedByPrefix, nil
+		case haveDeadJobs(busy):
+			r.Unreached = unreachedDead
+		}
 		// A claim would store the start offset. The monitor does that soon if there is a backlog.
 		return slices.DeleteFunc(busy, func(p busyPartition) bool {
 			return c.DryRun && p.IsUnfetched
@@ -236,6 +245,12 @@ type busyPartition struct {
 	IdleTo *batch.Offset `json:"IdleTo,omitempty"`
 	// IsUnfetched means that the group has no start offset in the partition yet.
 	IsUnfetched bool `json:"IsUnfetched,omitempty"`
+	// HasDied means that a job has become a dead letter. Brokers before 0.6.0 do not report it.
+	HasDied bool `json:"HasDied,omitempty"`
+}
+
+func haveDeadJobs(all []busyPartition) bool {
+	return slices.ContainsFunc(all, func(p busyPartition) bool { return p.HasDied })
 }
 
 // findBusy fails unless every shard responds that may have a group with waiting jobs.
@@ -323,23 +338,26 @@ func (n *Node) handleBusy(ctx context.Context, _ string, q *busyRequest) ([]busy
 func busyOf(
 	image *metadata.Image, g *groups.ShareOverview, selected share.Partition,
 ) (busy []busyPartition) {
-	add := func(p share.Partition, idleTo *batch.Offset, isUnfetched bool) {
-		if p == selected || p.Topic == selected.Topic && selected.Index < 0 {
-			busy = append(busy, busyPartition{[]byte(g.ID), p, idleTo, isUnfetched})
+	add := func(b busyPartition) {
+		if p := b.Partition; p == selected || p.Topic == selected.Topic && selected.Index < 0 {
+			b.Group = []byte(g.ID)
+			busy = append(busy, b)
 		}
 	}
 	for _, p := range g.Partitions {
-		switch {
-		case p.Partition.Topic != selected.Topic:
-		case p.State.Len() > p.State.Stats(math.MaxInt64).Dead:
-			add(p.Partition, nil, false)
-		default:
-			add(p.Partition, new(p.State.Next), false)
+		if p.Partition.Topic != selected.Topic {
+			continue
 		}
+		dying := p.State.Stats(math.MaxInt64).Dead
+		b := busyPartition{Partition: p.Partition, HasDied: dying > 0 || p.Totals.DeadLettered > 0}
+		if p.State.Len() <= dying {
+			b.IdleTo = new(p.State.Next)
+		}
+		add(b)
 	}
 	if image.ShareConfig(g.ID).LookbackMs() != metadata.ResetToLatest {
 		for _, p := range unfetched(image, g) {
-			add(p, new(batch.Offset), true)
+			add(busyPartition{Partition: p, IdleTo: new(batch.Offset), IsUnfetched: true})
 		}
 	}
 	return busy

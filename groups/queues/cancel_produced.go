@@ -36,6 +36,14 @@ const (
 // MissedWarning begins the warning that a producer gets for an incomplete cancellation.
 const MissedWarning = "the cancellation may have missed jobs in share groups"
 
+// These warnings are about the jobs that no sweep reaches.
+const (
+	unreachedDead = MissedWarning + ": below feature level 5, it does not reach dead jobs; " +
+		"remove those with chronos queue drop, or run chronos cluster upgrade"
+	unreachedByPrefix = MissedWarning + ": below feature level 5, a prefix reaches only pending " +
+		"records; cancel each ID, or run chronos cluster upgrade"
+)
+
 var errTooManyCancellations = errors.New("too many cancellations are in progress")
 
 // canceller applies the cancellations in produced batches to the jobs of share groups. Each batch
@@ -178,16 +186,17 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 		}
 	}
 	var results []dispatch.Cancelled
-	missed := c.n.checkBacklogVersions(topic)
+	missed, hasDead := c.n.checkBacklogVersions(topic), false
 	for some := range slices.Chunk(all, sweepIDsMax) {
-		reached, missedSome, err := c.cancelSome(topic, some)
+		reached, err := c.cancelSome(topic, some)
 		if err != nil {
 			for _, b := range batches {
 				c.finish(b, progress.AppendResult{}, notCancelled(cmp.Or(c.tasks.Context().Err(), err)))
 			}
 			return
 		}
-		results, missed = append(results, reached...), cmp.Or(missed, missedSome)
+		results, missed = append(results, reached.results...), cmp.Or(missed, reached.missed)
+		hasDead = hasDead || reached.hasDead
 	}
 	for _, b := range batches {
 		result, _ := b.Append.Result()
@@ -204,22 +213,32 @@ func (c *canceller) sweep(topic string, batches []cancellingBatch) {
 			result.Warnings = append(slices.Clip(result.Warnings),
 				fmt.Sprintf("%s (%s); send it again later", MissedWarning, MissedText(missed)))
 		}
+		if hasDead {
+			result.Warnings = append(slices.Clip(result.Warnings), unreachedDead)
+		}
 		results = results[len(b.ids):]
 		c.finish(b, result, nil)
 	}
 }
 
-// cancelSome returns one result for each cancellation. It fails only for the groups that
-// mayHoldJobs selects, so that the producers of other topics do not depend on the coordinators.
-// missed is the cause of any other failure.
-func (c *canceller) cancelSome(
-	topic string, some []dispatch.Cancellation,
-) (_ []dispatch.Cancelled, missed, err error) {
+// partialSweep is the result of cancelSome.
+type partialSweep struct {
+	results []dispatch.Cancelled // one for each cancellation
+	missed  error                // the cause of a failure that need not fail the producer
+	hasDead bool                 // a group of the topic has had a dead job
+}
+
+// cancelSome fails only for the groups that mayHoldJobs selects, so that the producers of other
+// topics do not depend on the coordinators.
+func (c *canceller) cancelSome(topic string, some []dispatch.Cancellation) (partialSweep, error) {
 	ctx, q, sum := c.tasks.Context(), cancelRequest{Cancellations: some}, sweepResults{}
-	missed, err = c.n.sweep(ctx,
-		func() ([]busyPartition, error) { return c.n.findBusy(ctx, topic, -1) }, q, sum)
+	var holding []busyPartition
+	missed, err := c.n.sweep(ctx, func() (_ []busyPartition, err error) {
+		holding, err = c.n.findBusy(ctx, topic, -1)
+		return holding, err
+	}, q, sum)
 	if err != nil {
-		return nil, nil, err
+		return partialSweep{}, err
 	}
 	plain, unasked := c.n.findPlainBusy(ctx, topic)
 	short, cancel := context.WithTimeout(ctx, plainSweepMax)
@@ -227,7 +246,8 @@ func (c *canceller) cancelSome(
 	idle, busy := c.n.cancelAtLeaders(short, plain, q, sum)
 	results := make([]dispatch.Cancelled, len(some))
 	addCancelled(results, sum[""])
-	return results, cmp.Or(missed, unasked, busy, idle), nil
+	hasDead := haveDeadJobs(holding) || haveDeadJobs(plain)
+	return partialSweep{results, cmp.Or(missed, unasked, busy, idle), hasDead}, nil
 }
 
 func (c *canceller) finish(b cancellingBatch, result progress.AppendResult, err error) {

@@ -22,7 +22,7 @@ import (
 // indexRetry is the pause after a partition's index was not ready.
 const indexRetry = 50 * time.Millisecond
 
-// KeepsCutoffs reports whether the cluster has the feature level for cutoffs.
+// KeepsCutoffs reports whether the node or cluster has the feature level for cutoffs.
 func (n *Node) KeepsCutoffs() bool { return n.o.Replicas.KeepsCutoffs() }
 
 func (l *leaderLog) HasCutoffs() bool {

@@ -353,6 +353,10 @@ func (c *creation) accept(taken *cut.Cut) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
+	taken.Metadata, err = metadata.StateLevel(taken.Metadata)
+	if err != nil {
+		return nil, err
+	}
 	c.compresses = c.o.Compression.appliesTo(taken, image)
 	m := outline(taken, id)
 	m.ExcludedTopics, m.milestones = excluded, milestonesOf(image)

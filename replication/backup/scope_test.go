@@ -2,6 +2,7 @@ package backup
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -127,4 +128,18 @@ func TestAClusterThatMayRollBackGetsOnlyFormat1(t *testing.T) {
 	w.apply(metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: 4}})
 	w.offline = []string{"scratch-0"}
 	equal(t, "is partial", w.createWith(o).IsPartial(), true)
+}
+
+func TestAManifestStatesItsLevelToAnOlderReader(t *testing.T) {
+	w := newWorld(t)
+	w.createTopic("scratch", 1)
+	w.apply(metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: metadata.Release050Level}})
+	for _, excluded := range [][]string{nil, {"scratch"}} {
+		o := w.options()
+		o.Exclude = excluded
+		r, err := w.try(o)
+		w.must(err)
+		text := string(w.load(r.ID).Metadata)
+		equal(t, "states level 5", strings.Contains(text, `"level":5`), true)
+	}
 }

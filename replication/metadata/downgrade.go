@@ -68,7 +68,7 @@ func (s *Store) Mark(level int) error {
 	}
 	s.image.Store(image)
 	s.mu.applied = s.mu.log.End()
-	s.mu.levels = storedLevels{snapshot: image.neededLevel(FeatureLevel)}
+	s.mu.levels = storedLevels{snapshot: image.NeededLevel()}
 	s.o.Logger.Info("this data directory and its later backups now need a server with a higher "+
 		"feature level", zap.Int("feature_level", level))
 	return nil
@@ -96,9 +96,11 @@ func (m *Image) statedLevel() int {
 	return level
 }
 
-// neededLevel returns the feature level of the oldest version that opens the image's snapshot.
-// Every version refuses a snapshot with a config that it does not know. The search of the configs
-// ends at the level enough.
+// NeededLevel returns the feature level of the oldest version that opens the image's snapshot.
+// Every version refuses a snapshot with a config that it does not know.
+func (m *Image) NeededLevel() int { return m.neededLevel(FeatureLevel) }
+
+// neededLevel is NeededLevel with a search of the configs that ends at the level enough.
 func (m *Image) neededLevel(enough int) int {
 	level := m.statedLevel()
 	for c := range m.eachConfig {

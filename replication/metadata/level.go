@@ -8,7 +8,8 @@ import (
 
 // FeatureLevel is the highest level that this version reads and writes. A new cluster starts at it.
 // Level 2 has the configs of share groups, and a cluster rises to it with the first change that
-// sets one. A cluster rises to a higher level only by an operator's command.
+// sets one. A cluster rises to a higher level only by an operator's command, and a single node also
+// with a config of that level.
 const FeatureLevel = Release060Level
 
 // Release060Level is the feature level for all that version 0.5.0 cannot read.

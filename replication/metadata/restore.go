@@ -92,7 +92,7 @@ func (m *Image) Restored(c RestoredCluster) (_ *Image, err error) {
 // restoredLevel returns the feature level of a cluster that is restored from a backup's image. It
 // must not depend on this program's version: the brokers of a standby are upgraded one at a time,
 // and their cluster ID does not tell the levels from 5 on apart.
-func (m *Image) restoredLevel() int { return max(Release050Level, m.neededLevel(FeatureLevel)) }
+func (m *Image) restoredLevel() int { return max(Release050Level, m.NeededLevel()) }
 
 // RestoredEnd is the offset that the snapshot of CreateStore covers. It is not 0, so that a broker
 // that joins later finds a log without its start, and fetches the snapshot.

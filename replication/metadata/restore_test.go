@@ -56,3 +56,34 @@ func TestARestoredClusterHasLevel6OnlyIfItsBackupNeedsIt(t *testing.T) {
 		}
 	}
 }
+
+func TestABackupStatesTheLevelThatItsReaderNeeds(t *testing.T) {
+	cluster := applyAll(t, newImage(), Command{Bootstrap: &bootstrap})
+	set := setGroup("g", map[string]*string{configOfLevel6: new("0")})
+	replacing := create("t", 1, map[string]string{ConfigScheduleReplaceJobs: "true"})
+	raise := func(level int) Command { return Command{RaiseLevel: &RaiseLevel{Level: level}} }
+	for name, c := range map[string]struct {
+		source       *Image
+		stated, logs int
+	}{
+		"a node":                {newImage(), 0, 0},
+		"a marked node":         {applyAll(t, newImage(), raise(5)), 5, 5},
+		"a node with config 5":  {applyAll(t, newImage(), replacing), 5, 0},
+		"a node with config 6":  {applyAll(t, newImage(), set), 6, 0},
+		"a cluster of level 6":  {applyAll(t, cluster, proposed(0, raise(6))), 5, 5},
+		"a cluster with config": {applyAll(t, cluster, proposed(0, set)), 6, 5},
+	} {
+		data, err := c.source.Encode()
+		if err == nil {
+			data, err = StateLevel(data)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, _ := decodeSnapshot(data)
+		m, err := DecodeImage(data)
+		if err != nil || s.Level != c.stated || m.DataLevel() != c.logs {
+			t.Errorf("%s: want level %d, and %d for the logs: %s, %v", name, c.stated, c.logs, data, err)
+		}
+	}
+}

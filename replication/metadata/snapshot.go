@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -38,7 +39,7 @@ type snapshot struct {
 	LastUserSerial int64      `json:"last_user_serial,omitempty"`
 	SaltSecret     []byte     `json:"salt_secret,omitempty"`
 
-	// DataLevel overrides Level in a backup, where that would stop the commands of version 0.4.0.
+	// DataLevel is the level that the logs of a backup need. Version 0.4.0 ignores it.
 	DataLevel int `json:"data_level,omitempty"`
 
 	Level               int             `json:"level,omitempty"`
@@ -206,7 +207,7 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 // restoreCluster sets the fields that only a cluster has, or else the mark.
 func (m *Image) restoreCluster(snap *snapshot) {
 	if len(snap.Brokers) == 0 { // This is a single node; see statedLevel.
-		m.mark, snap.Level = markOf(snap.Level), 0
+		m.mark, snap.Level = markOf(cmp.Or(snap.DataLevel, snap.Level)), 0
 	}
 	m.level, m.version, m.lastIncarnation = snap.Level, snap.Version, snap.LastIncarnation
 	m.recoveryIncarnation = snap.RecoveryIncarnation
@@ -223,14 +224,30 @@ func (m *Image) restoreCluster(snap *snapshot) {
 	m.drained, m.removed = snap.Drained, snap.Removed
 }
 
-// Encode returns the image in the format of a snapshot file, for a backup.
+// Encode returns the image in the format of a snapshot file, for a cut. It states at most level 4,
+// so that the commands of version 0.4.0 can still take backups. See StateLevel.
 func (m *Image) Encode() ([]byte, error) {
 	s := snapshotOf(m, 0, min(m.statedLevel(), Release040Level))
 	s.DataLevel = m.DataLevel()
 	return encodeSnapshot(s)
 }
 
-// DecodeImage decodes the result of Image.Encode.
+// StateLevel gives the result of Image.Encode the level that a reader of its backup needs, so that
+// an older restore or standby refuses it.
+func StateLevel(encoded []byte) ([]byte, error) {
+	image, err := DecodeImage(encoded)
+	if err != nil || image.NeededLevel() <= Release040Level {
+		return encoded, err
+	}
+	s, err := decodeSnapshot(encoded)
+	if err != nil {
+		return nil, err
+	}
+	s.Level, s.DataLevel = image.NeededLevel(), max(image.DataLevel(), Release040Level)
+	return encodeSnapshot(s)
+}
+
+// DecodeImage decodes the result of Image.Encode or StateLevel.
 func DecodeImage(data []byte) (*Image, error) {
 	image, _, err := decodeImage(data)
 	return image, err

@@ -73,7 +73,7 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open metadata log: %w", err)
 	}
-	s.mu.log, s.mu.levels.snapshot = l, image.neededLevel(FeatureLevel)
+	s.mu.log, s.mu.levels.snapshot = l, image.NeededLevel()
 	// Sync the commands that a crash left in the page cache before applying them. A command that was
 	// applied and then lost in another crash could cause a producer ID to be allocated twice.
 	if _, err := l.Flush(); err != nil {
@@ -289,7 +289,7 @@ func (s *Store) snapshotLocked(write func(snapshot []byte, end batch.Offset) err
 	}
 	err = write(data, s.mu.applied)
 	if s.mu.snapshotEnd == s.mu.applied {
-		s.mu.levels = storedLevels{snapshot: s.Image().neededLevel(FeatureLevel)}
+		s.mu.levels = storedLevels{snapshot: s.Image().NeededLevel()}
 	}
 	return err
 }

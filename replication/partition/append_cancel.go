@@ -63,7 +63,12 @@ type sweep struct {
 	before map[string]clock.UnixMs
 	// lacksTimes is set if an older broker has reported a duplicate without its original's time.
 	lacksTimes bool
+	// isOmitted is set if a transaction cancels an ID that may have jobs.
+	isOmitted bool
 }
+
+const omittedSweepWarning = "below feature level 5, a cancellation in a transaction does not " +
+	"reach the jobs of share groups; cancel outside the transaction, or run chronos cluster upgrade"
 
 const unsweptWarning = "a duplicate of a cancellation may not have reached the jobs of share " +
 	"groups, because a broker with an older version has its original; if the original has failed, " +

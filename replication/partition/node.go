@@ -66,7 +66,7 @@ type Node struct {
 	KnowsConfigs func() bool
 	// RequireLevel is staging.Plan.RequireLevel. It runs with Partition.mu held.
 	RequireLevel func(needed int) error
-	// SupportsCutoffs reports whether the cluster has feature level 5. EnableCutoffs must then succeed
+	// SupportsCutoffs reports whether the feature level is at least 5. EnableCutoffs must then succeed
 	// before a cutoff or a pin is stored, and may write to the disk unless HasCutoffs is true.
 	SupportsCutoffs, HasCutoffs func() bool
 	EnableCutoffs               func() error

@@ -50,6 +50,7 @@ func (s *Server) startWatcher() *health.Watcher {
 		problems := s.shares.Problems()
 		f.Others, f.Notes = append(f.Others, queueReadings(problems)...), queueNotes(problems)
 		f.Notes = append(f.Notes, s.logLevelNotes()...)
+		f.Notes = append(f.Notes, s.levelNotes()...)
 		f.Others = append(f.Others, s.securityReadings()...)
 		f.Others = append(f.Others, exposureReading(s.config, s.web.Addr()), dataDirReading(s.config))
 		f.Others, f.Notes = append(f.Others, s.o.Budgets.Reading()), append(f.Notes, s.memoryNotes()...)

@@ -161,4 +161,7 @@ type Completed struct {
 	TakenAt clock.UnixMs `json:"taken_at_ms"`
 	// Bytes is the size of all batches in the backup.
 	Bytes int64 `json:"bytes"`
+	// OldJob is set by the server if the backup understates its feature level. It is the address of
+	// the command that has taken it.
+	OldJob string `json:"old_job,omitempty"`
 }

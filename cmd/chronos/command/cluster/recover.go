@@ -19,10 +19,10 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-const clusterUpgradeHelp = `Raise the cluster to the feature level of this version of chronos.
+const clusterUpgradeHelp = `Raise a cluster or a single node to the feature level of this version.
 
-Run it after every broker has been restarted with the new version. Until then a broker can go back
-to the previous version. Afterwards the previous version refuses to start.
+Run it once every server, standby and backup job has the new version. Until then a server can go
+back to the previous version, which afterwards may refuse to start.
 
 Every broker must be running. List permanently lost brokers in --lost. They are removed from
 the cluster, and cannot return with their data directories.`

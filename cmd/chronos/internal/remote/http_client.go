@@ -20,6 +20,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const (
@@ -243,6 +244,7 @@ func (c *HTTPClient) exchange(
 	if err != nil {
 		return err
 	}
+	request.Header.Set(httpapi.LevelHeader, strconv.Itoa(metadata.FeatureLevel))
 	if body != nil {
 		request.Header.Set("Content-Type", mediaType)
 	}

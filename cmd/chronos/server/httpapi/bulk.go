@@ -108,6 +108,9 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	if c.deliversNow(op, due) {
 		response.Warnings = usedRunWarnings(records...)
 	}
+	if op == pending.Cancel && next == "" && err == nil {
+		response.Warnings = c.levelWarnings(&f, jobs)
+	}
 	fields := []zap.Field{
 		zap.String("topic", f.Topic), zap.Int("matched", len(records)), zap.Int("done", response.Done),
 	}

@@ -38,6 +38,8 @@ type CancelledJobs struct {
 	Uncounted string `json:"uncounted,omitempty"`
 	// Queues has the groups that have such jobs or records, and that the caller may describe.
 	Queues []CancelledInQueue `json:"queues,omitempty"`
+
+	unreached string // see queues.CancelResult
 }
 
 // IsEmpty reports whether the cancellation has searched everything, and has found no job.
@@ -58,8 +60,27 @@ type CancelledInQueue struct {
 
 // reachesJobs reports whether f selects by nothing but a place, and a schedule ID or its prefix.
 func (c *call) reachesJobs(f *pending.Filter) bool {
-	return (f.ID != "" || f.IDPrefix != "" && f.Topic != "" && c.Shares.KeepsCutoffs()) &&
+	return selectsJobs(f) && (f.ID != "" || c.Shares.KeepsCutoffs())
+}
+
+// selectsJobs is reachesJobs from feature level 5 on.
+func selectsJobs(f *pending.Filter) bool {
+	return (f.ID != "" || f.IDPrefix != "" && f.Topic != "") &&
 		f.Key == nil && f.DueFrom == 0 && f.DueTo == 0 && !f.Recurring
+}
+
+// levelWarnings says which jobs a cancellation has left because of the feature level. jobs is nil
+// if it has looked for none.
+func (c *call) levelWarnings(f *pending.Filter, jobs *CancelledJobs) []string {
+	if jobs == nil && selectsJobs(f) {
+		ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
+		defer cancel()
+		jobs, _ = c.sweepJobs(ctx, f, true) // The cancellation itself has succeeded.
+	}
+	if jobs == nil || jobs.unreached == "" {
+		return nil
+	}
+	return []string{jobs.unreached}
 }
 
 func jobCancellation(f *pending.Filter) queues.JobCancellation {
@@ -159,7 +180,7 @@ func (c *call) sweepJobs(
 	selected, keepsCutoffs := jobCancellation(f), c.Shares.KeepsCutoffs()
 	selected.DryRun = isDryRun
 	r, err := c.Shares.CancelJobs(ctx, selected)
-	jobs := &CancelledJobs{}
+	jobs := &CancelledJobs{unreached: r.Unreached}
 	if missed := cmp.Or(err, r.Missed); missed != nil && keepsCutoffs {
 		jobs.Uncounted = queues.MissedText(missed)
 	} else if r.Missed != nil {

@@ -141,7 +141,7 @@ func TestRouteMatrix(t *testing.T) {
 		"POST /v1/clock/advance":          {` {"by":"1h"}`, alter, 409, 403, 401},
 		"PUT /v1/advertised-addr":         {` {"addr":"a:1"}`, alter, 409, 403, 401},
 		"GET /v1/cluster":                 {"", describe, 200, 403, 401},
-		"POST /v1/cluster/upgrade":        {" {}", alter, 409, 403, 401},
+		"POST /v1/cluster/upgrade":        {" {}", alter, 200, 403, 401},
 		"POST /v1/cluster/recover":        {" {}", alter, 409, 403, 401},
 		"GET /v1/cluster/drain":           {"?broker=2", describe, 200, 403, 401},
 		"POST /v1/cluster/drain":          {` {"broker":2}`, alter, 200, 403, 401},

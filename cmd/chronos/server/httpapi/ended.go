@@ -14,7 +14,7 @@ const EndedPath = "/v1/schedules/ended"
 
 // EndedResponse is the response of EndedPath.
 type EndedResponse struct {
-	// Remembers is false in a cluster that has older brokers, or is below feature level 5.
+	// Remembers is false below feature level 5, or in a cluster that has older brokers.
 	Remembers bool         `json:"remembers"`
 	Ended     *EndedRecord `json:"ended,omitempty"`
 }

@@ -1128,7 +1128,7 @@ paths:
       operationId: upgradeCluster
       tags: [cluster]
       x-permission: Alter on the cluster
-      summary: Raise the feature level of the cluster to that of this version
+      summary: Raise the feature level of a cluster or node to this version's
       description: >-
         Every broker that is not named as lost must run this version. Older versions cannot start
         afterwards.
@@ -3248,7 +3248,7 @@ components:
       type: object
       required: [remembers]
       properties:
-        remembers: { type: boolean, description: False in a cluster that has older brokers or is below feature level 5 }
+        remembers: { type: boolean, description: False below feature level 5 or with older brokers }
         ended:
           type: object
           description: The last declaration. Absent if the record is pending, cancelled or unknown
@@ -3597,6 +3597,7 @@ components:
             id: { type: string, description: The backup's name in its store }
             taken_at_ms: { type: integer, format: int64, description: The backup has everything that was acknowledged before this time }
             bytes: { type: integer, format: int64 }
+            old_job: { type: string, description: "The address of the command, if it is older than version 0.6.0 and so has understated the backup's feature level" }
     Cut:
       type: object
       required: [id, cluster_id, taken_at_ms, pause_us, metadata, partitions]

@@ -104,15 +104,7 @@ func upgradeCluster(c *call) (any, error) {
 	if err := readBody(c.request, &r); err != nil {
 		return nil, err
 	}
-	b, err := c.brokerFor(r.Lost)
-	if err != nil {
-		return nil, err
-	}
-	upgrade := b.Upgrade
-	if r.DryRun {
-		upgrade = b.CheckUpgrade
-	}
-	from, err := upgrade(c.ctx, r.Lost)
+	from, err := c.upgrade(r)
 	if err != nil {
 		return nil, recoveryProblem(err)
 	}
@@ -121,6 +113,21 @@ func upgradeCluster(c *call) (any, error) {
 			zap.Int32s("lost", r.Lost))
 	}
 	return Upgraded{from, metadata.FeatureLevel}, nil
+}
+
+// upgrade returns the previous feature level.
+func (c *call) upgrade(r UpgradeRequest) (from int, _ error) {
+	if c.Schedules.Broker() == nil && len(r.Lost) == 0 {
+		return c.Schedules.UpgradeNode(r.DryRun)
+	}
+	b, err := c.brokerFor(r.Lost)
+	switch {
+	case err != nil:
+		return 0, err
+	case r.DryRun:
+		return b.CheckUpgrade(c.ctx, r.Lost)
+	}
+	return b.Upgrade(c.ctx, r.Lost)
 }
 
 func recoverCluster(c *call) (any, error) {

@@ -9,7 +9,7 @@ func TestUpgradeAndRecoverRefuseBadRequests(t *testing.T) {
 	x := newNode(t, 0, false)
 	for _, path := range []string{"/v1/cluster/upgrade", "/v1/cluster/recover"} {
 		for body, want := range map[string]int{
-			`{}`:                http.StatusConflict, // This is a single node.
+			`{"lost": [2]}`:     http.StatusConflict, // This is a single node.
 			`{"lost": [-1]}`:    http.StatusBadRequest,
 			`{"lost": "2,3"}`:   http.StatusBadRequest,
 			`{"brokers": [2]}`:  http.StatusBadRequest,
