@@ -65,10 +65,17 @@ func TestVersion040RefusesTheMarkWhereverItTravels(t *testing.T) {
 	d.Do("backup create " + backups)
 	d.ask("restore " + backups + " --data-dir " + standby)
 	d.mark()
-	d.Do("backup create " + backups)
-	// The node has taken the mark by itself, so the backup jobs of 0.4.0 must go on, and pass it on.
+	// The backup jobs of 0.4.0 must go on, and pass the mark on.
 	d.doReleased("backup create " + backups)
 	d.doReleased("topic restore orders " + backups + " --as copy")
+	d.awaitNote("upgrade the chronos of that backup job", true)
+	stated := t.TempDir()
+	d.Do("backup create " + stated)
+	d.awaitNote("upgrade the chronos of that backup job", false)
+	follow := exec.CommandContext(t.Context(), d.released, "restore", stated, "--data-dir", t.TempDir())
+	if out, err := follow.CombinedOutput(); err == nil || !strings.Contains(string(out), knowsUpTo4) {
+		t.Errorf("version 0.4.0 does not refuse a backup of level 5: %v: %s", err, out)
+	}
 
 	d.Chronos(0, "restore "+backups+" --data-dir "+standby)
 	restored := d.newNode(standby)

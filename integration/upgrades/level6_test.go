@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/operator"
 )
 
 const (
@@ -27,21 +26,18 @@ func TestVersion050RefusesTheConfigUntilItIsRemoved(t *testing.T) {
 
 func TestAClusterOf050GetsLevel6OnlyByItsUpgrade(t *testing.T) {
 	t.Parallel()
-	released, c := harness.BuildReleased(t, commit050), harness.PrepareCluster(t, make([]string, 3))
-	for _, s := range c.Brokers {
-		s.UseBinary(released)
-	}
-	current, err := harness.Binary()
-	d := downgrade{operator.Cold{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}, current, released}
-	d.Must(err)
+	c := harness.PrepareCluster(t, make([]string, 3))
+	d := startReleased(t, commit050, c)
 	for _, s := range c.Brokers {
 		s.Stop()
-		d.on(s).startAs(current)
+		d.on(s).startAs(d.current)
 		c.AwaitInSync()
 		d.Do("cluster wait")
 		d.Chronos(1, setConfigOfLevel6+" --bootstrap "+d.Server.Addr(), configOfLevel6)
 	}
+	d.awaitNote(configOfLevel6, true)
 	d.Do("cluster upgrade", "from 5 to 6")
+	d.awaitNote(configOfLevel6, false)
 	d.doReleased("backup create " + t.TempDir())
 	d.Do(setConfigOfLevel6)
 }
