@@ -44,3 +44,24 @@ func TestTopicDeleteAsksAtATerminal(t *testing.T) {
 		x.expect("admin", "GET /v1/topics/mails", c.status, "")
 	}
 }
+
+func TestTopicDeleteAsksOnlyBeforeItLosesWork(t *testing.T) {
+	t.Parallel()
+	x := startTeams(t)
+	x.run("admin", "topic create plain")
+	x.run("admin", "queue create idle")
+	x.run("admin", "queue create busy")
+	for _, topic := range []string{"plain", "busy"} {
+		x.expect("admin", `POST /v1/topics/`+topic+`/records {"value":"x"}`, 200, "")
+	}
+	for topic, want := range map[string]string{
+		"plain": "deleted: plain", "idle": "deleted: idle", "absent": "absent", "busy": "Delete 1 topic with unfinished jobs?",
+	} {
+		cmd := x.command("admin", "topic delete "+topic)
+		cmd.Stdin = x.typed("n\n")
+		out, _ := cmd.CombinedOutput() // The output shows the outcome.
+		if !strings.Contains(string(out), want) || strings.Contains(string(out), "[y/N]") != (topic == "busy") {
+			t.Errorf("%s: %s", topic, out)
+		}
+	}
+}

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
-	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
 // This file has the dry runs of topic delete and group delete. The Kafka requests that delete have
@@ -37,22 +35,6 @@ func (t topicToDelete) contents() string {
 		return text + ", an unknown number of pending records"
 	}
 	return text + ", " + output.CountOf(*t.Pending, "pending record")
-}
-
-// confirmTopicDeletion asks only at a terminal, because scripts have never needed --yes.
-func (c Admin) confirmTopicDeletion(ctx context.Context, cmd *cobra.Command, names []string) error {
-	err := commonflag.Confirm(cmd, func(p *output.Printer) error {
-		// A topic that is broken can still be deleted.
-		rejected, err := c.previewTopicDeletion(ctx, p, names)
-		if err := errors.Join(append(rejected, err)...); err != nil {
-			p.Warn("the preview is incomplete: " + usage.OneLine(err))
-		}
-		return nil
-	}, "Delete "+output.CountOf(int64(len(names)), "topic")+"?")
-	if err == nil || errors.As(err, new(*usage.Error)) {
-		return nil
-	}
-	return service.Errorf("%v", err)
 }
 
 // previewTopicDeletion prints the topics that exist, and returns an error for each of the others.

@@ -77,10 +77,15 @@ func Yes(flags *pflag.FlagSet, yes *bool) {
 // so a question never has a count of its own.
 type Preview func(*output.Printer) error
 
+// HasTerminal reports whether the command's input is a terminal.
+func HasTerminal(cmd *cobra.Command) bool {
+	in, isFile := cmd.InOrStdin().(*os.File)
+	return isFile && output.IsTerminal(in)
+}
+
 // Confirm is like Ask. Without a terminal, it returns a usage error that asks for --yes.
 func Confirm(cmd *cobra.Command, preview Preview, question string) error {
-	in, isFile := cmd.InOrStdin().(*os.File)
-	if !isFile || !output.IsTerminal(in) {
+	if !HasTerminal(cmd) {
 		return usage.Errorf("there is no terminal to ask for confirmation: add --yes, or review the " +
 			"effect first with --dry-run")
 	}
