@@ -34,6 +34,12 @@ func TestDoctor(t *testing.T) {
 	if code, out, errs := doctor("--data-dir", dir); code != 0 || out != "all is well\n" || errs != "" {
 		t.Errorf("intact files: exit %d\n%s%s", code, out, errs)
 	}
+	if err := os.WriteFile(filepath.Join(dir, "index", "999999.sst"), make([]byte, 100), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if code, out, errs := doctor("--data-dir", dir); code != 0 || !strings.Contains(out, "999999.sst: the file is unfinished") {
+		t.Errorf("after a power cut: exit %d\n%s%s", code, out, errs)
+	}
 	segments, err := filepath.Glob(filepath.Join(dir, "topics", "*", "*.log"))
 	if err != nil || len(segments) == 0 {
 		t.Fatalf("no segments: %v", err)

@@ -337,7 +337,11 @@ func (v *dirVerification) index(
 	_ context.Context, dir string, onFinding func(log.Finding),
 ) ([]log.VerifySummary, error) {
 	return nil, index.Inspect(v.o.FS, dir, func(file string, err error) {
-		onFinding(log.Finding{Severity: log.SeverityDerived, File: file, Err: err})
+		f := log.Finding{Severity: log.SeverityDerived, File: file, Err: err}
+		if errors.Is(err, index.ErrUnfinished) {
+			f.Severity = log.SeverityInfo
+		}
+		onFinding(f)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/record"
@@ -16,8 +17,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
-// Inspect verifies the checksums in all index files and calls onCorrupt for each corrupt file. It
-// writes nothing and does not open the database. It skips files that a running server deletes
+// Inspect verifies the checksums in all index files and calls onCorrupt for each file that is
+// corrupt, or has ErrUnfinished. It writes nothing, and skips files that a running server deletes
 // meanwhile.
 func Inspect(fsys vfs.FS, dir string, onCorrupt func(file string, err error)) error {
 	names, err := fsys.List(dir)
@@ -25,6 +26,7 @@ func Inspect(fsys vfs.FS, dir string, onCorrupt func(file string, err error)) er
 		return err
 	}
 	slices.Sort(names)
+	inUse := sync.OnceValue(func() map[string]bool { return filesInUse(fsys, dir) })
 	for _, name := range names {
 		path := fsys.PathJoin(dir, name)
 		switch {
@@ -37,9 +39,15 @@ func Inspect(fsys vfs.FS, dir string, onCorrupt func(file string, err error)) er
 		default:
 			continue
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			onCorrupt(path, fmt.Errorf("%w; a corrupt index is rebuilt from the logs",
-				err))
+		switch {
+		case err == nil, errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, record.ErrUnexpectedEOF):
+			onCorrupt(path, fmt.Errorf("%w: a record is torn or corrupt, so the next start "+
+				"rebuilds the index from the logs", ErrUnfinished))
+		case name != rebuildFile && inUse() != nil && !inUse()[name]:
+			onCorrupt(path, fmt.Errorf("%w, and the index does not use it", ErrUnfinished))
+		default:
+			onCorrupt(path, fmt.Errorf("%w; a corrupt index is rebuilt from the logs", err))
 		}
 	}
 	return nil
@@ -65,7 +73,7 @@ func inspectTable(fsys vfs.FS, path string) (err error) {
 	return r.ValidateBlockChecksums()
 }
 
-// inspectManifest reads every record of a manifest. The last record may be truncated.
+// inspectManifest reads every record of a manifest.
 func inspectManifest(fsys vfs.FS, path string) error {
 	f, err := fsys.Open(path)
 	if err != nil {

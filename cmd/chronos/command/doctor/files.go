@@ -19,6 +19,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/inspect"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/timer/index"
 )
 
 // foundFilesMax limits the number of findings that are listed. chronos log verify lists all of
@@ -34,6 +35,7 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 	}
 	m.Update(0, readings)
 	found, more := m.Active(), 0
+	var notes []health.Note
 	var bar logtool.Progress
 	if output.IsTerminal(os.Stderr) {
 		bar.Screen = os.Stderr
@@ -43,6 +45,12 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 		FS: vfs.OS(), DataDir: dataDir, Parallel: runtime.GOMAXPROCS(0),
 		OnTotal: bar.Total, OnBytes: bar.Read,
 		OnFinding: func(f log.Finding) {
+			if errors.Is(f.Err, index.ErrUnfinished) && len(notes) < foundFilesMax {
+				notes = append(notes, health.Note{
+					Name: "unfinished_file", Summary: fmt.Sprintf("%s: %v", f.File, f.Err),
+					Remedy: "a crash leaves such files, and no record is lost",
+				})
+			}
 			c, ok := fileCondition(f)
 			if notBroker == nil && f.Severity == log.SeverityCorrupt {
 				c.Remedy = "see \"A lost or corrupt disk\" in the manual; if other brokers have replicas, " +
@@ -74,7 +82,9 @@ func examineFiles(ctx context.Context, dataDir string) (health.Details, error) {
 		})
 	}
 	condition.SortWorstFirst(found)
-	return health.DetailsOf("stopped", found), nil
+	details := health.DetailsOf("stopped", found)
+	details.Notes = notes
+	return details, nil
 }
 
 // isOfWholeDir reports whether a finding is a missing path that concerns all partitions.
