@@ -70,6 +70,20 @@ func (d *SmallDisk) Leave(bytes int64) {
 	}
 }
 
+// UseUpInodes lowers the disk's limit of inodes to the number that is in use.
+func (d *SmallDisk) UseUpInodes() {
+	d.tb.Helper()
+	var stat syscall.Statfs_t
+	err := syscall.Statfs(d.Dir, &stat)
+	if err == nil {
+		limit := "nr_inodes=" + strconv.FormatUint(stat.Files-stat.Ffree, 10)
+		err = syscall.Mount("", d.Dir, "", syscall.MS_REMOUNT, limit)
+	}
+	if err != nil {
+		d.tb.Fatalf("limit the inodes of %s: %v", d.Dir, err)
+	}
+}
+
 // DropBallast deletes the filler file that Leave wrote.
 func (d *SmallDisk) DropBallast() {
 	d.tb.Helper()

@@ -131,17 +131,19 @@ type Server struct {
 	stopTicking  func()                             // stops the stall timer; nil on a broker
 	served       chan struct{}                      // closed when kafka.Serve has returned
 	serveErr     error                              // set before served is closed
+	sparesInodes bool                               // the data is on a real disk, to stay
 }
 
 // newServer applies the defaults and returns a server that has nothing open yet.
 func newServer(o Options) *Server {
+	sparesInodes := o.FS == nil && !o.Config.Dev
 	o.Clock, o.FS = cmp.Or(o.Clock, clock.Real()), cmp.Or(o.FS, vfs.OS())
 	o.BootID, o.Banner = cmp.Or(o.BootID, process.BootID()), cmp.Or(o.Banner, io.Discard)
 	logger := cmp.Or(o.Logger, zap.NewNop())
 	s := &Server{
 		o: o, logger: logger, clock: clock.Real(),
 		health: health.NewProbes(), registry: prometheus.NewRegistry(),
-		quotas: quota.NewMeter(clock.Real()),
+		quotas: quota.NewMeter(clock.Real()), sparesInodes: sparesInodes,
 	}
 	s.config, s.closeOnce = &s.o.Config, sync.OnceValue(s.close)
 	if s.config.Dev {
@@ -345,6 +347,9 @@ func (s *Server) checkDataDirLock() error {
 }
 
 func (s *Server) dataDirError(err error) error {
+	if vfs.IsNoSpace(err) {
+		err = process.ExplainInodes(s.config.DataDir, err)
+	}
 	return fmt.Errorf("data directory %s: %w", s.config.DataDir, adviseOwner(err, s.config.DataDir))
 }
 
@@ -404,9 +409,15 @@ func (s *Server) openStorage(ctx context.Context) error {
 	if s.o.tuneStorage != nil {
 		s.o.tuneStorage(&o)
 	}
+	if s.sparesInodes {
+		process.ReleaseSpareInodes(o.DataDir)
+	}
 	s.replicas, err = replication.OpenContext(ctx, o)
 	if err != nil {
 		return s.dataDirError(err)
+	}
+	if s.sparesInodes {
+		process.KeepSpareInodes(o.DataDir)
 	}
 	return s.openCoordinators()
 }
