@@ -38,6 +38,7 @@ func TestInterfacesAgreeOnLimits(t *testing.T) {
 		{"key-concurrency", "2", `"KEY_Concurrency_limit":2`, "key.concurrency.limit=2"},
 		{"no-burst", "true", `"rate_burst":false`, "rate.burst.enable=false"},
 		{"unique", "true", `"unique":true`, "unique.enable=true"},
+		{"no-worker-warning", "true", `"worker_warning":false`, "worker.warning.enable=false"},
 	} {
 		create := interfaceCase{
 			name: "create " + l.flag, state: storedLimits, want: interfaceOutcome{state: l.config},

@@ -130,7 +130,8 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 		}
 		httpWorkers := n.HTTPWorkers(g.ID)
 		a := activityOf(g, httpWorkers, &n.config(g.ID).Queue, partitions)
-		isExcused := a.isPaused || isLeased || httpWorkers > 0
+		isExcused := a.isPaused || isLeased || httpWorkers > 0 ||
+			n.config(g.ID).Queue.HasNoWorkerWarning
 		w := m.waits.sum(g, partitions, isExcused, n.now(), n.o.Replicas.Clock().Elapsed())
 		waiting[g.ID] = w
 		if w.Unattended >= unattendedAfter {

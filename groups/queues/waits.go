@@ -200,7 +200,7 @@ func (m *monitor) observeWaits(overviews []groups.ShareOverview, measured [][]me
 type Waiting struct {
 	// Oldest has the age of the oldest one in each topic that has any.
 	Oldest map[string]time.Duration
-	// Unattended is how long some have had no worker. It is 0 during a pause.
+	// Unattended is how long some have had no worker. It is 0 if they may wait, as in a pause.
 	Unattended time.Duration
 	topic      string // of those jobs
 }

@@ -24,6 +24,8 @@ const (
 	ConfigShareExact          = "chronos.share.record.limit.enable"
 	ConfigShareWideBounds     = "chronos.share.wide.bounds.enable"
 	ConfigShareUnique         = "chronos.share.unique.enable"
+
+	ConfigShareWorkerWarning = "chronos.share.worker.warning.enable"
 )
 
 const (
@@ -46,6 +48,8 @@ type QueueConfig struct {
 	IsExact        bool // a fetch gets at most the records that it asks for
 	HasWideBounds  bool // see ShareLimits.Wide
 	IsUnique       bool // a partition has one unfinished job for each schedule ID
+
+	HasNoWorkerWarning bool // ready jobs may wait without a worker
 }
 
 // TopicPriority is one item of ConfigSharePriority. Either all items have a weight, or all have
@@ -117,6 +121,10 @@ var queueConfigs = []ConfigDef{
 		Doc: "Whether a job is dropped if it arrives while another job with its schedule ID is " +
 			"unfinished in the same partition.",
 	},
+	{
+		Name: ConfigShareWorkerWarning, Type: ConfigBoolean, Default: "true", level: Release060Level,
+		Doc: "Whether health and alerts report ready jobs without a worker.",
+	},
 }
 
 func queueConfigOf(values map[string]value) (c QueueConfig) {
@@ -130,6 +138,7 @@ func queueConfigOf(values map[string]value) (c QueueConfig) {
 	c.HasWideBounds = values[ConfigShareWideBounds].boolean
 	c.IsUnique = values[ConfigShareUnique].boolean
 	c.HasNoBurst = values[ConfigShareBurst].text == "false"
+	c.HasNoWorkerWarning = values[ConfigShareWorkerWarning].text == "false"
 	return c
 }
 

@@ -42,6 +42,7 @@ func TestQueueConfigsThatTheLastReleaseCannotRead(t *testing.T) {
 		{ConfigShareFairness, "true", QueueConfig{IsFair: true}},
 		{ConfigShareUnique, "true", QueueConfig{IsUnique: true}},
 		{ConfigShareExact, "true", QueueConfig{IsExact: true}},
+		{ConfigShareWorkerWarning, "False", QueueConfig{HasNoWorkerWarning: true}},
 		{ConfigShareBurst, "FALSE", QueueConfig{HasNoBurst: true}},
 		{ConfigShareKeyConcurrency, "3", QueueConfig{KeyConcurrency: 3}},
 		{ConfigShareKeyRate, "30/min", QueueConfig{KeyRate: 0.5}},

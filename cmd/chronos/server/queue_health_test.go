@@ -110,7 +110,8 @@ func (s *watchedServer) receive(queue string) string {
 
 func TestOnlyAQueueWithReadyJobsAndNoWorkersIsReported(t *testing.T) {
 	seeds.Long(t)
-	s := startWatched(t, "deserted", "empty", "paused", "busy", "outbox")
+	s := startWatched(t, "deserted", "empty", "paused", "busy", "outbox", "nightly")
+	s.call(`POST /v1/shares/nightly/limits {"worker_warning":false}`, 200, `"worker_warning":false`)
 	outbox, err := kgo.NewClient(kgo.SeedBrokers(s.KafkaAddr().String()), kgo.TransactionalID("outbox"))
 	s.check(err)
 	defer outbox.Close()
@@ -119,7 +120,7 @@ func TestOnlyAQueueWithReadyJobsAndNoWorkersIsReported(t *testing.T) {
 	s.check(outbox.ProduceSync(s.ctx, &kgo.Record{Topic: "outbox", Headers: later}).FirstErr())
 	s.check(outbox.EndTransaction(s.ctx, kgo.TryCommit))
 	s.call("POST /v1/shares/paused/pause", 200, "")
-	for _, queue := range []string{"paused", "busy", "busy", "deserted"} {
+	for _, queue := range []string{"nightly", "paused", "busy", "busy", "deserted"} {
 		s.call("POST /v1/topics/"+queue+`/records {"value":"v"}`, 200, "")
 	}
 	s.receive("busy")
@@ -141,6 +142,10 @@ func TestOnlyAQueueWithReadyJobsAndNoWorkersIsReported(t *testing.T) {
 		if got := sampleIn(body, series); got != want {
 			t.Errorf("%s is %v, want %v", series, got, want)
 		}
+	}
+	s.awaitAbove(ageOf("nightly"), 360)
+	if got := sampleIn(body, `chronos_share_without_workers_seconds{group="nightly"}`); got > 0 {
+		t.Errorf("the alert sees %v s for a queue without the warning", got)
 	}
 	s.call("GET /v1/shares/deserted", 200, `"oldest_ready_ms"`)
 	s.receive("deserted")

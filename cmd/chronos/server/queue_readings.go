@@ -39,7 +39,7 @@ func queueReadings(p queues.Problems) []condition.Reading {
 				"jobs back"),
 		reading(p.Unattended, "share_workers", condition.Near, "jobs are ready, but have no workers",
 			"start the workers, or check their autoscaler, logs and permissions; if the jobs should wait, "+
-				"run chronos queue pause"),
+				"run chronos queue pause, or set "+metadata.ConfigShareWorkerWarning+"=false on the group"),
 		reading(p.Repeats, "share_repeated_jobs", condition.Near, "jobs keep running twice",
 			dispatch.LateRemedy),
 		reading(p.KeyOrder, "share_key_order", condition.Near, keyorder.Effect, keyorder.Remedy),

@@ -4278,6 +4278,7 @@ components:
         key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished; partitions then defaults to 1 }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
+        no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker. It needs feature level 6 }
         replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
         update: { type: boolean, description: Let the given fields replace existing settings. Fewer partitions or other replicas still conflict }
         dry_run: { type: boolean, description: Only validate the plan }
@@ -4624,6 +4625,7 @@ components:
         key_concurrency_limit: { type: integer, format: int64, description: How many jobs with one key may run in a partition. Absent means no limit }
         rate_burst: { type: boolean, description: The rate limits let the group catch up after an idle time. Absent means true }
         unique: { type: boolean, description: A job is dropped while another with its schedule ID is unfinished in its partition. Absent means false }
+        worker_warning: { type: boolean, description: Health and alerts report ready jobs without a worker. Absent means true }
         priorities:
           type: array
           description: The topics in strict order of priority, unless they have weights
@@ -4646,6 +4648,7 @@ components:
         key_concurrency_limit: { type: integer, format: int64, minimum: 0, description: 0 removes the limit }
         rate_burst: { type: boolean }
         unique: { type: boolean }
+        worker_warning: { type: boolean }
         priorities:
           type: [array, "null"] # Otherwise a generated Java client sends an empty array in every request.
           maxItems: 100

@@ -60,7 +60,7 @@ var shareFamilies = []family{
 	},
 	{
 		"chronos_share_without_workers_seconds", "How long a share group has had ready jobs and no " +
-			"worker for them; 0 during a pause. It names the 100 highest groups.",
+			"worker for them; 0 if it is paused or has turned that warning off. It names the 100 highest groups.",
 		prometheus.GaugeValue, "group",
 		func(s Snapshot) map[string]float64 {
 			return worstShares(s.Queues.Waiting,

@@ -36,6 +36,8 @@ export interface QueueSettings {
   rate?: string | undefined;
   keyRate?: string | undefined;
   noBurst?: boolean | undefined;
+  /** Health and alerts do not report ready jobs without a worker. */
+  noWorkerWarning?: boolean | undefined;
   /** The most jobs that all workers together run at once. */
   concurrency?: number | undefined;
   keyConcurrency?: number | undefined;
@@ -60,6 +62,7 @@ const SETTINGS: (keyof QueueSettings)[] = [
   'rate',
   'keyRate',
   'noBurst',
+  'noWorkerWarning',
   'concurrency',
   'keyConcurrency',
   'partitions',

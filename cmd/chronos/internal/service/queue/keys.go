@@ -44,7 +44,7 @@ func Spell(key, name, value string) string {
 	switch {
 	case key == "":
 		return value
-	case name == metadata.ConfigShareBurst:
+	case name == metadata.ConfigShareBurst, name == metadata.ConfigShareWorkerWarning:
 		return strconv.FormatBool(!isTrue(value))
 	case err != nil, !strings.HasSuffix(name, ".ms"):
 		return value

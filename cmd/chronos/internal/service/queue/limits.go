@@ -30,6 +30,7 @@ type Limits struct {
 	KeyConcurrencyLimit int64   `json:"key_concurrency_limit,omitempty"`
 	HasNoBurst          negated `json:"rate_burst,omitempty"`
 	Unique              bool    `json:"unique,omitempty"`
+	HasNoWorkerWarning  negated `json:"worker_warning,omitempty"`
 }
 
 // limit has all names of one field of Limits.
@@ -75,6 +76,10 @@ func (l *Limits) rows() []limit {
 			&l.Unique, metadata.ConfigShareUnique, "unique",
 			"unique",
 			"drop a job while another with its schedule ID is unfinished; --partitions then defaults to 1",
+		},
+		{
+			&l.HasNoWorkerWarning, metadata.ConfigShareWorkerWarning, "worker_warning",
+			"no-worker-warning", "do not report ready jobs without a worker, as for a nightly queue",
 		},
 		{value: &l.Priorities, config: metadata.ConfigSharePriority, field: "priorities"},
 	}
@@ -149,6 +154,7 @@ func LimitsOf(s *queues.Settings) Limits {
 		RateLimit: Rate(cmp.Or(s.RateText, "0")), ConcurrencyLimit: int64(s.Concurrency),
 		KeyRateLimit: Rate(s.KeyRateText), KeyConcurrencyLimit: int64(s.KeyConcurrency),
 		HasNoBurst: negated(s.HasNoBurst), Priorities: []TopicPriority{},
+		HasNoWorkerWarning: negated(s.HasNoWorkerWarning),
 	}
 	for _, p := range s.Priorities {
 		one := TopicPriority{Topic: p.Topic}
@@ -160,10 +166,10 @@ func LimitsOf(s *queues.Settings) Limits {
 	return l
 }
 
-// HasLimits reports whether the settings restrict which jobs start.
+// HasLimits reports whether any field of Limits differs from its default.
 func HasLimits(s *queues.Settings) bool {
 	return s.OrdersByKey || s.Rate > 0 || s.Concurrency > 0 || len(s.Priorities) > 0 ||
-		s.IsFair || s.KeyRate > 0 || s.KeyConcurrency > 0 || s.IsUnique
+		s.IsFair || s.KeyRate > 0 || s.KeyConcurrency > 0 || s.IsUnique || s.HasNoWorkerWarning
 }
 
 // String summarizes the limits for a table cell. l may be nil.
@@ -196,6 +202,9 @@ func (l *Limits) String() string {
 	}
 	if l.KeyOrdering {
 		parts = append(parts, "ordered by key")
+	}
+	if l.HasNoWorkerWarning {
+		parts = append(parts, "no worker warning")
 	}
 	if len(l.Priorities) > 0 {
 		parts = append(parts, "priority "+priorityText(l.Priorities))

@@ -218,6 +218,7 @@ func settingsOf(configs map[string]string) (s queues.Settings) {
 	s.IsUnique = configs[metadata.ConfigShareUnique] == "true"
 	s.IsFair = configs[metadata.ConfigShareFairness] == "true"
 	s.HasNoBurst = configs[metadata.ConfigShareBurst] == "false"
+	s.HasNoWorkerWarning = configs[metadata.ConfigShareWorkerWarning] == "false"
 	s.IsPaused = configs[metadata.ConfigSharePaused] == "true"
 	s.OrdersByKey = configs[metadata.ConfigShareOrdering] == "true"
 	for item := range strings.SplitSeq(configs[metadata.ConfigSharePriority], ",") {

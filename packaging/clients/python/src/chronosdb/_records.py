@@ -61,6 +61,7 @@ class QueueSettings(TypedDict, total=False):
     fair: bool
     rate: str
     no_burst: bool
+    no_worker_warning: bool
     concurrency: int
     key_rate: str
     key_concurrency: int
