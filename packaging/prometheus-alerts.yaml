@@ -54,8 +54,8 @@ groups:
 
       - alert: ChronosDBConditionWarning
         expr: |
-          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|racks|share_dropped_jobs|share_workers|share_repeated_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
-          or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|remote_cleanup|disk_cleanup"}) == 1
+          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|slow_disks|broker_links|racks|share_dropped_jobs|share_workers|share_repeated_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
+          or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|remote_cleanup|disk_cleanup|slow_disks|broker_links"}) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -242,8 +242,8 @@ groups:
             Start or add consumers. "chronos group describe" and "chronos share describe" show the
             lag of each partition.
 
-      # The metric is 0 for a queue that is empty or paused, so its workers may scale to zero. Raise
-      # the threshold if the first worker needs longer to start.
+      # The metric is 0 for a queue that is empty, paused or has --no-worker-warning, so its workers
+      # may scale to zero. Raise the threshold if the first worker needs longer to start.
       - alert: ChronosDBQueueWithoutWorkers
         expr: max by (job, group) (chronos_share_without_workers_seconds) > 600
         labels: {severity: critical}
@@ -253,7 +253,7 @@ groups:
             for {{ $value | humanizeDuration }}.
           remedy: >-
             Start the workers, or check their autoscaler, logs and permissions. If the jobs should
-            wait, run "chronos queue pause".
+            wait, run "chronos queue pause", or set chronos.share.worker.warning.enable=false on the group.
 
       # The metric ignores a single incident, and lasts for an hour after the latest.
       - alert: ChronosDBJobsRepeated

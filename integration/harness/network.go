@@ -136,6 +136,13 @@ func (n *Network) Cut(node int32, others ...int32) {
 	}
 }
 
+// Throttle limits what a broker sends to anyone, with a rate such as "2mbit". Heal leaves it.
+func (n *Network) Throttle(node int32, rate string) {
+	n.tb.Helper()
+	n.ip("netns exec %s tc qdisc add dev eth0 root tbf rate %s burst 32kb latency 400ms",
+		n.Namespace(node), rate)
+}
+
 // Heal undoes every Mute and Cut.
 func (n *Network) Heal() {
 	n.tb.Helper()

@@ -207,6 +207,17 @@ tests:
       - {expr: *firing, eval_time: 1m, exp_samples: []}
       - {expr: *firing, eval_time: 5m, exp_samples: []}
 
+  - name: ChronosDBConditionWarning fires once for a slow disk that all brokers report
+    interval: 1m
+    input_series:
+      - {series: 'chronos_condition{job="c", instance="1", condition="slow_disks"}', values: 1x20}
+      - {series: 'chronos_condition{job="c", instance="2", condition="slow_disks"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBConditionWarning", severity="warning", job="c", condition="slow_disks"}'}
+
   - name: ChronosDBDiskHangs fires for the broker with the disk
     interval: 1m
     input_series:

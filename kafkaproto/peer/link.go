@@ -25,6 +25,7 @@ type link struct {
 	writeSeq atomic.Uint64
 	ended    chan struct{}
 	watchers sync.WaitGroup
+	traffic  traffic // the last sample of awaitStall
 
 	introduction atomic.Pointer[[]byte]
 	wrongBroker  chan struct{} // tells the queue to close the link between writes
@@ -41,6 +42,7 @@ func (n *Network) newLink(ctx context.Context, addr string, raw, conn net.Conn) 
 		defer forget()
 		stalled := n.awaitStall(ctx, addr, k)
 		_ = raw.Close()
+		n.setSlow(addr, k, false)
 		if stalled && n.logLimiter.allow(addr, "stall") {
 			n.o.Logger.Info("write timeout: a peer has stopped reading; closing its connection",
 				zap.String("peer", addr), zap.Duration("after", stallMax))
@@ -67,7 +69,8 @@ func (k *link) awaitEnd() {
 }
 
 // awaitStall returns true when a write has been blocked for stallMax, and false when the link ends
-// for another reason. It also checks periodically that the link reaches the expected broker.
+// for another reason. It also checks periodically that the link reaches the expected broker,
+// and whether it is slow.
 func (n *Network) awaitStall(ctx context.Context, addr string, k *link) bool {
 	t := n.o.Clock.NewTimer(stallCheck)
 	defer t.Stop()
@@ -80,6 +83,7 @@ func (n *Network) awaitStall(ctx context.Context, addr string, k *link) bool {
 		case <-ctx.Done():
 			return false
 		}
+		n.sampleTraffic(addr, k)
 		if len(k.wrongBroker) == 0 && n.isWrongBroker(addr, k) {
 			k.wrongBroker <- struct{}{}
 		}

@@ -66,6 +66,7 @@ type Network struct {
 	accepted    int                     // number of open inbound connections
 	handshaking []net.Conn              // inbound connections in their handshake, oldest first
 	inbound     map[uint64]*inboundConn // established inbound connections, by connID.queueID
+	slow        map[*link]string        // the addresses of the open links that are slow
 }
 
 // New returns a Network that can send at once, and receives after Start.
@@ -77,7 +78,7 @@ func New(o Options) *Network {
 		o.Logger = zap.NewNop()
 	}
 	n := &Network{o: o, closing: make(chan struct{}), queues: make(map[queueKey]*sendQueue)}
-	n.inbound = make(map[uint64]*inboundConn)
+	n.inbound, n.slow = make(map[uint64]*inboundConn), make(map[*link]string)
 	n.logLimiter.clock = o.Clock
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n

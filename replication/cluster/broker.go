@@ -46,6 +46,7 @@ type Broker struct {
 
 	contacts contacts
 	pace     heartbeatPace
+	speed    speed
 	throttle throttle.Throttle
 
 	elections atomic.Int64 // elections won, counted by the heartbeat loop

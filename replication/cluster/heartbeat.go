@@ -122,6 +122,7 @@ func (b *Broker) localStatus() *topology.Heartbeat {
 	if b.node != nil {
 		n.DiskLevel = b.node.Reserve.Level()
 		n.ProducerDelays = b.node.Schedules.ProducerDelays()
+		b.addSpeed(n)
 	}
 	v := b.view.Load()
 	n.IsCatchingUp = n.Serves && (v == nil || !v.IsReady())

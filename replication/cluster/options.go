@@ -41,6 +41,8 @@ type Options struct {
 	// AcceptLoss lets an empty disk replace a disk on which some Raft group still depends.
 	AcceptLoss bool
 	Network    Network
+	// SlowAddrs, if not nil, returns the addresses to which the network is too slow at present.
+	SlowAddrs func() []string
 	// Clock defaults to the system clock.
 	Clock  clock.Clock
 	Logger *zap.Logger

@@ -24,7 +24,7 @@ func clusterReadings(r *topology.Report, serving time.Duration) []condition.Read
 		readings = append(readings, problemReading(c.name, c.summary, byName[c.name], all))
 	}
 	return append(readings, brokersReading(r, serving), brokerDisksReading(r),
-		catchingUpReading(r.CatchingUp, serving))
+		catchingUpReading(r.CatchingUp, serving), slowDisksReading(r), linksReading(r))
 }
 
 // Names of the health conditions that report a topology.Problem.

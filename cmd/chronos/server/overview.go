@@ -14,7 +14,7 @@ var clusterConditions = []string{
 	"brokers", "broker_disks", "addresses", "security_settings", "partitions", racksCondition,
 	"share_dropped_jobs", "share_dead_letters", "share_unfinished_jobs", "share_retention",
 	"share_progress", "share_key_order", "share_old_jobs", "share_workers", "share_repeated_jobs",
-	topicRestoreCondition,
+	topicRestoreCondition, slowDisksCondition, linksCondition,
 }
 
 // openOverview starts to record the traffic, and to serve this broker's part of the overview. It

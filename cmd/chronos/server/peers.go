@@ -44,7 +44,7 @@ func (s *Server) openPeers() error {
 		Node: int32(s.config.NodeID), PeerAddr: s.config.AdvertisedPeerAddr(), ClientAddr: clientAddr,
 		Rack: c.Rack, Weight: int32(c.Weight), Peers: peers, Join: c.JoinList(), Security: security,
 		AcceptLoss: c.AcceptLoss, Network: cmp.Or[cluster.Network](s.o.peerNetwork, s.peers),
-		Clock: s.o.Clock, Logger: logger,
+		SlowAddrs: s.peers.SlowAddrs, Clock: s.o.Clock, Logger: logger,
 	})
 	s.peers.Identify(s.broker)
 	s.peers.Start(s.broker.Receive, s.broker.Gone)

@@ -25,6 +25,8 @@ const (
 	forgetTicks Ticks = 600
 	// TrackedMax limits the number of other brokers for which state is kept.
 	TrackedMax = 2 * BrokersMax
+	// FlushMsMax limits Heartbeat.FlushMs.
+	FlushMsMax = 3_600_000
 )
 
 // Heartbeat is the status that each broker sends directly to all others.
@@ -50,6 +52,10 @@ type Heartbeat struct {
 	Addrs map[int32]string `json:"Addrs,omitempty"`
 	// ProducerDelays is the result of timer.Resources.ProducerDelays.
 	ProducerDelays map[string]time.Duration `json:"ProducerDelays,omitempty"`
+	// FlushMs is the mean time of the flushes in the last second: at least 1, or 0 if there were none.
+	// SlowTo has the brokers to which the network was too slow in that second.
+	FlushMs int64   `json:"FlushMs,omitempty"`
+	SlowTo  []int32 `json:"SlowTo,omitempty"`
 
 	// Arrive sets the remaining fields. The sender counts as alive until aliveUntil.
 	aliveUntil Ticks

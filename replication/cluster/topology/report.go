@@ -26,6 +26,9 @@ type Report struct {
 	// Exposures lists the Raft groups that depend on one rack. RackRemoval may be nil.
 	Exposures   []Exposure
 	RackRemoval *RackRemoval
+	// SlowDisks and BadLinks hold the cluster up, although their brokers run.
+	SlowDisks []SlowDisk
+	BadLinks  []BadLink
 }
 
 // GroupReport describes one Raft group in a Report.
@@ -150,6 +153,7 @@ func (v *View) Report(minInSync func(t *metadata.Topic) int) *Report {
 		Brokers:    v.Brokers, CatchingUp: v.CatchingUp(),
 	}
 	r.Exposures, r.RackRemoval = Exposures(v.Image), LastRackRemoval(v.Image)
+	r.SlowDisks, r.BadLinks = v.SlowDisks(), v.BadLinks()
 	// shrunk maps each Raft group with a voter outside the ISR to its index in r.Groups.
 	shrunk := map[metadata.ReplicaGroupID]int{}
 	for i, g := range v.Image.ReplicaGroups() {

@@ -87,6 +87,7 @@ func (n *Heartbeat) Validate() error {
 		ValidRange("metadata version", n.Version, 0, math.MaxInt64),
 		ValidRange("feature level", n.Level, 0, math.MaxInt32),
 		ValidRange("number of groups", len(n.Groups), 0, BrokersMax*GroupsMax),
+		ValidRange("time of a flush", n.FlushMs, 0, FlushMsMax), validNodes("slow links", n.SlowTo),
 		ValidRange("number of addresses", len(n.Addrs), 0, TrackedMax))
 	for _, addr := range n.Addrs {
 		err = cmp.Or(err, ValidWord("peer address", addr))

@@ -41,6 +41,8 @@ type View struct {
 	goals map[metadata.ReplicaGroupID]catchUpGoal
 	// seals holds the Raft groups that are sealed, or have recently come out of a regroup.
 	seals map[metadata.ReplicaGroupID]sealTimes
+
+	degraded degradation
 }
 
 // BrokerState is one broker in a View.
@@ -67,6 +69,7 @@ type BrokerState struct {
 
 	isLate         bool // silent for lateTicks
 	producerDelays map[string]time.Duration
+	last           *Heartbeat // nil if there was none
 }
 
 // Leadership describes the leader of a Raft group.
@@ -160,7 +163,7 @@ func viewOf(image *metadata.Image, self int32, all Heartbeats, now Ticks) *View 
 			s.IsReconciled, s.Level, s.DiskHangs = n.IsReconciled, n.Level, n.DiskHangs
 			s.IsCatchingUp, s.DiskLevel = n.IsCatchingUp, n.DiskLevel
 			s.Ahead = time.Duration(n.aheadMs) * time.Millisecond
-			s.producerDelays = n.ProducerDelays
+			s.producerDelays, s.last = n.ProducerDelays, n
 			s.isLate = now >= n.aliveUntil-SilenceTicks+lateTicks
 		}
 		v.Brokers = append(v.Brokers, s)
@@ -202,6 +205,7 @@ func NewView(
 	v.trackCatchUp(older)
 	v.trackSeals(older)
 	v.trackContact(older)
+	v.trackDegraded(older)
 	return v
 }
 

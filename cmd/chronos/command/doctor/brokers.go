@@ -37,9 +37,11 @@ func (r *report) addCheckup(asked int32, c *remote.Checkup) {
 		}
 	}
 	// Every broker derives the other shared conditions from the same facts, and the result of an older
-	// version can be seconds old. A share group is known to some brokers only.
+	// version can be seconds old. A share group is known to some brokers only, and one that is older
+	// or has just started knows of no slow disk or link.
 	for _, one := range c.Shared {
-		isLocal := strings.HasPrefix(one.Name, "share_") || one.Name == racksCondition
+		isLocal := strings.HasPrefix(one.Name, "share_") ||
+			slices.Contains([]string{racksCondition, "slow_disks", "broker_links"}, one.Name)
 		if isLocal && !r.has(one.Name) {
 			r.add(one)
 		}

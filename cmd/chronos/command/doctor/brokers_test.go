@@ -36,6 +36,9 @@ func TestDoctorSpeaksForAllBrokers(t *testing.T) {
 			`{"health":{"conditions":[{"name":"share_dead_letters","level":"failing"}]}}`, false,
 			[]string{"failing: share_dead_letters"},
 		},
+		"a slow disk that only other brokers know of": {
+			`{"health":{"conditions":[{"name":"slow_disks","level":"near"}]}}`, false, []string{"near: slow_disks"},
+		},
 		"no overview": {"", true, []string{"note: only one broker was checked"}},
 	} {
 		responses := map[string]string{
