@@ -193,6 +193,7 @@ async function settingsCard(group, share, visit) {
         ? count(limits.key_concurrency_limit)
         : noLimit(),
       Bursts: limits?.rate_burst === false && 'A rate never catches up after an idle time',
+      'Without workers': limits?.worker_warning === false && 'Ready jobs raise no warning',
       Fairness: limits?.key_fairness ? 'The keys take turns' : ui.muted('Off'),
       'Order by key': limits?.key_ordering ? 'One job at a time for each key' : ui.muted('Off'),
       'Replaces jobs in': share.replace_jobs_topics?.join(', ') ?? false,
