@@ -53,7 +53,7 @@ func (c *Config) keepImageDataDir(from *origins, environ []string) error {
 	if image == "" || !from.isKey("data-dir") || isSameDir(image, c.DataDir) {
 		return nil
 	}
-	why := whyImageWins(inspect(image), inspect(c.DataDir))
+	why := whyImageWins(inspect(image, c.DataDir), inspect(c.DataDir, image))
 	if why == "" {
 		return nil
 	}
@@ -74,9 +74,14 @@ func isSameDir(a, b string) bool {
 	return firstErr == nil && secondErr == nil && os.SameFile(first, second)
 }
 
-func inspect(dir string) directory {
+// inspect ignores an entry of dir that leads to the other directory, as with /data/broker.
+func inspect(dir, other string) directory {
 	mayExist := func(name string) bool {
-		_, err := os.Lstat(filepath.Join(dir, name))
+		path := filepath.Join(dir, name)
+		if rest, err := filepath.Rel(path, other); err == nil && filepath.IsLocal(rest) {
+			return false
+		}
+		_, err := os.Lstat(path)
 		return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR)
 	}
 	return directory{hasData: slices.ContainsFunc(dataNames, mayExist), isVolume: !isOnRoot(dir)}

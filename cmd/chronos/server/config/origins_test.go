@@ -58,6 +58,9 @@ func TestTheImagesDataIsNotLeftBehind(t *testing.T) {
 	for _, test := range []struct{ entries, key, args, environ, want string }{
 		{entries: "image/lost+found", key: "file", want: "file"},
 		{entries: "image/sub/FORMAT", key: "image/sub", want: "image/sub"},
+		{entries: "image/broker/FORMAT", key: "image/broker", want: "image/broker"},
+		{entries: "image/restore/1/FORMAT", key: "image/restore/1", want: "image/restore/1"},
+		{entries: "image/FORMAT image/broker", key: "image/broker", want: "image"},
 		{entries: "file/FORMAT", key: "file", want: "file"},
 		{entries: "image/FORMAT", key: "file", want: "image"},
 		{entries: "image/topics", key: "file", want: "image"},
@@ -100,7 +103,7 @@ func TestANewServerPrefersAVolume(t *testing.T) {
 			t.Errorf("%+v: got %q", test, why)
 		}
 	}
-	if inspect("/missing/dir").isVolume || !inspect("/dev/missing/dir").isVolume {
+	if inspect("/missing/dir", "/data").isVolume || !inspect("/dev/missing/dir", "/data").isVolume {
 		t.Error("a missing directory is not on the file system of its parent")
 	}
 }
