@@ -27,7 +27,7 @@ func (r *report) checkAddresses(ctx context.Context, client *remote.HTTPClient) 
 	}
 	wrong, isClient := client.WrongAddresses(ctx, r.cluster, silent)
 	for _, e := range wrong {
-		r.addAddress(e.Summary(), isClient || e.IsTaken())
+		r.addAddress(e.Summary(), isClient || e.IsWrongAnywhere())
 	}
 }
 

@@ -29,7 +29,7 @@ that does not start, --data-dir checks the free disk space and reads every file,
 In a cluster, the broker that is asked collects the problems of all brokers. The report then begins
 with each broker's disk, and a broker that does not respond counts as a problem.
 
-The command dials each advertised address. Another server there is a problem. So is no response, if
+The command dials each advertised address. Another cluster there is a problem. So is no response, if
 --bootstrap is on another machine; otherwise that is a note.
 
 It prints one line per problem, most severe first, and then a note for each paused topic, drained

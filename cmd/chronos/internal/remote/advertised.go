@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -62,6 +63,14 @@ var (
 // IsTaken reports whether another server responds at the address.
 func (e *AddressError) IsTaken() bool {
 	return errors.Is(e.cause, errOtherCluster) || errors.Is(e.cause, errOtherBroker)
+}
+
+// IsWrongAnywhere reports whether the address is taken, and no port mapping explains that. In a
+// container, the host's port for one broker can be the inner port of another.
+func (e *AddressError) IsWrongAnywhere() bool {
+	host, _, _ := net.SplitHostPort(e.addr)
+	mayBeMapped := errors.Is(e.cause, errOtherBroker) && flagvalue.IsLoopback(host)
+	return e.IsTaken() && !mayBeMapped
 }
 
 // Summary returns the message without the remedy.

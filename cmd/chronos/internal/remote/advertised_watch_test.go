@@ -64,3 +64,22 @@ func TestAFailureWithoutAnAdvertisedAddressKeepsItsHint(t *testing.T) {
 		t.Errorf("the error is %v", err)
 	}
 }
+
+func TestAContainersOwnPortMayBeTheHostsPortOfAnotherBroker(t *testing.T) {
+	for _, test := range []struct {
+		addr    string
+		cause   error
+		isWrong bool
+	}{
+		{"localhost:9092", errOtherBroker, false},
+		{"127.0.0.1:9092", errOtherBroker, false},
+		{"127.0.0.1:9092", errOtherCluster, true},
+		{"b.test:9092", errOtherBroker, true},
+		{"b.test:9092", errSilent, false},
+	} {
+		e := AddressError{advertisement{node: 1, addr: test.addr}, test.cause}
+		if e.IsWrongAnywhere() != test.isWrong {
+			t.Errorf("%s: want %t", e.Summary(), test.isWrong)
+		}
+	}
+}
