@@ -142,6 +142,11 @@ func TestAPartitionThatMayHaveRecordsStaysOffline(t *testing.T) {
 			n.sendAcked(1, "b")
 			n.fs = n.fs.Crash(0, nil)
 		},
+		"copied before the stop": func(n *node) {
+			inventory := n.copyOf(inventoryPath)
+			plain(n)
+			inventory()
+		},
 		"after a downgrade": func(n *node) {
 			n.noError(n.Close())
 			inventory, stamp := n.copyOf(inventoryPath), n.copyOf(stampPath)

@@ -121,8 +121,11 @@ const UnlistedRow = "logs:unlisted"
 // that has been written. That is not so after a restore, or after a run of version 0.4.0.
 func (c Contents) ListsAllLogs(image *metadata.Image) bool {
 	v := c.Inventory
-	isUncut := v.Found() == inventory.Whole ||
-		v.Found() == inventory.Unsized && index.HasNewestStamp(c.FS, c.path(Index), v)
+	hasNewestStamp := index.HasNewestStamp(c.FS, c.path(Index), v)
+	if c.has(CleanStop) && index.HasStamp(c.FS, c.path(Index)) && !hasNewestStamp {
+		return false // It was copied while the server was running.
+	}
+	isUncut := v.Found() == inventory.Whole || v.Found() == inventory.Unsized && hasNewestStamp
 	isOfLastRun := v.Get(clusterRow(image)) != nil && v.Number(StartsRow) == int64(image.Starts())
 	return isUncut && isOfLastRun && v.Get(UnlistedRow) == nil
 }
