@@ -29,7 +29,7 @@ func TestAStartWithoutAFreeInode(t *testing.T) {
 	consume(t, s.Addr(), topic, 4)
 
 	s.Kill() // A directory of an older version has no spare inodes.
-	if err := os.RemoveAll(filepath.Join(s.DataDir(), "spare-inodes")); err != nil {
+	if err := os.RemoveAll(filepath.Join(s.DataDir(), "metadata", "spare-inodes")); err != nil {
 		t.Fatal(err)
 	}
 	disk.UseUpInodes()
