@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"runtime"
+	"runtime/debug"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/base/invariant"
@@ -28,6 +29,8 @@ func TestReturnedBufferIsPoisoned(t *testing.T) {
 
 func TestOversizedBatchesLeaveNoGarbage(t *testing.T) {
 	const limit = 1 << 20
+	// Otherwise each miss of the pool starts the collections that cause the next one.
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	for codec := compression.Gzip; codec <= compression.Zstd; codec++ {
 		builder := NewBuilder(BuilderOptions{Codec: codec}.NoProducer())
 		if err := builder.Append(RecordFields{Value: make([]byte, 2*limit)}); err != nil {
