@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/replication/datadir"
@@ -12,7 +11,8 @@ import (
 func startUpgraded(t *testing.T) *node {
 	n := startNode(t)
 	n.wantLevel(metadata.FeatureLevel)
-	n.noError(errors.Join(n.Close(), n.fs.Remove("/data/inventory")))
+	n.noError(n.Close())
+	n.makeLike040()
 	n.open()
 	return n
 }

@@ -179,7 +179,8 @@ func (s *interfaceSession) execute(args []string, input string) (reply interface
 	}
 	reply.output = s.unnamed(out.String())
 	for line := range strings.Lines(s.unnamed(notices.String()) + reply.output) {
-		if _, warning, ok := strings.Cut(line, "warning: "); ok {
+		// A plan of apply names the key no-worker-warning.
+		if before, warning, ok := strings.Cut(line, "warning: "); ok && !strings.HasSuffix(before, "-") {
 			reply.warnings = append(reply.warnings, strings.TrimSpace(warning))
 		}
 	}

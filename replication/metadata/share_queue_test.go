@@ -42,7 +42,6 @@ func TestQueueConfigsThatTheLastReleaseCannotRead(t *testing.T) {
 		{ConfigShareFairness, "true", QueueConfig{IsFair: true}},
 		{ConfigShareUnique, "true", QueueConfig{IsUnique: true}},
 		{ConfigShareExact, "true", QueueConfig{IsExact: true}},
-		{ConfigShareWorkerWarning, "False", QueueConfig{HasNoWorkerWarning: true}},
 		{ConfigShareBurst, "FALSE", QueueConfig{HasNoBurst: true}},
 		{ConfigShareKeyConcurrency, "3", QueueConfig{KeyConcurrency: 3}},
 		{ConfigShareKeyRate, "30/min", QueueConfig{KeyRate: 0.5}},
@@ -75,5 +74,15 @@ func TestInvalidQueueConfigs(t *testing.T) {
 				t.Errorf("%s=%q: %v, want a refusal that names it", name, value, err)
 			}
 		}
+	}
+}
+
+func TestTheWorkerWarningNeedsLevel6(t *testing.T) {
+	if !shareWith(t, ConfigShareWorkerWarning, "False").Queue.HasNoWorkerWarning {
+		t.Error("the warning stays on")
+	}
+	change := setGroup("g", setOf(ConfigShareWorkerWarning, "False"))
+	if level := FeatureOf([]Command{change}).Level; level != Release060Level {
+		t.Errorf("the config needs level %d", level)
 	}
 }

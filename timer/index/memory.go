@@ -5,8 +5,8 @@ import "cmp"
 // The defaults of Memory. That of the recent IDs holds about 400,000 UUIDs.
 const memTableBytesDefault, recentIDBytesDefault = 8 << 20, 24 << 20
 
-// MemTableBytesMin keeps a change of ChangeOperationsMax within half a memtable, and a file's filter
-// within a shard of the cache.
+// MemTableBytesMin keeps a change of ChangeOperationsMax within half a memtable, and a file's
+// filter within a shard of the cache.
 const MemTableBytesMin = 4 << 20
 
 // cachedMemTables is the room for cached blocks and filters, in multiples of a memtable.

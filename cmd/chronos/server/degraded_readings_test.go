@@ -29,7 +29,8 @@ func TestADegradedBrokerIsNamedWithItsRemedy(t *testing.T) {
 		{topology.Report{BadLinks: []topology.BadLink{{From: 1, To: 2}, {From: 3, To: 4}}}, "broker_links", "no single broker"},
 	} {
 		active := activeReadings(&c.report, 0)
-		if r := active[c.name]; len(active) != 1 || r.Level != condition.Near || !strings.Contains(r.Summary+r.Remedy, c.want) {
+		if r := active[c.name]; len(active) != 1 || r.Level != condition.Near ||
+			!strings.Contains(r.Summary+r.Remedy, c.want) {
 			t.Errorf("no %q in %+v", c.want, active)
 		}
 	}

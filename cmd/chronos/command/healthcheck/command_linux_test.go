@@ -2,7 +2,7 @@ package healthcheck
 
 import (
 	"context"
-	"crypto/rand"
+	cryptorand "crypto/rand"
 	"errors"
 	"io"
 	"net"
@@ -14,7 +14,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-func newSocket() string { return "@chronosdb-test-" + rand.Text() }
+func newSocket() string { return "@chronosdb-test-" + cryptorand.Text() }
 
 func checkIn(t *testing.T, socket, first string) error {
 	root, cmd := &cobra.Command{Use: "chronos", Args: cobra.ArbitraryArgs}, New()

@@ -111,15 +111,10 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	if op == pending.Cancel && next == "" && err == nil {
 		response.Warnings = c.levelWarnings(&f, jobs)
 	}
-	fields := []zap.Field{
-		zap.String("topic", f.Topic), zap.Int("matched", len(records)), zap.Int("done", response.Done),
-	}
 	if jobs != nil && !jobs.IsEmpty() {
 		response.Jobs = jobs
-		fields = append(fields, zap.Int("dropped_jobs", jobs.Dropped),
-			zap.Int("running_jobs", jobs.Running))
 	}
-	c.audit("records "+opNames[op], append(fields, zap.Error(err))...)
+	c.auditBulk(op, f.Topic, len(records), &response, err)
 	if err != nil {
 		// The page is incomplete, so return the cursor that repeats it.
 		p := *problemOf(err)
@@ -138,6 +133,17 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	}
 	response.NextCursor = after.String()
 	return response, nil
+}
+
+func (c *call) auditBulk(op pending.Op, topic string, matched int, r *BulkResponse, err error) {
+	fields := []zap.Field{
+		zap.String("topic", topic), zap.Int("matched", matched), zap.Int("done", r.Done),
+	}
+	if r.Jobs != nil {
+		fields = append(fields, zap.Int("dropped_jobs", r.Jobs.Dropped),
+			zap.Int("running_jobs", r.Jobs.Running))
+	}
+	c.audit("records "+opNames[op], append(fields, zap.Error(err))...)
 }
 
 // bulkCommand applies one command to several records.

@@ -75,8 +75,8 @@ func adjustLimitLoop(ctx context.Context, clk clock.Clock, b Budgets) {
 
 // softLimitFor returns the soft memory limit for the current usage. The kernel kills a process that
 // exceeds its container's memory, so a small container lowers the limit to trigger a collection
-// first. The memory that the logs may map is not available to the heap, even before they have mapped
-// it, because they can do so between two adjustments.
+// first. The memory that the logs may map is not available to the heap, even before they have
+// mapped it, because they can do so between two adjustments.
 func softLimitFor(m memoryStats, b Budgets) int64 {
 	wanted := m.needed() + (m.live+m.stacks)/scannedPerGarbage
 	container := b.Limits.Container
