@@ -2,6 +2,7 @@ package tiers
 
 import (
 	"fmt"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -80,14 +81,21 @@ func TestTwoClustersInOneBucket(t *testing.T) {
 		return w
 	}
 	keeper := fill("kept\n")
-	kept := keeper.objects(store)
+	// A leader's first root lists no records. It becomes garbage, which a collection may select at any time.
+	lasting := func() []string {
+		return slices.DeleteFunc(keeper.objects(store), func(key string) bool {
+			return strings.Contains(key, "/0-1-") || strings.HasSuffix(key, ".garbage")
+		})
+	}
+	kept := lasting()
 	deleter := fill("deleted\n")
-	if all := keeper.objects(store); len(kept) == 0 || len(all) != 2*len(kept) {
+	if all := lasting(); len(kept) == 0 || len(all) != 2*len(kept) {
 		t.Fatalf("the first cluster has stored %q, and both %q", kept, all)
 	}
 	deleter.Must(deleter.chronos("topic delete orders --yes"))
 	deleter.Await(func() error {
-		if left := keeper.objects(store); !slices.Equal(left, kept) {
+		isOthers := func(key string) bool { return path.Dir(key) != path.Dir(kept[0]) }
+		if left := keeper.objects(store); slices.ContainsFunc(left, isOthers) || !slices.Equal(lasting(), kept) {
 			return fmt.Errorf("the bucket has %q, want %q", left, kept)
 		}
 		return nil
