@@ -34,7 +34,7 @@ func TestDoctorNamesADegradedBroker(t *testing.T) {
 		"slow link":         sendBurstOverSlowLink,
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, namespaces)
+			w := newWorld(t, namespaces, "--http-allow-remote-writes")
 			defer w.End()
 			w.StartLoad()
 			w.AwaitProgress()

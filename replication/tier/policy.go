@@ -158,8 +158,9 @@ func garbageIn(all listing, root string, referenced map[string]bool) map[string]
 	return garbage
 }
 
-// outOfOrder returns the data objects that cannot be of the same history as the referenced ones. A
-// leader continues from the last committed serial, so a later epoch never has a lower one.
+// outOfOrder returns the objects that cannot be of the same history as the referenced ones. A
+// leader continues from the last committed serial, so a later epoch never has a lower one. That
+// epoch's first serial has only a manifest.
 func outOfOrder(all listing, referenced map[string]bool, known spans) (names []string) {
 	own := map[batch.LeaderEpoch]span{}
 	for name := range referenced {
@@ -169,11 +170,12 @@ func outOfOrder(all listing, referenced map[string]bool, known spans) (names []s
 	}
 	for name := range all {
 		n := parseName(name)
-		if referenced[name] || !n.isData() || known.has(n.Stamp) {
+		if referenced[name] || !n.isData() && !IsManifestName(name) || known.has(n.Stamp) {
 			continue
 		}
 		for _, s := range own {
-			if n.Epoch < s.Epoch && n.Serial > s.First || n.Epoch > s.Epoch && n.Serial < s.Last {
+			isTooHigh := n.isData() && n.Epoch < s.Epoch && n.Serial > s.First
+			if isTooHigh || n.Epoch > s.Epoch && n.Serial < s.Last {
 				names = append(names, name)
 				break
 			}
