@@ -43,7 +43,7 @@ func OpenDir(fs vfs.FS, dir string, now time.Time) (*Dir, error) {
 	if err := makeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", dir, err)
 	}
-	lock, err := vfs.LockDir(fs, dir, vfs.Holder{Pid: os.Getpid(), Started: now})
+	lock, err := vfs.NewDirLock(fs, dir, vfs.Holder{Pid: os.Getpid(), Started: now})
 	if err != nil {
 		return nil, err
 	}

@@ -80,7 +80,6 @@ func (f *inspectedFile) Allocate(int64, int64) error          { return errReadOn
 func (f *inspectedFile) Truncate(int64) error                 { return errReadOnly }
 func (f *inspectedFile) Sync() error                          { return errReadOnly }
 func (f *inspectedFile) SyncData() error                      { return errReadOnly }
-func (f *inspectedFile) CheckLinked() error                   { return nil }
 func (f *inspectedFile) Size() (int64, error)                 { return f.size, nil }
 
 // openInspected opens a file read-only. It does not create a missing file.

@@ -30,4 +30,3 @@ func (r readOnly) WriteDirect([]byte, int64) error      { return r.reject("write
 func (r readOnly) WriteDirectAll([][]byte, int64) error { return r.reject("write") }
 func (r readOnly) Allocate(int64, int64) error          { return r.reject("allocation") }
 func (r readOnly) Truncate(int64) error                 { return r.reject("truncation") }
-func (r readOnly) CheckLinked() error                   { return nil }

@@ -136,7 +136,7 @@ func (w *Write) Store(pieces [][]byte) error {
 	if err := f.file.SyncData(); err != nil {
 		return syncError(f.path, err)
 	}
-	if err := f.file.CheckLinked(); err != nil {
+	if err := vfs.CheckLinked(f.file); err != nil {
 		return syncError(f.path, err)
 	}
 	if !f.isListed.Load() {

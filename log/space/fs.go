@@ -106,6 +106,9 @@ type drawingLogFile struct {
 	share Share
 }
 
+// CheckLinked serves vfs.CheckLinked.
+func (f *drawingLogFile) CheckLinked() error { return vfs.CheckLinked(f.LogFile) }
+
 // WriteAt implements vfs.LogFile.
 func (f *drawingLogFile) WriteAt(p []byte, off int64) (n int, err error) {
 	err = f.r.retry(f.share, int64(len(p)), func() (err error) {

@@ -317,6 +317,3 @@ func (i crashInfo) Sys() any { return nil }
 
 // DeviceID returns the same ID for all files.
 func (i crashInfo) DeviceID() pebblevfs.DeviceID { return pebblevfs.DeviceID{} }
-
-// CheckLinked implements LogFile. No other program can reach a simulated disk.
-func (f *crashFile) CheckLinked() error { return nil }

@@ -295,5 +295,5 @@ func (f *faultyFile) Prefetch(offset, length int64) error {
 // Fd returns the wrapped file's descriptor, which Pebble uses for hints only.
 func (f *faultyFile) Fd() uintptr { return f.inner.Fd() }
 
-// CheckLinked implements LogFile, without faults.
-func (l *faultyLog) CheckLinked() error { return l.inner.CheckLinked() }
+// CheckLinked implements linkChecker, without faults.
+func (l *faultyLog) CheckLinked() error { return CheckLinked(l.inner) }

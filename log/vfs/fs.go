@@ -58,9 +58,6 @@ type LogFile interface {
 	SyncData() error
 	// Sync makes the written bytes and all of the file's metadata durable (fsync).
 	Sync() error
-	// CheckLinked returns ErrRemoved if the file has lost its last name other than through its FS. A
-	// sync of such a file succeeds, although nothing will find the bytes again.
-	CheckLinked() error
 	// Size returns the length in bytes.
 	Size() (int64, error)
 	// Close closes the file. It does not sync.

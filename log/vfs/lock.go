@@ -39,10 +39,19 @@ func (e *HeldError) Error() string {
 // Unwrap returns ErrLocked.
 func (e *HeldError) Unwrap() error { return ErrLocked }
 
-// LockDir locks the directory, which must exist, for this process until the returned lock is
+// LockDir locks the directory, which must exist, for this process until the returned Closer is
 // closed or the process ends, however it ends. When it is locked already, by this process or by
 // another, the error is a *HeldError that names the holder.
-func LockDir(fs FS, dir string, holder Holder) (*DirLock, error) {
+func LockDir(fs FS, dir string, holder Holder) (io.Closer, error) {
+	lock, err := NewDirLock(fs, dir, holder)
+	if err != nil {
+		return nil, err
+	}
+	return lock, nil
+}
+
+// NewDirLock is like LockDir, and returns a lock that can be checked.
+func NewDirLock(fs FS, dir string, holder Holder) (*DirLock, error) {
 	name := fs.PathJoin(dir, lockName)
 	lock, err := fs.Lock(name)
 	if errors.Is(err, ErrLocked) {

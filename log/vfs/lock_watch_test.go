@@ -13,7 +13,7 @@ func lockNewDir(t testing.TB) (dir string, _ *DirLock) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	lock, err := LockDir(OS(), dir, Holder{Pid: 1})
+	lock, err := NewDirLock(OS(), dir, Holder{Pid: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestALockNoticesTheLossOfItsDirectory(t *testing.T) {
 func TestALostLockLeavesItsSuccessorAlone(t *testing.T) {
 	dir, old := lockNewDir(t)
 	must(t, os.Remove(filepath.Join(dir, lockName)))
-	next, err := LockDir(OS(), dir, Holder{Pid: 2})
+	next, err := NewDirLock(OS(), dir, Holder{Pid: 2})
 	must(t, err)
 	must(t, errors.Join(old.Close(), next.Check(), next.Close()))
 }
@@ -74,7 +74,7 @@ func TestOnlyAnotherProgramUnlinksAFile(t *testing.T) {
 	} {
 		f := openLog(t, pool, name)
 		must(t, c.do())
-		if err := f.CheckLinked(); !errors.Is(err, c.want) {
+		if err := CheckLinked(f); !errors.Is(err, c.want) {
 			t.Errorf("case %d gives %v, want %v", i, err, c.want)
 		}
 		must(t, f.Close())
@@ -91,7 +91,7 @@ func BenchmarkCommitChecks(b *testing.B) {
 	}
 	defer f.Close()
 	block := AlignedBuffer(DirectAlign)
-	checks := func() error { return errors.Join(lock.Check(), f.CheckLinked()) }
+	checks := func() error { return errors.Join(lock.Check(), CheckLinked(f)) }
 	sync := func() error { return errors.Join(f.WriteDirect(block, 0), f.SyncData()) }
 	both := func() error { return errors.Join(sync(), checks()) }
 	for name, do := range map[string]func() error{"checks": checks, "sync": sync, "both": both} {

@@ -301,7 +301,7 @@ func (f *pooledFile) sync(do func(file LogFile) error) error {
 	return nil
 }
 
-// CheckLinked implements LogFile.
+// CheckLinked implements linkChecker.
 func (f *pooledFile) CheckLinked() error {
 	file, err := f.acquire()
 	if errors.Is(err, fs.ErrNotExist) { // It was evicted after its sync.
@@ -310,7 +310,7 @@ func (f *pooledFile) CheckLinked() error {
 		return nil // A shortage proves nothing.
 	}
 	defer f.release()
-	if err = file.CheckLinked(); err == nil {
+	if err = CheckLinked(file); err == nil {
 		return nil
 	}
 	f.state.Lock()

@@ -229,8 +229,8 @@ func (f *timedLogFile) Size() (int64, error) {
 	return f.inner.Size()
 }
 
-// CheckLinked implements LogFile. It does not wait for the disk.
-func (f *timedLogFile) CheckLinked() error { return f.inner.CheckLinked() }
+// CheckLinked implements linkChecker. It does not wait for the disk.
+func (f *timedLogFile) CheckLinked() error { return CheckLinked(f.inner) }
 
 // timedFile is any other file of a Timed.
 type timedFile struct {

@@ -191,3 +191,6 @@ func (f *watchedLog) ReadAt(p []byte, off int64) (int, error) {
 	n, err := f.LogFile.ReadAt(p, off)
 	return n, f.watch.record(f.path, off+int64(n), len(p)-n, err)
 }
+
+// CheckLinked serves vfs.CheckLinked.
+func (f *watchedLog) CheckLinked() error { return vfs.CheckLinked(f.LogFile) }

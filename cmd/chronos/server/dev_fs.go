@@ -22,6 +22,8 @@ func (noSyncFile) Sync() error { return nil }
 
 func (noSyncFile) SyncData() error { return nil }
 
+func (f noSyncFile) CheckLinked() error { return vfs.CheckLinked(f.LogFile) }
+
 func (f noSyncFile) ReadDirect(p []byte, off int64) (int, error) { return f.ReadAt(p, off) }
 
 func (f noSyncFile) WriteDirect(p []byte, off int64) error {
