@@ -42,6 +42,8 @@ var sweepsAll = flag.Bool("sweep.all", false, "run all cases of TestSweep on a b
 func TestSweep(t *testing.T) {
 	testenv.Slow(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	// A server's pools keep it alive for two collections, so each larger heap would allow a larger one.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
 	t.Run("node", func(t *testing.T) { newSweep(t, 1).run(t) })
 	t.Run("broker", func(t *testing.T) { newSweep(t, 3).run(t) })
 }
