@@ -25,33 +25,66 @@ func (m *Manager) isPastBootstrap() bool {
 		m.has(datadir.Topics) && !m.has(datadir.Metadata)
 }
 
-// openBrokerStore opens a broker's metadata, unless it is older than an image that the broker has
-// reconciled. The broker would otherwise undo the later changes of its directories.
-func (m *Manager) openBrokerStore(journaled []string) (err error) {
-	options, noted := m.storeOptions(true), m.inventory.Number(datadir.Metadata)
-	outdated := fmt.Errorf("%s %w: it had %d commands", options.Dir, metadata.ErrOutdated, noted)
-	refusal := fmt.Errorf("%w. Put the original back, and start again. If it is lost, start with an "+
-		"empty data directory; or, if some partitions have no other replica, start once with "+
-		"--accept-loss and run chronos cluster recover", outdated)
-	isLost := !m.has(datadir.Metadata, metadata.LogName) ||
-		!m.has(datadir.Metadata, metadata.LogName, log.RecoveryPointName) &&
-			int64(metadata.InspectEnd(m.o.FS, options.Dir)) < noted
-	if noted > 0 && isLost && !m.o.AcceptLoss {
-		return refusal // Opening would create files in the place of the originals.
+// checkBrokerMetadata refuses metadata that is older than an image that the broker has reconciled.
+// The broker would otherwise undo the later changes of its directories. The check precedes the
+// contact with other brokers, and the opening, which would recover or create files.
+func (m *Manager) checkBrokerMetadata() error {
+	dir, noted := m.storeOptions(true).Dir, m.inventory.Number(datadir.Metadata)
+	if noted == 0 || m.o.AcceptLoss {
+		return nil
 	}
+	if !m.has(datadir.Metadata, metadata.LogName) {
+		return m.refuseOutdated()
+	}
+	_, snapshotEnd, snapshotErr := metadata.InspectSnapshot(m.o.FS,
+		m.o.FS.PathJoin(dir, metadata.SnapshotName))
+	_, appliedErr := metadata.InspectApplied(m.o.FS, m.o.FS.PathJoin(dir, metadata.AppliedName))
+	for _, err := range []error{snapshotErr, appliedErr} {
+		if errors.Is(err, metadata.ErrCorruptSnapshot) {
+			return fmt.Errorf("open %s: %w", dir, err)
+		}
+	}
+	hasState, _, _ := log.InspectInventoryMark(m.o.FS, m.o.FS.PathJoin(dir, metadata.LogName))
+	end := noted
+	if errors.Is(appliedErr, fs.ErrNotExist) && m.has(datadir.Groups) { // The bootstrap has ended.
+		end = int64(snapshotEnd)
+	} else if !hasState || errors.Is(snapshotErr, fs.ErrNotExist) {
+		end = int64(metadata.InspectEnd(m.o.FS, dir))
+	}
+	if end < noted {
+		return m.refuseOutdated()
+	}
+	return nil
+}
+
+func (m *Manager) errOutdated() error {
+	return fmt.Errorf("%s %w: it had %d commands", m.storeOptions(true).Dir, metadata.ErrOutdated,
+		m.inventory.Number(datadir.Metadata))
+}
+
+func (m *Manager) refuseOutdated() error {
+	return fmt.Errorf("%w. Put the original back, and start again. If it is lost, start with an "+
+		"empty data directory; or, if some partitions have no other replica, start once with "+
+		"--accept-loss and run chronos cluster recover", m.errOutdated())
+}
+
+// openBrokerStore opens a broker's metadata, unless it is outdated.
+func (m *Manager) openBrokerStore(journaled []string) (err error) {
 	if err := m.broker.CheckRaftLogs(m.inventory, journaled); err != nil {
 		return err
 	}
+	options := m.storeOptions(true)
 	m.store, err = metadata.OpenStore(options)
 	switch {
 	case err != nil:
 		return fmt.Errorf("open %s: %w", options.Dir, err)
-	case int64(m.store.End()) >= noted:
+	case int64(m.store.End()) >= m.inventory.Number(datadir.Metadata):
 		return nil
 	case !m.o.AcceptLoss:
-		return refusal
+		return m.refuseOutdated()
 	}
-	m.o.Logger.Error("starting with outdated metadata because of --accept-loss", zap.Error(outdated))
+	m.o.Logger.Error("starting with outdated metadata because of --accept-loss",
+		zap.Error(m.errOutdated()))
 	m.inventory.Set(datadir.Metadata)
 	return nil
 }

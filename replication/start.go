@@ -83,6 +83,9 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 		err = m.readInventory()
 	}
 	if err == nil && m.broker != nil {
+		err = m.checkBrokerMetadata()
+	}
+	if err == nil && m.broker != nil {
 		err = adviseRestored(restored, m.joinCluster(ctx))
 	}
 	if err == nil {

@@ -159,7 +159,8 @@ func (s *site) finishCopy(c cut, found, original *vfs.Crash) {
 	for _, name := range c.lacks {
 		isOfLog := slices.Contains([]string{"topics", "shared", "groups"}, strings.Split(name, "/")[2])
 		isAsFound := maps.Equal(s.contents(s.disk, name), s.contents(found, name))
-		if isOfLog && isAsFound && !isDir(original, name) {
+		// A repair from another replica fills in only its own part of a shared file.
+		if isOfLog && (isAsFound || path.Ext(name) == ".shared") && !isDir(original, name) {
 			s.copyFrom(original, name)
 		}
 	}
