@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -32,6 +33,20 @@ func Check(dir string, o Options, entries []JournalEntry) error {
 func CheckFiles(dir string, o Options, hasEntries bool) error {
 	r := newInspection(dir, o, hasEntries)
 	return errors.Join(r.inspectFiles(), r.abandon())
+}
+
+// CheckEnd returns an error if a log without its recovery state has fewer batches than the
+// inventory has noted. Only then does it read them.
+func CheckEnd(dir string, o Options) error {
+	noted, isNoted := (&Log{dir: dir, o: o}).notedState()
+	if hasState, _, err := InspectInventoryMark(o.FS, dir); hasState || !isNoted {
+		return err
+	}
+	if sum, _ := Verify(dir, VerifyOptions{FS: o.FS}); sum.End < noted.flushed {
+		return fmt.Errorf("%w: %s lacks its recovery point, and ends at offset %d instead of %d",
+			ErrCorrupt, dir, sum.End, noted.flushed)
+	}
+	return nil
 }
 
 func newInspection(dir string, o Options, hasEntries bool) *recovery {

@@ -27,6 +27,9 @@ func (b *Broker) CheckRaftLogs(v *inventory.Inventory, journaled []string) error
 		}
 		o := log.Options{FS: b.disk.FS, Name: name, Inventory: v}
 		err := log.CheckFiles(dir, o, slices.Contains(journaled, name))
+		if err == nil {
+			err = log.CheckEnd(dir, o)
+		}
 		if errors.Is(err, log.ErrCorrupt) {
 			faults[name] = err
 		}
