@@ -65,6 +65,7 @@ func (x teams) command(user, line string) *exec.Cmd {
 	}
 	cmd := exec.CommandContext(x.Context(), binary, strings.Fields(line)...)
 	cmd.Dir, cmd.Env = x.dir, []string{"XDG_CONFIG_HOME=" + x.dir, "HOME=" + x.dir}
+	cmd.Env = append(cmd.Env, "CHRONOS_MUTANT="+os.Getenv("CHRONOS_MUTANT")) // See package mutants.
 	return cmd
 }
 
