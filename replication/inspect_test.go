@@ -420,7 +420,8 @@ func TestVerifyReportsEveryCorruptFile(t *testing.T) {
 		case kind == "recovery-point":
 			step = 2 * 512 // only the magic of both slots; package log tests the other bytes
 		}
-		for i := 0; i < len(whole); i += step * seeds.Stride() {
+		// Only the length of the inventory's mark has a meaning.
+		for i := 0; i < len(strings.TrimSuffix(string(whole), "inventory\n")); i += step * seeds.Stride() {
 			changed := slices.Clone(whole)
 			changed[i] ^= 0x10
 			v.put(path, changed)
