@@ -34,6 +34,7 @@ var layers = map[string]int{
 
 	"replication/progress": 6, "replication/metadata": 6, "replication/bounds": 6, "replication/dueids": 6,
 	"replication/placement": 6, "replication/scrub": 6, "replication/throttle": 6, "replication/objectstore": 6,
+	"replication/input":     6,
 	"replication/producers": 7, "replication/validator": 7, "replication/recordid": 7, "replication/datadir": 7,
 	"replication/raftgroup": 7, "replication/batchorder": 7, "replication/backup/cut": 7, "replication/backup": 8,
 	"replication/partition": 8, "replication/inspect": 8, "replication/tier": 8, "replication/cluster/topology": 8,
@@ -81,7 +82,7 @@ const pebble = "github.com/cockroachdb/pebble"
 // argument. forbiddenDeps and bans restrict their file access.
 var purePackages = []string{
 	"cmd/chronos/internal/service/record",
-	"log/batch/timetext", "timer/jobfloor",
+	"log/batch/timetext", "timer/jobfloor", "replication/input",
 	"timer/entry", "timer/staging", "timer/window", "timer/wheel", "timer/recur", "log/base/varint", "timer/dues",
 	"replication/progress", "replication/producers", "replication/bounds", "replication/raftgroup",
 	"replication/placement", "groups/share", "groups/ledger", "groups/deadletter", "groups/flow",

@@ -42,7 +42,7 @@ groups:
       # has the conditions of one server, and the second those that every broker reports.
       - alert: ChronosDBConditionFailing
         expr: |
-          chronos_condition{condition!~"partitions|brokers|metadata_quorum|addresses|disk_stall|offline_partitions|clock|restore|leaderless_partitions|unwritable_partitions|insync_replicas|share_dead_letters|share_unfinished_jobs|remote_uploads|remote_reads"} >= 2
+          chronos_condition{condition!~"input_wait|partitions|brokers|metadata_quorum|addresses|disk_stall|offline_partitions|clock|restore|leaderless_partitions|unwritable_partitions|insync_replicas|share_dead_letters|share_unfinished_jobs|remote_uploads|remote_reads"} >= 2
           or max by (job, condition) (chronos_condition{condition=~"partitions|brokers|metadata_quorum|addresses|remote_uploads|remote_reads"}) >= 2
         for: 2m
         labels: {severity: critical}
@@ -54,7 +54,7 @@ groups:
 
       - alert: ChronosDBConditionWarning
         expr: |
-          chronos_condition{condition!~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|slow_disks|broker_links|racks|share_dropped_jobs|share_workers|share_repeated_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
+          chronos_condition{condition!~"input_wait|partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|corruption|tls_certificate|peer_certificate|brokers|broker_disks|slow_disks|broker_links|racks|share_dropped_jobs|share_workers|share_repeated_jobs|remote_uploads|remote_cleanup|disk_cleanup"} == 1
           or max by (job, condition) (chronos_condition{condition=~"partitions|addresses|security_settings|share_retention|share_progress|share_key_order|share_old_jobs|remote_cleanup|disk_cleanup|slow_disks|broker_links"}) == 1
         for: 15m
         labels: {severity: warning}
@@ -207,6 +207,16 @@ groups:
           remedy: >-
             Run "chronos doctor". If it finds no problem, more records are due than the server can
             deliver; check its CPU and the latency of its disk.
+
+      - alert: ChronosDBWaitsForRelay
+        expr: max by (job, topic) (chronos_input_wait_seconds) > 10
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The deliveries of topic {{ $labels.topic }} have waited for a relay for {{ $value | humanizeDuration }}.
+          remedy: >-
+            Run "chronos doctor", which names the route, the cause, and the command that ends the wait.
 
       # The late records after a restart or a resume leave the window before the alert fires.
       # Prometheus 3 stores the bucket's bound as "1.0".

@@ -33,7 +33,7 @@ func (s *Schedule) Backlog() Backlog {
 	b := Backlog{Retries: s.stats.retries.Load()}
 	next, now := UnixMs(s.stats.nextDue.Load()), s.wall()
 	overdue, unread := now.Sub(min(max(next, 0), now)), s.unappliedFor()
-	if max(overdue, unread) == 0 || s.IsPaused() || !s.o.ClockTrusted() {
+	if max(overdue, unread) == 0 || s.IsPaused() || s.AwaitsInput() || !s.o.ClockTrusted() {
 		return b
 	}
 	b.Overdue = max(overdue, unread)

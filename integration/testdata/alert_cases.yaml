@@ -331,6 +331,26 @@ tests:
       - {expr: *firing, eval_time: 12m, exp_samples: []}
       - {expr: *firing, eval_time: 20m, exp_samples: []}
 
+  - name: ChronosDBWaitsForRelay fires once for a topic
+    interval: 1m
+    input_series:
+      - {series: 'chronos_input_wait_seconds{job="c", instance="1", topic="t"}', values: 0+60x10}
+      - {series: 'chronos_input_wait_seconds{job="c", instance="2", topic="t"}', values: 0+60x10}
+      - {series: 'chronos_condition{job="c", instance="1", condition="input_wait"}', values: 0 2x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {value: 1, labels: '{alertname="ChronosDBWaitsForRelay", severity="critical", job="c", topic="t"}'}
+
+  - name: ChronosDBWaitsForRelay is quiet for a standby's takeover
+    interval: 1m
+    input_series:
+      - {series: 'chronos_input_wait_seconds{job="c", instance="1", topic="t"}', values: 0 12 0x8}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+
   - name: ChronosDBDeliveriesLate fires once, with either spelling of the bound
     interval: 1m
     input_series:

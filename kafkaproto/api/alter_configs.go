@@ -145,7 +145,7 @@ func (s *Service) alterResource(c *call, a alteration) error {
 		if err != nil {
 			return err
 		}
-		return s.o.Replicas.ChangeConfigs(topic.ID, a.change(), a.validateOnly)
+		return s.o.Replicas.ChangeConfigs(topic.ID, c.guardInputs(a), a.validateOnly)
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if a.resource.name == "" {
 			return refusef(kerr.InvalidRequest, "Default group resources are not allowed.")

@@ -90,6 +90,7 @@ func (p *Partition) releaseBatch(
 	now, clockEpoch := p.node.Clock.Stamp()
 	r, unlock, err := p.prepareRelease(base, check, staging.Commit{
 		Now: now, Released: released, ClockEpoch: clockEpoch, Postpone: p.node.Clock.Correction,
+		KeepsTimes: p.config.Load().InputRoutes != "",
 	})
 	if err != nil {
 		return err

@@ -75,7 +75,11 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 	if options.Recur.Cron != "" && info.Warning == "" {
 		info.Warning = recur.Warning(options.Recur.Cron)
 	}
-	return d, d.schedule(rec, &control, &options, p, &info.Effects)
+	err = d.schedule(rec, &control, &options, p, &info.Effects)
+	if p.Relayed != nil && control.HasTs && !control.Recurs() {
+		d.keepReplaceable()
+	}
+	return d, err
 }
 
 // schedule sets the due time and the options of a record that is not a cancellation.

@@ -1,6 +1,10 @@
 package staging
 
-import "github.com/chronosdb/chronosdb/log/batch"
+import (
+	"cmp"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+)
 
 // This file lets the records of one batch act on a schedule ID as if they were sent one by one.
 // Only the staging knows which of them are duplicates. If they differ, the lookup therefore returns
@@ -11,6 +15,8 @@ type series struct {
 	declared Declarations
 	running  map[string]Running
 	now      UnixMs
+	// acceptedAt is the time at which the next record was accepted, or 0 for now.
+	acceptedAt UnixMs
 	// isFinal is set if running has the result of the lookup, and the records take effect at now.
 	isFinal     bool
 	isForgetful bool
@@ -68,7 +74,8 @@ func (s *series) next(rec *batch.Record, options *ScheduleOptions) (job Running,
 	if s.isForgetful && !job.HasEnded {
 		job.Memory = nil
 	}
-	isOver := s.isFinal && options.Recur.Until < s.now && !job.Ends && (job.Restarts || job.HasOwnTime)
+	isOver := s.isFinal && options.Recur.Until < cmp.Or(s.acceptedAt, s.now) && !job.Ends &&
+		(job.Restarts || job.HasOwnTime)
 	switch {
 	case isOver && state.isDueSingle: // That record is a job already, so there is nothing to end.
 		return Running{IsSame: true, IsRetimed: true, HasEnded: true}, true

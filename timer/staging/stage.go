@@ -59,6 +59,8 @@ type Plan struct {
 	// Transactional makes the records txn-staged, so that they take effect only when their transaction
 	// commits. See Release and Plain.
 	Transactional bool
+	// Relayed may be set together with Transactional.
+	Relayed *Relayed
 	// Split omits the unscheduled records, which Plain then returns for the partition log. Otherwise
 	// they are staged as due now.
 	Split bool
@@ -150,7 +152,7 @@ func StageFrom(
 		if !ok {
 			break
 		}
-		d, err := decide(&rec, src, &p, &info)
+		d, err := p.decide(&rec, src, &info)
 		if err != nil {
 			return nil, Info{}, &batch.RecordError{Index: info.Count, Err: err}
 		}

@@ -65,6 +65,9 @@ type Commit struct {
 	IsForgetful    bool                            // as in Plan
 	// IsLookedUp is set if Running is known. Otherwise the declarations stay as they were sent.
 	IsLookedUp bool
+	// KeepsTimes is set in a topic that waits for a relay. A record then keeps a due time that has
+	// passed, and a series that has ended since its acceptance gets its late run.
+	KeepsTimes bool
 
 	series series
 }
@@ -117,7 +120,12 @@ func (i *Info) release(rec *batch.Record, d *Decision, c *Commit) error {
 		d.Due = d.Due.Add(roundToInterval(all, options.Recur.Every))
 		d.setClockEpoch(c.ClockEpoch) // Treat the record as sent now with its remaining delay.
 	}
-	d.Appended, d.Due = c.Now, max(d.Due, c.Now)
+	if c.KeepsTimes && d.Action == ActionDeliver {
+		c.series.acceptedAt = d.Appended
+	} else {
+		d.Due = max(d.Due, c.Now)
+	}
+	d.Appended = c.Now
 	id, recurs := options.ID, options.Recur.recurs()
 	if options.Cancel != nil {
 		id = options.Cancel

@@ -17,8 +17,8 @@ var gainsOfLevels = [metadata.FeatureLevel + 1]string{
 		"replaced within its batch",
 	5: "the fixes that let a cancellation reach dead jobs, very long backlogs, and jobs by prefix " +
 		"or from a transaction, and that keep an ended series from starting afresh",
-	6: "--no-worker-warning for queues, and the group configs consumer.assignment.interval.ms and " +
-		"consumer.assignor.offload.enable",
+	6: "the wait for a relay, --no-worker-warning for queues, and the group configs " +
+		"consumer.assignment.interval.ms and consumer.assignor.offload.enable",
 }
 
 // levelNotes returns the notes about the feature level. They are no conditions, because an upgrade

@@ -88,6 +88,7 @@ func (s *Server) collectHealth() health.Stats {
 		s.backlog.reading(partition, backlog, now),
 		s.coordinatorsReading(), s.logOutputReading(now),
 	}
+	f.Others = append(f.Others, inputReadings(s.replicas.Inputs())...)
 	readsFail := s.remoteReads.update(s.replicas.Remote().Stats().DownloadErrors, now, false)
 	f.Others = append(f.Others, remoteReadings(s.replicas.RemoteProblems(), storeProblems{
 		readsFail: readsFail, purge: s.replicas.Remote().PurgeProblem(),

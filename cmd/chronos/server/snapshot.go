@@ -19,7 +19,7 @@ func newExporter(s *Server) *metrics.Exporter {
 			Shares: s.shares.Metrics(), Users: s.userUsage(),
 			Offsets: metrics.CountOffsets(metrics.OffsetsOf(s.replicas), s.shares.EachGroup),
 			Now:     replicas.Clock.Server, ShareStats: s.coordinators.Groups.ShareStats(),
-			Queues: s.shares.Health(), Overdue: backlog.Overdue,
+			Queues: s.shares.Health(), Overdue: backlog.Overdue, Inputs: s.replicas.Inputs(),
 		}
 	}, s.clock, stalls.Stalled)
 	return metrics.New(func() metrics.Snapshot {

@@ -35,6 +35,17 @@ var conditionFamilies = []family{
 		prometheus.GaugeValue, "", scalar(func(s Snapshot) float64 { return s.Stall.Seconds() }),
 	},
 	{
+		"chronos_input_wait_seconds", "How long a topic's deliveries have been waiting for a relay. " +
+			"Only topics that list a route have a sample.", prometheus.GaugeValue, "topic",
+		func(s Snapshot) map[string]float64 {
+			out := make(map[string]float64, len(s.Inputs))
+			for topic, status := range s.Inputs {
+				out[topic] = status.Wait.Seconds()
+			}
+			return out
+		},
+	},
+	{
 		"chronos_logger_dropped_lines_total", "Log lines that standard error did not take.",
 		prometheus.CounterValue, "", scalar(func(s Snapshot) float64 { return float64(s.DroppedLines) }),
 	},

@@ -18,6 +18,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/space"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
+	"github.com/chronosdb/chronosdb/replication/input"
 )
 
 // Snapshot holds the statistics of all components, read once per scrape.
@@ -32,7 +33,8 @@ type Snapshot struct {
 	Memory       memory.Metrics
 	ShareStats   map[string]groups.ShareStats
 	Queues       queues.Health
-	Overdue      time.Duration // see timer.Backlog
+	Overdue      time.Duration           // see timer.Backlog
+	Inputs       map[string]input.Status // by topic
 	Offsets      OffsetStats
 	Levels       map[string]condition.Level // from the latest health check
 	Limits       []condition.Limit

@@ -17,6 +17,7 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
+	"github.com/chronosdb/chronosdb/replication/input"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
@@ -55,6 +56,7 @@ func fullSnapshot() Snapshot {
 		}},
 	}
 	s.Limits = []condition.Limit{{Name: "things", Used: 1, Max: 2}}
+	s.Inputs = map[string]input.Status{"t": {}}
 	s.Levels = map[string]condition.Level{"things": condition.Fine}
 	s.Groups.Groups = map[string]int64{"Stable": 1}
 	s.Shares.Groups = map[string]dispatch.GroupMetrics{"g": {}}
