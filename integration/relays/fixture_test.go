@@ -170,17 +170,24 @@ type instance struct {
 	stop func()
 }
 
-func newRelay(from, to *side, o relay.Options) *relay.Relay {
+func between(from, to *side, o relay.Options) relay.Options {
 	o.From, o.To, o.Name, o.Clock, o.Logger = from, to, relay.DefaultName, clock.Real(), zaptest.NewLogger(from.t)
+	return o
+}
+
+func newRelay(from, to *side, o relay.Options) *relay.Relay {
+	o = between(from, to, o)
 	if o.Routes == nil {
 		o.Routes = []relay.Route{route}
 	}
 	return relay.New(o)
 }
 
-func start(from, to *side, o relay.Options) instance {
-	ctx, cancel := context.WithCancel(from.t.Context())
-	i, result := instance{Relay: newRelay(from, to, o), t: from.t}, make(chan error, 1)
+func start(from, to *side, o relay.Options) instance { return run(from.t, newRelay(from, to, o)) }
+
+func run(t *testing.T, r *relay.Relay) instance {
+	ctx, cancel := context.WithCancel(t.Context())
+	i, result := instance{Relay: r, t: t}, make(chan error, 1)
 	go func() { result <- i.Run(ctx) }()
 	i.stop = sync.OnceFunc(func() {
 		cancel()

@@ -107,6 +107,10 @@ func TestOldPositions(t *testing.T) {
 			r.await(isWell)
 			s.expect("out", "a b c d e")
 			r.stop()
+			s.produce(record(1, "e2"))
+			r = startBeside(s, s, relay.Options{})
+			s.expect("back", "a b c d e e2")
+			r.stop()
 
 			// The position has kept the count of resumptions, so the old code stays used.
 			s.produce(record(0, "lost too"), record(0, "f"))

@@ -7,11 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/log/compression"
 )
 
 const (
@@ -24,51 +22,97 @@ const (
 // commit stores records together with the position that they lead to from base. A partition stops
 // before a record that neither the target nor the rejected topic takes.
 func (s *session) commit(ctx context.Context, base position, records []*record) error {
-	for ctx.Err() == nil { // Each repetition has fewer records.
+	assign(records, len(s.w.topics[s.Target].leaders), s.o.KeepPartitions)
+	for limit := len(records); ctx.Err() == nil; { // Each repetition has fewer records.
 		hadRecords := len(records) > 0
-		records = slices.DeleteFunc(records, func(r *record) bool {
-			return len(s.held) > 0 && s.held[r.partition] != nil && r.offset >= s.held[r.partition].offset
-		})
+		records = s.withoutHeld(records)
 		if hadRecords && len(records) == 0 {
 			return nil
 		}
-		next, last, count := base, make([]*record, len(base.Marks)), 0
-		for _, r := range records {
-			last[r.partition] = r
-			if !r.isSkipped {
-				count++
-			}
+		waves, count := [][]*record{records[:min(limit, len(records))]}, min(limit, len(records))
+		if s.waits && len(s.w.topics[s.Target].leaders) > 1 {
+			waves, count = wavesOf(waves[0])
 		}
-		last = slices.DeleteFunc(last, func(r *record) bool { return r == nil })
-		next.Marks = slices.Clone(base.Marks)
-		for _, r := range last {
-			next.Marks[r.partition] = r.mark()
-		}
-		result, err := s.transact(ctx, records, positionKey, next)
-		if err != nil {
+		next, last, copied := base.after(records[:count])
+		result, err := s.transact(ctx, waves, positionKey, next)
+		switch {
+		case err != nil:
 			return fmt.Errorf("target: %w", err)
-		}
-		for _, r := range result.blocked {
-			s.hold(records, r)
-		}
-		if len(result.blocked) > 0 {
+		case len(result.blocked) > 0:
+			s.holdAll(records, result.blocked)
 			continue
-		} else if half := len(records) / 2; result.isTooSlow {
-			if err := s.commit(ctx, base, records[:half]); err != nil {
-				return err
-			}
-			base, records = s.position, records[half:]
+		case result.isTooSlow:
+			limit = count / 2
 			continue
 		}
 		for _, r := range result.rejected {
 			s.logger.Warn("record rejected", zap.Int32("partition", r.partition),
 				zap.Int64("offset", r.offset), zap.String("topic", s.o.RejectedTopic), zap.Error(r.reason))
 		}
-		s.position = next
-		s.status.noteCommit(next.Marks, last, count-len(result.rejected), len(result.rejected))
-		return nil
+		s.position, base, records = next, next, records[count:]
+		s.status.noteCommit(next.Marks, last, copied-len(result.rejected), len(result.rejected))
+		if len(records) == 0 {
+			return nil
+		}
+		s.publishCopied()
+		if len(result.rejected) <= rejectionsMax/2 {
+			limit *= 2
+		}
+		limit = min(limit, len(records))
 	}
 	return ctx.Err()
+}
+
+// after returns the position that records lead to, the last record of each partition, and the
+// number of those that are not skipped.
+func (p position) after(records []*record) (_ position, last []*record, count int) {
+	last = make([]*record, len(p.Marks))
+	for _, r := range records {
+		last[r.partition] = r
+		if !r.isSkipped {
+			count++
+		}
+	}
+	last = slices.DeleteFunc(last, func(r *record) bool { return r == nil })
+	p.Marks = slices.Clone(p.Marks)
+	for _, r := range last {
+		p.Marks[r.partition] = r.mark()
+	}
+	return p, last, count
+}
+
+// withoutHeld removes the records that wait behind a held one. If the target waits for the route,
+// those are the later records of all partitions, which must keep their order.
+func (s *session) withoutHeld(records []*record) []*record {
+	isHeld := func(r *record) bool {
+		return s.held[r.partition] != nil && r.offset >= s.held[r.partition].offset
+	}
+	if len(s.held) == 0 {
+		return records
+	} else if i := slices.IndexFunc(records, isHeld); s.waits && i >= 0 {
+		return records[:i]
+	}
+	return slices.DeleteFunc(records, isHeld)
+}
+
+// holdAll holds the refused records. If the target waits for the route, it holds only the first,
+// and stops the reader.
+func (s *session) holdAll(records []*record, blocked []refusal) {
+	if s.waits {
+		index := func(b refusal) int { return slices.IndexFunc(records, b.isOf) }
+		first := slices.MinFunc(blocked, func(a, b refusal) int { return index(a) - index(b) })
+		blocked = []refusal{first}
+		clear(s.held)
+		s.stopReading()
+	}
+	for _, r := range blocked {
+		s.hold(records, r)
+	}
+}
+
+// isOf also recognizes the original of a copy for the rejected topic.
+func (r refusal) isOf(other *record) bool {
+	return r.partition == other.partition && r.offset == other.offset
 }
 
 // hold makes a partition wait at a refused record, unless it waits at an earlier one.
@@ -76,8 +120,7 @@ func (s *session) hold(records []*record, refused refusal) {
 	if earlier := s.held[refused.partition]; earlier != nil && earlier.offset < refused.offset {
 		return
 	}
-	r := *records[slices.IndexFunc(records, // The refusal may have the rejected topic's copy.
-		func(r *record) bool { return r.partition == refused.partition && r.offset == refused.offset })]
+	r := *records[slices.IndexFunc(records, refused.isOf)]
 	r.key, r.value = slices.Clone(r.key), slices.Clone(r.value) // They pin a fetch response.
 	r.headers.Bytes = slices.Clone(r.headers.Bytes)
 	s.held[r.partition] = &r
@@ -98,8 +141,11 @@ type outcome struct {
 // transact writes records, and a value for the position topic. It aborts if a record is blocked,
 // because later records of its partition may already be in other partitions of the target.
 func (s *session) transact(
-	stop context.Context, records []*record, key string, value any,
+	stop context.Context, waves [][]*record, key string, value any,
 ) (o outcome, _ error) {
+	if s.isSpent() {
+		return o, errRenew
+	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(stop))
 	defer cancel()
 	if s.w.txn != nil { // Each request also has its own timeout.
@@ -113,9 +159,11 @@ func (s *session) transact(
 		return o, err
 	}
 	now := clock.ToMs(s.o.Clock.Now())
-	own := &record{key: []byte(key), value: encoded, timestamp: now, codec: compression.Snappy}
-	s.enqueue(records)
-	for own != nil || len(s.w.busy) > 0 {
+	own := &record{key: []byte(key), value: encoded, timestamp: now}
+	for own != nil || len(s.w.busy) > 0 || len(waves) > 0 {
+		for ; len(s.w.busy) == 0 && len(waves) > 0; waves = waves[1:] {
+			s.enqueue(waves[0])
+		}
 		if own != nil && (s.w.txn != nil || len(s.w.busy) == 0) { // Without a transaction, it goes last.
 			s.w.enqueue(place{s.id, 0}, own)
 			own = nil
@@ -144,20 +192,12 @@ func (s *session) transact(
 	return o, s.w.txn.end(ctx, true)
 }
 
-// enqueue chooses the partitions. The records of one source partition that have no key stay
-// together, and so in order.
+func (s *session) isSpent() bool { return s.w.txn != nil && s.w.txn.isSpent }
+
 func (s *session) enqueue(records []*record) {
-	likeJava, keyed := kgo.StickyKeyPartitioner(nil).ForTopic(""), new(kgo.Record)
-	n := len(s.w.topics[s.Target].leaders)
 	for _, r := range records {
-		if r.isSkipped {
-			continue
+		if !r.isSkipped {
+			s.w.enqueue(place{s.Target, r.target}, r)
 		}
-		partition := int(r.partition) % n
-		keyed.Key = r.key
-		if r.key != nil && !s.o.KeepPartitions {
-			partition = likeJava.Partition(keyed, n)
-		}
-		s.w.enqueue(place{s.Target, int32(partition)}, r)
 	}
 }

@@ -90,6 +90,7 @@ func (r *route) standBy(ctx context.Context, m *member, v *view) error {
 			if err := v.update(later); err != nil {
 				return err
 			}
+			r.notePositions(earlier.written[r.id])
 			if p, old := v.written[r.id], earlier.written[r.id]; old.err == nil &&
 				(p.isMissing() || p.err == nil && p.id != old.id) {
 				return errRejoin

@@ -40,6 +40,7 @@ func (r *Relay) collect(out chan<- prometheus.Metric) {
 		const gauge, counter = prometheus.GaugeValue, prometheus.CounterValue
 		add("active", gauge, map[Role]float64{Active: 1}[report.Role], "1 on the instance that copies.")
 		add("problems", gauge, float64(len(report.Problems)), "Problems that /health lists.")
+		add("warnings", gauge, float64(len(report.Warnings)), "Warnings that /health lists.")
 		add("lag_records", gauge, float64(report.LagRecords), "Offsets of the source that are not copied yet.")
 		add("lag_seconds", gauge, report.LagSeconds, "Age of the oldest of those offsets.")
 		add("copied_records_total", counter, float64(report.Copied), "Records in the target topic.")

@@ -3,6 +3,7 @@ package relay
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -33,6 +34,8 @@ type cursor struct {
 	start     int64 // of the log
 	idle      int   // counts the fetches since the last one with data
 	err       error // ends the reading
+
+	isVerified bool
 }
 
 // gap means that a partition does not continue at its mark.
@@ -147,26 +150,44 @@ func (l link) epochEnds(ctx context.Context, cursors []*cursor) (map[int32]int64
 	return ends, nil
 }
 
+// fetchSize limits a response and each of its partitions in bytes, and the wait for records.
+type fetchSize struct {
+	response, partition int
+	wait                time.Duration
+}
+
+// fetchByName is for a topic without an ID. Its broker may still offer the versions that need one.
+type fetchByName struct{ *kmsg.FetchRequest }
+
+// MaxVersion returns the last version that has topic names.
+func (fetchByName) MaxVersion() int16 { return 12 }
+
 // fetch sends one request, visits the new offsets, and moves the cursors or sets their errors.
 func (l link) fetch(
-	ctx context.Context, cursors []*cursor, bytesMax int, visit func(record) error,
+	ctx context.Context, cursors []*cursor, size fetchSize, visit func(record) error,
 ) (hasMore bool, _ error) {
 	t := kmsg.FetchRequestTopic{Topic: l.name, TopicID: l.topic.id}
 	byPartition := make(map[int32]*cursor, len(cursors))
 	for _, c := range cursors {
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.CurrentLeaderEpoch = c.partition, l.topic.leaders[c.partition].epoch
-		p.FetchOffset, p.PartitionMaxBytes = c.Next, int32(bytesMax)
+		p.FetchOffset, p.PartitionMaxBytes = c.Next, int32(size.partition)
 		if c.Sum != 0 {
 			p.FetchOffset--
 		}
 		t.Partitions, byPartition[c.partition] = append(t.Partitions, p), c
 	}
 	request := kmsg.NewPtrFetchRequest()
-	request.MaxWaitMillis, request.IsolationLevel = int32(fetchWait.Milliseconds()), readCommitted
-	request.MinBytes, request.MaxBytes, request.Topics = 1, int32(bytesMax), append(request.Topics, t)
-	response, err := request.RequestWith(ctx, l.broker)
-	if err != nil {
+	request.MaxWaitMillis, request.IsolationLevel = int32(size.wait.Milliseconds()), readCommitted
+	request.MinBytes, request.MaxBytes = 1, int32(size.response)
+	request.Topics = append(request.Topics, t)
+	var versioned kmsg.Request = request
+	if l.topic.id == [16]byte{} {
+		versioned = fetchByName{request}
+	}
+	raw, err := l.broker.Request(ctx, versioned)
+	response, ok := raw.(*kmsg.FetchResponse)
+	if err != nil || !ok {
 		return false, err
 	}
 	for _, t := range response.Topics {
@@ -185,7 +206,7 @@ func (c *cursor) read(p *kmsg.FetchResponseTopicPartition, visit func(record) er
 	if len(p.RecordBatches) > 0 {
 		c.idle = 0
 	}
-	return decode(p, func(r record) error {
+	err := decode(p, func(r record) error {
 		switch {
 		case r.offset < c.Next-1:
 			return nil
@@ -198,4 +219,8 @@ func (c *cursor) read(p *kmsg.FetchResponseTopicPartition, visit func(record) er
 		c.Sum = 0
 		return nil
 	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
 }

@@ -41,25 +41,41 @@ func markAt(offset int64) mark { return mark{Next: offset, Epoch: -1} }
 type position struct {
 	Format int      `json:"format"`
 	Source identity `json:"source"`
+	// Target is the ID of the target topic. Version 0.5.0 ignores and omits it. A restore of the whole
+	// cluster keeps that ID, and restores the position with it.
+	Target string `json:"target,omitempty"`
 	// Resumed counts the uses of --resume, so that each of its codes works once.
 	Resumed int    `json:"resumed"`
 	Marks   []mark `json:"partitions"`
 }
 
+// hasOtherTarget reports whether the position was stored for another topic than the one with id.
+func (p position) hasOtherTarget(id string) bool {
+	none := topic{}.identity().Topic
+	return p.Target != id && p.Target != "" && p.Target != none && id != none
+}
+
+// hasOtherSource reports whether the position was stored for another topic than source.
+func (p position) hasOtherSource(source topic) bool {
+	now, hadNoID := source.identity(), p.Source.Topic == topic{}.identity().Topic
+	return p.Source.Topic != now.Topic && (!hadNoID || p.Source.Cluster != now.Cluster)
+}
+
+func (p position) hasMarksOf(other *position) bool { return slices.Equal(p.Marks, other.Marks) }
+
 // fit adapts a position to the source as it is now. It fails if the source was replaced, unless the
 // operator has agreed to resume.
 func (p position) fit(source topic, resumes bool) (position, error) {
 	now, partitions, first := source.identity(), len(source.leaders), int64(0)
-	hadNoID := p.Source.Topic == topic{}.identity().Topic
-	isNew := p.Source.Topic != now.Topic && (!hadNoID || p.Source.Cluster != now.Cluster)
+	isNew := p.hasOtherSource(source)
 	switch {
 	case p.Format == 0 || isNew && resumes:
 		p.Marks, first = nil, service.Earliest
 	case resumes:
 		p.Marks = p.Marks[:min(len(p.Marks), partitions)]
 	case isNew:
-		return p, errors.New("the source topic was created again, or belongs to another cluster, which " +
-			"needs its own --name; to copy it from its start")
+		return p, errors.New("the source topic was restored or created again, or belongs to another " +
+			"cluster, which needs its own --name; to copy it from its first record, or from --start")
 	case p.Source.Cluster != now.Cluster || partitions < len(p.Marks):
 		return p, errors.New("the source was restored, and may lack or repeat records; to go on")
 	}
@@ -68,11 +84,10 @@ func (p position) fit(source topic, resumes bool) (position, error) {
 	return p, nil
 }
 
-// load returns the last committed position before a barrier, or the zero value if there is none.
-// Reading the barrier proves that the broker has every earlier transaction.
-func (s *session) load(ctx context.Context, barrier int64) (p position, _ error) {
-	t := s.w.topics[s.id]
-	l := link{broker(s.w.client, t.leaders[0].broker), s.id, t}
+// readPosition returns the last committed position up to a barrier, or the zero value if there is
+// none. Reading the barrier proves that the broker has every earlier transaction.
+func readPosition(ctx context.Context, l link, barrier int64) (p position, _ error) {
+	size := fetchSize{routeBytesMin, routeBytesMin, fetchWait}
 	starts, err := l.offsets(ctx, []*cursor{{}}, service.Earliest)
 	start, ok := starts[0]
 	if err != nil || !ok {
@@ -84,7 +99,7 @@ func (s *session) load(ctx context.Context, barrier int64) (p position, _ error)
 		span *= searchFactor
 		from = max(start, barrier-span)
 		for c := (&cursor{mark: markAt(from)}); c.Next <= barrier; {
-			_, err := l.fetch(ctx, []*cursor{c}, routeBytesMin, func(r record) error {
+			_, err := l.fetch(ctx, []*cursor{c}, size, func(r record) error {
 				if !r.isSkipped && string(r.key) == positionKey {
 					value = append([]byte{}, r.value...)
 				}
@@ -95,7 +110,7 @@ func (s *session) load(ctx context.Context, barrier int64) (p position, _ error)
 			}
 		}
 	}
-	const remedy = "to copy the source from its start, delete that topic"
+	const remedy = "to begin again, delete that topic"
 	switch {
 	case value == nil && start > 0:
 		return p, errors.New("the position was deleted; " + remedy)

@@ -26,12 +26,18 @@ type record struct {
 	timestamp        batch.UnixMs
 	offset           int64
 	partition, epoch int32
+	target           int32 // the partition, once it is assigned
 	codec            compression.Codec
 	// isSkipped is set for a marker, an aborted record and an absent one, which only move the mark.
 	isSkipped, isAbsent bool
 	// isLast is set if the source had no later committed record at the time of the fetch.
 	isLast bool
+	// hasAppendTime is set if the timestamp comes from the source's broker.
+	hasAppendTime, endsBatch bool
 }
+
+// isOrdered reports whether the record has a place among those of other partitions.
+func (r *record) isOrdered() bool { return r.hasAppendTime && !r.isSkipped }
 
 func (r *record) size() int {
 	return len(r.key) + len(r.value) + len(r.headers.Bytes) + recordOverhead
@@ -64,7 +70,7 @@ func (r record) rejected(source string, reason error, now batch.UnixMs) *record 
 	add("relay-timestamp", strconv.AppendInt(nil, int64(r.timestamp), 10))
 	// The batch's reader has checked the headers.
 	_ = r.headers.Each(func(name, value []byte) bool { return add("original-"+string(name), value) })
-	r.headers, r.timestamp = h, now
+	r.headers, r.timestamp, r.hasAppendTime = h, now, false
 	return &r
 }
 
@@ -104,6 +110,7 @@ func decodeBatch(
 	r := record{
 		partition: p.Partition, epoch: int32(b.LeaderEpoch()), codec: b.Codec(), isSkipped: isSkipped,
 		offset: -1, timestamp: b.MaxTimestamp(), isLast: int64(b.LastOffset())+1 >= p.LastStableOffset,
+		hasAppendTime: b.TimestampType() == batch.LogAppendTime,
 	}
 	var reader batch.Reader
 	if err := reader.Reset(b, inflatedBytesMax); err != nil && b.Count() > 0 {
@@ -124,6 +131,7 @@ func decodeBatch(
 		}
 		r.key, r.value, r.headers, r.timestamp = next.Key, next.Value, next.Headers, b.Timestamp(next)
 		r.offset = int64(b.BaseOffset()) + int64(next.OffsetDelta)
+		r.endsBatch = r.offset == int64(b.LastOffset())
 		if err := visit(r); err != nil {
 			return err
 		}
@@ -132,5 +140,6 @@ func decodeBatch(
 		return nil
 	}
 	r.offset, r.isSkipped, r.isAbsent = int64(b.LastOffset()), true, true // Compaction has removed it.
+	r.endsBatch = true
 	return visit(r)
 }

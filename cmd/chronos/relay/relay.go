@@ -25,7 +25,7 @@ const (
 	backoffMin, backoffMax = 50 * time.Millisecond, 2 * time.Second
 	// yieldAfter is how long a source may fail before the instance lets a standby try.
 	yieldAfter = 30 * time.Second
-	// All routes share roundBytesMax for their transactions, but each gets routeBytesMin.
+	// The routes of a direction share roundBytesMax for their rounds, but each gets routeBytesMin.
 	roundBytesMax, routeBytesMin = 8 << 20, 1 << 20
 )
 
@@ -55,8 +55,14 @@ type Options struct {
 	Name, RejectedTopic         string
 	KeepPartitions, AtLeastOnce bool
 	Resume                      []string
-	Clock                       clock.Clock
-	Logger                      *zap.Logger
+	// Start is a time in Unix milliseconds, service.Earliest or service.Latest. It may be nil.
+	Start  *int64
+	Clock  clock.Clock
+	Logger *zap.Logger
+
+	// Beside sets these.
+	side    side
+	partner Route
 }
 
 // feedsItself reports whether a route's records would return to its source within one cluster.
@@ -76,14 +82,23 @@ func (o *Options) feedsItself(route Route) bool {
 type Relay struct{ routes []*route }
 
 // New returns a relay that has not connected yet.
-func New(o Options) *Relay {
+func New(options ...Options) *Relay {
 	all := new(Relay)
-	for _, one := range o.Routes {
-		logger := o.Logger.With(zap.Stringer("route", one))
-		all.routes = append(all.routes, &route{
-			Route: one, o: &o, id: one.ID(o.Name), logger: logger, status: newStatus(logger),
-			views: make(chan view, 1), roundBytes: max(roundBytesMax/len(o.Routes), routeBytesMin),
-		})
+	for _, o := range options {
+		for _, one := range o.Routes {
+			logger := o.Logger.With(zap.Stringer("route", one))
+			all.routes = append(all.routes, &route{
+				Route: one, o: &o, id: one.ID(o.Name), logger: logger, status: newStatus(logger),
+				views: make(chan view, 1),
+			})
+		}
+	}
+	counts := map[side]int{}
+	for _, r := range all.routes {
+		counts[r.o.side]++
+	}
+	for _, r := range all.routes {
+		r.roundBytes = max(roundBytesMax/counts[r.o.side], routeBytesMin)
 	}
 	return all
 }
@@ -107,6 +122,12 @@ type route struct {
 	roundBytes int
 	from, to   *kgo.Client // for metadata and other requests that may be repeated
 	views      chan view   // has the watcher's latest view, until it is taken
+
+	// These fields outlast the sessions, and belong to their goroutine.
+	listedIn         identity // the target that is known to have waited for the route
+	positionsID      [16]byte // of the position topic, as last seen
+	hasLostPositions bool
+	hasWarned        bool // of a cancellation for a target that does not wait
 }
 
 // errRejoin ends a membership without a failure.
@@ -132,21 +153,24 @@ func (r *route) run(ctx context.Context) (err error) {
 		case v := <-r.views:
 			if v.source.err == nil && v.target.cluster != "" {
 				r.report(ctx, r.serve(ctx, v))
+			} else {
+				r.report(ctx, r.createInput(ctx, v))
 			}
 		}
 	}
 }
 
 func (r *route) report(ctx context.Context, err error) {
-	if err != nil && ctx.Err() == nil && !errors.Is(err, errRejoin) {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, errRejoin) && !errors.Is(err, errRenew) {
 		r.status.set(about{subject: aboutSession}, err)
 	}
 }
 
 // serve joins the route's group, and runs sessions while this instance is the active one.
 func (r *route) serve(ctx context.Context, v view) error {
+	r.notePositions(v.written[r.id])
 	if err := r.createTopics(ctx, v); err != nil {
-		return err
+		return fmt.Errorf("target: %w", err)
 	}
 	m, err := r.join(v.source.cluster)
 	if err != nil {
@@ -176,6 +200,6 @@ func (r *route) serve(ctx context.Context, v view) error {
 }
 
 func (r *route) errFeedsItself() error {
-	return usage.Errorf("--from and --to are the same cluster, so topic %s would be relayed onto "+
+	return usage.Errorf("both sides are the same cluster, so topic %s would be relayed onto "+
 		"itself; name another cluster or another topic", r.Source)
 }

@@ -29,6 +29,12 @@ const (
 	aboutIdentity subject = "identity"
 	aboutReading  subject = "reading" // of a partition, like aboutRefusal
 	aboutRefusal  subject = "refusal"
+	aboutWait     subject = "wait"
+
+	// These have only warnings.
+	aboutOrder    subject = "order"
+	aboutReplicas subject = "replicas"
+	aboutCancels  subject = "cancellations"
 )
 
 // about identifies a problem, so that a later result replaces it.
@@ -50,6 +56,7 @@ type status struct {
 	mu               lockorder.Mutex[lockorder.Leaf]
 	role             Role
 	problems         map[about]string
+	warnings         map[subject]string
 	marks            []mark // nil on a standby
 	partitions       map[int32]progress
 	copied, rejected int64
@@ -58,6 +65,7 @@ type status struct {
 func newStatus(logger *zap.Logger) *status {
 	return &status{
 		logger: logger, role: Starting, problems: map[about]string{}, partitions: map[int32]progress{},
+		warnings: map[subject]string{},
 	}
 }
 
@@ -77,6 +85,18 @@ func (s *status) setLocked(key about, err error) {
 	} else if err != nil && err.Error() != old {
 		s.problems[key] = err.Error()
 		s.logger.Warn("the relay waits", zap.Error(err))
+	}
+}
+
+// warn is like set, for a risk that does not stop the route.
+func (s *status) warn(key subject, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		delete(s.warnings, key)
+	} else if err.Error() != s.warnings[key] {
+		s.warnings[key] = err.Error()
+		s.logger.Warn(err.Error())
 	}
 }
 
@@ -170,6 +190,7 @@ type Report struct {
 	Copied     int64    `json:"copied"`
 	Rejected   int64    `json:"rejected"`
 	Problems   []string `json:"problems"`
+	Warnings   []string `json:"warnings"`
 }
 
 // Reports returns the state of each route.
@@ -186,6 +207,7 @@ func (s *status) report(route Route, now time.Time) Report {
 	r := Report{
 		Source: route.Source, Target: route.Target, Role: s.role, Copied: s.copied, Rejected: s.rejected,
 		Problems: append([]string{}, slices.Compact(slices.Sorted(maps.Values(s.problems)))...),
+		Warnings: append([]string{}, slices.Sorted(maps.Values(s.warnings))...),
 	}
 	for i, m := range s.marks {
 		p := s.partitions[int32(i)]

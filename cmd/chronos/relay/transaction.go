@@ -33,66 +33,94 @@ func explicitTransactions() kgo.Opt {
 	return kgo.MaxVersions(versions)
 }
 
-// transactions is one epoch of a transactional ID. It must not be used after an error: a request
-// without a response could still arrive, and end a later transaction. A nil value does nothing.
+// transactions is one epoch of a transactional ID. It must not be used after an error. A nil value
+// does nothing.
 type transactions struct {
 	clock       clock.Clock
-	coordinator kmsg.Requestor
+	client      *kgo.Client
+	coordinator kmsg.Requestor // nil until it is found
 	id          string
 	producer    int64
 	epoch       int16
 	added       map[*lane]bool // to the open transaction
+	// isSpent is set once a request was repeated without a response. The original could still arrive
+	// and end a later transaction, so the epoch may only finish the open one.
+	isSpent bool
 }
 
 // fence ends the transaction of any earlier epoch, and begins a new epoch.
 func fence(
 	ctx context.Context, client *kgo.Client, id string, c clock.Clock,
 ) (*transactions, error) {
-	t := &transactions{clock: c, id: id, added: map[*lane]bool{}}
+	t := &transactions{clock: c, client: client, id: id, producer: -1, added: map[*lane]bool{}}
 	err := t.retry(ctx, "use the transactional ID", func() (int16, error) {
-		find := kmsg.FindCoordinatorRequest{CoordinatorType: transactionCoordinator, CoordinatorKey: id}
-		found, err := find.RequestWith(ctx, client)
-		if err != nil {
-			return 0, err
-		} else if found.ErrorCode != 0 {
-			return found.ErrorCode, nil
-		}
-		t.coordinator = broker(client, found.NodeID)
 		request := kmsg.NewPtrInitProducerIDRequest()
 		request.TransactionalID = &id
 		request.TransactionTimeoutMillis = int32(transactionTimeout.Milliseconds())
 		response, err := request.RequestWith(ctx, t.coordinator)
 		if err != nil {
 			return 0, err
-		}
-		t.producer, t.epoch = response.ProducerID, response.ProducerEpoch
-		if kerr.IsRetriable(kerr.ErrorForCode(response.ErrorCode)) {
-			return kerr.ConcurrentTransactions.Code, nil
+		} else if response.ErrorCode == 0 {
+			t.producer, t.epoch = response.ProducerID, response.ProducerEpoch
 		}
 		return response.ErrorCode, nil
 	})
 	if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
 		err = fmt.Errorf("%w; grant Write on it, or accept duplicates with --at-least-once", err)
-	} else if err != nil && !errors.As(err, new(net.Error)) {
+	} else if err != nil && !isPassing(err) && !errors.As(err, new(net.Error)) {
 		err = fmt.Errorf("%w; if the target cannot offer transactions, use --at-least-once", err)
 	}
 	return t, err
 }
 
-// retry repeats a request while the coordinator is ending a transaction, until ctx ends.
+// isPassing reports whether a broker's response asks for another attempt.
+func isPassing(err error) bool {
+	return kerr.IsRetriable(err) && !errors.Is(err, kerr.CorruptMessage) ||
+		errors.Is(err, kerr.ConcurrentTransactions)
+}
+
+// retry repeats a request while the coordinator moves or is ending a transaction, until ctx ends.
+// A fence that gets no response is not repeated, because its member may have been deposed since.
 func (t *transactions) retry(ctx context.Context, step string, try func() (int16, error)) error {
 	for pause := time.Millisecond; ; pause = min(pause*3/2, heartbeatInterval) {
-		code, err := try()
-		if err != nil {
-			return fmt.Errorf("cannot %s %s: %w", step, t.id, err)
+		code, err := t.find(ctx)
+		if err == nil && code == 0 {
+			code, err = try()
+			t.isSpent = t.isSpent || err != nil
 		}
-		err = service.Refused(step, t.id, code, nil)
-		isBusy := errors.Is(err, kerr.ConcurrentTransactions) ||
-			t.coordinator == nil && kerr.IsRetriable(err) // Kafka creates its log at the first use.
-		if !isBusy || !task.Sleep(t.clock, pause, ctx.Done()) {
+		mayRepeat := t.producer >= 0 && !service.IsAnswer(err)
+		if err != nil {
+			err = fmt.Errorf("cannot %s %s: %w", step, t.id, err)
+		} else {
+			err = service.Refused(step, t.id, code, nil)
+			mayRepeat = isPassing(err)
+		}
+		if !mayRepeat || !task.Sleep(t.clock, pause, ctx.Done()) {
 			return err
 		}
+		if !errors.Is(err, kerr.ConcurrentTransactions) {
+			t.coordinator, pause = nil, max(pause, backoffMin)
+		}
 	}
+}
+
+// find looks the coordinator up, unless it is known.
+func (t *transactions) find(ctx context.Context) (code int16, _ error) {
+	if t.coordinator != nil {
+		return 0, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
+	defer cancel()
+	request := kmsg.FindCoordinatorRequest{
+		CoordinatorType: transactionCoordinator, CoordinatorKey: t.id,
+	}
+	found, err := request.RequestWith(ctx, t.client)
+	if err != nil {
+		return 0, err
+	} else if found.ErrorCode == 0 {
+		t.coordinator = broker(t.client, found.NodeID)
+	}
+	return found.ErrorCode, nil
 }
 
 // add makes the partitions of lanes part of the open transaction, or begins one with them.

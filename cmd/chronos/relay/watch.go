@@ -13,14 +13,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
 	"github.com/chronosdb/chronosdb/log/base/task"
 )
 
-// This file reads the metadata of both clusters, and creates the topics that the target lacks.
+// This file reads the metadata of both clusters.
 
 const (
 	watchInterval = time.Second
@@ -40,6 +38,7 @@ type topic struct {
 	id       [16]byte // zero before Kafka 2.8
 	leaders  []leader // by partition
 	replicas int16
+	brokers  int // of the cluster
 	err      error
 }
 
@@ -56,7 +55,7 @@ type view struct {
 }
 
 // describe returns an entry for each name. It creates no topic.
-func describe(ctx context.Context, client *kgo.Client, names ...string) map[string]topic {
+func describe(ctx context.Context, client kmsg.Requestor, names ...string) map[string]topic {
 	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()
 	response, err := service.Metadata(ctx, client, names...)
@@ -71,8 +70,8 @@ func describe(ctx context.Context, client *kgo.Client, names ...string) map[stri
 		name := *cmp.Or(described.Topic, new(""))
 		t := topic{
 			cluster: cmp.Or(*cmp.Or(response.ClusterID, new("")), "unknown"), id: described.TopicID,
-			leaders: make([]leader, len(described.Partitions)),
-			err:     service.Refused("describe topic", name, described.ErrorCode, nil),
+			leaders: make([]leader, len(described.Partitions)), brokers: len(response.Brokers),
+			err: service.Refused("describe topic", name, described.ErrorCode, nil),
 		}
 		for _, p := range described.Partitions {
 			if uint(p.Partition) < uint(len(t.leaders)) {
@@ -168,48 +167,6 @@ func (v *view) update(later view) error {
 		return errRejoin
 	}
 	*v = later
-	return nil
-}
-
-// createTopics creates the topics that the route writes, unless they exist.
-func (r *route) createTopics(ctx context.Context, v view) error {
-	if v.target.isMissing() && v.written[r.id].err == nil {
-		return fmt.Errorf("target: topic %s was deleted; create it again to go on, or delete topic %s "+
-			"to copy the source from its start", r.Target, r.id)
-	}
-	replicas := cmp.Or(v.target.replicas, -1) // The position must be as durable as the records.
-	for _, name := range r.writtenTopics() {
-		if t := v.written[name]; t.err == nil {
-			continue
-		} else if !t.isMissing() {
-			return fmt.Errorf("target: %w", t.err)
-		}
-		partitions, settings := int32(1), map[string]*string{}
-		switch name {
-		case r.id: // Compaction skips the active segment. Some hosted services allow no smaller one.
-			settings["cleanup.policy"], settings["segment.bytes"] = new("compact"), new("52428800")
-		case r.Target:
-			partitions = int32(len(v.source.leaders))
-		default:
-			settings["retention.ms"], settings["retention.bytes"] = new("-1"), new("-1")
-			settings["cleanup.policy"], settings["max.message.bytes"] = new("delete"), new("8388608")
-		}
-		created, err := kadm.NewClient(r.to).CreateTopic(ctx, partitions, replicas, settings, name)
-		if code, ok := errors.AsType[*kerr.Error](err); ok {
-			err = service.ErrorOf(code.Code, &created.ErrMessage)
-		}
-		if err == nil {
-			r.logger.Info("topic created", zap.String("topic", name), zap.Int32("partitions", partitions))
-		} else if !errors.Is(err, kerr.TopicAlreadyExists) {
-			return fmt.Errorf("target: cannot create topic %s: %w; see docs/kafka/beside.md", name, err)
-		}
-	}
-	q := configs.Query{Kind: configs.Topic, Keys: []string{"cleanup.policy"}}
-	found, _ := q.Get(ctx, r.to, r.id) // Without the permission, load notices a deleted position.
-	if policy := found[q.Keys[0]].Text; policy != "" && policy != "compact" {
-		return fmt.Errorf("target: retention would delete the position in topic %s; set its "+
-			"cleanup.policy to compact", r.id)
-	}
 	return nil
 }
 
