@@ -1,4 +1,4 @@
-# An example of both relays, each with a standby. Set the image, the profiles and the topics, and run:
+# An example of the relay with a standby. Set the image, the profiles and the topics, and run:
 #   kubectl create secret generic chronos-relay --from-file ca.crt --from-file relay.password
 #   kubectl apply --filename relay-kubernetes.yaml
 # After changing a profile or the Secret, run `kubectl rollout restart deployment chronos-relay`.
@@ -38,27 +38,18 @@ spec:
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: *labels}}
       containers:
-        - name: from-kafka
-          image: &image registry.example/chronosdb:1
-          args: [relay, --from=kafka, --to=chronos, "--http-addr=0.0.0.0:8181", "reminders.in:reminders"]
-          ports: [{name: from-kafka, containerPort: 8181}]
+        - name: relay
+          image: registry.example/chronosdb:1
+          args: [relay, --kafka=kafka, --chronos=chronos, "--http-addr=0.0.0.0:8181", reminders]
+          ports: [{name: http, containerPort: 8181}]
           # No probe uses /health: a restart does not cure its 503, which would also stall the rollout of a remedy.
-          readinessProbe: {httpGet: {path: /metrics, port: from-kafka}}
-          env: &env [{name: XDG_CONFIG_HOME, value: /config}]
-          resources: &resources {requests: {cpu: 100m, memory: 256Mi}}
-          securityContext: &security {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
-          volumeMounts: &mounts
+          readinessProbe: {httpGet: {path: /metrics, port: http}}
+          env: [{name: XDG_CONFIG_HOME, value: /config}]
+          resources: {requests: {cpu: 100m, memory: 256Mi}}
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          volumeMounts:
             - {name: profiles, mountPath: /config/chronos}
             - {name: secrets, mountPath: /secrets}
-        - name: to-kafka
-          image: *image
-          args: [relay, --from=chronos, --to=kafka, "--http-addr=0.0.0.0:8182", reminders]
-          ports: [{name: to-kafka, containerPort: 8182}]
-          readinessProbe: {httpGet: {path: /metrics, port: to-kafka}}
-          env: *env
-          resources: *resources
-          securityContext: *security
-          volumeMounts: *mounts
       volumes:
         - {name: profiles, configMap: {name: chronos-relay}}
         - {name: secrets, secret: {secretName: chronos-relay, defaultMode: 0440}}

@@ -124,16 +124,23 @@ type relay struct {
 }
 
 func (h home) relay(from, to string, args ...string) *relay {
+	return h.startRelay(append([]string{"--from", from, "--to", to}, args...))
+}
+
+func (h home) beside(kafka, chronos string, args ...string) *relay {
+	return h.startRelay(append([]string{"--kafka", kafka, "--chronos", chronos}, args...))
+}
+
+func (h home) startRelay(args []string) *relay {
 	r := &relay{home: h, httpAddr: freeAddr(h.t)}
-	r.command = fmt.Sprintf("exec chronos relay --from %s --to %s --http-addr %s %s",
-		from, to, r.httpAddr, strings.Join(args, " "))
+	r.command = fmt.Sprintf("exec chronos relay --http-addr %s %s", r.httpAddr, strings.Join(args, " "))
 	r.up()
 	return r
 }
 
 func (r *relay) up() { r.Process = r.spawn(r.command) }
 
-// health is the state of a relay's only route.
+// health is the state of a relay's first route, with the problems of all.
 type health struct {
 	Role     string
 	Copied   int
@@ -153,6 +160,9 @@ func (r *relay) await(what string, holds func(health) bool) (h health) {
 		must(r.t, json.NewDecoder(response.Body).Decode(&body))
 		h = body.Routes[0]
 		h.status = response.StatusCode
+		for _, other := range body.Routes[1:] {
+			h.Problems = append(h.Problems, other.Problems...)
+		}
 		if !holds(h) {
 			return fmt.Errorf("%s: want %s, got %+v", r.command, what, h)
 		}
@@ -186,22 +196,40 @@ func (r *relay) awaitProblem(parts ...string) (text string) {
 
 type kafka struct {
 	*harness.Process
-	launch harness.Launch
-	addr   string
+	launch    harness.Launch
+	addr, dir string
 }
 
-func startKafka(t *testing.T, n apachekafka.Node) *kafka {
+func startKafka(t *testing.T, n apachekafka.Node) *kafka { return startNodes(t, n, 1)[0] }
+
+func startKafkas(t *testing.T, count int) []*kafka {
+	return startNodes(t, apachekafka.Node{Config: "min.insync.replicas=2\n"}, count)
+}
+
+func startNodes(t *testing.T, n apachekafka.Node, count int) (all []*kafka) {
 	need(t, "mvn")
 	classPath, err := apachekafka.Fetch(t.TempDir())
 	must(t, err)
-	n.ClassPath, n.Dir, n.ID, n.Addr, n.Controllers = classPath, t.TempDir(), 1, freeAddr(t), []string{freeAddr(t)}
-	n.Config = "offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n"
-	k := &kafka{addr: n.Addr}
-	k.launch, err = n.Prepare()
-	must(t, err)
-	k.launch.Args = slices.Insert(k.launch.Args, 0, "-XX:TieredStopAtLevel=1") // It starts with less CPU time.
-	k.up(t)
-	return k
+	n.ClassPath = classPath
+	n.Config += "offsets.topic.num.partitions=3\ntransaction.state.log.num.partitions=3\n"
+	for range count {
+		n.Controllers = append(n.Controllers, freeAddr(t))
+	}
+	for i := range count {
+		n.Dir, n.ID, n.Addr = t.TempDir(), i+1, freeAddr(t)
+		k := &kafka{addr: n.Addr, dir: n.Dir}
+		k.launch, err = n.Prepare()
+		must(t, err)
+		k.launch.Args = slices.Insert(k.launch.Args, 0, "-XX:TieredStopAtLevel=1") // It starts with less CPU time.
+		all = append(all, k)
+	}
+	for _, k := range all { // None is ready without a majority.
+		k.Process = spawn(t, "Kafka", k.launch)
+	}
+	for _, k := range all {
+		must(t, harness.Eventually(patience, k.launch.Ready))
+	}
+	return all
 }
 
 func (k *kafka) up(t *testing.T) {
@@ -216,7 +244,7 @@ type clients struct {
 }
 
 func at(t *testing.T, addr string, more ...kgo.Opt) clients {
-	return clients{t, append(harness.Quick(100*time.Millisecond, more...), kgo.SeedBrokers(addr))}
+	return clients{t, append(harness.Quick(100*time.Millisecond, more...), kgo.SeedBrokers(strings.Split(addr, ",")...))}
 }
 
 func (c clients) open(more ...kgo.Opt) *kgo.Client {

@@ -18,18 +18,18 @@ func checkUnit(t *testing.T, kafka string) {
 	m := regexp.MustCompile(`(RELAY_ARGS=".*")(?s:.*)\nExecStart=(.*)`).FindStringSubmatch(unit)
 	r := relay{home: h, command: m[1] + "; exec " + m[2], httpAddr: httpAddr}
 	r.up()
-	at(t, kafka).send("unit.in", "a")
-	at(t, s.Addr()).want("unit", "a")
 	r.awaitWell("active")
+	at(t, kafka).send("unit.in", "a")
+	at(t, kafka).want("unit", "a")
 	must(t, r.Stop())
 }
 
 // checkDeployment runs the manifest's containers as processes, with its profiles and the page's ACLs.
 func (s secured) checkDeployment(t *testing.T) {
 	h := s.addUser(t, "relay", "", append(pageACLs(t, "source"), pageACLs(t, "target")...))
-	addrs := []string{freeAddr(t), freeAddr(t)}
+	httpAddr := freeAddr(t)
 	manifest := yaml.NewDecoder(strings.NewReader(strings.NewReplacer("/secrets", h.dir, "kafka.example:9093", s.kafka,
-		"chronosdb:9092", s.chronos, "0.0.0.0:8181", addrs[0], "0.0.0.0:8182", addrs[1],
+		"chronosdb:9092", s.chronos, "0.0.0.0:8181", httpAddr,
 	).Replace(readFile(t, "../../packaging/relay-kubernetes.yaml"))))
 	var configMap struct{ Data map[string]string }
 	type pod struct{ Containers []struct{ Args []string } }
@@ -41,8 +41,8 @@ func (s secured) checkDeployment(t *testing.T) {
 	h.write("chronos/profiles.yaml", configMap.Data["profiles.yaml"])
 	s.as(t, "admin").produce("reminders.in", record("k", "later", "chronos-schedule-delay", "1d"),
 		record("k", "soon", "chronos-schedule-delay", "1s"))
-	for i, c := range deployment.Spec.Template.Spec.Containers {
-		r := relay{home: h, command: "exec chronos " + strings.Join(c.Args, " "), httpAddr: addrs[i]}
+	for _, c := range deployment.Spec.Template.Spec.Containers {
+		r := relay{home: h, command: "exec chronos " + strings.Join(c.Args, " "), httpAddr: httpAddr}
 		r.up()
 		r.awaitWell("active")
 	}

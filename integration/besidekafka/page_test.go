@@ -1,12 +1,14 @@
 package besidekafka
 
 import (
+	"errors"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/apachekafka"
@@ -29,8 +31,8 @@ func TestPlainKafka(t *testing.T) {
 
 // The commands run without a pause, as if they were pasted.
 func checkFirstRecord(t *testing.T, kafka string) {
-	script := harness.Snippet(t, page, "# Delay a record",
-		"localhost:9092", kafka, "localhost:9192", freeAddr(t), "localhost:8180", freeAddr(t))
+	addrs := []string{"localhost:9092", kafka, "localhost:9192", freeAddr(t)}
+	script := harness.Snippet(t, page, "# Delay a record", append(addrs, "localhost:8180", freeAddr(t))...)
 	if n := strings.Count(script, "\n"); n != 5 {
 		t.Errorf("the page needs %d commands", n)
 	}
@@ -47,6 +49,14 @@ func checkFirstRecord(t *testing.T, kafka string) {
 	if delay := delivered.Timestamp.Sub(sent.Timestamp); delay < 10*time.Second || !strings.HasSuffix(out, "hello\n") {
 		t.Errorf("the consumer prints %q after %v", out, delay)
 	}
+	h.run(0, harness.Snippet(t, page, "# Cancel a record", addrs...))
+	must(t, harness.Eventually(patience, func() error {
+		const history = "chronos schedule history --topic reminders --id invoice-7 --bootstrap"
+		if out := h.run(0, history, addrs[3], "|| true"); !strings.Contains(out, "cancelled") {
+			return errors.New(out)
+		}
+		return nil
+	}))
 }
 
 func checkRefusals(t *testing.T, kafka string) {
@@ -92,4 +102,34 @@ func checkAlert(t *testing.T, kafka string) {
 	expression := strconv.Quote(harness.Snippet(t, page, "# Alert after five minutes"))
 	h.write("rules.yaml", "groups: [{name: relay, rules: [{alert: Relay, expr: "+expression+"}]}]")
 	h.run(0, "promtool check rules rules.yaml")
+}
+
+// Waiting out a throttle inside a transaction would let that time out, and repeat its records.
+func TestAQuotaAbortsNothing(t *testing.T) {
+	t.Parallel()
+	h, s, kafka := newHome(t), harness.Start(t, harness.Options{}), startKafka(t, apachekafka.Node{}).addr
+	_, err := kadm.NewClient(at(t, kafka).open()).AlterClientQuotas(bounded(t), []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("chronos-relay")}},
+		Ops:    []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 100_000}},
+	}})
+	must(t, err)
+	r := h.relay(s.Addr(), kafka, "burst")
+	for i := range 30 { // Small rounds must not raise the size of a later one.
+		at(t, s.Addr()).send("burst", "small")
+		r.awaitCopied(i + 1)
+	}
+	var burst []*kgo.Record
+	for i := range 6000 {
+		burst = append(burst, record(strconv.Itoa(i), strings.Repeat("x", 1000)))
+	}
+	at(t, s.Addr()).produce("burst", burst...)
+	r.awaitCopied(30 + len(burst))
+	at(t, s.Addr()).send("burst", "last")
+	count, consumer := 0, at(t, kafka).open(kgo.ConsumeTopics("burst"))
+	for ctx, hasLast := bounded(t), false; !hasLast && ctx.Err() == nil; {
+		consumer.PollFetches(ctx).EachRecord(func(r *kgo.Record) { count, hasLast = count+1, string(r.Value) == "last" })
+	}
+	if want := 30 + len(burst) + 1; count != want {
+		t.Errorf("a consumer with default settings has read %d records, want %d", count, want)
+	}
 }

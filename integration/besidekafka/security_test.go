@@ -32,7 +32,7 @@ func pageACLs(t *testing.T, side string) (all []acl) {
 	row := regexp.MustCompile(`(?m)^\| ` + side + ` \| (\w+) \| .(\S+). \| (.+) \| (.+) \|$`)
 	for _, m := range row.FindAllStringSubmatch(readFile(t, "../../docs/"+page), -1) {
 		for operation := range strings.SplitSeq(m[3], ", ") {
-			all = append(all, acl{side, m[1], m[2], operation, strings.HasPrefix(m[4], "to detect")})
+			all = append(all, acl{side, m[1], m[2], operation, strings.HasPrefix(m[4], "to ")})
 		}
 	}
 	if len(all) == 0 {
