@@ -122,8 +122,9 @@ func TestEveryRemoteCommandHasTheAddressFlags(t *testing.T) {
 	var check func(*cobra.Command)
 	check = func(cmd *cobra.Command) {
 		has := func(name string) bool { return cmd.Flags().Lookup(name) != nil }
-		if (has("http") || has("kafka") || has("bootstrap")) && cmd.Parent().Name() != "profile" &&
-			(!has("bootstrap") || !has("profile")) {
+		// The relay has two clusters, and each of its flags takes addresses or a profile.
+		if !has("chronos") && (has("http") || has("kafka") || has("bootstrap")) &&
+			cmd.Parent().Name() != "profile" && (!has("bootstrap") || !has("profile")) {
 			t.Errorf("%s lacks --bootstrap or --profile", cmd.CommandPath())
 		}
 		for _, sub := range cmd.Commands() {

@@ -40,6 +40,7 @@ const relayHTTPTimeout = 10 * time.Second
 // relayFlags are the flags that are not fields of relay.Options.
 type relayFlags struct {
 	kafka, chronos, from, to, start, httpAddr string
+	topics                                    []string
 	isDryRun                                  bool
 }
 
@@ -58,7 +59,7 @@ func newRelay(c clock.Clock) *cobra.Command {
 				return err
 			}
 			o.Logger = log.logger
-			all, err := r.options(o, args)
+			all, err := r.options(o, append(args, r.topics...))
 			if err != nil {
 				return err
 			}
@@ -76,6 +77,7 @@ func newRelay(c clock.Clock) *cobra.Command {
 	f.Var(flagvalue.Text(&r.chronos, "cluster"), "chronos", "bootstrap addresses or profile of ChronosDB")
 	f.Var(flagvalue.Text(&r.from, "cluster"), "from", "bootstrap addresses or profile of the source, for one direction")
 	f.Var(flagvalue.Text(&r.to, "cluster"), "to", "bootstrap addresses or profile of the target")
+	f.StringArrayVarP(&r.topics, "topic", "t", nil, "the `topic`, instead of the TOPIC argument")
 	f.BoolVar(&r.isDryRun, "dry-run", false, "print the topics and ACLs that the relay needs, and change nothing")
 	f.Var(flagvalue.Text(&o.RejectedTopic, "topic"), "rejected-topic",
 		"topic for the records that a target refuses (default TOPIC.rejected; with --from, their partitions wait)")

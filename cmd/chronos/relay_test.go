@@ -10,17 +10,28 @@ import (
 
 func TestRelayRefusesBadArguments(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	const alone, beside = "--to localhost:1 ", "--kafka localhost:1 --chronos localhost:2 "
 	for args, want := range map[string]string{
-		"":                              "name at least one topic",
-		"a":                             "--from is required",
-		"a,b":                           "with spaces between topics",
-		"a:":                            "write SOURCE or SOURCE:TARGET",
-		"a:b:c":                         "write SOURCE or SOURCE:TARGET",
-		"a --name x/y":                  "--name: ",
-		"a:b --rejected-topic b":        "is also a target",
-		"a --rejected-topic x/y":        "--rejected-topic: ",
-		"a --from localhost":            "an address needs a port",
-		"a --from SSL://localhost:9093": "TLS and SASL are settings of",
+		"":                               "name at least one topic",
+		alone:                            "name at least one topic",
+		alone + "a":                      "--from is required",
+		alone + "a,b":                    "with spaces between topics",
+		alone + "a:":                     "write SOURCE or SOURCE:TARGET",
+		alone + "a:b:c":                  "write SOURCE or SOURCE:TARGET",
+		alone + "a --name x/y":           "--name: ",
+		alone + "a:b --rejected-topic b": "is also a target",
+		alone + "a --rejected-topic x/y": "--rejected-topic: ",
+		"a --from localhost":             "an address needs a port",
+		"a --from SSL://localhost:9093":  "TLS and SASL are settings of",
+		"-t a":                           "--kafka is required",
+		"a --kafka localhost:1":          "--chronos is required",
+		beside + alone + "a":             "use either",
+		beside + "a,b":                   "with spaces between topics",
+		beside + "a:b:c:d":               "write TOPIC or INPUT:TOPIC:OUTPUT",
+		beside + "a:a":                   "would circle forever",
+		beside + "a --name x/y":          "--name: ",
+		beside + "a --rejected-topic a":  "is also a target",
+		beside + "a --start soon":        "neither earliest nor latest",
 	} {
 		root := newRoot()
 		root.SetArgs(strings.Fields("relay " + args))
