@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.yaml.in/yaml/v3"
 
@@ -268,6 +269,10 @@ func TestMonitoringUsesExportedMetrics(t *testing.T) {
 	backUpTo(t, brokers[0], location)
 	exported.add(startStandby(t, location, t.TempDir()).awaitHealth(http.StatusOK, "OK"))
 	d := newShareOperator(t, brokers)
+	waits := map[string]*string{"chronos.schedule.input.routes": new("route")}
+	if _, err := kadm.NewClient(d.client).CreateTopic(testContext(t), 1, -1, waits, "relayed"); err != nil {
+		t.Fatal(err)
+	}
 	d.put("a")
 	d.work("cat", "a")
 	later := &kgo.Record{Topic: d.topic, Headers: []kgo.RecordHeader{{Key: "chronos-schedule-delay", Value: []byte("1h")}}}
