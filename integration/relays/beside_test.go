@@ -2,6 +2,7 @@ package relays
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -36,21 +37,28 @@ func newPair(t *testing.T, partitions int32, settings ...string) (kafka, chronos
 	return kafka, chronos
 }
 
+// awaitWait returns when the topic's wait has grown by five seconds, so that soon has passed.
 func (s *side) awaitWait() {
 	s.t.Helper()
+	least := math.Inf(1)
 	s.must(nil, harness.Eventually(patience, func() error {
 		metrics, err := harness.Scrape(s.HTTPAddr())
 		if err != nil {
 			return err
 		}
-		if wait, err := metrics.Sum("chronos_input_wait_seconds"); wait < 1 {
-			return fmt.Errorf("the wait is %v s: %w", wait, err)
+		wait, err := metrics.Sum("chronos_input_wait_seconds")
+		if err != nil {
+			return err
+		}
+		least = min(least, wait)
+		if wait < least+5 {
+			return fmt.Errorf("the wait has grown from %v to %v s", least, wait)
 		}
 		return nil
 	}))
 }
 
-func soon() string { return fmt.Sprint(time.Now().Add(1500 * time.Millisecond).UnixMilli()) }
+func soon() string { return fmt.Sprint(time.Now().Add(4 * time.Second).UnixMilli()) }
 
 func TestAnOutageUndoesNoOperation(t *testing.T) {
 	for name, settings := range map[string][]string{"append times": appendTimes, "create times": nil} {
@@ -262,11 +270,14 @@ func TestAnIdlePairWritesNothing(t *testing.T) {
 	r.await(isWell)
 	kafka.produce(record(0, "a", delay, "1h"))
 	r.await("Copied:1 ")
-	written.Store(0)
-	awaitProbes()
-	if n := written.Load(); n > 0 {
-		t.Errorf("%d requests have written", n)
-	}
+	kafka.must(nil, harness.Eventually(patience, func() error { // The way back first passes the commit marker.
+		written.Store(0)
+		awaitProbes()
+		if n := written.Load(); n > 0 {
+			return fmt.Errorf("%d requests have written", n)
+		}
+		return nil
+	}))
 }
 
 // A lost response costs an epoch, but no transaction.
