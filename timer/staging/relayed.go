@@ -27,7 +27,7 @@ func (r *Relayed) acceptedAt(timestamp, now UnixMs) UnixMs {
 	return min(now, max(timestamp.Add(r.Margin), r.NotBefore))
 }
 
-// decide calls the function decide with the time at which the record was accepted.
+// decide says what becomes of a record. A relayed one is judged at the time of its acceptance.
 func (p *Plan) decide(rec *batch.Record, src batch.Batch, info *Info) (Decision, error) {
 	if p.Relayed == nil {
 		return decide(rec, src, p, info)

@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// gainsOfLevels says what waits for each feature level.
+// gainsOfLevels says what each feature level enables.
 var gainsOfLevels = [metadata.FeatureLevel + 1]string{
 	3: "security, resizing and the controls of queues",
 	4: "tiered storage, fair and unique queues, and the fix that keeps a due record from being " +

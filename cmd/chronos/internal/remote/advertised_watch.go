@@ -34,7 +34,7 @@ const (
 // of one command and one cluster. It is their dialer, and a hook.
 //
 // While a client wants an address that has never worked, the watch reviews all addresses. One is
-// wrong if it fails for wrongAfter, while a bootstrap broker responds and vouches for its broker.
+// wrong if it fails for wrongAfter, while a bootstrap broker responds and its broker is running.
 // Dials to it then fail at once with an AddressError, so a command ends if it needs that broker,
 // and otherwise goes on. The reviews continue with the dials, and any doubt lifts the verdict, so
 // a worker that retries recovers.
