@@ -35,8 +35,9 @@ import (
 //
 //	add      is like enqueue, but each of the --producers waits for one job at a time
 //
-// Only BullMQ's driver has the commands for timeouts:
+// Only BullMQ's driver has the commands for reminders and timeouts:
 //
+//	mix       sends the mix at --rate for --seconds, and counts from its longest delay on
 //	fill      adds --jobs delayed jobs with IDs
 //	timeouts  sends --jobs timeouts after a fill of --pending jobs, of which the last --open are open
 
@@ -60,6 +61,7 @@ var driverTuning = map[string]map[string]string{
 		"enqueue":  "--producers 4 --batch 250",
 		"work":     "--workers 1 --concurrency 256",
 		"delay":    "--producers 4 --batch 250 --workers 1 --concurrency 16",
+		"mix":      "--workers 1 --concurrency 16",
 		"fill":     "--producers 4 --batch 250",
 		"timeouts": "--producers 4 --batch 250 --workers 1 --concurrency 64",
 	},

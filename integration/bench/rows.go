@@ -80,7 +80,7 @@ func (b *bench) rows() (all []row) {
 	add(suitePeers, b.peerLiveRows(), b.peerLogRows(), b.peerScheduleRows())
 	add(suiteNode, b.produceRows(), b.resourceRows(), b.groupRows(), b.scheduleRows())
 	add(suiteReminders, b.curveRows(), b.scatteredRows(), b.idRows(), b.nineOClockRows(),
-		b.runningRows())
+		b.runningRows(), b.mixRows())
 	add(suiteStalls, b.stallRows())
 	add(suiteCluster, b.clusterLoadRows(), b.clusterFaultRows())
 	add(suiteOperate, b.operateRows())

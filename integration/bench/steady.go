@@ -72,7 +72,7 @@ func mainMetric(metrics []metric) metric {
 }
 
 func (rs *report) warmUpTable() *table {
-	t := newTable("Warm-up of JVMs", "row", "server", "outcome", "runs that do not count")
+	t := newTable("Warm-up", "row", "server", "outcome", "runs that do not count")
 	t.rows = append(t.rows, rs.warmUps...)
 	t.note("A warm-up ends when %d runs in a row are within %.0f %% of the lowest of them and show "+
 		"no trend, or after %d runs (one with -quick).", steadyRuns, 100*steadySpread, warmUpsMax)

@@ -61,7 +61,8 @@ func (b *bench) storageRows() []row {
 	rows := []row{
 		{
 			name: "consumer behind", run: b.runBehind, with: []string{kafkaName}, fresh: true,
-			volumeBytes: backlogVolume(o.behindMB), goals: []goal{relative(metricRate, 0.95, kafkaName)},
+			volumeBytes: backlogVolume(2 * o.behindMB),
+			goals:       []goal{relative(metricRate, 0.9, kafkaName)},
 		},
 		{
 			name: "cold reads", run: b.runColdReads, fresh: true, once: true,

@@ -194,7 +194,8 @@ type usage struct {
 	written int64 // bytes that the server wrote to disk
 }
 
-// usage reads the resource counters. Syncs and written bytes are read only for chronos.
+// usage reads the resource counters. Syncs are read only for chronos, and written bytes also for
+// Redis.
 func (t *target) usage() (usage, error) {
 	u, err := t.procUsage()
 	if err != nil || t.kind != kindChronos {
@@ -239,7 +240,7 @@ func (t *target) procUsage() (usage, error) {
 func (u *usage) add(t *target) error {
 	cpu, err := harness.CPU(t.Pid())
 	u.cpu += cpu
-	if err != nil || t.kind != kindChronos {
+	if err != nil || t.kind != kindChronos && t.kind != kindRedis {
 		return err
 	}
 	written, err := harness.Written(t.Pid())

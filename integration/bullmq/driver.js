@@ -1,6 +1,7 @@
 // Generates the benchmark's job loads with BullMQ. integration/bench runs this program, and its
 // jobs_peers.go describes the commands, the flags and the output.
 import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Queue, Worker } from "bullmq";
 
@@ -17,6 +18,12 @@ const REPLACED = 4;
 const DELIVERED_MS = 2000;
 const OPEN_MS = 30 * 60 * 1000;
 const PENDING_MS = 24 * 60 * 60 * 1000;
+
+// The times of the mix are those of reminders_mix.go.
+const MIX_DELAY_MIN_MS = 3000;
+const MIX_DELAY_MAX_MS = 10_000;
+const MIX_CANCEL_AFTER_MS = 1000;
+const MIX_IN_FLIGHT_MAX = 64;
 
 /**
  * Adds jobs with addBulk, from several connections, until it has added load.jobs or load.seconds
@@ -226,4 +233,54 @@ async function checkPending(load) {
   }
 }
 
-await main({ add, enqueue, work, delay, fill, timeouts });
+/**
+ * Adds reminders at random times, cancels every second one, and runs the others. It sends fewer
+ * than load.rate if Redis or this process cannot keep up.
+ * @param {Load} load
+ * @returns {Promise<Result>}
+ */
+async function mix(load) {
+  const queue = new Queue(QUEUE, { connection: load.connection });
+  await queue.waitUntilReady();
+  const from = Date.now() + MIX_DELAY_MAX_MS;
+  const end = Date.now() + load.seconds * 1000;
+  /** @type {number[]} */
+  const late = [];
+  /** @param {import("bullmq").Job<Data>} job */
+  async function run({ data: { due = 0 } }) {
+    const started = Math.max(now(), Date.now());
+    if (started >= from) late.push(Math.round((started - due) * NANOS_PER_MS));
+  }
+  const worker = new Worker(QUEUE, run, {
+    connection: load.connection,
+    concurrency: load.concurrency,
+  }).on("error", fail);
+  let inFlight = 0;
+  let jobs = 0;
+  /** @param {number} number */
+  async function remind(number) {
+    const spread = MIX_DELAY_MAX_MS - MIX_DELAY_MIN_MS;
+    const delay = MIX_DELAY_MIN_MS + Math.floor(Math.random() * spread);
+    const { name, data, opts } = namedJob(load, number, delay);
+    const timestamp = Date.now();
+    inFlight++;
+    await queue.add(name, { ...data, due: timestamp + delay }, { ...opts, timestamp });
+    inFlight--;
+    if (timestamp >= from) jobs++;
+    if (number % 2 === 0) return;
+    await sleep(MIX_CANCEL_AFTER_MS);
+    await queue.remove(idOf(number), { removeChildren: false });
+  }
+  const reminders = [];
+  for (let next = now(); now() < end; await sleep(Math.max(next - now(), 1))) {
+    while (next <= now() && inFlight < MIX_IN_FLIGHT_MAX) {
+      reminders.push(remind(reminders.length).catch(fail));
+      next -= (1000 * Math.log(1 - Math.random())) / load.rate;
+    }
+  }
+  await Promise.all([worker.close(), ...reminders]);
+  await queue.close();
+  return { jobs, elapsed: Math.round((end - from) * NANOS_PER_MS), late };
+}
+
+await main({ add, enqueue, work, delay, fill, timeouts, mix });

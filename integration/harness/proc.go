@@ -1,7 +1,9 @@
 package harness
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -74,6 +76,24 @@ func Written(pid int) (int64, error) {
 // disk, sockets included.
 func Read(pid int) (int64, error) {
 	return procNumber(pid, "io", "rchar:")
+}
+
+// ContextSwitches returns how often the current threads of a process have left a CPU.
+func ContextSwitches(pid int) (sum int64, _ error) {
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	if err != nil {
+		return 0, fmt.Errorf("list threads: %w", err)
+	}
+	for _, thread := range threads {
+		for _, name := range []string{"voluntary_ctxt_switches:", "nonvoluntary_ctxt_switches:"} {
+			n, err := procNumber(pid, "task/"+thread.Name()+"/status", name)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) { // The thread may have ended.
+				return 0, err
+			}
+			sum += n
+		}
+	}
+	return sum, nil
 }
 
 // Resident returns the resident memory of a process in bytes.
