@@ -8,6 +8,9 @@ const (
 	// idleSpareBytes is the minimum amount of spare memory that justifies a collection. Spare memory
 	// is neither live nor returned to the operating system.
 	idleSpareBytes = 8 << 20
+	// lightSpareBytes replaces it under a light load, which would soon take that much back: its
+	// garbage, and the pools that a release empties. Refilling those would look like the next burst.
+	lightSpareBytes = idleSpareBytes + 2*steadyGarbageBytes
 )
 
 // idleHeap decides when an idle server should return memory to the operating system. Go's garbage
@@ -25,7 +28,10 @@ type idleHeap struct {
 // memory now. It returns true at most once per burst of work, so that memory that cannot be
 // released does not cause endless collections.
 func (h *idleHeap) sample(allocated, spare int64) bool {
-	isIdle := allocated-h.allocated <= idleBytes
+	isIdle, spareMin := allocated-h.allocated <= idleBytes, int64(idleSpareBytes)
+	if allocated-h.allocated >= steadyBytesMin {
+		spareMin = lightSpareBytes
+	}
 	h.allocated = allocated
 	if !isIdle {
 		h.idleCount, h.hadBurst = 0, h.hadBurst || allocated-h.allocatedAtIdle >= idleSpareBytes
@@ -33,7 +39,7 @@ func (h *idleHeap) sample(allocated, spare int64) bool {
 	}
 	h.idleCount++
 	h.allocatedAtIdle = allocated
-	if !h.hadBurst || h.idleCount < idleSamples || spare < idleSpareBytes {
+	if !h.hadBurst || h.idleCount < idleSamples || spare < spareMin {
 		return false
 	}
 	h.hadBurst = false

@@ -40,3 +40,28 @@ func TestIdleServerReleasesMemoryOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestLightLoadKeepsItsHeap(t *testing.T) {
+	const mib = 1 << 20
+	var h idleHeap
+	var allocated int64
+	releases := func(spare int64, steps ...int64) (n int) {
+		for _, step := range steps {
+			if allocated += step * mib; h.sample(allocated, spare*mib) {
+				n++
+			}
+		}
+		return n
+	}
+	for range 10 {
+		if releases(40, 5, 5, 3, 3, 3) > 0 {
+			t.Fatal("a load that hovers around the limit of idleness has released its heap")
+		}
+	}
+	if n := releases(200, 300, 3, 3, 3, 3); n != 1 {
+		t.Errorf("a burst during a light load is followed by %d releases, want 1", n)
+	}
+	if n := releases(40, 5, 5, 3, 3, 0, 0, 0); n != 1 {
+		t.Errorf("the end of a light load is followed by %d releases, want 1", n)
+	}
+}
