@@ -175,3 +175,50 @@ func TestTheLoopEndsItsRest(t *testing.T) {
 		t.Errorf("%d commits have waited, want only the one during the rest", paths.Rests.Load())
 	}
 }
+
+// A follower shares one change among the batches of a second. A burst, even after a quiet hour,
+// leaves no more to a new leader than a leader's own rest would.
+func TestAFollowerRestsLongerWithinTheSameRecords(t *testing.T) {
+	l := defaultLimits
+	l.Paths = new(Paths)
+	w := newFixture(t, Options{Resources: NewResources(l), Replicated: true})
+	w.must(w.s.Follow(0, 0))
+	var endsAt []Offset
+	changes, applied := 0, Offset(0)
+	for tenth := range 600 { // Five batches a second would not make a leader rest.
+		if tenth%2 == 0 {
+			w.stageTimeout(7_200_000)
+		}
+		w.runLoop()
+		if endsAt = append(endsAt, w.staging.End()); tenth >= 10 && !w.s.hasApplied(endsAt[tenth-10]) {
+			t.Fatalf("after %d ms, the index lacks a batch that is a second old", 100*tenth)
+		}
+		if _, now := w.s.Progress(); now != applied && tenth >= 200 {
+			changes, applied = changes+1, now
+		}
+		w.advance(100)
+	}
+	if changes > 50 {
+		t.Errorf("200 batches in 40 s have taken %d changes", changes)
+	}
+	w.advance(3_600_000)
+	for range 1000 {
+		w.stageTimeout(10)
+		w.runLoop()
+		if lag := w.s.IndexLag(); lag > restRecordsMax {
+			t.Fatalf("the index lacks %d records", lag)
+		}
+	}
+	if w.s.IndexLag() == 0 {
+		t.Fatal("the follower is not resting at its election")
+	}
+	w.s.forgetAppends() // The fixture fences its batches, as only a leader does.
+	w.must(w.s.Prepare())
+	w.s.Lead(0)
+	w.runLoop()
+	w.advance(10)
+	w.runLoop()
+	if n := len(w.delivered()); n != 1000 {
+		t.Errorf("the new leader has delivered %d of 1000 records on time", n)
+	}
+}
