@@ -16,9 +16,10 @@ import (
 // therefore starts with two small files, and grows when its files show such a load.
 
 const (
-	// lightLogsMax is the most logs that a light file has entries of. Releasing the file costs a write
-	// and a sync for each, which is little beside the hundreds of commits that filled it.
-	lightLogsMax = 8
+	// A light file has entries of at most fewLogs logs, or of one for every recordsPerLog records.
+	// Releasing it costs a write and a sync for each log, which is little beside the commits that
+	// filled it. A file with more than lightLogsMax logs is never light.
+	fewLogs, recordsPerLog, lightLogsMax = 8, 128, 32
 	// lightRecordBytesMax is the highest mean size of the records in a light file. Larger records
 	// would fill a small file faster than it can be released.
 	lightRecordBytesMax = 2 * blockBytes
@@ -42,7 +43,8 @@ func (l *fileLoad) add(entries []Entry) {
 
 // isLight reports whether a full file of the given size is cheap to release.
 func (l *fileLoad) isLight(fileBytes int64) bool {
-	return len(l.logs) <= lightLogsMax && fileBytes <= l.records*lightRecordBytesMax
+	logsMax := min(max(fewLogs, l.records/recordsPerLog), lightLogsMax)
+	return int64(len(l.logs)) <= logsMax && fileBytes <= l.records*lightRecordBytesMax
 }
 
 // adaptLocked is called when the current file f is full. After a light file, it requests the

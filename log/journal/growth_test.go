@@ -69,9 +69,24 @@ func (g *growing) expect(files int, size int64) {
 func TestALightLoadKeepsTwoSmallFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := startGrowing(t, newFS(t, 1))
-		g.commit(500, lightLogsMax, 100, true)
+		g.commit(500, fewLogs, 100, true)
 		g.expect(2, smallFile)
 	})
+}
+
+func TestALargerFileIsLightWithMoreLogs(t *testing.T) {
+	for _, c := range []struct {
+		mib, logs int64
+		want      bool
+	}{{4, 8, true}, {4, 9, false}, {8, 15, true}, {8, 17, false}, {16, 31, true}, {32, 33, false}} {
+		var load fileLoad
+		for i := range c.mib<<20/blockBytes - firstRecord/blockBytes {
+			load.add([]Entry{{Log: fmt.Sprint(i % c.logs)}})
+		}
+		if got := load.isLight(c.mib << 20); got != c.want {
+			t.Errorf("%d MiB with %d logs: light is %v", c.mib, c.logs, got)
+		}
+	}
 }
 
 func TestALateReleaseDelaysNoCommit(t *testing.T) {
@@ -84,7 +99,7 @@ func TestALateReleaseDelaysNoCommit(t *testing.T) {
 
 func TestAHeavyLoadGetsTheWholeJournal(t *testing.T) {
 	for name, load := range map[string]struct{ logs, blocks int }{
-		"many logs": {lightLogsMax + 1, 1}, "large records": {1, 4},
+		"many logs": {fewLogs + 1, 1}, "large records": {1, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -141,7 +156,7 @@ func TestACrashWhileAFileGrows(t *testing.T) {
 	o.FileBytesMin, o.FileBytes = 4*blockBytes, 8*blockBytes
 	j := start(t, o)
 	entries := []Entry{entry("a", 0, blockBytes)} // The file is too short for a second such record.
-	for i := range lightLogsMax {
+	for i := range fewLogs {
 		entries = append(entries, entry(fmt.Sprint("log-", i), 0, 10))
 	}
 	_, err := j.Commit(entries)
