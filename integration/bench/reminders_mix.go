@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -50,7 +51,7 @@ func (b *bench) mixRows() (rows []row) {
 		}
 		rows = append(rows, node, cluster)
 		if rate == heavy {
-			onVolume.name += " on the volume"
+			onVolume.name = fmt.Sprintf("mix of %d/s, on the volume", rate)
 			onVolume.volumeBytes = volumeSpareBytes
 			onVolume.goals = append(onVolume.goals, absolute(metricP99, 0.015))
 			rows = append(rows, onVolume)
@@ -125,7 +126,8 @@ func (m *mixRun) produce(ctx context.Context, cl *kgo.Client) error {
 			r.Headers = headerList{{Key: batch.HeaderScheduleCancel, Value: id}}
 		} else {
 			r.Value = m.values[s.reminder%len(m.values)]
-			r.Headers = append(load.DueHeader(m.dueMs(s.reminder)), kgo.RecordHeader{Key: headerID, Value: id})
+			r.Headers = append(load.DueHeader(m.dueMs(s.reminder)),
+				kgo.RecordHeader{Key: headerID, Value: id})
 		}
 		cl.Produce(ctx, r, onAck)
 	}
@@ -227,9 +229,10 @@ func (b *bench) runPeerMix(ctx context.Context, t *target, rate int) error {
 	var sampler sync.WaitGroup
 	var cost mixCost
 	var costErr error
-	sampler.Go(func() { cost, costErr = b.measureMix(ctx, t, time.Now().Add(mixDelayMax+driverStart)) })
-	r, _, err := b.callDriver(ctx, t, "mix", "--rate", rate, "--payload", string(b.contents(mixBytes)[0]),
-		"--seconds", (mixDelayMax + driverStart + b.length()).Seconds())
+	const warmUp = mixDelayMax + driverStart
+	sampler.Go(func() { cost, costErr = b.measureMix(ctx, t, time.Now().Add(warmUp)) })
+	r, _, err := b.callDriver(ctx, t, "mix", "--rate", rate,
+		"--payload", string(b.contents(mixBytes)[0]), "--seconds", (warmUp + b.length()).Seconds())
 	sampler.Wait()
 	if err = errors.Join(err, costErr); err != nil {
 		return err
@@ -257,6 +260,9 @@ func (b *bench) measureMix(ctx context.Context, t *target, from time.Time) (mixC
 		for _, n := range t.nodes() {
 			switches, switchesErr := harness.ContextSwitches(n.Pid())
 			c.switches, err = c.switches+switches, errors.Join(err, switchesErr)
+			// The journal writes zeros when it grows, which happens only once. Redis has none.
+			journal, _ := dirBytes(filepath.Join(n.dir, "journal"))
+			c.written -= journal
 		}
 		return c, err
 	}
