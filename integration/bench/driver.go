@@ -96,7 +96,7 @@ func (b *bench) runRow(ctx context.Context, r row, servers []server) (err error)
 	b.report.stalls = append(b.report.stalls, stallFraction(min(b.warmUp(), time.Second)))
 	for _, s := range servers {
 		if s.kind == kindKafka && !r.fresh {
-			if err := b.warmKafka(s.name, func() error { return b.runOnce(ctx, r, s) }); err != nil {
+			if err := b.warmWorkload(s.name, func() error { return b.runOnce(ctx, r, s) }); err != nil {
 				return err
 			}
 		}

@@ -65,7 +65,7 @@ func (b *bench) warmedUp(run workload) workload {
 	isWarm := b.quick
 	return func(ctx context.Context, t *target) error {
 		if !isWarm {
-			if err := b.warmKafka(kafkaName, func() error { return run(ctx, t) }); err != nil {
+			if err := b.warmWorkload(kafkaName, func() error { return run(ctx, t) }); err != nil {
 				return err
 			}
 			isWarm = true

@@ -78,7 +78,7 @@ func newMixPlan(rate int, length time.Duration) (p mixPlan) {
 	for at := time.Duration(0); at < length; {
 		i := len(p.due)
 		p.sends = append(p.sends, mixSend{at, i, false})
-		if isCancelled(i) && at+mixCancelAfter < length {
+		if isCancelled(i) {
 			p.sends = append(p.sends, mixSend{at + mixCancelAfter, i, true})
 		}
 		p.due = append(p.due, at+mixDelayMin+time.Duration(rng.Int64N(int64(mixDelayMax-mixDelayMin))))
@@ -157,7 +157,7 @@ func (m *mixRun) consume(ctx context.Context, cl *kgo.Client, end time.Time) ([]
 				err = check(r, due)
 			}
 			if err != nil {
-				return nil, err
+				return nil, fmt.Errorf("%w; a wanted time of 0 means that the reminder is cancelled", err)
 			}
 			if due.UnixMilli() < end.UnixMilli() {
 				received = append(received, timing{At: due.UnixNano(), Took: late})
@@ -282,5 +282,14 @@ func (b *bench) recordMix(t *target, c mixCost, rate float64, late latencyStats)
 	}
 	b.record(metricMixSwitches, float64(c.switches)/reminders, unitRatio)
 	b.recordUsage(c.usage)
-	return b.recordPeak(t.nodes()[0], "")
+	var highest int64
+	for _, n := range t.nodes() {
+		peak, err := harness.Peak(n.Pid())
+		if err != nil {
+			return err
+		}
+		highest = max(highest, peak)
+	}
+	b.recordSize(metricPeak, highest)
+	return nil
 }

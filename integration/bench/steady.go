@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// A JVM is warm when its last steadyRuns figures lie within steadySpread of the lowest of them,
+// A server, such as a JVM, is warm when its last steadyRuns figures lie within steadySpread of the lowest of them,
 // and do not drift in one direction by more than driftMax.
 const (
 	steadyRuns   = 3
@@ -27,8 +27,8 @@ func isSteady(figures []float64) bool {
 	return slices.Min(last) > 0 && slices.Max(last) <= (1+spread)*slices.Min(last)
 }
 
-// warmJVM repeats run until its figure is steady, and adds the outcome to the report.
-func (b *bench) warmJVM(server string, run func() (metric, error)) error {
+// warmServer repeats run until its figure is steady, and adds the outcome to the report.
+func (b *bench) warmServer(server string, run func() (metric, error)) error {
 	runsMax := warmUpsMax
 	if b.quick {
 		runsMax = 1
@@ -51,9 +51,9 @@ func (b *bench) warmJVM(server string, run func() (metric, error)) error {
 	return nil
 }
 
-// warmKafka is warmJVM for a whole workload, whose metrics it discards.
-func (b *bench) warmKafka(server string, run func() error) error {
-	return b.warmJVM(server, func() (metric, error) {
+// warmWorkload is warmServer for a whole workload, whose metrics it discards.
+func (b *bench) warmWorkload(server string, run func() error) error {
+	return b.warmServer(server, func() (metric, error) {
 		err := run()
 		m := mainMetric(b.metrics)
 		b.metrics = nil

@@ -16,7 +16,7 @@ func TestWarmUpEndsWhenSteadyOrAtItsBound(t *testing.T) {
 		{make([]float64, warmUpsMax), "NEVER STEADY"},
 	} {
 		b, runs := newTestBench(t), 0
-		err := b.warmKafka(kafkaName, func() error {
+		err := b.warmWorkload(kafkaName, func() error {
 			b.record(metricCPU, 1, unitMicros)
 			b.record(metricRate, c.rates[runs], unitRate)
 			runs++

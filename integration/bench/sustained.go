@@ -143,7 +143,7 @@ func (b *bench) warmSustained(
 		_, _, err := produce(min(sustainedWarmUp, b.sustained))
 		return err
 	}
-	return b.warmJVM(t.name, func() (metric, error) {
+	return b.warmServer(t.name, func() (metric, error) {
 		began := time.Now()
 		payload, _, err := produce(min(jvmWarmUp, b.sustained) * time.Duration(len(t.nodes())))
 		return metric{metricRate, float64(payload) / time.Since(began).Seconds(), unitByteRate}, err

@@ -178,9 +178,10 @@ func (b *bench) runTierLatency(ctx context.Context, h tieredTopic) error {
 	b.record(metricOutageP99, p99("p99 in an outage", idle)/usual, unitRatio)
 	b.recordCount("refused requests", int(b.store.requests.Load()-before))
 	b.store.isDown.Store(false)
+	buffer := newFetchBuffer()
 	replay := p99("p99 beside a replay", func() (err error) {
 		for began := time.Now(); err == nil && time.Since(began) < b.length(); {
-			_, err = readBacklog(ctx, h.t, h.topic, h.partitions)
+			_, err = readBacklogInto(ctx, h.t, h.topic, h.partitions, buffer)
 		}
 		return err
 	})

@@ -246,9 +246,13 @@ async function mix(load) {
   const end = Date.now() + load.seconds * 1000;
   /** @type {number[]} */
   const late = [];
+  /** @type {Map<string, number>} the due times of the jobs that must still run */
+  const awaited = new Map();
   /** @param {import("bullmq").Job<Data>} job */
-  async function run({ data: { due = 0 } }) {
+  async function run({ id = "", data: { due = 0 } }) {
     const started = Math.max(now(), Date.now());
+    if (!awaited.delete(id)) fail(`job ${id} ran twice, or in spite of its cancellation`);
+    if (started < due) fail(`job ${id} ran early`);
     if (started >= from) late.push(Math.round((started - due) * NANOS_PER_MS));
   }
   const worker = new Worker(QUEUE, run, {
@@ -263,13 +267,15 @@ async function mix(load) {
     const delay = MIX_DELAY_MIN_MS + Math.floor(Math.random() * spread);
     const { name, data, opts } = namedJob(load, number, delay);
     const timestamp = Date.now();
+    if (number % 2 === 0) awaited.set(idOf(number), timestamp + delay);
     inFlight++;
     await queue.add(name, { ...data, due: timestamp + delay }, { ...opts, timestamp });
     inFlight--;
     if (timestamp >= from) jobs++;
     if (number % 2 === 0) return;
     await sleep(MIX_CANCEL_AFTER_MS);
-    await queue.remove(idOf(number), { removeChildren: false });
+    const code = await queue.remove(idOf(number), { removeChildren: false });
+    if (code !== 1) fail("a removal was refused");
   }
   const reminders = [];
   for (let next = now(); now() < end; await sleep(Math.max(next - now(), 1))) {
@@ -280,6 +286,9 @@ async function mix(load) {
   }
   await Promise.all([worker.close(), ...reminders]);
   await queue.close();
+  for (const due of awaited.values()) {
+    if (due < end) late.push((end - due) * NANOS_PER_MS);
+  }
   return { jobs, elapsed: Math.round((end - from) * NANOS_PER_MS), late };
 }
 
