@@ -110,3 +110,28 @@ test("a welcome mail is sent once, after a day", { timeout: 60_000 }, async (t) 
   await mails.add("ann@example.org", { idempotencyKey: "welcome-ann" });
   assert.deepEqual(await drained(mails), []);
 });
+
+test("a worker without a library gets the job as JSON text", async (t) => {
+  const { chronos, client } = await start(t);
+  // page queues/http-workers.md
+  const mails = client.queue<{ to: string }>("mails");
+  await mails.declare();
+  await mails.add({ to: "ann@example.org" }); // A worker gets this JSON as text, in `value`.
+  // end
+  async function post(route: string, body: object): Promise<unknown> {
+    const response = await fetch(`${chronos.url}/v1/queues/mails/${route}`, {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify(body),
+    });
+    assert.equal(response.status, 200);
+    return response.json();
+  }
+  const poll = await post("receive", { max: 10, wait: "20s" });
+  const { jobs } = poll as { jobs: { value: string; receipt: string }[] };
+  assert.deepEqual(
+    jobs.map((job) => JSON.parse(job.value)),
+    [{ to: "ann@example.org" }],
+  );
+  assert.deepEqual(await post("complete", { receipt: jobs[0]?.receipt }), { result: "done" });
+});

@@ -6,6 +6,7 @@ A test has its page's block between the comments "page" and "end", and checks wh
 import os
 import re
 import signal
+import subprocess
 import textwrap
 import time
 from datetime import timedelta
@@ -20,13 +21,19 @@ ROOT = Path(__file__).parents[4]
 TESTS = [Path(__file__), ROOT / "packaging/clients/node/test/manual.test.mts"]
 SHOWN = re.compile(r"^ *```(?:python|ts|js)\n(.+?)^ *```", re.DOTALL | re.MULTILINE)
 TESTED = re.compile(r"(?:#|//) page (\S+)\n(.+?)^ *(?:#|//) end\n", re.DOTALL | re.MULTILINE)
+PAGES = sorted([*ROOT.glob("docs/schedules/*.md"), *ROOT.glob("docs/queues/*.md")])
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: f"{page.parent.name}/{page.name}")
+def test_a_page_opens_with_application_code(page: Path) -> None:
+    # integration/examples runs the Java.
+    assert page.read_text().partition("```")[2].startswith(("python\n", "ts\n", "java\n"))
 
 
 def test_the_pages_show_the_code_that_is_tested() -> None:
-    pages = [*ROOT.glob("docs/schedules/*.md"), *ROOT.glob("docs/queues/*.md")]
     shown = {
         (page.relative_to(ROOT / "docs").as_posix(), textwrap.dedent(block).strip())
-        for page in pages
+        for page in PAGES
         for block in SHOWN.findall(page.read_text())
     }
     tested = {
@@ -150,3 +157,18 @@ def test_a_failing_job_is_replaced(
     assert re.search("Traceback.*ann is no address", capsys.readouterr().out, re.DOTALL)
     chronos.advance("1d")
     assert [job.data for job in drained(mails)] == ["ann@example.org"]
+
+
+def test_a_script_gets_the_job(chronos: Server) -> None:
+    client = chronos.client
+    # page queues/workers.md
+    mails = client.queue("mails")
+    mails.declare(attempts=5)
+    mails.add(b"ann@example.org", headers={"language": "en"})  # Bytes are sent unchanged.
+    # end
+    worker = ["chronos", "queue", "work", "mails", "--bootstrap", chronos.bootstrap, "--count", "1"]
+    script = 'echo "to $(cat) in $CHRONOS_JOB_HEADER_LANGUAGE"'
+    output = subprocess.check_output([*worker, "--", "sh", "-c", script], text=True, timeout=60)
+    assert output == "to ann@example.org in en\n"
+    chronos.advance("1d")
+    assert drained(mails) == []
