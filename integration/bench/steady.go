@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// A server, such as a JVM, is warm when its last steadyRuns figures lie within steadySpread of the lowest of them,
-// and do not drift in one direction by more than driftMax.
+// A server, such as a JVM, is warm when its last steadyRuns figures lie within steadySpread of the
+// lowest of them, and do not drift in one direction by more than driftMax.
 const (
 	steadyRuns   = 3
 	steadySpread = 0.1

@@ -47,7 +47,8 @@ func TestLightLoadKeepsItsHeap(t *testing.T) {
 	var allocated int64
 	releases := func(spare int64, steps ...int64) (n int) {
 		for _, step := range steps {
-			if allocated += step * mib; h.sample(allocated, spare*mib) {
+			allocated += step * mib
+			if h.sample(allocated, spare*mib) {
 				n++
 			}
 		}
