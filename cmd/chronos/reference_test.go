@@ -194,7 +194,7 @@ func configsPage() string {
 	return "# Configs\n\nConfigs change at run time. `kafka-configs.sh` and any admin client can set them too.\n" +
 		section("Topic configs", "Set these with `chronos topic alter`, and their defaults with `--topic-defaults`. "+
 			"In a cluster, `min.insync.replicas` is 2 by default.", metadata.ConfigDefs) +
-		section("Group configs", "Set those of a share group with `chronos share config`, within the bounds of "+
+		section("Group configs", "Set these with `chronos queue config --config` or `chronos share config`, within the bounds of "+
 			"[the server's flags](flags.md). `chronos queue create` sets "+
 			"[other defaults](commands.md#chronos-queue-create).", metadata.GroupConfigDefs) +
 		section("Broker configs", "Set these with `chronos cluster throttle`. With a rate of 0, a copy never ends.",

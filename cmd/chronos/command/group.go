@@ -23,7 +23,7 @@ const groupHelp = `Inspect consumer groups and their lag, and change their commi
 
 The command uses the standard Kafka protocol (--bootstrap). Lag counts only the records that
 consumers can read, so it excludes scheduled records that are still pending. list and delete also
-cover share groups; use chronos share for other operations on them.
+cover share groups; use chronos queue or chronos share for other operations on them.
 
 Exit codes: 0 on success, 1 if the server rejects the request or is unreachable, 2 if the command
 line is invalid.`

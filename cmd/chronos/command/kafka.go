@@ -48,19 +48,21 @@ type kafkaRun func(ctx context.Context, client Admin, p *output.Printer, args []
 
 // NewAdminCommand adds the common flags to cmd, and makes cmd call run with a new Kafka client.
 func (k *Kafka) NewAdminCommand(cmd *cobra.Command, run kafkaRun) *cobra.Command {
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ctx, cancel := context.WithTimeout(cmd.Context(), Timeout)
-		defer cancel()
-		client, err := k.Bootstrap.NewClient("chronos-" + cmd.Parent().Name())
-		if err != nil {
-			return err
-		}
-		defer client.Close()
-		return k.WithConnectHint(run(ctx, Admin{kadm.NewClient(client), client}, k.Printer(cmd),
-			args))
-	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return k.RunAdmin(cmd, args, run) }
 	k.AddBootstrapFlags(k.NewCommand(cmd), &k.Bootstrap)
 	return cmd
+}
+
+// RunAdmin calls run with a new Kafka client.
+func (k *Kafka) RunAdmin(cmd *cobra.Command, args []string, run kafkaRun) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), Timeout)
+	defer cancel()
+	client, err := k.Bootstrap.NewClient("chronos-" + cmd.Parent().Name())
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	return k.WithConnectHint(run(ctx, Admin{kadm.NewClient(client), client}, k.Printer(cmd), args))
 }
 
 // WithConnectHint adds a hint to check the server's address. It returns Kafka error codes, command

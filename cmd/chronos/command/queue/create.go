@@ -33,12 +33,12 @@ gets all its records, including the jobs that were cancelled or replaced before.
 
 The command never moves a group's offsets, and never replaces a setting. If an existing setting
 contradicts a flag or makes the queue unsafe, the command changes nothing, prints the command that
-changes the setting, and exits with 1.
+changes the setting, and exits with 1. chronos queue config changes settings with the same flags.
 
 Exit codes: 0 on success, 1 if the queue differs or the server rejects the request or is
 unreachable, 2 if the command line is invalid.`
 
-// creation is one run of chronos queue create.
+// creation is one run of chronos queue create, or of chronos queue config with settings.
 type creation struct {
 	*shareCommand
 	*queue.Creation
@@ -66,13 +66,22 @@ func (s *shareCommand) newCreate() *cobra.Command {
 	return commonflag.TopicArgument(cmd, 0)
 }
 
-func (c *creation) run(cmd *cobra.Command) error {
+// apply returns the plan that was applied or validated, or that has conflicts.
+func (c *creation) apply(cmd *cobra.Command) (*queue.Plan, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), command.Timeout)
 	defer cancel()
 	connect := func() (service.Cluster, error) { return c.Bootstrap.Connect("chronos-queue") }
 	p, err := c.Run(ctx, c.Clock, connect)
 	if err != nil {
-		return c.explain(cmd.Context(), err)
+		return nil, c.explain(cmd.Context(), err)
+	}
+	return p, nil
+}
+
+func (c *creation) run(cmd *cobra.Command) error {
+	p, err := c.apply(cmd)
+	if err != nil {
+		return err
 	}
 	r := report{c.Printer(cmd), p, addressFlags(cmd)}
 	if len(p.Conflicts()) > 0 {
@@ -95,7 +104,7 @@ func (c *creation) explain(ctx context.Context, err error) error {
 
 func (c *creation) outcome(err error) error {
 	if c.HasBegun() {
-		return fmt.Errorf("%w; the queue may be incomplete, so run this command again", err)
+		return fmt.Errorf("%w; %s, so run this command again", err, c.Remainder())
 	}
 	return fmt.Errorf("%w; nothing was changed", err)
 }

@@ -41,16 +41,21 @@ func (r report) print() error {
 	if r.plan.DryRun {
 		fmt.Fprintln(&text, commonflag.NothingChanged)
 	} else {
-		topic, name := r.plan.Topic.Name, r.plan.Topic.Name
-		if r.plan.Group.Name != topic {
-			name += " --group " + output.ShellWord(r.plan.Group.Name)
-		}
+		topic, name := r.plan.Topic.Name, r.queueArguments()
 		fmt.Fprintf(&text, "Try it:\n  echo hello | chronos produce %s%s\n", topic, r.address)
 		fmt.Fprintf(&text, "  chronos queue jobs %s%s\n", name, r.address)
 		fmt.Fprintf(&text, "  chronos queue work %s%s -- ./your-program\n", name, r.address)
 	}
 	_, err := io.WriteString(r.Out, text.String())
 	return err
+}
+
+// queueArguments returns the words with which a command names the queue.
+func (r report) queueArguments() string {
+	if r.plan.Group.Name == r.plan.Topic.Name {
+		return r.plan.Topic.Name
+	}
+	return r.plan.Topic.Name + " --group " + output.ShellWord(r.plan.Group.Name)
 }
 
 func (r report) writePart(w io.Writer, p *queue.Part) {
@@ -168,10 +173,13 @@ func (r report) remedy(c *queue.Conflict) string {
 	has, _ := strconv.Atoi(c.Value) // The numbers matter only for partitions.
 	isPartitions := c.Setting == settingPartitions
 	switch wanted, _ := strconv.Atoi(c.Wanted); {
-	case c.Resource == r.plan.Noun(&r.plan.Group):
-		return "chronos share config " + output.ShellWord(c.Name) + config
 	case c.Setting == settingReplicas, isPartitions && wanted < has:
 		return ""
+	case c.Flag != "":
+		flag := "--" + c.Flag + "=" + queue.Spell(c.Flag, c.Setting, c.Wanted)
+		return "chronos queue config " + r.queueArguments() + " " + output.ShellWord(flag) + r.address
+	case c.Resource == r.plan.Noun(&r.plan.Group):
+		return "chronos queue config " + r.queueArguments() + config
 	case isPartitions:
 		return "chronos topic alter " + c.Name + " --partitions " + c.Wanted + r.address
 	default:

@@ -33,15 +33,15 @@ line is invalid.`
 func New(c clock.Clock) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
-		Short: "Manage job queues: create, list, jobs, work, push, redrive, purge and more",
+		Short: "Manage job queues: create, config, list, jobs, work, push, redrive and more",
 		Long:  queueHelp,
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
 	s := &shareCommand{Kafka: command.NewKafka(c)}
-	cmd.AddCommand(s.newCreate(), s.newQueueList(), s.newQueueDelete())
+	cmd.AddCommand(s.newCreate(), s.newQueueConfig(), s.newQueueList(), s.newQueueDelete())
 	for _, one := range append(s.jobCommands(),
-		s.newDescribe(), s.newRedrive(), s.newPurge(), s.newWork(), s.newPush(), s.newConfig()) {
+		s.newDescribe(), s.newRedrive(), s.newPurge(), s.newWork(), s.newPush()) {
 		// The workers of chronos share were released without this, and keep their default.
 		if f := one.Flags().Lookup(stopCancelledFlag); f != nil && f.Value.Set("true") == nil {
 			f.DefValue, f.Usage = "true", f.Usage+"; --"+stopCancelledFlag+"=false turns this off"
@@ -59,10 +59,6 @@ type queueForm struct {
 
 var queueForms = map[string]queueForm{
 	"describe": {"", "Show the workers of a queue, and its progress by partition", []string{""}},
-	"config": {
-		"", "Set or show the configs of a queue's share group",
-		[]string{"", " --config chronos.share.retry.backoff.ms=1000"},
-	},
 	"jobs": {
 		"", "List the unfinished and dead jobs of a queue",
 		[]string{" --state retrying,dead", " --failure timeout --values"},
@@ -84,6 +80,18 @@ var queueForms = map[string]queueForm{
 	},
 }
 
+// queueWords turns the help of a subcommand of chronos share into that of chronos queue.
+var queueWords = strings.NewReplacer(
+	"chronos share job", "chronos queue job",
+	newGroupHelp, awaitHelp,
+	"the members of share groups, and their progress", "the workers of a queue, and its progress",
+	"the jobs of a share group", "the jobs of a queue",
+	"a share group's dead letters", "a queue's dead letters",
+	"Join a share group, and run a command for each record of one or more topics.",
+	"Run a command for each job of a queue.",
+	"Join a share group, and post each record of its topics", "Post each job of a queue",
+)
+
 // forQueue makes a subcommand of chronos share take the name of a queue in place of GROUP and
 // TOPIC.
 func (s *shareCommand) forQueue(cmd *cobra.Command) *cobra.Command {
@@ -94,8 +102,7 @@ func (s *shareCommand) forQueue(cmd *cobra.Command) *cobra.Command {
 	}
 	cmd.Use, cmd.Example = verb+" NAME"+form.arguments, strings.Join(examples, "\n")
 	cmd.Short = cmp.Or(form.short, cmd.Short)
-	cmd.Long = strings.ReplaceAll(cmd.Long, "chronos share job", "chronos queue job")
-	cmd.Long = strings.Replace(cmd.Long, newGroupHelp, awaitHelp, 1)
+	cmd.Long = queueWords.Replace(cmd.Long)
 	cmd.Flags().Var(flagvalue.Name(&group), "group", "ID of the queue's share group (default NAME)")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if !isQueueLine(cmd, args) {

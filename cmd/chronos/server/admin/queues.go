@@ -10,7 +10,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
 )
 
-// CreateQueue runs a creation with the requests that chronos queue create would send.
+// CreateQueue runs a creation or a change with the requests that chronos queue would send.
 func (c *Client) CreateQueue(ctx context.Context, q *queue.Creation) (*queue.Plan, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeWait)
 	defer cancel()
@@ -32,7 +32,7 @@ func (c *Client) CreateQueue(ctx context.Context, q *queue.Creation) (*queue.Pla
 		kind = known.Kind
 	}
 	if q.HasBegun() { // Any other kind promises that the request had no effect.
-		kind, outcome = Unavailable, "the queue may be incomplete, so send the request again"
+		kind, outcome = Unavailable, q.Remainder()+", so send the request again"
 	}
 	return nil, errorf(kind, "%v; %s", err, outcome)
 }

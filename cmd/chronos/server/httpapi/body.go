@@ -53,6 +53,15 @@ func readBody(r *http.Request, into any) error {
 
 // readFields is like readBody, and returns the fields that the body has.
 func readFields(r *http.Request, into any) (map[string]json.RawMessage, error) {
+	text, err := readText(r)
+	if err != nil {
+		return nil, err
+	}
+	return decodeFields(text, into)
+}
+
+// readText returns a body that is not empty, in UTF-8.
+func readText(r *http.Request) ([]byte, error) {
 	if err := checkMediaType(r); err != nil {
 		return nil, err
 	}
@@ -70,6 +79,11 @@ func readFields(r *http.Request, into any) (map[string]json.RawMessage, error) {
 	case len(bytes.TrimSpace(text)) == 0:
 		return nil, invalidf("the body is empty; send a JSON object")
 	}
+	return text, nil
+}
+
+// decodeFields is like readFields for the result of readText.
+func decodeFields(text []byte, into any) (map[string]json.RawMessage, error) {
 	if err := strictjson.Decode(text, into); err != nil {
 		return nil, invalidf("%v", err)
 	}

@@ -1975,15 +1975,21 @@ paths:
     post:
       operationId: changeShareLimits
       tags: [queues]
-      x-permission: AlterConfigs on the group
-      summary: Change a share group's limits, ordering or priorities
-      description: The change is atomic. A field that the body does not have keeps its value.
+      x-permission: >-
+        AlterConfigs on the group. The fields of a new queue also need Describe on the group, DescribeConfigs on both
+        topics, AlterConfigs on a topic that they change, and Alter on the topic to add partitions.
+      summary: Change a queue's settings, or a share group's limits, ordering or priorities
+      description: >-
+        Takes the fields of `POST /v1/queues`, as chronos queue config takes the flags of chronos queue create, and
+        returns the `plan`. A missing queue gets 404. A field that the body does not have keeps its value. The change
+        of the group is atomic. `priorities` and the other names of the response's `limits` need a request of their own.
       requestBody:
         required: true
         content:
           application/json:
             schema: { $ref: "#/components/schemas/ChangeLimits" }
             examples:
+              queue: { value: { attempts: 4, rate: 30/min, dead_letter_retention: 90d } }
               set: { value: { rate_limit: 30/min, concurrency_limit: 10 } }
               weights: { value: { priorities: [{ topic: urgent, weight: 3 }, { topic: bulk, weight: 1 }] } }
               remove: { value: { rate_limit: 0, priorities: [] } }
@@ -4613,6 +4619,7 @@ components:
         group_base64: { type: string, description: Replaces group if it is not valid UTF-8 }
         paused: { type: boolean }
         limits: { $ref: "#/components/schemas/ShareLimits" }
+        plan: { $ref: "#/components/schemas/QueuePlan" } # after a change with the fields of NewQueue
     ShareLimits:
       type: object
       required: [key_ordering, rate_limit, concurrency_limit, priorities]
@@ -4637,9 +4644,33 @@ components:
               weight: { type: integer, format: int64 }
     ChangeLimits:
       type: object
+      description: >-
+        The fields up to unique are those of NewQueue, without its defaults. The fields after it are those of
+        ShareLimits, and cannot be combined with the others, except for unique
       additionalProperties: false
       minProperties: 1
       properties:
+        name: { type: string, minLength: 1, description: The name of the queue's topic; defaults to the group }
+        partitions: { type: integer, format: int64, minimum: 1, description: The number can only grow }
+        replicas: { type: integer, format: int64, minimum: 1, description: Only the present value is accepted; POST /v1/cluster/replicas changes it }
+        attempts: { type: integer, format: int64, minimum: 1 }
+        backoff: { type: string, description: The wait before the first retry }
+        backoff_factor: { type: number, format: double, minimum: 1 }
+        backoff_max: { type: string }
+        backoff_jitter: { type: number, format: double, minimum: 0, maximum: 1 }
+        dead_letter_retention: { type: string, description: "A duration, or forever" }
+        ordered: { type: boolean, description: "Run the jobs with the same key in order, one at a time" }
+        rate: { type: string, description: "The most jobs that the group starts, such as 100/s" }
+        concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs that all workers together hold }
+        lock: { type: string, description: "How long a worker holds a job without renewing it, such as 5m" }
+        fair: { type: boolean, description: Let the keys take turns; ordered implies it }
+        key_rate: { type: string, description: The most jobs with one key that start in a partition }
+        key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
+        no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
+        no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker. It needs feature level 6 }
+        replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
+        dry_run: { type: boolean, description: Only validate the change }
+        unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished }
         key_ordering: { type: boolean }
         rate_limit: { type: [string, number], description: "Jobs per period, such as 30/min or 100/10s. A number is per second, and 0 removes the limit" }
         concurrency_limit: { type: integer, format: int64, minimum: 0, description: 0 removes the limit }
@@ -4647,7 +4678,6 @@ components:
         key_rate_limit: { type: [string, number], description: "Like rate_limit, for each key of a partition" }
         key_concurrency_limit: { type: integer, format: int64, minimum: 0, description: 0 removes the limit }
         rate_burst: { type: boolean }
-        unique: { type: boolean }
         worker_warning: { type: boolean }
         priorities:
           type: [array, "null"] # Otherwise a generated Java client sends an empty array in every request.

@@ -28,6 +28,20 @@ func (q *newQueue) register() {
 	q.flags.BoolVar(&q.updates, "update", false, "")
 }
 
+// registerChange makes q a request to change a queue of a group, as chronos queue config does.
+func (q *newQueue) registerChange(group string) error {
+	all := pflag.NewFlagSet("", pflag.ContinueOnError)
+	q.Creation = queue.NewChange(all)
+	q.flags = pflag.NewFlagSet("", pflag.ContinueOnError)
+	q.flags.SetNormalizeFunc(all.GetNormalizeFunc())
+	all.VisitAll(func(f *pflag.Flag) {
+		if f.Name != "group" { // It is in the path.
+			q.flags.AddFlag(f)
+		}
+	})
+	return all.Set("group", group)
+}
+
 // onNewQueue reads the body into c.newQueue. It checks the first step of the creation. Kafka's
 // handlers check the others, which depend on what exists.
 func onNewQueue(c *call) error {
@@ -94,7 +108,8 @@ func (q *newQueue) reword(message string) string {
 	})
 }
 
-func createQueue(c *call, a *admin.Client) (any, error) {
+// runQueue applies c.newQueue, unless its plan has conflicts.
+func runQueue(c *call, a *admin.Client) (*queue.Plan, error) {
 	var throttled error
 	c.newQueue.Admit = func() error {
 		throttled = c.checkMutationQuota()
@@ -109,6 +124,14 @@ func createQueue(c *call, a *admin.Client) (any, error) {
 			p.Detail = c.newQueue.reword(p.Detail)
 			return nil, p
 		}
+		return nil, err
+	}
+	return plan, nil
+}
+
+func createQueue(c *call, a *admin.Client) (any, error) {
+	plan, err := runQueue(c, a)
+	if err != nil {
 		return nil, err
 	}
 	conflicts := plan.Conflicts()

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -37,8 +39,22 @@ func showShareLimits(c *call) (any, error) {
 }
 
 func changeShareLimits(c *call) (any, error) {
+	text, err := readText(c.request)
+	if err != nil {
+		return nil, err
+	}
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(text, &fields) == nil && fields != nil { // limitsBody refuses other values.
+		given, err := decodeFields(text, &fields)
+		if err != nil {
+			return nil, err
+		}
+		if !areLimits(given) {
+			return changeQueue(c, given)
+		}
+	}
 	var body limitsBody
-	given, err := readFields(c.request, &body)
+	given, err := decodeFields(text, &body)
 	if err != nil {
 		return nil, err
 	}
@@ -50,6 +66,78 @@ func changeShareLimits(c *call) (any, error) {
 		return nil, invalidf("%v", err)
 	}
 	return c.changeSettings("share group limits changed", set)
+}
+
+// areLimits reports whether a body has only fields of ShareLimits. Those need no queue.
+func areLimits(given map[string]json.RawMessage) bool {
+	known := new(ShareLimits).Fields()
+	for field := range given {
+		if !slices.Contains(known, field) {
+			return false
+		}
+	}
+	return true
+}
+
+// changedQueue is the response to a change that uses the fields of a new queue.
+type changedQueue struct {
+	ShareSettings
+	Plan *queue.Plan `json:"plan"`
+}
+
+func changeQueue(c *call, given map[string]json.RawMessage) (any, error) {
+	if err := c.newQueue.readChange(c.group(), given); err != nil {
+		return nil, err
+	}
+	return viaAdmin(func(c *call, a *admin.Client) (any, error) {
+		plan, err := runQueue(c, a)
+		if err != nil {
+			return nil, err
+		}
+		s, err := c.Shares.GetSettings(c.ctx, c.group())
+		return changedQueue{ShareSettings{
+			groupIDOf(c.group()), s.IsPaused, queue.LimitsOf(&s), queue.Texts(plan.Warnings),
+		}, plan}, err
+	})(c)
+}
+
+// readChange makes q the change that the given fields ask of a group's queue.
+func (q *newQueue) readChange(group string, given map[string]json.RawMessage) error {
+	if err := q.registerChange(group); err != nil {
+		return invalidf("the group is invalid: %v", err)
+	}
+	name := group
+	if value, ok := given["name"]; ok {
+		if isNull(value) || json.Unmarshal(value, &name) != nil || name == "" {
+			return invalidf("name must be the name of the queue's topic; or leave it out")
+		}
+	}
+	var limits []string
+	for _, field := range slices.Sorted(maps.Keys(given)) {
+		switch {
+		case field == "name", field == "priorities" && isNull(given[field]):
+		case !slices.Contains(q.fields(), field) && slices.Contains(new(ShareLimits).Fields(), field):
+			limits = append(limits, field)
+		default:
+			if err := q.set(field, given[field]); err != nil {
+				return err
+			}
+		}
+	}
+	if len(limits) > 0 {
+		remedy := "send it in a request of its own"
+		if flag := new(ShareLimits).FlagOf(limits[0]); flag != "" {
+			remedy = "use " + q.reword("--"+flag) + " instead"
+		}
+		return invalidf("%s cannot be combined with the fields of a new queue; %s", limits[0], remedy)
+	}
+	if len(q.Named()) == 0 {
+		return invalidf("give at least one setting, such as attempts or rate")
+	}
+	if err := q.Check(name); err != nil {
+		return invalidf("%s", q.reword(err.Error()))
+	}
+	return nil
 }
 
 func pauseShare(c *call) (any, error) {

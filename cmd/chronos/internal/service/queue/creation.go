@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
@@ -25,7 +26,7 @@ const retryPause = 100 * time.Millisecond
 // unknownReplaceJobs is the refusal of a server before version 0.5.0.
 const unknownReplaceJobs = "Unknown topic config name: " + metadata.ConfigScheduleReplaceJobs
 
-// Creation is one request for a queue.
+// Creation is one request for a queue, or for a change of its settings.
 type Creation struct {
 	// Admit, unless it is nil, may refuse a plan that adds partitions, before anything has changed.
 	Admit func() error
@@ -83,6 +84,14 @@ func (c *Creation) Run(
 // HasBegun reports whether Run may have changed something.
 func (c *Creation) HasBegun() bool { return c.first != nil }
 
+// Remainder says what a Run may have left behind that has begun and failed.
+func (c *Creation) Remainder() string {
+	if c.o.isChange {
+		return "only some settings may have changed"
+	}
+	return "the queue may be incomplete"
+}
+
 // IsUnreachable reports whether Run has failed with err because no broker responds.
 func (c *Creation) IsUnreachable(err error) bool { return isConnectionError(err) && !c.isConnected }
 
@@ -112,6 +121,32 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	var p *Plan
+	if c.o.isChange {
+		p, err = c.admin.planChange(ctx, c.o)
+	} else {
+		p, err = c.planCreation(ctx, id, broker)
+	}
+	if err != nil || !p.isDue() {
+		return p, err
+	}
+	if err := c.validate(ctx, p); err != nil || c.o.dryRun {
+		return p, err
+	}
+	createsTopics := p.Topic.Action == ActionCreate || p.DeadLetters.Action == ActionCreate
+	if c.Admit != nil && (createsTopics || p.Topic.Grows()) && !c.HasBegun() {
+		if err := c.Admit(); err != nil {
+			return nil, service.Errorf("%v", err)
+		}
+	}
+	c.first = cmp.Or(c.first, p)
+	return p, c.apply(ctx, p)
+}
+
+// planCreation reads what exists of the queue, and decides what to add.
+func (c *Creation) planCreation(
+	ctx context.Context, id int32, broker kmsg.Requestor,
+) (*Plan, error) {
 	s, err := c.admin.look(ctx, c.o, id, broker)
 	if err != nil {
 		return nil, err
@@ -127,23 +162,11 @@ func (c *Creation) attempt(ctx context.Context) (*Plan, error) {
 	case s.deadLetterTopic == c.o.name:
 		return nil, service.Errorf(
 			"%s is the dead-letter topic of group %s; choose another ID with --group", c.o.name, group)
-	case len(p.Conflicts()) > 0 || !p.hasSteps():
-		return p, nil
-	case p.SetsOffsets && s.members > 0:
+	case p.isDue() && p.SetsOffsets && s.members > 0:
 		return nil, service.Errorf("group %s has members that do not subscribe to %s, so it cannot "+
 			"get start offsets there; stop the members, or subscribe them first", group, c.o.name)
 	}
-	if err := c.validate(ctx, p); err != nil || c.o.dryRun {
-		return p, err
-	}
-	createsTopics := p.Topic.Action == ActionCreate || p.DeadLetters.Action == ActionCreate
-	if c.Admit != nil && (createsTopics || p.Topic.Grows()) && !c.HasBegun() {
-		if err := c.Admit(); err != nil {
-			return nil, service.Errorf("%v", err)
-		}
-	}
-	c.first = cmp.Or(c.first, p)
-	return p, c.apply(ctx, p)
+	return p, nil
 }
 
 // validate has the server check all steps of a plan.

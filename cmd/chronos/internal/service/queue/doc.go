@@ -9,6 +9,9 @@
 // chronos apply uses the same steps for the topics and queues of a file (declare.go). The values
 // that a file names replace the existing ones, and so do those of a request with "update".
 //
+// chronos queue config and POST /v1/queues/NAME/limits use the same flags and steps for a queue
+// that exists (change.go). They write only the settings that were named, and create nothing.
+//
 // dead_letter_name.go says when a new dead-letter topic is named after the group.
 //
 // limits.go has one row for each limit, with its config, its flag and its JSON field. Every way of

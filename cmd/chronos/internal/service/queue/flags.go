@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -46,6 +47,10 @@ type options struct {
 	isServerOld bool
 	// declared is the zero value unless the settings come from a file.
 	declared declaration
+	// isChange means that the queue exists, and that a flag which is not set has no default.
+	// settingFlags then names all flags but --group and --dry-run.
+	isChange     bool
+	settingFlags []string
 }
 
 // newOptions returns the defaults. The retries outlast an outage of almost two hours. Dead letters
@@ -131,20 +136,28 @@ func rate(target *string) *flagvalue.Value[string] {
 	return v
 }
 
-// check validates the queue's name and the combination of the flags, and fills in the defaults that
-// depend on others.
-func (o *options) check(name string) error {
+// shapesBackoff has the flags that have no effect without a backoff.
+var shapesBackoff = []string{"backoff-factor", "backoff-max", "backoff-jitter"}
+
+func checkName(name string) error {
 	if err := metadata.ValidTopicName(name); err != nil {
 		return usage.Errorf("NAME must be a topic name: %v", err)
 	}
 	if strings.HasPrefix(name, "__") {
 		return usage.Errorf("NAME must not begin with __, as internal topics do")
 	}
-	o.name = name
-	if o.group == "" {
-		o.group = name
+	return nil
+}
+
+// check validates the queue's name and the combination of the flags, and fills in the defaults that
+// depend on others.
+func (o *options) check(name string) error {
+	o.name, o.group = name, cmp.Or(o.group, name)
+	mayBeGroup := o.isChange && o.group == name
+	if err := checkName(name); err != nil && !mayBeGroup {
+		return err
 	}
-	for _, flag := range []string{"backoff-factor", "backoff-max", "backoff-jitter"} {
+	for _, flag := range shapesBackoff {
 		if o.backoff == 0 && o.flags.Changed(flag) {
 			return usage.Errorf("--%s has no effect with --backoff 0; remove one of them", flag)
 		}
@@ -152,14 +165,17 @@ func (o *options) check(name string) error {
 	if o.backoff%time.Millisecond != 0 || o.backoffMax%time.Millisecond != 0 {
 		return usage.Errorf("--backoff and --backoff-max must be whole milliseconds")
 	}
-	if o.backoff > o.backoffMax && o.flags.Changed("backoff-max") {
+	hasBackoff := !o.isChange || o.flags.Changed("backoff")
+	if hasBackoff && o.backoff > o.backoffMax && o.flags.Changed("backoff-max") {
 		return usage.Errorf("--backoff %s is longer than --backoff-max %s; change one of them",
 			flagvalue.SpanText(o.backoff), flagvalue.SpanText(o.backoffMax))
 	}
 	if o.limits.Unique && !o.flags.Changed("partitions") {
 		o.partitions = 1 // Jobs are unique within a partition, and producers choose that by the key.
 	}
-	o.backoffMax = max(o.backoffMax, o.backoff)
+	if hasBackoff {
+		o.backoffMax = max(o.backoffMax, o.backoff)
+	}
 	return nil
 }
 

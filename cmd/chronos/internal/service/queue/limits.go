@@ -37,9 +37,12 @@ type Limits struct {
 type limit struct {
 	value         any // points to the field
 	config, field string
-	// flag is also the key in the file of chronos apply and, with underscores, in POST /v1/queues.
+	// flag is also the key in the file of chronos apply and, with underscores, in HTTP requests.
 	flag, usage string
 }
+
+// uniqueDefault ends the help of --unique for a new queue.
+const uniqueDefault = "; --partitions then defaults to 1"
 
 func (l *Limits) rows() []limit {
 	return []limit{
@@ -74,8 +77,7 @@ func (l *Limits) rows() []limit {
 		},
 		{
 			&l.Unique, metadata.ConfigShareUnique, "unique",
-			"unique",
-			"drop a job while another with its schedule ID is unfinished; --partitions then defaults to 1",
+			"unique", "drop a job while another with its schedule ID is unfinished" + uniqueDefault,
 		},
 		{
 			&l.HasNoWorkerWarning, metadata.ConfigShareWorkerWarning, "worker_warning",
@@ -122,6 +124,16 @@ func (l *Limits) Fields() (all []string) {
 		all = append(all, r.field)
 	}
 	return all
+}
+
+// FlagOf returns the flag that sets the same limit as a JSON field, or "" if there is none.
+func (l *Limits) FlagOf(field string) string {
+	for _, r := range l.rows() {
+		if r.field == field {
+			return r.flag
+		}
+	}
+	return ""
 }
 
 // Configs returns the changes that the given JSON fields ask for. The server validates the values.

@@ -21,7 +21,7 @@ type setting struct {
 	isHarmless bool
 	// key is the flag, or the config of a file, that asks for the value. It is empty if none does.
 	key string
-	// replaces is set if the value takes the place of an existing one, which only a file asks for.
+	// replaces is set if the value takes the place of an existing one, as in a file or a change.
 	replaces bool
 }
 
@@ -166,8 +166,10 @@ func planPart(name string, wanted []setting, c current, mayAdd func(setting) boo
 // Parts returns the topic, the dead-letter topic and the group.
 func (p *Plan) Parts() []*Part { return []*Part{&p.Topic, &p.DeadLetters, &p.Group} }
 
-func (p *Plan) hasSteps() bool {
-	return slices.ContainsFunc(p.Parts(), func(one *Part) bool { return one.Action != ActionNone })
+// isDue reports whether the plan has steps, and no conflicts.
+func (p *Plan) isDue() bool {
+	hasSteps := func(one *Part) bool { return one.Action != ActionNone }
+	return slices.ContainsFunc(p.Parts(), hasSteps) && len(p.Conflicts()) == 0
 }
 
 // Noun says what one of the plan's parts is.
@@ -189,6 +191,8 @@ type Conflict struct {
 	Setting  string `json:"setting"`
 	Value    string `json:"value"`
 	Wanted   string `json:"wanted"`
+	// Flag is the flag with which a change can ask for the value, or "" if there is none.
+	Flag string `json:"-"`
 }
 
 // Conflicts returns the settings that keep the plan from being applied.
@@ -196,11 +200,23 @@ func (p *Plan) Conflicts() (all []Conflict) {
 	for _, one := range p.Parts() {
 		for _, d := range one.Differences {
 			if d.IsConflict {
-				all = append(all, Conflict{p.Noun(one), one.Name, d.Name, one.Settings[d.Name], d.Wanted})
+				all = append(all, Conflict{
+					p.Noun(one), one.Name, d.Name, one.Settings[d.Name], d.Wanted, p.flagFor(one, d.Name),
+				})
 			}
 		}
 	}
 	return all
+}
+
+// flagFor returns the flag of a setting, provided that its part already belongs to the queue.
+func (p *Plan) flagFor(one *Part, name string) string {
+	i := slices.IndexFunc(one.wanted, func(s setting) bool { return s.name == name })
+	if p.SetsOffsets || p.Topic.Action == ActionCreate ||
+		one == &p.DeadLetters && p.Group.Before(metadata.ConfigDeadLetterTopic) == "" {
+		return ""
+	}
+	return one.wanted[i].key
 }
 
 // Grows reports whether the plan adds partitions to an existing topic.
