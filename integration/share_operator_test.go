@@ -237,7 +237,7 @@ func testShareBasics(t *testing.T, brokers []*harness.Server) {
 	for range brokers {
 		d.want(d.group+" Empty", "share", "list")
 	}
-	d.wantFailure("use chronos share describe", "group", "describe", d.group)
+	d.wantFailure("use chronos queue describe", "group", "describe", d.group)
 	d.wantFailure("use chronos share reset", "group", "reset", d.group, "--topic", d.topic, "--to-latest")
 
 	d.want(d.topic+" 2 1 0 nothing was changed", "share", "reset", d.group, "--to-earliest", "--dry-run")

@@ -249,7 +249,7 @@ groups:
             The group {{ $labels.consumergroup }} of {{ $labels.job }} is {{ $value | humanize }}
             records behind.
           remedy: >-
-            Start or add consumers. "chronos group describe" and "chronos share describe" show the
+            Start or add consumers. "chronos group describe" and "chronos queue describe" show the
             lag of each partition.
 
       # The metric is 0 for a queue that is empty, paused or has --no-worker-warning, so its workers
@@ -263,7 +263,7 @@ groups:
             for {{ $value | humanizeDuration }}.
           remedy: >-
             Start the workers, or check their autoscaler, logs and permissions. If the jobs should
-            wait, run "chronos queue pause", or set chronos.share.worker.warning.enable=false on the group.
+            wait, run "chronos queue pause", or "chronos queue config" with --no-worker-warning.
 
       # The metric ignores a single incident, and lasts for an hour after the latest.
       - alert: ChronosDBJobsRepeated
@@ -301,7 +301,7 @@ groups:
             The share group {{ $labels.group }} of {{ $labels.job }} has so many unfinished jobs that
             it gets no new jobs.
           remedy: >-
-            Find out with "chronos share jobs" why the jobs fail, or lower the group's retry backoff
+            Find out with "chronos queue jobs" why the jobs fail, or lower the group's retry backoff
             or delivery limit.
 
       # The condition lasts an hour. Unlike chronos_share_dropped_records_total, it covers every
@@ -334,8 +334,8 @@ groups:
             Jobs of the share group {{ $labels.group }} of {{ $labels.job }} have failed, and are in
             its dead-letter topic.
           remedy: >-
-            Read the failures with "chronos share jobs", fix their cause, and run
-            "chronos share redrive".
+            Read the failures with "chronos queue jobs", fix their cause, and run
+            "chronos queue redrive".
 
       - alert: ChronosDBQueueLagUnknown
         expr: max by (job, group) (chronos_share_unknown_lag_partitions) > 0

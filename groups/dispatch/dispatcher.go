@@ -241,7 +241,7 @@ func (d *Dispatcher) atMemoryLimit() bool {
 	bytes -= names
 	if bytes >= ledgerBytesMax && !d.isFull.Swap(true) {
 		d.o.Logger.Warn("share groups receive no new records because acquired and retrying records "+
-			"have reached the memory limit; run chronos share describe to find the responsible group",
+			"have reached the memory limit; run chronos queue describe to find the responsible group",
 			zap.Int64("bytes", bytes))
 	} else if bytes < ledgerBytesMax/2 && d.isFull.Load() {
 		d.isFull.Store(false)

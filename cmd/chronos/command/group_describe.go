@@ -83,7 +83,7 @@ func (g *groupCommand) newDescribe() *cobra.Command {
 				one.Err = group.ErrShareGroup
 			}
 			if one.Err != nil {
-				rejected = append(rejected, consumerGroupError(one.ID, one.Err, "describe"))
+				rejected = append(rejected, consumerGroupError(one.ID, one.Err, "queue describe"))
 				continue
 			}
 			if i > len(rejected) && !p.JSON {
@@ -127,10 +127,10 @@ func describedGroup(g *group.Group) *groupDescribed {
 	return d
 }
 
-// consumerGroupError is like GroupError, but suggests "chronos share <verb>" for a share group.
-func consumerGroupError(id string, err error, verb string) error {
+// consumerGroupError is like GroupError, but suggests another command for a share group.
+func consumerGroupError(id string, err error, other string) error {
 	if errors.Is(err, group.ErrShareGroup) {
-		return service.Errorf("%s is a share group; use chronos share %s", output.Visible(&id, nil), verb)
+		return service.Errorf("%s is a share group; use chronos %s", output.Visible(&id, nil), other)
 	}
 	return GroupError(id, err)
 }

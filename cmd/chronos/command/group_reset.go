@@ -67,7 +67,7 @@ func (g *groupCommand) newReset() *cobra.Command {
 		}
 		moves, err := request.Run(ctx, admin.Cluster(), args[0])
 		if err != nil {
-			return consumerGroupError(args[0], err, "reset")
+			return consumerGroupError(args[0], err, "share reset")
 		}
 		return r.Print(p, args[0], moves)
 	})

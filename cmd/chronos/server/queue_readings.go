@@ -29,7 +29,7 @@ func queueReadings(p queues.Problems) []condition.Reading {
 			"the limit of unfinished jobs is reached",
 			"fix the cause of the job failures, or lower the group's retry backoff or delivery limit; "+
 				"a job at that limit is dropped unless the group has a dead-letter topic; "+
-				"chronos share describe shows the states of the jobs"),
+				"chronos queue describe shows the states of the jobs"),
 		reading(p.Retention, "share_retention", condition.Near, "retention is held back",
 			"run the group's workers, skip its jobs with chronos share reset, or remove an unused group "+
 				"with chronos group delete; if a coordinator is unavailable, start its broker"),
@@ -39,7 +39,7 @@ func queueReadings(p queues.Problems) []condition.Reading {
 				"jobs back"),
 		reading(p.Unattended, "share_workers", condition.Near, "jobs are ready, but have no workers",
 			"start the workers, or check their autoscaler, logs and permissions; if the jobs should wait, "+
-				"run chronos queue pause, or set "+metadata.ConfigShareWorkerWarning+"=false on the group"),
+				"run chronos queue pause, or chronos queue config with --no-worker-warning"),
 		reading(p.Repeats, "share_repeated_jobs", condition.Near, "jobs keep running twice",
 			dispatch.LateRemedy),
 		reading(p.KeyOrder, "share_key_order", condition.Near, keyorder.Effect, keyorder.Remedy),

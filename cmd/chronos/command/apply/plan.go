@@ -93,7 +93,7 @@ func (p *plan) addResource(s *resource, dry *queue.Plan, f *file) {
 		case c.Setting == queue.SettingReplicas:
 			remedy = "write " + c.Value + ", or change them with chronos topic replicas"
 		case c.Resource == dry.Noun(&dry.Group):
-			remedy = "a queue needs that value, so change it with chronos share config"
+			remedy = "a queue needs that value, so change it with chronos queue config --config"
 		}
 		p.errors.add(s.lineOf(s.creation.KeyIn(c.Setting)), "%s %s has %s=%s, not %s; %s", c.Resource,
 			c.Name, c.Setting, c.Value, c.Wanted, remedy)

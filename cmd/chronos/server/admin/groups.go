@@ -266,7 +266,7 @@ func (c *Client) checkHasGroups(ctx context.Context, id string) error {
 func groupError(id string, err error) error {
 	switch {
 	case errors.Is(err, group.ErrShareGroup):
-		return errorf(UnknownGroup, "%.100q is a share group; see /v1/shares", id)
+		return errorf(UnknownGroup, "%.100q is a share group; see /v1/queues", id)
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return errorf(UnknownGroup, "there is no consumer group %.100q", id)
 	default:

@@ -103,7 +103,7 @@ func (a *API) Monitoring() http.Handler {
 	}
 	mux.HandleFunc("/v1/", func(w http.ResponseWriter, _ *http.Request) {
 		writeProblem(w, problemf(kindUnknownPath, "this is the server's --metrics-addr, whose only "+
-			"routes are GET /v1/shares/GROUP and GET /v1/groups/GROUP; use its --http-addr"))
+			"routes are GET /v1/queues/GROUP and GET /v1/groups/GROUP; use its --http-addr"))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mux.ServeHTTP(w, keepGroupEscaped(r))
