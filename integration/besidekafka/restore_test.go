@@ -59,6 +59,23 @@ func checkRestoredTarget(t *testing.T, kafka string) {
 	r.awaitWell("active")
 }
 
+// The position stays when only the target is restored, so the topic lacks what was copied since its backup.
+func checkRestoredTargetTopic(t *testing.T, kafka string) {
+	h, s, k := newHome(t), harness.Start(t, harness.Options{}), at(t, kafka)
+	k.send("alone", "a")
+	r := h.relay(kafka, s.Addr(), "alone")
+	r.awaitCopied(1)
+	h.run(0, "chronos backup create ./backup --bootstrap", s.Addr())
+	k.send("alone", "b")
+	r.awaitCopied(2)
+	h.run(0, "chronos topic delete alone --yes --bootstrap", s.Addr())
+	h.run(0, "chronos topic restore alone ./backup --bootstrap", s.Addr())
+	problem := r.awaitProblem("topic alone was restored", "--resume")
+	r.command += " --start earliest"
+	r.resume(problem)
+	at(t, s.Addr()).want("alone", "a", "a", "b")
+}
+
 // A copied disk keeps its IDs, and the relay never sees a log that ends before its position.
 func checkOlderDisk(t *testing.T, kafka string) {
 	h, s, k := newHome(t), harness.Start(t, harness.Options{}), at(t, kafka)

@@ -219,9 +219,5 @@ func TestDeletedTargetIsReported(t *testing.T) {
 	r.await("Role:starting.*topic out was deleted")
 	from.produce(record(0, "b"))
 	to.create("out", 1)
-	code := r.await("topic out was restored or created again" + resumeCode)
-	r.stop()
-	to.expect("out", "")
-	start(from, to, relay.Options{Resume: code})
 	to.expect("out", "b")
 }
