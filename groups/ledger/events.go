@@ -108,9 +108,8 @@ func (f *Failure) reason() string {
 	if f == nil {
 		return ""
 	}
-	valid := strings.ToValidUTF8(f.Reason[:min(len(f.Reason), FailureBytesMax)], "\uFFFD")
-	// The replacements may have made the text longer.
-	return strings.Clone(strings.ToValidUTF8(valid[:min(len(valid), FailureBytesMax)], ""))
+	// The replacements may make the text longer.
+	return CutReason(strings.ToValidUTF8(f.Reason, "\uFFFD"))
 }
 
 // record adds an event of e's current attempt. Nobody can ask for the history of a record without

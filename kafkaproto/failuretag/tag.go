@@ -44,10 +44,8 @@ func Get(tags *kmsg.Tags) (f *ledger.Failure) {
 			return
 		}
 		delay := time.Duration(binary.BigEndian.Uint32(value)) * time.Millisecond
-		reason := value[delayBytes:min(len(value), delayBytes+ledger.FailureBytesMax)]
-		f = &ledger.Failure{
-			Reason: strings.ToValidUTF8(string(reason), "?"), RetryAfter: min(delay, ledger.RetryAfterMax),
-		}
+		reason := strings.ToValidUTF8(ledger.CutReason(value[delayBytes:]), "?")
+		f = &ledger.Failure{Reason: reason, RetryAfter: min(delay, ledger.RetryAfterMax)}
 	})
 	tags.Each(func(key uint32, value []byte) {
 		if key == sparedNumber && f != nil {

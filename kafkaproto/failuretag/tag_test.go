@@ -36,7 +36,7 @@ func TestGet(t *testing.T) {
 		"\x00\x00\x03\xe8größe\n2":  {Reason: "größe\n2", RetryAfter: time.Second},
 		"\xff\xff\xff\xff":          {RetryAfter: ledger.RetryAfterMax},
 		noDelay + "a\xffb\xc3":      {Reason: "a?b?"},
-		noDelay + long + "é" + long: {Reason: long + "?"},
+		noDelay + long + "é" + long: {Reason: long[:512] + "\n…\n" + long[:1531]},
 	} {
 		var tags kmsg.Tags
 		frame := []byte(value)

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -40,10 +41,10 @@ func (j *Job) String() string {
 // Result is the outcome of a job. Only Status and Fatal apply to an accepted job.
 type Result struct {
 	Status kgo.AckStatus // accept, release or reject
-	// Summary says in a few words what has failed. Output is the end of what the job has printed or
+	// Summary says in a few words what has failed. Output has the ends of what the job has printed or
 	// returned. The broker gets both, but the worker logs only the summary.
 	Summary string
-	Output  Tail
+	Output  Ends
 	// RetryAfter is the shortest time before the next attempt.
 	RetryAfter time.Duration
 	// WasAborted means that the handler gave up because its context had ended, or because LockEnd
@@ -61,33 +62,35 @@ type Result struct {
 
 func (r *Result) usesNoAttempt() bool { return r.IsPutOff || r.isInterrupted }
 
-// Tail is a writer that keeps as many of the last bytes as the reason of a failure can hold.
-type Tail struct{ kept []byte }
+// Ends is a writer that keeps the start and the end of a text. Each is as long as the reason of a
+// failure can be, so the cut that makes a reason also removes the place where they meet.
+type Ends struct{ first, kept []byte }
 
 // Write implements io.Writer.
-func (t *Tail) Write(p []byte) (int, error) {
+func (t *Ends) Write(p []byte) (int, error) {
 	const size = ledger.FailureBytesMax
-	last := p[max(len(p)-size, 0):]
+	rest := p
+	if len(t.first) == 0 {
+		rest = bytes.TrimLeft(rest, " \t\r\n")
+	}
+	n := min(len(rest), size-len(t.first))
+	t.first, rest = append(t.first, rest[:n]...), rest[n:]
+	last := rest[max(len(rest)-size, 0):]
 	old := t.kept[max(len(t.kept)+len(last)-size, 0):]
 	t.kept = append(append(t.kept[:0], old...), last...)
 	return len(p), nil
 }
 
 // String returns the bytes that t has kept.
-func (t *Tail) String() string { return string(t.kept) }
+func (t *Ends) String() string { return string(t.first) + string(t.kept) }
 
-// reason returns the summary and as much of the end of the output as the broker stores.
+// reason returns the summary and as much of both ends of the output as the broker stores.
 func (r *Result) reason() string {
-	const separator, cutMark = ": ", "…"
 	text := strings.TrimSpace(strings.ToValidUTF8(r.Output.String(), string(utf8.RuneError)))
 	if text == "" {
 		return r.Summary
 	}
-	room := ledger.FailureBytesMax - len(r.Summary) - len(separator)
-	if len(text) > room {
-		text = cutMark + strings.ToValidUTF8(text[len(text)-room+len(cutMark):], "")
-	}
-	return r.Summary + separator + text
+	return ledger.CutReason(r.Summary + ": " + text)
 }
 
 // phase is how far a job has come.

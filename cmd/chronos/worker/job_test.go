@@ -26,16 +26,18 @@ func TestReason(t *testing.T) {
 	}
 }
 
-func TestReasonKeepsTheEndOfAnyOutput(t *testing.T) {
+func TestReasonKeepsBothEndsOfAnyOutput(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	for range 500 {
 		r := Result{Summary: "failed"}
+		fmt.Fprint(&r.Output, "\nthe start")
 		for range rng.IntN(8) {
 			fmt.Fprint(&r.Output, strings.Repeat([]string{"x", "é", "😀", "\xff."}[rng.IntN(4)], rng.IntN(1500)))
 		}
 		fmt.Fprint(&r.Output, "the end\n")
 		if got := r.reason(); len(got) > ledger.FailureBytesMax || len(r.Output.kept) > ledger.FailureBytesMax ||
-			!utf8.ValidString(got) || !strings.HasPrefix(got, "failed: ") || !strings.HasSuffix(got, "the end") {
+			len(r.Output.first) > ledger.FailureBytesMax ||
+			!utf8.ValidString(got) || !strings.HasPrefix(got, "failed: the start") || !strings.HasSuffix(got, "the end") {
 			t.Fatalf("the reason has %d bytes: %q", len(got), got)
 		}
 	}

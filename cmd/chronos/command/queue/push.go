@@ -28,8 +28,8 @@ response determines how the record is acknowledged:
                       Retry-After, up to its delivery limit; redirects are never followed
   other 4xx           rejected: the record goes to the dead-letter topic if there is one
 
-A timeout or a connection error also releases the record. The worker sends the status and the end of
-the response to the broker, as the reason for a failure. A response other than 2xx with the header
+A timeout or a connection error also releases the record. The worker sends the status and both ends
+of the response to the broker, as the reason for a failure. A response other than 2xx with the header
 Chronos-Defer: SECONDS puts the job off, and uses no attempt.
 
 If the worker cannot connect, or if several different jobs in a row get no response, a status that

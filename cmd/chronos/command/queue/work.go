@@ -39,7 +39,7 @@ determines how the record is acknowledged:
 
 With --defer-exit-code, that code puts the job off for --defer-for, and uses no attempt.
 
-The worker sends the exit code and the end of the output to the broker, as the reason for a failure.
+The worker sends the exit code and both ends of the output to the broker, as a failure's reason.
 
 The worker renews the record's lock while the command runs, and does not prefetch. It reports a
 failed acknowledgement on standard error. On a signal, the worker lets the commands finish and

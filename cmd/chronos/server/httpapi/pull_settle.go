@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
@@ -155,9 +154,7 @@ func failJobs(c *call) (any, error) {
 	case body.Final:
 		action.Type = ledger.Reject
 	}
-	// The cut may split a character.
-	action.Failure.Reason = strings.Clone(
-		strings.ToValidUTF8(body.Reason[:min(len(body.Reason), ledger.FailureBytesMax)], ""))
+	action.Failure.Reason = ledger.CutReason(body.Reason)
 	return c.settle(&body.receiptsBody, action)
 }
 

@@ -128,8 +128,9 @@ func TestWorkersGetDistinctResults(t *testing.T) {
 
 func TestAReasonIsCutAtACharacter(t *testing.T) {
 	x, backend := newWorkersNode(t, authz.Off, apitest.NoQuota)
-	x.expect(x.pull("", `fail {"receipt":"RECEIPT","retry_in":"1.5s","reason":"<`+strings.Repeat("é", 100_000)+`"}`), 200)
-	want := ledger.Failure{Reason: "<" + strings.Repeat("é", 1023), RetryAfter: 1500 * time.Millisecond}
+	x.expect(x.pull("", `fail {"receipt":"RECEIPT","retry_in":"1.5s","reason":"<`+strings.Repeat("é", 100_000)+`>>"}`), 200)
+	reason := "<" + strings.Repeat("é", 255) + "\n…\n" + strings.Repeat("é", 764) + ">>"
+	want := ledger.Failure{Reason: reason, RetryAfter: 1500 * time.Millisecond}
 	if got := backend.last; got.Type != ledger.Release || *got.Failure != want {
 		t.Errorf("got type %d with %+v", got.Type, got.Failure)
 	}

@@ -53,7 +53,7 @@ func endpointOf(t *testing.T, handler http.HandlerFunc) *Endpoint {
 	return endpointAt(t, httptest.NewServer(handler), Options{})
 }
 
-func tailOf(text string) (tail worker.Tail) {
+func tailOf(text string) (tail worker.Ends) {
 	_, _ = tail.Write([]byte(text))
 	return tail
 }

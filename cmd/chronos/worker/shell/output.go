@@ -178,9 +178,9 @@ func (o *outputs) open() (_ *capture, err error) {
 	return c, nil
 }
 
-// finish waits until all output of the ended command has been passed on, and returns its end. It
+// finish waits until all output of the ended command has been passed on, and returns its ends. It
 // does not wait for the command's children. An error means that some output may be lost.
-func (c *capture) finish(ctx context.Context, clk clock.Clock) (tail worker.Tail, err error) {
+func (c *capture) finish(ctx context.Context, clk clock.Clock) (ends worker.Ends, err error) {
 	closeAll(c.writeEnds...)
 	defer closeAll(c.report)
 	defer context.AfterFunc(ctx, func() {
@@ -188,16 +188,16 @@ func (c *capture) finish(ctx context.Context, clk clock.Clock) (tail worker.Tail
 	})()
 	report, err := io.ReadAll(c.report)
 	problem, text, isComplete := bytes.Cut(report, []byte("\n"))
-	_, _ = tail.Write(text) // It cannot fail.
+	_, _ = ends.Write(text) // It cannot fail.
 	switch {
 	case errors.Is(err, os.ErrClosed):
-		return tail, errStalled
+		return ends, errStalled
 	case !isComplete:
-		return tail, cmp.Or(err, errRelayDied)
+		return ends, cmp.Or(err, errRelayDied)
 	case len(problem) > 0:
-		return tail, errors.New(string(problem))
+		return ends, errors.New(string(problem))
 	}
-	return tail, nil
+	return ends, nil
 }
 
 // closeAll closes pipes and sockets, which lose nothing if that fails. A file may be nil.

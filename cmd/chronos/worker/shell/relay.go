@@ -25,7 +25,7 @@ const (
 	outPipe    = iota // the command's standard output
 	errPipe           // its standard error
 	endPipe           // closed by the worker when the command has ended
-	reportPipe        // from the relay: a line with any write error, and then the end of the output
+	reportPipe        // from the relay: a line with any write error, and then both ends of the output
 	pipesPerCommand
 )
 
@@ -96,7 +96,7 @@ type relayed struct {
 	drained sync.WaitGroup // done when all that the command itself has written was copied
 
 	mu   lockorder.Mutex[lockorder.Leaf]
-	tail worker.Tail
+	ends worker.Ends
 	err  error // of the first write that has failed
 }
 
@@ -129,7 +129,7 @@ func (r *relayed) report() {
 	if r.err != nil {
 		problem = r.err.Error()
 	}
-	fmt.Fprintf(pipes[reportPipe], "%s\n%s", problem, &r.tail)
+	fmt.Fprintf(pipes[reportPipe], "%s\n%s", problem, &r.ends)
 	closeAll(pipes[endPipe:]...)
 }
 
@@ -152,7 +152,7 @@ func (r *relayed) copy(to, from *os.File) error {
 		}
 		_, err = to.Write(buffer[:n])
 		r.mu.Lock()
-		_, _ = r.tail.Write(buffer[:n]) // It cannot fail.
+		_, _ = r.ends.Write(buffer[:n]) // It cannot fail.
 		r.err = cmp.Or(r.err, err)
 		r.mu.Unlock()
 		if err != nil {

@@ -100,12 +100,12 @@ func (r *Runner) Handle(ctx context.Context, j *worker.Job) worker.Result {
 	// The watchdog may kill the command before the worker has noticed the end of the lock.
 	isLockOver := r.watchdog.clock.Elapsed() >= lockEnd
 	state := cmd.ProcessState
-	tail, outputErr := output.finish(ctx, r.watchdog.clock)
+	ends, outputErr := output.finish(ctx, r.watchdog.clock)
 	if outputErr != nil && !errors.Is(outputErr, errRelayDied) && !r.outputs.isDirect.Swap(true) {
 		worker.Logf(r.outputs.errOut, "%s: %v; later commands write their output directly, so the "+
 			"reasons for their failures do not include it", j, outputErr)
 	}
-	result.Summary, result.Output = state.String(), tail
+	result.Summary, result.Output = state.String(), ends
 	result.WasAborted = !state.Exited() && (isLockOver || ctx.Err() != nil)
 	switch {
 	case state.Success() && outputErr != nil: // The command could not see the error.

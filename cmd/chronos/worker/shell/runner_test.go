@@ -75,7 +75,7 @@ func newPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-func tailOf(text string) (tail worker.Tail) {
+func tailOf(text string) (tail worker.Ends) {
 	_, _ = tail.Write([]byte(text))
 	return tail
 }
