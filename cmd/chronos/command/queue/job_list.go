@@ -160,7 +160,7 @@ func listRow(j *httpapi.Job) []string {
 		row[8] = output.Cell(&o.MemberID, nil)
 	}
 	if j.Failure != "" {
-		row[9] = output.NameCell(j.Failure)
+		row[9] = output.ReasonCell(j.Failure)
 	}
 	for i, cell := range row {
 		if cell == "" {
