@@ -67,6 +67,14 @@ func (o Offsets) Skip(offset batch.Offset) batch.Offset {
 	return offset
 }
 
+// SkipBack returns the greatest end, up to the given one, whose preceding offset is not in the set.
+func (o Offsets) SkipBack(end batch.Offset) batch.Offset {
+	if rest := o.from(end - 1); len(rest) > 0 && rest[0].first < end {
+		return rest[0].first
+	}
+	return end
+}
+
 // Has reports whether offset is in the set.
 func (o Offsets) Has(offset batch.Offset) bool { return o.Skip(offset) != offset }
 

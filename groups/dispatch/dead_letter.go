@@ -247,7 +247,7 @@ func (w *letterBuilder) add(j deadletter.Job, omitted string) {
 		Baseline: w.q.baseline,
 	}
 	if !w.isKeyed { // The topic may have refused the dead letter because of the reason's size.
-		l.Reason = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)
+		l.Reason, _ = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)
 	}
 	if d.Phase == share.Rejected {
 		l.Message = deadletter.Rejected

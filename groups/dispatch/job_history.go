@@ -282,9 +282,11 @@ type reasons struct {
 	err    error // after a failed read, which may have taken long, only the memory is searched
 }
 
-// of returns the worker's reason for a failed attempt, or "". It blocks on the disk. Reasons are
-// diagnostics, so a failed read stops neither a list nor a dead letter.
-func (r *reasons) of(ctx context.Context, offset batch.Offset, attempt int16) string {
+// of returns the worker's reason for a failed attempt and its time, or zero values. It blocks on
+// the disk. Reasons are diagnostics, so a failed read stops neither a list nor a dead letter.
+func (r *reasons) of(
+	ctx context.Context, offset batch.Offset, attempt int16,
+) (reason string, at clock.UnixMs) {
 	switch key := attemptsKey(offset); {
 	case key == r.key:
 	case r.err != nil:
@@ -299,8 +301,8 @@ func (r *reasons) of(ctx context.Context, offset batch.Offset, attempt int16) st
 	for i := len(r.events) - 1; i >= 0; i-- {
 		e := &r.events[i]
 		if e.covers(offset) && e.stateEpoch == r.q.stateEpoch && e.Attempt == attempt {
-			return e.Text
+			return e.Text, e.At
 		}
 	}
-	return ""
+	return "", 0
 }

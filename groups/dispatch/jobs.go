@@ -41,6 +41,8 @@ type Job struct {
 	LockEnd clock.UnixMs `json:"LockEnd"`
 	// Failure is the worker's reason for the last failed attempt, if it has sent one.
 	Failure string `json:"Failure"`
+	// FailedAt is the time of that failure, or 0 if it has left no event.
+	FailedAt clock.UnixMs `json:"FailedAt,omitempty"`
 }
 
 // JobQuery selects up to Limit jobs from offset From on. Empty States selects all states.
@@ -73,9 +75,9 @@ func (d *Dispatcher) Jobs(
 	})
 	for i := 0; i < len(page.Jobs) && err == nil; i++ {
 		if j := &page.Jobs[i]; j.State == ledger.JobAcquired {
-			j.Failure = failed.of(ctx, j.Offset, j.Attempts-1)
+			j.Failure, j.FailedAt = failed.of(ctx, j.Offset, j.Attempts-1)
 		} else if j.State != ledger.JobBlocked {
-			j.Failure = failed.of(ctx, j.Offset, j.Attempts)
+			j.Failure, j.FailedAt = failed.of(ctx, j.Offset, j.Attempts)
 		}
 	}
 	return page, err

@@ -68,7 +68,7 @@ func TestListRetryAndDropJobs(t *testing.T) {
 		w.parts[0].deliver(keyed("dea-")...)
 		now := clock.ToMs(time.Now())
 		want := dispatch.JobPage{Next: 5, Undelivered: 5, End: 9, Unread: 5, Jobs: []dispatch.Job{
-			{Offset: 0, State: ledger.JobWaiting, Attempts: 1, NextAttempt: now + 60_001, Failure: "exit 3"},
+			{Offset: 0, State: ledger.JobWaiting, Attempts: 1, NextAttempt: now + 60_001, Failure: "exit 3", FailedAt: now},
 			{Offset: 1, State: ledger.JobAcquired, Attempts: 1, Member: m.id, LockEnd: now + 30_000},
 			{Offset: 2, State: ledger.JobBlocked},
 			{Offset: 3, State: ledger.JobBlocked},

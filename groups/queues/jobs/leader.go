@@ -137,18 +137,28 @@ type jobScan struct {
 	isUnique, isUnchecked bool // see addRecord
 }
 
+// newJobScan returns a scan that waits for downloads until ctx ends.
+func (n *Service) newJobScan(ctx context.Context, group string, q *jobsRequest) (*jobScan, error) {
+	l, err := n.OpenLog(q.Partition)
+	if err != nil {
+		return nil, queues.LeaderError(err)
+	}
+	s := &jobScan{jobsResponse: jobsResponse{Next: q.From, Room: q.Room}, q: q, group: group, log: l}
+	s.isUnique = l.Settings(group).IsUnique
+	s.await = func(read func() error) error { return n.Dispatcher.AwaitRead(ctx, read) }
+	return s, nil
+}
+
 func (n *Service) handleJobs(
 	ctx context.Context, group string, q *jobsRequest,
 ) (jobsResponse, error) {
-	l, err := n.OpenLog(q.Partition)
-	if err != nil {
-		return jobsResponse{}, queues.LeaderError(err)
-	}
-	s := jobScan{jobsResponse: jobsResponse{Next: q.From, Room: q.Room}, q: q, group: group, log: l}
-	s.isUnique = l.Settings(group).IsUnique
 	downloads, cancel := context.WithTimeout(ctx, dispatch.DownloadWaitMax)
 	defer cancel()
-	s.await = func(read func() error) error { return n.Dispatcher.AwaitRead(downloads, read) }
+	s, err := n.newJobScan(downloads, group, q)
+	if err != nil {
+		return jobsResponse{}, err
+	}
+	l := s.log
 	if q.From < q.Undelivered {
 		query := dispatch.JobQuery{From: q.From, States: q.States, Limit: q.Room.Jobs}
 		if !q.Content.isEmpty() {

@@ -71,6 +71,9 @@ type Query struct {
 	Values bool // sets Summary.Value
 	// FirstPerPartition selects only the first matching job of each partition, and no dead letter.
 	FirstPerPartition bool
+	// NewestFirst puts the retrying jobs and the dead letters first, with the newest failure first.
+	// It excludes FirstPerPartition.
+	NewestFirst bool
 	// Sees is required. The page leaves out the topics on which the caller lacks Read.
 	Sees queues.TopicCheck
 	// end, unless it is 0, is the offset at which to stop in the cursor's partition.
@@ -80,12 +83,15 @@ type Query struct {
 }
 
 // Page has the unfinished jobs by topic, partition and offset, and then the dead letters in the
-// order of their topic.
+// order of their topic, unless Query.NewestFirst is set.
 type Page struct {
 	Jobs []Job
 	Next string // empty on the last page
 	// HidesDeadLetters is set if the caller may not read the dead-letter topic.
 	HidesDeadLetters bool
+	// IsUnordered means that, despite Query.NewestFirst, the retrying jobs or the dead letters could
+	// not be sorted. They are then among the other jobs.
+	IsUnordered bool
 }
 
 // jobList is the state of one request for jobs.
@@ -120,13 +126,13 @@ func (n *Service) ListJobs(ctx context.Context, group string, q Query) (Page, er
 }
 
 func (n *Service) listJobs(ctx context.Context, group string, q Query) (*jobList, error) {
-	at, err := parseCursor(q.Cursor)
+	addPage, err := q.pager()
 	if err != nil {
 		return nil, err
 	}
 	l, err := n.newJobList(ctx, group, q)
 	if err == nil {
-		err = l.addPage(at)
+		err = addPage(l)
 	}
 	if err != nil || len(l.page.Jobs) > 0 || l.page.Next != "" || q.Cursor != "" || q.Topic == "" {
 		return l, err
@@ -134,6 +140,16 @@ func (n *Service) listJobs(ctx context.Context, group string, q Query) (*jobList
 	// This check comes last, because the dead jobs of a deleted topic can still be listed.
 	_, err = queues.PartitionsOf(n.o.Replicas.Image(), q.Topic, *cmp.Or(q.Partition, new(int32(-1))))
 	return l, err
+}
+
+// pager parses the cursor, and returns the function that adds the page from there on.
+func (q *Query) pager() (func(*jobList) error, error) {
+	if q.isNewestFirst() {
+		at, err := parseNewestCursor(q.Cursor)
+		return func(l *jobList) error { return l.addNewestPage(&at) }, err
+	}
+	at, err := parseCursor(q.Cursor)
+	return func(l *jobList) error { return l.addPage(at) }, err
 }
 
 func (l *jobList) addPage(at cursor) (err error) {
@@ -273,7 +289,11 @@ func (l *jobList) addDeadLetters(at cursor, only *LetterRef) error {
 				if l.room.isFull() {
 					return false
 				}
-				failure = l.addDeadLetter(p, one)
+				var j Job
+				var isSelected bool
+				if j, isSelected, failure = l.jobOfLetter(p, one); isSelected {
+					l.add(&j)
+				}
 				return failure == nil
 			})
 			if err = cmp.Or(err, failure); err != nil {
@@ -284,11 +304,11 @@ func (l *jobList) addDeadLetters(at cursor, only *LetterRef) error {
 	return nil
 }
 
-// addDeadLetter adds the job of a dead letter if the filter selects it. Every reader of the
+// jobOfLetter returns the job of a dead letter if the filter selects it. Every reader of the
 // dead-letter topic can see the dead letter, but not an original record that it omits.
-func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
+func (l *jobList) jobOfLetter(p *letterPartition, one *letter) (_ Job, ok bool, err error) {
 	if !one.isOurs || !l.q.hasLetter(one) {
-		return nil
+		return Job{}, false, nil
 	}
 	j := listedJob{Job: dispatch.Job{
 		Offset: one.Offset, State: ledger.JobDead, Attempts: one.Count, Failure: one.Reason,
@@ -302,7 +322,7 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 		j.Summary = summaryOf(content.Record, &content.Options, hasValue)
 	}
 	if err != nil || !l.q.hasJob(&j) {
-		return err
+		return Job{}, false, err
 	}
 	found := Job{Topic: one.Topic, Partition: one.Partition, Job: j.Job, Summary: j.Summary}
 	found.DeadLetter = &DeadLetter{
@@ -315,10 +335,15 @@ func (l *jobList) addDeadLetter(p *letterPartition, one *letter) (err error) {
 	if l.keepsRecords && content != nil {
 		found.Record = new(cloneRecord(content.Record))
 	}
-	l.page.Jobs = append(l.page.Jobs, found)
-	l.room.take(&j)
-	l.room.PageBytes -= len(one.Topic) + len(one.Message) // A forged dead letter may have any.
-	return nil
+	return found, true, nil
+}
+
+func (l *jobList) add(j *Job) {
+	l.page.Jobs = append(l.page.Jobs, *j)
+	l.room.take(&listedJob{j.Job, j.Summary})
+	if d := j.DeadLetter; d != nil {
+		l.room.PageBytes -= len(j.Topic) + len(d.Message) // A forged dead letter may have any.
+	}
 }
 
 // Ref names a job by the location of its original record. The caller has checked Read on Topic.

@@ -36,6 +36,7 @@ func New(node *queues.Node) *Service {
 	readCall.Handle(node, n.handleRead)
 	redrivenCall.Handle(node, n.handleRedriven)
 	redrivesCall.Handle(node, n.handleRedrives)
+	retriesCall.Handle(node, n.handleRetries)
 	storedJobsCall.Handle(node, n.handleStoredJobs)
 	tidy := func(ctx context.Context, group, topic string) error {
 		_, err := n.tidyLetters(ctx, group, topic, nil, false)

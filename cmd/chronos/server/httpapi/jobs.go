@@ -39,6 +39,7 @@ type Job struct {
 	NextAttemptMs clock.UnixMs `json:"next_attempt_ms,omitempty"`
 	LockEndMs     clock.UnixMs `json:"lock_end_ms,omitempty"`
 	Failure       string       `json:"failure,omitempty"`
+	FailedAtMs    clock.UnixMs `json:"failed_at_ms,omitempty"`
 	Hint          string       `json:"hint,omitempty"` // see queue.DeathHint
 
 	Owner      *JobOwner   `json:"owner,omitempty"`
@@ -81,6 +82,8 @@ type JobPage struct {
 	// HidesDeadLetters is set if the list lacks the dead letters, which the caller may not read.
 	HidesDeadLetters bool   `json:"dead_letters_hidden,omitempty"`
 	Note             string `json:"note,omitempty"` // on request: the state of the ID
+	// IsUnordered is set if some failures are not in the requested order.
+	IsUnordered bool `json:"unordered,omitempty"`
 }
 
 // JobResponse is the result of a retry or a drop.
@@ -97,7 +100,7 @@ func (c *call) jobOf(j *jobs.Job) Job {
 		Key: key.Text, KeyBase64: key.Base64, ID: id.Text, IDBase64: id.Base64,
 		TimestampMs: j.Timestamp, DeadlineMs: j.Deadline, Attempts: j.Attempts,
 		NextAttemptMs: j.NextAttempt, LockEndMs: j.LockEnd, Failure: j.Failure,
-		StateName: StateName(string(j.State)),
+		StateName: StateName(string(j.State)), FailedAtMs: j.FailedAt,
 	}
 	if v := j.Value; v != nil {
 		start := octetsOf(append([]byte{}, v.Start...))
@@ -169,7 +172,7 @@ func (b *JobFilter) filter() (f jobs.Filter, err error) {
 var (
 	jobsQuery = []string{
 		"state", "topic", "partition", "offset", "key", "key_base64", "id", "id_base64", "failure",
-		"values", "first_per_partition", "limit", "cursor", "explain",
+		"values", "first_per_partition", "order", "limit", "cursor", "explain",
 	}
 	jobQuery  = []string{"dead_letter"}
 	jobStates = []ledger.JobState{
@@ -215,6 +218,9 @@ func (q query) jobs() (jobs jobs.Query, err error) {
 	if err == nil {
 		jobs.FirstPerPartition, err = q.boolean("first_per_partition")
 	}
+	if order := text("order"); err == nil && order != nil {
+		jobs.NewestFirst, err = parseJobOrder(*order, jobs.FirstPerPartition)
+	}
 	if err == nil && (*limit < 1 || *limit > limitMax) {
 		err = invalidf("limit is %d; want 1 to %d", *limit, limitMax)
 	}
@@ -223,6 +229,19 @@ func (q query) jobs() (jobs jobs.Query, err error) {
 	}
 	jobs.Limit, jobs.Cursor = int(*limit), *cursor
 	return jobs, err
+}
+
+func parseJobOrder(order string, firstPerPartition bool) (isNewestFirst bool, _ error) {
+	switch {
+	case order == "position":
+		return false, nil
+	case order != "newest_failure":
+		return false, invalidf("order is %.40q; want position or newest_failure", order)
+	case firstPerPartition:
+		return false, invalidf("first_per_partition lists jobs by position; leave out order")
+	default:
+		return true, nil
+	}
 }
 
 // ParseState returns the value of Job.State for either of its names.
@@ -292,7 +311,7 @@ func listJobs(c *call) (any, error) {
 	}
 	q.Sees = c.seesTopic
 	found, err := c.Shares.ListJobs(c.ctx, c.group(), q)
-	page := JobPage{[]Job{}, found.Next, found.HidesDeadLetters, ""}
+	page := JobPage{[]Job{}, found.Next, found.HidesDeadLetters, "", found.IsUnordered}
 	if explains && err == nil {
 		page.Note = c.noteOnJob(q.ScheduleID, q.Topic)
 	}

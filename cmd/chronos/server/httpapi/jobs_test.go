@@ -81,6 +81,7 @@ func TestInvalidJobRequests(t *testing.T) {
 		"GET " + idleJobs + "?topic=orders&offset=1":               "invalid",
 		"GET " + idleJobs + "?topic=orders&partition=0&offset=-1":  "invalid",
 		"GET " + idleJobs + "?limit=1001":                          "invalid",
+		"GET " + idleJobs + "?order=newest":                        "invalid",
 		"GET " + idleJobs + "?cursor=x":                            "invalid",
 		"GET " + idleJobs + "/orders/0/9":                          "unknown-job",
 		"GET " + idleJobs + "/orders/0/4":                          "search-limit",

@@ -1666,7 +1666,7 @@ paths:
         need Read on the dead-letter topic.
       summary: List a page of a share group's unfinished and dead jobs
       description: >-
-        The unfinished jobs come first, by topic, partition and offset. The dead letters follow in the
+        By default, the unfinished jobs come first, by topic, partition and offset. The dead letters follow in the
         order of their topic. A request reads about 64 MiB at most, so a short or empty page can have
         a cursor. A job that changes its state between two pages may be listed twice or not at all.
       parameters:
@@ -1692,6 +1692,14 @@ paths:
           in: query
           description: List only the first matching job of each partition, and no dead letters. This finds the oldest job
           schema: { type: boolean, default: false }
+        - name: order
+          in: query
+          description: >-
+            With newest_failure, the retrying jobs and the dead letters of all partitions come first, the
+            newest failure first. A retrying job without `failed_at_ms` counts as the oldest. The other
+            jobs follow by position. A request may read three times as much as usual. A page has
+            `unordered` if that order has reached its limits
+          schema: { type: string, enum: [position, newest_failure], default: position }
         - name: values
           in: query
           description: Include the first 256 bytes of each value. A dead job needs Read on its own topic for that
@@ -4012,7 +4020,7 @@ components:
       properties:
         receipt: { type: string, description: Give either this or receipts }
         receipts: { type: array, maxItems: 1000, items: { type: string } }
-        reason: { type: string, description: The first 2048 bytes are kept }
+        reason: { type: string, description: A reason of more than 2048 bytes loses its middle }
         retry_in: { type: string, description: "The shortest time before the next attempt, with a unit, up to 24h. A longer backoff still applies" }
         final: { type: boolean, description: Send the job to the dead letters at once }
     DeferJobs:
@@ -4374,6 +4382,12 @@ components:
         jobs: { type: array, items: { $ref: "#/components/schemas/Job" } }
         next_cursor: { type: string, description: Absent on the last page }
         dead_letters_hidden: { type: boolean, description: The caller lacks Read on the dead-letter topic }
+        unordered:
+          type: boolean
+          description: >-
+            Despite order=newest_failure, some failures are among the other jobs, by position. That applies
+            to the retrying jobs if there are more than 10,000, in more than 100 partitions, or at an older
+            broker. It applies to the dead letters if their topic has more than 256 partitions, or one is offline.
         note: { $ref: "#/components/schemas/Note" }
     JobState:
       type: string
@@ -4404,6 +4418,7 @@ components:
         next_attempt_ms: { type: integer, format: int64, description: When the backoff of a waiting job ends }
         lock_end_ms: { type: integer, format: int64, description: When the lock of an acquired job expires unless it is renewed }
         failure: { type: string, description: The worker's reason for the last failed attempt; absent if it is unknown }
+        failed_at_ms: { type: integer, format: int64, description: "When the last attempt failed; absent if that is unknown, or the job has a dead letter" }
         hint: { type: string, description: Advice for a dead job whose worker gave no reason }
         owner:
           type: object
