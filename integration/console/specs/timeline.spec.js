@@ -148,6 +148,7 @@ test('the timeline reaches from a second to millennia', async ({ page, server })
     await s.produce(server, 'jobs', s.times(21, daily));
     await s.visit(page, '#/timeline?topic=jobs');
     await expect(s.rows(page)).toHaveCount(20);
+    await expect(page.getByText('shows only the next run of a recurring record')).toBeVisible();
     await expect(s.rows(page).first()).toContainText('This is the last run.');
     await follow(link(page, 'Next page'));
     const runs = [15, 16, 17, 18, 19].map((date) => `${date} Jan ${year} 12:00(:00)?`).join('.*');

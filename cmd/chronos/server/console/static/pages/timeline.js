@@ -124,6 +124,7 @@ function chart(timeline, topic) {
       before > 0 && ui.link(list(undefined, from), `${about}${count(before)} earlier`),
       after > 0 && ui.link(list(Math.min(to, latestTime)), `${about}${count(after)} later`),
       ui.muted(`Each bar is ${duration(step)}.`),
+      ui.muted('The chart shows only the next run of a recurring record, such as a cron.'),
     ),
     h(
       'div',
