@@ -67,7 +67,7 @@ test('each broker shows the whole cluster, and the loss of a broker', async ({ p
   await ui.visit(page, '#/queues');
   await expect(ui.rows(page)).toContainText(['at least 0']);
   await ui.link(page, 'frail').click();
-  await expect(ui.fact(page, 'Ready')).toContainText('at least 0');
+  await expect(ui.tab(page, 'Ready')).toContainText('at least 0');
   await expect(ui.card(page, 'Jobs')).toContainText('no leader');
 });
 

@@ -46,7 +46,7 @@ test('scheduled, blocked and dropped jobs are counted', async ({ page, server })
   const jobs = ui.card(page, 'Jobs');
 
   await test.step('a queue that has only scheduled jobs is not finished', async () => {
-    await expect(ui.fact(page, 'Scheduled')).toHaveText(/^2 /);
+    await expect(ui.tab(page, 'Scheduled')).toHaveText('Scheduled 2');
     await expect(jobs).toContainText('No job is due yet');
     await ui.link(page, 'The queue also has 2 scheduled jobs.').click();
     await expect(ui.rows(jobs)).toHaveText([/^first\s*Scheduled/, /^second\s*Scheduled/]);
@@ -129,7 +129,7 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
   };
 
   await open(page, server, '#/queues/mails?state=waiting'); // a link from the first release
-  await expect(ui.link(page, 'Retrying')).toHaveAttribute('aria-current', 'true');
+  await expect(ui.tab(page, 'Retrying')).toHaveAttribute('aria-current', 'true');
   await ui.visit(page, '#/queues/mails');
   await filter({ 'Schedule ID': 'invoice-7' });
   await expect(rows).toHaveText([/ID invoice-7.*named/]);
@@ -137,7 +137,7 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
   await expect(ui.report(page)).toContainText('No job in these states matches');
 
   await filter({ 'Schedule ID': '', 'Failure contains': ' TIMEOUT ' });
-  await expect(rows).toHaveText([/Retrying/, /Retrying.*timeout <b>/, /Dead/]);
+  await expect(rows).toHaveText([/Dead/, /Retrying.*timeout <b>/, /Retrying/]);
   await ui.button(page, 'Drop all').click();
   await expect(page.getByRole('dialog', { name: 'Drop 2 jobs?' })).toContainText('TIMEOUT');
   await ui.confirm(page, 'Close');
@@ -146,7 +146,7 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
   await ui.confirm(page, 'Retry 2 jobs');
   expect(await countsOf(server)).toEqual({ ...before, ready: 3, retrying: 1 });
 
-  await ui.link(page, 'Dead').click();
+  await ui.tab(page, 'Dead').click();
   await expect(rows).toHaveCount(1);
   await ui.button(page, 'Retry all').click();
   await ui.confirm(page, 'Retry 1 job');
@@ -162,6 +162,72 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
   await ui.button(page, 'Drop all').click();
   await ui.confirm(page, 'Drop 6 jobs');
   await expect(ui.report(page)).toContainText('Dropped 5 jobs. 1 running job will not be retried.');
+});
+
+test('a queue starts with its newest failure, and shows each cause', async ({ page, deploy }) => {
+  const server = await deploy({ brokers: 3 });
+  await server.chronos('queue create mails --partitions 3 --backoff 1h --lock 10m');
+  const frames = '  File "/app/mail.py", line 7, in send\n    deliver(mail)\n'.repeat(100);
+  const python = (/** @type {string} */ error) =>
+    `Traceback (most recent call last):\n${frames}${error}\n`;
+  const failures = [
+    ...Array.from({ length: 16 }, (_, i) => ({ reason: `old ${i}.`, shown: `old ${i}.` })),
+    {
+      reason: `TypeError: no address${'\n    at send (/app/mail.js:7:3)'.repeat(100)}`,
+      shown: 'TypeError: no address … at send (/app/mail.js:7:3)',
+    },
+    { reason: python("KeyError: 'to'"), shown: "(most recent call last): … KeyError: 'to'" },
+    {
+      reason: python('OperationalError: locked\n[SQL: SELECT 1]\n(Background on this error)'),
+      shown: 'OperationalError: locked',
+    },
+    { reason: python('ValueError: <b>\u202ebad</b>'), shown: 'ValueError: <b>\\u202Ebad</b>' },
+  ];
+  const records = failures.map((_, i) => ({ value: 'mail', partition: i % 3 }));
+  await produce(server, 'mails', records);
+  for (const [i, { receipt }] of (await receive(server, failures.length)).entries()) {
+    const [reason, final] = [failures[i].reason, i % 4 !== 1];
+    await server.api('POST', 'v1/shares/mails/fail', { receipt, reason, final });
+    const listed = async () =>
+      (await jobsOf(server, 'mails')).filter((job) => job.dead_letter ?? job.next_attempt_ms);
+    await expect.poll(listed).toHaveLength(i + 1);
+    const failedAt = Date.now();
+    await expect.poll(Date.now, { intervals: [1] }).toBeGreaterThan(failedAt + 1);
+  }
+  await produce(server, 'mails', [{ value: 'fresh', partition: 0 }]);
+  const newest = failures.map(({ shown }) => shown).reverse();
+  const rows = ui.rows(ui.card(page, 'Jobs'));
+
+  await open(page, server, '#/queues/mails');
+  await expect(rows).toContainText(newest.slice(0, 15));
+  await expect(rows.first()).toBeInViewport({ ratio: 1 });
+  await expect(page.getByRole('main').locator('h2, dt').first()).toHaveText('Jobs');
+  await expect(ui.tab(page, '')).toHaveText(
+    'All,Scheduled 0,Ready 1,Running 0,Retrying 5,Blocked 0,Dead 15'.split(','),
+  );
+  await ui.link(page, 'Next page').click();
+  await expect(rows).toHaveCount(6);
+  await expect(rows).toContainText([...newest.slice(15), 'fresh']);
+
+  await test.step('a link with a cursor of the default order continues in that order', async () => {
+    const { next_cursor: cursor } = await server.api('GET', 'v1/shares/mails/jobs?limit=18');
+    await ui.visit(page, `#/queues/mails?cursor=${cursor}`);
+    await expect(rows).toHaveCount(3);
+  });
+});
+
+test('a queue says when too many jobs are retrying to be sorted', async ({ page, server }) => {
+  await server.chronos('queue create mails --partitions 1 --backoff 1h --lock 10m');
+  await server.shell('seq 10100 | chronos produce mails');
+  for (let left = 10_100; left > 0; left -= 100) {
+    const receipts = (await receive(server, 100)).map(({ receipt }) => receipt);
+    await server.api('POST', 'v1/shares/mails/fail', { receipts, reason: 'busy' });
+  }
+  await open(page, server, '#/queues/mails');
+  await expect(ui.card(page, 'Jobs')).toContainText('could not be sorted by time');
+  await expect(ui.rows(page).first()).toContainText('mails/0/0');
+  await ui.link(page, 'Next page').click();
+  await expect(ui.rows(page).first()).toContainText('mails/0/15');
 });
 
 test('a drop of more jobs than one request changes reaches them all', async ({ page, server }) => {

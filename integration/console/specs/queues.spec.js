@@ -21,10 +21,10 @@ test('a queue shows its jobs in every state, and retries, drops and redrives the
     await ui.link(page, 'mails').click();
     await expect(jobs).toHaveCount(9);
     const keys = { Ready: 'max zoe', Running: 'kim', Retrying: 'ann', Blocked: 'ann' };
-    for (const [state, names] of Object.entries({ ...keys, Dead: 'bob eve joe sue' })) {
+    for (const [state, names] of Object.entries({ ...keys, Dead: 'sue joe eve bob' })) {
       const wanted = names.split(' ').map((key) => new RegExp(`${key}\\s*${state}`));
-      await expect(ui.fact(page, state)).toHaveText(new RegExp(`^${wanted.length} `));
-      await ui.link(page, state).click();
+      await expect(ui.tab(page, state)).toHaveText(`${state} ${wanted.length}`);
+      await ui.tab(page, state).click();
       await expect(jobs).toHaveText(wanted);
     }
     await ui.fill(page, { Key: 'eve' });
@@ -86,7 +86,7 @@ test('a queue shows its jobs in every state, and retries, drops and redrives the
     await ui.confirm(page, 'Redrive 2 dead jobs');
     await expect(ui.report(page)).toContainText('Redrove 2 jobs.');
     expect((await states()).join()).toMatch(/eve ready,joe ready,kim acquired,sue ready$/);
-    await expect(ui.fact(page, 'Dead')).toHaveText(/^0 /);
+    await expect(ui.tab(page, 'Dead')).toHaveText('Dead 0');
   });
 });
 

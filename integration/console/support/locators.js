@@ -12,6 +12,10 @@ export const button = (scope, name) => scope.getByRole('button', { name, exact: 
 /** @param {Page | Locator} scope @param {string | RegExp} name */
 export const link = (scope, name) => scope.getByRole('link', { name, exact: true });
 
+/** Returns the tab of a queue's jobs in one state. @param {Page} page @param {string} state */
+export const tab = (page, state) =>
+  link(page.getByRole('navigation', { name: 'State of the jobs' }), new RegExp(`^${state}`));
+
 /** @param {Page} page */
 export const title = (page) => page.getByRole('heading', { level: 1 });
 

@@ -6,6 +6,7 @@ import { field, filters, input, refusedFilter, topicField } from '../lib/forms.j
 import { current, href, withQuery } from '../lib/location.js';
 import { count, duration, plural } from '../lib/numbers.js';
 import { relaxed } from '../lib/page.js';
+import { reasonEnds } from '../lib/reason.js';
 import { dataOf, printable, userText } from '../lib/text.js';
 import { dateTime, relative, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
@@ -199,7 +200,7 @@ function lastFailure(queue) {
   const job = queue.jobs.at(-1);
   const failure = job?.state === 'completed' ? undefined : job?.failures.at(-1);
   if (!failure) return [];
-  const cause = userText(failure.reason || failure.description, 200);
+  const cause = reasonEnds(failure.reason || failure.description);
   return h('p', {}, 'Last failure in queue ', userText(nameOf(queue), 40), ': ', cause);
 }
 

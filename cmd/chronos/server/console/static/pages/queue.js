@@ -1,4 +1,4 @@
-// One share group: its counts, charts, workers, retry policy and limits.
+// One share group: its jobs, totals, charts, workers, retry policy and limits.
 
 import { Problem, get, ifAllowed } from '../lib/api.js';
 import { chartOf, lineChart } from '../lib/charts.js';
@@ -12,7 +12,7 @@ import * as ui from '../lib/widgets.js';
 import { jobHref, jobName } from './job.js';
 import { limitsButton, pauseButton, prioritiesOf, redriveButton } from './queue_actions.js';
 import { filterOf, isSearch, jobsCard, totalOf } from './queue_jobs.js';
-import { brakeBadge, deadCount, queueBadge, readyCount, scheduledCount } from './queues.js';
+import { brakeBadge, queueBadge } from './queues.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
 /** @typedef {import('../lib/text.js').Data} Data */
@@ -59,21 +59,9 @@ function oldestFigure(group, { lag }, { job, isPartial }) {
  * @param {ReturnType<typeof oldestFigure>} oldest
  */
 function headlines(share, oldest) {
-  const { jobs } = share;
   const dropped = totalOf(share, 'dropped');
-  const figures = ui.figures([
-    { label: 'Scheduled', value: scheduledCount(jobs), note: 'not yet due' },
-    { label: 'Ready', value: readyCount(jobs), note: 'waiting for a worker' },
-    { label: 'Running', value: count(jobs?.running), note: 'held by a worker' },
-    { label: 'Retrying', value: count(jobs?.retrying), note: 'waiting for a retry' },
-    { label: 'Blocked', value: count(jobs?.blocked), note: 'waiting for their key' },
+  return ui.figures([
     oldest,
-    {
-      label: 'Dead',
-      value: deadCount(jobs),
-      note: 'will not be retried',
-      tone: !!jobs?.dead && 'bad',
-    },
     { label: 'Completed', value: count(totalOf(share, 'accepted')), note: 'in total' },
     {
       label: 'Dropped',
@@ -82,8 +70,6 @@ function headlines(share, oldest) {
       tone: dropped > 0 && 'warn',
     },
   ]);
-  figures.classList.add('nine');
-  return figures;
 }
 
 /** @param {NonNullable<Schemas['Share']['history']>} history */
@@ -271,9 +257,9 @@ export async function queuePage({ params: [group = ''], query, visit }) {
     body: [
       ui.partial(share),
       warnings(share),
+      jobs.card,
       headlines(share, oldestFigure(group, share, oldest)),
       share.history && charts(share.history),
-      jobs.card,
       ui.columns(retryCard(share), settings),
       workersCard(share),
     ],

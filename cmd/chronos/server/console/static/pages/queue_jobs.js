@@ -5,13 +5,15 @@ import { h } from '../lib/dom.js';
 import { field, filters, input } from '../lib/forms.js';
 import { href, withQuery } from '../lib/location.js';
 import { count, plural, size, sum } from '../lib/numbers.js';
+import { reasonEnds } from '../lib/reason.js';
 import { bytesOf, dataOf, shellWord, userText } from '../lib/text.js';
-import { time } from '../lib/time.js';
+import { relative, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import { historyHref } from './history_links.js';
 import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge, stateOf } from './job.js';
 import { recordLink, recurrenceOf } from './pending_actions.js';
 import { bulkButtons } from './queue_bulk.js';
+import { deadCount, readyCount, scheduledCount } from './queues.js';
 import { refusalOf } from './records.js';
 
 /** @typedef {import('../lib/api.js').Schemas} Schemas */
@@ -59,7 +61,11 @@ function valueOf(job) {
  */
 function jobList(group, jobs) {
   const when = (/** @type {Schemas['Job']} */ job) =>
-    time(job.dead_letter?.at_ms ?? job.next_attempt_ms ?? job.timestamp_ms);
+    time(job.dead_letter?.at_ms ?? job.failed_at_ms ?? job.timestamp_ms);
+  const state = (/** @type {Schemas['Job']} */ job) =>
+    job.next_attempt_ms
+      ? ui.stacked(stateBadge(job), h('span', { class: 'unbroken' }, relative(job.next_attempt_ms)))
+      : stateBadge(job);
   const name = (/** @type {Schemas['Job']} */ job) => {
     const [key, id] = [dataOf(job.key, job.key_base64), dataOf(job.id, job.id_base64)];
     const history = id && ['ID ', ui.link(historyHref(id, job.topic), userText(id, 40))];
@@ -67,13 +73,13 @@ function jobList(group, jobs) {
     return ui.stacked(ui.link(jobHref(group, job), jobName(job)), note);
   };
   const content = (/** @type {Schemas['Job']} */ job) => {
-    const failure = failureOf(job)?.replace(/\s+/g, ' ');
-    const reason = failure && h('div', {}, ui.muted('Failed: '), userText(failure, 100));
+    const failure = failureOf(job);
+    const reason = failure && h('div', {}, ui.muted('Failed: '), reasonEnds(failure));
     return [h('div', {}, valueOf(job)), reason];
   };
   return ui.table(jobs, (job) => jobHref(group, job), [
     ['Job', name],
-    ['State', stateBadge],
+    ['State', state],
     ['Attempts', (job) => job.attempts, 'number'],
     ['Time', when],
     ['Value and last failure', content, 'wide'],
@@ -121,17 +127,22 @@ function noMatch(next, id) {
  * @returns {Promise<{content: Child, actions?: Child}>}
  */
 async function dueJobs(group, share, filter, cursor) {
+  const wanted = { group, ...filter, order: 'newest_failure', values: true, limit: jobsPageSize };
   const fetchPage = (/** @type {string} */ cursor) =>
-    get('/v1/shares/{group}/jobs', { group, ...filter, cursor, values: true, limit: jobsPageSize });
+    get('/v1/shares/{group}/jobs', { ...wanted, cursor });
   const page = await search(cursor, fetchPage, (found) => found.jobs);
   const isWhole = !filter.state && !isSearch(filter) && !cursor && !page.next_cursor;
   const none = isWhole ? noJobs(share) : noMatch(page.next_cursor, filter.id);
   const hidden = 'Dead jobs are hidden, because they need Read on the dead-letter topic.';
+  const unordered =
+    'Some failures could not be sorted by time, for example because too many jobs are retrying. ' +
+    'They follow the others, with the oldest job first.';
   const scheduled = filter.state || filter.failure ? 0 : share.jobs?.scheduled;
   const later = `The queue also has ${plural(scheduled ?? 0, 'scheduled job')}.`;
   return {
     actions: (page.jobs.length > 0 || !!page.next_cursor) && bulkButtons(group, filter),
     content: [
+      page.unordered && ui.notice('warn', 'unordered', unordered),
       page.jobs.length > 0 ? jobList(group, page.jobs) : none,
       page.dead_letters_hidden && ui.padded(ui.muted(hidden)),
       !!scheduled && ui.padded(ui.link(withQuery({ state: 'scheduled' }), later)),
@@ -178,6 +189,35 @@ async function scheduledJobs({ sources = [] }, { key, id }, query) {
 }
 
 /**
+ * Shows a tab for each state, with the number of its jobs in the whole queue.
+ * @param {Schemas['Share']} share
+ * @param {Filter} filter
+ */
+function stateTabs({ jobs }, filter) {
+  /** @type {Record<string, string>} */
+  const counts = {
+    scheduled: scheduledCount(jobs),
+    ready: readyCount(jobs),
+    running: count(jobs?.running),
+    retrying: count(jobs?.retrying),
+    blocked: count(jobs?.blocked),
+    dead: deadCount(jobs),
+  };
+  const label = (/** @type {string} */ state) => {
+    const tone = state === 'dead' && jobs?.dead ? 'tally bad' : 'tally';
+    return [jobStates[state]?.[0], ' ', h('span', { class: tone }, counts[state])];
+  };
+  return ui.choice(
+    'State of the jobs',
+    ['', ...Object.keys(jobStates)].map((state) => [
+      state ? label(state) : 'All',
+      withQuery({ state, topic: undefined }),
+      state === (filter.state ?? ''),
+    ]),
+  );
+}
+
+/**
  * @param {Data} group
  * @param {Schemas['Share']} share
  * @param {Record<string, string>} query
@@ -191,14 +231,7 @@ export async function jobsCard(group, share, query) {
       : dueJobs(group, share, filter, query['cursor'] ?? '')
   ).catch(refusalOf);
   const isRefused = found instanceof Node;
-  const tabs = ui.choice(
-    'State of the jobs',
-    ['', ...Object.keys(jobStates)].map((state) => [
-      jobStates[state]?.[0] ?? 'All',
-      withQuery({ state, topic: undefined }),
-      state === (filter.state ?? ''),
-    ]),
-  );
+  const tabs = stateTabs(share, filter);
   const form = filters(
     'Filter',
     field('Key', input('key', { value: filter.key })),
