@@ -18,7 +18,7 @@ func (id TopicID) String() string { return hex.EncodeToString(id[:]) }
 // IsZero reports whether the id is the all-zero one, which the protocol uses for "none".
 func (id TopicID) IsZero() bool { return id == TopicID{} }
 
-// restoredMark stands at restoredMarkAt in the ID of a topic that was restored by itself. Any client
+// restoredMark stands at restoredMarkAt in the ID of a topic that was restored by itself. A client
 // can thus tell such a topic from one that was created again. It is part of the protocol.
 const restoredMark, restoredMarkAt = "rstr", 8
 
