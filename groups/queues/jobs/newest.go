@@ -57,6 +57,8 @@ func (q *Query) isNewestFirst() bool {
 	return q.NewestFirst && (q.Cursor == "" || strings.HasPrefix(q.Cursor, newestPrefix))
 }
 
+func (l *jobList) isFirstPage() bool { return l.q.Cursor == "" }
+
 func (l *jobList) addNewestPage(at *newestCursor) error {
 	l.page.HidesDeadLetters = hasState(l.q.States, ledger.JobDead) && l.hasLetterTopic() &&
 		!l.q.Sees(acl.Read, l.DeadLetterTopic)
@@ -122,7 +124,8 @@ func (l *jobList) newestLetters(at *newestCursor) (all letterReaders, err error)
 		return nil, nil
 	}
 	l.letters, err = l.n.openDeadLetters(l.ctx, l.group, l.q.Sees)
-	if errors.Is(err, queues.ErrUnavailable) ||
+	// A later page that gave up the order would list the dead letters of the earlier ones again.
+	if errors.Is(err, queues.ErrUnavailable) && l.isFirstPage() ||
 		err == nil && len(l.letters.partitions) > sortedPartitionsMax {
 		at.SkipsLetters = true // The unfinished jobs can still be listed.
 		return nil, nil

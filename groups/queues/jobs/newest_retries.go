@@ -1,8 +1,10 @@
 package jobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
@@ -26,14 +28,17 @@ var retriesCall = queues.Call[retriesRequest, retriesResponse]{
 
 // failureKey is the place of a retrying job in the order of compareFailures.
 type failureKey struct {
-	At        clock.UnixMs `json:"At"` // 0 if the time is unknown
+	At        clock.UnixMs `json:"At"`
 	Topic     string       `json:"Topic"`
 	Partition int32        `json:"Partition"`
 	Offset    batch.Offset `json:"Offset"`
 }
 
+// unknownFailure sorts the jobs whose failure has no time first, because they are failing now.
+const unknownFailure clock.UnixMs = math.MaxInt64
+
 func (j *Job) failureKey() failureKey {
-	return failureKey{j.FailedAt, j.Topic, j.Partition, j.Offset}
+	return failureKey{cmp.Or(j.FailedAt, unknownFailure), j.Topic, j.Partition, j.Offset}
 }
 
 // retriesRequest asks for the retrying jobs that follow After, or for the first ones if it is nil.
@@ -44,7 +49,7 @@ type retriesRequest struct {
 }
 
 func (q *retriesRequest) keyOf(j *dispatch.Job) failureKey {
-	return failureKey{j.FailedAt, q.Topic, q.Jobs.Partition.Index, j.Offset}
+	return failureKey{cmp.Or(j.FailedAt, unknownFailure), q.Topic, q.Jobs.Partition.Index, j.Offset}
 }
 
 type retriesResponse struct {
@@ -155,6 +160,9 @@ func (l *jobList) newestRetries(at *newestCursor) (found retries, _ error) {
 		q, ok := l.requestFor(p, 0)
 		if topic == nil || !ok {
 			continue
+		} else if p.End < 0 && l.isFirstPage() {
+			at.SkipsRetries = true // The jobs before that partition can still be listed.
+			break
 		} else if p.End < 0 {
 			return found, queues.NoLeader(p.Topic, p.Index)
 		}

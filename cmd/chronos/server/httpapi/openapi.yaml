@@ -1696,7 +1696,7 @@ paths:
           in: query
           description: >-
             With newest_failure, the retrying jobs and the dead letters of all partitions come first, the
-            newest failure first. A retrying job without `failed_at_ms` counts as the oldest. The other
+            newest failure first. A retrying job without `failed_at_ms` comes first. The other
             jobs follow by position. A request may read three times as much as usual. A page has
             `unordered` if that order has reached its limits
           schema: { type: string, enum: [position, newest_failure], default: position }
