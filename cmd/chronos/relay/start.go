@@ -52,7 +52,8 @@ func (s *session) fit(ctx context.Context, source topic, resumes bool) (_ positi
 	// A single route has always gone on with a target that was created again.
 	isRestored := metadata.TopicID(s.w.topics[s.Target].id).IsRestored()
 	if isReplaced && !resumes && !isRestored && s.o.side == alone {
-		s.logger.Warn("the target topic was created again, and lacks what the route has copied so far")
+		s.logger.Warn("the target topic was created again, or restored by version 0.5.0, and lacks " +
+			"records that the route has copied; to copy them again, give it a new --name and a --start")
 		isReplaced = false
 	}
 	if isReplaced && !resumes {
