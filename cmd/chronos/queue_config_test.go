@@ -135,7 +135,7 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 		change("--attempts 20 --replace-jobs --dead-letter-retention 1h",
 			`"attempts":20,"replace_jobs":true,"dead_letter_retention":"1h","priorities":null`,
 			changes("dead_letter_topic retention.ms=3600000, group share.delivery.count.limit=20, "+
-				"group wide.bounds.enable=true, topic chronos.schedule.replace.jobs=true"), plain),
+				"group wide.bounds.enable=true, topic chronos.schedule.replace.jobs=true", "deletes the older dead jobs"), plain),
 		change("--attempts 4 --partitions 3 --dry-run", `"attempts":4,"partitions":3,"dry_run":true`,
 			changes("", "overtake"), plain),
 		change("--ordered=false --rate 0", `"ordered":false,"rate":0`,
@@ -149,7 +149,7 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 			changes("group retry.backoff.ms=7200000", "longer than its maximum of 1h"), plain),
 		change("--backoff-jitter 1", `"backoff_jitter":1`,
 			changes("group retry.backoff.jitter=1.0", "retries at once"), plain+" --backoff 0"),
-		change("--attempts 4", `"attempts":4`, changes("group share.delivery.count.limit=4"), bare...),
+		change("--attempts 4", `"attempts":4`, changes("group share.delivery.count.limit=4", "no dead-letter topic"), bare...),
 
 		queueChange(other, other+" --replace-jobs", `NAME/limits {"name":"NAME-a","replace_jobs":true}`,
 			changes("topic chronos.schedule.replace.jobs=true"), "queue create "+other),
@@ -188,6 +188,7 @@ func TestQueueConfig(t *testing.T) {
 	s.expect(
 		"queue config mails --attempts 4 --backoff 10s --dry-run",
 		"queue config mails --attempts 4 --partitions 2 --dead-letter-retention forever --no-burst",
+		"queue config mails --dead-letter-retention 1d --dry-run",
 		"queue config -t mails --attempts 4",
 		"queue config mails --lock 1m -o json",
 		"queue config mails --config share.delivery.count.limit=5",

@@ -99,7 +99,7 @@ func (a admin) planChange(ctx context.Context, o *options) (*Plan, error) {
 	} else {
 		p.Warnings = Warnings(ctx, a.client, o.group, p.Group.changes())
 	}
-	p.Warnings = append(p.Warnings, o.backoffWarnings(p)...)
+	p.Warnings = slices.Concat(p.Warnings, o.backoffWarnings(p), lossWarnings(p))
 	return p, nil
 }
 
@@ -147,6 +147,28 @@ func unchangeable(c *Conflict) error {
 	}
 	return service.Errorf("%s %s has %s=%s, not %s; %s", c.Resource, output.Visible(&c.Name, nil),
 		c.Setting, c.Value, c.Wanted, remedy)
+}
+
+// lossWarnings names the changes that can remove jobs which the queue already has.
+func lossWarnings(p *Plan) (all []Warning) {
+	warn := func(config, text string) { all = append(all, Warning{config, p.Topic.Name, text}) }
+	if p.DeadLetters.lowers(metadata.ConfigRetentionMs) {
+		warn(metadata.ConfigRetentionMs, fmt.Sprintf("the shorter retention also deletes the older dead "+
+			"jobs that %s has now, whatever their queue", p.DeadLetters.Name))
+	}
+	if p.DeadLetters.Name == "" && p.Group.lowers(ConfigAttempts) {
+		warn(ConfigAttempts, "the group has no dead-letter topic, so it drops the jobs that use up the "+
+			"fewer attempts; chronos queue create adds the topic")
+	}
+	return all
+}
+
+// lowers reports whether the plan writes a smaller number for a setting, where -1 means no limit.
+func (p *Part) lowers(name string) bool {
+	before, beforeErr := strconv.ParseInt(p.Before(name), 10, 64)
+	after, afterErr := strconv.ParseInt(p.Settings[name], 10, 64)
+	isWritten := slices.Contains(p.Set, name) && beforeErr == nil && afterErr == nil
+	return isWritten && after >= 0 && (before < 0 || after < before)
 }
 
 // backoffWarnings compares the named settings of the backoff with those that stay.
