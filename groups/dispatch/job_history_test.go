@@ -377,7 +377,8 @@ func TestStormOfFailuresIsBounded(t *testing.T) {
 		withHarness(t, s, func(w *harness) {
 			storm(w, w.joined(1)[0])
 			first, last := reason(w, 0), reason(w, jobs*rounds-1)
-			if w.parts[0].notes.bytes > 18<<20 || len(first) != 2047 || last != "11999"+strings.Repeat("é", 57)+"…" {
+			short := "11999" + strings.Repeat("é", 27) + "…" + strings.Repeat("é", 30)
+			if w.parts[0].notes.bytes > 18<<20 || len(first) != 2046 || last != short {
 				t.Errorf("%d bytes are stored; the first reason has %d, and the last is %q", w.parts[0].notes.bytes, len(first), last)
 			}
 		})
@@ -386,7 +387,7 @@ func TestStormOfFailuresIsBounded(t *testing.T) {
 		withHarness(t, s, func(w *harness) {
 			w.parts[0].notes.isOff = true
 			storm(w, w.joined(1)[0])
-			if first, last := reason(w, 0), reason(w, jobs*rounds-1); first != "" || len(last) != 2047 {
+			if first, last := reason(w, 0), reason(w, jobs*rounds-1); first != "" || len(last) != 2046 {
 				t.Errorf("the first reason has %d bytes, and the last %d", len(first), len(last))
 			}
 		})

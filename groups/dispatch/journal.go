@@ -240,7 +240,9 @@ func (d *Dispatcher) encode(s *eventSet) (notes []Note) {
 			d.journal.spend(len(e.Text), now) {
 			return e.Text
 		}
-		return strings.ToValidUTF8(e.Text[:shortReasonBytes], "") + "…"
+		const startBytes = shortReasonBytes / 2 // The cause may stand at either end.
+		start, end := e.Text[:startBytes], e.Text[len(e.Text)-(shortReasonBytes-startBytes):]
+		return strings.ToValidUTF8(start, "") + "…" + strings.ToValidUTF8(end, "")
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.byKey)) {
 		notes = appendNotes(notes, key, s.byKey[key], fit)

@@ -52,7 +52,7 @@ func TestDeadLetterKeepsItsReasonInAStorm(t *testing.T) {
 		{Text: text, Kind: ledger.EventReleased}, {Text: text, Kind: ledger.EventRejected, IsForLetter: true},
 	}, true)
 	got, err := readNote(nil, 1, d.encode(d.journal.next(share.Partition{}, nil))[0].Data)
-	if err != nil || got[0].Text != text[:shortReasonBytes]+"…" || got[1].Text != text {
+	if err != nil || got[0].Text != text[:60]+"…"+text[len(text)-60:] || got[1].Text != text {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
