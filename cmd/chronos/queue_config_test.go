@@ -141,6 +141,10 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 		change("--ordered=false --rate 0", `"ordered":false,"rate":0`,
 			changes("group key.ordering.enable=false, group rate.limit=0"), plain+" --ordered --rate 1/s"),
 		change("--ordered", `"ordered":true`, changes("group key.ordering.enable=true"), plain+" --fair=false"),
+		change("--ordered --attempts 4", `"ordered":true,"attempts":4`,
+			changes("group share.delivery.count.limit=4"), plain+" --ordered",
+			`POST /v1/queues/NAME/limits {"key_fairness":false}`),
+		change("", `"unique":true`, changes("group unique.enable=true", "each of the 2"), plain),
 		change("--unique --attempts 10", `"unique":true,"attempts":10`,
 			changes("group unique.enable=true", "each of the 2 partitions"), plain),
 		change("--backoff-max 500ms", `"backoff_max":"500ms"`,
@@ -201,6 +205,8 @@ func TestQueueConfig(t *testing.T) {
 	s.record(
 		`POST /v1/queues/mails/limits {"rate":"5/s"}`,
 		`POST /v1/queues/mail/limits {"attempts":4}`,
+		`POST /v1/queues/mail/limits {"unique":true}`,
+		`POST /v1/queues/later/limits {"unique":true}`, // The group has configs, but no topic yet.
 		`POST /v1/shares/mails/limits {"partitions":1}`,
 		`POST /v1/queues/mails/limits {"attempts":101}`,
 		`POST /v1/queues/Foreign/limits {"attempts":4}`,

@@ -85,11 +85,17 @@ func (a admin) planChange(ctx context.Context, o *options) (*Plan, error) {
 		}
 		return planPart(name, wanted, c, func(setting) bool { return true })
 	}
+	group := named(o.groupSettings(s.deadLetterTopic))
+	// Over HTTP, turning fairness off removes its config, so only a queue that gains its order now
+	// may get that default.
+	if isTrue(s.group.values[metadata.ConfigShareOrdering]) {
+		group = slices.DeleteFunc(group, func(s setting) bool { return !s.replaces })
+	}
 	p := &Plan{
 		DryRun:      o.dryRun,
 		Topic:       plan(o.name, topic, s.topic),
 		DeadLetters: plan(s.deadLetterTopic, deadLetters, s.deadLetters),
-		Group:       plan(o.group, named(o.groupSettings(s.deadLetterTopic)), s.group),
+		Group:       plan(o.group, group, s.group),
 	}
 	if conflicts := p.Conflicts(); len(conflicts) > 0 {
 		return nil, unchangeable(&conflicts[0])
