@@ -1,10 +1,12 @@
 package main
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -121,6 +123,76 @@ func TestJobsWithTheNewestFailureFirst(t *testing.T) {
 		if got := s.call("GET /v1/shares/mails/jobs?order=newest_failure&" + query); got[:3] != "400" {
 			t.Errorf("%s gives %s", query, got)
 		}
+	}
+}
+
+func TestRetriesDoNotRepeatOnceTheyAreTooManyToSort(t *testing.T) {
+	const count, list = 9, "GET /v1/shares/mails/jobs?order=newest_failure&limit=4"
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1 --backoff 1h --lock 10m")
+	for range count {
+		s.call(`POST /v1/topics/mails/records {"value":"v"}`)
+	}
+	s.failJobs(count, func(int) string { return `"reason":"busy"` })
+	var page httpapi.JobPage
+	s.decode(list, &page)
+	// The cursor gets the mark that a later page sets when it finds over 10,000 retrying jobs.
+	text, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(page.NextCursor, "n."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	cursor := "n." + base64.RawURLEncoding.EncodeToString(append([]byte(`{"sr":true,`), text[1:]...))
+	times := make([]int, count)
+	for range count {
+		for _, j := range page.Jobs {
+			times[j.Offset]++
+		}
+		if cursor == "" {
+			break
+		}
+		page = httpapi.JobPage{}
+		s.decode(list+"&cursor="+cursor, &page)
+		cursor = page.NextCursor
+	}
+	if !page.IsUnordered || !slices.Equal(times, slices.Repeat([]int{1}, count)) {
+		t.Errorf("the offsets are listed %v times, and the last page is %+v", times, page)
+	}
+}
+
+func TestNewestFailuresWithAnOfflinePartition(t *testing.T) {
+	testenv.Slow(t)
+	const list = "GET /v1/shares/mails/jobs?order=newest_failure&limit=1"
+	for topic, test := range map[string]struct{ marker, first string }{
+		"mails": {"value of 1", "dead"}, "dlq.mails": {"__dlq.errors.topic", "waiting"},
+	} {
+		t.Run(topic, func(t *testing.T) {
+			dir := t.TempDir()
+			s := newQueueSessionIn(t, dir)
+			s.expect("queue create mails --partitions 2 --backoff 1h")
+			fail := func(partition int, value, fields string) {
+				s.call(fmt.Sprintf(`POST /v1/topics/mails/records {"value":%q,"partition":%d}`,
+					value, partition))
+				s.failJobs(1, func(int) string { return fields })
+			}
+			fail(0, "dead", `"final":true`)
+			s.await(list, "dead_letter")
+			fail(0, "value of 0", `"reason":"busy"`)
+			fail(1, "value of 1", `"reason":"busy"`)
+			var before httpapi.JobPage
+			s.decode(list, &before)
+			s.server.stop(t, syscall.SIGTERM)
+			corruptSegment(t, dir, test.marker)
+			s = newQueueSessionIn(t, dir)
+			s.await(list, `"unordered":true`) // The server detects the corruption when a list reads it.
+			// A new list shows what it can. One that has begun would repeat jobs if it did that.
+			var page httpapi.JobPage
+			if s.decode(list, &page); len(page.Jobs) != 1 || page.Jobs[0].State != test.first {
+				t.Errorf("the first page is %+v", page)
+			}
+			if got := s.call(list + "&cursor=" + before.NextCursor); got[:3] != "503" {
+				t.Errorf("a later page is %s", got)
+			}
+		})
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -24,6 +25,8 @@ const newestPrefix = "n."
 type newestCursor struct {
 	// Retry is the last retrying job that the list has passed, or nil.
 	Retry *failureKey `json:"r,omitempty"`
+	// Newest is the latest time among the retrying jobs that the list has passed, or 0.
+	Newest clock.UnixMs `json:"n,omitempty"`
 	// Ends has, for each partition of the dead-letter topic, the offset below which to continue.
 	Ends []batch.Offset `json:"e,omitempty"`
 	// These say which jobs cannot be sorted, and are therefore listed with the other jobs.
@@ -37,6 +40,21 @@ type newestCursor struct {
 func (c *newestCursor) String() string {
 	b, _ := json.Marshal(c) //nolint:errchkjson // All its fields can be encoded.
 	return newestPrefix + base64.RawURLEncoding.EncodeToString(b)
+}
+
+// pass moves the cursor behind a retrying job.
+func (c *newestCursor) pass(key failureKey) {
+	if c.Retry = &key; key.At != unknownFailure {
+		c.Newest = max(c.Newest, key.At)
+	}
+}
+
+// hasPassed reports whether a page had a retrying job before the list gave up their order. It is
+// false for a failure without a time, which may be new: a repeat is better than a gap.
+func (c *newestCursor) hasPassed(j *Job) bool {
+	key := j.failureKey()
+	return j.State == ledger.JobWaiting && c.Retry != nil && key.At <= c.Newest &&
+		compareFailures(key, *c.Retry) <= 0
 }
 
 // parseNewestCursor returns the zero cursor for an empty text.
@@ -67,7 +85,9 @@ func (l *jobList) addNewestPage(at *newestCursor) error {
 		isDone, err = l.addFailures(at)
 	}
 	if err == nil && isDone {
-		at.Retry, at.Ends = nil, nil
+		if at.Ends = nil; !at.SkipsRetries {
+			at.Retry, at.Newest = nil, 0
+		}
 		err = l.addOthers(at)
 	}
 	if !isDone || at.Rest != "" {
@@ -98,8 +118,8 @@ func (l *jobList) addFailures(at *newestCursor) (isDone bool, _ error) {
 		case l.room.isFull():
 			canGoOn = false
 		case p == nil || hasRetry && retry.At > p.newest():
-			canGoOn, at.Retry = len(retries.jobs) > 0, &retry
-			if canGoOn {
+			at.pass(retry)
+			if canGoOn = len(retries.jobs) > 0; canGoOn {
 				l.add(&retries.jobs[0])
 				retries.jobs = retries.jobs[1:]
 			}
@@ -183,6 +203,7 @@ func (l *jobList) addOthers(at *newestCursor) error {
 				f.DeadLetter == nil
 		})
 	})
+	others = slices.DeleteFunc(others, func(j Job) bool { return at.hasPassed(&j) })
 	l.page.Jobs, at.Rest = slices.Concat(failures, others), l.page.Next
 	return err
 }
