@@ -229,8 +229,13 @@ export class Runner<T> {
   #fail(job: Attempt<T>, error: unknown): void {
     if (error instanceof Defer)
       return void this.#report('defer', [job], { in: durationText(error.delay) });
+    let reason = reasonOf(error);
+    if (reason.length > REASON_CHARACTERS_MAX) {
+      const half = REASON_CHARACTERS_MAX / 2; // The stack and the causes follow a long message.
+      reason = `${reason.slice(0, half)}…${reason.slice(1 - half)}`;
+    }
     // The round trip replaces halves of surrogate pairs, which are not valid in JSON.
-    const reason = Buffer.from(reasonOf(error).slice(0, REASON_CHARACTERS_MAX)).toString();
+    reason = Buffer.from(reason).toString();
     this.#transport.log(`attempt ${job.attempt} of ${job} has failed: ${reason}`);
     const retry_in = error instanceof RetryError ? durationText(error.delay) : undefined;
     void this.#report('fail', [job], { reason, retry_in, final: error instanceof FinalError });

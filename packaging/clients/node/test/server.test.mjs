@@ -221,6 +221,19 @@ test("a failure's reason has its causes, but not the fields of its error", async
   assert.doesNotMatch(`${failure} ${log}`, /secret/);
 });
 
+test('a very long reason keeps both of its ends', async () => {
+  const { queue } = await open('long');
+  await queue.add(1, { id: 'a' });
+  // Both cuts split a surrogate pair.
+  const error = new Error(`body${'😀'.repeat(50_000)}`, { cause: 'disks full' });
+  error.stack = '';
+  await queue.drain(() => Promise.reject(error));
+  assert.match(
+    String((await queue.get('a'))?.failure),
+    /^Error: body😀.*Caused by: 'disks full'$/s,
+  );
+});
+
 test("Kafka's port is named at once", async () => {
   for (const scheme of ['http', 'https']) {
     const logger = { warn: assert.fail };
