@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -19,7 +20,7 @@ var (
 
 func TestMain(m *testing.M) {
 	harness.QuickTests(TestDefaultSeedsHaveEveryFeature, TestAMissingEffectGetsFurtherSeeds)
-	harness.Main(m)
+	harness.Main(m, appclients.Remove)
 }
 
 type feature string

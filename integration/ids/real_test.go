@@ -30,7 +30,7 @@ func TestRealBrokers(t *testing.T) {
 	})
 }
 
-func startBrokers(r *run) {
+func startBrokers(r *run) *harness.Cluster {
 	args := append([]string{"--segment-size", "1MiB", "--remote-storage", r.t.TempDir()}, serverFlags...)
 	var c *harness.Cluster
 	if r.brokers() > 1 {
@@ -53,25 +53,46 @@ func startBrokers(r *run) {
 		r.httpAddrs = append(r.httpAddrs, s.HTTPAddr())
 	}
 	r.disturb = func(rng *rand.Rand) string {
-		node := r.anyNode(rng)
-		s, what := c.Broker(node), "is killed"
 		if r.brokers() > 1 && chance(rng, 30) {
-			s.Pause()
-			time.Sleep(between(rng, time.Second, 4*time.Second))
-			s.Resume()
-			return fmt.Sprintf("broker %d is frozen", node)
+			return freezeBroker(r, c, rng)
 		}
-		s.Kill()
-		if chance(rng, 35) {
-			what += ", and loses its index"
-			if err := os.RemoveAll(filepath.Join(s.DataDir(), "index")); err != nil {
-				r.t.Fatal(err)
-			}
-		}
-		time.Sleep(between(rng, 0, time.Second))
-		s.Up()
-		return fmt.Sprint("broker ", node, " ", what)
+		return killBroker(r, c, rng)
 	}
+	return c
+}
+
+// A fault disturbs the brokers, repairs them, and returns its description.
+type fault func(r *run, c *harness.Cluster, rng *rand.Rand) string
+
+func freezeBroker(r *run, c *harness.Cluster, rng *rand.Rand) string {
+	node := r.anyNode(rng)
+	c.Broker(node).Pause()
+	time.Sleep(between(rng, time.Second, 4*time.Second))
+	c.Broker(node).Resume()
+	return fmt.Sprintf("broker %d is frozen", node)
+}
+
+func killBroker(r *run, c *harness.Cluster, rng *rand.Rand) string {
+	node := r.anyNode(rng)
+	s, what := c.Broker(node), "is killed"
+	s.Kill()
+	if chance(rng, 35) {
+		what += ", and loses its index"
+		if err := os.RemoveAll(filepath.Join(s.DataDir(), "index")); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	time.Sleep(between(rng, 0, time.Second))
+	s.Up()
+	return fmt.Sprint("broker ", node, " ", what)
+}
+
+func rollBrokers(_ *run, c *harness.Cluster, _ *rand.Rand) string {
+	for _, s := range c.Brokers {
+		s.Stop()
+		s.Up()
+	}
+	return "all brokers restart in turn"
 }
 
 // knowsReplacement is false for version 0.4.0, whose prefixes do not reach jobs either.

@@ -46,6 +46,10 @@ type site struct {
 	disturb func(rng *rand.Rand) string
 	// clients are further producers, each of which is called repeatedly.
 	clients []func(rng *rand.Rand)
+	// startClients, if it is set, replaces all of the test's own producers and workers.
+	startClients func(producers, workers *crew)
+	// faultsMin is the number of faults before which the load does not end.
+	faultsMin int
 	// paddingBytes in each record fill segments, so that they are cleaned and tiered.
 	paddingBytes int
 	// skewMax bounds the difference between the clocks of two brokers.
@@ -141,9 +145,13 @@ func (r *run) perform() {
 	defer workers.stop()
 	defer producers.stop()
 	transactor := &producer{run: r, transactionalID: "raw"}
-	r.startProducers(&producers, transactor)
-	r.startReplays(&producers)
-	r.startWorkers(&workers, &producers)
+	if r.startClients != nil {
+		r.startClients(&producers, &workers)
+	} else {
+		r.startProducers(&producers, transactor)
+		r.startReplays(&producers)
+		r.startWorkers(&workers, &producers)
+	}
 	for began, acksBefore := time.Now(), 0; r.needsLoad(time.Since(began)); {
 		time.Sleep(between(rng, time.Second, 3*time.Second))
 		if time.Since(began) > loadTime && r.acks(idoracle.Put) < acksBefore+acksBetweenFaults {
@@ -193,7 +201,8 @@ func (r *run) checkLevel(rng *rand.Rand) {
 
 func (r *run) needsLoad(after time.Duration) bool {
 	isIdle := r.acks(idoracle.Put) < putsMin || r.has(reuse) && r.acks(idoracle.Cancel) < cancelsMin
-	return after < loadTime || isIdle && after < loadTimeMax
+	isIdle = isIdle || len(r.faults) < r.faultsMin
+	return after < loadTime || isIdle && after < loadTimeMax && !r.t.Failed()
 }
 
 func (r *run) acks(kind idoracle.Kind) int {

@@ -75,15 +75,25 @@ func (r *run) report(rng *rand.Rand, send func() error, attempts ...idoracle.Att
 	}
 }
 
-func (r *run) workOverHTTP(rng *rand.Rand, g *idoracle.Group) {
-	var response struct {
-		Jobs []struct {
-			Receipt, Value string
-			Partition      int32
-			Offset         int64
-			Headers        []struct{ Name, Value string }
-		}
+// polledJob is a job in the response to an HTTP poll.
+type polledJob struct {
+	Receipt, Value string
+	Partition      int32
+	Offset         int64
+	Attempt        int
+	Headers        []struct{ Name, Value string }
+}
+
+func (j *polledJob) run() idoracle.Run {
+	headers := map[string]string{}
+	for _, h := range j.Headers {
+		headers[h.Name] = h.Value
 	}
+	return runOf(j.Partition, j.Value, headers)
+}
+
+func (r *run) workOverHTTP(rng *rand.Rand, g *idoracle.Group) {
+	var response struct{ Jobs []polledJob }
 	broker, path := rng.IntN(len(r.httpAddrs)), "/v1/shares/"+g.Queue
 	a := idoracle.Attempt{Group: g.Name, Began: r.now(), Door: fmt.Sprint("HTTP, broker ", broker+1)}
 	poll := object{"max": 1 + rng.IntN(12), "wait": pollTime.String()}
@@ -92,11 +102,7 @@ func (r *run) workOverHTTP(rng *rand.Rand, g *idoracle.Group) {
 	}
 	a.Ended = r.now()
 	for _, j := range response.Jobs {
-		headers := map[string]string{}
-		for _, h := range j.Headers {
-			headers[h.Name] = h.Value
-		}
-		a.Run, a.Offset, a.Verdict = runOf(j.Partition, j.Value, headers), j.Offset, r.verdict(rng)
+		a.Run, a.Offset, a.Verdict = j.run(), j.Offset, r.verdict(rng)
 		route, body := "/complete", object{"receipt": j.Receipt}
 		if a.Verdict != idoracle.Succeeds {
 			route, body["final"] = "/fail", a.Verdict == idoracle.IsRejected

@@ -1,0 +1,236 @@
+package ids
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/integration/appclients"
+	"github.com/chronosdb/chronosdb/integration/idoracle"
+	"github.com/chronosdb/chronosdb/log/base/seeds"
+)
+
+// The programs testdata/application.* take the arguments ROLE URLS PORT TOPIC GROUP COUNT, and connect to the test at
+// PORT. With the role call, COUNT callers each read calls as lines of JSON, and answer with the error's text. With the
+// role work, COUNT handlers each send a jobStart and read a verdict. One that must stop returns as if it had succeeded.
+
+const (
+	libraryCallers     = 6
+	libraryConcurrency = 4
+)
+
+type library struct {
+	*run
+	client *appclients.Client
+	source string
+}
+
+// TestLibraries lets a client library send all operations and run all jobs.
+func TestLibraries(t *testing.T) {
+	for client, source := range map[*appclients.Client]string{
+		appclients.Node: "testdata/application.mjs", appclients.Python: "testdata/application.py",
+	} {
+		for seed := range seeds.First(cmp.Or(*seedCount, 2)) {
+			t.Run(fmt.Sprint(client.Name, "/seed=", seed), func(t *testing.T) {
+				t.Parallel()
+				client.Need(t)
+				r := newRun(t, seed, libraryFeatures(seed))
+				c, turn := startBrokers(r), 0
+				faults := []fault{rollBrokers, killBroker, freezeBroker}
+				r.disturb = func(rng *rand.Rand) string {
+					turn++
+					return faults[turn%len(faults)](r, c, rng)
+				}
+				r.faultsMin, r.startClients = len(faults), library{r, client, source}.start
+				r.perform()
+			})
+		}
+	}
+}
+
+func libraryFeatures(seed uint64) features {
+	all := features{reuse, faults, replicated, recurrence, overlaps, deadlines, retries, deadLetters, redrives, history}
+	if seed%2 == 0 {
+		return append(all, replacement)
+	}
+	return append(all, uniqueness, ordering)
+}
+
+func (l library) start(producers, workers *crew) {
+	l.startCallers(producers)
+	q := l.queues[0]
+	producers.add(l.newRand(), 4*time.Second, func(rng *rand.Rand) { _ = l.redrive(rng, q.name) })
+	for i := range 2 {
+		w := &libraryWorker{library: l, group: q.pass, lives: i}
+		workers.add(l.newRand(), time.Second, w.live)
+	}
+}
+
+// program is a running application. Its output is complete once it has exited.
+type program struct {
+	*exec.Cmd
+	listener *net.TCPListener
+	output   bytes.Buffer
+}
+
+func (l library) launch(role string, via *witness, count int) (*program, error) {
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		return nil, err
+	}
+	_, port, _ := net.SplitHostPort(listener.Addr().String())
+	p := &program{listener: listener}
+	p.Cmd = l.client.Command(l.t.Context(), l.t, l.source, role, via.urls(), port, topic, l.queues[0].name,
+		strconv.Itoa(count))
+	p.Stdout, p.Stderr = &p.output, &p.output
+	if err := p.Start(); err != nil {
+		return nil, errors.Join(err, listener.Close())
+	}
+	return p, nil
+}
+
+// startCallers has one process, so that concurrent calls share requests.
+func (l library) startCallers(producers *crew) {
+	via := newWitness(l.run)
+	l.t.Cleanup(via.close)
+	p, err := l.launch("call", via, libraryCallers)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	defer p.listener.Close()
+	l.t.Cleanup(func() { _ = p.Wait() })                 // The end of the test kills it.
+	_ = p.listener.SetDeadline(time.Now().Add(patience)) // Accept reports a closed listener.
+	for range libraryCallers {
+		conn, err := p.listener.Accept()
+		if err != nil {
+			l.t.Fatalf("wait for a caller: %v", err)
+		}
+		l.t.Cleanup(func() { conn.Close() })
+		answers := json.NewDecoder(conn)
+		producers.add(l.newRand(), 400*time.Millisecond, func(rng *rand.Rand) {
+			s := l.next(rng, l.client.Name, rng.Int32N(partitions), false)
+			var failure string
+			l.invoke("", s)
+			err := errors.Join(conn.SetDeadline(time.Now().Add(patience)), json.NewEncoder(conn).Encode(callOf(s)),
+				answers.Decode(&failure))
+			switch {
+			case err == nil && failure == "":
+				l.acknowledge(s)
+			case strings.Contains(failure, "schedule.expire"): // The call has outlasted the job's deadline.
+				s.IsAborted = strings.HasPrefix(failure, "InvalidError") // That class promises no effect.
+			default: // Each fault is far shorter than a call's retries.
+				l.t.Errorf("the call %v has failed: %v %s", callOf(s), err, failure)
+			}
+		})
+	}
+}
+
+// callOf returns the options of a step under the libraries' names.
+func callOf(s step) object {
+	call := object{"value": s.payload, "key": s.key}
+	for name, value := range s.schedule {
+		switch name {
+		case "count":
+			call[name] = json.Number(value)
+		case "expire-ts":
+			call["deadline_ms"] = json.Number(value)
+		default:
+			call[name] = value
+		}
+	}
+	return call
+}
+
+type libraryWorker struct {
+	library
+	group *idoracle.Group
+	lives int
+}
+
+// live runs one process. In turn, it is frozen for longer than a lock and then stopped, only stopped, or killed.
+func (w *libraryWorker) live(rng *rand.Rand) {
+	via := newWitness(w.run)
+	defer via.close()
+	p, err := w.launch("work", via, libraryConcurrency)
+	if err != nil {
+		w.t.Error(err)
+		return
+	}
+	var handlers sync.WaitGroup
+	defer handlers.Wait()
+	defer p.listener.Close()
+	seed := rng.Uint64()
+	handlers.Go(func() {
+		for n := uint64(0); ; n++ {
+			conn, err := p.listener.Accept()
+			if err != nil {
+				return
+			}
+			handlers.Go(func() { w.handle(rand.New(rand.NewPCG(seed, n)), via, conn) })
+		}
+	})
+	select {
+	case <-via.isUsed: // The process now handles SIGTERM.
+	case <-time.After(patience):
+	}
+	time.Sleep(between(rng, time.Second, 5*time.Second))
+	fate := w.lives % 3
+	if w.lives++; w.isFinal.Load() {
+		fate = 1
+	}
+	switch fate {
+	case 0:
+		err = p.Process.Signal(syscall.SIGSTOP)
+		time.Sleep(between(rng, lockTime, 2*lockTime))
+		err = errors.Join(err, p.Process.Signal(syscall.SIGCONT))
+		time.Sleep(between(rng, 0, time.Second))
+		fallthrough
+	case 1:
+		err = errors.Join(err, p.Process.Signal(syscall.SIGTERM), p.Wait())
+	default:
+		err = p.Process.Kill()
+		if _ = p.Wait(); p.ProcessState.Exited() {
+			err = errors.New("it had exited by itself")
+		}
+	}
+	if err != nil {
+		w.t.Errorf("a worker has ended badly: %v\n%s", err, &p.output)
+	}
+}
+
+// handle is the body of a handler. Only its verdict makes a job succeed, whatever the library reports.
+func (w *libraryWorker) handle(rng *rand.Rand, via *witness, conn net.Conn) {
+	defer conn.Close()
+	var start jobStart
+	if json.NewDecoder(conn).Decode(&start) != nil {
+		return // The process has ended.
+	}
+	a, receipt, ok := via.take(start)
+	if !ok {
+		w.t.Errorf("a handler has started %+v, which no broker has given to its worker", start)
+		return
+	}
+	a.Group, a.Door, a.Verdict, a.Reported = w.group.Name, w.client.Name, idoracle.Fails, a.Ended
+	work := between(rng, 0, workTimeMax)
+	if !w.isFinal.Load() && chance(rng, 8) {
+		work = between(rng, 0, lockTime*3/2)
+	}
+	_ = conn.SetReadDeadline(time.Now().Add(work)) // Read reports a closed connection.
+	if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
+		a.Verdict, a.Reported = w.verdict(rng), w.now()
+		defer fmt.Fprint(conn, a.Verdict) // The confirmation must find the attempt in the history.
+	}
+	via.add(receipt, a)
+}
