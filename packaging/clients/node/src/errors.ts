@@ -89,7 +89,10 @@ export function responseError(
   if (status === 404) {
     const name = QUEUE_IN_PATH.exec(path)?.[0].replaceAll('+', ' ');
     const missing = name ? `there is no queue ${decodeURIComponent(name)}` : text;
-    return new NotFoundError(`${missing}; create the queue with declare()`, details);
+    return new NotFoundError(
+      `${missing}; check the name, or create the queue with declare()`,
+      details,
+    );
   }
   return new InvalidError(text, details);
 }

@@ -275,7 +275,7 @@ test('a failure belongs to the job that the state describes', async () => {
 
 test('a missing queue and a path in the URL are named', async () => {
   const queue = chronos.client.queue('missing');
-  const message = 'there is no queue missing; create the queue with declare()';
+  const message = 'there is no queue missing; check the name, or create the queue with declare()';
   const calls = [
     () => queue.add(1),
     () => queue.cancel('a'),

@@ -92,7 +92,7 @@ def test_only_the_servers_refusal_ends_a_worker(
 
 def test_a_missing_queue(server: Server, caplog: pytest.LogCaptureFixture) -> None:
     queue = server.client.queue("late")
-    message = r"^there is no queue late; create the queue with declare\(\)$"
+    message = r"^there is no queue late; check the name, or create the queue with declare\(\)$"
     for call in queue.add, queue.cancel, queue.get, lambda _: drained(queue):
         with refused(NotFoundError, message):
             call("a")

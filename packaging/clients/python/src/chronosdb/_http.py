@@ -227,7 +227,7 @@ def _response_error(url: str, path: str, status: int, fields: object, text: byte
     elif kind in (_PROBLEM + "unknown-topic", _PROBLEM + "unknown-group"):
         name = _QUEUE_IN_PATH.search(path)
         missing = f"there is no queue {unquote_plus(name[0])}" if name else detail
-        error = NotFoundError(f"{missing}; create the queue with declare()")
+        error = NotFoundError(f"{missing}; check the name, or create the queue with declare()")
     elif status == 413 or (is_ours and status in (400, 409)):
         error = InvalidError(detail)
     elif status == 400 and b"HTTPS" in text:
