@@ -213,3 +213,22 @@ func TestBothEndsOfAReasonAreKeptAndShown(t *testing.T) {
 		s.wantOutput("schedule history --topic mails --id "+id+" --http "+s.server.http, start, end)
 	}
 }
+
+func TestJobShowsTheNewestOfAnID(t *testing.T) {
+	testenv.Slow(t)
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1", "queue create old --partitions 1 --group mails")
+	s.kill("mails", `{"value":"first","schedule":{"id":"a"}}`)
+	s.await("GET /v1/shares/mails/jobs?id=a", "dead_letter")
+	s.wantOutput("queue job mails --id a", "dead letter", "value:\nfirst")
+	for _, topic := range []string{"mails", "old"} {
+		s.call(`POST /v1/topics/` + topic + `/records {"value":"` + topic + `","schedule":{"id":"a"}}`)
+		s.await("GET /v1/shares/mails/jobs?id=a&topic="+topic, `"ready"`)
+	}
+	s.wantOutput("queue job mails --id a", "value:\nmails")
+	s.wantOutput("queue job old --group mails --id a", "value:\nold")
+	s.wantOutput("share job mails --topic mails --id a -o json --http "+s.server.http, `"value":"mails"`)
+	s.wantOutput("!queue job mails --id b", `no unfinished or dead job has the ID "b"`)
+	s.wantOutput("!queue job mails --id=", "--id is empty")
+	s.wantOutput("!queue job mails 0 0 --id a", "either --id or the job's place")
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -151,13 +152,72 @@ func (s *shareCommand) newDrop() *cobra.Command {
 	})
 }
 
+// newestPlace returns GROUP TOPIC PARTITION OFFSET of the newest job with the ID that f selects.
+// args are GROUP, and perhaps TOPIC.
+func (s *shareCommand) newestPlace(
+	ctx context.Context, f *jobFilter, args []string,
+) ([]string, error) {
+	selected, err := f.selected()
+	if err != nil {
+		return nil, err
+	}
+	if len(args) > 1 {
+		selected.Topic = &args[1]
+	}
+	var newest *httpapi.Job
+	last, err := s.eachJob(ctx, args[0], queryOf(selected), "", math.MaxInt,
+		func(j *httpapi.Job) error {
+			if newest == nil || isNewer(j, newest) {
+				newest = j
+			}
+			return nil
+		})
+	switch {
+	case err != nil:
+		return nil, err
+	case newest != nil:
+		return []string{
+			args[0], newest.Topic, fmt.Sprint(newest.Partition), fmt.Sprint(newest.Offset),
+		}, nil
+	case last.HidesDeadLetters:
+		return nil, fmt.Errorf("no unfinished job has the ID %q; dead jobs are left out, because you "+
+			"lack Read on the dead-letter topic", f.id)
+	}
+	return nil, fmt.Errorf("no unfinished or dead job has the ID %q; chronos schedule history shows "+
+		"whether it is still scheduled or has succeeded", f.id)
+}
+
+// isNewer prefers offsets, because producers choose the timestamps.
+func isNewer(a, b *httpapi.Job) bool {
+	if a.Topic == b.Topic && a.Partition == b.Partition {
+		return a.Offset > b.Offset
+	}
+	return a.TimestampMs > b.TimestampMs
+}
+
 func (s *shareCommand) newShow() *cobra.Command {
+	var f jobFilter
 	isRaw := false
 	cmd := s.NewHTTPCommand(&cobra.Command{
-		Use: "job GROUP TOPIC PARTITION OFFSET", Example: "  chronos share job mailers mails 0 1042",
-		Args:  checkJob,
+		Use: "job GROUP (TOPIC PARTITION OFFSET | --id ID)",
+		Example: "  chronos share job mailers mails 0 1042\n" +
+			"  chronos share job mailers --id invoice-2",
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case !cmd.Flags().Changed("id"):
+				return checkJob(cmd, args)
+			case len(args) > 2:
+				return usage.Errorf("give either --id or the job's place, not both")
+			}
+			return oneNamedGroup(cmd, args[:min(len(args), 1)])
+		},
 		Short: "Show one job with its value and headers",
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if cmd.Flags().Changed("id") {
+				if args, err = s.newestPlace(cmd.Context(), &f, args); err != nil {
+					return err
+				}
+			}
 			var j httpapi.Job
 			if err := s.requestJob(cmd.Context(), "GET", args, "", &j); err != nil {
 				return err
@@ -178,6 +238,8 @@ func (s *shareCommand) newShow() *cobra.Command {
 			return printJob(p, &j)
 		},
 	})
+	f.flags = cmd.Flags()
+	f.flags.StringVar(&f.id, "id", "", "show the newest unfinished or dead job with this schedule ID")
 	cmd.Flags().BoolVar(&isRaw, "raw", false, "print only the raw bytes of the value")
 	return commonflag.TopicArgument(cmd, 1)
 }

@@ -63,7 +63,7 @@ var queueForms = map[string]queueForm{
 		"", "List the unfinished and dead jobs of a queue",
 		[]string{" --state retrying,dead", " --failure timeout --values"},
 	},
-	"job":     {" PARTITION OFFSET", "", []string{" 0 1042"}},
+	"job":     {" (PARTITION OFFSET | --id ID)", "", []string{" 0 1042", " --id invoice-2"}},
 	"retry":   {" [PARTITION OFFSET]", "", []string{" 0 1042", " --failure timeout", " --all"}},
 	"drop":    {" [PARTITION OFFSET]", "", []string{" 0 1042", " --key customer-7 --dry-run"}},
 	"pause":   {"", "Stop handing out the jobs of a queue", []string{""}},
@@ -113,7 +113,7 @@ func (s *shareCommand) forQueue(cmd *cobra.Command) *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, group := args[0], cmp.Or(group, args[0])
-		selects := slices.Contains([]string{"jobs", "retry", "drop", "redrive", "purge"}, verb)
+		selects := slices.Contains([]string{"jobs", "job", "retry", "drop", "redrive", "purge"}, verb)
 		if selects && len(args) == 1 && !cmd.Flags().Changed("topic") {
 			if err := s.selectTopic(cmd, name, group); err != nil {
 				return err
@@ -135,7 +135,7 @@ func isQueueLine(cmd *cobra.Command, args []string) bool {
 	case "push":
 		return len(args) == 1 && cmd.Flags().Changed("url")
 	case "job":
-		return len(args) == 3
+		return len(args) == 3 || len(args) == 1 && cmd.Flags().Changed("id")
 	case "retry", "drop":
 		return len(args) == 1 || len(args) == 3
 	default:
