@@ -232,3 +232,17 @@ func TestJobShowsTheNewestOfAnID(t *testing.T) {
 	s.wantOutput("!queue job mails --id=", "--id is empty")
 	s.wantOutput("!queue job mails 0 0 --id a", "either --id or the job's place")
 }
+
+func TestJobShowsATracebackOnceInLines(t *testing.T) {
+	testenv.Slow(t)
+	s := newQueueSession(t)
+	s.expect("queue create mails --partitions 1")
+	s.call(`POST /v1/topics/mails/records {"value":"v"}`)
+	s.failJobs(1, func(int) string { return `"reason":"Traceback:\n  File \"app.py\"","final":true` })
+	s.await("GET /v1/shares/mails/jobs", "dead_letter")
+	s.wantOutput("queue job mails 0 0", "failure      Traceback:\n               File \"app.py\"\n")
+	if text := s.Text.String(); strings.Count(text, "Traceback") != 1 {
+		t.Errorf("want one traceback in\n%s", text)
+	}
+	s.wantOutput("queue job mails 0 0 -o json", "__dlq.errors.reason")
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -276,8 +277,9 @@ func printJob(p *output.Printer, j *httpapi.Job) error {
 	if j.Hint != "" {
 		add("hint", output.Graphic(j.Hint))
 	}
-	if j.Failure != "" {
-		add("failure", output.Visible(&j.Failure, nil))
+	name := "failure"
+	for _, line := range output.VisibleLines(j.Failure) {
+		rows, name = append(rows, []string{name, line}), ""
 	}
 	if d := j.DeadLetter; d != nil {
 		add("dead since", timeText(d.AtMs))
@@ -292,6 +294,9 @@ func printJob(p *output.Printer, j *httpapi.Job) error {
 	add("id", output.Visible(j.ID, j.IDBase64))
 	add("key", output.Visible(j.Key, j.KeyBase64))
 	for _, h := range j.Headers {
+		if h.Name == deadletter.HeaderReason && h.Value != nil && *h.Value == j.Failure {
+			continue // The failure above has the same text.
+		}
 		add("header", output.Visible(&h.Name, nil)+"="+output.Visible(h.Value, h.ValueBase64))
 	}
 	if err := p.Table(rows); err != nil {

@@ -2,7 +2,10 @@ package output
 
 import (
 	"regexp"
+	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // reasonStartRunes is how much of its start a long reason keeps in a table cell.
@@ -57,4 +60,20 @@ func withoutMiddle(text string, runesMax int) string {
 	}
 	end := runesMax / 3
 	return string(runes[:runesMax-end-1]) + "…" + string(runes[len(runes)-end:])
+}
+
+// VisibleLines splits client data into lines that cannot control the terminal. Unlike Visible, it
+// does not quote a line for its quotation marks, which most lines of a traceback have.
+func VisibleLines(text string) (lines []string) {
+	isControl := func(r rune) bool { return !unicode.IsGraphic(r) }
+	for line := range strings.Lines(text) {
+		line = strings.TrimSuffix(line, "\n")
+		rest := strings.TrimLeft(line, "\t") // Java indents its frames with tabs.
+		indent := strings.Repeat("    ", len(line)-len(rest))
+		if !utf8.ValidString(rest) || strings.ContainsFunc(rest, isControl) {
+			rest = strconv.Quote(rest)
+		}
+		lines = append(lines, indent+rest)
+	}
+	return lines
 }

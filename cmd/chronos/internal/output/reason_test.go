@@ -30,3 +30,10 @@ func TestReasonCellShowsBothEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestVisibleLinesEscapeControlCharacters(t *testing.T) {
+	got := strings.Join(VisibleLines("  File \"a\"\n\n\tat b\n\x1b[2J\r\nc\td\n\xff\n"), "|")
+	if want := `  File "a"||    at b|"\x1b[2J\r"|"c\td"|"\xff"`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
