@@ -1,7 +1,9 @@
 package output
 
 import (
+	"cmp"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -27,11 +29,24 @@ func ReasonCell(reason string) string {
 	}
 	const gap = " … "
 	first := strings.TrimSpace(lines[0])
-	last := strings.Join(strings.Fields(strings.Join(lines[lastMessage(lines):], " ")), " ")
+	end := lines[lastMessage(lines):]
+	if i := slices.IndexFunc(end, stackFrame.MatchString); i >= 0 {
+		end = end[:i] // The outermost frames belong to the runtime, and say nothing about the cause.
+	}
+	last := oneLine(end)
+	isRepeated := strings.HasPrefix(oneLine(lines), last+" ") && len(last) >= len(oneLine(lines[:1]))
+	if last == "" || isRepeated {
+		only := cmp.Or(last, first)
+		return withoutMiddle(Visible(&only, nil), nameRunesMax)
+	}
 	first, last = Visible(&first, nil), Visible(&last, nil)
 	left := nameRunesMax - len([]rune(gap))
 	first = shortened(first, max(left-len([]rune(last)), reasonStartRunes))
 	return first + gap + withoutMiddle(last, left-len([]rune(first)))
+}
+
+func oneLine(lines []string) string {
+	return strings.Join(strings.Fields(strings.Join(lines, " ")), " ")
 }
 
 // lastMessage returns the line at which the last message after a stack trace starts, or else the
