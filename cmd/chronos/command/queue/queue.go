@@ -174,10 +174,17 @@ func (s *shareCommand) selectTopic(cmd *cobra.Command, name, group string) error
 	return cmd.Flags().Set("topic", name)
 }
 
+const queueListHelp = `List the queues, with the number of jobs in each state.
+
+An HTTP worker counts in WORKERS until about 30 seconds after its last request, even if it has
+exited. If the queue has no Kafka workers, the last one also counts while a job is running, and for
+30 seconds after that.`
+
 func (s *shareCommand) newQueueList() *cobra.Command {
 	return s.NewHTTPCommand(&cobra.Command{
 		Use:     "list",
 		Short:   "List the queues, with the number of jobs in each state",
+		Long:    queueListHelp,
 		Example: "  chronos queue list\n  chronos queue list -o json | jq .jobs.ready",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
