@@ -24,6 +24,7 @@ func TestDefaultVariablesYieldToEverySource(t *testing.T) {
 	for variable, want := range map[string]string{
 		"CHRONOS_DEFAULT_TICK_MS=no": `CHRONOS_DEFAULT_TICK_MS="no"`,
 		"CHRONOS_DEFAULT_TICKMS=1":   "did you mean CHRONOS_DEFAULT_TICK_MS?",
+		"CHRONOS_URL=x":              "? The server takes every variable that begins with CHRONOS_",
 	} {
 		if _, err := resolve("--tick-ms=1", variable); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", variable, err)
