@@ -194,7 +194,7 @@ func TestWaitAndWatchRetryDiscovery(t *testing.T) {
 	addr := lateBroker(t, &backend)
 	awaitWait, wait := follow(t, "cluster", "wait", "--bootstrap", addr)
 	awaitWatch, watch := follow(t, "cluster", "status", "--watch", "--bootstrap", addr)
-	awaitWait("waiting: the server is not reachable yet")
+	awaitWait("waiting: the server is not reachable yet at " + addr + "; the command waits up to 5m")
 	awaitWatch("cannot find the HTTP API")
 
 	r := start(t, t.TempDir())

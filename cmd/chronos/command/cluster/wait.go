@@ -74,7 +74,7 @@ func newWait(s *remote.Command, c clock.Clock) *cobra.Command {
 		Example: "  chronos cluster wait\n  chronos cluster wait --timeout 30m",
 		Args:    usage.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			a, err := awaitInSync(cmd.Context(), c, timeout, cmd.ErrOrStderr(),
+			a, err := awaitInSync(cmd.Context(), c, timeout, s.Address(), cmd.ErrOrStderr(),
 				func(ctx context.Context) (httpapi.ClusterResponse, error) { return pollReady(ctx, s) })
 			switch {
 			case err != nil:
@@ -115,7 +115,7 @@ func pollReady(ctx context.Context, s *remote.Command) (httpapi.ClusterResponse,
 // It writes the reason for waiting to progress whenever that reason changes. A server that is
 // starting cannot be reached, so the advice for that case appears only in the returned error.
 func awaitInSync(
-	parent context.Context, c clock.Clock, timeout time.Duration, progress io.Writer,
+	parent context.Context, c clock.Clock, timeout time.Duration, addr string, progress io.Writer,
 	poll func(context.Context) (httpapi.ClusterResponse, error),
 ) (httpapi.ClusterResponse, error) {
 	ctx, cancel := context.WithCancel(parent)
@@ -144,7 +144,8 @@ func awaitInSync(
 			reason, shown = fmt.Sprintf("the replicas have been in sync for less than %s", stableFor), ""
 		default:
 			if reason = obstacle; errors.Is(err, remote.ErrUnreachable) {
-				obstacle = "the server is not reachable yet"
+				obstacle = fmt.Sprintf("the server is not reachable yet at %s; the command waits up to %s "+
+					"(--timeout)", addr, flagvalue.ShortDuration(timeout))
 			}
 			if obstacle != shown {
 				shown = obstacle

@@ -63,7 +63,7 @@ func TestClusterWait(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began, progress := time.Now(), &strings.Builder{}
-				_, err := awaitInSync(t.Context(), bubbleClock{clock.Real(), began}, time.Minute, progress,
+				_, err := awaitInSync(t.Context(), bubbleClock{clock.Real(), began}, time.Minute, "db:1", progress,
 					func(context.Context) (httpapi.ClusterResponse, error) {
 						switch at := time.Since(began); {
 						case at < test.from || at >= test.until:
@@ -90,11 +90,13 @@ func TestClusterWait(t *testing.T) {
 func TestClusterWaitKeepsAdviceForTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var progress strings.Builder
-		_, err := awaitInSync(t.Context(), bubbleClock{clock.Real(), time.Now()}, time.Minute, &progress,
+		_, err := awaitInSync(t.Context(), bubbleClock{clock.Real(), time.Now()}, time.Minute, "db:1", &progress,
 			func(context.Context) (httpapi.ClusterResponse, error) {
 				return httpapi.ClusterResponse{}, fmt.Errorf("refused; %w", remote.ErrUnreachable)
 			})
-		if got := progress.String(); got != "waiting: the server is not reachable yet\n" {
+		const want = "waiting: the server is not reachable yet at db:1; " +
+			"the command waits up to 1m (--timeout)\n"
+		if got := progress.String(); got != want {
 			t.Errorf("progress: %q", got)
 		}
 		if err == nil || err.Error() != "timed out after 1m: refused; is the server running?" {

@@ -62,6 +62,19 @@ func (c *HTTPClient) ServerTime(fallback clock.UnixMs) clock.UnixMs {
 // Client returns a client for the server that the flags, the environment or the profile select.
 func (c *Command) Client() *HTTPClient { return &HTTPClient{addresses: c.addresses} }
 
+// Address names the server of Client, for messages. It is empty if the settings are invalid, which
+// the first request reports.
+func (c *Command) Address() string {
+	t, err := c.addresses.target()
+	switch {
+	case err != nil:
+		return ""
+	case t.HTTP != "":
+		return t.HTTP
+	}
+	return strings.Join(t.Bootstrap, ",")
+}
+
 // ClientWithin is like Client, but gives up on a response after timeout. The wait for a password or
 // for the user's quota does not count.
 func (c *Command) ClientWithin(timeout time.Duration) *HTTPClient {
