@@ -2,6 +2,7 @@ package recur
 
 import (
 	"hash/maphash"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -103,7 +104,7 @@ func parseFields(text string) (_ Cron, problem string) {
 	}
 	parsed, err := grammar.Parse(strings.Join(fields, " "))
 	if err != nil {
-		return Cron{}, " is not a cron (" + parserMessage(err) + ")" + wantCron
+		return Cron{}, parserProblem(err)
 	}
 	spec, ok := parsed.(*cron.SpecSchedule)
 	if !ok { // splitText has already rejected the other kinds of schedule.
@@ -127,6 +128,21 @@ func parseFields(text string) (_ Cron, problem string) {
 		c.wildcardHours = isWildcard(fields[len(fields)-hourFromEnd]) // The parser misses "*/2".
 	}
 	return c, c.neverMatches()
+}
+
+// outOfRange matches the parser's errors about a limit, which call even one number a range.
+var outOfRange = regexp.MustCompile(`^[a-z ]+ \((\d+)\) (above maximum|below minimum) \((\d+)\)`)
+
+// parserProblem explains an error of the parser. A number out of range needs no advice on fields.
+func parserProblem(err error) string {
+	switch m := outOfRange.FindStringSubmatch(err.Error()); {
+	case m == nil:
+		return " is not a cron (" + parserMessage(err) + ")" + wantCron
+	case m[2] == "above maximum":
+		return " is not a cron: " + m[1] + " is too large; write at most " + m[3]
+	default:
+		return " is not a cron: " + m[1] + " is too small; write at least " + m[3]
+	}
 }
 
 // neverMatches returns an error text if none of the selected days exists in any selected month, and
