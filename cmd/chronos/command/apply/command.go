@@ -37,8 +37,9 @@ The command checks the whole file, also against the server, before it changes an
 the differences that it removes. A second run changes nothing, and completes a run that was
 interrupted. A setting of a topic or a queue that the file leaves out stays, with a warning.
 
---reset gives such settings the values of a new topic or queue. A shorter retention deletes records,
-so try it with --dry-run first. It keeps partitions, replicas, pauses and replication throttles.
+--reset gives such settings the values of a new topic or queue. It keeps partitions, replicas,
+pauses and replication throttles. It also keeps the retention, the cleanup policy and remote
+storage, whose reset could delete records.
 
 --prune cancels the recurring records, in any topic, that a file with the same name has declared and
 that this file lacks. A file without a list of schedules prunes nothing. The command never deletes a
