@@ -54,24 +54,57 @@ func (v value) mustBe(want string) error {
 // each calls fn for the members of an object or the elements of an array, which have no name. It
 // fails if there are more than limit.
 func (v value) each(limit int, fn func(name string, raw json.RawMessage) error) error {
-	decoder := json.NewDecoder(bytes.NewReader(v.raw))
-	_, _ = decoder.Token() // The JSON is valid, so the decoder cannot fail.
-	for n := 0; decoder.More(); n++ {
+	rest := bytes.TrimSpace(v.raw[1 : len(v.raw)-1])
+	for n := 0; len(rest) > 0; n++ {
 		if n == limit {
 			return errorf(ErrTooLarge, "%s has more than %d entries; send fewer", v.name, limit)
 		}
 		var name string
-		if v.isObject() {
-			token, _ := decoder.Token()
-			name, _ = token.(string)
-		}
 		var raw json.RawMessage
-		_ = decoder.Decode(&raw)
+		if v.isObject() {
+			raw, rest = cutValue(rest)
+			name = unquote(raw)
+		}
+		raw, rest = cutValue(rest)
 		if err := fn(name, raw); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// cutValue splits the inside of a valid object or array after its first name or value. A
+// json.Decoder would validate each level again, which took a third of the server's CPU time.
+func cutValue(list []byte) (first json.RawMessage, rest []byte) {
+	for i, depth := 0, 0; i < len(list); i++ {
+		switch list[i] {
+		case '"':
+			for i++; list[i] != '"'; i++ {
+				if list[i] == '\\' {
+					i++
+				}
+			}
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+		case ',', ':':
+			if depth == 0 {
+				return bytes.TrimSpace(list[:i]), list[i+1:]
+			}
+		}
+	}
+	return bytes.TrimSpace(list), nil
+}
+
+// unquote returns the text of a valid JSON string.
+func unquote(raw json.RawMessage) string {
+	if bytes.IndexByte(raw, '\\') < 0 {
+		return string(raw[1 : len(raw)-1])
+	}
+	var text string
+	_ = json.Unmarshal(raw, &text) // It cannot fail for a valid string.
+	return text
 }
 
 // fields holds the members of an object by their lowercase names.
@@ -103,12 +136,11 @@ func (v value) fields(known ...string) (fields, error) {
 	})
 }
 
-func (v value) text() (text string, _ error) {
+func (v value) text() (string, error) {
 	if !v.isString() {
 		return "", v.mustBe("a string")
 	}
-	err := json.Unmarshal(v.raw, &text)
-	return text, err
+	return unquote(v.raw), nil
 }
 
 // bytes returns the field with the given name, or its alternative in base64. The result is nil only
