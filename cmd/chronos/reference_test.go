@@ -129,10 +129,22 @@ func commandsPage() string {
 		"[The command line](../tools/command-line.md) explains the common flags.\n" + index + sections
 }
 
+// queueForm returns the queue command of a share command's name, or else an empty command. The section of a share
+// command does not repeat what the two have in common.
+func queueForm(cmd *cobra.Command) *cobra.Command {
+	form, _, err := cmd.Root().Find([]string{"queue", cmd.Name()})
+	if err != nil || cmd.Parent().Name() != "share" || form.Name() != cmd.Name() {
+		return &cobra.Command{}
+	}
+	return form
+}
+
 func commandHelp(cmd *cobra.Command) string {
-	_ = cmd.UsageString() // Printing the help gives the flags their plain types and defaults.
-	text := strings.TrimSpace(cmd.Long)
-	if text == "" {
+	form := queueForm(cmd)
+	_, _ = cmd.UsageString(), form.UsageString() // Printing the help gives the flags their plain types and defaults.
+	link := fmt.Sprintf("[`queue %s`](#chronos-queue-%[1]s)", cmd.Name())
+	text, worksAlike := strings.TrimSpace(cmd.Long), cmd.Long != "" && cmd.Long == form.Long
+	if text == "" || worksAlike {
 		text = cmd.Short + "."
 	}
 	text = cmd.UseLine() + "\n\n" + text
@@ -143,7 +155,10 @@ func commandHelp(cmd *cobra.Command) string {
 	if cmd.Name() == "serve" {
 		return text + "\nThe server's flags have [their own page](flags.md).\n"
 	}
-	var rows, common []string
+	if worksAlike {
+		text += "\nIt works like " + link + ".\n"
+	}
+	var rows, shared, common []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		// These two commands give the common names another meaning.
 		savesProfile := cmd.Name() == "secure" || cmd.CommandPath() == "chronos profile set"
@@ -151,12 +166,17 @@ func commandHelp(cmd *cobra.Command) string {
 		case f.Hidden:
 		case !savesProfile && slices.Contains([]string{"output", "bootstrap", "profile", "http"}, f.Name):
 			common = append(common, markdownCode("--"+f.Name))
+		case form.Flag(f.Name) != nil && !form.Flag(f.Name).Hidden && flagRow(form.Flag(f.Name)) == flagRow(f):
+			shared = append(shared, markdownCode("--"+f.Name))
 		default:
 			rows = append(rows, flagRow(f))
 		}
 	})
 	if len(rows) > 0 {
 		text += markdownTable("flag", "default", "meaning") + strings.Join(rows, "")
+	}
+	if len(shared) > 0 {
+		text += "\nFlags as for " + link + ": " + strings.Join(shared, ", ") + ".\n"
 	}
 	if len(common) > 0 {
 		text += "\nCommon flags: " + strings.Join(common, ", ") + ".\n"
