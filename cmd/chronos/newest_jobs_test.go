@@ -186,7 +186,8 @@ func TestNewestFailuresWithAnOfflinePartition(t *testing.T) {
 			s.await(list, `"unordered":true`) // The server detects the corruption when a list reads it.
 			// A new list shows what it can. One that has begun would repeat jobs if it did that.
 			var page httpapi.JobPage
-			if s.decode(list, &page); len(page.Jobs) != 1 || page.Jobs[0].State != test.first {
+			s.decode(list, &page)
+			if len(page.Jobs) != 1 || page.Jobs[0].State != test.first {
 				t.Errorf("the first page is %+v", page)
 			}
 			if got := s.call(list + "&cursor=" + before.NextCursor); got[:3] != "503" {

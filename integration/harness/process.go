@@ -69,7 +69,7 @@ func (l Launch) Start() (*Process, error) {
 func (l Launch) Spawn() (*Process, error) {
 	p := &Process{launch: l, logs: &logBuffer{}, exited: make(chan struct{})}
 	p.cmd = exec.Command(l.Binary, l.Args...)
-	p.cmd.SysProcAttr = newGroup()
+	p.cmd.SysProcAttr = NewGroup()
 	p.cmd.Env = append(os.Environ(), l.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = p.logs, p.logs
 	p.started = time.Now()

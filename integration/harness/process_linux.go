@@ -2,8 +2,8 @@ package harness
 
 import "syscall"
 
-// newGroup gives a server its own process group, so that nothing it started outlives it, and lets
+// NewGroup gives a program its own process group, so that nothing it started outlives it, and lets
 // the kernel kill it should the test binary die without running its cleanups.
-func newGroup() *syscall.SysProcAttr {
+func NewGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }

@@ -4,7 +4,7 @@ package harness
 
 import "syscall"
 
-// newGroup gives a server its own process group, so that nothing it started outlives it.
-func newGroup() *syscall.SysProcAttr {
+// NewGroup gives a program its own process group, so that nothing it started outlives it.
+func NewGroup() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }

@@ -52,7 +52,7 @@ func Inject(tb testing.TB, pid int, path, expression string) *Injection {
 		args = append(args, "-P", path)
 	}
 	in.cmd = exec.Command("strace", args...)
-	in.cmd.SysProcAttr = newGroup()
+	in.cmd.SysProcAttr = NewGroup()
 	stderr, err := in.cmd.StderrPipe()
 	if err == nil {
 		err = in.cmd.Start()

@@ -10,7 +10,7 @@
 // version 0.4.0, leave out the feature level-5.
 //
 // In TestLibraries, the client for Python or TypeScript sends all operations and runs all jobs.
-// Three brokers are killed, frozen and restarted in turn, and workers are frozen, stopped and killed.
+// Three brokers are killed, frozen and restarted in turn. Workers are frozen, stopped and killed.
 //
 // Each seed has some of the features in features_test.go, and the default seeds together have all.
 // If a feature has had no effect, a test adds a few seeds with it, and fails if it still has none.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/chronosdb/chronosdb/integration/appclients"
+	"github.com/chronosdb/chronosdb/integration/harness"
 	"github.com/chronosdb/chronosdb/integration/idoracle"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 )
@@ -33,8 +34,8 @@ const (
 
 type library struct {
 	*run
-	client *appclients.Client
-	source string
+	name    string
+	command *exec.Cmd // without the arguments; it is only copied
 }
 
 // TestLibraries lets a client library send all operations and run all jobs.
@@ -45,7 +46,7 @@ func TestLibraries(t *testing.T) {
 		for seed := range seeds.First(cmp.Or(*seedCount, 2)) {
 			t.Run(fmt.Sprint(client.Name, "/seed=", seed), func(t *testing.T) {
 				t.Parallel()
-				client.Need(t)
+				command := client.Command(t.Context(), t, source)
 				r := newRun(t, seed, libraryFeatures(seed))
 				c, turn := startBrokers(r), 0
 				faults := []fault{rollBrokers, killBroker, freezeBroker}
@@ -53,8 +54,11 @@ func TestLibraries(t *testing.T) {
 					turn++
 					return faults[turn%len(faults)](r, c, rng)
 				}
-				r.faultsMin, r.startClients = len(faults), library{r, client, source}.start
+				r.faultsMin, r.startClients = len(faults), library{r, client.Name, command}.start
 				r.perform()
+				if count(r.history.Attempts, func(a idoracle.Attempt) bool { return a.Confirmed != 0 }) == 0 {
+					t.Error("the witnesses have seen no confirmed completion")
+				}
 			})
 		}
 	}
@@ -85,15 +89,16 @@ type program struct {
 	output   bytes.Buffer
 }
 
-func (l library) launch(role string, via *witness, count int) (*program, error) {
+func (l library) launch(role string, via *witness, slots int) (*program, error) {
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return nil, err
 	}
 	_, port, _ := net.SplitHostPort(listener.Addr().String())
 	p := &program{listener: listener}
-	p.Cmd = l.client.Command(l.t.Context(), l.t, l.source, role, via.urls(), port, topic, l.queues[0].name,
-		strconv.Itoa(count))
+	p.Cmd = exec.CommandContext(l.t.Context(), l.command.Path, l.command.Args[1],
+		role, via.urls(), port, topic, l.queues[0].name, strconv.Itoa(slots))
+	p.Dir, p.Env, p.SysProcAttr = l.command.Dir, l.command.Env, harness.NewGroup()
 	p.Stdout, p.Stderr = &p.output, &p.output
 	if err := p.Start(); err != nil {
 		return nil, errors.Join(err, listener.Close())
@@ -110,7 +115,12 @@ func (l library) startCallers(producers *crew) {
 		l.t.Fatal(err)
 	}
 	defer p.listener.Close()
-	l.t.Cleanup(func() { _ = p.Wait() })                 // The end of the test kills it.
+	l.t.Cleanup(func() {
+		_ = p.Wait() // The end of the test kills it.
+		if l.t.Failed() {
+			l.t.Logf("the callers printed:\n%s", &p.output)
+		}
+	})
 	_ = p.listener.SetDeadline(time.Now().Add(patience)) // Accept reports a closed listener.
 	for range libraryCallers {
 		conn, err := p.listener.Accept()
@@ -120,7 +130,7 @@ func (l library) startCallers(producers *crew) {
 		l.t.Cleanup(func() { conn.Close() })
 		answers := json.NewDecoder(conn)
 		producers.add(l.newRand(), 400*time.Millisecond, func(rng *rand.Rand) {
-			s := l.next(rng, l.client.Name, rng.Int32N(partitions), false)
+			s := l.next(rng, l.name, rng.Int32N(partitions), false)
 			var failure string
 			l.invoke("", s)
 			err := errors.Join(conn.SetDeadline(time.Now().Add(patience)), json.NewEncoder(conn).Encode(callOf(s)),
@@ -187,9 +197,11 @@ func (w *libraryWorker) live(rng *rand.Rand) {
 	}
 	time.Sleep(between(rng, time.Second, 5*time.Second))
 	fate := w.lives % 3
-	if w.lives++; w.isFinal.Load() {
+	w.lives++
+	if w.isFinal.Load() {
 		fate = 1
 	}
+	defer time.AfterFunc(patience, func() { _ = p.Process.Kill() }).Stop() // Wait then reports a worker that hangs.
 	switch fate {
 	case 0:
 		err = p.Process.Signal(syscall.SIGSTOP)
@@ -201,7 +213,8 @@ func (w *libraryWorker) live(rng *rand.Rand) {
 		err = errors.Join(err, p.Process.Signal(syscall.SIGTERM), p.Wait())
 	default:
 		err = p.Process.Kill()
-		if _ = p.Wait(); p.ProcessState.Exited() {
+		_ = p.Wait()
+		if p.ProcessState.Exited() {
 			err = errors.New("it had exited by itself")
 		}
 	}
@@ -222,7 +235,7 @@ func (w *libraryWorker) handle(rng *rand.Rand, via *witness, conn net.Conn) {
 		w.t.Errorf("a handler has started %+v, which no broker has given to its worker", start)
 		return
 	}
-	a.Group, a.Door, a.Verdict, a.Reported = w.group.Name, w.client.Name, idoracle.Fails, a.Ended
+	a.Group, a.Door, a.Verdict, a.Reported = w.group.Name, w.name, idoracle.Fails, a.Ended
 	work := between(rng, 0, workTimeMax)
 	if !w.isFinal.Load() && chance(rng, 8) {
 		work = between(rng, 0, lockTime*3/2)

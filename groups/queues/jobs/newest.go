@@ -44,7 +44,8 @@ func (c *newestCursor) String() string {
 
 // pass moves the cursor behind a retrying job.
 func (c *newestCursor) pass(key failureKey) {
-	if c.Retry = &key; key.At != unknownFailure {
+	c.Retry = &key
+	if key.At != unknownFailure {
 		c.Newest = max(c.Newest, key.At)
 	}
 }
@@ -85,7 +86,8 @@ func (l *jobList) addNewestPage(at *newestCursor) error {
 		isDone, err = l.addFailures(at)
 	}
 	if err == nil && isDone {
-		if at.Ends = nil; !at.SkipsRetries {
+		at.Ends = nil
+		if !at.SkipsRetries {
 			at.Retry, at.Newest = nil, 0
 		}
 		err = l.addOthers(at)
