@@ -129,21 +129,28 @@ func commandsPage() string {
 		"[The command line](../tools/command-line.md) explains the common flags.\n" + index + sections
 }
 
-// queueForm returns the queue command of a share command's name, or else an empty command. The section of a share
-// command does not repeat what the two have in common.
-func queueForm(cmd *cobra.Command) *cobra.Command {
-	form, _, err := cmd.Root().Find([]string{"queue", cmd.Name()})
-	if err != nil || cmd.Parent().Name() != "share" || form.Name() != cmd.Name() {
+// modelOf returns the command whose text and flags the section of cmd does not repeat, or else an empty command.
+func modelOf(cmd *cobra.Command) *cobra.Command {
+	var names []string
+	switch {
+	case cmd.Parent().Name() == "share":
+		names = []string{"queue", cmd.Name()}
+	case cmd.Flags().Lookup("s3-region") != nil:
+		names = []string{"backup", "create"}
+	}
+	model, _, err := cmd.Root().Find(names)
+	if err != nil || names == nil || model == cmd || model.Name() != names[len(names)-1] {
 		return &cobra.Command{}
 	}
-	return form
+	return model
 }
 
 func commandHelp(cmd *cobra.Command) string {
-	form := queueForm(cmd)
-	_, _ = cmd.UsageString(), form.UsageString() // Printing the help gives the flags their plain types and defaults.
-	link := fmt.Sprintf("[`queue %s`](#chronos-queue-%[1]s)", cmd.Name())
-	text, worksAlike := strings.TrimSpace(cmd.Long), cmd.Long != "" && cmd.Long == form.Long
+	model := modelOf(cmd)
+	_, _ = cmd.UsageString(), model.UsageString() // Printing the help gives the flags their plain types and defaults.
+	link := fmt.Sprintf("[`%s`](#%s)", strings.TrimPrefix(model.CommandPath(), "chronos "),
+		strings.ReplaceAll(model.CommandPath(), " ", "-"))
+	text, worksAlike := strings.TrimSpace(cmd.Long), cmd.Long != "" && cmd.Long == model.Long
 	if text == "" || worksAlike {
 		text = cmd.Short + "."
 	}
@@ -166,7 +173,7 @@ func commandHelp(cmd *cobra.Command) string {
 		case f.Hidden:
 		case !savesProfile && slices.Contains([]string{"output", "bootstrap", "profile", "http"}, f.Name):
 			common = append(common, markdownCode("--"+f.Name))
-		case form.Flag(f.Name) != nil && !form.Flag(f.Name).Hidden && flagRow(form.Flag(f.Name)) == flagRow(f):
+		case model.Flag(f.Name) != nil && !model.Flag(f.Name).Hidden && flagRow(model.Flag(f.Name)) == flagRow(f):
 			shared = append(shared, markdownCode("--"+f.Name))
 		default:
 			rows = append(rows, flagRow(f))
