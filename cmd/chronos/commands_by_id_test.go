@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
 
@@ -167,6 +168,31 @@ func TestACancellationWithoutAQueueKeepsTheWayBackTo040(t *testing.T) {
 		s.server.stop(t, syscall.SIGKILL)
 		if log := s.server.stderr.String(); strings.Contains(log, "with a higher feature level") != wantsMark {
 			t.Errorf("in topic %s, want level 5: %v; the log is\n%s", topic, wantsMark, log)
+		}
+	}
+}
+
+// The leader pauses between two rounds of tidying, so most of these histories come before its next one.
+func TestHistoryShowsAWithdrawalAtOnce(t *testing.T) {
+	s := newQueueSession(t)
+	s.expect("queue create mails --replace-jobs --backoff 1h")
+	const post = "POST /v1/queues/mails/records "
+	for i := range 8 {
+		id, withdrawal, want := fmt.Sprint("invoice-", i), `{"schedule":{"cancel":%q}}`, "cancelled"
+		if i%2 == 1 {
+			withdrawal, want = `{"value":"later","schedule":{"id":%q,"in":"1h"}}`, "scheduled"
+		}
+		history := "GET /v1/schedules/history?topic=mails&id=" + id
+		s.call(post + fmt.Sprintf(`{"value":"now","schedule":{"id":%q}}`, id))
+		s.await(history, `"fate":"ready"`)
+		if i >= 4 {
+			s.failJobs(1, func(int) string { return `"reason":"busy"` })
+		}
+		s.call(post + fmt.Sprintf(withdrawal, id))
+		var h httpapi.History
+		s.decode(history, &h)
+		if len(h.Topics) != 1 || h.Topics[0].Fate != want {
+			t.Errorf("the fate of %s is not %s: %s", id, want, h.Summary)
 		}
 	}
 }

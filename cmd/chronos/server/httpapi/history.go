@@ -2,9 +2,11 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/queues/jobs"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -40,6 +42,9 @@ func showHistory(c *call) (any, error) {
 	}
 	q := pending.HistoryQuery{ID: f.ID, Topic: f.Topic, Allows: c.allows}
 	h, err := c.history(q, c.seesGroup)
+	if err == nil && c.tidyJobsOf(&h, q.ID) {
+		h, err = c.history(q, c.seesGroup)
+	}
 	q.Cursor = f.Cursor
 	if err != nil || q.Cursor == "" {
 		return h, err
@@ -56,6 +61,30 @@ func showHistory(c *call) (any, error) {
 		}
 	}
 	return older, err
+}
+
+// tidyJobsOf lets a history agree with a cancellation or a replacement that was just acknowledged.
+// The leaders drop its void jobs only a moment later. It reports whether h may now be out of date.
+func (c *call) tidyJobsOf(h *History, id string) (hasTidied bool) {
+	if h.Incomplete || !c.Shares.KeepsCutoffs() { // Tidying would wait for what is unavailable.
+		return false
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
+	defer cancel()
+	for i := range h.Topics {
+		if t := &h.Topics[i]; t.mayHaveVoidJobs() {
+			tidying := queues.JobCancellation{Topic: t.Topic, Partition: -1, ID: []byte(id), Tidies: true}
+			_, _ = c.Shares.CancelJobs(ctx, tidying) // After an error, the history is merely behind.
+			hasTidied = true
+		}
+	}
+	return hasTidied
+}
+
+func (t *TopicHistory) mayHaveVoidJobs() bool {
+	_, records := t.latestRecord()
+	isContested := records > 1 || lastOf(t.Events, eventCancelled, eventCancelMissed) != nil
+	return isContested && t.find((*JobHistory).isUnfinished, nil) != nil
 }
 
 func (g HistoryGap) equals(other HistoryGap) bool {
@@ -124,7 +153,7 @@ func (h *History) addGap(gap HistoryGap) {
 	}
 }
 
-func (c *call) topicHistoryOf(found *pending.History, queues *jobs.QueueHistories) TopicHistory {
+func (c *call) topicHistoryOf(found *pending.History, shares *jobs.QueueHistories) TopicHistory {
 	t := TopicHistory{
 		Topic: found.Topic, Off: found.IsOff, Truncated: found.IsTruncated, NextCursor: found.Next,
 		Pending: []PendingRun{}, Events: []HistoryEvent{}, Queues: []QueueHistory{},
@@ -137,7 +166,7 @@ func (c *call) topicHistoryOf(found *pending.History, queues *jobs.QueueHistorie
 	}
 	var groups []string // the names of t.Queues, sorted
 	addJobs := func(at jobs.Delivery, run int64, isListedOnly bool) {
-		for _, q := range queues.Queues[at] {
+		for _, q := range shares.Queues[at] {
 			i, isKnown := slices.BinarySearch(groups, q.Group)
 			if !isKnown {
 				groups = slices.Insert(groups, i, q.Group)
@@ -155,7 +184,7 @@ func (c *call) topicHistoryOf(found *pending.History, queues *jobs.QueueHistorie
 			}
 		}
 	}
-	for _, at := range queues.Listed {
+	for _, at := range shares.Listed {
 		if at.Topic == t.Topic {
 			addJobs(at, 0, true)
 		}
