@@ -156,8 +156,12 @@ func TestBlockedLongStepStopsNoOther(t *testing.T) {
 
 func TestAwaitIndex(t *testing.T) {
 	for name, end := range map[string]func(w *fixture){
-		"applied":  func(w *fixture) { w.runOnce() },
-		"closed":   func(w *fixture) { w.must(w.s.Close()) },
+		"applied": func(w *fixture) { w.runOnce() },
+		"closed": func(w *fixture) { // Close applies what is committed, but the log stays open a little longer.
+			w.must(w.s.Close())
+			w.stage(make([]UnixMs, sortLimits.Unapplied+1)...)
+			w.commit()
+		},
 		"follower": func(w *fixture) { w.must(w.s.Follow(0, 0)) },
 		"stuck":    func(*fixture) { elapse(time.Millisecond) },
 		"failed":   func(w *fixture) { w.deliverErr = errBroken; _, _ = w.s.Step() },
