@@ -162,6 +162,9 @@ func (k *Model) Append(b *Batch, m Moment) error {
 		if err := r.inherit(); err != nil {
 			return err
 		}
+		if current := k.byScheduleID[r.ID]; again && r.recurs() && current != nil && current.recurs() {
+			current.mayBeHeld = true
+		}
 	}
 	return nil
 }
@@ -342,8 +345,8 @@ func (k *Model) Idle(m Moment) error {
 				r.rescheduling = false
 				r.ended = r.mayEnd && len(r.times) == 0
 			}
-			if r.armedAt == 0 {
-				r.armedAt = m.Step
+			if r.armedAt == 0 || r.mayBeHeld {
+				r.armedAt, r.mayBeHeld = m.Step, false
 			}
 			if held || r.ended || r.mayEnd || r.recurs() && (r.lateMove || r.stalled) ||
 				r.latestDue() > m.NowMs {
@@ -522,7 +525,7 @@ func (r *Record) check(d *Delivery, written Moment, occurrence, due int64) (int6
 // checkOrder verifies due order. Once the scheduler knows of a record, no record with a later due
 // time may be delivered before it. Ties are broken by position.
 func (k *Model) checkOrder(r *Record, o order) error {
-	for i := len(k.orders) - 1; i >= 0 && r.armedAt > 0; i-- {
+	for i := len(k.orders) - 1; i >= 0 && r.armedAt > 0 && !r.mayBeHeld; i-- {
 		before := k.orders[i]
 		if before.step <= r.armedAt {
 			break

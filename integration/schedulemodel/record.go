@@ -52,6 +52,9 @@ type Record struct {
 	// that the model cannot know. See due.go.
 	isOwed, mayBeReplaced bool
 	mayBeWithdrawn        bool // the response to an operator's cancellation was lost
+	// mayBeHeld means that a retried declaration may look like an edit. The server then holds the
+	// record until its background check, and delivers others meanwhile.
+	mayBeHeld bool
 
 	times        []int64 // possible scheduled times of the next occurrence
 	moves        []int64 // times to which operators may have moved it
