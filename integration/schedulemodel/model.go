@@ -162,11 +162,20 @@ func (k *Model) Append(b *Batch, m Moment) error {
 		if err := r.inherit(); err != nil {
 			return err
 		}
-		if current := k.byScheduleID[r.ID]; again && r.recurs() && current != nil && current.recurs() {
+	}
+	if again {
+		k.Repeated(b)
+	}
+	return nil
+}
+
+// Repeated records that the server has seen an accepted batch more than once.
+func (k *Model) Repeated(b *Batch) {
+	for _, r := range b.Records {
+		if current := k.byScheduleID[r.ID]; r.recurs() && current != nil && current.recurs() {
 			current.mayBeHeld = true
 		}
 	}
-	return nil
 }
 
 // Stepped records that the server's clock jumped by byMs, to m.NowMs. Delayed records that were

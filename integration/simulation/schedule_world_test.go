@@ -310,7 +310,9 @@ func (p *planner) offerSchedule(i int32, u *put) error {
 			tried = append(tried, m)
 		}
 	}
+	isRepeated := false
 	ack, err := p.appendStepping(part, u.raw, u.writer.origin, func() {
+		isRepeated = true
 		p.grow() // The batch cannot cancel or replace records that are delivered while it waits.
 		try()
 	})
@@ -322,7 +324,11 @@ func (p *planner) offerSchedule(i int32, u *put) error {
 		return err
 	}
 	u.ack = ack
-	return errors.Join(err, p.recordAppend(i, u, tried...)) // After a crash, the batch may still be stored.
+	err = errors.Join(err, p.recordAppend(i, u, tried...)) // After a crash, the batch may still be stored.
+	if isRepeated {
+		p.models[i].Repeated(u.b)
+	}
+	return err
 }
 
 // recordAppend tells the model that a batch was accepted at one of the given moments, or partly by
