@@ -73,9 +73,11 @@ func TestVersion040RefusesTheMarkWhereverItTravels(t *testing.T) {
 	d.Do("backup create " + stated)
 	d.awaitNote("upgrade the chronos of that backup job", false)
 	follow := exec.CommandContext(t.Context(), d.released, "restore", stated, "--data-dir", t.TempDir())
-	if out, err := follow.CombinedOutput(); err == nil || !strings.Contains(string(out), knowsUpTo4) {
+	const advice = "use the release of chronos that took it"
+	if out, err := follow.CombinedOutput(); err == nil || !strings.Contains(string(out), advice) {
 		t.Errorf("version 0.4.0 does not refuse a backup of level 5: %v: %s", err, out)
 	}
+	d.doReleased("topic restore orders " + stated + " --as second-copy") // The server reads its logs.
 
 	d.Chronos(0, "restore "+backups+" --data-dir "+standby)
 	restored := d.newNode(standby)

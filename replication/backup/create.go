@@ -353,7 +353,8 @@ func (c *creation) accept(taken *cut.Cut) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	taken.Metadata, err = metadata.StateLevel(taken.Metadata)
+	taken.Metadata, taken.TopicDefaults, err = metadata.StateLevel(taken.Metadata,
+		taken.TopicDefaults)
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ type Manifest struct {
 	// Metadata is the result of metadata.StateLevel. Load decrypts it. Inside this package, it is
 	// nil in an encrypted manifest until unseal.
 	Metadata []byte
-	// TopicDefaults is that of the cut.
+	// TopicDefaults is that of the cut, after metadata.StateLevel.
 	TopicDefaults map[string]string
 	// Partitions has every partition of the metadata, ordered by topic name and index.
 	Partitions []Partition

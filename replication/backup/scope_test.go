@@ -139,7 +139,8 @@ func TestAManifestStatesItsLevelToAnOlderReader(t *testing.T) {
 		o.Exclude = excluded
 		r, err := w.try(o)
 		w.must(err)
-		text := string(w.load(r.ID).Metadata)
-		equal(t, "states level 5", strings.Contains(text, `"level":5`), true)
+		m := w.load(r.ID)
+		equal(t, "the default of level 5", m.TopicDefaults[metadata.ConfigScheduleReplaceJobs], "false")
+		equal(t, "has logs of level 5", strings.Contains(string(m.Metadata), `"data_level":5`), true)
 	}
 }

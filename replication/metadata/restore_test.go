@@ -74,16 +74,26 @@ func TestABackupStatesTheLevelThatItsReaderNeeds(t *testing.T) {
 		"a cluster with config": {applyAll(t, cluster, proposed(0, set)), 6, 5},
 	} {
 		data, err := c.source.Encode()
+		var defaults map[string]string
 		if err == nil {
-			data, err = StateLevel(data)
+			data, defaults, err = StateLevel(data, nil)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		s, _ := decodeSnapshot(data)
 		m, err := DecodeImage(data)
-		if err != nil || s.Level != c.stated || m.DataLevel() != c.logs {
-			t.Errorf("%s: want level %d, and %d for the logs: %s, %v", name, c.stated, c.logs, data, err)
+		stated := s.Level
+		if defaults[ConfigScheduleReplaceJobs] == "false" && s.Level <= Release040Level {
+			stated = Release050Level
 		}
+		if err != nil || stated != c.stated || s.Level == Release050Level || m.DataLevel() != c.logs {
+			t.Errorf("%s: want level %d, and %d for the logs: %s, %v, %v", name, c.stated, c.logs, data, defaults, err)
+		}
+	}
+	own := map[string]string{ConfigScheduleReplaceJobs: "true"}
+	data, _ := applyAll(t, newImage(), raise(5)).Encode()
+	if _, got, err := StateLevel(data, own); err != nil || got[ConfigScheduleReplaceJobs] != "true" {
+		t.Errorf("the server's own default has become %v: %v", got, err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/exactjson"
@@ -232,19 +233,30 @@ func (m *Image) Encode() ([]byte, error) {
 	return encodeSnapshot(s)
 }
 
-// StateLevel gives the result of Image.Encode the level that a reader of its backup needs, so that
-// an older restore or standby refuses it.
-func StateLevel(encoded []byte) ([]byte, error) {
+// StateLevel adds the level that a restore or a standby needs to the result of Image.Encode and to
+// the topic defaults of a cut, so that an older one refuses the backup.
+//
+// A default of level 5 stands for that level. Version 0.4.0 refuses it where it writes a data
+// directory, but can still send one topic to a newer server, which a level in the snapshot forbids.
+func StateLevel(
+	encoded []byte, defaults map[string]string,
+) (_ []byte, _ map[string]string, _ error) {
 	image, err := DecodeImage(encoded)
 	if err != nil || image.NeededLevel() <= Release040Level {
-		return encoded, err
+		return encoded, defaults, err
+	}
+	if image.NeededLevel() == Release050Level {
+		stated := map[string]string{ConfigScheduleReplaceJobs: "false"}
+		maps.Copy(stated, defaults)
+		return encoded, stated, nil
 	}
 	s, err := decodeSnapshot(encoded)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	s.Level, s.DataLevel = image.NeededLevel(), max(image.DataLevel(), Release040Level)
-	return encodeSnapshot(s)
+	encoded, err = encodeSnapshot(s)
+	return encoded, defaults, err
 }
 
 // DecodeImage decodes the result of Image.Encode or StateLevel.

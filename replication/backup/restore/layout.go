@@ -236,7 +236,11 @@ func notesOn(source, restored *metadata.Image) (notes []string) {
 		notes = append(notes, "These dead-letter topics are not restored, so create them before their "+
 			"share groups run: "+someOf(deadLetter)+".")
 	}
-	if inherited := restored.InheritedDefaults(); len(inherited) > 0 {
+	inherited := maps.Clone(restored.InheritedDefaults())
+	if inherited[metadata.ConfigScheduleReplaceJobs] == "false" { // See metadata.StateLevel.
+		delete(inherited, metadata.ConfigScheduleReplaceJobs)
+	}
+	if len(inherited) > 0 {
 		var pairs []string
 		for _, name := range slices.Sorted(maps.Keys(inherited)) {
 			pairs = append(pairs, name+"="+inherited[name])
