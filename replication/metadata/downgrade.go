@@ -33,7 +33,7 @@ func markOf(level int) int {
 
 // DataLevel returns the feature level that a reader of the logs needs, or 0 if version 0.4.0 can
 // read them.
-func (m *Image) DataLevel() int { return max(m.mark, markOf(min(m.level, logsLevel))) }
+func (m *Image) DataLevel() int { return markOf(min(max(m.mark, m.level), logsLevel)) }
 
 // WithMarkOf returns a copy of the image that has the mark of a later image.
 func (m *Image) WithMarkOf(later *Image) *Image {
@@ -92,6 +92,10 @@ func (m *Image) statedLevel() int {
 	}
 	if m.HasUserLimits() {
 		level = max(level, FeatureUserLimits.Level)
+	}
+	// A version that does not know an inherited default would start, and ignore all topic defaults.
+	for name, text := range m.inheritedDefaults {
+		level = max(level, markOf(configFeature(ConfigDefs, name, text).Level))
 	}
 	return level
 }

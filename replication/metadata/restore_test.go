@@ -57,6 +57,20 @@ func TestARestoredClusterHasLevel6OnlyIfItsBackupNeedsIt(t *testing.T) {
 	}
 }
 
+func TestAnInheritedDefaultKeepsOlderVersionsOut(t *testing.T) {
+	for name, want := range map[string]int{
+		ConfigRetentionMs: FeatureRestore.Level, ConfigScheduleReplaceJobs: 5, ConfigInputMargin: 6,
+	} {
+		m, err := newImage().Restored(RestoredCluster{Defaults: map[string]string{name: "1"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if m = throughSnapshot(t, m); m.statedLevel() != want || m.DataLevel() > logsLevel {
+			t.Errorf("%s: got level %d, want %d; the logs have %d", name, m.statedLevel(), want, m.DataLevel())
+		}
+	}
+}
+
 func TestABackupStatesTheLevelThatItsReaderNeeds(t *testing.T) {
 	cluster := applyAll(t, newImage(), Command{Bootstrap: &bootstrap})
 	set := setGroup("g", map[string]*string{configOfLevel6: new("0")})
@@ -68,7 +82,7 @@ func TestABackupStatesTheLevelThatItsReaderNeeds(t *testing.T) {
 	}{
 		"a node":                {newImage(), 0, 0},
 		"a marked node":         {applyAll(t, newImage(), raise(5)), 5, 5},
-		"a node with config 5":  {applyAll(t, newImage(), replacing), 5, 0},
+		"a node with config 5":  {applyAll(t, newImage(), replacing), 0, 0},
 		"a node with config 6":  {applyAll(t, newImage(), set), 6, 0},
 		"a cluster of level 6":  {applyAll(t, cluster, proposed(0, raise(6))), 5, 5},
 		"a cluster with config": {applyAll(t, cluster, proposed(0, set)), 6, 5},

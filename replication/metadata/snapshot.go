@@ -236,16 +236,20 @@ func (m *Image) Encode() ([]byte, error) {
 // StateLevel adds the level that a restore or a standby needs to the result of Image.Encode and to
 // the topic defaults of a cut, so that an older one refuses the backup.
 //
-// A default of level 5 stands for that level. Version 0.4.0 refuses it where it writes a data
-// directory, but can still send one topic to a newer server, which a level in the snapshot forbids.
+// A default of level 5 stands for logs of that level. Version 0.4.0 refuses it where it writes a
+// data directory, but can still send one topic to a newer server, which a level in the snapshot
+// forbids.
 func StateLevel(
 	encoded []byte, defaults map[string]string,
 ) (_ []byte, _ map[string]string, _ error) {
 	image, err := DecodeImage(encoded)
-	if err != nil || image.NeededLevel() <= Release040Level {
-		return encoded, defaults, err
+	if err != nil {
+		return nil, nil, err
 	}
-	if image.NeededLevel() == Release050Level {
+	if image.NeededLevel() <= Release050Level {
+		if image.DataLevel() == 0 { // Any config of level 5 speaks for itself, and can be removed.
+			return encoded, defaults, nil
+		}
 		stated := map[string]string{ConfigScheduleReplaceJobs: "false"}
 		maps.Copy(stated, defaults)
 		return encoded, stated, nil
