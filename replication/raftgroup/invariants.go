@@ -129,8 +129,10 @@ func (g *Group) checkCommittedEnds() {
 			before.ends[delta.partition] = delta.to
 		}
 	}
-	// Marks are applied in order, so the newest one was proposed under this configuration.
-	if l.applied.index > before.applied && l.applied.isJoint() {
+	// Marks are applied in order, so the newest one was proposed under this configuration. Only its
+	// proposer can be sure of that: a follower may have got a damaged end of the change.
+	isProposer := l.applied.term() == g.leader.term
+	if l.applied.index > before.applied && l.applied.isJoint() && isProposer {
 		changed := len(l.at(l.applied.index).deltas)
 		checkEqual(g, "the count of partitions in a mark of a joint configuration", changed, "none", 0)
 	}
