@@ -95,6 +95,12 @@ func (r *restoredSite) begin() string {
 	}
 	r.rounds(3)
 	r.settle()
+	// A leader repeats the cancellations that the cut has interrupted. In a simulation, its step waits for the
+	// other partitions, and its own indexes lag meanwhile.
+	r.until("the leaders have propagated their cancellations", func() bool {
+		return r.isSingle() ||
+			r.isConverged() && !slices.ContainsFunc(r.machines, func(m *machine) bool { return m.isDelivering })
+	})
 	for _, m := range r.machines {
 		if m.isSingle {
 			m.check(m.m.RunUntilIdle())
