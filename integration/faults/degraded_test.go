@@ -2,10 +2,12 @@ package faults
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os/exec"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -42,10 +44,9 @@ func TestDoctorNamesADegradedBroker(t *testing.T) {
 			node := w.Leader(workload.Events, 0)
 			began := time.Now()
 			degrade(w, node)
-			for _, asked := range append(othersThan(node), node) {
-				w.awaitBlame(asked, node)
-				took := time.Since(began)
-				w.Logf("broker %d names broker %d after %v", asked, node, took.Round(100*time.Millisecond))
+			for _, a := range w.awaitBlame(node) {
+				took := a.at.Sub(began)
+				w.Logf("broker %d names broker %d after %v:\n%s", a.broker, node, took.Round(100*time.Millisecond), a.out)
 				if took > namedWithin {
 					w.Errorf("that is later than %v", namedWithin)
 				}
@@ -80,28 +81,54 @@ func sendBurstOverSlowLink(w *world, node int32) {
 	}
 }
 
-func (w *world) awaitBlame(asked, node int32) {
+// diagnosis is the latest output of chronos doctor at one broker.
+type diagnosis struct {
+	broker int32
+	out    string
+	at     time.Time
+}
+
+// awaitBlame returns each broker's first advice to drain. It asks all brokers at once, because doctor waits
+// several seconds for a degraded broker, and one broker's wait must not count against the next.
+func (w *world) awaitBlame(node int32) (all []*diagnosis) {
 	w.Helper()
-	var out string
-	w.Await(func() error {
-		out, _ = w.chronos(asked, "doctor") // It fails when it finds a problem.
-		for _, advice := range drainAdvice.FindAllStringSubmatch(out, -1) {
-			if advice[1] != fmt.Sprint(node) {
-				w.Errorf("broker %d blames a healthy one:\n%s", asked, out)
+	for _, broker := range append(othersThan(node), node) {
+		all = append(all, &diagnosis{broker: broker})
+	}
+	w.Await(func() (err error) {
+		var asking sync.WaitGroup
+		for _, d := range all {
+			if !drainAdvice.MatchString(d.out) {
+				asking.Go(func() {
+					d.out, _ = w.chronos(d.broker, "doctor") // It fails when it finds a problem.
+					d.at = time.Now()
+				})
 			}
 		}
-		if !drainAdvice.MatchString(out) {
-			return fmt.Errorf("broker %d recommends no drain:\n%s", asked, out)
+		asking.Wait()
+		for _, d := range all {
+			if !drainAdvice.MatchString(d.out) {
+				err = errors.Join(err, fmt.Errorf("broker %d recommends no drain:\n%s", d.broker, d.out))
+			}
 		}
-		return nil
+		return err
 	})
-	w.Log(out)
+	for _, d := range all {
+		for _, advice := range drainAdvice.FindAllStringSubmatch(d.out, -1) {
+			if advice[1] != fmt.Sprint(node) {
+				w.Errorf("broker %d blames a healthy one:\n%s", d.broker, d.out)
+			}
+		}
+	}
+	return all
 }
 
 // chronos runs a command at a broker's own machine, and returns its output.
 func (w *world) chronos(node int32, args ...string) (string, error) {
 	binary, err := harness.Binary()
-	w.Must(err)
+	if err != nil {
+		return "", err
+	}
 	args = append([]string{"netns", "exec", w.network.Namespace(node), binary}, args...)
 	out, err := exec.CommandContext(w.Ctx, "ip", append(args, "--http", w.Broker(node).HTTPAddr())...).CombinedOutput()
 	return strings.TrimSpace(string(out)), err
