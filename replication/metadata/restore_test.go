@@ -68,6 +68,15 @@ func TestAnInheritedDefaultKeepsOlderVersionsOut(t *testing.T) {
 		if m = throughSnapshot(t, m); m.statedLevel() != want || m.DataLevel() > logsLevel {
 			t.Errorf("%s: got level %d, want %d; the logs have %d", name, m.statedLevel(), want, m.DataLevel())
 		}
+		m, err = newImage().Restored(RestoredCluster{
+			Node: 1, Brokers: []Broker{bootstrap.Broker}, Defaults: map[string]string{name: "1"},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := throughSnapshot(t, m).Level(), max(want, Release050Level); got != want {
+			t.Errorf("%s: a restored cluster has level %d, want %d", name, got, want)
+		}
 	}
 }
 

@@ -247,7 +247,9 @@ func StateLevel(
 		return nil, nil, err
 	}
 	if image.NeededLevel() <= Release050Level {
-		if image.DataLevel() == 0 { // Any config of level 5 speaks for itself, and can be removed.
+		// Version 0.4.0 refuses a config of level 5 anyway. The operator can remove that config after
+		// a restore, but could not remove the default.
+		if image.DataLevel() == 0 {
 			return encoded, defaults, nil
 		}
 		stated := map[string]string{ConfigScheduleReplaceJobs: "false"}

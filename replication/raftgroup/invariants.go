@@ -130,7 +130,8 @@ func (g *Group) checkCommittedEnds() {
 		}
 	}
 	// Marks are applied in order, so the newest one was proposed under this configuration. Only its
-	// proposer can be sure of that: a follower may have got a damaged end of the change.
+	// proposer can be sure of that: a follower stays joint if the entry that ends the change was
+	// damaged on its way.
 	isProposer := l.applied.term() == g.leader.term
 	if l.applied.index > before.applied && l.applied.isJoint() && isProposer {
 		changed := len(l.at(l.applied.index).deltas)
