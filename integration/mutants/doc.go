@@ -2,6 +2,9 @@
 // missing fsync. The command enables each mutant in turn, and requires its tests to fail. Run it in
 // the repository root.
 //
+// Mutants test judges: models, oracles, simulations and assertions, which could pass without
+// checking anything. A test of one example needs none, because its author has seen it fail.
+//
 // # The catalog
 //
 // The files in the directory catalog describe the mutants:
