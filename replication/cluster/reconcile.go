@@ -76,7 +76,7 @@ func (b *Broker) groupOptions(
 		Replaces:      b.supersedes,
 		MuteClockLog:  id != metadata.MetadataGroup,
 		Logger:        b.o.Logger.With(zap.Uint32("group", uint32(id))),
-		PeerKind:      func(peer raftgroup.MemberID) raftgroup.PeerKind { return b.peerKind(id, peer) },
+		IsGone:        func(peer raftgroup.MemberID) bool { return b.isGone(id, peer) },
 		CheckPosition: checkPosition, Throttle: b.throttleOf(id),
 		PrepareTransfer: func(term raftgroup.Term) bool {
 			hook := b.transferHook.Load()

@@ -38,26 +38,14 @@ func MarkTornWrites(disk Disk, j *journal.Journal) error {
 	return nil
 }
 
-// peerKind reports whether a member of a Raft group responds to a LastEntryRequest.
-func (b *Broker) peerKind(id metadata.ReplicaGroupID, peer raftgroup.MemberID) raftgroup.PeerKind {
-	image, node := b.store.Image(), topology.NodeOf(peer)
-	if image.IsRemoved(topology.MemberOf(peer)) {
-		return raftgroup.PeerExempt
-	}
+// isGone reports whether a member of a Raft group was removed or replaced.
+func (b *Broker) isGone(id metadata.ReplicaGroupID, peer raftgroup.MemberID) bool {
+	image := b.store.Image()
 	if g := image.ReplicaGroup(id); g != nil {
-		if current, ok := g.MemberOn(node); ok && replaces(topology.MemberID(current), peer) {
-			return raftgroup.PeerExempt
+		current, ok := g.MemberOn(topology.NodeOf(peer))
+		if ok && replaces(topology.MemberID(current), peer) {
+			return true
 		}
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	switch n := b.mu.statuses[node]; {
-	case image.Supports(metadata.FeatureLastEntry),
-		n != nil && n.Level >= metadata.FeatureLastEntry.Level:
-		return raftgroup.PeerCurrent
-	case n == nil:
-		return raftgroup.PeerUnknown
-	default:
-		return raftgroup.PeerExempt
-	}
+	return image.IsRemoved(topology.MemberOf(peer))
 }

@@ -106,7 +106,7 @@ func (g *Group) handleRaft(m *Raft) error {
 	case t == pb.MsgTimeoutNow && g.condition() != Healthy:
 		return nil
 	case t == pb.MsgHeartbeat && Index(m.GetCommit()) > g.marks.last():
-		if g.torn != nil && g.peerKind(MemberID(m.GetFrom())) != PeerExempt {
+		if g.torn != nil && !g.isGone(MemberID(m.GetFrom())) {
 			return nil // The next LastEntryRequest makes that leader start a new term.
 		}
 		g.setFault(StaleDisk, fmt.Errorf(

@@ -112,7 +112,6 @@ func TestASnapshotListsAllMembersThatOneChangeRemoves(t *testing.T) {
 			t.Fatalf("member %d is not listed", id)
 		}
 	}
-	// An older version accepts no more than removedKept.
 	small := initialSnapshot(all[:3])
 	for i := range 2 * removedKept {
 		small.apply(&mark{entry: entryAt(2 + i), members: initialSnapshot(all[i+1 : i+4]).members})

@@ -96,8 +96,9 @@ type ChunkRequest struct {
 	Term      Term
 	Partition PartitionID
 	From, To  Ends
-	// IsPaced is set if the source is of the kind PeerCurrent. Only then is Allowance sent: the bytes
-	// that the receiver's throttle admits now. With 0, the request only asks for the Pace.
+	// IsPaced is set except in a probe, and by a broker of version 0.6.0 that does not know its source
+	// yet. Only then is Allowance sent: the bytes that the receiver's throttle admits now. With 0, the
+	// request only asks for the Pace.
 	IsPaced   bool
 	Allowance int64
 }
@@ -133,7 +134,7 @@ type SourceLog struct {
 }
 
 // LastEntryRequest asks a member for the last entry of its Raft log. A member sends it after a torn
-// write and before its first vote, and only to peers of the kind PeerCurrent.
+// write and before its first vote.
 type LastEntryRequest struct {
 	Nonce uint64
 	// Last is the sender's last index if it may have lost entries, and otherwise math.MaxInt64.

@@ -95,7 +95,7 @@ func (n *node) open() error {
 		ID: n.id, InitialVoters: n.first, Dir: "/d/group", Log: o, Committer: n.committer, Host: n, Transport: n.w,
 		Now: func() clock.UnixMs { return n.w.nowMs + n.clockMs }, Logger: n.w.logger, Replaces: n.w.replaces,
 		MarkBytes: n.w.markBytes, MessageBytes: 4 << 10, BacklogBytes: 32 << 10,
-		PreferLeaders: n.w.prefers, PeerKind: n.w.peerKind, Throttle: n.throttle, CombinesMarks: n.w.combines,
+		PreferLeaders: n.w.prefers, IsGone: n.w.isReplaced, Throttle: n.throttle, CombinesMarks: n.w.combines,
 	})
 	if err == nil && n.w.desired != nil {
 		err = n.SetMembership(Membership{Voters: n.w.desired})

@@ -46,11 +46,11 @@ type firstElection struct {
 // It gives a member that delays its campaign time for more than one attempt.
 const firstElectionTicks = 2 * campaignDelayTicks
 
-// canLead reports whether a peer is an electable voter that supports LastEntryRequest.
+// canLead reports whether a peer is an electable voter.
 func (g *Group) canLead(id MemberID) bool {
 	p := g.peers[id]
 	return p != nil && p.isAlive(g.now) && p.condition < Copying &&
-		slices.Contains(g.marks.applied.voters(), id) && g.peerKind(id) == PeerCurrent
+		slices.Contains(g.marks.applied.voters(), id) && !g.isGone(id)
 }
 
 // askBeforeFirstVote asks a peer for its last entry. The request sets Last to math.MaxInt64, which

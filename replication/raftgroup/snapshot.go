@@ -15,8 +15,7 @@ const (
 	// of older terms unless it knows them to be committed.
 	termsMax = 256
 	// removedKept is how many removed members a snapshot lists, or as many as the Raft group has
-	// members if that is more. A member that has dropped off the list never gets a RemovalNotice. An
-	// older version, whose Raft groups are smaller, rejects a longer list.
+	// members if that is more. A member that has dropped off the list never gets a RemovalNotice.
 	removedKept = 64
 )
 

@@ -199,10 +199,11 @@ func (g *Group) requestChunk() error {
 				return g.pauseFetch()
 			}
 			g.health.isCopyPaused = false
-			req := &ChunkRequest{Serial: f.serial, Term: f.term, Partition: id, From: from, To: to}
-			req.IsPaced, req.Allowance = g.paceAsReceiver()
-			req.Allowance = min(req.Allowance, max(1, g.catchUpRoom()))
-			g.sendRequest(req)
+			allowance := g.receiveLimiter().Ask(&g.pacing.place, g.pacing.priority, 0)
+			g.sendRequest(&ChunkRequest{
+				Serial: f.serial, Term: f.term, Partition: id, From: from, To: to,
+				IsPaced: true, Allowance: min(allowance, max(1, g.catchUpRoom())),
+			})
 			return nil
 		}
 	}

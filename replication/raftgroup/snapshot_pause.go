@@ -20,8 +20,7 @@ type fetchPause struct {
 	needsSnapshot bool
 }
 
-// isProbe reports whether the request asks only for the description of the source's logs. A source
-// of an older version responds to it too.
+// isProbe reports whether the request asks only for the description of the source's logs.
 func (r *ChunkRequest) isProbe() bool { return !r.IsPaced && r.To == Ends{} }
 
 // pauseFetch gives up the place in the throttle, and begins a sweep.

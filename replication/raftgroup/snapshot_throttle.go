@@ -126,15 +126,6 @@ func (g *Group) tickSource() {
 	}
 }
 
-// paceAsReceiver returns the fields of the next ChunkRequest. A source of an older version knows no
-// allowance. No rate can be set while such a broker may be in the cluster.
-func (g *Group) paceAsReceiver() (isPaced bool, allowance int64) {
-	if g.peerKind(g.fetch.source) != PeerCurrent {
-		return false, 0
-	}
-	return true, g.receiveLimiter().Ask(&g.pacing.place, g.pacing.priority, 0)
-}
-
 // chargeChunk passes a response to the receiver's throttle.
 func (g *Group) chargeChunk(chunk *Chunk) {
 	p := &g.fetch.pace

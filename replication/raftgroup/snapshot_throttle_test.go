@@ -159,23 +159,6 @@ func TestTwoCopiesAtATime(t *testing.T) {
 	})
 }
 
-// TestCopyWithOlderVersion checks that neither side sends a paced message if the other may not know it.
-func TestCopyWithOlderVersion(t *testing.T) {
-	withThrottle(t, rates{throttle.Automatic, throttle.Automatic}, func(w *world, _ *node, _ int) {
-		n := w.join()
-		n.o.PeerKind = func(MemberID) PeerKind { return PeerExempt }
-		w.drops = func(m *Message) bool {
-			if parts, _ := m.Encode(nil); m.To == n.id || m.From == n.id {
-				if kind := parts[0][1]; kind == kindPacedChunkRequest || kind == kindPacedChunk {
-					w.fail("member %d sends kind %d", m.From, kind)
-				}
-			}
-			return false
-		}
-		w.mustCommit(n.id)
-	})
-}
-
 // TestSnapshotWaitsForItsBatches checks the last chunks, whose sync the transfer has not awaited.
 func TestSnapshotWaitsForItsBatches(t *testing.T) {
 	withLeader(t, 3, func(w *world, leader *node) {

@@ -150,8 +150,7 @@ func (g *Group) installAsTiebreaker(snapshot *RaftSnapshot) error {
 //     index.
 //  4. Each voter of that quorum can acknowledge the change that replaces this member. It either
 //     stores batches (its condition is better than Copying), or is corrupt and can act as a
-//     tiebreaker. PeerCurrent excludes corrupt voters that are already being replaced or may run an
-//     older version.
+//     tiebreaker. That excludes a corrupt voter that is already being replaced.
 //
 // For example, if A is intact and B and C are corrupt, A and the tiebreaker C can replace B.
 func (g *Group) isDispensable() bool {
@@ -170,6 +169,6 @@ func (g *Group) isDispensable() bool {
 	return applied.hasQuorum(func(id MemberID) bool {
 		p := g.peers[id]
 		return p != nil && p.isAlive(g.now) && p.applied >= neededIndex &&
-			(p.condition < Copying || p.condition == Corrupt && g.peerKind(id) == PeerCurrent)
+			(p.condition < Copying || p.condition == Corrupt && !g.isGone(id))
 	})
 }

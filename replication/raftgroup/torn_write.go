@@ -42,19 +42,6 @@ func (e EntryID) isBefore(other EntryID) bool {
 	return cmp.Or(cmp.Compare(e.Term, other.Term), cmp.Compare(e.Index, other.Index)) < 0
 }
 
-// PeerKind describes whether a peer responds to a LastEntryRequest.
-type PeerKind uint8
-
-// The kinds of peers.
-const (
-	// PeerCurrent responds to a LastEntryRequest.
-	PeerCurrent PeerKind = iota
-	// PeerUnknown has not reported its version. The member waits for it but sends no request yet.
-	PeerUnknown
-	// PeerExempt will never respond: its disk was replaced, or it runs a version without that message.
-	PeerExempt
-)
-
 // tornWrite is the state of a member whose votes are restricted after a torn write.
 type tornWrite struct {
 	// nonce distinguishes responses to this run's requests from delayed older responses.
@@ -71,12 +58,7 @@ func (t *tornWrite) lowerBound(e EntryID) {
 	}
 }
 
-func (g *Group) peerKind(id MemberID) PeerKind {
-	if g.o.PeerKind == nil {
-		return PeerCurrent
-	}
-	return g.o.PeerKind(id)
-}
+func (g *Group) isGone(id MemberID) bool { return g.o.IsGone != nil && g.o.IsGone(id) }
 
 // loadTornWrite begins the restriction if the Raft log's directory has the torn file.
 func (g *Group) loadTornWrite() error {
@@ -130,7 +112,7 @@ func (g *Group) requestLastEntries() {
 		ids = append(ids, leader)
 	}
 	for _, id := range ids {
-		if g.peerKind(id) == PeerCurrent {
+		if !g.isGone(id) {
 			g.send(id, &LastEntryRequest{Nonce: g.torn.nonce, Last: g.marks.last()})
 		}
 	}
@@ -192,7 +174,7 @@ func (g *Group) checkTornWrite() error {
 	}
 	newest, voters := g.newestLog()
 	awaited := slices.DeleteFunc(voters, func(id MemberID) bool {
-		return t.responses[id] != nil || g.peerKind(id) == PeerExempt
+		return t.responses[id] != nil || g.isGone(id)
 	})
 	if len(awaited) == 0 {
 		t.lowerBound(newest)

@@ -128,12 +128,9 @@ func (w *world) add(first []MemberID) *node {
 
 func (w *world) node(id MemberID) *node { return w.nodes[id-1] }
 
-// peerKind exempts a member that is permanently down and has been replaced.
-func (w *world) peerKind(id MemberID) PeerKind {
-	if int(id) <= len(w.nodes) && w.node(id).isGone && w.desired != nil && !slices.Contains(w.desired, id) {
-		return PeerExempt
-	}
-	return PeerCurrent
+// isReplaced reports whether a member is permanently down and has been replaced.
+func (w *world) isReplaced(id MemberID) bool {
+	return int(id) <= len(w.nodes) && w.node(id).isGone && w.desired != nil && !slices.Contains(w.desired, id)
 }
 
 func (w *world) up() []*node {
