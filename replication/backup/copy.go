@@ -244,7 +244,7 @@ func (p *copier) upload(ctx context.Context, j *job, at *cursor) {
 	at.buf, at.position = nil, position+1
 	p.start(&p.uploads, func() error {
 		defer func() { p.buffers <- data }()
-		object, err := p.packer.pack(&c, data, p.compresses)
+		object, err := p.packer.pack(&c, data, p.o.Compress)
 		if err != nil {
 			return err
 		}

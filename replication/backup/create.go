@@ -34,8 +34,8 @@ type CreateOptions struct {
 	Clock clock.Clock
 	// Full reads and stores everything again, so the backup depends on no existing chunk.
 	Full bool
-	// Compression says whether chunks are compressed. They are encrypted if the store has keys.
-	Compression Compression
+	// Compress says whether chunks are compressed. They are encrypted if the store has keys.
+	Compress bool
 	// ChangeKey allows other keys than those of the previous backup, or none.
 	ChangeKey bool
 	// Exclude has the patterns of the topics to leave out; see cut.Matches.
@@ -105,7 +105,6 @@ type creation struct {
 	newestID string // the newest backup that existed before the current cut was taken
 	// earlier has the newest intact backup, and then the newest complete one if that is another.
 	earlier        []*Manifest
-	compresses     bool
 	checkedThrough string
 	clusterID      string
 	lock           *lock
@@ -358,17 +357,10 @@ func (c *creation) accept(taken *cut.Cut) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.compresses = c.o.Compression.appliesTo(taken, image)
 	m := outline(taken, id)
 	m.ExcludedTopics, m.milestones = excluded, milestonesOf(image)
 	if c.o.LocalOnly {
 		omitRemote(taken, m)
-	}
-	// One manifest of format 2 would stop the backups and prunes of the older version.
-	if m.IsPartial() && needsFormat1(taken, image) && !c.compresses && keysOf(c.s) == nil {
-		return nil, fmt.Errorf("%w: it lacks %s, and a partial backup needs feature level %d; to back up "+
-			"the rest, pin the last backup, and leave their topics out with --exclude-topic",
-			cut.ErrUnavailable, joinSome(m.Missing()), metadata.FeatureBackupFormat.Level)
 	}
 	return m, m.seal(keysOf(c.s))
 }
@@ -430,7 +422,7 @@ func (c *creation) saveProgress(ctx context.Context) error {
 func (c *creation) plan(taken *cut.Cut, reached milestones) []*job {
 	previous, binding := c.reusableCopies(), ancestors(c.earlier, reached)
 	stored, copies := c.ledger.snapshot()
-	planner := planner{stored, c.compresses, int64(c.o.ChunkBytes)}
+	planner := planner{stored, c.o.Compress, int64(c.o.ChunkBytes)}
 	var jobs []*job
 	var expected int64
 	for i := range taken.Partitions {

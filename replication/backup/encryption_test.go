@@ -6,9 +6,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-
-	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // newKeys returns a new key as a secret and as a public key file.
@@ -177,26 +174,19 @@ func TestOnlyWhatShrinksIsCompressed(t *testing.T) {
 
 func TestABackupHasTheLowestFormat(t *testing.T) {
 	w := newWorld(t)
-	create := func(c Compression, wantVersion int) *Result {
+	create := func(compress bool, wantVersion int) *Result {
 		w.orders(0).fill(4)
 		o := w.options()
-		o.Compression = c
+		o.Compress = compress
 		r := w.createWith(o)
 		equal(t, "version", w.load(r.ID).version(), wantVersion)
 		return r
 	}
-	first := create(CompressNever, 1)
-	second := create(CompressAuto, 2)
+	first := create(false, 1)
+	second := create(true, 2)
 	equal(t, "bytes read", second.ReadBytes, second.Bytes-first.Bytes)
 	if second.StoredBytes > second.ReadBytes/2 || second.ObjectBytes != first.Bytes+second.StoredBytes {
 		t.Errorf("the compressed backup is %+v", second)
 	}
-	create(CompressNever, 1)
-
-	w.apply(metadata.Command{SetBroker: &metadata.SetBroker{Broker: metadata.Broker{Node: 1, Incarnation: 1}}})
-	for level, want := range map[int]bool{3: false, 4: true} {
-		image, _, err := metadata.Apply(w.image, metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: level}})
-		w.must(err)
-		equal(t, "compresses", CompressAuto.appliesTo(&cut.Cut{}, image), want)
-	}
+	create(false, 1)
 }

@@ -36,7 +36,7 @@ func TestOldFormats(t *testing.T) {
 		}
 		if *writeFormat && version == formatVersion {
 			o := w.options()
-			o.Compression = CompressAlways
+			o.Compress = true
 			_, err := Create(t.Context(), w, WithKeys(open(version), keys), o)
 			w.must(err)
 		}

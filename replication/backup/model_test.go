@@ -76,7 +76,7 @@ func (w *world) modelCreate(r *rand.Rand) {
 	before, failed := w.ids(), func() bool { return false }
 	o := w.options()
 	o.Lock, o.Full, o.AcceptRollback = everyoneIsDead, r.IntN(15) == 0, true
-	o.Compression = []Compression{CompressNever, CompressAlways, CompressAlways, CompressAlways}[r.IntN(4)]
+	o.Compress = r.IntN(4) > 0
 	o.ChunkBytes = []int{testChunkBytes, testChunkBytes, 16 << 10}[r.IntN(3)]
 	if r.IntN(3) == 0 {
 		failed = w.failAt(1+r.IntN(40), r.IntN(2) == 0, r.IntN(2) == 0)
@@ -199,7 +199,7 @@ func TestParallelCopies(t *testing.T) {
 			return nil
 		}
 		o, last := w.options(), Progress{}
-		o.Workers, o.AcceptRollback, o.Compression = 4, true, CompressAlways
+		o.Workers, o.AcceptRollback, o.Compress = 4, true, true
 		o.OnProgress = func(p Progress) {
 			if p.Done < last.Done || p.Done > p.Total {
 				t.Errorf("progress %+v after %+v", p, last)

@@ -5,8 +5,6 @@ import (
 	"sync"
 
 	"github.com/chronosdb/chronosdb/log/compression"
-	"github.com/chronosdb/chronosdb/replication/backup/cut"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const (
@@ -20,31 +18,6 @@ const (
 	// have compressed thus cost about a hundredth of the work.
 	sampleCount, sampleBytes = 8, 16 << 10
 )
-
-// Compression says whether a backup compresses its chunks.
-type Compression int
-
-// These are the values of Compression.
-const (
-	CompressNever Compression = iota
-	CompressAlways
-	// CompressAuto compresses unless the server runs, or can still return to, a version that reads
-	// only format 1. Such a version may also still run its standby, or its next backup.
-	CompressAuto
-)
-
-// needsFormat1 reports whether a server runs a version that reads only format 1, or is part of a
-// cluster that can still return to one.
-func needsFormat1(taken *cut.Cut, image *metadata.Image) bool {
-	return taken.IsFromOldServer || image.IsCluster() && !image.Supports(metadata.FeatureBackupFormat)
-}
-
-func (c Compression) appliesTo(taken *cut.Cut, image *metadata.Image) bool {
-	if c == CompressAuto {
-		return !needsFormat1(taken, image)
-	}
-	return c == CompressAlways
-}
 
 // packer turns batches into the object of a chunk. It is safe for concurrent use.
 type packer struct {

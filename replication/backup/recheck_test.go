@@ -30,10 +30,10 @@ func (w *world) lastToCheck() Chunk {
 }
 
 func TestAKnownBadChunkIsCopiedAgain(t *testing.T) {
-	for _, compression := range []Compression{CompressNever, CompressAlways} {
+	for _, compress := range []bool{false, true} {
 		w := newWorld(t)
 		o := w.options()
-		o.Compression = compression
+		o.Compress = compress
 		w.orders(0).fill(80)
 		w.createWith(o)
 		bad := w.lastToCheck()

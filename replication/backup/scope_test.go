@@ -27,7 +27,6 @@ func TestAnUnavailablePartitionYieldsAPartialBackup(t *testing.T) {
 	equal(t, "wait", w.clock.Elapsed(), DefaultTimeout)
 	equal(t, "missing", fmt.Sprint(only.Missing, only.MissingPartitions), "[orders-1] 1")
 	equal(t, "the default without a complete backup", w.load("").ID, only.ID)
-	// Version 0.3 refuses format 2, and so never takes the backup for a complete one.
 	equal(t, "version", w.load("").version(), 2)
 	equal(t, "backups in the server's metric", len(w.recorded), 0)
 
@@ -108,26 +107,6 @@ func TestExcludedTopicsAreLeftOutAndNeedNoLeader(t *testing.T) {
 	w.must(err)
 	equal(t, "manifest", fmt.Sprint(m.ExcludedTopics, len(image.Topics()), m.version()), "[scratch-a scratch-b] 1 1")
 	equal(t, "an internal topic matches", cut.Matches([]string{"__*"}, &metadata.Topic{Name: "__offsets", Internal: true}), false)
-}
-
-func TestAClusterThatMayRollBackGetsOnlyFormat1(t *testing.T) {
-	w := newWorld(t)
-	w.createTopic("scratch", 1)
-	w.apply(metadata.Command{SetBroker: &metadata.SetBroker{Broker: metadata.Broker{Node: 1, Incarnation: 1}}})
-	w.apply(metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: 3}})
-	w.orders(0).fill(8)
-	o := w.options()
-	o.Compression, o.AllowPartial, w.offline = CompressAuto, true, []string{"scratch-0"}
-	w.forbidChanges()
-	_, err := w.try(o)
-	wantError(t, err, cut.ErrUnavailable, "scratch-0", "feature level 4", "--exclude-topic")
-	w.heal()
-	w.offline = nil
-	equal(t, "version", w.load(w.createWith(o).ID).version(), 1)
-
-	w.apply(metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: 4}})
-	w.offline = []string{"scratch-0"}
-	equal(t, "is partial", w.createWith(o).IsPartial(), true)
 }
 
 func TestAManifestStatesItsLevelToAnOlderReader(t *testing.T) {

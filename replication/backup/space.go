@@ -12,7 +12,7 @@ import (
 // There is no such certainty if the chunks are compressed.
 func (c *creation) checkSpace(ctx context.Context, taken *cut.Cut) error {
 	limited, ok := c.s.(objectstore.Limited)
-	if !ok || c.compresses {
+	if !ok || c.o.Compress {
 		return nil
 	}
 	free, ok := limited.FreeBytes()

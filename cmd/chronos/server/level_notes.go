@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
-	"github.com/chronosdb/chronosdb/replication/backup/cut"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -34,9 +33,6 @@ func (s *Server) levelNotes() (notes []health.Note) {
 	if level < highest {
 		notes = append(notes, raisableNote(level, highest))
 	}
-	if last, _ := s.replicas.Cuts().Last(); last.OldJob != "" {
-		notes = append(notes, oldJobNote(last))
-	}
 	return notes
 }
 
@@ -52,15 +48,5 @@ func raisableNote(level, highest int) health.Note {
 		Summary: fmt.Sprintf("feature level %d can be raised: %s", level, strings.Join(waiting, "; ")),
 		Remedy: "once you need no way back, and standbys and backup jobs are upgraded, run: " +
 			"chronos cluster upgrade",
-	}
-}
-
-func oldJobNote(b cut.Completed) health.Note {
-	return health.Note{
-		Name: "backup_level",
-		Summary: fmt.Sprintf("an older chronos at %s has taken the backup %s, which therefore hides its "+
-			"feature level: a standby of version 0.4.0 would follow it, but could not take over",
-			b.OldJob, b.ID),
-		Remedy: "upgrade the chronos of that backup job",
 	}
 }

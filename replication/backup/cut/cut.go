@@ -78,8 +78,6 @@ type Cut struct {
 	TopicDefaults map[string]string `json:"topic_defaults,omitempty"`
 	// Partitions has every partition of the metadata, ordered by topic name and index.
 	Partitions []Partition `json:"partitions"`
-	// IsFromOldServer means that the server runs version 0.3.0. The client sets it.
-	IsFromOldServer bool `json:"-"`
 }
 
 // Partition is one partition in a cut.
@@ -161,7 +159,4 @@ type Completed struct {
 	TakenAt clock.UnixMs `json:"taken_at_ms"`
 	// Bytes is the size of all batches in the backup.
 	Bytes int64 `json:"bytes"`
-	// OldJob is set by the server if the backup understates its feature level. It is the address of
-	// the command that has taken it.
-	OldJob string `json:"old_job,omitempty"`
 }

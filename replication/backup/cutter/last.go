@@ -30,8 +30,8 @@ var (
 	backupID = regexp.MustCompile(`^[\w.-]{1,128}$`)
 )
 
-// lastBackup is this node's note of the newest complete backup. It is a file of its own and not
-// part of the metadata, so that taking a backup does not prevent a return to an older version.
+// lastBackup is this node's note of the newest complete backup. It is a file of its own, and not
+// part of the metadata.
 type lastBackup struct {
 	o      *Options
 	path   string

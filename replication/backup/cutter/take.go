@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -151,9 +150,7 @@ func (s *Service) collectInCluster(
 	deadline := s.running() + holdTimeout
 	for i, call := range holds {
 		tokens[i], err = call.WaitFor(ctx, deadline-s.running())
-		if errors.Is(err, cluster.ErrOlderBroker) {
-			parts[i].Failure = fmt.Sprintf("broker %d runs a version without backups; upgrade it", nodes[i])
-		} else if err != nil {
+		if err != nil {
 			parts[i].Failure = err.Error()
 		}
 	}

@@ -155,7 +155,7 @@ func (n *node) backUp(s objectstore.Store) string { return must(n.tryBackUp(n.Cu
 func (n *node) tryBackUp(from cut.Source, s objectstore.Store) (*backup.Result, error) {
 	n.clock.Advance(time.Second)
 	return backup.Create(n.t.Context(), from, s, backup.CreateOptions{
-		Clock: n.clock, Workers: 1, ChunkBytes: 12000, Compression: backup.CompressAlways, AcceptRollback: n.hasLostData,
+		Clock: n.clock, Workers: 1, ChunkBytes: 12000, Compress: true, AcceptRollback: n.hasLostData,
 		LocalOnly: n.isLocalOnly,
 		Wait: func(_ context.Context, d time.Duration) error {
 			n.advance(d)

@@ -227,7 +227,7 @@ func TestTieredCluster(t *testing.T) {
 		next := objectstore.NewDir(vfs.NewCrash(1), "/next")
 		for _, node := range s.nodes() { // Two of them relay the reads.
 			must(backup.Create(t.Context(), s.broker(node).m.Cuts(), next,
-				backup.CreateOptions{Clock: simulated{clock.Real()}, Full: true, Compression: backup.CompressNever}))
+				backup.CreateOptions{Clock: simulated{clock.Real()}, Full: true}))
 		}
 		h.store, second.id, second.at = next, "", time.Now()
 		h.wantRestorable(second)

@@ -43,11 +43,6 @@ it, run the command on a broker's machine. A backup is encrypted only with --key
 // errPartial is the failure of a command that has stored a partial backup.
 var errPartial = errors.New("the backup is partial")
 
-// compressions has the values of --compression.
-var compressions = map[string]backup.Compression{
-	"auto": backup.CompressAuto, "zstd": backup.CompressAlways, "none": backup.CompressNever,
-}
-
 // excludedPattern matches a topic's name with wildcards.
 var excludedPattern = regexp.MustCompile(`^[\w.*-]+$`)
 
@@ -100,7 +95,7 @@ func (c *command) newCreate() *cobra.Command {
 	flags.BoolVar(&o.LocalOnly, "local-only", false,
 		"leave out the records that tiered topics have only in remote storage")
 	flags.VarP(flagvalue.OneOf(&compression, "auto", "zstd", "none"), "compression", "z",
-		"auto is zstd, except for a server of version 0.3.0 or a cluster below feature level 4")
+		"how to compress the records; auto is zstd")
 	flags.Var(flagvalue.Duration(&o.CheckWithin, time.Second, math.MaxInt64), "check-within",
 		"the period in which the backups check all the data that they reuse")
 	flags.BoolVar(&o.ChangeKey, "change-key", false,
@@ -113,7 +108,7 @@ func (c *command) newCreate() *cobra.Command {
 	return c.NewHTTPCommand(c.onStore(cmd,
 		"earlier backups are unchanged; run the same command again to resume",
 		func(cmd *cobra.Command, s objectstore.Store) error {
-			retention.Keep, o.Compression = int(keep), compressions[compression]
+			retention.Keep, o.Compress = int(keep), compression != "none"
 			return c.pruneAfter(cmd, s, retention, c.create(cmd, s, o))
 		}))
 }

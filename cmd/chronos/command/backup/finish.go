@@ -128,7 +128,7 @@ func (f *finishCommand) notHeldText(ctx context.Context) string {
 		return "nothing was done: topic " + f.topic + " is not held after a restore"
 	}
 	var list httpapi.TopicRestoreList
-	// A server of version 0.3 lacks the route, and the hint is optional.
+	// The hint is optional.
 	_ = f.remote.Client().Call(ctx, "GET", httpapi.TopicRestoresPath, nil, &list)
 	for _, r := range list.Restores {
 		if r.State == httpapi.RestoreHeld {

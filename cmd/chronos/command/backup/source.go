@@ -30,13 +30,7 @@ type source struct {
 func (s *source) Take(ctx context.Context, mayLack ...string) (*cut.Cut, error) {
 	isFirst := !s.isReached.Load()
 	taken := new(cut.Cut)
-	err := s.client.Call(ctx, http.MethodPost, httpapi.TakePath(mayLack), nil, taken)
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusBadRequest {
-		// A broker of version 0.3 takes only complete cuts.
-		taken.IsFromOldServer = true
-		err = s.client.Call(ctx, http.MethodPost, httpapi.CutsPath, nil, taken)
-	}
-	err = s.classify(ctx, err)
+	err := s.classify(ctx, s.client.Call(ctx, http.MethodPost, httpapi.TakePath(mayLack), nil, taken))
 	if isFirst && s.isReached.Load() {
 		s.client.LearnBrokers(ctx)
 	}
@@ -127,15 +121,9 @@ func isDenial(err error) bool {
 
 // withRemedy adds advice to a refusal of the server.
 func withRemedy(err error) error {
-	p, isProblem := errors.AsType[*httpapi.Problem](err)
-	switch {
-	case !isProblem:
-		return err
-	case strings.HasSuffix(p.Type, ":unknown-path"):
-		return errors.New("the server's version has no online backups; upgrade the server")
-	case p.Status == http.StatusForbidden && isDenial(err):
+	if p, ok := errors.AsType[*httpapi.Problem](err); ok && p.Status == http.StatusForbidden &&
+		isDenial(err) {
 		return fmt.Errorf("%w; an administrator can grant it with chronos acl create USER --backup", err)
-	default:
-		return err
 	}
+	return err
 }

@@ -69,7 +69,7 @@ func TestRefusalsEndCreateAtOnce(t *testing.T) {
 		"acl create USER --backup": func(w http.ResponseWriter) { refuse(w, 403, "forbidden", "not authorized: ...") },
 		"chronos profile set":      func(w http.ResponseWriter) { refuse(w, 401, "unauthenticated", "who?") },
 		"this machine only":        func(w http.ResponseWriter) { refuse(w, 403, "forbidden", "this machine only") },
-		"upgrade the server":       func(w http.ResponseWriter) { refuse(w, 404, "unknown-path", "unknown path") },
+		"an older version":         func(w http.ResponseWriter) { refuse(w, 404, "unknown-path", "unknown path") },
 		"is that the --http-addr":  func(w http.ResponseWriter) { http.Error(w, "a web site", http.StatusNotFound) },
 	} {
 		var requests atomic.Int32
@@ -100,37 +100,24 @@ func TestCreateWaitsForAStartingServer(t *testing.T) {
 	expect(t, "backup create "+dir+" --timeout 1s --http "+addr, 1, "no progress for 1s", "is the server running?")
 }
 
-// asVersion030 returns the address of a proxy that takes cuts as that version does.
-func asVersion030(n *node) string {
-	return proxyTo(n, func(w http.ResponseWriter, r *http.Request) bool {
-		isUnknown := r.URL.Query().Has("may_lack")
-		if isUnknown {
-			refuse(w, 400, "invalid", "this route takes no parameters")
-		}
-		return isUnknown
-	})
-}
-
-func TestAnOlderNodeGetsBackupsThatItCanRead(t *testing.T) {
+func TestBackupsAreCompressedByDefault(t *testing.T) {
 	n := startNode(t, t.TempDir())
 	for range 20 {
 		n.produce("orders", "precious")
 	}
-	old := asVersion030(n)
-	for flags, wantCompressed := range map[string]bool{n.addr: true, old: false, old + " -z zstd": true} {
-		b := expectJSON[created](t, "backup create "+t.TempDir()+" --http "+flags, 0)
+	for flags, wantCompressed := range map[string]bool{"": true, " -z auto": true, " -z zstd": true, " -z none": false} {
+		b := expectJSON[created](t, "backup create "+t.TempDir()+" --http "+n.addr+flags, 0)
 		if isCompressed := b.StoredBytes < b.ReadBytes; isCompressed != wantCompressed {
-			t.Errorf("--http %s: %d bytes are stored as %d", flags, b.ReadBytes, b.StoredBytes)
+			t.Errorf("flags %q: %d bytes are stored as %d", flags, b.ReadBytes, b.StoredBytes)
 		}
 	}
 }
 
-func TestAnOlderBrokerCanExcludeTopics(t *testing.T) {
+func TestCreateExcludesTopics(t *testing.T) {
 	n, dir := startNode(t, t.TempDir()), t.TempDir()
 	n.produce("orders", "precious")
 	n.produce("scratch", "worthless")
-	addr := asVersion030(n)
-	expect(t, "backup create "+dir+" --exclude-topic scr* --http "+addr, 0, "1 topic, 1 partition", "left out 1 topic")
+	expect(t, "backup create "+dir+" --exclude-topic scr* --http "+n.addr, 0, "1 topic, 1 partition", "left out 1 topic")
 	expect(t, "restore "+dir+" --data-dir "+t.TempDir(), 0, "1 topic, 1 partition", "left out these topics: scratch")
 }
 

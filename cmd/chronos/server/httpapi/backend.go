@@ -73,7 +73,6 @@ type Schedules interface {
 	FinishRestore(ctx context.Context, o replication.FinishOptions) ([]pending.Overdue, error)
 	ClusterReport() *topology.Report
 	Broker() *cluster.Broker
-	DataLevel() int
 	UpgradeNode(validateOnly bool) (from int, err error)
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -35,8 +34,6 @@ const (
 const (
 	// BatchesMediaType is the Content-Type of a response with record batches.
 	BatchesMediaType = "application/octet-stream"
-	// LevelHeader has the highest feature level of a command. Those before version 0.6.0 lack it.
-	LevelHeader = "Chronos-Feature-Level"
 	// batchReadsMax limits the responses with batches that are being read or sent, to bound memory.
 	batchReadsMax = 8
 	// clockSkewMax is how far the clock of the broker that took a cut may be ahead of this one's.
@@ -120,8 +117,7 @@ func onCut(handle func(*call, cut.ID) (any, error)) func(*call) (any, error) {
 // mayLackParameter has the patterns of cut.Source.Take, separated by commas.
 const mayLackParameter = "may_lack"
 
-// TakePath returns the path and the query of the POST request for a cut. The query is never empty,
-// so that a client recognizes version 0.3.0, which rejects it.
+// TakePath returns the path and the query of the POST request for a cut.
 func TakePath(mayLack []string) string {
 	return CutsPath + "?" + url.Values{mayLackParameter: {strings.Join(mayLack, ",")}}.Encode()
 }
@@ -171,11 +167,6 @@ func recordBackup(c *call) (any, error) {
 			b.TakenAt)
 	case b.Bytes < 0:
 		return nil, invalidf("bytes is %d, but a size is never negative", b.Bytes)
-	}
-	b.OldJob = ""
-	if c.request.Header.Get(LevelHeader) == "" && c.Schedules.DataLevel() > 0 {
-		host, _, _ := net.SplitHostPort(c.request.RemoteAddr)
-		b.OldJob = cmp.Or(host, c.request.RemoteAddr)
 	}
 	if err := c.Backups.Record(c.ctx, b); err != nil {
 		return nil, cutProblem(err)

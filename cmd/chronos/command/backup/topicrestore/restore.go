@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/replication/backup"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
-	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 const (
@@ -80,10 +78,6 @@ func (s *source) restore(ctx context.Context, from objectstore.Store, o Options)
 	var begun httpapi.BegunRestore
 	begin := func() error {
 		err := o.Server.call(ctx, http.MethodPost, httpapi.TopicRestoresPath, request, &begun)
-		if err != nil && strings.Contains(err.Error(), `"feature_level"`) { // The field is unknown.
-			err = fmt.Errorf("backup %s needs feature level %d; upgrade the server: %w", s.manifest.ID,
-				request.Level, err)
-		}
 		r.Configs, r.IsUnchanged = begun.Configs, begun.State == httpapi.RestoreHeld
 		return err
 	}
@@ -212,14 +206,7 @@ func (u *upload) sendPositions(
 		var outcome httpapi.PositionOutcome
 		for _, part := range divide(p.Position) {
 			body := httpapi.RestoredPosition{TopicID: u.id, Position: part, Configs: p.Configs}
-			err := u.post(ctx, "/groups", body, &outcome)
-			if err != nil && strings.Contains(err.Error(), `.baseline"`) { // 0.5.0 lacks the field.
-				for i := range part.Shares {
-					part.Shares[i].Baseline = entry.Position{}
-				}
-				err = u.post(ctx, "/groups", body, &outcome)
-			}
-			if err != nil {
+			if err := u.post(ctx, "/groups", body, &outcome); err != nil {
 				return fmt.Errorf("group %q: %w", name, err)
 			}
 		}

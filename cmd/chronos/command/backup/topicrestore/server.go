@@ -50,10 +50,8 @@ func (s *Server) call(ctx context.Context, method, path string, body, into any) 
 			s.API.LearnBrokers(ctx)
 		}
 		switch {
-		case err == nil || ctx.Err() != nil:
+		case err == nil || ctx.Err() != nil || !s.mayPass(err):
 			return err
-		case !s.mayPass(err):
-			return explainOldServer(err)
 		case s.Clock.Elapsed()-began > s.Timeout:
 			return fmt.Errorf("no progress for %s: %w", flagvalue.ShortDuration(s.Timeout), err)
 		}
@@ -77,14 +75,6 @@ func (s *Server) mayPass(err error) bool {
 		return s.hasMoved.Load() && !strings.Contains(p.Detail, "not authorized")
 	}
 	return p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests
-}
-
-func explainOldServer(err error) error {
-	p, ok := errors.AsType[*httpapi.Problem](err)
-	if ok && strings.HasSuffix(p.Type, ":unknown-path") {
-		return errors.New("the server's version cannot restore a topic; upgrade the server")
-	}
-	return err
 }
 
 func (s *Server) sleep(ctx context.Context, d time.Duration) error {

@@ -379,8 +379,5 @@ func (s *Schedules) ClusterReport() *topology.Report { return s.Report }
 // Broker implements httpapi.Schedules, as a single node does.
 func (s *Schedules) Broker() *cluster.Broker { return nil }
 
-// DataLevel implements httpapi.Schedules.
-func (s *Schedules) DataLevel() int { return 0 }
-
 // UpgradeNode implements httpapi.Schedules.
 func (s *Schedules) UpgradeNode(bool) (int, error) { return metadata.FeatureLevel, nil }
