@@ -79,15 +79,3 @@ func TestQueueCreatePermissions(t *testing.T) {
 		w.expect(0, "queue create mails --profile dev", verb+": share group mails")
 	}
 }
-
-// TestQueueCreateNeedsTheFeatureLevel uses a cluster that the first release has bootstrapped.
-func TestQueueCreateNeedsTheFeatureLevel(t *testing.T) {
-	t.Parallel()
-	k, w := prepareOldBrokers(t, firstBrokers), newWorkstation(t)
-	k.UpAll()
-	k.connect(1, 2, 3)
-	k.await("all are in sync", k.inSync)
-	at := " --bootstrap " + k.Broker(1).Addr()
-	w.expect(1, "queue create new-queue"+at, "run chronos cluster upgrade (INVALID_CONFIG); nothing was changed")
-	w.expect(1, "topic describe dlq.new-queue"+at, "there is no topic")
-}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"sync"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
@@ -101,8 +100,7 @@ func (c *checker) checkRecords(ctx context.Context, topic string, all []*declare
 		}
 		return nil
 	}
-	to.level = sync.OnceValue(func() int { return c.level(ctx) })
-	to.ended = func(id string) (httpapi.EndedResponse, error) {
+	to.ended = func(id string) (*httpapi.EndedRecord, error) {
 		return c.ended(ctx, jobID{topic, id})
 	}
 	to.past = func(id string) past { return c.past(ctx, jobID{topic, id}) }

@@ -10,9 +10,9 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// The server decides whether a record has ended. This file is for the records that it cannot
-// remember, because it is older than version 0.6.0, or was when they ended. Without these estimates
-// from the timetable and the history, the first apply after an upgrade would run them again.
+// The server decides whether a record has ended. This file is for the records that it does not
+// remember, such as those that ended before version 0.6.0. Without these estimates from the
+// timetable and the history, the first apply after an upgrade would run them again.
 
 // countedRunsMax bounds the runs of a cron that are computed to find its last one.
 const countedRunsMax = 100_000

@@ -11,9 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// editsLevel is the feature level from which all brokers follow staging.Declaration.Resume.
-const editsLevel = 5
-
 // outlook says when a recurring record runs after a change. Its times leave out the jitter.
 type outlook struct {
 	NextRunMs clock.UnixMs `json:"next_run_ms,omitempty"`

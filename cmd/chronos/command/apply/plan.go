@@ -157,25 +157,10 @@ type destination struct {
 	values   map[string]string // the configs after the file's topics and queues were applied
 	mayWrite bool
 	now      clock.UnixMs // the server's time
-	// level returns the cluster's feature level. It is 0 for a single node, and if it is unknown.
-	level func() int
-	// ended asks the server about an ID that has no pending record.
-	ended func(id string) (httpapi.EndedResponse, error)
+	// ended returns the server's memory of an ID that has no pending record, or nil.
+	ended func(id string) (*httpapi.EndedRecord, error)
 	// past looks up an ID in the history.
 	past func(id string) past
-}
-
-func (d *destination) requireLevel(needed int) error {
-	if d.level() == 0 {
-		return nil
-	}
-	return metadata.RequireLevel(d.level(), needed)
-}
-
-// forgets reports whether the server is known to keep no memory of ended records.
-func (d *destination) forgets(id string) bool {
-	memory, err := d.ended(id)
-	return err == nil && !memory.Remembers
 }
 
 // limit returns the value of a numeric config, or the largest number if the server has none.
@@ -221,10 +206,6 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 	}
 	continues := c.resume(&want, &has, old.state, to.now)
 	c.Action, c.Restarts = queue.ActionChange, !continues
-	if !want.Continues(has.Declaration) && to.requireLevel(editsLevel) != nil {
-		p.warnings.add(one.line, "a broker before version 0.5.0 would start %q afresh, whatever this "+
-			"plan says; finish the upgrade first", one.id)
-	}
 	p.addDeclaration(s, c, &want, old.fields, to)
 }
 
@@ -234,8 +215,7 @@ const renewAfter = 24 * time.Hour
 // addNew adds a recurring record whose ID has no pending record.
 func (p *plan) addNew(s step, c change, want *job, to *destination) {
 	one, next := s.record, staging.Running{Restarts: true}
-	memory, unanswered := to.ended(one.id)
-	ended := memory.Ended
+	ended, unanswered := to.ended(one.id)
 	if ended != nil {
 		next = want.After(ended.Memory(), to.now)
 	}
@@ -318,15 +298,12 @@ func (p *plan) checkRecord(one *declared, want *job, to *destination, continues 
 			output.CountOf(int64(want.bytes), "byte"), one.topic, metadata.ConfigMaxMessageBytes, limit)
 	}
 	// Check stops at the first error, so it gets only the rules that remain.
-	now, rest := to.now, record.Topic{MaxDelay: topic.MaxDelay, RequireLevel: to.requireLevel}
+	now, rest := to.now, record.Topic{MaxDelay: topic.MaxDelay}
 	if continues { // The record keeps its next run, so its times are not checked again.
 		now, rest.MaxDelay = longAgo, 0
 	}
 	if _, err := record.Check(record.Record{Headers: one.fields.Headers}, rest, now); err != nil {
 		p.errors = append(p.errors, one.problemOf(err))
-	} else if want.control.HasCount && !want.hasStart() && to.forgets(one.id) {
-		p.warnings.add(one.lineOf("count"), "after its last run, an apply would start %q again; to "+
-			`prevent that, add "start" to a cron, or "at" to an interval`, one.id)
 	}
 }
 

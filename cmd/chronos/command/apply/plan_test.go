@@ -20,12 +20,12 @@ func recordOf(t *testing.T, name, keys string) *declared {
 
 func pendingOf(one *declared) *pending { return &pending{jobID: one.jobID, fields: one.fields} }
 
-func noMemory(string) (httpapi.EndedResponse, error) { return httpapi.EndedResponse{}, nil }
+func noMemory(string) (*httpapi.EndedRecord, error) { return nil, nil }
 
-// summaryOf plans a record at noon on 15 June 2030, in a cluster at feature level 3.
+// summaryOf plans a record at noon on 15 June 2030.
 func summaryOf(one *declared, old *pending, adopts bool, configs ...string) string {
 	to := &destination{
-		values: map[string]string{}, mayWrite: true, level: func() int { return 3 },
+		values: map[string]string{}, mayWrite: true,
 		past: func(string) past { return past{} }, ended: noMemory,
 		now: clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC)),
 	}
@@ -75,7 +75,7 @@ func TestRecordsAreComparedAsTheServerDoes(t *testing.T) {
 		{"every: 1h", "every: 2h", "restart every"},
 		{"every: 1h, count: 3", "cron: '@daily'", "restart count cron every"},
 		{"cron: '@daily', tz: CET", "cron: '@daily', tz: CET, start: '2031-01-01T09:00'", "restart start"},
-		{"every: 1h", "every: 1h, max-lateness: 5m", "error: max-lateness: "},
+		{"every: 1h", "every: 1h, max-lateness: 5m", "change max-lateness"},
 
 		// A record that the server has forgotten must not start again either.
 		{"", "cron: '@daily', until: 2030-06-15T23:00:00Z", "nothing"},
@@ -118,12 +118,12 @@ func TestThePlanFollowsTheMemoryOfAnEndedRecord(t *testing.T) {
 		now := clock.ToMs(time.Date(2030, 6, 15, 12, 0, 0, 0, time.UTC))
 		var p plan
 		p.addRecord(recordOf(t, "a", c.keys), nil, &destination{
-			mayWrite: true, level: func() int { return 0 }, now: now,
+			mayWrite: true, now: now,
 			past: func(string) past { return past{cutAfter: 3} }, // An edit has ended the record.
-			ended: func(string) (httpapi.EndedResponse, error) {
-				return httpapi.EndedResponse{Remembers: true, Ended: &httpapi.EndedRecord{
+			ended: func(string) (*httpapi.EndedRecord, error) {
+				return &httpapi.EndedRecord{
 					EveryMs: day.Milliseconds(), Count: 3, Runs: 3, KeptUntilMs: now.Add(staging.EndedKeptFor - c.age),
-				}}, nil
+				}, nil
 			},
 		}, false)
 		var runs []int32

@@ -82,33 +82,6 @@ func (s *server) unreachable(err error) error {
 	return fmt.Errorf("%s: %w; %w", s.broker.Addr, err, remote.ErrNoBroker)
 }
 
-// describe returns the metadata of some topics, or of all if none is named. It fails if a partition
-// has no leader, because the lists of an older single node silently leave such partitions out.
-func (s *server) describe(
-	ctx context.Context, client service.Cluster, names ...string,
-) (topics []kmsg.MetadataResponseTopic, _ error) {
-	request := kmsg.MetadataRequest{IncludeTopicAuthorizedOperations: len(names) > 0}
-	for _, name := range names {
-		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	err := s.retry(ctx, func() error {
-		response, err := request.RequestWith(ctx, client.Bootstrap())
-		if err != nil {
-			return s.unreachable(err)
-		}
-		topics = response.Topics
-		for _, t := range topics {
-			for _, p := range t.Partitions {
-				if p.Leader < 0 && !t.IsInternal {
-					return unsettledf("partition %s-%d is unavailable", *cmp.Or(t.Topic, new("")), p.Partition)
-				}
-			}
-		}
-		return nil
-	})
-	return topics, err
-}
-
 // destination describes a topic of recurring records. planned is the file's plan for it, or nil.
 func (s *server) destination(
 	ctx context.Context, name string, planned *queue.Part,
@@ -120,12 +93,15 @@ func (s *server) destination(
 		return nil, err
 	}
 	defer client.Close()
-	topics, err := s.describe(ctx, client, name)
+	request := kmsg.MetadataRequest{
+		Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}, IncludeTopicAuthorizedOperations: true,
+	}
+	response, err := request.RequestWith(ctx, client.Bootstrap())
 	if err != nil {
-		return nil, err
+		return nil, s.unreachable(err)
 	}
 	d := &destination{mayWrite: true}
-	for _, t := range topics {
+	for _, t := range response.Topics {
 		if t.AuthorizedOperations >= 0 { // Without ACLs, a missing topic has none.
 			d.mayWrite = t.AuthorizedOperations&(1<<kmsg.ACLOperationWrite) != 0
 		}
@@ -143,16 +119,6 @@ func (s *server) destination(
 
 // now returns the server's time at its latest HTTP response.
 func (s *server) now() clock.UnixMs { return s.http.ServerTime(clock.ToMs(s.clock.Now())) }
-
-// level returns the feature level of a cluster. It returns 0 for a single node, and if the user may
-// not describe the cluster. A partition's leader then checks the level.
-func (s *server) level(ctx context.Context) int {
-	var response httpapi.ClusterResponse
-	if s.get(ctx, "/v1/cluster", &response) != nil || response.Cluster == nil {
-		return 0
-	}
-	return response.FeatureLevel
-}
 
 // list returns a page of pending records. It fails if the page may be incomplete.
 func (s *server) list(ctx context.Context, query url.Values) (page httpapi.Page, _ error) {
@@ -183,21 +149,18 @@ func (s *server) lookUp(ctx context.Context, id jobID) (found *pending, _ error)
 	return found, err
 }
 
-// ended reads the server's memory of a record. A refusal counts as no memory, because older servers
-// lack the route. The error says that the server has not answered.
-func (s *server) ended(ctx context.Context, id jobID) (response httpapi.EndedResponse, _ error) {
+// ended reads the server's memory of a record. A refusal, as for a topic that the file has yet to
+// create, counts as no memory. The error says that the server has not answered.
+func (s *server) ended(ctx context.Context, id jobID) (*httpapi.EndedRecord, error) {
+	var response httpapi.EndedResponse
 	query := url.Values{"topic": {id.topic}, "id": {id.id}}
-	err := s.get(ctx, httpapi.EndedPath+"?"+query.Encode(), &response)
-	if remote.IsUnanswered(err) {
-		return httpapi.EndedResponse{}, err
+	if err := s.get(ctx, httpapi.EndedPath+"?"+query.Encode(), &response); remote.IsUnanswered(err) {
+		return nil, err
 	}
-	if p, ok := errors.AsType[*httpapi.Problem](err); ok {
-		response.Remembers = strings.HasSuffix(p.Type, ":unknown-topic") // The file creates it.
-	}
-	return response, nil
+	return response.Ended, nil
 }
 
-// past reads the history of a record. A refusal does not fail the run: older servers lack it.
+// past reads the history of a record. A refusal does not fail the run.
 func (s *server) past(ctx context.Context, id jobID) past {
 	var h httpapi.History
 	query := url.Values{"topic": {id.topic}, "id": {id.id}}
@@ -248,14 +211,6 @@ func (s *server) read(ctx context.Context, listed *httpapi.Schedule) (*pending, 
 // undeclared calls visit for each page of the recurring records that have an ID and are not in the
 // file. It covers all topics that the user may read, and fails unless each partition responds.
 func (s *server) undeclared(ctx context.Context, f *file, visit func([]*pending)) error {
-	client, err := s.connect()
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	if _, err := s.describe(ctx, client); err != nil {
-		return err
-	}
 	isSeen := map[jobID]bool{} // A record that runs during the scan can be listed twice.
 	for _, one := range f.records {
 		isSeen[one.jobID] = true

@@ -46,7 +46,7 @@ func TestATimeoutDoesNotShowThatARecordHasEnded(t *testing.T) {
 	cmd := c.NewHTTPCommand(&cobra.Command{RunE: func(*cobra.Command, []string) error {
 		at := &server{clock: s.Clock, http: c.Client()}
 		p.addRecord(one, nil, &destination{
-			values: map[string]string{}, mayWrite: true, level: func() int { return 0 }, now: at.now(),
+			values: map[string]string{}, mayWrite: true, now: at.now(),
 			past: func(string) past { return at.past(expired, one.jobID) }, ended: noMemory,
 		}, false)
 		return nil
@@ -63,8 +63,8 @@ func TestOnlyAnAnswerShowsThatNothingIsRemembered(t *testing.T) {
 		status     int
 		keys, want string
 	}{
-		{http.StatusNotFound, elapsed, "0 steps, 1 warnings, 0 errors"}, // Version 0.5.0 lacks the route.
-		{http.StatusNotFound, counted, "1 steps, 2 warnings, 0 errors"},
+		{http.StatusNotFound, elapsed, "0 steps, 1 warnings, 0 errors"}, // The topic is unknown.
+		{http.StatusNotFound, counted, "1 steps, 1 warnings, 0 errors"},
 		{http.StatusInternalServerError, elapsed, "0 steps, 0 warnings, 1 errors"}, // Its count may have risen.
 		{http.StatusInternalServerError, counted, "1 steps, 0 warnings, 0 errors"}, // The leader decides.
 	} {
@@ -80,9 +80,9 @@ func TestOnlyAnAnswerShowsThatNothingIsRemembered(t *testing.T) {
 		cmd := client.NewHTTPCommand(&cobra.Command{RunE: func(*cobra.Command, []string) error {
 			at := &server{clock: s.Clock, http: client.Client()}
 			p.addRecord(one, nil, &destination{
-				mayWrite: true, level: func() int { return 0 }, now: at.now(),
+				mayWrite: true, now: at.now(),
 				past:  func(string) past { return past{hasFinished: true} },
-				ended: func(string) (httpapi.EndedResponse, error) { return at.ended(t.Context(), one.jobID) },
+				ended: func(string) (*httpapi.EndedRecord, error) { return at.ended(t.Context(), one.jobID) },
 			}, false)
 			return nil
 		}})

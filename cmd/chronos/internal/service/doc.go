@@ -8,7 +8,7 @@
 //
 // An operation keeps no state. It takes a typed request, and returns a result and warnings. Each
 // caller keeps its own names and JSON. Operations send only standard Kafka requests, so that the
-// commands need no HTTP port, and work with older brokers and with Apache Kafka.
+// commands need no HTTP port, and work with Apache Kafka.
 //
 // The tests in cmd/chronos/interfaces_*test.go send each case through every interface.
 package service

@@ -117,7 +117,7 @@ func (t *target) check(r *Record, alone batch.Batch) (c batch.Control, err error
 	checked, err := record.Check(record.Record{Key: r.Key, Headers: r.Headers, Encoded: alone},
 		record.Topic{
 			Names: validator.ControlNames(&t.config), NeedsKeys: t.config.CleanupCompact,
-			MaxDelay: record.DelayLimit(t.config.ScheduleMaxDelayMs), RequireLevel: t.requireLevel,
+			MaxDelay: record.DelayLimit(t.config.ScheduleMaxDelayMs),
 		}, t.now)
 	if err := t.checkOptions(r, &checked.Warnings); err != nil {
 		return c, err

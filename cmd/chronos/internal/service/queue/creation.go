@@ -17,14 +17,10 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // retryPause is the time between two attempts.
 const retryPause = 100 * time.Millisecond
-
-// unknownReplaceJobs is the refusal of a server before version 0.5.0.
-const unknownReplaceJobs = "Unknown topic config name: " + metadata.ConfigScheduleReplaceJobs
 
 // Creation is one request for a queue, or for a change of its settings.
 type Creation struct {
@@ -60,7 +56,7 @@ func (c *Creation) Run(
 ) (*Plan, error) {
 	c.connect = connect
 	p, err := c.attempt(ctx)
-	for c.o.giveWay(err) || c.isTransient(err) && task.Sleep(clk, retryPause, ctx.Done()) {
+	for c.isTransient(err) && task.Sleep(clk, retryPause, ctx.Done()) {
 		cause := err
 		if p, err = c.attempt(ctx); err != nil && ctx.Err() != nil {
 			err = cause // It says more than the timeout.
@@ -70,9 +66,6 @@ func (c *Creation) Run(
 	case errors.Is(err, kerr.InvalidConfig) && strings.Contains(err.Error(), ConfigAttempts):
 		return nil, fmt.Errorf("%w; choose --attempts in that range, or change the server's "+
 			"--group-share-min-delivery-count-limit or --group-share-max-delivery-count-limit", err)
-	case errors.Is(err, kerr.InvalidConfig) && strings.Contains(err.Error(), unknownReplaceJobs):
-		return nil, fmt.Errorf("%w; it needs version 0.5.0, so upgrade the server, and in a cluster "+
-			"then run chronos cluster upgrade", err)
 	case err != nil:
 		return nil, err
 	case len(p.Conflicts()) > 0:

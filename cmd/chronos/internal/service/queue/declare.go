@@ -91,7 +91,7 @@ func (s setting) takesPlaceIn(c current) bool {
 	switch {
 	case !s.replaces, s.name == SettingReplicas:
 		return false
-	case !isKnown: // The config is hidden until it is set, or the server is older.
+	case !isKnown: // The config is hidden until it is set.
 		return s.isRequired
 	case s.name == SettingPartitions:
 		has, _ := strconv.Atoi(value) // Both are numbers.

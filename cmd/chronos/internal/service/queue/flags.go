@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
@@ -43,8 +42,6 @@ type options struct {
 	lock                 time.Duration
 	limits               Limits
 	replacesJobs, dryRun bool
-	// isServerOld means that the server has refused a default that needs metadata.FeatureJobs.
-	isServerOld bool
 	// declared is the zero value unless the settings come from a file.
 	declared declaration
 	// isChange means that the queue exists, and that a flag which is not set has no default.
@@ -247,14 +244,11 @@ func (o *options) groupSettings(deadLetterTopic string) []setting {
 		o.chosen("backoff-factor", metadata.ConfigRetryFactor, o.factor),
 		o.chosen("backoff-max", metadata.ConfigRetryMax, o.backoffMax),
 		o.chosen("backoff-jitter", metadata.ConfigRetryJitter, o.jitter),
-	}, limits, o.newDefaults())
+	}, limits, o.derivedSettings())
 }
 
-// newDefaults returns the defaults that need metadata.FeatureJobs.
-func (o *options) newDefaults() []setting {
-	if o.isServerOld {
-		return nil
-	}
+// derivedSettings returns the group's defaults that have no flag, or that follow from other flags.
+func (o *options) derivedSettings() []setting {
 	all := []setting{{name: metadata.ConfigShareExact, value: "true"}}
 	kafka := metadata.DefaultShareLimits().Numbers
 	if b := kafka[metadata.ShareDeliveryLimit]; o.attempts < b.Min || o.attempts > b.Max ||
@@ -265,15 +259,4 @@ func (o *options) newDefaults() []setting {
 		all = append(all, setting{name: metadata.ConfigShareFairness, value: "true"})
 	}
 	return all
-}
-
-// giveWay reports whether err may be an old server's refusal of the new defaults. Later plans then
-// omit them. The refusal names only one config, which may also be one that a flag has asked for.
-func (o *options) giveWay(err error) bool {
-	if o.isServerOld || !errors.Is(err, kerr.InvalidConfig) {
-		return false
-	}
-	o.isServerOld = strings.Contains(err.Error(), "feature level") ||
-		strings.Contains(err.Error(), "Unknown group config")
-	return o.isServerOld
 }

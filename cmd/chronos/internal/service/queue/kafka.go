@@ -319,12 +319,6 @@ func (a admin) setOffsets(ctx context.Context, p *Plan) error {
 	if err = cmp.Or(err, topic.Err); err != nil {
 		return fmt.Errorf("cannot list the offsets of topic %s: %w", p.Topic.Name, err)
 	}
-	// Another run may have finished the queue since the plan was made, and a server before version
-	// 0.6.0 would reset it. Every server refuses the request while the group has members.
-	if topics, err := a.groupTopics(ctx, p.Group.Name); err != nil ||
-		slices.Contains(topics, p.Topic.Name) {
-		return err
-	}
 	return a.alterOffsets(ctx, p, starts)
 }
 
@@ -336,6 +330,7 @@ func (a admin) alterOffsets(
 		GroupID: p.Group.Name,
 		Topics:  []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: p.Topic.Name, Partitions: starts}},
 	}
+	// Another run may have finished the queue since the plan was made.
 	workertag.SetKeepsState(&request.Topics[0].UnknownTags)
 	response, err := request.RequestWith(ctx, a.client.Coordinator(p.Group.Name))
 	if err != nil {

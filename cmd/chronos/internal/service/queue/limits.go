@@ -147,7 +147,7 @@ func (l *Limits) Configs(given map[string]json.RawMessage) (map[string]*string, 
 	for _, r := range l.rows() {
 		switch text, isDefault := r.text(); {
 		case given[r.field] == nil:
-		case isDefault: // A cluster at any feature level accepts a default.
+		case isDefault:
 			set[r.config] = nil
 		default:
 			set[r.config] = &text

@@ -165,7 +165,7 @@ func (a admin) replayWarnings(ctx context.Context, p *Plan) []Warning {
 func (a admin) holdsRecords(ctx context.Context, topic string) bool {
 	const paused, pending = metadata.StatePaused, metadata.StatePending
 	q := configs.Query{Kind: configs.Topic, Keys: []string{paused, pending}}
-	state, _ := q.Get(ctx, a, topic) // An older server reports neither.
+	state, _ := q.Get(ctx, a, topic) // It only decides on a warning.
 	return cmp.Or(state[paused].Text, "0") != "0" && state[pending].Text != "0"
 }
 

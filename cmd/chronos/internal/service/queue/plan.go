@@ -149,9 +149,6 @@ func planPart(name string, wanted []setting, c current, mayAdd func(setting) boo
 			p.Settings[s.name], p.Set, p.Action = s.value, append(p.Set, s.name), ActionChange
 			continue
 		}
-		if _, isKnown := c.values[s.name]; !isKnown && !s.isRequired { // The server is older.
-			continue
-		}
 		p.Settings[s.name] = c.values[s.name]
 		if !s.matches(c.values[s.name]) {
 			p.Differences = append(p.Differences, Difference{s.name, s.value, s.isRequired})

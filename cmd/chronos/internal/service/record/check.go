@@ -68,7 +68,6 @@ func Check(r Record, t Topic, now clock.UnixMs) (out Result, err error) {
 	}
 	staged, info, err := staging.Stage(nil, r.Encoded, staging.Plan{
 		Now: now, MaxDelay: t.MaxDelay, InflateLimit: len(r.Encoded), Names: t.Names,
-		RequireLevel: t.RequireLevel,
 	})
 	out.staged, out.Warnings.Cron = staged, info.Warning
 	out.Warnings.IsPast = c.HasTs && c.Due < now && c.Due.Add(c.Jitter)-1 <= now

@@ -13,8 +13,7 @@ import (
 // Topic is what Check knows about a record's destination. The zero value has no limits.
 type Topic struct {
 	Names        batch.ControlNames
-	MaxDelay     time.Duration          // see DelayLimit
-	RequireLevel func(needed int) error // see staging.Plan
+	MaxDelay     time.Duration // see DelayLimit
 	NeedsKeys    bool
 	ReplacesJobs bool
 	IsForeign    bool // the server is not ChronosDB
