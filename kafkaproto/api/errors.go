@@ -189,7 +189,6 @@ var mappings = []mapping{
 	// replication/cluster. After a timeout, the operation may still take effect.
 	{cluster.ErrNoMetadataQuorum, kerr.RequestTimedOut},
 	{cluster.ErrNoResponse, kerr.RequestTimedOut},
-	{cluster.ErrOlderBroker, kerr.RequestTimedOut},
 	{cluster.ErrOtherCluster, kerr.UnknownServerError},
 	{cluster.ErrRefused, kerr.UnknownServerError},
 	{topology.ErrIncomplete, kerr.NotEnoughReplicas},

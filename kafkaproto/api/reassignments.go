@@ -35,7 +35,7 @@ func findPartition(topic *metadata.Topic, name string, index int32) error {
 //   - The response is sent when the targets are stored. A new target replaces a running one, and a
 //     null list cancels it. If none is running, the result is NO_REASSIGNMENT_IN_PROGRESS.
 //   - An empty list, a duplicate or unknown broker, and a list of two get
-//     INVALID_REPLICA_ASSIGNMENT. So does every change on a single node and below feature level 3.
+//     INVALID_REPLICA_ASSIGNMENT. So does every change on a single node.
 //   - A list with a broker that has no room for the partition gets INVALID_REPLICA_ASSIGNMENT too.
 //   - The current replicas of a partition that is not moving always succeed, even without a quorum
 //     of the metadata.
@@ -129,7 +129,7 @@ func (s *Service) explainReassignment(target reassign.Target, err error) error {
 		return errNoReassignment
 	case len(target.Replicas) > 0 && !p.isMoving && slices.Equal(target.Replicas, p.replicas):
 		return nil
-	case errors.Is(err, metadata.ErrInvalidConfig), errors.Is(err, reassign.ErrRefused):
+	case errors.Is(err, reassign.ErrRefused):
 		return refuse(kerr.InvalidReplicaAssignment, err.Error())
 	}
 	return err

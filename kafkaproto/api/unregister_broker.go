@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -52,9 +51,6 @@ func (s *Service) unregister(ctx context.Context, node int32) error {
 	ctx, cancel := context.WithTimeout(ctx, unregisterWaitMax)
 	defer cancel()
 	if _, err := s.o.Cluster.Reassigner().Remove(ctx, []int32{node}, false); err != nil {
-		if errors.Is(err, metadata.ErrInvalidConfig) { // The feature level is too low.
-			return refuse(kerr.InvalidRequest, err.Error())
-		}
 		return err
 	}
 	if s.awaitView(ctx, func(v *topology.View) bool { return v.Broker(node) == nil }) != nil {

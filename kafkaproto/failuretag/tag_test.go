@@ -54,7 +54,6 @@ func TestSparedReleases(t *testing.T) {
 	for want, f := range map[string]ledger.Failure{"\x01": {IsPutOff: true}, "\x02": {IsInterrupted: true}} {
 		var tags kmsg.Tags
 		Set(&tags, f)
-		// The first tag is all that an older broker reads.
 		if got := string(tags.AppendEach(nil)); len(got) != 13 || !strings.Contains(got, "\xca\x86\x01\x01"+want) ||
 			!strings.Contains(got, "\xc8\x86\x01\x04\x00\x00\x00\x00") || *Get(&tags) != f {
 			t.Errorf("%+v is encoded as %q, and read as %+v", f, got, Get(&tags))

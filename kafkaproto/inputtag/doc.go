@@ -1,5 +1,5 @@
 // Package inputtag has the tagged fields with which a relay talks to a topic that waits for it.
-// Kafka and older servers skip them.
+// Kafka skips them.
 //
 //	where                                value
 //	a ListOffsets request                the route's transactional ID

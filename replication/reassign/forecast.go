@@ -171,8 +171,7 @@ func (f *forecast) spaceWarnings() (warnings []string) {
 	}
 	if len(unknown) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the free space of %s is unknown, so the replicas may "+
-			"not fit; a broker that is down or runs an older version does not report it",
-			topology.NameBrokers(unknown)))
+			"not fit; a broker that is down does not report it", topology.NameBrokers(unknown)))
 	}
 	if len(tight) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the plan leaves %s with a nearly full disk; enlarge "+

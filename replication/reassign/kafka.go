@@ -97,9 +97,6 @@ func (s *Service) checkTarget(
 	case isMoving:
 		has = t.move().To
 	}
-	if err := s.checkLevel(l.image); err != nil {
-		return err
-	}
 	if err := checkReplicas(l.image, to); err != nil {
 		return err
 	}

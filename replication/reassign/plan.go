@@ -69,9 +69,6 @@ type draft struct {
 func (s *Service) start(ctx context.Context, r request) (plan *Plan, _ error) {
 	measured := s.measure(ctx)
 	err := s.change(ctx, func(image *metadata.Image) ([]metadata.Command, error) {
-		if err := s.checkLevel(image); err != nil {
-			return nil, err
-		}
 		l := s.layouts.of(image)
 		f := newForecast(l, measured)
 		d := &draft{l, measured, describe(l, s.broker.View(), measured.sizes, r.brokers), nil}

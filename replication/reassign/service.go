@@ -67,11 +67,6 @@ func (s *Service) change(
 	return s.broker.AwaitPropagation(ctx, image, image)
 }
 
-// checkLevel returns an error if the cluster's feature level has no operations.
-func (s *Service) checkLevel(image *metadata.Image) error {
-	return s.broker.View().CheckLevel(image, []metadata.Command{setOperation(metadata.Operation{})})
-}
-
 func setOperation(o metadata.Operation) metadata.Command {
 	return metadata.Command{SetOperation: &metadata.SetOperation{Operation: o}}
 }

@@ -41,10 +41,10 @@ func (s *Service) steer(image *metadata.Image, v *topology.View) *step {
 
 // needsSteering avoids indexing all partitions while the cluster is at rest.
 func needsSteering(image *metadata.Image) bool {
-	return image.Supports(metadata.FeatureOperations) && (len(running(image)) > 0 ||
+	return len(running(image)) > 0 ||
 		slices.ContainsFunc(image.ReplicaGroups(), func(g *metadata.ReplicaGroup) bool {
 			return g.IsTemporary || g.IsChanging() || isUnneeded(image, g)
-		}))
+		})
 }
 
 func nextStep(l *layout, v *topology.View, now clock.UnixMs) *step {

@@ -125,8 +125,7 @@ func (r *route) list(ctx context.Context) error {
 	return nil
 }
 
-const waitNeeds = "--chronos must name ChronosDB 0.6.0 or later at feature level 6, and --dry-run " +
-	"prints the topics and ACLs"
+const waitNeeds = "--chronos must name ChronosDB, and --dry-run prints the topics and ACLs"
 
 // errRenew ends a session without a failure.
 var errRenew = errors.New("the route begins a new session")

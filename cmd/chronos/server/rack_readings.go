@@ -47,8 +47,7 @@ func rackRemedy(e topology.Exposure) string {
 		return fmt.Sprintf("add a broker in a third rack, and run chronos cluster balance; otherwise "+
 			"this warning ends %d days after the removal of the rack", rackRemovalGrace/(24*time.Hour))
 	case e.Group == metadata.MetadataGroup:
-		return "the metadata spreads by itself when all brokers are up and upgraded, and chronos " +
-			"cluster upgrade has been run"
+		return "the metadata spreads by itself when all brokers are up"
 	case e.IsAssigned:
 		return "move the replicas that you have chosen with chronos topic move, or let the cluster " +
 			"choose with chronos topic replicas"

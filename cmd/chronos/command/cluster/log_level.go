@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
@@ -178,19 +177,11 @@ func (c levelChange) apply(
 	return readLevels(ctx, broker, name)
 }
 
-var errFixedLevel = errors.New("its version cannot change the log level at run time; upgrade " +
-	"it, or restart it with --log-level")
-
-// oldRefusal is part of what versions up to 0.5.0 respond. Other refusals have the same code.
-const oldRefusal = "not supported by this version"
-
 func readLevels(
 	ctx context.Context, broker kmsg.Requestor, name string,
 ) (map[string]string, error) {
 	described, err := configs.Query{Kind: configs.Loggers}.Get(ctx, broker, name)
-	if errors.Is(err, kerr.InvalidRequest) && strings.Contains(err.Error(), oldRefusal) {
-		return nil, errFixedLevel
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	levels := map[string]string{}

@@ -9,7 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 
-// The settings of a broker without security flags. A broker of an older version reports none.
+// The settings of a broker without security flags.
 const (
 	openListeners     = "default=plaintext"
 	openAuthorization = "off"
@@ -27,7 +27,7 @@ func printSecurity(p *output.Printer, brokers []httpapi.Broker) error {
 		}
 		slices.Sort(words)
 		list := cmp.Or(strings.Join(words, ", "), openListeners)
-		mode := cmp.Or(output.Graphic(b.Authorization), openAuthorization)
+		mode := output.Graphic(b.Authorization)
 		modes[mode], listeners[list] = true, true
 		isOpen = isOpen && mode == openAuthorization && list == openListeners
 		rows = append(rows, []string{output.NodeCell(b.Node), mode, list})

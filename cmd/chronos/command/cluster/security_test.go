@@ -17,11 +17,11 @@ func TestStatusReportsDifferentSecurity(t *testing.T) {
 		a, b                    httpapi.Broker
 		table, listeners, modes bool
 	}{
-		{broker(""), broker("off", open), false, false, false},
+		{broker("off"), broker("off", open), false, false, false},
 		{broker("audit", open, apps), broker("audit", apps, open), true, false, false},
 		{broker("audit", apps), broker("enforce", apps), true, false, true},
 		{broker("audit", apps), broker("audit", open, apps), true, true, false},
-		{broker(""), broker("audit", open, apps), true, true, true},
+		{broker("off"), broker("audit", open, apps), true, true, true},
 	} {
 		var out strings.Builder
 		err := printSecurity(&output.Printer{Out: &out}, []httpapi.Broker{c.a, c.b})

@@ -34,7 +34,7 @@ With --broker, auto makes that broker follow the cluster's rate again. A copy wi
 replica group has no quorum is never throttled.
 
 The command uses Kafka's configs leader.replication.throttled.rate (send) and
-follower.replication.throttled.rate (receive). Setting them needs feature level 3.`
+follower.replication.throttled.rate (receive).`
 
 // throttleTimeout limits the whole command.
 const throttleTimeout = 30 * time.Second

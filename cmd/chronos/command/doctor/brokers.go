@@ -36,9 +36,8 @@ func (r *report) addCheckup(asked int32, c *remote.Checkup) {
 			silent = append(silent, b.Node)
 		}
 	}
-	// Every broker derives the other shared conditions from the same facts, and the result of an older
-	// version can be seconds old. A share group is known to some brokers only, and one that is older
-	// or has just started knows of no slow disk or link.
+	// Every broker derives the other shared conditions from the same facts. A share group is known to
+	// some brokers only, and one that has just started knows of no slow disk or link.
 	for _, one := range c.Shared {
 		isLocal := strings.HasPrefix(one.Name, "share_") ||
 			slices.Contains([]string{racksCondition, "slow_disks", "broker_links"}, one.Name)

@@ -15,7 +15,6 @@ import (
 
 func TestMain(m *testing.M) { testenv.Main(m) }
 
-// The responses have only the fields of version 0.3.0, as in a rolling upgrade.
 func TestDoctorSpeaksForAllBrokers(t *testing.T) {
 	const disk = `"disk":{"total_bytes":104857600,"free_bytes":5242880}`
 	for name, c := range map[string]struct {

@@ -13,8 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/overview"
 )
 
-// Checkup is the health of all brokers of a cluster. It uses only routes that version 0.3.0 has
-// too, so it works at any broker during a rolling upgrade.
+// Checkup is the health of all brokers of a cluster.
 type Checkup struct {
 	Brokers []BrokerHealth
 	// Shared has the conditions that are about the cluster, and not about one broker.

@@ -123,7 +123,7 @@ func describeListener(ctx context.Context, broker *kgo.Broker) (l httpListener, 
 		return l, fmt.Errorf("describe the broker's configs: %w", err)
 	}
 	if id == "" || known.ClusterID == nil {
-		return l, errors.New("the broker does not report an HTTP address, so it may run an older version")
+		return l, errors.New("the broker does not report an HTTP address, so it may not be ChronosDB")
 	}
 	addr, isTLS := strings.CutPrefix(value, "https://")
 	l.addr, err = netip.ParseAddrPort(addr)

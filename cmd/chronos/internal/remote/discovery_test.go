@@ -117,7 +117,7 @@ func wantError(t *testing.T, err error, words ...string) {
 }
 
 func TestBrokerWithoutHTTPConfig(t *testing.T) {
-	wantError(t, poster(t, fakeBroker(t, nil))(), "older version", "--http")
+	wantError(t, poster(t, fakeBroker(t, nil))(), "not be ChronosDB", "--http")
 }
 
 func TestAnotherServerAtReportedAddressGetsNoWrite(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 )
 
 // RunningOperations returns the cluster's running operations. It returns nil if the server cannot
-// tell in time, is a single node, or runs an older version.
+// tell in time, or is a single node.
 func (c *HTTPClient) RunningOperations(ctx context.Context) []operations.Progress {
 	var list operations.List
 	if c.getExtra(ctx, "which operations are running", "/v1/cluster/operations", &list) != nil {

@@ -11,8 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
 )
 
-// IsUnanswered reports whether an HTTP call has left its question open. A refusal, such as that of
-// an older server, is an answer.
+// IsUnanswered reports whether an HTTP call has left its question open. A refusal is an answer.
 func IsUnanswered(err error) bool {
 	p, isProblem := errors.AsType[*httpapi.Problem](err)
 	if isProblem {

@@ -123,7 +123,7 @@ func (c *Client) giveUp(node int32) {
 // outage returns the reason why a partition has given this client no response.
 func (c *Client) outage() string {
 	if c.partial().Unreachable != nil {
-		return "its leader has not responded, or runs an older version of chronos"
+		return "its leader has not responded"
 	}
 	return "it has no leader, or its leader is busy or waits for remote storage"
 }
@@ -236,8 +236,7 @@ func (b brokerClient) Request(ctx context.Context, r kmsg.Request) (kmsg.Respons
 	}
 	encoded, ok := responsesOf(ctx, b.c, kafkaMethod, map[int32]*kafkaRequest{b.node: q})[b.node]
 	if !ok {
-		return nil, errorf(Unavailable, "broker %d has not responded, or runs an older version of "+
-			"chronos; try again", b.node)
+		return nil, errorf(Unavailable, "broker %d has not responded; try again", b.node)
 	}
 	response := r.ResponseKind()
 	if err := response.ReadFrom(encoded.Body); err != nil {

@@ -133,7 +133,7 @@ func (c *call) refusalOf(err error) error {
 }
 
 // restrict sets c.allows, unless the caller sees everything whatever the ACLs are. Such a request
-// needs no list of topics, so older brokers can serve it during an upgrade.
+// needs no list of topics.
 //
 // It refuses an anonymous caller who may see nothing. An operator who has forgotten to authenticate
 // would otherwise read that no record is pending.

@@ -944,7 +944,7 @@ paths:
                 partition_bytes: { type: array, items: { type: integer, format: int64, minimum: 0 } }
                 configs: { type: object, additionalProperties: { type: string } }
                 defaults: { type: object, additionalProperties: { type: string } }
-                feature_level: { type: integer, format: int64, minimum: 5, description: The level that the batches need; absent below 5 }
+                feature_level: { type: integer, format: int64, description: It is ignored }
                 groups: { type: array, items: { type: string, contentEncoding: base64 } }
                 configured_groups: { type: array, items: { type: string, contentEncoding: base64 } }
                 dry_run: { type: boolean }
@@ -1144,7 +1144,7 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Upgraded" }
-              example: { from_feature_level: 2, feature_level: 3 }
+              example: { from_feature_level: 6, feature_level: 6 }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/cluster/recover:
@@ -1192,7 +1192,7 @@ paths:
       summary: Make a broker give up its leaderships, or let it lead again
       description: >-
         The broker keeps its replicas, and stays drained through restarts. The response does not wait for
-        the leaderships to move. Needs feature level 3.
+        the leaderships to move.
       requestBody:
         required: true
         content:
@@ -1211,7 +1211,7 @@ paths:
       summary: Move all replicas off some brokers, and remove the brokers permanently
       description: >-
         The brokers may be running or down. The request is refused if fewer brokers than replicas would
-        remain. Needs feature level 3.
+        remain.
       requestBody:
         required: true
         content:
@@ -1229,7 +1229,7 @@ paths:
       x-permission: Alter on the cluster
       summary: Spread replicas and leaderships evenly over the brokers and racks
       description: >-
-        Partitions whose replicas a user has chosen do not move. Needs feature level 3.
+        Partitions whose replicas a user has chosen do not move.
       requestBody:
         required: true
         content:
@@ -1247,8 +1247,7 @@ paths:
       x-permission: Alter on the cluster
       summary: Move partitions of a topic to the given brokers
       description: >-
-        The request is refused if a running operation moves one of the partitions elsewhere. Needs
-        feature level 3.
+        The request is refused if a running operation moves one of the partitions elsewhere.
       requestBody:
         required: true
         content:
@@ -1266,7 +1265,7 @@ paths:
       x-permission: Alter on the cluster
       summary: Change the replication factor of a topic
       description: >-
-        The cluster chooses the brokers. Needs feature level 3.
+        The cluster chooses the brokers.
       requestBody:
         required: true
         content:
@@ -2894,7 +2893,7 @@ components:
         unreachable:
           type: array
           items: { type: integer, format: int64 }
-          description: The brokers whose partitions are missing, because they are down, slow or of an older version
+          description: The brokers whose partitions are missing, because they are down or slow
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
         lagging: { $ref: "#/components/schemas/Lagging" }
         note: { $ref: "#/components/schemas/Note" }
@@ -3123,7 +3122,7 @@ components:
         unreachable:
           type: array
           items: { type: integer, format: int64 }
-          description: The brokers whose partitions are missing, because they are down, slow or of an older version
+          description: The brokers whose partitions are missing, because they are down or slow
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
         lagging: { $ref: "#/components/schemas/Lagging" }
     Matches:
@@ -3135,7 +3134,7 @@ components:
         unreachable:
           type: array
           items: { type: integer, format: int64 }
-          description: The brokers whose partitions are missing, because they are down, slow or of an older version
+          description: The brokers whose partitions are missing, because they are down or slow
         offline: { $ref: "#/components/schemas/OfflinePartitions" }
         lagging: { $ref: "#/components/schemas/Lagging" }
     Histogram:
@@ -3611,7 +3610,6 @@ components:
             id: { type: string, description: The backup's name in its store }
             taken_at_ms: { type: integer, format: int64, description: The backup has everything that was acknowledged before this time }
             bytes: { type: integer, format: int64 }
-            old_job: { type: string, description: "The address of the command, if it is older than version 0.6.0 and so has understated the backup's feature level" }
     Cut:
       type: object
       required: [id, cluster_id, taken_at_ms, pause_us, metadata, partitions]
@@ -3819,7 +3817,7 @@ components:
       items: { type: string }
     UnreachableBrokers:
       type: array
-      description: The brokers that are down, slow or of an older version. The response lacks their part. Absent if there are none
+      description: The brokers that are down or slow. The response lacks their part. Absent if there are none
       items: { type: integer, format: int64 }
     Overview:
       type: object
@@ -4292,7 +4290,7 @@ components:
         key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished; partitions then defaults to 1 }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
-        no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker. It needs feature level 6 }
+        no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
         replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
         update: { type: boolean, description: Let the given fields replace existing settings. Fewer partitions or other replicas still conflict }
         dry_run: { type: boolean, description: Only validate the plan }
@@ -4392,8 +4390,8 @@ components:
           type: boolean
           description: >-
             Despite order=newest_failure, some failures are among the other jobs, by position. That applies
-            to the retrying jobs if there are more than 10,000, in more than 100 partitions, or at an older
-            broker. It applies to the dead letters if their topic has more than 256 partitions, or one is offline.
+            to the retrying jobs if there are more than 10,000, or in more than 100 partitions.
+            It applies to the dead letters if their topic has more than 256 partitions, or one is offline.
         note: { $ref: "#/components/schemas/Note" }
     JobState:
       type: string
@@ -4682,7 +4680,7 @@ components:
         key_rate: { type: string, description: The most jobs with one key that start in a partition }
         key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
-        no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker. It needs feature level 6 }
+        no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
         replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
         dry_run: { type: boolean, description: Only validate the change }
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished }

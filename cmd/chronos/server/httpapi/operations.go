@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strconv"
-	"strings"
 
 	"go.uber.org/zap"
 
@@ -105,9 +104,6 @@ func operationProblem(err error) error {
 	case errors.Is(err, metadata.ErrInvalidReplicaAssignment),
 		errors.Is(err, metadata.ErrInvalidReplicationFactor):
 		return problemf(kindInvalid, "%v", err)
-	case errors.Is(err, metadata.ErrInvalidConfig): // The feature level is too low.
-		return problemf(kindRefused, "%s",
-			strings.TrimPrefix(err.Error(), metadata.ErrInvalidConfig.Error()+": "))
 	case errors.Is(err, topology.ErrTooManyGroups),
 		errors.Is(err, reassign.ErrRefused), errors.Is(err, reassign.ErrOverlap),
 		errors.Is(err, reassign.ErrNothingRunning):

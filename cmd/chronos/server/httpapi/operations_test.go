@@ -93,7 +93,6 @@ func TestRefusedOperationsKeepTheirMessages(t *testing.T) {
 		metadata.ErrInvalidReplicaAssignment: http.StatusBadRequest,
 		metadata.ErrInvalidReplicationFactor: http.StatusBadRequest,
 		metadata.ErrUnknownTopic:             http.StatusNotFound,
-		metadata.ErrInvalidConfig:            http.StatusConflict,
 		topology.ErrUnknownBroker:            http.StatusNotFound,
 		reassign.ErrRefused:                  http.StatusConflict,
 		reassign.ErrOverlap:                  http.StatusConflict,

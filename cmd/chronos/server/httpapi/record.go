@@ -160,7 +160,7 @@ func listSchedules(c *call) (any, error) {
 	var found pending.Page
 	if f.ByDue || f.Recurring {
 		found, err = c.Schedules.BrowsePending(c.ctx, f)
-	} else { // Older clients of a cluster do not know of partial pages.
+	} else { // The API promises a cluster's clients complete pages in this order.
 		found, err = c.Schedules.ListPending(c.ctx, f)
 	}
 	if err != nil {

@@ -19,8 +19,7 @@ type TopicExpired struct {
 	RetentionBytes int64  `json:"retention_bytes"`
 }
 
-// countExpired returns nil if the count fails, as it does if a leader's version lacks it. The rest
-// of the status does not depend on it.
+// countExpired returns nil if the count fails. The rest of the status does not depend on it.
 func (c *call) countExpired(topic string) *Expired {
 	topics, err := c.Schedules.CountExpired(c.ctx, topic)
 	if err != nil {

@@ -153,8 +153,8 @@ type Share struct {
 	Partitions      []SharePartition `json:"partitions"`
 	// UnknownLagPartitions counts the partitions that Lag leaves out.
 	UnknownLagPartitions int `json:"unknown_lag_partitions"`
-	// Runnable is the part of Lag that needs workers now. It is nil if the server is older.
-	Runnable *int64 `json:"runnable,omitempty"`
+	// Runnable is the part of Lag that needs workers now.
+	Runnable int64 `json:"runnable"`
 	// OldestReadyMs is the age of the oldest ready job, if that is at least oldestReadyMin.
 	OldestReadyMs int64 `json:"oldest_ready_ms,omitempty"`
 	// HidesDeadLetterTopic is set if the group has a dead-letter topic that the caller may not see.
@@ -251,7 +251,7 @@ func describeShare(c *call) (any, error) {
 	}
 	s := Share{
 		ShareListed: c.shareListed(c.group(), d.State, &d.Settings), DeadLetterTopic: d.DeadLetterTopic,
-		Members: []ShareMember{}, Partitions: []SharePartition{}, Runnable: new(runnable(&d)),
+		Members: []ShareMember{}, Partitions: []SharePartition{}, Runnable: runnable(&d),
 	}
 	if d.DeadLetterTopic != "" && !c.sees(acl.Describe, acl.OfTopic(d.DeadLetterTopic)) &&
 		!c.sees(acl.DescribeConfigs, acl.OfGroup(c.group())) {

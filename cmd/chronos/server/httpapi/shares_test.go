@@ -40,8 +40,8 @@ func TestRunnableJobs(t *testing.T) {
 		var d httpapi.Share
 		x.mustSucceed("POST", "/v1/shares/g/"+command, "", new(httpapi.ShareSettings))
 		x.mustSucceed("GET", "/v1/shares/g", "", &d)
-		if *d.Runnable != want {
-			t.Errorf("%d jobs are runnable after a %s, want %d", *d.Runnable, command, want)
+		if d.Runnable != want {
+			t.Errorf("%d jobs are runnable after a %s, want %d", d.Runnable, command, want)
 		}
 	}
 }

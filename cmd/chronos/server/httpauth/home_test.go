@@ -70,11 +70,11 @@ func TestASessionBeginsAndEndsAtEveryBroker(t *testing.T) {
 
 func TestTheCookieWithoutAClusterIDStillWorks(t *testing.T) {
 	b := newBrokers(newFixture(t))
-	b.gates[1].UseClusterID("c") // The others are older brokers.
+	for _, g := range b.gates {
+		g.UseClusterID("c")
+	}
 	cookie, _ := b.at(1).logIn("admin", from(local))
 	b.expectEverywhere("alone", cookie, "User:admin")
-	cookie += "; chronos_session_c=1.ENDED"
-	b.expectEverywhere("beside an ended session", cookie, "User:admin")
 	_ = b.gates[1].LogOut(httptest.NewRecorder(), from(local, cookie))
 	b.expectEverywhere("after a logout", cookie, acl.Anonymous)
 }
@@ -82,7 +82,7 @@ func TestTheCookieWithoutAClusterIDStillWorks(t *testing.T) {
 func TestAUserCanLogInAgainWhileTheHomeIsDown(t *testing.T) {
 	b := newBrokers(newFixture(t))
 	cookie, _ := b.at(1).logIn("admin", from(local))
-	for _, other := range []string{"=2.", "=9.", "=-1.", "=x.", "="} { // The last is a cookie of an older broker.
+	for _, other := range []string{"=2.", "=9.", "=-1.", "=x.", "="} {
 		b.expectEverywhere("cookie with "+other, strings.Replace(cookie, "=1.", other, 1), acl.Anonymous)
 	}
 	delete(b.gates, 1)

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// SessionCookie is the name of the session cookie that programs and older brokers know.
+	// SessionCookie is the name of the session cookie that programs know.
 	SessionCookie = "chronos_session"
 	// SessionHeader must accompany the cookie in a write request. A page of another origin cannot set
 	// it without a CORS preflight, which this server never grants.
@@ -104,14 +104,13 @@ func (g *Gate) UseClusterID(id string) {
 	g.ownCookie.Store(new(SessionCookie + "_" + url.QueryEscape(id)))
 }
 
-// sessionCookies returns the distinct values of the request's session cookies, the cluster's own
-// first. The other may be from a later login at an older broker.
-func (g *Gate) sessionCookies(r *http.Request) []string {
-	values := []string{cookieValue(r, SessionCookie)}
+// sessionCookie returns the value of the request's session cookie. It prefers the cluster's own.
+func (g *Gate) sessionCookie(r *http.Request) string {
+	value := cookieValue(r, SessionCookie)
 	if name := g.ownCookie.Load(); name != nil {
-		values = slices.Insert(values, 0, cmp.Or(cookieValue(r, *name), values[0]))
+		return cmp.Or(cookieValue(r, *name), value)
 	}
-	return slices.Compact(values)
+	return value
 }
 
 func (g *Gate) setSessionCookies(
@@ -127,13 +126,11 @@ func (g *Gate) setSessionCookies(
 // absent, because a browser keeps sending it. So does one whose home does not respond, which lets
 // the user log in again at a broker that does.
 func (g *Gate) sessionOf(r *http.Request) (auth.Identity, bool) {
-	for _, value := range g.sessionCookies(r) {
-		s, err := g.askHome(r.Context(), value, homeRequest{Operation: findSession})
-		if err == nil && s.IsValid {
-			return auth.Identity{Principal: s.Principal, Groups: acl.NewGroups(s.Groups...)}, true
-		}
+	s, err := g.askHome(r.Context(), g.sessionCookie(r), homeRequest{Operation: findSession})
+	if err != nil || !s.IsValid {
+		return auth.Identity{}, false
 	}
-	return auth.Identity{}, false
+	return auth.Identity{Principal: s.Principal, Groups: acl.NewGroups(s.Groups...)}, true
 }
 
 // LogIn starts a session and sets its cookie. It requires a password or a token, so that a stolen
@@ -159,11 +156,8 @@ func (g *Gate) startSession(w http.ResponseWriter, r *http.Request, id auth.Iden
 	g.setSessionCookies(w, r, value, s.ends.Sub(now))
 }
 
-// endSession returns the result for the first cookie, because the second may be another cluster's.
-func (g *Gate) endSession(r *http.Request) (err error) {
-	for _, value := range slices.Backward(g.sessionCookies(r)) {
-		_, err = g.askHome(r.Context(), value, homeRequest{Operation: endSession})
-	}
+func (g *Gate) endSession(r *http.Request) error {
+	_, err := g.askHome(r.Context(), g.sessionCookie(r), homeRequest{Operation: endSession})
 	return err
 }
 

@@ -19,13 +19,6 @@ type Node struct {
 // Drain sets whether a broker avoids leadership. The response has the Raft groups that the broker
 // led before, because those are the plan.
 func (n *Node) Drain(ctx context.Context, broker int32, isDrained, isDryRun bool) (*Drain, error) {
-	if isDryRun {
-		v := n.Broker.View()
-		set := metadata.Command{SetDrained: &metadata.SetDrained{Node: broker, IsDrained: isDrained}}
-		if err := v.CheckLevel(v.Image, []metadata.Command{set}); err != nil {
-			return nil, err
-		}
-	}
 	d, err := n.Leads(broker)
 	if err != nil {
 		return nil, err

@@ -42,7 +42,7 @@ type Options struct {
 type Parts struct {
 	Topics  bool `json:"Topics"`
 	Traffic bool `json:"Traffic"`
-	// Check asks for a health check first. An older broker reports its last periodic one.
+	// Check asks for a health check first.
 	Check bool `json:"Check,omitempty"`
 }
 
@@ -182,8 +182,7 @@ func (n *Node) report(q *request) Report {
 	return r
 }
 
-// Gather returns the reports of all brokers. A broker that is down, slow or of an older version
-// counts as unreachable.
+// Gather returns the reports of all brokers. A broker that is down or slow counts as unreachable.
 func (n *Node) Gather(ctx context.Context, parts Parts) *Gathered {
 	m := n.o.Replicas
 	g := &Gathered{

@@ -10,7 +10,7 @@ import (
 // A start creates a few files before it deletes their predecessors. Empty files hold the inodes for
 // that, as the disk reserve holds the space. They mean nothing, so errors are ignored.
 const (
-	spareDir    = "metadata/spare-inodes" // At the top, it would make log dump of 0.5.0 fail.
+	spareDir    = "metadata/spare-inodes"
 	spareInodes = 16
 )
 

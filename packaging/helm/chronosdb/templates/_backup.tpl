@@ -31,7 +31,7 @@ volumeMounts: {{ toJson $mounts }}
 
 {{/*
 The flags for the storage, as a JSON array. The argument is that of chronosdb.storageVolumes. They are not
-variables, because an older image would ignore those, and store backups without encryption.
+variables, because an unknown variable is ignored, and backups would then be stored without encryption.
 */}}
 {{- define "chronosdb.storageFlags" -}}
 {{- $flags := empty .keySecret | ternary list (list "--key-file=/secrets/backup-key/key") }}

@@ -20,9 +20,6 @@ const renewalMs = 30 * day;
 /** A list shows this many replica groups. */
 const groupsMax = 50;
 
-/** A cluster can drain, remove and balance brokers from this feature level on. */
-const operationsLevel = 3;
-
 /** @type {Record<string, [label: string, tone: ui.Tone]>} */
 const states = {
   up: ['Up', 'good'],
@@ -183,9 +180,8 @@ function certificatesCard(brokers) {
 /** @type {import('../lib/page.js').Page} */
 export async function clusterPage({ session }) {
   const [cluster, list] = await Promise.all([get('/v1/cluster'), get('/v1/brokers')]);
-  const canOperate = (cluster.feature_level ?? 0) >= operationsLevel && cluster.cluster;
-  const operations = canOperate ? (await get('/v1/cluster/operations')).operations : [];
-  const mayChange = canOperate && isAdministrator(session);
+  const operations = cluster.cluster ? (await get('/v1/cluster/operations')).operations : [];
+  const mayChange = cluster.cluster && isAdministrator(session);
   const { brokers } = list;
   const { partitions, groups } = cluster;
   const up = brokers.filter((broker) => broker.state === 'up').length;
