@@ -29,7 +29,7 @@ func TestSecuringARunningClusterFailsNoRequest(t *testing.T) {
 	r := newRollout(t)
 	before := startRolloutLoad(t, "orders.before", r.Addrs())
 
-	r.run(r.next("sh")) // the feature level, the certificates and the profile
+	r.run(r.next("sh")) // the certificates and the profile
 	trust := &tls.Config{RootCAs: x509.NewCertPool()}
 	trust.RootCAs.AppendCertsFromPEM([]byte(r.read("sec/ca.crt")))
 	auditSettings, wait := r.next("yaml"), r.next("sh")
