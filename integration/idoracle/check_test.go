@@ -114,19 +114,17 @@ var cancellations = []twins{
 // declarations are about the rule that a declaration adds or removes no past run.
 var declarations = []twins{
 	{
-		"a start exceeds its count after an edit at level 4", TooManyRuns,
-		"level 4;" + ended + "put d 20 21 every=10 count=3; job d.1 0; ok d.1 40 g; put e 50 51 every=10 count=3;" +
-			"job e.1 0; job e.2 0; job e.3 0; ok e.1 90 g; ok e.2 90 g; ok e.3 90 g",
-		"job e.4 0; ok e.4 95 g", "",
+		"a start exceeds its count after an edit", TooManyRuns,
+		ended + "put d 20 21 every=10 count=3; job d.1 0; ok d.1 40 g; put e 50 51 every=10 count=3",
+		"job e.1 0; ok e.1 95 g", "",
 	},
 	{
-		"a start repeats an ended series at level 5", TooManyRuns,
-		ended + "put d 40 41 every=10 count=2 content=1; job d.1 0; job d.2 0; ok d.1 70 g; ok d.2 70 g", "level 5",
-		"level 4",
+		"a start repeats an ended series", TooManyRuns, ended + "put d 40 41 every=10 count=2 content=1",
+		"job d.1 0; job d.2 0; ok d.1 70 g; ok d.2 70 g", "",
 	},
 	{
-		"a start passes an end time at level 4", TooManyRuns,
-		"level 4;" + timed + "put d 40 41 every=10 until=25 content=1", "job d.1 0 due=10 at=40; ok d.1 41 g", "",
+		"a start passes an end time", TooManyRuns,
+		timed + "put d 40 41 every=10 until=25 content=1", "job d.1 0 due=10 at=40; ok d.1 41 g", "",
 	},
 	{
 		"a cron vanishes when it is declared again", TooFewRuns,
@@ -324,16 +322,16 @@ var accidents = []twins{
 		"cancel - 30 31",
 	},
 	{
-		"a duplicate cancellation drops a later job at level 4", Lost, "level 4; cancel - 10 11 message=m;" + y +
+		"a job between a cancellation and its duplicate is lost", Lost, "cancel - 10 11 message=m;" + y +
 			"cancel - 30 31 message=m", "", "ok y 40 gh",
 	},
 	{
 		"a duplicate is acknowledged before its original applies", NotWithdrawn,
 		x + "cancel - 10 0 message=m; cancel - 20 21 message=m", "ok x 22 g", "ok x 19 g",
 	},
-	{"a cancelled job runs at level 5", NotWithdrawn, x + "cancel - 10 11; ok x 12 g", "level 5", "level 4"},
+	{"a cancelled job runs after the acknowledgement", NotWithdrawn, x + "cancel - 10 11", "ok x 12 g", ""},
 	{
-		"a cancelled record is delivered at level 4", NotWithdrawn, "level 4; put x 1 2 pending=50; cancel - 10 11",
+		"a cancelled record is delivered after the acknowledgement", NotWithdrawn, "put x 1 2 pending=50; cancel - 10 11",
 		"job x 0; ok x 60 gh", "",
 	},
 }
@@ -347,16 +345,16 @@ var replays = []twins{
 		"ok x 40 h",
 	},
 	{
-		"a duplicate cancellation reaches a replay at level 5", Lost,
-		"reset 30 31;" + x + "cancel - 10 11 message=m; cancel - 40 41 message=m", "level 5", "level 4",
+		"a duplicate cancellation reaches a replay", Lost,
+		"reset 30 31;" + x + "cancel - 10 11 message=m; cancel - 40 41 message=m", "", "ok x 50 h",
 	},
 	{
 		"a duplicate cancellation before a reset reaches its replay", Lost,
-		"level 4; reset 30 31;" + x + "cancel - 10 11 message=m", "cancel - 20 21 message=m", "cancel - 40 41 message=m",
+		"reset 30 31;" + x + "cancel - 10 11 message=m; cancel - 20 21 message=m", "", "ok x 50 h",
 	},
 	{
 		"a duplicate cancellation drops the replay of a later job", Lost,
-		"level 4; reset 30 31; cancel - 10 11 message=m;" + y + "ok y 25 g; cancel - 40 41 message=m", "", "ok y 50 h",
+		"reset 30 31; cancel - 10 11 message=m;" + y + "ok y 25 g; cancel - 40 41 message=m", "", "ok y 50 h",
 	},
 	{"a reset skips a completed job", Lost, "reset 30 31;" + x + "ok x 5 g", "", "ok x 40 h"},
 	{

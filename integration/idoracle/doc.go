@@ -21,7 +21,7 @@
 //	message_ids.go  Of the operations with one message ID, only the first has an effect.
 //	atomicity.go    An unanswered operation has applied everywhere or nowhere.
 //
-// reach.go says to which groups an operation applies, given resets and the feature level.
+// reach.go says to which groups an operation applies, given resets and later queues.
 //
 // Each property has a wrong history in TestWrongHistories, beside a right one that differs little.
 package idoracle

@@ -134,8 +134,6 @@ type Group struct {
 
 // History is what the clients of one topic have seen, up to the end of all jobs.
 type History struct {
-	// Level is the cluster's feature level.
-	Level int
 	// ReplacesJobs is the topic's config chronos.schedule.replace.jobs.
 	ReplacesJobs bool
 	// Lock is the lock duration of all groups.

@@ -46,7 +46,7 @@ func (h *History) mayWithdraw(p, r *fact) bool {
 
 func (s *search) highestReach(ops []*fact, g Group) (highest reach) {
 	for _, p := range ops {
-		highest = max(highest, s.reachOf(p, g), s.reachOfRepeats(p, g))
+		highest = max(highest, s.reachOf(p, g))
 	}
 	return highest
 }

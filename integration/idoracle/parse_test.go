@@ -20,12 +20,12 @@ import (
 //	replace, unique, ordered      the last two concern g
 //	alone                         there is no group h
 //	later|reset INVOKED ACKED     h is created then, or is what follows a reset of g
-//	level N, skew N
+//	skew N
 //
 // A run is a value, such as x, or a value with a number, such as x.1.
 func parse(text string) *History {
 	h := &History{
-		Level: 6, Lock: 10 * time.Second, Recovered: at("100"), Drained: at("300"),
+		Lock: 10 * time.Second, Recovered: at("100"), Drained: at("300"),
 		Groups: []Group{{Name: "g", Queue: "g"}, {Name: "h", Queue: "h"}},
 	}
 	for event := range strings.SplitSeq(text, ";") {
@@ -53,8 +53,6 @@ func parse(text string) *History {
 			fallthrough
 		case "later":
 			h.Groups[1].Invoked, h.Groups[1].Acked = at(w[1]), at(w[2])
-		case "level":
-			h.Level = number(w[1])
 		case "skew":
 			h.Skew = at(w[1])
 		default:

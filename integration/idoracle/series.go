@@ -5,50 +5,27 @@ import "slices"
 // The declarations of a recurring record form a series, whose runs they share. Repeating or editing
 // a declaration adds no run, also after the series has ended, and drops none. A new series begins
 // after a cancellation, or with another timetable together with another count.
-//
-// A single record ends a series too. Below feature level 5, the server does not remember an ended
-// series, so a declaration may begin it again, unless its end time has passed.
-
-// memoryLevel is the feature level from which a cluster remembers an ended series.
-const memoryLevel = 5
+// A single record ends a series too.
 
 func (s *search) hasRightRuns(order []*fact) bool {
-	// The declarations from shortest on are certainly one series, which began at longest or later.
-	shortest, longest := 0, 0
+	first := 0 // of the current series
 	for i, f := range order {
 		switch {
 		case !f.recurs():
-			shortest, longest = i+1, i+1
+			first = i + 1
 			continue
-		case i > longest && f.departsFrom(order[i-1]):
-			shortest, longest = i, i
-		case s.Level < memoryLevel && s.mayHaveEnded(order[longest:i], f):
-			shortest = i
+		case i > first && f.departsFrom(order[i-1]):
+			first = i
 		}
-		if !s.addsNoRun(order[shortest : i+1]) {
+		if !s.addsNoRun(order[first : i+1]) {
 			return false
 		}
 	}
-	return longest == len(order) || s.dropsNoRun(order[longest:])
+	return first == len(order) || s.dropsNoRun(order[first:])
 }
 
 func (f *fact) departsFrom(earlier *fact) bool {
 	return f.Rule.Timetable != earlier.Rule.Timetable && f.Rule.Count != earlier.Rule.Count
-}
-
-// mayHaveEnded reports whether f may have come after the last run of a series, but before any end
-// time.
-func (h *History) mayHaveEnded(series []*fact, f *fact) bool {
-	runs := 0
-	for _, o := range series {
-		runs += len(o.runs())
-	}
-	return slices.ContainsFunc(series, func(o *fact) bool {
-		if o.Rule.Count > 0 {
-			return runs >= o.Rule.Count
-		}
-		return f.Invoked-h.slack() < o.Rule.Until && o.Rule.Until-o.Rule.Every < f.inForce+h.slack()
-	})
 }
 
 // addsNoRun checks the runs of the last declaration of a series against those before it.

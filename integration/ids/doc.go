@@ -5,9 +5,7 @@
 //
 // TestSimulatedQueues runs complete servers in one process, with power cuts, lost indexes,
 // isolated and deposed leaders, skewed clocks and outages of the store. TestRealBrokers kills and
-// freezes processes, and adds librdkafka. It builds the versions 0.4.0 and 0.5.0 once, to found
-// clusters at their feature levels. It also runs against a release that CHRONOS_BIN names. For
-// version 0.4.0, leave out the feature level-5.
+// freezes processes, and adds librdkafka. It also runs against a release that CHRONOS_BIN names.
 //
 // In TestLibraries, the client for Python or TypeScript sends all operations and runs all jobs.
 // Three brokers are killed, frozen and restarted in turn. Workers are frozen, stopped and killed.

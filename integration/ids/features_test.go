@@ -9,7 +9,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/integration/appclients"
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 var (
@@ -53,8 +52,6 @@ const (
 	deployments  feature = "deployments"
 	resets       feature = "resets"
 	laterQueue   feature = "later-queue"
-	level4       feature = "level-4"
-	level5       feature = "level-5"
 	cleanup      feature = "cleanup" // Dead jobs are cancelled after the servers have forgotten all finished ones.
 )
 
@@ -81,7 +78,7 @@ var chances = []struct {
 	{abandonment, 60},
 	{backlog, 30},
 	{skew, 50},
-	{replicated, 50},
+	{replicated, 75},
 	{twoGroups, 50},
 	{extraRuns, 85},
 	{messageIDs, 60},
@@ -90,8 +87,6 @@ var chances = []struct {
 	{deployments, 70},
 	{resets, 35},
 	{laterQueue, 35},
-	{level4, 25},
-	{level5, 50}, // It shares the roll of level4, and gets the half that is left.
 	{cleanup, 50},
 }
 
@@ -105,8 +100,6 @@ const seedBlock = 4
 var needs = map[feature]features{
 	moves:    {replicated},
 	resets:   {twoGroups},
-	level4:   {replicated},
-	level5:   {replicated},
 	cleanup:  {deadLetters},
 	backlog:  {twoGroups},
 	overlaps: {recurrence},
@@ -115,17 +108,11 @@ var needs = map[feature]features{
 func featuresOf(seed uint64) (all features) {
 	const part = 100 / seedBlock
 	rng := rand.New(rand.NewPCG(seed/seedBlock, 0))
-	roll := 0
 	for _, c := range chances {
-		if c.feature != level5 {
-			roll = rng.Perm(seedBlock)[seed%seedBlock]*part + rng.IntN(part)
-		}
+		roll := rng.Perm(seedBlock)[seed%seedBlock]*part + rng.IntN(part)
 		if roll < c.percent && !isOmitted(c.feature) {
 			all = append(append(all, c.feature), needs[c.feature]...)
 		}
-	}
-	if all.has(level4) { // At this level, a cancellation compares the clocks of two brokers.
-		all = all.except(level5, replacement, prefixes, cleanup, skew)
 	}
 	if !all.has(recurrence) {
 		all = all.except(extraRuns)
@@ -166,17 +153,6 @@ func (all features) brokers() int {
 		return 3
 	}
 	return 1
-}
-
-// level returns the feature level at which the cluster was founded, and stays.
-func (all features) level() int {
-	switch {
-	case all.has(level4):
-		return metadata.Release040Level
-	case all.has(level5):
-		return metadata.Release050Level
-	}
-	return metadata.FeatureLevel
 }
 
 func chance(rng *rand.Rand, percent int) bool { return rng.IntN(100) < percent }

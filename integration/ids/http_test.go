@@ -135,10 +135,9 @@ func (r *run) postCancel(rng *rand.Rand, s step, command object) {
 	var result struct {
 		Cursor  string `json:"next_cursor"`
 		Offline []string
-		Jobs    struct{ Incomplete string }
 	}
 	r.post(rng, s, "/v1/schedules/cancel", command, &result, func() bool {
-		return result.Cursor == "" && len(result.Offline) == 0 && result.Jobs.Incomplete == ""
+		return result.Cursor == "" && len(result.Offline) == 0
 	})
 }
 

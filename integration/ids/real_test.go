@@ -21,9 +21,6 @@ func TestRealBrokers(t *testing.T) {
 	playSeeds(t, func(t *testing.T, seed uint64) *run {
 		r := newRun(t, seed, featuresOf(seed).except(skew, cleanup))
 		startBrokers(r)
-		if !r.knowsReplacement() {
-			r.features = r.except(replacement, prefixes)
-		}
 		r.clients = append(r.clients, r.produceWithKcat)
 		r.perform()
 		return r
@@ -37,12 +34,6 @@ func startBrokers(r *run) *harness.Cluster {
 		c = harness.PrepareCluster(r.t, make([]string, r.brokers()), args...)
 	} else {
 		c = harness.PrepareSingle(r.t, args...)
-	}
-	switch {
-	case r.has(level4):
-		c.FoundWith(harness.BuildReleased(r.t, harness.Commit040))
-	case r.has(level5):
-		c.FoundWith(harness.BuildReleased(r.t, harness.Commit050))
 	}
 	c.UpAll()
 	r.site = site{kafkaAddrs: c.Addrs(), dial: harness.DialClient}
@@ -93,16 +84,6 @@ func rollBrokers(_ *run, c *harness.Cluster, _ *rand.Rand) string {
 		s.Up()
 	}
 	return "all brokers restart in turn"
-}
-
-// knowsReplacement is false for version 0.4.0, whose prefixes do not reach jobs either.
-func (r *run) knowsReplacement() bool {
-	rng := r.newRand()
-	var got struct{ Configs []struct{ Name string } }
-	queue := object{"name": "probe", "partitions": 1}
-	r.must("create a topic", func() error { return r.call(rng, "/v1/queues", queue, nil) })
-	r.must("list its configs", func() error { return r.call(rng, "/v1/topics/probe/configs", nil, &got) })
-	return strings.Contains(fmt.Sprint(got), "chronos.schedule.replace.jobs")
 }
 
 // produceWithKcat sends one operation with librdkafka, which retries it.

@@ -181,22 +181,7 @@ func (r *run) perform() {
 	r.must("drain the queues", func() error { return r.checkDrained(rng) })
 	workers.stop()
 	r.must("read the topic", func() error { return r.readJobs(rng) })
-	r.checkLevel(rng)
 	r.judge()
-}
-
-// checkLevel makes sure that an older cluster has kept its level throughout.
-func (r *run) checkLevel(rng *rand.Rand) {
-	if !r.has(level4) && !r.has(level5) {
-		return
-	}
-	var cluster struct {
-		Level int `json:"feature_level"`
-	}
-	r.must("read the feature level", func() error { return r.call(rng, "/v1/cluster", nil, &cluster) })
-	if cluster.Level != r.level() {
-		r.t.Errorf("seed %d %v: the cluster is at feature level %d", r.seed, r.features, cluster.Level)
-	}
 }
 
 func (r *run) needsLoad(after time.Duration) bool {

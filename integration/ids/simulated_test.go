@@ -113,11 +113,6 @@ func simulate(r *run) *simulation {
 			s.running.Go(func() { s.carry(own, from, to) })
 		}
 	}
-	if r.has(level4) || r.has(level5) {
-		if err := s.found(s.machines[0]); err != nil {
-			r.t.Errorf("seed %d %v: found the cluster: %v", r.seed, r.features, err)
-		}
-	}
 	s.start(rng, s.machines)
 	return s
 }

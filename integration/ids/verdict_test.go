@@ -13,7 +13,7 @@ const violationsShown = 3
 // judge completes the history, and fails the test if the oracle rejects it or if it says too little.
 func (r *run) judge() {
 	h, acked := &r.history, r.acked
-	h.Level, h.Lock, h.Skew, h.Drained = r.level(), lockTime, r.skewMax, r.now()
+	h.Lock, h.Skew, h.Drained = lockTime, r.skewMax, r.now()
 	for _, o := range r.ops {
 		h.Ops = append(h.Ops, *o)
 	}
