@@ -3,26 +3,19 @@ package integration
 import (
 	"strings"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestRunControlsInACluster starts brokers from the directories of an older cluster. After the
-// upgrade, a pause must survive deployments to other partitions, and the death of all brokers.
+// A pause must survive deployments to other partitions, and the death of all brokers.
 func TestRunControlsInACluster(t *testing.T) {
 	t.Parallel()
-	k := prepareOldBrokers(t, firstBrokers)
-	k.UpAll()
-	k.connect(1, 2, 3)
-	d := &clusterOperator{t: t, cluster: k.Cluster, at: k.Broker(1)}
+	k := harness.StartCluster(t, 3)
+	d := &clusterOperator{t: t, cluster: k, at: k.Broker(1)}
 	d.awaitOutput("all replicas are in sync", "cluster status")
 	d.wantOutput("", "topic create jobs --partitions 3")
 	const put, job = "schedule put --topic jobs --id bill -H tenant=7 ", " --topic jobs --id bill"
 	d.awaitOutput("accepted", put+"--value v1 -p 0 --cron @yearly --start 2031-06-01T00:00 --tz Asia/Tokyo")
-	for _, command := range []string{
-		"schedule pause" + job, "schedule trigger" + job, put + "--value v1 --every 1d --max-lateness 1m",
-	} {
-		d.wantFailure("needs feature level 4", command)
-	}
-	d.awaitOutput("feature level", "cluster upgrade")
 	d.awaitOutput("bill is paused", "schedule pause"+job)
 	d.awaitOutput("max lateness 1m", put+"--value v2 -p 1 --every 30d --max-lateness 1m --overlap skip")
 	d.wantOutput("accepted", put+"--value v3 -p 2 --every 30d --max-lateness 1m --overlap skip")

@@ -48,7 +48,7 @@ func (d *shareOperator) awaitLagOf(lag int) {
 	d.await(fmt.Sprintf(`"lag":%d`, lag), "share", "describe", d.group, "-o", "json")
 }
 
-// The group has no config that makes a job wait, so a broker of a cluster learns of it from a report.
+// The group has no config that makes a job wait, so only its backlog has the job.
 func testCancellationInAPlainGroup(d *shareOperator) {
 	d.create()
 	d.schedule(1, "x", "a0")
@@ -68,10 +68,10 @@ func testCancellationWithoutTheTopicsBackoff(d *shareOperator) {
 }
 
 // The queue has no job, and one of its partitions has no leader. The test uses the route that
-// only sweeps, because a produced cancellation also looks for pending records in that partition.
-func TestASweepSurvivesAnIdlePartitionsOutage(t *testing.T) {
+// only counts, because a produced cancellation also looks for pending records in that partition.
+func TestACountSurvivesAnIdlePartitionsOutage(t *testing.T) {
 	t.Parallel()
-	q := newLevel4Queue(t)
+	q := newWatchedQueue(t, 3)
 	q.topic += "-unreplicated"
 	q.must("topic", "create", q.topic, "--partitions", "3", "--replicas", "1",
 		"--config", "chronos.share.retry.backoff.ms=600000")
@@ -90,7 +90,7 @@ func TestASweepSurvivesAnIdlePartitionsOutage(t *testing.T) {
 		}
 		body, err := io.ReadAll(resp.Body)
 		_ = resp.Body.Close()
-		if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), `"incomplete"`) {
+		if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), `"uncounted"`) {
 			return errors.Join(err, fmt.Errorf("%s: %s", resp.Status, body))
 		}
 		return nil

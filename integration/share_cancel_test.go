@@ -2,8 +2,6 @@ package integration
 
 import (
 	"bytes"
-	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -75,7 +73,7 @@ func cancelJobs(d *shareOperator) []func() {
 
 // cancellationSender returns a function that sends one and the same idempotent batch to partition 0.
 // The batch cancels the IDs x and y.
-func (d *shareOperator) cancellationSender() func() (warning string) {
+func (d *shareOperator) cancellationSender() func() {
 	t := d.t
 	id, epoch, err := d.client.ProducerID(testContext(t))
 	if err != nil {
@@ -88,7 +86,7 @@ func (d *shareOperator) cancellationSender() func() (warning string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return func() (warning string) {
+	return func() {
 		d.eventually(func() error {
 			d.turn++
 			resp, err := harness.RoundTrip[*kmsg.ProduceResponse](d.brokers[d.turn%len(d.brokers)].Addr(),
@@ -96,93 +94,32 @@ func (d *shareOperator) cancellationSender() func() (warning string) {
 			if err != nil {
 				return err
 			}
-			p := resp.Topics[0].Partitions[0]
-			if p.ErrorMessage != nil {
-				warning = *p.ErrorMessage
-			}
-			return kerr.ErrorForCode(p.ErrorCode)
+			return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 		})
-		return warning
 	}
 }
 
-// newLevel4Queue returns a queue in a cluster that still cancels jobs through sweeps.
-func newLevel4Queue(t *testing.T) watchedQueue {
-	t.Helper()
-	c := harness.StartLevel4Cluster(t, 3)
-	return watchedQueue{newShareOperator(t, c.Brokers), c}
-}
-
-func TestSweepsAtLevel4(t *testing.T) {
-	t.Parallel()
-	brokers := newLevel4Queue(t).brokers
-	for name, test := range map[string]func(*testing.T, []*harness.Server){
-		"resent": testResentCancellation, "http": testCancellationOverHTTP,
-		"plain":   func(t *testing.T, _ []*harness.Server) { testCancellationInAPlainGroup(newShareOperator(t, brokers)) },
-		"running": func(t *testing.T, _ []*harness.Server) { testCancellationStopsAJob(newShareOperator(t, brokers)) },
-	} {
-		t.Run(name, func(t *testing.T) { test(t, brokers) })
-	}
-}
-
-func TestAJobThatWasRedrivenAtLevel4CanBeCancelledAtLevel5(t *testing.T) {
-	t.Parallel()
-	q := newLevel4Queue(t)
-	q.create()
-	q.schedule(0, "other", "a0")
-	q.work(exitWithSuffix, "a0")
-	q.produce(q.deadLetter(100, "", "b0", "chronos-job-name=b", "chronos-position=0.0.0"))
-	q.want("redriven: 1 record", q.redrive()...)
-	q.retry(func() error { return q.command("cluster", "upgrade").Run() })
-	q.eventually(func() error { // A broker learns of the level a moment later.
-		q.produce(q.record(1, "", "", headerCancel+"=b"))
-		if jobs := q.jobs(); len(jobs) > 0 {
-			return fmt.Errorf("the jobs are %s", jobsText(jobs))
-		}
-		return nil
-	})
-}
-
-// testResentCancellation sends one batch twice, as a producer does after an error. The first time,
-// the group does not read the topic yet, and so the cancellation does not find its job.
-func testResentCancellation(t *testing.T, brokers []*harness.Server) {
-	d := newShareOperator(t, brokers, "chronos.share.retry.backoff.ms=600000")
-	d.schedule(1, "x", "a1")
-	send := d.cancellationSender()
-	send()
-	d.work(exitWithSuffix, "a1")
-	d.wantJobs("1/0:waiting")
-	d.schedule(1, "x", "b1")
-	d.work(exitWithSuffix, "b1")
-	if warning := send(); strings.Contains(warning, `"x"`) || !strings.Contains(warning, `"y"`) {
-		t.Errorf("the warning is %q", warning)
-	}
-	d.wantJobs("1/1:waiting")
-}
-
-// The new leader knows the time of the cancellation only from its replica of the batch. The retry must cancel
-// the earlier job, which the original has missed as in testResentCancellation, and spare the later ones.
+// The retry must spare the jobs that have arrived since its original.
 func TestRetriedCancellationAtANewLeader(t *testing.T) {
 	t.Parallel()
-	q := newLevel4Queue(t)
+	q := newWatchedQueue(t, 3)
 	q.configure("chronos.share.retry.backoff.ms=600000")
 	q.cluster.AwaitPreferred()
 	q.schedule(1, "x", "a1")
-	q.want("a1", "consume", q.topic, "-n", "1")
+	q.work(exitWithSuffix, "a1")
 	send := q.cancellationSender()
 	send()
-	q.work(exitWithSuffix, "a1")
 	q.schedule(1, "x", "b1")
 	q.work(exitWithSuffix, "b1")
 	q.schedule(2, "y", "c0")
 	const later = "1/1:waiting 2/0:ready"
-	q.awaitJobs("1/0:waiting " + later)
+	q.awaitJobs(later)
 
 	old := q.cluster.Broker(q.cluster.Leader(q.topic, 0))
 	old.Kill()
 	q.brokers = slices.DeleteFunc(slices.Clone(q.brokers), func(b *harness.Server) bool { return b == old })
 	q.retry(func() error { return q.command("share", "jobs", q.group).Run() })
-	q.awaitJobs("1/0:waiting " + later)
+	q.awaitJobs(later)
 	send()
 	q.wantJobs(later)
 	q.work(exitWithSuffix, "c0")
@@ -227,34 +164,11 @@ func testCancellationAfterRetryAfter(t *testing.T, brokers []*harness.Server) {
 	})
 }
 
-// A partition with one replica keeps its leader when the coordinators lose their quorum. At level 4,
-// the topic with a backoff then depends on them.
-func TestASweepNeedsTheCoordinators(t *testing.T) {
-	t.Parallel()
-	q := newLevel4Queue(t)
-	send, leader := q.cancelWithoutCoordinators(kerr.RequestTimedOut)
-	leader.Kill()
-	q.startAll()
-	q.wantJobs("0/0:waiting")
-	q.retry(send)
-	q.wantJobs("")
-}
-
-// The producer does not retry, and the leader crashes before it can tidy the job away.
+// A partition with one replica keeps its leader when the coordinators lose their quorum. The
+// producer does not retry, and the leader crashes before it can tidy the job away.
 func TestACancellationNeedsNoCoordinator(t *testing.T) {
 	t.Parallel()
 	q := newWatchedQueue(t, 3)
-	_, leader := q.cancelWithoutCoordinators(nil)
-	leader.Kill()
-	q.startAll()
-	q.wantJobs("")
-	q.await(`"dropped":1`, "share", "describe", q.group, "-o", "json")
-}
-
-// cancelWithoutCoordinators cancels a job that waits for its retry, after it has killed all other
-// brokers than its leader. It returns a function that sends the cancellation again.
-func (q *watchedQueue) cancelWithoutCoordinators(want error) (func() error, *harness.Server) {
-	t := q.t
 	q.topic += "-unreplicated"
 	q.must("topic", "create", q.topic, "--partitions", "1", "--replicas", "1",
 		"--config", "chronos.share.retry.backoff.ms=600000")
@@ -285,106 +199,11 @@ func (q *watchedQueue) cancelWithoutCoordinators(want error) (func() error, *har
 	if err := send(plain); err != nil {
 		t.Errorf("a cancellation in a topic without a backoff returns %v", err)
 	}
-	if err := send(q.topic); !errors.Is(err, want) {
+	if err := send(q.topic); err != nil {
 		t.Errorf("a cancellation without coordinators returns %v", err)
 	}
-	return func() error { return send(q.topic) }, q.cluster.Broker(leader)
-}
-
-var cancelRounds = flag.Int("cancel.rounds", 0, "run TestCostOfCancellations with this many rounds")
-
-// TestCostOfCancellations measures cancellations by header that match nothing. The cases alternate
-// within each round, and the figures are medians.
-func TestCostOfCancellations(t *testing.T) {
-	if *cancelRounds == 0 {
-		t.Skip("this is a measurement; run it with -cancel.rounds 5")
-	}
-	const waiting, backoff = 10_000, "chronos.share.retry.backoff.ms="
-	for _, size := range []int{1, 3} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			q := newWatchedQueue(t, size)
-			q.must("topic", "create", "other", "--partitions", "3")
-			q.must("topic", "create", "own-backoff", "--partitions", "3", "--config", backoff+"1000")
-			q.configure(backoff + "3600000")
-			var jobs []*kgo.Record
-			for i := range waiting {
-				jobs = append(jobs, q.record(int32(i%3), "", "", fmt.Sprint("chronos-schedule-id=", i), headerDelay+"=0"))
-			}
-			q.produce(jobs...)
-			q.releaseAll(waiting)
-			cases := []struct{ name, topic, backoff string }{
-				{"no group with a backoff", "other", "0"},
-				{"such a group in another topic", "other", "3600000"},
-				{"a backoff on the topic, and no jobs", "own-backoff", "0"},
-				{"10,000 jobs wait in the topic", q.topic, "3600000"},
-			}
-			figures := make([][3][]float64, len(cases))
-			for range *cancelRounds {
-				for i, c := range cases {
-					q.configure(backoff + c.backoff)
-					for at, figure := range q.measureCancellations(c.topic) {
-						figures[i][at] = append(figures[i][at], figure)
-					}
-				}
-			}
-			for i, c := range cases {
-				t.Logf("%s: one at a time %.2f ms and %.0f µs of server CPU; %.0f a second at once", c.name,
-					medianOf(figures[i][0]), medianOf(figures[i][1]), medianOf(figures[i][2]))
-			}
-		})
-	}
-}
-
-func medianOf(figures []float64) float64 {
-	return slices.Sorted(slices.Values(figures))[len(figures)/2]
-}
-
-func (q watchedQueue) releaseAll(jobs int) {
-	ctx := testContext(q.t)
-	worker := newClient(q.t, q.brokers[0].Addr(), kgo.ShareGroup(q.group), kgo.ConsumeTopics(q.topic))
-	defer worker.Close()
-	for jobs > 0 && ctx.Err() == nil {
-		for job := range worker.PollFetches(ctx).RecordsAll() {
-			job.Ack(kgo.AckRelease)
-			jobs--
-		}
-	}
-	if err := worker.FlushAcks(ctx); err != nil {
-		q.t.Fatal(err)
-	}
-}
-
-// measureCancellations returns the latency in milliseconds and the CPU time in microseconds of a
-// single cancellation, and the rate of concurrent ones.
-func (q watchedQueue) measureCancellations(topic string) [3]float64 {
-	const singles, concurrent = 300, 30_000
-	client := newClient(q.t, q.brokers[0].Addr(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
-	defer client.Close()
-	var records []*kgo.Record
-	for i := range 1 + singles + concurrent {
-		records = append(records, q.record(int32(i%3), "", "", fmt.Sprint(headerCancel, "=none-", i)))
-		records[i].Topic = topic
-	}
-	cpu := func() (sum time.Duration) {
-		for _, b := range q.brokers {
-			used, err := harness.CPU(b.Process().Pid())
-			sum += used
-			if err != nil {
-				q.t.Fatal(err)
-			}
-		}
-		return sum
-	}
-	timed := func(some []*kgo.Record) float64 {
-		began := time.Now()
-		produceSync(q.t, client, some...)
-		return time.Since(began).Seconds()
-	}
-	timed(records[:1])
-	before, latencies := cpu(), []float64{}
-	for one := range slices.Chunk(records[1:1+singles], 1) {
-		latencies = append(latencies, 1000*timed(one))
-	}
-	used := float64((cpu() - before).Microseconds()) / singles
-	return [3]float64{medianOf(latencies), used, concurrent / timed(records[1+singles:])}
+	q.cluster.Broker(leader).Kill()
+	q.startAll()
+	q.wantJobs("")
+	q.await(`"dropped":1`, "share", "describe", q.group, "-o", "json")
 }

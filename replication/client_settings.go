@@ -35,12 +35,6 @@ func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnl
 // Queues returns the link between the partitions and the share groups.
 func (m *Manager) Queues() *partition.Queues { return m.node.Queues }
 
-// KeepsCutoffs reports whether cancellations reach jobs through the partitions' cutoffs.
-func (m *Manager) KeepsCutoffs() bool { return m.node.KeepsCutoffs() }
-
-// SetJobCanceller lets produced cancellations reach jobs while KeepsCutoffs is false.
-func (m *Manager) SetJobCanceller(c partition.JobCanceller) { m.node.SetJobCanceller(c) }
-
 // SetOrderWatcher shows w the batches that may break the order of a queue.
 func (m *Manager) SetOrderWatcher(w partition.OrderWatcher) { m.node.SetOrderWatcher(w) }
 

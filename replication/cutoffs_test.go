@@ -161,9 +161,6 @@ func TestACancellationVoidsTheEarlierJobsForGood(t *testing.T) {
 					upset()
 					n.wantVoid("a", "b")
 				}
-				if !n.IsEnabled(metadata.FeatureCutoffs) {
-					t.Error("an older version would open the directory, and run the jobs")
-				}
 				n.cleanAll(allFinished)
 				if got := n.countRows(); got != 0 {
 					t.Errorf("%d rows outlive their jobs", got)
@@ -191,9 +188,6 @@ func TestACancellationStoresNothingWithoutAJob(t *testing.T) {
 					cancelIn(n, index)
 					if n.countRows() != 0 {
 						t.Error("the cancellation has left a row")
-					}
-					if state == "no group" && n.IsEnabled(metadata.FeatureCutoffs) {
-						t.Error("a topic without a queue keeps older versions out")
 					}
 				})
 			}

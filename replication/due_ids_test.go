@@ -11,6 +11,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -337,3 +338,24 @@ func TestACancellationRacesOnlyWithAnUnacknowledgedRecord(t *testing.T) {
 		n.wantAll(want...)
 	}
 }
+
+// lines builds a batch with a record for each line, which has its value and then its headers.
+func (n *node) lines(o batch.BuilderOptions, lines ...string) batch.Batch {
+	n.t.Helper()
+	o.BaseTimestamp = clock.ToMs(n.clock.Now())
+	b := batch.NewBuilder(o)
+	for _, line := range lines {
+		words := strings.Fields(line)
+		f := batch.RecordFields{TimestampMs: o.BaseTimestamp, Value: []byte(words[0])}
+		for _, h := range words[1:] {
+			name, value, _ := strings.Cut(h, "=")
+			f.Headers = append(f.Headers, batch.Header{Key: "chronos-" + name, Value: []byte(value)})
+		}
+		n.noError(b.Append(f))
+	}
+	built, err := b.Build(nil)
+	n.noError(err)
+	return built
+}
+
+var noProducer = batch.BuilderOptions{}.NoProducer()

@@ -40,7 +40,6 @@ func TestANewNodeHasTheHighestLevel(t *testing.T) {
 	if from, err := n.UpgradeNode(false); from != metadata.FeatureLevel || err != nil {
 		t.Errorf("the upgrade returns %d, %v", from, err)
 	}
-	n.wantMark(false)
 }
 
 func TestAnOlderNodeKeepsLevel4UntilItsUpgrade(t *testing.T) {
@@ -48,13 +47,11 @@ func TestAnOlderNodeKeepsLevel4UntilItsUpgrade(t *testing.T) {
 	n.set(metadata.ConfigScheduleHistory, "5000")
 	for _, isDryRun := range []bool{true, false} {
 		n.wantLastingLevel(metadata.Release040Level)
-		n.wantMark(false)
 		if from, err := n.UpgradeNode(isDryRun); from != metadata.Release040Level || err != nil {
 			t.Fatalf("the upgrade returns %d, %v", from, err)
 		}
 	}
 	n.wantLastingLevel(metadata.FeatureLevel)
-	n.wantMark(true)
 }
 
 func TestWhatVersion050DidByItselfRaisesANodesLevel(t *testing.T) {

@@ -197,7 +197,7 @@ func TestWaitingBatchGivesUpItsLocks(t *testing.T) {
 }
 
 // TestPipelinesCompeteForIDs sends the same IDs on six connections, each in another order. Some
-// rounds are refused, as by an older broker.
+// rounds are refused.
 func TestPipelinesCompeteForIDs(t *testing.T) {
 	const ids = 30
 	withIDs(t, func(c *idCluster) {

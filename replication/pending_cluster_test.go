@@ -14,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
-	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -72,8 +71,7 @@ func (all *threeBrokers) fillModel(ctx context.Context, t *testing.T) replicatio
 	return m
 }
 
-// TestPendingQueriesSpanTheCluster checks the model through every broker. It then makes one broker
-// act like an older version, and finally isolates it.
+// TestPendingQueriesSpanTheCluster checks the model through every broker. It then isolates one.
 func TestPendingQueriesSpanTheCluster(t *testing.T) {
 	seeds.Long(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -112,17 +110,6 @@ func TestPendingQueriesSpanTheCluster(t *testing.T) {
 		})
 	}
 
-	for _, name := range []string{"browse pending", "count matching pending", "count pending by time"} {
-		cluster.Method[any, any]{Name: name}.Serve(lost.Broker, func(context.Context, *any) (any, error) {
-			return nil, errors.New("it starts, stops or is busy, and takes no " + name)
-		})
-	}
-	wantPartial()
-	// The older broker would ignore Recurring, and a bulk command would then reach all its records.
-	_, err := asked.m.ListPending(ctx, pending.Filter{Partition: -1, Limit: 1, Recurring: true, ForCommand: true})
-	if !errors.Is(err, pending.ErrUnavailable) || !strings.Contains(err.Error(), "broker 3 runs an older version") {
-		t.Errorf("a list for a command returned %v", err)
-	}
 	lost.isDead.Store(true)
 	wantPartial()
 }

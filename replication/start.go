@@ -240,16 +240,10 @@ func (m *Manager) newPartitionNode() *partition.Node {
 		Inventory: m.inventory, OnFailure: m.fail, OnOffline: m.takeOffline,
 		OnTail: m.keeper.addTail, RequestCheckpoint: m.keeper.requestCheckpoint,
 		RequestIDSave: m.saver.request, RequestPropagation: m.propagator.request,
-		RequestHoldCheck: m.holdChecker.request, RemembersEnded: m.RemembersEnded,
-		CommitOnce: m.CommitOnce, KnowsConfigs: m.knowsConfigs, RequireLevel: m.RequireLevel,
+		RequestHoldCheck: m.holdChecker.request,
+		CommitOnce:       m.CommitOnce, KnowsConfigs: m.knowsConfigs,
 		KeepsOwner: m.keepsOwner, ChargeRun: m.chargeRun, Jobs: task.NewGroup(),
-		Queues:          partition.NewQueues(m.o.ServesQueues),
-		SupportsCutoffs: func() bool { return m.Supports(metadata.FeatureCutoffs) },
-		HasCutoffs:      func() bool { return m.IsEnabled(metadata.FeatureCutoffs) },
-		EnableCutoffs: func() error {
-			_, err := m.Enable(metadata.FeatureCutoffs)
-			return err
-		},
+		Queues: partition.NewQueues(m.o.ServesQueues),
 	}
 }
 

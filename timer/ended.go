@@ -181,7 +181,7 @@ func (s *Schedule) noteEnd(
 	all *endings, e *deferredEntry, c *staging.Command, now UnixMs,
 ) (isFenced bool, _ error) {
 	ends := endsSeries(c)
-	if !ends || !e.canBeRemembered() || !s.o.RemembersEnded() {
+	if !ends || !e.canBeRemembered() {
 		return false, nil
 	}
 	byID, byPosition := staging.HashIDString(e.id), hashPosition(e.Position)

@@ -84,9 +84,6 @@ func (s *Schedule) HasQueues() bool {
 	return s.rows.mayHavePins() || s.jobFloor.MayHaveGroups()
 }
 
-// KnowsFloor reports whether the coordinators have responded since this leadership began.
-func (s *Schedule) KnowsFloor() bool { return s.jobFloor.IsKnown() }
-
 // MayHaveJob returns false if no share group has an unfinished or dead job with the hashed ID. Only
 // a delivery or a pin changes that. It reads nothing from the disk.
 func (s *Schedule) MayHaveJob(hash uint64) bool {

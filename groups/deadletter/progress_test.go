@@ -196,7 +196,7 @@ func TestFullProgressLeavesRoomForARedriveOfAll(t *testing.T) {
 		}
 	}
 	if position, metadata := p.Stored(); position != end || metadata != "" {
-		t.Errorf("stored as %d and %q, which the first release would not write", position, metadata)
+		t.Errorf("stored as %d and %q, want only the position", position, metadata)
 	}
 }
 

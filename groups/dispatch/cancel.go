@@ -6,16 +6,13 @@ import (
 	"maps"
 	"time"
 
-	"go.uber.org/zap"
-
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// This file counts jobs by their schedule IDs, which it first has to find in the log. Below feature
-// level 5, which has void.go instead, it also cancels them.
+// This file counts jobs by their schedule IDs, which it first has to find in the log.
 
 const (
 	// namesBytesMax is the memory of all ledgers from which none indexes further schedule IDs. It is
@@ -32,12 +29,12 @@ type Cancellation struct {
 	Before clock.UnixMs `json:"Before"`
 }
 
-// Cancelled counts the jobs that a Cancellation has reached.
+// Cancelled counts the jobs that a Cancellation reaches.
 type Cancelled struct {
 	Dropped int `json:"Dropped"`
 	// Running jobs are held by a worker. They are not retried if that attempt fails.
 	Running int `json:"Running"`
-	// These divide Dropped by the jobs' states. Version 0.3.0 does not send them.
+	// These divide Dropped by the jobs' states.
 	Ready    int `json:"Ready,omitempty"`
 	Retrying int `json:"Retrying,omitempty"`
 	Blocked  int `json:"Blocked,omitempty"`
@@ -62,34 +59,30 @@ func (c *Cancelled) Add(other Cancelled) {
 	c.Unsearched, c.MayHaveDead = c.Unsearched+other.Unsearched, c.MayHaveDead || other.MayHaveDead
 }
 
-// CancelJobs drops the selected unfinished jobs, including those in the backlog, and returns a
-// result for each cancellation. It is safe to repeat. The first call for a queue reads its
-// unfinished records and its backlog. If ctx ends, the next call continues there.
-func (d *Dispatcher) CancelJobs(
-	ctx context.Context, groupID string, p share.Partition, all []Cancellation, isDryRun bool,
+// CountByID counts the unfinished jobs that each cancellation selects, including those in the
+// backlog. The first call for a queue reads its unfinished records and its backlog. If ctx ends,
+// the next call continues there.
+func (d *Dispatcher) CountByID(
+	ctx context.Context, groupID string, p share.Partition, all []Cancellation,
 ) (results []Cancelled, err error) {
 	byName := map[uint64]ledger.Cancellation{}
 	for _, c := range all {
 		name := hashOf(nameSeed, c.ID)
 		byName[name] = ledger.Cancellation{Before: max(byName[name].Before, c.Before)}
 	}
-	results = make([]Cancelled, len(all))
-	for isDone := false; !isDone && err == nil; {
-		var counted map[uint64]ledger.Cancellation
-		unsearched := 0
-		err = d.command(ctx, groupID, p, func(g *group, q *queue) error {
-			end := q.log.End(false)
-			more, err := g.searchLocked(ctx, q, byName, end)
-			if err == nil {
-				counted, unsearched = maps.Clone(byName), g.unsearchedLocked(q, end)
-				isDone = q.ledger.Cancel(counted, more, isDryRun, d.now())
-			}
-			return err
-		})
-		for i, c := range all {
-			results[i].Running, results[i].Unsearched = 0, 0 // Each round counts these again.
-			results[i].Add(cancelledOf(counted[hashOf(nameSeed, c.ID)], unsearched))
+	var counted map[uint64]ledger.Cancellation
+	unsearched := 0
+	err = d.command(ctx, groupID, p, func(g *group, q *queue) error {
+		end := q.log.End(false)
+		more, err := g.searchLocked(ctx, q, byName, end)
+		if err == nil {
+			counted, unsearched = maps.Clone(byName), int(max(end-q.ledger.SearchEnd(), 0))
+			q.ledger.CountNamed(counted, more, d.now())
 		}
+		return err
+	})
+	for _, c := range all {
+		results = append(results, cancelledOf(counted[hashOf(nameSeed, c.ID)], unsearched))
 	}
 	return results, err
 }
@@ -138,18 +131,6 @@ func (g *group) searchLocked(
 			return nil, ctx.Err()
 		}
 	}
-}
-
-// unsearchedLocked returns the number of offsets below end that a cancellation cannot reach.
-func (g *group) unsearchedLocked(q *queue, end batch.Offset) int {
-	count, now := int(max(end-q.ledger.SearchEnd(), 0)), g.d.now().Running
-	if count > 0 && now >= q.unsearchedLogAt {
-		q.unsearchedLogAt = now + fullEvery
-		g.logger(q).Warn("cancellations do not reach the newest jobs of a share group's backlog; run "+
-			"more workers or remove an unused group, and with a limit of 0, run chronos cluster upgrade",
-			zap.Int("limit", q.settings.BacklogMax), zap.Int("records", count))
-	}
-	return count
 }
 
 // planNamesLocked returns the next read that looks for duplicates in the backlog, or false if there

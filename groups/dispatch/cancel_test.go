@@ -24,8 +24,8 @@ func named(ids string) (jobs []jobSpec) {
 	return jobs
 }
 
-// cancel cancels the jobs of partition 0 that have been delivered so far, and sums the results.
-func (w *harness) cancel(ids ...string) (sum dispatch.Cancelled) {
+// count counts the jobs of partition 0 that have been delivered so far, and sums the results.
+func (w *harness) count(ids ...string) (sum dispatch.Cancelled) {
 	w.t.Helper()
 	w.advance(time.Millisecond)
 	var all []dispatch.Cancellation
@@ -34,7 +34,7 @@ func (w *harness) cancel(ids ...string) (sum dispatch.Cancelled) {
 	}
 	p := w.parts[0]
 	if err := w.run(func() error {
-		results, err := p.leader.d.CancelJobs(w.t.Context(), groupID, p.key, all, false)
+		results, err := p.leader.d.CountByID(w.t.Context(), groupID, p.key, all)
 		for _, r := range results {
 			sum.Add(r)
 		}
@@ -42,6 +42,17 @@ func (w *harness) cancel(ids ...string) (sum dispatch.Cancelled) {
 	}); err != nil {
 		w.t.Fatal(err)
 	}
+	return sum
+}
+
+// cancel counts the jobs, cancels them and tidies, as a command does.
+func (w *harness) cancel(ids ...string) dispatch.Cancelled {
+	w.t.Helper()
+	sum := w.count(ids...)
+	for _, id := range ids {
+		w.parts[0].void(id, true)
+	}
+	w.tidy(ids...)
 	return sum
 }
 
@@ -98,7 +109,7 @@ func (w *harness) setPaused(on bool) {
 	w.fence.Add(1)
 }
 
-func TestACancellationSaysWhatItHasNotSearched(t *testing.T) {
+func TestACountSaysWhatItHasNotSearched(t *testing.T) {
 	s := defaults()
 	s.BacklogMax = 3
 	withHarness(t, s, func(w *harness) {
@@ -142,20 +153,28 @@ func TestAMillionCancellationsTakeBoundedMemory(t *testing.T) {
 			p.deliver(jobs...)
 		}
 		order := rand.New(rand.NewPCG(1, 1)).Perm(len(ids))
-		dropped, peak := 0, int64(0)
-		for some := range slices.Chunk(order[:cancelled], cancelled/100) {
-			names := make([]string, len(some))
-			for i, at := range some {
-				names[i] = ids[at]
-			}
-			dropped, peak = dropped+w.cancel(names...).Dropped, max(peak, p.leader.d.Bytes())
+		names := make([]string, cancelled)
+		for i := range names {
+			names[i] = ids[order[i]]
+		}
+		counted, peak := 0, int64(0)
+		for some := range slices.Chunk(names, cancelled/100) {
+			counted, peak = counted+w.count(some...).Dropped, max(peak, p.leader.d.Bytes())
 			if p.reads.Load() > int64(len(p.batches)) {
-				break // The test has failed, and a hundred passes would take minutes.
+				t.Fatal("counting takes more than one pass over the log")
 			}
 		}
-		t.Logf("%d jobs were dropped with %d reads and at most %d bytes", dropped, p.reads.Load(), peak)
-		if dropped != cancelled || peak > int64(28*len(ids)) || p.reads.Load() > int64(len(p.batches)) {
-			t.Error("want all of them, 28 bytes for each job, and one pass over the log")
+		for some := range slices.Chunk(names, cancelled/4) {
+			for _, id := range some {
+				p.void(id, true)
+			}
+			w.tidy(some...)
+			peak = max(peak, p.leader.d.Bytes())
+		}
+		dropped := w.progress(p).Totals.Dropped
+		t.Logf("%d jobs were counted and %d dropped, with at most %d bytes", counted, dropped, peak)
+		if counted != cancelled || dropped != int64(cancelled) || peak > int64(28*len(ids)) {
+			t.Error("want all of them, and 28 bytes for each job")
 		}
 		m := w.member("m", p.leader)
 		m.restart()
@@ -256,51 +275,6 @@ func TestUniqueJobsForgetTheFinishedOnes(t *testing.T) {
 			t.Errorf("the group takes %d bytes", bytes)
 		}
 	})
-}
-
-// A producer sends a cancellation and two jobs in one batch, so the jobs arrive before the sweep.
-func TestAJobThatFollowsACancellationIsNoDuplicate(t *testing.T) {
-	for _, first := range []string{"retrying", "finishing", "unread"} {
-		t.Run(first, func(t *testing.T) {
-			withHarness(t, unique(), func(w *harness) {
-				m, p := w.joined(1)[0], w.parts[0]
-				p.deliver(named("a")...)
-				if first != "unread" {
-					m.receive("0-0:1")
-				}
-				w.advance(time.Millisecond)
-				before := clock.ToMs(time.Now())
-				done := m.n.d.ExpectCancellations(topicName, []string{"a"}, before)
-				p.deliver(named("aa")...)
-				switch first {
-				case "retrying":
-					m.ack(ledger.Release, 0, 0)
-					m.receive("1-1:1")
-				case "finishing":
-					m.ack(ledger.Accept, 0, 0)
-				case "unread":
-					w.cancel("other")
-					m.fetch(1, "0-0:1")
-				}
-				if err := w.run(func() error {
-					_, err := m.n.d.CancelJobs(w.t.Context(), groupID, p.key,
-						[]dispatch.Cancellation{{ID: []byte("a"), Before: before}}, false)
-					return err
-				}); err != nil {
-					t.Fatal(err)
-				}
-				done()
-				if first != "retrying" {
-					m.receive("1-1:1")
-				}
-				m.ack(ledger.Accept, 1, 1)
-				m.receive("")
-				if got := m.n.d.Metrics().Groups[groupID].Dropped[share.DropDuplicate]; got != 1 {
-					t.Errorf("%d duplicates were dropped, want 1", got)
-				}
-			})
-		})
-	}
 }
 
 func TestTheIndexOfIDsHoldsUpNoQueue(t *testing.T) {

@@ -68,7 +68,6 @@ type Dispatcher struct {
 	journal                     journal
 	users                       userSessions
 	settled                     settledSet
-	expected                    expectedCancellations
 	// namesBytes is the part of bytes that the indexes of schedule IDs take. They can be rebuilt, so
 	// they hold up no group. isShedding is set while a goroutine frees them.
 	namesBytes atomic.Int64

@@ -102,9 +102,8 @@ type ScheduleIDs interface {
 	Confirm() Confirmation
 	// Claimed reports the first offset that a group needs.
 	Claimed(from batch.Offset)
-	// NeedsPins reports whether Pin has to be called before a job's dead letter is written.
-	NeedsPins() bool
-	// Pin keeps IDs within the reach of cancellations while their dead letters exist.
+	// Pin keeps IDs within the reach of cancellations while their dead letters exist. It is called
+	// before those are written.
 	Pin(ctx context.Context, ids []string) error
 }
 

@@ -55,7 +55,6 @@ type queue struct {
 	ledger            *ledger.Ledger
 	settings          Settings
 	token, stateEpoch share.Token
-	hasTotals         bool  // the coordinator's version stores share.Totals
 	bytes             int64 // ledger memory included in Dispatcher.bytes
 	namesBytes        int64 // and in Dispatcher.namesBytes
 	// recordBytes and batchBytes are the average sizes in the last read, or 0 before the first read.
@@ -92,7 +91,7 @@ type queue struct {
 	commands  int
 	keptUntil time.Duration
 
-	reportAt, fullLogAt, unsearchedLogAt time.Duration // earliest times of the next warnings
+	reportAt, fullLogAt time.Duration // earliest times of the next warnings
 
 	timer   clock.Timer
 	armedAt time.Duration // when the timer fires, or 0

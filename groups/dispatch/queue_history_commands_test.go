@@ -8,7 +8,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/ledger"
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // This file has the operator's part of TestQueueHistories.
@@ -91,10 +90,9 @@ func (h *queueHistory) drop(p *partition, j *queueJob) {
 	})
 }
 
-// cancel cancels an ID with a request that may have been under way for a while.
+// cancel stores the cutoff of an ID, and tidies.
 func (h *queueHistory) cancel(p *partition, id string) {
-	before := time.Now().Add(-time.Duration(h.rng.IntN(2)) * 5 * time.Second)
-	named := h.all(func(j *queueJob) bool { return j.part == p.key.Index && j.name == id && j.appendedAt.Before(before) })
+	named := h.all(func(j *queueJob) bool { return j.part == p.key.Index && j.name == id })
 	var delivered []*queueJob
 	for _, j := range named {
 		j.mayHaveEnded, j.mayBeCancelled = true, true
@@ -102,17 +100,11 @@ func (h *queueHistory) cancel(p *partition, id string) {
 			delivered = append(delivered, j)
 		}
 	}
-	// A server confirms its leadership first. The harness does not, so a deposed leader misses jobs.
-	reached, leader := named, p.leader.d
+	p.void(id, true)
 	h.command(p, "cancel", id, func(ctx context.Context, d *dispatch.Dispatcher) error {
-		if d != leader {
-			reached = nil
-		}
-		_, err := d.CancelJobs(ctx, groupID, p.key,
-			[]dispatch.Cancellation{{ID: []byte(id), Before: clock.ToMs(before)}}, false)
-		return err
+		return d.Tidy(ctx, groupID, p.key, [][]byte{[]byte(id)})
 	}, func() {
-		for _, j := range reached {
+		for _, j := range named {
 			j.isCancelled = true
 			if !j.isGone && j.deliveries == 0 {
 				h.seen["cancelled in the backlog"]++

@@ -146,21 +146,26 @@ func TestKeyOrderWaitsForRemoteKeys(t *testing.T) {
 	})
 }
 
-func TestCancellationInARemoteBacklogFailsUntilItIsRead(t *testing.T) {
+func TestCountingAndTidyingARemoteBacklogFailUntilItIsRead(t *testing.T) {
 	withBadStore(t, defaults(), func(w *harness, withhold, restore func()) {
 		m := w.joined(1)[0]
 		w.parts[0].deliver(jobSpec{name: "a"}, jobSpec{name: "b"})
 		withhold()
-		cancel := func() error {
-			_, err := m.n.d.CancelJobs(w.t.Context(), groupID, w.parts[0].key,
-				[]dispatch.Cancellation{{ID: []byte("a"), Before: 1 << 50}}, false)
+		w.parts[0].void("a", true)
+		count := func() error {
+			_, err := m.n.d.CountByID(w.t.Context(), groupID, w.parts[0].key,
+				[]dispatch.Cancellation{{ID: []byte("a"), Before: 1 << 50}})
 			return err
 		}
-		if err := w.run(cancel); !errors.Is(err, &dispatch.RemoteError{}) {
-			w.t.Fatalf("the cancellation returns %v", err)
+		tidy := func() error { return m.n.d.Tidy(w.t.Context(), groupID, w.parts[0].key, [][]byte{[]byte("a")}) }
+		for i, call := range []func() error{count, tidy} {
+			if err := w.run(call); !errors.Is(err, &dispatch.RemoteError{}) {
+				w.t.Fatalf("call %d returns %v", i, err)
+			}
 		}
 		restore()
-		must(0, w.run(cancel))
+		must(0, w.run(count))
+		must(0, w.run(tidy))
 		m.fetch(5, "1-1:1")
 	})
 }

@@ -304,7 +304,7 @@ func (g *group) checkReservation(
 }
 
 // receiveVerdicts reports whether the reservation is granted. A broker without a verdict is down,
-// slow or older, and holds nothing up.
+// slow, and holds nothing up.
 func (g *group) receiveVerdicts(s *session, own *ownTicket, verdicts []Verdict) bool {
 	lock := g.d.o.Host.Settings(g.id).Lock
 	g.mu.Lock()

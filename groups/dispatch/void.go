@@ -115,7 +115,7 @@ func (g *group) walkLocked(
 // pin pins the schedule IDs of the task's records, and drops the void ones from it and the ledger.
 func (t *deadLetterTask) pin() error {
 	g, q := t.g, t.q
-	if !q.log.NeedsPins() {
+	if !q.log.HasSchedule() {
 		return nil
 	}
 	indexOf := func(offset batch.Offset) (int, bool) {

@@ -20,7 +20,6 @@ type scheduleIDs struct {
 	sync.Mutex
 	cutoffs      map[string]entry.Cutoffs
 	isBehind     bool
-	needsPins    bool
 	pinErr       error
 	pinned       []string
 	claims       []batch.Offset
@@ -69,11 +68,6 @@ func (l *leaderLog) Confirm() (c dispatch.Confirmation) {
 
 func (l *leaderLog) Claimed(from batch.Offset) {
 	l.p.withIDs(func(ids *scheduleIDs) { ids.claims = append(ids.claims, from) })
-}
-
-func (l *leaderLog) NeedsPins() (needs bool) {
-	l.p.withIDs(func(ids *scheduleIDs) { needs = ids.needsPins })
-	return needs
 }
 
 func (l *leaderLog) Pin(_ context.Context, more []string) (err error) {
@@ -189,26 +183,19 @@ func TestARevivedJobMakesNoDuplicateOfItsSuccessor(t *testing.T) {
 }
 
 func TestALaterCancellationReachesARevivedJob(t *testing.T) {
-	for name, cancel := range map[string]func(w *harness){
-		"with a cutoff": func(w *harness) { w.parts[0].void("a", true); w.tidy("a") },
-		"without one":   func(w *harness) { w.cancel("a") },
-	} {
-		t.Run(name, func(t *testing.T) {
-			withHarness(t, unique(), func(w *harness) {
-				m := replayUnique(w)
-				m.receive("0-0:1")
-				m.ack(ledger.Release, 0, 0)
-				w.tidy("b") // It fills the index, through which the cancellation must find the jobs.
-				cancel(w)
-				if got := w.state(w.parts[0]).Stats(0); got != (share.Stats{}) {
-					t.Errorf("the coordinator counts %+v", got)
-				}
-				w.advance(time.Second)
-				w.parts[0].deliver(named("a")...)
-				m.receive("4-4:1")
-			})
-		})
-	}
+	withHarness(t, unique(), func(w *harness) {
+		m := replayUnique(w)
+		m.receive("0-0:1")
+		m.ack(ledger.Release, 0, 0)
+		w.tidy("b") // It fills the index, through which the cancellation must find the jobs.
+		w.cancel("a")
+		if got := w.state(w.parts[0]).Stats(0); got != (share.Stats{}) {
+			t.Errorf("the coordinator counts %+v", got)
+		}
+		w.advance(time.Second)
+		w.parts[0].deliver(named("a")...)
+		m.receive("4-4:1")
+	})
 }
 
 func TestAGroupObeysOnlyTheCutoffsAfterItsBaseline(t *testing.T) {
@@ -380,7 +367,7 @@ func TestADeadJobIsPinnedBeforeItsDeadLetter(t *testing.T) {
 	s.WritesDeadLetters, s.DeadLetterTopic = true, "dead"
 	withHarness(t, s, func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
-		p.withIDs(func(ids *scheduleIDs) { ids.needsPins, ids.pinErr = true, errNotLeader })
+		p.withIDs(func(ids *scheduleIDs) { ids.pinErr = errNotLeader })
 		p.deliver(named("abc")...)
 		m.fetch(9, "0-2:1")
 		p.void("a", false)

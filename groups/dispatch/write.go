@@ -97,9 +97,7 @@ func (g *group) collect() *exchange {
 				}
 				c.Serial = q.serial
 				c.State, c.IsSnapshot = q.ledger.Change(q.needsSnapshot)
-				if q.hasTotals {
-					c.Totals = new(q.ledger.Totals())
-				}
+				c.Totals = new(q.ledger.Totals())
 			}
 			x.Changes, x.changing = append(x.Changes, c), append(x.changing, q)
 			x.starts, starts, q.starts = append(x.starts, q.starts), starts+q.starts, 0
@@ -227,9 +225,8 @@ func (g *group) handleGrantLocked(q *queue, grant share.Grant, at ledger.Moment)
 		}
 		q.settings, q.token, q.stateEpoch = q.log.Settings(g.id), grant.FencingToken, grant.StateEpoch
 		q.ledger = ledger.New(&grant, q.log.End(false), q.settings.Rules, at)
-		q.ledger.Expect(g.d.expected.in(q.log.Topic()))
 		q.log.Claimed(grant.State.Start())
-		q.hasTotals, q.baseline = grant.Totals != nil, grant.Baseline
+		q.baseline = grant.Baseline
 		q.ledger.Trim(q.log.Start(), at)
 		if grant.Lost > 0 {
 			g.d.o.Logger.Warn(

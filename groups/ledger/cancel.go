@@ -2,16 +2,13 @@ package ledger
 
 import (
 	"iter"
-	"slices"
 
-	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Cancellation selects the records of one name that have a timestamp before Before. Cancel counts
-// them in the other fields, by the state in which it finds them.
+// Cancellation selects the records of one name that have a timestamp before Before. CountNamed
+// counts them in the other fields, by the state in which it finds them.
 type Cancellation struct {
 	Before                            clock.UnixMs
 	Ready, Retrying, Blocked, Running int
@@ -31,17 +28,9 @@ func (c *Cancellation) count(state JobState) {
 	}
 }
 
-// Cancel drops the selected records that are unfinished or unread. A record that a member holds is
-// dropped only if its attempt does not succeed. A dry run only counts.
-//
-// It finds the records below NamesEnd in the index, and the others in more. If it returns false,
-// the caller must call it again after the next Change.
-func (l *Ledger) Cancel(
-	byName map[uint64]Cancellation, more []Tag, isDryRun bool, at Moment,
-) (isDone bool) {
-	if invariant.Enabled {
-		defer l.checkInvariants()
-	}
+// CountNamed counts the selected records that are unfinished or unread. It finds those below
+// NamesEnd in the index, and the others in more.
+func (l *Ledger) CountNamed(byName map[uint64]Cancellation, more []Tag, at Moment) {
 	var found []name
 	for hash := range byName {
 		for _, form := range formsOf(hash) {
@@ -55,36 +44,23 @@ func (l *Ledger) Cancel(
 			found = append(found, name{t.Name, t.Offset, t.At})
 		}
 	}
-	var tracked, backlog []batch.Offset
-	states := map[batch.Offset]JobState{} // of tracked; dropAll would find each retry ready
-	isDone = true
 	for _, n := range found {
-		c, ok := byName[n.hash]
-		if !ok || n.at >= c.Before {
-			continue
+		if c, ok := byName[n.hash]; ok && n.at < c.Before {
+			l.countAt(&c, n.offset, at)
+			byName[n.hash] = c
 		}
-		switch {
-		case n.offset < l.next:
-			for j := range l.Jobs(n.offset, n.offset+1, at) {
-				c.count(j.State)
-				tracked, states[n.offset] = append(tracked, n.offset), j.State
-			}
-		case !l.IsUnread(n.offset):
-		case !isDryRun && len(backlog)+len(l.unread.dropped) >= unreadDropsMax:
-			isDone = false
-		default:
-			c.Ready, backlog = c.Ready+1, append(backlog, n.offset)
-		}
-		byName[n.hash] = c
 	}
-	if !isDryRun {
-		slices.Sort(tracked)
-		slices.Sort(backlog)
-		l.dropAll(tracked, states, true, share.DropCancelled, at)
-		l.dropUnread(backlog, share.DropCancelled, at)
-		l.spareLater(byName)
+}
+
+// countAt adds a record to c if it is unfinished or unread.
+func (l *Ledger) countAt(c *Cancellation, offset batch.Offset, at Moment) {
+	if l.IsUnread(offset) {
+		c.Ready++
+		return
 	}
-	return isDone
+	for j := range l.Jobs(offset, offset+1, at) {
+		c.count(j.State)
+	}
 }
 
 // Cancelled yields the records that h holds and that have been cancelled.

@@ -72,7 +72,6 @@ type series struct {
 	unfinished int32
 	// skipBelow is where the log ended when the last run finished.
 	skipBelow    batch.Offset
-	at           batch.UnixMs // the Tag.At of the latest run
 	last, staged batch.Offset // its Tag.Offset and Tag.Staged
 	deadline     batch.UnixMs // the latest of the unfinished runs, or 0 if one has none
 }
@@ -146,7 +145,7 @@ func (x *index) addRun(t *Tag) {
 		if s.unfinished == 0 || t.Deadline == 0 || s.deadline != 0 && s.deadline < t.Deadline {
 			s.deadline = t.Deadline
 		}
-		s.unfinished, s.at = s.unfinished+1, max(s.at, t.At)
+		s.unfinished++
 		s.last, s.staged = max(s.last, t.Offset), max(s.staged, t.Staged)
 		x.series[t.Series], x.holdings[t.Offset] = s, holding{h.key, t.Series}
 	}

@@ -87,7 +87,6 @@ type Ledger struct {
 	names  nameIndex
 	// duplicates lists unread records that the next Tick drops.
 	duplicates []batch.Offset
-	expects    Expectation // may be nil
 
 	index index
 	lanes *lanes // nil unless the keys take turns

@@ -23,7 +23,7 @@ type Rules struct {
 	// WaitingMax is how many records may be blocked, or wait for a retry or a dead letter. No new
 	// records are delivered while LocksMax + WaitingMax records are unfinished.
 	WaitingMax int
-	// BacklogMax is how many unfinished and unread records may come before one that is cancelled.
+	// BacklogMax is how many unfinished and unread records may come before one that is dropped.
 	BacklogMax int
 	CanRenew   bool
 	// WritesDeadLetters means that a rejected or exhausted record is written to the dead-letter topic

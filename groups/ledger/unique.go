@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/share"
-	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
@@ -12,22 +11,6 @@ import (
 // drops an overlapping run. That alone would rely on memory until the group reads the duplicate,
 // which can take hours. The ledger therefore also drops a duplicate in the backlog, as soon as it
 // tracks the first job and has the duplicate's name.
-
-// Expectation reports whether a cancellation of a name is in progress that selects a record with
-// the timestamp earlier, and spares one with the timestamp later.
-type Expectation func(name uint64, earlier, later batch.UnixMs) bool
-
-// Expect tells the ledger how to learn of the cancellations that have not reached Cancel yet.
-func (l *Ledger) Expect(e Expectation) {
-	if invariant.Enabled {
-		defer l.checkInvariants()
-	}
-	l.expects = e
-}
-
-func (l *Ledger) isCancelledBetween(name uint64, earlier, later batch.UnixMs) bool {
-	return l.rules.IsUnique && l.expects != nil && l.expects(name, earlier, later)
-}
 
 // Revive marks a job of a unique queue that was cancelled, and runs only because its group replays
 // it. Such jobs form a series of their own. They can be duplicates of each other, as they were
@@ -65,7 +48,7 @@ func (l *Ledger) overlaps(t *Tag, at Moment) bool {
 		return false
 	}
 	l.reviewSeries(t, at)
-	return l.index.overlaps(t) && !l.isCancelledBetween(t.Series, l.index.series[t.Series].at, t.At)
+	return l.index.overlaps(t)
 }
 
 // reviewSeries applies keepsID to the jobs before a new record. A job that was cancelled or expired
@@ -98,17 +81,6 @@ func (l *Ledger) freeDropped(offset batch.Offset, why share.DropReason, at Momen
 	}
 }
 
-// spareLater keeps a job that has finished just ahead of its cancellation from making duplicates of
-// the records that the cancellation spares.
-func (l *Ledger) spareLater(byName map[uint64]Cancellation) {
-	for hash, c := range byName {
-		if s, ok := l.index.series[hash]; ok && l.rules.IsUnique && s.at < c.Before {
-			s.skipBelow = 0
-			l.index.series[hash] = s
-		}
-	}
-}
-
 func (l *Ledger) overlapReason() share.DropReason {
 	if l.rules.IsUnique {
 		return share.DropDuplicate
@@ -124,7 +96,7 @@ func (l *Ledger) findDuplicates(t *Tag) {
 	for n := range l.names.find(t.Series, l.next) {
 		if i, ok := l.names.findCancellation(n.offset); ok && t.Staged < l.names.cancellations[i].below {
 			l.freeID(t.Offset) // The cancellation has arrived since t was read.
-		} else if !l.isCancelledBetween(t.Series, t.At, n.at) {
+		} else {
 			l.duplicates = append(l.duplicates, n.offset)
 		}
 	}

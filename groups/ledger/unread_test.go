@@ -28,12 +28,12 @@ func TestOneChangeDropsABoundedNumberOfUnreadRecords(t *testing.T) {
 	l, stored := open(share.State{}, end, r), share.State{}
 	tags := make([]Tag, unreadDropsMax+1)
 	for i := range tags {
-		tags[i] = Tag{Offset: batch.Offset(1 + i), Name: 1}
+		tags[i] = Tag{Offset: batch.Offset(1 + i), IsVoid: true}
 	}
-	for _, want := range []int{unreadDropsMax, 1} {
-		byName := map[uint64]Cancellation{1: {Before: 1}}
-		if isDone := l.Cancel(byName, tags, false, Moment{}); byName[1].Ready != want || isDone != (want == 1) {
-			t.Fatalf("got %+v and %v, want %d", byName[1], isDone, want)
+	for _, want := range []int64{unreadDropsMax, unreadDropsMax + 1} {
+		l.DropVoid(tags, Moment{})
+		if got := l.Totals().Dropped; got != want {
+			t.Fatalf("%d records are dropped, want %d", got, want)
 		}
 		change, _ := l.Change(false)
 		stored = stored.With(change)

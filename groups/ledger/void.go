@@ -53,14 +53,8 @@ func (l *Ledger) dropTrackedVoid(tags []Tag, at Moment) {
 // CountVoid adds the unfinished and unread records whose tags are void to c.
 func (l *Ledger) CountVoid(c *Cancellation, tags []Tag, at Moment) {
 	for i := range tags {
-		switch t := &tags[i]; {
-		case !t.IsVoid:
-		case l.IsUnread(t.Offset):
-			c.Ready++
-		default:
-			for j := range l.Jobs(t.Offset, t.Offset+1, at) {
-				c.count(j.State)
-			}
+		if tags[i].IsVoid {
+			l.countAt(c, tags[i].Offset, at)
 		}
 	}
 }

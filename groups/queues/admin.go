@@ -51,7 +51,7 @@ var (
 	listCall     = Call[none, []listedGroup]{Name: "list share groups"}
 	describeCall = Call[describeRequest, GroupView]{Name: "describe share group"}
 	resetCall    = Call[[]groups.ShareStart, none]{Name: "reset share group", Check: validStarts}
-	// resetAsCall is used only for a user with a limit, which needs metadata.FeatureUserLimits.
+	// resetAsCall is used only for a user with a limit.
 	resetAsCall = Call[resetRequest, none]{Name: "reset share group as user", Check: validReset}
 )
 
@@ -77,7 +77,7 @@ type Listed struct {
 type listedGroup struct {
 	Group []byte `json:"Group"`
 	State string `json:"State"`
-	// Blocked is as in Listed. An older broker does not send it.
+	// Blocked is as in Listed.
 	Blocked     map[string]int64 `json:"Blocked,omitempty"`
 	HTTPWorkers int              `json:"HTTPWorkers,omitempty"`
 }
@@ -137,8 +137,7 @@ func (n *Node) listed(sent []listedGroup) (all []Listed) {
 	return slices.CompactFunc(all, func(a, b Listed) bool { return a.Group == b.Group })
 }
 
-// describeRequest has options that avoid transferring the share states, which may be large. An
-// older broker neither sends nor reads them.
+// describeRequest has options that avoid transferring the share states, which may be large.
 type describeRequest struct {
 	StartsOnly bool `json:"StartsOnly"` // reduces each state to its start offset
 	Stats      bool `json:"Figures"`    // returns GroupView.Stats instead of the states
@@ -149,20 +148,14 @@ type describeRequest struct {
 // GroupView is the coordinator's view of a share group.
 type GroupView struct {
 	share.Description
-	// Redriven holds the next offset to redrive in each partition of the dead-letter topic.
-	Redriven map[int32]batch.Offset `json:"Redriven"`
-	Stats    []Partition            `json:"Figures,omitempty"`
-	// Redrives includes Redriven. An older coordinator does not send it.
+	Stats []Partition `json:"Figures,omitempty"`
+	// Redrives is by partition of the dead-letter topic.
 	Redrives map[int32]deadletter.Progress `json:"Redrives,omitempty"`
-	// Origins is by restored topic, and is set only by Starts. An older coordinator does not send it.
+	// Origins is by restored topic, and is set only by Starts.
 	Origins map[string][]deadletter.Origin `json:"Origins,omitempty"`
 
 	HTTPWorkers int                      `json:"HTTPWorkers,omitempty"`
 	OldestReady map[string]time.Duration `json:"OldestReady,omitempty"` // see Waiting.Oldest
-}
-
-func (n *Node) partitionStats(ctx context.Context, group string, d *share.Description) []Partition {
-	return partitionsIn(n.measureOne(ctx, group, d))
 }
 
 func partitionsIn(measured []measurement) (all []Partition) {
@@ -181,7 +174,7 @@ func (n *Node) handleDescribe(
 	}
 	d.HTTPWorkers = n.noteHTTPWorkers(group, q.HTTPWorkers)
 	if q.Stats {
-		d.Stats = n.partitionStats(ctx, group, &d.Description)
+		d.Stats = partitionsIn(n.measureOne(ctx, group, &d.Description))
 		d.Partitions, d.OldestReady = nil, n.Health().Waiting[group].Oldest
 	}
 	if q.StartsOnly {
@@ -194,12 +187,8 @@ func (n *Node) handleDescribe(
 	if deadLetterTopic == nil {
 		return d, nil
 	}
-	d.Redriven = map[int32]batch.Offset{}
 	d.Redrives, err = n.o.Groups.Redrives(group, deadLetterTopic.Name,
 		groups.TopicID(deadLetterTopic.ID))
-	for index, progress := range d.Redrives {
-		d.Redriven[index] = progress.Done.Skip(0)
-	}
 	if err == nil && q.StartsOnly {
 		d.Origins, err = n.o.Groups.Origins(group)
 	}
@@ -252,15 +241,11 @@ func (n *Node) Inspect(ctx context.Context, group string) (Description, error) {
 	d := Description{
 		State: stateWith(known.HTTPWorkers, known.State), Settings: n.settingsOf(group),
 		DeadLetterTopic: n.config(group).DeadLetterTopic, HTTPWorkers: known.HTTPWorkers,
-		OldestReady: known.OldestReady,
+		OldestReady: known.OldestReady, Partitions: known.Stats,
 	}
 	for _, m := range known.Members {
 		d.Members = append(d.Members,
 			Member{m.MemberID, m.ClientID, m.ClientHost, m.TopicNames, m.Assignment.Count(), m.IsBraking})
-	}
-	d.Partitions = known.Stats
-	if d.Partitions == nil { // An older coordinator sends states.
-		d.Partitions = n.partitionStats(ctx, group, &known.Description)
 	}
 	return d, nil
 }

@@ -18,14 +18,13 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file counts and drops, by schedule ID, the unfinished jobs of all share groups in a topic. A
-// sweep asks the coordinators which groups read the topic's partitions, and then calls the leaders.
-// From feature level 5 on, it only drops the jobs that the partitions' cutoffs have made void.
+// This file counts the unfinished jobs of all share groups in a topic by schedule ID, and drops
+// those that the partitions' cutoffs have made void. A sweep does either. It asks the coordinators
+// which groups read the topic's partitions, and then calls the leaders.
 
 const (
 	// sweepCallsMax limits the calls that one step of a sweep runs at once.
@@ -34,6 +33,8 @@ const (
 	sweepRetriesFor, sweepRetryInterval = 3 * time.Second, 100 * time.Millisecond
 	// outageFor is how long sweeps do not wait for idle partitions after one has given up on them.
 	outageFor = 10 * time.Second
+	// confirmWaitMax limits the wait for replicas to confirm their leader.
+	confirmWaitMax = 2 * time.Second
 )
 
 var (
@@ -49,37 +50,14 @@ func mayHoldJobs(c *metadata.ShareConfig, topic metadata.Retry) bool {
 		q.KeyConcurrency > 0 || q.IsUnique || q.IsExact // chronos queue create always sets the last.
 }
 
-// plainTopics returns the topics of a group's sorted partitions that mayHoldJobs does not select.
-func plainTopics(image *metadata.Image, group string, partitions []measurement) (names []string) {
-	for i := range partitions {
-		topic := image.Topic(partitions[i].Topic)
-		if topic != nil && (i == 0 || topic.Name != partitions[i-1].Topic) &&
-			!mayHoldJobs(image.ShareConfig(group), topic.Config.Retry) {
-			names = append(names, topic.Name)
-		}
-	}
-	return names
-}
-
-// hasPlainGroups reports whether a group may read the topic that mayHoldJobs does not select. Such
-// a group can still have a backlog. A single node need not wait for the monitor's report, because
-// asking its own coordinator is cheap.
-func (n *Node) hasPlainGroups(topic string) bool {
-	if n.o.Replicas.Broker() == nil {
-		return n.monitor.isAwake.Load()
-	}
-	announced := n.plainTopics.Load()
-	return announced != nil && (*announced)[topic]
-}
-
 // holdingShards lists the coordinator shards with a group whose own configs may keep a job waiting.
 type holdingShards struct {
 	image  *metadata.Image
 	shards []share.Partition
 }
 
-// shardsFor returns the coordinator shards that a sweep of a topic has to ask. It usually takes
-// constant time.
+// shardsFor returns the coordinator shards without which a sweep of a topic fails. It usually
+// takes constant time.
 func (n *Node) shardsFor(image *metadata.Image, topic *metadata.Topic) []share.Partition {
 	offsets := image.Topic(n.o.OffsetsTopic)
 	if offsets == nil || topic == nil {
@@ -107,10 +85,8 @@ type JobCancellation struct {
 	Topic     string
 	Partition int32 // -1 for all
 	ID        []byte
-	IsPrefix  bool // ID is the beginning of the IDs; it reaches no job without KeepsCutoffs
-	DryRun    bool
-	// Tidies drops only the jobs that a stored cancellation has made void, and counts none. It needs
-	// KeepsCutoffs.
+	IsPrefix  bool // ID is the beginning of the IDs
+	// Tidies drops the jobs that a stored cancellation has made void, instead of counting any.
 	Tidies bool
 }
 
@@ -124,65 +100,43 @@ type GroupCancelled struct {
 // CancelResult is the result of CancelJobs.
 type CancelResult struct {
 	Groups []GroupCancelled // those in which it has found something, sorted by ID
-	// Missed, if not nil, is why the cancellation may not have reached some backlogs or plain groups.
+	// Missed, if not nil, is why the sweep may not have reached some groups or backlogs.
 	Missed error
-	// IsUpgrading means that the only cause of Missed is a broker of an older version.
-	IsUpgrading bool
-	// Unreached, if set, is a warning about the jobs that only feature level 5 would reach.
-	Unreached string
 }
 
-// CancelJobs drops the jobs with a schedule ID that wait in any share group, and keeps the running
-// ones from being retried. It is safe to repeat.
+// MissedText describes why a sweep is incomplete. It hides the text of an unexpected cause, which
+// may contain file paths.
+func MissedText(cause error) string {
+	if IsTransient(cause) {
+		return cause.Error()
+	}
+	return "a group coordinator or a partition leader has failed or has not responded in time"
+}
+
+// CancelJobs supports a cancellation, which the topic's partitions store. It counts the jobs that
+// one would reach in any share group, or tidies them afterwards. It is safe to repeat.
 func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (r CancelResult, _ error) {
 	results := sweepResults{}
 	missed, err := n.sweep(ctx, func() (busy []busyPartition, err error) {
 		busy, r.Missed, err = n.findAllBusy(ctx, c.Topic, c.Partition)
-		switch {
-		case n.KeepsCutoffs():
-		case c.IsPrefix && len(busy) > 0:
-			r.Unreached, busy = unreachedByPrefix, nil
-		case haveDeadJobs(busy):
-			r.Unreached = unreachedDead
-		}
 		// A claim would store the start offset. The monitor does that soon if there is a backlog.
 		return slices.DeleteFunc(busy, func(p busyPartition) bool {
-			return c.DryRun && p.IsUnfetched
+			return !c.Tidies && p.IsUnfetched
 		}), err
 	}, cancelRequest{
-		Cancellations: []dispatch.Cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: c.DryRun,
-		IsTidying: c.Tidies, IsPrefix: c.IsPrefix, isByGroup: true,
+		Cancellations: []dispatch.Cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: !c.Tidies,
+		IsTidying: c.Tidies, IsPrefix: c.IsPrefix,
 	}, results)
 	for _, group := range slices.Sorted(maps.Keys(results)) {
 		if found := results[group][0]; found != (dispatch.Cancelled{}) {
 			r.Groups = append(r.Groups, GroupCancelled{Group: group, Cancelled: found})
 		}
 	}
-	r.Missed = cmp.Or(r.Missed, missed, n.checkBacklogVersions(c.Topic))
-	r.IsUpgrading = errors.Is(r.Missed, errIgnoresBacklogs)
+	r.Missed = cmp.Or(r.Missed, missed)
 	return r, err
 }
 
-var errIgnoresBacklogs = errors.New("runs an older version, which ignores jobs in a backlog")
-
-// checkBacklogVersions returns an error if a broker of version 0.3.0 or earlier leads a partition
-// of the topic or a coordinator shard.
-func (n *Node) checkBacklogVersions(topic string) error {
-	b, image := n.o.Replicas.Broker(), n.o.Replicas.Image()
-	if n.o.Replicas.Supports(metadata.FeatureBacklogs) {
-		return nil
-	}
-	led := append(KeysOf(image.Topic(topic)), KeysOf(image.Topic(n.o.OffsetsTopic))...)
-	for node := range n.ByLeader(led) {
-		if s := b.View().Broker(node); s != nil && s.IsAlive && s.Level < metadata.FeatureBacklogs.Level {
-			return fmt.Errorf("broker %d %w", node, errIgnoresBacklogs)
-		}
-	}
-	return nil
-}
-
-// sweepResults has one result for each cancellation of a request. The key is the group, or empty
-// unless the request has isByGroup.
+// sweepResults has one result for each cancellation of a request, by group.
 type sweepResults map[string][]dispatch.Cancelled
 
 // sweep adds its results to sum, also after an error. See cancelAtLeaders for missed.
@@ -193,11 +147,6 @@ func (n *Node) sweep(
 	for end := clock.Elapsed() + sweepRetriesFor; ; {
 		if q.IsDryRun {
 			clear(sum)
-		}
-		for _, results := range sum {
-			for i := range results { // The next attempt counts these again.
-				results[i].Running, results[i].Unsearched = 0, 0
-			}
 		}
 		var busy []busyPartition
 		if busy, err = find(); err == nil {
@@ -245,42 +194,10 @@ type busyPartition struct {
 	IdleTo *batch.Offset `json:"IdleTo,omitempty"`
 	// IsUnfetched means that the group has no start offset in the partition yet.
 	IsUnfetched bool `json:"IsUnfetched,omitempty"`
-	// HasDied means that a job has become a dead letter. Brokers before 0.6.0 do not report it.
-	HasDied bool `json:"HasDied,omitempty"`
 }
 
-func haveDeadJobs(all []busyPartition) bool {
-	return slices.ContainsFunc(all, func(p busyPartition) bool { return p.HasDied })
-}
-
-// findBusy fails unless every shard responds that may have a group with waiting jobs.
-func (n *Node) findBusy(ctx context.Context, name string, index int32) ([]busyPartition, error) {
-	image := n.o.Replicas.Image()
-	topic := image.Topic(name)
-	found, err := n.askShards(ctx, n.shardsFor(image, topic), topic, index)
-	return slices.DeleteFunc(found, func(p busyPartition) bool {
-		return !mayHoldJobs(image.ShareConfig(string(p.Group)), topic.Config.Retry)
-	}), err
-}
-
-// findPlainBusy returns the groups that findBusy leaves out, as far as it can after an error.
-func (n *Node) findPlainBusy(ctx context.Context, name string) ([]busyPartition, error) {
-	image := n.o.Replicas.Image()
-	topic := image.Topic(name)
-	if topic == nil || !n.hasPlainGroups(name) {
-		return nil, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, plainSweepMax)
-	defer cancel()
-	found, err := n.askShards(ctx, KeysOf(image.Topic(n.o.OffsetsTopic)), topic, -1)
-	return slices.DeleteFunc(found, func(p busyPartition) bool {
-		return mayHoldJobs(image.ShareConfig(string(p.Group)), topic.Config.Retry)
-	}), err
-}
-
-// findAllBusy also asks about the other groups, in which a job can wait in a backlog or for a
-// worker's Retry-After. Like findBusy, it fails only for a shard that shardsFor returns. missed is
-// the error of another shard.
+// findAllBusy fails only for a shard that shardsFor returns. missed is the error of another shard,
+// in whose groups a job can wait only in a backlog or for a worker's Retry-After.
 func (n *Node) findAllBusy(
 	ctx context.Context, name string, index int32,
 ) (_ []busyPartition, missed, _ error) {
@@ -310,17 +227,9 @@ func (n *Node) askShards(
 		requests[leader] = busyRequest{led, KeyOf(topic, index)}
 	}
 	for _, r := range busyCall.Each(n, requests).Wait(ctx) {
-		found, err = append(found, r.Response...), cmp.Or(err, unlessOlder(r.Err))
+		found, err = append(found, r.Response...), cmp.Or(err, r.Err)
 	}
 	return found, err
-}
-
-// unlessOlder drops the refusal of a broker of an older version, which has nothing to cancel.
-func unlessOlder(err error) error {
-	if errors.Is(err, cluster.ErrOlderBroker) {
-		return nil
-	}
-	return err
 }
 
 func (n *Node) handleBusy(ctx context.Context, _ string, q *busyRequest) ([]busyPartition, error) {
@@ -348,9 +257,8 @@ func busyOf(
 		if p.Partition.Topic != selected.Topic {
 			continue
 		}
-		dying := p.State.Stats(math.MaxInt64).Dead
-		b := busyPartition{Partition: p.Partition, HasDied: dying > 0 || p.Totals.DeadLettered > 0}
-		if p.State.Len() <= dying {
+		b := busyPartition{Partition: p.Partition}
+		if p.State.Len() <= p.State.Stats(math.MaxInt64).Dead {
 			b.IdleTo = new(p.State.Next)
 		}
 		add(b)
@@ -366,17 +274,14 @@ func busyOf(
 type cancelRequest struct {
 	Partitions    []busyPartition         `json:"Partitions"`
 	Cancellations []dispatch.Cancellation `json:"Cancellations"`
-	IsDryRun      bool                    `json:"IsDryRun"`
-	// IsTidying selects dispatch.Dispatcher.Tidy. IsPrefix goes with that or IsDryRun, and with one
-	// cancellation. Both need feature level 5.
+	// Either IsDryRun, which counts, or IsTidying is set. IsPrefix goes with one cancellation.
+	IsDryRun  bool `json:"IsDryRun"`
 	IsTidying bool `json:"IsTidying,omitempty"`
 	IsPrefix  bool `json:"IsPrefix,omitempty"`
-	// isByGroup keeps the results of the groups apart, at the cost of a call for each.
-	isByGroup bool
 }
 
 // cancelAtLeaders adds the results to sum. It fails only for a partition with unfinished jobs.
-// missed is the error of an idle one, on whose leader version 0.3.0 did not depend.
+// missed is the error of an idle one.
 func (n *Node) cancelAtLeaders(
 	ctx context.Context, busy []busyPartition, q cancelRequest, sum sweepResults,
 ) (missed, _ error) {
@@ -391,10 +296,7 @@ func (n *Node) cancelAtLeaders(
 	}
 	byTarget := map[target][]busyPartition{}
 	for _, p := range busy {
-		to := target{leader: n.LeaderOf(p.Partition), isIdle: p.IdleTo != nil}
-		if q.isByGroup {
-			to.group = string(p.Group)
-		}
+		to := target{n.LeaderOf(p.Partition), string(p.Group), p.IdleTo != nil}
 		byTarget[to] = append(byTarget[to], p)
 	}
 	targets := slices.Collect(maps.Keys(byTarget))
@@ -405,7 +307,7 @@ func (n *Node) cancelAtLeaders(
 		if to.isIdle && !errors.Is(err, ErrRemote) { // Only a backlog needs remote storage.
 			return outcome{results, err}, nil
 		}
-		return outcome{results: results}, unlessOlder(err)
+		return outcome{results: results}, err
 	})
 	for i, to := range targets {
 		if sum[to.group] == nil {
@@ -420,6 +322,9 @@ func (n *Node) cancelAtLeaders(
 func (n *Node) handleCancel(
 	ctx context.Context, _ string, q *cancelRequest,
 ) ([]dispatch.Cancelled, error) {
+	if !q.IsDryRun && !q.IsTidying { // A count must not pass for a cancellation.
+		return nil, fmt.Errorf("%w: only a partition's cutoffs cancel jobs", ErrRefused)
+	}
 	ends, unconfirmed := n.confirmedEnds(ctx, q.Partitions)
 	// This opens no queue for a group that has neither unfinished jobs nor a backlog.
 	busy := slices.DeleteFunc(slices.Clone(q.Partitions), func(p busyPartition) bool {
@@ -427,7 +332,7 @@ func (n *Node) handleCancel(
 		return !ok || p.IdleTo != nil && end <= *p.IdleTo
 	})
 	sum := make([]dispatch.Cancelled, len(q.Cancellations))
-	if len(sum) == 1 && n.KeepsCutoffs() {
+	if len(sum) == 1 {
 		sum[0].MayHaveDead = q.IsPrefix || n.mayHaveDead(q.Partitions, q.Cancellations[0].ID)
 	}
 	for some := range slices.Chunk(busy, sweepCallsMax) { // Each call has a large result.
@@ -455,7 +360,7 @@ func (n *Node) mayHaveDead(among []busyPartition, id []byte) bool {
 func (n *Node) confirmedEnds(
 	ctx context.Context, busy []busyPartition,
 ) (map[share.Partition]batch.Offset, error) {
-	ctx, cancel := context.WithTimeout(ctx, plainSweepMax)
+	ctx, cancel := context.WithTimeout(ctx, confirmWaitMax)
 	defer cancel()
 	ends := map[share.Partition]batch.Offset{}
 	for _, p := range busy {
@@ -498,7 +403,7 @@ func (n *Node) cancelIn(
 		results = make([]dispatch.Cancelled, 1)
 		results[0], err = n.Dispatcher.CountByPrefix(ctx, group, p.Partition, q.Cancellations[0].ID)
 	default:
-		results, err = n.Dispatcher.CancelJobs(ctx, group, p.Partition, q.Cancellations, q.IsDryRun)
+		results, err = n.Dispatcher.CountByID(ctx, group, p.Partition, q.Cancellations)
 	}
 	if p.IdleTo != nil && errors.Is(err, dispatch.ErrNotSubscribed) {
 		return nil, nil // The members have left before their first fetch.

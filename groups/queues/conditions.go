@@ -30,8 +30,6 @@ type report struct {
 	// Ordered and Unique list topics whose keys or schedule IDs the leaders sample; see keyWatch.
 	Ordered []string `json:"Ordered,omitempty"`
 	Unique  []string `json:"Unique,omitempty"`
-	// Plain lists the topics of the groups that mayHoldJobs does not select; see hasPlainGroups.
-	Plain []string `json:"Plain,omitempty"`
 	// InOrder lists the topics of ordered queues with another name; see Node.IsOrdered.
 	InOrder []string `json:"InOrder,omitempty"`
 }
@@ -44,7 +42,7 @@ type receivedReport struct {
 func (r *report) hasFindings() bool {
 	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count,
 		r.Stalls.Count, r.KeyOrder.Count, r.OldJobs.Count, r.Unattended.Count, r.Repeats.Count) > 0 ||
-		r.Overtaken.Count > 0 || len(r.Ordered)+len(r.Unique)+len(r.Plain)+len(r.InOrder) > 0
+		r.Overtaken.Count > 0 || len(r.Ordered)+len(r.Unique)+len(r.InOrder) > 0
 }
 
 func (r *report) merge(other *report) {
@@ -66,12 +64,11 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 	}
 	received := receivedReport{at: n.o.Replicas.Clock().Elapsed()}
 	received.merge(q)
-	received.Ordered, received.Unique, received.Plain = q.Ordered, q.Unique, q.Plain
-	received.InOrder = q.InOrder
+	received.Ordered, received.Unique, received.InOrder = q.Ordered, q.Unique, q.InOrder
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
 	n.monitor.mu.reports[q.Node] = received
-	sampled, plain, ordered := map[subject]bool{}, map[string]bool{}, map[string]bool{}
+	sampled, ordered := map[subject]bool{}, map[string]bool{}
 	for _, r := range n.monitor.mu.reports {
 		for i := 0; i < len(r.Ordered) && received.at-r.at < reportLifetime; i++ {
 			sampled[subject{topic: r.Ordered[i]}] = true
@@ -79,14 +76,10 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 		for i := 0; i < len(r.Unique) && received.at-r.at < reportLifetime; i++ {
 			sampled[subject{topic: r.Unique[i], isIDs: true}] = true
 		}
-		for i := 0; i < len(r.Plain) && received.at-r.at < reportLifetime; i++ {
-			plain[r.Plain[i]] = true
-		}
 		for i := 0; i < len(r.InOrder) && received.at-r.at < reportLifetime; i++ {
 			ordered[r.InOrder[i]] = true
 		}
 	}
-	n.plainTopics.Store(&plain)
 	n.orderedTopics.Store(&ordered)
 	n.keys.announced.Store(&sampled)
 	return none{}, nil

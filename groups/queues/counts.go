@@ -22,7 +22,7 @@ type CountQuery struct {
 	Unfinished bool   `json:"Unfinished"`
 	// DeadLetters needs Read on the group's dead-letter topic.
 	DeadLetters bool `json:"DeadLetters"`
-	// Details asks for Counts.Retries and Counts.History. The first release ignores it.
+	// Details asks for Counts.Retries and Counts.History.
 	Details bool `json:"Details,omitempty"`
 }
 

@@ -22,9 +22,6 @@ import (
 // indexRetry is the pause after a partition's index was not ready.
 const indexRetry = 50 * time.Millisecond
 
-// KeepsCutoffs reports whether the node or cluster has the feature level for cutoffs.
-func (n *Node) KeepsCutoffs() bool { return n.o.Replicas.KeepsCutoffs() }
-
 func (l *leaderLog) HasCutoffs() bool {
 	s := l.p.Schedule()
 	return s != nil && s.HasCutoffs()
@@ -54,15 +51,12 @@ func (l *leaderLog) Claimed(from batch.Offset) {
 	}
 }
 
-func (l *leaderLog) NeedsPins() bool { return l.HasSchedule() && l.n.KeepsCutoffs() }
-
 func (l *leaderLog) Pin(ctx context.Context, ids []string) error {
 	_, err := l.p.PinJobs(ctx, ids)
 	return err
 }
 
-// expectRedriven keeps redriven jobs within the reach of cancellations, even if their sender was
-// below feature level 5, and has pinned nothing.
+// expectRedriven keeps redriven jobs within the reach of cancellations, even after their pins end.
 func expectRedriven(p *partition.Partition, b batch.Batch) {
 	var hashes []uint64
 	_ = dispatch.EachRecord(b, func(_ batch.Offset, r batch.Record) { // The partition has checked b.
@@ -87,7 +81,7 @@ type VoidQuery struct {
 	Jobs      []NamedJob      `json:"Jobs"`
 	// Pins lets later cancellations reach the jobs, even if an older version wrote their dead letters.
 	Pins bool `json:"Pins"`
-	// KeepsPins limits Pins to the IDs that have no pin. An older leader pins them all.
+	// KeepsPins limits Pins to the IDs that have no pin.
 	KeepsPins bool `json:"KeepsPins,omitempty"`
 }
 
@@ -100,7 +94,7 @@ type VoidJobs struct {
 
 var voidCall = Call[VoidQuery, VoidJobs]{Name: "void jobs of share group"}
 
-// AskVoid sends a query to the partition's leader. KeepsCutoffs must be true.
+// AskVoid sends a query to the partition's leader.
 func (n *Node) AskVoid(ctx context.Context, group string, q *VoidQuery) (VoidJobs, error) {
 	found, err := voidCall.At(ctx, n, n.LeaderOf(q.Partition), group, q)
 	if err == nil && len(found.IsVoid) != len(q.Jobs) {

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
@@ -34,8 +33,6 @@ type monitor struct {
 	n      *Node
 	tasks  *task.Group
 	wakeUp task.Signal
-	// isAwake is false while the broker has no share groups.
-	isAwake atomic.Bool
 
 	// Only the monitor's goroutine uses these fields.
 	trends      map[string]trend   // by group
@@ -77,8 +74,6 @@ func (m *monitor) start() {
 }
 
 func (m *monitor) runWhileNeeded() {
-	m.isAwake.Store(true)
-	defer m.isAwake.Store(false)
 	clock := m.n.o.Replicas.Clock()
 	for isNeeded := true; isNeeded && !task.IsClosed(m.tasks.Done()); {
 		began := clock.Elapsed()
@@ -143,7 +138,6 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 			r.Stalls.add(s.text(g.ID))
 		}
 		r.addSampledTopics(image, g.ID, partitions)
-		r.Plain = append(r.Plain, plainTopics(image, g.ID, partitions)...)
 		r.InOrder = append(r.InOrder, orderedTopics(image, g.ID, partitions)...)
 		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
 	}
@@ -157,7 +151,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 }
 
 // send sends the visit requests, the samples of keys and the health report. It waits for no other
-// broker, because the next round sends new ones. A broker of an older version may reject the RPCs.
+// broker, because the next round sends new ones.
 func (m *monitor) send(visits map[int32][]visit, r *report) {
 	ctx := m.tasks.Context()
 	visitCall.Each(m.n, visits).WaitFor(ctx, 0)

@@ -52,7 +52,6 @@ type Node struct {
 	peers     *cluster.Peers
 	monitor   *monitor
 	transfers *transfers
-	canceller *canceller
 	keeper    *keeper
 	keys      keyWatch
 
@@ -62,15 +61,15 @@ type Node struct {
 	holdingShards atomic.Pointer[holdingShards]
 	// outageUntil is a monotonic time; see outageFor.
 	outageUntil atomic.Int64
-	// These have the topics of report.Plain and report.InOrder, from all brokers.
-	plainTopics, orderedTopics atomic.Pointer[map[string]bool]
+	// orderedTopics has the topics of report.InOrder, from all brokers.
+	orderedTopics atomic.Pointer[map[string]bool]
 }
 
 // Open starts a Node and registers its RPC handlers. The Node must be closed before
 // o.Groups and o.Replicas.
 func Open(o Options) *Node {
 	n := &Node{o: o, peers: o.Replicas.Peers(), transfers: newTransfers()}
-	n.monitor, n.canceller = newMonitor(n), newCanceller(n)
+	n.monitor = newMonitor(n)
 	n.keeper = &keeper{n: n, tasks: task.NewGroup(), oldLetters: oldLetters{added: task.NewSignal()}}
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
@@ -85,7 +84,6 @@ func Open(o Options) *Node {
 	}
 	n.monitor.start()
 	n.keeper.start()
-	o.Replicas.SetJobCanceller(n.canceller)
 	o.Replicas.SetOrderWatcher(n)
 	return n
 }
@@ -94,7 +92,6 @@ func Open(o Options) *Node {
 func (n *Node) Close() {
 	n.monitor.tasks.Stop()
 	n.transfers.tasks.Stop()
-	n.canceller.tasks.Stop()
 	n.keeper.tasks.Stop()
 	n.Dispatcher.Close()
 }
@@ -123,13 +120,17 @@ func (n *Node) now() clock.UnixMs { return clock.ToMs(n.o.Replicas.Clock().Now()
 func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 	c := n.config(group)
 	numbers, retry := n.o.Limits.Effective(c), c.OverrideRetry(retry)
+	waitingMax, backlogMax := ledger.WaitingMax, ledger.BacklogMax
+	if len(group) > share.LargeStateIDBytesMax {
+		waitingMax, backlogMax = ledger.WaitingMaxSmall, ledger.BacklogMaxSmall
+	}
 	return dispatch.Settings{
 		Rules: ledger.Rules{
 			Lock:          milliseconds(numbers[metadata.ShareLockDuration]),
 			DeliveryLimit: int16(numbers[metadata.ShareDeliveryLimit]),
 			LocksMax:      int(numbers[metadata.ShareRecordLocks]),
-			WaitingMax:    n.waitingMax(group),
-			BacklogMax:    n.backlogMax(group),
+			WaitingMax:    waitingMax,
+			BacklogMax:    backlogMax,
 			CanRenew:      !c.NoRenewal, WritesDeadLetters: c.DeadLetterTopic != "",
 			OrdersByKey: c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
 			IsUnique: c.Queue.IsUnique,
@@ -144,29 +145,6 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 		ReadsCommitted: c.ReadsCommitted, DeadLetterTopic: c.DeadLetterTopic,
 		CopiesRecord: !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
 	}
-}
-
-// waitingMax returns the limit on records that await a retry in one partition. The limit is small
-// until the cluster is upgraded, because the first release cannot read large share states. It is
-// also small if the group ID is too long for a large state.
-func (n *Node) waitingMax(group string) int {
-	if len(group) > share.LargeStateIDBytesMax ||
-		!n.o.Replicas.Supports(metadata.FeatureLargeStates) {
-		return ledger.WaitingMaxSmall
-	}
-	return ledger.WaitingMax
-}
-
-// backlogMax returns how far a cancellation reaches into the backlog of one partition. The first
-// release cannot read a state with unread records.
-func (n *Node) backlogMax(group string) int {
-	switch {
-	case !n.o.Replicas.Supports(metadata.FeatureLargeStates):
-		return 0
-	case len(group) > share.LargeStateIDBytesMax:
-		return ledger.BacklogMaxSmall
-	}
-	return ledger.BacklogMax
 }
 
 // Leading returns a partition that this node leads.

@@ -11,9 +11,9 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// A dead letter from below feature level 5 has no pin, so no leader knows that its ID has a job. A
-// coordinator therefore checks a group's dead letters once after its start, and pins what is
-// missing. Until then, its holds tell the leaders that any ID may have a dead job.
+// A dead letter in the format of version 0.4.0 has no pin, so no leader knows that its ID has a
+// job. A coordinator therefore checks a group's dead letters once after its start, and pins what
+// is missing. Until then, its holds tell the leaders that any ID may have a dead job.
 
 // letterSourcesMax bounds the sources that a node remembers. Beyond it, they are checked again.
 const letterSourcesMax = 1 << 16
@@ -84,10 +84,8 @@ func (k *keeper) unpinnedIn(
 	}
 	isPinned := map[metadata.TopicID]bool{}
 	for topic := range asked {
-		pinsAll := k.n.KeepsCutoffs() && !hasLetters[topic]
-		isPinned[topic] = k.oldLetters.note(letterSource{g.ID, topic, letters.ID}, pinsAll)
-		// A pin would give a single node the mark of level 5. Its first cancellation does that anyway.
-		if !isPinned[topic] && k.n.o.Replicas.IsEnabled(metadata.FeatureCutoffs) {
+		isPinned[topic] = k.oldLetters.note(letterSource{g.ID, topic, letters.ID}, !hasLetters[topic])
+		if !isPinned[topic] {
 			k.oldLetters.added.Notify()
 		}
 	}

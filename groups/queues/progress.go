@@ -13,8 +13,7 @@ func (n *Node) handleProgress(_ context.Context, group string, p *dispatch.Progr
 	return none{}, nil
 }
 
-// BroadcastProgress implements dispatch.Host. An older broker rejects the RPC and lets the member's
-// locks expire.
+// BroadcastProgress implements dispatch.Host.
 func (h host) BroadcastProgress(group string, p dispatch.Progress) {
 	b := h.o.Replicas.Broker()
 	if b == nil {

@@ -16,7 +16,7 @@ func (n *Node) handleReservation(
 	return n.HandleReservation(group, *r), nil
 }
 
-// Reserve implements dispatch.Host. An older broker rejects the RPC, and so gives no verdict.
+// Reserve implements dispatch.Host.
 func (h host) Reserve(
 	ctx context.Context, group string, r dispatch.Reservation,
 ) (verdicts []dispatch.Verdict) {

@@ -23,15 +23,14 @@ import (
 
 var endsCall = Call[[]announcedStart, []leaderEnd]{Name: "ends for shares"}
 
-// announcedStart says that a group may soon need the records from an offset on. An older broker
-// sends no offset, and so announces all records.
+// announcedStart says that a group may soon need the records from an offset on.
 type announcedStart struct {
 	share.Partition
 	From batch.Offset `json:"From,omitempty"`
 }
 
 // leaderEnd has a partition's leader epoch and high watermark. The epoch is batch.NoLeaderEpoch if
-// the broker is not the leader. An older broker sends no baseline.
+// the broker is not the leader.
 type leaderEnd struct {
 	share.EpochEnd
 	Baseline entry.Position `json:"Baseline,omitzero"`

@@ -214,7 +214,7 @@ type appendRequest struct {
 	To            share.Partition `json:"To"`
 	Batch         batch.Batch     `json:"Batch"`
 	IsDeadLetters bool            `json:"IsLetters"`
-	Originals     *originals      `json:"Originals,omitempty"` // an older leader ignores them
+	Originals     *originals      `json:"Originals,omitempty"`
 }
 
 // permanentErrors lists the append errors that a batch's content causes, which a retry cannot fix.

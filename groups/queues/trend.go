@@ -60,8 +60,7 @@ func hasBacklog(old, p *Partition) bool {
 		p.Undelivered >= 0 && p.Ready > 0 && old.Ready > 0
 }
 
-// deadLettersProgressed reports whether dead-lettering has advanced or had no work to do. It cannot
-// rely on the totals alone, because a leader of an older version omits them.
+// deadLettersProgressed reports whether dead-lettering has advanced or had no work to do.
 func deadLettersProgressed(old, p *Partition) bool {
 	return old.Dead == 0 || p.Dead < old.Dead || p.Start != old.Start ||
 		p.Totals.DeadLettered != old.Totals.DeadLettered

@@ -188,7 +188,7 @@ func (m *monitor) observeWaits(overviews []groups.ShareOverview, measured [][]me
 		requests[leader] = append(requests[leader], probe{[]byte(k.group), k.partition, next[k].first})
 	}
 	for _, r := range probeCall.Each(m.n, requests).WaitFor(m.tasks.Context(), monitorInterval) {
-		results := make([]probed, len(requests[r.Node])) // An older broker rejects the RPC.
+		results := make([]probed, len(requests[r.Node])) // A failed call has no response.
 		copy(results, r.Response)
 		for i, q := range requests[r.Node] {
 			next[waitKey{string(q.Group), q.Partition}].apply(results[i], elapsed)

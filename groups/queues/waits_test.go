@@ -29,7 +29,7 @@ func TestAgeOfTheOldestReadyJob(t *testing.T) {
 		"old timestamp":    {{100, at(0), 0, nil, 0}, {101, at(0), 1, nil, 0}, {102, at(0), 1, job(0, 1), 2}},
 		"future timestamp": {{100, at(0), 1, job(0, 999), 0}, {130, at(0), 1, nil, 30}},
 		"only a marker":    {{100, at(0), 1, &probed{Offset: 1}, 0}, {900, at(0), 1, nil, 0}},
-		"older leader":     {{100, at(0), 9, &probed{}, 0}, {130, at(0), 9, &probed{}, 30}, {160, at(4), 9, &probed{}, 0}},
+		"failed probe":     {{100, at(0), 9, &probed{}, 0}, {130, at(0), 9, &probed{}, 30}, {160, at(4), 9, &probed{}, 0}},
 		"no leader":        {{100, at(0), 1, job(0, 40), 60}, {110, at(0), -1, nil, 70}},
 		"reset":            {{100, at(9), 9, nil, 0}, {101, at(0), 9, job(0, 1), 1}},
 		"backoff":          {{100, retry, 1, nil, 0}, {170, retry, 1, nil, 20}},

@@ -10,10 +10,9 @@ import (
 // moment when the group got its start offset, by a reset or by a join. The group ignores
 // the cutoffs up to there, so that it replays every record. See "Jobs" in timer/DESIGN.md.
 //
-// The baseline is stored in the form of a delta that follows no change. Older releases skip such a
-// delta, and delete it with the state, so it needs no feature level.
+// The baseline is stored in the form of a delta that follows no change.
 
-// baselineSlot is the last slot that older releases accept. They also use it for real deltas.
+// baselineSlot is the last slot of a delta. Data from before 0.6.0 may have a real one there.
 const baselineSlot = deltasMax + 1
 
 // baselineRecord has the epoch in place of a fencing token, and the serial number 0.

@@ -43,7 +43,7 @@ type Progress struct {
 	Partition Partition `json:"Partition"`
 	State     State     `json:"State"`
 	Totals    Totals    `json:"Totals"`
-	// StateEpoch is 0 for an added partition without a stored state, and from an older release.
+	// StateEpoch is 0 for an added partition without a stored state.
 	StateEpoch Token `json:"Round,omitempty"`
 	// Baseline is the position up to which the group ignores cutoffs.
 	Baseline entry.Position `json:"Baseline,omitzero"`

@@ -69,7 +69,7 @@ type Change struct {
 	// change.
 	IsSnapshot bool  `json:"IsWhole"`
 	State      State `json:"State"`
-	// Totals replaces the stored totals. It is nil if the leader runs an older release.
+	// Totals replaces the stored totals. It is nil if Serial is 0.
 	Totals *Totals `json:"Totals,omitempty"`
 }
 
@@ -108,7 +108,7 @@ type Grant struct {
 	// offset is dead-lettered at most once.
 	StateEpoch Token `json:"Round"`
 	State      State `json:"State"`
-	// Totals is nil if the coordinator runs a release that does not store totals.
+	// Totals is nil unless the claim is granted.
 	Totals *Totals `json:"Totals,omitempty"`
 	// Baseline is the position up to which the group ignores cutoffs.
 	Baseline entry.Position `json:"Baseline,omitzero"`
@@ -270,8 +270,7 @@ func (g *Group) change(c *Change) (_ Write, fits bool) {
 
 // Reset moves the group to the offset start and invalidates the fencing token. epoch is the leader
 // epoch in which the log had reached start, or NoLeaderEpoch if that is unknown. Unfinished and
-// undelivered records below start count as dropped. An older broker sends no baseline, so the
-// stored one never falls.
+// undelivered records below start count as dropped. The stored baseline never falls.
 func (g *Group) Reset(
 	p Partition, start batch.Offset, epoch batch.LeaderEpoch, baseline entry.Position,
 	at consumer.Moment, newToken func() Token,

@@ -76,7 +76,7 @@ func (s Span) Len() int64 { return int64(s.Last-s.First) + 1 }
 const unreadMark clock.UnixMs = 1
 
 // UnreadSpan returns the span of offsets that the group has not read, although it has dropped a
-// later one. Version 0.3.0 takes them for blocked records, and frees each that waits for no key.
+// later one.
 func UnreadSpan(first, last batch.Offset) Span {
 	return Span{First: first, Last: last, Phase: Blocked, Due: unreadMark}
 }

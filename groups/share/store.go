@@ -50,8 +50,7 @@ type version struct {
 	baseline          entry.Position // see baseline.go
 }
 
-// account holds a partition's totals. It is stored in a separate record, which the first release
-// ignores.
+// account holds a partition's totals. It is stored in a separate record.
 type account struct {
 	Totals
 	// initial is how many partitions the topic had when the group began to read it; 0 if unknown.

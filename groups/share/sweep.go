@@ -16,8 +16,7 @@ import (
 // compacted log always contains one complete sweep. FORMAT.md has the details.
 
 const (
-	// snapshotSpansMax is the number of spans above which a state is large. States cannot grow that
-	// far below feature level 3.
+	// snapshotSpansMax is the number of spans above which a state is large.
 	snapshotSpansMax = 120_000
 	// sliceSpansMin and sliceSpansMax bound the size of a slice. Within these bounds the slice grows
 	// with the delta, so that a sweep advances faster than the state grows.

@@ -148,8 +148,6 @@ var mappings = []mapping{
 	{partition.ErrReleasing, kerr.RequestTimedOut},
 	{validator.ErrKeyless, kerr.InvalidRecord},
 	{partition.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
-	{partition.ErrJobsNotCancelled, kerr.RequestTimedOut},
-	{batchorder.ErrAcknowledgesPredecessor, kerr.RequestTimedOut},
 	{partition.ErrOverlapping, kerr.RequestTimedOut},
 	{partition.ErrUnknownPartition, kerr.UnknownTopicOrPartition},
 	{partition.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},

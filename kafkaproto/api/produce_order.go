@@ -54,15 +54,6 @@ func (p *produceReply) beginTurn(
 	return turn
 }
 
-// checkSuccess holds back a success that could acknowledge a cancellation whose sweep has failed or
-// has never run. With cutoffs, a stored cancellation needs no sweep.
-func (p *produceReply) checkSuccess(turn batchorder.Turn) error {
-	if err := turn.CheckSuccess(); err != nil && !p.s.o.Replicas.KeepsCutoffs() {
-		return err
-	}
-	return nil
-}
-
 // endTurns reports the finished response to the connection's order.
 func (p *produceReply) endTurns() {
 	turns := p.turns

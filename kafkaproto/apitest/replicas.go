@@ -28,8 +28,6 @@ const ClusterID = "apitest-cluster-id-abc"
 type Replicas struct {
 	// Auto makes every append durable immediately. Otherwise the test must call Partition.Commit.
 	Auto bool
-	// HasCutoffs is the result of KeepsCutoffs.
-	HasCutoffs bool
 
 	mu struct {
 		sync.Mutex
@@ -132,9 +130,6 @@ func (r *Replicas) NodeID() int32 { return Node }
 func (r *Replicas) CountPending(context.Context, string) ([]pending.Count, error) {
 	return nil, nil
 }
-
-// KeepsCutoffs implements api.Replicas.
-func (r *Replicas) KeepsCutoffs() bool { return r.HasCutoffs }
 
 // ClockState implements api.Replicas. The fake does not schedule records.
 func (r *Replicas) ClockState() replication.ClockState { return replication.ClockState{} }

@@ -202,8 +202,6 @@ func (h RawHeaders) appendDigests(dst, ownID []byte) []byte {
 
 // forStorage returns h without its null message IDs, and buf for reuse. If hasOwnID is set, it also
 // removes the accepted headers. It copies into buf only if there is a header to remove.
-//
-// Brokers before version 0.4.0 cannot read the IDs of a stored batch in which one is null.
 func (h RawHeaders) forStorage(buf []byte, hasOwnID bool) (kept RawHeaders, _ []byte) {
 	at, from, copied := 0, 0, false
 	kept = h

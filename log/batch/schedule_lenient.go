@@ -6,9 +6,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch/timetext"
 )
 
-// This file has the header values that data pipelines send, and that brokers before version 0.4.0
-// refuse: nulls, negative delays, and times in microseconds or nanoseconds. Such a broker may read
-// what this one stores, so a staged record has the plain equivalent of each; see Control.Normalize.
+// This file has the header values that data pipelines send: nulls, negative delays, and times in
+// microseconds or nanoseconds. A staged record has the plain equivalent of each, with which a
+// repeated declaration is compared; see Control.Normalize.
 
 // timeOf parses the value of a header of the given kind, with parse or else as a finer time.
 func (c *Control) timeOf(

@@ -200,7 +200,6 @@ func TestNormalize(t *testing.T) {
 	}
 }
 
-// An older broker reads the message IDs of a stored batch, and fails at a null one.
 func TestAcceptedBatchHasNoNullMessageID(t *testing.T) {
 	const id = HeaderMessageID
 	accepted := fmt.Sprintf(" %s=%s", HeaderMessageAccepted, digestOf([]byte("m")).append(nil))

@@ -22,17 +22,13 @@ const (
 // ErrOvertakes refuses a batch whose predecessor was not stored.
 var ErrOvertakes = errors.New("an earlier batch for this partition may not be stored; send the batches again, in order")
 
-// ErrAcknowledgesPredecessor replaces the success of a stored batch. See Turn.CheckSuccess.
-var ErrAcknowledgesPredecessor = errors.New("this batch is stored, but an earlier one for this partition may be unfinished; send the batches again, in order")
-
 // Client tells how a client library recovers from a refusal.
 type Client uint8
 
 const (
 	// Other stands for any library. With idempotence, it resumes with its oldest batch.
 	Other Client = iota
-	// Librdkafka also does that without idempotence, on a new connection. With idempotence, it takes a
-	// batch's success for that of all earlier batches.
+	// Librdkafka also does that without idempotence, on a new connection.
 	Librdkafka
 	// Java sends new batches to a new leader while older ones are in flight to the old leader. It
 	// repeats a batch only when all older ones have ended.
@@ -104,9 +100,6 @@ type Turn struct {
 	follows bool
 	// mayFollowElsewhere says that an earlier batch may be in flight to another broker.
 	mayFollowElsewhere bool
-	// speaksForEarlier says that the client would take a success for that of the batch that this one
-	// follows, and that the batches are in no transaction.
-	speaksForEarlier bool
 }
 
 // Begin returns the turn of a batch, which need not be valid. It must be called in the order of
@@ -126,7 +119,6 @@ func (o *Order) Begin(client Client, partition uint64, b batch.Batch) Turn {
 		isRefusedHere := s.isMarked && s.epoch == b.ProducerEpoch()
 		t.mayFollowElsewhere = client == Java && b.BaseSequence() != 0 && !isRefusedHere
 		t.follows = o.mu.isFull || s.precedes(b)
-		t.speaksForEarlier = t.follows && client == Librdkafka && !b.IsTransactional()
 		s.epoch, s.first, s.next = b.ProducerEpoch(), b.BaseSequence(), (b.LastSequence()+1)&math.MaxInt32
 	}
 	s.unanswered++
@@ -180,22 +172,6 @@ func (t Turn) CheckSequence(isKnown bool, err error) error {
 		return ErrOvertakes
 	}
 	return err
-}
-
-// CheckSuccess is for a batch that has succeeded, where a stored batch can have work left that only
-// its retry completes. It fails if the success would keep the client from repeating a failed
-// predecessor. The turns of the connection's earlier requests must have ended.
-func (t Turn) CheckSuccess() error {
-	if !t.speaksForEarlier {
-		return nil
-	}
-	o := t.order
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.mu.streams[t.key].isMarked || o.mu.isFull {
-		return ErrAcknowledgesPredecessor
-	}
-	return nil
 }
 
 // End must be called once, in the order of Begin, before the batch's response is sent. isSettled

@@ -1,10 +1,6 @@
 package metadata
 
-import (
-	"fmt"
-
-	"github.com/chronosdb/chronosdb/timer/staging"
-)
+import "fmt"
 
 // FeatureLevel is the highest level that this version reads and writes. A new cluster starts at it.
 // Level 2 has the configs of share groups, and a cluster rises to it with the first change that
@@ -60,8 +56,7 @@ var (
 
 	FeatureCutoffs = Feature{5, "storing which queued jobs are cancelled or replaced"}
 
-	// Package staging, in a lower layer, has the levels of the formats of scheduled records.
-	FeatureRunControls = Feature{staging.RunControlsLevel, "a record's pause, resumption or extra run"}
+	FeatureRunControls = Feature{4, "a record's pause, resumption or extra run"}
 )
 
 // Supports reports whether the cluster's level has a feature. An image without a level supports

@@ -6,12 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/chronosdb/chronosdb/log"
-	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/dueids"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
@@ -31,15 +28,10 @@ type dueCheck struct {
 	isRewritten bool
 	// followsPause is set for errUndelivered if the batch waits for a pause instead.
 	followsPause bool
-	// replacesDue is set if the feature level has kept the batch from detaching a record.
-	replacesDue bool
 }
 
 // errUndelivered tells the caller to run awaitKept without mu, and then to stage the batch again.
 var errUndelivered = errors.New("a due record with the same schedule ID is not delivered yet")
-
-const replacedDueWarning = "a record that was due at once is not delivered, because a later record " +
-	"of its batch has its schedule ID; run chronos cluster upgrade, or send them in separate batches"
 
 // keepDueLocked returns the form in which a staged batch may be appended, and updates its info.
 // The error may be errUndelivered or errRecovering.
@@ -70,9 +62,8 @@ func (p *Partition) keepDueLocked(
 	}
 	// While deliveries are suspended, a due record is pending like any other.
 	delivers := !s.IsPaused() && p.trustsClock() && p.hasRoom()
-	hasLevel := p.node.RequireLevel == nil || p.node.RequireLevel(staging.RunControlsLevel) == nil
 	k := staging.Keeping{
-		UndeliveredEnd: due.PendingEnd, MayDetach: delivers && hasLevel,
+		UndeliveredEnd: due.PendingEnd, MayDetach: delivers,
 		ReplacesJobs: st.cfg.ReplacesJobs, FindVoids: st.findVoids(func(uint64) bool { return true }),
 		Here: staging.SupersededRef{Partition: p.index, Before: p.nextPosition()},
 	}
@@ -84,7 +75,7 @@ func (p *Partition) keepDueLocked(
 		st.due.waitsFor = kept.WaitsFor
 		return nil, errUndelivered
 	}
-	st.due.isRewritten, st.due.replacesDue = true, delivers && kept.Replaced > 0
+	st.due.isRewritten = true
 	return kept.Batch, err
 }
 
@@ -120,8 +111,7 @@ func (p *Partition) awaitReplaced(ctx context.Context, ids []string, st *appendS
 		isCancelled[id] = true
 	}
 	hashes := recordid.Hashes(slices.DeleteFunc(ids, func(id string) bool { return isCancelled[id] }))
-	_, err := p.awaitIDs(ctx, hashes, false, st)
-	return err
+	return p.awaitIDs(ctx, hashes, false, st)
 }
 
 // awaitDetached waits until this partition has delivered the detached records that a batch for any
@@ -131,35 +121,27 @@ func (p *Partition) awaitDetached(ctx context.Context, st *appendState) error {
 	if len(cancelled) == 0 || st.txnStaged || !p.mu.dueIDs.MayHaveDetached() {
 		return nil
 	}
-	hasWaited, err := p.awaitIDs(ctx, recordid.Hashes(cancelled), true, st)
-	if hasWaited && !p.node.Manual && !p.node.KeepsCutoffs() {
-		// A sweep spares the deliveries of its cancellation's own millisecond.
-		task.Sleep(clock.Real(), time.Millisecond, ctx.Done())
-	}
-	return err
+	return p.awaitIDs(ctx, recordid.Hashes(cancelled), true, st)
 }
 
 // awaitIDs waits for the delivery of the detached records with the hashed IDs, or of the others.
 func (p *Partition) awaitIDs(
 	ctx context.Context, hashes []uint64, isDetached bool, st *appendState,
-) (hasWaited bool, _ error) {
+) error {
 	if len(hashes) == 0 {
-		return false, nil
+		return nil
 	}
 	err := p.withinRelease(ctx, st.isRelease, func(ctx context.Context) error {
 		inherited, end := p.undelivered(hashes, isDetached)
-		var err error
-		hasWaited, err = p.awaitInherited(ctx, inherited, hashes, isDetached)
-		if err != nil || end == 0 {
+		if err := p.awaitInherited(ctx, inherited, hashes, isDetached); err != nil || end == 0 {
 			return err
 		}
-		hasWaited = true
 		return p.awaitDue(ctx, end)
 	})
 	if p.closed.Load() {
-		return false, nil // An offline partition must not fail the batches of the others.
+		return nil // An offline partition must not fail the batches of the others.
 	}
-	return hasWaited, err
+	return err
 }
 
 // undelivered returns what awaitIDs has to wait for: the IDs of earlier leaders or nil, and a
@@ -183,9 +165,9 @@ func (p *Partition) undelivered(
 // have one of the hashed IDs. inherited may be nil.
 func (p *Partition) awaitInherited(
 	ctx context.Context, inherited *dueids.Inherited, hashes []uint64, isDetached bool,
-) (hasWaited bool, _ error) {
+) error {
 	if inherited == nil {
-		return false, nil
+		return nil
 	}
 	readCtx, mayHave := ctx, inherited.MayHavePending
 	if p.node.Manual { // Like a recovery, the read then runs in the caller.
@@ -195,12 +177,12 @@ func (p *Partition) awaitInherited(
 		mayHave = inherited.MayHaveDetached
 	}
 	if err := inherited.Read(readCtx, p.logOf(progress.Staging)); err != nil || !mayHave(hashes) {
-		return false, err
+		return err
 	}
 	if err := p.AwaitSchedule(ctx); err != nil {
-		return false, err
+		return err
 	}
-	return true, p.awaitDue(ctx, inherited.End())
+	return p.awaitDue(ctx, inherited.End())
 }
 
 // awaitKept waits for what keepDueLocked has named.
@@ -209,8 +191,7 @@ func (p *Partition) awaitKept(ctx context.Context, check *dueCheck) error {
 		return p.awaitPauses(ctx)
 	}
 	if check.inherited != nil {
-		_, err := p.awaitInherited(ctx, check.inherited, check.ids, false)
-		return err
+		return p.awaitInherited(ctx, check.inherited, check.ids, false)
 	}
 	return p.awaitDue(ctx, check.waitsFor)
 }

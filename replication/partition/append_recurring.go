@@ -95,7 +95,7 @@ func (st *appendState) describeRecurring(r *progress.AppendResult) {
 		r.Notices = append(r.Notices, fmt.Sprintf("the declaration of %q"+UnchangedNotice, id))
 	}
 	missesSome := len(n.Offline) > 0 && len(n.Declarations) > 0
-	if len(n.Recurring) == 0 && len(n.Running) == 0 && !st.isForgetful && !missesSome {
+	if len(n.Recurring) == 0 && len(n.Running) == 0 && !missesSome {
 		return
 	}
 	// Duplicates and unchanged declarations are not staged with their IDs, and replace nothing.
@@ -134,9 +134,6 @@ func (st *appendState) describeReplacement(r *progress.AppendResult, id string) 
 		n.Declarations[id].Count > 0 {
 		warn("counts its runs from 0, and repeats any that it has had in partition %d, which is "+
 			"offline: if it is not new, cancel it now", n.Offline[0])
-	} else if st.isForgetful && n.Declarations[id].Count > 0 {
-		warn("would start afresh if it were declared after its last run: to prevent that, upgrade all " +
-			"brokers, and run chronos cluster upgrade")
 	}
 }
 

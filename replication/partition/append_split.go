@@ -7,7 +7,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/replication/recordid"
@@ -64,11 +63,6 @@ func (p *Partition) cutPlainPartLocked(b batch.Batch, s *splitBatch, w *written)
 	bounds := slices.Concat([]int{0}, w.info.Cuts)
 	if w.info.EndsPlain {
 		bounds = append(bounds, b.Count())
-	}
-	// An older leader would answer a retry by appending the earlier pieces again.
-	if check := p.node.RequireLevel; len(bounds) > 2 && b.ProducerID() >= 0 && check != nil &&
-		check(metadata.Release050Level) != nil {
-		return
 	}
 	s.bounds = bounds
 	s.barrier = p.staging.Load().schedule.NewBarrier(w.base, bounds[1], func() {

@@ -29,9 +29,6 @@ var (
 	// ErrNotEnoughReplicas means that the ISR is smaller than min.insync.replicas, or that an ID
 	// lookup could not reach another Raft group.
 	ErrNotEnoughReplicas = errors.New("not enough in-sync replicas")
-	// ErrJobsNotCancelled means that a batch was appended, but its cancellations may not have reached
-	// all jobs of share groups. A retry of the batch completes them.
-	ErrJobsNotCancelled = errors.New("the cancellation has not reached all share groups")
 	// ErrUndeletable means that the topic's cleanup.policy is compact only, which does not allow
 	// DeleteRecords.
 	ErrUndeletable = errors.New("the topic's cleanup policy does not allow deleting records")

@@ -21,14 +21,11 @@ import (
 
 // voiding is what a batch needs in order to void jobs.
 type voiding struct {
-	// isOn is set from feature level 5 on. Below it, append_cancel.go applies.
+	// isOn is set if the batch may void jobs, and the node serves share groups.
 	isOn bool
 	// here and elsewhere say that this partition and others may get cutoffs.
 	here, elsewhere bool
 }
-
-// KeepsCutoffs reports whether cancellations reach jobs through cutoffs.
-func (n *Node) KeepsCutoffs() bool { return n.Queues.areServed() && n.SupportsCutoffs() }
 
 // voidingIDs returns the IDs whose jobs the batch ends.
 func (st *appendState) voidingIDs() []string {
@@ -105,17 +102,15 @@ func (p *Partition) awaitCancellations(ctx context.Context, hashes []uint64, isR
 }
 
 // planVoiding completes st.voiding after the lookups.
-func (p *Partition) planVoiding(st *appendState) error {
+func (p *Partition) planVoiding(st *appendState) {
 	v, n := &st.voiding, &st.scheduleIDs
 	if !v.isOn || st.txnStaged || len(n.Cancelled) == 0 && !st.cfg.ReplacesJobs {
-		return nil
+		return
 	}
 	v.here, v.elsewhere = p.scheduleWithQueues() != nil, len(n.Jobs) > 0
-	if !v.here && !v.elsewhere {
-		return nil
+	if v.here || v.elsewhere {
+		n.SupersedeJobs()
 	}
-	n.SupersedeJobs()
-	return p.node.EnableCutoffs()
 }
 
 // findVoids returns staging.Plan.FindVoids. The result of mayHaveJob holds only under mu.

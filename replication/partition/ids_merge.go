@@ -114,7 +114,7 @@ func (p *Partition) merge(
 	job := own.Merge(here.Jobs[0][0], found, now)
 	err = p.restage(&r, st.epoch, staging.Commit{
 		Now: now, FindSuperseded: recordid.RefsOf(st.scheduleIDs.Superseded), IsLookedUp: true,
-		Running: map[string]staging.Running{id: job}, IsForgetful: !p.node.RemembersEnded(),
+		Running: map[string]staging.Running{id: job},
 	})
 	if errors.Is(err, timer.ErrFenced) {
 		return nil

@@ -31,17 +31,14 @@ func (p *Partition) lockIDs(
 	ctx context.Context, b batch.Batch, st *appendState,
 ) (release func(), err error) {
 	unlock, err := p.lockAndLookUp(ctx, b, st)
-	if err == nil {
-		if err = p.planVoiding(st); err != nil {
-			unlock()
-			return func() {}, err
-		}
-	}
-	ids := st.scheduleIDs.DeclaredIDs()
-	st.isForgetful = len(ids) > 0 && !p.node.RemembersEnded()
-	if err != nil || len(ids) == 0 || st.txnStaged {
-		// The declarations of a transaction take effect at its commit.
+	if err != nil {
 		return unlock, err
+	}
+	p.planVoiding(st)
+	ids := st.scheduleIDs.DeclaredIDs()
+	if len(ids) == 0 || st.txnStaged {
+		// The declarations of a transaction take effect at its commit.
+		return unlock, nil
 	}
 	// A held run that is due at once would keep this wait from ending, so the wait comes first.
 	if err := p.awaitReplaced(ctx, slices.Clone(st.scheduleIDs.Scheduled), st); err != nil {
@@ -118,8 +115,7 @@ func (p *Partition) dropOvertakenLocked(running map[string]staging.Running) bool
 	return len(running) < before
 }
 
-// findContinuedJobs sets n.Running to the recurring records that the batch continues. It continues
-// none if a leader does not support the lookup.
+// findContinuedJobs sets n.Running to the recurring records that the batch continues.
 func (p *Partition) findContinuedJobs(
 	ctx context.Context, b batch.Batch, n *recordid.Batch, ids []string,
 ) error {
@@ -133,25 +129,23 @@ func (p *Partition) findContinuedJobs(
 	ids = slices.DeleteFunc(ids, func(id string) bool {
 		return !isHere[id] && n.Superseded[id] == nil
 	})
-	remembers := p.node.RemembersEnded()
-	q := &recordid.Declared{IDs: ids, From: &p.index, SkipsOffline: len(n.Offline) > 0}
-	check := p.node.RequireLevel
-	mayBePaused := check == nil || check(staging.RunControlsLevel) == nil
-	if len(ids) == 0 || q.SkipsOffline && !mayBePaused {
+	if len(ids) == 0 {
 		return nil
 	}
 	// The first request has no declarations and is only a barrier. It waits until earlier
-	// cancellations have reached the partitions that have the recurring records. responses is nil
-	// after an error, or if a leader does not support the request.
-	barrier := *q
-	for _, id := range ids {
-		q.Declarations = append(q.Declarations, comparedAs(n.Declarations[id], q.SkipsOffline, remembers))
-	}
-	if q.SkipsOffline && !remembers {
-		barrier = *q // An older broker skips an offline partition only for this, which holds no run.
-	}
-	if responses, err := p.broadcastDeclared(ctx, b, &barrier); responses == nil {
+	// cancellations have reached the partitions that have the recurring records.
+	q := &recordid.Declared{IDs: ids, From: &p.index, SkipsOffline: len(n.Offline) > 0}
+	if _, err := p.broadcastDeclared(ctx, b, new(*q)); err != nil {
 		return err
+	}
+	for _, id := range ids {
+		d := n.Declarations[id]
+		if q.SkipsOffline {
+			// An offline partition may have a cancellation that has not reached the pending record yet,
+			// so even the same declaration must replace that record.
+			d = d.Changed()
+		}
+		q.Declarations = append(q.Declarations, d)
 	}
 	// The second request reads the recurring records, and holds those that change.
 	responses, err := p.broadcastDeclared(ctx, b, q)
@@ -160,20 +154,6 @@ func (p *Partition) findContinuedJobs(
 	}
 	n.Continue(ids, responses)
 	return err
-}
-
-// comparedAs returns the form in which a declaration is looked up. An offline partition may have a
-// cancellation that has not reached the pending record yet, so a declaration must then replace that
-// record even if it is the same. With older brokers, it inherits only a pause.
-func comparedAs(d staging.Declaration, isAnyOffline, areAllNew bool) staging.Declaration {
-	switch {
-	case !isAnyOffline:
-		return d
-	case areAllNew:
-		return d.Changed()
-	default:
-		return staging.Restarting
-	}
 }
 
 // endUnusedHolds asks for the release of the recurring records that the batch did not replace after
@@ -190,15 +170,14 @@ func (p *Partition) endUnusedHolds(ctx context.Context, b batch.Batch, st *appen
 	if len(q.IDs) == 0 {
 		return
 	}
-	// Wait even if the client has gone, or an older broker could end the holds of a later batch.
+	// The holds must end even if the client has gone.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), declareWaitMax)
 	defer cancel()
 	_, _ = p.broadcastDeclared(ctx, b, q) // After a failure, the holds are checked later.
 }
 
 // broadcastDeclared sends q to all Raft groups of the topic, including the local one. See
-// respondToDeclared for the kinds of request. Both results are nil if one of the leaders does not
-// support the request.
+// respondToDeclared for the kinds of request.
 func (p *Partition) broadcastDeclared(
 	ctx context.Context, b batch.Batch, q *recordid.Declared,
 ) (responses []*recordid.Continued, err error) {
@@ -209,7 +188,8 @@ func (p *Partition) broadcastDeclared(
 	}
 	for _, f := range found {
 		if f.Continued == nil {
-			return nil, nil
+			return nil, fmt.Errorf("%w: a leader of topic %s has left out its recurring records",
+				ErrStorage, p.topic)
 		}
 		responses = append(responses, f.Continued)
 	}
@@ -274,9 +254,7 @@ func (p *Partition) addContinued(
 	isChanged := false
 	err := s.EachContinuedJob(ctx, q.IDs, recordid.Hashes(q.IDs), q.Declarations,
 		func(i int, found staging.Running) {
-			if job, ok := q.Adapt(found); ok {
-				response.Jobs[i] = append(response.Jobs[i], job)
-			}
+			response.Jobs[i] = append(response.Jobs[i], found)
 			isChanged = isChanged || !found.IsSame && !found.Restarts
 			if found.IsHeld() && (q.From == nil || *q.From != p.index) {
 				moving = append(moving, q.IDs[i])

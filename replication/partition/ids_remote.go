@@ -128,20 +128,10 @@ func (st *appendState) mergeLookupResults(all []*recordid.LookupResult) {
 				n.AddRecurring(ids[i], partition)
 			}
 		}
-		st.mergeDuplicates(f)
-	}
-}
-
-func (st *appendState) mergeDuplicates(f *recordid.LookupResult) {
-	for n, i := range f.Duplicates {
-		if st.messageIDs == nil || uint(i) >= uint(len(st.messageIDs.IDs())) {
-			continue
-		}
-		if n < len(f.DuplicatesAt) {
-			st.messageIDs.MarkRemote(i, f.DuplicatesAt[n])
-		} else {
-			st.messageIDs.MarkRemote(i, 0)
-			st.sweep.lacksTimes = true
+		for _, i := range f.Duplicates {
+			if st.messageIDs != nil && uint(i) < uint(len(st.messageIDs.IDs())) {
+				st.messageIDs.MarkRemote(i)
+			}
 		}
 	}
 }
@@ -256,10 +246,7 @@ func (st *appendState) lookupResult() *recordid.LookupResult {
 	n := &st.scheduleIDs
 	f := &recordid.LookupResult{Offline: n.Offline}
 	if st.messageIDs != nil {
-		f.Duplicates, f.DuplicatesAt = st.messageIDs.Remote()
-	}
-	if len(n.Cancelled) == 0 {
-		f.DuplicatesAt = nil // Only a sweep needs them.
+		f.Duplicates = st.messageIDs.Remote()
 	}
 	f.Superseded, f.InTxn, f.Jobs = byIndex(n.Superseded, n), byIndex(n.InTxn, n), byIndex(n.Jobs, n)
 	f.Recurring = byIndex(n.Recurring, n)

@@ -29,9 +29,6 @@ func (p *Partition) lockAndLookUp(
 	if len(all) == 0 {
 		return release, nil
 	}
-	if st.voiding.isOn && len(st.scheduleIDs.Cancelled) > 0 {
-		p.awaitFloors(ctx)
-	}
 	if err := p.awaitDetached(ctx, st); err != nil {
 		return release, err
 	}

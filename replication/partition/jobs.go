@@ -60,10 +60,7 @@ func (p *Partition) Baseline() entry.Position {
 // PinJobs keeps schedule IDs within the reach of cancellations for as long as their dead letters
 // can exist. It returns a position after all records that the partition has accepted.
 func (p *Partition) PinJobs(ctx context.Context, ids []string) (next entry.Position, err error) {
-	if _, err = p.ensureStaging(); err == nil {
-		err = p.node.EnableCutoffs()
-	}
-	if err != nil {
+	if _, err = p.ensureStaging(); err != nil {
 		return next, err
 	}
 	commands, now := make([]staging.Command, 0, len(ids)), clock.ToMs(p.node.Clock.Now())
@@ -82,16 +79,12 @@ func (p *Partition) PinJobs(ctx context.Context, ids []string) (next entry.Posit
 
 // CancelJobsByPrefix voids the delivered records whose schedule IDs have a prefix.
 func (p *Partition) CancelJobsByPrefix(ctx context.Context, prefix string) error {
-	p.awaitFloors(ctx)
 	if p.scheduleWithQueues() == nil || len(prefix) > staging.CommandIDMax {
 		return nil
 	}
-	err := p.node.EnableCutoffs()
-	if err == nil {
-		_, err = p.Command(ctx, []staging.Command{{
-			Op: staging.OpCancelJobsByPrefix, ID: []byte(prefix), Key: entry.Key{Position: p.nextPosition()},
-		}})
-	}
+	_, err := p.Command(ctx, []staging.Command{{
+		Op: staging.OpCancelJobsByPrefix, ID: []byte(prefix), Key: entry.Key{Position: p.nextPosition()},
+	}})
 	return err
 }
 
@@ -128,14 +121,14 @@ func (p *Partition) appendCancellation(
 ) (future *timer.CommandFuture, end batch.Offset, err error) {
 	defer p.siblings().begin()()
 	st := &appendState{cfg: p.config.Load(), epoch: p.LeaderEpoch()}
-	st.voiding.isOn, st.scheduleIDs.Cancelled = p.node.KeepsCutoffs(), []string{id}
+	st.voiding.isOn, st.scheduleIDs.Cancelled = p.node.Queues.areServed(), []string{id}
 	unlock, plan := func() {}, staging.Plan{}
 	header, _, err := staging.OperatorCancellation(id, plan)
 	if err == nil && !isLocal {
 		unlock, err = p.lockIDs(ctx, header, st)
 	} else if err == nil {
-		p.awaitFloors(ctx)
-		err = errors.Join(p.findUnmatched(st), p.planVoiding(st))
+		err = p.findUnmatched(st)
+		p.planVoiding(st)
 	}
 	defer unlock()
 	if err != nil || len(st.scheduleIDs.Unmatched) > 0 {

@@ -64,14 +64,6 @@ type Node struct {
 
 	// KnowsConfigs returns false while the node's topic configs may be out of date.
 	KnowsConfigs func() bool
-	// RequireLevel is staging.Plan.RequireLevel. It runs with Partition.mu held.
-	RequireLevel func(needed int) error
-	// SupportsCutoffs reports whether the feature level is at least 5. EnableCutoffs must then succeed
-	// before a cutoff or a pin is stored, and may write to the disk unless HasCutoffs is true.
-	SupportsCutoffs, HasCutoffs func() bool
-	EnableCutoffs               func() error
-	// RemembersEnded reports whether every replica keeps the memory of ended recurring records.
-	RemembersEnded func() bool
 	// KeepsOwner reports whether recurring records are stored with their owner. It runs with
 	// Partition.mu held.
 	KeepsOwner func(staging.Owner) bool
@@ -98,7 +90,6 @@ type Node struct {
 	delayed      atomic.Int32 // the producers in awaitFollowers
 	rejected     rejections
 	activity     activity
-	canceller    atomic.Pointer[JobCanceller]
 	orderWatcher atomic.Pointer[OrderWatcher]
 }
 

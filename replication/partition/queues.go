@@ -1,15 +1,12 @@
 package partition
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/lockorder"
 	"github.com/chronosdb/chronosdb/log/base/task"
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Queues connects the partitions of a node to its share groups, which open later.
@@ -57,25 +54,6 @@ func (q *Queues) needFloor(p *Partition, isFirst bool) {
 func (q *Queues) needTidying(p *Partition) {
 	if q.areServed() {
 		q.Tidying.Add(p)
-	}
-}
-
-// awaitFloors waits for at most floorPolls times floorPoll.
-const floorPoll, floorPolls = 2 * time.Millisecond, 1000
-
-// awaitFloors waits until the topic's new schedules know whether they have a queue. A single node
-// would otherwise store a cutoff that no job needs, and older versions would refuse its directory.
-func (p *Partition) awaitFloors(ctx context.Context) {
-	q := p.node.Queues
-	isUnknown := func(p *Partition) bool {
-		return p != nil && !p.closed.Load() && p.Schedule() != nil && !p.Schedule().KnowsFloor()
-	}
-	for range floorPolls {
-		if p.node.HasCutoffs() || q.hasGroups.Load() == nil || !q.exist() ||
-			!isUnknown(p) && !slices.ContainsFunc(p.siblings().all(), isUnknown) ||
-			!task.Sleep(clock.Real(), floorPoll, ctx.Done()) {
-			return
-		}
 	}
 }
 

@@ -164,7 +164,7 @@ func (p *Partition) prepareRelease(
 	}
 	st := &appendState{isRelease: true, cfg: p.config.Load()}
 	r.state = st
-	st.voiding.isOn = (r.info.Cancels > 0 || st.cfg.ReplacesJobs) && p.node.KeepsCutoffs()
+	st.voiding.isOn = (r.info.Cancels > 0 || st.cfg.ReplacesJobs) && p.node.Queues.areServed()
 	if p.siblings().all() == nil && !r.info.Recurs && !st.voiding.isOn || len(r.info.IDHashes) == 0 {
 		return r, func() {}, nil
 	}
@@ -177,7 +177,7 @@ func (p *Partition) prepareRelease(
 	}
 	c.FindSuperseded, c.Running = recordid.RefsOf(st.scheduleIDs.Superseded), st.scheduleIDs.Running
 	c.FindVoids = st.findVoids(check.mayHaveJob)
-	c.IsLookedUp, c.Declarations, c.IsForgetful = true, st.scheduleIDs.Declarations, st.isForgetful
+	c.IsLookedUp, c.Declarations = true, st.scheduleIDs.Declarations
 	if c.FindSuperseded != nil || c.FindVoids != nil || r.info.Recurs {
 		if r, err = buildReleased(p.logOf(progress.Staging), base, c); err != nil {
 			unlock()

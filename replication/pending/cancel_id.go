@@ -9,8 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-// IDCancellation cancels a schedule ID in every state, including the jobs of share groups. It needs
-// feature level 5.
+// IDCancellation cancels a schedule ID in every state, including the jobs of share groups.
 type IDCancellation struct {
 	Topic string `json:"Topic"`
 	// Partition stores the cancellation, and should be that of the pending record. IsLocal keeps it

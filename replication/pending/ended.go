@@ -39,7 +39,7 @@ var endedOp = fanOut[endedQuery, []EndedRecord]{
 	},
 }
 
-// FindEnded returns the ended record with a schedule ID, or nil. An older leader refuses the call.
+// FindEnded returns the ended record with a schedule ID, or nil.
 func (c *Operations) FindEnded(ctx context.Context, topic, id string) (*EndedRecord, error) {
 	if topic == "" { // A scope would treat this as all topics.
 		return nil, fmt.Errorf("%w: no topic was given", metadata.ErrUnknownTopic)

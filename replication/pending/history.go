@@ -76,8 +76,6 @@ var (
 			return historyAsLeader(ctx, n, olderHistory{ID: id})
 		},
 	}
-	// olderHistoryOp has its own name, so that an older broker refuses it, and does not send the first
-	// page again.
 	olderHistoryOp = fanOut[olderHistory, []partitionHistory]{
 		"older history of an ID", historyAsLeader,
 	}
@@ -132,16 +130,6 @@ func gatherHistories[Q any](
 	at historyCursor,
 ) ([]History, error) {
 	g, err := op.begin(ctx, c, s, body)
-	if err == nil && g.b != nil && op.name == olderHistoryOp.name {
-		// Version 0.4.0 refuses the call as a starting broker does, so each page would wait for it.
-		view := g.b.View()
-		for group := range g.remaining {
-			leader := view.Leadership(group).Node
-			if b := view.Broker(leader); b != nil && b.IsAlive && b.Level < metadata.Release050Level {
-				g.skipped, g.older = append(g.skipped, leader), append(g.older, leader)
-			}
-		}
-	}
 	if err == nil {
 		err = g.runPartial(ctx, leaderTimeout)
 	}
@@ -159,8 +147,6 @@ func gatherHistories[Q any](
 		}
 		view := g.b.View() // A single node responds for all partitions.
 		switch leader := view.Leadership(t.Partitions[i].Group).Node; {
-		case slices.Contains(g.older, leader):
-			part.Cause = fmt.Sprintf("its leader, broker %d, runs an older version", leader)
 		case leader == topology.NoNode || view.LacksQuorum(t.Partitions[i].Group):
 			part.Cause = "it has no leader"
 		default:

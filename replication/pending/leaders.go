@@ -239,7 +239,6 @@ type gathering[Q, A any] struct {
 
 	isPartial bool    // a partial result will do
 	skipped   []int32 // the brokers that are not called any more
-	older     []int32 // those of them that do not know the operation
 }
 
 func (g *gathering[Q, A]) plan(image *metadata.Image) error {
@@ -290,7 +289,6 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 	isOver = true
 	for _, r := range g.method().Each(g.c.peers, requests).Wait(ctx) {
 		response, err, asked := r.Response, r.Err, groups[r.Node]
-		isOlder := errors.Is(err, cluster.ErrOlderBroker)
 		switch e, isEffect := any(response).(effect); {
 		case err == nil && isEffect && !e.isDone() && g.wasInterrupted:
 			g.err = fmt.Errorf(
@@ -301,14 +299,8 @@ func (g *gathering[Q, A]) round(ctx context.Context) (isOver bool) {
 			for _, id := range asked {
 				delete(g.remaining, id)
 			}
-		case g.isPartial && (errors.Is(err, ctx.Err()) || isOlder || errors.Is(err, ErrUnavailable)):
+		case g.isPartial && (errors.Is(err, ctx.Err()) || errors.Is(err, ErrUnavailable)):
 			g.skipped = append(g.skipped, r.Node)
-			if isOlder {
-				g.older = append(g.older, r.Node)
-			}
-		case g.name == browseOp.name && isOlder:
-			g.err = fmt.Errorf("%w: broker %d runs an older version of chronos, which cannot select "+
-				"recurring records; upgrade that broker", ErrUnavailable, r.Node)
 		case errors.Is(err, errRetry), errors.Is(err, cluster.ErrNoResponse):
 			g.wasInterrupted = g.wasInterrupted || r.Node != topology.NoNode
 			for _, id := range asked {

@@ -44,7 +44,6 @@ type Filter struct {
 	// with ErrUnavailable rather than miss an acknowledged record, as it also does for a filter by ID.
 	ForCommand bool `json:"ForOrder,omitempty"`
 	// Recurring selects only recurring records. ByDue sorts the records of all partitions by due time.
-	// An older broker would ignore both, so it must never get such a filter. See browseOp.
 	Recurring bool `json:"Recurring,omitempty"`
 	ByDue     bool `json:"ByDue,omitempty"`
 	// Allows is applied by Operations, and also to the cursors, which contain topic names.

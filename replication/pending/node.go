@@ -13,7 +13,6 @@ type Node interface {
 	Image() *metadata.Image
 	Partition(id metadata.TopicID, index int32) (*partition.Partition, error)
 	Clock() clock.Clock
-	Require(metadata.Feature) error
 }
 
 // partitionsIn returns the partitions that have a schedule, of one topic or of all topics in name

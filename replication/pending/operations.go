@@ -30,13 +30,13 @@ type Gaps struct {
 	// Offline names the offline partitions of a single node, up to offlineNamedMax.
 	Offline []string
 	// IsLagging says that an index had not applied all acknowledged batches in time. The result may
-	// lack records, or have cancelled ones. A leader before version 0.6.0 does not report it.
+	// lack records, or have cancelled ones.
 	IsLagging bool
 }
 
 var (
 	listOp = fanOut[wireFilter, wirePage]{"list pending", listAsLeader}
-	// browseOp is listOp for a filter with Recurring or ByDue. An older broker refuses it.
+	// browseOp is listOp under a second name, which version 0.6.0 also calls.
 	browseOp = fanOut[wireFilter, wirePage]{"browse pending", listAsLeader}
 	matchOp  = fanOut[wireFilter, wireMatches]{
 		"count matching pending",
@@ -129,11 +129,8 @@ func (c *Operations) ListPending(ctx context.Context, f Filter) (page Page, _ er
 	if _, err := f.check(); err != nil {
 		return page, err
 	}
-	op, s := listOp, f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
-	if f.Recurring || f.ByDue {
-		op = browseOp
-	}
-	pages, gaps, err := op.gather(ctx, c, s, filterToWire(f))
+	s := f.Allows.scopeOf(c.node.Image(), f.Topic, f.Partition)
+	pages, gaps, err := listOp.gather(ctx, c, s, filterToWire(f))
 	gaps.IsLagging = slices.ContainsFunc(pages, isPageLagging)
 	page.Gaps = gaps
 	if err == nil {
@@ -204,11 +201,6 @@ func (c *Operations) GetPending(topic string, index int32, p entry.Position) (Re
 // Execute runs the function Execute on the partition's leader. After ErrUnavailable it is unknown
 // whether the command has taken effect.
 func (c *Operations) Execute(ctx context.Context, o Command) (Result, error) {
-	if o.Op >= PauseRecord { // An older leader would report an unknown operation as its own fault.
-		if err := c.node.Require(metadata.FeatureRunControls); err != nil {
-			return Result{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
-		}
-	}
 	return callLeader(ctx, c, executeOp, o)
 }
 

@@ -126,7 +126,7 @@ func (t overdueTotals) sorted() []Overdue {
 type overdueRequest struct {
 	AsOf timer.UnixMs `json:"AsOf"`
 	Skip bool         `json:"Skip"`
-	// Topic selects the restore of one topic, and needs metadata.FeatureTopicRestore.
+	// Topic selects the restore of one topic.
 	Topic string `json:"Topic,omitempty"`
 	// From has the key at which each partition continues, or entry.MaxKey if it is done. The other
 	// partitions have not begun.

@@ -10,8 +10,7 @@ import (
 type TopicFilter func(topic string) bool
 
 // listedTopics is the Topic of a scope that has a list of topics in its Topics field. It is not a
-// valid topic name. An older broker, which ignores the list, therefore reports an unknown topic
-// instead of responding for all topics. The text is part of the protocol and must not be reworded.
+// valid topic name. The text is part of the protocol and must not be reworded.
 const listedTopics = "(listed topics)"
 
 // scopeOf returns the scope of a list or count. A function cannot be sent to other brokers, so the

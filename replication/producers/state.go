@@ -36,10 +36,6 @@ type Entry struct {
 	IsSplit     bool          // only the staged part is stored; a retry appends the rest
 	// PlainFrom is the index of the record from which the plain part of a split batch is missing.
 	PlainFrom int32
-	// CancelMs is the append time of a batch that has started a sweep of jobs, or 0. CancelDigest
-	// identifies the IDs that it cancels. Neither is stored.
-	CancelMs     clock.UnixMs
-	CancelDigest uint64
 }
 
 // producer is the state of one producer ID.

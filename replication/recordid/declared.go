@@ -18,23 +18,10 @@ type Declared struct {
 	// EndHolds marks a third request, which is sent only if the batch did not replace the jobs after
 	// all. It releases the runs that the second request has held back.
 	EndHolds bool `json:"end_holds,omitempty"`
-	// From is the partition of the batch. A broker before version 0.6.0 omits it.
+	// From is the partition of the batch. Only a request with Declarations needs it.
 	From *int32 `json:"from,omitempty"`
 	// SkipsOffline means that the sender knows of offline partitions, and does not depend on them.
 	SkipsOffline bool `json:"skips_offline,omitempty"`
-}
-
-// Adapt returns a state in a form that the sender of q understands. ok is false if it must be left
-// out. An older sender gets Restarts only with a pause, and would forget a record that Ends.
-func (q *Declared) Adapt(job staging.Running) (_ staging.Running, ok bool) {
-	switch {
-	case q.From != nil:
-		return job, true
-	case job.HasEnded && job.Ends:
-		return staging.Running{IsSame: true}, true
-	default:
-		return job, !job.Restarts || job.IsPaused
-	}
 }
 
 // Continued is the response to Declared.

@@ -45,7 +45,7 @@ type Lookup struct {
 	Scheduled   IDs      `json:"Taken"`
 	Cancelled   IDs      `json:"Cancelled"`
 	MessageIDs  IDs      `json:"MessageIDs"`
-	// Declared, if set, replaces the lookup of IDs. An older broker ignores it.
+	// Declared, if set, replaces the lookup of IDs.
 	Declared *Declared `json:"Declared,omitempty"`
 }
 
@@ -83,13 +83,10 @@ type LookupResult struct {
 	Duplicates []int                           `json:"Duplicates,omitempty"` // indexes in MessageIDs
 	Offline    []int32                         `json:"Unasked,omitempty"`
 	Continued  *Continued                      `json:"Continued,omitempty"`
-	// Jobs is Batch.Jobs. It is sent at any feature level, which the sender may learn of first.
+	// Jobs is Batch.Jobs.
 	Jobs map[int][]staging.SupersededRef `json:"Jobs,omitempty"`
-	// Recurring has the partition of each superseded record that recurs. An older broker omits it.
+	// Recurring has the partition of each superseded record that recurs.
 	Recurring map[int]int32 `json:"Recurring,omitempty"`
-	// DuplicatesAt has the append time of each of Duplicates, if the lookup has cancellations. An
-	// older broker omits it.
-	DuplicatesAt []staging.UnixMs `json:"DuplicatesAt,omitempty"`
 }
 
 // IsEmpty reports whether the lookup has found nothing.

@@ -15,7 +15,6 @@ type Query struct {
 	repeated []bool   // the ID occurs earlier in this batch
 	live     []bool   // Check found the stored ID live, so Lookup skips it
 	remote   []bool   // the ID is live in another partition; nil if none is
-	remoteAt []UnixMs // for a remote ID, its append time there, or 0 if that is unknown
 	saves    uint64   // the tracker's save count before the last Lookup
 
 	duplicate []bool // result of Check

@@ -39,7 +39,7 @@ func (m *Tracker) LookupRemote(
 			return v, err
 		}
 		if isLive(found, now, ttlMs) {
-			q.MarkRemote(i, found)
+			q.MarkRemote(i)
 		}
 	}
 	return v, nil
@@ -61,7 +61,7 @@ func (m *Tracker) lookupRemoteInMemory(
 			continue
 		}
 		if p, ok := m.findUnsavedLocked(id, q.hashes[i]); ok && isLive(p.appended, now, ttlMs) {
-			q.MarkRemote(i, p.appended)
+			q.MarkRemote(i)
 			v.Originals[p.log] = max(v.Originals[p.log], p.end)
 			continue
 		}
@@ -69,7 +69,7 @@ func (m *Tracker) lookupRemoteInMemory(
 			if owner != producer {
 				return Result{Claimed: id}
 			}
-			q.MarkRemote(i, 0)
+			q.MarkRemote(i)
 		}
 	}
 	return v
@@ -107,42 +107,22 @@ func (m *Tracker) unsavedHashes() (hashes []uint64) {
 	return hashes
 }
 
-// Remote returns the indexes of the IDs that are live in another partition, and their append times.
-func (q *Query) Remote() (indexes []int, appended []UnixMs) {
+// Remote returns the indexes of the IDs that are live in another partition.
+func (q *Query) Remote() (indexes []int) {
 	for i, is := range q.remote {
 		if is {
-			indexes, appended = append(indexes, i), append(appended, q.remoteAt[i])
+			indexes = append(indexes, i)
 		}
 	}
-	return indexes, appended
+	return indexes
 }
 
-// MarkRemote records that the ID at index i is live in another partition. appended is its append
-// time there, or 0 if that is unknown.
-func (q *Query) MarkRemote(i int, appended UnixMs) {
+// MarkRemote records that the ID at index i is live in another partition.
+func (q *Query) MarkRemote(i int) {
 	if q.remote == nil {
-		q.remote, q.remoteAt = make([]bool, len(q.ids)), make([]UnixMs, len(q.ids))
+		q.remote = make([]bool, len(q.ids))
 	}
-	q.remote[i], q.remoteAt[i] = true, max(q.remoteAt[i], appended)
-}
-
-// AppendTime returns when the topic has accepted the ID at index i, or 0 if that is unknown. It
-// follows the lookups in the other partitions, and may read the disk.
-func (m *Tracker) AppendTime(q *Query, i int) (at UnixMs, err error) {
-	if q.isRemote(i) {
-		return q.remoteAt[i], nil
-	}
-	m.mu.Lock()
-	p, ok := m.findLocked(q.ids[i], q.hashes[i])
-	m.mu.Unlock()
-	if ok {
-		return p.appended, nil
-	}
-	_, err = m.store.Get([]byte(idPrefix+q.ids[i]), func(v []byte) (err error) {
-		at, err = timeOf(v)
-		return err
-	})
-	return at, err
+	q.remote[i] = true
 }
 
 func (q *Query) isRemote(i int) bool { return q.remote != nil && q.remote[i] }

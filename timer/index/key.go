@@ -34,10 +34,9 @@ const (
 	EntryBytesUsual  = spaceKeyBytes + 8 + 6 + 8 + 3
 	overrideKeyBytes = spaceKeyBytes + 4 + 8
 
-	// appliedVersion 6 makes version 0.4.0 rebuild the index, whose ID mappings it would misread.
-	// Those of appliedVersionMin remain valid.
+	// An index of appliedVersionMin is valid too.
 	appliedVersion, appliedVersionMin = 6, 5
-	// appliedVersionEnded does the same to version 0.5.0, while the index has ended records.
+	// appliedVersionEnded adds the number of ended records, if the index has any.
 	appliedVersionEnded = 7
 
 	appliedBytes  = 1 + 3*8 + 24 + 5*8 + 1

@@ -75,7 +75,7 @@ type model struct {
 
 // knowledge is the part of the model that ends with a leadership.
 type knowledge struct {
-	isLeader, isKnown     bool
+	isLeader              bool
 	claims                []claim
 	floorLeast, floorMost Offset
 	floorHighest          Offset // of all values of floorMost
@@ -280,7 +280,7 @@ func (m *model) finishQuery() {
 		m.seen["stale"]++
 		return
 	}
-	m.isKnown, m.floorLeast, m.floorMost = true, floor, floor
+	m.floorLeast, m.floorMost = floor, floor
 	for _, c := range m.claims {
 		m.floorLeast = min(m.floorLeast, c.from)
 		if m.now-c.at < promisedHold {
@@ -304,9 +304,6 @@ func (m *model) finishQuery() {
 
 func (m *model) check() {
 	m.tracker.CheckInvariants(m.isLeader)
-	if got := m.tracker.IsKnown(); got != m.isKnown {
-		m.fail("IsKnown is %v, want %v", got, m.isKnown)
-	}
 	if m.floorMost != None && !m.tracker.MayHaveGroups() {
 		m.fail("the tracker denies the group at %d", m.floorMost)
 	}

@@ -194,13 +194,6 @@ func (t *Tracker) MayHaveGroups() bool {
 	return t.mu.floor != None
 }
 
-// IsKnown reports whether a query has finished in this term.
-func (t *Tracker) IsKnown() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.mu.isKnown
-}
-
 // Settled returns a moment that the floor has passed, and the last Floor.PinMs.
 func (t *Tracker) Settled() (settled Moment, pinMs int64) {
 	t.mu.Lock()

@@ -12,8 +12,7 @@ import (
 )
 
 // An annotation says something about a schedule ID that does not change which records are pending.
-// It is in a header of a command batch's record. Versions before 0.6.0 never read those headers, so
-// an annotation needs no feature level.
+// It is in a header of a command batch's record.
 
 // AnnotationKind classifies an Annotation. Replay skips a kind that it does not know.
 type AnnotationKind uint8

@@ -111,8 +111,8 @@ func TestCalendarDayIntervalEndTime(t *testing.T) {
 	}
 }
 
-// An older broker must be able to parse the stored expression, and it refuses THU in capitals.
-func TestThursdayIsStoredInASpellingThatAllVersionsParse(t *testing.T) {
+// A repeated declaration is compared with the stored spelling.
+func TestThursdayIsStoredWithoutACapitalH(t *testing.T) {
 	_, options, err := stageOne(t, Plan{Now: 1_800_000_000_000}, header(batch.HeaderScheduleCron, "0 10 * * MON-THU"))
 	if want := "0 10 * * MON-Thu"; err != nil || options.Recur.Cron != want {
 		t.Errorf("the stored expression is %q, %v; want %q", options.Recur.Cron, err, want)

@@ -43,7 +43,7 @@ const (
 	// OpCancelledElsewhere removes a record whose ID was cancelled in another partition.
 	OpCancelledElsewhere Op = 9
 
-	// Version 0.3.0 cannot read the next three operations, which apply to recurring records.
+	// The next three operations apply to recurring records.
 
 	// OpPauseRecord makes a record skip its runs. Operators issue it.
 	OpPauseRecord Op = 10
@@ -53,7 +53,7 @@ const (
 	// record if Due is entry.Never.
 	OpSkip Op = 12
 
-	// The remaining operations need feature level 5. They raise a field in the row of a schedule ID
+	// The remaining operations raise a field in the row of a schedule ID
 	// (index.Row), so their order and their repetition do not matter.
 
 	// OpCancelJobs voids the delivered records that were staged before the position in Key.

@@ -109,7 +109,7 @@ func (d *Decision) schedule(
 	job.storeMemory(rec)
 	d.inheritPause(&job, options)
 	p.series.note(c.ID, d, options, &job, d.Flags&FlagDueNow != 0)
-	return d.checkLevel(options, p)
+	return nil
 }
 
 // start sets the first due time and the options of a record that continues no job.
@@ -135,35 +135,6 @@ func (d *Decision) start(c *batch.Control, options *ScheduleOptions, jitter Jitt
 		p.scratch = d.options
 	}
 	return err
-}
-
-// The feature levels at which all brokers read the newer versions of a decision.
-const (
-	extensionsLevel  = 3 // overlap policies, jitter and cron extensions
-	RunControlsLevel = 4 // pauses, extra runs, the maximum lateness and years
-)
-
-// checkLevel rejects a decision that some broker of the cluster may be unable to read.
-func (d *Decision) checkLevel(options *ScheduleOptions, p *Plan) error {
-	if options.hasRunControl() && p.RequireLevel != nil {
-		if err := p.RequireLevel(RunControlsLevel); err != nil {
-			header, what := options.runControl()
-			return headerError(header, what+err.Error())
-		}
-	}
-	if d.version < decisionVersionExtended || p.RequireLevel == nil {
-		return nil
-	}
-	err := p.RequireLevel(extensionsLevel)
-	if err == nil {
-		return nil
-	}
-	header := options.Recur.extension()
-	what := "on a recurring record, the header "
-	if header == batch.HeaderScheduleCron {
-		what = "an expression with L, W or # "
-	}
-	return headerError(header, what+err.Error())
 }
 
 // FirstDue returns the first due time of a new record that a leader appends at now. With jitter,

@@ -100,7 +100,7 @@ func (d *Decision) setOptionsIn(scratch []byte, opts *ScheduleOptions) error {
 		}
 	case opts.Recur.recurs() && !d.owner.IsZero():
 		d.version, d.options = decisionVersionOwned, d.owner.append(opts.Recur.appendExtension(d.options))
-	case opts.Recur.extension() != "":
+	case opts.Recur.isExtended():
 		d.version, d.options = decisionVersionExtended, opts.Recur.appendExtension(d.options)
 	default:
 		d.version = decisionVersionOptions

@@ -27,15 +27,15 @@ type Declaration struct {
 	// different contents.
 	Content string `json:"content"`
 	// Untraced is like Content without the headers that describe only one request, and is empty if the
-	// record has none. Content keeps them, because version 0.4.0 compares it with a digest of its own.
+	// record has none. Content keeps them, because version 0.6.0 compares it with a digest of its own.
 	Untraced string `json:"untraced,omitempty"`
-	// These fields spell out what Rule covers. A broker of version 0.4.0 neither sends nor reads them.
+	// These fields spell out what Rule covers.
 	Times      Timetable `json:"times,omitzero"`
 	Count      int32     `json:"count,omitempty"`
 	Until      UnixMs    `json:"until,omitempty"`       // or entry.Never
 	LocalFirst UnixMs    `json:"local_first,omitempty"` // see batch.Control.LocalDue
 	// WantsState is set if a batch has different records with the ID. The lookup then returns
-	// Running.Of. The other fields are for a broker before version 0.6.0, which ignores this one.
+	// Running.Of.
 	WantsState bool `json:"wants_state,omitempty"`
 }
 
@@ -150,7 +150,7 @@ func contentDigest(
 		}
 		return true
 	})
-	// Without these options, the digest must equal the one that an older broker computes.
+	// Absent options add nothing, as in the digest that version 0.6.0 computes.
 	if c.Overlap != batch.OverlapAllow || c.Jitter != 0 {
 		content.Write(fmt.Appendf(nil, "%s %d", c.Overlap, c.Jitter))
 	}

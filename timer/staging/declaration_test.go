@@ -10,8 +10,8 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// TestDigestsMatchOlderBrokers spells out the bytes that the digests of a declaration cover.
-func TestDigestsMatchOlderBrokers(t *testing.T) {
+// TestDigestsNeverChange spells out the bytes that the digests of a declaration cover.
+func TestDigestsNeverChange(t *testing.T) {
 	digest := func(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 	all := []batch.Control{
 		{Every: time.Hour, Count: 3, HasUntil: true, Until: testNow},

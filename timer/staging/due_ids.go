@@ -14,7 +14,7 @@ import (
 // index does not map the ID to it. See "Due records with one ID" in ../DESIGN.md.
 
 // flagDetached tells a detached record from an extra run. The bit has no other meaning in a
-// decision without ScheduleOptions.ID, and older versions ignore it there.
+// decision without ScheduleOptions.ID.
 const flagDetached = FlagQuotedIDs
 
 // IsDetached reports whether ScheduleOptions.ExtraRunOf, which is set, is the record's own ID.
@@ -81,7 +81,6 @@ type Kept struct {
 	// this offset are delivered. The other fields are then unset.
 	WaitsFor Offset
 	Batch    batch.Batch
-	Replaced int // the due records that only Keeping.MayDetach could have kept
 }
 
 // idUses describes the records of a batch that have one ID, by their offset deltas.
@@ -182,9 +181,7 @@ func (k *Keeping) rewrite(
 			d.Flags |= flagDetached
 			dst, err = appendWithOptions(dst, raw, d, o)
 			return err
-		case isDue && e.Delta < u.last:
-			kept.Replaced++
-		case isDue:
+		case isDue && e.Delta >= u.last:
 			info.DueIDs = append(info.DueIDs, hash)
 		}
 		info.IDHashes = append(info.IDHashes, hash)

@@ -23,8 +23,8 @@ func TestAnotherTimetableKeepsAnOverdueRun(t *testing.T) {
 			t.Errorf("%+v keeps a run that its pause skips", job)
 		}
 	}
-	if old := (Declaration{Rule: d.Rule, First: d.First}); old.Edits(earlier, testNow) || !old.Edits(d, testNow) {
-		t.Error("a broker of version 0.4.0 gets a response that it does not expect")
+	if bare := (Declaration{Rule: d.Rule, First: d.First}); bare.Edits(earlier, testNow) || !bare.Edits(d, testNow) {
+		t.Error("a declaration without a timetable must edit only its own rule")
 	}
 }
 

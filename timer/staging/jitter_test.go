@@ -80,35 +80,23 @@ func TestJitterWithinTheLimitsOfItsRecord(t *testing.T) {
 }
 
 func TestOnlyExtendedRecurrencesNeedTheNewFormat(t *testing.T) {
-	old := plan()
-	old.RequireLevel = atLevel(2)
-	for options, c := range map[string]struct {
-		version byte
-		header  string
-	}{
-		"delay=1m;jitter=1m":                  {1, ""},
-		"id=a;jitter=1m":                      {2, ""},
-		"every=1m;overlap=Allow;jitter=0":     {2, ""},
-		"cron=0 0 9 ? JUL WED":                {2, ""},
-		"every=1m;overlap= SKIP\n":            {3, batch.HeaderScheduleOverlap},
-		"every=1d;tz=Asia/Tokyo;jitter=1":     {3, batch.HeaderScheduleJitter},
-		"cron=0 9 * * fril":                   {3, batch.HeaderScheduleCron},
-		`cron=0 9 LW * *;id=a;overlap="wait"`: {3, batch.HeaderScheduleOverlap},
+	for options, version := range map[string]byte{
+		"delay=1m;jitter=1m":                  1,
+		"id=a;jitter=1m":                      2,
+		"every=1m;overlap=Allow;jitter=0":     2,
+		"cron=0 0 9 ? JUL WED":                2,
+		"every=1m;overlap= SKIP\n":            3,
+		"every=1d;tz=Asia/Tokyo;jitter=1":     3,
+		"cron=0 9 * * fril":                   3,
+		`cron=0 9 LW * *;id=a;overlap="wait"`: 3,
 	} {
 		src := clientBatch(t, compression.None, withOptions(options))
 		b, _, err := Stage(nil, src, plan())
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, decisions := staged(t, b); b[len(b)-decisionBytes] != c.version {
-			t.Errorf("%s: version %d, want %d: %+v", options, b[len(b)-decisionBytes], c.version, decisions)
-		}
-		for _, old.Transactional = range []bool{false, true} {
-			_, _, err = Stage(nil, src, old)
-			control := &batch.ControlError{}
-			if errors.As(err, &control) != (c.version == 3) || control.Header != c.header {
-				t.Errorf("%s in a cluster with old brokers: %v", options, err)
-			}
+		if _, decisions := staged(t, b); b[len(b)-decisionBytes] != version {
+			t.Errorf("%s: version %d, want %d: %+v", options, b[len(b)-decisionBytes], version, decisions)
 		}
 	}
 }

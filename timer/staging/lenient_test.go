@@ -9,9 +9,9 @@ import (
 	"github.com/chronosdb/chronosdb/log/compression"
 )
 
-// Version 0.3.0 parses the headers of a recurring record again, and refuses nulls, negative delays and microseconds.
+// A repeated declaration is compared with the stored headers, which have no nulls, negative delays or microseconds.
 // It would then start the job afresh at its next declaration.
-func TestStagedHeadersSuitOlderBrokers(t *testing.T) {
+func TestStagedHeadersArePlain(t *testing.T) {
 	job := []batch.Header{header(batch.HeaderScheduleID, "a"), header(batch.HeaderScheduleEvery, "1h"), {Key: "mine"}}
 	sent := append(slices.Clone(job),
 		batch.Header{Key: batch.HeaderScheduleTs}, batch.Header{Key: batch.HeaderScheduleCron},

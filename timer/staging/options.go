@@ -58,19 +58,10 @@ type Recurrence struct {
 // recurs reports whether r is the rule of a recurring record.
 func (r *Recurrence) recurs() bool { return r.Cron != "" || r.Every != 0 }
 
-// extension returns the header that asks for a feature that older versions lack, or "". Such a
-// recurrence needs a decision of version 3.
-func (r *Recurrence) extension() string {
-	switch {
-	case r.Overlap != batch.OverlapAllow:
-		return batch.HeaderScheduleOverlap
-	case r.Jitter.Window != 0:
-		return batch.HeaderScheduleJitter
-	case r.Cron != "" && recur.IsExtended(r.Cron):
-		return batch.HeaderScheduleCron
-	default:
-		return ""
-	}
+// isExtended reports whether the recurrence needs a decision of version 3.
+func (r *Recurrence) isExtended() bool {
+	return r.Overlap != batch.OverlapAllow || r.Jitter.Window != 0 ||
+		r.Cron != "" && recur.IsExtended(r.Cron)
 }
 
 // HasUntil reports whether the recurrence has an end time.

@@ -25,7 +25,7 @@ func TestOnlyRecurringRecordsKeepTheirOwner(t *testing.T) {
 		"recurring":      {job, Plan{Owner: owner}, 4, stored},
 		"declared again": {job, Plan{Owner: owner, Running: changed}, 4, stored},
 		"in transaction": {job, Plan{Owner: owner, Transactional: true}, 4, stored},
-		"below level 4":  {job, Plan{}, 2, Owner{}},
+		"no owner":       {job, Plan{}, 2, Owner{}},
 		"forged":         {append(job[:2:2], batch.Header{Key: "_d", Value: owner.append(nil)}), Plan{}, 2, Owner{}},
 		"single":         {[]batch.Header{job[1], timertest.TsHeader(timertest.Now + 9)}, Plan{Owner: owner}, 2, Owner{}},
 	} {

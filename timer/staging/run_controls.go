@@ -17,7 +17,7 @@ import (
 type ExtraRun struct {
 	ID      []byte        `json:"id"` // the recurring record's schedule ID
 	Overlap batch.Overlap `json:"overlap"`
-	// Of is the recurring record's position. It is not stored, and an older broker omits it.
+	// Of is the recurring record's position. It is not stored.
 	Of *entry.Position `json:"of,omitempty"`
 }
 
@@ -34,24 +34,9 @@ func (opts *ScheduleOptions) JobName() []byte {
 	return opts.ID
 }
 
-// runControl returns the header that asks for an option of this file, and the start of a sentence
-// about it. Both are empty if there is no such option.
-func (opts *ScheduleOptions) runControl() (header, what string) {
-	switch {
-	case opts.Recur.MaxLateness != 0:
-		return batch.HeaderScheduleMaxLateness, "the header "
-	case len(opts.ExtraRunOf) > 0:
-		return batch.HeaderScheduleID, "an extra run "
-	case recur.HasYears(opts.Recur.Cron):
-		return batch.HeaderScheduleCron, "an expression with a year other than * "
-	default:
-		return "", ""
-	}
-}
-
+// hasRunControl reports whether the options need a decision of version 5.
 func (opts *ScheduleOptions) hasRunControl() bool {
-	header, _ := opts.runControl()
-	return header != ""
+	return opts.Recur.MaxLateness != 0 || len(opts.ExtraRunOf) > 0 || recur.HasYears(opts.Recur.Cron)
 }
 
 // appendRunControls appends the fields that follow the owner in a decision of version 5.

@@ -74,23 +74,17 @@ func TestFirstRunsWithStartsAndLocalTimes(t *testing.T) {
 }
 
 func TestOnlyRunControlsNeedTheirFormat(t *testing.T) {
-	old := plan()
-	old.RequireLevel = atLevel(3)
-	for options, header := range map[string]string{
-		"cron=cron(0 10 ? * 2-6 *)":              "",
-		"cron=0 0 10 * * ? *":                    "",
-		"cron=0 9 * * *;start=2030-07-01T09:00Z": "",
-		"id=a;ts=2030-07-01T09:00;tz=UTC":        "",
-		"every=1m;max-lateness=10s":              batch.HeaderScheduleMaxLateness,
-		"cron=cron(0 10 * * ? 2030)":             batch.HeaderScheduleCron,
+	for options, want := range map[string]byte{
+		"cron=cron(0 10 ? * 2-6 *)":              2,
+		"cron=0 0 10 * * ? *":                    2,
+		"cron=0 9 * * *;start=2030-07-01T09:00Z": 2,
+		"id=a;ts=2030-07-01T09:00;tz=UTC":        2,
+		"every=1m;max-lateness=10s":              5,
+		"cron=cron(0 10 * * ? 2030)":             5,
 	} {
 		r, err := stageOptions(t, options, plan())
-		if want := map[bool]byte{true: 2, false: 5}[header == ""]; err != nil || r.Decision.version != want {
+		if err != nil || r.Decision.version != want {
 			t.Errorf("%s: version %d, want %d: %v", options, r.Decision.version, want, err)
-		}
-		control := &batch.ControlError{}
-		if _, err = stageOptions(t, options, old); errors.As(err, &control) != (header != "") || control.Header != header {
-			t.Errorf("%s in a cluster with old brokers: %v", options, err)
 		}
 	}
 }
@@ -113,15 +107,5 @@ func TestCommandsKeepTheirCause(t *testing.T) {
 	}
 	if _, err := ReadCommands(BuildCommands(testNow, []Command{{Op: OpSkip, Cause: 4}})); !errors.Is(err, ErrBadCommand) {
 		t.Errorf("an unknown cause gives %v", err)
-	}
-}
-
-// atLevel returns the Plan.RequireLevel of a cluster at a feature level.
-func atLevel(level int) func(int) error {
-	return func(needed int) error {
-		if level < needed {
-			return errors.New("needs an upgrade")
-		}
-		return nil
 	}
 }

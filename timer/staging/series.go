@@ -18,8 +18,7 @@ type series struct {
 	// acceptedAt is the time at which the next record was accepted, or 0 for now.
 	acceptedAt UnixMs
 	// isFinal is set if running has the result of the lookup, and the records take effect at now.
-	isFinal     bool
-	isForgetful bool
+	isFinal bool
 
 	left    map[string]leftBehind // by the earlier records of the batch
 	current Declaration           // of the record between next and note
@@ -36,14 +35,12 @@ var noSeries = Running{Restarts: true, HasEnded: true}
 func (p *Plan) newSeries() series {
 	return series{
 		declared: p.Declarations, running: p.Running, now: p.Now, isFinal: !p.Transactional,
-		isForgetful: p.IsForgetful,
 	}
 }
 
 func (c *Commit) newSeries() series {
 	return series{
 		declared: c.Declarations, running: c.Running, now: c.Now, isFinal: c.IsLookedUp,
-		isForgetful: c.IsForgetful,
 	}
 }
 
@@ -71,9 +68,6 @@ func (s *series) next(rec *batch.Record, options *ScheduleOptions) (job Running,
 	if s.hasSeveral(options.ID) {
 		job = s.follow(job, rec, options)
 	}
-	if s.isForgetful && !job.HasEnded {
-		job.Memory = nil
-	}
 	isOver := s.isFinal && options.Recur.Until < cmp.Or(s.acceptedAt, s.now) && !job.Ends &&
 		(job.Restarts || job.HasOwnTime)
 	switch {
@@ -91,12 +85,7 @@ func (s *series) follow(state Running, rec *batch.Record, options *ScheduleOptio
 	var d Declaration
 	s.current, d = declarationsOf(*rec, options)
 	switch {
-	case state.Restarts:
-		return state
-	case state.Of == nil && d.Rule != s.declared[string(options.ID)].Rule:
-		// An older broker has compared the last record, which replaces this one.
-		return Running{Restarts: true, IsPaused: state.IsPaused}
-	case state.Of == nil:
+	case state.Restarts || state.Of == nil:
 		return state
 	case state.HasEnded:
 		job := d.After(state.Memory, s.now)
@@ -121,11 +110,9 @@ func (s *series) note(id []byte, d *Decision, options *ScheduleOptions, job *Run
 	if d.Action == ActionDrop || !s.hasSeveral(id) {
 		return
 	}
-	before, r := s.stateOf(id), &options.Recur
+	r := &options.Recur
 	state := leftBehind{Running: noSeries}
 	switch {
-	case before.Of == nil && !before.Restarts:
-		return // An older broker's result is for the last record.
 	case d.Action == ActionCancel && job.Memory != nil:
 		state.Running = job.Memory.state()
 	case d.Action == ActionCancel:

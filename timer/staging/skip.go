@@ -9,7 +9,7 @@ import (
 // Cause is the reason why a command skips runs of a recurring record.
 type Cause uint8
 
-// These values are stored in the staging log. Version 0.3.0 reads only CauseNone.
+// These values are stored in the staging log.
 const (
 	// CauseNone is also the cause of the runs that an outage or the pause of a topic skips.
 	CauseNone Cause = 0

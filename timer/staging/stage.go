@@ -38,8 +38,6 @@ type Plan struct {
 	Running map[string]Running
 	// Declarations has the declarations with which those were looked up.
 	Declarations Declarations
-	// IsForgetful is set while a replica may ignore ended records, so that no new one is stored.
-	IsForgetful bool
 	// QuotedIDs is set if pending records may have IDs in JSON quotes, as older versions stored them.
 	// See Schedule.HasQuotedIDs.
 	QuotedIDs bool
@@ -48,13 +46,9 @@ type Plan struct {
 	ClockEpoch uint8
 	// JitterSeed must differ between the batches that are staged at the same Now, in any partition.
 	JitterSeed uint64
-	// RequireLevel, if set, gets the feature level of each record that older versions cannot read. An
-	// error rejects the batch. Its text follows the name of the feature in a sentence.
-	RequireLevel func(needed int) error
 	// ExtraRun, if set, applies to each single record that has control headers and no schedule ID.
 	ExtraRun *ExtraRun
-	// Owner is stored with each recurring record. It must be zero while a broker may be unable to read
-	// a decision of version 4.
+	// Owner is stored with each recurring record.
 	Owner Owner
 	// Transactional makes the records txn-staged, so that they take effect only when their transaction
 	// commits. See Release and Plain.

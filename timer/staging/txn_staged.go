@@ -62,7 +62,6 @@ type Commit struct {
 	FindVoids      FindVoids                       // as in Plan
 	Running        map[string]Running              // as in Plan
 	Declarations   Declarations                    // as in Plan
-	IsForgetful    bool                            // as in Plan
 	// IsLookedUp is set if Running is known. Otherwise the declarations stay as they were sent.
 	IsLookedUp bool
 	// KeepsTimes is set in a topic that waits for a relay. A record then keeps a due time that has

@@ -298,7 +298,7 @@ func TestSchedulesAndCancellationsInAnOutage(t *testing.T) {
 	s.store.SetHook(tiertest.Down)
 	s.call(`POST /v1/topics/q/records {"value":"wanted","schedule":{"in":"100ms"}}`, 200, "")
 	s.consume(s.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"q": {0: kgo.NewOffset().At(1)}})), "q", 1, 1)
-	// Below feature level 5, a cancellation depends on this search, so the search must not skip the backlog.
+	// A count must not skip the backlog.
 	s.call("GET /v1/schedules/jobs?topic=q&id=a", 503, "remote storage has not supplied")
 	s.check(s.kafka.ProduceSync(s.ctx, &kgo.Record{ // A cutoff needs no store.
 		Topic: "q", Headers: []kgo.RecordHeader{{Key: "chronos-schedule-cancel", Value: []byte("a")}},

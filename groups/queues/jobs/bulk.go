@@ -71,11 +71,6 @@ func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkR
 		return r, err
 	}
 	changesDead := slices.Contains(b.States, ledger.JobDead)
-	if b.Drops && changesDead {
-		if err := n.checkSelective(); err != nil {
-			return r, err
-		}
-	}
 	l, err := n.listJobs(ctx, group, q)
 	if l != nil && l.lacksLetters && !changesDead {
 		err = nil // A count must not keep the other jobs from changing.
@@ -99,7 +94,7 @@ func (n *Service) ChangeJobs(ctx context.Context, group string, b Bulk) (r BulkR
 	r.LeftOut = map[ledger.JobState]int{}
 	jobs = slices.DeleteFunc(jobs, func(j Job) bool {
 		isLeftOut := !slices.Contains(b.States, j.State) || j.DeadLetter != nil && !b.Drops &&
-			(n.checkSelective() != nil || !b.Sees(acl.Write, j.Topic))
+			!b.Sees(acl.Write, j.Topic)
 		if !isLeftOut && !b.Drops && j.obstacle != "" {
 			isLeftOut, r.Obstacle = true, cmp.Or(r.Obstacle, j.obstacle)
 		}
@@ -232,7 +227,7 @@ func (l *jobList) changeAll(b *Bulk, jobs []Job) (c ledger.Changed, _ error) {
 		for i := range jobs {
 			q.Offsets = append(q.Offsets, jobs[i].Offset)
 		}
-		c, err := atUpgradedLeader(l.ctx, l.n, changeJobsCall, q.Partition, l.group, &q)
+		c, err := changeJobsCall.At(l.ctx, l.n.Node, l.n.LeaderOf(q.Partition), l.group, &q)
 		if err != nil {
 			return ledger.Changed{}, err
 		}

@@ -32,12 +32,6 @@ const (
 
 var (
 	readCall     = queues.Call[readRequest, []byte]{Name: "read for shares"}
-	redrivenCall = queues.Call[redrivenRequest, struct{}]{
-		Name: "share group has redriven",
-		Check: func(q *redrivenRequest) error {
-			return cmp.Or(metadata.ValidTopicName(q.Topic), queues.ValidStart(q.Partition, q.Next))
-		},
-	}
 	redrivesCall = queues.Call[redrivesRequest, deadletter.Progress]{
 		Name: "change redrives of share group",
 		Check: func(q *redrivesRequest) error {
@@ -95,22 +89,6 @@ func cloneRecord(r batch.Record) batch.Record {
 	r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
 	r.Headers.Bytes = bytes.Clone(r.Headers.Bytes)
 	return r
-}
-
-// redrivenRequest marks all offsets below Next as done. It is the only change that the first
-// release knows.
-type redrivenRequest struct {
-	Topic     string          `json:"Topic"`
-	Partition share.Partition `json:"Partition"`
-	Next      batch.Offset    `json:"Next"`
-}
-
-func (n *Service) handleRedriven(
-	ctx context.Context, group string, q *redrivenRequest,
-) (struct{}, error) {
-	_, err := n.handleRedrives(ctx, group,
-		&redrivesRequest{q.Topic, q.Partition, deadletter.Change{Done: deadletter.Range(0, q.Next)}})
-	return struct{}{}, err
 }
 
 type redrivesRequest struct {
@@ -184,8 +162,7 @@ func (n *Service) openDeadLetters(
 	}
 	for _, key := range keys {
 		p := letterPartition{key, firsts[key], ends[key], known.Redrives[key.Index]}
-		// An older coordinator sends only the position.
-		p.Done = deadletter.Union(p.Done, deadletter.Range(0, max(p.first, known.Redriven[key.Index])))
+		p.Done = deadletter.Union(p.Done, deadletter.Range(0, p.first))
 		d.partitions = append(d.partitions, p)
 	}
 	return d, nil
@@ -275,17 +252,10 @@ func (d *deadLetters) content(l *letter) (*deadletter.Job, error) {
 }
 
 // change stores a change of the progress in a partition, and updates p.
-func (d *deadLetters) change(p *letterPartition, c deadletter.Change) (err error) {
+func (d *deadLetters) change(p *letterPartition, c deadletter.Change) error {
 	c.Done = deadletter.Union(c.Done, deadletter.Range(0, p.Done.Skip(0)))
-	progress := deadletter.Progress{Done: c.Done}
-	if d.n.o.Replicas.Supports(metadata.FeatureRedrives) {
-		progress, err = redrivesCall.AtCoordinator(d.ctx, d.n.Node, d.group,
-			&redrivesRequest{d.topic, p.key, c})
-	} else if next := c.Done.Skip(0); next > p.Done.Skip(0) {
-		// Only redrives without a filter get here. They work without claims.
-		_, err = redrivenCall.AtCoordinator(d.ctx, d.n.Node, d.group,
-			&redrivenRequest{d.topic, p.key, next})
-	}
+	progress, err := redrivesCall.AtCoordinator(d.ctx, d.n.Node, d.group,
+		&redrivesRequest{d.topic, p.key, c})
 	if errors.Is(err, deadletter.ErrFragmented) {
 		return fmt.Errorf("%w: %w in %s-%d; run a redrive without a filter, or delete the oldest "+
 			"records of that partition", queues.ErrRefused, err, d.topic, p.key.Index)
@@ -294,15 +264,6 @@ func (d *deadLetters) change(p *letterPartition, c deadletter.Change) (err error
 		p.Progress = progress
 	}
 	return err
-}
-
-// checkSelective refuses to single out dead letters while an older broker may be running. Its
-// redrive would send them again.
-func (n *Service) checkSelective() error {
-	if err := n.o.Replicas.Require(metadata.FeatureRedrives); err != nil {
-		return fmt.Errorf("%w: %w", queues.ErrRefused, err)
-	}
-	return nil
 }
 
 // dedupMs returns how long a topic remembers a message ID.

@@ -5,10 +5,10 @@ import (
 )
 
 func TestRedrivesThatCouldNotBeLoadedAgainAreRefused(t *testing.T) {
-	if redrivenCall.Check(&redrivenRequest{}) == nil || redrivesCall.Check(&redrivesRequest{}) == nil {
+	if redrivesCall.Check(&redrivesRequest{}) == nil {
 		t.Error("a request without a topic is accepted")
 	}
-	if err := redrivenCall.Check(&redrivenRequest{Topic: "letters"}); err != nil {
+	if err := redrivesCall.Check(&redrivesRequest{Topic: "letters"}); err != nil {
 		t.Error(err)
 	}
 }

@@ -36,8 +36,7 @@ func (f *Filter) hasLetter(l *letter) bool {
 		f.hasFailure(l.Reason)
 }
 
-// Content is the part of a Filter that a partition's leader applies. The first release knows only
-// Key.
+// Content is the part of a Filter that a partition's leader applies.
 type Content struct {
 	Key        []byte `json:"Key"`
 	ScheduleID []byte `json:"ScheduleID,omitempty"`

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -172,16 +171,12 @@ func (s *historySearch) follow(at queueJob) QueueHistory {
 
 func (s *historySearch) addGap(p share.Partition, what string, err error) {
 	gap := QueueGap{queues.TopicOf(s.image, p).Name, p.Index, what + " is unavailable"}
-	isOlder := errors.Is(err, cluster.ErrOlderBroker)
-	if isOlder {
-		gap.Cause = what + " runs an older version"
-	}
 	if slices.Contains(s.gaps, gap) {
 		return
 	}
 	s.gaps = append(s.gaps, gap)
 	// The error may contain file paths, so only the log gets it.
-	if !isOlder && !queues.IsTransient(err) && s.ctx.Err() == nil {
+	if !queues.IsTransient(err) && s.ctx.Err() == nil {
 		s.n.o.Logger.Warn("cannot read the history of jobs", zap.String("topic", gap.Topic),
 			zap.Int32("partition", gap.Partition), zap.Error(err))
 	}

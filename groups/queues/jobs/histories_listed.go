@@ -185,9 +185,6 @@ func (s *historySearch) markGone(
 			histories[at], queries[at] = append(histories[at], h), append(queries[at], job)
 		}
 	}
-	if !s.n.KeepsCutoffs() {
-		return
-	}
 	ctx, cancel := context.WithTimeout(s.ctx, historyCallWait)
 	defer cancel()
 	_, _ = queues.InParallel(slices.Collect(maps.Keys(queries)), func(at place) (struct{}, error) {

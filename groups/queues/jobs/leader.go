@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"unicode/utf8"
 
@@ -15,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -41,7 +39,7 @@ type Summary struct {
 	ScheduleID []byte       `json:"ScheduleID"`
 	Timestamp  clock.UnixMs `json:"Timestamp"`
 	Deadline   clock.UnixMs `json:"Deadline"`
-	// Value is set on request, unless the value is null. The first release does not send it.
+	// Value is set on request, unless the value is null.
 	Value *Excerpt `json:"Value,omitempty"`
 }
 
@@ -352,17 +350,4 @@ func (n *Service) handleChangeJob(
 		change = n.Dispatcher.DropJob
 	}
 	return struct{}{}, queues.LeaderError(change(ctx, group, q.Partition, q.Offset))
-}
-
-// atUpgradedLeader runs an RPC that the first release does not have.
-func atUpgradedLeader[Q, A any](
-	ctx context.Context, n *Service, c queues.Call[Q, A], p share.Partition, group string, q *Q,
-) (A, error) {
-	leader := n.LeaderOf(p)
-	response, err := c.At(ctx, n.Node, leader, group, q)
-	if errors.Is(err, cluster.ErrOlderBroker) {
-		err = fmt.Errorf("%w: broker %d leads the partition, and runs an older version; upgrade it",
-			queues.ErrRefused, leader)
-	}
-	return response, err
 }

@@ -203,12 +203,10 @@ func (l *jobList) addUnfinished(at cursor) error {
 			return queues.NoLeader(p.Topic, p.Index)
 		}
 		q.Partition, calls = queues.KeyOf(topic, p.Index), calls+1
-		a, err := atUpgradedLeader(l.ctx, l.n, jobsCall, q.Partition, l.group, &q)
+		a, err := jobsCall.At(l.ctx, l.n.Node, l.n.LeaderOf(q.Partition), l.group, &q)
 		if err != nil {
 			return err
 		}
-		// A leader of the first release applies only a part of the filter.
-		a.Jobs = slices.DeleteFunc(a.Jobs, func(j listedJob) bool { return !q.hasJob(&j) })
 		if l.q.FirstPerPartition {
 			a.Room.Jobs = l.room.Jobs - len(a.Jobs)
 			if len(a.Jobs) > 0 {
@@ -429,9 +427,6 @@ func (n *Service) RetryJob(ctx context.Context, group string, r Ref) (Change, er
 	case j.DeadLetter == nil:
 		return Change{State: j.State}, n.changeJob(ctx, group, &r, false)
 	}
-	if err := n.checkSelective(); err != nil {
-		return Change{}, err
-	}
 	o := Redrive{May: r.May, Charge: r.Charge, OwnTopicsOnly: r.OwnTopicsOnly}
 	switch run, err := l.redrive(j, o); {
 	case err != nil:
@@ -465,11 +460,9 @@ func (n *Service) DropJob(ctx context.Context, group string, r Ref) (Change, err
 	case j.DeadLetter == nil:
 		return Change{State: j.State}, n.changeJob(ctx, group, &r, true)
 	}
-	if err = n.checkSelective(); err == nil {
-		at := j.DeadLetter.LetterRef
-		err = l.letters.change(&l.letters.partitions[at.Partition],
-			deadletter.Change{Drop: deadletter.Range(at.Offset, at.Offset+1)})
-	}
+	at := j.DeadLetter.LetterRef
+	err = l.letters.change(&l.letters.partitions[at.Partition],
+		deadletter.Change{Drop: deadletter.Range(at.Offset, at.Offset+1)})
 	switch {
 	case errors.Is(err, deadletter.ErrDone):
 		err = r.unknown()
@@ -486,6 +479,6 @@ func (n *Service) changeJob(ctx context.Context, group string, r *Ref, drops boo
 		return fmt.Errorf("%w: %s", metadata.ErrUnknownTopic, r.Topic)
 	}
 	q := changeJobRequest{queues.KeyOf(topic, r.Partition), r.Offset, drops}
-	_, err := atUpgradedLeader(ctx, n, changeJobCall, q.Partition, group, &q)
+	_, err := changeJobCall.At(ctx, n.Node, n.LeaderOf(q.Partition), group, &q)
 	return err
 }

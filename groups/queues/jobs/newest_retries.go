@@ -12,7 +12,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -170,10 +169,10 @@ func (l *jobList) newestRetries(at *newestCursor) (found retries, _ error) {
 		q.Room.ScanBytes /= len(partitions)
 		a, err := retriesCall.At(l.ctx, l.n.Node, l.n.LeaderOf(q.Partition), l.group,
 			&retriesRequest{q, p.Topic, at.Retry})
-		at.SkipsRetries = a.HasTooMany && err == nil || errors.Is(err, cluster.ErrOlderBroker)
-		if err != nil && !at.SkipsRetries {
+		if err != nil {
 			return found, err
 		}
+		at.SkipsRetries = a.HasTooMany
 		found.merge(p, &a, l.room)
 	}
 	if at.SkipsRetries {

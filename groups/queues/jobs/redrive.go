@@ -130,9 +130,6 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 		return Redriven{}, ErrBadCursor
 	}
 	d, err := n.openDeadLetters(ctx, group, o.May)
-	if err == nil && !o.IsEmpty() {
-		err = n.checkSelective()
-	}
 	if err != nil {
 		return Redriven{}, err
 	}
@@ -166,11 +163,6 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 	if r.Unreachable > 0 && (isStuck || errors.Is(err, deadletter.ErrFragmented)) {
 		err = fmt.Errorf("%w: too many dead jobs that cannot be sent are in the way of the others. %s",
 			queues.ErrRefused, r.Obstacle)
-	}
-	if r.Sent > 0 && !o.AllGroups && !n.o.Replicas.Supports(metadata.FeatureRedrives) {
-		n.o.Logger.Warn("a broker of an older version would deliver these redriven records to all"+
-			" share groups; upgrade all brokers and run chronos cluster upgrade",
-			zap.String("group", group))
 	}
 	return r.Redriven, err
 }
@@ -287,7 +279,8 @@ func (s *redriveStep) add(l *letter) error {
 			"A redrive with --topic %[5]s sends it even if the group will not get it",
 			queues.ErrRefused, l.at, s.topic, s.p.key.Index, topic.Name)
 	case topic == nil, obstacle != "" && !s.isMeantForOthers(topic):
-		return s.leave(l, obstacle)
+		s.leave(l, obstacle)
+		return nil
 	case s.o.DryRun:
 		s.Matched++
 	case content == nil:
@@ -315,13 +308,9 @@ func (s *redriveStep) add(l *letter) error {
 }
 
 // leave passes over a dead job that the group would not get.
-func (s *redriveStep) leave(l *letter, obstacle string) error {
-	if s.n.checkSelective() != nil { // The progress cannot have a gap.
-		return fmt.Errorf("%w: %s", queues.ErrRefused, obstacle)
-	}
+func (s *redriveStep) leave(l *letter, obstacle string) {
 	s.Unreachable, s.Obstacle = s.Unreachable+1, cmp.Or(s.Obstacle, obstacle)
 	s.endRun(l.at)
-	return nil
 }
 
 // selectLetter applies the filter and the caller's permissions. It returns the job's content,
@@ -402,11 +391,9 @@ func (s *redriveStep) commit() (err error) {
 	if done.IsEmpty() {
 		return nil
 	}
-	if s.n.KeepsCutoffs() {
-		s.records, err = s.withoutVoid(s.records, queues.VoidQuery{Pins: true}, func(*redriveRecord) {})
-		if err != nil {
-			return err
-		}
+	s.records, err = s.withoutVoid(s.records, queues.VoidQuery{Pins: true}, func(*redriveRecord) {})
+	if err != nil {
+		return err
 	}
 	if len(s.records) == 0 {
 		return s.change(s.p, deadletter.Change{Done: done})

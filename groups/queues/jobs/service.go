@@ -34,7 +34,6 @@ func New(node *queues.Node) *Service {
 	jobHistoriesCall.Handle(node, n.handleJobHistories)
 	jobsCall.Handle(node, n.handleJobs)
 	readCall.Handle(node, n.handleRead)
-	redrivenCall.Handle(node, n.handleRedriven)
 	redrivesCall.Handle(node, n.handleRedrives)
 	retriesCall.Handle(node, n.handleRetries)
 	storedJobsCall.Handle(node, n.handleStoredJobs)

@@ -30,7 +30,7 @@ func (n *Service) CancelJobs(
 	for i := 0; i < len(r.Groups) && err == nil; i++ {
 		if g := &r.Groups[i]; g.MayHaveDead {
 			var missed error
-			g.Dead, missed = n.tidyLetters(ctx, g.Group, c.Topic, selects, c.DryRun)
+			g.Dead, missed = n.tidyLetters(ctx, g.Group, c.Topic, selects, !c.Tidies)
 			r.Missed = cmp.Or(r.Missed, missed)
 		}
 	}
@@ -183,9 +183,6 @@ func (r *redriveRecord) setPosition(p entry.Position) {
 
 // hideVoidLetters removes the void dead letters from the page, as far as their leaders respond.
 func (l *jobList) hideVoidLetters() {
-	if !l.n.KeepsCutoffs() {
-		return
-	}
 	var letters []redriveRecord
 	for i := range l.page.Jobs {
 		j := &l.page.Jobs[i]

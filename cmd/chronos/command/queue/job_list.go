@@ -129,7 +129,7 @@ func (s *shareCommand) list(
 		var explained httpapi.JobPage
 		query.Set("explain", "true")
 		if query.Has("id") || query.Has("id_base64") {
-			// An older server refuses the parameter.
+			// After an error, the result only lacks the note.
 			_ = s.Client().Call(cmd.Context(), "GET", httpapi.SharePath(group)+"/jobs?"+query.Encode(),
 				nil, &explained)
 		}

@@ -102,25 +102,7 @@ func (s *scheduleCommand) applyBulk(
 		text += fmt.Sprintf("; %d were no longer pending", m.sum.NotPending)
 	}
 	text += output.NoteLine(m.sum.Note)
-	if err := p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs)); err != nil {
-		return err
-	}
-	return checkComplete(cmd.ErrOrStderr(), m.sum.Jobs)
-}
-
-// checkComplete fails if a cancellation may have missed a job. During a rolling upgrade it only
-// warns, because every cancellation is incomplete then, and scripts must keep working.
-func checkComplete(warnings io.Writer, jobs *httpapi.CancelledJobs) error {
-	const text = "the cancellation is incomplete, so a job with this ID may still run; repeat it "
-	switch {
-	case jobs == nil || jobs.Incomplete == "" && jobs.Unsearched == 0:
-		return nil
-	case jobs.Upgrading:
-		fmt.Fprintln(warnings, "warning: "+text+"after the upgrade")
-		return nil
-	default:
-		return errors.New(text + "later")
-	}
+	return p.Result(m.sum, "%s%s", text, jobsText("dropped", m.sum.Jobs))
 }
 
 var jobStates = [...]string{"ready", "running", "retrying", "blocked", "dead"}
@@ -144,17 +126,9 @@ func jobsText(verb string, jobs *httpapi.CancelledJobs) string {
 				strings.Join(found, ", "))
 		}
 	}
-	if jobs.Unsearched > 0 {
-		text += fmt.Sprintf("\nnot searched: the newest %d records of a backlog that is too long; run "+
-			"the command again when the queue is shorter", jobs.Unsearched)
-	}
 	if jobs.Uncounted != "" {
 		text += "\nthe cancellation applies to all jobs, but not all were counted (" +
 			output.Graphic(jobs.Uncounted) + ")"
-	}
-	if jobs.Incomplete != "" {
-		text += "\nincomplete: other jobs may have been missed (" + output.Graphic(jobs.Incomplete) +
-			"); run the command again later"
 	}
 	return text
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -150,11 +149,6 @@ func (v *preview) addJobs(
 	}
 	var jobs httpapi.CancelledJobs
 	err := client.Call(ctx, "GET", query("/v1/schedules/jobs", params), nil, &jobs)
-	var problem *httpapi.Problem
-	if errors.As(err, &problem) && (strings.HasSuffix(problem.Type, ":unknown-path") ||
-		problem.Status == http.StatusBadRequest) {
-		return nil // An older server cancels no jobs, or none by a prefix.
-	}
 	if !jobs.IsEmpty() {
 		v.Jobs = &jobs
 	}

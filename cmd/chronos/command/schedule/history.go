@@ -85,13 +85,12 @@ func incompleteness(h *httpapi.History) error {
 }
 
 // noteOn asks for the state of the ID in a selection that has matched nothing. It returns "" if the
-// selection has no ID, or if the server does not know.
+// selection has no ID, or after an error.
 func noteOn(ctx context.Context, client *remote.HTTPClient, selected map[string]any) string {
 	var page httpapi.Page
 	if selected["id"] != nil || selected["id_base64"] != nil {
 		params := map[string]any{"explain": true}
 		maps.Copy(params, selected)
-		// An older server refuses the parameter.
 		_ = client.Call(ctx, "GET", query("/v1/schedules", params), nil, &page)
 	}
 	return page.Note

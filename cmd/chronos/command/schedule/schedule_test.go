@@ -95,7 +95,7 @@ func TestScheduleOperations(t *testing.T) {
 		"cancel --topic orders --yes",
 		"list",
 	} {
-		if err := s.run(strings.Fields(line)...); (err != nil) != strings.HasSuffix(line, "missed") {
+		if err := s.run(strings.Fields(line)...); err != nil {
 			t.Errorf("%s: %v", line, err)
 		}
 	}

@@ -51,7 +51,6 @@ type Schedules interface {
 	) (pending.Timeline, error)
 	HistoryOf(context.Context, pending.HistoryQuery) ([]pending.History, error)
 	FindEnded(ctx context.Context, topic, id string) (*pending.EndedRecord, error)
-	RemembersEnded() bool
 	GetPending(
 		topic string, partition int32, p entry.Position,
 	) (pending.Record, error)
@@ -90,7 +89,6 @@ type Shares interface {
 	RetryJob(ctx context.Context, group string, r jobs.Ref) (jobs.Change, error)
 	DropJob(ctx context.Context, group string, r jobs.Ref) (jobs.Change, error)
 	ChangeJobs(ctx context.Context, group string, b jobs.Bulk) (jobs.BulkResult, error)
-	KeepsCutoffs() bool
 	CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error)
 	QueueHistories(
 		ctx context.Context, histories []pending.History, allowsGroup func(string) bool,

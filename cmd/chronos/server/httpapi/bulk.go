@@ -97,7 +97,7 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	}
 	bulk := bulkCommand{call: c, op: op, due: due}
 	var jobs *CancelledJobs
-	if op == pending.Cancel && next == "" && c.reachesJobs(&f) {
+	if op == pending.Cancel && next == "" && reachesJobs(&f) {
 		jobs, err = bulk.cancelWithJobs(&f, records, page.Offline)
 	} else {
 		err = bulk.run(records)
@@ -107,9 +107,6 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	response.DueMs, response.Offline = due, page.Offline
 	if c.deliversNow(op, due) {
 		response.Warnings = usedRunWarnings(records...)
-	}
-	if op == pending.Cancel && next == "" && err == nil {
-		response.Warnings = c.levelWarnings(&f, jobs)
 	}
 	if jobs != nil && !jobs.IsEmpty() {
 		response.Jobs = jobs

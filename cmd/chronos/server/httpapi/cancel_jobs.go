@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"go.uber.org/zap"
-
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -26,61 +24,32 @@ type CancelledJobs struct {
 	Dropped int `json:"dropped"`
 	Dead    int `json:"dead,omitempty"` // a part of Dropped
 	Running int `json:"running"`        // they are not retried if their attempt fails
-	// Unsearched counts the newest records of the backlogs that the cancellation has not reached. Like
-	// Incomplete, it is set only below feature level 5.
-	Unsearched int `json:"unsearched,omitempty"`
-	// Incomplete, if set, says why the cancellation may have missed other jobs.
-	Incomplete string `json:"incomplete,omitempty"`
-	// Upgrading means that the only cause of Incomplete is a broker of an older version.
-	Upgrading bool `json:"upgrading,omitempty"`
 	// Uncounted, if set, says why the counts may be too low. The cancellation is complete
 	// nevertheless.
 	Uncounted string `json:"uncounted,omitempty"`
 	// Queues has the groups that have such jobs or records, and that the caller may describe.
 	Queues []CancelledInQueue `json:"queues,omitempty"`
-
-	unreached string // see queues.CancelResult
 }
 
 // IsEmpty reports whether the cancellation has searched everything, and has found no job.
 func (j *CancelledJobs) IsEmpty() bool {
-	return j.Dropped+j.Running+j.Unsearched == 0 && j.Incomplete+j.Uncounted == ""
+	return j.Dropped+j.Running == 0 && j.Uncounted == ""
 }
 
 // CancelledInQueue counts the jobs of one share group by the state in which they were found.
 type CancelledInQueue struct {
 	GroupID
-	Ready      int `json:"ready"`
-	Running    int `json:"running"`
-	Retrying   int `json:"retrying"`
-	Blocked    int `json:"blocked"`
-	Dead       int `json:"dead,omitempty"`
-	Unsearched int `json:"unsearched,omitempty"`
+	Ready    int `json:"ready"`
+	Running  int `json:"running"`
+	Retrying int `json:"retrying"`
+	Blocked  int `json:"blocked"`
+	Dead     int `json:"dead,omitempty"`
 }
 
 // reachesJobs reports whether f selects by nothing but a place, and a schedule ID or its prefix.
-func (c *call) reachesJobs(f *pending.Filter) bool {
-	return selectsJobs(f) && (f.ID != "" || c.Shares.KeepsCutoffs())
-}
-
-// selectsJobs is reachesJobs from feature level 5 on.
-func selectsJobs(f *pending.Filter) bool {
+func reachesJobs(f *pending.Filter) bool {
 	return (f.ID != "" || f.IDPrefix != "" && f.Topic != "") &&
 		f.Key == nil && f.DueFrom == 0 && f.DueTo == 0 && !f.Recurring
-}
-
-// levelWarnings says which jobs a cancellation has left because of the feature level. jobs is nil
-// if it has looked for none.
-func (c *call) levelWarnings(f *pending.Filter, jobs *CancelledJobs) []string {
-	if jobs == nil && selectsJobs(f) {
-		ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
-		defer cancel()
-		jobs, _ = c.sweepJobs(ctx, f, true) // The cancellation itself has succeeded.
-	}
-	if jobs == nil || jobs.unreached == "" {
-		return nil
-	}
-	return []string{jobs.unreached}
 }
 
 func jobCancellation(f *pending.Filter) queues.JobCancellation {
@@ -95,17 +64,10 @@ func (m *bulkCommand) cancelWithJobs(
 	f *pending.Filter, records []pending.Record, offline []string,
 ) (*CancelledJobs, error) {
 	c := m.call
-	if !c.Shares.KeepsCutoffs() {
-		// The jobs come last, so that a record that was delivered meanwhile counts as a job.
-		if err := m.run(records); err != nil {
-			return nil, err
-		}
-		return c.sweepJobs(c.ctx, f, false)
-	}
 	// The jobs are counted first, because afterwards any fetch may drop them.
 	ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
 	defer cancel()
-	jobs, _ := c.sweepJobs(ctx, f, true)
+	jobs, _ := c.countCancellable(ctx, f)
 	tidying := jobCancellation(f)
 	o := pending.IDCancellation{
 		Topic: f.Topic, Partition: max(f.Partition, 0), IsLocal: f.Partition >= 0, ID: tidying.ID,
@@ -172,33 +134,22 @@ func (m *bulkCommand) cancelPrefix(
 	}
 }
 
-// sweepJobs counts the jobs that f selects. Unless isDryRun is set, it cancels them as feature
-// level 4 does.
-func (c *call) sweepJobs(
-	ctx context.Context, f *pending.Filter, isDryRun bool,
-) (*CancelledJobs, error) {
-	selected, keepsCutoffs := jobCancellation(f), c.Shares.KeepsCutoffs()
-	selected.DryRun = isDryRun
-	r, err := c.Shares.CancelJobs(ctx, selected)
-	jobs := &CancelledJobs{unreached: r.Unreached}
-	if missed := cmp.Or(err, r.Missed); missed != nil && keepsCutoffs {
+// countCancellable counts the jobs that f selects. It returns counts after an error too.
+func (c *call) countCancellable(ctx context.Context, f *pending.Filter) (*CancelledJobs, error) {
+	r, err := c.Shares.CancelJobs(ctx, jobCancellation(f))
+	jobs := &CancelledJobs{}
+	if missed := cmp.Or(err, r.Missed); missed != nil {
 		jobs.Uncounted = queues.MissedText(missed)
-	} else if r.Missed != nil {
-		jobs.Incomplete, jobs.Upgrading = queues.MissedText(r.Missed), r.IsUpgrading
-	}
-	if r.Missed != nil && !isDryRun {
-		c.api.o.Logger.Warn("a cancellation may have missed jobs in share groups; repeat it later",
-			zap.String("topic", f.Topic), zap.String("remote", c.request.RemoteAddr), zap.Error(r.Missed))
 	}
 	for _, g := range r.Groups {
-		if keepsCutoffs && g.Unsearched > 0 {
-			g.Unsearched, jobs.Uncounted = 0, cmp.Or(jobs.Uncounted, "a backlog is too long to search")
+		if g.Unsearched > 0 {
+			jobs.Uncounted = cmp.Or(jobs.Uncounted, "a backlog is too long to search")
 		}
 		jobs.Dropped, jobs.Running = jobs.Dropped+g.Dropped+g.Dead, jobs.Running+g.Running
-		jobs.Dead, jobs.Unsearched = jobs.Dead+g.Dead, jobs.Unsearched+g.Unsearched
+		jobs.Dead += g.Dead
 		if c.sees(acl.Describe, acl.OfGroup(g.Group)) {
 			jobs.Queues = append(jobs.Queues, CancelledInQueue{
-				groupIDOf(g.Group), g.Ready, g.Running, g.Retrying, g.Blocked, g.Dead, g.Unsearched,
+				groupIDOf(g.Group), g.Ready, g.Running, g.Retrying, g.Blocked, g.Dead,
 			})
 		}
 	}
@@ -218,8 +169,8 @@ func countCancellableJobs(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !c.reachesJobs(&f) {
+	if !reachesJobs(&f) {
 		return &CancelledJobs{}, nil
 	}
-	return c.sweepJobs(c.ctx, &f, true)
+	return c.countCancellable(c.ctx, &f)
 }

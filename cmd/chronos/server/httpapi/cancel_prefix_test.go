@@ -11,10 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-type sharesWithCutoffs struct{ *apitest.Shares }
-
-func (sharesWithCutoffs) KeepsCutoffs() bool { return true }
-
 // lateArrival accepts a record while the cutoff of a prefix is stored.
 type lateArrival struct {
 	*apitest.Schedules
@@ -33,7 +29,7 @@ func (s *lateArrival) CancelID(_ context.Context, o pending.IDCancellation) (boo
 func TestARecordThatArrivesDuringACancellationByPrefixEndsWithItsJobs(t *testing.T) {
 	x := newNode(t, 2, false)
 	s := &lateArrival{Schedules: x.schedules}
-	x.backends.Schedules, x.backends.Shares = s, sharesWithCutoffs{x.shares}
+	x.backends.Schedules = s
 	x.api.Open(x.backends)
 	var got httpapi.BulkResponse
 	x.mustSucceed("POST", "/v1/schedules/cancel", `{"topic":"orders","id_prefix":"id-"}`, &got)

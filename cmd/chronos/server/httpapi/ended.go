@@ -14,7 +14,7 @@ const EndedPath = "/v1/schedules/ended"
 
 // EndedResponse is the response of EndedPath.
 type EndedResponse struct {
-	// Remembers is false below feature level 5, or in a cluster that has older brokers.
+	// Remembers is always true. Clients of version 0.6.0 require it.
 	Remembers bool         `json:"remembers"`
 	Ended     *EndedRecord `json:"ended,omitempty"`
 }
@@ -56,10 +56,7 @@ func showEnded(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	response := EndedResponse{Remembers: c.Schedules.RemembersEnded()}
-	if !response.Remembers {
-		return response, nil
-	}
+	response := EndedResponse{Remembers: true}
 	found, err := c.Schedules.FindEnded(c.ctx, f.Topic, f.ID)
 	if found == nil {
 		return response, err

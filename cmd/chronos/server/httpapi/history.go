@@ -66,7 +66,7 @@ func showHistory(c *call) (any, error) {
 // tidyJobsOf lets a history agree with a cancellation or a replacement that was just acknowledged.
 // The leaders drop its void jobs only a moment later. It reports whether h may now be out of date.
 func (c *call) tidyJobsOf(h *History, id string) (hasTidied bool) {
-	if h.Incomplete || !c.Shares.KeepsCutoffs() { // Tidying would wait for what is unavailable.
+	if h.Incomplete { // Tidying would wait for what is unavailable.
 		return false
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)

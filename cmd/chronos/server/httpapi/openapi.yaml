@@ -3261,7 +3261,7 @@ components:
       type: object
       required: [remembers]
       properties:
-        remembers: { type: boolean, description: False below feature level 5 or with older brokers }
+        remembers: { type: boolean, description: Always true }
         ended:
           type: object
           description: The last declaration. Absent if the record is pending, cancelled or unknown
@@ -3284,10 +3284,7 @@ components:
         dropped: { type: integer, format: int64, description: "Jobs that were dead, or were waiting for a retry, a key or a worker" }
         dead: { type: integer, format: int64, description: Those of the dropped jobs that were dead }
         running: { type: integer, format: int64, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
-        unsearched: { type: integer, format: int64, description: The newest records of backlogs that are too long to search completely. Only below feature level 5 }
-        incomplete: { type: string, description: Why the cancellation may have missed other jobs. Repeat it later. Only below feature level 5 }
         uncounted: { type: string, description: Why the counts may be too low. The cancellation is complete nevertheless }
-        upgrading: { type: boolean, description: The cancellation is incomplete only because a broker runs an older version }
         queues:
           type: array
           description: The jobs by the state in which they were found, for each group that has any and that the caller may describe
@@ -3302,7 +3299,6 @@ components:
               retrying: { type: integer, format: int64 }
               blocked: { type: integer, format: int64 }
               dead: { type: integer, format: int64 }
-              unsearched: { type: integer, format: int64 }
     Topic:
       type: object
       required: [topic, paused]

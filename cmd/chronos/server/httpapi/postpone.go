@@ -41,15 +41,12 @@ func (b *countBudget) take(now timer.UnixMs) bool {
 
 // Waiting returns the jobs that are neither running nor dead.
 func (j *CancelledJobs) Waiting() record.Waiting {
-	var w record.Waiting
-	seenDead := 0 // Version 0.5.0 has no total of them.
+	w := record.Waiting{Jobs: j.Dropped - j.Dead}
 	for _, q := range j.Queues {
-		seenDead += q.Dead
 		if q.Ready+q.Retrying+q.Blocked > 0 && q.Group != nil {
 			w.Queues = append(w.Queues, strconv.Quote(*q.Group))
 		}
 	}
-	w.Jobs = j.Dropped - max(j.Dead, seenDead)
 	return w
 }
 
@@ -64,7 +61,7 @@ func (c *call) postponeWarnings(topic string, all []record.Postponement) (warnin
 		if ctx.Err() != nil || !c.api.postponeCounts.take(c.now()) {
 			break
 		}
-		jobs, _ := c.sweepJobs(ctx, &pending.Filter{Topic: topic, Partition: -1, ID: string(p.ID)}, true)
+		jobs, _ := c.countCancellable(ctx, &pending.Filter{Topic: topic, Partition: -1, ID: string(p.ID)})
 		if warning := p.Warning(jobs.Waiting(), c.now()); warning != "" {
 			warnings = append(warnings, warning)
 		}

@@ -35,13 +35,9 @@ func ExtraRun(job *pending.Record, idempotencyKey string) Request {
 	}
 }
 
-// prepareExtraRun checks the feature level, and removes the topic's custom due-time header.
-func (n *Node) prepareExtraRun(r *Record, topic *metadata.Topic) error {
-	if err := n.o.Replicas.Require(metadata.FeatureRunControls); err != nil {
-		return errorf(ErrRefused, "%v", err)
-	}
+// prepareExtraRun removes the topic's custom due-time header.
+func (n *Node) prepareExtraRun(r *Record, topic *metadata.Topic) {
 	if name := n.o.Replicas.ConfigOf(topic).ScheduleHeaderTs; name != "" {
 		r.Headers = slices.DeleteFunc(r.Headers, func(h batch.Header) bool { return h.Key == name })
 	}
-	return nil
 }

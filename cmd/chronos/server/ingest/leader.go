@@ -53,12 +53,11 @@ var appendMethod = cluster.Method[appendRequest, appendResponse]{
 }
 
 type appendRequest struct {
-	Topic     metadata.TopicID `json:"Topic"`
-	Partition int32            `json:"Partition"`
-	Batch     batch.Batch      `json:"Batch"`
-	Owner     staging.Owner    `json:"Owner,omitzero"`
-	// ExtraRun needs metadata.FeatureRunControls, because an older leader would ignore it.
-	ExtraRun *staging.ExtraRun `json:"ExtraRun,omitempty"`
+	Topic     metadata.TopicID  `json:"Topic"`
+	Partition int32             `json:"Partition"`
+	Batch     batch.Batch       `json:"Batch"`
+	Owner     staging.Owner     `json:"Owner,omitzero"`
+	ExtraRun  *staging.ExtraRun `json:"ExtraRun,omitempty"`
 }
 
 type appendResponse struct {
@@ -105,10 +104,6 @@ func (n *Node) sendOnce(
 		return response, errNotLeading
 	}
 	switch response, err = appendMethod.At(ctx, n.peers, leader, q); {
-	case errors.Is(err, cluster.ErrOlderBroker):
-		return response, errorf(ErrUnavailable, "its leader, broker %d, runs an older version of "+
-			"chronos, which accepts no records from HTTP; upgrade that broker, or use a Kafka client",
-			leader)
 	case errors.Is(err, cluster.ErrNoResponse), err != nil && errors.Is(err, ctx.Err()):
 		return response, errorf(ErrUnavailable, "its leader, broker %d, has not responded", leader)
 	case err == nil && len(response.Receipts) != q.Batch.Count():
@@ -200,7 +195,7 @@ func (n *Node) explain(err error) error {
 	case is(partition.ErrNotLeader):
 		return errorf(ErrUnavailable, "its leader has changed")
 	case is(partition.ErrNotEnoughReplicas, partition.ErrMessageIDClaimed, topology.ErrNoQuorum,
-		cluster.ErrNoMetadataQuorum, metadata.ErrTopicExists, partition.ErrJobsNotCancelled):
+		cluster.ErrNoMetadataQuorum, metadata.ErrTopicExists):
 		return errorf(ErrUnavailable, "%v", err)
 	case is(partition.ErrTooManyPending):
 		return errorf(ErrRefused, "%v", err)

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
-	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
@@ -92,11 +91,11 @@ type Result struct {
 // Produce stores the records of a request. If it returns an error, it has stored none.
 func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 	topic, err := n.findTopic(ctx, &r)
-	if err == nil && r.ExtraRun != nil {
-		err = n.prepareExtraRun(&r.Records[0], topic)
-	}
 	if err != nil {
 		return Result{}, err
+	}
+	if r.ExtraRun != nil {
+		n.prepareExtraRun(&r.Records[0], topic)
 	}
 	n.keepPartitions(ctx, topic, r.Records)
 	to := n.targetOf(topic)
@@ -176,13 +175,12 @@ func (n *Node) keepPartitions(ctx context.Context, topic *metadata.Topic, record
 	_ = lookups.Wait()
 }
 
-// logWarning repeats a warning about a recurring record, a duplicate or an incomplete cancellation
-// in the server's log, because programs seldom read the warnings of a successful response.
+// logWarning repeats a warning about a recurring record or a duplicate in the server's log,
+// because programs seldom read the warnings of a successful response.
 func (n *Node) logWarning(r *Request, warnings []string) {
 	i := slices.IndexFunc(warnings, func(w string) bool {
 		return strings.HasPrefix(w, batch.HeaderScheduleCron) ||
-			strings.HasPrefix(w, partition.RecurringWarning) || w == partition.DuplicateWarning ||
-			strings.HasPrefix(w, queues.MissedWarning)
+			strings.HasPrefix(w, partition.RecurringWarning) || w == partition.DuplicateWarning
 	})
 	if i < 0 {
 		return
@@ -196,7 +194,7 @@ func (n *Node) logWarning(r *Request, warnings []string) {
 func (n *Node) targetOf(topic *metadata.Topic) *target {
 	t := &target{
 		name: topic.Name, partitions: int32(len(topic.Partitions)), config: n.o.Replicas.ConfigOf(topic),
-		now: n.o.Replicas.ClockState().Now, requireLevel: n.o.Replicas.RequireLevel,
+		now: n.o.Replicas.ClockState().Now,
 	}
 	t.hasLeader = func(index int32) bool { return n.peers.LeaderOf(topic, index).IsConfirmed }
 	t.spare = rand.Int32N(t.partitions)

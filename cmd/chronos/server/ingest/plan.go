@@ -20,8 +20,6 @@ type target struct {
 	spare     int32
 	hasLeader func(index int32) bool
 	now       clock.UnixMs
-	// requireLevel is staging.Plan.RequireLevel.
-	requireLevel func(needed int) error
 }
 
 // parcel is one batch for a partition.

@@ -147,11 +147,8 @@ func (s *Shares) ChangeJobs(
 	return r, err
 }
 
-// MissedID is a schedule ID whose cancellation is incomplete.
+// MissedID is a schedule ID whose jobs cannot all be counted.
 const MissedID = "missed"
-
-// KeepsCutoffs implements httpapi.Shares.
-func (s *Shares) KeepsCutoffs() bool { return s.HasLevel5 }
 
 // CancelJobs implements httpapi.Shares. It only counts.
 func (s *Shares) CancelJobs(

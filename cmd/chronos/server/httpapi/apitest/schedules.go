@@ -316,9 +316,6 @@ func (s *Schedules) FindEnded(_ context.Context, topic, _ string) (*pending.Ende
 	return nil, s.checkTopicLocked(topic)
 }
 
-// RemembersEnded implements httpapi.Schedules.
-func (s *Schedules) RemembersEnded() bool { return true }
-
 // CancelID implements httpapi.Schedules.
 func (s *Schedules) CancelID(ctx context.Context, o pending.IDCancellation) (bool, error) {
 	s.mu.Lock()

@@ -19,8 +19,6 @@ import (
 // Shares is an in-memory httpapi.Shares. The record at offset n has the timestamp TimeZero plus n
 // seconds.
 type Shares struct {
-	HasLevel5 bool // the result of KeepsCutoffs
-
 	// Histories is the result of QueueHistories.
 	Histories jobs.QueueHistories
 

@@ -3,24 +3,18 @@ package integration
 import (
 	"strings"
 	"testing"
+
+	"github.com/chronosdb/chronosdb/integration/harness"
 )
 
-// TestExtendedRecurrencesWaitForTheUpgrade starts brokers from the directories of an older cluster.
-// After the upgrade, the jobs must survive the death of all brokers.
-func TestExtendedRecurrencesWaitForTheUpgrade(t *testing.T) {
+func TestExtendedRecurrencesSurviveTheDeathOfAllBrokers(t *testing.T) {
 	t.Parallel()
-	k := prepareOldBrokers(t, firstBrokers)
-	k.UpAll()
-	k.connect(1, 2, 3)
-	d := &clusterOperator{t: t, cluster: k.Cluster, at: k.Broker(1)}
+	k := harness.StartCluster(t, 3)
+	d := &clusterOperator{t: t, cluster: k, at: k.Broker(1)}
 	d.awaitOutput("all replicas are in sync", "cluster status")
 	d.wantOutput("", "topic create jobs --partitions 1")
 	const put = "schedule put --topic jobs --value go "
 	d.awaitOutput("between", put+"--id single --in 1d --jitter 1h")
-	for _, options := range []string{"--overlap wait", "--jitter 1h"} {
-		d.wantFailure("needs feature level 3", put+"--every 1d "+options)
-	}
-	d.awaitOutput("feature level", "cluster upgrade")
 	d.awaitOutput("every 24h, jitter 1h, overlap wait", put+"--id daily --every 1d --jitter 1h --overlap WAIT")
 	const list = "schedule list --topic jobs --id daily -o json"
 	before := d.wantOutput(`"overlap":"wait","jitter_ms":3600000`, list)
