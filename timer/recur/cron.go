@@ -102,7 +102,7 @@ func parseFields(text string) (_ Cron, problem string) {
 	if problem != "" {
 		return Cron{}, problem
 	}
-	parsed, err := grammar.Parse(strings.Join(fields, " "))
+	parsed, err := grammar.Parse(parserInput(fields))
 	if err != nil {
 		return Cron{}, parserProblem(err)
 	}
