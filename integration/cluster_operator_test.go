@@ -277,9 +277,8 @@ func (d *clusterOperator) run(words string) (out string, ok bool) {
 		d.t.Fatal(err)
 	}
 	args, to := strings.Fields(words), []string{"--bootstrap", d.at.Addr()}
-	if strings.HasPrefix(words, "schedule put") {
-		to[0] = "--kafka"
-	} else if slices.Contains([]string{"schedule", "clock", "cluster", "doctor"}, args[0]) &&
+	if slices.Contains([]string{"schedule", "clock", "cluster", "doctor"}, args[0]) &&
+		!strings.HasPrefix(words, "schedule put") &&
 		!strings.HasPrefix(words, "cluster throttle") && !strings.HasPrefix(words, "cluster log-level") {
 		to = []string{"--http", d.at.HTTPAddr()}
 	}

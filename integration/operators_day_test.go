@@ -47,7 +47,7 @@ func (o *operator) output(words ...string) string {
 	defer cancel()
 	to := []string{"--http", o.server.HTTPAddr()}
 	if words[0] == "put" {
-		to = []string{"--kafka", o.server.Addr()}
+		to = []string{"--bootstrap", o.server.Addr()}
 	}
 	args := append([]string{"schedule"}, words...)
 	out, err := exec.CommandContext(ctx, binary, append(args, to...)...).CombinedOutput()

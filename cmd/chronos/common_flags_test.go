@@ -100,7 +100,7 @@ func TestPausedTopicIsShown(t *testing.T) {
 		return stdout + stderr
 	}
 	chronos("topic create -t orders" + kafka)
-	chronos("schedule put -t orders --value x --in 1h --kafka " + r.kafka)
+	chronos("schedule put -t orders --value x --in 1h --bootstrap " + r.kafka)
 	for _, verb := range []string{"pause", "resume"} {
 		chronos("schedule " + verb + " -t orders" + http)
 		for line, want := range map[string]string{
@@ -138,7 +138,7 @@ func TestReceiptUsesTheServersClock(t *testing.T) {
 		}
 		return out.DueMs
 	}
-	receipt := dueOf("put -t orders --value x --in 2h -o json --kafka " + r.kafka)
+	receipt := dueOf("put -t orders --value x --in 2h -o json --bootstrap " + r.kafka)
 	if stored := dueOf("list -o json"); stored < receipt || stored > receipt+commandTimeout.Milliseconds() {
 		t.Errorf("the receipt says %d, but the record is due at %d", receipt, stored)
 	}

@@ -88,7 +88,7 @@ func TestProduceReadsSavedText(t *testing.T) {
 			t.Errorf("%s has %q, want %q", topic, got, test.want)
 		}
 	}
-	for _, flag := range []string{"-n", "--count", "--number"} {
+	for _, flag := range []string{"-n", "--count"} {
 		if got := c.consume("count", flag, "2"); got != "a\nb\n" {
 			t.Errorf("consume %s 2 prints %q", flag, got)
 		}

@@ -50,9 +50,6 @@ func TestQueueConfigHasTheFlagsOfCreate(t *testing.T) {
 			t.Errorf("queue config lacks --%s %s", f.Name, f.Value.Type())
 		}
 	})
-	if config.Lookup("replication-factor") == nil {
-		t.Error("queue config lacks the alias --replication-factor")
-	}
 	settings := pflag.NewFlagSet("", pflag.ContinueOnError)
 	queue.New(settings)
 	settings.VisitAll(func(f *pflag.Flag) {

@@ -102,7 +102,7 @@ func TestQueueCreate(t *testing.T) {
 	s.expect("queue create mails --dry-run", "topic list", "queue create mails")
 	s.wantStart("mails", 6, 0)
 	s.expect(
-		"queue create -t pay --group it's --partitions 2 --replication-factor 1 --attempts 3 --backoff 2H "+
+		"queue create -t pay --group it's --partitions 2 --replicas 1 --attempts 3 --backoff 2H "+
 			"--dead-letter-retention Forever --ordered --rate 120/MIN --concurrency 10",
 		"queue create pay --group it's --rate 2/s -o json",
 		"queue create pay --group it's",

@@ -28,7 +28,7 @@ func TestSchedulePut(t *testing.T) {
 	s := commandtest.New(t)
 	s.Clock = clock.Real() // The server compares record timestamps with its own, real clock.
 	put := func(line ...string) error {
-		return s.Run(schedule.New(s.Clock), append(append([]string{"put"}, line...), "--kafka", r.kafka)...)
+		return s.Run(schedule.New(s.Clock), append(append([]string{"put"}, line...), "--bootstrap", r.kafka)...)
 	}
 	for _, line := range [][]string{
 		{
@@ -79,7 +79,7 @@ func TestSchedulePut(t *testing.T) {
 	s.Text.WriteString(strings.Join(seen, ""))
 	s.Golden("schedule_put.txt")
 	if err := s.Run(schedule.New(s.Clock), "put", "--topic", "orders", "--value", "x", "--in", "1h",
-		"--kafka", "127.0.0.1:1"); err == nil ||
+		"--bootstrap", "127.0.0.1:1"); err == nil ||
 		!strings.Contains(err.Error(), "is the server running?") {
 		t.Error(err)
 	}

@@ -89,11 +89,9 @@ func NewConsume(c clock.Clock) *cobra.Command {
 	return cmd
 }
 
-// addRecordCount adds -n and --count, and the alias --number.
+// addRecordCount adds -n and --count.
 func addRecordCount(flags *pflag.FlagSet, limit *int64) {
 	flags.Int64VarP(limit, "count", "n", 0, "stop after this many records (default: no limit)")
-	flags.Int64Var(limit, "number", 0, "an alias of --count")
-	flags.Lookup("number").Hidden = true
 }
 
 func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []string) error {

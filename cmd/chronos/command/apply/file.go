@@ -93,7 +93,7 @@ func read(data []byte) (*file, problems) {
 	r := new(reader)
 	for _, root := range r.documents(data) {
 		if !isNull(root) { // A document may have only comments.
-			for _, f := range r.fields(root, "name, topics, queues and schedules", foldKey) {
+			for _, f := range r.fields(root, "name, topics, queues and schedules", usage.FoldName) {
 				r.section(f)
 			}
 		}
@@ -153,7 +153,7 @@ func (r *reader) resource(item *yaml.Node, isQueue bool) {
 	}
 	fields := []field{{"name", item.Line, resolved(item)}} // A name alone is an entry too.
 	if resolved(item).Kind != yaml.ScalarNode {
-		fields = r.fields(item, "name", foldKey)
+		fields = r.fields(item, "name", usage.FoldName)
 	}
 	var topicConfigs, groupConfigs map[string]string
 	for _, f := range fields {
@@ -254,17 +254,6 @@ type field struct {
 	key   string
 	line  int
 	value *yaml.Node
-}
-
-// aliases are other spellings of keys.
-var aliases = map[string]string{
-	"configs": "config", "group-configs": "group-config", "headers": "header",
-	"replication-factor": "replicas", "due": "at",
-}
-
-func foldKey(key string) string {
-	key = usage.FoldName(strings.TrimFunc(key, flagvalue.Invisible))
-	return cmp.Or(aliases[key], key)
 }
 
 func resolved(node *yaml.Node) *yaml.Node {

@@ -59,7 +59,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"bare cron":       replace("'*/5 * * * *'", "*/5 * * * *  # it's often"),
 		"bare text":       replace(`"no"`, "no", `"007"`, "007"),
 		"header list":     replace(`a: "no"`, "- b=007", `b: "007"`, "- a=no"),
-		"spelling":        replace("header:", "Headers:", "partitions:", "PARTITIONS:"),
+		"spelling":        replace("header:", "Header:", "partitions:", "PARTITIONS:"),
 		"anchors": "x-a: &a {topic: other}\nx-b: &b {<<: *a, topic: invoices}\nx-c: &c '*/5 * * * *'\n" +
 			replace("topic: invoices", "<<: [*b, *a]", "'*/5 * * * *'", "*c"),
 		"cycle": replace("- id: monthly", "- &self\n    <<: *self\n    id: monthly"),

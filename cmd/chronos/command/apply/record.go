@@ -9,6 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/timer/staging"
@@ -58,7 +59,7 @@ func (r *reader) record(item *yaml.Node) {
 		slices.Sorted(maps.Keys(options)))
 	one, before := &declared{entry: entry{line: item.Line, lines: map[string]int{}}}, len(r.problems)
 	one.fields.Value = []byte{}
-	for _, f := range r.fields(item, "id, topic and cron", foldKey) {
+	for _, f := range r.fields(item, "id, topic and cron", usage.FoldName) {
 		one.lines[f.key] = f.line
 		switch {
 		case !slices.Contains(keys, f.key):

@@ -70,7 +70,6 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 	})
 	s.AddBootstrapFlags(cmd, &p.broker)
 	flags := cmd.Flags()
-	flags.VarPF(flags.Lookup("bootstrap").Value, "kafka", "", "alias of --bootstrap").Hidden = true
 	p.register(flags)
 	commonflag.DueAsAt(flags)
 	return cmd

@@ -33,7 +33,6 @@ func (q *newQueue) registerChange(group string) error {
 	all := pflag.NewFlagSet("", pflag.ContinueOnError)
 	q.Creation = queue.NewChange(all)
 	q.flags = pflag.NewFlagSet("", pflag.ContinueOnError)
-	q.flags.SetNormalizeFunc(all.GetNormalizeFunc())
 	all.VisitAll(func(f *pflag.Flag) {
 		if f.Name != "group" { // It is in the path.
 			q.flags.AddFlag(f)

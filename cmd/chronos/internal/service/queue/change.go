@@ -38,7 +38,6 @@ func NewChange(flags *pflag.FlagSet) *Creation {
 		}
 	})
 	flags.AddFlagSet(own)
-	flags.SetNormalizeFunc(own.GetNormalizeFunc())
 	return c
 }
 

@@ -84,12 +84,6 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.replacesJobs, "replace-jobs", false,
 		"let a record with a schedule ID also replace the queued and dead jobs with that ID")
 	commonflag.DryRun(f, &o.dryRun)
-	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "replication-factor" { // Kafka's tools use this name.
-			return "replicas"
-		}
-		return pflag.NormalizedName(name)
-	})
 }
 
 func number(target *float64, lo, hi float64) *flagvalue.Value[float64] {
