@@ -68,16 +68,19 @@ func (a *Authenticator) loadAdmin() (isNew bool, err error) {
 	return true, nil
 }
 
-// ParsePasswordFile returns the text without a byte order mark and final line endings. An error is
-// worded to follow the name of the file or its flag.
+// ParsePasswordFile returns UTF-8 text without its final line endings. An error is worded to follow
+// the name of the file or its flag.
 func ParsePasswordFile(text []byte) (string, error) {
-	password := bytes.TrimRight(bytes.TrimPrefix(text, []byte("\xef\xbb\xbf")), "\r\n")
+	password := bytes.TrimRight(text, "\r\n")
 	switch {
 	case len(bytes.TrimSpace(password)) == 0:
 		return "", errors.New("is empty; write a password into it")
 	case !utf8.Valid(password) || bytes.ContainsFunc(password, unicode.IsControl):
 		return "", errors.New("must contain only the password, as one line of UTF-8 text without " +
 			"control characters")
+	case bytes.ContainsAny(password, "\ufeff\ufffd"):
+		return "", errors.New("has a second byte order mark, or a character that was damaged in a " +
+			"conversion; save the password again as UTF-8")
 	}
 	return string(password), nil
 }

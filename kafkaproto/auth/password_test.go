@@ -99,7 +99,8 @@ func TestAdminPasswordIsReloaded(t *testing.T) {
 	id, err := f.Password(t.Context(), addr, "admin", "root-secret")
 	f.must(err)
 	for text, isValid := range map[string]bool{
-		"\ufeffroot-secret\r\n": true, "root-secret": true, "": false, " \n": false, "a\nb": false, "\xff\xfea\x00": false,
+		"root-secret\r\n": true, "\ufeffroot-secret": false, "root-secret\ufffd": false,
+		"root-secret": true, "": false, " \n": false, "a\nb": false, "\xff\xfea\x00": false,
 	} {
 		f.adminFile = text
 		f.Reload()

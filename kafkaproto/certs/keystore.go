@@ -32,8 +32,7 @@ type Passwords struct {
 // try calls open with each password, until its error is not errWrongPassword. The empty password
 // comes first.
 func (p Passwords) try(open func(password string) ([]byte, error)) ([]byte, error) {
-	lines := strings.FieldsFunc(strings.TrimPrefix(string(p.Text), "\ufeff"),
-		func(r rune) bool { return r == '\r' || r == '\n' })
+	lines := strings.FieldsFunc(string(p.Text), func(r rune) bool { return r == '\r' || r == '\n' })
 	if len(lines) > passwordsMax {
 		return nil, fmt.Errorf("cannot be opened, because %s has more than %d lines; write only "+
 			"passwords into it", p.Flag, passwordsMax)

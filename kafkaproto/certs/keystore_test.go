@@ -14,7 +14,7 @@ import (
 
 // toolFiles returns what testdata/generate.sh has written, with options whose clock fits the files.
 func toolFiles() (files, Options) {
-	disk := files{"pw": []byte("\ufeffchangeit\r\n\r\ngeheim ä1\n"), "wrong": []byte("change it\n")}
+	disk := files{"pw": []byte("changeit\r\n\r\ngeheim ä1\n"), "wrong": []byte("change it\n")}
 	for _, entry := range must(os.ReadDir("testdata")) {
 		disk[entry.Name()] = must(os.ReadFile("testdata/" + entry.Name()))
 	}

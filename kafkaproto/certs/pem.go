@@ -58,17 +58,28 @@ func encodeChain(chain []*x509.Certificate) (text []byte) {
 	return text
 }
 
-// cleanPEM repairs what the concatenation of files leaves before a block: a byte order mark, or no
-// line break.
+// cleanPEM separates the blocks of joined files, because many editors save no final line break.
 func cleanPEM(text []byte) []byte {
-	text = bytes.ReplaceAll(text, []byte("\xef\xbb\xbf-----"), []byte("-----"))
 	return bytes.ReplaceAll(text, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
+}
+
+// checkMarks rejects a byte order mark before a block. Parsing would skip the block, and so drop a
+// CA of a bundle.
+func checkMarks(text []byte) error {
+	if before, _, found := bytes.Cut(text, []byte("\ufeff-----BEGIN")); found {
+		return fmt.Errorf("has an invisible byte order mark on line %d, as in files that were joined; "+
+			"remove it", bytes.Count(before, []byte("\n"))+1)
+	}
+	return nil
 }
 
 // checkWhole returns an error if a PEM block cannot be decoded. Parsing skips such a block, so a
 // damaged or partly written file could be valid but lack a CA. The damaged blocks that the accepted
 // files have too are no error.
 func (f File) checkWhole(accepted ...File) error {
+	if err := checkMarks(f.Text); err != nil {
+		return fmt.Errorf("%s %w", f.Name, err)
+	}
 	isAccepted := map[string]bool{}
 	for _, other := range accepted {
 		for _, b := range other.damagedBlocks() {
@@ -118,6 +129,9 @@ func (f File) damagedBlocks() (all []damagedBlock) {
 // for converting DER. Errors from pemBlocks, ParseCertificates and checkKey are worded to follow a
 // flag name.
 func pemBlocks(text []byte, kind, tool string) ([]*pem.Block, error) {
+	if err := checkMarks(text); err != nil {
+		return nil, err
+	}
 	var blocks []*pem.Block
 	other := ""
 	for block, rest := pem.Decode(cleanPEM(text)); block != nil; block, rest = pem.Decode(rest) {

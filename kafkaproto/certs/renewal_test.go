@@ -42,6 +42,7 @@ func TestNoCAOfABundleIsDropped(t *testing.T) {
 		{slices.Concat(first.Cert, old.Cert[:60], []byte("!"), old.Cert[61:], added.Cert), "number 2 near line"},
 		{slices.Concat(first.Cert, []byte("  "), old.Cert, added.Cert), "number 2 near line"},
 		{slices.Concat(first.Cert, old.Cert[:100]), "ends within"},
+		{slices.Concat(first.Cert, []byte("\ufeff"), old.Cert), "byte order mark on line"},
 		{joined, ""},
 	} {
 		disk["ca"] = c.text
@@ -61,6 +62,10 @@ func TestNoCAOfABundleIsDropped(t *testing.T) {
 	s = must(Open(disk.options()))
 	s.Reload()
 	wantError(t, s.State().ReloadErr, "cannot be decoded")
+
+	disk["ca"] = slices.Concat(first.Cert, []byte("\ufeff"), old.Cert)
+	_, err := Open(disk.options())
+	wantError(t, err, "byte order mark on line")
 }
 
 func TestWhatTheStartAcceptsStopsNoRenewal(t *testing.T) {

@@ -79,8 +79,7 @@ func handshake(server *tls.Config, ca *Authority, host string, pair Pair) error 
 func TestHandshakes(t *testing.T) {
 	ca := newCA()
 	first, second := issue(ca, Server, "127.0.0.1", 2*day), issue(ca, Server, "*.test", day)
-	windows := slices.Concat([]byte("\ufeff"), second.Key, []byte("\ufeff"), second.Cert)
-	windows = bytes.ReplaceAll(windows, []byte("\n"), []byte("\r\n"))
+	windows := bytes.ReplaceAll(slices.Concat(second.Key, second.Cert), []byte("\n"), []byte("\r\n"))
 	o := files{"crt": first.Cert, "key": first.Key, "both": windows, "ca": ca.Cert}.options()
 	o.CertFiles = append(o.CertFiles, "both")
 	_, err := Open(o)

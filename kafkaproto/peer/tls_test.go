@@ -68,7 +68,7 @@ func TestLoadTLS(t *testing.T) {
 	orphan := oldCA.issue(t, nil)
 	nameless := ca.issue(t, func(c *x509.Certificate) { c.IPAddresses = nil })
 	server := ca.issue(t, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })
-	windows := func(b []byte) []byte { return []byte("\xef\xbb\xbf" + strings.ReplaceAll(string(b), "\n", "\r\n")) }
+	windows := func(b []byte) []byte { return []byte(strings.ReplaceAll(string(b), "\n", "\r\n")) }
 	der, _ := pem.Decode(good.key)
 	for _, c := range []struct {
 		cert, key, ca []byte

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode"
 
 	"filippo.io/age"
 
@@ -50,14 +49,11 @@ func ParseKeys(file string, text []byte) (*Keys, error) {
 	return k, nil
 }
 
-// bareKey removes a comment, quotes, invisible characters, and the label that age-keygen prints.
+// bareKey removes a comment, white space, and the label that age-keygen prints.
 func bareKey(line string) string {
 	line, _, _ = strings.Cut(line, "#")
-	isPadding := func(r rune) bool {
-		return unicode.IsSpace(r) || strings.ContainsRune("\"'\ufeff\u200b", r)
-	}
-	line = strings.ToLower(strings.TrimFunc(line, isPadding))
-	return strings.TrimFunc(strings.TrimPrefix(line, "public key:"), isPadding)
+	line = strings.ToLower(strings.TrimSpace(line))
+	return strings.TrimSpace(strings.TrimPrefix(line, "public key:"))
 }
 
 // add parses a line in lower case. The encoding of age keys does not depend on the letter case.
@@ -67,6 +63,9 @@ func (k *Keys) add(line string) error {
 		return nil
 	case len(k.public) == keysMax:
 		return fmt.Errorf("exceeds the limit of %d keys", keysMax)
+	case strings.ContainsAny(line, "\"'\ufeff\u200b"):
+		return errors.New("has quotes or an invisible character, such as the byte order mark of a " +
+			"joined file; leave only the key on the line")
 	case has("age-secret-key-pq-1"):
 		identity, err := age.ParseHybridIdentity(strings.ToUpper(line))
 		if err != nil {

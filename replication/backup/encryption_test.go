@@ -36,12 +36,12 @@ func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 func checkKeyFiles(t *testing.T, secret, public string) {
 	want := parseKeys(t, public).id()
 	for text, hasSecret := range map[string]bool{
-		"\ufeff# created: today\r\n# public key: " + public + "\r\n" + secret + "\r\n": true,
-		"# old Mac\r" + secret + "\r":                true,
-		"  '" + strings.ToLower(secret) + "' # mine": true,
-		public + "\n\n" + secret:                     true,
-		"Public key: " + public + "\n":               false,
-		"\t" + strings.ToUpper(public) + "\u00a0":    false,
+		"# created: today\r\n# public key: " + public + "\r\n" + secret + "\r\n": true,
+		"# old Mac\r" + secret + "\r":                                            true,
+		"  " + strings.ToLower(secret) + " # mine":                               true,
+		public + "\n\n" + secret:                                                 true,
+		"Public key: " + public + "\n":                                           false,
+		"\t" + strings.ToUpper(public) + "\u00a0":                                false,
 	} {
 		k := parseKeys(t, text)
 		equal(t, "keys", k.id(), want)
@@ -51,6 +51,8 @@ func checkKeyFiles(t *testing.T, secret, public string) {
 		"# only a comment\n":                   "has no key",
 		"\n" + secret[:len(secret)-1]:          "line 2 of the key file the.key has a key that is mistyped",
 		public[:20]:                            "mistyped",
+		"'" + secret + "'":                     "line 1 of the key file the.key has quotes",
+		public + "\n\ufeff" + public:           "line 2 of the key file the.key has quotes or an invisible",
 		"hunter2":                              "passphrases",
 		"ssh-ed25519 AAAA":                     "SSH keys",
 		"-----BEGIN AGE ENCRYPTED FILE-----\n": "age -d",

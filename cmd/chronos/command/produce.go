@@ -42,8 +42,9 @@ error lists the lines that are stored, and those whose outcome is unknown.
 
 A FILE without --lines is sent byte for byte. Lines are read as --input says:
   text  A byte order mark at the start is removed, and UTF-16 text that has one is converted to
-        UTF-8. A line ends with LF or CRLF. Empty lines after the last text are skipped, except
-        with --null or if a pipe stays open after them. All other bytes are unchanged.
+        UTF-8, with U+FFFD for an invalid character. A line ends with LF or CRLF. Empty lines
+        after the last text are skipped, except with --null or if a pipe stays open after them.
+        All other bytes are unchanged.
   raw   A line ends with LF, and nothing is removed or converted. Use it for binary data.
   json  Each line is a record as chronos consume -o json prints it. The key, the value and all
         headers are kept, including the headers that a server added. The topic, partition and

@@ -14,6 +14,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/yamlfile"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -91,7 +92,11 @@ type reader struct {
 // read parses and checks a file, as far as that is possible without a server.
 func read(data []byte) (*file, problems) {
 	r := new(reader)
-	for _, root := range r.documents(data) {
+	roots, mistake := yamlfile.Parse(data)
+	if mistake != nil {
+		r.add(mistake.Line, "%s", mistake.Message)
+	}
+	for _, root := range roots {
 		if !isNull(root) { // A document may have only comments.
 			for _, f := range r.fields(root, "name, topics, queues and schedules", usage.FoldName) {
 				r.section(f)

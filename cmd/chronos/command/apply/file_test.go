@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/yamlfile"
 )
 
 const clean = `name: billing
@@ -51,12 +53,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"UTF-16":          inUTF16(replace("\n", "\r\n")),
 		"CRLF":            replace("\n", "\r\n"),
 		"CR":              replace("\n", "\r"),
-		"tabs":            replace("  ", "\t", "- ", "-\t"),
-		"tabs and spaces": replace("\n  ", "\n\t"),
-		"no-break spaces": replace("  ", "\u00a0\u00a0", "name: ", "name:\u00a0"),
-		"documents":       "---\n# only a comment\n---\n" + replace("schedules:", "---\n\ufeffname: billing\nschedules:"),
-		"joined files":    replace("schedules:", "\ufeffschedules:"),
-		"bare cron":       replace("'*/5 * * * *'", "*/5 * * * *  # it's often"),
+		"documents":       "---\n# only a comment\n---\n" + replace("schedules:", "---\nname: billing\nschedules:"),
 		"bare text":       replace(`"no"`, "no", `"007"`, "007"),
 		"header list":     replace(`a: "no"`, "- b=007", `b: "007"`, "- a=no"),
 		"spelling":        replace("header:", "Header:", "partitions:", "PARTITIONS:"),
@@ -79,14 +76,6 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-func TestRepairKeepsTheTextOfBlocks(t *testing.T) {
-	f := mustRead(t, "name: a\nschedules:\n\t- id: a\n\t\ttopic: a\n\t\tvalue: |\n\t\t\tall:\n\n\t\t\t\tmake\n"+
-		"\t\t\t# text\n\t\tcron: @daily\n")
-	if got := string(f.records[0].fields.Value); got != "all:\n\n\tmake\n# text\n" {
-		t.Errorf("the value is %q", got)
-	}
-}
-
 func TestConfigsHaveTheServersSpelling(t *testing.T) {
 	for text, want := range map[string]string{
 		"retention.ms: 7d": "604800000", "retention.ms: 1 hour": "3600000", "retention.ms: Forever": "-1",
@@ -96,8 +85,8 @@ func TestConfigsHaveTheServersSpelling(t *testing.T) {
 		"min.cleanable.dirty.ratio: .50": "0.5", "- retention.ms=1s": "1000",
 	} {
 		r := new(reader)
-		root := r.documents([]byte(text))[0]
-		got := r.configs(field{"config", 1, root}, map[string]int{})
+		roots, _ := yamlfile.Parse([]byte(text))
+		got := r.configs(field{"config", 1, roots[0]}, map[string]int{})
 		for _, value := range got {
 			if value != want {
 				t.Errorf("%s is %s, want %s", text, value, want)
@@ -171,6 +160,7 @@ schedules:
 		"topics:\n  - a\n  - *b # unknown anchor\n  - c",
 		"topics:\n  - a\n  - 'b # invalid YAML\n  - c",
 		"topics:\n  - a\n  - gr\xf6\xdfe # save the file as UTF-8",
+		"schedules:\n  - id: a\n    cron: */5 * * * * # needs quotes",
 		"```yaml # code fence\ntopics: []",
 	} {
 		_, found := read([]byte(text))
@@ -206,21 +196,4 @@ func FuzzRead(f *testing.F) {
 			}
 		}
 	})
-}
-
-func TestValuesThatTheParserLacks(t *testing.T) {
-	for text, want := range map[string]string{
-		`"a\/b \\/ \\\/"`:                   `a/b \/ \/`,
-		`'a\/b \\/'`:                        `a\/b \\/`,
-		`a\/b`:                              `a\/b`,
-		"|\n      \"a\\/b\"\n":              "\"a\\/b\"\n",
-		"|\n      \ta\n      b\n":           "\ta\nb\n",
-		">- # a|\n\n       \ta\n       b\n": "\n\ta\nb",
-		"|2\n      \ta\n":                   "\ta\n",
-	} {
-		f := mustRead(t, "name: a\nschedules:\n  - id: a\n    topic: t\n    every: 1h\n    value: "+text)
-		if got := string(f.records[0].fields.Value); got != want {
-			t.Errorf("%q is read as %q, want %q", text, got, want)
-		}
-	}
 }

@@ -99,6 +99,7 @@ func TestBackupMistakes(t *testing.T) {
 		"backup unpin a":                      "--backup is required",
 		"backup keygen":                       "takes one FILE",
 		"backup create a --exclude-topic *":   "every topic",
+		"backup create a --exclude-topic 'a'": "without quotes",
 		"backup create a --exclude-topic a|b": "the only wildcard",
 		"backup create a --compression gzip":  "auto, zstd, none",
 		"backup list a --s3-sse kms2":         "aws:kms",
@@ -125,8 +126,8 @@ func TestBackupMistakes(t *testing.T) {
 
 func TestValuesAsPeopleTypeThem(t *testing.T) {
 	for text, want := range map[string]int64{
-		"50MB": 50e6, "50MiB/s": 50 << 20, "1.5 gb/sec": 1.5e9, `"50M"`: 50e6, "0": 0, "0MB/s": 0, "Unlimited": 0,
-		"50": -1, "0.5": -1, "50Mbps": -1, "1Gbit": -1, "-1": -1, "": -1, "fast": -1,
+		"50MB": 50e6, "50MiB/s": 50 << 20, "1.5 gb/sec": 1.5e9, "50M": 50e6, "0": 0, "0MB/s": 0, "Unlimited": 0,
+		"50": -1, "0.5": -1, "50Mbps": -1, "1Gbit": -1, "-1": -1, "": -1, "fast": -1, `"50M"`: -1,
 	} {
 		got := int64(-1)
 		if err := flagvalue.RateLimit(&got).Set(text); got != want || (err != nil) != (want < 0) {

@@ -117,7 +117,10 @@ func (c *command) newCreate() *cobra.Command {
 func parseExcluded(values []string) (patterns []string, _ error) {
 	for _, list := range values {
 		for pattern := range strings.SplitSeq(list, ",") {
-			switch pattern = strings.Trim(strings.TrimFunc(pattern, flagvalue.Invisible), `"'`); {
+			pattern, err := flagvalue.Bare(pattern)
+			switch {
+			case err != nil:
+				return nil, usage.Errorf("--exclude-topic %s: %v", list, err)
 			case !excludedPattern.MatchString(pattern):
 				return nil, usage.Errorf("--exclude-topic %q is not the name of a topic; the only wildcard "+
 					"is *, as in scratch-*", pattern)

@@ -37,8 +37,7 @@ func readKeys(path string) (*backup.Keys, error) {
 		return nil, fmt.Errorf("cannot read the key file: %w; check --key-file or %s", err, keyFileEnv)
 	}
 	defer file.Close()
-	decoded, _ := bom.NewReader(io.LimitReader(file, keyFileBytesMax))
-	text, err := io.ReadAll(decoded)
+	text, err := io.ReadAll(bom.NewReader(io.LimitReader(file, keyFileBytesMax)))
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the key file %s: %w", path, err)
 	}

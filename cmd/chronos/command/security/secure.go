@@ -55,6 +55,9 @@ func (s *setup) registerDays(flags *pflag.FlagSet) {
 
 // locate sets the directory and the time for a command.
 func (s *setup) locate(dir string, now time.Time) (err error) {
+	if _, err := flagvalue.Bare(dir); err != nil {
+		return usage.Errorf("DIR %s: %v", dir, err)
+	}
 	s.now = now
 	s.dir, err = filepath.Abs(dir)
 	return err

@@ -66,10 +66,7 @@ func (s *setup) file() file {
 // read returns a file of the directory as UTF-8.
 func (s *setup) read(name string) ([]byte, error) {
 	data, err := os.ReadFile(s.path(name))
-	if err != nil {
-		return nil, err
-	}
-	return bom.Decode(data)
+	return bom.Decode(data), err
 }
 
 func (s *setup) load() error {

@@ -13,7 +13,7 @@ var ErrRateInBits = errors.New("want bytes per second, such as 50MB/s, and not b
 
 // ParseRate reads bytes per second, such as 50MiB, 50M or 50MB/s.
 func ParseRate(text string) (int64, error) {
-	size, err := bareText(text)
+	size, err := Bare(text)
 	if err != nil {
 		return 0, err
 	}

@@ -11,7 +11,6 @@ func TestBrokersAcceptsKafkaSettings(t *testing.T) {
 		":9092":                                ":9092",
 		" a:1 , b:2,\r\n":                      "a:1,b:2",
 		"a:1 b:2 a:1":                          "a:1,b:2",
-		`"a:1,b:2"`:                            "a:1,b:2",
 		"PLAINTEXT://a:1,PLAINTEXT_HOST://b:2": "a:1,b:2",
 		"a,10.0.0.1,::1,[::2],[::3]:4":         "a:9092,10.0.0.1:9092,[::1]:9092,[::2]:9092,[::3]:4",
 	} {
@@ -26,6 +25,7 @@ func TestBrokersExplainsInvalidAddresses(t *testing.T) {
 	for text, want := range map[string]string{
 		"":               "want one or more addresses",
 		" , ":            "want one or more addresses",
+		`"a:1,b:2"`:      "without quotes",
 		"9092":           "want host:port",
 		"PLAINTEXT://":   "want host:port",
 		"a:1,b:99999":    `address "b:99999": want a port`,

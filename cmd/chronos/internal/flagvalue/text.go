@@ -10,33 +10,26 @@ import (
 	"unicode/utf8"
 )
 
-// quotePairs lists the opening and closing quotes that users put around a value. A shell removes
-// quotes, but `docker run --env-file` keeps them, and a word processor turns them into typographic
-// ones.
-var quotePairs = []string{`""`, `''`, "``", "“”", "‘’", "„“", "‚‘", "«»"}
-
 // Invisible reports whether r is an invisible character that is trimmed from the ends of a value:
 // any kind of space, the carriage return of a Windows file, or a byte order mark.
 func Invisible(r rune) bool {
 	return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b'
 }
 
-// bareText strips surrounding quotes and invisible characters from a value. They are not
-// significant for any flag.
-func bareText(text string) (string, error) {
+// Bare returns a value without the invisible characters around it. It rejects quotes around the
+// value. A shell removes those, but `docker run --env-file` keeps them, and a word processor turns
+// them into typographic ones. Taken literally, they would name another file or directory.
+func Bare(text string) (string, error) {
+	const plainQuotes = "\"'`"
 	text = strings.TrimFunc(text, Invisible)
-	for _, pair := range quotePairs {
-		open, size := utf8.DecodeRuneInString(pair)
-		closing, _ := utf8.DecodeRuneInString(pair[size:])
-		first, n := utf8.DecodeRuneInString(text)
-		last, m := utf8.DecodeLastRuneInString(text)
-		if first == open && last == closing && n+m <= len(text) {
-			return strings.TrimFunc(text[n:len(text)-m], Invisible), nil
-		}
-		odd := strings.Count(text, pair[:size])%2 == 1
-		if odd && open == closing && (first == open || last == open) {
-			return "", fmt.Errorf("there is a quote %c at one end only; remove it", open)
-		}
+	first, _ := utf8.DecodeRuneInString(text)
+	last, _ := utf8.DecodeLastRuneInString(text)
+	opens := first == '`' || unicode.Is(unicode.Quotation_Mark, first)
+	// A value such as User:CN="a,b" ends with the second quote of its own pair.
+	closes := strings.ContainsRune(plainQuotes, last) && strings.Count(text, string(last))%2 == 1
+	if opens || closes {
+		return "", errors.New("quotes are not part of a value, and only a shell removes them; " +
+			"write the value without quotes")
 	}
 	return text, nil
 }
@@ -60,18 +53,17 @@ func Directory(target *string) directoryValue { return directoryValue{Text(targe
 // Set stores a path. It rejects a trailing comment, a leading ~ and shell variables, unless a path
 // with exactly that name exists.
 func (v directoryValue) Set(text string) error {
-	bare, err := bareText(text)
-	if err != nil {
-		return err
-	}
-	if _, err := os.Lstat(text); err == nil {
+	bare, err := Bare(text)
+	if _, statErr := os.Lstat(text); statErr == nil {
 		if bare == text {
 			return v.Value.Set(text)
 		}
-		// An earlier release created the directory with the quotes or spaces in its name. Stripping them
-		// would hide its data behind a new, empty directory.
-		return fmt.Errorf("a directory with exactly this name exists, quotes and spaces included; move "+
-			"it to %s and try again, or name it as %s", bare, exactPath(text))
+		// Version 0.1.0 created such directories. The bare name would hide their data behind a new one.
+		return fmt.Errorf("a directory with exactly this name exists, quotes and spaces included; "+
+			"rename it, or name it as %s", exactPath(text))
+	}
+	if err != nil {
+		return err
 	}
 	switch _, comment, _ := strings.Cut(bare, " #"); {
 	case comment != "":
@@ -85,7 +77,7 @@ func (v directoryValue) Set(text string) error {
 	return v.Value.Set(text)
 }
 
-// exactPath returns an equivalent path that bareText leaves unchanged.
+// exactPath returns an equivalent path that Bare leaves unchanged.
 func exactPath(text string) string {
 	if !filepath.IsAbs(text) {
 		text = "./" + text

@@ -23,9 +23,9 @@ type Value[T any] struct {
 }
 
 // Set parses text and stores the result, or returns an error that describes the valid values. It
-// ignores surrounding quotes and spaces.
+// ignores surrounding spaces, and rejects surrounding quotes.
 func (v *Value[T]) Set(text string) error {
-	text, err := bareText(text)
+	text, err := Bare(text)
 	if err != nil {
 		return err
 	}

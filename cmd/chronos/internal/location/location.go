@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
 )
 
@@ -28,11 +29,10 @@ var (
 
 // Parse parses a LOCATION argument. Its errors never repeat a URL's password or query.
 func Parse(text string) (Location, error) {
-	text = strings.TrimSpace(text)
-	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
-		text = text[1 : n-1] // Some environment files keep the quotes.
-	}
+	text, err := flagvalue.Bare(text)
 	switch {
+	case err != nil:
+		return Location{}, fmt.Errorf("invalid location: %w", err)
 	case text == "":
 		return Location{}, errors.New("the location is empty; " + locationForms)
 	case shellVariable.MatchString(text):

@@ -19,7 +19,7 @@ func TestParse(t *testing.T) {
 		"file://localhost/mnt":   {Dir: "/mnt"},
 		"s3://bucket":            {Bucket: "bucket"},
 		"S3://bucket//":          {Bucket: "bucket"},
-		`"s3://bucket/A//b c/"`:  {Bucket: "bucket", Prefix: "A/b c"},
+		"s3://bucket/A//b c/":    {Bucket: "bucket", Prefix: "A/b c"},
 		"s3://my.bucket/a@b%20c": {Bucket: "my.bucket", Prefix: "a@b%20c"},
 	} {
 		if got, err := Parse(text); got != want || err != nil {
@@ -29,6 +29,8 @@ func TestParse(t *testing.T) {
 	for text, want := range map[string]string{
 		" ":                                "is empty",
 		"${BACKUPS}/a":                     "no shell has expanded",
+		`"/mnt/a"`:                         "without quotes",
+		"“/mnt/a”":                         "without quotes",
 		"~other/b":                         "write the path in full",
 		"s3:/bucket":                       "as s3://BUCKET/PREFIX",
 		"s3:bucket":                        "as s3://BUCKET/PREFIX",

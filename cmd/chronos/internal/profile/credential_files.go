@@ -23,7 +23,7 @@ func readText(in io.Reader) ([]byte, error) {
 	if len(data) > fileBytesMax {
 		return nil, fmt.Errorf("the file is larger than %s", flagvalue.FormatSize(fileBytesMax))
 	}
-	return bom.Decode(data)
+	return bom.Decode(data), nil
 }
 
 func readFile[T any](path string, read func(io.Reader) (T, error)) (value T, _ error) {

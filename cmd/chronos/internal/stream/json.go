@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 )
 
@@ -88,8 +90,13 @@ func AppendJSON(line []byte, r *kgo.Record) []byte {
 
 // parseJSON returns the key, value, headers and timestamp in a line that AppendJSON wrote.
 func parseJSON(line []byte) (r *kgo.Record, err error) {
-	if !utf8.Valid(line) {
-		return nil, errors.New("the JSON text is not valid UTF-8; put binary data in value_base64")
+	switch {
+	case !bom.IsUTF8(line):
+		return nil, errors.New("the JSON text is not valid UTF-8; save it as UTF-8, and put binary " +
+			"data in value_base64")
+	case bytes.HasPrefix(line, []byte(bom.Mark)):
+		return nil, errors.New("the line begins with a byte order mark, as in files that were joined; " +
+			"give each file by itself")
 	}
 	var c recordJSON
 	switch err := strictjson.Decode(line, &c); {

@@ -1,12 +1,12 @@
 package stream
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"time"
 	"unicode/utf8"
 
@@ -44,19 +44,18 @@ type Input struct {
 type Line struct {
 	Record *kgo.Record
 	Number int // counted from 1
-	Bytes  int // approximate size in the input
+	Bytes  int // size after the conversion to UTF-8
 }
 
 // Records reads one record from each line of its input.
 type Records struct {
-	input    Input
-	lines    *Lines
-	encoding bom.Encoding
-	number   int  // the number of lines read
-	hasText  bool // whether a line that is not empty was read
-	held     int  // the number of empty lines that may be the last ones
-	empty    int  // the number of empty lines that are records and are still to be returned
-	ahead    Line // the line after the empty ones, if it was read
+	input   Input
+	lines   *Lines
+	number  int  // the number of lines read
+	hasText bool // whether a line that is not empty was read
+	held    int  // the number of empty lines that may be the last ones
+	empty   int  // the number of empty lines that are records and are still to be returned
+	ahead   Line // the line after the empty ones, if it was read
 
 	hold    clock.Timer  // runs from the first wait for input after the held lines; otherwise nil
 	pending chan rawLine // the result of a read in progress; otherwise nil
@@ -68,23 +67,12 @@ type rawLine struct {
 	err  error
 }
 
-// NewRecords returns a Records that reads from in. It may wait for the start of the input.
+// NewRecords returns a Records that reads from in.
 func NewRecords(in io.Reader, input Input) *Records {
-	r := &Records{input: input}
 	if input.Format != InputRaw {
-		in, r.encoding = bom.NewReader(in)
+		in = bom.NewReader(bufio.NewReaderSize(in, linesBytes)) // The decoder's own reads are small.
 	}
-	r.lines = NewLines(in)
-	switch {
-	case input.Format != InputText:
-	case r.encoding == bom.UTF8:
-		input.Notify("removed the UTF-8 byte order mark; --input raw keeps it")
-	case r.encoding == bom.UTF16:
-		input.Notify("converting UTF-16 to UTF-8; --input raw sends the bytes unchanged")
-	case r.encoding == bom.Binary:
-		input.Notify("line 1 starts like UTF-16 but is not text, so the input is not converted")
-	}
-	return r
+	return &Records{input: input, lines: NewLines(in)}
 }
 
 // Next returns the next record, or io.EOF after the last one. With any other error, the result has
@@ -173,9 +161,6 @@ func (r *Records) mayBeTrailing(record *kgo.Record) bool {
 	return r.hasText && len(record.Value) == 0
 }
 
-// unmarkedUTF16 matches a line of ASCII characters in UTF-16 of either byte order.
-var unmarkedUTF16 = regexp.MustCompile(`^\x00?([\t\r -~]\x00){2,}$`)
-
 // decode parses a line. The result has no record if the line is to be skipped.
 func (r *Records) decode(raw rawLine) (Line, error) {
 	text, err := raw.text, raw.err
@@ -184,40 +169,28 @@ func (r *Records) decode(raw rawLine) (Line, error) {
 		return line, err
 	}
 	r.number++
-	if r.encoding == bom.UTF16 {
-		line.Bytes = 2 * utf8.RuneCount(text)
-	}
 	text, terminated := bytes.CutSuffix(text, []byte("\n"))
 	if r.input.Format != InputRaw {
-		if text = bytes.TrimSuffix(text, []byte("\r")); r.number == 1 {
-			r.inspectFirstLine(text, terminated)
+		text = bytes.TrimSuffix(text, []byte("\r"))
+		if r.number == 1 && !terminated && bytes.IndexByte(text, '\r') >= 0 && utf8.Valid(text) {
+			r.input.Notify("line 1 is the whole input, because a carriage return alone does not end a " +
+				"line; save the input with LF or CRLF")
 		}
 	}
 	line.Record, err = r.parse(text)
 	return line, err
 }
 
-// inspectFirstLine points out text that is left as it is, because it could also be binary data.
-func (r *Records) inspectFirstLine(text []byte, terminated bool) {
-	switch {
-	case unmarkedUTF16.Match(text):
-		r.input.Notify("line 1 looks like UTF-16 without a byte order mark, and is not converted; " +
-			"if the input is text, save it as UTF-8")
-	case !terminated && bytes.IndexByte(text, '\r') >= 0 && utf8.Valid(text):
-		r.input.Notify("line 1 is the whole input, because a carriage return alone does not end a " +
-			"line; save the input with LF or CRLF")
-	}
-}
-
 // parse returns the record in a line, or nil for a blank line where a record needs more than that.
 func (r *Records) parse(text []byte) (*kgo.Record, error) {
 	isJSON, delimiter := r.input.Format == InputJSON, r.input.Delimiter
-	if isJSON {
-		text = bytes.TrimPrefix(text, []byte("\ufeff")) // Concatenated files have several marks.
-	} else if len(delimiter) == 0 {
-		return &kgo.Record{Value: text}, nil
-	} else if key, value, ok := bytes.Cut(text, delimiter); ok {
-		return &kgo.Record{Key: key, Value: value}, nil
+	if !isJSON {
+		if len(delimiter) == 0 {
+			return &kgo.Record{Value: text}, nil
+		}
+		if key, value, ok := bytes.Cut(text, delimiter); ok {
+			return &kgo.Record{Key: key, Value: value}, nil
+		}
 	}
 	switch {
 	case len(bytes.TrimSpace(text)) == 0:

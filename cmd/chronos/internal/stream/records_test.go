@@ -40,13 +40,12 @@ func TestLinesBecomeRecords(t *testing.T) {
 		{text, "\n", "1:=", ""},
 		{text, "a\rb\r", "1:=a\rb", "a carriage return alone"},
 		{text, "\x00\xff\r\x01\n\ufeff\n", "1:=\x00\xff\r\x01 2:=\ufeff", ""},
-		{text, "\xff\xfe\x01\n", "1:=\xff\xfe\x01", "not converted"},
-		{text, "a\x00b\x00\n\x00", "1:=a\x00b\x00 2:=\x00", "without a byte order mark"},
-		{text, "\xff\xfea\x00\n\x00b", "1:=a 2: the text is not valid UTF-16", "converting UTF-16"},
+		{text, "a\x00b\x00\n\x00", "1:=a\x00b\x00 2:=\x00", ""},
+		{text, "\xff\xfea\x00\n\x00b", "1:=a 2:=\ufffd", ""},
 		{Input{Format: InputText, KeepEmpty: true}, "a\n\n", "1:=a 2:=", ""},
 		{raw, "\ufeffa\r\n\n", "1:=\ufeffa\r 2:=", ""},
 		{raw, "\xff\xfea\x00\n\x00", "1:=\xff\xfea\x00 2:=\x00", ""},
-		{keyed(":"), "\ufeffk:v\r\n \r\nl:w:x\r\n\r\n", "1:k=v 3:l=w:x", "removed the UTF-8 byte order mark"},
+		{keyed(":"), "\ufeffk:v\r\n \r\nl:w:x\r\n\r\n", "1:k=v 3:l=w:x", ""},
 		{keyed(":"), "k:v\n\nw\n", `1:k=v 3: there is no ":" between key and value`, ""},
 		{keyed(`\t`), "k\tv\n\t\n", "1:k=v 2:=", ""},
 		{keyed(`\x1f|`), "k\x1f|v", "1:k=v", ""},
@@ -77,7 +76,9 @@ func TestEmptyLinesOfAnOpenPipeBecomeRecords(t *testing.T) {
 
 func TestJSONLines(t *testing.T) {
 	for in, want := range map[string]string{
-		"\ufeff{\"value\":\"a\"}\r\n\r\n\ufeff{\"value\":null}": "1:=a 3:=",
+		"\ufeff{\"value\":\"a\"}\r\n\r\n{\"value\":null}": "1:=a 3:=",
+		"\ufeff{\"value\":\"a\"}\n\ufeff{\"value\":null}": "1:=a 2: the line begins with a byte order mark",
+		"{\x00}\x00": "1: the JSON text is not valid UTF-8",
 
 		`{"key":"k"}`:                       "1: the record has no value",
 		`null`:                              "1: the record has no value",

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
@@ -21,6 +22,16 @@ var ErrIncomplete = errors.New("the JSON object is incomplete")
 
 // shownRunesMax limits how much of a name or value an error repeats.
 const shownRunesMax = 40
+
+// Body returns the JSON text in the body of a request. As in RFC 8259, it must be UTF-8, and may
+// have a byte order mark. A conversion would turn invalid bytes into U+FFFD, and so merge two IDs.
+func Body(body []byte) ([]byte, error) {
+	if !bom.IsUTF8(body) {
+		return nil, errors.New("the body is not UTF-8; send UTF-8, not UTF-16 or Latin-1, and put " +
+			"binary data into a field that ends in _base64")
+	}
+	return bytes.TrimPrefix(body, []byte(bom.Mark)), nil
+}
 
 // Decode stores the single JSON object in text in the struct that into points to.
 func Decode(text []byte, into any) error {

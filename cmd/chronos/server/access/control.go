@@ -229,11 +229,5 @@ func readFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s has %d bytes; the limit is %d", path, info.Size(), fileBytesMax)
 	}
 	data, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	if data, err = bom.Decode(data); err != nil {
-		return nil, fmt.Errorf("%s: %w; save the file as UTF-8", path, err)
-	}
-	return data, nil
+	return bom.Decode(data), err
 }

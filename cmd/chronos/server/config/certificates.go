@@ -117,8 +117,5 @@ func (c *Cluster) readTLS() (files peer.Files, err error) {
 // readDecoded converts text with a byte order mark to UTF-8. DER and PKCS #12 never start with one.
 func readDecoded(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	return bom.Decode(data)
+	return bom.Decode(data), err
 }

@@ -5,14 +5,15 @@ import (
 	"encoding/binary"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 	"unicode/utf16"
 )
 
-// TestValueSpellings checks that the quotes, white space and alternative spellings that shells,
-// editors and other systems produce do not change the configuration.
+// TestValueSpellings checks that the white space and alternative spellings that shells, editors
+// and other systems produce do not change the configuration.
 func TestValueSpellings(t *testing.T) {
 	want := Default()
 	want.DataDir, want.KafkaAddr, want.AdvertisedAddr = "/srv/chronos data", "0.0.0.0:9093", "b1.test:9093"
@@ -27,11 +28,7 @@ func TestValueSpellings(t *testing.T) {
 	}
 	for name, write := range map[string]func(flag, value string) string{
 		"clean":              func(_, value string) string { return value },
-		"double quotes":      func(_, value string) string { return `"` + value + `"` },
-		"single quotes":      func(_, value string) string { return `'` + value + `'` },
-		"printed quotes":     func(_, value string) string { return "“" + value + "”" },
 		"carriage return":    func(_, value string) string { return value + "\r" },
-		"quotes and return":  func(_, value string) string { return `"` + value + "\"\r" },
 		"spaces around":      func(_, value string) string { return "  " + value + "\t " },
 		"hard spaces around": func(_, value string) string { return "\u00a0" + value + "\u00a0" },
 		"byte order mark":    func(_, value string) string { return "\ufeff" + value },
@@ -80,7 +77,7 @@ func TestConfigFileFormats(t *testing.T) {
 		"UTF-16":             utf16File(binary.LittleEndian),
 		"UTF-16, big-endian": utf16File(binary.BigEndian),
 		"tab before a value": "node-id:\t4\ntick-ms: 4\t\n",
-		"quotes":             "\"node-id\": '4'\ntick-ms: '\"4\"'\n",
+		"quotes":             "\"node-id\": '4'\ntick-ms: \"4\"\n",
 		"two documents":      "node-id: 4\n---\ntick-ms: 4\n",
 		"empty documents":    "---\n# nothing yet\n---\nnode-id: 4\ntick-ms: 4\n...\n---\n",
 		"a list":             "node-id: 4\ntick-ms: 4\ngroup-consumer-assignors: [uniform, range]\n",
@@ -95,13 +92,13 @@ func TestConfigFileFormats(t *testing.T) {
 // TestMalformedInputErrors checks that the error for a malformed value or file names the cause.
 func TestMalformedInputErrors(t *testing.T) {
 	for value, want := range map[string]string{
-		"--data-dir=\"/srv/data":            "there is a quote \" at one end only",
-		"--data-dir=/srv/data'":             "there is a quote ' at one end only",
+		"--data-dir=\"/srv/data":            "quotes are not part of a value",
+		"--data-dir=/srv/data'":             "quotes are not part of a value",
 		"--data-dir=~/data":                 "write the path in full",
 		"--data-dir=$HOME/data":             "write the path in full",
 		"--data-dir=/srv/data # the volume": `"# the volume" would be part of the name`,
 		"--data-dir=/srv\r/data":            `a character '\r' within it`,
-		"--data-dir=\"\"":                   "want a directory, not an empty value",
+		"--data-dir=":                       "want a directory, not an empty value",
 		"--kafka-addr=http://[::1]:9092":    "want host:port",
 		"--kafka-addr=b1.test, b2:9092":     "',' cannot be in the name of a host",
 		"--advertised-addr=b1.test/x:9092":  "'/' cannot be in the name of a host",
@@ -111,11 +108,11 @@ func TestMalformedInputErrors(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"node-id: 4\n\ttick-ms: 4\n":          "line 2 begins with a tab",
+		"node-id: 4\n\ttick-ms: 4\n":          "c.yaml:2: this line is indented with a tab",
 		"n\x00o\x00d\x00e\x00":                "save the file as UTF-8",
-		"node-id: 4\n# gr\xfc\xdfe\n":         "line 2 has a character that is not in UTF-8",
-		"```yaml\nnode-id: 4\n```\n":          "line 1 is a Markdown code fence",
-		"node-id: 4\ntick-ms:\u00a04\n":       "line 2 has a no-break space",
+		"node-id: 4\n# gr\xfc\xdfe\n":         "c.yaml:2: a character is not in UTF-8",
+		"```yaml\nnode-id: 4\n```\n":          "c.yaml:1: this line is a Markdown code fence",
+		"node-id: 4\ntick-ms:\u00a04\n":       "c.yaml:2: this line has a no-break space",
 		"node-id: 4\n---\nnode-id: 5\n":       "c.yaml:3: key \"node-id\" was already given on line 1",
 		"node-id: 4\n---\n- tick-ms\n":        "want lines such as",
 		"group-consumer-assignors: [[range]]": "needs a single value",
@@ -127,8 +124,29 @@ func TestMalformedInputErrors(t *testing.T) {
 	}
 }
 
+// TestValuesInQuotesAreRefused covers docker --env-file, which keeps quotes, and word processors.
+func TestValuesInQuotesAreRefused(t *testing.T) {
+	for _, flag := range []string{"data-dir", "remote-storage", "audit-log", "tick-ms"} {
+		for _, value := range []string{`"7"`, `'7'`, "`7`", "“7”", "„7“", "«7»", " \"7\"\r", `"7"/a`, `""`} {
+			file := writeConfig(t, flag+": "+strconv.Quote(value))
+			for source, given := range map[string][2][]string{
+				"--" + flag:       {{"--" + flag + "=" + value}, nil},
+				envName(flag):     {nil, {envName(flag) + "=" + value}},
+				defaultName(flag): {nil, {defaultName(flag) + "=" + value}},
+				"c.yaml:1":        {{"--config", file}, nil},
+			} {
+				_, err := configure(t, given[0], given[1])
+				if err == nil || !strings.Contains(err.Error(), source) ||
+					!strings.Contains(err.Error(), "quotes are not part of a value") {
+					t.Errorf("%s with %q gives %v", source, value, err)
+				}
+			}
+		}
+	}
+}
+
 // TestADirectoryWithQuotesInItsName covers a data directory whose name includes quotes, which
-// version 13abde0 could create. The server must not ignore that data and start with an empty
+// version 0.1.0 could create. The server must not ignore that data and start with an empty
 // directory.
 func TestADirectoryWithQuotesInItsName(t *testing.T) {
 	t.Chdir(t.TempDir())
@@ -137,8 +155,7 @@ func TestADirectoryWithQuotesInItsName(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := configure(t, nil, []string{"CHRONOS_DATA_DIR=" + quoted})
-	if err == nil || !strings.Contains(err.Error(), "move it to data and try again") ||
-		!strings.Contains(err.Error(), `name it as ./"data"/.`) {
+	if err == nil || !strings.Contains(err.Error(), `name it as ./"data"/.`) {
 		t.Fatalf("error %v", err)
 	}
 	c, err := configure(t, nil, []string{`CHRONOS_DATA_DIR=./"data"/.`})

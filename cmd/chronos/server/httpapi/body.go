@@ -8,7 +8,6 @@ import (
 	"mime"
 	"net/http"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/pending"
@@ -73,9 +72,9 @@ func readText(r *http.Request) ([]byte, error) {
 	case err != nil:
 		return nil, invalidf("the request cannot be read")
 	}
-	switch text, err = bom.Decode(text); {
+	switch text, err = strictjson.Body(text); {
 	case err != nil:
-		return nil, invalidf("%v; send the body in UTF-8", err)
+		return nil, invalidf("%v", err)
 	case len(bytes.TrimSpace(text)) == 0:
 		return nil, invalidf("the body is empty; send a JSON object")
 	}

@@ -1,6 +1,7 @@
 package httpapi_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -38,16 +39,21 @@ func TestBodyErrorsNameTheFieldAndTheType(t *testing.T) {
 }
 
 func TestBodyMayHaveAByteOrderMark(t *testing.T) {
-	const body = "{\"topic\":\"orders\"}\r\n"
-	utf16 := "\xff\xfe"
-	for _, c := range body {
-		utf16 += string(c) + "\x00"
+	var response httpapi.BulkResponse
+	newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/cancel", "\ufeff{\"topic\":\"orders\"}\r\n", &response)
+	if response.Done != 1 {
+		t.Errorf("cancelled %d records, want 1", response.Done)
 	}
-	for _, text := range []string{"\ufeff" + body, utf16} {
-		var response httpapi.BulkResponse
-		newNode(t, 1, false).mustSucceed("POST", "/v1/schedules/cancel", text, &response)
-		if response.Done != 1 {
-			t.Errorf("%q cancelled %d records, want 1", text, response.Done)
+}
+
+func TestBodyMustBeUTF8(t *testing.T) {
+	x := newNode(t, 1, false)
+	for _, path := range []string{"/v1/schedules/cancel", "/v1/schedules/preview", "/v1/topics/orders/records"} {
+		for _, body := range []string{"\xff\xfe{\x00}\x00", "\x00{\x00}", "{\"id\":\"gr\xfc\xdfe\"}"} {
+			p := x.mustFail(request("POST", path, body))
+			if p.Status != 400 || !strings.HasPrefix(p.Detail, "the body is not UTF-8") {
+				t.Errorf("%s with %q: %d %q", path, body, p.Status, p.Detail)
+			}
 		}
 	}
 }

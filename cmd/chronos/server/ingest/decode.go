@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
-	"unicode/utf8"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -55,8 +53,8 @@ func Decode(body []byte, idempotencyKeys []string) ([]Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	if body, err = bom.Decode(body); err != nil {
-		return nil, invalidf("the body cannot be decoded: %v", err)
+	if body, err = strictjson.Body(body); err != nil {
+		return nil, invalidf("%v", err)
 	}
 	if err := checkJSON(body); err != nil {
 		return nil, err
@@ -112,8 +110,6 @@ func requestKey(values []string) (string, error) {
 // checkJSON requires UTF-8, because encoding/json would silently replace other bytes in a value.
 func checkJSON(body []byte) error {
 	switch {
-	case !utf8.Valid(body):
-		return invalidf("the body is not UTF-8; send UTF-8, and put other bytes into value_base64")
 	case len(bytes.TrimSpace(body)) == 0:
 		return invalidf(`the body is empty; send {"value": ...} or {"records": [...]}`)
 	case !json.Valid(body):

@@ -219,10 +219,7 @@ func FuzzPlan(f *testing.F) {
 }
 
 func TestABodyMayHaveAByteOrderMark(t *testing.T) {
-	utf16 := "\xff\xfe" + strings.Join(strings.Split(`{"value":"a"}`, ""), "\x00") + "\x00"
-	for _, body := range []string{"\xef\xbb\xbf" + `{"value":"a"}`, utf16} {
-		if got, err := Decode([]byte(body), nil); err != nil || len(got) != 1 || string(got[0].Value) != "a" {
-			t.Errorf("%q gives %+v, %v", body, got, err)
-		}
+	if got, err := Decode([]byte("\ufeff"+`{"value":"a"}`), nil); err != nil || len(got) != 1 || string(got[0].Value) != "a" {
+		t.Errorf("got %+v, %v", got, err)
 	}
 }

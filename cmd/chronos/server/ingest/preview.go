@@ -3,16 +3,16 @@ package ingest
 import (
 	"bytes"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // Preview returns the first few due times of a record that is produced at now, given the JSON of
 // its field "schedule". It applies no limits of a topic.
 func Preview(body []byte, now clock.UnixMs) (runs []clock.UnixMs, warning string, err error) {
-	if body, err = bom.Decode(body); err != nil {
-		return nil, "", invalidf("the body cannot be decoded: %v", err)
+	if body, err = strictjson.Body(body); err != nil {
+		return nil, "", invalidf("%v", err)
 	}
 	if body = bytes.TrimSpace(body); len(body) == 0 {
 		return nil, "", invalidf(`the body is empty; send a schedule such as {"cron": "0 9 * * *"}`)
