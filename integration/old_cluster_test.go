@@ -11,7 +11,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/archivetest"
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 var oldBrokersCommit = flag.String("oldbrokers.commit", "",
@@ -103,7 +102,7 @@ func TestOldBrokers(t *testing.T) {
 }
 
 // checkContents checks all that TestWriteOldBrokers has written. It then stops the brokers, which must
-// still have the archive's feature level.
+// have raised their feature level.
 func (k *oldCluster) checkContents(version archivetest.Version) {
 	k.t.Helper()
 	k.await("all data is readable", k.verify)
@@ -112,12 +111,12 @@ func (k *oldCluster) checkContents(version archivetest.Version) {
 	}
 	k.resume()
 	k.await("the records of the paused topic are delivered", k.verify)
-	if version.Level >= metadata.FeatureCutoffs.Level {
+	if version.HasCutoffs() {
 		checkCutoffs(cutoffsOperator(k.t, k.Cluster))
 	}
 	for _, s := range k.Brokers {
 		s.Stop()
-		version.ExpectLevel(k.t, s.DataDir())
+		archivetest.ExpectRaised(k.t, s.DataDir())
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -89,7 +88,7 @@ func checkOldShares(t *testing.T, file string, hasIndex bool) {
 		}
 		return dir
 	}
-	if version.Level >= metadata.FeatureCutoffs.Level {
+	if version.HasCutoffs() {
 		checkStoredCutoffs(t, unpack())
 	}
 	dir := unpack()
@@ -101,15 +100,11 @@ func checkOldShares(t *testing.T, file string, hasIndex bool) {
 	q.awaitOffsets("start 0 lag 3")
 	q.expect("the remaining records", q.newMember("m").acquire(9), "0-0#2 3-3#2 4-4#1")
 	q.wantDeadLetters("2:" + rejectedAt(2))
-	if version.Level >= metadata.FeatureCutoffs.Level {
-		snapshot, err := os.ReadFile(filepath.Join(dir, "metadata", "snapshot"))
-		if err != nil || !strings.Contains(string(snapshot), `"level":5`) {
-			t.Fatalf("the snapshot lacks the mark of level 5: %v: %q", err, snapshot)
-		}
+	if version.HasCutoffs() {
 		checkCutoffs(cutoffsOperator(t, &harness.Cluster{Brokers: []*harness.Server{s}}))
 	}
 	s.Stop()
-	version.ExpectLevel(t, dir)
+	archivetest.ExpectRaised(t, dir)
 }
 
 // cutoffsOperator first waits for a cluster's preferred leaders, because a change of leaders could

@@ -117,21 +117,17 @@ func TestAKilledBrokerServesNoStaleUsers(t *testing.T) {
 	wantWriter(t, newClient(t, stale.Addr(), sec.Login("alice", writerPassword)...), "alice")
 }
 
-func TestSecuritySettingsNeedFeatureLevel3(t *testing.T) {
+// The metadata of this cluster can record listeners only after the raise of its level.
+func TestAnOldClusterStartsWithSecuritySettings(t *testing.T) {
 	t.Parallel()
 	sec, k := harness.NewSecurity(t), prepareOldBrokers(t, firstBrokers)
-	k.UpAll()
-	k.Broker(3).Kill()
-	peerAddr, err := harness.FreeAddr()
-	if err != nil {
-		t.Fatal(err)
-	}
-	joiner := harness.Prepare(t, harness.Options{Args: harness.BrokerArgs(4, peerAddr, "--join", k.PeerAddrs[0])})
-	for _, s := range []*harness.Server{k.Broker(3), joiner} {
+	for _, s := range k.Brokers {
 		sec.Secure(s)
-		if err := s.TryUp(); err == nil || !strings.Contains(err.Error(), "run chronos cluster upgrade") {
-			t.Errorf("got %v, want the advice to upgrade", err)
-		}
+	}
+	k.UpAll()
+	if err := newClient(t, k.Broker(3).Addr(), sec.Login("nobody", writerPassword)...).Ping(t.Context()); !errors.Is(err,
+		kerr.SaslAuthenticationFailed) {
+		t.Errorf("the login of an unknown user: %v", err)
 	}
 }
 

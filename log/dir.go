@@ -15,20 +15,11 @@ const (
 	formatName = "FORMAT"
 	// formatPrefix is part of the on-disk format and must not be reworded.
 	formatPrefix = "chronosdb "
-	// formatVersion is the newest data directory format that this program supports. It is increased
-	// when an older release could misread data that a newer release writes.
+	// formatVersion is the data directory format that this program writes, and the newest that it
+	// reads. It is increased when an older release could misread data that a newer release writes.
 	formatVersion = 7
-	// These are the contents of the FORMAT file that this program writes. A directory records the
-	// lowest version that it needs, so that it can be downgraded: 4 for a single node, 5 for a broker,
-	// and 6 for either once it has had a shared file. See MarkUnreplayed for 7.
-	unreplayedText = formatPrefix + "7\n"
-	sharedText     = SharedFormat + "\n"
-	singleNodeText = formatPrefix + "4\n"
-	brokerText     = BrokerFormat + "\n"
-	// BrokerFormat is the line in the FORMAT file of a broker in a cluster, without its newline.
-	BrokerFormat = formatPrefix + "5"
-	// SharedFormat is that line for any node that may have shared files.
-	SharedFormat = formatPrefix + "6"
+	// Format is the line in the FORMAT file that this program writes, without its newline.
+	Format = formatPrefix + "7"
 )
 
 // Dir is a data directory that this process has locked.
@@ -38,7 +29,7 @@ type Dir struct {
 
 // OpenDir creates the data directory if necessary, locks it, and checks its format version. It
 // returns a *vfs.HeldError if another process holds the lock, and ErrFormatNewer if the format is
-// too new.
+// too new. The caller must call RaiseFormat before it stores data.
 func OpenDir(fs vfs.FS, dir string, now time.Time) (*Dir, error) {
 	if err := makeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("open data directory %s: %w", dir, err)
@@ -65,27 +56,23 @@ func (d *Dir) Check() error {
 // Close unlocks the directory.
 func (d *Dir) Close() error { return d.lock.Close() }
 
-// MarkCluster raises the directory's format version to at least BrokerFormat. It must be called
-// before any cluster data is written.
-func MarkCluster(fs vfs.FS, dir string) error {
+// RaiseFormat keeps the releases that lack this program's format away from a directory that OpenDir
+// has accepted. Data in an older format needs no conversion. It is a step of its own, so that a
+// refused start leaves the directory to the release that wrote it.
+func RaiseFormat(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, formatName)
-	if p, err := fs.ReadFile(path); string(p) == sharedText || err != nil && !isNotExist(err) {
-		return err
+	p, err := fs.ReadFile(path)
+	switch {
+	case err != nil:
+	case string(p) == Format+"\n":
+		err = fs.SyncDir(dir) // A killed process may have renamed the file.
+	default:
+		err = storeFormat(fs, dir)
 	}
-	return fs.WriteFileAtomic(path, []byte(brokerText))
-}
-
-// MarkUnreplayed keeps older versions away from a directory for as long as it has files in
-// inventory.UnreplayedDir, whose records they would overlook.
-func MarkUnreplayed(fs vfs.FS, dir string, hasFiles bool) error {
-	path := fs.PathJoin(dir, formatName)
-	if p, err := fs.ReadFile(path); err != nil || (string(p) == unreplayedText) == hasFiles {
-		return err
+	if err != nil {
+		return fmt.Errorf("raise the format in %s: %w", path, err)
 	}
-	if hasFiles {
-		return fs.WriteFileAtomic(path, []byte(unreplayedText))
-	}
-	return fs.WriteFileAtomic(path, []byte(sharedText))
+	return nil
 }
 
 // makeDir durably creates dir and its missing parents.
@@ -107,8 +94,7 @@ func makeDir(fs vfs.FS, dir string) error {
 	return fs.SyncDir(parent)
 }
 
-// checkFormat validates the format version. It writes version 4 (singleNodeText) if the directory
-// is new or has a version below 4. It keeps higher versions.
+// checkFormat validates the format version, or writes it if the directory is new.
 func checkFormat(fs vfs.FS, dir string) error {
 	path := fs.PathJoin(dir, formatName)
 	p, err := fs.ReadFile(path)
@@ -118,14 +104,7 @@ func checkFormat(fs vfs.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	err = validateFormat(path, p)
-	current := []string{singleNodeText, brokerText, sharedText, unreplayedText}
-	if err != nil || slices.Contains(current, string(p)) {
-		return err
-	}
-	// Data in an older format needs no conversion. Raise the version, so that the older release cannot
-	// open the data that is written from here on.
-	return storeFormat(fs, dir)
+	return validateFormat(path, p)
 }
 
 // InspectFormat checks the format version of a data directory without changing anything. It returns
@@ -160,7 +139,7 @@ func validateFormat(path string, p []byte) error {
 }
 
 func storeFormat(fs vfs.FS, dir string) error {
-	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(singleNodeText))
+	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(Format+"\n"))
 }
 
 // createFormat writes the FORMAT file of a new data directory. The file is always written before

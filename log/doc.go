@@ -91,7 +91,7 @@
 //	spill.go                                   freeing dirty memory without a sync
 //	commit*.go, writeback.go, mode.go          group commit and background write-back
 //	sharing*.go, segment_extents.go            writing, reading and freeing shared files
-//	unshare*.go                                copying shared bytes into their segments
+//	unshare.go                                 copying shared bytes into their segments
 //	idle_confirm.go, pace.go                   confirmation and pacing of commits
 //	read.go, extent.go, scan.go, times.go      reads by offset and by timestamp
 //	frozen.go                                  a view that later changes do not affect, for backups

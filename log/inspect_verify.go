@@ -65,8 +65,6 @@ type verification struct {
 	dir   string
 	state recoveryState
 	sum   VerifySummary
-	// isSharedOnly skips the segments that have no bytes in shared files.
-	isSharedOnly bool
 
 	epochs    epochs
 	gapsBelow Offset
@@ -119,12 +117,7 @@ func (v *verification) run() error {
 	}
 	v.dropBelowStart()
 	v.checkFirst()
-	for i, base := range v.bases {
-		if v.isSharedOnly {
-			if _, err := v.o.FS.Stat(newSegment(v.o.FS, v.dir, base).mapPath()); isNotExist(err) {
-				continue
-			}
-		}
+	for i := range v.bases {
 		if err := v.segment(i); err != nil {
 			return err
 		}

@@ -302,11 +302,12 @@ func TestOpenDir(t *testing.T) {
 	}
 	fs = fs.Crash(0, nil)
 	p, err := fs.ReadFile("/var/lib/chronos/FORMAT")
-	if err != nil || string(p) != "chronosdb 4\n" {
+	if err != nil || string(p) != "chronosdb 7\n" {
 		t.Fatalf("FORMAT after a power cut = %q, %v", p, err)
 	}
 	for text, want := range map[string]error{
 		"chronosdb 1\n": nil, "chronosdb 2\n": nil, "chronosdb 3\n": nil, "chronosdb 4\n": nil,
+		"chronosdb 5\n": nil, "chronosdb 6\n": nil, "chronosdb 7\n": nil,
 		"chronosdb 8\n": ErrFormatNewer, "chronosdb 0\n": ErrFormatUnknown,
 		"": ErrFormatUnknown, "kafka 1\n": ErrFormatUnknown, "chronosdb 1x\n": ErrFormatUnknown,
 	} {
@@ -318,9 +319,14 @@ func TestOpenDir(t *testing.T) {
 			t.Errorf("FORMAT %q: %v, want %v", text, err, want)
 		}
 		if err == nil {
-			_ = d.Close()
-			if p, err := fs.ReadFile("/var/lib/chronos/FORMAT"); err != nil || string(p) != "chronosdb 4\n" {
+			if p, err := fs.ReadFile("/var/lib/chronos/FORMAT"); err != nil || string(p) != text {
 				t.Errorf("FORMAT %q is %q after an open, %v", text, p, err)
+			}
+			if err := errors.Join(RaiseFormat(fs, "/var/lib/chronos"), d.Close()); err != nil {
+				t.Fatal(err)
+			}
+			if p, err := fs.CrashClone(0, nil).ReadFile("/var/lib/chronos/FORMAT"); string(p) != "chronosdb 7\n" {
+				t.Errorf("FORMAT %q is %q after the raise, %v", text, p, err)
 			}
 		}
 	}

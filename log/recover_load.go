@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/log/shared"
 	"go.uber.org/zap"
 )
 
@@ -162,3 +163,5 @@ func (r *recovery) removeOrphanMaps(paths ...string) error {
 	}
 	return nil
 }
+
+func isMapName(name string) bool { return strings.HasSuffix(name, shared.MapSuffix) }

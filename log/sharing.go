@@ -26,11 +26,9 @@ const sharedPartBytesMin = 8 << 10
 
 // SharingOptions configures Sharing.
 type SharingOptions struct {
-	FS      vfs.FS
-	DataDir string
-	LogsDir string // LogsDir is the parent of all logs that may share.
-	// IsAllowed reports whether the node may write shared files. It must not block. Default: it may.
-	IsAllowed  func() bool
+	FS         vfs.FS
+	DataDir    string
+	LogsDir    string              // LogsDir is the parent of all logs that may share.
 	Reserve    *space.Reserve      // Reserve may be nil.
 	Background *background.Limiter // Background limits cold reads. It may be nil.
 	Logger     *zap.Logger
@@ -91,11 +89,7 @@ func OpenSharing(o SharingOptions) (*Sharing, error) {
 		Unmapped: func(dir string, names []string) (string, shared.Span) {
 			return o.FS.PathJoin(dir, unreplayedName), unreplayedFiles(o.FS, dir, names)
 		},
-		BeforeFirstWrite: func() error { return MarkShared(o.FS, o.DataDir) },
 	})
-	if err == nil && !store.IsEmpty() { // An operator may have replaced a corrupt FORMAT file.
-		err = MarkShared(o.FS, o.DataDir)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -109,14 +103,6 @@ func (s *Sharing) Sizes() (files, live int64) { return s.store.Sizes() }
 
 // Problem returns why deleted data stays in the shared files, or nil.
 func (s *Sharing) Problem() error { return s.store.Problem() }
-
-// MarkShared raises the directory's format to the version that has shared files and tiering.
-func MarkShared(fs vfs.FS, dir string) error {
-	if isShared, err := HasSharedFormat(fs, dir); err == nil && isShared {
-		return fs.SyncDir(dir) // A killed process may have renamed the file.
-	}
-	return fs.WriteFileAtomic(fs.PathJoin(dir, formatName), []byte(sharedText))
-}
 
 // unreplayedFiles returns the shared files that a log's saved journal entries refer to. If those
 // are unreadable, they may refer to any file.
@@ -154,8 +140,7 @@ func (s *Sharing) wakeWriter() {
 // preallocated space, so the disk must have room for all of them even if a shared write fails.
 func (c *Committer) setSharing(isBusy bool) {
 	s := c.o.Sharing
-	isOn := isBusy && c.o.Journal != nil && c.o.Mode == Batch &&
-		(s.o.IsAllowed == nil || s.o.IsAllowed())
+	isOn := isBusy && c.o.Journal != nil && c.o.Mode == Batch
 	if isOn {
 		u := s.o.Reserve.Usage() // A node without a reserve does not know its free space.
 		hasRoom := u.Free > 2*c.o.Buffers.o.DirtyBytesMax || s.o.Tuning.IsBusy != nil

@@ -40,7 +40,7 @@ type sharedNode struct {
 	isThreaded   bool
 	leftClosed   int // the log that open leaves closed, or -1
 
-	isCalm, isIdle, isForbidden bool
+	isCalm, isIdle bool
 
 	journal      *journal.Journal
 	c            *Committer
@@ -105,7 +105,7 @@ func (n *sharedNode) open(faults ...vfs.Fault) {
 	n.must(n.journal.Recovered())
 	sharing, err := OpenSharing(SharingOptions{
 		FS: fs, DataDir: "/data", LogsDir: "/data/topics", Manual: !n.isThreaded, Reserve: n.reserve,
-		IsAllowed: func() bool { return !n.isForbidden }, Inventory: v,
+		Inventory: v,
 		Tuning: SharingTuning{
 			IsBusy: func() bool { return !n.isCalm }, IsIdle: func() bool { return n.isIdle },
 			PartBytesMin: 100, FileBytes: sharedFileBytes,

@@ -51,7 +51,6 @@ func TestAWriteBackSkipsSharedBlocks(t *testing.T) {
 func TestWhatIsNotShared(t *testing.T) {
 	for name, prepare := range map[string]func(n *sharedNode){
 		"calm disk":     func(n *sharedNode) { n.isCalm = true },
-		"feature level": func(n *sharedNode) { n.isForbidden = true },
 		"kind of log":   func(n *sharedNode) { n.logs[0].AllowSharing(false) },
 		"small commits": func(n *sharedNode) { n.c.o.Sharing.o.Tuning.PartBytesMin = 2000 },
 		"low disk":      func(n *sharedNode) { n.leave(2 * sharedFileBytes) },
@@ -60,24 +59,9 @@ func TestWhatIsNotShared(t *testing.T) {
 		prepare(n)
 		n.c.checkLoad()
 		n.write(3, 300, 0)
-		if _, err := n.disk.Stat("/data/" + formatName); len(n.files()) > 0 || err == nil {
-			t.Errorf("%s: the node has %v, or has changed its format", name, n.files())
+		if len(n.files()) > 0 {
+			t.Errorf("%s: the node has %v", name, n.files())
 		}
-	}
-}
-
-func TestSharingRaisesTheFormatForGood(t *testing.T) {
-	n := newSharedNode(t)
-	n.write(1, 300, 0)
-	if isShared, err := HasSharedFormat(n.disk.CrashClone(0, nil), "/data"); !isShared {
-		t.Fatalf("the format is not durable after the first shared write: %v", err)
-	}
-	n.must(storeFormat(n.disk, "/data")) // An operator replaces the file, and the next start raises it again.
-	n = n.afterPowerCut(0)
-	n.must(checkFormat(n.disk, "/data"))
-	n.must(MarkCluster(n.disk, "/data"))
-	if got := string(n.readFile("/data/" + formatName)); got != "chronosdb 6\n" {
-		t.Errorf("the format is %q", got)
 	}
 }
 

@@ -1,12 +1,8 @@
 package log
 
 import (
-	"errors"
-	"slices"
 	"testing"
 	"time"
-
-	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/log/inventory"
 )
@@ -52,17 +48,4 @@ func TestUnlistedFilesAwaitTheOperator(t *testing.T) {
 	n.collect(true)
 	n.checkUnshares()
 	n.must(n.c.o.Sharing.Problem())
-}
-
-func TestOfflineUnshareFindsAnUnlistedMissingMap(t *testing.T) {
-	n := newUnlistedNode(t)
-	n.must(n.disk.Remove(firstMapOf(1)))
-	v, err := inventory.Read(n.disk, "/data", zap.NewNop())
-	n.must(err)
-	u := OfflineUnshare{FS: n.disk, DataDir: "/data", Inventory: v, Logs: []string{sharedLogDir(0), sharedLogDir(1)}}
-	faults, err := u.Check(t.Context())
-	n.must(err)
-	if slices.IndexFunc(faults, func(err error) bool { return errors.Is(err, ErrCorrupt) }) != 1 {
-		t.Errorf("the faults are %v, want one for the second log", faults)
-	}
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/inventory"
 	"github.com/chronosdb/chronosdb/log/journal"
 	"github.com/chronosdb/chronosdb/replication/cluster"
-	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -36,63 +35,6 @@ func (m *Manager) Peers() *cluster.Peers { return m.peers }
 // knowsConfigs reports whether the topic configs are current. A restarted broker may have missed
 // config changes, so it must not delete any data until it has caught up.
 func (m *Manager) knowsConfigs() bool { return m.broker == nil || m.broker.Serves() }
-
-// Supports reports whether the level of this node or its cluster has a feature.
-func (m *Manager) Supports(f metadata.Feature) bool { return m.Level() >= f.Level }
-
-// Require returns an error that says how to get a feature of level 4 or lower, if it is missing.
-func (m *Manager) Require(f metadata.Feature) error {
-	if m.broker == nil {
-		return nil
-	}
-	return m.Image().Require(f)
-}
-
-// RemembersEnded reports whether recurring records are remembered after their end. Older brokers
-// can read that memory, but ignore it, and so would not clear it at a cancellation. Below level 5,
-// an operator's cancellation does not reach it either.
-func (m *Manager) RemembersEnded() bool {
-	isOlder := func(b topology.BrokerState) bool { // The level is 0 before the first heartbeat.
-		return b.Level != 0 && b.Level < metadata.Release060Level
-	}
-	level := m.Level() // On a single node, it is never 5.
-	return level >= metadata.Release060Level ||
-		level >= metadata.Release050Level && !slices.ContainsFunc(m.broker.View().Brokers, isOlder)
-}
-
-// IsEnabled reports whether the logs may have the data of a feature of level 5 or higher.
-func (m *Manager) IsEnabled(f metadata.Feature) bool { return m.DataLevel() >= f.Level }
-
-// Enable must return true before each write that needs a feature of level 5 or higher. It returns
-// false if the cluster is below that level. On a single node, the first call marks the directory
-// under lockorder.MetadataStore, and may fail with partition.ErrStorage. That also raises the
-// node's level, so only an operator's request may get here without Supports.
-func (m *Manager) Enable(f metadata.Feature) (bool, error) {
-	if isEnabled := m.IsEnabled(f); isEnabled || m.broker != nil {
-		return isEnabled, nil
-	}
-	// This must not take admin, whose holder may be waiting for the caller's partition.
-	if err := m.store.Mark(f.Level); err != nil {
-		if errors.Is(err, metadata.ErrClosed) && !m.isClosed() {
-			m.fail(err)
-		}
-		return false, fmt.Errorf("%w: record that %s needs feature level %d: %v", partition.ErrStorage,
-			m.o.DataDir, f.Level, err.Error())
-	}
-	m.noteMetadata()
-	return true, nil
-}
-
-// markedImage is Image with the current mark, which Enable cannot publish without admin.
-func (m *Manager) markedImage() *metadata.Image { return m.Image().WithMarkOf(m.store.Image()) }
-
-// RequireLevel implements staging.Plan.RequireLevel.
-func (m *Manager) RequireLevel(needed int) error {
-	if m.broker == nil {
-		return nil
-	}
-	return metadata.RequireLevel(m.Image().Level(), needed)
-}
 
 // checkMembership rejects periodic fsync mode on a broker. It also refuses to open a broker's data
 // directory as a single node, because the tails of its logs may be uncommitted, and the other
@@ -186,12 +128,8 @@ func adviseFormat(o *Options, err error) error {
 	}
 	if _, statErr := datadir.ReadIdentity(o.FS,
 		o.FS.PathJoin(o.DataDir, datadir.Broker)); statErr == nil {
-		line := log.BrokerFormat
-		if _, statErr := o.FS.Stat(o.FS.PathJoin(o.DataDir, datadir.Shared)); statErr == nil {
-			line = log.SharedFormat
-		}
 		return fmt.Errorf("%w; if no newer chronos has used this broker's directory, FORMAT is corrupt:"+
-			" replace its content with the line %q", err, line)
+			" replace its content with the line %q", err, log.Format)
 	}
 	_, statErr := o.FS.Stat(o.FS.PathJoin(o.DataDir, datadir.Metadata))
 	if errors.Is(statErr, fs.ErrNotExist) {
@@ -521,7 +459,7 @@ func (m *Manager) changeCluster(
 	image, err := m.broker.Change(ctx, func(image *metadata.Image) ([]metadata.Command, error) {
 		commands, err := plan(image)
 		if validateOnly {
-			return nil, cmp.Or(err, m.broker.View().CheckLevel(image, commands))
+			return nil, cmp.Or(err, image.CheckCommands(commands))
 		}
 		return commands, err
 	})

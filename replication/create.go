@@ -185,7 +185,7 @@ func (m *Manager) planTopic(
 	image *metadata.Image, spec TopicSpec, created *CreatedTopic,
 ) (next *metadata.Image, plan topicPlan, err error) {
 	plan.create = metadata.CreateTopic{Name: spec.Name, Internal: spec.Internal, Configs: spec.Configs}
-	plan.create.Creator = m.creatorIn(image, spec.Creator)
+	plan.create.Creator = creatorIn(image, spec.Creator)
 	plan.create.ID = spec.ID
 	if spec.ID == (metadata.TopicID{}) {
 		if _, err := rand.Read(plan.create.ID[:]); err != nil {

@@ -157,7 +157,7 @@ func (m *Manager) planDefaults(
 }
 
 // planBrokerConfigs returns no command if nothing changes. Kafka's reassignment tool always deletes
-// the throttles when it finishes, and that must succeed at every feature level.
+// the throttles when it finishes.
 func planBrokerConfigs(image *metadata.Image, change BrokerChange) ([]metadata.Command, error) {
 	if change.Configs == nil {
 		return nil, nil

@@ -40,7 +40,7 @@ func (h *host) closeDeparted(topics []*metadata.Topic) (hasClosed bool) {
 // removeDeparted removes the files and index entries of all departed replicas, including those that
 // a crash has left behind.
 func (h *host) removeDeparted(image *metadata.Image) error {
-	if !image.Supports(metadata.FeatureOperations) {
+	if !image.IsRaised() {
 		return nil
 	}
 	departed, err := h.findDeparted(image)

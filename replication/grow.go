@@ -169,7 +169,7 @@ func (m *Manager) planGrowth(
 		return nil, nil, fmt.Errorf("%w: %d; the maximum is %d", metadata.ErrInvalidPartitions,
 			spec.Partitions, metadata.MaxPartitionsPerTopic)
 	}
-	command := &metadata.AddPartitions{ID: t.ID, From: has, Creator: m.creatorIn(image, spec.Creator)}
+	command := &metadata.AddPartitions{ID: t.ID, From: has, Creator: creatorIn(image, spec.Creator)}
 	before, err := m.assignMore(image, spec, command)
 	if err != nil {
 		return nil, nil, err

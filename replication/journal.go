@@ -84,9 +84,6 @@ func (m *Manager) replayJournal(
 	if err = m.replay(j, isDead); err == nil {
 		err = cluster.MarkTornWrites(cluster.Disk{FS: m.o.FS, Dir: m.o.DataDir}, j)
 	}
-	if err == nil {
-		err = m.markUnreplayed()
-	}
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
 	}
@@ -105,17 +102,6 @@ func (m *Manager) emptyJournal(o journal.Options, isDead func(string) bool) erro
 	return j.Discard()
 }
 
-// markUnreplayed prevents a downgrade that would lose saved journal entries. An older broker can
-// get them from another replica, if there is one.
-func (m *Manager) markUnreplayed() error {
-	isNeeded := slices.ContainsFunc(m.inventory.Unreplayed(), m.isOnlyReplica)
-	return log.MarkUnreplayed(m.o.FS, m.o.DataDir, isNeeded)
-}
-
-func (m *Manager) isOnlyReplica(logName string) bool {
-	return datadir.Replicas(m.store.Image(), m.o.NodeID, logName) == 1
-}
-
 // isReplicated reports whether each partition of this node has another replica.
 func (m *Manager) isReplicated() bool {
 	groups := m.store.Image().ReplicaGroups()
@@ -124,15 +110,13 @@ func (m *Manager) isReplicated() bool {
 	})
 }
 
-// openSharing opens the node's shared files. A broker writes them only at a feature level at
-// which it can no longer be rolled back.
+// openSharing opens the node's shared files.
 func (m *Manager) openSharing() (err error) {
 	m.sharing, err = log.OpenSharing(log.SharingOptions{
 		FS: m.o.FS, DataDir: m.o.DataDir, LogsDir: m.o.FS.PathJoin(m.o.DataDir, datadir.Topics),
 		Reserve: m.reserve, Logger: m.o.Logger, Manual: m.o.Manual, Tuning: m.o.Sharing,
 		Background: m.background, Inventory: m.inventory, HasUnaccountedLogs: m.hasUnaccountedLogs,
 		IsReplicated: m.isReplicated,
-		IsAllowed:    func() bool { return m.Supports(metadata.FeatureSharedFiles) },
 	})
 	return err
 }

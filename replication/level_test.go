@@ -1,82 +1,98 @@
 package replication
 
 import (
+	"bytes"
+	"errors"
+	"fmt"
 	"testing"
 
-	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/replication/backup/intake"
 	"github.com/chronosdb/chronosdb/replication/metadata"
+	"github.com/chronosdb/chronosdb/replication/metadata/metadatatest"
 )
 
-// startUpgraded returns a node whose directory looks like one of version 0.4.0.
-func startUpgraded(t *testing.T) *node {
+const formatOf040 = "chronosdb 4\n"
+
+// lower gives a stopped node the format and the feature level that version 0.4.0 leaves.
+func (n *node) lower() {
+	n.t.Helper()
+	n.noError(errors.Join(metadatatest.SetLevel(n.fs, "/data/metadata", 0),
+		n.fs.WriteFileAtomic("/data/FORMAT", []byte(formatOf040))))
+}
+
+func (n *node) wantRaised() {
+	n.t.Helper()
+	n.wantFormat(log.Format + "\n")
+	if image := n.Image(); image.Level() != metadata.FeatureLevel || image.IsCluster() {
+		n.t.Fatalf("the level is %d; is a cluster: %t", image.Level(), image.IsCluster())
+	}
+}
+
+func (n *node) wantStoredLevel(want int) {
+	n.t.Helper()
+	image, err := metadata.Inspect(n.fs.CrashClone(0, nil), "/data/metadata")
+	if err != nil || image.Level() != want {
+		n.t.Fatalf("want the durable level %d, got %+v, %v", want, image, err)
+	}
+}
+
+func TestANodeRaisesItsLevelAsItStarts(t *testing.T) {
 	n := startNode(t)
-	n.wantLevel(metadata.FeatureLevel)
+	n.wantRaised()
 	n.noError(n.Close())
-	n.makeLike040()
+	n.lower()
+	n.wantStoredLevel(0)
 	n.open()
-	return n
-}
-
-func (n *node) wantLevel(want int) {
-	n.t.Helper()
-	has5 := want >= metadata.Release050Level
-	if n.Level() != want || n.Supports(metadata.FeatureCutoffs) != has5 || n.RemembersEnded() != has5 {
-		n.t.Fatalf("the level is %d, want %d; cutoffs: %t; ended series: %t", n.Level(), want,
-			n.Supports(metadata.FeatureCutoffs), n.RemembersEnded())
+	n.wantRaised()
+	n.wantStoredLevel(metadata.FeatureLevel)
+	for range metadata.SnapshotEvery { // A new snapshot replaces the command.
+		_, err := n.propose(metadata.Command{AllocateProducerIDs: &metadata.AllocateProducerIDs{Count: 1}})
+		n.noError(err)
 	}
+	n.wantStoredLevel(metadata.FeatureLevel)
 }
 
-func (n *node) wantLastingLevel(want int) {
-	n.t.Helper()
-	for _, between := range []func(){func() {}, n.powerCut, n.restart} {
-		between()
-		n.wantLevel(want)
-	}
+func TestAFullNodeRaisesItsLevel(t *testing.T) {
+	n, _ := startFull(t, func(*node) {})
+	n.noError(n.Close())
+	n.lower()
+	n.open()
+	n.wantRaised()
 }
 
-func TestANewNodeHasTheHighestLevel(t *testing.T) {
+func TestARefusedStartAndAnInspectionRaiseNothing(t *testing.T) {
 	n := startNode(t)
-	n.wantLastingLevel(metadata.FeatureLevel)
-	if from, err := n.UpgradeNode(false); from != metadata.FeatureLevel || err != nil {
-		t.Errorf("the upgrade returns %d, %v", from, err)
+	n.noError(n.Close())
+	n.lower()
+	before := n.files()
+	if found := n.doctor(); len(found) > 0 || fmt.Sprint(n.files()) != fmt.Sprint(before) {
+		t.Errorf("the inspection has found %q, or has changed a file", found)
+	}
+	_, err := Open(Options{DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true, NodeID: n.o.NodeID + 1})
+	if !errors.Is(err, ErrOtherNode) {
+		t.Fatalf("a start with another node ID gives %v", err)
+	}
+	n.wantFormat(formatOf040)
+	n.wantStoredLevel(0)
+}
+
+func TestACutStatesItsLevel(t *testing.T) {
+	encoded := startNode(t).takeCut().Metadata
+	if !bytes.Contains(encoded, fmt.Appendf(nil, `"level":%d`, metadata.FeatureLevel)) {
+		t.Errorf("an older version would restore %s", encoded)
 	}
 }
 
-func TestAnOlderNodeKeepsLevel4UntilItsUpgrade(t *testing.T) {
-	n := startUpgraded(t)
-	n.set(metadata.ConfigScheduleHistory, "5000")
-	for _, isDryRun := range []bool{true, false} {
-		n.wantLastingLevel(metadata.Release040Level)
-		if from, err := n.UpgradeNode(isDryRun); from != metadata.Release040Level || err != nil {
-			t.Fatalf("the upgrade returns %d, %v", from, err)
+func TestATopicIsRestoredOnlyFromAKnownLevel(t *testing.T) {
+	n := startNode(t)
+	for level := range metadata.FeatureLevel + 2 {
+		_, err := n.BeginTopicRestore(t.Context(), &intake.Spec{
+			Topic: fmt.Sprint("copy", level), Backup: "b", TakenAt: 1, Epoch: 1, ReplicationFactor: 1,
+			PartitionBytes: []int64{0}, Level: level,
+		}, true)
+		if (err != nil) != (level > metadata.FeatureLevel) {
+			t.Errorf("level %d: %v", level, err)
 		}
-	}
-	n.wantLastingLevel(metadata.FeatureLevel)
-}
-
-func TestWhatVersion050DidByItselfRaisesANodesLevel(t *testing.T) {
-	for name, use := range map[string]func(n *node){
-		"a config": func(n *node) { n.set(metadata.ConfigScheduleReplaceJobs, "true") },
-		"a startup default": func(n *node) {
-			n.noError(n.Close())
-			m, err := Open(Options{
-				DataDir: "/data", FS: n.fs, Clock: n.clock, Manual: true,
-				TopicDefaults: map[string]string{metadata.ConfigScheduleReplaceJobs: "true"},
-			})
-			n.noError(err)
-			n.Manager = m
-		},
-		"a start of that version": func(n *node) {
-			n.inventory.Raise(datadir.StartsRow, int64(n.Image().Starts())+1)
-			n.noError(n.inventory.Sync())
-			n.restart()
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			n := startUpgraded(t)
-			n.wantLevel(metadata.Release040Level)
-			use(n)
-			n.wantLastingLevel(metadata.FeatureLevel)
-		})
 	}
 }

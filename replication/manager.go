@@ -75,7 +75,6 @@ type Manager struct {
 	opened        bool // Open has succeeded; constant after Open
 
 	retentionGuard atomic.Pointer[RetentionGuard]
-	keepsOldLevel  atomic.Bool // see chooseLevel
 
 	// admin serializes the creation, deletion and modification of topics on a single node. It is held
 	// across several fsyncs. In a cluster, the metadata Raft group orders these changes.
@@ -209,7 +208,6 @@ func (m *Manager) proposeAll(commands []metadata.Command) ([]metadata.Result, er
 	results, err := m.store.ProposeAll(commands)
 	switch {
 	case err == nil:
-		m.raiseLevelFor(commands)
 		m.noteMetadata()
 	case errors.Is(err, metadata.ErrClosed):
 		m.fail(err)

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/tier"
@@ -76,21 +75,15 @@ func (m *Manager) forgetArea(_ context.Context, area string) error {
 
 // prepareRemote must succeed before a topic turns tiering on. It checks that all running brokers
 // can use one store. The caller must hold no lock.
-func (m *Manager) prepareRemote(ctx context.Context, validateOnly bool) error {
+func (m *Manager) prepareRemote(ctx context.Context) error {
 	if m.o.Remote.Open == nil {
 		return metadata.ErrNoRemoteStorage
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	err := m.Require(metadata.FeatureTier)
-	if err == nil {
-		err = m.remote.Probe(ctx, m.ClusterID(), usedArea(m.Image()), func(token string) error {
-			return m.probeOthers(ctx, token)
-		})
-	}
-	if err == nil && !validateOnly && m.broker == nil { // The feature level protects a cluster.
-		err = log.MarkShared(m.o.FS, m.o.DataDir)
-	}
+	err := m.remote.Probe(ctx, m.ClusterID(), usedArea(m.Image()), func(token string) error {
+		return m.probeOthers(ctx, token)
+	})
 	if err != nil {
 		return fmt.Errorf("%w: %s=true: %s", metadata.ErrInvalidConfig,
 			metadata.ConfigRemoteStorageEnable, err.Error())
@@ -128,7 +121,7 @@ var errNeedsProbe = errors.New("the remote storage has not been probed")
 func (m *Manager) prepareSpecs(
 	ctx context.Context, specs []TopicSpec, validateOnly bool,
 ) []TopicSpec {
-	prepare := sync.OnceValue(func() error { return m.prepareRemote(ctx, validateOnly) })
+	prepare := sync.OnceValue(func() error { return m.prepareRemote(ctx) })
 	specs = slices.Clone(specs)
 	for i, spec := range specs {
 		isTiered := metadata.EnablesRemote(spec.Configs[metadata.ConfigRemoteStorageEnable])

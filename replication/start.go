@@ -97,6 +97,9 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 	if err == nil {
 		err = m.openStore()
 	}
+	if err == nil && m.broker != nil {
+		err = m.broker.CheckPeers(ctx, m.store.Image())
+	}
 	if err != nil {
 		return err
 	}
@@ -106,10 +109,16 @@ func (m *Manager) openMetadata(ctx context.Context) error {
 	m.followRestore(m.store.Image())
 	m.cleanShutdown = m.cleanShutdown || m.wasStoppedCleanly() // before this run's first command
 	if m.broker != nil {
-		return m.removeCleanStop()
+		err = m.removeCleanStop()
+	} else {
+		m.judgeInventory()
+		err = m.beginEpoch()
 	}
-	m.judgeInventory()
-	return m.beginEpoch()
+	if err != nil {
+		return err
+	}
+	// Only now, so that a refused start leaves the directory to the release that wrote it.
+	return log.RaiseFormat(m.o.FS, m.o.DataDir)
 }
 
 func (m *Manager) open(ctx context.Context) (err error) {
@@ -122,7 +131,6 @@ func (m *Manager) open(ctx context.Context) (err error) {
 	if err := m.openMetadata(ctx); err != nil {
 		return err
 	}
-	m.chooseLevel()
 	m.noteMetadata()
 	for _, step := range []func() error{m.makeTopicsDir, m.openJournal, m.openIndex, m.openSharing} {
 		if err := step(); err != nil {
@@ -150,9 +158,6 @@ func (m *Manager) open(ctx context.Context) (err error) {
 		err = m.broker.Open(m.node, m.store, &host{m, map[metadata.TopicID]bool{}}, m.cleanShutdown)
 	} else {
 		err = m.openSingleNode()
-	}
-	if err == nil {
-		err = m.markUnreplayed()
 	}
 	if err != nil {
 		return err
@@ -210,7 +215,7 @@ func (m *Manager) serve() {
 	}
 	m.cuts = cutter.New(cutter.Options{
 		Node: m.o.NodeID, FS: m.o.FS, DataDir: m.o.DataDir, Clock: m.o.Clock, Logger: m.o.Logger,
-		Peers: m.peers, Hold: &m.node.CommitHold, Image: m.markedImage, Partition: m.Partition,
+		Peers: m.peers, Hold: &m.node.CommitHold, Image: m.Image, Partition: m.Partition,
 		TopicDefaults: m.startupDefaults,
 	})
 	m.intake = intake.NewService(m.incoming, m.peers, m.Image)
@@ -249,7 +254,8 @@ func (m *Manager) newPartitionNode() *partition.Node {
 
 // beginEpoch generates the cluster ID at the first start, and raises the leader epoch of every
 // partition at each start. The position that identifies a pending record includes the epoch, so a
-// new record never reuses the position of a record that a crash lost.
+// new record never reuses the position of a record that a crash lost. The same write raises a
+// single node to the feature level of this version.
 func (m *Manager) beginEpoch() error {
 	if m.store.Image().ClusterID() == "" {
 		c := metadata.Command{FormatCluster: &metadata.FormatCluster{
@@ -263,7 +269,12 @@ func (m *Manager) beginEpoch() error {
 		return m.otherNodeError(node)
 	}
 	c := metadata.Command{RaiseEpochs: &metadata.RaiseEpochs{Node: m.o.NodeID}}
-	_, err := m.store.ProposeAll(append(m.skipLostCommands(c), c))
+	commands := append(m.skipLostCommands(c), c)
+	if m.store.Image().Level() < metadata.FeatureLevel {
+		commands = append(commands,
+			metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: metadata.FeatureLevel}})
+	}
+	_, err := m.store.ProposeAll(commands)
 	return err
 }
 

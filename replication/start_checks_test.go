@@ -208,7 +208,6 @@ func TestJournalEntriesWaitForATruncatedSegment(t *testing.T) {
 	if _, err := n.Partition(n.topic.ID, 0); !errors.Is(err, log.ErrCorrupt) {
 		t.Fatalf("the partition has the error %v", err)
 	}
-	n.wantFormat("chronosdb 7\n") // Version 0.4.0 would overlook the entries.
 	n.noError(errors.Join(n.Close(), n.fs.WriteFileAtomic(path, original), n.fs.Rename("/data/unreplayed", "/away")))
 	n.open()
 	if _, err := n.Partition(n.topic.ID, 0); !strings.Contains(fmt.Sprint(err), "/data/unreplayed") {
@@ -217,7 +216,6 @@ func TestJournalEntriesWaitForATruncatedSegment(t *testing.T) {
 	n.noError(errors.Join(n.Close(), n.fs.Rename("/away", "/data/unreplayed")))
 	n.open()
 	n.wantAll("new0", "new1", "old0", "old1")
-	n.wantFormat("chronosdb 6\n")
 }
 
 func (n *node) wantFormat(want string) {

@@ -499,7 +499,7 @@ func TestTierWritesItsMarkerOnce(t *testing.T) {
 	})
 	results := make(chan error, 20)
 	for range cap(results) {
-		go func() { results <- n.prepareRemote(t.Context(), true) }()
+		go func() { results <- n.prepareRemote(t.Context()) }()
 	}
 	for range cap(results) {
 		n.must(<-results)

@@ -84,7 +84,7 @@ func (m *Manager) BeginTopicRestore(
 	isTiered := metadata.EnablesRemote(spec.Configs[metadata.ConfigRemoteStorageEnable])
 	if known, err := findRestore(m.Image(), spec); known.Topic == nil && err == nil && isTiered &&
 		m.o.Remote.Open != nil {
-		remoteErr = m.prepareRemote(ctx, validateOnly)
+		remoteErr = m.prepareRemote(ctx)
 	}
 	plan := func(image *metadata.Image) (commands []metadata.Command, err error) {
 		if begun, err = findRestore(image, spec); begun.Topic != nil || err != nil {
@@ -102,7 +102,7 @@ func (m *Manager) BeginTopicRestore(
 		config, err := result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
 		err = cmp.Or(err, remoteErr, config.CheckRemote())
 		if err = cmp.Or(err, checkRoom(result.Topic, spec, rooms)); err == nil {
-			err = m.admitLevel(image, spec.Level, validateOnly)
+			err = admitLevel(image, spec.Level)
 		}
 		return []metadata.Command{c}, err
 	}
@@ -110,20 +110,17 @@ func (m *Manager) BeginTopicRestore(
 	return begun, err
 }
 
-// admitLevel checks the feature level that the logs of a backup need, and marks a single node.
-func (m *Manager) admitLevel(image *metadata.Image, level int, validateOnly bool) (err error) {
-	f := metadata.Feature{Level: level, Description: "restoring a topic from this backup"}
-	switch {
-	case level == 0:
-	case level < metadata.Release050Level || level > metadata.FeatureLevel:
-		err = fmt.Errorf("%w: this server cannot restore a backup of feature level %d; upgrade it",
+// admitLevel checks the feature level that the logs of a backup need.
+func admitLevel(image *metadata.Image, level int) error {
+	if level > metadata.FeatureLevel {
+		return fmt.Errorf("%w: this server cannot restore a backup of feature level %d; upgrade it",
 			intake.ErrInvalid, level)
-	case m.broker != nil && !image.Supports(f):
-		err = fmt.Errorf("%w: %w", metadata.ErrInvalidConfig, image.Require(f))
-	case !validateOnly:
-		_, err = m.Enable(f)
 	}
-	return err
+	f := metadata.Feature{Level: level, Description: "restoring a topic from this backup"}
+	if err := image.Require(f); err != nil {
+		return fmt.Errorf("%w: %w", metadata.ErrInvalidConfig, err)
+	}
+	return nil
 }
 
 // findRestore returns the unfinished restore that spec describes, if there is one. It fails if the

@@ -58,7 +58,7 @@ func (m *Manager) ChangeConfigs(
 	onCommit := func(r metadata.Result) { m.configure(r.Topic) }
 	err := m.change(validateOnly, plan, onCommit)
 	if errors.Is(err, errNeedsProbe) {
-		if err = m.prepareRemote(context.Background(), validateOnly); err == nil {
+		if err = m.prepareRemote(context.Background()); err == nil {
 			isProbed = true
 			err = m.change(validateOnly, plan, onCommit)
 		}

@@ -25,11 +25,9 @@ func (m *Manager) limitIn(image *metadata.Image, key, principal string) int64 {
 	return limit
 }
 
-// creatorIn returns the creator to store with new partitions. An older broker would ignore it, and
-// the images of the brokers would then differ.
-func (m *Manager) creatorIn(image *metadata.Image, principal string) string {
-	if m.broker != nil && !image.Supports(metadata.FeatureUserLimits) ||
-		isUntracked(image, principal) {
+// creatorIn returns the creator to store with new partitions.
+func creatorIn(image *metadata.Image, principal string) string {
+	if isUntracked(image, principal) {
 		return ""
 	}
 	return principal
@@ -58,14 +56,9 @@ func (m *Manager) checkUserLimits(image *metadata.Image, plans []topicPlan) erro
 	return nil
 }
 
-// keepsOwner implements partition.Node.KeepsOwner. Version 0.3.0 cannot read an owner. A single
-// node has no feature level, so it can return to that version as long as it has no quotas.
+// keepsOwner implements partition.Node.KeepsOwner.
 func (m *Manager) keepsOwner(owner staging.Owner) bool {
-	image := m.store.Image()
-	if m.broker == nil {
-		return len(image.Quotas()) > 0
-	}
-	return image.Supports(metadata.FeatureUserLimits) && !isUntracked(image, owner.Principal)
+	return !isUntracked(m.store.Image(), owner.Principal)
 }
 
 // chargeRun implements partition.Node.ChargeRun.

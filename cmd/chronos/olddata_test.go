@@ -38,8 +38,8 @@ var oldVersions = map[string]archivetest.Version{
 	"2d68c95": {Format: unreplayedFormat}, // version 0.5.0
 }
 
-// A directory has unreplayedFormat until a start has replayed its files in unreplayed/.
-const unreplayedFormat, replayedFormat = 7, 6
+// Version 0.5.0 wrote unreplayedFormat only for a directory with files in unreplayed/.
+const unreplayedFormat = 7
 
 // TestOldData opens data directories that released servers left when they were killed, and advances
 // the clock through the years in which their records are due. Every acknowledged record must be
@@ -74,7 +74,7 @@ func TestOldData(t *testing.T) {
 				w.endTxnsAndResume()
 				w.deliverAll()
 				w.close()
-				version.ExpectLevel(t, w.dir)
+				archivetest.ExpectRaised(t, w.dir)
 			})
 		}
 	}
@@ -181,8 +181,8 @@ func (w *oldFixture) compare() {
 func (w *oldFixture) expectReplayed() {
 	w.t.Helper()
 	left, err := filepath.Glob(filepath.Join(w.dir, "unreplayed", "*"))
-	if format := archivetest.VersionOf(w.t, w.dir).Format; err != nil || len(left) > 0 || format != replayedFormat {
-		w.t.Errorf("after the start, the directory has format %d and the files %q: %v", format, left, err)
+	if err != nil || len(left) > 0 {
+		w.t.Errorf("after the start, the directory has the files %q: %v", left, err)
 	}
 }
 

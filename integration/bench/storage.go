@@ -67,8 +67,7 @@ func (b *bench) storageRows() []row {
 		{
 			name: "cold reads", run: b.runColdReads, fresh: true, once: true,
 			volumeBytes: backlogVolume(o.coldMB), goals: []goal{
-				absolute(metricColdTopic, 0.8), absolute(metricColdOne, 0.35),
-				absolute(metricShared, 0.8), // Otherwise the row compares like with like.
+				absolute(metricShared, 0.8), // Otherwise the row measures ordinary segments.
 			},
 		},
 		{

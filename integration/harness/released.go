@@ -9,12 +9,6 @@ import (
 	"testing"
 )
 
-// These are the commits of the versions 0.4.0 and 0.5.0, whose feature levels are 4 and 5.
-const (
-	Commit040 = "366f4d8ac58e141b48afac434e442d07aa6e5e28"
-	Commit050 = "2d68c95f589a406683d401618bcbf24c285c6941"
-)
-
 var buildingReleased sync.Mutex
 
 // BuildReleased returns the path of a released server. It keeps the binary in the user's cache
@@ -55,34 +49,4 @@ func BuildReleased(t *testing.T, commit string) string {
 	must(run(dir, "go", "build", "-ldflags=-w", "-o", draft, "./cmd/chronos"))
 	must(os.Rename(draft, path))
 	return path
-}
-
-// StartLevel4Cluster is like StartSettledCluster, but version 0.4.0 has founded the cluster, and
-// nobody has raised its feature level since the upgrade.
-func StartLevel4Cluster(t *testing.T, size int, args ...string) *Cluster {
-	t.Helper()
-	c := PrepareCluster(t, make([]string, size), args...)
-	c.FoundWith(BuildReleased(t, Commit040))
-	c.UpAll()
-	c.Coordinator(GroupCoordinator, "any")
-	c.AwaitPreferred()
-	return c
-}
-
-// FoundWith lets another binary found a prepared cluster, and leaves the brokers down. They start
-// again with the current binary, at the other's feature level.
-func (c *Cluster) FoundWith(binary string) {
-	c.tb.Helper()
-	current, err := Binary()
-	if err != nil {
-		c.tb.Fatal(err)
-	}
-	for _, b := range c.Brokers {
-		b.UseBinary(binary)
-	}
-	c.UpAll()
-	for _, b := range c.Brokers {
-		b.Kill()
-		b.UseBinary(current)
-	}
 }

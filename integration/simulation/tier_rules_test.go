@@ -421,16 +421,9 @@ func TestTieredSingleNodeGrows(t *testing.T) {
 	})
 }
 
-func TestTieredTopicNeedsOneStoreAndItsLevel(t *testing.T) {
+func TestTieredTopicNeedsOneStore(t *testing.T) {
 	withStore(t, func(d *tiering) {
-		first := d.add()
-		if err := bootstrapAtLevel(first, metadata.FeatureTier.Level-1); err != nil {
-			d.fail("bootstrap: %w", err)
-		}
-		d.form(first)
-		d.wantTieringRefused("level 4")
-		_, err := d.upgrade(first)
-		first.check(err)
+		d.form(d.add())
 		restartWith := func(c tier.Config) {
 			d.stop(d.machines[2])
 			d.machines[2].options.Remote = c

@@ -396,18 +396,6 @@ func TestADrainedBrokerLeadsOnlyIfItMust(t *testing.T) {
 	})
 }
 
-func TestADrainNeedsFeatureLevel3(t *testing.T) {
-	inFleetAtLevel2(t, metadata.FeatureLevel, func(o *scenario, m []*machine) {
-		err := o.do(m[0], func() error { return m[0].broker.Drain(o.ctx(), 2, true) })
-		if !errors.Is(err, metadata.ErrInvalidConfig) || m[0].m.Image().Level() != 2 {
-			o.fail("the drain ends with %v", err)
-		}
-		if _, err := o.upgrade(m[0]); err != nil {
-			o.fail("upgrade: %w", err)
-		}
-	})
-}
-
 // remove removes brokers that have no replicas.
 func (d *mover) remove(machines ...*machine) {
 	d.removing = idsOf(machines)

@@ -11,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
-	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -488,93 +487,5 @@ func TestRecoveryEndsTheWaitAfterATornWrite(t *testing.T) {
 		}
 		o.postToAll(topic.ID, 1)
 		o.wantThreeReplicas()
-	})
-}
-
-func (o *scenario) upgrade(at *machine, lost ...*machine) (from int, err error) {
-	err = o.do(at, func() (err error) { from, err = at.broker.Upgrade(o.ctx(), idsOf(lost)); return err })
-	return from, err
-}
-
-// bootstrapAtLevel writes what an older version writes before it opens its first group.
-func bootstrapAtLevel(m *machine, level int) error {
-	m.isSingle = true
-	m.f.start(m)
-	m.f.stop(m)
-	m.isSingle = false
-	store, err := metadata.OpenStore(metadata.StoreOptions{
-		FS: m.fs, Dir: dataDir + "/metadata", Clock: m.clock, Logger: m.f.logger,
-	})
-	if err != nil {
-		return err
-	}
-	self := metadata.Broker{Node: m.id, Incarnation: 1, PeerAddr: m.addr, ClientAddr: m.addr, Weight: 100}
-	members := []metadata.Member{self.Member()}
-	identity := datadir.Identity{ClusterID: store.Image().ClusterID(), Node: m.id, Incarnation: 1}
-	return errors.Join(log.MarkCluster(m.fs, dataDir), m.fs.WriteFileAtomic(dataDir+"/broker", identity.Encode()),
-		store.Bootstrap(metadata.Bootstrap{
-			Level: level, Broker: self,
-			Groups: []metadata.ReplicaGroup{{Members: members, InitialMembers: members, AdoptTerm: 1 << 16}},
-		}), store.Close())
-}
-
-// inFleetAtLevel2 is inFleet for a cluster that an older version has bootstrapped. The history
-// must raise it to the given level.
-func inFleetAtLevel2(t *testing.T, raisedTo int, history func(o *scenario, m []*machine)) {
-	t.Helper()
-	inScenario(t, func(o *scenario) {
-		first := o.add()
-		if err := bootstrapAtLevel(first, 2); err != nil {
-			o.fail("bootstrap: %w", err)
-		}
-		o.start(first)
-		o.join()
-		o.join()
-		o.converge()
-		o.makeMain(first)
-		o.fillMain()
-		if level := first.m.Image().Level(); level != 2 {
-			o.fail("the cluster has risen to level %d by itself", level)
-		}
-		history(o, o.machines)
-		o.wantThreeReplicas()
-		if level := o.machines[1].m.Image().Level(); level != raisedTo {
-			o.fail("the cluster is at level %d", level)
-		}
-	})
-}
-
-func TestUpgradeNeedsEveryBroker(t *testing.T) {
-	inFleetAtLevel2(t, metadata.FeatureLevel, func(o *scenario, m []*machine) {
-		o.end(m[2])
-		o.rounds(30)
-		_, err := o.upgrade(m[0])
-		o.wantRefusal(err, "broker 3 is down")
-		o.converge()
-		for _, want := range []int{2, metadata.FeatureLevel} {
-			if from, err := o.upgrade(m[0]); err != nil || from != want {
-				o.fail("upgrade from level %d: %v", from, err)
-			}
-		}
-	})
-}
-
-func TestUpgradeRemovesLostBrokers(t *testing.T) {
-	inFleetAtLevel2(t, metadata.FeatureLevel, func(o *scenario, m []*machine) {
-		o.wipe(m[0])
-		if _, err := o.upgrade(m[1], m[0]); err != nil || m[1].m.Image().Broker(1) != nil {
-			o.fail("upgrade: %v", err)
-		}
-		o.fillMain()
-	})
-}
-
-// TestRecoveryRaisesTheLevel checks that it goes no further than it needs, which keeps a rollback open.
-func TestRecoveryRaisesTheLevel(t *testing.T) {
-	inFleetAtLevel2(t, metadata.FeatureRecovery.Level, func(o *scenario, m []*machine) {
-		o.wipeAll(m[0], m[1])
-		if plan := o.mustRecover(m[2], m[0], m[1]); plan.Level != 2 {
-			o.fail("the plan is %+v", plan)
-		}
 	})
 }

@@ -407,7 +407,7 @@ func (o *scenario) serveAlone(m *machine, isSingle bool) {
 func (m *machine) files() (all []string) {
 	names, _ := m.fs.List(dataDir)
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		if data, _ := m.fs.ReadFile(dataDir + "/" + name); name != "LOCK" && string(data) != "chronosdb 4\n" {
+		if data, _ := m.fs.ReadFile(dataDir + "/" + name); name != "LOCK" && string(data) != log.Format+"\n" {
 			all = append(all, fmt.Sprintf("%s %x", name, data))
 		}
 	}

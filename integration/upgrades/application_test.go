@@ -15,25 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/operator"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 const (
 	dueNow, dueLater = "chronos-schedule-delay=0s", "chronos-schedule-delay=1000h"
 	withID, cancelID = "chronos-schedule-id=", "chronos-schedule-cancel="
 )
-
-// startReleased starts servers on directories that a release creates.
-func startReleased(t *testing.T, commit string, c *harness.Cluster) downgrade {
-	released := harness.BuildReleased(t, commit)
-	for _, s := range c.Brokers {
-		s.UseBinary(released)
-	}
-	current, err := harness.Binary()
-	d := downgrade{operator.Cold{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}, current, released}
-	d.Must(err)
-	return d
-}
 
 // record takes headers as name=value.
 func record(topic string, partition int32, value string, headers ...string) *kgo.Record {
@@ -45,14 +33,14 @@ func record(topic string, partition int32, value string, headers ...string) *kgo
 	return r
 }
 
-func (d downgrade) newProducer(options ...kgo.Opt) *kgo.Client {
+func (d site) newProducer(options ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(d.Server.Addr()),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	d.Must(err)
 	return cl
 }
 
-func (d downgrade) send(records ...*kgo.Record) {
+func (d site) send(records ...*kgo.Record) {
 	d.Helper()
 	cl := d.newProducer()
 	defer cl.Close()
@@ -61,7 +49,7 @@ func (d downgrade) send(records ...*kgo.Record) {
 	}
 }
 
-func (d downgrade) transact(end kgo.TransactionEndTry, records ...*kgo.Record) {
+func (d site) transact(end kgo.TransactionEndTry, records ...*kgo.Record) {
 	d.Helper()
 	cl := d.newProducer(kgo.TransactionalID("shop"))
 	defer cl.Close()
@@ -71,7 +59,7 @@ func (d downgrade) transact(end kgo.TransactionEndTry, records ...*kgo.Record) {
 }
 
 // post returns the body of a route that must succeed.
-func (d downgrade) post(path, body string) []byte {
+func (d site) post(path, body string) []byte {
 	d.Helper()
 	response, err := http.Post("http://"+d.Server.HTTPAddr()+path, "application/json", strings.NewReader(body))
 	d.Must(err)
@@ -85,7 +73,7 @@ func (d downgrade) post(path, body string) []byte {
 
 // work runs a queue's jobs until it has had the wanted ones, and fails at any other. It rejects
 // those whose values begin with "dead". A last job in each partition shows that none is left.
-func (d downgrade) work(queue string, partitions int32, want ...string) {
+func (d site) work(queue string, partitions int32, want ...string) {
 	d.Helper()
 	want = slices.Clone(want)
 	for i := range partitions {
@@ -117,7 +105,7 @@ func (d downgrade) work(queue string, partitions int32, want ...string) {
 }
 
 // wantValues waits until the committed records of a topic have exactly some values.
-func (d downgrade) wantValues(topic string, want ...string) {
+func (d site) wantValues(topic string, want ...string) {
 	d.Helper()
 	want = slices.Sorted(slices.Values(want))
 	d.Await(func() error {
@@ -129,10 +117,11 @@ func (d downgrade) wantValues(topic string, want ...string) {
 	})
 }
 
-// application uses only what version 0.5.0 has, with the commands of that version. Its fields are
+// application uses only what version 0.5.0 has, with the commands of its release. Its fields are
 // what the servers owe it.
 type application struct {
-	downgrade
+	site
+	cluster            *harness.Cluster
 	days               int
 	events, jobs, dead []string
 	reminders          map[string]string // the values of the pending records, by ID
@@ -190,7 +179,7 @@ func (a *application) runDay() {
 }
 
 // sendPairs sends a batch in which due records share their IDs with the next ones. Version 0.5.0
-// drops the first of each, and this version stores them in a new way.
+// drops the first of each.
 func (a *application) sendPairs(id string) {
 	cl := a.newProducer(kgo.ManualFlushing())
 	defer cl.Close()
@@ -228,50 +217,77 @@ func (a *application) wantNothingLost() {
 	a.work("mail", 1, a.dead...)
 }
 
-func TestAnUnchangedApplicationReturnsTo050(t *testing.T) {
+// startApplication has a release serve the application's first day.
+func startApplication(t *testing.T, commit string, c *harness.Cluster) *application {
+	a := &application{site: startReleased(t, commit, c), cluster: c, reminders: map[string]string{}}
+	a.ask("topic create events --partitions 3")
+	a.ask("topic create reports --partitions 1")
+	a.ask("topic create pairs --partitions 2")
+	a.ask("queue create jobs --partitions 3")
+	a.ask("queue create mail --partitions 1")
+	a.settle()
+	a.runDay()
+	return a
+}
+
+func (a *application) settle() {
+	if len(a.cluster.Brokers) > 1 {
+		a.cluster.AwaitPreferred()
+		a.Do("cluster wait")
+	}
+}
+
+func (a *application) roll(binary string) {
+	for _, s := range a.cluster.Brokers {
+		a.on(s).restartAs(binary)
+		a.settle()
+	}
+}
+
+func TestAnUnchangedApplicationReturnsTo060(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range map[string]func(*testing.T) *harness.Cluster{
-		"node":    func(t *testing.T) *harness.Cluster { return harness.PrepareSingle(t) },
-		"cluster": func(t *testing.T) *harness.Cluster { return harness.PrepareCluster(t, make([]string, 3)) },
+	a := startApplication(t, commit060, harness.PrepareCluster(t, make([]string, 3)))
+	a.roll(a.current)
+	a.runDay()
+	a.runDay()
+	backups := t.TempDir()
+	a.Do("backup create " + backups)
+
+	a.roll(a.released)
+	a.runDay()
+	a.wantNothingLost()
+	a.ask("restore " + backups + " --data-dir " + filepath.Join(t.TempDir(), "data"))
+}
+
+func TestAnUnchangedApplicationLeaves050(t *testing.T) {
+	t.Parallel()
+	three := func(t *testing.T) *harness.Cluster { return harness.PrepareCluster(t, make([]string, 3)) }
+	stopWhole := func(a *application) { restartAllAs(a.cluster, a.current) }
+	for name, c := range map[string]struct {
+		prepare func(*testing.T) *harness.Cluster
+		upgrade func(*application)
+	}{
+		"node":    {func(t *testing.T) *harness.Cluster { return harness.PrepareSingle(t) }, stopWhole},
+		"cluster": {three, stopWhole},
+		// Its operator has not run chronos cluster upgrade, and rolls all the same.
+		"cluster on 0.6.0 at level 5": {three, func(a *application) {
+			restartAllAs(a.cluster, harness.BuildReleased(a.T, commit060))
+			a.settle()
+			a.Do("cluster status", "at feature level 5")
+			a.roll(a.current)
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := prepare(t)
-			a := &application{downgrade: startReleased(t, commit050, c), reminders: map[string]string{}}
-			settle := func() {
-				if name == "cluster" {
-					c.AwaitPreferred()
-					a.Do("cluster wait")
-				}
-			}
-			roll := func(binary string) {
-				for _, s := range c.Brokers {
-					s.Stop()
-					a.on(s).startAs(binary)
-					settle()
-				}
-			}
-			a.ask("topic create events --partitions 3")
-			a.ask("topic create reports --partitions 1")
-			a.ask("topic create pairs --partitions 2")
-			a.ask("queue create jobs --partitions 3")
-			a.ask("queue create mail --partitions 1")
-			settle()
+			a := startApplication(t, commit050, c.prepare(t))
+			c.upgrade(a)
+			a.settle()
+			a.Do("cluster upgrade --dry-run", fmt.Sprint("the cluster is at feature level ", metadata.LowestLevel))
 			a.runDay()
-
-			roll(a.current)
-			a.runDay()
-			a.runDay()
-			if name == "cluster" {
-				a.awaitNote("feature level 5 can be raised: level 6 has", true)
-			}
-			backups := t.TempDir()
-			a.Do("backup create " + backups)
-
-			roll(a.released)
 			a.runDay()
 			a.wantNothingLost()
-			a.ask("restore " + backups + " --data-dir " + filepath.Join(t.TempDir(), "data"))
+			a.Server.Kill()
+			a.wantRefused("feature level 6")
 		})
 	}
 }

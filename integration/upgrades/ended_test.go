@@ -10,18 +10,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
-	"github.com/chronosdb/chronosdb/integration/operator"
 	"github.com/chronosdb/chronosdb/replication/partition"
 )
 
 // declare returns the command's output. The ID is also the value of the runs.
-func (d downgrade) declare(id, rule string) string {
+func (d site) declare(id, rule string) string {
 	d.Helper()
 	return d.Do(fmt.Sprintf("schedule put --topic payments --id %s --value %[1]s %s", id, rule))
 }
 
 // wantPayments waits for a number of runs, and requires that there are no others.
-func (d downgrade) wantPayments(n int) {
+func (d site) wantPayments(n int) {
 	d.Helper()
 	d.Do(fmt.Sprint("consume payments -n ", n))
 	if got := d.ask(`consume payments --until end -f run:%s\n`); strings.Count(fmt.Sprint(got), "run:") != n {
@@ -29,7 +28,7 @@ func (d downgrade) wantPayments(n int) {
 	}
 }
 
-func (d downgrade) wantEnded(id, rule string, want bool) {
+func (d site) wantEnded(id, rule string, want bool) {
 	d.Helper()
 	if out := d.declare(id, rule); strings.Contains(out, partition.OverWarning) != want {
 		d.T.Fatalf("a declaration of %s prints %q; want it ended: %t", id, out, want)
@@ -39,13 +38,9 @@ func (d downgrade) wantEnded(id, rule string, want bool) {
 func TestEndedSeriesSurviveARollingUpgrade(t *testing.T) {
 	t.Parallel()
 	const slow, fast = "--every 1000h --count 2", "--every 100ms --count 2"
-	released, c := harness.BuildReleased(t, commit050), harness.PrepareCluster(t, make([]string, 3))
-	for _, s := range c.Brokers {
-		s.UseBinary(released)
-	}
-	current, err := harness.Binary()
-	d := downgrade{operator.Cold{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}, current, released}
-	d.Must(err)
+	c := harness.PrepareCluster(t, make([]string, 3))
+	d := startReleased(t, commit060, c)
+	current, released := d.current, d.released
 	restart := func(s *harness.Server, binary string) {
 		s.Stop()
 		d.on(s).startAs(binary)
@@ -77,14 +72,14 @@ func TestEndedSeriesSurviveARollingUpgrade(t *testing.T) {
 		d.wantEnded("plan", fast, true)
 	}
 
-	// A broker of 0.5.0 replays the memory and its renewals, and the cluster goes on.
+	// A broker of 0.6.0 replays the memory and its renewals, and the cluster goes on.
 	restart(c.Broker(2), released)
 	runInEach()
 	restart(c.Broker(2), current)
 	d.declare("last", fast)
 	runs += 2
 	d.wantPayments(runs)
-	d.Do("cluster upgrade", "from 5 to 6")
+	d.Do("cluster upgrade")
 	for _, s := range c.Brokers {
 		restart(s, current)
 		d.wantEnded("last", fast, true)
@@ -92,20 +87,19 @@ func TestEndedSeriesSurviveARollingUpgrade(t *testing.T) {
 	d.wantPayments(runs)
 }
 
+// Version 0.5.0 has left the memory of an ended series in the logs when it cancelled the ID.
 func TestARebuildKeepsACancellationOfVersion050(t *testing.T) {
 	t.Parallel()
 	const rule = "--every 100ms --count 2 --partition 0"
-	released, c := harness.BuildReleased(t, commit050), harness.PrepareSingle(t)
-	current, err := harness.Binary()
-	d := downgrade{operator.Cold{Busy: operator.NewBusy(t, c), Server: c.Broker(1)}, current, released}
-	d.Must(err)
+	d := startReleased(t, commit060, harness.PrepareSingle(t))
+	current := d.current
 	d.Do("topic create payments --partitions 2")
 	d.declare("plan", rule)
 	d.wantPayments(2)
 	d.wantEnded("plan", rule, true)
 	d.Server.Stop()
 
-	d.startAs(released)
+	d.startAs(harness.BuildReleased(t, commit050))
 	cl, err := kgo.NewClient(kgo.SeedBrokers(d.Server.Addr()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	d.Must(err)
 	defer cl.Close()

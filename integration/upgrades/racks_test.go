@@ -16,7 +16,7 @@ import (
 func TestRacksBesideTheRelease(t *testing.T) {
 	seeds.Long(t)
 	t.Parallel()
-	released := harness.BuildReleased(t, commit030)
+	released := harness.BuildReleased(t, commit060)
 	w, c := &operator.Operator{World: workload.New(t, seeds.New(t), *operator.Timeout)}, operator.InRacks(t, "aab")
 	current, err := harness.Binary()
 	w.Must(err)

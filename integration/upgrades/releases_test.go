@@ -10,8 +10,9 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // The commits of earlier releases.
 const (
-	commit020 = "c27d181fe16fb5ee3993dd022fb364e57d43e7a8" // supports feature level 2
+	commit020 = "c27d181fe16fb5ee3993dd022fb364e57d43e7a8"
 	commit030 = "3b3168f74e8da75b604e279c4d5c17eca16a015f" // writes no sorted copies of scheduled records
-	commit040 = harness.Commit040
+	commit040 = "366f4d8ac58e141b48afac434e442d07aa6e5e28"
 	commit050 = "2d68c95f589a406683d401618bcbf24c285c6941"
+	commit060 = "238f40e1ccccd25200cfc8f9bc073171514b101d"
 )

@@ -15,10 +15,8 @@ import (
 	"github.com/chronosdb/chronosdb/integration/operator"
 )
 
-// TestSharedFilesAndTheWayBack kills a node that writes shared files, restores a backup of it, and
-// returns it to the released version.
-func TestSharedFilesAndTheWayBack(t *testing.T) {
-	released := harness.BuildReleased(t, commit030)
+// TestSharedFilesOfANode kills a node that writes shared files, and restores a backup of it.
+func TestSharedFilesOfANode(t *testing.T) {
 	w := operator.NewBusy(t, harness.PrepareSingle(t))
 	s := w.Broker(1)
 	dir := " --data-dir " + s.DataDir()
@@ -38,7 +36,6 @@ func TestSharedFilesAndTheWayBack(t *testing.T) {
 	w.Must(os.Rename(first+".away", first))
 	s.Up()
 	w.WantAcked(s.Addr())
-	w.Chronos(1, "log unshare"+dir, fmt.Sprint(s.Process().Pid()))
 	w.Chronos(0, "log verify"+dir)
 	w.Chronos(0, "log dump "+w.Files(s, "topics/*/*.extents")[0], "shared_file=")
 
@@ -50,50 +47,17 @@ func TestSharedFilesAndTheWayBack(t *testing.T) {
 	restored.Stop()
 
 	killWhileSharing()
-	w.Must(os.Rename(first, first+".away"))
-	w.Chronos(1, "log unshare"+dir, "partition busy-", "offsets", first+", which is missing")
-	w.Must(os.Rename(first+".away", first))
-	w.Chronos(0, "log unshare"+dir, "format is lowered")
-	w.Chronos(0, "log unshare"+dir, "nothing to do")
-	if left := append(w.Files(s, "shared"), w.Files(s, "topics/*/*.extents")...); len(left) > 0 {
-		t.Errorf("left after unsharing: %q", left)
-	}
-	s.UseBinary(released)
-	s.Up()
-	w.During(func() {
-		w.AwaitMetric(s, "chronos_commit_way_bytes_total", 1<<20)
-		s.Kill()
-	})
 	s.Up()
 	w.WantAcked(s.Addr())
 }
 
-// TestSharedFilesOfBrokers checks that brokers write shared files only from feature level 4 on, and
-// repair them from their replicas.
+// TestSharedFilesOfBrokers checks that brokers repair shared files from their replicas.
 func TestSharedFilesOfBrokers(t *testing.T) {
-	released := harness.BuildReleased(t, commit030)
-	current, err := harness.Binary()
 	c := harness.PrepareCluster(t, make([]string, 3), "--rack", "r{n}")
-	for _, s := range c.Brokers {
-		s.UseBinary(released)
-	}
 	w := operator.NewBusy(t, c)
-	w.Must(err)
-	for _, s := range c.Brokers {
-		s.Stop()
-		s.UseBinary(current)
-	}
-	c.UpAll()
 	w.Await(func() error { return w.TryCreate(operator.QuietTopic, 1) })
-	s, bootstrap := c.Broker(3), " --bootstrap "+strings.Join(c.Addrs(), ",")
+	s := c.Broker(3)
 	w.During(func() {
-		w.AwaitMetric(s, "chronos_commit_way_bytes_total", 96<<20)
-		for _, s := range c.Brokers {
-			if found := w.Files(s, "shared"); len(found) > 0 {
-				t.Fatalf("%s exists at feature level 3", found[0])
-			}
-		}
-		w.Chronos(0, "cluster upgrade"+bootstrap)
 		w.Await(func() error {
 			if n := len(w.Files(s, "shared/*")); n < 4 {
 				return fmt.Errorf("the broker has %d shared files", n)
@@ -131,10 +95,4 @@ func TestSharedFilesOfBrokers(t *testing.T) {
 	c.AwaitInSync()
 	s.Stop()
 	w.Chronos(0, verify)
-	w.Chronos(0, "log unshare --data-dir "+s.DataDir(), "format is lowered")
-	if p, err := os.ReadFile(filepath.Join(s.DataDir(), "FORMAT")); string(p) != "chronosdb 5\n" {
-		t.Errorf("the broker's format is %q: %v", p, err)
-	}
-	s.Up()
-	c.AwaitInSync()
 }

@@ -30,15 +30,15 @@ type reminders struct {
 	current string // path of this version's binary
 }
 
-// TestReleasedRemindersAreSortedAndDelivered takes a million pending records from the release to this
-// version, back, and forth again. The topic is paused until then, so the machine's speed does not matter.
+// TestReleasedRemindersAreSortedAndDelivered takes a million pending records from 0.3.0 to this
+// version, back to 0.6.0, and forth again. The topic is paused until then, so the machine's speed does not matter.
 func TestReleasedRemindersAreSortedAndDelivered(t *testing.T) {
 	seeds.Long(t)
-	released := harness.BuildReleased(t, commit030)
+	released := harness.BuildReleased(t, commit060)
 	current, err := harness.Binary()
 	r := reminders{t, harness.Prepare(t, harness.Options{}), current}
 	r.must(err)
-	r.s.UseBinary(released)
+	r.s.UseBinary(harness.BuildReleased(t, commit030))
 	r.s.Up()
 	r.ask("topic", "create", "reminders", "--partitions", "4")
 	r.ask("schedule", "pause", "reminders")

@@ -44,14 +44,12 @@ type Options struct {
 	// IsReplicated reports whether other nodes have replicas of all logs. It may be nil.
 	IsReplicated func() bool
 	// Inventory keeps a new file from getting the name of one that is away. It may be nil.
-	Inventory *inventory.Inventory
-	// BeforeFirstWrite is called until it succeeds, before the store creates anything.
-	BeforeFirstWrite func() error
-	Logger           *zap.Logger
-	Background       *background.Limiter // Background limits cold reads. It may be nil.
-	Reserve          *space.Reserve      // Reserve may be nil.
-	FileBytes        int64               // FileBytes is for tests; 0 is the default.
-	Manual           bool                // Manual makes reads sequential, for repeatable tests.
+	Inventory  *inventory.Inventory
+	Logger     *zap.Logger
+	Background *background.Limiter // Background limits cold reads. It may be nil.
+	Reserve    *space.Reserve      // Reserve may be nil.
+	FileBytes  int64               // FileBytes is for tests; 0 is the default.
+	Manual     bool                // Manual makes reads sequential, for repeatable tests.
 }
 
 // Store owns the shared files of a data directory. It has no goroutine. Begin may be called from

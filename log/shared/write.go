@@ -59,10 +59,7 @@ func alignUp(n int64) int64 { return (n + vfs.DirectAlign - 1) &^ (vfs.DirectAli
 // direct writes that extend a file.
 func (s *Store) createLocked(size int64, floor FileID) (err error) {
 	if !s.writing.hasDir {
-		if err = s.o.BeforeFirstWrite(); err == nil {
-			err = makeDir(s.o.FS, s.dir)
-		}
-		if err != nil {
+		if err := makeDir(s.o.FS, s.dir); err != nil {
 			return fmt.Errorf("prepare the directory %s: %w", s.dir, err)
 		}
 		s.writing.hasDir = true

@@ -352,11 +352,6 @@ func (c *creation) accept(taken *cut.Cut) (*Manifest, error) {
 	if err != nil {
 		return nil, err
 	}
-	taken.Metadata, taken.TopicDefaults, err = metadata.StateLevel(taken.Metadata,
-		taken.TopicDefaults)
-	if err != nil {
-		return nil, err
-	}
 	m := outline(taken, id)
 	m.ExcludedTopics, m.milestones = excluded, milestonesOf(image)
 	if c.o.LocalOnly {

@@ -14,10 +14,10 @@ import (
 // Manifest describes one backup. A backup exists once its manifest is stored.
 type Manifest struct {
 	Summary
-	// Metadata is the result of metadata.StateLevel. Load decrypts it. Inside this package, it is
+	// Metadata is the result of metadata.Image.Encode. Load decrypts it. Inside this package, it is
 	// nil in an encrypted manifest until unseal.
 	Metadata []byte
-	// TopicDefaults is that of the cut, after metadata.StateLevel.
+	// TopicDefaults is that of the cut.
 	TopicDefaults map[string]string
 	// Partitions has every partition of the metadata, ordered by topic name and index.
 	Partitions []Partition

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -107,19 +106,4 @@ func TestExcludedTopicsAreLeftOutAndNeedNoLeader(t *testing.T) {
 	w.must(err)
 	equal(t, "manifest", fmt.Sprint(m.ExcludedTopics, len(image.Topics()), m.version()), "[scratch-a scratch-b] 1 1")
 	equal(t, "an internal topic matches", cut.Matches([]string{"__*"}, &metadata.Topic{Name: "__offsets", Internal: true}), false)
-}
-
-func TestAManifestStatesItsLevelToAnOlderReader(t *testing.T) {
-	w := newWorld(t)
-	w.createTopic("scratch", 1)
-	w.apply(metadata.Command{RaiseLevel: &metadata.RaiseLevel{Level: metadata.Release050Level}})
-	for _, excluded := range [][]string{nil, {"scratch"}} {
-		o := w.options()
-		o.Exclude = excluded
-		r, err := w.try(o)
-		w.must(err)
-		m := w.load(r.ID)
-		equal(t, "the default of level 5", m.TopicDefaults[metadata.ConfigScheduleReplaceJobs], "false")
-		equal(t, "has logs of level 5", strings.Contains(string(m.Metadata), `"data_level":5`), true)
-	}
 }

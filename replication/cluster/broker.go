@@ -29,7 +29,7 @@ import (
 //
 // Its lifecycle is:
 //  1. New. The broker accepts frames from here on.
-//  2. Join finds the cluster. The first broker then calls Bootstrap.
+//  2. Join finds the cluster. The first broker then calls Bootstrap, and any other CheckPeers.
 //  3. Open opens the Raft groups, and Start runs them.
 //  4. AwaitReady waits for the current metadata.
 //  5. Serve announces that the broker accepts clients.
@@ -56,6 +56,8 @@ type Broker struct {
 	disk                  Disk
 	isNew                 bool
 	handlesJoins, hasData atomic.Bool
+
+	oldPeer atomic.Pointer[oldPeer] // the last one that was heard before Start
 
 	// Open sets these fields. Other goroutines may use them once Start has set isOpen.
 	node   *partition.Node
@@ -246,12 +248,15 @@ func (b *Broker) triggerHeartbeat() {
 
 // AwaitReady waits until the broker has applied the current metadata. A new broker also waits until
 // its peers are registered and the metadata voters are promoted, so that the metadata survives one
-// failure. It returns ErrRefused if the cluster's feature level is too low for Options.Security.
+// failure. The broker of a cluster below metadata.LowestLevel waits for the raise.
 func (b *Broker) AwaitReady(ctx context.Context) error {
 	for isLogged := false; ; isLogged = true {
 		version, err := b.catchUp(ctx, b.now()+topology.Ticks(warnRounds))
 		if err == nil {
 			err = b.AwaitApplied(ctx, version)
+		}
+		if err == nil {
+			err = b.awaitRaise(ctx)
 		}
 		if err == nil {
 			err = b.awaitListeners(ctx)

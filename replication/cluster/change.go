@@ -143,7 +143,7 @@ func (b *Broker) Change(
 		if err != nil || len(commands) == 0 {
 			return image, err
 		}
-		if err := b.View().CheckLevel(image, commands); err != nil {
+		if err := image.CheckCommands(commands); err != nil {
 			return nil, err
 		}
 		p := &metadata.Proposal{ID: rand.Text(), After: image.Version(), Commands: commands}

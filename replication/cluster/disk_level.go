@@ -9,7 +9,7 @@ import (
 )
 
 // Heartbeats carry the level of each broker's disk. This file passes the levels to the Raft groups,
-// and explains the trouble that they cause. A broker of an older version always counts as Ample.
+// and explains the trouble that they cause.
 
 // OnDiskLevel tells the other brokers at once that this broker's level has changed. It does not
 // block.

@@ -70,6 +70,7 @@
 //   - Splitting and merging Raft groups: regroup.go.
 //   - Drains: drain.go. steering.go lets package reassign drive member changes and removals.
 //   - Repair: repair*.go, reopen.go, replica_logs.go.
+//   - The raise of a cluster from an earlier release: raise.go.
 //   - Forced recovery after the loss of a quorum: recovery*.go.
 //
 // DESIGN.md explains the protocols, crash cases and limits. FORMAT.md specifies files and frames.

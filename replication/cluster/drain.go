@@ -15,7 +15,7 @@ func (b *Broker) Drain(ctx context.Context, node int32, isDrained bool) error {
 		if image.Broker(node) == nil {
 			return nil, topology.UnknownBrokerError(image, node)
 		}
-		if image.IsDrained(node) == isDrained && image.Supports(metadata.FeatureOperations) {
+		if image.IsDrained(node) == isDrained {
 			return nil, nil
 		}
 		set := &metadata.SetDrained{Node: node, IsDrained: isDrained}

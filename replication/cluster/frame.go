@@ -143,7 +143,13 @@ func (b *Broker) Receive(frame []byte) error {
 	case kind == frameJoinResponse:
 		return handleJSON(from, body, func(s *joinResponse) { b.handleJoinResponse(from, s) })
 	case !isOpen && kind == frameHeartbeat:
-		return handleJSON(from, body, func(n *heartbeatBody) { b.recordDiscovered(from, n.PeerAddr) })
+		return handleJSON(from, body, func(n *heartbeatBody) {
+			b.recordDiscovered(from, n.PeerAddr)
+			p := oldPeerOf(from.Node, (*topology.Heartbeat)(n))
+			if p != nil && from.ClusterID == b.identity().ClusterID {
+				b.oldPeer.Store(p)
+			}
+		})
 	case !isOpen:
 		return nil
 	case from.ClusterID != b.identity().ClusterID:

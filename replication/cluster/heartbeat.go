@@ -24,6 +24,8 @@ const (
 	// statusesPerTick limits the runs of the heartbeat loop in one tick, multiplied by the number of
 	// brokers. Each run reads the status of every broker, and may send a frame to each.
 	statusesPerTick = 1024
+	// unpacedBrokersMax is the size of the largest cluster to which that limit does not apply.
+	unpacedBrokersMax = 24
 )
 
 // heartbeatPace decides when the heartbeat loop runs and sends.
@@ -43,7 +45,7 @@ func (p *heartbeatPace) mayRun(now topology.Ticks, brokers int) bool {
 		p.countedAt, p.runs = now, 0
 	}
 	p.runs++
-	return brokers <= topology.SmallBrokersMax || p.runs*brokers <= statusesPerTick || p.runs == 1
+	return brokers <= unpacedBrokersMax || p.runs*brokers <= statusesPerTick || p.runs == 1
 }
 
 // sendHeartbeats sends own to all other brokers, if its status has changed or the interval has
@@ -68,7 +70,7 @@ func (b *Broker) sendHeartbeats(
 	})
 	own.IsPeriodic = !hasChanged
 	own.Addrs = addrsToReport(all, alive, int(b.o.Node)+int(now/heartbeatTicks))
-	own.SetReachable(image, alive)
+	own.SetReachable(alive)
 	addrs := b.search(all, now)
 	for _, node := range nodes {
 		addrs = append(addrs, b.addrOf(node))
@@ -151,6 +153,10 @@ func (b *Broker) handleHeartbeat(from metadata.Member, n *topology.Heartbeat) {
 	if why := topology.BanReason(b.store.Image(), from); why != "" {
 		b.sendJSON(n.PeerAddr, frameJoinResponse,
 			&joinResponse{Token: n.Token, Rejection: why, IsFinal: true})
+		return
+	}
+	if p := oldPeerOf(from.Node, n); p != nil && needsRaise(b.store.Image()) {
+		b.node.OnFailure(p.refusal())
 		return
 	}
 	n.Arrive(from, b.now(), clock.ToMs(b.o.Clock.Now()))

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 
-	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -24,14 +23,10 @@ func readIdentity(disk Disk) (identity, error) {
 	return identity(id), err
 }
 
-// write persists the identity, and must precede all other cluster state. It first raises the
-// directory's format version, so that versions without cluster support refuse to open it.
+// write persists the identity, and must precede all other cluster state.
 func (id identity) write(disk Disk) error {
-	err := log.MarkCluster(disk.FS, disk.Dir)
-	if err == nil {
-		err = disk.FS.WriteFileAtomic(disk.FS.PathJoin(disk.Dir, datadir.Broker),
-			datadir.Identity(id).Encode())
-	}
+	err := disk.FS.WriteFileAtomic(disk.FS.PathJoin(disk.Dir, datadir.Broker),
+		datadir.Identity(id).Encode())
 	if err != nil {
 		return fmt.Errorf("write the broker identity file: %w", err)
 	}

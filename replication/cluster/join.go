@@ -43,7 +43,7 @@ const (
 	// enough for a peer to time out a dial to the machine that was down, redial and send a heartbeat.
 	listenRounds = 30
 	// joinRequestsMax limits the join requests of one round. Further addresses take turns.
-	joinRequestsMax = topology.SmallBrokersMax
+	joinRequestsMax = 24
 	// clockSkewMax is how far a new broker's clock may be from the nearest clock of another broker.
 	clockSkewMax = 10 * time.Second
 )
@@ -54,7 +54,7 @@ type joinRequest struct {
 	// Register asks the recipient to register the sender.
 	Register    bool `json:"WantsIn"`
 	AcceptsLoss bool `json:"AcceptsLoss"`
-	Level       int  `json:"Level"` // highest supported feature level; 0 means level 1
+	Level       int  `json:"Level"` // highest supported feature level
 	// OnlyReplaces is set if no flag points to this cluster. The sender may then only replace a
 	// registered broker.
 	OnlyReplaces bool `json:"OnlyReplaces,omitempty"`

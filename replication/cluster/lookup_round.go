@@ -142,7 +142,7 @@ func (rs *rounds) send() {
 }
 
 // wait returns the round's response. Both results are nil if the broker has responded with an
-// error, as an older version does.
+// error.
 func (rs *rounds) wait(ctx context.Context, r *round) (*roundResponse, error) {
 	if err := rs.b.wait(ctx, r.call.Done(), 2*callTimeout); err != nil {
 		return nil, err

@@ -19,9 +19,9 @@ type maintenance struct {
 	isStayLogged bool
 }
 
-// maintain proposes automatic metadata changes: updating this broker's registration, rebuilding
-// lost replicas, purging deleted topics, and removing, adding and exchanging voters of the
-// metadata Raft group. A failed change is planned again on the next run.
+// maintain proposes automatic metadata changes: raising the feature level, updating this broker's
+// registration, rebuilding lost replicas, purging deleted topics, and removing, adding and
+// exchanging voters of the metadata Raft group. A failed change is planned again on the next run.
 func (b *Broker) maintain() {
 	if b.meta.Status().Condition == raftgroup.Removed {
 		return // The broker stops once a peer rejects its heartbeat, which gives the reason.
@@ -36,6 +36,10 @@ func (b *Broker) maintain() {
 		return
 	}
 	b.finishSeals()
+	if !b.store.Image().IsRaised() {
+		b.raise() // The plans below may need the level.
+		return
+	}
 	own := []topology.Plan{b.planBrokerUpdate, b.planRebuild, b.planReadmission}
 	for _, plan := range slices.Concat(own, topology.ControllerPlans) {
 		if len(plan(b.store.Image(), v)) == 0 {
@@ -84,7 +88,7 @@ func (b *Broker) stopUnlessNeeded() {
 // planBrokerUpdate updates this broker's registration if its flags have changed.
 func (b *Broker) planBrokerUpdate(image *metadata.Image, _ *topology.View) []metadata.Command {
 	known, own := image.Broker(b.o.Node), b.registration(b.identity().Incarnation)
-	if known == nil || known.Incarnation != own.Incarnation || !canRecord(image, own.Security) {
+	if known == nil || known.Incarnation != own.Incarnation {
 		return nil
 	}
 	own.Token = known.Token

@@ -158,7 +158,7 @@ func (m *model) statuses() topology.Heartbeats {
 		}
 	}
 	for i, node := range alive {
-		all[node].SetReachable(image, slices.Concat(alive[:i], alive[i+1:]))
+		all[node].SetReachable(slices.Concat(alive[:i], alive[i+1:]))
 	}
 	for _, g := range image.ReplicaGroups() {
 		l, members := m.truth[g.ID], g.Nodes()

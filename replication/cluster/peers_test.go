@@ -24,12 +24,3 @@ func TestEachRepliesForEveryNode(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyAnOlderRefusalIsErrOlderBroker(t *testing.T) {
-	for text, want := range map[string]bool{olderRefusal + "any": true, "cannot serve it": false} {
-		err := (&Call[int]{pending: &pendingCall{node: 2, response: &rpcResponse{Error: text}}}).Err()
-		if errors.Is(err, ErrOlderBroker) != want || !errors.Is(err, ErrNoResponse) {
-			t.Errorf("%q gives %#v", text, err)
-		}
-	}
-}

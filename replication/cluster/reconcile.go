@@ -270,7 +270,7 @@ func (b *Broker) KnowsDir(image *metadata.Image, name string) bool {
 // removeUnlistedRaftLogs removes the Raft logs of the groups that this broker has left, and of
 // deleted groups.
 func (b *Broker) removeUnlistedRaftLogs(image *metadata.Image) error {
-	if !image.Supports(metadata.FeatureOperations) {
+	if !image.IsRaised() {
 		return nil
 	}
 	dir := b.disk.FS.PathJoin(b.disk.Dir, datadir.Groups)

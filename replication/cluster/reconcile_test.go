@@ -8,7 +8,7 @@ import (
 )
 
 func TestAnImageKnowsOnlyTheDirectoriesThatItHasIssued(t *testing.T) {
-	image := twoBrokersAt(t, metadata.FeatureOperations.Level)
+	image := twoBrokersAt(t, metadata.FeatureLevel)
 	next := image.NextIncarnation()
 	for _, c := range []struct {
 		disk metadata.DiskIncarnation

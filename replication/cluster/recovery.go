@@ -160,7 +160,7 @@ func (b *Broker) Upgrade(ctx context.Context, lost []int32) (from int, err error
 	}
 	older := b.store.Image()
 	image, err := b.Change(ctx, func(image *metadata.Image) ([]metadata.Command, error) {
-		return topology.PlanUpgrade(image, b.View())
+		return topology.PlanUpgrade(image, b.View(), metadata.FeatureLevel)
 	})
 	if err != nil {
 		return from, err
@@ -180,11 +180,11 @@ func (b *Broker) CheckUpgrade(ctx context.Context, lost []int32) (from int, err 
 			return image.Level(), refuseWithoutQuorum(plan, lost)
 		}
 	}
-	_, err = topology.PlanUpgrade(image, b.View(), lost...)
+	_, err = topology.PlanUpgrade(image, b.View(), metadata.FeatureLevel, lost...)
 	return image.Level(), err
 }
 
 func refuseWithoutQuorum(plan *topology.RecoveryPlan, lost []int32) error {
 	return topology.RefuseRecovery("%d replica groups have no quorum without brokers %v; run chronos cluster"+
-		" recover, which also raises the feature level", len(plan.Groups), lost)
+		" recover with the same --lost first", len(plan.Groups), lost)
 }

@@ -96,7 +96,7 @@ func (b *Broker) reachableSurvivors(lost []int32) ([]int32, error) {
 	nodes = slices.DeleteFunc(nodes, func(node int32) bool {
 		return b.routeTo(node) == topology.NoNode
 	})
-	return nodes, all.CheckSurvivors(b.o.Node, nodes, lost)
+	return nodes, topology.CheckSurvivors(b.o.Node, nodes, lost)
 }
 
 // compare determines which records of the other members each member of s lacks.

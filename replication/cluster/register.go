@@ -80,9 +80,6 @@ func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
 	b.recordJoinAttempt(joiner)
 	switch {
 	case isTooOld(image, req, resp):
-	case !canRecord(image, joiner.Security) && !b.Serves(): // The local metadata may be stale.
-	case !canRecord(image, joiner.Security):
-		resp.Rejection, resp.IsFinal = securityLevelText(image), true
 	case known != nil && known.Token == joiner.Token:
 		resp.Incarnation = known.Incarnation
 	case known != nil && b.isAlive(known.Node):
@@ -114,10 +111,10 @@ func (b *Broker) handleRegistration(req *joinRequest, resp *joinResponse) {
 // rejection in resp. Such a broker would fail on the metadata but remain a member of its Raft
 // groups.
 func isTooOld(image *metadata.Image, req *joinRequest, resp *joinResponse) bool {
-	if level := max(req.Level, 1); level < image.Level() {
+	if req.Level < image.Level() {
 		resp.Rejection = fmt.Sprintf(
 			"the cluster has feature level %d, but this version of chronos supports only %d; upgrade it",
-			image.Level(), level)
+			image.Level(), req.Level)
 		resp.IsFinal = true
 	}
 	return resp.IsFinal

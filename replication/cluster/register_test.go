@@ -11,7 +11,7 @@ func TestJoiningBrokerMustSupportLevel(t *testing.T) {
 	for _, c := range []struct {
 		cluster, joiner int
 		isRefused       bool
-	}{{1, 0, false}, {1, 2, false}, {2, 0, true}, {2, 2, false}} {
+	}{{5, 6, false}, {6, 0, true}, {6, 5, true}, {6, 6, false}, {6, 7, false}} {
 		var s joinResponse
 		if got := isTooOld(twoBrokersAt(t, c.cluster), &joinRequest{Level: c.joiner}, &s); got != c.isRefused ||
 			strings.Contains(s.Rejection, "upgrade") != got {

@@ -42,9 +42,6 @@ const (
 	// intactFor is how long a broker reports a successful verification. sourceIntactFor is how long
 	// the requester relies on it.
 	intactFor, sourceIntactFor = 3 * repairPauseMax, time.Hour
-	// refusalsMax is the number of rejected requests after which a source counts as verified, because
-	// it runs an older version that cannot verify.
-	refusalsMax = 3
 )
 
 func (b *Broker) serveRepairs() {
@@ -132,7 +129,6 @@ func (b *Broker) recordIntact(id metadata.ReplicaGroupID) {
 // sourceCheck tracks whether an intact replica exists from which a member could be rebuilt.
 type sourceCheck struct {
 	intactUntil topology.Ticks
-	refusals    int // consecutive rejections by older versions
 }
 
 func (c *sourceCheck) isIntact(now topology.Ticks) bool { return now < c.intactUntil }
@@ -141,19 +137,14 @@ func (c *sourceCheck) isIntact(now topology.Ticks) bool { return now < c.intactU
 // corruption. Responses from members that are known to be outside the ISR are ignored.
 func (b *Broker) checkSources(id metadata.ReplicaGroupID, c *sourceCheck) {
 	inSync := b.View().Leadership(id).InSync
-	var isIntact, hasResponse, hasRefusal bool
+	isIntact := false
 	for _, node := range b.peersIn(id) {
-		ok, err := verifyMethod.At(b.ctx, b.peers, node, &verifyRequest{id})
-		if len(inSync) == 0 || slices.Contains(inSync, node) {
-			isIntact, hasResponse = isIntact || ok, hasResponse || err == nil
-			hasRefusal = hasRefusal || errors.Is(err, ErrOlderBroker)
+		ok, _ := verifyMethod.At(b.ctx, b.peers, node, &verifyRequest{id}) // The caller asks again.
+		if ok && (len(inSync) == 0 || slices.Contains(inSync, node)) {
+			isIntact = true
 		}
 	}
-	c.refusals++
-	if hasResponse || !hasRefusal {
-		c.refusals = 0
-	}
-	if isIntact || c.refusals >= refusalsMax {
+	if isIntact {
 		c.intactUntil = b.now() + ticksIn(sourceIntactFor)
 	}
 }

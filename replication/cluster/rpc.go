@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/exactjson"
@@ -19,10 +18,6 @@ import (
 // ErrNoResponse means that an RPC got no usable response. The other broker may still have executed
 // it.
 var ErrNoResponse = errors.New("no response from another broker")
-
-// ErrOlderBroker comes with ErrNoResponse if a broker of an older version has refused an RPC. It
-// does that with a method that it does not know, but also while it starts or stops.
-var ErrOlderBroker = errors.New("the broker runs an older version")
 
 const (
 	// callsMax limits the outgoing RPCs in flight, and separately the incoming ones.
@@ -192,19 +187,9 @@ func (c *Call[A]) Err() error {
 		if len(kinds) > 0 {
 			return &remoteError{resp.Error, kinds}
 		}
-		err := fmt.Errorf("%w: broker %d reports: %s", ErrNoResponse, c.pending.node, resp.Error)
-		if strings.HasPrefix(resp.Error, olderRefusal) {
-			return &remoteError{err.Error(), []error{ErrNoResponse, ErrOlderBroker}}
-		}
-		return err
+		return fmt.Errorf("%w: broker %d reports: %s", ErrNoResponse, c.pending.node, resp.Error)
 	}
 }
-
-// olderRefusal is the prefix of the error with which older versions reject an RPC. Although the
-// text mentions only a starting, stopping or busy broker, they also send it for an unknown method.
-// This version never sends it, so it identifies an older broker. The text is part of the protocol
-// and must not be reworded.
-const olderRefusal = "it starts, stops or is busy, and takes no "
 
 // Wait waits for the response, then decodes and validates it.
 func (c *Call[A]) Wait(ctx context.Context) (A, error) { return c.WaitFor(ctx, time.Hour) }

@@ -81,7 +81,7 @@ func expectedLayout(fsys vfs.FS, dataDir string) (layout, error) {
 				f.partitions[subdir] = partitionDir{
 					fmt.Sprintf("%s-%d", t.Name, i), &t.Partitions[i], t, image.ReplicaGroup(id),
 				}
-			} else if len(suffixes) > 0 && image.Supports(metadata.FeatureOperations) {
+			} else if len(suffixes) > 0 {
 				f.departed[datadir.PartitionDir(t.ID, int32(i))] = true
 				f.left[fmt.Sprint(t.Partitions[i].Group)] = true
 			}

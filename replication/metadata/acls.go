@@ -26,9 +26,6 @@ type ChangeACLs struct {
 // ACLs returns all ACLs.
 func (m *Image) ACLs() acl.Set { return m.acls }
 
-// hasSecurity reports whether the image has users or ACLs.
-func (m *Image) hasSecurity() bool { return m.acls.Len() > 0 || m.users.len() > 0 }
-
 // Check validates the command, regardless of the stored ACLs.
 func (c *ChangeACLs) Check() error {
 	size := 0

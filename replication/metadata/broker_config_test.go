@@ -38,21 +38,3 @@ func TestRatesOfBrokers(t *testing.T) {
 		t.Errorf("a new broker 2 receives at %d, and the old image has %v", rate, m.BrokerConfigs(2))
 	}
 }
-
-// TestOlderProgramsRefuseThrottles also covers a single node, whose snapshot normally has no level.
-func TestOlderProgramsRefuseThrottles(t *testing.T) {
-	c := setBrokerConfigs(AllBrokers, ConfigSendRate, "1")
-	if level := FeatureOf([]Command{c}).Level; level != FeatureThrottle.Level {
-		t.Errorf("the command needs level %d", level)
-	}
-	m := applyAll(t, newImage(), c)
-	cleared := applyAll(t, m,
-		Command{SetBrokerConfigs: &SetBrokerConfigs{AllBrokers, map[string]*string{ConfigSendRate: nil}}})
-	for image, want := range map[*Image]int{m: FeatureThrottle.Level, cleared: 0} {
-		data, err := encodeImage(image, 0)
-		s, decodeErr := decodeSnapshot(data)
-		if err != nil || decodeErr != nil || s.Level != want || throughSnapshot(t, image).IsCluster() {
-			t.Errorf("the snapshot has level %d, want %d (%v, %v)", s.Level, want, err, decodeErr)
-		}
-	}
-}

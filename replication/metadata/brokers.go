@@ -32,11 +32,10 @@ type Broker struct {
 	PeerAddr string `json:"peer_addr"`
 	// ClientAddr is the advertised address of DefaultListener. It is empty if the broker has only
 	// other listeners.
-	ClientAddr string `json:"client_addr"`
-	Rack       string `json:"rack,omitempty"`
-	Weight     int32  `json:"weight"`
-	// Security is empty below feature level 3.
-	Security BrokerSecurity `json:"security,omitzero"`
+	ClientAddr string         `json:"client_addr"`
+	Rack       string         `json:"rack,omitempty"`
+	Weight     int32          `json:"weight"`
+	Security   BrokerSecurity `json:"security,omitzero"`
 }
 
 // DefaultListener is the name of the listener that --kafka-addr configures.
@@ -197,11 +196,6 @@ type SetReplicaGroups struct {
 	Truncation *Truncation `json:"truncation,omitempty"`
 }
 
-func (c *SetReplicaGroups) movesReplicas() bool {
-	return c != nil &&
-		slices.ContainsFunc(c.Groups, func(g ReplicaGroup) bool { return g.IsChanging() })
-}
-
 func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 	if c.After != m.version {
 		return m, Result{}, fmt.Errorf(
@@ -210,7 +204,6 @@ func applyProposal(m *Image, c Proposal) (*Image, Result, error) {
 	}
 	next := m.clone()
 	next.version++
-	next.level = max(next.level, FeatureOf(c.Commands).Level)
 	for i, one := range c.Commands {
 		var err error
 		if next, _, err = Apply(next, one); err != nil {
@@ -230,7 +223,7 @@ func applyBootstrap(m *Image, c Bootstrap) (*Image, Result, error) {
 	}
 	next, _, _ := applyBroker(m, SetBroker{c.Broker})
 	next, _, _ = applyReplicaGroups(next, SetReplicaGroups{Groups: c.Groups})
-	next.level, next.mark = c.Level, 0
+	next.level = c.Level
 	for old := range m.EachTopic() {
 		t, groups := *old, c.GroupsOf[old.ID]
 		if err := next.checkGroups(groups); err != nil || len(groups) != len(t.Partitions) {
@@ -313,10 +306,7 @@ func (m *Image) countInGroups(partitions []PartitionMeta, sign int) {
 }
 
 // IsCluster reports whether the metadata belongs to a cluster rather than a single node.
-func (m *Image) IsCluster() bool { return m.level > 0 }
-
-// Level returns the cluster's feature level; 0 on a single node.
-func (m *Image) Level() int { return m.level }
+func (m *Image) IsCluster() bool { return len(m.brokers) > 0 }
 
 // Version returns how many proposals were applied.
 func (m *Image) Version() Version { return m.version }

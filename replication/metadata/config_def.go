@@ -52,11 +52,9 @@ type ConfigDef struct {
 	// Ignored configs are accepted for the sake of older clients and other brokers, and mean nothing.
 	Ignored bool
 
-	level int                  // the feature level that the config requires, or 0
+	level int                  // its feature level, if that is above LowestLevel
 	check func(v value) string // returns Kafka's reason for a rejection, or ""
 	store func(c *TopicConfig, v value)
-	// levelOf replaces level if some values need a higher level than others.
-	levelOf func(text string) int
 }
 
 // value is a parsed config value. The config's type decides which field is set besides text.
@@ -90,8 +88,7 @@ func (def *ConfigDef) Normalize(text string) string {
 	return v.text
 }
 
-// WithoutRepetitions drops the repeated items of a topic config that is a list, as Kafka does. It
-// is for requests, because version 0.5.0 cannot apply a command that has such items.
+// WithoutRepetitions drops the repeated items of a topic config that is a list, as Kafka does.
 func WithoutRepetitions(name, text string) string {
 	if def, ok := LookupConfig(name); !ok || def.Type != ConfigList {
 		return text

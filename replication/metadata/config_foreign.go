@@ -26,7 +26,7 @@ func ConfigDefsFor[V any](set map[string]V) []ConfigDef {
 	for name := range set {
 		if strings.HasPrefix(name, confluentPrefix) && len(name) <= foreignNameBytesMax {
 			foreign = append(foreign, ConfigDef{
-				Name: name, Type: ConfigString, Hidden: true, Ignored: true, level: Release040Level,
+				Name: name, Type: ConfigString, Hidden: true, Ignored: true,
 				Doc: "A config of Confluent's brokers. Accepted without effect.",
 			})
 		}

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/chronosdb/chronosdb/log/vfs"
 )
 
 func TestConfigsOfOtherBrokers(t *testing.T) {
@@ -27,31 +25,6 @@ func TestConfigsOfOtherBrokers(t *testing.T) {
 		}
 		if _, _, found := DefaultFor(name, "5"); found {
 			t.Errorf("%s can be a default", name)
-		}
-		// Version 0.3.0 stops at a config that it does not know.
-		for _, c := range []Command{create("t", 1, set), {SetConfigs: &SetConfigs{Set: setOf(name, "5")}}} {
-			if f := FeatureOf([]Command{c}); f != (Feature{Release040Level, name}) {
-				t.Errorf("%s needs level %d for %q", name, f.Level, f.Description)
-			}
-		}
-	}
-}
-
-// Version 0.3.0 skips a command with an unknown config, and would lose the topic. The snapshot must stop it instead,
-// for as long as the config is set.
-func TestConfigsOfOtherBrokersAreNeverReplayed(t *testing.T) {
-	for _, name := range []string{ConfigTimestampDifference, "confluent.tier.enable"} {
-		s := openStore(t, vfs.NewCrash(1))
-		created := create("t", 1, map[string]string{name: "5"})
-		reset := Command{SetConfigs: &SetConfigs{ID: created.CreateTopic.ID, Set: map[string]*string{name: nil}}}
-		for i, c := range []Command{created, reset} {
-			if _, err := s.Propose(c); err != nil {
-				t.Fatal(err)
-			}
-			image, end, err := s.readSnapshot()
-			if err != nil || end != s.End() || len(image.Topic("t").Configs) != 1-i {
-				t.Fatalf("%s: after command %d, the snapshot ends at %d of %d: %v", name, i, end, s.End(), err)
-			}
 		}
 	}
 }

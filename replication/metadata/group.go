@@ -51,12 +51,11 @@ var consumerConfigs = []ConfigDef{
 	{
 		Name: "consumer.assignment.interval.ms", Type: ConfigInt, Default: "1000",
 		Doc:   "The minimum time between two assignments." + assignsAtOnce,
-		check: atLeast(0), level: Release060Level,
+		check: atLeast(0),
 	},
 	{
 		Name: "consumer.assignor.offload.enable", Type: ConfigBoolean, Default: "true",
-		Doc:   "Whether assignments are computed in the background." + assignsAtOnce,
-		level: Release060Level,
+		Doc: "Whether assignments are computed in the background." + assignsAtOnce,
 	},
 	{
 		Name: ConfigConsumerHeartbeatInterval, Type: ConfigInt, Default: "5000",

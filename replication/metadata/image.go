@@ -41,10 +41,9 @@ type Image struct {
 	lastUserSerial int64
 	saltSecret     []byte
 
-	mark int // the feature level that a single node's logs need, or 0; see Store.Mark
+	level int // the feature level; see level.go
 
 	// The following fields are set only in a cluster.
-	level               int
 	version             Version
 	lastIncarnation     DiskIncarnation
 	recoveryIncarnation DiskIncarnation // the first incarnation after the last Recover, or 0

@@ -2,66 +2,52 @@ package metadata
 
 import (
 	"errors"
-	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
 
-func TestLevelOf(t *testing.T) {
+// withNextLevel gives a config the level after FeatureLevel, for the rest of the test.
+func withNextLevel(t *testing.T, defs []ConfigDef, name string) {
+	def := &defs[slices.IndexFunc(defs, func(def ConfigDef) bool { return def.Name == name })]
+	old := def.level
+	t.Cleanup(func() { def.level = old })
+	def.level = FeatureLevel + 1
+}
+
+func TestAConfigNeedsItsLevel(t *testing.T) {
+	withNextLevel(t, ConfigDefs, ConfigRetryBackoff)
+	withNextLevel(t, GroupConfigDefs, ConfigShareRenew)
 	retry, removal := setOf(ConfigRetryBackoff, "5", "retention.ms", "5"), map[string]*string{ConfigRetryBackoff: nil}
 	for i, c := range []struct {
 		command Command
-		config  string // the config that requires level 2
+		config  string // the config that needs the next level
 	}{
 		{Command{DeleteTopic: &DeleteTopic{}}, ""},
 		{create("t", 1, map[string]string{ConfigDeadLetterQueue: "true", "unknown": "1"}), ""},
-		{create("t", 1, map[string]string{ConfigRetryMax: "5"}), ConfigRetryMax},
+		{create("t", 1, map[string]string{ConfigRetryBackoff: "5"}), ConfigRetryBackoff},
 		{Command{SetConfigs: &SetConfigs{Set: retry}}, ConfigRetryBackoff},
 		{Command{SetConfigs: &SetConfigs{Set: removal}}, ""},
 		{Command{SetDefaults: &SetDefaults{Set: retry}}, ConfigRetryBackoff},
 		{setGroup("g", setOf(ConfigConsumerSessionTimeout, "5")), ""},
-		{setGroup("g", removal), ""},
+		{setGroup("g", setOf(ConfigShareRenew, "false")), ConfigShareRenew},
 	} {
-		f := FeatureOf([]Command{inGroup(1, 1), c.command, inGroup(2, 1)})
-		if f.Description != c.config || f.Level != 2*min(len(c.config), 1) {
-			t.Errorf("command %d needs level %d for %q, want %q", i, f.Level, f.Description, c.config)
+		commands := []Command{inGroup(1, 1), c.command, inGroup(2, 1)}
+		err := (&Image{level: FeatureLevel}).CheckCommands(commands)
+		if errors.Is(err, ErrInvalidConfig) != (c.config != "") || err != nil &&
+			!(strings.Contains(err.Error(), c.config+" needs feature level") && strings.Contains(err.Error(), "cluster upgrade")) {
+			t.Errorf("command %d: %v, want a refusal of %q", i, err, c.config)
 		}
-	}
-	for _, def := range shareConfigs() {
-		if level := FeatureOf([]Command{setGroup("g", setOf(def.Name, ""))}).Level; level != 2 {
-			t.Errorf("%s needs level %d", def.Name, level)
+		if err := (&Image{level: FeatureLevel + 1}).CheckCommands(commands); err != nil {
+			t.Errorf("command %d at the next level: %v", i, err)
 		}
 	}
 }
 
-func TestFeatureLevelRisesWithFirstShareConfig(t *testing.T) {
-	old := bootstrap
-	old.Level = 1
-	m := applyAll(t, newImage(), Command{Bootstrap: &old}, proposed(0, inGroup(1, 1)))
-	if level := throughSnapshot(t, m).Level(); level != 1 {
-		t.Fatalf("a topic has raised it to level %d", level)
-	}
-	next, _, err := Apply(m, proposed(1, setGroup("g", setOf(ConfigShareRenew, "maybe"))))
-	if !errors.Is(err, ErrCorruptCommand) || next.Level() != 1 {
-		t.Fatalf("a refused change gives %v, and level %d", err, next.Level())
-	}
-	m = applyAll(t, m, proposed(1, setGroup("g", setOf(ConfigShareRenew, "false"))),
-		proposed(2, setGroup("g", map[string]*string{ConfigShareRenew: nil})))
-	if level := throughSnapshot(t, m).Level(); level != 2 {
-		t.Errorf("it is at level %d, want it to stay at 2", level)
-	}
-}
-
-func TestAFeatureNeedsItsLevel(t *testing.T) {
-	for level := range FeatureLevel + 1 { // A broker that has no metadata yet is at level 0.
-		image, want := &Image{level: level}, level >= 3
-		err := image.Require(FeatureThrottle)
-		if image.Supports(FeatureThrottle) != want || (err == nil) != want {
-			t.Errorf("at level %d: supported is %v, and the error %v", level, image.Supports(FeatureThrottle), err)
-		}
-		text := fmt.Sprint("throttling replication needs feature level 3, and the cluster is at level ", level)
-		if err != nil && !strings.HasPrefix(err.Error(), text) {
-			t.Errorf("at level %d: %v", level, err)
-		}
+func TestANodeWithALevelIsNoCluster(t *testing.T) {
+	raise := func(level int) Command { return Command{RaiseLevel: &RaiseLevel{Level: level}} }
+	m := throughSnapshot(t, applyAll(t, newImage(), raise(FeatureLevel), raise(5)))
+	if m.Level() != FeatureLevel || !m.IsRaised() || m.IsCluster() {
+		t.Errorf("the level is %d; is a cluster: %t", m.Level(), m.IsCluster())
 	}
 }

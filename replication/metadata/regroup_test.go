@@ -19,7 +19,7 @@ func afterProposal(t *testing.T, m *Image, commands ...Command) *Image {
 // imageToRegroup has groups 1 and 2 on brokers 1 and 2, and group 3 on broker 1. The partition numbers 1 to 3 are in
 // group 1, and 4 and 5 in group 2.
 func imageToRegroup(t *testing.T) *Image {
-	m, _, _ := Apply(newImage(), Command{Bootstrap: &Bootstrap{Level: FeatureOperations.Level, Broker: Broker{Node: 1}}})
+	m, _, _ := Apply(newImage(), Command{Bootstrap: &Bootstrap{Level: FeatureLevel, Broker: Broker{Node: 1}}})
 	return afterProposal(t, m,
 		Command{SetReplicaGroups: &SetReplicaGroups{Groups: []ReplicaGroup{
 			{ID: 0, Members: []Member{{1, 1}}},

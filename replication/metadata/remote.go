@@ -29,13 +29,6 @@ func RemoteArea(clusterID string, t *Topic) string {
 // EnablesRemote reports whether a value of remote.storage.enable means true.
 func EnablesRemote(text string) bool { return strings.EqualFold(strings.TrimSpace(text), "true") }
 
-func levelOfRemote(text string) int {
-	if EnablesRemote(text) {
-		return FeatureTier.Level
-	}
-	return 0
-}
-
 func (c *TopicConfig) resolveRemote() {
 	inherit := func(value *int64, special, from int64) {
 		if *value == special {

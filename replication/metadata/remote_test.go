@@ -109,16 +109,3 @@ func TestRemoteGenerationsAndRetiredAreas(t *testing.T) {
 		}
 	}
 }
-
-func TestRemoteFeatureLevel(t *testing.T) {
-	for value, isNeeded := range map[string]bool{"true": true, " TRUE ": true, "false": false} {
-		for _, c := range []Command{
-			create("a", 1, map[string]string{ConfigRemoteStorageEnable: value, ConfigLocalRetentionMs: "1"}),
-			{SetConfigs: &SetConfigs{Set: setOf(ConfigRemoteStorageEnable, value)}},
-		} {
-			if level := FeatureOf([]Command{c}).Level; (level == FeatureTier.Level) != isNeeded {
-				t.Errorf("%q needs level %d", value, level)
-			}
-		}
-	}
-}

@@ -85,9 +85,8 @@ const (
 	producerIDsSkipped   = 1 << 32
 )
 
-// Recover removes permanently lost brokers, and gives the cluster FeatureRecovery. The same
-// proposal removes those brokers from all Raft groups. It cancels the running operations, whose
-// plans may depend on the lost brokers.
+// Recover removes permanently lost brokers. The same proposal removes those brokers from all Raft
+// groups. It cancels the running operations, whose plans may depend on the lost brokers.
 type Recover struct {
 	Lost []int32 `json:"lost,omitempty"`
 }
@@ -95,7 +94,6 @@ type Recover struct {
 func applyRecover(m *Image, c Recover) (*Image, Result, error) {
 	next := m.withoutBrokers(c.Lost)
 	next.cancelOperations()
-	next.level = max(next.level, FeatureRecovery.Level)
 	next.lastIncarnation += incarnationsSkipped
 	next.nextReplicaGroup += replicaGroupsSkipped
 	next.nextPartition += partitionsSkipped

@@ -19,8 +19,8 @@ func TestRecoverBansOlderIncarnationsExceptSurvivors(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if m = throughSnapshot(t, m); m.Level() != FeatureRecovery.Level || m.Broker(3) != nil {
-		t.Errorf("the level is %d, and the brokers are %v", m.Level(), m.Brokers())
+	if m = throughSnapshot(t, m); m.Broker(3) != nil {
+		t.Errorf("the brokers are %v", m.Brokers())
 	}
 	for member, want := range map[Member]bool{
 		{1, 1}: false, {1, 9}: false, {2, 4 + incarnationsSkipped}: false, {5, 5 + incarnationsSkipped}: false,
@@ -57,7 +57,7 @@ func TestDrainsAndBansSurviveASnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	apply(Command{Bootstrap: &Bootstrap{Level: FeatureOperations.Level, Broker: first}})
+	apply(Command{Bootstrap: &Bootstrap{Level: FeatureLevel, Broker: first}})
 	apply(Command{SetBroker: &SetBroker{Broker: second}})
 	apply(Command{SetReplicaGroups: &SetReplicaGroups{Groups: []ReplicaGroup{{ID: 1, Members: []Member{rebuilt}}}}})
 	apply(Command{SetDrained: &SetDrained{Node: 2, IsDrained: true}})

@@ -26,7 +26,7 @@ func (s *Store) Bootstrap(c Bootstrap) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.snapshotLocked(s.replaceCommandsLocked); err != nil {
+	if err := s.snapshotLocked(); err != nil {
 		return err
 	}
 	return s.mu.file.write(s.mu.applied)

@@ -65,12 +65,12 @@ func (m *Image) Restored(c RestoredCluster) (_ *Image, err error) {
 		node: c.Node, groups: m.groups, defaults: m.defaults, quotas: m.quotas,
 		acls: m.acls, users: m.users, lastUserSerial: m.lastUserSerial, saltSecret: m.saltSecret,
 		nextPartition: m.nextPartition, starts: int32(c.Restore.Epoch),
-		inheritedDefaults: c.Defaults, truncations: m.truncations, mark: m.DataLevel(),
+		inheritedDefaults: c.Defaults, truncations: m.truncations, level: m.RestoredLevel(),
 		// Clients may still use the IDs that were allocated after the backup.
 		nextProducerID: m.nextProducerID + producerIDsSkipped,
 	}
 	if len(c.Brokers) > 0 {
-		next.level, next.mark, next.version = m.restoredLevel(), 0, 1
+		next.version = 1
 		for _, b := range c.Brokers {
 			next, _, _ = applyBroker(next, SetBroker{b})
 		}
@@ -89,10 +89,17 @@ func (m *Image) Restored(c RestoredCluster) (_ *Image, err error) {
 	return next.WithRestore(c.Restore), nil
 }
 
-// restoredLevel returns the feature level of a cluster that is restored from a backup's image. It
-// must not depend on this program's version: the brokers of a standby are upgraded one at a time,
-// and their cluster ID does not tell the levels from 5 on apart.
-func (m *Image) restoredLevel() int { return max(Release050Level, m.NeededLevel()) }
+// RestoredLevel returns the feature level of whatever is restored from a backup's image. It is not
+// FeatureLevel, because the brokers of a standby are upgraded one at a time.
+func (m *Image) RestoredLevel() int { return max(LowestLevel, m.level) }
+
+// Fingerprint returns the bytes from which each broker of a restore derives the cluster ID. They
+// must not depend on its version, so they state the same two levels as in all stored standbys.
+func (m *Image) Fingerprint() ([]byte, error) {
+	s := snapshotOf(m, 0)
+	s.Level, s.DataLevel = 4, 5
+	return encodeSnapshot(s)
+}
 
 // RestoredEnd is the offset that the snapshot of CreateStore covers. It is not 0, so that a broker
 // that joins later finds a log without its start, and fetches the snapshot.

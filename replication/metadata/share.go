@@ -97,7 +97,7 @@ type Retry struct {
 // retryConfigs are topic configs. A group can override each of them.
 var retryConfigs = []ConfigDef{
 	{
-		Name: ConfigRetryFactor, Type: ConfigDouble, Default: "2.0", level: FeatureShareConfigs.Level,
+		Name: ConfigRetryFactor, Type: ConfigDouble, Default: "2.0",
 		Doc: "The factor by which the retry backoff grows with each attempt.",
 		check: func(v value) string {
 			if v.real < 1 || v.real > retryFactorMax {
@@ -108,19 +108,19 @@ var retryConfigs = []ConfigDef{
 		store: func(c *TopicConfig, v value) { c.Retry.Factor = v.real },
 	},
 	{
-		Name: ConfigRetryJitter, Type: ConfigDouble, Default: "0.0", level: FeatureShareConfigs.Level,
+		Name: ConfigRetryJitter, Type: ConfigDouble, Default: "0.0",
 		Doc:   "The maximum random fraction, from 0 to 1, that is added to the retry backoff.",
 		check: fraction,
 		store: func(c *TopicConfig, v value) { c.Retry.Jitter = v.real },
 	},
 	{
-		Name: ConfigRetryMax, Type: ConfigLong, Default: "3600000", level: FeatureShareConfigs.Level,
+		Name: ConfigRetryMax, Type: ConfigLong, Default: "3600000",
 		Doc:   "The maximum retry backoff, in milliseconds.",
 		check: between(0, retryMaxMs),
 		store: func(c *TopicConfig, v value) { c.Retry.MaxMs = v.num },
 	},
 	{
-		Name: ConfigRetryBackoff, Type: ConfigLong, Default: "0", level: FeatureShareConfigs.Level,
+		Name: ConfigRetryBackoff, Type: ConfigLong, Default: "0",
 		Doc: "The delay before a share group's second delivery of a record that was released or " +
 			"whose lock expired, in milliseconds. 0 disables the backoff.",
 		check: between(0, retryMaxMs),
@@ -175,9 +175,6 @@ func shareConfigs() []ConfigDef {
 	for _, def := range retryConfigs {
 		def.Default, def.Doc = "", def.Doc+" By default the topic's value applies."
 		defs = append(defs, def)
-	}
-	for i := range defs {
-		defs[i].level = FeatureShareConfigs.Level
 	}
 	return defs
 }
@@ -246,7 +243,7 @@ type ShareConfig struct {
 func shareConfigOf(set map[string]string) (c ShareConfig) {
 	values := map[string]value{}
 	for name, text := range set {
-		if def, ok := lookup(GroupConfigDefs, name); ok && def.level >= FeatureShareConfigs.Level {
+		if def, ok := lookup(GroupConfigDefs, name); ok && !strings.HasPrefix(name, "consumer.") {
 			values[name], _ = def.parse(text)
 		}
 	}

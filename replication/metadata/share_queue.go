@@ -61,68 +61,68 @@ type TopicPriority struct {
 
 var queueConfigs = []ConfigDef{
 	{
-		Name: ConfigShareOrdering, Type: ConfigBoolean, Default: "false", level: FeatureQueues.Level,
+		Name: ConfigShareOrdering, Type: ConfigBoolean, Default: "false",
 		Doc: "Whether the jobs with the same key in a partition run in order, one at a time.",
 	},
 	{
-		Name: ConfigShareRate, Type: ConfigString, Default: "0", level: FeatureQueues.Level,
+		Name: ConfigShareRate, Type: ConfigString, Default: "0",
 		Doc: "How many jobs the group may start in all partitions together, such as 100/s, 30/min " +
 			"or 100/10s. 0 means no limit.",
-		check: checkRate, levelOf: rateLevel,
+		check: checkRate,
 	},
 	{
-		Name: ConfigShareConcurrency, Type: ConfigInt, Default: "0", level: FeatureQueues.Level,
+		Name: ConfigShareConcurrency, Type: ConfigInt, Default: "0",
 		check: atLeast(0),
 		Doc:   "How many jobs the members may hold at once in all partitions together. 0 means no limit.",
 	},
 	{
-		Name: ConfigSharePriority, Type: ConfigString, level: FeatureQueues.Level,
+		Name: ConfigSharePriority, Type: ConfigString,
 		Doc: "The group's topics in strict order of priority, such as urgent,bulk, or with weights, " +
 			"such as urgent:3,bulk:1.",
 		check: func(v value) string { _, why := parsePriorities(v.text); return why },
 	},
 	{
-		Name: ConfigSharePaused, Type: ConfigBoolean, Default: "false", level: FeatureQueues.Level,
+		Name: ConfigSharePaused, Type: ConfigBoolean, Default: "false",
 		Doc: "Whether the group is paused. Its members then get no jobs, but can finish those that " +
 			"they hold.",
 	},
 	{
-		Name: ConfigShareFairness, Type: ConfigBoolean, Default: "false", level: FeatureJobs.Level,
+		Name: ConfigShareFairness, Type: ConfigBoolean, Default: "false",
 		Doc: "Whether the keys of a partition take turns, so that one key's backlog delays no other key.",
 	},
 	{
-		Name: ConfigShareKeyConcurrency, Type: ConfigInt, Default: "0", level: FeatureJobs.Level,
+		Name: ConfigShareKeyConcurrency, Type: ConfigInt, Default: "0",
 		check: atLeast(0),
 		Doc:   "How many jobs with one key the members may hold at once in a partition. 0 means no limit.",
 	},
 	{
-		Name: ConfigShareKeyRate, Type: ConfigString, Default: "0", level: FeatureJobs.Level,
+		Name: ConfigShareKeyRate, Type: ConfigString, Default: "0",
 		check: checkRate,
 		Doc: "How many jobs with one key the group may start in a partition, such as 5/s or 100/10s. " +
 			"0 means no limit.",
 	},
 	{
-		Name: ConfigShareBurst, Type: ConfigBoolean, Default: "true", level: FeatureJobs.Level,
+		Name: ConfigShareBurst, Type: ConfigBoolean, Default: "true",
 		Doc: "Whether the rate limits let a group catch up after an idle time. With false, no second " +
 			"has more starts than the rate.",
 	},
 	{
-		Name: ConfigShareExact, Type: ConfigBoolean, Default: "false", level: FeatureJobs.Level,
+		Name: ConfigShareExact, Type: ConfigBoolean, Default: "false",
 		Doc: "Whether a fetch gets at most the records that it asks for, as with the client setting " +
 			"share.acquire.mode=record_limit. Otherwise it gets whole batches.",
 	},
 	{
-		Name: ConfigShareWideBounds, Type: ConfigBoolean, Default: "false", level: FeatureJobs.Level,
+		Name: ConfigShareWideBounds, Type: ConfigBoolean, Default: "false",
 		Doc: "Whether the group may have 1 to 100 attempts and locks of up to an hour, in place of " +
 			"Kafka's bounds. A bound that the operator has set still applies.",
 	},
 	{
-		Name: ConfigShareUnique, Type: ConfigBoolean, Default: "false", level: FeatureJobs.Level,
+		Name: ConfigShareUnique, Type: ConfigBoolean, Default: "false",
 		Doc: "Whether a job is dropped if it arrives while another job with its schedule ID is " +
 			"unfinished in the same partition.",
 	},
 	{
-		Name: ConfigShareWorkerWarning, Type: ConfigBoolean, Default: "true", level: Release060Level,
+		Name: ConfigShareWorkerWarning, Type: ConfigBoolean, Default: "true",
 		Doc: "Whether health and alerts report ready jobs without a worker.",
 	},
 }
@@ -171,14 +171,6 @@ func periodSeconds(period string) float64 {
 		return count / 1000
 	}
 	return count * rateUnits[parts[2]].Seconds()
-}
-
-// rateLevel is higher for a period with a count, which older brokers cannot parse.
-func rateLevel(text string) int {
-	if _, period := cutRate(text); countedPeriod.MatchString(period) {
-		return FeatureJobs.Level
-	}
-	return FeatureQueues.Level
 }
 
 func checkRate(v value) string {

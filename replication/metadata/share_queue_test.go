@@ -28,9 +28,6 @@ func TestQueueConfigs(t *testing.T) {
 		if got := shareWith(t, c.name, c.value).Queue; !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s=%q gives %+v, want %+v", c.name, c.value, got, c.want)
 		}
-		if level := FeatureOf([]Command{setGroup("g", setOf(c.name, c.value))}).Level; level != FeatureQueues.Level {
-			t.Errorf("%s needs level %d", c.name, level)
-		}
 	}
 }
 
@@ -54,9 +51,6 @@ func TestQueueConfigsThatTheLastReleaseCannotRead(t *testing.T) {
 		if got := shareWith(t, c.name, c.value).Queue; !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s=%q gives %+v, want %+v", c.name, c.value, got, c.want)
 		}
-		if level := FeatureOf([]Command{setGroup("g", setOf(c.name, c.value))}).Level; level != FeatureJobs.Level {
-			t.Errorf("%s=%q needs level %d", c.name, c.value, level)
-		}
 	}
 }
 
@@ -77,12 +71,8 @@ func TestInvalidQueueConfigs(t *testing.T) {
 	}
 }
 
-func TestTheWorkerWarningNeedsLevel6(t *testing.T) {
+func TestTheWorkerWarningCanBeTurnedOff(t *testing.T) {
 	if !shareWith(t, ConfigShareWorkerWarning, "False").Queue.HasNoWorkerWarning {
 		t.Error("the warning stays on")
-	}
-	change := setGroup("g", setOf(ConfigShareWorkerWarning, "False"))
-	if level := FeatureOf([]Command{change}).Level; level != Release060Level {
-		t.Errorf("the config needs level %d", level)
 	}
 }

@@ -2,10 +2,8 @@ package metadata
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"hash/crc32"
-	"maps"
 	"slices"
 
 	"github.com/chronosdb/chronosdb/log/base/exactjson"
@@ -40,7 +38,7 @@ type snapshot struct {
 	LastUserSerial int64      `json:"last_user_serial,omitempty"`
 	SaltSecret     []byte     `json:"salt_secret,omitempty"`
 
-	// DataLevel is the level that the logs of a backup need. Version 0.4.0 ignores it.
+	// DataLevel is set in the backups of 0.5.0 and 0.6.0, which understate Level.
 	DataLevel int `json:"data_level,omitempty"`
 
 	Level               int             `json:"level,omitempty"`
@@ -49,7 +47,7 @@ type snapshot struct {
 	RecoveryIncarnation DiskIncarnation `json:"recovery_life,omitempty"`
 	Brokers             []*Broker       `json:"brokers,omitempty"`
 	ReplicaGroups       []*ReplicaGroup `json:"replica_groups,omitempty"`
-	// NextReplicaGroup is omitted without FeatureOperations, where the IDs have no gaps.
+	// NextReplicaGroup is missing from the snapshots of 0.2.0, whose IDs have no gaps.
 	NextReplicaGroup ReplicaGroupID `json:"next_replica_group,omitempty"`
 
 	Operations    []*Operation `json:"operations,omitempty"`
@@ -103,19 +101,10 @@ func decodeSnapshot(p []byte) (s snapshot, err error) {
 
 // encodeImage returns the snapshot of an image that reflects the commands below applied.
 func encodeImage(image *Image, applied batch.Offset) ([]byte, error) {
-	return encodeAtLevel(image, applied, image.statedLevel())
+	return encodeSnapshot(snapshotOf(image, applied))
 }
 
-// encodeAtLevel is like encodeImage, for a snapshot that the versions below a feature level refuse.
-func encodeAtLevel(image *Image, applied batch.Offset, level int) ([]byte, error) {
-	return encodeSnapshot(snapshotOf(image, applied, level))
-}
-
-func snapshotOf(image *Image, applied batch.Offset, level int) snapshot {
-	var nextReplicaGroup ReplicaGroupID
-	if image.Supports(FeatureOperations) {
-		nextReplicaGroup = image.nextReplicaGroup
-	}
+func snapshotOf(image *Image, applied batch.Offset) snapshot {
 	return snapshot{
 		Applied:        applied,
 		ClusterID:      image.clusterID,
@@ -138,9 +127,9 @@ func snapshotOf(image *Image, applied batch.Offset, level int) snapshot {
 		ACLs: slices.SortedFunc(image.acls.All(), acl.Compare), Users: image.Users(),
 		LastUserSerial: image.lastUserSerial, SaltSecret: image.saltSecret,
 
-		Level: level, Version: image.version, LastIncarnation: image.lastIncarnation,
+		Level: image.level, Version: image.version, LastIncarnation: image.lastIncarnation,
 		Brokers: image.Brokers(), ReplicaGroups: image.ReplicaGroups(),
-		RecoveryIncarnation: image.recoveryIncarnation, NextReplicaGroup: nextReplicaGroup,
+		RecoveryIncarnation: image.recoveryIncarnation, NextReplicaGroup: image.nextReplicaGroup,
 
 		Operations: image.operations, LastOperation: image.lastOperation, Seals: image.seals,
 		Drained: image.drained, Removed: image.removed,
@@ -164,7 +153,7 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	image.clusterID, image.node = snap.ClusterID, snap.Node
 	image.nextPartition = snap.NextPartition
 	image.nextProducerID = snap.NextProducerID
-	image.starts, image.restore = snap.Starts, snap.Restore
+	image.starts, image.restore, image.level = snap.Starts, snap.Restore, snap.Level
 	if _, err := ParseConfigs(snap.Defaults); err != nil {
 		return nil, 0, fmt.Errorf("defaults of topics: %w", err)
 	}
@@ -205,12 +194,9 @@ func decodeImage(data []byte) (*Image, batch.Offset, error) {
 	return image, snap.Applied, nil
 }
 
-// restoreCluster sets the fields that only a cluster has, or else the mark.
+// restoreCluster sets the fields that only a cluster has.
 func (m *Image) restoreCluster(snap *snapshot) {
-	if len(snap.Brokers) == 0 { // This is a single node; see statedLevel.
-		m.mark, snap.Level = markOf(cmp.Or(snap.DataLevel, snap.Level)), 0
-	}
-	m.level, m.version, m.lastIncarnation = snap.Level, snap.Version, snap.LastIncarnation
+	m.version, m.lastIncarnation = snap.Version, snap.LastIncarnation
 	m.recoveryIncarnation = snap.RecoveryIncarnation
 	m.brokers, m.replicaGroups = map[int32]*Broker{}, map[ReplicaGroupID]*ReplicaGroup{}
 	for _, b := range snap.Brokers {
@@ -225,47 +211,10 @@ func (m *Image) restoreCluster(snap *snapshot) {
 	m.drained, m.removed = snap.Drained, snap.Removed
 }
 
-// Encode returns the image in the format of a snapshot file, for a cut. It states at most level 4,
-// so that the commands of version 0.4.0 can still take backups. See StateLevel.
-func (m *Image) Encode() ([]byte, error) {
-	s := snapshotOf(m, 0, min(m.statedLevel(), Release040Level))
-	s.DataLevel = m.DataLevel()
-	return encodeSnapshot(s)
-}
+// Encode returns the image in the format of a snapshot file, for a cut.
+func (m *Image) Encode() ([]byte, error) { return encodeImage(m, 0) }
 
-// StateLevel adds the level that a restore or a standby needs to the result of Image.Encode and to
-// the topic defaults of a cut, so that an older one refuses the backup.
-//
-// A default of level 5 stands for logs of that level. Version 0.4.0 refuses it where it writes a
-// data directory, but can still send one topic to a newer server, which a level in the snapshot
-// forbids.
-func StateLevel(
-	encoded []byte, defaults map[string]string,
-) (_ []byte, _ map[string]string, _ error) {
-	image, err := DecodeImage(encoded)
-	if err != nil {
-		return nil, nil, err
-	}
-	if image.NeededLevel() <= Release050Level {
-		// Version 0.4.0 refuses a config of level 5 anyway. The operator can remove that config after
-		// a restore, but could not remove the default.
-		if image.DataLevel() == 0 {
-			return encoded, defaults, nil
-		}
-		stated := map[string]string{ConfigScheduleReplaceJobs: "false"}
-		maps.Copy(stated, defaults)
-		return encoded, stated, nil
-	}
-	s, err := decodeSnapshot(encoded)
-	if err != nil {
-		return nil, nil, err
-	}
-	s.Level, s.DataLevel = image.NeededLevel(), max(image.DataLevel(), Release040Level)
-	encoded, err = encodeSnapshot(s)
-	return encoded, defaults, err
-}
-
-// DecodeImage decodes the result of Image.Encode or StateLevel.
+// DecodeImage decodes the result of Image.Encode.
 func DecodeImage(data []byte) (*Image, error) {
 	image, _, err := decodeImage(data)
 	return image, err

@@ -50,8 +50,7 @@ type Store struct {
 		// snapshotEnd.
 		applied, snapshotEnd batch.Offset
 		file                 appliedFile
-		failed               error        // the first write error; the log's end is unknown after it
-		levels               storedLevels // only a single node uses them
+		failed               error // the first write error; the log's end is unknown after it
 	}
 }
 
@@ -73,16 +72,13 @@ func OpenStore(o StoreOptions) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open metadata log: %w", err)
 	}
-	s.mu.log, s.mu.levels.snapshot = l, image.NeededLevel()
+	s.mu.log = l
 	// Sync the commands that a crash left in the page cache before applying them. A command that was
 	// applied and then lost in another crash could cause a producer ID to be allocated twice.
 	if _, err := l.Flush(); err != nil {
 		return nil, errors.Join(fmt.Errorf("flush metadata log: %w", err), l.Close())
 	}
-	if err = s.recover(image, applied); err == nil && image.mark > 0 {
-		err = o.FS.SyncDir(o.Dir) // A crash may have interrupted Mark after its rename.
-	}
-	if err != nil {
+	if err := s.recover(image, applied); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
 	return s, nil
@@ -119,7 +115,6 @@ func (s *Store) recover(image *Image, snapshotEnd batch.Offset) (err error) {
 		return err
 	}
 	s.mu.applied, s.mu.snapshotEnd = end, snapshotEnd
-	s.mu.levels.commands = max(s.mu.levels.commands, image.mark) // The snapshot may be outdated.
 	s.image.Store(image)
 	return nil
 }
@@ -160,7 +155,6 @@ func (s *Store) replay(
 				return err
 			}
 			image = r.image
-			s.mu.levels.add(r.command)
 			switch p := r.command.Proposal; {
 			case p != nil && r.conflict == nil:
 				onApplied(p)
@@ -227,14 +221,8 @@ func (s *Store) ProposeAll(commands []Command) ([]Result, error) {
 	}
 	s.image.Store(image)
 	s.mu.applied = s.mu.log.End()
-	s.mu.levels.add(accepted...)
-	isLong := s.mu.applied-s.mu.log.Start() >= batch.Offset(s.o.SnapshotEvery)
-	if isLong || s.mu.levels.needsSnapshot(image) {
-		write := s.replaceCommandsLocked
-		if !isLong && s.mu.levels.commands > s.mu.levels.snapshot {
-			write = s.writeSnapshotLocked // It only keeps older versions out. The commands can stay.
-		}
-		if err := s.snapshotLocked(write); err != nil {
+	if s.mu.applied-s.mu.log.Start() >= batch.Offset(s.o.SnapshotEvery) {
+		if err := s.snapshotLocked(); err != nil {
 			s.o.Logger.Warn("cannot write the metadata snapshot; the metadata log keeps growing",
 				zap.Error(err))
 		}
@@ -282,16 +270,12 @@ func (s *Store) batchOf(c Command) (batch.Batch, error) {
 	return builder.Build(nil)
 }
 
-func (s *Store) snapshotLocked(write func(snapshot []byte, end batch.Offset) error) error {
+func (s *Store) snapshotLocked() error {
 	data, err := encodeImage(s.Image(), s.mu.applied)
 	if err != nil {
 		return err
 	}
-	err = write(data, s.mu.applied)
-	if s.mu.snapshotEnd == s.mu.applied {
-		s.mu.levels = storedLevels{snapshot: s.Image().NeededLevel()}
-	}
-	return err
+	return s.replaceCommandsLocked(data, s.mu.applied)
 }
 
 // replaceCommandsLocked writes a snapshot and then drops the commands that it covers. A crash

@@ -203,6 +203,3 @@ func (m *Image) trackHold(id TopicID, t *Topic) {
 		m.held = m.held.without(id)
 	}
 }
-
-// topicRestores returns the number of incoming and held topics.
-func (m *Image) topicRestores() int { return len(m.incoming) + m.held.len() }

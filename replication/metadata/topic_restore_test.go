@@ -2,7 +2,6 @@ package metadata
 
 import (
 	"errors"
-	"strings"
 	"testing"
 )
 
@@ -10,15 +9,8 @@ func TestStatesOfARestoredTopicSurviveSnapshots(t *testing.T) {
 	topic := create("a.b", 2, nil).CreateTopic
 	begin := Command{BeginTopicRestore: &BeginTopicRestore{*topic, TopicRestore{TakenAt: 5, Epoch: 7}}}
 	abort := Command{AbortTopicRestore: &AbortTopicRestore{topic.ID}}
-	wantLevel4 := func(m *Image, want bool) {
-		t.Helper()
-		if data, err := encodeImage(m, 0); err != nil || strings.Contains(string(data), `"level":4`) != want {
-			t.Errorf("want a snapshot that needs level 4: %t; got %s, %v", want, data, err)
-		}
-	}
 
 	incoming := throughSnapshot(t, applyAll(t, newImage(), begin))
-	wantLevel4(incoming, true)
 	if incoming.Topic("a.b") != nil || incoming.TopicByID(topic.ID) != nil || len(incoming.Incoming()) != 1 {
 		t.Fatal("an incoming topic must be found only as such")
 	}
@@ -35,7 +27,6 @@ func TestStatesOfARestoredTopicSurviveSnapshots(t *testing.T) {
 
 	held := applyAll(t, incoming, create("other", 1, nil), Command{PublishTopic: &PublishTopic{ID: topic.ID}})
 	held = throughSnapshot(t, held)
-	wantLevel4(held, true)
 	if got := held.Held(); len(got) != 1 || got[0].Partitions[1].LeaderEpoch != 7 ||
 		got[0].Restore.NextPartition != held.Topic("other").Partitions[0].Number {
 		t.Fatalf("held are %+v", got)
@@ -43,5 +34,7 @@ func TestStatesOfARestoredTopicSurviveSnapshots(t *testing.T) {
 	if _, _, err := Apply(held, abort); err == nil {
 		t.Error("a late abort has deleted a published topic")
 	}
-	wantLevel4(applyAll(t, held, Command{FinishTopicRestore: &FinishTopicRestore{topic.ID}}), false)
+	if finished := applyAll(t, held, Command{FinishTopicRestore: &FinishTopicRestore{topic.ID}}); len(finished.Held()) > 0 {
+		t.Error("the topic is still held after the finish")
+	}
 }

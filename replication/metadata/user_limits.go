@@ -43,19 +43,6 @@ func (m *Image) HasUserLimits() bool {
 	return false
 }
 
-// setsUserLimit reports whether the command, which may be nil, needs FeatureUserLimits.
-func (c *SetQuotas) setsUserLimit() bool {
-	if c == nil {
-		return false
-	}
-	for key, value := range c.Set {
-		if value != nil && IsUserLimit(key) {
-			return true
-		}
-	}
-	return false
-}
-
 // PartitionsOf returns how many of the existing partitions a principal has created.
 func (m *Image) PartitionsOf(principal string) int { return m.created.get(principal) }
 

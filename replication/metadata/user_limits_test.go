@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestUserLimitsNeedAUserAndLevel4(t *testing.T) {
+func TestUserLimitsNeedAUser(t *testing.T) {
 	set := func(value float64, entity map[string]*string) Command {
 		return Command{SetQuotas: &SetQuotas{Entity: entity, Set: map[string]*float64{QuotaShareSessions: &value}}}
 	}
@@ -18,18 +18,11 @@ func TestUserLimitsNeedAUserAndLevel4(t *testing.T) {
 			t.Errorf("%+v: %v", c.SetQuotas, err)
 		}
 	}
-	if level := FeatureOf([]Command{set(3, user)}).Level; level != 4 {
-		t.Errorf("a limit needs level %d", level)
-	}
 	image, _, _ := Apply(newImage(), set(3, user))
 	image, _, _ = Apply(image, set(7, map[string]*string{QuotaUser: nil}))
 	for principal, want := range map[string]int64{"User:a": 3, "User:b": 7, "": 0} {
 		if got := image.LimitOf(QuotaShareSessions, principal); got != want {
 			t.Errorf("%q has the limit %d, want %d", principal, got, want)
 		}
-	}
-	data, err := image.Encode()
-	if s, decodeErr := decodeSnapshot(data); err != nil || decodeErr != nil || s.Level != 4 {
-		t.Errorf("an older single node would open the snapshot: level %d, %v, %v", s.Level, err, decodeErr)
 	}
 }

@@ -77,14 +77,10 @@ func TestLimitsOfUsersAndACLs(t *testing.T) {
 		if _, _, err := Apply(m, c); !errors.Is(err, ErrSecurityLimit) {
 			t.Errorf("command %d: got %v", i, err)
 		}
-		if level := FeatureOf([]Command{c}).Level; level != FeatureSecurity.Level {
-			t.Errorf("command %d needs level %d", i, level)
-		}
 	}
 }
 
-// TestUsersAndACLsOnASingleNode cuts the power after each change. The snapshot must stop an older
-// program exactly while there is a user or an ACL, and a dump must show no secret.
+// TestUsersAndACLsOnASingleNode cuts the power after each change. A dump must show no secret.
 func TestUsersAndACLsOnASingleNode(t *testing.T) {
 	fs, user := vfs.NewCrash(1), setPassword("a", SCRAMSHA256)
 	s := openStore(t, fs)
@@ -105,8 +101,11 @@ func TestUsersAndACLsOnASingleNode(t *testing.T) {
 			!slices.Equal(slices.Collect(got.ACLs().All()), slices.Collect(want.ACLs().All())) {
 			t.Fatalf("command %d: recovered %+v, want %+v", i, got, want)
 		}
+		if err := s.snapshotLocked(); err != nil {
+			t.Fatal(err)
+		}
 		text, _, err := InspectSnapshot(fs, s.snapshotPath())
-		if err != nil || strings.Contains(string(text), `"level":3`) != (i != 3) {
+		if err != nil || strings.Contains(string(text), `"users"`) != (i < 2) {
 			t.Fatalf("command %d: the snapshot is %s (%v)", i, text, err)
 		}
 		keys := user.SetCredentials.Set[0]

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
@@ -14,7 +15,7 @@ import (
 // Version says which releases can open a data directory.
 type Version struct {
 	Format int // the number in the file FORMAT
-	Level  int // a cluster's feature level or a single node's mark; 0 if the node has none
+	Level  int // the feature level; 0 if a single node states none
 }
 
 // VersionOf reads the version of a data directory, and changes nothing in it.
@@ -31,7 +32,7 @@ func VersionOf(t *testing.T, dir string) (v Version) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v.Level = max(image.Level(), image.DataLevel())
+	v.Level = image.Level()
 	return v
 }
 
@@ -43,11 +44,15 @@ func (v Version) Expect(t *testing.T, dir string) {
 	}
 }
 
-// ExpectLevel fails the test unless a data directory has this version's level. A server may migrate
-// the format when it opens a directory, but a higher level would prevent a rollback.
-func (v Version) ExpectLevel(t *testing.T, dir string) {
+// ExpectRaised fails the test unless a server of this version has raised a data directory's format
+// and feature level.
+func ExpectRaised(t *testing.T, dir string) {
 	t.Helper()
-	if got := VersionOf(t, dir).Level; got != v.Level {
-		t.Errorf("%s has feature level %d, and its archive has %d", dir, got, v.Level)
+	got := VersionOf(t, dir)
+	if fmt.Sprint("chronosdb ", got.Format) != log.Format || got.Level < metadata.LowestLevel {
+		t.Errorf("%s has %+v after a start", dir, got)
 	}
 }
+
+// HasCutoffs reports whether the release that wrote a directory stored its cancellations of jobs.
+func (v Version) HasCutoffs() bool { return v.Level >= 5 }

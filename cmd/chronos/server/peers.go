@@ -67,6 +67,8 @@ func (s *Server) awaitCluster(ctx context.Context) error {
 		return nil
 	}
 	s.coordinators.JoinCluster()
-	s.health.NotReady("waiting for a quorum of brokers")
+	s.health.Waiting(func() string {
+		return cmp.Or(s.broker.RaiseObstacle(), "waiting for a quorum of brokers")
+	})
 	return s.broker.AwaitReady(ctx)
 }

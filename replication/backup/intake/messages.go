@@ -35,7 +35,7 @@ type Spec struct {
 	// Configs are the topic's own configs, and Defaults those that its server had set for all topics.
 	Configs  map[string]string `json:"configs,omitempty"`
 	Defaults map[string]string `json:"defaults,omitempty"`
-	// Level is ignored. The command of version 0.6.0 sends it, and unknown fields are refused.
+	// Level is the feature level that the batches need.
 	Level int `json:"feature_level,omitempty"`
 }
 

@@ -87,7 +87,7 @@ func newLayout(m *backup.Manifest, o *Options) (*layout, error) {
 	}
 	// Hashing the result also separates brokers whose versions of chronos place partitions
 	// differently.
-	encoded, err := l.image.Encode()
+	encoded, err := l.image.Fingerprint()
 	if err != nil {
 		return nil, err
 	}
@@ -237,7 +237,8 @@ func notesOn(source, restored *metadata.Image) (notes []string) {
 			"share groups run: "+someOf(deadLetter)+".")
 	}
 	inherited := maps.Clone(restored.InheritedDefaults())
-	if inherited[metadata.ConfigScheduleReplaceJobs] == "false" { // See metadata.StateLevel.
+	// The backups of 0.6.0 state this built-in default, which no operator has set.
+	if inherited[metadata.ConfigScheduleReplaceJobs] == "false" {
 		delete(inherited, metadata.ConfigScheduleReplaceJobs)
 	}
 	if len(inherited) > 0 {

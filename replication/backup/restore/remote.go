@@ -12,7 +12,6 @@ import (
 	"path"
 	"slices"
 
-	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/objectstore"
@@ -164,12 +163,6 @@ func (a *remoteArea) enter(ctx context.Context, node int32) error {
 // writeTierStates writes the states of a single node, and clears those of an earlier restore. A
 // broker has them in its Raft logs.
 func (r *run) writeTierStates() error {
-	isTiered := func(p *replica) bool { return p.whole != nil }
-	if !r.image.IsCluster() && slices.ContainsFunc(r.replicas, isTiered) {
-		if err := log.MarkShared(r.o.FS, r.o.DataDir); err != nil {
-			return err
-		}
-	}
 	for _, p := range r.replicas {
 		dir, want := r.logDir(p, int(progress.PartitionLog)), p.uploads.State
 		if r.image.IsCluster() {

@@ -235,6 +235,7 @@ func (r *run) write(ctx context.Context) (*Result, error) {
 	}
 	for _, step := range []func() error{
 		ctx.Err,
+		func() error { return log.RaiseFormat(fsys, dir) },
 		func() error { return state.Write(fsys, dir) },
 		func() error { return r.upload(ctx) },
 		r.removeUnwanted,

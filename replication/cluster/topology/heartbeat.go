@@ -107,14 +107,9 @@ func (n *Heartbeat) Arrive(from metadata.Member, now Ticks, wall clock.UnixMs) {
 // IsAlive reports whether the heartbeat is recent. n may be nil.
 func (n *Heartbeat) IsAlive(now Ticks) bool { return n != nil && now < n.aliveUntil }
 
-// SetReachable records the sorted brokers whose heartbeats arrive. With metadata.FeatureScale it
-// abbreviates consecutive node IDs, so that only a missing broker adds to the size. An older broker
-// would ignore the abbreviations, and conclude that the sender does not hear those brokers.
-func (n *Heartbeat) SetReachable(image *metadata.Image, nodes []int32) {
-	if !image.Supports(metadata.FeatureScale) {
-		n.Reachable = nodes
-		return
-	}
+// SetReachable records the sorted brokers whose heartbeats arrive. It abbreviates consecutive node
+// IDs, so that only a missing broker adds to the size.
+func (n *Heartbeat) SetReachable(nodes []int32) {
 	for len(nodes) > 0 {
 		length := 1
 		for length < len(nodes) && nodes[length]-1 == nodes[length-1] {

@@ -12,11 +12,11 @@ import (
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
-func TestHeartbeatsAbbreviateBrokersFromLevel3(t *testing.T) {
+func TestHeartbeatsAbbreviateBrokers(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seeds.New(t), 0))
 	for range 200 {
 		const ids = 40
-		level, first := rng.IntN(4), []int32{0, math.MaxInt32 - ids + 1}[rng.IntN(2)]
+		first := []int32{0, math.MaxInt32 - ids + 1}[rng.IntN(2)]
 		var heard []int32
 		for i := range int32(ids) {
 			if rng.IntN(4) > 0 {
@@ -24,13 +24,10 @@ func TestHeartbeatsAbbreviateBrokersFromLevel3(t *testing.T) {
 			}
 		}
 		var sent, received Heartbeat
-		sent.SetReachable(clusterAt(t, level, 1), heard)
+		sent.SetReachable(heard)
 		body, _ := json.Marshal(&sent)
 		if err := json.Unmarshal(body, &received); err != nil {
 			t.Fatal(err)
-		}
-		if level < metadata.FeatureScale.Level && !slices.Equal(received.Reachable, heard) {
-			t.Fatalf("at level %d an older broker reads %v, want %v", level, received.Reachable, heard)
 		}
 		for i := range int32(ids) {
 			if received.Reaches(first+i) != slices.Contains(heard, first+i) {

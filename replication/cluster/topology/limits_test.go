@@ -55,13 +55,12 @@ func validNext(image *metadata.Image, commands ...metadata.Command) error {
 	return ValidProposal(image, &metadata.Proposal{After: image.Version(), Commands: commands})
 }
 
-func TestGroupsAreLimitedPerBrokerFromLevel3(t *testing.T) {
+func TestGroupsAreLimitedPerBroker(t *testing.T) {
 	for _, c := range []struct {
-		level int
-		node  int32
-		want  string
-	}{{2, 2, "run chronos cluster upgrade"}, {3, 1, "broker 1 would be in 257"}, {3, 2, ""}} {
-		image := clusterAt(t, c.level, 2)
+		node int32
+		want string
+	}{{1, "broker 1 would be in 257"}, {2, ""}} {
+		image := clusterAt(t, metadata.FeatureLevel, 2)
 		full := groupsOn(image, 1, GroupsMax-1)
 		if err := validNext(image, full); err != nil {
 			t.Fatal(err)
@@ -77,7 +76,7 @@ func TestGroupsAreLimitedPerBrokerFromLevel3(t *testing.T) {
 }
 
 func TestAnAssignmentBeyondTheLimitOnGroupsIsRefused(t *testing.T) {
-	image := clusterAt(t, 3, 4)
+	image := clusterAt(t, metadata.FeatureLevel, 4)
 	image = mustApply(t, image, groupsOn(image, 1, GroupsMax-1))
 	for first, isRefused := range map[int32]bool{1: true, 4: false} {
 		_, before, err := new(View).Place(image, PlacementRequest{Assignment: [][]int32{{first, 2, 3}}})
@@ -89,7 +88,7 @@ func TestAnAssignmentBeyondTheLimitOnGroupsIsRefused(t *testing.T) {
 
 // A recovery can leave a broker with more Raft groups than the limit.
 func TestABrokerBeyondTheLimitOnGroupsBlocksNoOtherChange(t *testing.T) {
-	image := clusterAt(t, 3, 2)
+	image := clusterAt(t, metadata.FeatureLevel, 2)
 	image = mustApply(t, image, groupsOn(image, 1, GroupsMax+5))
 	if err := validNext(image, groupsOn(image, 2, 1)); err != nil {
 		t.Error(err)
@@ -99,18 +98,15 @@ func TestABrokerBeyondTheLimitOnGroupsBlocksNoOtherChange(t *testing.T) {
 	}
 }
 
-func TestTheLimitOnBrokersRisesWithLevel3(t *testing.T) {
+func TestBrokersAreLimited(t *testing.T) {
 	for _, c := range []struct {
-		level   int
 		brokers int32
 		want    string
 	}{
-		{2, SmallBrokersMax - 1, ""},
-		{2, SmallBrokersMax, "run chronos cluster upgrade"},
-		{3, BrokersMax - 1, ""},
-		{3, BrokersMax, "maximum of 250 brokers"},
+		{BrokersMax - 1, ""},
+		{BrokersMax, "maximum of 250 brokers"},
 	} {
-		image := clusterAt(t, c.level, c.brokers)
+		image := clusterAt(t, metadata.FeatureLevel, c.brokers)
 		added, _ := PlanRegistration(image, testBroker(c.brokers+1))
 		if err := validNext(image, added...); (err != nil) != (c.want != "") ||
 			err != nil && !strings.Contains(err.Error(), c.want) {

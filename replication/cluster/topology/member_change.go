@@ -136,9 +136,9 @@ func admit(image *metadata.Image, g *metadata.ReplicaGroup, nodes []int32) {
 
 // NewMember returns the member that a broker gets in an existing Raft group. It has a fresh
 // incarnation, because the broker may have been a member before. That does not apply to the
-// metadata Raft group, which no registered broker has left, or without FeatureOperations.
+// metadata Raft group, which no registered broker has left.
 func NewMember(image *metadata.Image, id metadata.ReplicaGroupID, node int32) metadata.Member {
-	if id == metadata.MetadataGroup || !image.Supports(metadata.FeatureOperations) {
+	if id == metadata.MetadataGroup {
 		return image.Broker(node).Member()
 	}
 	return metadata.Member{Node: node, Incarnation: image.NextIncarnation()}
@@ -179,8 +179,7 @@ func DesiredMembership(image *metadata.Image, g *metadata.ReplicaGroup) raftgrou
 			d.Drained = append(d.Drained, MemberID(m))
 		}
 	}
-	// Without this feature, an image may issue an incarnation before a later one adds it to the group.
-	if image.Supports(metadata.FeatureOperations) {
+	if image.IsRaised() {
 		d.IssuedBelow = MemberID(metadata.Member{Incarnation: image.NextIncarnation()})
 	}
 	return d

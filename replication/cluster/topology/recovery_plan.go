@@ -25,12 +25,10 @@ type RecoveryPlan struct {
 	ID string
 	// Lost lists the brokers that are removed, and Survivors all others.
 	Lost, Survivors []int32
-	// Level is the cluster's feature level. A recovery raises it to that of FeatureRecovery.
+	// Level is the cluster's feature level.
 	Level int
 	// Groups lists the stuck Raft groups in order of ID. All others only drop the lost brokers.
 	Groups []GroupRecovery
-	// CorrectsOffsets is set if every survivor's version applies a metadata.Truncation.
-	CorrectsOffsets bool
 }
 
 // GroupRecovery describes how one Raft group is restarted.
@@ -329,11 +327,8 @@ func (s *StuckGroup) plan() GroupRecovery {
 // Plan returns what a recovery would do. All stuck Raft groups must have been compared.
 func (c *Survey) Plan() *RecoveryPlan {
 	p := &RecoveryPlan{Lost: c.removed(), Survivors: c.Survivors(), Level: c.Image.Level}
-	p.CorrectsOffsets = !slices.ContainsFunc(p.Survivors, func(node int32) bool {
-		return !c.brokers[node].KnowsTruncations
-	})
 	hash := sha256.New()
-	_, _ = fmt.Fprintln(hash, p.Lost, max(p.Level, 2)) // Writing to a hash cannot fail.
+	_, _ = fmt.Fprintln(hash, p.Lost, p.Level) // Writing to a hash cannot fail.
 	for _, s := range c.Stuck {
 		g := s.plan()
 		p.Groups = append(p.Groups, g)

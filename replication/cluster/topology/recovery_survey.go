@@ -65,15 +65,11 @@ func NewSurvey(
 	return c, nil
 }
 
-// CheckSurvivors refuses a recovery if one of the nodes, which self can reach, is listed as lost or
-// does not support recovery.
-func (all Heartbeats) CheckSurvivors(self int32, nodes, lost []int32) error {
+// CheckSurvivors refuses a recovery if one of the nodes, which self can reach, is listed as lost.
+func CheckSurvivors(self int32, nodes, lost []int32) error {
 	for _, node := range nodes {
 		if slices.Contains(lost, node) {
 			return refuseReachable(node, self)
-		}
-		if n := all[node]; n != nil && n.Level < metadata.FeatureRecovery.Level {
-			return refuseOldBroker(node, n.Level, metadata.FeatureRecovery.Level)
 		}
 	}
 	return nil
@@ -93,7 +89,7 @@ type Inventory struct {
 	// Image is the metadata with all changes in this broker's log, committed or not.
 	Image  ImageSummary                                   `json:"Image"`
 	Groups map[metadata.ReplicaGroupID]*raftgroup.Summary `json:"Groups"`
-	// KnowsTruncations is false for a version that ignores a metadata.Truncation.
+	// KnowsTruncations is always true. Without it, 0.6.0 would ask the operator to reset offsets.
 	KnowsTruncations bool `json:"KnowsTruncations"`
 }
 

@@ -61,7 +61,7 @@ func (v *View) fillVoters(image *metadata.Image, kept, removed []int32) (_ []int
 // brokers were down.
 func planPromotions(image *metadata.Image, v *View) []metadata.Command {
 	g := image.ReplicaGroup(metadata.MetadataGroup)
-	if g == nil || !image.Supports(metadata.FeatureOperations) || g.IsChanging() ||
+	if g == nil || g.IsChanging() ||
 		len(g.Demoting) > 0 || len(g.Members) >= metadataVotersMax {
 		return nil
 	}

@@ -3,7 +3,6 @@ package topology
 import (
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -15,15 +14,8 @@ var beginOfOrders = metadata.Command{BeginTopicRestore: &metadata.BeginTopicRest
 	Restore: metadata.TopicRestore{TakenAt: 1, Epoch: 9, ReplicationFactor: 3},
 }}
 
-func TestTopicRestoreNeedsItsLevel(t *testing.T) {
-	err := new(View).CheckLevel(clusterAt(t, metadata.FeatureTopicRestore.Level-1, 3), []metadata.Command{beginOfOrders})
-	if err == nil || !strings.Contains(err.Error(), "feature level") {
-		t.Errorf("a cluster with older brokers takes the restore: %v", err)
-	}
-}
-
 func TestPublicationNeedsAllRunningBrokersAndAMajority(t *testing.T) {
-	image := mustApply(t, clusterAt(t, metadata.FeatureTopicRestore.Level, 3), beginOfOrders)
+	image := mustApply(t, clusterAt(t, metadata.FeatureLevel, 3), beginOfOrders)
 	// plan takes the end of the partition on each running broker, or -1 if it is incomplete there.
 	plan := func(ends ...batch.Offset) ([]metadata.Command, error) {
 		reports := map[int32]RestoredFiles{}

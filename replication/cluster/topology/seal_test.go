@@ -7,7 +7,7 @@ import (
 )
 
 func TestARegroupNeedsAllMembersAndTheirLeader(t *testing.T) {
-	image := clusterAt(t, metadata.FeatureOperations.Level, 3)
+	image := clusterAt(t, metadata.FeatureLevel, 3)
 	g := image.ReplicaGroup(metadata.MetadataGroup)
 	leader, follower := &SealReport{7, 4, 20, true}, &SealReport{7, 4, 20, false}
 	for name, c := range map[string]struct {
@@ -33,7 +33,7 @@ func TestARegroupNeedsAllMembersAndTheirLeader(t *testing.T) {
 }
 
 func TestARegroupRespectsTheLimitOnGroups(t *testing.T) {
-	image := clusterAt(t, metadata.FeatureOperations.Level, 1)
+	image := clusterAt(t, metadata.FeatureLevel, 1)
 	image = mustApply(t, image, groupsOn(image, 1, GroupsMax-2), metadata.Command{
 		CreateTopic: &metadata.CreateTopic{Name: "t", ID: metadata.TopicID{1}, Groups: []metadata.ReplicaGroupID{1, 1}},
 	})
@@ -56,7 +56,7 @@ func TestARegroupRespectsTheLimitOnGroups(t *testing.T) {
 }
 
 func TestARegroupWithAnInvalidEntryIsRejected(t *testing.T) {
-	image := clusterAt(t, metadata.FeatureOperations.Level, 1)
+	image := clusterAt(t, metadata.FeatureLevel, 1)
 	image = mustApply(t, image, groupsOn(image, 1, 1),
 		metadata.Command{Seal: &metadata.Seal{Sources: []metadata.ReplicaGroupID{1}}})
 	for _, last := range []metadata.LastEntry{

@@ -34,7 +34,7 @@ func RacksIn(image *metadata.Image) placement.Racks {
 func planVoterExchange(image *metadata.Image, v *View) []metadata.Command {
 	old := image.ReplicaGroup(metadata.MetadataGroup)
 	actual := v.leaderState(metadata.MetadataGroup).Voters
-	if old == nil || !image.Supports(metadata.FeatureOperations) || old.IsChanging() ||
+	if old == nil || old.IsChanging() ||
 		len(actual) == 0 || v.Image.Version() != image.Version() ||
 		slices.ContainsFunc(actual, func(node int32) bool { return image.Broker(node) == nil }) {
 		return nil
@@ -69,11 +69,7 @@ func planVoterExchange(image *metadata.Image, v *View) []metadata.Command {
 func (v *View) betterVoters(image *metadata.Image) []int32 {
 	voters, racks := image.ReplicaGroup(metadata.MetadataGroup).Nodes(), RacksIn(image)
 	critical := len(racks.Critical(voters))
-	// Any voter may lead during the exchange, and an older version does not demote.
-	isUnfit := func(node int32) bool {
-		return !v.canVote(node) || v.Broker(node).Level < metadata.FeatureDemotion.Level ||
-			image.IsBeingRemoved(node)
-	}
+	isUnfit := func(node int32) bool { return !v.canVote(node) || image.IsBeingRemoved(node) }
 	if critical == 0 || slices.ContainsFunc(voters, isUnfit) {
 		return nil
 	}
@@ -96,7 +92,7 @@ func (v *View) IsExchangingVoters(image *metadata.Image) bool {
 // AwaitsSpread reports whether the metadata depends on one rack although it need not.
 func AwaitsSpread(image *metadata.Image) bool {
 	racks := RacksIn(image)
-	return image.Supports(metadata.FeatureOperations) && racks.CanSpread(defaultReplicas) &&
+	return racks.CanSpread(defaultReplicas) &&
 		len(racks.Critical(image.ReplicaGroup(metadata.MetadataGroup).Nodes())) > 0
 }
 

@@ -19,13 +19,15 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-const clusterUpgradeHelp = `Raise a cluster or a single node to the feature level of this version.
+const clusterUpgradeHelp = `Raise a cluster to the feature level of this version.
 
-Run it once every server, standby and backup job has the new version. Until then a server can go
-back to the previous version, which afterwards may refuse to start.
+Run it once every broker, standby and backup job has the new version. Until then a broker can go
+back to the previous version, which afterwards refuses to start. A single node raises its level
+when it starts.
 
 Every broker must be running. List permanently lost brokers in --lost. They are removed from
-the cluster, and cannot return with their data directories.`
+the cluster, and cannot return with their data directories. The broker at --http does not have to
+be ready.`
 
 const clusterRecoverHelp = `Restart the replica groups that have permanently lost their quorum.
 
@@ -166,12 +168,8 @@ func stepsAfterLoss(plan *httpapi.RecoveryPlan) string {
 	if !plan.MayLose {
 		return ""
 	}
-	offsets := "Committed offsets beyond the end offsets have moved back to them."
-	if !plan.CorrectsOffsets {
-		offsets = "A survivor runs an older version, so committed offsets may lie beyond the end offsets." +
-			"\nBefore producers write, run for each group: chronos group reset GROUP --shift-by 0"
-	}
-	return "\n" + offsets + `
+	return `
+Committed offsets beyond the end offsets have moved back to them.
 
 What remains to do:
 1. Restart the consumers that were running. They may have positions among the lost records.
@@ -219,10 +217,6 @@ func printRecoveryPlan(p *output.Printer, plan *httpapi.RecoveryPlan) error {
 	summary := [][]string{{"surviving brokers", nodeList(plan.Survivors)}}
 	if len(plan.Lost) > 0 {
 		summary = append(summary, []string{"brokers to remove", nodeList(plan.Lost)})
-	}
-	if plan.To > plan.From {
-		summary = append(summary, []string{"feature level", fmt.Sprintf(
-			"raised from %d to %d; older versions of chronos can no longer start", plan.From, plan.To)})
 	}
 	groups := [][]string{{"GROUP", "RESTARTS FROM", "PARTITIONS", "REBUILT ON", "ACKNOWLEDGED WRITES"}}
 	partitions := [][]string{{"TOPIC", "PARTITION", "GROUP", "END OFFSET", "STAGING END", "NOTE"}}

@@ -20,7 +20,7 @@ import (
 const logHelp = `Inspect the files of a data directory.
 
 dump and verify are read-only and take no lock, so they can run while a server uses the directory.
-Writes in progress are not reported as corruption. unshare changes the directory of a stopped server.
+Writes in progress are not reported as corruption.
 
 For the messages of a server, see chronos cluster log-level.`
 
@@ -28,12 +28,12 @@ For the messages of a server, see chronos cluster log-level.`
 func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
-		Short: "Inspect the files of a data directory: dump, verify, unshare",
+		Short: "Inspect the files of a data directory: dump, verify",
 		Long:  logHelp,
 		Args:  cobra.ArbitraryArgs, // RunE reports unknown subcommands.
 		RunE:  usage.HelpOrNearest,
 	}
-	cmd.AddCommand(newLogDump(), newLogVerify(), newLogUnshare())
+	cmd.AddCommand(newLogDump(), newLogVerify())
 	return cmd
 }
 

@@ -50,7 +50,7 @@ type Condition struct {
 // serveDetails always responds with 200 and puts the status in the body, because the route is not a
 // probe.
 func (p *Probes) serveDetails(w http.ResponseWriter, _ *http.Request) {
-	details := DetailsOf(*p.state.Load(), nil)
+	details := DetailsOf((*p.state.Load())(), nil)
 	details.Status = StatusUnready
 	if p.ready.Load() {
 		result := p.watcher.Load().Now()

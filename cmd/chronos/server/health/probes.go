@@ -17,7 +17,7 @@ import (
 // the body of a 200 response.
 type Probes struct {
 	ready   atomic.Bool
-	state   atomic.Pointer[string]        // why the server is not ready
+	state   atomic.Pointer[func() string] // why the server is not ready
 	watcher atomic.Pointer[Watcher]       // nil until Ready is called
 	unready atomic.Pointer[func() string] // see UnreadyWhile
 	behind  atomic.Pointer[func() string] // see OutOfSyncWhile
@@ -32,7 +32,10 @@ func NewProbes() *Probes {
 }
 
 // NotReady makes /health and /health/ready respond with 503 and the given state.
-func (p *Probes) NotReady(state string) {
+func (p *Probes) NotReady(state string) { p.Waiting(func() string { return state }) }
+
+// Waiting is like NotReady, for a state that changes. state must not block.
+func (p *Probes) Waiting(state func() string) {
 	p.state.Store(&state)
 	p.ready.Store(false)
 }
@@ -110,7 +113,7 @@ func (p *Probes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func (p *Probes) health() (bool, string) {
 	if !p.ready.Load() {
-		return false, *p.state.Load()
+		return false, (*p.state.Load())()
 	}
 	active := p.watcher.Load().Now().active
 	if len(active) == 0 {
@@ -134,7 +137,7 @@ func Line(c condition.Condition) string {
 // readiness reports whether clients should be sent here, and a restart is complete.
 func (p *Probes) readiness() (bool, string) {
 	if ready := p.ready.Load(); !ready {
-		return false, *p.state.Load()
+		return false, (*p.state.Load())()
 	}
 	return passesWithout(p.unready.Load())
 }

@@ -72,7 +72,6 @@ type Schedules interface {
 	FinishRestore(ctx context.Context, o replication.FinishOptions) ([]pending.Overdue, error)
 	ClusterReport() *topology.Report
 	Broker() *cluster.Broker
-	UpgradeNode(validateOnly bool) (from int, err error)
 }
 
 // Shares is the backend for share groups. *jobs.Service implements it and documents the methods.

@@ -944,7 +944,7 @@ paths:
                 partition_bytes: { type: array, items: { type: integer, format: int64, minimum: 0 } }
                 configs: { type: object, additionalProperties: { type: string } }
                 defaults: { type: object, additionalProperties: { type: string } }
-                feature_level: { type: integer, format: int64, description: It is ignored }
+                feature_level: { type: integer, format: int64, description: The feature level that the batches need }
                 groups: { type: array, items: { type: string, contentEncoding: base64 } }
                 configured_groups: { type: array, items: { type: string, contentEncoding: base64 } }
                 dry_run: { type: boolean }

@@ -42,7 +42,7 @@ type RecoveryPlan struct {
 	MayLose           bool            `json:"may_lose"`
 	EmptiesPartitions bool            `json:"empties_partitions"`
 	Groups            []GroupRecovery `json:"groups"`
-	// CorrectsOffsets means that committed offsets beyond the surviving ends move back to them.
+	// CorrectsOffsets is always true: committed offsets beyond the surviving ends move back to them.
 	CorrectsOffsets bool `json:"corrects_offsets"`
 }
 
@@ -118,7 +118,7 @@ func upgradeCluster(c *call) (any, error) {
 // upgrade returns the previous feature level.
 func (c *call) upgrade(r UpgradeRequest) (from int, _ error) {
 	if c.Schedules.Broker() == nil && len(r.Lost) == 0 {
-		return c.Schedules.UpgradeNode(r.DryRun)
+		return metadata.FeatureLevel, nil // A single node raises its level as it starts.
 	}
 	b, err := c.brokerFor(r.Lost)
 	switch {
@@ -172,10 +172,7 @@ func recoveryPlanOf(p *topology.RecoveryPlan) *RecoveryPlan {
 		ID: p.ID, Lost: append([]int32{}, p.Lost...), Survivors: p.Survivors,
 		Upgraded: Upgraded{p.Level, p.Level}, MayLose: p.MayLose(),
 		EmptiesPartitions: p.EmptiesPartitions(), Groups: []GroupRecovery{},
-		CorrectsOffsets: p.CorrectsOffsets,
-	}
-	if !p.IsEmpty() {
-		plan.To = max(p.Level, metadata.FeatureRecovery.Level)
+		CorrectsOffsets: true,
 	}
 	for _, g := range p.Groups {
 		one := GroupRecovery{

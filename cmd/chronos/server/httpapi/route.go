@@ -227,7 +227,7 @@ var routes = []route{
 		check: onCluster(acl.Describe), handle: showCluster,
 	},
 	{
-		method: "POST", path: "/v1/cluster/upgrade", body: true, mutates: true,
+		method: "POST", path: "/v1/cluster/upgrade", body: true, mutates: true, early: true,
 		check: onCluster(acl.Alter), handle: upgradeCluster,
 	},
 	{

@@ -91,7 +91,7 @@ func (s *source) spec(name string) intake.Spec {
 	spec := intake.Spec{
 		Topic: name, Backup: s.manifest.ID, Source: s.topic.ID, TakenAt: s.manifest.TakenAt,
 		Epoch: s.epoch, ReplicationFactor: topology.ReplicationFactorOf(s.image, s.topic),
-		Configs: s.topic.Configs, Defaults: map[string]string{},
+		Configs: s.topic.Configs, Defaults: map[string]string{}, Level: s.image.RestoredLevel(),
 	}
 	maps.Copy(spec.Defaults, s.manifest.TopicDefaults)
 	maps.Copy(spec.Defaults, s.image.Defaults())

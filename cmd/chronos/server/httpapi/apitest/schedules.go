@@ -375,6 +375,3 @@ func (s *Schedules) ClusterReport() *topology.Report { return s.Report }
 
 // Broker implements httpapi.Schedules, as a single node does.
 func (s *Schedules) Broker() *cluster.Broker { return nil }
-
-// UpgradeNode implements httpapi.Schedules.
-func (s *Schedules) UpgradeNode(bool) (int, error) { return metadata.FeatureLevel, nil }
