@@ -36,8 +36,7 @@ func respell(text string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(text, "THU", "Thu"), "H", "h")
 }
 
-// HasYears reports whether a normalized expression is restricted to certain years, which older
-// versions cannot evaluate.
+// HasYears reports whether a normalized expression is restricted to certain years.
 func HasYears(text string) bool {
 	return strings.Count(text, " ")+strings.Count(text, "\t") >= yearFields-1 &&
 		len(strings.Fields(text)) == yearFields

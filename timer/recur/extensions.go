@@ -54,8 +54,7 @@ func dayFields(text string) (days, weekdays string) {
 	return fields[len(fields)-dayFromEnd], fields[len(fields)-1]
 }
 
-// IsExtended reports whether a valid expression uses L, W or #, which older versions cannot
-// evaluate.
+// IsExtended reports whether a valid expression uses L, W or #.
 func IsExtended(text string) bool {
 	if !strings.ContainsAny(text, "LlWw#") {
 		return false
