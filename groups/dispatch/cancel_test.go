@@ -164,11 +164,11 @@ func TestAMillionCancellationsTakeBoundedMemory(t *testing.T) {
 				t.Fatal("counting takes more than one pass over the log")
 			}
 		}
-		for some := range slices.Chunk(names, cancelled/4) {
+		for some := range slices.Chunk(names, cancelled/2) { // One change stores half a million drops.
 			for _, id := range some {
 				p.void(id, true)
 			}
-			w.tidy(some...)
+			w.tidy()
 			peak = max(peak, p.leader.d.Bytes())
 		}
 		dropped := w.progress(p).Totals.Dropped
