@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/backup/intake"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/metadatatest"
@@ -54,11 +55,21 @@ func TestANodeRaisesItsLevelAsItStarts(t *testing.T) {
 }
 
 func TestAFullNodeRaisesItsLevel(t *testing.T) {
-	n, _ := startFull(t, func(*node) {})
+	n := startNode(t)
+	disk := vfs.NewFaulty(n.fs)
+	open := func(free int64) {
+		disk.SetFree(free)
+		var err error
+		n.Manager, err = Open(Options{DataDir: "/data", FS: disk, Clock: n.clock, Manual: true, DiskReserve: 1 << 20})
+		n.noError(err)
+	}
+	n.noError(n.Close())
+	open(1 << 30)
 	n.noError(n.Close())
 	n.lower()
-	n.open()
+	open(0)
 	n.wantRaised()
+	n.wantStoredLevel(metadata.FeatureLevel)
 }
 
 func TestARefusedStartAndAnInspectionRaiseNothing(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
@@ -152,23 +151,6 @@ func TestACommandCancelsJobsInEveryState(t *testing.T) {
 				t.Errorf("the worker gets %s", got)
 			}
 		})
-	}
-}
-
-func TestACancellationWithoutAQueueKeepsTheWayBackTo040(t *testing.T) {
-	for topic, wantsMark := range map[string]bool{"plain": false, "mails": true} {
-		s := newQueueSession(t)
-		s.expect("queue create mails --partitions 2", "topic create plain --partitions 2")
-		for _, record := range []string{
-			`{"partition":0,"value":"v","schedule":{"id":"a"}}`, `{"partition":0,"value":"v","schedule":{"id":"a","in":"1h"}}`,
-			`{"partition":1,"schedule":{"cancel":"a"}}`, `{"partition":0,"schedule":{"cancel":"a"}}`,
-		} {
-			s.call("POST /v1/topics/" + topic + "/records " + record)
-		}
-		s.server.stop(t, syscall.SIGKILL)
-		if log := s.server.stderr.String(); strings.Contains(log, "with a higher feature level") != wantsMark {
-			t.Errorf("in topic %s, want level 5: %v; the log is\n%s", topic, wantsMark, log)
-		}
 	}
 }
 

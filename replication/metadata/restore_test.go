@@ -24,7 +24,9 @@ func TestARestoreLastsUntilItIsFinished(t *testing.T) {
 }
 
 func TestARestoreHasAtLeastTheLowestLevel(t *testing.T) {
-	for _, s := range []snapshot{{}, {Level: 3}, {Level: 4, DataLevel: 5}, {Level: 6, DataLevel: 4}, {Level: FeatureLevel}} {
+	for _, s := range []snapshot{
+		{}, {Level: 3}, {Level: 4, DataLevel: 5}, {Level: 6, DataLevel: 4}, {Level: FeatureLevel},
+	} {
 		data, err := encodeSnapshot(s)
 		if err != nil {
 			t.Fatal(err)

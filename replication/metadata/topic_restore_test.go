@@ -34,7 +34,7 @@ func TestStatesOfARestoredTopicSurviveSnapshots(t *testing.T) {
 	if _, _, err := Apply(held, abort); err == nil {
 		t.Error("a late abort has deleted a published topic")
 	}
-	if finished := applyAll(t, held, Command{FinishTopicRestore: &FinishTopicRestore{topic.ID}}); len(finished.Held()) > 0 {
+	if len(applyAll(t, held, Command{FinishTopicRestore: &FinishTopicRestore{topic.ID}}).Held()) > 0 {
 		t.Error("the topic is still held after the finish")
 	}
 }

@@ -1,4 +1,3 @@
-// Package metadatatest changes stored metadata for tests.
 package metadatatest
 
 import (

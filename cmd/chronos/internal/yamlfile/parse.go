@@ -72,8 +72,8 @@ func diagnose(lines []string, err error) *Mistake {
 	return &Mistake{at + 1, explain(lines[at], cause)}
 }
 
-// findInvisible finds a no-break space that stands for a space, or the mark of a second file. To the
-// parser they are letters, so the file can be valid and yet mean something else than it shows.
+// findInvisible finds a no-break space that stands for a space, or the mark of a second file. To
+// the parser they are letters, so the file can be valid and yet mean something else than it shows.
 func findInvisible(lines []string, roots []*yaml.Node) *Mistake {
 	styles := map[int]yaml.Style{} // of the last node that begins on each line
 	var visit func([]*yaml.Node)

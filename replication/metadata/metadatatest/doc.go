@@ -1,0 +1,2 @@
+// Package metadatatest changes stored metadata for tests.
+package metadatatest
