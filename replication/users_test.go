@@ -40,8 +40,8 @@ func TestPartitionsAreLimitedForEachUser(t *testing.T) {
 	}
 	reopen()
 	want(create(spec("User:a", "early", 2)), nil)
-	if n.keepsOwner(staging.Owner{Principal: "User:a"}) {
-		t.Error("a single node without quotas writes what version 0.3.0 cannot read")
+	if !n.keepsOwner(staging.Owner{Principal: "User:a"}) {
+		t.Error("a single node without quotas forgets the owner of a recurring record")
 	}
 	want(n.ChangeQuotas(metadata.SetQuotas{
 		Entity: map[string]*string{metadata.QuotaUser: nil}, Set: map[string]*float64{metadata.QuotaPartitions: new(4.0)},
