@@ -128,7 +128,7 @@ test('a filter selects the jobs to list, retry and drop', async ({ page, server 
     await ui.button(page, 'Filter').click();
   };
 
-  await open(page, server, '#/queues/mails?state=waiting'); // a link from the first release
+  await open(page, server, '#/queues/mails?state=retrying');
   await expect(ui.tab(page, 'Retrying')).toHaveAttribute('aria-current', 'true');
   await ui.visit(page, '#/queues/mails');
   await filter({ 'Schedule ID': 'invoice-7' });

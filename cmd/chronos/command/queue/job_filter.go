@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"encoding/base64"
 	"fmt"
 	"net/url"
@@ -92,16 +91,12 @@ func (s *stateFlag) register(flags *pflag.FlagSet, names string) {
 	flags.StringSliceVar(&s.names, "state", nil, "select the jobs in these states: "+names)
 }
 
-// selected returns the names that every release knows. The server refuses an unknown one.
-func (s *stateFlag) selected() (states []string, _ error) {
+// selected returns the given names. The server refuses an unknown one.
+func (s *stateFlag) selected() ([]string, error) {
 	if s.flags.Changed("state") && len(s.names) == 0 {
 		return nil, usage.Errorf("--state is empty; give it a value, or leave it out")
 	}
-	for _, name := range s.names {
-		state, _ := httpapi.ParseState(name)
-		states = append(states, cmp.Or(state, name))
-	}
-	return states, nil
+	return s.names, nil
 }
 
 func queryOf(b httpapi.JobFilter) url.Values {

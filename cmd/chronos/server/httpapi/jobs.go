@@ -244,8 +244,8 @@ func parseJobOrder(order string, firstPerPartition bool) (isNewestFirst bool, _ 
 	}
 }
 
-// ParseState returns the value of Job.State for either of its names.
-func ParseState(name string) (_ string, ok bool) {
+// parseState returns the value of Job.State for either of its names.
+func parseState(name string) (_ string, ok bool) {
 	name = strings.ToLower(strings.TrimSpace(name))
 	for _, state := range jobStates {
 		if name == string(state) || name == StateName(string(state)) {
@@ -257,7 +257,7 @@ func ParseState(name string) (_ string, ok bool) {
 
 func parseStates(names []string) (states []ledger.JobState, _ error) {
 	for _, name := range names {
-		state, ok := ParseState(name)
+		state, ok := parseState(name)
 		if !ok {
 			return nil, invalidf("state is %.40q; want ready, running, retrying, blocked or dead", name)
 		}

@@ -27,18 +27,15 @@ export const jobStates = {
   dead: ['Dead', 'bad'],
 };
 
-/** The API's JSON, and links from the first release, have other names for two states. */
+/** The API's JSON has other names for two states. */
 const stateAliases = new Map([
   ['acquired', 'running'],
   ['waiting', 'retrying'],
 ]);
 
-/** @param {string} name */
-export const stateOf = (name) => stateAliases.get(name) ?? name;
-
 /** @param {{state: string}} job */
 export const stateBadge = ({ state }) =>
-  ui.badge(...(jobStates[stateOf(state)] ?? [state, 'plain']));
+  ui.badge(...(jobStates[stateAliases.get(state) ?? state] ?? [state, 'plain']));
 
 /** @param {{topic: string, partition: number, offset: number}} job */
 export const jobName = ({ topic, partition, offset }) => `${topic}/${partition}/${offset}`;

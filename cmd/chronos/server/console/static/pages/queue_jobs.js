@@ -10,7 +10,7 @@ import { bytesOf, dataOf, shellWord, userText } from '../lib/text.js';
 import { relative, time } from '../lib/time.js';
 import * as ui from '../lib/widgets.js';
 import { historyHref } from './history_links.js';
-import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge, stateOf } from './job.js';
+import { failureOf, jobButtons, jobHref, jobName, jobStates, stateBadge } from './job.js';
 import { recordLink, recurrenceOf } from './pending_actions.js';
 import { bulkButtons } from './queue_bulk.js';
 import { deadCount, readyCount, scheduledCount } from './queues.js';
@@ -30,7 +30,7 @@ const valueCharactersMax = 80;
 /** @param {Record<string, string>} query */
 export function filterOf({ state, key, id, failure }) {
   return {
-    state: state ? stateOf(state) : undefined,
+    state: state || undefined,
     key: key || undefined,
     id: id || undefined,
     failure: failure?.trim() || undefined,
