@@ -1,7 +1,6 @@
 package inspect
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -148,33 +147,4 @@ func (f *layout) whyDeleted(subdir string) string {
 		return "its replica has moved to another broker"
 	}
 	return ""
-}
-
-// Partitions maps each directory in datadir.Topics to its topic and partition, or to its own name
-// if the metadata does not know it. It omits the directories that are being removed. It fails if
-// a path is missing or outdated, and so needs a stopped node.
-func Partitions(fsys vfs.FS, dataDir string) (map[string]string, error) {
-	expected, err := expectedLayout(fsys, dataDir)
-	if err == nil {
-		err = checkComplete(fsys, dataDir, expected)
-	}
-	if err != nil {
-		return nil, err
-	}
-	dir := fsys.PathJoin(dataDir, datadir.Topics)
-	subdirs, err := fsys.List(dir)
-	if err != nil {
-		return nil, err
-	}
-	names := map[string]string{}
-	for _, subdir := range subdirs {
-		info, err := fsys.Stat(fsys.PathJoin(dir, subdir))
-		if err != nil {
-			return nil, err
-		}
-		if info.IsDir() && !expected.isDeleted(subdir) {
-			names[subdir] = cmp.Or(expected.partitions[subdir].name, subdir)
-		}
-	}
-	return names, nil
 }

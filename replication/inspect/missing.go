@@ -2,8 +2,6 @@ package inspect
 
 import (
 	"errors"
-	"fmt"
-	"io/fs"
 	"maps"
 	"slices"
 
@@ -114,23 +112,4 @@ func (v *dirVerification) reportMissing() {
 			v.report(f)
 		}
 	}
-}
-
-// checkComplete returns an error if a path of a stopped node is missing or outdated.
-func checkComplete(fsys vfs.FS, dataDir string, expected layout) (err error) {
-	for _, f := range findMissing(fsys, dataDir) {
-		what := f.File
-		if p, ok := expected.partitions[fsys.PathBase(fsys.PathDir(f.File))]; ok {
-			what = fmt.Sprintf("partition %s: %s at byte %d", p.name, f.File, f.Position)
-		}
-		err = errors.Join(err, fmt.Errorf("%s: %w", what, f.Err))
-	}
-	for _, subdir := range slices.Sorted(maps.Keys(expected.partitions)) {
-		path := fsys.PathJoin(dataDir, datadir.Topics, subdir)
-		if _, statErr := fsys.Stat(path); errors.Is(statErr, fs.ErrNotExist) {
-			err = errors.Join(err, fmt.Errorf("partition %s: its directory %s is missing",
-				expected.partitions[subdir].name, path))
-		}
-	}
-	return err
 }

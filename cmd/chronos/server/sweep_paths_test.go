@@ -9,7 +9,8 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/log/vfs"
-	"github.com/chronosdb/chronosdb/replication/inspect"
+	"github.com/chronosdb/chronosdb/replication/datadir"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // accident is what happens to one file, directory, object or prefix.
@@ -21,11 +22,10 @@ type accident struct {
 
 // accidents returns all that would change the data directory or the store.
 func (s *site) accidents(disk, older *vfs.Crash) (all []accident) {
-	partitions, err := inspect.Partitions(disk, sweptDir)
-	s.check(err)
+	partitions := s.partitionNames(disk)
 	labels, counts := map[string]string{sweptDir: "data", storeDir: "store"}, map[string]int{}
 	for _, name := range slices.Concat(s.walk(disk, sweptDir)[1:], s.walk(disk, storeDir)[1:]) {
-		base, ok := partitions[path.Base(name)]
+		base, ok := partitions[datadir.WithoutIncarnation(path.Base(name))]
 		if !ok {
 			base = generatedName.ReplaceAllString(path.Base(name), "N")
 		}
@@ -45,6 +45,19 @@ func (s *site) accidents(disk, older *vfs.Crash) (all []accident) {
 		}
 	}
 	return all
+}
+
+// partitionNames maps the directory of each partition to a name such as "mixed-0".
+func (s *site) partitionNames(disk *vfs.Crash) map[string]string {
+	image, err := metadata.Inspect(disk, path.Join(sweptDir, datadir.Metadata))
+	s.check(err)
+	names := map[string]string{}
+	for _, t := range image.Topics() {
+		for i := range t.Partitions {
+			names[datadir.PartitionDir(t.ID, int32(i))] = fmt.Sprintf("%s-%d", t.Name, i)
+		}
+	}
+	return names
 }
 
 // generatedName matches IDs, offsets and serial numbers.
