@@ -36,7 +36,7 @@ func (b *bench) runningRows() []row {
 	}
 	recent := timeoutPhase{timeouts: o.timeouts, open: o.timeoutsPending / openOneIn}
 	anyAge := timeoutPhase{
-		suffix: ", any age", timeouts: o.timeouts, open: o.timeoutsPending, needsReads: true,
+		suffix: ", any age", timeouts: o.timeouts, open: o.timeoutsPending,
 	}
 	paced := timeoutPhase{
 		suffix: " at " + unitRate.format(pacedTimeoutRate), open: recent.open, rate: pacedTimeoutRate,

@@ -33,8 +33,7 @@ type timeoutCase struct {
 type timeoutPhase struct {
 	suffix         string // extends the names of the metrics
 	timeouts, open int
-	rate           int  // 0 means full speed
-	needsReads     bool // a binary that does not count its point reads skips the phase
+	rate           int // 0 means full speed
 }
 
 // timeoutTopic is the state that each phase passes on to the next.
@@ -96,9 +95,6 @@ func (b *bench) runTimeouts(ctx context.Context, t *target, c timeoutCase) error
 	b.record(metricBulkIDs, bulk, unitRate)
 	topic := newTimeoutTopic(name, c.pending)
 	for i, p := range c.phases {
-		if _, ok := t.indexReads(); p.needsReads && !ok {
-			continue
-		}
 		rate, err := b.measureTimeouts(ctx, t, topic, p)
 		if err != nil {
 			return err
