@@ -81,7 +81,7 @@ func (m *Manager) CreateTopicsContext(
 			}
 		}
 	}
-	// Make the directories durable first, because an older version takes a missing one for data loss.
+	// Make the directories durable first, because a start may take a missing one for data loss.
 	// A crash before the command leaves only empty directories. Their names contain the new topic ID,
 	// so this step needs no lock.
 	if err := m.makeDirs(plans); err != nil {

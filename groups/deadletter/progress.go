@@ -140,7 +140,7 @@ func (p Progress) IsClaimed(offset batch.Offset) bool {
 }
 
 // Stored returns the progress as a committed offset with its metadata. The metadata is empty if
-// the offset says everything, and a version that ignores the metadata still reads the offset.
+// the offset says everything.
 func (p Progress) Stored() (position batch.Offset, metadata string) {
 	position = p.Done.Skip(0)
 	above := Offsets{p.Done.from(position)}

@@ -12,8 +12,7 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// sizeFormat is the name in a file's first line. That line has no numbers, so version 0.5.0 does
-// not carry it into its own files.
+// sizeFormat is the name in a file's first line. That line has no numbers, so it is no row.
 const sizeFormat = "size:%012d"
 
 // slackBytes is the room for later lines in a new file, beyond the size of its rows.

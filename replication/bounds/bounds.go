@@ -11,7 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer/dedup"
 )
 
-// Bounds have versionTiered only if they have a Tier, which needs feature level 4.
+// Bounds have versionTiered only if they have a Tier.
 const version, versionTiered = 1, 2
 
 // ErrFormat means that encoded bounds are malformed or have an unknown version.

@@ -61,8 +61,8 @@ func (b *Broker) serveMetadata() {
 }
 
 // Responds pings a broker. A frozen broker counts as alive for two more seconds, and a client that
-// is sent there would wait for its own timeout. The method has no handler, because the error
-// response of any version proves liveness.
+// is sent there would wait for its own timeout. The method has no handler, because an error
+// response proves liveness.
 func (b *Broker) Responds(ctx context.Context, node int32) bool {
 	c := pingMethod.Begin(b, node, &struct{}{})
 	return b.wait(ctx, c.Done(), pingTimeout) == nil && c.pending.response != nil

@@ -31,7 +31,7 @@ var diskSpaceMethod = Method[struct{}, DiskSpace]{
 }
 
 // AskDisks asks all brokers for their disk space. wait takes two seconds at most. Its result has no
-// entry for a broker that is down, does not respond, or runs a version without this RPC.
+// entry for a broker that is down or does not respond.
 func (b *Broker) AskDisks() (wait func(context.Context) map[int32]DiskSpace) {
 	nodes, _ := b.peers.Running(WorkingDisk)
 	calls := diskSpaceMethod.Each(b.peers, ToAll(nodes, &struct{}{}))

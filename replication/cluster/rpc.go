@@ -282,7 +282,6 @@ func (c *calls) serve(from int32, req *rpcRequest) {
 		defer c.mu.Unlock()
 		c.mu.serving--
 	}) {
-		// The text must differ from olderRefusal.
 		reply(&rpcResponse{
 			Error: fmt.Sprintf("cannot serve %.40q: the broker is starting, stopping or overloaded",
 				req.Method),

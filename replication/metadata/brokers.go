@@ -114,7 +114,7 @@ type ReplicaGroup struct {
 	// committed their removal.
 	Leaving []Member `json:"leaving,omitempty"`
 	// Demoting lists the brokers in Members of MetadataGroup that should become learners. They leave
-	// Members when Raft has demoted them. A version without this field keeps them as voters.
+	// Members when Raft has demoted them.
 	Demoting []int32 `json:"demoting,omitempty"`
 	// IsTemporary is set on a Raft group that was split off to move its partitions. It gets no new
 	// partitions, and is merged into a Raft group on the same brokers after the move.

@@ -20,8 +20,7 @@ const (
 		"cron(30 9 ? * MON-FRI *)"
 )
 
-// Normalize returns the spelling of a producer's expression that is stored. Every version that has
-// the expression's features can parse it.
+// Normalize returns the spelling of a producer's expression that is stored.
 func Normalize(text string) string {
 	if own, _ := translate(text); own != text {
 		if _, err := Parse(text, ""); err == nil { // Otherwise the error should quote the input.

@@ -27,7 +27,7 @@ func ParseControl(rec batch.Record, names batch.ControlNames) (batch.Control, er
 
 // decide validates the control headers of one record of src, and determines its action, due time
 // and schedule options. It may set info's warnings. The decision is valid until the next call.
-// decide also normalizes the record's headers, which brokers of any version may parse again.
+// decide also normalizes the record's headers, which are stored and parsed again.
 func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, error) {
 	d := Decision{
 		Action:    ActionDeliver,

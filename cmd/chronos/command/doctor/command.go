@@ -117,7 +117,7 @@ type report struct {
 	// Unchecked says why the report does not cover the other brokers.
 	Unchecked string `json:"unchecked,omitempty"`
 
-	isIncomplete bool // Unchecked is due to a failure, and not to a permission or a version
+	isIncomplete bool // Unchecked is due to a failure, and not to a permission
 
 	cluster *httpapi.Cluster // nil on a single node
 }
