@@ -59,7 +59,7 @@ func (r *reader) record(item *yaml.Node) {
 		slices.Sorted(maps.Keys(options)))
 	one, before := &declared{entry: entry{line: item.Line, lines: map[string]int{}}}, len(r.problems)
 	one.fields.Value = []byte{}
-	for _, f := range r.fields(item, "id, topic and cron", usage.FoldName) {
+	for _, f := range r.fields(item, "id, topic and cron", foldRecordKey) {
 		one.lines[f.key] = f.line
 		switch {
 		case !slices.Contains(keys, f.key):
@@ -223,4 +223,12 @@ func jobOf(fields batch.RecordFields) (j job, _ error) {
 	err = all.Add(parsed, &j.control, "")
 	j.Declaration, j.bytes = all[string(j.control.ID)], len(b)
 	return j, err
+}
+
+// foldRecordKey also accepts due, which schedule put and HTTP have for at.
+func foldRecordKey(key string) string {
+	if key = usage.FoldName(key); key == "due" {
+		return "at"
+	}
+	return key
 }
