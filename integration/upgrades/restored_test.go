@@ -6,8 +6,20 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
+	"github.com/chronosdb/chronosdb/log/vfs"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
+
+func (d site) restoreBroker(backups string, c *harness.Cluster, i int, byRelease bool) {
+	d.Helper()
+	words := fmt.Sprintf("restore %s --data-dir %s --node-id %d --peers %s",
+		backups, c.Brokers[i].DataDir(), i+1, c.Peers())
+	if byRelease {
+		d.ask(words)
+	} else {
+		d.Chronos(0, words)
+	}
+}
 
 // The brokers of a standby are upgraded one at a time, and must be able to take over meanwhile.
 func TestAStandbyOfTwoVersionsTakesOver(t *testing.T) {
@@ -18,39 +30,44 @@ func TestAStandbyOfTwoVersionsTakesOver(t *testing.T) {
 	d.ask("backup create " + backups)
 
 	c := harness.PrepareCluster(t, make([]string, 3))
-	for i, s := range c.Brokers {
-		words := fmt.Sprintf("restore %s --data-dir %s --node-id %d --peers %s", backups, s.DataDir(), i+1, c.Peers())
-		if i == 0 {
-			d.ask(words)
-			s.UseBinary(d.released)
-		} else {
-			d.Chronos(0, words)
-		}
+	for i := range c.Brokers {
+		d.restoreBroker(backups, c, i, i == 0)
 	}
+	c.Broker(1).UseBinary(d.released)
 	c.UpAll()
 	standby := d.on(c.Broker(1))
 	standby.Do("restore finish --overdue deliver")
 	standby.wantValues("orders", "first", "second", "third")
 }
 
-// A restored cluster needs only a quorum, so it cannot wait for the raise of its level.
+// A restored cluster needs only a quorum, so it cannot wait for every broker to raise its level.
 func TestAClusterFromAnOldBackupServesWithoutABroker(t *testing.T) {
 	t.Parallel()
-	d, backups := startReleased(t, commit040, harness.PrepareSingle(t)), t.TempDir()
-	d.ask("topic create orders --partitions 1")
-	d.send(record("orders", 0, "first"))
-	d.ask("backup create " + backups)
+	for name, c := range map[string]struct {
+		commit            string
+		restoredByRelease int // the number of brokers
+	}{
+		"restored by this version": {commit040, 0}, "by both": {commit060, 1}, "by 0.6.0": {commit060, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d, backups := startReleased(t, c.commit, harness.PrepareSingle(t)), t.TempDir()
+			d.ask("topic create orders --partitions 1")
+			d.send(record("orders", 0, "first"))
+			d.ask("backup create " + backups)
 
-	c := harness.PrepareCluster(t, make([]string, 3))
-	for i, s := range c.Brokers[:2] {
-		d.Chronos(0, fmt.Sprintf("restore %s --data-dir %s --node-id %d --peers %s", backups, s.DataDir(), i+1, c.Peers()))
-		s.Spawn()
+			standby := harness.PrepareCluster(t, make([]string, 3))
+			for i := range 2 {
+				d.restoreBroker(backups, standby, i, i < c.restoredByRelease)
+				standby.Brokers[i].Spawn()
+			}
+			for _, s := range standby.Brokers[:2] {
+				s.AwaitUp()
+				d.on(s).Do("cluster upgrade --dry-run", fmt.Sprint("the cluster is at feature level ", metadata.LowestLevel))
+			}
+			d.on(standby.Broker(1)).wantValues("orders", "first")
+		})
 	}
-	c.Broker(1).AwaitUp()
-	c.Broker(2).AwaitUp()
-	restored := d.on(c.Broker(1))
-	restored.Do("cluster upgrade --dry-run", fmt.Sprint("the cluster is at feature level ", metadata.LowestLevel))
-	restored.wantValues("orders", "first")
 }
 
 func TestWhatLevel6AddsOpens(t *testing.T) {
@@ -70,8 +87,15 @@ func TestWhatLevel6AddsOpens(t *testing.T) {
 	d.wantEnded("plan", rule, true)
 	d.wantPayments(2)
 	d.Do("topic describe relayed", metadata.ConfigInputMargin, "2345")
-	d.Do("share config jobs", metadata.ConfigShareWorkerWarning)
-	d.Do("share config billing", "4321")
+	d.Server.Stop()
+	image, err := metadata.Inspect(vfs.OS(), filepath.Join(d.Server.DataDir(), "metadata"))
+	d.Must(err)
+	if g := image.Group("billing"); g == nil || g.Configs["consumer.assignment.interval.ms"] != "4321" {
+		t.Errorf("the group is %+v", g)
+	}
+	if !image.ShareConfig("jobs").Queue.HasNoWorkerWarning {
+		t.Error("the queue has lost its setting")
+	}
 }
 
 // A node's way back is a backup from before its upgrade.

@@ -61,11 +61,29 @@ func (b *Broker) CheckPeers(ctx context.Context, image *metadata.Image) error {
 // because the controller may run 0.6.0. A failed change is planned again on the next run.
 func (b *Broker) raise() {
 	plan := func(image *metadata.Image) ([]metadata.Command, error) {
-		return topology.PlanUpgrade(image, b.View(), metadata.LowestLevel)
+		v := b.View()
+		var ignored []int32
+		if isStandby(image) {
+			ignored = downIn(v)
+		}
+		return topology.PlanUpgrade(image, v, metadata.LowestLevel, ignored...)
 	}
 	if commands, _ := plan(b.store.Image()); len(commands) > 0 {
 		_, _ = b.Change(b.ctx, plan)
 	}
+}
+
+// isStandby reports whether a cluster is just taking over from a backup, which needs only a quorum.
+// Version 0.6.0 restores at level 5. A missing broker of an older version stops at the raise.
+func isStandby(image *metadata.Image) bool { return image.Restore() != nil }
+
+func downIn(v *topology.View) (nodes []int32) {
+	for _, s := range v.Brokers {
+		if !s.IsAlive {
+			nodes = append(nodes, s.Node)
+		}
+	}
+	return nodes
 }
 
 // RaiseObstacle names the brokers for which the raise to metadata.LowestLevel waits, and the
@@ -76,12 +94,10 @@ func (b *Broker) RaiseObstacle() string {
 		return "" // Just after startup, this broker cannot know yet which brokers are alive.
 	}
 	var down []string
-	for _, s := range v.Brokers {
-		if !s.IsAlive {
-			down = append(down, fmt.Sprint(s.Node))
-		}
+	for _, node := range downIn(v) {
+		down = append(down, fmt.Sprint(node))
 	}
-	if len(down) == 0 {
+	if len(down) == 0 || isStandby(v.Image) {
 		return ""
 	}
 	return fmt.Sprintf("the upgrade waits for the brokers that are down: %s; start them with this "+
