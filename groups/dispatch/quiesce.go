@@ -47,7 +47,7 @@ func (d *Dispatcher) quiesce(ctx context.Context, own *quiescence) (resume func(
 }
 
 // isBusy reports whether a leadership transfer should wait for q. It also waits for a session with
-// a lease, because the next leader may be of a version that ignores leases.
+// a lease, whose worker must learn of a shutdown before its connection closes.
 func (q *queue) isBusy() bool {
 	for p := range q.sessions {
 		if p.holds() {

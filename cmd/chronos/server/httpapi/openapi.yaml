@@ -1128,7 +1128,7 @@ paths:
       operationId: upgradeCluster
       tags: [cluster]
       x-permission: Alter on the cluster
-      summary: Raise the feature level of a cluster or node to this version's
+      summary: Raise the feature level of a cluster to this version's
       description: >-
         Every broker that is not named as lost must run this version. Older versions cannot start
         afterwards.
