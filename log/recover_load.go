@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/chronosdb/chronosdb/log/shared"
 	"go.uber.org/zap"
+
+	"github.com/chronosdb/chronosdb/log/shared"
 )
 
 // This file is the first stage of recovery. The recovery state is the content of the recovery-point

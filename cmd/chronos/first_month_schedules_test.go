@@ -117,7 +117,7 @@ func TestNamesThatUsersGuess(t *testing.T) {
 		{line: "schedule get -t NAME --id a", output: soon + "T02:00"},
 		{line: "produce NAME -H chronos-schedule-id=b --due " + soon + "T03:00:00Z <<< v"},
 		{line: "schedule get NAME --id b", output: soon + "T03:00"},
-		{line: "apply -f - <<< name: app\nschedules: [{id: c, topic: NAME, every: 24h, at: '" + soon + "T04:00:00Z'}]"},
+		{line: "apply -f - <<< name: app\nschedules: [{id: c, topic: NAME, every: 24h, due: '" + soon + "T04:00:00Z'}]"},
 		{line: "schedule get NAME --id c", output: soon + "T04:00"},
 		{line: "schedule cancel -t NAME --id a"},
 		{line: "schedule get NAME --id a", refusal: "was cancelled"},

@@ -77,9 +77,12 @@ func (w loaded) awaitWaiting(node, lost int32) {
 		}
 		defer response.Body.Close()
 		health, err := io.ReadAll(response.Body)
-		if err != nil || response.StatusCode != http.StatusServiceUnavailable ||
+		if err != nil {
+			return err
+		}
+		if response.StatusCode != http.StatusServiceUnavailable ||
 			!strings.Contains(string(health), step) || !strings.Contains(s.Process().Logs(), step) {
-			return fmt.Errorf("broker %d does not name %q: %s, %s, %v", node, step, response.Status, health, err)
+			return fmt.Errorf("broker %d does not name %q: %s, %s", node, step, response.Status, health)
 		}
 		return nil
 	})
