@@ -119,7 +119,7 @@ func TestARaftLogWhoseReadsKeepFailingCostsOneReplica(t *testing.T) {
 	})
 }
 
-func TestOnlyAnOlderVersionCountsAsVerifiedWithoutAResponse(t *testing.T) {
+func TestNoSourceCountsAsVerifiedWithoutAResponse(t *testing.T) {
 	withVictim(t, func(v victim, m []*machine) {
 		replace := func(f *frame, old, with string) { f.data = bytes.Replace(f.data, []byte(old), []byte(with), 1) }
 		wantKept := func(why string) {
@@ -137,11 +137,7 @@ func TestOnlyAnOlderVersionCountsAsVerifiedWithoutAResponse(t *testing.T) {
 			return false
 		}
 		wantKept("the peers were busy")
-		v.drops = func(f *frame) bool {
-			replace(f, `"verify"`, `"absent"`)
-			replace(f, "cannot serve ", "it starts, stops or is busy, and takes no ") // as an older version responds
-			return false
-		}
+		v.drops = func(*frame) bool { return false }
 		v.until("the replica is rebuilt", func() bool { return v.isRebuilt(m[0]) })
 	})
 }
