@@ -5,7 +5,7 @@ import "fmt"
 // FeatureLevel is the highest level that this version reads and writes. A single node and a new
 // cluster run at it. An upgraded cluster reaches it by an operator's command, which ends the way
 // back to the previous release.
-const FeatureLevel = 6
+const FeatureLevel = 7
 
 // LowestLevel is the lowest level at which this version serves clients. It is that of version
 // 0.6.0, so nothing that 0.6.0 can read needs a Feature. A cluster below it raises itself as it
