@@ -59,7 +59,7 @@ func (n *node) awaitAck(ack *progress.Ack) {
 }
 
 // TestTargetGoesOfflineDuringPropagation takes a partition offline before the command that replaces
-// its record is durable. The data directory must not fail, and the replacement must be
+// its record is durable. The data directory must not fail, and the replacement must not be
 // acknowledged.
 func TestTargetGoesOfflineDuringPropagation(t *testing.T) {
 	disk := vfs.NewFaulty(vfs.NewCrash(1))
@@ -78,7 +78,9 @@ func TestTargetGoesOfflineDuringPropagation(t *testing.T) {
 		runtime.Gosched()
 	}
 	takeOffline(target)
-	n.awaitAck(ack)
+	if err := n.at(1).Propagate(nil); !errors.Is(err, partition.ErrSiblingOffline) || ack.IsDone() {
+		t.Errorf("the propagation gives %v, and the batch is acknowledged: %t", err, ack.IsDone())
+	}
 }
 
 // TestPropagationDoesNotWaitForSyncInterval covers periodic mode. One goroutine propagates for all
@@ -274,18 +276,6 @@ func TestDuplicateInOtherPartitionWaitsForPropagation(t *testing.T) {
 	n.idle()
 	if !again.IsDone() {
 		t.Error("the duplicate is not acknowledged")
-	}
-}
-
-func TestIDLookupWarnsOfOfflinePartition(t *testing.T) {
-	n := startWide(t, 2)
-	n.sendAcked(0, "old", inAMinute, scheduleID)
-	takeOffline(n.at(0))
-	for _, sent := range [][]string{{cancel}, {scheduleID, inAMinute}, {messageID}} {
-		warnings := n.sendAcked(1, "new", sent...).Warnings
-		if len(warnings) != 1 || !strings.Contains(warnings[0], "partition 0 of the topic is offline") {
-			t.Errorf("%s has the warnings %q", sent, warnings)
-		}
 	}
 }
 

@@ -254,19 +254,6 @@ func TestADeclarationDuringTheLastRunAddsNone(t *testing.T) {
 	}
 }
 
-func TestAnOfflinePartitionRestartsNoCount(t *testing.T) {
-	p := startProgram(t, 3)
-	p.sendAcked(2, "", "chronos-schedule-delay=99h")
-	p.declare(0, "every=1h;count=3")
-	takeOffline(p.at(2))
-	for range 5 {
-		p.pass(1)
-		p.declare(1, "every=1h;count=3")
-	}
-	p.restart()
-	p.wantRuns(3)
-}
-
 // declareTogether sends several rules in one batch. Each has a message ID, unless that is empty.
 func (p *program) declareTogether(rulesAndIDs ...string) {
 	p.t.Helper()

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // wantEnded declares a record again, before and after a rebuild of the index.
@@ -73,21 +74,37 @@ func TestARecordThatARestoreSkipsPastItsEndStaysEnded(t *testing.T) {
 	}
 }
 
+// alone runs send as version 0.6.0 did during an outage: a partition sees none of the others.
+func (p *program) alone(index int32, send func()) {
+	siblings, parts := partition.NewProbe(p.at(index)).Siblings(), p.partitionsInAnyState()
+	siblings.Set([]*partition.Partition{p.at(index)})
+	send()
+	siblings.Set(parts)
+}
+
+func (p *program) partitionsInAnyState() (all []*partition.Partition) {
+	for _, s := range p.mu.slots[p.topic.ID] {
+		all = append(all, s.partition)
+	}
+	return all
+}
+
+// declareUnmerged stores a declaration with the mark that version 0.6.0 gave it during an outage.
+func (p *program) declareUnmerged(index int32, declare func()) {
+	p.t.Helper()
+	p.alone(index, declare)
+	mark := staging.Annotation{Kind: staging.AnnotateUnmerged, ID: "reminder-7"}
+	p.noError(partition.NewProbe(p.at(index)).Annotate(mark))
+	p.idle()
+}
+
 func TestADeclarationMergesTheRecordsThatAnOutageHasLeft(t *testing.T) {
 	const rule = "every=1h;count=4"
 	p := startProgram(t, 3)
 	p.declare(2, rule)
 	p.pass(3)
 	takeOffline(p.at(2))
-	if got := p.declare(0, rule); !strings.Contains(got, "counts its runs from 0") {
-		t.Errorf("the warnings are %s", got)
-	}
-	// The mark is lost, as in a crash just after the append.
-	s, ids := p.at(0).Schedule(), []string{"reminder-7"}
-	p.idle()
-	p.noError(s.EndUnmerged(t.Context(), ids))
-	p.noError(s.ReleaseHolds(t.Context(), ids, func() error { return nil }))
-	p.idle()
+	p.alone(0, func() { p.declare(0, rule) }) // The mark is lost, as in a crash just after the append.
 	p.restart()
 	p.declare(1, rule)
 	p.pass(6)
@@ -117,9 +134,9 @@ func TestTheReturnOfAPartitionMergesItsRecords(t *testing.T) {
 				p.pass(3)
 				takeOffline(p.at(2))
 				if way == "transaction" {
-					p.declareInTxn(c.during)
+					p.declareUnmerged(0, func() { p.declareInTxn(c.during) })
 				} else {
-					p.declare(0, c.during)
+					p.declareUnmerged(0, func() { p.declare(0, c.during) })
 				}
 				p.advance(time.Minute) // A check finds the partition still offline.
 				p.pass(c.outage)
@@ -151,10 +168,15 @@ func TestAMergeUndoesNoLaterOperation(t *testing.T) {
 		for _, order := range [][2]int32{{0, 1}, {1, 0}} {
 			p := startProgram(t, 3)
 			takeOffline(p.at(2))
-			p.declare(order[0], "every=100h")
+			p.declareUnmerged(order[0], func() { p.declare(order[0], "every=100h") })
 			takeOffline(p.at(order[0]))
 			p.advance(c.after)
-			p.sendAcked(order[1], "successor", p.headers(c.successor)...)
+			send := func() { p.sendAcked(order[1], "successor", p.headers(c.successor)...) }
+			if strings.HasPrefix(c.successor, "every") {
+				p.declareUnmerged(order[1], send)
+			} else {
+				p.alone(order[1], send)
+			}
 			p.restart()
 			p.idle()
 			p.advance(time.Minute)
@@ -169,10 +191,10 @@ func TestAMergeUndoesNoLaterOperation(t *testing.T) {
 	}
 }
 
-func TestANewRecordRunsWhileAPartitionIsOffline(t *testing.T) {
+func TestTheMarkOfANewRecordEndsWithTheOutage(t *testing.T) {
 	p := startProgram(t, 2)
 	takeOffline(p.at(1))
-	p.declare(0, "every=1h;count=4")
+	p.declareUnmerged(0, func() { p.declare(0, "every=1h;count=4") })
 	p.pass(2)
 	if n := p.at(0).HighWatermark(); n != 2 {
 		t.Errorf("the record has had %d runs, want 2", n)

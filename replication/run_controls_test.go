@@ -228,7 +228,7 @@ func TestExtraRunLeavesItsJobAlone(t *testing.T) {
 	})
 }
 
-func TestJobStaysPausedWhileAnotherPartitionIsOffline(t *testing.T) {
+func TestJobStaysPausedThroughTheOutageOfAnotherPartition(t *testing.T) {
 	for index := range int32(2) {
 		n := startWide(t, 3)
 		n.sendAcked(2, "single", inAMinute)
@@ -236,9 +236,9 @@ func TestJobStaysPausedWhileAnotherPartitionIsOffline(t *testing.T) {
 		n.advance(time.Minute)
 		n.steer(pending.PauseRecord)
 		takeOffline(n.at(2))
-		n.sendAcked(index, "new", everyMinute, "chronos-schedule-id=job")
+		n.wantRefusedIDs(index, 2, everyMinute, "chronos-schedule-id=job")
 		n.restart()
-		n.idle()
+		n.sendAcked(index, "new", everyMinute, "chronos-schedule-id=job")
 		if !n.job().Paused || n.job().Partition != index {
 			t.Errorf("after a declaration in partition %d, the job is %+v", index, n.job())
 		}

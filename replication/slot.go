@@ -40,14 +40,10 @@ func linkSiblings(slots []slot) { linkSiblingsTo(slots[0].siblings, slots) }
 
 func linkSiblingsTo(siblings *partition.Siblings, slots []slot) {
 	parts := make([]*partition.Partition, len(slots))
-	var missing *partition.OfflineError
 	for i, s := range slots {
 		parts[i] = s.partition
-		if s.needsReopen() {
-			missing = s.offline
-		}
 	}
-	siblings.Set(parts, missing)
+	siblings.Set(parts)
 }
 
 // openTask identifies a partition to open. The siblings and member of its slot are already set.

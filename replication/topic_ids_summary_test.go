@@ -27,9 +27,13 @@ func TestSummaryCoversExistingIDs(t *testing.T) {
 	send(2, stored, "first")
 	siblings := partition.NewProbe(n.at(0)).Siblings()
 	for _, last := range []*partition.Partition{nil, n.at(2)} {
-		siblings.Set([]*partition.Partition{n.at(0), n.at(1), last}, nil)
+		siblings.Set([]*partition.Partition{n.at(0), n.at(1), last})
 		for range 5 {
-			n.sendTo(0, "", cancel) // Each lookup continues the scan.
+			if last == nil {
+				n.wantRefusedIDs(0, 2, cancel)
+			} else {
+				n.sendTo(0, "", cancel) // Each lookup continues the scan.
+			}
 		}
 	}
 	for i := range stored + 1 {
@@ -61,9 +65,13 @@ func TestSummaryLearnsOfAReopenedPartition(t *testing.T) {
 	n.idle()
 	siblings := partition.NewProbe(n.at(0)).Siblings()
 	for _, last := range []*partition.Partition{nil, n.at(2)} {
-		siblings.Set([]*partition.Partition{n.at(0), n.at(1), last}, nil)
+		siblings.Set([]*partition.Partition{n.at(0), n.at(1), last})
 		for range 5 {
-			n.sendTo(0, "", cancel) // Each lookup continues the scan.
+			if last == nil {
+				n.wantRefusedIDs(0, 2, cancel)
+			} else {
+				n.sendTo(0, "", cancel) // Each lookup continues the scan.
+			}
 		}
 	}
 	n.sendTo(1, "second", inAMinute, fmt.Sprint(scheduleID, 1))

@@ -73,7 +73,7 @@
 //	record_options.go, deferred.go       records that have an ID, expire or recur
 //	delivery_time.go, redeclare.go       the next run of a recurring record
 //	holds.go, ended.go                   recurring records during an edit, and after their end
-//	unmerged.go                          those that were declared while a partition was offline
+//	unmerged.go                          those that 0.6.0 accepted while a partition was offline
 //	pause.go, run_quota.go               runs that are paused, too late or over a quota
 //	rows.go, row_cache.go, clean_rows.go the cutoffs and pins of schedule IDs
 //	job_ids.go                           which IDs need a cutoff; see package jobfloor

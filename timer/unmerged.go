@@ -2,33 +2,13 @@ package timer
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
-
-	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// A recurring record is unmerged if its declaration has skipped an offline partition, which may
-// have a record with the same ID. Its mark is a stored hold that lets it run, and is checked until
-// that partition is back. See "Unmerged records" in DESIGN.md.
-
-// unmergedMax leaves room for the holds of edits.
-const unmergedMax = holdsMax / 2
-
-var errTooManyUnmerged = errors.New("too many recurring records wait for an offline partition")
-
-// MarkUnmerged marks the recurring records that have the IDs at the end of the staging log.
-func (s *Schedule) MarkUnmerged(ctx context.Context, ids []string) error {
-	if !s.lockStep(ctx, math.MaxInt64) {
-		return ErrIndexBehind
-	}
-	defer s.step.Unlock()
-	if len(s.step.holds.byID) >= unmergedMax {
-		return errTooManyUnmerged
-	}
-	return s.annotate(staging.AnnotateUnmerged, ids)
-}
+// A recurring record is unmerged if version 0.6.0 has accepted its declaration without an offline
+// partition, which may have a record with the same ID. Its mark is a stored hold, which the first
+// check after that partition's return ends. See "Unmerged records" in DESIGN.md.
 
 // noteUnmerged implements applier.onUnmerged.
 func (s *Schedule) noteUnmerged(id string) {

@@ -211,6 +211,9 @@ var fileErrors = []error{
 }
 
 func mayContainPath(err error) bool {
+	if errors.Is(err, partition.ErrSiblingOffline) {
+		return false
+	}
 	var errno syscall.Errno
 	var path *fs.PathError
 	return errors.As(err, &errno) || errors.As(err, &path) ||

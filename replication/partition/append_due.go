@@ -139,7 +139,7 @@ func (p *Partition) awaitIDs(
 		return p.awaitDue(ctx, end)
 	})
 	if p.closed.Load() {
-		return nil // An offline partition must not fail the batches of the others.
+		return nil // The lookup or the append fails, with the error for its own partition.
 	}
 	return err
 }

@@ -94,8 +94,7 @@ func (st *appendState) describeRecurring(r *progress.AppendResult) {
 	for _, id := range st.effects.Unchanged {
 		r.Notices = append(r.Notices, fmt.Sprintf("the declaration of %q"+UnchangedNotice, id))
 	}
-	missesSome := len(n.Offline) > 0 && len(n.Declarations) > 0
-	if len(n.Recurring) == 0 && len(n.Running) == 0 && !missesSome {
+	if len(n.Recurring) == 0 && len(n.Running) == 0 {
 		return
 	}
 	// Duplicates and unchanged declarations are not staged with their IDs, and replace nothing.
@@ -130,10 +129,6 @@ func (st *appendState) describeReplacement(r *progress.AppendResult, id string) 
 	}
 	if slices.Contains(st.effects.Restarted, id) {
 		warn("%s", restartWarning)
-	} else if _, isFound := n.Running[id]; !isFound && len(n.Offline) > 0 && !st.txnStaged &&
-		n.Declarations[id].Count > 0 {
-		warn("counts its runs from 0, and repeats any that it has had in partition %d, which is "+
-			"offline: if it is not new, cancel it now", n.Offline[0])
 	}
 }
 

@@ -99,9 +99,8 @@ func (p *Partition) failWaiting(err error) {
 func (p *Partition) goOffline(err error) {
 	offline := &OfflineError{Partition: p.Name(), Err: err}
 	p.Logger().Error("taking partition offline", zap.Error(err))
-	// Report to the Raft group before closing. Once this partition is closed, the topic's other
-	// partitions stop propagating cancellations to it and treat them as complete. That state must not
-	// be replicated to the other members, whose intact replicas still need the cancellations.
+	// Report to the Raft group before closing, which drops the queue of unpropagated batches. No mark
+	// may replicate a state without them.
 	p.report(err)
 	p.fail(offline)
 	p.report(err) // A regroup may have replaced the Raft group meanwhile.

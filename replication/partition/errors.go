@@ -46,6 +46,9 @@ var (
 	// ErrStorage reports a transient failure, such as a full disk. A partial write has been rolled
 	// back, and the client may retry the batch.
 	ErrStorage = errors.New("storage is temporarily unavailable")
+	// ErrSiblingOffline is the ErrStorage of an operation on IDs while another partition of the topic
+	// is offline. Its message has no file path.
+	ErrSiblingOffline = fmt.Errorf("%w", ErrStorage)
 	// ErrClosed means that the partition or the whole manager is closed.
 	ErrClosed = errors.New("partition is closed")
 	// ErrOffline is wrapped by OfflineError.

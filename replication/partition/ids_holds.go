@@ -66,13 +66,10 @@ func (p *Partition) releaseHolds(ctx context.Context, ids []string) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	barrier := &recordid.Declared{IDs: ids, SkipsOffline: len(st.scheduleIDs.Offline) > 0}
-	if _, err := p.broadcastDeclared(ctx, header, barrier); err != nil {
+	if _, err := p.broadcastDeclared(ctx, header, &recordid.Declared{IDs: ids}); err != nil {
 		return err
 	}
-	if !barrier.SkipsOffline {
-		err = p.mergeMissed(ctx, header, st) // After a failure, the records run until the next check.
-	}
+	err = p.mergeMissed(ctx, header, st) // After a failure, the records run until the next check.
 	isLeader := func() error { return p.checkLeader(st.epoch) }
 	return cmp.Or(p.Schedule().ReleaseHolds(ctx, ids, isLeader), err)
 }

@@ -15,24 +15,11 @@ import (
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
-// This file merges a recurring record that was declared while a partition was offline with the
-// record that it has missed there. See "Unmerged records" in timer/DESIGN.md.
-
-// markUnmerged follows the append of declarations, if their lookup has skipped a partition.
-func (p *Partition) markUnmerged(ctx context.Context, n *recordid.Batch) {
-	if len(n.Offline) == 0 || p.Schedule() == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), declareWaitMax)
-	defer cancel()
-	if err := p.Schedule().MarkUnmerged(ctx, n.DeclaredIDs()); err != nil && p.IsLeader() {
-		p.Logger().Warn("recurring records may run twice when an offline partition is back; declare "+
-			"them again then", zap.Int32("offline_partition", n.Offline[0]), zap.Error(err))
-	}
-}
+// This file merges a recurring record that version 0.6.0 accepted while a partition was offline with
+// the record that it has missed there. See "Unmerged records" in timer/DESIGN.md.
 
 // mergeMissed merges the unmerged records among the IDs of st. The caller has the locks of a
-// declaration, and its lookup has reached every partition.
+// declaration.
 func (p *Partition) mergeMissed(ctx context.Context, header batch.Batch, st *appendState) error {
 	n, s := &st.scheduleIDs, p.Schedule()
 	unmerged, err := s.Unmerged(ctx, n.Scheduled)

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"go.uber.org/zap"
-
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -25,7 +23,8 @@ import (
 //  3. The producer gets its response.
 //
 // After a crash between steps 1 and 2, recovery performs step 2 before any record is delivered. In
-// the opposite order, a crash could lose both the old record and the new one.
+// the opposite order, a crash could lose both the old record and the new one. A partition that goes
+// offline before step 2 gets its commands at its return, and step 3 waits for that.
 
 // unpropagated is a staged batch whose cancellations and replacements have not reached the other
 // partitions yet. An entry without propagations only keeps an ack behind the earlier entries.
@@ -155,8 +154,13 @@ func (p *Partition) propagateReady(quit <-chan struct{}) error {
 		for i := range ready {
 			propagations = append(propagations, ready[i].propagations...)
 		}
-		if err := p.propagate(propagations, quit); err != nil {
+		offline, err := p.propagate(propagations, quit)
+		if err != nil {
 			return err
+		}
+		if len(offline) > 0 {
+			p.keepOnlyFor(offline, len(ready))
+			return siblingOfflineError(slices.Min(offline))
 		}
 		// A replica never propagates at startup. Its quit is nil if a request's context never ends.
 		atStartup := quit == nil && !p.isReplica()
@@ -247,25 +251,37 @@ func (p *Partition) finishPropagation(
 	return p.mu.acks[progress.PartitionLog].PopReached(p.HighWatermark(), done)
 }
 
+// keepOnlyFor removes the commands for all other partitions from the first queued batches, so that
+// the retries of a long outage append nothing to those.
+func (p *Partition) keepOnlyFor(partitions []int32, batches int) {
+	isDone := func(one staging.Propagation) bool { return !slices.Contains(partitions, one.Partition) }
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range min(batches, len(p.mu.unpropagated)) {
+		u := &p.mu.unpropagated[i]
+		u.propagations = slices.DeleteFunc(slices.Clone(u.propagations), isDone)
+	}
+}
+
 // propagate appends commands to the staging logs of other partitions, and waits until they are
-// committed.
-func (p *Partition) propagate(propagations []staging.Propagation, quit <-chan struct{}) error {
-	// ends may be set despite an error. Wait for those commands before returning the error.
+// committed in all but the offline ones.
+func (p *Partition) propagate(
+	propagations []staging.Propagation, quit <-chan struct{},
+) (offline []int32, err error) {
 	n := p.siblings()
-	ends, sendErr := p.appendToSiblings(n, propagations)
+	ends, offline, sendErr := p.appendToSiblings(n, propagations)
 	sendErr = cmp.Or(sendErr, p.propagateRemote(propagations))
 	others := p.recipients(n)
 	for i, end := range ends {
 		err := others[i].awaitStagingDurable(end, quit)
 		switch {
 		case err != nil && others[i].closed.Load():
-			// The sibling was deleted or went offline, which must not fail this partition.
-			p.warnUnreachable(i, err)
+			offline = append(offline, i) // Its error must not fail this partition.
 		case err != nil:
-			return err
+			return nil, err
 		}
 	}
-	return sendErr
+	return offline, sendErr
 }
 
 // recipients returns the local partitions by their indexes. A partition can propagate to itself,
@@ -278,11 +294,11 @@ func (p *Partition) recipients(n *Siblings) []*Partition {
 }
 
 // appendToSiblings appends the commands for local partitions, and returns the end offset of the
-// commands in each. It may return offsets together with an error. The caller then retries all
-// commands, which is safe because they are idempotent.
+// commands in each. An offline partition does not stop it, because another may be about to deliver.
+// After an error the caller retries all commands, which is safe because they are idempotent.
 func (p *Partition) appendToSiblings(
 	n *Siblings, propagations []staging.Propagation,
-) (ends map[int32]batch.Offset, notOpenErr error) {
+) (ends map[int32]batch.Offset, offline []int32, err error) {
 	byPartition := map[int32][]staging.Command{}
 	for _, prop := range propagations {
 		if !n.isRemote(prop.Partition) {
@@ -292,28 +308,24 @@ func (p *Partition) appendToSiblings(
 	others := p.recipients(n)
 	ends = map[int32]batch.Offset{}
 	for i, commands := range byPartition {
-		if int(i) < len(others) && others[i] == nil {
-			if err := n.checkAllOpen(); err != nil {
-				// Continue with the other partitions, because one of them may be about to deliver.
-				notOpenErr = err
-				continue
+		switch {
+		case int(i) >= len(others): // --accept-loss has given up the partition.
+		case others[i] == nil || others[i].closed.Load():
+			offline = append(offline, i)
+		case others[i].staging.Load() == nil: // The record has been truncated or given up.
+		default:
+			end, err := others[i].appendPropagated(commands)
+			switch {
+			case err == nil:
+				ends[i] = end
+			case IsTransient(err), errors.Is(err, ErrNotLeader):
+				return nil, nil, err
+			default:
+				offline = append(offline, i)
 			}
 		}
-		if int(i) >= len(others) || others[i] == nil || others[i].staging.Load() == nil {
-			p.warnUnreachable(i, errNotOpened)
-			continue
-		}
-		end, err := others[i].appendPropagated(commands)
-		if IsTransient(err) || errors.Is(err, ErrNotLeader) {
-			return nil, err
-		}
-		if err != nil {
-			p.warnUnreachable(i, err)
-			continue
-		}
-		ends[i] = end
 	}
-	return ends, notOpenErr
+	return ends, offline, nil
 }
 
 // awaitStagingDurable returns when the staging log is committed and synced up to end.
@@ -330,14 +342,6 @@ func (p *Partition) awaitStagingDurable(end batch.Offset, quit <-chan struct{}) 
 		err = fmt.Errorf("%w: %s", ErrClosed, p.Name()) // The next start repeats the propagation.
 	}
 	return err
-}
-
-var errNotOpened = errors.New("the partition could not be opened")
-
-// warnUnreachable logs that a cancellation or replacement could not be propagated to a partition.
-func (p *Partition) warnUnreachable(other int32, err error) {
-	p.Logger().Warn("cannot propagate a cancellation or replacement to an offline partition; its "+
-		"pending record with this ID may still be delivered", zap.Int32("other", other), zap.Error(err))
 }
 
 // propagatedBatchMax bounds the number of commands in one batch.

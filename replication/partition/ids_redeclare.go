@@ -52,7 +52,7 @@ func (p *Partition) lockIDs(
 		p.watchDeclared(ids)
 		finish := func() { p.watchDeclared(nil); <-p.declaring }
 		if err = p.findContinuedJobs(limited, b, &st.scheduleIDs, ids); err == nil {
-			return func() { p.markUnmerged(ctx, &st.scheduleIDs); finish(); unlock() }, nil
+			return func() { finish(); unlock() }, nil
 		}
 		finish()
 	case <-limited.Done():
@@ -134,18 +134,12 @@ func (p *Partition) findContinuedJobs(
 	}
 	// The first request has no declarations and is only a barrier. It waits until earlier
 	// cancellations have reached the partitions that have the recurring records.
-	q := &recordid.Declared{IDs: ids, From: &p.index, SkipsOffline: len(n.Offline) > 0}
+	q := &recordid.Declared{IDs: ids, From: &p.index}
 	if _, err := p.broadcastDeclared(ctx, b, new(*q)); err != nil {
 		return err
 	}
 	for _, id := range ids {
-		d := n.Declarations[id]
-		if q.SkipsOffline {
-			// An offline partition may have a cancellation that has not reached the pending record yet,
-			// so even the same declaration must replace that record.
-			d = d.Changed()
-		}
-		q.Declarations = append(q.Declarations, d)
+		q.Declarations = append(q.Declarations, n.Declarations[id])
 	}
 	// The second request reads the recurring records, and holds those that change.
 	responses, err := p.broadcastDeclared(ctx, b, q)
@@ -217,12 +211,8 @@ func respondToDeclared(
 			len(q.IDs))
 	}
 	response := &recordid.Continued{Jobs: map[int][]staging.Running{}}
-	// A request that continues no recurring record does not depend on the cancellations of an offline
-	// partition.
-	continuesNone := len(q.Declarations) > 0 && !slices.ContainsFunc(q.Declarations,
-		func(d staging.Declaration) bool { return d != staging.Restarting })
 	for _, p := range parts {
-		if p == nil || p.staging.Load() == nil || (continuesNone || q.SkipsOffline) && p.closed.Load() {
+		if p == nil || p.staging.Load() == nil {
 			continue
 		}
 		if q.EndHolds {

@@ -104,6 +104,11 @@ func (p *Partition) sendLookup(
 		return nil, nil
 	}
 	found, err := (*remote).Lookup(ctx, l)
+	for _, f := range found {
+		if err == nil && len(f.Offline) > 0 {
+			return nil, siblingOfflineError(f.Offline[0])
+		}
+	}
 	if err == nil || errors.Is(err, recordid.ErrBusy) || errors.Is(err, ErrMessageIDClaimed) {
 		return found, err
 	}
@@ -122,7 +127,6 @@ func (st *appendState) mergeLookupResults(all []*recordid.LookupResult) {
 	for _, f := range all {
 		n.Superseded = mergeRefs(n.Superseded, ids, f.Superseded)
 		n.InTxn, n.Jobs = mergeRefs(n.InTxn, ids, f.InTxn), mergeRefs(n.Jobs, ids, f.Jobs)
-		n.Offline = append(n.Offline, f.Offline...)
 		for i, partition := range f.Recurring {
 			if uint(i) < uint(len(ids)) {
 				n.AddRecurring(ids[i], partition)
@@ -244,7 +248,7 @@ func (n *Siblings) runLookup(
 // batch is reported once.
 func (st *appendState) lookupResult() *recordid.LookupResult {
 	n := &st.scheduleIDs
-	f := &recordid.LookupResult{Offline: n.Offline}
+	f := &recordid.LookupResult{}
 	if st.messageIDs != nil {
 		f.Duplicates = st.messageIDs.Remote()
 	}

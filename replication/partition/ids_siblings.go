@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -98,7 +99,7 @@ func (p *Partition) lookUpInSiblings(
 func (n *Siblings) lookUp(
 	ctx context.Context, producer batch.ProducerID, st *appendState, others []*Partition, p *Partition,
 ) error {
-	if err := n.checkAllOpen(); err != nil {
+	if err := n.checkAllOpen(others); err != nil {
 		return err
 	}
 	scheduled, messageIDs := n.candidates(st)
@@ -106,14 +107,8 @@ func (n *Siblings) lookUp(
 	// The keys begin with those of the scheduled IDs, and the cancelled ones follow.
 	keys := st.allIDs()[:len(st.scheduleIDs.Scheduled)+len(st.scheduleIDs.Cancelled)]
 	newKeys, voidingKeys := keys[:len(st.scheduleIDs.Scheduled)], keys[len(keys)-len(voiding):]
-	for i, q := range others {
-		if q != nil && q == p || q == nil && n.isRemote(int32(i)) {
-			continue
-		}
-		if q == nil || q.closed.Load() {
-			// Skip an offline partition. Rejecting IDs until an operator has repaired it would make the
-			// whole topic unavailable.
-			st.scheduleIDs.Offline = append(st.scheduleIDs.Offline, int32(i))
+	for _, q := range others {
+		if q == nil || q == p {
 			continue
 		}
 		if err := q.awaitDetached(ctx, st); err != nil {
@@ -138,7 +133,9 @@ func (n *Siblings) lookUp(
 			}
 		}
 	}
-	return findRecurringIn(ctx, others, &st.scheduleIDs)
+	err := findRecurringIn(ctx, others, &st.scheduleIDs)
+	// The findings in a partition that has gone offline meanwhile may be incomplete.
+	return cmp.Or(n.checkAllOpen(others), err)
 }
 
 // findScheduleIDs adds to st the IDs that may have a pending record in this partition. st belongs
@@ -263,12 +260,9 @@ type Siblings struct {
 	locks *recordid.Locks
 	// parts holds the topic's partitions by index, with nil for a partition that could not be opened.
 	// It is set before any of them is served. A single-partition topic does not need it.
-	parts atomic.Pointer[[]*Partition]
-	// notOpenErr is usually nil. Otherwise it describes a partition that will open once disk space or
-	// a file descriptor is available. Its IDs are unknown until then.
-	notOpenErr atomic.Pointer[OfflineError]
-	fastPath   *recordid.FastPath
-	summary    atomic.Pointer[siblingSummary] // nil until the next lookup
+	parts    atomic.Pointer[[]*Partition]
+	fastPath *recordid.FastPath
+	summary  atomic.Pointer[siblingSummary] // nil until the next lookup
 	// remote reaches the partitions in other Raft groups, which are nil in parts. It is nil on a
 	// single node.
 	remote atomic.Pointer[RemotePartitions]
@@ -287,11 +281,7 @@ func NewSiblings() *Siblings {
 }
 
 // Set installs the partitions by index, with nil for a partition that could not be opened.
-// notOpenErr is the error of a partition that will be reopened automatically, or nil.
-func (n *Siblings) Set(parts []*Partition, notOpenErr *OfflineError) {
-	n.parts.Store(&parts)
-	n.notOpenErr.Store(notOpenErr)
-}
+func (n *Siblings) Set(parts []*Partition) { n.parts.Store(&parts) }
 
 // Hold prevents other callers from pausing or resuming the topic, or adding partitions, until
 // release is called.
@@ -327,15 +317,21 @@ func (n *Siblings) begin() (end func()) {
 	return func() {}
 }
 
-// checkAllOpen returns a transient error while a partition waits to be reopened. If IDs were
-// accepted without that partition, it would later deliver records that had been replaced or
-// cancelled.
-func (n *Siblings) checkAllOpen() error {
-	if notOpenErr := n.notOpenErr.Load(); notOpenErr != nil {
-		return fmt.Errorf("%w: cannot look up IDs in partition %s, which is not open yet: %w",
-			ErrStorage, notOpenErr.Partition, notOpenErr.Err)
+// checkAllOpen returns a transient error while a local partition is offline. If IDs were accepted
+// without that partition, it would later deliver records that had been replaced or cancelled.
+func (n *Siblings) checkAllOpen(parts []*Partition) error {
+	for i, q := range parts {
+		if q == nil && !n.isRemote(int32(i)) || q != nil && q.closed.Load() {
+			return siblingOfflineError(int32(i))
+		}
 	}
 	return nil
+}
+
+func siblingOfflineError(index int32) error {
+	return fmt.Errorf("%w: schedule IDs and message IDs need every partition of their topic, and "+
+		"partition %d is offline; retry when it is back, and run chronos doctor if this lasts",
+		ErrSiblingOffline, index)
 }
 
 // all returns the topic's partitions, or nil while the single-partition fast path applies.

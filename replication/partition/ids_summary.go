@@ -73,7 +73,7 @@ type idSource struct {
 // ScanIDs implements recordid.Source.
 func (s idSource) ScanIDs(from string, limit int) (keys []recordid.Key, next string, ok bool) {
 	switch staged := s.p.staging.Load(); {
-	case s.p.closed.Load(): // Lookups skip an offline partition.
+	case s.p.closed.Load(): // Lookups fail while a partition is offline.
 	case !s.p.IsLeader():
 		return nil, "", false
 	case s.hasMessageIDs:

@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/log"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/datadir"
 	"github.com/chronosdb/chronosdb/replication/producers"
 	"github.com/chronosdb/chronosdb/replication/progress"
@@ -12,6 +13,7 @@ import (
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 // Probe gives tests of a whole node access to a partition's internals, so that they can create
@@ -62,6 +64,13 @@ func (r Probe) IDLocks() *recordid.Locks { return r.p.siblings().locks }
 
 // Siblings returns the partition's current Siblings.
 func (r Probe) Siblings() *Siblings { return r.p.siblings() }
+
+// Annotate appends an annotation to the staging log.
+func (r Probe) Annotate(a staging.Annotation) error {
+	commands := staging.BuildCommands(clock.ToMs(r.p.node.Clock.Now()), nil)
+	_, err := sink{r.p}.Command(staging.WithAnnotations(commands, []staging.Annotation{a}))
+	return err
+}
 
 // BeginBatch simulates a batch in flight until end is called.
 func (r Probe) BeginBatch() (end func()) { return r.p.siblings().begin() }

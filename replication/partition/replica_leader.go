@@ -194,7 +194,7 @@ func (p *Partition) ResumePropagation() error {
 		return nil
 	}
 	p.node.RequestPropagation(p)
-	_, err := p.appendToSiblings(p.siblings(), propagations)
+	_, _, err := p.appendToSiblings(p.siblings(), propagations) // An offline one delivers nothing.
 	return err
 }
 

@@ -377,17 +377,16 @@ func (p *Partition) releaseEarlier(stored batch.Batch, began time.Duration) erro
 			}
 			continue
 		}
-		if int(e.Partition) >= len(others) || others[e.Partition] == nil {
-			if err := n.checkAllOpen(); err != nil {
-				return err
-			}
-			p.warnUnreachable(e.Partition, errNotOpened)
-			continue
+		if int(e.Partition) >= len(others) {
+			continue // --accept-loss has given up the partition.
 		}
 		q := others[e.Partition]
+		if q == nil {
+			return siblingOfflineError(e.Partition)
+		}
 		err := q.releaseBefore(stored.ProducerID(), e.Before, began, p.ended)
-		if err != nil && q.closed.Load() {
-			p.warnUnreachable(e.Partition, err)
+		if q.closed.Load() {
+			return siblingOfflineError(e.Partition)
 		} else if err != nil {
 			return err
 		}

@@ -28,8 +28,6 @@ var cancelIDOp = fanOut[IDCancellation, Result]{
 		r, parts := Result{Done: true}, slices.Collect(maps.Values(n.parts))
 		err := inParallel(len(parts), n.atOnce, func(i int) error {
 			switch p := parts[i]; {
-			case p.err != nil && c.IsPrefix: // The caller's list has named the offline partitions.
-				return nil
 			case p.err != nil:
 				return p.err
 			case c.IsPrefix:

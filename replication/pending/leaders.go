@@ -340,6 +340,8 @@ func (c *Operations) toWireError(err error) error {
 	case is(partition.ErrNotLeader), is(partition.ErrOffline), is(partition.ErrClosed),
 		is(timer.ErrClosed), is(context.Canceled):
 		return errRetry
+	case is(partition.ErrSiblingOffline):
+		return fmt.Errorf("%w: %v", ErrUnavailable, err.Error())
 	case is(partition.ErrStorage), log.IsTransient(err):
 		return fmt.Errorf("%w: broker %d has run out of disk space or file descriptors; see its /health",
 			ErrUnavailable, c.peers.Self())

@@ -24,7 +24,6 @@ type Batch struct {
 	// in which it was used.
 	InTxn     map[string][]staging.SupersededRef
 	Unmatched []string // cancelled IDs that match no pending record
-	Offline   []int32  // partitions that the lookup skipped because they are offline
 	// Declarations is nil unless the batch has a recurring record. Running has the existing jobs that
 	// the declarations continue.
 	Declarations staging.Declarations

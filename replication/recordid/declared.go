@@ -20,8 +20,6 @@ type Declared struct {
 	EndHolds bool `json:"end_holds,omitempty"`
 	// From is the partition of the batch. Only a request with Declarations needs it.
 	From *int32 `json:"from,omitempty"`
-	// SkipsOffline means that the sender knows of offline partitions, and does not depend on them.
-	SkipsOffline bool `json:"skips_offline,omitempty"`
 }
 
 // Continued is the response to Declared.
@@ -51,8 +49,8 @@ func (q *Declared) ChangeDoubled(responses []*Continued) (isChanged bool) {
 	return isChanged
 }
 
-// jobsOf returns the records with one ID. There are several only after a partition has been
-// offline. An ended one is then outdated by any other.
+// jobsOf returns the records with one ID. There are several only if version 0.6.0 has skipped an
+// offline partition. An ended one is then outdated by any other.
 func jobsOf(responses []*Continued, i int) (jobs []staging.Running) {
 	for _, r := range responses {
 		jobs = append(jobs, r.Jobs[i]...)
@@ -75,7 +73,7 @@ func (n *Batch) Continue(ids []string, responses []*Continued) {
 	for i, id := range ids {
 		jobs := jobsOf(responses, i)
 		for _, job := range jobs {
-			if job.Of != nil && (len(jobs) > 1 || len(n.Offline) > 0) {
+			if job.Of != nil && len(jobs) > 1 {
 				*job.Of = job.Of.Changed() // Even the same declaration has to replace the record.
 			}
 		}

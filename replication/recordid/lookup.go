@@ -81,8 +81,9 @@ type LookupResult struct {
 	Superseded map[int][]staging.SupersededRef `json:"Elsewhere,omitempty"`
 	InTxn      map[int][]staging.SupersededRef `json:"InTxn,omitempty"`
 	Duplicates []int                           `json:"Duplicates,omitempty"` // indexes in MessageIDs
-	Offline    []int32                         `json:"Unasked,omitempty"`
-	Continued  *Continued                      `json:"Continued,omitempty"`
+	// Offline has the partitions that a broker of version 0.6.0 has skipped. The lookup then fails.
+	Offline   []int32    `json:"Unasked,omitempty"`
+	Continued *Continued `json:"Continued,omitempty"`
 	// Jobs is Batch.Jobs.
 	Jobs map[int][]staging.SupersededRef `json:"Jobs,omitempty"`
 	// Recurring has the partition of each superseded record that recurs.

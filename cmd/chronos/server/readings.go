@@ -234,5 +234,6 @@ func offlineReading(p replication.OfflinePartitions) condition.Reading {
 	if more := p.Count - len(p.Names); more > 0 {
 		r.Summary += fmt.Sprintf(" and %d more", more)
 	}
+	r.Summary += "; the topic of an offline partition takes no schedule IDs or message IDs"
 	return r
 }

@@ -21,12 +21,13 @@ func TestOfflineReading(t *testing.T) {
 		{
 			replication.OfflinePartitions{Count: 1, Names: []string{"a-0"}},
 			condition.Failing,
-			"a partition is offline: a-0",
+			"a partition is offline: a-0; the topic of an offline partition takes no schedule IDs or message IDs",
 		},
 		{
 			replication.OfflinePartitions{Count: 7, Names: []string{"a-0", "b-1"}, Shortage: 6},
 			condition.Failing,
-			"7 partitions are offline: a-0, b-1 and 5 more",
+			"7 partitions are offline: a-0, b-1 and 5 more" +
+				"; the topic of an offline partition takes no schedule IDs or message IDs",
 		},
 		// The level is not Stuck: the shortage survives a restart, so a liveness probe would restart the
 		// server forever.

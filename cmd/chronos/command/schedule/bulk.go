@@ -41,9 +41,8 @@ type bulkTotals struct {
 	NotPending int          `json:"not_pending"`
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 
-	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
-	Offline httpapi.Offline        `json:"offline,omitempty"`
-	Note    string                 `json:"note,omitempty"`
+	Jobs *httpapi.CancelledJobs `json:"jobs,omitempty"`
+	Note string                 `json:"note,omitempty"`
 
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -53,7 +52,7 @@ func (s *bulkTotals) add(a httpapi.BulkResponse) {
 	s.Done += a.Done
 	s.Unchanged += a.Unchanged
 	s.NotPending += a.NotPending
-	s.Offline, s.Note = union(s.Offline, a.Offline), a.Note
+	s.Note = a.Note
 	s.Warnings = union(s.Warnings, a.Warnings)
 	s.DueMs, s.Jobs = a.DueMs, a.Jobs // Only the last page has jobs.
 }
@@ -76,7 +75,6 @@ func (s *scheduleCommand) applyBulk(
 	m.clear()
 	p := s.Printer(cmd)
 	p.Warn(m.sum.Warnings...)
-	defer warnOffline(cmd, m.sum.Offline)
 	if err != nil {
 		if m.sum.Done > 0 {
 			err = fmt.Errorf(

@@ -29,7 +29,6 @@ type preview struct {
 	Schedules []httpapi.Schedule `json:"schedules"`        // at most previewMax
 
 	Jobs    *httpapi.CancelledJobs `json:"jobs,omitempty"`
-	Offline httpapi.Offline        `json:"offline,omitempty"`
 	Lagging bool                   `json:"lagging,omitempty"`
 	Note    string                 `json:"note,omitempty"`
 }
@@ -78,7 +77,6 @@ func (s *scheduleCommand) showPreview(
 	if v.Matched == 0 && o.use != "cancel" {
 		v.Note = noteOn(ctx, client, selected)
 	}
-	defer warnOffline(cmd, v.Offline)
 	defer warnLagging(cmd, v.Lagging)
 	return v.print(p, o)
 }
@@ -120,8 +118,10 @@ func (v *preview) addSelection(
 		if err := client.Call(ctx, "GET", query("/v1/schedules", params), nil, &page); err != nil {
 			return err
 		}
+		if err := page.Offline.Refusal(); err != nil {
+			return err
+		}
 		v.Matched += len(page.Schedules)
-		v.Offline = union(v.Offline, page.Offline)
 		v.Lagging = v.Lagging || page.Lagging
 		room := min(previewMax-len(v.Schedules), len(page.Schedules))
 		v.Schedules = append(v.Schedules, page.Schedules[:room]...)

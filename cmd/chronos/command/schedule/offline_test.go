@@ -9,8 +9,8 @@ import (
 func TestCommandsNameAnOfflinePartition(t *testing.T) {
 	for line, fails := range map[string]bool{
 		"list": false, "list -o json": false, "count": false, "count --by-due": false,
-		"cancel -t orders --id a": false, "cancel -t orders --id a --dry-run": false,
-		"move -t orders --id a --in 1h": false, "now -t orders --yes": false,
+		"cancel -t orders --id a": true, "cancel -t orders --id a --dry-run": true,
+		"move -t orders --id a --in 1h": true, "now -t orders --yes": true,
 		"pause orders --id a": true, "resume orders --id a": true, "trigger orders --id a": true,
 	} {
 		s := newScheduleTranscript(t)
@@ -24,15 +24,15 @@ func TestCommandsNameAnOfflinePartition(t *testing.T) {
 	}
 }
 
-func TestPromptNamesAnOfflinePartition(t *testing.T) {
+func TestAnOfflinePartitionIsRefusedBeforeThePrompt(t *testing.T) {
 	s := newScheduleTranscript(t)
 	s.Fill()
 	s.Schedules.Offline = []string{"orders-1"}
 	cmd := newFor(s.Clock, func() bool { return true })
 	cmd.SetIn(strings.NewReader("no\n"))
 	err := s.Run(cmd, "cancel", "--topic", "orders")
-	before, _, _ := strings.Cut(s.Text.String(), "[y/N]")
-	if err == nil || !strings.Contains(before, "partition orders-1 is offline") {
+	if !strings.Contains(fmt.Sprint(err), "partition orders-1 is offline") ||
+		strings.Contains(s.Text.String(), "[y/N]") {
 		t.Errorf("%v: %s", err, s.Text.String())
 	}
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -31,9 +32,8 @@ type BulkResponse struct {
 	DueMs      timer.UnixMs `json:"due_ms,omitempty"`
 	NextCursor string       `json:"next_cursor,omitempty"` // continues with the same filter
 
-	Jobs    *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
-	Offline Offline        `json:"offline,omitempty"`
-	Note    string         `json:"note,omitempty"` // why a move by ID has matched nothing
+	Jobs *CancelledJobs `json:"jobs,omitempty"` // absent if there are none
+	Note string         `json:"note,omitempty"` // why a move by ID has matched nothing
 
 	Warnings []string `json:"warnings,omitempty"`
 }
@@ -73,7 +73,7 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	}
 	f.ForCommand, f.Cursor = true, cursor.List
 	page, err := c.Schedules.ListPending(c.ctx, f)
-	if err != nil {
+	if err = cmp.Or(err, Offline(page.Offline).Refusal()); err != nil {
 		return nil, err
 	}
 	records, next := page.Records, page.Next
@@ -98,13 +98,13 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	bulk := bulkCommand{call: c, op: op, due: due}
 	var jobs *CancelledJobs
 	if op == pending.Cancel && next == "" && reachesJobs(&f) {
-		jobs, err = bulk.cancelWithJobs(&f, records, page.Offline)
+		jobs, err = bulk.cancelWithJobs(&f, records)
 	} else {
 		err = bulk.run(records)
 	}
 	response := bulk.counts.BulkResponse
 	response.Matched += len(records)
-	response.DueMs, response.Offline = due, page.Offline
+	response.DueMs = due
 	if c.deliversNow(op, due) {
 		response.Warnings = usedRunWarnings(records...)
 	}

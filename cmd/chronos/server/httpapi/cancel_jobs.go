@@ -3,8 +3,6 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups/queues"
@@ -61,7 +59,7 @@ func jobCancellation(f *pending.Filter) queues.JobCancellation {
 
 // cancelWithJobs cancels the last page of the records that f selects, and the jobs.
 func (m *bulkCommand) cancelWithJobs(
-	f *pending.Filter, records []pending.Record, offline []string,
+	f *pending.Filter, records []pending.Record,
 ) (*CancelledJobs, error) {
 	c := m.call
 	// The jobs are counted first, because afterwards any fetch may drop them.
@@ -77,7 +75,7 @@ func (m *bulkCommand) cancelWithJobs(
 	if o.IsPrefix {
 		err = m.cancelPrefix(*f, o, records)
 	} else {
-		err = m.cancelID(o, records, offline)
+		err = m.cancelID(o, records)
 	}
 	if err != nil {
 		return nil, err
@@ -93,12 +91,7 @@ func (m *bulkCommand) cancelWithJobs(
 }
 
 // cancelID stores one cancellation, which after a crash applies everywhere or nowhere.
-func (m *bulkCommand) cancelID(
-	o pending.IDCancellation, records []pending.Record, offline []string,
-) error {
-	for !o.IsLocal && slices.Contains(offline, fmt.Sprintf("%s-%d", o.Topic, o.Partition)) {
-		o.Partition++
-	}
+func (m *bulkCommand) cancelID(o pending.IDCancellation, records []pending.Record) error {
 	o.IsPending = len(records) > 0
 	if o.IsPending {
 		o.Partition = records[0].Partition

@@ -3255,7 +3255,6 @@ components:
         jobs:
           description: The jobs that a cancellation by schedule ID has reached; absent if there are none
           $ref: "#/components/schemas/CancelledJobs"
-        offline: { $ref: "#/components/schemas/OfflinePartitions" }
         note: { $ref: "#/components/schemas/Note" }
     Ended:
       type: object

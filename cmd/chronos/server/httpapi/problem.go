@@ -143,7 +143,7 @@ func problemOf(err error) *Problem {
 		return problemf(kindTooLarge, "%v", err)
 	case errors.Is(err, ingest.ErrRefused):
 		return problemf(kindRefused, "%v", err)
-	case errors.Is(err, ingest.ErrUnavailable):
+	case errors.Is(err, ingest.ErrUnavailable), errors.Is(err, partition.ErrSiblingOffline):
 		return problemf(kindUnavailable, "%v", err)
 	case errors.Is(err, pending.ErrNotPending):
 		return problemf(kindNotPending, "%v%s", err, historyAdvice)

@@ -91,6 +91,15 @@ func (o Offline) Clause() string {
 	return "partition " + o[0] + " is offline"
 }
 
+// Refusal returns the error of a command that needs the partitions, or nil if there are none.
+func (o Offline) Refusal() error {
+	if len(o) == 0 {
+		return nil
+	}
+	return problemf(kindUnavailable, "%s, and may have matching records; run chronos doctor, and "+
+		"retry after the repair", o.Clause())
+}
+
 func scheduleOf(r pending.Record, now timer.UnixMs) Schedule {
 	key := octetsOf(r.Key)
 	s := Schedule{

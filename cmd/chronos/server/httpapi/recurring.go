@@ -23,9 +23,8 @@ const lookupsMax = 3
 
 // These are values of CommandResponse.Reason.
 const (
-	reasonUnknownID    = "the topic has no pending record with this schedule ID"
-	reasonNotElsewhere = ", and the rest of the topic has no pending record with this schedule ID"
-	reasonTopicPaused  = "the deliveries of the topic are paused; resume the topic first"
+	reasonUnknownID   = "the topic has no pending record with this schedule ID"
+	reasonTopicPaused = "the deliveries of the topic are paused; resume the topic first"
 )
 
 // recurringCommand is an operation on one recurring record. name describes it in the audit log.
@@ -103,12 +102,11 @@ func (m recurringCommand) byID(c *call) (any, error) {
 			return nil, err
 		}
 		if len(page.Records) == 0 {
-			c.audit(m.name, zap.String("topic", f.Topic), zap.Bool("done", false))
-			response = CommandResponse{Reason: reasonUnknownID, Note: c.noteOnRecord(&f)}
-			if len(page.Offline) > 0 {
-				response.Reason = Offline(page.Offline).Clause() + reasonNotElsewhere
+			if err := Offline(page.Offline).Refusal(); err != nil {
+				return nil, err
 			}
-			return response, nil
+			c.audit(m.name, zap.String("topic", f.Topic), zap.Bool("done", false))
+			return CommandResponse{Reason: reasonUnknownID, Note: c.noteOnRecord(&f)}, nil
 		}
 		// Two partitions have the ID until a replacement has been propagated.
 		r := slices.MaxFunc(page.Records, func(a, b pending.Record) int {

@@ -95,6 +95,22 @@ func TestPreview(t *testing.T) {
 	}
 }
 
+func TestCommandsFailWhileAPartitionIsOffline(t *testing.T) {
+	x := newNode(t, 5, false)
+	x.schedules.Offline = []string{"orders-1"}
+	for _, c := range [][2]string{
+		{"/move", `{"topic":"orders","in":"2h"}`},
+		{"/cancel", `{"topic":"orders","id":"a"}`},
+		{"/cancel", `{"topic":"orders","id_prefix":"a"}`},
+		{"/trigger", `{"topic":"orders","id":"unknown"}`},
+	} {
+		w := x.do(request("POST", "/v1/schedules"+c[0], c[1]))
+		if w.Code != 503 || !strings.Contains(w.Body.String(), "partition orders-1 is offline") {
+			t.Errorf("%s: %d %s", c, w.Code, w.Body)
+		}
+	}
+}
+
 func TestResponsesNameOfflinePartitions(t *testing.T) {
 	x := newNode(t, 5, false)
 	x.schedules.Offline = []string{"orders-1"}
@@ -105,8 +121,6 @@ func TestResponsesNameOfflinePartitions(t *testing.T) {
 		{"GET", "/histogram", "", "Histogram"},
 		{"GET", "/timeline", "", "Timeline"},
 		{"GET", "/matches", "", "Matches"},
-		{"POST", "/move", `{"topic":"orders","in":"2h"}`, "Many"},
-		{"POST", "/cancel", `{"topic":"orders","id":"a"}`, "Many"},
 	} {
 		w := x.do(request(c.method, "/v1/schedules"+c.target, c.body))
 		httpapi.CheckSchema(t, c.component, w.Body.Bytes())

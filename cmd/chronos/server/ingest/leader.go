@@ -185,7 +185,7 @@ func (n *Node) explain(err error) error {
 		return err
 	case is(partition.ErrOffline):
 		return errorf(ErrUnavailable, "it is offline; see the server log for the cause")
-	case partition.IsTransient(err):
+	case partition.IsTransient(err) && !is(partition.ErrSiblingOffline):
 		return errorf(ErrUnavailable, "the server cannot use its disk; see /health")
 	case is(context.Canceled, context.DeadlineExceeded):
 		return errorf(ErrUnavailable, "the write has timed out, or the server is shutting down")
@@ -195,7 +195,7 @@ func (n *Node) explain(err error) error {
 	case is(partition.ErrNotLeader):
 		return errorf(ErrUnavailable, "its leader has changed")
 	case is(partition.ErrNotEnoughReplicas, partition.ErrMessageIDClaimed, topology.ErrNoQuorum,
-		cluster.ErrNoMetadataQuorum, metadata.ErrTopicExists):
+		partition.ErrSiblingOffline, cluster.ErrNoMetadataQuorum, metadata.ErrTopicExists):
 		return errorf(ErrUnavailable, "%v", err)
 	case is(partition.ErrTooManyPending):
 		return errorf(ErrRefused, "%v", err)

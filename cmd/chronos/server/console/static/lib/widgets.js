@@ -81,7 +81,7 @@ export function notice(tone, key, ...children) {
 }
 
 /** @param {string[]} names of at least one partition */
-export function offlineText(names) {
+function offlineText(names) {
   return `Partition ${names[0]} ${names.length > 1 ? 'and others are' : 'is'} offline`;
 }
 

@@ -103,11 +103,8 @@ async function changeAll(verb, progress, step) {
   let [done, unchanged, late] = [0, 0, 0];
   /** @type {Schemas['Many'] | undefined} */
   let page;
-  /** @type {string[] | undefined} */
-  let offline;
   do {
     page = await step(page);
-    offline ??= page.offline;
     done += page.done;
     unchanged += page.unchanged;
     late += page.not_pending;
@@ -120,7 +117,6 @@ async function changeAll(verb, progress, step) {
     page.jobs?.dropped ? ` Dropped ${plural(page.jobs.dropped, 'job')} in queues.` : '',
     late > 0 ? ` ${count(late)} had already been delivered or cancelled.` : '',
     page.next_cursor ? ' The change was stopped before it reached the others.' : '',
-    offline ? ` ${ui.offlineText(offline)}, so the change is incomplete.` : '',
   ].join('');
 }
 
