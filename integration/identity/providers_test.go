@@ -128,6 +128,14 @@ func TestHealthReportsALoginWithoutGroups(t *testing.T) {
 	s.await(func() string { return s.call(admin, "GET /health/details", nil) }, "User:ann has no groups")
 }
 
+func TestTheConsoleNeedsTheScope(t *testing.T) {
+	t.Parallel()
+	p := (&imitation{client: "console", scope: "kafka", id: `"sub":"ann"`}).start(t)
+	s := startSite(t, "oauth-audience: a\noauth-scope: kafka\noauth-issuer: "+p.url, p.client)
+	wantText(t, s.logIn(memberOf("")), "add it to --oidc-scopes")
+	wantText(t, s.call("", "GET /v1/session", nil), "User:ANONYMOUS")
+}
+
 func TestTheLimitOfATokenHoldsAtEveryPort(t *testing.T) {
 	t.Parallel()
 	const limit = "the limit for a token is 64 KiB"

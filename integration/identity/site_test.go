@@ -77,7 +77,7 @@ type site struct {
 
 func startSite(t *testing.T, settings, client string) *site {
 	s := &site{t: t, security: harness.NewSecurity(t), jar: must(cookiejar.New(nil))}
-	s.Server = s.security.Start("--config", fileWith(t, settings+"\noauth-strict: true\n"), "--oidc-client-id", client,
+	s.Server = s.security.Start("--config", fileWith(t, settings), "--oidc-client-id", client,
 		"--oidc-client-secret-file", fileWith(t, clientSecret), "--oidc-redirect-urls", consoleURL)
 	wantText(t, s.call(admin, "POST /v1/topics/salaries/records", object{"value": "private"}), "offset")
 	for group, permission := range map[string]string{"staff": "Allow", "contractors": "Deny"} {

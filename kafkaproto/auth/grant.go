@@ -31,6 +31,8 @@ var ErrTokenForAnotherAPI = errors.New("UserInfo does not accept the access toke
 type Grant struct {
 	AccessToken string
 	IDClaims    map[string]any // of an ID token that the caller has verified
+	// Scopes are those that the issuer says it has granted. They count if the access token is opaque.
+	Scopes []string
 	// UserInfo asks that endpoint about the ID token's subject. It returns nil if there is none.
 	UserInfo func() (map[string]any, error)
 }
@@ -39,10 +41,13 @@ type Grant struct {
 // that the person has the same rights at every port. An error is a Failure, or that of UserInfo.
 func (i *Issuer) Person(ctx context.Context, g Grant) (Identity, error) {
 	access, unfit := i.accessClaims(ctx, g.AccessToken)
+	if err := i.checkGrant(g, access); err != nil {
+		return Identity{}, err
+	}
 	if unfit != nil {
 		return i.personOfIDToken(g, access, FailureOf(unfit).Cause)
 	}
-	id, err := i.verifiedIdentity(access, g)
+	id, err := i.verifiedIdentity(access, g.IDClaims)
 	if err != nil {
 		return id, err
 	}
@@ -59,6 +64,23 @@ func (i *Issuer) Person(ctx context.Context, g Grant) (Identity, error) {
 		i.a.doubt(id, "has groups in the console that the access token lacks, so it escapes their Deny rules")
 	}
 	return id, err
+}
+
+// checkGrant applies the rules for a bearer token's start and scopes, whichever token names the
+// person. access is nil unless the issuer has signed the access token.
+func (i *Issuer) checkGrant(g Grant, access map[string]any) error {
+	if err := checkNotBefore(g.IDClaims, i.a.o.Clock.Now()); err != nil {
+		return err
+	}
+	scopes := g.Scopes
+	if access != nil {
+		scopes = scopesOf(access)
+	}
+	if err := i.o.checkScopes(scopes); err != nil {
+		return refused(fmt.Sprintf("%v, which %s requires; add it to --oidc-scopes, and let the "+
+			"identity provider grant it to this person", err, i.o.setting("scope")))
+	}
+	return nil
 }
 
 // accessClaims returns an error unless the token would name a user as a bearer token. With the
@@ -102,7 +124,7 @@ func (i *Issuer) personOfIDToken(g Grant, access map[string]any, unfit string) (
 		}
 		claims = completed(claims, info)
 	}
-	id, err := i.verifiedIdentity(claims, g)
+	id, err := i.verifiedIdentity(claims, g.IDClaims)
 	cause := ", where the access token was not accepted: " + unfit
 	switch other, _ := i.userName(access); {
 	case err != nil:
@@ -140,11 +162,13 @@ func (i *Issuer) lacksGroups(claims map[string]any) bool {
 	return i.o.GroupsClaim != "" && !slices.ContainsFunc(itemsOf(i.o.GroupsClaim), isPresent)
 }
 
-func (i *Issuer) verifiedIdentity(claims map[string]any, g Grant) (Identity, error) {
+// verifiedIdentity refuses a name that is an unverified address, according to claims or else more.
+func (i *Issuer) verifiedIdentity(claims, more map[string]any) (Identity, error) {
 	id, err := i.identity(claims)
-	if err == nil && i.isUnverified(id, completed(claims, g.IDClaims)) {
+	if err == nil && i.isUnverified(id, completed(claims, more)) {
 		return Identity{}, refused(fmt.Sprintf("the email address %q is not verified; verify it at the "+
-			"identity provider", id.Name()))
+			"identity provider, or name users by another claim in %s", id.Name(),
+			i.o.setting("principal-claim")))
 	}
 	return id, err
 }

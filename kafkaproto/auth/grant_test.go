@@ -36,6 +36,7 @@ func TestPersonOfAGrant(t *testing.T) {
 		"UserInfo is needed":        {"", ann, "", "UserInfo fails", ""},
 		"unverified":                {ours + inG, ann + unverified, "", "not verified", ""},
 		"unverified in UserInfo":    {"", ann, inG + `,"email_verified":"false"`, "not verified", ""},
+		"an early ID token":         {"", inH + `,"nbf":1e11`, "", "nbf is", ""},
 		"unverified but unused":     {ours + `"groups":"g"`, ann + unverified, "", "User:s[g]", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -66,17 +67,42 @@ func TestPersonOfAGrant(t *testing.T) {
 			if !strings.Contains(got, c.want) || !strings.Contains(doubt, c.doubt) || c.doubt == "" && doubt != "" {
 				t.Errorf("got %s, with the doubt %q", got, doubt)
 			}
+			if f.clock.Advance(time.Hour); f.Stats().Doubt != "" {
+				t.Error("the doubt has lasted for an hour")
+			}
 		})
 	}
 }
 
-func TestABearerTokenWithAnUnverifiedAddressIsReported(t *testing.T) {
+func TestABearerTokenWithAnUnverifiedAddressIsRefused(t *testing.T) {
 	issuer := authtest.NewIssuer(t)
-	f := newFixture(t, auth.Options{OAuth: &auth.OAuth{Issuer: issuer.URL, Audience: "a", PrincipalClaim: "email"}})
-	f.wantLogin(f.sign(issuer, `"aud":"a","email":"ann","email_verified":false`), "User:ann[]")
-	first := f.Stats().Doubt
-	f.clock.Advance(time.Hour)
-	if !strings.Contains(first, "not verified") || f.Stats().Doubt != "" {
-		t.Errorf("got %q, and after an hour %q", first, f.Stats().Doubt)
+	f := newFixture(t, auth.Options{OAuth: &auth.OAuth{Issuer: issuer.URL, Audience: "a", PrincipalClaim: "name,email"}})
+	for members, want := range map[string]string{
+		`"email_verified":false`:              `!"ann" is not verified`,
+		`"email_verified":"false"`:            `!"ann" is not verified`,
+		`"email_verified":true`:               "User:ann[]",
+		`"email_verified":false,"name":"bob"`: "User:bob[]",
+	} {
+		f.wantLogin(f.sign(issuer, `"aud":"a","email":"ann",`+members), want)
+	}
+}
+
+func TestAPersonNeedsTheScopes(t *testing.T) {
+	issuer := authtest.NewIssuer(t)
+	f := newFixture(t, auth.Options{OAuth: &auth.OAuth{Issuer: issuer.URL, Audience: "a", Scope: "kafka"}})
+	const refusal = `lacks the scope "kafka", which --oauth-scope requires; add it to --oidc-scopes`
+	for _, c := range []struct{ token, granted, want string }{
+		{f.sign(issuer, `"aud":"a","sub":"s","scp":"kafka"`), "api://a/kafka", "User:s <nil>"},
+		{f.sign(issuer, `"aud":"a","sub":"s","scope":"email"`), "kafka", refusal},
+		{f.sign(issuer, `"aud":"other","sub":"s"`), "kafka", refusal},
+		{"opaque", "openid kafka", "User:s <nil>"},
+		{"opaque", "openid", refusal},
+	} {
+		id, err := f.Issuers()[0].Person(t.Context(), auth.Grant{
+			AccessToken: c.token, IDClaims: map[string]any{"sub": "s"}, Scopes: strings.Fields(c.granted),
+		})
+		if got := fmt.Sprint(id.Principal, " ", err); !strings.Contains(got, c.want) {
+			t.Errorf("granted %s: got %s, want %s", c.granted, got, c.want)
+		}
 	}
 }

@@ -27,8 +27,6 @@ type OAuth struct {
 	Prefix string
 	// Scope lists the scopes that a token must have.
 	Scope string
-	// Strict refuses ID tokens, and tokens whose nbf is more than clockSkew ahead.
-	Strict bool
 
 	// These functions return the contents of files, and are called for each fetch. Each may be nil.
 	CA          func() ([]byte, error) // replaces the system's authorities

@@ -100,14 +100,17 @@ func TestProviders(t *testing.T) {
 				{`"aud":"a","sub":"u","nonce":"n"`, "!ID token"},
 			},
 		},
-		"released settings": {
+		"default settings": {
 			auth.OAuth{Audience: "a"},
-			[][2]string{{`"aud":"a","sub":"u","typ":"ID","nonce":"n","groups":7,"hasgroups":true`, "User:u[]"}},
+			[][2]string{
+				{`"aud":"a","sub":"u","groups":7,"hasgroups":true`, "User:u[]"},
+				{`"aud":"a","sub":"u","typ":"ID","nonce":"n"`, "!ID token"},
+			},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			issuer := authtest.NewIssuer(t)
-			p.o.Issuer, p.o.Strict = issuer.URL, name != "released settings"
+			p.o.Issuer = issuer.URL
 			f := newFixture(t, auth.Options{OAuth: &p.o})
 			for _, token := range p.tokens {
 				f.wantLogin(f.sign(issuer, token[0]), token[1])
@@ -118,22 +121,20 @@ func TestProviders(t *testing.T) {
 
 func TestScopesAndClockSkew(t *testing.T) {
 	issuer := authtest.NewIssuer(t)
-	for strict, ahead := range map[bool]int64{true: 30, false: 300} {
-		o := issuer.OAuth()
-		o.Scope, o.Strict = "a, b", strict
-		f := newFixture(t, auth.Options{OAuth: o})
-		with := func(claim string, seconds int64) string {
-			return f.sign(issuer, fmt.Sprintf(`"aud":"chronosdb","sub":"u","scope":"b c a",%q:%d`, claim,
-				f.clock.Now().Unix()+seconds))
-		}
-		f.wantLogin(with("nbf", ahead), "User:u[]")
-		f.wantLogin(with("nbf", ahead+2), "!nbf")
-		f.wantLogin(f.sign(issuer, `"aud":"chronosdb","sub":"u","scope":"a"`), `!lacks the scope "b"`)
-		late := with("exp", -28)
-		f.wantLogin(late, "User:u[]")
-		f.clock.Advance(3 * time.Second)
-		f.wantLogin(late, "!expired") // The cache has the token.
+	o := issuer.OAuth()
+	o.Scope = "a, b"
+	f := newFixture(t, auth.Options{OAuth: o})
+	with := func(claim string, seconds int64) string {
+		return f.sign(issuer, fmt.Sprintf(`"aud":"chronosdb","sub":"u","scope":"b c a",%q:%d`, claim,
+			f.clock.Now().Unix()+seconds))
 	}
+	f.wantLogin(with("nbf", 30), "User:u[]")
+	f.wantLogin(with("nbf", 32), "!nbf")
+	f.wantLogin(f.sign(issuer, `"aud":"chronosdb","sub":"u","scope":"a"`), `!lacks the scope "b"`)
+	late := with("exp", -28)
+	f.wantLogin(late, "User:u[]")
+	f.clock.Advance(3 * time.Second)
+	f.wantLogin(late, "!expired") // The cache has the token.
 }
 
 func TestIssuersAreApart(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -20,8 +21,6 @@ const (
 	TokenBytesMax = 64 << 10
 	// clockSkew is how far the issuer's clock may differ from the server's. It is Kafka's default.
 	clockSkew = 30 * time.Second
-	// lenientNotBefore replaces clockSkew before a token's nbf, unless OAuth.Strict is set.
-	lenientNotBefore = 5 * time.Minute
 )
 
 // TokenLimitAdvice ends each message about a token that is too large.
@@ -87,11 +86,8 @@ func (a *Authenticator) verifyToken(
 	if err != nil {
 		return id, err
 	}
-	if id, err = issuer.identity(claims); err != nil {
+	if id, err = issuer.verifiedIdentity(claims, nil); err != nil {
 		return id, err
-	}
-	if issuer.isUnverified(id, claims) {
-		a.doubt(id, "has a token whose email address is not verified, and may be another person's")
 	}
 	id.Expires = expires
 	a.tokens.add(digest, verifiedToken{id, issuer.keys, key, len(jwt)})
@@ -154,22 +150,16 @@ func (i *Issuer) verifyClaims(
 	if now.After(expires) {
 		return nil, expires, refused("the token has expired, or has no exp claim")
 	}
-	if err := i.o.checkNotBefore(payload, now); err != nil {
+	if err := checkNotBefore(claims, now); err != nil {
 		return nil, expires, err
 	}
 	return claims, expires, i.o.checkPurpose(token.Audience, header, claims)
 }
 
-func (o *OAuth) checkNotBefore(payload []byte, now time.Time) error {
-	var claims struct {
-		NotBefore json.Number `json:"nbf"`
-	}
-	_ = json.Unmarshal(payload, &claims) // Package oidc has checked the type.
-	tolerance := lenientNotBefore
-	if o.Strict {
-		tolerance = clockSkew
-	}
-	if at, _ := claims.NotBefore.Float64(); at >= float64(now.Add(tolerance).Unix()+1) {
+// checkNotBefore is stricter than package oidc, which allows five minutes.
+func checkNotBefore(claims map[string]any, now time.Time) error {
+	at, _ := strconv.ParseFloat(fmt.Sprint(claims["nbf"]), 64) // a number, a string or absent
+	if at >= float64(now.Add(clockSkew).Unix()+1) {
 		return refused(fmt.Sprintf("the token's nbf is %.0f s in the future; check the clocks",
 			at-float64(now.Unix())))
 	}
@@ -186,14 +176,20 @@ func (o *OAuth) checkPurpose(audiences []string, header jose.Header, claims map[
 		return invalidToken(fmt.Sprintf(
 			"the token has the audience %q, but %s is %q", audiences, o.setting("audience"), o.Audience))
 	}
-	scopes := scopesOf(claims)
+	if err := o.checkScopes(scopesOf(claims)); err != nil {
+		return err
+	}
+	if isIDToken(header, claims) {
+		return refused("the token is an ID token; send the access token")
+	}
+	return nil
+}
+
+func (o *OAuth) checkScopes(scopes []string) error {
 	for _, required := range strings.Fields(strings.ReplaceAll(o.Scope, ",", " ")) {
 		if !slices.Contains(scopes, required) {
 			return refused(fmt.Sprintf("the token lacks the scope %q", required))
 		}
-	}
-	if o.Strict && isIDToken(header, claims) {
-		return refused("the token is an ID token; send the access token")
 	}
 	return nil
 }

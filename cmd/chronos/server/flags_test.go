@@ -200,7 +200,7 @@ func TestEveryFlagIsUsed(t *testing.T) {
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	c.Register(flags)
 	flags.VisitAll(func(f *pflag.Flag) {
-		if value, ok := rows[f.Name]; !ok || value == f.DefValue {
+		if value, ok := rows[f.Name]; !f.Hidden && (!ok || value == f.DefValue) {
 			t.Errorf("--%s needs an entry in flagCases, with a value other than its default %q", f.Name, f.DefValue)
 		}
 	})

@@ -77,7 +77,7 @@ func authenticationReading(s auth.Stats) condition.Reading {
 	case s.Doubt != "":
 		r.Level, r.Summary = condition.Near, "at a login in the last hour: "+s.Doubt
 		r.Remedy = "let the identity provider give the console and other clients access tokens with " +
-			"the same audience, scopes (--oidc-scopes), groups and verified name"
+			"the same audience, scopes (--oidc-scopes), groups and name"
 	}
 	return r
 }

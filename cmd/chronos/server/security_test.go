@@ -50,7 +50,6 @@ var securityFlagCases = []flagCase{
 	{"oauth-principal-claim", "email", "kafka.o.Authenticator.o.OAuth.PrincipalClaim", "email", ""},
 	{"oauth-groups-claim", "roles", "kafka.o.Authenticator.o.OAuth.GroupsClaim", "roles", ""},
 	{"oauth-scope", "kafka", "kafka.o.Authenticator.o.OAuth.Scope", "kafka", ""},
-	{"oauth-strict", "true", "kafka.o.Authenticator.o.OAuth.Strict", true, ""},
 	{"oauth-jwks-token-file", "password", "config.Security.OAuth.JWKSTokenFile", "password", ""},
 	{
 		"oauth-more-issuers", "[{issuer: 'https://127.0.0.1:0', audience: a, prefix: p}]",

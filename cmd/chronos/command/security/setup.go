@@ -205,7 +205,6 @@ func (s *setup) config(index int) string {
 	set("http-protocol", "https")
 	set("http-hsts", "8760h")
 	set("audit-access", "on")
-	set("oauth-strict", "true")
 	comment("Clients with a password.")
 	set("kafka-addr", hostPort(listen, s.KafkaPort))
 	set("advertised-addr", hostPort(host, s.KafkaPort))

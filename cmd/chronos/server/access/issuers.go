@@ -19,7 +19,7 @@ func issuersOf(settings *config.OAuth) (first *auth.OAuth, more []*auth.OAuth) {
 	for _, o := range all {
 		more = append(more, &auth.OAuth{
 			Issuer: o.Issuer, Audience: o.Audience, JWKSURL: o.JWKSURL, PrincipalClaim: o.PrincipalClaim,
-			GroupsClaim: o.GroupsClaim, Prefix: o.Prefix, Scope: o.Scope, Strict: o.Strict,
+			GroupsClaim: o.GroupsClaim, Prefix: o.Prefix, Scope: o.Scope,
 			CA: readerOf(o.CA), BearerToken: readerOf(o.JWKSTokenFile), Keys: readerOf(o.KeysFile()),
 		})
 	}

@@ -117,8 +117,7 @@ func (o *OAuth) issuerFlags() []setting {
 			"claims that hold the user's groups, for ACLs with Group: principals"),
 		newFlag("oauth-scope", optionalText(&o.Scope, flagvalue.ListKind),
 			"scopes that a token must all have, in scope or scp"),
-		newFlag("oauth-strict", flagvalue.Boolean(&o.Strict),
-			"refuse ID tokens, and tokens whose nbf is more than 30s ahead instead of 5m"),
+		strictFlag(),
 	}
 }
 

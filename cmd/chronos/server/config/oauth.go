@@ -32,9 +32,22 @@ type OAuth struct {
 
 	GroupsClaim, Scope string
 	JWKSTokenFile      string
-	Strict             bool
 	// MoreIssuers is the text of --oauth-more-issuers, and Prefix is set only in its entries.
 	MoreIssuers, Prefix string
+}
+
+// strictFlag accepts the line that chronos secure of 0.6.0 has written into each configuration.
+func strictFlag() setting {
+	value := flagvalue.Boolean(new(bool))
+	parse := value.Parse
+	value.Parse = func(text string) (bool, error) {
+		if isOn, _ := parse(text); !isOn {
+			return false, errors.New("ID tokens and tokens that are not valid yet are always refused; " +
+				"remove the setting, send access tokens, and synchronize the clocks")
+		}
+		return true, nil
+	}
+	return &row{name: oauthFlagPrefix + "strict", value: value, isSwitch: true, isHidden: true}
 }
 
 // KeysFile returns the path in a JWKSURL such as file:///etc/keys.json, or "" for another URL.
@@ -105,7 +118,6 @@ func issuersAsScalar(list *yaml.Node) (*yaml.Node, error) {
 
 func issuerOf(entry map[string]string) (OAuth, error) {
 	o := Default().Security.OAuth
-	o.Strict = true // Only the first issuer has released configurations to keep working.
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	for _, s := range o.issuerFlags() {
 		s.untyped().register(f)
@@ -114,8 +126,9 @@ func issuerOf(entry map[string]string) (OAuth, error) {
 	for _, key := range slices.Sorted(maps.Keys(entry)) {
 		flag := f.Lookup(oauthFlagPrefix + key)
 		if flag == nil {
+			names := slices.DeleteFunc(usage.FlagNames(f), func(n string) bool { return f.Lookup(n).Hidden })
 			return o, fmt.Errorf("unknown key %q; the keys are %s", key,
-				strings.ReplaceAll(strings.Join(usage.FlagNames(f), ", "), oauthFlagPrefix, ""))
+				strings.ReplaceAll(strings.Join(names, ", "), oauthFlagPrefix, ""))
 		}
 		if isPEM(entry[key]) {
 			return o, fmt.Errorf("%s %s", key, pemAdvice)
@@ -147,7 +160,6 @@ func (o *OAuth) checkKeySource(flag string) error {
 func (c *Config) checkOAuth() error {
 	const required = "--oauth-issuer and --oauth-audience"
 	o, unset := c.Security.OAuth, Default().Security.OAuth
-	unset.Strict = o.Strict // chronos secure sets it before there is an issuer.
 	switch isSet := o != unset; {
 	case !isSet && slices.Contains(c.Security.mechanismList(), auth.OAuthBearer):
 		return usage.Errorf("OAUTHBEARER needs %s; give them, or remove it from --sasl-mechanisms",

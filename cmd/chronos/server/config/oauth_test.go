@@ -34,7 +34,7 @@ func TestMoreIssuers(t *testing.T) {
 	want := []OAuth{
 		{
 			Issuer: "https://k.example", Audience: "a,b", Prefix: "k8s:", JWKSURL: "file:///keys.json",
-			PrincipalClaim: "sub", GroupsClaim: "g", Strict: true,
+			PrincipalClaim: "sub", GroupsClaim: "g",
 		},
 		{Issuer: "j", Audience: "007", Prefix: "j/", PrincipalClaim: "x,y"},
 	}
@@ -45,7 +45,7 @@ oauth-more-issuers:
     issuer: https://k.example
     jwks-url: file:///keys.json
     prefix: "k8s:"
-  - {oauth-issuer: j, audience: 007, prefix: j/, principal-claim: [x, y], strict: no}
+  - {oauth-issuer: j, audience: 007, prefix: j/, principal-claim: [x, y], strict: yes}
 `)
 	if err != nil || !slices.Equal(all[1:], want) || all[0].Audience != "a,b" || all[1].KeysFile() != "/keys.json" {
 		t.Errorf("got %+v, %v", all, err)
@@ -58,7 +58,9 @@ oauth-more-issuers:
 		"oauth-more-issuers: [{issuer: j, audience: a}]":   "prefix are required",
 		entry + "group-claim: g}]":                         `entry 1: unknown key "group-claim"`,
 		entry + "issuer: k}]":                              "must appear once",
-		entry + "strict: maybe}]":                          "strict: want true or false",
+		entry + "strict: false}]":                          "strict: ID tokens and tokens that are not valid yet are always refused",
+		"oauth-strict: true":                               "<nil>",
+		"oauth-strict: false":                              "always refused; remove the setting",
 		entry + "jwks-url: 'file:k', jwks-token-file: t}]": "has no effect",
 		"super-users: Group:ops":                           "--oauth-groups-claim",
 		"oauth-groups-claim: g\nsuper-users: Group:*":      "does not support Group:*",

@@ -234,12 +234,22 @@ func (p *provider) redeem(
 			return &providerError{Refusal: rejectf("the ID token is not valid" + seeAuditLog), cause: err}
 		}
 		id, err = p.o.Issuer.Person(ctx, auth.Grant{
-			AccessToken: token.AccessToken, IDClaims: claims,
+			AccessToken: token.AccessToken, IDClaims: claims, Scopes: p.grantedScopes(token),
 			UserInfo: func() (map[string]any, error) { return d.userInfo(ctx, token, claims["sub"]) },
 		})
 		return err
 	})
 	return id, err
+}
+
+// grantedScopes follows RFC 6749, 5.1: a response names the scopes unless they are those requested.
+func (p *provider) grantedScopes(token *oauth2.Token) []string {
+	granted := token.Extra("scope")
+	if granted == nil {
+		return p.o.Scopes
+	}
+	text, _ := granted.(string)
+	return strings.Fields(text)
 }
 
 func (p *provider) exchange(
