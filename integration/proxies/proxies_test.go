@@ -173,7 +173,7 @@ func TestWorkersBehindAProxy(t *testing.T) {
 	for _, p := range proxies {
 		t.Run(p.program, func(t *testing.T) {
 			t.Parallel()
-			s := p.start(t, "--http-proxies=127.0.0.1", "--http-allow-remote-writes")
+			s := p.start(t, "--http-proxies=127.0.0.1", "--http-allow-remote-writes", "--http-allow-remote-reads")
 			s.post("queues", `{"name":"jobs","attempts":1,"lock":"10m"}`)
 			s.stopWorkersDuringPolls()
 			for _, receipt := range s.cycle(strings.Repeat("v", 600_000)) { // nearly the largest request

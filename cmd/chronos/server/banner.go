@@ -101,7 +101,7 @@ func (b banner) warnings() (all []string) {
 	}
 	if slices.Contains(b.config.Security.SuperUserList(), acl.Anonymous) {
 		all = append(all, "--super-users has "+acl.Anonymous+", so a client without credentials may do "+
-			"everything, also through the HTTP API")
+			"everything")
 	}
 	return slices.DeleteFunc(all, func(warning string) bool { return warning == "" })
 }
@@ -131,11 +131,8 @@ func (b banner) exposureWarning(e endpoint) string {
 func (b banner) httpWarning() string {
 	switch s := &b.config.Security; {
 	case httpserver.IsLoopback(b.web):
-	case b.config.Authorization() != authz.Enforce:
-		if may := anonymousAccess(b.config); may != "" {
-			if !b.config.HTTPRemoteWrites {
-				may += "; HTTP producers and workers outside this machine or container are refused, unless you set CHRONOS_HTTP_ALLOW_REMOTE_WRITES=true"
-			}
+	case b.config.Authorization() != authz.Enforce && !b.config.NeedsLogin():
+		if may := b.anonymousAccess(); may != "" {
 			return fmt.Sprintf("%s is open to other machines and there is no authentication: anyone who "+
 				"can connect can %s", b.web, may)
 		}
@@ -146,6 +143,21 @@ func (b banner) httpWarning() string {
 	case s.HTTPProxies == "":
 		return fmt.Sprintf("%s is not encrypted, so it refuses credentials from other machines; set "+
 			"--http-protocol https", b.web)
+	}
+	return ""
+}
+
+// anonymousAccess says what other machines may do over HTTP without a login, beyond monitoring.
+func (b banner) anonymousAccess() string {
+	switch reads, writes := b.config.AllowsRemoteReads(b.web), b.config.HTTPRemoteWrites; {
+	case reads && writes:
+		return "read metrics and the records of every topic, produce, cancel and move records, and " +
+			"create and delete topics"
+	case reads:
+		return "read metrics and the records of every topic; HTTP producers and workers outside this " +
+			"machine or container are refused, unless you set CHRONOS_HTTP_ALLOW_REMOTE_WRITES=true"
+	case writes:
+		return "produce to every topic"
 	}
 	return ""
 }

@@ -47,7 +47,14 @@ func TestBannerWarns(t *testing.T) {
 		},
 		"remote HTTP writes": {
 			listen: "127.0.0.1:9092", bound: "127.0.0.1:9092", web: "192.0.2.7:8080", remoteWrites: true,
-			advertised: "127.0.0.1:9092", warnings: []string{"the records of every topic, produce, cancel"},
+			advertised: "127.0.0.1:9092", warnings: []string{"can produce to every topic"},
+		},
+		"remote HTTP writes and reads": {
+			listen: "192.0.2.7:9092", bound: "192.0.2.7:9092", web: "192.0.2.7:8080", remoteWrites: true,
+			advertised: "192.0.2.7:9092", warnings: []string{"no authentication", "the records of every topic, produce, cancel"},
+		},
+		"only HTTP": {
+			listen: "127.0.0.1:9092", bound: "127.0.0.1:9092", web: "0.0.0.0:8080", advertised: "127.0.0.1:9092",
 		},
 		"every interface, advertised as localhost": {
 			listen: "0.0.0.0:9092", configured: "localhost:9092", bound: "0.0.0.0:9092",
@@ -62,6 +69,7 @@ func TestBannerWarns(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := config.Default()
 			c.KafkaAddr, c.AdvertisedAddr, c.HTTPRemoteWrites = test.listen, test.configured, test.remoteWrites
+			c.HTTPAddr = test.web
 			b := banner{config: &c, kafka: []endpoint{{c.Listeners()[0], tcp(t, test.bound)}}, web: tcp(t, test.web)}
 			if got := b.kafka[0].advertised(); got != test.advertised {
 				t.Errorf("advertised %s, want %s", got, test.advertised)

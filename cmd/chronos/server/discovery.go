@@ -12,7 +12,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/coordinators"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/kafkaproto/api"
-	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -75,7 +74,7 @@ func (s *Server) openWorkers() {
 	connections := httpserver.WorkersFor(s.config.HTTPWorkers)
 	s.workers = pull.New(pull.Options{
 		Backend: s.shares.PullBackend(), Clock: s.clock, PollsMax: httpserver.PollsFor(connections),
-		HasUsers: s.access.Authorizer.Mode() != authz.Off,
+		HasUsers: s.config.HasLogins(),
 		PollsOf: func(principal string) int64 {
 			return s.replicas.LimitOf(metadata.QuotaShareSessions, principal)
 		},

@@ -53,7 +53,7 @@ func flagCases(dir string) []flagCase {
 		{"kafka-addr", "localhost:0", "config.KafkaAddr", "localhost:0", "PLAINTEXT://localhost:0"},
 		{"http-addr", "localhost:0", "config.HTTPAddr", "localhost:0", boundHTTPAddr},
 		{"http-allow-remote-writes", "true", "api.o.AllowRemoteWrites", true, ""},
-		{"http-allow-remote-reads", "false", "api.o.LocalReads", true, ""},
+		{"http-allow-remote-reads", "true", "api.o.LocalReads", false, ""},
 		{"metrics-addr", "localhost:0", "monitoring.connections.max", 9 + 8, ""},
 		{"http-max-worker-connections", "8", "workers.o.PollsMax", 4, ""},
 		{"http-max-connections", "9", "web.connections.max", 9 + 8, ""},

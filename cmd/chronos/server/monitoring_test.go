@@ -3,12 +3,13 @@ package server
 import (
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/spf13/pflag"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/config"
 )
 
@@ -24,7 +25,7 @@ func configWithFlags(t *testing.T, line string) config.Config {
 
 func TestMonitoringRevealsNoRecords(t *testing.T) {
 	s := newServer(Options{Config: configWithFlags(t, "--kafka-addr 127.0.0.1:0 --http-addr 127.0.0.1:0 --journal-size 64MiB "+
-		"--metrics-addr 127.0.0.1:0 --http-allow-remote-reads=No --http-allow-remote-writes --data-dir "+t.TempDir())})
+		"--metrics-addr 127.0.0.1:0 --http-allow-remote-writes --data-dir "+t.TempDir())})
 	t.Cleanup(func() { _ = s.Close() })
 	if err := s.open(t.Context()); err != nil {
 		t.Fatal(err)
@@ -35,7 +36,9 @@ func TestMonitoringRevealsNoRecords(t *testing.T) {
 		{local, `POST /v1/shares/q/reset {"topic":"pay","to":"earliest"}`, "200 OK"},
 		{local, `POST /v1/groups/g/reset {"topic":"pay","to":"earliest"}`, "200 OK"},
 		{local, "GET /v1/topics/pay/records", `"card"`},
-		{proxied, "GET /v1/topics/pay/records", "--http-allow-remote-reads=false"},
+		{proxied, "GET /v1/topics/pay/records", "--http-allow-remote-reads"},
+		{proxied, "POST /v1/queues/q/receive", "403 Forbidden"},
+		{proxied, "GET /health/live", "200 OK"},
 		{proxied, "GET /v1/schedules", "403 Forbidden"},
 		{proxied, "GET /v1/shares/q/jobs", "403 Forbidden"},
 		{proxied, `POST /v1/schedules/cancel {"topic":"pay"}`, "403 Forbidden"},
@@ -76,23 +79,57 @@ func TestMonitoringRevealsNoRecords(t *testing.T) {
 }
 
 // The test binds none of these addresses.
-func TestAnHTTPPortThatIsMoreOpenThanKafkaIsReported(t *testing.T) {
+func TestRemoteReadsFollowTheKafkaListeners(t *testing.T) {
 	const open = "--http-addr 0.0.0.0:1 "
 	for line, want := range map[string]bool{
-		"":                                       false,
-		"--metrics-addr 0.0.0.0:2":               false,
-		open:                                     true,
-		open + "--kafka-addr 192.0.2.1:2":        true,
-		open + "--kafka-addr 0.0.0.0:2":          false,
-		open + "--http-allow-remote-reads=false": false,
-		open + "--http-allow-remote-reads=false --http-allow-remote-writes":             true,
-		open + "--kafka-addr :2 --kafka-protocol sasl_ssl":                              false,
-		open + "--kafka-addr :2 --kafka-protocol sasl_ssl --authorization audit":        true,
-		"--http-addr 192.0.2.1:1 --kafka-addr 192.0.2.1:2 --http-allow-remote-writes=1": false,
+		"":                                false,
+		open:                              false,
+		"--http-allow-remote-writes":      false,
+		"--http-allow-remote-reads":       true,
+		open + "--kafka-addr 192.0.2.1:2": false,
+		open + "--kafka-addr 0.0.0.0:2":   true,
+		"--kafka-addr [::]:2":             true,
+		"--listeners a=plaintext://:2":    true,
+		"--listeners a=sasl_ssl://:2 --authorization off":  false,
+		"--kafka-addr :2 --http-allow-remote-reads=No":     false,
+		"--http-addr 192.0.2.1:1 --kafka-addr 192.0.2.1:2": true,
 	} {
 		c := configWithFlags(t, line)
-		if r := exposureReading(&c, tcp(t, c.HTTPAddr)); (r.Level == condition.Near) != want {
-			t.Errorf("%s: %+v", line, r)
+		if got := c.AllowsRemoteReads(tcp(t, c.HTTPAddr)); got != want {
+			t.Errorf("%s: got %v", line, got)
+		}
+	}
+}
+
+func TestHTTPNeedsALoginIfKafkaDoes(t *testing.T) {
+	password := filepath.Join(t.TempDir(), "password")
+	if err := os.WriteFile(password, []byte("secret"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, mode := range []string{"off", "audit"} {
+		s := newServer(Options{Config: configWithFlags(t, "--kafka-addr 127.0.0.1:0 --http-addr 127.0.0.1:0 --journal-size 64MiB "+
+			"--kafka-protocol sasl_plaintext --admin-password-file "+password+" --authorization "+mode+" --data-dir "+t.TempDir())})
+		t.Cleanup(func() { _ = s.Close() })
+		if err := s.open(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for request, want := range map[string]int{
+			"GET /v1/topics ": 401, "GET /v1/topics wrong": 401, "GET /v1/topics secret": 200,
+			"POST /v1/clock/accept ": 401, "GET /v1/groups/g ": 401, "GET /metrics ": 200,
+			"GET /health/live ": 200, "GET /v1/session ": 200, "GET /v1/openapi.yaml ": 200, "POST /v1/session secret": 200,
+		} {
+			words := strings.Split(request, " ")
+			r, _ := http.NewRequestWithContext(t.Context(), words[0], "http://"+s.web.Addr().String()+words[1], http.NoBody)
+			if r.Close = true; words[2] != "" {
+				r.SetBasicAuth("admin", words[2])
+			}
+			response, err := http.DefaultClient.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _ = response.Body.Close(); response.StatusCode != want {
+				t.Errorf("%s, %s: got %s, want %d", mode, request, response.Status, want)
+			}
 		}
 	}
 }

@@ -52,7 +52,7 @@ func (s *Server) startWatcher() *health.Watcher {
 		f.Notes = append(f.Notes, s.logLevelNotes()...)
 		f.Notes = append(f.Notes, s.levelNotes()...)
 		f.Others = append(f.Others, s.securityReadings()...)
-		f.Others = append(f.Others, exposureReading(s.config, s.web.Addr()), dataDirReading(s.config))
+		f.Others = append(f.Others, dataDirReading(s.config))
 		f.Others, f.Notes = append(f.Others, s.o.Budgets.Reading()), append(f.Notes, s.memoryNotes()...)
 		if r := s.replicas.ClusterReport(); r != nil {
 			_, now := s.clock.Read()

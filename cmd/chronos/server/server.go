@@ -311,7 +311,7 @@ func (s *Server) openWeb() error {
 	api := httpapi.Options{
 		Gate: s.gate, AllowRemoteWrites: s.config.HTTPRemoteWrites, Logger: s.logger.Named("api"),
 		ClientLog:  clientlog.New(s.logger.Named("clients"), clock.Real()),
-		LocalReads: s.config.HTTPLocalReads,
+		LocalReads: !s.config.AllowsRemoteReads(listener.Addr()),
 	}
 	if s.config.Dev {
 		api.DevClock, api.DevAdvertise = s, s.advertise

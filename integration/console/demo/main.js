@@ -62,7 +62,8 @@ async function startShop() {
     brokers: flags.single ? 1 : 3,
     secure: !flags.open,
     plainHTTP: true, // A browser would warn about the certificate.
-    flags: flags.files && flags.open ? ['--http-allow-remote-writes'] : [],
+    flags:
+      flags.files && flags.open ? ['--http-allow-remote-reads', '--http-allow-remote-writes'] : [],
   });
   console.log('filling the shop');
   await fill(shop);

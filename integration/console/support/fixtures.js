@@ -87,7 +87,9 @@ export const test = extend({
   },
 
   proxied: async ({ deploy, proxyTo }, use) => {
-    const server = await deploy({ flags: ['--http-allow-remote-writes'] });
+    const server = await deploy({
+      flags: ['--http-allow-remote-reads', '--http-allow-remote-writes'],
+    });
     await use({ server, ...(await proxyTo(server)) });
   },
 });

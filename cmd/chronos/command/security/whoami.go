@@ -9,7 +9,7 @@ import (
 
 // modeNotes explains the authorization modes in which ACLs do not restrict a client.
 var modeNotes = map[string]string{
-	"off":   " (everything is allowed, and the HTTP API ignores credentials)",
+	"off":   " (everything is allowed)",
 	"audit": " (denials are only logged, except for changes of users and ACLs)",
 }
 

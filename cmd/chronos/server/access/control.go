@@ -139,6 +139,7 @@ func (c *Control) NewGate() *httpauth.Gate {
 		Authenticator: c.Authenticator, Authorizer: c.Authorizer, Audit: c.Audit, Proxies: proxies,
 		Insecure: settings.Security.Insecure, Hosts: hosts, Clock: c.o.Clock,
 		Node: int32(settings.NodeID), OIDC: c.oidc, HSTS: settings.Security.HSTS,
+		HasLogins: settings.HasLogins(), NeedsLogin: settings.NeedsLogin(),
 	})
 }
 

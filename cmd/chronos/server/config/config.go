@@ -20,7 +20,7 @@ type Config struct {
 	KafkaAddr        string // host:port to listen on for Kafka clients, or Off
 	HTTPAddr         string // host:port to listen on for /health, /metrics and the HTTP API
 	HTTPRemoteWrites bool   // the HTTP API accepts writes from other machines
-	HTTPLocalReads   bool   // the HTTP API shows other machines only what monitoring needs
+	HTTPRemoteReads  string // "true", "false" or empty; see AllowsRemoteReads
 	MetricsAddr      string // host:port to listen on for monitoring alone; none if empty
 	HTTPConnections  int64  // maximum number of open HTTP connections
 	HTTPWorkers      int64  // further connections, most of which may poll for jobs

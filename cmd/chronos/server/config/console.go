@@ -7,7 +7,6 @@ import (
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
-	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 )
 
 // OIDC holds the settings of the console's OpenID Connect login, which ClientID turns on.
@@ -44,9 +43,9 @@ func (c *Config) checkOIDC() error {
 	case o.ClientID == "" || len(o.RedirectList()) == 0:
 		return usage.Errorf("the console's OpenID Connect login needs --oidc-client-id and " +
 			"--oidc-redirect-urls; give both, or remove all --oidc flags")
-	case c.Authorization() == authz.Off:
-		return usage.Errorf("--oidc-client-id has no effect, because authorization is off; set " +
-			"--authorization enforce, or remove all --oidc flags")
+	case !c.HasLogins():
+		return usage.Errorf("--oidc-client-id has no effect, because the server has no logins; " +
+			"set --kafka-protocol sasl_ssl, or remove all --oidc flags")
 	}
 	for _, text := range o.RedirectList() {
 		u, err := url.Parse(text)

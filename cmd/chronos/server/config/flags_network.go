@@ -143,13 +143,12 @@ func (c *Config) connectionFlags() []setting {
 			"maximum size of the records in a fetch response; a larger first batch is still returned").
 			preset(api.FetchBytesMaxDefault).config("fetch.max.bytes", asInt),
 		newFlag("http-allow-remote-writes", flagvalue.Boolean(&c.HTTPRemoteWrites),
-			"accept HTTP writes (such as produce, cancel, move and pause) from other machines; a local "+
-				"reverse proxy that adds no X-Forwarded-For may allow them anyway: see docs/security/setup.md"),
+			"accept HTTP writes without a login from other machines; all but producing also need "+
+				"remote reads"),
 		&row{
-			name: "http-allow-remote-reads", isSwitch: true,
-			value: negated{flagvalue.Boolean(new(bool)), &c.HTTPLocalReads},
-			help: "let other machines read records over HTTP without a login; with false, they get " +
-				"only what --metrics-addr serves. Enforced ACLs replace this flag",
+			name: "http-allow-remote-reads", isSwitch: true, value: optionalSwitch(&c.HTTPRemoteReads),
+			help: "let other machines read records over HTTP without a login, within any enforced ACLs " +
+				"(default: only if a Kafka listener without a login is open to them)",
 		},
 		newFlag("http-max-connections",
 			flagvalue.Integer(&c.HTTPConnections, httpserver.ConnectionsMin, httpConnsMax),

@@ -38,7 +38,7 @@ type OAuth struct {
 
 // strictFlag accepts the line that chronos secure of 0.6.0 has written into each configuration.
 func strictFlag() setting {
-	value := flagvalue.Boolean(new(bool))
+	value := flagvalue.Boolean(new(true))
 	parse := value.Parse
 	value.Parse = func(text string) (bool, error) {
 		if isOn, _ := parse(text); !isOn {
@@ -167,9 +167,9 @@ func (c *Config) checkOAuth() error {
 	case !isSet:
 	case o.Issuer == "" || o.Audience == "":
 		return usage.Errorf("OAuth needs %s; give both, or remove all --oauth flags", required)
-	case !c.accepts(auth.OAuthBearer) && c.Security.OIDC.ClientID == "":
+	case !c.HasLogins() && c.Security.OIDC.ClientID == "":
 		return usage.Errorf("--oauth-issuer has no effect, because no listener offers OAUTHBEARER; set " +
-			"--kafka-protocol sasl_ssl and check --sasl-mechanisms, or remove all --oauth flags")
+			"--kafka-protocol sasl_ssl, or remove all --oauth flags")
 	}
 	_, err := o.Issuers()
 	return cmp.Or(o.checkKeySource("--"+oauthFlagPrefix), err)

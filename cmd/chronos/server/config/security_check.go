@@ -34,7 +34,7 @@ func (c *Config) checkTLS() error {
 		}
 	}
 	takesCertificates := c.hasListener(func(l Listener) bool { return l.Protocol == api.SSL }) ||
-		s.UsesHTTPS() && c.Authorization() != authz.Off
+		s.UsesHTTPS() && c.HasLogins()
 	switch certs, keys := len(s.CertFiles()), len(s.KeyFiles()); {
 	case keys > 0 && certs != keys:
 		return usage.Errorf("--tls-cert and --tls-key name different numbers of files (%d and %d); "+
@@ -55,14 +55,6 @@ func (c *Config) checkTLS() error {
 	return s.checkTLSOptions()
 }
 
-// accepts reports whether a client can authenticate with the credentials of one of the mechanisms.
-// The HTTP API accepts all credentials unless authorization is off.
-func (c *Config) accepts(mechanisms ...string) bool {
-	isListed := func(name string) bool { return slices.Contains(mechanisms, name) }
-	return c.Authorization() != authz.Off ||
-		c.hasListener(func(l Listener) bool { return slices.ContainsFunc(l.Mechanisms, isListed) })
-}
-
 func (c *Config) checkSASL() error {
 	s := &c.Security
 	known := []string{auth.SCRAMSHA256, auth.SCRAMSHA512, auth.Plain, auth.OAuthBearer}
@@ -81,9 +73,9 @@ func (c *Config) checkSASL() error {
 		return usage.Errorf(noSASL, "--max-reauth")
 	case s.MaxReauth != 0 && s.MaxReauth < time.Millisecond:
 		return usage.Errorf("--max-reauth is below 1ms; raise it, or set it to 0 for no limit")
-	case s.AdminPasswordFile != "" && !c.accepts(auth.SCRAMSHA256, auth.SCRAMSHA512, auth.Plain):
+	case s.AdminPasswordFile != "" && !c.HasLogins():
 		return usage.Errorf("--admin-password-file has no effect, because no listener asks for a " +
-			"password; set --kafka-protocol sasl_ssl and check --sasl-mechanisms, or remove the flag")
+			"password; set --kafka-protocol sasl_ssl, or remove the flag")
 	}
 	return nil
 }
@@ -126,6 +118,10 @@ func (c *Config) checkAuthorization() error {
 	case mode == authz.Enforce && c.HTTPRemoteWrites:
 		return usage.Errorf("--http-allow-remote-writes has no effect while authorization is " +
 			"enforced, because the ACLs decide who may write; remove the flag")
+	case mode != authz.Enforce && open < 0 && (c.HTTPRemoteWrites || c.HTTPRemoteReads == "true"):
+		return usage.Errorf("--http-allow-remote-reads and --http-allow-remote-writes have no effect, " +
+			"because HTTP needs a login if every Kafka listener does; remove them, and give HTTP clients " +
+			"credentials")
 	case mode == authz.Off && s.SuperUsers != "":
 		return usage.Errorf(isOff, "--super-users")
 	}
@@ -137,8 +133,8 @@ func (c *Config) checkExposure() error {
 	switch problem := c.exposure(); {
 	case problem != "" && !c.Security.Insecure:
 		return usage.Errorf("%s, or accept the risk with --insecure", problem)
-	case problem == "" && c.Security.Insecure && c.Authorization() == authz.Off:
-		// With authorization, the flag also permits credentials over plain HTTP.
+	case problem == "" && c.Security.Insecure && !c.HasLogins():
+		// With logins, the flag also permits credentials over plain HTTP.
 		return usage.Errorf("--insecure has no effect, because no other setting needs it; remove it")
 	}
 	return nil
@@ -158,13 +154,13 @@ func (c *Config) exposure() string {
 		}
 	}
 	switch k, mode := &c.Cluster, c.Authorization(); {
-	case mode == authz.Off && c.Security.UsesHTTPS() && !IsLoopback(c.HTTPAddr):
+	case !c.HasLogins() && c.Security.UsesHTTPS() && !IsLoopback(c.HTTPAddr):
 		return "--http-addr is open to other machines, and HTTPS alone authenticates no client; set " +
 			"--authorization enforce"
-	case mode == authz.Enforce && k.IsEnabled() && k.AllowPlaintext && k.Cert == "" &&
-		!IsLoopback(k.PeerAddr):
-		return "--peer-allow-plaintext lets anyone who can reach --peer-addr bypass the ACLs; give " +
-			"--peer-cert, --peer-key and --peer-ca"
+	case (mode == authz.Enforce || c.NeedsLogin()) && k.IsEnabled() && k.AllowPlaintext &&
+		k.Cert == "" && !IsLoopback(k.PeerAddr):
+		return "--peer-allow-plaintext lets anyone who can reach --peer-addr bypass the ACLs and " +
+			"logins; give --peer-cert, --peer-key and --peer-ca"
 	}
 	return ""
 }

@@ -65,6 +65,8 @@ func TestSecuritySettingsThatAreRefused(t *testing.T) {
 		{"--super-users User:a", "--super-users has no effect"},
 		{"+sasl " + local, "but --listeners (a) does not; set --authorization"},
 		{"--kafka-protocol sasl_plaintext", "give --admin-password-file or --super-users"},
+		{"+sasl --authorization off --http-allow-remote-writes", "HTTP needs a login"},
+		{"+sasl --authorization audit --http-allow-remote-reads", "HTTP needs a login"},
 		{"+sasl --http-allow-remote-writes", "--http-allow-remote-writes has no effect"},
 		{"+sasl --http-proxies proxy.test", "want an IP address"},
 		{"--insecure", "--insecure has no effect"},

@@ -29,8 +29,7 @@ type Options struct {
 	// AllowRemoteWrites also accepts anonymous commands from other machines. It has no effect if
 	// ACLs are enforced.
 	AllowRemoteWrites bool
-	// LocalReads refuses anonymous requests of other machines that could reveal data. It has no effect
-	// if ACLs are enforced.
+	// LocalReads refuses anonymous requests of other machines that could reveal data.
 	LocalReads bool
 	Logger     *zap.Logger // logs each command
 	// ClientLog gets the refusals at a user's limits. It may be nil. The API closes it.
@@ -208,6 +207,9 @@ func (a *API) handle(w http.ResponseWriter, r *http.Request, rt route) (any, err
 		return nil, problemf(kindUnavailable, "%v; the broker has not loaded the current ACLs yet, so "+
 			"try again, or authenticate as a super user", err)
 	case err != nil:
+		return nil, err
+	}
+	if err := a.guardGranted(r, caller, rt); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), classes[rt.class].wait+requestTimeout)

@@ -326,6 +326,30 @@ func TestShareGroupsHideTopics(t *testing.T) {
 	x.expect(x.as("alice", "GET /v1/shares/mailers"), 200, `"dlq.mails"`, `"lag":52`)
 }
 
+func TestAnAnonymousClientGetsNoMoreThanAtTheKafkaPort(t *testing.T) {
+	for _, test := range []struct {
+		mode          authz.Mode
+		needsLogin    bool
+		local, remote int
+	}{{authz.Off, false, 200, 401}, {authz.Audit, false, 200, 401}, {authz.Enforce, false, 200, 401}, {authz.Enforce, true, 401, 401}} {
+		x := newSecureNode(t, test.mode)
+		x.HasLogins, x.NeedsLogin = true, test.needsLogin
+		x.api = httpapi.New(httpapi.Options{Logger: zap.NewNop(), Gate: httpauth.New(x.Options), LocalReads: true})
+		x.api.Open(x.backends)
+		x.SetACLs(apitest.Allow("*", acl.Read, acl.OfTopic("*")), apitest.Allow("*", acl.Describe, acl.OfGroup("*")))
+		remote := func(user, line string) *http.Request {
+			r := x.as(user, line)
+			r.RemoteAddr = "192.0.2.7:5000"
+			return r
+		}
+		x.expect(x.as("", "GET /v1/schedules"), test.local)
+		x.expect(remote("", "GET /v1/schedules"), test.remote, "without a login")
+		x.expect(remote("alice", "GET /v1/schedules"), 200, "orders")
+		x.expect(remote("", "GET /v1/shares/mailers"), 200)
+		x.expect(remote("", "GET /v1/session"), 200, `"login":true`)
+	}
+}
+
 func TestRemoteWritesByMode(t *testing.T) {
 	for _, test := range []struct {
 		mode                  authz.Mode
@@ -382,7 +406,7 @@ func TestFailedCommandIsAudited(t *testing.T) {
 func TestSessionRoutes(t *testing.T) {
 	x := newSecureNode(t, authz.Enforce)
 	const admin = `{"principal":"User:admin","super_user":true,"authorization":"enforce",` +
-		`"cluster_operations":["Describe","Alter","Create"]}`
+		`"cluster_operations":["Describe","Alter","Create"],"login":true}`
 	login := x.expect(x.as("admin", "POST /v1/session"), 200, admin)
 	httpapi.CheckSchema(t, "Session", login.Body.Bytes())
 	withCookie := func(line string) *http.Request {

@@ -11,7 +11,6 @@
 // their own limits. See produce.go and package ingest.
 //
 // Package httpauth identifies the caller, and each route declares the ACLs that it needs. See
-// check.go. If authorization is off, commands are accepted only from the local machine, unless the
-// operator allows remote writes. They are never accepted from a cross-origin web page. See
-// guard.go.
+// check.go. Without a login, a client gets no more than at the Kafka port, unless the operator
+// allows it. Commands are never accepted from a cross-origin web page. See guard.go.
 package httpapi

@@ -14,13 +14,8 @@ var proxyHeaders = []string{
 	"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via",
 }
 
-// guard rejects requests that the user of this machine may not have authorized.
+// guard rejects a request before its ACLs are checked.
 //
-//   - Remote commands are rejected unless the operator allows them. This includes commands that a
-//     local proxy forwards. A proxy is recognized by proxyHeaders, by a non-loopback Host, or by
-//     HTTP/1.0, which other clients no longer use and nginx used by default before 1.29.7. A proxy
-//     that uses HTTP/1.1, rewrites Host and adds no headers looks like curl; the manual warns
-//     about this.
 //   - Any web page can make a browser send a command to 127.0.0.1 (CSRF). Browsers identify such
 //     requests in Sec-Fetch-Site or Origin, and guard rejects them. Other clients send neither
 //     header.
@@ -29,64 +24,104 @@ var proxyHeaders = []string{
 //     an IP address or localhost in every request over a local connection, and in every command
 //     from a browser. Gate.CheckHost covers a browser's other requests. HTTPS and credentials rule
 //     out this attack.
-//
-// ACLs replace the first rule. The audit mode refuses nothing, so there the rule still applies to
-// anonymous clients. Securing a server would otherwise begin by letting everybody write.
-//
-// The reads of a backup are guarded like commands, because they reveal all data.
+//   - An anonymous client gets no more than at the Kafka port. The audit mode refuses nothing, so it
+//     counts as no authorization. See guardAnonymous, and guardGranted for enforced ACLs.
 func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 	if refusal := a.o.Gate.CheckHost(r, c); refusal != nil {
 		return refusal
 	}
-	loopback := httpauth.IsLoopback(r)
 	mayBeRebound := c.IsAnonymous() && r.TLS == nil && !httpauth.IsAddressOrLocal(r.Host)
-	if mayBeRebound && loopback && !a.o.Gate.IsFromProxy(r) {
+	if mayBeRebound && httpauth.IsLoopback(r) && !a.o.Gate.IsFromProxy(r) {
 		return problemf(kindForbidden,
 			"host %.100q is not allowed: over a local connection use 127.0.0.1 or localhost; for a proxy on this machine, start the server with --http-proxies 127.0.0.1",
 			r.Host)
 	}
-	if a.keepsLocal(c, rt) && (!loopback || isProxied(r) || !httpauth.IsLoopbackHost(r.Host)) {
-		return problemf(kindForbidden, "the server runs with --http-allow-remote-reads=false, so it "+
-			"accepts this request only from its own machine, and not through a proxy")
+	if kind := rt.commandKind(); kind != "" {
+		command := *r
+		command.Method = http.MethodPost // Check allows every GET.
+		if http.NewCrossOriginProtection().Check(&command) != nil {
+			return problemf(kindForbidden, "cross-origin %s requests are not allowed", kind)
+		}
+		if r.Header.Get("Origin") != "" && mayBeRebound {
+			return problemf(kindForbidden, "host %.100q is not allowed, to prevent DNS rebinding: in a "+
+				"browser use the server's IP address", r.Host)
+		}
 	}
-	if !rt.mutates && rt.class != copies {
+	if !c.IsAnonymous() || rt.isPublic() || a.o.Gate.Authorizer().Mode() == authz.Enforce {
 		return nil
 	}
-	kind := "write"
-	if strings.HasPrefix(rt.path, CutsPath) {
-		kind = "backup"
-	}
-	command := *r
-	command.Method = http.MethodPost // Check allows every GET.
-	if http.NewCrossOriginProtection().Check(&command) != nil {
-		return problemf(kindForbidden, "cross-origin %s requests are not allowed", kind)
-	}
-	if r.Header.Get("Origin") != "" && mayBeRebound {
-		return problemf(kindForbidden, "host %.100q is not allowed, to prevent DNS rebinding: in a "+
-			"browser use the server's IP address", r.Host)
-	}
-	if a.o.AllowRemoteWrites || !c.IsAnonymous() || a.o.Gate.Authorizer().Mode() == authz.Enforce {
-		return nil
-	}
-	if !loopback || isProxied(r) {
-		return problemf(kindForbidden, "%s requests are accepted from this machine only, and not "+
-			"through a proxy; start the server with --http-allow-remote-writes (in a container, CHRONOS_HTTP_ALLOW_REMOTE_WRITES=true) to accept them from anyone "+
-			"who can connect", kind)
-	}
-	if !httpauth.IsLoopbackHost(r.Host) {
-		return problemf(kindForbidden, "host %.100q is not a loopback address: over a local connection "+
-			"use 127.0.0.1 or localhost, or start the server with --http-allow-remote-writes", r.Host)
-	}
-	return nil
+	return a.guardAnonymous(r, c, rt)
 }
 
-// keepsLocal reports whether --http-allow-remote-reads=false applies to a request. It covers
-// commands too, because their filters and responses reveal records.
-func (a *API) keepsLocal(c *httpauth.Caller, rt route) bool {
-	revealsNothing := rt.monitors || rt.class == produces || rt.document != nil ||
-		rt.class == logsIn || rt.path == "/v1/session"
-	return a.o.LocalReads && !revealsNothing && c.IsAnonymous() &&
-		a.o.Gate.Authorizer().Mode() != authz.Enforce
+// commandKind returns "" for a route that only reads. The reads of a backup count as commands,
+// because they reveal all data.
+func (r route) commandKind() string {
+	switch {
+	case !r.mutates && r.class != copies:
+		return ""
+	case strings.HasPrefix(r.path, CutsPath):
+		return "backup"
+	}
+	return "write"
+}
+
+// isPublic reports whether a client needs the route before its login.
+func (r route) isPublic() bool {
+	return r.document != nil || r.class == logsIn || r.path == "/v1/session"
+}
+
+const readsAdvice = "start the server with --http-allow-remote-reads (in a container, " +
+	"CHRONOS_HTTP_ALLOW_REMOTE_READS=true)"
+
+// guardAnonymous decides on an anonymous request while no ACLs are enforced. Commands other than
+// producing count as reads too, because their filters and responses reveal records.
+func (a *API) guardAnonymous(r *http.Request, c *httpauth.Caller, rt route) error {
+	if a.o.Gate.NeedsLogin() {
+		return c.Deny("the HTTP API needs a login, because every Kafka listener does")
+	}
+	if isLocal(r) {
+		return nil
+	}
+	const isClosed = "without a login, requests that can show records are accepted from this machine " +
+		"only, and not through a proxy"
+	switch kind := rt.commandKind(); {
+	case kind == "" || a.o.AllowRemoteWrites:
+	case httpauth.IsLoopback(r) && !isProxied(r):
+		return problemf(kindForbidden, "host %.100q is not a loopback address: over a local connection "+
+			"use 127.0.0.1 or localhost, or start the server with --http-allow-remote-writes", r.Host)
+	default:
+		return problemf(kindForbidden, "%s requests are accepted from this machine only, and not "+
+			"through a proxy; start the server with --http-allow-remote-writes (in a container, "+
+			"CHRONOS_HTTP_ALLOW_REMOTE_WRITES=true) to accept them from anyone who can connect", kind)
+	}
+	switch {
+	case !a.o.LocalReads || rt.monitors || rt.class == produces:
+		return nil
+	case a.o.Gate.HasLogins():
+		return c.Deny(isClosed)
+	}
+	return problemf(kindForbidden, "%s; %s to accept them from anyone who can connect", isClosed,
+		readsAdvice)
+}
+
+// guardGranted decides on a request that the ACLs allow. An anonymous client that no Kafka listener
+// would admit may only monitor, because User:* includes it, and an ACL of User:ANONYMOUS may be meant
+// for a listener on loopback.
+func (a *API) guardGranted(r *http.Request, c *httpauth.Caller, rt route) error {
+	if !c.IsAnonymous() || !a.o.LocalReads || rt.isPublic() || rt.monitors ||
+		a.o.Gate.Authorizer().Mode() != authz.Enforce || isLocal(r) && !a.o.Gate.NeedsLogin() {
+		return nil
+	}
+	return c.Deny("the ACLs of User:ANONYMOUS apply only to clients that a Kafka listener admits " +
+		"without a login, unless you " + readsAdvice)
+}
+
+// isLocal reports whether a request comes from this machine, and not through a proxy on it. A proxy
+// is recognized by proxyHeaders, by a non-loopback Host, or by HTTP/1.0, which other clients no
+// longer use and nginx used by default before 1.29.7. A proxy that uses HTTP/1.1, rewrites Host and
+// adds no headers looks like curl; the manual warns about this.
+func isLocal(r *http.Request) bool {
+	return httpauth.IsLoopback(r) && !isProxied(r) && httpauth.IsLoopbackHost(r.Host)
 }
 
 func isProxied(r *http.Request) bool {

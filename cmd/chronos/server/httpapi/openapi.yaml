@@ -6,9 +6,9 @@ info:
   description: >-
     Produce records, and inspect and manage scheduled records, share groups and the cluster.
     If authorization is on, each operation needs the ACLs in its x-permission. A refusal is 401 for
-    an anonymous client or wrong credentials, and otherwise 403. If authorization is off,
-    write requests are accepted only from the local machine, unless the server was started with
-    --http-allow-remote-writes. They are never accepted from a cross-origin web page.
+    an anonymous client or wrong credentials, and otherwise 403. A client without a login gets
+    no more than at the Kafka port, and other machines need --http-allow-remote-writes to write
+    without ACLs. Write requests are never accepted from a cross-origin web page.
     A request that fails with a 4xx status has had no effect, except for the work that its problem
     reports. Every write request can be retried, though a retry that produces records needs an
     idempotency key. Times are Unix milliseconds;
@@ -2233,7 +2233,7 @@ paths:
       tags: [security]
       x-permission: None
       summary: Show the caller's principal
-      description: If authorization is off, the server ignores credentials, and every caller is anonymous.
+      description: On a server without logins, every caller is anonymous.
       responses:
         "200": { $ref: "#/components/responses/Session" }
         default: { $ref: "#/components/responses/Problem" }
@@ -2244,7 +2244,7 @@ paths:
       summary: Exchange a password or a token for a session cookie
       description: >-
         The session is valid at every broker. It ends after eight hours, when the password changes,
-        when the token expires, or when this broker stops. If authorization is off, the response is 409.
+        when the token expires, or when this broker stops. On a server without logins, the response is 409.
         Behind a proxy with its own login, send the credentials in the header Chronos-Authorization.
       security: [{ password: [] }, { token: [] }]
       responses:
@@ -2575,6 +2575,7 @@ components:
         unfinished_restore:
           type: boolean
           description: Deliveries are held after a restore. Absent otherwise, and without Describe on the cluster
+        login: { type: boolean, description: The server checks credentials. Absent otherwise }
         oidc: { type: boolean, description: The server has an OpenID Connect login. Absent otherwise }
     OIDCLogin:
       type: object

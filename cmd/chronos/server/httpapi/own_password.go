@@ -19,7 +19,7 @@ type OwnPassword struct {
 // certificate with a stored user's name, must not be enough to take over that user.
 func withPassword(c *call) error {
 	if c.authorizer().Mode() == authz.Off {
-		return problemf(kindRefused, "authorization is off, so there are no users")
+		return problemf(kindRefused, "authorization is off, so no password can be changed")
 	}
 	if c.caller.PasswordLogin() == nil {
 		return c.caller.Deny("send the current password in the header Authorization: Basic")

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"github.com/chronosdb/chronosdb/kafkaproto/audit"
-	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 )
 
@@ -17,6 +16,8 @@ type Session struct {
 	// UnfinishedRestore is set while deliveries are held after a restore. It needs Describe on the
 	// cluster.
 	UnfinishedRestore bool `json:"unfinished_restore,omitempty"`
+	// OffersLogin is set if the server checks credentials.
+	OffersLogin bool `json:"login,omitempty"`
 	// OffersOIDC is set if the server has an OpenID Connect login.
 	OffersOIDC bool `json:"oidc,omitempty"`
 }
@@ -26,7 +27,7 @@ func (c *call) sessionOf(client audit.Client) Session {
 	s := Session{
 		Principal: client.Principal, Groups: client.Groups.Names(), IsSuperUser: a.IsExempt(client),
 		Authorization: a.Mode().String(), ClusterOperations: []string{},
-		OffersOIDC:        c.api.o.Gate.HasOIDC(),
+		OffersLogin: c.api.o.Gate.HasLogins(), OffersOIDC: c.api.o.Gate.HasOIDC(),
 		UnfinishedRestore: c.Schedules.IsHeld() && a.Visible(client, acl.Describe, acl.OfCluster()),
 	}
 	for _, op := range []acl.Operation{acl.Describe, acl.Alter, acl.Create} {
@@ -41,8 +42,8 @@ func showSession(c *call) (any, error) { return c.sessionOf(c.caller.Client), ni
 
 // logIn exchanges the password or token in the Authorization header for a session cookie.
 func logIn(c *call) (any, error) {
-	if c.authorizer().Mode() == authz.Off {
-		return nil, problemf(kindRefused, "authorization is off, so no login is needed")
+	if !c.api.o.Gate.HasLogins() {
+		return nil, problemf(kindRefused, "the server has no logins, so none is needed")
 	}
 	if refusal := c.api.o.Gate.LogIn(c.writer, c.request, c.caller); refusal != nil {
 		return nil, refusal

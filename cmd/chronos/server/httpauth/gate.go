@@ -29,10 +29,13 @@ const listenerName = "http"
 
 // Options configures a Gate. The zero value has authorization off.
 type Options struct {
-	// Authenticator is required unless authorization is off.
+	// Authenticator is required if the gate has logins.
 	Authenticator *auth.Authenticator
 	Authorizer    *authz.Authorizer
 	Audit         *audit.Log
+	// HasLogins makes the gate check credentials even if authorization is off. NeedsLogin says that
+	// every Kafka listener needs a login.
+	HasLogins, NeedsLogin bool
 	// Proxies holds the addresses from which X-Forwarded-For and X-Forwarded-Proto are trusted.
 	Proxies []netip.Prefix
 	// Insecure accepts credentials without TLS from any address.
@@ -74,6 +77,12 @@ func (g *Gate) Authorizer() *authz.Authorizer { return g.o.Authorizer }
 // Audit returns the audit log, which may be nil.
 func (g *Gate) Audit() *audit.Log { return g.o.Audit }
 
+// HasLogins reports whether the gate checks credentials.
+func (g *Gate) HasLogins() bool { return g.o.HasLogins || g.o.Authorizer.Mode() != authz.Off }
+
+// NeedsLogin reports whether every Kafka listener needs a login.
+func (g *Gate) NeedsLogin() bool { return g.o.NeedsLogin }
+
 // Caller is the sender of a request.
 type Caller struct {
 	audit.Client
@@ -95,14 +104,14 @@ func (c *Caller) PasswordLogin() *auth.Identity {
 // certificate, whichever comes first in that order. A request without any of them is anonymous.
 // With a refusal, Identify also returns an anonymous caller. See also AuthorizationHeader.
 //
-// If authorization is off, credentials are ignored, because they may be meant for a proxy.
+// A server without logins cannot check credentials, which may be meant for a proxy.
 func (g *Gate) Identify(r *http.Request) (*Caller, *Refusal) {
 	addr, refusal := g.clientAddr(r)
 	c := &Caller{Client: audit.Client{
 		Principal: acl.Anonymous, Addr: addr, Listener: listenerName, ClientID: r.UserAgent(),
 		API: r.Pattern,
 	}}
-	if refusal != nil || g.o.Authorizer.Mode() == authz.Off {
+	if refusal != nil || !g.HasLogins() {
 		return c, refusal
 	}
 	header, id, hasSession := g.credentialsOf(r)

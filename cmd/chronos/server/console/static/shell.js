@@ -38,7 +38,7 @@ export function closeMenu() {
 
 /** @param {Session | undefined} session */
 function account(session) {
-  if (!session || session.authorization === 'off') return false;
+  if (!session?.login) return false;
   if (session.principal === anonymous) return linkButton('Log in', href(['login']), 'small');
   const logOut = act(async () => {
     await remove('/v1/session');

@@ -14,7 +14,7 @@ import { empty, link, notice } from '../lib/widgets.js';
  */
 export function withoutAuthorization(title) {
   const body = empty(
-    'Authorization is off, so this server has no logins, users or ACLs.',
+    'Authorization is off, so this server has no ACLs, and manages no users.',
     'To turn on TLS, users and ACLs, start with this command:',
     'chronos secure ./sec --host localhost',
   );
@@ -35,7 +35,7 @@ function singleSignOn() {
 
 /** @type {import('../lib/page.js').Page} */
 export async function loginPage({ query, session }) {
-  if (session.authorization === 'off') return withoutAuthorization('Log in');
+  if (!session.login) return withoutAuthorization('Log in');
   const usesToken = query['login'] === 'token';
   const onsubmit = submitting(async (values) => {
     const token = values('token')
