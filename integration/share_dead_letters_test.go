@@ -88,7 +88,7 @@ func TestShareLettersWait(t *testing.T) {
 	}
 }
 
-func TestShareLetterIsTooLarge(t *testing.T) {
+func TestShareLetterExceedsTheLimitOfItsTopic(t *testing.T) {
 	t.Parallel()
 	q := newRawQueue(t, sharedAddr(t), dlqTopicConfig, "dlq."+topicName(t))
 	q.create("dlq."+q.name, dlqEnableConfig, "true", "max.message.bytes", "2000")
@@ -98,8 +98,7 @@ func TestShareLetterIsTooLarge(t *testing.T) {
 	a := q.join("a")
 	q.expect("rejecting", a.acquire(3)+" "+a.ack(ackRange(0, 2, ackReject)), "0-2#1 ok")
 	q.awaitOffsets("start 3 lag 0")
-	q.wantDeadLetters("0:"+rejectedAt(0), rejectedAt(1)+" record.omitted=the dead-letter topic has refused it",
-		"2:"+rejectedAt(2))
+	q.wantDeadLetters("0:"+rejectedAt(0), "1:hmyqehma"+rejectedAt(1), "2:"+rejectedAt(2))
 }
 
 func TestShareLetterTopicIsCreated(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"os/exec"
 	"slices"
@@ -396,20 +395,19 @@ func TestInterruptedRedrive(t *testing.T) {
 		}
 	}
 	run(false, "", "queue", "create", "jobs")
-	run(false, "", "topic", "alter", "jobs", "--config", "max.message.bytes=1000",
-		"--config", "chronos.dedup.ttl.ms=3600000")
-	large := make([]byte, 2000)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(large) // Compression must not make the record fit.
-	d.produce(d.deadLetter(10, "k", "small"), d.deadLetter(11, "k", string(large)), d.deadLetter(12, "k", "last"))
+	run(false, "", "topic", "alter", "jobs", "--config", "chronos.schedule.max.pending=0",
+		"--config", "chronos.schedule.header.ts=due", "--config", "chronos.dedup.ttl.ms=3600000")
+	d.produce(d.deadLetter(9, "j", "", dueInAnHour()), d.deadLetter(10, "k", fullBatch),
+		d.deadLetter(11, "k", "", dueInAnHour()), d.deadLetter(12, "k", "last"))
 
 	// A redrive that has sent nothing leaves no doubt.
-	run(true, "cannot redrive the record from offset 11", d.job("retry", "0/11")...)
-	run(false, `"message":""}`, d.job("job", "0/11", "-o", "json")...)
-	for range 2 { // The topic discards the second copy of "small".
-		run(true, "cannot redrive the record from offset 11", d.redrive("--key", "k")...)
+	run(true, "too many pending records", d.redrive("--key", "j", "--all-groups")...)
+	run(false, `"message":""}`, d.job("job", "0/9", "-o", "json")...)
+	run(false, "dropped", d.job("drop", "0/9")...)
+	for range 2 { // The topic discards the second copy of the first job.
+		run(true, "too many pending records", d.redrive("--key", "k", "--all-groups")...)
 	}
 	run(true, "a redrive may be sending the job right now", d.job("drop", "0/10")...)
-	run(false, "", "topic", "alter", "jobs", "--config", "max.message.bytes=100000")
 	s.Advance(2 * time.Hour)
 	run(true, "offset 10 of jobs-0: an interrupted redrive may have sent the job", d.redrive()...)
 	run(false, "unconfirmed", d.job("job", "0/10")...)
@@ -418,26 +416,31 @@ func TestInterruptedRedrive(t *testing.T) {
 	run(false, "lag 3;", "share", "describe", d.group)
 }
 
+// fullBatch is a value that a redrive sends in a batch of its own.
+var fullBatch = strings.Repeat("x", 256<<10)
+
+// dueInAnHour returns a header with which a redrive for all groups schedules its record, if the
+// topic has that alias. A limit on pending records then interrupts the redrive.
+func dueInAnHour() string { return fmt.Sprint("due=", time.Now().Add(time.Hour).UnixMilli()) }
+
 // testRepeatedRedriveFailures fails one redrive many times, as the command's retries do while a
 // partition has no leader. Each attempt claims 1,000 separate dead letters.
 func testRepeatedRedriveFailures(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers)
-	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=1000")
+	d.must("topic", "alter", d.topic, "--config", "chronos.schedule.max.pending=0",
+		"--config", "chronos.schedule.header.ts=due")
 	d.configure("share.delivery.count.limit=3")
 	d.create()
-	large := make([]byte, 2000)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(large) // Compression must not make the record fit.
 	var letters []*kgo.Record
 	for i := range 2000 {
 		letters = append(letters, d.deadLetter(i, fmt.Sprint(i%2), ""))
 	}
-	letters[2].Value = large
+	letters[0], letters[2] = d.deadLetter(0, "0", fullBatch), d.deadLetter(2, "0", "", dueInAnHour())
 	d.produce(letters...)
 	for range 12 {
-		d.wantFailure("cannot redrive the record from offset 2", d.redrive("--key", "0", "--rate", "0")...)
+		d.wantFailure("too many pending records", d.redrive("--key", "0", "--rate", "0", "--all-groups")...)
 	}
 	d.want(`"unconfirmed":true`, "share", "jobs", d.group, "--state", "dead", "-n", "1", "-o", "json")
-	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=1000000")
 	d.eventually(func() error { return d.command(d.redrive("--key", "0", "--rate", "0")...).Run() })
 	if ready := len(d.jobs("--state", "ready", "-n", "2000")); ready != 1000 {
 		t.Errorf("%d jobs are ready", ready)

@@ -470,36 +470,48 @@ func testShareRedrive(t *testing.T, brokers []*harness.Server, copies bool) {
 	d.want("lag 0", "share", "describe", d.group)
 }
 
-// testShareCompressedRedrive redrives a job that fits max.message.bytes only when it is compressed.
+// testShareCompressedRedrive lets two jobs die and come back twice. One fits max.message.bytes only
+// when it is compressed, and the other one exceeds a limit that was lowered later.
 func testShareCompressedRedrive(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers)
-	client := newClient(t, brokers[0].Addr(), kgo.ProducerBatchMaxBytes(4<<20),
-		kgo.ProducerBatchCompression(kgo.GzipCompression()))
-	produceSync(t, client, &kgo.Record{Topic: d.topic, Value: make([]byte, 2_000_000)})
-	d.work("echo $(wc -c); exit 65", "2000000")
-	d.awaitDeadLetters(1)
-	d.want("redriven: 1 record", "share", "redrive", d.group)
-	d.work("echo $(wc -c)", "2000000")
+	client := newClient(t, brokers[0].Addr(), kgo.ProducerBatchMaxBytes(8<<20),
+		kgo.ProducerBatchCompression(kgo.GzipCompression()), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	noise := make([]byte, 1_048_000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+	produceSync(t, client, &kgo.Record{Topic: d.topic, Value: make([]byte, 5_000_000)})
+	produceSync(t, client, &kgo.Record{Topic: d.topic, Value: noise})
+	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=1000",
+		"--config", "max.decompressed.message.bytes=1000")
+	for deaths := range 2 {
+		d.work("echo $(wc -c); exit 65", "1048000", "5000000")
+		d.awaitDeadLetters(2 + 2*deaths)
+		d.want("redriven: 2 records", "share", "redrive", d.group)
+	}
+	d.work("echo $(wc -c)", "1048000", "5000000")
+	for _, r := range storedRecords(t, brokers[0].Addr(), "dlq."+d.topic, 4) {
+		if len(r.Value) < len(noise) {
+			t.Errorf("a dead letter has %d bytes, and the headers %q", len(r.Value), r.Headers)
+		}
+	}
 }
 
-// testShareRejectedRedrive checks that a redrive names a record that the topic rejects, and that a
-// retry sends no record twice.
+// testShareRejectedRedrive checks that a redrive names a record that the topic rejects and sends the
+// others, and that a retry sends no record twice.
 func testShareRejectedRedrive(t *testing.T, brokers []*harness.Server) {
 	d := newShareOperator(t, brokers)
-	for _, size := range []int{1, 2000, 3} {
-		value := make([]byte, size)
-		_, _ = rand.NewChaCha8([32]byte{}).Read(value) // Compression must not make the record fit.
-		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Value: value})
+	for _, key := range [][]byte{[]byte("a"), nil, []byte("c")} {
+		produceSync(t, d.client, &kgo.Record{Topic: d.topic, Key: key, Value: append([]byte("v"), key...)})
 	}
-	d.work("echo $(wc -c); exit 65", "1", "2000", "3")
+	d.work("echo $(cat); exit 65", "v", "va", "vc")
 	d.awaitDeadLetters(3)
-	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=1000")
+	d.must("topic", "alter", d.topic, "--config", "cleanup.policy=compact")
 	d.configure("share.delivery.count.limit=3")
-	d.wantFailure("cannot redrive the record from offset 1 of "+d.topic+"-0;", "share", "redrive", d.group)
-	d.must("topic", "alter", d.topic, "--config", "max.message.bytes=100000")
+	d.want(d.topic+"-0 refuses the record from offset 1 (", "share", "redrive", d.group, "--rate", "1")
+	d.work("echo $(cat)", "va", "vc")
+	d.must("topic", "alter", d.topic, "--config", "cleanup.policy=delete")
 	d.configure("share.delivery.count.limit=4")
-	d.want("remaining: 0", "share", "redrive", d.group)
-	d.work("echo $(wc -c)", "1", "2000", "3")
+	d.want("redriven: 1 record", "share", "redrive", d.group)
+	d.work("echo $(cat)", "v")
 	d.want("lag 0", "share", "describe", d.group)
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -125,6 +126,19 @@ func Copy(j *Job, id string, now batch.UnixMs) batch.RecordFields {
 	}
 	f.Headers = append(f.Headers, batch.Header{Key: batch.HeaderMessageID, Value: []byte(id)})
 	return f
+}
+
+// uncompressedBytesMax is a little more than a topic accepts by default.
+const uncompressedBytesMax = 1<<20 + 64<<10
+
+// Pack builds a batch of dead letters or of redriven records. It compresses a large one, because a
+// record may have been accepted with a hundredth of its size. Every consumer can read gzip.
+func Pack(builder *batch.Builder) (batch.Batch, error) {
+	b, err := builder.Build(nil)
+	if err != nil || len(b) <= uncompressedBytesMax {
+		return b, err
+	}
+	return batch.Recompress(b, compression.Gzip, 0, len(b))
 }
 
 // Read decodes the dead-letter headers of r. It returns false if r is not a dead letter.

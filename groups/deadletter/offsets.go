@@ -59,6 +59,15 @@ func (o Offsets) below(end batch.Offset) (kept Offsets) {
 	return kept
 }
 
+// Without returns the set without one offset.
+func (o Offsets) Without(offset batch.Offset) Offsets {
+	parts := []Offsets{o.below(offset)}
+	for _, s := range o.from(offset) {
+		parts = append(parts, Range(max(s.first, offset+1), s.end))
+	}
+	return Union(parts...)
+}
+
 // Skip returns the first offset from the given one on that is not in the set.
 func (o Offsets) Skip(offset batch.Offset) batch.Offset {
 	if rest := o.from(offset); len(rest) > 0 && rest[0].first <= offset {

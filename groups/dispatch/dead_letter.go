@@ -136,9 +136,9 @@ func (g *group) nextDeadLetterTask(q *queue) *deadLetterTask {
 }
 
 // write writes dead letters for a prefix of the task's records and returns their number. If the
-// topic rejects a batch for its size or content, write halves the batch until it has isolated the
-// offending record. That dead letter is written without the original record, so that it does not
-// block the later ones.
+// topic rejects a batch for its headers, write halves the batch until it has isolated the offending
+// record. That dead letter only points to the original record, so that it does not block the later
+// ones.
 func (t *deadLetterTask) write() (written int, err error) {
 	omitted := ""
 	if len(t.dead) == 0 {
@@ -148,14 +148,14 @@ func (t *deadLetterTask) write() (written int, err error) {
 		omitted = omittedByConfig
 	}
 	for n := len(t.dead); n > 0; n = written / 2 {
-		if written, err = t.writeBatch(t.dead[:n], omitted, false); err == nil {
+		if written, err = t.writeBatch(t.dead[:n], omitted); err == nil {
 			return written, nil
 		} else if !errors.Is(err, ErrLetterRejected) {
 			return 0, err
 		}
 	}
 	rejection := err
-	if _, err = t.writeBatch(t.dead[:1], cmp.Or(omitted, omittedRejected), true); err != nil {
+	if _, err = t.writeBatch(t.dead[:1], cmp.Or(omitted, omittedRejected)); err != nil {
 		return 0, err
 	}
 	t.g.d.o.Logger.Warn("the dead-letter topic rejected the record; wrote a dead letter without the "+
@@ -166,14 +166,11 @@ func (t *deadLetterTask) write() (written int, err error) {
 }
 
 // writeBatch writes one batch of dead letters and returns how many it contained, even if the append
-// fails. If omitted is not empty, it gives the reason for leaving out the original records. isKeyed
-// gives each dead letter a key, which a compacted topic requires.
-func (t *deadLetterTask) writeBatch(
-	dead []ledger.Dead, omitted string, isKeyed bool,
-) (tried int, err error) {
+// fails. If omitted is not empty, it gives the reason for leaving out the original records.
+func (t *deadLetterTask) writeBatch(dead []ledger.Dead, omitted string) (tried int, err error) {
 	now := t.g.d.now().Now
 	w := letterBuilder{
-		deadLetterTask: t, dead: dead, now: now, isKeyed: isKeyed,
+		deadLetterTask: t, dead: dead, now: now,
 		builder: batch.NewBuilder(batch.BuilderOptions{BaseTimestamp: now}.NoProducer()),
 	}
 	for w.canAdd() {
@@ -185,7 +182,7 @@ func (t *deadLetterTask) writeBatch(
 			return 0, err
 		}
 	}
-	built, err := w.builder.Build(nil)
+	built, err := deadletter.Pack(w.builder)
 	if err = errors.Join(w.err, err); err != nil {
 		return 0, err
 	}
@@ -202,7 +199,6 @@ type letterBuilder struct {
 	*deadLetterTask
 	dead    []ledger.Dead // records not yet added to the batch
 	now     batch.UnixMs
-	isKeyed bool // use the message ID as the record key
 	builder *batch.Builder
 	buffer  []byte
 	err     error
@@ -246,17 +242,11 @@ func (w *letterBuilder) add(j deadletter.Job, omitted string) {
 		Message: deadletter.Exhausted, Omitted: omitted, TopicID: deadletter.TopicID(p.Topic),
 		Baseline: w.q.baseline,
 	}
-	if !w.isKeyed { // The topic may have refused the dead letter because of the reason's size.
-		l.Reason, _ = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)
-	}
+	l.Reason, _ = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)
 	if d.Phase == share.Rejected {
 		l.Message = deadletter.Rejected
 	}
 	id := deadletter.ID(w.q.stateEpoch, d.Offset)
-	fields := l.Fields(&j, id, w.now)
-	if w.isKeyed {
-		fields.Key = []byte(id)
-	}
-	w.err = w.builder.Append(fields)
+	w.err = w.builder.Append(l.Fields(&j, id, w.now))
 	w.dead = w.dead[1:]
 }

@@ -233,12 +233,15 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 			metadata.ConfigDeadLetterQueue)
 	}
 	ack, err := p.Append(ctx, q.Batch,
-		partition.AppendOptions{Origin: partition.NewOrigin(), AllReplicas: true})
+		partition.AppendOptions{Origin: partition.NewOrigin(), AllReplicas: true, IsCopy: true})
 	var control *batch.ControlError
 	for _, refusal := range permanentErrors {
 		if errors.Is(err, refusal) || errors.As(err, &control) {
 			return none{}, fmt.Errorf("%w: %w", dispatch.ErrLetterRejected, err)
 		}
+	}
+	if errors.Is(err, partition.ErrTooManyPending) {
+		err = fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if err != nil {
 		return none{}, err

@@ -43,6 +43,15 @@ func LimitsOf(b batch.Batch, cfg *metadata.TopicConfig) Limits {
 	return l
 }
 
+// LimitsOfCopy returns the limits of a batch in which the server copies accepted records. They
+// leave room for the headers that it adds to the largest record that any topic accepts.
+func LimitsOfCopy() Limits {
+	return Limits{
+		Bytes: math.MaxInt, inflatedMax: StoredBytesMax, InflatedBytes: StoredBytesMax,
+		headers: 2 * headersMax,
+	}
+}
+
 // LimitsOfAccepted returns the limits for a part of a batch that has already been accepted. Only
 // the hard limit on the decompressed size applies.
 func LimitsOfAccepted(whole Limits) Limits {

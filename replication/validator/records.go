@@ -20,6 +20,7 @@ type RecordRules struct {
 	Clock     *clock.Guard
 	Now       clock.UnixMs
 	Partition interface{ Name() string }
+	IsCopy    bool // the server copies accepted records, whose sizes and timestamps are not limited
 }
 
 // CheckRecords applies the topic's rules for single records. sum is nil if the batch has not been
@@ -59,7 +60,7 @@ func (r RecordRules) checkRecord(b batch.Batch, record batch.Record, bytes int) 
 }
 
 func (r RecordRules) checkSize(b batch.Batch, bytes int) error {
-	if b.Codec() == compression.None || int64(bytes) <= r.Config.MaxDecompressedBytes {
+	if r.IsCopy || b.Codec() == compression.None || int64(bytes) <= r.Config.MaxDecompressedBytes {
 		return nil
 	}
 	return fmt.Errorf("%w: it has %d bytes, the topic's %s is %d", batch.ErrInvalid, bytes,
@@ -67,6 +68,9 @@ func (r RecordRules) checkSize(b batch.Batch, bytes int) error {
 }
 
 func (r RecordRules) checkTimes(earliest, latest clock.UnixMs) error {
+	if r.IsCopy {
+		return nil
+	}
 	return checkTimestamps(r.Clock, [2]clock.UnixMs{earliest, latest}, r.Config, r.Now)
 }
 

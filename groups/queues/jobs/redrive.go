@@ -17,7 +17,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/compression"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/validator"
@@ -410,7 +409,7 @@ func (s *redriveStep) commit() (err error) {
 		return err
 	}
 	if err = s.send(); err == nil {
-		err = s.change(s.p, deadletter.Change{Done: done, Release: claim.ID})
+		err = s.change(s.p, deadletter.Change{Done: deadletter.Union(s.runs...), Release: claim.ID})
 	}
 	switch {
 	case err == nil:
@@ -467,12 +466,7 @@ func (s *redriveStep) withoutRetry(err error, topic string) error {
 		queues.ErrRefused, cause, topic)
 }
 
-// redriveCodecs are tried in order on a record that its partition rejects, because the record may
-// fit max.message.bytes only when compressed. Zstd comes last because old consumers cannot read it.
-var redriveCodecs = []compression.Codec{compression.None, compression.Gzip, compression.Zstd}
-
-// send appends the buffered records. If a partition rejects a batch, send retries with one record
-// per batch, and then with compression.
+// send appends the buffered records.
 func (s *redriveStep) send() error {
 	options := batch.BuilderOptions{BaseTimestamp: s.n.now()}.NoProducer()
 	if !s.o.AllGroups {
@@ -485,39 +479,55 @@ func (s *redriveStep) send() error {
 		byPartition[r.to] = append(byPartition[r.to], r)
 	}
 	for to, records := range byPartition {
-		for bytesMax, codecs := redriveBatchBytes, redriveCodecs; len(records) > 0; {
-			options.Codec = codecs[0]
-			builder := batch.NewBuilder(options)
-			for n := 0; n < len(records) && (n == 0 || builder.Len() < bytesMax); n++ {
-				if err := builder.Append(records[n].RecordFields); err != nil {
-					return err
-				}
-			}
-			b, err := builder.Build(nil)
-			if err == nil {
-				err = s.n.AppendRedriven(s.ctx, s.group, to, b, originalsOf(records[:builder.Count()]))
-			}
-			if err == nil {
-				s.o.Charge.add(len(b))
-			}
-			switch isRefused := errors.Is(err, dispatch.ErrLetterRejected); {
-			case isRefused && builder.Count() > 1:
-				bytesMax = 0
-			case isRefused && len(codecs) > 1:
-				bytesMax, codecs = 0, codecs[1:]
-			case isRefused:
-				return fmt.Errorf("%w: cannot redrive the record from offset %d of %s-%d; change the topic's "+
-					"config so that it accepts the record: %w", queues.ErrRefused, records[0].offset,
-					records[0].topic.Name, to.Index, err)
-			case err != nil:
-				return err
-			default:
-				s.sent, records = s.sent+int64(builder.Count()), records[builder.Count():]
-				codecs = redriveCodecs
-			}
+		if err := s.sendTo(to, records, options); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// sendTo appends the records of one partition. If that rejects a batch, sendTo goes on with one
+// record per batch.
+func (s *redriveStep) sendTo(
+	to share.Partition, records []redriveRecord, options batch.BuilderOptions,
+) error {
+	for bytesMax := redriveBatchBytes; len(records) > 0; {
+		builder := batch.NewBuilder(options)
+		for n := 0; n < len(records) && (n == 0 || builder.Len() < bytesMax); n++ {
+			if err := builder.Append(records[n].RecordFields); err != nil {
+				return err
+			}
+		}
+		b, err := deadletter.Pack(builder)
+		if err == nil {
+			err = s.n.AppendRedriven(s.ctx, s.group, to, b, originalsOf(records[:builder.Count()]))
+		}
+		switch isRefused := errors.Is(err, dispatch.ErrLetterRejected); {
+		case isRefused && builder.Count() > 1:
+			bytesMax = 0
+		case isRefused:
+			s.keepDead(&records[0], err)
+			records = records[1:]
+		case err != nil:
+			return err
+		default:
+			s.o.Charge.add(len(b))
+			s.sent, records = s.sent+int64(builder.Count()), records[builder.Count():]
+		}
+	}
+	return nil
+}
+
+// keepDead takes a record that its topic has refused out of the step. It does not count toward the
+// limit, or each call with a low limit would end at it.
+func (s *redriveStep) keepDead(r *redriveRecord, refusal error) {
+	s.runs = slices.DeleteFunc([]deadletter.Offsets{deadletter.Union(s.runs...).Without(r.at)},
+		deadletter.Offsets.IsEmpty)
+	s.Unreachable, s.o.Limit = s.Unreachable+1, s.o.Limit+1
+	cause := strings.TrimPrefix(refusal.Error(), dispatch.ErrLetterRejected.Error()+": ")
+	s.Obstacle = cmp.Or(s.Obstacle, fmt.Sprintf("A dead job stays in the list, because %s-%d refuses "+
+		"the record from offset %d (%s); change the topic's config, or drop the job.",
+		r.topic.Name, r.to.Index, r.offset, cause))
 }
 
 // originalsOf returns the offsets of the records that have a history, by message ID.
