@@ -161,9 +161,11 @@ func start(t *testing.T, dir string, args ...string) *serverProcess {
 
 // serveArgs returns the arguments for a server that listens on free ports.
 func serveArgs(dir string, args ...string) []string {
-	args = append([]string{"serve", "--data-dir", dir, "--kafka-addr", "127.0.0.1:0"}, args...)
-	if !strings.Contains(strings.Join(args, " "), "--http-addr") {
-		args = append(args, "--http-addr", "127.0.0.1:0")
+	args = append([]string{"serve", "--data-dir", dir}, args...)
+	for _, flag := range []string{"--kafka-addr", "--http-addr"} {
+		if !strings.Contains(strings.Join(args, " "), flag) {
+			args = append(args, flag, "127.0.0.1:0")
+		}
 	}
 	return args
 }

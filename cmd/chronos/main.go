@@ -32,7 +32,11 @@ func main() {
 		}
 		os.Exit(code)
 	}
-	cmd, err := newRoot().ExecuteC()
+	root := newRoot()
+	if err := usage.CheckRepeats(root, os.Args[1:]); err != nil {
+		exitWithError(os.Stderr, err)
+	}
+	cmd, err := root.ExecuteC()
 	if err != nil {
 		exitWithError(cmd.ErrOrStderr(), err)
 	}

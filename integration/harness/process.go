@@ -68,7 +68,7 @@ func (l Launch) Start() (*Process, error) {
 // Spawn starts the program without waiting for it to become ready.
 func (l Launch) Spawn() (*Process, error) {
 	p := &Process{launch: l, logs: &logBuffer{}, exited: make(chan struct{})}
-	p.cmd = exec.Command(l.Binary, l.Args...)
+	p.cmd = exec.Command(l.Binary, withLastFlags(l.Args)...)
 	p.cmd.SysProcAttr = NewGroup()
 	p.cmd.Env = append(os.Environ(), l.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = p.logs, p.logs

@@ -124,6 +124,10 @@ func ParseConfigs(words []string) (map[string]*string, error) {
 		if name = strings.TrimSpace(name); !ok || name == "" {
 			return nil, usage.Errorf("--config must be name=value, not %q", word)
 		}
+		if earlier := set[name]; earlier != nil && *earlier != value {
+			return nil, usage.Errorf("--config %s is given as %q and as %q, and only one can apply; give "+
+				"it once", name, *earlier, value)
+		}
 		set[name] = &value
 	}
 	return set, nil
@@ -168,7 +172,8 @@ func (t *topicCommand) newList() *cobra.Command {
 
 func (t *topicCommand) newAlter() *cobra.Command {
 	partitions, pairs, defaults := int32(0), []string(nil), []string(nil)
-	cmd := t.NewAdminCommand(&cobra.Command{
+	var cmd *cobra.Command
+	cmd = t.NewAdminCommand(&cobra.Command{
 		Use:   "alter TOPIC...",
 		Short: "Add partitions to topics or change their configs",
 		Example: "  chronos topic alter orders --partitions 8\n" +
@@ -180,6 +185,9 @@ func (t *topicCommand) newAlter() *cobra.Command {
 			return err
 		}
 		change := configs.Change{Kind: configs.Topic, Set: set, Defaults: defaults}
+		if cmd.Flags().Changed("partitions") && partitions < 1 {
+			return usage.Errorf("--partitions is %d; give the new total, or leave the flag out", partitions)
+		}
 		if len(set)+len(defaults) == 0 && partitions == 0 {
 			return usage.Errorf("topic alter requires --partitions, --config or --default")
 		}

@@ -79,6 +79,7 @@ func (f *listFlags) add(target *[]int32, name, shorthand, help string) {
 			return numbers, err
 		},
 	}, name, shorthand, help)
+	usage.MarkRepeatable(f.cmd.Flags(), name)
 }
 
 // resolve fills the targets, and returns the arguments that belong to no list. args may begin with

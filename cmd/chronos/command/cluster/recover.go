@@ -58,6 +58,7 @@ func lostFlag(cmd *cobra.Command, lost *[]int32) {
 			return nodes, nil
 		},
 	}, "lost", "node IDs of the permanently lost brokers, such as 2,3")
+	usage.MarkRepeatable(cmd.Flags(), "lost")
 }
 
 func nodeList(nodes []int32) string {

@@ -36,7 +36,8 @@ interface Addresses {
 const START_MS = 60_000;
 const ADVANCE_MS = 300_000;
 const OUTPUT_CHARACTERS_MAX = 4000;
-const FLAGS = '--dev --kafka-addr 127.0.0.1:0 --http-addr 127.0.0.1:0 --log-format json';
+/** A flag overrides a variable, but not an earlier flag. */
+const ADDRESSES = { CHRONOS_KAFKA_ADDR: '127.0.0.1:0', CHRONOS_HTTP_ADDR: '127.0.0.1:0' };
 
 /** The servers that end with this process, if a test does not close them. */
 const running = new Set<ChildProcess>();
@@ -48,8 +49,8 @@ export async function startServer(options: ServerOptions = {}): Promise<TestServ
   const { binary = 'chronos', args = [], logger } = options;
   // The settings of a developer's own server must not reach this one.
   const env = Object.entries(process.env).filter(([name]) => !name.startsWith('CHRONOS_'));
-  const server = spawn(binary, ['serve', ...FLAGS.split(' '), ...args], {
-    env: Object.fromEntries(env),
+  const server = spawn(binary, ['serve', '--dev', '--log-format=json', ...args], {
+    env: { ...Object.fromEntries(env), ...ADDRESSES },
     stdio: ['ignore', 'ignore', 'pipe'],
   });
   running.add(server);

@@ -16,6 +16,9 @@
 {{- if ne .Values.external.type "None" }}
   {{- $owned = concat $owned (list "listeners" "advertised-listeners") }}
 {{- end }}
+{{- if .Values.metricsPort }}
+  {{- $owned = append $owned "metrics-addr" }}
+{{- end }}
 {{- $remote := include "chronosdb.remote" . | fromJson }}
 {{- $owned = concat $owned (keys $remote.flags) }}
 {{- range $flag, $value := .Values.config }}

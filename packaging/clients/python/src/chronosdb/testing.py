@@ -26,12 +26,14 @@ class Server:
                 "the test server needs the program chronos on the PATH; install ChronosDB's "
                 "package, or run CGO_ENABLED=0 go install ./cmd/chronos in a clone"
             )
-        addresses = ["--kafka-addr", "127.0.0.1:0", "--http-addr", "127.0.0.1:0"]
+        # The settings of a developer's own server must not reach this one.
+        env = {k: v for k, v in os.environ.items() if not k.startswith("CHRONOS_")}
+        # A flag overrides a variable, but not an earlier flag.
+        env["CHRONOS_KAFKA_ADDR"] = env["CHRONOS_HTTP_ADDR"] = "127.0.0.1:0"
         with tempfile.TemporaryFile("w+") as errors:
             self._process = subprocess.Popen(
-                [program, "serve", "--dev", *addresses, *flags],
-                # These variables are the settings of the developer's own server.
-                env={k: v for k, v in os.environ.items() if not k.startswith("CHRONOS_")},
+                [program, "serve", "--dev", *flags],
+                env=env,
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=errors,
