@@ -26,7 +26,8 @@ func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnl
 		}
 		_, next, err := metadata.Apply(image, c)
 		if err == nil {
-			err = cmp.Or(m.o.GroupLimits.Check(next.Group.Config), m.o.ShareLimits.Check(&next.Group.Share))
+			err = cmp.Or(m.o.GroupLimits.Check(next.Group.Config), m.o.ShareLimits.Check(&next.Group.Share),
+				metadata.CheckNewRates(now, set))
 		}
 		return c, err
 	}, nil)

@@ -247,16 +247,3 @@ func TestEachLeaderContinuesTheSameJitter(t *testing.T) {
 		t.Errorf("the runs are due at %v, want %v", got, want)
 	}
 }
-
-func TestNumberedWeekdaysOfQuartzCauseAWarning(t *testing.T) {
-	n := startNode(t)
-	for range 2 { // The second declaration changes nothing.
-		got := n.sendAcked(0, "job", "chronos-schedule-cron=0 15 10 ? * 6", scheduleID).Warnings
-		if len(got) != 1 || !strings.Contains(got[0], "day 6 is SAT in cron, but FRI in Quartz") {
-			t.Errorf("the warnings are %q", got)
-		}
-	}
-	if day := n.job().Due.Time().Weekday(); day != time.Saturday {
-		t.Errorf("the job runs on %v", day)
-	}
-}

@@ -158,7 +158,7 @@ func TestAnExportEndsInAnAbortedTransaction(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for flags, want := range map[string]string{"": "abab", "--committed": "ab", "--committed --until 4": "ab"} {
+	for flags, want := range map[string]string{"--committed=false": "abab", "": "ab", "--until 4": "ab"} {
 		got, err := export(t, r.kafka, strings.Fields(flags)...)
 		if got != want || err != nil {
 			t.Errorf("with %q: got %q (%v), want %q", flags, got, err, want)

@@ -61,16 +61,10 @@ var recordCases = []struct {
 	{
 		name: "empty delay", produce: "--in ''", put: "--in ''", http: `"schedule":{"in":""}`,
 		want: interfaceOutcome{state: noRecord, refusal: "has no value"},
-		differences: map[string]interfaceOutcome{
-			"produce": {state: oneDelivered, warnings: []string{"--in is empty"}, because: "releases accept it"},
-		},
 	},
 	{
 		name: "empty time", produce: "--at ''", put: "--at ''", http: `"schedule":{"due":""}`, apply: `every: 1h, at: ""`,
 		want: interfaceOutcome{state: noRecord, refusal: "has no value"},
-		differences: map[string]interfaceOutcome{
-			"produce": {state: oneDelivered, warnings: []string{"--at is empty"}, because: "releases accept it"},
-		},
 	},
 	{
 		name: "too far", config: "chronos.schedule.max.delay.ms=60000",
@@ -85,30 +79,33 @@ var recordCases = []struct {
 	{
 		name: "another dialect", produce: "-H 'chronos-schedule-cron=0 15 10 ? * 6'", put: "--cron '0 15 10 ? * 6'",
 		http: `"schedule":{"cron":"0 15 10 ? * 6"}`, apply: `cron: "0 15 10 ? * 6"`,
-		state: func(*interfaceSession, interfaceReply) string { return "" }, // A run may be due at any time.
-		want:  interfaceOutcome{warnings: []string{"days of the week"}},
+		want: interfaceOutcome{state: noRecord, refusal: "day 6 is SAT in cron, but FRI in Quartz"},
 	},
 	{
-		name: "no unit", put: "--every 3600000", http: `"schedule":{"every":3600000}`, apply: "every: 3600000",
-		want:        interfaceOutcome{state: noRecord, refusal: "every"},
-		differences: map[string]interfaceOutcome{"put": {state: onePending, because: "its receipt shows the interval"}},
+		name: "no such hour", put: "--id a --cron '0 24-6 * * *'", http: `"schedule":{"id":"a","cron":"0 24-6 * * *"}`,
+		apply: `cron: "0 24-6 * * *"`, want: interfaceOutcome{state: noRecord, refusal: "there is no hour 24"},
+	},
+	{
+		name: "no unit", produce: "--in 3600", put: "--every 3600", http: `"schedule":{"every":"3600"}`, apply: "every: 3600",
+		want: interfaceOutcome{state: noRecord, refusal: "has no unit; write one, as in 3600s"},
+	},
+	{
+		name: "milliseconds in a header", produce: "-H chronos-schedule-delay=3600000",
+		http: `"headers":{"chronos-schedule-delay":"3600000"}`, want: interfaceOutcome{state: onePending},
 	},
 	{
 		name: "scheduling off", config: "chronos.schedule.enable=false",
-		produce: "-H chronos-schedule-delay=1h", put: "--in 1h", http: `"schedule":{"in":"1h"}`, apply: "every: 1h",
-		want: interfaceOutcome{state: oneDelivered, warnings: []string{"chronos.schedule.enable=false"}},
-		differences: map[string]interfaceOutcome{
-			"http":  {state: noRecord, refusal: "chronos.schedule.enable=false", because: "programs ignore warnings"},
-			"apply": {state: noRecord, refusal: "chronos.schedule.enable=false", because: "each run would add a record"},
-		},
+		produce: "--in 1h", put: "--in 1h", http: `"schedule":{"in":"1h"}`, apply: "every: 1h",
+		want: interfaceOutcome{state: noRecord, refusal: "chronos.schedule.enable=false"},
+	},
+	{
+		name: "ordinary header", config: "chronos.schedule.enable=false", produce: "-H chronos-schedule-delay=1h",
+		http: `"headers":{"chronos-schedule-delay":"1h"}`, want: interfaceOutcome{state: oneDelivered},
 	},
 	{
 		name: "deduplication off", config: "chronos.dedup.enable=false",
-		produce: "--in 1h -H chronos-message-id=m", put: "--in 1h --message-id m", http: `"idempotency_key":"m"`,
-		want: interfaceOutcome{state: onePending, warnings: []string{"chronos.dedup.enable=false"}},
-		differences: map[string]interfaceOutcome{
-			"http": {state: noRecord, refusal: "chronos.dedup.enable=false", because: "programs ignore warnings"},
-		},
+		put: "--in 1h --message-id m", http: `"idempotency_key":"m"`,
+		want: interfaceOutcome{state: noRecord, refusal: "chronos.dedup.enable=false"},
 	},
 }
 

@@ -129,6 +129,17 @@ func TestJSONRoundTrip(t *testing.T) {
 	}
 }
 
+func TestAKeptTimestampMustBePlausible(t *testing.T) {
+	c := recordCommands{t, start(t, t.TempDir()).kafka}
+	const line = `{"value":"a","timestamp_ms":1767225600}` + "\n"
+	_, _, err := c.tryProduce(line, "orders", "--input", "json", "--keep-timestamp")
+	wantWords(t, err, "line 1: timestamp_ms", "looks like Unix seconds", "1767225600000")
+	c.produce(line, "orders", "--input", "json")
+	if got := c.consume("orders", "--until", "end"); got != "a\n" {
+		t.Errorf("the topic has %q", got)
+	}
+}
+
 func TestJSONCopyOfDeliveredRecord(t *testing.T) {
 	c := recordCommands{t, start(t, t.TempDir()).kafka}
 	c.produce("a\n", "orders", "--in", "1ms", "-H", "chronos-message-id=m")

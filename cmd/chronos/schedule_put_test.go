@@ -95,7 +95,7 @@ func TestSchedulePutPrintsOneLineOnStandardOutput(t *testing.T) {
 	}
 }
 
-func TestReceiptsOfIgnoredSchedules(t *testing.T) {
+func TestAScheduleThatWouldBeIgnoredIsNotSent(t *testing.T) {
 	chronos := startForTeam(t).kafka
 	expect(t, nil, "topic create plain --config chronos.schedule.enable=false --bootstrap "+chronos, 0, "created")
 	kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "plain"))
@@ -107,16 +107,16 @@ func TestReceiptsOfIgnoredSchedules(t *testing.T) {
 		chronos:                "the topic has chronos.schedule.enable=false",
 		kafka.ListenAddrs()[0]: "the server is not ChronosDB",
 	} {
-		for line, subject := range map[string]string{
-			"produce": "each record", "schedule put": "the record", "schedule put -o json": "the record",
-		} {
+		for _, line := range []string{"produce", "schedule put"} {
 			cmd := command(t, strings.Fields(line+" -t plain --in 1h --bootstrap "+addr)...)
 			cmd.Stdin = strings.NewReader("x")
-			want := "warning: " + subject + " is delivered at once, because " + reason + "\n"
-			if code, _, stderr := run(t, cmd); code != 0 || stderr != want {
+			want := "--in would have no effect, because " + reason
+			if code, _, stderr := run(t, cmd); code != exitFailed || !strings.Contains(stderr, want) {
 				t.Errorf("%s: exit %d, %q; want %q", line, code, stderr, want)
 			}
 		}
-		expect(t, nil, "consume plain --until end --bootstrap "+addr, 0, "x\nx\nx\n")
+		if _, stored, _ := run(t, command(t, "consume", "plain", "--until=end", "--bootstrap", addr)); stored != "" {
+			t.Errorf("the topic has %q", stored)
+		}
 	}
 }

@@ -81,7 +81,7 @@ func backUpOrders(w *workload.World) *orders {
 	o.create(w).output()
 	w.Must(txn.EndTransaction(w.Ctx, kgo.TryAbort))
 	w.Await(func() error {
-		o.all, o.committed = recordsOf(w, "orders", ""), recordsOf(w, "orders", "--committed")
+		o.all, o.committed = recordsOf(w, "orders", "--committed=false"), recordsOf(w, "orders", "")
 		return expect(len(o.all) == len(o.committed)+2, "%d records, %d committed", len(o.all), len(o.committed))
 	})
 	return o
@@ -97,7 +97,7 @@ func recordsOf(w *workload.World, topic, flag string) []string {
 // checkRecords checks the records, their partitions and offsets, and which of them are aborted.
 func (o *orders) checkRecords(w *workload.World, topic string) {
 	w.Helper()
-	for flag, want := range map[string][]string{"": o.all, "--committed": o.committed} {
+	for flag, want := range map[string][]string{"--committed=false": o.all, "": o.committed} {
 		if got := recordsOf(w, topic, flag); !slices.Equal(got, want) {
 			w.Errorf("consume %s %s shows\n%q, want\n%q", topic, flag, got, want)
 		}

@@ -128,11 +128,11 @@ func TestControlValuesRefused(t *testing.T) {
 		{HeaderScheduleUntil, "0", "early 1970"},
 		{HeaderScheduleCron, "", "has no value; write a cron like"},
 		{HeaderScheduleTz, "", "has no value; write an IANA zone"},
-		{HeaderScheduleEvery, "", "has no value; write milliseconds"},
+		{HeaderScheduleEvery, "", "has no value; write a duration"},
 		{HeaderScheduleEvery, "0", `"0" is below the shortest interval; write 100ms or more`},
 		{HeaderScheduleEvery, "99ms", "is below the shortest"},
 		{HeaderScheduleEvery, "60", "is below the shortest"}, // Seconds were meant.
-		{HeaderScheduleEvery, "-1s", "is negative; write milliseconds"},
+		{HeaderScheduleEvery, "-1s", "is negative; write a duration"},
 		{HeaderScheduleEvery, "1M", "could be minutes (m) or months"},
 		{HeaderScheduleEvery, "*/5 * * * *", "is not a duration"},
 		{HeaderScheduleCount, "", "has no value; write a number from 1"},

@@ -178,7 +178,7 @@ func TestScheduleDelayAccepts(t *testing.T) {
 
 func TestScheduleDelayRefuses(t *testing.T) {
 	for v, text := range map[string]string{
-		"":                         "has no value; write milliseconds (like 1500)",
+		"":                         "has no value; write a duration (like 1500ms",
 		"1.5":                      "has a fraction and no unit",
 		"1700000000000":            "a point in time, which belongs in chronos-s",
 		"1000000000000":            "looks like a point in time",

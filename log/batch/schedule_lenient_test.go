@@ -141,10 +141,10 @@ func TestNegativeDelays(t *testing.T) {
 		if err != nil || !c.HasDelay || c.DueAt(1000) != 1000 {
 			t.Errorf("%q: %+v, %v", text, c, err)
 		}
-		if d, err := timetext.ParseDueDelay(text, 1000); d != 0 || err != nil {
+		if d, err := timetext.ParseDueDelay(text); d != 0 || err != nil && !lacksUnit(text, err) {
 			t.Errorf("%q as a text: %v, %v", text, d, err)
 		}
-		if _, err := timetext.ParseDelay(text, 1000); err == nil {
+		if _, err := timetext.ParseDelay(text); err == nil {
 			t.Errorf("%q is accepted as a length of time", text)
 		}
 		checkRejected(t, HeaderScheduleJitter, text, "")

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 	"time"
@@ -140,7 +141,7 @@ func TestDurationFormats(t *testing.T) {
 		if err != nil || c.Delay != want || !c.HasDelay {
 			t.Errorf("%q: %v, %v; want %v", text, c.Delay, err, want)
 		}
-		if got, err := timetext.ParseDelay(text, now); err != nil || got != want {
+		if got, err := timetext.ParseDelay(text); (err != nil || got != want) && !lacksUnit(text, err) {
 			t.Errorf("%q as a text: %v, %v", text, got, err)
 		}
 	}
@@ -191,9 +192,8 @@ func TestUnixSecondsRejectedAsDelay(t *testing.T) {
 			t.Fatal(err)
 		}
 		checkErr := c.Check(now)
-		_, parseErr := timetext.ParseDelay(text, now)
-		if (checkErr != nil) != refusal || (parseErr != nil) != refusal {
-			t.Errorf("%q: %v, %v; want a refusal: %v", text, checkErr, parseErr, refusal)
+		if (checkErr != nil) != refusal {
+			t.Errorf("%q: %v; want a refusal: %v", text, checkErr, refusal)
 		}
 		if checkErr != nil {
 			checkMessage(t, checkErr)
@@ -202,8 +202,28 @@ func TestUnixSecondsRejectedAsDelay(t *testing.T) {
 	// Three weeks are 1,814,400,000 ms, and the same number of seconds is the first of July 2027. A program
 	// that subtracts two times is off by some milliseconds.
 	for _, text := range []string{"1814400000", "1814399998", "1814400007"} {
-		if d, err := timetext.ParseDelay(text, 1_814_400_000_000); err != nil {
-			t.Errorf("three weeks, on that day: %v, %v", d, err)
+		c, _, err := controlOf(t, ControlNames{}, Header{HeaderScheduleDelay, []byte(text)})
+		if err != nil || c.Check(1_814_400_000_000) != nil {
+			t.Errorf("three weeks, on that day: %v, %v", err, c.Check(1_814_400_000_000))
+		}
+	}
+}
+
+// lacksUnit reports whether a text is a number, and was refused for that.
+func lacksUnit(text string, err error) bool {
+	_, isNumber, _ := timetext.Delay(bytes.TrimPrefix(timetext.Unwrap([]byte(text)), []byte("-")))
+	return isNumber && err != nil && strings.Contains(err.Error(), "has no unit")
+}
+
+func TestOnlyAHeaderHasDurationsWithoutAUnit(t *testing.T) {
+	for text, want := range map[string]string{
+		"30": "as in 30s or 30ms", " 030 ": "has no unit", `"30"`: "has no unit", "-1500": "has no unit",
+		"1798000123": "may be a point in time", "1798000123456": "may be a point in time",
+		bigEndian(1500): "has no unit", "0": "", "30ms": "", "-5s": "",
+	} {
+		_, err := timetext.ParseDueDelay(text)
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
 }

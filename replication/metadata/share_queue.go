@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -176,6 +177,19 @@ func periodSeconds(period string) float64 {
 func checkRate(v value) string {
 	_, why := parseRate(v.text)
 	return why
+}
+
+// CheckNewRates refuses a change of a group's configs that sets a rate per M, which many people
+// write for months. A stored one means minutes.
+func CheckNewRates(stored map[string]string, set map[string]*string) error {
+	for _, name := range []string{ConfigShareRate, ConfigShareKeyRate} {
+		text := strings.TrimSpace(*cmp.Or(set[name], new("")))
+		if strings.HasSuffix(text, "M") && text != stored[name] {
+			return rejectConfig("Invalid value %s for configuration %s: The unit M could be minutes or "+
+				"months; write min, or count in days (d)", text, name)
+		}
+	}
+	return nil
 }
 
 // parseRate returns jobs per second, or the reason for a rejection.

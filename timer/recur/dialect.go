@@ -161,16 +161,6 @@ func eventBridgeAdvice(text string) string {
 	if _, err := Parse(wrapped, ""); err != nil {
 		return ""
 	}
-	return "for EventBridge's meaning, write " + quoted(wrapped) + " or " + quoted(Normalize(wrapped))
-}
-
-// quartzAdvice returns the expression that has Quartz's meaning of text, or "".
-func quartzAdvice(text string) string {
-	fields := strings.Fields(text)
-	weekdays, ok := namedWeekdays(fields[len(fields)-1])
-	if !ok {
-		return ""
-	}
-	fields[len(fields)-1] = weekdays
-	return ", as in " + quoted(strings.Join(fields, " ")) + " for Quartz's meaning"
+	return "write " + quoted(wrapped) + " or " + quoted(Normalize(wrapped)) +
+		" for EventBridge's meaning"
 }

@@ -30,8 +30,8 @@ func TestDialectsAreStoredInOurOwn(t *testing.T) {
 		if _, err := Parse(got, ""); got != want || Normalize(got) != got || err != nil {
 			t.Errorf("%s is stored as %q, want %q: %v", text, got, want, err)
 		}
-		if HasYears(got) != strings.Contains(text, "2030") || got != text && Warning(got)+Warning(text) != "" {
-			t.Errorf("%s: has years: %v; warnings %q, %q", text, HasYears(got), Warning(got), Warning(text))
+		if HasYears(got) != strings.Contains(text, "2030") || got != text && CheckNew(got) != nil {
+			t.Errorf("%s: has years: %v; as a new one: %v", text, HasYears(got), CheckNew(got))
 		}
 	}
 }
@@ -55,20 +55,6 @@ func TestInvalidDialects(t *testing.T) {
 	} {
 		if _, err := Parse(Normalize(text), ""); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
-		}
-	}
-}
-
-func TestWarningsHaveTheEquivalent(t *testing.T) {
-	for text, want := range map[string]string{
-		"0 10 * * ? *":    `write "cron(0 10 * * ? *)" or "0 10 * * *"`,
-		"0 10 ? * 2 *":    `or "0 10 * * MON"`,
-		"0 15 10 ? * 2-6": `as in "0 15 10 ? * MON-FRI" for Quartz's meaning`,
-		"0 0 10 * * ?":    "",
-		"0 0/5 * ? * *":   "",
-	} {
-		if got := Warning(text); !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("%s: %q, want %q", text, got, want)
 		}
 	}
 }

@@ -38,11 +38,11 @@
 //	FRIL, 5L    the last Friday
 //	FRI#3, 5#3  the third Friday
 //
-// Quartz numbers the days of the week differently. A numbered day beside L or # is therefore
-// rejected if the day of month is "?", as Quartz requires it to be. See also [Warning].
-//
 // A day matches if both the day of month and the day of week match. If neither field is "*" ("*/2"
 // does not count as "*"), one match suffices: "0 9 13 * FRI" runs on every 13th and every Friday.
+//
+// [Parse] gives every stored expression its meaning. [CheckNew] refuses a new one that has a number
+// outside its field, or that two dialects read differently.
 //
 // # Daylight saving time
 //

@@ -66,34 +66,8 @@ func IsExtended(text string) bool {
 // hasWeekdayExtension relies on the fact that no name of a weekday has an L.
 func hasWeekdayExtension(weekdays string) bool { return strings.ContainsAny(weekdays, "Ll#") }
 
-// Quartz numbers the days of the week from 1 for Sunday, and cron from 0. An expression has two
-// signs of coming from Quartz: "?" as the day of month, which Quartz requires beside a day of the
-// week, and L or # in the day of week. With both signs, a numbered day is rejected. With one, it
-// has cron's meaning and causes a warning, because other schedulers write it that way too.
-
-// Warning returns a warning about a valid, normalized expression that may be meant as in
-// EventBridge, or whose numbered days of the week may be meant as in Quartz. The warning has the
-// expression with that meaning. For any other expression it returns "".
-func Warning(text string) string {
-	if !strings.ContainsAny(text, "?Ll#") {
-		return ""
-	}
-	if advice := eventBridgeAdvice(text); advice != "" {
-		return quoted(text) + " looks like EventBridge's, but runs with its first field as the second " +
-			"and its last as the day of the week; " + advice
-	}
-	days, weekdays := dayFields(text)
-	if days != "?" && !hasWeekdayExtension(weekdays) {
-		return ""
-	}
-	if difference := quartzDifference(weekdays); difference != "" {
-		return quoted(text) + " runs by cron's numbers for the days of the week: " + difference +
-			quartzAdvice(text)
-	}
-	return ""
-}
-
-// quartzProblem returns the reason to reject the day fields of an expression, or "".
+// quartzProblem returns the reason to reject the day fields of an expression, or "". It is the part
+// of numberingProblem that no stored record can have.
 func quartzProblem(days, weekdays string) string {
 	if days != "?" || !hasWeekdayExtension(weekdays) {
 		return ""

@@ -85,28 +85,6 @@ func TestInvalidExtensions(t *testing.T) {
 	}
 }
 
-func TestWarningAboutQuartzNumbers(t *testing.T) {
-	for text, want := range map[string]string{
-		"0 15 10 ? * 6":     "day 6 is SAT in cron, but FRI in Quartz",
-		"0 15 10 ? * 2-6":   "day 2 is TUE in cron, but MON in Quartz",
-		"15 10 ? * MON,4/2": "day 4 is THU in cron, but WED in Quartz",
-		"0 15 10 * * 6#3":   "day 6 is SAT in cron, but FRI in Quartz",
-		"15 10 * * 5L":      "day 5 is FRI in cron, but THU in Quartz",
-		"0 15 10 * * 6":     "",
-		"0 15 10 L JUL 6":   "",
-		"0 15 10 6 * ?":     "",
-		"0 15 10 ? * */2":   "",
-		"0 15 10 ? * 0-4":   "",
-		"0 15 10 ? * FRI#3": "",
-		"@daily":            "",
-	} {
-		parse(t, text, "")
-		if got := Warning(text); !strings.Contains(got, want) || (got == "") != (want == "") {
-			t.Errorf("%q: the warning is %q, want %q", text, got, want)
-		}
-	}
-}
-
 // dayRule is an item of a day field, with the oracle's reading of it. The oracle looks at all days
 // of the month instead of computing one.
 type dayRule struct {

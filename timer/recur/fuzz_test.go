@@ -34,8 +34,11 @@ func FuzzParse(f *testing.F) {
 		if isExtended {
 			years = 40
 		}
-		if IsExtended(text) != isExtended || len(Warning(text)) > 600 {
-			t.Errorf("%q: extended is %v, the warning is %q", text, IsExtended(text), Warning(text))
+		if IsExtended(text) != isExtended {
+			t.Errorf("%q: extended is %v", text, IsExtended(text))
+		}
+		if e, ok := errors.AsType[*Error](CheckNew(text)); ok {
+			checkMessage(t, e)
 		}
 		for range 8 {
 			next, ok := c.Next(at)

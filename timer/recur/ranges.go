@@ -9,18 +9,19 @@ import (
 
 // fieldRange is the lowest and the highest value of a field.
 type fieldRange struct {
+	noun     string
 	min, max int
 	names    []string // of the values from min on
 }
 
 // fieldRanges has the six fields in their order.
 var fieldRanges = [maxFields]fieldRange{
-	{0, 59, nil},
-	{0, 59, nil},
-	{0, 23, nil},
-	{1, 31, nil},
-	{1, 12, strings.Fields("JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC")},
-	{0, 7, strings.Fields("SUN MON TUE WED THU FRI SAT")},
+	{"second", 0, 59, nil},
+	{"minute", 0, 59, nil},
+	{"hour", 0, 23, nil},
+	{"day", 1, 31, nil},
+	{"month", 1, 12, strings.Fields("JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC")},
+	{"day of the week", 0, 7, strings.Fields("SUN MON TUE WED THU FRI SAT")},
 }
 
 // parserInput joins the result of splitText. Stored rules can have ranges that start above their

@@ -72,9 +72,6 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 	if p.Names.Ts != "" && control.HasTs {
 		options.TimeHeader = []byte(p.Names.Ts)
 	}
-	if options.Recur.Cron != "" && info.Warning == "" {
-		info.Warning = recur.Warning(options.Recur.Cron)
-	}
 	err = d.schedule(rec, &control, &options, p, &info.Effects)
 	if p.Relayed != nil && control.HasTs && !control.Recurs() {
 		d.keepReplaceable()
@@ -116,6 +113,11 @@ func (d *Decision) schedule(
 func (d *Decision) start(c *batch.Control, options *ScheduleOptions, jitter Jitter, p *Plan) error {
 	if err := c.Check(p.Now); err != nil {
 		return err
+	}
+	if options.Recur.Cron != "" && (!p.MayContinue || c.ID == nil) {
+		if err := recur.CheckNew(options.Recur.Cron); err != nil {
+			return ruleError(batch.HeaderScheduleCron, err)
+		}
 	}
 	due, err := firstDue(c, &options.Recur, p.Now)
 	if err != nil {

@@ -109,3 +109,24 @@ func TestCommandsKeepTheirCause(t *testing.T) {
 		t.Errorf("an unknown cause gives %v", err)
 	}
 }
+
+func TestOnlyANewTimetableNeedsAnUnambiguousCron(t *testing.T) {
+	const declaration = "id=job;cron=0 10 * * ? *"
+	pending := Running{Due: testNow + 5, Cron: "0 10 * * ? *"}
+	for name, c := range map[string]struct {
+		running   map[string]Running
+		isRefused bool
+	}{
+		"new":           {nil, true},
+		"unchanged":     {map[string]Running{"job": {IsSame: true}}, false},
+		"other content": {map[string]Running{"job": pending}, false},
+		"retimed":       {map[string]Running{"job": {IsRetimed: true, HasOwnTime: true}}, true},
+	} {
+		p := plan()
+		p.Running = c.running
+		_, _, err := Stage(nil, clientBatch(t, compression.None, withOptions(declaration)), p)
+		if (err != nil) != c.isRefused || err != nil && !strings.Contains(err.Error(), "EventBridge") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -38,6 +38,9 @@ type Plan struct {
 	Running map[string]Running
 	// Declarations has the declarations with which those were looked up.
 	Declarations Declarations
+	// MayContinue is for a prediction without Running. The cron of a declaration may then be that of
+	// a pending job, and need not pass recur.CheckNew.
+	MayContinue bool
 	// QuotedIDs is set if pending records may have IDs in JSON quotes, as older versions stored them.
 	// See Schedule.HasQuotedIDs.
 	QuotedIDs bool
@@ -94,9 +97,7 @@ type Info struct {
 	// See PropagationsOf.
 	Supersedes bool
 	Voids      Voids // of all records
-	// Warning describes the first cron expression that may not mean what its producer intends.
-	Warning string
-	Effects Effects
+	Effects    Effects
 	// DropsScheduled is set if one of the Duplicates asks for a delivery with a schedule.
 	DropsScheduled bool
 	// Cuts has the index of each staged due-now record that is the first one after a record of the

@@ -81,7 +81,7 @@ func (s *clockCommand) advance(cmd *cobra.Command, args []string) error {
 		return usage.Errorf("clock advance takes one duration, as in: chronos clock advance 14d")
 	}
 	p := s.Printer(cmd)
-	d, err := timetext.ParseDelay(args[0], p.Now)
+	d, err := timetext.ParseDelay(args[0])
 	if err != nil {
 		return usage.Errorf("the duration %v", err)
 	}

@@ -66,7 +66,10 @@ func NewConsume(c clock.Clock) *cobra.Command {
 			if len(args)+len(o.topics) == 0 {
 				return usage.Errorf("%s requires at least one TOPIC", cmd.CommandPath())
 			}
-			return nil
+			if cmd.Flags().Changed("format") && o.Output == "json" {
+				return usage.Errorf("--format would have no effect with -o json; leave one of them out")
+			}
+			return checkRecordCount(o.limit)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			topics := slices.Compact(slices.Sorted(slices.Values(slices.Concat(o.topics, args))))
@@ -84,14 +87,21 @@ func NewConsume(c clock.Clock) *cobra.Command {
 	flags.StringVarP(&o.format, "format", "f", `%s\n`, "format string for each record")
 	flags.Int32SliceVarP(&o.partitions, "partition", "p", nil,
 		"read only these partitions; an empty list means all (default [])")
-	flags.BoolVar(&o.committed, "committed", false,
-		"use read_committed isolation: skip aborted records and wait for open transactions")
+	flags.BoolVar(&o.committed, "committed", true,
+		"skip aborted records and stop before open transactions; --committed=false prints both")
 	return cmd
 }
 
 // addRecordCount adds -n and --count.
 func addRecordCount(flags *pflag.FlagSet, limit *int64) {
 	flags.Int64VarP(limit, "count", "n", 0, "stop after this many records (default: no limit)")
+}
+
+func checkRecordCount(limit int64) error {
+	if limit < 0 {
+		return usage.Errorf("--count is %d; give a positive number, or leave it out for no limit", limit)
+	}
+	return nil
 }
 
 func (o *consumeCommand) run(ctx context.Context, cmd *cobra.Command, topics []string) error {

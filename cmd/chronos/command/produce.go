@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/defaults"
@@ -83,7 +84,7 @@ func NewProduce(c clock.Clock) *cobra.Command {
 				return usage.Errorf("--topic is empty; give the name of a topic")
 			}
 			if len(args) > 0 || o.topic != "" {
-				return nil
+				return checkRecordCount(o.limit)
 			}
 			return usage.Errorf("%s requires a TOPIC", cmd.CommandPath())
 		},
@@ -111,7 +112,7 @@ func NewProduce(c clock.Clock) *cobra.Command {
 		`the separator between key and value in each line; \t is a tab, \xNN any byte`)
 	o.flags.StringArrayVarP(&o.headers, "header", "H", nil, "a header name=value; may be repeated")
 	o.flags.StringVar(&o.in, "in", "",
-		"deliver the records after this delay: 90s, 1h30m, PT15M or milliseconds")
+		"deliver the records after this delay: 90s, 1h30m or PT15M")
 	o.flags.StringVar(&o.at, "at", "",
 		"deliver the records at this time: RFC 3339 with a zone or Unix milliseconds")
 	commonflag.DueAsAt(o.flags)
@@ -167,6 +168,8 @@ func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 	case o.delimiter != "" && len(files) > 0 && !o.lines:
 		return nil, usage.Errorf(
 			"--key-delimiter splits lines, but a FILE is sent as one record; add --lines, or use --key")
+	case o.flags.Changed("key-delimiter") && o.delimiter == "":
+		return nil, usage.Errorf("--key-delimiter is empty; give a separator, or leave the flag out")
 	case o.in != "" && o.at != "":
 		return nil, usage.Errorf("--in and --at cannot be used together")
 	case o.flags.Changed("partition") && o.partition < 0:
@@ -179,19 +182,32 @@ func (o *produceCommand) options(files []string) ([]kgo.Opt, error) {
 	}, nil
 }
 
-// recordHeaders returns the headers that are added to every record.
-func (o *produceCommand) recordHeaders(notices io.Writer) ([]batch.Header, error) {
-	all, err := record.ParseHeaders(o.headers)
-	for _, name := range []string{"in", "at", "jitter"} {
-		switch text := o.flags.Lookup(name).Value.String(); {
-		case !o.flags.Changed(name):
-		case text == "" && name != "jitter": // The server would refuse it, but releases accept it.
-			fmt.Fprintf(notices, "warning: --%s is empty, so it does not delay the records\n", name)
-		default:
-			all = append(all, batch.Header{Key: record.ByFlag(name).Header, Value: []byte(text)})
-		}
+// recordHeaders returns the headers that are added to every record, and those of them that stand
+// for a scheduling flag.
+func (o *produceCommand) recordHeaders() (all, options []batch.Header, err error) {
+	if options, err = record.FlagHeaders(o.flags, "in", "at", "jitter"); err != nil {
+		return nil, nil, err
 	}
-	return all, err
+	all, err = record.ParseHeaders(o.headers)
+	return append(all, options...), options, err
+}
+
+// checkTopic refuses the flags that the topic would not obey.
+func (o *produceCommand) checkTopic(
+	ctx context.Context, client *kgo.Client, topic string, options []batch.Header,
+) error {
+	if err := o.checkPartition(ctx, client, topic); err != nil || len(options) == 0 {
+		return err
+	}
+	// A new topic gets the server's defaults, which may turn scheduling off.
+	create := kmsg.MetadataRequest{
+		AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}},
+	}
+	if _, err := create.RequestWith(ctx, client); err != nil {
+		return err
+	}
+	rules := remote.DescribeScheduling(ctx, client, topic, 0).Rules
+	return rules.CheckFlags(options)
 }
 
 // producedRecords is the JSON output of chronos produce.
@@ -207,7 +223,7 @@ func (o *produceCommand) run(
 	if err != nil {
 		return err
 	}
-	headers, err := o.recordHeaders(cmd.ErrOrStderr())
+	headers, options, err := o.recordHeaders()
 	if err != nil {
 		return err
 	}
@@ -221,11 +237,11 @@ func (o *produceCommand) run(
 	if err := remote.Ping(ctx, largeClient); err != nil {
 		return err // Fail early, because the producer would wait a long time for an unreachable server.
 	}
-	if err := o.checkPartition(ctx, largeClient, topic); err != nil {
-		return err
-	}
 	if warning := remote.MisspelledQueue(ctx, largeClient, topic); warning != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+	}
+	if err := o.checkTopic(ctx, largeClient, topic, options); err != nil {
+		return err
 	}
 	limit := batchBytesOf(ctx, largeClient, topic)
 	client, err := o.Bootstrap.NewStreamClient("chronos-produce",
@@ -395,9 +411,6 @@ func (s *sender) send(ctx context.Context, r *kgo.Record, where origin, read int
 	if s.command.flags.Changed("key") {
 		r.Key = []byte(s.command.key)
 	}
-	if !s.command.keepTimestamp {
-		r.Timestamp = time.Time{} // The client sets the current time.
-	}
 	r.Topic = s.topic
 	if len(r.Headers) == 0 {
 		r.Headers = s.headers
@@ -487,7 +500,7 @@ func (s *sender) sendLines(ctx context.Context, in io.Reader, file string) error
 	}
 	records := stream.NewRecords(in, stream.Input{
 		Format: s.command.input, Delimiter: stream.ParseDelimiter(s.command.delimiter),
-		KeepEmpty: s.command.null, Clock: live,
+		KeepEmpty: s.command.null, KeepTimestamp: s.command.keepTimestamp, Clock: live,
 		Notify: func(remark string) {
 			if s.sent > 0 { // The bar is not drawn before the first record.
 				s.bar.Clear()

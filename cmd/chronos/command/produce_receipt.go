@@ -35,18 +35,14 @@ func (o *produceCommand) printDue(
 ) {
 	now := topic.ServerTime
 	checked, _ := record.Check(record.Record{Headers: headers}, topic.Rules, now) // They are stored.
-	fmt.Fprint(w, checked.Warnings.Lines("each record"))
 	due, last, err := checked.Due()
 	if err != nil || !checked.Control.Schedules() || o.in+o.at+o.jitter == "" {
 		return
 	}
 	when := fmt.Sprintf("%s (in %s)", output.Timestamp(due), output.Distance(int64(due-now)))
 	notice := ""
-	if record.ByFlag("in").LacksUnit(o.in) {
-		notice = "note: --in " + o.in + " has no unit, so it means milliseconds\n"
-	}
 	switch {
-	case checked.Warnings.IsPast:
+	case checked.IsPast:
 		when = fmt.Sprintf("%s (%s ago)", output.Timestamp(due), output.Distance(int64(now-due)))
 		notice = "warning: --at is in the past, so delivery is immediate\n"
 	case last > due:

@@ -12,7 +12,7 @@ import (
 func TestProduceReceipt(t *testing.T) {
 	now := clock.ToMs(time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC))
 	for _, test := range []struct{ in, at, want string }{
-		{in: "10", want: "2026-01-01T12:00:00.010Z (in 10ms)\nnote: --in 10 has no unit, so it means milliseconds\n"},
+		{in: "10ms", want: "2026-01-01T12:00:00.010Z (in 10ms)\n"},
 		{in: "90m", want: "2026-01-01T13:30:00.000Z (in 1h30m)\n"},
 		{at: "2026-01-15T19:00:00+01:00", want: "2026-01-15T18:00:00.000Z (in 14d6h)\n"},
 		{at: "2025-12-29T12:00:00Z", want: "2025-12-29T12:00:00.000Z (3d ago)\n" +
@@ -55,6 +55,6 @@ func (o *produceCommand) printDueAt(w *strings.Builder, records int64, now clock
 			_ = o.flags.Set(name, text)
 		}
 	}
-	headers, _ := o.recordHeaders(w)
+	headers, _, _ := o.recordHeaders()
 	o.printDue(w, records, headers, remote.Scheduling{ServerTime: now})
 }

@@ -186,13 +186,11 @@ test('a recurring record shows its last outcome, and each run once', async ({ pa
   await server.chronos('queue create mails --partitions 1 --attempts 1');
   await produce(server, 'mails', [
     { value: 'x', schedule: { id: 'digest', every: '24h' } },
-    { value: 'x', schedule: { id: 'bill', cron: '0 10 * * ? *', start: Date.now() + 86_400_000 } },
     { key: 'nameless', value: 'x', schedule: { every: '24h' } },
   ]);
   const row = (/** @type {string} */ name) => ui.rows(page).filter({ hasText: name });
   await open(page, server, '#/timeline');
   await expect(row('digest')).toContainText('No run yet');
-  await expect(row('bill')).toContainText('Ambiguous');
   await expect(row('nameless')).toContainText('Only a record with a schedule ID has a history.');
   for (const reason of [undefined, undefined, 'no such mailbox']) {
     await server.chronos('schedule now --topic mails --id digest');

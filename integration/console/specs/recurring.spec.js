@@ -6,7 +6,7 @@ import { produce } from '../support/seeds.js';
 
 test('a recurring record is paused, run by hand and resumed', async ({ page, server }) => {
   await server.chronos('topic create bills --partitions 1');
-  const schedule = { id: 'yearly', cron: '0 0 1 1 ? *', start: '2031-01-01T00:00:00Z' };
+  const schedule = { id: 'yearly', cron: '0 0 1 1 *', start: '2031-01-01T00:00:00Z' };
   await produce(server, 'bills', [{ value: 'go', schedule }]);
   const dialog = page.getByRole('dialog');
   const main = page.getByRole('main');
@@ -18,7 +18,7 @@ test('a recurring record is paused, run by hand and resumed', async ({ page, ser
   };
   await open(page, server, '#/pending?topic=bills');
   await ui.link(page, 'yearly').click();
-  await expect(main).toContainText('write "cron(0 0 1 1 ? *)" or "0 0 1 1 *"');
+  await expect(main).toContainText('Next runs');
 
   await choose('Pause', 'Pause record');
   await expect(main).toContainText('Not while the record is paused');

@@ -21,21 +21,35 @@ const (
 	// maxDelayBytes exceeds the length of any meaningful duration text.
 	maxDelayBytes = 64
 
-	wantDelay = "milliseconds (like 1500), a duration (like 90s or 1h30m), or ISO 8601 (like PT15M)"
+	wantDelay = "a duration (like 1500ms, 90s or 1h30m), or ISO 8601 (like PT15M)"
 )
 
-// ParseDelay parses a duration that does not come from a header, with the syntax of
-// chronos-schedule-delay, but without negative values. now is used to detect a Unix time in
-// seconds. The error text is suitable for users.
-func ParseDelay(text string, now clock.UnixMs) (time.Duration, error) {
-	d, plain, reason := Delay([]byte(text))
-	if reason == "" && plain {
-		reason = SecondsReason(d, now)
+// ParseDelay parses a duration that does not come from a header. It has the syntax of
+// chronos-schedule-delay, but needs a unit, and cannot be negative. The error text is suitable for
+// users.
+func ParseDelay(text string) (time.Duration, error) {
+	if err := CheckUnit(text); err != nil {
+		return 0, err
 	}
+	d, _, reason := Delay([]byte(text))
 	if reason != "" {
 		return 0, errors.New(reason)
 	}
 	return d, nil
+}
+
+// CheckUnit refuses a number other than 0 without a unit. In a header that means milliseconds,
+// because programs compute it, but a person often means seconds.
+func CheckUnit(text string) error {
+	v := Unwrap([]byte(text))
+	switch d, plain, reason := Delay(bytes.TrimPrefix(v, []byte("-"))); {
+	case !isBinary(v) && (!plain || d == 0 && reason == ""):
+		return nil
+	case isBinary(v) || reason != "" || IsUnixSeconds(d.Milliseconds()):
+		return errors.New(Quoted(v) + " has no unit, and may be a point in time; write " + wantDelay)
+	default:
+		return fmt.Errorf("%s has no unit; write one, as in %[2]ss or %[2]sms", Quoted(v), v)
+	}
 }
 
 // Delay parses decimal milliseconds, 8-byte big-endian milliseconds, or a common textual
@@ -276,10 +290,10 @@ func NegativeDelay(v []byte) (hasSign bool, reason string) {
 }
 
 // ParseDueDelay is like ParseDelay, for the delay until a due time. A negative delay counts as 0.
-func ParseDueDelay(text string, now clock.UnixMs) (time.Duration, error) {
-	d, err := ParseDelay(text, now)
-	if err == nil {
-		return d, nil
+func ParseDueDelay(text string) (time.Duration, error) {
+	d, err := ParseDelay(text)
+	if err == nil || CheckUnit(text) != nil {
+		return d, err
 	}
 	switch hasSign, reason := NegativeDelay([]byte(text)); {
 	case !hasSign:

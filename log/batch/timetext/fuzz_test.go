@@ -1,7 +1,6 @@
 package timetext
 
 import (
-	"math"
 	"testing"
 	"time"
 )
@@ -44,7 +43,7 @@ func FuzzPrintedDuration(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		d, err := ParseDelay(text, math.MinInt32)
+		d, err := ParseDelay(text)
 		if old, oldErr := time.ParseDuration(text); oldErr == nil && old >= 0 && err == nil && text != "0" &&
 			(d < old || d-old >= time.Millisecond) {
 			t.Errorf("%q is %v, and was %v", text, d, old)
@@ -52,7 +51,7 @@ func FuzzPrintedDuration(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again, err := ParseDelay(d.String(), 0); err != nil || again != d || d < 0 || d%time.Millisecond != 0 {
+		if again, err := ParseDelay(d.String()); err != nil || again != d || d < 0 || d%time.Millisecond != 0 {
 			t.Errorf("%q is %v, which is %v, %v", text, d, again, err)
 		}
 	})

@@ -47,8 +47,8 @@ func (c *checker) check(ctx context.Context, prunes bool) error {
 	case !prunes || len(c.plan.errors) > 0:
 		return nil
 	case !c.file.listsRecords:
-		c.plan.warnings.add(0, "nothing is pruned, because the file has no list of schedules; to prune "+
-			`all its recurring records, keep its name and write "schedules: []"`)
+		c.plan.errors.add(0, "--prune would have no effect, because the file has no list of schedules; "+
+			`leave it out, or to prune all its recurring records, keep its name and write "schedules: []"`)
 		return nil
 	default:
 		return c.checkPruning(ctx)

@@ -43,6 +43,11 @@ func (r *reader) configs(section field, lines map[string]int) map[string]string 
 			continue
 		}
 		text = withoutUnit(&defs[i], text)
+		if flagvalue.HasUnitM(text) && (strings.HasSuffix(f.key, ".ms") || strings.Contains(text, "/")) {
+			r.add(f.line, "%s: %q: the unit M could be minutes or months; write m, or count in days (d)",
+				f.key, text)
+			continue
+		}
 		if err := check(text); err != nil {
 			if text = strings.ToLower(text); check(text) != nil {
 				r.add(f.line, "%v", err)

@@ -178,9 +178,6 @@ func (p *plan) addRecord(one *declared, old *pending, to *destination, adopts bo
 		p.errors = append(p.errors, one.problemOf(err))
 		return
 	}
-	if one.cronWarning != "" {
-		p.warnings.add(one.lineOf("cron"), "cron: %s", one.cronWarning)
-	}
 	c := change{
 		Action: queue.ActionCreate, Kind: kindRecord, Name: one.id, Topic: one.topic, Line: one.line,
 	}
@@ -266,7 +263,8 @@ func (p *plan) addDeclaration(
 		p.warnings.add(one.line, "%q ends, because its count or end time leaves no run; remove its "+
 			"entry afterwards", one.id)
 	}
-	p.checkRecord(one, want, to, continues)
+	has, _ := jobOf(before) // A record that cannot be parsed is not continued.
+	p.checkRecord(one, want, to, continues, want.Times == has.Times)
 	c.Edits = editsOf(before, one.fields, *want)
 	s.changes = []change{c}
 	p.steps = append(p.steps, s)
@@ -280,7 +278,7 @@ func ownerText(owner string) string {
 }
 
 // checkRecord reports why a topic would reject a record, or would not schedule it.
-func (p *plan) checkRecord(one *declared, want *job, to *destination, continues bool) {
+func (p *plan) checkRecord(one *declared, want *job, to *destination, continues, keepsTimes bool) {
 	if !to.mayWrite {
 		p.errors.add(one.lineOf("topic"), "you may not write to %s; an administrator can grant the "+
 			"permission with chronos acl create", one.topic)
@@ -302,7 +300,8 @@ func (p *plan) checkRecord(one *declared, want *job, to *destination, continues 
 	if continues { // The record keeps its next run, so its times are not checked again.
 		now, rest.MaxDelay = longAgo, 0
 	}
-	if _, err := record.Check(record.Record{Headers: one.fields.Headers}, rest, now); err != nil {
+	sent := record.Record{Headers: one.fields.Headers, MayContinue: keepsTimes}
+	if _, err := record.Check(sent, rest, now); err != nil {
 		p.errors = append(p.errors, one.problemOf(err))
 	}
 }

@@ -50,8 +50,7 @@ type jobID struct{ topic, id string }
 type declared struct {
 	entry
 	jobID
-	fields      batch.RecordFields
-	cronWarning string
+	fields batch.RecordFields
 }
 
 func (r *reader) record(item *yaml.Node) {
@@ -94,7 +93,7 @@ func (r *reader) record(item *yaml.Node) {
 
 func (r *reader) option(one *declared, f field) {
 	text, ok := r.text(f)
-	switch {
+	switch unitErr := record.ByFlag(f.key).CheckUnit(text); {
 	case !ok:
 	case f.key == "topic":
 		r.isTopicName(f.key, text, f.line)
@@ -103,9 +102,8 @@ func (r *reader) option(one *declared, f field) {
 		one.fields.Key = []byte(text)
 	case f.key == "value":
 		one.fields.Value = []byte(text)
-	case record.ByFlag(f.key).LacksUnit(text):
-		// A header would take it for milliseconds, but people who write 3600 mean an hour.
-		r.add(f.line, "%s: %s has no unit; write one, as in %[2]ss or %[2]sms", f.key, text)
+	case unitErr != nil:
+		r.add(f.line, "%s: %v", f.key, unitErr)
 	default:
 		if f.key == "id" {
 			one.id = string(batch.WithoutQuotes([]byte(text)))
@@ -149,8 +147,9 @@ func (r *reader) checkOptions(one *declared) {
 		}
 	}
 	for range len(options) {
-		checked, err := record.Check(record.Record{Headers: fields.Headers}, record.Topic{}, longAgo)
-		one.cronWarning = checked.Warnings.Cron
+		// Only the plan knows whether a cron is new.
+		_, err := record.Check(record.Record{Headers: fields.Headers, MayContinue: true},
+			record.Topic{}, longAgo)
 		rejected, isOption := errors.AsType[*batch.ControlError](err)
 		if err == nil || isOption && isReported[rejected.Header] {
 			return

@@ -90,7 +90,7 @@ func newDue(body map[string]any, now clock.UnixMs) (clock.UnixMs, error) {
 	if !ok {
 		return 0, nil
 	}
-	delay, err := timetext.ParseDueDelay(in, now)
+	delay, err := timetext.ParseDueDelay(in)
 	if err != nil {
 		return 0, fmt.Errorf("--in: %w", err)
 	}

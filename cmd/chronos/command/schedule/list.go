@@ -280,9 +280,6 @@ func printRecord(p *output.Printer, one httpapi.Schedule) error {
 		{"key", output.Visible(one.Key, one.KeyBase64)},
 		{"bytes", strconv.Itoa(int(one.Bytes))},
 	}
-	if r := one.Recurrence; r != nil && r.Warning != "" {
-		rows = append(rows, []string{"warning", r.Warning})
-	}
 	shown := rows[:0]
 	for _, row := range rows {
 		if row[1] != "" {

@@ -55,7 +55,7 @@ func (s *scheduleCommand) newMove() *cobra.Command {
 		method: "POST", path: "/move", bulkPath: "/v1/schedules/move", done: "moved",
 		doing: "move", question: "Move these records?",
 		register: func(cmd *cobra.Command) {
-			cmd.Flags().StringVar(&in, "in", "", "new delay from now: 90s, 1h30m, PT15M or milliseconds")
+			cmd.Flags().StringVar(&in, "in", "", "new delay from now: 90s, 1h30m or PT15M")
 			cmd.Flags().StringVar(&at, "at", "", "new due time: RFC 3339 or Unix milliseconds")
 			commonflag.DueAsAt(cmd.Flags())
 		},

@@ -26,9 +26,9 @@ that window, and chronos schedule list shows the time that was picked.
 
 A record with --id replaces the topic's pending record with the same schedule ID.
 
-The command prints the partition, and on standard error the due time by the server's clock. A number
-without a unit in --in means milliseconds. It warns if the server drops the record as
-a duplicate of an earlier --message-id. For a recurring record that was pending, it has the next run.`
+The command prints the partition, and on standard error the due time by the server's clock. For a
+recurring record that was pending, it has the next run. It warns if the server drops the record as a
+duplicate of an earlier --message-id.`
 
 func (s *scheduleCommand) newPut() *cobra.Command {
 	var p put
@@ -138,11 +138,11 @@ func (p *put) message(cmd *cobra.Command) (remote.Message, error) {
 		}
 	}
 	for _, o := range record.Options {
-		if flags.Changed(o.Flag) {
-			m.Record.Headers = append(m.Record.Headers, batch.Header{
-				Key: o.Header, Value: []byte(flags.Lookup(o.Flag).Value.String()),
-			})
+		option, err := record.FlagHeaders(flags, o.Flag)
+		if err != nil {
+			return m, err
 		}
+		m.Record.Headers = append(m.Record.Headers, option...)
 	}
 	if flags.Changed("value") {
 		m.Record.Value = []byte(p.value)

@@ -32,15 +32,10 @@ func printReceipt(
 	p *output.Printer, notices io.Writer, a remote.Accepted, fields batch.RecordFields,
 	job *httpapi.Schedule,
 ) error {
-	sent := record.Record{Key: fields.Key, Headers: fields.Headers}
+	sent := record.Record{Key: fields.Key, Headers: fields.Headers, MayContinue: true}
 	checked, _ := record.Check(sent, a.Rules, a.ServerTime) // The server has accepted the record.
 	if a.Warning != "" {
 		defer fmt.Fprintln(notices, "warning:", a.Warning)
-	}
-	defer fmt.Fprint(notices, checked.Warnings.Lines("the record"))
-	isIgnored := checked.Warnings.Unscheduled != ""
-	if isIgnored { // The JSON still describes the schedule that was asked for.
-		checked, _ = record.Check(sent, record.Topic{}, a.ServerTime)
 	}
 	r, err := newReceipt(a, &checked)
 	if err != nil || !checked.Control.Schedules() {
@@ -55,7 +50,7 @@ func printReceipt(
 		}
 	}
 	err = p.Result(r, "accepted in %s-%d", a.Topic, a.Partition)
-	if err != nil || p.JSON || isIgnored || a.Ended {
+	if err != nil || p.JSON || a.Ended {
 		return err
 	}
 	rows := [][]string{{"due", dueText(r.DueMs, a.ServerTime)}}
@@ -87,7 +82,6 @@ func newReceipt(a remote.Accepted, checked *record.Result) (receipt, error) {
 			Cron: string(c.Cron), Tz: string(c.Tz), EveryMs: c.Every.Milliseconds(), Count: c.Count,
 			UntilMs: c.Until, JitterMs: c.Jitter.Milliseconds(),
 			MaxLatenessMs: c.MaxLateness.Milliseconds(),
-			Warning:       checked.Warnings.Cron,
 		}
 	}
 	if c.Overlap != batch.OverlapAllow {

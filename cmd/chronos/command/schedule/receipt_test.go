@@ -14,12 +14,12 @@ import (
 func TestReceipts(t *testing.T) {
 	s := newScheduleTranscript(t)
 	for _, line := range []string{
-		"--in 10", "--in 0", "--in 90s", "--in 14d --id reminder-7", "--in 36h",
+		"--in 10ms", "--in 0", "--in 90s", "--in 14d --id reminder-7", "--in 36h",
 		"--at 2026-11-23T17:00:00Z", "--at 2026-11-24T18:30:00+01:00",
 		"--every 1h -n 3", "--every 1d --tz Europe/Berlin --until 2027-01-01T00:00:00Z",
 		"--cron @daily --tz Europe/Berlin --id report",
 		"--in 1h --jitter 5m", "--at 2026-11-24T16:59:00Z --jitter 5m", "--at 2026-11-23T17:00:00Z --jitter 5m",
-		"--every 1h --jitter 10m --overlap SKIP", "--cron 0_9_LW_*_*", "--cron 0_15_10_?_*_6",
+		"--every 1h --jitter 10m --overlap SKIP", "--cron 0_9_LW_*_*", "--cron 0_15_10_?_*_SAT",
 	} {
 		var flags put
 		cmd := &cobra.Command{}

@@ -115,7 +115,7 @@ func TestDryRunChangesNothing(t *testing.T) {
 	before := fmt.Sprint(s.Schedules.Pending())
 	for _, line := range []string{
 		"cancel orders 0 3.1042.0", "cancel orders 0 9.9.9", "cancel -t orders --id reminder-7 -o json",
-		"move orders 0 3.1042.0 --in 10", "move -t orders -k late --at 2020-01-01T00:00:00Z -y",
+		"move orders 0 3.1042.0 --in 10ms", "move -t orders -k late --at 2020-01-01T00:00:00Z -y",
 		"now -t orders -k \xff\x00", "cancel -t parcels",
 	} {
 		if err := s.run(strings.Fields(line + " --dry-run")...); err != nil {

@@ -36,6 +36,10 @@ func (v *Value[T]) Set(text string) error {
 		if err2 != nil {
 			return err
 		}
+		if HasUnitM(text) {
+			return fmt.Errorf("the unit M could be minutes or months; write %s for minutes, or count in "+
+				"days (d)", strings.ToLower(text))
+		}
 		value = small
 	}
 	*v.Target = value

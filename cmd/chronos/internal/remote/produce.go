@@ -61,6 +61,9 @@ func Produce(ctx context.Context, broker Broker, m Message) (Accepted, error) {
 		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}
 	scheduling := DescribeScheduling(ctx, client.Broker(int(p.leader)), m.Topic, m.Created)
+	if err := scheduling.Rules.CheckFlags(m.Record.Headers); err != nil {
+		return Accepted{}, err
+	}
 	if err := p.sendToLeader(ctx); err != nil {
 		return Accepted{}, p.withConnectHint(ctx, broker.Addr, err)
 	}

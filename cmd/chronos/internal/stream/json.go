@@ -6,13 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
+	"strconv"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 )
 
 // recordJSON is the JSON form of a record. Bytes that are not valid UTF-8 are encoded in base64.
@@ -89,7 +90,7 @@ func AppendJSON(line []byte, r *kgo.Record) []byte {
 }
 
 // parseJSON returns the key, value, headers and timestamp in a line that AppendJSON wrote.
-func parseJSON(line []byte) (r *kgo.Record, err error) {
+func parseJSON(line []byte, keepsTimestamp bool) (r *kgo.Record, err error) {
 	switch {
 	case !bom.IsUTF8(line):
 		return nil, errors.New("the JSON text is not valid UTF-8; save it as UTF-8, and put binary " +
@@ -109,8 +110,12 @@ func parseJSON(line []byte) (r *kgo.Record, err error) {
 		return nil, errors.New(`the record has no value; write "value":null for a tombstone`)
 	}
 	r = new(kgo.Record)
-	if c.TimestampMs != nil {
-		r.Timestamp = time.UnixMilli(*c.TimestampMs)
+	if c.TimestampMs != nil && keepsTimestamp {
+		at, err := timetext.ParseTime(strconv.FormatInt(*c.TimestampMs, 10))
+		if err != nil {
+			return nil, fmt.Errorf("timestamp_ms: %w", err)
+		}
+		r.Timestamp = at.Time()
 	}
 	r.Key, err = fieldBytes("key", c.Key, c.KeyBase64)
 	if err != nil {

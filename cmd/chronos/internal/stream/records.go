@@ -34,6 +34,8 @@ type Input struct {
 	Format    string // InputText, InputRaw or InputJSON
 	Delimiter []byte // separates the key from the value; empty if the lines have no key
 	KeepEmpty bool   // empty lines at the end of text are records too
+	// KeepTimestamp reads timestamp_ms. Otherwise the client sets the current time.
+	KeepTimestamp bool
 	// Clock times holdMax. It is nil if the input never pauses, as with a regular file.
 	Clock clock.Clock
 	// Notify receives a remark for the user if the input may not be read as the user intended.
@@ -196,7 +198,7 @@ func (r *Records) parse(text []byte) (*kgo.Record, error) {
 	case len(bytes.TrimSpace(text)) == 0:
 		return nil, nil //nolint:nilnil // A blank line is no error.
 	case isJSON:
-		return parseJSON(text)
+		return parseJSON(text, r.input.KeepTimestamp)
 	default:
 		return nil, fmt.Errorf("there is no %q between key and value", delimiter)
 	}

@@ -377,7 +377,7 @@ func TestBadInputDoesNothing(t *testing.T) {
 		{"POST", move, `{"due":null,"in":null}`, 400, "one of due"},
 		{"POST", move, `{"due":1795539600000,"in":"1s"}`, 400, "one of due"},
 		{"POST", move, `{"in":"1 month"}`, 400, "duration"},
-		{"POST", move, `{"in":"-1767225600000"}`, 400, "too far below zero"},
+		{"POST", move, `{"in":"-1767225600000"}`, 400, "may be a point in time"},
 		{"POST", move, `{"in":"1h"} x`, 400, "trailing data"},
 		{"POST", move, `{"in":"1h"}{}`, 400, "trailing data"},
 		{"POST", move, `{"at":"1h"}`, 400, "at"},

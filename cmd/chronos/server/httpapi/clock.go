@@ -79,7 +79,7 @@ func advanceClock(c *call) (any, error) {
 	if err := readBody(c.request, &body); err != nil {
 		return nil, err
 	}
-	d, err := timetext.ParseDelay(body.By, c.Schedules.ClockState().Now)
+	d, err := timetext.ParseDelay(body.By)
 	if err != nil {
 		return nil, invalidf("by: %v", err)
 	}

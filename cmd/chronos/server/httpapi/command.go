@@ -43,7 +43,7 @@ func (b dueBody) due(clock replication.ClockState) (timer.UnixMs, error) {
 	case b.Due != nil:
 		return timer.UnixMs(*b.Due), nil
 	}
-	d, err := timetext.ParseDueDelay(*b.In, clock.Server)
+	d, err := timetext.ParseDueDelay(*b.In)
 	if err != nil {
 		return 0, invalidf("in: %v", err)
 	}

@@ -2944,7 +2944,6 @@ components:
             jitter_ms: { type: integer, format: int64, description: Length of the jitter window }
             jitter_offset_ms: { type: integer, format: int64, description: The delay within that window that due_ms and every later run include }
             max_lateness_ms: { type: integer, format: int64, description: A run that is later than this is skipped }
-            warning: { type: string, description: "Present if cron may be meant in another dialect; has the equivalent expression" }
         paused: { type: boolean, description: "The recurring record skips its runs, including the one at due_ms" }
         last_run:
           type: object
@@ -3047,7 +3046,6 @@ components:
       required: [runs_ms]
       properties:
         runs_ms: { type: array, maxItems: 5, items: { type: integer, format: int64 }, description: Empty for a cancellation }
-        warnings: { type: array, items: { type: string } }
     Produced:
       type: object
       required: [receipts]
@@ -3169,7 +3167,7 @@ components:
         in: { $ref: "#/components/schemas/Duration" }
     Duration:
       type: string
-      description: "1500 (milliseconds), 90s, 1h30m or PT15M from the server's time"
+      description: "1500ms, 90s, 1h30m or PT15M from the server's time"
     Filter:
       type: object
       additionalProperties: false

@@ -8,7 +8,6 @@ import (
 	"hash/crc32"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -84,10 +83,7 @@ type span time.Duration
 func (s *span) UnmarshalJSON(data []byte) error {
 	text := string(data)
 	_ = json.Unmarshal(data, &text) // Any other JSON value is reported as it was written.
-	if strings.Trim(text, " 0123456789.") == "" && strings.ContainsAny(text, "123456789") {
-		return invalidf(`the duration %.40s has no unit; write a string such as "20s" or "500ms"`, data)
-	}
-	d, err := timetext.ParseDelay(text, 0)
+	d, err := timetext.ParseDelay(text)
 	*s = span(d)
 	if err != nil {
 		return invalidf("the duration %v", err)

@@ -9,7 +9,6 @@ import (
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
-	"github.com/chronosdb/chronosdb/timer/recur"
 )
 
 // Schedule is the JSON form of a pending record, which is scheduled but not yet delivered. Times
@@ -56,8 +55,6 @@ type Recurrence struct {
 	JitterOffsetMs int64 `json:"jitter_offset_ms,omitempty"`
 	// MaxLatenessMs is the delay beyond which a run is skipped.
 	MaxLatenessMs int64 `json:"max_lateness_ms,omitempty"`
-	// Warning says that Cron may be meant in another dialect.
-	Warning string `json:"warning,omitempty"`
 }
 
 // Header is a header of a record.
@@ -119,7 +116,7 @@ func scheduleOf(r pending.Record, now timer.UnixMs) Schedule {
 		s.Recurrence = &Recurrence{
 			Cron: r.Cron, Tz: r.Tz, EveryMs: r.Every.Milliseconds(), Count: r.Count, UntilMs: r.Until,
 			JitterMs: r.Jitter.Window.Milliseconds(), JitterOffsetMs: r.Jitter.Offset.Milliseconds(),
-			MaxLatenessMs: r.MaxLateness.Milliseconds(), Warning: recur.Warning(r.Cron),
+			MaxLatenessMs: r.MaxLateness.Milliseconds(),
 		}
 		if r.Overlap != batch.OverlapAllow {
 			s.Recurrence.Overlap = r.Overlap.String()

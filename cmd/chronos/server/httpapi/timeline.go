@@ -50,8 +50,7 @@ type Matches struct {
 
 // Preview has the first due times of a schedule.
 type Preview struct {
-	RunsMs   []timer.UnixMs `json:"runs_ms"`
-	Warnings []string       `json:"warnings,omitempty"`
+	RunsMs []timer.UnixMs `json:"runs_ms"`
 }
 
 var timelineQuery = []string{"topic", "from", "step_ms", "buckets"}
@@ -127,10 +126,6 @@ func previewSchedule(c *call) (any, error) {
 	case err != nil:
 		return nil, invalidf("the request cannot be read")
 	}
-	runs, warning, err := ingest.Preview(body, c.now())
-	response := Preview{RunsMs: runs}
-	if warning != "" {
-		response.Warnings = []string{warning}
-	}
-	return response, err
+	runs, err := ingest.Preview(body, c.now())
+	return Preview{RunsMs: runs}, err
 }

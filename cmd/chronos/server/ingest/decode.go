@@ -246,6 +246,9 @@ func (r *Record) decodeSchedule(v value) error {
 				return err
 			}
 		}
+		if err := o.CheckUnit(text); err != nil {
+			return invalidf("%s: %v", option.name, err)
+		}
 		r.addOption(option.name, o.Header, text)
 	}
 	return nil

@@ -47,7 +47,7 @@ type Node struct {
 	peers *cluster.Peers
 	// refusedIn is the second of the last log line about a topic that exceeds a limit.
 	refusedIn atomic.Int64
-	warnedIn  atomic.Int64 // the same for a warning about a cron expression
+	warnedIn  atomic.Int64 // the same for a warning
 }
 
 // Open returns a Node, and registers its RPC handler.
@@ -179,8 +179,7 @@ func (n *Node) keepPartitions(ctx context.Context, topic *metadata.Topic, record
 // because programs seldom read the warnings of a successful response.
 func (n *Node) logWarning(r *Request, warnings []string) {
 	i := slices.IndexFunc(warnings, func(w string) bool {
-		return strings.HasPrefix(w, batch.HeaderScheduleCron) ||
-			strings.HasPrefix(w, partition.RecurringWarning) || w == partition.DuplicateWarning
+		return strings.HasPrefix(w, partition.RecurringWarning) || w == partition.DuplicateWarning
 	})
 	if i < 0 {
 		return

@@ -39,7 +39,7 @@ func (t *target) plan(records []Record) (map[int32][]parcel, error) {
 		if err != nil {
 			return nil, err
 		}
-		control, err := t.check(r, alone)
+		control, err := t.check(r, alone, len(records) == 1)
 		if err != nil {
 			return nil, err
 		}
@@ -102,8 +102,9 @@ func (t *target) build(records []Record, indexes []int) (batch.Batch, error) {
 	return b.Build(nil)
 }
 
-// check applies the topic's rules to a record, given a batch that has only this record.
-func (t *target) check(r *Record, alone batch.Batch) (c batch.Control, err error) {
+// check applies the topic's rules to a record, given a batch that has only this record. If the
+// request has no other record either, a refusal by the leader leaves nothing stored too.
+func (t *target) check(r *Record, alone batch.Batch, isOnly bool) (c batch.Control, err error) {
 	switch {
 	case r.Partition >= t.partitions:
 		return c, r.errorf(metadata.ErrUnknownTopic, "topic %s has no partition %d; it has 0 to %d",
@@ -112,14 +113,19 @@ func (t *target) check(r *Record, alone batch.Batch) (c batch.Control, err error
 		return c, r.errorf(ErrTooLarge, "the record takes %d bytes, and the topic's %s is %d",
 			len(alone), metadata.ConfigMaxMessageBytes, t.config.MaxMessageBytes)
 	}
-	checked, err := record.Check(record.Record{Key: r.Key, Headers: r.Headers, Encoded: alone},
-		record.Topic{
-			Names: validator.ControlNames(&t.config), NeedsKeys: t.config.CleanupCompact,
-			MaxDelay: record.DelayLimit(t.config.ScheduleMaxDelayMs),
-		}, t.now)
-	if err := t.checkOptions(r, &checked.Warnings); err != nil {
-		return c, err
+	topic := record.Topic{
+		Names: validator.ControlNames(&t.config), NeedsKeys: t.config.CleanupCompact,
+		MaxDelay: record.DelayLimit(t.config.ScheduleMaxDelayMs),
 	}
+	for _, h := range r.Headers {
+		if name := r.options[h.Key]; name != "" {
+			if err := topic.CheckOption(name, h.Key); err != nil {
+				return c, errorf(ErrRefused, "%v", err)
+			}
+		}
+	}
+	checked, err := record.Check(
+		record.Record{Key: r.Key, Headers: r.Headers, Encoded: alone, MayContinue: isOnly}, topic, t.now)
 	if c = checked.Control; err != nil {
 		return c, r.explain(err)
 	}
@@ -141,21 +147,4 @@ func (r *Record) explain(err error) error {
 		return r.errorf(ErrInvalid, "%v", err)
 	}
 	return err
-}
-
-// checkOptions refuses options that the topic would store as ordinary headers, without an effect.
-func (t *target) checkOptions(r *Record, w *record.Warnings) error {
-	scheduleOptions := len(r.options)
-	if name := r.options[batch.HeaderMessageID]; name != "" {
-		scheduleOptions--
-		if w.Undeduplicated != "" {
-			return errorf(ErrRefused, "%s would have no effect, because topic %s has %s=false; leave it "+
-				"out, or turn deduplication on", name, t.name, metadata.ConfigDedupEnable)
-		}
-	}
-	if scheduleOptions > 0 && w.Unscheduled != "" {
-		return r.errorf(ErrRefused, "schedule would have no effect, because topic %s has %s=false; "+
-			"leave it out, or turn scheduling on", t.name, metadata.ConfigScheduleEnable)
-	}
-	return nil
 }

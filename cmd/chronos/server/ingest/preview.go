@@ -10,24 +10,23 @@ import (
 
 // Preview returns the first few due times of a record that is produced at now, given the JSON of
 // its field "schedule". It applies no limits of a topic.
-func Preview(body []byte, now clock.UnixMs) (runs []clock.UnixMs, warning string, err error) {
+func Preview(body []byte, now clock.UnixMs) (runs []clock.UnixMs, err error) {
 	if body, err = strictjson.Body(body); err != nil {
-		return nil, "", invalidf("%v", err)
+		return nil, invalidf("%v", err)
 	}
 	if body = bytes.TrimSpace(body); len(body) == 0 {
-		return nil, "", invalidf(`the body is empty; send a schedule such as {"cron": "0 9 * * *"}`)
+		return nil, invalidf(`the body is empty; send a schedule such as {"cron": "0 9 * * *"}`)
 	}
 	if err := checkJSON(body); err != nil {
-		return nil, "", err
+		return nil, err
 	}
 	var r Record
 	if err := r.decodeSchedule(value{"schedule", body}); err != nil {
-		return nil, "", err
+		return nil, err
 	}
 	checked, err := record.Check(record.Record{Headers: r.Headers}, record.Topic{}, now)
 	if err != nil {
-		return nil, "", r.explain(err)
+		return nil, r.explain(err)
 	}
-	runs, err = checked.Runs()
-	return runs, checked.Warnings.Cron, err
+	return checked.Runs()
 }

@@ -162,8 +162,9 @@ def test_the_first_failure_of_a_call_is_logged(
 
 
 def test_a_warning_reaches_the_log(queue: Queue, caplog: pytest.LogCaptureFixture) -> None:
-    queue.add(1, id="bill", cron="0 10 * * ? *", start=datetime.now(UTC) + timedelta(days=1))
-    assert "EventBridge" in caplog.text
+    for _ in range(2):
+        queue.add(1, delay="1h", idempotency_key="once")
+    assert "dropped as a duplicate" in caplog.text
 
 
 def test_concurrent_calls_share_a_request_and_fail_alone(queue: Queue, proxy: Proxy) -> None:

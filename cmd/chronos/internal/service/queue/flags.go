@@ -118,7 +118,7 @@ func retention(target *time.Duration) *flagvalue.Value[time.Duration] {
 func rate(target *string) *flagvalue.Value[string] {
 	v := flagvalue.Text(target, "rate")
 	v.Parse = func(text string) (string, error) {
-		if _, ok := metadata.ParseRate(text); !ok {
+		if _, ok := metadata.ParseRate(text); !ok || flagvalue.HasUnitM(text) {
 			return "", errors.New(
 				"want jobs per s, min, h or d, such as 100/s, 30/min or 100/10s, or 0 for no limit")
 		}

@@ -3,14 +3,18 @@ package record
 import (
 	"strings"
 
+	"github.com/spf13/pflag"
+
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
 )
 
 // Kind says what a number means as the value of an option.
 type Kind int
 
-// A header reads a Duration without a unit as milliseconds, but many people mean seconds.
+// A header reads a Duration without a unit as milliseconds, but many people mean seconds. So an
+// option needs a unit.
 const (
 	Text   Kind = iota
 	Number      // a count, or a time in Unix milliseconds
@@ -34,7 +38,7 @@ type Option struct {
 var Options = []Option{
 	{
 		Flag: "in", Field: "in", Header: batch.HeaderScheduleDelay, Kind: Duration, IsOneOff: true,
-		Help: "deliver after this delay: 90s, 1h30m, PT15M or milliseconds",
+		Help: "deliver after this delay: 90s, 1h30m or PT15M",
 	},
 	{
 		Flag: "at", Field: "due", Header: batch.HeaderScheduleTs, Kind: Number,
@@ -105,10 +109,27 @@ func ByFlag(flag string) Option {
 	return Option{}
 }
 
-// LacksUnit reports whether text is a duration that means milliseconds without saying so.
-func (o Option) LacksUnit(text string) bool {
-	return o.Kind == Duration && strings.Trim(text, "0") != "" &&
-		strings.Trim(text, "0123456789") == ""
+// CheckUnit refuses a duration without a unit, which its header would read as milliseconds.
+func (o Option) CheckUnit(text string) error {
+	if o.Kind != Duration {
+		return nil
+	}
+	return timetext.CheckUnit(text)
+}
+
+// FlagHeaders returns the headers for those of the named flags that the command line has.
+func FlagHeaders(flags *pflag.FlagSet, names ...string) (all []batch.Header, _ error) {
+	for _, name := range names {
+		if !flags.Changed(name) {
+			continue
+		}
+		o, text := ByFlag(name), flags.Lookup(name).Value.String()
+		if err := o.CheckUnit(text); err != nil {
+			return nil, usage.Errorf("--%s: %v", name, err)
+		}
+		all = append(all, batch.Header{Key: o.Header, Value: []byte(text)})
+	}
+	return all, nil
 }
 
 // ParseHeaders converts the values of --header.

@@ -2,10 +2,12 @@ package record
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -40,6 +42,37 @@ func TopicOf(configs map[string]string) Topic {
 		t.MaxDelay = DelayLimit(ms)
 	}
 	return t
+}
+
+// CheckOption refuses an option that the topic would store as an ordinary header, without an
+// effect. name is the option as the user has written it.
+func (t *Topic) CheckOption(name, header string) error {
+	config, isOff := metadata.ConfigScheduleEnable, t.Names.NoSchedules
+	if header == batch.HeaderMessageID {
+		config, isOff = metadata.ConfigDedupEnable, t.Names.NoMessageIDs
+	}
+	switch {
+	case t.IsForeign:
+		return service.Errorf("%s would have no effect, because the server is not ChronosDB; leave it "+
+			"out, or for the input of a relay, use chronos produce --header %s=VALUE", name, header)
+	case isOff:
+		return service.Errorf("%s would have no effect, because the topic has %s=false; leave it out, "+
+			"or set that config to true", name, config)
+	}
+	return nil
+}
+
+// CheckFlags calls CheckOption for the result of FlagHeaders.
+func (t *Topic) CheckFlags(headers []batch.Header) error {
+	for _, o := range Options {
+		if !slices.ContainsFunc(headers, func(h batch.Header) bool { return h.Key == o.Header }) {
+			continue
+		}
+		if err := t.CheckOption("--"+o.Flag, o.Header); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // DelayLimit converts a topic's maximum delay. The result is never 0, which would be no limit.

@@ -230,7 +230,7 @@ def decode_field(fields: Json, name: str) -> str | bytes | None:
 def duration_text(name: str, value: object) -> str:
     if isinstance(value, timedelta):
         return f"{-(-value // _MILLISECOND)}ms"  # Rounded up, so that no job is early.
-    # The server reads a bare number as milliseconds, while Python's libraries mean seconds.
+    # A number could be seconds or milliseconds.
     if isinstance(value, str) and (value == "0" or not value.replace(".", "").isdigit()):
         return value
     raise InvalidError(f'{name} is {value!r}; give a timedelta, or text with a unit, such as "90s"')

@@ -148,16 +148,12 @@ export async function pendingRecordPage({ params: [name = '', partition, positio
     const record = await get(path, { topic, partition, position });
     const isPending = record.state === 'pending';
     const waiting = record.paused ? ui.badge('Paused', 'warn') : ui.badge('Pending', 'info');
-    const warning = record.recurrence?.warning;
     return {
       title: nameOf(record),
       parents,
       badges: isPending ? waiting : ui.badge('Delivering', 'good'),
       actions: isPending && buttons(record),
-      body: [
-        warning && ui.notice('warn', 'dialect', printable(warning, 500)),
-        payload(record, details(record)),
-      ],
+      body: payload(record, details(record)),
       refreshMs: relaxed,
     };
   } catch (error) {

@@ -48,11 +48,8 @@ async function previewOf(values) {
   try {
     const schedule = scheduleOf(values);
     if (!schedule) return ui.muted('The record is appended at once.');
-    const { runs_ms: runs, warnings = [] } = await post('/v1/schedules/preview', {}, schedule);
-    return [
-      runs.length > 0 ? ui.lines(runs.map(time)) : ui.muted('This schedule has no runs.'),
-      warnings.map((text) => ui.notice('warn', text, printable(messageOf(text), 500))),
-    ];
+    const { runs_ms: runs } = await post('/v1/schedules/preview', {}, schedule);
+    return runs.length > 0 ? ui.lines(runs.map(time)) : ui.muted('This schedule has no runs.');
   } catch (error) {
     if (error instanceof Problem && error.status === 0) return undefined;
     return ui.notice('warn', 'error', printable(messageOf(error), 500));

@@ -169,10 +169,8 @@ function recurringCard({ schedules, next_cursor: next }) {
           runs.slice(1).map((ms) => h('span', {}, dateTime(ms).replace(/:00$/, ''))),
         )
       : ui.muted('This is the last run.');
-  const rule = (/** @type {Schemas['Schedule']} */ { recurrence, paused }) => [
-    recurrence && recurrenceOf(recurrence, paused),
-    recurrence?.warning && ui.badge('Ambiguous', 'warn'),
-  ];
+  const rule = (/** @type {Schemas['Schedule']} */ { recurrence, paused }) =>
+    recurrence && recurrenceOf(recurrence, paused);
   const list = ui.table(schedules, (s) => `${s.topic} ${s.partition} ${s.position}`, [
     ['Record', (s) => ui.stacked(recordLink(s), s.topic)],
     ['Schedule', rule],
