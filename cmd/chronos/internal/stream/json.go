@@ -93,8 +93,8 @@ func AppendJSON(line []byte, r *kgo.Record) []byte {
 func parseJSON(line []byte, keepsTimestamp bool) (r *kgo.Record, err error) {
 	switch {
 	case !bom.IsUTF8(line):
-		return nil, errors.New("the JSON text is not valid UTF-8; save it as UTF-8, and put binary " +
-			"data in value_base64")
+		return nil, fmt.Errorf("the JSON text is not valid UTF-8%s; save it as UTF-8, and put binary "+
+			"data in value_base64", strictjson.WhereNotUTF8(line))
 	case bytes.HasPrefix(line, []byte(bom.Mark)):
 		return nil, errors.New("the line begins with a byte order mark, as in files that were joined; " +
 			"give each file by itself")

@@ -90,7 +90,9 @@ func TestJSONLines(t *testing.T) {
 		`{"headers":[{},{"anme":"a"}]}`:     `1: unknown field "headers[1].anme"; did you mean "name"?`,
 		`{"value":"a","headers":[{}]}`:      "1: headers[0]: the header has no name",
 		"{\n  \"value\": \"a\"\n}":          "1: the JSON object is incomplete; write each record on one line",
-		"{\"value\":\"\xfc\"}":              "1: the JSON text is not valid UTF-8",
+		"{\"value\":\"\xfc\"}":              "1: the JSON text is not valid UTF-8 in value;",
+		`{"key":"\ud83d","value":"a"}`:      "1: key is not valid Unicode",
+		`{"value":"a","value":"b"}`:         "1: value is given twice",
 		"{\"value\":\"a\"}\n{'value':'b'}":  "1:=a 2: invalid JSON at column 2",
 		`{"value":"a"}{"value":"dropped?"}`: "1: there is trailing data",
 	} {

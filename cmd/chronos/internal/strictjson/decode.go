@@ -2,85 +2,58 @@ package strictjson
 
 import (
 	"bytes"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
 	"reflect"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/bom"
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	jsonv1 "github.com/go-json-experiment/json/v1"
+
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// ErrIncomplete reports text that ends before its JSON value does.
-var ErrIncomplete = errors.New("the JSON object is incomplete")
+// options read types as encoding/json writes them, and names in any letter case.
+var options = json.JoinOptions(jsonv1.DefaultOptionsV1(), json.RejectUnknownMembers(true),
+	jsontext.AllowDuplicateNames(false), jsontext.AllowInvalidUTF8(false))
 
-// shownRunesMax limits how much of a name or value an error repeats.
-const shownRunesMax = 40
-
-// Body returns the JSON text in the body of a request. As in RFC 8259, it must be UTF-8, and may
-// have a byte order mark. A conversion would turn invalid bytes into U+FFFD, and so merge two IDs.
-func Body(body []byte) ([]byte, error) {
-	if !bom.IsUTF8(body) {
-		return nil, errors.New("the body is not UTF-8; send UTF-8, not UTF-16 or Latin-1, and put " +
-			"binary data into a field that ends in _base64")
-	}
-	return bytes.TrimPrefix(body, []byte(bom.Mark)), nil
-}
-
-// Decode stores the single JSON object in text in the struct that into points to.
+// Decode stores the single JSON object in text, which is UTF-8, in the struct or map that into
+// points to.
 func Decode(text []byte, into any) error {
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	var value json.RawMessage
-	var syntax *json.SyntaxError
-	switch err := decoder.Decode(&value); {
-	case errors.As(err, &syntax):
-		return fmt.Errorf("invalid JSON at %s: %w", position(text, int(syntax.Offset)-1), err)
-	case err != nil:
-		return ErrIncomplete
+	failure := json.Unmarshal(text, into, options)
+	if failure == nil {
+		return nil
 	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("there is trailing data after the JSON object")
+	if err := Check(text); err != nil {
+		return err
 	}
-	if decodeValue(value, into) != nil {
-		return explain("", value, reflect.TypeOf(into))
+	value, err := jsontext.NewDecoder(bytes.NewBuffer(text)).ReadValue()
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		if errors.Is(err, jsontext.ErrDuplicateName) {
+			return Repeated(pathOf(syntax.JSONPointer))
+		}
+		return NotUnicode(pathOf(syntax.JSONPointer))
 	}
-	return nil
-}
-
-func decodeValue(value json.RawMessage, into any) error {
-	decoder := json.NewDecoder(bytes.NewReader(value))
-	decoder.DisallowUnknownFields()
-	return decoder.Decode(into)
-}
-
-// position describes where the byte at an offset is. It omits the line if text has only one.
-func position(text []byte, offset int) string {
-	before := text[:min(max(offset, 0), len(text))]
-	column := utf8.RuneCount(before[bytes.LastIndexByte(before, '\n')+1:]) + 1
-	if !bytes.Contains(text, []byte("\n")) {
-		return fmt.Sprintf("column %d", column)
-	}
-	return fmt.Sprintf("line %d, column %d", bytes.Count(before, []byte("\n"))+1, column)
+	return cmp.Or(explain("", value, reflect.TypeOf(into)), failure)
 }
 
 // explain returns the reason why value, which is valid JSON, cannot be decoded as t, or nil if it
 // can. The parameter path names the value, and is empty for the whole object.
-func explain(path string, value json.RawMessage, t reflect.Type) error {
-	err := decodeValue(value, reflect.New(t).Interface())
+func explain(path string, value jsontext.Value, t reflect.Type) error {
+	err := json.Unmarshal(value, reflect.New(t).Interface(), options)
 	if err == nil {
 		return nil
 	}
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	var elements []json.RawMessage
-	var entries map[string]json.RawMessage
+	var elements []jsontext.Value
+	var entries map[string]jsontext.Value
 	switch {
 	case reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]()):
 		return fmt.Errorf("%s: %w", path, err)
@@ -109,29 +82,26 @@ func explain(path string, value json.RawMessage, t reflect.Type) error {
 }
 
 // explainFields returns the error of the first field of an object that the struct t cannot hold.
-func explainFields(path string, object json.RawMessage, t reflect.Type) error {
+func explainFields(path string, object jsontext.Value, t reflect.Type) error {
 	prefix := ""
 	if path != "" {
 		prefix = path + "."
 	}
 	names, types := fieldsOf(t)
-	decoder := json.NewDecoder(bytes.NewReader(object))
-	_, _ = decoder.Token() // The object is valid JSON, so the decoder cannot fail.
-	for decoder.More() {
-		token, _ := decoder.Token()
-		name, _ := token.(string)
-		var value json.RawMessage
-		_ = decoder.Decode(&value)
+	isGiven := make([]bool, len(names))
+	return Each(object, func(quoted, value []byte) error {
+		name, _ := Unquote(quoted) // Decode has checked all strings.
 		i := slices.IndexFunc(names, func(known string) bool { return strings.EqualFold(known, name) })
 		if i < 0 {
 			return fmt.Errorf("unknown field %.*q; %s", shownRunesMax, prefix+name,
 				usage.Suggest(name, names, "%q", "the fields are "+strings.Join(names, ", ")))
 		}
-		if err := explain(prefix+names[i], value, types[i]); err != nil {
-			return err
+		if isGiven[i] { // in another letter case
+			return Repeated(prefix + names[i])
 		}
-	}
-	return nil
+		isGiven[i] = true
+		return explain(prefix+names[i], value, types[i])
+	})
 }
 
 // fieldsOf returns the JSON names and the types of the tagged fields of a struct, including those
@@ -147,7 +117,7 @@ func fieldsOf(t reflect.Type) (names []string, types []reflect.Type) {
 
 // expected describes the JSON values that t can hold. For an integer it adds the rule that got
 // breaks.
-func expected(t reflect.Type, got json.RawMessage) string {
+func expected(t reflect.Type, got jsontext.Value) string {
 	switch zero := reflect.Zero(t); {
 	case t.Kind() == reflect.String:
 		return "a string"
@@ -171,12 +141,12 @@ func expected(t reflect.Type, got json.RawMessage) string {
 	}
 }
 
-func isNumber(value json.RawMessage) bool {
+func isNumber(value jsontext.Value) bool {
 	return value[0] == '-' || '0' <= value[0] && value[0] <= '9'
 }
 
 // describe names the JSON type of value, and repeats the value if it is a scalar.
-func describe(value json.RawMessage) string {
+func describe(value jsontext.Value) string {
 	var text string
 	switch {
 	case value[0] == '{':

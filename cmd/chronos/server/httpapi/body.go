@@ -36,7 +36,11 @@ func checkNoBody(r *http.Request) error {
 // checkMediaType requires JSON. That also blocks HTML forms, which a cross-origin page can submit
 // without a preflight request.
 func checkMediaType(r *http.Request) error {
-	media, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	header := r.Header.Get("Content-Type")
+	if header == "application/json" { // Parsing allocates, and garbage is most of an idle poll's cost.
+		return nil
+	}
+	media, _, err := mime.ParseMediaType(header)
 	if err != nil || media != "application/json" {
 		return problemf(kindMediaType, "send a body of Content-Type application/json")
 	}
@@ -46,17 +50,12 @@ func checkMediaType(r *http.Request) error {
 // readBody decodes the body, which must be a single JSON object without unknown fields. The body
 // may have a byte order mark, as files from Windows do.
 func readBody(r *http.Request, into any) error {
-	_, err := readFields(r, into)
-	return err
-}
-
-// readFields is like readBody, and returns the fields that the body has.
-func readFields(r *http.Request, into any) (map[string]json.RawMessage, error) {
 	text, err := readText(r)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = decodeBody(text, into)
 	}
-	return decodeFields(text, into)
+	dropEmptyLists(into)
+	return err
 }
 
 // readText returns a body that is not empty, in UTF-8.
@@ -72,22 +71,36 @@ func readText(r *http.Request) ([]byte, error) {
 	case err != nil:
 		return nil, invalidf("the request cannot be read")
 	}
-	switch text, err = strictjson.Body(text); {
+	return textOf(text)
+}
+
+// textOf is like readText for a body that has been read.
+func textOf(body []byte) ([]byte, error) {
+	switch text, err := strictjson.Body(body); {
 	case err != nil:
 		return nil, invalidf("%v", err)
 	case len(bytes.TrimSpace(text)) == 0:
 		return nil, invalidf("the body is empty; send a JSON object")
+	default:
+		return text, nil
 	}
-	return text, nil
 }
 
-// decodeFields is like readFields for the result of readText.
-func decodeFields(text []byte, into any) (map[string]json.RawMessage, error) {
+// decodeBody decodes the result of readText.
+func decodeBody(text []byte, into any) error {
 	if err := strictjson.Decode(text, into); err != nil {
-		return nil, invalidf("%v", err)
+		return invalidf("%v", err)
+	}
+	return checkNulls(text, into)
+}
+
+// decodeFields is like readBody for the result of readText, and returns the result of fieldsOf.
+func decodeFields(text []byte, into any) (map[string]json.RawMessage, error) {
+	if err := decodeBody(text, into); err != nil {
+		return nil, err
 	}
 	dropEmptyLists(into)
-	return checkFields(text, into)
+	return fieldsOf(text)
 }
 
 // Default and maximum number of records in a page.

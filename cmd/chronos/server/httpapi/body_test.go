@@ -1,10 +1,13 @@
 package httpapi_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi"
+	"github.com/chronosdb/chronosdb/cmd/chronos/server/httpapi/apitest"
+	"github.com/chronosdb/chronosdb/kafkaproto/authz"
 )
 
 func TestBodyErrorsNameTheFieldAndTheType(t *testing.T) {
@@ -22,7 +25,9 @@ func TestBodyErrorsNameTheFieldAndTheType(t *testing.T) {
 		{cancel, `["orders"]`, "want a JSON object, not an array"},
 		{cancel, `{"topic":"orders"`, "the JSON object is incomplete"},
 		{cancel, "\ufeff \r\n", "the body is empty; send a JSON object"},
-		{cancel, "{\r\n \"id\" 1}", "invalid JSON at line 2, column 7: invalid character '1' after object key"},
+		{cancel, "{\r\n \"id\" 1}", "invalid JSON at line 2, column 7: invalid character '1' after object name (expecting ':')"},
+		{cancel, `{"topic":"orders","topic":"orders"}`, "topic is given twice; give it once"},
+		{"/v1/shares/mailers/limits", `{"priorities":[{"topic":"a","Topic":"b"}]}`, "priorities[0].topic is given twice; give it once"},
 		{move, `{"Topic":["orders"]}`, "topic must be a string, not an array"},
 		{move, `{"in":true}`, "in must be a string, not true"},
 		{move, `{"due_to":253402300800000}`, `due_to: "253402300800000" is after the year 9999; use an earlier time`},
@@ -56,4 +61,26 @@ func TestBodyMustBeUTF8(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestNoRouteReplacesText(t *testing.T) {
+	x, _ := newWorkersNode(t, authz.Off, apitest.NoQuota)
+	for _, c := range []struct{ path, body, field string }{
+		{"/v1/schedules/cancel", `{"topic":"orders","id":"%s"}`, "id"},
+		{"/v1/schedules/preview", `{"id":"%s"}`, "id"},
+		{"/v1/topics", `{"topic":"a","configs":{"b":"%s"}}`, "configs.b"},
+		{"/v1/queues", `{"name":"%s"}`, "name"},
+		{"/v1/queues/mailers/limits", `{"priorities":[{"topic":"%s"}]}`, "priorities[0].topic"},
+		{"/v1/queues/mailers/receive", `{"complete":["a","%s"]}`, "complete[1]"},
+		{"/v1/queues/mailers/fail", `{"receipt":"a","reason":"%s"}`, "reason"},
+	} {
+		for _, text := range []string{`chat-\ud83d`, `\ude00\ud83d`, `\ud83d and more`, "m\xfcller"} {
+			p := x.mustFail(request("POST", c.path, fmt.Sprintf(c.body, text)))
+			if p.Status != 400 || !strings.Contains(p.Detail, c.field+" is not valid Unicode") &&
+				!strings.Contains(p.Detail, "not UTF-8 in "+c.field+";") {
+				t.Errorf("%s with %q: %d %q", c.path, text, p.Status, p.Detail)
+			}
+		}
+	}
+	x.expect(request("POST", "/v1/queues/mailers/receive", `{"max":1,"max":2}`), 400, "max is given twice")
 }

@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"encoding/json"
 	"reflect"
-	"slices"
 	"strings"
+
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 )
 
-// encoding/json reads null as an absent field, or as 0 in a list, and keeps the last of two fields
-// with one name. Each of these can make a request affect more than its sender meant: a program
-// sends null when one of its variables is unset.
+// The decoder reads null as an absent field, or as 0 in a list. That can make a request affect more
+// than its sender meant: a program sends null when one of its variables is unset.
 
 // restricted is a request body with fields that restrict what the request affects.
 type restricted interface {
@@ -59,54 +59,50 @@ func (b *Redrive) restrictions() []string {
 	return append(fields, "limit", "until", "dry_run")
 }
 
-// checkFields rejects ambiguous fields in text, which has been decoded into body. It returns
-// the result of fieldsOf.
-func checkFields(text []byte, body any) (map[string]json.RawMessage, error) {
-	fields, err := fieldsOf(text)
-	r, isRestricted := body.(restricted)
-	if err != nil || !isRestricted {
-		return fields, err
+// checkNulls rejects an ambiguous null in text, which has been decoded into body.
+func checkNulls(text []byte, body any) error {
+	if !bytes.Contains(text, []byte("null")) {
+		return nil
 	}
-	if isNull(bytes.TrimSpace(text)) {
-		return nil, invalidf("the body is null; send a JSON object")
+	r, isRestricted := body.(restricted)
+	if isRestricted && isNull(bytes.TrimSpace(text)) {
+		return invalidf("the body is null; send a JSON object")
+	}
+	fields, err := fieldsOf(text)
+	if err != nil || !isRestricted {
+		return err
 	}
 	for _, name := range r.restrictions() {
 		if isNull(fields[name]) {
-			return nil, invalidf("%s is null; give it a value, or leave it out if it should not restrict"+
+			return invalidf("%s is null; give it a value, or leave it out if it should not restrict"+
 				" the request", name)
 		}
 	}
-	return fields, nil
+	return nil
 }
 
-// fieldsOf returns the fields of a JSON object by their lowercase names.
+// fieldsOf returns the fields of a decoded body by their lowercase names.
 func fieldsOf(text []byte) (map[string]json.RawMessage, error) {
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	if _, err := decoder.Token(); err != nil {
-		return nil, err
-	}
 	fields := map[string]json.RawMessage{}
-	for decoder.More() {
-		token, err := decoder.Token()
-		if err != nil {
-			return nil, err
-		}
-		name, _ := token.(string)
-		name = strings.ToLower(strings.ToUpper(name)) // encoding/json folds Unicode case, too.
-		var value json.RawMessage
-		if err := decoder.Decode(&value); err != nil {
-			return nil, err
-		}
-		if earlier, ok := fields[name]; ok && !bytes.Equal(earlier, value) {
-			return nil, invalidf("%s is given twice with different values; give it once", name)
-		}
-		var list []json.RawMessage
-		if json.Unmarshal(value, &list) == nil && slices.ContainsFunc(list, isNull) {
-			return nil, invalidf("%s contains null; give each element a value", name)
-		}
-		fields[name] = value
+	if isNull(bytes.TrimSpace(text)) {
+		return fields, nil
 	}
-	return fields, nil
+	return fields, strictjson.Each(text, func(quoted, value []byte) error {
+		name, _ := strictjson.Unquote(quoted)
+		name = strings.ToLower(strings.ToUpper(name)) // The decoder folds Unicode case, too.
+		if fields[name] != nil {
+			return invalidf("%v", strictjson.Repeated(name))
+		}
+		if fields[name] = value; value[0] != '[' {
+			return nil
+		}
+		return strictjson.Each(value, func(_, element []byte) error {
+			if isNull(element) {
+				return invalidf("%s contains null; give each element a value", name)
+			}
+			return nil
+		})
+	})
 }
 
 // dropEmptyLists makes the empty lists of a decoded body absent, because generated clients send one

@@ -53,7 +53,6 @@ func TestAmbiguousFieldsNeverWidenARequest(t *testing.T) {
 func TestHarmlessNullsAreAccepted(t *testing.T) {
 	for fields, want := range map[string]int{
 		`"cursor":null,"due":null`:                       1,
-		`"topic":"orders"`:                               1,
 		`"id":"other","id_base64":null,"id_prefix":null`: 0,
 		`"id_prefix":"other","id":null`:                  0,
 		`"key":"other","key_base64":null`:                0,

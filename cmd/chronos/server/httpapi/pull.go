@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,9 +8,7 @@ import (
 	"io"
 	"net/http"
 	"time"
-	"unicode/utf8"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues/pull"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -72,7 +69,7 @@ func receivedJobOf(j *pull.Job, receipts pull.Receipts) ReceivedJob {
 type receiveBody struct {
 	Max      *int     `json:"max"`
 	Wait     *span    `json:"wait"`
-	Complete []string `json:"complete" empty:"kept"` // it gets empty results
+	Complete []string `json:"complete"` // it gets empty results
 }
 
 // span is a duration in a worker's request. It needs a unit, because other queues count seconds
@@ -91,7 +88,8 @@ func (s *span) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// readPullBody is readBody within pullingBytesMax. A request without a body leaves into unchanged.
+// readPullBody is readBody within pullingBytesMax, but keeps empty lists. A request without a body
+// leaves into unchanged.
 func (c *call) readPullBody(into any) error {
 	if c.Workers == nil {
 		return problemf(kindUnavailable, "this server does not serve HTTP workers")
@@ -107,14 +105,13 @@ func (c *call) readPullBody(into any) error {
 	case len(text) == 0:
 		return nil
 	}
-	// Garbage is most of the cost of idle polls, because each collection scans all their stacks. A
-	// plain body therefore takes a shortcut, and readBody explains what is wrong with any other.
-	if c.request.Header.Get("Content-Type") == "application/json" && text[0] == '{' &&
-		utf8.Valid(text) && strictjson.Decode(text, into) == nil {
-		return nil
+	if err := checkMediaType(c.request); err != nil {
+		return err
 	}
-	c.request.Body = io.NopCloser(bytes.NewReader(text))
-	return readBody(c.request, into)
+	if text, err = textOf(text); err != nil {
+		return err
+	}
+	return decodeBody(text, into)
 }
 
 // worker describes the caller to package pull.

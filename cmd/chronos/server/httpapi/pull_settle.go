@@ -112,7 +112,7 @@ func (s Settled) problem() error {
 // receiptsBody names the jobs of a settlement.
 type receiptsBody struct {
 	Receipt  *string  `json:"receipt"`
-	Receipts []string `json:"receipts" empty:"kept"` // alone, it gets empty results
+	Receipts []string `json:"receipts"` // alone, it gets empty results
 }
 
 type failBody struct {

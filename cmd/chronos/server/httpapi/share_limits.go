@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/queue"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/admin"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
@@ -44,8 +45,8 @@ func changeShareLimits(c *call) (any, error) {
 		return nil, err
 	}
 	var fields map[string]json.RawMessage
-	if json.Unmarshal(text, &fields) == nil && fields != nil { // limitsBody refuses other values.
-		given, err := decodeFields(text, &fields)
+	if strictjson.Decode(text, &fields) == nil && fields != nil { // limitsBody refuses other values.
+		given, err := fieldsOf(text)
 		if err != nil {
 			return nil, err
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
@@ -107,13 +108,12 @@ func requestKey(values []string) (string, error) {
 	return key, nil
 }
 
-// checkJSON requires UTF-8, because encoding/json would silently replace other bytes in a value.
 func checkJSON(body []byte) error {
-	switch {
-	case len(bytes.TrimSpace(body)) == 0:
+	if len(bytes.TrimSpace(body)) == 0 {
 		return invalidf(`the body is empty; send {"value": ...} or {"records": [...]}`)
-	case !json.Valid(body):
-		return invalidf("%v", strictjson.Decode(body, new(json.RawMessage))) // It finds the position.
+	}
+	if err := strictjson.Check(body); err != nil {
+		return invalidf("%v", err)
 	}
 	return nil
 }
@@ -175,9 +175,7 @@ func (r *Record) decodeValue(f fields) (err error) {
 		return tombstone.mustBe("true or false")
 	}
 	if v, ok := f["value"]; ok && !v.isString() && f["value_base64"].raw == nil {
-		var compact bytes.Buffer
-		_ = json.Compact(&compact, v.raw) // The JSON is valid.
-		r.Value = compact.Bytes()
+		r.Value = strictjson.Compact(v.raw)
 	} else {
 		r.Value, err = f.bytes("value")
 		if err != nil {
@@ -200,6 +198,11 @@ func (r *Record) decodeHeaders(v value) error {
 		return v.mustBe("an object or an array")
 	}
 	return v.each(headersMax, func(name string, raw json.RawMessage) error {
+		isNamesake := func(h batch.Header) bool { return h.Key == name }
+		if v.isObject() && slices.ContainsFunc(r.Headers, isNamesake) {
+			return invalidf("%s[%.40q] is given twice; give it once, or send the headers as an array",
+				v.name, name)
+		}
 		if v.isObject() && string(raw) == "null" {
 			r.Headers = append(r.Headers, batch.Header{Key: name})
 			return nil

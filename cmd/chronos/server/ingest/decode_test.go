@@ -33,6 +33,7 @@ var validBodies = []struct{ body, key, want string }{
 	{" {\"Value\" : \"\", \"KEY\": \"\"}\r\n", "", `-1 "" ""`},
 	{`{"value": {"n": 12345678901234567890.0, "a": [null, "<é>"]}}`, "", `-1 nil "{\"n\":12345678901234567890.0,` +
 		`\"a\":[null,\"<é>\"]}"`},
+	{`{"key":"\ud83d\ude00\ufffd","value":{"a": "\ud83d\u0041", "a":-0.0}}`, "", `-1 "😀�" "{\"a\":\"\\ud83d\\u0041\",\"a\":-0.0}"`},
 	{`{"value":7}`, "", `-1 nil "7"`},
 	{`{"value":false,"tombstone":false}`, "", `-1 nil "false"`},
 	{`{"value_base64":"/wA=","key_base64":"","partition":3}`, "", `3 "" "\xff\x00"`},
@@ -115,6 +116,14 @@ var invalidBodies = map[string]string{
 	`{"records":{}}`:                  "records must be an array",
 	`{"records":[null]}`:              "records[0] must be an object, not null",
 	`{"records":[{"value":1},{}]}`:    "records[1]: the record has no value",
+
+	`{"value":"\ud83d"}`:                              "value is not valid Unicode",
+	`{"value":1,"key":"\udc00a"}`:                     "key is not valid Unicode",
+	`{"value":1,"idempotency_key":"\ud83d"}`:          "idempotency_key is not valid Unicode",
+	`{"value":1,"headers":{"\ud83d":""}}`:             "a name in headers is not valid Unicode",
+	`{"value":1,"headers":{"a":"","a":null}}`:         `headers["a"] is given twice`,
+	`{"records":[{"schedule":{"cancel":"a\ud83d"}}]}`: "records[0].schedule.cancel is not valid Unicode",
+	"{\"records\":[{\"key\":\"\xe9\"}]}":              "not UTF-8 in records[0].key;",
 
 	`{"value":1,"schedule":{"every":"1h","overlap":"queue"}}`:  "schedule.overlap: ",
 	`{"value":1,"schedule":{"in":"1h","jitter":"some"}}`:       "schedule.jitter: ",

@@ -1,17 +1,18 @@
 package ingest
 
 import (
-	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"slices"
 	"strings"
 
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/strictjson"
 	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
 )
 
-// encoding/json cannot decode a request into structs: it reads null as an absent field, keeps the
-// last of two fields with one name, and allocates a list before its length can be checked.
+// strictjson.Decode does not fit these requests: it reads null as an absent field, allocates a list
+// before its length can be checked, and would judge the JSON in a record's value.
 
 // value is a valid JSON value, with the name that errors use for it. The body has no name.
 type value struct {
@@ -54,57 +55,20 @@ func (v value) mustBe(want string) error {
 // each calls fn for the members of an object or the elements of an array, which have no name. It
 // fails if there are more than limit.
 func (v value) each(limit int, fn func(name string, raw json.RawMessage) error) error {
-	rest := bytes.TrimSpace(v.raw[1 : len(v.raw)-1])
-	for n := 0; len(rest) > 0; n++ {
-		if n == limit {
+	count := 0
+	return strictjson.Each(v.raw, func(quoted, raw []byte) error {
+		if count++; count > limit {
 			return errorf(ErrTooLarge, "%s has more than %d entries; send fewer", v.name, limit)
 		}
-		var name string
-		var raw json.RawMessage
-		if v.isObject() {
-			raw, rest = cutValue(rest)
-			name = unquote(raw)
+		if quoted == nil {
+			return fn("", raw)
 		}
-		raw, rest = cutValue(rest)
-		if err := fn(name, raw); err != nil {
-			return err
+		name, ok := strictjson.Unquote(quoted)
+		if !ok {
+			return invalidf("%v", strictjson.NotUnicode("a name in "+cmp.Or(v.name, "the body")))
 		}
-	}
-	return nil
-}
-
-// cutValue splits the inside of a valid object or array after its first name or value. A
-// json.Decoder would validate each level again, which took a third of the server's CPU time.
-func cutValue(list []byte) (first json.RawMessage, rest []byte) {
-	for i, depth := 0, 0; i < len(list); i++ {
-		switch list[i] {
-		case '"':
-			for i++; list[i] != '"'; i++ {
-				if list[i] == '\\' {
-					i++
-				}
-			}
-		case '{', '[':
-			depth++
-		case '}', ']':
-			depth--
-		case ',', ':':
-			if depth == 0 {
-				return bytes.TrimSpace(list[:i]), list[i+1:]
-			}
-		}
-	}
-	return bytes.TrimSpace(list), nil
-}
-
-// unquote returns the text of a valid JSON string.
-func unquote(raw json.RawMessage) string {
-	if bytes.IndexByte(raw, '\\') < 0 {
-		return string(raw[1 : len(raw)-1])
-	}
-	var text string
-	_ = json.Unmarshal(raw, &text) // It cannot fail for a valid string.
-	return text
+		return fn(name, raw)
+	})
 }
 
 // fields holds the members of an object by their lowercase names.
@@ -124,7 +88,7 @@ func (v value) fields(known ...string) (fields, error) {
 			return invalidf("unknown field %.60q; %s", v.child(given, nil).name,
 				usage.Suggest(given, known, "%q", "the fields are "+strings.Join(known, ", ")))
 		case isRepeated:
-			return invalidf("%s is given twice; give it once", field.name)
+			return invalidf("%v", strictjson.Repeated(field.name))
 		case string(raw) == "null" && name == "value" && slices.Contains(known, "tombstone"):
 			return invalidf(`%s is null; give it a value, or send "tombstone": true in its place`,
 				field.name)
@@ -140,7 +104,11 @@ func (v value) text() (string, error) {
 	if !v.isString() {
 		return "", v.mustBe("a string")
 	}
-	return unquote(v.raw), nil
+	text, ok := strictjson.Unquote(v.raw)
+	if !ok {
+		return "", invalidf("%v", strictjson.NotUnicode(v.name))
+	}
+	return text, nil
 }
 
 // bytes returns the field with the given name, or its alternative in base64. The result is nil only

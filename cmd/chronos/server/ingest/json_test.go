@@ -3,9 +3,12 @@ package ingest
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 // FuzzEach compares the members of any valid body, and its strings, with those of encoding/json.
@@ -14,22 +17,32 @@ func FuzzEach(f *testing.F) {
 		`{}`, `[ ]`, `[[],{}]`, `[""]`, `"plain"`, "\t[ 1 ,\r\n-2e3 , null,true ]\n",
 		`{"a":"\\","b\"":"\\\"],:{","":{"c":[{"d":"}"}]},"a":0}`,
 		`{ "\u0076alue" : "\ud83d \ud83d\ude00 \n" , "größe" : [ "a,b" , "c:d" ] }`,
+		`{"\ud83d":1}`, `["\ud83d\ude00 \ufffd"]`,
 		"[\"\u00a0\u2028 \"]",
 	} {
 		f.Add([]byte(body))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		if checkJSON(body) == nil {
+		isValid := checkJSON(body) == nil
+		if isValid != json.Valid(body) {
+			t.Fatalf("%q is valid: %v", body, isValid)
+		}
+		if isValid && utf8.Valid(body) {
 			checkMembers(t, value{raw: bytes.TrimSpace(body)})
 		}
 	})
+}
+
+// isReplaced reports whether err refuses a string that encoding/json has changed.
+func isReplaced(err error, text string) bool {
+	return err != nil && strings.ContainsRune(text, utf8.RuneError)
 }
 
 func checkMembers(t *testing.T, v value) {
 	t.Helper()
 	decoder := json.NewDecoder(bytes.NewReader(v.raw))
 	first, _ := decoder.Token()
-	if text, err := v.text(); v.isString() && (text != first || err != nil) {
+	if text, err := v.text(); v.isString() && text != first && !isReplaced(err, fmt.Sprint(first)) {
 		t.Errorf("%s has the text %q, want %q: %v", v.raw, text, first, err)
 	}
 	if !v.isObject() && !v.isArray() {
@@ -51,6 +64,9 @@ func checkMembers(t *testing.T, v value) {
 		got = append(got, value{name, raw})
 		return nil
 	})
+	if len(got) < len(want) && isReplaced(err, want[len(got)].name) {
+		return
+	}
 	isSame := func(a, b value) bool { return a.name == b.name && bytes.Equal(a.raw, b.raw) }
 	if err != nil || !slices.EqualFunc(got, want, isSame) {
 		t.Fatalf("%s has the members %s, want %s: %v", v.raw, got, want, err)

@@ -14,14 +14,14 @@ func Preview(body []byte, now clock.UnixMs) (runs []clock.UnixMs, err error) {
 	if body, err = strictjson.Body(body); err != nil {
 		return nil, invalidf("%v", err)
 	}
-	if body = bytes.TrimSpace(body); len(body) == 0 {
+	if len(bytes.TrimSpace(body)) == 0 {
 		return nil, invalidf(`the body is empty; send a schedule such as {"cron": "0 9 * * *"}`)
 	}
 	if err := checkJSON(body); err != nil {
 		return nil, err
 	}
 	var r Record
-	if err := r.decodeSchedule(value{"schedule", body}); err != nil {
+	if err := r.decodeSchedule(value{"schedule", bytes.TrimSpace(body)}); err != nil {
 		return nil, err
 	}
 	checked, err := record.Check(record.Record{Headers: r.Headers}, record.Topic{}, now)
