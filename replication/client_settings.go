@@ -36,8 +36,10 @@ func (m *Manager) ChangeGroupConfigs(id string, change ConfigChange, validateOnl
 // Queues returns the link between the partitions and the share groups.
 func (m *Manager) Queues() *partition.Queues { return m.node.Queues }
 
-// SetOrderWatcher shows w the batches that may break the order of a queue.
-func (m *Manager) SetOrderWatcher(w partition.OrderWatcher) { m.node.SetOrderWatcher(w) }
+// SetOrderedTopics is partition.Node.SetOrderedTopics.
+func (m *Manager) SetOrderedTopics(isOrdered func(topic string) bool) {
+	m.node.SetOrderedTopics(isOrdered)
+}
 
 // GroupConfig returns the effective config of a group. Configured values are clamped to the
 // server's limits, and unset values take the server's defaults.

@@ -240,22 +240,6 @@ func TestAnEditDoesNotWaitForTheRunThatItHolds(t *testing.T) {
 	n.wantAll("1", "2", "new", "old")
 }
 
-type orderedTopics struct{}
-
-func (orderedTopics) IsOrdered(string) bool          { return true }
-func (orderedTopics) WatchOrder(partition.HeldBatch) {}
-
-func TestAPlainRecordFollowsTheDueRecordsOfACommit(t *testing.T) {
-	n := startWide(t, 1)
-	n.SetOrderWatcher(orderedTopics{})
-	n.stageInTxn(0, 0, batch.HeaderScheduleID, "a")
-	n.commitIn(0)
-	n.noError(n.CommitOnce())
-	n.append(n.batch(5, 1, rec{value: "deposit"}))
-	n.idle()
-	n.wantCommitted("5.0", "deposit")
-}
-
 // crashBeforeDelivery leaves a recovering partition 0 that has stored the records, but not
 // delivered them.
 func (n *node) crashBeforeDelivery(words string) {

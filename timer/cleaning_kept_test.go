@@ -167,7 +167,7 @@ func TestCleaningDuringTransactionCommit(t *testing.T) {
 	w.stage(10, 20)
 	src := transactional(clientBatch(t, compression.None, clientRecord{Headers: []batch.Header{tsHeader(testNow)}}))
 	inTxn := plan()
-	inTxn.Transactional = true
+	inTxn.Transactional, inTxn.Split = true, true
 	txnStaged, _, err := staging.Stage(nil, src, inTxn)
 	w.must(err)
 	at, _, err := w.staging.Append(txnStaged, w.epoch)

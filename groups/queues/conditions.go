@@ -26,12 +26,12 @@ type report struct {
 	OldJobs     finding `json:"OldJobs,omitzero"`
 	Unattended  finding `json:"Unattended,omitzero"`
 	Repeats     finding `json:"Repeats,omitzero"`
-	Overtaken   finding `json:"Overtaken,omitzero"`
 	// Ordered and Unique list topics whose keys or schedule IDs the leaders sample; see keyWatch.
 	Ordered []string `json:"Ordered,omitempty"`
 	Unique  []string `json:"Unique,omitempty"`
-	// InOrder lists the topics of ordered queues with another name; see Node.IsOrdered.
-	InOrder []string `json:"InOrder,omitempty"`
+	// InOrder lists the topics of ordered queues with another name, and OrderedGroups those queues.
+	InOrder       []string `json:"InOrder,omitempty"`
+	OrderedGroups []string `json:"OrderedGroups,omitempty"`
 }
 
 type receivedReport struct {
@@ -42,7 +42,7 @@ type receivedReport struct {
 func (r *report) hasFindings() bool {
 	return max(r.Drops.Count, r.DeadLetters.Count, r.Limits.Count, r.Retention.Count,
 		r.Stalls.Count, r.KeyOrder.Count, r.OldJobs.Count, r.Unattended.Count, r.Repeats.Count) > 0 ||
-		r.Overtaken.Count > 0 || len(r.Ordered)+len(r.Unique)+len(r.InOrder) > 0
+		len(r.Ordered)+len(r.Unique)+len(r.InOrder) > 0
 }
 
 func (r *report) merge(other *report) {
@@ -55,7 +55,6 @@ func (r *report) merge(other *report) {
 	r.OldJobs.merge(other.OldJobs)
 	r.Unattended.merge(other.Unattended)
 	r.Repeats.merge(other.Repeats)
-	r.Overtaken.merge(other.Overtaken)
 }
 
 func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error) {
@@ -65,10 +64,12 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 	received := receivedReport{at: n.o.Replicas.Clock().Elapsed()}
 	received.merge(q)
 	received.Ordered, received.Unique, received.InOrder = q.Ordered, q.Unique, q.InOrder
+	received.OrderedGroups = q.OrderedGroups
 	n.monitor.mu.Lock()
 	defer n.monitor.mu.Unlock()
 	n.monitor.mu.reports[q.Node] = received
-	sampled, ordered := map[subject]bool{}, map[string]bool{}
+	sampled := map[subject]bool{}
+	ordered := reportedOrder{topics: map[string]bool{}, groups: map[string]bool{}}
 	for _, r := range n.monitor.mu.reports {
 		for i := 0; i < len(r.Ordered) && received.at-r.at < reportLifetime; i++ {
 			sampled[subject{topic: r.Ordered[i]}] = true
@@ -77,10 +78,13 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 			sampled[subject{topic: r.Unique[i], isIDs: true}] = true
 		}
 		for i := 0; i < len(r.InOrder) && received.at-r.at < reportLifetime; i++ {
-			ordered[r.InOrder[i]] = true
+			ordered.topics[r.InOrder[i]] = true
+		}
+		for i := 0; i < len(r.OrderedGroups) && received.at-r.at < reportLifetime; i++ {
+			ordered.groups[r.OrderedGroups[i]] = true
 		}
 	}
-	n.orderedTopics.Store(&ordered)
+	n.reportedOrder.Store(&ordered)
 	n.keys.announced.Store(&sampled)
 	return none{}, nil
 }
@@ -88,7 +92,6 @@ func (n *Node) handleReport(_ context.Context, _ string, q *report) (none, error
 // Problems describes the first few cases of each kind of problem. A text is empty if there is none.
 type Problems struct {
 	Drops, DeadLetters, Limits, Retention, Stalls, KeyOrder, OldJobs, Unattended, Repeats string
-	Overtaken                                                                             string
 }
 
 // Problems returns the problems of all share groups in the cluster. It does not block.
@@ -111,6 +114,5 @@ func problemsOf(reports map[int32]receivedReport, now time.Duration) Problems {
 		Drops: all.Drops.text(), DeadLetters: all.DeadLetters.text(), Limits: all.Limits.text(),
 		Retention: all.Retention.text(), Stalls: all.Stalls.text(), KeyOrder: all.KeyOrder.text(),
 		OldJobs: all.OldJobs.text(), Unattended: all.Unattended.text(), Repeats: all.Repeats.text(),
-		Overtaken: all.Overtaken.text(),
 	}
 }

@@ -81,7 +81,7 @@ func (m *monitor) runWhileNeeded() {
 		delay := monitorPauseFactor * (clock.Elapsed() - began)
 		m.round(overviews, report{
 			Limits: limitFinding(led.Groups), OldJobs: m.oldJobFinding(),
-			Repeats: m.repeatFinding(led.Groups), Overtaken: m.n.overtakings.finding(m.n.IsOrdered, began),
+			Repeats: m.repeatFinding(led.Groups),
 		})
 		hasWorkers := m.n.httpWorkers.forgetInactive(began)
 		isNeeded = len(overviews) > 0 || led.Sessions > 0 || m.hadFindings || hasWorkers
@@ -138,7 +138,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 			r.Stalls.add(s.text(g.ID))
 		}
 		r.addSampledTopics(image, g.ID, partitions)
-		r.InOrder = append(r.InOrder, orderedTopics(image, g.ID, partitions)...)
+		r.addOrderedTopics(image, g.ID, partitions)
 		drops = append(drops, recentDrops(g.ID, partitions, n.now())...)
 	}
 	m.trends, r.Drops, r.Node = trends, dropFinding(drops), n.o.Replicas.NodeID()

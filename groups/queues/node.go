@@ -55,20 +55,21 @@ type Node struct {
 	keeper    *keeper
 	keys      keyWatch
 
-	overtakings overtakingWatch
 	httpWorkers httpWorkers
 	// holdingShards caches a result of shardsFor.
 	holdingShards atomic.Pointer[holdingShards]
 	// outageUntil is a monotonic time; see outageFor.
 	outageUntil atomic.Int64
-	// orderedTopics has the topics of report.InOrder, from all brokers.
-	orderedTopics atomic.Pointer[map[string]bool]
+	// These two belong to isOrdered.
+	reportedOrder   atomic.Pointer[reportedOrder]
+	unreportedOrder atomic.Pointer[unreportedOrder]
 }
 
 // Open starts a Node and registers its RPC handlers. The Node must be closed before
 // o.Groups and o.Replicas.
 func Open(o Options) *Node {
 	n := &Node{o: o, peers: o.Replicas.Peers(), transfers: newTransfers()}
+	n.reportedOrder.Store(&reportedOrder{})
 	n.monitor = newMonitor(n)
 	n.keeper = &keeper{n: n, tasks: task.NewGroup(), oldLetters: oldLetters{added: task.NewSignal()}}
 	n.Dispatcher = dispatch.New(dispatch.Options{
@@ -84,7 +85,7 @@ func Open(o Options) *Node {
 	}
 	n.monitor.start()
 	n.keeper.start()
-	o.Replicas.SetOrderWatcher(n)
+	o.Replicas.SetOrderedTopics(n.isOrdered)
 	return n
 }
 

@@ -86,11 +86,11 @@ type Node struct {
 	// CommitHold is begun and ended by the cut of a backup.
 	CommitHold CommitHold
 
-	overlaps     atomic.Int32 // the used part of overlapBudget
-	delayed      atomic.Int32 // the producers in awaitFollowers
-	rejected     rejections
-	activity     activity
-	orderWatcher atomic.Pointer[OrderWatcher]
+	overlaps  atomic.Int32 // the used part of overlapBudget
+	delayed   atomic.Int32 // the producers in awaitFollowers
+	rejected  rejections
+	activity  activity
+	isOrdered atomic.Pointer[func(topic string) bool]
 }
 
 // RaftGroup is the part of raftgroup.Group that a partition uses. Only the method with a context

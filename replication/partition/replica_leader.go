@@ -153,7 +153,8 @@ func (p *Partition) Prepare(epoch batch.LeaderEpoch) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.nowDone, p.mu.bounds.proposed = nowDone, committed
-	p.mu.dueIDs.Reset(nowDone, p.endsLocked()[progress.Staging])
+	p.mu.dueEnd = p.endsLocked()[progress.Staging]
+	p.mu.dueIDs.Reset(nowDone, p.mu.dueEnd)
 	// A forced recovery may have lost the bounds, or kept some that are older than the log.
 	lost := p.lostTier()
 	if lost.Area != "" && committed.Tier.Area == "" && committed.Start < p.log.Start() {

@@ -139,7 +139,6 @@ func (p *Partition) trackReleasedLocked(r *releasedBatch, base, end batch.Offset
 	p.mu.producerState.TxnStaged.Add(r.batch, r.info.Pending())
 	p.fenceLocked(end, &r.info)
 	p.trackDueLocked(end, &r.info, r.state)
-	p.keepOrderLocked(r, end)
 	if r.info.Recurs {
 		p.staging.Load().schedule.ExpectRecurring(end)
 	}
@@ -299,6 +298,7 @@ func (p *Partition) recoverUnreleased(l *log.Log) error {
 		p.mu.Lock()
 		txns.AddPending(id, r.info.Pending())
 		txns.AddIDs(id, r.info.IDHashes)
+		txns.AddDue(id, r.info.HasDue)
 		p.mu.Unlock()
 		p.ids.Claim(id, r.ids)
 	}
@@ -444,6 +444,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 	}
 	p.mu.producerState.TxnStaged.Add(stored, info.Pending())
 	p.mu.producerState.TxnStaged.AddIDs(b.ProducerID(), info.IDHashes)
+	p.mu.producerState.TxnStaged.AddDue(b.ProducerID(), info.HasDue)
 	if st.messageIDs != nil {
 		p.ids.Claim(b.ProducerID(), st.messageIDs.New())
 		p.traffic.duplicates.Add(int64(info.Duplicates))
@@ -452,7 +453,7 @@ func (p *Partition) appendTxnStagedLocked(b batch.Batch, st *appendState) attemp
 		First: b.BaseSequence(), Last: b.LastSequence(),
 		Kind: progress.Staging, Base: base, End: end, AppendMs: -1, IsSplit: stored.IsSplit(),
 	}
-	st.stagedIDs, st.isAllNew = info.IDHashes, info.Duplicates == 0
+	st.stagedIDs = info.IDHashes
 	if !entry.IsSplit {
 		entry.Ack = progress.NewAck(st.result(&entry, p.LogStart()))
 		p.queueAckLocked(progress.Staging, progress.QueuedAck{WaitOffset: end, Ack: entry.Ack})

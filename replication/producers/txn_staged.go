@@ -36,8 +36,9 @@ type stagedTxn struct {
 	pending  int64 // the unreleased records that a commit would make pending
 	// ids holds the hashes of the schedule IDs that the transaction uses. If there were too many,
 	// anyID is set instead.
-	ids   map[uint64]struct{}
-	anyID bool
+	ids    map[uint64]struct{}
+	anyID  bool
+	hasDue bool // see HasDue
 }
 
 // Add applies the next batch of the staging log. pending is the number of its records that become
@@ -150,6 +151,19 @@ func (h *TxnStaged) AddIDs(id batch.ProducerID, hashes []uint64) {
 		t.ids[hash] = struct{}{}
 	}
 	h.ids += len(t.ids) - had
+}
+
+// AddDue remembers whether a transaction's latest batch has a record that is due at once.
+func (h *TxnStaged) AddDue(id batch.ProducerID, hasDue bool) {
+	if t := h.byID[id]; t != nil && hasDue {
+		t.hasDue = true
+	}
+}
+
+// HasDue reports whether the transaction of b has staged a record that is due at once.
+func (h *TxnStaged) HasDue(b batch.Batch) bool {
+	t := h.byID[b.ProducerID()]
+	return t != nil && t.epoch == b.ProducerEpoch() && t.hasDue
 }
 
 // Find returns the indexes of the hashes that the transaction of b may have used, and the base

@@ -22,7 +22,7 @@ func TestStagedHeadersArePlain(t *testing.T) {
 	for _, isTxn := range []bool{false, true} {
 		stage := func(headers []batch.Header) batch.Batch {
 			p := plan()
-			p.Transactional = isTxn
+			p.Transactional, p.Split = isTxn, p.Split || isTxn
 			b, _, err := Stage(nil, clientBatch(t, compression.None, clientRecord{Value: "v", Headers: headers}), p)
 			if err != nil {
 				t.Fatal(err)

@@ -16,6 +16,10 @@ import (
 // cancellation.
 func (d *Decision) isPlain() bool { return d.Action == ActionDeliver && d.Flags&FlagControl == 0 }
 
+// wasDue reports whether the record was due when it was accepted. Unlike FlagDueNow, that holds in
+// a transaction too.
+func (d *Decision) wasDue() bool { return d.Action == ActionDeliver && d.Due <= d.Appended }
+
 // canInline reports whether the record is already due and has no schedule options, so that it can
 // be delivered in the plain part of its batch.
 func (d *Decision) canInline() bool {

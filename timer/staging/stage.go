@@ -81,6 +81,7 @@ type Info struct {
 	Endings             int    // declarations that leave no run
 	Unchanged           int    // declarations that leave a pending job as it is
 	Recurs              bool   // a record recurs; only Release sets it
+	HasDue              bool   // a staged or txn-staged record was due when it was accepted
 	Untrusted           int    // records staged under an untrusted clock
 	Plain               int    // records that go directly to the partition log
 	MaxDue              UnixMs // latest due time
@@ -167,7 +168,7 @@ func StageFrom(
 		info.Supersedes, info.Voids = info.Supersedes || d.hasSuperseded(), info.Voids|d.Voids()
 		info.countUntrusted(&d)
 		if p.Transactional {
-			if rec, d, ok, err = stageForTxn(rec, d, &info); err != nil {
+			if rec, d, ok, err = stageForTxn(rec, d, p.Split, &info); err != nil {
 				return nil, Info{}, err
 			}
 			if !ok {
@@ -181,7 +182,7 @@ func StageFrom(
 			info.Plain, dst, info.EndsPlain = info.Plain+1, appendInlineStub(dst, rec, &d), true
 			continue
 		}
-		dst = appendStaged(dst, rec, &d)
+		dst, info.HasDue = appendStaged(dst, rec, &d), info.HasDue || d.wasDue()
 		if d.Flags&FlagDueNow != 0 {
 			info.countDueNow(&d, &p)
 		}

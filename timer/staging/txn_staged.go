@@ -13,14 +13,14 @@ import (
 // each batch is released, meaning that it is appended again as a normal staged batch. Cleaning
 // deletes the batches of aborted transactions.
 
-// stageForTxn adapts a record and its decision for a txn-staged batch. An unscheduled record goes
-// to the partition log as part of the transaction, and leaves only a stub with its message ID here.
-// If it has no message ID, kept is false.
+// stageForTxn adapts a record and its decision for a txn-staged batch. With split, an unscheduled
+// record goes to the partition log as part of the transaction, and leaves only a stub with its
+// message ID here. If it has no message ID, kept is false.
 func stageForTxn(
-	rec batch.Record, d Decision, info *Info,
+	rec batch.Record, d Decision, split bool, info *Info,
 ) (_ batch.Record, _ Decision, kept bool, err error) {
 	d.Flags &^= FlagDueNow // The produce response cannot wait for a delivery after the commit.
-	if !d.isPlain() {
+	if !split || !d.isPlain() {
 		return rec, d, true, nil
 	}
 	info.Plain++
@@ -94,6 +94,7 @@ func Release(dst []byte, txnStaged batch.Batch, c Commit) (batch.Batch, Info, er
 		}
 		rec = withoutDecision(rec, &d)
 		info.Recurs = info.Recurs || e.Flags.Has(entry.Recurs)
+		info.HasDue = info.HasDue || d.wasDue()
 		rec.OffsetDelta = int32(info.Count)
 		if err := info.release(&rec, &d, &c); err != nil {
 			return nil, info, err

@@ -13,7 +13,7 @@ import (
 // inTxn returns a transactional plan that treats the given message IDs as duplicates.
 func inTxn(duplicates ...string) Plan {
 	p := plan()
-	p.Transactional = true
+	p.Transactional, p.Split = true, true
 	p.IsDuplicate = func(id []byte) bool {
 		for _, d := range duplicates {
 			if d == string(id) {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/condition"
-	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/queues/keyorder"
@@ -48,16 +47,4 @@ func queueReadings(p queues.Problems) []condition.Reading {
 			"run the group's workers, drop the job with chronos queue drop, or remove an unused group "+
 				"with chronos group delete"),
 	}
-}
-
-// queueNotes returns what is no condition, because it would fail the monitoring of an application
-// that has always worked this way.
-func queueNotes(p queues.Problems) []health.Note {
-	if p.Overtaken == "" {
-		return nil
-	}
-	return []health.Note{{
-		Name: "share_overtaken_jobs", Summary: queues.OvertakingEffect + ": " + p.Overtaken,
-		Remedy: queues.OvertakingRemedy,
-	}}
 }

@@ -1,0 +1,123 @@
+package replication
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/replication/partition"
+	"github.com/chronosdb/chronosdb/replication/producers"
+)
+
+func (n *node) orderTopics() *node {
+	n.SetOrderedTopics(func(string) bool { return true })
+	return n
+}
+
+func (n *node) setPaused(on bool) {
+	n.t.Helper()
+	n.noError(n.PauseTopic(n.t.Context(), "t", on))
+}
+
+// sendLinesInTxn appends a batch to the transaction of producer 5, and reports whether the coordinator learns of it.
+func (n *node) sendLinesInTxn(seq batch.Sequence, lines ...string) (isReported bool) {
+	n.t.Helper()
+	b := n.lines(batch.BuilderOptions{ProducerID: 5, BaseSequence: seq, Attributes: batch.AttrTransactional}, lines...)
+	done := make(chan error, 1)
+	go func() {
+		_, err := n.part().Append(n.t.Context(), b, partition.AppendOptions{
+			Transactional: true,
+			BeforeStaging: func(batch.ProducerID, batch.ProducerEpoch) error { isReported = true; return nil },
+		})
+		done <- err
+	}()
+	for {
+		select {
+		case err := <-done:
+			n.noError(err)
+			n.idle()
+			return isReported
+		default:
+			if partition.NewProbe(n.part()).HasWaiters() {
+				n.idle()
+			}
+			runtime.Gosched()
+		}
+	}
+}
+
+// interruptions are what may happen between two batches.
+var interruptions = map[string]func(*node){
+	"nothing":   func(*node) {},
+	"restart":   func(n *node) { n.restart(); n.orderTopics() },
+	"power cut": func(n *node) { n.powerCut(); n.orderTopics() },
+}
+
+func TestPlainRecordsWaitBehindTheDueRecordOfTheirTransaction(t *testing.T) {
+	for name, interrupt := range interruptions {
+		for _, commits := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, " ", commits), func(t *testing.T) {
+				n := startNode(t).orderTopics()
+				n.sendLinesInTxn(0, "1", "later schedule-delay=1h")
+				n.sendLinesInTxn(2, "2")
+				n.wantValues("1", "2") // A record that is due later holds nothing.
+				n.sendLinesInTxn(3, "3", "4 schedule-id=a", "5")
+				interrupt(n)
+				n.sendLinesInTxn(6, "6")
+				n.sendLinesInTxn(7, "7 message-id=m", "8 message-id=m")
+				n.sendLinesInTxn(7, "7 message-id=m", "8 message-id=m") // a retry
+				_, err := n.part().EndTransaction(producers.TxnMarker{ProducerID: 5, Commit: commits})
+				n.noError(err)
+				n.appendAcked(n.lines(noProducer, "other")) // It arrives before the deliveries.
+				if commits {
+					n.wantCommitted("1", "2", "3", "4", "5", "6", "7", "other")
+				} else {
+					n.wantCommitted("other")
+				}
+			})
+		}
+	}
+}
+
+func TestPlainRecordsWaitBehindTheDueRecordOfAPause(t *testing.T) {
+	for name, interrupt := range interruptions {
+		t.Run(name, func(t *testing.T) {
+			n := startNode(t).orderTopics()
+			send := func(offset batch.Offset, lines ...string) {
+				t.Helper()
+				n.wantAck(n.appendAcked(n.lines(noProducer, lines...)), offset)
+				n.clock.Advance(time.Second)
+			}
+			n.setPaused(true)
+			send(-1, "later schedule-delay=1h")
+			send(0, "1") // The pause holds no due record yet.
+			send(-1, "2 schedule-id=a", "3")
+			interrupt(n)
+			send(-1, "4 message-id=m")
+			send(-1, "again message-id=m", "5")
+			send(-1, "6 schedule-ts=1000000000000")
+			if !n.sendLinesInTxn(0, "7") {
+				t.Error("the coordinator does not know that the transaction has a staged batch")
+			}
+			n.commitIn(0)
+			n.idle()
+			n.wantCommitted("1")
+			n.setPaused(false)
+			n.appendAcked(n.lines(noProducer, "8")) // It arrives before the deliveries.
+			n.wantCommitted("1", "2", "3", "4", "5", "6", "7", "8")
+			interrupt(n)
+			send(-1, "again message-id=m")
+			send(n.part().HighWatermark(), "9")
+		})
+	}
+}
+
+func TestACancelledRecordHoldsNoPlainRecord(t *testing.T) {
+	n := startNode(t).orderTopics()
+	n.setPaused(true)
+	n.appendAcked(n.lines(noProducer, "1 schedule-id=a"))
+	n.appendAcked(n.lines(noProducer, "x schedule-cancel=a"))
+	n.wantAck(n.appendAcked(n.lines(noProducer, "2")), 0)
+}
