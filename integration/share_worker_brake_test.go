@@ -22,22 +22,21 @@ func (d *shareOperator) pushQuietly(endpoint *hookLog) {
 	d.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 }
 
-// testPushDeployment refuses every job until the group's description shows the brake.
+// testPushDeployment refuses every job until the group's description shows the brake, and loses none.
 func testPushDeployment(t *testing.T, brokers []*harness.Server) {
-	d := newShareOperator(t, brokers, "share.delivery.count.limit=2")
+	d := newShareOperator(t, brokers, "share.delivery.count.limit=10", "chronos.share.retry.backoff.ms=200")
 	var isUp atomic.Bool
 	endpoint := &hookLog{respond: func(w http.ResponseWriter, _ *http.Request, body string) {
 		if n, _ := strconv.Atoi(body); !isUp.Load() {
 			w.WriteHeader([]int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound}[n%3])
 		}
 	}}
-	const jobs, rejected = 100, 9
+	const jobs = 100
 	d.put(numberTexts(0, jobs)...)
 	d.pushQuietly(endpoint)
 	d.await(`"braking":true`, "share", "describe", d.group, "-o", "json")
 	isUp.Store(true)
-	d.metric(`acknowledged_records_total{group=%q,how="accepted"}`, jobs-rejected)
-	d.awaitDeadLetters(rejected)
+	d.metric(`acknowledged_records_total{group=%q,how="accepted"}`, jobs)
 }
 
 // testPushFailingJobs has sound jobs behind failing ones, which must still reach the dead letters.

@@ -215,9 +215,6 @@ func (w *worker) applyBrake(j *job, r *Result) {
 		id: j.id(), outage: r.Outage, isAccepted: r.Status == kgo.AckAccept, canPutOff: j.isLeased,
 		deliveredAt: j.lease.deliveredAt,
 	}, w.now)
-	if v.putOff > 0 {
-		r.Status = kgo.AckRelease
-	}
 	if v.putOff > 0 && j.isLeased {
 		j.isFinal, r.RetryAfter = false, max(r.RetryAfter, v.putOff)
 		r.IsPutOff, r.isInterrupted = r.Outage == Unreachable, r.Outage != Unreachable

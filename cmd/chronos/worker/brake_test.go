@@ -17,7 +17,6 @@ func isDead(r *simRecord) bool { return r.isDead }
 func isAccepted(r *simRecord) bool { return r.isDone && !r.isDead }
 
 var (
-	notFound    = Result{Status: kgo.AckReject, Summary: "404", Outage: Suspected}
 	serverError = Result{Status: kgo.AckRelease, Summary: "500", Outage: Suspected}
 	unavailable = Result{Status: kgo.AckRelease, Summary: "503", Outage: Unavailable}
 	refused     = Result{Status: kgo.AckRelease, Summary: "refused", Outage: Unreachable}
@@ -42,7 +41,6 @@ func TestFailingJobsStallNoSoundOnes(t *testing.T) {
 		within      time.Duration
 	}{
 		{serverError, 16, time.Second},
-		{notFound, 16, time.Second},
 		{serverError, 1, 10 * time.Second},
 		{unavailable, 16, 30 * time.Second},
 		{unavailable, 1, 30 * time.Second},
@@ -65,28 +63,15 @@ func TestFailingJobsStallNoSoundOnes(t *testing.T) {
 	}
 }
 
-func TestAStatusThatADeploymentMayCauseNamesTheRemedy(t *testing.T) {
-	for advised, failure := range []Result{{Status: kgo.AckReject, Summary: "400"}, notFound} {
-		simulate(t, 1, 1, func(s *simulation) {
-			s.put(0, 1)
-			s.startFailing(failure, func(*Job) bool { return true })
-			s.wait(time.Second)
-			s.wantLogged("--final-statuses", advised)
-			s.stop()
-		})
-	}
-}
-
 func TestAnOutageBuriesNoQueue(t *testing.T) {
 	const jobs, outage = 60, 20 * time.Second
 	for _, c := range []struct {
 		failure        Result
-		dead, requests int
+		requests int
 	}{
-		{notFound, suspectedJobs - 1, 15 * jobs},
-		{serverError, 0, 15 * jobs},
-		{unavailable, 0, 3 * jobs},
-		{refused, 0, 30},
+		{serverError, 15 * jobs},
+		{unavailable, 3 * jobs},
+		{refused, 30},
 	} {
 		t.Run(c.failure.Summary, func(t *testing.T) {
 			simulate(t, 1, 16, func(s *simulation) {
@@ -98,7 +83,7 @@ func TestAnOutageBuriesNoQueue(t *testing.T) {
 					t.Errorf("braking: %t, after %d requests", s.braking(), len(s.jobs()))
 				}
 				s.wait(outage)
-				if s.count(0, isAccepted) != jobs-c.dead || s.braking() {
+				if s.count(0, isAccepted) != jobs || s.braking() {
 					t.Errorf("%d jobs are accepted; braking: %t", s.count(0, isAccepted), s.braking())
 				}
 				s.stop()
@@ -116,7 +101,6 @@ func TestAQueueOfFailingJobsEndsInTheDeadLetters(t *testing.T) {
 		jobs    int
 		within  time.Duration
 	}{
-		{notFound, 30, 2 * time.Minute},
 		{serverError, 30, 5 * time.Minute},
 		{unavailable, 4, 10 * time.Minute},
 	} {
@@ -173,7 +157,8 @@ func TestASingleSuccessBuriesNoQueue(t *testing.T) {
 	} {
 		simulate(t, 1, 4, func(s *simulation) {
 			s.put(0, 1)
-			s.startFailing(notFound, func(j *Job) bool { return !c.succeeds(s, j) })
+			s.startFailing(serverError, func(j *Job) bool { return !c.succeeds(s, j) })
+			s.with(func() { s.attemptsMax = 1 }) // Each failure that counts ends its job.
 			s.wait(time.Second)
 			s.put(0, 99)
 			s.wait(10 * time.Second)
@@ -207,7 +192,7 @@ func TestARefusedJobDoesNotEndAnOutage(t *testing.T) {
 	}
 	fail(100, 0, 2*time.Second)
 	if fail(50, Suspected, 3*time.Second).putOff == 0 {
-		t.Error("after one response with status 413, the next 404 rejects its job")
+		t.Error("after one response with status 413, the next 404 uses an attempt")
 	}
 }
 

@@ -54,7 +54,7 @@ type Result struct {
 	// isInterrupted is the same for a job that may have had an effect. A broker that ignores leases
 	// sees an ordinary release.
 	IsPutOff, isInterrupted bool
-	// Outage says whether the next job could fail in the same way. See brake.
+	// Outage says whether the next job could fail like this released one. See brake.
 	Outage Outage
 	// Fatal stops the worker after its running jobs. Run returns it.
 	Fatal error

@@ -95,10 +95,6 @@ func (w *worker) settle(j *job, err error) {
 		w.logf("%s: perhaps not %s, and the record may be redelivered: %v", j, outcome, err)
 	case j.isFinal:
 		w.logf("%s: %s (%s); this was the final attempt", j, outcome, j.result.Summary)
-	case j.result.Status == kgo.AckReject && j.result.Outage != 0:
-		w.logf("%s: %s (%s); the job gets no retry, although a deployment may have caused this: to "+
-			"retry such jobs, list only other statuses in --final-statuses, such as 400,410,422", j,
-			outcome, j.result.Summary)
 	case !isAccept:
 		w.logf("%s: %s (%s)", j, outcome, j.result.Summary)
 	}

@@ -23,18 +23,18 @@ The record's value is the body of the request. The headers Chronos-Job-Topic, -P
 Chronos-Job-Header-Tenant. Webhook-Id is the same in all attempts of a job. The status of the
 response determines how the record is acknowledged:
 
-  2xx                 accepted: the job is finished
-  3xx, 408, 429, 5xx  released: the record is redelivered after the group's backoff and any
-                      Retry-After, up to its delivery limit; redirects are never followed
-  other 4xx           rejected: the record goes to the dead-letter topic if there is one
+  2xx        accepted: the job is finished
+  3xx, 5xx   released: the record is redelivered after the group's backoff and any Retry-After,
+             up to its delivery limit; redirects are never followed
+  some 4xx   released too: 401, 403, 404, 405, 407, 408, 409, 423, 425 and 429
+  other 4xx  rejected: the record goes to the dead-letter topic if there is one
 
 A timeout or a connection error also releases the record. The worker sends the status and both ends
 of the response to the broker, as the reason for a failure. A response other than 2xx with the header
 Chronos-Defer: SECONDS puts the job off, and uses no attempt.
 
-If the worker cannot connect, or if several different jobs in a row get no response, a status that
-releases them, or 401, 403, 404, 405 or 407, it takes the endpoint for down. Until a job succeeds,
-it then puts failing jobs off without using their attempts, and rejects none for those statuses.
+If the worker cannot connect, or if several different jobs in a row are released, it takes the
+endpoint for down. Until a job succeeds, it then puts failing jobs off without using their attempts.
 After 30 s, some failures count again, so that jobs which always fail reach the dead letters.
 
 With --secret-file, requests are signed in the Standard Webhooks format. Each line of the file has a

@@ -71,7 +71,7 @@ func TestStatuses(t *testing.T) {
 	})
 	outages := map[int]worker.Outage{}
 	for outage, statuses := range map[worker.Outage][]int{
-		worker.Suspected:   {301, 302, 303, 307, 308, 401, 403, 404, 405, 407, 500, 599, 600},
+		worker.Suspected:   {301, 302, 303, 307, 308, 401, 403, 404, 405, 407, 409, 423, 425, 500, 599, 600},
 		worker.Unavailable: {408, 429, 502, 503, 504},
 	} {
 		for _, status := range statuses {
@@ -80,8 +80,10 @@ func TestStatuses(t *testing.T) {
 	}
 	for want, statuses := range map[kgo.AckStatus][]int{
 		kgo.AckAccept:  {200, 202, 204, 299},
-		kgo.AckRelease: {301, 302, 303, 307, 308, 408, 429, 500, 502, 503, 504, 599, 600},
-		kgo.AckReject:  {400, 401, 403, 404, 405, 407, 409, 410, 422, 499},
+		kgo.AckRelease: {
+301, 302, 303, 307, 308, 401, 403, 404, 405, 407, 408, 409, 423, 425, 429, 500, 502, 503, 504, 599, 600,
+},
+		kgo.AckReject:  {400, 402, 410, 413, 422, 499},
 	} {
 		for _, status := range statuses {
 			requests.Store(0)

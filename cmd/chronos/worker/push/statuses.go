@@ -58,10 +58,7 @@ func resultOf(status int, final []int) worker.Result {
 		result.Status, result.Outage = kgo.AckReject, 0
 	case slices.Contains(unavailableStatuses, status):
 		result.Outage = worker.Unavailable
-	case final != nil || status/100 != 4:
-	case slices.Contains(misroutedStatuses, status):
-		result.Status = kgo.AckReject
-	default:
+	case final == nil && status/100 == 4 && !slices.Contains(passingStatuses, status):
 		result.Status, result.Outage = kgo.AckReject, 0
 	}
 	return result
@@ -72,10 +69,10 @@ var (
 		http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusBadGateway,
 		http.StatusServiceUnavailable, http.StatusGatewayTimeout,
 	}
-	// misroutedStatuses may be about one job, but every job gets them from a proxy during a
-	// deployment, or if the credentials or the URL are wrong.
-	misroutedStatuses = []int{
+	// passingStatuses do not blame the job. A deployment, wrong credentials, a wrong URL or a busy
+	// resource causes them, so a retry can succeed.
+	passingStatuses = []int{
 		http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed,
-		http.StatusProxyAuthRequired,
+		http.StatusProxyAuthRequired, http.StatusConflict, http.StatusLocked, http.StatusTooEarly,
 	}
 )
