@@ -211,17 +211,17 @@ func TestOnlyAWorkerWithoutAGroupWaits(t *testing.T) {
 	d.apply(0, "queues: [mails]", "", "keeps partitions=1, while a new queue has 6")
 }
 
-func TestWorkerOfAnEmptyPlainTopicDoesNotWait(t *testing.T) {
+func TestWorkerOfAnEmptyPlainTopicWaits(t *testing.T) {
 	t.Parallel()
 	d := newDeployment(t)
 	d.expect(0, "topic create mails", "")
 	cmd, log := d.command("queue work mails -n 1 -- cat"), d.create("log")
 	cmd.Stderr = log
 	d.check(cmd.Start())
-	d.awaitFile(log, func(text string) bool { return strings.Contains(text, "is not a queue yet") })
+	d.awaitFile(log, func(text string) bool { return strings.Contains(text, "waiting for queue") })
 	d.expect(0, "produce mails", "")
-	d.check(cmd.Wait())
 	d.apply(0, "queues: [mails]", "", "backoff")
+	d.check(cmd.Wait())
 }
 
 func TestApplyResetsWhatTheFileLeavesOut(t *testing.T) {

@@ -39,60 +39,48 @@ func watchWorker(t *testing.T, cmd *exec.Cmd) (notice string, job func() string)
 	}
 }
 
-func TestAWorkerWithANewGroupJoinsAnotherGroupsQueue(t *testing.T) {
-	for group, create := range map[string]string{"audit": "mails", "mails": "mails --group senders"} {
-		s := newQueueSession(t)
-		s.expect("queue create " + create + " --partitions 1")
-		s.enqueue("mails", []string{"earlier"})
-		notice, job := s.startWorker("--group " + group)
-		if !strings.Contains(notice, "group "+group+" is new in queue mails") {
-			t.Fatalf("the worker says: %s", notice)
-		}
-		s.await("GET /v1/shares/"+group, `"start":1`)
-		s.enqueue("mails", []string{"later"})
-		if got := job(); got != "later" {
-			t.Errorf("group %s runs %q", group, got)
-		}
+func TestAWorkerWithANewGroupWaitsForItsQueue(t *testing.T) {
+	const create, reset = "queue create mails --group audit", "share reset audit --to-earliest --http HTTP --topic "
+	for name, lines := range map[string][]string{ // The last line ends the wait.
+		"another group's queue": {"queue create mails --partitions 1", create},
+		"a group's other topic": {"topic create mails other", reset + "other", reset + "mails"},
+		"a group with a limit":  {"topic create mails", "share config audit --config chronos.share.rate.limit=5/s", create},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newQueueSession(t)
+			for i := range lines {
+				lines[i] = strings.Replace(lines[i], "HTTP", s.server.http, 1)
+			}
+			s.expect(lines[:len(lines)-1]...)
+			s.enqueue("mails", []string{"earlier"})
+			notice, job := s.startWorker("--group audit")
+			if !strings.Contains(notice, "waiting for queue mails") || !strings.Contains(notice, "create mails --group audit") {
+				t.Fatalf("the worker says: %s", notice)
+			}
+			s.expect(lines[len(lines)-1])
+			if got := job(); got != "earlier" {
+				t.Errorf("the worker runs %q", got)
+			}
+		})
 	}
 }
 
-func TestAWorkerThatHasWaitedSkipsNoJobOfAnotherGroupsQueue(t *testing.T) {
-	testenv.Slow(t)
-	s := newQueueSession(t)
-	notice, job := s.startWorker("--group audit")
-	if !strings.Contains(notice, "waiting for queue mails") {
-		t.Fatalf("the worker says: %s", notice)
-	}
-	s.expect("queue create mails --partitions 1")
-	s.enqueue("mails", []string{"first"})
-	if got := job(); got != "first" {
-		t.Errorf("the worker runs %q", got)
-	}
-}
-
-func TestAWorkerThatMayOnlyConsumeJoinsAnotherGroupsQueue(t *testing.T) {
+func TestAWorkerThatMayOnlyConsumeWaitsForItsQueue(t *testing.T) {
 	testenv.Slow(t)
 	s := newSite(t)
 	s.expect("admin", teamCommands(t, "billing")[0], "") // The manual's command for producers and consumers.
-	s.expect("admin", "acl create billing describe-configs topic:billing.* --deny", "")
+	s.expect("admin", "acl create billing describe-configs group:billing.* --deny", "")
 	s.addProfile("billing", "billing.password")
-	work := func(topic, group, want string) (job func() string) {
-		t.Helper()
-		cmd := command(t, "queue", "work", topic, "--group", group, "-n", "1", "--", "cat")
-		cmd.Dir, cmd.Env = s.home, append(cmd.Env, "HOME="+s.home, "CHRONOS_PROFILE=billing")
-		notice, job := watchWorker(t, cmd)
-		if !strings.Contains(notice, want) {
-			t.Fatalf("the worker of %s says: %s", group, notice)
-		}
-		return job
-	}
-	s.expect("admin", "queue create billing.mails --partitions 1 --group hidden", "")
+	s.expect("admin", "queue create billing.mails --partitions 1", "")
 	s.expect("billing", "produce billing.mails", "")
-	waiting := work("billing.mails", "billing.early", "needs DescribeConfigs on topic billing.mails")
-	s.expect("admin", "queue create billing.mails", "")
-	if got := waiting(); got != "hello" {
-		t.Errorf("the worker that has waited runs %q", got)
+	cmd := command(t, "queue", "work", "billing.mails", "--group", "billing.audit", "-n", "1", "--", "cat")
+	cmd.Dir, cmd.Env = s.home, append(cmd.Env, "HOME="+s.home, "CHRONOS_PROFILE=billing")
+	notice, job := watchWorker(t, cmd)
+	if !strings.Contains(notice, "waiting for queue billing.mails") {
+		t.Fatalf("the worker says: %s", notice)
 	}
-
-	work("billing.mails", "billing.audit", "group billing.audit is new in queue billing.mails")
+	s.expect("admin", "queue create billing.mails --group billing.audit", "")
+	if got := job(); got != "hello" {
+		t.Errorf("the worker runs %q", got)
+	}
 }

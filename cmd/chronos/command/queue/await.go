@@ -19,65 +19,20 @@ import (
 const (
 	newGroupHelp = `A new group starts at the end of the topic, unless you set share.auto.offset.reset=earliest with
 chronos share config.`
-	awaitHelp = `The worker waits until chronos apply or chronos queue create has created the queue,
-unless the topic exists and is empty, or is already the queue of another group. A new group then
-gets the jobs that arrive, and has no backoff and no dead letters.`
+	awaitHelp = `The worker waits until chronos apply or chronos queue create has created the queue
+for its group.`
 )
 
-const (
-	// awaitPause is the time between two looks for a missing queue.
-	awaitPause = 500 * time.Millisecond
-	// graceLooks is how often a waiting worker finds the queue of another group before it joins. The
-	// deployment that has created that queue may be about to create the worker's.
-	graceLooks = 20
-)
+// awaitPause is the time between two looks for a missing queue.
+const awaitPause = 500 * time.Millisecond
 
-// queueWait is the state of a worker that looks for its queue.
-type queueWait struct {
-	client       service.Cluster
-	group, topic string
-	wasMissing   bool
-	isHidden     bool // as of the last look
-	othersSeen   int  // the looks since wasMissing that have found the queue of another group
-}
-
-// look reports whether the worker may join. The notice says what its new group lacks.
-func (w *queueWait) look(ctx context.Context) (mayJoin bool, notice string, _ error) {
-	const lacks = ", so its jobs have no backoff and no dead letters; use chronos apply or chronos " +
-		"queue create"
-	found, err := queue.Find(ctx, w.client, w.topic, w.group)
-	if err != nil || found == queue.Present {
-		return err == nil, "", err
+// awaitRemedy says how to end the wait.
+func awaitRemedy(group, topic, verb string) string {
+	text := "create it with chronos apply or chronos queue create " + topic
+	if group != topic {
+		text += " --group " + output.ShellWord(group)
 	}
-	isEmpty := !w.wasMissing && queue.StartIfEmpty(ctx, w.client, w.topic, w.group)
-	w.isHidden = found == queue.Hidden
-	if found != queue.OfOthers {
-		w.wasMissing = true
-		return isEmpty, w.topic + " is not a queue yet" + lacks, nil
-	}
-	notice = "group " + output.Visible(&w.group, nil) + " is new in queue " + w.topic + lacks +
-		" with --group"
-	if !w.wasMissing {
-		return true, notice, nil
-	}
-	// Jobs may have arrived during the wait, and Kafka's default would skip them.
-	w.othersSeen++
-	mayJoin = w.othersSeen >= graceLooks && queue.StartAtEarliest(ctx, w.client, w.topic, w.group)
-	return mayJoin, notice, nil
-}
-
-// remedy says how to end the wait.
-func (w *queueWait) remedy(verb string) string {
-	text := "create it with chronos apply or chronos queue create"
-	if w.group != w.topic {
-		text += " --group " + output.ShellWord(w.group)
-	}
-	text += ", or read the topic as it is with chronos share " + verb
-	if w.isHidden {
-		text += "; to recognize another group's queue, the worker needs DescribeConfigs on topic " +
-			w.topic + " or Describe on that group"
-	}
-	return text
+	return text + ", or read the topic as it is with chronos share " + verb
 }
 
 // awaitQueue waits until a queue exists, because a worker that joined earlier would skip its jobs
@@ -90,7 +45,6 @@ func (s *shareCommand) awaitQueue(
 		return false, err
 	}
 	defer client.Close()
-	wait := queueWait{client: client, group: group, topic: topic}
 	pause := s.Clock.NewTimer(awaitPause)
 	defer pause.Stop()
 	for isFirst, said := true, ""; ; isFirst = false {
@@ -101,15 +55,12 @@ func (s *shareCommand) awaitQueue(
 				return false, err
 			}
 		}
-		mayJoin, notice, err := wait.look(ctx)
+		exists, err := queue.Exists(ctx, client, topic, group)
 		cancel()
-		if mayJoin && notice != "" {
-			fmt.Fprintln(cmd.ErrOrStderr(), "chronos:", notice)
-		}
-		if mayJoin || service.IsAnswer(err) && !kerr.IsRetriable(err) {
+		if exists || service.IsAnswer(err) && !kerr.IsRetriable(err) {
 			return true, nil // The worker explains a refusal.
 		}
-		cause := wait.remedy(cmd.Name())
+		cause := awaitRemedy(group, topic, cmd.Name())
 		if err != nil {
 			cause = err.Error()
 		}

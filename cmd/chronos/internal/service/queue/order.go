@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -19,106 +18,29 @@ import (
 
 // This file deals with the workers and producers that start before their queue is created.
 
-// Presence says how much of a worker's queue exists.
-type Presence int
-
-// These are the values of Presence.
-const (
-	// Missing means that the topic does not exist, or is no queue's.
-	Missing Presence = iota
-	// Hidden means that the topic exists, but that the ACLs do not let the worker see a queue in it.
-	Hidden
-	// OfOthers means that the topic is another group's queue, and that the worker's group is new.
-	OfOthers
-	// Present means that the worker can join without creating its group with Kafka's defaults. The
-	// topic exists, and the group has start offsets or a config.
-	Present
-)
-
-// Find looks for the queue of a worker.
-func Find(ctx context.Context, c service.Cluster, topic, id string) (Presence, error) {
+// Exists reports whether a worker can join its group without skipping the jobs of a topic by
+// Kafka's default. The group then has start offsets in the topic, or a config for its start.
+func Exists(ctx context.Context, c service.Cluster, topic, id string) (bool, error) {
 	a := admin{client: c}
 	response, err := service.Metadata(ctx, c.Coordinator(id), topic)
 	if err == nil && len(response.Topics) > 0 {
 		err = kerr.ErrorForCode(response.Topics[0].ErrorCode)
 	}
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
-		return Missing, nil
+		return false, nil
 	} else if err != nil {
-		return Missing, err
+		return false, err
 	}
 	topics, err := a.groupTopics(ctx, id)
-	if err != nil {
-		return Missing, err
+	if err != nil || slices.Contains(topics, topic) {
+		return err == nil, err
 	}
-	if len(topics) > 0 {
-		return Present, nil
-	}
-	own, _ := a.configs(ctx, configs.Group, id) // A worker may lack this permission.
-	if slices.Contains(slices.Collect(maps.Values(own.isSet)), true) {
-		return Present, nil
-	}
-	return a.findOthers(ctx, topic, id)
-}
-
-// findOthers recognizes a queue's topic by its config, because the ACLs may hide its group. If they
-// hide the config, a group that has start offsets in the topic suffices.
-func (a admin) findOthers(ctx context.Context, topic, id string) (Presence, error) {
-	const mark = metadata.ConfigRetentionWaits
-	c, err := a.configs(ctx, configs.Topic, topic)
-	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		if a.hasGroup(ctx, topic, id) {
-			return OfOthers, nil
-		}
-		return Hidden, nil
-	}
-	if err != nil || !c.isSet[mark] || !isTrue(c.values[mark]) {
-		return Missing, err
-	}
-	// A topic that was restored without its groups has the config too, and its own group is to come.
-	if id != topic || a.hasGroup(ctx, topic, id) {
-		return OfOthers, nil
-	}
-	return Missing, nil
-}
-
-// hasGroup reports whether a share group that the caller may describe has start offsets in a topic.
-func (a admin) hasGroup(ctx context.Context, topic, id string) bool {
-	for _, other := range group.ShareGroups(ctx, a.client.Coordinator(id)) {
-		if topics, _ := a.groupTopics(ctx, other); slices.Contains(topics, topic) {
-			return true
-		}
-	}
-	return false
-}
-
-// StartIfEmpty lets a new group read all records that an empty topic will get, and reports whether
-// it has. A worker then neither skips a job, nor runs a record that was not meant for it.
-func StartIfEmpty(ctx context.Context, c service.Cluster, topic, id string) bool {
-	listed, err := c.Offsets(ctx, service.OffsetQuery{Topics: []string{topic}, Time: service.Latest})
-	partitions := listed[topic].Partitions
-	if err != nil || len(partitions) == 0 || slices.ContainsFunc(partitions, mayHaveRecords) {
-		return false
-	}
-	return admin{client: c}.setEarliest(ctx, id) == nil
-}
-
-// StartAtEarliest lets a new group read all records of a topic, and reports whether it has. If the
-// worker may not change the group's config, it sets the start offsets, as every consumer may.
-func StartAtEarliest(ctx context.Context, c service.Cluster, topic, id string) bool {
-	a := admin{client: c}
-	err := a.setEarliest(ctx, id)
+	own, err := a.configs(ctx, configs.Group, id)
 	if errors.Is(err, kerr.GroupAuthorizationFailed) {
-		p := Plan{Topic: Part{Name: topic}, Group: Part{Name: id}, SetsOffsets: true}
-		err = a.setOffsets(ctx, &p)
+		// A group that has members gets no start offsets for a further topic before it is read.
+		return len(topics) > 0, nil
 	}
-	return err == nil
-}
-
-func (a admin) setEarliest(ctx context.Context, id string) error {
-	set := map[string]*string{metadata.ConfigShareOffsetReset: new("earliest")}
-	change := configs.Change{Kind: configs.Group, Name: id, Set: set}
-	return configs.Alter(ctx, a, false, change)
+	return own.isSet[metadata.ConfigShareOffsetReset], nil
 }
 
 // orderWarnings says what a plan cannot repair after a producer has created the queue's topic, or a
