@@ -130,7 +130,7 @@ func TestClientThatBreaksAControlIsReported(t *testing.T) {
 		flags, want string
 		breakIt     func(s queueSession)
 	}{
-		"limit": {"--key-concurrency 1", "one key", func(s queueSession) {
+		"limit": {"--key-concurrency 1 --partitions 6", "one key", func(s queueSession) {
 			s.enqueue("jobs", numbered(20), byCRC, kgo.ClientID("odd"))
 			s.enqueue("jobs", numbered(20))
 		}},

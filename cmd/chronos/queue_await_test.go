@@ -54,7 +54,7 @@ func TestAWorkerWithANewGroupWaitsForItsQueue(t *testing.T) {
 			s.expect(lines[:len(lines)-1]...)
 			s.enqueue("mails", []string{"earlier"})
 			notice, job := s.startWorker("--group audit")
-			if !strings.Contains(notice, "waiting for queue mails") || !strings.Contains(notice, "create mails --group audit") {
+			if !strings.Contains(notice, "chronos queue create mails --group audit") {
 				t.Fatalf("the worker says: %s", notice)
 			}
 			s.expect(lines[len(lines)-1])

@@ -159,9 +159,10 @@ func TestQueueDelete(t *testing.T) {
 
 func TestQueueOverHTTP(t *testing.T) {
 	s := newQueueSession(t)
-	s.expect("queue create typed --attempts 4 --backoff 10s --ordered --rate 5/s -o json")
+	s.expect("queue create typed --attempts 4 --backoff 10s --ordered --rate 5/s --partitions 6 -o json")
 	typed := strings.Split(s.Text.String(), "\n")[1]
-	const create = `POST /v1/queues {"name":"sent","attempts":4,"backoff":"10s","ordered":true,"rate":"5/s"`
+	const create = `POST /v1/queues {"name":"sent","attempts":4,"backoff":"10s","ordered":true,"rate":"5/s",` +
+		`"partitions":6`
 	s.await(create+`,"dry_run":true}`, `200 {"dry_run":true`)
 	if got := s.call(create + "}"); got != "200 "+strings.ReplaceAll(typed, "typed", "sent")+"\n" {
 		t.Errorf("the route responds with\n%s\nbut the command prints\n%s", got, typed)
@@ -186,7 +187,8 @@ func TestQueueOverHTTP(t *testing.T) {
 
 func TestClientThatBreaksTheOrderIsReported(t *testing.T) {
 	s := newQueueSession(t)
-	s.expect("queue create mixed --ordered", "queue create alike --ordered", "queue create unordered")
+	s.expect("queue create mixed --ordered --partitions 6", "queue create alike --ordered --partitions 6",
+		"queue create unordered")
 	librdkafka := []kgo.Opt{kgo.ClientID("rdkafka"), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(
 		func(key []byte, n int) int { return int(crc32.ChecksumIEEE(key) % uint32(n)) }))}
 	s.enqueue("alike", numbered(100), librdkafka...)

@@ -66,7 +66,7 @@ func TestFailingJobsStallNoSoundOnes(t *testing.T) {
 func TestAnOutageBuriesNoQueue(t *testing.T) {
 	const jobs, outage = 60, 20 * time.Second
 	for _, c := range []struct {
-		failure        Result
+		failure  Result
 		requests int
 	}{
 		{serverError, 15 * jobs},
@@ -158,7 +158,7 @@ func TestASingleSuccessBuriesNoQueue(t *testing.T) {
 		simulate(t, 1, 4, func(s *simulation) {
 			s.put(0, 1)
 			s.startFailing(serverError, func(j *Job) bool { return !c.succeeds(s, j) })
-			s.with(func() { s.attemptsMax = 1 }) // Each failure that counts ends its job.
+			s.locked(func() { s.attemptsMax = 1 }) // Each failure that counts ends its job.
 			s.wait(time.Second)
 			s.put(0, 99)
 			s.wait(10 * time.Second)

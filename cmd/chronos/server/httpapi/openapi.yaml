@@ -4267,7 +4267,7 @@ components:
       properties:
         name: { type: string, minLength: 1, description: The name of the topic }
         group: { type: string, minLength: 1, description: The ID of the share group; defaults to name }
-        partitions: { type: integer, format: int64, minimum: 1, description: The default is 6 }
+        partitions: { type: integer, format: int64, minimum: 1, description: "The default is 6, or 1 with ordered, unique or a limit for each key" }
         replicas: { type: integer, format: int64, minimum: 1, description: The replication factor of both topics }
         attempts: { type: integer, format: int64, minimum: 1, description: The default is 10 }
         backoff: { type: string, description: The wait before the first retry. The default is 1s }
@@ -4282,7 +4282,7 @@ components:
         fair: { type: boolean, description: Let the keys take turns; ordered implies it }
         key_rate: { type: string, description: The most jobs with one key that start in a partition }
         key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
-        unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished; partitions then defaults to 1 }
+        unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
         replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }

@@ -32,7 +32,7 @@ func NewChange(flags *pflag.FlagSet) *Creation {
 		c.o.settingFlags = append(c.o.settingFlags, f.Name)
 		// A setting that is left out keeps its value, so the help shows no defaults.
 		f.Usage, _, _ = strings.Cut(f.Usage, " (default")
-		f.Usage = strings.TrimSuffix(f.Usage, uniqueDefault)
+		f.Usage = strings.TrimSuffix(f.Usage, onePartition)
 		if f.Value.Type() != "bool" {
 			f.DefValue = ""
 		}

@@ -161,8 +161,8 @@ func (o *options) check(name string) error {
 		return usage.Errorf("--backoff %s is longer than --backoff-max %s; change one of them",
 			flagvalue.SpanText(o.backoff), flagvalue.SpanText(o.backoffMax))
 	}
-	if o.limits.Unique && !o.flags.Changed("partitions") {
-		o.partitions = 1 // Jobs are unique within a partition, and producers choose that by the key.
+	if o.limits.holdInOnePartition() && !o.flags.Changed("partitions") {
+		o.partitions = 1
 	}
 	if hasBackoff {
 		o.backoffMax = max(o.backoffMax, o.backoff)

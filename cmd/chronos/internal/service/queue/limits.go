@@ -41,14 +41,21 @@ type limit struct {
 	flag, usage string
 }
 
-// uniqueDefault ends the help of --unique for a new queue.
-const uniqueDefault = "; --partitions then defaults to 1"
+// onePartition ends the help of the limits of holdInOnePartition, for a new queue.
+const onePartition = "; --partitions then defaults to 1"
+
+// holdInOnePartition reports whether a limit needs all jobs of a key or an ID in one partition. The
+// default partitioners of the clients disagree, so only a single partition ensures that.
+func (l *Limits) holdInOnePartition() bool {
+	keyRate, _ := metadata.ParseRate(string(l.KeyRateLimit)) // Without a rate, it is 0.
+	return l.Unique || l.KeyOrdering || l.KeyConcurrencyLimit > 0 || keyRate > 0
+}
 
 func (l *Limits) rows() []limit {
 	return []limit{
 		{
 			&l.KeyOrdering, metadata.ConfigShareOrdering, "key_ordering",
-			"ordered", "run the jobs with the same key in order, one at a time",
+			"ordered", "run the jobs with the same key in order, one at a time" + onePartition,
 		},
 		{
 			&l.RateLimit, metadata.ConfigShareRate, "rate_limit",
@@ -65,11 +72,12 @@ func (l *Limits) rows() []limit {
 		},
 		{
 			&l.KeyRateLimit, metadata.ConfigShareKeyRate, "key_rate_limit",
-			"key-rate", "most jobs with one key that start in a partition",
+			"key-rate", "most jobs with one key that start in a partition" + onePartition,
 		},
 		{
 			&l.KeyConcurrencyLimit, metadata.ConfigShareKeyConcurrency, "key_concurrency_limit",
-			"key-concurrency", "most jobs with one key that run at once in a partition; 0 is no limit",
+			"key-concurrency",
+			"most jobs with one key that run at once in a partition, or 0 for all" + onePartition,
 		},
 		{
 			&l.HasNoBurst, metadata.ConfigShareBurst, "rate_burst",
@@ -77,7 +85,7 @@ func (l *Limits) rows() []limit {
 		},
 		{
 			&l.Unique, metadata.ConfigShareUnique, "unique",
-			"unique", "drop a job while another with its schedule ID is unfinished" + uniqueDefault,
+			"unique", "drop a job while another with its schedule ID is unfinished" + onePartition,
 		},
 		{
 			&l.HasNoWorkerWarning, metadata.ConfigShareWorkerWarning, "worker_warning",

@@ -22,7 +22,7 @@ function fields() {
       field('Attempts', input('attempts', { ...whole, placeholder: '10' })),
       field('Wait before the first retry', input('backoff', { placeholder: '1s' })),
       field('Lock', input('lock', { placeholder: "The server's default" })),
-      field('Partitions', input('partitions', { ...whole, placeholder: '6' })),
+      field('Partitions', input('partitions', { ...whole, placeholder: '6; 1 if by key' })),
       field('Rate', input('rate', { placeholder: 'No limit, or such as 100/s' })),
       field('Jobs at once', input('concurrency', { ...whole, ...noLimit })),
       field('Rate for each key', input('key_rate', noLimit)),
