@@ -170,7 +170,6 @@ func (m *Manager) planTopicRestore(
 	if _, err := rand.Read(begin.Topic.ID[:]); err != nil {
 		return c, fmt.Errorf("generate a topic ID: %w", err)
 	}
-	begin.Topic.ID = begin.Topic.ID.AsRestored()
 	begin.Topic.Assignment = slices.Repeat([][]int32{{m.o.NodeID}}, count)
 	if m.broker != nil {
 		begin.Topic.Assignment, err = m.broker.View().PlaceIncoming(image, topology.PlacementRequest{

@@ -106,8 +106,14 @@ func TestAnOperatorEndsTheWait(t *testing.T) {
 }
 
 func TestPartitionsAreMergedByTime(t *testing.T) {
-	kafka, chronos := newPair(t, 5, appendTimes...)
+	t.Run("append times", func(t *testing.T) { testMerge(t, appendTimes...) })
+	t.Run("a backlog with create times", func(t *testing.T) { testMerge(t) })
+}
+
+func testMerge(t *testing.T, settings ...string) {
+	kafka, chronos := newPair(t, 5, settings...)
 	var kept []string
+	created := time.Now().Add(-time.Minute)
 	for i := range int32(40) {
 		id := fmt.Sprint(100 + i)
 		cancel := &kgo.Record{Partition: (i + 2) % 4, Headers: record(0, "", cancelHeader, id).Headers}
@@ -117,6 +123,8 @@ func TestPartitionsAreMergedByTime(t *testing.T) {
 			kept = append(kept, id)
 		}
 		for _, r := range steps {
+			created = created.Add(time.Millisecond)
+			r.Timestamp = created
 			kafka.must(nil, kafka.client.ProduceSync(t.Context(), r).FirstErr())
 			kafka.Advance(time.Millisecond) // Equal times have no order.
 		}
@@ -142,8 +150,26 @@ func TestRisksAreWarnedOf(t *testing.T) {
 	kafka.produce(record(0, "a", cancelHeader, "1"))
 	alone := start(kafka, chronos, relay.Options{})
 	alone.await("Copied:1 .*does not wait for this route")
-	alone.stop()
-	startBeside(kafka, chronos, relay.Options{}).await("Role:active.*set its message.timestamp.type to LogAppendTime")
+}
+
+func TestTheRelayGivesItsInputAppendTimes(t *testing.T) {
+	kafka, chronos := newPair(t, 2)
+	wantAppendTime := func(key string) {
+		t.Helper()
+		r := record(0, key)
+		kafka.must(nil, kafka.client.ProduceSync(t.Context(), r).FirstErr())
+		all := kafka.read("in")
+		if last := all[len(all)-1]; last.Attrs.TimestampType() != 1 {
+			t.Errorf("record %s has its producer's timestamp", last.Key)
+		}
+	}
+	startBeside(kafka, chronos, relay.Options{}).await(isWell)
+	wantAppendTime("a")
+	undo := []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: appendTimes[0]}}
+	kafka.must(kafka.admin.AlterTopicConfigs(t.Context(), undo, "in"))
+	kafka.produce(record(0, "b"))
+	kafka.expect("back", "a b")
+	wantAppendTime("c")
 }
 
 func TestNeitherAFullScheduleNorARefusalHoldsAnythingUp(t *testing.T) {

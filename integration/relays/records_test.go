@@ -12,9 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/relay"
 )
@@ -216,17 +213,14 @@ func TestManyRejectionsTakeShortTransactions(t *testing.T) {
 func TestDeletedTargetIsReported(t *testing.T) {
 	from, to := pair(t, 1, 1)
 	from.produce(record(0, "a"))
-	o := between(from, to, relay.Options{Routes: []relay.Route{route}})
-	core, warnings := observer.New(zap.WarnLevel)
-	o.Logger = zap.New(zapcore.NewTee(o.Logger.Core(), core))
-	r := run(t, relay.New(o))
+	r := start(from, to, relay.Options{})
 	r.await("Copied:1 ")
 	to.must(to.admin.DeleteTopic(t.Context(), "out"))
 	r.await("Role:starting.*topic out was deleted")
 	from.produce(record(0, "b"))
 	to.create("out", 1)
+	code := r.await("created again" + resumeCode)
+	r.stop()
+	start(from, to, relay.Options{Resume: code})
 	to.expect("out", "b")
-	if warnings.FilterMessageSnippet("the target topic was created again").Len() == 0 {
-		t.Errorf("no warning says that the target lacks records: %v", warnings.All())
-	}
 }

@@ -18,19 +18,6 @@ func (id TopicID) String() string { return hex.EncodeToString(id[:]) }
 // IsZero reports whether the id is the all-zero one, which the protocol uses for "none".
 func (id TopicID) IsZero() bool { return id == TopicID{} }
 
-// restoredMark stands at restoredMarkAt in the ID of a topic that was restored by itself. A client
-// can thus tell such a topic from one that was created again. It is part of the protocol.
-const restoredMark, restoredMarkAt = "rstr", 8
-
-// AsRestored turns a random ID into that of a restored topic.
-func (id TopicID) AsRestored() TopicID {
-	copy(id[restoredMarkAt:], restoredMark)
-	return id
-}
-
-// IsRestored reports whether the ID may come from AsRestored.
-func (id TopicID) IsRestored() bool { return id == id.AsRestored() }
-
 // MarshalText writes the 32 digits, so that commands and snapshots are readable JSON.
 func (id TopicID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 

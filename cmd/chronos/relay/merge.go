@@ -11,6 +11,7 @@ import (
 )
 
 // This file puts the records of several source partitions into the order of their append times.
+// Records from before the source had those are merged by their producers' timestamps.
 
 // mergeInterval is the least time between two reads of the watermarks.
 const mergeInterval = 50 * time.Millisecond
@@ -50,8 +51,8 @@ func (s *sorter) pop() (run []*record, needsBounds bool) {
 	first, isOwed, lacksHead := -1, false, false
 	var oldest, second batch.UnixMs = math.MaxInt64, math.MaxInt64
 	for p, queue := range s.queues {
-		if len(queue) > 0 && !queue[0].isOrdered() {
-			return s.take(p, func(r *record) bool { return !r.isOrdered() }), false
+		if len(queue) > 0 && queue[0].isSkipped {
+			return s.take(p, func(r *record) bool { return r.isSkipped }), false
 		}
 		isOwed = isOwed || s.next[p] < s.existed[p]
 		switch {
@@ -73,7 +74,7 @@ func (s *sorter) pop() (run []*record, needsBounds bool) {
 		limit = s.existed[first]
 	}
 	return s.take(first, func(r *record) bool {
-		return r.isOrdered() && r.timestamp <= second && r.offset < limit
+		return !r.isSkipped && r.timestamp <= second && r.offset < limit
 	}), false
 }
 

@@ -81,7 +81,7 @@ func (r *route) needs(ctx context.Context) (n Needs, _ error) {
 	model, l := describe(ctx, client, name)[name], limits{messageBytes: messageBytesDefault}
 	partitions := int32(-1)
 	if model.err == nil {
-		l, _ = limitsOf(ctx, client, name)
+		l = limitsOf(ctx, client, name)
 		partitions = int32(len(model.leaders))
 	} else if model.cluster == "" {
 		_, err := cluster.Explain(ctx, model.err)
@@ -119,7 +119,8 @@ func (r *route) sourceACLs() []ACL {
 		{"Group", r.id, "Read", "to show the lag in dashboards"},
 	}
 	if r.o.side == inbound {
-		all = append(all, ACL{"Topic", r.Source, "Create", unlessItExists})
+		all = append(all, ACL{"Topic", r.Source, "Create", unlessItExists},
+			ACL{"Topic", r.Source, "AlterConfigs", "unless it has " + logAppendTime})
 	}
 	return all
 }

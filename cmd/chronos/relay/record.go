@@ -36,9 +36,6 @@ type record struct {
 	hasAppendTime, endsBatch bool
 }
 
-// isOrdered reports whether the record has a place among those of other partitions.
-func (r *record) isOrdered() bool { return r.hasAppendTime && !r.isSkipped }
-
 func (r *record) size() int {
 	return len(r.key) + len(r.value) + len(r.headers.Bytes) + recordOverhead
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // This file decides where a route goes on if its position is missing, or belongs to another target.
@@ -48,13 +47,6 @@ func (s *session) fit(ctx context.Context, source topic, resumes bool) (_ positi
 		if err := s.checkNew(ctx); err != nil {
 			return s.position, err
 		}
-	}
-	// A single route has always gone on with a target that was created again.
-	isRestored := metadata.TopicID(s.w.topics[s.Target].id).IsRestored()
-	if isReplaced && !resumes && !isRestored && s.o.side == alone {
-		s.logger.Warn("the target topic was created again, or restored by version 0.5.0, and lacks " +
-			"records that the route has copied; to copy them again, give it a new --name and a --start")
-		isReplaced = false
 	}
 	if isReplaced && !resumes {
 		return s.position, s.withRemedy(fmt.Errorf("topic %s was restored or created again, and may lack "+

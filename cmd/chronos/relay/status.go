@@ -30,9 +30,9 @@ const (
 	aboutReading  subject = "reading" // of a partition, like aboutRefusal
 	aboutRefusal  subject = "refusal"
 	aboutWait     subject = "wait"
+	aboutOrder    subject = "order"
 
 	// These have only warnings.
-	aboutOrder    subject = "order"
 	aboutReplicas subject = "replicas"
 	aboutCancels  subject = "cancellations"
 )

@@ -45,7 +45,7 @@ type Topic struct {
 type limits struct{ messageBytes, aheadMs int64 }
 
 // limitsOf returns the defaults for a source whose configs cannot be read.
-func limitsOf(ctx context.Context, client *kgo.Client, name string) (_ limits, hasCreateTime bool) {
+func limitsOf(ctx context.Context, client *kgo.Client, name string) limits {
 	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()
 	found, _ := configs.Query{Kind: configs.Topic}.Get(ctx, client, name)
@@ -55,8 +55,7 @@ func limitsOf(ctx context.Context, client *kgo.Client, name string) (_ limits, h
 	}
 	ahead := cmp.Or(number(metadata.ConfigTimestampAfterMax),
 		number(metadata.ConfigTimestampDifference))
-	return limits{max(number(metadata.ConfigMaxMessageBytes), messageBytesDefault), ahead},
-		found[metadata.ConfigTimestampType].Text == "CreateTime"
+	return limits{max(number(metadata.ConfigMaxMessageBytes), messageBytesDefault), ahead}
 }
 
 func kafkaReplicas(model topic) int16 {
@@ -67,7 +66,7 @@ func kafkaReplicas(model topic) int16 {
 func (r *route) inputTopic(cluster topic) Topic {
 	return Topic{
 		Name: r.Source, Partitions: -1, Replicas: kafkaReplicas(cluster),
-		Configs: map[string]string{metadata.ConfigTimestampType: "LogAppendTime"},
+		Configs: map[string]string{metadata.ConfigTimestampType: logAppendTime},
 	}
 }
 
@@ -163,12 +162,8 @@ func (r *route) createTopics(ctx context.Context, v view) error {
 			"copy the source from its start", r.Target, r.id)
 	}
 	var l limits
-	var hasCreateTime bool
 	if r.o.side == inbound || v.target.isMissing() || v.written[r.o.RejectedTopic].isMissing() {
-		l, hasCreateTime = limitsOf(ctx, r.from, r.Source)
-	}
-	if hasCreateTime && r.o.side == inbound {
-		r.warnOfCreateTime(v.source)
+		l = limitsOf(ctx, r.from, r.Source)
 	}
 	if v.target.isMissing() {
 		var input topic
@@ -211,13 +206,4 @@ func (r *route) checkPositions(ctx context.Context, v view) error {
 			"compact", r.id)
 	}
 	return nil
-}
-
-// warnOfCreateTime is called for a waiting route whose source keeps the producers' timestamps.
-func (r *route) warnOfCreateTime(source topic) {
-	if len(source.leaders) > 1 {
-		r.status.warn(aboutOrder, fmt.Errorf("topic %s has several partitions without append times, so "+
-			"a cancellation can overtake a record of another partition; set its %s to LogAppendTime",
-			r.Source, metadata.ConfigTimestampType))
-	}
 }
