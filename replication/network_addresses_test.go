@@ -28,6 +28,23 @@ func TestTheFirstBrokerRejoinsWithAnEmptyDisk(t *testing.T) {
 	})
 }
 
+func TestAnEmptyBrokerWithoutSeedsWaitsForItsCluster(t *testing.T) {
+	withNetwork(t, func(s *simNetwork) {
+		b := s.grow(3)
+		id := b[0].m.ClusterID()
+		s.stop(b...)
+		again := s.start(flags(1, 1), nil)
+		s.advance(time.Minute)
+		if again.Serves() || s.logs.FilterMessageSnippet("waits until its cluster contacts it").Len() != 1 {
+			s.t.Fatal("the broker serves, or does not say why it waits")
+		}
+		s.awaitInSync(again, s.start(flags(2, 2, 1), b[1]), s.start(flags(3, 3, 1), b[2]))
+		if again.m.ClusterID() != id {
+			s.t.Errorf("it is in cluster %s, want %s", again.m.ClusterID(), id)
+		}
+	})
+}
+
 func TestWipedInitialBrokersDoNotBootstrapAgain(t *testing.T) {
 	withNetwork(t, func(s *simNetwork) {
 		founders := func() (all []*process) {
@@ -80,7 +97,7 @@ func TestASecondClusterIsReportedOnBothSides(t *testing.T) {
 	withNetwork(t, func(s *simNetwork) {
 		b := s.grow(3)
 		s.stop(b...)
-		second := s.start(flags(1, 1), nil)
+		second := s.start(founder(), nil)
 		s.awaitInSync(second)
 		s.wantRejected(s.start(flags(2, 2, 1), b[1]), "bootstrapped a second cluster, stop that peer")
 		f := second.Foreign()

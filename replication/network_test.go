@@ -204,10 +204,17 @@ func (s *simNetwork) awaitInSync(all ...*process) {
 	})
 }
 
-// grow makes a cluster as the manual does: broker 1 has no seeds, and the others join it.
+// founder returns the options with which broker 1 bootstraps a cluster alone.
+func founder() cluster.Options {
+	o := flags(1, 1)
+	o.Peers = map[int32]string{1: o.PeerAddr}
+	return o
+}
+
+// grow makes a cluster of broker 1, which the others join.
 func (s *simNetwork) grow(size int) (all []*process) {
 	s.t.Helper()
-	all = append(all, s.start(flags(1, 1), nil))
+	all = append(all, s.start(founder(), nil))
 	for n := 2; n <= size; n++ {
 		all = append(all, s.start(flags(int32(n), n, 1), nil))
 	}

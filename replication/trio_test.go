@@ -80,6 +80,8 @@ func newTrioBroker(i int, o cluster.Options) *cluster.Broker {
 	o.Node, o.PeerAddr, o.ClientAddr = int32(i+1), strconv.Itoa(i), strconv.Itoa(i)
 	if i > 0 {
 		o.Join = []string{"0"}
+	} else {
+		o.Peers = map[int32]string{1: "0"}
 	}
 	b := cluster.New(o)
 	b.SetTransferHook(func(metadata.ReplicaGroupID, raftgroup.Term) bool { return false })

@@ -412,7 +412,8 @@ func restorePartialBackup(s *site) {
 func endSecondCluster(s *site) {
 	s.each((*harness.Server).Kill)
 	s.Broker(1).Wipe()
-	second := harness.Start(s.T, harness.Options{Args: harness.BrokerArgs(1, s.PeerAddrs[0])})
+	alone := harness.BrokerArgs(1, s.PeerAddrs[0], "--peers", "1@"+s.PeerAddrs[0])
+	second := harness.Start(s.T, harness.Options{Args: alone})
 	s.Broker(2).Spawn()
 	s.Broker(3).Spawn()
 	s.awaitText(func() string { _, body := second.Health(); return body }, "other_cluster")

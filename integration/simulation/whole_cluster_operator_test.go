@@ -94,12 +94,12 @@ func (o *scenario) forgetUnknownIDs() {
 }
 
 // addJoinIfUnreachable adds --join to a broker with an empty disk and no seeds, if the other
-// brokers may be unable to reach it. It could not otherwise know that it belonged to a cluster.
+// brokers may have another address for it. It would otherwise wait for them for ever.
 func (o *scenario) addJoinIfUnreachable(m *machine) {
 	if m.hasSeeds() || !o.incident.emptied[m] || m.isUp() {
 		return
 	}
-	if len(o.up()) == 0 || o.drops != nil || o.staleNames != nil || o.incident.hasMoved {
+	if o.staleNames != nil || o.incident.hasMoved {
 		o.logf("broker %d is given --join", m.id)
 		o.end(m)
 		m.flags.Join = o.otherAddrs(m)

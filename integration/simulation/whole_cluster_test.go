@@ -31,6 +31,9 @@ const roundTime = 100 * time.Millisecond
 // fleet is a simulated cluster of complete brokers and their network. Every blocking operation runs
 // as a task. Only one task runs at a time, so the seed determines the history.
 type fleet struct {
+	// Until isFounded, a broker without seeds has its own address as --peers.
+	isFounded bool
+
 	seed     uint64
 	rng      *rand.Rand
 	now      time.Time // the true time
@@ -255,6 +258,9 @@ func (f *fleet) start(m *machine) {
 		o := m.flags
 		o.Node, o.PeerAddr, o.ClientAddr, o.Network = cmp.Or(m.as, m.id), m.addr, m.addr, m
 		o.Clock, o.Logger, o.Limits, o.Await = m.clock, m.options.Logger, f.limits, func() error { return f.await(m) }
+		if !m.hasSeeds() && !f.isFounded {
+			o.Peers = map[int32]string{o.Node: o.PeerAddr}
+		}
 		m.broker = brokers.New(o)
 	}
 	m.options.Broker = m.broker
@@ -264,6 +270,7 @@ func (f *fleet) start(m *machine) {
 	f.spawn(m, func() {
 		err := m.open()
 		m.check(err)
+		f.isFounded = f.isFounded || err == nil && m.broker != nil
 		if err == nil && m.broker != nil && m.broker.AwaitReady(f.ctx()) == nil {
 			m.broker.Serve()
 		}

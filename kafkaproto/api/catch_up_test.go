@@ -69,7 +69,7 @@ func viewWithController(t *testing.T) *topology.View {
 	t.Helper()
 	b := cluster.New(cluster.Options{
 		Node: 1, PeerAddr: "broker.test:9093", ClientAddr: "broker.test:9092", Network: nullNetwork{},
-		Clock: clock.Real(), Logger: zap.NewNop(),
+		Peers: map[int32]string{1: "broker.test:9093"}, Clock: clock.Real(), Logger: zap.NewNop(),
 	})
 	m, err := replication.OpenContext(t.Context(), replication.Options{
 		Broker: b, NodeID: 1, DataDir: "/data", FS: vfs.NewCrash(1), Clock: clock.Real(), JournalBytes: 8 * 64 << 10,

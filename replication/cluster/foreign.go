@@ -9,8 +9,8 @@ import (
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 )
 
-// A broker without seeds that starts on an empty disk while all its peers are down cannot know that
-// it had a cluster, and bootstraps a second one. Both clusters report that as soon as they meet.
+// If all brokers in --peers start on empty disks while the later brokers are down, they cannot know
+// that they had a cluster, and bootstrap a second one. Both clusters report that when they meet.
 
 const (
 	// foreignTTL is how long a contact is reported. The other broker may have exited because of it.

@@ -17,9 +17,9 @@ import (
 
 // Before a broker writes anything, it sends join requests to its seeds, the addresses in --peers
 // and --join. A broker with an empty disk thus finds its existing cluster instead of creating a
-// second one, and a misplaced data directory is left untouched. Before it bootstraps a cluster, a
-// broker also listens for a while: if it had a cluster, the other brokers still send heartbeats to
-// its address.
+// second one, and a misplaced data directory is left untouched. An empty broker bootstraps a
+// cluster only if --peers lists it. It first listens for a while: if it had a cluster, the other
+// brokers still send heartbeats to its address.
 //
 // A disk incarnation is the unique number that the metadata assigns to a data directory. A token is
 // the random ID of a broker process.
@@ -123,7 +123,7 @@ func (b *Broker) Join(ctx context.Context, disk Disk, hasData bool) (JoinResult,
 			return result, err
 		}
 		if round == warnRounds {
-			b.logJoinWait(responses)
+			b.logJoinWait(responses, hasData)
 		}
 		if round >= rejoinRounds && len(responses) == 0 && len(b.seeds()) > 0 {
 			// Responses may be going to another broker with the same address. Dialing it reveals that
@@ -267,7 +267,7 @@ func (b *Broker) decideJoin(
 			inUse = fmt.Errorf("%w: %s", errInUse, resp.Rejection)
 		}
 	}
-	if cluster != "" || b.onlyJoins() || len(b.awaited(responses)) > 0 {
+	if cluster != "" || b.onlyJoins(hasData) || len(b.awaited(responses)) > 0 {
 		return Rejoined, identity{}, inUse
 	}
 	otherBootstraps := slices.ContainsFunc(nodes, func(node int32) bool {
@@ -279,10 +279,14 @@ func (b *Broker) decideJoin(
 	return MustBootstrap, identity{}, nil
 }
 
-// onlyJoins reports whether the flags forbid this broker to bootstrap a cluster. The brokers in
-// --peers do not wait for a broker that is not listed, so it must not compete with them.
-func (b *Broker) onlyJoins() bool {
-	return len(b.o.Join) > 0 || len(b.o.Peers) > 0 && b.o.Peers[b.o.Node] == ""
+// onlyJoins reports whether this broker must not bootstrap a cluster. The brokers in --peers do not
+// wait for a broker that is not listed, so it must not compete with them. An empty broker without
+// seeds may be a grown node that has lost its disk.
+func (b *Broker) onlyJoins(hasData bool) bool {
+	if len(b.o.Peers) > 0 {
+		return b.o.Peers[b.o.Node] == ""
+	}
+	return len(b.o.Join) > 0 || !hasData
 }
 
 // clusterAmong returns the highest cluster ID in the responses, or "" if there is none.
@@ -312,7 +316,7 @@ func (b *Broker) awaited(responses map[int32]*joinResponse) []int32 {
 	})
 }
 
-func (b *Broker) logJoinWait(responses map[int32]*joinResponse) {
+func (b *Broker) logJoinWait(responses map[int32]*joinResponse, hasData bool) {
 	delay := ""
 	for _, resp := range responses {
 		delay = max(delay, resp.Delay)
@@ -326,7 +330,11 @@ func (b *Broker) logJoinWait(responses map[int32]*joinResponse) {
 	case len(b.discovered()) > 0:
 		b.o.Logger.Warn("brokers of a cluster contacted this broker but no longer respond; nothing is "+
 			"written until they do", zap.Strings("peers", b.discovered()))
-	case b.onlyJoins():
+	case len(b.o.Peers)+len(b.o.Join) == 0:
+		b.o.Logger.Warn("the data directory is empty, so this broker waits until its cluster contacts " +
+			"it, and writes nothing; give --join if its peer address has changed, or --peers to create " +
+			"a new cluster, even of one broker")
+	case b.onlyJoins(hasData):
 		b.o.Logger.Warn("no broker of a cluster responds; nothing is written until one does",
 			zap.Strings("join", b.seeds()))
 	default:

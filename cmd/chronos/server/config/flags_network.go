@@ -175,8 +175,8 @@ func (c *Config) peerFlags() []setting {
 		newFlag("peer-addr", flagvalue.Optional(flagvalue.Address(&c.Cluster.PeerAddr)),
 			"listen address for other brokers; permanently makes this server a broker of a cluster"),
 		newFlag("peers", optionalText(&c.Cluster.Peers, brokersKind),
-			"brokers that bootstrap a cluster together, as 1@host:9093,2@host:9093,3@host:9093; a broker "+
-				"that is not listed joins them"),
+			"brokers that bootstrap a new cluster, even if it has only one, as "+
+				"1@host:9093,2@host:9093,3@host:9093; a broker that is not listed joins them"),
 		newFlag("join", optionalText(&c.Cluster.Join, brokersKind),
 			"peer addresses of brokers in an existing cluster to join"),
 		newFlag("advertised-peer-addr", flagvalue.Advertised(&c.Cluster.AdvertisedPeerAddr),
