@@ -102,10 +102,11 @@ func (m *Manager) ClusterReport() *topology.Report {
 	if m.broker == nil {
 		return nil
 	}
-	return m.broker.Report(func(t *metadata.Topic) int {
-		return int(m.ConfigOf(t).MinInsyncReplicas)
-	})
+	return m.broker.Report(m.MinInSync)
 }
+
+// MinInSync returns a topic's min.insync.replicas.
+func (m *Manager) MinInSync(t *metadata.Topic) int { return int(m.ConfigOf(t).MinInsyncReplicas) }
 
 // Reassigner returns the service that moves replicas between brokers, or nil on a single node.
 func (m *Manager) Reassigner() *reassign.Service { return m.reassigner }

@@ -12,7 +12,9 @@ const progressTimeout = 500 * time.Millisecond
 
 // operations returns the backend for drains, removals and moves. The server must be a broker.
 func (s *Server) operations() *operations.Node {
-	return &operations.Node{Broker: s.broker, Reassigner: s.replicas.Reassigner()}
+	return &operations.Node{
+		Broker: s.broker, Reassigner: s.replicas.Reassigner(), MinInSync: s.replicas.MinInSync,
+	}
 }
 
 // operationsProgress returns the operations for the metrics.

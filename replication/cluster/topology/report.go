@@ -276,3 +276,39 @@ func (v *View) LedBy(node int32) (led []LedGroup) {
 	}
 	return led
 }
+
+// Needing returns the Raft groups that would refuse writes if a broker stopped, in order of ID. A
+// drained broker may stop at any time, so it is no substitute. minInSync returns a topic's
+// min.insync.replicas.
+func (v *View) Needing(
+	node int32, minInSync func(t *metadata.Topic) int,
+) (needing []*metadata.ReplicaGroup) {
+	minimum := map[metadata.ReplicaGroupID]int{}
+	for t := range v.Image.EachTopic() {
+		least := minInSync(t)
+		for i := range t.Partitions {
+			minimum[t.Partitions[i].Group] = max(minimum[t.Partitions[i].Group], least)
+		}
+	}
+	for _, g := range v.Image.ReplicaGroups() {
+		isUsed := g.ID == metadata.MetadataGroup || g.Partitions > 0
+		isMember := slices.ContainsFunc(g.AllMembers(),
+			func(m metadata.Member) bool { return m.Node == node })
+		if isUsed && isMember && !v.takesWritesWithout(g, node, minimum[g.ID]) {
+			needing = append(needing, g)
+		}
+	}
+	return needing
+}
+
+func (v *View) takesWritesWithout(g *metadata.ReplicaGroup, node int32, minInSync int) bool {
+	r, others := v.reportGroup(g), 0
+	for _, m := range r.Members {
+		if m.Node != node && m.IsInSync && m.Condition == raftgroup.Healthy &&
+			!v.Image.IsDrained(m.Node) {
+			others++
+		}
+	}
+	voters := len(v.memberState(r.Node, g.ID).Voters)
+	return r.IsConfirmed && 2*others > voters && others >= min(minInSync, voters)
+}

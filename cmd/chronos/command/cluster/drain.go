@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,8 +22,9 @@ The broker keeps its replicas, so nothing is copied. It stays drained through re
 run the command with --undo. A drained broker still leads the partitions that no other broker can
 lead, and the command names those.
 
-Exit codes: 0 when the broker leads no partition, or at once with --no-wait or --undo; 1 if it still
-leads partitions, or if the request is refused; 2 if the command line is invalid.`
+Exit codes: 0 when the broker may stop, or at once with --no-wait or --undo; 1 if it still leads
+partitions, if writes would fail without it, or if the request is refused; 2 if the command line is
+invalid.`
 
 const drainPath = "/v1/cluster/drain"
 
@@ -67,6 +69,9 @@ func (s *starter) drain(cmd *cobra.Command, r httpapi.DrainRequest) error {
 	switch err := printLeads(p, &d); {
 	case err != nil:
 		return err
+	case r.DryRun && d.NeededBy != nil && !p.JSON:
+		return p.Result(nil, "broker %d must not stop: %s\n%s", node, dependentsText(d.NeededBy),
+			commonflag.NothingChanged)
 	case r.DryRun:
 		return commonflag.EndDryRun(p)
 	case s.noWait && p.JSON:
@@ -119,7 +124,19 @@ func remaining(d *operations.Drain) (count int, names []operations.Partition) {
 	return count, names[:min(len(names), operations.PartitionsMax)]
 }
 
-// awaitDrain polls until the broker has given up every leadership that it can give up.
+// dependentsText says why a broker must not stop.
+func dependentsText(d *operations.Dependents) string {
+	var what []string
+	if d.Metadata {
+		what = append(what, "the metadata")
+	}
+	if d.Partitions > 0 {
+		what = append(what, partitionNames(d.Names, d.Partitions))
+	}
+	return "too few other replicas are in sync for " + strings.Join(what, " and for ")
+}
+
+// awaitDrain polls until the broker may stop, or makes no progress towards that.
 func (w *watcher) awaitDrain(ctx context.Context, node int32) (d operations.Drain, _ error) {
 	// A replica may lag for a moment, and so may the metadata of the responding broker. The command
 	// therefore gives up only on a drain that has been stuck for stableFor.
@@ -137,21 +154,23 @@ func (w *watcher) awaitDrain(ctx context.Context, node int32) (d operations.Drai
 		count, _ := remaining(&d)
 		text := fmt.Sprintf("waiting: broker %d still leads %s", node,
 			output.CountOf(int64(len(d.Leads)), "replica group"))
+		if len(d.Leads) == 0 && d.NeededBy != nil {
+			text = "waiting: " + dependentsText(d.NeededBy)
+		}
 		if !d.IsDrained {
 			text = fmt.Sprintf("waiting: broker %d does not show as drained", node)
 		}
-		isDone := d.IsDrained && !isAdvancing && count == 0
+		isDone := d.IsDrained && !isAdvancing && count == 0 && d.NeededBy == nil
 		isStuck := w.clock.Elapsed()-advancedAt >= stableFor
 		return observation{isOver: isDone || isStuck, share: -1, text: text}, err
 	})
 	return d, err
 }
 
-// printDrained prints the result of a drain. It fails if stopping the broker would take partitions
-// offline.
+// printDrained prints the result of a drain. It fails if writes would fail without the broker.
 func printDrained(p *output.Printer, d *operations.Drain) error {
 	count, names := remaining(d)
-	if d.IsDrained && count == 0 {
+	if d.IsDrained && count == 0 && d.NeededBy == nil {
 		return p.Result(d, "broker %d is drained, and leads no partitions", d.Broker)
 	}
 	if p.JSON {
@@ -161,6 +180,10 @@ func printDrained(p *output.Printer, d *operations.Drain) error {
 	}
 	if !d.IsDrained {
 		return fmt.Errorf("the drain of broker %d was undone", d.Broker)
+	}
+	if count == 0 {
+		return fmt.Errorf("broker %d is drained, but must not stop: %s; bring the other brokers in sync "+
+			"and undo their drains, and repeat the command", d.Broker, dependentsText(d.NeededBy))
 	}
 	return fmt.Errorf("broker %d is drained, but no other broker can lead %s; bring the other "+
 		"replicas in sync and undo their drains, or add replicas with chronos topic replicas", d.Broker,

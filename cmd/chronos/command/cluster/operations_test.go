@@ -160,6 +160,8 @@ func TestDrainCommand(t *testing.T) {
 	all := leading(operations.LedGroup{Successor: 3}, movable, alone)
 	// A broker without a controller sees no leaders, which must not count as success.
 	blind := operations.Drain{Broker: 2, IsDrained: true, IsStale: true}
+	needed := leading()
+	needed.NeededBy = &operations.Dependents{Metadata: true, Partitions: 3, Names: alone.Names}
 	for _, c := range []struct {
 		flags  string
 		states []operations.Drain
@@ -171,6 +173,9 @@ func TestDrainCommand(t *testing.T) {
 		{"-o json", []operations.Drain{leading(movable), leading()}, 0},
 		{"", []operations.Drain{all, blind, leading(alone)}, 1},
 		{"", []operations.Drain{leading(), {Broker: 2}}, 1},
+		{"--dry-run", []operations.Drain{needed}, 0},
+		{"", []operations.Drain{leading(movable), needed}, 1},
+		{"", []operations.Drain{leading(movable), needed, leading()}, 0},
 		{"--undo --dry-run", []operations.Drain{leading()}, 0},
 		{"--undo", []operations.Drain{{Broker: 2}}, 0},
 	} {

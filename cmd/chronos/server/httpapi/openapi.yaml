@@ -3565,6 +3565,16 @@ components:
               partitions: { type: integer, format: int64 }
               successor: { type: integer, format: int64, description: A broker that can take over; -1 if there is none }
               names: { $ref: "#/components/schemas/PartitionNames", description: Only for a group without a successor }
+        needed_by:
+          type: object
+          description: >-
+            What would refuse writes without the broker, because too few other replicas are in sync on brokers that are not drained.
+            The broker may stop once this is absent, stale is absent, and it leads no partition
+          required: [metadata, partitions, names]
+          properties:
+            metadata: { type: boolean }
+            partitions: { type: integer, format: int64 }
+            names: { $ref: "#/components/schemas/PartitionNames" }
     RemoveRequest:
       type: object
       additionalProperties: false

@@ -14,6 +14,7 @@ import (
 type Node struct {
 	Broker     *cluster.Broker
 	Reassigner *reassign.Service
+	MinInSync  func(*metadata.Topic) int
 }
 
 // Drain sets whether a broker avoids leadership. The response has the Raft groups that the broker
@@ -31,7 +32,7 @@ func (n *Node) Drain(ctx context.Context, broker int32, isDrained, isDryRun bool
 	return d, n.Broker.Drain(ctx, broker, isDrained)
 }
 
-// Leads returns the Raft groups that a broker leads.
+// Leads returns the Raft groups that a broker leads, and what would refuse writes without it.
 func (n *Node) Leads(broker int32) (*Drain, error) {
 	v := n.Broker.View()
 	if v.Image.Broker(broker) == nil {
@@ -39,6 +40,7 @@ func (n *Node) Leads(broker int32) (*Drain, error) {
 	}
 	d := &Drain{
 		Broker: broker, IsDrained: v.Image.IsDrained(broker), Leads: []LedGroup{}, IsStale: isStale(v),
+		NeededBy: dependentsOf(v.Image, v.Needing(broker, n.MinInSync)),
 	}
 	stuck := map[metadata.ReplicaGroupID]int{} // the index in d.Leads
 	for i, g := range v.LedBy(broker) {
@@ -59,6 +61,29 @@ func (n *Node) Leads(broker int32) (*Drain, error) {
 		}
 	}
 	return d, nil
+}
+
+// dependentsOf summarizes some Raft groups. It returns nil if there are none.
+func dependentsOf(image *metadata.Image, groups []*metadata.ReplicaGroup) *Dependents {
+	if len(groups) == 0 {
+		return nil
+	}
+	d, has := &Dependents{Names: []Partition{}}, map[metadata.ReplicaGroupID]bool{}
+	for _, g := range groups {
+		has[g.ID] = true
+	}
+	d.Metadata = has[metadata.MetadataGroup]
+	for _, t := range image.Topics() {
+		for index := range t.Partitions {
+			if !has[t.Partitions[index].Group] {
+				continue
+			}
+			if d.Partitions++; len(d.Names) < PartitionsMax {
+				d.Names = append(d.Names, Partition{t.Name, int32(index)})
+			}
+		}
+	}
+	return d
 }
 
 func isStale(v *topology.View) bool { return v.Controller() == topology.NoNode }

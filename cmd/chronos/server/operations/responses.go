@@ -22,6 +22,15 @@ type Drain struct {
 	IsDryRun  bool       `json:"dry_run"`
 	Leads     []LedGroup `json:"leads"`
 	IsStale   bool       `json:"stale,omitempty"` // as in List
+	// NeededBy is nil if everything else would go on taking writes without the broker.
+	NeededBy *Dependents `json:"needed_by,omitempty"`
+}
+
+// Dependents is what has too few other replicas in sync to take writes without a broker.
+type Dependents struct {
+	Metadata   bool        `json:"metadata"`
+	Partitions int         `json:"partitions"`
+	Names      []Partition `json:"names"` // of the first partitions
 }
 
 // LedGroup is a Raft group that a broker leads.

@@ -177,7 +177,7 @@ async function remove(broker) {
 
 /** @param {number} broker */
 async function drain(broker) {
-  const { leads } = await post('/v1/cluster/drain', {}, { broker, dry_run: true });
+  const { leads, needed_by } = await post('/v1/cluster/drain', {}, { broker, dry_run: true });
   /** @param {(successor: number) => boolean} matches */
   const led = (matches) =>
     sum(leads.filter((one) => matches(one.successor)).map((one) => one.partitions));
@@ -198,6 +198,8 @@ async function drain(broker) {
       h('p', {}, effect),
       handovers.length > 0 && ui.lines(handovers),
       kept > 0 && ui.notice('warn', 'kept', keeps),
+      !!needed_by &&
+        ui.notice('warn', 'needed', 'It must not stop, because writes would fail without it.'),
     ],
     confirm: `Drain broker ${broker}`,
     async run() {
