@@ -10,8 +10,8 @@ import (
 )
 
 // inStoppedOldFleet is inFleet for a filled cluster that is stopped whole at level 2. After the
-// history, the cluster must be raised and have all its records.
-func inStoppedOldFleet(t *testing.T, history func(o *scenario, m []*machine)) {
+// history, the cluster must be at level want, and have all its records.
+func inStoppedOldFleet(t *testing.T, want int, history func(o *scenario, m []*machine)) {
 	t.Helper()
 	inFleet(t, func(o *scenario, m []*machine) {
 		o.fillMain()
@@ -27,7 +27,7 @@ func inStoppedOldFleet(t *testing.T, history func(o *scenario, m []*machine)) {
 		history(o, m)
 		o.wantThreeReplicas()
 		for _, one := range m {
-			if level := one.m.Image().Level(); level != metadata.LowestLevel {
+			if level := one.m.Image().Level(); level != want {
 				o.fail("broker %d is at level %d", one.id, level)
 			}
 		}
@@ -60,7 +60,7 @@ func (o *scenario) upgrade(at *machine, lost ...*machine) (from int, err error) 
 }
 
 func TestUpgradeNeedsEveryBroker(t *testing.T) {
-	inStoppedOldFleet(t, func(o *scenario, m []*machine) {
+	inStoppedOldFleet(t, metadata.FeatureLevel, func(o *scenario, m []*machine) {
 		o.startWaiting("3", m[0], m[1])
 		_, err := o.upgrade(m[0])
 		o.wantRefusal(err, "broker 3 is down")
@@ -73,7 +73,7 @@ func TestUpgradeNeedsEveryBroker(t *testing.T) {
 }
 
 func TestUpgradeRemovesLostBrokers(t *testing.T) {
-	inStoppedOldFleet(t, func(o *scenario, m []*machine) {
+	inStoppedOldFleet(t, metadata.FeatureLevel, func(o *scenario, m []*machine) {
 		o.wipe(m[0])
 		o.startWaiting("1", m[1], m[2])
 		if from, err := o.upgrade(m[1], m[0]); err != nil || from != 2 || m[1].m.Image().Broker(1) != nil {
@@ -84,7 +84,7 @@ func TestUpgradeRemovesLostBrokers(t *testing.T) {
 }
 
 func TestAnEmptyDiskCompletesAnUpgrade(t *testing.T) {
-	inStoppedOldFleet(t, func(o *scenario, m []*machine) {
+	inStoppedOldFleet(t, metadata.LowestLevel, func(o *scenario, m []*machine) {
 		o.wipe(m[0])
 		o.startWaiting("1", m[1], m[2])
 		o.start(m[0])
@@ -93,7 +93,7 @@ func TestAnEmptyDiskCompletesAnUpgrade(t *testing.T) {
 }
 
 func TestAnUpgradeWithoutAQuorumNamesTheRecovery(t *testing.T) {
-	inStoppedOldFleet(t, func(o *scenario, m []*machine) {
+	inStoppedOldFleet(t, metadata.LowestLevel, func(o *scenario, m []*machine) {
 		o.wipeAll(m[0], m[1])
 		o.startWaiting("1,2", m[2])
 		_, err := o.upgrade(m[2], m[0], m[1])
@@ -104,7 +104,7 @@ func TestAnUpgradeWithoutAQuorumNamesTheRecovery(t *testing.T) {
 }
 
 func TestTheRaiseSurvivesPowerCuts(t *testing.T) {
-	inStoppedOldFleet(t, func(o *scenario, m []*machine) {
+	inStoppedOldFleet(t, metadata.LowestLevel, func(o *scenario, m []*machine) {
 		for range 8 {
 			for _, one := range m {
 				if !one.isRunning {

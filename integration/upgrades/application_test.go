@@ -282,12 +282,16 @@ func TestAnUnchangedApplicationLeaves050(t *testing.T) {
 			a := startApplication(t, commit050, c.prepare(t))
 			c.upgrade(a)
 			a.settle()
-			a.Do("cluster upgrade --dry-run", fmt.Sprint("the cluster is at feature level ", metadata.LowestLevel))
+			level := fmt.Sprint("feature level ", metadata.FeatureLevel)
+			if len(a.cluster.Brokers) > 1 {
+				level = fmt.Sprint("feature level ", metadata.LowestLevel)
+				a.Do("cluster status", "at "+level)
+			}
 			a.runDay()
 			a.runDay()
 			a.wantNothingLost()
 			a.Server.Kill()
-			a.wantRefused("feature level 6")
+			a.wantRefused(level)
 		})
 	}
 }

@@ -92,12 +92,12 @@ func (w loaded) awaitWaiting(node, lost int32) {
 	}
 }
 
-func (w loaded) awaitUpgraded(nodes ...int32) {
+func (w loaded) awaitLevel(level int, nodes ...int32) {
 	w.Helper()
 	for _, node := range nodes {
 		w.Broker(node).AwaitUp()
 	}
-	w.AwaitOutput(nodes[0], "cluster status", fmt.Sprint("at feature level ", metadata.LowestLevel))
+	w.AwaitOutput(nodes[0], "cluster status", fmt.Sprint("at feature level ", level))
 	w.AwaitProgress()
 }
 
@@ -134,7 +134,7 @@ func TestARollingUpgradeStopsAndLosesNothing(t *testing.T) {
 			w.LogStep("the operator takes the step")
 			w.Broker(3).Kill()
 			w.spawnAs(w.current, 1, 2, 3)
-			w.awaitUpgraded(1, 2, 3)
+			w.awaitLevel(metadata.LowestLevel, 1, 2, 3)
 			w.AwaitHealthy()
 			a.VerifyArchive()
 		})
@@ -157,7 +157,7 @@ func TestAClusterThatHasLostABrokerIsUpgraded(t *testing.T) {
 			if err != nil || !strings.Contains(out, "raised the feature level") {
 				w.Fatalf("the step that the message names: %v: %s", err, out)
 			}
-			w.awaitUpgraded(1, 2)
+			w.awaitLevel(metadata.FeatureLevel, 1, 2)
 
 			w.LogStep("the lost broker returns with its disk, and then with an empty one")
 			w.Broker(3).UseBinary(w.current)

@@ -2,6 +2,10 @@ package upgrades
 
 import (
 	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"maps"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -38,6 +42,7 @@ func TestAStandbyOfTwoVersionsTakesOver(t *testing.T) {
 	standby := d.on(c.Broker(1))
 	standby.Do("restore finish --overdue deliver")
 	standby.wantValues("orders", "first", "second", "third")
+	standby.wantLevel(metadata.LowestLevel)
 }
 
 // A restored cluster needs only a quorum, so it cannot wait for every broker to raise its level.
@@ -63,11 +68,30 @@ func TestAClusterFromAnOldBackupServesWithoutABroker(t *testing.T) {
 			}
 			for _, s := range standby.Brokers[:2] {
 				s.AwaitUp()
-				d.on(s).Do("cluster upgrade --dry-run", fmt.Sprint("the cluster is at feature level ", metadata.LowestLevel))
+				d.on(s).wantLevel(metadata.LowestLevel)
 			}
 			d.on(standby.Broker(1)).wantValues("orders", "first")
 		})
 	}
+}
+
+func TestAClusterFromAnOldBackupHasTheLevelOfANewOne(t *testing.T) {
+	t.Parallel()
+	d, backups := startReleased(t, commit060, harness.PrepareSingle(t)), t.TempDir()
+	d.ask("topic create orders --partitions 1")
+	d.ask("backup create " + backups)
+	c := harness.PrepareCluster(t, make([]string, 3))
+	for i := range c.Brokers {
+		d.restoreBroker(backups, c, i, i == 0)
+	}
+	c.UpAll()
+	d.on(c.Broker(1)).Do("cluster wait")
+	d.on(c.Broker(1)).wantLevel(metadata.FeatureLevel)
+}
+
+func (d site) wantLevel(level int) {
+	d.Helper()
+	d.Do("cluster status", fmt.Sprint("at feature level ", level))
 }
 
 func TestWhatLevel6AddsOpens(t *testing.T) {
@@ -96,6 +120,37 @@ func TestWhatLevel6AddsOpens(t *testing.T) {
 	if !image.ShareConfig("jobs").Queue.HasNoWorkerWarning {
 		t.Error("the queue has lost its setting")
 	}
+}
+
+// The old version may only rewrite hints: its lock, and how far it has checked the metadata log.
+func Test060RefusesANodeAndLeavesItsData(t *testing.T) {
+	t.Parallel()
+	d := startReleased(t, commit060, harness.PrepareSingle(t))
+	d.ask("topic create orders --partitions 1")
+	d.restartAs(d.current)
+	contents := func() map[string]string {
+		all, dir := map[string]string{}, os.DirFS(d.Server.DataDir())
+		d.Must(fs.WalkDir(dir, ".", func(path string, e fs.DirEntry, err error) error {
+			if err != nil || e.IsDir() || path == "LOCK" || path == "metadata/log/recovery-point" {
+				return err
+			}
+			data, err := fs.ReadFile(dir, path)
+			all[path] = fmt.Sprint(len(data), crc32.ChecksumIEEE(data))
+			return err
+		}))
+		return all
+	}
+	for _, end := range []func(){d.Server.Kill, d.Server.Stop} {
+		d.send(record("orders", 0, "new"))
+		end()
+		before := contents()
+		d.wantRefused(fmt.Sprint("feature level ", metadata.FeatureLevel))
+		if after := contents(); !maps.Equal(before, after) {
+			t.Errorf("the files %v have become %v", before, after)
+		}
+		d.startAs(d.current)
+	}
+	d.wantValues("orders", "new", "new")
 }
 
 // A node's way back is a backup from before its upgrade.

@@ -40,7 +40,7 @@ func (b *Broker) maintain() {
 		b.raise() // The plans below may need the level.
 		return
 	}
-	own := []topology.Plan{b.planBrokerUpdate, b.planRebuild, b.planReadmission}
+	own := []topology.Plan{planRestoredLevel, b.planBrokerUpdate, b.planRebuild, b.planReadmission}
 	for _, plan := range slices.Concat(own, topology.ControllerPlans) {
 		if len(plan(b.store.Image(), v)) == 0 {
 			continue

@@ -77,6 +77,16 @@ func (b *Broker) raise() {
 // Version 0.6.0 restores at level 5. A missing broker of an older version stops at the raise.
 func isStandby(image *metadata.Image) bool { return image.Restore() != nil }
 
+// planRestoredLevel gives a restored cluster the level of a new one, once all its brokers run and
+// support that. The restore cannot, because a broker of the same standby may still run 0.6.0.
+func planRestoredLevel(image *metadata.Image, v *topology.View) []metadata.Command {
+	if !isStandby(image) {
+		return nil
+	}
+	commands, _ := topology.PlanUpgrade(image, v, metadata.FeatureLevel)
+	return commands
+}
+
 func downIn(v *topology.View) (nodes []int32) {
 	for _, s := range v.Brokers {
 		if !s.IsAlive {

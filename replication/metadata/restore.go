@@ -90,7 +90,8 @@ func (m *Image) Restored(c RestoredCluster) (_ *Image, err error) {
 }
 
 // RestoredLevel returns the feature level of whatever is restored from a backup's image. It is not
-// FeatureLevel, because the brokers of a standby are upgraded one at a time.
+// FeatureLevel, because the brokers of a standby are upgraded one at a time. The restored node or
+// cluster raises the level as it starts.
 func (m *Image) RestoredLevel() int { return max(LowestLevel, m.level) }
 
 // Fingerprint returns the bytes from which each broker of a restore derives the cluster ID. They

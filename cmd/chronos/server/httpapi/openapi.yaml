@@ -1144,7 +1144,7 @@ paths:
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Upgraded" }
-              example: { from_feature_level: 6, feature_level: 6 }
+              example: { from_feature_level: 6, feature_level: 7 }
         default: { $ref: "#/components/responses/Problem" }
 
   /v1/cluster/recover:
