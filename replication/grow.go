@@ -7,8 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"go.uber.org/zap"
-
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/cluster/topology"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
@@ -119,22 +118,15 @@ func awaitSchedules(ctx context.Context, all []*partition.Partition) error {
 func (m *Manager) growInCluster(
 	ctx context.Context, spec GrowSpec, validateOnly bool,
 ) (grown *metadata.Topic, err error) {
-	var from int32 // index of the first new partition; 0 if planning failed
+	var from int32 // index of the first new partition
 	err = m.changeCluster(ctx, validateOnly,
 		func(image *metadata.Image) (commands []metadata.Command, err error) {
 			commands, grown, err = m.planGrowth(image, spec)
-			if from = 0; err == nil {
+			if err == nil {
 				from = int32(len(image.TopicByID(spec.ID).Partitions))
 			}
 			return commands, err
 		})
-	warn := func(err error) {
-		m.o.Logger.Warn("if the topic is paused, its new partitions may not be: pause it again",
-			zap.String("topic", grown.Name), zap.Error(err))
-	}
-	if err != nil && from > 0 && !validateOnly {
-		warn(err) // The change may still be committed.
-	}
 	if err != nil || validateOnly {
 		return grown, err
 	}
@@ -142,7 +134,8 @@ func (m *Manager) growInCluster(
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pauseNewTimeout)
 	defer cancel()
 	if err := m.Operations.PauseNewPartitions(ctx, grown.Name, from); err != nil {
-		warn(err)
+		return grown, fmt.Errorf("%w: the partitions were added, but may lack a pause of topic %s (%v); "+
+			"if it is paused, pause it again", cluster.ErrNoResponse, grown.Name, err.Error())
 	}
 	return grown, nil
 }

@@ -145,6 +145,23 @@ func TestTwoBrokersGrowATopicAtOnce(t *testing.T) {
 	})
 }
 
+func TestAGrowthFailsIfItCannotKeepAPause(t *testing.T) {
+	inFleet(t, func(o *scenario, m []*machine) {
+		spec := replication.GrowSpec{
+			ID: o.create(m[0], onBrokers("t", 3)).ID, Partitions: 2, Assignment: [][]int32{{1}},
+		}
+		if err := o.do(m[0], func() error { return m[0].m.PauseTopic(o.ctx(), "t", true) }); err != nil {
+			o.fail("pause: %w", err)
+		}
+		o.stop(m[2])
+		err := o.do(m[0], func() error { _, err := m[0].m.AddPartitions(o.ctx(), spec, false); return err })
+		if err == nil || !strings.Contains(err.Error(), "may lack a pause of topic t") {
+			o.fail("the growth ends with %v", err)
+		}
+		o.start(m[2])
+	})
+}
+
 // A frozen broker must not use up the timeout, because the request may have more topics.
 func TestAFrozenBrokerTakesAPartOfARequestsTime(t *testing.T) {
 	inFleet(t, func(o *scenario, m []*machine) {
@@ -395,6 +412,7 @@ func TestRejectedStarts(t *testing.T) {
 
 // serveAlone lets a machine be a single node, or a cluster of its own, for a moment.
 func (o *scenario) serveAlone(m *machine, isSingle bool) {
+	o.isFounded = false // It founds a cluster of its own.
 	m.isSingle = isSingle
 	o.start(m)
 	o.until("it has opened its directory", func() bool { return m.m != nil })

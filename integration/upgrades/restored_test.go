@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/chronosdb/chronosdb/integration/harness"
@@ -42,7 +43,7 @@ func TestAStandbyOfTwoVersionsTakesOver(t *testing.T) {
 	standby := d.on(c.Broker(1))
 	standby.Do("restore finish --overdue deliver")
 	standby.wantValues("orders", "first", "second", "third")
-	standby.wantLevel(metadata.LowestLevel)
+	d.on(c.Broker(2)).wantLevel(metadata.LowestLevel)
 }
 
 // A restored cluster needs only a quorum, so it cannot wait for every broker to raise its level.
@@ -122,16 +123,18 @@ func TestWhatLevel6AddsOpens(t *testing.T) {
 	}
 }
 
-// The old version may only rewrite hints: its lock, and how far it has checked the metadata log.
+// The old version learns the level from the metadata log. Until then it may only touch its lock, the derived files of
+// that log, and a journal file whose creation a crash has interrupted.
 func Test060RefusesANodeAndLeavesItsData(t *testing.T) {
 	t.Parallel()
 	d := startReleased(t, commit060, harness.PrepareSingle(t))
 	d.ask("topic create orders --partitions 1")
 	d.restartAs(d.current)
+	mayChange := regexp.MustCompile(`^(LOCK|metadata/log/(recovery-point|.*index)|journal/0001.journal)$`)
 	contents := func() map[string]string {
 		all, dir := map[string]string{}, os.DirFS(d.Server.DataDir())
 		d.Must(fs.WalkDir(dir, ".", func(path string, e fs.DirEntry, err error) error {
-			if err != nil || e.IsDir() || path == "LOCK" || path == "metadata/log/recovery-point" {
+			if err != nil || e.IsDir() || mayChange.MatchString(path) {
 				return err
 			}
 			data, err := fs.ReadFile(dir, path)

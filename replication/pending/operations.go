@@ -298,6 +298,9 @@ func (c *Operations) PauseNewPartitions(ctx context.Context, topic string, from 
 		if slices.ContainsFunc(counts, func(c Count) bool { return c.Paused && c.Partition < from }) {
 			return true, nil
 		}
+		if slices.ContainsFunc(counts, func(c Count) bool { return c.Partition < from }) {
+			return false, nil // A pause that has succeeded is in every partition.
+		}
 		return false, err
 	}
 	if paused, err := isPaused(); !paused {

@@ -230,8 +230,10 @@ func locate(
 	if err != nil {
 		return nil, err
 	}
-	warnOffline(cmd, page.Offline)
 	if len(page.Schedules) == 0 {
+		if err := page.Offline.Refusal(); err != nil {
+			return nil, err
+		}
 		return nil, fmt.Errorf("found no pending record with this schedule ID in topic %s%s", topic,
 			output.NoteLine(noteOn(cmd.Context(), client, selected)))
 	}

@@ -11,7 +11,7 @@ func TestCommandsNameAnOfflinePartition(t *testing.T) {
 		"list": false, "list -o json": false, "count": false, "count --by-due": false,
 		"cancel -t orders --id a": true, "cancel -t orders --id a --dry-run": true,
 		"move -t orders --id a --in 1h": true, "now -t orders --yes": true,
-		"pause orders --id a": true, "resume orders --id a": true, "trigger orders --id a": true,
+		"get orders --id a": true, "pause orders --id a": true, "resume orders --id a": true, "trigger orders --id a": true,
 	} {
 		s := newScheduleTranscript(t)
 		s.Fill()
