@@ -67,9 +67,9 @@ func testCancellationWithoutTheTopicsBackoff(d *shareOperator) {
 	testCancellationInAPlainGroup(d)
 }
 
-// The queue has no job, and one of its partitions has no leader. The test uses the route that
+// One partition of the queue has no leader, and may have jobs. The test uses the route that
 // only counts, because a produced cancellation also looks for pending records in that partition.
-func TestACountSurvivesAnIdlePartitionsOutage(t *testing.T) {
+func TestACountFailsInAnIdlePartitionsOutage(t *testing.T) {
 	t.Parallel()
 	q := newWatchedQueue(t, 3)
 	q.topic += "-unreplicated"
@@ -90,7 +90,7 @@ func TestACountSurvivesAnIdlePartitionsOutage(t *testing.T) {
 		}
 		body, err := io.ReadAll(resp.Body)
 		_ = resp.Body.Close()
-		if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), `"uncounted"`) {
+		if err != nil || resp.StatusCode != http.StatusServiceUnavailable || strings.Contains(string(body), `"dropped"`) {
 			return errors.Join(err, fmt.Errorf("%s: %s", resp.Status, body))
 		}
 		return nil

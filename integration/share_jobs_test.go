@@ -313,7 +313,7 @@ func testJobScansAreBounded(t *testing.T, brokers []*harness.Server) {
 	}
 	get("/jobs?key=k&state=ready", `{"jobs":[],"next_cursor"`)
 	get("/jobs?key=k&state=dead", `{"jobs":[],"next_cursor"`)
-	get("/jobs/"+d.topic+"/0/2000", "search-limit")
+	get("/jobs/"+d.topic+"/0/2000", `"value":"first"`)
 	get(fmt.Sprintf("/jobs/%s/0/2000?dead_letter=0.%d", d.topic, large), `"value":"first"`)
 	get(fmt.Sprintf("/jobs/%s/0/2001?dead_letter=0.%d", d.topic, large), "unknown-job")
 	d.wantJobs("0/80:ready 0/2000:dead 0/2001:dead", "--key", "k")

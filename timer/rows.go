@@ -159,6 +159,9 @@ func (s *Schedule) MayHaveDead(hash uint64) bool {
 	return s.jobFloor.HasUnpinned() || s.rows.mayHavePin(hash)
 }
 
+// MayHavePins returns false if no row has a pin.
+func (s *Schedule) MayHavePins() bool { return s.rows.mayHavePins() }
+
 // IsPinned reports whether the index has a pin of a schedule ID. It reads the disk.
 func (s *Schedule) IsPinned(id string) (bool, error) {
 	r, err := s.index.Row(s.partition, id)

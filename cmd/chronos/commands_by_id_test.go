@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -96,19 +95,6 @@ func TestHistoryOfADeadJobOutlivesItsEventsAndEndsWithItsCancellation(t *testing
 	die("old")
 	s.expect("topic alter mails --config chronos.schedule.history.ms=1")
 	s.await(history+"old", `"listed_only":true,"state":"dead"`)
-}
-
-func TestHistoryBoundsItsSearchOfALongQueue(t *testing.T) {
-	const history = "GET /v1/schedules/history?id=a"
-	s := newQueueSession(t)
-	s.expect("queue create mails --partitions 1")
-	s.call(`POST /v1/topics/mails/records {"value":"v","schedule":{"id":"a"}}`)
-	s.await(history, `"fate":"ready"`)
-	if got := s.call(history); strings.Contains(got, "unsearched") || strings.Contains(got, "listed_only") {
-		t.Errorf("in a short queue, the history is %s", got)
-	}
-	s.enqueue("mails", slices.Repeat([]string{strings.Repeat("k", 100_000)}, 50))
-	s.await(history, `"unsearched_queues":[{"group":"mails"}]},"incomplete":false`)
 }
 
 func TestACommandCancelsJobsInEveryState(t *testing.T) {

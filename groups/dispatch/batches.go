@@ -145,6 +145,15 @@ func keepAcquired(buffer []byte, start int, acquired []ledger.Range) []byte {
 	return buffer[:end]
 }
 
+// Keep reduces the batches p to about the records at some ascending offsets. It overwrites p.
+func Keep(p []byte, offsets []batch.Offset) []byte {
+	ranges := make([]ledger.Range, len(offsets))
+	for i, at := range offsets {
+		ranges[i].First, ranges[i].Last = at, at
+	}
+	return keepAcquired(p, 0, ranges)
+}
+
 // thinScratch holds the reusable buffers of thin.
 type thinScratch struct {
 	batch.Pruner

@@ -1,35 +1,25 @@
 package dispatch
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"maps"
-	"time"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
-// This file counts jobs by their schedule IDs, which it first has to find in the log.
+// This file finds and counts jobs by their schedule IDs.
 
-const (
-	// namesBytesMax is the memory of all ledgers from which none indexes further schedule IDs. It is
-	// below half of ledgerBytesMax, because ledgers with keys may take the other half.
-	namesBytesMax = 72 << 20
-	// searchKeptFor is keptFor after a search of the backlog, which is expensive to repeat.
-	searchKeptFor = 10 * time.Minute
-)
+// namesBytesMax is the memory of all ledgers from which no unique queue indexes further schedule
+// IDs. It is below half of ledgerBytesMax, because ledgers with keys may take the other half.
+const namesBytesMax = 72 << 20
 
-// Cancellation selects the jobs that were scheduled with an ID, and were delivered to their
-// partition before a time.
-type Cancellation struct {
-	ID     []byte       `json:"ID"`
-	Before clock.UnixMs `json:"Before"`
-}
-
-// Cancelled counts the jobs that a Cancellation reaches.
+// Cancelled counts the jobs that a cancellation reaches.
 type Cancelled struct {
 	Dropped int `json:"Dropped"`
 	// Running jobs are held by a worker. They are not retried if that attempt fails.
@@ -38,17 +28,6 @@ type Cancelled struct {
 	Ready    int `json:"Ready,omitempty"`
 	Retrying int `json:"Retrying,omitempty"`
 	Blocked  int `json:"Blocked,omitempty"`
-	// Unsearched counts the offsets at the end of a backlog that is too long to search completely.
-	Unsearched int `json:"Unsearched,omitempty"`
-	// MayHaveDead means that the dead letters have to be searched too.
-	MayHaveDead bool `json:"MayHaveDead,omitempty"`
-}
-
-func cancelledOf(c ledger.Cancellation, unsearched int) Cancelled {
-	return Cancelled{
-		Dropped: c.Ready + c.Retrying + c.Blocked, Running: c.Running, Ready: c.Ready,
-		Retrying: c.Retrying, Blocked: c.Blocked, Unsearched: unsearched,
-	}
 }
 
 // Add adds the counts of other to c.
@@ -56,81 +35,96 @@ func (c *Cancelled) Add(other Cancelled) {
 	c.Dropped, c.Running, c.Ready = c.Dropped+other.Dropped, c.Running+other.Running,
 		c.Ready+other.Ready
 	c.Retrying, c.Blocked = c.Retrying+other.Retrying, c.Blocked+other.Blocked
-	c.Unsearched, c.MayHaveDead = c.Unsearched+other.Unsearched, c.MayHaveDead || other.MayHaveDead
 }
 
-// CountByID counts the unfinished jobs that each cancellation selects, including those in the
-// backlog. The first call for a queue reads its unfinished records and its backlog. If ctx ends,
-// the next call continues there.
-func (d *Dispatcher) CountByID(
-	ctx context.Context, groupID string, p share.Partition, all []Cancellation,
-) (results []Cancelled, err error) {
-	byName := map[uint64]ledger.Cancellation{}
-	for _, c := range all {
-		name := hashOf(nameSeed, c.ID)
-		byName[name] = ledger.Cancellation{Before: max(byName[name].Before, c.Before)}
+// Count counts the unfinished jobs that a cancellation of a schedule ID would reach, including
+// those in the backlog. If the ID is a prefix, it reads all of them.
+func (d *Dispatcher) Count(
+	ctx context.Context, groupID string, p share.Partition, id []byte, isPrefix bool,
+) (Cancelled, error) {
+	var ids [][]byte
+	if !isPrefix {
+		ids = [][]byte{id}
 	}
-	var counted map[uint64]ledger.Cancellation
-	unsearched := 0
-	err = d.command(ctx, groupID, p, func(g *group, q *queue) error {
-		end := q.log.End(false)
-		more, err := g.searchLocked(ctx, q, byName, end)
-		if err == nil {
-			counted, unsearched = maps.Clone(byName), int(max(end-q.ledger.SearchEnd(), 0))
-			q.ledger.CountNamed(counted, more, d.now())
+	var c ledger.Cancellation
+	err := d.command(ctx, groupID, p, func(g *group, q *queue) error {
+		c = ledger.Cancellation{}
+		selected := map[batch.Offset]bool{} // in the last read, which may have been repeated
+		w := jobWalk{readPlan: readPlan{end: q.log.End(false)}, ids: ids, next: q.ledger.NextJob}
+		w.cutoffs = func(offset batch.Offset, other []byte) (entry.Cutoffs, error) {
+			if !bytes.HasPrefix(other, id) || !isPrefix && len(other) > len(id) {
+				return entry.Cutoffs{}, nil
+			}
+			selected[offset] = true
+			return q.log.Cutoffs(other)
 		}
-		return err
+		return g.walkLocked(ctx, q, w, func(o ledger.Offer) bool {
+			q.ledger.Count(&c, slices.Collect(maps.Keys(selected)), o.Tags, d.now())
+			clear(selected)
+			return true
+		})
 	})
-	for _, c := range all {
-		results = append(results, cancelledOf(counted[hashOf(nameSeed, c.ID)], unsearched))
-	}
-	return results, err
+	return Cancelled{
+		Dropped: c.Ready + c.Retrying + c.Blocked, Running: c.Running, Ready: c.Ready,
+		Retrying: c.Retrying, Blocked: c.Blocked,
+	}, err
 }
 
-// searchLocked completes the ledger's index of schedule IDs up to end. If memory is short, it
-// instead returns the tags of the remaining records that byName has. It releases group.mu while it
-// reads.
-func (g *group) searchLocked(
-	ctx context.Context, q *queue, byName map[uint64]ledger.Cancellation, end batch.Offset,
-) (more []ledger.Tag, _ error) {
-	var buffer []byte
-	var moreFrom, moreTo batch.Offset // the offsets that more covers
-	for l := q.ledger; ; {
-		if l.NamesEnd() < moreFrom { // The ledger has forgotten its index.
-			more, moreFrom, moreTo = nil, 0, 0
-		}
-		indexed := l.NamesEnd()
-		from, ok := l.NextSearch(max(indexed, moreTo), end)
-		if !ok {
-			return more, nil
-		}
-		r := readPlan{from: from, end: end, inspection: l.NameInspection()}
-		g.unlock()
-		o, err := g.awaitOffer(ctx, q, r, &buffer)
-		g.mu.Lock()
-		at := g.d.now()
-		if err = cmp.Or(g.refreshLocked(q, at), err); err != nil {
-			return nil, err
-		}
-		if moreTo == 0 && q.mayIndexNames {
-			l.AddNames(o, at)
-			q.keptUntil = at.Running + searchKeptFor
-			g.reconcileLocked(q, at)
-		} else {
-			if moreTo == 0 {
-				moreFrom = indexed
-			}
-			for _, t := range o.Tags {
-				if _, isWanted := byName[t.Name]; isWanted && t.Name != 0 {
-					more = append(more, t)
-				}
-			}
-			moreTo = o.End
-		}
-		if ctx.Err() != nil {
-			return nil, ctx.Err()
+// jobWalk selects the batches in the range of a readPlan that have a job.
+type jobWalk struct {
+	readPlan
+	ids  [][]byte // unless it is empty, the job must have one of these schedule IDs
+	next func(first, end batch.Offset) (batch.Offset, bool)
+}
+
+// nextOf returns the offset of the next read, and the candidates that are left.
+func (w *jobWalk) nextOf(candidates []batch.Offset) (batch.Offset, []batch.Offset, bool) {
+	if len(w.ids) == 0 {
+		from, ok := w.next(w.from, w.end)
+		return from, nil, ok
+	}
+	for i, at := range candidates {
+		if _, ok := w.next(max(w.from, at), at+1); ok {
+			return at, candidates[i:], true
 		}
 	}
+	return 0, nil, false
+}
+
+// walkLocked reads the selected batches until visit returns false. It releases group.mu while it
+// reads.
+func (g *group) walkLocked(
+	ctx context.Context, q *queue, w jobWalk, visit func(ledger.Offer) bool,
+) (err error) {
+	var candidates []batch.Offset
+	from, ok := w.next(w.from, w.end)
+	if ok && len(w.ids) > 0 {
+		g.unlock()
+		candidates, err = q.log.Find(ctx, w.ids, from)
+		g.mu.Lock()
+		err, w.bytes = cmp.Or(g.refreshLocked(q, g.d.now()), err), 1 // That reads one batch.
+	}
+	var buffer []byte
+	for l := q.ledger; err == nil; g.reconcileLocked(q, g.d.now()) {
+		if w.from, candidates, ok = w.nextOf(candidates); !ok {
+			return nil
+		}
+		w.inspection = l.NameInspection()
+		g.unlock()
+		o, err := g.awaitOffer(ctx, q, w.readPlan, &buffer)
+		g.mu.Lock()
+		if err = cmp.Or(g.refreshLocked(q, g.d.now()), err, ctx.Err()); err != nil {
+			return err
+		}
+		if o.Inspection != l.NameInspection() {
+			continue
+		}
+		if !visit(o) {
+			return nil
+		}
+		w.from = max(o.End, w.from+1)
+	}
+	return err
 }
 
 // planNamesLocked returns the next read that looks for duplicates in the backlog, or false if there

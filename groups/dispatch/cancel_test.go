@@ -13,7 +13,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/seeds"
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
 // named returns one job for each letter, which is its schedule ID.
@@ -27,22 +26,22 @@ func named(ids string) (jobs []jobSpec) {
 // count counts the jobs of partition 0 that have been delivered so far, and sums the results.
 func (w *harness) count(ids ...string) (sum dispatch.Cancelled) {
 	w.t.Helper()
-	w.advance(time.Millisecond)
-	var all []dispatch.Cancellation
 	for _, id := range ids {
-		all = append(all, dispatch.Cancellation{ID: []byte(id), Before: clock.ToMs(time.Now())})
+		sum.Add(w.countOf(id, false))
 	}
+	return sum
+}
+
+func (w *harness) countOf(id string, isPrefix bool) (c dispatch.Cancelled) {
+	w.t.Helper()
 	p := w.parts[0]
-	if err := w.run(func() error {
-		results, err := p.leader.d.CountByID(w.t.Context(), groupID, p.key, all)
-		for _, r := range results {
-			sum.Add(r)
-		}
+	if err := w.run(func() (err error) {
+		c, err = p.leader.d.Count(w.t.Context(), groupID, p.key, []byte(id), isPrefix)
 		return err
 	}); err != nil {
 		w.t.Fatal(err)
 	}
-	return sum
+	return c
 }
 
 // cancel counts the jobs, cancels them and tidies, as a command does.
@@ -109,14 +108,27 @@ func (w *harness) setPaused(on bool) {
 	w.fence.Add(1)
 }
 
-func TestACountSaysWhatItHasNotSearched(t *testing.T) {
+func TestACountCoversMoreOfABacklogThanCanBeDropped(t *testing.T) {
 	s := defaults()
 	s.BacklogMax = 3
 	withHarness(t, s, func(w *harness) {
-		w.parts[0].deliver(named("baaaa")...)
-		w.wantCancelled(dispatch.Cancelled{Dropped: 2, Ready: 2, Unsearched: 2}, "a")
-		w.member("m", w.nodes[0]).fetch(1, "0-0:1")
-		w.wantCancelled(dispatch.Cancelled{Dropped: 2, Ready: 2}, "a")
+		w.parts[0].deliver(named("baaaab")...)
+		w.wantCancelled(dispatch.Cancelled{Dropped: 4, Ready: 4}, "a")
+		w.wantCancelled(dispatch.Cancelled{}, "a")
+		w.member("m", w.nodes[0]).receive("0-0:1 5-5:1")
+	})
+}
+
+func TestACancellationReadsOnlyTheBatchesWithItsID(t *testing.T) {
+	withHarness(t, defaults(), func(w *harness) {
+		p := w.parts[0]
+		for i := range 100 {
+			p.deliver(jobSpec{name: fmt.Sprint(i)}, jobSpec{name: fmt.Sprint(i, "x")})
+		}
+		w.wantCancelled(dispatch.Cancelled{Dropped: 1, Ready: 1}, "70")
+		if reads, dropped := p.reads.Load(), w.progress(p).Totals.Dropped; reads != 2 || dropped != 1 {
+			t.Errorf("%d reads have dropped %d jobs; want one to count, and one to drop the job", reads, dropped)
+		}
 	})
 }
 
@@ -153,28 +165,17 @@ func TestAMillionCancellationsTakeBoundedMemory(t *testing.T) {
 			p.deliver(jobs...)
 		}
 		order := rand.New(rand.NewPCG(1, 1)).Perm(len(ids))
-		names := make([]string, cancelled)
-		for i := range names {
-			names[i] = ids[order[i]]
+		counted := w.countOf("", true).Dropped
+		for _, i := range order[:cancelled] {
+			p.void(ids[i], true)
 		}
-		counted, peak := 0, int64(0)
-		for some := range slices.Chunk(names, cancelled/100) {
-			counted, peak = counted+w.count(some...).Dropped, max(peak, p.leader.d.Bytes())
-			if p.reads.Load() > int64(len(p.batches)) {
-				t.Fatal("counting takes more than one pass over the log")
-			}
-		}
-		for some := range slices.Chunk(names, cancelled/2) { // One change stores half a million drops.
-			for _, id := range some {
-				p.void(id, true)
-			}
-			w.tidy()
-			peak = max(peak, p.leader.d.Bytes())
-		}
+		w.tidy() // A million drops are more than one change stores.
+		counted -= w.countOf("", true).Dropped
+		peak := p.leader.d.Bytes()
 		dropped := w.progress(p).Totals.Dropped
-		t.Logf("%d jobs were counted and %d dropped, with at most %d bytes", counted, dropped, peak)
-		if counted != cancelled || dropped != int64(cancelled) || peak > int64(28*len(ids)) {
-			t.Error("want all of them, and 28 bytes for each job")
+		t.Logf("%d jobs were counted and %d dropped, and take %d bytes", counted, dropped, peak)
+		if counted != cancelled || dropped != int64(cancelled) || peak > int64(8*len(ids)) {
+			t.Error("want all of them, and 8 bytes for each job")
 		}
 		m := w.member("m", p.leader)
 		m.restart()
@@ -199,7 +200,6 @@ func TestADuplicateInTheBacklogStaysDroppedAtTheNextLeader(t *testing.T) {
 	for name, arrive := range map[string]func(m *member, p *partition){
 		"before the start": func(m *member, p *partition) {
 			p.deliver(named("aba")...)
-			m.w.cancel("other") // That fills the index before the first job is read.
 			m.fetch(1, "0-0:1")
 		},
 		"after the start": func(m *member, p *partition) {

@@ -41,8 +41,8 @@ type Host interface {
 }
 
 // Log gives access to a partition during one leader epoch. Only Read, InitialOffset, AppendNotes,
-// Notes, Cutoffs and Pin block on disk I/O. Read and InitialOffset return a *RemoteError instead of
-// waiting for remote storage.
+// Notes, Cutoffs, Find and Pin block on disk I/O. Read and InitialOffset return a *RemoteError
+// instead of waiting for remote storage.
 type Log interface {
 	ScheduleIDs
 
@@ -97,6 +97,9 @@ type ScheduleIDs interface {
 	// Cutoffs covers every acknowledged operation on an ID. It returns a *RemoteError instead of
 	// waiting long for the partition's index.
 	Cutoffs(id []byte) (entry.Cutoffs, error)
+	// Find returns the ascending offsets, from one on, of the records that may have one of the IDs. It
+	// misses none, and waits for remote storage.
+	Find(ctx context.Context, ids [][]byte, from batch.Offset) ([]batch.Offset, error)
 	// Confirm asks whether this broker still leads the partition, because a successor could have
 	// accepted a cancellation. It returns nil if there is no need to ask.
 	Confirm() Confirmation

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sort"
 	"time"
@@ -21,7 +22,7 @@ import (
 
 const (
 	// keptFor is how long a queue without sessions stays after a command, so that a series of commands
-	// claims the partition and reads the schedule IDs only once.
+	// claims the partition only once.
 	keptFor = time.Minute
 	// commandTries bounds how often a command starts again because its queue was outdated.
 	commandTries = 3
@@ -50,6 +51,8 @@ type JobQuery struct {
 	From   batch.Offset      `json:"From"`
 	States []ledger.JobState `json:"States"`
 	Limit  int               `json:"Limit"`
+	// Only, unless it is nil, has the ascending offsets from From on that can be selected.
+	Only []batch.Offset `json:"-"`
 }
 
 // JobPage is the result of Jobs.
@@ -83,6 +86,22 @@ func (d *Dispatcher) Jobs(
 	return page, err
 }
 
+// in yields the jobs at the selected offsets.
+func (query *JobQuery) in(l *ledger.Ledger, at ledger.Moment) iter.Seq[ledger.Jobs] {
+	if query.Only == nil {
+		return l.Jobs(query.From, l.Horizon(), at)
+	}
+	return func(yield func(ledger.Jobs) bool) {
+		for _, offset := range query.Only {
+			for jobs := range l.Jobs(offset, offset+1, at) {
+				if !yield(jobs) {
+					return
+				}
+			}
+		}
+	}
+}
+
 func (g *group) jobsLocked(q *queue, query JobQuery) JobPage {
 	page := JobPage{
 		Undelivered: q.ledger.Horizon(), End: q.log.End(q.settings.ReadsCommitted),
@@ -92,7 +111,7 @@ func (g *group) jobsLocked(q *queue, query JobQuery) JobPage {
 	for p := range q.sessions {
 		members[p.session.owner] = p.session.member
 	}
-	for jobs := range q.ledger.Jobs(query.From, page.Undelivered, at) {
+	for jobs := range query.in(q.ledger, at) {
 		examined, page.Next = examined+1, jobs.First
 		if examined > jobsExaminedMax {
 			return page

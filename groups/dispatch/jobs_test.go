@@ -230,18 +230,8 @@ func TestACancelledRunningJobIsNotRetriedByTheNextLeader(t *testing.T) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.deliver(jobSpec{name: "a"}, jobSpec{name: "b"})
 		m.fetch(9, "0-1:1")
-		// A count has no effect, and leaves out the jobs from its time on.
-		now := clock.ToMs(time.Now())
-		for i, before := range []clock.UnixMs{now + 1, now} {
-			var got []dispatch.Cancelled
-			err := w.run(func() (err error) {
-				got, err = m.n.d.CountByID(w.t.Context(), groupID, p.key,
-					[]dispatch.Cancellation{{ID: []byte("a"), Before: now + 1}, {ID: []byte("b"), Before: before}})
-				return err
-			})
-			if err != nil || !slices.Equal(got, []dispatch.Cancelled{{Running: 1}, {Running: 1 - i}}) {
-				t.Fatalf("got %+v, %v", got, err)
-			}
+		if got := w.count("a", "b"); got != (dispatch.Cancelled{Running: 2}) { // A count has no effect.
+			t.Fatalf("got %+v", got)
 		}
 		w.cancel("a")
 		m.n.crash()

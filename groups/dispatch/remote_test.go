@@ -153,8 +153,7 @@ func TestCountingAndTidyingARemoteBacklogFailUntilItIsRead(t *testing.T) {
 		withhold()
 		w.parts[0].void("a", true)
 		count := func() error {
-			_, err := m.n.d.CountByID(w.t.Context(), groupID, w.parts[0].key,
-				[]dispatch.Cancellation{{ID: []byte("a"), Before: 1 << 50}})
+			_, err := m.n.d.Count(w.t.Context(), groupID, w.parts[0].key, []byte("a"), false)
 			return err
 		}
 		tidy := func() error { return m.n.d.Tidy(w.t.Context(), groupID, w.parts[0].key, [][]byte{[]byte("a")}) }

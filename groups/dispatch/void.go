@@ -1,7 +1,6 @@
 package dispatch
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -26,90 +25,26 @@ func (q *queue) withCutoffs(r readPlan) readPlan {
 	return r
 }
 
-// Tidy drops the void jobs with one of some schedule IDs, or all void jobs if there is no ID. The
-// first call for a queue reads its unfinished records and its backlog.
+// Tidy drops the void jobs with one of some schedule IDs. Without an ID, it reads all jobs, and
+// drops the void ones.
 func (d *Dispatcher) Tidy(
 	ctx context.Context, groupID string, p share.Partition, ids [][]byte,
-) error {
-	hashes := make([]uint64, len(ids))
-	for i, id := range ids {
-		hashes[i] = hashOf(nameSeed, id)
-	}
-	return d.command(ctx, groupID, p, func(g *group, q *queue) error {
-		l, end := q.ledger, q.log.End(false)
-		var from batch.Offset
-		if len(ids) > 0 {
-			from = l.NamesEnd()
-		}
-		err := g.walkLocked(ctx, q, readPlan{from: from, end: end}, nil, func(o ledger.Offer) {
-			l.DropVoid(o.Tags, d.now())
-			if len(ids) > 0 && q.mayIndexNames {
-				l.AddNames(o, d.now())
-				q.keptUntil = d.now().Running + searchKeptFor
-			}
+) (err error) {
+	// One change holds only so many drops. Each command waits until its own are stored.
+	for from, isOver := batch.Offset(0), false; !isOver && err == nil; {
+		first := from
+		err = d.command(ctx, groupID, p, func(g *group, q *queue) error {
+			l := q.ledger
+			w := jobWalk{readPlan{from: first, end: q.log.End(false)}, ids, l.NextSearch}
+			isOver = true
+			return g.walkLocked(ctx, q, w, func(o ledger.Offer) bool {
+				l.DropVoid(o.Tags, d.now())
+				from, isOver = o.From, l.CanDropUnread()
+				return isOver
+			})
 		})
-		if named := l.Named(hashes); err == nil && len(named) > 0 {
-			// A read of one byte has one batch.
-			err = g.walkLocked(ctx, q, readPlan{end: end, bytes: 1}, named,
-				func(o ledger.Offer) { l.DropVoid(o.Tags, d.now()) })
-		}
-		return err
-	})
-}
-
-// CountByPrefix counts the jobs that a cancellation of all schedule IDs with a prefix would reach.
-func (d *Dispatcher) CountByPrefix(
-	ctx context.Context, groupID string, p share.Partition, prefix []byte,
-) (result Cancelled, err error) {
-	err = d.command(ctx, groupID, p, func(g *group, q *queue) error {
-		var counted ledger.Cancellation
-		r := readPlan{end: q.log.End(false)}
-		r.cutoffs = func(_ batch.Offset, id []byte) (c entry.Cutoffs, _ error) {
-			if bytes.HasPrefix(id, prefix) {
-				c.Cancelled = entry.MaxKey.Position
-			}
-			return c, nil
-		}
-		err := g.walkLocked(ctx, q, r, nil,
-			func(o ledger.Offer) { q.ledger.CountVoid(&counted, o.Tags, d.now()) })
-		result = cancelledOf(counted, int(max(r.end-q.ledger.SearchEnd(), 0)))
-		return err
-	})
-	return result, err
-}
-
-// walkLocked reads the unfinished and unread records in the range of r. If only is not nil, it
-// reads those at the given ascending offsets. It releases group.mu while it reads.
-func (g *group) walkLocked(
-	ctx context.Context, q *queue, r readPlan, only []batch.Offset, visit func(ledger.Offer),
-) error {
-	var buffer []byte
-	for l, ok := q.ledger, false; ; {
-		if only == nil {
-			r.from, ok = l.NextSearch(r.from, r.end)
-		}
-		for ; len(only) > 0; only = only[1:] {
-			if _, ok = l.NextSearch(max(r.from, only[0]), only[0]+1); ok {
-				r.from = only[0]
-				break
-			}
-		}
-		if !ok {
-			return nil
-		}
-		r.inspection = l.NameInspection()
-		g.unlock()
-		o, err := g.awaitOffer(ctx, q, r, &buffer)
-		g.mu.Lock()
-		if err = cmp.Or(g.refreshLocked(q, g.d.now()), err, ctx.Err()); err != nil {
-			return err
-		}
-		if o.Inspection == l.NameInspection() {
-			visit(o)
-			r.from = max(o.End, r.from+1)
-		}
-		g.reconcileLocked(q, g.d.now())
 	}
+	return err
 }
 
 // pin pins the schedule IDs of the task's records, and drops the void ones from it and the ledger.

@@ -57,6 +57,19 @@ func (l *leaderLog) Cutoffs(id []byte) (c entry.Cutoffs, err error) {
 	return c, err
 }
 
+// Find also yields the record after each job, as an index may.
+func (l *leaderLog) Find(_ context.Context, ids [][]byte, from batch.Offset) (found []batch.Offset, _ error) {
+	for _, b := range l.p.batches {
+		must(0, dispatch.EachRecord(b, func(at batch.Offset, r batch.Record) {
+			name := string(batch.ReadJobOptions(r).Name)
+			if at >= from && at < l.End(false) && slices.ContainsFunc(ids, func(id []byte) bool { return string(id) == name }) {
+				found = append(found, at, min(at+1, b.LastOffset()))
+			}
+		}))
+	}
+	return slices.Compact(found), l.Check()
+}
+
 func (l *leaderLog) Confirm() (c dispatch.Confirmation) {
 	l.p.withIDs(func(ids *scheduleIDs) {
 		if ids.confirmation != nil {
@@ -263,11 +276,7 @@ func TestAPrefixIsCountedWithoutAChange(t *testing.T) {
 		m, p := w.joined(1)[0], w.parts[0]
 		p.deliver(jobSpec{name: "user-1/a"}, jobSpec{name: "user-1/b"}, jobSpec{name: "user-10/a"}, jobSpec{})
 		m.want(m.do(request{limits: exactly(1)}), "0-0:1")
-		var got dispatch.Cancelled
-		must(0, w.run(func() (err error) {
-			got, err = p.leader.d.CountByPrefix(w.t.Context(), groupID, p.key, []byte("user-1/"))
-			return err
-		}))
+		got := w.countOf("user-1/", true)
 		if want := (dispatch.Cancelled{Dropped: 1, Ready: 1, Running: 1}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}

@@ -1,16 +1,15 @@
 package ledger
 
 import (
+	"cmp"
 	"iter"
+	"slices"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Cancellation selects the records of one name that have a timestamp before Before. CountNamed
-// counts them in the other fields, by the state in which it finds them.
+// Cancellation counts the records that a cancellation would reach, by their states.
 type Cancellation struct {
-	Before                            clock.UnixMs
 	Ready, Retrying, Blocked, Running int
 }
 
@@ -28,38 +27,22 @@ func (c *Cancellation) count(state JobState) {
 	}
 }
 
-// CountNamed counts the selected records that are unfinished or unread. It finds those below
-// NamesEnd in the index, and the others in more.
-func (l *Ledger) CountNamed(byName map[uint64]Cancellation, more []Tag, at Moment) {
-	var found []name
-	for hash := range byName {
-		for _, form := range formsOf(hash) {
-			for n := range l.names.find(form, 0) {
-				found = append(found, name{hash, n.offset, n.at})
+// Count adds the unfinished and unread records at some offsets to c. It leaves out those whose tags
+// are void already, unless they are running.
+func (l *Ledger) Count(c *Cancellation, offsets []batch.Offset, tags []Tag, at Moment) {
+	for _, offset := range offsets {
+		i, hasTag := slices.BinarySearchFunc(tags, offset,
+			func(t Tag, offset batch.Offset) int { return cmp.Compare(t.Offset, offset) })
+		isVoid := hasTag && tags[i].IsVoid
+		if !isVoid && l.IsUnread(offset) {
+			c.Ready++
+			continue
+		}
+		for j := range l.Jobs(offset, offset+1, at) {
+			if !isVoid || j.State == JobAcquired {
+				c.count(j.State)
 			}
 		}
-	}
-	for _, t := range more {
-		if t.Offset >= l.names.end && t.Offset < l.SearchEnd() {
-			found = append(found, name{t.Name, t.Offset, t.At})
-		}
-	}
-	for _, n := range found {
-		if c, ok := byName[n.hash]; ok && n.at < c.Before {
-			l.countAt(&c, n.offset, at)
-			byName[n.hash] = c
-		}
-	}
-}
-
-// countAt adds a record to c if it is unfinished or unread.
-func (l *Ledger) countAt(c *Cancellation, offset batch.Offset, at Moment) {
-	if l.IsUnread(offset) {
-		c.Ready++
-		return
-	}
-	for j := range l.Jobs(offset, offset+1, at) {
-		c.count(j.State)
 	}
 }
 

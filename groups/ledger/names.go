@@ -10,12 +10,12 @@ import (
 	"github.com/chronosdb/chronosdb/log/batch"
 )
 
-// This file finds the unfinished and unread records that have a schedule ID. A search of the log
-// fills the index, and only cancellations and unique jobs start one.
+// This file finds the duplicates in the backlog of a unique queue. A search of the log fills the
+// index.
 
 const (
 	// nameBytes is the size of a name.
-	nameBytes = 24
+	nameBytes = 16
 	// runNamesMax limits the merging of runs, which holds up the group's requests.
 	runNamesMax = 128 << 10
 )
@@ -23,7 +23,6 @@ const (
 type name struct {
 	hash   uint64
 	offset batch.Offset
-	at     batch.UnixMs
 }
 
 // redriven returns the hash under which a unique queue indexes a redriven record, so that a search
@@ -33,9 +32,6 @@ func redriven(hash uint64) uint64 { return ^hash }
 // revived returns the series of the records that Tag.Revive has marked, and so their hash in the
 // index. It is never 0.
 func revived(hash uint64) uint64 { return max(hash^(1<<63), 1) }
-
-// formsOf returns all hashes under which the index may have the records with a name.
-func formsOf(hash uint64) [3]uint64 { return [...]uint64{hash, redriven(hash), revived(hash)} }
 
 func (n name) compare(other name) int {
 	return cmp.Or(cmp.Compare(n.hash, other.hash), cmp.Compare(n.offset, other.offset))
@@ -99,9 +95,6 @@ func (x *nameIndex) find(hash uint64, from batch.Offset) iter.Seq[name] {
 	}
 }
 
-// NamesEnd returns the offset up to which the ledger knows the schedule IDs.
-func (l *Ledger) NamesEnd() batch.Offset { return l.names.end }
-
 // NamesBytes returns the part of Bytes that ForgetNames frees.
 func (l *Ledger) NamesBytes() int64 {
 	return int64(l.names.count+len(l.names.cancellations)) * nameBytes
@@ -112,13 +105,18 @@ func (l *Ledger) SearchEnd() batch.Offset {
 	return max(l.Horizon(), l.next+batch.Offset(l.rules.BacklogMax-l.Len()))
 }
 
-// NextSearch returns the first offset from first up to end whose schedule ID matters, or false if
-// there is none.
+// NextSearch is NextJob for the records that can be dropped.
 func (l *Ledger) NextSearch(first, end batch.Offset) (batch.Offset, bool) {
+	return l.NextJob(first, min(end, l.SearchEnd()))
+}
+
+// NextJob returns the first unfinished or unread offset from first up to end, or false if there is
+// none.
+func (l *Ledger) NextJob(first, end batch.Offset) (batch.Offset, bool) {
 	for span := range l.unfinished(first, end) {
 		return span.First, true
 	}
-	for span := range l.unreadIn(first, min(end, l.SearchEnd())) {
+	for span := range l.unreadIn(first, end) {
 		return span.First, true
 	}
 	return 0, false
@@ -148,7 +146,7 @@ func (l *Ledger) AddNames(o Offer, at Moment) {
 		if l.rules.IsUnique {
 			hash = cmp.Or(t.Series, redriven(hash))
 		}
-		run = append(run, name{hash, t.Offset, t.At})
+		run = append(run, name{hash, t.Offset})
 		if t.CancelledBelow > 0 && t.Offset >= l.next {
 			x.cancellations = append(x.cancellations, cancellation{t.Offset, t.CancelledBelow})
 		}

@@ -1,8 +1,6 @@
 package ledger
 
 import (
-	"slices"
-
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/invariant"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -50,14 +48,8 @@ func (l *Ledger) dropTrackedVoid(tags []Tag, at Moment) {
 	}
 }
 
-// CountVoid adds the unfinished and unread records whose tags are void to c.
-func (l *Ledger) CountVoid(c *Cancellation, tags []Tag, at Moment) {
-	for i := range tags {
-		if tags[i].IsVoid {
-			l.countAt(c, tags[i].Offset, at)
-		}
-	}
-}
+// CanDropUnread returns false while DropVoid leaves unread records alone until the next Change.
+func (l *Ledger) CanDropUnread() bool { return len(l.unread.dropped) < unreadDropsMax }
 
 // DropDead drops records that the last call of Dead has returned, because they are void.
 func (l *Ledger) DropDead(void []Dead, at Moment) {
@@ -67,18 +59,4 @@ func (l *Ledger) DropDead(void []Dead, at Moment) {
 	for _, d := range void {
 		l.drop(l.entryAt(d.Offset), share.DropCancelled, at)
 	}
-}
-
-// Named returns the ascending offsets below NamesEnd that have one of the names. Some of those
-// records may be finished.
-func (l *Ledger) Named(hashes []uint64) (offsets []batch.Offset) {
-	for _, hash := range hashes {
-		for _, form := range formsOf(hash) {
-			for n := range l.names.find(form, 0) {
-				offsets = append(offsets, n.offset)
-			}
-		}
-	}
-	slices.Sort(offsets)
-	return offsets
 }

@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/chronosdb/chronosdb/groups"
-	"github.com/chronosdb/chronosdb/groups/coordinator"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
@@ -31,54 +31,14 @@ const (
 	sweepCallsMax = 64
 	// A failed sweep is repeated for sweepRetriesFor, which covers most elections.
 	sweepRetriesFor, sweepRetryInterval = 3 * time.Second, 100 * time.Millisecond
-	// outageFor is how long sweeps do not wait for idle partitions after one has given up on them.
-	outageFor = 10 * time.Second
 	// confirmWaitMax limits the wait for replicas to confirm their leader.
 	confirmWaitMax = 2 * time.Second
 )
 
 var (
 	busyCall   = Call[busyRequest, []busyPartition]{Name: "unfinished jobs of shares"}
-	cancelCall = Call[cancelRequest, []dispatch.Cancelled]{Name: "cancel jobs"}
+	cancelCall = Call[cancelRequest, []jobCounts]{Name: "cancel jobs"}
 )
-
-// mayHoldJobs reports whether the metadata gives a group a reason to keep a job of a topic waiting.
-func mayHoldJobs(c *metadata.ShareConfig, topic metadata.Retry) bool {
-	q := &c.Queue
-	return c.OverrideRetry(topic).BackoffMs > 0 || q.OrdersByKey || q.IsPaused || q.Rate > 0 ||
-		q.Concurrency > 0 || len(q.Priorities) > 0 || q.IsFair || q.KeyRate > 0 ||
-		q.KeyConcurrency > 0 || q.IsUnique || q.IsExact // chronos queue create always sets the last.
-}
-
-// holdingShards lists the coordinator shards with a group whose own configs may keep a job waiting.
-type holdingShards struct {
-	image  *metadata.Image
-	shards []share.Partition
-}
-
-// shardsFor returns the coordinator shards without which a sweep of a topic fails. It usually
-// takes constant time.
-func (n *Node) shardsFor(image *metadata.Image, topic *metadata.Topic) []share.Partition {
-	offsets := image.Topic(n.o.OffsetsTopic)
-	if offsets == nil || topic == nil {
-		return nil
-	}
-	if topic.Config.Retry.BackoffMs > 0 {
-		return KeysOf(offsets)
-	}
-	if cached := n.holdingShards.Load(); cached != nil && cached.image == image {
-		return cached.shards
-	}
-	found := map[share.Partition]bool{}
-	for _, g := range image.Groups() {
-		if mayHoldJobs(&g.Share, metadata.Retry{}) {
-			found[KeyOf(offsets, coordinator.PartitionFor(g.ID, int32(len(offsets.Partitions))))] = true
-		}
-	}
-	shards := slices.Collect(maps.Keys(found))
-	n.holdingShards.Store(&holdingShards{image, shards})
-	return shards
-}
 
 // JobCancellation selects the jobs of CancelJobs.
 type JobCancellation struct {
@@ -94,17 +54,12 @@ type JobCancellation struct {
 type GroupCancelled struct {
 	Group string
 	dispatch.Cancelled
-	Dead int // package jobs counts these
+	// MayHaveDead means that the dead letters have to be searched too. Package jobs counts them.
+	MayHaveDead bool
+	Dead        int
 }
 
-// CancelResult is the result of CancelJobs.
-type CancelResult struct {
-	Groups []GroupCancelled // those in which it has found something, sorted by ID
-	// Missed, if not nil, is why the sweep may not have reached some groups or backlogs.
-	Missed error
-}
-
-// MissedText describes why a sweep is incomplete. It hides the text of an unexpected cause, which
+// MissedText describes why a search is incomplete. It hides the text of an unexpected cause, which
 // may contain file paths.
 func MissedText(cause error) string {
 	if IsTransient(cause) {
@@ -114,55 +69,34 @@ func MissedText(cause error) string {
 }
 
 // CancelJobs supports a cancellation, which the topic's partitions store. It counts the jobs that
-// one would reach in any share group, or tidies them afterwards. It is safe to repeat.
-func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) (r CancelResult, _ error) {
-	results := sweepResults{}
-	missed, err := n.sweep(ctx, func() (busy []busyPartition, err error) {
-		busy, r.Missed, err = n.findAllBusy(ctx, c.Topic, c.Partition)
-		// A claim would store the start offset. The monitor does that soon if there is a backlog.
-		return slices.DeleteFunc(busy, func(p busyPartition) bool {
-			return !c.Tidies && p.IsUnfetched
-		}), err
-	}, cancelRequest{
-		Cancellations: []dispatch.Cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: !c.Tidies,
-		IsTidying: c.Tidies, IsPrefix: c.IsPrefix,
-	}, results)
-	for _, group := range slices.Sorted(maps.Keys(results)) {
-		if found := results[group][0]; found != (dispatch.Cancelled{}) {
-			r.Groups = append(r.Groups, GroupCancelled{Group: group, Cancelled: found})
-		}
-	}
-	r.Missed = cmp.Or(r.Missed, missed)
-	return r, err
-}
-
-// sweepResults has one result for each cancellation of a request, by group.
-type sweepResults map[string][]dispatch.Cancelled
-
-// sweep adds its results to sum, also after an error. See cancelAtLeaders for missed.
-func (n *Node) sweep(
-	ctx context.Context, find func() ([]busyPartition, error), q cancelRequest, sum sweepResults,
-) (missed, err error) {
+// one would reach in any share group, or tidies them afterwards. It fails unless it has reached all
+// groups and partitions, and is safe to repeat. The result is sorted by group.
+func (n *Node) CancelJobs(ctx context.Context, c JobCancellation) ([]GroupCancelled, error) {
 	clock := n.o.Replicas.Clock()
 	for end := clock.Elapsed() + sweepRetriesFor; ; {
-		if q.IsDryRun {
-			clear(sum)
-		}
-		var busy []busyPartition
-		if busy, err = find(); err == nil {
-			missed, err = n.cancelAtLeaders(ctx, busy, q, sum)
-		}
-		now := clock.Elapsed()
-		if err == nil && (missed == nil || int64(now) < n.outageUntil.Load()) || now >= end {
-			if missed != nil {
-				n.outageUntil.Store(int64(now + outageFor))
-			}
-			return missed, err
-		}
-		if !task.Sleep(clock, sweepRetryInterval, ctx.Done()) {
-			return missed, err
+		found, err := n.sweep(ctx, c)
+		if err == nil || clock.Elapsed() >= end || !task.Sleep(clock, sweepRetryInterval, ctx.Done()) {
+			return found, err
 		}
 	}
+}
+
+// sweep is one attempt of CancelJobs. Only tidying has a result after an error.
+func (n *Node) sweep(ctx context.Context, c JobCancellation) (found []GroupCancelled, _ error) {
+	busy, missed := n.findAllBusy(ctx, c.Topic, c.Partition)
+	// A claim would store the start offset. The monitor does that soon if there is a backlog.
+	busy = slices.DeleteFunc(busy, func(p busyPartition) bool { return !c.Tidies && p.IsUnfetched })
+	sums, err := n.cancelAtLeaders(ctx, busy, cancelRequest{
+		Cancellations: []cancellation{{ID: c.ID, Before: n.now() + 1}}, IsDryRun: !c.Tidies,
+		IsTidying: c.Tidies, IsPrefix: c.IsPrefix,
+	})
+	if err = cmp.Or(missed, err); err != nil && !c.Tidies {
+		return nil, err
+	}
+	for _, group := range slices.Sorted(maps.Keys(sums)) {
+		found = append(found, GroupCancelled{group, sums[group].Cancelled, sums[group].MayHaveDead, 0})
+	}
+	return found, err
 }
 
 // InParallel calls f for each item, and returns the results and the first error.
@@ -196,36 +130,22 @@ type busyPartition struct {
 	IsUnfetched bool `json:"IsUnfetched,omitempty"`
 }
 
-// findAllBusy fails only for a shard that shardsFor returns. missed is the error of another shard,
-// in whose groups a job can wait only in a backlog or for a worker's Retry-After.
+// findAllBusy asks all coordinator shards. It returns the responses that it has got, also after an
+// error.
 func (n *Node) findAllBusy(
 	ctx context.Context, name string, index int32,
-) (_ []busyPartition, missed, _ error) {
+) (found []busyPartition, err error) {
 	image := n.o.Replicas.Image()
 	topic, offsets := image.Topic(name), image.Topic(n.o.OffsetsTopic)
 	if topic == nil || offsets == nil {
-		return nil, nil, nil
+		return nil, nil
 	}
-	required := n.shardsFor(image, topic)
-	found, err := n.askShards(ctx, required, topic, index)
-	if err != nil {
-		return nil, nil, err
+	requests := map[int32]busyRequest{}
+	for leader, led := range n.ByLeader(KeysOf(offsets)) {
+		requests[leader] = busyRequest{led, KeyOf(topic, index)}
 	}
 	ctx, cancel := context.WithTimeout(ctx, sweepRetriesFor)
 	defer cancel()
-	others, missed := n.askShards(ctx, slices.DeleteFunc(KeysOf(offsets),
-		func(shard share.Partition) bool { return slices.Contains(required, shard) }), topic, index)
-	return append(found, others...), missed, nil
-}
-
-// askShards returns the responses that it has got, also after an error.
-func (n *Node) askShards(
-	ctx context.Context, shards []share.Partition, topic *metadata.Topic, index int32,
-) (found []busyPartition, err error) {
-	requests := map[int32]busyRequest{}
-	for leader, led := range n.ByLeader(shards) {
-		requests[leader] = busyRequest{led, KeyOf(topic, index)}
-	}
 	for _, r := range busyCall.Each(n, requests).Wait(ctx) {
 		found, err = append(found, r.Response...), cmp.Or(err, r.Err)
 	}
@@ -272,58 +192,74 @@ func busyOf(
 }
 
 type cancelRequest struct {
-	Partitions    []busyPartition         `json:"Partitions"`
-	Cancellations []dispatch.Cancellation `json:"Cancellations"`
-	// Either IsDryRun, which counts, or IsTidying is set. IsPrefix goes with one cancellation.
+	Partitions    []busyPartition `json:"Partitions"`
+	Cancellations []cancellation  `json:"Cancellations"` // the keeper has several, or none for all
+	// Either IsDryRun, which counts, or IsTidying is set.
 	IsDryRun  bool `json:"IsDryRun"`
 	IsTidying bool `json:"IsTidying,omitempty"`
 	IsPrefix  bool `json:"IsPrefix,omitempty"`
 }
 
-// cancelAtLeaders adds the results to sum. It fails only for a partition with unfinished jobs.
-// missed is the error of an idle one.
+type cancellation struct {
+	ID []byte `json:"ID"`
+	// Before is for leaders of version 0.6.0, which count only the jobs from before that time.
+	Before clock.UnixMs `json:"Before"`
+}
+
+// jobCounts is the only element of a leader's response.
+type jobCounts struct {
+	dispatch.Cancelled
+	// Unsearched is set if a leader of version 0.6.0 has not counted the end of a backlog.
+	Unsearched  int  `json:"Unsearched,omitempty"`
+	MayHaveDead bool `json:"MayHaveDead,omitempty"` // see GroupCancelled
+}
+
+func (c *jobCounts) add(others ...jobCounts) {
+	for _, other := range others {
+		c.Add(other.Cancelled)
+		c.MayHaveDead = c.MayHaveDead || other.MayHaveDead
+	}
+}
+
+// cancelAtLeaders returns the results that it has got by group, also after an error.
 func (n *Node) cancelAtLeaders(
-	ctx context.Context, busy []busyPartition, q cancelRequest, sum sweepResults,
-) (missed, _ error) {
+	ctx context.Context, busy []busyPartition, q cancelRequest,
+) (map[string]jobCounts, error) {
 	type target struct {
 		leader int32
 		group  string
-		isIdle bool
-	}
-	type outcome struct {
-		results []dispatch.Cancelled
-		missed  error
 	}
 	byTarget := map[target][]busyPartition{}
 	for _, p := range busy {
-		to := target{n.LeaderOf(p.Partition), string(p.Group), p.IdleTo != nil}
+		to := target{n.LeaderOf(p.Partition), string(p.Group)}
 		byTarget[to] = append(byTarget[to], p)
 	}
 	targets := slices.Collect(maps.Keys(byTarget))
-	outcomes, err := InParallel(targets, func(to target) (outcome, error) {
+	results, err := InParallel(targets, func(to target) ([]jobCounts, error) {
 		request := q
 		request.Partitions = byTarget[to]
-		results, err := cancelCall.At(ctx, n, to.leader, "", &request)
-		if to.isIdle && !errors.Is(err, ErrRemote) { // Only a backlog needs remote storage.
-			return outcome{results, err}, nil
+		counts, err := cancelCall.At(ctx, n, to.leader, "", &request)
+		if len(counts) > 0 && counts[0].Unsearched > 0 {
+			err = fmt.Errorf("%w: broker %d cannot search so long a backlog until it is upgraded",
+				ErrUnavailable, to.leader)
 		}
-		return outcome{results: results}, err
+		return counts, err
 	})
+	sums := map[string]jobCounts{}
 	for i, to := range targets {
-		if sum[to.group] == nil {
-			sum[to.group] = make([]dispatch.Cancelled, len(q.Cancellations))
-		}
-		addCancelled(sum[to.group], outcomes[i].results)
-		missed = cmp.Or(missed, outcomes[i].missed)
+		sum := sums[to.group]
+		sum.add(results[i]...)
+		sums[to.group] = sum
 	}
-	return missed, err
+	return sums, err
 }
 
-func (n *Node) handleCancel(
-	ctx context.Context, _ string, q *cancelRequest,
-) ([]dispatch.Cancelled, error) {
+func (n *Node) handleCancel(ctx context.Context, _ string, q *cancelRequest) ([]jobCounts, error) {
 	if !q.IsDryRun && !q.IsTidying { // A count must not pass for a cancellation.
 		return nil, fmt.Errorf("%w: only a partition's cutoffs cancel jobs", ErrRefused)
+	}
+	if len(q.Cancellations) != 1 {
+		return nil, fmt.Errorf("%w: the request must have one schedule ID", ErrRefused)
 	}
 	ends, unconfirmed := n.confirmedEnds(ctx, q.Partitions)
 	// This opens no queue for a group that has neither unfinished jobs nor a backlog.
@@ -331,20 +267,11 @@ func (n *Node) handleCancel(
 		end, ok := ends[p.Partition]
 		return !ok || p.IdleTo != nil && end <= *p.IdleTo
 	})
-	sum := make([]dispatch.Cancelled, len(q.Cancellations))
-	if len(sum) == 1 {
-		sum[0].MayHaveDead = q.IsPrefix || n.mayHaveDead(q.Partitions, q.Cancellations[0].ID)
-	}
-	for some := range slices.Chunk(busy, sweepCallsMax) { // Each call has a large result.
-		results, err := InParallel(some, func(p busyPartition) ([]dispatch.Cancelled, error) {
-			return n.cancelIn(ctx, p, q)
-		})
-		addCancelled(sum, results...)
-		if err != nil {
-			return sum, LeaderError(err)
-		}
-	}
-	return sum, unconfirmed
+	sum := jobCounts{MayHaveDead: q.IsPrefix || n.mayHaveDead(q.Partitions, q.Cancellations[0].ID)}
+	results, err := InParallel(busy,
+		func(p busyPartition) (jobCounts, error) { return n.cancelIn(ctx, p, q) })
+	sum.add(results...)
+	return []jobCounts{sum}, cmp.Or(LeaderError(err), unconfirmed)
 }
 
 // mayHaveDead reports whether a job with an ID may have died in one of the partitions.
@@ -391,30 +318,19 @@ func (n *Node) confirmedEnds(
 
 func (n *Node) cancelIn(
 	ctx context.Context, p busyPartition, q *cancelRequest,
-) (results []dispatch.Cancelled, err error) {
-	switch group := string(p.Group); {
-	case q.IsTidying:
+) (counts jobCounts, err error) {
+	if group := string(p.Group); q.IsTidying {
 		var ids [][]byte
 		for i := 0; i < len(q.Cancellations) && !q.IsPrefix; i++ {
 			ids = append(ids, q.Cancellations[i].ID)
 		}
 		err = n.Dispatcher.Tidy(ctx, group, p.Partition, ids)
-	case q.IsPrefix && len(q.Cancellations) == 1:
-		results = make([]dispatch.Cancelled, 1)
-		results[0], err = n.Dispatcher.CountByPrefix(ctx, group, p.Partition, q.Cancellations[0].ID)
-	default:
-		results, err = n.Dispatcher.CountByID(ctx, group, p.Partition, q.Cancellations)
+	} else {
+		counts.Cancelled, err = n.Dispatcher.Count(ctx, group, p.Partition, q.Cancellations[0].ID,
+			q.IsPrefix)
 	}
 	if p.IdleTo != nil && errors.Is(err, dispatch.ErrNotSubscribed) {
-		return nil, nil // The members have left before their first fetch.
+		return jobCounts{}, nil // The members have left before their first fetch.
 	}
-	return results, err
-}
-
-func addCancelled(sum []dispatch.Cancelled, results ...[]dispatch.Cancelled) {
-	for _, result := range results {
-		for i := range min(len(sum), len(result)) {
-			sum[i].Add(result[i])
-		}
-	}
+	return counts, err
 }

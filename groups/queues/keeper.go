@@ -4,16 +4,18 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/jobindex"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/task"
+	"github.com/chronosdb/chronosdb/log/clock"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/timer"
+	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
 const (
@@ -24,8 +26,6 @@ const (
 	floorRetry, tidyRetry = 250 * time.Millisecond, time.Second
 	// The pause after a round of tidying is this many times as long as the round, up to tidyRetry.
 	tidyPauseFactor = 4
-	// pinSlack covers the time that retention takes to delete a segment, and the skew of the clocks.
-	pinSlack = time.Hour
 )
 
 // keeper does the background work for the cutoffs of the partitions that this node leads. It tells
@@ -37,12 +37,20 @@ type keeper struct {
 
 	letters    atomic.Pointer[LetterUpkeep]
 	oldLetters oldLetters
+	letterAges letterAges
 }
 
-// LetterUpkeep has the background work on the dead letters that a group has of a topic.
+// LetterUpkeep has the background work on dead letters.
 type LetterUpkeep struct {
-	// Tidy drops the void ones. Pin also pins the IDs that have no pin.
-	Tidy, Pin func(ctx context.Context, group, topic string) error
+	// Tidy drops the void ones that a group has of a topic. It looks only at those with one of some
+	// schedule IDs, or at all if there is no ID.
+	Tidy func(ctx context.Context, group, topic string, ids [][]byte) error
+	// Pin is like Tidy for all of them, and also pins the IDs that have no pin.
+	Pin func(ctx context.Context, group, topic string) error
+	// Keys returns the function by which one lookup indexes them.
+	Keys func() jobindex.KeysOf
+	// Since returns a time at or before those of all dead letters in a topic.
+	Since func(ctx context.Context, topic *metadata.Topic) (clock.UnixMs, error)
 }
 
 // SetLetterUpkeep lets the node start that work.
@@ -65,6 +73,8 @@ func (k *keeper) start() {
 		})
 	}
 	k.tasks.Go(k.pinOldLetters)
+	k.tasks.Go(k.dateLetters)
+	k.tasks.Go(k.indexAhead)
 	risen := map[*partition.Partition]*timer.Risen{} // what is left after a failure
 	k.serve(work.Tidying, func(parts []*partition.Partition) time.Duration {
 		began := k.n.o.Replicas.Clock().Elapsed()
@@ -116,14 +126,16 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 		return nil
 	}
 	all, err := k.n.collectHolds(k.tasks.Context(), slices.Collect(maps.Values(asked)), true)
-	pinMs := k.pinMs()
+	retainedMs := k.retainedMs()
 	for p, key := range asked {
+		pinMs := max(retainedMs, k.letterAgeMs(p, key))
 		switch h, isHeld := all[key]; {
 		case err != nil:
 			list.Add(p)
 		case isHeld:
 			h.From = max(h.From, p.LogStart())
 			finish[p](timer.Floor{Offset: h.From, PinMs: pinMs, HasUnpinned: h.HasUnpinned})
+			k.n.lookups.prepare(ledIndex{p, jobindex.Jobs}, max(h.From, p.LocalStart()))
 			if hasTooManyJobs(p) {
 				k.n.monitor.noteOldJob(p, h)
 			}
@@ -132,21 +144,6 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 		}
 	}
 	return err
-}
-
-// pinMs returns the longest time for which a dead-letter topic may keep a record.
-func (k *keeper) pinMs() (longest int64) {
-	const limit = math.MaxInt64 / 4
-	for t := range k.n.o.Replicas.Image().EachTopic() {
-		switch c := k.n.o.Replicas.ConfigOf(t); {
-		case !c.AcceptsDeadLetters:
-		case c.RetentionMs < 0 || !c.CleanupDelete || c.RetentionWaitsForShares:
-			return math.MaxInt64
-		default:
-			longest = max(longest, min(c.RetentionMs, limit)+min(c.SegmentMs, limit))
-		}
-	}
-	return longest + pinSlack.Milliseconds()
 }
 
 // tidy drops the jobs that the partitions' risen cutoffs have made void. left and the result have
@@ -182,25 +179,44 @@ func (k *keeper) tidyTopic(
 	for _, p := range led {
 		byIndex[p.Index()] = p
 	}
-	busy, missed, err := k.n.findAllBusy(ctx, topic, -1)
+	busy, err := k.n.findAllBusy(ctx, topic, -1)
 	busy = slices.DeleteFunc(busy,
 		func(b busyPartition) bool { return byIndex[b.Partition.Index] == nil })
-	_, failed := InParallel(busy, func(b busyPartition) ([]dispatch.Cancelled, error) {
+	_, failed := InParallel(busy, func(b busyPartition) (jobCounts, error) {
 		p, q := byIndex[b.Partition.Index], cancelRequest{IsTidying: true}
 		if b.IdleTo != nil && p.HighWatermark() <= *b.IdleTo {
-			return nil, nil
+			return jobCounts{}, nil
 		}
 		for _, id := range risen[p].IDs {
-			q.Cancellations = append(q.Cancellations, dispatch.Cancellation{ID: []byte(id)})
+			q.Cancellations = append(q.Cancellations, cancellation{ID: []byte(id)})
 		}
 		return k.n.cancelIn(ctx, b, &q)
 	})
+	ids, hasDead := deadAmong(led, risen)
 	letters, isDone := k.letters.Load(), map[string]bool{}
 	for _, b := range busy {
-		if group := string(b.Group); letters != nil && !isDone[group] &&
-			risen[byIndex[b.Partition.Index]].HasDead {
-			isDone[group], failed = true, cmp.Or(letters.Tidy(ctx, group, topic), failed)
+		if group := string(b.Group); letters != nil && hasDead && !isDone[group] {
+			isDone[group], failed = true, cmp.Or(letters.Tidy(ctx, group, topic, ids), failed)
 		}
 	}
-	return cmp.Or(err, missed, failed)
+	return cmp.Or(err, failed)
+}
+
+// deadAmong returns the IDs whose risen cutoffs may have voided a dead job. If any ID may be
+// affected, it returns true and no ID.
+func deadAmong(
+	led []*partition.Partition, risen map[*partition.Partition]*timer.Risen,
+) (ids [][]byte, hasDead bool) {
+	for _, p := range led {
+		r := risen[p]
+		if r.HasDead && r.IsAll {
+			return nil, true
+		}
+		for i := 0; i < len(r.IDs) && r.HasDead; i++ {
+			if id := []byte(r.IDs[i]); p.Schedule().MayHaveDead(staging.HashID(id)) {
+				ids = append(ids, id)
+			}
+		}
+	}
+	return ids, len(ids) > 0
 }

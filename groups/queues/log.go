@@ -50,13 +50,8 @@ func (l *leaderLog) convert(err error) error {
 // ReadBatches reads up to the high watermark, and waits for a download.
 func (n *Node) ReadBatches(
 	ctx context.Context, p *partition.Partition, from batch.Offset, maxBytes int,
-) (batches []byte, err error) {
-	l := &leaderLog{n: n, p: p, epoch: p.LeaderEpoch()}
-	err = n.Dispatcher.AwaitRead(ctx, func() (err error) {
-		batches, _, err = l.Read(nil, from, maxBytes, false)
-		return err
-	})
-	return batches, err
+) ([]byte, error) {
+	return (&leaderLog{n: n, p: p, epoch: p.LeaderEpoch()}).Await(ctx, nil, from, maxBytes)
 }
 
 func (l *leaderLog) Topic() string { return l.p.Topic() }

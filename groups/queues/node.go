@@ -54,12 +54,9 @@ type Node struct {
 	transfers *transfers
 	keeper    *keeper
 	keys      keyWatch
+	lookups   lookups
 
 	httpWorkers httpWorkers
-	// holdingShards caches a result of shardsFor.
-	holdingShards atomic.Pointer[holdingShards]
-	// outageUntil is a monotonic time; see outageFor.
-	outageUntil atomic.Int64
 	// These two belong to isOrdered.
 	reportedOrder   atomic.Pointer[reportedOrder]
 	unreportedOrder atomic.Pointer[unreportedOrder]
@@ -70,8 +67,9 @@ type Node struct {
 func Open(o Options) *Node {
 	n := &Node{o: o, peers: o.Replicas.Peers(), transfers: newTransfers()}
 	n.reportedOrder.Store(&reportedOrder{})
-	n.monitor = newMonitor(n)
+	n.monitor, n.lookups.added = newMonitor(n), task.NewSignal()
 	n.keeper = &keeper{n: n, tasks: task.NewGroup(), oldLetters: oldLetters{added: task.NewSignal()}}
+	n.keeper.letterAges.added = task.NewSignal()
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
 		IsClustered: o.Replicas.Broker() != nil, ChargeLetters: o.ChargeLetters,

@@ -9,6 +9,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups"
 	"github.com/chronosdb/chronosdb/groups/deadletter"
 	"github.com/chronosdb/chronosdb/groups/dispatch"
+	"github.com/chronosdb/chronosdb/groups/jobindex"
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
@@ -55,6 +56,7 @@ var wireErrors = []cluster.WireError{
 	{Name: "the dead letter is done", Err: deadletter.ErrDone},
 	{Name: "the dead letter is claimed", Err: deadletter.ErrClaimed},
 	{Name: "the redrives are too fragmented", Err: deadletter.ErrFragmented},
+	{Name: "temporarily unavailable", Err: ErrUnavailable},
 	{Name: "remote storage has not supplied the records", Err: ErrRemote},
 }
 
@@ -252,6 +254,9 @@ func (n *Node) handleAppend(ctx context.Context, _ string, q *appendRequest) (no
 	select {
 	case <-ack.Done():
 		appended, err := ack.Result()
+		if err == nil && q.IsDeadLetters {
+			n.lookups.prepare(ledIndex{p, jobindex.Letters}, p.LocalStart())
+		}
 		if err == nil && q.Originals != nil {
 			n.recordRedrives(ctx, p, q, appended.BaseOffset)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/chronosdb/chronosdb/replication/recordid"
 	"github.com/chronosdb/chronosdb/timer"
 	"github.com/chronosdb/chronosdb/timer/entry"
+	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -55,6 +56,11 @@ func (p *Partition) Baseline() entry.Position {
 	}
 	last.Offset--
 	return last
+}
+
+// JobIndex returns the keyspace in which share groups index this replica's partition log.
+func (p *Partition) JobIndex() index.Aux {
+	return p.node.Index.Jobs(index.PartitionNumber(p.number))
 }
 
 // PinJobs keeps schedule IDs within the reach of cancellations for as long as their dead letters

@@ -8,17 +8,21 @@ import (
 // logs. It has the guarantees of the index: changes are atomic and are durable after Flush, and a
 // crash preserves a prefix of all changes to the database. It is lost together with the index.
 type Aux struct {
-	ix *Pebble
-	p  PartitionNumber
+	ix    *Pebble
+	p     PartitionNumber
+	space byte
 }
 
 // Aux returns the auxiliary keyspace of a partition.
-func (ix *Pebble) Aux(p PartitionNumber) Aux { return Aux{ix: ix, p: p} }
+func (ix *Pebble) Aux(p PartitionNumber) Aux { return Aux{ix, p, spaceAux} }
+
+// Jobs returns a second auxiliary keyspace, in which share groups index the partition's jobs.
+func (ix *Pebble) Jobs(p PartitionNumber) Aux { return Aux{ix, p, spaceJobs} }
 
 // auxKey appends the database key for key to dst.
 func (a Aux) auxKey(dst, key []byte) []byte {
 	var k [spaceKeyBytes]byte
-	putSpaceKey(k[:], spaceAux, a.p)
+	putSpaceKey(k[:], a.space, a.p)
 	return append(append(dst, k[:]...), key...)
 }
 
@@ -40,6 +44,8 @@ func (a Aux) Get(key []byte, fn func(value []byte) error) (ok bool, err error) {
 type AuxChange struct {
 	Set    []AuxPair
 	Remove [][]byte
+	// The keys from RemoveFrom up to RemoveTo are removed too, unless that is nil.
+	RemoveFrom, RemoveTo []byte
 }
 
 // AuxPair is a key and its value.
@@ -64,14 +70,27 @@ func (a Aux) Apply(c *AuxChange) error {
 			return a.ix.handleError("remove", err)
 		}
 	}
+	if c.RemoveTo != nil {
+		if err := b.DeleteRange(a.auxKey(nil, c.RemoveFrom), a.auxKey(nil, c.RemoveTo), nil); err != nil {
+			return a.ix.handleError("remove a range", err)
+		}
+	}
 	return a.ix.handleError("commit", commit(a.ix, b))
 }
 
 // Scan calls fn for each pair in key order, starting at from, until fn returns false. Both slices
 // are only valid during the call.
 func (a Aux) Scan(from []byte, fn func(key, value []byte) bool) error {
-	return a.ix.scanPairs(a.auxKey(nil, from), endOfSpace(spaceAux, a.p), fn)
+	return a.ix.scanPairs(a.auxKey(nil, from), endOfSpace(a.space, a.p), fn)
 }
+
+// ScanRange is like Scan, but ends before the key to.
+func (a Aux) ScanRange(from, to []byte, fn func(key, value []byte) bool) error {
+	return a.ix.scanPairs(a.auxKey(nil, from), a.auxKey(nil, to), fn)
+}
+
+// AwaitRoom is Index.AwaitRoom.
+func (a Aux) AwaitRoom(stop <-chan struct{}) { a.ix.AwaitRoom(stop) }
 
 // scanPairs passes the keys in [lower, upper) to fn, without their keyspace and partition.
 func (ix *Pebble) scanPairs(lower, upper []byte, fn func(key, value []byte) bool) error {
@@ -92,4 +111,4 @@ func (ix *Pebble) scanPairs(lower, upper []byte, fn func(key, value []byte) bool
 }
 
 // Drop deletes all keys in the keyspace.
-func (a Aux) Drop() error { return a.ix.dropUsed(a.p, spaceAux) }
+func (a Aux) Drop() error { return a.ix.dropUsed(a.p, a.space) }

@@ -6,8 +6,8 @@
 // schedule then replays the logs from the offsets in Applied.
 //
 // Besides the entries, the index maps schedule IDs to keys (IDMapping), and the positions of
-// rescheduled records to keys (Override). It also offers an auxiliary keyspace (Aux), in which
-// package dedup stores message IDs.
+// rescheduled records to keys (Override). It also offers auxiliary keyspaces (Aux), in which
+// package dedup stores message IDs, and package jobindex the offsets of jobs.
 //
 // A Summary of each partition answers operators' queries about due times from memory.
 //

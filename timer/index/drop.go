@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Drop deletes all data of the partition except its auxiliary keyspace.
+// Drop deletes all data of the partition except its auxiliary keyspaces.
 func (ix *Pebble) Drop(p PartitionNumber) error {
 	err := ix.Summary(p).reset(func() error {
 		return ix.dropUsed(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceSummary,
@@ -19,7 +19,7 @@ func (ix *Pebble) Drop(p PartitionNumber) error {
 	return err
 }
 
-// Purge deletes all data of a deleted partition, including its auxiliary keyspace. It does no
+// Purge deletes all data of a deleted partition, including its auxiliary keyspaces. It does no
 // reads, so many consecutive calls are cheap. The caller flushes afterwards.
 func (ix *Pebble) Purge(p PartitionNumber) error {
 	if err := ix.check(); err != nil {
@@ -28,7 +28,7 @@ func (ix *Pebble) Purge(p PartitionNumber) error {
 	ix.filters.drop(p)
 	ix.summaries.remove(p)
 	return ix.drop(p, spaceApplied, spaceEntries, spaceIDs, spaceOverrides, spaceAux, spaceSummary,
-		spaceHistory, spaceRows, spaceHolds)
+		spaceHistory, spaceRows, spaceHolds, spaceJobs)
 }
 
 // dropUsed deletes the partition's keys in the given keyspaces, skipping empty ones. After each
@@ -76,7 +76,7 @@ func (ix *Pebble) drop(p PartitionNumber, spaces ...byte) error {
 func (ix *Pebble) EraseOthers(ctx context.Context, used []PartitionNumber) error {
 	from := PartitionNumber(1)
 	for _, to := range used {
-		for _, space := range []byte{spaceIDs, spaceAux, spaceHistory, spaceRows, spaceHolds} {
+		for _, space := range []byte{spaceIDs, spaceAux, spaceHistory, spaceRows, spaceHolds, spaceJobs} {
 			err := ix.check()
 			if err == nil && from < to {
 				err = dbOf(ix).Compact(ctx, spaceKey(space, from), spaceKey(space, to), false)

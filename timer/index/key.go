@@ -13,15 +13,16 @@ import (
 
 // The first byte of a key selects the keyspace.
 const (
-	spaceApplied   byte = 1 // partition -> Applied
-	spaceEntries   byte = 2 // partition, due, epoch, offset, occurrence -> record location
-	spaceIDs       byte = 3 // partition, schedule ID -> entry key
-	spaceOverrides byte = 4 // partition, epoch, offset -> Override
-	spaceAux       byte = 5 // partition, any bytes -> see Aux
-	spaceSummary   byte = 6 // partition -> stamp, dues.Summary
-	spaceHistory   byte = 7 // partition, any bytes -> see package history
-	spaceRows      byte = 8 // partition, schedule ID -> Row
-	spaceHolds     byte = 9 // partition, schedule ID -> Hold
+	spaceApplied   byte = 1  // partition -> Applied
+	spaceEntries   byte = 2  // partition, due, epoch, offset, occurrence -> record location
+	spaceIDs       byte = 3  // partition, schedule ID -> entry key
+	spaceOverrides byte = 4  // partition, epoch, offset -> Override
+	spaceAux       byte = 5  // partition, any bytes -> see Aux
+	spaceSummary   byte = 6  // partition -> stamp, dues.Summary
+	spaceHistory   byte = 7  // partition, any bytes -> see package history
+	spaceRows      byte = 8  // partition, schedule ID -> Row
+	spaceHolds     byte = 9  // partition, schedule ID -> Hold
+	spaceJobs      byte = 10 // partition, any bytes -> see package jobindex
 )
 
 const (

@@ -44,6 +44,7 @@ type readRequest struct {
 	Partition share.Partition `json:"Partition"`
 	From      batch.Offset    `json:"From"`
 	MaxBytes  int             `json:"MaxBytes"`
+	Wanted    *wantedLetters  `json:"Wanted,omitempty"`
 }
 
 // handleRead reads batches from a partition that this node leads. It returns no data if the offset
@@ -52,6 +53,9 @@ func (n *Service) handleRead(ctx context.Context, _ string, q *readRequest) ([]b
 	p, err := n.Leading(q.Partition)
 	if err != nil {
 		return nil, err
+	}
+	if q.Wanted != nil {
+		return n.readWanted(ctx, p, q)
 	}
 	batches, err := n.ReadBatches(ctx, p, q.From, min(q.MaxBytes, readBytesMax))
 	if errors.Is(err, log.ErrOffsetOutOfRange) {
@@ -65,7 +69,7 @@ func (n *Service) handleRead(ctx context.Context, _ string, q *readRequest) ([]b
 func (n *Service) readJob(
 	ctx context.Context, p share.Partition, at batch.Offset,
 ) (found *deadletter.Job, size int, err error) {
-	batches, err := readCall.AtLeader(ctx, n.Node, p, &readRequest{p, at, 1})
+	batches, err := readCall.AtLeader(ctx, n.Node, p, &readRequest{p, at, 1, nil})
 	for b := range dispatch.Batches(batches) {
 		err = dispatch.EachRecord(b, func(offset batch.Offset, r batch.Record) {
 			size += sizeOf(r)
@@ -114,6 +118,8 @@ type deadLetters struct {
 	partitions []letterPartition
 	targets    targets
 	scanned    int // see scanBytesMax
+	// wanted, unless it is nil, lets a scan pass over other records without visiting them.
+	wanted *wantedLetters
 }
 
 // letterPartition is one partition of the dead-letter topic.
@@ -176,7 +182,11 @@ func (d *deadLetters) canScan() bool { return d.scanned < scanBytesMax }
 func (d *deadLetters) scan(
 	p *letterPartition, from, end batch.Offset, maxBytes int, visit func(*letter) bool,
 ) (next batch.Offset, _ error) {
-	batches, err := readCall.AtLeader(d.ctx, d.n.Node, p.key, &readRequest{p.key, from, maxBytes})
+	q := readRequest{p.key, from, maxBytes, nil}
+	if w := d.wanted; w != nil && end > from+1 {
+		q.Wanted = &wantedLetters{w.IDs, w.Original, p.Done}
+	}
+	batches, err := readCall.AtLeader(d.ctx, d.n.Node, p.key, &q)
 	if err != nil {
 		return from, err
 	}
@@ -219,6 +229,31 @@ func (d *deadLetters) scan(
 		}
 	}
 	return next, nil
+}
+
+// lettersSince returns the time of the oldest dead letter in a topic, or now if there is none. It
+// returns 0 if that cannot be told, because another writer's record comes first.
+func (n *Service) lettersSince(ctx context.Context, topic *metadata.Topic) (clock.UnixMs, error) {
+	since, d := n.now(), &deadLetters{n: n, ctx: ctx, topic: topic.Name}
+	firsts, ends := n.Bounds(ctx, queues.KeysOf(topic))
+	for _, key := range queues.KeysOf(topic) {
+		p, isRead := letterPartition{key: key, first: firsts[key], end: ends[key]}, false
+		if p.first < 0 || p.end < 0 {
+			return 0, queues.NoLeader(topic.Name, key.Index)
+		}
+		for from, err := p.first, error(nil); from < p.end && !isRead; {
+			d.scanned = 0
+			if from, err = d.scan(&p, from, p.end, 1, func(l *letter) bool {
+				if since, isRead = min(since, l.time), true; l.Group == "" {
+					since = 0
+				}
+				return false
+			}); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return since, nil
 }
 
 // source returns the topic of a dead letter's original record, or nil if it no longer exists.

@@ -56,8 +56,6 @@ type QueueHistories struct {
 	// Listed has, in order, the keys of Queues that are no delivery of the schedule's history. Only
 	// the queues' lists of jobs know them.
 	Listed []Delivery
-	// Unsearched has, in order, the groups whose lists were too long or could not be read.
-	Unsearched []string
 }
 
 // QueueHistory is what one share group has done with a delivery.
@@ -74,7 +72,7 @@ type QueueHistory struct {
 // QueueGap is a part of the history that could not be read.
 type QueueGap struct {
 	Topic string
-	// Partition is -1 for a coordinator, without which whole queues may be missing.
+	// Partition is -1 for a coordinator or a lookup, without which whole queues may be missing.
 	Partition int32
 	Cause     string
 }
@@ -129,7 +127,8 @@ func (n *Service) QueueHistories(
 			}
 		}
 	}
-	unsearched, wanted := s.searchLists(schedule, sees), maps.Clone(deliveries)
+	s.searchLists(schedule, sees)
+	wanted := maps.Clone(deliveries)
 	for at := range s.listed {
 		wanted[at.jobAt] = Delivery{}
 	}
@@ -140,9 +139,7 @@ func (n *Service) QueueHistories(
 	for at, j := range s.listed {
 		s.found[at] = j.completes(s.found[at])
 	}
-	result := QueueHistories{
-		Queues: map[Delivery][]QueueHistory{}, Gaps: s.gaps, Unsearched: unsearched,
-	}
+	result := QueueHistories{Queues: map[Delivery][]QueueHistory{}, Gaps: s.gaps}
 	for first := range s.found {
 		if d, ok := deliveries[first.jobAt]; ok {
 			result.Queues[d] = append(result.Queues[d], s.follow(first))

@@ -3,6 +3,7 @@ package jobs
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/queues"
 	"github.com/chronosdb/chronosdb/groups/share"
+	"github.com/chronosdb/chronosdb/replication/cluster"
 	"github.com/chronosdb/chronosdb/replication/metadata/acl"
 	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -18,15 +20,8 @@ import (
 // This file searches the queues' lists for the jobs of a schedule ID. A queue keeps a job for
 // longer than history has its delivery, and history may be off.
 
-const (
-	// searchedGroupsMax bounds the groups whose lists one history searches.
-	searchedGroupsMax = 64
-	// listedJobsMax bounds the jobs that a history takes from one list.
-	listedJobsMax = 100
-	// knownScanBytesMax replaces scanBytesMax if history has events of the ID. Applications poll for
-	// the fate of such an ID, and the jobs that history has forgotten are at the start of the lists.
-	knownScanBytesMax = 8 << 20
-)
+// listedJobsMax is the number of jobs at which a history stops reading a list.
+const listedJobsMax = 100
 
 // listedFates has the fate of a job in each state.
 var listedFates = map[ledger.JobState]dispatch.Fate{
@@ -35,34 +30,24 @@ var listedFates = map[ledger.JobState]dispatch.Fate{
 	ledger.JobDead: dispatch.FateDead,
 }
 
-// listSearch is one list of a group. The dead jobs have their own, because they would otherwise
-// come after a backlog.
+// listSearch is one list of a group. The dead jobs have their own, because many unfinished jobs
+// with the ID would otherwise hide them.
 type listSearch struct {
 	group  string
 	states []ledger.JobState
 }
 
-// searchLists fills s.listed, and returns the groups that it has not searched completely. All lists
-// together read as much as one request for a list does.
-func (s *historySearch) searchLists(
-	schedule []pending.History, sees queues.TopicCheck,
-) (unsearched []string) {
+// searchLists fills s.listed. A list that fails is a gap in each topic of its group.
+func (s *historySearch) searchLists(schedule []pending.History, sees queues.TopicCheck) {
 	if len(schedule) == 0 || schedule[0].ID == "" {
-		return nil
+		return
 	}
-	topics, budget := map[string]bool{}, scanBytesMax
+	topics, readers := map[string]bool{}, s.readersOf(schedule)
 	for i := range schedule {
 		topics[schedule[i].Topic] = true
-		if len(schedule[i].Events) > 0 {
-			budget = knownScanBytesMax
-		}
 	}
 	var lists []listSearch
-	for i, group := range s.readersOf(schedule) {
-		if i >= searchedGroupsMax {
-			unsearched = append(unsearched, group)
-			continue
-		}
+	for _, group := range slices.Sorted(maps.Keys(readers)) {
 		lists = append(lists, listSearch{group, []ledger.JobState{ledger.JobDead}}, listSearch{
 			group,
 			[]ledger.JobState{ledger.JobReady, ledger.JobAcquired, ledger.JobWaiting, ledger.JobBlocked},
@@ -70,27 +55,28 @@ func (s *historySearch) searchLists(
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, historyCallWait)
 	defer cancel()
-	pages, _ := queues.InParallel(lists, func(l listSearch) (*Page, error) { // nil after an error
-		letters := s.image.ShareConfig(l.group).DeadLetterTopic
-		q := Query{States: l.states, Limit: listedJobsMax, scanBytes: budget / len(lists)}
-		q.ScheduleID, q.Sees = []byte(schedule[0].ID), func(op acl.Operation, topic string) bool {
-			return topics[topic] || topic == letters && sees(op, topic)
-		}
-		found, err := s.n.listJobs(ctx, l.group, q)
-		if err != nil {
-			return nil, err
-		}
-		return &found.page, nil
-	})
-	for i, page := range pages {
-		group := lists[i].group
+	replies, _ := queues.InParallel(lists, // The errors are in the replies.
+		func(l listSearch) (r cluster.Reply[Page], _ error) {
+			letters := s.image.ShareConfig(l.group).DeadLetterTopic
+			q := Query{States: l.states, Limit: listedJobsMax}
+			q.ScheduleID, q.Sees = []byte(schedule[0].ID), func(op acl.Operation, topic string) bool {
+				return topics[topic] || topic == letters && sees(op, topic)
+			}
+			r.Response, r.Err = s.n.fillPage(ctx, l.group, q)
+			return r, nil
+		})
+	for i := range replies {
+		group, page, err := lists[i].group, &replies[i].Response, replies[i].Err
 		switch {
-		case page == nil || page.Next != "":
-			unsearched = append(unsearched, group)
+		case errors.Is(err, share.ErrNotShareGroup): // The group has just been deleted.
+		case err != nil:
+			for _, topic := range readers[group] {
+				s.addGap(topic, "the lookup of the ID", err)
+			}
 		case lists[i].states[0] == ledger.JobDead:
-			s.hasAllDead[group] = !page.HidesDeadLetters
+			s.hasAllDead[group] = page.Next == "" && !page.HidesDeadLetters
 		}
-		for k := 0; page != nil && k < len(page.Jobs); k++ {
+		for k := range page.Jobs {
 			j := &page.Jobs[k]
 			// A dead letter can name any topic and partition.
 			if t := s.image.Topic(j.Topic); topics[j.Topic] && t != nil &&
@@ -99,25 +85,41 @@ func (s *historySearch) searchLists(
 			}
 		}
 	}
-	slices.Sort(unsearched)
-	return slices.Compact(unsearched)
 }
 
-// readersOf returns, in order, the allowed groups that have state in one of the topics.
-func (s *historySearch) readersOf(schedule []pending.History) []string {
+// fillPage is like ListJobs, but goes on until the page is full or the list has ended.
+func (n *Service) fillPage(ctx context.Context, group string, q Query) (all Page, _ error) {
+	for {
+		page, err := n.ListJobs(ctx, group, q)
+		page.Jobs, q.Limit, q.Cursor = append(all.Jobs, page.Jobs...), q.Limit-len(page.Jobs), page.Next
+		if all = page; err != nil || page.Next == "" || q.Limit <= 0 {
+			return all, err
+		}
+		if ctx.Err() != nil {
+			return all, ctx.Err()
+		}
+	}
+}
+
+// readersOf returns the allowed groups that have state in one of the topics, each with those
+// topics. Their Index is -1.
+func (s *historySearch) readersOf(schedule []pending.History) map[string][]share.Partition {
 	var firsts []jobAt
 	for i := range schedule {
 		for _, p := range queues.KeysOf(s.image.Topic(schedule[i].Topic)) {
 			firsts = append(firsts, jobAt{Partition: p})
 		}
 	}
-	groups := map[string]bool{}
-	for _, all := range s.askCoordinators(firsts) {
+	readers := map[string][]share.Partition{}
+	for p, all := range s.askCoordinators(firsts) {
+		p.Index = -1
 		for i := range all {
-			groups[string(all[i].Group)] = true
+			if group := string(all[i].Group); !slices.Contains(readers[group], p) {
+				readers[group] = append(readers[group], p)
+			}
 		}
 	}
-	return slices.Sorted(maps.Keys(groups))
+	return readers
 }
 
 // completes adds what the list shows of a job to its history, which may be empty.

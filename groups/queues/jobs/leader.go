@@ -131,6 +131,7 @@ type jobScan struct {
 	log    dispatch.Log
 	buffer []byte
 	await  func(read func() error) error // waits for downloads
+	only   []batch.Offset                // see findID; nil for all records
 
 	isUnique, isUnchecked bool // see addRecord
 }
@@ -156,9 +157,12 @@ func (n *Service) handleJobs(
 	if err != nil {
 		return jobsResponse{}, err
 	}
+	if err := s.findID(ctx); err != nil {
+		return jobsResponse{}, err
+	}
 	l := s.log
 	if q.From < q.Undelivered {
-		query := dispatch.JobQuery{From: q.From, States: q.States, Limit: q.Room.Jobs}
+		query := dispatch.JobQuery{From: q.From, States: q.States, Limit: q.Room.Jobs, Only: s.only}
 		if !q.Content.isEmpty() {
 			query.Limit = filteredJobsMax
 		}
@@ -172,7 +176,7 @@ func (n *Service) handleJobs(
 	}
 	isCommitted := l.Settings(group).ReadsCommitted
 	end := min(q.End, l.End(isCommitted))
-	for q.hasUndelivered() && max(s.Next, l.Start()) < end {
+	for q.hasUndelivered() && s.seek(end) {
 		if s.Room.isFull() {
 			return s.jobsResponse, nil
 		}
@@ -182,6 +186,30 @@ func (n *Service) handleJobs(
 	}
 	s.Next = batch.NoOffset
 	return s.jobsResponse, nil
+}
+
+// findID limits the scan to the records that may have the request's schedule ID, if it has one.
+func (s *jobScan) findID(ctx context.Context) error {
+	if len(s.q.ScheduleID) == 0 {
+		return nil
+	}
+	found, err := s.log.Find(ctx, [][]byte{s.q.ScheduleID}, s.q.From)
+	s.only = append([]batch.Offset{}, found...)
+	return err
+}
+
+// seek moves s.Next to the first offset that may have a selected job. It returns false if there is
+// none before end.
+func (s *jobScan) seek(end batch.Offset) bool {
+	s.Next = max(s.Next, s.log.Start())
+	if s.only != nil {
+		i, _ := slices.BinarySearch(s.only, s.Next)
+		if i == len(s.only) {
+			return false
+		}
+		s.Next = s.only[i]
+	}
+	return s.Next < end
 }
 
 // finish ends the page early if remote storage has supplied only some of its records.
@@ -218,6 +246,10 @@ func (s *jobScan) add(j listedJob) {
 // away. If the partition cannot tell, the list shows its remaining jobs unchecked.
 func (s *jobScan) addRecord(job dispatch.Job, b batch.Batch, r batch.Record) {
 	o := deadletter.OptionsOf(b, r)
+	if !s.q.hasRecord(r.Key, o.Name) {
+		s.Next = job.Offset + 1
+		return
+	}
 	j := listedJob{job, summaryOf(r, &o, s.q.Values)}
 	j.Summary.Timestamp = b.Timestamp(r)
 	if id := j.Summary.ScheduleID; len(id) > 0 && job.State != ledger.JobAcquired && !s.isUnchecked &&
@@ -304,7 +336,6 @@ func (s *jobScan) withoutNonJobs(
 
 // addUndelivered does one read of the records that the group has not looked at, up to end.
 func (s *jobScan) addUndelivered(end batch.Offset, isCommitted bool) error {
-	s.Next = max(s.Next, s.log.Start())
 	from := s.Next
 	aborted, err := s.read(from, isCommitted)
 	if err != nil {

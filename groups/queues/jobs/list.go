@@ -78,8 +78,6 @@ type Query struct {
 	Sees queues.TopicCheck
 	// end, unless it is 0, is the offset at which to stop in the cursor's partition.
 	end batch.Offset
-	// scanBytes, unless it is 0, replaces scanBytesMax.
-	scanBytes int
 }
 
 // Page has the unfinished jobs by topic, partition and offset, and then the dead letters in the
@@ -111,7 +109,7 @@ type jobList struct {
 
 func (n *Service) newJobList(ctx context.Context, group string, q Query) (l *jobList, err error) {
 	l = &jobList{n: n, ctx: ctx, group: group, q: q}
-	l.room = room{q.Limit, pageBytesMax, cmp.Or(q.scanBytes, scanBytesMax)}
+	l.room = room{q.Limit, pageBytesMax, scanBytesMax}
 	l.Description, err = n.Inspect(ctx, group)
 	return l, err
 }
@@ -238,8 +236,11 @@ func (l *jobList) requestFor(p *queues.Partition, from batch.Offset) (q jobsRequ
 	if l.q.FirstPerPartition {
 		q.Room.Jobs = 1
 	}
+	if len(q.ScheduleID) > 0 { // The leader need not index the finished jobs.
+		q.From = max(from, p.Start)
+	}
 	if at := l.q.Offset; at != nil {
-		q.From, q.End = max(from, *at), min(*at, math.MaxInt64-1)+1
+		q.From, q.End = max(q.From, *at), min(*at, math.MaxInt64-1)+1
 	}
 	tracked := int64(0)
 	for state, count := range map[ledger.JobState]int64{
@@ -268,7 +269,7 @@ func (l *jobList) member(id string) *queues.Member {
 // addDeadLetters adds the dead letters from a cursor on, or else the one at only.
 func (l *jobList) addDeadLetters(at cursor, only *LetterRef) error {
 	d := l.letters
-	d.scanned = scanBytesMax - l.room.ScanBytes
+	d.scanned, d.wanted = scanBytesMax-l.room.ScanBytes, l.q.wanted()
 	for i := range d.partitions {
 		p := &d.partitions[i]
 		from, end := at.startIn("", p.key.Index), p.end
@@ -388,8 +389,8 @@ func (n *Service) findJob(ctx context.Context, group string, r *Ref) (*Job, *job
 	case len(l.page.Jobs) > 0:
 		return &l.page.Jobs[0], l, nil
 	case l.page.Next != "":
-		return nil, nil, fmt.Errorf("%w; find it in the list of jobs, and pass its dead_letter",
-			ErrSearchLimit)
+		return nil, nil, fmt.Errorf("%w: the search for the job has not ended; find it in the list of "+
+			"jobs, and pass its dead_letter", queues.ErrUnavailable)
 	}
 	return nil, nil, r.unknown()
 }

@@ -52,6 +52,7 @@ func (r *letterReader) pop() *Job {
 // unchanged.
 func (r *letterReader) read(l *jobList) (ok bool, _ error) {
 	d, start, before := l.letters, max(r.end-r.width, 0), r.before
+	d.wanted = l.q.wanted()
 	scanned, size := d.scanned, int(min(r.width*letterBytesGuess, letterReadBytes))
 	var jobs []Job
 	for from := r.p.Done.Skip(start); from < r.end; from = r.p.Done.Skip(from) {

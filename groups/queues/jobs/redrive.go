@@ -133,6 +133,7 @@ func (n *Service) Redrive(ctx context.Context, group string, o Redrive) (Redrive
 		return Redriven{}, err
 	}
 	o.Limit = min(o.Limit, RedriveMax)
+	d.wanted = o.wanted()
 	r := d.newRedrive(o, o.Topic)
 	for i := range d.partitions {
 		p := &d.partitions[i]
@@ -190,13 +191,24 @@ func (r *redriveRun) read(
 	p *letterPartition, from, end batch.Offset,
 ) (s *redriveStep, next batch.Offset, err error) {
 	s = &redriveStep{redriveRun: r, p: p, runFirst: from}
+	visited := from // the end of the last visit
 	next, err = r.scan(p, from, end, readBytesMax, func(l *letter) bool {
 		if r.o.Limit == 0 || s.bytes >= redriveBufferBytes {
 			return false
 		}
-		s.stop = s.add(l)
+		if r.wanted != nil && l.at > visited { // The scan may have passed over other dead letters.
+			s.endRun(visited)
+			s.runFirst = l.at
+		}
+		if s.stop = s.add(l); s.stop == nil {
+			visited = l.at + 1
+		}
 		return s.stop == nil
 	})
+	if r.wanted != nil {
+		s.endRun(visited)
+		return s, next, err
+	}
 	// Otherwise each later redrive would read all records of other groups behind an unreachable job.
 	s.runHasJob = s.runHasJob || r.o.IsEmpty()
 	s.endRun(next)

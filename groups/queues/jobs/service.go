@@ -9,13 +9,10 @@ import (
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
-// Errors of this package, in addition to those of package queues.
-var (
-	// ErrBadCursor means that a cursor is not from an earlier result.
-	ErrBadCursor = errors.New("the cursor is not valid; pass the next_cursor of the previous response")
-	// ErrSearchLimit means that the dead-letter topic is too large to find a job in one request.
-	ErrSearchLimit = errors.New("the job is not among the oldest dead letters")
-)
+// ErrBadCursor means that a cursor is not from an earlier result. The other errors of this package
+// are those of package queues.
+var ErrBadCursor = errors.New(
+	"the cursor is not valid; pass the next_cursor of the previous response")
 
 // Service extends a queues.Node with the operations on jobs. It is safe for concurrent use, and has
 // no goroutines that outlive a call.
@@ -37,14 +34,16 @@ func New(node *queues.Node) *Service {
 	redrivesCall.Handle(node, n.handleRedrives)
 	retriesCall.Handle(node, n.handleRetries)
 	storedJobsCall.Handle(node, n.handleStoredJobs)
-	tidy := func(ctx context.Context, group, topic string) error {
-		_, err := n.tidyLetters(ctx, group, topic, nil, false)
+	tidy := func(ctx context.Context, group, topic string, ids [][]byte) error {
+		_, err := n.walkLetters(ctx, group, topic, letterWalk{ids: ids})
 		if errors.Is(err, queues.ErrRefused) || errors.Is(err, share.ErrNotShareGroup) {
 			return nil // Another attempt would not help.
 		}
 		return err
 	}
-	node.SetLetterUpkeep(queues.LetterUpkeep{Tidy: tidy, Pin: n.pinLetters})
+	node.SetLetterUpkeep(queues.LetterUpkeep{
+		Tidy: tidy, Pin: n.pinLetters, Keys: n.newLetterKeys, Since: n.lettersSince,
+	})
 	return n
 }
 

@@ -21,22 +21,27 @@ import (
 // CancelJobs is like the method of queues.Node, but includes the dead jobs.
 func (n *Service) CancelJobs(
 	ctx context.Context, c queues.JobCancellation,
-) (queues.CancelResult, error) {
-	r, err := n.Node.CancelJobs(ctx, c)
-	selects := func(to share.Partition, id []byte) bool {
+) ([]queues.GroupCancelled, error) {
+	all, err := n.Node.CancelJobs(ctx, c)
+	w := letterWalk{isDryRun: !c.Tidies, selects: func(to share.Partition, id []byte) bool {
 		return (c.Partition < 0 || c.Partition == to.Index) &&
 			(bytes.Equal(id, c.ID) || c.IsPrefix && bytes.HasPrefix(id, c.ID))
+	}}
+	if !c.IsPrefix {
+		w.ids = [][]byte{c.ID}
 	}
-	for i := 0; i < len(r.Groups) && err == nil; i++ {
-		if g := &r.Groups[i]; g.MayHaveDead {
-			var missed error
-			g.Dead, missed = n.tidyLetters(ctx, g.Group, c.Topic, selects, !c.Tidies)
-			r.Missed = cmp.Or(r.Missed, missed)
+	for i := range all {
+		if g := &all[i]; g.MayHaveDead {
+			var failed error
+			g.Dead, failed = n.walkLetters(ctx, g.Group, c.Topic, w)
+			err = cmp.Or(err, failed)
 		}
 	}
-	r.Groups = slices.DeleteFunc(r.Groups,
-		func(g queues.GroupCancelled) bool { return g.Dropped+g.Running+g.Unsearched+g.Dead == 0 })
-	return r, err
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(all,
+		func(g queues.GroupCancelled) bool { return g.Dropped+g.Running+g.Dead == 0 }), nil
 }
 
 // positionOf returns the position of a job. That is the greatest one if the record has none, so
@@ -64,27 +69,22 @@ func (l *letter) predatesBaseline(j *deadletter.Job) bool {
 // selector selects jobs by their partition and schedule ID.
 type selector func(share.Partition, []byte) bool
 
-// tidyLetters marks the selected dead letters from a topic as done if they are void, as far as
-// scanBytesMax allows. It returns the number of those that are not. selects may be nil.
-func (n *Service) tidyLetters(
-	ctx context.Context, group, topic string, selects selector, isDryRun bool,
-) (live int, _ error) {
-	return n.walkLetters(ctx, group, topic, letterWalk{selects: selects, isDryRun: isDryRun})
-}
-
-// pinLetters is like tidyLetters for all dead letters from a topic, however many there are. It also
-// pins the IDs that have no pin.
+// pinLetters walks all dead letters from a topic, and pins the IDs that have no pin.
 func (n *Service) pinLetters(ctx context.Context, group, topic string) error {
 	_, err := n.walkLetters(ctx, group, topic, letterWalk{pins: true})
 	return err
 }
 
-// letterWalk has the options of tidyLetters and pinLetters.
+// letterWalk has the options of walkLetters.
 type letterWalk struct {
-	selects        selector
+	// ids, unless it is empty, lets the walk pass over the dead letters with other schedule IDs.
+	ids            [][]byte
+	selects        selector // may be nil
 	isDryRun, pins bool
 }
 
+// walkLetters marks the selected dead letters from a topic as done if they are void. It returns the
+// number of those that are not. Only ctx limits it.
 func (n *Service) walkLetters(
 	ctx context.Context, group, topic string, w letterWalk,
 ) (live int, _ error) {
@@ -92,9 +92,12 @@ func (n *Service) walkLetters(
 		return 0, nil
 	}
 	d, err := n.openDeadLetters(ctx, group, func(acl.Operation, string) bool { return true })
+	if err == nil && len(w.ids) > 0 {
+		d.wanted = &wantedLetters{IDs: w.ids}
+	}
 	for i := 0; err == nil && i < len(d.partitions); i++ {
 		p := &d.partitions[i]
-		for from := p.Done.Skip(0); err == nil && from < p.end && d.canScan(); from = p.Done.Skip(from) {
+		for from := p.Done.Skip(0); err == nil && from < p.end; from = p.Done.Skip(from) {
 			var found []redriveRecord
 			if found, from, err = d.scanNamed(p, from, topic, w.selects); err != nil {
 				break
@@ -105,13 +108,11 @@ func (n *Service) walkLetters(
 			live += len(found)
 			if err == nil && len(void) > 0 && !w.isDryRun {
 				err = d.change(p, deadletter.Change{Done: deadletter.Union(void...)})
-				if w.pins && errors.Is(err, queues.ErrRefused) { // The progress is full.
+				if errors.Is(err, deadletter.ErrFragmented) { // Later ones may still fit.
 					err = nil
 				}
 			}
-			if w.pins { // No request waits for this walk, so it has no limit.
-				d.scanned, err = 0, cmp.Or(err, ctx.Err())
-			}
+			d.scanned, err = 0, cmp.Or(err, ctx.Err())
 		}
 	}
 	return live, err

@@ -2,13 +2,10 @@ package queue
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
-	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -48,31 +45,12 @@ func checkJob(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// requestJob sends a request about the job that args name. If the server's search for a dead job
-// reaches its limit, requestJob finds the dead letter page by page.
+// requestJob sends a request about the job that args name.
 func (s *shareCommand) requestJob(
 	ctx context.Context, method string, args []string, verb string, into any,
 ) error {
 	path := httpapi.JobPath(args[0], args[1], args[2], args[3]) + verb
-	err := s.request(ctx, method, path, nil, into)
-	var problem *httpapi.Problem
-	if !errors.As(err, &problem) || !strings.HasSuffix(problem.Type, ":search-limit") {
-		return err
-	}
-	var found *httpapi.DeadLetter
-	query := url.Values{
-		"state": {"dead"}, "topic": {args[1]}, "partition": {args[2]}, "offset": {args[3]},
-	}
-	if _, err := s.eachJob(ctx, args[0], query, "", 1, func(j *httpapi.Job) error {
-		found = j.DeadLetter
-		return nil
-	}); err != nil {
-		return err
-	}
-	if found == nil {
-		return fmt.Errorf("no such job: %s is neither unfinished nor dead", placeOf(args))
-	}
-	return s.request(ctx, method, path+"?dead_letter="+found.Ref(), nil, into)
+	return s.request(ctx, method, path, nil, into)
 }
 
 func placeOf(args []string) string {

@@ -124,10 +124,6 @@ func jobsText(verb string, jobs *httpapi.CancelledJobs) string {
 				strings.Join(found, ", "))
 		}
 	}
-	if jobs.Uncounted != "" {
-		text += "\nthe cancellation applies to all jobs, but not all were counted (" +
-			output.Graphic(jobs.Uncounted) + ")"
-	}
 	return text
 }
 

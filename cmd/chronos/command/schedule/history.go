@@ -154,10 +154,6 @@ func (p *historyPage) gaps(h *httpapi.History) {
 	if h.OmittedGaps > 0 {
 		p.line("  and %d more", h.OmittedGaps)
 	}
-	for _, q := range h.Searched.Unsearched {
-		p.line("Queue %s may have other jobs with this ID; chronos queue jobs --id searches all of it.",
-			output.Visible(q.Group, q.GroupBase64))
-	}
 }
 
 func (p *historyPage) scope(s httpapi.HistoryScope) {

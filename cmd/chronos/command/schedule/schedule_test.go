@@ -85,7 +85,6 @@ func TestScheduleOperations(t *testing.T) {
 		"count",
 		"list -n 1", "list -t parcels",
 		"resume -t orders",
-		"cancel --topic orders --id missed",
 		"cancel --topic orders --id reminder-7",
 		"cancel --topic orders --id reminder-7",
 		"move --topic orders --due-to 2026-11-25T00:00:00Z --in 10m --yes",

@@ -88,7 +88,7 @@ type Shares interface {
 	RetryJob(ctx context.Context, group string, r jobs.Ref) (jobs.Change, error)
 	DropJob(ctx context.Context, group string, r jobs.Ref) (jobs.Change, error)
 	ChangeJobs(ctx context.Context, group string, b jobs.Bulk) (jobs.BulkResult, error)
-	CancelJobs(ctx context.Context, c queues.JobCancellation) (queues.CancelResult, error)
+	CancelJobs(ctx context.Context, c queues.JobCancellation) ([]queues.GroupCancelled, error)
 	QueueHistories(
 		ctx context.Context, histories []pending.History, allowsGroup func(string) bool,
 		sees queues.TopicCheck,

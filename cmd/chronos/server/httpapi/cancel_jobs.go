@@ -13,26 +13,21 @@ import (
 // This file extends a cancellation by schedule ID, or by a prefix of it, to the jobs of share
 // groups.
 
-// countWaitMax bounds the counting and the tidying of jobs, on which a cancellation does not
-// depend.
-const countWaitMax = 5 * time.Second
+// countWaitMax bounds the counting and the tidying of jobs, on which the effect of a cancellation
+// does not depend. The count of a prefix reads all jobs, and gets more of the request's time.
+const countWaitMax, prefixCountWaitMax = 5 * time.Second, requestTimeout - 6*time.Second
 
 // CancelledJobs counts the jobs in share groups that a cancellation by schedule ID reaches.
 type CancelledJobs struct {
 	Dropped int `json:"dropped"`
 	Dead    int `json:"dead,omitempty"` // a part of Dropped
 	Running int `json:"running"`        // they are not retried if their attempt fails
-	// Uncounted, if set, says why the counts may be too low. The cancellation is complete
-	// nevertheless.
-	Uncounted string `json:"uncounted,omitempty"`
 	// Queues has the groups that have such jobs or records, and that the caller may describe.
 	Queues []CancelledInQueue `json:"queues,omitempty"`
 }
 
-// IsEmpty reports whether the cancellation has searched everything, and has found no job.
-func (j *CancelledJobs) IsEmpty() bool {
-	return j.Dropped+j.Running == 0 && j.Uncounted == ""
-}
+// IsEmpty reports whether the cancellation has found no job.
+func (j *CancelledJobs) IsEmpty() bool { return j.Dropped+j.Running == 0 }
 
 // CancelledInQueue counts the jobs of one share group by the state in which they were found.
 type CancelledInQueue struct {
@@ -63,10 +58,13 @@ func (m *bulkCommand) cancelWithJobs(
 ) (*CancelledJobs, error) {
 	c := m.call
 	// The jobs are counted first, because afterwards any fetch may drop them.
-	ctx, cancel := context.WithTimeout(c.ctx, countWaitMax)
+	tidying, wait := jobCancellation(f), countWaitMax
+	if tidying.IsPrefix {
+		wait = prefixCountWaitMax
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, wait)
 	defer cancel()
-	jobs, _ := c.countCancellable(ctx, f)
-	tidying := jobCancellation(f)
+	jobs, uncounted := c.countCancellable(ctx, f)
 	o := pending.IDCancellation{
 		Topic: f.Topic, Partition: max(f.Partition, 0), IsLocal: f.Partition >= 0, ID: tidying.ID,
 		IsPrefix: tidying.IsPrefix,
@@ -79,6 +77,10 @@ func (m *bulkCommand) cancelWithJobs(
 	}
 	if err != nil {
 		return nil, err
+	}
+	if uncounted != nil {
+		return nil, problemf(kindUnavailable, "the cancellation is stored and reaches all jobs, but "+
+			"they could not be counted: %s", queues.MissedText(uncounted))
 	}
 	// This only lets the caller's next list agree. The partitions' leaders also tidy by themselves.
 	tidying.Tidies = true
@@ -127,17 +129,14 @@ func (m *bulkCommand) cancelPrefix(
 	}
 }
 
-// countCancellable counts the jobs that f selects. It returns counts after an error too.
+// countCancellable counts the jobs that f selects.
 func (c *call) countCancellable(ctx context.Context, f *pending.Filter) (*CancelledJobs, error) {
-	r, err := c.Shares.CancelJobs(ctx, jobCancellation(f))
-	jobs := &CancelledJobs{}
-	if missed := cmp.Or(err, r.Missed); missed != nil {
-		jobs.Uncounted = queues.MissedText(missed)
+	found, err := c.Shares.CancelJobs(ctx, jobCancellation(f))
+	if err != nil {
+		return nil, err
 	}
-	for _, g := range r.Groups {
-		if g.Unsearched > 0 {
-			jobs.Uncounted = cmp.Or(jobs.Uncounted, "a backlog is too long to search")
-		}
+	jobs := &CancelledJobs{}
+	for _, g := range found {
 		jobs.Dropped, jobs.Running = jobs.Dropped+g.Dropped+g.Dead, jobs.Running+g.Running
 		jobs.Dead += g.Dead
 		if c.sees(acl.Describe, acl.OfGroup(g.Group)) {
@@ -146,7 +145,7 @@ func (c *call) countCancellable(ctx context.Context, f *pending.Filter) (*Cancel
 			})
 		}
 	}
-	return jobs, err
+	return jobs, nil
 }
 
 // countCancellableJobs is the dry run of a cancellation's effect on share groups.

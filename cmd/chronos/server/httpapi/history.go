@@ -100,7 +100,7 @@ func (c *call) history(q pending.HistoryQuery, allowsGroup func(string) bool) (H
 	}
 	found := c.Shares.QueueHistories(c.ctx, topics, allowsGroup, c.seesTopic)
 	if q.Cursor != "" {
-		found.Listed, found.Unsearched = nil, nil // The first page has them.
+		found.Listed = nil // The first page has them.
 	}
 	id := octetsOf([]byte(q.ID))
 	h := History{ID: id.Text, IDBase64: id.Base64, Topics: []TopicHistory{}}
@@ -114,9 +114,6 @@ func (c *call) history(q pending.HistoryQuery, allowsGroup func(string) bool) (H
 		if len(t.Events)+len(t.Pending)+len(t.Queues) > 0 || q.Cursor != "" {
 			h.Topics = append(h.Topics, t)
 		}
-	}
-	for _, group := range found.Unsearched[:min(len(found.Unsearched), historyGapsMax)] {
-		h.Searched.Unsearched = append(h.Searched.Unsearched, groupIDOf(group))
 	}
 	for _, g := range found.Gaps {
 		gap := HistoryGap{Topic: g.Topic, Part: "queues", Cause: g.Cause}

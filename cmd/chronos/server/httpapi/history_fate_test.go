@@ -86,15 +86,6 @@ func TestEveryPageOfAHistoryHasThePresentFate(t *testing.T) {
 	wantTexts(t, x.mustFail(request("GET", httpapi.HistoryPath+"?id=x&cursor=more", "")).Detail, "cursor requires topic")
 }
 
-func TestHistoryNamesTheQueuesThatItHasNotSearched(t *testing.T) {
-	x := newNode(t, 0, false)
-	x.shares.Histories.Unsearched = []string{"long"}
-	if h := x.history("id=x"); h.Incomplete || *h.Searched.Unsearched[0].Group != "long" {
-		t.Errorf("the history is %+v", h)
-	}
-	wantTexts(t, x.history("id=x").Summary, "not searched completely")
-}
-
 func TestNotesFollowTheACLs(t *testing.T) {
 	x := newSecureNode(t, authz.Enforce)
 	x.setJobs([]dispatch.JobHistory{{State: "retrying"}}, false)

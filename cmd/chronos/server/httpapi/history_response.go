@@ -25,8 +25,6 @@ type HistoryScope struct {
 	SinceMs   clock.UnixMs `json:"since_ms,omitempty"`
 	// LatestSinceMs is set if the history of some topic begins after SinceMs.
 	LatestSinceMs clock.UnixMs `json:"latest_since_ms,omitempty"`
-	// Unsearched has queues that may list further jobs with the ID, which the events do not lead to.
-	Unsearched []GroupID `json:"unsearched_queues,omitempty"`
 }
 
 // HistoryGap is a part of a history that could not be read.

@@ -42,8 +42,6 @@ func (h *History) summarize() string {
 		return fmt.Sprintf("%d topics have a record with this ID.", len(h.Topics))
 	case h.Incomplete:
 		return "No record with this ID was found, but the search is incomplete."
-	case len(s.Unsearched) > 0:
-		return "No record with this ID was found, but some queues were not searched completely."
 	case s.Topics == 0:
 		return "No record with this ID was found, because there is no topic that you may read."
 	case s.Topics == s.TopicsOff:

@@ -52,14 +52,16 @@ func TestJobResponses(t *testing.T) {
 		{"POST " + idleLimits + ` {"unique":true}`, "ShareSettings", `"unique":true`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"invoice-7"}`, "Many", `"jobs":{"dropped":1,`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"invoice-7","key":"k"}`, "Many", "!jobs"},
-		{`POST /v1/schedules/cancel {"topic":"orders","id":"missed"}`, "Many", `"running":0,"uncounted":"`},
 		{`POST /v1/schedules/cancel {"topic":"orders","id":"id-1"}`, "Many", "!jobs"},
 		{`POST /v1/schedules/move {"topic":"orders","id":"invoice-7","in":"1h"}`, "Many", "!jobs"},
 	} {
 		httpapi.CheckSchema(t, test.component, x.expect(x.as("admin", test.line), 200, test.want).Body.Bytes())
 	}
 	x.shares.Fail(1, queues.ErrUnavailable)
-	x.expect(x.as("admin", `POST /v1/schedules/cancel {"topic":"orders","id":"id-2"}`), 200, `"done":1`, `"uncounted":"`)
+	x.expect(x.as("admin", `POST /v1/schedules/cancel {"topic":"orders","id":"id-2"}`), 503, `"done":1`,
+		"the cancellation is stored", `!"jobs"`)
+	x.shares.Fail(1, queues.ErrUnavailable)
+	x.expect(x.as("admin", "GET /v1/schedules/jobs?topic=orders&id=invoice-7"), 503, "!dropped")
 	wantTexts(t, x.CloseAudit(), "job dropped group=idle topic=orders partition=0 offset=2 state=waiting",
 		"chronos.share.rate.limit=30/min", "share group paused", "dropped_jobs=1", "filtered=true", "!secret-key",
 		"!invoice-7")
@@ -84,7 +86,6 @@ func TestInvalidJobRequests(t *testing.T) {
 		"GET " + idleJobs + "?order=newest":                        "invalid",
 		"GET " + idleJobs + "?cursor=x":                            "invalid",
 		"GET " + idleJobs + "/orders/0/9":                          "unknown-job",
-		"GET " + idleJobs + "/orders/0/4":                          "search-limit",
 		"DELETE " + idleJobs + "/orders/0/1":                       "job-state",
 		"DELETE " + idleJobs + "/orders/-1/2":                      "invalid",
 		"DELETE " + idleJobs + "/orders/0/two":                     "invalid",

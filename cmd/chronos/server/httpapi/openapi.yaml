@@ -2448,7 +2448,7 @@ components:
       in: query
       description: >-
         The partition and offset of the job's dead letter, such as 0.17, from the list of jobs. Without
-        it, the server searches the dead-letter topic, and fails with search-limit after about 64 MiB.
+        it, an unfinished job comes before a dead one, and an older dead letter before a newer one.
       schema: { type: string, pattern: '^[0-9]+\.[0-9]+$' }
     positionInPath:
       name: position
@@ -3282,7 +3282,6 @@ components:
         dropped: { type: integer, format: int64, description: "Jobs that were dead, or were waiting for a retry, a key or a worker" }
         dead: { type: integer, format: int64, description: Those of the dropped jobs that were dead }
         running: { type: integer, format: int64, description: Jobs that a worker holds. They are dropped unless this attempt succeeds }
-        uncounted: { type: string, description: Why the counts may be too low. The cancellation is complete nevertheless }
         queues:
           type: array
           description: The jobs by the state in which they were found, for each group that has any and that the caller may describe
@@ -4481,12 +4480,6 @@ components:
             since: { type: string, description: since_ms in RFC 3339 }
             since_ms: { type: integer, format: int64, description: The start of the longest history among the topics }
             latest_since_ms: { type: integer, format: int64, description: "The start of the shortest history, if it differs" }
-            unsearched_queues:
-              type: array
-              description: >-
-                Up to 20 queues whose lists were too long or could not be read. They may have other jobs with the ID,
-                whose deliveries are not among the events
-              items: { type: object, properties: { group: { type: string }, group_base64: { type: string } } }
         incomplete: { type: boolean, description: A part of the history could not be read; gaps says which and why }
         gaps:
           type: array
@@ -4730,7 +4723,6 @@ components:
             - urn:chronosdb:problem:internal
             - urn:chronosdb:problem:unknown-job
             - urn:chronosdb:problem:job-state
-            - urn:chronosdb:problem:search-limit
             - urn:chronosdb:problem:unknown-record
             - urn:chronosdb:problem:unknown-user
             - urn:chronosdb:problem:unknown-group

@@ -72,9 +72,8 @@ var (
 	kindHasMembers   = problemKind{"has-members", "The group has members", http.StatusConflict}
 	kindRefused      = problemKind{"refused", "Conflict with the current state", http.StatusConflict}
 
-	kindUnknownJob  = problemKind{"unknown-job", "No such job", http.StatusNotFound}
-	kindJobState    = problemKind{"job-state", "The job cannot be changed now", http.StatusConflict}
-	kindSearchLimit = problemKind{"search-limit", "Too many dead letters", http.StatusConflict}
+	kindUnknownJob = problemKind{"unknown-job", "No such job", http.StatusNotFound}
+	kindJobState   = problemKind{"job-state", "The job cannot be changed now", http.StatusConflict}
 
 	kindLockLost       = problemKind{"lock-lost", "The attempt is over", http.StatusConflict}
 	kindInvalidReceipt = problemKind{"invalid-receipt", "Not a receipt", http.StatusBadRequest}
@@ -104,7 +103,7 @@ var (
 	problemKinds = []problemKind{
 		kindInvalid, kindForbidden, kindUnknownPath, kindNotPending, kindUnknown, kindMethod,
 		kindTooLarge, kindMediaType, kindBusy, kindUnavailable, kindTimedOut, kindInternal,
-		kindUnknownJob, kindJobState, kindSearchLimit, kindUnknownRecord, kindUnknownUser,
+		kindUnknownJob, kindJobState, kindUnknownRecord, kindUnknownUser,
 		kindUnknownGroup, kindHasMembers, kindRefused, kindUnauthenticated, kindThrottled,
 		kindUnknownBroker, kindCutGone, kindDiverged,
 		kindLockLost, kindInvalidReceipt, kindForeignReceipt,
@@ -160,8 +159,6 @@ func problemOf(err error) *Problem {
 		return problemf(kindUnknownJob, "%v", err)
 	case errors.Is(err, ledger.ErrJobState):
 		return problemf(kindJobState, "%v", err)
-	case errors.Is(err, jobs.ErrSearchLimit):
-		return problemf(kindSearchLimit, "%v", err)
 	case errors.Is(err, groups.ErrNonEmptyGroup):
 		return problemf(kindHasMembers, "%v", err)
 	case errors.Is(err, queues.ErrRefused), errors.Is(err, groups.ErrLimit),

@@ -95,9 +95,7 @@ func (s *Shares) ShowJob(_ context.Context, group string, r jobs.Ref) (jobs.Job,
 	for _, j := range g.jobs {
 		switch {
 		case j.Topic != r.Topic || j.Partition != r.Partition || j.Offset != r.Offset:
-		case j.DeadLetter != nil && r.DeadLetter == nil:
-			return j, jobs.ErrSearchLimit
-		case j.DeadLetter == nil || j.DeadLetter.LetterRef == *r.DeadLetter:
+		case j.DeadLetter == nil || r.DeadLetter == nil || j.DeadLetter.LetterRef == *r.DeadLetter:
 			return j, nil
 		}
 	}
@@ -147,13 +145,10 @@ func (s *Shares) ChangeJobs(
 	return r, err
 }
 
-// MissedID is a schedule ID whose jobs cannot all be counted.
-const MissedID = "missed"
-
 // CancelJobs implements httpapi.Shares. It only counts.
 func (s *Shares) CancelJobs(
 	_ context.Context, c queues.JobCancellation,
-) (r queues.CancelResult, _ error) {
+) (all []queues.GroupCancelled, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(s.mu.groups)) {
@@ -164,13 +159,10 @@ func (s *Shares) CancelJobs(
 			}
 		}
 		if found.Dropped > 0 {
-			r.Groups = append(r.Groups, found)
+			all = append(all, found)
 		}
 	}
-	if string(c.ID) == MissedID {
-		r.Missed = queues.ErrUnavailable
-	}
-	return r, s.failureLocked()
+	return all, s.failureLocked()
 }
 
 // GetSettings implements httpapi.Shares.

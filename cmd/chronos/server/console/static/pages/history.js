@@ -271,16 +271,6 @@ function gapsOf({ incomplete, gaps = [], omitted_gaps: more }) {
   return incomplete && ui.notice('warn', 'incomplete', title, ui.lines(lines));
 }
 
-/** @param {Schemas['History']} history */
-function unsearchedOf({ id, searched: { unsearched_queues: queues = [] } }) {
-  const links = queues.map(({ group, group_base64: base64 }) => {
-    const name = dataOf(group, base64) ?? '';
-    return [' ', ui.link(href(['queues', name], { id }), 'Search ', userText(name, 40))];
-  });
-  const text = 'Some queues were not searched completely, and may have other jobs with this ID.';
-  return links.length > 0 && ui.notice('info', 'unsearched', text, links);
-}
-
 /**
  * @param {Schemas['History']} history
  * @param {string | undefined} topic
@@ -345,7 +335,6 @@ export async function historyPage({ query: { id, id_base64: base64, topic: typed
       body: [
         form,
         gapsOf(history),
-        unsearchedOf(history),
         topics.length > 0 ? topics.map(storyOf) : nothingFound(history, topic),
       ],
       refreshMs: relaxed,

@@ -65,18 +65,17 @@ async function countJobs({ topic, id_prefix, ...rest }) {
 }
 
 /** @param {Schemas['CancelledJobs']} jobs */
-function jobsNotice({ dropped, running, uncounted, queues = [] }) {
-  if (dropped + running === 0 && !uncounted) return undefined;
+function jobsNotice({ dropped, running, queues = [] }) {
+  if (dropped + running === 0) return undefined;
   const lines = queues.map((q) => {
     const waiting = count(q.ready + q.retrying + q.blocked);
     const name = userText(dataOf(q.group, q.group_base64));
     return h('p', {}, name, `: ${waiting} waiting, ${count(q.dead ?? 0)} dead`);
   });
-  const jobs = `${uncounted ? 'at least ' : ''}${plural(dropped, 'job')}`;
   return ui.notice(
     'warn',
     'jobs',
-    h('p', {}, `This also drops ${jobs} in queues.`),
+    h('p', {}, `This also drops ${plural(dropped, 'job')} in queues.`),
     ...lines,
     running > 0 && h('p', {}, `Running jobs (${count(running)}) can finish, but are not retried.`),
   );
