@@ -515,7 +515,8 @@ paths:
       summary: Cancel a topic's matching pending records, one page at a time
       description: >-
         A request with a schedule ID or its prefix, and without a key or due times, also cancels the
-        unfinished and dead jobs of share groups, with its last page.
+        unfinished and dead jobs of share groups, with its last page. If those cannot be counted, it
+        still cancels them, and fails with 503.
       requestBody:
         required: true
         content:
