@@ -279,13 +279,15 @@ func TestUniqueJobsForgetTheFinishedOnes(t *testing.T) {
 
 func TestTheIndexOfIDsHoldsUpNoQueue(t *testing.T) {
 	s := ordered()
-	s.WaitingMax = ledger.WaitingMax
+	s.WaitingMax, s.IsUnique = ledger.WaitingMax, true
 	withHarness(t, s, func(w *harness) {
 		m, p := w.joined(1)[0], w.parts[0]
-		p.deliver(slices.Repeat([]jobSpec{{key: "k", name: "a"}}, 2)...)
+		p.deliver(jobSpec{key: "k", name: "a"}, jobSpec{key: "k", name: "b"})
 		m.fetch(1, "0-0:1")
-		p.deliver(slices.Repeat(named("b"), 1000)...)
-		w.cancel("other")
+		for i := range 1000 {
+			p.deliver(jobSpec{name: fmt.Sprint(i)})
+		}
+		w.cancel("other") // Any command lets the search for duplicates go on.
 		d := m.n.d
 		d.LeaveMemory(80<<20 + d.Bytes() - 1000) // Only the index is above the mark.
 		if got := d.WaitingMax(groupID, p.key); got != ledger.WaitingMax {
