@@ -50,6 +50,12 @@ func TestInputThatWouldNotBeObeyedIsAUsageError(t *testing.T) {
 		"produce a -n -1":                                                "--count is -1",
 		"consume a -n -1":                                                "--count is -1",
 		"consume a -o json -f %s":                                        "--format would have no effect",
+		"consume a --until=":                                             "--until is empty",
+		"schedule count --topic=":                                        "the name is empty",
+		"doctor --data-dir=":                                             "not an empty value",
+		"schedule put -t a --in 1s -H chronos-job-deadline=1":            "the server sets this header",
+		"queue create a --ordered --key-concurrency 2":                   "has no effect with --ordered",
+		"backup create bucket/a --s3-region eu":                          "write s3://bucket/a, or ./bucket/a",
 		"clock advance 30":                                               "has no unit",
 		"queue create a --dead-letter-retention 6M":                      "could be minutes or months; write 6m",
 		"queue create a --rate 100/M":                                    "could be minutes or months; write 100/m",
@@ -57,4 +63,15 @@ func TestInputThatWouldNotBeObeyedIsAUsageError(t *testing.T) {
 	} {
 		wantOutput(t, exitUsage, want, strings.Fields(line)...)
 	}
+}
+
+func TestMisspelledNamesAreRefused(t *testing.T) {
+	at := " --bootstrap " + start(t, t.TempDir()).kafka
+	expect(t, nil, "schedule put -t a --id b --in 1h --value x"+at, 0, "accepted")
+	expect(t, nil, "schedule get -t a --id b --raw -o json"+at, exitUsage, "--raw and -o json")
+	expect(t, nil, "topic alter a --default retention.m"+at, exitFailed, "did you mean retention.ms?")
+	expect(t, nil, "share config a --default share.isolation"+at, exitFailed, `no config "share.isolation"`)
+	expect(t, nil, "group list --state Stabel"+at, exitUsage, "did you mean Stable?")
+	expect(t, nil, "group list --type shared"+at, exitUsage, "did you mean share?")
+	expect(t, nil, "txn list --state open"+at, exitUsage, `--state "open"`)
 }

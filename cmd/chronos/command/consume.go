@@ -69,6 +69,9 @@ func NewConsume(c clock.Clock) *cobra.Command {
 			if cmd.Flags().Changed("format") && o.Output == "json" {
 				return usage.Errorf("--format would have no effect with -o json; leave one of them out")
 			}
+			if cmd.Flags().Changed("until") && o.until == "" {
+				return usage.Errorf("--until is empty; say where to stop, such as end, or leave it out")
+			}
 			return checkRecordCount(o.limit)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/commonflag"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
@@ -98,6 +100,17 @@ func (c Admin) Groups(ctx context.Context, types, states []string) ([]GroupListe
 	return slices.CompactFunc(all, func(a, b GroupListed) bool { return a.Group == b.Group }), nil
 }
 
+// spell gives the values of a filter Kafka's spelling. It refuses an unknown one, for which a
+// broker would return an empty list.
+func spell(flag string, values []string, known ...string) error {
+	for i, text := range values {
+		if err := flagvalue.OneOf(&values[i], known...).Set(text); err != nil {
+			return usage.Errorf("--%s %q: %v", flag, text, err)
+		}
+	}
+	return nil
+}
+
 func (g *groupCommand) newList() *cobra.Command {
 	var types, states []string
 	cmd := g.NewAdminCommand(&cobra.Command{
@@ -107,6 +120,12 @@ func (g *groupCommand) newList() *cobra.Command {
 			"  chronos group list --state Empty -o json | jq -r .group",
 		Args: usage.NoArguments,
 	}, func(ctx context.Context, admin Admin, p *output.Printer, _ []string) error {
+		err := cmp.Or(spell("type", types, "classic", "consumer", "share", "streams"),
+			spell("state", states, "Empty", "Stable", "PreparingRebalance", "CompletingRebalance",
+				"Assigning", "Reconciling", "NotReady", "Dead"))
+		if err != nil {
+			return err
+		}
 		all, err := admin.Groups(ctx, types, states)
 		if err != nil {
 			return err

@@ -55,6 +55,10 @@ func (t *txnCommand) newList() *cobra.Command {
 		Example: "  chronos txn list --state Ongoing",
 		Args:    usage.NoArguments,
 	}, func(ctx context.Context, client Admin, p *output.Printer, _ []string) error {
+		if err := spell("state", states, "Empty", "Ongoing", "PrepareCommit", "PrepareAbort",
+			"CompleteCommit", "CompleteAbort", "PrepareEpochFence", "Dead"); err != nil {
+			return err
+		}
 		all, err := client.ListTransactions(ctx, nil, states)
 		if err != nil {
 			return err

@@ -104,7 +104,7 @@ block read_committed consumers until you end them with chronos txn abort.`,
 		}
 		return printHanging(p, open)
 	})
-	cmd.Flags().StringVarP(&topic, "topic", "t", "", "search only this topic")
+	cmd.Flags().VarP(flagvalue.Name(&topic), "topic", "t", "search only this topic")
 	cmd.Flags().Var(flagvalue.Duration(&timeout, 0, 365*24*time.Hour), "max-transaction-timeout",
 		"skip transactions whose producer was active within this time")
 	return cmd

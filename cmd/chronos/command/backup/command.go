@@ -74,6 +74,9 @@ func (c *command) onStore(
 		if err != nil {
 			return err
 		}
+		if err := c.s3.checkScheme(location); err != nil {
+			return err
+		}
 		s, err := openStore(cmd.Context(), c.clock, location, c.s3)
 		if err == nil {
 			err = run(cmd, s)

@@ -42,6 +42,15 @@ func (f *storeFlags) readEnvironment() error {
 	return cmp.Or(f.keySetting().ReadEnvironment(), f.ReadEnvironment())
 }
 
+// checkScheme refuses a bucket that has lost its s3://, because its backups would stay on this
+// machine.
+func (f *storeFlags) checkScheme(text string) error {
+	if problem := location.MissingScheme(text, f.S3); problem != "" {
+		return usage.Errorf("%s; write s3://%s, or ./%[2]s for the directory", problem, text)
+	}
+	return nil
+}
+
 // openStore opens the store at a LOCATION argument, with its keys. It changes nothing there.
 func openStore(
 	ctx context.Context, c clock.Clock, text string, f storeFlags,

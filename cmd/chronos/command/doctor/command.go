@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/command/logtool"
+	"github.com/chronosdb/chronosdb/cmd/chronos/internal/flagvalue"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/remote"
 	"github.com/chronosdb/chronosdb/cmd/chronos/server/health"
@@ -78,7 +79,7 @@ func newWithin(c clock.Clock, timeout time.Duration) *cobra.Command {
 			return r.verdict()
 		},
 	})
-	cmd.Flags().StringVar(&d.dataDir, "data-dir", "",
+	cmd.Flags().Var(flagvalue.Text(&d.dataDir, "directory"), "data-dir",
 		"check the data directory of a stopped server")
 	return cmd
 }

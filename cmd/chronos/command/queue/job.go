@@ -203,6 +203,8 @@ func (s *shareCommand) newShow() *cobra.Command {
 			}
 			p := s.Printer(cmd)
 			switch {
+			case isRaw && p.JSON:
+				return commonflag.ErrRawAsJSON
 			case isRaw && j.RecordDeleted:
 				return fmt.Errorf("the record of %s was deleted", placeOf(args))
 			case isRaw:

@@ -202,6 +202,8 @@ func (s *scheduleCommand) newGet() *cobra.Command {
 			p := s.Printer(cmd)
 			p.Now = client.ServerTime(p.Now)
 			switch {
+			case raw && p.JSON:
+				return commonflag.ErrRawAsJSON
 			case raw:
 				return writeValue(cmd.OutOrStdout(), one)
 			case p.JSON:
@@ -332,7 +334,7 @@ func (s *scheduleCommand) newCount() *cobra.Command {
 			return printCounts(p, c)
 		},
 	})
-	cmd.Flags().StringVarP(&topic, "topic", "t", "", "count only this topic")
+	cmd.Flags().VarP(flagvalue.Name(&topic), "topic", "t", "count only this topic")
 	cmd.Flags().BoolVar(&byDue, "by-due", false, "group the records by how soon they are due")
 	return cmd
 }

@@ -136,6 +136,9 @@ func (p *put) message(cmd *cobra.Command) (remote.Message, error) {
 			return m, usage.Errorf("--header %s: set this control header with its own flag, see --help",
 				h.Key)
 		}
+		if name := []byte(h.Key); batch.IsServerHeader(name) || batch.IsJobHeader(name) {
+			return m, usage.Errorf("--header %s: the server sets this header; choose another name", h.Key)
+		}
 	}
 	for _, o := range record.Options {
 		option, err := record.FlagHeaders(flags, o.Flag)

@@ -16,6 +16,9 @@ import (
 // NothingChanged is the last line of the text output of a dry run.
 const NothingChanged = "nothing was changed: --dry-run"
 
+// ErrRawAsJSON refuses two formats for one output.
+var ErrRawAsJSON = usage.Errorf("--raw and -o json cannot be used together; leave one of them out")
+
 // EndDryRun tells the user that nothing was changed. JSON objects say that in a field.
 func EndDryRun(p *output.Printer) error {
 	if p.JSON {

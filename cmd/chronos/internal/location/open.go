@@ -102,7 +102,7 @@ func (l Location) Check(f S3) error {
 	return nil
 }
 
-// MissingScheme returns a warning if a location is a directory, but the settings suggest a bucket.
+// MissingScheme returns "" unless a location is a directory, and the settings suggest a bucket.
 func MissingScheme(text string, f S3) string {
 	l, _ := Parse(text) // A malformed location has no directory.
 	if f == (S3{}) || l.Dir == "" || filepath.IsAbs(l.Dir) || strings.HasPrefix(text, ".") {

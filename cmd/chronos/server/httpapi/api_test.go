@@ -353,6 +353,7 @@ func TestBadInputDoesNothing(t *testing.T) {
 		{"GET", "/v1/schedules?cursor=x", "", 400, "cursor"},
 		{"GET", "/v1/schedules?a=%zz", "", 400, "query"},
 		{"GET", "/v1/schedules", "{}", 400, "no body"},
+		{"GET", "/v1/schedules/matches?limit=1", "", 400, "unknown parameter"},
 		{"GET", "/v1/schedules/count?partition=1", "", 400, "valid parameters: topic"},
 		{"GET", one + "?value=no", "", 400, "no parameter"},
 		{"GET", "/v1/schedules/orders/x/3.0.0", "", 400, "count from 0"},

@@ -208,7 +208,6 @@ paths:
       description: >-
         Counts what a list or a bulk command with the same filter would reach. One request examines up to 500,000
         index entries, or 10,000 records for a filter by key or ID prefix. Follow the cursor and add up the pages.
-        The parameters order and limit have no effect.
       parameters:
         - { $ref: "#/components/parameters/topic" }
         - { $ref: "#/components/parameters/partition" }
@@ -221,8 +220,6 @@ paths:
         - { $ref: "#/components/parameters/due_from" }
         - { $ref: "#/components/parameters/due_to" }
         - { $ref: "#/components/parameters/recurring" }
-        - { $ref: "#/components/parameters/order" }
-        - { $ref: "#/components/parameters/limit" }
         - { $ref: "#/components/parameters/cursor" }
       responses:
         "200":

@@ -45,7 +45,7 @@ func (q query) text(name string, mayBeEmpty bool) (*string, error) {
 	return &all[0], nil
 }
 
-// filter parses the parameters listed in filterQuery, except for order.
+// filter parses the parameters listed in filterQuery, and limit.
 func (q query) filter() (f filterBody, err error) {
 	text := func(name string) (p *string) {
 		if err == nil {

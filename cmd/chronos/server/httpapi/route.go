@@ -68,14 +68,14 @@ const (
 // filterQuery lists the query parameters that select records.
 var filterQuery = []string{
 	"topic", "partition", "key", "key_base64", "id", "id_base64", "id_prefix", "id_prefix_base64",
-	"due_from", "due_to", "recurring", "order", "limit", "cursor",
+	"due_from", "due_to", "recurring", "cursor",
 }
 
 var routes = []route{
 	{method: "GET", path: "/v1/openapi.yaml", check: anyone, document: openAPISpec},
 	{
 		method: "GET", path: "/v1/schedules",
-		query: append([]string{"explain", "last_run"}, filterQuery...),
+		query: append([]string{"order", "limit", "explain", "last_run"}, filterQuery...),
 		scans: true, reveals: true, check: onQueriedTopics(acl.Read), handle: listSchedules,
 		quota: fetched,
 	},

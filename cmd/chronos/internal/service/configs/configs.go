@@ -7,9 +7,12 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
+	"github.com/chronosdb/chronosdb/cmd/chronos/usage"
+	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
 // These are the kinds of resources that have configs.
@@ -115,10 +118,33 @@ type Change struct {
 	Defaults []string
 }
 
+// checkDefaults refuses to restore a config that does not exist, which a broker would accept. The
+// broker may know more configs than this program. If it does not answer, the names pass.
+func (c Change) checkDefaults(ctx context.Context, broker kmsg.Requestor) error {
+	defs := metadata.ConfigDefs
+	if c.Kind == Group {
+		defs = metadata.GroupConfigDefs
+	}
+	for _, name := range c.Defaults {
+		if slices.ContainsFunc(defs, func(d metadata.ConfigDef) bool { return d.Name == name }) {
+			continue
+		}
+		known, err := Query{Kind: c.Kind}.Get(ctx, broker, c.Name)
+		if _, ok := known[name]; !ok && err == nil {
+			return service.Codef(kerr.InvalidConfig, "there is no config %q to reset; %s", name,
+				usage.Suggest(name, slices.Sorted(maps.Keys(known)), "%s", "check its spelling"))
+		}
+	}
+	return nil
+}
+
 // Alter applies or validates changes, and returns the first refusal.
 func Alter(ctx context.Context, broker kmsg.Requestor, validateOnly bool, all ...Change) error {
 	request := kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly}
 	for _, c := range all {
+		if err := c.checkDefaults(ctx, broker); err != nil {
+			return err
+		}
 		r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: c.Kind, ResourceName: c.Name}
 		for _, name := range append(slices.Sorted(maps.Keys(c.Set)), c.Defaults...) {
 			one := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: c.Set[name]}

@@ -153,6 +153,10 @@ func (o *options) check(name string) error {
 			return usage.Errorf("--%s has no effect with --backoff 0; remove one of them", flag)
 		}
 	}
+	if n := o.limits.KeyConcurrencyLimit; n > 1 && o.limits.KeyOrdering {
+		return usage.Errorf("--key-concurrency %d has no effect with --ordered, which runs one job of a "+
+			"key at a time; remove one of them", n)
+	}
 	if o.backoff%time.Millisecond != 0 || o.backoffMax%time.Millisecond != 0 {
 		return usage.Errorf("--backoff and --backoff-max must be whole milliseconds")
 	}
