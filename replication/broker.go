@@ -181,7 +181,7 @@ func (h *host) ApplyImage(image *metadata.Image, isAll bool) error {
 	h.incoming.Follow(image.Incoming())
 	old := h.Image()
 	isAll = isAll || !maps.Equal(old.Defaults(), image.Defaults()) ||
-		!maps.Equal(old.InheritedDefaults(), image.InheritedDefaults())
+		!maps.Equal(old.InheritedDefaults(), image.InheritedDefaults()) || old.Level() != image.Level()
 	var topics []*metadata.Topic
 	for t := range image.EachTopic() {
 		if isAll || old.TopicByID(t.ID) != t {

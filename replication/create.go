@@ -202,7 +202,8 @@ func (m *Manager) planTopic(
 	}
 	if err == nil {
 		c, configErr := result.Topic.EffectiveConfig(image.Defaults(), m.startupDefaults())
-		err = cmp.Or(configErr, spec.remoteErr, c.CheckRemote())
+		err = cmp.Or(configErr, spec.remoteErr, c.CheckRemote(),
+			metadata.CheckNewConfigs(nil, result.Topic.Configs))
 	}
 	if err == nil {
 		created.Topic = result.Topic

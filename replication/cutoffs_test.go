@@ -25,7 +25,7 @@ const (
 )
 
 // startQueued starts a node with a topic that a share group has yet to read from its start.
-func startQueued(t *testing.T, partitions int32, configs ...string) *node {
+func startQueued(t *testing.T, partitions int32) *node {
 	t.Helper()
 	n := startNode(t)
 	n.servesQueues = true
@@ -33,9 +33,6 @@ func startQueued(t *testing.T, partitions int32, configs ...string) *node {
 	spec := TopicSpec{
 		Name: "jobs", Partitions: partitions, ReplicationFactor: -1,
 		Configs: map[string]string{metadata.ConfigInternalSegmentBytes: "16384"},
-	}
-	for _, name := range configs {
-		spec.Configs[name] = "true"
 	}
 	var err error
 	n.topic, err = n.CreateTopic(spec, false)
@@ -106,6 +103,11 @@ func (n *node) countRows() (count int) {
 // cleanAll fills the staging logs with garbage, and cleans them.
 func (n *node) cleanAll(floor func(batch.Offset) batch.Offset) {
 	n.t.Helper()
+	n.cleanAfter(func() { n.setFloor(floor) })
+}
+
+func (n *node) cleanAfter(setFloor func()) {
+	n.t.Helper()
 	size := func(i int32) int64 { return partition.NewProbe(n.at(i)).Log(progress.Staging).Size() }
 	var sizes []int64
 	for i := range int32(len(n.topic.Partitions)) {
@@ -114,7 +116,7 @@ func (n *node) cleanAll(floor func(batch.Offset) batch.Offset) {
 		}
 		sizes = append(sizes, size(i))
 	}
-	n.setFloor(floor)
+	setFloor()
 	if err := n.CheckpointAll(); err != nil {
 		n.t.Fatal(err)
 	}
@@ -131,8 +133,9 @@ func (n *node) cleanAll(floor func(batch.Offset) batch.Offset) {
 var doors = map[string]func(n *node, index int32){
 	"header": func(n *node, index int32) { n.sendAcked(index, "", cancel) },
 	"transaction": func(n *node, index int32) {
+		before := n.voidJobs(false)
 		n.stageInTxn(index, 0, batch.HeaderScheduleCancel, "reminder-7")
-		n.wantVoid()
+		n.wantVoid(before...)
 		n.commitIn(int(index))
 		n.idle()
 	},
@@ -151,9 +154,11 @@ func TestACancellationVoidsTheEarlierJobsForGood(t *testing.T) {
 				n.sendAcked(0, "a", dueNow, scheduleID)
 				n.sendAcked(1%partitions, "b", dueNow, scheduleID)
 				n.sendAcked(0, "other", dueNow, "chronos-schedule-id=reminder-70")
-				n.wantVoid()
+				n.wantVoid("a")
 				cancelIn(n, 0)
-				n.sendAcked(0, "later", dueNow, scheduleID)
+				if void := n.voidJobs(true); !slices.Equal(void, []string{"a", "b"}) {
+					t.Fatalf("a unique queue drops %q", void)
+				}
 				n.sendAcked(1%partitions, "later", dueNow, scheduleID)
 				for _, upset := range []func(){
 					func() {}, n.powerCut, func() { n.cleanAll(noneFinished) }, func() { n.loseIndex(); n.open() },
@@ -276,26 +281,20 @@ func TestAPrefixVoidsOnlyItsEarlierJobs(t *testing.T) {
 	n.wantVoid("user-1", "user-1/a")
 }
 
-func TestAReplacementVoidsJobsOnlyIfTheTopicAsks(t *testing.T) {
+func TestAReplacementVoidsJobs(t *testing.T) {
 	for _, partitions := range []int32{1, 2} {
-		for _, asks := range []bool{false, true} {
-			var configs, want []string
-			if asks {
-				configs, want = []string{metadata.ConfigScheduleReplaceJobs}, []string{"a", "b"}
-			}
-			n := startQueued(t, partitions, configs...)
-			n.sendAcked(0, "a", dueNow, scheduleID)
-			n.sendAcked(partitions-1, "b", dueNow, scheduleID)
-			n.stageInTxn(0, 0, batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "0")
-			n.commitIn(0)
-			n.idle()
-			n.wantVoid(want...)
-		}
+		n := startQueued(t, partitions)
+		n.sendAcked(0, "a", dueNow, scheduleID)
+		n.sendAcked(partitions-1, "b", dueNow, scheduleID)
+		n.stageInTxn(0, 0, batch.HeaderScheduleID, "reminder-7", batch.HeaderScheduleDelay, "0")
+		n.commitIn(0)
+		n.idle()
+		n.wantVoid("a", "b")
 	}
 }
 
 func TestADeclarationThatContinuesAJobKeepsItsRuns(t *testing.T) {
-	n := startQueued(t, 2, metadata.ConfigScheduleReplaceJobs)
+	n := startQueued(t, 2)
 	n.sendAcked(0, "run", "chronos-schedule-every=1m", scheduleID)
 	n.advance(time.Minute)
 	n.sendAcked(1, "edited", "chronos-schedule-every=1m", scheduleID)
@@ -417,7 +416,9 @@ func TestAnOperatorsCancellationCanStayInOnePartition(t *testing.T) {
 	}
 	n.advance(time.Minute)
 	n.wantAll("a", "b")
-	n.wantVoid("b")
+	if void := n.voidJobs(true); !slices.Equal(void, []string{"b"}) {
+		t.Errorf("the cancelled jobs are %q", void)
+	}
 }
 
 func TestTheIDsOfJobsStayWithinTheirBudget(t *testing.T) {

@@ -26,6 +26,8 @@ func (m *Manager) ConfigOf(t *metadata.Topic) metadata.TopicConfig {
 	if t.Restore != nil {
 		c.HeldAt = t.Restore.TakenAt
 	}
+	c.RemembersJobs = m.store.Image().Supports(metadata.FeatureEndedJobs)
+	c.ReplacesJobs = c.ReplacesJobs || c.RemembersJobs
 	c.Remote.Generation = t.RemoteGeneration
 	if c.Remote.IsEnabled {
 		c.Remote.Area = metadata.RemoteArea(m.store.Image().ClusterID(), t)
@@ -145,6 +147,9 @@ func (m *Manager) planDefaults(
 	}
 	c := metadata.Command{SetDefaults: &metadata.SetDefaults{Set: set}}
 	next, _, err := metadata.Apply(image, c)
+	if err == nil {
+		err = metadata.CheckNewConfigs(image.Defaults(), next.Defaults())
+	}
 	if err != nil {
 		return nil, err
 	}

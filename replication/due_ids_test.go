@@ -12,7 +12,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/pending"
 )
@@ -98,7 +97,7 @@ func (n *node) jobs(isUnique bool) string {
 }
 
 func TestBatchingDecidesNoOutcome(t *testing.T) {
-	// With replace-jobs, a unique queue still gets all of these jobs, and keeps the first.
+	// A unique queue gets all of these jobs, and keeps the first.
 	for _, c := range []struct{ sent, jobs, replacing string }{
 		{"1 2 3", "1 2 3", "3"},
 		{"later 1 2", "1 2", "2"},
@@ -116,19 +115,14 @@ func TestBatchingDecidesNoOutcome(t *testing.T) {
 	} {
 		for name, way := range batchings {
 			t.Run(c.sent+"/"+name, func(t *testing.T) {
-				for _, configs := range [][]string{nil, {metadata.ConfigScheduleReplaceJobs}} {
-					n, want := startQueued(t, 2, configs...), c.jobs
-					n.sendAcked(0, "", "chronos-schedule-cancel=none")
-					n.sendAcked(1, "", "chronos-schedule-cancel=none")
-					n.setFloor(noneFinished)
-					n.sendAs(way, operations(c.sent))
-					n.advance(2 * time.Hour)
-					if configs != nil {
-						want = c.replacing
-					}
-					if got, unique := n.jobs(false), n.jobs(true); got != want || unique != c.jobs {
-						t.Errorf("%v: the jobs are %q and %q, want %q and %q", configs, got, unique, want, c.jobs)
-					}
+				n := startQueued(t, 2)
+				n.sendAcked(0, "", "chronos-schedule-cancel=none")
+				n.sendAcked(1, "", "chronos-schedule-cancel=none")
+				n.setFloor(noneFinished)
+				n.sendAs(way, operations(c.sent))
+				n.advance(2 * time.Hour)
+				if got, unique := n.jobs(false), n.jobs(true); got != c.replacing || unique != c.jobs {
+					t.Errorf("the jobs are %q and %q, want %q and %q", got, unique, c.replacing, c.jobs)
 				}
 			})
 		}
@@ -138,7 +132,7 @@ func TestBatchingDecidesNoOutcome(t *testing.T) {
 func TestADueRecordReplacesJobsBeforeARecurringOneOfItsBatch(t *testing.T) {
 	for _, partitions := range []int32{1, 2} {
 		for _, name := range []string{"one batch", "one transactional", "power cuts after pairs"} {
-			n := startQueued(t, partitions, metadata.ConfigScheduleReplaceJobs)
+			n := startQueued(t, partitions)
 			for index := range partitions {
 				n.sendAcked(index, "old", dueNow, "chronos-schedule-id=a")
 			}
@@ -169,7 +163,7 @@ func TestADueRecordIsPendingInAPausedTopic(t *testing.T) {
 
 // A producer that sends one ID again and again must not wait for a commit each time.
 func TestDueRecordsWithOneIDShareACommit(t *testing.T) {
-	n := startWide(t, 1)
+	n := startQueued(t, 1)
 	for i := range 3 {
 		_, err := n.try(n.lines(noProducer, operations(fmt.Sprint(i))...), nil)
 		n.noError(err)
@@ -179,6 +173,7 @@ func TestDueRecordsWithOneIDShareACommit(t *testing.T) {
 	n.open()
 	n.idle()
 	n.wantValues("0", "1", "2")
+	n.wantVoid("0", "1")
 	n.eachRecord(n.at(0), func(r batch.Record) {
 		if name := batch.ReadJobOptions(r).Name; string(name) != "a" {
 			t.Errorf("job %s has the ID %q", r.Value, name)

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/chronosdb/chronosdb/log/batch"
-	"github.com/chronosdb/chronosdb/replication/metadata"
 	"github.com/chronosdb/chronosdb/replication/partition"
 	"github.com/chronosdb/chronosdb/replication/progress"
 	"github.com/chronosdb/chronosdb/timer/entry"
@@ -52,7 +51,7 @@ func TestANewIDIsWrittenOnlyToItsPartition(t *testing.T) {
 	for name, lose := range losses {
 		for _, isPaused := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", paused: ", isPaused), func(t *testing.T) {
-				n := startQueued(t, partitions, metadata.ConfigScheduleReplaceJobs)
+				n := startQueued(t, partitions)
 				for i := range int32(partitions) {
 					n.sendAcked(i, fmt.Sprint("old-", i), dueNow, fmt.Sprint("chronos-schedule-id=old-", i))
 				}

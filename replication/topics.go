@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -44,7 +45,8 @@ func (m *Manager) ChangeConfigs(
 		c.SetConfigs = &metadata.SetConfigs{ID: id, Set: set}
 		next, _, err := metadata.Apply(image, c)
 		if err == nil {
-			err = m.checkChange(image, next, id)
+			err = cmp.Or(m.checkChange(image, next, id),
+				metadata.CheckNewConfigs(t.Configs, next.TopicByID(id).Configs))
 		}
 		turnsTieringOn := next.TopicByID(id).Config.Remote.IsEnabled && !t.Config.Remote.IsEnabled
 		if turnsTieringOn && t.MayHaveTwin {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/chronosdb/chronosdb/timer/entry"
 	"github.com/chronosdb/chronosdb/timer/index"
+	"github.com/chronosdb/chronosdb/timer/jobfloor"
 	"github.com/chronosdb/chronosdb/timer/staging"
 )
 
@@ -15,20 +16,58 @@ import (
 // rowBytesUsual estimates the size of a row in the index, for Pace.
 const rowBytesUsual = 64
 
+// rowNeeds decides which rows a cleaning pass keeps.
+type rowNeeds struct {
+	jobfloor.Passed
+	// Every due-now record below the staging offset dueNowFrom was delivered below partitionEnd.
+	dueNowFrom, partitionEnd Offset
+}
+
+func (s *Schedule) rowNeeds() rowNeeds {
+	s.needFloor()
+	n := rowNeeds{Passed: s.jobFloor.Passed(), dueNowFrom: Offset(s.dueNowFrom.Load())}
+	n.partitionEnd = s.partitionLog.End()
+	return n
+}
+
+// has reports whether a row may still void or revive a job, or keeps the ID of a dead one.
+func (n *rowNeeds) has(r *index.Row) bool {
+	switch {
+	case r.PinnedAt != 0 && int64(n.Settled.At-r.PinnedAt) <= n.PinMs:
+		return true
+	case n.Replays == nil: // Only the present groups count. Before the first query, that keeps all.
+		return r.At >= n.Settled.Staging
+	case r.Completed != nil && staging.BlockEnd(r.ID) > n.Replays.LogStart:
+		return true
+	}
+	isBounded := r.KeptFor.Compare(r.LastCutoff()) >= 0
+	return r.HasCutoff() && (n.HasUnpinned || !isBounded || r.KeptTo > n.Replays.LogStart)
+}
+
+// bound notes in a row where the jobs end that its cutoffs void, once all of them are delivered.
+// The row is kept until retention has passed them.
+func (n *rowNeeds) bound(r *index.Row) {
+	last := r.LastCutoff()
+	if n.Replays != nil && r.KeptFor.Compare(last) < 0 && last.Offset <= n.dueNowFrom {
+		r.KeptFor, r.KeptTo = last, n.partitionEnd
+	}
+}
+
 // repeatRows appends the rows that are still needed to the staging log.
 func (c *cleaner) repeatRows() error {
-	isNeeded, last, bytes := c.s.neededRows(), &c.s.cleaning.last, int64(0)
+	needs, last, bytes := c.s.rowNeeds(), &c.s.cleaning.last, int64(0)
 	var commands []staging.Command
 	err := c.s.eachRowPage(func(page []index.Row) (err error) {
 		commands = commands[:0]
 		for i := 0; i < len(page) && err == nil; i++ {
 			r := &page[i]
-			if !isNeeded(r) {
+			if !needs.has(r) {
 				continue
 			}
 			if r.PinnedAt != 0 { // The row may outlive that of a prefix.
 				r.Cutoffs, err = c.s.Cutoffs([]byte(r.ID))
 			}
+			needs.bound(r)
 			commands = appendRow(commands, r)
 		}
 		if err == nil && len(commands) > 0 {
@@ -52,11 +91,15 @@ func appendRow(commands []staging.Command, r *index.Row) []staging.Command {
 		{Op: staging.OpReplaceJobs, Key: entry.Key{Position: r.Replaced}},
 		{Op: staging.OpCancelJobsByPrefix, Key: entry.Key{Position: r.Prefixed}},
 		{Op: staging.OpPin, Key: entry.Key{Due: r.PinnedAt}},
+		{Op: staging.OpKeepRow, Key: entry.Key{Due: UnixMs(r.KeptTo), Position: r.KeptFor}},
 	} {
 		c.ID = []byte(r.ID)
 		if c.Key != (entry.Key{}) {
 			commands = append(commands, c)
 		}
+	}
+	if r.Completed != nil {
+		commands = append(commands, r.Completed.Command(r.ID))
 	}
 	return commands
 }

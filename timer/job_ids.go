@@ -1,8 +1,9 @@
 package timer
 
 import (
+	"slices"
+
 	"github.com/chronosdb/chronosdb/timer/idfilter"
-	"github.com/chronosdb/chronosdb/timer/index"
 	"github.com/chronosdb/chronosdb/timer/jobfloor"
 )
 
@@ -13,12 +14,16 @@ import (
 // Floor is what the coordinators of share groups have said about a partition.
 type Floor = jobfloor.Floor
 
+// Replays is the part of a Floor that concerns resets and later groups.
+type Replays = jobfloor.Replays
+
 // NoFloor is the floor of a partition that no share group reads.
 const NoFloor = jobfloor.None
 
 // forgetJobs returns to the state of a follower, which knows nothing.
 func (s *Schedule) forgetJobs() {
 	s.rows.forget()
+	s.completions.forget()
 	s.jobFloor.Forget()
 }
 
@@ -75,13 +80,40 @@ func (s *Schedule) noteJobs(hashes []uint64, end Offset) {
 // forgotten for lack of memory.
 func (s *Schedule) HasTooManyJobs() bool { return s.jobFloor.HasOverflowed() }
 
-// HasQueues returns false if no share group reads the partition or has a dead job from it.
+// HasQueues returns false if no share group has or may get a job from the partition.
 func (s *Schedule) HasQueues() bool {
 	if !s.o.HasQueues() {
 		return false
 	}
 	s.needFloor()
-	return s.rows.mayHavePins() || s.jobFloor.MayHaveGroups()
+	return s.rows.mayHavePins() || s.jobFloor.HasFloor()
+}
+
+// HasGroups returns false if no share group reads the partition now or has a dead job from it.
+func (s *Schedule) HasGroups() bool { return s.jobFloor.MayHaveGroups() || s.rows.mayHavePins() }
+
+// HasForgottenJobs reports whether the partition has no share group, and its first one could get
+// jobs that MayHaveJob denies.
+func (s *Schedule) HasForgottenJobs() bool { return s.jobFloor.HasForgotten() }
+
+// MayHaveJobs returns the ascending indexes of the hashes for which MayHaveJob is true. It is
+// several times faster than single calls.
+func (s *Schedule) MayHaveJobs(hashes []uint64) []int {
+	if len(hashes) == 0 {
+		return nil
+	}
+	found := s.jobFloor.Matches(hashes)
+	if len(found) == len(hashes) {
+		return found
+	}
+	if pinned := s.rows.matchPins(hashes); len(pinned) > 0 {
+		before := len(found)
+		found = slices.Compact(slices.Sorted(slices.Values(append(found, pinned...))))
+		if s.limits.Paths != nil {
+			s.limits.Paths.NeededPins.Add(int64(len(found) - before))
+		}
+	}
+	return found
 }
 
 // MayHaveJob returns false if no share group has an unfinished or dead job with the hashed ID. Only
@@ -115,14 +147,5 @@ func (s *Schedule) BeginFloor() (finish func(Floor)) {
 			s.needFloor()
 		}
 		s.wakeForJobIDs()
-	}
-}
-
-// neededRows returns a test of whether a row may still void a job, or keeps the ID of a dead one.
-func (s *Schedule) neededRows() func(r *index.Row) bool {
-	s.needFloor()
-	settled, pinMs := s.jobFloor.Settled()
-	return func(r *index.Row) bool {
-		return r.At >= settled.Staging || r.PinnedAt != 0 && int64(settled.At-r.PinnedAt) <= pinMs
 	}
 }

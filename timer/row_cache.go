@@ -17,7 +17,8 @@ const risenMax = 65_536
 // may have a row.
 type rows struct {
 	// end is the staging offset after the last batch with a cutoff that this leader has appended.
-	end atomic.Int64
+	// unfencedEnd is the same for the cutoffs whose IDs are not in the fence.
+	end, unfencedEnd atomic.Int64
 
 	mu struct {
 		lockorder.Mutex[lockorder.Leaf]
@@ -29,7 +30,10 @@ type rows struct {
 
 func (r *rows) expect(end Offset)   { raise(&r.end, end) }
 func (r *rows) expectedEnd() Offset { return Offset(r.end.Load()) }
-func (r *rows) expectNone()         { r.end.Store(0) }
+func (r *rows) expectNone() {
+	r.end.Store(0)
+	r.unfencedEnd.Store(0)
+}
 
 // forget discards the summary, and supersedes one that is being built.
 func (r *rows) forget() {
@@ -127,6 +131,21 @@ func (r *rows) mayHavePin(hash uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.ready == nil || r.mu.ready.pins.HasHash(hash)
+}
+
+// matchPins returns the indexes of the hashes for which mayHavePin is true.
+func (r *rows) matchPins(hashes []uint64) (found []int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.ready != nil && !r.mu.ready.hasPins {
+		return nil
+	}
+	for i, hash := range hashes {
+		if r.mu.ready == nil || r.mu.ready.pins.HasHash(hash) {
+			found = append(found, i)
+		}
+	}
+	return found
 }
 
 // appendLengths appends the lengths of the beginnings of id that may have a row with a cutoff.

@@ -34,6 +34,12 @@ func (ap *applier) changeRow(c *staging.Command, at Offset) (err error) {
 	if c.Op.VoidsByID() {
 		id = string(batch.WithoutQuotes(c.ID)) // A delivery has the ID in this form.
 	}
+	var completed *staging.Completions
+	if c.Op == staging.OpCompleteJobs {
+		if id, completed, err = c.Completions(); err != nil {
+			return err
+		}
+	}
 	r, ok := ap.rows[id]
 	if !ok {
 		if r, err = ap.index.Row(ap.p, id); err != nil {
@@ -46,9 +52,14 @@ func (ap *applier) changeRow(c *staging.Command, at Offset) (err error) {
 	} else if c.Op == staging.OpCancelJobsByPrefix {
 		cutoff = &r.Prefixed
 	}
-	if c.Op == staging.OpPin {
+	switch {
+	case c.Op == staging.OpPin:
 		r.PinnedAt = max(r.PinnedAt, c.Key.Due)
-	} else if cutoff.Compare(c.Key.Position) < 0 {
+	case c.Op == staging.OpKeepRow:
+		r.KeptFor, r.KeptTo = entry.Later(r.KeptFor, c.Key.Position), max(r.KeptTo, Offset(c.Key.Due))
+	case c.Op == staging.OpCompleteJobs:
+		r.Completed = r.Completed.With(completed)
+	case cutoff.Compare(c.Key.Position) < 0:
 		*cutoff, r.HasRisen = c.Key.Position, true
 	}
 	r.At = max(r.At, at)
@@ -62,6 +73,7 @@ func (s *Schedule) TakeRisen() Risen { return s.rows.takeRisen() }
 // noteRows is called after a leader's index has stored rows, and before it reports that progress.
 func (s *Schedule) noteRows(changed []index.Row) {
 	hasRisen := s.rows.addChanged(changed)
+	s.completions.forgetStored(changed)
 	s.needFloor()
 	if hasRisen {
 		s.o.OnCutoffs()
@@ -118,6 +130,12 @@ func (s *Schedule) readRows(isStale bool) {
 // called under the lock of the append.
 func (s *Schedule) ExpectCutoffs(end Offset) { s.rows.expect(end) }
 
+// ExpectUnfencedCutoffs is ExpectCutoffs for a batch whose IDs are not in the fence.
+func (s *Schedule) ExpectUnfencedCutoffs(end Offset) {
+	raise(&s.rows.unfencedEnd, end)
+	s.rows.expect(end)
+}
+
 func (s *Schedule) hasUnappliedCutoffs() bool { return !s.hasApplied(s.rows.expectedEnd()) }
 
 // HasCutoffs returns false if no delivered record is void.
@@ -135,7 +153,7 @@ func (s *Schedule) IsCurrentFor(id []byte) bool {
 		return !isRecovering
 	}
 	_, isFenced := s.fence.blocked(idfilter.HashBytes(id))
-	return !isFenced
+	return !isFenced && s.hasApplied(Offset(s.rows.unfencedEnd.Load()))
 }
 
 // Cutoffs returns the cutoffs that the index has for a delivered schedule ID. It may read the disk.

@@ -143,7 +143,7 @@ func TestACommandCancelsJobsInEveryState(t *testing.T) {
 // The leader pauses between two rounds of tidying, so most of these histories come before its next one.
 func TestHistoryShowsAWithdrawalAtOnce(t *testing.T) {
 	s := newQueueSession(t)
-	s.expect("queue create mails --replace-jobs --backoff 1h")
+	s.expect("queue create mails --backoff 1h")
 	const post = "POST /v1/queues/mails/records "
 	for i := range 8 {
 		id, withdrawal, want := fmt.Sprint("invoice-", i), `{"schedule":{"cancel":%q}}`, "cancelled"

@@ -94,7 +94,7 @@ func TestCopiedHeadersGiveADeadJobNoID(t *testing.T) {
 	testenv.Slow(t)
 	for _, copies := range []string{"true", "false"} {
 		s := newQueueSession(t)
-		s.expect("queue create mails --partitions 1 --replace-jobs",
+		s.expect("queue create mails --partitions 1",
 			"share config mails --config errors.deadletterqueue.copy.record.enable="+copies)
 		s.kill("mails", `{"value":"v","headers":[{"name":"chronos-job-name","value":"a"},`+
 			`{"name":"chronos-position","value":"0.0.0"},{"name":"chronos-job-deadline","value":"1"}]}`)
@@ -112,7 +112,7 @@ func TestHistoryAgreesWithTheListOfDeadJobs(t *testing.T) {
 	testenv.Slow(t)
 	const history = "GET /v1/schedules/history?id="
 	s := newQueueSession(t)
-	s.expect("queue create mails --partitions 1 --replace-jobs")
+	s.expect("queue create mails --partitions 1")
 	for _, id := range []string{"replaced", "dropped"} {
 		s.kill("mails", `{"value":"v","schedule":{"id":"`+id+`"}}`)
 		s.await("GET /v1/shares/mails/jobs?id="+id, "dead_letter")
@@ -126,13 +126,14 @@ func TestHistoryAgreesWithTheListOfDeadJobs(t *testing.T) {
 	s.wantOutput("queue retry mails --id dropped", "no longer among the queue's dead jobs")
 }
 
-// The group other is behind, so the partition stores the cutoff. It might as well have had none.
+// The group other is behind, and obeys the cancellations.
 func TestARevivedJobReachesAllGroupsDespiteAStoredCutoff(t *testing.T) {
 	for _, copies := range []string{"true", "false"} {
 		s := newReplaySession(t)
 		s.expect("queue create mails --partitions 1 --attempts 1", "queue create mails --group other --attempts 1",
 			"share config other --config errors.deadletterqueue.copy.record.enable="+copies)
 		s.put("revived", "cancelled")
+		s.settle("mails", "complete", "revived", "cancelled")
 		s.cancel("revived", "cancelled")
 		s.reset("--to-earliest")
 		s.settle("mails", "fail", "revived", "cancelled")

@@ -71,37 +71,6 @@ func TestInterfacesWarnOfAUsedRun(t *testing.T) {
 	})
 }
 
-func TestARecordThatDoesNotPostponeItsJobGetsAWarning(t *testing.T) {
-	const put = "schedule put -t NAME --id a --value v --in "
-	const later = `POST /v1/topics/NAME/records {"value":"v","schedule":{"id":"a","in":"1h"}}`
-	waiting := func(flags string, more ...string) []string {
-		return append([]string{"queue create NAME --partitions 1 " + flags, put + "0s", "consume NAME -n 1"}, more...)
-	}
-	warns := interfaceOutcome{warnings: []string{`"a" waits in queue "NAME", and still runs`}}
-	compareInterfaces(t, []interfaceCase{
-		{name: "waiting", given: waiting(""), command: put + "30s", http: later, want: warns},
-		{name: "produce", given: waiting(""), command: "produce NAME -H chronos-schedule-id=a --in 1h <<< v", want: warns},
-		{
-			name: "moved by ID", given: waiting("", later), command: "schedule move -t NAME --id a --in 2h", want: warns,
-			http: `POST /v1/schedules/move {"topic":"NAME","id":"a","in":"2h"}`,
-		},
-		{
-			name: "moved by position", given: waiting("", later), command: "schedule move NAME 0 0.1.0 --in 2h", want: warns,
-			http: `POST /v1/schedules/NAME/0/0.1.0/move {"in":"2h"}`,
-		},
-		{name: "moved forward", given: waiting("", later), command: "schedule move -t NAME --id a --in 10m"},
-		{name: "replaced", given: waiting("--replace-jobs"), command: put + "1h", http: later},
-		{name: "cancelled", given: waiting("", "schedule cancel -t NAME --id a"), command: put + "1h", http: later},
-		{
-			name: "running", given: waiting("", `POST /v1/shares/NAME/receive {"wait":"30s"}`), command: put + "1h",
-			http: later,
-		},
-		{name: "other ID", given: waiting(""), http: strings.Replace(later, `"a"`, `"b"`, 1)},
-		{name: "recurring", given: waiting(""), http: strings.Replace(later, `"in"`, `"every"`, 1)},
-		{name: "second job", given: waiting(""), command: put + "0s", http: strings.Replace(later, "1h", "0s", 1)},
-	})
-}
-
 func TestNamesThatUsersGuess(t *testing.T) {
 	running := startInProcess(t)
 	s := &interfaceSession{t, running.KafkaAddr().String(), running.HTTPAddr().String(), "mails"}

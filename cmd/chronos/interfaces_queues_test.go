@@ -101,70 +101,28 @@ func TestInterfacesAgreeOnUpdatingAQueue(t *testing.T) {
 	})
 }
 
-func TestInterfacesAgreeOnReplacingJobs(t *testing.T) {
-	testenv.Slow(t)
-	described := func(s *interfaceSession, _ interfaceReply) string {
-		_, rest, _ := strings.Cut(s.must("queue describe NAME"), "\nreplace-jobs: ")
-		line, _, _ := strings.Cut(rest, "\n")
-		return s.unnamed(line)
-	}
+func TestInterfacesAgreeThatReplacementCannotBeTurnedOff(t *testing.T) {
 	const config = metadata.ConfigScheduleReplaceJobs
-	on, plain := interfaceOutcome{state: "NAME"}, []string{"queue create NAME --partitions 1"}
-	replacing := []string{"queue create NAME --partitions 1 --replace-jobs"}
-	ignored := interfaceOutcome{
-		state: "NAME (ignored, because the queue is unique)", warnings: []string{"a unique queue ignores " + config},
-	}
-	cases := []interfaceCase{
+	refused := interfaceOutcome{refusal: "always replaces the earlier jobs"}
+	compareInterfaces(t, []interfaceCase{
 		{
-			name: "default", command: "queue create NAME", http: `POST /v1/queues {"name":"NAME"}`, apply: "queues: [NAME]",
-		},
-		{
-			name: "new queue", want: on,
-			command: "queue create NAME --replace-jobs",
-			http:    `POST /v1/queues {"name":"NAME","replace_jobs":true}`,
-			apply:   "queues: [{name: NAME, replace_jobs: true}]",
-		},
-		{
-			name: "existing topic", given: []string{"topic create NAME --partitions 6"}, want: on,
-			command: "queue create NAME --replace-jobs",
-			http:    `POST /v1/queues {"name":"NAME","replace_jobs":true}`,
-			apply:   "queues: [{name: NAME, replace-jobs: true}]",
-		},
-		{
-			name: "existing queue", given: plain, want: interfaceOutcome{refusal: "conflict"},
-			command:     "queue create NAME --replace-jobs",
-			http:        `POST /v1/queues {"name":"NAME","replace_jobs":true}`,
-			apply:       "queues: [{name: NAME, replace_jobs: true}]",
-			differences: map[string]interfaceOutcome{"apply": {state: "NAME", because: "a file replaces values"}},
-		},
-		{
-			name: "turned off", given: replacing,
-			command: "topic alter NAME --default " + config,
-			apply:   "queues: [{name: NAME, replace_jobs: false}]",
-		},
-		{
-			name: "new unique queue", want: ignored,
+			name:    "as the libraries of 0.6.0 send it",
 			command: "queue create NAME --replace-jobs --unique",
 			http:    `POST /v1/queues {"name":"NAME","replace_jobs":true,"unique":true}`,
 			apply:   "queues: [{name: NAME, replace_jobs: true, unique: true}]",
 		},
 		{
-			name: "made unique", given: replacing, want: ignored,
-			command: "share config NAME --config chronos.share.unique.enable=true",
-			http:    `POST /v1/shares/NAME/limits {"unique":true}`,
-			apply:   "queues: [{name: NAME, unique: true, replace_jobs: true}]",
+			name: "queue", want: refused,
+			command: "queue create NAME --replace-jobs=false",
+			http:    `POST /v1/queues {"name":"NAME","replace_jobs":false}`,
+			apply:   "queues: [{name: NAME, replace_jobs: false}]",
 		},
+		{name: "new topic", want: refused, command: "topic create NAME --config " + config + "=false"},
 		{
-			name: "topic of a unique queue", given: []string{"queue create NAME --unique"}, want: ignored,
-			command: "topic alter NAME --config " + config + "=TRUE",
-			apply: "topics: [{name: NAME, config: [cleanup.policy=delete, chronos.share.retention.wait=true, " +
-				config + "=true]}]",
+			name: "topic", given: []string{"topic create NAME"}, want: refused,
+			command: "topic alter NAME --config " + config + "=FALSE",
 		},
-	}
-	for i := range cases {
-		cases[i].state = described
-	}
-	compareInterfaces(t, cases)
+	})
 }
 
 func TestInterfacesAgreeOnQueueWarnings(t *testing.T) {

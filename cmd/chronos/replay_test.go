@@ -4,8 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -97,57 +96,133 @@ func (s *replaySession) says(line, text string) bool {
 	return strings.Contains(s.Text.String(), text)
 }
 
-// reset reports whether a reset of the group mails warns of cancelled jobs.
-func (s *replaySession) reset(flags string) bool {
-	return s.says("share reset mails --http "+s.server.http+" "+flags, revives)
+func (s *replaySession) reset(flags string) {
+	s.expect("share reset mails --http " + s.server.http + " " + flags)
 }
 
-const revives = "including any jobs that were cancelled"
-
-func TestAResetReplaysCancelledJobsAndObeysLaterCancellations(t *testing.T) {
-	s := newReplaySession(t)
-	s.expect("queue create mails --partitions 1", "queue create mails --group other")
-	s.put("a", "b", "c")
-	s.cancel("a")
-	s.settle("mails", "complete", "b", "c")
-	s.cancel("b") // The other group makes the partition store this cutoff.
-	if s.reset("--to-latest") || !s.reset("--to-earliest --dry-run") || !s.reset("--to-earliest") {
-		t.Errorf("only a reset that replays records must warn:\n%s", s.Text.String())
+// send adds a job with the ID x for each value.
+func (s *replaySession) send(values ...string) {
+	for _, value := range values {
+		s.call(`POST /v1/topics/mails/records {"value":"` + value + `","schedule":{"id":"x"}}`)
 	}
-	s.cancel("c")
-	s.crash()
-	s.await("GET /v1/shares/mails/jobs?id=a", `"state":"ready"`)
-	s.settle("mails", "complete", "a", "b")
-	s.settle("other", "complete")
 }
 
-// A cancelled extra run is such a record, but only a race with the pause can make one.
-func TestADueRecordThatAPauseHoldsCountsAsReplayed(t *testing.T) {
+// take starts the next job of the group mails, and returns the body that settles it.
+func (s *replaySession) take() string {
+	s.test.Helper()
+	got := s.call(`POST /v1/shares/mails/receive {"max":1,"wait":"20s"}`)
+	receipt := regexp.MustCompile(`"receipt":"[^"]+"`).FindString(got)
+	if receipt == "" {
+		s.test.Fatalf("the worker gets %s", got)
+	}
+	return "{" + receipt + "}"
+}
+
+func TestAResetReplaysOnlyTheEndedJobsThatWereCompleted(t *testing.T) {
+	for _, history := range []string{"604800000", "0"} {
+		s := newReplaySession(t)
+		s.expect("queue create mails --partitions 1", "queue create mails --group other",
+			"topic alter mails --config chronos.schedule.history.ms="+history)
+		s.put("a", "b", "c")
+		s.cancel("a")
+		s.send("replaced", "completed")
+		s.settle("mails", "complete", "b", "c", "completed")
+		s.cancel("b")
+		s.send("replaced later", "last")
+		s.reset("--to-earliest")
+		s.cancel("c")
+		s.server.stop(t, syscall.SIGTERM)
+		s.queueSession = newQueueSessionIn(t, s.dir)
+		s.await("GET /v1/shares/mails/jobs?id=b", `"state":"ready"`)
+		if got := s.call("GET /v1/shares/mails/jobs?id=a"); strings.Contains(got, `"state"`) {
+			t.Errorf("the list has the cancelled job: %s", got)
+		}
+		s.settle("mails", "complete", "b", "completed", "last")
+		s.settle("other", "complete", "last")
+	}
+}
+
+func TestAResetLeavesOutAJobThatWasEndedAfterTheQueueHadPassedIt(t *testing.T) {
 	s := newReplaySession(t)
 	s.expect("queue create mails --partitions 1")
-	const create = "queue create mails --group later --dry-run"
-	s.await("POST /v1/topics/mails/pause", "200 ")
-	if s.reset("--to-latest") || s.says(create, revives) {
-		t.Errorf("a pause that holds nothing causes a warning:\n%s", s.Text.String())
-	}
-	s.put("held")
-	if !s.reset("--to-latest") || !s.says(create, revives) {
-		t.Errorf("the warning is missing:\n%s", s.Text.String())
+	s.put("cancelled", "kept")
+	s.send("replaced")
+	s.reset("--to-latest")
+	s.crash() // The leader forgets where the queue had started.
+	s.settle("mails", "complete")
+	s.cancel("cancelled")
+	s.send("new")
+	s.reset("--to-earliest")
+	s.settle("mails", "complete", "kept", "new")
+}
+
+func TestAFirstQueueLeavesOutEndedJobs(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		s := newReplaySession(t)
+		s.expect("topic create mails --partitions 3")
+		add := func(partition int, id, value, in string) {
+			s.call(fmt.Sprintf(`POST /v1/topics/mails/records {"partition":%d,"value":%q,"schedule":{"id":%q,"in":%q}}`,
+				partition, value, id, in))
+		}
+		for _, id := range []string{"header", "command", "prefix-1", "postponed", "moved", "twice", "kept"} {
+			add(0, id, id, "0s")
+		}
+		if crashes {
+			s.crash()
+		}
+		s.call(`POST /v1/topics/mails/records {"partition":1,"schedule":{"cancel":"header"}}`)
+		s.call(`POST /v1/schedules/cancel {"topic":"mails","id":"command"}`)
+		s.call(`POST /v1/schedules/cancel {"topic":"mails","id_prefix":"prefix-"}`)
+		add(0, "postponed", "later", "1h")
+		add(2, "moved", "later", "1h")
+		add(1, "twice", "later", "1h")
+		s.cancel("twice")
+		if crashes {
+			s.crash()
+		}
+		s.expect("queue create mails")
+		if got := s.poll("mails", "complete"); !slices.Equal(got, []string{"kept"}) {
+			t.Errorf("with crashes: %v; the queue runs %q", crashes, got)
+		}
 	}
 }
 
-func TestALaterQueueReplaysCancelledJobs(t *testing.T) {
+func TestALaterQueueLeavesOutEndedJobs(t *testing.T) {
 	s := newReplaySession(t)
-	if s.says("queue create mails --partitions 1", revives) {
-		t.Error("a queue without records warns")
-	}
-	s.put("a", "b")
-	s.cancel("a")
-	if !s.says("queue create mails --group later", revives) || s.says("queue create mails --group later", revives) {
-		t.Error("only the creation of the later queue must warn")
-	}
+	s.expect("queue create mails --partitions 1 --attempts 1")
+	s.put("dead")
+	s.settle("mails", "fail", "dead")
+	s.put("a", "b", "c")
+	s.cancel("a", "dead")
+	s.expect("queue create mails --group later")
 	s.cancel("b")
-	s.settle("later", "complete", "a")
+	s.settle("later", "complete", "c")
+}
+
+func TestAReplacementSparesOnlyARunningJob(t *testing.T) {
+	const fail = "POST /v1/shares/mails/fail "
+	s := newReplaySession(t)
+	s.expect("queue create mails --partitions 1 --attempts 2 --backoff 1h", "queue create mails --group other")
+	later := func() { s.call(`POST /v1/topics/mails/records {"value":"later","schedule":{"id":"x","in":"1h"}}`) }
+	s.send("running")
+	receipt := s.take()
+	later()
+	s.call(fail + receipt)
+	s.crash()
+	s.settle("other", "complete")
+	s.settle("mails", "complete")
+	s.wantOutput("queue retry mails --id x", "1 job")
+	receipt = s.take()
+	later()
+	s.crash() // The lease outlasts its leader.
+	s.call(fail + receipt)
+	s.await("GET /v1/shares/mails/jobs?id=x", "dead_letter")
+	s.wantOutput("queue redrive mails", "redriven: 1 record")
+	s.call(fail + s.take())
+	s.await("GET /v1/shares/mails/jobs?id=x", `"attempts":1`)
+	later() // Now it waits for its retry.
+	s.expect("queue retry mails --all")
+	s.settle("mails", "complete")
 }
 
 // overtakenCluster lets another client act just before the request that sets a group's start offsets.
@@ -197,7 +272,7 @@ func (s *replaySession) heartbeat(group string, epoch int32) {
 	}
 }
 
-func TestAGroupObeysEveryCancellationAfterItsFirstJoin(t *testing.T) {
+func TestAGroupObeysEveryCancellationAroundItsFirstJoin(t *testing.T) {
 	for _, hasOtherQueue := range []bool{false, true} { // That one makes the partition store all cutoffs.
 		s := newReplaySession(t)
 		if hasOtherQueue {
@@ -214,7 +289,7 @@ func TestAGroupObeysEveryCancellationAfterItsFirstJoin(t *testing.T) {
 		s.cancel("between")
 		s.heartbeat("later", share.JoinEpoch)
 		s.crash()
-		s.settle("later", "complete", "before", "kept")
+		s.settle("later", "complete", "kept")
 	}
 }
 
@@ -244,54 +319,19 @@ func TestARejoinRevivesNoJobOfATopicThatIsNewerThanTheFirstJoin(t *testing.T) {
 	s.settle("mails", "complete", "kept")
 }
 
-func TestApplyWarnsOfTheJobsThatANewQueueRevives(t *testing.T) {
-	s, file := newReplaySession(t), filepath.Join(t.TempDir(), "chronos.yaml")
-	if err := os.WriteFile(file, []byte("queues: [{name: mails, partitions: 1}]"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s.expect("topic create mails --partitions 1")
-	s.put("a")
-	s.cancel("a")
-	line := "apply --bootstrap " + s.Addr + " --http " + s.server.http + " -f " + file
-	if !s.says(line+" --dry-run", revives) || !s.says(line, revives) || s.says(line, revives) {
-		t.Errorf("only the dry run and the creation must warn:\n%s", s.Text.String())
-	}
-	s.settle("mails", "complete", "a")
-}
-
-func TestAUniqueQueueThatReplaysWarnsOfDuplicatesAndItsRemedyWorks(t *testing.T) {
-	const drops = "may drop later jobs with their IDs as duplicates"
+func TestAUniqueQueueKeepsTheSuccessorOfACancelledJob(t *testing.T) {
 	s := newReplaySession(t)
 	s.expect("topic create mails --partitions 1")
-	send := func(value string) {
-		s.call(`POST /v1/topics/mails/records {"value":"` + value + `","schedule":{"id":"x"}}`)
-	}
-	send("first")
+	s.send("first", "duplicate")
 	s.cancel("x")
-	send("second")
-	if s.says("queue create mails --group plain", drops) || !s.says("queue create mails --unique", drops) ||
-		!s.says("share reset mails --to-earliest --http "+s.server.http, drops) {
-		t.Errorf("only a unique queue must warn of duplicates:\n%s", s.Text.String())
-	}
-	s.cancel("x")
-	send("resent")
-	s.settle("mails", "complete", "resent")
-}
-
-func TestAResetOfAUniqueQueueKeepsTheSuccessorOfACancelledJob(t *testing.T) {
-	s := newReplaySession(t)
+	s.send("second", "duplicate")
 	s.expect("queue create mails --unique")
-	send := func(values ...string) {
-		for _, value := range values {
-			s.call(`POST /v1/topics/mails/records {"value":"` + value + `","schedule":{"id":"x"}}`)
-		}
-	}
-	send("first", "duplicate")
+	s.settle("mails", "complete", "second")
 	s.cancel("x")
-	send("second", "duplicate")
+	s.send("third")
 	s.reset("--to-earliest")
-	for _, want := range []string{"first", "second"} { // They run one at a time.
-		if got := s.poll("mails", "complete"); !slices.Equal(got, []string{want}) {
+	for _, want := range []string{"second", "third"} { // They run one at a time.
+		if got := slices.DeleteFunc(s.poll("mails", "complete"), isEnd); !slices.Equal(got, []string{want}) {
 			t.Fatalf("the worker gets %q, want %q", got, want)
 		}
 	}
@@ -302,6 +342,7 @@ func TestADeadJobKeepsItsBaseline(t *testing.T) {
 	s := newReplaySession(t)
 	s.expect("queue create mails --partitions 1 --attempts 1")
 	s.put("revived", "cancelled")
+	s.settle("mails", "complete", "revived", "cancelled")
 	s.cancel("revived", "cancelled")
 	s.reset("--to-earliest")
 	s.settle("mails", "fail", "revived", "cancelled")

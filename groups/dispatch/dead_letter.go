@@ -11,6 +11,7 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/batch"
+	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
 // This file writes failed records to the dead-letter topic. A queue is the state of one partition
@@ -40,6 +41,8 @@ type deadLetterTask struct {
 	dead     []ledger.Dead
 	worker   string // see queue.worker
 	reasons  reasons
+	// spared has the replacement that each spared job has outlived. Its dead letter ignores that too.
+	spared map[batch.Offset]entry.Position
 }
 
 // deadLetterLoop writes dead letters for the queue's dead records, which were rejected or have
@@ -240,7 +243,7 @@ func (w *letterBuilder) add(j deadletter.Job, omitted string) {
 	l := deadletter.Letter{
 		Group: w.g.id, Topic: w.q.log.Topic(), Partition: p.Index, Offset: d.Offset, Count: d.Count,
 		Message: deadletter.Exhausted, Omitted: omitted, TopicID: deadletter.TopicID(p.Topic),
-		Baseline: w.q.baseline,
+		Baseline: entry.Later(w.q.baseline, w.spared[d.Offset]),
 	}
 	l.Reason, _ = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)
 	if d.Phase == share.Rejected {

@@ -338,10 +338,10 @@ type readPlan struct {
 	tagsFrom, tagsEnd batch.Offset
 	// cutoffs, if set, is called for each record with a schedule ID. See withCutoffs.
 	cutoffs    func(offset batch.Offset, id []byte) (entry.Cutoffs, error)
-	baseline   entry.Position // the group ignores the cutoffs up to here
-	isAhead    bool           // see planAheadLocked
-	isForNames bool           // see planNamesLocked
-	isScan     bool           // see scanner
+	replay     Replay
+	isAhead    bool // see planAheadLocked
+	isForNames bool // see planNamesLocked
+	isScan     bool // see scanner
 }
 
 // plan returns the next read of q, or false if there is nothing more to read.

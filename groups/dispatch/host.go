@@ -100,6 +100,12 @@ type ScheduleIDs interface {
 	// Find returns the ascending offsets, from one on, of the records that may have one of the IDs. It
 	// misses none, and waits for remote storage.
 	Find(ctx context.Context, ids [][]byte, from batch.Offset) ([]batch.Offset, error)
+	// Complete notes that a group has accepted the records from first to last. It does not block, and
+	// returns true if that has to be stored, which the next AppendNotes does.
+	Complete(first, last batch.Offset) (mustStore bool)
+	// IsCompleted reports whether any group has accepted a record. It is valid after Cutoffs has
+	// succeeded, and may read the disk.
+	IsCompleted(offset batch.Offset) (bool, error)
 	// Confirm asks whether this broker still leads the partition, because a successor could have
 	// accepted a cancellation. It returns nil if there is no need to ask.
 	Confirm() Confirmation

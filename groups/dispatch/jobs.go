@@ -44,6 +44,8 @@ type Job struct {
 	Failure string `json:"Failure"`
 	// FailedAt is the time of that failure, or 0 if it has left no event.
 	FailedAt clock.UnixMs `json:"FailedAt,omitempty"`
+	// SparedBelow is share.Span.SparedBelow. Only the leader needs it.
+	SparedBelow batch.Offset `json:"-"`
 }
 
 // JobQuery selects up to Limit jobs from offset From on. Empty States selects all states.
@@ -120,6 +122,7 @@ func (g *group) jobsLocked(q *queue, query JobQuery) JobPage {
 			continue
 		}
 		j := Job{State: jobs.State, Attempts: jobs.Attempts, NextAttempt: jobs.NextAttempt}
+		j.SparedBelow = jobs.SparedBelow
 		if jobs.State == ledger.JobAcquired {
 			j.Member, j.LockEnd = members[jobs.Owner], at.Now+clock.UnixMs(jobs.LockLeft.Milliseconds())
 		}

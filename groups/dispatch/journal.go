@@ -51,6 +51,9 @@ type journal struct {
 type backlog struct {
 	older, recent        *eventSet
 	isWriting, isFailing bool
+	// keepsEvents means that the topic has no history, so that the events stay here. Its writes have
+	// only the partition's completed jobs. hasCompleted asks for one, and isCompleting lasts for it.
+	keepsEvents, hasCompleted, isCompleting bool
 	// endWait, if not nil, ends the current noteInterval.
 	endWait context.CancelFunc
 	latest  source // of the last event
@@ -83,15 +86,21 @@ func (s *eventSet) size() int64 {
 func (d *Dispatcher) record(
 	groupID string, p share.Partition, log Log, by author, events []ledger.Event,
 ) {
-	storesNotes := log.StoresNotes()
+	storesNotes, hasCompleted := log.StoresNotes(), false
+	for i := range events {
+		if e := &events[i]; e.Kind == ledger.EventAccepted {
+			hasCompleted = log.Complete(e.First, e.Last)
+		}
+	}
 	if !storesNotes || !log.HasSchedule() { // No job has a history, so only the reasons are of use.
 		events = slices.DeleteFunc(events,
 			func(e ledger.Event) bool { return e.Text == "" || !e.Kind.IsOfAttempt() })
 	}
-	if len(events) == 0 {
+	if len(events) == 0 && !hasCompleted {
 		return
 	}
-	starts, lost := d.journal.add(p, source{groupID, log.Topic()}, by, events, storesNotes)
+	from := source{groupID, log.Topic()}
+	starts, lost := d.journal.add(p, from, by, events, storesNotes, hasCompleted)
 	if starts {
 		d.tasks.Go(func() { d.noteLoop(p) })
 	}
@@ -102,7 +111,7 @@ func (d *Dispatcher) record(
 
 // add reports whether the caller has to start noteLoop, and what the memory limit has cost.
 func (j *journal) add(
-	p share.Partition, from source, by author, events []ledger.Event, writes bool,
+	p share.Partition, from source, by author, events []ledger.Event, writes, hasCompleted bool,
 ) (starts bool, lost []loss) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -112,7 +121,8 @@ func (j *journal) add(
 		j.backlogs[p] = b
 	}
 	b.latest = from
-	if b.recent == nil {
+	b.keepsEvents, b.hasCompleted = !writes, b.hasCompleted || hasCompleted
+	if b.recent == nil && len(events) > 0 {
 		b.recent = &eventSet{byKey: map[int64][]event{}}
 	}
 	for _, e := range events {
@@ -125,12 +135,12 @@ func (j *journal) add(
 			j.bytes += e.Bytes() + eventOverhead
 		}
 	}
-	if b.recent.bytes*int64(len(j.backlogs)) > journalBytesMax/4 {
+	if b.recent.size()*int64(len(j.backlogs)) > journalBytesMax/4 {
 		b.hurry() // Waiting must not cost events.
 	}
-	starts = writes && !b.isWriting
-	b.isWriting = b.isWriting || writes
-	if b.older == nil && b.recent.bytes > journalBytesMax/2 {
+	starts = (writes || hasCompleted) && !b.isWriting
+	b.isWriting = b.isWriting || starts
+	if b.older == nil && b.recent.size() > journalBytesMax/2 {
 		j.shiftLocked(b) // The limit must not cost the latest events.
 	}
 	for j.bytes > journalBytesMax {
@@ -157,7 +167,7 @@ func (j *journal) forgetLocked() (l loss) {
 		}
 	}
 	b := j.backlogs[largest]
-	if b.older != nil && b.isWriting {
+	if b.older != nil && !b.keepsEvents {
 		l = loss{largest, b.latest, b.older.span}
 	}
 	j.shiftLocked(b)
@@ -172,14 +182,20 @@ func (j *journal) next(p share.Partition, endWait context.CancelFunc) *eventSet 
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	b := j.backlogs[p]
-	b.endWait = endWait
+	b.endWait, b.isCompleting, b.hasCompleted = endWait, b.hasCompleted, false
 	if b.older == nil {
 		j.shiftLocked(b)
 	}
-	if b.older == nil {
+	switch {
+	case b.older != nil && !b.keepsEvents:
+		return b.older
+	case b.isCompleting:
+		return &eventSet{}
+	case b.older == nil:
 		delete(j.backlogs, p)
 	}
-	return b.older
+	b.isWriting = false
+	return nil
 }
 
 // finish removes the result of next, unless it has to be written again.
@@ -187,7 +203,8 @@ func (j *journal) finish(p share.Partition, s *eventSet, hasFailed bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	b := j.backlogs[p]
-	b.isFailing = hasFailed
+	b.hasCompleted = b.hasCompleted || b.isCompleting && hasFailed
+	b.isFailing, b.isCompleting = hasFailed, false
 	if !hasFailed && b.older == s {
 		j.bytes, b.older = j.bytes-s.bytes, nil
 	}
@@ -275,7 +292,8 @@ func (j *journal) isWriting(pick func(share.Partition) bool) bool {
 	var busy []share.Partition
 	j.mu.Lock()
 	for p, b := range j.backlogs {
-		if b.isWriting && !b.isFailing && b.older.size()+b.recent.size() > 0 {
+		hasNotes := !b.keepsEvents && b.older.size()+b.recent.size() > 0
+		if b.isWriting && !b.isFailing && (hasNotes || b.hasCompleted || b.isCompleting) {
 			busy = append(busy, p)
 		}
 	}

@@ -50,7 +50,7 @@ func TestDeadLetterKeepsItsReasonInAStorm(t *testing.T) {
 	text := strings.Repeat("x", ledger.FailureBytesMax)
 	d.journal.add(share.Partition{}, source{}, author{}, []ledger.Event{
 		{Text: text, Kind: ledger.EventReleased}, {Text: text, Kind: ledger.EventRejected, IsForLetter: true},
-	}, true)
+	}, true, false)
 	got, err := readNote(nil, 1, d.encode(d.journal.next(share.Partition{}, nil))[0].Data)
 	if err != nil || got[0].Text != text[:60]+"…"+text[len(text)-60:] || got[1].Text != text {
 		t.Errorf("got %+v, %v", got, err)
@@ -80,7 +80,7 @@ func benchmarkAcceptance(b *testing.B, size batch.Offset, hasID bool) {
 		}
 		l.Change(false)
 		if events := l.TakeEvents(at); len(events) > 0 {
-			d.journal.add(share.Partition{}, source{}, author{}, events, true)
+			d.journal.add(share.Partition{}, source{}, author{}, events, true, false)
 		}
 		if hasID && l.Next()%500 == 0 {
 			s := d.journal.next(share.Partition{}, nil)

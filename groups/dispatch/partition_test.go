@@ -168,9 +168,14 @@ type leaderLog struct {
 	epoch batch.LeaderEpoch
 }
 
-func (l *leaderLog) Topic() string                     { return topicName }
-func (l *leaderLog) LeaderEpoch() batch.LeaderEpoch    { return l.epoch }
-func (l *leaderLog) Settings(string) dispatch.Settings { return l.n.w.settings }
+func (l *leaderLog) Topic() string                  { return topicName }
+func (l *leaderLog) LeaderEpoch() batch.LeaderEpoch { return l.epoch }
+func (l *leaderLog) Settings(string) dispatch.Settings {
+	s := l.n.w.settings
+	l.p.withIDs(func(ids *scheduleIDs) { s.SparesBelow = ids.sparesBelow })
+	return s
+}
+
 func (l *leaderLog) InitialOffset(string) (batch.Offset, error) {
 	if l.p.onFirst != nil {
 		l.p.onFirst()

@@ -34,8 +34,7 @@ type queue struct {
 	readMu lockorder.Mutex[lockorder.ShareFetch]
 	// initialOffset caches Log.InitialOffset, or is NoOffset. Only the writer goroutine uses it.
 	initialOffset batch.Offset
-	// baseline is the position up to which the group ignores cutoffs. It is set with the ledger, and
-	// never changes after that.
+	// baseline is Replay.Baseline. It is set with the ledger, and never changes after that.
 	baseline entry.Position
 	// unreadableUntil is a monotonic time shortly after the last failed read; see unreadableFor.
 	unreadableUntil atomic.Int64

@@ -202,6 +202,7 @@ func (g *group) endLocked(s *session, isOrderly bool) {
 	for _, p := range s.order {
 		if p.holds() && !g.d.isDraining.Load() && (isOrderly || !s.outlastsConnection) {
 			d.HasOldest, d.HasAcknowledged = p == oldest, p.hasAcked
+			p.queue.ledger.Spare(p.queue.log.Settings(g.id).SparesBelow)
 			p.queue.ledger.Abandon(s.owner, at, d)
 		}
 		g.detachLocked(p, at)

@@ -99,15 +99,22 @@ func (t *tagger) applyCutoffs(
 	if t.read.cutoffs != nil {
 		stored, err = t.read.cutoffs(offset, o.Name)
 	}
-	cutoffs, isUnique := stored.After(t.read.baseline).After(baseline), t.o.Inspection.Unique
-	if err != nil || tag.Series == 0 && cutoffs == (entry.Cutoffs{}) {
+	if err != nil || tag.Series == 0 && stored == (entry.Cutoffs{}) {
 		return err
 	}
 	position, invalid := entry.ParsePosition(o.Position)
 	if invalid != nil {
 		return nil //nolint:nilerr // Version 0.4.0 has redriven a record that was never scheduled.
 	}
+	cutoffs, err := t.read.replay.Obeyed(stored.After(baseline), position, offset)
+	if err != nil {
+		return err
+	}
+	isUnique := t.o.Inspection.Unique
 	tag.IsVoid, tag.IsCancelled = cutoffs.Voids(position, isUnique), cutoffs.Cancels(position)
+	if tag.IsVoid {
+		tag.ReplacedAt = cutoffs.Replaced.Offset
+	}
 	if !isUnique {
 		cutoffs.Cancelled = entry.Later(cutoffs.Cancelled, cutoffs.Replaced)
 	}

@@ -15,13 +15,36 @@ import (
 // read asks for them, so no void job is handed out. Tidying finds such jobs earlier, which corrects
 // the counts, frees their keys and aborts their attempts. Nothing depends on its success.
 
+// Replay says which cutoffs a group obeys in a partition.
+type Replay struct {
+	Log ScheduleIDs
+	// Baseline is the last position before the group got its start offset.
+	Baseline entry.Position
+}
+
+// Obeyed returns those of an ID's cutoffs that apply to its job at a position and an offset. A
+// reset or a later group runs a completed job again, whatever had become of its ID by then. Any
+// other job stays cancelled or replaced.
+func (r Replay) Obeyed(
+	c entry.Cutoffs, job entry.Position, offset batch.Offset,
+) (entry.Cutoffs, error) {
+	later := c.After(r.Baseline)
+	if later == c || !c.Voids(job, false) {
+		return later, nil
+	}
+	if isCompleted, err := r.Log.IsCompleted(offset); !isCompleted {
+		return c, err
+	}
+	return later, nil
+}
+
 // withCutoffs completes the plan of a read that has already been made. An earlier call could miss a
 // cancellation that came before one of the records.
 func (q *queue) withCutoffs(r readPlan) readPlan {
 	if r.cutoffs == nil && q.log.HasCutoffs() {
 		r.cutoffs = func(_ batch.Offset, id []byte) (entry.Cutoffs, error) { return q.log.Cutoffs(id) }
 	}
-	r.baseline = q.baseline
+	r.replay = Replay{q.log, q.baseline}
 	return r
 }
 
@@ -60,6 +83,8 @@ func (t *deadLetterTask) pin() error {
 	var ids []string
 	var void []ledger.Dead
 	var buffer []byte
+	replaced := map[batch.Offset]entry.Position{}
+	t.spared = map[batch.Offset]entry.Position{}
 	r := readPlan{end: q.log.End(false), bytes: 1}
 	r.inspection.Unique = t.settings.IsUnique
 	r.cutoffs = func(offset batch.Offset, id []byte) (entry.Cutoffs, error) {
@@ -67,7 +92,9 @@ func (t *deadLetterTask) pin() error {
 			return entry.Cutoffs{}, nil
 		}
 		ids = append(ids, string(id))
-		return q.log.Cutoffs(id)
+		c, err := q.log.Cutoffs(id)
+		replaced[offset] = c.Replaced
+		return c, err
 	}
 	for i := 0; i < len(t.dead); i, _ = indexOf(r.from) {
 		r.from = t.dead[i].Offset
@@ -79,8 +106,12 @@ func (t *deadLetterTask) pin() error {
 			return err
 		}
 		for _, tag := range o.Tags {
-			if at, _ := indexOf(tag.Offset); tag.IsVoid {
+			switch at, _ := indexOf(tag.Offset); {
+			case !tag.IsVoid:
+			case tag.Ends(t.dead[at].SparedBelow):
 				void = append(void, t.dead[at])
+			default:
+				t.spared[tag.Offset] = replaced[tag.Offset]
 			}
 		}
 		r.from = max(o.End, r.from+1)

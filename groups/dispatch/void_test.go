@@ -24,6 +24,8 @@ type scheduleIDs struct {
 	pinned       []string
 	claims       []batch.Offset
 	confirmation *confirmation
+	completed    map[batch.Offset]bool // nil stands for feature level 6
+	sparesBelow  batch.Offset
 }
 
 type confirmation struct {
@@ -68,6 +70,20 @@ func (l *leaderLog) Find(_ context.Context, ids [][]byte, from batch.Offset) (fo
 		}))
 	}
 	return slices.Compact(found), l.Check()
+}
+
+func (l *leaderLog) Complete(first, last batch.Offset) (mustStore bool) {
+	l.p.withIDs(func(ids *scheduleIDs) {
+		for mustStore = ids.completed != nil; mustStore && first <= last; first++ {
+			ids.completed[first] = true
+		}
+	})
+	return mustStore
+}
+
+func (l *leaderLog) IsCompleted(offset batch.Offset) (is bool, _ error) {
+	l.p.withIDs(func(ids *scheduleIDs) { is = ids.completed == nil || ids.completed[offset] })
+	return is, nil
 }
 
 func (l *leaderLog) Confirm() (c dispatch.Confirmation) {

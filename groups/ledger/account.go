@@ -172,9 +172,10 @@ func (l *Ledger) Trim(start batch.Offset, at Moment) bool {
 
 // Dead is a rejected or exhausted record whose dead letter has not been written yet.
 type Dead struct {
-	Offset batch.Offset
-	Count  int16
-	Phase  share.Phase
+	Offset      batch.Offset
+	Count       int16
+	Phase       share.Phase
+	SparedBelow batch.Offset // see share.Span
 }
 
 // HasDead reports whether any record is waiting for its dead letter.
@@ -190,7 +191,7 @@ func (l *Ledger) Dead(limit int) (first []Dead) {
 		if e := &l.entries[i]; e.phase.IsDead() {
 			e.isDeadLettering = len(first) < limit
 			if e.isDeadLettering {
-				first = append(first, Dead{e.offset, e.count, e.phase})
+				first = append(first, Dead{e.offset, e.count, e.phase, e.sparedBelow})
 			}
 		}
 	}

@@ -24,8 +24,10 @@ type Tag struct {
 	At   batch.UnixMs
 	// Deadline is the time after which the record is not delivered, or 0.
 	Deadline batch.UnixMs
-	// A void record is not delivered. IsCancelled tells a cancellation from a replacement.
+	// A void record is not delivered, unless it is spared: see Ends. IsCancelled tells a cancellation
+	// from a replacement, and ReplacedAt is the staging offset of a replacement's cutoff.
 	IsVoid, IsCancelled bool
+	ReplacedAt          batch.Offset
 	// WaitsForSeries marks a record that runs in turn with the others of the series Name. It does not
 	// have that Series, because it is no duplicate of them and makes none. See lines.go.
 	WaitsForSeries bool

@@ -38,6 +38,7 @@ type Jobs struct {
 	LockLeft time.Duration
 	// IsCancelled means that the acquired job is not retried if this attempt fails.
 	IsCancelled bool
+	SparedBelow batch.Offset // see share.Span
 }
 
 // Next returns the first offset that the ledger has not read. Later records are ready, unless they
@@ -50,6 +51,7 @@ func (l *Ledger) Jobs(first, end batch.Offset, at Moment) iter.Seq[Jobs] {
 	return func(yield func(Jobs) bool) {
 		for span, e := range l.unfinished(first, end) {
 			j := Jobs{First: span.First, Last: span.Last, State: JobReady, Attempts: span.Count}
+			j.SparedBelow = span.SparedBelow
 			switch {
 			case span.Phase == share.Acquired:
 				j.State, j.Owner, j.IsCancelled = JobAcquired, e.owner, e.isCancelled

@@ -14,7 +14,7 @@ import (
 )
 
 // entryBytes is the size of an entry.
-const entryBytes = 40
+const entryBytes = 48
 
 // never is larger than any time or offset.
 const never = math.MaxInt64
@@ -32,13 +32,15 @@ type entry struct {
 	// until depends on the phase. For an acquired record it is the monotonic time at which the lock
 	// expires, or never until the response is sent. For a record that awaits a retry it is the due
 	// time in Unix milliseconds, or 0 once the retry is due, or inLine.
-	until     int64
-	sentAt    time.Duration // monotonic time of the last delivery
-	owner     Owner
-	count     int16
-	phase     share.Phase
-	prevPhase share.Phase // phase before the last acquisition; Released for a new record
-	isDirty   bool        // modified since the last call of Change
+	until int64
+	// sparedBelow is share.Span.SparedBelow.
+	sparedBelow batch.Offset
+	sentAt      time.Duration // monotonic time of the last delivery
+	owner       Owner
+	count       int16
+	phase       share.Phase
+	prevPhase   share.Phase // phase before the last acquisition; Released for a new record
+	isDirty     bool        // modified since the last call of Change
 	// releasedOnClose means that the member released the record in the request that closes its
 	// session.
 	releasedOnClose bool
@@ -196,6 +198,9 @@ func (l *Ledger) move(e *entry, to share.Phase, h Owner, until int64) {
 		l.drop(e, share.DropCancelled, Moment{})
 		return
 	}
+	if hasRun := e.phase == share.Acquired && e.until != never; hasRun && !e.isAnonymous {
+		e.sparedBelow = max(e.sparedBelow, l.rules.SparesBelow)
+	}
 	if deadline, ok := l.deadlines[e.offset]; ok {
 		// The record is dropped when it is read after its deadline, and keeps its key until then.
 		until = min(until, int64(deadline)+1)
@@ -334,6 +339,9 @@ func (e *entry) span() share.Span {
 	span := share.Span{First: e.offset, Last: e.offset, Phase: e.phase}
 	if e.phase != share.Done {
 		span.Count = e.count
+	}
+	if e.phase != share.Done && e.phase != share.Acquired { // A new leader spares an acquired job.
+		span.SparedBelow = e.sparedBelow
 	}
 	if e.phase.AwaitsRetry() {
 		span.Due = clock.UnixMs(max(e.until, 0))

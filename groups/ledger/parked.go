@@ -52,7 +52,7 @@ func (l *Ledger) load(spans []share.Span) {
 	var removed share.Builder
 	for _, span := range spans {
 		removed.Add(share.Span{First: span.First, Last: span.Last})
-		e := entry{phase: span.Phase, count: span.Count}
+		e := entry{phase: span.Phase, count: span.Count, sparedBelow: span.SparedBelow}
 		if span.Phase == share.Acquired {
 			e.isExclusive = span.Due&share.FlagExclusive != 0
 			e.isCancelled = span.Due&share.FlagCancelled != 0

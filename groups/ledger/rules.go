@@ -4,6 +4,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 )
 
@@ -37,6 +38,9 @@ type Rules struct {
 	Keys              KeyRules
 	// IsUnique drops a record that was appended while one with its schedule ID was unfinished.
 	IsUnique bool
+	// SparesBelow is the share.Span.SparedBelow of an attempt that ends now. It must be current
+	// whenever one can end.
+	SparesBelow batch.Offset
 }
 
 // Backoff configures the delay before a record is retried after a release or a lock expiry.

@@ -9,6 +9,15 @@ import (
 // A record is void once its schedule ID has been cancelled or replaced. Only its tag says so, and
 // Acquire never locks a record without looking at that. DropVoid merely ends the wait earlier.
 
+// Ends reports whether the tag ends a job with the given share.Span.SparedBelow. A job that was
+// running at its replacement keeps its retries, because it may have scheduled its own successor.
+func (t *Tag) Ends(sparedBelow batch.Offset) bool {
+	return t.IsVoid && (t.IsCancelled || t.ReplacedAt >= sparedBelow)
+}
+
+// Spare updates only Rules.SparesBelow.
+func (l *Ledger) Spare(below batch.Offset) { l.rules.SparesBelow = below }
+
 // DropVoid drops the unfinished and unread records whose tags are void. A cancelled record that a
 // member holds is dropped unless its attempt succeeds. A replacement leaves the attempt alone.
 func (l *Ledger) DropVoid(tags []Tag, at Moment) {
@@ -34,7 +43,7 @@ func (l *Ledger) dropTrackedVoid(tags []Tag, at Moment) {
 			continue
 		}
 		for j := range l.Jobs(t.Offset, t.Offset+1, at) {
-			if j.State == JobAcquired && (j.IsCancelled || !t.IsCancelled) {
+			if j.State == JobAcquired && (j.IsCancelled || !t.IsCancelled) || !t.Ends(j.SparedBelow) {
 				continue
 			}
 			if states == nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -203,8 +202,6 @@ type Description struct {
 	Partitions      []Partition // sorted by topic and partition
 	DeadLetterTopic string      // empty if none is configured
 	Settings        Settings
-	// ReplacingTopics has the topics with metadata.ConfigScheduleReplaceJobs. Only Describe sets it.
-	ReplacingTopics []string
 	OldestReady     map[string]time.Duration // see Waiting.Oldest
 }
 
@@ -216,24 +213,13 @@ type Member struct {
 	IsBraking          bool
 }
 
-// Describe returns a share group's members and its durable progress.
-func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
-	d, err := n.Inspect(ctx, group)
-	for _, name := range slices.Sorted(maps.Keys(CountByTopic(d.Partitions))) {
-		if t := n.o.Replicas.Image().Topic(name); t != nil && n.o.Replicas.ConfigOf(t).ReplacesJobs {
-			d.ReplacingTopics = append(d.ReplacingTopics, name)
-		}
-	}
-	return d, err
-}
-
 // Starts returns the coordinator's view of a group, with each state reduced to its start offset.
 func (n *Node) Starts(ctx context.Context, group string) (GroupView, error) {
 	return describeCall.AtCoordinator(ctx, n, group, &describeRequest{StartsOnly: true})
 }
 
-// Inspect is like Describe, but leaves out Description.ReplacingTopics.
-func (n *Node) Inspect(ctx context.Context, group string) (Description, error) {
+// Describe returns a share group's members and its durable progress.
+func (n *Node) Describe(ctx context.Context, group string) (Description, error) {
 	known, err := describeCall.AtCoordinator(ctx, n, group, &describeRequest{Stats: true})
 	if err != nil {
 		return Description{}, err
@@ -296,8 +282,6 @@ type Reset struct {
 	Principal string
 	// OnHTTPWorkers, unless it is nil, learns their number. They do not prevent a reset.
 	OnHTTPWorkers func(int)
-	// OnReplay, unless it is nil, learns each topic whose earlier records the group may get.
-	OnReplay func(topic string, isUnique bool)
 }
 
 // Move is one partition's start offset before and after a reset. From is -1 if the group had no
@@ -375,11 +359,6 @@ func (n *Node) Reset(ctx context.Context, group string, r Reset) ([]Move, error)
 		moves, starts = append(moves, m), append(starts, groups.ShareStart{Partition: key, Offset: m.To})
 	}
 	slices.SortStableFunc(moves, func(a, b Move) int { return cmp.Compare(a.Topic, b.Topic) })
-	if r.OnReplay != nil {
-		for _, topic := range n.replayedTopics(ctx, image, starts) {
-			r.OnReplay(topic, image.ShareConfig(group).Queue.IsUnique)
-		}
-	}
 	if r.DryRun {
 		return moves, nil
 	}

@@ -38,6 +38,10 @@ func (l *leaderLog) Cutoffs(id []byte) (entry.Cutoffs, error) {
 	return c, err
 }
 
+func (l *leaderLog) Complete(first, last batch.Offset) bool { return l.p.CompleteJobs(first, last) }
+
+func (l *leaderLog) IsCompleted(offset batch.Offset) (bool, error) { return l.p.IsCompleted(offset) }
+
 func (l *leaderLog) Confirm() dispatch.Confirmation {
 	if c := l.p.InEpoch(l.epoch).BeginConfirm(); c != nil {
 		return c

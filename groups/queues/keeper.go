@@ -134,16 +134,25 @@ func (k *keeper) raiseFloors(list *partition.Worklist, parts []*partition.Partit
 			list.Add(p)
 		case isHeld:
 			h.From = max(h.From, p.LogStart())
-			finish[p](timer.Floor{Offset: h.From, PinMs: pinMs, HasUnpinned: h.HasUnpinned})
+			floor := timer.Floor{Offset: h.From, PinMs: pinMs, HasUnpinned: h.HasUnpinned}
+			finish[p](k.withReplays(p, floor))
 			k.n.lookups.prepare(ledIndex{p, jobindex.Jobs}, max(h.From, p.LocalStart()))
 			if hasTooManyJobs(p) {
 				k.n.monitor.noteOldJob(p, h)
 			}
 		default:
-			finish[p](timer.Floor{Offset: timer.NoFloor, PinMs: pinMs})
+			finish[p](k.withReplays(p, timer.Floor{Offset: timer.NoFloor, PinMs: pinMs}))
 		}
 	}
 	return err
+}
+
+// withReplays adds to a floor what a reset or a later group may need.
+func (k *keeper) withReplays(p *partition.Partition, f timer.Floor) timer.Floor {
+	if topic := k.n.o.Replicas.Image().Topic(p.Topic()); topic != nil {
+		f.Replays = p.Replays(len(topic.Partitions))
+	}
+	return f
 }
 
 // tidy drops the jobs that the partitions' risen cutoffs have made void. left and the result have

@@ -72,6 +72,7 @@ func (l *leaderLog) Settings(group string) dispatch.Settings {
 	s := l.n.settings(group, l.p.Config().Retry)
 	// Dead-lettering a record of the dead-letter topic itself would loop forever.
 	s.WritesDeadLetters = s.WritesDeadLetters && s.DeadLetterTopic != l.p.Topic()
+	s.SparesBelow = l.p.SparesBelow()
 	return s
 }
 

@@ -13,8 +13,6 @@ import (
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/replication/metadata"
-	"github.com/chronosdb/chronosdb/replication/partition"
-	"github.com/chronosdb/chronosdb/replication/pending"
 	"github.com/chronosdb/chronosdb/timer/entry"
 )
 
@@ -137,32 +135,4 @@ func (n *Node) noLeaderError(p share.Partition) error {
 	}
 	return fmt.Errorf("%w: no leader responds for %s; nothing was reset, so try again",
 		groups.ErrCoordinatorLoading, name)
-}
-
-// replayedTopics returns the topics that have records from their new start offsets on, or may hold
-// some back. A partition whose end is unknown counts as replayed.
-func (n *Node) replayedTopics(
-	ctx context.Context, image *metadata.Image, starts []groups.ShareStart,
-) []string {
-	keys, topics := make([]share.Partition, len(starts)), map[string]bool{}
-	for i := range starts {
-		keys[i] = starts[i].Partition
-	}
-	ends := n.Offsets(ctx, keys, partition.LatestTimestamp)
-	for _, s := range starts {
-		name := TopicOf(image, s.Partition).Name
-		end, isKnown := ends[s.Partition]
-		topics[name] = topics[name] || !isKnown || s.Offset < end
-	}
-	maps.DeleteFunc(topics,
-		func(name string, isReplayed bool) bool { return !isReplayed && !n.holdsRecords(ctx, name) })
-	return slices.Sorted(maps.Keys(topics))
-}
-
-// holdsRecords reports whether a pause may hold records of a topic. A cancelled extra run among
-// them is still delivered, and a new baseline revives it.
-func (n *Node) holdsRecords(ctx context.Context, topic string) bool {
-	counts, err := n.o.Replicas.CountPending(ctx, topic)
-	return err != nil || slices.ContainsFunc(counts,
-		func(c pending.Count) bool { return c.Paused && (c.Pending > 0 || c.IsLagging) })
 }

@@ -29,15 +29,26 @@ type page struct {
 
 // spanCodec encodes or decodes spans, each relative to the one before.
 type spanCodec struct {
-	from batch.Offset
-	due  clock.UnixMs
+	from, sparedBelow batch.Offset
+	due               clock.UnixMs
 }
+
+// isSpared is added to the stored phase of a span that ends with Span.SparedBelow.
+const isSpared = 8
 
 func (c *spanCodec) append(b []byte, span Span) []byte {
 	b = binary.AppendUvarint(b, uint64(span.First-c.from))
 	b = binary.AppendUvarint(b, uint64(span.Last-span.First))
-	b = binary.AppendUvarint(append(b, byte(span.Phase)), uint64(span.Count))
+	phase := byte(span.Phase)
+	if span.SparedBelow != 0 {
+		phase |= isSpared
+	}
+	b = binary.AppendUvarint(append(b, phase), uint64(span.Count))
 	b = binary.AppendVarint(b, int64(span.Due-c.due))
+	if span.SparedBelow != 0 {
+		b = binary.AppendVarint(b, int64(span.SparedBelow-c.sparedBelow))
+		c.sparedBelow = span.SparedBelow
+	}
 	c.from, c.due = span.Last+1, span.Due
 	return b
 }
@@ -46,8 +57,14 @@ func (c *spanCodec) append(b []byte, span Span) []byte {
 func (c *spanCodec) read(r *varint.Reader, end batch.Offset) Span {
 	span := Span{First: c.from + batch.Offset(r.Unsigned(uint64(end-c.from)))}
 	span.Last = span.First + batch.Offset(r.Unsigned(uint64(end-span.First)))
-	span.Phase, span.Count = Phase(r.Unsigned(uint64(Blocked))), int16(r.Unsigned(math.MaxInt16))
+	phase := r.Unsigned(uint64(Blocked | isSpared))
+	span.Phase, span.Count = Phase(phase&^isSpared), int16(r.Unsigned(math.MaxInt16))
 	span.Due = c.due + clock.UnixMs(r.Signed())
+	if phase&isSpared != 0 {
+		c.sparedBelow += batch.Offset(r.Signed())
+		span.SparedBelow = c.sparedBelow
+		r.Require(span.SparedBelow > 0)
+	}
 	r.Require(span.Last < end)
 	c.from, c.due = span.Last+1, span.Due
 	return span

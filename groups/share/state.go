@@ -65,7 +65,10 @@ const LeaseShift = 8
 type Span struct {
 	First, Last batch.Offset
 	Due         clock.UnixMs // earliest time of the redelivery, or 0; see also FlagExclusive
-	Count       int16        // number of attempts, without interrupted deliveries
+	// SparedBelow is the end of the partition's staging log when the last attempt ended, or 0. The
+	// job ignores the replacements below it: an earlier one would have prevented that attempt.
+	SparedBelow batch.Offset
+	Count       int16 // number of attempts, without interrupted deliveries
 	Phase       Phase
 }
 
@@ -85,7 +88,8 @@ func UnreadSpan(first, last batch.Offset) Span {
 func (s Span) IsUnread() bool { return s.Phase == Blocked && s.Due == unreadMark }
 
 func (s Span) sameState(other Span) bool {
-	return s.Phase == other.Phase && s.Count == other.Count && s.Due == other.Due
+	return s.Phase == other.Phase && s.Count == other.Count && s.Due == other.Due &&
+		s.SparedBelow == other.SparedBelow
 }
 
 // State is the progress of a group in one partition. No record at or after Next has been delivered.

@@ -32,7 +32,10 @@ func (d *dense) change(rng *rand.Rand, fresh, oneIn int) State {
 	*d = append(*d, make(dense, fresh)...)
 	for i := range *d {
 		if at := batch.Offset(i); i >= old || rng.IntN(oneIn) == 0 {
-			(*d)[i] = Span{at, at, clock.UnixMs(rng.IntN(1000)), 1, Phase(rng.IntN(int(Orphaned) + 1))}
+			(*d)[i] = Span{
+				First: at, Last: at, Due: clock.UnixMs(rng.IntN(1000)), SparedBelow: at % 3 * (1000 - at%1000), Count: 1,
+				Phase: Phase(rng.IntN(int(Orphaned) + 1)),
+			}
 			b.Add((*d)[i])
 		}
 	}

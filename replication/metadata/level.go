@@ -19,6 +19,11 @@ type Feature struct {
 	Description string // the subject of "needs feature level"
 }
 
+// FeatureEndedJobs makes every single record replace the jobs with its schedule ID, spares those
+// that are running, and keeps cancelled and replaced jobs out of replays. It adds the commands
+// "keep row" and "complete jobs" to the staging log, and share.Span.SparedBelow.
+var FeatureEndedJobs = Feature{7, "ending jobs for all share groups"}
+
 // Level returns the feature level of the cluster or the single node.
 func (m *Image) Level() int { return m.level }
 

@@ -63,7 +63,7 @@ func (p *Partition) keepDueLocked(
 	// While deliveries are suspended, a due record is pending like any other.
 	delivers := !s.IsPaused() && p.trustsClock() && p.hasRoom()
 	k := staging.Keeping{
-		UndeliveredEnd: due.PendingEnd, MayDetach: delivers,
+		UndeliveredEnd: due.PendingEnd, MayDetach: delivers, DetachedVoid: st.cfg.RemembersJobs,
 		ReplacesJobs: st.cfg.ReplacesJobs, FindVoids: st.findVoids(func(uint64) bool { return true }),
 		Here: staging.SupersededRef{Partition: p.index, Before: p.nextPosition()},
 	}
@@ -100,6 +100,9 @@ func (p *Partition) trackDueLocked(end batch.Offset, info *staging.Info, st *app
 	p.mu.dueIDs.Add(end, info.DueIDs, info.Detached)
 	if len(info.Detached) > 0 {
 		p.Schedule().ExpectJobs(info.Detached...)
+	}
+	if info.HasDetachedCutoff {
+		p.Schedule().ExpectUnfencedCutoffs(end)
 	}
 }
 

@@ -46,10 +46,18 @@ func (p *Partition) HistorySince() clock.UnixMs {
 	return clock.ToMs(p.node.Clock.Now()) - clock.UnixMs(p.config.Load().HistoryMs)
 }
 
-// AppendNotes appends notes to the staging log, unless history is off. The caller must then call
-// AwaitNotes. After an error, some of the notes may be stored.
+// AppendNotes appends notes to the staging log, unless history is off, and with them what
+// CompleteJobs has noted. The caller must then call AwaitNotes. After an error, some of the notes
+// may be stored.
 func (p *Partition) AppendNotes(notes []history.Note) error {
-	if len(notes) == 0 || p.config.Load().HistoryMs == 0 {
+	var completed []staging.Command
+	if s := p.Schedule(); s != nil {
+		completed = s.UnstoredCompletions()
+	}
+	if p.config.Load().HistoryMs == 0 {
+		notes = nil
+	}
+	if len(notes)+len(completed) == 0 {
 		return nil
 	}
 	for i := range notes {
@@ -73,6 +81,9 @@ func (p *Partition) AppendNotes(notes []history.Note) error {
 	if _, err := p.ensureStaging(); err != nil {
 		return err
 	}
+	if len(notes) == 0 {
+		return p.appendNoteBatch(staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), completed))
+	}
 	payload := history.Payload{Type: history.NewEvents}
 	for i := range notes {
 		raw := notes[i].Raw()
@@ -80,10 +91,11 @@ func (p *Partition) AppendNotes(notes []history.Note) error {
 		if payload.Len() < history.PayloadBytesUsual && i < len(notes)-1 {
 			continue
 		}
-		b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), nil)
+		b := staging.BuildCommands(clock.ToMs(p.node.Clock.Now()), completed)
 		if err := p.appendNoteBatch(staging.WithHistory(b, payload.Take())); err != nil {
 			return err
 		}
+		completed = nil
 	}
 	return nil
 }

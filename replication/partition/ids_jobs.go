@@ -51,13 +51,29 @@ func (p *Partition) findJobs(ids []string, hashes []uint64, n *recordid.Batch) {
 		return
 	}
 	here := staging.SupersededRef{Partition: p.index, Before: p.nextPosition()}
-	for i, id := range ids {
-		if recordid.EndsWith(n.Superseded[id], p.index) || s.MayHaveJob(hashes[i]) {
-			if n.Jobs == nil {
-				n.Jobs = map[string][]staging.SupersededRef{}
-			}
-			n.Jobs[id] = recordid.AppendRef(n.Jobs[id], here)
+	add := func(id string) {
+		if n.Jobs == nil {
+			n.Jobs = map[string][]staging.SupersededRef{}
 		}
+		n.Jobs[id] = recordid.AppendRef(n.Jobs[id], here)
+	}
+	known := s.MayHaveJobs(hashes)
+	if len(n.Superseded) == 0 {
+		for _, i := range known {
+			add(ids[i])
+		}
+	}
+	for i := 0; i < len(ids) && len(n.Superseded) > 0; i++ {
+		isKnown := len(known) > 0 && known[0] == i
+		if isKnown {
+			known = known[1:]
+		}
+		if isKnown || recordid.EndsWith(n.Superseded[ids[i]], p.index) {
+			add(ids[i])
+		}
+	}
+	if len(n.Cancelled) > 0 && s.HasForgottenJobs() {
+		n.Forgetful = append(n.Forgetful, here)
 	}
 }
 
@@ -107,7 +123,13 @@ func (p *Partition) planVoiding(st *appendState) {
 	if !v.isOn || st.txnStaged || len(n.Cancelled) == 0 && !st.cfg.ReplacesJobs {
 		return
 	}
-	v.here, v.elsewhere = p.scheduleWithQueues() != nil, len(n.Jobs) > 0
+	s := p.scheduleWithQueues()
+	if s != nil && len(n.Unmatched) > 0 && s.HasForgottenJobs() {
+		n.Forgetful = append(n.Forgetful,
+			staging.SupersededRef{Partition: p.index, Before: p.nextPosition()})
+	}
+	n.AssumeForgottenJobs()
+	v.here, v.elsewhere = s != nil, len(n.Jobs) > 0
 	if v.here || v.elsewhere {
 		n.SupersedeJobs()
 	}
@@ -149,8 +171,20 @@ func (c *jobCheck) mayHaveJob(hash uint64) bool {
 	return false
 }
 
+// mayCancelForgotten reports whether a propagated command is for a job whose ID the partition has
+// forgotten. The cancellation of a pending record is not, and so stays free of rows.
+func (c *jobCheck) mayCancelForgotten(command *staging.Command, hash uint64) bool {
+	if command.Op != staging.OpCancelJobs || !c.s.HasForgottenJobs() {
+		return false
+	}
+	isPending := false
+	err := c.s.EachPendingID([]string{string(command.ID)}, []uint64{hash},
+		func(int) { isPending = true })
+	return err != nil || !isPending
+}
+
 // holdsLocked reports whether the batch may still be appended.
-func (c *jobCheck) holdsLocked() bool { return !slices.ContainsFunc(c.ruledOut, c.s.MayHaveJob) }
+func (c *jobCheck) holdsLocked() bool { return len(c.s.MayHaveJobs(c.ruledOut)) == 0 }
 
 // withJobCheck calls try, and again if that returns timer.ErrFenced.
 func withJobCheck(s *timer.Schedule, try func(*jobCheck) error) error {

@@ -379,7 +379,7 @@ func neededCommands(
 	for _, c := range all {
 		hash := staging.HashID(c.ID)
 		if c.Op.VoidsByID() {
-			if !check.mayHaveJob(hash) {
+			if !check.mayHaveJob(hash) && !check.mayCancelForgotten(&c, hash) {
 				continue
 			}
 			info.Voids = staging.VoidsHere

@@ -239,9 +239,11 @@ func (p *Partition) findUnmatched(st *appendState) error {
 		}
 	}
 	s := p.scheduleWithQueues()
+	// Without a queue, a delivered record is no job yet. The cancellation still reaches it as one.
+	hasQueue := st.voiding.isOn && (s == nil || s.HasGroups())
 	for _, id := range n.Cancelled {
 		_, inTxn := n.InTxn[id]
-		mayHaveJob := st.voiding.isOn &&
+		mayHaveJob := hasQueue &&
 			(len(n.Jobs[id]) > 0 || s != nil && s.MayHaveJob(staging.HashIDString(id)))
 		if !inTxn && !known[id] && len(n.Superseded[id]) == 0 && !mayHaveJob {
 			n.Unmatched = append(n.Unmatched, id)

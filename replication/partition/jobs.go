@@ -137,7 +137,9 @@ func (p *Partition) appendCancellation(
 		p.planVoiding(st)
 	}
 	defer unlock()
-	if err != nil || len(st.scheduleIDs.Unmatched) > 0 {
+	mayHaveJob := st.voiding.elsewhere ||
+		st.voiding.here && p.Schedule().MayHaveJob(staging.HashIDString(id))
+	if err != nil || len(st.scheduleIDs.Unmatched) > 0 && !mayHaveJob {
 		return nil, 0, err
 	}
 	s, err := p.ensureStaging()

@@ -20,6 +20,9 @@ type Batch struct {
 	// Jobs maps an ID that the batch cancels or replaces to the other partitions in which a share
 	// group may have a job with it, now or when the propagation arrives.
 	Jobs map[string][]staging.SupersededRef
+	// Forgetful has the partitions without a queue that have forgotten the IDs of older deliveries.
+	// Only a batch with a cancellation asks for them.
+	Forgetful []staging.SupersededRef
 	// InTxn has the IDs that the batch's transaction has used before, each with the other partitions
 	// in which it was used.
 	InTxn     map[string][]staging.SupersededRef
@@ -33,6 +36,20 @@ type Batch struct {
 	// ShouldStay has the declarations that should not change their partition: those with an overlap
 	// policy, for which the value is true, and those without a key.
 	ShouldStay map[string]bool
+}
+
+// AssumeForgottenJobs lets each cancellation that has matched nothing reach the Forgetful
+// partitions, because their first queue may find a job with its ID.
+func (n *Batch) AssumeForgottenJobs() {
+	if len(n.Forgetful) == 0 {
+		return
+	}
+	if n.Jobs == nil {
+		n.Jobs = make(map[string][]staging.SupersededRef, len(n.Unmatched))
+	}
+	for _, id := range n.Unmatched {
+		n.Jobs[id] = slices.Concat(n.Jobs[id], n.Forgetful) // SupersedeJobs sorts and compacts them.
+	}
 }
 
 // All returns the scheduled IDs followed by the cancelled IDs.

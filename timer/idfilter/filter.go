@@ -14,6 +14,9 @@ const (
 	// of about 0.1%.
 	idsPerBlock = 16
 	blockBytes  = 32
+	// The layers in the first sparseBlocksMax blocks of a sparse filter take a quarter of that, which
+	// gives a rate of about one in a million.
+	idsPerSparseBlock, sparseBlocksMax = 4, 1 << 15
 	// The first layer may be small, because a node can have thousands of filters with few IDs.
 	blocksMin, laterBlocksMin = 1 << 7, 1 << 10
 	blocksMax                 = BytesMax / blockBytes
@@ -26,10 +29,11 @@ const (
 // adding layers. It cannot delete IDs, so a user that removes IDs periodically builds a new filter,
 // which has a single layer.
 type Filter struct {
-	layers []layer // new IDs go into the last layer
-	blocks int     // total over all layers
-	ids    int64
-	loaded uint32 // keeps the compiler from removing the reads of load
+	layers   []layer // new IDs go into the last layer
+	blocks   int     // total over all layers
+	ids      int64
+	isSparse bool
+	loaded   uint32 // keeps the compiler from removing the reads of load
 }
 
 type layer struct {
@@ -55,6 +59,9 @@ func New(ids int64) *Filter {
 	return f
 }
 
+// NewSparse returns an empty filter that has almost no false positives until it has 1 MiB.
+func NewSparse() *Filter { return &Filter{isSparse: true} }
+
 // grow adds a layer of about the given number of blocks, unless BytesMax is reached.
 func (f *Filter) grow(blocks int) {
 	blocks = min(max(blocks, blocksMin), blocksMax-f.blocks)
@@ -62,9 +69,11 @@ func (f *Filter) grow(blocks int) {
 		return
 	}
 	f.blocks += blocks
-	f.layers = append(f.layers, layer{
-		blocks: make([][blockBytes / 4]uint32, blocks), free: blocks * idsPerBlock,
-	})
+	free := blocks * idsPerBlock
+	if f.isSparse && f.blocks <= sparseBlocksMax {
+		free = blocks * idsPerSparseBlock
+	}
+	f.layers = append(f.layers, layer{blocks: make([][blockBytes / 4]uint32, blocks), free: free})
 }
 
 // salts select the bit in each word. They can be any odd numbers.

@@ -307,7 +307,7 @@ func (m *model) check() {
 	if m.floorMost != None && !m.tracker.MayHaveGroups() {
 		m.fail("the tracker denies the group at %d", m.floorMost)
 	}
-	if settled, _ := m.tracker.Settled(); settled.PartitionLog > m.floorHighest {
+	if settled := m.tracker.Passed().Settled; settled.PartitionLog > m.floorHighest {
 		m.fail("the log is settled to %d, but the floor has only reached %d", settled.PartitionLog, m.floorHighest)
 	}
 	hasJobs := false

@@ -5,7 +5,7 @@ package jobfloor
 
 const (
 	// unaskedMax is the number of offsets up to which a leader rebuilds its filters before anyone has
-	// asked for an ID. A topic that neither cancels nor replaces jobs never needs them.
+	// asked for an ID, if a group needs them. A topic without IDs never does.
 	unaskedMax = 1 << 20
 	// retryQueries is the number of queries that a failed rebuild waits for.
 	retryQueries = 15
@@ -34,7 +34,8 @@ func (t *Tracker) wantsRebuildLocked() bool {
 	j := &t.mu
 	isFree := j.isKnown && j.rebuilding == 0 && j.retryIn == 0
 	mayFit := j.floor >= j.overflowedAt
-	isWorthwhile := j.wasAsked || j.coveredFrom-j.floor <= unaskedMax
+	isForGroup := j.groupsFloor < j.coveredFrom || j.groupsFloor != None && j.lacksUndelivered
+	isWorthwhile := j.wasAsked || isForGroup && j.coveredFrom-j.floor <= unaskedMax
 	return isFree && t.isBlindLocked() && mayFit && isWorthwhile
 }
 

@@ -57,7 +57,7 @@ func TestADeadLetterWithoutAPinCountsForEveryIDAndRow(t *testing.T) {
 		for range 3 {
 			tracker.respond(Floor{Offset: 10, HasUnpinned: hasUnpinned}, 10)
 		}
-		settled, _ := tracker.Settled()
+		settled := tracker.Passed().Settled
 		if tracker.MayHave(7) != hasUnpinned || (settled.Staging == 0) != hasUnpinned {
 			t.Errorf("unpinned: %v; any ID counts: %v; settled to %d", hasUnpinned, tracker.MayHave(7), settled.Staging)
 		}

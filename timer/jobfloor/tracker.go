@@ -2,6 +2,7 @@ package jobfloor
 
 import (
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,18 @@ type Floor struct {
 	PinMs int64
 	// HasUnpinned means that a dead letter may lack its pin, so that any ID may have a dead job.
 	HasUnpinned bool
+	// Replays is nil if only the present groups count.
+	Replays *Replays
+}
+
+// Replays says which jobs a reset or a later group may run although no group needs them now.
+type Replays struct {
+	LogStart Offset
+	// Unread is the first offset that no plain consumer has passed. It is the floor of a partition
+	// without groups, whose records wait for their first queue.
+	Unread Offset
+	// Recent lowers the floor further, as long as the budget allows.
+	Recent Offset
 }
 
 // Moment relates the two logs and the clock. A record that a batch below Staging has voided was
@@ -62,7 +75,12 @@ type Tracker struct {
 		isLeader bool
 		term     Term
 		floor    Offset
-		isKnown  bool // the coordinators have responded in this term
+		// groupsFloor is the floor without the replays.
+		groupsFloor Offset
+		replays     *Replays
+		// shedTo is the offset below which Replays.Recent was given up for lack of memory.
+		shedTo  Offset
+		isKnown bool // the coordinators have responded in this term
 		// claims has the lowest offset given to Claim since claimsAt, and in the period before.
 		claims   [2]Offset
 		claimsAt time.Duration
@@ -98,6 +116,7 @@ func (t *Tracker) Forget() {
 	j.Lock()
 	defer j.Unlock()
 	j.isLeader, j.term, j.floor, j.claims = false, j.term+1, 0, [2]Offset{None, None}
+	j.groupsFloor, j.replays, j.shedTo = 0, nil, 0
 	j.older, j.newer, j.coveredFrom, j.coveredTo, j.overflowedAt = nil, nil, 0, 0, 0
 	j.mark, j.settled, j.isKnown, j.hasUnpinned = Moment{}, Moment{}, false, false
 	j.wasAsked, j.rebuilding, j.retryIn = false, 0, 0
@@ -133,7 +152,7 @@ func (t *Tracker) Add(hashes []uint64, end Offset, hasQueues bool) {
 func (t *Tracker) keepLocked(hashes []uint64) {
 	j := &t.mu
 	if j.newer == nil {
-		j.newer = idfilter.New(0)
+		j.newer = idfilter.NewSparse() // Each false positive costs a row until retention passes it.
 	}
 	j.newer.AddNew(hashes)
 	if t.bytesLocked() > t.budget.Limit() {
@@ -172,6 +191,28 @@ func (t *Tracker) MayHave(hash uint64) bool {
 		j.older != nil && j.older.HasHash(hash) || j.newer != nil && j.newer.HasHash(hash)
 }
 
+// Matches returns the ascending indexes of the hashes for which MayHave is true.
+func (t *Tracker) Matches(hashes []uint64) (found []int) {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	j.wasAsked = true
+	if t.isBlindLocked() || j.hasUnpinned {
+		found = make([]int, len(hashes))
+		for i := range found {
+			found[i] = i
+		}
+		return found
+	}
+	for _, f := range [...]*idfilter.Filter{j.older, j.newer} {
+		if f != nil {
+			found = append(found, f.Matches(hashes)...)
+		}
+	}
+	slices.Sort(found)
+	return slices.Compact(found)
+}
+
 // HasUnpinned returns the last Floor.HasUnpinned, or true before the first.
 func (t *Tracker) HasUnpinned() bool {
 	t.mu.Lock()
@@ -184,21 +225,46 @@ func (t *Tracker) HasUnpinned() bool {
 func (t *Tracker) HasOverflowed() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.mu.floor < t.mu.overflowedAt
+	return t.mu.groupsFloor < t.mu.overflowedAt
 }
 
 // MayHaveGroups returns false if no share group reads the partition.
 func (t *Tracker) MayHaveGroups() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return t.mu.groupsFloor != None
+}
+
+// HasFloor returns false if no share group, now or later, depends on a cutoff of the partition.
+func (t *Tracker) HasFloor() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	return t.mu.floor != None
 }
 
-// Settled returns a moment that the floor has passed, and the last Floor.PinMs.
-func (t *Tracker) Settled() (settled Moment, pinMs int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.mu.settled, t.mu.pinMs
+// HasForgotten reports whether no share group reads the partition, and its log has records below
+// the floor.
+func (t *Tracker) HasForgotten() bool {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	return j.replays != nil && j.groupsFloor == None && j.floor > j.replays.LogStart
+}
+
+// Passed has the last Floor's fields for the rows, and a moment that the floor has passed.
+type Passed struct {
+	Settled     Moment
+	PinMs       int64
+	HasUnpinned bool
+	Replays     *Replays
+}
+
+// Passed returns what decides which rows are still needed.
+func (t *Tracker) Passed() Passed {
+	j := &t.mu
+	j.Lock()
+	defer j.Unlock()
+	return Passed{j.settled, j.pinMs, j.hasUnpinned, j.replays}
 }
 
 // Claim announces that a share group needs the records from an offset on, or soon will. No query
@@ -208,6 +274,7 @@ func (t *Tracker) Claim(from Offset) {
 	j.Lock()
 	defer j.Unlock()
 	j.floor, j.claims[0] = min(j.floor, from), min(j.claims[0], from)
+	j.groupsFloor = min(j.groupsFloor, from)
 }
 
 // WantQuery notes that the floor should be queried again. It returns true if the caller must
@@ -238,7 +305,8 @@ func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isId
 	if j.term != term || !j.isLeader {
 		return true // A new leader asks for itself.
 	}
-	j.floor, j.pinMs = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs
+	j.groupsFloor, j.pinMs, j.replays = min(f.Offset, j.claims[0], j.claims[1]), f.PinMs, f.Replays
+	t.setFloorLocked(f)
 	j.isKnown, j.hasUnpinned, j.retryIn = true, f.HasUnpinned, max(j.retryIn-1, 0)
 	hasPassedMark := j.floor >= j.mark.PartitionLog && now.Staging >= j.mark.StagingEnd
 	// A rebuild counts on finding all its IDs in the filters when it ends.
@@ -254,6 +322,29 @@ func (t *Tracker) FinishQuery(term Term, f Floor, now Moment, isHeld bool) (isId
 		j.mark = now
 		t.budget.Hold(t.bytesLocked())
 	}
-	return j.older == nil && j.newer == nil && j.floor == f.Offset && !t.isBlindLocked() &&
+	// Only further deliveries move the floor of the replays, and they ask for a query themselves.
+	if f.Replays != nil && j.floor < j.mark.PartitionLog {
+		return f.Offset >= j.coveredTo && j.groupsFloor == f.Offset && j.retryIn == 0
+	}
+	return j.older == nil && j.newer == nil && j.groupsFloor == f.Offset && !t.isBlindLocked() &&
 		(j.settled.Staging >= now.Staging || f.HasUnpinned)
+}
+
+// growth is the factor by which a filter grows at once.
+const growth = 4
+
+// setFloorLocked lowers the groups' floor for the replays. The recent IDs go before the filters can
+// exceed the budget, because that would make the tracker blind.
+func (t *Tracker) setFloorLocked(f Floor) {
+	j := &t.mu
+	if j.floor = j.groupsFloor; f.Replays == nil {
+		return
+	}
+	if f.Offset == None {
+		j.floor = min(j.floor, f.Replays.Unread)
+	}
+	if growth*t.bytesLocked() > t.budget.Limit() {
+		j.shedTo = max(j.shedTo, min(j.floor, j.coveredTo))
+	}
+	j.floor = min(j.floor, max(f.Replays.Recent, j.shedTo, j.overflowedAt))
 }

@@ -64,8 +64,13 @@ const (
 	OpCancelJobsByPrefix Op = 15
 	// OpPin notes that a job with the ID had a dead letter at the time Key.Due.
 	OpPin Op = 16
+	// OpKeepRow notes that the cutoffs up to the position in Key void no record from the
+	// partition-log offset Key.Due on.
+	OpKeepRow Op = 17
+	// OpCompleteJobs notes offsets that a share group has accepted. See Completions.
+	OpCompleteJobs Op = 18
 
-	opLast = OpPin
+	opLast = OpCompleteJobs
 )
 
 // ChangesRow reports whether the operation changes the row of a schedule ID, and no pending record.
@@ -121,6 +126,10 @@ func (op Op) String() string {
 		return "cancel jobs by prefix"
 	case OpPin:
 		return "pin"
+	case OpKeepRow:
+		return "keep row"
+	case OpCompleteJobs:
+		return "complete jobs"
 	default:
 		return fmt.Sprintf("Verb(%d)", uint8(op))
 	}

@@ -92,6 +92,8 @@ type Info struct {
 	// DueIDs has those of the single records that are due at once. Detached has those of the records
 	// that KeepDue has detached, which are in neither list.
 	DueIDs, Detached []uint64
+	// HasDetachedCutoff is set if a detached record has a cutoff, although IDHashes lacks its ID.
+	HasDetachedCutoff bool
 	// ScheduleIDs is the set of IDs that the records use. It is only filled if Plan.WantIDs is set.
 	ScheduleIDs map[string]struct{}
 	// Supersedes is set if commands must be propagated to other partitions once the batch is durable.

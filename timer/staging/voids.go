@@ -41,7 +41,7 @@ func (opts *ScheduleOptions) Cutoff(before entry.Position) Command {
 	if opts.Cancel != nil {
 		return Command{Op: OpCancelJobs, ID: opts.Cancel, Key: entry.Key{Position: before}}
 	}
-	return Command{Op: OpReplaceJobs, ID: opts.ID, Key: entry.Key{Position: before}}
+	return Command{Op: OpReplaceJobs, ID: opts.JobName(), Key: entry.Key{Position: before}}
 }
 
 // OperatorCancellation returns a staged batch with which an operator cancels a schedule ID. Its one

@@ -20,13 +20,6 @@ func (s *sender) printReceipt(ctx context.Context, headers []batch.Header) {
 	topic.ServerTime -= now - s.outcomes.lastAck()
 	topic.Rules.NeedsKeys = false // The keys are in the input.
 	s.command.printDue(s.notices, s.sent, headers, topic)
-	if s.http == nil {
-		return
-	}
-	elapsed := func() clock.UnixMs { return clock.ToMs(s.command.Clock.Now()) - s.outcomes.lastAck() }
-	if warning := s.http.PostponeWarning(ctx, s.topic, headers, topic, elapsed); warning != "" {
-		fmt.Fprintln(s.notices, "warning:", warning)
-	}
 }
 
 // printDue says when the records are due, so that a wrong unit or date is noticed.

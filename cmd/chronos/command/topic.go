@@ -199,7 +199,7 @@ func (t *topicCommand) newAlter() *cobra.Command {
 			if rejected[topic] != nil {
 				continue
 			}
-			p.Warn(queue.Texts(queue.TopicWarnings(ctx, admin.Cluster(), topic, int(partitions), set))...)
+			p.Warn(queue.Texts(queue.TopicWarnings(ctx, admin.Cluster(), topic, int(partitions)))...)
 			err := p.Result(topicDone{topic, partitions}, "changed: %s", output.Visible(&topic, nil))
 			if err != nil {
 				return err

@@ -11,7 +11,7 @@ export async function send(job) {
 export async function openMails(client) {
   /** @type {import("chronosdb").Queue<Mail>} */
   const mails = client.queue("mails");
-  await mails.declare({ attempts: 5, replaceJobs: true }); // at each start
+  await mails.declare({ attempts: 5 }); // at each start
   await mails.add({ to: "ops@example.org" }, { id: "digest", cron: "0 9 * * *", tz: "Europe/Berlin" });
   return mails;
 }

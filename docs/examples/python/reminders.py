@@ -9,7 +9,7 @@ def send(job: Job) -> None:
 
 def open_mails(client: Client) -> Queue:
     mails = client.queue("mails")
-    mails.declare(attempts=5, replace_jobs=True)  # at each start
+    mails.declare(attempts=5)  # at each start
     mails.add({"to": "ops@example.org"}, id="digest", cron="0 9 * * *", tz="Europe/Berlin")
     return mails
 

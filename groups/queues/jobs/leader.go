@@ -255,9 +255,13 @@ func (s *jobScan) addRecord(job dispatch.Job, b batch.Batch, r batch.Record) {
 	if id := j.Summary.ScheduleID; len(id) > 0 && job.State != ledger.JobAcquired && !s.isUnchecked &&
 		s.log.HasCutoffs() {
 		c, err := s.log.Cutoffs(id)
+		position, replay := positionOf(&o), dispatch.Replay{Log: s.log, Baseline: s.q.Baseline}
+		if err == nil {
+			c, err = replay.Obeyed(c.After(deadletter.BaselineOf(b, r)), position, job.Offset)
+		}
 		s.isUnchecked = err != nil
-		c = c.After(s.q.Baseline).After(deadletter.BaselineOf(b, r))
-		if c.Voids(positionOf(&o), s.isUnique) {
+		tag := ledger.Tag{IsVoid: c.Voids(position, s.isUnique), IsCancelled: c.Cancels(position)}
+		if tag.ReplacedAt = c.Replaced.Offset; err == nil && tag.Ends(job.SparedBelow) {
 			s.Next = job.Offset + 1
 			return
 		}

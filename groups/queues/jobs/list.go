@@ -110,7 +110,7 @@ type jobList struct {
 func (n *Service) newJobList(ctx context.Context, group string, q Query) (l *jobList, err error) {
 	l = &jobList{n: n, ctx: ctx, group: group, q: q}
 	l.room = room{q.Limit, pageBytesMax, scanBytesMax}
-	l.Description, err = n.Inspect(ctx, group)
+	l.Description, err = n.Describe(ctx, group)
 	return l, err
 }
 

@@ -31,7 +31,7 @@ async function run([command, first, second, third]) {
   const queue = client.queue(String(env.DRIVER_QUEUE));
   switch (command) {
     case 'declare':
-      return queue.declare({ attempts: Number(first), replaceJobs: true });
+      return queue.declare({ attempts: Number(first) });
     case 'add':
       return queue.add({ to: first }, { key: first, id: second, delay: third && `${third}s` });
     case 'cron':

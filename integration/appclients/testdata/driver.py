@@ -58,7 +58,7 @@ async def handle_async(job: Job) -> None:
 def call(queue: Queue | AsyncQueue, words: list[str]) -> Any:
     match words:
         case ["declare", attempts]:
-            return queue.declare(attempts=int(attempts), replace_jobs=True)
+            return queue.declare(attempts=int(attempts))
         case ["add", key]:
             return queue.add({"to": key}, key=key)
         case ["add", key, id, delay]:

@@ -249,10 +249,8 @@ test('a queue is created, and its limits for each key are edited', async ({ page
     Attempts: '25',
     'Rate for each key': '100/10s',
     'Let the keys take turns': true,
-    'Let a schedule ID replace queued jobs': true,
   });
   await expect(ui.report(page)).toContainText('Created the queue mails.');
-  await expect(ui.fact(page, 'Replaces jobs in')).toHaveText('mails');
   await expect(ui.fact(page, 'Attempts')).toHaveText('25');
   await expect(ui.fact(page, 'Rate for each key')).toHaveText('100/10s');
   await expect(ui.fact(page, 'Fairness')).toHaveText('The keys take turns');

@@ -21,8 +21,7 @@ leave out keeps its value, except that --ordered turns on --fair unless that was
 switch off, write --ordered=false. The server validates all changes before the first is applied.
 
 Partitions can only be added, which moves keys, and chronos topic replicas changes the replicas.
-Queues with the same group or dead-letter topic share its settings, and those with the same topic
-share --replace-jobs.
+Queues with the same group or dead-letter topic share its settings.
 
 --config and --default change any config of the group, atomically, and cannot be combined with the
 settings. For them, the group does not have to exist. A retry config that has no value is inherited

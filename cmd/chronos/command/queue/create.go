@@ -29,7 +29,7 @@ topic is another team's. A new dead-letter topic is then called dlq.GROUP.
 
 The server validates all steps before the first is applied. The command is safe to repeat, and it
 completes a run that was interrupted. It can also turn an existing topic into a queue, which then
-gets all its records, including the jobs that were cancelled or replaced before.
+gets all its records, except the jobs that were cancelled or replaced before.
 
 The command never moves a group's offsets, and never replaces a setting. If an existing setting
 contradicts a flag or makes the queue unsafe, the command changes nothing, prints the command that

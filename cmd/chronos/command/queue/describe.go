@@ -123,12 +123,6 @@ func printShare(p *output.Printer, group string, d *httpapi.Share) error {
 	if d.Limits != nil {
 		limits = "\nlimits: " + d.Limits.String()
 	}
-	if len(d.ReplacingTopics) > 0 {
-		limits += "\nreplace-jobs: " + output.Graphic(strings.Join(d.ReplacingTopics, ", "))
-		if d.Limits != nil && d.Limits.Unique {
-			limits += " (ignored, because the queue is unique)"
-		}
-	}
 	err := p.Result(d, "%s: %s, %s, lag %s; %s%s", output.Visible(&group, nil), state,
 		workersText(d), lag, deadLetters, limits+attentionLines(d))
 	if err != nil || p.JSON {

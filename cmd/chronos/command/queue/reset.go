@@ -12,8 +12,9 @@ import (
 
 const shareResetHelp = `Reset the start offsets of a share group, in all partitions in which
 it has one, or in the partitions of --topic. All records from the new offset on are
-delivered as if for the first time, including accepted, cancelled and replaced ones. The delivery
-counts, pending retries and unwritten dead letters of these partitions are discarded.
+delivered as if for the first time, except the jobs that were cancelled or replaced before any group
+had completed them. The delivery counts, pending retries and unwritten dead letters of these
+partitions are discarded.
 
 The group must have no members. An offset that is out of range is clamped to the start or end of the
 partition. --dry-run shows the changes without applying them. With --topic, a group that does not

@@ -61,7 +61,6 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer s.warnOfEarlierJobs(cmd, resp, m)
 			if job != nil {
 				job, _ = s.Client().Recurring(ctx, m.Topic, name)
 			}
@@ -73,18 +72,6 @@ func (s *scheduleCommand) newPut() *cobra.Command {
 	p.register(flags)
 	commonflag.DueAsAt(flags)
 	return cmd
-}
-
-// warnOfEarlierJobs warns if a record seems to postpone one that already waits in a queue.
-func (s *scheduleCommand) warnOfEarlierJobs(
-	cmd *cobra.Command, a remote.Accepted, m remote.Message,
-) {
-	elapsed := func() batch.UnixMs { return s.Printer(cmd).Now - m.Created }
-	warning := s.Client().PostponeWarning(cmd.Context(), a.Topic, m.Record.Headers, a.Scheduling,
-		elapsed)
-	if warning != "" {
-		s.Printer(cmd).Warn(warning)
-	}
 }
 
 // put holds the flags of chronos schedule put.

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -21,7 +22,7 @@ func configPairs(target *string) *flagvalue.Value[string] {
 		Parse: func(text string) (string, error) {
 			set, err := parsePairs(text)
 			if err == nil {
-				err = metadata.CheckDefaults(set)
+				err = cmp.Or(metadata.CheckDefaults(set), metadata.CheckNewConfigs(nil, set))
 			}
 			return text, err
 		},

@@ -52,8 +52,6 @@ type API struct {
 	// reads of backups, and the writes of a topic's restore.
 	producing, pulling, batchReads, batchWrites *fair.Pool
 
-	postponeCounts countBudget
-
 	// Each request holds the read lock while it runs, so that Close can wait for all requests.
 	serving struct {
 		lockorder.RWMutex[lockorder.HTTPServing]

@@ -125,9 +125,6 @@ func (c *call) runBulk(op pending.Op, due timer.UnixMs) (any, error) {
 	if op == pending.Move && response.Done+response.Unchanged == 0 && next == "" {
 		response.Note = c.noteOnRecord(&f)
 	}
-	if op == pending.Move {
-		response.Warnings = append(response.Warnings, c.movedWarnings(due, bulk.counts.changed...)...)
-	}
 	response.NextCursor = after.String()
 	return response, nil
 }

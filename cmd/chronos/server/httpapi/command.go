@@ -151,7 +151,7 @@ func (c *call) runCommand(op pending.Op, due timer.UnixMs) (any, error) {
 		zap.Bool("done", result.Done))
 	response := CommandResponse{Done: result.Done, Reason: result.Reason, Warnings: warnings}
 	if result.Done {
-		response.DueMs, response.Warnings = due, append(warnings, c.movedWarnings(due, r)...)
+		response.DueMs = due
 	} else if result.Reason == pending.ReasonNotPending {
 		response.Reason += historyAdvice
 	}

@@ -1483,7 +1483,7 @@ paths:
         is safe to repeat, and never moves an offset. If an existing setting contradicts the request,
         nothing changes, and the response is 409 with `conflicts`. With `update`, the given fields
         replace the existing settings instead, as in chronos apply, and the other settings stay.
-        A new queue gets all records of an existing topic, including the jobs that were cancelled or replaced.
+        A new queue gets all records of an existing topic, except the jobs that were cancelled or replaced.
       requestBody:
         required: true
         content:
@@ -1595,8 +1595,8 @@ paths:
       x-permission: Read on the group and on each topic that is reset
       summary: Reset the start offsets of a share group that has no members
       description: >-
-        All records from the new offsets on are delivered as if for the first time, including the jobs
-        that were cancelled or replaced, of which the response warns. If the request
+        All records from the new offsets on are delivered as if for the first time, except the jobs
+        that were cancelled or replaced before any group had completed them. If the request
         names a topic, a missing group is created.
       requestBody:
         required: true
@@ -4128,10 +4128,6 @@ components:
                   completed_rate: { type: number, format: double }
                   dead_rate: { type: number, format: double }
                   dropped_rate: { type: number, format: double }
-        replace_jobs_topics:
-          type: array
-          description: The group's topics with chronos.schedule.replace.jobs, if the caller has DescribeConfigs on them
-          items: { type: string }
         dead_letter_topic_hidden:
           type: boolean
           description: The group has a dead-letter topic, but the caller may not see its name
@@ -4292,7 +4288,7 @@ components:
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
-        replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
+        replace_jobs: { type: boolean, deprecated: true, description: "Has no effect, and must not be false" }
         update: { type: boolean, description: Let the given fields replace existing settings. Fewer partitions or other replicas still conflict }
         dry_run: { type: boolean, description: Only validate the plan }
     QueuePlan:
@@ -4676,7 +4672,7 @@ components:
         key_concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs with one key that run at once in a partition }
         no_burst: { type: boolean, description: Never exceed a rate to catch up after an idle time }
         no_worker_warning: { type: boolean, description: Do not report ready jobs without a worker }
-        replace_jobs: { type: boolean, description: Let a record with a schedule ID also replace the queued and dead jobs with that ID }
+        replace_jobs: { type: boolean, deprecated: true, description: "Has no effect, and must not be false" }
         dry_run: { type: boolean, description: Only validate the change }
         unique: { type: boolean, description: Drop a job while another with its schedule ID is unfinished }
         key_ordering: { type: boolean }

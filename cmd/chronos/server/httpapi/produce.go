@@ -104,7 +104,6 @@ func (c *call) produce(mayCreate func() error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	warnings = append(warnings, c.postponeWarnings(topic, result.Postponements)...)
 	result.Warnings = append(result.Warnings, warnings...)
 	return responseOf(result)
 }

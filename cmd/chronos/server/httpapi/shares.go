@@ -159,8 +159,6 @@ type Share struct {
 	OldestReadyMs int64 `json:"oldest_ready_ms,omitempty"`
 	// HidesDeadLetterTopic is set if the group has a dead-letter topic that the caller may not see.
 	HidesDeadLetterTopic bool `json:"dead_letter_topic_hidden,omitempty"`
-	// ReplacingTopics omits the topics whose configs the caller may not read.
-	ReplacingTopics []string `json:"replace_jobs_topics,omitempty"`
 
 	// Only a request for details gets these fields.
 	Sources     []ShareSource `json:"sources,omitempty"`
@@ -256,11 +254,6 @@ func describeShare(c *call) (any, error) {
 	if d.DeadLetterTopic != "" && !c.sees(acl.Describe, acl.OfTopic(d.DeadLetterTopic)) &&
 		!c.sees(acl.DescribeConfigs, acl.OfGroup(c.group())) {
 		s.DeadLetterTopic, s.HidesDeadLetterTopic = "", true
-	}
-	for _, topic := range d.ReplacingTopics {
-		if c.seesTopic(acl.DescribeConfigs, topic) {
-			s.ReplacingTopics = append(s.ReplacingTopics, topic)
-		}
 	}
 	for _, m := range d.Members {
 		s.Members = append(s.Members, ShareMember{
@@ -359,9 +352,6 @@ func resetShare(c *call) (any, error) {
 	return c.reset(func(ctx context.Context, id string, r queues.Reset) (ShareMoves, error) {
 		a := ShareMoves{Moves: []group.Move{}}
 		r.OnHTTPWorkers = func(workers int) { a.Warnings = group.HTTPWorkerWarnings(id, workers) }
-		r.OnReplay = func(topic string, isUnique bool) {
-			a.Warnings = append(a.Warnings, group.ReplayWarning(id, topic, isUnique))
-		}
 		moves, err := c.Shares.Reset(ctx, id, r)
 		for _, m := range moves {
 			a.Moves = append(a.Moves, group.Move{

@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/record"
 	"github.com/chronosdb/chronosdb/log/base/task"
 	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
@@ -69,8 +68,6 @@ type wireReceipt struct {
 	Fate   staging.FateKind `json:"Fate,omitempty"`
 	Due    clock.UnixMs     `json:"Due,omitempty"`
 	Offset batch.Offset     `json:"Offset,omitempty"`
-	// JobID is the record's schedule ID, if it may be meant to postpone a job of the partition.
-	JobID []byte `json:"JobID,omitempty"`
 }
 
 func (w wireReceipt) receipt() partition.Receipt {
@@ -143,34 +140,7 @@ func (n *Node) append(ctx context.Context, q *appendRequest) (response appendRes
 		response.Receipts = append(response.Receipts,
 			wireReceipt{Fate: r.Kind, Due: r.Due, Offset: r.Offset})
 	}
-	findPostponements(p, q.Batch, response.Receipts, n.o.Replicas.ClockState().Now)
 	return response, nil
-}
-
-// findPostponements sets JobID in the receipts of a stored batch. It asks only the filters in the
-// leader's memory, so that the records with new IDs cause no count of jobs.
-func findPostponements(
-	p *partition.Partition, b batch.Batch, receipts []wireReceipt, now clock.UnixMs,
-) {
-	s, isLater := p.Schedule(), func(r wireReceipt) bool { return r.Due > now }
-	if s == nil || !slices.ContainsFunc(receipts, isLater) || !s.HasQueues() {
-		return
-	}
-	config := p.Config()
-	names, topic := validator.ControlNames(&config), record.Topic{ReplacesJobs: config.ReplacesJobs}
-	rest := b.Records() // The batch is not compressed.
-	for i := range receipts {
-		r, size, err := batch.ParseRecord(rest)
-		if err != nil {
-			return
-		}
-		rest = rest[size:]
-		c, _, _ := batch.ParseControl(r, names) // The append has validated it.
-		stored := record.Postponement{ID: c.ID, Recurs: c.Recurs(), Due: receipts[i].Due}
-		if stored.NeedsCount(topic, now) && s.MayHaveJob(staging.HashID(c.ID)) {
-			receipts[i].JobID = c.ID
-		}
-	}
 }
 
 // explain converts an error to one of this package. It hides the text of disk errors and unexpected

@@ -76,16 +76,13 @@ type Request struct {
 type Receipt struct {
 	Partition int32
 	partition.Receipt
-	Err   error
-	jobID []byte // see wireReceipt
+	Err error
 }
 
 // Result has a receipt for each record of a request, in order.
 type Result struct {
 	Receipts []Receipt
 	Warnings []string
-	// Postponements has the stored records whose partitions may have an earlier job with their IDs.
-	Postponements []record.Postponement
 }
 
 // Produce stores the records of a request. If it returns an error, it has stored none.
@@ -124,7 +121,6 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 					result.Receipts[at] = (Receipt{Partition: index, Err: err})
 					if err == nil {
 						result.Receipts[at].Receipt = appended.Receipts[i].receipt()
-						result.Receipts[at].jobID = appended.Receipts[i].JobID
 					}
 				}
 				warnings[p.records[0]] = appended.Warnings
@@ -135,12 +131,6 @@ func (n *Node) Produce(ctx context.Context, r Request) (Result, error) {
 	_ = senders.Wait() // The errors are in the receipts.
 	result.Warnings = slices.Compact(slices.Concat(warnings...))
 	n.logWarning(&r, result.Warnings)
-	for _, stored := range result.Receipts {
-		if stored.jobID != nil {
-			result.Postponements = append(result.Postponements,
-				record.Postponement{ID: stored.jobID, Due: stored.Due})
-		}
-	}
 	return result, nil
 }
 

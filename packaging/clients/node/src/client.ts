@@ -24,7 +24,7 @@ export interface QueueSettings {
   /** How long a worker holds a job without renewing its lock. */
   lock?: Duration | undefined;
   deadLetterRetention?: Duration | undefined;
-  /** A job with an ID also replaces the queued and dead jobs with that ID. */
+  /** @deprecated A job always replaces the earlier ones with its ID, and `false` is refused. */
   replaceJobs?: boolean | undefined;
   /** A job is dropped while another with its ID is unfinished. */
   unique?: boolean | undefined;

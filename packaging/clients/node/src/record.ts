@@ -9,8 +9,8 @@ export type Duration = string | number;
 
 export interface AddOptions {
   /**
-   * Names the job for `cancel` and `get`. A recurring job needs it. The job replaces one with this
-   * ID that is not due yet, and with the queue's `replaceJobs` also one that is.
+   * Names the job for `cancel` and `get`. A recurring job needs it. A single job replaces the
+   * earlier ones with this ID, unless they are running.
    */
   id?: string | undefined;
   /** Groups jobs for a queue's `ordered`, `fair`, `keyRate` and `keyConcurrency`. */

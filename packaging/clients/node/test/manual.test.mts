@@ -25,7 +25,7 @@ test("a reminder comes an hour after the cart's last change", async (t) => {
   const { chronos, client } = await start(t);
   // page schedules/delay.md
   const carts = client.queue<string>("carts");
-  await carts.declare({ replaceJobs: true });
+  await carts.declare();
 
   // A job replaces the earlier one with its ID.
   const onChange = (user: string) => carts.add(user, { id: user, delay: "1h" });

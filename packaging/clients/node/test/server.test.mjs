@@ -259,17 +259,21 @@ test('a blocked event loop is named, and a job whose lock it has cost does not s
 });
 
 test('a failure belongs to the job that the state describes', async () => {
-  for (const replaceJobs of [true, false]) {
-    const { queue } = await open(`replaced-${replaceJobs}`, { replaceJobs });
+  for (const isSpared of [false, true]) {
+    const { queue } = await open(`spared-${isSpared}`);
+    const replace = () => queue.add(2, { id: 'a', delay: '1m' });
     await queue.add(1, { id: 'a' });
-    await queue.drain(() => assert.fail('old'));
-    await queue.add(2, { id: 'a', delay: '1m' });
-    assert.equal(Boolean((await queue.get('a'))?.failure), !replaceJobs);
+    await queue.drain(async () => {
+      if (isSpared) await replace();
+      assert.fail('old');
+    });
+    if (!isSpared) await replace();
+    assert.equal(Boolean((await queue.get('a'))?.failure), isSpared);
     await chronos.advance('1m');
     assert.deepEqual(await drained(queue), [2]);
     const status = await queue.get('a');
-    assert.equal(status?.state, replaceJobs ? 'completed' : 'retrying');
-    assert.equal(Boolean(status?.failure), !replaceJobs);
+    assert.equal(status?.state, isSpared ? 'retrying' : 'completed');
+    assert.equal(Boolean(status?.failure), isSpared);
   }
 });
 

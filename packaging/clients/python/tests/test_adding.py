@@ -29,7 +29,7 @@ from chronosdb.testing import Server
 
 def test_a_reminder_is_postponed_and_cancelled(chronos: Server) -> None:
     mails = chronos.client.queue("mails")
-    mails.declare(replace_jobs=True)
+    mails.declare()
     for name in "ann", "bob", "eve":
         mails.add(name, id=name, delay=timedelta(days=14))
     later = chronos.now() + timedelta(days=15)
@@ -47,7 +47,7 @@ def test_a_reminder_is_postponed_and_cancelled(chronos: Server) -> None:
 
 def test_a_cron_is_declared_at_each_start(chronos: Server) -> None:
     mails = chronos.client.queue("mails")
-    mails.declare(replace_jobs=True)
+    mails.declare()
     mails.add("digest", id="digest", cron="0 9 * * *", tz="UTC")
     chronos.advance("2d")
     mails.add("digest", id="digest", cron="0 9 * * *", tz="UTC")
@@ -127,19 +127,24 @@ def test_declare_lists_its_own_options(queue: Queue, name: str) -> None:
         queue.declare(**options)
 
 
-@pytest.mark.parametrize("replaces", [True, False])
+@pytest.mark.parametrize("is_spared", [False, True])
 def test_a_failure_belongs_to_the_job_that_the_state_describes(
-    queue: Queue, server: Server, replaces: bool
+    queue: Queue, server: Server, is_spared: bool
 ) -> None:
-    queue.declare(replace_jobs=replaces)
+    def fail(_: object) -> None:
+        if is_spared:
+            queue.add(2, id="a", delay="1m")
+        raise ValueError("old")
+
     queue.add(1, id="a")
-    queue.drain(lambda job: 1 / 0)
-    queue.add(2, id="a", delay="1m")
-    assert (status(queue, "a").failure is None) == replaces
+    queue.drain(fail)
+    if not is_spared:
+        queue.add(2, id="a", delay="1m")
+    assert (status(queue, "a").failure is not None) == is_spared
     server.advance("1m")
     assert [job.data for job in drained(queue)] == [2]
-    assert status(queue, "a").state == ("completed" if replaces else "retrying")
-    assert (status(queue, "a").failure is None) == replaces
+    assert status(queue, "a").state == ("retrying" if is_spared else "completed")
+    assert (status(queue, "a").failure is not None) == is_spared
 
 
 def test_errors_survive_pickling(queue: Queue) -> None:

@@ -161,7 +161,7 @@ def test_a_restricted_team_over_tls(tmp_path: Path, caplog: pytest.LogCaptureFix
         client = Client(url, user="billing", password=SECRET, ca=ca)
         mails = client.queue("billing.mails")
         mails.declare(partitions=1)
-        mails.declare(attempts=3, replace_jobs=True)
+        mails.declare(attempts=3)
         mails.add(1, id="a", delay="1h")
         mails.cancel("a")
         mails.add(2)

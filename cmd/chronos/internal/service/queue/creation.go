@@ -148,8 +148,7 @@ func (c *Creation) planCreation(
 		s.assume(c.o.declared.earlier)
 	}
 	p := new(makePlan(c.o, &s))
-	p.Warnings = slices.Concat(c.admin.planWarnings(ctx, p), c.admin.orderWarnings(ctx, c.o, p),
-		c.admin.replayWarnings(ctx, p))
+	p.Warnings = slices.Concat(c.admin.planWarnings(ctx, p), c.admin.orderWarnings(ctx, c.o, p))
 	group := output.Visible(&c.o.group, nil)
 	switch {
 	case s.deadLetterTopic == c.o.name:

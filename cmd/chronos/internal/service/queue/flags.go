@@ -81,8 +81,9 @@ func (o *options) register(f *pflag.FlagSet) {
 	for _, r := range o.limits.rows() {
 		r.register(f)
 	}
-	f.BoolVar(&o.replacesJobs, "replace-jobs", false,
-		"let a record with a schedule ID also replace the queued and dead jobs with that ID")
+	// The libraries of 0.6.0 send it, and a cluster at that feature level still needs it.
+	f.BoolVar(&o.replacesJobs, "replace-jobs", false, "")
+	f.Lookup("replace-jobs").Hidden = true
 	commonflag.DryRun(f, &o.dryRun)
 }
 
@@ -147,6 +148,9 @@ func (o *options) check(name string) error {
 	mayBeGroup := o.isChange && o.group == name
 	if err := checkName(name); err != nil && !mayBeGroup {
 		return err
+	}
+	if o.flags.Changed("replace-jobs") && !o.replacesJobs {
+		return usage.Errorf("--replace-jobs cannot be false: %s", metadata.AlwaysReplaces)
 	}
 	for _, flag := range shapesBackoff {
 		if o.backoff == 0 && o.flags.Changed(flag) {

@@ -1,7 +1,6 @@
 package queue
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +11,6 @@ import (
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/output"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service"
 	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/configs"
-	"github.com/chronosdb/chronosdb/cmd/chronos/internal/service/group"
 	"github.com/chronosdb/chronosdb/replication/metadata"
 )
 
@@ -64,31 +62,6 @@ func (a admin) orderWarnings(ctx context.Context, o *options, p *Plan) (all []Wa
 			output.CountOf(n, "record"), output.ShellWord(o.group))})
 	}
 	return all
-}
-
-// replayWarnings warns of a new queue whose topic already has records, or may have some.
-func (a admin) replayWarnings(ctx context.Context, p *Plan) []Warning {
-	if !p.SetsOffsets || p.Topic.Action == ActionCreate {
-		return nil
-	}
-	name := p.Topic.Name
-	q := service.OffsetQuery{Topics: []string{name}, Time: service.Latest}
-	listed, err := a.client.Offsets(ctx, q)
-	isEmpty := err == nil && !slices.ContainsFunc(listed[name].Partitions, mayHaveRecords)
-	if isEmpty && !a.holdsRecords(ctx, name) {
-		return nil
-	}
-	isUnique := isTrue(p.Group.Settings[metadata.ConfigShareUnique])
-	text := group.ReplayWarning(p.Group.Name, name, isUnique)
-	return []Warning{{metadata.ConfigShareOffsetReset, name, text}}
-}
-
-// holdsRecords reports whether a pause may hold records of a topic, such as a cancelled extra run.
-func (a admin) holdsRecords(ctx context.Context, topic string) bool {
-	const paused, pending = metadata.StatePaused, metadata.StatePending
-	q := configs.Query{Kind: configs.Topic, Keys: []string{paused, pending}}
-	state, _ := q.Get(ctx, a, topic) // It only decides on a warning.
-	return cmp.Or(state[paused].Text, "0") != "0" && state[pending].Text != "0"
 }
 
 func mayHaveRecords(p service.Offsets) bool { return p.Err != nil || p.Start < p.End }

@@ -47,9 +47,7 @@ func Warnings(
 		topics, _ := a.groupTopics(ctx, group)
 		described := a.describeTopics(ctx, topics)
 		for _, t := range described {
-			c, _ := a.configs(ctx, configs.Topic, *t.Topic)
-			all = slices.Concat(all, uniqueWarnings(*t.Topic, len(t.Partitions)),
-				replaceWarnings(*t.Topic, c.values[metadata.ConfigScheduleReplaceJobs]))
+			all = append(all, uniqueWarnings(*t.Topic, len(t.Partitions))...)
 		}
 		if len(described) == 0 { // The group has no topic yet, or the caller may not see it.
 			all = uniqueWarnings("", 0)
@@ -61,17 +59,10 @@ func Warnings(
 
 func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
 
-// TopicWarnings checks a topic's new configs and its new partition count, or 0, against the share
-// groups that read it. It finds all groups only with a Kafka client, which sends ListGroups to
-// every coordinator.
-func TopicWarnings(
-	ctx context.Context, c service.Cluster, topic string, partitions int, set map[string]*string,
-) []Warning {
-	ifUnique := replaceWarnings(topic, *cmp.Or(set[metadata.ConfigScheduleReplaceJobs], new("")))
-	if partitions > 0 {
-		ifUnique = append(uniqueWarnings(topic, partitions), ifUnique...)
-	}
-	if len(ifUnique) == 0 {
+// TopicWarnings checks a topic's new partition count, or 0, against the share groups that read it.
+// It finds all groups only with a Kafka client, which sends ListGroups to every coordinator.
+func TopicWarnings(ctx context.Context, c service.Cluster, topic string, partitions int) []Warning {
+	if partitions <= 1 {
 		return nil
 	}
 	a := admin{c}
@@ -93,9 +84,9 @@ func TopicWarnings(
 			continue
 		}
 		if isOn(metadata.ConfigShareUnique) {
-			unique = ifUnique
+			unique = uniqueWarnings(topic, partitions)
 		}
-		if i := slices.IndexFunc(keyControls(), isOn); i >= 0 && partitions > 1 {
+		if i := slices.IndexFunc(keyControls(), isOn); i >= 0 {
 			text := fmt.Sprintf("%s holds within each partition, so not between a key's old and new jobs "+
 				"in %s; librdkafka's producers also need partitioner=murmur2_random", q.Keys[i], topic)
 			keyed = []Warning{{q.Keys[i], topic, text}}
@@ -122,26 +113,12 @@ func (a admin) planWarnings(ctx context.Context, p *Plan) []Warning {
 	}
 	partitions, _ := strconv.Atoi(p.Topic.Settings[SettingPartitions]) // It is a number, or absent.
 	if p.Group.Settings[metadata.ConfigShareUnique] == "true" {
-		return slices.Concat(all, uniqueWarnings(p.Topic.Name, partitions),
-			replaceWarnings(p.Topic.Name, p.Topic.Values()[metadata.ConfigScheduleReplaceJobs]))
+		return append(all, uniqueWarnings(p.Topic.Name, partitions)...)
 	}
-	if p.Topic.Action != ActionChange {
+	if p.Topic.Action != ActionChange || !p.Topic.Grows() {
 		return all
 	}
-	if !p.Topic.Grows() {
-		partitions = 0
-	}
-	return append(all, TopicWarnings(ctx, a.client, p.Topic.Name, partitions, p.Topic.changes())...)
-}
-
-// replaceWarnings checks the value of ConfigScheduleReplaceJobs in a topic of a unique queue.
-func replaceWarnings(topic, value string) []Warning {
-	if !isTrue(value) {
-		return nil
-	}
-	text := fmt.Sprintf("a unique queue ignores %s of %s: it keeps the earlier job with an ID, and "+
-		"drops the later one; turn one of the two off", metadata.ConfigScheduleReplaceJobs, topic)
-	return []Warning{{metadata.ConfigScheduleReplaceJobs, topic, text}}
+	return append(all, TopicWarnings(ctx, a.client, p.Topic.Name, partitions)...)
 }
 
 // uniqueWarnings checks a topic of a unique queue. partitions is 0 if it is unknown.

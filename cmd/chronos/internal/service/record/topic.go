@@ -14,17 +14,16 @@ import (
 
 // Topic is what Check knows about a record's destination. The zero value has no limits.
 type Topic struct {
-	Names        batch.ControlNames
-	MaxDelay     time.Duration // see DelayLimit
-	NeedsKeys    bool
-	ReplacesJobs bool
-	IsForeign    bool // the server is not ChronosDB
+	Names     batch.ControlNames
+	MaxDelay  time.Duration // see DelayLimit
+	NeedsKeys bool
+	IsForeign bool // the server is not ChronosDB
 }
 
 // TopicConfigs lists the configs that TopicOf reads.
 var TopicConfigs = []string{
 	metadata.ConfigScheduleEnable, metadata.ConfigScheduleHeaderTs, metadata.ConfigScheduleMaxDelay,
-	metadata.ConfigDedupEnable, metadata.ConfigCleanupPolicy, metadata.ConfigScheduleReplaceJobs,
+	metadata.ConfigDedupEnable, metadata.ConfigCleanupPolicy,
 }
 
 // TopicOf converts the configs that a server has described. A missing config sets no limit.
@@ -35,8 +34,7 @@ func TopicOf(configs map[string]string) Topic {
 			NoSchedules:  strings.EqualFold(configs[metadata.ConfigScheduleEnable], "false"),
 			NoMessageIDs: strings.EqualFold(configs[metadata.ConfigDedupEnable], "false"),
 		},
-		NeedsKeys:    strings.Contains(configs[metadata.ConfigCleanupPolicy], "compact"),
-		ReplacesJobs: strings.EqualFold(configs[metadata.ConfigScheduleReplaceJobs], "true"),
+		NeedsKeys: strings.Contains(configs[metadata.ConfigCleanupPolicy], "compact"),
 	}
 	if ms, err := strconv.ParseInt(configs[metadata.ConfigScheduleMaxDelay], 10, 64); err == nil {
 		t.MaxDelay = DelayLimit(ms)

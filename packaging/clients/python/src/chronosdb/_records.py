@@ -22,8 +22,8 @@ class JobOptions(TypedDict, total=False):
     """The options of `add`. `None` means the same as leaving an option out."""
 
     id: str | None
-    """Names the job for `cancel` and `get`. A recurring job needs it. The job replaces one with
-    this ID that is not due yet, and with the queue's `replace_jobs` also one that is."""
+    """Names the job for `cancel` and `get`. A recurring job needs it. A single job replaces the
+    earlier ones with this ID, unless they are running."""
     key: str | bytes | None
     """The unit of a queue's order, fairness and limits for keys."""
     headers: Mapping[str, str | bytes] | None
@@ -56,6 +56,7 @@ class QueueSettings(TypedDict, total=False):
     lock: Duration
     dead_letter_retention: Duration
     replace_jobs: bool
+    """Deprecated: a job always replaces the earlier ones with its ID, and False is refused."""
     unique: bool
     ordered: bool
     fair: bool

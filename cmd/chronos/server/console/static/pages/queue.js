@@ -182,7 +182,6 @@ async function settingsCard(group, share, visit) {
       'Without workers': limits?.worker_warning === false && 'Ready jobs raise no warning',
       Fairness: limits?.key_fairness ? 'The keys take turns' : ui.muted('Off'),
       'Order by key': limits?.key_ordering ? 'One job at a time for each key' : ui.muted('Off'),
-      'Replaces jobs in': share.replace_jobs_topics?.join(', ') ?? false,
       Priorities: limits?.priorities.length ? prioritiesOf(limits) : ui.muted('None'),
       'Dead letters': dead
         ? ui.link(href(['topics', dead]), dead)

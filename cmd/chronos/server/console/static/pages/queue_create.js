@@ -30,7 +30,6 @@ function fields() {
     ),
     checkbox('Run one job at a time for each key', 'ordered', false),
     checkbox('Let the keys take turns', 'fair', false),
-    checkbox('Let a schedule ID replace queued jobs', 'replace_jobs', false),
   ];
 }
 
@@ -54,7 +53,6 @@ function createQueue() {
         key_concurrency: number('key_concurrency'),
         ordered: values('ordered') !== '' || undefined,
         fair: values('fair') !== '' || undefined,
-        replace_jobs: values('replace_jobs') !== '' || undefined,
       };
       const plan = await post('/v1/queues', {}, wanted);
       const { group, topic, dead_letter_topic: dead, warnings = [] } = plan;
