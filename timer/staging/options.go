@@ -277,7 +277,8 @@ func decodeOptions(p []byte, version byte) (ScheduleOptions, error) {
 	}
 	if version == decisionVersionVoids {
 		opts.Voids = Voids(d.Unsigned(uint64(VoidsHere | VoidsElsewhere)))
-		isValid = isValid && has&(optID|optCancel) != 0
+		isDetached := opts.ExtraRunOf != nil && opts.Voids == VoidsHere
+		isValid = isValid && (has&(optID|optCancel) != 0 || isDetached)
 	} else if version >= decisionVersionExtended {
 		isValid = isValid && opts.Recur.recurs() == (opts.ExtraRunOf == nil)
 	}
