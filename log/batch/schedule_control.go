@@ -71,6 +71,8 @@ type Control struct {
 	// nulls are the kinds of the null headers, which count as absent. lenient are those of the other
 	// values that Normalize rewrites.
 	nulls, lenient controlKind
+	// halfPairs are the kinds of the IDs that CheckNewIDs refuses.
+	halfPairs controlKind
 	// local are the kinds of the times that ResolveLocal has yet to convert.
 	local controlKind
 }
@@ -272,7 +274,26 @@ func (c *Control) set(kind controlKind, v []byte) (reason string) {
 	default: // kindMessageID
 		c.MessageID, reason = parseID(v)
 	}
+	if kind&(kindID|kindCancel|kindMessageID) != 0 && timetext.HasHalfPair(v) {
+		c.halfPairs |= kind
+	}
 	return reason
+}
+
+// CheckNewIDs refuses an ID in JSON quotes that is not valid Unicode, because it would equal other
+// IDs. ParseControl accepts one, because stored records may have it.
+func (c *Control) CheckNewIDs() error {
+	header := HeaderMessageID
+	switch {
+	case c.halfPairs == 0:
+		return nil
+	case c.halfPairs&kindID != 0:
+		header = HeaderScheduleID
+	case c.halfPairs&kindCancel != 0:
+		header = HeaderScheduleCancel
+	}
+	return reject([]byte(header), `is a JSON string with an escape from \ud800 to \udfff that lacks `+
+		"its other half; cut text only between characters, or send the ID without quotes")
 }
 
 // parseText accepts any non-empty text. want describes the expected value in the rejection reason.

@@ -1,6 +1,10 @@
 package batch
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/chronosdb/chronosdb/log/batch/timetext"
+)
 
 // A list holds at most listedIDsMax IDs, and reserves memory for at most reservedIDsMax at once.
 const listedIDsMax, reservedIDsMax = 1 << 16, 1 << 10
@@ -20,7 +24,8 @@ func (l *idList) add(value []byte, index, count int) {
 		return
 	}
 	id, reason := parseID(value)
-	if reason != "" || l.ids != nil && l.last == index || len(l.ids) == listedIDsMax {
+	if reason != "" || timetext.HasHalfPair(value) ||
+		l.ids != nil && l.last == index || len(l.ids) == listedIDsMax {
 		l.giveUp()
 		return
 	}

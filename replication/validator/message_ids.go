@@ -22,13 +22,13 @@ func MessageIDs(r *batch.Reader, count int) (*dedup.Query, error) {
 	}
 	var text []byte
 	ends := make([]int, 0, min(count, dedup.BatchMax))
-	err := eachMessageID(r, func(id []byte) error {
+	err := eachMessageID(r, func(c batch.Control) error {
 		if len(ends) == dedup.BatchMax {
 			return errTooManyIDs
 		}
-		text = append(text, id...)
+		text = append(text, c.MessageID...)
 		ends = append(ends, len(text))
-		return nil
+		return c.CheckNewIDs()
 	})
 	if err != nil {
 		return nil, err
@@ -41,9 +41,9 @@ func MessageIDs(r *batch.Reader, count int) (*dedup.Query, error) {
 	return dedup.NewQuery(ids), nil
 }
 
-// eachMessageID calls fn for every message ID in a batch, except those of forwarded records, which
-// are not deduplicated.
-func eachMessageID(r *batch.Reader, fn func(id []byte) error) error {
+// eachMessageID calls fn for every record of a batch with a message ID, except forwarded records,
+// which are not deduplicated.
+func eachMessageID(r *batch.Reader, fn func(batch.Control) error) error {
 	for {
 		rec, ok, err := r.Next()
 		if err != nil || !ok {
@@ -51,7 +51,7 @@ func eachMessageID(r *batch.Reader, fn func(id []byte) error) error {
 		}
 		control, _, err := batch.ParseControl(rec, batch.ControlNames{NoSchedules: true})
 		if err == nil && control.MessageID != nil {
-			err = fn(control.MessageID)
+			err = fn(control)
 		}
 		if err != nil {
 			return &batch.RecordError{Index: r.Index(), Err: err}
@@ -67,7 +67,7 @@ func EachStoredID(b batch.Batch, fn func(id []byte) error) error {
 		return err
 	}
 	defer r.Close()
-	if err := eachMessageID(r, fn); err != nil {
+	if err := eachMessageID(r, func(c batch.Control) error { return fn(c.MessageID) }); err != nil {
 		return fmt.Errorf("message ids of the batch at offset %d: %w", b.BaseOffset(), err)
 	}
 	return nil

@@ -38,6 +38,9 @@ func decide(rec *batch.Record, src batch.Batch, p *Plan, info *Info) (Decision, 
 		owner:     p.Owner,
 	}
 	control, err := ParseControl(*rec, p.Names)
+	if err == nil {
+		err = control.CheckNewIDs()
+	}
 	if err != nil {
 		return d, err
 	}

@@ -140,6 +140,8 @@ func TestStageRejectsInvalidHeaders(t *testing.T) {
 		{"cron never", header(batch.HeaderScheduleCron, "0 0 30 2 *"), plan(), ""},
 		{"every", header(batch.HeaderScheduleEvery, "1ms"), plan(), ""},
 		{"id", header(batch.HeaderScheduleID, ""), plan(), ""},
+		{"half a pair", header(batch.HeaderScheduleID, `"chat-\ud83d"`), plan(), "its other half"},
+		{"half a pair, quoted twice", header(batch.HeaderScheduleCancel, `"\"\\udc00\""`), plan(), "its other half"},
 		{"every too far", header(batch.HeaderScheduleEvery, "61m"), limit, "max.delay.ms=3600000"},
 		{
 			"too far", tsHeader(testNow + 3_600_001), limit,

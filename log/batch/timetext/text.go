@@ -7,6 +7,8 @@ import (
 	"math"
 	"strconv"
 	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 // javaString is the prefix that Java's ObjectOutputStream writes for a String. A two-byte length
@@ -50,6 +52,20 @@ func Unquote(v []byte) []byte {
 		inner, ok := unquoteOnce(v)
 		if !ok || len(inner) == 0 {
 			return v
+		}
+		v = inner
+	}
+}
+
+// HasHalfPair reports whether Unquote turns half of a surrogate pair in v into U+FFFD.
+func HasHalfPair(v []byte) bool {
+	for {
+		inner, ok := unquoteOnce(v)
+		if !ok || bytes.IndexByte(v, '\\') < 0 {
+			return false
+		}
+		if _, err := jsontext.AppendUnquote(nil, v); err != nil {
+			return true
 		}
 		v = inner
 	}
