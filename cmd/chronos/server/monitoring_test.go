@@ -107,8 +107,9 @@ func TestHTTPNeedsALoginIfKafkaDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, mode := range []string{"off", "audit"} {
-		s := newServer(Options{Config: configWithFlags(t, "--kafka-addr 127.0.0.1:0 --http-addr 127.0.0.1:0 --journal-size 64MiB "+
-			"--kafka-protocol sasl_plaintext --admin-password-file "+password+" --authorization "+mode+" --data-dir "+t.TempDir())})
+		s := newServer(Options{Config: configWithFlags(t, "--kafka-addr 127.0.0.1:0 --http-addr 127.0.0.1:0 "+
+			"--journal-size 64MiB --kafka-protocol sasl_plaintext --admin-password-file "+password+
+			" --authorization "+mode+" --data-dir "+t.TempDir())})
 		t.Cleanup(func() { _ = s.Close() })
 		if err := s.open(t.Context()); err != nil {
 			t.Fatal(err)

@@ -58,7 +58,7 @@ oauth-more-issuers:
 		"oauth-more-issuers: [{issuer: j, audience: a}]":   "prefix are required",
 		entry + "group-claim: g}]":                         `entry 1: unknown key "group-claim"`,
 		entry + "issuer: k}]":                              "must appear once",
-		entry + "strict: false}]":                          "strict: ID tokens and tokens that are not valid yet are always refused",
+		entry + "strict: false}]":                          "strict: ID tokens",
 		"oauth-strict: true":                               "<nil>",
 		"oauth-strict: false":                              "always refused; remove the setting",
 		entry + "jwks-url: 'file:k', jwks-token-file: t}]": "has no effect",

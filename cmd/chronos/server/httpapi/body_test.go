@@ -25,9 +25,15 @@ func TestBodyErrorsNameTheFieldAndTheType(t *testing.T) {
 		{cancel, `["orders"]`, "want a JSON object, not an array"},
 		{cancel, `{"topic":"orders"`, "the JSON object is incomplete"},
 		{cancel, "\ufeff \r\n", "the body is empty; send a JSON object"},
-		{cancel, "{\r\n \"id\" 1}", "invalid JSON at line 2, column 7: invalid character '1' after object name (expecting ':')"},
+		{
+			cancel, "{\r\n \"id\" 1}",
+			"invalid JSON at line 2, column 7: invalid character '1' after object name (expecting ':')",
+		},
 		{cancel, `{"topic":"orders","topic":"orders"}`, "topic is given twice; give it once"},
-		{"/v1/shares/mailers/limits", `{"priorities":[{"topic":"a","Topic":"b"}]}`, "priorities[0].topic is given twice; give it once"},
+		{
+			"/v1/shares/mailers/limits", `{"priorities":[{"topic":"a","Topic":"b"}]}`,
+			"priorities[0].topic is given twice; give it once",
+		},
 		{move, `{"Topic":["orders"]}`, "topic must be a string, not an array"},
 		{move, `{"in":true}`, "in must be a string, not true"},
 		{move, `{"due_to":253402300800000}`, `due_to: "253402300800000" is after the year 9999; use an earlier time`},

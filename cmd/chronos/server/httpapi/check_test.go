@@ -331,7 +331,12 @@ func TestAnAnonymousClientGetsNoMoreThanAtTheKafkaPort(t *testing.T) {
 		mode          authz.Mode
 		needsLogin    bool
 		local, remote int
-	}{{authz.Off, false, 200, 401}, {authz.Audit, false, 200, 401}, {authz.Enforce, false, 200, 401}, {authz.Enforce, true, 401, 401}} {
+	}{
+		{authz.Off, false, 200, 401},
+		{authz.Audit, false, 200, 401},
+		{authz.Enforce, false, 200, 401},
+		{authz.Enforce, true, 401, 401},
+	} {
 		x := newSecureNode(t, test.mode)
 		x.HasLogins, x.NeedsLogin = true, test.needsLogin
 		x.api = httpapi.New(httpapi.Options{Logger: zap.NewNop(), Gate: httpauth.New(x.Options), LocalReads: true})

@@ -24,8 +24,8 @@ var proxyHeaders = []string{
 //     an IP address or localhost in every request over a local connection, and in every command
 //     from a browser. Gate.CheckHost covers a browser's other requests. HTTPS and credentials rule
 //     out this attack.
-//   - An anonymous client gets no more than at the Kafka port. The audit mode refuses nothing, so it
-//     counts as no authorization. See guardAnonymous, and guardGranted for enforced ACLs.
+//   - An anonymous client gets no more than at the Kafka port. The audit mode refuses nothing, so
+//     it counts as no authorization. See guardAnonymous, and guardGranted for enforced ACLs.
 func (a *API) guard(r *http.Request, c *httpauth.Caller, rt route) error {
 	if refusal := a.o.Gate.CheckHost(r, c); refusal != nil {
 		return refusal
@@ -82,8 +82,8 @@ func (a *API) guardAnonymous(r *http.Request, c *httpauth.Caller, rt route) erro
 	if isLocal(r) {
 		return nil
 	}
-	const isClosed = "without a login, requests that can show records are accepted from this machine " +
-		"only, and not through a proxy"
+	const isClosed = "without a login, requests that can show records are accepted from this " +
+		"machine only, and not through a proxy"
 	switch kind := rt.commandKind(); {
 	case kind == "" || a.o.AllowRemoteWrites:
 	case httpauth.IsLoopback(r) && !isProxied(r):
@@ -105,8 +105,8 @@ func (a *API) guardAnonymous(r *http.Request, c *httpauth.Caller, rt route) erro
 }
 
 // guardGranted decides on a request that the ACLs allow. An anonymous client that no Kafka listener
-// would admit may only monitor, because User:* includes it, and an ACL of User:ANONYMOUS may be meant
-// for a listener on loopback.
+// would admit may only monitor, because User:* includes it, and an ACL of User:ANONYMOUS may be
+// meant for a listener on loopback.
 func (a *API) guardGranted(r *http.Request, c *httpauth.Caller, rt route) error {
 	if !c.IsAnonymous() || !a.o.LocalReads || rt.isPublic() || rt.monitors ||
 		a.o.Gate.Authorizer().Mode() != authz.Enforce || isLocal(r) && !a.o.Gate.NeedsLogin() {

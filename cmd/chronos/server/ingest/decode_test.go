@@ -33,7 +33,10 @@ var validBodies = []struct{ body, key, want string }{
 	{" {\"Value\" : \"\", \"KEY\": \"\"}\r\n", "", `-1 "" ""`},
 	{`{"value": {"n": 12345678901234567890.0, "a": [null, "<é>"]}}`, "", `-1 nil "{\"n\":12345678901234567890.0,` +
 		`\"a\":[null,\"<é>\"]}"`},
-	{`{"key":"\ud83d\ude00\ufffd","value":{"a": "\ud83d\u0041", "a":-0.0}}`, "", `-1 "😀�" "{\"a\":\"\\ud83d\\u0041\",\"a\":-0.0}"`},
+	{
+		`{"key":"\ud83d\ude00\ufffd","value":{"a": "\ud83d\u0041", "a":-0.0}}`, "",
+		`-1 "😀�" "{\"a\":\"\\ud83d\\u0041\",\"a\":-0.0}"`,
+	},
 	{`{"value":7}`, "", `-1 nil "7"`},
 	{`{"value":false,"tombstone":false}`, "", `-1 nil "false"`},
 	{`{"value_base64":"/wA=","key_base64":"","partition":3}`, "", `3 "" "\xff\x00"`},
