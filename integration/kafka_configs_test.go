@@ -90,6 +90,7 @@ func TestKafkasTopicConfigsAreAccepted(t *testing.T) {
 	for name, value := range kafkaTopicConfigs {
 		all[name] = &value
 	}
+	all[dlqEnableConfig] = new("false") // A dead-letter topic refuses compaction.
 	if _, err := admin.CreateTopic(ctx, 1, 1, all, topic+"-all"); err != nil {
 		t.Errorf("CreateTopics refuses all of them together: %v", err)
 	}

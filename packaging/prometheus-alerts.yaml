@@ -312,9 +312,8 @@ groups:
         annotations:
           summary: A share group of {{ $labels.job }} has dropped jobs without a dead letter.
           remedy: >-
-            "chronos doctor" names the group, the jobs and the reason. To keep failed jobs, set
-            errors.deadletterqueue.topic.name on the group. To keep waiting jobs, set
-            chronos.share.retention.wait=true on the topic.
+            "chronos doctor" names the group, the jobs and the reason. "chronos queue create" turns
+            a share group into a queue, which keeps its waiting and its rejected jobs.
 
       # The part after "or" finds a counter that was above 0 in its first sample, which increase()
       # ignores.

@@ -23,6 +23,10 @@ func (m *Manager) ConfigOf(t *metadata.Topic) metadata.TopicConfig {
 	if m.broker != nil && cmp.Or(t.Configs[name], changed[name], started[name]) == "" {
 		c.MinInsyncReplicas = MinInSyncDefault
 	}
+	c.RetentionWaitsForShares = c.RetentionWaitsForShares || t.WaitsByDefault()
+	if t.HoldsJobs() {
+		c.CleanupCompact = false // A startup default, or an earlier version, may have asked for it.
+	}
 	if t.Restore != nil {
 		c.HeldAt = t.Restore.TakenAt
 	}
@@ -84,12 +88,13 @@ func (m *Manager) independentDefaults() map[string]string {
 func (m *Manager) checkChange(before, next *metadata.Image, id metadata.TopicID) error {
 	t := next.TopicByID(id)
 	c, err := t.EffectiveConfig(next.Defaults(), m.startupDefaults())
-	if err == nil {
-		return c.CheckRemote()
-	}
-	if _, was := before.TopicByID(id).EffectiveConfig(before.Defaults(),
-		m.startupDefaults()); was != nil {
+	old := before.TopicByID(id)
+	was, wasErr := old.EffectiveConfig(before.Defaults(), m.startupDefaults())
+	if err != nil && wasErr != nil {
 		c, err = t.EffectiveConfig(next.Defaults(), m.independentDefaults())
+	}
+	if err == nil && old.CheckJobs(&was) == nil { // ConfigOf overrides an earlier compaction.
+		err = t.CheckJobs(&c)
 	}
 	return cmp.Or(err, c.CheckRemote())
 }

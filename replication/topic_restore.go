@@ -192,7 +192,8 @@ func (m *Manager) restoredConfigs(image *metadata.Image, spec *intake.Spec) map[
 	configs := map[string]string{}
 	for _, name := range keepingConfigs {
 		theirs, ours := spec.Defaults[name], cmp.Or(image.Defaults()[name], m.startupDefaults()[name])
-		if theirs != "" && theirs != ours {
+		// As a topic's own config, a default of "false" would let its dead jobs expire.
+		if theirs != "" && theirs != ours && theirs != "false" {
 			configs[name] = theirs
 		}
 	}

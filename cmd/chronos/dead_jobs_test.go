@@ -147,3 +147,30 @@ func TestARevivedJobReachesAllGroupsDespiteAStoredCutoff(t *testing.T) {
 		s.settle("other", "complete", "revived")
 	}
 }
+
+func TestTopicsOfJobsRefuseCompaction(t *testing.T) {
+	testenv.Slow(t)
+	const compact, refusal = " --config cleanup.policy=compact", "set cleanup.policy=delete"
+	s := newQueueSessionIn(t, t.TempDir())
+	s.expect("queue create mails", "topic create state"+compact, "topic alter mails --config retention.ms=1000")
+	for _, line := range []string{
+		"topic alter mails" + compact, "topic alter dlq.mails" + compact + ",delete",
+		"topic alter state --config chronos.share.retention.wait=true",
+		"topic alter state --config errors.deadletterqueue.group.enable=true",
+		"topic create dlq.new --config errors.deadletterqueue.group.enable=true" + compact,
+	} {
+		s.wantOutput("!"+line, refusal)
+	}
+	s.wantOutput("!queue create state", "has cleanup.policy=compact, not delete")
+}
+
+// Until version 0.6.0, a queue's dead-letter topic had the same configs with the flag as without.
+func TestOnlyTheFlagLetsDeadJobsExpire(t *testing.T) {
+	testenv.Slow(t)
+	s := newQueueSessionIn(t, t.TempDir())
+	s.wantOutput("queue create mails", "until you redrive or drop it")
+	s.wantOutput("queue create mails --dead-letter-retention 30d", "retention.wait=false (added)", "keeps it for 30d")
+	s.wantOutput("queue create mails", "keeps it for 30d")
+	s.expect("queue config mails --dead-letter-retention forever")
+	s.wantOutput("queue create mails", "until you redrive or drop it")
+}

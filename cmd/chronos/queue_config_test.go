@@ -23,7 +23,7 @@ var queueSettings = map[string]struct{ value, changes string }{
 	"backoff-factor":        {"1.5", "group retry.backoff.factor=1.5"},
 	"backoff-max":           {"1m", "group retry.backoff.max.ms=60000"},
 	"backoff-jitter":        {"0.5", "group retry.backoff.jitter=0.5"},
-	"dead-letter-retention": {"forever", "dead_letter_topic retention.ms=-1"},
+	"dead-letter-retention": {"forever", "dead_letter_topic retention.ms=-1, dead_letter_topic retention.wait=true"},
 	"ordered":               {"true", "group key.fairness.enable=true, group key.ordering.enable=true"},
 	"rate":                  {"5/min", "group rate.limit=5/min"},
 	"concurrency":           {"7", "group concurrency.limit=7"},
@@ -131,7 +131,8 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 	compareInterfaces(t, []interfaceCase{
 		change("--attempts 20 --replace-jobs --dead-letter-retention 1h",
 			`"attempts":20,"replace_jobs":true,"dead_letter_retention":"1h","priorities":null`,
-			changes("dead_letter_topic retention.ms=3600000, group share.delivery.count.limit=20, "+
+			changes("dead_letter_topic retention.ms=3600000, dead_letter_topic retention.wait=false, "+
+				"group share.delivery.count.limit=20, "+
 				"group wide.bounds.enable=true, topic chronos.schedule.replace.jobs=true", "deletes the older dead jobs"), plain),
 		change("--attempts 4 --partitions 3 --dry-run", `"attempts":4,"partitions":3,"dry_run":true`,
 			changes("", "overtake"), plain),
@@ -150,7 +151,7 @@ func TestInterfacesAgreeOnChangingAQueue(t *testing.T) {
 			changes("group retry.backoff.ms=7200000", "longer than its maximum of 1h"), plain),
 		change("--backoff-jitter 1", `"backoff_jitter":1`,
 			changes("group retry.backoff.jitter=1.0", "retries at once"), plain+" --backoff 0"),
-		change("--attempts 4", `"attempts":4`, changes("group share.delivery.count.limit=4", "no dead-letter topic"), bare...),
+		change("--attempts 4", `"attempts":4`, changes("group share.delivery.count.limit=4"), bare...),
 
 		queueChange(other, other+" --replace-jobs", `NAME/limits {"name":"NAME-a","replace_jobs":true}`,
 			changes("topic chronos.schedule.replace.jobs=true"), "queue create "+other),

@@ -2,6 +2,7 @@ package main
 
 import (
 	"testing"
+	"time"
 
 	"github.com/chronosdb/chronosdb/log/base/testenv"
 )
@@ -33,6 +34,31 @@ func TestAQueueOnAnotherTeamsTopic(t *testing.T) {
 		{"billing", "consume billing.events -n 1", "hello"},
 	} {
 		s.expect(step[0], step[1], step[2])
+	}
+}
+
+func TestAnAutomaticDeadLetterTopicLeaksNoJob(t *testing.T) {
+	testenv.Slow(t)
+	s := newSite(t, "billing", "shipping")
+	s.expect("billing", "topic create billing.events --partitions 1", "")
+	s.expect("billing", "produce billing.events", "")
+	s.expect("admin", "acl create billing read group:shipping.shared", "")
+	// The first topic belongs to the other team.
+	for group, want := range map[string]string{"shipping.shared": `"value":null`, "billing.own": `"value":"hello"`} {
+		s.expect("admin", "share config "+group+" --config share.auto.offset.reset=earliest", "")
+		s.expect("billing", "share work "+group+" billing.events -n 5 -- false", "")
+		for end := time.Now().Add(commandTimeout); time.Now().Before(end); {
+			var described struct {
+				Topic string `json:"dead_letter_topic"`
+			}
+			asAdmin(t, "GET", "http://"+s.server.http+"/v1/shares/"+group, nil, &described)
+			if described.Topic != "" {
+				break
+			}
+		}
+		s.expect("admin", "consume dlq."+group+" -n 1 -o json", want)
+		s.expect("admin", "share redrive "+group, "redriven: 1 record")
+		s.expect("billing", "share work "+group+" billing.events -n 1 -- cat", "hello")
 	}
 }
 

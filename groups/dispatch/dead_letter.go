@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"time"
 
@@ -29,6 +30,7 @@ const (
 // These header values explain why a dead letter does not contain the original record.
 const (
 	omittedByConfig = "errors.deadletterqueue.copy.record.enable is false"
+	omittedPrivate  = "the worker's user may not read the dead-letter topic"
 	omittedDeleted  = "it was deleted from its topic"
 	omittedRejected = "the dead-letter topic has refused it"
 )
@@ -150,6 +152,11 @@ func (t *deadLetterTask) write() (written int, err error) {
 	if !t.settings.CopiesRecord {
 		omitted = omittedByConfig
 	}
+	// Nobody has vouched for the readers of an automatic topic, which may belong to another team.
+	if may := t.g.d.o.MayRead; t.settings.IsAutomatic && may != nil &&
+		!may(t.worker, t.settings.DeadLetterTopic) {
+		omitted = omittedPrivate
+	}
 	for n := len(t.dead); n > 0; n = written / 2 {
 		if written, err = t.writeBatch(t.dead[:n], omitted); err == nil {
 			return written, nil
@@ -190,7 +197,7 @@ func (t *deadLetterTask) writeBatch(dead []ledger.Dead, omitted string) (tried i
 		return 0, err
 	}
 	d := t.g.d
-	err = d.o.Host.WriteDeadLetters(d.ctx, t.settings.DeadLetterTopic, t.worker, t.q.partition, built)
+	err = d.o.Host.WriteDeadLetters(d.ctx, &t.settings, t.worker, t.q.partition, built)
 	if err == nil {
 		d.chargeLetters(t.worker, len(built))
 	}
@@ -245,11 +252,27 @@ func (w *letterBuilder) add(j deadletter.Job, omitted string) {
 		Message: deadletter.Exhausted, Omitted: omitted, TopicID: deadletter.TopicID(p.Topic),
 		Baseline: entry.Later(w.q.baseline, w.spared[d.Offset]),
 	}
-	l.Reason, _ = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)
+	if omitted != omittedPrivate { // A reason often quotes its job.
+		l.Reason, _ = w.reasons.of(w.g.d.ctx, d.Offset, d.Count)
+	}
 	if d.Phase == share.Rejected {
 		l.Message = deadletter.Rejected
 	}
 	id := deadletter.ID(w.q.stateEpoch, d.Offset)
 	w.err = w.builder.Append(l.Fields(&j, id, w.now))
 	w.dead = w.dead[1:]
+}
+
+// CountExpired counts dead jobs whose dead letters have expired as dropped.
+func (d *Dispatcher) CountExpired(
+	ctx context.Context, groupID string, p share.Partition, offsets []batch.Offset,
+) error {
+	isCounted := false // The command may be repeated after the count was stored.
+	return d.command(ctx, groupID, p, func(_ *group, q *queue) error {
+		if !isCounted {
+			q.ledger.CountExpired(offsets)
+		}
+		isCounted = true
+		return nil
+	})
 }

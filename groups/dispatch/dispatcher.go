@@ -46,6 +46,9 @@ type Options struct {
 	// ChargeLetters charges the bytes of dead letters to a principal's produce quota, and returns the
 	// time until the quota allows more.
 	ChargeLetters func(principal string, bytes int) time.Duration
+	// MayRead reports whether a principal, which is empty if it is unknown, may read a topic. nil
+	// allows everything.
+	MayRead func(principal, topic string) bool
 }
 
 // Dispatcher serves all share groups on one broker. It creates the state of a group on demand, and

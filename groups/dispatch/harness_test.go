@@ -335,7 +335,9 @@ func (n *node) Exchange(ctx context.Context, group string, q *share.Exchange) (s
 	})
 }
 
-func (n *node) WriteDeadLetters(ctx context.Context, _, _ string, _ share.Partition, letters batch.Batch) error {
+func (n *node) WriteDeadLetters(
+	ctx context.Context, _ *dispatch.Settings, _ string, _ share.Partition, letters batch.Batch,
+) error {
 	_, err := n.send(ctx, func(reply func(share.ExchangeResponse, error)) {
 		reply(share.ExchangeResponse{}, n.w.appendLetters(letters))
 	})

@@ -26,11 +26,11 @@ type Host interface {
 	// Exchange sends claims and changes to the group's coordinator, which may be on another broker. It
 	// returns within seconds. After an error, any part of the request may have been applied.
 	Exchange(ctx context.Context, group string, q *share.Exchange) (share.ExchangeResponse, error)
-	// WriteDeadLetters appends dead letters to a topic and returns when they are durable. All dead
+	// WriteDeadLetters appends to s.DeadLetterTopic and returns when the batch is durable. All dead
 	// letters of one source partition go to the same partition of that topic. After an error, the
 	// batch may still have been appended. worker is the principal for which the server acts, if known.
 	WriteDeadLetters(
-		ctx context.Context, topic, worker string, source share.Partition, letters batch.Batch,
+		ctx context.Context, s *Settings, worker string, source share.Partition, letters batch.Batch,
 	) error
 	// BroadcastProgress sends p to Dispatcher.HandleProgress on all other brokers. It does not block,
 	// and the message may be lost.

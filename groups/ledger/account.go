@@ -11,7 +11,7 @@ type Counts struct {
 	Delivered, Redelivered int64 // Delivered includes Redelivered
 	Accepted, Released     int64
 	Rejected, Expired      int64 // Expired counts lock expiries
-	// Archived is the sum of DeadLettered and Dropped. Dropped records have no dead letter.
+	// Archived counts each record of DeadLettered and Dropped once. An expired dead job is in both.
 	Archived, DeadLettered int64
 	Dropped                [share.DropReasons]int64
 	// Late counts the records that a member accepted after losing their locks.
@@ -219,5 +219,20 @@ func (l *Ledger) Archive(dead []Dead, haveLetters bool, topic string, at Moment)
 			First: d.Offset, Last: d.Offset, At: at.Now, Text: topic, Attempt: d.Count,
 			Kind: EventDeadLettered, Why: ReasonOf(d.Phase),
 		})
+	}
+}
+
+// CountExpired counts jobs whose dead letters have expired as dropped, instead of dead-lettered.
+func (l *Ledger) CountExpired(offsets []batch.Offset) {
+	if invariant.Enabled {
+		defer l.checkInvariants()
+	}
+	// A dead letter may be forged, or older than the group.
+	for _, offset := range offsets[:min(int64(len(offsets)), l.totals.DeadLettered)] {
+		l.totals.DeadLettered--
+		l.totals.AddDropped(1, share.Drop{Reason: share.DropExpired})
+		l.counts.Dropped[share.DropExpired]++
+		l.openReport().Dropped[share.DropExpired].add(offset, offset)
+		l.isDirty = true
 	}
 }

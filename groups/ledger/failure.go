@@ -105,9 +105,10 @@ func (l *Ledger) deliveryCount(e *entry) int16 {
 	return e.count
 }
 
-// giveUp marks a record as dead, or drops it if the group writes no dead letters.
+// giveUp marks a record as dead, or drops it if the group writes no dead letter for it.
 func (l *Ledger) giveUp(e *entry, phase share.Phase, at Moment) {
-	if l.rules.WritesDeadLetters {
+	isDiscarded := l.rules.IsAutomatic && phase == share.Rejected && !e.owner.IsLease()
+	if l.rules.WritesDeadLetters && !isDiscarded {
 		l.move(e, phase, 0, 0)
 	} else {
 		l.drop(e, ReasonOf(phase), at)

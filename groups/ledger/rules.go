@@ -30,7 +30,10 @@ type Rules struct {
 	// WritesDeadLetters means that a rejected or exhausted record is written to the dead-letter topic
 	// before it is archived.
 	WritesDeadLetters bool
-	Backoff           Backoff
+	// IsAutomatic means that the server has chosen that topic. A Kafka client's own rejection then
+	// drops its record, as in Kafka.
+	IsAutomatic bool
+	Backoff     Backoff
 	// OrdersByKey delivers the records with the same key one at a time, in offset order.
 	OrdersByKey bool
 	// LimitsConcurrency makes every lock exclusive; see entry.isExclusive.

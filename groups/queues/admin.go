@@ -128,7 +128,7 @@ func (n *Node) listed(sent []listedGroup) (all []Listed) {
 		group := string(l.Group)
 		all = append(all, Listed{
 			group, stateWith(l.HTTPWorkers, l.State), n.settingsOf(group), l.Blocked,
-			n.config(group).DeadLetterTopic, l.HTTPWorkers,
+			n.DeadLetterTopic(group), l.HTTPWorkers,
 		})
 	}
 	slices.SortFunc(all, func(a, b Listed) int { return strings.Compare(a.Group, b.Group) })
@@ -182,7 +182,7 @@ func (n *Node) handleDescribe(
 			d.Partitions[i].State = share.State{Next: p.State.Start()}
 		}
 	}
-	deadLetterTopic := n.o.Replicas.Image().Topic(n.config(group).DeadLetterTopic)
+	deadLetterTopic := n.o.Replicas.Image().Topic(n.DeadLetterTopic(group))
 	if deadLetterTopic == nil {
 		return d, nil
 	}
@@ -226,7 +226,7 @@ func (n *Node) Describe(ctx context.Context, group string) (Description, error) 
 	}
 	d := Description{
 		State: stateWith(known.HTTPWorkers, known.State), Settings: n.settingsOf(group),
-		DeadLetterTopic: n.config(group).DeadLetterTopic, HTTPWorkers: known.HTTPWorkers,
+		DeadLetterTopic: n.DeadLetterTopic(group), HTTPWorkers: known.HTTPWorkers,
 		OldestReady: known.OldestReady, Partitions: known.Stats,
 	}
 	for _, m := range known.Members {

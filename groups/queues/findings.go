@@ -84,8 +84,8 @@ func dropFinding(drops []drop) (f finding) {
 	return f
 }
 
-func stuckDeadLettersText(image *metadata.Image, group string, count int64) string {
-	name := image.ShareConfig(group).DeadLetterTopic
+func (n *Node) stuckDeadLettersText(image *metadata.Image, group string, count int64) string {
+	name, _ := image.DeadLetterTopic(group, n.o.Limits.DeadLetterPrefix)
 	text := fmt.Sprintf("%s has %d waiting for topic %q", groupText(group), count, name)
 	if image.Topic(name) == nil {
 		text += ", which does not exist"

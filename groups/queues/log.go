@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -30,6 +31,7 @@ type leaderLog struct {
 	// searchedAt is the time of the first InitialOffset. A search for a time that moves on could need
 	// another download at each attempt.
 	searchedAt clock.UnixMs
+	target     atomic.Pointer[letterTarget]
 }
 
 // ErrRemote matches every *dispatch.RemoteError.
@@ -69,9 +71,10 @@ func (l *leaderLog) EpochEnd(e batch.LeaderEpoch) batch.Offset {
 func (l *leaderLog) Check() error { return l.p.InEpoch(l.epoch).Check() }
 
 func (l *leaderLog) Settings(group string) dispatch.Settings {
-	s := l.n.settings(group, l.p.Config().Retry)
+	s, to := l.n.settings(group, l.p.Config().Retry), l.letterTarget(group)
+	s.DeadLetterTopic, s.IsAutomatic = to.topic, to.isAutomatic
 	// Dead-lettering a record of the dead-letter topic itself would loop forever.
-	s.WritesDeadLetters = s.WritesDeadLetters && s.DeadLetterTopic != l.p.Topic()
+	s.WritesDeadLetters = to.topic != "" && to.topic != l.p.Topic()
 	s.SparesBelow = l.p.SparesBelow()
 	return s
 }
@@ -80,10 +83,11 @@ func (l *leaderLog) InitialOffset(group string) (batch.Offset, error) {
 	c := l.n.config(group)
 	l.searchedAt = cmp.Or(l.searchedAt, l.n.now())
 	first, err := l.p.OffsetAt(resetTime(c, l.searchedAt), c.ReadsCommitted)
-	isDefault := c.LookbackMs() == metadata.ResetToLatest && !l.Settings(group).WritesDeadLetters
+	named, _ := c.NamedDeadLetterTopic()
+	isDefault := c.LookbackMs() == metadata.ResetToLatest && named == ""
 	if skipped := first - l.Start(); err == nil && isDefault && skipped > 0 {
-		l.n.o.Logger.Warn("a new share group starts after the existing records, and has no dead-letter "+
-			"topic; if they are jobs, run chronos queue create, which says how to get them back",
+		l.n.o.Logger.Warn("a new share group starts after the existing records; if they are jobs, "+
+			"run chronos queue create, which says how to get them back",
 			zap.String("group", fmt.Sprintf("%.100s", group)), zap.String("partition", l.p.Name()),
 			zap.Int64("records", int64(skipped)))
 	}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/chronosdb/chronosdb/groups"
@@ -33,6 +34,8 @@ type monitor struct {
 	n      *Node
 	tasks  *task.Group
 	wakeUp task.Signal
+
+	deadJobGuard atomic.Pointer[DeadJobGuard]
 
 	// Only the monitor's goroutine uses these fields.
 	trends      map[string]trend   // by group
@@ -115,7 +118,7 @@ func (m *monitor) round(overviews []groups.ShareOverview, r report) {
 			visits[leader] = append(visits[leader], visit{g.ID, led})
 		}
 		if t.stuckDeadLetters > 0 {
-			r.DeadLetters.add(stuckDeadLettersText(image, g.ID, t.stuckDeadLetters))
+			r.DeadLetters.add(n.stuckDeadLettersText(image, g.ID, t.stuckDeadLetters))
 		}
 		// An HTTP worker need not send any request while its lock lasts.
 		isLeased := g.Members == 0 &&

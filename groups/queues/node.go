@@ -2,7 +2,6 @@ package queues
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"github.com/chronosdb/chronosdb/groups/ledger"
 	"github.com/chronosdb/chronosdb/groups/share"
 	"github.com/chronosdb/chronosdb/log/base/task"
-	"github.com/chronosdb/chronosdb/log/batch"
 	"github.com/chronosdb/chronosdb/log/clock"
 	"github.com/chronosdb/chronosdb/replication"
 	"github.com/chronosdb/chronosdb/replication/cluster"
@@ -38,11 +36,13 @@ type Options struct {
 	Limits      metadata.ShareLimits
 	SessionsMax int
 	DedupTTL    time.Duration // of the topics that do not set their own
-	// CreatesTopics enables automatic creation of missing dead-letter topics.
+	// CreatesTopics enables automatic creation of the missing dead-letter topics that groups name.
 	CreatesTopics bool
 	Logger        *zap.Logger
 	// ChargeLetters is dispatch.Options.ChargeLetters. It may be nil.
 	ChargeLetters func(principal string, bytes int) time.Duration
+	// MayRead is dispatch.Options.MayRead. It may be nil.
+	MayRead func(principal, topic string) bool
 }
 
 // Node serves the share groups of one server. It is safe for concurrent use.
@@ -72,7 +72,7 @@ func Open(o Options) *Node {
 	n.keeper.letterAges.added = task.NewSignal()
 	n.Dispatcher = dispatch.New(dispatch.Options{
 		Host: host{n}, SessionsMax: o.SessionsMax, Clock: o.Replicas.Clock(), Logger: o.Logger,
-		IsClustered: o.Replicas.Broker() != nil, ChargeLetters: o.ChargeLetters,
+		IsClustered: o.Replicas.Broker() != nil, ChargeLetters: o.ChargeLetters, MayRead: o.MayRead,
 		SessionsOf: func(principal string) int64 {
 			return o.Replicas.LimitOf(metadata.QuotaShareSessions, principal)
 		},
@@ -115,7 +115,7 @@ func (n *Node) config(group string) *metadata.ShareConfig {
 func (n *Node) now() clock.UnixMs { return clock.ToMs(n.o.Replicas.Clock().Now()) }
 
 // settings returns a group's dispatch settings. retry is the topic's retry policy, which the
-// group's config can override.
+// group's config can override. leaderLog.Settings adds the dead-letter topic.
 func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 	c := n.config(group)
 	numbers, retry := n.o.Limits.Effective(c), c.OverrideRetry(retry)
@@ -130,8 +130,8 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 			LocksMax:      int(numbers[metadata.ShareRecordLocks]),
 			WaitingMax:    waitingMax,
 			BacklogMax:    backlogMax,
-			CanRenew:      !c.NoRenewal, WritesDeadLetters: c.DeadLetterTopic != "",
-			OrdersByKey: c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
+			CanRenew:      !c.NoRenewal,
+			OrdersByKey:   c.Queue.OrdersByKey, LimitsConcurrency: c.Queue.Concurrency > 0,
 			IsUnique: c.Queue.IsUnique,
 			Keys: ledger.KeyRules{
 				IsFair: c.Queue.IsFair, Concurrency: c.Queue.KeyConcurrency,
@@ -141,8 +141,8 @@ func (n *Node) settings(group string, retry metadata.Retry) dispatch.Settings {
 				FirstMs: retry.BackoffMs, MaxMs: retry.MaxMs, Factor: retry.Factor, Jitter: retry.Jitter,
 			},
 		},
-		ReadsCommitted: c.ReadsCommitted, DeadLetterTopic: c.DeadLetterTopic,
-		CopiesRecord: !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
+		ReadsCommitted: c.ReadsCommitted,
+		CopiesRecord:   !c.OmitsRecord, IsPaused: c.Queue.IsPaused, IsExact: c.Queue.IsExact,
 	}
 }
 
@@ -208,49 +208,7 @@ func (h host) Exchange(
 	}
 }
 
-// WriteDeadLetters implements dispatch.Host.
-func (h host) WriteDeadLetters(
-	ctx context.Context, name, worker string, about share.Partition, b batch.Batch,
-) error {
-	topic, err := h.deadLetterTopic(ctx, name, worker)
-	if err != nil {
-		return err
-	}
-	to := KeyOf(topic, about.Index%int32(len(topic.Partitions)))
-	_, err = appendCall.AtLeader(ctx, h.Node, to,
-		&appendRequest{To: to, Batch: b, IsDeadLetters: true})
-	return err
-}
-
 // KeyOf returns the key of a partition.
 func KeyOf(t *metadata.Topic, index int32) share.Partition {
 	return share.Partition{Topic: [16]byte(t.ID), Index: index}
-}
-
-// deadLetterTopic returns the topic. If it has to create it, the partitions count toward the limit
-// of the principal worker.
-func (n *Node) deadLetterTopic(ctx context.Context, name, worker string) (*metadata.Topic, error) {
-	if topic := n.o.Replicas.Image().Topic(name); topic != nil {
-		return topic, nil
-	}
-	if !n.o.CreatesTopics {
-		return nil, fmt.Errorf("%w: %s; create it with %s=true", metadata.ErrUnknownTopic, name,
-			metadata.ConfigDeadLetterQueue)
-	}
-	if worker == "" && n.o.Replicas.Image().HasUserLimits() {
-		return nil, fmt.Errorf("%w: %s; start a worker of the group, toward whose limit the topic counts",
-			metadata.ErrUnknownTopic, name)
-	}
-	created := n.o.Replicas.CreateTopicsContext(ctx, []replication.TopicSpec{{
-		Name: name, Partitions: -1, ReplicationFactor: -1, Creator: worker,
-		Configs: map[string]string{metadata.ConfigDeadLetterQueue: "true"},
-	}}, false)[0]
-	if created.Err == nil {
-		n.o.Logger.Info("topic created", zap.String("topic", name))
-	}
-	if topic := n.o.Replicas.Image().Topic(name); errors.Is(created.Err, metadata.ErrTopicExists) &&
-		topic != nil {
-		return topic, nil
-	}
-	return created.Topic, created.Err
 }

@@ -66,7 +66,7 @@ func (k *keeper) unpinnedIn(
 	g *groups.ShareOverview, isAsked map[share.Partition]bool,
 ) []share.Partition {
 	image := k.n.o.Replicas.Image()
-	letters := image.Topic(image.ShareConfig(g.ID).DeadLetterTopic)
+	letters := image.Topic(k.n.DeadLetterTopic(g.ID))
 	if letters == nil {
 		return nil
 	}

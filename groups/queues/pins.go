@@ -126,7 +126,7 @@ func (k *keeper) lettersSince(ctx context.Context, topic *metadata.Topic) (clock
 	busy, err := k.n.findAllBusy(ctx, topic.Name, -1)
 	image, isRead := k.n.o.Replicas.Image(), map[*metadata.Topic]bool{nil: true}
 	for i := 0; i < len(busy) && err == nil; i++ {
-		if t := image.Topic(image.ShareConfig(string(busy[i].Group)).DeadLetterTopic); !isRead[t] {
+		if t := image.Topic(k.n.DeadLetterTopic(string(busy[i].Group))); !isRead[t] {
 			var oldest clock.UnixMs
 			oldest, err = letters.Since(ctx, t)
 			isRead[t], since = true, min(since, oldest)

@@ -119,34 +119,90 @@ func (n *Node) collectHolds(
 	return all, nil
 }
 
+// Expiring is a partition in which retention is about to delete the records from Start up to Limit.
+type Expiring struct {
+	Key          share.Partition
+	Topic        string
+	Config       metadata.TopicConfig
+	Epoch        batch.LeaderEpoch
+	Start, Limit batch.Offset
+	// Held says why Limit was lowered, if an operator should know.
+	Held string
+
+	p *partition.Partition
+}
+
+// Hold keeps the records from an offset on. cause continues the partition's name, or is empty.
+func (e *Expiring) Hold(from batch.Offset, cause string) {
+	if from < e.Limit {
+		e.Limit, e.Held = from, cause
+	}
+}
+
+// DeadJobGuard keeps the records of dead jobs, or accounts for their end. Calls do not overlap.
+type DeadJobGuard func(ctx context.Context, all []*Expiring)
+
+// SetDeadJobGuard sets the guard. Until then, retention deletes nothing that may hold a job.
+func (n *Node) SetDeadJobGuard(guard DeadJobGuard) { n.monitor.deadJobGuard.Store(&guard) }
+
 // guardRetention is a replication.RetentionGuard. It lowers each partition's deletion limit to the
 // first offset that a share group still needs. It asks the coordinators in every retention pass, so
 // that no restart, leader change or reset can leave it with a stale limit.
 func (m *monitor) guardRetention(limits map[*partition.Partition]batch.Offset) {
+	var all []*Expiring
+	guard := m.deadJobGuard.Load()
+	for p, limit := range limits {
+		if topic := m.n.o.Replicas.Image().Topic(p.Topic()); topic != nil && guard != nil {
+			all = append(all, &Expiring{
+				Key: KeyOf(topic, p.Index()), Topic: topic.Name, Config: m.n.o.Replicas.ConfigOf(topic),
+				Epoch: p.LeaderEpoch(), Start: p.LogStart(), Limit: limit, p: p,
+			})
+		}
+		limits[p] = 0
+	}
+	if len(all) > 0 {
+		// A job leaves its group's state only after its dead letter is durable, so this order sees it.
+		m.holdUnfinished(all)
+		(*guard)(m.tasks.Context(), all)
+	}
 	var held finding
-	defer func() { m.setRetentionFinding(held) }()
-	if len(limits) == 0 {
+	slices.SortFunc(all, func(a, b *Expiring) int { return a.Key.Compare(b.Key) })
+	for _, e := range all {
+		if limits[e.p] = e.Limit; e.Held != "" {
+			held.add(e.p.Name() + " " + e.Held)
+		}
+	}
+	m.setRetentionFinding(held)
+}
+
+// holdUnfinished keeps the unfinished jobs in the topics that wait for their share groups.
+func (m *monitor) holdUnfinished(all []*Expiring) {
+	waiting := map[share.Partition]*Expiring{}
+	for _, e := range all {
+		if e.Config.RetentionWaitsForShares {
+			waiting[e.Key] = e
+		}
+	}
+	if len(waiting) == 0 {
 		return
 	}
-	byKey := map[share.Partition]*partition.Partition{}
-	for p := range limits {
-		if topic := m.n.o.Replicas.Image().Topic(p.Topic()); topic != nil {
-			byKey[KeyOf(topic, p.Index())] = p
-		} else {
-			limits[p] = 0
-		}
-	}
-	keys := slices.SortedFunc(maps.Keys(byKey), share.Partition.Compare)
-	all, err := m.n.collectHolds(m.tasks.Context(), keys, false)
-	for _, key := range keys {
-		p := byKey[key]
+	found, err := m.n.collectHolds(m.tasks.Context(), slices.Collect(maps.Keys(waiting)), false)
+	for key, e := range waiting {
 		if err != nil {
-			limits[p] = 0
-			held.add(fmt.Sprintf("%s waits because a group coordinator is unavailable (%v)", p.Name(), err))
-		} else if h, ok := all[key]; ok && h.From < limits[p] {
-			limits[p] = h.From
-			held.add(fmt.Sprintf("%s waits for %s at offset %d", p.Name(), groupText(h.Group),
-				max(h.From, p.LogStart())))
+			e.Hold(0, fmt.Sprintf("waits because a group coordinator is unavailable (%v)", err))
+		} else if h, ok := found[key]; ok {
+			e.Hold(h.From, fmt.Sprintf("waits for %s at offset %d", groupText(h.Group),
+				max(h.From, e.Start)))
 		}
 	}
+}
+
+// GroupsOf returns the share groups that read a topic. It fails unless every coordinator responds.
+func (n *Node) GroupsOf(ctx context.Context, topic string) (ids []string, _ error) {
+	busy, missed, err := n.findAllBusy(ctx, topic, -1)
+	for _, b := range busy {
+		ids = append(ids, string(b.Group))
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), cmp.Or(err, missed)
 }

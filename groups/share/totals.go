@@ -33,7 +33,8 @@ const (
 
 	// A user has asked for the remaining kinds of drops; see IsRequested.
 
-	// DropExpired means that the record's chronos-schedule-expire-ts has passed.
+	// DropExpired means that the record's chronos-schedule-expire-ts has passed, or the retention of
+	// its dead letter.
 	DropExpired
 	// DropOverlap means that an earlier run of the recurring record was unfinished.
 	DropOverlap

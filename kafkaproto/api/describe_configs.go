@@ -124,7 +124,7 @@ func (s *Service) configsOf(
 		if r.ResourceName == "" {
 			return nil, refusef(kerr.InvalidRequest, "Group name must not be empty")
 		}
-		return s.groupConfigs(s.o.Replicas.Image().Group(r.ResourceName)), nil
+		return s.groupConfigs(r.ResourceName), nil
 	case kmsg.ConfigResourceTypeBroker:
 		return s.configsOfBroker(r)
 	case kmsg.ConfigResourceTypeBrokerLogger:
@@ -179,16 +179,32 @@ func (s *Service) topicConfigs(t *metadata.Topic, factor int) []configEntry {
 	defs := metadata.ConfigDefsFor(t.Configs)
 	all := s.configEntries(defs, t.Configs, kmsg.ConfigSourceDynamicTopicConfig)
 	showMinInSync(all, factor)
+	if t.WaitsByDefault() {
+		showDefault(all, metadata.ConfigRetentionWaits, "true")
+	}
 	return all
 }
 
-// groupConfigs returns the configs of a group. g is nil if the group has no overrides.
-func (s *Service) groupConfigs(g *metadata.Group) []configEntry {
+// groupConfigs returns the configs of a group.
+func (s *Service) groupConfigs(id string) []configEntry {
 	var values map[string]string
-	if g != nil {
+	if g := s.o.Replicas.Image().Group(id); g != nil {
 		values = g.Configs
 	}
-	return s.configEntries(metadata.GroupConfigDefs, values, kmsg.ConfigSourceGroupConfig)
+	all := s.configEntries(metadata.GroupConfigDefs, values, kmsg.ConfigSourceGroupConfig)
+	if _, isSet := values[metadata.ConfigDeadLetterTopic]; !isSet && s.o.Shares != nil {
+		showDefault(all, metadata.ConfigDeadLetterTopic, s.o.Shares.DeadLetterTopic(id))
+	}
+	return all
+}
+
+// showDefault reports a default that depends on the resource.
+func showDefault(all []configEntry, name, value string) {
+	for i := range all {
+		if c := &all[i]; c.name == name && c.value != value {
+			c.value, c.source, c.synonyms = value, kmsg.ConfigSourceDefaultConfig, nil
+		}
+	}
 }
 
 // configEntries returns the effective value of each config in defs. values holds the resource's

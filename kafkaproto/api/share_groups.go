@@ -35,6 +35,8 @@ type Shares interface {
 	// SourceTopics asks a group's coordinator for the topics that the group has state for or
 	// subscribes to. An unknown group has none.
 	SourceTopics(ctx context.Context, group string) ([]string, error)
+	// DeadLetterTopic returns the topic of a group's dead letters, or "" if it has none yet.
+	DeadLetterTopic(group string) string
 	// CreatesDeadLetterTopics reports whether the server creates a missing dead-letter topic.
 	CreatesDeadLetterTopics() bool
 	// HTTPWorkers counts those of a group that this broker coordinates.

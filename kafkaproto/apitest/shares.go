@@ -29,6 +29,9 @@ func (s Shares) SourceTopics(context.Context, string) ([]string, error) {
 	return s.Sources, s.SourcesErr
 }
 
+// DeadLetterTopic implements api.Shares. No group has an automatic topic.
+func (Shares) DeadLetterTopic(string) string { return "" }
+
 // CreatesDeadLetterTopics implements api.Shares.
 func (s Shares) CreatesDeadLetterTopics() bool { return s.Creates }
 

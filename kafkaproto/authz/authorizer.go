@@ -109,6 +109,23 @@ func (a *Authorizer) Holds(c audit.Client, op acl.Operation, res acl.Resource) b
 	return allowed
 }
 
+// MayAlwaysRead reports whether a principal may read a topic from every address, and whatever its
+// groups are. It is for the server's own work, which no request accompanies.
+func (a *Authorizer) MayAlwaysRead(principal, topic string) bool {
+	if a.Mode() == Off || a.IsSuperUser(principal) {
+		return true
+	}
+	for r := range a.o.ACLs().All() {
+		mayApply := r.Principal == principal || r.Principal == acl.Everyone ||
+			strings.HasPrefix(r.Principal, acl.GroupPrefix)
+		if mayApply && r.Permission == acl.Deny && r.Type == acl.Topic && r.Covers(topic) &&
+			(r.Operation == acl.Read || r.Operation == acl.All) {
+			return false
+		}
+	}
+	return a.Holds(audit.Client{Principal: principal}, acl.Read, acl.OfTopic(topic))
+}
+
 // HoldsSome is like Holds, for at least one resource of a type.
 func (a *Authorizer) HoldsSome(c audit.Client, op acl.Operation, t acl.ResourceType) bool {
 	return a.Mode() == Off || a.IsExempt(c) ||

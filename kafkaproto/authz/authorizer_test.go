@@ -52,3 +52,28 @@ func TestModes(t *testing.T) {
 		}
 	}
 }
+
+func TestMayAlwaysRead(t *testing.T) {
+	rule := func(principal, host string, p acl.Permission) acl.Rule {
+		return acl.Rule{
+			Type: acl.Topic, Name: "dlq.", Pattern: acl.Prefixed, Principal: principal, Host: host,
+			Operation: acl.Read, Permission: p,
+		}
+	}
+	allow := rule("User:a", "*", acl.Allow)
+	for i, c := range []struct {
+		rules []acl.Rule
+		want  bool
+	}{
+		{nil, false},
+		{[]acl.Rule{allow, rule("User:b", "*", acl.Deny)}, true},
+		{[]acl.Rule{rule("User:a", "10.0.0.1", acl.Allow)}, false},
+		{[]acl.Rule{allow, rule("User:a", "10.0.0.1", acl.Deny)}, false},
+		{[]acl.Rule{allow, rule("Group:guests", "*", acl.Deny)}, false},
+	} {
+		a := New(Options{Mode: Audit, ACLs: func() acl.Set { return acl.NewSet(c.rules...) }})
+		if got := a.MayAlwaysRead("User:a", "dlq.g"); got != c.want {
+			t.Errorf("case %d: got %t", i, got)
+		}
+	}
+}

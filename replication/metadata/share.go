@@ -137,8 +137,8 @@ func shareConfigs() []ConfigDef {
 		},
 		{
 			Name: ConfigDeadLetterTopic, Type: ConfigString, DefaultIsEmpty: true, check: deadLetterTopic,
-			Doc: "The dead-letter topic for records that are rejected or reach the delivery limit. Empty " +
-				"means none.",
+			Doc: "The dead-letter topic for records that are rejected or reach the delivery limit. By " +
+				"default, the server creates dlq.GROUP for the first one. An empty value drops them.",
 		},
 		{
 			Name: "share.assignment.interval.ms", Type: ConfigInt, Default: "1000", check: atLeast(0),
@@ -234,7 +234,7 @@ type ShareConfig struct {
 	retry      map[string]value // the group's overrides of retryConfigs
 
 	ReadsCommitted, NoRenewal bool
-	DeadLetterTopic           string
+	deadLetterTopic           *string // nil unless it is set; see Image.DeadLetterTopic
 	OmitsRecord               bool
 	Queue                     QueueConfig
 }
@@ -257,7 +257,9 @@ func shareConfigOf(set map[string]string) (c ShareConfig) {
 	c.lookbackMs, c.retry = &ms, values
 	c.ReadsCommitted = strings.EqualFold(values[ConfigShareIsolation].text, "read_committed")
 	c.NoRenewal = values[ConfigShareRenew].text == "false"
-	c.DeadLetterTopic = values[ConfigDeadLetterTopic].text
+	if name, isSet := values[ConfigDeadLetterTopic]; isSet {
+		c.deadLetterTopic = &name.text
+	}
 	c.OmitsRecord = values[ConfigDeadLetterCopy].text == "false"
 	c.Queue = queueConfigOf(values)
 	return c
@@ -303,7 +305,7 @@ type ShareLimits struct {
 
 // DefaultShareLimits returns Kafka's defaults, and wide bounds for attempts and locks.
 func DefaultShareLimits() ShareLimits {
-	l := ShareLimits{DeadLetterPrefix: "dlq."}
+	l := ShareLimits{DeadLetterPrefix: deadLetterPrefixDefault}
 	for i, n := range ShareNumberDefs {
 		l.Numbers[i], l.Wide[i] = n.Kafka, n.Kafka
 	}
@@ -349,7 +351,8 @@ func (l *ShareLimits) Check(c *ShareConfig) error {
 	if n := l.clamp(c); n[ShareHeartbeatInterval] >= n[ShareSessionTimeout] {
 		return rejectConfig("share.session.timeout.ms must be greater than share.heartbeat.interval.ms")
 	}
-	if c.DeadLetterTopic != "" && !strings.HasPrefix(c.DeadLetterTopic, l.DeadLetterPrefix) {
+	if name, _ := c.NamedDeadLetterTopic(); name != "" &&
+		!strings.HasPrefix(name, l.DeadLetterPrefix) {
 		return rejectConfig("%s must begin with %q, which is the server's "+
 			"errors.deadletterqueue.topic.name.prefix", ConfigDeadLetterTopic, l.DeadLetterPrefix)
 	}

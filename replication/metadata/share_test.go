@@ -83,13 +83,13 @@ func TestShareConfigsReachTheirFields(t *testing.T) {
 		shareWith(t, "share.delivery.count.limit", "3"),
 		shareWith(t, ConfigShareRenew, "TRUE", ConfigDeadLetterCopy, "True", ConfigShareIsolation, "read_uncommitted"),
 	} {
-		if c.ReadsCommitted || c.NoRenewal || c.OmitsRecord || c.DeadLetterTopic != "" || c.LookbackMs() != ResetToLatest {
+		if c.ReadsCommitted || c.NoRenewal || c.OmitsRecord || c.deadLetterTopic != nil || c.LookbackMs() != ResetToLatest {
 			t.Errorf("%+v, want the defaults", c)
 		}
 	}
 	c := shareWith(t, ConfigShareRenew, " FALSE", ConfigDeadLetterCopy, "False", ConfigShareIsolation, "Read_Committed",
 		ConfigDeadLetterTopic, " dlq.Jobs ")
-	if !c.ReadsCommitted || !c.NoRenewal || !c.OmitsRecord || c.DeadLetterTopic != "dlq.Jobs" {
+	if !c.ReadsCommitted || !c.NoRenewal || !c.OmitsRecord || *c.deadLetterTopic != "dlq.Jobs" {
 		t.Errorf("got %+v", c)
 	}
 }

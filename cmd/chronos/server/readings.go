@@ -74,6 +74,10 @@ func (s *Server) collectHealth() health.Stats {
 	refused := s.kafka.Shortages()
 	full := f.Disk.Reading().Level > condition.Near
 	f.Disk.Refused = s.refused.space.update(refused.Space, now, full)
+	if f.Disk.Reading().HoldLevel > condition.Fine {
+		used := f.Disk.Total - f.Disk.Free
+		f.Disk.DeadJobs = deadJobsText(s.shares.LargestLetterTopics(used / deadJobsDivisor))
+	}
 	fds := s.refused.fds.update(refused.FDs, now, false)
 	for i := range f.Limits {
 		f.Limits[i].Refused = fds && f.Limits[i].Name == process.FDCondition

@@ -461,6 +461,7 @@ func (s *Server) openShares() {
 		Limits:       s.config.Share.Limits(), SessionsMax: int(s.config.Share.MaxSessions),
 		CreatesTopics: s.config.Share.CreateDeadLetters, Logger: s.logger.Named("shares"),
 		DedupTTL: s.config.DedupTTL, ChargeLetters: s.chargeLetters,
+		MayRead: s.access.Authorizer.MayAlwaysRead,
 	}))
 }
 

@@ -50,7 +50,7 @@ func (n *Service) handleCount(
 	image, topics := n.o.Replicas.Image(), map[string]*metadata.Topic{}
 	for _, one := range *q {
 		if group := string(one.Group); one.DeadLetters {
-			topics[group] = image.Topic(image.ShareConfig(group).DeadLetterTopic)
+			topics[group] = image.Topic(n.DeadLetterTopic(group))
 		}
 	}
 	var letters map[string]*queues.LetterCount

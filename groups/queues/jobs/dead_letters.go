@@ -147,12 +147,12 @@ func (n *Service) openDeadLetters(
 	if err != nil {
 		return nil, err
 	}
-	name := n.o.Replicas.Image().ShareConfig(group).DeadLetterTopic
+	name := n.DeadLetterTopic(group)
 	topic := n.o.Replicas.Image().Topic(name)
 	switch {
 	case name == "":
-		return nil, fmt.Errorf("%w: group %s has no dead-letter topic; set %s to configure one",
-			queues.ErrRefused, group, metadata.ConfigDeadLetterTopic)
+		return nil, fmt.Errorf("%w: group %s has no dead-letter topic, and so no dead jobs",
+			queues.ErrRefused, group)
 	case !may(acl.Read, name):
 		return nil, fmt.Errorf("%w: the request needs Read on the group's dead-letter topic",
 			queues.ErrNotAuthorized)

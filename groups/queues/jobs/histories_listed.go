@@ -57,7 +57,7 @@ func (s *historySearch) searchLists(schedule []pending.History, sees queues.Topi
 	defer cancel()
 	replies, _ := queues.InParallel(lists, // The errors are in the replies.
 		func(l listSearch) (r cluster.Reply[Page], _ error) {
-			letters := s.image.ShareConfig(l.group).DeadLetterTopic
+			letters := s.n.DeadLetterTopic(l.group)
 			q := Query{States: l.states, Limit: listedJobsMax}
 			q.ScheduleID, q.Sees = []byte(schedule[0].ID), func(op acl.Operation, topic string) bool {
 				return topics[topic] || topic == letters && sees(op, topic)

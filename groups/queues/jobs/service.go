@@ -20,6 +20,7 @@ type Service struct {
 	*queues.Node
 	o       queues.Options
 	tallies tallies
+	guard   guard
 }
 
 // New returns the service of a node, and registers its RPC handlers.
@@ -28,6 +29,7 @@ func New(node *queues.Node) *Service {
 	changeJobCall.Handle(node, n.handleChangeJob)
 	changeJobsCall.Handle(node, n.handleChangeJobs)
 	countCall.Handle(node, n.handleCount)
+	expireCall.Handle(node, n.handleExpire)
 	jobHistoriesCall.Handle(node, n.handleJobHistories)
 	jobsCall.Handle(node, n.handleJobs)
 	readCall.Handle(node, n.handleRead)
@@ -44,6 +46,7 @@ func New(node *queues.Node) *Service {
 	node.SetLetterUpkeep(queues.LetterUpkeep{
 		Tidy: tidy, Pin: n.pinLetters, Keys: n.newLetterKeys, Since: n.lettersSince,
 	})
+	node.SetDeadJobGuard(n.guardDeadJobs)
 	return n
 }
 

@@ -88,7 +88,7 @@ type letterWalk struct {
 func (n *Service) walkLetters(
 	ctx context.Context, group, topic string, w letterWalk,
 ) (live int, _ error) {
-	if image := n.o.Replicas.Image(); image.Topic(image.ShareConfig(group).DeadLetterTopic) == nil {
+	if image := n.o.Replicas.Image(); image.Topic(n.DeadLetterTopic(group)) == nil {
 		return 0, nil
 	}
 	d, err := n.openDeadLetters(ctx, group, func(acl.Operation, string) bool { return true })

@@ -222,7 +222,7 @@ func notesOn(source, restored *metadata.Image) (notes []string) {
 		}
 	}
 	for _, g := range restored.Groups() {
-		name := g.Share.DeadLetterTopic
+		name, _ := g.Share.NamedDeadLetterTopic()
 		if source.Topic(name) != nil && restored.Topic(name) == nil &&
 			!slices.Contains(deadLetter, name) {
 			deadLetter = append(deadLetter, name)

@@ -22,7 +22,7 @@ const createHelp = `Create a job queue that loses no job. It has three parts:
   the topic NAME         Retention keeps each job until the group has finished it.
   the share group NAME   It starts at the earliest job, gets only committed jobs, and retries a
                          failed job after a backoff with jitter.
-  the topic dlq.NAME     It gets the jobs that were rejected or failed their final attempt.
+  the topic dlq.NAME     It keeps the jobs that were rejected or failed their final attempt.
 
 With --group, the ACLs may give you or the group's workers dlq.GROUP, but not dlq.NAME, because the
 topic is another team's. A new dead-letter topic is then called dlq.GROUP.

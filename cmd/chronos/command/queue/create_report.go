@@ -123,10 +123,13 @@ func (r report) retries() string {
 
 func (r report) deadLetters() string {
 	p := &r.plan.DeadLetters
+	if waits, isSet := p.Settings[metadata.ConfigRetentionWaits]; !isSet || waits == "true" {
+		return fmt.Sprintf("It then goes to %s, and stays there until you redrive or drop it.", p.Name)
+	}
 	kept := "forever"
 	ms, _ := strconv.ParseInt(p.Settings[metadata.ConfigRetentionMs], 10, 64) // The server parsed it.
 	if ms >= 0 && ms <= math.MaxInt64/int64(time.Millisecond) {
-		kept = "for " + flagvalue.SpanText(time.Duration(ms)*time.Millisecond) + " and then deletes it"
+		kept = "for " + flagvalue.SpanText(time.Duration(ms)*time.Millisecond) + ", as you have asked"
 	}
 	if !strings.HasPrefix(p.Settings[metadata.ConfigRetentionBytes], "-") {
 		kept += ", unless retention.bytes deletes it earlier"

@@ -34,7 +34,7 @@ Each offset since the group started in the partition is counted in one of these 
   UNDELIVERED    not yet delivered to any member
   COMPLETED      processed successfully
   DEAD-LETTERED  failed permanently, dead letter written; a redrive does not lower this
-  DROPPED        failed permanently, deleted, expired or cancelled, without a dead letter
+  DROPPED        discarded, deleted, expired or cancelled, and no dead letter is left
   SKIPPED        offsets without a job for the group, such as transaction markers
 
 The line "dead jobs" counts those that you can redrive, as DEAD does in chronos queue list. The line

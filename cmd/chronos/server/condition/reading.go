@@ -102,6 +102,8 @@ type Space struct {
 	Refused bool
 	// Level is that of the server's disk reserve, which Free excludes.
 	Level space.Level
+	// DeadJobs names the queues whose dead jobs take much of the disk. It may be empty.
+	DeadJobs string
 }
 
 // A disk is nearly full when less than a tenth of it is free. nearFreeBytesMax caps that threshold,
@@ -149,6 +151,11 @@ func (s Space) Reading() Reading {
 	case full:
 		r.Summary = fmt.Sprintf("the disk is full and records are refused: %s of %s are free",
 			flagvalue.RoundedSize(s.Free), flagvalue.RoundedSize(s.Total))
+	}
+	if s.DeadJobs != "" {
+		r.Summary += "; dead jobs take " + s.DeadJobs
+		r.Remedy += "; retention keeps dead jobs until you redrive or drop them, or run chronos queue " +
+			"config with --dead-letter-retention"
 	}
 	return r
 }

@@ -133,7 +133,7 @@ func (c *Config) shareFlags() []setting {
 			preset(l.DeadLetterPrefix).config(metadata.DeadLetterPrefixConfig, asString),
 		newFlag("errors-deadletterqueue-auto-create-topics",
 			flagvalue.Boolean(&c.Share.CreateDeadLetters),
-			"create a share group's dead-letter topic when the first dead letter is written").
+			"also create the dead-letter topic that a group's config names, for its first dead letter").
 			config("errors.deadletterqueue.auto.create.topics.enable", asBoolean),
 	)
 }

@@ -4277,7 +4277,7 @@ components:
         backoff_factor: { type: number, format: double, minimum: 1, description: The default is 3 }
         backoff_max: { type: string, description: The default is 1h }
         backoff_jitter: { type: number, format: double, minimum: 0, maximum: 1, description: The default is 0.2 }
-        dead_letter_retention: { type: string, description: "A duration, or forever. The default is 30d" }
+        dead_letter_retention: { type: string, description: "A duration after which dead jobs are deleted, or forever. By default they stay" }
         ordered: { type: boolean, description: "Run the jobs with the same key in order, one at a time" }
         rate: { type: string, description: "The most jobs that the group starts, such as 100/s" }
         concurrency: { type: integer, format: int64, minimum: 0, description: The most jobs that all workers together hold }

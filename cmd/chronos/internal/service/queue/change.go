@@ -53,7 +53,7 @@ func (c *Creation) IsDryRun() bool { return c.o.dryRun }
 // named keeps the settings that a flag asks for or implies. Fairness is implied only as a default.
 func named(all []setting) (kept []setting) {
 	for _, s := range all {
-		s.replaces = s.key != "" || s.name == metadata.ConfigShareWideBounds
+		s.replaces = s.key != "" || s.isImplied || s.name == metadata.ConfigShareWideBounds
 		if s.replaces || s.name == metadata.ConfigShareFairness {
 			kept = append(kept, s)
 		}
@@ -154,18 +154,17 @@ func unchangeable(c *Conflict) error {
 		c.Setting, c.Value, c.Wanted, remedy)
 }
 
-// lossWarnings names the changes that can remove jobs which the queue already has.
-func lossWarnings(p *Plan) (all []Warning) {
-	warn := func(config, text string) { all = append(all, Warning{config, p.Topic.Name, text}) }
-	if p.DeadLetters.lowers(metadata.ConfigRetentionMs) {
-		warn(metadata.ConfigRetentionMs, fmt.Sprintf("the shorter retention also deletes the older dead "+
-			"jobs that %s has now, whatever their queue", p.DeadLetters.Name))
+// lossWarnings names a change that can remove jobs which the queue already has.
+func lossWarnings(p *Plan) []Warning {
+	d := &p.DeadLetters
+	beginsToExpire := slices.Contains(d.Set, metadata.ConfigRetentionWaits) &&
+		!isTrue(d.Settings[metadata.ConfigRetentionWaits])
+	if !beginsToExpire && !d.lowers(metadata.ConfigRetentionMs) {
+		return nil
 	}
-	if p.DeadLetters.Name == "" && p.Group.lowers(ConfigAttempts) {
-		warn(ConfigAttempts, "the group has no dead-letter topic, so it drops the jobs that use up the "+
-			"fewer attempts; chronos queue create adds the topic")
-	}
-	return all
+	text := fmt.Sprintf("the shorter retention also deletes the older dead jobs that %s has now, "+
+		"whatever their queue", d.Name)
+	return []Warning{{metadata.ConfigRetentionMs, p.Topic.Name, text}}
 }
 
 // lowers reports whether the plan writes a smaller number for a setting, where -1 means no limit.

@@ -79,7 +79,7 @@ func declare(all []setting, configs map[string]string) []setting {
 		all = append(all, setting{name: name, value: configs[name], isRequired: true, key: name})
 	}
 	for i, s := range all {
-		all[i].replaces = s.key != "" || s.name == metadata.ConfigShareWideBounds ||
+		all[i].replaces = s.key != "" || s.isImplied || s.name == metadata.ConfigShareWideBounds ||
 			s.name == metadata.ConfigShareFairness
 	}
 	return all

@@ -50,8 +50,8 @@ type options struct {
 	settingFlags []string
 }
 
-// newOptions returns the defaults. The retries outlast an outage of almost two hours. Dead letters
-// wait for a person, so they stay longer than a holiday, but not forever, which would fill a disk.
+// newOptions returns the defaults. The retries outlast an outage of almost two hours. The default
+// retention applies only to the dead letters of jobs that were redriven, dropped or cancelled.
 func newOptions() *options {
 	return &options{
 		partitions: 6, attempts: 10, backoff: time.Second, factor: 3, backoffMax: time.Hour,
@@ -77,7 +77,8 @@ func (o *options) register(f *pflag.FlagSet) {
 	f.Var(number(&o.jitter, 0, 1), "backoff-jitter",
 		"random addition to each wait; 0.2 adds up to 20%")
 	f.Var(retention(&o.retention), "dead-letter-retention",
-		"how long dead letters are kept, or forever")
+		"delete dead jobs after this time, or keep them forever (default: until redriven or dropped)")
+	f.Lookup("dead-letter-retention").DefValue = ""
 	for _, r := range o.limits.rows() {
 		r.register(f)
 	}
@@ -218,6 +219,12 @@ func (o *options) deadLetterSettings() []setting {
 		o.chosen("dead-letter-retention", metadata.ConfigRetentionMs, o.retention),
 		{name: metadata.ConfigRetentionBytes, value: "-1"}, // The server's default may be a limit.
 		deletesOnly,
+	}
+	if o.flags.Changed("dead-letter-retention") {
+		all = append(all, setting{
+			name: metadata.ConfigRetentionWaits, value: strconv.FormatBool(o.retention == forever),
+			isRequired: true, isImplied: true,
+		})
 	}
 	return append(all, o.replicaSettings()...)
 }

@@ -58,7 +58,8 @@ func (a admin) look(
 	}
 	s.group.exists = exists || len(s.groupTopics) > 0
 	s.deadLetterTopic = s.group.values[metadata.ConfigDeadLetterTopic]
-	if s.deadLetterTopic == "" {
+	// A group that exists keeps its automatic topic, and with it its dead jobs.
+	if s.deadLetterTopic == "" || !s.group.exists && !s.group.isSet[metadata.ConfigDeadLetterTopic] {
 		prefix, err := deadLetterPrefix(ctx, id, broker)
 		if err == nil {
 			s.deadLetterTopic, err = a.nameDeadLetters(ctx, o, prefix)

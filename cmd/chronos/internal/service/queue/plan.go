@@ -19,6 +19,9 @@ type setting struct {
 	// isHarmless is set if the config can be added to a topic that has records, because it cannot
 	// delete any.
 	isHarmless bool
+	// isImplied is set if a flag needs the value beside its own config. It is then added wherever
+	// the default differs.
+	isImplied bool
 	// key is the flag, or the config of a file, that asks for the value. It is empty if none does.
 	key string
 	// replaces is set if the value takes the place of an existing one, as in a file or a change.
@@ -145,6 +148,9 @@ func planPart(name string, wanted []setting, c current, mayAdd func(setting) boo
 	for _, s := range wanted {
 		// A group can have configs before it exists.
 		isAdded := !c.isSet[s.name] && (!c.exists || mayAdd(s))
+		if s.isImplied {
+			isAdded = !c.isSet[s.name] && (!c.exists || !s.matches(c.values[s.name]))
+		}
 		if isAdded || s.takesPlaceIn(c) {
 			p.Settings[s.name], p.Set, p.Action = s.value, append(p.Set, s.name), ActionChange
 			continue
