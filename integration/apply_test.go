@@ -129,7 +129,7 @@ func TestApplyPrunesOnlyItsOwnRecords(t *testing.T) {
 	w.expect(0, "schedule put -t a --id manual --every 1d --value x", "")
 	all := w.pendingIDs()
 	for _, text := range []string{"", "name: one", "name: one\nschedules:\n", "name: one\ntopics: [a]"} {
-		w.apply(2, text, "--prune", "--prune would have no effect")
+		w.apply(1, text, "--prune", "--prune would have no effect")
 	}
 	rest := "name: one\nschedules:" + job("a", "kept")
 	w.apply(0, rest, "", "no changes")
