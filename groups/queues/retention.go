@@ -199,10 +199,10 @@ func (m *monitor) holdUnfinished(all []*Expiring) {
 
 // GroupsOf returns the share groups that read a topic. It fails unless every coordinator responds.
 func (n *Node) GroupsOf(ctx context.Context, topic string) (ids []string, _ error) {
-	busy, missed, err := n.findAllBusy(ctx, topic, -1)
+	busy, err := n.findAllBusy(ctx, topic, -1)
 	for _, b := range busy {
 		ids = append(ids, string(b.Group))
 	}
 	slices.Sort(ids)
-	return slices.Compact(ids), cmp.Or(err, missed)
+	return slices.Compact(ids), err
 }
